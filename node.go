@@ -22,7 +22,6 @@ type Node struct {
 	cfg     Config
 	e       *hybrid.Engine
 	c       *cluster.Cluster // nil: alone
-	ready   atomic.Bool
 	leaving atomic.Bool
 	down    atomic.Pointer[error]
 	downed  chan struct{} // closed when down is set
@@ -41,8 +40,9 @@ type Node struct {
 	pub      *published
 }
 
-// Start makes a node and joins its cluster. It returns when the node is ready to decide: its share of every limit is
-// its own once the others had Config.Settle to hear of it. ctx bounds the start only. Errors: ErrConfig, ErrNameTaken, ErrMismatch,
+// Start makes a node and joins its cluster. It returns when the node is ready to decide: a moment after it has joined
+// a living cluster, or within two seconds if the cluster is new. ctx bounds the start only.
+// Errors: ErrConfig, ErrNameTaken, ErrMismatch,
 // ErrSecret, ErrLimit as from SetLimits, what the network says about Bind, or the context's.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n, err := Open(ctx, cfg)
@@ -56,7 +56,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Open is Start without the wait: the node is a member, but may have no share yet. See Ready and Wait.
+// Open is Start without the wait: until the node is ready, requests may end with ErrUndecided.
+// See Ready and Wait.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -79,7 +80,6 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		}
 		n.runState()
 		n.e.Run()
-		n.ready.Store(true)
 		go n.watch.run(n)
 		return n, nil
 	}
@@ -100,6 +100,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		},
 		Packet:   func(from string, msg []byte) { n.e.Receive(n.e.Now(), from, msg) },
 		Transfer: func(from string, msg []byte) { n.e.ReceiveTransfer(n.e.Now(), from, msg) },
+		Urgent:   func(from string, msg []byte) { n.e.ReceiveUrgent(from, msg) },
 		Call:     n.answerCall,
 		Down: func(err error) {
 			n.down.Store(&err)
@@ -132,6 +133,12 @@ type network struct{ n *Node }
 
 func (w network) Send(to string, msg []byte) error { return w.n.c.Send(to, msg) }
 
+func (w network) SendUrgent(to string, msg []byte) error { return w.n.c.SendUrgent(to, msg) }
+
+func (w network) Dead(name string, process uint64) bool {
+	return w.n.c.Dead(context.Background(), name, process)
+}
+
 // transferTimeout bounds one attempt of a hand-off; the engine tries again.
 const transferTimeout = 2 * time.Second
 
@@ -142,15 +149,14 @@ func (w network) Transfer(to string, msg []byte) error {
 }
 
 func (n *Node) setView(v *cluster.View) {
-	hv := hybrid.View{Ring: v.Ring, Expect: v.Expect, Unsure: v.Unsure, Settle: v.Settle, Grace: grace(v.Grace)}
+	hv := hybrid.View{Alive: map[string]uint64{}, Reached: v.Reached, Settle: v.Settle, Grace: grace(v.Grace)}
 	for _, m := range v.Members {
-		hv.Alive = append(hv.Alive, m.Name)
+		hv.Alive[m.Name] = m.Process()
 	}
-	now := n.e.Now()
 	for _, l := range v.Lost {
-		hv.Lost = append(hv.Lost, hybrid.Lost{Name: l.Name, Left: l.Left, Since: now - int64(time.Since(l.Since))})
+		hv.Lost = append(hv.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
 	}
-	n.e.SetView(now, hv)
+	n.e.SetView(n.e.Now(), hv)
 	n.watch.view(v, time.Now())
 }
 
@@ -172,32 +178,40 @@ func (n *Node) Ready() error {
 		return fmt.Errorf("%w: %w", ErrNotReady, *down)
 	case n.leaving.Load():
 		return fmt.Errorf("%w: leaving the cluster", ErrNotReady)
-	case !n.ready.Load() && !n.settled():
-		if n.c.View().Unsure {
-			return fmt.Errorf("%w: no seed has answered yet; start the other nodes, or correct Config.Join (cluster.join). Without an answer this node goes on alone: in a few seconds where every seed refuses the connection, otherwise after Config.Grace", ErrNotReady)
-		}
-		return fmt.Errorf("%w: settling; the other nodes have %v to hear of this one", ErrNotReady, n.e.Settling().Round(10*time.Millisecond))
+	case n.settled():
+		return nil
 	}
-	return nil
+	v := n.c.View()
+	switch {
+	case n.cfg.Expect >= 2*len(v.Members):
+		return fmt.Errorf("%w: %d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
+			ErrNotReady, len(v.Members), n.cfg.Expect)
+	case !v.Reached:
+		return fmt.Errorf("%w: most seeds do not answer yet; start the other nodes, or correct Config.Join "+
+			"(cluster.join). Without an answer this node founds a cluster after Config.Grace", ErrNotReady)
+	}
+	return fmt.Errorf("%w: waiting for a place in the member table", ErrNotReady)
 }
 
+// settled says that the node has been ready, now or before.
 func (n *Node) settled() bool {
-	if n.e.Settling() > 0 {
+	select {
+	case <-n.e.Ready():
+		return true
+	default:
 		return false
 	}
-	n.ready.Store(true)
-	return true
 }
 
-// Wait returns when the node is ready, or with the context's error.
+// Wait returns when the node is ready. Otherwise its error wraps ErrNotReady, and the context's error if that ended.
 func (n *Node) Wait(ctx context.Context) error {
-	for !n.ready.Load() && !n.settled() {
-		t := time.NewTimer(n.e.Settling())
-		select {
-		case <-ctx.Done():
-			t.Stop()
-			return fmt.Errorf("%w: still settling: %w", ErrNotReady, ctx.Err())
-		case <-t.C:
+	select {
+	case <-n.e.Ready():
+	case <-n.downed:
+		return n.Ready()
+	case <-ctx.Done():
+		if err := n.Ready(); err != nil {
+			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 	}
 	return nil
@@ -297,9 +311,9 @@ func (n *Node) remove(name string) bool {
 	return ok
 }
 
-// Forget drops a member that failed, on every node, so that its share need not stay reserved for Config.Grace. Do it
-// only when the member is gone for good: one that still runs behind a partition goes on using its share. Its address in Config.Join
-// does not count any more either. Errors: ErrAlive, ErrUnknownNode.
+// Forget drops a member that failed, on every node, and counts as proof of its death. Nodes that have lost their
+// majority then need not wait for Config.Grace. Do it only when the member is gone for good: if it still runs behind
+// a cut, both sides decide for the whole limit. Errors: ErrAlive, ErrUnknownNode.
 func (n *Node) Forget(_ context.Context, name string) error {
 	if name == n.cfg.Node {
 		return fmt.Errorf("%w: %q is this node", ErrAlive, name)
@@ -354,20 +368,17 @@ func (n *Node) endWaits() {
 	})
 }
 
+// leave hands over and tells the others.
 func (n *Node) leave(ctx context.Context) error {
 	n.e.Leave(n.e.Now())
-	t := time.NewTicker(2 * time.Millisecond) // until the leave is announced, nobody answers for its keys
+	t := time.NewTicker(2 * time.Millisecond)
 	defer t.Stop()
-	for n.e.Handing() > 0 {
-		select {
-		case <-ctx.Done():
-			n.cfg.Logger.Warn("left before every hand-off was acknowledged", "missing", n.e.Handing())
-			n.e.Retire()
-			return errors.Join(n.c.Leave(ctx), n.c.Close())
-		case <-t.C:
-		}
+	for !n.e.Left() && ctx.Err() == nil && n.down.Load() == nil {
+		<-t.C
 	}
-	n.e.Retire()
+	if ctx.Err() != nil {
+		n.cfg.Logger.Warn("left before the hand-off was complete; the backups of the keys take its place")
+	}
 	return errors.Join(n.c.Leave(ctx), n.c.Close())
 }
 

@@ -20,7 +20,6 @@ type account struct {
 	// Everything below is under the engine's lock.
 	limit  *Limit // or the plan of it that holds for the key
 	key    string
-	hash   uint64
 	part   int
 	number uint32 // in Engine.accounts
 	live   bool   // on the active list
@@ -49,11 +48,12 @@ type account struct {
 	planned  *Limit // the plan that the owner had for the key then; nil: nothing is known
 	ask      *ask
 	idleAt   int64
-	fallback fallback
+	fallback *fallback // nil: the node has decided nothing without the owner
 
-	asked     int64  // own time of an ask that was not answered, so that what it granted is not known
-	answered  int64  // permits: own time of the newest report that was answered
-	confirmed uint64 // permits: the owner's epoch in which it last confirmed the generation
+	asked      int64  // own time of an ask that was not answered, so that what it granted is not known
+	answered   int64  // permits: own time of the newest report that was answered
+	othersHold int64  // permits: how many other nodes held when the owner spoke last
+	confirmed  uint64 // permits: the owner's epoch in which it last confirmed the generation
 }
 
 type counters struct{ c, r, u int64 }
@@ -205,6 +205,7 @@ func (a *account) drain() (n int64) {
 // told and not confirmed does not: it may have been taken in, and giving it twice would admit too much.
 func (e *Engine) renew(a *account) {
 	a.release()
+	a.outAll = a.unspentOut()
 	left := a.drain()
 	// The owner's books may hold credit that was not spent: what is left here, or a grant or return on its way.
 	if a.was.number == 0 && (left > 0 || a.asked > 0 || a.counters() != a.ack) {
@@ -253,7 +254,6 @@ func (e *Engine) bind(a *account) {
 	if o != nil {
 		a.ownerInc = o.inc
 	}
-	a.fallback = fallback{}
 	a.refusal.Store(nil)
 	e.renew(a)
 }
@@ -263,6 +263,7 @@ func (a *account) report(now int64) report {
 	k := a.counters()
 	a.sent, a.sentAt = k, now
 	m := report{limit: a.limit.spec.Name, plan: a.limit.plan, key: a.key, gen: a.gen, was: a.was, g: a.g, c: k.c, r: k.r, u: k.u, denied: a.denied.Swap(0)}
+	m.debt = a.debt(now)
 	if a.ask != nil {
 		var want int64
 		for _, w := range a.ask.waiters {
@@ -288,7 +289,9 @@ func (e *Engine) apply(a *account, g *grant, re, now int64) {
 	if d := g.g - a.g; d > 0 && re > 0 { // what answers nothing gives no lease
 		a.g = g.g
 		if now+e.tick > re+e.ttl { // so late that its lease is nearly over: no tick may come in time to void it
-			a.r += d
+			owed := min(d, max(0, -a.left()))
+			a.gain(owed)
+			a.r += d - owed
 		} else {
 			a.gain(d)
 		}
@@ -309,9 +312,14 @@ func (e *Engine) apply(a *account, g *grant, re, now int64) {
 	if re > 0 {
 		e.plannedAs(a, g)
 	}
+	if a.left() >= 0 {
+		a.fallback = nil
+	} else if a.fallback != nil {
+		a.fallback.share = nil // the next one begins with this balance
+	}
 	a.balance.Store(int64(math.Floor(g.bal)))
 	if g.flags&grantWaits != 0 {
-		a.waits = g.waits
+		a.waits, a.othersHold = g.waits, g.waits.held-max(0, g.c-g.u)
 		a.reset.Store(g.waits.reset)
 	}
 	a.moment.Store(now)
@@ -327,7 +335,7 @@ func (e *Engine) refuse(a *account, g *grant, now int64) {
 		d.atMost = now + e.ttl
 	}
 	switch {
-	case g.rate == 0: // the owner holds no share now, which says nothing about a moment later
+	case g.rate == 0: // the owner has no room now, which says nothing about a moment later
 		d.rate, d.atLeast = math.Inf(1), now+e.tick
 	case g.flags&grantContended != 0:
 		d.atLeast = now + e.pace(a.limit)

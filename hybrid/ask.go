@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"slices"
 	"time"
 )
 
@@ -12,6 +11,11 @@ type ask struct {
 	started int64
 	resend  int64 // when to say it again
 	tries   int
+	index   int // in Engine.asks
+
+	backlog *backlog // of the owner, if the key is new
+	queued  bool     // it waits in that backlog
+	crowded bool     // it has found the owner busy
 }
 
 // waiter is one request that waits for the owner.
@@ -38,7 +42,7 @@ func (e *Engine) wait(a *account, cost, now int64) *waiter { return e.waitInto(a
 func (e *Engine) waitInto(a *account, cost int64, h *hold, now int64) *waiter {
 	w := &waiter{key: a.key, cost: cost, hold: h, until: now + int64(e.cfg.AskTimeout), done: make(chan Decision, 1)}
 	if a.ask == nil {
-		a.ask = &ask{started: now}
+		a.ask = &ask{started: now, index: len(e.asks)}
 		if e.pollAt == 0 || e.pollAt > now+min(resendAfter, int64(e.cfg.AskTimeout)) {
 			e.pollAt = now
 			e.wake()
@@ -67,12 +71,17 @@ func (e *Engine) wake() {
 func (e *Engine) sendAsk(a *account, now int64) {
 	p := a.owner
 	if p == nil || p == e.self {
+		a.ask.leaveBacklog()
 		r := e.reportAsk(a, now)
 		if p == nil {
 			return
 		}
 		g, _ := e.handle(e.self, e.inc, &r, now)
 		e.answer(a, &g, now, now)
+		return
+	}
+	if !p.backlog.enter(a) {
+		a.ask.resend = now + e.recallWait()
 		return
 	}
 	if a.ask.tries == 0 && !p.flights.room(now) {
@@ -86,7 +95,7 @@ func (e *Engine) sendAsk(a *account, now int64) {
 
 // answered is called when all grants of a message are taken in: what waited for it, or came of it, leaves together.
 func (e *Engine) answered(p *peer, re, now int64) {
-	if (p.flights.landed(re) || p.flights.room(now)) && len(p.asking) > 0 {
+	if more := p.nextBatch(); (p.flights.landed(re) || p.flights.room(now) || more) && len(p.asking) > 0 {
 		e.sendAsking(p, now)
 	}
 }
@@ -99,6 +108,9 @@ func (e *Engine) reportAsk(a *account, now int64) report {
 	}
 	a.asked = now
 	a.ask.resend = now + resendAfter<<min(a.ask.tries, 5)
+	if a.ask.crowded { // the answer is more likely late than lost
+		a.ask.resend = now + e.recallWait()
+	}
 	a.ask.tries++
 	e.stats.asks.Add(1)
 	if a.ask.tries > 1 {
@@ -112,7 +124,7 @@ func (e *Engine) sendAsking(p *peer, now int64) {
 	for _, a := range p.asking {
 		switch {
 		case a.owner != p:
-		case a.ask != nil && a.ask.tries == 0:
+		case a.ask != nil && a.ask.tries == 0 && !a.ask.queued:
 			p.reports = append(p.reports, e.reportAsk(a, now))
 		case a.ask == nil && a.counters() != a.sent:
 			p.reports = append(p.reports, a.report(now))
@@ -175,7 +187,7 @@ func (f *flights) landed(at int64) bool {
 
 // answer takes in a grant and serves who waits, first come first served.
 func (e *Engine) answer(a *account, g *grant, re, now int64) {
-	if g.flags&(grantHold|grantLater) != 0 && a.ask != nil {
+	if g.flags&(grantHold|grantLater) != 0 && a.ask != nil && !a.ask.crowded {
 		a.ask.resend = min(a.ask.resend, now+resendAfter) // nothing was lost, so there is no reason to back off
 	}
 	if g.flags&grantLater != 0 {
@@ -309,13 +321,16 @@ func (e *Engine) tellOwner(a *account, r report, now int64) {
 }
 
 func (e *Engine) endAsk(a *account) {
+	if a.ask == nil {
+		return
+	}
+	last := e.asks[len(e.asks)-1]
+	e.asks[a.ask.index], last.ask.index = last, a.ask.index
+	e.asks = e.asks[:len(e.asks)-1]
+	a.ask.leaveBacklog()
 	a.ask = nil
 	if a.asked > 0 { // no answer came: what it granted is not known
 		e.activate(a)
-	}
-	if i := slices.Index(e.asks, a); i >= 0 {
-		e.asks[i] = e.asks[len(e.asks)-1]
-		e.asks = e.asks[:len(e.asks)-1]
 	}
 }
 
@@ -335,15 +350,12 @@ func (e *Engine) Poll(now int64) int64 {
 		a := e.asks[i]
 		e.expire(a, now)
 		if a.ask != nil && now >= a.ask.resend {
-			e.bind(a)
-			if e.silent(a.owner, now) {
-				e.giveUp(a, now)
-			} else {
-				if a.ask.tries == 0 {
-					a.owner.flights = flights{} // it has waited for too long
-				}
-				e.sendAsk(a, now)
-			}
+			e.askAgain(a, now)
+		}
+	}
+	for _, p := range e.peers {
+		if p.nextBatch() || len(p.reports) > 0 {
+			e.sendAsking(p, now)
 		}
 	}
 	probing := e.probe(now)
@@ -355,7 +367,7 @@ func (e *Engine) Poll(now int64) int64 {
 		for _, a := range e.asks {
 			next = min(next, a.ask.resend-now, a.ask.waiters[0].until-now)
 		}
-		next = max(1, next)
+		next = max(next, min(pollEvery, int64(len(e.asks))*int64(time.Microsecond))) // each call looks at all asks
 	case probing:
 		next = probeEvery
 	}
@@ -363,6 +375,18 @@ func (e *Engine) Poll(now int64) int64 {
 		e.pollAt = now + next // an ask that begins and ends before then need not wake anybody
 	}
 	return next
+}
+
+// askAgain repeats an ask that has no answer. Poll sends the repeats for one owner together.
+func (e *Engine) askAgain(a *account, now int64) {
+	switch e.bind(a); {
+	case e.unavailable(a.owner, now):
+		e.giveUp(a, now)
+	case a.owner == e.self || !a.owner.backlog.enter(a):
+		e.sendAsk(a, now)
+	default:
+		a.owner.reports = append(a.owner.reports, e.reportAsk(a, now))
+	}
 }
 
 // prolongAsks gives waiting requests their time once more, because this process stood still.
@@ -380,8 +404,11 @@ func (e *Engine) prolongAsks(now int64) {
 
 // expire decides the waiters whose time is over by fallback.
 func (e *Engine) expire(a *account, now int64) {
-	rest := a.ask.waiters[:0:0]
+	rest := a.ask.waiters[:0]
 	for _, w := range a.ask.waiters {
+		if now >= w.until && e.patient(a, now) {
+			w.until = now + pollEvery
+		}
 		if now < w.until {
 			rest = append(rest, w)
 			continue

@@ -52,7 +52,7 @@ func (e *Engine) sweepCopies(now int64) {
 			if left--; left < 0 {
 				break
 			}
-			if e.grownFull(s, r, now) {
+			if e.grownFull(r, now) {
 				delete(s.records, k)
 				s.count(e, -k.size(r))
 			}
@@ -61,7 +61,7 @@ func (e *Engine) sweepCopies(now int64) {
 }
 
 // grownFull says that a key is full by what its copy has grown since, as copiesOf reckons it.
-func (e *Engine) grownFull(s *standby, r *record, now int64) bool {
+func (e *Engine) grownFull(r *record, now int64) bool {
 	l, ok := e.limits.Load(r.c.limit)
 	if !ok {
 		return false
@@ -69,7 +69,7 @@ func (e *Engine) grownFull(s *standby, r *record, now int64) bool {
 	l = l.copied(&r.c)
 	if l.alg == nil {
 		burst := float64(l.spec.Burst)
-		return r.c.cap >= burst && r.c.bal+float64(s.heardAt-r.at)*l.perNs >= burst
+		return r.c.cap >= burst && r.c.bal+float64(now-r.at)*l.perNs >= burst
 	}
 	m := l.alg.New()
 	if len(r.c.state) == 0 || m.Load(r.c.state, e.wall(r.at)) != nil {

@@ -34,7 +34,7 @@ func (e *Engine) begin(now int64, l *Limit, key string, cost int64) (Decision, *
 		return Decision{Mode: l.spec.Mode, Err: err, RetryAfter: e.cfg.Tick}, nil
 	}
 	e.bind(a)
-	if a.owner == nil || e.silent(a.owner, now) {
+	if e.unavailable(a.owner, now) {
 		e.stats.silent.Add(1)
 		return e.fallInto(a, cost, nil, now), nil
 	}
@@ -84,14 +84,13 @@ func (e *Engine) look(l *Limit, key string, cost, now int64) (Decision, *waiter)
 	}
 	hash := e.hash(l, key)
 	if p := e.parts[e.partOf(hash)]; p.owned {
-		e.settleShares(p, now)
-		x := e.peekLedger(p, l, key, hash, now)
-		level := p.level(x, now)
+		x := e.peekLedger(p, l, key, now)
+		level := x.level(now)
 		d := Decision{OK: true, Mode: l.spec.Mode, Source: SourceOwner, Remaining: min(max(0, int64(math.Floor(level))), l.spec.Burst),
 			ResetAfter: l.fill(float64(l.spec.Burst) - level)}
 		if d.inDebt(l, level+x.outstanding()); x.m != nil {
 			if d.ResetAfter = x.m.Reset(); !d.OK {
-				d.RetryAfter = wait(p.waitFor(x, 0, now))
+				d.RetryAfter = wait(x.waitFor(0, now))
 			}
 		}
 		return d, nil
@@ -113,6 +112,7 @@ func (e *Engine) sync(now int64, l *Limit, key string, refund, charge int64) (*a
 	if e.closed.Load() {
 		return nil, nil, ErrClosed
 	}
+	e.awakeIfLate(now, 0)
 	a, err := e.account(l, key)
 	if err != nil {
 		return nil, nil, err
@@ -123,13 +123,17 @@ func (e *Engine) sync(now int64, l *Limit, key string, refund, charge int64) (*a
 	}
 	a.u = saturatingAdd(a.u, min(refund, a.missing(l)))
 	if charge > 0 { // no debt is deeper than a message can say
-		a.gain(-min(charge, max(0, a.left()+4*maxBurst)))
+		n := min(charge, max(0, a.left()+4*maxBurst))
+		if a.gain(-n); a.fallback != nil {
+			a.fallback.owed.Advance(e.wall(now), 1, 0)
+			a.fallback.owed.Use(float64(n), 0)
+		}
 	}
 	if refund > 0 || charge > 0 {
 		e.activate(a)
 		a.refusal.Store(nil)
 	}
-	if a.owner == nil || e.silent(a.owner, now) {
+	if e.unavailable(a.owner, now) {
 		return a, nil, nil
 	}
 	return a, e.wait(a, 0, now), nil
@@ -139,7 +143,7 @@ func (e *Engine) sync(now int64, l *Limit, key string, refund, charge int64) (*a
 // phi*b, and again only when the owner has charged the last one.
 func (e *Engine) overshoot(a *account, cost, now int64) bool {
 	budget := a.limit.spec.Overshoot * float64(a.limit.spec.Burst)
-	if budget == 0 || a.heard && a.known <= budget || e.weight(now) == 0 {
+	if budget == 0 || a.heard && a.known <= budget || !e.started {
 		return false
 	}
 	if allowance := int64(budget / float64(e.k)); a.left()-cost < -allowance {
@@ -170,7 +174,7 @@ func (e *Engine) account(l *Limit, key string) (*account, error) {
 		return nil, ErrOverflow
 	}
 	hash := e.hash(l, key)
-	a := &account{limit: l, key: strings.Clone(key), hash: hash, part: e.partOf(hash)}
+	a := &account{limit: l, key: strings.Clone(key), part: e.partOf(hash)}
 	a.as.Store(l)
 	add := l.keys.Add
 	if reserved {
@@ -209,17 +213,17 @@ func (e *Engine) handle(from *peer, inc uint64, m *report, now int64) (g grant, 
 	l = l.For(m.key)
 	hash := e.hash(l, m.key)
 	p := e.parts[e.partOf(hash)]
-	if !p.owned || !p.told && !l.spec.permits() {
+	decides := e.decides(p, l, now)
+	if !p.owned || !decides && !l.spec.permits() { // holders report their permits before the partition opens
 		return grant{gen: m.gen, flags: grantLater}, false
 	}
-	e.settleShares(p, now)
 	if m.g == 0 && m.c == 0 && m.u == 0 && m.want == 0 && m.was.number == 0 && e.stored(p, l, m.key, now) == nil {
-		x := e.peekLedger(p, l, m.key, hash, now) // a look stores nothing
-		return e.grantOf(p, x, &entry{gen: m.gen}, 0, now), true
+		x := e.peekLedger(p, l, m.key, now) // a look stores nothing
+		return e.grantOf(x, &entry{gen: m.gen}, 0, now), true
 	}
-	x := e.ledger(p, l, m.key, hash, now)
+	x := e.ledger(p, l, m.key, now)
 	if x == nil && l.spec.permits() && m.c > m.u { // permits that are held: others must not be given them once there is room
-		x = e.mustLedger(p, l, m.key, hash, now)
+		x = e.mustLedger(p, l, m.key, now)
 	}
 	if x == nil {
 		e.ownerFull()
@@ -227,24 +231,24 @@ func (e *Engine) handle(from *peer, inc uint64, m *report, now int64) (g grant, 
 	}
 	defer e.weigh(p, x)
 	if x.limit != l && x.requested(from.name, inc, m) { // the plan of the last request holds, not that of some node which still has credit
-		p.retune(x, l, now)
-		defer e.recallAll(p, x, from.name, now)
+		x.retune(l, now)
+		defer e.recallAll(x, from.name, now)
 	}
-	p.refill(x, now)
+	x.refill(now)
 	had := x.returned(from.name, inc, m.gen)
-	n := e.settleReport(p, x, from.name, inc, m, now)
+	n := e.settleReport(x, from.name, inc, m, now)
 	if n == nil {
-		return e.grantOf(p, x, &entry{gen: m.gen}, grantUnknown, now), true
+		return e.grantOf(x, &entry{gen: m.gen}, grantUnknown, now), true
 	}
-	known := !x.isPermits() || e.knowsHeld(p)
+	known := decides && (!x.isPermits() || e.knowsHeld(p))
 	if known {
-		e.grantTo(p, x, n, m, now)
+		e.grantTo(x, n, m, now)
 	}
 	var flags uint64
 	if m.want > n.g && !known {
 		flags = grantHold
 	} else if m.want > n.g {
-		flags = e.refusing(p, x, n, m, now)
+		flags = e.refusing(x, n, m, now)
 	} else if m.want > 0 { // a report that wants nothing does not end the denial that its sender holds
 		n.refused = 0
 	}
@@ -255,7 +259,7 @@ func (e *Engine) handle(from *peer, inc uint64, m *report, now int64) (g grant, 
 	if n.r+n.u > had {
 		e.tell(p, x)
 	}
-	g = e.grantOf(p, x, n, flags, now)
+	g = e.grantOf(x, n, flags, now)
 	e.namePlan(&g, x, l)
 	return g, true
 }
@@ -267,26 +271,23 @@ func (l *ledger) requested(lender string, inc uint64, m *report) bool {
 }
 
 // grantOf is what a lender is told of its entry and of the key.
-func (e *Engine) grantOf(p *partition, x *ledger, n *entry, flags uint64, now int64) grant {
-	g := grant{gen: n.gen, g: n.g, c: n.c, r: n.r, u: n.u, bal: p.level(x, now), rate: e.gain(p, x.limit), out: int64(x.outstanding()), flags: flags}
-	if flags&(grantRefused|grantNews) != 0 && p.mayFit(x, n, now) {
+func (e *Engine) grantOf(x *ledger, n *entry, flags uint64, now int64) grant {
+	g := grant{gen: n.gen, g: n.g, c: n.c, r: n.r, u: n.u, bal: x.level(now), rate: x.limit.perNs * 1e9, out: int64(x.outstanding()), flags: flags}
+	if flags&(grantRefused|grantNews) != 0 && x.mayFit(n, now) {
 		g.flags |= grantSoon
 	}
 	if x.m != nil {
 		g.flags |= grantWaits
-		g.waits = p.waits(x, n.refused, now)
+		g.waits = x.waits(n.refused, now)
 	}
 	return g
 }
 
-// gain is what a key's pool gains now, in tokens per second.
-func (e *Engine) gain(p *partition, l *Limit) float64 { return l.perNs * 1e9 * p.fraction(l) }
-
 // refusing decides what goes with an answer that does not grant all that is wanted. While other nodes hold credit,
 // the credit is called back and the answer is put off. Otherwise the answer is a denial.
-func (e *Engine) refusing(p *partition, x *ledger, n *entry, m *report, now int64) uint64 {
-	coming := e.putOff(p, x, n, now)
-	e.grantTo(p, x, n, m, now)
+func (e *Engine) refusing(x *ledger, n *entry, m *report, now int64) uint64 {
+	coming := e.putOff(x, n, now)
+	e.grantTo(x, n, m, now)
 	switch {
 	case m.want <= n.g:
 		return 0
@@ -302,13 +303,13 @@ func (e *Engine) refusing(p *partition, x *ledger, n *entry, m *report, now int6
 		demand += e.wanted(y, now)
 	}
 	n.quietUntil = now + 10*e.tick
-	n.told, n.toldAt = p.level(x, now), now
+	n.told, n.toldAt = x.level(now), now
 	if x.m != nil {
 		n.quietUntil += min(ns(x.m.Wait(float64(n.refused))), int64(time.Hour))
-	} else if rate := x.limit.perNs * p.fraction(x.limit); rate > 0 {
-		n.quietUntil += int64(min(max(0, float64(n.refused)-p.level(x, now))/rate, float64(time.Hour)))
+	} else if rate := x.limit.perNs; rate > 0 {
+		n.quietUntil += int64(min(max(0, float64(n.refused)-x.level(now))/rate, float64(time.Hour)))
 	}
-	if demand > x.limit.perNs*p.fraction(x.limit) {
+	if demand > x.limit.perNs {
 		return grantContended | grantRefused
 	}
 	return grantRefused
@@ -317,16 +318,16 @@ func (e *Engine) refusing(p *partition, x *ledger, n *entry, m *report, now int6
 func (e *Engine) hash(l *Limit, key string) uint64 { return e.ringHash(l.def.Load().Name, key) }
 
 // ledger finds or makes the ledger of a key; nil: there is no room for a new one.
-func (e *Engine) ledger(p *partition, l *Limit, key string, hash uint64, now int64) *ledger {
-	return e.ledgerOf(p, l, key, hash, false, now)
+func (e *Engine) ledger(p *partition, l *Limit, key string, now int64) *ledger {
+	return e.ledgerOf(p, l, key, false, now)
 }
 
 // mustLedger is ledger for what others have kept of a key, which is not forgotten for want of room.
-func (e *Engine) mustLedger(p *partition, l *Limit, key string, hash uint64, now int64) *ledger {
-	return e.ledgerOf(p, l, key, hash, true, now)
+func (e *Engine) mustLedger(p *partition, l *Limit, key string, now int64) *ledger {
+	return e.ledgerOf(p, l, key, true, now)
 }
 
-func (e *Engine) ledgerOf(p *partition, l *Limit, key string, hash uint64, must bool, now int64) *ledger {
+func (e *Engine) ledgerOf(p *partition, l *Limit, key string, must bool, now int64) *ledger {
 	if x := e.stored(p, l, key, now); x != nil {
 		return x
 	}
@@ -337,7 +338,7 @@ func (e *Engine) ledgerOf(p *partition, l *Limit, key string, hash uint64, must 
 		return nil
 	}
 	key = l.owned(key) // it may be part of a packet
-	x := e.peekLedger(p, l, key, hash, now)
+	x := e.peekLedger(p, l, key, now)
 	e.store(p, x, size)
 	return x
 }
@@ -354,29 +355,20 @@ func (e *Engine) stored(p *partition, l *Limit, key string, now int64) *ledger {
 }
 
 // peekLedger is the key's ledger at now, or what it would start from; it is not stored.
-func (e *Engine) peekLedger(p *partition, l *Limit, key string, hash uint64, now int64) *ledger {
+func (e *Engine) peekLedger(p *partition, l *Limit, key string, now int64) *ledger {
 	if x := e.stored(p, l, key, now); x != nil {
-		p.refill(x, now)
+		x.refill(now)
 		return x
 	}
-	x := p.unseen(l, now)
-	x.key, x.hash = key, hash
-	p.refill(x, now)
+	x := &ledger{limit: l, key: key, pool: float64(l.spec.Burst), at: now}
+	if l.alg != nil {
+		x.m = l.alg.New()
+	}
+	x.refill(now)
 	if p.blind {
 		e.remember(p, x, now)
 	}
-	if l.plans.Load() != nil && l.spec.Fallback == FallbackWait {
-		x.blind = now + p.fills(x, now)
-	}
 	return x
-}
-
-// growth is how many tokens per nanosecond a lender expects a refused key to gain by itself.
-func (l *ledger) growth(p *partition) float64 {
-	if l.m != nil {
-		return 0 // it knows when to ask again
-	}
-	return l.limit.perNs * p.fraction(l.limit)
 }
 
 // eachLedger goes through the ledgers of a limit and of its plans.
@@ -384,11 +376,6 @@ func (e *Engine) eachLedger(p *partition, l *Limit, f func(*ledger)) {
 	for k, x := range p.ledgers {
 		if k.limit == l {
 			f(x)
-		}
-	}
-	for v, b := range p.bases {
-		if v.root == l {
-			f(b)
 		}
 	}
 }
@@ -410,13 +397,6 @@ func (e *Engine) tellOf(p *partition, x *ledger, rate bool) {
 	}
 }
 
-// tellRate is for when the owner holds more of a limit than before: what nodes were told to wait is too long.
-func (e *Engine) tellRate(p *partition) {
-	for _, x := range p.ledgers {
-		e.tellOf(p, x, true)
-	}
-}
-
 const tellTicks = 5 // a message may be lost
 
 type tell struct {
@@ -435,25 +415,24 @@ func (e *Engine) tellRefused(now int64) {
 			continue
 		}
 		keep = append(keep, t)
-		e.settleShares(t.p, now)
-		t.p.refill(t.x, now)
+		t.x.refill(now)
 		for _, n := range t.x.entries {
-			level := t.p.level(t.x, now)
+			level := t.x.level(now)
 			if n.refused == 0 || now > n.quietUntil {
 				continue
 			}
-			if reckons := n.told + float64(now-n.toldAt)*t.x.growth(t.p); level < reckons+0.01 && !t.rate {
+			if reckons := n.told + float64(now-n.toldAt)*t.x.limit.growth(); level < reckons+0.01 && !t.rate {
 				continue // no more than the node expects by itself
 			}
-			e.newsTo(t.p, t.x, n, now)
+			e.newsTo(t.x, n, now)
 		}
 	}
 	e.telling = keep
 }
 
 // newsTo tells a lender, with the next tick, how a key stands.
-func (e *Engine) newsTo(p *partition, x *ledger, n *entry, now int64) {
-	g := e.grantOf(p, x, n, grantNews, now)
+func (e *Engine) newsTo(x *ledger, n *entry, now int64) {
+	g := e.grantOf(x, n, grantNews, now)
 	if n.lender == e.cfg.Node {
 		if a := e.byGen[n.gen]; a != nil {
 			e.answer(a, &g, 0, now)

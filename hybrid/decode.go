@@ -12,7 +12,6 @@ import (
 // it is not safe for concurrent use.
 type decoder struct {
 	m message
-	l loan
 }
 
 // decode reads what writer.message wrote. Anything else is an error, never a panic. What it returns is good until release, and while b is
@@ -24,12 +23,9 @@ func (d *decoder) decode(b []byte) (*message, error) {
 	}
 	m, flags := &d.m, r.u()
 	m.stamp, m.echo = r.stamps()
-	m.probe = flags&hasProbe != 0
-	if flags&hasOwns != 0 {
-		m.owns, m.k = r.b(), int(min(r.u(), maxMembers))
-	}
-	if flags&hasLoan != 0 {
-		m.loan = r.loan(&d.l)
+	m.probe, m.unleased = flags&hasProbe != 0, flags&hasUnleased != 0
+	if flags&hasReported != 0 {
+		m.reported = r.b()
 	}
 	if flags&hasReports != 0 {
 		m.reports = sized(m.reports, r.list(11))
@@ -71,9 +67,7 @@ func (d *decoder) release() {
 	m := &d.m
 	clear(m.reports)
 	clear(m.standby)
-	clear(d.l.formers)
 	d.m = message{reports: m.reports[:0], grants: m.grants[:0], standby: m.standby[:0], acks: m.acks[:0], handed: m.handed[:0]}
-	d.l = loan{formers: d.l.formers[:0]}
 }
 
 // sized is a list of n elements in the memory of s, or in new memory if there is too little. What they hold is left over.
@@ -106,15 +100,6 @@ func (r *reader) ids(ids []uint64) []uint64 {
 	return ids
 }
 
-func (r *reader) loan(l *loan) *loan {
-	l.k, l.counted, l.parts = int(min(r.u(), maxMembers)), r.u(), r.b()
-	l.formers = sized(l.formers, r.list(4))
-	for i := range l.formers {
-		l.formers[i] = former{inc: r.u(), epoch: r.u(), left: r.i(), parts: r.b()}
-	}
-	return l
-}
-
 func (r *reader) report(x *report) {
 	var n [7]uint64
 	b, i := r.in, r.pos
@@ -137,6 +122,20 @@ func (r *reader) report(x *report) {
 	} else {
 		x.was = generation{}
 	}
+	if x.debt = (debt{age: r.age()}); x.debt.age != 0 {
+		if x.debt.fresh, x.debt.state = r.f(), r.b(); !(x.debt.fresh >= 0 && x.debt.fresh < maxTokens) {
+			r.fail(errBalance)
+		}
+	}
+}
+
+// age reads a duration that can be taken from a time without overflow.
+func (r *reader) age() int64 {
+	ns := r.i()
+	if ns < 0 || ns > int64(forever) {
+		r.fail(errWait)
+	}
+	return ns
 }
 
 var (
@@ -209,13 +208,13 @@ func (r *reader) copiesInto(cs []copyOf) []copyOf {
 func (r *reader) copyOf(c *copyOf) {
 	*c = copyOf{part: int(min(r.u(), 1<<20)), limit: r.s(), plan: r.s(), key: r.s()}
 	flags := r.u()
-	c.base, c.full = flags&1 != 0, flags&2 != 0
+	c.full = flags&1 != 0
 	c.bal, c.spent, c.cap, c.out = r.f(), r.f(), r.f(), r.f()
 	if !(c.bal < maxTokens && c.bal > -maxTokens && c.spent > -maxTokens && c.spent < maxTokens &&
 		c.cap >= 0 && c.cap < maxTokens && c.out >= 0 && c.out < maxTokens) {
 		r.fail(errBalance)
 	}
-	c.state = r.b()
+	c.busy, c.state = r.age(), r.b()
 	if n := r.list(7); n > 0 {
 		c.entries = make([]handedEntry, n)
 		for j := range c.entries {

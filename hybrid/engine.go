@@ -13,6 +13,7 @@ import (
 
 	"github.com/puzpuzpuz/xsync/v4"
 
+	"github.com/jatah-io/jatah/hybrid/internal/lease"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -24,6 +25,10 @@ type Network interface {
 	Send(to string, msg []byte) error
 	// Transfer delivers a message of any size or fails. It may block.
 	Transfer(to string, msg []byte) error
+	// SendUrgent is Send for leases: the message must not wait behind others. It may have any size, and may be kept.
+	SendUrgent(to string, msg []byte) error
+	// Dead looks for proof that a process has ended. Silence is no proof. It may block.
+	Dead(name string, process uint64) bool
 }
 
 // Config is an engine's configuration. Zero fields mean the defaults named beside them.
@@ -33,9 +38,9 @@ type Config struct {
 	Ring       ring.Config
 	Tick       time.Duration // sync interval; 100 ms. TTL is five of it
 	AskTimeout time.Duration // longest wait for an owner; 50 ms
-	Settle     time.Duration // how long a change of membership needs to reach everybody; 2 s
-	Grace      time.Duration // how long a failed member's share stays reserved; 60 s; negative: for ever
-	Expect     int           // members that the cluster is meant to have, if known
+	Settle     time.Duration // longest wait of a new owner for a hand-off; 2 s
+	Grace      time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
+	Expect     int           // if not 0, a cluster is founded only by more than half as many nodes
 	MaxMessage int           // bytes; 1200
 	MaxKeys    int           // keys used at this node, and apart from them keys that it owns; 1 << 20, without a bound where MaxMemory is set
 	MaxMemory  int64         // bytes of keys and what is stored of them; 0: no bound
@@ -99,8 +104,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Engine decides for one node: it is the lender of its share, the holder of credit, and the owner of
-// the partitions that the ring gives it.
+// Engine decides for one node: it holds credit, and it owns the partitions that the ring gives it.
 //
 // Its core is a state machine without I/O: time comes in as an argument, messages go out over a list that is
 // sent once the lock is released. Safe for any number of goroutines; must not be copied.
@@ -126,7 +130,6 @@ type Engine struct {
 	processors   processors
 	hots         hotTable
 	owners       atomic.Uint32 // how often owners may have changed: a denial of a former owner does not stand
-	splitK       atomic.Int64  // K that shares of split mode are made for
 	budget       *budget.Budget
 	crowdedUntil atomic.Int64 // own clock: until then a new key would find no room
 	full         atomic.Bool  // a new key found none lately
@@ -136,33 +139,35 @@ type Engine struct {
 	roomAt       atomic.Int64  // own clock: when room was looked for in all tables
 	kick         chan struct{} // wakes the loop that resends asks
 	done         chan struct{}
+	ready        chan struct{}
 	loops        sync.WaitGroup
+	closing      sync.Mutex // keeps background from adding to loops while Close waits
+	membership   membership
+	process      uint64 // of this node in the member table; set by the first SetView
 
-	mu          sync.Mutex
-	inc         uint64 // this life's incarnation
-	ownEpoch    uint64 // how often the set of owned partitions changed
-	born        int64
-	lastTick    int64
-	stalledAt   int64 // when the process last found that it had stood still
-	startedAt   int64 // when started became true
-	ticks       uint64
-	leaving     bool
-	welcome     uint64 // the incarnation that every member counts
-	retired     bool   // the others are being told that this node is gone: it has no share any more
-	established bool   // others were settled when this process came
-	started     bool   // settled, and ticked since: the node's share is in use
+	mu        sync.Mutex
+	inc       uint64 // this life's incarnation
+	ownEpoch  uint64 // how often the set of owned partitions changed
+	lastTick  int64
+	stalledAt int64 // when the process last found that it had stood still
+	ticks     uint64
+	leaving   bool
+	started   bool // see Ready
 
-	view    View
-	peers   []*peer // sorted by name; includes this node
-	byName  map[string]*peer
-	self    *peer
-	k       int
-	ownK    int // as this node counts, without what others say
-	counted countedSet
-	kHist   []kMoment
+	view   View
+	peers  []*peer // sorted by name; includes this node
+	byName map[string]*peer
+	self   *peer
 
-	lend  []lending // by partition
-	parts []*partition
+	status      *lease.Status // the table and the lease that the engine goes by
+	leaseEnd    int64         // when the last lease ends or ended
+	leaseLost   bool          // the log says so
+	acked       *lease.Table
+	ackedMoving bool
+	k           int // members of the table
+	ring        *ring.Ring
+	owner       []*peer // by partition
+	parts       []*partition
 
 	gen          uint64
 	byGen        map[uint64]*account
@@ -184,21 +189,18 @@ type Engine struct {
 	spentAt      int      // of all, where settleSpent goes on
 	roomFrom     int      // of all, where makeRoom goes on
 	telling      []*tell
-	unlent       bits // partitions whose owner does not know yet what permits this node holds
-	permitLimits int  // how many limits count permits
+	permitLimits int // how many limits count permits
 	handing      []*handing
 	pendings     bool             // some partition has a hand-off that came too early
 	standby      map[int]*standby // by partition: what this node keeps as heir
 	removed      []removedLimit
 	inquired     map[string]bool // limits whose definitions were asked for in this tick
 	redefined    []string        // limits that were changed here in this tick
-	dropped      map[string]bool // limits with fallback wait that were removed here: others may still use them
 	handSeq      uint64
 	standbySeq   uint64
 	unconfirmed  []*sentStandby
-	heirTurn     int      // the partition whose heir is served first in this tick
-	kept         kept     // from before the cluster stopped
-	undelivered  [][]byte // hand-offs of a node that leaves that were given up
+	heirTurn     int  // the partition whose heir is served first in this tick
+	kept         kept // from before the cluster stopped
 
 	out      *outbox   // what is to be sent once the lock is released; nil: nothing
 	outboxes sync.Pool // of *outbox
@@ -211,12 +213,13 @@ type Engine struct {
 type rules uint8
 
 const (
-	ruleFormer     rules = 1 << iota // a share is not counted before its former owner has stopped using it
-	ruleSettle                       // a change of K counts only when everybody had time to hear of it
-	ruleWait                         // a lender does not use its share before its loan has run out
+	ruleFormer     rules = 1 << iota // a new owner waits for the former one
+	ruleLease                        // an owner without a lease decides nothing
 	ruleGeneration                   // credit of another owner, or of another life of the owner, is void
 	ruleRecall                       // credit is called back before a request is refused
-	ruleWhole                        // an owner has the whole limit while no other member uses a share
+	ruleShare                        // fallback share lets in
+	rulePair                         // one of two members uses the whole limit after a while
+	ruleRefilled                     // an old debt is not charged in full
 	ruleLearn                        // an owner learns the limits that only other members have defined
 )
 
@@ -241,9 +244,11 @@ func New(cfg Config) *Engine {
 		limits: xsync.NewMap[string, *Limit](),
 		kick:   make(chan struct{}, 1), done: make(chan struct{}),
 		byName: map[string]*peer{}, byGen: map[uint64]*account{}, standby: map[int]*standby{},
-		inquired: map[string]bool{}, dropped: map[string]bool{}, parallel: runtime.GOMAXPROCS(0),
+		inquired: map[string]bool{}, ready: make(chan struct{}), status: &lease.Status{},
+		parallel: runtime.GOMAXPROCS(0),
 	}
 	e.stats.init()
+	e.membership.status.Store(e.status)
 	e.budget = budget.New(int64(cfg.MaxKeys), cfg.MaxMemory, reserveOf(cfg.MaxMemory, cfg.Overflow))
 	e.permits.budget = e.budget
 	if cfg.MaxKeys == math.MaxInt {
@@ -251,14 +256,15 @@ func New(cfg Config) *Engine {
 	}
 	if e.sharedNames = sharedNames(); e.alone() {
 		e.overflowSeed = cfg.Incarnation()
+		close(e.ready)
 	}
 	e.zero = e.epoch.UnixNano() - 1
 	e.anchor.Store(e.zero)
 	e.wallClock = func() int64 { return time.Now().UnixNano() }
 	e.clock = func() int64 { return int64(time.Since(e.epoch)) + 1 }
-	e.spawn = func(f func()) { e.loops.Go(f) }
+	e.spawn = e.background
 	e.inc = firstLife(cfg.Incarnation())
-	e.lend = make([]lending, cfg.Ring.Partitions)
+	e.owner = make([]*peer, cfg.Ring.Partitions)
 	e.parts = make([]*partition, cfg.Ring.Partitions)
 	for i := range e.parts {
 		e.parts[i] = &partition{id: i}
@@ -278,11 +284,14 @@ func (e *Engine) alone() bool { return e.cfg.Network == nil }
 // Run starts the loops that keep the engine going; Close ends them.
 func (e *Engine) Run() {
 	e.mu.Lock()
-	e.born, e.lastTick = e.now(), e.now()
+	e.lastTick = e.now()
 	e.mu.Unlock()
 	e.loops.Add(2)
 	go e.tickLoop()
 	go e.askLoop()
+	if !e.alone() {
+		e.loops.Go(e.leaseLoop)
+	}
 }
 
 func (e *Engine) tickLoop() {
@@ -387,6 +396,15 @@ func (e *Engine) unlock() {
 	e.outboxes.Put(box)
 }
 
+// background runs f on a goroutine that Close waits for. After Close it does nothing.
+func (e *Engine) background(f func()) {
+	e.closing.Lock()
+	defer e.closing.Unlock()
+	if !e.closed.Load() {
+		e.loops.Go(f)
+	}
+}
+
 func (e *Engine) carry(o outgoing) { e.spawn(func() { e.transfer(o) }) }
 
 func (e *Engine) transfer(o outgoing) {
@@ -417,7 +435,7 @@ func (e *Engine) post(to string, msg []byte, delivered *atomic.Bool) {
 // used again at once.
 func (e *Engine) send(to *peer, m *message, now int64, bulk bool) {
 	m.stamp = stamp{e.inc, e.ownEpoch, now}
-	m.echo = to.stamp
+	m.echo, m.unleased = to.stamp, e.unavailable(e.self, now)
 	box := e.outbox()
 	start := len(box.w.buf)
 	box.w.message(m)
@@ -427,7 +445,6 @@ func (e *Engine) send(to *peer, m *message, now int64, bulk bool) {
 	}
 	box.list = append(box.list, outgoing{to.name, msg, bulk, nil})
 	e.stats.sent.Add(1)
-	to.spokenAt = now
 }
 
 // Close ends the loops. What waits for an owner is decided by fallback. Leave comes first where a hand-off is wanted.
@@ -452,11 +469,11 @@ func (e *Engine) Close() {
 		a.r += a.drain()
 	}
 	e.mu.Unlock()
+	e.closing.Lock()
 	close(e.done)
+	e.closing.Unlock()
 	e.loops.Wait()
 }
-
-func (e *Engine) newRing(members []string) (*ring.Ring, error) { return ring.New(e.cfg.Ring, members) }
 
 func (e *Engine) ringHash(limit, key string) uint64 { return ring.Hash(e.cfg.Ring.Seed, limit, key) }
 

@@ -7,111 +7,149 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// fallback is a key's own share while its owner is silent, as a token bucket. It is empty when the loan has
-// run out, and refills at the node's weight times the rate.
+// fallback is what a node keeps of a key while it decides without the key's owner, for FallbackShare.
 type fallback struct {
-	active  bool
-	started int64
-	own     float64
-	at      int64        // the moment own is meant at; in the future while the loan lasts
-	ahead   float64      // what may be spent at once; owed
-	m       bucket.Meter // instead of own, where the rule is not one token bucket: in windows the share counts from the next one on
+	share bucket.Meter // the node's own bucket: one k-th of the limit. Nil: the owner has answered since
+	k     int
+	first float64 // the most that the first request may cost; 0 after that request
+
+	// The debt is in the account's counters. owed is the same debt on a meter of the whole limit, where it refills.
+	owed  bucket.Meter
+	since int64 // own clock
 }
 
-// fall decides a request by fallback: its ask has timed out, or the owner is silent.
-func (e *Engine) fall(a *account, cost, now int64) (d Decision) {
+const (
+	// pairPatience is how long one of two members goes without a lease before it uses the whole limit.
+	// It cannot tell a dead host from a cut, and hosts die more often than links.
+	pairPatience = int64(3 * time.Second)
+	// ownerBackIn is the wait that a denial names if only the silence of the owner stands in the way.
+	ownerBackIn = time.Second
+)
+
+// fall decides a request by fallback: its ask has timed out, or the owner is unavailable.
+func (e *Engine) fall(a *account, cost, now int64) Decision {
 	s := &a.limit.spec
-	d = a.decision(false, SourceShare, now)
+	d := a.decision(false, SourceShare, now)
 	d.RetryAfter = e.cfg.Tick
-	if cost == 0 {
+	switch {
+	case cost == 0:
 		d.OK, d.Source, d.Err = true, SourceLocal, ErrUnreachable
 		return d
-	}
-	if s.permits() {
-		e.fallOnPermits(a, &d, cost, now)
-		return d
-	}
-	switch s.Fallback {
-	case FallbackDeny:
+	case s.Fallback == FallbackAllow:
+		d.OK, d.Source, d.MaxExcess = true, SourceAllow, math.MaxInt64
+	case s.Fallback == FallbackWait || !e.started:
+		d.Source, d.Err = SourceDeny, ErrUndecided
+	case s.Fallback == FallbackDeny:
 		d.Source = SourceDeny
-		return d
-	case FallbackAllow:
-		d.OK, d.RetryAfter, d.Source, d.MaxExcess = true, 0, SourceAllow, math.MaxInt64
-		return d
+	case s.permits():
+		e.fallOnPermits(a, &d, cost, now)
+	default:
+		e.fallOnShare(a, &d, cost, now)
 	}
-	d.MaxExcess = e.worst(s)
-	k := e.weight(now)
-	if k == 0 || a.owner != nil && !e.silent(a.owner, now) {
-		// One answer is late, or this node has no share yet. The share is still lent: refuse, and soon look again.
-		return d
+	if d.OK {
+		d.RetryAfter = 0
 	}
-	f := &a.fallback
-	if f.active && e.lend[a.part].last > f.started {
-		*f = fallback{} // it was lent again meanwhile
-	}
-	// The share may need days for a cost that the key has room for, and the owner may be back in a moment.
-	defer func() { d.RetryAfter = min(d.RetryAfter, max(ownerBackIn, a.leastWait(cost, now))) }()
-	top := float64(wholeShare(s.Burst, k, e.rank(a.hash)))
-	if !f.active {
-		*f = fallback{active: true, started: now, at: max(now, e.lentUntil(a.part))}
-		if _, patience := s.patience(); a.limit.alg != nil { // so long the owner may begin windows with all shares
-			f.at = max(f.at, e.lentUntil(a.part)+patience)
-		}
-		if e.off&ruleWait != 0 {
-			f.at = now
-		}
-		if f.m = a.limit.newMeter(f.at, 0); f.m != nil {
-			f.m.Advance(e.wall(f.at), 1/float64(k), 0)
-		}
-		if s.Fallback == FallbackShare {
-			f.ahead = top
-			if a.heard {
-				f.ahead = math.Floor(max(0, a.known) / float64(k))
-			}
-			f.ahead = max(0, f.ahead+float64(min(0, a.left()))) // less what is owed already
-		}
-	}
-	if f.m != nil {
-		e.fallOnMeter(a, f, &d, cost, now)
-		return d
-	}
-	rate := a.limit.perNs / float64(k)
-	if now > f.at {
-		f.own = min(top, f.own+float64(now-f.at)*rate)
-		f.at = now
-	}
-	c := float64(cost)
-	switch {
-	case f.own >= c:
-		f.own -= c
-		d.OK = true
-	case f.ahead >= c:
-		f.ahead -= c
+	if d.OK && (d.Source == SourceShare || s.permits()) {
 		a.gain(-cost)
 		e.activate(a)
-		d.OK, d.Source = true, SourceAhead
-	}
-	d.Remaining = int64(math.Floor(max(f.own, f.ahead)))
-	d.ResetAfter = time.Duration(min((top-f.own)/rate, math.MaxInt64/2)) + time.Duration(f.at-now)
-	switch {
-	case d.OK:
-		d.RetryAfter = 0
-	case c > top: // more than the share can ever cover: when the silent members no longer count
-		if d.RetryAfter = e.grace(); d.RetryAfter < 0 {
-			d.RetryAfter = bucket.Never
-		}
-	default:
-		d.RetryAfter = time.Duration(min(math.Ceil((c-f.own)/rate), math.MaxInt64/2)) + time.Duration(f.at-now)
 	}
 	return d
 }
 
-// ownerBackIn is the wait that a denial names if only the silence of the owner stands in the way.
-const ownerBackIn = time.Second
+// sharers is the number of nodes among which the fallback divides a limit.
+func (e *Engine) sharers(now int64) int {
+	k := e.k
+	if !e.listed(e.status.Table) {
+		k++
+	}
+	if k == 2 && e.withoutLease(now) >= pairPatience && e.off&rulePair == 0 {
+		return 1
+	}
+	return k
+}
+
+// fallOnShare decides from the node's own bucket. A request that is too dear for that bucket passes if it is the
+// first one and the key had room for it, or if the bucket is full. The bucket is in debt then.
+func (e *Engine) fallOnShare(a *account, d *Decision, cost, now int64) {
+	d.MaxExcess += a.limit.spec.Burst
+	if wait := a.leastWait(cost, now); wait > 0 {
+		d.RetryAfter = wait
+		return
+	}
+	f, c := e.fallbackOf(a, now), float64(cost)
+	if f == nil || e.off&ruleShare != 0 {
+		return
+	}
+	if d.OK = c <= max(f.share.Free(), f.first) || f.share.Fresh(); d.OK {
+		f.first = 0
+		f.share.Use(c, 0)
+		f.owed.Use(max(0, c-float64(max(0, a.left()))), 0)
+		if q, ok := f.share.(bucket.Delayer); ok {
+			d.Delay = q.Delay()
+		}
+	} else {
+		d.RetryAfter = max(1, min(f.share.Wait(c), f.share.Reset(), ownerBackIn))
+	}
+	d.Remaining, d.ResetAfter = int64(max(0, f.share.Free())), f.share.Reset()
+}
+
+// fallbackOf brings the account's fallback to now, and makes it if there is none. Nil: the limit has no meter.
+func (e *Engine) fallbackOf(a *account, now int64) *fallback {
+	alg, k, wall := a.limit.algorithm(), e.sharers(now), e.wall(now)
+	if alg == nil {
+		return nil
+	}
+	f := a.fallback
+	if f == nil {
+		f = &fallback{owed: alg.New(), since: now}
+		f.owed.Advance(wall, 1, 0)
+		f.owed.Use(float64(max(0, -a.left())), 0)
+		a.fallback = f
+	}
+	f.owed.Advance(wall, 1, 0)
+	if f.share != nil && (k > 1 || f.k == 1) {
+		f.share.Advance(wall, 1/float64(k), 0)
+		return f
+	}
+	burst := float64(a.limit.spec.Burst)
+	f.share, f.k = alg.New(), k
+	f.first = a.lastBalance(alg, now) - min(float64(max(0, -a.left())), max(0, burst-f.owed.Free()))
+	if f.share.Advance(wall, 1/float64(k), 0); f.first < burst {
+		f.share.Use(max(0, f.share.Free()-max(0, f.first)/float64(k)), 0)
+	}
+	return f
+}
+
+// lastBalance is what the key had when its owner spoke last, with the refill since. Without news the key is full.
+func (a *account) lastBalance(alg *bucket.Algorithm, now int64) float64 {
+	l, at := a.limit, a.moment.Load()
+	if !a.heard || l.alg != nil && now-at >= a.waits.reset && a.outAll == 0 {
+		return float64(l.spec.Burst)
+	}
+	m := alg.New()
+	m.Advance(l.e.wall(at), 1, 0)
+	m.Use(max(0, float64(l.spec.Burst)-a.knownFree()), 0)
+	m.Advance(l.e.wall(now), 1, 0)
+	return m.Free()
+}
+
+// knownFree is the balance that the owner told last, with the credit that may be unspent.
+func (a *account) knownFree() float64 {
+	free := a.known + float64(a.unspentOut())
+	if a.planned != nil {
+		free += float64(a.limit.spec.Burst - a.planned.spec.Burst)
+	}
+	return free
+}
+
+// unspentOut is the credit that was out when the owner spoke last, less what this node has spent of it since.
+func (a *account) unspentOut() int64 {
+	return max(0, a.outAll-max(0, min(a.counters().c, a.g-a.r)-a.ack.c))
+}
 
 // leastWait is how long a cost must wait even if the owner answers, by the balance that the owner told last.
 func (a *account) leastWait(cost, now int64) time.Duration {
-	short := float64(cost-min(0, a.left())-a.outAll) - a.known
+	short := float64(cost-min(0, a.left())) - a.knownFree()
 	if !a.heard || short <= 0 {
 		return 0
 	}
@@ -122,69 +160,53 @@ func (a *account) leastWait(cost, now int64) time.Duration {
 	return a.limit.fill(short) - age
 }
 
-// redefineFallback lets the share of a key go on under a definition that has changed, with what was used of it.
-func (a *account) redefineFallback() {
-	f, alg := &a.fallback, a.limit.alg
-	switch {
-	case !f.active:
-	case alg == nil && f.m != nil:
-		f.own, f.m = max(0, f.m.Free()), nil
-	case f.m != nil:
-		f.m = bucket.Resize(f.m, alg)
-	case alg != nil: // from here on the share counts as one that has just come
-		f.m = a.limit.newMeter(f.at, 0)
+// redefineFallback lets the fallback of a key go on under other amounts, with what was used.
+func (a *account) redefineFallback(convert func(bucket.Meter, *bucket.Algorithm) bucket.Meter) {
+	f, alg := a.fallback, a.limit.algorithm()
+	if f == nil || alg == nil {
+		a.fallback = nil
+		return
+	}
+	if f.owed = convert(f.owed, alg); f.share != nil {
+		f.share = convert(f.share, alg)
 	}
 }
 
-// fallOnMeter is the end of fall for other rules than one token bucket.
-func (e *Engine) fallOnMeter(a *account, f *fallback, d *Decision, cost, now int64) {
-	var early time.Duration // the loan has not run out yet
-	if now < f.at {
-		early = time.Duration(f.at - now)
-	} else {
-		f.m.Advance(e.wall(now), 1/float64(max(1, e.weight(now))), 0)
+// debt tells the owner how old the tokens are that a node let in by fallback.
+type debt struct {
+	age   int64   // of the first of them, ns; 0: there are none
+	fresh float64 // how many would not have refilled yet, even if nobody else had used the key
+	state []byte  // the same for each rate, as a meter, if the rule has several
+}
+
+func (a *account) debt(now int64) debt {
+	f := a.fallback
+	if f == nil || a.left() >= 0 {
+		return debt{}
 	}
-	c := float64(cost)
+	f.owed.Advance(a.limit.e.wall(now), 1, 0)
+	d := debt{age: max(1, now-f.since), fresh: bound(max(0, bucket.Taken(f.owed)))}
+	if r := a.limit.spec.Rule; r != nil && len(r.Rates) > 1 {
+		d.state = bucket.Coarse(f.owed, minState/18).State(nil)
+	}
+	return d
+}
+
+// charge takes n tokens that a node spent beyond its credit. What would have refilled by now is not charged.
+// Otherwise a user within the limit would pay for a long cut all at once, and be refused.
+func (l *ledger) charge(n float64, d debt, now int64) {
 	switch {
-	case early == 0 && f.m.Free() >= c:
-		f.m.Use(c, 0)
-		d.OK = true
-		if q, ok := f.m.(bucket.Delayer); ok {
-			d.Delay = q.Delay()
+	case d.age == 0 || l.limit.e.off&ruleRefilled != 0:
+	case l.m == nil:
+		unused := float64(max(0, l.fullAt-(now-d.age))) * l.limit.perNs // refill that a full pool may have lost
+		n = max(min(n, d.fresh), n-unused)
+	default:
+		if owed := l.limit.alg.New(); len(d.state) > 0 && owed.Load(d.state, l.limit.e.wall(now)) == nil {
+			bucket.UseOf(l.m, owed, max(0, d.fresh-n), l.outstanding())
+			l.spent += min(n, d.fresh)
+			return
 		}
-	case f.ahead >= c:
-		f.ahead -= c
-		a.gain(-cost)
-		e.activate(a)
-		d.OK, d.Source = true, SourceAhead
+		n = min(n, d.fresh)
 	}
-	d.Remaining = int64(math.Floor(max(0, f.m.Free(), f.ahead)))
-	d.ResetAfter, d.RetryAfter = later(f.m.Reset(), early), 0
-	if !d.OK {
-		d.RetryAfter = later(f.m.Wait(c), early)
-	}
-}
-
-// later is a wait that begins only after another one.
-func later(d, after time.Duration) time.Duration {
-	if d > bucket.Never-after {
-		return bucket.Never
-	}
-	return d + after
-}
-
-func (e *Engine) grace() time.Duration {
-	if e.view.Grace != 0 {
-		return e.view.Grace
-	}
-	return e.cfg.Grace
-}
-
-// worst is the largest excess that a limit allows under one fault, in tokens.
-func (e *Engine) worst(s *Spec) int64 {
-	x := int64(s.Overshoot * float64(s.Burst))
-	if s.Fallback == FallbackShare {
-		x += s.Burst
-	}
-	return x
+	l.spend(n)
 }

@@ -14,6 +14,8 @@ const (
 	faultOneWay    = 'a' // some links are cut in one direction; gossip finds a way round, views stay
 	faultPause     = 's' // a process is stopped, perhaps for so long that it is declared dead
 	faultCrash     = 'c'
+	faultHost      = 'h' // a host dies: nobody gets proof
+	faultBridge    = 'b' // two members do not hear each other, but all others hear both
 	faultRestart   = 'r' // under its old name, at once or a little later
 	faultLeave     = 'l' // in good order
 	faultJoin      = 'j'
@@ -46,7 +48,6 @@ func (w *world) detect() {
 				o := w.nodes[i]
 				if i != n.id && (!o.alive || o.paused || w.cut[[2]int{i, n.id}] && w.cut[[2]int{n.id, i}]) {
 					delete(n.view, i)
-					n.failed[i] = n.clock()
 				}
 			}
 			n.push()
@@ -58,14 +59,12 @@ func (w *world) detect() {
 func (w *world) meet(id int) {
 	w.gossip(id, sec/2, func(n *simNode) {
 		if w.nodes[id].alive {
-			n.view[id] = true
-			delete(n.failed, id)
+			n.view[id] = w.nodes[id].process
 		}
 		if n.id == id {
 			for _, o := range w.nodes {
 				if o.alive && !o.paused {
-					n.view[o.id] = true
-					delete(n.failed, o.id)
+					n.view[o.id] = o.process
 				}
 			}
 		}
@@ -115,7 +114,7 @@ func (w *world) strike(kind rune, n int) {
 				}
 			}
 		}
-		w.after(8*sec, func() { clear(w.cut) })
+		w.after(8*sec, w.heal)
 	case faultPause:
 		if !x.alive {
 			return
@@ -126,8 +125,13 @@ func (w *world) strike(kind rune, n int) {
 			x.paused = false
 			w.after(100*ms, func() { w.meet(x.id) })
 		})
-	case faultCrash:
+	case faultBridge:
+		o := (x.id + 1 + w.rng.IntN(n-1)) % n
+		w.cut[[2]int{x.id, o}], w.cut[[2]int{o, x.id}] = true, true
+		w.after(8*sec, w.heal)
+	case faultCrash, faultHost:
 		x.kill()
+		x.hostDown = kind == faultHost
 		w.detect()
 	case faultRestart:
 		x.kill()
@@ -143,9 +147,8 @@ func (w *world) strike(kind rune, n int) {
 		w.after(w.uniform(200*ms), func() { w.split(n+1, 8*sec) })
 	case faultRumour:
 		w.gossip(x.id, 100*ms, func(o *simNode) {
-			if o != x && o.view[x.id] {
+			if o != x && o.view[x.id] != 0 {
 				delete(o.view, x.id)
-				o.failed[x.id] = o.clock()
 			}
 		})
 		w.after(2*sec, func() { w.meet(x.id) })
@@ -167,14 +170,17 @@ func (w *world) split(n int, d int64) {
 		}
 	}
 	w.detect()
-	w.after(d, func() {
-		clear(w.cut)
-		for i, o := range w.nodes {
-			if o.alive {
-				w.meet(i)
-			}
+	w.after(d, w.heal)
+}
+
+// heal ends all cuts.
+func (w *world) heal() {
+	clear(w.cut)
+	for i, o := range w.nodes {
+		if o.alive {
+			w.meet(i)
 		}
-	})
+	}
 }
 
 func (n *simNode) kill() {
@@ -193,14 +199,9 @@ func (w *world) revive(x *simNode) {
 		if !o.alive || o == x || w.cut[[2]int{o.id, x.id}] || w.cut[[2]int{x.id, o.id}] {
 			continue
 		}
-		x.view[o.id] = true // and what it knows of others, as members tell each other
-		for i := range o.view {
-			x.view[i] = true
-		}
-		for i, at := range o.failed {
-			if i != x.id {
-				x.failed[i] = x.clock() - (o.clock() - at)
-			}
+		x.view[o.id] = o.process // and what it knows of others, as members tell each other
+		for i, process := range o.view {
+			x.view[i] = cmp.Or(x.view[i], process)
 		}
 	}
 	w.detect()
@@ -221,21 +222,20 @@ func (w *world) leave(x *simNode, then func()) {
 		if x.life != life || !x.alive {
 			return
 		}
-		if x.e.Handing() > 0 && tries > 0 {
+		if !x.e.Left() && tries > 0 {
 			w.after(10*ms, func() { wait(tries - 1) })
 			return
 		}
 		w.gossip(x.id, 400*ms, func(n *simNode) {
 			if n.id != x.id {
 				delete(n.view, x.id)
-				delete(n.failed, x.id)
 			}
 		})
 		w.after(600*ms, func() {
 			if x.life == life {
 				x.kill()
 				for _, n := range w.alive() { // a node that joined meanwhile is told of the leave by the others
-					if n.view[x.id] && !n.paused && len(w.cut) == 0 {
+					if n.view[x.id] != 0 && !n.paused && len(w.cut) == 0 {
 						delete(n.view, x.id)
 						n.push()
 					}
@@ -246,7 +246,7 @@ func (w *world) leave(x *simNode, then func()) {
 			}
 		})
 	}
-	wait(100)
+	wait(400)
 }
 
 // roll restarts one member after the other, each when the one before has settled.

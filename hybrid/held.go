@@ -11,7 +11,7 @@ import (
 // what it holds at most when it is silent. It ends when the lender is gone, or has not been heard for as long as a permit can live.
 //
 // A generation begins with C = what is held. A ledger of permits is not handed over, nor kept by the heir: the new owner
-// learns from the holders what is held, and grants nothing before every member has lent to it, which they do once it knows.
+// learns from the holders what is held, and grants nothing before every node has said that all its permits are reported.
 
 // permits says that the limit counts what is held at once.
 func (s *Spec) permits() bool { return s.Rule != nil && s.Rule.Algorithm == "concurrency" }
@@ -24,23 +24,53 @@ func (a *account) carriesPermits() bool {
 	return a.limit.spec.permits() && !a.limit.gone.Load() && (a.left() != 0 || a.holds() > 0)
 }
 
-// unconfirmed says that the owner may not know yet, in the epoch in which this node would lend to it, what the account holds.
+// unconfirmed says that the owner may not know yet, in its present epoch, what the account holds.
 func (a *account) unconfirmed() bool {
 	return a.carriesPermits() && (a.left() < 0 || a.owner != nil && a.confirmed < a.owner.stamp.epoch)
 }
 
-// unconfirmedParts are the partitions that must not be lent yet: their owner would take what is held here for free.
-func (e *Engine) unconfirmedParts() bits {
-	var b bits
+// unconfirmedParts are the partitions whose owners do not know yet of all permits that this node holds.
+func (e *Engine) unconfirmedParts() (b bits) {
+	if e.permitLimits == 0 {
+		return nil
+	}
 	for _, a := range e.active {
 		if a.owner != e.self && a.unconfirmed() {
 			if b == nil {
-				b = newBits(len(e.lend))
+				b = newBits(len(e.parts))
 			}
 			b.set(a.part)
 		}
 	}
 	return b
+}
+
+// reportedTo returns the partitions in which a peer knows of all permits that this node holds.
+func (e *Engine) reportedTo(p *peer, unconfirmed bits) bits {
+	b := newBits(len(e.parts))
+	for i, owner := range e.owner {
+		if (owner == p || owner == nil) && !unconfirmed.has(i) {
+			b.set(i)
+		}
+	}
+	return b
+}
+
+// reportHeld tells a peer that may have new partitions which permits this node holds, without waiting for the tick.
+func (e *Engine) reportHeld(p *peer, now int64) {
+	for i := 0; i < len(e.active) && e.permitLimits > 0; i++ {
+		if a := e.active[i]; a.owner == p && a.unconfirmed() {
+			p.reports = append(p.reports, a.report(now))
+		}
+	}
+	e.sayReported(p, now)
+}
+
+func (e *Engine) sayReported(p *peer, now int64) {
+	unconfirmed := e.unconfirmedParts()
+	p.awaitsHeld = unconfirmed != nil
+	m := &message{reported: e.reportedTo(p, unconfirmed)}
+	e.pack(p, m, e.cfg.MaxMessage-100-len(m.reported), now)
 }
 
 // renewHeld is renew for permits: credit is given up, what is held goes along.
@@ -85,7 +115,7 @@ func (l *ledger) drop(gone func(*entry) bool) bool {
 func (l *ledger) expireHeld(now int64) {
 	e := l.limit.e
 	l.drop(func(x *entry) bool {
-		return x.lender != e.cfg.Node && now-x.seen > int64(l.limit.spec.TTL)+e.lease()
+		return x.lender != e.cfg.Node && now-x.seen > int64(l.limit.spec.TTL)+e.creditTTL()
 	})
 }
 
@@ -96,7 +126,7 @@ func (e *Engine) dropHeld(p *partition, now int64, gone func(*entry) bool) {
 	}
 	for _, x := range p.ledgers {
 		if x.isPermits() && x.drop(gone) {
-			p.refill(x, now)
+			x.refill(now)
 			e.tell(p, x)
 		}
 	}
@@ -115,29 +145,14 @@ func (e *Engine) membersGone(now int64) {
 	}
 }
 
-// awaitLoans notes who must have lent a partition to this node before it grants permits of it: all who may hold some.
-func (e *Engine) awaitLoans(p *partition) {
+// awaitHolders notes who must report before this node grants permits of a partition: all who may hold some.
+func (e *Engine) awaitHolders(p *partition) {
+	p.unheard = map[string]bool{}
 	for _, o := range e.peers {
 		if o.present && o != e.self {
-			p.await(o.name)
+			p.unheard[o.name] = true
 		}
 	}
-}
-
-// awaitNew is for a member that comes into view while this node has just taken partitions over: it may have been a member for others.
-func (e *Engine) awaitNew(name string, now int64) {
-	for _, p := range e.parts {
-		if p.owned && now < p.takenAt+e.settle() {
-			p.await(name)
-		}
-	}
-}
-
-func (p *partition) await(lender string) {
-	if p.unheard == nil {
-		p.unheard = map[string]bool{}
-	}
-	p.unheard[lender] = true
 }
 
 // knowsHeld says that the owner has been told of all permits that members hold of a partition's keys.
@@ -150,11 +165,17 @@ func (e *Engine) knowsHeld(p *partition) bool {
 	return len(p.unheard) == 0
 }
 
-// toldHeld is called when a lender lends a partition, in its present life: all that it holds has been reported, and what it does
-// not report it does not hold any more.
-func (e *Engine) toldHeld(p *partition, lender string, inc uint64, now int64) {
-	delete(p.unheard, lender)
-	e.dropHeld(p, now, func(x *entry) bool { return x.lender == lender && x.inc != inc })
+// toldHeld takes in that a peer has reported all its permits of some partitions. It no longer holds any others.
+func (e *Engine) toldHeld(from *peer, m *message, now int64) {
+	if m.reported == nil || m.echo.inc != e.inc {
+		return
+	}
+	for i, p := range e.parts {
+		if len(p.unheard) > 0 && m.reported.has(i) && m.echo.epoch >= p.epoch && p.unheard[from.name] {
+			delete(p.unheard, from.name)
+			e.dropHeld(p, now, func(x *entry) bool { return x.lender == from.name && x.inc != from.inc })
+		}
+	}
 }
 
 // sayHeld tells this node, as the owner of a key, what it holds itself, before it grants anything.
@@ -166,34 +187,23 @@ func (e *Engine) sayHeld(now int64) {
 	}
 }
 
-// fallOnPermits is fallback for permits. With share, of its own share, rounded down, a node may hold what it does not hold already, once the
-// share is no longer lent; but others may hold by then what was granted out of it, and permits do not age: that is the excess of share. So with
-// wait nothing is granted. The owner is told when it answers again: before the share is lent to it.
+// fallOnPermits is FallbackShare for permits. A node may hold a K-th of them, rounded up, unless it knows that none is
+// free. Others may hold all permits meanwhile: that is the excess.
 func (e *Engine) fallOnPermits(a *account, d *Decision, cost, now int64) {
-	s := &a.limit.spec
-	d.MaxExcess, d.OK = 0, false
-	switch k := e.weight(now); {
-	case s.Fallback == FallbackDeny:
-		d.Source = SourceDeny
-	case s.Fallback == FallbackAllow:
-		d.Source, d.OK, d.MaxExcess = SourceAllow, true, s.Burst
-	case s.Fallback == FallbackShare && k > 0 && (a.owner == nil || e.silent(a.owner, now)) && now >= e.lentUntil(a.part):
-		free := s.Burst/int64(k) - a.holds()
-		if d.OK = cost <= free; d.OK {
-			free -= cost
-		}
-		d.Remaining = max(0, free)
+	k, most := int64(e.sharers(now)), a.limit.spec.Burst
+	free := (most+k-1)/k - a.holds()
+	if a.heard && now < a.moment.Load()+int64(a.limit.spec.TTL) {
+		free = min(free, most-a.othersHold-a.holds())
 	}
-	if d.OK {
-		a.gain(-cost)
-		e.activate(a)
-		d.RetryAfter = 0
+	if d.OK = cost <= free; d.OK {
+		free -= cost
 	}
+	d.Remaining, d.MaxExcess = max(0, free), most
 }
 
 // renewable is until when a permit of the key may be renewed: its owner, if it hears no more, forgets it soon after.
 func (a *account) renewable(e *Engine, now int64) int64 {
-	if a.owner == e.self {
+	if a.owner == e.self && e.leased(now) {
 		return now + int64(a.limit.spec.TTL)
 	}
 	return a.answered + int64(a.limit.spec.TTL) + e.ttl

@@ -4,11 +4,10 @@ package hybrid
 // owner is told that it is credit still, so that giving it back says nothing that has to be unsaid. It is only as good as
 // the credit it came from: when that is void, so is the hold. Fields are under the engine's lock.
 type hold struct {
-	a     *account // nil: nothing is held
-	cost  int64
-	gen   uint64 // generation that the credit belongs to
-	kind  Source // SourceLocal: credit that was here; SourceOwner: credit asked for; else by fallback
-	since int64  // when that fallback began
+	a    *account // nil: nothing is held
+	cost int64
+	gen  uint64 // generation that the credit belongs to
+	kind Source // SourceLocal: credit that was here; SourceOwner: credit asked for; else by fallback
 }
 
 // setAside turns credit that was just spent into a hold.
@@ -24,7 +23,7 @@ func (a *account) release() {
 	a.held, a.recalled = 0, false
 }
 
-// fallInto is fall for a waiter: with h, what is taken can be given back. Spending ahead is credit below zero, held: the owner
+// fallInto is fall for a waiter: with h, what is taken can be given back. What share lets in is credit below zero, held: the owner
 // hears of it when it has been used.
 func (e *Engine) fallInto(a *account, cost int64, h *hold, now int64) Decision {
 	d := e.fall(a, cost, now)
@@ -32,7 +31,7 @@ func (e *Engine) fallInto(a *account, cost int64, h *hold, now int64) Decision {
 		a.usedByFallback(d.OK, d.Source, cost)
 		return d
 	}
-	if *h = (hold{a: a, cost: cost, gen: a.gen, kind: d.Source, since: a.fallback.started}); d.Source == SourceAhead {
+	if *h = (hold{a: a, cost: cost, gen: a.gen, kind: d.Source}); d.Source == SourceShare {
 		a.held += cost
 	}
 	return d
@@ -48,24 +47,16 @@ func (e *Engine) stands(h *hold, now int64) bool {
 	case SourceAllow:
 		return true
 	case SourceShare:
-		return e.sameFallback(a, h)
-	case SourceAhead:
 		return a.gen == h.gen
 	}
-	return a.gen == h.gen && (a.owner == e.self || now < a.until)
-}
-
-// sameFallback says that the fallback which a hold took from goes on: the share was not lent since.
-func (e *Engine) sameFallback(a *account, h *hold) bool {
-	f := &a.fallback
-	return f.active && f.started == h.since && e.lend[a.part].last <= f.started
+	return a.gen == h.gen && (a.owner == e.self && e.leased(now) || now < a.until)
 }
 
 // commit spends what is held; stands has just said that it may be.
 func (e *Engine) commit(h *hold, now int64) {
 	a := h.a
 	h.a = nil
-	if h.kind == SourceAllow || h.kind == SourceShare {
+	if h.kind == SourceAllow {
 		a.usedByFallback(true, h.kind, h.cost)
 		return
 	}
@@ -90,9 +81,6 @@ func (e *Engine) cancel(h *hold, d *Decision, now int64) {
 	switch {
 	case a == nil || h.kind == SourceAllow:
 		return
-	case h.kind == SourceShare:
-		e.unfall(a, h, d, now)
-		return
 	case a.gen != h.gen:
 		return // void, and with it the hold
 	case a.limit.gone.Load() || e.closed.Load():
@@ -102,8 +90,8 @@ func (e *Engine) cancel(h *hold, d *Decision, now int64) {
 	wanted := a.recalled
 	a.drop(h.cost)
 	a.gain(h.cost)
-	if h.kind == SourceAhead {
-		e.unfall(a, h, d, now)
+	if h.kind == SourceShare {
+		a.unfall(h.cost, d)
 		return
 	}
 	*d = a.decision(true, h.kind, now)
@@ -112,21 +100,13 @@ func (e *Engine) cancel(h *hold, d *Decision, now int64) {
 	}
 }
 
-// unfall gives back what fall took.
-func (e *Engine) unfall(a *account, h *hold, d *Decision, now int64) {
-	k := e.weight(now)
-	if !e.sameFallback(a, h) || k == 0 {
-		return
+// unfall gives back what fallOnShare took.
+func (a *account) unfall(cost int64, d *Decision) {
+	if f := a.fallback; f != nil && f.share != nil {
+		f.share.Return(float64(cost), 0)
+		f.owed.Return(float64(cost), 0)
+		d.Remaining = int64(max(0, f.share.Free()))
 	}
-	top := float64(wholeShare(a.limit.spec.Burst, k, e.rank(a.hash)))
-	if f := &a.fallback; h.kind == SourceShare && f.m != nil {
-		f.m.Return(float64(h.cost), 0)
-	} else if h.kind == SourceShare {
-		f.own = min(top, f.own+float64(h.cost))
-	} else {
-		f.ahead += float64(h.cost)
-	}
-	d.Remaining += h.cost
 }
 
 // handBack returns credit to the owner that was asked for in vain, or called back meanwhile: others may want it, and were

@@ -2,6 +2,8 @@ package hybrid
 
 import (
 	"math"
+	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 )
@@ -10,34 +12,26 @@ import (
 //
 // The pool is kept as tokens in a float64 together with the time it was exact at. Grants,
 // charges and returns change it by whole tokens, which are exact below 2^53, and the time
-// only moves when the pool is clamped or the shares change, so rounding does not add up:
+// only moves when the pool is clamped, so rounding does not add up:
 // refilling from the same moment is one multiplication, whenever it is asked for.
 //
-// Invariant: pool + sum(G-C-R) <= cap.
+// Invariant: pool + sum(G-C-R) <= burst.
 type ledger struct {
 	limit *Limit
 	key   string
-	hash  uint64
-	blind int64 // own clock: until then it may lack what nobody used, since its owner began without knowing
 
-	m          bucket.Meter // instead of pool and cap, where the rule is another than a token bucket
+	m          bucket.Meter // instead of pool, where the rule is another than a token bucket
 	spent      float64      // granted and charged in the partition's present history
 	usedBefore float64      // when that history began: refunds can lower spent by as much
-	pool, cap  float64
-	at         int64   // own clock: the time at which pool and cap are meant
-	era        uint64  // the partition's era that `at` lies in
-	start      float64 // tokens that the shares bring along, all together
-	arrived    float64 // the weight of the shares that have brought their part of start, 0 to 1
+	pool       float64
+	at         int64   // own clock: the time at which pool is meant
+	fullAt     int64   // own clock: when the pool was last full
 	saved      float64 // tokens that count as used because a snapshot said so
-	recorded   bool    // with m: a snapshot said something of it
 	carried    bool    // another owner handed it over
-	full       float64
-	fullEra    uint64 // era that full was computed for, plus one
 
 	entries   []*entry // by lender; few
 	held      float64  // credit that a former owner had granted, counted for one TTL
 	heldUntil int64
-	granted   bool // since this owner took the key over
 
 	size int64 // bytes that are counted for it; 0: it is not stored
 
@@ -88,10 +82,10 @@ func (l *ledger) outstanding() float64 {
 
 // refill moves the ledger to now. Credit whose lease ended meanwhile is written off at the very
 // moment it ended: it counts as consumed then, and only from then on the pool refills in its place.
-func (p *partition) refill(l *ledger, now int64) {
+func (l *ledger) refill(now int64) {
 	if l.isPermits() { // what is out may be held: it is not written off
 		l.expireHeld(now)
-		p.advance(l, now)
+		l.advance(now)
 		return
 	}
 	for {
@@ -105,7 +99,7 @@ func (p *partition) refill(l *ledger, now int64) {
 				end, x, held = y.until, y, false
 			}
 		}
-		p.advance(l, end)
+		l.advance(end)
 		switch {
 		case x != nil:
 			x.void = true
@@ -117,85 +111,31 @@ func (p *partition) refill(l *ledger, now int64) {
 	}
 }
 
-// advance refills to end, era by era.
-func (p *partition) advance(l *ledger, end int64) {
+// advance refills to end. While the pool is not full its moment stays, so each refill starts from the same exact value.
+func (l *ledger) advance(end int64) {
 	if l.m != nil {
-		p.advanceMeter(l, end)
-		return
-	}
-	out := l.outstanding()
-	for i := p.index(l.era); ; i++ {
-		l.era = p.first + uint64(i)
-		era := p.eras[i].of(l.limit)
-		if w := l.arrive(era.fraction); w > 0 {
-			l.pool += l.start * w // the cap follows with the fraction
-			if whole := math.Round(l.pool); math.Abs(l.pool-whole) < 1e-9 {
-				l.pool = whole // three thirds are all
-			}
-		}
-		if i == len(p.eras)-1 || p.eras[i+1].from > end {
-			l.step(era, end, out, false)
-			return
-		}
-		l.step(era, p.eras[i+1].from, out, true)
+		l.m.Advance(l.limit.e.wall(end), 1, l.outstanding())
+	} else if room, level := l.burst()-l.outstanding(), l.level(end); level >= room {
+		l.pool, l.at, l.fullAt = max(room, min(level, 0)), max(l.at, end), max(l.at, end)
 	}
 }
 
-// arrive returns the weight of the shares that bring their part of start now. Each part is brought once.
-func (l *ledger) arrive(fraction float64) float64 {
-	if l.start == 0 || fraction <= l.arrived {
-		return 0
-	}
-	w := fraction - l.arrived
-	l.arrived = fraction
-	return w
-}
+func (l *ledger) burst() float64 { return float64(l.limit.spec.Burst) }
 
-// step refills to end within one era, in which the part of the limit that the owner may use is fixed.
-func (l *ledger) step(e *era, end int64, out float64, over bool) {
-	d := float64(max(0, end-l.at))
-	rate := l.limit.perNs
-	full := l.fullIn(e)
-	// Shares that left started empty elsewhere and refill no faster than this.
-	top := max(full, l.cap-d*rate*(1-e.fraction))
-	room := top - out
-	gain := d * rate * e.fraction
-	switch {
-	case l.pool+gain >= room:
-		l.pool = max(room, min(l.pool+gain, 0))
-	case !over && top == l.cap:
-		// Not clamped, and the era goes on. The moment stays where it is: the next
-		// refill starts from the same exact value.
-		return
-	default:
-		l.pool += gain
-	}
-	l.cap, l.at = top, max(l.at, end)
-}
-
-// level is the pool at now; refill(l, now) has just been called.
-func (p *partition) level(l *ledger, now int64) float64 {
+// level is the pool at now; refill has just been called.
+func (l *ledger) level(now int64) float64 {
 	if l.m != nil {
 		return l.m.Free()
 	}
-	return l.pool + float64(max(0, now-l.at))*l.limit.perNs*p.fraction(l.limit)
+	return l.pool + float64(max(0, now-l.at))*l.limit.perNs
 }
 
 // isFull says that the ledger holds nothing that a new one would not: no credit, no debt, a full pool.
-func (p *partition) isFull(l *ledger, now int64) bool {
+func (l *ledger) isFull(now int64) bool {
 	if l.m != nil {
-		return l.m.Fresh() && l.outstanding() == 0 && p.era().of(l.limit).whole
+		return l.m.Fresh() && l.outstanding() == 0
 	}
-	return l.outstanding() == 0 && p.level(l, now) >= l.cap && l.cap >= float64(l.limit.spec.Burst)
-}
-
-// fullIn is the pool's cap when the shares of the era have been held for long: whole tokens.
-func (l *ledger) fullIn(e *era) float64 {
-	if l.fullEra == e.id+1 {
-		return l.full
-	}
-	l.full, l.fullEra = e.tokens(l.limit, l.hash), e.id+1
-	return l.full
+	return l.outstanding() == 0 && l.level(now) >= l.burst()
 }
 
 // quietSince is when a lender last said something of the key.
@@ -227,7 +167,7 @@ func (l *ledger) returned(lender string, inc, gen uint64) int64 {
 // settleReport takes a report's counters into the ledger: returns and refunds fill the pool, consumption
 // ends credit, and consumption beyond credit is charged. It returns nil for a report that must
 // not be believed: of a generation that was written off, is older, or was granted by another owner.
-func (e *Engine) settleReport(p *partition, l *ledger, from string, inc uint64, m *report, now int64) *entry {
+func (e *Engine) settleReport(l *ledger, from string, inc uint64, m *report, now int64) *entry {
 	x := l.find(from)
 	if x == nil || x.inc != inc || x.gen != m.gen {
 		if m.g > 0 || x != nil && x.inc == inc && x.gen > m.gen {
@@ -275,12 +215,12 @@ func (e *Engine) settleReport(p *partition, l *ledger, from string, inc uint64, 
 	}
 	if over := x.c + x.r - x.g; over > 0 {
 		x.g += over
-		l.spend(float64(over))
+		l.charge(float64(over), m.debt, now)
 		e.stats.debt.Add(uint64(over))
 	}
 	l.recount()
-	p.clamp(l, now)
-	x.until = now + e.lease()
+	l.clamp(now)
+	x.until = now + e.creditTTL()
 	if from == e.cfg.Node {
 		// The owner's own account has no lease: it voids its credit only with the ledger, and says nothing while it is idle.
 		x.until = math.MaxInt64
@@ -292,22 +232,14 @@ func (e *Engine) settleReport(p *partition, l *ledger, from string, inc uint64, 
 }
 
 // clamp takes away what a refund filled the pool with above what it can hold.
-func (p *partition) clamp(l *ledger, now int64) {
+func (l *ledger) clamp(now int64) {
 	if l.m != nil {
 		return
 	}
-	gain := float64(max(0, now-l.at)) * l.limit.perNs * p.fraction(l.limit)
-	if room, level := l.cap-l.outstanding(), l.pool+gain; level > room {
+	gain := float64(max(0, now-l.at)) * l.limit.perNs
+	if room, level := l.burst()-l.outstanding(), l.pool+gain; level > room {
 		l.pool = max(room, min(level, 0)) - gain
 	}
-}
-
-// most is what the pool can hold of what the owner has now.
-func (p *partition) most(l *ledger) float64 {
-	if l.m != nil {
-		return float64(l.limit.spec.Burst) * p.fraction(l.limit)
-	}
-	return l.cap
 }
 
 // carry closes a generation, and returns what is left of its grants for next, the lender's present generation.
@@ -325,20 +257,25 @@ func (x *entry) carry(next *entry) (left int64, back float64) {
 }
 
 // unspent returns how much goes back to the pool of credit that was written off some time ago and was not spent.
-// The pool may have refilled in its place meanwhile, so this is for slow limits only.
+// The pool may have refilled in its place meanwhile, so this is for slow limits only, and for a short time.
 func (l *ledger) unspent(credit, ago int64) float64 {
+	const slow = 10 * time.Minute
+	s := &l.limit.spec
+	fast := func(r bucket.Rate) bool { return r.Per < slow }
 	switch {
-	case !l.limit.spec.slow() || ago > slowPatience:
+	case s.Fallback == FallbackWait || s.permits() || s.fill(l.burst()) < slow || ago > int64(slow/20):
 		return 0
-	case l.m != nil:
-		return float64(credit)
+	case l.m == nil:
+		return max(0, float64(credit)-float64(ago)*l.limit.perNs)
+	case slices.ContainsFunc(s.Rule.Rates[1:], fast):
+		return 0
 	}
-	return max(0, float64(credit)-float64(ago)*l.limit.perNs)
+	return float64(credit)
 }
 
-// lease is how long the owner keeps credit for a lender that is silent. The lender voids it within TTL, with the first tick after which the
+// creditTTL is how long the owner keeps credit for a lender that is silent. The lender voids it within TTL, with the first tick after which the
 // next one would be too late; and that tick may itself be late by half a TTL before the node finds that it was paused.
-func (e *Engine) lease() int64 { return e.ttl + e.ttl/2 }
+func (e *Engine) creditTTL() int64 { return e.ttl + e.ttl/2 }
 
 // wanted is a lender's demand in tokens per nanosecond, 0 once it has gone quiet.
 func (e *Engine) wanted(x *entry, now int64) float64 {
@@ -359,8 +296,8 @@ func (l *ledger) refuses(but *entry, now int64) bool {
 }
 
 // grantTo grants a lender what its requests wait for, if the pool has as much. In mode hybrid it adds spare credit.
-func (e *Engine) grantTo(p *partition, l *ledger, x *entry, m *report, now int64) {
-	level := p.level(l, now)
+func (e *Engine) grantTo(l *ledger, x *entry, m *report, now int64) {
+	level := l.level(now)
 	if level < 1 {
 		return
 	}
@@ -375,18 +312,17 @@ func (e *Engine) grantTo(p *partition, l *ledger, x *entry, m *report, now int64
 		}
 	}
 	waiting := max(0, float64(m.want-m.c-m.r))
-	need += max(0, e.spare(p, l, x, m, level-need, now)-max(0, float64(x.out())+need-waiting))
+	need += max(0, e.spare(l, x, m, level-need, now)-max(0, float64(x.out())+need-waiting))
 	if g := math.Floor(min(need, level)); g >= 1 {
 		x.g += int64(g)
 		l.spend(g)
-		l.granted = true
 	}
 }
 
 // spare is how much credit a lender may hold that no request waits for: what it uses in two ticks, or a little while
 // the pool is more than half full. It is at most what refills in a second, because credit is lost with a node that
 // dies. So a limit of 1000 a day gives none. A node that does not use the key gets none either.
-func (e *Engine) spare(p *partition, l *ledger, x *entry, m *report, level float64, now int64) float64 {
+func (e *Engine) spare(l *ledger, x *entry, m *report, level float64, now int64) float64 {
 	if l.limit.spec.Mode != Hybrid || m.want == 0 && x.used == 0 || now < l.recallUntil {
 		return 0
 	}
@@ -398,7 +334,7 @@ func (e *Engine) spare(p *partition, l *ledger, x *entry, m *report, level float
 		spare = min(mine*float64(2*e.tick), level*mine/all)
 	}
 	if !l.refuses(x, now) {
-		spare = max(spare, min(level-p.most(l)/2, max(1, float64(l.limit.spec.Burst)/float64(4*max(1, e.k)))))
+		spare = max(spare, min(level-l.burst()/2, max(1, float64(l.limit.spec.Burst)/float64(4*max(1, e.k)))))
 	}
 	return min(spare, l.limit.mostSpare())
 }

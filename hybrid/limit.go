@@ -31,6 +31,7 @@ type Limit struct {
 	quick     atomic.Pointer[quick]
 	buckets   *bucket.Table                      // alone and split: the bare bucket
 	alg       *bucket.Algorithm                  // nil: a token bucket; changed only with all of Engine.mu
+	plain     *bucket.Algorithm                  // see algorithm
 	meters    *atomic.Pointer[bucket.MeterTable] // alone and split, where it is another rule
 	split     atomic.Pointer[splitShare]
 	counts    [2][Sources]*xsync.Counter // decisions: denied, allowed; without those on credit
@@ -148,7 +149,6 @@ func (e *Engine) define(own compiled, plans map[string]compiled, parent *Limit, 
 		l.setQuick()
 		l.learned.Store(learned)
 		e.defined(l, now)
-		e.startNewEverywhere(l, now)
 		e.limits.Store(s.Name, l)
 		e.all = append(e.all, l)
 		if s.permits() {
@@ -193,20 +193,11 @@ func (e *Engine) redefine(l *Limit, own compiled, plans map[string]compiled, now
 			}
 		}
 	}
-	var unused []*partition // whose keys without a ledger are full in all plans
-	for _, p := range e.parts {
-		if p.owned {
-			e.settleShares(p, now)
-			if own.spec.Fallback == FallbackWait && p.told && p.keepBases(l, now) {
-				unused = append(unused, p)
-			}
-		}
-	}
-	each(func(p *partition, x *ledger) {
-		p.refill(x, now)
-		full := p.isFull(x, now)
-		x.pool, x.at, x.fullEra = p.level(x, now), now, 0
-		x.remeter(next[x.limit].alg, x.pool, p.fraction(x.limit), now)
+	each(func(_ *partition, x *ledger) {
+		x.refill(now)
+		full := x.isFull(now)
+		x.pool, x.at = x.level(now), now
+		x.remeter(next[x.limit].alg, x.pool, now)
 		if full { // like a key without a ledger
 			x.pool = float64(next[x.limit].spec.Burst)
 		}
@@ -217,26 +208,21 @@ func (e *Engine) redefine(l *Limit, own compiled, plans map[string]compiled, now
 	l.publish(all)
 	for _, v := range all {
 		if v.spec.Mode == Split && !e.alone() {
-			_, _ = v.makeSplit(now) // it is compiled already, so it succeeds
+			_, _ = v.makeSplit() // it is compiled already, so it succeeds
 		}
 	}
 	l.newTable(own.params, now)
 	each(func(p *partition, x *ledger) {
-		x.cap = x.fullIn(p.era().of(x.limit))
-		x.start = min(x.start, float64(x.limit.spec.Burst))
-		p.clamp(x, now)
-		if x.outstanding() > min(x.cap, x.limit.mostSpare()*float64(len(x.entries))) {
-			e.recallAll(p, x, "", now) // the holders may not have the new definition yet
+		x.clamp(now)
+		if x.outstanding() > min(x.burst(), x.limit.mostSpare()*float64(len(x.entries))) {
+			e.recallAll(x, "", now) // the holders may not have the new definition yet
 		}
 		e.tellOf(p, x, true)
 	})
-	for _, p := range unused {
-		e.startNew(p, l, now)
-	}
 	e.eachAccount(l, func(a *account) {
 		a.refusal.Store(nil)
 		a.waits = waits{}
-		a.redefineFallback()
+		a.redefineFallback(bucket.Resize)
 		a.r += a.drain() // the new definition may allow less than the node holds
 	})
 }
@@ -277,17 +263,10 @@ func (e *Engine) remove(l *Limit) {
 				p.notMissing(x)
 			}
 		}
-		for v := range p.bases {
-			if v.root == l {
-				delete(p.bases, v)
-			}
-		}
 	}
 	e.forgetRecords(name)
 	if !e.alone() && !l.learned.Load() {
-		if e.removed = append(e.removed, removedLimit{name, e.now()}); l.spec.Fallback == FallbackWait {
-			e.dropped[name] = true
-		}
+		e.removed = append(e.removed, removedLimit{name, e.now()})
 	}
 	e.eachAccount(l, func(a *account) { a.drain() })
 	l.forgetTables()
@@ -465,6 +444,11 @@ func (l *Limit) simple(s *Spec, cost int64) (d Decision, ok bool) {
 }
 
 func (l *Limit) count(s *Spec, key string, d Decision) Decision {
+	if d.Err == ErrUndecided {
+		if l.e.stats.undecided.Add(1); s.DryRun {
+			d.Err = nil
+		}
+	}
 	if d.Err != nil {
 		return d
 	}

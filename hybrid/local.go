@@ -4,17 +4,19 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // splitShare is a node's share of a limit in split mode: the rate over K, and the floor or the ceiling of the
-// burst over K, depending on the key. It is made anew when K changes.
+// burst over K, depending on the key. It is made anew for each member table.
 type splitShare struct {
 	k           int
-	ranked      bool // the members counted are known, and so is this node's rank among them
-	counted     []string
+	owners      uint32 // Engine.owners when it was made
+	members     []string
 	floor, ceil *bucket.Params
 	byRank      []*bucket.Algorithm // where the rule is not one token bucket
 }
@@ -80,14 +82,14 @@ func (l *Limit) onTableKey(o op, key string, n int64, how tableClaim) (bucket.Re
 	var sh *splitShare
 	rank := 0
 	if !l.e.alone() {
-		if sh = l.split.Load(); sh == nil || sh.k != int(l.e.splitK.Load()) {
+		if sh = l.split.Load(); sh == nil || sh.owners != l.e.owners.Load() {
 			var err error
-			if sh, err = l.newSplit(now); err != nil {
+			if sh, err = l.newSplit(); err != nil {
 				return bucket.Result{RetryAfter: l.e.cfg.Tick}, err
 			}
 		}
 		if sh.k > 1 {
-			rank = rankOf(sh.counted, l.e.cfg.Node, l.e.hash(l, key), sh.ranked)
+			rank = ring.Rank(sh.members, l.e.cfg.Node, l.e.hash(l, key))
 		}
 	} else {
 		sh = l.whole.Load()
@@ -167,17 +169,24 @@ func onMeters(t *bucket.MeterTable, o op, key string, a *bucket.Algorithm, now, 
 }
 
 // newSplit compiles the share for the present K.
-func (l *Limit) newSplit(now int64) (*splitShare, error) {
+func (l *Limit) newSplit() (*splitShare, error) {
 	l.e.mu.Lock()
 	defer l.e.mu.Unlock()
-	return l.makeSplit(now)
+	if l.e.status.Table == nil {
+		return nil, ErrUndecided
+	}
+	return l.makeSplit()
 }
 
 // makeSplit is newSplit for those who hold the lock.
-func (l *Limit) makeSplit(now int64) (*splitShare, error) {
+func (l *Limit) makeSplit() (*splitShare, error) {
 	e := l.e
-	s, k := l.spec, max(1, e.k)
-	sh := &splitShare{k: k, counted: e.counted.names, ranked: e.counted.print != 0}
+	sh := &splitShare{owners: e.owners.Load(), members: e.memberNames()}
+	if !slices.Contains(sh.members, e.cfg.Node) {
+		sh.members = append(sh.members, e.cfg.Node)
+	}
+	s, k := l.spec, len(sh.members)
+	sh.k = k
 	var err error
 	if l.alg != nil {
 		for rank := range k {
@@ -206,7 +215,6 @@ func (l *Limit) makeSplit(now int64) (*splitShare, error) {
 			sh.ceil = sh.ceil.KeepUsed()
 		}
 	}
-	e.splitK.Store(int64(k))
 	l.split.Store(sh)
 	return sh, nil
 }

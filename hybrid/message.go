@@ -16,21 +16,6 @@ type stamp struct {
 	at         int64 // ns
 }
 
-// former is a loan of some partitions to a former owner that may still be in use.
-type former struct {
-	inc, epoch uint64 // the former owner's incarnation, and the epoch of the last stamp it was lent under
-	left       int64  // ns until it has run out
-	parts      bits
-}
-
-// loan is what the sender lends to the receiver: its share of these partitions.
-type loan struct {
-	k       int    // the weight is 1/k; 0 lends nothing
-	counted uint64 // fingerprint of the members counted in k
-	parts   bits
-	formers []former
-}
-
 // report is the lender's side of one key, all counters cumulative within the generation.
 type report struct {
 	limit, plan, key string
@@ -40,6 +25,7 @@ type report struct {
 	denied           int64      // tokens refused locally since the last report
 	want             int64      // total G that would satisfy who waits; 0: nobody waits
 	least            int64      // smallest G of use to who waits first
+	debt             debt
 }
 
 // generation is the counters of one generation at one moment; number 0: none.
@@ -85,33 +71,32 @@ type grant struct {
 // copyOf is one ledger as an heir or a new owner keeps it.
 type copyOf struct {
 	part             int
-	limit, plan, key string // key "" with base: what a key has that no record names; with base key is the plan
-	base             bool
+	limit, plan, key string
 	full             bool          // nothing to remember
 	bal, cap         float64       // tokens
 	spent            float64       // what was spent in the sender's history, and has not refilled; negative: refunded
 	out              float64       // credit that is out
+	busy             int64         // ns since the pool was last full
 	saved            float64       // in a hand-off: see ledger
-	entries          []handedEntry // whose credit, in a hand-off
+	entries          []handedEntry // whose credit
 	state            []byte        // of the meter, where the rule is not one token bucket
 }
 
 // message is all that one engine says to another in one packet. Sections may be empty.
 type message struct {
-	stamp   stamp // the sender's
-	echo    stamp // the newest of the receiver's that the sender has seen
-	probe   bool  // answer at once
-	owns    bits  // partitions that the sender owns
-	k       int   // with owns: how many members the sender counts; 0: said between two ticks
-	loan    *loan
-	reports []report
-	re      int64 // the receiver's time of the packet that the grants answer; 0 for none
-	grants  []grant
-	seq     uint64 // of the standby records; 0 for none
-	standby []copyOf
-	whole   bits     // partitions whose standby the receiver has been told completely
-	acks    []uint64 // standby sequences that the sender has taken in
-	handed  []uint64 // hand-offs that the sender has taken in
+	stamp    stamp // the sender's
+	echo     stamp // the newest of the receiver's that the sender has seen
+	probe    bool  // answer at once
+	unleased bool  // the sender has had no lease for a while
+	reported bits  // partitions in which the receiver knows of all permits that the sender holds
+	reports  []report
+	re       int64 // the receiver's time of the packet that the grants answer; 0 for none
+	grants   []grant
+	seq      uint64 // of the standby records; 0 for none
+	standby  []copyOf
+	whole    bits     // partitions whose standby the receiver has been told completely
+	acks     []uint64 // standby sequences that the sender has taken in
+	handed   []uint64 // hand-offs that the sender has taken in
 }
 
 // bits is a set of partitions.
@@ -125,8 +110,8 @@ func (b bits) has(i int) bool { return i/8 < len(b) && b[i/8]&(1<<(i%8)) != 0 }
 // so that those who do not know them can take the rest. The records within sections have no room for more.
 const (
 	hasProbe = 1 << iota
-	hasOwns
-	hasLoan
+	hasUnleased
+	hasReported
 	hasReports
 	hasGrants
 	hasStandby
@@ -143,8 +128,8 @@ func (m *message) sections() (flags uint64) {
 		}
 	}
 	has(hasProbe, m.probe)
-	has(hasOwns, m.owns != nil)
-	has(hasLoan, m.loan != nil)
+	has(hasUnleased, m.unleased)
+	has(hasReported, m.reported != nil)
 	has(hasReports, len(m.reports) > 0)
 	has(hasGrants, len(m.grants) > 0 || m.re != 0)
 	has(hasStandby, m.seq != 0)
@@ -162,12 +147,8 @@ func (w *writer) message(m *message) {
 	i = putUint(b, i, flags)
 	i = putStamp(b, i, m.stamp)
 	w.buf = b[:putStamp(b, i, m.echo)]
-	if flags&hasOwns != 0 {
-		w.b(m.owns)
-		w.u(uint64(m.k))
-	}
-	if flags&hasLoan != 0 {
-		w.loan(m.loan)
+	if flags&hasReported != 0 {
+		w.b(m.reported)
 	}
 	if flags&hasReports != 0 {
 		w.list(len(m.reports))
@@ -210,21 +191,8 @@ func (w *writer) ids(ids []uint64) {
 	}
 }
 
-func (w *writer) loan(l *loan) {
-	w.u(uint64(l.k))
-	w.u(l.counted)
-	w.b(l.parts)
-	w.list(len(l.formers))
-	for _, f := range l.formers {
-		w.u(f.inc)
-		w.u(f.epoch)
-		w.i(f.left)
-		w.b(f.parts)
-	}
-}
-
 func (w *writer) report(r *report) {
-	b, i := w.room(3*maxLength + len(r.limit) + len(r.plan) + len(r.key) + 13*maxNumber)
+	b, i := w.room(3*maxLength + len(r.limit) + len(r.plan) + len(r.key) + 14*maxNumber)
 	i = putString(b, i, r.limit)
 	i = putString(b, i, r.plan)
 	i = putString(b, i, r.key)
@@ -239,7 +207,10 @@ func (w *writer) report(r *report) {
 	if i = putUint(b, i, r.was.number); r.was.number != 0 {
 		i = putCounters(b, i, &r.was)
 	}
-	w.buf = b[:i]
+	if w.buf = b[:putInt(b, i, r.debt.age)]; r.debt.age != 0 {
+		w.f(r.debt.fresh)
+		w.b(r.debt.state)
+	}
 }
 
 func putCounters(b []byte, i int, g *generation) int {
@@ -283,13 +254,10 @@ func (w *writer) copies(cs []copyOf) {
 
 func (w *writer) copyOf(c *copyOf) {
 	var flags uint64
-	if c.base {
+	if c.full {
 		flags |= 1
 	}
-	if c.full {
-		flags |= 2
-	}
-	b, i := w.room(5*maxLength + len(c.limit) + len(c.plan) + len(c.key) + len(c.state) + 6*maxNumber)
+	b, i := w.room(5*maxLength + len(c.limit) + len(c.plan) + len(c.key) + len(c.state) + 7*maxNumber)
 	i = putUint(b, i, uint64(c.part))
 	i = putString(b, i, c.limit)
 	i = putString(b, i, c.plan)
@@ -299,6 +267,7 @@ func (w *writer) copyOf(c *copyOf) {
 	i = putFloat(b, i, c.spent)
 	i = putFloat(b, i, c.cap)
 	i = putFloat(b, i, c.out)
+	i = putInt(b, i, c.busy)
 	i = putBytes(b, i, c.state)
 	w.buf = b[:putList(b, i, len(c.entries))]
 	for j := range c.entries {

@@ -8,7 +8,7 @@ import (
 )
 
 // Where a limit's rule is not one token bucket, the ledger of a key holds a bucket.Meter instead of a pool in tokens. The
-// rest of the protocol is the same: shares, loans, credit, generations. What differs is how time gives tokens back, and that a denial
+// rest of the protocol is the same: leases, credit, generations. What differs is how time gives tokens back, and that a denial
 // cannot be continued by rate and balance: the owner says how long to wait.
 
 // wall is the engine's clock as Unix time, from which windows are counted: the wall clock as it was when the process started, or
@@ -28,9 +28,7 @@ func (s *Spec) compile() (*bucket.Algorithm, error) {
 		return nil, nil
 	}
 	r := *s.Rule
-	// What is cut off from a share with fallback wait must never be more than the whole.
-	// Of permits it is: there a node that is cut off rounds its share down, so that all of them make no more than the whole.
-	r.RoundUp = s.Fallback != FallbackWait || s.permits()
+	r.RoundUp = true // so that the bucket of the fallback holds at least one token
 	return bucket.Compile(r)
 }
 
@@ -66,14 +64,11 @@ func (l *Limit) newTable(params *bucket.Params, now int64) {
 	}
 }
 
-// logged says that the rule remembers each request.
-func (l *Limit) logged() bool { return l.spec.Rule.Algorithm == "sliding_log" }
-
 // move charges a key with what was used of it under another rule. Called with the engine's lock held, so that the share, which a limit
 // that is in mode split no longer has not got yet, must not be made by onTable: that would take the lock again.
 func (l *Limit) move(key string, n int64) {
-	if sh := l.split.Load(); !l.e.alone() && (sh == nil || sh.k != int(l.e.splitK.Load())) {
-		if _, err := l.makeSplit(l.e.now()); err != nil {
+	if sh := l.split.Load(); !l.e.alone() && (sh == nil || sh.owners != l.e.owners.Load()) {
+		if _, err := l.makeSplit(); err != nil {
 			return // nothing passes on such a share: there is nothing to charge
 		}
 	}
@@ -106,45 +101,26 @@ func (s *Spec) most() int64 {
 // queues says that requests may be granted a later departure.
 func (s *Spec) queues() bool { return s.Rule != nil && (s.Rule.Queue > 0 || s.Rule.MaxWait > 0) }
 
-// newMeter is a meter that has all tokens of a part of the limit, nil for a token bucket. Shares that come later
-// count as used up, unless they bring their tokens.
-func (l *Limit) newMeter(at int64, part float64) bucket.Meter {
-	if l.alg == nil {
-		return nil
+// algorithm is the limit's rule as a meter, also for a plain token bucket. Nil: the limit lets nothing pass.
+func (l *Limit) algorithm() *bucket.Algorithm {
+	if l.alg != nil {
+		return l.alg
 	}
-	m := l.alg.New()
-	m.Advance(l.e.wall(at), part, 0)
-	return m
+	if l.plain == nil && l.perNs > 0 {
+		l.plain, _ = bucket.Compile(bucket.Spec{Rates: []bucket.Rate{l.spec.Rate}, Burst: l.spec.Burst, RoundUp: true})
+	}
+	return l.plain
 }
 
-// advanceMeter is advance for a ledger with a meter.
-func (p *partition) advanceMeter(l *ledger, end int64) {
-	out, wall := l.outstanding(), l.limit.e.wall
-	for i := p.index(l.era); ; i++ {
-		l.era = p.first + uint64(i)
-		part := p.eras[i].of(l.limit).fraction
-		if w := l.arrive(part); w > 0 {
-			bucket.Bring(l.m, w, out)
-		}
-		if i == len(p.eras)-1 || p.eras[i+1].from > end {
-			l.m.Advance(wall(end), part, out)
-			l.at = max(l.at, end)
-			return
-		}
-		next := &p.eras[i+1]
-		nextPart := next.of(l.limit).fraction
-		l.m.Advance(wall(next.from), nextPart, out)
-		// A log cannot tell a share that comes back from one that was used elsewhere. Other meters keep account of that.
-		switch s := &l.limit.spec; {
-		case !l.limit.logged():
-		case !s.cautious():
-			l.start, l.arrived = float64(s.Burst), min(part, nextPart)
-		case next.from-next.since < int64(s.Rate.Per): // elsewhere the share counts as used up for a period
-			if back := min(nextPart-part, max(next.back, l.arrive(nextPart))); back > 0 {
-				bucket.Bring(l.m, back, out)
-			}
+// memory is the longest time for which a request within the limit can count against later ones.
+func (s *Spec) memory() time.Duration {
+	d := s.fill(float64(s.Burst))
+	if s.Rule != nil {
+		for _, r := range s.Rule.Rates {
+			d = max(d, 2*min(r.Per, forever), s.Rule.BurstTime)
 		}
 	}
+	return d
 }
 
 // give adds tokens that were returned or refunded, spend takes some away, into debt if need be. The counters of the
@@ -181,13 +157,13 @@ func (l *ledger) spend(n float64) {
 
 // loadMeter replaces the ledger's meter by one that another owner kept. What that one had out and this one does not know counts as
 // spent. It says whether the bytes made sense.
-func (p *partition) loadMeter(l *ledger, state []byte, now int64) bool {
+func (l *ledger) loadMeter(state []byte, now int64) bool {
 	m := l.limit.alg.New()
 	if len(state) == 0 || m.Load(state, l.limit.e.wall(now)) != nil {
 		return false
 	}
-	m.Advance(l.limit.e.wall(now), p.fraction(l.limit), l.outstanding())
-	l.m, l.at, l.era = m, now, p.first+uint64(len(p.eras)-1)
+	m.Advance(l.limit.e.wall(now), 1, l.outstanding())
+	l.m = m
 	return true
 }
 
@@ -199,10 +175,10 @@ type waits struct {
 	held                        int64 // permits that are held, of all nodes
 }
 
-func (p *partition) waits(l *ledger, cost int64, now int64) (w waits) {
+func (l *ledger) waits(cost int64, now int64) (w waits) {
 	w.cost = cost
-	w.refused = p.waitFor(l, float64(cost), now)
-	w.next = p.waitFor(l, min(max(1, math.Floor(l.m.Free())+1), float64(l.limit.spec.Burst)), now)
+	w.refused = l.waitFor(float64(cost), now)
+	w.next = l.waitFor(min(max(1, math.Floor(l.m.Free())+1), float64(l.limit.spec.Burst)), now)
 	w.reset = ns(l.m.Reset())
 	if d, ok := l.m.(bucket.Delayer); ok {
 		w.delay = ns(d.Delay())
@@ -216,18 +192,13 @@ func (p *partition) waits(l *ledger, cost int64, now int64) (w waits) {
 }
 
 // waitFor is how long n tokens must be waited for. Credit that is still out after a recall is taken to be spent now.
-// Where the shares that are held do not suffice, the others are back or given up when grace is over.
-func (p *partition) waitFor(l *ledger, n float64, now int64) int64 {
+func (l *ledger) waitFor(n float64, now int64) int64 {
 	m := l.m
 	if l.outstanding() > 0 {
 		m = bucket.Clone(m)
-		m.Advance(l.limit.e.wall(now), p.fraction(l.limit), 0)
+		m.Advance(l.limit.e.wall(now), 1, 0)
 	}
-	d := m.Wait(n)
-	if grace := l.limit.e.grace(); d == bucket.Never && p.fraction(l.limit) < 1 && grace > 0 {
-		d = grace
-	}
-	return ns(d)
+	return ns(m.Wait(n))
 }
 
 // ns keeps a wait within what can be added to a time; what is longer stands for never.
@@ -244,7 +215,7 @@ func wait(ns int64) time.Duration {
 }
 
 // remeter changes the ledger of a limit whose definition changes: what was used stays used.
-func (l *ledger) remeter(alg *bucket.Algorithm, level, part float64, now int64) {
+func (l *ledger) remeter(alg *bucket.Algorithm, level float64, now int64) {
 	switch {
 	case alg == nil:
 		l.m = nil
@@ -252,9 +223,9 @@ func (l *ledger) remeter(alg *bucket.Algorithm, level, part float64, now int64) 
 		l.m = bucket.Resize(l.m, alg)
 	default:
 		out := l.outstanding()
-		used := max(0, float64(l.limit.spec.Burst)*part-level-out)
+		used := max(0, l.burst()-level-out)
 		l.m = alg.New()
-		l.m.Advance(l.limit.e.wall(now), part, 0)
+		l.m.Advance(l.limit.e.wall(now), 1, 0)
 		l.m.Use(used+out, out)
 	}
 }

@@ -287,6 +287,7 @@ func (l *Limit) publish(all []*Limit) {
 
 // become takes over a definition. Called with the engine's lock held, or before anybody knows the limit.
 func (l *Limit) become(c compiled, planned bool) {
+	l.plain = nil
 	l.spec, l.perNs, l.params, l.alg = c.spec, c.perNs, c.params, c.alg
 	s := c.spec
 	l.def.Store(&s)
@@ -307,60 +308,19 @@ func (e *Engine) replan(a *account, l *Limit) {
 	a.limit = l
 	a.as.Store(l)
 	a.refusal.Store(nil)
-	a.fallback = fallback{}
+	a.redefineFallback(bucket.Move)
 	e.activate(a)
 }
 
 // retune moves a ledger to another plan: what was used stays used.
-func (p *partition) retune(x *ledger, l *Limit, now int64) {
-	p.refill(x, now)
-	level, before := p.level(x, now), x.limit
-	if now < x.blind {
-		defer func() { p.keepLevel(x, level, now) }()
+func (l *ledger) retune(to *Limit, now int64) {
+	l.refill(now)
+	level, before := l.level(now), l.burst()
+	if l.m != nil && to.alg != nil {
+		l.m = bucket.Move(l.m, to.alg)
+	} else {
+		l.remeter(to.alg, level, now)
 	}
-	x.limit = l
-	coming := x.start * (1 - x.arrived)
-	x.start = min(x.start, float64(l.spec.Burst))
-	if x.m != nil && l.alg != nil {
-		x.m = bucket.Move(x.m, l.alg)
-	} else if x.m != nil || l.alg != nil {
-		x.limit = before // for what remeter reckons from
-		x.remeter(l.alg, level, p.fraction(l), now)
-		x.limit = l
-	}
-	x.fullEra = 0
-	if full := x.fullIn(p.era().of(l)); x.m == nil {
-		more := full - x.cap
-		if !l.spec.cautious() { // the whole difference, however many shares are here
-			more = float64(l.spec.Burst-before.spec.Burst) + coming - x.start*(1-x.arrived)
-			full = max(full, min(x.cap+more, float64(l.spec.Burst)))
-		}
-		x.pool, x.at = min(level+more, full-x.outstanding()), now
-		x.cap = full
-	}
-}
-
-// fills is how long it takes until a ledger has nothing to remember.
-func (p *partition) fills(x *ledger, now int64) int64 {
-	if x.m != nil {
-		return ns(x.m.Reset())
-	}
-	missing := float64(x.limit.spec.Burst) - p.level(x, now)
-	if missing <= 0 || x.limit.perNs == 0 {
-		return 0
-	}
-	return int64(min(missing/x.limit.perNs, float64(forever)))
-}
-
-// keepLevel undoes what a change of plan did to the tokens of a ledger that may lack what nobody used: with fallback wait, an owner that was told
-// nothing counts a key as used up by the plan that it knows, and the key may have used as much as another plan allows.
-func (p *partition) keepLevel(x *ledger, level float64, now int64) {
-	if x.m == nil {
-		x.pool, x.at = min(level, x.cap-x.outstanding()), now
-	} else if more := x.m.Free() - level; more > 0 {
-		x.m.Use(more, x.outstanding())
-	} else if more < 0 {
-		x.m.Return(-more, x.outstanding())
-	}
-	x.blind = max(x.blind, now+p.fills(x, now))
+	l.limit = to
+	l.pool, l.at = min(level+l.burst()-before, l.burst()-l.outstanding()), now
 }

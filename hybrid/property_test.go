@@ -192,10 +192,9 @@ func (w *world) checkOwner(n *simNode, s schedule) {
 		if !p.owned {
 			continue
 		}
-		n.e.settleShares(p, now)
 		for _, x := range p.ledgers {
-			p.refill(x, now)
-			level, out := p.level(x, now), x.outstanding()
+			x.refill(now)
+			level, out := x.level(now), x.outstanding()
 			if x.m != nil {
 				if level > 0 && level+out > float64(s.burst)+1e-6 {
 					w.t.Errorf("%v: at %.3f s %s has %.3f free and %.0f out of %s, above %d", s, float64(w.now)/float64(sec), n.name, level, out, x.key, s.burst)

@@ -8,7 +8,7 @@ func (e *Engine) recallWait() int64 { return int64(e.cfg.AskTimeout) / 2 }
 
 // putOff calls the credit of a key back for an asker, and says whether some may still come in time.
 // The calls are repeated whenever the asker asks again, since they may be lost.
-func (e *Engine) putOff(p *partition, x *ledger, asker *entry, now int64) bool {
+func (e *Engine) putOff(x *ledger, asker *entry, now int64) bool {
 	first := asker.putOffUntil == 0 || now > asker.putOffUntil+e.recallWait()
 	// An overload must not become a flood of recalls. After a denial the owner leaves alone what refills in two ticks.
 	little := x.outstanding() <= x.limit.perNs*float64(2*e.tick)
@@ -21,7 +21,7 @@ func (e *Engine) putOff(p *partition, x *ledger, asker *entry, now int64) bool {
 	coming := false
 	for _, y := range x.entries {
 		if y != asker && (first || y.owesRecall() || y.refused > 0 && !little) {
-			e.recall(p, x, y, now)
+			e.recall(x, y, now)
 			coming = coming || y.owesRecall() && now < y.recalledAt+e.recallWait()
 		}
 	}
@@ -29,16 +29,16 @@ func (e *Engine) putOff(p *partition, x *ledger, asker *entry, now int64) bool {
 }
 
 // recallAll is for a key whose amounts have changed: they may allow less than nodes hold.
-func (e *Engine) recallAll(p *partition, x *ledger, but string, now int64) {
+func (e *Engine) recallAll(x *ledger, but string, now int64) {
 	for _, y := range x.entries {
 		if y.lender != but {
-			e.recall(p, x, y, now)
+			e.recall(x, y, now)
 		}
 	}
 }
 
 // recall calls one lender's credit back. The owner's own credit comes at once.
-func (e *Engine) recall(p *partition, x *ledger, y *entry, now int64) {
+func (e *Engine) recall(x *ledger, y *entry, now int64) {
 	to := e.byName[y.lender]
 	if y.out() < 1 || to == nil || !to.present {
 		return
@@ -49,7 +49,7 @@ func (e *Engine) recall(p *partition, x *ledger, y *entry, now int64) {
 	switch a := e.byGen[y.gen]; {
 	case !sameEngine(to.inc, y.inc):
 	case to != e.self:
-		e.send(to, &message{grants: []grant{e.grantOf(p, x, y, grantRecall, now)}}, now, false)
+		e.send(to, &message{grants: []grant{e.grantOf(x, y, grantRecall, now)}}, now, false)
 	case a != nil:
 		e.giveBack(a, y.g, now)
 	default: // the account has begun another generation
@@ -62,19 +62,15 @@ func (e *Engine) recall(p *partition, x *ledger, y *entry, now int64) {
 // owesRecall says that the lender has not told what became of the credit that was called back.
 func (x *entry) owesRecall() bool { return !x.void && x.c+x.r < x.recalled }
 
-// mayFit says that a refused cost would fit with tokens that the owner lacks only for the moment: credit that was
-// called back and has not come, and what missing shares will bring.
-func (p *partition) mayFit(x *ledger, asker *entry, now int64) bool {
-	lacking := x.start * (1 - x.arrived)
-	if x.m != nil && x.limit.spec.slow() {
-		lacking = float64(x.limit.spec.Burst) - p.most(x)
-	}
-	for _, y := range x.entries {
+// mayFit says that a refused cost would fit with credit that was called back and has not come.
+func (l *ledger) mayFit(asker *entry, now int64) bool {
+	var lacking float64
+	for _, y := range l.entries {
 		if y != asker && y.owesRecall() && now > y.recalledAt+resendAfter {
 			lacking += float64(y.out())
 		}
 	}
-	return lacking > 0 && p.level(x, now)+lacking+1e-6 >= float64(asker.refused)
+	return lacking > 0 && l.level(now)+lacking+1e-6 >= float64(asker.refused)
 }
 
 // giveBack returns all credit of a key to its owner. granted is the owner's count: a grant that did not arrive here

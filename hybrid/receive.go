@@ -19,26 +19,14 @@ func (e *Engine) receive(now int64, from string, m *message) {
 	if p.inc != m.stamp.inc {
 		e.reborn(p, m.stamp.inc, now)
 	}
+	newEpoch := m.stamp.epoch > p.stamp.epoch
 	if m.stamp.at >= p.stamp.at || p.stamp.inc == 0 {
-		p.stamp = m.stamp
-		if m.owns != nil {
-			if p.k, p.kAt = cmp.Or(m.k, p.k), now; m.k > e.k {
-				e.countMembers(now)
-			}
-			p.owns, p.ownsEpoch = append(p.owns[:0], m.owns...), m.stamp.epoch
-			e.passOn(now)
-		}
+		p.stamp, p.unleased = m.stamp, m.unleased
 	}
 	if m.echo.inc == e.inc && m.echo.at > p.echoed {
 		p.echoed, p.heardAt = m.echo.at, now
 	}
-	if m.k > 0 && m.echo.inc == e.inc { // said in each tick, and to members only
-		p.counts, p.answersUntil = e.inc, max(p.answersUntil, m.echo.at+e.ttl)
-		e.welcomed()
-	}
-	if m.loan != nil {
-		e.borrow(p, m, now)
-	}
+	e.toldHeld(p, m, now)
 	grants := e.grants[:0]
 	if len(m.reports) > 0 && m.echo.inc != 0 && m.echo.inc != e.inc {
 		// Said to an earlier life of this node. Its sender will hear of this one, and say what it owes anew: charged
@@ -57,6 +45,11 @@ func (e *Engine) receive(now int64, from string, m *message) {
 		e.sendGrants(p, grants, m.stamp.at, now)
 	}
 	e.grants = grants
+	if newEpoch {
+		e.reportHeld(p, now)
+	} else if p.awaitsHeld && len(m.grants) > 0 {
+		e.sayReported(p, now)
+	}
 }
 
 // size is about the most bytes that a grant takes.
@@ -102,7 +95,7 @@ func (e *Engine) receiveGrants(p *peer, m *message, now int64) {
 		}
 		a.ownerInc = m.stamp.inc
 		if m.re > 0 && g.flags&(grantUnknown|grantLater) == 0 {
-			a.confirmed = max(a.confirmed, m.stamp.epoch)
+			a.confirmed, p.backlog.answeredAt = max(a.confirmed, m.stamp.epoch), now
 		}
 		e.answer(a, g, m.re, now)
 	}
@@ -113,33 +106,24 @@ func (e *Engine) receiveGrants(p *peer, m *message, now int64) {
 }
 
 // reborn is called when a peer speaks with a new incarnation: it restarted, or was paused for so long that it is
-// sure of nothing any more. Its credit and loans of before are void.
+// sure of nothing any more. Its credit of before is void.
 func (e *Engine) reborn(p *peer, inc uint64, now int64) {
-	if p.inc != 0 {
-		if p.retired = append(p.retired, p.inc); len(p.retired) > 8 {
-			p.retired = p.retired[1:]
-		}
-		for i := range e.lend {
-			if e.lend[i].owner == p {
-				e.endLoan(i, now)
-			}
-		}
+	before := p.inc
+	if p.inc, p.stamp = inc, (stamp{}); before == 0 {
+		return
 	}
-	known := p.inc != 0
-	if known && !sameEngine(p.inc, inc) {
-		p.leaving = false
-		e.heirReborn(p)
-	} else if known {
+	if p.retired = append(p.retired, before); len(p.retired) > 8 {
+		p.retired = p.retired[1:]
+	}
+	if sameEngine(before, inc) {
 		p.heardAt = now // its pause is over
+	} else {
+		e.heirReborn(p)
 	}
-	p.inc, p.stamp, p.loanAt = inc, stamp{}, 0
-	for _, s := range e.standby {
-		if s.handed && s.owner == p.name { // the first word of the process that got the hand-off
-			s.inc, s.handed = inc, false
+	for _, part := range e.parts {
+		if part.owned && e.permitLimits > 0 {
+			part.unheard[p.name] = true
 		}
 	}
-	e.restore(now)
-	if known {
-		e.rebind(now)
-	}
+	e.rebind(now)
 }

@@ -22,17 +22,16 @@ type keptPart struct {
 	records map[keptKey]keptRecord
 	until   int64 // own clock: then only those of limits that are not defined here are kept on; 0: keepFor after the next tick
 	// To whom they were sent last.
-	owner *peer
-	inc   uint64
-	id    uint64 // of the transfer
-	at    int64
-	acked bool
+	owner   *peer
+	process uint64
+	id      uint64 // of the transfer
+	at      int64
+	acked   bool
 }
 
 type keptKey struct {
-	limit, plan, key string // plan of a base only: a key has one at a time
-	base             bool
-	lineage          uint64
+	limit, key string
+	lineage    uint64
 }
 
 type keptRecord struct {
@@ -88,24 +87,16 @@ func (e *Engine) keep(r savedRecord, now int64) {
 		e.kept.parts = map[int]*keptPart{}
 	}
 	part := e.partOf(e.ringHash(r.def.limit, r.key))
-	if r.base {
-		if part = r.part; part >= len(e.parts) {
-			return
-		}
-	}
 	p := e.kept.parts[part]
 	if p == nil {
 		p = &keptPart{records: map[keptKey]keptRecord{}}
 		e.kept.parts[part] = p
 	}
-	k, x := keptKey{limit: r.def.limit, key: r.key, base: r.base, lineage: r.lineage}, keptRecord{r, now}
-	if r.base {
-		k.plan = r.def.plan
-	}
+	k, x := keptKey{limit: r.def.limit, key: r.key, lineage: r.lineage}, keptRecord{r, now}
 	if old, ok := p.records[k]; ok {
 		low := e.lower(old, x, now)
 		if old.older(now - old.at); !low.tells(&old.savedRecord, e.wall(now)) {
-			old.at, old.exact = now, low.exact
+			old.at = now
 			p.records[k] = old
 			return // nothing new: two nodes that take each other for the owner do not exchange it for ever
 		}
@@ -129,13 +120,6 @@ func (e *Engine) lower(a, b keptRecord, now int64) keptRecord {
 	low := a
 	if b.used(e.wall(now)) > a.used(e.wall(now)) {
 		low = b
-	}
-	if b.age < a.age {
-		low.exact = b.exact
-	} else if a.age < b.age {
-		low.exact = a.exact
-	} else {
-		low.exact = a.exact && b.exact
 	}
 	return low
 }
@@ -170,7 +154,6 @@ func (r *savedRecord) fits(l *Limit) (tokens float64, ok bool) {
 func (e *Engine) saveKept(s *saved, exact bool, now int64) {
 	add := func(r keptRecord) {
 		r.older(now - r.at)
-		r.exact = r.exact && exact // until the node has ended it may yet be used
 		s.records = append(s.records, r.savedRecord)
 	}
 	for _, p := range e.kept.parts {
@@ -196,7 +179,7 @@ func (e *Engine) restoreBuckets(l *Limit, now int64) {
 	for i := range records {
 		r := &records[i]
 		r.older(now - r.at)
-		if r.base || e.alone() != (r.def.k == 0) || !e.alone() && l.spec.Mode != Split {
+		if e.alone() != (r.def.k == 0) || !e.alone() && l.spec.Mode != Split {
 			continue
 		}
 		v := l.planOf(r.def.plan, r.key)
@@ -216,7 +199,7 @@ func (e *Engine) tickKept(now int64) {
 	to := map[*peer][]int{}
 	for part, k := range e.kept.parts {
 		owner := e.ownerOf(part)
-		if k.until == 0 {
+		if k.until == 0 || owner == nil {
 			k.until = now + keepFor
 		}
 		switch {
@@ -224,8 +207,8 @@ func (e *Engine) tickKept(now int64) {
 			e.expireKept(part, k)
 		case owner == e.self:
 			e.useKept(e.parts[part], now, false)
-		case owner == nil || !owner.present || owner.inc == 0:
-		case k.owner != owner || k.inc != owner.inc || !k.acked && now-k.at > e.settle():
+		case owner == nil:
+		case k.owner != owner || k.process != owner.member || !k.acked && now-k.at > e.settle():
 			to[owner] = append(to[owner], part)
 		}
 	}
@@ -263,7 +246,7 @@ func (e *Engine) sendKept(owner *peer, parts []int, now int64) {
 		s, size := saved{id: e.handSeq}, 0
 		for len(parts) > 0 && size < handOffBytes {
 			k := e.kept.parts[parts[0]]
-			k.owner, k.inc, k.id, k.at, k.acked = owner, owner.inc, s.id, now, false
+			k.owner, k.process, k.id, k.at, k.acked = owner, owner.member, s.id, now, false
 			for _, r := range k.records {
 				r.older(now - r.at)
 				s.records = append(s.records, r.savedRecord)
@@ -271,7 +254,8 @@ func (e *Engine) sendKept(owner *peer, parts []int, now int64) {
 			}
 			parts = parts[1:]
 		}
-		e.handing = append(e.handing, &handing{to: owner, id: s.id, msg: encodeSaved(kindSaved, &s), until: now + e.settle(), saved: true})
+		e.handing = append(e.handing,
+			&handing{to: owner, process: owner.member, id: s.id, msg: encodeSaved(kindSaved, &s), since: now, saved: true})
 	}
 }
 
@@ -314,7 +298,7 @@ func (e *Engine) keptHandedOver(ids []uint64) {
 // nobody told anything of it.
 func (e *Engine) useKept(p *partition, now int64, starts bool) {
 	k := e.kept.parts[p.id]
-	if k == nil || !p.told {
+	if k == nil || !p.owned || p.waiting {
 		return
 	}
 	var keys []keptKey
@@ -324,21 +308,17 @@ func (e *Engine) useKept(p *partition, now int64, starts bool) {
 		}
 	}
 	slices.SortFunc(keys, func(a, b keptKey) int {
-		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.key, b.key), boolCompare(a.base, b.base), cmp.Compare(a.plan, b.plan), cmp.Compare(a.lineage, b.lineage))
+		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.key, b.key), cmp.Compare(a.lineage, b.lineage))
 	})
-	if !starts {
-		e.settleShares(p, now)
-	}
 	for i := 0; i < len(keys); {
 		var r keptRecord
 		n := 0
 		l, _ := e.limits.Load(keys[i].limit)
-		blind := starts && !l.spec.cautious() // the key would start full, so any record is better than none
-		for j := i; i < len(keys) && keys[i].limit == keys[j].limit && keys[i].key == keys[j].key && keys[i].base == keys[j].base && keys[i].plan == keys[j].plan; i++ {
+		for j := i; i < len(keys) && keys[i].limit == keys[j].limit && keys[i].key == keys[j].key; i++ {
 			x := k.records[keys[i]]
 			delete(k.records, keys[i])
 			// A ledger that was told, or that went on from these very records, knows more.
-			if !blind && (p.lineage == 0 || x.lineage == p.lineage || x.lineage == 0 && !starts) {
+			if !starts && (p.lineage == 0 || x.lineage == p.lineage || x.lineage == 0) {
 				continue
 			}
 			if !starts && x.age < x.at-p.history.began { // written in this history, by a node that has crashed since
@@ -359,84 +339,21 @@ func (e *Engine) useKept(p *partition, now int64, starts bool) {
 	}
 }
 
-func boolCompare(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case b:
-		return -1
-	}
-	return 1
-}
-
-// restoreLedger is the one place that brings a record into the pool of a key: what it says was used is taken from what the shares
-// bring, and where they have brought it, from the pool. Records that come later, from other nodes, count for what they say beyond that.
-//
-// With fallback wait keys start empty, and only what was certainly left is brought: an exact record's level.
+// restoreLedger is the one place that brings a record into the pool of a key: what it says was used is taken from the
+// pool. Records that come later, from other nodes, count for what they say beyond that.
 func (e *Engine) restoreLedger(p *partition, l *Limit, r *savedRecord, now int64) {
-	wait := l.spec.Fallback == FallbackWait
-	if r.base {
-		if v, ok := l.Plan(r.def.plan); ok && wait && r.exact && now == p.history.began {
-			e.restoreBase(p, v, r, now)
-		}
-		return
-	}
 	l = l.planOf(r.def.plan, r.key)
-	tokens, ok := r.fits(l)
-	if !ok && r.def.alg == nil || ok && tokens >= float64(l.spec.Burst) && !wait {
+	if tokens, ok := r.fits(l); !ok && r.def.alg == nil || ok && tokens >= float64(l.spec.Burst) {
 		return
 	}
-	x := e.mustLedger(p, l, r.key, e.hash(l, r.key), now)
-	switch {
-	case x == nil:
-		e.stats.ownerFull.Add(1)
-		return
-	case x.m != nil:
+	x := e.mustLedger(p, l, r.key, now)
+	if x.m != nil {
 		e.restoreLedgerMeter(p, x, r, now)
-		return
-	}
-	if tokens, ok = r.fits(x.limit); !ok { // which may have another plan by now
-		return
-	}
-	burst := float64(x.limit.spec.Burst)
-	tokens = min(bound(tokens), burst)
-	p.refill(x, now)
-	first, more := x.saved == 0, burst-tokens-x.saved
-	if wait {
-		if !first {
-			less := min(x.start, max(0, more))
-			x.start, x.pool = x.start-less, x.pool-less*x.arrived
-		} else if r.exact && !x.carried && !x.granted && p.history.began >= p.takenAt {
-			x.pool, x.at, x.start, x.arrived = min(0, x.pool), now, max(0, tokens), 0
-		} else {
-			x.pool, x.at, x.start = min(p.level(x, now), 0), now, 0
-		}
-		// Of what was used only a debt is missing in a pool that began empty.
-		more = max(0, -tokens-max(0, x.saved-burst))
-		x.saved = max(x.saved, burst-tokens)
-		x.pool -= more
-	} else if more > 0 {
-		x.saved += more
-		fromStart := min(x.start, more)
-		x.start -= fromStart
-		x.pool -= more - fromStart*(1-x.arrived)
-	}
-	e.changed(p, x)
-}
-
-// restoreBase is what keys without a record have, with fallback wait.
-func (e *Engine) restoreBase(p *partition, l *Limit, r *savedRecord, now int64) {
-	b := p.base(l)
-	if b.m == nil {
-		if tokens, ok := r.fits(l); ok {
-			b.start = max(0, min(bound(tokens), float64(l.spec.Burst)))
-		}
-		return
-	}
-	if m := r.meter(l.alg, e.wall(now)); m != nil {
-		p.refill(b, now)
-		e.holdMeter(p, b, m, now, true)
-		b.start = float64(l.spec.Burst)
+	} else if tokens, ok := r.fits(x.limit); ok { // the key may have another plan by now
+		x.refill(now)
+		more := max(0, x.burst()-bound(tokens)-x.saved)
+		x.saved, x.pool = x.saved+more, x.pool-more
+		e.changed(p, x)
 	}
 }
 

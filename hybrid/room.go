@@ -14,8 +14,9 @@ const (
 	accountBytes = int64(unsafe.Sizeof(account{})) + 180 // byGen, the number's slot, a denial
 	ledgerBytes  = int64(unsafe.Sizeof(ledger{})) + 120  // the partition's map
 	entryBytes   = int64(unsafe.Sizeof(entry{})) + 24
-	recordBytes  = int64(unsafe.Sizeof(record{})) + 130 // the standby's map
-	permitBytes  = int64(unsafe.Sizeof(Permit{})) + 150 // id, map and queue
+	recordBytes  = int64(unsafe.Sizeof(record{})) + 130     // the standby's map
+	handedBytes  = int64(unsafe.Sizeof(handedEntry{})) + 16 // the name
+	permitBytes  = int64(unsafe.Sizeof(Permit{})) + 150     // id, map and queue
 )
 
 // reserveOf is what is kept back for shared keys.
@@ -174,7 +175,7 @@ func (p *partition) shrink() {
 }
 
 func (k standbyKey) size(r *record) int64 {
-	return recordBytes + int64(len(k.key)) + int64(cap(r.c.state))
+	return recordBytes + int64(len(k.key)) + int64(cap(r.c.state)) + int64(cap(r.c.entries))*handedBytes
 }
 
 // dropStandby forgets what this node kept of a partition as heir.

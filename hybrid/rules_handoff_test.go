@@ -136,7 +136,7 @@ func TestLongLogIsHandedOverWhole(t *testing.T) {
 				if x == nil {
 					return "none"
 				}
-				p.refill(x, n.clock())
+				x.refill(n.clock())
 				return fmt.Sprintf("%.0f used", bucket.Taken(x.m))
 			}
 			for _, k := range w.keys {

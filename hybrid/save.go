@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -18,8 +19,8 @@ const (
 	kindSaved    = 3 // records on their way to the owner of their keys
 	kindSnapshot = 4
 
-	// savedVersion begins both. 1 had token buckets only.
-	savedVersion = 2
+	// savedVersion begins both.
+	savedVersion = 3
 )
 
 // saved is a collection of records, all as of one moment.
@@ -33,13 +34,10 @@ type saved struct {
 type savedRecord struct {
 	def     savedDef
 	key     string
-	part    int          // of a base
-	base    bool         // what keys without a record had, key is ""; only where they may not have been full
 	level   bucket.Level // tokens
 	state   []byte       // of a bucket.Meter, for algorithms that a number of tokens does not describe; nil: there is none
 	age     int64        // ns from the moment that level and state were meant for until that of the collection
 	lineage uint64       // of the ledger, see partition.lineage; 0: unknown
-	exact   bool         // nothing was used since: written when the node had ended
 }
 
 // savedDef is a definition, as far as it says what a record means.
@@ -74,15 +72,15 @@ func (e *Engine) Snapshot(now int64, wall time.Time) []byte {
 	s.records = slices.Grow(s.records, e.toSave()) // or all of it is moved again and again, under the lock
 	for _, p := range e.parts {
 		e.mu.Lock()
-		e.savePartition(s, p, exact, now)
+		e.savePartition(s, p, now)
 		e.mu.Unlock()
 	}
 	e.mu.Lock()
-	e.saveTransfers(s, exact)
+	e.saveTransfers(s, now)
 	e.saveKept(s, exact, now)
 	e.mu.Unlock()
 	e.limits.Range(func(_ string, l *Limit) bool {
-		e.saveBuckets(s, l, exact, now)
+		e.saveBuckets(s, l, now)
 		return true
 	})
 	return encodeSaved(kindSnapshot, s)
@@ -105,66 +103,27 @@ func (l *Limit) saved() savedDef {
 	return savedDef{limit: l.spec.Name, plan: l.plan, rate: l.spec.Rate, burst: l.spec.Burst, alg: l.alg}
 }
 
-func (e *Engine) savePartition(s *saved, p *partition, exact bool, now int64) {
+func (e *Engine) savePartition(s *saved, p *partition, now int64) {
 	for _, h := range p.pending { // confirmed, so nobody else has it
-		if !h.h.restore && (e.leaving || now < h.until) {
-			e.saveCopies(s, h.h, p.id, exact)
-		}
+		e.saveCopies(s, h.handOff, p.id, now)
 	}
-	switch {
-	case !p.owned:
-		e.saveStandby(s, p.id, now)
-		return
-	case !p.told:
-		return // nothing is known yet; what may become known is among the kept records
-	}
-	e.settleShares(p, now)
-	lineage := p.lineage
-	if lineage == 0 {
-		lineage = e.inc
-	}
+	e.saveStandby(s, p.id, now)
 	for _, x := range p.ledgers {
 		if x.isPermits() { // who holds them tells the owner what is held
 			continue
 		}
-		p.refill(x, now)
-		level := e.own(x, p.level(x, now))
-		if x.m == nil && level >= x.cap && x.cap >= float64(x.limit.spec.Burst) {
-			continue
+		x.refill(now)
+		r := savedRecord{def: x.limit.saved(), key: x.key, lineage: cmp.Or(p.lineage, e.inc)}
+		level := e.own(x, x.level(now))
+		full := level >= x.burst()
+		if x.m != nil {
+			m := e.saveMeter(x, now)
+			level, r.state, full = m.Free(), m.State(nil), m.Fresh()
 		}
-		r := savedRecord{def: x.limit.saved(), key: x.key, lineage: lineage, exact: exact}
-		var full bool
-		if r.level, r.state, full = e.saveLedger(p, x, level, now); !full {
+		if r.level = bucket.LevelOf(bound(level)); !full {
 			s.records = append(s.records, r)
 		}
 	}
-	for l, b := range p.bases {
-		if l.spec.Fallback != FallbackWait || l.spec.permits() {
-			continue // starts full, or with what its holders tell
-		}
-		p.refill(b, now)
-		r := savedRecord{def: l.saved(), part: p.id, base: true, lineage: lineage, exact: exact}
-		r.level, r.state, _ = e.saveLedger(p, b, p.level(b, now), now)
-		s.records = append(s.records, r)
-	}
-}
-
-// saveLedger is the one place that says what is kept of a ledger: its level as a part of the whole limit, since
-// the shares that are missing here will bring their part again when they come. full: it holds nothing that a new one would not.
-func (e *Engine) saveLedger(p *partition, x *ledger, level float64, now int64) (l bucket.Level, state []byte, full bool) {
-	if x.m != nil {
-		m := e.saveMeter(p, x, now)
-		return bucket.LevelOf(bound(m.Free())), m.State(nil), m.Fresh()
-	}
-	burst := float64(x.limit.spec.Burst)
-	most := x.cap
-	if x.start > 0 {
-		level, most = level+x.start*(1-x.arrived), min(burst, most+burst*(1-x.arrived))
-	}
-	if level > 0 && most >= 1 {
-		level = min(burst, level*burst/most)
-	}
-	return bucket.LevelOf(bound(level)), nil, false
 }
 
 // own is a ledger's level if this node's own credit came back now: what it has spent of it is known exactly.
@@ -189,75 +148,62 @@ func (e *Engine) saveStandby(s *saved, part int, now int64) {
 	}
 	for _, r := range kept.records {
 		// What its owner did not report again has grown since, as long as the owner was there; and then it was gone.
-		e.saveCopy(s, &r.c, 0, false, max(0, now-r.at))
+		e.saveCopy(s, &r.c, 0, max(0, now-r.at))
 	}
 }
 
-func (e *Engine) saveCopies(s *saved, h *handOff, part int, exact bool) {
+func (e *Engine) saveCopies(s *saved, h *handOff, part int, now int64) {
 	for i := range h.copies {
 		if c := &h.copies[i]; c.part == part || part < 0 {
-			e.saveCopy(s, c, h.tenures[c.part].lineage, exact, 0)
+			e.saveCopy(s, c, h.tenures[c.part].lineage, max(0, now-h.at))
 		}
 	}
 }
 
 // saveCopy is the one place that says what is kept of another owner's ledger.
-func (e *Engine) saveCopy(s *saved, c *copyOf, lineage uint64, exact bool, age int64) {
+func (e *Engine) saveCopy(s *saved, c *copyOf, lineage uint64, age int64) {
 	l, ok := e.limits.Load(c.limit)
-	if !ok || c.base && l.spec.Fallback != FallbackWait || l.spec.permits() {
+	if !ok || l.spec.permits() {
 		return
 	}
 	l = l.copied(c)
-	r := savedRecord{def: l.saved(), part: c.part, key: c.key, base: c.base, age: age, lineage: lineage, exact: exact}
-	if c.base {
-		r.key = "" // there it is the plan
-	}
-	level := c.bal
-	switch {
-	case l.alg != nil:
-		m := e.copiedMeter(l, c, age)
-		if m == nil {
+	r := savedRecord{def: l.saved(), key: c.key, level: bucket.LevelOf(c.bal), age: age, lineage: lineage}
+	if l.alg != nil {
+		m, wall := l.alg.New(), max(0, e.wall(e.now())-age)
+		if len(c.state) == 0 || m.Load(c.state, wall) != nil {
 			return
 		}
-		level, r.state = m.Free(), m.State(nil)
-	case level > 0 && c.cap >= 1:
-		level = min(float64(l.spec.Burst), level*float64(l.spec.Burst)/c.cap)
+		m.Advance(wall, 1, 0)
+		r.state = m.State(nil)
 	}
-	r.level = bucket.LevelOf(bound(level))
 	s.records = append(s.records, r)
 }
 
 // saveTransfers adds hand-offs of this node that nobody has confirmed.
-func (e *Engine) saveTransfers(s *saved, exact bool) {
-	for _, h := range e.handing {
-		if !h.saved {
-			e.saveTransfer(s, h.msg, exact)
+func (e *Engine) saveTransfers(s *saved, now int64) {
+	for _, sent := range e.handing {
+		if h, err := decodeHandOff(sent.msg); err == nil {
+			h.at = sent.at
+			e.saveCopies(s, h, -1, now)
 		}
-	}
-	for _, msg := range e.undelivered {
-		e.saveTransfer(s, msg, exact)
-	}
-}
-
-func (e *Engine) saveTransfer(s *saved, msg []byte, exact bool) {
-	if h, err := decodeHandOff(msg); err == nil && !h.restore {
-		e.saveCopies(s, h, -1, exact)
 	}
 }
 
 // saveBuckets adds the keys that this node decides on bare buckets. It is the one place that does.
-func (e *Engine) saveBuckets(s *saved, l *Limit, exact bool, now int64) {
+func (e *Engine) saveBuckets(s *saved, l *Limit, now int64) {
 	spec := l.def.Load()
 	if !e.alone() && spec.Mode != Split || l.gone.Load() || spec.permits() {
 		return
 	}
 	if t := l.meters.Load(); t != nil {
-		e.saveMeters(s, l, t, exact, now)
+		e.saveMeters(s, l, t, now)
 		return
 	}
 	k := 0
 	if !e.alone() {
-		k = max(1, int(e.splitK.Load()))
+		e.mu.Lock()
+		k = max(1, e.k)
+		e.mu.Unlock()
 		if sh := l.split.Load(); sh != nil {
 			k = sh.k
 		}
@@ -266,7 +212,7 @@ func (e *Engine) saveBuckets(s *saved, l *Limit, exact bool, now int64) {
 	l.buckets.Each(now, func(key string, p *bucket.Params, left bucket.Level) bool {
 		def := savedDef{limit: spec.Name, plan: planFor(all, p, k), rate: p.Rate(), burst: p.Burst(), k: k}
 		if left.Whole < maxTokens && left.Whole > -maxTokens {
-			s.records = append(s.records, savedRecord{def: def, key: key, level: left, lineage: e.life(), exact: exact})
+			s.records = append(s.records, savedRecord{def: def, key: key, level: left, lineage: e.life()})
 		}
 		return true
 	})
@@ -317,17 +263,8 @@ func encodeSaved(kind uint64, s *saved) []byte {
 	w.list(len(s.records))
 	for i := range s.records {
 		r := &s.records[i]
-		var flags uint64
-		if r.base {
-			flags |= 1
-		}
-		if r.exact {
-			flags |= 2
-		}
 		w.u(uint64(defs[r.def]))
-		w.u(uint64(r.part))
 		w.s(r.key)
-		w.u(flags)
 		w.i(r.level.Whole)
 		w.u(r.level.Part)
 		w.u(r.level.Unit)
@@ -352,7 +289,7 @@ func decodeSaved(kind uint64, b []byte) (*saved, error) {
 	for i := range defs {
 		defs[i] = r.savedDef()
 	}
-	s.records = make([]savedRecord, r.list(10))
+	s.records = make([]savedRecord, r.list(8))
 	for i := range s.records {
 		s.records[i] = r.savedRecord(defs)
 		if r.err != nil {
@@ -385,9 +322,7 @@ func (r *reader) savedDef() savedDef {
 
 func (r *reader) savedRecord(defs []savedDef) savedRecord {
 	def := r.u()
-	x := savedRecord{part: int(min(r.u(), 1<<20)), key: r.s()}
-	flags := r.u()
-	x.base, x.exact = flags&1 != 0, flags&2 != 0
+	x := savedRecord{key: r.s()}
 	x.level = bucket.Level{Whole: r.i(), Part: r.u(), Unit: r.u()}
 	x.state, x.age, x.lineage = r.b(), r.i(), r.u()
 	switch {

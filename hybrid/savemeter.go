@@ -54,43 +54,20 @@ func (r *savedRecord) used(wall int64) float64 {
 	return 0
 }
 
-// saveMeter is saveLedger for a ledger with a meter.
-func (e *Engine) saveMeter(p *partition, x *ledger, now int64) bucket.Meter {
+// saveMeter returns the meter of a ledger as it is saved: with no credit out.
+func (e *Engine) saveMeter(x *ledger, now int64) bucket.Meter {
 	m := bucket.Clone(x.m)
-	m.Advance(e.wall(now), p.fraction(x.limit), 0)
+	m.Advance(e.wall(now), 1, 0)
 	if own := e.own(x, 0); own > 0 {
 		m.Return(own, 0)
 	} else {
 		m.Use(-own, 0)
 	}
-	wholeMeter(m, x.limit.spec.Fallback != FallbackWait || x.start > 0, e.wall(now))
-	return m
-}
-
-// wholeMeter makes a meter one of the whole limit. Shares that are missing here will bring their part again when they come; with
-// fallback wait only what they left here is known to be unused.
-func wholeMeter(m bucket.Meter, brings bool, wall int64) {
-	if brings {
-		bucket.Hold(m, 1)
-	} else {
-		m.Advance(wall, 1, 0)
-	}
-}
-
-// copiedMeter is what a copy of another owner's ledger says, as one of the whole limit.
-func (e *Engine) copiedMeter(l *Limit, c *copyOf, age int64) bucket.Meter {
-	m := l.alg.New()
-	wall := max(0, e.wall(e.now())-age)
-	if len(c.state) == 0 || m.Load(c.state, wall) != nil {
-		return nil
-	}
-	m.Advance(wall, c.cap/float64(max(1, l.spec.Burst)), 0)
-	wholeMeter(m, l.spec.Fallback != FallbackWait, wall)
 	return m
 }
 
 // saveMeters is saveBuckets for rules that are not one token bucket.
-func (e *Engine) saveMeters(s *saved, l *Limit, t *bucket.MeterTable, exact bool, now int64) {
+func (e *Engine) saveMeters(s *saved, l *Limit, t *bucket.MeterTable, now int64) {
 	e.mu.Lock()
 	inc, plans := e.inc, map[*bucket.Algorithm]string{}
 	all := l.all()
@@ -110,7 +87,7 @@ func (e *Engine) saveMeters(s *saved, l *Limit, t *bucket.MeterTable, exact bool
 		k, _ := a.Held()
 		spec := a.Spec()
 		def := savedDef{limit: l.def.Load().Name, plan: plan, rate: spec.Rates[0], burst: a.Limit(), k: k, alg: a}
-		s.records = append(s.records, savedRecord{def: def, key: key, level: bucket.LevelOf(bound(m.Free())), state: m.State(nil), lineage: inc, exact: exact})
+		s.records = append(s.records, savedRecord{def: def, key: key, level: bucket.LevelOf(bound(m.Free())), state: m.State(nil), lineage: inc})
 		return true
 	})
 }
@@ -145,48 +122,26 @@ func (e *Engine) restoreMeter(l *Limit, r *keptRecord, shares map[*bucket.Algori
 
 // restoreLedgerMeter is restoreLedger for a ledger with a meter.
 //
-// Where shares still bring their part, the ledger becomes what the record says, with what was used here since on top, if
-// that is more than it knows. Elsewhere, and with fallback wait, what the record says beyond those before it is charged.
+// The ledger becomes what the record says, with what was used here since on top, if that is more than it knows.
+// A ledger that was handed over is charged with what the record says beyond the records before it.
 func (e *Engine) restoreLedgerMeter(p *partition, x *ledger, r *savedRecord, now int64) {
-	l := x.limit
-	rec := r.meter(l.alg, e.wall(now))
-	if rec == nil {
+	rec := r.meter(x.limit.alg, e.wall(now))
+	if rec == nil || rec.Fresh() {
 		return
 	}
-	if r.def.plan == l.plan && x.saved == 0 && rec.Fresh() && l.spec.Fallback != FallbackWait {
-		return
-	}
-	p.refill(x, now)
-	used, burst, wait, first := bucket.Taken(rec), float64(l.spec.Burst), l.spec.Fallback == FallbackWait, !x.recorded
-	x.recorded = true
-	if wait && first {
-		if x.start = 0; r.exact && !x.carried && p.history.began >= p.takenAt {
-			x.start = burst
-		}
-	}
-	switch {
-	case !x.carried && (!wait || x.start > 0):
-		e.holdMeter(p, x, rec, now, first && wait)
-	case wait:
-		x.spend(max(0, used-burst) - max(0, min(used, x.saved)-burst))
-	default:
+	x.refill(now)
+	used := bucket.Taken(rec)
+	if x.carried {
 		bucket.UseOf(x.m, rec, x.saved, x.outstanding())
 		x.spent += max(0, used-x.saved)
+	} else {
+		rec.Use(max(0, x.spent), x.outstanding())
+		if bucket.Taken(rec) > bucket.Taken(x.m) || rec.Free() < x.m.Free() {
+			x.m = rec
+		}
 	}
 	x.saved = max(x.saved, min(used, maxTokens-1))
 	e.changed(p, x)
-}
-
-// holdMeter makes a ledger what a record of the whole limit says, for the shares that have brought their part by now. Not if it
-// knows more already, unless it must.
-func (e *Engine) holdMeter(p *partition, x *ledger, m bucket.Meter, now int64, must bool) {
-	out := x.outstanding()
-	bucket.Hold(m, x.arrived)
-	m.Advance(e.wall(now), p.fraction(x.limit), 0)
-	m.Use(max(0, x.spent), out)
-	if must || bucket.Taken(m) > bucket.Taken(x.m) || m.Free() < x.m.Free() {
-		x.m, x.at, x.era = m, now, p.first+uint64(len(p.eras)-1)
-	}
 }
 
 // rule writes the rule of a definition.

@@ -138,9 +138,8 @@ func (n *simNode) balance(key string) (pool, out float64) {
 	if !p.owned {
 		return math.NaN(), math.NaN()
 	}
-	n.e.settleShares(p, now)
 	x := n.e.peekLedger(p, n.limit, key, hash, now)
-	return p.level(x, now), x.outstanding()
+	return x.level(now), x.outstanding()
 }
 
 // isolate cuts a node off from all others, both ways, without anybody being told.

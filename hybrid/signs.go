@@ -5,6 +5,12 @@ type Signs struct {
 	Pauses                                uint64
 	HandOffsIn, HandOffsOut, HandOffsLost uint64
 	Silent                                []string // members that have not answered for three ticks, in no order
+
+	Coordinator string   // "": none is known
+	Table       uint64   // version of the member table; 0: none
+	Members     []string // of that table
+	Leased      bool
+	LeaseLapses uint64
 }
 
 // Signs reads them.
@@ -16,6 +22,8 @@ func (e *Engine) Signs() Signs {
 		return s
 	}
 	now := e.now()
+	s.Coordinator, s.Table, s.Members = e.status.Coordinator, idOf(e.status.Table).version, e.memberNames()
+	s.Leased, s.LeaseLapses = e.leased(now), e.membership.lapses.Load()
 	for _, p := range e.peers {
 		if p.present && e.silent(p, now) {
 			s.Silent = append(s.Silent, p.name)

@@ -21,9 +21,10 @@ type gonePurse struct {
 	p *purse
 }
 
-// isSolo says that nobody else is there, or reckons with a share.
+// isSolo says that nobody else is there.
 func (e *Engine) isSolo(now int64) bool {
-	return e.k == 1 && len(e.view.Alive) == 1 && e.started && e.weight(now) == 1 && !e.leaving && !e.retired && len(e.handing) == 0 && !e.pendings && !e.closed.Load()
+	return e.k == 1 && len(e.view.Alive) == 1 && e.started && e.leased(now) && !e.leaving &&
+		len(e.handing) == 0 && !e.pendings && !e.closed.Load()
 }
 
 // maySolo says that a limit's keys can be solo.
@@ -92,12 +93,7 @@ func (e *Engine) becomesSolo(l *Limit, key string, now int64) bool {
 		return false
 	}
 	p := e.parts[e.partOf(e.hash(l, key))]
-	if !p.owned || !p.told || p.heir != nil || p.ledgers[ledgerKey{l.root, key}] != nil {
-		return false
-	}
-	e.ownShare(p, now) // a tick that is late says nothing here
-	e.settleShares(p, now)
-	return p.era().whole && p.baseIsFull(l, now)
+	return e.decides(p, l, now) && p.heir == nil && p.ledgers[ledgerKey{l.root, key}] == nil
 }
 
 // spare is how much credit a solo key gets: so little that the rest of the pool goes on refilling while it is out.
@@ -182,9 +178,8 @@ func (e *Engine) unfold(l *Limit, p *purse, now int64) {
 	if !q.owned {
 		return
 	}
-	// It is what it would have become as a ledger: not in bookkeeping of shares, since all of them were here all the time.
-	x := &ledger{limit: l, key: key, hash: hash, pool: l.params.Tokens(tat, now), cap: float64(l.spec.Burst), at: now, era: q.era().id, granted: true}
-	x.spent = x.cap - x.pool
+	x := &ledger{limit: l, key: key, pool: l.params.Tokens(tat, now), at: now, fullAt: now}
+	x.spent = x.burst() - x.pool
 	e.budget.Add(budget.Ledgers, x.bytes()) // beyond the bound if need be: what was used is not forgotten
 	e.store(q, x, x.bytes())
 	e.changed(q, x)
@@ -243,7 +238,6 @@ func (e *Engine) endSolo(now int64) {
 			e.unfold(l, p, max(now, e.lastTick))
 			if n++; n%soloStep == 0 {
 				e.breathe()
-				e.solo = false // a tick may have come, for which nobody else is there yet
 			}
 		})
 		return true
@@ -417,5 +411,5 @@ func (e *Engine) saveSoloKey(s *saved, l *Limit, p *purse, exact bool, now int64
 	if lineage == 0 {
 		lineage = e.inc
 	}
-	s.records = append(s.records, savedRecord{def: l.saved(), key: key, lineage: lineage, exact: exact, level: bucket.LevelOf(bound(l.params.Tokens(tat, now)))})
+	s.records = append(s.records, savedRecord{def: l.saved(), key: key, lineage: lineage, level: bucket.LevelOf(bound(l.params.Tokens(tat, now)))})
 }

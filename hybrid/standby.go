@@ -6,17 +6,15 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // standby is what an heir keeps of a partition: the ledgers that are not full.
 type standby struct {
 	owner    string
-	inc      uint64
-	restored uint64 // the incarnation of the next owner that was sent these records
-	handed   bool   // the records are from this node's hand-off, and the new owner has not spoken since
-	released bool   // the owner has handed the partition over
-	whole    bool
-	heardAt  int64
+	process  uint64
+	whole    bool  // the owner has sent every record at least once
+	neededAt int64 // own clock: when this node was last the heir, or could not know that it is not
 	bytes    int64 // of the records
 	records  map[standbyKey]*record
 }
@@ -83,8 +81,10 @@ func (e *Engine) tickStandby(now int64) {
 	e.heirTurn = (e.heirTurn + 1) % len(e.parts)
 	for i := range e.parts {
 		p := e.parts[(e.heirTurn+i)%len(e.parts)]
-		if !p.told {
-			if s := e.standby[p.id]; s != nil && now-s.heardAt > int64(e.grace())+e.settle() && e.grace() > 0 {
+		if !p.owned || p.waiting {
+			if s := e.standby[p.id]; s != nil && (p.owned || e.isHeir(e.ring, p.id) || !e.leased(now)) {
+				s.neededAt = now
+			} else if s != nil && now > s.neededAt+e.settle() { // the next heir has the records by now
 				e.dropStandby(p.id)
 			}
 			continue
@@ -115,10 +115,7 @@ func (e *Engine) tickStandby(now int64) {
 }
 
 func (e *Engine) heirOf(p *partition) *peer {
-	if e.view.Ring == nil {
-		return nil
-	}
-	if name, ok := e.view.Ring.Heir(p.id); ok {
+	if name, ok := e.ring.Heir(p.id); ok {
 		return e.peer(name)
 	}
 	return nil
@@ -147,12 +144,18 @@ func (e *Engine) sendStandby(p *partition, heir *peer, now int64) {
 		}
 		c := e.copyOf(p, x, now)
 		if room := max(minState, min(maxState, e.cfg.MaxMessage-200-len(c.limit)-len(c.plan)-len(c.key))); len(c.state) > room {
-			c.state = bucket.Coarse(x.withComing(now), room/18).State(nil)
+			c.state = bucket.Coarse(x.m, room/18).State(nil)
 		}
-		if heir.standbyRoom < 80+len(c.limit)+len(c.plan)+len(c.key)+len(c.state) {
+		size := 72 + len(c.limit) + len(c.plan) + len(c.key) + len(c.state)
+		for _, y := range x.entries { // so that the next owner can take back credit that was not spent
+			if more := 58 + len(y.lender); y.out() > 0 && size+more < e.cfg.MaxMessage-120 {
+				c.entries, size = append(c.entries, y.handed()), size+more
+			}
+		}
+		if heir.standbyRoom < size+16 {
 			e.flushStandby(heir, now)
 		}
-		heir.standbyRoom -= 64 + len(c.limit) + len(c.plan) + len(c.key) + len(c.state)
+		heir.standbyRoom -= size
 		heir.copies = append(heir.copies, c)
 		heir.items = append(heir.items, standbyItem{p, x, c.full})
 		switch {
@@ -236,7 +239,7 @@ func (p *partition) has(x *ledger) bool {
 func (e *Engine) wholeFor(to *peer) bits {
 	var b bits
 	for i, p := range e.parts {
-		if p.owned && p.heir == to && sameEngine(p.heirInc, to.inc) && p.missing == 0 {
+		if p.open() && p.heir == to && sameEngine(p.heirInc, to.inc) && p.missing == 0 {
 			if b == nil {
 				b = newBits(len(e.parts))
 			}
@@ -268,75 +271,66 @@ func (e *Engine) receiveStandby(from *peer, m *message, now int64) {
 			return true
 		})
 	}
-	e.handedOver(m.handed)
-	if m.seq != 0 {
-		for i := range m.standby {
-			e.record(from, m, &m.standby[i], now)
+	e.handedOver(m.handed, now)
+	taken := m.seq != 0
+	for i := range m.standby {
+		if s := e.standbyOf(m.standby[i].part, from, now); s != nil {
+			e.putRecord(s, m.seq, &m.standby[i], now)
+		} else {
+			taken = false // the sender may have a newer table, so it must send the records again
 		}
-		from.acks = append(from.acks, m.seq)
-		if len(from.acks) >= 64 {
+	}
+	if taken {
+		if from.acks = append(from.acks, m.seq); len(from.acks) >= 64 {
 			e.send(from, &message{acks: from.acks}, now, false)
 			from.acks = from.acks[:0]
 		}
 	}
-	if m.owns != nil {
-		for i, s := range e.standby {
-			if s.owner != from.name || !sameEngine(s.inc, m.stamp.inc) {
-				continue
-			}
-			s.handed = false
-			if s.released = !from.owns.has(i); !s.released && e.isHeir(i) { // else another one has the records by now
-				s.heardAt = now
-			}
-		}
-	}
 	for i := range 8 * len(m.whole) {
-		if m.whole[i/8] != 0 && m.whole.has(i) && i < len(e.parts) && e.lend[i].owner == from && !e.parts[i].owned {
-			s := e.standbyOf(i, from, m.stamp.inc)
-			s.whole, s.heardAt = true, now
+		if !m.whole.has(i) {
+			continue
+		}
+		if s := e.standbyOf(i, from, now); s != nil {
+			s.whole = true
 		}
 	}
 }
 
-// isHeir says that this node is the heir of a partition, as it sees the members.
-func (e *Engine) isHeir(part int) bool {
-	if e.view.Ring == nil {
-		return false
-	}
-	name, ok := e.view.Ring.Heir(part)
+// isHeir says that a ring names this node as the heir of a partition.
+func (e *Engine) isHeir(r *ring.Ring, part int) bool {
+	name, ok := r.Heir(part)
 	return ok && name == e.cfg.Node
 }
 
-func (e *Engine) standbyOf(part int, owner *peer, inc uint64) *standby {
+// standbyOf finds or makes the place for an owner's records. Nil: that peer does not own the partition.
+// Records of a former owner stay until the present one replaces them, because it may die before it has sent all.
+func (e *Engine) standbyOf(part int, owner *peer, now int64) *standby {
+	if part >= len(e.parts) || e.owner[part] != owner {
+		return nil
+	}
 	s := e.standby[part]
-	if s == nil || s.owner != owner.name || !sameEngine(s.inc, inc) {
-		e.dropStandby(part)
-		s = &standby{owner: owner.name, inc: inc, records: map[standbyKey]*record{}}
+	if s == nil {
+		s = &standby{records: map[standbyKey]*record{}, neededAt: now}
 		e.standby[part] = s
+	}
+	if s.owner != owner.name || s.process != owner.member {
+		s.owner, s.process = owner.name, owner.member
+		for _, r := range s.records {
+			r.seq = 0
+		}
 	}
 	return s
 }
 
-func (e *Engine) record(from *peer, m *message, c *copyOf, now int64) {
-	if c.part >= len(e.parts) || e.parts[c.part].owned || e.lend[c.part].owner != from {
-		return
-	}
-	s := e.standbyOf(c.part, from, m.stamp.inc)
-	s.heardAt, s.handed = now, false
-	e.putRecord(s, m.seq, c, now)
-}
-
 // keepHanded keeps what this node hands over, if it is the new owner's heir. That owner may die before its first tick.
-func (e *Engine) keepHanded(part int, to *peer, copies []copyOf, now int64) {
-	if e.dropStandby(part); !e.isHeir(part) {
+func (e *Engine) keepHanded(part int, copies []copyOf, whole bool, now int64) {
+	if e.dropStandby(part); !e.isHeir(e.ring, part) {
 		return
 	}
-	s := e.standbyOf(part, to, to.inc)
-	s.heardAt, s.handed = now, true
+	s := e.standbyOf(part, e.owner[part], now)
+	s.whole = whole
 	for i := range copies {
-		if !copies[i].base {
-			e.putRecord(s, 0, &copies[i], now)
-		}
+		e.putRecord(s, 0, &copies[i], now)
 	}
 }
 
@@ -368,13 +362,17 @@ func (e *Engine) putRecord(s *standby, seq uint64, c *copyOf, now int64) {
 	s.count(e, k.size(r)-size)
 }
 
-// take copies what a message says anew of the key. Whose credit is out only hand-offs say.
+// take copies what a message says anew of the key.
 func (r *record) take(c *copyOf) {
 	old := r.c
 	r.c = *c
 	r.c.limit, r.c.plan, r.c.key, r.c.entries = old.limit, old.plan, old.key, nil
 	if old.plan != c.plan {
 		r.c.plan = strings.Clone(c.plan)
+	}
+	for _, y := range c.entries {
+		y.lender = strings.Clone(y.lender)
+		r.c.entries = append(r.c.entries, y)
 	}
 	r.c.state = append(old.state[:0], c.state...)
 }
@@ -383,29 +381,41 @@ func (r *record) take(c *copyOf) {
 func (e *Engine) copiesOf(s *standby, now int64) (copies []copyOf) {
 	for _, r := range s.records {
 		c := r.c
-		if l, ok := e.limits.Load(c.limit); ok {
-			e.age(&c, l.copied(&c), r.at, s.heardAt, now)
-		}
+		e.age(&c, r.at, now)
 		copies = append(copies, c)
 	}
 	sortCopies(copies)
 	return copies
 }
 
-// age brings a copy from the moment of its arrival to now. Its owner was last heard at heardAt.
-func (e *Engine) age(c *copyOf, l *Limit, at, heardAt, now int64) {
-	if l.alg != nil {
-		if m := l.alg.New(); m.Load(c.state, e.wall(at)) == nil {
-			m.Advance(e.wall(now), c.cap/float64(max(1, l.spec.Burst)), 0)
-			c.state = m.State(nil)
-		}
+// age brings a copy from the moment that it describes to now. Credit that cannot come back counts as spent then.
+func (e *Engine) age(c *copyOf, at, now int64) {
+	l, ok := e.limits.Load(c.limit)
+	if !ok {
 		return
 	}
-	// A balance has grown while its owner was there. Since then nodes may have used their shares.
-	if l.spec.slow() {
-		heardAt = min(now, heardAt+slowPatience)
+	l, c.busy = l.copied(c), c.busy+max(0, now-at)
+	if now-at > 4*e.ttl {
+		c.out, c.entries = 0, nil
 	}
-	c.bal = min(max(c.bal, c.cap), c.bal+float64(max(0, heardAt-at))*l.perNs)
+	c.entries = slices.DeleteFunc(slices.Clone(c.entries), func(y handedEntry) bool {
+		p := e.byName[y.lender]
+		if p == nil || !p.present {
+			c.out = max(0, c.out-float64(max(0, y.g-y.c-y.r)))
+		}
+		return p == nil || !p.present
+	})
+	if l.alg == nil {
+		grown := c.bal + float64(max(0, now-at))*l.perNs
+		if c.bal = min(max(c.bal, c.cap-c.out), grown); c.bal < grown {
+			c.busy = 0
+		}
+		c.spent = min(c.spent, c.cap-c.bal)
+	} else if m := l.alg.New(); m.Load(c.state, e.wall(at)) == nil {
+		m.Advance(e.wall(at), 1, c.out)
+		m.Advance(e.wall(now), 1, c.out)
+		c.state, c.bal, c.spent = m.State(nil), bound(m.Free()), min(c.spent, bucket.Taken(m)+c.out)
+	}
 }
 
 func sortCopies(copies []copyOf) {
@@ -414,27 +424,29 @@ func sortCopies(copies []copyOf) {
 	})
 }
 
-// orphaned says that no hand-off is to be expected from the owner of these records. It has restarted or gone silent.
-func (e *Engine) orphaned(s *standby, now int64) bool {
-	o := e.byName[s.owner]
-	if o == nil || s.released || s.heardAt < o.kAt-e.ttl { // it gave the partition, or the heir's role, to another
-		return false
-	}
-	return !sameEngine(o.inc, s.inc) || now-max(o.heardAt, o.kAt) > e.ttl
-}
-
-// restore sends orphaned records to the process that owns their partition now.
-func (e *Engine) restore(now int64) {
+// restore gives the standby records of crashed owners to the next owners. old is the ring of this node's last table.
+func (e *Engine) restore(c change, old *ring.Ring, now int64) {
 	var out handOffs
 	for i := range e.parts {
-		s, to := e.standby[i], e.ownerOf(i)
-		if s == nil || to == nil || to == e.self || sameEngine(to.inc, s.inc) || to.inc == s.restored {
+		s := e.standby[i]
+		if s == nil {
 			continue
 		}
-		if e.orphaned(s, now) {
-			s.restored = to.inc
-			out.add(e, to, &handOff{restore: true}, i, e.copiesOf(s, now))
+		owner, _ := old.Owner(i)
+		if !c.crashed[s.owner] && !c.crashed[owner] {
+			if !c.stayed && !c.founded {
+				e.dropStandby(i) // the owner had another heir meanwhile
+			}
+			continue
 		}
+		var t tenure
+		if !s.whole {
+			t.lostFor = 1
+		}
+		newest := s.whole && c.stayed && s.owner == owner && e.isHeir(old, i)
+		copies := e.copiesOf(s, now)
+		out.add(e, handOff{restore: true, outdated: !newest, at: now}, i, copies, t)
+		e.keepHanded(i, copies, s.whole, now)
 	}
 	e.sendHandOffs(out, now)
 }

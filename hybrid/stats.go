@@ -15,7 +15,7 @@ type counts struct {
 	handOffsIn, handOffsOut        atomic.Uint64
 	handOffsLost                   atomic.Uint64
 	tick                           atomic.Int64 // ns that the last one took
-	silent, canceled               atomic.Uint64
+	silent, canceled, undecided    atomic.Uint64
 	asking, ticking                durations
 }
 
@@ -33,6 +33,8 @@ type Stats struct {
 	Asks, Resent, TimedOut uint64 // messages, repeats, requests that were not answered in time
 	Silent                 uint64 // requests decided by fallback, since the owner of their key was silent: not asked, or given up before their time was over
 	Canceled               uint64 // requests whose context ended before the owner answered
+	Undecided              uint64 // requests that ended with ErrUndecided
+	LeaseLapses            uint64 // how often the lease of this node ran out
 	InFlight               int    // gauge
 	AskLatency             Histogram
 
@@ -68,6 +70,7 @@ func (e *Engine) Stats() Stats {
 		HandOffsIn: e.stats.handOffsIn.Load(), HandOffsOut: e.stats.handOffsOut.Load(), HandOffsLost: e.stats.handOffsLost.Load(),
 		MessagesOut: e.stats.sent.Load(), Unsent: e.stats.unsent.Load(), Malformed: e.stats.malformed.Load(), Stale: e.stats.stale.Load(),
 		Silent: e.stats.silent.Load(), Canceled: e.stats.canceled.Load(),
+		Undecided: e.stats.undecided.Load(), LeaseLapses: e.membership.lapses.Load(),
 		Tick: time.Duration(e.stats.tick.Load()), Ticks: e.stats.ticking.histogram(), AskLatency: e.stats.asking.histogram()}
 	near := map[string]uint64{} // before the decisions that they are a part of
 	e.limits.Range(func(name string, l *Limit) bool {

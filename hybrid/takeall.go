@@ -59,7 +59,12 @@ type link struct {
 // refused says that the part keeps the whole from passing.
 func (p *part) refused() bool { return p.decided && (p.d.Err != nil || !p.d.OK && !p.s.DryRun) }
 
-func (p *part) decide(d Decision) { p.d, p.decided = d, true }
+func (p *part) decide(d Decision) {
+	if d.Err == ErrUndecided && p.s.DryRun {
+		d.Err = nil
+	}
+	p.d, p.decided = d, true
+}
 
 // TakeAll decides several requests together: all are charged or none, also when their keys have different owners. A limit's
 // parents are part of it. It waits at most the ask timeout, for all owners at once.
@@ -87,6 +92,7 @@ func (e *Engine) BeginAll(takes []Take) *All {
 	e.mu.Lock()
 	defer e.unlock()
 	now := e.now()
+	e.awakeIfLate(now, 0)
 	x.hold(now)
 	if x.bare == 0 && !x.any(func(p *part) bool { return !p.decided }) {
 		x.close(now) // nobody is waited for: this visit to the lock is the only one
@@ -217,7 +223,7 @@ func (x *All) hold(now int64) {
 		if a == nil {
 			continue
 		}
-		if a.owner == nil || e.silent(a.owner, now) {
+		if e.unavailable(a.owner, now) {
 			e.stats.silent.Add(1)
 			p.decide(e.fallInto(a, p.cost, &p.hold, now))
 		} else if p.s.Mode == Hybrid {
@@ -451,16 +457,17 @@ func (x *All) passed() bool {
 	return !x.any(func(p *part) bool { return !p.decided || p.refused() })
 }
 
-// close charges all parts in this moment, or gives all back: if one refused, or what it held is void.
+// close charges all parts in this moment, or gives all back if one refused. The fallback decides for a void hold.
 func (x *All) close(now int64) {
 	e := x.e
 	x.ok, x.done = x.passed(), true
 	for i := range x.parts {
 		p := &x.parts[i]
 		if x.ok && p.hold.a != nil && !e.stands(&p.hold, now) {
-			d := p.hold.a.decision(false, SourceLocal, now)
-			if d.RetryAfter = e.cfg.Tick; e.closed.Load() || p.l.gone.Load() {
-				d.Err = ErrClosed
+			a, d := p.hold.a, Decision{Mode: p.s.Mode, RetryAfter: e.cfg.Tick, Err: ErrClosed}
+			if !e.closed.Load() && !p.l.gone.Load() {
+				e.cancel(&p.hold, &d, now)
+				d = e.fallInto(a, p.cost, &p.hold, now)
 			}
 			p.decide(d)
 		}

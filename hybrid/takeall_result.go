@@ -22,6 +22,9 @@ func (x *All) result() AllDecision {
 			p.d.Mode = p.s.Mode
 		}
 	}
+	if r.Err == ErrUndecided {
+		x.e.stats.undecided.Add(1)
+	}
 	if r.Err != nil {
 		r.OK, r.Violated = false, nil
 	}

@@ -73,9 +73,8 @@ func (w *world) tokens(limit, key string) float64 {
 		l, _ := n.e.Lookup(limit)
 		hash := n.e.hash(l, key)
 		if p := n.e.parts[n.e.partOf(hash)]; p.owned {
-			n.e.settleShares(p, n.clock())
-			x := n.e.peekLedger(p, l, key, hash, n.clock())
-			return p.level(x, n.clock()) + x.outstanding()
+			x := n.e.peekLedger(p, l, key, n.clock())
+			return x.level(n.clock()) + x.outstanding()
 		}
 	}
 	w.t.Fatalf("nobody owns %s/%s", limit, key)

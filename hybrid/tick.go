@@ -7,7 +7,7 @@ import (
 )
 
 // doTick does what is due every sync interval: it ends what has run out, renews what is held, and says to every
-// member in one packet what this node has to say to it, as lender and as owner.
+// member in one packet what this node has to say to it.
 func (e *Engine) doTick(now, late int64) {
 	if e.self == nil {
 		return
@@ -15,40 +15,22 @@ func (e *Engine) doTick(now, late int64) {
 	e.awakeIfLate(now, late)
 	e.lastTick = now
 	e.ticks++
-	e.countMembers(now)
-	if !e.started {
-		e.startedAt = now
-	}
-	e.started = e.settled(now) && !e.view.Unsure
-	wholeUntil := e.allAnswerUntil(now)
-	for _, p := range e.parts {
-		if p.owned {
-			if p.next <= now && !e.lone { // what has run out ends at its own time
-				e.settleShares(p, now)
-			}
-			e.ownShare(p, now)
-			e.endWait(p, now)
-			if wholeUntil > p.wholeUntil && !e.disputed(p.id) {
-				p.wholeUntil, p.slept = wholeUntil, 0
-			}
-			e.settleShares(p, now)
-		}
-	}
+	e.endWaits(now)
+	e.logLease(now)
 	e.coolHot()
 	e.tickAccounts(now)
-	e.unlent = e.unconfirmedParts()
 	e.tellRefused(now)
 	e.tickStandby(now)
-	e.restore(now)
 	e.tickLearned(now)
 	e.tickKept(now)
 	e.tickHandOff(now)
 	e.passOn(now)
-	owns := e.owned()
+	e.acknowledge(now)
+	unconfirmed := e.unconfirmedParts()
 	probing := false
 	for _, p := range e.peers {
 		if p.present && p != e.self {
-			e.beat(p, owns, now)
+			e.beat(p, unconfirmed, now)
 			probing = probing || now-p.heardAt >= 3*e.tick/2
 		}
 	}
@@ -62,25 +44,12 @@ func (e *Engine) doTick(now, late int64) {
 	e.lone = e.k == 1 && len(e.view.Alive) == 1
 }
 
-// owned is the set of partitions that this node owns.
-func (e *Engine) owned() bits {
-	owns := newBits(len(e.parts))
-	for i, p := range e.parts {
-		if p.owned {
-			owns.set(i)
-		}
-	}
-	return owns
-}
-
 // beat is the packet of a tick to one member. Reports and grants that do not fit go in packets of their own.
-func (e *Engine) beat(p *peer, owns bits, now int64) {
-	m := &message{owns: owns, k: e.ownK, loan: e.lendTo(p, now), whole: e.wholeFor(p), acks: p.acks}
+func (e *Engine) beat(p *peer, unconfirmed bits, now int64) {
+	m := &message{reported: e.reportedTo(p, unconfirmed), whole: e.wholeFor(p), acks: p.acks}
 	p.acks = p.acks[:0] // whoever sends keeps nothing
-	room := e.cfg.MaxMessage - 100 - 3*len(owns) - 10*len(m.acks)
-	if m.loan != nil {
-		room -= len(m.loan.formers) * (40 + len(owns))
-	}
+	p.awaitsHeld = p.awaitsHeld && unconfirmed != nil
+	room := e.cfg.MaxMessage - 100 - 2*len(m.reported) - 10*len(m.acks)
 	n := 0
 	for ; n < len(p.due) && room > p.due[n].size(); n++ {
 		room -= p.due[n].size()
@@ -99,6 +68,9 @@ func (e *Engine) pack(p *peer, m *message, room int, now int64) {
 	for i := range p.reports {
 		r := &p.reports[i]
 		size := 66 + len(r.limit) + len(r.plan) + len(r.key)
+		if r.debt.age > 0 {
+			size += 20 + len(r.debt.state)
+		}
 		if size > room {
 			m.reports = p.reports[from:i]
 			e.send(p, m, now, false)
@@ -166,7 +138,7 @@ func (e *Engine) tickAccount(a *account, now int64) bool {
 	if a.often || a.owner == e.self { // which renews nothing
 		hold = idleTicks
 	}
-	if a.limit.spec.Mode == Strict || e.leaving { // who leaves keeps nothing
+	if a.limit.spec.Mode == Strict || e.leaving || a.owner == e.self && !e.leased(now+e.tick) {
 		hold = 0
 	}
 	if a.ask == nil && now-a.usedAt >= hold*e.tick {
@@ -191,15 +163,19 @@ func (e *Engine) tickAccount(a *account, now int64) bool {
 		return !settled || permits || a.left() != 0 || a.held != 0 || a.ask != nil
 	}
 	held := permits || a.left() != 0 || a.held != 0
+	if !settled && !permits && a.left() <= 0 && a.owner != nil {
+		if e.unavailable(a.owner, now) || len(a.owner.reports) >= maxLateReports {
+			return true // a debt can wait
+		}
+	}
 	if a.owner != nil && (!settled || held && now-a.sentAt >= renewTicks*e.tick) {
 		a.owner.reports = append(a.owner.reports, a.report(now))
 	}
 	return !settled || held || a.ask != nil
 }
 
-// awakeIfLate notices that the process was paused, or the machine suspended. With nobody else counted, nobody else can have
-// used anything; nor can a member that came since the last tick, which tells it that it is counted and lends to it. That one takes long where many keys are
-// handed over to who came: it must not be taken for a pause.
+// awakeIfLate brings the engine up to date: it notices a pause of the process or machine, and takes in a new table.
+// A pause does not matter to a node that was alone in the last tick. Its first hand-off may take as long as a pause.
 func (e *Engine) awakeIfLate(now, late int64) {
 	if late > 0 {
 		e.reanchor(now)
@@ -212,54 +188,33 @@ func (e *Engine) awakeIfLate(now, late int64) {
 			p.heardAt = min(now, p.heardAt+stall) // the others were not silent: this node did not listen
 		}
 	}
+	e.follow(now)
 }
 
-// awake is called when the node was paused or suspended: its credit and loans may have run out. The node takes a new
+// awake is called when the node was paused or suspended: its credit may have run out. The node takes a new
 // incarnation, so that nothing said to the old one is believed. It keeps its ledgers, like an owner that was cut off.
 func (e *Engine) awake(now, late int64) {
 	away := now - e.lastTick + max(0, late)
-	e.log.Warn("this node was paused; its credit and loans start anew", "for", time.Duration(away))
+	e.log.Warn("this node was paused; its credit starts anew", "for", time.Duration(away))
 	e.stats.pauses.Add(1)
 	e.reanchor(now)
-	before := e.inc
-	e.inc = nextLife(before, e.cfg.Incarnation)
+	e.inc = nextLife(e.inc, e.cfg.Incarnation)
 	e.self.inc = e.inc
-	for _, p := range e.peers {
-		if (p.counts == before || p.counted == before) && (e.grace() < 0 || away < int64(e.grace())/2) {
-			p.counted = e.inc
-		}
-	}
-	for i := range e.lend {
-		e.endLoan(i, now)
-	}
 	e.ownEpoch++
 	for _, p := range e.parts {
 		if p.owned {
-			if reach, _ := p.reachAt(e.lastTick); reach != reachNone {
-				p.slept += away
-			}
-			e.settleShares(p, now)
-			p.epoch, p.shares = e.ownEpoch, nil
-			p.wholeUntil -= max(0, late)
-			if away > e.settle() { // the heir may have taken over, and dropped its records
-				p.heirInc = 0
-			}
-			e.settleShares(p, now)
+			p.epoch = e.ownEpoch
 			e.dropHeld(p, now, func(*entry) bool { return true })
-			e.awaitLoans(p)
+			e.awaitHolders(p)
 		}
 	}
-	for _, h := range e.handing {
-		h.until += now - e.lastTick
-	}
 	for _, p := range e.peers {
-		p.stamp, p.echoed, p.heardAt, p.loanAt = stamp{}, 0, now, 0
-		p.due, p.acks, p.answersUntil = nil, nil, 0
+		p.stamp, p.echoed, p.heardAt = stamp{}, 0, now
+		p.due, p.acks = nil, nil
 	}
-	e.lastTick = now
+	e.lastTick, e.stalledAt = now, now
 	e.accounts.each(func(a *account) {
 		a.refusal.Store(nil)
-		a.fallback = fallback{}
 		if a.live || a.ask != nil || a.left() != 0 || a.carriesPermits() {
 			e.renew(a)
 			if a.owner != nil {
@@ -280,7 +235,7 @@ func (e *Engine) sweepAccounts(now int64, budget int) {
 	})
 }
 
-// forgettable: no credit, nothing owed, nothing to say, no denial that stands, no fallback in use, and
+// forgettable: no credit, nothing owed, nothing to say, no denial that stands, and
 // no low balance that the allowance must respect.
 func (e *Engine) forgettable(a *account, now int64) bool {
 	if a.pinned {
@@ -295,16 +250,12 @@ func (e *Engine) forgettable(a *account, now int64) bool {
 	if a.mustWait(1, now) > 0 || a.carriesPermits() {
 		return false
 	}
-	// What a former owner's silence left does not count with another one: see bind.
-	if o := e.ownerOf(a.part); a.fallback.active && a.owner == o && (o == nil || e.silent(o, now)) {
-		return false
-	}
 	if phi := a.limit.spec.Overshoot; phi > 0 && a.heard && a.limit.perNs > 0 {
 		if short := phi*float64(a.limit.spec.Burst) - a.known; short > 0 && !a.recovered(short+1, now) {
 			return false
 		}
 	}
-	// Ahead of its share a node spends the last balance it saw; of a forgotten key it would spend its whole share.
+	// The fallback goes by the last balance that the node saw. It would take a forgotten key for full.
 	if s := &a.limit.spec; s.Fallback == FallbackShare && a.heard && a.limit.perNs > 0 && !e.budget.Tight() {
 		if short := float64(s.Burst) - a.known - float64(a.outAll); short > 0 && !a.recovered(short, now) {
 			return false
@@ -332,17 +283,6 @@ func (e *Engine) forget(a *account) {
 	e.stats.swept.Add(1)
 }
 
-// baseIsFull says that a full ledger may be forgotten: a new one would be full too. With fallback wait an owner that was told nothing
-// starts its keys used up, and a key that was reset since is not like others.
-func (p *partition) baseIsFull(l *Limit, now int64) bool {
-	if l.spec.Fallback != FallbackWait {
-		return true
-	}
-	b := p.base(l)
-	p.refill(b, now)
-	return p.isFull(b, now)
-}
-
 // sweepLedgers looks at some ledgers and forgets those that are full, with nothing out.
 func (e *Engine) sweepLedgers(now int64, budget int) {
 	for n := 0; n < len(e.parts) && budget > 0; n++ {
@@ -351,14 +291,13 @@ func (e *Engine) sweepLedgers(now int64, budget int) {
 		if !p.owned || len(p.ledgers) == 0 {
 			continue
 		}
-		e.settleShares(p, now)
 		for k, x := range p.ledgers {
 			if budget--; budget < 0 {
 				break
 			}
-			p.refill(x, now)
+			x.refill(now)
 			// A straggler must not find a ledger that has forgotten what it says: it would be charged again.
-			if p.isFull(x, now) && p.baseIsFull(x.limit, now) && !x.heirDue && x.telling == nil && x.quietSince() < now-10*e.tick && !e.heirKeeps(p, x) {
+			if x.isFull(now) && !x.heirDue && x.telling == nil && x.quietSince() < now-10*e.tick && !e.heirKeeps(p, x) {
 				e.unstore(p, k, x)
 				p.notMissing(x)
 				e.stats.swept.Add(1)

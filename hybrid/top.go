@@ -29,7 +29,7 @@ func (l *Limit) countBare(s *Spec, key string, cost int64, d Decision) Decision 
 
 // usedByFallback notes what was used without being reported: C does not tell of it. That of permits is always reported.
 func (a *account) usedByFallback(ok bool, src Source, cost int64) {
-	if ok && (src == SourceShare || src == SourceAllow) && !a.limit.spec.permits() {
+	if ok && src == SourceAllow && !a.limit.spec.permits() {
 		a.limit.top.used.Note(a.key, cost)
 	}
 }

@@ -18,6 +18,9 @@ var (
 	ErrSpec = errors.New("hybrid: bad limit")
 	// ErrUnreachable says that the owner of a key did not answer in time.
 	ErrUnreachable = errors.New("hybrid: the owner of the key did not answer")
+	// ErrUndecided says that no owner could decide a request, and the fallback does not let it in.
+	// The key may well be within its limit: try again after Decision.RetryAfter.
+	ErrUndecided = errors.New("hybrid: undecided: no owner of the key can decide now; try again")
 	// ErrOverflow says that a new key found no room in a full table.
 	ErrOverflow = errors.New("hybrid: the table of keys is full")
 )
@@ -38,8 +41,8 @@ type Fallback uint8
 
 // The fallbacks of a limit.
 const (
-	FallbackShare Fallback = iota // the node's own share, and ahead of it what it last saw
-	FallbackWait                  // the node's own share, once it is no longer lent
+	FallbackShare Fallback = iota // a small bucket of the node's own; what it lets in is owed
+	FallbackWait                  // refuse with ErrUndecided
 	FallbackDeny                  // refuse
 	FallbackAllow                 // admit
 )
@@ -51,8 +54,7 @@ type Source uint8
 const (
 	SourceLocal Source = iota // in local memory: credit, the bare bucket, or a standing denial
 	SourceOwner               // by the owner, for this request
-	SourceShare               // fallback: from the node's own share
-	SourceAhead               // fallback: ahead of the share; owed to the owner
+	SourceShare               // fallback: from the node's own bucket; owed to the owner
 	SourceDeny                // fallback: deny
 	SourceAllow               // fallback: allow, or no room for the key with OverflowAllow
 	numSources
@@ -64,7 +66,7 @@ const Sources = int(numSources)
 var (
 	modeNames     = [...]string{Hybrid: "hybrid", Strict: "strict", Split: "split"}
 	fallbackNames = [...]string{FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow"}
-	sourceNames   = [...]string{SourceLocal: "local", SourceOwner: "owner", SourceShare: "share", SourceAhead: "ahead", SourceDeny: "deny", SourceAllow: "allow"}
+	sourceNames   = [...]string{SourceLocal: "local", SourceOwner: "owner", SourceShare: "share", SourceDeny: "deny", SourceAllow: "allow"}
 )
 
 func name(names []string, i int) string {

@@ -112,8 +112,8 @@ func TestRefusedNodeIsToldTheWindowsEndWhileAllIsOut(t *testing.T) {
 	n.hold("k", 1)
 	p := o.e.parts[o.e.partOf(o.e.hash(o.limit, "k"))]
 	x := p.ledgers[ledgerKey{o.limit, "k"}]
-	p.refill(x, o.clock())
-	if w, left := p.waits(x, 4, o.clock()), 10*sec-w.now; w.refused != left || w.next != left {
+	x.refill(o.clock())
+	if w, left := x.waits(4, o.clock()), 10*sec-w.now; w.refused != left || w.next != left {
 		t.Errorf("4 tokens must wait for %v, 3 for %v; the window ends in %v", wait(w.refused), wait(w.next), wait(left))
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
@@ -30,13 +29,14 @@ type world struct {
 	spec   Spec
 	keys   []string
 	meter  map[string]*meter
-	rings  map[string]*ring.Ring
 	grace  int64
+	seeds  int   // the first nodes are the seeds of all
 	word   int64 // the longest time in which nodes hear of a join or leave; 0: as slowly as by gossip
 
 	incs       uint64
 	offered    int
 	waited     int
+	undecided  int
 	messages   int
 	slowest    int64
 	sources    [Sources]int
@@ -130,9 +130,10 @@ type simNode struct {
 	limit         *Limit
 	alive, paused bool
 	life          int // of the process: messages to an earlier one are lost
+	process       uint64
 	skew          int64
-	view          map[int]bool
-	failed        map[int]int64 // own clock
+	hostDown      bool           // of a dead node: its address is silent, so there is no proof
+	view          map[int]uint64 // the processes that it sees
 	pending       []*pendingTake
 	polling       bool
 }
@@ -151,7 +152,7 @@ func newWorld(t testing.TB, seed uint64, nodes, spare int, spec Spec, keys int) 
 	if raceDetector {
 		t.Skip("a world is one goroutine: there is nothing to race, and the detector makes it slow")
 	}
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec, meter: map[string]*meter{}, rings: map[string]*ring.Ring{},
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec, meter: map[string]*meter{},
 		grace: 20 * sec, byKey: map[string]int{}}
 	for i := range keys {
 		k := fmt.Sprintf("key-%d", i)
@@ -167,30 +168,31 @@ func newWorld(t testing.TB, seed uint64, nodes, spare int, spec Spec, keys int) 
 		}
 	}
 	for i := range nodes + spare {
-		w.nodes = append(w.nodes, &simNode{w: w, id: i, name: fmt.Sprintf("n%d", i), skew: sec + w.uniform(1000*sec)})
+		w.nodes = append(w.nodes, &simNode{w: w, id: i, name: fmt.Sprintf("n%d", i), skew: 10*sec + w.uniform(1000*sec)})
 	}
 	return w
 }
 
-// start begins the first nodes as a cluster that has been up for long.
+// start founds a cluster of the first nodes. That happens before the world's time begins.
 func (w *world) start(nodes int) {
+	const founding = 3 * sec
+	w.seeds = nodes
+	begin, loss := w.now, w.loss
+	w.now, w.loss = begin-founding, 0
 	for _, n := range w.nodes[:nodes] {
 		n.boot()
-		n.e.born, n.e.welcome = n.clock()-10*sec, n.e.inc
+	}
+	for _, n := range w.nodes[:nodes] {
 		for _, o := range w.nodes[:nodes] {
-			n.view[o.id] = true
+			n.view[o.id] = o.process
 		}
 		n.push()
-		for _, p := range n.e.parts {
-			if p.owned { // it is full from the start, not from when shares arrive
-				p.told, p.fresh = false, true
-				n.e.endWait(p, n.clock())
-			}
-		}
 	}
 	for _, n := range w.nodes {
 		w.tickLoop(n)
 	}
+	w.run(begin)
+	w.loss, w.messages = loss, 0
 }
 
 // boot begins a process.
@@ -198,14 +200,15 @@ func (n *simNode) boot() {
 	w := n.w
 	n.alive, n.paused, n.polling = true, false, false
 	n.life++
-	n.view, n.failed, n.pending = map[int]bool{n.id: true}, map[int]int64{}, nil
+	n.process, n.hostDown = 1+w.rng.Uint64N(1<<40-1), false
+	n.view, n.pending = map[int]uint64{n.id: n.process}, nil
 	n.e = New(Config{Node: n.name, Network: (*simNetwork)(n), Ring: ring.Config{Partitions: 5}, Grace: time.Duration(w.grace),
 		Incarnation: func() uint64 { w.incs++; return w.incs }})
 	n.e.clock = n.clock
 	n.e.anchor.Store(worldEpoch - n.skew) // all wall clocks are right
 	n.e.wallClock = nil
 	n.e.spawn = func(f func()) { f() }
-	n.e.born, n.e.lastTick = n.clock(), n.clock()
+	n.e.lastTick = n.clock()
 	if w.hook != nil {
 		w.hook(n.e)
 	}
@@ -218,44 +221,52 @@ func (n *simNode) boot() {
 
 // push tells the engine what the node sees.
 func (n *simNode) push() {
-	var v View
-	for i := range n.view {
-		v.Alive = append(v.Alive, n.w.nodes[i].name)
+	v, silent := View{Alive: map[string]uint64{}}, 0
+	for i, process := range n.view {
+		v.Alive[n.w.nodes[i].name] = process
 	}
-	slices.Sort(v.Alive)
-	for i, at := range n.failed {
-		if !n.view[i] {
-			v.Lost = append(v.Lost, Lost{Name: n.w.nodes[i].name, Since: at})
+	for _, o := range n.w.nodes[:n.w.seeds] {
+		if !n.reaches(o) {
+			silent++
 		}
 	}
-	slices.SortFunc(v.Lost, func(a, b Lost) int {
-		if a.Name < b.Name {
-			return -1
-		}
-		return 1
-	})
-	id := fmt.Sprint(v.Alive)
-	r := n.w.rings[id]
-	if r == nil {
-		var err error
-		if r, err = ring.New(ring.Config{Partitions: 5}, v.Alive); err != nil {
-			n.w.t.Fatal(err)
-		}
-		n.w.rings[id] = r
-	}
-	v.Ring = r
+	v.Reached = silent == 0 || 2*silent < n.w.seeds
 	n.e.SetView(n.clock(), v)
 	n.settle()
 }
 
+// reaches says that a connection to another node's host is answered or refused.
+func (n *simNode) reaches(o *simNode) bool {
+	return !o.hostDown && !n.w.cut[[2]int{n.id, o.id}] && !n.w.cut[[2]int{o.id, n.id}]
+}
+
 type simNetwork simNode
+
+func (s *simNetwork) SendUrgent(to string, msg []byte) error {
+	n := (*simNode)(s)
+	for _, o := range n.w.nodes {
+		if o.name == to {
+			n.w.deliver(n, o, msg, func(b []byte) { o.e.ReceiveUrgent(n.name, b) })
+		}
+	}
+	return nil
+}
+
+func (s *simNetwork) Dead(name string, process uint64) bool {
+	for _, o := range s.w.nodes {
+		if o.name == name {
+			return (*simNode)(s).reaches(o) && (!o.alive || o.process != process)
+		}
+	}
+	return false
+}
 
 func (s *simNetwork) Send(to string, msg []byte) error {
 	n := (*simNode)(s)
 	n.w.messages++
 	for _, o := range n.w.nodes {
 		if o.name == to {
-			n.w.deliver(n, o, msg)
+			n.w.deliver(n, o, msg, func(b []byte) { o.e.Receive(o.clock(), n.name, b) })
 		}
 	}
 	return nil
@@ -285,7 +296,7 @@ func spoil(msg []byte) {
 }
 
 // deliver loses, doubles and delays.
-func (w *world) deliver(from, to *simNode, msg []byte) {
+func (w *world) deliver(from, to *simNode, msg []byte, receive func([]byte)) {
 	if !w.steady && w.rng.Float64() < w.loss {
 		return
 	}
@@ -300,7 +311,7 @@ func (w *world) deliver(from, to *simNode, msg []byte) {
 		}
 		mine := bytes.Clone(msg) // Send must not keep it, and it may come more than once
 		w.arrive(d, from, to, to.life, func() {
-			to.e.Receive(to.clock(), from.name, mine)
+			receive(mine)
 			spoil(mine)
 		})
 	}
@@ -338,6 +349,16 @@ func (w *world) tickLoop(n *simNode) {
 		w.after(95*ms+w.uniform(10*ms), f)
 	}
 	w.after(w.uniform(100*ms), f)
+	var beat func()
+	beat = func() {
+		next := 25 * ms
+		if n.alive && !n.paused {
+			next = int64(n.e.tickLease(0))
+			n.settle()
+		}
+		w.after(next, beat)
+	}
+	w.after(w.uniform(25*ms), beat)
 }
 
 // settle collects decisions that came, and polls while the engine wants it.
@@ -405,7 +426,9 @@ func (n *simNode) take(key string, cost int64) {
 }
 
 func (n *simNode) done(key string, cost int64, d Decision) {
-	if d.Err != nil {
+	if d.Err == ErrUndecided {
+		n.w.undecided++
+	} else if d.Err != nil {
 		n.w.t.Errorf("decision: %v", d.Err)
 	}
 	n.w.sources[d.Source]++
