@@ -53,10 +53,13 @@ linters:
         hybrid:
           list-mode: lax
           files: ["**/hybrid/*.go", "!$test"]
-          allow: [github.com/jatah-io/jatah/bucket, github.com/jatah-io/jatah/ring]
+          allow:
+            - github.com/jatah-io/jatah/bucket
+            - github.com/jatah-io/jatah/ring
+            - github.com/jatah-io/jatah/hybrid/internal/lease
           deny:
             - pkg: github.com/jatah-io/jatah
-              desc: of ours, hybrid imports only bucket and ring
+              desc: of ours, hybrid imports only bucket, ring and lease
             - pkg: github.com/hashicorp/memberlist
               desc: hybrid reaches the network through its own interface
         http:
@@ -77,6 +80,12 @@ linters:
           deny:
             - pkg: github.com/prometheus
               desc: only httpapi/metrics and the program know Prometheus
+        raft:
+          list-mode: lax
+          files: ["**/*.go", "!**/hybrid/internal/lease/*.go"]
+          deny:
+            - pkg: go.etcd.io/raft
+              desc: only lease knows how the members agree
         yaml:
           list-mode: lax
           files: ["**/*.go", "!**/cmd/node/*.go", "!**/cmd/node/**/*.go"]

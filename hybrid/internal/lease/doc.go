@@ -1,0 +1,53 @@
+// Package lease agrees on the members of a cluster and gives each member a lease.
+//
+// The library go.etcd.io/raft agrees on one small thing, the [Table]. Its leader is the coordinator. The package
+// knows neither keys nor the ring. It has no I/O, goroutines, locks or clock, so a seed replays a run.
+// The times below are those of the default tick, 100 ms.
+//
+// # Leases
+//
+// A member asks the coordinator every tick. The answer counts for 0.5 s from the moment of the question, on the
+// member's own clock. So a member that is cut off or paused stops by itself.
+//
+// The coordinator asks the voters twice a tick whether it still leads. A lease is shorter by the age of the last
+// confirmation. So a deposed coordinator cannot prolong a lease.
+//
+// Each vote says how long ago the voter last answered a coordinator. A new coordinator counts the old leases from
+// the latest of these moments.
+//
+// Each question repeats the clock of the last answer. A question that repeats no recent answer does not count. So a
+// member that hears nothing loses its place, and stays out until it hears again.
+//
+// # Tables
+//
+// The coordinator removes a member when its lease is over, plus 1 % for clocks, or at once on a proof of death.
+// Silence is no proof, and neither is a new process with the same name.
+//
+// The next version comes when all who stay have acknowledged the present one. So only two versions are in use, and a
+// partition has one former owner. Joins and leaves also wait for the hand-offs, for a second at most.
+//
+// The caller may decide for a partition if its lease is valid, the table makes it the owner, and the former owner is
+// gone from the table or has the same table.
+//
+// A table of one member comes only when that member is the only voter. Nobody can remove that member, so it needs no
+// lease until it acknowledges another table.
+//
+// An odd number of members vote, up to 51. Voters are added only when all members have the present table. So a member
+// with a lease knows all who may vote.
+//
+// A leaving member stays in the table, marked, until it has handed over its keys and its vote.
+//
+// # Clusters
+//
+// A process founds a cluster if it has met no member of one for 1.5 s. Of several, the one that started first does it.
+// Most hosts must have answered or refused, and the peers that gossip names must have answered or died. Otherwise the
+// process waits for the time of grace. If only a minority of the peers is silent, it waits for 6 s.
+//
+// A member that learns during its lease that all others are dead is the last one. It waits until their leases are
+// over, and goes on with a cluster of its own.
+//
+// A member without a lease begins anew: at once if half of the voters are gone, else after the time of grace.
+// It forgets its log, so it is another voter from then on.
+//
+// A member that hears of an elder living cluster joins it as a newcomer. So two clusters become one.
+package lease

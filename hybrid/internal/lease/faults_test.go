@@ -1,0 +1,98 @@
+package lease
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+var seeds = flag.Uint64("lease.seeds", 2, "schedules of each kind; with -v the tests print the gaps")
+
+func eachSeed(t *testing.T, test func(t *testing.T, seed uint64)) {
+	for seed := range *seeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, seed) })
+	}
+}
+
+var faults = []struct {
+	name  string
+	sizes []int
+	gap   time.Duration // the longest that a partition may be without a decider
+	do    func(w *world)
+}{
+	{"join", []int{1, 2, 4}, 300 * ms, func(w *world) { w.start("") }},
+	{"member killed", []int{2, 3, 10}, 400 * ms, func(w *world) { w.kill(w.other()) }},
+	{"coordinator killed", []int{2, 3, 10}, sec, func(w *world) { w.kill(w.coordinator()) }},
+	{"coordinator back at once", []int{2, 3}, sec, func(w *world) { w.restart(w.coordinator(), 50*ms) }},
+	{"each back after a second", []int{2, 3}, sec, func(w *world) {
+		for _, p := range w.live {
+			w.restart(p, sec)
+			w.run(2500 * ms)
+		}
+	}},
+	{"two killed", []int{3, 10}, sec, func(w *world) { w.kill(w.coordinator(), w.other()) }},
+	{"all but the coordinator killed", []int{3, 5}, sec, func(w *world) { w.kill(w.others()...) }},
+	{"most killed", []int{10}, 3 * sec, func(w *world) { w.kill(w.others()[:6]...) }},
+	{"host of a member dies", []int{2, 3}, 800 * ms, func(w *world) { w.killHost(w.other()) }},
+	{"host of the coordinator dies", []int{3, 10}, 1300 * ms, func(w *world) { w.killHost(w.coordinator()) }},
+	{"hosts replaced in turn", []int{3}, 1300 * ms, func(w *world) {
+		for _, p := range w.live {
+			p.hostDead = true
+			w.replace(p, sec)
+			w.run(2500 * ms)
+		}
+	}},
+	{"member cut off", []int{2, 3}, 400 * ms, func(w *world) { w.isolate(2*sec, w.other()) }},
+	{"coordinator cut off", []int{3, 5}, sec, func(w *world) { w.isolate(2*sec, w.coordinator()) }},
+	{"coordinator deaf", []int{3, 5}, 1500 * ms, func(w *world) {
+		p := w.coordinator()
+		w.cut(2*sec, func(_, to *process) bool { return to == p })
+	}},
+	{"join during a cut", []int{3, 5}, sec, func(w *world) {
+		w.isolate(5*sec, w.coordinator(), w.start(""))
+		w.run(3 * sec)
+	}},
+	{"member leaves", []int{2, 3, 5}, 300 * ms, func(w *world) { w.leave(w.other()) }},
+	{"coordinator leaves", []int{2, 3, 5}, 300 * ms, func(w *world) { w.leave(w.coordinator()) }},
+	{"rolling deployment", []int{2, 8}, 500 * ms, func(w *world) {
+		w.roll(func(p *process) { w.leave(p); w.start("") })
+	}},
+	{"rolling kill", []int{3, 20}, 1300 * ms, func(w *world) { w.roll(func(p *process) { w.replace(p, 300*ms) }) }},
+}
+
+// roll ends all processes, a quarter at a time.
+func (w *world) roll(end func(*process)) {
+	for batch := range slices.Chunk(w.live, max(1, w.nodes/4)) {
+		for _, p := range batch {
+			end(p)
+		}
+		w.run(1500 * ms)
+	}
+}
+
+func TestFaultsLeaveOneDeciderAndShortGaps(t *testing.T) {
+	for _, f := range faults {
+		for _, k := range f.sizes {
+			t.Run(fmt.Sprintf("%s/K=%d", f.name, k), func(t *testing.T) {
+				if k > 5 && testing.Short() {
+					t.Skip("a large cluster")
+				}
+				var gaps []time.Duration
+				eachSeed(t, func(t *testing.T, seed uint64) {
+					w := newWorld(t, seed, setup{nodes: k, loss: 0.02}).settle()
+					f.do(w)
+					w.run(2 * sec)
+					w.await("one cluster of all", 2*sec, w.whole)
+					if gaps = append(gaps, w.gap.Round(ms)); w.twice+w.apart > 0 || w.gap > f.gap {
+						t.Errorf("two deciders %d+%d times; gap %v, allowed %v\n%v", w.twice, w.apart, w.gap, f.gap, w)
+					}
+				})
+				if slices.Sort(gaps); len(gaps) > 0 {
+					t.Logf("%s, K=%d: median gap %v, worst %v", f.name, k, gaps[len(gaps)/2], gaps[len(gaps)-1])
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,92 @@
+package lease
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// Peer is one start of a node.
+type Peer struct {
+	Name    string
+	Process uint64 // not zero, and different at each start
+}
+
+// Entry is a member in a table.
+type Entry struct {
+	Peer
+	Leaving bool // the member owns nothing any more
+
+	life uint64 // how often the process had begun anew
+	id   uint64 // for Raft; it follows from Peer and life
+}
+
+func newEntry(p Peer, life uint64) Entry {
+	var d xxhash.Digest
+	d.ResetWithSeed(p.Process + life<<40)
+	_, _ = d.WriteString(p.Name)
+	return Entry{Peer: p, life: life, id: d.Sum64()>>2 + 1} // Raft reserves zero and the highest numbers
+}
+
+// Table says who the members are. It never changes; a change makes the next version.
+type Table struct {
+	Cluster, Version uint64
+	Members          []Entry  // sorted by name; names are unique, and at least one member is not Leaving
+	Before           []Entry  // the Members of Version-1; empty in a cluster's first table
+	Lapsed           []string // those of Before that were removed although they may be alive
+}
+
+func byName(a, b Entry) int { return strings.Compare(a.Name, b.Name) }
+
+func stays(e Entry) bool { return !e.Leaving }
+
+// search finds a name among sorted entries.
+func search(sorted []Entry, name string) (int, bool) {
+	return slices.BinarySearchFunc(sorted, Entry{Peer: Peer{Name: name}}, byName)
+}
+
+// has says whether e is a member, in this very life.
+func (t *Table) has(e Entry) bool {
+	i, ok := search(t.Members, e.Name)
+	return ok && t.Members[i].id == e.id
+}
+
+func withID(id uint64, lists ...[]Entry) (Entry, bool) {
+	for _, list := range lists {
+		for _, e := range list {
+			if e.id == id {
+				return e, true
+			}
+		}
+	}
+	return Entry{}, false
+}
+
+// state is all that the voters agree on. Table and voters travel together, so nobody knows one without the other.
+type state struct {
+	*Table
+	founded  int64   // Unix ns
+	index    uint64  // of the last change in the log
+	voters   []Entry // a voter may be gone from the table already
+	outgoing []Entry // the former voters, while a change needs both majorities
+	encoded  []byte
+}
+
+func (st *state) votes(e Entry) bool {
+	_, ok := withID(e.id, st.voters, st.outgoing)
+	return ok
+}
+
+func (st *state) onlyVoter(e Entry) bool {
+	return len(st.voters) == 1 && len(st.outgoing) == 0 && st.voters[0].id == e.id
+}
+
+func (st *state) voterNames() []string {
+	var names []string
+	for _, e := range slices.Concat(st.voters, st.outgoing) {
+		names = append(names, e.Name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

@@ -1,0 +1,250 @@
+package lease
+
+import (
+	"encoding/binary"
+	"io"
+	"log"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	electionBeats = 6 // a voter campaigns after so many beats without a coordinator, at the earliest
+	keptEntries   = 8 // a voter that lags further behind gets a snapshot
+)
+
+// voter is the library with its log, which lives in memory.
+type voter struct {
+	*raft.RawNode
+	log           *raft.MemoryStorage
+	conf          *raftpb.ConfState
+	agreed        *state // nil before the first snapshot
+	applied, term uint64
+	caller        Entry // the sender of the last message; the log may not know it yet
+
+	// The library draws its timeouts from crypto/rand, so the election timer is our own. It counts beats, and so it
+	// stands still while the machine does.
+	countdown, idle, campaigns int
+
+	// vouched is the latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
+	vouched int64
+}
+
+// quiet drops the library's log without formatting it. Panics remain.
+type quiet struct{ *raft.DefaultLogger }
+
+func (quiet) Infof(string, ...any) {}
+
+// check is for errors that only a broken log can cause. It may be called only below drive.
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func encodeTime(t int64) []byte { return binary.AppendVarint(nil, t) }
+
+func decodeTime(b []byte) int64 {
+	t, _ := binary.Varint(b)
+	return max(t, 0)
+}
+
+// startVoter starts the library. A founder has a first state; all others get a snapshot from the coordinator.
+func (m *Member) startVoter(first *state) {
+	v := &voter{log: raft.NewMemoryStorage(), agreed: first, vouched: m.now, countdown: 2 * electionBeats}
+	if first != nil {
+		v.conf, v.applied = &raftpb.ConfState{Voters: []uint64{m.self.id}}, first.index
+		at := &raftpb.SnapshotMetadata{ConfState: v.conf, Index: new(first.index), Term: new(uint64(1))}
+		check(v.log.ApplySnapshot(&raftpb.Snapshot{Data: first.encoded, Metadata: at}))
+	}
+	node, err := raft.NewRawNode(&raft.Config{
+		ID: m.self.id, Storage: v.log, Applied: v.applied,
+		ElectionTick: electionBeats, HeartbeatTick: electionBeats - 1, // confirmations are the real heartbeats
+		CheckQuorum: true, PreVote: true, StepDownOnRemoval: true, DisableProposalForwarding: true,
+		MaxSizePerMsg: 1 << 16, MaxInflightMsgs: 16,
+		Logger: quiet{&raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}},
+	})
+	check(err)
+	v.RawNode, m.voter = node, v
+}
+
+// drive calls the library and then does what it asks for. The library panics when a message contradicts its log.
+// The log is worthless then, so the process begins anew: callers must expect that voter and office are gone.
+func (m *Member) drive(call func()) {
+	defer func() {
+		if recover() != nil {
+			m.panics++
+			m.beginAnew()
+		}
+	}()
+	call()
+	for m.voter.HasReady() {
+		m.handle(m.voter.Ready())
+	}
+}
+
+func (m *Member) handle(rd raft.Ready) {
+	v := m.voter
+	v.term = max(v.term, rd.HardState.GetTerm())
+	if rd.SoftState != nil {
+		m.office = nil
+	}
+	if !raft.IsEmptySnap(rd.Snapshot) {
+		check(v.log.ApplySnapshot(rd.Snapshot))
+		at := rd.Snapshot.GetMetadata()
+		v.conf, v.applied, v.agreed = at.GetConfState(), at.GetIndex(), m.mustOpen(rd.Snapshot.GetData())
+	}
+	check(v.log.Append(rd.Entries))
+	for _, msg := range rd.Messages {
+		m.post(msg)
+	}
+	for _, e := range rd.CommittedEntries {
+		m.apply(e)
+	}
+	m.learn(v.agreed)
+	v.Advance(rd)
+	for _, msg := range rd.Messages {
+		if msg.GetType() == raftpb.MsgSnap { // it may get lost, and the library would wait for ever
+			v.ReportSnapshot(msg.GetTo(), raft.SnapshotFailure)
+		}
+	}
+	if o := m.office; o != nil {
+		for _, read := range rd.ReadStates {
+			o.confirmed = max(o.confirmed, decodeTime(read.RequestCtx))
+		}
+	} else if rd.SoftState != nil && rd.RaftState == raft.StateLeader {
+		m.takeOffice(v.term)
+	}
+}
+
+func (m *Member) mustOpen(b []byte) *state {
+	st := m.wire.open(b, m.known.Cluster)
+	if st == nil {
+		panic("lease: the log holds an unsound state")
+	}
+	return st
+}
+
+func (m *Member) apply(e *raftpb.Entry) {
+	v := m.voter
+	v.applied = e.GetIndex()
+	next := *v.agreed
+	next.index = v.applied
+	if e.GetType() == raftpb.EntryConfChangeV2 {
+		change := new(raftpb.ConfChangeV2)
+		check(proto.Unmarshal(e.GetData(), change))
+		v.conf = v.ApplyConfChange(change)
+		next.voters, next.outgoing = v.entries(v.conf.GetVoters()), v.entries(v.conf.GetVotersOutgoing())
+		v.agreed = m.wire.seal(next)
+	} else if len(e.GetData()) > 0 {
+		next.Table = m.mustOpen(e.GetData()).Table
+		v.agreed = m.wire.seal(next)
+	}
+	// The snapshot is always up to date, because a new voter drops one from before it was a voter.
+	_, err := v.log.CreateSnapshot(v.applied, v.conf, v.agreed.encoded)
+	check(err)
+	if first, _ := v.log.FirstIndex(); v.applied > first+2*keptEntries {
+		check(v.log.Compact(v.applied - keptEntries))
+	}
+}
+
+func (v *voter) entries(ids []uint64) []Entry {
+	entries := make([]Entry, len(ids))
+	for i, id := range ids {
+		entries[i], _ = withID(id, v.agreed.Members, v.agreed.voters)
+	}
+	return entries
+}
+
+// busy says that a proposal is not yet agreed.
+func (v *voter) busy() bool {
+	last, _ := v.log.LastIndex()
+	return v.applied < last || len(v.agreed.outgoing) > 0
+}
+
+func (m *Member) post(msg *raftpb.Message) {
+	v := m.voter
+	switch msg.GetType() {
+	case raftpb.MsgHeartbeatResp, raftpb.MsgAppResp:
+		v.vouched = m.now
+	case raftpb.MsgVoteResp:
+		if msg.Context = encodeTime(m.since(v.vouched)); !msg.GetReject() {
+			m.resetElection()
+		}
+	case raftpb.MsgVote:
+		m.resetElection()
+	}
+	to, ok := v.caller, v.caller.id == msg.GetTo()
+	if !ok && v.agreed != nil {
+		to, ok = withID(msg.GetTo(), v.agreed.voters, v.agreed.outgoing)
+	}
+	if ok {
+		body, err := proto.Marshal(msg)
+		check(err)
+		m.send(to.Peer, &message{kind: kindRaft, cluster: m.known.Cluster, body: body})
+	}
+}
+
+// step gives the library a message of another voter. It reports whether a coordinator has news.
+func (m *Member) step(from Entry, body []byte) bool {
+	msg := new(raftpb.Message)
+	if proto.Unmarshal(body, msg) != nil || msg.GetTo() != m.self.id || msg.GetFrom() != from.id || msg.GetTerm() == 0 {
+		return false
+	}
+	known, confirmed := m.known, m.office != nil && m.since(m.office.confirmed) < 2*m.tick
+	m.drive(func() {
+		if m.voter == nil {
+			m.startVoter(nil)
+		}
+		v := m.voter
+		v.caller = from
+		switch msg.GetType() {
+		case raftpb.MsgVoteResp:
+			v.vouched = max(v.vouched, m.now-decodeTime(msg.GetContext()))
+		case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap:
+			if msg.GetTerm() >= v.term {
+				v.idle, v.campaigns = 0, 0
+				m.resetElection()
+			}
+			if msg.GetTerm() > m.term {
+				m.term, m.lead = msg.GetTerm(), from.Peer
+			}
+		}
+		_ = v.Step(msg) // it refuses answers of former voters
+	})
+	return m.known != known || !confirmed
+}
+
+// resetElection winds up the timer. Failed campaigns make it longer, so that a slow network can finish one.
+func (m *Member) resetElection() {
+	m.voter.countdown = electionBeats + 1 + m.rng.IntN(electionBeats*min(max(m.voter.campaigns, 1), 3))
+}
+
+// hurryElection ends the wait for a coordinator that is dead.
+func (m *Member) hurryElection() {
+	v := m.voter
+	v.countdown = min(v.countdown, 1+m.rng.IntN(electionBeats))
+	m.drive(func() { _ = v.ForgetLeader() })
+}
+
+func (m *Member) tickVoter() {
+	v, o := m.voter, m.office
+	switch {
+	case o != nil && v.agreed.onlyVoter(m.self):
+	case o != nil:
+		if m.due(o.asked, m.tick/2) {
+			m.drive(func() { m.confirm(); v.Tick() })
+		}
+	default:
+		if v.idle++; v.idle == electionBeats { // from now on it votes for others
+			_ = v.ForgetLeader()
+		}
+		if v.countdown--; v.countdown <= 0 && m.known.votes(m.self) {
+			v.campaigns++
+			m.resetElection()
+			m.drive(func() { _ = v.Campaign() })
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package lease
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/vmihailenco/msgpack/v5"
+)
+
+// The kinds of messages.
+const (
+	kindQuestion = iota + 1
+	kindAnswer   // the coordinator also sends answers unasked, when it has news
+	kindRaft
+)
+
+// smallState is the size up to which a state fits into a packet. A larger one costs a stream.
+const smallState = 1000
+
+// message is what members say to each other. Questions and answers both tell all about their sender.
+type message struct {
+	kind          uint64
+	process, life uint64 // of the sender
+	to            uint64 // the receiver's process
+	cluster       uint64 // zero if the sender has none
+	body          []byte // a message of Raft, or the sender's state if the receiver lacks it
+
+	seq         uint64 // orders the messages of a process
+	clock, echo int64  // the sender's clock, and the last clock that it has heard from the receiver
+
+	coordinates, living bool // living: the sender's cluster gives leases
+	leaving, moving     bool
+	adopted, calm       bool
+	reached             bool
+
+	// From a sender without a cluster:
+	started int64
+	founder uint64 // whom it would follow
+
+	// From a sender with a cluster:
+	index, version, acked uint64
+	term                  uint64
+	lead                  Peer  // named only to those who are a term behind
+	lease                 int64 // counts from echo
+}
+
+// codec reads or writes fields, so that one function describes a format in both directions.
+type codec struct {
+	reading, bad bool
+	in           bytes.Reader
+	out          bytes.Buffer
+	dec          *msgpack.Decoder
+	enc          *msgpack.Encoder
+}
+
+func newCodec() *codec {
+	w := new(codec)
+	w.dec, w.enc = msgpack.NewDecoder(&w.in), msgpack.NewEncoder(&w.out)
+	return w
+}
+
+func (w *codec) read(b []byte) {
+	w.reading, w.bad = true, false
+	w.in.Reset(b)
+}
+
+func (w *codec) write() {
+	w.reading, w.bad = false, false
+	w.out.Reset()
+}
+
+func (w *codec) require(ok bool) bool {
+	w.bad = w.bad || !ok
+	return !w.bad
+}
+
+func numbers[T int | int64 | uint64](w *codec, fields ...*T) {
+	for _, f := range fields {
+		if !w.reading {
+			_ = w.enc.EncodeUint(uint64(*f)) // a buffer takes everything
+		} else if x, err := w.dec.DecodeUint64(); w.require(err == nil) {
+			*f = T(x)
+		}
+	}
+}
+
+func (w *codec) flags(fields ...*bool) {
+	var bits uint64
+	for i, f := range fields {
+		if *f {
+			bits |= 1 << i
+		}
+	}
+	if numbers(w, &bits); w.reading {
+		for i, f := range fields {
+			*f = bits>>i&1 == 1
+		}
+	}
+}
+
+func (w *codec) bytes(b *[]byte) {
+	if !w.reading {
+		_ = w.enc.EncodeBytes(*b)
+	} else if n, err := w.dec.DecodeBytesLen(); w.require(err == nil && n <= w.in.Len()) && n > 0 {
+		*b = make([]byte, n)
+		_, _ = w.in.Read(*b)
+	}
+}
+
+func (w *codec) name(s *string) {
+	if !w.reading {
+		_ = w.enc.EncodeString(*s)
+		return
+	}
+	var b []byte
+	w.bytes(&b)
+	*s = string(b)
+}
+
+func list[T any](w *codec, items *[]T, each func(*T)) {
+	n := len(*items)
+	if numbers(w, &n); w.reading && w.require(n >= 0 && n <= w.in.Len()) && n > 0 {
+		*items = make([]T, n)
+	}
+	for i := 0; i < len(*items) && !w.bad; i++ {
+		each(&(*items)[i])
+	}
+}
+
+func (w *codec) message(n *message) {
+	numbers(w, &n.kind, &n.process, &n.life, &n.to, &n.cluster)
+	if w.bytes(&n.body); n.kind == kindRaft {
+		return
+	}
+	w.require(n.kind == kindQuestion || n.kind == kindAnswer)
+	w.flags(&n.coordinates, &n.living, &n.leaving, &n.moving, &n.adopted, &n.calm, &n.reached)
+	numbers(w, &n.seq, &n.founder, &n.index, &n.version, &n.acked, &n.term, &n.lead.Process)
+	numbers(w, &n.clock, &n.echo, &n.started, &n.lease)
+	w.name(&n.lead.Name)
+}
+
+func (w *codec) entry(e *Entry) {
+	w.name(&e.Name)
+	numbers(w, &e.Process, &e.life)
+	if w.flags(&e.Leaving); w.reading {
+		e.id = newEntry(e.Peer, e.life).id
+	}
+}
+
+// delta spells an entry out only if it is not among the members. Otherwise its place there stands for it.
+func (w *codec) delta(entries *[]Entry, members []Entry) {
+	list(w, entries, func(e *Entry) {
+		place := 0
+		if i, ok := search(members, e.Name); ok && members[i] == *e {
+			place = i + 1
+		}
+		if numbers(w, &place); place == 0 {
+			w.entry(e)
+		} else if w.reading && w.require(place > 0 && place <= len(members)) {
+			*e = members[place-1]
+		}
+	})
+}
+
+func (w *codec) state(st *state) {
+	numbers(w, &st.Cluster, &st.Version, &st.index)
+	numbers(w, &st.founded)
+	list(w, &st.Members, w.entry)
+	w.delta(&st.Before, st.Members)
+	list(w, &st.Lapsed, w.name)
+	w.delta(&st.voters, st.Members)
+	w.delta(&st.outgoing, st.Members)
+}
+
+// seal encodes a state, which must not change afterwards.
+func (w *codec) seal(st state) *state {
+	w.write()
+	w.state(&st)
+	st.encoded = bytes.Clone(w.out.Bytes())
+	return &st
+}
+
+// open decodes a state and keeps b. It returns nil unless b is a sound state of that cluster.
+func (w *codec) open(b []byte, cluster uint64) *state {
+	st := &state{Table: new(Table), encoded: b}
+	w.read(b)
+	w.state(st)
+	w.require(cluster != 0 && st.Cluster == cluster && st.Version > 0 && len(st.voters) > 0)
+	if !w.require(sound(st.Members) && (len(st.Before) == 0 || sound(st.Before))) {
+		return nil
+	}
+	return st
+}
+
+func sound(members []Entry) bool {
+	last := ""
+	for _, e := range members {
+		if e.Name <= last || e.Process == 0 {
+			return false
+		}
+		last = e.Name
+	}
+	return slices.ContainsFunc(members, stays)
+}

@@ -1,0 +1,397 @@
+package lease
+
+import (
+	"container/heap"
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+const (
+	ms    = time.Millisecond
+	sec   = time.Second
+	parts = 16
+
+	ruleFormerOwner rule = -1 // the caller's rule: a new owner waits for the former one
+)
+
+type event struct {
+	at  time.Duration
+	seq int
+	do  func()
+}
+
+type queue []*event
+
+func (q queue) Len() int { return len(q) }
+func (q queue) Less(i, j int) bool {
+	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].seq < q[j].seq
+}
+func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
+func (q *queue) Push(x any)   { *q = append(*q, x.(*event)) }
+func (q *queue) Pop() any {
+	e := (*q)[len(*q)-1]
+	*q = (*q)[:len(*q)-1]
+	return e
+}
+
+type setup struct {
+	nodes, expect        int
+	loss                 float64 // as many packets again come twice, and as many up to 0.4 s late
+	tick, grace, latency time.Duration
+	off                  rule
+}
+
+// world runs Members in virtual time, with a network, gossip, and a judge who looks after every call.
+type world struct {
+	setup
+	t      testing.TB
+	seed   uint64
+	rng    *rand.Rand
+	now    time.Duration
+	events queue
+	seq    int
+	all    []*process
+	live   []*process
+	cuts   []*func(from, to *process) bool
+	tap    func(from, to *process, msg []byte)
+	trace  uint32 // a checksum of all messages
+
+	covered      [parts]time.Duration // when somebody last decided
+	gap          time.Duration        // the longest time without a decider
+	twice, apart int                  // moments with two deciders: in one cluster, in two
+}
+
+// process is a Member with the least engine around it.
+type process struct {
+	*Member
+	Peer
+	born, pausedUntil time.Duration
+	skew              int64
+	rate              float64
+	dead, hostDead    bool
+	replaced          bool          // join no longer lists its host
+	handOff           time.Duration // how long it is moving after each table
+	seen              map[*process]time.Duration
+	routes            map[string]*process
+
+	table         *Table
+	owner, before [parts]Peer
+	claims        [parts]time.Duration // until when it decides, in the world's time
+}
+
+func newWorld(t testing.TB, seed uint64, s setup) *world {
+	if s.grace == 0 {
+		s.grace = 20 * sec
+	}
+	w := &world{setup: s, t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1))}
+	for range s.nodes {
+		w.after(w.upTo(300*ms), func() { w.start("") })
+	}
+	w.gossip()
+	return w
+}
+
+func (w *world) upTo(d time.Duration) time.Duration { return time.Duration(w.rng.Int64N(int64(d))) }
+
+func (w *world) after(d time.Duration, do func()) {
+	w.seq++
+	heap.Push(&w.events, &event{w.now + d, w.seq, do})
+}
+
+func (w *world) run(d time.Duration) {
+	end := w.now + d
+	for w.events[0].at <= end {
+		e := heap.Pop(&w.events).(*event)
+		w.now = e.at
+		e.do()
+	}
+	w.now = end
+}
+
+// await runs the world until ok holds, and fails if that takes too long.
+func (w *world) await(what string, limit time.Duration, ok func() bool) {
+	w.t.Helper()
+	for end := w.now + limit; !ok(); w.run(ms) {
+		if w.now > end {
+			w.t.Fatalf("not within %v: %s\n%v", limit, what, w)
+		}
+	}
+}
+
+func (w *world) String() string {
+	text := fmt.Sprintln("at", w.now)
+	for _, p := range w.live {
+		s := p.Status()
+		text += fmt.Sprintf("%v life %d, lease %v, coordinator %q in term %d, voters %v, calm %v",
+			p.Peer, p.self.life, w.leased(p), p.lead.Name, p.term, s.Voters, s.Calm)
+		if t := s.Table; t != nil {
+			text += fmt.Sprintf(", table %x/%d of %d", t.Cluster, t.Version, len(t.Members))
+		}
+		text += "\n"
+	}
+	return text
+}
+
+func (w *world) clock(p *process) int64 { return p.skew + int64(float64(w.now)*p.rate) }
+func (w *world) leased(p *process) bool { return p.Status().Until > w.clock(p) }
+
+// start starts a process. Without a name it gets a new one.
+func (w *world) start(name string) *process {
+	if name == "" {
+		name = fmt.Sprint("n", len(w.all)+1)
+	}
+	p := &process{
+		Peer: Peer{name, uint64(len(w.all) + 1)}, born: w.now, handOff: w.upTo(20 * ms),
+		skew: int64(w.upTo(time.Hour)), rate: 1 + 0.009*w.rng.Float64(), seen: make(map[*process]time.Duration),
+	}
+	p.Member = New(Config{
+		Self: p.Peer, Started: int64(w.now), Tick: w.tick, Expect: w.expect,
+		Send:  func(to string, msg []byte) { w.send(p, p.routes[to], msg) },
+		Probe: func(q Peer) { w.probe(p, q) },
+	}, w.clock(p))
+	p.off, p.rng = w.off, rand.New(rand.NewPCG(w.rng.Uint64(), 1))
+	w.all, w.live = append(w.all, p), append(w.live, p)
+	var beat func(int64)
+	beat = func(now int64) {
+		p.Tick(now)
+		w.later(p.Beat()*95/100+w.upTo(p.Beat()/10), p, beat)
+	}
+	w.later(w.upTo(p.Beat()), p, beat)
+	return p
+}
+
+// later calls a process after d, or when its pause is over.
+func (w *world) later(d time.Duration, p *process, call func(now int64)) {
+	w.after(d, func() {
+		switch {
+		case p.dead:
+		case w.now < p.pausedUntil:
+			w.later(p.pausedUntil-w.now+w.upTo(ms), p, call)
+		default:
+			call(w.clock(p))
+			w.engine(p)
+		}
+	})
+}
+
+func (w *world) blocked(from, to *process) bool {
+	return slices.ContainsFunc(w.cuts, func(cut *func(_, _ *process) bool) bool { return (*cut)(from, to) })
+}
+
+func (w *world) linked(p, q *process) bool { return !w.blocked(p, q) && !w.blocked(q, p) }
+
+func (w *world) send(p, q *process, msg []byte) {
+	w.trace = crc32.Update(w.trace, crc32.IEEETable, msg)
+	if q == nil || w.blocked(p, q) || w.rng.Float64() < w.loss {
+		return
+	}
+	if w.tap != nil {
+		w.tap(p, q, msg)
+	}
+	for again := true; again; again = w.rng.Float64() < w.loss {
+		d := w.latency + ms/5 + w.upTo(ms)
+		if w.rng.Float64() < w.loss {
+			d += w.upTo(400 * ms)
+		}
+		w.later(d, q, func(now int64) { q.Receive(now, p.Name, msg) })
+	}
+}
+
+// probe needs an address, so gossip must have named the process once.
+func (w *world) probe(p *process, peer Peer) {
+	for q := range p.seen {
+		if q.Peer == peer && q.dead && !q.hostDead && w.linked(p, q) {
+			w.later(2*w.latency+ms, p, func(now int64) { p.Died(now, peer) })
+		}
+	}
+}
+
+// gossip names a process soon after it can be reached, if need be through another one, and for 3 s afterwards.
+func (w *world) gossip() {
+	w.after(100*ms, w.gossip)
+	for _, p := range w.live {
+		routes, hosts := make(map[string]*process), make(map[string]bool)
+		for _, q := range w.all {
+			via := func(r *process) bool { return w.linked(p, r) && w.linked(r, q) }
+			awake := w.now >= q.pausedUntil
+			if q != p && !q.dead && awake && slices.ContainsFunc(w.live, via) && w.rng.IntN(8) > 0 {
+				p.seen[q] = w.now
+			}
+			if at, ok := p.seen[q]; ok && w.now < at+3*sec && q.Name != p.Name {
+				routes[q.Name] = q
+			}
+			if !q.replaced {
+				hosts[q.Name] = q == p || !q.hostDead && awake && w.linked(p, q)
+			}
+		}
+		v, answered := View{Grace: w.grace}, 0
+		for _, q := range routes {
+			v.Peers = append(v.Peers, q.Peer)
+		}
+		for _, ok := range hosts {
+			if ok {
+				answered++
+			}
+		}
+		if v.Reached = 2*answered > len(hosts); w.now >= p.pausedUntil {
+			w.later(w.upTo(50*ms), p, func(now int64) { p.routes = routes; p.SetView(now, v) })
+		}
+	}
+}
+
+func (w *world) owners(members []Entry) (owner [parts]Peer) {
+	for i := range owner {
+		best := uint64(0)
+		for _, e := range members {
+			if h := newEntry(Peer{e.Name, w.seed}, uint64(i)).id; !e.Leaving && h > best {
+				best, owner[i] = h, e.Peer
+			}
+		}
+	}
+	return owner
+}
+
+// engine adopts tables and stops a process that has left.
+func (w *world) engine(p *process) {
+	if p.panics > 0 {
+		w.t.Fatalf("the library panicked in %v\n%v", p.Peer, w)
+	}
+	for p.Status().Table != p.table {
+		t := p.Status().Table
+		if old := p.table; !sound(t.Members) || old != nil && old.Cluster == t.Cluster &&
+			(t.Version <= old.Version || t.Version == old.Version+1 && !slices.Equal(t.Before, old.Members)) {
+			w.t.Fatalf("%v got %+v after %+v", p.Peer, t, old)
+		}
+		p.table, p.owner, p.before = t, w.owners(t.Members), w.owners(t.Before)
+		p.Ack(w.clock(p), t, true)
+		w.later(p.handOff, p, func(now int64) {
+			if p.table == t {
+				p.Ack(now, t, false)
+			}
+		})
+	}
+	if p.Status().Left {
+		w.kill(p)
+	} else if p.table != nil {
+		w.judge(p)
+	}
+}
+
+// released says that the former owner of a partition is gone from the table of p, or has told p that it has it.
+func (w *world) released(p *process, part int) bool {
+	former := p.before[part]
+	i, ok := search(p.table.Members, former.Name)
+	if !ok || p.table.Members[i].Peer != former || p.Status().Adopted || w.off == ruleFormerOwner {
+		return true
+	}
+	q := w.all[former.Process-1]
+	return q.table != nil && q.table.Cluster == p.table.Cluster && q.table.Version >= p.table.Version && !w.blocked(q, p)
+}
+
+// judge notes until when p decides. A paused process counts as a second decider: it may wake at any moment.
+func (w *world) judge(p *process) {
+	until := time.Duration(float64(p.Status().Until-p.skew) / p.rate)
+	if len(p.table.Members) == 1 {
+		until = 1 << 62
+	}
+	w.withdraw(p)
+	for i, owner := range p.owner {
+		if owner != p.Peer || until <= w.now || !w.released(p, i) {
+			continue
+		}
+		for _, q := range w.live {
+			w.covered[i] = max(w.covered[i], min(q.claims[i], w.now))
+			if q.claims[i] > w.now && q.table.Cluster == p.table.Cluster {
+				w.twice++
+			} else if q.claims[i] > w.now {
+				w.apart++
+			}
+		}
+		w.gap, p.claims[i] = max(w.gap, w.now-w.covered[i]), until
+	}
+}
+
+func (w *world) withdraw(p *process) {
+	for i, until := range p.claims {
+		w.covered[i], p.claims[i] = max(w.covered[i], min(until, w.now)), 0
+	}
+}
+
+// whole says that all processes are in one calm table, with leases, and that as many vote as should.
+func (w *world) whole() bool {
+	n := len(w.live)
+	return n > 0 && !slices.ContainsFunc(w.live, func(p *process) bool {
+		s, first := p.Status(), w.live[0].table
+		return !w.leased(p) || !s.Calm || s.Table.Cluster != first.Cluster || s.Table.Version != first.Version ||
+			len(s.Table.Members) != n || len(s.Voters) != min(n-1+n%2, maxVoters) || len(p.known.outgoing) > 0
+	})
+}
+
+// settle waits for the first cluster. Gaps count from then on.
+func (w *world) settle() *world {
+	w.t.Helper()
+	w.await("a first cluster", 10*sec+2*w.tick, w.whole)
+	w.run(200*ms + w.upTo(100*ms))
+	w.gap = 0
+	return w
+}
+
+func (w *world) coordinator() *process {
+	best := w.live[0]
+	for _, p := range w.live {
+		if p.coordinates() && (!best.coordinates() || p.term > best.term) {
+			best = p
+		}
+	}
+	return best
+}
+
+// others returns all but the coordinator, in random order.
+func (w *world) others() []*process {
+	lead := w.coordinator()
+	others := slices.DeleteFunc(slices.Clone(w.live), func(p *process) bool { return p == lead })
+	w.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	return others
+}
+
+func (w *world) other() *process { return w.others()[0] }
+func (w *world) any() *process   { return w.live[w.rng.IntN(len(w.live))] }
+
+func (w *world) kill(victims ...*process) {
+	for _, p := range victims {
+		w.withdraw(p)
+		p.dead = true
+		w.live = slices.DeleteFunc(slices.Clone(w.live), func(q *process) bool { return q == p })
+	}
+}
+
+func (w *world) killHost(p *process) {
+	p.hostDead = true
+	w.kill(p)
+}
+
+func (w *world) restart(p *process, d time.Duration) {
+	w.kill(p)
+	w.after(d, func() { p.hostDead = false; w.start(p.Name) })
+}
+
+func (w *world) replace(p *process, d time.Duration) {
+	w.kill(p)
+	w.after(d, func() { p.replaced = true; w.start("") })
+}
+
+func (w *world) pause(p *process, d time.Duration) { p.pausedUntil = max(p.pausedUntil, w.now+d) }
+func (w *world) leave(p *process)                  { w.later(0, p, p.Leave) }
+
+func (w *world) cut(d time.Duration, cut func(from, to *process) bool) {
+	w.cuts = append(w.cuts, &cut)
+	w.after(d, func() { i := slices.Index(w.cuts, &cut); w.cuts = slices.Delete(w.cuts, i, i+1) })
+}
+
+func (w *world) isolate(d time.Duration, side ...*process) {
+	w.cut(d, func(from, to *process) bool { return slices.Contains(side, from) != slices.Contains(side, to) })
+}
