@@ -1,13 +1,21 @@
 package jatah
 
-import "time"
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/ring"
+)
 
 // Queues is the number of keys that somebody waits for.
 func Queues(l *Limiter) int { return l.queues.Size() }
 
 // Owner is the member that owns a key in the node's view. Nobody is asked.
 func Owner(n *Node, limit, key string) string {
-	r := n.c.View().Ring
+	var names []string
+	for _, m := range n.c.View().Members {
+		names = append(names, m.Name)
+	}
+	r, _ := ring.New(n.ring, names)
 	name, _ := r.Owner(r.Partition(r.Hash(limit, key)))
 	return name
 }

@@ -19,6 +19,8 @@ import (
 
 // Node is one member of a cluster, or a node alone. Make it with Start. Safe for any number of goroutines.
 type Node struct {
+	ring ring.Config
+
 	cfg     Config
 	e       *hybrid.Engine
 	c       *cluster.Cluster // nil: alone
@@ -120,7 +122,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) error {
 	e := hybrid.New(n.cfg.hybrid(net, r, maxMessage))
 	n.defining.Lock()
-	n.e = e
+	n.e, n.ring = e, r
 	n.defining.Unlock()
 	if err := n.SetLimits(n.cfg.Limits...); err != nil {
 		return err

@@ -133,21 +133,19 @@ func TestSeedsFromDNS(t *testing.T) {
 				}
 				n1, n2 := w.start(1, config("n1")), w.start(2, config("n2"))
 				w.within(time.Minute, "two members", func() bool { return alive("n1 n2", n1, n2) })
-				if n1.View().Expect != 2 || n2.View().Expect != 2 {
-					t.Errorf("expect %d and %d", n1.View().Expect, n2.View().Expect)
-				}
+				n3 := w.start(3, Config{Name: "n3", Logger: quiet()})
 				// A third address appears in DNS, then the name server goes away.
 				dns.mu.Lock()
 				dns.hosts["nodes.example"] = append(dns.hosts["nodes.example"], "10.0.0.3")
 				dns.hosts["b.example"] = append(dns.hosts["b.example"], "10.0.0.3")
 				dns.mu.Unlock()
-				w.within(time.Minute, "a third is expected", func() bool { return n1.View().Expect == 3 })
+				w.within(time.Minute, "a third is found", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
 				dns.mu.Lock()
 				dns.hosts, dns.srv = nil, nil
 				dns.mu.Unlock()
 				time.Sleep(2 * time.Minute)
-				if n1.View().Expect != 3 || !alive("n1 n2", n1, n2) {
-					t.Errorf("without DNS: expect %d, members %s", n1.View().Expect, names(n1.View()))
+				if !n1.View().Reached || !alive("n1 n2 n3", n1, n2) {
+					t.Errorf("without DNS: reached %v, members %s", n1.View().Reached, names(n1.View()))
 				}
 			})
 		})

@@ -17,7 +17,7 @@ import (
 )
 
 // Events are the callbacks of a cluster; nil ones are left out. None is called before Start is
-// about to return. Packet, Call and Transfer may be called before the View that
+// about to return. Packet, Urgent, Call and Transfer may be called before the View that
 // first shows the sender is delivered, but not before Cluster.View shows it. They must not
 // call Close or Leave.
 type Events struct {
@@ -33,6 +33,9 @@ type Events struct {
 	// Packet gets what Send sent. It runs on the goroutine that reads all packets off the socket and must
 	// not block for long; it may call Send. msg is only valid during the call. Streams run it concurrently.
 	Packet func(from string, msg []byte)
+	// Urgent gets what SendUrgent sent, also while Packet runs. It holds up all packets, so it must not block or
+	// wait for a lock that Packet needs. msg is only valid during the call. Streams run it concurrently.
+	Urgent func(from string, msg []byte)
 	// Call answers a Call, on a goroutine of its own; at most maxHandlers run at once, and
 	// requests beyond that wait to be sent again. ctx ends when the cluster is closed.
 	// An error goes back as its text.
@@ -51,19 +54,19 @@ const maxHandlers = 1024
 
 // Cluster is one node's part in a cluster. Make it with Start. Safe for concurrent use.
 type Cluster struct {
-	cfg        Config
-	ev         Events
-	log        *slog.Logger
-	ml         *memberlist.Memberlist
-	tr         *transport
-	sealing    *sealing
-	keyring    *memberlist.Keyring // memberlist's; nil without secrets
-	wire       string              // our name to memberlist
-	addr       netip.AddrPort
-	everywhere bool // bound to all interfaces
-	seeds      []seed
-	space      int // bytes of frames in a packet, after all headers
-	probe      time.Duration
+	cfg     Config
+	ev      Events
+	log     *slog.Logger
+	ml      *memberlist.Memberlist
+	tr      *transport
+	sealing *sealing
+	keyring *memberlist.Keyring // memberlist's; nil without secrets
+	wire    string              // our name to memberlist
+	addr    netip.AddrPort
+	bind    netip.Addr // not valid with Config.Transport
+	lookups []*lookup  // one for each entry of Config.Join
+	space   int        // bytes of frames in a packet, after all headers
+	probe   time.Duration
 
 	ctx    context.Context // ended by Close
 	cancel context.CancelFunc
@@ -76,6 +79,8 @@ type Cluster struct {
 	waiting   waiters
 	slots     chan struct{}
 	signal    chan struct{} // room for one: the view may have changed
+	search    chan struct{} // room for one: there may be an address to knock at
+	progress  chan struct{} // room for one: a look-up or a knock has ended
 	first     chan struct{} // closed when the first view is out
 	strangers chan string   // room for one: the wire name of who spoke
 
@@ -85,13 +90,11 @@ type Cluster struct {
 	peers      map[string]*peer // by wire name: all processes memberlist sees alive, but us
 	gone       map[string]*peer // processes that were there, should they come back
 	lost       map[string]lostMember
-	forgotten  map[string]goneProcess  // by name
-	joined     []netip.AddrPort        // what Config.Join stands for, other than this node
-	settled    map[netip.AddrPort]bool // of these: it answered, or nobody listens there, as far as is known
-	unresolved bool                    // some name in Config.Join could not be looked up
-	nameless   bool                    // some name there does not exist
-	began      time.Time
-	contesting bool // a goroutine is finding out who holds our name
+	forgotten  map[string]goneProcess // by name
+	traces     map[string]*trace      // by wire name
+	places     map[netip.AddrPort]*place
+	hurried    time.Time // see hurry
+	contesting bool      // a goroutine is finding out who holds our name
 	warned     map[string]time.Time
 
 	announce lock // one at a time tells memberlist our metadata
@@ -106,7 +109,6 @@ type Cluster struct {
 	ended  chan struct{} // closed when Close is done
 
 	spread spreader
-	rejoin rejoin // of the goroutine that looks for lost members, and of Start before it
 }
 
 // Start joins the cluster and returns when this node is a member of it. If no seed can be reached it
@@ -124,14 +126,15 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 		signal: make(chan struct{}, 1), first: make(chan struct{}), strangers: make(chan string, 1),
 		peers: make(map[string]*peer), gone: make(map[string]*peer), lost: make(map[string]lostMember),
 		forgotten: make(map[string]goneProcess), warned: make(map[string]time.Time),
-		settled: make(map[netip.AddrPort]bool), began: time.Now(),
+		traces: make(map[string]*trace), places: make(map[netip.AddrPort]*place),
+		search: make(chan struct{}, 1), progress: make(chan struct{}, 1),
 		spread: spreader{backlog: make(map[*peer]*backlog), members: make(chan struct{}, 1), turn: make(lock, 1)},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.snap.Store(&snapshot{view: &View{Self: cfg.Name}})
 	for _, s := range cfg.Join {
 		parsed, _ := parseSeed(s) // checked by withDefaults
-		c.seeds = append(c.seeds, parsed)
+		c.lookups = append(c.lookups, &lookup{seed: parsed})
 	}
 	if err := c.create(ctx); err != nil {
 		c.cancel()
@@ -150,9 +153,8 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.poke()
 	<-c.first
 	c.introduce() // not earlier: members hand keys over at once, and the handlers need a view for that
-	c.spawn(c.rejoinLoop)
+	c.spawn(c.compareLoop)
 	c.spawn(c.strangerLoop)
-	c.spawn(c.sureLoop)
 	if cfg.Register != nil {
 		c.membersChanged()
 		c.spawn(c.spreadLoop)
@@ -178,6 +180,7 @@ func (c *Cluster) create(ctx context.Context) error {
 		return err
 	}
 	c.tr, c.addr = tr, tr.advertise
+	tr.sifting.Go(func() { tr.answerKnocks(process(c.inc.Load())) })
 	c.tellBuffer()
 
 	m := c.cfg.memberlistConfig()
@@ -223,13 +226,13 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 		if err != nil {
 			return nil, err
 		}
-		return wrapTransport(given, adv, c.datagram), nil
+		return wrapTransport(given, adv, c.datagram, func() { c.n.dropBusy.Add(1) }), nil
 	}
 	a, err := findAddresses(ctx, c.cfg, net.InterfaceAddrs)
 	if err != nil {
 		return nil, err
 	}
-	c.everywhere = a.bind.Addr().IsUnspecified()
+	c.bind = a.bind.Addr()
 	if c.cfg.Profile == "" && a.loopback() {
 		c.cfg.Profile = Local
 	}
@@ -339,6 +342,18 @@ func (c *Cluster) spawn(f func()) bool {
 	}
 	c.wg.Go(f)
 	return true
+}
+
+// sleep is false if the cluster was closed meanwhile.
+func (c *Cluster) sleep(d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-c.ctx.Done():
+		return false
+	}
 }
 
 // fail takes the node down.

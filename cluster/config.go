@@ -25,7 +25,7 @@ const DefaultPort = 7946
 
 // Protocol is the version of what nodes say to each other. This build speaks no other one. A later build may speak a
 // range of versions: nodes join each other if they have one in common, see Member.Protocol.
-const Protocol = 4
+const Protocol = 5
 
 const delegateProtocol = 2
 

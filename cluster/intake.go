@@ -27,11 +27,9 @@ type intake struct {
 	relieved bool     // and another one reads
 	queue    [][]byte // what came meanwhile
 	bytes    int
-	turn     uint64 // of handle
 
 	watch    *time.Timer
 	watching bool
-	seen     uint64 // turn when the timer went off last
 	closed   bool
 }
 
@@ -45,8 +43,7 @@ func (in *intake) take(b []byte) bool {
 	}
 	in.busy = true
 	for {
-		in.turn++
-		if !in.watching && !in.closed {
+		if !in.watching && !in.relieved && !in.closed {
 			in.lookAgain()
 		}
 		in.mu.Unlock()
@@ -76,7 +73,7 @@ func (in *intake) push(b []byte) {
 
 // lookAgain sets the timer. Called with mu held.
 func (in *intake) lookAgain() {
-	in.watching, in.seen = true, in.turn
+	in.watching = true
 	if in.watch == nil {
 		in.watch = time.AfterFunc(relieveAfter, in.look)
 		return
@@ -84,7 +81,8 @@ func (in *intake) lookAgain() {
 	in.watch.Reset(relieveAfter)
 }
 
-// look is what the timer runs, for as long as there is traffic: it finds a handler that is held up.
+// look is what the timer runs, for as long as there is traffic. It relieves a reader that it finds in the
+// handler. One long call or many short ones make no difference to an urgent datagram in the kernel's buffer.
 func (in *intake) look() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -92,11 +90,8 @@ func (in *intake) look() {
 	if !in.busy || in.closed || in.relieved {
 		return
 	}
-	if in.turn == in.seen {
-		in.relieved = true
-		in.read()
-	}
-	in.lookAgain()
+	in.relieved = true
+	in.read()
 }
 
 func (in *intake) close() {

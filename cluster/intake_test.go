@@ -50,6 +50,7 @@ func TestReadingGoesOnWhileAHandlerIsHeldUp(t *testing.T) {
 				t.Fatalf("number %d finds the kernel's buffer full", i)
 			}
 			time.Sleep(every)
+			synctest.Wait()
 		}
 		synctest.Wait()
 		if len(got) != 2000 || !slices.IsSorted(got) {
@@ -102,6 +103,7 @@ func TestQuickHandlersAreLeftAlone(t *testing.T) {
 				t.Fatal("the reader is told to stop")
 			}
 			time.Sleep(time.Millisecond)
+			synctest.Wait() // the timer may be due too
 		}
 		time.Sleep(3 * relieveAfter)
 		in.mu.Lock()

@@ -15,12 +15,6 @@ func TestNodesFindEachOther(t *testing.T) {
 		n1, n2, n3 := w.three()
 		for _, n := range []*node{n1, n2, n3} {
 			v := n.View()
-			if table(v) != table(n1.View()) {
-				t.Errorf("%s has another table than n1", v.Self)
-			}
-			if v.Expect != 2 && v.Self != "n3" || v.Expect != 3 && v.Self == "n3" {
-				t.Errorf("%s expects %d nodes; two addresses to join, and itself", v.Self, v.Expect)
-			}
 			if m, ok := v.Member("n2"); !ok || m.HTTP != "n2.example:80" || m.Version != "v1" || m.Addr != at(2) ||
 				m.Incarnation != n2.Incarnation() || m.Protocol != Protocol {
 				t.Errorf("%s sees %+v", v.Self, m)
@@ -93,7 +87,7 @@ func TestSplitHealsByItself(t *testing.T) {
 					t.Fatalf("during the split: %s, %s, %s", names(n1.View()), names(n2.View()), names(n3.View()))
 				}
 				w.net.Heal()
-				took := w.within(time.Minute, "whole again", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
+				took := w.within(time.Second, "whole again", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
 				t.Logf("whole %v after the network was", took)
 				if got := lostNames(n1.View()) + lostNames(n3.View()); got != "" {
 					t.Errorf("still lost: %q", got)
@@ -127,8 +121,8 @@ func TestSplitHealsWithoutSeeds(t *testing.T) {
 func TestNodeStartsAloneAndFindsTheSeedLater(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n3 := w.start(3, w.config("n3"))
-		if names(n3.View()) != "n3" || n3.View().Expect != 3 {
-			t.Fatalf("sees %s, expects %d", names(n3.View()), n3.View().Expect)
+		if names(n3.View()) != "n3" {
+			t.Fatalf("sees %s", names(n3.View()))
 		}
 		time.Sleep(5 * time.Minute)
 		n1 := w.start(1, Config{Name: "n1", Logger: n3.cfg.Logger}) // knows of nobody
@@ -152,14 +146,8 @@ func TestManyJoinAndLeave(t *testing.T) {
 			})
 			for _, node := range nodes {
 				v := node.View()
-				for p := range v.Ring.Partitions() {
-					o, ok := v.Ring.Owner(p)
-					if _, alive := v.Member(o); !ok || !alive {
-						t.Fatalf("%s: partition %d has owner %q", when, p, o)
-					}
-				}
-				if table(v) != table(nodes[0].View()) {
-					t.Fatalf("%s: %s has another table", when, v.Self)
+				if names(v) != names(nodes[0].View()) {
+					t.Fatalf("%s: %s has other members", when, v.Self)
 				}
 			}
 		}
@@ -271,25 +259,6 @@ func TestForgettingReachesWhoWasCutOff(t *testing.T) {
 	})
 }
 
-// What Join lists counts whether it is there or not, until the member that was there is forgotten; and again when one is back.
-func TestForgottenMemberIsNoLongerExpected(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, n3 := w.three()
-		w.crash(n2)
-		w.within(15*time.Second, "n2 is lost", func() bool { return alive("n1 n3", n1, n3) })
-		time.Sleep(2 * time.Minute)
-		if got := n1.View().Expect; got != 2 {
-			t.Errorf("n1 expects %d members after n2 was lost; Join lists 2", got)
-		}
-		if err := n3.Forget("n2"); err != nil {
-			t.Fatal(err)
-		}
-		w.within(time.Minute, "n2 is not expected any more", func() bool { return n1.View().Expect == 1 })
-		w.start(2, w.config("n2"))
-		w.within(time.Minute, "n2 is expected again", func() bool { return n1.View().Expect == 2 })
-	})
-}
-
 // Somebody may forget a failed member before this node has noticed that it failed.
 func TestForgottenBeforeItIsLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
@@ -303,71 +272,5 @@ func TestForgottenBeforeItIsLost(t *testing.T) {
 		if got := lostNames(n1.View()); got != "" {
 			t.Errorf("n1 has lost %q", got)
 		}
-	})
-}
-
-// A process that starts is unsure until it knows whether there is a cluster which counts without it.
-func TestWhoStartsIsUnsureUntilItKnows(t *testing.T) {
-	sure := func(n *node) func() bool { return func() bool { return !n.View().Unsure } }
-	t.Run("a cluster answers", func(t *testing.T) {
-		inBubble(t, func(t *testing.T, w *world) {
-			begin := time.Now()
-			w.three()
-			if took := time.Since(begin); took < 3*time.Second {
-				t.Errorf("sure after %v, before a cluster could have found them", took)
-			}
-			n4 := w.start(4, w.config("n4"))
-			if took := w.within(time.Second, "who joins it is sure", sure(n4)); took > 100*time.Millisecond {
-				t.Errorf("who joins was sure after %v", took)
-			}
-		})
-	})
-	t.Run("seeds restart together", func(t *testing.T) {
-		inBubble(t, func(t *testing.T, w *world) {
-			n1, n2, n3 := w.three()
-			n4 := w.start(4, w.config("n4"))
-			w.within(time.Minute, "four members", func() bool { return alive("n1 n2 n3 n4", n1, n2, n3, n4) && sure(n4)() })
-			for _, n := range []*node{n1, n2, n3} {
-				w.crash(n)
-			}
-			time.Sleep(30 * time.Second)
-			n1, n2, n3 = w.start(1, w.config("n1")), w.start(2, w.config("n2")), w.start(3, w.config("n3"))
-			for _, n := range []*node{n1, n2, n3} {
-				w.within(10*time.Second, "sure", sure(n))
-				if _, ok := n.View().Member("n4"); !ok {
-					t.Errorf("%s is sure and does not know of the member that went on", n.View().Self)
-				}
-			}
-		})
-	})
-	t.Run("seeds do not answer", func(t *testing.T) {
-		inBubble(t, func(t *testing.T, w *world) {
-			w.three()
-			w.net.Isolate(at(4))
-			n4 := w.start(4, w.config("n4"))
-			time.Sleep(n4.cfg.Grace - 10*time.Second)
-			if sure(n4)() {
-				t.Error("sure though its seeds may be there, out of reach")
-			}
-			w.within(15*time.Second, "sure when nobody counts on what was before", sure(n4))
-		})
-	})
-	t.Run("nobody listens", func(t *testing.T) {
-		inBubble(t, func(t *testing.T, w *world) {
-			n1 := w.start(1, w.config("n1"))
-			if sure(n1)() {
-				t.Error("sure at once")
-			}
-			if took := w.within(5*time.Second, "sure", sure(n1)); took < 3*time.Second {
-				t.Errorf("sure after %v", took)
-			}
-		})
-	})
-	t.Run("no seeds", func(t *testing.T) {
-		inBubble(t, func(t *testing.T, w *world) {
-			if n := w.start(1, Config{Name: "n1"}); !sure(n)() {
-				t.Error("unsure though nobody else is named")
-			}
-		})
 	})
 }

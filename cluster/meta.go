@@ -70,7 +70,7 @@ type meta struct {
 	Settle      time.Duration
 	Grace       time.Duration
 
-	Sure bool // knows whether there is a cluster; see View.Unsure
+	Spare bool // unused; it keeps the form that older versions read, so that both sides can name the mismatch
 
 	extra metaExtra
 }

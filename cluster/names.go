@@ -88,6 +88,13 @@ func (c *Cluster) answers(ctx context.Context, r *peer) bool {
 	if r.addr == c.addr {
 		return false // its port is ours now
 	}
+	// A firewall may refuse streams to a living rival. So it still gets a moment to answer a ping.
+	dead := make(chan struct{})
+	c.spawn(func() {
+		if c.Dead(ctx, r.name, r.proc) && c.sleep(c.patience()/2) {
+			close(dead)
+		}
+	})
 	helpers := c.helpers(r)
 	results := make(chan bool, 1+len(helpers))
 	c.spawn(func() { results <- c.ping(r.wire, r.addr.String()) })
@@ -109,6 +116,8 @@ func (c *Cluster) answers(ctx context.Context, r *peer) bool {
 			if yes {
 				return true
 			}
+		case <-dead:
+			return false
 		case <-c.ctx.Done():
 			return false
 		}
@@ -122,7 +131,7 @@ func (c *Cluster) helpers(r *peer) []*peer {
 	defer c.mu.Unlock()
 	var hs []*peer
 	for _, p := range c.peers { // in no order, which is as good as at random
-		if p.name != r.name && p.addr != r.addr && !p.left && len(hs) < vouchers {
+		if p.name != r.name && p.addr != r.addr && p.stays() && len(hs) < vouchers {
 			hs = append(hs, p)
 		}
 	}

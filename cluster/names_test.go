@@ -81,7 +81,6 @@ func TestSecondProcessOfOneNameIsRefused(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
 				n1, n2, n3 := w.three()
 				w.set(simnet.Conditions{Loss: loss, DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond})
-				before := table(n1.View())
 				n1.mu.Lock()
 				views := len(n1.views)
 				n1.mu.Unlock()
@@ -96,7 +95,7 @@ func TestSecondProcessOfOneNameIsRefused(t *testing.T) {
 				w.set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 				for range 60 {
 					time.Sleep(time.Second)
-					if loss == 0 && (table(n1.View()) != before || table(n2.View()) != before || !alive("n1 n2 n3", n1, n2, n3)) {
+					if loss == 0 && !alive("n1 n2 n3", n1, n2, n3) {
 						t.Fatal("the cluster was disturbed")
 					}
 				}

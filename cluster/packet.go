@@ -26,6 +26,7 @@ const (
 	kindControl                  // to this package; answered
 	kindAnswer                   // id of the request, body of the answer
 	kindError                    // id of the request, body is the error's text
+	kindUrgent                   // to Events.Urgent
 	kindEnd
 )
 

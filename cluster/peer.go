@@ -15,30 +15,36 @@ import (
 // peer is another process that memberlist sees alive, member or not.
 type peer struct {
 	name string
-	proc uint64
 	wire string
 	addr netip.AddrPort
 	node memberlist.Node // a copy: memberlist changes its own under its lock
 	dest memberlist.Address
 
 	meta meta // guarded by Cluster.mu
-	left bool // said that it leaves; guarded by Cluster.mu
+	*trace
 
 	inc         atomic.Uint64 // the newest incarnation heard of, by gossip or from a packet
 	rtt         atomic.Int64  // nanoseconds, 0: none yet
 	firstResend time.Duration
 	heard       atomic.Uint64 // packets taken in, without streams
+	urgent      atomic.Int32  // streams of SendUrgent under way
 	out         *batcher
 	datagram    []byte // the one that is being sent; of the goroutine in out.write
 	seen        seen
 }
 
-func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
+// stays says that the process has neither left nor been proven dead. Called with Cluster.mu held.
+func (p *peer) stays() bool { return !p.left && !p.dead() }
+
+func nodeAddr(n *memberlist.Node) netip.AddrPort {
 	ip, _ := netip.AddrFromSlice(n.Addr)
-	p := &peer{
-		name: name, proc: process(m.Incarnation), wire: n.Name, meta: m, node: *n,
-		addr: netip.AddrPortFrom(ip.Unmap(), n.Port), dest: n.FullAddress(),
-	}
+	return netip.AddrPortFrom(ip.Unmap(), n.Port)
+}
+
+// newPeer is called with mu held.
+func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
+	p := &peer{name: name, wire: n.Name, meta: m, node: *n, addr: nodeAddr(n), dest: n.FullAddress()}
+	p.trace = c.traceOf(name, process(m.Incarnation), p.addr)
 	p.node.Addr = slices.Clone(n.Addr)
 	p.node.Meta = nil
 	p.inc.Store(m.Incarnation)
@@ -78,11 +84,15 @@ func (c *Cluster) sendPacket(p *peer, frames int, encoded []byte) {
 	b = appendPacket(b[:head], &h, frames, encoded)
 	size := len(b) - head
 	b = c.sealing.seal(b)
-	err := c.tr.post(b, p.addr, p.dest)
+	c.post(p, b, size)
 	if p.datagram = nil; !c.tr.keeps() {
 		p.datagram = keep(b)
 	}
-	if err != nil {
+}
+
+// post writes a datagram to the socket and counts its packet of size bytes.
+func (c *Cluster) post(p *peer, b []byte, size int) {
+	if err := c.tr.post(b, p.addr, p.dest); err != nil {
 		c.n.sendErrors.Add(1)
 		return
 	}
@@ -141,6 +151,9 @@ func (c *Cluster) receive(b []byte) *peer {
 		return nil
 	}
 	holder, ready := s.byName[from.name], c.ready.Load()
+	if holder != from {
+		c.spoke(from)
+	}
 	for range p.frames {
 		f := p.next()
 		// A transfer may overtake the news that its sender has joined, or follow the news that it has left.
@@ -183,10 +196,13 @@ func (c *Cluster) dispatch(from *peer, member bool, f frame) {
 		c.n.dropUnknown.Add(1)
 		return
 	}
-	if f.kind != kindMsg {
+	switch {
+	case f.kind == kindCall, f.kind == kindTransfer:
 		c.request(from, f)
-	} else if c.ev.Packet != nil {
+	case f.kind == kindMsg && c.ev.Packet != nil:
 		c.ev.Packet(from.name, f.body)
+	case f.kind == kindUrgent && c.ev.Urgent != nil:
+		c.ev.Urgent(from.name, f.body)
 	}
 }
 
@@ -217,12 +233,15 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 // NotifyMerge refuses to join, or to be joined by, a cluster with other constants.
 func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
-		if n.Name == d.c.wire || n.State == memberlist.StateDead || n.State == memberlist.StateLeft {
-			continue
-		}
 		name, m, err := decodeMeta(n.Name, n.Meta)
-		if err != nil {
-			continue // NotifyAlive keeps it out
+		if err != nil || n.Name == d.c.wire {
+			continue // NotifyAlive keeps out what cannot be read
+		}
+		d.c.mu.Lock()
+		d.c.traceOf(name, process(m.Incarnation), nodeAddr(n)) // a newcomer hears of suspects only here
+		d.c.mu.Unlock()
+		if n.State == memberlist.StateDead || n.State == memberlist.StateLeft {
+			continue
 		}
 		if err := d.c.compatible(name, n, &m); err != nil {
 			return err
@@ -278,7 +297,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 // Called with Cluster.mu held.
 func (p *peer) update(m meta) {
 	m.State, m.Claim = max(m.State, p.meta.State), max(m.Claim, p.meta.Claim)
-	m.Incarnation, m.Sure = max(m.Incarnation, p.meta.Incarnation), m.Sure || p.meta.Sure
+	m.Incarnation = max(m.Incarnation, p.meta.Incarnation)
 	p.meta = m
 	p.left = p.left || m.State == leaving
 	for inc := p.inc.Load(); m.Incarnation > inc && !p.inc.CompareAndSwap(inc, m.Incarnation); inc = p.inc.Load() {

@@ -179,14 +179,14 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		far := n1.meta
 		far.Protocol, far.extra.Protocol = 2, 3
 		err := n1.meta.differs(&far)
-		const want = "protocol is 4 here and 2 to 3 there, which have none in common: upgrade the older one, one release after the other"
+		const want = "protocol is 5 here and 2 to 3 there, which have none in common: upgrade the older one, one release after the other"
 		if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
 		// An older build comes: it is kept out, and both are told why.
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
-		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), "protocol is 2 to 3 here and 4 there") {
+		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), "protocol is 2 to 3 here and 5 there") {
 			t.Errorf("start: %v", err)
 		}
 		time.Sleep(time.Second)

@@ -41,7 +41,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ours says whether a datagram is one of this package's.
 func ours(b []byte) bool { return len(b) > 0 && (b[0] == plainDatagram || b[0] == sealedDatagram) }
 
-// sealing is how one process's datagrams are made and read. Writing and changing the secrets is safe for concurrent use, reading is not.
+// sealing is how one process's datagrams are made and read. Safe for concurrent use.
 type sealing struct {
 	label   string
 	plain   bool // without a secret, which does not change
@@ -49,6 +49,7 @@ type sealing struct {
 	writer  atomic.Pointer[sealer]
 	change  sync.Mutex // one change of the writer at a time
 
+	reading sync.Mutex // guards what follows
 	readers map[[saltSize]byte]cipher.AEAD
 	made    *[][]byte // the secrets that readers were made of
 }
@@ -151,6 +152,8 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 	if s.plain {
 		return s.openPlain(b)
 	}
+	s.reading.Lock()
+	defer s.reading.Unlock()
 	secrets := s.secrets.Load()
 	if secrets != s.made {
 		clear(s.readers) // some may be of a secret that is not accepted any more

@@ -88,41 +88,6 @@ func splitHostPort(setting, s string) (string, uint16, error) {
 	return host, uint16(port), nil
 }
 
-// resolve gives the distinct addresses of all seeds, sorted. For a seed that cannot be looked up
-// right now the addresses of the last time (last) stand in, so that a name server that is
-// away does not make the cluster look smaller.
-func resolve(ctx context.Context, r Resolver, seeds []seed, last map[string][]netip.AddrPort) ([]netip.AddrPort, error) {
-	type answer struct {
-		addrs []netip.AddrPort
-		err   error
-	}
-	answers := make([]answer, len(seeds))
-	done := make(chan struct{})
-	for i, s := range seeds {
-		go func() {
-			defer func() { done <- struct{}{} }()
-			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-			defer cancel()
-			answers[i].addrs, answers[i].err = s.resolve(ctx, r)
-		}()
-	}
-	for range seeds {
-		<-done
-	}
-	var all []netip.AddrPort
-	var errs []error
-	for i, s := range seeds {
-		if answers[i].err != nil {
-			errs = append(errs, fmt.Errorf("cluster: join %q: %w", s.text, answers[i].err))
-		} else {
-			last[s.text] = answers[i].addrs
-		}
-		all = append(all, last[s.text]...)
-	}
-	slices.SortFunc(all, netip.AddrPort.Compare)
-	return slices.Compact(all), errors.Join(errs...)
-}
-
 // allNotFound says that an error of resolve means that names do not exist, and nothing else: then nobody is there, as
 // before the first pod of a service is ready.
 func allNotFound(err error) bool {
@@ -134,6 +99,12 @@ func allNotFound(err error) bool {
 }
 
 func (s seed) resolve(ctx context.Context, r Resolver) ([]netip.AddrPort, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	if shared, ok := r.(*net.Resolver); ok && shared != nil {
+		// A net.Resolver lets a look-up wait for an earlier one of the same name, whose question may be lost.
+		r = &net.Resolver{PreferGo: shared.PreferGo, StrictErrors: shared.StrictErrors, Dial: shared.Dial}
+	}
 	switch {
 	case s.addr.IsValid():
 		return []netip.AddrPort{s.addr}, nil
@@ -302,4 +273,13 @@ func privateAddr(only4 bool, local func() ([]net.Addr, error)) (netip.Addr, erro
 		return netip.Addr{}, errNoPrivate
 	}
 	return six, nil
+}
+
+// hasFamily says whether this host has an IPv4 or IPv6 address that other hosts can reach.
+func hasFamily(four bool) bool {
+	addrs, _ := net.InterfaceAddrs()
+	return slices.ContainsFunc(addrs, func(a net.Addr) bool {
+		p, err := netip.ParsePrefix(a.String())
+		return err == nil && p.Addr().IsGlobalUnicast() && p.Addr().Is4() == four
+	})
 }

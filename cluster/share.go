@@ -47,12 +47,12 @@ func (c *Cluster) tell(ctx context.Context, p *peer, m control) ([]byte, error) 
 	return c.ask(ctx, p, kindControl, b)
 }
 
-// staying lists the processes that have not left.
+// staying lists the processes that have neither left nor been proven dead.
 func (c *Cluster) staying() []*peer {
 	c.mu.Lock()
 	var all []*peer
 	for _, p := range c.peers {
-		if !p.left {
+		if p.stays() {
 			all = append(all, p)
 		}
 	}
@@ -88,7 +88,7 @@ func (c *Cluster) introduce() {
 	c.mu.Lock()
 	m := control{Op: opMeta, Data: c.metaBytes}
 	for _, p := range c.peers {
-		if p.left {
+		if !p.stays() {
 			continue
 		}
 		c.spawn(func() {
@@ -199,7 +199,7 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 const forgetTimeout = 5 * time.Second
 
 // Forget drops a lost member, here at once and at the other members as they hear of it. It
-// says that the process will not come back with what was lent to it. Errors: ErrAlive,
+// says that the process is dead: see Dead. Errors: ErrAlive,
 // ErrUnknownMember if it is not lost.
 func (c *Cluster) Forget(name string) error {
 	c.mu.Lock()
@@ -242,7 +242,7 @@ type goneProcess struct {
 }
 
 // sharedState goes with memberlist's exchange of states: what a newcomer has to know of those that
-// are no longer there, since their shares still count.
+// are no longer there.
 type sharedState struct {
 	Lost      []sharedLost
 	Forgotten []sharedName
@@ -319,6 +319,9 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 		c.aliveLocked(l.Name, proc) || l.Name == c.cfg.Name && proc == process(c.meta.Incarnation) {
 		return
 	}
+	if t := c.traceOf(l.Name, proc, addr); l.Left {
+		t.left = true
+	}
 	got := lostMember{addr: addr, inc: l.Incarnation, claim: l.Claim, since: now.Add(-l.Age), left: l.Left}
 	known, ok := c.lost[l.Name]
 	switch {
@@ -334,5 +337,5 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 // taken out of the lost by the next rebuild.
 func (c *Cluster) aliveLocked(name string, proc uint64) bool {
 	p := c.peers[wireName(name, proc)]
-	return p != nil && !p.left
+	return p != nil && p.stays()
 }

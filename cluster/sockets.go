@@ -38,7 +38,8 @@ type sockets struct {
 	wg      sync.WaitGroup
 }
 
-// listen opens the sockets of bind. Our datagrams go to handle, one at a time; it may use b during the call and change it. drop counts
+// listen opens the sockets of bind. Our datagrams go to handle, one at a time except for urgent ones.
+// It may use b during the call and change it. drop counts
 // what found no room. With port 0 the kernel chooses one for TCP, which may be
 // taken for UDP, so that it takes a few tries.
 func listen(bind netip.AddrPort, logger *log.Logger, handle func(b []byte), drop func()) (*sockets, error) {
@@ -90,10 +91,14 @@ func open(bind netip.AddrPort, logger *log.Logger, handle func([]byte), drop fun
 
 func (t *sockets) port() uint16 { return t.tcp.Addr().(*net.TCPAddr).AddrPort().Port() }
 
+// readBuffers are reused, because under load one reader relieves another every few milliseconds.
+var readBuffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
+
 func (t *sockets) readPackets() {
-	buf := make([]byte, maxDatagram)
+	buf := readBuffers.Get().(*[maxDatagram]byte)
+	defer readBuffers.Put(buf)
 	for {
-		n, from, err := t.udp.ReadFromUDPAddrPort(buf)
+		n, from, err := t.udp.ReadFromUDPAddrPort(buf[:])
 		now := time.Now()
 		if err != nil {
 			select {
@@ -106,6 +111,8 @@ func (t *sockets) readPackets() {
 		}
 		switch {
 		case n == 0:
+		case urgent(buf[:n]):
+			t.in.handle(buf[1:n])
 		case ours(buf[:n]):
 			if !t.in.take(buf[:n]) {
 				return

@@ -60,9 +60,7 @@ func TestTwoNodesOnLoopback(t *testing.T) {
 					t.Errorf("call of %d bytes: %d, %v", size, len(got), err)
 				}
 			}
-			if b.View().Expect != 2 || a.View().Expect != 0 {
-				t.Errorf("expect %d and %d", a.View().Expect, b.View().Expect)
-			}
+			until(t, "both have reached their seeds", func() bool { return a.View().Reached && b.View().Reached })
 			if err := b.Leave(t.Context()); err != nil {
 				t.Error(err)
 			}

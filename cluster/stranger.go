@@ -9,8 +9,8 @@ import (
 // A process that speaks to this node counts it as a member. If this node does not know it, or took it for dead, the
 // two views differ, and memberlist may leave it so until its next exchange of states, half a minute or more away: it tells
 // a newcomer nothing of members that are under suspicion at that moment, and a death that was reported with
-// an old incarnation is news to nobody but those who believe it. Until then the limits are divided
-// among different numbers of nodes. So the first packet of such a process makes this node exchange states at once.
+// an old incarnation is news to nobody but those who believe it.
+// So the first packet of such a process makes this node exchange states at once.
 
 // strangerEvery is the least time between two exchanges for this reason.
 const strangerEvery = time.Second
@@ -40,11 +40,7 @@ func (c *Cluster) strangerLoop() {
 		case <-c.ctx.Done():
 			return
 		}
-		timer := time.NewTimer(strangerEvery)
-		select {
-		case <-timer.C:
-		case <-c.ctx.Done():
-			timer.Stop()
+		if !c.sleep(strangerEvery) {
 			return
 		}
 	}
@@ -62,7 +58,7 @@ func (c *Cluster) whoKnows(wire string) (netip.AddrPort, bool) {
 	}
 	var any []netip.AddrPort
 	for _, p := range c.peers {
-		if !p.left {
+		if p.stays() {
 			any = append(any, p.addr)
 		}
 	}

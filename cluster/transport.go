@@ -21,6 +21,7 @@ type transport struct {
 	aware     memberlist.NodeAwareTransport // the same, if it wants names of nodes
 	sockets   *sockets                      // the same, if it is ours
 	packets   chan *memberlist.Packet       // those for memberlist, if it is not
+	streams   chan net.Conn                 // those for memberlist
 	sifting   sync.WaitGroup
 	advertise netip.AddrPort
 
@@ -32,11 +33,17 @@ type transport struct {
 }
 
 // wrapTransport is for a transport that was given: our datagrams are taken out of what it brings, before memberlist's queue.
-func wrapTransport(t memberlist.Transport, advertise netip.AddrPort, handle func([]byte)) *transport {
+func wrapTransport(t memberlist.Transport, advertise netip.AddrPort, handle func([]byte), drop func()) *transport {
 	w := newTransport(t, advertise)
 	w.aware, _ = t.(memberlist.NodeAwareTransport)
 	w.packets = make(chan *memberlist.Packet)
-	w.sifting.Go(func() { w.sift(handle) })
+	queue := make(chan []byte, siftQueue)
+	w.sifting.Go(func() { w.sift(queue, handle, drop) })
+	w.sifting.Go(func() {
+		for b := range queue {
+			handle(b)
+		}
+	})
 	return w
 }
 
@@ -48,16 +55,30 @@ func wrapSockets(t *sockets, advertise netip.AddrPort) *transport {
 
 func newTransport(t memberlist.Transport, advertise netip.AddrPort) *transport {
 	w := &transport{Transport: t, advertise: advertise, conns: make(map[*trackedConn]struct{})}
+	w.streams = make(chan net.Conn)
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	return w
 }
 
-func (t *transport) sift(handle func([]byte)) {
+// siftQueue is how many datagrams of a given transport wait for their handler.
+const siftQueue = 2048
+
+// sift handles urgent datagrams itself, queues our other ones, and passes the rest to memberlist.
+func (t *transport) sift(queue chan<- []byte, handle func([]byte), drop func()) {
+	defer close(queue)
 	for {
 		select {
 		case p := <-t.Transport.PacketCh():
+			if urgent(p.Buf) {
+				handle(p.Buf[1:])
+				continue
+			}
 			if ours(p.Buf) {
-				handle(p.Buf)
+				select {
+				case queue <- p.Buf:
+				default:
+					drop()
+				}
 				continue
 			}
 			select {

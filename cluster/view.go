@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"time"
-
-	"github.com/jatah-io/jatah/ring"
 )
 
 // Member is a process that is alive as far as this node can tell.
@@ -23,6 +21,9 @@ type Member struct {
 
 	secrets string
 }
+
+// Process tells this run of the member from all others. It has 40 bits, is never 0, and outlasts Renew.
+func (m Member) Process() uint64 { return process(m.Incarnation) }
 
 // Secrets are the fingerprints of the secrets that the member accepts, the one that it uses first.
 func (m Member) Secrets() []string { return splitFingerprints(m.secrets) }
@@ -41,16 +42,13 @@ type Lost struct {
 type View struct {
 	Seq     uint64 // 1 for the first; each view is one more than the one before
 	Self    string
-	Members []Member   // alive, this node included, sorted by name
-	Lost    []Lost     // sorted by name
-	Ring    *ring.Ring // of the members' names
-	// Expect is the number of distinct addresses that Config.Join resolves to, plus one if this
-	// node's own is not among them; 0 without Join. A look-up that fails leaves it as it was.
-	Expect int
-	// Unsure: Config.Join names others, and this process has met none that knows whether there is a cluster which counts without it. It
-	// ends with the first such member that is met; four seconds after the start, in which the members of a cluster would have found
-	// it, since they look for their seeds too; but where a seed does not answer at all, only after Grace.
-	Unsure bool
+	Members []Member // alive, this node included, sorted by name
+	Lost    []Lost   // sorted by name
+	// Reached says that more than half of the hosts of Config.Join answer or refuse connections. This process counts
+	// as one of them, listed or not. So Reached is true without Join, and false on the smaller side of a cut.
+	// It is false until every name has been resolved. A name that does not exist counts as a silent host for four
+	// seconds, then as one that refuses.
+	Reached bool
 	// Settle and Grace are the longest of all members'.
 	Settle time.Duration
 	Grace  time.Duration
@@ -91,9 +89,12 @@ type lostMember struct {
 func (c *Cluster) View() *View { return c.snap.Load().view }
 
 // poke makes the view loop look again.
-func (c *Cluster) poke() {
+func (c *Cluster) poke() { wake(c.signal) }
+
+// wake signals a channel that has room for one.
+func wake(ch chan<- struct{}) {
 	select {
-	case c.signal <- struct{}{}:
+	case ch <- struct{}{}:
 	default:
 	}
 }
@@ -119,7 +120,7 @@ func (c *Cluster) viewLoop() {
 		}
 		// A node that started alone, such as the only seed, was found by one member. The others must hear of it too.
 		if len(before.Members) == 1 && len(c.View().Members) > 1 {
-			c.spawn(func() { c.greet(c.ctx) })
+			c.spawn(func() { c.greet(c.ctx, c.probe) })
 		}
 	}
 }
@@ -147,21 +148,6 @@ func (c *Cluster) rebuild() bool {
 		return false
 	}
 	v.Seq = old.view.Seq + 1
-	names := func(v *View) []string {
-		ns := make([]string, len(v.Members))
-		for i, m := range v.Members {
-			ns[i] = m.Name
-		}
-		return ns
-	}
-	if ns := names(v); old.view.Ring != nil && slices.Equal(ns, names(old.view)) {
-		v.Ring = old.view.Ring
-	} else if r, err := ring.New(c.cfg.Ring, ns); err == nil { // the config was validated, names are not empty
-		v.Ring = r
-	} else {
-		c.log.Error("cluster: ring", "error", err)
-		v.Ring = old.view.Ring
-	}
 	s.view = v
 	c.snap.Store(s)
 	return true
@@ -172,7 +158,7 @@ func (c *Cluster) rebuild() bool {
 func (c *Cluster) chooseHolders(s *snapshot) (contested bool) {
 	for _, p := range c.peers {
 		s.byProc[p.proc] = p
-		if p.left || p.meta.State != active || p.meta.apart(&c.meta) {
+		if !p.stays() || p.meta.State != active || p.meta.apart(&c.meta) {
 			continue
 		}
 		if p.name == c.cfg.Name {
@@ -200,6 +186,7 @@ func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	for name, p := range old.byName {
 		if s.byName[name] == nil && c.forgotten[name].proc != p.proc {
 			c.lost[name] = lostMember{addr: p.addr, inc: p.inc.Load(), claim: p.meta.Claim, since: now, left: p.left}
+			c.hurry()
 		}
 	}
 	for name := range s.byName {
@@ -234,10 +221,7 @@ func (c *Cluster) boundLost(now time.Time) {
 
 // fill writes members, lost and what is agreed into v. Called with mu held.
 func (c *Cluster) fill(v *View, s *snapshot) {
-	v.Expect = c.expected(s)
-	if v.Unsure = c.unsure(time.Now()); !v.Unsure && !c.meta.Sure && c.ready.Load() {
-		c.spawn(func() { c.setMeta(func(m *meta) { m.Sure = true }) })
-	}
+	v.Reached = c.reached()
 	if len(s.byName) > 0 {
 		c.notLonely()
 	}
@@ -264,6 +248,6 @@ func (c *Cluster) fill(v *View, s *snapshot) {
 }
 
 func sameView(a, b *View) bool {
-	return a.Expect == b.Expect && a.Unsure == b.Unsure && a.Settle == b.Settle && a.Grace == b.Grace &&
+	return a.Reached == b.Reached && a.Settle == b.Settle && a.Grace == b.Grace &&
 		slices.Equal(a.Members, b.Members) && slices.Equal(a.Lost, b.Lost)
 }

@@ -123,7 +123,7 @@ func (w *world) three() (n1, n2, n3 *node) {
 	w.t.Helper()
 	n1, n2, n3 = w.start(1, w.config("n1")), w.start(2, w.config("n2")), w.start(3, w.config("n3"))
 	w.within(time.Minute, "three members", func() bool {
-		return alive("n1 n2 n3", n1, n2, n3) && !n1.View().Unsure && !n2.View().Unsure && !n3.View().Unsure
+		return alive("n1 n2 n3", n1, n2, n3) && n1.View().Reached && n2.View().Reached && n3.View().Reached
 	})
 	return n1, n2, n3
 }
@@ -175,14 +175,4 @@ func (w *world) within(limit time.Duration, what string, ok func() bool) time.Du
 func (w *world) crash(n *node) {
 	w.t.Helper()
 	_ = n.Close()
-}
-
-// table is the owner of every partition, to compare.
-func table(v *View) string {
-	var b strings.Builder
-	for p := range v.Ring.Partitions() {
-		o, ok := v.Ring.Owner(p)
-		fmt.Fprintln(&b, p, o, ok)
-	}
-	return b.String()
 }

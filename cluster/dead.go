@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"context"
+	"net/netip"
+	"time"
+)
+
+const (
+	// proofWait is how long Dead waits for an answer.
+	proofWait = 300 * time.Millisecond
+	// lastWords is how long packets of a dead process may still arrive. A later packet shows that the proof was false.
+	lastWords = 500 * time.Millisecond
+	// maxTraces bounds the traces of processes that gossip does not list as alive.
+	maxTraces = 1024
+)
+
+// trace is what Dead needs to know of a process. It outlasts gossip's memory. Guarded by Cluster.mu.
+type trace struct {
+	proc  uint64
+	addr  netip.AddrPort
+	since time.Time // when this node learned addr
+	died  time.Time // when its death was proven; zero: it was not
+	left  bool      // it said that it leaves
+}
+
+func (t *trace) dead() bool { return !t.died.IsZero() }
+
+// Dead says whether the death of a process is proven: its own address refuses a connection, another process answers
+// there, it said that it left, or it was forgotten with Forget. Silence proves nothing, nor does a new process of that
+// name elsewhere. Dead takes at most 300 ms. It is false for a process that this node has never heard of.
+//
+// Ask only about a process that has fallen silent, because a firewall that refuses connections looks like a death.
+// A dead member is lost in this node's next view. The proof stands until the process is heard from again.
+func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
+	c.mu.Lock()
+	t := c.traces[wireName(name, process)]
+	f, forgotten := c.forgotten[name]
+	if ended := forgotten && f.proc == process || t != nil && t.left; ended || t == nil {
+		c.mu.Unlock()
+		return ended
+	}
+	addr := t.addr
+	c.mu.Unlock()
+
+	dead := make(chan bool, 1)
+	if !c.spawn(func() {
+		k := c.knock(addr, proofWait)
+		c.mu.Lock()
+		if k.outcome == refused {
+			c.prove(k)
+		}
+		dead <- t.dead()
+		c.mu.Unlock()
+		c.follow(k)
+	}) {
+		return false
+	}
+	select {
+	case d := <-dead:
+		return d
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// knocked is a knock that has ended.
+type knocked struct {
+	addr    netip.AddrPort
+	began   time.Time
+	outcome outcome
+	proc    uint64 // that answered
+}
+
+// knock asks who listens at an address, and takes note of what an answer proves.
+func (c *Cluster) knock(a netip.AddrPort, timeout time.Duration) knocked {
+	k := knocked{addr: a, began: time.Now()}
+	if k.outcome, k.proc = c.tr.knock(a, timeout); k.outcome == answered {
+		c.mu.Lock()
+		c.prove(k)
+		c.mu.Unlock()
+	}
+	return k
+}
+
+// prove marks all processes of an address as dead, except the one that has answered. Called with mu held.
+func (c *Cluster) prove(k knocked) {
+	for _, t := range c.traces {
+		switch {
+		case t.addr != k.addr, t.since.After(k.began): // the process may have started after the knock
+		case t.proc != k.proc && !t.dead():
+			t.died = time.Now()
+			c.hurry()
+			c.poke()
+		case t.proc == k.proc && t.dead() && !t.died.After(k.began):
+			t.died = time.Time{}
+			c.poke()
+		}
+	}
+}
+
+// spoke takes back the proof against a process that goes on sending.
+func (c *Cluster) spoke(p *peer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p.dead() && time.Since(p.died) > lastWords {
+		p.died = time.Time{}
+		c.poke()
+	}
+}
+
+// traceOf finds the trace of a process, or begins one at addr. Called with mu held.
+func (c *Cluster) traceOf(name string, proc uint64, addr netip.AddrPort) *trace {
+	wire := wireName(name, proc)
+	if t := c.traces[wire]; t != nil {
+		return t
+	}
+	if len(c.traces) >= len(c.peers)+maxTraces {
+		var oldest string
+		for w, t := range c.traces {
+			if c.peers[w] == nil && c.gone[w] == nil && (oldest == "" || t.since.Before(c.traces[oldest].since)) {
+				oldest = w
+			}
+		}
+		delete(c.traces, oldest)
+	}
+	c.traces[wire] = &trace{proc: proc, addr: addr, since: time.Now()}
+	return c.traces[wire]
+}

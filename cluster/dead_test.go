@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+)
+
+func TestWhatProvesADeath(t *testing.T) {
+	powerOff := func(w *world, n *node) { w.net.Isolate(n.addr); w.crash(n) }
+	for name, c := range map[string]struct {
+		dead  bool
+		fault func(w *world, n1, n3 *node)
+	}{
+		"alive":               {false, func(*world, *node, *node) {}},
+		"paused":              {false, func(w *world, _, n3 *node) { w.net.Pause(n3.addr) }},
+		"dead host":           {false, func(w *world, _, n3 *node) { powerOff(w, n3) }},
+		"dead host, replaced": {false, func(w *world, _, n3 *node) { powerOff(w, n3); w.start(4, w.config("n3")) }},
+		"killed":              {true, func(w *world, _, n3 *node) { w.crash(n3) }},
+		"killed long ago":     {true, func(w *world, _, n3 *node) { w.crash(n3); time.Sleep(2 * time.Minute) }},
+		"killed, replaced":    {true, func(w *world, _, n3 *node) { w.crash(n3); w.start(4, w.config("n3")) }},
+		"restarted":           {true, func(w *world, _, n3 *node) { w.crash(n3); w.start(3, w.config("n3")) }},
+		"left":                {true, func(w *world, _, n3 *node) { _ = n3.Leave(w.t.Context()); powerOff(w, n3) }},
+		"forgotten": {true, func(w *world, n1, n3 *node) {
+			powerOff(w, n3)
+			w.within(time.Minute, "forgotten", func() bool { return n1.Forget("n3") == nil })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, w *world) {
+				n1, _, n3 := w.three()
+				m, _ := n1.View().Member("n3")
+				c.fault(w, n1, n3)
+				begin := time.Now()
+				if got := n1.Dead(t.Context(), "n3", m.Process()); got != c.dead || time.Since(begin) > proofWait {
+					t.Errorf("dead: %v after %v", got, time.Since(begin))
+				}
+				if n1.Dead(t.Context(), "n3", m.Process()+1) {
+					t.Error("an unknown process is dead")
+				}
+			})
+		})
+	}
+}
+
+func TestFalseProofIsTakenBack(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, _, n3 := w.three()
+		w.net.Isolate(at(3))
+		n1.Cluster.mu.Lock()
+		n1.prove(knocked{addr: n3.Addr(), began: time.Now(), outcome: refused})
+		n1.Cluster.mu.Unlock()
+		w.within(50*time.Millisecond, "n3 is lost", func() bool { return lostNames(n1.View()) == "n3" })
+		w.net.Heal()
+		w.within(200*time.Millisecond, "n3 is back", func() bool { return alive("n1 n2 n3", n1) })
+	})
+}
+
+func TestRestartedSeedWithoutJoinIsFound(t *testing.T) {
+	for _, away := range []time.Duration{0, time.Second, 10 * time.Second, 5 * time.Minute} {
+		inBubble(t, func(t *testing.T, w *world) {
+			n1, n2, n3 := w.three()
+			w.crash(n1)
+			n2.Dead(t.Context(), "n1", process(n1.Incarnation()))
+			time.Sleep(away)
+			n1 = w.start(1, Config{Name: "n1", Logger: quiet()})
+			w.within(600*time.Millisecond, "n1 is found", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
+		})
+	}
+}

@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"syscall"
+	"time"
+)
+
+// A knock asks which process listens at an address. The caller opens a stream and writes knockByte. The listener
+// answers with knockReply and its process in eight bytes. memberlist never sees the stream.
+//
+// Knocks are not sealed. An attacker who can forge the answer can also forge a refusal, which proves as much.
+const (
+	knockByte  = 0xb8
+	knockReply = "\xb8jatah"
+	// firstByteWait is how long a stream that was accepted may stay silent.
+	firstByteWait = 5 * time.Second
+)
+
+// outcome of a knock.
+type outcome uint8
+
+const (
+	untried  outcome = iota
+	silent           // no answer in time, or no route
+	refused          // the host says that nobody listens
+	garbled          // something listens that does not know knocks, such as another version
+	answered         // a process has named itself
+)
+
+// knock gives the process too, if one has answered.
+func (t *transport) knock(a netip.AddrPort, timeout time.Duration) (outcome, uint64) {
+	deadline := time.Now().Add(timeout)
+	conn, err := t.DialTimeout(a.String(), timeout)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return refused, 0
+	} else if err != nil {
+		return silent, 0
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(deadline)
+	_, _ = conn.Write([]byte{knockByte}) // if it fails, so does the read
+	b := make([]byte, len(knockReply)+8)
+	_, err = io.ReadFull(conn, b)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return silent, 0
+	}
+	if proc, ok := bytes.CutPrefix(b, []byte(knockReply)); ok && err == nil {
+		return answered, binary.BigEndian.Uint64(proc)
+	}
+	return garbled, 0
+}
+
+// StreamCh gives memberlist the streams that are no knocks.
+func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
+
+// answerKnocks takes all streams until Shutdown.
+func (t *transport) answerKnocks(proc uint64) {
+	reply := binary.BigEndian.AppendUint64([]byte(knockReply), proc)
+	for {
+		select {
+		case conn := <-t.Transport.StreamCh():
+			t.sifting.Go(func() { t.siftStream(conn, reply) })
+		case <-t.ctx.Done():
+			return
+		}
+	}
+}
+
+func (t *transport) siftStream(conn net.Conn, reply []byte) {
+	defer context.AfterFunc(t.ctx, func() { _ = conn.Close() })()
+	_ = conn.SetDeadline(time.Now().Add(firstByteWait))
+	first := make([]byte, 1)
+	switch _, err := io.ReadFull(conn, first); {
+	case err != nil:
+	case first[0] == knockByte:
+		_, _ = conn.Write(reply)
+	default:
+		select {
+		case t.streams <- peekedConn{conn, io.MultiReader(bytes.NewReader(first), conn)}:
+			return
+		case <-t.ctx.Done():
+		}
+	}
+	_ = conn.Close()
+}
+
+// peekedConn is a stream whose first byte was read and put back.
+type peekedConn struct {
+	net.Conn
+	whole io.Reader
+}
+
+func (c peekedConn) Read(b []byte) (int, error) { return c.whole.Read(b) }

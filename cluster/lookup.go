@@ -1,0 +1,108 @@
+package cluster
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+)
+
+const (
+	// lookupSoon is how often a name of Join is looked up that has no address yet. Look-ups overlap, because a silent
+	// name server holds each of them for seconds.
+	lookupSoon = 200 * time.Millisecond
+	// lookupEvery is how often a name is looked up when all is well.
+	lookupEvery = 10 * time.Second
+	// absentWait is how long a name must not exist before that means that nobody is there. The records of a service
+	// appear a moment after its pods.
+	absentWait = 4 * time.Second
+)
+
+// lookup is an entry of Config.Join and what it stands for. Guarded by Cluster.mu, except for the seed.
+type lookup struct {
+	seed
+	addrs  []netip.AddrPort // of the last success: a name server that is away does not make the cluster smaller
+	usable []netip.AddrPort // those of addrs that count
+	asOf   time.Time        // when the newest look-up began that has ended
+	failed bool             // its result
+	absent time.Time        // since when the name does not exist; zero: it does, or nobody knows
+}
+
+// seedAddrs lists the distinct addresses of Join, without the one that this node announces. Called with mu held.
+func (c *Cluster) seedAddrs() []netip.AddrPort {
+	var all []netip.AddrPort
+	for _, l := range c.lookups {
+		all = append(all, l.usable...)
+	}
+	slices.SortFunc(all, netip.AddrPort.Compare)
+	return slices.DeleteFunc(slices.Compact(all), func(a netip.AddrPort) bool { return a == c.Addr() })
+}
+
+// lookupLoop keeps one entry of Join resolved.
+func (c *Cluster) lookupLoop(l *lookup) {
+	var last time.Time
+	for {
+		c.mu.Lock()
+		pause := searchEvery
+		if len(l.addrs) == 0 && (l.absent.IsZero() || time.Since(l.absent) < absentWait) {
+			pause = lookupSoon
+		}
+		// A member that was just lost may come back under this name at another address.
+		due := len(l.addrs) == 0 || l.failed || time.Since(c.hurried) < lookupEvery || time.Since(last) >= lookupEvery
+		c.mu.Unlock()
+		if due {
+			last = time.Now()
+			c.spawn(func() { c.lookUp(l) })
+		}
+		if l.addr.IsValid() {
+			pause = lookupEvery // only the host's families can change
+		}
+		if !c.sleep(pause) {
+			return
+		}
+	}
+}
+
+func (c *Cluster) lookUp(l *lookup) {
+	began := time.Now()
+	addrs, err := l.resolve(c.ctx, c.cfg.Resolver)
+	usable := c.usable(addrs)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ctx.Err() != nil || began.Before(l.asOf) && (err != nil || !l.failed) {
+		return
+	}
+	l.asOf, l.failed = began, err != nil
+	if exists := len(addrs) > 0 || err != nil && !allNotFound(err); exists {
+		l.absent = time.Time{}
+	} else if l.absent.IsZero() {
+		l.absent = began
+	}
+	if err != nil {
+		c.n.lookupErrors.Add(1)
+		c.warn("lookup "+l.text, "cluster: looking up seeds", "join", l.text, "error", err)
+	} else {
+		if len(l.addrs) == 0 && len(addrs) > 0 {
+			c.hurry()
+			if len(usable) == 0 {
+				c.log.Warn("cluster: a seed is left out: this node does not use its IP version", "join", l.text)
+			}
+		}
+		l.addrs, l.usable = addrs, usable
+	}
+	c.poke()
+	wake(c.progress)
+}
+
+// usable picks one family from the addresses of a name, so that a host with IPv4 and IPv6 counts once. It prefers the
+// family that this node announces: every member must have that one. The other family needs a socket and an address.
+func (c *Cluster) usable(addrs []netip.AddrPort) []netip.AddrPort {
+	four := c.Addr().Addr().Is4()
+	own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return a.Addr().Is4() != four })
+	if len(own) > 0 || len(addrs) == 0 || c.bind != netip.IPv6Unspecified() {
+		return own
+	}
+	if addrs[0].Addr().IsLoopback() || hasFamily(!four) {
+		return addrs
+	}
+	return nil
+}

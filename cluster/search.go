@@ -1,0 +1,231 @@
+package cluster
+
+import (
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// A node searches for seeds and lost members for as long as it runs. memberlist does not: it forgets a dead node after
+// half a minute, so a longer split would never heal. The search knocks, and exchanges states with any unknown process
+// that answers. Knocks overlap, because TCP repeats a lost attempt only after a second or more.
+
+const (
+	// searchEvery is how often a missing seed is tried. A seed that restarts without Join must be found before it
+	// founds a cluster of its own.
+	searchEvery = 500 * time.Millisecond
+	// hurryEvery replaces searchEvery for hurryFor after the start and after the loss of a member.
+	hurryEvery = 100 * time.Millisecond
+	hurryFor   = 2 * time.Second
+	// aliasEvery is how often an address is tried that leads to a known process but is not its own: a second address
+	// of its host, or a load balancer.
+	aliasEvery = time.Minute
+	// A lost member is tried at intervals of its age divided by lostDivisor, up to lostEvery. So a split of two
+	// minutes heals within a second even without seeds, and dead addresses cost little.
+	lostDivisor = 240
+	lostEvery   = 5 * time.Minute
+	// knocksAtOnce bounds one round. The other addresses have their turn in the next rounds.
+	knocksAtOnce = 32
+	// knockWait is how long the search waits for an answer.
+	knockWait = 2 * time.Second
+	// exchangeEvery is the time before an exchange of states is repeated that has failed or has not ended.
+	exchangeEvery = time.Second
+)
+
+// place is what the search knows of an address. Guarded by Cluster.mu.
+type place struct {
+	outcome outcome   // silent also if the exchange of states failed
+	err     error     // of that exchange
+	asOf    time.Time // when the knock with this outcome began
+	proc    uint64    // the last process that has answered here
+
+	tried     time.Time // the last knock of the search
+	exchanged time.Time // the last exchange, unless it has succeeded
+	exchanges int       // under way
+}
+
+// hurry makes the search knock more often for a while. Called with mu held.
+func (c *Cluster) hurry() {
+	c.hurried = time.Now()
+	wake(c.search)
+}
+
+func (c *Cluster) searchLoop() {
+	timer := time.NewTimer(searchEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-c.search:
+		case <-c.ctx.Done():
+			return
+		}
+		c.mu.Lock()
+		every := searchEvery
+		if time.Since(c.hurried) < hurryFor {
+			every = hurryEvery
+		}
+		due := c.due(time.Now(), every)
+		c.mu.Unlock()
+		for _, a := range due {
+			c.spawn(func() {
+				again := c.ready.Load()
+				if found := c.follow(c.knock(a, knockWait)); again {
+					c.n.rejoins.Add(1)
+					c.n.rejoinErrors.Add(int64(btoi(!found)))
+				}
+			})
+		}
+		timer.Reset(every)
+	}
+}
+
+// due lists the addresses to knock at now, and drops the places that are of no more interest. Called with mu held.
+func (c *Cluster) due(now time.Time, every time.Duration) (due []netip.AddrPort) {
+	if c.meta.State == leaving {
+		return nil
+	}
+	waits := make(map[netip.AddrPort]time.Duration)
+	for name, l := range c.lost {
+		if !l.left && name != c.cfg.Name {
+			waits[l.addr] = min(max(now.Sub(l.since)/lostDivisor, every), lostEvery)
+		}
+	}
+	for _, a := range c.seedAddrs() {
+		waits[a] = every
+	}
+	delete(waits, c.Addr())
+	maps.DeleteFunc(c.places, func(a netip.AddrPort, _ *place) bool { return waits[a] == 0 })
+	living := map[uint64]netip.AddrPort{process(c.inc.Load()): c.Addr()}
+	for _, p := range c.peers {
+		if p.stays() {
+			living[p.proc] = p.addr
+		}
+	}
+	for a, wait := range waits {
+		pl := c.placeAt(a)
+		if own, ok := living[pl.proc]; ok && pl.outcome == answered {
+			if own == a {
+				continue
+			}
+			wait = aliasEvery
+		}
+		if now.Sub(pl.tried) >= wait {
+			due = append(due, a)
+		}
+	}
+	slices.SortFunc(due, func(a, b netip.AddrPort) int { return c.places[a].tried.Compare(c.places[b].tried) })
+	due = due[:min(len(due), knocksAtOnce)]
+	for _, a := range due {
+		c.places[a].tried = now
+	}
+	return due
+}
+
+// placeAt is called with mu held.
+func (c *Cluster) placeAt(a netip.AddrPort) *place {
+	if c.places[a] == nil {
+		c.places[a] = &place{}
+	}
+	return c.places[a]
+}
+
+// knows says whether a process is this one, or alive to memberlist.
+func (c *Cluster) knows(proc uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.peers {
+		if p.proc == proc {
+			return true
+		}
+	}
+	return proc == process(c.inc.Load())
+}
+
+// follow exchanges states with a stranger that a knock has found. Only then it records the outcome, so a view in
+// which a seed has answered also shows the members that the seed knows. It says whether a process was found.
+func (c *Cluster) follow(k knocked) bool {
+	stranger := k.outcome == garbled || k.outcome == answered && !c.knows(k.proc)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer wake(c.progress)
+	pl := c.placeAt(k.addr)
+	var err error
+	if stranger {
+		if time.Since(pl.exchanged) < exchangeEvery {
+			return false
+		}
+		k.outcome = answered
+		if err = c.exchange(k, pl); err != nil {
+			k.outcome = silent
+		}
+	}
+	if k.began.Before(pl.asOf) {
+		return k.outcome == answered
+	}
+	if pl.outcome != k.outcome || k.proc != 0 && pl.proc != k.proc {
+		c.poke()
+	}
+	if pl.outcome, pl.err, pl.asOf = k.outcome, err, k.began; k.proc != 0 {
+		pl.proc = k.proc
+	}
+	return k.outcome == answered
+}
+
+// exchange contacts the stranger at a place. Called with mu held, which it releases meanwhile.
+func (c *Cluster) exchange(k knocked, pl *place) error {
+	pl.exchanged = time.Now()
+	pl.exchanges++
+	c.mu.Unlock()
+	err := c.contact(k.addr)
+	if err == nil && !c.knows(k.proc) {
+		// The first exchange has told the process that it counts as dead. The second one brings its denial.
+		err = c.contact(k.addr)
+	}
+	c.mu.Lock()
+	pl.exchanges--
+	switch {
+	case err == nil:
+		pl.exchanged = time.Time{}
+	case c.ready.Load() && (errors.Is(err, ErrMismatch) || errors.Is(err, ErrSecret)):
+		c.warn("rejoin "+k.addr.String(), "cluster: cannot join", "address", k.addr, "error", err)
+	default:
+		c.log.Debug("cluster: cannot join", "address", k.addr, "error", err)
+	}
+	return err
+}
+
+// reached computes View.Reached. Called with mu held.
+func (c *Cluster) reached() bool {
+	var heard, unheard int
+	for _, l := range c.lookups {
+		switch {
+		case len(l.addrs) > 0:
+		case l.absent.IsZero():
+			return false
+		case time.Since(l.absent) < absentWait:
+			unheard++
+		default:
+			heard++
+		}
+	}
+	// Addresses at which the same process has answered belong to one host.
+	hosts := map[uint64]bool{process(c.inc.Load()): true}
+	for _, a := range c.seedAddrs() {
+		pl := c.placeAt(a)
+		switch ok := pl.outcome == answered || pl.outcome == refused; {
+		case pl.proc != 0:
+			hosts[pl.proc] = hosts[pl.proc] || ok
+		case ok:
+			heard++
+		default:
+			unheard++
+		}
+	}
+	for _, ok := range hosts {
+		heard, unheard = heard+btoi(ok), unheard+btoi(!ok)
+	}
+	return heard > unheard
+}
