@@ -19,9 +19,8 @@ type ClusterStats struct {
 type NodeStats struct {
 	Node    string
 	Ready   bool
-	K       int     // members among whom it divides limits; nodes that differ in it do not agree yet
-	Weight  float64 // its part of every limit
-	Omitted int     // limits that did not fit into its answer, of those that were used least
+	K       int // members in its table; nodes that differ in it do not agree yet
+	Omitted int // limits that did not fit into its answer, of those that were used least
 	// Stats are without what is that node's own business: Memory, Ticks, StateWrites, StateFailures, Dropped, Near of limits, Fine of histograms.
 	Stats Stats
 }
@@ -54,7 +53,7 @@ func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
 // NodeStats are this node's own, as ClusterStats has them of each, but complete.
 func (n *Node) NodeStats() NodeStats {
 	h := n.e.Info()
-	return NodeStats{Node: n.cfg.Node, Ready: n.Ready() == nil, K: h.K, Weight: h.Weight, Stats: n.Stats()}
+	return NodeStats{Node: n.cfg.Node, Ready: n.Ready() == nil, K: h.K, Stats: n.Stats()}
 }
 
 // answerStats tells another node what this one counts. There is nothing in the question that it knows; later versions may ask for less.

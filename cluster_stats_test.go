@@ -34,7 +34,7 @@ func TestClusterStatsAlone(t *testing.T) {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	want := []jatah.LimitStats{{Name: "api", Decisions: []jatah.DecisionCount{{Allowed: true, Source: jatah.SourceLocal, Count: 2}, {Allowed: false, Source: jatah.SourceLocal, Count: 1}}, Keys: 1}}
-	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Weight != 1 || x.Omitted != 0 || !reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {
+	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Omitted != 0 || !reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {
 		t.Errorf("%+v", x)
 	}
 	n.Close()
@@ -75,7 +75,7 @@ func TestClusterStatsOfACluster(t *testing.T) {
 						no += d.Count
 					}
 				}
-				if !n.Ready || n.K != 4 || n.Weight != 0.25 || n.Stats.Members != 4 || n.Stats.PacketsOut == 0 {
+				if !n.Ready || n.K != 4 || n.Stats.Members != 4 || n.Stats.PacketsOut == 0 {
 					b.t.Errorf("%s of %s: %+v", h.name, n.Node, n)
 				}
 			}

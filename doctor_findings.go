@@ -53,24 +53,12 @@ func (w *ward) checkMembers() {
 	if !w.info.Ready {
 		w.problem("members", []string{w.asker}, fmt.Sprintf("%s is not ready to decide: %s.", w.asker, w.info.Reason), "Wait, and ask again; /readyz says 200 when it is.")
 	}
-	there := 0
 	for _, m := range w.info.Members {
-		switch {
-		case m.State == Alive:
-			there++
-		case m.State == Failed && m.Reserved != 0:
-			there++
-			left := "until it is forgotten"
-			if m.Reserved != Never {
-				left = fmt.Sprintf("for %v more", m.Reserved.Round(time.Second))
-			}
-			w.problem("members", []string{m.Name}, fmt.Sprintf("%s failed at %s; its share of every limit is used by nobody %s.", m.Name, m.Since.UTC().Format(time.RFC3339), left),
+		if m.State == Failed && m.InTable {
+			w.problem("members", []string{m.Name},
+				fmt.Sprintf("%s failed at %s and is still in the member table.", m.Name, m.Since.UTC().Format(time.RFC3339)),
 				fmt.Sprintf("Start it again; if it is gone for good, run: jatah forget %s.", m.Name))
 		}
-	}
-	if missing := w.info.K - there; missing > 0 {
-		w.problem("members", nil, fmt.Sprintf("Limits are divided among %d members and %d are there, so that %d of %d parts are used by nobody.", w.info.K, there, missing, w.info.K),
-			"Start the others, or correct expect and join under cluster. If they run: their secret or cluster.name differs from this node's, or TCP and UDP between them are closed; their logs say which.")
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.missing)) {
 		switch err := w.missing[name]; {

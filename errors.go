@@ -39,6 +39,10 @@ var (
 	ErrClosed = hybrid.ErrClosed
 	// ErrUnreachable: the owner of the key did not answer in time.
 	ErrUnreachable = hybrid.ErrUnreachable
+	// ErrUndecided: no owner could decide, so nobody knows whether the key is within its limit. The request must not
+	// pass, and may be repeated after Decision.RetryAfter. FallbackWait answers so while the owner is out of reach. A
+	// node that is not ready yet answers so with every fallback but FallbackAllow.
+	ErrUndecided = hybrid.ErrUndecided
 	// ErrOverflow: a new key found no room; see Config.MaxKeys and Config.Overflow.
 	ErrOverflow = hybrid.ErrOverflow
 	// ErrPermit: the permit is not held: it was released or has expired, or its node is gone.

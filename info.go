@@ -17,19 +17,22 @@ const (
 	Left   = "left"
 )
 
-// Info is a node's view of its cluster.
+// Info is a node's view of its cluster. The members agree on a table of members, and the table gives each key one
+// owner. One member, the coordinator, gives the others short leases. An owner decides only while it has a lease.
+// A node that runs alone is its own coordinator. It has no table, and its lease never ends.
 type Info struct {
-	Node       string
-	Ready      bool
-	Reason     string // why it is not ready
-	Members    []MemberInfo
-	Partitions int
-	K          int           // members among whom limits are divided
-	Weight     float64       // this node's part of every limit: 1/K; 0 until it has settled
-	Settle     time.Duration // how long a change of membership is given to reach everybody
-	Settling   time.Duration // until this node has a share; 0: it has
-	Grace      time.Duration // how long a failed member's share stays reserved; Never: for ever
-	Handing    int           // hand-offs in flight
+	Node        string
+	Ready       bool
+	Reason      string // why it is not ready
+	Members     []MemberInfo
+	Partitions  int
+	K           int           // members in the table
+	Coordinator string        // the member that gives the leases; "": this node knows of none
+	Table       uint64        // version of the member table; 0: this node has none
+	Lease       time.Duration // what is left of this node's lease; 0: it has none; Never: it runs alone
+	Settle      time.Duration // the longest that a new owner waits for a hand-off
+	Grace       time.Duration // until nodes without a majority found a cluster of their own; may be Never
+	Handing     int           // hand-offs in flight
 }
 
 // MemberInfo is one member as this node sees it.
@@ -40,12 +43,12 @@ type MemberInfo struct {
 	Self                      bool
 	Since                     time.Time     // when it failed or left
 	Partitions                int           // that it owns
-	LendsTo                   int           // partitions of which this node lends it its share now
-	LentBy                    int           // partitions of which it lends this node its share now
-	Share                     float64       // what it lends this node, as a part of a limit
+	InTable                   bool          // it is in this node's member table
+	Voter                     bool          // it votes on the table and the coordinator
+	Leaving                   bool          // it hands over its keys before it leaves the table
+	Leased                    bool          // it has a lease, as far as this node knows
 	Silent                    bool          // has not answered this node for three sync intervals
 	Heard                     time.Duration // since it last answered
-	Reserved                  time.Duration // how long its share stays reserved though it is gone; Never: until Forget
 	Protocol                  int           // the newest that it and this node speak; 0: it is gone, or this node is alone
 	Secrets                   []string      // fingerprints of the secrets it accepts, the one it uses first; see Fingerprint. None: it does not tell, or has none
 }
@@ -53,7 +56,8 @@ type MemberInfo struct {
 // Info describes the cluster as this node sees it.
 func (n *Node) Info() Info {
 	h := n.e.Info()
-	i := Info{Node: n.cfg.Node, Partitions: h.Partitions, K: h.K, Weight: h.Weight, Settle: h.Settle, Settling: h.Settling, Grace: forever(h.Grace), Handing: h.Handing}
+	i := Info{Node: n.cfg.Node, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
+		Lease: h.Lease, Settle: h.Settle, Grace: forever(h.Grace), Handing: h.Handing}
 	if err := n.Ready(); err != nil {
 		i.Reason = strings.TrimPrefix(err.Error(), ErrNotReady.Error()+": ")
 	} else {
@@ -61,7 +65,8 @@ func (n *Node) Info() Info {
 	}
 	if n.c == nil {
 		i.Members = []MemberInfo{{Name: n.cfg.Node, HTTP: n.cfg.HTTP, Version: n.cfg.Version, State: Alive, Self: true,
-			Incarnation: fmt.Sprintf("%016x", h.Incarnation), Partitions: h.Partitions, Share: 1}}
+			Incarnation: fmt.Sprintf("%016x", h.Incarnation), Partitions: h.Partitions, InTable: true, Leased: true}}
+		i.Coordinator, i.Table, i.Lease = n.cfg.Node, 0, Never
 		return i
 	}
 	v := n.c.View()
@@ -73,8 +78,8 @@ func (n *Node) Info() Info {
 }
 
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
-	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.cfg.Node, Partitions: m.Partitions, LendsTo: m.LendsTo, LentBy: m.LentBy,
-		Share: m.Share, Silent: m.Silent, Heard: m.HeardAgo, Reserved: forever(m.Reserved)}
+	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.cfg.Node, Partitions: m.Partitions, Silent: m.Silent,
+		Heard: m.HeardAgo, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr, x.HTTP, x.Version, x.Incarnation = c.Addr, c.HTTP, c.Version, fmt.Sprintf("%016x", c.Incarnation)
 		x.Protocol, x.Secrets = int(c.Protocol), c.Secrets()
@@ -105,7 +110,7 @@ type Stats struct {
 
 	Members, MembersFailed int // gauges
 
-	Accounts int // gauge: keys known here, as lender
+	Accounts int // gauge: keys that this node was asked for and remembers
 	Active   int // gauge: of these, with credit, debt or something to report
 	Ledgers  int // gauge: keys owned here that are not full
 	Buckets  int // gauge: keys decided on a bare bucket
@@ -114,6 +119,8 @@ type Stats struct {
 	Memory               MemoryStats
 	Debt                 uint64 // tokens spent beyond credit, learned of afterwards by this node as owner
 	Pauses               uint64 // times that this node noticed it had been paused
+	LeaseLapses          uint64 // times that this node's lease ran out
+	Undecided            uint64 // requests that ended with ErrUndecided
 	HandOffsIn           uint64
 	HandOffsOut          uint64
 	HandOffsLost         uint64
@@ -172,6 +179,7 @@ func (n *Node) Stats() Stats {
 	s := Stats{Ask: AskStats{h.Asks, h.Resent, h.TimedOut, h.Silent, h.Canceled, h.InFlight, h.AskLatency}, Members: 1,
 		Accounts: h.Accounts, Active: h.Active, Ledgers: h.Ledgers, Buckets: h.Buckets, Evictions: h.Evictions, Overflows: h.Overflows, Memory: h.Memory,
 		Debt: h.Debt, Pauses: h.Pauses, HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut, HandOffsLost: h.HandOffsLost, Tick: h.Tick, Ticks: h.Ticks,
+		LeaseLapses: h.LeaseLapses, Undecided: h.Undecided,
 		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent}}
 	for _, l := range h.Limits {
 		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.Near, Keys: l.Keys, Merged: l.Merged, Permits: l.Permits}

@@ -57,7 +57,7 @@ func TestThreeNodes(t *testing.T) {
 		}
 		limits = append(limits, l)
 	}
-	admitted, ahead := 0, 0
+	admitted, owed := 0, 0
 	for i := range 200 {
 		d := limits[i%3].Take(ctx, "k", 1)
 		if d.Err != nil {
@@ -66,18 +66,18 @@ func TestThreeNodes(t *testing.T) {
 		if d.OK {
 			admitted++
 		}
-		if d.OK && d.Source == jatah.SourceAhead {
-			ahead++
+		if d.OK && d.Source == jatah.SourceShare {
+			owed++
 		}
 	}
 	// A machine that is busy with something else may not run a node for a while. That is a fault: an owner that does not answer
-	// in time lets others spend ahead of their shares, and a node that was paused may let through the burst once more.
-	most := 30 + ahead
+	// in time lets others spend from their small buckets, and a node that was paused may let through the burst once more.
+	most := 30 + owed
 	for _, n := range nodes {
 		most += 30 * int(n.Stats().Pauses)
 	}
 	if admitted == 0 || admitted > most {
-		t.Errorf("three nodes admitted %d, at most %d of 30, with %d spent ahead", admitted, most, ahead)
+		t.Errorf("three nodes admitted %d, at most %d of 30, with %d by fallback", admitted, most, owed)
 	}
 	for _, n := range nodes {
 		if i := n.Info(); len(i.Members) != 3 || !i.Ready {

@@ -53,15 +53,15 @@ const (
 // ParseMode reads "hybrid", "strict" or "split".
 func ParseMode(s string) (Mode, error) { return hybrid.ParseMode(s) }
 
-// Fallback says how requests are decided that find no credit while their owner is silent, and so what a partition, a pause or a crash may
-// let through beyond burst + rate*t: nothing with FallbackWait; at most one burst per event with FallbackShare, most of it owed and
-// charged afterwards, and with FallbackDeny, whose new owners too start from what the heir kept; everything with FallbackAllow. A partition that outlasts Config.Grace gives each side the whole limit.
+// Fallback says how a node decides a request that finds no credit while no owner answers. That happens when the
+// owner is silent, has no lease, or is late by Config.AskTimeout. docs/protocol.md has what each fallback may let
+// through beyond burst + rate*t. A partition that outlasts Config.Grace gives each side the whole limit.
 type Fallback = hybrid.Fallback
 
 // The fallbacks of a limit.
 const (
-	FallbackShare = hybrid.FallbackShare // own share, and once ahead of it what was last seen; the default
-	FallbackWait  = hybrid.FallbackWait  // own share, once its loan has run out: nothing beyond the limit, ever
+	FallbackShare = hybrid.FallbackShare // admit from a small bucket, 1/K of the limit, and owe it; the default
+	FallbackWait  = hybrid.FallbackWait  // refuse with ErrUndecided until an owner answers
 	FallbackDeny  = hybrid.FallbackDeny  // refuse
 	FallbackAllow = hybrid.FallbackAllow // admit
 )
@@ -69,16 +69,15 @@ const (
 // ParseFallback reads "share", "wait", "deny" or "allow".
 func ParseFallback(s string) (Fallback, error) { return hybrid.ParseFallback(s) }
 
-// Source says how a decision was made: local, owner, share, ahead, deny or allow.
+// Source says how a decision was made: local, owner, share, deny or allow.
 type Source = hybrid.Source
 
 // The sources of a decision.
 const (
 	SourceLocal = hybrid.SourceLocal // in this node's memory: credit, the bare bucket, a denial that stands
 	SourceOwner = hybrid.SourceOwner // the owner, for this request
-	SourceShare = hybrid.SourceShare // the owner is silent: from this node's own share
-	SourceAhead = hybrid.SourceAhead // the owner is silent: ahead of the share, owed
-	SourceDeny  = hybrid.SourceDeny  // the owner is silent, fallback deny
+	SourceShare = hybrid.SourceShare // the owner is silent: from the small bucket of fallback share
+	SourceDeny  = hybrid.SourceDeny  // the owner is silent, fallback deny or wait
 	SourceAllow = hybrid.SourceAllow // the owner is silent, fallback allow; or there is no room for the key, overflow allow
 )
 

@@ -26,7 +26,6 @@ const (
 type statsAnswer struct {
 	Ready   bool
 	K       int
-	Weight  float64
 	Limits  []wireLimit
 	Omitted int
 	Ask     wireAsk
@@ -55,7 +54,7 @@ type wireAsk struct {
 // gaugesOf are the counters that are one number each.
 func gaugesOf(s *Stats) []*uint64 {
 	return []*uint64{&s.Evictions, &s.Overflows, &s.Debt, &s.Pauses, &s.HandOffsIn, &s.HandOffsOut, &s.HandOffsLost, &s.PacketsIn, &s.PacketsOut, &s.BytesIn, &s.BytesOut,
-		&s.Ask.Silent, &s.Ask.Canceled, &s.Rejoins, &s.RejoinErrors, &s.LookupErrors}
+		&s.Ask.Silent, &s.Ask.Canceled, &s.Rejoins, &s.RejoinErrors, &s.LookupErrors, &s.LeaseLapses, &s.Undecided}
 }
 
 // levelsOf are those that may fall. They stand before gaugesOf.
@@ -65,7 +64,7 @@ func levelsOf(s *Stats) []*int {
 
 func wireOf(n *NodeStats) statsAnswer {
 	s := &n.Stats
-	a := statsAnswer{Ready: n.Ready, K: n.K, Weight: n.Weight, Omitted: n.Omitted}
+	a := statsAnswer{Ready: n.Ready, K: n.K, Omitted: n.Omitted}
 	for _, v := range levelsOf(s) {
 		a.Gauges = append(a.Gauges, uint64(max(0, *v)))
 	}
@@ -93,8 +92,8 @@ func wireOf(n *NodeStats) statsAnswer {
 }
 
 func (r *topReader) stats() (a statsAnswer) {
-	r.record(7, func() {
-		a.Ready, a.K, a.Weight = topField(r, r.d.DecodeBool), r.level(), topField(r, r.d.DecodeFloat64)
+	r.record(6, func() {
+		a.Ready, a.K = topField(r, r.d.DecodeBool), r.level()
 		a.Limits = topList(r, r.statsLimit)
 		a.Omitted, a.Ask, a.Gauges = r.level(), r.ask(), r.counters()
 	})
@@ -150,8 +149,8 @@ func readStats(node string, b []byte) (NodeStats, error) {
 	if r.err != nil {
 		return NodeStats{}, fmt.Errorf("%w: %w: %w", ErrAnswer, errStats, r.err)
 	}
-	n := NodeStats{Node: node, Ready: a.Ready, K: a.K, Weight: a.Weight, Omitted: a.Omitted}
-	if math.IsNaN(a.Weight) || a.Weight < 0 || a.Weight > 1 || len(a.Ask.Counts) != len(a.Ask.Bounds)+1 || !slices.IsSorted(a.Ask.Bounds) {
+	n := NodeStats{Node: node, Ready: a.Ready, K: a.K, Omitted: a.Omitted}
+	if len(a.Ask.Counts) != len(a.Ask.Bounds)+1 || !slices.IsSorted(a.Ask.Bounds) {
 		return NodeStats{}, fmt.Errorf("%w: %w", ErrAnswer, errStats)
 	}
 	s := &n.Stats

@@ -13,7 +13,8 @@ import (
 )
 
 func someStats() NodeStats {
-	return NodeStats{Node: "n2", Ready: true, K: 3, Weight: 1.0 / 3, Stats: Stats{
+	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: Stats{
+		LeaseLapses: 41, Undecided: 42,
 		Limits: []LimitStats{
 			{Name: "api", Mode: Strict, Decisions: []DecisionCount{{true, SourceLocal, 7}, {false, SourceLocal, 8}, {true, SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4},
 			{Name: "idle"},
@@ -51,14 +52,13 @@ func TestStatsOfOtherVersions(t *testing.T) {
 	type flat struct {
 		Ready   bool
 		K       int
-		Weight  float64
 		Limits  []wireLimit
 		Omitted int
 		Ask     wireAsk
 		Gauges  []uint64
 		More    map[string][]string
 	}
-	l := flat{a.Ready, a.K, a.Weight, a.Limits, a.Omitted, a.Ask, append(a.Gauges[:len(a.Gauges):len(a.Gauges)], 1, 2, 3), map[string][]string{"x": {"y"}}}
+	l := flat{a.Ready, a.K, a.Limits, a.Omitted, a.Ask, append(a.Gauges[:len(a.Gauges):len(a.Gauges)], 1, 2, 3), map[string][]string{"x": {"y"}}}
 	l.Limits[0].Counts = append(l.Limits[0].Counts, 5, 6)
 	if got, err := readStats("n2", packed(t, &l)); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("later: %v\ngot  %+v\nwant %+v", err, got, want)
@@ -76,7 +76,6 @@ func TestStatsThatCannotBe(t *testing.T) {
 		"twice":         func(a *statsAnswer) { a.Limits[1].Name = "api" },
 		"no name":       func(a *statsAnswer) { a.Limits[0].Name = "" },
 		"long name":     func(a *statsAnswer) { a.Limits[0].Name = strings.Repeat("x", maxEventWord+1) },
-		"weight":        func(a *statsAnswer) { a.Weight = 1.5 },
 		"negative":      func(a *statsAnswer) { a.K = -1 },
 		"much":          func(a *statsAnswer) { a.Limits[0].Counts[0] = 1 << 60 },
 		"many counters": func(a *statsAnswer) { a.Gauges = make([]uint64, mostLists+1) },

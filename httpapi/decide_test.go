@@ -319,7 +319,7 @@ func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 	if err := dec.Decode(&got); err != nil || w.Code != 200 {
 		t.Fatalf("%v: %d", err, w.Code)
 	}
-	if got.Node != a.node.Name() || !got.Ready || got.K != 1 || got.Weight != 1 || len(got.Members) != 1 || !got.Members[0].Self || got.Members[0].State != "alive" {
+	if got.Node != a.node.Name() || !got.Ready || got.K != 1 || got.LeaseMS != nil || len(got.Members) != 1 || !got.Members[0].Self || got.Members[0].State != "alive" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -327,13 +327,15 @@ func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 func TestClusterOfLostMembers(t *testing.T) {
 	failed := time.Date(2026, 1, 2, 3, 4, 5, 6e8, time.UTC)
 	got, err := json.Marshal(clusterOf(jatah.Info{
-		Node: "n1", Reason: "settling", K: 2, Partitions: 271, Settle: 2 * time.Second, Settling: 1500 * time.Microsecond, Grace: jatah.Never,
-		Members: []jatah.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: jatah.Failed, Incarnation: "0a", Since: failed, Partitions: 3, LendsTo: 1, LentBy: 2,
-			Share: math.NaN(), Silent: true, Heard: time.Second, Reserved: time.Minute}},
+		Node: "n1", Reason: "leaving", K: 2, Partitions: 271, Settle: 2 * time.Second, Grace: jatah.Never,
+		Coordinator: "n1", Table: 7, Lease: 1500 * time.Microsecond,
+		Members: []jatah.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: jatah.Failed, Incarnation: "0a", Since: failed, Partitions: 3,
+			InTable: true, Voter: true, Silent: true, Heard: time.Second}},
 	}))
-	want := `{"node":"n1","ready":false,"reason":"settling","k":2,"weight":0,"partitions":271,"settle_ms":2000,"settling_ms":2,"grace_ms":null,"handing":0,"members":[` +
+	want := `{"node":"n1","ready":false,"reason":"leaving","k":2,"coordinator":"n1","table":7,"lease_ms":2,` +
+		`"partitions":271,"settle_ms":2000,"grace_ms":null,"handing":0,"members":[` +
 		`{"name":"n2","addr":"10.0.0.2:7946","http":"","version":"","state":"failed","incarnation":"0a","self":false,"since":"2026-01-02T03:04:05Z","partitions":3,` +
-		`"lends_to":1,"lent_by":2,"share":0,"silent":true,"heard_ms":1000,"reserved_ms":60000}]}`
+		`"in_table":true,"voter":true,"leaving":false,"leased":false,"silent":true,"heard_ms":1000}]}`
 	if err != nil || string(got) != want {
 		t.Errorf("%v\n got %s\nwant %s", err, got, want)
 	}

@@ -66,10 +66,10 @@ func (e *embedded) start(ctx context.Context, n int, join []string, others int, 
 		if err := node.Wait(ctx); err != nil {
 			return err
 		}
-		// A node that has its share may still count a former K.
+		// A node that is ready may still have a former table.
 		for ; ; time.Sleep(20 * time.Millisecond) {
 			info := node.Info()
-			if info.K == n+others && info.Settling == 0 {
+			if info.K == n+others && info.Lease > 0 && info.Handing == 0 {
 				break
 			}
 			if err := ctx.Err(); err != nil {

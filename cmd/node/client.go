@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -251,9 +252,9 @@ func printCluster(w io.Writer, v client.Cluster) {
 	if !v.Ready {
 		state = "not ready: " + v.Reason
 	}
-	fmt.Fprintf(w, "as %s sees it (%s): %d members counted, its share of every limit %.1f %%, grace %s\n\n", v.Node, state, v.K, 100*v.Weight, grace)
+	fmt.Fprintf(w, "as %s sees it (%s): %s, grace %s\n\n", v.Node, state, tableOf(v), grace)
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tab, "NODE\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tSHARE\tVERSION")
+	fmt.Fprintln(tab, "NODE\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tROLE\tLEASE\tVERSION")
 	for _, m := range v.Members {
 		name, state := m.Name, m.State
 		if m.Self {
@@ -262,13 +263,48 @@ func printCluster(w io.Writer, v client.Cluster) {
 		if !m.Since.IsZero() && m.State != "alive" {
 			state += " since " + m.Since.Format(time.RFC3339)
 		}
-		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%d\t%.1f %%\t%s\n", name, state, m.Addr, m.HTTP, m.Partitions, 100*m.Share, m.Version)
+		lease := "no"
+		if m.Leased {
+			lease = "yes"
+		}
+		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
+			name, state, m.Addr, m.HTTP, m.Partitions, roleOf(m, v.Coordinator), lease, m.Version)
 	}
 	tab.Flush()
 }
 
+// tableOf describes the member table and its coordinator.
+func tableOf(v client.Cluster) string {
+	switch {
+	case v.Lease == client.Never:
+		return "it runs alone"
+	case v.Table == 0:
+		return "it is in no member table"
+	}
+	members := fmt.Sprintf("%d members", v.K)
+	if v.K == 1 {
+		members = "1 member"
+	}
+	return fmt.Sprintf("%s in table %d, %s coordinates", members, v.Table, cmp.Or(v.Coordinator, "nobody"))
+}
+
+func roleOf(m client.Member, coordinator string) string {
+	switch {
+	case !m.InTable:
+		return "not in the table"
+	case m.Leaving:
+		return "leaving"
+	case m.Name == coordinator:
+		return "coordinator"
+	case m.Voter:
+		return "voter"
+	}
+	return "member"
+}
+
 func forget(ctx context.Context, c console, args []string) error {
-	flags := newFlags("forget", "Tells the cluster that a failed member will not come back, so that its share of every\nlimit goes to the others now and not when grace has passed. Only do so when it is gone.")
+	flags := newFlags("forget", "Tells the cluster that a failed member is dead, and drops it from the lists. Nodes\n"+
+		"that have lost their majority then need not wait for grace. Only do so when the member is gone.")
 	var node api
 	node.register(flags)
 	if err := flags.parse(c, args, 1); err != nil {
@@ -279,6 +315,6 @@ func forget(ctx context.Context, c console, args []string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.out, "forgot %s; the others have its share in about two seconds\n", name)
+	fmt.Fprintf(c.out, "forgot %s\n", name)
 	return nil
 }

@@ -89,17 +89,18 @@ func limitPath(name string) string { return "/v1/limits/" + url.PathEscape(name)
 
 // Cluster is how one node sees the cluster.
 type Cluster struct {
-	Node       string // that answered
-	Ready      bool
-	Reason     string  // why it is not ready
-	K          int     // members among whom limits are divided
-	Weight     float64 // the node's part of every limit
-	Partitions int
-	Settle     time.Duration // how long a change of membership is given to reach everybody
-	Settling   time.Duration // what is left of it for the node
-	Grace      time.Duration // how long a failed member's share stays reserved; Never: for ever
-	Handing    int           // hand-offs in flight
-	Members    []Member      // by name
+	Node        string // that answered
+	Ready       bool
+	Reason      string // why it is not ready
+	K           int    // members in the table
+	Partitions  int
+	Coordinator string        // the member that gives the leases; "": the node knows of none
+	Table       uint64        // version of the member table; 0: the node has none
+	Lease       time.Duration // what is left of the node's lease; 0: it has none; Never: it runs alone
+	Settle      time.Duration // the longest that a new owner waits for a hand-off
+	Grace       time.Duration // until nodes without a majority found a cluster of their own; may be Never
+	Handing     int           // hand-offs in flight
+	Members     []Member      // by name
 }
 
 // Member is one node in a [Cluster].
@@ -110,11 +111,12 @@ type Member struct {
 	Self                      bool          // the node that answered
 	Since                     time.Time     // when it failed or left; zero if it did not
 	Partitions                int           // that it owns
-	LendsTo, LentBy           int           // partitions of which the node that answered lends it its share, and the other way round
-	Share                     float64       // the part of a limit that it lends the node that answered
+	InTable                   bool          // it is in the member table
+	Voter                     bool          // it votes on the table and the coordinator
+	Leaving                   bool          // it hands over its keys before it leaves the table
+	Leased                    bool          // it has a lease, as far as the node that answered knows
 	Silent                    bool          // it does not answer
 	Heard                     time.Duration // since it last answered
-	Reserved                  time.Duration // how long its share stays reserved though it is gone; Never: until it is forgotten
 	Protocol                  int           // the newest that it and the node that answered speak; 0 for one that is gone, and from older nodes
 	Secrets                   []string      // fingerprints of the secrets it accepts, the one it uses first; none: it has none, or does not tell
 }
@@ -124,11 +126,9 @@ type memberBody struct {
 	Self, Silent                                  bool
 	Since                                         time.Time
 	Partitions                                    int
-	LendsTo                                       int `json:"lends_to"`
-	LentBy                                        int `json:"lent_by"`
-	Share                                         float64
-	HeardMS                                       int64  `json:"heard_ms"`
-	ReservedMS                                    *int64 `json:"reserved_ms"`
+	InTable                                       bool `json:"in_table"`
+	Voter, Leaving, Leased                        bool
+	HeardMS                                       int64 `json:"heard_ms"`
 	Protocol                                      int
 	Secrets                                       []string
 }
@@ -139,9 +139,10 @@ func (v *Cluster) UnmarshalJSON(data []byte) error {
 		Node, Reason           string
 		Ready                  bool
 		K, Partitions, Handing int
-		Weight                 float64
+		Coordinator            string
+		Table                  uint64
 		SettleMS               int64  `json:"settle_ms"`
-		SettlingMS             int64  `json:"settling_ms"`
+		LeaseMS                *int64 `json:"lease_ms"`
 		GraceMS                *int64 `json:"grace_ms"`
 		Members                []memberBody
 	}
@@ -149,15 +150,17 @@ func (v *Cluster) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	*v = Cluster{
-		Node: b.Node, Ready: b.Ready, Reason: b.Reason, K: b.K, Weight: b.Weight, Partitions: b.Partitions,
-		Settle: wait(&b.SettleMS), Settling: wait(&b.SettlingMS), Grace: wait(b.GraceMS), Handing: b.Handing,
+		Node: b.Node, Ready: b.Ready, Reason: b.Reason, K: b.K, Partitions: b.Partitions,
+		Coordinator: b.Coordinator, Table: b.Table, Lease: wait(b.LeaseMS),
+		Settle: wait(&b.SettleMS), Grace: wait(b.GraceMS), Handing: b.Handing,
 		Members: make([]Member, len(b.Members)),
 	}
 	for i, m := range b.Members {
 		v.Members[i] = Member{
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, State: m.State, Incarnation: m.Incarnation, Self: m.Self,
-			Since: m.Since, Partitions: m.Partitions, LendsTo: m.LendsTo, LentBy: m.LentBy, Share: m.Share, Silent: m.Silent,
-			Heard: wait(&m.HeardMS), Reserved: wait(m.ReservedMS), Protocol: m.Protocol, Secrets: m.Secrets,
+			Since: m.Since, Partitions: m.Partitions, Silent: m.Silent,
+			InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
+			Heard: wait(&m.HeardMS), Protocol: m.Protocol, Secrets: m.Secrets,
 		}
 	}
 	return nil

@@ -15,22 +15,23 @@ const mostLimits = 200
 
 // frame is what the page shows, a second's worth. Rates are per second, times Unix milliseconds.
 type frame struct {
-	Time       int64    `json:"time"`
-	Scope      string   `json:"scope"`
-	First      bool     `json:"first"` // there is no sample to compare it with yet: its rates say nothing
-	Node       string   `json:"node"`
-	Version    string   `json:"version"`
-	Ready      bool     `json:"ready"`
-	Reason     string   `json:"reason,omitempty"`
-	K          int      `json:"k"`
-	Weight     float64  `json:"weight"`
-	Partitions int      `json:"partitions"`
-	SettlingMS int64    `json:"settling_ms"`
-	GraceMS    *int64   `json:"grace_ms"` // null: for ever
-	Handing    int      `json:"handing"`
-	Members    []member `json:"members"`
-	Missing    []string `json:"missing"` // cluster: members that did not answer
-	Unknown    []string `json:"unknown"` // cluster: members of a version that cannot tell
+	Time        int64    `json:"time"`
+	Scope       string   `json:"scope"`
+	First       bool     `json:"first"` // there is no sample to compare it with yet: its rates say nothing
+	Node        string   `json:"node"`
+	Version     string   `json:"version"`
+	Ready       bool     `json:"ready"`
+	Reason      string   `json:"reason,omitempty"`
+	K           int      `json:"k"`
+	Coordinator string   `json:"coordinator"` // empty: the node knows of none
+	Table       uint64   `json:"table"`       // version of the member table; 0: none
+	LeaseMS     *int64   `json:"lease_ms"`    // left of the node's lease; 0: none; null: it runs alone
+	Partitions  int      `json:"partitions"`
+	GraceMS     *int64   `json:"grace_ms"` // null: for ever
+	Handing     int      `json:"handing"`
+	Members     []member `json:"members"`
+	Missing     []string `json:"missing"` // cluster: members that did not answer
+	Unknown     []string `json:"unknown"` // cluster: members of a version that cannot tell
 
 	Now         rateBody `json:"now"`
 	Ask         askBody  `json:"ask"`
@@ -77,15 +78,15 @@ type member struct {
 	HTTP       string    `json:"http"`
 	Version    string    `json:"version"`
 	Partitions int       `json:"partitions"`
-	LendsTo    int       `json:"lends_to"`
-	LentBy     int       `json:"lent_by"`
-	Share      float64   `json:"share"`
+	InTable    bool      `json:"in_table"`
+	Voter      bool      `json:"voter"`
+	Leaving    bool      `json:"leaving"`
+	Leased     bool      `json:"leased"`
 	HeardMS    int64     `json:"heard_ms"`
 	Since      int64     `json:"since,omitempty"`
-	ReservedMS *int64    `json:"reserved_ms"` // null: until it is forgotten
-	Answered   string    `json:"answered"`    // yes, no, unknown; node: empty
-	Rates      *rateBody `json:"rates"`       // null: not known
-	K          int       `json:"k"`           // 0: not known
+	Answered   string    `json:"answered"` // yes, no, unknown; node: empty
+	Rates      *rateBody `json:"rates"`    // null: not known
+	K          int       `json:"k"`        // 0: not known
 }
 
 type limit struct {
@@ -150,8 +151,9 @@ type view struct {
 // frame is the newest sample of a feed as one stream sees it, without events; ok is false before the first.
 func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	in := h.node.Info()
-	fr = frame{Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Weight: tidy(in.Weight), Partitions: in.Partitions,
-		SettlingMS: millis(in.Settling), GraceMS: orNever(in.Grace), Handing: in.Handing, Members: []member{}, Missing: append([]string{}, who.missing...),
+	fr = frame{Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
+		Coordinator: in.Coordinator, Table: in.Table, LeaseMS: orNever(in.Lease), GraceMS: orNever(in.Grace),
+		Handing: in.Handing, Members: []member{}, Missing: append([]string{}, who.missing...),
 		Unknown: append([]string{}, who.unknown...), Limits: []limit{}, Events: []event{}}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -186,7 +188,7 @@ func (f *feed) quantileMS(q float64) *float64 {
 
 func (h *Handler) member(f *feed, m *jatah.MemberInfo, v view, who *answers) member {
 	x := member{Name: m.Name, State: m.State, Self: m.Self, Silent: m.Silent, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, Partitions: m.Partitions,
-		LendsTo: m.LendsTo, LentBy: m.LentBy, Share: tidy(m.Share), HeardMS: millis(m.Heard), ReservedMS: orNever(m.Reserved)}
+		InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, HeardMS: millis(m.Heard)}
 	if !m.Since.IsZero() {
 		x.Since = m.Since.UnixMilli()
 	}

@@ -57,7 +57,7 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 		source         jatah.Source
 		undecided, hit bool
 	}{
-		{jatah.FallbackShare, 20, 34, 429, "rate-limited", jatah.SourceAhead, false, true},
+		{jatah.FallbackShare, 20, 34, 429, "rate-limited", jatah.SourceShare, false, true},
 		{jatah.FallbackAllow, 200, 200, 0, "", jatah.SourceAllow, false, false},
 		{jatah.FallbackDeny, 0, 0, 503, "undecided", jatah.SourceDeny, true, false},
 	} {

@@ -46,10 +46,10 @@ func Handler(node *jatah.Node, version string, more ...prometheus.Collector) htt
 // Collector reads node.Stats() and node.Info() at each scrape. Use [NewCollector]; it is
 // safe for concurrent use and holds no counters itself.
 type Collector struct {
-	node   *jatah.Node
-	desc   descs
-	memory memoryDescs
-	shares
+	node    *jatah.Node
+	desc    descs
+	memory  memoryDescs
+	members memberDescs
 }
 
 // descs are the metrics.
@@ -60,7 +60,7 @@ type descs struct {
 	members, entries                       *prometheus.Desc
 	evictions, overflows, debt, pauses     *prometheus.Desc
 	handOffs, packets, bytes, dropped      *prometheus.Desc
-	tick, state                            *prometheus.Desc
+	tick, state, lapses, undecided         *prometheus.Desc
 	near, failures, ticks, rejoins, lookup *prometheus.Desc
 }
 
@@ -70,7 +70,7 @@ func NewCollector(node *jatah.Node) *Collector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_"+name, help, labels, nil)
 	}
-	return &Collector{node: node, shares: newShares(), memory: newMemoryDescs(), desc: descs{
+	return &Collector{node: node, members: newMemberDescs(), memory: newMemoryDescs(), desc: descs{
 		decisions: def("decisions_total", "Decisions, by what was decided and how.", "limit", "result", "source"),
 		dryRun:    def("dry_run_denied_total", "Requests that passed only because the limit is in dry run.", "limit"),
 		keys:      def("limit_keys", "Keys of which this node remembers something.", "limit"),
@@ -87,6 +87,8 @@ func NewCollector(node *jatah.Node) *Collector {
 		overflows: def("overflows_total", "Requests for new keys that were refused because the memory for keys is at its bound."),
 		debt:      def("debt_tokens_total", "Tokens that were spent beyond credit and charged when this node, as owner, heard of it."),
 		pauses:    def("pauses_total", "Times that this node noticed that it had been paused."),
+		lapses:    def("lease_lapses_total", "Times that this node's lease ran out."),
+		undecided: def("undecided_total", "Requests that were refused as undecided, because no owner could decide."),
 		handOffs:  def("hand_offs_total", "Hand-offs of owned keys between nodes.", "result"),
 		packets:   def("packets_total", "Packets between nodes.", "direction"),
 		bytes:     def("packet_bytes_total", "Bytes in these packets.", "direction"),
@@ -109,11 +111,11 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{
 		d.decisions, d.dryRun, d.keys, d.merged, d.permits, d.asks, d.resent, d.timedOut, d.inFlight, d.wait, d.members, d.entries,
 		d.evictions, d.overflows, d.debt, d.pauses, d.handOffs, d.packets, d.bytes, d.dropped, d.state, d.tick,
-		d.near, d.failures, d.ticks, d.rejoins, d.lookup,
+		d.near, d.failures, d.ticks, d.rejoins, d.lookup, d.lapses, d.undecided,
 	} {
 		ch <- desc
 	}
-	c.shares.describe(ch)
+	c.members.describe(ch)
 	c.memory.describe(ch)
 }
 
@@ -173,7 +175,9 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.rejoins, s.Rejoins-min(s.Rejoins, s.RejoinErrors), "ok")
 	count(d.rejoins, s.RejoinErrors, "failed")
 	count(d.lookup, s.LookupErrors)
-	c.shares.collect(c.node, gauge)
+	count(d.lapses, s.LeaseLapses)
+	count(d.undecided, s.Undecided)
+	c.members.collect(c.node.Info(), gauge)
 	c.memory.collect(ch, &s.Memory)
 }
 

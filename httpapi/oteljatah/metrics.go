@@ -95,6 +95,8 @@ func (i *instruments) ofStats() []observer {
 	overflows := i.counter("jatah.table.overflows", "{request}", "Requests of new keys that were refused for lack of room.")
 	debt := i.counter("jatah.debt", "{token}", "Tokens that were spent beyond credit and charged when the node, as owner, heard of it.")
 	pauses := i.counter("jatah.pauses", "{pause}", "Times that the node noticed that it had stood still.")
+	lapses := i.counter("jatah.lease.lapses", "{lapse}", "Times that the node's lease ran out.")
+	undecided := i.counter("jatah.undecided", "{request}", "Requests that were refused because no owner could decide.")
 	handOffs := i.counter("jatah.hand_offs", "{hand_off}", "Hand-offs of owned keys between nodes.")
 	packets := i.counter("jatah.network.packets", "{packet}", "Packets between nodes.")
 	bytes := i.counter("jatah.network.io", "By", "Bytes in these packets.")
@@ -128,6 +130,8 @@ func (i *instruments) ofStats() []observer {
 		count(overflows, s.Overflows)
 		count(debt, s.Debt)
 		count(pauses, s.Pauses)
+		count(lapses, s.LeaseLapses)
+		count(undecided, s.Undecided)
 		for result, n := range map[string]uint64{"received": s.HandOffsIn, "sent": s.HandOffsOut, "lost": s.HandOffsLost} {
 			count(handOffs, n, "result", result)
 		}
@@ -173,40 +177,43 @@ func result(allowed bool) string {
 
 func (i *instruments) ofInfo() []observer {
 	members := i.gauge("jatah.members", "{node}", "Members as the node sees them.")
-	counted := i.gauge("jatah.members.counted", "{node}", "Members among whom limits are divided.")
+	counted := i.gauge("jatah.members.counted", "{node}", "Members in the member table.")
 	silent := i.gauge("jatah.members.silent", "{node}", "Members that have not answered the node for three syncs.")
 	ready := i.gauge("jatah.ready", "1", "1: the node decides. 0: it does not yet, or no more.")
-	weight := i.gauge("jatah.weight", "1", "The part of every limit that is the node's own.")
-	held := i.gauge("jatah.shares.held", "1", "The part of every limit that the node holds as owner, on average.")
-	loans := i.sum("jatah.loans", "{partition}", "Partitions for which a share is on loan: lent by the node, borrowed by it.")
+	outside := i.gauge("jatah.members.outside_table", "{node}", "Members that are alive and not in the member table.")
+	table := i.gauge("jatah.member_table.version", "{version}", "Version of the node's member table; 0: it has none.")
+	coordinator := i.gauge("jatah.coordinator", "1", "1: the node is the coordinator, which gives the leases.")
+	known := i.gauge("jatah.coordinator.known", "1", "1: the node knows who the coordinator is.")
+	leased := i.gauge("jatah.leased", "1", "1: the node has a lease, so it decides for the keys that it owns.")
 	owned := i.sum("jatah.partitions.owned", "{partition}", "Partitions whose keys the node owns.")
 
 	return []observer{func(o metric.Observer, s *jatah.Stats, info *jatah.Info) {
-		var quiet, share, isReady float64
-		var own, lent, borrowed int
+		var quiet, out float64
+		var own int
 		for _, m := range info.Members {
-			share += m.Share
-			switch {
-			case m.Self:
+			quiet += oneIf(m.Silent)
+			out += oneIf(m.State == jatah.Alive && !m.InTable)
+			if m.Self {
 				own = m.Partitions
-				continue
-			case m.Silent:
-				quiet++
 			}
-			lent, borrowed = lent+m.LendsTo, borrowed+m.LentBy
-		}
-		if info.Ready {
-			isReady = 1
 		}
 		o.ObserveFloat64(members, float64(s.Members), with("state", jatah.Alive))
 		o.ObserveFloat64(members, float64(s.MembersFailed), with("state", jatah.Failed))
 		o.ObserveFloat64(counted, float64(info.K))
 		o.ObserveFloat64(silent, quiet)
-		o.ObserveFloat64(ready, isReady)
-		o.ObserveFloat64(weight, info.Weight)
-		o.ObserveFloat64(held, share)
-		o.ObserveInt64(loans, int64(lent), with("direction", "lent"))
-		o.ObserveInt64(loans, int64(borrowed), with("direction", "borrowed"))
+		o.ObserveFloat64(ready, oneIf(info.Ready))
+		o.ObserveFloat64(outside, out)
+		o.ObserveFloat64(table, float64(info.Table))
+		o.ObserveFloat64(coordinator, oneIf(info.Coordinator == info.Node))
+		o.ObserveFloat64(known, oneIf(info.Coordinator != ""))
+		o.ObserveFloat64(leased, oneIf(info.Lease > 0))
 		o.ObserveInt64(owned, int64(own))
 	}}
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }
