@@ -23,7 +23,7 @@ type Result = hybrid.AllDecision
 //
 // While it waits for owners, tokens are held that others are refused. Two that want the last tokens of the same keys at the same
 // moment may both be refused. Bad input is told in Err and in the Decision of its request: ErrUnknownLimit, ErrKeyEmpty, ErrKeyTooLong,
-// ErrNegativeCost; so are ErrClosed, ErrOverflow, ErrParent and the context's error.
+// ErrNegativeCost; so are ErrUndecided, ErrClosed, ErrOverflow, ErrParent and the context's error.
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 	takes := make([]hybrid.Take, len(reqs))
 	var bad *Result

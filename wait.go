@@ -2,6 +2,7 @@ package jatah
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -30,6 +31,8 @@ const (
 // Other errors come at once as well: ErrImpossible, ErrNegativeCost, ErrKeyEmpty, ErrKeyTooLong, ErrOverflow. When the limit is removed or the
 // node is closed, all who wait get ErrClosed. Decision.Err is the same error; a Decision with ErrDeadline says in RetryAfter how long the
 // request would have to wait at least.
+//
+// Wait never returns ErrUndecided. It goes on trying until an owner answers or the context ends.
 //
 // Each try of the request that is first in its queue counts as a decision of the limit, in Stats too. A limit in dry run never makes
 // anybody wait.
@@ -135,7 +138,7 @@ type try struct {
 // verdict says whether a decision ends the wait, and with which error.
 func verdict(d Decision) (final bool, err error) {
 	switch {
-	case d.Err != nil:
+	case d.Err != nil && !errors.Is(d.Err, ErrUndecided): // an owner may answer the next try
 		return true, d.Err
 	case d.OK:
 		return true, nil

@@ -25,6 +25,7 @@ type problem struct {
 	status int
 	detail string        // a sentence that says what to do
 	field  string        // of the body or the query; empty: none
+	reason string        // a fixed word that narrows the slug; empty: none
 	retry  time.Duration // for Retry-After; 0: no such header
 	allow  string        // for Allow; empty: no such header
 
@@ -75,6 +76,10 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			return h.unknownLimit(limit) // removed since it was looked up
 		}
 		return undecided("This node is shutting down; ask another one.")
+	case errors.Is(err, jatah.ErrUndecided):
+		p := undecided("The request is undecided: this node reaches no owner of the key. Refuse it, or try again.")
+		p.reason = "no-owner"
+		return p
 	case errors.Is(err, jatah.ErrOverflow):
 		return undecided("The memory for keys is full and no key can be forgotten yet; raise the bound on keys, or the rate so that they fill sooner.")
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
@@ -134,6 +139,9 @@ func appendProblem(b []byte, p *problem) []byte {
 	if p.field != "" {
 		b = append(b, `,"field":`...)
 		b = appendJSON(b, p.field)
+	}
+	if p.reason != "" {
+		b = appendJSON(append(b, `,"reason":`...), p.reason)
 	}
 	return append(b, '}')
 }

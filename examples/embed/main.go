@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"math"
@@ -53,6 +54,9 @@ func limited(api *jatah.Limiter) http.Handler {
 		user := r.URL.Query().Get("user")
 		d := api.Take(r.Context(), user, 1)
 		switch {
+		case errors.Is(d.Err, jatah.ErrUndecided):
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "undecided; try again", http.StatusServiceUnavailable)
 		case d.Err != nil:
 			http.Error(w, d.Err.Error(), http.StatusBadRequest)
 		case !d.OK:

@@ -202,7 +202,9 @@ func (b *batcher) fly(ctx context.Context, f *flight, group []*item) {
 		own := t
 		if results != nil {
 			own.answer.body = results[i]
-			own.judgeItem()
+			if own.judgeItem(); own.fate == unsent {
+				b.c.leave(t.at)
+			}
 		}
 		it.result <- own
 	}
@@ -218,7 +220,10 @@ func (t *try) judgeItem() {
 		return
 	}
 	p := parseProblem(b.Error)
-	if p.Addr, t.err = t.answer.addr, p; p.Is(ErrUndecided) {
+	switch p.Addr, t.err = t.answer.addr, p; {
+	case p.noOwner():
+		t.fate = unsent
+	case p.Is(ErrUndecided):
 		t.fate = unknown
 	}
 }

@@ -77,14 +77,20 @@ func (l Limiter) Waiter() Waiter {
 
 // Wait takes like Take, and where that is denied again and again until the request passes: as late as each denial says, and a backoff as
 // after failures on top, so that those who wait for the same tokens come apart. It waits out a Delay too. The error is nil exactly if the request
-// passed. There is no queue: who waits longer has no precedence.
+// passed. There is no queue: who waits longer has no precedence. Wait goes on while no owner of the key answers.
 //
 // When the next try would be after the deadline of ctx, Wait fails at once with ErrDeadline; the Decision is the last denial. ErrImpossible: no
 // wait helps. With these two nothing was taken, nor where ctx ends between two tries; if it ends within one, the error is ErrUncertain too.
 func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
 	for n := 0; ; n++ {
 		d, err := c.Take(ctx, r)
+		var p *Problem
 		switch {
+		case errors.As(err, &p) && p.noOwner() && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrDeadline):
+			if err := c.retry.pause(ctx, p.RetryAfter, n, p); err != nil {
+				return d, err
+			}
+			continue
 		case err != nil:
 			return d, err
 		case d.Allowed:

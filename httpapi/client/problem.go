@@ -57,6 +57,7 @@ type Problem struct {
 	Title  string
 	Detail string // for people
 	Field  string // of the request that is to blame; "": none
+	Reason string // narrows Type, and may be compared; "no-owner": the request is undecided and did not pass
 	// RetryAfter is the header of that name. 0: there was none.
 	RetryAfter time.Duration
 }
@@ -95,6 +96,9 @@ func (p *Problem) Is(target error) bool {
 	return ours && slugs[slug] == target
 }
 
+// noOwner says that the node refused because it reaches no owner of the key. Another node may reach one.
+func (p *Problem) noOwner() bool { return p.Is(ErrUndecided) && p.Reason == "no-owner" }
+
 // problemOf reads an answer that is no result.
 func problemOf(addr string, status int, head http.Header, body []byte) *Problem {
 	p := parseProblem(body)
@@ -105,13 +109,13 @@ func problemOf(addr string, status int, head http.Header, body []byte) *Problem 
 
 func parseProblem(body []byte) *Problem {
 	var b struct {
-		Type, Title, Detail, Field string
-		Status                     int
+		Type, Title, Detail, Field, Reason string
+		Status                             int
 	}
 	if json.Unmarshal(body, &b) != nil { // the page of a proxy: show how it begins
 		b.Type, b.Title, b.Field, b.Detail = "", "", "", excerpt(body)
 	}
-	return &Problem{Status: b.Status, Type: b.Type, Title: b.Title, Detail: b.Detail, Field: b.Field}
+	return &Problem{Status: b.Status, Type: b.Type, Title: b.Title, Detail: b.Detail, Field: b.Field, Reason: b.Reason}
 }
 
 // excerpt is the beginning of a text, on one line; "" if it is no text.

@@ -223,7 +223,7 @@ func (t *try) judge(k *call) {
 		t.fate = refused
 	case http.StatusServiceUnavailable:
 		switch {
-		case p.Is(ErrNotReady):
+		case p.Is(ErrNotReady), p.noOwner():
 			t.fate = unsent
 		case p.Is(ErrUndecided):
 			t.fate = unknown

@@ -15,5 +15,5 @@
 //   - A permit of a concurrency limit lives exactly as long as the handler, also when that panics or the client is gone.
 //   - Nothing that a client sends says who it is, unless the application says so with [Config].Account or the proxy is trusted.
 //   - A value of a request is never a metric's label. In keys it is bounded: a longer key is replaced by its hash.
-//   - What the node cannot decide is refused with 503, unless [Config].FailOpen.
+//   - What the node cannot decide is refused with 503, unless [Config].FailOpen. jatah.ErrUndecided is always refused.
 package edge

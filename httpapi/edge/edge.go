@@ -31,7 +31,8 @@ type Config struct {
 	// Answer is how rules refuse that say nothing else.
 	Answer Answer
 	// FailOpen lets a request pass that the node cannot decide: it is closing, its memory for keys is full, a limit was removed. Else it is refused with 503.
-	// While the owner of a key is silent, the limit's Fallback says what happens; with jatah.FallbackDeny that is 503 in any case.
+	// While no owner of a key answers, the limit's Fallback decides. FailOpen changes nothing then: jatah.FallbackWait,
+	// jatah.FallbackDeny and a node that is not ready yet refuse with 503.
 	FailOpen bool
 	// MaxPenalties bounds how many keys are known that were refused, where rules have a Pause: when there are more those that matter least are
 	// forgotten. 0: DefaultPenalties; the least is 64. Each takes a few hundred bytes and its key.
@@ -168,7 +169,7 @@ func (v *Verdict) decide(ctx context.Context) {
 	switch {
 	case v.rule.DryRun:
 		v.WouldRefuse = v.Err == nil && !v.Undecided()
-	case v.Err != nil && v.edge.cfg.FailOpen && !errors.Is(v.Err, ErrRequest):
+	case v.Err != nil && v.edge.cfg.FailOpen && !errors.Is(v.Err, ErrRequest) && !errors.Is(v.Err, jatah.ErrUndecided):
 	default:
 		v.OK = false
 	}
@@ -259,7 +260,9 @@ func (v *Verdict) take(ctx context.Context) bool {
 func (v *Verdict) passed(t *Taken) bool {
 	switch d := &t.Decision; {
 	case d.Err != nil:
-		v.Err = d.Err
+		if !errors.Is(v.Err, jatah.ErrUndecided) { // FailOpen would let a later error pass
+			v.Err = d.Err
+		}
 		return false
 	case !d.OK:
 		t.refused = true

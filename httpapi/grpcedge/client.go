@@ -13,7 +13,7 @@ import (
 
 // UnaryClient makes calls of a client wait until the limit lets them pass, first come first served per key. key says whose usage counts,
 // by the full name of the method; nil: all calls to one target share a key. A call that cannot pass before its context ends fails at once
-// with RESOURCE_EXHAUSTED and is not sent.
+// with RESOURCE_EXHAUSTED and is not sent. If no owner of the key answers until then, the call fails with UNAVAILABLE.
 func UnaryClient(limit *jatah.Limiter, key func(method, target string) string) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if err := pace(ctx, limit, key, method, cc.Target()); err != nil {
@@ -38,12 +38,14 @@ func pace(ctx context.Context, limit *jatah.Limiter, key func(method, target str
 	if key != nil {
 		k = key(method, target)
 	}
-	_, err := limit.Wait(ctx, k, limit.Cost(method))
+	d, err := limit.Wait(ctx, k, limit.Cost(method))
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, context.Canceled):
 		return status.FromContextError(context.Canceled).Err()
+	case d.Source == jatah.SourceDeny: // no owner answered, so no limit is known to be reached
+		return status.Error(codes.Unavailable, "not sent, undecided: "+err.Error())
 	case errors.Is(err, jatah.ErrDeadline), errors.Is(err, jatah.ErrImpossible), errors.Is(err, context.DeadlineExceeded):
 		return status.Error(codes.ResourceExhausted, "not sent: "+err.Error())
 	}

@@ -128,7 +128,7 @@ func refusal(v *edge.Verdict) error {
 	case errors.Is(v.Err, edge.ErrRequest):
 		return status.Error(codes.InvalidArgument, v.Err.Error())
 	case v.Undecided():
-		return status.Error(codes.Unavailable, "the call could not be decided; try again")
+		return status.Error(codes.Unavailable, "the call is undecided; try again")
 	}
 	st := status.New(codes.ResourceExhausted, "too many requests")
 	if v.RetryAfter == jatah.Never {

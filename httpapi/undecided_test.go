@@ -1,0 +1,160 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/httpapi/clientip"
+	"github.com/jatah-io/jatah/httpapi/edge"
+)
+
+func memberAddr(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i) }
+
+// openMember opens one of three nodes in the bubble.
+func openMember(t *testing.T, net *simnet.Network, i int, fallback jatah.Fallback) *jatah.Node {
+	t.Helper()
+	tr, err := net.Transport(memberAddr(i))
+	if err != nil {
+		t.Fatal(err)
+	}
+	node, err := jatah.Open(t.Context(), jatah.Config{
+		Node: fmt.Sprint("n", i), Transport: tr, Join: []string{memberAddr(1)}, Expect: 3,
+		Logger: slog.New(slog.DiscardHandler),
+		Limits: []jatah.Limit{
+			{Name: "api", Rate: jatah.PerHour(100), Fallback: fallback},
+			{Name: "child", Rate: jatah.PerHour(100), Fallback: fallback, Parent: "api"},
+			{Name: "trial", Rate: jatah.PerHour(100), Fallback: fallback, DryRun: true},
+			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 5, Fallback: fallback},
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { node.Close() })
+	return node
+}
+
+func TestANodeThatIsNotReadyIsUndecided(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(10 * time.Second) }) // probes of nodes that are gone
+		net := simnet.New(1)
+		undecidedUntil(t, openMember(t, net, 1, jatah.FallbackShare), func() {
+			openMember(t, net, 2, jatah.FallbackShare)
+		})
+	})
+}
+
+func TestFallbackWaitIsUndecidedInACut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(10 * time.Second) }) // probes of nodes that are gone
+		net := simnet.New(1)
+		var node *jatah.Node
+		for i := 1; i <= 3; i++ {
+			node = openMember(t, net, i, jatah.FallbackWait)
+		}
+		time.Sleep(5 * time.Second)
+		net.Partition([]string{memberAddr(1), memberAddr(2)}, []string{memberAddr(3)})
+		time.Sleep(time.Second)
+		if c := clusterOf(node.Info()); !c.Ready || *c.LeaseMS != 0 {
+			t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", c)
+		}
+		undecidedUntil(t, node, net.Heal)
+	})
+}
+
+// undecidedUntil checks that every way to ask the node is undecided, and that the same requests pass after mend.
+func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
+	h := failingOpen(t, node)
+	calls := []struct {
+		path, body string
+		status     int
+	}{
+		{"/v1/take", `{"limit":"api","key":"k"}`, 503},
+		{"/v1/take?deny_status=200", `{"limit":"api","key":"k"}`, 503},
+		{"/v1/take", `{"limit":"child","key":"k"}`, 503},
+		{"/v1/take-all", `{"takes":[{"limit":"api","key":"k"},{"limit":"api","key":"l"}]}`, 503},
+		{"/v1/acquire", `{"limit":"jobs","key":"k"}`, 503},
+		{"/v1/batch", `{"takes":[{"limit":"api","key":"k"}]}`, 200},
+		{"/v1/forward-auth?deny_status=403", "", 503},
+	}
+	for _, c := range calls {
+		w := askOnce(h, c.path, c.body)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), "problem:undecided") ||
+			c.status == 503 && w.Header().Get("Retry-After") != "1" ||
+			c.body != "" && !strings.Contains(w.Body.String(), `"reason":"no-owner"`) {
+			t.Errorf("%s %s: %d %v %s", c.path, c.body, w.Code, w.Header(), w.Body)
+		}
+	}
+	if w := askOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`); w.Code != 200 {
+		t.Errorf("a dry run refuses: %d %s", w.Code, w.Body)
+	}
+	if p := h.Edge().Penalties("", 0); len(p) > 0 || node.Stats().Undecided < uint64(len(calls)) {
+		t.Errorf("penalties %+v, %d counted as undecided", p, node.Stats().Undecided)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	api, _ := node.Lookup("api")
+	if r, d := api.Reserve(ctx, "k", 1); r != nil || !errors.Is(d.Err, jatah.ErrUndecided) {
+		t.Errorf("reserve: %+v", d)
+	}
+	waited := make(chan error, 1)
+	go func() {
+		_, err := api.Wait(ctx, "k", 1)
+		waited <- err
+	}()
+	if time.Sleep(time.Second); len(waited) > 0 {
+		t.Fatalf("Wait returned without an owner: %v", <-waited)
+	}
+	mend()
+	if err := <-waited; err != nil {
+		t.Fatalf("Wait: %v", err)
+	}
+	time.Sleep(5 * time.Second)
+	for _, c := range calls {
+		if w := askOnce(h, c.path, c.body); w.Code != 200 || strings.Contains(w.Body.String(), "undecided") {
+			t.Errorf("afterwards, %s %s: %d %s", c.path, c.body, w.Code, w.Body)
+		}
+	}
+}
+
+// failingOpen is a handler whose forward auth fails open, and pauses a key at its first refusal.
+func failingOpen(t *testing.T, node *jatah.Node) *Handler {
+	t.Helper()
+	proxies, err := clientip.New(clientip.Config{Trusted: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, err := edge.New(node, edge.Config{Client: proxies, FailOpen: true, Rules: []edge.Rule{{
+		Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("k")}}}, Pause: &edge.Pause{After: 1},
+	}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := New(node, Config{})
+	if err := h.SetEdge(e); err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+// askOnce sends a request with an Idempotency-Key that is the same for its repeats. Without a body it asks as a proxy.
+func askOnce(h http.Handler, path, body string) *httptest.ResponseRecorder {
+	w, r := httptest.NewRecorder(), httptest.NewRequest("POST", path, strings.NewReader(body))
+	r.Header = http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {path + body}}
+	if body == "" {
+		r.Method, r.Header = "GET", http.Header{"X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/"}}
+	}
+	h.ServeHTTP(w, r)
+	return w
+}
