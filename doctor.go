@@ -17,7 +17,7 @@ const doctorTime = 5 * time.Second
 
 // Finding is one thing that is wrong with a cluster, or that may be.
 type Finding struct {
-	Check   string   // what was looked at: members, views, packets, streams, full_packets, silence, limits, settings, versions, clock, buffer, files, memory, asks, state
+	Check   string   // what was looked at, such as lease or packets; docs/deployment.md lists all
 	Note    bool     // worth knowing; nothing has to be done now
 	Nodes   []string // whom it is about, sorted
 	Problem string   // a sentence
@@ -53,7 +53,8 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 		}
 	}
 	wg.Wait()
-	w := ward{asker: n.cfg.Node, info: n.Info(), reports: map[string]*checkup{}, missing: map[string]error{}}
+	w := ward{asker: n.cfg.Node, info: n.Info(), expect: n.cfg.Expect,
+		reports: map[string]*checkup{}, missing: map[string]error{}}
 	d := Diagnosis{Node: n.cfg.Node}
 	for i, r := range replies {
 		if r.Err != nil {

@@ -27,6 +27,8 @@ type checkup struct {
 	Settings map[string]string // that should be the same on all nodes
 	Links    []linkup          // to each other member; sorted
 
+	Seat *seat // nil: it runs alone
+
 	Wall int64         // Unix time of the answer, ns
 	Took time.Duration // from the question to the answer
 	Step time.Duration // by how much more the wall clock moved on since the start than the monotonic one
@@ -78,7 +80,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 	if n.c == nil {
 		return c
 	}
-	c.Settings = n.shared()
+	c.Settings, c.Seat = n.shared(), n.seat()
 	c.PacketSize = n.c.PacketSize()
 	if c.BufferWanted, c.BufferGiven = n.c.ReceiveBuffer(); c.BufferWanted > 0 {
 		c.BufferDrops = droppedByKernel(n.c.BoundPort())

@@ -13,6 +13,7 @@ import (
 type ward struct {
 	asker   string
 	info    Info
+	expect  int // the asker's Config.Expect
 	reports map[string]*checkup
 	missing map[string]error
 
@@ -32,6 +33,10 @@ func (w *ward) names() []string { return slices.Sorted(maps.Keys(w.reports)) }
 
 func (w *ward) findings() []Finding {
 	w.checkMembers()
+	w.checkSize()
+	w.checkAddresses()
+	w.checkTables()
+	w.checkLeases()
 	w.checkViews()
 	for _, from := range w.names() {
 		for _, l := range w.reports[from].Links {
@@ -54,10 +59,15 @@ func (w *ward) checkMembers() {
 		w.problem("members", []string{w.asker}, fmt.Sprintf("%s is not ready to decide: %s.", w.asker, w.info.Reason), "Wait, and ask again; /readyz says 200 when it is.")
 	}
 	for _, m := range w.info.Members {
-		if m.State == Failed && m.InTable {
-			w.problem("members", []string{m.Name},
-				fmt.Sprintf("%s failed at %s and is still in the member table.", m.Name, m.Since.UTC().Format(time.RFC3339)),
-				fmt.Sprintf("Start it again; if it is gone for good, run: jatah forget %s.", m.Name))
+		if m.State != Failed {
+			continue
+		}
+		failed := fmt.Sprintf("%s failed at %s", m.Name, m.Since.UTC().Format(time.RFC3339))
+		advice := fmt.Sprintf("Start it again; if it is gone for good, run: jatah forget %s.", m.Name)
+		if m.InTable {
+			w.problem("members", []string{m.Name}, failed+" and is still in the member table.", advice)
+		} else if time.Since(m.Since) < w.info.Grace {
+			w.note("members", []string{m.Name}, failed+"; the others have taken over its keys.", advice)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.missing)) {

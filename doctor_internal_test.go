@@ -16,6 +16,7 @@ import (
 // well is a node with nothing wrong.
 func well() *checkup {
 	return &checkup{Version: "v1", Addr: "10.0.0.1:7946", Protocol: 2, Members: []string{"n1", "n2"}, PacketSize: 1400,
+		Seat:         &seat{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true, Uptime: time.Minute},
 		BufferWanted: 4 << 20, BufferGiven: 4 << 20, Files: 30, FilesMax: 1024, MemoryUsed: 100 << 20, MemoryMax: 500 << 20, MemoryGo: 450 << 20}
 }
 
@@ -49,7 +50,23 @@ func TestFindingsOfANode(t *testing.T) {
 		{"view", func(_ *ward, c *checkup) { c.Members = []string{"n2"} }, "views", false, "n1 does not count as a member with n2"},
 		{"TCP", func(_ *ward, c *checkup) { c.Links[0].Reach.Stream = false }, "streams", false, "TCP from n2 to n1 is closed"},
 		{"silent", func(_ *ward, c *checkup) { c.Links[0].Silent = 4 * time.Second }, "silence", false, "n1 has answered no report of n2 for 4s"},
-		{"not ready", func(w *ward, _ *checkup) { w.info.Ready, w.info.Reason = false, "settling" }, "members", false, "not ready to decide: settling"},
+		{"not ready", func(w *ward, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false, "not ready to decide: leaving"},
+		{"no coordinator", func(_ *ward, c *checkup) { c.Seat.Coordinator, c.Seat.Leased = "", false },
+			"coordinator", false, "No coordinator is known to n2."},
+		{"no lease", func(_ *ward, c *checkup) { c.Seat.Leased = false },
+			"lease", false, "n2 has no lease from the coordinator n1"},
+		{"lapses", func(_ *ward, c *checkup) { c.Seat.Lapses = 5 }, "lease", true, "lapsed 5 times in 1m0s"},
+		{"few lapses", func(_ *ward, c *checkup) { c.Seat.Lapses = 4 }, "", false, ""},
+		{"rare lapses", func(_ *ward, c *checkup) { c.Seat.Lapses, c.Seat.Uptime = 9, 24*time.Hour }, "", false, ""},
+		{"outside", func(w *ward, c *checkup) { w.reports["n1"].Seat.Members, c.Seat = []string{"n1"}, &seat{} },
+			"table", false, "n2 is alive but not in the member table"},
+		{"tables", func(_ *ward, c *checkup) { c.Seat.Table, c.Seat.Members = 1, []string{"n2"} },
+			"table", false, "n1: version 4 (n1 and n2); n2: version 1 (n2)"},
+		{"two nodes", func(w *ward, _ *checkup) { w.info.Table = 4 }, "two_nodes", true, "Start a third node"},
+		{"one address", func(w *ward, _ *checkup) { w.info.Members[0].Addr, w.info.Members[1].Addr = "a:1", "a:1" },
+			"addresses", false, "n1 and n2 announce the same address, a:1"},
+		{"failed", func(w *ward, _ *checkup) { w.info.Members[1].State, w.info.Members[1].InTable = Failed, true },
+			"members", false, "is still in the member table"},
 		{"missing", func(w *ward, _ *checkup) { w.missing["n3"] = ErrNoAnswer }, "members", false, "n3 counts as a member and has not answered n1"},
 		{"old", func(w *ward, _ *checkup) { w.missing["n3"] = ErrUnknownTopic }, "versions", true, "n3 is of a version"},
 	} {

@@ -164,12 +164,12 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 		b.found(b.hosts[1].doctor(),
 			[2]string{"limits", "The limit api is not defined the same on all nodes: one way on n1, another on n2 and n3."},
 			[2]string{"limits", "The limit login is defined on n2 and not on n1 and n3."},
-			[2]string{"members", "n4 failed at"},
-			[2]string{"settings", "cluster.expect is not the same on all nodes: n1 and n3: 4; n2: 0."})
+			[2]string{"settings", "cluster.expect is not the same on all nodes: n1 and n3: 4; n2: 0."},
+			[2]string{"members", "the others have taken over its keys"})
 		time.Sleep(30 * time.Second) // longer than grace
 		d := b.hosts[0].doctor()
 		if !slices.ContainsFunc(d.Findings, func(f jatah.Finding) bool {
-			return strings.Contains(f.Problem, "divided among 4 members and 3 are there, so that 1 of 4 parts")
+			return strings.Contains(f.Problem, "has 3 of the 4 nodes that are expected")
 		}) {
 			t.Errorf("after grace: %+v", d.Findings)
 		}

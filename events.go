@@ -22,7 +22,7 @@ const (
 // Kinds of the events that a node records itself.
 const (
 	EventStarted   = "started"
-	EventReady     = "ready"     // it has its share of every limit
+	EventReady     = "ready"     // it is in the member table, has had a lease, and has its keys
 	EventJoined    = "joined"    // a member that is new, or back
 	EventLeft      = "left"      // a member, in good order
 	EventFailed    = "failed"    // a member, without a word
@@ -33,6 +33,10 @@ const (
 	EventHealed    = "healed"    // all of them are back, have left or were forgotten
 	EventHandOff   = "hand-off"  // ledgers went to new owners
 	EventPaused    = "paused"    // this process or its machine stood still
+
+	EventCoordinator = "coordinator" // another member gives the leases, or none does
+	EventTable       = "table"       // the member table has changed
+	EventLease       = "lease"       // this node's lease has run out, or is back
 )
 
 // Event is something that happened to a node or that it saw.

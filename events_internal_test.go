@@ -165,3 +165,22 @@ func TestHandOffsAreNoted(t *testing.T) {
 	x.w.look(hybrid.Signs{HandOffsIn: 2, HandOffsOut: 1, HandOffsLost: 1}, false, x.now)
 	x.expect("hand-offs", "hand-off", "hand-off", "hand-off!")
 }
+
+func TestCoordinatorTableAndLeaseAreNoted(t *testing.T) {
+	x := newWatched(t)
+	look := func(coordinator string, table uint64, leased bool, lapses uint64) {
+		x.w.look(hybrid.Signs{Coordinator: coordinator, Table: table, Leased: leased, LeaseLapses: lapses}, false, x.now)
+	}
+	look("", 0, false, 0)
+	x.expect("before a cluster is founded")
+	look("n2", 1, true, 0)
+	look("n2", 1, true, 0)
+	x.expect("it is founded", "coordinator n2", "table")
+	look("", 1, false, 1)
+	look("", 1, false, 1)
+	x.expect("the coordinator is lost", "coordinator!", "lease!")
+	look("n3", 2, true, 1)
+	x.expect("another takes over", "coordinator n3", "table", "lease")
+	look("n3", 2, true, 2)
+	x.expect("a lapse between two looks", "lease!")
+}

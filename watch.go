@@ -123,8 +123,8 @@ func (w *watcher) compare(self string, alive map[string]cluster.Incarnation, los
 	w.members(EventJoined, joined, "joined the cluster", false)
 	w.members(EventJoined, back, "is back, and takes part again", false)
 	w.members(EventLeft, left, "left in good order", false)
-	w.members(EventFailed, failed, "does not answer any more; its share stays reserved for the grace", true)
-	w.members(EventForgotten, forgotten, "was forgotten; its share goes to the others", false)
+	w.members(EventFailed, failed, "does not answer any more", true)
+	w.members(EventForgotten, forgotten, "was forgotten", false)
 }
 
 // members notes one event for each of a few members, or one for all.
@@ -167,11 +167,13 @@ func (w *watcher) look(s hybrid.Signs, ready bool, now time.Time) {
 	w.signs = s
 	paused := s.Pauses > before.Pauses
 	if paused {
-		w.log.note(Event{Kind: EventPaused, Text: "this process stood still, so that its credit and loans ran out", Warn: true})
+		w.log.note(Event{Kind: EventPaused, Text: "this process stood still, so that its credit ran out", Warn: true})
 	}
+	w.noteTable(&before, &s)
+	w.noteLease(&before, &s)
 	if ready && !w.ready {
 		w.ready = true
-		w.log.note(Event{Kind: EventReady, Text: "has its share of every limit"})
+		w.log.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
 	}
 	if in := s.HandOffsIn - before.HandOffsIn; in > 0 {
 		w.log.note(Event{Kind: EventHandOff, Text: "took over ledgers from their owner before, in " + parts(in)})
@@ -183,6 +185,33 @@ func (w *watcher) look(s hybrid.Signs, ready bool, now time.Time) {
 		w.log.note(Event{Kind: EventHandOff, Text: parts(lost) + " of the ledgers could not be handed over: their keys start anew", Warn: true})
 	}
 	w.listen(s.Silent, paused, now)
+}
+
+// noteTable notes a new coordinator and a new member table.
+func (w *watcher) noteTable(before, s *hybrid.Signs) {
+	switch s.Coordinator {
+	case before.Coordinator:
+	case "":
+		w.log.note(Event{Kind: EventCoordinator, Text: "this node knows of no coordinator", Warn: true})
+	default:
+		w.log.note(Event{Kind: EventCoordinator, Node: s.Coordinator, Text: s.Coordinator + " gives the leases now"})
+	}
+	if s.Table != 0 && (s.Table != before.Table || !slices.Equal(s.Members, before.Members)) {
+		names := someNames(slices.Clone(s.Members))
+		w.log.note(Event{Kind: EventTable, Text: fmt.Sprintf("member table %d has %s", s.Table, names)})
+	}
+}
+
+// noteLease notes that this node's lease has run out or is back. The first lease is no event: EventReady follows it.
+func (w *watcher) noteLease(before, s *hybrid.Signs) {
+	switch {
+	case before.Leased && !s.Leased:
+		w.log.note(Event{Kind: EventLease, Text: "this node has no lease, so it decides for no key", Warn: true})
+	case !before.Leased && s.Leased && s.LeaseLapses > 0:
+		w.log.note(Event{Kind: EventLease, Text: "this node has a lease again"})
+	case s.Leased && s.LeaseLapses > before.LeaseLapses:
+		w.log.note(Event{Kind: EventLease, Text: "this node was without a lease for a moment", Warn: true})
+	}
 }
 
 func parts(n uint64) string {

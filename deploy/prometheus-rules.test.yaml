@@ -70,10 +70,10 @@ tests:
       - alertname: JatahRefusalSpike
         eval_time: 20m
         exp_alerts: []
-  # The node decides ahead of its share for three minutes.
+  # The node decides by fallback for three minutes.
   - interval: 1m
     input_series:
-      - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="ahead"}', values: '0+0x5 60 120 180 180+0x20'}
+      - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="share"}', values: '0+0x5 60 120 180 180+0x20'}
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="local"}', values: '0+600x30'}
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="owner"}', values: '0+600x30'}
     alert_rule_test:
@@ -83,9 +83,9 @@ tests:
       - alertname: JatahFallbackInUse
         eval_time: 9m
         exp_alerts:
-          - exp_labels: {limit: api, source: ahead, job: jatah, severity: warning}
+          - exp_labels: {limit: api, source: share, job: jatah, severity: warning}
             exp_annotations:
-              summary: '0.6 decisions a second under limit api are made by fallback (ahead), because owners of keys are silent.'
+              summary: '0.6 decisions a second under limit api are made by fallback (share), because owners of keys are silent.'
               description: "A node is down, paused, or cut off from others: look at JatahNodeMissing, JatahMembersDisagree, jatah_members_silent and jatah_ask_failures_total."
       - alertname: JatahFallbackInUse
         eval_time: 20m
@@ -93,7 +93,7 @@ tests:
   # Five late answers: nothing to wake anybody for.
   - interval: 1m
     input_series:
-      - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="ahead"}', values: '0+0x5 5x30'}
+      - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="share"}', values: '0+0x5 5x30'}
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="local"}', values: '0+600x40'}
     alert_rule_test:
       - alertname: JatahFallbackInUse
@@ -133,7 +133,7 @@ tests:
           - exp_labels: {job: jatah, severity: warning}
             exp_annotations:
               summary: '1 members of jatah failed, and did not leave in good order.'
-              description: "Their share of every limit is with nobody for as long as grace says. Start them again; if they are gone for good: jatah forget NODE."
+              description: "The others take over their keys, as long as they have a coordinator. Start them again; if they are gone for good: jatah forget NODE."
       - alertname: JatahNodeMissing
         eval_time: 18m
         exp_alerts: []
@@ -182,7 +182,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: critical}
             exp_annotations:
               summary: 'a is not ready.'
-              description: "GET /readyz says why: no seed answers (correct join), or it is settling for longer than it should."
+              description: "GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a cluster (see expect)."
   # Somebody sends two packets a second with another secret; a few others are stale.
   - interval: 1m
     input_series:
@@ -291,7 +291,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'a noticed that it stood still, so that its credit and loans ran out.'
+              summary: 'a noticed that it stood still, so that its credit ran out.'
               description: "The machine was suspended or migrated, the container throttled or short of memory."
       - alertname: JatahPaused
         eval_time: 30m
@@ -322,3 +322,44 @@ tests:
       - alertname: JatahHandOffsLost
         eval_time: 30m
         exp_alerts: []
+  # a coordinates until 5m. Then its lease lapses again and again, and ends. b has never been ready.
+  - interval: 1m
+    input_series:
+      - {series: 'jatah_coordinator{job="jatah", instance="a"}', values: '1x4 0x9'}
+      - {series: 'jatah_coordinator{job="jatah", instance="b"}', values: '0x14'}
+      - {series: 'jatah_leased{job="jatah", instance="a"}', values: '1x6 0x7'}
+      - {series: 'jatah_leased{job="jatah", instance="b"}', values: '0x14'}
+      - {series: 'jatah_ready{job="jatah", instance="a"}', values: '1x14'}
+      - {series: 'jatah_ready{job="jatah", instance="b"}', values: '0x14'}
+      - {series: 'jatah_lease_lapses_total{job="jatah", instance="a"}', values: '0 1x3 4 8 9x7'}
+    alert_rule_test:
+      - alertname: JatahNoCoordinator
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: JatahNoCoordinator
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: jatah, severity: critical}
+            exp_annotations:
+              summary: 'No node of jatah is the coordinator, so fallback decides every request.'
+              description: 'Most voters are dead or cut off. Start them, or mend the network; jatah doctor says more.'
+      - alertname: JatahNoLease
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: JatahNoLease
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: jatah, instance: a, severity: critical}
+            exp_annotations:
+              summary: 'a has no lease, so it decides for no key.'
+              description: 'It does not reach a coordinator. jatah doctor names the way that is closed.'
+      - alertname: JatahLeasesLapse
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: JatahLeasesLapse
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: jatah, instance: a, severity: warning}
+            exp_annotations:
+              summary: 'The lease of a has lapsed more than five times in ten minutes.'
+              description: 'Packets are lost, or the processor of this node or of the coordinator is throttled.'

@@ -13,7 +13,7 @@ groups:
       - record: job_limit:jatah_refusals:ratio_rate5m
         expr: job_limit:jatah_refusals:rate5m / (job_limit:jatah_decisions:rate5m > 0)
       - record: job_limit_source:jatah_fallback_decisions:rate5m
-        expr: sum by (job, limit, source) (rate(jatah_decisions_total{source=~"share|ahead|deny|allow"}[5m]))
+        expr: sum by (job, limit, source) (rate(jatah_decisions_total{source=~"share|deny|allow"}[5m]))
       - record: job_instance:jatah_tick_duration_seconds:p99_5m
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(jatah_tick_duration_seconds_bucket[5m])))
 
@@ -43,7 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} members of {{ $labels.job }} failed, and did not leave in good order.'
-          description: 'Their share of every limit is with nobody for as long as grace says. Start them again; if they are gone for good: jatah forget NODE.'
+          description: 'The others take over their keys, as long as they have a coordinator. Start them again; if they are gone for good: jatah forget NODE.'
       - alert: JatahNodeDown
         expr: up{job=~".*jatah.*"} == 0
         for: 2m
@@ -58,13 +58,34 @@ groups:
         annotations:
           summary: 'Nodes of {{ $labels.job }} see different members: one sees {{ $value }}, another fewer.'
           description: 'The network between them is cut, or some have another secret or cluster name. After grace each side uses the whole of every limit.'
+      - alert: JatahNoCoordinator
+        expr: max by (job) (jatah_coordinator) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No node of {{ $labels.job }} is the coordinator, so fallback decides every request.'
+          description: 'Most voters are dead or cut off. Start them, or mend the network; jatah doctor says more.'
+      - alert: JatahNoLease
+        expr: jatah_leased == 0 and jatah_ready == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has no lease, so it decides for no key.'
+          description: 'It does not reach a coordinator. jatah doctor names the way that is closed.'
+      - alert: JatahLeasesLapse
+        expr: increase(jatah_lease_lapses_total[10m]) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The lease of {{ $labels.instance }} has lapsed more than five times in ten minutes.'
+          description: 'Packets are lost, or the processor of this node or of the coordinator is throttled.'
       - alert: JatahNotReady
         expr: jatah_ready == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} is not ready.'
-          description: 'GET /readyz says why: no seed answers (correct join), or it is settling for longer than it should.'
+          description: 'GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a cluster (see expect).'
       - alert: JatahPacketsDropped
         expr: sum by (job, instance, reason) (rate(jatah_packets_dropped_total[5m])) > 0.5
         for: 5m
@@ -106,7 +127,7 @@ groups:
         expr: increase(jatah_pauses_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} noticed that it stood still, so that its credit and loans ran out.'
+          summary: '{{ $labels.instance }} noticed that it stood still, so that its credit ran out.'
           description: 'The machine was suspended or migrated, the container throttled or short of memory.'
       - alert: JatahTableFull
         expr: sum by (job, instance, policy) (increase(jatah_overflow_decisions_total[5m])) > 0

@@ -154,7 +154,7 @@ func (a *answering) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestClientCommands(t *testing.T) {
 	const denied = `{"allowed":false,"limit":"api","key":"u1","cost":9,"remaining":0,"retry_after_ms":1200,"reset_after_ms":5000,"mode":"hybrid","source":"owner"}`
 	const never = `{"allowed":false,"limit":"api","key":"u1","cost":99,"remaining":7,"retry_after_ms":null,"reset_after_ms":1,"mode":"split","source":"local","reason":"too much"}`
-	const view = `{"node":"n1","ready":true,"k":2,"weight":0.5,"grace_ms":null,"members":[{"name":"n1","addr":"127.0.0.1:1","http":"127.0.0.1:2","state":"alive","partitions":140,"share":0.5,"self":true},{"name":"n2","state":"failed","since":"2026-01-02T03:04:05Z"}]}`
+	const view = `{"node":"n1","ready":true,"k":2,"coordinator":"n1","table":4,"lease_ms":400,"grace_ms":null,"members":[{"name":"n1","addr":"127.0.0.1:1","http":"127.0.0.1:2","state":"alive","partitions":140,"in_table":true,"leased":true,"self":true},{"name":"n2","state":"failed","since":"2026-01-02T03:04:05Z"}]}`
 	for _, c := range []struct {
 		args    []string
 		status  int
@@ -182,7 +182,8 @@ func TestClientCommands(t *testing.T) {
 			"POST /v1/take ", exitFailed, []string{`answered 404 Not Found: No limit is named "apo"`}},
 		{[]string{"take", "--addr", "ADDR", "api", "u1"}, 200, `hello`, "POST /v1/take ", exitFailed, []string{"is not a decision"}},
 		{[]string{"cluster", "--addr", "ADDR"}, 200, view, "GET /v1/cluster ", 0,
-			[]string{"as n1 sees it (ready): 2 members counted, its share of every limit 50.0 %, grace never", "n1 *", "140", "failed since 2026-01-02T03:04:05Z"}},
+			[]string{"as n1 sees it (ready): 2 members in table 4, n1 coordinates, grace never",
+				"coordinator       yes", "not in the table  no", "n1 *", "140", "failed since 2026-01-02T03:04:05Z"}},
 		{[]string{"cluster", "--addr", "ADDR", "--json"}, 200, view, "GET /v1/cluster ", 0, []string{view}},
 		{[]string{"forget", "--addr", "ADDR", "n 2"}, 204, "", "POST /v1/forget?node=n+2 ", 0, []string{"forgot n 2"}},
 		{[]string{"forget", "--addr", "ADDR", "n9"}, 404, `{"detail":"No member is named \"n9\"."}`, "POST /v1/forget?node=n9 ", exitFailed, []string{`No member is named "n9"`}},

@@ -279,7 +279,7 @@ func TestQuestionsToOwnersAreEvents(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(3 * time.Second) // every share is lent by now
+		time.Sleep(3 * time.Second) // all nodes have the same table by now
 		tracer, _, spans := recording(t, oteljatah.Config{})
 		l, _ := nodes[0].Lookup("api")
 		remote := "" // a key that the other node owns
@@ -368,14 +368,14 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 		"jatah.decisions{limit=api,result=allowed,source=local}": 2,
 		"jatah.decisions{limit=api,result=denied,source=local}":  1,
 		"jatah.decisions{limit=dry,result=denied,source=local}":  2,
-		"jatah.decisions{limit=api,result=denied,source=ahead}":  0,
+		"jatah.decisions{limit=api,result=denied,source=share}":  0,
 		"jatah.decisions.near_limit{limit=api}":                  1,
 		"jatah.decisions.dry_run_denied{limit=dry}":              2,
 		"jatah.limit.keys{limit=api}":                            1,
 		"jatah.table.entries{kind=bucket}":                       2,
 		"jatah.members{state=alive}":                             1,
 		"jatah.ready{}":                                          1,
-		"jatah.weight{}":                                         1,
+		"jatah.leased{}":                                         1,
 	} {
 		if v, ok := got[series]; !ok || v != want {
 			t.Errorf("%s is %v (there: %v), want %v", series, v, ok, want)

@@ -55,7 +55,7 @@ function show(f) {
 	document.title = f.node + " – Jatah";
 	put($("node"), f.node);
 	$("ready").hidden = false;
-	put($("ready"), f.ready ? "ready" : f.settling_ms > 0 ? "settling" : "not ready");
+	put($("ready"), f.ready ? "ready" : "not ready");
 	$("ready").className = "chip " + (f.ready ? "ok" : "warn");
 	put($("version"), f.version ? "Jatah " + f.version : "Jatah");
 	notices(f);

@@ -1,18 +1,33 @@
 // The parts of the page that are drawn anew with each frame.
-import { el, put, toggle, count, rate, bytes, millis, duration, percent, time, rows } from "/dashboard/format.js";
+import { el, put, toggle, count, rate, bytes, millis, percent, time, rows } from "/dashboard/format.js";
 
 const $ = (id) => document.getElementById(id);
 
+const alone = (f) => f.lease_ms === null;
+
+function coordinatorTile(f) {
+	const name = "Coordinator";
+	if (alone(f)) return { name, value: "–", more: "this node is alone" };
+	const more = "table " + f.table + " · " + f.k + (f.k === 1 ? " member" : " members");
+	return { name, value: f.coordinator || "none", more, kind: "named", warn: f.lease_ms ? "" : "no lease here" };
+}
+
+function role(f, m) {
+	if (alone(f)) return "decides alone";
+	if (!m.in_table) return "not in the table";
+	if (m.leaving) return "leaving";
+	return m.name === f.coordinator ? "coordinator" : m.voter ? "voter" : "member";
+}
+
 // tiles are the numbers on top.
 export function tiles(f) {
-	const alive = f.members.filter((m) => m.state === "alive").length;
 	const list = [
 		{ name: "Allowed", value: rate(f.now.allowed), unit: "/s", more: f.scope === "cluster" ? "whole cluster" : "at this node", kind: "allowed" },
 		{ name: "Refused", value: rate(f.now.refused), unit: "/s", more: f.now.refused + f.now.allowed > 0 ? percent(f.now.refused / (f.now.refused + f.now.allowed)) + " of all" : "nothing asked", kind: "refused" },
 		{ name: "Ask the owner", value: millis(f.ask.p50_ms), more: f.ask.p50_ms === null ? "nothing asked lately" : "p99 " + millis(f.ask.p99_ms) + " · " + rate(f.ask.sent) + "/s", warn: f.ask.timed_out > 0 ? rate(f.ask.timed_out) + "/s timed out" : "" },
 		{ name: "Keys", value: count(f.keys), more: f.overflows ? "" : count(f.evictions) + " forgotten", warn: f.overflows ? count(f.overflows) + " refused: table full" : "" },
 		{ name: "Debt", value: rate(f.debt), unit: "/s", more: count(f.debt_total) + " tokens in all", level: f.debt > 0 },
-		{ name: "Share", value: f.weight > 0 ? (f.k === 1 ? "all" : "1/" + Math.round(1 / f.weight)) : "none", more: "K = " + f.k + " · " + alive + " alive" },
+		coordinatorTile(f),
 		{ name: "Sync", value: f.members.length > 1 ? millis(f.tick_ms) : "–", more: f.members.length === 1 ? "nobody to sync with" : bytes(f.bytes_out) + "/s sent" },
 		{ name: "Hand-offs", value: count(f.handing), more: f.handing ? "in flight" : "none in flight", warn: f.pauses ? count(f.pauses) + (f.pauses === 1 ? " pause" : " pauses") : "" },
 	];
@@ -57,8 +72,7 @@ export function members(f) {
 		track.setAttribute("aria-hidden", "true");
 		track.append(el("i"));
 		owns.append(track, el("span", "val"));
-		const shares = cell(tr, "Shares", "shares");
-		shares.append(el("span", "lends"), el("span", "sub borrows"));
+		cell(tr, "Role").append(el("span", "role"), el("span", "sub lease"));
 		for (const [label, name] of [["Allowed/s", "allowed"], ["Refused/s", "refused"]]) cell(tr, label, "n " + name);
 		return tr;
 	}, (tr, m) => {
@@ -70,11 +84,10 @@ export function members(f) {
 		put(at(".chip"), word);
 		at(".chip").className = "chip " + kind;
 		let sub = "";
-		if (m.state === "failed") sub = m.reserved_ms === null ? "share reserved" : m.reserved_ms > 0 ? "share reserved " + duration(m.reserved_ms) : "share released";
-		else if (m.state === "left" && m.since) sub = "at " + time(m.since);
+		if (m.state !== "alive" && m.since) sub = "at " + time(m.since);
 		else if (m.answered === "no") sub = "numbers missing";
 		else if (m.answered === "unknown") sub = "numbers unknown";
-		else if (m.k && m.k !== f.k) sub = "counts K = " + m.k;
+		else if (m.k && m.k !== f.k) sub = "its table has " + m.k;
 		else if (m.state === "alive" && !m.self) sub = "heard " + millis(m.heard_ms) + " ago";
 		put(at("td .sub"), sub);
 		at("th .name").title = m.name;
@@ -82,9 +95,8 @@ export function members(f) {
 		at(".track i").style.width = 100 * part + "%";
 		put(at(".owns .val"), m.partitions + (f.partitions ? " · " + percent(part) : ""));
 		const gone = m.state !== "alive";
-		const alone = f.members.length === 1;
-		put(at(".lends"), gone ? "–" : alone ? "all its own" : m.self ? "its own" : "lends " + m.lent_by + " · " + percent(m.share));
-		put(at(".borrows"), gone || m.self || alone ? "" : "borrows " + m.lends_to);
+		put(at(".role"), role(f, m));
+		put(at(".lease"), alone(f) || !m.in_table ? "" : m.leased ? "has a lease" : "no lease");
 		put(at(".allowed"), m.rates ? rate(m.rates.allowed) : "–");
 		put(at(".refused"), m.rates ? rate(m.rates.refused) : "–");
 		toggle(tr, "gone", gone);
@@ -118,23 +130,31 @@ export class Events {
 // notices are the few things that somebody should see first.
 export function notices(f) {
 	const list = [];
-	if (!f.ready) list.push(["wait", f.settling_ms > 0 ? "This node is settling: it decides with its own share in " + duration(f.settling_ms) + "." : "This node is not ready: " + f.reason + "."]);
-	else if (f.weight === 0) list.push(["warn", "This node has no share of any limit for now: it was paused, and waits until every member that counts knows of it."]);
+	const fallback = " Where no other owner answers, each limit's fallback decides.";
+	if (!f.ready) list.push(["wait", "This node is not ready: " + f.reason + "."]);
+	else if (!f.coordinator) list.push(["bad", "This node knows of no coordinator." + fallback]);
+	else if (f.lease_ms === 0) list.push(["bad", "This node has no lease from " + f.coordinator + "." + fallback]);
 	const silent = f.members.filter((m) => m.state === "alive" && m.silent && !m.self).map((m) => m.name);
 	const failed = f.members.filter((m) => m.state === "failed").map((m) => m.name);
-	if (silent.length + failed.length > 1) list.push(["bad", silent.length + failed.length + " members are out of reach: " + short([...failed, ...silent]) + ". The network may be cut; shares that are not here are unused."]);
-	else if (failed.length) list.push(["bad", failed[0] + " has failed. Its share stays reserved; if it will not come back, “jatah forget " + failed[0] + "” gives it to the others."]);
+	if (silent.length + failed.length > 1) list.push(["bad", silent.length + failed.length + " members are out of reach: " + short([...failed, ...silent]) + ". The network may be cut."]);
+	else if (failed.length) list.push(failure(f.members.find((m) => m.name === failed[0])));
 	else if (silent.length) list.push(["warn", silent[0] + " does not answer this node."]);
 	if (f.missing.length) list.push(["warn", "Not in these numbers, because they did not answer: " + short(f.missing) + "."]);
 	if (f.unknown.length) list.push(["warn", "Not in these numbers, because they run an older version: " + short(f.unknown) + "."]);
 	rows($("notices"), list, (n) => n[0] + n[1].replace(/\d+\u202f\w+/, ""), (n) => el("p", "notice " + n[0]), (e, n) => put(e, n[1]));
 }
 
+function failure(m) {
+	const keys = m.in_table ? "It is still in the member table." : "The others have taken over its keys.";
+	const advice = "If it is gone for good, run “jatah forget " + m.name + "”.";
+	return [m.in_table ? "bad" : "warn", m.name + " has failed. " + keys + " " + advice];
+}
+
 function short(names) { return names.length <= 4 ? names.join(", ") : names.slice(0, 3).join(", ") + " and " + (names.length - 3) + " more"; }
 
 const meanings = {
-	local: "in this node's memory", owner: "asked of the key's owner", share: "owner silent: from the own share",
-	ahead: "owner silent: ahead of the share, owed", deny: "owner silent: refused by fallback", allow: "owner silent: let through by fallback",
+	local: "in this node's memory", owner: "asked of the key's owner", share: "owner silent: from a small bucket, owed",
+	deny: "owner silent: refused by fallback", allow: "owner silent: let through by fallback",
 };
 
 // definition says what a limit is; in short, without what most limits have.
