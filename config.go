@@ -24,7 +24,9 @@ type Config struct {
 
 	// Bind is "host:port" for the cluster's traffic, TCP and UDP. Empty, without Transport: no network.
 	Bind string
-	// Advertise is the address that others reach this node at. Default: the one bound to.
+	// Advertise is the address that others reach this node at. It must lead to this process only: an address that
+	// refuses connections counts as proof of its death. Default: the one bound to; with a Bind of 0.0.0.0, the one
+	// by which the node reaches its seeds.
 	Advertise string
 	// Join lists seeds: "host:port", host names with many addresses, "dns+srv://_service._proto.name".
 	Join []string
@@ -46,11 +48,12 @@ type Config struct {
 	SyncInterval time.Duration
 	// AskTimeout is the longest that a decision waits for an owner. Default 50 ms.
 	AskTimeout time.Duration
-	// Settle is how long a change of membership needs to reach everybody. Default 2 s.
+	// Settle is the longest that a new owner waits for the former owner's keys. Default 2 s.
 	Settle time.Duration
-	// Grace is how long a failed member's share stays reserved. Default 60 s, or Never.
+	// Grace is how long nodes without a majority wait before they found a cluster of their own. Default 60 s, or Never.
 	Grace time.Duration
-	// Expect is the number of nodes that the cluster is meant to have, if known. Shares are at most 1/Expect.
+	// Expect is the number of nodes that the cluster is meant to have, if known. Only more than Expect/2 nodes found
+	// a cluster, so the smaller side of a cut never gets a limit of its own.
 	Expect int
 
 	// MaxKeys bounds the keys that are used at this node and not full, over all limits, and apart from those the keys that it owns for the cluster.

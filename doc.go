@@ -1,5 +1,6 @@
 // Package jatah limits rates across many processes without a store between them: decisions are made in local memory or
-// by the node that owns the key, and nodes that found each other by gossip share each limit.
+// by the node that owns the key, which decides for the whole limit. Nodes find each other by gossip. They agree on a
+// table of members, and the table gives each key one owner.
 //
 // # Use
 //

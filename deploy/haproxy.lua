@@ -3,7 +3,7 @@
 -- Where haproxy.cfg has its frontend for questions.
 local url = "http://127.0.0.1:8079/v1/forward-auth"
 
--- true: requests pass while no node can decide; false: they are refused with 503.
+-- true: requests pass while no node can decide, also under fallback wait or deny; false: they are refused with 503.
 local open = false
 
 -- What a client is told of an answer.

@@ -22,8 +22,8 @@ cluster:
   secret_file: /etc/jatah/secret # (umask 077; jatah key new > /etc/jatah/secret); change it with: jatah key rotate
   sync_interval: 100ms
   ask_timeout: 50ms           # the longest that a decision waits for another node
-  expect: 3                   # shares are at most a third, also while nodes are missing
-  grace: 60s                  # a failed node's share stays reserved for so long
+  expect: 3                   # it takes two nodes to found a cluster, so a cut never makes a second one
+  grace: 60s                  # nodes without a majority wait so long before they try to found a cluster
 
 limits:
   - name: api
@@ -37,7 +37,7 @@ limits:
   - name: login
     rate: 5/min
     mode: strict              # the key's owner decides each request
-    fallback: wait            # nothing beyond the limit, whatever fails
+    fallback: wait            # 503 while no owner answers
   - name: export
     rate: 1000/d
     burst: 100

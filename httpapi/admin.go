@@ -221,7 +221,7 @@ func forgetProblem(err error, name string) *problem {
 	case errors.Is(err, jatah.ErrAlive):
 		return &problem{
 			slug: "cannot-forget", status: http.StatusConflict, field: "node",
-			detail: "Member " + quote(name) + " is alive and uses its share; stop it first.",
+			detail: "Member " + quote(name) + " is alive; stop it first.",
 		}
 	}
 	return undecided("Member %s was not forgotten: %v.", quote(name), err)

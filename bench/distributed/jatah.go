@@ -36,7 +36,7 @@ type embedded struct {
 	limiters [][]*jatah.Limiter // of each mode, of each node
 }
 
-// embed starts n nodes that join others, and returns when each counts all members and has its share.
+// embed starts n nodes that join others, and returns when each counts all members and has a lease.
 func embed(ctx context.Context, n int, join []string, others int, r rule) (*embedded, error) {
 	e := &embedded{limiters: make([][]*jatah.Limiter, len(modes))}
 	if err := e.start(ctx, n, join, others, r); err != nil {

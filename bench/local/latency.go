@@ -135,7 +135,7 @@ func joinLatency(ctx context.Context, network *simnet.Network, name, addr string
 	if err != nil {
 		return nil, nil, err
 	}
-	// The limit comes before the share: once others see the node as an owner they ask it.
+	// The limit comes before the lease: once others see the node as an owner they ask it.
 	l, err := node.Limit(jatah.Limit{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)})
 	if err == nil {
 		err = node.Wait(ctx)

@@ -146,8 +146,8 @@ func reason(err error) error {
 func clusterFindings(cfg *config.Config) (all []finding) {
 	n := &cfg.Node
 	if n.Grace != 0 && n.Grace < shortGrace {
-		all = append(all, problemOf("grace", "Leave grace at 60s, or set it above the time that a restart takes.",
-			"grace is %v: a node that is away for longer, as in a restart after a crash, counts as gone, and each side of a cut then enforces the whole limit by itself.", n.Grace))
+		all = append(all, problemOf("grace", "Leave grace at 60s, or set it above the longest cut that you expect.",
+			"grace is %v: after a cut of that length each side may enforce the whole limit by itself.", n.Grace))
 	}
 	if n.AskTimeout > longAsk {
 		all = append(all, problemOf("ask_timeout", "Leave ask_timeout at 50ms, or set it to some round trips.", "ask_timeout is %v: so long requests wait when an owner is silent.", n.AskTimeout))
@@ -158,9 +158,9 @@ func clusterFindings(cfg *config.Config) (all []finding) {
 	if len(n.Join) == 0 {
 		all = append(all, noteOf("join", "Name the other nodes in join, on all of them.", "join is empty: this node finds the others only if they name it, and after a cut not by itself."))
 	}
-	if len(n.Join) == 1 && n.Expect == 0 && n.Grace != jatah.Never {
-		all = append(all, noteOf("expect", "Set expect to the number of nodes, or list all of them in join, if limits must hold for all sides of a long cut together.",
-			"join has one entry and expect is not set: a cut longer than grace gives each side the whole limit."))
+	if len(n.Join) > 0 && n.Expect == 0 && n.Grace != jatah.Never {
+		all = append(all, noteOf("expect", "Set expect to the number of nodes, if limits must hold for all sides of a long cut together.",
+			"expect is not set: a cut longer than grace gives each side the whole limit."))
 	}
 	return all
 }

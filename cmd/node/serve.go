@@ -53,7 +53,7 @@ var purposes = map[string]string{
 	"cluster.bind":          "where the other nodes reach this one, by UDP and TCP, such as " + config.DefaultBind + ", which is the default where any flag says something of a cluster",
 	"cluster.sync_interval": "how often nodes tell each other what they used; the same on all (default 100ms)",
 	"cluster.ask_timeout":   "how long a decision waits for the owner of its key (default 50ms)",
-	"cluster.grace":         "how long the share of a node that failed is kept for it: a duration or never (default 60s)",
+	"cluster.grace":         "how long nodes without a majority wait to found their own cluster, or never (default 60s)",
 	"tls.client_auth":       "what clients must show if there is --tls-client-ca: a certificate (require), or a good one or none (request)",
 	"tls.min_version":       "the least version of TLS: 1.2 or 1.3",
 }
@@ -257,7 +257,7 @@ func waitReady(ctx context.Context, node *jatah.Node) error {
 	return nil
 }
 
-// startNode joins the cluster with the limits defined. It does not wait until the node has settled.
+// startNode joins the cluster with the limits defined. It does not wait until the node is ready.
 func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 	cfg.Node.Limits = cfg.Limits
 	node, err := jatah.Open(ctx, cfg.Node)

@@ -12,7 +12,7 @@ data:
       bind: 0.0.0.0:7946
       join: [jatah-peers:7946]    # the headless service: all pods, ready or not
       secret_file: /etc/jatah-secret/secret
-      expect: 3                   # the replicas: shares are at most a third
+      expect: 3                   # the replicas: only more than half of them found a cluster
       grace: 60s
     limits:
       - name: api

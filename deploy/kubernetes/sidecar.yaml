@@ -1,9 +1,8 @@
 # A node beside each pod of an application, which asks it on 127.0.0.1:8080: no way over the network for what is decided on credit. An
 # application in Go can embed the node instead: the same, without the second container.
 #
-# Pods of a Deployment have random names. Those that stop in good order hand over, so updates and scaling cost nothing. But the share of one that is killed
-# without notice (out of memory, a lost machine) stays unused until grace has passed: with 10 pods a tenth of each limit, for a minute. `jatah forget` ends
-# it earlier; a StatefulSet avoids it. The same goes for state_dir, which needs names that stay.
+# Pods of a Deployment have random names. Those that stop in good order hand their keys over. If one is killed without
+# notice, the others take its keys from their backups. state_dir needs names that stay, so it needs a StatefulSet.
 #
 # Needs Kubernetes 1.29 (containers that start before the others and end after them) and 1.30 (preStop sleep), and the secret of kustomization.yaml.
 apiVersion: v1

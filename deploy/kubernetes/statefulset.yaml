@@ -1,5 +1,4 @@
-# A StatefulSet for its names: a pod that was killed comes back as jatah-1, takes its name and its file up again, and its share with them. Under
-# a random name, as in a Deployment, the share of a pod that was killed without notice stays unused until grace has passed.
+# A StatefulSet for its names: a pod that was killed comes back as jatah-1, and finds its state file again.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

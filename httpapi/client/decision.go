@@ -27,7 +27,7 @@ type Decision struct {
 	Delay time.Duration
 
 	Mode   string // of the limit: hybrid, strict, split
-	Source string // how it was decided: local, owner, or by a fallback: share, ahead, deny, allow
+	Source string // how it was decided: local, owner, or by a fallback: share, deny, allow
 	DryRun bool   // it would have been denied, were the limit not in dry run
 	Reason string // why no wait helps; "": one does
 }

@@ -73,7 +73,7 @@ func Redis(ctx context.Context, dir string) (*Group, error) {
 }
 
 // Nodes starts the built program as n nodes "s1", "s2"... with the limits, each in the form of the flag --limit, and waits until all have
-// their share. One node alone has no traffic with others.
+// a lease. One node alone has no traffic with others.
 func Nodes(ctx context.Context, dir, program string, n int, limits ...string) (*Group, error) {
 	addrs, err := proc.Addresses(2 * n)
 	if err != nil {
@@ -107,7 +107,7 @@ func Nodes(ctx context.Context, dir, program string, n int, limits ...string) (*
 	return g, nil
 }
 
-// nodeReady asks whether a node has its share and counts as many members as there are.
+// nodeReady asks whether a node is ready and counts as many members as there are.
 func nodeReady(addr string, members int) func(context.Context) error {
 	ready := proc.HTTPReady("http://" + addr + "/readyz")
 	return func(ctx context.Context) error {
