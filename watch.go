@@ -50,7 +50,7 @@ func (w *watcher) run(n *Node) {
 	t := time.NewTicker(max(watchTime, n.cfg.SyncInterval))
 	defer t.Stop()
 	for {
-		w.look(n.e.Signs(), n.ready.Load() || n.settled(), time.Now())
+		w.look(n.e.Signs(), n.settled(), time.Now())
 		select {
 		case <-w.done:
 			return

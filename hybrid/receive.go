@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"cmp"
 	"slices"
 )
 
