@@ -37,7 +37,7 @@ func newJobs(w *world, most int64) *jobs {
 func (j *jobs) decided(n *simNode, key string, d Decision) {
 	p, d := n.limit.keep(&Permit{l: n.limit, key: key}, d, n.limit.spec.TTL)
 	if p == nil {
-		if d.Err != nil {
+		if d.Err != nil && d.Err != ErrUndecided {
 			j.w.t.Errorf("acquire: %v", d.Err)
 		}
 		j.refused++
@@ -83,7 +83,7 @@ func (j *jobs) check(what string) {
 			continue
 		}
 		for _, o := range w.nodes {
-			if o.alive && !o.view[n.id] {
+			if o.alive && o.view[n.id] == 0 {
 				j.until[n.name] = w.now + 3*sec
 			}
 		}
@@ -105,11 +105,11 @@ func (j *jobs) check(what string) {
 	}
 }
 
-// known: an owner that counts a member's share, and may grant, knows of all that the member holds.
+// known: an owner that may grant knows of all that a member holds, but for what the fallback has just let in.
 func (j *jobs) known(what string) {
 	for _, o := range j.w.nodes {
 		for _, n := range j.w.nodes {
-			if o == n || !o.alive || !n.alive || o.paused || n.paused || !o.view[n.id] {
+			if o == n || !o.alive || !n.alive || o.paused || n.paused || o.view[n.id] == 0 {
 				continue
 			}
 			n.e.eachAccount(n.limit, func(a *account) {
@@ -118,7 +118,7 @@ func (j *jobs) known(what string) {
 				if !p.owned || a.owner == nil || a.owner.name != o.name || a.ownerInc != o.e.inc || !o.e.knowsHeld(p) {
 					return
 				}
-				if s := p.shareOf(n.name); s.inc != n.e.inc || !p.usable(s, o.clock()) {
+				if o.e.peer(n.name).inc != n.e.inc || !o.e.decides(p, o.limit, o.clock()) || j.w.now < j.until[n.name] {
 					return
 				}
 				var told int64
@@ -127,7 +127,7 @@ func (j *jobs) known(what string) {
 						told = y.g - y.r - y.u
 					}
 				}
-				if holds := a.holds() + max(0, a.left()); holds > told {
+				if holds := a.holds() + a.left(); holds > told {
 					j.w.t.Errorf("%s: at %.3f s %s holds %d of %s, and its owner %s knows of %d", what, float64(j.w.now)/float64(sec), n.name, holds, key, o.name, told)
 				}
 			})
@@ -193,7 +193,7 @@ func TestPermitsUnderFaults(t *testing.T) {
 					s.permits(t, 5, 2)
 					s.loss, s.fallback = 0.2, FallbackWait
 					s.permits(t, 12, 2)
-					// So many keys that what is held does not fit in the packet that lends.
+					// So many keys that what is held does not fit in one packet.
 					s.hook = func(e *Engine) { e.cfg.MaxMessage = 320 }
 					s.permits(t, 1, 12)
 				}
@@ -242,16 +242,12 @@ func holding(t *testing.T, seed uint64, fourth bool) (w *world, j *jobs, key str
 	return w, j, key, owner, holder, other
 }
 
-// An owner that loses a key and has it back at once, in its own view only, has forgotten what is held. It grants nothing until it
-// knows again, though the holder has noticed nothing and goes on lending.
-func TestAnOwnerThatForgotGrantsNothing(t *testing.T) {
+// Ledgers of permits are not handed over. A new owner grants nothing until the holders have told it what they hold.
+func TestANewOwnerWaitsForTheHolders(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ { // it matters whose tick comes first
 		w, j, key, owner, _, other := holding(t, seed, true)
-		owner.view[3] = true
-		owner.push()
-		w.run(w.now + 5*ms)
-		delete(owner.view, 3)
-		owner.push()
+		w.word = 10 * ms
+		w.revive(w.nodes[3])
 		for range 100 {
 			other.take(key, 1)
 			owner.take(key, 1)
@@ -263,7 +259,7 @@ func TestAnOwnerThatForgotGrantsNothing(t *testing.T) {
 	}
 }
 
-// What a process held is free when a new one of the same name lends, long before its time to live is over.
+// What a process held is free when a new one of the same name speaks, long before its time to live is over.
 func TestARestartFreesPermits(t *testing.T) {
 	w, j, key, _, holder, other := holding(t, 3, false)
 	holder.kill()
@@ -283,6 +279,7 @@ func TestARestartFreesPermits(t *testing.T) {
 // Nobody's credit is lost with the answer that brought it: who asked and heard nothing asks what became of it.
 func TestAnAnswerThatIsLostLeaksNoPermit(t *testing.T) {
 	w := newWorld(t, 4, 3, 0, permitSpec(4, time.Hour), 1)
+	w.spec.Fallback = FallbackWait
 	j := newJobs(w, 4)
 	w.start(3)
 	w.run(sec)

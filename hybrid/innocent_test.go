@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,10 +15,12 @@ import (
 
 // More kinds of events, beside the faults of faults_test.go.
 const (
-	eventPauses = 'S' // short pauses, again and again
-	eventScale  = 'J' // two nodes join at once, and later two leave at once
-	eventDefine = 'd' // a new limit is defined, on one node after the other
-	eventChange = 'x' // a limit is halved or doubled
+	eventPauses  = 'S' // short pauses, again and again
+	eventScale   = 'J' // two nodes join at once, and later two leave at once
+	eventDefine  = 'd' // a new limit is defined, on one node after the other
+	eventChange  = 'x' // a limit is halved or doubled
+	eventReplace = 'N' // each node in turn is killed and replaced under a new name, 5 s apart
+	eventDeploy  = 'D' // the same for a quarter of the nodes at a time, on hosts that vanish
 )
 
 // crowd sends the requests of many users to a world, and has them judged.
@@ -26,9 +29,8 @@ type crowd struct {
 	judge.Judge
 	specs    []Spec
 	users    []*user
-	away     map[string]int64 // by node: until then it is paused, dead or cut off
-	gone     int64            // until then the share of a dead or cut-off node is missing
-	outages  [][2]int64       // from when to when a node was away
+	away     map[string]int64 // by node: until then its keys may be without an owner
+	cutUntil int64            // the same for all keys
 	changing bool             // the first limit is about to change
 	ended    bool
 }
@@ -36,10 +38,10 @@ type crowd struct {
 // user is one key of one limit.
 type user struct {
 	*judge.Key
-	spec           int  // in crowd.specs
-	cutOff         bool // a cut or a crash hit one of its asks, so a grant may be lost
-	key, plan      string
-	cameAt, sentAt int64
+	spec      int               // in crowd.specs
+	shared    map[*Engine]int64 // tokens that a node has let in by fallback
+	key, plan string
+	sentAt    int64
 }
 
 // dayLimits refill in hours, days and weeks, but for the last one.
@@ -63,9 +65,12 @@ func dayLimits() []Spec {
 
 // playCrowd runs three events of the given kinds while users come and go. off names rules that the engines leave out.
 func playCrowd(t *testing.T, seed uint64, events string, off rules) *crowd {
+	return playCrowdOf(t, 3+int(seed%3), seed, events, off)
+}
+
+func playCrowdOf(t *testing.T, nodes int, seed uint64, events string, off rules) *crowd {
 	c := &crowd{specs: dayLimits(), away: map[string]int64{}}
 	c.Lag = time.Duration(3 * tick) // a report comes with the next tick, and again if the owner has changed
-	nodes := 3 + int(seed%3)
 	c.world = newWorld(t, seed, nodes, 2, Spec{Name: "unused", Rate: bucket.Per(1, time.Second), Burst: 1}, 1)
 	c.steady = true
 	c.word = 10 * ms // members that join or leave tell all others directly
@@ -78,6 +83,9 @@ func playCrowd(t *testing.T, seed uint64, events string, off rules) *crowd {
 	c.start(nodes)
 	c.sleep(sec)
 	c.arrive()
+	for _, percent := range []int64{50, 80, 95} {
+		c.keepAsking(c.newUser(len(dayLimits())-1), 100*sec/20/percent)
+	}
 	for i := 0; i < 3 && events != ""; i++ {
 		c.sleep(3 * sec)
 		c.sleep(c.happen(rune(events[c.rng.IntN(len(events))]), nodes))
@@ -88,7 +96,7 @@ func playCrowd(t *testing.T, seed uint64, events string, off rules) *crowd {
 		room := u.Room(worldEpoch + c.now)
 		if s := c.rule(u).Spec(); s.Algorithm == "" || s.Algorithm == "token_bucket" {
 			rate := s.Rates[0]
-			room -= float64(c.behind(u)+c.Lag) * float64(rate.Count) / float64(rate.Per)
+			room -= float64(c.Lag) * float64(rate.Count) / float64(rate.Per)
 		}
 		if room >= 1 {
 			c.request(u, int64(room))
@@ -123,16 +131,29 @@ func (c *crowd) rule(u *user) *bucket.Algorithm {
 	return alg
 }
 
+func (c *crowd) newUser(spec int) *user {
+	u := &user{spec: spec, key: fmt.Sprint("user-", len(c.users)), shared: map[*Engine]int64{}}
+	u.Key = c.Key(c.specs[spec].Name+"/"+u.key, c.rule(u))
+	c.users = append(c.users, u)
+	return u
+}
+
+// keepAsking sends a user's requests at a steady pace.
+func (c *crowd) keepAsking(u *user, every int64) {
+	if !c.ended {
+		c.request(u, 1)
+		c.after(every, func() { c.keepAsking(u, every) })
+	}
+}
+
 // arrive lets users come who were never seen before. Each makes some requests, within its limit or beyond.
 func (c *crowd) arrive() {
 	if c.ended {
 		return
 	}
 	c.after(int64(c.rng.ExpFloat64()*float64(30*ms)), c.arrive)
-	u := &user{cameAt: c.now, spec: c.rng.IntN(len(c.specs)), key: fmt.Sprint("user-", len(c.users))}
+	u := c.newUser(c.rng.IntN(len(c.specs)))
 	s := c.specs[u.spec]
-	u.Key = c.Key(s.Name+"/"+u.key, c.rule(u))
-	c.users = append(c.users, u)
 	costs := []int64{1, max(1, s.Burst/int64(1+c.rng.IntN(6)))}
 	var at int64
 	for range 1 + c.rng.IntN(8) {
@@ -143,10 +164,11 @@ func (c *crowd) arrive() {
 
 // request sends one request of a user to a node that is ready, and has the decision judged.
 func (c *crowd) request(u *user, cost int64) {
-	n, s := c.nodes[c.rng.IntN(len(c.nodes))], c.specs[u.spec]
-	if !n.alive || n.paused || n.e.Settling() > 0 || n.e.leaving || c.changing && u.spec == 0 {
+	ready := slices.DeleteFunc(c.alive(), func(n *simNode) bool { return n.paused || !n.e.started || n.e.leaving })
+	if len(ready) == 0 || c.changing && u.spec == 0 {
 		return
 	}
+	n, s := ready[c.rng.IntN(len(ready))], c.specs[u.spec]
 	l, ok := n.e.Lookup(s.Name)
 	if !ok {
 		return
@@ -160,15 +182,17 @@ func (c *crowd) request(u *user, cost int64) {
 	u.sentAt = sent
 	u.Send(worldEpoch+sent, cost)
 	decided := func(d Decision) {
-		switch {
+		switch away := sent < max(c.away[owner], c.cutUntil); {
 		case d.OK:
+			if d.Source == SourceShare {
+				u.shared[n.e] += cost
+			}
 			u.Admit(worldEpoch+c.now, cost)
-		case u.cutOff || c.excused(&s, owner, sent):
-			u.cutOff = u.cutOff || c.now < c.gone && c.now-sent >= int64(n.e.cfg.AskTimeout)
+		case away && d.Source == SourceShare && c.beyondShare(u, n.e, cost):
 			u.Excuse(cost)
 		default:
 			where := fmt.Sprintf("%v at %s, owner %s, source %v", time.Duration(c.now), n.name, owner, d.Source)
-			u.Refuse(worldEpoch+c.now, cost, d.RetryAfter-c.behind(u), where)
+			u.Refuse(worldEpoch+c.now, cost, d.RetryAfter, where)
 		}
 	}
 	if d, w := l.Begin(u.key, cost); w == nil {
@@ -179,24 +203,26 @@ func (c *crowd) request(u *user, cost int64) {
 	n.settle()
 }
 
-// excused says that a refusal does not count, because the key's owner was away or a share was missing.
-func (c *crowd) excused(s *Spec, owner string, sent int64) bool {
-	// A fast limit lacks the share of any node that is away, until it has refilled.
-	if n := len(c.outages); s.Rate.Per == time.Second && n > 0 && sent < c.outages[n-1][1]+2*sec {
-		return true
-	}
-	return sent < c.away[owner] || sent < c.gone
+// beyondShare says that a request is not the first that a node decides by fallback, and exceeds the node's share.
+func (c *crowd) beyondShare(u *user, e *Engine, cost int64) bool {
+	used, k := u.shared[e], float64(e.sharers(e.now()))
+	return used > 0 && float64(used+cost) > u.Room(worldEpoch+c.now)/k
 }
 
-// behind is for how long nodes were away in a user's life. In that time the key may not have refilled.
-func (c *crowd) behind(u *user) (d time.Duration) {
-	for _, o := range c.outages {
-		d += time.Duration(max(0, o[1]-max(o[0], u.cameAt)))
+// lose kills a node. Its keys must have an owner again within a second.
+func (c *crowd) lose(x *simNode, hostDown bool) {
+	x.kill()
+	x.hostDown, c.away[x.name] = hostDown, c.now+sec
+	c.detect()
+}
+
+// replace starts a new node in the place of a dead one.
+func (c *crowd) replace(x *simNode) {
+	for _, o := range c.nodes {
+		delete(o.view, x.id)
 	}
-	if c.specs[u.spec].Plans != nil {
-		d *= 3 // the plan of that time may have refilled faster
-	}
-	return d
+	x.name += "x"
+	c.revive(x)
 }
 
 // happen begins one event, and returns how long it lasts.
@@ -209,7 +235,6 @@ func (c *crowd) happen(kind rune, nodes int) int64 {
 		for range 6 {
 			x, d := alive[c.rng.IntN(len(alive))], 100*ms+c.uniform(800*ms)
 			x.paused, c.away[x.name] = true, c.now+d+tick // in a world a process goes on with its next tick
-			c.outages = append(c.outages, [2]int64{c.now, c.now + d})
 			c.sleep(d)
 			x.paused = false
 			c.sleep(c.uniform(sec))
@@ -235,24 +260,23 @@ func (c *crowd) happen(kind rune, nodes int) int64 {
 		c.strike(kind, nodes)
 		return int64(nodes) * 4 * sec
 	case faultRestart:
-		c.sleep(3 * sec)
-		x.kill()
-		c.away[x.name] = c.now + 3*sec // until it is ready
+		c.lose(x, false)
 		c.after(sec, func() { c.revive(x) })
-		c.outages = append(c.outages, [2]int64{c.now, c.now + 2*sec})
-		return 3 * sec
-	case faultCrash:
+	case faultCrash, faultHost:
 		if len(alive) > 2 {
-			x.kill()
-			c.detect()
-			c.gone = c.now + 7*sec + c.grace
-			c.outages = append(c.outages, [2]int64{c.now, c.gone})
-			return c.gone - c.now
+			c.lose(x, kind == faultHost)
 		}
-	case faultPartition:
+	case eventReplace, eventDeploy:
+		for some := range slices.Chunk(alive, max(1, len(alive)/4)) {
+			for _, x := range some {
+				c.lose(x, kind == eventDeploy)
+				c.after(sec+c.uniform(sec), func() { c.replace(x) })
+			}
+			c.sleep(5 * sec)
+		}
+	case faultPartition, faultOneWay, faultBridge, faultJoinCut:
 		c.strike(kind, nodes)
-		c.gone = c.now + 9*sec
-		c.outages = append(c.outages, [2]int64{c.now, c.gone})
+		c.cutUntil = c.now + 9*sec
 		return 9 * sec
 	default:
 		c.strike(kind, nodes)
@@ -281,28 +305,47 @@ func (c *crowd) change() {
 // TestNobodyInnocentIsRefused holds both promises for a crowd of users, under each kind of event and under mixes.
 func TestNobodyInnocentIsRefused(t *testing.T) {
 	const planned = "jlRJdx"
-	for _, events := range []string{"", "j", "l", "R", "J", "d", "x", "S", "r", "c", "p", planned, planned + "Srcp"} {
+	rows := append(strings.Split(planned+"SrchNpabk", ""), "", planned, planned+"SrcNpab")
+	for _, events := range rows {
 		t.Run(events, func(t *testing.T) {
 			t.Parallel()
 			for i := range uint64(*schedules) {
-				c := playCrowd(t, *firstSeed+i, events, 0)
-				say := t.Logf
-				if c.Refused > 0 || c.LongWaits > 0 || c.Served < 100 ||
-					strings.Trim(events, planned) == "" && (c.Excess > 1e-6 || c.Utilization() < 0.95) {
-					say = t.Errorf
-				}
-				say("seed %d: %v", *firstSeed+i, &c.Judge)
+				playCrowd(t, *firstSeed+i, events, 0).judge(*firstSeed+i, strings.Trim(events, planned) == "")
 			}
 		})
 	}
+	t.Run("two nodes", func(t *testing.T) {
+		for i := range uint64(*schedules) {
+			playCrowdOf(t, 2, *firstSeed+i, "rNpS", 0).judge(*firstSeed+i, false)
+		}
+	})
+	t.Run("twenty nodes", func(t *testing.T) {
+		for i := range uint64(max(1, *schedules/2)) {
+			playCrowdOf(t, 20, *firstSeed+i, "ND", 0).judge(*firstSeed+i, false)
+		}
+	})
+}
+
+// judge gives the verdict. exact: there was no fault, so nothing may pass beyond the limit.
+func (c *crowd) judge(seed uint64, exact bool) {
+	say := c.t.Logf
+	if c.Refused > 0 || c.LongWaits > 0 || c.Served < 100 || exact && (c.Excess > 1e-6 || c.Utilization() < 0.95) {
+		say = c.t.Errorf
+	}
+	say("seed %d: %v", seed, &c.Judge)
 }
 
 // TestTheTestsOfInnocenceBite: without any one of these rules, the schedules find innocent users who are refused.
 func TestTheTestsOfInnocenceBite(t *testing.T) {
-	for name, off := range map[string]rules{"recall": ruleRecall, "whole limit": ruleWhole, "learning": ruleLearn} {
-		t.Run(name, func(t *testing.T) {
+	for _, c := range []struct {
+		name, events string
+		off          rules
+	}{
+		{"recall", "R", ruleRecall}, {"learning", "R", ruleLearn}, {"share", "c", ruleShare}, {"old debt", "p", ruleRefilled},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			for seed := range uint64(30) {
-				if playCrowd(t, seed, "R", off).Refused > 0 && playCrowd(t, seed, "R", 0).Refused == 0 {
+				if playCrowd(t, seed, c.events, c.off).Refused > 0 && playCrowd(t, seed, c.events, 0).Refused == 0 {
 					return
 				}
 			}

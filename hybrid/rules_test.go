@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -28,54 +27,23 @@ func ruled() []schedule {
 // ruledKinds are fewer than kinds, since there are many rules.
 func ruledKinds() []string {
 	if testing.Short() {
-		return []string{"pascrjlR"}
+		return []string{allFaults}
 	}
-	return []string{"pa", "scr", "jlR", "pascrjlR"}
+	return []string{"pab", "schr", "jlR", allFaults}
 }
 
-// TestNoRuleLetsMoreThrough is TestNothingAboveTheLimit for every other algorithm: with fallback wait no fault lets more through than the
-// rule itself would, all nodes together: in windows per window.
+// TestNoRuleLetsMoreThrough is TestNothingAboveTheLimit for every other algorithm: in windows per window.
 func TestNoRuleLetsMoreThrough(t *testing.T) {
 	for _, mode := range []Mode{Hybrid, Strict} {
-		for _, base := range ruled() {
-			t.Run(fmt.Sprintf("%v/%s/%d", mode, base.rule.Algorithm, len(base.rule.Rates)), func(t *testing.T) {
+		for _, s := range ruled() {
+			t.Run(fmt.Sprintf("%v/%s/%d", mode, s.rule.Algorithm, len(s.rule.Rates)), func(t *testing.T) {
 				t.Parallel()
 				for i, faults := range ruledKinds() {
-					for _, flash := range []bool{false, true} {
-						s := base
-						if s.mode, s.fallback, s.faults, s.flash, s.loss = mode, FallbackWait, faults, flash, 0.05; flash != (i%2 == 0) && *schedules < 10 {
-							continue
-						}
-						worlds(t, s, func(w *world, s schedule) {
-							if x := w.worst(); x > 1e-6 {
-								t.Errorf("%v: excess %.2f tokens", s, x)
-							}
-						})
-					}
-				}
-			})
-		}
-	}
-}
-
-// TestExcessOfRulesWithShare: at most one capacity once per event, and nothing by what is planned.
-func TestExcessOfRulesWithShare(t *testing.T) {
-	for _, mode := range []Mode{Hybrid, Strict} {
-		for _, base := range ruled() {
-			t.Run(fmt.Sprintf("%v/%s/%d", mode, base.rule.Algorithm, len(base.rule.Rates)), func(t *testing.T) {
-				t.Parallel()
-				for _, faults := range ruledKinds() {
-					s := base
-					s.mode, s.fallback, s.faults, s.flash, s.loss = mode, FallbackShare, faults, true, 0.05
-					most := float64(s.burst)
-					if strings.Trim(faults, "jlR") == "" {
-						most = 1e-6
-					}
-					worlds(t, s, func(w *world, s schedule) {
-						if x := w.worst(); x > most {
-							t.Errorf("%v: excess %.2f tokens, at most %.2f are promised", s, x, most)
-						}
-					})
+					s.mode, s.faults, s.loss = mode, faults, 0.05
+					s.fallback, s.flash = FallbackWait, i%2 == 0
+					worlds(t, s, keptTheLimit)
+					s.fallback, s.flash = FallbackShare, true
+					worlds(t, s, keptTheLimit)
 				}
 			})
 		}

@@ -29,6 +29,7 @@ type world struct {
 	spec   Spec
 	keys   []string
 	meter  map[string]*meter
+	books  map[string]*books
 	grace  int64
 	seeds  int   // the first nodes are the seeds of all
 	word   int64 // the longest time in which nodes hear of a join or leave; 0: as slowly as by gossip
@@ -153,11 +154,12 @@ func newWorld(t testing.TB, seed uint64, nodes, spare int, spec Spec, keys int) 
 		t.Skip("a world is one goroutine: there is nothing to race, and the detector makes it slow")
 	}
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec, meter: map[string]*meter{},
-		grace: 20 * sec, byKey: map[string]int{}}
+		grace: 20 * sec, byKey: map[string]int{}, books: map[string]*books{}}
 	for i := range keys {
 		k := fmt.Sprintf("key-%d", i)
 		w.keys = append(w.keys, k)
 		w.meter[k] = &meter{perNs: float64(spec.Rate.Count) / float64(spec.Rate.Per), burst: float64(spec.Burst)}
+		w.books[k] = &books{owned: *w.meter[k], histories: map[uint64]bool{}, shares: map[*Engine]*shareBook{}}
 		if spec.Rule != nil {
 			alg, err := bucket.Compile(*spec.Rule)
 			if err != nil {
@@ -165,6 +167,7 @@ func newWorld(t testing.TB, seed uint64, nodes, spare int, spec Spec, keys int) 
 			}
 			w.meter[k].rule = alg.New()
 			w.meter[k].rule.Advance(worldEpoch, 1, 0)
+			w.books[k].owned.rule = bucket.Clone(w.meter[k].rule)
 		}
 	}
 	for i := range nodes + spare {
@@ -354,6 +357,7 @@ func (w *world) tickLoop(n *simNode) {
 		next := 25 * ms
 		if n.alive && !n.paused {
 			next = int64(n.e.tickLease(0))
+			n.noteHistories()
 			n.settle()
 		}
 		w.after(next, beat)
@@ -380,6 +384,14 @@ func (n *simNode) settle() {
 	n.pending = keep
 	select {
 	case <-n.e.kick:
+		if e := n.e; n.polling { // a kick ends the sleep
+			n.w.after(0, func() {
+				if n.e == e && n.alive && !n.paused {
+					e.Poll(n.clock())
+					n.settle()
+				}
+			})
+		}
 		n.poll(0)
 	default:
 	}
@@ -434,6 +446,9 @@ func (n *simNode) done(key string, cost int64, d Decision) {
 	n.w.sources[d.Source]++
 	if d.OK {
 		n.w.meter[key].admit(n.w.now, cost)
+		if b := n.w.books[key]; b != nil {
+			b.admit(n, key, cost, d)
+		}
 		n.w.byKey[key]++
 	}
 	if n.w.onDecision != nil {
