@@ -293,11 +293,7 @@ func (e *Engine) copyLedgers(p *partition, now int64) []copyOf {
 			continue
 		}
 		c.saved = x.saved
-		for _, y := range x.entries {
-			if y.out() > 0 || !y.void && now-y.seen < e.ttl { // the answer to its last report may be on its way
-				c.entries = append(c.entries, y.handed())
-			}
-		}
+		c.entries = x.handedEntries(now, e.ttl) // the answer to a lender's last report may be on its way
 		copies = append(copies, c)
 	}
 	sortCopies(copies)
@@ -317,8 +313,17 @@ func (e *Engine) copyOf(p *partition, x *ledger, now int64) copyOf {
 	return c
 }
 
-func (x *entry) handed() handedEntry {
-	return handedEntry{x.lender, x.inc, generation{x.gen, x.g, x.c, x.r, x.u}}
+// handedEntries returns the entries that the next owner needs to settle with lenders, and those with a report that is
+// younger than recent. Credit that was written off comes last, so that the receiver can tell it by copyOf.out.
+func (l *ledger) handedEntries(now, recent int64) (entries []handedEntry) {
+	for _, void := range []bool{false, true} {
+		for _, x := range l.entries {
+			if x.void == void && (x.unsettled(now) > 0 || !void && x.seen > now-recent) {
+				entries = append(entries, handedEntry{x.lender, x.inc, generation{x.gen, x.g, x.c, x.r, x.u}})
+			}
+		}
+	}
+	return entries
 }
 
 // bound keeps a balance within what a message may say.

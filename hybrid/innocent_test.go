@@ -31,6 +31,7 @@ type crowd struct {
 	users    []*user
 	away     map[string]int64 // by node: until then its keys may be without an owner
 	cutUntil int64            // the same for all keys
+	late     int64            // the time of all outages: an owner may hear of a request so late, and a log counts it from then
 	changing bool             // the first limit is about to change
 	ended    bool
 }
@@ -40,6 +41,7 @@ type user struct {
 	*judge.Key
 	spec      int               // in crowd.specs
 	shared    map[*Engine]int64 // tokens that a node has let in by fallback
+	late      int64             // crowd.late when the user came, less an outage that was on
 	key, plan string
 	sentAt    int64
 }
@@ -96,7 +98,7 @@ func playCrowdOf(t *testing.T, nodes int, seed uint64, events string, off rules)
 		room := u.Room(worldEpoch + c.now)
 		if s := c.rule(u).Spec(); s.Algorithm == "" || s.Algorithm == "token_bucket" {
 			rate := s.Rates[0]
-			room -= float64(c.Lag) * float64(rate.Count) / float64(rate.Per)
+			room -= float64(c.behind(u)+c.Lag) * float64(rate.Count) / float64(rate.Per)
 		}
 		if room >= 1 {
 			c.request(u, int64(room))
@@ -133,6 +135,7 @@ func (c *crowd) rule(u *user) *bucket.Algorithm {
 
 func (c *crowd) newUser(spec int) *user {
 	u := &user{spec: spec, key: fmt.Sprint("user-", len(c.users)), shared: map[*Engine]int64{}}
+	u.late = max(0, c.late-9*sec)
 	u.Key = c.Key(c.specs[spec].Name+"/"+u.key, c.rule(u))
 	c.users = append(c.users, u)
 	return u
@@ -192,7 +195,7 @@ func (c *crowd) request(u *user, cost int64) {
 			u.Excuse(cost)
 		default:
 			where := fmt.Sprintf("%v at %s, owner %s, source %v", time.Duration(c.now), n.name, owner, d.Source)
-			u.Refuse(worldEpoch+c.now, cost, d.RetryAfter, where)
+			u.Refuse(worldEpoch+c.now, cost, d.RetryAfter-c.behind(u), where)
 		}
 	}
 	if d, w := l.Begin(u.key, cost); w == nil {
@@ -203,16 +206,29 @@ func (c *crowd) request(u *user, cost int64) {
 	n.settle()
 }
 
+// behind is by how much the refill of a slow limit may lag, because nodes were away in the user's life.
+func (c *crowd) behind(u *user) time.Duration {
+	s, d := c.specs[u.spec], time.Duration(c.late-u.late)
+	switch {
+	case s.Rate.Per == time.Second:
+		return 0
+	case s.Plans != nil:
+		return 3 * d // the plan of that time may have refilled faster
+	}
+	return d
+}
+
 // beyondShare says that a request is not the first that a node decides by fallback, and exceeds the node's share.
 func (c *crowd) beyondShare(u *user, e *Engine, cost int64) bool {
 	used, k := u.shared[e], float64(e.sharers(e.now()))
 	return used > 0 && float64(used+cost) > u.Room(worldEpoch+c.now)/k
 }
 
-// lose kills a node. Its keys must have an owner again within a second.
+// lose kills a node. All keys must have an owner again within a second.
 func (c *crowd) lose(x *simNode, hostDown bool) {
 	x.kill()
-	x.hostDown, c.away[x.name] = hostDown, c.now+sec
+	x.hostDown, c.cutUntil = hostDown, c.now+sec
+	c.late += sec
 	c.detect()
 }
 
@@ -235,6 +251,9 @@ func (c *crowd) happen(kind rune, nodes int) int64 {
 		for range 6 {
 			x, d := alive[c.rng.IntN(len(alive))], 100*ms+c.uniform(800*ms)
 			x.paused, c.away[x.name] = true, c.now+d+tick // in a world a process goes on with its next tick
+			if c.late += d; len(alive) == 2 {             // it may be the only voter
+				c.cutUntil = c.away[x.name]
+			}
 			c.sleep(d)
 			x.paused = false
 			c.sleep(c.uniform(sec))
@@ -277,6 +296,7 @@ func (c *crowd) happen(kind rune, nodes int) int64 {
 	case faultPartition, faultOneWay, faultBridge, faultJoinCut:
 		c.strike(kind, nodes)
 		c.cutUntil = c.now + 9*sec
+		c.late += 9 * sec
 		return 9 * sec
 	default:
 		c.strike(kind, nodes)

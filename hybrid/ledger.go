@@ -49,6 +49,7 @@ type entry struct {
 	lender      string
 	inc, gen    uint64
 	g, c, r, u  int64
+	arrived     int64      // of g, what the lender has confirmed
 	was         generation // what its lender held of the owner before, in case that hands it over yet
 	void        bool       // written off: any later report of this generation is unknown
 	until       int64      // the credit's lease, own clock
@@ -70,6 +71,17 @@ func (x *entry) out() int64 {
 	}
 	return max(0, x.g-x.c-x.r)
 }
+
+// unsettled is what the lender may not have got or not have spent of its grants. It may tell that to the next owner.
+func (x *entry) unsettled(now int64) int64 {
+	if x.out() == 0 && now-x.seen > settleWithin {
+		return 0
+	}
+	return max(0, x.g-min(x.c+x.r, x.arrived))
+}
+
+// settleWithin is how long a lender that was out of reach can still say that it did not spend its credit.
+const settleWithin = int64(30 * time.Second)
 
 // outstanding is the credit that is out now, in tokens.
 func (l *ledger) outstanding() float64 {
@@ -180,10 +192,7 @@ func (e *Engine) settleReport(l *ledger, from string, inc uint64, m *report, now
 		// The credit of the generation before counts as consumed, unless the report says what was left of it.
 		if old := *x; e.off&ruleGeneration == 0 {
 			*x = entry{lender: from, inc: inc, gen: m.gen, was: m.was, seen: old.seen, demand: old.demand}
-			left, back := old.carry(x)
-			if old.void {
-				left, back = 0, l.unspent(left+int64(back), now-old.until)
-			}
+			left, back := l.carry(&old, x, now)
 			if x.g = left; back > 0 {
 				l.give(back)
 			}
@@ -198,7 +207,7 @@ func (e *Engine) settleReport(l *ledger, from string, inc uint64, m *report, now
 		return nil
 	}
 	used := max(0, m.c-x.c)
-	x.c, x.used = max(x.c, m.c), used
+	x.c, x.used, x.arrived = max(x.c, m.c), used, max(x.arrived, m.g)
 	if l.isPermits() { // an entry that was dropped and came back: what the lender may use is held
 		x.g = max(x.g, m.g)
 	}
@@ -245,7 +254,7 @@ func (l *ledger) clamp(now int64) {
 // carry closes a generation, and returns what is left of its grants for next, the lender's present generation.
 // back is what was returned and refunded, and not known yet. A debt that was charged is added to left, because
 // next reports it again.
-func (x *entry) carry(next *entry) (left int64, back float64) {
+func (l *ledger) carry(x, next *entry, now int64) (left int64, back float64) {
 	was := next.was
 	if was.number == 0 || !sameEngine(x.inc, next.inc) || x.gen < was.number || x.gen >= next.gen {
 		return 0, 0
@@ -253,7 +262,11 @@ func (x *entry) carry(next *entry) (left int64, back float64) {
 	if x.gen > was.number { // the lender never got an answer in this generation
 		was = generation{}
 	}
-	return max(0, x.g-was.c-max(x.r, was.r)), float64(max(0, was.r-x.r) + max(0, was.u-x.u))
+	left, back = max(0, x.g-was.c-max(x.r, was.r)), float64(max(0, was.r-x.r)+max(0, was.u-x.u))
+	if x.void {
+		return 0, l.unspent(left+int64(back), now-x.until)
+	}
+	return left, back
 }
 
 // unspent returns how much goes back to the pool of credit that was written off some time ago and was not spent.
@@ -263,7 +276,7 @@ func (l *ledger) unspent(credit, ago int64) float64 {
 	s := &l.limit.spec
 	fast := func(r bucket.Rate) bool { return r.Per < slow }
 	switch {
-	case s.Fallback == FallbackWait || s.permits() || s.fill(l.burst()) < slow || ago > int64(slow/20):
+	case s.Fallback == FallbackWait || s.permits() || s.fill(l.burst()) < slow || ago > settleWithin:
 		return 0
 	case l.m == nil:
 		return max(0, float64(credit)-float64(ago)*l.limit.perNs)

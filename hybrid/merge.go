@@ -125,17 +125,16 @@ func (e *Engine) inherit(x *ledger, c *copyOf, now int64) {
 func (e *Engine) inheritEntry(x *ledger, h *handedEntry, now int64) {
 	y := &entry{lender: h.lender, inc: h.inc, gen: h.number, g: h.g, c: h.c, r: h.r, u: h.u,
 		until: now + e.creditTTL(), seen: now}
-	out := float64(y.out())
-	if out > x.held {
-		return
+	y.void = float64(y.out()) > x.held // it is not among the credit that is out, so it was written off
+	if x.held -= float64(y.out()); y.void {
+		y.until = now
 	}
-	x.held -= out
 	have := x.find(h.lender)
 	if have == nil {
 		x.entries = append(x.entries, y)
 		return
 	}
-	left, back := y.carry(have)
+	left, back := x.carry(y, have, now)
 	news := left > 0 && !have.void
 	if news {
 		have.g += left

@@ -147,9 +147,9 @@ func (e *Engine) sendStandby(p *partition, heir *peer, now int64) {
 			c.state = bucket.Coarse(x.m, room/18).State(nil)
 		}
 		size := 72 + len(c.limit) + len(c.plan) + len(c.key) + len(c.state)
-		for _, y := range x.entries { // so that the next owner can take back credit that was not spent
-			if more := 58 + len(y.lender); y.out() > 0 && size+more < e.cfg.MaxMessage-120 {
-				c.entries, size = append(c.entries, y.handed()), size+more
+		for _, y := range x.handedEntries(now, 0) {
+			if more := 58 + len(y.lender); size+more < e.cfg.MaxMessage-120 {
+				c.entries, size = append(c.entries, y), size+more
 			}
 		}
 		if heir.standbyRoom < size+16 {
@@ -396,7 +396,7 @@ func (e *Engine) age(c *copyOf, at, now int64) {
 	}
 	l, c.busy = l.copied(c), c.busy+max(0, now-at)
 	if now-at > 4*e.ttl {
-		c.out, c.entries = 0, nil
+		c.out = 0
 	}
 	c.entries = slices.DeleteFunc(slices.Clone(c.entries), func(y handedEntry) bool {
 		p := e.byName[y.lender]

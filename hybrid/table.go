@@ -162,7 +162,8 @@ func (e *Engine) changeFrom(old *lease.Table, now int64) change {
 		for _, m := range old.Members {
 			if p := e.peer(m.Name); !has(t, m.Peer) {
 				lapsed := slices.Contains(t.Lapsed, m.Name)
-				if p.member, c.crashed[m.Name] = 0, lapsed || !m.Leaving; !lapsed && (c.stayed || c.founded) {
+				p.member, c.crashed[m.Name] = 0, lapsed || !m.Leaving
+				if !lapsed && !m.Leaving && (c.stayed || c.founded) {
 					p.ended = m.Process
 				}
 			}

@@ -47,10 +47,15 @@ func (e *Engine) takeOver(gained []int, c change, now int64) {
 func (e *Engine) outdate(p *partition, founded bool, now int64) {
 	p.waiting, p.heirInc = true, 0
 	for _, x := range p.ledgers {
-		if x.refill(now); !founded || x.isPermits() {
-			x.entries, x.held = nil, 0
-			x.recount()
+		if x.refill(now); founded && !x.isPermits() {
+			continue
 		}
+		var unsettled int64
+		for _, y := range x.entries {
+			unsettled += y.unsettled(now)
+		}
+		x.entries, x.held = nil, 0
+		x.give(float64(unsettled))
 	}
 	for _, a := range e.active {
 		if a.part == p.id {

@@ -27,7 +27,7 @@ type Lost struct {
 type peer struct {
 	name     string
 	member   uint64 // its process in the member table; 0: none
-	ended    uint64 // a process that left the table dead or in good order; gossip may still show it
+	ended    uint64 // a process that was removed from the table as dead; gossip may still show it
 	present  bool   // a member, or a living process that may become one
 	unleased bool   // it has said that it has no lease
 
@@ -95,7 +95,7 @@ func (e *Engine) SetView(now int64, v View) {
 	e.withMember(func(m *lease.Member, now int64) { m.SetView(now, lv) })
 }
 
-// markPresent notes who is there. A node that was removed only for silence stays present while gossip shows it,
+// markPresent notes who is there. A node that is out of the table but not dead stays present while gossip shows it,
 // because it may still hold permits.
 func (e *Engine) markPresent(now int64) {
 	gone := false
