@@ -226,6 +226,9 @@ func (e *Engine) settleReport(l *ledger, from string, inc uint64, m *report, now
 		x.g += over
 		l.charge(float64(over), m.debt, now)
 		e.stats.debt.Add(uint64(over))
+		if m.debt.age > e.tick { // the use of a whole outage says nothing of the demand now
+			used, x.used = 0, 0
+		}
 	}
 	l.recount()
 	l.clamp(now)

@@ -90,8 +90,8 @@ func (e *Engine) merge(p *partition, x *ledger, c *copyOf, kin kinship, now int6
 	}
 	if c.bal-unknown < mine.bal {
 		x.load(c, now)
-		if x.m != nil && unknown > 0 {
-			unknown = max(0, unknown-mine.out) // a meter counts credit that is out by itself
+		if x.m != nil && kin == olderHistory {
+			unknown -= mine.out // a meter counts credit that is out by itself
 		}
 		x.spend(unknown)
 	}
