@@ -126,7 +126,7 @@ func (m *Member) review() review {
 		c := m.contact(e.Peer)
 		acked := c.id == e.id && c.last.cluster == st.Cluster && c.last.acked == st.Version
 		r.adopted, r.calm = r.adopted && acked, r.calm && acked && !c.last.moving
-		if !m.punctual(c) && m.now > o.elected {
+		if !m.punctual(c) && m.due(o.elected, m.beat) {
 			m.probe(e.Peer)
 		}
 		switch {

@@ -49,5 +49,9 @@
 // A member without a lease begins anew: at once if half of the voters are gone, else after the time of grace.
 // It forgets its log, so it is another voter from then on.
 //
+// Two clusters can exist during a cut: after the time of grace, or when a cluster has shrunk and most hosts are on the
+// other side with new processes. [Config.Expect] keeps a minority from founding a cluster. It does not stop a cluster
+// that has shrunk to a minority step by step.
+//
 // A member that hears of an elder living cluster joins it as a newcomer. So two clusters become one.
 package lease

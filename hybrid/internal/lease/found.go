@@ -157,6 +157,7 @@ func (m *Member) survive() {
 	case m.since(max(m.alive, m.woke)) < m.ttl:
 	case lost || !m.admitted:
 		m.beginAnew()
+		m.alive -= m.ttl // so much of its patience is used up
 	case m.graceOver():
 		m.beginAnew()
 		m.waited = true

@@ -206,7 +206,7 @@ func (m *Member) Leave(now int64) {
 
 func (m *Member) advance(now int64) {
 	now += m.offset
-	if gap := now - m.now; gap > 2*m.tick {
+	if now-m.now > 2*m.tick {
 		m.woke = now
 	}
 	m.now = max(m.now, now)

@@ -26,7 +26,9 @@ type voter struct {
 
 	// The library draws its timeouts from crypto/rand, so the election timer is our own. It counts beats, and so it
 	// stands still while the machine does.
-	countdown, idle, campaigns int
+	countdown     int
+	idle, ballots int  // beats, and elections in which it stood, since it last heard a coordinator
+	yields        bool // it leaves this campaign to a rival
 
 	// vouched is the latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
 	vouched int64
@@ -89,7 +91,10 @@ func (m *Member) handle(rd raft.Ready) {
 	v := m.voter
 	v.term = max(v.term, rd.HardState.GetTerm())
 	if rd.SoftState != nil {
-		m.office = nil
+		if m.office = nil; rd.RaftState == raft.StateCandidate {
+			v.ballots++
+			m.resetElection()
+		}
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
 		check(v.log.ApplySnapshot(rd.Snapshot))
@@ -173,8 +178,8 @@ func (m *Member) post(msg *raftpb.Message) {
 		if msg.Context = encodeTime(m.since(v.vouched)); !msg.GetReject() {
 			m.resetElection()
 		}
-	case raftpb.MsgVote:
-		m.resetElection()
+	case raftpb.MsgPreVoteResp: // two who campaign in the same moment would split the votes
+		v.yields = v.yields || !msg.GetReject() && msg.GetTo() < m.self.id
 	}
 	to, ok := v.caller, v.caller.id == msg.GetTo()
 	if !ok && v.agreed != nil {
@@ -201,11 +206,15 @@ func (m *Member) step(from Entry, body []byte) bool {
 		v := m.voter
 		v.caller = from
 		switch msg.GetType() {
+		case raftpb.MsgPreVoteResp:
+			if v.yields && !msg.GetReject() {
+				return
+			}
 		case raftpb.MsgVoteResp:
 			v.vouched = max(v.vouched, m.now-decodeTime(msg.GetContext()))
 		case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap:
 			if msg.GetTerm() >= v.term {
-				v.idle, v.campaigns = 0, 0
+				v.idle, v.ballots = 0, 0
 				m.resetElection()
 			}
 			if msg.GetTerm() > m.term {
@@ -217,9 +226,9 @@ func (m *Member) step(from Entry, body []byte) bool {
 	return m.known != known || !confirmed
 }
 
-// resetElection winds up the timer. Failed campaigns make it longer, so that a slow network can finish one.
+// resetElection winds up the timer. Failed elections make it longer, so that a slow network can finish one.
 func (m *Member) resetElection() {
-	m.voter.countdown = electionBeats + 1 + m.rng.IntN(electionBeats*min(max(m.voter.campaigns, 1), 3))
+	m.voter.countdown = electionBeats + 1 + m.rng.IntN(4*min(max(m.voter.ballots-1, 1), 5))
 }
 
 // hurryElection ends the wait for a coordinator that is dead.
@@ -232,7 +241,7 @@ func (m *Member) hurryElection() {
 func (m *Member) tickVoter() {
 	v, o := m.voter, m.office
 	switch {
-	case o != nil && v.agreed.onlyVoter(m.self):
+	case o != nil && o.confirmed != 0 && v.agreed.onlyVoter(m.self):
 	case o != nil:
 		if m.due(o.asked, m.tick/2) {
 			m.drive(func() { m.confirm(); v.Tick() })
@@ -242,8 +251,8 @@ func (m *Member) tickVoter() {
 			_ = v.ForgetLeader()
 		}
 		if v.countdown--; v.countdown <= 0 && m.known.votes(m.self) {
-			v.campaigns++
-			m.resetElection()
+			// A campaign begins with a poll that disturbs nobody, so the first ones are repeated soon.
+			v.countdown, v.yields = 2+m.rng.IntN(3)+min(v.idle/10, 2*electionBeats), false
 			m.drive(func() { _ = v.Campaign() })
 		}
 	}
