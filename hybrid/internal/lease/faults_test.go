@@ -3,6 +3,7 @@ package lease
 import (
 	"flag"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -10,7 +11,16 @@ import (
 
 var seeds = flag.Uint64("lease.seeds", 2, "schedules of each kind; with -v the tests print the gaps")
 
+// skipIfLight skips a costly test in short runs. The race detector finds nothing in one goroutine.
+func skipIfLight(t *testing.T) {
+	info, ok := debug.ReadBuildInfo()
+	if testing.Short() || ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("too costly for -short and -race")
+	}
+}
+
 func eachSeed(t *testing.T, test func(t *testing.T, seed uint64)) {
+	skipIfLight(t)
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, seed) })
 	}
@@ -76,9 +86,6 @@ func TestFaultsLeaveOneDeciderAndShortGaps(t *testing.T) {
 	for _, f := range faults {
 		for _, k := range f.sizes {
 			t.Run(fmt.Sprintf("%s/K=%d", f.name, k), func(t *testing.T) {
-				if k > 5 && testing.Short() {
-					t.Skip("a large cluster")
-				}
 				var gaps []time.Duration
 				eachSeed(t, func(t *testing.T, seed uint64) {
 					w := newWorld(t, seed, setup{nodes: k, loss: 0.02}).settle()

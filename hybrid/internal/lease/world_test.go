@@ -42,7 +42,7 @@ type setup struct {
 	nodes, expect        int
 	loss                 float64 // as many packets again come twice, and as many up to 0.4 s late
 	tick, grace, latency time.Duration
-	off                  rule
+	lockstep             bool // all processes beat in the same moments
 }
 
 // world runs Members in virtual time, with a network, gossip, and a judge who looks after every call.
@@ -59,6 +59,9 @@ type world struct {
 	cuts   []*func(from, to *process) bool
 	tap    func(from, to *process, msg []byte)
 	trace  uint32 // a checksum of all messages
+
+	off      rule
+	tolerant bool // messages are forged: only a panic or an unsound table is a failure
 
 	covered      [parts]time.Duration // when somebody last decided
 	gap          time.Duration        // the longest time without a decider
@@ -158,7 +161,11 @@ func (w *world) start(name string) *process {
 	var beat func(int64)
 	beat = func(now int64) {
 		p.Tick(now)
-		w.later(p.Beat()*95/100+w.upTo(p.Beat()/10), p, beat)
+		next := p.Beat()*95/100 + w.upTo(p.Beat()/10)
+		if w.lockstep {
+			next = p.Beat() - w.now%p.Beat()
+		}
+		w.later(next, p, beat)
 	}
 	w.later(w.upTo(p.Beat()), p, beat)
 	return p
@@ -257,12 +264,12 @@ func (w *world) owners(members []Entry) (owner [parts]Peer) {
 
 // engine adopts tables and stops a process that has left.
 func (w *world) engine(p *process) {
-	if p.panics > 0 {
+	if p.panics > 0 && !w.tolerant {
 		w.t.Fatalf("the library panicked in %v\n%v", p.Peer, w)
 	}
 	for p.Status().Table != p.table {
 		t := p.Status().Table
-		if old := p.table; !sound(t.Members) || old != nil && old.Cluster == t.Cluster &&
+		if old := p.table; !sound(t.Members) || !w.tolerant && old != nil && old.Cluster == t.Cluster &&
 			(t.Version <= old.Version || t.Version == old.Version+1 && !slices.Equal(t.Before, old.Members)) {
 			w.t.Fatalf("%v got %+v after %+v", p.Peer, t, old)
 		}
@@ -276,7 +283,7 @@ func (w *world) engine(p *process) {
 	}
 	if p.Status().Left {
 		w.kill(p)
-	} else if p.table != nil {
+	} else if p.table != nil && !w.tolerant {
 		w.judge(p)
 	}
 }
@@ -289,7 +296,8 @@ func (w *world) released(p *process, part int) bool {
 		return true
 	}
 	q := w.all[former.Process-1]
-	return q.table != nil && q.table.Cluster == p.table.Cluster && q.table.Version >= p.table.Version && !w.blocked(q, p)
+	t := q.table
+	return t != nil && t.Cluster == p.table.Cluster && t.Version >= p.table.Version && !w.blocked(q, p)
 }
 
 // judge notes until when p decides. A paused process counts as a second decider: it may wake at any moment.

@@ -1,0 +1,234 @@
+package lease
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func (w *world) version() uint64 { return w.coordinator().table.Version }
+
+func (w *world) countLeased() (n int) {
+	for _, p := range w.live {
+		if w.leased(p) {
+			n++
+		}
+	}
+	return n
+}
+
+func TestFirstTableHoldsAllWithinTwoSeconds(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		for _, k := range []int{1, 2, 3, 10} {
+			w := newWorld(t, seed, setup{nodes: k})
+			if k == 2 {
+				w.killHost(w.start("")) // one of three
+			}
+			if w.run(1480 * ms); w.countLeased() > 0 {
+				t.Fatalf("founded without patience\n%v", w)
+			}
+			w.await("a cluster", 520*ms, w.whole)
+			if w.version() != 1 || w.coordinator() != w.live[0] {
+				t.Errorf("want one table, by the eldest\n%v", w)
+			}
+		}
+	})
+}
+
+func TestGraceAndExpectInALongCut(t *testing.T) {
+	for name, c := range map[string]struct {
+		setup
+		leased int
+	}{
+		"after grace both sides go on": {setup{nodes: 5, grace: 2 * sec}, 5},
+		"grace for ever":               {setup{nodes: 5, grace: -1}, 3},
+		"expect":                       {setup{nodes: 5, grace: 2 * sec, expect: 5}, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, func(t *testing.T, seed uint64) {
+				w := newWorld(t, seed, c.setup).settle()
+				elder := w.any().table.Cluster
+				w.isolate(5*sec, w.coordinator(), w.other())
+				if w.run(3 * sec); w.apart > 0 {
+					t.Error("a second cluster came before grace and patience were over")
+				}
+				if w.run(2*sec - ms); w.countLeased() != c.leased {
+					t.Errorf("want %d leases\n%v", c.leased, w)
+				}
+				if w.await("the merge", sec, w.whole); w.any().table.Cluster != elder {
+					t.Error("the younger cluster has won")
+				}
+			})
+		})
+	}
+}
+
+func TestLastOneGoesOnInSpiteOfExpect(t *testing.T) {
+	w := newWorld(t, 1, setup{nodes: 3, expect: 3}).settle()
+	w.kill(w.coordinator(), w.other())
+	w.await("a cluster of one", sec, w.whole)
+}
+
+func TestMemberWithoutAnswersStaysOutAndLearnsTables(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, setup{nodes: 4, grace: 2 * sec}).settle()
+		lead, p, v := w.coordinator(), w.other(), w.version()
+		w.cut(6*sec, func(from, to *process) bool { return from == lead && to == p })
+		w.run(6*sec - ms)
+		if w.version() != v+1 || !slices.Equal(p.table.Lapsed, []string{p.Name}) || !p.Status().Calm || w.gap > 650*ms {
+			t.Errorf("want one table without %s, known to all; gap %v\n%v", p.Name, w.gap, w)
+		}
+		w.await("the return", 300*ms, w.whole)
+	})
+}
+
+func TestPausedProcessIsBackSoon(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		for _, pick := range []func(*world) *process{(*world).other, (*world).coordinator} {
+			for _, d := range []time.Duration{500 * ms, 2 * sec} {
+				w := newWorld(t, seed, setup{nodes: 2 + int(seed%3)}).settle()
+				w.pause(pick(w), d)
+				w.run(d)
+				w.await("the return", 150*ms, w.whole)
+			}
+		}
+	})
+}
+
+func TestStallOfAllRemovesNobody(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, setup{nodes: 2 + int(seed%4), grace: sec}).settle()
+		before := w.live[0].table
+		for _, d := range []time.Duration{150 * ms, 400 * ms, 600 * ms, 2 * sec} {
+			for _, p := range w.live {
+				w.pause(p, d+w.upTo(50*ms))
+			}
+			if w.run(d + 200*ms); !w.whole() || w.live[0].table != before {
+				t.Fatalf("after a stall of %v\n%v", d, w)
+			}
+		}
+	})
+}
+
+func TestNamesakeWaitsForTheOldProcess(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, setup{nodes: 3}).settle()
+		p := w.start(w.any().Name)
+		w.await("the new process has a lease", 2*sec, func() bool { return w.leased(p) })
+		if _, held := search(p.table.Before, p.Name); held || w.twice > 0 {
+			t.Errorf("two deciders %d times; before: %v", w.twice, p.table.Before)
+		}
+	})
+}
+
+func TestJoinsWaitForHandOffsAndRemovalsDoNot(t *testing.T) {
+	w := newWorld(t, 1, setup{nodes: 3}).settle()
+	w.coordinator().handOff = time.Hour
+	first := w.start("")
+	w.await("the first join", 300*ms, func() bool { return first.Status().Adopted })
+	second := w.start("")
+	if w.run(900 * ms); second.table != nil || first.Status().Calm {
+		t.Fatalf("the hand-off was not awaited\n%v", w)
+	}
+	w.await("the second join", 200*ms, func() bool { return w.leased(second) })
+	w.kill(first)
+	w.await("the removal", 250*ms, func() bool { return len(second.table.Members) == 4 })
+	if len(second.table.Lapsed) > 0 {
+		t.Errorf("a dead member counts as lapsed: %v", second.table.Lapsed)
+	}
+}
+
+func TestLeaverStaysUntilItHasHandedOver(t *testing.T) {
+	w := newWorld(t, 1, setup{nodes: 2}).settle()
+	p, q := w.coordinator(), w.other()
+	p.handOff = 2 * sec
+	w.leave(p)
+	if w.run(2*sec - ms); p.dead {
+		t.Fatal("left while moving")
+	}
+	w.await("the stayer is the only member and voter", 10*ms, func() bool { return p.dead && w.whole() })
+	if w.gap > 5*ms || len(q.table.Lapsed) > 0 || q.table.Cluster != p.table.Cluster {
+		t.Errorf("gap %v, table %+v", w.gap, q.table)
+	}
+}
+
+func TestAllLeaveAtOnce(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		for k := 1; k <= 5; k++ {
+			w := newWorld(t, seed, setup{nodes: k}).settle()
+			for _, p := range w.live {
+				w.later(w.upTo(10*ms), p, p.Leave)
+			}
+			w.await("all have left", 300*ms, func() bool { return len(w.live) == 0 })
+		}
+	})
+}
+
+func TestLeaveWithoutTableOrLease(t *testing.T) {
+	w := newWorld(t, 1, setup{nodes: 3}).settle()
+	p, q := w.other(), w.start("")
+	w.isolate(time.Hour, p)
+	w.leave(p)
+	w.leave(q)
+	w.await("both have left", 1100*ms, func() bool { return p.dead && q.dead })
+}
+
+func TestLongTicksDelayNeitherJoinsNorLeaves(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, setup{nodes: 2 + int(seed%3), tick: 10 * sec}).settle()
+		w.start("")
+		w.await("the join", 600*ms, w.whole)
+		w.run(500 * ms) // until gossip has told all: a lost message is repeated only with the ticks
+		p := w.coordinator()
+		w.leave(p)
+		w.await("the leave", 200*ms, func() bool { return p.dead && w.whole() })
+	})
+}
+
+func TestSlowNetworkKeepsItsLeases(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, setup{nodes: 5, latency: 60 * ms}).settle()
+		if w.run(2 * sec); w.gap > 0 {
+			t.Errorf("a gap of %v without a fault", w.gap)
+		}
+		w.kill(w.coordinator())
+		w.await("a new coordinator", 5*sec, w.whole)
+	})
+}
+
+func TestElectionEndsWhenAllBeatTogether(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		for _, k := range []int{3, 9} {
+			w := newWorld(t, seed, setup{nodes: k, lockstep: true, latency: 2 * ms}).settle()
+			w.kill(w.coordinator())
+			w.await("a new coordinator", 400*ms, w.whole)
+		}
+	})
+}
+
+func TestMoreMembersThanVoters(t *testing.T) {
+	skipIfLight(t)
+	w := newWorld(t, 1, setup{loss: 0.02})
+	for i := range maxVoters + 3 {
+		w.start("a-name-that-makes-the-table-large-" + string(rune('A'+i)))
+	}
+	w.settle().kill(w.coordinator())
+	if w.await("a new coordinator", 2*sec, w.whole); w.twice+w.apart > 0 || w.gap > sec {
+		t.Errorf("two deciders %d+%d times, gap %v", w.twice, w.apart, w.gap)
+	}
+}
+
+func TestLoneMemberAllocatesNothing(t *testing.T) {
+	w := newWorld(t, 1, setup{nodes: 1}).settle()
+	p := w.any()
+	now := w.clock(p)
+	allocs := testing.AllocsPerRun(100, func() {
+		now += p.beat
+		if p.Tick(now); p.Status().Until <= now {
+			t.Fatal("no lease")
+		}
+	})
+	if allocs > 0 {
+		t.Errorf("%v allocations in each beat", allocs)
+	}
+}

@@ -1,0 +1,154 @@
+package lease
+
+import (
+	"slices"
+	"testing"
+)
+
+// Each schedule finds two deciders when its rule is switched off, and none with the rule.
+var needs = []struct {
+	name  string
+	rule  rule
+	nodes int
+	do    func(w *world)
+}{
+	{"a new owner waits for the former one", ruleFormerOwner, 3, func(w *world) {
+		w.isolate(sec, w.other())
+		w.start("")
+	}},
+	{"one change at a time", ruleOneChange, 5, func(w *world) {
+		// The first change takes a partition from a member that does not hear of it. The second forgets that member.
+		others := w.others()
+		w.isolate(sec, others[0])
+		p := w.start("")
+		w.await("the join", sec, func() bool { return p.table != nil })
+		w.kill(others[1])
+	}},
+	{"leases need a confirmation", ruleConfirm, 5, func(w *world) { w.isolate(2*sec, w.coordinator(), w.other()) }},
+	{"a removal waits for the lease", ruleWaitForLease, 3, func(w *world) { w.isolate(sec, w.other()) }},
+	{"a new coordinator waits for old leases", ruleOldLeases, 5, func(w *world) {
+		w.isolate(sec, w.other())
+		w.kill(w.coordinator())
+	}},
+	{"a founder must have reached most hosts", ruleReached, 3, func(w *world) { w.isolate(3*sec, w.start("")) }},
+	{"the last one needs a lease", ruleLastLeased, 2, func(w *world) {
+		// The cluster moves on to members of whom the cut one has never heard.
+		first, cut := w.coordinator(), w.other()
+		w.cut(9*sec, func(p, q *process) bool { return p != q && (p == cut || q == cut) && !p.dead && !q.dead })
+		w.start("")
+		w.start("")
+		w.run(2 * sec)
+		w.kill(first)
+	}},
+	{"the last one waits for leases", ruleLastWaits, 2, func(w *world) {
+		// A newcomer gets a lease and partitions. The coordinator dies before the other member hears of that.
+		first, last := w.coordinator(), w.other()
+		w.cut(sec, func(p, q *process) bool { return p != q && (p == last || q == last) && !p.dead && !q.dead })
+		p := w.start("")
+		w.await("the join", sec, func() bool { return w.leased(p) })
+		w.kill(first)
+	}},
+}
+
+func TestEachRuleIsNeeded(t *testing.T) {
+	skipIfLight(t)
+	for _, need := range needs {
+		t.Run(need.name, func(t *testing.T) {
+			twoDecide := func(seed uint64, off rule) bool {
+				w := newWorld(t, seed, setup{nodes: need.nodes}).settle()
+				w.off = off
+				for _, p := range w.live {
+					p.off = off
+				}
+				need.do(w)
+				w.run(3 * sec)
+				return w.twice+w.apart > 0
+			}
+			found := false
+			for seed := range max(*seeds, 4) {
+				if twoDecide(seed, 0) {
+					t.Errorf("seed %d: two deciders in spite of the rule", seed)
+				}
+				found = found || twoDecide(seed, need.rule)
+			}
+			if !found {
+				t.Error("no schedule has two deciders without the rule")
+			}
+		})
+	}
+}
+
+// faultKinds is a range of the cases in storm.
+type faultKinds struct{ from, to int }
+
+var cutsAndPauses, crashesAndLeaves, allFaults = faultKinds{0, 6}, faultKinds{6, 10}, faultKinds{0, 10}
+
+// storm brings a fault every 0.75 s on average, and returns when all of them are over.
+func (w *world) storm(kinds faultKinds) {
+	for range 20 {
+		if w.run(w.upTo(1500 * ms)); len(w.live) == 0 {
+			continue
+		}
+		p, q, d := w.any(), w.any(), w.upTo(3*sec)
+		if w.rng.IntN(3) == 0 {
+			p = w.coordinator()
+		}
+		switch kind := kinds.from + w.rng.IntN(kinds.to-kinds.from); {
+		case kind == 0:
+			w.isolate(d, p, q)
+		case kind == 1:
+			w.cut(d, func(from, to *process) bool { return from == p && to != p })
+		case kind == 2:
+			w.cut(d, func(from, to *process) bool { return from != p && to == p })
+		case kind == 3:
+			w.cut(d, func(from, to *process) bool { return p != q && (from == p && to == q || from == q && to == p) })
+		case kind < 6 || p.replaced:
+			w.pause(p, d/3)
+		case kind < 8:
+			p.hostDead = kind == 7
+			w.restart(p, d)
+		case kind == 8:
+			w.replace(p, d)
+		default:
+			p.replaced = true
+			w.leave(p)
+			w.start("")
+		}
+	}
+	w.run(3 * sec)
+}
+
+// A second cluster may come for a while if grace ends during a cut, or if new processes start behind a cut.
+func TestStormsEndInOneCluster(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		for i, s := range []setup{
+			{nodes: 2, loss: 0.02}, {nodes: 3, loss: 0.02}, {nodes: 4, loss: 0.1}, {nodes: 7, loss: 0.02},
+			{nodes: 3, loss: 0.1, expect: 3}, {nodes: 5, loss: 0.02, expect: 5}, {nodes: 5, loss: 0.02, grace: sec},
+		} {
+			w := newWorld(t, seed<<8+uint64(i), s).settle()
+			kinds := []faultKinds{allFaults, cutsAndPauses, allFaults, crashesAndLeaves}[(int(seed)+i)%4]
+			w.storm(kinds)
+			w.await("one cluster of all", 5*sec, w.whole)
+			if w.twice > 0 || w.apart > 0 && s.grace == 0 && kinds != allFaults {
+				t.Errorf("%+v: two deciders %d times in one cluster, %d times in two", s, w.twice, w.apart)
+			}
+			if w.apart > 0 {
+				t.Logf("%+v: two clusters for a while", s)
+			}
+			if slices.ContainsFunc(w.live, func(p *process) bool { return p.leaveAt != 0 }) {
+				t.Errorf("%+v: a member has not left\n%v", s, w)
+			}
+		}
+	})
+}
+
+func TestSeedReplaysARun(t *testing.T) {
+	trace := func() uint32 {
+		w := newWorld(t, 1, setup{nodes: 5, loss: 0.05}).settle()
+		w.storm(allFaults)
+		return w.trace
+	}
+	if a, b := trace(), trace(); a != b {
+		t.Errorf("the checksums of all messages differ: %x and %x", a, b)
+	}
+}
