@@ -56,7 +56,7 @@ func TestNobodyGivesUpForADeadProcess(t *testing.T) {
 		again.setMeta(func(m *meta) { m.extra.Born = 1 })
 		other := w.start(4, w.apart("n4", []string{at(1)}, a, b))
 		w.within(time.Minute, "two others", func() bool { return alive("n1 n4", again, other) })
-		_ = again.contact(n2.Cluster.addr)
+		_ = again.contact(n2.Addr())
 		w.within(10*time.Second, "n2 gives up", func() bool { return gone(n2) != nil })
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
-	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -60,12 +59,12 @@ type Cluster struct {
 	ml      *memberlist.Memberlist
 	tr      *transport
 	sealing *sealing
-	keyring *memberlist.Keyring // memberlist's; nil without secrets
-	wire    string              // our name to memberlist
-	addr    netip.AddrPort
-	bind    netip.Addr // not valid with Config.Transport
-	lookups []*lookup  // one for each entry of Config.Join
-	space   int        // bytes of frames in a packet, after all headers
+	keyring *memberlist.Keyring            // memberlist's; nil without secrets
+	wire    string                         // our name to memberlist
+	addr    atomic.Pointer[netip.AddrPort] // that this node announces
+	bind    netip.Addr                     // not valid with Config.Transport
+	lookups []*lookup                      // one for each entry of Config.Join
+	space   int                            // bytes of frames in a packet, after all headers
 	probe   time.Duration
 
 	ctx    context.Context // ended by Close
@@ -90,8 +89,8 @@ type Cluster struct {
 	peers      map[string]*peer // by wire name: all processes memberlist sees alive, but us
 	gone       map[string]*peer // processes that were there, should they come back
 	lost       map[string]lostMember
-	forgotten  map[string]goneProcess // by name
-	traces     map[string]*trace      // by wire name
+	forgotten  map[string]uint64 // processes, by name
+	traces     map[string]*trace // by wire name
 	places     map[netip.AddrPort]*place
 	hurried    time.Time // see hurry
 	contesting bool      // a goroutine is finding out who holds our name
@@ -99,6 +98,7 @@ type Cluster struct {
 
 	announce lock // one at a time tells memberlist our metadata
 	rekey    lock // one at a time changes the secrets
+	choosing lock // one at a time chooses the address
 	yielding atomic.Bool
 
 	life   sync.RWMutex // guards closed against spawn
@@ -125,9 +125,9 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 		announce: make(lock, 1), rekey: make(lock, 1), leave: make(lock, 1), ended: make(chan struct{}),
 		signal: make(chan struct{}, 1), first: make(chan struct{}), strangers: make(chan string, 1),
 		peers: make(map[string]*peer), gone: make(map[string]*peer), lost: make(map[string]lostMember),
-		forgotten: make(map[string]goneProcess), warned: make(map[string]time.Time),
+		forgotten: make(map[string]uint64), warned: make(map[string]time.Time),
 		traces: make(map[string]*trace), places: make(map[netip.AddrPort]*place),
-		search: make(chan struct{}, 1), progress: make(chan struct{}, 1),
+		search: make(chan struct{}, 1), progress: make(chan struct{}, 1), choosing: make(lock, 1),
 		spread: spreader{backlog: make(map[*peer]*backlog), members: make(chan struct{}, 1), turn: make(lock, 1)},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -155,6 +155,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.introduce() // not earlier: members hand keys over at once, and the handlers need a view for that
 	c.spawn(c.compareLoop)
 	c.spawn(c.strangerLoop)
+	c.spawn(c.addressLoop)
 	if cfg.Register != nil {
 		c.membersChanged()
 		c.spawn(c.spreadLoop)
@@ -179,14 +180,15 @@ func (c *Cluster) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.tr, c.addr = tr, tr.advertise
+	c.tr = tr
+	c.addr.Store(&tr.advertise)
 	tr.sifting.Go(func() { tr.answerKnocks(process(c.inc.Load())) })
 	c.tellBuffer()
 
 	m := c.cfg.memberlistConfig()
 	m.Name = c.wire
 	m.Transport = tr
-	m.BindAddr, m.BindPort = c.addr.Addr().String(), int(c.addr.Port())
+	m.BindAddr, m.BindPort = c.Addr().Addr().String(), int(c.Addr().Port())
 	m.AdvertiseAddr, m.AdvertisePort = m.BindAddr, m.BindPort
 	m.Logger = logger
 	d := &delegate{c}
@@ -228,7 +230,7 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 		}
 		return wrapTransport(given, adv, c.datagram, func() { c.n.dropBusy.Add(1) }), nil
 	}
-	a, err := findAddresses(ctx, c.cfg, net.InterfaceAddrs)
+	a, err := findAddresses(ctx, c.cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -266,8 +268,8 @@ func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, 
 	return want, nil
 }
 
-// Addr is the address this node advertises.
-func (c *Cluster) Addr() netip.AddrPort { return c.addr }
+// Addr is the address this node advertises. It can change: see Config.Advertise.
+func (c *Cluster) Addr() netip.AddrPort { return *c.addr.Load() }
 
 // Incarnation of this node as it is now.
 func (c *Cluster) Incarnation() Incarnation { return c.inc.Load() }

@@ -66,7 +66,8 @@ type Config struct {
 	// Not used with Transport.
 	Bind string
 	// Advertise is "host" or "host:port" that others reach this node at. Default: the
-	// address bound to, or a private address of this host if Bind is all interfaces.
+	// address bound to, or if Bind is all interfaces: an address of this host that Join lists, else the one that
+	// leads to the seeds, else a private one, else that of the default route. That choice follows changes of the host.
 	Advertise string
 	// Join lists seeds: "host:port", "[v6]:port", host names with any number of addresses,
 	// "dns+srv://_service._proto.name". Asked at start and again for as long as members are missing.
@@ -111,6 +112,7 @@ type Config struct {
 	// Logger gets this package's lines and memberlist's. Default: slog.Default().
 	Logger *slog.Logger
 
+	host           host  // of a test that plays another machine
 	oldest, newest uint8 // the protocols of a test that plays another build; 0: Protocol
 }
 
@@ -147,6 +149,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
+	}
+	if c.host == nil {
+		c.host = thisHost{}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()

@@ -3,7 +3,10 @@ package cluster
 import (
 	"context"
 	"net/netip"
+	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 )
 
 const (
@@ -18,13 +21,15 @@ const (
 // trace is what Dead needs to know of a process. It outlasts gossip's memory. Guarded by Cluster.mu.
 type trace struct {
 	proc  uint64
-	addr  netip.AddrPort
-	since time.Time // when this node learned addr
-	died  time.Time // when its death was proven; zero: it was not
-	left  bool      // it said that it leaves
+	at    atomic.Pointer[netip.AddrPort] // its own address; may be read without the lock
+	moves uint32                         // metaExtra.Moves of that address
+	since time.Time                      // when this node learned the address
+	died  time.Time                      // when its death was proven; zero: it was not
+	left  bool                           // it said that it leaves
 }
 
-func (t *trace) dead() bool { return !t.died.IsZero() }
+func (t *trace) addr() netip.AddrPort { return *t.at.Load() }
+func (t *trace) dead() bool           { return !t.died.IsZero() }
 
 // Dead says whether the death of a process is proven: its own address refuses a connection, another process answers
 // there, it said that it left, or it was forgotten with Forget. Silence proves nothing, nor does a new process of that
@@ -36,11 +41,11 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	c.mu.Lock()
 	t := c.traces[wireName(name, process)]
 	f, forgotten := c.forgotten[name]
-	if ended := forgotten && f.proc == process || t != nil && t.left; ended || t == nil {
+	if ended := forgotten && f == process || t != nil && t.left; ended || t == nil {
 		c.mu.Unlock()
 		return ended
 	}
-	addr := t.addr
+	addr := t.addr()
 	c.mu.Unlock()
 
 	dead := make(chan bool, 1)
@@ -87,7 +92,7 @@ func (c *Cluster) knock(a netip.AddrPort, timeout time.Duration) knocked {
 func (c *Cluster) prove(k knocked) {
 	for _, t := range c.traces {
 		switch {
-		case t.addr != k.addr, t.since.After(k.began): // the process may have started after the knock
+		case t.addr() != k.addr, t.since.After(k.began): // the process may have started after the knock
 		case t.proc != k.proc && !t.dead():
 			t.died = time.Now()
 			c.hurry()
@@ -123,7 +128,18 @@ func (c *Cluster) traceOf(name string, proc uint64, addr netip.AddrPort) *trace 
 			}
 		}
 		delete(c.traces, oldest)
+		c.tr.moved.Delete(oldest)
 	}
-	c.traces[wire] = &trace{proc: proc, addr: addr, since: time.Now()}
-	return c.traces[wire]
+	t := &trace{proc: proc, since: time.Now()}
+	t.at.Store(&addr)
+	c.traces[wire] = t
+	return t
+}
+
+// locate finds the trace of a process that gossip names, with its present address. Called with mu held.
+func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *trace {
+	ip, _ := netip.AddrFromSlice(n.Addr)
+	t := c.traceOf(name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))
+	c.noteMove(name, t, m)
+	return t
 }

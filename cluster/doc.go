@@ -6,21 +6,24 @@
 //   - member: a process with a name, alive as far as this node can tell, that has finished joining.
 //   - process: one run of a member. Each has an [Incarnation]: 40 random bits drawn at the
 //     start and a counter that [Cluster.Renew] raises.
-//   - view: the set of members as this node sees it, and the ring made from it. Immutable.
+//   - view: the set of members as this node sees it. Immutable.
 //   - lost: a member that failed, or that left in good order, and is still remembered.
+//   - knock: a short stream that asks which process listens at an address. It proves deaths and finds members.
 //   - seed: an address from Config.Join. Not the hash seed, by which keys and partitions are placed (seed.go).
 //
 // # Guarantees
 //
 //   - Views are delivered in order, from one goroutine; Seq grows by one from each to the next.
-//   - Same set of names, same ring, on every node.
+//   - [Cluster.SendUrgent] does not wait for Events.Packet, however slow that handler is.
+//   - Silence is never a proof of death: see [Cluster.Dead].
+//   - A node that has chosen its own address announces a new one when the host's changes. It stays the same process.
 //   - A name belongs to one process: a second one that joins while the first answers is
 //     refused, and the others never see it in a view. If two come to be through a partition,
 //     all nodes choose the same one, and the other shuts down and reports it with Events.Down.
 //   - A name is free at once when its process left in good order, and as soon as its process stops
 //     answering when it crashed, at whatever address the next one is.
 //   - A call is executed at most once, however often the network loses or doubles its packets.
-//   - With a secret, nothing is taken in that was not made by a process which has it, for a cluster of this name.
+//   - With a secret, no message is taken in that was not made by a process which has it, for a cluster of this name.
 //   - A packet is never larger than Config.PacketSize, and only members' packets that are meant
 //     for this incarnation reach the handlers. A transfer is also taken from a process that joins or has just left.
 //   - A node that joins or leaves tells each member directly. Without loss, all views change within a few round trips.
@@ -37,6 +40,8 @@
 //     length of a partition.
 //   - [Cluster.Send] may lose, double, delay and reorder. An error from [Cluster.Call] leaves
 //     open whether the call was executed.
+//   - A proof of death can be false. A firewall may refuse connections, or a process may lose its address to another
+//     host before it has announced a new one. The secret covers neither refusals nor knocks.
 //   - Without a secret anyone who can send a packet to the port can be a member. With one, a packet that was recorded
 //     can be sent again, to the same incarnation: nothing that is said here means more when it is said twice.
 //

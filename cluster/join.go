@@ -64,12 +64,12 @@ func (c *Cluster) join(ctx context.Context) error {
 func (c *Cluster) greet(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	greeted := map[netip.AddrPort]bool{c.addr: true}
+	greeted := map[netip.AddrPort]bool{c.Addr(): true}
 	done := make(chan error, greetsAtOnce)
 	for open := 0; ; open-- {
 		for _, p := range c.staying() {
-			if !greeted[p.addr] && open < greetsAtOnce && c.spawn(func() { done <- c.contact(p.addr) }) {
-				greeted[p.addr] = true
+			if !greeted[p.addr()] && open < greetsAtOnce && c.spawn(func() { done <- c.contact(p.addr()) }) {
+				greeted[p.addr()] = true
 				open++
 			}
 		}

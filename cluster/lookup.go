@@ -65,6 +65,9 @@ func (c *Cluster) lookupLoop(l *lookup) {
 func (c *Cluster) lookUp(l *lookup) {
 	began := time.Now()
 	addrs, err := l.resolve(c.ctx, c.cfg.Resolver)
+	if len(addrs) > 0 && !l.addr.IsValid() && c.choosesAddress() {
+		c.checkAddress(addrs)
+	}
 	usable := c.usable(addrs)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,7 +104,7 @@ func (c *Cluster) usable(addrs []netip.AddrPort) []netip.AddrPort {
 	if len(own) > 0 || len(addrs) == 0 || c.bind != netip.IPv6Unspecified() {
 		return own
 	}
-	if addrs[0].Addr().IsLoopback() || hasFamily(!four) {
+	if addrs[0].Addr().IsLoopback() || hasFamily(c.cfg.host, !four) {
 		return addrs
 	}
 	return nil

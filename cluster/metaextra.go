@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"fmt"
+	"net/netip"
 
 	"github.com/vmihailenco/msgpack/v5"
 )
@@ -16,18 +17,22 @@ type metaExtra struct {
 	Seeking  bool   // while joining: takes over the hash seed of the cluster that it finds, and has none yet
 	Secrets  string // fingerprints of those accepted, the one in use first
 	Lonely   bool   // has made its hash seed, and had no other member since
+
+	Moves uint32         // how often its address has changed
+	Addr  netip.AddrPort // the present address, if it has changed
 }
 
-const extraFields = 6
+const extraFields = 8
 
 // append adds the fields to b.
 func (x *metaExtra) append(b []byte) ([]byte, error) {
 	b = append(b, arrayOf0+extraFields, x.Register) // below 128, a number is its own encoding
+	addr, _ := x.Addr.MarshalBinary()               // never fails
 	var w bytes.Buffer
 	e := msgpack.NewEncoder(&w)
 	for _, err := range []error{
 		e.EncodeUint(uint64(x.Protocol)), e.EncodeUint(x.Born), e.EncodeBool(x.Seeking), e.EncodeBytes([]byte(x.Secrets)),
-		e.EncodeBool(x.Lonely),
+		e.EncodeBool(x.Lonely), e.EncodeUint(uint64(x.Moves)), e.EncodeBytes(addr),
 	} {
 		if err != nil {
 			return nil, err
@@ -45,11 +50,17 @@ func decodeExtra(b []byte) (x metaExtra) {
 	protocol, born := wireField(r, r.d.DecodeUint8), wireField(r, r.d.DecodeUint64)
 	seeking, secrets := wireField(r, r.d.DecodeBool), wireField(r, r.d.DecodeBytes)
 	lonely := wireField(r, r.d.DecodeBool)
+	moves := wireField(r, r.d.DecodeUint32)
+	var addr netip.AddrPort
+	if addr.UnmarshalBinary(wireField(r, r.d.DecodeBytes)) != nil {
+		return x
+	}
 	if r.err != nil || protocol == 0 || len(secrets)%fingerprintSize != 0 || len(secrets) > MaxSecrets*fingerprintSize {
 		return x
 	}
 	return metaExtra{
 		Register: b[1], Protocol: protocol, Born: born, Seeking: seeking, Secrets: string(secrets), Lonely: lonely,
+		Moves: moves, Addr: addr,
 	}
 }
 

@@ -23,7 +23,8 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 		rivals, highest := c.rivals()
 		for _, r := range rivals {
 			if c.answers(ctx, r) {
-				return fmt.Errorf("%w: %q is held by the process at %s, give this node another name", ErrNameTaken, r.name, r.addr)
+				return fmt.Errorf("%w: %q is held by the process at %s, give this node another name",
+					ErrNameTaken, r.name, r.addr())
 			}
 		}
 		if err := ctx.Err(); err != nil {
@@ -85,7 +86,7 @@ func subset(a, b []*peer) bool {
 // answers says whether a process is alive: it, and only it, answers a ping to its wire name. Other
 // members ping it too, since the way from here to there may be the only thing that is broken.
 func (c *Cluster) answers(ctx context.Context, r *peer) bool {
-	if r.addr == c.addr {
+	if r.addr() == c.Addr() {
 		return false // its port is ours now
 	}
 	// A firewall may refuse streams to a living rival. So it still gets a moment to answer a ping.
@@ -97,8 +98,8 @@ func (c *Cluster) answers(ctx context.Context, r *peer) bool {
 	})
 	helpers := c.helpers(r)
 	results := make(chan bool, 1+len(helpers))
-	c.spawn(func() { results <- c.ping(r.wire, r.addr.String()) })
-	ask := control{Op: opPing, Name: r.wire, Addr: r.addr.String()}
+	c.spawn(func() { results <- c.ping(r.wire, r.addr().String()) })
+	ask := control{Op: opPing, Name: r.wire, Addr: r.addr().String()}
 	wait, cancel := context.WithTimeout(ctx, (pings+2)*pingGap+c.probe)
 	defer cancel()
 	for _, h := range helpers {
@@ -131,7 +132,7 @@ func (c *Cluster) helpers(r *peer) []*peer {
 	defer c.mu.Unlock()
 	var hs []*peer
 	for _, p := range c.peers { // in no order, which is as good as at random
-		if p.name != r.name && p.addr != r.addr && p.stays() && len(hs) < vouchers {
+		if p.name != r.name && p.addr() != r.addr() && p.stays() && len(hs) < vouchers {
 			hs = append(hs, p)
 		}
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"math/rand/v2"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -114,6 +115,8 @@ func TestMetaFitsMemberlist(t *testing.T) {
 	m := meta{Claim: 1 << 63, Started: 1 << 62}
 	n := newMeta(c, 1<<63, time.Unix(0, 0))
 	n.Claim, n.Started = m.Claim, m.Started
+	n.extra.Moves, n.extra.Addr = 1<<31, netip.MustParseAddrPort("[fd00::1]:7946")
+	n.extra.Born, n.extra.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
 	b, err := n.encode()
 	if err != nil || len(b) > 512 {
 		t.Errorf("the largest metadata has %d bytes: %v", len(b), err)

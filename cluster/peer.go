@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,7 +15,6 @@ import (
 type peer struct {
 	name string
 	wire string
-	addr netip.AddrPort
 	node memberlist.Node // a copy: memberlist changes its own under its lock
 	dest memberlist.Address
 
@@ -36,15 +34,9 @@ type peer struct {
 // stays says that the process has neither left nor been proven dead. Called with Cluster.mu held.
 func (p *peer) stays() bool { return !p.left && !p.dead() }
 
-func nodeAddr(n *memberlist.Node) netip.AddrPort {
-	ip, _ := netip.AddrFromSlice(n.Addr)
-	return netip.AddrPortFrom(ip.Unmap(), n.Port)
-}
-
 // newPeer is called with mu held.
 func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
-	p := &peer{name: name, wire: n.Name, meta: m, node: *n, addr: nodeAddr(n), dest: n.FullAddress()}
-	p.trace = c.traceOf(name, process(m.Incarnation), p.addr)
+	p := &peer{name: name, wire: n.Name, meta: m, node: *n, trace: c.locate(name, n, &m), dest: n.FullAddress()}
 	p.node.Addr = slices.Clone(n.Addr)
 	p.node.Meta = nil
 	p.inc.Store(m.Incarnation)
@@ -92,7 +84,7 @@ func (c *Cluster) sendPacket(p *peer, frames int, encoded []byte) {
 
 // post writes a datagram to the socket and counts its packet of size bytes.
 func (c *Cluster) post(p *peer, b []byte, size int) {
-	if err := c.tr.post(b, p.addr, p.dest); err != nil {
+	if err := c.tr.post(b, p.addr(), p.dest); err != nil {
 		c.n.sendErrors.Add(1)
 		return
 	}
@@ -238,7 +230,7 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 			continue // NotifyAlive keeps out what cannot be read
 		}
 		d.c.mu.Lock()
-		d.c.traceOf(name, process(m.Incarnation), nodeAddr(n)) // a newcomer hears of suspects only here
+		d.c.locate(name, n, &m) // a newcomer hears of suspects only here
 		d.c.mu.Unlock()
 		if n.State == memberlist.StateDead || n.State == memberlist.StateLeft {
 			continue
@@ -250,16 +242,17 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	return nil
 }
 
-// compatible compares the constants that must agree.
+// compatible compares the constants that must agree. All metadata passes here, so it also notes new addresses.
 func (c *Cluster) compatible(name string, n *memberlist.Node, theirs *meta) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	addr := c.locate(name, n, theirs).addr().String()
 	err := c.meta.differs(theirs)
 	if err == nil {
-		err = c.sameSeed(name, n.Address(), theirs)
+		err = c.sameSeed(name, addr, theirs)
 	}
 	if err != nil {
-		err = fmt.Errorf("%w (node %q at %s)", err, name, n.Address())
+		err = fmt.Errorf("%w (node %q at %s)", err, name, addr)
 		c.warn(n.Name, "cluster: a node is kept out", "error", err)
 		return err
 	}
@@ -336,7 +329,7 @@ func (c *Cluster) alive(n *memberlist.Node) {
 		}
 		delete(c.gone, n.Name)
 		c.peers[n.Name] = p
-		if c.forgotten[name].proc == p.proc {
+		if c.forgotten[name] == p.proc {
 			delete(c.forgotten, name) // it lives after all
 		}
 	}

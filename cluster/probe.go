@@ -100,7 +100,7 @@ func (c *Cluster) ReceiveBuffer() (wanted, given int) {
 
 // tellBuffer says once that the kernel gives less than was asked for.
 func (c *Cluster) tellBuffer() {
-	if wanted, given := c.ReceiveBuffer(); given < wanted && !c.addr.Addr().IsLoopback() {
+	if wanted, given := c.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
 		c.log.Info("cluster: the kernel gives a smaller receive buffer than asked for: bursts of packets may be lost, and are sent again; raise the sysctl net.core.rmem_max",
 			"wanted", wanted, "given", given)
 	}

@@ -107,7 +107,7 @@ func TestFieldsOfNewerVersionsAreLeftOut(t *testing.T) {
 		read   func([]byte) (any, error)
 	}{
 		"control": {encode(&control{Op: opForget, Name: "n", Addr: "a", Proc: 9, Data: []byte("d")}), []int{5}, func(b []byte) (any, error) { return readControl(b) }},
-		"shared": {encode(&sharedState{Lost: []sharedLost{{"n", "a:1", 1, 2, 3, true}}, Forgotten: []sharedName{{"m", 7, "b:1"}, {"o", 8, "c:1"}, {"p", 8, "c:1"}, {"q", 8, "c:1"}}}),
+		"shared": {encode(&sharedState{Lost: []sharedLost{{"n", "a:1", 1, 2, 3, true}}, Forgotten: []sharedName{{"m", 7}, {"o", 8}, {"p", 8}, {"q", 8}}}),
 			[]int{2, 3, 6}, func(b []byte) (any, error) { return readShared(b) }},
 		"records":    {encode(&ws), []int{6}, func(b []byte) (any, error) { return readRecords(b) }},
 		"stamps":     {encode(&[]stamp{{"a", 1, 2}, {"b", 1, 2}}), []int{3}, func(b []byte) (any, error) { return readStamps(b) }},

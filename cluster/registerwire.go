@@ -157,8 +157,8 @@ func readShared(b []byte) (s sharedState, err error) {
 		return l
 	})
 	s.Forgotten = wireList(r, func() (n sharedName) {
-		defer r.begin(3)()
-		n.Name, n.Proc, n.Addr = wireField(r, r.d.DecodeString), wireField(r, r.d.DecodeUint64), wireField(r, r.d.DecodeString)
+		defer r.begin(2)()
+		n.Name, n.Proc = wireField(r, r.d.DecodeString), wireField(r, r.d.DecodeUint64)
 		return n
 	})
 	more()

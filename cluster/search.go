@@ -101,7 +101,7 @@ func (c *Cluster) due(now time.Time, every time.Duration) (due []netip.AddrPort)
 	living := map[uint64]netip.AddrPort{process(c.inc.Load()): c.Addr()}
 	for _, p := range c.peers {
 		if p.stays() {
-			living[p.proc] = p.addr
+			living[p.proc] = p.addr()
 		}
 	}
 	for a, wait := range waits {

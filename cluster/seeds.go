@@ -153,8 +153,8 @@ func (a addresses) loopback() bool {
 	return a.bind.Addr().IsLoopback() && a.advertise.Addr().IsLoopback()
 }
 
-// findAddresses decides on what to bind to and to advertise. local lists this host's addresses.
-func findAddresses(ctx context.Context, c Config, local func() ([]net.Addr, error)) (addresses, error) {
+// findAddresses decides on what to bind to and to advertise.
+func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	var a addresses
 	var err error
 	if a.bind, err = oneAddress(ctx, c.Resolver, "bind", c.Bind); err != nil {
@@ -172,7 +172,7 @@ func findAddresses(ctx context.Context, c Config, local func() ([]net.Addr, erro
 				ErrConfig, c.Advertise, c.Bind)
 		}
 	case everywhere:
-		ip, err := privateAddr(a.bind.Addr().Is4(), local)
+		ip, err := firstAddress(c, a.bind.Addr())
 		if err != nil {
 			return a, fmt.Errorf("%w: bind is %s and %w: set advertise to the address others reach this node at",
 				ErrConfig, c.Bind, err)
@@ -243,43 +243,4 @@ func btoi(b bool) int {
 		return 1
 	}
 	return 0
-}
-
-var errNoPrivate = errors.New("this host has no private address")
-
-// privateAddr is this host's first private address (RFC 1918, RFC 4193), IPv4 before IPv6.
-// A public one is not guessed: to offer a cluster port there has to be somebody's decision.
-func privateAddr(only4 bool, local func() ([]net.Addr, error)) (netip.Addr, error) {
-	addrs, err := local()
-	if err != nil {
-		return netip.Addr{}, err
-	}
-	var six netip.Addr
-	for _, a := range addrs {
-		p, err := netip.ParsePrefix(a.String())
-		if err != nil {
-			continue
-		}
-		ip := p.Addr().Unmap()
-		switch {
-		case !ip.IsPrivate():
-		case ip.Is4():
-			return ip, nil
-		case !six.IsValid():
-			six = ip
-		}
-	}
-	if only4 || !six.IsValid() {
-		return netip.Addr{}, errNoPrivate
-	}
-	return six, nil
-}
-
-// hasFamily says whether this host has an IPv4 or IPv6 address that other hosts can reach.
-func hasFamily(four bool) bool {
-	addrs, _ := net.InterfaceAddrs()
-	return slices.ContainsFunc(addrs, func(a net.Addr) bool {
-		p, err := netip.ParsePrefix(a.String())
-		return err == nil && p.Addr().IsGlobalUnicast() && p.Addr().Is4() == four
-	})
 }

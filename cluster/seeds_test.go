@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -77,27 +76,13 @@ func FuzzParseSeed(f *testing.F) {
 	})
 }
 
-func interfaces(prefixes ...string) func() ([]net.Addr, error) {
-	return func() ([]net.Addr, error) {
-		var addrs []net.Addr
-		for _, s := range prefixes {
-			ip, n, err := net.ParseCIDR(s)
-			if err != nil {
-				return nil, err
-			}
-			addrs = append(addrs, &net.IPNet{IP: ip, Mask: n.Mask})
-		}
-		return addrs, nil
-	}
-}
-
 func TestWhatIsAdvertised(t *testing.T) {
 	dns := &fakeDNS{hosts: map[string][]string{"localhost": {"::1", "127.0.0.1"}, "me.example": {"10.1.1.1"}}}
 	many := interfaces("127.0.0.1/8", "203.0.113.5/24", "fd00::5/64", "fe80::1/64", "10.0.0.5/8")
 	public := interfaces("127.0.0.1/8", "::1/128", "203.0.113.5/24", "fe80::1/64")
 	for _, tt := range []struct {
 		bind, advertise string
-		local           func() ([]net.Addr, error)
+		local           host
 		want            string // "bind advertise", or a part of the error
 	}{
 		{"127.0.0.1:0", "", many, "127.0.0.1:0 127.0.0.1:0"},
@@ -124,7 +109,7 @@ func TestWhatIsAdvertised(t *testing.T) {
 		{"nowhere:7", "", many, "bind"},
 		{"::1:7946", "", many, "ambiguous"},
 	} {
-		a, err := findAddresses(context.Background(), Config{Bind: tt.bind, Advertise: tt.advertise, Insecure: true, Resolver: dns}, tt.local)
+		a, err := findAddresses(context.Background(), Config{Bind: tt.bind, Advertise: tt.advertise, Insecure: true, Resolver: dns, host: tt.local})
 		got := a.bind.String() + " " + a.advertise.String()
 		if err != nil {
 			if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tt.want) {
@@ -137,14 +122,14 @@ func TestWhatIsAdvertised(t *testing.T) {
 }
 
 func TestSecretIsNeededBeyondLoopback(t *testing.T) {
-	local := interfaces("10.0.0.5/8")
 	for _, c := range []Config{{Bind: "10.0.0.5:7"}, {Bind: "0.0.0.0:7"}, {Bind: "127.0.0.1:7", Advertise: "10.0.0.5"}} {
-		_, err := findAddresses(context.Background(), c, local)
+		c.host = interfaces("10.0.0.5/8")
+		_, err := findAddresses(context.Background(), c)
 		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "set a secret") || !strings.Contains(err.Error(), "insecure") {
 			t.Errorf("%s without a secret: %v", c.Bind, err)
 		}
 		c.Secrets = [][]byte{make([]byte, 16)}
-		if _, err := findAddresses(context.Background(), c, local); err != nil {
+		if _, err := findAddresses(context.Background(), c); err != nil {
 			t.Errorf("%s with a secret: %v", c.Bind, err)
 		}
 	}

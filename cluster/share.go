@@ -95,7 +95,7 @@ func (c *Cluster) introduce() {
 			ctx, cancel := context.WithTimeout(c.ctx, introduceTimeout)
 			defer cancel()
 			if _, err := c.tell(ctx, p, m); err != nil && c.ctx.Err() == nil {
-				_ = c.contact(p.addr)
+				_ = c.contact(p.addr())
 			}
 		})
 	}
@@ -116,7 +116,7 @@ func (c *Cluster) compare() {
 	theirs, err := c.tell(ctx, p, control{Op: opDigest})
 	same := err == nil && len(theirs) == 8 && binary.BigEndian.Uint64(theirs) == c.digest()
 	if !same && c.ctx.Err() == nil { // no answer: it may not know us
-		_ = c.contact(p.addr)
+		_ = c.contact(p.addr())
 	}
 }
 
@@ -158,9 +158,8 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 		c.poke()
 		return nil, nil
 	case opForget:
-		addr, _ := netip.ParseAddrPort(m.Addr) // none: only its name is forgotten
 		c.mu.Lock()
-		c.forget(m.Name, goneProcess{m.Proc, addr})
+		c.forget(m.Name, m.Proc)
 		c.mu.Unlock()
 		c.poke()
 		return nil, nil
@@ -211,34 +210,28 @@ func (c *Cluster) Forget(name string) error {
 		}
 		return fmt.Errorf("%w: %q is not lost", ErrUnknownMember, name)
 	}
-	c.forget(name, goneProcess{process(l.inc), l.addr})
+	c.forget(name, process(l.inc))
 	c.mu.Unlock()
 	c.poke()
 	c.spawn(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, forgetTimeout)
 		defer cancel()
 		// Whoever does not hear it now hears it with the next exchange of states.
-		_ = c.tellAll(ctx, control{Op: opForget, Name: name, Proc: process(l.inc), Addr: l.addr.String()})
+		_ = c.tellAll(ctx, control{Op: opForget, Name: name, Proc: process(l.inc)})
 	})
 	return nil
 }
 
 // forget drops the process from the lost, and keeps it from coming back by hearsay. Where it has not
 // been seen to fail yet it will not be counted as lost when it is. Called with mu held.
-func (c *Cluster) forget(name string, p goneProcess) {
+func (c *Cluster) forget(name string, proc uint64) {
 	if checkName(name) != nil {
 		return
 	}
-	if l, ok := c.lost[name]; ok && process(l.inc) == p.proc {
+	if l, ok := c.lost[name]; ok && process(l.inc) == proc {
 		delete(c.lost, name)
 	}
-	c.forgotten[name] = p
-}
-
-// goneProcess is one that was forgotten. Join does not count for its address until a member is alive there again.
-type goneProcess struct {
-	proc uint64
-	addr netip.AddrPort // not valid: unknown
+	c.forgotten[name] = proc
 }
 
 // sharedState goes with memberlist's exchange of states: what a newcomer has to know of those that
@@ -260,7 +253,6 @@ type sharedLost struct {
 type sharedName struct {
 	Name string
 	Proc uint64
-	Addr string
 }
 
 func (c *Cluster) localState() []byte {
@@ -272,8 +264,8 @@ func (c *Cluster) localState() []byte {
 			Name: name, Addr: l.addr.String(), Incarnation: l.inc, Claim: l.claim, Age: now.Sub(l.since), Left: l.left,
 		})
 	}
-	for name, p := range c.forgotten {
-		s.Forgotten = append(s.Forgotten, sharedName{Name: name, Proc: p.proc, Addr: p.addr.String()})
+	for name, proc := range c.forgotten {
+		s.Forgotten = append(s.Forgotten, sharedName{Name: name, Proc: proc})
 	}
 	c.mu.Unlock()
 	b, err := marshal(&s)
@@ -295,8 +287,7 @@ func (c *Cluster) mergeState(b []byte) {
 	c.mu.Lock()
 	for _, f := range s.Forgotten {
 		if !c.aliveLocked(f.Name, f.Proc) {
-			addr, _ := netip.ParseAddrPort(f.Addr)
-			c.forget(f.Name, goneProcess{f.Proc, addr})
+			c.forget(f.Name, f.Proc)
 		}
 	}
 	for _, l := range s.Lost {
@@ -315,7 +306,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 		p.left = true // memberlist lists it as alive until gossip has brought its farewell
 	}
 	addr, err := netip.ParseAddrPort(l.Addr)
-	if checkName(l.Name) != nil || err != nil || l.Age < 0 || c.forgotten[l.Name].proc == proc ||
+	if checkName(l.Name) != nil || err != nil || l.Age < 0 || c.forgotten[l.Name] == proc ||
 		c.aliveLocked(l.Name, proc) || l.Name == c.cfg.Name && proc == process(c.meta.Incarnation) {
 		return
 	}

@@ -54,12 +54,12 @@ func (c *Cluster) whoKnows(wire string) (netip.AddrPort, bool) {
 		return netip.AddrPort{}, false
 	}
 	if p := c.gone[wire]; p != nil {
-		return p.addr, true
+		return p.addr(), true
 	}
 	var any []netip.AddrPort
 	for _, p := range c.peers {
 		if p.stays() {
-			any = append(any, p.addr)
+			any = append(any, p.addr())
 		}
 	}
 	if len(any) == 0 {

@@ -23,7 +23,8 @@ type transport struct {
 	packets   chan *memberlist.Packet       // those for memberlist, if it is not
 	streams   chan net.Conn                 // those for memberlist
 	sifting   sync.WaitGroup
-	advertise netip.AddrPort
+	advertise netip.AddrPort // at the start
+	moved     sync.Map       // wire name to "host:port", of processes that are not where memberlist thinks
 
 	ctx    context.Context // ended by Shutdown
 	cancel context.CancelFunc
@@ -116,7 +117,16 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
 }
 
+// redirect gives the present address of a process.
+func (t *transport) redirect(to memberlist.Address) memberlist.Address {
+	if addr, ok := t.moved.Load(to.Name); ok {
+		to.Addr = addr.(string)
+	}
+	return to
+}
+
 func (t *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	to = t.redirect(to)
 	if t.aware != nil {
 		return t.aware.WriteToAddress(b, to)
 	}
@@ -128,6 +138,7 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 }
 
 func (t *transport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	to = t.redirect(to)
 	var conn net.Conn
 	var err error
 	switch {

@@ -175,7 +175,7 @@ func (c *Cluster) chooseHolders(s *snapshot) (contested bool) {
 // replaces says whether p holds a name rather than o. At one address the later process wins, whatever it claims:
 // memberlist tells a newcomer nothing of a crashed predecessor that is under suspicion. Called with Cluster.mu held.
 func (p *peer) replaces(o *peer) bool {
-	if p.addr == o.addr && p.meta.Started != o.meta.Started {
+	if p.addr() == o.addr() && p.meta.Started != o.meta.Started {
 		return p.meta.Started > o.meta.Started
 	}
 	return p.meta.outranks(&o.meta)
@@ -184,8 +184,8 @@ func (p *peer) replaces(o *peer) bool {
 // noteLost remembers members that are gone and forgets those that are back. Called with mu held.
 func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	for name, p := range old.byName {
-		if s.byName[name] == nil && c.forgotten[name].proc != p.proc {
-			c.lost[name] = lostMember{addr: p.addr, inc: p.inc.Load(), claim: p.meta.Claim, since: now, left: p.left}
+		if s.byName[name] == nil && c.forgotten[name] != p.proc {
+			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc.Load(), claim: p.meta.Claim, since: now, left: p.left}
 			c.hurry()
 		}
 	}
@@ -225,9 +225,9 @@ func (c *Cluster) fill(v *View, s *snapshot) {
 	if len(s.byName) > 0 {
 		c.notLonely()
 	}
-	v.Members = append(v.Members, c.meta.member(c.cfg.Name, c.addr.String(), &c.meta))
+	v.Members = append(v.Members, c.meta.member(c.cfg.Name, c.Addr().String(), &c.meta))
 	for name, p := range s.byName {
-		m := p.meta.member(name, p.addr.String(), &c.meta)
+		m := p.meta.member(name, p.addr().String(), &c.meta)
 		m.Incarnation = p.inc.Load()
 		v.Members = append(v.Members, m)
 	}
