@@ -42,6 +42,7 @@ type user struct {
 	spec      int               // in crowd.specs
 	shared    map[*Engine]int64 // tokens that a node has let in by fallback
 	late      int64             // crowd.late when the user came, less an outage that was on
+	dearest   int64             // the largest cost so far
 	key, plan string
 	sentAt    int64
 }
@@ -182,7 +183,8 @@ func (c *crowd) request(u *user, cost int64) {
 	}
 	l, _ = l.Plan(u.plan)
 	sent, owner := c.now, n.e.ownerOf(n.e.partOf(n.e.hash(l, u.key))).name
-	u.sentAt = sent
+	dearest := u.dearest
+	u.sentAt, u.dearest = sent, max(dearest, cost)
 	u.Send(worldEpoch+sent, cost)
 	decided := func(d Decision) {
 		switch away := sent < max(c.away[owner], c.cutUntil); {
@@ -191,7 +193,7 @@ func (c *crowd) request(u *user, cost int64) {
 				u.shared[n.e] += cost
 			}
 			u.Admit(worldEpoch+c.now, cost)
-		case away && d.Source == SourceShare && c.beyondShare(u, n.e, cost):
+		case away && d.Source == SourceShare && c.beyondShare(u, n.e, cost), c.stranded(u, cost, dearest):
 			u.Excuse(cost)
 		default:
 			where := fmt.Sprintf("%v at %s, owner %s, source %v", time.Duration(c.now), n.name, owner, d.Source)
@@ -220,8 +222,21 @@ func (c *crowd) behind(u *user) time.Duration {
 
 // beyondShare says that a request is not the first that a node decides by fallback, and exceeds the node's share.
 func (c *crowd) beyondShare(u *user, e *Engine, cost int64) bool {
-	used, k := u.shared[e], float64(e.sharers(e.now()))
+	used, k := u.shared[e], float64(max(c.seeds, e.sharers(e.now())))
 	return used > 0 && float64(used+cost) > u.Room(worldEpoch+c.now)/k
+}
+
+// stranded says that a cost fits only with credit that may lie at a node out of reach. The owner must count that credit
+// as used. It is about as much as the user's dearest request.
+func (c *crowd) stranded(u *user, cost, dearest int64) bool {
+	end := c.cutUntil
+	for _, until := range c.away {
+		end = max(end, until)
+	}
+	if c.specs[u.spec].Rate.Per == time.Second {
+		end += sec // until it has refilled
+	}
+	return c.late > 0 && c.now < end && u.Room(worldEpoch+c.now) < float64(cost+dearest)
 }
 
 // lose kills a node. All keys must have an owner again within a second.

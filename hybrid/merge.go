@@ -95,8 +95,10 @@ func (e *Engine) merge(p *partition, x *ledger, c *copyOf, kin kinship, now int6
 		}
 		x.spend(unknown)
 	}
-	if kin != sameHistory {
-		x.clamp(now)
+	if twice := min(mine.bal, c.bal) - x.level(now); kin == youngerHistory && twice > 0 && c.out > 0 {
+		x.give(min(twice, c.out)) // a meter has counted credit that the younger history had inherited
+	}
+	if x.clamp(now); kin != sameHistory {
 		x.spent = mine.spent + c.spent
 		e.inherit(x, c, now)
 	}
@@ -106,7 +108,6 @@ func (e *Engine) merge(p *partition, x *ledger, c *copyOf, kin kinship, now int6
 func (l *ledger) load(c *copyOf, now int64) {
 	if l.m == nil {
 		l.pool, l.at = c.bal, now
-		l.clamp(now)
 	} else if !l.loadMeter(c.state, now) {
 		l.m.Use(max(0, min(c.cap-c.bal-bucket.Taken(l.m), l.m.Free())), l.outstanding())
 	}
