@@ -1,11 +1,12 @@
-// Package hybrid decides requests for one node of a cluster: from credit that the key's owner granted, at the owner, or from
-// the node's own share.
+// Package hybrid decides requests for one node of a cluster: from credit that the key's owner granted, at the owner,
+// or by fallback.
 //
 // # Words
 //
-//   - share: a node's 1/K of every limit. weight is 1/K; K counts the members.
-//   - owner of a key: the member that the ring names. heir: who would own it if the owner left.
-//   - loan: a share lent to an owner. It runs out unless it is renewed.
+//   - member table: the nodes that own keys, as agreed by package lease. K counts them.
+//   - lease: a member's right to decide for its keys. It lasts five ticks.
+//   - owner of a key: the member that the ring over the table names. heir: the member that keeps its backup.
+//   - share: 1/K of a limit, for mode Split and FallbackShare. lender: a node that asks an owner for credit.
 //   - account: the lender's side of one key. ledger: the owner's side. pool: the tokens that a ledger can grant.
 //   - credit: tokens granted to a node. report, grant, ask: what the two sides say to each other.
 //   - purse: where the credit of a key lies, a record without pointers. solo: a key that has nothing but its purse.
@@ -20,32 +21,35 @@
 // through a [Network] once the engine's lock is released. So a whole cluster can be replayed from a seed. A take on credit
 // goes round all this: it is a look-up and one compare-and-swap on the key's purse.
 //
-// Files, in the order of a request: limit.go and plan.go (the handle), purse.go (a take on credit), hot.go (a key that many processors hit), solo.go (keys of a node
-// that is the only member), takeall.go, hold.go and parent.go (several keys at once), decide.go (no
-// credit: what now), recall.go (credit that others hold), room.go and overflow.go (keys that there is no room for), ask.go (waiting for the owner), account.go, accounts.go, ledger.go and meter.go (the two sides), partition.go (which shares the owner
-// holds), lend.go (to whom this node lends), fallback.go (the owner is silent), local.go (who decides alone), tick.go, receive.go, view.go
-// (membership and K), whole.go (when missing shares do not matter), takeover.go, handoff.go, merge.go, standby.go and
-// copies.go (changes of owner), learn.go (limits of other members), save.go and restore.go (a stop of
-// the whole cluster), held.go (what differs for permits), permit.go and forward.go (the permits themselves), top.go (who uses most), signs.go (what happens to the node), durations.go and stats.go (counters), message.go, decode.go and wire.go
-// (the wire).
+// The files, by subject:
+//
+//   - A request: limit.go, plan.go, purse.go, hot.go, decide.go, ask.go, backlog.go, recall.go, fallback.go.
+//   - Several keys at once: takeall.go, hold.go, parent.go. Permits: permit.go, held.go, forward.go.
+//   - The two sides of a key: account.go, accounts.go, ledger.go, meter.go. Without an owner: local.go, solo.go.
+//   - Who decides: view.go (gossip), membership.go (the lease), table.go, partition.go.
+//   - A change of owner: takeover.go, handoff.go, merge.go, standby.go, copies.go, learn.go.
+//   - State files: save.go, restore.go. Memory: room.go, overflow.go.
+//   - Messages: tick.go, receive.go, message.go, decode.go, wire.go. Figures: info.go, stats.go, signs.go, top.go.
 //
 // # Guarantees
 //
-// For each key, in any interval of length t, all engines of a cluster together admit at most b + r*t + excess:
+// For each key, in any interval of length t, all engines of a cluster together admit at most b + r*t + excess.
+// The excess is the sum of:
 //
-//   - messages lost, doubled, delayed and reordered, joins and leaves: excess = phi*b.
-//   - any other fault with FallbackWait: excess = phi*b; with FallbackShare plus b once per event, owed and charged later.
-//   - partitions longer than Grace: each side has the whole limit from then on.
+//   - phi*b, with overshoot.
+//   - For each owner that is lost: what it allowed since its last copy, at most b.
+//   - With FallbackShare, for each node that reaches no owner: max(cost, ceil(b/K)) + r*t/K. That is owed.
+//     In a cluster of two, K counts as 1 after 3 s.
+//   - b + r*t while there are two clusters, as in a cut that outlasts Grace.
 //
-// A key that stays within its limit is not refused while all members answer, also when they join and leave.
-// FallbackWait and mode Split do not promise that.
+// A key that stays within its limit is not refused by a node that reaches its owner. Mode Split does not promise that.
 //
-// Invariants that the tests check: pool + sum(G-C-R) <= cap for every ledger; the shares of a partition that are in use add up to at most
-// one; C at the owner <= C at the node, G at the node <= G at the owner.
+// Invariants that the tests check: pool + sum(G-C-R) <= b for every ledger; one node at most decides for a partition;
+// C at the owner <= C at the node, G at the node <= G at the owner.
 //
 // # Not guaranteed
 //
-//   - That every token is used: shares that are with nobody wait, and a crashed node's until Grace is over.
-//   - Fairness between nodes beyond shares in proportion to demand.
+//   - That every token is used: the credit of a dead or silent node counts as spent.
+//   - Fairness between nodes beyond credit in proportion to demand.
 //   - Anything against a member that lies. Messages are trusted; the network must keep strangers out.
 package hybrid

@@ -39,12 +39,13 @@ type crowd struct {
 // user is one key of one limit.
 type user struct {
 	*judge.Key
-	spec      int               // in crowd.specs
-	shared    map[*Engine]int64 // tokens that a node has let in by fallback
-	late      int64             // crowd.late when the user came, less an outage that was on
-	dearest   int64             // the largest cost so far
-	key, plan string
-	sentAt    int64
+	spec       int               // in crowd.specs
+	shared     map[*Engine]int64 // tokens that a node has let in by fallback
+	late       int64             // crowd.late when the user came, less an outage that was on
+	dearest    int64             // the largest cost so far
+	unanswered int64             // tokens that were refused after an ask without an answer: the owner may have granted them
+	key, plan  string
+	sentAt     int64
 }
 
 // dayLimits refill in hours, days and weeks, but for the last one.
@@ -194,7 +195,9 @@ func (c *crowd) request(u *user, cost int64) {
 			}
 			u.Admit(worldEpoch+c.now, cost)
 		case away && d.Source == SourceShare && c.beyondShare(u, n.e, cost), c.stranded(u, cost, dearest):
-			u.Excuse(cost)
+			if u.Excuse(cost); d.Source == SourceShare && c.now > sent {
+				u.unanswered += cost
+			}
 		default:
 			where := fmt.Sprintf("%v at %s, owner %s, source %v", time.Duration(c.now), n.name, owner, d.Source)
 			u.Refuse(worldEpoch+c.now, cost, d.RetryAfter-c.behind(u), where)
@@ -236,7 +239,7 @@ func (c *crowd) stranded(u *user, cost, dearest int64) bool {
 	if c.specs[u.spec].Rate.Per == time.Second {
 		end += sec // until it has refilled
 	}
-	return c.late > 0 && c.now < end && u.Room(worldEpoch+c.now) < float64(cost+dearest)
+	return c.late > 0 && c.now < end && u.Room(worldEpoch+c.now) < float64(cost+max(dearest, u.unanswered))
 }
 
 // lose kills a node. All keys must have an owner again within a second.
