@@ -16,13 +16,14 @@ func TestHandOffSentAgainAfterThePartitionMovedOn(t *testing.T) {
 	h.parts.set(part)
 	p := to.e.parts[part]
 	for i := range 2 {
-		p.take(uint64(10+i), to.clock())
+		*p = partition{id: part, applied: p.applied}
+		to.e.takeOver([]int{part}, change{before: to.e.ring}, to.clock())
 		to.e.ReceiveTransfer(to.clock(), from.name, encodeHandOff(h))
 		x := p.ledgers[ledgerKey{to.limit, k}]
 		switch {
 		case i == 0 && (x == nil || x.pool != 60):
 			t.Fatalf("the first time: %+v", x)
-		case i == 1 && x != nil && x.pool != 0:
+		case i == 1 && x != nil:
 			t.Errorf("the second time, in another tenure: %v tokens", x.pool)
 		}
 	}

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -10,8 +11,10 @@ import (
 // tap keeps what a node transfers, and lets it through unless told to hold it.
 type tap struct {
 	Network
-	hold bool
-	sent []parcel
+	hold       bool
+	sent       []parcel
+	leaseDelay int64                // of urgent messages to the last node
+	lose       func(to string) bool // says whether a packet is lost; leases are not affected
 }
 
 type parcel struct {
@@ -22,9 +25,35 @@ type parcel struct {
 func (t *tap) Transfer(to string, msg []byte) error {
 	t.sent = append(t.sent, parcel{to, msg})
 	if t.hold {
-		return nil
+		return errors.New("held")
 	}
 	return t.Network.Transfer(to, msg)
+}
+
+func (t *tap) Send(to string, msg []byte) error {
+	if t.lose != nil && t.lose(to) {
+		return nil
+	}
+	return t.Network.Send(to, msg)
+}
+
+func (t *tap) SendUrgent(to string, msg []byte) error {
+	if w := t.Network.(*simNetwork).w; t.leaseDelay > 0 && to == w.nodes[len(w.nodes)-1].name {
+		w.after(t.leaseDelay, func() { _ = t.Network.SendUrgent(to, msg) })
+		return nil
+	}
+	return t.Network.SendUrgent(to, msg)
+}
+
+// mute loses all packets from and to a node but those for leases, until end is called. So the node keeps its keys.
+func (w *world) mute(x *simNode) (end func()) {
+	on := true
+	for _, n := range w.alive() {
+		n.e.cfg.Network = &tap{Network: (*simNetwork)(n), lose: func(to string) bool {
+			return on && (n == x || to == x.name)
+		}}
+	}
+	return func() { on = false }
 }
 
 // tapped is a quiet world in which all transfers are seen.
@@ -38,18 +67,6 @@ func tapped(t *testing.T, nodes, spare int, s Spec, keys int) (*world, map[*Engi
 	w.start(nodes)
 	w.sleep(sec)
 	return w, taps
-}
-
-// fill makes every key full: with fallback wait they start empty.
-func (w *world) fill() {
-	slow, fast := w.spec, w.spec
-	fast.Rate = bucket.Per(1000, time.Second)
-	w.define(fast)
-	for _, k := range w.keys {
-		w.owner(k).ask(k, 1)
-	}
-	w.rest()
-	w.define(slow)
 }
 
 // use takes a different number of tokens of each key, and waits until no credit is out.
@@ -88,7 +105,6 @@ func TestPlannedChangesKeepEveryBalance(t *testing.T) {
 				s := slow(90)
 				s.Mode, s.Fallback = m, f
 				w, _ := tapped(t, 3, 1, s, 12)
-				w.fill()
 				used := w.use()
 				w.left(used, "before")
 				owners := map[string]*simNode{}
@@ -175,97 +191,46 @@ func TestStaleAndDoubledHandOffsChangeNothing(t *testing.T) {
 	again("said again after it was handed back")
 }
 
-// TestHandOffBeforeTheView: what arrives before the new owner has heard that it is one is kept for it.
-func TestHandOffBeforeTheView(t *testing.T) {
-	w, taps := tapped(t, 3, 0, slow(90), 12)
+// TestHandOffBeforeTheTable: what arrives before the new owner has heard that it is one is kept for it.
+func TestHandOffBeforeTheTable(t *testing.T) {
+	w, taps := tapped(t, 3, 1, slow(90), 12)
 	used := w.use()
-	x := w.nodes[1]
-	for _, n := range w.nodes {
-		taps[n.e].hold = true
+	x := w.nodes[3]
+	w.revive(x)
+	for _, tap := range taps {
+		tap.leaseDelay = 30 * ms
 	}
-	// x hands everything to its heirs. They are told first, and hear of the change half a second later.
-	x.e.Leave(x.clock())
-	x.settle()
-	if len(taps[x.e].sent) == 0 {
-		t.Fatal("nothing was handed over")
+	early := false
+	for end := w.now + 3*sec; w.now < end; w.step() {
+		early = early || x.e.pendings
 	}
-	for _, p := range taps[x.e].sent {
-		to := w.named(p.to)
-		to.e.ReceiveTransfer(to.clock(), x.name, p.msg)
-		to.settle()
+	if !early {
+		t.Fatal("no hand-off came before the table")
 	}
-	w.sleep(sec / 2)
-	if len(x.e.handing) != 0 {
-		t.Errorf("%d hand-offs were not acknowledged", len(x.e.handing))
-	}
-	for _, n := range w.nodes {
-		if n != x {
-			delete(n.view, x.id)
-			n.push()
-		}
-	}
-	w.sleep(sec)
-	x.kill()
-	w.sleep(3 * sec)
 	w.left(used, "after a hand-off that came early")
 }
 
-// TestCrashOfTheOwner: the heir goes on from its records with exactly the rest, as far as shares are there: two thirds while
-// the dead node's share is reserved.
+// TestCrashOfTheOwner: a second later the next owner goes on from the heir's records with exactly the rest.
 func TestCrashOfTheOwner(t *testing.T) {
 	modes(t, func(t *testing.T, m Mode) {
-		s := slow(90)
-		s.Mode = m
-		w, _ := tapped(t, 3, 0, s, 12)
-		used := w.use()
-		dead := w.owner(w.keys[0])
-		dead.kill()
-		w.sleep(5 * sec)
-		for _, n := range w.nodes { // at once: a share that comes a second later than another one brings nothing along
-			if n.alive {
-				delete(n.view, dead.id)
-				n.failed[dead.id] = n.clock()
-				n.push()
-			}
-		}
-		w.sleep(4 * sec)
-		for _, k := range w.keys {
-			rest := 90 - used[k]
-			want := rest
-			if rest > 0 {
-				want = rest * 2 / 3
-			}
-			n := w.owner(k)
-			if pool, out := n.balance(k); pool+out > want+1e-3 || pool+out < want-1 {
-				if !near(pool+out, rest) { // a key that did not move keeps its balance: its cap falls as fast as it would refill
-					t.Errorf("%s: %.0f of 90 were used, %s has %.3f, not %.3f or %.0f, and %.0f are out", k, used[k], n.name, pool, want, rest, out)
-				}
-			}
-			if rest > 2 {
-				if passed := n.takes(k, 100); float64(passed) > rest {
-					t.Errorf("%s: %d more passed, %.0f were left", k, passed, rest)
+		for i := range 6 {
+			s := slow(90)
+			s.Mode, s.Fallback = m, []Fallback{FallbackShare, FallbackWait}[i/3]
+			w, _ := tapped(t, 3, 0, s, 12)
+			used := w.use()
+			w.nodes[i%3].kill()
+			w.sleep(sec)
+			w.left(used, "after a crash")
+			for _, k := range w.keys {
+				if passed := w.alive()[0].takes(k, 100); float64(passed) != max(0, 90-used[k]) {
+					t.Errorf("%v, %s: %.0f of 90 were used, and %d more passed", s.Fallback, k, used[k], passed)
 				}
 			}
 		}
 	})
 }
 
-// TestCrashWithWaitStartsEmpty: with fallback wait nothing is known of what was granted last, so nothing is given.
-func TestCrashWithWaitStartsEmpty(t *testing.T) {
-	s := slow(90)
-	s.Fallback = FallbackWait
-	w, _ := tapped(t, 3, 0, s, 6)
-	dead := w.owner(w.keys[0])
-	dead.kill()
-	w.detect()
-	w.sleep(9 * sec)
-	n := w.owner(w.keys[0])
-	if pool, out := n.balance(w.keys[0]); !near(pool, 0) || out != 0 {
-		t.Errorf("the heir has %.3f, and %.0f out", pool, out)
-	}
-}
-
-// TestRestartOfTheOwner under its name: its heir gives the balances back. What its own share brings comes when it has settled.
+// TestRestartOfTheOwner under its name: its heir gives the balances back.
 func TestRestartOfTheOwner(t *testing.T) {
 	modes(t, func(t *testing.T, m Mode) {
 		s := slow(90)
@@ -277,17 +242,7 @@ func TestRestartOfTheOwner(t *testing.T) {
 		w.sleep(sec / 2)
 		w.revive(x)
 		w.sleep(8 * sec)
-		for _, k := range w.keys {
-			if w.owner(k) != x {
-				continue
-			}
-			rest := 90 - used[k]
-			pool, out := x.balance(k)
-			t.Logf("%s: of the %.0f left %s has %.3f again", k, rest, x.name, pool)
-			if pool+out > rest+1e-3 || rest > 0 && pool+out < rest*2/3-1 {
-				t.Errorf("%s: %.0f were left, %s has %.3f after its restart, and %.0f are out", k, rest, x.name, pool, out)
-			}
-		}
+		w.left(used, "after a restart")
 	})
 }
 
@@ -326,7 +281,7 @@ func TestPauseOfALender(t *testing.T) {
 	}
 }
 
-// TestPauseOfTheOwner: it is sure of nothing when it wakes up, and its heir gives the balances back.
+// TestPauseOfTheOwner: another member serves the key meanwhile, and both uses count afterwards.
 func TestPauseOfTheOwner(t *testing.T) {
 	modes(t, func(t *testing.T, m Mode) {
 		s := Spec{Name: "api", Rate: bucket.Per(1, time.Hour), Burst: 90, Mode: m}
@@ -345,8 +300,8 @@ func TestPauseOfTheOwner(t *testing.T) {
 		}
 		w.sleep(6 * sec)
 		rest := 90 - used[k] - float64(ahead)
-		if pool, out := o.balance(k); pool+out > rest+1e-2 || pool+out < rest*2/3-1 {
-			t.Errorf("%.0f were used and %d spent ahead: the pool has %.3f, %.0f are out", used[k], ahead, pool, out)
+		if pool, out := o.balance(k); pool+out > rest+1e-2 || pool+out < rest {
+			t.Errorf("%.0f were used and %d more in the pause: the pool has %.3f, %.0f are out", used[k], ahead, pool, out)
 		}
 		if x := w.worst(); x > 1e-6 {
 			t.Errorf("excess %.3f", x)

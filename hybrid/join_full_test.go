@@ -30,9 +30,7 @@ func joinFull(t *testing.T, fallback Fallback, late int64) {
 	}
 	w.start(1)
 	first, second := w.nodes[0], w.nodes[1]
-	if w.sleep(5 * sec); fallback == FallbackWait {
-		w.sleep(burst * 100 * sec)
-	}
+	w.sleep(5 * sec)
 	used := map[string]int{}
 	for i := range 10_000 {
 		k := fmt.Sprint("user-", i)
@@ -57,7 +55,7 @@ func joinFull(t *testing.T, fallback Fallback, late int64) {
 	}
 	second.boot()
 	for _, n := range w.nodes {
-		n.view = map[int]bool{0: true, 1: true}
+		n.view = map[int]uint64{0: first.process, 1: second.process}
 		n.push()
 	}
 	if first.e.nsolo != 0 || first.e.budget.Bytes() < bound*3/2 {

@@ -93,7 +93,6 @@ func TestDeploymentAddsAPlan(t *testing.T) {
 		s.Fallback = fallback
 		w, _ := tapped(t, 3, 0, s, 12)
 		w.word = 10 * ms
-		w.fill()
 		w.spec.Plans = map[string]Amounts{"pro": {Rate: s.Rate, Burst: 300}}
 		n := w.nodes[0]
 		n.define(w.spec)

@@ -48,10 +48,26 @@ func (r random) stamp() stamp { return stamp{r.u(), r.u(), r.i()} }
 
 func (r random) copies() (cs []copyOf) {
 	for range r.IntN(8) {
-		cs = append(cs, copyOf{part: r.IntN(271), limit: r.s(30), plan: r.s(20), key: r.s(70), base: r.IntN(2) == 0, full: r.IntN(2) == 0,
-			bal: r.f(), cap: math.Abs(r.f()), out: math.Abs(r.f())})
+		cs = append(cs, copyOf{part: r.IntN(271), limit: r.s(30), plan: r.s(20), key: r.s(70), full: r.IntN(2) == 0,
+			bal: r.f(), cap: math.Abs(r.f()), out: math.Abs(r.f()), busy: r.age()})
 	}
 	return cs
+}
+
+func (r random) age() int64 { return r.n() % int64(forever) }
+
+// debt is none in half of the cases.
+func (r random) debt() debt {
+	if r.IntN(2) == 0 {
+		return debt{}
+	}
+	return debt{1 + r.age(), math.Abs(r.f()), orNil([]byte(r.s(4)))}
+}
+
+func (r random) handOff() *handOff {
+	return &handOff{restore: r.IntN(2) == 0, id: r.u(), inc: r.u(), epoch: r.u(), outdated: r.IntN(2) == 0,
+		table: tableID{r.u(), r.u()}, parts: r.b(), copies: r.copies(),
+		tenures: map[int]tenure{r.IntN(271): {r.u(), r.u(), r.age(), r.age()}}}
 }
 
 // was is a former generation in half of the cases.
@@ -65,20 +81,15 @@ func (r random) was() generation {
 
 // message has each section in half of the cases.
 func (r random) message() *message {
-	m := &message{stamp: r.stamp(), echo: r.stamp(), probe: r.IntN(2) == 0}
+	m := &message{stamp: r.stamp(), echo: r.stamp(), probe: r.IntN(2) == 0, unleased: r.IntN(2) == 0}
 	has := func() bool { return r.IntN(2) == 0 }
 	if has() {
-		m.owns = r.b()
-	}
-	if has() {
-		m.loan = &loan{k: r.IntN(1000), counted: r.u(), parts: r.b()}
-		for range r.IntN(maxFormers + 1) {
-			m.loan.formers = append(m.loan.formers, former{r.u(), r.u(), r.i(), r.b()})
-		}
+		m.reported = r.b()
 	}
 	if has() {
 		for range r.IntN(20) {
-			m.reports = append(m.reports, report{r.s(30), r.s(20), r.s(70), r.u(), r.n(), r.n(), r.n(), r.n(), r.was(), r.n(), r.n(), r.n()})
+			m.reports = append(m.reports, report{r.s(30), r.s(20), r.s(70), r.u(), r.n(), r.n(), r.n(), r.n(),
+				r.was(), r.n(), r.n(), r.n(), r.debt()})
 		}
 	}
 	if has() {
@@ -114,11 +125,6 @@ func plain(m *message) *message {
 	c := *m
 	if c.seq == 0 {
 		c.standby = nil
-	}
-	if l := m.loan; l != nil {
-		d := *l
-		d.formers = orNil(d.formers)
-		c.loan = &d
 	}
 	c.reports, c.grants, c.standby, c.acks, c.handed = orNil(c.reports), orNil(c.grants), orNil(c.standby), orNil(c.acks), orNil(c.handed)
 	return &c
@@ -157,8 +163,7 @@ func TestHandOffsSurviveTheWire(t *testing.T) {
 	seed := *firstSeed
 	r := random{rand.New(rand.NewPCG(seed, 2))}
 	for i := range 1000 {
-		h := &handOff{restore: r.IntN(2) == 0, id: r.u(), inc: r.u(), epoch: r.u(), parts: r.b(),
-			tenures: map[int]tenure{}, copies: r.copies()}
+		h := r.handOff()
 		got, err := decodeHandOff(encodeHandOff(h))
 		if err != nil {
 			t.Fatalf("seed %d, hand-off %d: %v\n%+v", seed, i, err, h)
@@ -209,6 +214,9 @@ func TestNumbersOutOfRangeAreRefused(t *testing.T) {
 		"balance not a number": {grants: []grant{{bal: math.NaN()}}},
 		"negative rate":        {grants: []grant{{rate: -1}}},
 		"copy":                 {seq: 1, standby: []copyOf{{cap: math.NaN()}}},
+		"copy busy":            {seq: 1, standby: []copyOf{{busy: -1}}},
+		"age of a debt":        {reports: []report{{debt: debt{age: -1}}}},
+		"debt":                 {reports: []report{{debt: debt{age: 1, fresh: math.NaN()}}}},
 		"copy out":             {seq: 1, standby: []copyOf{{out: -1}}},
 	} {
 		if _, err := decode(encode(w, m)); !errors.Is(err, errMessage) {
@@ -251,10 +259,9 @@ func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
 		w := newWriter()
 		w.u(version)
 		w.u(kindHandOff)
-		for range 3 {
+		for range 6 {
 			w.u(0)
 		}
-		w.b(nil)
 		w.b(nil)
 		return w
 	}
@@ -273,16 +280,11 @@ func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
 	re.i(0)
 	seq := head(hasStandby)
 	seq.u(1)
-	lent := head(hasLoan)
-	lent.u(1)
-	lent.u(1)
-	lent.b(nil)
 	handed := list(handOffHead(), padding-1)
 	for name, f := range map[string]func(){
 		"reports":  message(list(head(hasReports), padding-1)),
 		"grants":   message(list(re, padding-1)),
 		"standby":  message(list(seq, padding-1)),
-		"formers":  message(list(lent, padding-1)),
 		"far more": message(list(head(hasReports), math.MaxInt32)),
 		"hand-off": func() {
 			if _, err := decodeHandOff(handed); err == nil {
@@ -323,8 +325,7 @@ func FuzzDecode(f *testing.F) {
 func FuzzDecodeHandOff(f *testing.F) {
 	r := random{rand.New(rand.NewPCG(1, 5))}
 	for range 30 {
-		f.Add(encodeHandOff(&handOff{restore: r.IntN(2) == 0, id: r.u(), inc: r.u(), epoch: r.u(), parts: r.b(),
-			tenures: map[int]tenure{}, copies: r.copies()}))
+		f.Add(encodeHandOff(r.handOff()))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := decodeHandOff(b)
@@ -371,7 +372,7 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// TestBeatFitsAPacket: what a tick says to a member fits, at rest and with the most that a loan may carry.
+// TestBeatFitsAPacket: what a tick says to a member fits, at rest and with the most confirmations.
 func TestBeatFitsAPacket(t *testing.T) {
 	cfg := Config{}.withDefaults()
 	w := newWriter()
@@ -394,17 +395,14 @@ func TestBeatFitsAPacket(t *testing.T) {
 			}
 			return b
 		}
-		m := &message{stamp: stamp{math.MaxUint64, 12, day}, echo: stamp{math.MaxUint64, 12, day}, owns: of(names[0]), whole: of(names[0]),
-			loan: &loan{k: nodes, counted: math.MaxUint64, parts: of(names[1])}}
+		m := &message{stamp: stamp{math.MaxUint64, 12, day}, echo: stamp{math.MaxUint64, 12, day},
+			reported: of(names[1]), whole: of(names[0])}
 		idle := len(encode(w, m))
-		for range maxFormers {
-			m.loan.formers = append(m.loan.formers, former{math.MaxUint64, 200, 5 * int64(cfg.Tick), of(names[1])})
-		}
 		for i := range 63 { // one more and they are sent at once
 			m.acks = append(m.acks, 1<<16+uint64(i))
 		}
 		most := len(encode(w, m))
-		t.Logf("%d nodes: an idle beat is %d bytes, with %d former owners and %d confirmations %d", nodes, idle, maxFormers, len(m.acks), most)
+		t.Logf("%d nodes: an idle beat is %d bytes, with %d confirmations %d", nodes, idle, len(m.acks), most)
 		if most > cfg.MaxMessage {
 			t.Errorf("%d nodes: %d bytes, at most %d fit", nodes, most, cfg.MaxMessage)
 		}

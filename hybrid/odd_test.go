@@ -127,7 +127,7 @@ func TestManyTokensAreHandedOver(t *testing.T) {
 	n.e.Leave(n.clock())
 	n.settle()
 	w.sleep(2 * sec)
-	if left := n.e.Handing(); left != 0 {
+	if left := len(n.e.handing); left != 0 || !n.e.Left() {
 		t.Errorf("%d hand-offs were not taken in", left)
 	}
 	for _, o := range w.nodes {

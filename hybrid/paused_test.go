@@ -7,8 +7,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// TestAllArePausedAtOnce: a machine that stands still for a second with all nodes on it. Each of them is sure of nothing afterwards,
-// and with fallback share each gets back as owner what another one kept as heir: long windows are not over for it.
+// TestAllArePausedAtOnce: a machine stands still for a second with all nodes on it. Every key keeps its balance.
 func TestAllArePausedAtOnce(t *testing.T) {
 	day := bucket.Per(30, 24*time.Hour)
 	for name, rule := range map[string]*bucket.Spec{"token_bucket": nil, "fixed_window": {Algorithm: "fixed_window", Rates: []bucket.Rate{day}},
@@ -27,18 +26,18 @@ func TestAllArePausedAtOnce(t *testing.T) {
 				n.paused = false
 			}
 			w.sleep(5 * sec)
-			if n := w.nodes[1].takes("new", 50); n < 29 || n > 30 {
+			if n := w.nodes[1].takes("new", 50); n != 30 {
 				t.Errorf("%s: %d of 30 passed for a key that was not used", name, n)
 			}
-			if n := w.nodes[2].takes("used", 50); n < 17 || n > 18 {
+			if n := w.nodes[2].takes("used", 50); n != 18 {
 				t.Errorf("%s: %d passed with 12 of 30 used", name, n)
 			}
 		})
 	}
 }
 
-// TestAPausedNodeDoesNotWaitForWhoHasFailed: one of three is dead when another one stands still for a moment. Who is dead cannot say that it counts
-// the node's new incarnation, but it counted the one before: the two that live go on with two thirds of the limit, long before grace is over.
+// TestAPausedNodeDoesNotWaitForWhoHasFailed: one of three is dead when another one stands still for a moment.
+// The two that live go on with the whole limit, long before grace is over.
 func TestAPausedNodeDoesNotWaitForWhoHasFailed(t *testing.T) {
 	for _, fallback := range []Fallback{FallbackWait, FallbackShare} {
 		t.Run(fallback.String(), func(t *testing.T) {
@@ -53,9 +52,6 @@ func TestAPausedNodeDoesNotWaitForWhoHasFailed(t *testing.T) {
 			w.sleep(900 * ms)
 			paused.paused = false
 			w.sleep(4 * sec)
-			if k := paused.e.weight(paused.clock()); k != 3 {
-				t.Errorf("four seconds after the pause its share is 1/%d, want 1/3", k)
-			}
 			start, admitted := w.now, 0
 			for w.now < start+10*sec {
 				for _, n := range w.nodes[1:] {
@@ -63,8 +59,8 @@ func TestAPausedNodeDoesNotWaitForWhoHasFailed(t *testing.T) {
 				}
 				w.sleep(100 * ms)
 			}
-			if want := 20 * 10; admitted < want*95/100 {
-				t.Errorf("%d passed in ten seconds at two thirds of 30/s", admitted)
+			if want := 30 * 10; admitted < want*95/100 {
+				t.Errorf("%d passed in ten seconds at 30/s", admitted)
 			}
 			if x := w.worst(); x > 1e-6 {
 				t.Errorf("excess %.3f", x)

@@ -282,7 +282,7 @@ func (m *mangled) Send(to string, msg []byte) error {
 	w := n.w
 	msg = bytes.Clone(msg)
 	for range 3 {
-		w.after(w.uniform(m.spread), func() { w.deliver(n, w.named(to), msg) })
+		w.after(w.uniform(m.spread), func() { _ = m.simNetwork.Send(to, msg) })
 	}
 	return nil
 }

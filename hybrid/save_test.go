@@ -32,7 +32,7 @@ func (r random) saved() *saved {
 	}
 	for range r.IntN(50) {
 		unit := 1 + r.u()/2
-		x := savedRecord{def: defs[r.IntN(len(defs))], part: r.IntN(271), key: r.s(60), base: r.IntN(9) == 0, exact: r.IntN(2) == 0,
+		x := savedRecord{def: defs[r.IntN(len(defs))], key: r.s(60),
 			level: bucket.Level{Whole: r.Int64N(1e9) - 1e8, Part: r.Uint64N(unit), Unit: unit}, age: r.n(), lineage: r.u()}
 		if r.IntN(4) == 0 {
 			x.state = []byte("x" + r.s(30))
@@ -112,13 +112,15 @@ func savedAs(s Spec) savedDef { return (&Limit{spec: s}).saved() }
 
 type nowhere struct{}
 
-func (nowhere) Send(string, []byte) error     { return nil }
-func (nowhere) Transfer(string, []byte) error { return nil }
+func (nowhere) Send(string, []byte) error       { return nil }
+func (nowhere) SendUrgent(string, []byte) error { return nil }
+func (nowhere) Dead(string, uint64) bool        { return false }
+func (nowhere) Transfer(string, []byte) error   { return nil }
 
 func TestHandOffTellsHowItBegan(t *testing.T) {
-	h := &handOff{id: 3, inc: 4, leaving: true, hops: 2, parts: newBits(9),
+	h := &handOff{id: 3, inc: 4, outdated: true, table: tableID{8, 2}, parts: newBits(9),
 		copies:  []copyOf{{limit: "a", key: "x", saved: 7}, {limit: "a", key: "y"}},
-		tenures: map[int]tenure{2: {history: 5, lineage: 99, age: sec, wholeFor: -ms}, 7: {history: 1}}}
+		tenures: map[int]tenure{2: {history: 5, lineage: 99, age: sec, lostFor: ms}, 7: {history: 1}}}
 	b := encodeHandOff(h)
 	got, err := decodeHandOff(b)
 	if err != nil || !reflect.DeepEqual(got, h) {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // bare is engines that have settled, on a network that counts and delivers only when told to.
@@ -17,6 +16,7 @@ type bare struct {
 	names   []string
 	now     int64
 	queue   []letter
+	urgent  []letter // of leases: neither counted nor dropped
 	drop    bool
 	sent    int
 	bytes   int
@@ -41,7 +41,13 @@ func (n bareNetwork) Send(to string, msg []byte) error {
 	return nil
 }
 
+func (n bareNetwork) SendUrgent(to string, msg []byte) error {
+	n.b.urgent = append(n.b.urgent, letter{n.from, to, msg})
+	return nil
+}
+
 func (n bareNetwork) Transfer(string, []byte) error { return nil }
+func (n bareNetwork) Dead(string, uint64) bool      { return false }
 
 // newBare starts the nodes on the default ring; keys is the most that each keeps.
 func newBare(t testing.TB, nodes int, spec Spec, keys int) *bare {
@@ -50,32 +56,59 @@ func newBare(t testing.TB, nodes int, spec Spec, keys int) *bare {
 		b.names = append(b.names, fmt.Sprintf("node-%02d", i))
 	}
 	cfg := Config{MaxKeys: keys, Settle: time.Millisecond}
-	r, err := ring.New(cfg.Ring, b.names)
-	if err != nil {
-		t.Fatal(err)
-	}
 	for i, name := range b.names {
 		cfg.Node, cfg.Network = name, bareNetwork{b, name}
 		inc := uint64(i) + 1<<63 // of the size that random ones have
 		cfg.Incarnation = func() uint64 { return inc }
 		e := New(cfg)
 		e.clock = func() int64 { return b.now }
-		e.born, e.lastTick = b.now, b.now
-		e.SetView(b.now, View{Alive: b.names, Ring: r})
+		e.lastTick, e.spawn = b.now, func(f func()) { f() }
 		if _, err := e.Define(spec); err != nil {
 			t.Fatal(err)
 		}
 		b.engines[name] = e
 	}
-	for range 2 { // meet, and lend
-		b.tick()
-	}
+	b.found(t)
 	return b
+}
+
+// found lets the nodes meet, and lasts until all are ready.
+func (b *bare) found(t testing.TB) {
+	v := View{Alive: map[string]uint64{}, Reached: true}
+	for i, name := range b.names {
+		v.Alive[name] = uint64(1 + i)
+	}
+	for _, name := range b.names {
+		b.engines[name].SetView(b.now, v)
+	}
+	end := b.now + 10*sec
+	for _, e := range b.engines {
+		for !e.started {
+			if b.tick(); b.now > end {
+				t.Fatalf("%s is not ready", e.cfg.Node)
+			}
+		}
+	}
+	b.tick()
+}
+
+// renewLeases lets the time of a tick pass for the leases alone.
+func (b *bare) renewLeases() {
+	for range 4 {
+		b.now += tick / 4
+		for _, n := range b.names {
+			b.engines[n].tickLease(0)
+		}
+		for ; len(b.urgent) > 0; b.urgent = b.urgent[1:] {
+			l := b.urgent[0]
+			b.engines[l.to].ReceiveUrgent(l.from, l.msg)
+		}
+	}
 }
 
 // tick is one sync interval: everybody ticks, and all messages arrive.
 func (b *bare) tick() {
-	b.now += tick
+	b.renewLeases()
 	for _, n := range b.names {
 		b.engines[n].Tick(b.now, 0)
 	}
@@ -103,7 +136,7 @@ func (b *bare) take(e *Engine, key string) Decision {
 	return <-p.done
 }
 
-// TestMessagesAtRest: a node at rest sends one packet per tick to each other member, and nothing else.
+// TestMessagesAtRest: a node at rest sends one packet per tick to each other member, beside those for leases.
 func TestMessagesAtRest(t *testing.T) {
 	for _, nodes := range []int{3, 10, 100} {
 		if nodes > 10 && testing.Short() {

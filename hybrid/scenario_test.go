@@ -17,7 +17,7 @@ const (
 	roundTrip = 3 * ms
 )
 
-// cluster is n nodes that have lent each other their shares.
+// quiet is a cluster of n nodes that all have a lease.
 func quiet(t testing.TB, n, spare int, spec Spec) *world {
 	w := newWorld(t, *firstSeed, n, spare, spec, 1)
 	w.start(n)
@@ -138,7 +138,7 @@ func (n *simNode) balance(key string) (pool, out float64) {
 	if !p.owned {
 		return math.NaN(), math.NaN()
 	}
-	x := n.e.peekLedger(p, n.limit, key, hash, now)
+	x := n.e.peekLedger(p, n.limit, key, now)
 	return x.level(now), x.outstanding()
 }
 
@@ -151,8 +151,6 @@ func (w *world) isolate(n *simNode) {
 		}
 	}
 }
-
-func (w *world) heal() { clear(w.cut) }
 
 // define changes the limit on every living node, each at the same time.
 func (w *world) define(s Spec) {
@@ -197,7 +195,7 @@ func holdCredit(t testing.TB, owner, holder *Engine, limit, key string, tokens i
 	}
 	y := x.find(holder.cfg.Node)
 	y.g += tokens
-	y.until, a.until = max(y.until, owner.now()+owner.lease()), max(a.until, holder.now()+holder.ttl)
+	y.until, a.until = max(y.until, owner.now()+owner.creditTTL()), max(a.until, holder.now()+holder.ttl)
 	x.spend(float64(tokens))
 	a.g += tokens
 	a.gain(tokens)

@@ -42,9 +42,6 @@ func TestSoloUnfoldedWhileSaved(t *testing.T) {
 	}
 	seen := map[string]int{}
 	for _, r := range s.records {
-		if r.base {
-			continue
-		}
 		seen[r.key]++
 		if r.level.Whole < 89 || r.level.Whole > 90 {
 			t.Errorf("%s: %d are left in the snapshot", r.key, r.level.Whole)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // exactly is an exact bucket beside a key: what was admitted must fit it at any time.
@@ -186,29 +185,20 @@ func TestSoloMeetsAnother(t *testing.T) {
 	if e.nsolo != len(used) || e.accounts.n != 0 || e.nledgers != 0 {
 		t.Fatalf("%d solo keys, %d accounts, %d ledgers", e.nsolo, e.accounts.n, e.nledgers)
 	}
-	names := []string{b.names[0], "another"}
-	r, err := ring.New(e.cfg.Ring, names)
-	if err != nil {
-		t.Fatal(err)
-	}
-	e.SetView(b.now, View{Alive: names, Ring: r})
+	e.SetView(b.now, View{Alive: map[string]uint64{b.names[0]: 1, "another": 2}})
 	if e.nsolo != 0 || l.keys.Len() != 0 {
 		t.Errorf("%d solo keys and %d purses are left", e.nsolo, l.keys.Len())
 	}
-	kept := 0
 	for key, n := range used {
 		hash := e.hash(l, key)
 		p := e.parts[e.partOf(hash)]
-		if !p.owned {
-			continue // it was handed over
-		}
 		x := p.ledgers[ledgerKey{l, key}]
-		if kept++; x == nil || !near(x.pool, float64(40-n)) || x.outstanding() != 0 {
+		if x == nil || !near(x.pool, float64(40-n)) || x.outstanding() != 0 {
 			t.Fatalf("%s: used %d, its ledger is %+v", key, n, x)
 		}
 	}
-	if kept == 0 || kept == len(used) || e.nledgers != kept {
-		t.Errorf("%d of %d keys stay here, in %d ledgers", kept, len(used), e.nledgers)
+	if e.nledgers != len(used) {
+		t.Errorf("%d keys are in %d ledgers", len(used), e.nledgers)
 	}
 }
 
@@ -296,7 +286,7 @@ func TestSoloIsSaved(t *testing.T) {
 	c := newBare(t, 1, spec, 0)
 	f := New(Config{Node: b.names[0], Network: bareNetwork{c, b.names[0]}, Settle: time.Millisecond})
 	f.clock = func() int64 { return c.now }
-	f.born, f.lastTick = c.now, c.now
+	f.lastTick = c.now
 	if _, err := f.Define(spec); err != nil {
 		t.Fatal(err)
 	}
@@ -304,13 +294,7 @@ func TestSoloIsSaved(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.engines[b.names[0]] = f
-	r, err := ring.New(f.cfg.Ring, c.names)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.SetView(c.now, View{Alive: c.names, Ring: r})
-	c.tick()
-	c.tick()
+	c.found(t)
 	m, _ := f.Lookup("api")
 	for i := range 1000 {
 		want := 100 - 1 - int64(i)%90

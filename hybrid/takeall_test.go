@@ -393,7 +393,7 @@ func TestTakeAllFallsBack(t *testing.T) {
 	if r := n.askAll(want{"api", key, 9}, want{"b", "u", 2}); r.OK || !slices.Equal(r.Violated, []string{"b"}) {
 		t.Errorf("%+v", r)
 	}
-	if r := n.askAll(want{"api", key, 9}, want{"b", "u", 1}); !r.OK || r.Decisions[0].Source != SourceAhead {
+	if r := n.askAll(want{"api", key, 9}, want{"b", "u", 1}); !r.OK || r.Decisions[0].Source != SourceShare {
 		t.Errorf("what was given back is not there: %+v", r)
 	}
 	if r := n.askAll(want{"api", key, 5}); r.OK {

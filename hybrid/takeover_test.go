@@ -34,7 +34,6 @@ func TestPausesKeepEveryBalance(t *testing.T) {
 		s := slow(90)
 		s.Fallback = fallback
 		w, _ := tapped(t, 3, 0, s, 12)
-		w.fill()
 		used := w.use()
 		for i := range 12 {
 			n := w.nodes[i/4]

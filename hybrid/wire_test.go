@@ -25,11 +25,12 @@ func decode(b []byte) (*message, error) { return new(decoder).decode(b) }
 // TestBytesOnTheWire holds the very bytes: nodes of two versions speak with each other while a cluster is updated.
 func TestBytesOnTheWire(t *testing.T) {
 	m := &message{
-		stamp: stamp{math.MaxUint64, 3, 1 << 40}, echo: stamp{1, 200, -5}, probe: true, owns: bits{0xf0, 1}, k: 3,
-		loan: &loan{k: 3, counted: 77, parts: bits{1}, formers: []former{{1 << 20, 2, 5e8, bits{2}}}},
+		stamp: stamp{math.MaxUint64, 3, 1 << 40}, echo: stamp{1, 200, -5}, probe: true,
+		unleased: true, reported: bits{0xf0, 1},
 		reports: []report{
 			{limit: "api", key: "user:1234567", gen: 4000, g: 1500, c: 1490, u: 3, denied: 127, want: 128, least: 65536},
-			{limit: "api", plan: "gold", key: strings.Repeat("k", 32), gen: 1, was: generation{9, 255, 256, 0, 1}},
+			{limit: "api", plan: "gold", key: strings.Repeat("k", 32), gen: 1, was: generation{9, 255, 256, 0, 1},
+				debt: debt{5e8, 1.5, []byte{7}}},
 		},
 		re: -1 << 33,
 		grants: []grant{
@@ -37,15 +38,16 @@ func TestBytesOnTheWire(t *testing.T) {
 			{gen: 1, bal: math.Inf(1), flags: grantWaits | grantPlan, waits: waits{1, 2e9, 3, 4, 5, 6}, plan: 1 << 63},
 		},
 		seq: 9, standby: []copyOf{{part: 200, limit: "api", key: "u", full: true, bal: -1, cap: 20, state: []byte{1, 2},
-			entries: []handedEntry{{"n1", 7, generation{1, 2, 3, 4, 5}}}}},
+			busy: 300, entries: []handedEntry{{"n1", 7, generation{1, 2, 3, 4, 5}}}}},
 		whole: bits{}, acks: []uint64{1, 70000}, handed: []uint64{5},
 	}
-	const want = "01cd01ffcfffffffffffffffff03cf000001000000000001ccc8fbc402f00103034dc4010191ce0010000002ce1dcd6500c4010292a3617069a0ac75" +
-		"7365723a31323334353637cd0fa0cd05dccd05d200037fcc80ce0001000000a3617069a4676f6c64d9206b6b6b6b6b6b6b6b6b6b6b6b6b6b6b6b6b6b" +
-		"6b6b6b6b6b6b6b6b6b6b6b6b6b6b010000000000000009ccffcd01000001d3fffffffe0000000092cd0fa0cd05dccd05d20003cb4028800000000000" +
-		"cb3ff8000000000000d0df040100000000cb433fffffffffffffcb000000000000000000cd018001ce7735940003040506cf80000000000000000991" +
-		"ccc8a3617069a0a17502cbbff0000000000000cb0000000000000000cb4034000000000000cb0000000000000000c402010291a26e31070102030405" +
-		"c4009201ce000111709105"
+	const want = "01cd01ffcfffffffffffffffff03cf000001000000000001ccc8fbc402f00192a3617069a0ac757365723a313233343536" +
+		"37cd0fa0cd05dccd05d200037fcc80ce000100000000a3617069a4676f6c64d9206b6b6b6b6b6b6b6b6b6b6b6b6b6b6b6b" +
+		"6b6b6b6b6b6b6b6b6b6b6b6b6b6b6b6b010000000000000009ccffcd01000001ce1dcd6500cb3ff8000000000000c40107" +
+		"d3fffffffe0000000092cd0fa0cd05dccd05d20003cb4028800000000000cb3ff8000000000000d0df040100000000cb43" +
+		"3fffffffffffffcb000000000000000000cd018001ce7735940003040506cf80000000000000000991ccc8a3617069a0a1" +
+		"7501cbbff0000000000000cb0000000000000000cb4034000000000000cb0000000000000000cd012cc402010291a26e31" +
+		"070102030405c4009201ce000111709105"
 	if got := hex.EncodeToString(encode(newWriter(), m)); got != want {
 		t.Errorf("got\n%s, want\n%s", got, want)
 	}
@@ -170,7 +172,10 @@ func FuzzReaderAndTwinAgree(f *testing.F) {
 }
 
 // deaf is a network that looks at what is sent and loses it.
-type deaf struct{ bytes int }
+type deaf struct {
+	nowhere
+	bytes int
+}
 
 func (n *deaf) Send(_ string, msg []byte) error     { n.bytes += len(msg); return nil }
 func (n *deaf) Transfer(_ string, msg []byte) error { n.bytes += len(msg); return nil }
@@ -253,7 +258,10 @@ func TestBulkOutlivesTheOutbox(t *testing.T) {
 }
 
 // taker is a network that hands on what is sent.
-type taker struct{ take func(msg []byte) }
+type taker struct {
+	nowhere
+	take func(msg []byte)
+}
 
 func (n *taker) Send(_ string, msg []byte) error     { n.take(msg); return nil }
 func (n *taker) Transfer(_ string, msg []byte) error { n.take(msg); return nil }

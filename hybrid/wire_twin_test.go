@@ -41,12 +41,8 @@ func encodeTwin(w *twinWriter, m *message) []byte {
 	w.u(flags)
 	w.stamp(m.stamp)
 	w.stamp(m.echo)
-	if flags&hasOwns != 0 {
-		w.b(m.owns)
-		w.u(uint64(m.k))
-	}
-	if flags&hasLoan != 0 {
-		w.loan(m.loan)
+	if flags&hasReported != 0 {
+		w.b(m.reported)
 	}
 	if flags&hasReports != 0 {
 		w.list(len(m.reports))
@@ -84,19 +80,6 @@ func (w *twinWriter) ids(ids []uint64) {
 	}
 }
 
-func (w *twinWriter) loan(l *loan) {
-	w.u(uint64(l.k))
-	w.u(l.counted)
-	w.b(l.parts)
-	w.list(len(l.formers))
-	for _, f := range l.formers {
-		w.u(f.inc)
-		w.u(f.epoch)
-		w.i(f.left)
-		w.b(f.parts)
-	}
-}
-
 func (w *twinWriter) report(r *report) {
 	w.s(r.limit)
 	w.s(r.plan)
@@ -107,6 +90,10 @@ func (w *twinWriter) report(r *report) {
 	}
 	if w.u(r.was.number); r.was.number != 0 {
 		w.counters(&r.was)
+	}
+	if w.i(r.debt.age); r.debt.age != 0 {
+		w.f(r.debt.fresh)
+		w.b(r.debt.state)
 	}
 }
 
@@ -140,11 +127,8 @@ func (w *twinWriter) copies(cs []copyOf) {
 	for i := range cs {
 		c := &cs[i]
 		var flags uint64
-		if c.base {
-			flags |= 1
-		}
 		if c.full {
-			flags |= 2
+			flags |= 1
 		}
 		w.u(uint64(c.part))
 		w.s(c.limit)
@@ -155,6 +139,7 @@ func (w *twinWriter) copies(cs []copyOf) {
 		w.f(c.spent)
 		w.f(c.cap)
 		w.f(c.out)
+		w.i(c.busy)
 		w.b(c.state)
 		w.list(len(c.entries))
 		for i := range c.entries {
@@ -232,11 +217,9 @@ func decodeTwin(b []byte) (*message, error) {
 	}
 	flags := r.u()
 	m := &message{stamp: r.stamp(), echo: r.stamp(), probe: flags&hasProbe != 0}
-	if flags&hasOwns != 0 {
-		m.owns, m.k = r.b(), int(min(r.u(), maxMembers))
-	}
-	if flags&hasLoan != 0 {
-		m.loan = r.loan()
+	m.unleased = flags&hasUnleased != 0
+	if flags&hasReported != 0 {
+		m.reported = r.b()
 	}
 	if flags&hasReports != 0 {
 		m.reports = make([]report, r.list(11))
@@ -280,15 +263,6 @@ func (r *twinReader) ids() []uint64 {
 	return ids
 }
 
-func (r *twinReader) loan() *loan {
-	l := &loan{k: int(min(r.u(), maxMembers)), counted: r.u(), parts: r.b()}
-	l.formers = make([]former, r.list(4))
-	for i := range l.formers {
-		l.formers[i] = former{inc: r.u(), epoch: r.u(), left: r.i(), parts: r.b()}
-	}
-	return l
-}
-
 func (r *twinReader) report() report {
 	x := report{limit: r.s(), plan: r.s(), key: r.s(), gen: r.u()}
 	for _, v := range [...]*int64{&x.g, &x.c, &x.r, &x.u, &x.denied, &x.want, &x.least} {
@@ -299,7 +273,21 @@ func (r *twinReader) report() report {
 	if x.was.number = r.u(); x.was.number != 0 {
 		r.counters(&x.was)
 	}
+	if x.debt.age = r.age(); x.debt.age != 0 {
+		x.debt.fresh, x.debt.state = r.f(), r.b()
+		if !(x.debt.fresh >= 0 && x.debt.fresh < maxTokens) && r.err == nil {
+			r.err = errors.New("a debt out of range")
+		}
+	}
 	return x
+}
+
+func (r *twinReader) age() int64 {
+	age := r.i()
+	if (age < 0 || age > int64(forever)) && r.err == nil {
+		r.err = errors.New("an age out of range")
+	}
+	return age
 }
 
 func (r *twinReader) counters(g *generation) {
@@ -343,13 +331,13 @@ func (r *twinReader) copies() []copyOf {
 		part := r.u()
 		c := copyOf{part: int(min(part, 1<<20)), limit: r.s(), plan: r.s(), key: r.s()}
 		flags := r.u()
-		c.base, c.full = flags&1 != 0, flags&2 != 0
+		c.full = flags&1 != 0
 		c.bal, c.spent, c.cap, c.out = r.f(), r.f(), r.f(), r.f()
 		if !(c.bal < maxTokens && c.bal > -maxTokens && c.spent > -maxTokens && c.spent < maxTokens &&
 			c.cap >= 0 && c.cap < maxTokens && c.out >= 0 && c.out < maxTokens) && r.err == nil {
 			r.err = errors.New("a balance out of range")
 		}
-		c.state = r.b()
+		c.busy, c.state = r.age(), r.b()
 		if n := r.list(7); n > 0 {
 			c.entries = make([]handedEntry, n)
 			for j := range c.entries {
