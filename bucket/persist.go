@@ -2,41 +2,6 @@ package bucket
 
 import "strings"
 
-// Hold changes the part of a limit that a meter may use so that what was used stays used, to the token: shares that come bring all their
-// tokens along, and shares that go take theirs, which may leave a debt. It is for what is kept while no owner is there; between
-// owners use Advance. Credit that is out counts as spent. The meter must have been advanced before.
-func Hold(m Meter, part float64) {
-	at := m.at()
-	m.Advance(at.now, at.part, 0)
-	part = clampPart(part)
-	switch x := m.(type) {
-	case *fixedWindow:
-		x.kept = 0
-	case *slidingWindow:
-		x.kept = 0
-	case *bucketMeter:
-		x.hold(part)
-	case *queueMeter:
-		x.hold(part)
-	case *averageMeter:
-		// What a share took away is forgotten here, so one that comes brings nothing: it refills.
-		x.settle(true)
-		x.pool -= max(0, x.rule.amount(x.part)-x.rule.amount(part))
-	case *multiMeter:
-		for _, y := range x.meters {
-			Hold(y, part)
-		}
-	}
-	at.part = part
-}
-
-func (m *bucketMeter) hold(part float64) {
-	m.settle(true)
-	full := m.rule.amount(part)
-	m.pool = min(m.pool+full-m.cap, full)
-	m.cap = full
-}
-
 // Taken returns how many tokens count as used, apart from credit that is out: of several rates by the one that has most.
 func Taken(m Meter) float64 { return m.taken() }
 

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestHoldKeepsWhatWasUsed: a part falls and rises again, and what counts as used is the same to the token, of the whole limit as of a part.
-func TestHoldKeepsWhatWasUsed(t *testing.T) {
+// TestUseOfChargesWhatWasUsed, to the token.
+func TestUseOfChargesWhatWasUsed(t *testing.T) {
 	day := 24 * time.Hour
 	for _, s := range []Spec{
 		{Algorithm: "token_bucket", Rates: []Rate{Per(90, day)}},
@@ -20,13 +20,7 @@ func TestHoldKeepsWhatWasUsed(t *testing.T) {
 	} {
 		m := mustCompile(t, s).New()
 		m.Advance(t0, 1, 0)
-		m.Use(50, 10) // of which 10 are out: they count as spent
-		for _, c := range []struct{ part, free float64 }{{0, -50}, {1.0 / 3, -20}, {2.0 / 3, 10}, {1, 40}} {
-			Hold(m, c.part)
-			if got := m.Free(); math.Abs(got-c.free) > 1e-6 {
-				t.Errorf("%s: with %.2f of the limit %v are free, want %v", s.Algorithm, c.part, got, c.free)
-			}
-		}
+		m.Use(50, 0)
 		if got := Taken(m); math.Abs(got-50) > 1e-6 {
 			t.Errorf("%s: %v count as used", s.Algorithm, got)
 		}

@@ -24,32 +24,6 @@ func (t *MeterTable) Used(now int64, f func(key string, tokens int64)) {
 	})
 }
 
-// Bring gives the tokens that a share of weight w brings along to who has just begun to hold it: of each rate that part. Without it
-// a share that comes counts as used up. out is what is out, as for Return.
-func Bring(m Meter, w, out float64) {
-	if all, ok := m.(*multiMeter); ok {
-		for _, x := range all.meters {
-			Bring(x, w, out)
-		}
-		return
-	}
-	// Windows and logs have booked the share as used, rounded up. Exactly that much comes back.
-	var amount func(part float64) float64
-	switch x := m.(type) {
-	case *fixedWindow:
-		amount = x.rule.amount
-	case *slidingWindow:
-		amount = x.rule.amount
-	case *slidingLog:
-		amount = x.rule.amount
-	default:
-		m.Return(w*m.capacity(), out)
-		return
-	}
-	part := m.at().part
-	m.Return(amount(part)-amount(max(0, part-w)), out)
-}
-
 // Coarse returns a copy of a meter whose State takes at most about 16 bytes for each of so many events, for a message with little
 // room: logs are merged, so that usage ages late, never early. Other meters are small already.
 func Coarse(m Meter, events int) Meter {

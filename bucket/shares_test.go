@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A share of half the limit comes: without its tokens it counts as used up, with them it is free; of several rates each.
-func TestBringFreesWhatAShareBrings(t *testing.T) {
+// A part of the limit that comes counts as used up. A clone does not see what is returned to the original.
+func TestPartThatComesIsUsedUp(t *testing.T) {
 	for _, name := range Algorithms() {
 		if name == "concurrency" {
 			continue // a share that comes is free by itself
@@ -29,9 +29,9 @@ func TestBringFreesWhatAShareBrings(t *testing.T) {
 			t.Errorf("%s: a share that came has %v tokens, want none", name, got)
 		}
 		c := Clone(m)
-		Bring(m, 0.5, 0)
-		if got := m.Free(); got != 50 && name != "leaky_bucket" && name != "burst_average" || got <= 0 {
-			t.Errorf("%s: with what the share brought there are %v tokens, want 50", name, got)
+		m.Return(1, 0)
+		if got := m.Free(); got != 1 {
+			t.Errorf("%s: %v tokens after one was returned", name, got)
 		}
 		if got := c.Free(); got != 0 {
 			t.Errorf("%s: the copy has %v tokens by what happened to the original", name, got)
