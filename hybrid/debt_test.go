@@ -169,17 +169,9 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 	w.nodes[1].kill()
 	w.nodes[2].kill()
 	w.detect()
-	w.sleep(10 * sec)
-	if x := n.takes(k, 100); x != 20 {
-		t.Errorf("one that is left of three, within grace, admits %d of 60", x)
-	}
-	w.sleep(w.grace + 3*sec)
-	if x := n.takes(k, 100); x < 20 || x > 60 {
-		t.Errorf("after grace it admits %d at once", x)
-	}
-	w.sleep(2 * sec)
+	w.sleep(8 * sec)
 	if x := n.takes(k, 100); x != 60 {
-		t.Errorf("alone for good it admits %d of 60", x)
+		t.Errorf("the last of three admits %d of 60", x)
 	}
 	w.revive(w.nodes[1])
 	w.sleep(4 * sec)

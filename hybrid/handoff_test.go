@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -292,16 +293,16 @@ func TestPauseOfTheOwner(t *testing.T) {
 		inc := o.e.inc
 		o.paused = true
 		w.sleep(sec)
-		ahead := n.takes(k, 10)
+		more := n.takes(k, 10)
 		o.paused = false
 		w.sleep(2 * tick)
 		if o.e.inc == inc {
 			t.Error("it woke up as if nothing had happened")
 		}
 		w.sleep(6 * sec)
-		rest := 90 - used[k] - float64(ahead)
+		rest := 90 - used[k] - float64(more)
 		if pool, out := o.balance(k); pool+out > rest+1e-2 || pool+out < rest {
-			t.Errorf("%.0f were used and %d more in the pause: the pool has %.3f, %.0f are out", used[k], ahead, pool, out)
+			t.Errorf("%.0f were used and %d more in the pause: the pool has %.3f, %.0f are out", used[k], more, pool, out)
 		}
 		if x := w.worst(); x > 1e-6 {
 			t.Errorf("excess %.3f", x)
@@ -319,22 +320,20 @@ func TestOwedOnceThroughARestart(t *testing.T) {
 		k := w.keys[0]
 		o := w.owner(k)
 		w.sleep(w.uniform(tick))
-		o.kill()
+		end := w.mute(o)
 		w.sleep(5 * tick)
-		ahead := 0
+		owed := 0
 		for _, n := range w.others(k) {
-			if n != o {
-				ahead += n.takes(k, 10)
-			}
+			owed += n.takes(k, 10)
 		}
-		if ahead == 0 {
-			t.Fatal("nothing was spent ahead")
+		if owed != 20 {
+			t.Fatalf("the fallback let in %d of 20", owed)
 		}
+		o.kill()
+		end()
 		w.revive(o)
-		w.sleep(8 * sec)
-		if debt := o.e.stats.debt.Load(); debt != uint64(ahead) {
-			t.Errorf("seed %d: %d were spent ahead, %d were charged", seed, ahead, debt)
-		}
+		w.sleep(3 * sec)
+		w.left(map[string]float64{k: 20}, fmt.Sprint("seed ", seed))
 	}
 }
 

@@ -113,7 +113,7 @@ func TestDeploymentAddsAPlan(t *testing.T) {
 
 // TestLimitRemovedAtOneNode: the node forgets its keys once. It goes on limiting them for the others.
 func TestLimitRemovedAtOneNode(t *testing.T) {
-	for fallback, want := range map[Fallback]int{FallbackShare: 90, FallbackWait: 0} {
+	for _, fallback := range []Fallback{FallbackShare, FallbackWait} {
 		s := slow(90)
 		s.Fallback = fallback
 		w := quiet(t, 3, 0, s)
@@ -123,8 +123,8 @@ func TestLimitRemovedAtOneNode(t *testing.T) {
 			passed += n.takes("k", 100)
 			w.sleep(40 * sec)
 		}
-		if passed != want {
-			t.Errorf("fallback %v: %d passed, want %d", fallback, passed, want)
+		if passed != 90 {
+			t.Errorf("fallback %v: %d passed, want 90", fallback, passed)
 		}
 	}
 }

@@ -255,7 +255,7 @@ func crowdedWorld(t *testing.T, policy Overflow, faults string, seed uint64) {
 	}
 	flood = false
 	w.meter = map[string]*meter{}
-	w.sleep(400 * sec) // the debt is repaid, also by what is left of the shares after crashes
+	w.sleep(400 * sec) // the debt is repaid
 	check("after it")
 	if len(f.waiting) > 0 {
 		t.Errorf("seed %d: %d requests were never decided", seed, len(f.waiting))

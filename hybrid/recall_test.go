@@ -218,14 +218,9 @@ func TestCreditOfADeadLenderIsWrittenOff(t *testing.T) {
 	if out != 0 || pool > 30-held+10*float64(4*tick)/float64(sec) {
 		t.Errorf("after TTL: the pool has %.3f, %.0f are out", pool, out)
 	}
-	w.detect()
-	w.sleep(12 * sec)
-	if pool, _ := w.balance("k"); !near(pool, 20) {
-		t.Errorf("the two shares that are left fill up to %.3f", pool)
-	}
-	w.sleep(w.grace)
+	w.sleep(sec)
 	if pool, _ := w.balance("k"); !near(pool, 30) {
-		t.Errorf("after grace: the two halves fill up to %.3f", pool)
+		t.Errorf("the pool fills up to %.3f", pool)
 	}
 }
 

@@ -66,8 +66,7 @@ func TestRollingRestartKeepsAWindow(t *testing.T) {
 	})
 }
 
-// The owner of a day's quota crashes: with fallback share all that its heir was told of stays used, with fallback wait nothing more passes
-// before the day ends.
+// The owner of a day's quota crashes: all that its heir was told of stays used, and the rest passes.
 func TestCrashedOwnerOfAWindow(t *testing.T) {
 	everywhere(t, func(t *testing.T, m Mode, f Fallback) {
 		w := quiet(t, 3, 0, daily(m, f))
@@ -88,7 +87,7 @@ func TestCrashedOwnerOfAWindow(t *testing.T) {
 			}
 			w.sleep(10 * sec)
 		}
-		if f == FallbackWait && more > 0 || more > 45 || f == FallbackShare && more < 25 {
+		if more != 45 {
 			t.Errorf("45 of 90 were used, %d more pass after the crash", more)
 		}
 		w.sleep(w.grace)
@@ -191,12 +190,9 @@ func (m measured) Send(to string, msg []byte) error {
 // Who is cut off from the owner of a queue spaces departures too.
 func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
 	s := ruledBy(bucket.Spec{Algorithm: "leaky_bucket", Rates: []bucket.Rate{bucket.Per(30, time.Second)}, Queue: 30}, Strict)
-	s.Fallback = FallbackWait
 	w := quiet(t, 3, 0, s)
 	n := w.others("k")[0]
 	w.isolate(n)
-	w.sleep(4 * sec)
-	n.ask("k", 1) // from here on the share counts as one that was just used up
 	w.sleep(4 * sec)
 	last := time.Duration(0)
 	for range 5 {

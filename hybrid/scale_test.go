@@ -285,7 +285,7 @@ func BenchmarkTickAtRest(b *testing.B) {
 	for _, nodes := range []int{3, 10, 30, 100, 300} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
 			w := newBare(b, nodes, testSpec(100, 100), 0)
-			for range 10 { // until all is lent, and heirs are known
+			for range 10 { // until heirs are known
 				w.tick()
 			}
 			w.sent, w.bytes = 0, 0

@@ -336,8 +336,8 @@ func TestHoldIsVoidWithItsCredit(t *testing.T) {
 			o := w.ownerFor("api", key)
 			w.cut[[2]int{n.id, o.id}], w.cut[[2]int{o.id, n.id}] = true, true
 			end(w, n, key)
-			if r := x.Finish(context.Background()); r.OK {
-				t.Errorf("spent: %+v", r)
+			if r := x.Finish(context.Background()); r.OK && (r.Decisions[0].Source != SourceShare || a.left() != -4) {
+				t.Errorf("passed, and is not owed: %+v", r)
 			}
 			clear(w.cut)
 			if a.held != 0 {
@@ -369,7 +369,7 @@ func TestTakeAllGivenUp(t *testing.T) {
 	}
 }
 
-// While an owner is silent a node holds out of its own share, and ahead of it, and gives that back too.
+// While an owner is silent a node holds out of its own share, and gives that back too.
 func TestTakeAllFallsBack(t *testing.T) {
 	s := slowly("api", 30, Strict)
 	s.Fallback = FallbackShare
@@ -386,9 +386,7 @@ func TestTakeAllFallsBack(t *testing.T) {
 	n := w.nodes[(o.id+1)%3]
 	n.take(key, 1)
 	w.run(w.now + sec)
-	for i := range 3 {
-		w.cut[[2]int{o.id, i}], w.cut[[2]int{i, o.id}] = true, true
-	}
+	end := w.mute(o)
 	w.run(w.now + sec)
 	if r := n.askAll(want{"api", key, 9}, want{"b", "u", 2}); r.OK || !slices.Equal(r.Violated, []string{"b"}) {
 		t.Errorf("%+v", r)
@@ -399,7 +397,7 @@ func TestTakeAllFallsBack(t *testing.T) {
 	if r := n.askAll(want{"api", key, 5}); r.OK {
 		t.Errorf("more than the share: %+v", r)
 	}
-	clear(w.cut)
+	end()
 	w.run(w.now + 5*sec)
 	if v := w.tokens("api", key); math.Abs(v-20) > 0.001 {
 		t.Errorf("%v left, want 20: 1 and 9 are owed", v)
@@ -419,7 +417,7 @@ func (w *world) storm(limit string, keys []string, perSecond float64, on func() 
 					wants = append(wants, want{limit, keys[i], 1 + int64(w.rng.IntN(3))})
 				}
 				n.takeAll(func(r AllDecision) {
-					if r.Err != nil {
+					if r.Err != nil && (r.Err != ErrUndecided || w.spec.Fallback != FallbackWait) {
 						w.t.Errorf("decision: %v", r.Err)
 					}
 					for _, x := range wants {

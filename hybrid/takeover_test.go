@@ -264,6 +264,7 @@ func TestLimitDefinedAgainAfterACrashIsNotNew(t *testing.T) {
 	}
 	o := w.owner("k")
 	before := o.ask("k", 90).OK
+	w.sleep(2 * tick) // until the heir has its copy
 	o.kill()
 	w.revive(o)
 	w.sleep(4 * sec)

@@ -42,7 +42,7 @@ func TestTopCountsAllThatWasUsed(t *testing.T) {
 					w := newWorld(t, s.seed, 8, 0, spec, 3)
 					refused := map[string]int64{}
 					w.onDecision = func(_ *simNode, key string, d Decision) {
-						if !d.OK {
+						if !d.OK && d.Err == nil {
 							refused[key]++
 						}
 					}
