@@ -113,7 +113,7 @@ func TestNewKeysKeepToTheWindow(t *testing.T) {
 // TestSlowOwnerDecidesAllNewKeys, though that takes several times AskTimeout. A known key does not wait for them.
 func TestSlowOwnerDecidesAllNewKeys(t *testing.T) {
 	for _, f := range []Fallback{FallbackShare, FallbackWait, FallbackDeny} {
-		r := newRush(t, f, 100*time.Microsecond, 1000)
+		r := newRush(t, f, 50*time.Microsecond, 1000)
 		for len(r.pending) > 0 {
 			if d := r.ask("k", 1); !d.OK || d.Source != SourceOwner {
 				t.Errorf("%v: a known key, after %d new ones: %+v", f, r.byOwner, d)
@@ -123,6 +123,15 @@ func TestSlowOwnerDecidesAllNewKeys(t *testing.T) {
 		if r.allAllowed(); r.w.slowest < 3*int64(r.e.cfg.AskTimeout) {
 			t.Errorf("%v: the owner was not slow: it took %v", f, time.Duration(r.w.slowest))
 		}
+	}
+}
+
+// TestAsksThatAnOwnerHasYetToReadAreNotRepeated: repeats would make a slow owner slower.
+func TestAsksThatAnOwnerHasYetToReadAreNotRepeated(t *testing.T) {
+	r := newRush(t, FallbackWait, 150*time.Microsecond, 1000)
+	defer func() { t.Log(r.w.slowest/ms, r.e.stats.resent.Load()) }()
+	if r.allAllowed(); r.e.stats.resent.Load() > askWindow {
+		t.Errorf("%d of %d asks were repeated", r.e.stats.resent.Load(), rushKeys)
 	}
 }
 

@@ -152,10 +152,13 @@ func TestDearFirstRequest(t *testing.T) {
 		if d := n.ask("k", 61); d.OK {
 			t.Errorf("%s: 61 of 60: %+v", name, d)
 		}
-		n.define(slowly("b", 3, Split))
-		n.askAll(want{"b", "u", 1})
-		if r := n.askAll(want{"api", "k", 50}, want{"b", "u", 1}); !slices.Equal(r.Violated, []string{"b"}) {
-			t.Errorf("%s: a take-all with a key that is used up: %+v", name, r)
+		b, key := slow(1), "u"
+		b.Name, b.Fallback = "b", FallbackDeny
+		for n.w.define(b); n.w.ownerFor("b", key) != n.w.owner("k"); {
+			key += "u"
+		}
+		if r := n.askAll(want{"api", "k", 50}, want{"b", key, 1}); !slices.Equal(r.Violated, []string{"b"}) {
+			t.Errorf("%s: a take-all with a key that is denied: %+v", name, r)
 		}
 		if d := n.ask("k", 50); !d.OK || d.Source != SourceShare {
 			t.Errorf("%s: 50 of 60: %+v", name, d)

@@ -51,10 +51,6 @@ func TestSoloBesideTheExactBucket(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if spec.Fallback == FallbackWait { // such keys start empty
-				b.now += int64(params.FillTime())
-				b.tick()
-			}
 			twins := map[string]*exactly{}
 			slack := int64(float64(spec.Rate.Count)/float64(spec.Rate.Per)*float64(2*tick)) + 2
 			var took, solo uint64

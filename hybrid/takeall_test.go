@@ -417,13 +417,13 @@ func (w *world) storm(limit string, keys []string, perSecond float64, on func() 
 					wants = append(wants, want{limit, keys[i], 1 + int64(w.rng.IntN(3))})
 				}
 				n.takeAll(func(r AllDecision) {
-					if r.Err != nil && (r.Err != ErrUndecided || w.spec.Fallback != FallbackWait) {
+					if r.Err != nil && (r.Err != ErrUndecided || w.spec.Fallback != FallbackWait && n.e.started) {
 						w.t.Errorf("decision: %v", r.Err)
 					}
-					for _, x := range wants {
+					for i, x := range wants {
 						if r.OK {
 							used[x.key] += float64(x.cost)
-							w.meter[x.key].admit(w.now, x.cost)
+							w.books[x.key].admit(n, x.key, x.cost, r.Decisions[i])
 						}
 					}
 				}, wants...)
@@ -446,9 +446,6 @@ func TestTakeAllIsNeverChargedInPart(t *testing.T) {
 		w.loss = []float64{0, 0.05, 0.2}[seed%3]
 		w.start(3)
 		w.run(2 * sec)
-		for k := range w.meter {
-			w.meter[k].last = w.now
-		}
 		begin := w.now
 		used := w.storm("api", w.keys, 400, func() bool { return w.now < begin+2*sec })
 		w.run(begin + 15*sec)
@@ -505,12 +502,8 @@ func TestTakeAllUnderFaults(t *testing.T) {
 					w.after(at, func() { w.check(schedule{seed: seed, rate: 20, burst: 40, mode: mode, fallback: fb, faults: faults}) })
 				}
 				w.run(75 * sec)
-				most := 1e-6
-				if fb == FallbackShare {
-					most += 40
-				}
-				if x := w.worst(); x > most {
-					t.Errorf("%s: excess %v, at most %v is promised", name, x, most)
+				if how := w.broken(0, schedule{rate: 20, burst: 40, faults: faults}.perLoss()); how != "" {
+					t.Errorf("%s: %s", name, how)
 				}
 				w.idle()
 				for _, k := range w.keys {

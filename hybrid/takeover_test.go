@@ -274,28 +274,23 @@ func TestLimitDefinedAgainAfterACrashIsNotNew(t *testing.T) {
 	}
 }
 
-// TestDailyQuotasUnderOverlappingFaults: with fallback wait no key gets more than its quota.
+// TestDailyQuotasUnderOverlappingFaults: with fallback wait no key gets more than its quota, but for what lost
+// owners had not copied. That is about three requests: those of a lease and two ticks.
 func TestDailyQuotasUnderOverlappingFaults(t *testing.T) {
 	for _, s := range dayLimits()[4:8] {
 		for i := range 4 * uint64(*schedules) {
-			w := newWorld(t, *firstSeed+i, 4, 1, slow(1), 8)
-			w.grace, w.loss, s.Fallback = 600*sec, 0.02, FallbackWait
+			s.Fallback = FallbackWait
+			w := newWorld(t, *firstSeed+i, 4, 1, s, 8)
+			w.grace, w.loss = 600*sec, 0.02
 			w.start(4)
-			w.sleep(4 * sec)
-			w.spec = s
-			for _, n := range w.alive() {
-				n.limit, _ = n.e.Define(s)
-			}
 			w.load(30, 4, func() bool { return true })
 			for range 5 {
 				w.sleep(w.uniform(8 * sec))
 				w.strike(rune("pasrjkwl"[w.rng.IntN(8)]), 4)
 			}
 			w.sleep(30 * sec)
-			for k, n := range w.byKey {
-				if int64(n) > s.Burst {
-					t.Errorf("seed %d: %s/%s got %d of %d", *firstSeed+i, s.Name, k, n, s.Burst)
-				}
+			if how := w.broken(0, 3); how != "" {
+				t.Errorf("seed %d, %s: %s", *firstSeed+i, s.Name, how)
 			}
 		}
 	}

@@ -46,7 +46,7 @@ func (b *books) admit(n *simNode, key string, cost int64, d Decision) {
 
 // noteHistories looks which histories a node's ledgers have.
 func (n *simNode) noteHistories() {
-	for _, key := range n.w.keys[:min(2, len(n.w.keys))] {
+	for _, key := range n.w.keys[:min(8, len(n.w.books))] {
 		if p := n.e.parts[n.e.partOf(n.e.hash(n.limit, key))]; p.told() {
 			n.w.books[key].histories[p.history.id] = true
 		}

@@ -155,8 +155,12 @@ func TestWorkloads(t *testing.T) {
 			if want := l.local(); c.mode == Hybrid && o.local < want {
 				t.Errorf("%s, %s: %.4f of the decisions were local, want %v", l.name, c.name, o.local, want)
 			}
-			if o.excess > c.phi*float64(l.burst)+1e-6 {
-				t.Errorf("%s, %s: excess %.2f tokens, at most %.2f are promised", l.name, c.name, o.excess, c.phi*float64(l.burst))
+			most := c.phi * float64(l.burst)
+			if l.loss > 0 { // asks time out, and then the fallback lets in
+				most += float64(l.burst) / float64(l.nodes)
+			}
+			if o.excess > most+1e-6 {
+				t.Errorf("%s, %s: excess %.2f tokens, want at most %.2f", l.name, c.name, o.excess, most)
 			}
 		}
 	}
