@@ -11,7 +11,8 @@ import (
 type fallback struct {
 	share bucket.Meter // the node's own bucket: one k-th of the limit. Nil: the owner has answered since
 	k     int
-	first float64 // the most that the first request may cost; 0 after that request
+	first float64 // the most that the first request may cost
+	taken int64   // from share
 
 	// The debt is in the account's counters. owed is the same debt on a meter of the whole limit, where it refills.
 	owed  bucket.Meter
@@ -80,8 +81,8 @@ func (e *Engine) fallOnShare(a *account, d *Decision, cost, now int64) {
 	if f == nil || e.off&ruleShare != 0 {
 		return
 	}
-	if d.OK = c <= max(f.share.Free(), f.first) || f.share.Fresh(); d.OK {
-		f.first = 0
+	if d.OK = c <= f.share.Free() || f.taken == 0 && c <= f.first || f.share.Fresh(); d.OK {
+		f.taken += cost
 		f.share.Use(c, 0)
 		f.owed.Use(max(0, c-float64(max(0, a.left()))), 0)
 		if q, ok := f.share.(bucket.Delayer); ok {
@@ -112,7 +113,7 @@ func (e *Engine) fallbackOf(a *account, now int64) *fallback {
 		return f
 	}
 	burst := float64(a.limit.spec.Burst)
-	f.share, f.k = alg.New(), k
+	f.share, f.k, f.taken = alg.New(), k, 0
 	f.first = a.lastBalance(alg, now) - min(float64(max(0, -a.left())), max(0, burst-f.owed.Free()))
 	if f.share.Advance(wall, 1/float64(k), 0); f.first < burst {
 		f.share.Use(max(0, f.share.Free()-max(0, f.first)/float64(k)), 0)

@@ -103,6 +103,7 @@ func (e *Engine) cancel(h *hold, d *Decision, now int64) {
 // unfall gives back what fallOnShare took.
 func (a *account) unfall(cost int64, d *Decision) {
 	if f := a.fallback; f != nil && f.share != nil {
+		f.taken -= cost
 		f.share.Return(float64(cost), 0)
 		f.owed.Return(float64(cost), 0)
 		d.Remaining = int64(max(0, f.share.Free()))
