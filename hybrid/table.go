@@ -54,16 +54,17 @@ func (e *Engine) follow(now int64) {
 	if s == old {
 		return
 	}
-	if e.status = s; now < s.Until {
-		e.leaseEnd = s.Until
-	} else {
-		e.leaseEnd = min(e.leaseEnd, now)
-	}
+	e.status = s
 	if s.Coordinator != old.Coordinator && s.Coordinator != "" {
 		e.log.Info("the cluster has a new coordinator", "coordinator", s.Coordinator)
 	}
 	if s.Table != old.Table {
 		e.adopt(old.Table, now)
+	}
+	if now < s.Until { // after adopt, which needs the end of the last lease
+		e.leaseEnd = s.Until
+	} else {
+		e.leaseEnd = min(e.leaseEnd, now)
 	}
 	news := s.Table != old.Table || now >= old.Until && now < s.Until
 	if news || s.Adopted != old.Adopted || s.Calm != old.Calm {

@@ -26,6 +26,9 @@ func (e *Engine) takeOver(gained []int, c change, now int64) {
 		p := e.parts[i]
 		if !p.owned {
 			p.owned, p.ledgers, p.lostAt = true, map[ledgerKey]*ledger{}, now
+			if c.founded { // only a node that had a lease in a former cluster misses anything
+				p.lostAt = min(now, e.leaseEnd)
+			}
 		}
 		p.epoch, p.takenAt, p.waiting, p.founding = e.ownEpoch, now, true, c.founded
 		if name, _ := c.before.Owner(i); c.stays[name] {
@@ -36,7 +39,7 @@ func (e *Engine) takeOver(gained []int, c change, now int64) {
 			e.applyHandOff(p, h.handOff, now)
 		}
 		if p.pending = nil; e.off&ruleFormer != 0 {
-			p.former, p.founding = "", true
+			p.former, p.founding, p.lostAt = "", true, 0
 			e.startAlone(p, now)
 		}
 	}
@@ -86,10 +89,7 @@ func (e *Engine) startAlone(p *partition, now int64) {
 	if s := e.standby[p.id]; s != nil {
 		e.startFrom(p, e.copiesOf(s, now), s.whole, now)
 	}
-	if p.waiting = false; p.founding {
-		p.lostAt = 0
-	}
-	if p.told() {
+	if p.waiting = false; p.told() {
 		return
 	}
 	e.startFrom(p, nil, false, now)
