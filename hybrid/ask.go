@@ -384,6 +384,8 @@ func (e *Engine) askAgain(a *account, now int64) {
 		e.giveUp(a, now)
 	case a.owner == e.self || !a.owner.backlog.enter(a):
 		e.sendAsk(a, now)
+	case e.unread(a, now):
+		a.ask.resend = now + resendAfter
 	default:
 		a.owner.reports = append(a.owner.reports, e.reportAsk(a, now))
 	}

@@ -6,6 +6,7 @@ type backlog struct {
 	sent       int // asks for new keys that the owner has not answered
 	waiting    []*account
 	answeredAt int64 // own clock
+	readUpTo   int64 // own clock: when the newest packet was sent that the owner has answered
 }
 
 const (
@@ -37,6 +38,12 @@ func (b *backlog) enter(a *account) bool {
 }
 
 func (b *backlog) busy() bool { return b.sent >= askWindow/4 || len(b.waiting) > 0 }
+
+// unread says that a busy owner still answers packets from before an ask. A repeat would only add to its work.
+func (e *Engine) unread(a *account, now int64) bool {
+	b := &a.owner.backlog
+	return a.ask.tries > 0 && b.busy() && b.readUpTo <= a.asked && now < b.answeredAt+e.recallWait()
+}
 
 func (k *ask) leaveBacklog() {
 	if k.backlog != nil && !k.queued {

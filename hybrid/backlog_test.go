@@ -129,7 +129,6 @@ func TestSlowOwnerDecidesAllNewKeys(t *testing.T) {
 // TestAsksThatAnOwnerHasYetToReadAreNotRepeated: repeats would make a slow owner slower.
 func TestAsksThatAnOwnerHasYetToReadAreNotRepeated(t *testing.T) {
 	r := newRush(t, FallbackWait, 150*time.Microsecond, 1000)
-	defer func() { t.Log(r.w.slowest/ms, r.e.stats.resent.Load()) }()
 	if r.allAllowed(); r.e.stats.resent.Load() > askWindow {
 		t.Errorf("%d of %d asks were repeated", r.e.stats.resent.Load(), rushKeys)
 	}

@@ -95,6 +95,7 @@ func (e *Engine) receiveGrants(p *peer, m *message, now int64) {
 		a.ownerInc = m.stamp.inc
 		if m.re > 0 && g.flags&(grantUnknown|grantLater) == 0 {
 			a.confirmed, p.backlog.answeredAt = max(a.confirmed, m.stamp.epoch), now
+			p.backlog.readUpTo = max(p.backlog.readUpTo, m.re)
 		}
 		e.answer(a, g, m.re, now)
 	}
