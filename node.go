@@ -30,6 +30,7 @@ type Node struct {
 	state   *state        // nil: nothing is kept
 	close   sync.Once
 	err     error
+	hangUp  context.CancelFunc // ends the engine's transfers and probes
 
 	defining sync.Mutex // one definition or removal at a time, so that a limiter fits its limit
 	limiters *xsync.Map[string, *Limiter]
@@ -87,9 +88,11 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	cc := cfg.cluster()
 	cc.Register = n.pub.reg
+	net := network{n: n}
+	net.ctx, n.hangUp = context.WithCancel(context.Background())
 	_, err = cluster.Start(ctx, cc, cluster.Events{
 		// Not before, as where a key belongs depends on the cluster that was found.
-		Ring: func(r ring.Config) error { return n.openEngine(network{n}, r, smallMessage) },
+		Ring: func(r ring.Config) error { return n.openEngine(net, r, smallMessage) },
 		Joining: func(c *cluster.Cluster) {
 			n.c = c
 			n.e.Fit(c.MaxMessage())
@@ -131,21 +134,24 @@ func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) err
 }
 
 // network carries the engine's messages over the cluster. Node.c is set before the engine knows any member.
-type network struct{ n *Node }
+type network struct {
+	n   *Node
+	ctx context.Context
+}
 
 func (w network) Send(to string, msg []byte) error { return w.n.c.Send(to, msg) }
 
 func (w network) SendUrgent(to string, msg []byte) error { return w.n.c.SendUrgent(to, msg) }
 
 func (w network) Dead(name string, process uint64) bool {
-	return w.n.c.Dead(context.Background(), name, process)
+	return w.n.c.Dead(w.ctx, name, process)
 }
 
 // transferTimeout bounds one attempt of a hand-off; the engine tries again.
 const transferTimeout = 2 * time.Second
 
 func (w network) Transfer(to string, msg []byte) error {
-	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
+	ctx, cancel := context.WithTimeout(w.ctx, transferTimeout)
 	defer cancel()
 	return w.n.c.Transfer(ctx, to, msg)
 }
@@ -381,6 +387,9 @@ func (n *Node) leave(ctx context.Context) error {
 	if ctx.Err() != nil {
 		n.cfg.Logger.Warn("left before the hand-off was complete; the backups of the keys take its place")
 	}
+	// No owner answers a node that says goodbye. Its fallback would let in what nobody is ever charged for.
+	n.hangUp()
+	n.e.Close()
 	return errors.Join(n.c.Leave(ctx), n.c.Close())
 }
 
