@@ -159,6 +159,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	if cfg.Register != nil {
 		c.membersChanged()
 		c.spawn(c.spreadLoop)
+		c.catchUp(ctx)
 	}
 	return c, nil
 }

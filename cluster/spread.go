@@ -194,6 +194,25 @@ func (c *Cluster) spreadLoop() {
 	}
 }
 
+// catchUp gets the register from one of three members, so that a newcomer has it before its first request.
+// It waits no longer than spreadEvery, because they may all be dead.
+func (c *Cluster) catchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, spreadEvery)
+	defer cancel()
+	members := c.registrars()
+	if len(members) == 0 {
+		return
+	}
+	for _, p := range members[:min(3, len(members))] {
+		c.spawn(func() {
+			if c.syncWith(p) == nil {
+				cancel()
+			}
+		})
+	}
+	<-ctx.Done()
+}
+
 // membersChanged makes the loop look.
 func (c *Cluster) membersChanged() {
 	select {
