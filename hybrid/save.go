@@ -199,23 +199,29 @@ func (e *Engine) saveBuckets(s *saved, l *Limit, now int64) {
 		e.saveMeters(s, l, t, now)
 		return
 	}
-	k := 0
-	if !e.alone() {
-		e.mu.Lock()
-		k = max(1, e.k)
-		e.mu.Unlock()
-		if sh := l.split.Load(); sh != nil {
-			k = sh.k
-		}
-	}
 	all := l.all()
 	l.buckets.Each(now, func(key string, p *bucket.Params, left bucket.Level) bool {
+		k := 0
+		if !e.alone() {
+			k = sharersOf(p)
+		}
 		def := savedDef{limit: spec.Name, plan: planFor(all, p, k), rate: p.Rate(), burst: p.Burst(), k: k}
 		if left.Whole < maxTokens && left.Whole > -maxTokens {
 			s.records = append(s.records, savedRecord{def: def, key: key, level: left, lineage: e.life()})
 		}
 		return true
 	})
+}
+
+// sharersOf is the number of members for which a share of mode split was made.
+// It may differ from the table, because a key keeps its share until it is used again.
+func sharersOf(p *bucket.Params) int {
+	r := p.Rate()
+	if p.DenyAll() || p.Burst() == 0 {
+		return 1
+	}
+	wholeRefill := float64(p.FillTime()) * float64(r.Count) / float64(r.Per)
+	return int(max(1, min(math.Round(wholeRefill/float64(p.Burst())), maxMembers)))
 }
 
 // planFor is the plan whose amounts a bucket has.
