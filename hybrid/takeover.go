@@ -77,6 +77,7 @@ func (e *Engine) endWaits(now int64) {
 	closed := func(p *partition) bool { return p.owned && !p.open() }
 	if !e.started && now < e.status.Until && !slices.ContainsFunc(e.parts, closed) {
 		e.started = true
+		e.solo = e.isSolo(now)
 		close(e.ready)
 	}
 }
