@@ -3,6 +3,7 @@ package jatah_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,11 +38,13 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(3 * time.Second) // every share is lent by now
+		if nodes[0].Info().Coordinator == "n1" { // the coordinator would take the keys of the silent one
+			slices.Reverse(nodes)
+		}
 		l, _ := nodes[0].Lookup("api")
 		key := ""
 		for i := 0; key == ""; i++ {
-			if st, err := l.Peek(t.Context(), fmt.Sprint("k", i)); err == nil && st.Owner == "n2" {
+			if st, err := l.Peek(t.Context(), fmt.Sprint("k", i)); err == nil && st.Owner == nodes[1].Name() {
 				key = st.Key
 			}
 		}
@@ -57,7 +60,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		}
 		expect("with an owner", 0, 0, 0)
 
-		network.Isolate("10.0.0.2:7946")
+		network.Isolate(nodes[1].Addr())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		l.Take(ctx, key, 1)
 		cancel()

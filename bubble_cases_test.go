@@ -20,15 +20,6 @@ func slow(n int64, mode jatah.Mode, fb jatah.Fallback) jatah.Limit {
 	return jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: n, Mode: mode, Fallback: fb}
 }
 
-// fill makes a key full: with fallback wait a cluster that starts gives its keys nothing in advance.
-func (b *bubble) fill(key string) {
-	b.t.Helper()
-	if err := b.up()[0].life.Load().lim.Reset(b.t.Context(), key); err != nil {
-		b.t.Fatal(err)
-	}
-	time.Sleep(time.Second)
-}
-
 // takes asks n times, and counts what was admitted.
 func (h *host) takes(key string, n int) (ok int64) {
 	for range n {
@@ -38,6 +29,9 @@ func (h *host) takes(key string, n int) (ok int64) {
 	}
 	return ok
 }
+
+// fallbacks are the two that make promises.
+var fallbacks = []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait}
 
 // modes runs a test in a bubble for each mode that asks owners.
 func modes(t *testing.T, f func(t *testing.T, mode jatah.Mode)) {
@@ -72,31 +66,30 @@ func TestOneTokenIsSpentOnceWhicheverNodeIsAsked(t *testing.T) {
 	})
 }
 
-// The owner of a key is killed after 8 of 10 tokens were used: at most 2 are left, whoever is asked. The new owner gives out what
-// the shares that still are there have of them, 2/3, in whole tokens. With fallback wait it starts empty.
+// The owner of a key is killed after 8 of 10 tokens were used: exactly 2 are left, whoever is asked.
 func TestCrashedOwnerLeavesWhatIsLeft(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
-		for fb, want := range map[jatah.Fallback][2]int64{jatah.FallbackShare: {9, 10}, jatah.FallbackWait: {8, 8}} {
+		for _, fb := range fallbacks {
 			t.Run(fb.String(), func(t *testing.T) {
 				inBubble(t, 1, slow(10, mode, fb), 1, func(b *bubble) {
 					b.start(3)
 					key := b.keys[0]
-					b.fill(key)
 					for i := range 8 {
 						if d := b.hosts[i%3].take(key, 1); !d.OK {
 							t.Errorf("request %d: %+v", i, d)
 						}
 						time.Sleep(500 * time.Millisecond)
 					}
-					time.Sleep(16 * time.Second)
+					time.Sleep(9 * time.Second) // credit has come back
 					o := b.owner(key)
 					o.crash()
-					for i := range 50 {
+					time.Sleep(time.Second)
+					for i := range 20 {
 						b.others(o)[i%2].take(key, 1)
-						time.Sleep(time.Second)
+						time.Sleep(200 * time.Millisecond)
 					}
-					if n := b.admitted(key); n < want[0] || n > want[1] {
-						t.Errorf("%d admitted of 10, want %v; %v", n, want, b.bySource)
+					if n := b.admitted(key); n != 10 {
+						t.Errorf("%d admitted of 10; %v", n, b.bySource)
 					}
 					if b.slowest > 60*time.Millisecond {
 						t.Errorf("a decision took %v", b.slowest)
@@ -107,7 +100,7 @@ func TestCrashedOwnerLeavesWhatIsLeft(t *testing.T) {
 	})
 }
 
-// An owner hangs, not long enough to be declared dead, while the other two nodes are asked 200 times each: they spend
+// An owner hangs, for less than its lease, while the other two nodes are asked 200 times each: they spend
 // their shares of 100 tokens and say so, and what they spent is known to the owner when it is back.
 func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 	for fb, max := range map[jatah.Fallback]int64{jatah.FallbackShare: 34, jatah.FallbackWait: 0, jatah.FallbackDeny: 0, jatah.FallbackAllow: 200} {
@@ -116,20 +109,19 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 				inBubble(t, 1, slow(100, mode, fb), 1, func(b *bubble) {
 					b.start(3)
 					key := b.keys[0]
-					b.fill(key)
 					o := b.owner(key)
 					others := b.others(o)
 					for _, h := range others { // they know the key, and hold what mode hybrid grants
 						h.take(key, 1)
 					}
-					time.Sleep(7 * time.Second)
+					time.Sleep(4 * time.Second)
 					o.pause()
-					time.Sleep(time.Second)
+					time.Sleep(320 * time.Millisecond)
 					var sources []jatah.Source
 					b.notable = func(_ *host, _ string, d jatah.Decision) { sources = append(sources, d.Source) }
 					for _, h := range others {
 						got := h.takes(key, 200)
-						if got > max || fb == jatah.FallbackShare && got < 20 || fb == jatah.FallbackAllow && got != 200 {
+						if got > max || fb == jatah.FallbackShare && got < 32 || fb == jatah.FallbackAllow && got != 200 {
 							t.Errorf("%s admits %d, want at most %d", h.name, got, max)
 						}
 						counted := uint64(0)
@@ -148,7 +140,6 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 					if b.slowest > 60*time.Millisecond {
 						t.Errorf("a decision took %v", b.slowest)
 					}
-					time.Sleep(time.Second)
 					o.resume()
 					b.together(30*time.Second, 3)
 					time.Sleep(2 * time.Second)
@@ -251,7 +242,7 @@ func TestSecondProcessOfANameIsRefused(t *testing.T) {
 		if took := b.now() - begin; err == nil || !strings.Contains(err.Error(), `n2`) || !strings.Contains(err.Error(), b.hosts[1].addr) || took > 10*time.Second {
 			t.Errorf("after %v: %v; want within 10 s an error with the name and the address that holds it", took, err)
 		}
-		for range 60 {
+		for range 20 {
 			time.Sleep(time.Second)
 			if now := owners(); now != before {
 				b.t.Fatalf("members were\n%sand are\n%s", before, now)
@@ -260,7 +251,7 @@ func TestSecondProcessOfANameIsRefused(t *testing.T) {
 	})
 }
 
-// A partition of two minutes, longer than grace: each side enforces the whole limit, and what both spent counts afterwards.
+// A partition that is longer than grace: each side enforces the whole limit, and what both spent counts afterwards.
 func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := slow(10, mode, jatah.FallbackShare)
@@ -271,21 +262,20 @@ func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
 			b.net.Partition([]string{left[0].addr, left[1].addr}, []string{right.addr})
 			time.Sleep(10 * time.Second)
 			a, c := left[0].takes(key, 12), right.takes(key, 12)
-			if a > 10 || c > 10 || a+c == 0 {
-				t.Errorf("%d and %d admitted, want at most 10 on each side, and some", a, c)
+			if a != 10 || c < 3 || c > 4 {
+				t.Errorf("%d and %d admitted, want 10 by the majority and a third of that by the other", a, c)
 			}
-			time.Sleep(50 * time.Second) // grace is over
+			time.Sleep(15 * time.Second) // grace is over
 			a += left[1].takes(key, 12)
 			c += right.takes(key, 12)
 			if a > 10 || c > 10 {
-				t.Errorf("%d and %d admitted after a minute, want at most 10 on each side", a, c)
+				t.Errorf("%d and %d admitted after grace, want at most 10 on each side", a, c)
 			}
 			t.Logf("admitted on each side: %d, %d", a, c)
-			time.Sleep(time.Minute)
 			b.net.Heal()
 			took := b.together(time.Minute, 3)
 			t.Logf("together again after %v", took)
-			time.Sleep(time.Minute - took)
+			time.Sleep(time.Second)
 			if b.excess() > 10 {
 				t.Errorf("excess %v, at most the burst", b.excess())
 			}
@@ -307,12 +297,10 @@ func TestNodesAgreeOnWaitsWithoutAgreeingOnTime(t *testing.T) {
 			b.add(3)
 			for _, h := range b.hosts { // the clocks of nodes count from their starts
 				h.open()
-				time.Sleep(37 * time.Second)
+				time.Sleep(3700 * time.Millisecond)
 			}
 			b.together(30*time.Second, 3)
-			time.Sleep(5 * time.Second)
 			key := b.keys[0]
-			b.fill(key) // shares that changed hands while the cluster grew were nobody's for a while
 			o := b.owner(key)
 			begin := b.now()
 			if got := b.others(o)[0].takes(key, 11); got != 10 {

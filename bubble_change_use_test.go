@@ -166,7 +166,9 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 				n := h.node()
 				if i == 0 {
 					all.Go(func() {
-						_, _ = n.Publish(b.t.Context(), hourlyLimit("new", burst))
+						limit := hourlyLimit("new", burst)
+						limit.Fallback = jatah.FallbackWait // most answers take longer than AskTimeout here
+						_, _ = n.Publish(b.t.Context(), limit)
 					})
 				}
 				for k := range admitted {

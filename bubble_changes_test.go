@@ -149,16 +149,13 @@ func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 
 // Exhausted keys stay exhausted through a rolling restart of the whole cluster under load: only the refill passes.
 func TestRollingRestartForgetsNothing(t *testing.T) {
-	for _, fb := range []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait} {
+	for _, fb := range fallbacks {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
 			t.Run(fb.String(), func(t *testing.T) {
 				limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Burst: 100, Mode: mode, Fallback: fb}
 				inBubble(t, 1, limit, 30, func(b *bubble) {
 					b.start(3)
 					for _, key := range b.keys {
-						if fb == jatah.FallbackWait {
-							b.fill(key)
-						}
 						for _, h := range b.hosts {
 							h.takes(key, 150)
 						}
@@ -248,23 +245,20 @@ func TestPeekLeavesNoCreditBehind(t *testing.T) {
 	})
 }
 
-// A denial at half the rate, because half of the cluster is gone, does not outlast that: when the whole rate is there again
-// the tokens are given out as they come.
+// A denial by a share, at half the rate, ends when the key has an owner again.
 func TestDenialEndsWhenTheRateIsWholeAgain(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}, 1, func(b *bubble) {
-			b.tune = func(c *jatah.Config) { c.Join = []string{b.hosts[0].addr} } // two seeds would keep the shares at a half
 			b.start(2)
-			left, key := b.hosts[0], b.keys[0]
-			b.hosts[1].crash()
-			time.Sleep(10 * time.Second)
-			b.fill(key)
-			left.takes(key, 12)
-			refused := b.now()
-			took, ok := left.eventually(key, 2*time.Minute)
-			// Grace is 20 s: until about then it gains 1 token per 2 minutes.
-			if !ok || took > 100*time.Second {
-				t.Errorf("refused for %v from %v on", took, refused)
+			owner := b.coordinator()
+			left, key := b.others(owner)[0], b.keyOf(owner)
+			owner.crash()
+			if n := left.takes(key, 8); n != 5 {
+				t.Errorf("%d of 10 pass without an owner, want half", n)
+			}
+			time.Sleep(time.Second)
+			if n := left.takes(key, 8); n != 5 {
+				t.Errorf("%d pass with the new owner, want the other half", n)
 			}
 		})
 	})

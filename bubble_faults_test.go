@@ -2,7 +2,6 @@ package jatah_test
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -145,20 +144,9 @@ func (s schedule) String() string {
 	return fmt.Sprintf("seed %d: %v %v %v phi %v, loss %v, faults %q, %s", s.seed, s.limit.Mode, s.limit.Fallback, rate, s.limit.Overshoot, s.loss, s.faults, load)
 }
 
-// outcome is what a schedule came to.
-type outcome struct {
-	excess  float64
-	most    int64  // the largest cost that the limit lets pass
-	events  string // the faults that were drawn
-	slowest time.Duration
-	sources string
-	offered int
-}
-
-// run plays three faults, some seconds apart, and checks that all is well afterwards.
-func (s schedule) run(t *testing.T) (out outcome) {
+// run plays three faults, some seconds apart, and checks both promises and that all is well afterwards.
+func (s schedule) run(t *testing.T) {
 	inBubble(t, s.seed, s.limit, 2, func(b *bubble) {
-		out.most = b.most()
 		n := 3 + b.rng.IntN(3)
 		u := b.users(jatah.Limit{Name: "daily", Rate: jatah.PerDay(1000), Mode: s.limit.Mode})
 		b.tune = u.configure
@@ -171,9 +159,7 @@ func (s schedule) run(t *testing.T) (out outcome) {
 		}
 		b.generate()
 		if s.limit.Mode != jatah.Split { // uneven load does not fit into a share
-			if s.limit.Fallback != jatah.FallbackWait { // its keys start empty
-				u.add(s.limit)
-			}
+			u.add(s.limit)
 			u.send(100*time.Millisecond, false)
 		}
 		b.weather(rough(s.loss))
@@ -181,8 +167,9 @@ func (s schedule) run(t *testing.T) (out outcome) {
 		if !s.flash {
 			b.offer(load)
 		}
+		forgotten := 0.0
 		for range 3 {
-			out.events += s.event(b, load)
+			forgotten += s.event(b, load)
 		}
 		b.weather(rough(0))
 		for _, h := range b.hosts[:n] {
@@ -190,31 +177,31 @@ func (s schedule) run(t *testing.T) (out outcome) {
 				b.boot(h)
 			}
 		}
-		b.together(90*time.Second, len(b.up()))
-		time.Sleep(12 * time.Second) // what was suspected in the bad weather has been found dead or alive
 		b.together(30*time.Second, len(b.up()))
 		b.rest()
 		u.check(false)
-		out.excess, out.slowest, out.offered, out.sources = b.excess(), b.slowest, b.offered, fmt.Sprint(b.bySource)
+		b.checkExcess(forgotten)
+		t.Logf("excess %.3f, %d requests %v", b.excess(), b.offered, b.bySource)
+		if b.slowest > longestDecision {
+			t.Errorf("a decision took %v", b.slowest)
+		}
 	})
-	return out
 }
 
 // event waits, strikes and waits; a flash comes within 50 ms of the strike.
-func (s schedule) event(b *bubble, load float64) (kind string) {
+// It returns what the fault may let through beyond the limit, apart from the fallback.
+func (s schedule) event(b *bubble, load float64) (forgotten float64) {
 	time.Sleep(time.Duration(1+b.rng.IntN(4000)) * time.Millisecond)
 	if s.flash {
 		time.AfterFunc(time.Duration(b.rng.IntN(50))*time.Millisecond, func() { b.offer(load) })
 	}
 	if s.faults != "" {
-		k := s.faults[b.rng.IntN(len(s.faults))]
-		kind = string(k)
-		fails := !strings.Contains("jlR", kind)
-		if fails {
-			b.failOver.Store(math.MaxInt64)
+		kind, begin := rune(s.faults[b.rng.IntN(len(s.faults))]), b.now()
+		if b.strike(kind); !strings.ContainsRune("jlR", kind) {
+			forgotten = float64(b.most()) // the backup may have missed all that the owner gave
 		}
-		if b.strike(rune(k)); fails {
-			b.failOver.Store(int64(b.now() + 12*time.Second)) // the last suspicion has ended by then
+		if s.limit.Mode == jatah.Split { // the table divides the whole limit, and a minority keeps its shares
+			forgotten += perSecond(s.limit) * (b.now() - begin + failOver).Seconds() / 2
 		}
 	}
 	time.Sleep(time.Duration(b.rng.IntN(7000)) * time.Millisecond)
@@ -222,29 +209,16 @@ func (s schedule) event(b *bubble, load float64) (kind string) {
 		b.offer(0)
 		time.Sleep(2 * time.Second)
 	}
-	return kind
+	return forgotten
 }
 
 // longestDecision is the ask timeout, the 5 ms after which asks are looked at, and a round trip.
 const longestDecision = 50*time.Millisecond + 5*time.Millisecond + 2400*time.Microsecond
 
-// check runs the schedule and holds it against what is promised: with fallback share, each event may let through at
-// most the burst; otherwise nothing beyond the overshoot.
 func (s schedule) check(t *testing.T) {
 	t.Run(fmt.Sprintf("seed %d", s.seed), func(t *testing.T) {
 		t.Log(s)
-		out := s.run(t)
-		t.Logf("excess %.3f, slowest decision %v, faults drawn %q, %d requests %s", out.excess, out.slowest, out.events, out.offered, out.sources)
-		promised := s.limit.Overshoot*float64(out.most) + tolerance
-		if s.limit.Fallback == jatah.FallbackShare && s.limit.Mode != jatah.Split {
-			promised += float64(len(out.events)) * float64(out.most)
-		}
-		if out.excess > promised {
-			t.Errorf("%v: excess %v, at most %v is promised", s, out.excess, promised)
-		}
-		if out.slowest > longestDecision {
-			t.Errorf("%v: a decision took %v", s, out.slowest)
-		}
+		s.run(t)
 	})
 }
 
@@ -277,17 +251,18 @@ func TestNothingAboveTheLimitWhateverHappens(t *testing.T) {
 	}
 }
 
-// Lost, doubled, late and reordered packets alone let nothing through, whatever the fallback.
-func TestBadWeatherAloneLetsNothingThrough(t *testing.T) {
+// Lost, doubled, late and reordered packets alone make no owner let too much through.
+// Fallback share adds to it where an answer takes longer than AskTimeout.
+func TestBadWeatherAloneMisleadsNoOwner(t *testing.T) {
 	for i := range (count(1) + 1) / 2 {
 		draw(*firstSeed+i, "").check(t)
 	}
 }
 
-// A split limit is exact as long as nobody joins or leaves; members that cannot be reached keep their shares.
+// A split limit is exact as long as the table stays. A member that is cut off keeps its share beside the others.
 func TestSplitIsExactWhileMembershipIsStable(t *testing.T) {
 	for i := range (count(1) + 3) / 4 {
-		s := draw(*firstSeed+i, "pats")
+		s := draw(*firstSeed+i, []string{"", "pats"}[i%2])
 		s.limit.Mode, s.limit.Overshoot = jatah.Split, 0
 		s.check(t)
 	}

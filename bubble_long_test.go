@@ -51,9 +51,8 @@ func TestLongestNamesAndKeys(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				left(70, 70)
 				b.hosts[1].crash()
-				b.within(40*time.Second, "the last one has all shares", func() bool { i := b.hosts[0].node().Info(); return i.K == 1 && i.Ready })
-				time.Sleep(3 * time.Second)
-				left(35, 70) // the share of who crashed came back without what its owner had of it
+				b.together(time.Second, 1)
+				left(70, 70)
 			})
 		})
 	}

@@ -13,9 +13,10 @@ func TestOutageIsReportedByKeyAndInFull(t *testing.T) {
 	const keys, each = 1000, 200
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, slow(1000, mode, jatah.FallbackShare), 3*keys, func(b *bubble) {
-			b.tune = func(c *jatah.Config) { c.Grace = 5 * time.Minute } // no side has the whole limit meanwhile
+			b.tune = func(c *jatah.Config) { c.Grace = 5 * time.Minute } // the node founds no cluster meanwhile
 			b.start(2)
-			owner, node := b.hosts[0], b.hosts[1]
+			owner := b.coordinator()
+			node := b.others(owner)[0]
 			var theirs []string
 			for _, key := range b.keys {
 				if len(theirs) < keys && b.owner(key) == owner {
@@ -50,7 +51,6 @@ func TestOutageIsReportedByKeyAndInFull(t *testing.T) {
 			if s := node.node().Stats(); s.Accounts > keys || s.Active > keys || s.Ledgers > keys || s.Overflows+s.Evictions > 0 {
 				b.t.Errorf("%d keys: %+v", keys, s)
 			}
-			time.Sleep(10 * time.Second) // credit that is not used comes back: a change of owner would burn it
 			b.net.Heal()
 			b.together(30*time.Second, 2)
 			time.Sleep(2 * time.Second)

@@ -98,7 +98,6 @@ func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
 						time.Sleep(time.Hour - 11*time.Second)
 					}
 					b.start(3)
-					time.Sleep(limit.BurstTime) // shares that came do not count as used any more
 					if limit.Algorithm == jatah.FixedWindow && limit.Calendar == "" && len(limit.Rates) == 0 {
 						time.Sleep(limit.Rate.Per - time.Duration(time.Now().UnixNano())%limit.Rate.Per) // whole windows
 					}
@@ -145,8 +144,7 @@ func drawRule(seed uint64) schedule {
 	return s
 }
 
-// Whatever happens to the members, a rule lets no more through than its capacity once per event with fallback share, and nothing with
-// fallback wait; and when it is over everything is as it was.
+// Every rule keeps both promises whatever happens to the members, and afterwards everything is as it was.
 func TestNoRuleLetsMoreThroughWhateverHappens(t *testing.T) {
 	for i := range (count(1) + 2) / 3 {
 		drawRule(*firstSeed + i).check(t)

@@ -55,7 +55,7 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 				t.Errorf("%s: %+v, %d members", h.name, s.Dropped, s.Members)
 			}
 			for _, m := range h.node().Info().Members {
-				if !slices.Equal(m.Secrets, []string{jatah.Fingerprint(next)}) || m.Protocol != 4 {
+				if !slices.Equal(m.Secrets, []string{jatah.Fingerprint(next)}) || m.Protocol != 5 {
 					t.Errorf("%s of %s: %q, protocol %d", h.name, m.Name, m.Secrets, m.Protocol)
 				}
 			}
@@ -137,7 +137,7 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 					}
 				}
 			}
-			time.Sleep(20 * time.Second) // credit that is not used has been given back: what is out when a cluster stops counts as used
+			time.Sleep(9 * time.Second) // credit that is not used has been given back: what is out when a cluster stops counts as used
 			b.stopAll(true)
 			time.Sleep(30 * time.Second)
 		}

@@ -60,7 +60,8 @@ func (b *bubble) traffic(d time.Duration) (packets, bytes float64) {
 	return float64(after.Packets-before.Packets) / per, float64(after.Bytes-before.Bytes) / per
 }
 
-// What the nodes say to each other at rest is one packet each way per pair and tick, and load does not multiply it.
+// What the nodes say to each other at rest is one packet each way per pair and tick, and the leases.
+// Load does not multiply it.
 func TestTrafficBetweenNodes(t *testing.T) {
 	for _, n := range []int{3, 10} {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000}, 10, func(b *bubble) {
@@ -77,8 +78,9 @@ func (b *bubble) checkTraffic(d time.Duration, load float64) {
 	pairs := float64(n - 1)
 	packets, bytes := b.traffic(d)
 	b.t.Logf("%d nodes at rest: each sends %.1f packets and %.0f bytes per second", n, packets, bytes)
-	// Ten ticks per second, and the gossip and probes of memberlist.
-	if most := 10*pairs + 20; packets > most {
+	// Ten ticks per second, and the gossip and probes of memberlist. The coordinator answers each other member ten
+	// times a second and asks each voter twenty times.
+	if most := 10*pairs + 20 + 2*30*pairs/float64(n); packets > most {
 		b.t.Errorf("%d nodes at rest: each sends %.1f packets per second, want at most %v", n, packets, most)
 	}
 	b.generate()
@@ -124,20 +126,22 @@ func hundred(t *testing.T, n int) {
 		time.Sleep(15 * time.Second)
 		clock("partition")
 		least := n
+		leased := 0
 		for _, h := range b.hosts {
-			if i := h.node().Info(); i.K != n {
-				t.Errorf("%s counts %d members during the partition, want %d until grace has passed", h.name, i.K, n)
+			if h.node().Info().Lease > 0 {
+				leased++
 			}
 			least = min(least, h.alive())
+		}
+		if leased != len(left) && leased != len(right) {
+			t.Errorf("%d nodes have a lease, want all on the side with most voters", leased)
 		}
 		t.Logf("the smallest view has %d members alive", least)
 		b.net.Heal()
 		t.Logf("together again after %v", b.together(time.Minute, n))
 		clock("healed")
 		b.rest()
-		if x := b.excess(); x > tolerance {
-			t.Errorf("excess %v", x)
-		}
+		b.checkExcess(0.7 * perSecond(limit)) // an owner that is cut off decides for a lease after its last copy
 		t.Logf("offered %d by source %v, slowest %v", b.offered, b.bySource, b.slowest)
 	})
 	t.Logf("real time %v", time.Since(begin).Round(time.Second))

@@ -12,7 +12,8 @@ import (
 
 // dailyRules are limits of each kind that gain next to nothing in a test but over a day, and how many tokens they have; the last one's
 // keys are in plan pro.
-func dailyRules(mode jatah.Mode, day time.Duration) map[*jatah.Limit]int64 {
+func dailyRules(mode jatah.Mode) map[*jatah.Limit]int64 {
+	const day = 24 * time.Hour
 	return map[*jatah.Limit]int64{
 		{Name: "fixed", Algorithm: jatah.FixedWindow, Rate: jatah.Per(100, day), Mode: mode}:                                   100,
 		{Name: "log", Algorithm: jatah.SlidingLog, Rate: jatah.Per(50, day), Mode: mode}:                                       50,
@@ -29,15 +30,19 @@ func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 			if together && mode == jatah.Split {
 				continue // nobody hands anything over
 			}
-			name := mode.String()
+			limit := daily
+			if together == (mode == jatah.Strict) {
+				limit.Fallback = jatah.FallbackWait
+			}
+			name := mode.String() + ", " + limit.Fallback.String()
 			if together {
 				name += ", all together"
 			}
 			t.Run(name, func(t *testing.T) {
-				stateful(t, daily, 1, func(b *bubble, dir string) {
+				stateful(t, limit, 1, func(b *bubble, dir string) {
 					b.start(3)
 					half(b.t, b, mode, true)
-					time.Sleep(15 * time.Second) // credit is back
+					time.Sleep(9 * time.Second) // credit is back
 					b.stopAll(together)
 					b.startAll(0)
 					half(b.t, b, mode, false)
@@ -50,8 +55,9 @@ func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 // half takes the first half of each limit, or what is left then, at all nodes in turn.
 func half(t *testing.T, b *bubble, mode jatah.Mode, first bool) {
 	t.Helper()
-	for limit, burst := range dailyRules(mode, 24*time.Hour) {
+	for limit, burst := range dailyRules(mode) {
 		var nodes []*jatah.Limiter
+		limit.Fallback = b.limit.Fallback
 		for _, h := range b.up() {
 			l, err := h.node().Limit(*limit)
 			if err == nil && limit.Plans != nil {
@@ -78,11 +84,11 @@ func half(t *testing.T, b *bubble, mode jatah.Mode, first bool) {
 					n++
 				}
 			}
-			time.Sleep(10 * time.Second)
+			time.Sleep(200 * time.Millisecond)
 		}
-		least, most := burst/2-1, burst/2+1
+		least, most := burst/2, burst/2
 		if mode == jatah.Split {
-			least -= 3 // each share loses its fraction
+			least -= 4 // each share loses its fraction
 		}
 		if n < least || n > most {
 			t.Errorf("%s: %d passed after the restart, want %d to %d", limit.Name, n, least, most)
@@ -100,7 +106,7 @@ func TestEveryRuleOutlivesOneNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			for limit, burst := range dailyRules(jatah.Hybrid, 24*time.Hour) {
+			for limit, burst := range dailyRules(jatah.Hybrid) {
 				l := mustLimit(t, node, *limit)
 				if limit.Plans != nil {
 					if l, err = l.Plan("pro"); err != nil {
@@ -118,66 +124,4 @@ func TestEveryRuleOutlivesOneNode(t *testing.T) {
 			}
 		})
 	}
-}
-
-// With fallback wait an orderly stop lets nothing through, of any rule, and loses nothing but of a log, for which the shares of who left
-// before count as used, if limits are defined when nodes start. Keys start empty there, so the first day, of ten minutes, passes before they are used.
-func TestEveryRuleOutlivesTheClusterWithWait(t *testing.T) {
-	const day = 10 * time.Minute
-	stateful(t, daily, 1, func(b *bubble, dir string) {
-		open := func() {
-			for _, h := range b.hosts {
-				h.open()
-				for limit := range dailyRules(jatah.Hybrid, day) {
-					limit.Fallback = jatah.FallbackWait
-					if _, err := h.node().Limit(*limit); err != nil {
-						t.Fatal(err)
-					}
-				}
-			}
-			b.together(time.Minute, len(b.hosts))
-			time.Sleep(3 * time.Second)
-		}
-		take := func(want func(burst int64) (least, most int64), more func(n, burst int64) bool) {
-			for limit, burst := range dailyRules(jatah.Hybrid, day) {
-				limit.Fallback = jatah.FallbackWait
-				n := int64(0)
-				for range 2 {
-					for _, h := range b.up() {
-						l, err := h.node().Limit(*limit)
-						if err == nil && limit.Plans != nil {
-							l, err = l.Plan("pro")
-						}
-						if err != nil {
-							t.Fatal(err)
-						}
-						for more(n, burst) && l.Take(b.t.Context(), "k", 1).OK {
-							n++
-						}
-					}
-					time.Sleep(8500 * time.Millisecond)
-				}
-				least, most := want(burst)
-				if limit.Algorithm == jatah.SlidingLog {
-					least = 0
-				}
-				if n < least || n > most {
-					t.Errorf("%s: %d passed, want %d to %d", limit.Name, n, least, most)
-				}
-			}
-		}
-		b.add(3)
-		open()
-		time.Sleep(time.Until(b.begin.Add(2*day + 10*time.Second)))
-		take(func(burst int64) (int64, int64) { return burst/2 - 2, burst / 2 }, func(n, burst int64) bool { return n < burst/2 })
-		time.Sleep(10 * time.Second)
-		for _, h := range b.hosts {
-			h.leave()
-			time.Sleep(time.Second)
-		}
-		open()
-		// Up to two tokens of the first half were not taken, and a quarter refills meanwhile.
-		take(func(burst int64) (int64, int64) { return burst/2 - 5, burst/2 + 2 + burst/4 },
-			func(int64, int64) bool { return true })
-	})
 }

@@ -2,7 +2,6 @@ package jatah_test
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
@@ -70,7 +69,6 @@ func (b *bubble) startAll(apart time.Duration) {
 		time.Sleep(apart)
 	}
 	b.together(time.Minute, len(b.hosts))
-	time.Sleep(3 * time.Second)
 }
 
 // use takes so many tokens of each key, at all nodes in turn.
@@ -96,7 +94,7 @@ func (b *bubble) drain(least, most int64) {
 				}
 			}
 		}
-		time.Sleep(10 * time.Second) // credit that another node holds comes back
+		time.Sleep(200 * time.Millisecond) // credit that another node holds comes back
 	}
 	for _, key := range b.keys {
 		if n := b.admitted(key); n < least || n > most {
@@ -126,20 +124,21 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 		apart    time.Duration
 	}{
 		{name: "one after the other"},
-		{name: "one after the other, started apart", apart: 7 * time.Second},
+		{name: "one after the other, started apart", apart: 3 * time.Second},
 		{name: "all together", together: true},
+		{name: "all together, started apart", together: true, apart: 3 * time.Second},
 		{name: "power cut", crash: true},
-		{name: "power cut, started apart", crash: true, apart: 7 * time.Second},
+		{name: "power cut, started apart", crash: true, apart: 3 * time.Second},
 	} {
 		t.Run(how.name, func(t *testing.T) {
 			allModes(t, func(t *testing.T, limit jatah.Limit) {
-				if how.apart > 0 && limit.Mode == jatah.Strict {
-					t.Skip("owners do the same as for hybrid")
+				if limit.Mode == jatah.Strict {
+					limit.Fallback = jatah.FallbackWait
 				}
-				stateful(t, limit, 4, func(b *bubble, dir string) {
+				stateful(t, limit, 12, func(b *bubble, dir string) {
 					b.start(3)
 					b.use(50)
-					time.Sleep(20 * time.Second) // credit is back, and all is on disk
+					time.Sleep(14 * time.Second) // credit is back, and all is on disk
 					if how.crash {
 						b.crashAll(dir)
 					} else {
@@ -147,15 +146,16 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 					}
 					time.Sleep(30 * time.Second)
 					b.startAll(how.apart)
-					time.Sleep(5 * time.Second)
-					least := int64(98)
+					least := int64(100)
 					if limit.Mode == jatah.Split {
 						least = 94 // each share loses its fraction
 					}
-					b.drain(least, 101)
+					b.drain(least, 100)
 					if x := b.excess(); x > tolerance {
 						t.Errorf("excess %v", x)
 					}
+					b.keys = []string{"never used", "nor this"}
+					b.drain(least, 100)
 				})
 			})
 		})
@@ -165,6 +165,9 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 // What was not yet on disk is all that a power cut forgets.
 func TestPowerCutForgetsOneInterval(t *testing.T) {
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
+		if limit.Mode == jatah.Strict {
+			limit.Fallback = jatah.FallbackWait
+		}
 		stateful(t, limit, 2, func(b *bubble, dir string) {
 			b.start(3)
 			const each = 200 * time.Millisecond
@@ -189,7 +192,7 @@ func TestStoppedClusterRefills(t *testing.T) {
 		stateful(t, limit, 2, func(b *bubble, dir string) {
 			b.start(3)
 			b.use(90)
-			time.Sleep(20 * time.Second)
+			time.Sleep(9 * time.Second)
 			b.stopAll(false)
 			time.Sleep(6 * time.Hour) // 25 tokens
 			b.startAll(0)
@@ -202,55 +205,6 @@ func TestStoppedClusterRefills(t *testing.T) {
 	})
 }
 
-// With fallback wait nothing is let through beyond the limit, also across a power cut; after an orderly stop nothing is lost.
-func TestStateWithFallbackWait(t *testing.T) {
-	for _, crash := range []bool{false, true} {
-		t.Run(fmt.Sprint("crash ", crash), func(t *testing.T) {
-			modes(t, func(t *testing.T, mode jatah.Mode) {
-				limit := jatah.Limit{Name: "api", Rate: jatah.Per(100, 5*time.Minute), Burst: 100, Mode: mode, Fallback: jatah.FallbackWait}
-				stateful(t, limit, 3, func(b *bubble, dir string) {
-					b.start(3)
-					time.Sleep(5 * time.Minute)
-					b.keys = b.keys[:2]
-					b.use(50)
-					time.Sleep(20 * time.Second)
-					b.use(2)
-					if crash {
-						b.crashAll(dir)
-					} else {
-						time.Sleep(20 * time.Second)
-						b.stopAll(false)
-					}
-					b.startAll(0)
-					b.keys = []string{"key-0", "key-1", "key-2"}
-					for _, key := range b.keys {
-						st, err := b.hosts[0].life.Load().lim.Peek(b.t.Context(), key)
-						low := map[bool]float64{false: 50, true: 0}[crash]
-						if key == "key-2" && !crash {
-							low = 95 // nobody ever used it
-						}
-						if whole := st.Balance + float64(st.Outstanding); err != nil || whole < low {
-							t.Errorf("%s: %+v, %v; want at least %v", key, st, err, low)
-						}
-					}
-					for range 3 {
-						for _, key := range b.keys {
-							for _, h := range b.up() {
-								for h.take(key, 1).OK {
-								}
-							}
-						}
-						time.Sleep(2 * time.Second)
-					}
-					if x := b.excess(); x > tolerance {
-						t.Errorf("excess %v", x)
-					}
-				})
-			})
-		})
-	}
-}
-
 // Files of before are used up: a rolling restart, and a node that comes back late, do not bring an old balance back, nor charge it twice.
 func TestOldStateStaysInThePast(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
@@ -259,7 +213,7 @@ func TestOldStateStaysInThePast(t *testing.T) {
 		stateful(t, limit, 3, func(b *bubble, dir string) {
 			b.start(3)
 			b.use(30)
-			time.Sleep(20 * time.Second)
+			time.Sleep(9 * time.Second)
 			b.stopAll(true)
 			b.startAll(0)
 			b.use(30)
@@ -267,10 +221,10 @@ func TestOldStateStaysInThePast(t *testing.T) {
 			for range 2 {
 				for _, h := range b.hosts { // rolling
 					h.leave()
-					time.Sleep(5 * time.Second)
+					time.Sleep(time.Second)
 					h.open()
 					b.together(time.Minute, 3)
-					time.Sleep(5 * time.Second)
+					time.Sleep(time.Second)
 				}
 			}
 			// One crashes with a full file, and comes back to a cluster that went on.
@@ -280,14 +234,14 @@ func TestOldStateStaysInThePast(t *testing.T) {
 				t.Fatal(err)
 			}
 			h.crash()
-			time.Sleep(25 * time.Second)
+			time.Sleep(2 * time.Second)
 			if err := os.WriteFile(h.stateFile(dir), old, 0o600); err != nil {
 				t.Fatal(err)
 			}
 			h.open()
 			b.together(time.Minute, 3)
-			time.Sleep(75 * time.Second)
-			b.drain(80, 101) // the crash costs a third of what is left: the share that was not there
+			time.Sleep(3 * time.Second)
+			b.drain(100, 100)
 		})
 	})
 }
@@ -301,7 +255,7 @@ func TestLeaverEmptiesItsFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.use(1)
-		time.Sleep(20 * time.Second)
+		time.Sleep(9 * time.Second)
 		full, err := os.Stat(b.hosts[0].stateFile(dir))
 		if err != nil || full.Size() < empty.Size()+100 {
 			t.Errorf("%v bytes while it owns keys, %v before", full.Size(), empty.Size())

@@ -25,7 +25,8 @@ func (h *host) takeAll(reqs []jatah.Request) (r jatah.Result) {
 	if h.life.Load() != l || errors.Is(r.Err, jatah.ErrClosed) {
 		return r
 	}
-	if r.Err != nil || r.OK != (len(r.Violated) == 0) || r.OK != (r.RetryAfter == 0) {
+	undecided := !r.OK && errors.Is(r.Err, jatah.ErrUndecided) && b.limit.Fallback == jatah.FallbackWait
+	if !undecided && (r.Err != nil || r.OK != (len(r.Violated) == 0)) || r.OK != (r.RetryAfter == 0) {
 		b.problem("%s: impossible result %+v", h.name, r)
 	}
 	b.mu.Lock()
@@ -33,8 +34,8 @@ func (h *host) takeAll(reqs []jatah.Request) (r jatah.Result) {
 	b.offered++
 	b.slowest = max(b.slowest, took)
 	if r.OK {
-		for _, q := range reqs {
-			b.meter(q.Key).admit(b.now(), q.Cost)
+		for i, q := range reqs {
+			b.admit(l, q.Key, q.Cost, r.Decisions[i].Source)
 		}
 	}
 	return r
@@ -79,15 +80,12 @@ func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 			seed := *firstSeed + i
 			inBubble(t, seed, slow(300, mode, jatah.FallbackShare), 6, func(b *bubble) {
 				b.start(3)
-				for _, k := range b.keys {
-					b.fill(k)
-				}
 				owners := map[*host]bool{}
 				for _, k := range b.keys {
 					owners[b.owner(k)] = true
 				}
 				b.contend(60, 5*time.Millisecond)
-				time.Sleep(15 * time.Second) // idle credit has gone back
+				time.Sleep(9 * time.Second) // idle credit has gone back
 				for _, k := range b.keys {
 					used := b.admitted(k)
 					if got := b.left(k); got != 300-used || used > 300 {
@@ -119,9 +117,6 @@ func TestTakeAllsOutliveAnOwner(t *testing.T) {
 				limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 60, Mode: mode, Fallback: fb}
 				inBubble(t, seed, limit, 5, func(b *bubble) {
 					b.start(3)
-					for _, k := range b.keys {
-						b.fill(k)
-					}
 					b.weather(rough(0.02))
 					o := b.owner(b.keys[0])
 					time.AfterFunc(time.Second, o.crash)
@@ -129,19 +124,14 @@ func TestTakeAllsOutliveAnOwner(t *testing.T) {
 					b.weather(rough(0))
 					b.boot(o)
 					b.together(90*time.Second, 3)
-					time.Sleep(20 * time.Second)
+					time.Sleep(12 * time.Second)
 					for _, k := range b.keys {
 						if got := b.left(k); got != 60 {
 							t.Errorf("seed %d %v: %s has %d left of 60 after a long rest", seed, fb, k, got)
 						}
 					}
-					most := tolerance
-					if fb == jatah.FallbackShare {
-						most += 60
-					}
-					if x := b.excess(); x > most {
-						t.Errorf("seed %d %v: excess %v, at most %v is promised", seed, fb, x, most)
-					}
+					// The keys are used up by the crash. A copy that is lost is sent again after three ticks.
+					b.checkExcess(perSecond(limit) * 0.5)
 					if b.slowest > longestDecision {
 						t.Errorf("seed %d: a take-all took %v", seed, b.slowest)
 					}
@@ -196,7 +186,7 @@ func TestTenantsShareTheirParent(t *testing.T) {
 				})
 			}
 			all.Wait()
-			time.Sleep(15 * time.Second)
+			time.Sleep(9 * time.Second)
 			l, _ := b.hosts[0].node().Lookup("total")
 			st, err := l.Peek(b.t.Context(), "total")
 			if err != nil || st.Remaining != 100-passed || passed < 80 || passed > 100 {

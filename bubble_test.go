@@ -2,7 +2,6 @@ package jatah_test
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -44,10 +43,8 @@ type bubble struct {
 	hosts []*host
 	tune  func(*jatah.Config) // nil: nothing to change
 
-	on       atomic.Uint64 // requests per second and node offered now, as float bits, times each host's weight
-	done     atomic.Bool
-	failOver atomic.Int64 // until this time nodes may disagree about who lives, after a crash, a pause or a cut
-	lossy    atomic.Bool  // the weather loses packets
+	on   atomic.Uint64 // requests per second and node offered now, as float bits, times each host's weight
+	done atomic.Bool
 
 	mu       sync.Mutex // guards what follows; never held while time passes
 	meters   map[string]*meter
@@ -55,7 +52,9 @@ type bubble struct {
 	slowest  time.Duration
 	bySource map[jatah.Source]int
 	problems []string
-	dead     map[string]bool                             // names whose last process crashed
+	spells   map[spell]shared
+	calmAt   time.Duration                               // the last fail-over has ended by then
+	lossy    bool                                        // the weather loses packets
 	cuts     map[[2]string]bool                          // pairs of names of which one does not hear the other
 	paused   map[string]bool                             // names
 	notable  func(h *host, key string, d jatah.Decision) // nil: nobody looks
@@ -77,39 +76,13 @@ type life struct {
 	lim  *jatah.Limiter
 }
 
-// meter is the exact and dumb twin of one key for the whole cluster: one bucket that admits
-// all and notes its deepest deficit, in tokens.
-type meter struct {
-	perNs, burst float64
-	used         float64
-	last         time.Duration
-	worst        float64
-	admitted     int64
-	rule         bucket.Meter // another rule than a token bucket; begun is the Unix time of the bubble's begin
-	begun        int64
-}
-
-func (m *meter) admit(now time.Duration, cost int64) {
-	if m.rule != nil {
-		m.rule.Advance(m.begun+int64(now), 1, 0)
-		m.rule.Use(float64(cost), 0)
-		m.worst = math.Max(m.worst, -m.rule.Free())
-		m.admitted += cost
-		return
-	}
-	m.used = math.Max(0, m.used-float64(now-m.last)*m.perNs) + float64(cost)
-	m.last = now
-	m.worst = math.Max(m.worst, m.used-m.burst)
-	m.admitted += cost
-}
-
 // inBubble runs f in virtual time with a network of the given seed, and ends all that it began.
 func inBubble(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(b *bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b := &bubble{t: t, net: simnet.New(seed), rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, begin: time.Now(), limit: limit,
 			meters: map[string]*meter{}, bySource: map[jatah.Source]int{},
-			dead: map[string]bool{}, cuts: map[[2]string]bool{}, paused: map[string]bool{}}
+			spells: map[spell]shared{}, cuts: map[[2]string]bool{}, paused: map[string]bool{}}
 		if limit.Algorithm != jatah.Concurrency { // whose twin counts permits
 			b.alg = ruleOf(t, limit)
 		}
@@ -142,7 +115,12 @@ var fine = simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * t
 
 func (b *bubble) weather(c simnet.Conditions) {
 	b.t.Helper()
-	b.lossy.Store(c.Loss > 0)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.lossy {
+		b.disturb()
+	}
+	b.lossy = c.Loss > 0
 	if err := b.net.Set(c); err != nil {
 		b.t.Fatal(err)
 	}
@@ -161,6 +139,8 @@ func (b *bubble) problem(format string, args ...any) {
 
 // add makes n more hosts, without nodes.
 func (b *bubble) add(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for range n {
 		i := len(b.hosts)
 		b.hosts = append(b.hosts, &host{b: b, name: fmt.Sprintf("n%d", i+1), addr: fmt.Sprintf("10.0.%d.%d:7946", i/250, i%250+1), weight: 1})
@@ -180,7 +160,7 @@ func (b *bubble) start(n int) {
 		}
 	}
 	b.together(30*time.Second, n)
-	time.Sleep(3 * time.Second) // every share is lent by now
+	time.Sleep(300 * time.Millisecond) // voters and backups are in place
 }
 
 // open starts a process on the host that may not be ready yet.
@@ -200,7 +180,7 @@ func (h *host) try() (*life, error) {
 		return nil, err
 	}
 	cfg := jatah.Config{Node: h.name, Transport: tr, Grace: 20 * time.Second, Logger: slog.New(slog.DiscardHandler)}
-	for _, s := range b.hosts[:min(2, len(b.hosts))] { // a limit is divided among at least as many
+	for _, s := range b.hosts[:min(2, len(b.hosts))] {
 		cfg.Join = append(cfg.Join, s.addr)
 	}
 	if b.tune != nil {
@@ -215,7 +195,6 @@ func (h *host) try() (*life, error) {
 	}
 	h.paused.Store(false)
 	h.life.Store(l)
-	h.mark(b.dead, false)
 	return l, nil
 }
 
@@ -227,8 +206,8 @@ func (h *host) crash() {
 	if l == nil {
 		return
 	}
-	h.mark(h.b.dead, true)
 	h.b.net.Crash(h.addr)
+	h.setPaused(false) // a fail-over begins
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	go l.node.Shutdown(ctx) // only to end its goroutines: nobody hears it
@@ -244,15 +223,22 @@ func (h *host) leave() {
 	h.life.CompareAndSwap(l, nil)
 }
 
-func (h *host) pause()  { h.paused.Store(true); h.mark(h.b.paused, true); h.b.net.Pause(h.addr) }
-func (h *host) resume() { h.b.net.Resume(h.addr); h.mark(h.b.paused, false); h.paused.Store(false) }
+// die ends the host with its process: nothing answers at its address, not even with a refusal.
+func (h *host) die() {
+	h.b.partition([]*host{h}, h.b.hosts)
+	h.crash()
+}
 
-// mark adds the host's name to one of the bubble's sets, or removes it.
-func (h *host) mark(set map[string]bool, in bool) {
+func (h *host) pause()  { h.setPaused(true); h.b.net.Pause(h.addr) }
+func (h *host) resume() { h.b.net.Resume(h.addr); h.setPaused(false) }
+
+func (h *host) setPaused(paused bool) {
 	h.b.mu.Lock()
 	defer h.b.mu.Unlock()
-	if set[h.name] = true; !in {
-		delete(set, h.name)
+	h.b.disturb()
+	h.paused.Store(paused)
+	if h.b.paused[h.name] = true; !paused {
+		delete(h.b.paused, h.name)
 	}
 }
 
@@ -262,6 +248,7 @@ func (b *bubble) cut(from, to *host) {
 	defer b.mu.Unlock()
 	b.cuts[[2]string{from.name, to.name}], b.cuts[[2]string{to.name, from.name}] = true, true
 	b.net.Cut(from.addr, to.addr)
+	b.disturb()
 }
 
 // partition cuts all links between two groups, until heal.
@@ -279,6 +266,7 @@ func (b *bubble) heal() {
 	defer b.mu.Unlock()
 	b.net.Heal()
 	clear(b.cuts)
+	b.disturb()
 }
 
 // up lists the hosts with a process.
@@ -315,12 +303,12 @@ func (b *bubble) within(limit time.Duration, what string, ok func() bool) time.D
 	return b.now() - begin
 }
 
-// together waits until every node sees n members, and divides limits among as many.
+// together waits until every node sees n members, has them in its table, and has a lease.
 func (b *bubble) together(limit time.Duration, n int) time.Duration {
 	b.t.Helper()
-	return b.within(limit, fmt.Sprintf("%d members that see each other and have equal shares", n), func() bool {
+	return b.within(limit, fmt.Sprintf("%d members that see each other and have leases", n), func() bool {
 		for _, h := range b.up() {
-			if i := h.node().Info(); i.K != n || !i.Ready || h.alive() != n {
+			if i := h.node().Info(); i.K != n || !i.Ready || i.Lease == 0 || h.alive() != n {
 				return false
 			}
 		}
@@ -353,84 +341,29 @@ func (b *bubble) find(key string) *host {
 	return nil
 }
 
+// coordinator is the host whose node gives the leases, as the first host that is up knows.
+func (b *bubble) coordinator() *host {
+	b.t.Helper()
+	name := b.up()[0].node().Info().Coordinator
+	i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == name })
+	if i < 0 {
+		b.t.Fatalf("seed %d: the coordinator is %q", b.seed, name)
+	}
+	return b.hosts[i]
+}
+
+// keyOf finds a key that a host owns.
+func (b *bubble) keyOf(h *host) string {
+	for i := 0; ; i++ {
+		if key := fmt.Sprint("owned-", i); jatah.Owner(h.node(), b.limit.Name, key) == h.name {
+			return key
+		}
+	}
+}
+
 // others lists the hosts that are up but for one.
 func (b *bubble) others(not *host) []*host {
 	return slices.DeleteFunc(b.up(), func(h *host) bool { return h == not })
-}
-
-// take asks for cost tokens at one host, waits for the decision and tells the oracle.
-func (h *host) take(key string, cost int64) (d jatah.Decision) {
-	b, l := h.b, h.life.Load()
-	if l == nil || h.paused.Load() {
-		return d
-	}
-	begin := b.now()
-	d = l.lim.Take(context.Background(), key, cost)
-	b.decided(h, l, key, cost, d, b.now()-begin)
-	return d
-}
-
-func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decision, took time.Duration) {
-	if h.life.Load() != l {
-		return // the process is gone: nobody gets this answer
-	}
-	switch {
-	case errors.Is(d.Err, jatah.ErrClosed): // it left in this very moment
-		return
-	case d.Err != nil:
-		b.problem("%s: decision: %v", h.name, d.Err)
-	case d.RetryAfter < 0 || d.ResetAfter < 0 || d.Remaining < 0 || d.Remaining > b.most() || d.OK && d.RetryAfter != 0 || !d.OK && d.RetryAfter == 0:
-		b.problem("%s: impossible decision %+v", h.name, d)
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.offered++
-	b.bySource[d.Source]++
-	b.slowest = max(b.slowest, took)
-	if d.OK && cost > 0 {
-		b.meter(key).admit(b.now(), cost)
-	}
-	if b.notable != nil {
-		b.notable(h, key, d)
-	}
-}
-
-func (b *bubble) meter(key string) *meter {
-	m := b.meters[key]
-	if m == nil {
-		m = &meter{perNs: float64(b.limit.Rate.Count) / float64(b.limit.Rate.Per), burst: float64(b.limit.Burst), last: b.now()}
-		if b.alg != nil {
-			m.rule, m.begun = b.alg.New(), b.begin.UnixNano()
-			m.rule.Advance(m.begun+int64(b.now()), 1, 0)
-		}
-		b.meters[key] = m
-	}
-	return m
-}
-
-// most is the largest cost that can pass.
-func (b *bubble) most() int64 {
-	if b.alg != nil {
-		return b.alg.Limit()
-	}
-	return b.limit.Burst
-}
-
-// admitted is what was let through for a key so far.
-func (b *bubble) admitted(key string) int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.meter(key).admitted
-}
-
-// excess is the worst that the oracle saw, over all keys.
-func (b *bubble) excess() (x float64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, m := range b.meters {
-		x = max(x, m.worst)
-	}
-	return x
 }
 
 // offer makes the load generators offer so many requests per second in all; 0: quiet.

@@ -33,10 +33,12 @@ type judged struct {
 }
 
 type user struct {
-	key     *judge.Key
-	plan    string
-	paused  time.Duration // users.paused when the user came
-	waiting int           // requests without an answer
+	key      *judge.Key
+	plan     string
+	paused   time.Duration          // users.paused when the user came
+	waiting  int                    // requests without an answer
+	mostUsed float64                // of the exact bucket, at any time
+	shares   map[*life]bucket.Meter // one K-th of the limit for each process, charged with what its fallback let in
 }
 
 func (b *bubble) users(limits ...jatah.Limit) *users {
@@ -71,36 +73,52 @@ func (u *users) rule(l jatah.Limit, plan string) *bucket.Algorithm {
 	return ruleOf(u.b.t, l)
 }
 
-// excused says whether a refusal does not count at this moment. Called with bubble.mu held.
-func (u *users) excused(n *jatah.Node, l jatah.Limit, key string) bool {
-	b, owner := u.b, jatah.Owner(n, l.Name, key)
-	if n.Ready() != nil || b.dead[owner] || b.paused[owner] || b.paused[n.Name()] || b.cuts[[2]string{n.Name(), owner}] {
-		return true
+// share returns the twin of a node's own bucket for a user, and K. Called with bubble.mu held.
+func (u *users) share(at *life, l *judged, x *user) (bucket.Meter, float64) {
+	if x.shares[at] == nil {
+		x.shares[at] = u.rule(l.def, x.plan).New()
 	}
-	// A limit that refills in under ten minutes lacks the share of each member that is missing.
-	return len(b.dead)+len(b.paused)+len(b.cuts) > 0 && float64(u.rule(l, "").Limit()) < 600*perSecond(l)
+	k := sharers(at.node.Info())
+	x.shares[at].Advance(time.Now().UnixNano(), 1/k, 0)
+	return x.shares[at], k
+}
+
+// excused says whether a refusal by a ready node does not count. Only a node that cannot reach the owner is excused,
+// and with fallback share only after it has served its share. Called with bubble.mu held.
+func (u *users) excused(at *life, l *judged, key string, cost int64, d jatah.Decision) bool {
+	switch x := l.users[key]; {
+	case l.def.Fallback == jatah.FallbackWait:
+		return errors.Is(d.Err, jatah.ErrUndecided) && u.b.outOfReach(at.node, l.def.Name, key)
+	case d.Source != jatah.SourceShare || !u.b.outOfReach(at.node, l.def.Name, key):
+		return false
+	default: // a share begins with one K-th of the balance that the node heard last
+		share, k := u.share(at, l, x)
+		return share.Free()-(x.mostUsed+perSecond(l.def)*l.judge.Lag.Seconds())/k < float64(cost)
+	}
 }
 
 // take sends one request and tells the judge. It sends nothing to a host that is down or lacks the limit.
 // A user keeps the plan while an earlier request has no answer.
 func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.Decision) {
-	b, life := u.b, h.life.Load()
-	if life == nil || h.paused.Load() {
+	b, at := u.b, h.life.Load()
+	if at == nil || h.paused.Load() {
 		return d
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	lim, ok := life.node.Lookup(l.def.Name)
+	lim, ok := at.node.Lookup(l.def.Name)
 	if !ok {
 		return d
 	}
 	x, sent := l.users[key], time.Now()
 	if x == nil {
-		x = &user{key: l.judge.Key(key, u.rule(l.def, plan)), plan: plan, paused: u.paused}
+		x = &user{key: l.judge.Key(key, u.rule(l.def, plan)), plan: plan, paused: u.paused,
+			shares: map[*life]bucket.Meter{}}
 		l.users[key] = x
 	}
-	excused, lossy := u.excused(life.node, l.def, key), b.lossy.Load()
-	if x.plan != plan && x.waiting == 0 && !excused {
+	ready := at.node.Ready() == nil
+	if x.plan != plan && x.waiting == 0 && ready && !b.outOfReach(at.node, l.def.Name, key) {
+		clear(x.shares)
 		x.plan = plan
 		x.key.Change(sent.UnixNano(), u.rule(l.def, plan), bucket.Move)
 	}
@@ -111,18 +129,21 @@ func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.
 	d = lim.Take(context.Background(), key, cost)
 	b.mu.Lock()
 	x.waiting--
-	// No owner has answered, or a new one has no shares yet. Then the wait is one tick.
-	noOwner := d.Source == jatah.SourceShare || d.RetryAfter <= 100*time.Millisecond
 	switch now := time.Now().UnixNano(); {
 	case d.OK:
 		x.key.Admit(now, cost)
-	case excused || u.excused(life.node, l.def, key) || errors.Is(d.Err, jatah.ErrClosed),
-		noOwner && (lossy || b.now() < time.Duration(b.failOver.Load())):
+		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def, x.plan).Limit())-x.key.Room(now))
+		if d.Source == jatah.SourceShare {
+			share, _ := u.share(at, l, x)
+			share.Use(float64(cost), 0)
+		}
+	case errors.Is(d.Err, jatah.ErrClosed), !ready && errors.Is(d.Err, jatah.ErrUndecided),
+		u.excused(at, l, key, cost, d):
 		x.key.Excuse(cost)
 	default:
 		x.key.Refuse(now, cost, d.RetryAfter-(u.paused-x.paused),
 			fmt.Sprintf("after %v at %s (owner %s, source %v, took %v, error %v)",
-				b.now(), life.node.Name(), jatah.Owner(life.node, l.def.Name, key), d.Source, time.Since(sent), d.Err))
+				b.now(), at.node.Name(), jatah.Owner(at.node, l.def.Name, key), d.Source, time.Since(sent), d.Err))
 	}
 	return d
 }
@@ -154,6 +175,28 @@ func (u *users) send(gap time.Duration, greedy bool) {
 	}()
 }
 
+// steady makes six users of each limit send evenly, at 50, 80 and 95 % of its rate. Each request goes to any node that
+// is ready.
+func (u *users) steady() {
+	b, hosts := u.b, slices.Clone(u.b.hosts)
+	for _, l := range u.limits {
+		for i := range 6 {
+			gap := time.Duration(float64(time.Second) / perSecond(l.def) / []float64{0.5, 0.8, 0.95}[i%3])
+			rng := rand.New(rand.NewPCG(b.seed, uint64(100+i)))
+			go func() {
+				for ; !b.done.Load(); time.Sleep(gap) {
+					for _, j := range rng.Perm(len(hosts)) {
+						if at := hosts[j].life.Load(); at != nil && at.node.Ready() == nil {
+							go u.take(hosts[j], l, fmt.Sprint("steady-", i), "", 1)
+							break
+						}
+					}
+				}
+			}()
+		}
+	}
+}
+
 // change gives a limit another rate, and calls define to tell the nodes. No request is under way meanwhile, so the
 // judge knows which definition decided each request.
 func (u *users) change(l *judged, rate jatah.Rate, define func(jatah.Limit)) {
@@ -164,6 +207,7 @@ func (u *users) change(l *judged, rate jatah.Rate, define func(jatah.Limit)) {
 	l.def.Rate = rate
 	for _, x := range l.users {
 		x.key.Change(time.Now().UnixNano(), u.rule(l.def, x.plan), bucket.Resize)
+		clear(x.shares)
 	}
 	u.b.mu.Unlock()
 	define(l.def)

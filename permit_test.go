@@ -242,7 +242,7 @@ func TestPermitsOfACrashedNode(t *testing.T) {
 			l.Mode = mode
 			inBubble(t, 5, l, 1, func(b *bubble) {
 				b.start(3)
-				x := b.hosts[2] // its address is no seed, and so is not counted after grace
+				x := b.hosts[2]
 				key := "k"
 				for b.find(key) == x {
 					key += "k"
@@ -258,7 +258,7 @@ func TestPermitsOfACrashedNode(t *testing.T) {
 					}
 				}
 				x.crash()
-				free := b.within(30*time.Second, "a permit of the crashed node is free", func() bool {
+				free := b.within(time.Second, "a permit of the crashed node is free", func() bool {
 					p, d := rest[0].life.Load().lim.Acquire(b.t.Context(), key, 0)
 					if d.OK {
 						_ = p.Release(b.t.Context())
@@ -268,22 +268,8 @@ func TestPermitsOfACrashedNode(t *testing.T) {
 					return d.OK
 				})
 				b.t.Logf("%v, ttl %v: free after %v", mode, ttl, free)
-				if ttl == time.Second && free > 3*time.Second {
-					b.t.Errorf("%v: the permits have expired, but were free only after %v", mode, free)
-				}
-				// Without the share of the lost node until its grace is over, then with it.
-				got := b.acquireAll(key, rest...)
-				if len(got) < 4 && ttl > time.Second {
-					b.t.Errorf("%v: %d permits are free, want 4 or more of 6", mode, len(got))
-				}
-				for _, p := range got {
-					_ = p.Release(b.t.Context())
-				}
-				time.Sleep(40 * time.Second)
-				if ttl > time.Second {
-					if got = b.acquireAll(key, rest...); len(got) != 6 {
-						b.t.Errorf("%v: after grace %d of 6 are free", mode, len(got))
-					}
+				if got := b.acquireAll(key, rest...); len(got) != 6 && ttl > time.Second {
+					b.t.Errorf("%v: %d of 6 permits are free", mode, len(got))
 				}
 			})
 		}

@@ -57,12 +57,10 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if fb == jatah.FallbackShare { // the others start empty
-					for i := range 50 {
-						for range i {
-							if d := slow.Take(context.Background(), fmt.Sprint("s", i), 1); !d.OK {
-								t.Fatalf("%+v", d)
-							}
+				for i := range 50 {
+					for range i {
+						if d := slow.Take(context.Background(), fmt.Sprint("s", i), 1); !d.OK {
+							t.Fatalf("%+v", d)
 						}
 					}
 				}
@@ -77,11 +75,9 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				}
 				b.together(20*time.Second, 2)
 				time.Sleep(5 * time.Second)
-				if fb == jatah.FallbackShare {
-					for i := range 50 {
-						if st, err := far.Peek(context.Background(), fmt.Sprint("s", i)); err != nil || st.Remaining > int64(100-i) || st.Remaining < int64(100-i)-1 {
-							t.Errorf("%d of 100 were used, the second node sees %d left: %v", i, st.Remaining, err)
-						}
+				for i := range 50 {
+					if st, err := far.Peek(context.Background(), fmt.Sprint("s", i)); err != nil || st.Remaining > int64(100-i) || st.Remaining < int64(100-i)-1 {
+						t.Errorf("%d of 100 were used, the second node sees %d left: %v", i, st.Remaining, err)
 					}
 				}
 				b.offer(0)
@@ -104,16 +100,14 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				if got < full*97/100 {
 					t.Errorf("alone again it admits %d of %d", got, full)
 				}
-				if fb == jatah.FallbackShare {
-					for i := range 50 {
-						if d := slow.Take(context.Background(), fmt.Sprint("s", i), int64(100-i)); !d.OK && i != 0 {
-							if d := slow.Take(context.Background(), fmt.Sprint("s", i), int64(99-i)); !d.OK {
-								t.Errorf("alone again, %d of 100 were used: %+v", i, d)
-							}
+				for i := range 50 {
+					if d := slow.Take(context.Background(), fmt.Sprint("s", i), int64(100-i)); !d.OK && i != 0 {
+						if d := slow.Take(context.Background(), fmt.Sprint("s", i), int64(99-i)); !d.OK {
+							t.Errorf("alone again, %d of 100 were used: %+v", i, d)
 						}
-						if d := slow.Take(context.Background(), fmt.Sprint("s", i), 2); d.OK {
-							t.Errorf("alone again, used up: %+v", d)
-						}
+					}
+					if d := slow.Take(context.Background(), fmt.Sprint("s", i), 2); d.OK {
+						t.Errorf("alone again, used up: %+v", d)
 					}
 				}
 				if x := b.excess(); x > tolerance {

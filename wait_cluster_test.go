@@ -122,7 +122,7 @@ func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
 		b.start(3)
 		owner := b.owner(b.keys[0])
 		other := b.others(owner)[0]
-		b.net.Pause(owner.addr)
+		b.partition([]*host{other}, b.others(other))
 		time.Sleep(700 * time.Millisecond)
 		var all sync.WaitGroup
 		for i := range 5 {
@@ -139,7 +139,7 @@ func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
 		if q := jatah.Queues(other.life.Load().lim); q != 1 {
 			b.problem("%d queues while the owner is silent, want one", q)
 		}
-		b.net.Resume(owner.addr)
+		b.heal()
 		all.Wait()
 	})
 }
