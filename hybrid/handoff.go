@@ -24,6 +24,7 @@ type handOff struct {
 	tenures    map[int]tenure // by partition
 	limits     []Spec         // the definitions that the copies need
 	at         int64          // own clock: the moment that the copies describe; sent as an age
+	sent       stamp          // of this attempt, by the sender's clock; without an epoch
 	from       string         // not sent
 }
 
@@ -108,6 +109,7 @@ func decodeHandOff(b []byte) (*handOff, error) {
 	}
 	if h.limits = r.specs(); r.left() > 0 {
 		h.at = -r.age() // see tickHandOff
+		h.sent = stamp{inc: r.u(), at: r.age()}
 	}
 	if r.err != nil {
 		return nil, fmt.Errorf("%w: %w", errMessage, r.err)
@@ -136,7 +138,7 @@ func (e *Engine) ReceiveTransfer(now int64, from string, msg []byte) {
 		return
 	}
 	e.awakeIfLate(now, 0)
-	h.from, h.at = from, h.at+now
+	h.from, h.at = from, h.at+e.peer(from).ownTime(h.sent, now)
 	for _, s := range h.limits {
 		if !e.justRemoved(s.Name) {
 			e.learn(s, from, now)
@@ -329,7 +331,7 @@ func (l *ledger) handedEntries(now, recent int64) (entries []handedEntry) {
 // bound keeps a balance within what a message may say.
 func bound(v float64) float64 { return max(-maxTokens+1, min(v, maxTokens-1)) }
 
-// tickHandOff sends hand-offs again until they have arrived. An attempt that is late says its age at the end.
+// tickHandOff sends hand-offs again until they have arrived. Each attempt ends with its age and its time.
 func (e *Engine) tickHandOff(now int64) {
 	e.handing = slices.DeleteFunc(e.handing, func(h *handing) bool {
 		switch {
@@ -345,8 +347,10 @@ func (e *Engine) tickHandOff(now int64) {
 			return true
 		}
 		w := writer{slices.Clip(h.msg)}
-		if now > h.at && !h.saved {
-			w.i(now - h.at)
+		if !h.saved {
+			w.i(max(0, now-h.at))
+			w.u(e.inc)
+			w.i(now)
 		}
 		h.next = now + max(3*e.tick, (now-h.since)/8)
 		e.post(h.to.name, w.buf, &h.delivered)

@@ -20,7 +20,7 @@ func (e *Engine) receive(now int64, from string, m *message) {
 	}
 	newEpoch := m.stamp.epoch > p.stamp.epoch
 	if m.stamp.at >= p.stamp.at || p.stamp.inc == 0 {
-		p.stamp, p.unleased = m.stamp, m.unleased
+		p.stamp, p.stampAt, p.unleased = m.stamp, now, m.unleased
 	}
 	if m.echo.inc == e.inc && m.echo.at > p.echoed {
 		p.echoed, p.heardAt = m.echo.at, now

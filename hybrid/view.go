@@ -34,6 +34,7 @@ type peer struct {
 	inc      uint64 // its incarnation, 0 while unknown
 	retired  []uint64
 	stamp    stamp // the newest heard of it
+	stampAt  int64 // own clock: when that arrived
 	echoed   int64 // the newest own time it has echoed
 	heardAt  int64 // when it last echoed something new: proof that both directions work
 	probedAt int64
@@ -50,6 +51,15 @@ type peer struct {
 	items       []standbyItem
 	standbyRoom int
 	standbySent int // packets of them in this tick
+}
+
+// ownTime is the latest moment of the own clock at which the peer can have made a stamp.
+// A stream may hang for seconds in a cut, so the time of arrival says little.
+func (p *peer) ownTime(s stamp, now int64) int64 {
+	if s.inc == 0 || s.inc != p.stamp.inc {
+		return now
+	}
+	return min(now, p.stampAt+s.at-p.stamp.at)
 }
 
 func (e *Engine) peer(name string) *peer {
