@@ -395,11 +395,9 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	err := c.tellAll(ctx, control{Op: opLeave})
 	// Telling each by itself is what makes it certain; memberlist's own farewell is for processes
 	// that joined meanwhile and for its probes to stop. It waits for some rounds of gossip: with one other
-	// member four, 0.8 s. It gets the time that is left, or a busy machine would make an error of it.
+	// member four, 0.8 s. Those rounds never end if the others leave too, so its timeout is no error.
 	end, _ := ctx.Deadline()
-	if e := c.ml.Leave(max(time.Second, time.Until(end))); e != nil && err == nil {
-		err = fmt.Errorf("cluster: leave: %w", e)
-	}
+	_ = c.ml.Leave(max(time.Millisecond, min(time.Second, time.Until(end))))
 	return err
 }
 
