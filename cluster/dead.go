@@ -69,6 +69,22 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	}
 }
 
+// forgottenAt says that the last process at an address was forgotten with Forget. Called with mu held.
+func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
+	var last *trace
+	for _, t := range c.traces {
+		if t.addr() == a && (last == nil || t.since.After(last.since)) {
+			last = t
+		}
+	}
+	for _, proc := range c.forgotten {
+		if last != nil && last.proc == proc {
+			return true
+		}
+	}
+	return false
+}
+
 // knocked is a knock that has ended.
 type knocked struct {
 	addr    netip.AddrPort

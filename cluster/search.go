@@ -215,7 +215,7 @@ func (c *Cluster) reached() bool {
 	hosts := map[uint64]bool{process(c.inc.Load()): true}
 	for _, a := range c.seedAddrs() {
 		pl := c.placeAt(a)
-		switch ok := pl.outcome == answered || pl.outcome == refused; {
+		switch ok := pl.outcome == answered || pl.outcome == refused || c.forgottenAt(a); {
 		case pl.proc != 0:
 			hosts[pl.proc] = hosts[pl.proc] || ok
 		case ok:
