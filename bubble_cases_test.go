@@ -124,7 +124,7 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 						if got > max || fb == jatah.FallbackShare && got < 32 || fb == jatah.FallbackAllow && got != 200 {
 							t.Errorf("%s admits %d, want at most %d", h.name, got, max)
 						}
-						counted := uint64(0)
+						counted := h.node().Stats().Undecided
 						for _, c := range h.node().Stats().Limits[0].Decisions {
 							if c.Source != jatah.SourceLocal && c.Source != jatah.SourceOwner {
 								counted += c.Count

@@ -158,12 +158,15 @@ func sharers(i jatah.Info) float64 {
 // allowShare adds what the formula allows a node without an owner: ceil(b/K) when a spell begins, and then r/K.
 // K is 1 for one of two members that has no lease. Called with bubble.mu held.
 func (b *bubble) allowShare(l *life, key string) {
+	last, ok := b.spells[spell{l, key}]
+	if ok && last.at == b.now() {
+		return
+	}
 	info, m := l.node.Info(), b.meter(key)
 	k := sharers(info)
 	if k == 2 && info.Lease == 0 {
 		k = 1
 	}
-	last, ok := b.spells[spell{l, key}]
 	if ok {
 		m.shares += perSecond(b.limit) * (b.now() - last.at).Seconds() / k
 	}

@@ -400,7 +400,7 @@ func (b *bubble) rest() {
 	b.t.Helper()
 	b.offer(0)
 	b.weather(fine)
-	time.Sleep(6 * time.Second)
+	time.Sleep(6*time.Second + time.Duration(b.excess()/perSecond(b.limit)*float64(time.Second))) // an excess is owed
 	least := b.most()
 	if b.limit.Fallback != jatah.FallbackWait || b.limit.Mode == jatah.Split {
 		least = 1
@@ -409,12 +409,12 @@ func (b *bubble) rest() {
 		for _, h := range b.up() {
 			st, err := h.life.Load().lim.Peek(b.t.Context(), key)
 			if err != nil || st.Remaining < least {
-				b.problem("%s peeks at %s after 6 s of quiet: %+v, %v; want at least %d tokens", h.name, key, st, err, least)
+				b.problem("%s peeks at %s after a rest: %+v, %v; want at least %d tokens", h.name, key, st, err, least)
 			}
 		}
 		h := b.up()[b.rng.IntN(len(b.up()))]
 		if d := h.take(key, 1); !d.OK {
-			b.problem("%s refuses a request for %s after 6 s of quiet: %+v", h.name, key, d)
+			b.problem("%s refuses a request for %s after a rest: %+v", h.name, key, d)
 		}
 	}
 }
