@@ -18,7 +18,7 @@ import (
 func runDemo(ctx context.Context, c console, args []string) error {
 	flags := newFlags("demo", "Starts three nodes on this machine, each with a small HTTP service before it, sends\n"+
 		"far more than the limit lets through, kills one node with SIGKILL and brings it back,\n"+
-		"and says what was measured. Ends with 0 if the limit was kept, 1 if not.")
+		"and says what was measured. Ends with 0 if both promises were kept, 1 if not.")
 	limitText := flags.String("limit", "api=200/s,burst=200", "the `limit`, for each user")
 	mode := flags.String("mode", "hybrid", "hybrid, strict or split; `mode`")
 	length := flags.Duration("duration", 20*time.Second, "`time` of the load, at least 5s")
@@ -45,7 +45,7 @@ func runDemo(ctx context.Context, c console, args []string) error {
 	case err != nil:
 		return err
 	case !kept:
-		return errors.New("demo: more was admitted than the limit promises")
+		return errors.New("demo: a promise was broken")
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ const (
 	afterReturn  = 0.10 // of the time is left at least when the node is back
 )
 
-// readyWithin is how long a node may take to become ready: some 3 s, and more on a busy machine.
+// readyWithin is how long a node may take to become ready: some 2 s, and more on a busy machine.
 const readyWithin = 30 * time.Second
 
 // show is one run of the demo.
@@ -89,7 +89,7 @@ func burst(l jatah.Limit) int64 {
 	return l.Burst
 }
 
-// Run shows the demo and reports whether the limit was kept. It returns early,
+// Run shows the demo and reports whether both promises were kept. It returns early,
 // with an error, when ctx ends or a node does not start; all processes are gone
 // when it returns.
 func Run(ctx context.Context, o Options) (kept bool, err error) {
@@ -98,7 +98,7 @@ func Run(ctx context.Context, o Options) (kept bool, err error) {
 	defer s.cleanUp()
 	s.screen.note(fmt.Sprintf("three nodes on this machine, limit %s: %s per user, burst %d, %s",
 		o.Limit.Name, o.Limit.Rate, burst(o.Limit), o.Limit.Mode))
-	s.screen.note("starting them; they are ready when each is sure of its share, about 3 s")
+	s.screen.note("starting them; they are ready when they have agreed on the members, in about 2 s")
 	if err := s.startAll(ctx); err != nil {
 		return false, err
 	}
@@ -106,7 +106,7 @@ func Run(ctx context.Context, o Options) (kept bool, err error) {
 		return false, err
 	}
 	s.fault.pauses += s.countPauses()
-	v := judge(s)
+	v := conclude(s)
 	for _, line := range v.lines {
 		s.screen.note(line)
 	}

@@ -2,9 +2,9 @@ package demo
 
 import (
 	"bytes"
-	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,41 +41,57 @@ func played(fallback jatah.Fallback, admittedPerSecond int, extra ...record) *sh
 	return s
 }
 
+// words is the verdict with single spaces.
+func words(v verdict) string { return strings.Join(strings.Fields(strings.Join(v.lines, " ")), " ") }
+
 func TestVerdictKeepsWhatIsWithinThePromise(t *testing.T) {
-	v := judge(played(jatah.FallbackShare, 10))
+	v := conclude(played(jatah.FallbackShare, 10))
 	text := strings.Join(v.lines, "\n")
 	if !v.kept {
 		t.Errorf("not kept:\n%s", text)
 	}
-	for _, want := range []string{"the limit allows b + r·t = 10 + 10·10.0 = 110", "before the kill: 0, promised at most 0: kept",
-		"the kill and the return: 0, promised at most 20: kept", "The promise was kept."} {
-		if !strings.Contains(text, want) {
+	for _, want := range []string{"the limit allows b + r·t = 10 + 10·10.0 = 110",
+		"admitted beyond the limit 0 0 0", "Both promises were kept."} {
+		if !strings.Contains(words(v), want) {
 			t.Errorf("lacks %q:\n%s", want, text)
 		}
 	}
 }
 
 func TestVerdictIsBrokenByAnExcessBeforeTheKill(t *testing.T) {
-	v := judge(played(jatah.FallbackShare, 20))
+	v := conclude(played(jatah.FallbackShare, 20))
 	if text := strings.Join(v.lines, "\n"); v.kept || !strings.Contains(text, "BROKEN") {
 		t.Errorf("kept:\n%s", text)
 	}
 }
 
-// Fifteen tokens at once while the node is gone.
-func TestVerdictKnowsWhatAFallbackMayLetThrough(t *testing.T) {
-	var ahead []record
-	for range 15 {
-		ahead = append(ahead, record{sent: 5 * second, done: 5 * second, key: 0, outcome: admitted, elsewhere: true})
+func TestVerdictCountsBothPromisesInEachPhase(t *testing.T) {
+	at := func(when time.Duration, n int, r record) []record {
+		r.sent, r.done = when, when
+		return slices.Repeat([]record{r}, n)
 	}
-	if v := judge(played(jatah.FallbackShare, 10, ahead...)); !v.kept {
-		t.Errorf("share: not kept:\n%s", strings.Join(v.lines, "\n"))
-	}
-	if v := judge(played(jatah.FallbackWait, 10, ahead...)); v.kept {
-		t.Errorf("wait: kept:\n%s", strings.Join(v.lines, "\n"))
-	}
-	if v := judge(played(jatah.FallbackAllow, 10, ahead...)); !v.kept || !strings.Contains(strings.Join(v.lines, "\n"), "not judged") {
-		t.Errorf("allow:\n%s", strings.Join(v.lines, "\n"))
+	const share, wait, allow = jatah.FallbackShare, jatah.FallbackWait, jatah.FallbackAllow
+	byFallback, no := record{node: 1, elsewhere: true}, record{key: 1, outcome: refused}
+	for name, c := range map[string]struct {
+		fallback jatah.Fallback
+		extra    []record
+		kept     bool
+		want     string
+	}{
+		"a share":           {share, at(5*second, 4, byFallback), true, "beyond the limit 0 4 0"},
+		"more than a share": {share, at(5*second, 7, byFallback), false, "beyond the limit 0 7 0"},
+		"wait has no share": {wait, at(second, 4, byFallback), false, "beyond the limit 4 0 0"},
+		"allow":             {allow, at(5*second, 15, byFallback), true, "not judged"},
+		"not copied":        {wait, at(5*second, 2, record{}), true, "beyond the limit 0 2 0"},
+		"all is forgotten":  {wait, at(5*second, 10, record{}), false, "beyond the limit 0 10 0"},
+		"an innocent":       {share, at(9*second, 1, no), false, "refused 0 of 0 0 of 0 1 of 1"},
+		"not innocent":      {share, append(at(0, 10, record{key: 1}), at(1, 1, no)...), true, "refused 0 of 8 0"},
+		"undecided": {wait, at(5*second, 1, record{key: 1, outcome: refused, elsewhere: true}), true,
+			"1 request of innocent users"},
+	} {
+		if v := conclude(played(c.fallback, 10, c.extra...)); v.kept != c.kept || !strings.Contains(words(v), c.want) {
+			t.Errorf("%s: kept is %v; want %v and %q in\n%s", name, v.kept, c.kept, c.want, strings.Join(v.lines, "\n"))
+		}
 	}
 }
 
@@ -84,7 +100,7 @@ func TestVerdictJudgesEveryUser(t *testing.T) {
 	for range 12 {
 		other = append(other, record{sent: second, done: second, key: 3, outcome: admitted})
 	}
-	if v := judge(played(jatah.FallbackShare, 10, other...)); v.kept {
+	if v := conclude(played(jatah.FallbackShare, 10, other...)); v.kept {
 		t.Errorf("an excess of another user is not seen:\n%s", strings.Join(v.lines, "\n"))
 	}
 }
@@ -92,42 +108,8 @@ func TestVerdictJudgesEveryUser(t *testing.T) {
 func TestVerdictTakesAPauseForAFault(t *testing.T) {
 	s := played(jatah.FallbackShare, 11) // up to 4 tokens too many before the kill
 	s.fault.pauses, s.fault.pausesBefore = 1, 1
-	if v := judge(s); !v.kept || !strings.Contains(strings.Join(v.lines, "\n"), "1 pause\n") {
+	if v := conclude(s); !v.kept || !strings.Contains(strings.Join(v.lines, "\n"), "1 pause") {
 		t.Errorf("not kept:\n%s", strings.Join(v.lines, "\n"))
-	}
-}
-
-// An owner whose answers are late, without a pause: what was spent ahead may be too much, a token for a token.
-func TestVerdictTakesATokenAheadForOneThatMayBeTooMany(t *testing.T) {
-	for n, kept := range map[int]bool{12: true, 3: false} {
-		var ahead []record
-		for i := range 12 { // all at once, when the bucket holds one or so
-			ahead = append(ahead, record{sent: second, done: second, key: 0, outcome: admitted, elsewhere: true, ahead: i < n})
-		}
-		v := judge(played(jatah.FallbackShare, 10, ahead...))
-		if text := strings.Join(v.lines, "\n"); v.kept != kept || !strings.Contains(text, fmt.Sprintf("got %d tokens ahead", n)) {
-			t.Errorf("%d ahead, kept %v:\n%s", n, v.kept, text)
-		}
-	}
-}
-
-// Of 110 tokens that the limit allows 20 are promised for the kill and the
-// return, and 10 more for each pause: with four pauses that is half of them.
-func TestVerdictSaysWhenItProvesLittle(t *testing.T) {
-	for pauses, little := range map[int]bool{0: false, 3: false, 4: true} {
-		s := played(jatah.FallbackShare, 10)
-		s.fault.pauses = pauses
-		v := judge(s)
-		text := strings.Join(v.lines, "\n")
-		if !v.kept || strings.Contains(text, "paused 4 times; the promise allows a burst for each") != little ||
-			strings.Contains(text, "kept. (But this run proves little") != little {
-			t.Errorf("%d pauses:\n%s", pauses, text)
-		}
-	}
-	s := played(jatah.FallbackWait, 10)
-	s.fault.pauses = 100 // with wait a pause costs nothing
-	if v := judge(s); v.weak {
-		t.Errorf("wait:\n%s", strings.Join(v.lines, "\n"))
 	}
 }
 
@@ -136,7 +118,7 @@ func TestVerdictOfATimeWithoutRequestsIsADash(t *testing.T) {
 	for _, back := range []time.Duration{10 * second, 10*second + time.Millisecond} {
 		s := played(jatah.FallbackShare, 10)
 		s.fault.back = back
-		if text := strings.Join(judge(s).lines, "\n"); !strings.Contains(text, "while n1 was gone, - after\n") {
+		if text := strings.Join(conclude(s).lines, "\n"); !strings.Contains(text, "while n1 was gone, - after\n") {
 			t.Errorf("back at %v:\n%s", back, text)
 		}
 	}

@@ -10,9 +10,10 @@
 // that gets most of the requests.
 //
 // Guarantees. The verdict is computed from the moments at which the services
-// sent each question and had its answer, by package envelope, and is "broken"
-// only if more was admitted than the limit promises. No process outlives the
-// demo, on Linux not even when the demo itself is killed.
+// sent each question and had its answer, by the packages envelope and judge. It
+// is "broken" if more was admitted than the limit promises, or if anything but a
+// fallback refused a user within the limit. No process outlives the demo, on
+// Linux not even when the demo itself is killed.
 //
 // Not guaranteed: the latencies of another day. All processes and the load
 // share the cores of one machine.

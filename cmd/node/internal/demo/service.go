@@ -29,7 +29,6 @@ type record struct {
 	node, key  int
 	outcome    outcome
 	elsewhere  bool // not decided by credit or owner but by a fallback
-	ahead      bool // the fallback was to spend ahead of a share
 }
 
 // service is a small web application before one node: it says hello to a user
@@ -76,14 +75,16 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		rec.outcome = failed
 		http.Error(w, "the limiter does not answer", http.StatusBadGateway)
+	case d.undecided:
+		rec.outcome = refused
+		http.Error(w, "the limiter cannot decide now", http.StatusServiceUnavailable)
 	case !d.Allowed:
 		rec.outcome = refused
 		http.Error(w, "too many requests", http.StatusTooManyRequests)
 	default:
 		fmt.Fprintf(w, "hello %s, %d left\n", user, d.Remaining)
 	}
-	rec.ahead = d.Source == "ahead"
-	rec.elsewhere = d.Source == "share" || d.Source == "ahead" || d.Source == "deny" || d.Source == "allow"
+	rec.elsewhere = err == nil && d.Source != "local" && d.Source != "owner"
 	s.log.add(rec)
 }
 
@@ -92,6 +93,7 @@ type decision struct {
 	Allowed   bool   `json:"allowed"`
 	Remaining int64  `json:"remaining"`
 	Source    string `json:"source"`
+	undecided bool
 }
 
 func (s *service) take(ctx context.Context, key string) (decision, error) {
@@ -106,7 +108,8 @@ func (s *service) take(ctx context.Context, key string) (decision, error) {
 	req.Header.Set("Content-Type", "application/json")
 	var d decision
 	status, err := s.ask(req, &d)
-	if err == nil && status != http.StatusOK && status != http.StatusTooManyRequests {
+	d.undecided = status == http.StatusServiceUnavailable
+	if err == nil && !d.undecided && status != http.StatusOK && status != http.StatusTooManyRequests {
 		err = fmt.Errorf("the node answered with status %d", status)
 	}
 	return d, err
