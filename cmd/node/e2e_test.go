@@ -285,19 +285,40 @@ func startCluster(t *testing.T, n int, args ...string) []*server {
 	for _, s := range all {
 		s.waitReady()
 		wait(t, "all members being seen", func() bool { return len(s.members("alive")) == n })
+		s.waitTable(n)
 	}
 	return all
+}
+
+// waitTable waits until the node has a lease and a table of n members.
+func (s *server) waitTable(n int) {
+	s.t.Helper()
+	wait(s.t, fmt.Sprintf("a lease and a table of %d at %s", n, s.http), func() bool {
+		var view struct {
+			K     int
+			Lease float64 `json:"lease_ms"`
+		}
+		return s.read("/v1/cluster", &view) == nil && view.K == n && view.Lease > 0
+	})
+}
+
+// read gets what the node answers to a question.
+func (s *server) read(path string, into any) error {
+	resp, err := s.web.Get("http://" + s.http + path)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
+	}
+	return json.NewDecoder(resp.Body).Decode(into)
 }
 
 // members are the names of the members in a state.
 func (s *server) members(state string) []string {
 	var view client.Cluster
-	resp, err := s.web.Get("http://" + s.http + "/v1/cluster")
-	if err != nil {
-		return nil
-	}
-	defer resp.Body.Close()
-	if json.NewDecoder(resp.Body).Decode(&view) != nil {
+	if s.read("/v1/cluster", &view) != nil {
 		return nil
 	}
 	var names []string
@@ -309,6 +330,9 @@ func (s *server) members(state string) []string {
 	return names
 }
 
+// errUnavailable is the status 503: the node is not ready, or the request is undecided.
+var errUnavailable = errors.New("status 503")
+
 // ask takes one token over HTTP.
 func (s *server) ask(client *http.Client, limit, key string) (decision, error) {
 	body := fmt.Sprintf(`{"limit":%q,"key":%q}`, limit, key)
@@ -319,6 +343,9 @@ func (s *server) ask(client *http.Client, limit, key string) (decision, error) {
 	defer resp.Body.Close()
 	var d decision
 	answer, err := io.ReadAll(resp.Body)
+	if resp.StatusCode == http.StatusServiceUnavailable {
+		return d, fmt.Errorf("%w: %s", errUnavailable, answer)
+	}
 	if err == nil && resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusTooManyRequests {
 		err = fmt.Errorf("status %s: %s", resp.Status, answer)
 	}
@@ -357,16 +384,8 @@ func (s *server) owner(t *testing.T, limit, key string) (owner string) {
 }
 
 func (s *server) peekOwner(limit, key string) (string, error) {
-	resp, err := s.web.Get("http://" + s.http + "/v1/peek?limit=" + limit + "&key=" + key)
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
 	var state struct{ Owner string }
-	err = json.NewDecoder(resp.Body).Decode(&state)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = errors.New(resp.Status)
-	}
+	err := s.read("/v1/peek?limit="+limit+"&key="+key, &state)
 	return state.Owner, err
 }
 

@@ -15,9 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/envelope"
 )
 
-// hourly is a limit whose keys gain one token in 36 s. Its fallback is share: with
-// wait, keys that a new owner is told nothing of would start empty, and nothing
-// could be seen to be remembered.
+// hourly is a limit whose keys gain one token in 36 s.
 const (
 	hourly     = "hourly"
 	perHour    = 100
@@ -38,9 +36,9 @@ func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
 		return false, nil
 	}
 	a := envelope.Admission{Sent: sent, Done: time.Since(r.begin)}
-	k.add(a, d, err)
+	k.add(m.server(), a, d, err)
 	for i := 1; i < cost && err == nil && d.Allowed; i++ {
-		k.add(a, d, nil)
+		k.add(m.server(), a, d, nil)
 	}
 	return d.Allowed, err
 }
@@ -65,7 +63,7 @@ func (s *server) askFor(client *http.Client, limit, key string, cost int) (d dec
 func (k *slow) exhaust(t *testing.T, r *rig) {
 	t.Helper()
 	for cost := 10; cost >= 1; cost -= 9 {
-		late := func() int { return k.count("share") + k.count("ahead") }
+		late := func() int { return k.count("share") }
 		for refused, i := 0, 0; refused < len(r.nodes); i++ {
 			if i == 10*perHour {
 				t.Fatalf("%s: not exhausted after %d requests, of which %d were not answered by the owner", k.key, i, late())
@@ -85,10 +83,10 @@ func (k *slow) exhaust(t *testing.T, r *rig) {
 }
 
 // Three nodes are stopped and started again one after the other, under load. What
-// was used before stays used, and nothing is let through meanwhile.
-func TestARollingRestartForgetsNothing(t *testing.T) {
+// was used before stays used, nothing is let through meanwhile, and nobody innocent is refused.
+func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 3, kinds(), "--limit", hourlyFlag)
+	r := newRig(t, 3, kinds(), "--limit", hourlyFlag, "--limit", perUser.flag())
 	var keys []*slow
 	for i := range 30 {
 		k := &slow{key: fmt.Sprintf("key-%d-%x", i, r.rng.Uint32())}
@@ -101,6 +99,7 @@ func TestARollingRestartForgetsNothing(t *testing.T) {
 	}
 
 	busy := r.everyKind(r.rng.IntN(3))
+	innocents := r.crowd()
 	var ended atomic.Bool
 	var workers sync.WaitGroup
 	t.Cleanup(func() { ended.Store(true) })
@@ -126,11 +125,11 @@ func TestARollingRestartForgetsNothing(t *testing.T) {
 		if text := m.server().text(); strings.Contains(text, "without all that was used") {
 			t.Errorf("%s did not hand everything off:\n%s", m.name, text)
 		}
-		r.launch(i, 1)
-		m.server().waitReady()
-		m.setDown(false)
+		r.bringBack(i, 1)
 		r.waitWhole()
 	}
+	sleep(time.Second)
+	innocents.judge("rolling restart")
 	ended.Store(true)
 	workers.Wait()
 	for _, k := range keys {
@@ -143,7 +142,7 @@ func TestARollingRestartForgetsNothing(t *testing.T) {
 	judgeSlow(t, r, keys)
 	for _, s := range busy {
 		s.waitUsed()
-		s.judge("rolling restart, saturated", 0)
+		s.judge("rolling restart, saturated")
 	}
 }
 

@@ -12,7 +12,7 @@ func TestALossOfThirtyPercentLetsNothingThrough(t *testing.T) {
 	r := newRig(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"hybrid", 50, 100, "hybrid", "wait"}})
 	var keys []string
 	for _, l := range r.rules {
-		keys = append(keys, r.fullKey(l, r.rng.IntN(3)))
+		keys = append(keys, r.keyOf(l, r.rng.IntN(3)))
 	}
 	r.lab.apply(r.lab.everywhere(0.3)...)
 	var streams []*stream
@@ -21,7 +21,7 @@ func TestALossOfThirtyPercentLetsNothingThrough(t *testing.T) {
 	}
 	sleep(5 * time.Second)
 	for _, s := range streams {
-		s.judge("loss of 30 %", 0)
+		s.judge("loss of 30 %")
 	}
 	dropped := r.lab.apply()
 	t.Logf("%d packets dropped", dropped)
@@ -30,27 +30,27 @@ func TestALossOfThirtyPercentLetsNothingThrough(t *testing.T) {
 	}
 }
 
-// A cut in one direction between owner and lender, then in the other; then the
+// A cut in one direction between owner and asker, then in the other; then the
 // owner apart from the others until they count it as failed.
 func TestCutsShorterThanGrace(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
-	lender := r.except(owner)[r.rng.IntN(2)]
+	asker := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
 	for _, s := range busy {
 		s.waitUsed()
 	}
 	cut := func(name string, faults []fault, lasts func()) {
 		idle := r.idleKeys(owner)
-		r.lab.apply(faults...)
+		r.strike(func() { r.lab.apply(faults...) })
 		flashes := r.flash(idle, sudden, r.every()...)
 		lasts()
 		if dropped := r.lab.apply(); dropped == 0 {
 			t.Errorf("%s: no packet was dropped", name)
 		}
 		for _, s := range flashes {
-			s.judge(name+", full bucket", 1)
+			s.judge(name + ", full bucket")
 		}
 		r.waitWhole()
 		for _, s := range busy {
@@ -58,24 +58,24 @@ func TestCutsShorterThanGrace(t *testing.T) {
 		}
 	}
 	short := func() { sleep(1500 * time.Millisecond) }
-	cut("lender does not reach owner", []fault{{lender + 1, owner + 1, 1}}, short)
-	cut("owner does not reach lender", []fault{{owner + 1, lender + 1, 1}}, short)
-	cut("owner apart from two lenders", between(labNumbers(owner), labNumbers(r.except(owner)...), 1), func() {
+	cut("asker does not reach owner", []fault{{asker + 1, owner + 1, 1}}, short)
+	cut("owner does not reach asker", []fault{{owner + 1, asker + 1, 1}}, short)
+	cut("owner apart from two askers", between(labNumbers(owner), labNumbers(r.except(owner)...), 1), func() {
 		for _, i := range r.except(owner) {
 			r.waitAlive(r.nodes[i], 2)
 		}
 		r.waitAlive(r.nodes[owner], 1)
 	})
 	for _, s := range busy {
-		s.judge("three cuts, saturated", 3)
+		s.judge("three cuts, saturated")
 	}
 }
 
-func TestPausesOfOwnerAndLender(t *testing.T) {
+func TestPausesOfOwnerAndAsker(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
-	lender := r.except(owner)[r.rng.IntN(2)]
+	asker := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
 	for _, s := range busy {
 		s.waitUsed()
@@ -96,27 +96,24 @@ func TestPausesOfOwnerAndLender(t *testing.T) {
 		s := r.nodes[victim].server()
 		before := paused([]*server{s})
 		r.web.CloseIdleConnections() // the node resets those whose time for a first request runs out in the pause
-		s.signal(syscall.SIGSTOP)
+		r.strike(func() { s.signal(syscall.SIGSTOP) })
 		flashes := r.flash(atFault, sudden, r.except(victim)...)
 		lasts()
 		r.web.CloseIdleConnections()
 		last := r.flash(atEnd, salvo, victim)
 		sleep(50 * time.Millisecond)
 		s.signal(syscall.SIGCONT)
-		last = append(last, r.flash(atEnd, sudden, r.except(victim)...)...)
+		for _, s := range last {
+			s.press(sudden, r.except(victim)...)
+		}
 		wait(t, "the woken node saying so", func() bool { return paused([]*server{s}) > before })
 		r.meant++
 		sleep(700 * time.Millisecond)
 		for _, s := range flashes {
-			s.judge(name+", full bucket", 1)
+			s.judge(name + ", full bucket")
 		}
-		// Each of these keys has two streams: one at the victim, one at the others.
-		for i := range atEnd {
-			last[i].stop()
-			joined := last[i+len(atEnd)]
-			joined.stop()
-			joined.take(last[i])
-			joined.judge(name+", full bucket on waking", 1)
+		for _, s := range last {
+			s.judge(name + ", full bucket on waking")
 		}
 		r.waitWhole()
 		for _, s := range busy {
@@ -125,26 +122,14 @@ func TestPausesOfOwnerAndLender(t *testing.T) {
 	}
 	short := func() { sleep(1500 * time.Millisecond) }
 	stop("owner pauses", owner, short)
-	stop("lender pauses", lender, short)
+	stop("asker pauses", asker, short)
 	stop("owner pauses beyond being declared dead", owner, func() {
 		for _, i := range r.except(owner) {
 			r.waitAlive(r.nodes[i], 2)
 		}
 	})
 	for _, s := range busy {
-		s.judge("three pauses, saturated", 3)
-	}
-}
-
-// take adds what came of another stream of the same key.
-func (s *stream) take(o *stream) {
-	s.admitted = append(s.admitted, o.admitted...)
-	s.errors = append(s.errors, o.errors...)
-	s.refused += o.refused
-	s.first, s.last = min(s.first, o.first), max(s.last, o.last)
-	s.slowest = max(s.slowest, o.slowest)
-	for source, n := range o.sources {
-		s.sources[source] += n
+		s.judge("three pauses, saturated")
 	}
 }
 
@@ -158,18 +143,15 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	for _, s := range busy {
 		s.waitUsed()
 	}
+	stall := watchStalls(t)
 	crash := func(name string, which int, meanwhile func()) {
 		idle := r.idleKeys(owner)
-		victim := r.nodes[owner]
-		victim.setDown(true)
-		victim.server().kill()
+		r.kill(owner)
 		flashes := r.flash(idle, sudden, r.except(owner)...)
 		meanwhile()
-		r.launch(owner, which)
-		victim.server().waitReady()
-		victim.setDown(false)
+		r.bringBack(owner, which)
 		for _, s := range flashes {
-			s.judge(name+", full bucket", 1)
+			s.judge(name + ", full bucket")
 		}
 		r.waitWhole()
 		for _, s := range busy {
@@ -183,7 +165,11 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	})
 	crash("owner is killed and back at once", 2, func() {})
 	for _, s := range busy {
-		s.judge("two crashes, saturated", 2)
+		s.judge("two crashes, saturated")
+		// No request waits for a dead owner. The allowance is for a machine that is busy with other tests.
+		if most := time.Second + 2*stall.worst(); s.slowest > most && r.unmeant() == 0 {
+			t.Errorf("%s: a request waited %v, want at most %v", s.rule.name, s.slowest, most)
+		}
 	}
 }
 
@@ -194,22 +180,19 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	const grace = 5 * time.Second
 	// The burst is small, so that one limit and two are told apart within seconds.
 	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "hybrid", "wait"}, {"hybrid-share", 30, 15, "hybrid", "share"}}
-	// A node that is told of others, by expect or as seeds, never divides by fewer
-	// than it was told of. These know one seed; so the one that is cut off has to be
-	// the seed itself, or it would divide by two.
-	const loner = 0
-	r := startRig(t, 3, 1, rules, "--grace", grace.String())
+	r := startRig(t, 3, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
+	loner := r.rng.IntN(3)
 	sides := [][]int{{loner}, r.except(loner)}
 	var streams [][]*stream // by limit and side
 	for _, l := range rules {
 		key := r.keyOf(l, r.rng.IntN(3))
 		streams = append(streams, []*stream{r.load(l, key, steady, sides[0]...), r.load(l, key, steady, sides[1]...)})
 	}
-	r.lab.apply(between(labNumbers(sides[0]...), labNumbers(sides[1]...), 1)...)
+	r.strike(func() { r.lab.apply(between(labNumbers(sides[0]...), labNumbers(sides[1]...), 1)...) })
 	for _, side := range sides {
 		for _, i := range side {
 			r.waitAlive(r.nodes[i], len(side))
-			wait(t, "the other side no longer counting", func() bool { return r.nodes[i].server().parts() == len(side) })
+			r.nodes[i].server().waitTable(len(side))
 		}
 	}
 	for _, both := range streams {
@@ -221,9 +204,6 @@ func TestASplitLongerThanGrace(t *testing.T) {
 		t.Error("no packet was dropped")
 	}
 	r.waitWhole()
-	for _, m := range r.nodes {
-		wait(t, "all three counting again", func() bool { return m.server().parts() == 3 })
-	}
 	healed := time.Since(r.begin)
 	sleep(3 * time.Second)
 	for k, both := range streams {
@@ -233,7 +213,7 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	}
 	for k, both := range streams {
 		for side, s := range both {
-			s.judge(fmt.Sprintf("split beyond grace, side of %d", len(sides[side])), 2)
+			s.judge(fmt.Sprintf("split beyond grace, side of %d", len(sides[side])))
 		}
 		after := admittedFrom(both, healed)
 		seconds := (max(both[0].last, both[1].last) - healed).Seconds()

@@ -3,8 +3,6 @@ package main
 import (
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	mathrand "math/rand/v2"
@@ -22,17 +20,6 @@ import (
 // who owns what does.
 var faultSeed = flag.Uint64("fault-seed", 0, "seed of the tests with faults; 0: a new one each time")
 
-// rule is a limit under test.
-type rule struct {
-	name           string
-	rate, burst    int
-	mode, fallback string
-}
-
-func (r rule) flag() string {
-	return fmt.Sprintf("%s=%d/s,burst=%d,mode=%s,fallback=%s", r.name, r.rate, r.burst, r.mode, r.fallback)
-}
-
 // kinds are the limits that most faults are tried on.
 func kinds() []rule {
 	return []rule{
@@ -44,17 +31,18 @@ func kinds() []rule {
 
 // rig is a cluster of processes in a lab, encrypted, with limits.
 type rig struct {
-	t     *testing.T
-	lab   *lab
-	rng   *mathrand.Rand
-	web   *http.Client // from the hub
-	rules []rule
-	seeds []string
-	args  []string
-	nodes []*member
-	begin time.Time // all times of streams count from here
-	meant int       // pauses that the test made
-	keys  int
+	t      *testing.T
+	lab    *lab
+	rng    *mathrand.Rand
+	web    *http.Client // from the hub
+	rules  []rule
+	seeds  []string
+	args   []string
+	nodes  []*member
+	begin  time.Time // all times of streams count from here
+	meant  int       // pauses that the test made
+	keys   int
+	losses []loss
 }
 
 // member is a node by its name, whichever process it is.
@@ -139,16 +127,34 @@ func secretFile(t *testing.T) string {
 // launch starts the process of node i at one of its two addresses.
 func (r *rig) launch(i, which int) {
 	r.t.Helper()
-	m, seeds := r.nodes[i], slices.Clone(r.seeds)
-	if which != 1 {
-		// A seed where nobody lives is counted as a member that is missing; who moves a
-		// node has to take its old address off its list.
-		seeds = slices.DeleteFunc(seeds, func(seed string) bool { return seed == r.lab.address(i+1, 1)+":7946" })
+	m := r.nodes[i]
+	if i < len(r.seeds) { // as a name server would
+		r.seeds[i] = r.lab.address(i+1, which) + ":7946"
 	}
-	s := r.run(i, which, append([]string{"--node", m.name, "--join", strings.Join(seeds, ",")}, r.args...)...)
+	s := r.run(i, which, append([]string{"--node", m.name, "--join", strings.Join(r.seeds, ",")}, r.args...)...)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.s, m.all = s, append(m.all, s)
+}
+
+// strike runs a fault that may take an owner away, and notes when.
+func (r *rig) strike(fault func()) {
+	from := time.Since(r.begin)
+	fault()
+	r.losses = append(r.losses, loss{from, time.Since(r.begin)})
+}
+
+func (r *rig) kill(i int) {
+	r.nodes[i].setDown(true)
+	r.strike(r.nodes[i].server().kill)
+}
+
+// bringBack starts node i again. It gets requests as soon as it is ready.
+func (r *rig) bringBack(i, which int) {
+	r.t.Helper()
+	r.launch(i, which)
+	r.nodes[i].server().waitReady()
+	r.nodes[i].setDown(false)
 }
 
 // run starts a process in the namespace of node i.
@@ -166,11 +172,12 @@ func (r *rig) run(i, which int, args ...string) *server {
 	return s
 }
 
-// waitWhole waits until every node sees every other.
+// waitWhole waits until every node sees every other, and has all in its table.
 func (r *rig) waitWhole() {
 	r.t.Helper()
 	for _, m := range r.nodes {
 		r.waitAlive(m, len(r.nodes))
+		m.server().waitTable(len(r.nodes))
 	}
 }
 
@@ -179,26 +186,16 @@ func (r *rig) waitAlive(m *member, n int) {
 	wait(r.t, fmt.Sprintf("%s seeing %d members", m.name, n), func() bool { return len(m.server().members("alive")) == n })
 }
 
-// parts is among how many members the node divides each limit; 0 if it does not say.
-func (s *server) parts() int {
-	var view struct{ K int }
-	if s.read("/v1/cluster", &view) != nil {
-		return 0
-	}
-	return view.K
-}
-
-// read gets what the node answers to a question.
-func (s *server) read(path string, into any) error {
-	resp, err := s.web.Get("http://" + s.http + path)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return errors.New(resp.Status)
-	}
-	return json.NewDecoder(resp.Body).Decode(into)
+// coordinator returns the index of the node that coordinates.
+func (r *rig) coordinator() (i int) {
+	r.t.Helper()
+	wait(r.t, "a coordinator", func() bool {
+		var view struct{ Coordinator string }
+		err := r.nodes[0].server().read("/v1/cluster", &view)
+		i = slices.IndexFunc(r.nodes, func(m *member) bool { return m.name == view.Coordinator })
+		return err == nil && i >= 0
+	})
+	return i
 }
 
 // except are the nodes other than i.

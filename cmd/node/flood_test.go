@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"sync"
@@ -11,17 +13,29 @@ import (
 	"github.com/jatah-io/jatah/internal/envelope"
 )
 
+// rule is a limit under test.
+type rule struct {
+	name           string
+	rate, burst    int
+	mode, fallback string
+}
+
+func (r rule) flag() string {
+	return fmt.Sprintf("%s=%d/s,burst=%d,mode=%s,fallback=%s", r.name, r.rate, r.burst, r.mode, r.fallback)
+}
+
 // flood is what came of many requests for one key.
 type flood struct {
-	mu       sync.Mutex
-	admitted []envelope.Admission
-	refused  int
-	errors   []error
-	first    time.Duration // when the first was sent
-	last     time.Duration // when the last was answered
-	slowest  time.Duration
-	sources  map[string]int
-	ahead    int // admitted ahead of a share
+	mu        sync.Mutex
+	admitted  []envelope.Admission
+	refused   int
+	errors    []error
+	first     time.Duration // when the first was sent
+	last      time.Duration // when the last was answered
+	slowest   time.Duration
+	sources   map[string]int
+	undecided int
+	parts     envelope.Key
 }
 
 // run sends requests for a key to all servers, from several workers each with
@@ -41,7 +55,7 @@ func (f *flood) run(servers []*server, limit, key string, start time.Time, done 
 				for pace := time.NewTicker(10 * time.Millisecond); !done(); <-pace.C {
 					sent := time.Since(start)
 					d, err := s.ask(client, limit, key)
-					f.add(envelope.Admission{Sent: sent, Done: time.Since(start)}, d, err)
+					f.add(s, envelope.Admission{Sent: sent, Done: time.Since(start)}, d, err)
 				}
 			})
 		}
@@ -49,19 +63,23 @@ func (f *flood) run(servers []*server, limit, key string, start time.Time, done 
 	workers.Wait()
 }
 
-func (f *flood) add(a envelope.Admission, d decision, err error) {
+func (f *flood) add(at *server, a envelope.Admission, d decision, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.last = max(f.last, a.Done)
+	if errors.Is(err, errUnavailable) {
+		f.undecided++
+		return
+	}
 	if err != nil {
 		f.errors = append(f.errors, err)
 		return
 	}
 	f.slowest = max(f.slowest, a.Done-a.Sent)
 	f.sources[d.Source]++
+	f.parts.Add(at.http, a, d.Allowed, byShare(d))
 	if d.Allowed {
 		f.admitted = append(f.admitted, a)
-		f.ahead += spentAhead(d)
 	} else {
 		f.refused++
 	}
@@ -83,51 +101,67 @@ func paused(servers []*server) int {
 	return n
 }
 
-// spentAhead is what a decision may let through beyond the limit: a token, if the
-// owner did not answer in time. On a busy machine that happens without a pause.
+// byShare reports whether the fallback share decided. On a busy machine that happens without a fault.
+func byShare(d decision) bool { return d.Source == "share" && d.Mode != "split" }
+
+// spentAhead is what a decision may let through beyond the limit: a token, if the owner did not answer in time.
 func spentAhead(d decision) int {
-	if d.Allowed && d.Source == "ahead" {
+	if d.Allowed && byShare(d) {
 		return 1
 	}
 	return 0
 }
 
-// judge compares a flood with b + r*t, and is strict about it if none of the
-// servers was paused and every owner answered in time.
-func (f *flood) judge(t *testing.T, servers []*server, rate, burst float64) {
+// loss says between which moments a node was killed, stopped or cut off.
+type loss struct{ from, to time.Duration }
+
+// judgeExcess checks both bounds of an [envelope.Key]. Nobody knows when the machine paused a node, so each of
+// these pauses allows the burst.
+func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses int, losses []loss) {
 	t.Helper()
-	for _, err := range f.errors {
-		t.Errorf("no decision: %v", err)
+	for _, err := range f.errors[:min(len(f.errors), 3)] {
+		t.Errorf("%s: no decision: %v (%d such)", l.name, err, len(f.errors))
 	}
-	span := (f.last - f.first).Seconds()
-	allowed := burst + rate*span
-	worst := envelope.WorstExcess(f.admitted, rate, burst)
-	t.Logf("admitted %d and refused %d in %.3f s, allowed %.1f (%.2f %%); worst excess %.2f; slowest %v; decided by %v",
-		len(f.admitted), f.refused, span, allowed, 100*float64(len(f.admitted))/allowed, worst.Tokens, f.slowest, f.sources)
+	excess(t, fault, l, f.admitted, (f.last - f.first).Seconds(), fmt.Sprintf(
+		"refused %d, undecided %d, slowest %v, decided by %v, %d pauses of the machine",
+		f.refused, f.undecided, f.slowest.Round(time.Millisecond), f.sources, pauses))
+	if l.fallback == "share" && f.undecided > 0 || l.fallback == "wait" && f.sources["share"]+f.sources["deny"] > 0 {
+		t.Errorf("%s, %s: without an owner, share must decide and wait must answer 503", fault, l.name)
+	}
+	rate, burst := float64(l.rate), float64(l.burst)
+	bound := 1 + float64(pauses)*burst
+	for _, lost := range losses {
+		bound += f.parts.Uncopied(lost.from, lost.to, burst)
+	}
+	if e := envelope.WorstExcess(f.parts.Owned, rate, burst); e.Tokens > bound {
+		t.Errorf("%s, %s: owners admitted too much: %+v, want at most %.0f", fault, l.name, e, bound)
+	}
+	if e := f.parts.BeyondShares(rate, burst, nodes-1); e.Tokens > 1 { // the table may lack one node
+		t.Errorf("%s, %s: a node admitted more than its share: %+v", fault, l.name, e)
+	}
+}
+
+// excess logs one line of a table, and returns the worst excess.
+func excess(t *testing.T, fault string, l rule, admitted []envelope.Admission, seconds float64, more string) envelope.Excess {
+	t.Helper()
+	worst := envelope.WorstExcess(admitted, float64(l.rate), float64(l.burst))
+	allowed := float64(l.burst) + float64(l.rate)*seconds
+	t.Logf("| %s | %s | %s | admitted %d | allowed %.1f | used %.1f %% | worst excess %.2f | %s", fault, l.mode, l.fallback,
+		len(admitted), allowed, 100*float64(len(admitted))/allowed, worst.Tokens, more)
+	return worst
+}
+
+// judge checks a flood without faults. The limit must be used, unless the machine made a node late.
+func (f *flood) judge(t *testing.T, servers []*server, l rule) {
+	t.Helper()
+	f.judgeExcess(t, "no fault", l, len(servers), paused(servers), nil)
 	if f.refused == 0 {
 		t.Error("nothing was refused: the load was too small to show anything")
 	}
-	if n := float64(paused(servers)); n > 0 {
-		t.Logf("%.0f pauses: this machine is too busy to tell how much of the limit is used", n)
-		if worst.Tokens > n*burst+float64(f.ahead) {
-			t.Errorf("excess of %.2f tokens, more than the burst for each pause", worst.Tokens)
-		}
-		return
-	}
-	if n := f.sources["share"] + f.sources["ahead"]; n > 0 {
-		t.Logf("%d answers of owners were late: this machine is too busy to tell how much of the limit is used", n)
-		if worst.Tokens > float64(f.ahead)+1 {
-			t.Errorf("excess of %.2f tokens, more than the %d spent ahead", worst.Tokens, f.ahead)
-		}
-		return
-	}
-	if float64(len(f.admitted)) > allowed+1 {
-		t.Errorf("admitted %d, more than b + r·t = %.1f", len(f.admitted), allowed)
-	}
-	if worst.Tokens > 1 {
-		t.Errorf("excess of %.2f tokens from %v to %v", worst.Tokens, worst.From, worst.To)
-	}
-	if float64(len(f.admitted)) < 0.97*allowed {
+	allowed := float64(l.burst) + float64(l.rate)*(f.last-f.first).Seconds()
+	if paused(servers) > 0 || l.mode != "split" && f.sources["share"] > 0 {
+		t.Log("this machine is too busy to tell how much of the limit is used")
+	} else if float64(len(f.admitted)) < 0.97*allowed {
 		t.Errorf("admitted %d, less than 97 %% of %.1f", len(f.admitted), allowed)
 	}
 }

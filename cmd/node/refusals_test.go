@@ -67,7 +67,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 							t.Error(err)
 							return
 						}
-						if d.Source == "share" || d.Source == "ahead" {
+						if byShare(d) {
 							late.Add(1)
 						}
 						if ahead.Add(int64(spentAhead(d))); d.Allowed {

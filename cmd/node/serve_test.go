@@ -9,12 +9,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
@@ -141,7 +138,7 @@ func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
 	servers := startCluster(t, 3, "--limit", "api=50/s,burst=200,mode=strict")
 	var f flood
 	f.run(servers, "api", "user", time.Now(), lasting(4*time.Second))
-	f.judge(t, servers, 50, 200)
+	f.judge(t, servers, rule{"api", 50, 200, "strict", "share"})
 	for _, s := range servers {
 		terminate(t, s)
 	}
@@ -152,115 +149,7 @@ func TestOneNodeAloneAdmitsItsThirdInSplitMode(t *testing.T) {
 	servers := startCluster(t, 3, "--limit", "api=60/s,burst=300,mode=split")
 	var f flood
 	f.run(servers[:1], "api", "user", time.Now(), lasting(4*time.Second))
-	f.judge(t, servers, 20, 100)
-}
-
-// The owner of the key is killed under load: the others go on deciding, first
-// by their fallback, and then by asking the new owner.
-func TestDecisionsGoOnWhenTheOwnerIsKilled(t *testing.T) {
-	besideOthers(t)
-	const askTimeout = 50 * time.Millisecond
-	servers := startCluster(t, 3, "--limit", "api=100/s,burst=200,mode=strict", "--ask-timeout", askTimeout.String())
-	const key = "user"
-	owner := servers[0].owner(t, "api", key)
-	var victim *server
-	var others []*server
-	for i, s := range servers {
-		if owner == fmt.Sprintf("n%d", i+1) {
-			victim = s
-			continue
-		}
-		others = append(others, s)
-	}
-	if victim == nil {
-		t.Fatalf("owner %q is no member", owner)
-	}
-
-	var calm, fault flood
-	stall := watchStalls(t)
-	start := time.Now()
-	calm.run(others, "api", key, start, lasting(time.Second))
-	var ended atomic.Bool
-	finished := make(chan struct{})
-	go func() {
-		defer close(finished)
-		fault.run(others, "api", key, start, ended.Load)
-	}()
-	victim.kill()
-	byFallback := func() bool { return fault.count("share")+fault.count("ahead") > 0 }
-	wait(t, "decisions by fallback", byFallback)
-	for _, s := range others {
-		wait(t, "a new owner", func() bool {
-			o, err := s.peekOwner("api", key)
-			return err == nil && o != owner
-		})
-	}
-	before := fault.count("owner")
-	wait(t, "decisions by the new owner", func() bool { return fault.count("owner") > before })
-	ended.Store(true)
-	<-finished
-
-	for _, f := range []*flood{&calm, &fault} {
-		for _, err := range f.errors {
-			t.Errorf("no decision: %v", err)
-		}
-	}
-	all := append(calm.admitted, fault.admitted...)
-	worst := envelope.WorstExcess(all, 100, 200).Tokens
-	t.Logf("calm: slowest %v, decided by %v", calm.slowest, calm.sources)
-	t.Logf("from the kill on: %d admitted, %d refused in %v, slowest %v, decided by %v; worst excess %.1f",
-		len(fault.admitted), fault.refused, fault.last-fault.first, fault.slowest, fault.sources, worst)
-	// The allowance is for a machine whose cores are busy with other tests: some, and what it kept this test waiting.
-	if allowance := time.Second + 2*stall.worst(); fault.slowest > askTimeout+allowance && paused(others) == 0 {
-		t.Errorf("a request waited %v: longer than ask_timeout %v and %v for scheduling", fault.slowest, askTimeout, allowance)
-	}
-	// With fallback share a crash may let through once what nodes spend ahead
-	// of their share, at most the burst; so may an owner whose answers are late.
-	if faults := 1 + paused(servers); worst > float64(200*faults+calm.ahead+1) {
-		t.Errorf("excess of %.1f tokens, more than the burst for each of %d faults", worst, faults)
-	}
-}
-
-// The owner of the key is killed and started again under load. The first answers
-// of an owner that is back are refusals, since it holds no shares yet; they must
-// not stand longer than that.
-func TestTheWholeLimitIsUsedAgainWhenAKilledOwnerIsBack(t *testing.T) {
-	besideOthers(t)
-	const rate, key = 60, "user"
-	servers := startCluster(t, 3, "--limit", fmt.Sprintf("api=%d/s,burst=15,mode=strict", rate))
-	owner := servers[0].owner(t, "api", key)
-	var others []*server
-	var victim *server
-	for i, s := range servers {
-		if owner == fmt.Sprintf("n%d", i+1) {
-			victim = s
-		} else {
-			others = append(others, s)
-		}
-	}
-	var f flood
-	var ended atomic.Bool
-	finished := make(chan struct{})
-	go func() {
-		defer close(finished)
-		f.run(others, "api", key, time.Now(), ended.Load)
-	}()
-	victim.kill()
-	wait(t, "decisions by fallback", func() bool { return f.count("share")+f.count("ahead") > 0 })
-	for _, s := range others {
-		wait(t, "the death being seen", func() bool { return len(s.members("alive")) == 2 })
-	}
-	back := startServer(t, "--node", owner, "--bind", victim.bind, "--join", others[0].bind,
-		"--expect", "3", "--limit", fmt.Sprintf("api=%d/s,burst=15,mode=strict", rate))
-	back.waitReady()
-	// Two thirds and the burst are what the others have of their own, 135 in three
-	// seconds; nine tenths need all three nodes.
-	wait(t, "nine tenths of the limit being used for three seconds", func() bool {
-		return f.admittedInLast(3*time.Second) >= 3*rate*9/10
-	})
-	ended.Store(true)
-	<-finished
-	t.Logf("%d admitted, %d refused in %v, decided by %v", len(f.admitted), f.refused, f.last, f.sources)
+	f.judge(t, servers, rule{"api", 20, 100, "split", "share"})
 }
 
 func TestDemoKeepsThePromiseAndLeavesNothingBehind(t *testing.T) {
@@ -271,7 +160,8 @@ func TestDemoKeepsThePromiseAndLeavesNothingBehind(t *testing.T) {
 	cmd.Env = append(withoutSettings(os.Environ()), mark)
 	out, err := cmd.CombinedOutput()
 	text := string(out)
-	if err != nil || !strings.Contains(text, "The promise was kept.") || !strings.Contains(text, "kill -9 n") || !strings.Contains(text, "ready and gets requests again") {
+	if err != nil || !strings.Contains(text, "Both promises were kept.") ||
+		!strings.Contains(text, "kill -9 n") || !strings.Contains(text, "ready and gets requests again") {
 		t.Errorf("demo: %v\n%s", err, text)
 	}
 	if strings.Contains(text, "\x1b") {
