@@ -93,11 +93,12 @@ func TestPromises(t *testing.T) {
 		kind  Kind
 		want  float64
 	}{
-		{"hybrid-wait", Kill, 0}, {"hybrid-wait", Isolate, 0}, {"hybrid-wait", Rolling, 0}, {"hybrid-wait", Loss, 0}, {"strict-wait", Halves, 0}, {"window", Corner, 0},
-		{"hybrid-wait", Pause, 200}, {"hybrid-share", Kill, 200}, {"hybrid-share", Isolate, 200}, {"split", Join, 200},
+		{"hybrid-wait", Kill, 7}, {"hybrid-wait", Isolate, 7}, {"hybrid-wait", Rolling, 0}, {"strict-wait", Halves, 7},
+		{"hybrid-wait", Pause, 200}, {"hybrid-share", Kill, 7}, {"hybrid-share", Halves, 200}, {"hybrid-share", Join, 0},
+		{"split", Join, 200}, {"split", Isolate, 220},
 		{"hybrid-share", Clock, 0}, {"hybrid-share", Disk, 0}, {"split", Reload, 0}, {"hybrid-share", Keys, 0},
 	} {
-		if got := ruleOf(c.limit).promise(event{kind: c.kind, times: 1}); got != c.want {
+		if got := ruleOf(c.limit).promise(event{kind: c.kind, times: 1, to: time.Second}, 7, 5); got != c.want {
 			t.Errorf("%s allows %s %.0f tokens, want %.0f", c.kind, c.limit, got, c.want)
 		}
 	}
@@ -113,7 +114,7 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 		}
 		return all
 	}
-	cut := event{from: 9 * time.Second, to: 12 * time.Second, kind: Isolate, step: 1, times: 1}
+	cut := event{from: 9 * time.Second, to: 12 * time.Second, kind: Halves, step: 1, times: 1}
 	for _, c := range []struct {
 		name   string
 		many   []envelope.Admission
@@ -128,7 +129,7 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 	} {
 		r.broken = nil
 		tr := newTrack(share, "k")
-		tr.admitted = c.many
+		tr.parts.Owned = c.many
 		r.find(tr, []event{cut})
 		if (len(r.broken) > 0) != c.broken {
 			t.Errorf("%s: broken %v", c.name, r.broken)

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,7 +31,8 @@ type cluster struct {
 	churn  int
 	disks  bool // each node has a disk of its own, which can be filled
 
-	ring, withGuest *ring.Ring // who owns a key while no member is missing
+	key  []byte                    // the secret
+	ring atomic.Pointer[ring.Ring] // who owns a key while no member is missing
 }
 
 // patience is how long a try may take, and so how long a node need not answer after it was paused.
@@ -44,13 +46,7 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 	if err := os.WriteFile(c.secret, []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600); err != nil {
 		return nil, fmt.Errorf("chaos: %w", err)
 	}
-	var err error
-	if c.ring, err = newRing(key, size); err != nil {
-		return nil, err
-	}
-	if c.withGuest, err = newRing(key, size+1); err != nil {
-		return nil, err
-	}
+	c.key = key
 	lab, err := netlab.New("jatah-chaos", size+1)
 	if err != nil && !errors.Is(err, netlab.ErrUnavailable) {
 		return nil, err
@@ -59,7 +55,7 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 	dial := new(net.Dialer).DialContext
 	if err == nil {
 		c.lab, dial = lab, lab.Dial
-	} else if free, err = proc.Addresses(2 * (size + 1)); err != nil {
+	} else if free, err = proc.Addresses(3 * (size + 1)); err != nil {
 		return nil, err
 	}
 	c.web = newWeb(dial)
@@ -69,10 +65,12 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 		n := &node{index: i, name: nodeName(i), dir: filepath.Join(dir, nodeName(i)), program: program, place: here}
 		if c.lab != nil {
 			n.http, n.bind = lab.Address(i+1, 1)+":8080", lab.Address(i+1, 1)+":7946"
+			n.spare = lab.Address(i+1, 2) + ":7946"
 			n.place = func(f func()) error { return lab.In(i+1, f) }
 		} else {
-			n.http, n.bind = free[2*i], free[2*i+1]
+			n.http, n.bind, n.spare = free[3*i], free[3*i+1], free[3*i+2]
 		}
+		n.member = n.name
 		c.nodes = append(c.nodes, n)
 		if err := c.prepare(n); err != nil {
 			return nil, errors.Join(err, c.close())
@@ -94,9 +92,6 @@ func (c *cluster) prepare(n *node) error {
 	if c.disks && mountSmall(n.state()) != nil {
 		c.disks = false
 	}
-	if err := c.write(n); err != nil {
-		return err
-	}
 	var err error
 	n.ask, err = client.New(client.Config{
 		Addrs: []string{n.http}, HTTP: &http.Client{Transport: c.web}, Timeout: patience, Retry: client.Retry{Attempts: 1},
@@ -107,14 +102,18 @@ func (c *cluster) prepare(n *node) error {
 // write writes the file of a node as it is meant to be now.
 func (c *cluster) write(n *node) error {
 	var join []string
-	for i := range c.size {
-		if c.lab != nil {
-			join = append(join, c.lab.Address(i+1, 1)+":7946")
-		} else if i < len(c.nodes) {
-			join = append(join, c.nodes[i].bind)
-		}
+	for _, seed := range c.regular() {
+		join = append(join, seed.bind)
 	}
 	return n.writeConfig(join, c.secret, c.limits, c.churn, c.size)
+}
+
+// launch starts a node with the addresses that the members have now.
+func (c *cluster) launch(ctx context.Context, n *node) error {
+	if err := c.write(n); err != nil {
+		return err
+	}
+	return n.start(ctx)
 }
 
 // regular are the nodes without the guest.
@@ -124,8 +123,11 @@ func (c *cluster) guest() *node { return c.nodes[c.size] }
 
 // start starts all but the guest and waits until they are one cluster. Then it defines one more limit.
 func (c *cluster) start(ctx context.Context) error {
+	if err := c.updateRing(); err != nil {
+		return err
+	}
 	for _, n := range c.regular() {
-		if err := n.start(ctx); err != nil {
+		if err := c.launch(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -160,7 +162,7 @@ func (c *cluster) await(ctx context.Context, most time.Duration, ask func() erro
 	}
 }
 
-// whole is nil when every node that runs is ready, hears all others and has no part of a limit at rest.
+// whole is nil when every node that runs is ready, hears all others, and has a lease and all in its table.
 func (c *cluster) whole(ctx context.Context) error {
 	running := 0
 	for _, n := range c.nodes {
@@ -205,9 +207,9 @@ func settled(v client.Cluster, members int) error {
 	case alive != members:
 		return fmt.Errorf("sees %d of %d members", alive, members)
 	case v.K != members:
-		return fmt.Errorf("divides limits by %d, not by %d", v.K, members)
-	case v.Settling > 0:
-		return fmt.Errorf("settles for another %v", v.Settling)
+		return fmt.Errorf("has a table of %d, not of %d", v.K, members)
+	case v.Lease == 0:
+		return errors.New("has no lease")
 	case v.Handing > 0:
 		return fmt.Errorf("%d hand-offs are under way", v.Handing)
 	}

@@ -3,7 +3,7 @@
 // # Words
 //
 // A kind is a way to break something; a step is one fault with its victims and its length, drawn from the seed; a schedule is the steps in
-// order. After each step the cluster is let to recover: all nodes ready, all seeing all, shares lent again, owners deciding. What follows is a
+// order. After each step the cluster is let to recover: all nodes ready, all seeing all, all in the table, owners deciding. What follows is a
 // quiet period, until the next step. A track is a key of a limit whose admissions are recorded, each with the moments in which it was
 // asked for and answered. An event is what happened to the cluster, as the judge counts it: from just before a fault until the cluster
 // has recovered; or a pause that the machine made, which nodes notice and count by themselves.
@@ -13,7 +13,8 @@
 //   - Excess: of each track, over all intervals, what was admitted beyond b + r·t and what the promise gives for each event that the
 //     interval meets (see promise). An admission whose answer was lost is not counted, and one that was answered late counts only for
 //     intervals that contain both of its moments: what is reported has happened.
-//   - Users of daily limits: no request of an innocent user is refused, unless a fault hits it (see cluster.hits).
+//   - Users: no request of an innocent user is refused. A node that cannot reach the owner must serve its share,
+//     and may refuse the rest (see run.ruling).
 //     Other users get no more than their bound (see user.bound).
 //   - Permits: how many of a key were certainly held at once.
 //   - That nodes answer: errors of nodes that no fault had touched.

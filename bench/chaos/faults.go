@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -16,12 +18,13 @@ import (
 
 // breaker does the steps. Its methods return broken promises and what keeps it from going on.
 type breaker struct {
-	c     *cluster
-	load  *load
-	watch *watch
-	mu    sync.Mutex
-	stops []time.Duration // how long each node took to end after SIGTERM
-	note  func(format string, a ...any)
+	c      *cluster
+	load   *load
+	watch  *watch
+	mu     sync.Mutex
+	stops  []time.Duration // how long each node took to end after SIGTERM
+	struck span            // from the first blow to the last
+	note   func(format string, a ...any)
 }
 
 // do does a step, and returns when the fault is over; the cluster may still have to recover.
@@ -33,6 +36,8 @@ func (b *breaker) do(ctx context.Context, s Step) error {
 	switch s.Kind {
 	case Kill:
 		return b.kill(ctx, victims[0], s.For)
+	case Replace:
+		return b.replace(ctx, victims[0], s)
 	case Pause:
 		return b.pause(ctx, victims[0], s.For)
 	case Stutter:
@@ -68,9 +73,34 @@ func (b *breaker) do(ctx context.Context, s Step) error {
 	return fmt.Errorf("%w: %q", ErrKind, s.Kind)
 }
 
+// strike deals a blow that may take an owner away, and notes when.
+func (b *breaker) strike(blow func() error) error {
+	if b.struck.from == 0 {
+		b.struck.from = b.load.now()
+	}
+	err := blow()
+	b.struck.to = b.load.now()
+	return err
+}
+
+// replace kills a node for good. Its successor has another name, another address and no state file.
+func (b *breaker) replace(ctx context.Context, n *node, s Step) error {
+	n.troubled.Add(1)
+	if err := b.strike(n.kill); err != nil {
+		return err
+	}
+	pause(ctx, s.For)
+	n.member, n.bind, n.spare = fmt.Sprintf("%s-%d", n.name, s.Number), n.spare, n.bind
+	files, err := filepath.Glob(filepath.Join(n.state(), "*"))
+	for _, file := range files {
+		err = errors.Join(err, os.RemoveAll(file))
+	}
+	return errors.Join(err, b.c.updateRing(), b.up(ctx, n))
+}
+
 // up starts a node again, and ends its trouble when it is ready or has not become so in time.
 func (b *breaker) up(ctx context.Context, n *node) error {
-	if err := n.start(ctx); err != nil {
+	if err := b.c.launch(ctx, n); err != nil {
 		return err
 	}
 	err := b.c.await(ctx, recoverTime, func() error {
@@ -86,7 +116,7 @@ func (b *breaker) up(ctx context.Context, n *node) error {
 
 func (b *breaker) kill(ctx context.Context, n *node, length time.Duration) error {
 	n.troubled.Add(1)
-	if err := n.kill(); err != nil {
+	if err := b.strike(n.kill); err != nil {
 		return err
 	}
 	pause(ctx, length)
@@ -96,7 +126,7 @@ func (b *breaker) kill(ctx context.Context, n *node, length time.Duration) error
 func (b *breaker) pause(ctx context.Context, n *node, length time.Duration) error {
 	p := n.running()
 	n.troubled.Add(1)
-	if err := p.Signal(syscall.SIGSTOP); err != nil {
+	if err := b.strike(func() error { return p.Signal(syscall.SIGSTOP) }); err != nil {
 		return err
 	}
 	pause(ctx, length)
@@ -133,7 +163,11 @@ func (b *breaker) drops(s Step) []netlab.Drop {
 }
 
 func (b *breaker) cut(ctx context.Context, length time.Duration, drops []netlab.Drop) error {
-	if _, err := b.c.lab.Apply(drops...); err != nil {
+	err := b.strike(func() error {
+		_, err := b.c.lab.Apply(drops...)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	pause(ctx, length)
@@ -179,18 +213,19 @@ func (b *breaker) blackout(ctx context.Context, s Step) error {
 		all.Wait()
 		return errors.Join(failed...)
 	}
-	err := each(func(n *node) error {
+	end := func(n *node) error {
 		if s.Orderly {
 			return b.stop(n)
 		}
 		n.troubled.Add(1)
 		return n.kill()
-	})
+	}
+	err := b.strike(func() error { return each(end) })
 	pause(ctx, s.For)
 	return errors.Join(err, each(func(n *node) error { return b.up(ctx, n) }))
 }
 
-// visit lets one more node come, stay, and leave in good order, or be killed and forgotten.
+// visit lets one more node come, stay, and leave in good order, or be killed for good.
 func (b *breaker) visit(ctx context.Context, s Step) error {
 	n := b.c.guest()
 	n.troubled.Add(1)
@@ -204,11 +239,7 @@ func (b *breaker) visit(ctx context.Context, s Step) error {
 	}
 	n.troubled.Add(1)
 	defer n.troubled.Add(-1)
-	if err := n.kill(); err != nil {
-		return err
-	}
-	// A member can be forgotten when it is seen to have failed.
-	return b.c.await(ctx, recoverTime, func() error { return b.c.nodes[0].ask.Forget(ctx, n.name) })
+	return b.strike(n.kill)
 }
 
 // disk fills the disk of a node, and defines and removes a limit there, which wants to write.

@@ -107,11 +107,15 @@ func (r *run) find(t *track, events []event) finding {
 	f := finding{
 		rule: t.rule, admitted: len(t.admitted), denied: t.refused, sources: t.sources,
 		raw:    envelope.WorstExcess(t.admitted, rate, burst),
-		beyond: envelope.WorstExcess(t.admitted, rate, burst, t.rule.allowances(events)...),
+		beyond: envelope.WorstExcess(t.parts.Owned, rate, burst, t.allowances(events, r.o.Nodes)...),
+	}
+	who := "owners"
+	if e := t.parts.BeyondShares(rate, burst, fewest(r.o.Nodes)); e.Tokens > f.beyond.Tokens {
+		f.beyond, who = e, "a share"
 	}
 	if f.beyond.Tokens > tolerance {
 		r.tooMuch++
-		r.brokenf("limit %s, key %s: %.1f tokens beyond what is promised, from %.3f s to %.3f s (%s)", t.rule.name, t.key,
+		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)", t.rule.name, t.key, who,
 			f.beyond.Tokens, f.beyond.From.Seconds(), f.beyond.To.Seconds(), r.around(f.beyond.From, f.beyond.To))
 	}
 	return f

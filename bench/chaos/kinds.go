@@ -27,7 +27,8 @@ const (
 	Rolling  Kind = "rolling"  // all nodes, one after the other
 	Blackout Kind = "blackout" // all nodes end at once, killed or in good order, and are started again
 	Join     Kind = "join"     // one more node comes and leaves in good order
-	Gone     Kind = "gone"     // one more node comes, is killed and forgotten
+	Gone     Kind = "gone"     // one more node comes, and is killed for good
+	Replace  Kind = "replace"  // kill -9 for good; a node with a new name and a new address takes its place
 	Disk     Kind = "disk"     // the disk of a node's state_dir is full
 	Files    Kind = "files"    // a node can open no more files and connections
 	Clock    Kind = "clock"    // the clock of a node steps, and later back
@@ -45,16 +46,24 @@ type trait struct {
 	network bool // needs a lab
 	root    bool
 	victims int
+	loses   bool // the cluster may lose an owner without a hand-off
 }
 
 // traits are those of all kinds.
 func traits() []trait {
 	return []trait{
-		{kind: Kill, victims: 1}, {kind: Pause, victims: 1}, {kind: Isolate, victims: 1, network: true},
-		{kind: OneWay, victims: 2, network: true}, {kind: Halves, victims: 2, network: true}, {kind: Corner, victims: 2, network: true},
-		{kind: Loss, network: true}, {kind: Restart, victims: 1}, {kind: Rolling}, {kind: Blackout}, {kind: Join}, {kind: Gone},
-		{kind: Disk, victims: 1, root: true}, {kind: Files, victims: 1}, {kind: Clock, victims: 1, root: true}, {kind: Reload}, {kind: Limits}, {kind: Keys},
-		{kind: Stutter, victims: 1},
+		{kind: Kill, victims: 1, loses: true},
+		{kind: Pause, victims: 1, loses: true},
+		{kind: Isolate, victims: 1, loses: true, network: true},
+		{kind: OneWay, victims: 2, loses: true, network: true},
+		{kind: Halves, victims: 2, loses: true, network: true},
+		{kind: Corner, victims: 2, loses: true, network: true},
+		{kind: Loss, loses: true, network: true},
+		{kind: Restart, victims: 1}, {kind: Rolling}, {kind: Blackout, loses: true}, {kind: Join}, {kind: Gone, loses: true},
+		{kind: Disk, victims: 1, root: true}, {kind: Files, victims: 1}, {kind: Clock, victims: 1, root: true},
+		{kind: Reload}, {kind: Limits}, {kind: Keys},
+		{kind: Stutter, victims: 1, loses: true},
+		{kind: Replace, victims: 1, loses: true},
 	}
 }
 

@@ -23,6 +23,7 @@ type track struct {
 
 	mu       sync.Mutex
 	admitted []envelope.Admission
+	parts    envelope.Key
 	refused  int
 	sources  map[string]int
 }
@@ -32,10 +33,12 @@ func newTrack(r rule, key string) *track {
 }
 
 // add records one decision.
-func (t *track) add(sent, done time.Duration, d client.Decision) {
+func (t *track) add(n *node, sent, done time.Duration, d client.Decision) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sources[d.Source]++
+	byShare := d.Source == "share" && t.rule.fallback == "share"
+	t.parts.Add(n.name, envelope.Admission{Sent: sent, Done: done}, d.Allowed, byShare)
 	if d.Allowed {
 		t.admitted = append(t.admitted, envelope.Admission{Sent: sent, Done: done})
 	} else {
@@ -66,14 +69,16 @@ type load struct {
 	elsewhere atomic.Int64 // when a decision was last made by a fallback, in time since begin
 	faulty    atomic.Bool  // a fault is on: latencies count as such
 
-	mu      sync.Mutex
-	flashes []*track
-	errors  map[string]int // at nodes that had trouble, by kind
-	wrong   []failure      // at others
-	quick   [2]map[string]*report.Histogram
-	permits []holding
-	held    int // permits taken in all
-	denied  int
+	mu        sync.Mutex
+	flashes   []*track
+	errors    map[string]int // at nodes that had trouble, by kind
+	wrong     []failure      // at others
+	quick     [2]map[string]*report.Histogram
+	stalls    []span // an untouched node took half of askTimeout for a request that needs no other node
+	undecided int
+	permits   []holding
+	held      int // permits taken in all
+	denied    int
 }
 
 func newLoad(nodes []*node, rules []rule) *load {
@@ -174,9 +179,14 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 			l.failed(ctx, n, troubled, r.Err)
 			continue
 		}
-		l.decided(t, sent, done, r.Decision)
+		l.decided(t, n, sent, done, r.Decision)
 	}
 	l.took("batch "+t.rule.mode, done-sent)
+	if t.rule.mode == "split" && done-sent > askTimeout/2 && !troubled && n.troubled.Load() == 0 {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.stalls = append(l.stalls, span{sent, done})
+	}
 }
 
 func (l *load) takeAll(ctx context.Context, a, b *track, n *node) {
@@ -190,14 +200,14 @@ func (l *load) takeAll(ctx context.Context, a, b *track, n *node) {
 	for i, t := range []*track{a, b} {
 		d := all.Decisions[i]
 		d.Allowed = all.Allowed // or it would have passed alone, and was not charged
-		l.decided(t, sent, done, d)
+		l.decided(t, n, sent, done, d)
 	}
 	l.took("take-all", done-sent)
 }
 
-func (l *load) decided(t *track, sent, done time.Duration, d client.Decision) {
+func (l *load) decided(t *track, n *node, sent, done time.Duration, d client.Decision) {
 	l.decisions.Add(1)
-	t.add(sent, done, d)
+	t.add(n, sent, done, d)
 	if t.rule.mode != "split" && d.Source != "local" && d.Source != "owner" {
 		l.elsewhere.Store(int64(done))
 	}
@@ -215,7 +225,7 @@ func (l *load) probe(ctx context.Context, n *node) {
 			if err != nil {
 				l.failed(ctx, n, troubled, err)
 			} else {
-				l.decided(t, sent, done, d)
+				l.decided(t, n, sent, done, d)
 				l.took("take "+t.rule.mode, done-sent)
 			}
 		}
@@ -269,6 +279,11 @@ func (l *load) failed(ctx context.Context, n *node, troubled bool, err error) {
 	kind := kindOf(err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if errors.Is(err, client.ErrUndecided) { // the users show whether that happens outside faults
+		l.undecided++
+		l.elsewhere.Store(int64(l.now()))
+		return
+	}
 	if troubled || n.troubled.Load() > 0 {
 		l.errors[kind]++
 		return

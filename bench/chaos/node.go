@@ -19,15 +19,16 @@ import (
 // stopPromise is how long a node may take to end after SIGTERM.
 const stopPromise = 10 * time.Second
 
-// node is a node by its name, whichever process it is.
+// node is a place in the cluster, whichever process has it.
 type node struct {
-	index      int
-	name       string
-	http, bind string
-	dir        string // of its files
-	program    string
-	place      func(func()) error // runs a function in the node's network
-	ask        *client.Client     // of this node only, without a second try
+	index             int
+	name              string
+	member            string // the name in the cluster; a replacement changes it, and swaps bind and spare
+	http, bind, spare string
+	dir               string // of its files
+	program           string
+	place             func(func()) error // runs a function in the node's network
+	ask               *client.Client     // of this node only, without a second try
 
 	// troubled is above 0 while it need not answer: it is down or paused, or was just now.
 	troubled atomic.Int32
@@ -146,8 +147,8 @@ func (n *node) died() error {
 // writeConfig writes the file of a node. churn is the rate of the limit that reloads change.
 func (n *node) writeConfig(join []string, secret string, limits []string, churn int, expect int) error {
 	var b strings.Builder
-	// The judge asks from another namespace, and has no token: limits are defined and nodes are forgotten.
-	fmt.Fprintf(&b, "http: %s\nnode: %s\nstate_dir: %s\ninsecure_admin: true\n", n.http, n.name, n.state())
+	// The judge asks from another namespace, and has no token: limits are defined.
+	fmt.Fprintf(&b, "http: %s\nnode: %s\nstate_dir: %s\ninsecure_admin: true\n", n.http, n.member, n.state())
 	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n", n.bind, strings.Join(join, ", "), secret, expect)
 	b.WriteString("limits:\n")
 	for _, l := range limits {

@@ -7,27 +7,35 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jatah-io/jatah/httpapi/client"
 	"github.com/jatah-io/jatah/ring"
 )
 
-// newRing returns the ring of the first nodes. It derives the seed from the secret, as a node does.
-func newRing(secret []byte, nodes int) (*ring.Ring, error) {
-	seed, err := hkdf.Key(sha256.New, secret, nil, "jatah hash seed\x00jatah", 8)
+// updateRing builds the ring of the regular nodes. It derives the seed from the secret, as a node does.
+func (c *cluster) updateRing() error {
+	seed, err := hkdf.Key(sha256.New, c.key, nil, "jatah hash seed\x00jatah", 8)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var names []string
-	for i := range nodes {
-		names = append(names, nodeName(i))
+	for _, n := range c.regular() {
+		names = append(names, n.member)
 	}
-	return ring.New(ring.Config{Seed: binary.BigEndian.Uint64(seed)}, names)
+	r, err := ring.New(ring.Config{Seed: binary.BigEndian.Uint64(seed)}, names)
+	if err == nil {
+		c.ring.Store(r)
+	}
+	return err
 }
 
-func ownerOf(r *ring.Ring, q client.Request) string {
-	owner, _ := r.Owner(r.Partition(r.Hash(q.Limit, q.Key[0])))
-	return owner
+// owner returns the index of the node that owns a key while no member is missing.
+func (c *cluster) owner(q client.Request) int {
+	r := c.ring.Load()
+	member, _ := r.Owner(r.Partition(r.Hash(q.Limit, q.Key[0])))
+	name, _, _ := strings.Cut(member, "-")
+	return slices.IndexFunc(c.nodes, func(n *node) bool { return n.name == name })
 }
 
 // define defines a limit at one node. It waits until every node has the limit and names the owners that c.ring names.
@@ -44,27 +52,10 @@ func (c *cluster) define(ctx context.Context, l client.Limit) error {
 			if err != nil {
 				return err
 			}
-			if want := ownerOf(c.ring, q); s.Owner != want {
-				return fmt.Errorf("%s names the owner %s, and newRing names %s", n.name, s.Owner, want)
+			if want := nodeName(c.owner(q)); s.Owner != want {
+				return fmt.Errorf("%s names the owner %s, and our ring names %s", n.name, s.Owner, want)
 			}
 		}
 		return nil
 	})
-}
-
-// hits reports whether a step pauses, kills or cuts off the owner of a key, or the node that is asked.
-// Restarts and joins in good order hit nobody. The step may be nil.
-func (c *cluster) hits(s *Step, q client.Request, asked int) bool {
-	if s == nil {
-		return false
-	}
-	switch s.Kind {
-	case Blackout, Loss:
-		return true
-	case Gone:
-		return ownerOf(c.withGuest, q) == nodeName(c.size)
-	case Kill, Pause, Stutter, Isolate, OneWay, Halves, Corner:
-		return slices.ContainsFunc(s.Nodes, func(i int) bool { return i == asked || nodeName(i) == ownerOf(c.ring, q) })
-	}
-	return false
 }

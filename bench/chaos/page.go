@@ -164,6 +164,7 @@ func (r *run) errorTable(w io.Writer, wrong []failure) {
 	r.load.mu.Lock()
 	defer r.load.mu.Unlock()
 	fmt.Fprint(w, "\n## Requests without a decision\n\n")
+	fmt.Fprintf(w, "Undecided (503), of the load on saturated keys and permits: %d.\n\n", r.load.undecided)
 	kinds, lines := make(map[string]int), make(map[string]int)
 	var order []string
 	for _, f := range wrong {
@@ -351,9 +352,29 @@ func (r *run) rateOf(t *track) report.Line {
 	return l
 }
 
-// keepLogs copies the logs of the nodes.
+// timeline has a line for each fault, stall and refusal of an innocent user. `sort -n` puts them in order.
+func (r *run) timeline() []byte {
+	text := fmt.Appendf(nil, "0 s is %s\n", r.load.begin.Format(time.RFC3339Nano))
+	for _, d := range r.steps {
+		e := d.event
+		text = fmt.Appendf(text, "%.3f s, step %v\n%.3f s, step %d is over\n",
+			max(e.from, e.struck.from).Seconds(), d.Step, e.over.Seconds(), d.Number)
+	}
+	for _, s := range r.load.stalls {
+		text = fmt.Appendf(text, "%.3f s, stall of %s\n", s.from.Seconds(), short(s.to-s.from))
+	}
+	for _, f := range r.tally.refusals {
+		text = fmt.Appendf(text, "%s: %s\n", r.describe(f), r.ruling(f))
+	}
+	return text
+}
+
+// keepLogs copies the logs of the nodes, and writes the timeline beside them.
 func (r *run) keepLogs(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, "timeline.txt"), r.timeline(), 0o644); err != nil {
 		return err
 	}
 	for _, n := range r.c.nodes {

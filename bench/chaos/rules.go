@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/httpapi/client"
@@ -65,34 +66,55 @@ type event struct {
 	step     int // 0: the machine paused a node
 	times    int // how many events of the promise it stands for
 	nodes    []int
+	struck   span          // when the node was killed or stopped, or the cut was made
+	over     time.Duration // when the fault ended
 }
 
-// promise is what an event allows beyond b + r·t.
-//
-//   - Nothing, when it does not change who is a member or whom it hears.
-//   - With wait: what a paused node held as credit when it was paused, at most b.
-//   - With share: what nodes spend ahead, at most b. Joins, leaves and restarts in good order allow nothing by themselves; but a machine that
-//     is busy enough delays them until owners seem silent.
-//   - With split: a share that moved, at most b.
-func (r rule) promise(e event) float64 {
-	switch e.kind {
-	case Disk, Files, Clock, Reload, Limits, Keys:
-		return 0
-	case Pause:
-	default:
-		if r.fallback == "wait" && r.mode != "split" {
-			return 0
-		}
+// losesBackups reports whether a key may lose its owner and its backup together.
+func (e event) losesBackups() bool { return e.kind == Halves || e.kind == Blackout || e.kind == Loss }
+
+// lost returns when the event may have taken an owner away.
+func (e event) lost() span {
+	if e.kind == OneWay || e.kind == Corner || e.kind == Loss { // the owner may lose its backup first, and its lease later
+		return span{e.struck.from, e.over}
 	}
-	return float64(int64(e.times) * r.burst)
+	return e.struck
 }
 
-// allowances are what the events allow.
-func (r rule) allowances(events []event) (all []envelope.Allowance) {
+// promise is what owners may admit beyond b + r·t for an event, in a cluster of so many nodes.
+//
+//   - A lost owner: uncopied, which is what it admitted since its last copy.
+//   - An owner and its backup lost together: b. With wait nothing more is admitted, because such a key is undecided
+//     until it has refilled. Only a stop of all nodes may forget that too.
+//   - A pause: b, for that and for the credit that the node held.
+//   - With split: b when K changes. The m nodes that are cut off for t seconds keep their parts: m·r·t/K more.
+func (r rule) promise(e event, uncopied float64, nodes int) float64 {
+	b, t := float64(r.burst), traitOf(e.kind)
+	switch {
+	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
+		return 0
+	case r.mode == "split" && t.network:
+		return b + float64(max(1, len(e.nodes)))*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
+	case r.mode == "split", e.kind == Pause:
+		return float64(e.times) * b
+	case !t.loses:
+		return 0
+	case e.losesBackups() && (r.fallback != "wait" || e.kind == Blackout):
+		return b
+	}
+	return uncopied
+}
+
+// allowances are what the events allow the owners of a track.
+func (t *track) allowances(events []event, nodes int) (all []envelope.Allowance) {
 	for _, e := range events {
-		if n := r.promise(e); n > 0 {
+		uncopied := t.parts.Uncopied(e.lost().from, e.lost().to, float64(t.rule.burst))
+		if n := t.rule.promise(e, uncopied, nodes); n > 0 {
 			all = append(all, envelope.Allowance{From: e.from, To: e.to, Tokens: n})
 		}
 	}
 	return all
 }
+
+// fewest is the size of the smallest table in a cluster of so many nodes: a majority.
+func fewest(nodes int) int { return nodes/2 + 1 }

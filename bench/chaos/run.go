@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/bench/internal/proc"
@@ -39,7 +38,6 @@ type run struct {
 	started time.Duration // when the load had been on for a while
 	ended   time.Duration
 	mu      sync.Mutex
-	fault   atomic.Pointer[Step] // the step that is on, until the cluster has recovered
 	tally   tally
 	tooMuch int // keys with more excess than is promised
 	// Of a soak.
@@ -112,7 +110,7 @@ func (r *run) prepare(dir, program string) error {
 	for _, l := range r.rules {
 		lines = append(lines, l.definition())
 	}
-	for _, l := range dailyLimits()[1:] {
+	for _, l := range append(dailyLimits()[1:], steadyLimits()...) {
 		line, _ := json.Marshal(l) // strings cannot fail, and JSON is YAML
 		lines = append(lines, string(line))
 	}
@@ -240,7 +238,6 @@ func (r *run) step(ctx context.Context, s Step) error {
 		d.notes = append(d.notes, fmt.Sprintf(format, a...))
 	}}
 	r.load.faulty.Store(true)
-	r.fault.Store(&s)
 	var flashes sync.WaitGroup
 	flash := func(when string) {
 		flashes.Go(func() {
@@ -253,6 +250,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 	}
 	r.stops = append(r.stops, b.stops...)
 	over := r.load.now()
+	d.event.struck, d.event.over = b.struck, over
 	flash("end")
 	err := r.c.await(ctx, recoverTime, func() error {
 		if err := r.c.whole(ctx); err != nil {
@@ -264,7 +262,6 @@ func (r *run) step(ctx context.Context, s Step) error {
 		return nil
 	})
 	now := r.load.now()
-	r.fault.Store(nil)
 	d.recovery = now - over
 	flashes.Wait()
 	r.load.faulty.Store(false)

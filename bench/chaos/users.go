@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -29,9 +30,20 @@ func dailyLimits() []client.Limit {
 	}
 }
 
-// daily returns the exact rule for so many tokens a day.
-func daily(algorithm string, tokens int64) *bucket.Algorithm {
-	a, err := bucket.Compile(bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(tokens, 24*time.Hour)}})
+// steadyRate is the rate a second and the burst of steadyLimits.
+const steadyRate = 20
+
+// steadyLimits are the limits of users who ask all the time.
+func steadyLimits() []client.Limit {
+	rate := fmt.Sprintf("%d/s", steadyRate)
+	return []client.Limit{{Name: "steady-share", Rate: rate}, {Name: "steady-wait", Rate: rate, Fallback: "wait"}}
+}
+
+const day = 24 * time.Hour
+
+// exact returns the exact rule for a rate.
+func exact(algorithm string, rate bucket.Rate) *bucket.Algorithm {
+	a, err := bucket.Compile(bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}})
 	if err != nil {
 		panic(err) // the arguments are constants of this file
 	}
@@ -40,42 +52,68 @@ func daily(algorithm string, tokens int64) *bucket.Algorithm {
 
 // user is one key from its first request to its last. It sends one request at a time.
 type user struct {
+	span
 	verdict  judge.Judge // of this user alone, so that the memory goes with the user
 	key      *judge.Key
 	request  client.Request
-	from, to time.Duration
-	trail    string // the answers so far, in words
-	ahead    int64  // tokens that a fallback admitted
-	late     int    // the part of verdict.Excused that no outage explains
-	beyond   bool   // the user asked for more than the limit
+	waits    bool    // the limit has the fallback wait
+	shares   []share // by node
+	answers  []answer
+	refusals []refusal
+	beyond   bool // the user asked for more than the limit
 }
 
-func newUser(l client.Limit, name string, now time.Duration) *user {
-	u := &user{request: client.Request{Limit: l.Name, Key: client.Key{name}}, from: now}
-	// A key refills more slowly while a member's share is missing, and a full key sinks by a fraction of a token.
-	// So the last token does not count as room, and no first request asks for it.
-	u.verdict.Lag = 24 * time.Hour / quota
-	u.key = u.verdict.Key(l.Name+" "+name, daily(l.Algorithm, quota))
+// answer is a node's decision. The source "deny" stands for 503.
+type answer struct {
+	span
+	client.Decision
+	node int
+}
+
+func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.Duration) *user {
+	u := &user{request: client.Request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
+	u.from = now
+	u.verdict.Lag = 200 * time.Millisecond // two ticks
+	u.key = u.verdict.Key(l.Name+" "+name, exact(l.Algorithm, rate))
+	b := float64(rate.Count)
+	full := share{rate: b / rate.Per.Seconds(), burst: b, members: float64(nodes), known: b, tokens: b, at: now}
+	u.shares = slices.Repeat([]share{full}, nodes)
 	return u
 }
 
-// answered notes the decision of the user's request. An excused request met an outage, or a node that was not ready.
-func (u *user) answered(now int64, d client.Decision, excused bool, where string) {
-	fallback := d.Source != "local" && d.Source != "owner"
-	switch before := u.verdict.Excused; {
-	case d.Allowed:
-		u.key.Admit(now, d.Cost)
-		if fallback {
-			u.ahead += d.Cost
+// answered notes the decision of the user's request. The run judges refusals at its end, when it knows all faults.
+func (u *user) answered(now int64, a answer, owner int) {
+	u.answers = append(u.answers, a)
+	s, why := &u.shares[a.node], wronged
+	s.known = min(s.known, u.key.Room(now))
+	switch {
+	case a.Source == "deny" && u.waits:
+		why = undecided
+	case a.Source == "share" && !u.waits:
+		if !s.decided(a.span, float64(a.Cost), a.Allowed) {
+			why = beyondShare
 		}
-	case excused:
-		u.key.Excuse(d.Cost)
-	case fallback: // the owner did not answer in time: a process that the machine starves is a paused one
-		u.key.Excuse(d.Cost)
-		u.late += u.verdict.Excused - before
 	default:
-		u.key.Refuse(now, d.Cost, d.RetryAfter, where)
+		s.known, s.outage = float64(a.Remaining), false
 	}
+	if a.Allowed {
+		u.key.Admit(now, a.Cost)
+		return
+	}
+	before := u.verdict.Excused
+	if u.key.Excuse(a.Cost); u.verdict.Excused > before { // the user is innocent
+		u.refusals = append(u.refusals, refusal{a.span, u.request.Limit, a.node, owner, why,
+			fmt.Sprintf("%s has %.1f left, owner %s%s", u.request.Key, u.key.Room(now), nodeName(owner), u.trail(6))})
+	}
+}
+
+// trail returns the last n answers in words.
+func (u *user) trail(n int) (text string) {
+	for _, a := range u.answers[max(0, len(u.answers)-n):] {
+		text += fmt.Sprintf("; %.2f s at %s: %d %s by %s, %d left", a.to.Seconds(), nodeName(a.node), a.Cost,
+			map[bool]string{true: "admitted", false: "refused"}[a.Allowed], a.Source, a.Remaining)
+	}
+	return text
 }
 
 // users starts users that nobody has seen, until ctx ends.
@@ -83,33 +121,53 @@ func (r *run) users(ctx context.Context) {
 	limits := dailyLimits()
 	var all sync.WaitGroup
 	defer all.Wait()
+	for _, l := range steadyLimits() {
+		for _, percent := range []int{50, 80, 95} {
+			all.Go(func() {
+				for i := 0; ctx.Err() == nil; i++ {
+					r.stay(ctx, l, percent, i)
+				}
+			})
+		}
+	}
 	for i := 0; ctx.Err() == nil; i++ {
 		all.Go(func() { r.live(ctx, limits[i%len(limits)], i) })
 		pause(ctx, r.load.pace/2)
 	}
 }
 
+// stay plays a user who sends 200 requests at so many percent of the limit.
+// Every other user keeps to one node. The rest ask the nodes in turn.
+func (r *run) stay(ctx context.Context, l client.Limit, percent, number int) {
+	name := fmt.Sprintf("u%d-at-%d", number, percent)
+	u := newUser(l, bucket.Per(steadyRate, time.Second), name, len(r.c.nodes), r.load.now())
+	tick := time.NewTicker(100 * time.Second / time.Duration(percent*steadyRate))
+	defer tick.Stop()
+	for i := 0; i < 200 && ctx.Err() == nil; i++ {
+		r.take(ctx, u, number/2+i*(number%2))
+		<-tick.C
+	}
+	r.tally.add(u)
+}
+
 // live plays one user. Each request has another cost and goes to any node that is ready.
 func (r *run) live(ctx context.Context, l client.Limit, number int) {
 	rng := rand.New(rand.NewPCG(r.o.Seed, uint64(number)))
-	requests, most, gap := 1, int64(quota-1), time.Millisecond // most users come once
+	requests, most, gap := 1, int64(quota), time.Millisecond // most users come once
 	switch rng.IntN(10) {
 	case 0, 1, 2: // these come back, and stay within the limit
 		requests, most, gap = 4, quota/4, 8*time.Second
 	case 3: // these ask for several times the limit
 		requests, most, gap = 16, quota/3, 500*time.Millisecond
 	}
-	u := newUser(l, fmt.Sprintf("u%d", number), r.load.now())
+	u := newUser(l, bucket.Per(quota, day), fmt.Sprintf("u%d", number), len(r.c.nodes), r.load.now())
 	for i := 0; i < requests && ctx.Err() == nil; i++ {
 		if l.Plans != nil && i == 2 {
 			u.request.Plan, most = "pro", 2*most
-			u.key.Change(time.Now().UnixNano(), daily(l.Algorithm, 2*quota), bucket.Move)
+			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), bucket.Move)
 		}
 		u.request.Cost = []int64{1, 1 + rng.Int64N(most), most, most}[rng.IntN(4)]
-		ready := slices.DeleteFunc(slices.Clone(r.c.nodes), func(n *node) bool { return !n.ready.Load() })
-		if len(ready) > 0 {
-			r.take(ctx, u, ready[rng.IntN(len(ready))])
-		}
+		r.take(ctx, u, rng.Int())
 		pause(ctx, time.Duration(rng.Int64N(int64(gap))))
 	}
 	r.tally.add(u)
@@ -118,20 +176,26 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 	}
 }
 
-// take sends the user's request to a node.
-func (r *run) take(ctx context.Context, u *user, n *node) {
-	troubled, outage, now := n.troubled.Load() > 0, r.fault.Load(), time.Now().UnixNano()
+// take sends the user's request to one of the nodes that are ready.
+func (r *run) take(ctx context.Context, u *user, turn int) {
+	ready := slices.DeleteFunc(slices.Clone(r.c.nodes), func(n *node) bool { return !n.ready.Load() })
+	if len(ready) == 0 {
+		return
+	}
+	n := ready[turn%len(ready)]
+	troubled, sent, now := n.troubled.Load() > 0, r.load.now(), time.Now().UnixNano()
 	u.beyond = u.beyond || u.key.Room(now) < float64(u.request.Cost)
 	u.key.Send(now, u.request.Cost)
 	d, err := n.ask.Take(ctx, u.request)
 	u.to = r.load.now()
+	if errors.Is(err, client.ErrUndecided) && n.ready.Load() {
+		d, err = client.Decision{Cost: u.request.Cost, Source: "deny"}, nil
+	}
 	if err != nil { // the request may have been charged, so it stays pending for the judge
+		u.shares[n.index].decided(span{sent, u.to}, float64(u.request.Cost), true)
 		r.load.failed(ctx, n, troubled, err)
 		return
 	}
 	r.load.decisions.Add(1)
-	excused := !n.ready.Load() || r.c.hits(outage, u.request, n.index) || r.c.hits(r.fault.Load(), u.request, n.index)
-	u.trail += fmt.Sprintf("; %.2f s at %s: %d %s by %s, %d left", u.to.Seconds(), n.name, d.Cost,
-		map[bool]string{true: "admitted", false: "refused"}[d.Allowed], d.Source, d.Remaining)
-	u.answered(time.Now().UnixNano(), d, excused, "owner "+ownerOf(r.c.ring, u.request)+u.trail)
+	u.answered(time.Now().UnixNano(), answer{span{sent, u.to}, d, n.index}, r.c.owner(u.request))
 }

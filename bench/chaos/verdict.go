@@ -2,25 +2,28 @@ package chaos
 
 import (
 	"fmt"
+	"math"
 	"sync"
+
+	"github.com/jatah-io/jatah/internal/envelope"
 )
 
 // The thresholds of the second promise.
 const (
-	leastCounted = 5   // requests of innocent users for each second of the run
-	mostLate     = 0.1 // the part of them that a fallback may refuse because an owner was late
-	mostExamples = 10  // refusals of each limit that the report describes
+	leastCounted = 5    // requests of innocent users for each second of the run
+	mostStalled  = 0.01 // the part of them that stalls of the machine may excuse
+	mostExamples = 10   // refusals of each limit that the report describes
 )
 
 // tally sums up the users that are done. Only add is safe for concurrent use.
 type tally struct {
-	mu                             sync.Mutex
-	served, refused, excused, late int            // requests of innocent users
-	byLimit                        map[string]int // refused
-	examples                       []string
-	beyond                         int     // users that asked for more than their limit
-	used                           float64 // the sum of their utilizations
-	over                           []*user // users that got more than their limit: a few for each fault
+	mu       sync.Mutex
+	served   int // requests of innocent users
+	refusals []refusal
+	examples []string
+	beyond   int     // users that asked for more than their limit
+	used     float64 // the sum of their utilizations
+	over     []*user // users that got more than their limit: a few for each fault
 }
 
 func (t *tally) add(u *user) {
@@ -28,19 +31,7 @@ func (t *tally) add(u *user) {
 	defer t.mu.Unlock()
 	v := &u.verdict
 	t.served += v.Served
-	t.refused += v.Refused
-	t.excused += v.Excused - u.late
-	t.late += u.late
-	if v.Refused > 0 {
-		if t.byLimit == nil {
-			t.byLimit = make(map[string]int)
-		}
-		// Each limit has its own examples, so that one fault does not hide another.
-		if t.byLimit[u.request.Limit] < mostExamples {
-			t.examples = append(t.examples, v.Examples[0])
-		}
-		t.byLimit[u.request.Limit] += v.Refused
-	}
+	t.refusals = append(t.refusals, u.refusals...)
 	if u.beyond {
 		t.beyond++
 		t.used += v.Utilization()
@@ -50,51 +41,92 @@ func (t *tally) add(u *user) {
 	}
 }
 
-// bound is the excess that the README allows a user: b for each crash, pause or cut in the user's life.
-// An owner that is late without such an event allows what fallbacks admitted, up to b.
-func (u *user) bound(events []event) float64 {
-	share := rule{fallback: "share", burst: quota}
+// bound is the excess that a user may get. Owners have what rule.promise gives for each event in the user's life.
+// Each node has what it admitted from its share, up to max(cost, ceil(b/K)) + r·t/K in each outage.
+func (u *user) bound(events []event, nodes int) (tokens float64) {
+	b, k := u.shares[0].burst, float64(fewest(nodes))
 	if u.request.Plan != "" {
-		share.burst *= 2
+		b *= 2
 	}
-	var tokens float64
 	for _, e := range events {
-		if e.from <= u.to && u.from <= e.to && e.kind != Restart && e.kind != Rolling && e.kind != Join {
-			tokens += share.promise(e)
+		if !u.meets(e.from, e.to) {
+			continue
+		}
+		var uncopied float64
+		for _, a := range u.answers {
+			if a.Allowed && a.Source != "share" && a.meets(e.lost().from-envelope.CopyAge, e.lost().to+envelope.Lease) {
+				uncopied += float64(a.Cost)
+			}
+		}
+		tokens += rule{burst: int64(b)}.promise(e, min(uncopied, b), nodes)
+	}
+	left := make(map[int]float64) // of the share of each node that is in an outage
+	for _, a := range u.answers {
+		if a.Source != "share" {
+			delete(left, a.node)
+		} else if cost := float64(a.Cost); a.Allowed {
+			if _, ok := left[a.node]; !ok {
+				left[a.node] = max(cost, math.Ceil(b/k)) + u.shares[0].rate*(u.to-a.from).Seconds()/k
+			}
+			cost = min(cost, left[a.node])
+			tokens, left[a.node] = tokens+cost, left[a.node]-cost
 		}
 	}
-	return max(tokens, float64(min(u.ahead, share.burst)))
+	return tokens
 }
 
 // promises judges the users, and returns one line for each promise. Call it after judge.
-func (r *run) promises() []string {
+func (r *run) promises() []string { return []string{r.neverTooMuch(), r.nobodyInnocent()} }
+
+func keptOrBroken(kept bool) string { return map[bool]string{true: "kept", false: "BROKEN"}[kept] }
+
+func (r *run) neverTooMuch() string {
 	t, events, worst := &r.tally, r.events(), 0.0
 	for _, u := range t.over {
 		worst = max(worst, u.verdict.Excess)
-		if bound := u.bound(events); u.verdict.Excess > bound+tolerance {
+		if bound := u.bound(events, r.o.Nodes); u.verdict.Excess > bound+tolerance {
 			r.tooMuch++
-			r.brokenf("limit %s, key %s: an excess of %.0f tokens where %.0f are allowed, from %.1f s to %.1f s (%s)%s",
-				u.request.Limit, u.request.Key, u.verdict.Excess, bound,
-				u.from.Seconds(), u.to.Seconds(), r.around(u.from, u.to), u.trail)
+			r.brokenf("limit %s, key %s: an excess of %.0f tokens where %.0f are allowed (%s)%s",
+				u.request.Limit, u.request.Key, u.verdict.Excess, bound, r.around(u.from, u.to), u.trail(16))
 		}
 	}
-	before, counted := len(r.broken), t.served+t.refused
-	if t.refused > 0 {
-		r.brokenf("requests of innocent users were refused: %s", counts(t.byLimit))
+	return fmt.Sprintf("Never too much: %s. %d keys went beyond their bound. %d users asked for more than their "+
+		"limit, and got %s of what one node admits. %d of them got too much, by at most %.0f tokens.",
+		keptOrBroken(r.tooMuch == 0), r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), len(t.over), worst)
+}
+
+func (r *run) nobodyInnocent() string {
+	t, before := &r.tally, len(r.broken)
+	sums := map[string]map[cause]int{counted: {}, inFault: {}, inAStall: {}}
+	byLimit := make(map[string]int)
+	for _, f := range t.refusals {
+		ruling := r.ruling(f)
+		if sums[ruling][f.cause]++; ruling != counted {
+			continue
+		}
+		// Each limit has its own examples, so that one fault does not hide another.
+		if byLimit[f.limit]++; byLimit[f.limit] <= mostExamples {
+			t.examples = append(t.examples, r.describe(f))
+		}
 	}
-	if least := max(1, int(leastCounted*(r.ended-r.started).Seconds())); counted < least {
-		r.brokenf("only %d requests of innocent users were counted, and a verdict needs %d", counted, least)
+	if len(byLimit) > 0 {
+		r.brokenf("requests of innocent users were refused: %s", counts(byLimit))
 	}
-	if part := float64(t.late) / float64(counted+t.late); part > mostLate {
-		r.brokenf("%s of the requests of innocent users were refused because an owner was late", percent(part))
+	if least := max(1, int(leastCounted*(r.ended-r.started).Seconds())); t.served < least {
+		r.brokenf("only %d requests of innocent users were served, and a verdict needs %d", t.served, least)
 	}
-	word := map[bool]string{true: "kept", false: "BROKEN"}
-	return []string{
-		fmt.Sprintf("Never too much: %s. %d keys went beyond their bound. %d users asked for more than their daily "+
-			"limit, and got %s of what one node admits. %d of them got too much, by at most %.0f tokens.",
-			word[r.tooMuch == 0], r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), len(t.over), worst),
-		fmt.Sprintf("Nobody innocent is refused: %s. %d of %d requests were refused. Not counted: %d refusals "+
-			"while a fault hit the owner or the node, and %d by a fallback because an owner was late.",
-			word[len(r.broken) == before], t.refused, counted, t.excused, t.late),
+	all, stalled := t.served+len(t.refusals), sums[inAStall]
+	if part := float64(stalled[beyondShare]+stalled[undecided]) / float64(all); part > mostStalled {
+		r.brokenf("%s of the requests of innocent users were refused while a node stalled", percent(part))
 	}
+	return fmt.Sprintf("Nobody innocent is refused: %s. Of %d requests %d were refused, and %d were undecided "+
+		"outside faults. Not counted, while a fault kept a node from the owner: %d refusals beyond the node's share, "+
+		"and %d times 503 with `wait`. The same while a node stalled on this machine: %d and %d.",
+		keptOrBroken(len(r.broken) == before), all, sums[counted][wronged]+sums[counted][beyondShare],
+		sums[counted][undecided], sums[inFault][beyondShare], sums[inFault][undecided],
+		stalled[beyondShare], stalled[undecided])
+}
+
+func (r *run) describe(f refusal) string {
+	return fmt.Sprintf("%.3f s, %s, %s (%s): %s", f.from.Seconds(), f.limit, f.cause, r.around(f.from, f.to), f.text)
 }

@@ -5,46 +5,58 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
 func TestTheVerdictOnUsers(t *testing.T) {
-	const yes, no, excused, lost = 0, 1, 2, 3
+	const yes, no, lost = 0, 1, 2
 	type request struct {
 		cost   int64
 		answer int
 		source string
 	}
-	full, slow := request{quota, yes, "owner"}, request{1, no, "share"}
+	full, first, rest := request{quota, yes, "owner"}, request{100, yes, "share"}, request{101, no, "share"}
+	const refused = "refused: api 1"
 	for _, c := range []struct {
-		name     string
-		served   int // requests of other users, in a run of 2 s
+		name     string // "wait" in it sets the fallback, and "stall" adds a stall
+		served   int    // requests of other users, in a run of 2 s
 		fault    Kind
 		requests []request
 		broken   string
 	}{
-		{"two tokens are left", 10, Clock, []request{{quota - 2, yes, "owner"}, {1, no, "owner"}}, "daily-late 1"},
-		{"a remembered denial", 10, Clock, []request{{1, no, "local"}}, "daily-late 1"},
+		{"a token is left", 10, Clock, []request{{quota - 1, yes, "owner"}, {1, no, "owner"}}, refused},
+		{"a remembered denial", 10, Clock, []request{{1, no, "local"}}, refused},
 		{"a token too many is refused", 10, Clock, []request{full, {1, no, "owner"}}, ""},
-		{"in an outage", 10, Kill, []request{{1, excused, "owner"}}, ""},
-		{"after an outage", 10, Kill, []request{{quota, excused, "share"}, {9, no, "owner"}}, "daily-late 1"},
+		{"no fault excuses an owner", 10, Kill, []request{{1, no, "owner"}}, refused},
+		{"a first request may be dear", 10, Kill, []request{{900, no, "share"}}, refused},
+		{"within the share", 10, Kill, []request{first, {99, no, "share"}}, refused},
+		{"beyond the share", 10, Kill, []request{first, rest}, ""},
+		{"beyond the share in a restart", 10, Restart, []request{first, rest}, refused},
+		{"a rare stall", 100, Clock, []request{first, rest}, ""},
+		{"frequent stalls", 100, Clock, []request{first, rest, rest}, "stalled"},
+		{"wait in a fault", 10, Kill, []request{{1, no, "deny"}}, ""},
+		{"wait in a join", 10, Join, []request{{1, no, "deny"}}, refused},
+		{"share must decide", 10, Kill, []request{{1, no, "deny"}}, refused},
 		{"a lost answer may be charged", 10, Kill, []request{{quota, lost, ""}, {1, no, "owner"}}, ""},
 		{"a lost answer is no excess", 10, Clock, []request{{quota, lost, ""}, full}, ""},
-		{"an owner is late once", 10, Clock, []request{slow}, ""},
-		{"an owner is late often", 10, Clock, []request{slow, slow}, "was late"},
-		{"too few are counted", 9, Kill, []request{{1, excused, "share"}}, "only 9"},
+		{"too few are counted", 9, Kill, nil, "only 9"},
 		{"a restart allows no excess", 10, Restart, []request{full, {2, yes, "owner"}}, "excess of 2 "},
-		{"a fallback spends ahead", 10, Clock, []request{full, {2, yes, "ahead"}}, ""},
-		{"a crash allows b", 10, Kill, []request{full, full}, ""},
-		{"a crash allows no more", 10, Kill, []request{full, full, {2, yes, "ahead"}}, "excess of 1002"},
+		{"a share may be too much", 10, Clock, []request{full, first}, ""},
+		{"more than a share", 10, Clock, []request{full, first, {300, yes, "share"}}, "excess of 400"},
+		{"a crash forgets the last moment", 10, Kill, []request{full, full}, ""},
+		{"a crash forgets no more than b", 10, Kill, []request{full, full, {2, yes, "owner"}}, "excess of 1002"},
 	} {
-		r := &run{o: Options{Log: t.Logf}, load: newLoad(nil, nil), watch: newWatch(nil, nil), ended: 2 * time.Second}
-		r.steps, r.tally.served = []done{{event: event{kind: c.fault, times: 1}}}, c.served
-		u, now := newUser(dailyLimits()[0], "u", 0), time.Now().UnixNano()
+		r := &run{o: Options{Log: t.Logf, Nodes: 5}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
+		r.steps, r.tally.served, r.ended = []done{{event: event{kind: c.fault, times: 1}}}, c.served, 2*time.Second
+		u, now := newUser(client.Limit{Name: "api"}, bucket.Per(quota, day), "u", 5, 0), time.Now().UnixNano()
+		u.waits = strings.Contains(c.name, "wait")
+		if strings.Contains(c.name, "stall") {
+			r.load.stalls = []span{{}}
+		}
 		for _, q := range c.requests {
 			if u.key.Send(now, q.cost); q.answer != lost {
-				d := client.Decision{Allowed: q.answer == yes, Cost: q.cost, Source: q.source}
-				u.answered(now, d, q.answer == excused, "")
+				u.answered(now, answer{Decision: client.Decision{Allowed: q.answer == yes, Cost: q.cost, Source: q.source}}, 0)
 			}
 		}
 		r.tally.add(u)
@@ -56,24 +68,24 @@ func TestTheVerdictOnUsers(t *testing.T) {
 	}
 }
 
-func TestAFaultExcusesOnlyItsVictims(t *testing.T) {
-	alone, err := newRing(make([]byte, 32), 1) // node 0 owns every key, and node 1 is asked
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, q := &cluster{size: 3, ring: alone, withGuest: alone}, client.Request{Key: client.Key{"u"}}
-	for step, want := range map[*Step]bool{
-		nil:                              false,
-		{Kind: Kill, Nodes: []int{0}}:    true,
-		{Kind: Isolate, Nodes: []int{1}}: true,
-		{Kind: Stutter, Nodes: []int{2}}: false,
-		{Kind: Restart, Nodes: []int{0}}: false,
-		{Kind: Rolling}:                  false,
-		{Kind: Gone}:                     false,
-		{Kind: Blackout}:                 true,
+// Each fault lasts from second 10 to second 20.
+func TestWhomAFaultSeparates(t *testing.T) {
+	const owner, asked, other = 0, 1, 2
+	for _, c := range []struct {
+		kind           Kind
+		victim, second int
+		want           bool
+	}{
+		{Kill, owner, 9, false}, {Kill, owner, 11, true}, {Kill, owner, 13, false},
+		{Isolate, owner, 15, false}, {Isolate, asked, 15, true}, {Isolate, asked, 23, false},
+		{Corner, owner, 15, true}, {Corner, other, 15, false},
+		{Restart, owner, 11, false}, {Loss, other, 15, true},
 	} {
-		if got := c.hits(step, q, 1); got != want {
-			t.Errorf("%v: hits is %v, want %v", step, got, want)
+		at := time.Duration(c.second) * time.Second
+		e := event{kind: c.kind, nodes: []int{c.victim}, over: 20 * time.Second}
+		e.struck = span{10 * time.Second, 10 * time.Second}
+		if got := e.separates(refusal{span: span{at, at}, node: asked, owner: owner}); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }

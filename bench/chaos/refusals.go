@@ -1,0 +1,116 @@
+package chaos
+
+import (
+	"slices"
+	"time"
+)
+
+// refusal is a request of an innocent user that did not pass.
+type refusal struct {
+	span
+	limit       string
+	node, owner int // the node that was asked, and the key's owner while no member is missing
+	cause       cause
+	text        string
+}
+
+// span is a part of the run.
+type span struct{ from, to time.Duration }
+
+func (s span) meets(from, to time.Duration) bool { return s.from <= to && from <= s.to }
+
+// cause says who refused.
+type cause string
+
+const (
+	wronged     cause = "wronged"          // an owner, or a node that had not served its share: nothing excuses that
+	beyondShare cause = "beyond the share" // a node that could not ask the owner, and had served its share
+	undecided   cause = "undecided"        // a node that could not ask the owner, with the 503 of wait
+)
+
+const (
+	// failOver is how long a cluster may take to replace an owner, or to take a member back. It promises about 1 s.
+	failOver = 2 * time.Second
+	// askTimeout is how long nodes wait for an owner.
+	askTimeout = 50 * time.Millisecond
+)
+
+// separates reports whether the event may have kept the node that refused from the key's owner.
+// Restarts and joins in good order separate nobody.
+func (e event) separates(f refusal) bool {
+	if !traitOf(e.kind).loses {
+		return false
+	}
+	until := failOver
+	if f.cause == undecided && e.losesBackups() {
+		until += time.Second // the key is undecided until it has refilled
+	}
+	if f.meets(e.struck.from, e.struck.to+until) { // all leases may end with a coordinator
+		return true
+	}
+	if !f.meets(e.struck.from, e.over+until) {
+		return false
+	}
+	switch e.kind {
+	case Blackout, Loss:
+		return true
+	case Pause, Isolate, Halves: // the others have a new owner by now
+		return slices.Contains(e.nodes, f.node)
+	case OneWay, Corner: // a member that does not hear the coordinator keeps its keys, and decides nothing
+		return slices.Contains(e.nodes, f.node) || slices.Contains(e.nodes, f.owner)
+	}
+	return false
+}
+
+// The rulings on a refusal.
+const (
+	counted  = "counted"
+	inFault  = "in a fault"
+	inAStall = "in a stall"
+)
+
+// ruling says whether a refusal counts.
+func (r *run) ruling(f refusal) string {
+	separates := func(d done) bool { return d.event.separates(f) }
+	stalled := func(s span) bool { return s.meets(f.from-r.load.pace, f.to+r.load.pace) }
+	switch {
+	case f.cause == wronged:
+		return counted
+	case slices.ContainsFunc(r.steps, separates):
+		return inFault
+	case slices.ContainsFunc(r.load.stalls, stalled):
+		return inAStall
+	}
+	return counted
+}
+
+// share is the least that one node must serve a user while it cannot ask the owner.
+type share struct {
+	rate, burst float64 // of the user's limit
+	members     float64
+	known       float64 // the least balance that the node may know
+	tokens      float64
+	at          time.Duration // when tokens was computed
+	outage      bool          // the node's last answer came from the share
+	used        bool          // any of its answers did
+}
+
+func (s *share) refill(now time.Duration) {
+	s.tokens, s.at = min(s.tokens+s.rate/s.members*(now-s.at).Seconds(), s.burst/s.members), now
+	if !s.outage {
+		s.tokens = min(s.tokens, s.known/s.members)
+	}
+}
+
+// decided notes a decision from the share, and reports whether the node had to admit the request.
+// The first request may take the whole balance.
+func (s *share) decided(when span, cost float64, allowed bool) (due bool) {
+	s.refill(when.from)
+	due = cost+tolerance <= s.tokens || !s.used && cost+tolerance <= s.known
+	s.refill(when.to)
+	if allowed {
+		s.tokens -= cost
+	}
+	s.outage, s.used = true, true
+	return due
+}
