@@ -150,6 +150,7 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 		flashes := r.flash(idle, sudden, r.except(owner)...)
 		meanwhile()
 		r.bringBack(owner, which)
+		sleep(time.Second)
 		for _, s := range flashes {
 			s.judge(name + ", full bucket")
 		}
