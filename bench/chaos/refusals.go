@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -82,6 +83,18 @@ func (r *run) ruling(f refusal) string {
 		return inAStall
 	}
 	return counted
+}
+
+// stalled returns the part of the run in which a stall would excuse a refusal.
+func (r *run) stalled() float64 {
+	var sum, until time.Duration
+	byStart := func(a, b span) int { return cmp.Compare(a.from, b.from) }
+	for _, s := range slices.SortedFunc(slices.Values(r.load.stalls), byStart) {
+		if end := s.to + r.load.pace; end > until {
+			sum, until = sum+end-max(until, s.from-r.load.pace), end
+		}
+	}
+	return sum.Seconds() / r.ended.Seconds()
 }
 
 // share is the least that one node must serve a user while it cannot ask the owner.

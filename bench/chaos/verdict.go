@@ -121,10 +121,10 @@ func (r *run) nobodyInnocent() string {
 	}
 	return fmt.Sprintf("Nobody innocent is refused: %s. Of %d requests %d were refused, and %d were undecided "+
 		"outside faults. Not counted, while a fault kept a node from the owner: %d refusals beyond the node's share, "+
-		"and %d times 503 with `wait`. The same while a node stalled on this machine: %d and %d.",
+		"and %d times 503 with `wait`. The same while a node stalled on this machine (%s of the time): %d and %d.",
 		keptOrBroken(len(r.broken) == before), all, sums[counted][wronged]+sums[counted][beyondShare],
 		sums[counted][undecided], sums[inFault][beyondShare], sums[inFault][undecided],
-		stalled[beyondShare], stalled[undecided])
+		percent(r.stalled()), stalled[beyondShare], stalled[undecided])
 }
 
 func (r *run) describe(f refusal) string {
