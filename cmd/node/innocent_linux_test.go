@@ -50,7 +50,7 @@ func (r *rig) crowd() *crowd {
 	c := &crowd{rig: r}
 	r.t.Cleanup(c.stop)
 	for i := range r.nodes {
-		c.greedy = append(c.greedy, r.load(perUser, r.keyOf(perUser, i), pressure{1, 40 * time.Millisecond}, r.every()...))
+		c.greedy = append(c.greedy, r.load(perUser, r.keyOf(perUser, i), pressure{3, time.Second / 8}, r.every()...))
 	}
 	for i := range 18 {
 		percent := []int{50, 80, 95}[i%3]
