@@ -103,6 +103,7 @@ type share struct {
 	members     float64
 	known       float64 // the least balance that the node may know
 	tokens      float64
+	lost        float64       // tokens of requests without an answer: a paused node decides them all when it wakes
 	at          time.Duration // when tokens was computed
 	outage      bool          // the node's last answer came from the share
 	used        bool          // any of its answers did
@@ -119,7 +120,7 @@ func (s *share) refill(now time.Duration) {
 // The first request may take the whole balance.
 func (s *share) decided(when span, cost float64, allowed bool) (due bool) {
 	s.refill(when.from)
-	due = cost+tolerance <= s.tokens || !s.used && cost+tolerance <= s.known
+	due = cost+tolerance <= s.tokens-s.lost || !s.used && s.lost == 0 && cost+tolerance <= s.known
 	s.refill(when.to)
 	if allowed {
 		s.tokens -= cost

@@ -192,7 +192,7 @@ func (r *run) take(ctx context.Context, u *user, turn int) {
 		d, err = client.Decision{Cost: u.request.Cost, Source: "deny"}, nil
 	}
 	if err != nil { // the request may have been charged, so it stays pending for the judge
-		u.shares[n.index].decided(span{sent, u.to}, float64(u.request.Cost), true)
+		u.shares[n.index].lost += float64(u.request.Cost)
 		r.load.failed(ctx, n, troubled, err)
 		return
 	}
