@@ -20,7 +20,8 @@ func (e *Engine) receive(now int64, from string, m *message) {
 	}
 	newEpoch := m.stamp.epoch > p.stamp.epoch
 	if m.stamp.at >= p.stamp.at || p.stamp.inc == 0 {
-		p.stamp, p.unleased = m.stamp, m.unleased
+		// A member that has just come back gets its lease in a moment, so requests wait for it.
+		p.stamp, p.unleased = m.stamp, m.unleased && now-p.listedAt >= 3*e.tick
 	}
 	if m.echo.inc == e.inc && m.echo.at > p.echoed {
 		p.echoed, p.heardAt = m.echo.at, now

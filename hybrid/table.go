@@ -172,6 +172,7 @@ func (e *Engine) changeFrom(old *lease.Table, now int64) change {
 	for _, m := range t.Members {
 		if p := e.peer(m.Name); p.member != m.Process || !c.stayed {
 			p.member, p.ended, p.unleased, p.heardAt = m.Process, 0, false, now // it has three ticks to answer
+			p.listedAt = now
 		}
 	}
 	return c

@@ -30,6 +30,7 @@ type peer struct {
 	ended    uint64 // a process that was removed from the table as dead; gossip may still show it
 	present  bool   // a member, or a living process that may become one
 	unleased bool   // it has said that it has no lease
+	listedAt int64  // own clock: when it came into the table
 
 	inc      uint64 // its incarnation, 0 while unknown
 	retired  []uint64
@@ -74,7 +75,13 @@ func (e *Engine) SetView(now int64, v View) {
 		e.self.inc = e.inc
 		e.newMember(e.process, now)
 	}
+	for _, h := range e.handing {
+		if name := h.to.name; v.Alive[name] == h.process && e.view.Alive[name] != h.process {
+			h.next = now // the table was faster than gossip, so the last attempt had no address
+		}
+	}
 	e.view = v
+	e.tickHandOff(now)
 	e.unlock()
 	if len(v.Alive) > 1 {
 		e.endSolo(now)
