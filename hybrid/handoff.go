@@ -151,10 +151,13 @@ func (e *Engine) ReceiveTransfer(now int64, from string, msg []byte) {
 
 // takeIn applies a hand-off to the partitions that this node owns, and keeps it for the others.
 func (e *Engine) takeIn(h *handOff, now int64) {
+	// A node that is two tables behind was removed meanwhile. It must outdate its own ledgers before it merges others.
+	table := idOf(e.status.Table)
+	behind := h.table.cluster == table.cluster && h.table.version > table.version+1
 	for i, part := range e.parts {
 		switch {
 		case !h.parts.has(i):
-		case part.owned:
+		case part.owned && !behind:
 			e.applyHandOff(part, h, now)
 		case h.restore || part.applied[h.inc] < h.epoch:
 			// This node may own it in a moment: tables do not arrive everywhere at once.
