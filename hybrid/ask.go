@@ -16,6 +16,7 @@ type ask struct {
 	backlog *backlog // of the owner, if the key is new
 	queued  bool     // it waits in that backlog
 	crowded bool     // it has found the owner busy
+	putOff  bool     // the owner has answered that it cannot decide yet
 }
 
 // waiter is one request that waits for the owner.
@@ -191,6 +192,9 @@ func (e *Engine) answer(a *account, g *grant, re, now int64) {
 		a.ask.resend = min(a.ask.resend, now+resendAfter) // nothing was lost, so there is no reason to back off
 	}
 	if g.flags&grantLater != 0 {
+		if a.ask != nil {
+			a.ask.putOff = true
+		}
 		return
 	}
 	gen, granted := a.gen, a.g
@@ -406,7 +410,7 @@ func (e *Engine) prolongAsks(now int64) {
 func (e *Engine) expire(a *account, now int64) {
 	rest := a.ask.waiters[:0]
 	for _, w := range a.ask.waiters {
-		if now >= w.until && e.patient(a, now) {
+		if now >= w.until && (e.patient(a, now) || e.awaitsHandOff(a, now)) {
 			w.until = now + pollEvery
 		}
 		if now < w.until {
@@ -419,6 +423,12 @@ func (e *Engine) expire(a *account, now int64) {
 	if a.ask.waiters = rest; len(rest) == 0 {
 		e.endAsk(a)
 	}
+}
+
+// awaitsHandOff says that a request with fallback wait stays beyond AskTimeout, because a new owner is about to get
+// the key. A busy machine needs longer for a hand-off than for an answer.
+func (e *Engine) awaitsHandOff(a *account, now int64) bool {
+	return a.ask.putOff && a.limit.spec.Fallback == FallbackWait && e.started && now < e.tableAt+3*e.tick
 }
 
 // giveUp decides all waiters of an account by fallback, because its owner is silent.

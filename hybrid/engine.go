@@ -160,6 +160,7 @@ type Engine struct {
 	self   *peer
 
 	status      *lease.Status // the table and the lease that the engine goes by
+	tableAt     int64         // own clock: when the present table came
 	leaseEnd    int64         // when the last lease ends or ended
 	leaseLost   bool          // the log says so
 	acked       *lease.Table

@@ -113,7 +113,7 @@ type change struct {
 // adopt moves partitions, backups and accounts to the owners that the present table names.
 func (e *Engine) adopt(old *lease.Table, now int64) {
 	t, oldRing := e.status.Table, e.ring
-	e.solo = false
+	e.solo, e.tableAt = false, now
 	e.dissolve(nil, now)
 	c := e.changeFrom(old, now)
 	e.ring, e.k = e.ringOf(t.Members), len(t.Members)
