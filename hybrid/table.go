@@ -114,7 +114,7 @@ type change struct {
 // adopt moves partitions, backups and accounts to the owners that the present table names.
 func (e *Engine) adopt(old *lease.Table, now int64) {
 	t, oldRing := e.status.Table, e.ring
-	e.solo = false
+	e.solo, e.tableAt = false, now
 	e.dissolve(nil, now)
 	c := e.changeFrom(old, now)
 	e.ring, e.k = e.ringOf(t.Members), len(t.Members)
@@ -173,6 +173,7 @@ func (e *Engine) changeFrom(old *lease.Table, now int64) change {
 	for _, m := range t.Members {
 		if p := e.peer(m.Name); p.member != m.Process || !c.stayed {
 			p.member, p.ended, p.unleased, p.heardAt = m.Process, 0, false, now // it has three ticks to answer
+			p.listedAt = now
 		}
 	}
 	return c
