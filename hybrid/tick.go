@@ -212,7 +212,8 @@ func (e *Engine) awake(now, late int64) {
 		p.stamp, p.echoed, p.heardAt = stamp{}, 0, now
 		p.due, p.acks = nil, nil
 	}
-	e.lastTick, e.stalledAt = now, now
+	e.stalledAt = max(now, e.now()) // the caller may have waited for the lock, and so have those behind it
+	e.lastTick = e.stalledAt
 	e.accounts.each(func(a *account) {
 		a.refusal.Store(nil)
 		if a.live || a.ask != nil || a.left() != 0 || a.carriesPermits() {
