@@ -142,6 +142,7 @@ type Engine struct {
 	ready        chan struct{}
 	loops        sync.WaitGroup
 	closing      sync.Mutex // keeps background from adding to loops while Close waits
+	takingIn     sync.Mutex // one hand-off at a time waits for mu, so that requests and ticks get their turns
 	membership   membership
 	process      uint64 // of this node in the member table; set by the first SetView
 
@@ -225,10 +226,16 @@ const (
 )
 
 type outgoing struct {
-	to        string
-	msg       []byte
-	bulk      bool
-	delivered *atomic.Bool // of bulk: set when the receiver has taken it; may be nil
+	to       string
+	msg      []byte
+	bulk     bool
+	delivery *delivery // of bulk; may be nil
+}
+
+// delivery is what became of the attempts to transfer one message.
+type delivery struct {
+	running atomic.Int32
+	done    atomic.Bool // the receiver has taken it
 }
 
 // outbox is what was queued in one visit to the lock. The messages that are not bulk lie in w, and w is used again once they were sent.
@@ -409,10 +416,14 @@ func (e *Engine) background(f func()) {
 func (e *Engine) carry(o outgoing) { e.spawn(func() { e.transfer(o) }) }
 
 func (e *Engine) transfer(o outgoing) {
+	if o.delivery != nil {
+		o.delivery.running.Add(1)
+		defer o.delivery.running.Add(-1)
+	}
 	if err := e.cfg.Network.Transfer(o.to, o.msg); err != nil {
 		e.log.Debug("transfer failed, will be tried again", "to", o.to, "err", err)
-	} else if o.delivered != nil {
-		o.delivered.Store(true)
+	} else if o.delivery != nil {
+		o.delivery.done.Store(true)
 	}
 }
 
@@ -427,9 +438,9 @@ func (e *Engine) outbox() *outbox {
 }
 
 // post queues bytes for Network.Transfer, which may hold them for as long as it takes.
-func (e *Engine) post(to string, msg []byte, delivered *atomic.Bool) {
+func (e *Engine) post(to string, msg []byte, d *delivery) {
 	box := e.outbox()
-	box.list = append(box.list, outgoing{to, msg, true, delivered})
+	box.list = append(box.list, outgoing{to, msg, true, d})
 }
 
 // send queues a message for a member; it carries the stamps that every message carries. It keeps nothing of m: the lists in it may be

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -41,10 +40,10 @@ type handing struct {
 	process     uint64 // of the receiver
 	id          uint64
 	msg         []byte
-	at          int64       // see handOff
-	since, next int64       // own clock: the first attempt, and the next one
-	delivered   atomic.Bool // a member that has left meanwhile cannot acknowledge
-	saved       bool        // records from a snapshot: not lost when this is given up
+	at          int64    // see handOff
+	since, next int64    // own clock: the first attempt, and the next one
+	delivery    delivery // a member that has left meanwhile cannot acknowledge
+	saved       bool     // records from a snapshot: not lost when this is given up
 }
 
 const (
@@ -53,6 +52,8 @@ const (
 
 	// handOffBytes is about what one transfer holds; a partition is never divided.
 	handOffBytes = 256 << 10
+	// cheapHandOff is the size up to which a transfer is repeated while it runs. Larger repeats swamp a slow receiver.
+	cheapHandOff = 16 << 10
 )
 
 func encodeHandOff(h *handOff) []byte {
@@ -122,6 +123,8 @@ func (e *Engine) ReceiveTransfer(now int64, from string, msg []byte) {
 	if e.receiveForwarded(now, from, msg) || e.receiveDefinitions(now, from, msg) {
 		return
 	}
+	e.takingIn.Lock()
+	defer e.takingIn.Unlock()
 	if isSaved(msg) {
 		e.receiveSaved(now, from, msg)
 		return
@@ -137,8 +140,10 @@ func (e *Engine) ReceiveTransfer(now int64, from string, msg []byte) {
 	if e.self == nil || from == e.cfg.Node {
 		return
 	}
+	arrived := now
+	now = max(now, e.now()) // it may have waited behind other hand-offs
 	e.awakeIfLate(now, 0)
-	h.from, h.at = from, h.at+e.peer(from).ownTime(h.sent, now)
+	h.from, h.at = from, h.at+e.peer(from).ownTime(h.sent, arrived)
 	for _, s := range h.limits {
 		if !e.justRemoved(s.Name) {
 			e.learn(s, from, now)
@@ -206,14 +211,17 @@ func (e *Engine) passOn(now int64) {
 	e.sendHandOffs(out, now)
 }
 
-// copiesIn returns the copies of one partition.
-func (h *handOff) copiesIn(part int) (copies []copyOf) {
-	for i := range h.copies {
-		if h.copies[i].part == part {
-			copies = append(copies, h.copies[i])
-		}
+// copiesIn returns the copies of one partition, which lie together.
+func (h *handOff) copiesIn(part int) []copyOf {
+	from := 0
+	for from < len(h.copies) && h.copies[from].part != part {
+		from++
 	}
-	return copies
+	to := from
+	for to < len(h.copies) && h.copies[to].part == part {
+		to++
+	}
+	return h.copies[from:to]
 }
 
 // handOffs packs partitions into few transfers.
@@ -288,7 +296,7 @@ func (e *Engine) letGo(lost []int, now int64) {
 
 // copyLedgers is what is to be known of a partition's keys: all ledgers that are not full.
 func (e *Engine) copyLedgers(p *partition, now int64) []copyOf {
-	var copies []copyOf
+	copies := make([]copyOf, 0, len(p.ledgers))
 	for _, x := range p.ledgers {
 		if x.isPermits() {
 			continue // the holders tell the new owner themselves
@@ -346,8 +354,10 @@ func (e *Engine) tickHandOff(now int64) {
 			return true
 		case now < h.next:
 			return false
-		case h.delivered.Load() && !h.saved:
+		case h.delivery.done.Load() && !h.saved:
 			return true
+		case h.delivery.running.Load() > 0 && len(h.msg) > cheapHandOff:
+			return false
 		}
 		w := writer{slices.Clip(h.msg)}
 		if !h.saved {
@@ -356,7 +366,7 @@ func (e *Engine) tickHandOff(now int64) {
 			w.i(now)
 		}
 		h.next = now + max(3*e.tick, (now-h.since)/8)
-		e.post(h.to.name, w.buf, &h.delivered)
+		e.post(h.to.name, w.buf, &h.delivery)
 		return false
 	})
 }

@@ -378,7 +378,8 @@ func (r *record) take(c *copyOf) {
 }
 
 // copiesOf returns the records that an heir keeps of a partition, sorted so that runs can be replayed.
-func (e *Engine) copiesOf(s *standby, now int64) (copies []copyOf) {
+func (e *Engine) copiesOf(s *standby, now int64) []copyOf {
+	copies := make([]copyOf, 0, len(s.records))
 	for _, r := range s.records {
 		c := r.c
 		e.age(&c, r.at, now)
