@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -131,7 +130,11 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 // failingOpen is a handler whose forward auth fails open, and pauses a key at its first refusal.
 func failingOpen(t *testing.T, node *jatah.Node) *Handler {
 	t.Helper()
-	proxies, err := clientip.New(clientip.Config{Trusted: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}})
+	trusted, err := clientip.ParseProxies([]string{"192.0.2.1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxies, err := clientip.New(clientip.Config{TrustedProxies: trusted})
 	if err != nil {
 		t.Fatal(err)
 	}

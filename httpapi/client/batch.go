@@ -202,9 +202,7 @@ func (b *batcher) fly(ctx context.Context, f *flight, group []*item) {
 		own := t
 		if results != nil {
 			own.answer.body = results[i]
-			if own.judgeItem(); own.fate == unsent {
-				b.c.leave(t.at)
-			}
+			own.judgeItem()
 		}
 		it.result <- own
 	}

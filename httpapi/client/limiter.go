@@ -87,7 +87,8 @@ func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
 		var p *Problem
 		switch {
 		case errors.As(err, &p) && p.noOwner() && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrDeadline):
-			if err := c.retry.pause(ctx, p.RetryAfter, n, p); err != nil {
+			// An item of a batch has no Retry-After.
+			if err := c.retry.pause(ctx, max(p.RetryAfter, time.Second), n, p); err != nil {
 				return d, err
 			}
 			continue

@@ -28,27 +28,30 @@ func ownerlessFor(d time.Duration) http.HandlerFunc {
 }
 
 func TestANodeThatReachesNoOwner(t *testing.T) {
-	for _, cfg := range []client.Config{{}, {Batch: client.Batch{Max: 8}}} {
-		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
-			l.serve("n1", ownerlessFor(time.Minute))
-			l.serve("n2", ownerlessFor(0))
-			if d, err := l.client(cfg, "n1", "n2").Limiter("api").Take(t.Context(), key("u"), 1); !d.Allowed {
-				t.Errorf("%+v: the other node was not asked: %v", cfg.Batch, err)
-			}
-			api := l.client(cfg, "n1").Limiter("api")
-			_, err := api.Take(t.Context(), key("u"), 1)
-			if !errors.Is(err, client.ErrUndecided) || errors.Is(err, client.ErrUncertain) {
-				t.Errorf("%+v: take: %v", cfg.Batch, err)
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			if _, err := api.Wait(ctx, key("u"), 1); !errors.Is(err, client.ErrDeadline) {
-				t.Errorf("%+v: a short wait: %v", cfg.Batch, err)
-			}
-			if d, err := api.Wait(t.Context(), key("u"), 1); !d.Allowed {
-				t.Errorf("%+v: a long wait: %v", cfg.Batch, err)
-			}
-		})
-	}
+	var cfg client.Config
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		l.serve("n1", ownerlessFor(time.Minute))
+		l.serve("n2", ownerlessFor(0))
+		if d, err := l.client(cfg, "n1", "n2").Limiter("api").Take(t.Context(), key("u"), 1); !d.Allowed {
+			t.Errorf("the other node was not asked: %v", err)
+		}
+		api := l.client(cfg, "n1").Limiter("api")
+		_, err := api.Take(t.Context(), key("u"), 1)
+		if !errors.Is(err, client.ErrUndecided) || errors.Is(err, client.ErrUncertain) {
+			t.Errorf("take: %v", err)
+		}
+		item := l.client(cfg, "n1").Batch(t.Context(), []client.Request{{Limit: "api", Key: key("u"), Cost: 1}})[0]
+		if !errors.Is(item.Err, client.ErrUndecided) || errors.Is(item.Err, client.ErrUncertain) {
+			t.Errorf("batch: %v", item.Err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if _, err := api.Wait(ctx, key("u"), 1); !errors.Is(err, client.ErrDeadline) {
+			t.Errorf("a short wait: %v", err)
+		}
+		if d, err := api.Wait(t.Context(), key("u"), 1); !d.Allowed {
+			t.Errorf("a long wait: %v", err)
+		}
+	})
 }
