@@ -40,7 +40,9 @@ func (w *ward) findings() []Finding {
 	w.checkViews()
 	for _, from := range w.names() {
 		for _, l := range w.reports[from].Links {
-			w.checkLink(from, &l)
+			if !w.gone(l.To) || w.reports[l.To] != nil { // gossip may list a dead member for some seconds more
+				w.checkLink(from, &l)
+			}
 		}
 	}
 	w.checkLimits()
@@ -53,6 +55,11 @@ func (w *ward) findings() []Finding {
 	return ordered(w.out)
 }
 
+// gone says whether the asker knows that a member has failed or left.
+func (w *ward) gone(name string) bool {
+	return slices.ContainsFunc(w.info.Members, func(m MemberInfo) bool { return m.Name == name && m.State != Alive })
+}
+
 // checkMembers looks at those who are not there, as the asker sees it.
 func (w *ward) checkMembers() {
 	if !w.info.Ready {
@@ -62,17 +69,20 @@ func (w *ward) checkMembers() {
 		if m.State != Failed {
 			continue
 		}
-		failed := fmt.Sprintf("%s failed at %s", m.Name, m.Since.UTC().Format(time.RFC3339))
+		failed := m.Name + " has just failed"
+		if !m.Since.IsZero() {
+			failed = m.Name + " failed at " + m.Since.UTC().Format(time.RFC3339)
+		}
 		advice := fmt.Sprintf("Start it again; if it is gone for good, run: jatah forget %s.", m.Name)
 		if m.InTable {
 			w.problem("members", []string{m.Name}, failed+" and is still in the member table.", advice)
-		} else if time.Since(m.Since) < w.info.Grace {
+		} else if m.Since.IsZero() || time.Since(m.Since) < w.info.Grace {
 			w.note("members", []string{m.Name}, failed+"; the others have taken over its keys.", advice)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.missing)) {
 		switch err := w.missing[name]; {
-		case slices.ContainsFunc(w.info.Members, func(m MemberInfo) bool { return m.Name == name && m.State != Alive }):
+		case w.gone(name):
 		case errors.Is(err, ErrUnknownTopic):
 			w.note("versions", []string{name}, fmt.Sprintf("%s is of a version that cannot say how it is.", name), "Update it.")
 		default:

@@ -65,12 +65,13 @@ func TestFindingsOfANode(t *testing.T) {
 		{"two nodes", func(w *ward, _ *checkup) { w.info.Table = 4 }, "two_nodes", true, "Start a third node"},
 		{"one address", func(w *ward, _ *checkup) { w.info.Members[0].Addr, w.info.Members[1].Addr = "a:1", "a:1" },
 			"addresses", false, "n1 and n2 announce the same address, a:1"},
-		{"failed", func(w *ward, _ *checkup) { w.info.Members[1].State, w.info.Members[1].InTable = Failed, true },
+		{"failed", func(w *ward, _ *checkup) { w.info.Members[1].State = Failed },
 			"members", false, "is still in the member table"},
 		{"missing", func(w *ward, _ *checkup) { w.missing["n3"] = ErrNoAnswer }, "members", false, "n3 counts as a member and has not answered n1"},
 		{"old", func(w *ward, _ *checkup) { w.missing["n3"] = ErrUnknownTopic }, "versions", true, "n3 is of a version"},
 	} {
-		w := ward{asker: "n1", info: Info{Ready: true, K: 2, Members: []MemberInfo{{Name: "n1", State: Alive}, {Name: "n2", State: Alive}}},
+		w := ward{asker: "n1", info: Info{Ready: true, K: 2,
+			Members: []MemberInfo{{Name: "n1", State: Alive, InTable: true}, {Name: "n2", State: Alive, InTable: true}}},
 			reports: map[string]*checkup{"n1": well(), "n2": well()}, missing: map[string]error{}}
 		w.reports["n1"].Links = []linkup{{To: "n2", Addr: "10.0.0.2:7946", Reach: reach}}
 		w.reports["n2"].Links = []linkup{{To: "n1", Addr: "10.0.0.1:7946", Reach: reach}}

@@ -33,7 +33,8 @@ func (w *ward) checkSize() {
 			fmt.Sprintf("The member table has %d of the %d nodes that are expected.", w.info.K, w.expect),
 			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
 	}
-	if w.info.K == 2 {
+	outside := func(m MemberInfo) bool { return m.State == Alive && !m.InTable }
+	if w.info.K == 2 && !slices.ContainsFunc(w.info.Members, outside) {
 		w.note("two_nodes", nil,
 			"Two nodes cannot tell a dead host from a cut network. If the coordinator falls silent, the other node "+
 				"has no lease: fallback wait is undecided there, and fallback share uses the whole limit after 3 s.",

@@ -122,6 +122,10 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 				for _, h := range []*host{b.hosts[2], b.hosts[1], b.hosts[0]} {
 					time.Sleep(1100 * time.Millisecond) // an examination of its own for each
 					d := h.doctor()
+					// A closed way to or from the coordinator also costs a lease; see the next test.
+					d.Findings = slices.DeleteFunc(d.Findings, func(f jatah.Finding) bool {
+						return c.want[0] == "packets" && slices.Contains([]string{"coordinator", "lease", "table"}, f.Check)
+					})
 					if len(d.Missing) > 0 { // who cannot be asked by this one
 						d.Findings = slices.DeleteFunc(d.Findings, func(f jatah.Finding) bool { return f.Check == "members" })
 						if len(d.Findings) != 1 || d.Findings[0].Check != c.want[0] || !slices.Equal(d.Findings[0].Nodes, []string{"n1", "n2"}) {
@@ -134,6 +138,23 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
+	inBubble(t, 2, doctorLimit, 1, func(b *bubble) {
+		sieves := b.sieves()
+		b.start(3)
+		coordinator := b.hosts[0].node().Info().Coordinator
+		others := slices.DeleteFunc(slices.Clone(b.hosts), func(h *host) bool { return h.name == coordinator })
+		deaf := others[0]
+		drop := func(to string, _ int) bool { return to == deaf.addr }
+		sieves[coordinator].drop.Store(&drop)
+		time.Sleep(2 * time.Second)
+		b.found(others[1].doctor(),
+			[2]string{"lease", deaf.name + " has no lease from the coordinator " + coordinator},
+			[2]string{"packets", "do not arrive at " + deaf.name},
+			[2]string{"table", deaf.name + " is alive but not in the member table"})
+	})
 }
 
 // TestDoctorNamesWhoIsGoneOrDiffers: a crashed member, a limit that two files define differently, one that is not everywhere, settings.

@@ -41,7 +41,7 @@ type MemberInfo struct {
 	State                     string // Alive, Failed or Left
 	Incarnation               string // hexadecimal; a new one for each start of the process
 	Self                      bool
-	Since                     time.Time     // when it failed or left
+	Since                     time.Time     // when it failed or left; zero until gossip has noticed that
 	Partitions                int           // that it owns
 	InTable                   bool          // it is in this node's member table
 	Voter                     bool          // it votes on the table and the coordinator
