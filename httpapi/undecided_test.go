@@ -54,21 +54,26 @@ func TestANodeThatIsNotReadyIsUndecided(t *testing.T) {
 	})
 }
 
+// cutOff starts three nodes, and returns one of them a second after it was cut off from the others.
+func cutOff(t *testing.T, net *simnet.Network, fallback jatah.Fallback) (node *jatah.Node) {
+	t.Helper()
+	t.Cleanup(func() { time.Sleep(10 * time.Second) }) // probes of nodes that are gone
+	for i := 1; i <= 3; i++ {
+		node = openMember(t, net, i, fallback)
+	}
+	time.Sleep(5 * time.Second)
+	net.Partition([]string{memberAddr(1), memberAddr(2)}, []string{memberAddr(3)})
+	time.Sleep(time.Second)
+	if c := clusterOf(node.Info()); !c.Ready || *c.LeaseMS != 0 {
+		t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", c)
+	}
+	return node
+}
+
 func TestFallbackWaitIsUndecidedInACut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(10 * time.Second) }) // probes of nodes that are gone
 		net := simnet.New(1)
-		var node *jatah.Node
-		for i := 1; i <= 3; i++ {
-			node = openMember(t, net, i, jatah.FallbackWait)
-		}
-		time.Sleep(5 * time.Second)
-		net.Partition([]string{memberAddr(1), memberAddr(2)}, []string{memberAddr(3)})
-		time.Sleep(time.Second)
-		if c := clusterOf(node.Info()); !c.Ready || *c.LeaseMS != 0 {
-			t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", c)
-		}
-		undecidedUntil(t, node, net.Heal)
+		undecidedUntil(t, cutOff(t, net, jatah.FallbackWait), net.Heal)
 	})
 }
 

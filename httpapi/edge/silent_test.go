@@ -46,8 +46,9 @@ func cluster(t *testing.T, net *simnet.Network, limits ...jatah.Limit) (nodes []
 	return nodes
 }
 
-// The owner of a key hangs for ten seconds, in which the other two nodes get 200 requests each. With shares they admit at most their thirds and answer
-// 429; who has said that nothing passes then gets 503, which is nobody's fault but ours and pauses or drops no client; nobody is kept waiting.
+// All three nodes are cut off from each other, so no majority can replace the owner of a key. The other two nodes get
+// 200 requests each. Fallback share admits a third on each and answers 429. Deny and wait answer 503, which pauses or
+// drops no client. Nobody is kept waiting.
 func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 	for _, c := range []struct {
 		fallback       jatah.Fallback
@@ -57,21 +58,22 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 		source         jatah.Source
 		undecided, hit bool
 	}{
-		{jatah.FallbackShare, 20, 34, 429, "rate-limited", jatah.SourceShare, false, true},
+		{jatah.FallbackShare, 33, 34, 429, "rate-limited", jatah.SourceShare, false, true},
 		{jatah.FallbackAllow, 200, 200, 0, "", jatah.SourceAllow, false, false},
 		{jatah.FallbackDeny, 0, 0, 503, "undecided", jatah.SourceDeny, true, false},
+		{jatah.FallbackWait, 0, 0, 503, "undecided", jatah.SourceDeny, true, false},
 	} {
 		t.Run(c.fallback.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := simnet.New(3)
 				nodes := cluster(t, net, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100), Mode: jatah.Strict, Fallback: c.fallback})
-				time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) // all have their shares of a window that begins now
+				time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) // a window begins
 				api, _ := nodes[0].Lookup("api")
 				st, err := api.Peek(t.Context(), "all")
 				if err != nil {
 					t.Fatal(err)
 				}
-				net.Pause(st.Owner)
+				net.Partition([]string{nodes[0].Addr()}, []string{nodes[1].Addr()}, []string{nodes[2].Addr()})
 				time.Sleep(time.Second)
 				passed := 0
 				for _, node := range nodes {
@@ -109,7 +111,7 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 					if got := len(e.Penalties("", 0)) > 0; got != c.hit {
 						t.Errorf("a client has refusals on its account: %v, want %v", got, c.hit)
 					}
-					counted := uint64(0)
+					counted := node.Stats().Undecided
 					for _, d := range node.Stats().Limits[0].Decisions {
 						if d.Source == c.source {
 							counted += d.Count
@@ -119,14 +121,14 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 						t.Errorf("the node counts no decision by %v: %+v", c.source, node.Stats().Limits[0].Decisions)
 					}
 				}
-				if c.fallback == jatah.FallbackShare && passed > 67 { // whole shares of 100: 34, 33 and 33
+				if c.fallback == jatah.FallbackShare && passed > 2*34 { // each bucket holds ceil(100/3)
 					t.Errorf("%d pass in all, which is more than two shares", passed)
 				}
 				time.Sleep(8 * time.Second)
-				net.Resume(st.Owner)
+				net.Heal()
 				time.Sleep(4 * time.Second)
 				if st, err := api.Peek(t.Context(), "all"); err != nil || c.fallback != jatah.FallbackAllow && st.Remaining > int64(100-passed) {
-					t.Errorf("%d were admitted while the owner hung, and %+v is left, %v", passed, st, err)
+					t.Errorf("%d were admitted during the cut, and %+v is left, %v", passed, st, err)
 				}
 			})
 		})
