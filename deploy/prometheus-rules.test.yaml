@@ -363,3 +363,16 @@ tests:
             exp_annotations:
               summary: 'The lease of a has lapsed more than five times in ten minutes.'
               description: 'Packets are lost, or the processor of this node or of the coordinator is throttled.'
+  # a is undecided for minutes, b for one moment.
+  - interval: 30s
+    input_series:
+      - {series: 'jatah_undecided_total{job="jatah", instance="a"}', values: '0+5x20'}
+      - {series: 'jatah_undecided_total{job="jatah", instance="b"}', values: '0x9 500x10'}
+    alert_rule_test:
+      - alertname: JatahUndecided
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: jatah, instance: a, severity: warning}
+            exp_annotations:
+              summary: 'a keeps refusing requests as undecided.'
+              description: 'No owner answers for limits with fallback wait, or the node gets traffic before it is ready.'

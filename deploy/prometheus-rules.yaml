@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: 'The lease of {{ $labels.instance }} has lapsed more than five times in ten minutes.'
           description: 'Packets are lost, or the processor of this node or of the coordinator is throttled.'
+      - alert: JatahUndecided
+        expr: rate(jatah_undecided_total[2m]) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} keeps refusing requests as undecided.'
+          description: 'No owner answers for limits with fallback wait, or the node gets traffic before it is ready.'
       - alert: JatahNotReady
         expr: jatah_ready == 0
         for: 2m
