@@ -158,7 +158,8 @@ func clusterFindings(cfg *config.Config) (all []finding) {
 	if len(n.Join) == 0 {
 		all = append(all, noteOf("join", "Name the other nodes in join, on all of them.", "join is empty: this node finds the others only if they name it, and after a cut not by itself."))
 	}
-	if len(n.Join) > 0 && n.Expect == 0 && n.Grace != jatah.Never {
+	// Not for two nodes: with expect, neither could start without the other.
+	if len(n.Join) > 0 && len(n.Join) != 2 && n.Expect == 0 && n.Grace != jatah.Never {
 		all = append(all, noteOf("expect", "Set expect to the number of nodes, if limits must hold for all sides of a long cut together.",
 			"expect is not set: a cut longer than grace gives each side the whole limit."))
 	}
