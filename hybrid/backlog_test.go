@@ -88,7 +88,7 @@ func (r *rush) finish() {
 func (r *rush) allAllowed() {
 	r.w.t.Helper()
 	if r.finish(); len(r.others) > 0 {
-		r.w.t.Fatalf("%v: the owner allowed %d of %d; another: %+v", r.w.spec.Fallback, r.byOwner, rushKeys, r.others[0])
+		r.w.t.Fatalf("%v: %d of %d allowed; another: %+v", r.w.spec.Fallback, r.byOwner, rushKeys, r.others[0])
 	}
 	for _, key := range r.keys {
 		if pool, out := r.w.balance(key); !near(pool, 89) || out != 0 {

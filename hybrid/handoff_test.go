@@ -302,7 +302,7 @@ func TestPauseOfTheOwner(t *testing.T) {
 		w.sleep(6 * sec)
 		rest := 90 - used[k] - float64(more)
 		if pool, out := o.balance(k); pool+out > rest+1e-2 || pool+out < rest {
-			t.Errorf("%.0f were used and %d more in the pause: the pool has %.3f, %.0f are out", used[k], more, pool, out)
+			t.Errorf("%.0f and %d were used: the pool has %.3f, %.0f are out", used[k], more, pool, out)
 		}
 		if x := w.worst(); x > 1e-6 {
 			t.Errorf("excess %.3f", x)

@@ -118,6 +118,7 @@ func (f *flooder) on(n *simNode, real, key string, d Decision, p *Pending, befor
 		return
 	}
 	switch {
+	case d.Err == ErrUndecided: // the fallback is wait
 	case d.Source == SourceAllow && (f.policy != OverflowAllow || !over):
 		f.t.Errorf("%v: %q is allowed uncounted: %+v", f.policy, real, d)
 	case d.Err == ErrOverflow && f.policy == OverflowAllow, d.Err != nil && d.Err != ErrOverflow:
@@ -243,6 +244,9 @@ func crowdedWorld(t *testing.T, policy Overflow, faults string, seed uint64) {
 		check("in the flood")
 	}
 	unsure := 1e-6 + float64(lookEvery)*float64(s.Rate.Count)/float64(s.Rate.Per)
+	if faults != "" && faults != "l" {
+		unsure += 3 // each of three lost owners may not have copied a key's last token
+	}
 	if x := w.worst(); x > unsure {
 		for k, m := range w.meter {
 			if m.worst > unsure {

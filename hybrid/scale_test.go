@@ -81,6 +81,9 @@ func (b *bare) found(t testing.TB) {
 	for _, name := range b.names {
 		b.engines[name].SetView(b.now, v)
 	}
+	for range 14 { // nobody founds a cluster so early, and ticks of many nodes are dear
+		b.renewLeases()
+	}
 	end := b.now + 10*sec
 	for _, e := range b.engines {
 		for !e.started {
