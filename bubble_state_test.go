@@ -162,6 +162,38 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 	}
 }
 
+// The first node that starts founds a cluster and serves, although the others have most of the records.
+// Their records are charged when they come, once, on top of what was used meanwhile.
+func TestLateStateFilesAreChargedOnce(t *testing.T) {
+	for name, stop := range map[string]func(*bubble, string){
+		"one after the other": func(b *bubble, _ string) { b.stopAll(false) },
+		"all together":        func(b *bubble, _ string) { b.stopAll(true) },
+		"power cut":           (*bubble).crashAll,
+		"one is killed first": func(b *bubble, _ string) { b.hosts[1].crash(); time.Sleep(time.Second); b.stopAll(true) },
+	} {
+		for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow} {
+			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: daily.Rate, Mode: jatah.Strict,
+				Fallback: jatah.FallbackWait}
+			t.Run(name+", "+algorithm, func(t *testing.T) {
+				stateful(t, limit, 12, func(b *bubble, dir string) {
+					b.start(3)
+					b.use(20)
+					for range 2 {
+						time.Sleep(6 * time.Second) // all is on disk
+						stop(b, dir)
+						for i, h := range b.hosts {
+							h.open()
+							b.together(2*time.Second, i+1)
+							b.use(5)
+						}
+					}
+					b.drain(100, 100)
+				})
+			})
+		}
+	}
+}
+
 // What was not yet on disk is all that a power cut forgets.
 func TestPowerCutForgetsOneInterval(t *testing.T) {
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
