@@ -55,6 +55,26 @@ func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 	}
 }
 
+// Requests are on their way to owners when a node closes. Each is charged if and only if it passed.
+func TestCloseUnderLoadChargesWhatPassed(t *testing.T) {
+	inBubble(t, *firstSeed, slow(10000, jatah.Hybrid, jatah.FallbackShare), 20, func(b *bubble) {
+		b.start(4)
+		b.generate()
+		for _, h := range b.hosts[:3] {
+			b.offer(20000)
+			time.AfterFunc(100*time.Millisecond, func() { b.offer(0) })
+			time.Sleep(20 * time.Millisecond)
+			h.leaveWithin(goodbye)
+			time.Sleep(time.Second)
+		}
+		for _, key := range b.keys {
+			if charged := 10000 - b.left(key); charged != b.admitted(key) {
+				t.Errorf("%s: %d charged, %d passed", key, charged, b.admitted(key))
+			}
+		}
+	})
+}
+
 // A node that has nobody to hand over to does not wait for the deadline of Close.
 func TestCloseWithoutATable(t *testing.T) {
 	for name, c := range map[string]struct {

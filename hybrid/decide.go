@@ -13,7 +13,7 @@ import (
 func (e *Engine) begin(now int64, l *Limit, key string, cost int64) (Decision, *waiter) {
 	e.mu.Lock()
 	defer e.unlock()
-	if e.closed.Load() {
+	if e.closed.Load() || e.leftAt != 0 {
 		return Decision{Mode: l.spec.Mode, Err: ErrClosed, RetryAfter: bucket.Never}, nil
 	}
 	e.awakeIfLate(now, 0)

@@ -153,7 +153,8 @@ type Engine struct {
 	stalledAt int64 // when the process last found that it had stood still
 	ticks     uint64
 	leaving   bool
-	started   bool // see Ready
+	leftAt    int64 // own clock: from then on no new take is decided, see Left
+	started   bool  // see Ready
 
 	view   View
 	peers  []*peer // sorted by name; includes this node

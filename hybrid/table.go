@@ -228,11 +228,15 @@ func (e *Engine) Leave(now int64) {
 }
 
 // Left says that the node has handed over its keys and its vote after Leave, or that nobody can take them.
+// New takes then end with ErrClosed. Those under way get their answers first, because their owners charge them.
 func (e *Engine) Left() bool {
 	e.mu.Lock()
 	defer e.unlock()
-	e.follow(e.now())
-	return e.self == nil || e.status.Left && !e.ackedMoving
+	now := e.now()
+	if e.follow(now); e.leftAt == 0 && (e.self == nil || e.status.Left && !e.ackedMoving) {
+		e.leftAt = now
+	}
+	return e.leftAt != 0 && (len(e.asks) == 0 || now-e.leftAt > int64(e.cfg.AskTimeout))
 }
 
 func (e *Engine) settle() int64 { return int64(max(e.view.Settle, e.cfg.Settle)) }

@@ -253,7 +253,7 @@ func (x *All) hold(now int64) {
 
 // consider decides a part that is refused, or looked at, by what is known here; otherwise it gives the account to hold it on.
 func (e *Engine) consider(p *part, now int64) *account {
-	if e.closed.Load() || p.l.gone.Load() {
+	if e.closed.Load() || e.leftAt != 0 || p.l.gone.Load() {
 		p.decide(Decision{Mode: p.s.Mode, RetryAfter: bucket.Never, Err: ErrClosed})
 		return nil
 	}
