@@ -328,6 +328,7 @@ func (e *Engine) apply(a *account, g *grant, re, now int64) {
 // refuse remembers a denial.
 func (e *Engine) refuse(a *account, g *grant, now int64) {
 	d := &refusal{at: now, bal: g.bal, rate: g.rate / float64(time.Second), atLeast: now, atMost: now + refusalFor}
+	d.bal += float64(max(0, a.r-g.r)) // credit that is on its way back to the pool
 	if a.limit.spec.permits() {
 		d.atMost = now + permitsRefusedFor
 	}

@@ -344,6 +344,9 @@ func (e *Engine) spare(l *ledger, x *entry, m *report, level float64, now int64)
 	}
 	spare, mine, all := 0.0, e.wanted(x, now), 0.0
 	for _, y := range l.entries {
+		if y != x && now < y.putOffUntil { // that lender waits for all credit to come back
+			return 0
+		}
 		all += e.wanted(y, now)
 	}
 	if mine > 0 {
