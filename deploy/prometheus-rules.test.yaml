@@ -370,6 +370,9 @@ tests:
       - {series: 'jatah_undecided_total{job="jatah", instance="b"}', values: '0x9 500x10'}
     alert_rule_test:
       - alertname: JatahUndecided
+        eval_time: 2m
+        exp_alerts: []
+      - alertname: JatahUndecided
         eval_time: 6m
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
