@@ -10,7 +10,7 @@ import (
 // A node that has no seeds starts while the others are there, with another secret first, so that it begins a cluster of its own. When they
 // find it, it starts again within its process and joins them.
 func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
-	needProcesses(t)
+	besideOthers(t)
 	dir := t.TempDir()
 	a, b := newSecret(), newSecret()
 	for name, content := range map[string]string{"ab": a + "\n" + b + "\n", "ba": b + "\n" + a + "\n"} {
@@ -33,7 +33,7 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 
 // A node that starts again within its process has the secrets that it was given since, and not those of its start, with which nobody would let it in.
 func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
-	needProcesses(t)
+	besideOthers(t)
 	dir := t.TempDir()
 	a, b, c := newSecret(), newSecret(), newSecret()
 	write := func(name string, secrets ...string) string {
