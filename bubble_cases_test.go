@@ -121,7 +121,8 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 					b.notable = func(_ *host, _ string, d jatah.Decision) { sources = append(sources, d.Source) }
 					for _, h := range others {
 						got := h.takes(key, 200)
-						if got > max || fb == jatah.FallbackShare && got < 32 || fb == jatah.FallbackAllow && got != 200 {
+						if got > max || fb == jatah.FallbackShare && got < 32 ||
+							fb == jatah.FallbackAllow && got != 200 {
 							t.Errorf("%s admits %d, want at most %d", h.name, got, max)
 						}
 						counted := h.node().Stats().Undecided

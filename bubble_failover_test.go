@@ -16,7 +16,8 @@ func underLoad(t *testing.T, n, lost int, story func(b *bubble)) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20)}
 	waits := jatah.Limit{Name: "waits", Rate: limit.Rate, Fallback: jatah.FallbackWait}
 	inBubble(t, *firstSeed, limit, 3, func(b *bubble) {
-		u, quotas := b.users(limit, waits), b.users(jatah.Limit{Name: "quota", Rate: jatah.PerDay(100), Mode: jatah.Strict})
+		u := b.users(limit, waits)
+		quotas := b.users(jatah.Limit{Name: "quota", Rate: jatah.PerDay(100), Mode: jatah.Strict})
 		b.tune = func(c *jatah.Config) {
 			u.configure(c)
 			quotas.configure(c)
@@ -110,7 +111,9 @@ func TestTheHostOfOneOfTwoDies(t *testing.T) {
 				b.problem("%d of 20 pass, want %d and no lease", n, want)
 			}
 		}
-		b.within(10*time.Second, "Forget works", func() bool { return left.node().Forget(b.t.Context(), victim.name) == nil })
+		b.within(10*time.Second, "Forget works", func() bool {
+			return left.node().Forget(b.t.Context(), victim.name) == nil
+		})
 		b.leased(2*time.Second, left)
 	})
 }

@@ -65,7 +65,8 @@ func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decis
 		return
 	case d.Err != nil && (d.OK || !errors.Is(d.Err, jatah.ErrUndecided)):
 		b.problem("%s: decision: %v", h.name, d.Err)
-	case d.RetryAfter < 0 || d.ResetAfter < 0 || d.Remaining < 0 || d.Remaining > b.most() || d.OK && d.RetryAfter != 0 || !d.OK && d.RetryAfter == 0:
+	case d.RetryAfter < 0 || d.ResetAfter < 0 || d.Remaining < 0 || d.Remaining > b.most(),
+		d.OK != (d.RetryAfter == 0):
 		b.problem("%s: impossible decision %+v", h.name, d)
 	}
 	b.mu.Lock()

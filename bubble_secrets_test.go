@@ -137,7 +137,7 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 					}
 				}
 			}
-			time.Sleep(9 * time.Second) // credit that is not used has been given back: what is out when a cluster stops counts as used
+			time.Sleep(9 * time.Second) // credit that is not used has been given back
 			b.stopAll(true)
 			time.Sleep(30 * time.Second)
 		}

@@ -46,7 +46,11 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 		name     string
 		silent   int
 		resolves time.Duration
-	}{{name: "three nodes"}, {name: "one silent host", silent: 1}, {name: "late name server", resolves: 7 * time.Second}} {
+	}{
+		{name: "three nodes"},
+		{name: "one silent host", silent: 1},
+		{name: "late name server", resolves: 7 * time.Second},
+	} {
 		for _, fb := range fallbacks {
 			t.Run(fmt.Sprint(c.name, ", ", fb), func(t *testing.T) {
 				inBubble(t, 1, slow(10, jatah.Hybrid, fb), 12, func(b *bubble) {

@@ -169,7 +169,11 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 		"one after the other": func(b *bubble, _ string) { b.stopAll(false) },
 		"all together":        func(b *bubble, _ string) { b.stopAll(true) },
 		"power cut":           (*bubble).crashAll,
-		"one is killed first": func(b *bubble, _ string) { b.hosts[1].crash(); time.Sleep(time.Second); b.stopAll(true) },
+		"one is killed first": func(b *bubble, _ string) {
+			b.hosts[1].crash()
+			time.Sleep(time.Second)
+			b.stopAll(true)
+		},
 	} {
 		for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow} {
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: daily.Rate, Mode: jatah.Strict,

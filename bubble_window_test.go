@@ -7,8 +7,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// A partition that outlasts grace and reaches into a window of a minute: no side lets more than the limit through, and when they are together again
-// all of them count what both have used, until the window ends.
+// A partition outlasts grace and reaches into a window of a minute. No side lets more than the limit through.
+// When they are together again, all count what both have used, until the window ends.
 func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, time.Minute)}
 	inBubble(t, 1, limit, 1, func(b *bubble) {

@@ -76,7 +76,8 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				b.together(20*time.Second, 2)
 				time.Sleep(5 * time.Second)
 				for i := range 50 {
-					if st, err := far.Peek(context.Background(), fmt.Sprint("s", i)); err != nil || st.Remaining > int64(100-i) || st.Remaining < int64(100-i)-1 {
+					st, err := far.Peek(context.Background(), fmt.Sprint("s", i))
+					if err != nil || st.Remaining != int64(100-i) {
 						t.Errorf("%d of 100 were used, the second node sees %d left: %v", i, st.Remaining, err)
 					}
 				}
