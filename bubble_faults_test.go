@@ -182,7 +182,7 @@ func (s schedule) run(t *testing.T) {
 		u.check(false)
 		b.checkExcess(forgotten)
 		t.Logf("excess %.3f, %d requests %v", b.excess(), b.offered, b.bySource)
-		if b.slowest > longestDecision {
+		if b.slowest > b.longestDecision() {
 			t.Errorf("a decision took %v", b.slowest)
 		}
 	})
@@ -213,7 +213,14 @@ func (s schedule) event(b *bubble, load float64) (forgotten float64) {
 }
 
 // longestDecision is the ask timeout, the 5 ms after which asks are looked at, and a round trip.
-const longestDecision = 50*time.Millisecond + 5*time.Millisecond + 2400*time.Microsecond
+// With fallback wait a request may sit out a hand-off for three ticks instead of the ask timeout.
+func (b *bubble) longestDecision() time.Duration {
+	wait := 50 * time.Millisecond
+	if b.limit.Fallback == jatah.FallbackWait {
+		wait = 300 * time.Millisecond
+	}
+	return wait + 5*time.Millisecond + 2400*time.Microsecond
+}
 
 func (s schedule) check(t *testing.T) {
 	t.Run(fmt.Sprintf("seed %d", s.seed), func(t *testing.T) {

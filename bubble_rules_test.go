@@ -125,7 +125,7 @@ func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
 					if x := b.excess(); x > tolerance {
 						t.Errorf("%v too many passed", x)
 					}
-					if b.slowest > longestDecision {
+					if b.slowest > b.longestDecision() {
 						t.Errorf("a decision took %v", b.slowest)
 					}
 				})

@@ -132,7 +132,7 @@ func TestTakeAllsOutliveAnOwner(t *testing.T) {
 					}
 					// The keys are used up by the crash. A copy that is lost is sent again after three ticks.
 					b.checkExcess(perSecond(limit) * 0.5)
-					if b.slowest > longestDecision {
+					if b.slowest > b.longestDecision() {
 						t.Errorf("seed %d: a take-all took %v", seed, b.slowest)
 					}
 				})

@@ -23,6 +23,7 @@ type ask struct {
 type waiter struct {
 	key       string
 	cost      int64 // 0: wants to know the balance, no tokens
+	came      int64
 	until     int64
 	hold      *hold // not nil: of a take-all, which holds what it gets there before it spends it
 	asked     bool  // its cost was in the message that was sent last
@@ -41,7 +42,8 @@ func (e *Engine) wait(a *account, cost, now int64) *waiter { return e.waitInto(a
 
 // waitInto is wait for a take-all: what the owner grants is held in h.
 func (e *Engine) waitInto(a *account, cost int64, h *hold, now int64) *waiter {
-	w := &waiter{key: a.key, cost: cost, hold: h, until: now + int64(e.cfg.AskTimeout), done: make(chan Decision, 1)}
+	w := &waiter{key: a.key, cost: cost, hold: h, came: now, until: now + int64(e.cfg.AskTimeout),
+		done: make(chan Decision, 1)}
 	if a.ask == nil {
 		a.ask = &ask{started: now, index: len(e.asks)}
 		if e.pollAt == 0 || e.pollAt > now+min(resendAfter, int64(e.cfg.AskTimeout)) {
@@ -412,7 +414,7 @@ func (e *Engine) prolongAsks(now int64) {
 func (e *Engine) expire(a *account, now int64) {
 	rest := a.ask.waiters[:0]
 	for _, w := range a.ask.waiters {
-		if now >= w.until && (e.patient(a, now) || e.awaitsHandOff(a, now)) {
+		if now >= w.until && (e.patient(a, now) || e.awaitsHandOff(a, w, now)) {
 			w.until = now + pollEvery
 		}
 		if now < w.until {
@@ -429,8 +431,8 @@ func (e *Engine) expire(a *account, now int64) {
 
 // awaitsHandOff says that a request with fallback wait stays beyond AskTimeout, because a new owner is about to get
 // the key. A busy machine needs longer for a hand-off than for an answer.
-func (e *Engine) awaitsHandOff(a *account, now int64) bool {
-	return a.ask.putOff && a.limit.spec.Fallback == FallbackWait && e.started && now < e.tableAt+3*e.tick
+func (e *Engine) awaitsHandOff(a *account, w *waiter, now int64) bool {
+	return a.ask.putOff && a.limit.spec.Fallback == FallbackWait && e.started && now < min(e.tableAt, w.came)+3*e.tick
 }
 
 // giveUp decides all waiters of an account by fallback, because its owner is silent.
