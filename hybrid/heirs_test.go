@@ -6,7 +6,7 @@ import (
 )
 
 // TestANewHeirIsToldBitByBit: an heir dies, and the next one has none of very many keys. It is told of all of them, of not more than its socket has room for
-// in any tick, and of no partition only in part for longer than that takes.
+// at once, and of no partition only in part for longer than that takes.
 func TestANewHeirIsToldBitByBit(t *testing.T) {
 	if raceDetector {
 		t.Skip("worlds are not run")
@@ -36,8 +36,8 @@ func TestANewHeirIsToldBitByBit(t *testing.T) {
 	w.nodes[2].kill()
 	w.detect()
 	most, ticks, ledgers := 0, 0, 0
-	for range 120 {
-		w.sleep(tick)
+	for range 2000 {
+		w.sleep(ms)
 		ledgers = 0
 		for _, o := range w.nodes[:2] {
 			ledgers += int(o.e.nledgers)
@@ -49,11 +49,12 @@ func TestANewHeirIsToldBitByBit(t *testing.T) {
 			ticks++
 		}
 	}
+	ticks /= int(tick / ms)
 	t.Logf("%d ledgers; %d ticks with records missing, at most %d packets in one", ledgers, ticks, most)
 	if n := missing(); n > 0 {
-		t.Errorf("six seconds after the heir was found dead %d records are missing", n)
+		t.Errorf("two seconds after the heir was found dead %d records are missing", n)
 	}
-	if most > standbyPerTick+1 || most < standbyPerTick || ticks < 4 || ticks > 30 {
+	if most > standbyPerTick+1 || most < standbyPerTick || ticks > 3 {
 		t.Errorf("%d packets of records in a tick, %d ticks; want about %d", most, ticks, standbyPerTick)
 	}
 	if ledgers < keys*9/10 {

@@ -84,7 +84,7 @@ func (e *Engine) tickStandby(now int64) {
 		if !p.owned || p.waiting {
 			if s := e.standby[p.id]; s != nil && (p.owned || e.isHeir(e.ring, p.id) || !e.leased(now)) {
 				s.neededAt = now
-			} else if s != nil && now > s.neededAt+e.settle() { // the next heir has the records by now
+			} else if s != nil && now > s.neededAt+max(e.settle(), 20*e.tick) { // the next heir has them by now
 				e.dropStandby(p.id)
 			}
 			continue
@@ -112,6 +112,26 @@ func (e *Engine) tickStandby(now int64) {
 		e.flushStandby(q, now)
 	}
 	e.sweepCopies(now)
+}
+
+// moreStandby goes on where the tick had to stop, because the heir has confirmed packets.
+// So the backup is whole as soon as the heir can take it. Until then a crash loses keys.
+func (e *Engine) moreStandby(heir *peer, now int64) {
+	if heir.standbySent < standbyPerTick {
+		return
+	}
+	heir.standbySent = 0
+	for _, s := range e.unconfirmed {
+		if s.to == heir && heir.standbySent < standbyPerTick {
+			heir.standbySent++
+		}
+	}
+	for i := 0; i < len(e.parts) && heir.standbySent < standbyPerTick; i++ {
+		if p := e.parts[(e.heirTurn+i)%len(e.parts)]; p.heir == heir && !p.waiting {
+			e.sendStandby(p, heir, now)
+		}
+	}
+	e.flushStandby(heir, now)
 }
 
 func (e *Engine) heirOf(p *partition) *peer {
@@ -270,6 +290,7 @@ func (e *Engine) receiveStandby(from *peer, m *message, now int64) {
 			e.endStandby(s, false)
 			return true
 		})
+		e.moreStandby(from, now)
 	}
 	e.handedOver(m.handed, now)
 	taken := m.seq != 0
