@@ -254,6 +254,7 @@ func (out *handOffs) add(e *Engine, head handOff, part int, copies []copyOf, t t
 }
 
 func (e *Engine) sendHandOffs(out handOffs, now int64) {
+	first := e.handSeq + 1
 	for _, h := range out {
 		if h.to == e.self {
 			e.takeIn(h.handOff, now)
@@ -266,7 +267,13 @@ func (e *Engine) sendHandOffs(out handOffs, now int64) {
 		e.handSeq++
 		h.id, h.table, h.limits = e.handSeq, idOf(e.status.Table), e.definitions(sorted(names))
 		e.handing = append(e.handing,
-			&handing{to: h.to, process: h.to.member, id: h.id, msg: encodeHandOff(h.handOff), at: h.at, since: now})
+			&handing{to: h.to, process: h.to.member, id: h.id, msg: encodeHandOff(h.handOff), at: h.at})
+	}
+	now = max(now, e.now()) // packing many keys takes time, which must not count as a wait for the receiver
+	for _, h := range e.handing {
+		if h.id >= first {
+			h.since = now
+		}
 	}
 	if len(out) > 0 {
 		e.tickHandOff(now)

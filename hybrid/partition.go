@@ -5,7 +5,7 @@ type partition struct {
 	id      int
 	owned   bool
 	epoch   uint64 // of the engine, when it took the partition over
-	takenAt int64  // own clock
+	takenAt int64  // own clock: Config.Settle counts from then
 
 	// See takeover.go for these.
 	former   string // the former owner, while that member may still decide

@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -442,7 +441,10 @@ func (e *Engine) age(c *copyOf, at, now int64) {
 
 func sortCopies(copies []copyOf) {
 	slices.SortFunc(copies, func(a, b copyOf) int {
-		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.key, b.key))
+		if a.limit != b.limit {
+			return strings.Compare(a.limit, b.limit)
+		}
+		return strings.Compare(a.key, b.key)
 	})
 }
 

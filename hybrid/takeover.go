@@ -72,6 +72,8 @@ func (e *Engine) endWaits(now int64) {
 	for _, p := range e.parts {
 		if e.status.Adopted {
 			p.former = ""
+		} else if p.waiting {
+			p.takenAt = now // the former owner may still be packing its keys
 		}
 		if p.waiting && e.status.Adopted && (e.status.Calm || now >= p.takenAt+e.settle()) {
 			e.startAlone(p, now)
