@@ -279,7 +279,7 @@ func (l *ledger) unspent(credit, ago int64) float64 {
 	s := &l.limit.spec
 	fast := func(r bucket.Rate) bool { return r.Per < slow }
 	switch {
-	case s.Fallback == FallbackWait || s.permits() || s.fill(l.burst()) < slow || ago > settleWithin:
+	case s.permits() || s.fill(l.burst()) < slow || ago > settleWithin:
 		return 0
 	case l.m == nil:
 		return max(0, float64(credit)-float64(ago)*l.limit.perNs)
