@@ -214,7 +214,10 @@ func (e *Engine) handle(from *peer, inc uint64, m *report, now int64) (g grant, 
 	hash := e.hash(l, m.key)
 	p := e.parts[e.partOf(hash)]
 	decides := e.decides(p, l, now)
-	if !p.owned || !decides && !l.spec.permits() { // holders report their permits before the partition opens
+	// Holders report their permits before the partition opens.
+	// A report of a lost key is answered if it wants nothing, or its sender would repeat it every tick.
+	listens := l.spec.permits() || m.want == 0 && p.open() && e.leased(now)
+	if !p.owned || !decides && !listens {
 		return grant{gen: m.gen, flags: grantLater}, false
 	}
 	if m.g == 0 && m.c == 0 && m.u == 0 && m.want == 0 && m.was.number == 0 && e.stored(p, l, m.key, now) == nil {
