@@ -312,8 +312,10 @@ func (e *Engine) apply(a *account, g *grant, re, now int64) {
 	if re > 0 {
 		e.plannedAs(a, g)
 	}
-	if a.left() >= 0 {
-		a.fallback = nil
+	if a.left() >= 0 && a.fallback != nil {
+		// One more report confirms the charge. An owner that was removed forgives what is not confirmed.
+		a.fallback, a.asked = nil, now
+		e.activate(a)
 	} else if a.fallback != nil {
 		a.fallback.share = nil // the next one begins with this balance
 	}

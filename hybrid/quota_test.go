@@ -41,3 +41,19 @@ func TestLostKeysLeaveNoWorkBehind(t *testing.T) {
 		t.Errorf("%d keys were undecided and %d are still reported, want some and none", undecided, len(n.e.active))
 	}
 }
+
+// TestAPaidDebtIsSettled: outdate gives back what is unsettled, and a backup that lags does not know the charge.
+func TestAPaidDebtIsSettled(t *testing.T) {
+	w := quiet(t, 3, 0, slow(100))
+	n, o := w.others("k")[0], w.owner("k")
+	w.isolate(n)
+	if d := n.ask("k", 10); !d.OK || d.Source != SourceShare {
+		t.Fatalf("got %+v, want it allowed by share", d)
+	}
+	clear(w.cut)
+	w.sleep(sec)
+	x := o.e.stored(o.e.parts[o.e.partOf(o.e.hash(o.limit, "k"))], o.limit, "k", o.clock())
+	if open := x.find(n.name).unsettled(o.clock()); open != 0 || !near(x.level(o.clock()), 90) {
+		t.Errorf("%d tokens are unsettled and %v left, want 0 and 90", open, x.level(o.clock()))
+	}
+}

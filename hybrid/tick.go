@@ -158,7 +158,7 @@ func (e *Engine) tickAccount(a *account, now int64) bool {
 			if g, ok := e.handle(e.self, e.inc, &r, now); ok {
 				e.apply(a, &g, now, now)
 			}
-			settled = a.counters() == a.ack
+			settled = a.counters() == a.ack && (a.asked == 0 || a.ask != nil)
 		}
 		return !settled || permits || a.left() != 0 || a.held != 0 || a.ask != nil
 	}
