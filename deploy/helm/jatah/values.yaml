@@ -18,7 +18,7 @@ config:
       rate: 100/min
       burst: 20
 
-# Only more than half of so many nodes found a cluster. -1: as many as replicas; 0: any number.
+# Only more than half of so many nodes found a cluster. -1: as many as replicas, unless that is 2; 0: any number.
 expect: -1
 
 # What the nodes encrypt their traffic with: the name of a Secret, and the key in it. Make it before:

@@ -21,7 +21,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end }}
 
 {{- define "jatah.expect" -}}
-{{- if ge (int .Values.expect) 0 }}{{ int .Values.expect }}{{ else }}{{ int .Values.replicas }}{{ end -}}
+{{- if ge (int .Values.expect) 0 }}{{ int .Values.expect }}{{ else if eq (int .Values.replicas) 2 }}0{{ else }}{{ int .Values.replicas }}{{ end -}}
 {{- end }}
 
 {{/* A probe of a path: by HTTP, or by command where clients need a certificate, which the kubelet has none of. */}}
