@@ -105,6 +105,10 @@ func (l workload) play(t testing.TB, mode Mode, phi float64) outcome {
 	}
 	w.run(l.seconds * sec)
 	w.run(l.seconds*sec + 100*ms)
+	// With loss some asks time out, and the fallback lets in. Each of the two has its own bound.
+	if how := w.broken(phi*float64(l.burst), 0); l.loss > 0 && how != "" {
+		t.Errorf("%s: %s", l.name, how)
+	}
 	var asks uint64
 	for _, n := range w.nodes {
 		asks += n.e.stats.asks.Load()
@@ -156,10 +160,7 @@ func TestWorkloads(t *testing.T) {
 				t.Errorf("%s, %s: %.4f of the decisions were local, want %v", l.name, c.name, o.local, want)
 			}
 			most := c.phi * float64(l.burst)
-			if l.loss > 0 { // asks time out, and then the fallback lets in
-				most += float64(l.burst) / float64(l.nodes)
-			}
-			if o.excess > most+1e-6 {
+			if l.loss == 0 && o.excess > most+1e-6 {
 				t.Errorf("%s, %s: excess %.2f tokens, want at most %.2f", l.name, c.name, o.excess, most)
 			}
 		}
