@@ -95,7 +95,7 @@ func (f *flooder) twin(key string) *meter {
 }
 
 func (f *flooder) take(n *simNode, key string) {
-	if !n.alive || n.paused {
+	if !n.serves() {
 		return
 	}
 	before := n.e.stats.overflowed[f.policy].Load()

@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"container/heap"
 	"math"
 	"testing"
 	"time"
@@ -37,7 +36,7 @@ func (w *world) rest() { w.sleep((idleTicks + 10) * tick) }
 
 // step lets the next event happen.
 func (w *world) step() {
-	x := heap.Pop(&w.queue).(event)
+	x := w.queue.pop()
 	w.now = x.at
 	x.do()
 }

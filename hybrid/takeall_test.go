@@ -21,7 +21,7 @@ type want struct {
 
 // takeAll asks at a node and hands the answer to done once it is there, unless the process has died by then.
 func (n *simNode) takeAll(done func(AllDecision), wants ...want) {
-	if !n.alive || n.paused {
+	if !n.serves() {
 		return
 	}
 	takes := make([]Take, len(wants))

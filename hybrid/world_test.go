@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"bytes"
-	"container/heap"
 	"errors"
 	"fmt"
 	"math"
@@ -51,19 +50,35 @@ type event struct {
 	seq int
 	do  func()
 }
+
+func (x *event) before(y *event) bool { return x.at < y.at || x.at == y.at && x.seq < y.seq }
+
+// eventQueue is a binary heap. With container/heap, it took a sixth of the time of all tests.
 type eventQueue []event
 
-func (q eventQueue) Len() int { return len(q) }
-func (q eventQueue) Less(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].seq < q[j].seq
+func (q *eventQueue) push(x event) {
+	h := append(*q, x)
+	i := len(h) - 1
+	for ; i > 0 && x.before(&h[(i-1)/2]); i = (i - 1) / 2 {
+		h[i] = h[(i-1)/2]
+	}
+	h[i], *q = x, h
 }
-func (q eventQueue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *eventQueue) Push(x any)   { *q = append(*q, x.(event)) }
-func (q *eventQueue) Pop() any {
-	old := *q
-	x := old[len(old)-1]
-	*q = old[:len(old)-1]
-	return x
+
+func (q *eventQueue) pop() event {
+	h, n, i := *q, len(*q)-1, 0
+	first, last := h[0], h[n]
+	for child := 1; child < n; i, child = child, 2*child+1 {
+		if child+1 < n && h[child+1].before(&h[child]) {
+			child++
+		}
+		if last.before(&h[child]) {
+			break
+		}
+		h[i] = h[child]
+	}
+	h[i], *q = last, h[:n]
+	return first
 }
 
 const ms = int64(time.Millisecond)
@@ -71,12 +86,12 @@ const sec = int64(time.Second)
 
 func (w *world) after(d int64, f func()) {
 	w.seq++
-	heap.Push(&w.queue, event{w.now + max(0, d), w.seq, f})
+	w.queue.push(event{w.now + max(0, d), w.seq, f})
 }
 
 func (w *world) run(until int64) {
 	for len(w.queue) > 0 && w.queue[0].at <= until {
-		x := heap.Pop(&w.queue).(event)
+		x := w.queue.pop()
 		w.now = x.at
 		x.do()
 	}
@@ -324,22 +339,21 @@ func (w *world) deliver(from, to *simNode, msg []byte, receive func([]byte)) {
 // its socket when it runs again.
 func (w *world) arrive(d int64, from, to *simNode, life int, f func()) {
 	w.after(d, func() {
-		if w.cut[[2]int{from.id, to.id}] || !to.alive || to.life != life {
-			return
+		if !w.cut[[2]int{from.id, to.id}] {
+			w.read(from, to, life, f)
 		}
-		var try func()
-		try = func() {
-			switch {
-			case !to.alive || to.life != life:
-			case to.paused:
-				w.after(20*ms+w.delay(from, to, 50*ms), try)
-			default:
-				f()
-				to.settle()
-			}
-		}
-		try()
 	})
+}
+
+func (w *world) read(from, to *simNode, life int, f func()) {
+	switch {
+	case !to.alive || to.life != life:
+	case to.paused:
+		w.after(20*ms+w.delay(from, to, 50*ms), func() { w.read(from, to, life, f) })
+	default:
+		f()
+		to.settle()
+	}
 }
 
 func (w *world) tickLoop(n *simNode) {
@@ -421,9 +435,12 @@ func (n *simNode) poll(d int64) {
 	n.w.after(d, f)
 }
 
+// serves says that the node takes requests.
+func (n *simNode) serves() bool { return n.alive && !n.paused && n.e.leftAt == 0 }
+
 func (n *simNode) take(key string, cost int64) {
 	w := n.w
-	if !n.alive || n.paused {
+	if !n.serves() {
 		return
 	}
 	w.offered++
