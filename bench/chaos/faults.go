@@ -233,12 +233,12 @@ func (b *breaker) visit(ctx context.Context, s Step) error {
 		return err
 	}
 	pause(ctx, s.For)
+	// Requests that were under way at its end may fail a moment later.
+	defer time.AfterFunc(patience, func() { n.troubled.Add(-1) })
 	if s.Kind == Join {
-		defer n.troubled.Add(-1)
 		return b.stop(n)
 	}
 	n.troubled.Add(1)
-	defer n.troubled.Add(-1)
 	return b.strike(n.kill)
 }
 
