@@ -115,7 +115,8 @@ func (r *run) find(t *track, events []event) finding {
 	}
 	if f.beyond.Tokens > tolerance {
 		r.tooMuch++
-		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)", t.rule.name, t.key, who,
+		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",
+			t.rule.name, t.key, who,
 			f.beyond.Tokens, f.beyond.From.Seconds(), f.beyond.To.Seconds(), r.around(f.beyond.From, f.beyond.To))
 	}
 	return f

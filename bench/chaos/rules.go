@@ -75,7 +75,7 @@ func (e event) losesBackups() bool { return e.kind == Halves || e.kind == Blacko
 
 // lost returns when the event may have taken an owner away.
 func (e event) lost() span {
-	if e.kind == OneWay || e.kind == Corner || e.kind == Loss { // the owner may lose its backup first, and its lease later
+	if e.kind == OneWay || e.kind == Corner || e.kind == Loss { // the lease may end at any moment
 		return span{e.struck.from, e.over}
 	}
 	return e.struck

@@ -56,7 +56,8 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		}
 		for _, q := range c.requests {
 			if u.key.Send(now, q.cost); q.answer != lost {
-				u.answered(now, answer{Decision: client.Decision{Allowed: q.answer == yes, Cost: q.cost, Source: q.source}}, 0)
+				d := client.Decision{Allowed: q.answer == yes, Cost: q.cost, Source: q.source}
+				u.answered(now, answer{Decision: d}, 0)
 			}
 		}
 		r.tally.add(u)

@@ -114,7 +114,8 @@ func (v *verdict) judgeExcess(s *show, name string, records []record) {
 		key.BeyondShares(rate, b, nodes-1),
 	} {
 		if whole(e) > 0 {
-			v.broken("%s got %d more than promised, from %.3f s to %.3f s", name, whole(e), e.From.Seconds(), e.To.Seconds())
+			v.broken("%s got %d more than promised, from %.3f s to %.3f s",
+				name, whole(e), e.From.Seconds(), e.To.Seconds())
 		}
 	}
 }
