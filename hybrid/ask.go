@@ -16,7 +16,6 @@ type ask struct {
 	backlog *backlog // of the owner, if the key is new
 	queued  bool     // it waits in that backlog
 	crowded bool     // it has found the owner busy
-	putOff  bool     // the owner has answered that it cannot decide yet
 }
 
 // waiter is one request that waits for the owner.
@@ -194,9 +193,6 @@ func (e *Engine) answer(a *account, g *grant, re, now int64) {
 		a.ask.resend = min(a.ask.resend, now+resendAfter) // nothing was lost, so there is no reason to back off
 	}
 	if g.flags&grantLater != 0 {
-		if a.ask != nil {
-			a.ask.putOff = true
-		}
 		return
 	}
 	gen, granted := a.gen, a.g
@@ -429,10 +425,10 @@ func (e *Engine) expire(a *account, now int64) {
 	}
 }
 
-// awaitsHandOff says that a request with fallback wait stays beyond AskTimeout, because a new owner is about to get
-// the key. A busy machine needs longer for a hand-off than for an answer.
+// awaitsHandOff says that a request with fallback wait stays beyond AskTimeout, because keys are changing their
+// owners. A busy machine needs longer for a hand-off than for an answer.
 func (e *Engine) awaitsHandOff(a *account, w *waiter, now int64) bool {
-	return a.ask.putOff && a.limit.spec.Fallback == FallbackWait && e.started && now < min(e.tableAt, w.came)+3*e.tick
+	return a.limit.spec.Fallback == FallbackWait && e.started && now < min(e.tableAt, w.came)+3*e.tick
 }
 
 // giveUp decides all waiters of an account by fallback, because its owner is silent.
