@@ -119,6 +119,7 @@ func (f *flooder) on(n *simNode, real, key string, d Decision, p *Pending, befor
 	}
 	switch {
 	case d.Err == ErrUndecided: // the fallback is wait
+	case d.Err == ErrClosed && !n.serves():
 	case d.Source == SourceAllow && (f.policy != OverflowAllow || !over):
 		f.t.Errorf("%v: %q is allowed uncounted: %+v", f.policy, real, d)
 	case d.Err == ErrOverflow && f.policy == OverflowAllow, d.Err != nil && d.Err != ErrOverflow:
