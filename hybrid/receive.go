@@ -47,8 +47,8 @@ func (e *Engine) receive(now int64, from string, m *message) {
 	e.grants = grants
 	if newEpoch {
 		e.reportHeld(p, now)
-	} else if p.awaitsHeld && len(m.grants) > 0 {
-		e.sayReported(p, now)
+	} else if p.awaitsHeld && len(m.grants) > 0 && len(e.active) <= maxLateReports {
+		e.sayReported(p, now) // it looks at all active accounts, so with many it is left to the tick
 	}
 }
 
