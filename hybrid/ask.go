@@ -428,7 +428,8 @@ func (e *Engine) expire(a *account, now int64) {
 // awaitsHandOff says that a request with fallback wait stays beyond AskTimeout, because keys are changing their
 // owners. A busy machine needs longer for a hand-off than for an answer.
 func (e *Engine) awaitsHandOff(a *account, w *waiter, now int64) bool {
-	return a.limit.spec.Fallback == FallbackWait && e.started && now < min(e.tableAt, w.came)+3*e.tick
+	most := min(3*e.tick, busyTimeouts*int64(e.cfg.AskTimeout))
+	return a.limit.spec.Fallback == FallbackWait && e.started && now < min(e.tableAt, w.came)+most
 }
 
 // giveUp decides all waiters of an account by fallback, because its owner is silent.

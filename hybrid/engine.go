@@ -36,7 +36,7 @@ type Config struct {
 	Node       string  // this member's name
 	Network    Network // nil: one node alone, which decides on the bare bucket
 	Ring       ring.Config
-	Tick       time.Duration // sync interval; 100 ms. TTL is five of it
+	Tick       time.Duration // sync interval; 100 ms. TTL is five of it, at least 0.5 s
 	AskTimeout time.Duration // longest wait for an owner; 50 ms
 	Settle     time.Duration // longest wait of a new owner for a hand-off; 2 s
 	Grace      time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
@@ -249,7 +249,8 @@ type outbox struct {
 func New(cfg Config) *Engine {
 	cfg = cfg.withDefaults()
 	e := &Engine{
-		cfg: cfg, epoch: time.Now(), tick: int64(cfg.Tick), ttl: 5 * int64(cfg.Tick), log: cfg.Logger,
+		cfg: cfg, epoch: time.Now(), tick: int64(cfg.Tick), log: cfg.Logger,
+		ttl:    int64(max(5*cfg.Tick, time.Second/2)), // with less, a busy processor would count as a pause
 		limits: xsync.NewMap[string, *Limit](),
 		kick:   make(chan struct{}, 1), done: make(chan struct{}),
 		byName: map[string]*peer{}, byGen: map[uint64]*account{}, standby: map[int]*standby{},
