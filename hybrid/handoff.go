@@ -31,6 +31,7 @@ type handOff struct {
 type tenure struct {
 	history, lineage uint64
 	age              int64 // of the history, ns
+	mergedAgo        int64 // ns
 	lostFor          int64 // ns since lostAt, at least 1; 0: nothing is missing
 }
 
@@ -82,6 +83,7 @@ func encodeHandOff(h *handOff) []byte {
 		w.u(t.history)
 		w.u(t.lineage)
 		w.i(t.age)
+		w.i(t.mergedAgo)
 		w.i(t.lostFor)
 	}
 	w.specs(h.limits)
@@ -106,7 +108,8 @@ func decodeHandOff(b []byte) (*handOff, error) {
 		}
 	}
 	for range r.list(5) {
-		h.tenures[int(min(r.u(), 1<<20))] = tenure{history: r.u(), lineage: r.u(), age: r.age(), lostFor: r.age()}
+		h.tenures[int(min(r.u(), 1<<20))] = tenure{history: r.u(), lineage: r.u(), age: r.age(),
+			mergedAgo: r.age(), lostFor: r.age()}
 	}
 	if h.limits = r.specs(); r.left() > 0 {
 		h.at = -r.age() // see tickHandOff
@@ -286,7 +289,8 @@ func (e *Engine) letGo(lost []int, now int64) {
 	for _, i := range lost {
 		p := e.parts[i]
 		if p.told() {
-			t := tenure{history: p.history.id, lineage: p.lineage, age: max(0, now-p.history.began)}
+			t := tenure{history: p.history.id, lineage: p.lineage, age: max(0, now-p.history.began),
+				mergedAgo: max(0, now-p.history.merged)}
 			if p.lostAt != 0 {
 				t.lostFor = max(1, now-p.lostAt)
 			}
@@ -379,13 +383,15 @@ func (e *Engine) tickHandOff(now int64) {
 }
 
 // takeBack ends the hand-offs to processes that are no members any more. passOn finds the next owners.
-func (e *Engine) takeBack(now int64) {
+func (e *Engine) takeBack(c change, now int64) {
 	e.handing = slices.DeleteFunc(e.handing, func(h *handing) bool {
 		if h.to.member == h.process {
 			return false
 		}
 		if back, err := decodeHandOff(h.msg); err == nil {
 			back.from, back.at = e.cfg.Node, h.at
+			// The receiver may have merged the ledgers, and may bring them back. As a backup they are not charged again.
+			back.restore = back.restore || c.crashed[h.to.name]
 			e.takeIn(back, now)
 		}
 		return true

@@ -7,7 +7,6 @@ import (
 )
 
 // kinship says how the history of a hand-off relates to the history that its receiver has.
-// The older of two histories does not know what was spent in the younger one.
 type kinship uint8
 
 const (
@@ -29,7 +28,7 @@ func (e *Engine) applyHandOff(p *partition, h *handOff, now int64) {
 	}
 	switch {
 	case h.restore:
-		if p.waiting || p.blind || now < p.history.began+e.settle() {
+		if p.waiting || p.lostAt != 0 || now < p.history.began+e.settle() {
 			e.startFrom(p, copies, t.lostFor == 0, now)
 		}
 	case p.applied[h.inc] >= h.epoch:
@@ -39,10 +38,10 @@ func (e *Engine) applyHandOff(p *partition, h *handOff, now int64) {
 			p.applied = map[uint64]uint64{}
 		}
 		p.applied[h.inc] = h.epoch
-		kin := p.meet(t, h.at)
+		kin, apart := p.meet(t, h.at, now)
 		for i := range copies {
 			if x := e.ledgerOfCopy(p, &copies[i], now); x != nil {
-				e.merge(p, x, &copies[i], kin, now)
+				e.merge(p, x, &copies[i], kin, apart, now)
 			}
 		}
 		e.stats.handOffsIn.Add(1)
@@ -51,28 +50,37 @@ func (e *Engine) applyHandOff(p *partition, h *handOff, now int64) {
 	e.useKept(p, now, false)
 }
 
-// meet compares the sender's history with the partition's own. The partition goes on with the older one.
-func (p *partition) meet(t tenure, at int64) kinship {
-	kin := olderHistory
+// meet compares the sender's history, as of at, with the partition's own. The partition goes on with the older one.
+// apart says that the older history cannot know what the younger one spent: it has merged nothing since that began.
+func (p *partition) meet(t tenure, at, now int64) (kin kinship, apart bool) {
+	own, other := p.history, history{t.history | 1, at - t.age, at - t.mergedAgo}
+	p.history.merged = now
 	switch {
 	case !p.told():
-		kin = onlyHistory
-	case t.history == p.history.id:
-		return sameHistory
-	case at-t.age > p.history.began:
-		return youngerHistory
+		kin, apart = onlyHistory, true
+	case other.id == own.id:
+		return sameHistory, false
+	case other.began > own.began:
+		return youngerHistory, own.merged < other.began
+	default:
+		kin, apart = olderHistory, other.merged < own.began
+		other.merged = now
 	}
-	p.blind, p.history, p.lineage, p.lostAt = false, history{t.history | 1, at - t.age}, t.lineage, 0
+	p.blind, p.history, p.lineage, p.lostAt = false, other, t.lineage, 0
 	if t.lostFor > 0 {
 		p.lostAt = at - t.lostFor
 	}
-	return kin
+	return kin, apart
 }
 
-// merge joins a ledger and another owner's copy of it. The older one is charged with what was spent in the younger
-// one. Then the lower balance counts.
-func (e *Engine) merge(p *partition, x *ledger, c *copyOf, kin kinship, now int64) {
-	mine := e.copyOf(p, x, now)
+// merge joins a ledger and another owner's copy of it. If their histories are apart, the older one is charged with
+// what was spent in the younger one. Then the lower balance counts.
+func (e *Engine) merge(p *partition, x *ledger, c *copyOf, kin kinship, apart bool, now int64) {
+	mine, theirs := e.copyOf(p, x, now), c.spent
+	spent := mine.spent + theirs
+	if !apart {
+		spent, mine.spent, theirs = max(mine.spent, theirs), 0, 0
+	}
 	x.fullAt = min(x.fullAt, now-c.busy)
 	e.changed(p, x)
 	if kin != sameHistory {
@@ -85,8 +93,8 @@ func (e *Engine) merge(p *partition, x *ledger, c *copyOf, kin kinship, now int6
 	case olderHistory:
 		unknown = mine.spent
 	case youngerHistory:
-		x.spend(c.spent)
-		mine.bal -= c.spent
+		x.spend(theirs)
+		mine.bal -= theirs
 	}
 	if c.bal-unknown < mine.bal {
 		x.load(c, now)
@@ -99,7 +107,7 @@ func (e *Engine) merge(p *partition, x *ledger, c *copyOf, kin kinship, now int6
 		x.give(min(twice, c.out)) // a meter has counted credit that the younger history had inherited
 	}
 	if x.clamp(now); kin != sameHistory {
-		x.spent = mine.spent + c.spent
+		x.spent = spent
 		e.inherit(x, c, now)
 	}
 }

@@ -67,7 +67,7 @@ func (r random) debt() debt {
 func (r random) handOff() *handOff {
 	return &handOff{restore: r.IntN(2) == 0, id: r.u(), inc: r.u(), epoch: r.u(), outdated: r.IntN(2) == 0,
 		table: tableID{r.u(), r.u()}, parts: r.b(), copies: r.copies(),
-		tenures: map[int]tenure{r.IntN(271): {r.u(), r.u(), r.age(), r.age()}}}
+		tenures: map[int]tenure{r.IntN(271): {r.u(), r.u(), r.age(), r.age(), r.age()}}}
 }
 
 // was is a former generation in half of the cases.

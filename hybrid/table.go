@@ -137,7 +137,7 @@ func (e *Engine) adopt(old *lease.Table, now int64) {
 	}
 	e.letGo(lost, now)
 	e.takeOver(gained, c, now)
-	e.takeBack(now)
+	e.takeBack(c, now)
 	e.restore(c, oldRing, now)
 	e.passOn(now)
 	e.tickKept(now)

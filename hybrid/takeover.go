@@ -13,8 +13,9 @@ import "slices"
 // history names the ledgers of a partition on their way from owner to owner. An owner that starts without a hand-off
 // begins a new history. Two histories meet when a removed member comes back, or when a hand-off comes late.
 type history struct {
-	id    uint64
-	began int64 // own clock
+	id     uint64
+	began  int64 // own clock
+	merged int64 // own clock: when it last took in ledgers of another history
 }
 
 // takeOver makes this node the owner of partitions that a new table gives it.
@@ -106,8 +107,9 @@ func (e *Engine) startAlone(p *partition, now int64) {
 // Several members may have records of one key. Then the lowest balance counts.
 func (e *Engine) startFrom(p *partition, copies []copyOf, whole bool, now int64) {
 	if !p.told() {
-		p.history = history{e.inc ^ uint64(now) | 1, now}
+		p.history = history{id: e.inc ^ uint64(now) | 1, began: now}
 	}
+	p.history.merged = now
 	for _, c := range copies {
 		known := len(p.ledgers)
 		x := e.ledgerOfCopy(p, &c, now)
@@ -117,11 +119,9 @@ func (e *Engine) startFrom(p *partition, copies []copyOf, whole bool, now int64)
 		kin := sameHistory
 		if len(p.ledgers) > known {
 			kin = onlyHistory
-		} else if p.blind {
-			kin = olderHistory
 		}
 		c.spent = 0
-		e.merge(p, x, &c, kin, now)
+		e.merge(p, x, &c, kin, true, now)
 		x.usedBefore = max(x.usedBefore, c.cap-c.bal)
 	}
 	if p.blind = false; whole {

@@ -295,3 +295,36 @@ func TestDailyQuotasUnderOverlappingFaults(t *testing.T) {
 		}
 	}
 }
+
+// TestRemovalsDuringMergesChargeNothingTwice: nodes are cut off just when others come back.
+func TestRemovalsDuringMergesChargeNothingTwice(t *testing.T) {
+	for i := range uint64(10 * *schedules) {
+		seed, s := *firstSeed+i, slow(2000)
+		s.Rate.Count = 10
+		w := newWorld(t, seed, 5, 0, s, 10)
+		w.steady, w.grace = true, sec
+		w.start(5)
+		on := true
+		w.load(200, 5, func() bool { return on })
+		for range 6 {
+			x := w.nodes[w.rng.IntN(5)]
+			w.isolate(x)
+			w.sleep(w.uniform(sec))
+			w.isolate(w.nodes[w.rng.IntN(5)])
+			w.sleep(sec + w.uniform(4*sec)) // often beyond grace
+			clear(w.cut)
+			for end, old := w.now+sec, x.e.status.Table; x.e.status.Table == old && w.now < end; {
+				w.step()
+			}
+			w.sleep(w.uniform(8 * ms))
+		}
+		on = false
+		w.sleep(5 * sec)
+		for _, k := range w.keys {
+			if pool, _ := w.balance(k); pool < float64(s.Burst)-float64(w.byKey[k])-1e-6 {
+				t.Errorf("seed %d: %s has used %d, and was charged %.0f", seed, k, w.byKey[k], float64(s.Burst)-pool)
+				break
+			}
+		}
+	}
+}
