@@ -328,3 +328,29 @@ func TestRemovalsDuringMergesChargeNothingTwice(t *testing.T) {
 		}
 	}
 }
+
+// TestTwoFormerOwnersComeBack: the third owner has what the second one spent from the backup. It must not count twice.
+func TestTwoFormerOwnersComeBack(t *testing.T) {
+	w := newWorld(t, 1, 5, 0, slow(100), 1)
+	w.start(5)
+	key, away := w.keys[0], []*simNode{}
+	for range 2 {
+		for _, n := range w.nodes {
+			if p := n.e.parts[n.e.partOf(n.e.hash(n.limit, key))]; n.e.decides(p, n.limit, n.clock()) {
+				n.ask(key, 10)
+				away = append(away, n)
+			}
+		}
+		w.sleep(sec)
+		w.isolate(away[len(away)-1])
+		w.sleep(2 * sec)
+	}
+	clear(w.cut)
+	w.isolate(away[1])
+	w.sleep(2 * sec)
+	clear(w.cut)
+	w.sleep(2 * sec)
+	if pool, _ := w.balance(key); !near(pool, 80) {
+		t.Errorf("%.2f of 100 are left after 20 were used", pool)
+	}
+}
