@@ -100,11 +100,14 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 		}
 		s := r.nodes[victim].server()
 		before := paused([]*server{s})
-		r.web.CloseIdleConnections() // the node resets those whose time for a first request runs out in the pause
+		// The node resets connections whose time for a first request runs out in the pause.
+		r.nodes[victim].setDown(true)
+		sleep(100 * time.Millisecond)
 		r.strike(func() { s.signal(syscall.SIGSTOP) })
 		flashes := r.flash(atFault, sudden, r.except(victim)...)
 		lasts()
 		r.web.CloseIdleConnections()
+		r.nodes[victim].setDown(false)
 		last := r.flash(atEnd, salvo, victim)
 		sleep(50 * time.Millisecond)
 		s.signal(syscall.SIGCONT)
