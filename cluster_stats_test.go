@@ -34,7 +34,8 @@ func TestClusterStatsAlone(t *testing.T) {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	want := []jatah.LimitStats{{Name: "api", Decisions: []jatah.DecisionCount{{Allowed: true, Source: jatah.SourceLocal, Count: 2}, {Allowed: false, Source: jatah.SourceLocal, Count: 1}}, Keys: 1}}
-	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Omitted != 0 || !reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {
+	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Omitted != 0 ||
+		!reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {
 		t.Errorf("%+v", x)
 	}
 	n.Close()

@@ -46,14 +46,19 @@ type Config struct {
 
 	// SyncInterval is the time between two reports to the owners. Default 100 ms; the same on all nodes.
 	SyncInterval time.Duration
-	// AskTimeout is the longest that a decision waits for an owner. Default 50 ms.
+	// AskTimeout is how long a decision waits for an owner before the fallback decides. Default 50 ms.
+	// A decision waits longer in three cases:
+	//
+	//   - The key is new at this node, and its owner is busy: up to 20 times AskTimeout.
+	//   - The limit has FallbackWait, and the member table has just changed: up to three sync intervals.
+	//   - This process stood still: the wait begins again, once.
 	AskTimeout time.Duration
 	// Settle is the longest that a new owner waits for the former owner's keys. Default 2 s.
 	Settle time.Duration
 	// Grace is how long nodes without a majority wait before they found a cluster of their own. Default 60 s, or Never.
 	Grace time.Duration
-	// Expect is the number of nodes that the cluster is meant to have, if known. Only more than Expect/2 nodes found
-	// a cluster, so the smaller side of a cut never gets a limit of its own.
+	// Expect is the number of nodes that the cluster is meant to have, if known. It takes more than Expect/2 nodes to
+	// found a cluster, so the smaller side of a cut founds none.
 	Expect int
 
 	// MaxKeys bounds the keys that are used at this node and not full, over all limits, and apart from those the keys that it owns for the cluster.

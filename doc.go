@@ -35,7 +35,7 @@
 //     of the burst), also while messages are lost and nodes join, leave and restart in good order. Other algorithms than the
 //     token bucket promise what one node alone would admit: per window, where they have windows. What other faults may add
 //     is stated with [Fallback].
-//   - [Limiter.Take] never blocks longer than Config.AskTimeout.
+//   - [Limiter.Take] waits for an owner no longer than Config.AskTimeout, except in the cases named there.
 //   - A single node decides exactly: integers, no drift.
 //
 // All types are safe for any number of goroutines unless they are plain values.

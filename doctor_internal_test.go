@@ -16,7 +16,8 @@ import (
 // well is a node with nothing wrong.
 func well() *checkup {
 	return &checkup{Version: "v1", Addr: "10.0.0.1:7946", Protocol: 2, Members: []string{"n1", "n2"}, PacketSize: 1400,
-		Seat:         &seat{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true, Uptime: time.Minute},
+		Seat: &seat{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true,
+			Uptime: time.Minute},
 		BufferWanted: 4 << 20, BufferGiven: 4 << 20, Files: 30, FilesMax: 1024, MemoryUsed: 100 << 20, MemoryMax: 500 << 20, MemoryGo: 450 << 20}
 }
 
@@ -50,7 +51,8 @@ func TestFindingsOfANode(t *testing.T) {
 		{"view", func(_ *ward, c *checkup) { c.Members = []string{"n2"} }, "views", false, "n1 does not count as a member with n2"},
 		{"TCP", func(_ *ward, c *checkup) { c.Links[0].Reach.Stream = false }, "streams", false, "TCP from n2 to n1 is closed"},
 		{"silent", func(_ *ward, c *checkup) { c.Links[0].Silent = 4 * time.Second }, "silence", false, "n1 has answered no report of n2 for 4s"},
-		{"not ready", func(w *ward, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false, "not ready to decide: leaving"},
+		{"not ready", func(w *ward, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false,
+			"not ready to decide: leaving"},
 		{"no coordinator", func(_ *ward, c *checkup) { c.Seat.Coordinator, c.Seat.Leased = "", false },
 			"coordinator", false, "No coordinator is known to n2."},
 		{"no lease", func(_ *ward, c *checkup) { c.Seat.Leased = false },
@@ -71,7 +73,8 @@ func TestFindingsOfANode(t *testing.T) {
 		{"old", func(w *ward, _ *checkup) { w.missing["n3"] = ErrUnknownTopic }, "versions", true, "n3 is of a version"},
 	} {
 		w := ward{asker: "n1", info: Info{Ready: true, K: 2,
-			Members: []MemberInfo{{Name: "n1", State: Alive, InTable: true}, {Name: "n2", State: Alive, InTable: true}}},
+			Members: []MemberInfo{{Name: "n1", State: Alive, InTable: true},
+				{Name: "n2", State: Alive, InTable: true}}},
 			reports: map[string]*checkup{"n1": well(), "n2": well()}, missing: map[string]error{}}
 		w.reports["n1"].Links = []linkup{{To: "n2", Addr: "10.0.0.2:7946", Reach: reach}}
 		w.reports["n2"].Links = []linkup{{To: "n1", Addr: "10.0.0.1:7946", Reach: reach}}

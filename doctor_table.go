@@ -73,7 +73,8 @@ func (w *ward) checkTables() {
 		switch s := w.reports[name].Seat; {
 		case s == nil:
 		case !s.Leased && !slices.Contains(newest.Members, name):
-			w.problem("table", []string{name}, name+" is alive but not in the member table, so it owns no keys.", advice)
+			w.problem("table", []string{name}, name+" is alive but not in the member table, so it owns no keys.",
+				advice)
 		default:
 			tables[name] = fmt.Sprintf("version %d (%s)", s.Table, list(s.Members))
 		}

@@ -124,7 +124,8 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 					d := h.doctor()
 					// A closed way to or from the coordinator also costs a lease; see the next test.
 					d.Findings = slices.DeleteFunc(d.Findings, func(f jatah.Finding) bool {
-						return c.want[0] == "packets" && slices.Contains([]string{"coordinator", "lease", "table"}, f.Check)
+						return c.want[0] == "packets" &&
+							slices.Contains([]string{"coordinator", "lease", "table"}, f.Check)
 					})
 					if len(d.Missing) > 0 { // who cannot be asked by this one
 						d.Findings = slices.DeleteFunc(d.Findings, func(f jatah.Finding) bool { return f.Check == "members" })

@@ -35,7 +35,7 @@ var (
 	ErrKeyEmpty = errors.New("jatah: the key is empty")
 	// ErrKeyTooLong: the key has more than MaxKey bytes.
 	ErrKeyTooLong = errors.New("jatah: the key is longer than 1024 bytes")
-	// ErrClosed: the node has been closed, or the limit removed.
+	// ErrClosed: the node is closing or closed, or the limit was removed.
 	ErrClosed = hybrid.ErrClosed
 	// ErrUnreachable: the owner of the key did not answer in time.
 	ErrUnreachable = hybrid.ErrUnreachable

@@ -169,7 +169,8 @@ func TestHandOffsAreNoted(t *testing.T) {
 func TestCoordinatorTableAndLeaseAreNoted(t *testing.T) {
 	x := newWatched(t)
 	look := func(coordinator string, table uint64, leased bool, lapses uint64) {
-		x.w.look(hybrid.Signs{Coordinator: coordinator, Table: table, Leased: leased, LeaseLapses: lapses}, false, x.now)
+		x.w.look(hybrid.Signs{Coordinator: coordinator, Table: table, Leased: leased, LeaseLapses: lapses}, false,
+			x.now)
 	}
 	look("", 0, false, 0)
 	x.expect("before a cluster is founded")

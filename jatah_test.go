@@ -71,7 +71,8 @@ func TestThreeNodes(t *testing.T) {
 		}
 	}
 	// A machine that is busy with something else may not run a node for a while. That is a fault: an owner that does not answer
-	// in time lets others spend from their small buckets, and a node that was paused may let through the burst once more.
+	// in time lets others spend from their small buckets, and a node that was paused may let through the burst once
+	// more.
 	most := 30 + owed
 	for _, n := range nodes {
 		most += 30 * int(n.Stats().Pauses)

@@ -57,9 +57,14 @@ func (l *Limiter) Limit() Limit {
 	return d
 }
 
-// Take decides a request of the given cost in tokens for a key. Cost 0 is a look. It never blocks longer than
-// Config.AskTimeout, nor beyond the end of ctx. Under a limit with a Parent it is the same take on both. Bad input is told in Decision.Err: ErrKeyEmpty, ErrKeyTooLong,
-// ErrNegativeCost; so are ErrUndecided, ErrClosed, ErrOverflow, ErrParent and the context's error.
+// Take decides a request of the given cost in tokens for a key. Cost 0 is a look.
+// Under a limit with a Parent it is the same take on both.
+//
+// Take waits for the key's owner up to Config.AskTimeout, and never beyond the end of ctx. A new key at a busy owner
+// may wait 20 times as long; Config.AskTimeout lists all exceptions.
+//
+// Decision.Err tells of bad input: ErrKeyEmpty, ErrKeyTooLong, ErrNegativeCost.
+// It may also be ErrUndecided, ErrClosed, ErrOverflow, ErrParent or the context's error.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	if err := checkKey(key); err != nil {
 		return l.bad(err)

@@ -44,9 +44,10 @@ type Node struct {
 }
 
 // Start makes a node and joins its cluster. It returns when the node is ready to decide: a moment after it has joined
-// a living cluster, or within two seconds if the cluster is new. ctx bounds the start only.
-// Errors: ErrConfig, ErrNameTaken, ErrMismatch,
-// ErrSecret, ErrLimit as from SetLimits, what the network says about Bind, or the context's.
+// a living cluster, or about two seconds after a new one starts. If most hosts of Join are silent, it waits for up to
+// Config.Grace. ctx bounds the start only.
+// Errors: ErrConfig, ErrNameTaken, ErrMismatch, ErrSecret, ErrLimit as from SetLimits, what the network says about
+// Bind, or the context's.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n, err := Open(ctx, cfg)
 	if err != nil {
@@ -342,7 +343,9 @@ func (n *Node) Forget(_ context.Context, name string) error {
 // leaveTimeout bounds Close: the hand-off and the announcement.
 const leaveTimeout = 5 * time.Second
 
-// Close hands over what the node owns, leaves the cluster and ends. It takes at most about five seconds. Safe to call twice.
+// Close hands over what the node owns, leaves the cluster and ends. It takes at most about five seconds.
+// Calls of Limiter.Wait that wait for tokens end at once with ErrClosed. Takes are decided until the keys are handed
+// over, and end with ErrClosed from then on. So stop sending requests first. Close is safe to call twice.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()

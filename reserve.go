@@ -36,9 +36,9 @@ func (r *Reservation) Key() string { return r.key }
 func (r *Reservation) Estimate() int64 { return r.estimate }
 
 // Commit settles the reservation at what the request really cost, in tokens: less than the estimate gives the rest back, as
-// Refund does; more is charged on top, as Charge does, whether it is there or not. It counts also when ctx has ended: it takes
-// at most Config.AskTimeout. The Decision describes the key afterwards, and is OK if the reservation is settled; where the
-// estimate was right nothing had to be done, and it is the one of Reserve.
+// Refund does; more is charged on top, as Charge does, whether it is there or not. It counts also when ctx has ended,
+// and waits for the owner no longer than a take. The Decision describes the key afterwards, and is OK if the
+// reservation is settled. Where the estimate was right, it is the Decision of Reserve.
 //
 // Decision.Err is ErrSettled if the reservation was settled before, and ErrNegativeCost if actual is below zero; both change nothing. With ErrOverflow or
 // ErrClosed nothing was changed either, and it may be settled again.

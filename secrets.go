@@ -48,7 +48,8 @@ func (n *Node) secrets() (list []string) {
 }
 
 // Down is closed when the node has gone down by itself, and Err says why: another process holds its name by now (ErrNameTaken), or it has met an
-// older cluster that it began apart from (an *ApartError). It is out of the cluster from then on; close it, and open it again.
+// older cluster that it began apart from (an *ApartError). It is out of the cluster from then on; close it, and open it
+// again.
 func (n *Node) Down() <-chan struct{} { return n.downed }
 
 // Err is why the node has gone down by itself; nil: it has not.

@@ -16,7 +16,7 @@ type Result = hybrid.AllDecision
 
 // TakeAll decides several requests together: all are charged or none, also when their keys have different owners. The same
 // limit and key twice counts as the sum of the costs; cost 0 is a look, which refuses where the key is in debt. A limit in dry run
-// refuses nothing; the parents of a limit are part of it. It never blocks longer than Config.AskTimeout, nor beyond the end of ctx.
+// refuses nothing; the parents of a limit are part of it. It waits like [Limiter.Take], for all owners at once.
 //
 // Where the whole is refused, Violated has the limits known to refuse it: while one refuses by what this node knows, the owners of other keys are
 // not asked. The Decisions of what would have passed are OK, and as if nothing had been taken. Without reqs the Result is OK.

@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// Meter is what one key has used under one algorithm. It serves the owner of a key in a cluster, who may use
-// only a part of the limit while some of its tokens are out as credit, and it serves a node that is
-// alone, or holds a share of its own: part 1, out 0.
+// Meter is what one key has used under one algorithm. It serves the owner of a key, some of whose tokens are out as
+// credit. It also serves a node that decides by itself, for the whole limit or a part of it.
 //
 // Make one with [Algorithm.New] and call Advance before anything else. It is not safe for
 // concurrent use. Tokens are float64: whole ones are exact, fractions come from parts of a limit.
@@ -19,14 +18,12 @@ import (
 //   - part is the part of the limit that may be used, 0 to 1.
 //   - out is how many tokens are out as credit: granted, and not yet known to be spent.
 //
-// A share that comes was just used up elsewhere, as far as is known, and one that goes starts empty elsewhere. So a
-// rise of part frees nothing at that moment: the tokens that it brings are booked as used now, and age as such. After a
-// fall buckets and windows may use what they had until those shares refill elsewhere; a log may not. Who knows
-// better gives the tokens that a share brings with Return. A first Advance with part 0 therefore
-// makes a meter that starts empty.
+// A rise of part frees nothing at that moment: the tokens that it brings are booked as used now, and age as such.
+// So a first Advance with part 0 makes a meter that starts empty. After a fall, buckets and windows may use what they
+// had for a while; a log may not.
 //
-// Invariant: Free() + out <= what the algorithm allows at once. Where shares move, all owners together admit no more
-// than the whole limit, provided that of each owner out <= part*limit: recall credit before the part falls.
+// Invariant: Free() + out <= what the algorithm allows at once. Meters whose parts add up to 1 together admit no more
+// than the whole limit, also while the parts change, if each keeps out <= part*limit.
 type Meter interface {
 	// Advance moves to now. Until now held what the last call said; from now on hold part and out. Tokens
 	// that are no longer out count as spent now.

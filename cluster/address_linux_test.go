@@ -22,7 +22,8 @@ func TestAddressOfAHostWithDocker(t *testing.T) {
 		join   []string
 		want   string // "": an error
 	}{
-		{"ip link add docker0 up type bridge && ip addr add 172.17.0.1/16 dev docker0", []string{"10.77.1.2"}, "10.77.1.2"},
+		{"ip link add docker0 up type bridge && ip addr add 172.17.0.1/16 dev docker0", []string{"10.77.1.2"},
+			"10.77.1.2"},
 		{"ip addr flush dev eth0 && ip addr add 203.0.113.1/24 dev eth0", []string{"203.0.113.2"}, "203.0.113.1"},
 		{"true", nil, ""},
 		{"ip route add default via 203.0.113.254", nil, "203.0.113.1"},

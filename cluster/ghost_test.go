@@ -6,7 +6,7 @@ import (
 )
 
 // What was recorded of a process that has gone for good, sent again when memberlist has forgotten it, cannot make it a member for longer than it
-// takes to find out that it does not answer: it takes a share away for a while, and gives none.
+// takes to find out that it does not answer.
 func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)

@@ -107,7 +107,8 @@ func TestFieldsOfNewerVersionsAreLeftOut(t *testing.T) {
 		read   func([]byte) (any, error)
 	}{
 		"control": {encode(&control{Op: opForget, Name: "n", Addr: "a", Proc: 9, Data: []byte("d")}), []int{5}, func(b []byte) (any, error) { return readControl(b) }},
-		"shared": {encode(&sharedState{Lost: []sharedLost{{"n", "a:1", 1, 2, 3, true}}, Forgotten: []sharedName{{"m", 7}, {"o", 8}, {"p", 8}, {"q", 8}}}),
+		"shared": {encode(&sharedState{Lost: []sharedLost{{"n", "a:1", 1, 2, 3, true}},
+			Forgotten: []sharedName{{"m", 7}, {"o", 8}, {"p", 8}, {"q", 8}}}),
 			[]int{2, 3, 6}, func(b []byte) (any, error) { return readShared(b) }},
 		"records":    {encode(&ws), []int{6}, func(b []byte) (any, error) { return readRecords(b) }},
 		"stamps":     {encode(&[]stamp{{"a", 1, 2}, {"b", 1, 2}}), []int{3}, func(b []byte) (any, error) { return readStamps(b) }},
@@ -179,14 +180,16 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		far := n1.meta
 		far.Protocol, far.extra.Protocol = 2, 3
 		err := n1.meta.differs(&far)
-		const want = "protocol is 5 here and 2 to 3 there, which have none in common: upgrade the older one, one release after the other"
+		const want = "protocol is 5 here and 2 to 3 there, which have none in common: " +
+			"upgrade the older one, one release after the other"
 		if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
 		// An older build comes: it is kept out, and both are told why.
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
-		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), "protocol is 2 to 3 here and 5 there") {
+		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||
+			!strings.Contains(err.Error(), "protocol is 2 to 3 here and 5 there") {
 			t.Errorf("start: %v", err)
 		}
 		time.Sleep(time.Second)

@@ -237,7 +237,8 @@ func FuzzRegisterMessages(f *testing.F) {
 		f.Add(b)
 	}
 	for _, v := range []any{&control{Op: opMeta, Name: "n", Addr: "a", Proc: 1 << 60, Data: []byte("d")},
-		&sharedState{Lost: []sharedLost{{Name: "n2", Addr: "10.0.0.2:1", Incarnation: 1 << 30, Claim: 2, Age: time.Hour, Left: true}}, Forgotten: []sharedName{{"n3", 7}}}} {
+		&sharedState{Lost: []sharedLost{{Name: "n2", Addr: "10.0.0.2:1", Incarnation: 1 << 30, Claim: 2, Age: time.Hour,
+			Left: true}}, Forgotten: []sharedName{{"n3", 7}}}} {
 		b, err := marshal(v)
 		if err != nil {
 			f.Fatal(err)

@@ -144,7 +144,7 @@ func (c *Cluster) knows(proc uint64) bool {
 	return proc == process(c.inc.Load())
 }
 
-// follow exchanges states with a stranger that a knock has found. Only then it records the outcome, so a view in
+// follow exchanges states with a stranger that a knock has found. It then records the outcome, so a view in
 // which a seed has answered also shows the members that the seed knows. It says whether a process was found.
 func (c *Cluster) follow(k knocked) bool {
 	stranger := k.outcome == garbled || k.outcome == answered && !c.knows(k.proc)

@@ -109,7 +109,8 @@ func TestWhatIsAdvertised(t *testing.T) {
 		{"nowhere:7", "", many, "bind"},
 		{"::1:7946", "", many, "ambiguous"},
 	} {
-		a, err := findAddresses(context.Background(), Config{Bind: tt.bind, Advertise: tt.advertise, Insecure: true, Resolver: dns, host: tt.local})
+		a, err := findAddresses(context.Background(),
+			Config{Bind: tt.bind, Advertise: tt.advertise, Insecure: true, Resolver: dns, host: tt.local})
 		got := a.bind.String() + " " + a.advertise.String()
 		if err != nil {
 			if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tt.want) {

@@ -197,9 +197,8 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 // forgetTimeout is how long Forget goes on telling one member.
 const forgetTimeout = 5 * time.Second
 
-// Forget drops a lost member, here at once and at the other members as they hear of it. It
-// says that the process is dead: see Dead. Errors: ErrAlive,
-// ErrUnknownMember if it is not lost.
+// Forget drops a lost member, here at once and at the other members as they hear of it.
+// That counts as proof of its death: see Dead. Errors: ErrAlive, ErrUnknownMember if it is not lost.
 func (c *Cluster) Forget(name string) error {
 	c.mu.Lock()
 	l, ok := c.lost[name]

@@ -39,9 +39,8 @@ type sockets struct {
 }
 
 // listen opens the sockets of bind. Our datagrams go to handle, one at a time except for urgent ones.
-// It may use b during the call and change it. drop counts
-// what found no room. With port 0 the kernel chooses one for TCP, which may be
-// taken for UDP, so that it takes a few tries.
+// handle may use and change b during the call. drop counts what found no room.
+// With port 0 the kernel chooses a port for TCP. That port may be taken for UDP, so listen tries a few times.
 func listen(bind netip.AddrPort, logger *log.Logger, handle func(b []byte), drop func()) (*sockets, error) {
 	tries := 1
 	if bind.Port() == 0 {

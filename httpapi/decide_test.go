@@ -319,7 +319,8 @@ func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 	if err := dec.Decode(&got); err != nil || w.Code != 200 {
 		t.Fatalf("%v: %d", err, w.Code)
 	}
-	if got.Node != a.node.Name() || !got.Ready || got.K != 1 || got.LeaseMS != nil || len(got.Members) != 1 || !got.Members[0].Self || got.Members[0].State != "alive" {
+	if got.Node != a.node.Name() || !got.Ready || got.K != 1 || got.LeaseMS != nil || len(got.Members) != 1 ||
+		!got.Members[0].Self || got.Members[0].State != "alive" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -329,7 +330,8 @@ func TestClusterOfLostMembers(t *testing.T) {
 	got, err := json.Marshal(clusterOf(jatah.Info{
 		Node: "n1", Reason: "leaving", K: 2, Partitions: 271, Settle: 2 * time.Second, Grace: jatah.Never,
 		Coordinator: "n1", Table: 7, Lease: 1500 * time.Microsecond,
-		Members: []jatah.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: jatah.Failed, Incarnation: "0a", Since: failed, Partitions: 3,
+		Members: []jatah.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: jatah.Failed, Incarnation: "0a",
+			Since: failed, Partitions: 3,
 			InTable: true, Voter: true, Silent: true, Heard: time.Second}},
 	}))
 	want := `{"node":"n1","ready":false,"reason":"leaving","k":2,"coordinator":"n1","table":7,"lease_ms":2,` +

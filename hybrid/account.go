@@ -38,7 +38,7 @@ type account struct {
 	ack      counters   // as the owner has echoed them
 	sent     counters   // as reported last
 	sentAt   int64
-	until    int64 // own clock: the credit's lease
+	until    int64 // own clock: when the credit runs out
 	usedAt   int64 // last tick in which C grew
 	usedC    int64
 	known    float64 // balance that the owner last told, tokens
@@ -286,9 +286,9 @@ func (e *Engine) apply(a *account, g *grant, re, now int64) {
 		e.renew(a)
 		return
 	}
-	if d := g.g - a.g; d > 0 && re > 0 { // what answers nothing gives no lease
+	if d := g.g - a.g; d > 0 && re > 0 { // what answers nothing does not renew credit
 		a.g = g.g
-		if now+e.tick > re+e.ttl { // so late that its lease is nearly over: no tick may come in time to void it
+		if now+e.tick > re+e.ttl { // so late that it has nearly run out: no tick may come in time to void it
 			owed := min(d, max(0, -a.left()))
 			a.gain(owed)
 			a.r += d - owed

@@ -275,7 +275,8 @@ func (l *ledger) requested(lender string, inc uint64, m *report) bool {
 
 // grantOf is what a lender is told of its entry and of the key.
 func (e *Engine) grantOf(x *ledger, n *entry, flags uint64, now int64) grant {
-	g := grant{gen: n.gen, g: n.g, c: n.c, r: n.r, u: n.u, bal: x.level(now), rate: x.limit.perNs * 1e9, out: int64(x.outstanding()), flags: flags}
+	g := grant{gen: n.gen, g: n.g, c: n.c, r: n.r, u: n.u, bal: x.level(now), rate: x.limit.perNs * 1e9,
+		out: int64(x.outstanding()), flags: flags}
 	if flags&(grantRefused|grantNews) != 0 && x.mayFit(n, now) {
 		g.flags |= grantSoon
 	}

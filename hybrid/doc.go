@@ -4,7 +4,7 @@
 // # Words
 //
 //   - member table: the nodes that own keys, as agreed by package lease. K counts them.
-//   - lease: a member's right to decide for its keys. It lasts five ticks.
+//   - lease: a member's right to decide for its keys. It lasts one TTL.
 //   - owner of a key: the member that the ring over the table names. heir: the member that keeps its backup.
 //   - share: 1/K of a limit, for mode Split and FallbackShare. lender: a node that asks an owner for credit.
 //   - account: the lender's side of one key. ledger: the owner's side. pool: the tokens that a ledger can grant.
@@ -13,7 +13,7 @@
 //   - hold: credit that a take-all has set aside until all of its keys have answered.
 //   - generation: a span in which the counters of an account and its entry in the ledger belong together.
 //   - permit: what is held of a limit that counts what is held at once.
-//   - stamp: a moment of one engine's clock, with its incarnation and epoch. TTL: five ticks.
+//   - stamp: a moment of one engine's clock, with its incarnation and epoch. TTL: five ticks, at least 0.5 s.
 //
 // # Shape
 //

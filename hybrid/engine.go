@@ -37,7 +37,7 @@ type Config struct {
 	Network    Network // nil: one node alone, which decides on the bare bucket
 	Ring       ring.Config
 	Tick       time.Duration // sync interval; 100 ms. TTL is five of it, at least 0.5 s
-	AskTimeout time.Duration // longest wait for an owner; 50 ms
+	AskTimeout time.Duration // how long to wait for an owner, see Limit.Take; 50 ms
 	Settle     time.Duration // longest wait of a new owner for a hand-off; 2 s
 	Grace      time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
 	Expect     int           // if not 0, a cluster is founded only by more than half as many nodes

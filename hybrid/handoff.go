@@ -390,7 +390,8 @@ func (e *Engine) takeBack(c change, now int64) {
 		}
 		if back, err := decodeHandOff(h.msg); err == nil {
 			back.from, back.at = e.cfg.Node, h.at
-			// The receiver may have merged the ledgers, and may bring them back. As a backup they are not charged again.
+			// The receiver may have merged the ledgers, and may bring them back.
+			// As a backup they are not charged again.
 			back.restore = back.restore || c.crashed[h.to.name]
 			e.takeIn(back, now)
 		}

@@ -11,7 +11,8 @@ import (
 // what it holds at most when it is silent. It ends when the lender is gone, or has not been heard for as long as a permit can live.
 //
 // A generation begins with C = what is held. A ledger of permits is not handed over, nor kept by the heir: the new owner
-// learns from the holders what is held, and grants nothing before every node has said that all its permits are reported.
+// learns from the holders what is held, and grants nothing before every node has said that all its permits are
+// reported.
 
 // permits says that the limit counts what is held at once.
 func (s *Spec) permits() bool { return s.Rule != nil && s.Rule.Algorithm == "concurrency" }

@@ -23,8 +23,8 @@ func (a *account) release() {
 	a.held, a.recalled = 0, false
 }
 
-// fallInto is fall for a waiter: with h, what is taken can be given back. What share lets in is credit below zero, held: the owner
-// hears of it when it has been used.
+// fallInto is fall for a waiter: with h, what is taken can be given back. What share lets in is credit below zero,
+// held: the owner hears of it when it has been used.
 func (e *Engine) fallInto(a *account, cost int64, h *hold, now int64) Decision {
 	d := e.fall(a, cost, now)
 	if h == nil || cost == 0 || !d.OK {
@@ -37,7 +37,7 @@ func (e *Engine) fallInto(a *account, cost int64, h *hold, now int64) Decision {
 	return d
 }
 
-// stands says that what is held may still be spent: its lease has not run out, and the key has no other owner by now.
+// stands says that what is held may still be spent: its credit has not run out, and the key has no other owner by now.
 func (e *Engine) stands(h *hold, now int64) bool {
 	a := h.a
 	if e.closed.Load() || a.limit.gone.Load() {

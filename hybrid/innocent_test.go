@@ -31,7 +31,7 @@ type crowd struct {
 	users    []*user
 	away     map[string]int64 // by node: until then its keys may be without an owner
 	cutUntil int64            // the same for all keys
-	late     int64            // the time of all outages: an owner may hear of a request so late, and a log counts it from then
+	late     int64            // the time of all outages: a log may begin to count a request so late
 	changing bool             // the first limit is about to change
 	ended    bool
 }
@@ -43,7 +43,7 @@ type user struct {
 	shared     map[*Engine]int64 // tokens that a node has let in by fallback
 	late       int64             // crowd.late when the user came, less an outage that was on
 	dearest    int64             // the largest cost so far
-	unanswered int64             // tokens that were refused after an ask without an answer: the owner may have granted them
+	unanswered int64             // tokens refused after an unanswered ask: the owner may have granted them
 	key, plan  string
 	sentAt     int64
 }
@@ -379,7 +379,8 @@ func TestTheTestsOfInnocenceBite(t *testing.T) {
 		name, events string
 		off          rules
 	}{
-		{"recall", "R", ruleRecall}, {"learning", "R", ruleLearn}, {"share", "c", ruleShare}, {"old debt", "p", ruleRefilled},
+		{"recall", "R", ruleRecall}, {"learning", "R", ruleLearn}, {"share", "c", ruleShare},
+		{"old debt", "p", ruleRefilled},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for seed := range uint64(30) {

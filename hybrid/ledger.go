@@ -52,7 +52,7 @@ type entry struct {
 	arrived     int64      // of g, what the lender has confirmed
 	was         generation // what its lender held of the owner before, in case that hands it over yet
 	void        bool       // written off: any later report of this generation is unknown
-	until       int64      // the credit's lease, own clock
+	until       int64      // when the credit runs out, own clock
 	seen        int64      // last report
 	demand      float64
 	used        int64   // what the last report added to C
@@ -92,7 +92,7 @@ func (l *ledger) outstanding() float64 {
 	return o
 }
 
-// refill moves the ledger to now. Credit whose lease ended meanwhile is written off at the very
+// refill moves the ledger to now. Credit that ran out meanwhile is written off at the very
 // moment it ended: it counts as consumed then, and only from then on the pool refills in its place.
 func (l *ledger) refill(now int64) {
 	if l.isPermits() { // what is out may be held: it is not written off
@@ -234,7 +234,7 @@ func (e *Engine) settleReport(l *ledger, from string, inc uint64, m *report, now
 	l.clamp(now)
 	x.until = now + e.creditTTL()
 	if from == e.cfg.Node {
-		// The owner's own account has no lease: it voids its credit only with the ledger, and says nothing while it is idle.
+		// The owner's own credit is not written off here, because its account says nothing while it is idle.
 		x.until = math.MaxInt64
 	}
 	dt := float64(max(now-x.seen, int64(1e6)))
@@ -289,8 +289,9 @@ func (l *ledger) unspent(credit, ago int64) float64 {
 	return float64(credit)
 }
 
-// creditTTL is how long the owner keeps credit for a lender that is silent. The lender voids it within TTL, with the first tick after which the
-// next one would be too late; and that tick may itself be late by half a TTL before the node finds that it was paused.
+// creditTTL is how long the owner keeps credit for a lender that is silent. The lender voids it within TTL, with the
+// first tick after which the next one would be too late; and that tick may itself be late by half a TTL before the node
+// finds that it was paused.
 func (e *Engine) creditTTL() int64 { return e.ttl + e.ttl/2 }
 
 // wanted is a lender's demand in tokens per nanosecond, 0 once it has gone quiet.

@@ -283,8 +283,8 @@ func (e *Engine) Lookup(name string) (*Limit, bool) {
 // Spec is the limit's present definition.
 func (l *Limit) Spec() Spec { return *l.def.Load() }
 
-// Take decides a request of the given cost, in tokens, for one key. It waits at most the ask timeout for
-// the key's owner, and not at all on credit or on a denial that stands.
+// Take decides a request of the given cost, in tokens, for one key. It does not wait on credit or on a denial that
+// stands. Otherwise it waits for the owner, usually up to the ask timeout: see patient, awaitsHandOff and prolongAsks.
 func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	if l.OnCredit(&d, key, cost) {
 		return d

@@ -130,7 +130,7 @@ func (e *Engine) inherit(x *ledger, c *copyOf, now int64) {
 }
 
 // inheritEntry takes over what the former owner granted to a lender. If the lender has reported here already, its new
-// generation gets the credit that is left. Otherwise the credit waits for the first report, for one lease.
+// generation gets the credit that is left. Otherwise the credit waits for the first report, until it runs out.
 func (e *Engine) inheritEntry(x *ledger, h *handedEntry, now int64) {
 	y := &entry{lender: h.lender, inc: h.inc, gen: h.number, g: h.g, c: h.c, r: h.r, u: h.u,
 		until: now + e.creditTTL(), seen: now}

@@ -8,8 +8,8 @@ import (
 )
 
 // Where a limit's rule is not one token bucket, the ledger of a key holds a bucket.Meter instead of a pool in tokens. The
-// rest of the protocol is the same: leases, credit, generations. What differs is how time gives tokens back, and that a denial
-// cannot be continued by rate and balance: the owner says how long to wait.
+// rest of the protocol is the same: credit, reports, generations. What differs is how time gives tokens back, and that
+// a denial cannot be continued by rate and balance: the owner says how long to wait.
 
 // wall is the engine's clock as Unix time, from which windows are counted: the wall clock as it was when the process started, or
 // woke up, and from then on the monotonic one.

@@ -255,7 +255,8 @@ func (e *Engine) sendKept(owner *peer, parts []int, now int64) {
 			parts = parts[1:]
 		}
 		e.handing = append(e.handing,
-			&handing{to: owner, process: owner.member, id: s.id, msg: encodeSaved(kindSaved, &s), since: now, saved: true})
+			&handing{to: owner, process: owner.member, id: s.id, msg: encodeSaved(kindSaved, &s), since: now,
+				saved: true})
 	}
 }
 

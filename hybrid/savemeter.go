@@ -87,7 +87,8 @@ func (e *Engine) saveMeters(s *saved, l *Limit, t *bucket.MeterTable, now int64)
 		k, _ := a.Held()
 		spec := a.Spec()
 		def := savedDef{limit: l.def.Load().Name, plan: plan, rate: spec.Rates[0], burst: a.Limit(), k: k, alg: a}
-		s.records = append(s.records, savedRecord{def: def, key: key, level: bucket.LevelOf(bound(m.Free())), state: m.State(nil), lineage: inc})
+		s.records = append(s.records,
+			savedRecord{def: def, key: key, level: bucket.LevelOf(bound(m.Free())), state: m.State(nil), lineage: inc})
 		return true
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// bare is engines that have settled, on a network that counts and delivers only when told to.
+// bare is engines that are ready, on a network that counts and delivers only when told to.
 type bare struct {
 	engines map[string]*Engine
 	names   []string

@@ -411,5 +411,6 @@ func (e *Engine) saveSoloKey(s *saved, l *Limit, p *purse, exact bool, now int64
 	if lineage == 0 {
 		lineage = e.inc
 	}
-	s.records = append(s.records, savedRecord{def: l.saved(), key: key, lineage: lineage, level: bucket.LevelOf(bound(l.params.Tokens(tat, now)))})
+	s.records = append(s.records, savedRecord{def: l.saved(), key: key, lineage: lineage,
+		level: bucket.LevelOf(bound(l.params.Tokens(tat, now)))})
 }

@@ -472,7 +472,7 @@ func TestSoloConcurrent(t *testing.T) {
 }
 
 // TestOwnCreditIsNotWaitedFor: an owner that is alone has nobody to call credit back from, so it answers each request at once, also right
-// after a tick that took back what it had lent to itself.
+// after a tick that took back what it had granted to itself.
 func TestOwnCreditIsNotWaitedFor(t *testing.T) {
 	for round := range 40 {
 		seed := uint64(time.Now().UnixNano())

@@ -67,7 +67,7 @@ func (p *part) decide(d Decision) {
 }
 
 // TakeAll decides several requests together: all are charged or none, also when their keys have different owners. A limit's
-// parents are part of it. It waits at most the ask timeout, for all owners at once.
+// parents are part of it. It waits like [Limit.Take], for all owners at once.
 func (e *Engine) TakeAll(ctx context.Context, takes []Take) AllDecision {
 	return e.BeginAll(takes).Finish(ctx)
 }

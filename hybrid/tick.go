@@ -88,7 +88,7 @@ func (e *Engine) pack(p *peer, m *message, room int, now int64) {
 const (
 	idleTicks     = 80 // credit that was not used for so long is returned
 	courtesyTicks = 30 // the same for a key that was used but once in such a time: what it was given beyond that may never be used, and is renewed all the while
-	renewTicks    = 2  // an idle account's lease is renewed this often
+	renewTicks    = 2  // an idle account's credit is renewed this often
 )
 
 // again says whether a use at now comes soon after the one before.
@@ -119,7 +119,7 @@ func (e *Engine) tickAccount(a *account, now int64) bool {
 		a.drain()
 		return false
 	}
-	// The lease would run out before the next tick.
+	// The credit would run out before the next tick.
 	if a.g > 0 && a.owner != e.self && now+e.tick > a.until && a.left()+a.held > 0 {
 		a.r += a.drain()
 		if !a.limit.spec.permits() { // of permits the owner keeps the generation

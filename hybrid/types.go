@@ -66,7 +66,8 @@ const Sources = int(numSources)
 var (
 	modeNames     = [...]string{Hybrid: "hybrid", Strict: "strict", Split: "split"}
 	fallbackNames = [...]string{FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow"}
-	sourceNames   = [...]string{SourceLocal: "local", SourceOwner: "owner", SourceShare: "share", SourceDeny: "deny", SourceAllow: "allow"}
+	sourceNames   = [...]string{SourceLocal: "local", SourceOwner: "owner", SourceShare: "share",
+		SourceDeny: "deny", SourceAllow: "allow"}
 )
 
 func name(names []string, i int) string {

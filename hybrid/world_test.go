@@ -168,7 +168,8 @@ func newWorld(t testing.TB, seed uint64, nodes, spare int, spec Spec, keys int) 
 	if raceDetector {
 		t.Skip("a world is one goroutine: there is nothing to race, and the detector makes it slow")
 	}
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec, meter: map[string]*meter{},
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec,
+		meter: map[string]*meter{},
 		grace: 20 * sec, byKey: map[string]int{}, books: map[string]*books{}}
 	for i := range keys {
 		k := fmt.Sprintf("key-%d", i)
@@ -186,7 +187,8 @@ func newWorld(t testing.TB, seed uint64, nodes, spare int, spec Spec, keys int) 
 		}
 	}
 	for i := range nodes + spare {
-		w.nodes = append(w.nodes, &simNode{w: w, id: i, name: fmt.Sprintf("n%d", i), skew: 10*sec + w.uniform(1000*sec)})
+		w.nodes = append(w.nodes, &simNode{w: w, id: i, name: fmt.Sprintf("n%d", i),
+			skew: 10*sec + w.uniform(1000*sec)})
 	}
 	return w
 }

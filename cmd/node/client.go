@@ -220,7 +220,8 @@ func sentence(d client.Decision) string {
 }
 
 func cluster(ctx context.Context, c console, args []string) error {
-	flags := newFlags("cluster", "Shows the members, what they own, the coordinator and the leases, as one node sees it.")
+	flags := newFlags("cluster",
+		"Shows the members, what they own, the coordinator and the leases, as one node sees it.")
 	var node api
 	node.register(flags)
 	raw := flags.Bool("json", false, "print the answer as it came")

@@ -154,7 +154,9 @@ func (a *answering) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestClientCommands(t *testing.T) {
 	const denied = `{"allowed":false,"limit":"api","key":"u1","cost":9,"remaining":0,"retry_after_ms":1200,"reset_after_ms":5000,"mode":"hybrid","source":"owner"}`
 	const never = `{"allowed":false,"limit":"api","key":"u1","cost":99,"remaining":7,"retry_after_ms":null,"reset_after_ms":1,"mode":"split","source":"local","reason":"too much"}`
-	const view = `{"node":"n1","ready":true,"k":2,"coordinator":"n1","table":4,"lease_ms":400,"grace_ms":null,"members":[{"name":"n1","addr":"127.0.0.1:1","http":"127.0.0.1:2","state":"alive","partitions":140,"in_table":true,"leased":true,"self":true},{"name":"n2","state":"failed","since":"2026-01-02T03:04:05Z"}]}`
+	const view = `{"node":"n1","ready":true,"k":2,"coordinator":"n1","table":4,"lease_ms":400,"grace_ms":null,` +
+		`"members":[{"name":"n1","addr":"127.0.0.1:1","http":"127.0.0.1:2","state":"alive","partitions":140,` +
+		`"in_table":true,"leased":true,"self":true},{"name":"n2","state":"failed","since":"2026-01-02T03:04:05Z"}]}`
 	for _, c := range []struct {
 		args    []string
 		status  int

@@ -160,7 +160,8 @@ func clusterFindings(cfg *config.Config) (all []finding) {
 	}
 	// Not for two nodes: with expect, neither could start without the other.
 	if len(n.Join) > 0 && len(n.Join) != 2 && n.Expect == 0 && n.Grace != jatah.Never {
-		all = append(all, noteOf("expect", "Set expect to the number of nodes, if limits must hold for all sides of a long cut together.",
+		all = append(all, noteOf("expect",
+			"Set expect to the number of nodes, if limits must hold for all sides of a long cut together.",
 			"expect is not set: a cut longer than grace gives each side the whole limit."))
 	}
 	return all

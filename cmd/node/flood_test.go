@@ -142,11 +142,13 @@ func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses in
 }
 
 // excess logs one line of a table, and returns the worst excess.
-func excess(t *testing.T, fault string, l rule, admitted []envelope.Admission, seconds float64, more string) envelope.Excess {
+func excess(t *testing.T, fault string, l rule, admitted []envelope.Admission, seconds float64,
+	more string) envelope.Excess {
 	t.Helper()
 	worst := envelope.WorstExcess(admitted, float64(l.rate), float64(l.burst))
 	allowed := float64(l.burst) + float64(l.rate)*seconds
-	t.Logf("| %s | %s | %s | admitted %d | allowed %.1f | used %.1f %% | worst excess %.2f | %s", fault, l.mode, l.fallback,
+	t.Logf("| %s | %s | %s | admitted %d | allowed %.1f | used %.1f %% | worst excess %.2f | %s",
+		fault, l.mode, l.fallback,
 		len(admitted), allowed, 100*float64(len(admitted))/allowed, worst.Tokens, more)
 	return worst
 }

@@ -53,7 +53,7 @@ var purposes = map[string]string{
 	"cluster.bind":          "where the other nodes reach this one, by UDP and TCP, such as " + config.DefaultBind + ", which is the default where any flag says something of a cluster",
 	"cluster.sync_interval": "how often nodes tell each other what they used; the same on all (default 100ms)",
 	"cluster.ask_timeout":   "how long a decision waits for the owner of its key (default 50ms)",
-	"cluster.grace":         "how long nodes without a majority wait to found their own cluster, or never (default 60s)",
+	"cluster.grace":         "how long nodes without a majority wait to found a cluster, or never (default 60s)",
 	"tls.client_auth":       "what clients must show if there is --tls-client-ca: a certificate (require), or a good one or none (request)",
 	"tls.min_version":       "the least version of TLS: 1.2 or 1.3",
 }

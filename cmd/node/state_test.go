@@ -64,7 +64,7 @@ func TestQuotaOutlivesAFullStop(t *testing.T) {
 		if limit == "split" {
 			half = 45
 		}
-		// Credit that was out when a node left counts as spent, and shares bring whole tokens only. A machine that is busy with
+		// Credit that was out when a node left counts as spent. A machine that is busy with
 		// something else may pause a node, which costs or gives a burst, or let an owner be late.
 		if rest > half+1+ahead[limit]+100*paused(second) || rest < half-20 && paused(second) == 0 {
 			t.Errorf("%s: %d tokens after the stop, %d were left", limit, rest, half)

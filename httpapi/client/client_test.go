@@ -251,7 +251,8 @@ func TestDefinitionsAndMembers(t *testing.T) {
 	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.Settle != 2*time.Second || v.Grace != time.Minute || len(v.Members) != 1 {
 		t.Fatalf("%+v, %v", v, err)
 	}
-	if m := v.Members[0]; m.Name != "n1" || !m.Self || m.State != "alive" || !m.InTable || !m.Leased || m.Partitions == 0 || m.Incarnation == "" {
+	if m := v.Members[0]; m.Name != "n1" || !m.Self || m.State != "alive" || !m.InTable || !m.Leased ||
+		m.Partitions == 0 || m.Incarnation == "" {
 		t.Errorf("%+v", m)
 	}
 	if err := c.Forget(t.Context(), "n 9&"); !errors.Is(err, client.ErrUnknownNode) || !strings.Contains(err.Error(), `n 9&`) {

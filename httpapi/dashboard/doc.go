@@ -1,5 +1,6 @@
-// Package dashboard serves a page that shows a [jatah.Node] and its cluster live: members and leases, what each limit allows and refuses, who uses
-// most, and what happened. All of it is in the program: the page loads nothing from elsewhere, and works without a connection to the world.
+// Package dashboard serves a page that shows a [jatah.Node] and its cluster live: members and leases, what each limit
+// allows and refuses, who uses most, and what happened. All of it is in the program: the page loads nothing from
+// elsewhere, and works without a connection to the world.
 //
 // # Words
 //

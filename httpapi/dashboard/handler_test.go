@@ -178,7 +178,8 @@ func TestStreamOfANode(t *testing.T) {
 		}
 		var f frame
 		r.next("frame", &f)
-		if f.Node != "n1" || f.Scope != "node" || !f.Ready || f.K != 1 || f.LeaseMS != nil || f.Version != "v1" || f.First || len(f.Members) != 1 || f.Members[0].Rates == nil {
+		if f.Node != "n1" || f.Scope != "node" || !f.Ready || f.K != 1 || f.LeaseMS != nil || f.Version != "v1" ||
+			f.First || len(f.Members) != 1 || f.Members[0].Rates == nil {
 			t.Errorf("%+v", f)
 		}
 		if len(f.Limits) != 1 || f.Limits[0].Name != "api" || f.Limits[0].Allowed != 10 || f.Limits[0].Refused != 5 || f.Limits[0].Rate != "10/h" || f.LimitsTotal != 3 || f.Matching != 1 {

@@ -116,8 +116,9 @@ func New(node *jatah.Node, cfg Config) (*Edge, error) {
 	return e, nil
 }
 
-// Decide finds the rule for a request and takes what it costs. It never blocks longer than the node's AskTimeout for tokens, and as long again
-// for each permit. Unless the verdict is a refusal, call its Settle exactly once, when the request is over; [Edge.Middleware] does all that.
+// Decide finds the rule for a request and takes what it costs. It waits like [jatah.Limiter.Take]: once for all
+// tokens, and once for each permit. Unless the verdict is a refusal, call its Settle exactly once, when the request is
+// over; [Edge.Middleware] does all that.
 func (e *Edge) Decide(ctx context.Context, q *Request) *Verdict {
 	v := new(Verdict)
 	e.decide(ctx, v, q)

@@ -101,8 +101,8 @@ type Outcome struct {
 	Failed bool          // the handler panicked: what it took stays taken, whatever Use.Counts says of the status; After is charged
 }
 
-// Settle ends what a request holds and charges what is known only now. It does nothing for a refusal and when called again. It never blocks longer than
-// the node's AskTimeout per use, also when ctx has ended.
+// Settle ends what a request holds and charges what is known only now. It does nothing for a refusal and when
+// called again. For each use it may wait as long as a take, also when ctx has ended.
 func (v *Verdict) Settle(ctx context.Context, o Outcome) {
 	if v.settled || v.rule == nil {
 		return
