@@ -152,18 +152,8 @@ func TestLongLogIsHandedOverWhole(t *testing.T) {
 				if w.owner(k) != owners[k] {
 					moved++
 				}
-				// What a share brings that was nowhere else meanwhile is not used up. Of a key that moved some of it may be: what members
-				// had already given up for the newcomer when the key was handed over.
-				var used int
-				if _, err := fmt.Sscanf(state(k), "%d used", &used); err != nil {
-					t.Fatal(err)
-				}
-				most := 400
-				if w.owner(k) != owners[k] {
-					most += 250
-				}
-				if states[k] != "400 used" || used < 400 || used > most {
-					t.Errorf("%s had %s, and after a join %d used, want 400 to %d", k, states[k], used, most)
+				if states[k] != "400 used" || state(k) != states[k] {
+					t.Errorf("%s had %s, and after a join %s, want 400 used", k, states[k], state(k))
 				}
 			}
 			if moved == 0 {
