@@ -45,5 +45,8 @@ func (c *bootClock) suspended() time.Duration {
 	now := both()
 	slept := (now.boot - c.boot) - (now.mono - c.mono)
 	*c = *now
-	return max(0, slept)
+	if slept < 10*time.Millisecond { // the noise of reading two clocks
+		return 0
+	}
+	return slept
 }

@@ -90,11 +90,8 @@ func (e *Engine) ReceiveUrgent(from string, msg []byte) {
 func (e *Engine) tickLease(slept time.Duration) (next time.Duration) {
 	next = e.cfg.Tick
 	e.withMember(func(m *lease.Member, now int64) {
-		if slept > time.Millisecond { // less is the noise of reading two clocks
-			e.membership.slept += int64(slept)
-			now += int64(slept)
-		}
-		m.Tick(now)
+		e.membership.slept += int64(slept)
+		m.Tick(now + int64(slept))
 		next = m.Beat()
 	})
 	return next
