@@ -111,6 +111,7 @@ func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
 func TestPenaltiesOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(5)
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist's probes outlast their node
 		var nodes []*api
 		var seeds []string
 		for i := range 3 {
