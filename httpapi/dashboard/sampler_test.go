@@ -14,6 +14,7 @@ import (
 // TestWaitingForAMemberIsNotTime: while a member that has died is waited for, and when it is given up, the rates of the others stay what they are.
 func TestWaitingForAMemberIsNotTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute) // memberlist's probes outlast their node
 		net := simnet.New(1)
 		var nodes []*jatah.Node
 		for i := range 3 {
