@@ -106,6 +106,7 @@ func TestStallOfAllRemovesNobody(t *testing.T) {
 			if w.run(d + 200*ms); !w.whole() || w.live[0].table != before {
 				t.Fatalf("after a stall of %v\n%v", d, w)
 			}
+			w.run(sec) // gossip must see all nodes again, or it adds the stalls up and drops a route
 		}
 	})
 }
