@@ -18,14 +18,14 @@ func BenchmarkNew(b *testing.B) {
 	}
 }
 
-// BenchmarkNewWithOwnHeirs adds the heirs of one member's partitions: what a node needs per view.
-func BenchmarkNewWithOwnHeirs(b *testing.B) {
+// BenchmarkNewWithOwnBackups adds the backups of one member's partitions: what a node needs per view.
+func BenchmarkNewWithOwnBackups(b *testing.B) {
 	members := names("node", 100)
 	for b.Loop() {
 		r := mustNew(b, Config{}, members...)
 		for p := range r.Partitions() {
 			if owner, _ := r.Owner(p); owner == "node1" {
-				r.Heir(p)
+				r.Backup(p)
 			}
 		}
 	}

@@ -1,11 +1,11 @@
-// Package ring maps a key to a partition and a partition to its owner and heir, as an immutable snapshot.
+// Package ring maps a key to a partition and a partition to its owner and backup, as an immutable snapshot.
 //
 // # Words
 //
 //   - member: a node's name. A ring is made from the set of members that one node sees.
 //   - partition: one of a fixed number of slots (271 by default) that keys are hashed into.
 //   - owner: the member that a partition is assigned to.
-//   - heir: the member that would own the partition if its owner left.
+//   - backup: the member that would own the partition if its owner left.
 //   - rank: the place of a member in the order of preference of one key.
 //
 // One look-up is: [Ring.Hash] of (limit, key), [Ring.Partition] of the hash,
@@ -17,12 +17,12 @@
 //     node, in whatever order the members came and whatever rings came before: each ring
 //     is built anew from the sorted list.
 //   - Every partition has exactly one owner, a member of the ring, if there is any member.
-//   - No member owns more than ceil(Partitions / members * Load) partitions; see
-//     [Ring.MaxLoad]. There may be more members than partitions: some then own nothing.
-//   - Heir(p) is what a ring without Owner(p) answers as the owner of p.
+//   - No member owns more than ceil(Partitions / members * Load) partitions.
+//     There may be more members than partitions: some then own nothing.
+//   - Backup(p) is what a ring without Owner(p) answers as the owner of p.
 //   - A ring never changes. All its methods may be called from any number of goroutines.
-//   - Hashing and looking up allocate nothing and take no lock, but for the first question for an
-//     heir of each owner.
+//   - Hashing and looking up allocate nothing and take no lock, but for the first question for a
+//     backup of each owner.
 //
 // # Not guaranteed
 //

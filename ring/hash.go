@@ -19,34 +19,17 @@ func (s seeded) Sum64(b []byte) uint64 {
 // Hash is the hash of a limit's key under the ring's seed; see the function [Hash].
 func (r *Ring) Hash(limit, key string) uint64 { return Hash(r.cfg.Seed, limit, key) }
 
-// HashBytes is Hash for a key that is not a string; the same bytes give the same hash.
-func (r *Ring) HashBytes(limit string, key []byte) uint64 {
-	return HashBytes(r.cfg.Seed, limit, key)
-}
-
 // Hash is xxhash64, under the seed, of the length of limit as 8 bytes (little endian), limit,
 // and key. The length keeps ("a", "bc") and ("ab", "c") apart. It does not allocate.
 func Hash(seed uint64, limit, key string) uint64 {
-	var d xxhash.Digest
-	start(&d, seed, limit)
-	_, _ = d.WriteString(key)
-	return d.Sum64()
-}
-
-// HashBytes is [Hash] for a key that is not a string. It neither keeps nor changes key.
-func HashBytes(seed uint64, limit string, key []byte) uint64 {
-	var d xxhash.Digest
-	start(&d, seed, limit)
-	_, _ = d.Write(key)
-	return d.Sum64()
-}
-
-func start(d *xxhash.Digest, seed uint64, limit string) {
 	var length [8]byte
 	binary.LittleEndian.PutUint64(length[:], uint64(len(limit)))
+	var d xxhash.Digest
 	d.ResetWithSeed(seed)
 	_, _ = d.Write(length[:])
 	_, _ = d.WriteString(limit)
+	_, _ = d.WriteString(key)
+	return d.Sum64()
 }
 
 // Rank is the place of member, from 0, in the order in which the key with this hash prefers

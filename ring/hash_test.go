@@ -28,9 +28,6 @@ func FuzzHash(f *testing.F) {
 		if _, err := d.Write(encode(limit1, key1)); err != nil || d.Sum64() != h1 {
 			t.Errorf("Hash(%d, %q, %q) = %x, want the hash of its encoding, %x", seed, limit1, key1, h1, d.Sum64())
 		}
-		if b := HashBytes(seed, limit1, []byte(key1)); b != h1 {
-			t.Errorf("HashBytes gives %x, Hash %x", b, h1)
-		}
 		// The encoding must tell any two pairs apart. The hash could only by chance, 1 in 2^64.
 		if same := limit1 == limit2 && key1 == key2; same != (h1 == h2) {
 			t.Errorf("(%q, %q) and (%q, %q): hashes %x and %x", limit1, key1, limit2, key2, h1, h2)
@@ -47,7 +44,7 @@ func FuzzHash(f *testing.F) {
 
 func TestRingsHashWithTheirSeed(t *testing.T) {
 	a, b := mustNew(t, Config{Seed: 1}), mustNew(t, Config{Seed: 2})
-	if a.Hash("api", "u1") != Hash(1, "api", "u1") || a.HashBytes("api", []byte("u1")) != Hash(1, "api", "u1") {
+	if a.Hash("api", "u1") != Hash(1, "api", "u1") {
 		t.Error("the ring's hash is not that of its seed")
 	}
 	if a.Hash("api", "u1") == b.Hash("api", "u1") {
@@ -78,17 +75,14 @@ func TestKeysSpreadOverPartitions(t *testing.T) {
 
 func TestLookingUpDoesNotAllocate(t *testing.T) {
 	r := mustNew(t, Config{}, names("n", 10)...)
-	members, key := r.Members(), []byte("user:42")
-	r.Heir(r.Partition(r.Hash("api", "user:42"))) // builds the table of heirs
-	var place Published
-	place.Store(r)
+	members := r.Members()
+	r.Backup(r.Partition(r.Hash("api", "user:42"))) // builds the table of backups
 	if n := testing.AllocsPerRun(100, func() {
-		r := place.Load()
 		h := r.Hash("api", "user:42")
-		p := r.Partition(h ^ r.HashBytes("api", key) ^ h)
+		p := r.Partition(h)
 		owner, _ := r.Owner(p)
-		heir, _ := r.Heir(p)
-		if owner == heir || Rank(members, owner, h) < 0 {
+		backup, _ := r.Backup(p)
+		if owner == backup || Rank(members, owner, h) < 0 {
 			t.Error("wrong look-up")
 		}
 	}); n != 0 {

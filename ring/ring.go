@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/buraksezer/consistent"
 )
@@ -85,18 +84,18 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Ring is an immutable table: partition -> owner and heir. Make it with [New], pass it by
+// Ring is an immutable table: partition -> owner and backup. Make it with [New], pass it by
 // pointer. Safe for concurrent use. The zero value has no partitions and no members.
 type Ring struct {
 	cfg     Config
 	members []string // sorted, distinct
 	owner   []int32  // by partition: index into members; empty without members
 
-	// Heirs cost another table per owner, and most callers want those of one owner only
-	// (their own node), so they are found at the first question. heirOnce[m] guards heir[p]
+	// Backups cost another table per owner, and most callers want those of one owner only
+	// (their own node), so they are found at the first question. backupOnce[m] guards backup[p]
 	// for the partitions p that m owns, and no others.
-	heirOnce []sync.Once
-	heir     []int32
+	backupOnce []sync.Once
+	backup     []int32
 }
 
 // New builds the ring of these members. Order and repetitions do not matter; no members
@@ -115,8 +114,8 @@ func New(cfg Config, members []string) (*Ring, error) {
 	r := &Ring{cfg: cfg, members: sorted}
 	if len(sorted) > 0 {
 		r.owner = assign(cfg, sorted, -1)
-		r.heirOnce = make([]sync.Once, len(sorted))
-		r.heir = make([]int32, cfg.Partitions)
+		r.backupOnce = make([]sync.Once, len(sorted))
+		r.backup = make([]int32, cfg.Partitions)
 	}
 	return r, nil
 }
@@ -171,23 +170,23 @@ func (r *Ring) Owner(p int) (string, bool) {
 	return r.members[r.owner[p]], true
 }
 
-// Heir is the member that would own partition p if its owner left: Owner(p) of a ring of
+// Backup is the member that would own partition p if its owner left: Owner(p) of a ring of
 // the other members. It is false when there is no other member or no such partition.
 // The first question about any partition of an owner builds a table, which takes as long
 // as New; later ones are look-ups.
-func (r *Ring) Heir(p int) (string, bool) {
+func (r *Ring) Backup(p int) (string, bool) {
 	if p < 0 || p >= len(r.owner) || len(r.members) < 2 {
 		return "", false
 	}
 	owner := r.owner[p]
-	r.heirOnce[owner].Do(func() {
+	r.backupOnce[owner].Do(func() {
 		for q, next := range assign(r.cfg, r.members, int(owner)) {
 			if r.owner[q] == owner {
-				r.heir[q] = next
+				r.backup[q] = next
 			}
 		}
 	})
-	return r.members[r.heir[p]], true
+	return r.members[r.backup[p]], true
 }
 
 // Members are the members, sorted and distinct, in a slice of the caller's own.
@@ -201,29 +200,3 @@ func (r *Ring) Has(name string) bool {
 	_, found := slices.BinarySearch(r.members, name)
 	return found
 }
-
-// MaxLoad is the number of partitions that no member exceeds:
-// ceil(Partitions / members * Load), and 0 without members.
-func (r *Ring) MaxLoad() int {
-	if len(r.members) == 0 {
-		return 0
-	}
-	bound := math.Ceil(float64(r.cfg.Partitions) / float64(len(r.members)) * r.cfg.Load)
-	return int(min(bound, float64(r.cfg.Partitions)))
-}
-
-// Config is the configuration of the ring, defaults filled in.
-func (r *Ring) Config() Config { return r.cfg }
-
-// Published is a place where one goroutine puts the newest ring and others read it. The
-// zero value is ready and holds none. Safe for concurrent use; must not be copied.
-type Published struct {
-	p atomic.Pointer[Ring]
-}
-
-// Load is the ring stored last, nil before the first. A caller that looks up several
-// things which must fit together loads once.
-func (p *Published) Load() *Ring { return p.p.Load() }
-
-// Store publishes r: who loads it afterwards sees all of it.
-func (p *Published) Store(r *Ring) { p.p.Store(r) }

@@ -48,12 +48,12 @@ func check(t testing.TB, r *Ring) {
 	if r.Len() == 0 {
 		return
 	}
-	cfg := r.Config()
+	cfg := r.cfg
 	bound := math.Ceil(float64(cfg.Partitions) / float64(r.Len()) * cfg.Load)
 	for member, load := range loads {
-		if float64(load) > bound || load > r.MaxLoad() {
-			t.Fatalf("%s of %d members has %d of %d partitions, want at most %v (MaxLoad says %d)",
-				member, r.Len(), load, cfg.Partitions, bound, r.MaxLoad())
+		if float64(load) > bound {
+			t.Fatalf("%s of %d members has %d of %d partitions, want at most %v",
+				member, r.Len(), load, cfg.Partitions, bound)
 		}
 	}
 }
@@ -100,15 +100,6 @@ func TestMembersComeAndGo(t *testing.T) {
 	}
 }
 
-func TestThreeMembersBecomeSeven(t *testing.T) {
-	check(t, mustNew(t, Config{}, names("n", 3)...))
-	seven := mustNew(t, Config{}, names("n", 7)...)
-	check(t, seven)
-	if got := seven.MaxLoad(); got != 49 { // ceil(271/7 * 1.25) = ceil(48.39)
-		t.Errorf("the bound for 271 partitions and 7 members is %d, want 49", got)
-	}
-}
-
 func TestMoreMembersThanPartitions(t *testing.T) {
 	for _, c := range []struct{ partitions, members int }{{1, 1}, {1, 16}, {7, 16}, {7, 7}, {7, 8}, {3, 200}} {
 		for _, load := range []float64{1, 1.25, 100} {
@@ -116,9 +107,9 @@ func TestMoreMembersThanPartitions(t *testing.T) {
 			check(t, r)
 			for p := range c.partitions {
 				owner, _ := r.Owner(p)
-				heir, ok := r.Heir(p)
-				if ok != (c.members > 1) || heir == owner || ok && !r.Has(heir) {
-					t.Errorf("%+v: heir of partition %d is %q, %v, and its owner %q", c, p, heir, ok, owner)
+				backup, ok := r.Backup(p)
+				if ok != (c.members > 1) || backup == owner || ok && !r.Has(backup) {
+					t.Errorf("%+v: backup of partition %d is %q, %v, and its owner %q", c, p, backup, ok, owner)
 				}
 			}
 		}
@@ -131,11 +122,11 @@ func TestNoMembersNoOwner(t *testing.T) {
 		if owner, ok := r.Owner(p); ok || owner != "" {
 			t.Errorf("an empty ring has the owner %q, %v", owner, ok)
 		}
-		if heir, ok := r.Heir(p); ok || heir != "" {
-			t.Errorf("an empty ring has the heir %q, %v", heir, ok)
+		if backup, ok := r.Backup(p); ok || backup != "" {
+			t.Errorf("an empty ring has the backup %q, %v", backup, ok)
 		}
-		if r.Len() != 0 || len(r.Members()) != 0 || r.MaxLoad() != 0 || r.Has("") {
-			t.Errorf("an empty ring has %d members %v, bound %d", r.Len(), r.Members(), r.MaxLoad())
+		if r.Len() != 0 || len(r.Members()) != 0 || r.Has("") {
+			t.Errorf("an empty ring has %d members %v", r.Len(), r.Members())
 		}
 	}
 }
@@ -146,20 +137,20 @@ func TestNoSuchPartition(t *testing.T) {
 		if owner, ok := r.Owner(p); ok {
 			t.Errorf("partition %d has the owner %q", p, owner)
 		}
-		if heir, ok := r.Heir(p); ok {
-			t.Errorf("partition %d has the heir %q", p, heir)
+		if backup, ok := r.Backup(p); ok {
+			t.Errorf("partition %d has the backup %q", p, backup)
 		}
 	}
 }
 
-func TestOneMemberOwnsAllAndHasNoHeir(t *testing.T) {
+func TestOneMemberOwnsAllAndHasNoBackup(t *testing.T) {
 	r := mustNew(t, Config{}, "only")
 	for p := range r.Partitions() {
 		if owner, ok := r.Owner(p); owner != "only" || !ok {
 			t.Fatalf("partition %d belongs to %q, %v", p, owner, ok)
 		}
-		if heir, ok := r.Heir(p); ok {
-			t.Fatalf("partition %d has the heir %q", p, heir)
+		if backup, ok := r.Backup(p); ok {
+			t.Fatalf("partition %d has the backup %q", p, backup)
 		}
 	}
 }
@@ -221,7 +212,7 @@ func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
 	}
 }
 
-func TestHeirIsTheOwnerOnceTheOwnerLeft(t *testing.T) {
+func TestBackupIsTheOwnerOnceTheOwnerLeft(t *testing.T) {
 	rnd := random(t)
 	for range 25 {
 		cfg, members := randomRing(rnd)
@@ -233,9 +224,9 @@ func TestHeirIsTheOwnerOnceTheOwnerLeft(t *testing.T) {
 					continue
 				}
 				want, wantOK := rest.Owner(p)
-				if heir, ok := r.Heir(p); heir != want || ok != wantOK {
-					t.Fatalf("%+v %q: the heir of partition %d of %s is %q, %v, but its next owner %q, %v",
-						cfg, members, p, gone, heir, ok, want, wantOK)
+				if backup, ok := r.Backup(p); backup != want || ok != wantOK {
+					t.Fatalf("%+v %q: the backup of partition %d of %s is %q, %v, but its next owner %q, %v",
+						cfg, members, p, gone, backup, ok, want, wantOK)
 				}
 			}
 		}
@@ -306,40 +297,30 @@ func TestOneMemberMoreMovesLittle(t *testing.T) {
 }
 
 func TestARingHasManyReaders(t *testing.T) {
-	var place Published
-	if place.Load() != nil {
-		t.Error("the zero Published holds a ring")
-	}
 	rings := make([]*Ring, 8)
-	heirs := make([][]string, len(rings)) // of twins, so that the rings find theirs during the race
+	backups := make([][]string, len(rings)) // of twins, so that the rings find theirs during the race
 	for i := range rings {
 		rings[i] = mustNew(t, Config{}, names("n", i+2)...)
 		twin := mustNew(t, Config{}, names("n", i+2)...)
 		for p := range twin.Partitions() {
-			heir, _ := twin.Heir(p)
-			heirs[i] = append(heirs[i], heir)
+			backup, _ := twin.Backup(p)
+			backups[i] = append(backups[i], backup)
 		}
 	}
-	place.Store(rings[0])
 	var all sync.WaitGroup
 	for reader := range 4 {
 		all.Go(func() {
 			for round := range 2000 {
-				r := place.Load()
+				r := rings[round%len(rings)]
 				p := (round*7 + reader) % r.Partitions()
-				if heir, ok := r.Heir(p); !ok || heir != heirs[r.Len()-2][p] {
-					t.Errorf("heir of partition %d among %d is %q, want %q", p, r.Len(), heir, heirs[r.Len()-2][p])
+				if backup, ok := r.Backup(p); !ok || backup != backups[r.Len()-2][p] {
+					t.Errorf("backup of partition %d among %d is %q, want %q", p, r.Len(), backup, backups[r.Len()-2][p])
 					return
 				}
 				r.Members()[0] = "changed by a reader"
 			}
 		})
 	}
-	all.Go(func() {
-		for round := range 2000 {
-			place.Store(rings[round%len(rings)])
-		}
-	})
 	all.Wait()
 	for _, r := range rings {
 		check(t, r)
