@@ -89,18 +89,10 @@ type item struct {
 
 // readTakes reads {"takes":[...]} from s.in into s.items, with the limit of each. The problem is that of the whole body.
 func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
-	items, ok := takesIn(s.in, s.items[:0], h.cfg.MaxBatch)
-	if !ok {
-		clear(items)
-		items = items[:0]
-		bodies, p := decodeBatch(s.in, h.cfg.MaxBatch)
-		if p != nil {
-			return p
-		}
-		for _, body := range bodies {
-			t, p := decodeTake(body)
-			items = append(items, item{take: t, bad: p})
-		}
+	items, p := decodeBatch(s.in, s.items[:0], h.cfg.MaxBatch)
+	if p != nil {
+		s.items = nil // the pool must not keep the keys that were read
+		return p
 	}
 	s.items = items
 	var last *item

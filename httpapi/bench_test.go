@@ -113,7 +113,7 @@ func BenchmarkBatchHandler(b *testing.B) {
 func BenchmarkDecodeTake(b *testing.B) {
 	b.ReportAllocs()
 	for body := []byte(benchBody); b.Loop(); {
-		if _, p := decodeTake(body); p != nil {
+		if _, p := decodeTake(body, takeShape); p != nil {
 			b.Fatal(p)
 		}
 	}

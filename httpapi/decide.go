@@ -59,7 +59,7 @@ func (h *Handler) answerTo(r *http.Request, decide decider, s *scratch) (a answe
 
 // decide makes the decision that s.in asks for. The answer's body is s.out.
 func (h *Handler) decide(ctx context.Context, op operation, s *scratch, deny int) (a answer, p *problem) {
-	t, p := decodeTake(s.in)
+	t, p := decodeTake(s.in, takeShape)
 	if p != nil {
 		return a, p
 	}
@@ -186,4 +186,22 @@ func refuse(w http.ResponseWriter, r *http.Request, p *problem) {
 		w.Header().Set("Connection", "close")
 	}
 	writeProblem(w, p)
+}
+
+// limiterOf finds the limit of a take under its plan, and the cost of its route.
+func (h *Handler) limiterOf(ctx context.Context, t *take) (*jatah.Limiter, *problem) {
+	if p := h.outOfScope(ctx, t.limit); p != nil {
+		return nil, p
+	}
+	l, ok := h.node.Lookup(string(t.limit))
+	if !ok {
+		return nil, h.unknownTo(ctx, string(t.limit))
+	}
+	if t.route != nil {
+		t.cost = l.Cost(string(t.route))
+	}
+	if len(t.plan) == 0 {
+		return l, nil
+	}
+	return underPlan(l, string(t.plan))
 }

@@ -1,315 +1,366 @@
 package httpapi
 
 import (
-	"context"
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
 )
 
-// take is the decoded body of a take, refund or charge. limit, route, plan and echo are
-// parts of the body and live as long as it does. The cost of one with a route is known
-// when its limit is: see limiterOf.
+// take is the decoded body of a call about one key. Its byte slices live as long as the body does.
 type take struct {
-	limit []byte
-	route []byte // nil: the cost was given
-	plan  []byte // empty: none is named
-	key   string // as the limiter counts it
-	echo  []byte // the key as JSON, as it was sent
-	cost  int64
+	limit  []byte
+	route  []byte // nil: the cost was given. Otherwise limiterOf finds the cost
+	plan   []byte // empty: none is named
+	key    string // as the limiter counts it
+	echo   []byte // the key as JSON, as it was sent
+	cost   int64
+	permit string
+	ttl    time.Duration
 }
 
-// The fields of a take, as bits of what was seen.
+// The fields of all bodies. Bit i stands for fieldNames[i].
 const (
-	seenLimit = 1 << iota
-	seenKey
-	seenCost
-	seenRoute
-	seenPlan
+	fieldLimit = 1 << iota
+	fieldKey
+	fieldCost
+	fieldRoute
+	fieldPlan
+	fieldPermit
+	fieldTTL
+	fieldTakes
 )
 
-// decodeTake reads {"limit":...,"key":...,"cost":...}, or "route" instead of "cost", and "plan". It is strict: every field
-// once, none unknown, nothing after the object.
-func decodeTake(body []byte) (t take, p *problem) {
-	s := scanner{b: body}
-	if s.plain(&t) && spaceTo(body, s.i) == len(body) {
-		return t, nil
-	}
-	return decodeObject(body)
+var fieldNames = []string{"limit", "key", "cost", "route", "plan", "permit", "ttl_ms", "takes"}
+
+// shape says which fields the body of a call may have, as bits and in the words of an error.
+type shape struct {
+	fields        int
+	hint, example string
 }
 
-// decodeObject is decodeTake for all bodies.
-func decodeObject(body []byte) (t take, p *problem) {
+const takeExample = `{"limit":"...","key":"..."}`
+
+var (
+	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan,
+		"the fields are limit, key and cost, or route instead of cost, and plan", takeExample}
+	acquireShape = &shape{fieldLimit | fieldKey | fieldPermit | fieldTTL,
+		"the fields are limit, key, ttl_ms and permit", takeExample}
+	releaseShape = &shape{fieldLimit | fieldKey | fieldPermit, "the fields are limit, key and permit", takeExample}
+	batchShape   = &shape{fieldTakes, "the only field is takes", `{"takes":[` + takeExample + `]}`}
+)
+
+// decodeTake reads a body about one key. It is strict: every field once, none unknown, nothing after the object.
+func decodeTake(body []byte, of *shape) (t take, p *problem) {
 	s := scanner{b: body}
-	seen, p := s.object(&t)
-	if p != nil {
-		return t, p
-	}
-	if s.space(); s.i < len(body) {
-		return t, badBody("There is something after the JSON object, at byte %d; send one object only.", s.i+1)
-	}
-	return t, t.complete(seen)
+	s.take(&t, of)
+	s.end()
+	return t, s.bad
 }
 
-// object reads the fields of a take, and says which there are.
-func (s *scanner) object(t *take) (seen int, p *problem) {
-	switch s.peek() {
-	case '{':
-		s.i++
-	case 0:
-		if s.i == len(s.b) {
-			return 0, badBody(`The body is empty; send {"limit":"...","key":"..."}.`)
+// decodeBatch reads {"takes":[...]} and appends to items. A bad take spoils only its item, if the body is valid JSON.
+func decodeBatch(body []byte, items []item, most int) ([]item, *problem) {
+	s := scanner{b: body}
+	seen := s.object(batchShape, func(int) {
+		if !s.accept('[') {
+			s.fail(badField("takes", "takes must be an array, like %s.", batchShape.example))
 		}
-		return 0, s.malformed("a JSON object")
-	default:
-		return 0, notObject(s.b)
+		for more := !s.accept(']'); more && s.bad == nil; more = s.more(']') {
+			if len(items) == most {
+				s.fail(badField("takes", "takes has more than %d items; split it.", most))
+				return
+			}
+			items = append(items, item{})
+			it, start := &items[len(items)-1], s.i
+			if s.take(&it.take, takeShape); s.bad != nil {
+				it.bad, s.bad, s.i = s.bad, nil, start
+				s.skip()
+			}
+		}
+	})
+	if seen == 0 {
+		s.fail(badField("takes", "takes is missing; send %s.", batchShape.example))
 	}
+	if s.end(); s.bad != nil {
+		return nil, cmp.Or(checkJSON(body), s.bad)
+	}
+	return items, nil
+}
+
+// checkJSON says where a body is not JSON. It leaves an empty body to the scanner.
+func checkJSON(body []byte) *problem {
+	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(body, new(json.RawMessage)))
+	if !ok || len(bytes.TrimSpace(body)) == 0 {
+		return nil
+	}
+	return badBody("The body is not valid JSON: %v, near byte %d.", syntax, syntax.Offset)
+}
+
+// scanner reads a body in one pass and keeps the first problem. A fuzz test holds it against encoding/json.
+// That package is slower than a decision, and it turns all invalid UTF-8 into U+FFFD, which makes different keys equal.
+type scanner struct {
+	b   []byte
+	i   int
+	bad *problem
+}
+
+func (s *scanner) take(t *take, of *shape) {
 	t.cost = 1
-	for more := !s.accept('}'); more; {
-		if p = s.member(t, &seen); p != nil {
-			return seen, p
+	seen := s.object(of, func(field int) {
+		switch field {
+		case fieldLimit:
+			t.limit = s.text("limit", "limit must be a string.")
+		case fieldKey:
+			s.key(t)
+		case fieldCost:
+			t.cost = s.cost()
+		case fieldRoute:
+			t.route = s.text("route", "route must be a string, as in the costs of the limit.")
+		case fieldPlan:
+			t.plan = s.text("plan", "plan must be a string, the name of one of the plans of the limit.")
+		case fieldPermit:
+			const must = "permit must be the string that /v1/acquire gave."
+			if t.permit = string(s.text("permit", must)); t.permit == "" {
+				s.fail(badField("permit", must))
+			}
+		case fieldTTL:
+			const must = "ttl_ms must be a whole number of milliseconds, of at least 1, " +
+				"or left out for the ttl of the limit."
+			ms, err := strconv.ParseInt(string(s.number("ttl_ms", must)), 10, 64)
+			if err != nil || ms < 1 || ms > math.MaxInt64/int64(time.Millisecond) {
+				s.fail(badField("ttl_ms", must))
+			}
+			t.ttl = time.Duration(ms) * time.Millisecond
 		}
-		switch {
-		case s.accept(','):
-		case s.accept('}'):
-			more = false
-		default:
-			return seen, s.malformed(`"," or "}"`)
-		}
-	}
-	return seen, nil
-}
-
-// complete says which field is missing, or one too many.
-func (t *take) complete(seen int) *problem {
+	})
 	switch {
-	case seen&seenLimit == 0:
-		return badField("limit", "limit is missing; name the limit to ask.")
-	case seen&seenKey == 0:
-		return badField("key", "key is missing; say whose usage is counted, for example a user or an address.")
-	case seen&seenCost != 0 && seen&seenRoute != 0:
-		return badField("route", "cost and route are both there; send a cost, or the route whose cost the limit names.")
+	case seen&fieldLimit == 0:
+		s.fail(badField("limit", "limit is missing; name the limit to ask."))
+	case seen&fieldKey == 0:
+		s.fail(badField("key", "key is missing; say whose usage is counted, for example a user or an address."))
+	case seen&fieldCost != 0 && seen&fieldRoute != 0:
+		s.fail(badField("route",
+			"cost and route are both there; send a cost, or the route whose cost the limit names."))
 	}
-	return nil
-}
-
-// member reads one field and its value.
-func (s *scanner) member(t *take, seen *int) *problem {
-	raw, name, p := s.str()
-	if p != nil {
-		return p
-	}
-	var bit int
-	switch string(name) {
-	case "limit":
-		bit = seenLimit
-	case "key":
-		bit = seenKey
-	case "cost":
-		bit = seenCost
-	case "route":
-		bit = seenRoute
-	case "plan":
-		bit = seenPlan
-	default:
-		return badField(string(name), "There is no field %s; the fields are limit, key and cost, or route instead of cost, and plan.", quote(string(raw[1:len(raw)-1])))
-	}
-	if *seen&bit != 0 {
-		return badField(string(name), "%s is there twice; send each field once.", name)
-	}
-	*seen |= bit
-	if !s.accept(':') {
-		return s.malformed(`":"`)
-	}
-	switch bit {
-	case seenLimit:
-		return s.limit(t)
-	case seenKey:
-		return s.key(t)
-	case seenRoute:
-		return s.route(t)
-	case seenPlan:
-		return s.plan(t)
-	}
-	return s.cost(t)
-}
-
-func (s *scanner) route(t *take) (p *problem) {
-	if s.wrong("\"") {
-		return badField("route", "route must be a string, as in the costs of the limit.")
-	}
-	_, t.route, p = s.str()
-	return p
-}
-
-func (s *scanner) plan(t *take) (p *problem) {
-	if s.wrong("\"") {
-		return badField("plan", "plan must be a string, the name of one of the plans of the limit.")
-	}
-	_, t.plan, p = s.str()
-	return p
-}
-
-// limiterOf finds the limit of a take under its plan, and the cost of its route.
-func (h *Handler) limiterOf(ctx context.Context, t *take) (*jatah.Limiter, *problem) {
-	if p := h.outOfScope(ctx, t.limit); p != nil {
-		return nil, p
-	}
-	l, ok := h.node.Lookup(string(t.limit))
-	if !ok {
-		return nil, h.unknownTo(ctx, string(t.limit))
-	}
-	if t.route != nil {
-		t.cost = l.Cost(string(t.route))
-	}
-	if len(t.plan) == 0 {
-		return l, nil
-	}
-	return underPlan(l, string(t.plan))
-}
-
-func (s *scanner) limit(t *take) (p *problem) {
-	if s.wrong("\"") {
-		return badField("limit", "limit must be a string.")
-	}
-	_, t.limit, p = s.str()
-	return p
 }
 
 // key reads a string or an array of strings.
-func (s *scanner) key(t *take) *problem {
-	if s.wrong("\"[") {
-		return badField("key", "key must be a string or an array of strings.")
-	}
-	if s.peek() == '"' {
-		raw, val, p := s.str()
-		t.echo, t.key = raw, string(val)
-		if len(val) > 0 && val[0] == 0 {
+func (s *scanner) key(t *take) {
+	const must = "key must be a string or an array of strings"
+	s.peek()
+	start := s.i
+	switch {
+	case !s.accept('['):
+		if t.key = string(s.text("key", must+".")); strings.HasPrefix(t.key, "\x00") {
 			t.key = jatah.Key(t.key) // or it could pass for a joined array
 		}
-		return p
-	}
-	start := s.i
-	if !s.accept('[') {
-		return s.malformed("a string or an array")
-	}
-	var parts []string
-	if s.accept(']') {
-		return badField("key", "key must not be an empty array; say whose usage is counted.")
-	}
-	for {
-		if s.wrong("\"") {
-			return badField("key", "key must be a string or an array of strings, and nothing else may be in the array.")
+	case s.accept(']'):
+		s.fail(badField("key", "key must not be an empty array; say whose usage is counted."))
+	default:
+		var parts []string
+		for more := true; more; more = s.more(']') {
+			parts = append(parts, string(s.text("key", must+", and nothing else may be in the array.")))
 		}
-		_, val, p := s.str()
-		if p != nil {
-			return p
-		}
-		parts = append(parts, string(val))
-		if s.accept(']') {
-			break
-		}
-		if !s.accept(',') {
-			return s.malformed(`"," or "]"`)
-		}
+		t.key = jatah.Key(parts...)
 	}
-	t.echo, t.key = s.b[start:s.i], jatah.Key(parts...)
-	return nil
+	t.echo = s.b[start:s.i]
 }
 
-func (s *scanner) cost(t *take) *problem {
-	if s.wrong("-0123456789") {
-		return badField("cost", "cost must be a whole number, written without quotes.")
-	}
-	text, whole, p := s.number()
-	if p != nil {
-		return p
-	}
-	if !whole {
-		return badField("cost", "cost must be a whole number without fraction or exponent, not %s; count in a smaller unit.", quote(string(text)))
-	}
+func (s *scanner) cost() int64 {
+	text := s.number("cost", "cost must be a whole number, written without quotes.")
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	switch {
-	case err != nil && text[0] != '-':
-		return badField("cost", "cost is too large; at most 9223372036854775807 can be counted.")
-	case err != nil || n < 0:
-		return badField("cost", "cost must not be negative; use /v1/refund to give tokens back.")
+	case err != nil && bytes.ContainsAny(text, ".eE"):
+		s.fail(badField("cost", "cost must be a whole number without fraction or exponent, not %s; "+
+			"count in a smaller unit.", quote(string(text))))
+	case n < 0:
+		s.fail(badField("cost", "cost must not be negative; use /v1/refund to give tokens back."))
+	case err != nil:
+		s.fail(badField("cost", "cost is too large; at most 9223372036854775807 can be counted."))
 	}
-	t.cost = n
-	return nil
+	return n
 }
 
-// wrong says that the value that comes next is valid so far but of another
-// kind than one that begins with a byte of first. What cannot begin any value is left to
-// the reader of the value, which says what is malformed.
-func (s *scanner) wrong(first string) bool {
-	c := s.peek()
-	return strings.IndexByte(`"{[tfn-0123456789`, c) >= 0 && strings.IndexByte(first, c) < 0
-}
-
-// notObject is the problem of a body that does not begin with a brace.
-func notObject(body []byte) *problem {
-	if p := checkJSON(body); p != nil {
-		return p
-	}
-	return badBody(`The body must be a JSON object like {"limit":"...","key":"..."}.`)
-}
-
-// checkJSON says where a body is not JSON, or nil.
-func checkJSON(body []byte) *problem {
-	var any json.RawMessage
-	err := json.Unmarshal(body, &any)
-	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) {
-		return badBody("The body is not valid JSON: %v, near byte %d.", syntax, syntax.Offset)
-	}
-	if err != nil {
-		return badBody("The body is not valid JSON: %v.", err)
-	}
-	return nil
-}
-
-// decodeBatch splits {"takes":[...]} into the bodies of its takes.
-func decodeBatch(body []byte, most int) (items [][]byte, p *problem) {
-	const form = `{"takes":[{"limit":"...","key":"..."}]}`
-	s := scanner{b: body}
-	if s.peek() == 0 && s.i == len(body) {
-		return nil, badBody("The body is empty; send %s.", form)
-	}
-	if p := checkJSON(body); p != nil {
-		return nil, p
-	}
+// object reads an object and returns the bits of its fields. It calls value to read the value of each.
+func (s *scanner) object(of *shape, value func(field int)) (seen int) {
 	if !s.accept('{') {
-		return nil, badBody("The body must be a JSON object like %s.", form)
+		if s.i == len(s.b) {
+			s.fail(badBody("The body is empty; send %s.", of.example))
+		}
+		s.skip()
+		s.fail(badBody("The body must be a JSON object like %s.", of.example))
+		return 0
 	}
-	seen := false
-	for more := !s.accept('}'); more; {
-		raw, name, p := s.str()
-		if p != nil {
-			return nil, p
+	for more := !s.accept('}'); more; more = s.more('}') {
+		name := s.str()
+		i := slices.IndexFunc(fieldNames, func(known string) bool { return known == string(name) })
+		switch {
+		case i < 0 || of.fields&(1<<i) == 0:
+			s.fail(badField(string(name), "There is no field %s; %s.", quote(string(name)), of.hint))
+		case seen&(1<<i) != 0:
+			s.fail(badField(string(name), "%s is there twice; send each field once.", string(name)))
+		case !s.accept(':'):
+			s.malformed(`":"`)
+		default:
+			seen |= 1 << i
+			value(1 << i)
 		}
-		if string(name) != "takes" {
-			return nil, badField(string(name), "There is no field %s; the only field is takes.", quote(string(raw[1:len(raw)-1])))
+	}
+	return seen
+}
+
+// more reads what follows an element of an object or array: a comma, or the closing byte.
+func (s *scanner) more(closing byte) bool {
+	if s.accept(',') {
+		return s.bad == nil
+	}
+	if !s.accept(closing) {
+		s.malformed(`"," or "` + string(closing) + `"`)
+	}
+	return false
+}
+
+// text reads the value of a field that must be a string.
+func (s *scanner) text(field, must string) []byte {
+	if c := s.peek(); c != '"' && strings.IndexByte("{[tfn-0123456789", c) >= 0 {
+		s.fail(badField(field, "%s", must))
+	}
+	return s.str()
+}
+
+// number reads the value of a field that must be a number, and returns it as it is written.
+func (s *scanner) number(field, must string) []byte {
+	first := s.peek()
+	start, usual := s.i, first != '0'
+	for ; s.i < len(s.b); s.i++ {
+		if c := s.b[s.i]; c == '-' || c == '+' || c == '.' || c == 'e' || c == 'E' {
+			usual = false
+		} else if c < '0' || c > '9' {
+			break
 		}
-		if seen {
-			return nil, badField("takes", "takes is there twice; send each field once.")
+	}
+	text := s.b[start:s.i]
+	switch {
+	case usual && len(text) > 0 || json.Valid(text):
+	case strings.IndexByte(`"{[tfn`, first) >= 0:
+		s.fail(badField(field, "%s", must))
+	default:
+		s.i = start
+		s.malformed("a digit that begins a valid number")
+	}
+	return text
+}
+
+// str reads a string. The result is a part of the body if the string has no escapes.
+func (s *scanner) str() (val []byte) {
+	if !s.accept('"') {
+		s.malformed("a string")
+	}
+	for s.bad == nil {
+		rest, n := s.b[s.i:], 0
+		for n < len(rest) && rest[n] != '"' && rest[n] != '\\' && rest[n] >= ' ' {
+			n++
 		}
-		seen = true
-		s.accept(':')
-		if !s.accept('[') {
-			return nil, badField("takes", "takes must be an array, like %s.", form)
-		}
-		for last := s.accept(']'); !last; last = !s.accept(',') && s.accept(']') {
-			if items = append(items, s.skip()); len(items) > most {
-				return nil, badField("takes", "takes has more than %d items; split it.", most)
+		switch s.i += n; {
+		case n == len(rest):
+			s.malformed("the end of a string")
+		case rest[n] == '"':
+			if s.i++; val == nil {
+				return rest[:n]
 			}
+			return append(val, rest[:n]...)
+		case rest[n] == '\\':
+			val = s.escape(append(val, rest[:n]...))
+		default:
+			s.malformed("the rest of a string (control characters must be escaped)")
 		}
-		more = s.accept(',')
 	}
-	if !seen {
-		return nil, badField("takes", "takes is missing; send %s.", form)
+	return nil
+}
+
+// escape reads a backslash and what follows it, and appends the meaning to val.
+func (s *scanner) escape(val []byte) []byte {
+	if r := unicodeEscape(s.b[s.i:]); r >= 0 {
+		s.i += 6
+		if pair := utf16.DecodeRune(r, unicodeEscape(s.b[s.i:])); pair != utf8.RuneError {
+			r, s.i = pair, s.i+6
+		}
+		if utf16.IsSurrogate(r) { // Half a pair is no character, but it makes a key of its own.
+			return append(val, byte(0xe0|r>>12), byte(0x80|r>>6&0x3f), byte(0x80|r&0x3f))
+		}
+		return utf8.AppendRune(val, r)
 	}
-	return items, nil
+	if s.i++; s.i < len(s.b) {
+		if i := strings.IndexByte(`"\/bfnrt`, s.b[s.i]); i >= 0 {
+			s.i++
+			return append(val, "\"\\/\b\f\n\r\t"[i])
+		}
+	}
+	s.malformed(`an escape (one of "\/bfnrt, or u and four hexadecimal digits)`)
+	return nil
+}
+
+// unicodeEscape is the number of the \uXXXX that b begins with, or -1.
+func unicodeEscape(b []byte) rune {
+	if len(b) >= 6 && string(b[:2]) == `\u` {
+		if n, err := strconv.ParseUint(string(b[2:6]), 16, 16); err == nil {
+			return rune(n)
+		}
+	}
+	return -1
+}
+
+// skip passes over any value. Only bad bodies need it.
+func (s *scanner) skip() {
+	dec := json.NewDecoder(bytes.NewReader(s.b[s.i:]))
+	if dec.Decode(new(json.RawMessage)) != nil {
+		s.malformed("a JSON object")
+	}
+	s.i += int(dec.InputOffset())
+}
+
+// peek skips white space and returns the next byte, or 0 at the end.
+func (s *scanner) peek() byte {
+	for ; s.i < len(s.b); s.i++ {
+		if c := s.b[s.i]; c > ' ' || c != ' ' && c != '\t' && c != '\n' && c != '\r' {
+			return c
+		}
+	}
+	return 0
+}
+
+// accept consumes c if it comes next.
+func (s *scanner) accept(c byte) bool {
+	if s.peek() != c {
+		return false
+	}
+	s.i++
+	return true
+}
+
+func (s *scanner) end() {
+	if s.peek(); s.i < len(s.b) {
+		s.fail(badBody("There is something after the JSON object, at byte %d; send one object only.", s.i+1))
+	}
+}
+
+func (s *scanner) fail(p *problem) { s.bad = cmp.Or(s.bad, p) }
+
+// malformed fails because the body is not JSON at this place.
+func (s *scanner) malformed(want string) {
+	if s.i == len(s.b) {
+		s.fail(badBody("The body is not valid JSON: it ends after %d bytes where %s should follow.", s.i, want))
+		return
+	}
+	s.fail(badBody("The body is not valid JSON: at byte %d there is %s where %s should be.",
+		s.i+1, quote(string(s.b[s.i:s.i+1])), want))
 }

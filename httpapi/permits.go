@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
-	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -10,77 +8,15 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// permitBody is the decoded body of an acquire or a release.
-type permitBody struct {
-	take
-	permit string
-	ttl    time.Duration
-}
-
-// decodePermit splits off what a take does not have, and reads the rest as one. ttl says whether the call takes ttl_ms.
-func decodePermit(body []byte, ttl bool) (b permitBody, p *problem) {
-	if p := checkJSON(body); len(body) > 0 && p != nil {
-		return b, p
-	}
-	s := scanner{b: body}
-	if !s.accept('{') { // the reader of a take says what is wrong
-		b.take, p = decodeTake(body)
-		return b, p
-	}
-	rest, seen := []byte{'{'}, map[string]bool{}
-	for more := !s.accept('}'); more; more = s.accept(',') {
-		s.space()
-		start := s.i
-		_, name, p := s.str()
-		if p != nil {
-			return b, p
-		}
-		field := string(name)
-		if field == "permit" || field == "ttl_ms" && ttl {
-			if seen[field] {
-				return b, badField(field, "%s is there twice; send each field once.", field)
-			}
-			seen[field] = true
-		}
-		s.accept(':')
-		value := s.skip()
-		switch {
-		case field == "permit":
-			if json.Unmarshal(value, &b.permit) != nil || b.permit == "" {
-				return b, badField(field, "permit must be the string that /v1/acquire gave.")
-			}
-		case field == "ttl_ms" && ttl:
-			ms, err := strconv.ParseInt(string(value), 10, 64)
-			if err != nil || ms < 1 || ms > math.MaxInt64/int64(time.Millisecond) {
-				return b, badField(field, "ttl_ms must be a whole number of milliseconds, of at least 1, or left out for the ttl of the limit.")
-			}
-			b.ttl = time.Duration(ms) * time.Millisecond
-		case field == "limit" || field == "key":
-			if len(rest) > 1 {
-				rest = append(rest, ',')
-			}
-			rest = append(rest, body[start:s.i]...)
-		default:
-			known := "limit, key and permit"
-			if ttl {
-				known = "limit, key, ttl_ms and permit"
-			}
-			return b, badField(field, "There is no field %s; the fields are %s.", quote(field), known)
-		}
-	}
-	b.take, p = decodeTake(append(rest, '}'))
-	return b, p
-}
-
 // readPermit reads a request about permits, and finds its limit.
-func (h *Handler) readPermit(r *http.Request, s *scratch, ttl bool) (b permitBody, l *jatah.Limiter, p *problem) {
+func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l *jatah.Limiter, p *problem) {
 	if p = checkType(r.Header); p != nil {
 		return b, nil, p
 	}
 	if s.in, p = readBody(r, s.in); p != nil {
 		return b, nil, p
 	}
-	if b, p = decodePermit(s.in, ttl); p != nil {
+	if b, p = decodeTake(s.in, of); p != nil {
 		return b, nil, p
 	}
 	if p = h.outOfScope(r.Context(), b.limit); p != nil {
@@ -98,10 +34,10 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 	s := h.borrow()
 	defer h.giveBack(s)
 	deny, p := denyStatus(r)
-	var b permitBody
+	var b take
 	var l *jatah.Limiter
 	if p == nil {
-		b, l, p = h.readPermit(r, s, true)
+		b, l, p = h.readPermit(r, s, acquireShape)
 	}
 	if p != nil {
 		refuse(w, r, p)
@@ -156,7 +92,7 @@ func appendPermit(b []byte, id string, left time.Duration) []byte {
 	return append(b, '}')
 }
 
-func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *jatah.Limiter, b *permitBody) {
+func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *jatah.Limiter, b *take) {
 	left, err := l.Renew(r.Context(), b.key, b.permit, b.ttl)
 	if err != nil {
 		writeProblem(w, h.permitProblem(err, string(b.limit)))
@@ -172,10 +108,10 @@ func (h *Handler) release(w http.ResponseWriter, r *http.Request) {
 	s := h.borrow()
 	defer h.giveBack(s)
 	_, p := readQuery(r)
-	var b permitBody
+	var b take
 	var l *jatah.Limiter
 	if p == nil {
-		b, l, p = h.readPermit(r, s, false)
+		b, l, p = h.readPermit(r, s, releaseShape)
 	}
 	if p == nil && b.permit == "" {
 		p = badField("permit", "permit is missing; send the one that /v1/acquire gave.")

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"encoding/json"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -99,17 +100,9 @@ func appendEcho(b, echo []byte) []byte {
 	if echo[0] != '[' {
 		return append(b, echo...)
 	}
-	for s := (scanner{b: echo}); s.i < len(echo); {
-		switch c := s.peek(); c {
-		case '"':
-			raw, _, _ := s.str() // was read before
-			b = append(b, raw...)
-		default:
-			b = append(b, c)
-			s.i++
-		}
-	}
-	return b
+	buf := bytes.NewBuffer(b)
+	_ = json.Compact(buf, echo) // the scanner has found it valid
+	return buf.Bytes()
 }
 
 func appendJSON(b []byte, s string) []byte { return problems.AppendString(b, s) }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"regexp"
 	"runtime"
 	"strings"
@@ -68,6 +69,10 @@ func slowTake(body []byte) (limit string, parts []string, cost int64, ok bool) {
 			if len(parts) == 0 {
 				return limit, nil, 0, false
 			}
+		case "route", "plan":
+			if _, ok := v.(string); !ok || name == "route" && fields["cost"] != nil {
+				return limit, nil, 0, false
+			}
 		case "cost":
 			n, ok := v.(json.Number)
 			if !ok {
@@ -99,9 +104,12 @@ func FuzzTakeBodiesReadAsEncodingJSONReadsThem(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
+	for _, body := range readings() {
+		f.Add([]byte(body))
+	}
 	lone := regexp.MustCompile(`(?i)\\ud[89a-f]`)
 	f.Fuzz(func(t *testing.T, body []byte) {
-		got, p := decodeTake(body)
+		got, p := decodeTake(body, takeShape)
 		limit, parts, cost, ok := slowTake(body)
 		if ok != (p == nil) {
 			t.Fatalf("%q: accepted %v, encoding/json %v (%+v)", body, p == nil, ok, p)
@@ -140,7 +148,7 @@ func TestManyEscapesTakeLittleMemory(t *testing.T) {
 	body := []byte(`{"limit":"api","key":[` + strings.Repeat(`"\n",`, parts) + `"a"]}`)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	if _, p := decodeTake(body); p != nil {
+	if _, p := decodeTake(body, takeShape); p != nil {
 		t.Fatal(p.detail)
 	}
 	runtime.ReadMemStats(&after)
@@ -153,8 +161,11 @@ func FuzzBatchesNeverPanic(f *testing.F) {
 	f.Add([]byte(`{"takes":[{"limit":"api","key":"u"},1,"]",[[],{}],null]}`))
 	f.Add([]byte(`{"takes":[]}`))
 	f.Add([]byte(`{"takes":["\\\"",{"a":"}"}] , "takes":[]}`))
+	for _, body := range readings() {
+		f.Add([]byte(body))
+	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		items, p := decodeBatch(body, 10)
+		items, p := decodeBatch(body, nil, 10)
 		if p != nil {
 			return
 		}
@@ -162,12 +173,40 @@ func FuzzBatchesNeverPanic(f *testing.F) {
 		if err := json.Unmarshal(body, &want); err != nil || len(want.Takes) != len(items) {
 			t.Fatalf("%q: %d items, encoding/json %d (%v)", body, len(items), len(want.Takes), err)
 		}
-		for i := range items {
-			if got := bytes.TrimRight(items[i], " \t\r\n"); !bytes.Equal(got, want.Takes[i]) {
-				t.Fatalf("%q: item %d is %q, encoding/json %q", body, i, got, want.Takes[i])
+		for i, got := range items {
+			alone, p := decodeTake(want.Takes[i], takeShape)
+			if !reflect.DeepEqual(got.bad, p) || p == nil && !reflect.DeepEqual(got.take, alone) {
+				t.Fatalf("%q: item %d is %+v, alone %+v, %+v", body, i, got, alone, p)
 			}
 		}
 	})
+}
+
+// readings are bodies that are good, or nearly so.
+func readings() []string {
+	all := []string{
+		``, ` `, `{}`, `{ }`, `[]`, `{"takes":[]}`, `{"takes":[]]}`, `{"takes":[}`, `{"takes":[,]}`, `{"takes":[]},`, `{"takes":[]`, "{\"takes\":[]}\x00",
+		`{"limit":"a","key":"b"}`, `{"key":"b","limit":"a"}`, " {\t\"limit\":\n\"a\" ,\r\"key\": \"b\" , \"cost\": 7 } \n", `{"limit" :"a","key":"b"}`,
+		`{"limit":"a","key":"b",}`, `{"limit":"a","key":"b"}}`, `{"limit":"a","key":"b"} {`, `{"limit":"a","key":"b"`, `{"limit":"a","key":"b","cost":`,
+		`{"limit":"a","key":"b","cost":1`, `{"limit":"a","key":"b","limit":"a"}`, `{"limit":"a","key":"b","key":"b"}`, `{"limit":"a","cost":1,"cost":1,"key":"b"}`,
+		`{"limit":"a","key":"b","route":"/x"}`, `{"limit":"a","key":"b","route":"/x","cost":1}`,
+		`{"takes":[{"limit":"a","key":"b","route":"/x","cost":1} {"limit":"a","key":"b"}]}`, `{"limit":"a","key":"b","plan":"big"}`, `{"limit":"a","key":"b","plan":""}`,
+		`{"key":"b"}`, `{"limit":"a"}`, `{"limit":"a","key":["b","c"]}`, `{"limit":"a","key":[]}`, `{"limit":"a","key":["b",1]}`, `{"limit":"a","key":"b","coat":1}`,
+		`{"limit":"a","key":"\u0062"}`, `{"limit":"a","key":"\u0000b"}`, `{"limit":"a\n","key":"b"}`, "{\"limit\":\"a\",\"key\":\"\x1f\"}", "{\"limit\":\"a\",\"key\":\"\x7f\xff\"}",
+		"{\"limit\":\"a\",\"key\":\"\x00\"}", `{"limit":"","key":""}`, `{"limit":1,"key":"b"}`, `{"limit":null,"key":"b"}`, `{"Limit":"a","key":"b"}`, `{"l\u0069mit":"a","key":"b"}`,
+		`{"limit":"a","key":"01234567"}`, `{"limit":"a","key":"0123456\"7"}`, `{"limit":"a","key":"0123456789abcdef","cost":12}`, "{\"limit\":\"a\",\"key\":\"0123456789abcde\n\"}",
+		`{"limit":"a","key":"é日本\u00e9"}`, "{\"limit\":\"a\",\"key\":\"é\x80日本\xc3\"}", "\ufeff" + `{"limit":"a","key":"b"}`, "{\"limit\":\"a\",\u00a0\"key\":\"b\"}",
+	}
+	for _, cost := range []string{"0", "00", "-0", "-1", "01", "1.0", "1e3", "1E", "1.", "+1", "0x1", " 1", "1 2", `"1"`, "true", "1}", "1_0",
+		"999999999999999999", "1000000000000000000", "9223372036854775807", "9223372036854775808", "99999999999999999999999999"} {
+		all = append(all, `{"limit":"a","key":"b","cost":`+cost+`}`, `{"cost":`+cost+`,"limit":"a","key":"b"}`)
+	}
+	for _, one := range all[:len(all):len(all)] {
+		all = append(all, `{"takes":[`+one+`]}`, ` { "takes" : [ {"limit":"x","key":"y","cost":3} , `+one+` , {"key":"z","limit":"w"} ] } `)
+	}
+	return append(all, `{"takes":[{"limit":"a","key":"b"}],"takes":[]}`, `{"takes":[{"limit":"a","key":"b"}],"x":1}`, `{"x":1,"takes":[]}`, `{"t\u0061kes":[]}`,
+		`{"takes":[{"limit":"a","key":"b"} {"limit":"a","key":"b"}]}`, `{"takes":[{"limit":"a","key":"b"},]}`, `{"takes":{"limit":"a","key":"b"}}`,
+		`{"takes":[`+strings.Repeat(`{"limit":"a","key":"b"},`, 9)+`{"limit":"a","key":"b"}]}`, `{"takes":[`+strings.Repeat(`{"limit":"a","key":"b"},`, 10)+`{"limit":"a","key":"b"}]}`)
 }
 
 func FuzzJSONStringsAreReadBack(f *testing.F) {
