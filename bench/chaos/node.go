@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
 	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // stopPromise is how long a node may take to end after SIGTERM.
@@ -62,7 +62,7 @@ func (n *node) start(ctx context.Context) error {
 			Name: "node " + n.name, Program: n.program, Log: n.log(),
 			Args: []string{"serve", "--config", n.config()},
 			// A race is told in the log and does not end the node, so that one run finds all.
-			Env: []string{"GORACE=halt_on_error=0", "GOTRACEBACK=all"},
+			Env: append(os.Environ(), "GORACE=halt_on_error=0", "GOTRACEBACK=all"),
 		})
 	})
 	n.starts++
@@ -99,11 +99,7 @@ func (n *node) kill() error {
 	if p == nil {
 		return nil
 	}
-	if err := p.Signal(syscall.SIGKILL); err != nil {
-		return fmt.Errorf("chaos: %s ended by itself before it was killed: %w", n.name, err)
-	}
-	<-p.Ended()
-	return nil
+	return p.Kill()
 }
 
 // stop ends the process with SIGTERM and says how long that took; the error is a broken promise.

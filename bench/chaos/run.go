@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
+	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 )
 
@@ -77,7 +77,7 @@ func Run(ctx context.Context, o Options) (page string, err error) {
 	program := o.Program
 	if program == "" {
 		o.Log("building the node")
-		if program, err = proc.BuildNode(ctx, dir, flags...); err != nil {
+		if program, err = servers.BuildNode(ctx, dir, flags...); err != nil {
 			return "", err
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bench/internal/proc"
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 )
@@ -146,7 +145,7 @@ func floodTargets(ctx context.Context, o report.Options, clients int, all *clean
 		return nil, err
 	}
 	o.Log("starting %d embedded nodes, and as many as processes", clients)
-	program, err := proc.BuildNode(ctx, o.Dir)
+	program, err := servers.BuildNode(ctx, o.Dir)
 	if err != nil {
 		return nil, err
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/client"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
 	"github.com/jatah-io/jatah/bench/internal/servers"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // modes are the limits that every node has, named after their mode.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bench/internal/proc"
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 )
@@ -148,7 +147,7 @@ func peers(ctx context.Context, o report.Options, r rule, clients int, all *clea
 	if !withGubernator {
 		return ts, nil
 	}
-	program, err := proc.BuildHere(ctx, o.Dir, servers.GubernatorPackage)
+	program, err := servers.BuildHere(ctx, o.Dir, servers.GubernatorPackage)
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +181,7 @@ func speedTargets(ctx context.Context, o report.Options, all *cleanup) ([]*targe
 		return nil, err
 	}
 	o.Log("starting three nodes")
-	program, err := proc.BuildNode(ctx, o.Dir)
+	program, err := servers.BuildNode(ctx, o.Dir)
 	if err != nil {
 		return nil, err
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/gubernator-io/gubernator/v2"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
 	"github.com/jatah-io/jatah/bench/report"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // withGubernator says that gubernator is measured too.

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 const doc = `One decision in one request, and 100 decisions in one request, with one process as users run it. ` + "`bare net/http`" + ` is a handler that sends
@@ -109,7 +109,7 @@ func (t target) emit(m measurement, emit func(report.Sample)) {
 // start starts all servers, adds them to running and returns how to measure them.
 func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]target, error) {
 	o.Log("starting a node, gubernator and bare handlers")
-	program, err := proc.BuildNode(ctx, o.Dir)
+	program, err := servers.BuildNode(ctx, o.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 	*running = append(*running, node.Procs...)
 	var g *servers.Group
 	if withGubernator {
-		if program, err = proc.BuildHere(ctx, o.Dir, servers.GubernatorPackage); err != nil {
+		if program, err = servers.BuildHere(ctx, o.Dir, servers.GubernatorPackage); err != nil {
 			return nil, err
 		}
 		if g, err = servers.Gubernator(ctx, o.Dir, program, 1); err != nil {
@@ -128,7 +128,7 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 		}
 		*running = append(*running, g.Procs...)
 	}
-	if program, err = proc.BuildHere(ctx, o.Dir, "github.com/jatah-io/jatah/bench/cmd/bare"); err != nil {
+	if program, err = servers.BuildHere(ctx, o.Dir, "github.com/jatah-io/jatah/bench/cmd/bare"); err != nil {
 		return nil, err
 	}
 	var ts []target

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // wrkProgram is what has to be in PATH.

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // GubernatorPackage is the program to build for Gubernator.
@@ -25,13 +26,13 @@ func Gubernator(ctx context.Context, dir, program string, n int) (*Group, error)
 	for i := range n {
 		p, err := proc.Start(ctx, proc.Spec{
 			Name: fmt.Sprintf("gubernator %d", i+1), Program: program, Args: []string{"-peers", strings.Join(g.GRPC, ",")},
-			Env: []string{
-				"GUBER_GRPC_ADDRESS=" + g.GRPC[i],
-				"GUBER_HTTP_ADDRESS=" + g.HTTP[i],
-				"GUBER_ADVERTISE_ADDRESS=" + g.GRPC[i],
+			Env: append(os.Environ(),
+				"GUBER_GRPC_ADDRESS="+g.GRPC[i],
+				"GUBER_HTTP_ADDRESS="+g.HTTP[i],
+				"GUBER_ADVERTISE_ADDRESS="+g.GRPC[i],
 				fmt.Sprintf("GUBER_INSTANCE_ID=g%d", i+1),
 				"GUBER_LOG_LEVEL=warn",
-			},
+			),
 			Dir: dir,
 		})
 		if err != nil {

@@ -4,8 +4,6 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
-
-	"github.com/jatah-io/jatah/bench/internal/proc"
 )
 
 // needs skips a test that starts servers where it cannot.
@@ -37,7 +35,7 @@ func stopped(t *testing.T, g *Group) {
 func TestGubernator(t *testing.T) {
 	needs(t, "go")
 	dir := t.TempDir()
-	program, err := proc.BuildHere(t.Context(), dir, GubernatorPackage)
+	program, err := BuildHere(t.Context(), dir, GubernatorPackage)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +49,7 @@ func TestGubernator(t *testing.T) {
 func TestNodes(t *testing.T) {
 	needs(t, "go")
 	dir := t.TempDir()
-	program, err := proc.BuildNode(t.Context(), dir)
+	program, err := BuildNode(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
 	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // nodes is how many nodes the demo has: the fewest of which a majority stays.
@@ -32,12 +34,10 @@ const (
 	afterReturn  = 0.10 // of the time is left at least when the node is back
 )
 
-// readyWithin is how long a node may take to become ready: some 2 s, and more on a busy machine.
-const readyWithin = 30 * time.Second
-
 // show is one run of the demo.
 type show struct {
 	Options
+	logs      string // a directory for what the nodes print
 	processes []*process
 	services  []*service
 	journal   *journal
@@ -95,6 +95,10 @@ func burst(l jatah.Limit) int64 {
 func Run(ctx context.Context, o Options) (kept bool, err error) {
 	s := &show{Options: o, screen: newScreen(o.Out, o.Terminal)}
 	defer s.screen.close()
+	if s.logs, err = os.MkdirTemp("", "jatah-demo-"); err != nil {
+		return false, fmt.Errorf("demo: %w", err)
+	}
+	defer os.RemoveAll(s.logs)
 	defer s.cleanUp()
 	s.screen.note(fmt.Sprintf("three nodes on this machine, limit %s: %s per user, burst %d, %s",
 		o.Limit.Name, o.Limit.Rate, burst(o.Limit), o.Limit.Mode))
@@ -124,41 +128,33 @@ func (s *show) startAll(ctx context.Context) error {
 		}
 		s.services = append(s.services, service)
 	}
-	addresses, err := freeAddresses(2 * nodes)
+	addresses, err := proc.Addresses(2 * nodes)
 	if err != nil {
 		return fmt.Errorf("demo: %w", err)
 	}
 	for i := range nodes {
 		s.states[i] = "starting"
-		p := &process{
-			name: fmt.Sprintf("n%d", i+1), http: addresses[i], bind: addresses[nodes+i],
-			executable: s.Executable, environ: s.Environ,
-		}
-		p.args = []string{"serve", "--node", p.name, "--http", p.http, "--bind", p.bind,
+		p := &process{name: fmt.Sprintf("n%d", i+1), http: addresses[i]}
+		p.spec = proc.Spec{Name: "node " + p.name, Program: s.Executable, Env: s.Environ, Dir: s.logs}
+		p.spec.Args = []string{"serve", "--node", p.name, "--http", p.http, "--bind", addresses[nodes+i],
 			"--expect", fmt.Sprint(nodes), "--limit", compact(s.Limit)}
 		for j := range nodes {
 			if j != i {
-				p.args = append(p.args, "--join", addresses[nodes+j])
+				p.spec.Args = append(p.spec.Args, "--join", addresses[nodes+j])
 			}
 		}
 		s.processes, s.services[i].api = append(s.processes, p), "http://"+p.http
-		if err := p.start(); err != nil {
+		if err := p.start(ctx); err != nil {
 			return fmt.Errorf("demo: %w", err)
 		}
 	}
-	patience, cancel := patiently(ctx)
-	defer cancel()
 	for i, p := range s.processes {
-		if err := p.ready(patience); err != nil {
+		if err := p.ready(ctx); err != nil {
 			return fmt.Errorf("demo: %w", err)
 		}
 		s.setState(i, "up")
 	}
-	return s.choose(patience)
-}
-
-func patiently(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, readyWithin, fmt.Errorf("waited %v", readyWithin))
+	return s.choose(ctx)
 }
 
 // compact is a limit in the form of the flag --limit.
@@ -229,7 +225,9 @@ func (s *show) stage(ctx context.Context) error {
 	p := s.processes[s.victim]
 	before, ofVictim := s.countPauses(), p.pauses()
 	killed := s.journal.now()
-	p.kill()
+	if err := p.Kill(); err != nil {
+		return fmt.Errorf("demo: %w", err)
+	}
 	s.mu.Lock()
 	// What the victim counted dies with it, so it is kept apart.
 	s.fault.killed, s.fault.pausesBefore, s.fault.pauses = killed, before, ofVictim
@@ -242,14 +240,12 @@ func (s *show) stage(ctx context.Context) error {
 		return nil
 	}
 	restarted := s.journal.now()
-	if err := p.start(); err != nil {
+	if err := p.start(ctx); err != nil {
 		return fmt.Errorf("demo: %w", err)
 	}
 	s.setState(s.victim, "starting")
 	s.screen.note(fmt.Sprintf("%5.1f s  %s is started again", restarted.Seconds(), p.name))
-	patience, cancel := patiently(ctx)
-	defer cancel()
-	if err := p.ready(patience); err != nil {
+	if err := p.ready(ctx); err != nil {
 		return fmt.Errorf("demo: %w", err)
 	}
 	back := s.journal.now()
@@ -287,7 +283,9 @@ func (s *show) cleanUp() {
 	}
 	var ended sync.WaitGroup
 	for _, p := range s.processes {
-		ended.Go(func() { p.stop(5 * time.Second) })
+		if p.Process != nil {
+			ended.Go(func() { _ = p.Stop() }) // the victim may be gone already
+		}
 	}
 	ended.Wait()
 }

@@ -1,4 +1,4 @@
-package proc
+package servers
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 func BuildNode(ctx context.Context, dir string, flags ...string) (string, error) {
 	where, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/jatah-io/jatah").Output()
 	if err != nil {
-		return "", fmt.Errorf("proc: where the module of the node is: %w; run this inside the module bench, with the go command in PATH", err)
+		return "", fmt.Errorf("servers: where the module of the node is: %w; run this inside the module bench, with the go command in PATH", err)
 	}
 	return build(ctx, strings.TrimSpace(string(where)), dir, "jatah", "./cmd/node", flags...)
 }
@@ -28,12 +28,12 @@ func BuildHere(ctx context.Context, dir, pkg string) (string, error) {
 func build(ctx context.Context, in, dir, name, pkg string, flags ...string) (string, error) {
 	program, err := filepath.Abs(filepath.Join(dir, name))
 	if err != nil {
-		return "", fmt.Errorf("proc: %w", err)
+		return "", fmt.Errorf("servers: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", program}, flags, []string{pkg})...)
 	cmd.Dir = in
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("proc: building %s: %w\n%s", name, err, out)
+		return "", fmt.Errorf("servers: building %s: %w\n%s", name, err, out)
 	}
 	return program, nil
 }

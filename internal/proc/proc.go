@@ -26,7 +26,7 @@ type Spec struct {
 	Name    string // for messages; "": the base of Program
 	Program string
 	Args    []string
-	Env     []string // "NAME=value", besides the environment of this process
+	Env     []string // the whole environment, each "NAME=value"; nil: that of this process
 	Dir     string   // where a file is made that gets what the process prints
 	Log     string   // a file that gets it instead, behind what is there; "": a new one in Dir
 	// Ready returns nil when the process answers, and is asked again while it does not. Nil: it is ready at once.
@@ -52,7 +52,7 @@ func Start(ctx context.Context, s Spec) (*Process, error) {
 	p.log = f.Name()
 	p.cmd = exec.Command(s.Program, s.Args...) // not CommandContext: that kills, and a node should hand off
 	p.cmd.Stdout, p.cmd.Stderr = f, f
-	p.cmd.Env = append(os.Environ(), s.Env...)
+	p.cmd.Env = s.Env
 	p.cmd.SysProcAttr = attributes()
 	if err := p.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("proc: %s: %w", p.name, err)
@@ -111,6 +111,15 @@ func (p *Process) PID() int { return p.cmd.Process.Pid }
 // Signal sends a signal. It fails if the process is gone.
 func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 
+// Kill ends the process at once, as kill -9 does, and waits until it is gone. It fails if that had ended by itself.
+func (p *Process) Kill() error {
+	if err := p.cmd.Process.Kill(); err != nil {
+		return fmt.Errorf("proc: %s ended by itself before it was killed: %w\n%s", p.name, err, p.said())
+	}
+	<-p.ended
+	return nil
+}
+
 // Ended is closed when the process is gone; then Err tells how it ended.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
@@ -128,14 +137,15 @@ func (p *Process) Stop() error {
 }
 
 func (p *Process) end() error {
-	_ = p.cmd.Process.Signal(syscall.SIGTERM)
+	if p.Signal(syscall.SIGTERM) != nil { // Windows has no such signal
+		_ = p.cmd.Process.Kill()
+	}
 	select {
 	case <-p.ended:
 		return nil
 	case <-time.After(stopTime):
 	}
-	err := p.cmd.Process.Kill()
-	<-p.ended
+	err := p.Kill()
 	return errors.Join(fmt.Errorf("proc: %s did not end within %v of SIGTERM and was killed", p.name, stopTime), err)
 }
 
