@@ -16,98 +16,56 @@ import (
 
 const module = "github.com/jatah-io/jatah"
 
-// layer says which of our packages one of them may import itself, and why no others.
-type layer struct {
-	pkg    string
-	may    []string
-	reason string
+// layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
+// "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
+var layers = []struct{ pkg, may string }{
+	// Leaves can be understood and used without the rest.
+	{"bucket", ""},
+	{"ring", ""},
+	{"cluster/simnet", ""},
+	{"httpapi/client", ""},
+	{"httpapi/clientip", ""},
+	{"httpapi/internal/problems", ""},
+	{"internal/budget", ""},
+	{"internal/envelope", ""},
+	{"internal/netlab", ""},
+	{"internal/proc", ""},
+	{"internal/topk", ""},
+	{"internal/wire", ""},
+	{"internal/keytable", "internal/budget"},
+	{"internal/judge", "bucket"},
+
+	// cluster carries bytes and hybrid decides. Only the root knows both.
+	{"cluster", "ring internal/wire"},
+	{"hybrid/internal/lease", "internal/wire"},
+	{"hybrid/...", "bucket ring internal/budget internal/keytable internal/topk internal/wire"},
+	{".", "bucket ring cluster hybrid internal/topk internal/wire"},
+
+	// All above the root use only what any embedder can use.
+	{"internal/definition", "."},
+	{"httpapi/internal/...", "."},
+	{"httpapi/edge", ". httpapi/clientip httpapi/internal/..."},
+	{"httpapi/metrics", ". httpapi/edge"},
+	{"httpapi/dashboard", ". httpapi/internal/problems"},
+	{"httpapi", ". httpapi/edge httpapi/internal/... internal/definition"},
+	{"cmd/node/...", ". bucket httpapi/... internal/definition internal/envelope internal/judge internal/proc"},
+	{"examples/choosing", "bucket"},
+	{"examples/...", ". cluster/simnet httpapi/..."},
 }
 
-// ours is the whole architecture; there is no other package. "" is the root. A name ending in /... stands for
-// a package and those below it, which may always import each other.
-var ours = []layer{
-	{"internal/budget", nil,
-		"budget counts; what is counted is for others to know"},
-	{"internal/keytable", []string{"internal/budget"},
-		"keytable is a map; what its records mean is for others to know"},
-	{"bucket", []string{"internal/keytable", "internal/budget"},
-		"bucket is arithmetic on one key and a table of keys; it is to be understood, tested and used without the rest"},
-	{"ring", nil,
-		"ring maps keys to owners; it is a pure function of the member list, so that all nodes compute the same"},
-	{"cluster", []string{"ring"},
-		"cluster knows who is alive and carries bytes; what they mean is for others to know"},
-	{"cluster/simnet", nil,
-		"simnet is a network; users test their own code on it, without the rest"},
-	{"internal/envelope", nil,
-		"envelope judges from outside whether a limit was kept; a judge knows nothing of how"},
-	{"internal/judge", []string{"bucket"},
-		"judge finds innocent keys that were refused; it knows the exact bucket, and nothing of nodes"},
-	{"internal/netlab", nil,
-		"netlab breaks networks between processes, whatever these are"},
-	{"internal/topk", nil,
-		"topk counts keys; it is tested beside exact counters, without the rest"},
-	{"hybrid/internal/lease", nil,
-		"lease agrees on the members and their leases; it knows neither keys nor the ring"},
-	{"hybrid", []string{"bucket", "ring", "hybrid/internal/lease", "internal/budget", "internal/keytable",
-		"internal/topk"},
-		"hybrid decides without I/O, so that a seed replays a run; it reaches the network through its own interface"},
-	{"", []string{"bucket", "ring", "cluster", "hybrid", "internal/topk"},
-		"the root ties the layers together; what speaks HTTP is above it, so that embedding a node does not bring a server"},
-	{"internal/definition", []string{""},
-		"the file of a node and its API define limits in the same words, so they are read in one place, which knows neither YAML nor HTTP"},
-	{"httpapi/internal/fields", []string{""},
-		"headers are written from what the root decides, in one form for all that answer HTTP"},
-	{"httpapi/internal/problems", nil,
-		"an error is text with a form; what it is about is for others to know"},
-	{"httpapi", []string{"", "internal/definition", "httpapi/edge", "httpapi/internal/..."},
-		"httpapi can do what any embedder can: if it needs more, the root's API lacks something"},
-	{"httpapi/client", nil,
-		"who asks a cluster over HTTP does not want a node, its members or its dependencies in the program"},
-	{"httpapi/edge", []string{"", "httpapi/clientip", "httpapi/internal/..."},
-		"whoever has a server of their own can put the edge before it, without our API"},
-	{"httpapi/internal/refusals", []string{""},
-		"refusals writes lines about keys, for whatever refuses over HTTP"},
-	{"httpapi/metrics", []string{"", "httpapi/edge"},
-		"metrics are read from the counters that the root shows to everybody"},
-	{"httpapi/dashboard", []string{"", "httpapi/internal/problems"},
-		"the page shows what any embedder can read; it asks the API for the rest, as everybody does"},
-	{"httpapi/clientip", nil,
-		"who sent a request is told from its headers and a list of proxies; anybody may use it, without a limiter"},
-	{"cmd/node/...", []string{"", "bucket", "internal/definition", "internal/envelope", "internal/judge", "httpapi",
-		"httpapi/client", "httpapi/clientip", "httpapi/dashboard", "httpapi/edge", "httpapi/metrics"},
-		"the program is made of the public packages, so that anybody could have written it"},
-	{"examples/choosing", []string{"bucket"},
-		"it draws what the algorithms do in made-up time, which only bucket has: nodes read the clock"},
-	{"examples/...", []string{"", "httpapi", "httpapi/client", "httpapi/clientip", "httpapi/dashboard", "httpapi/edge", "httpapi/metrics", "cluster/simnet"},
-		"an example shows what users can import and should"},
+// importers says which of our packages may import a library.
+var importers = map[string]string{
+	"github.com/buraksezer/consistent": "ring",
+	"github.com/fsnotify/fsnotify":     "cmd/node/...",
+	"github.com/goccy/go-yaml/...":     "cmd/node/...",
+	"github.com/hashicorp/memberlist":  ". cluster/...",
+	"github.com/prometheus/...":        "httpapi/metrics cmd/node/... examples/...",
+	"go.etcd.io/raft/...":              "hybrid/internal/lease",
+	"math/rand":                        "", // use math/rand/v2
 }
 
-// withNode are the packages that contain a node, and so all that a node needs.
-var withNode = []string{"", "internal/definition", "httpapi", "httpapi/internal/...", "httpapi/dashboard", "httpapi/edge", "httpapi/metrics", "cmd/node/...", "examples/..."}
-
-// outside says where what is not ours may be, also where it comes through another package.
-var outside = []struct {
-	dep    string // written as in ours
-	in     []string
-	reason string
-}{
-	{"github.com/prometheus/...", []string{"httpapi/metrics", "cmd/node/...", "examples/..."},
-		"a service that embeds a node may have other metrics; Prometheus is pulled in only by who asks for it"},
-	{"github.com/goccy/go-yaml/...", []string{"cmd/node/..."},
-		"only the program reads files; embedders fill in a struct"},
-	{"github.com/fsnotify/fsnotify/...", []string{"cmd/node/..."},
-		"only the program reads files that may change; embedders call SetLimits"},
-	{"github.com/hashicorp/memberlist/...", slices.Concat(withNode, []string{"cluster", "cluster/simnet"}),
-		"only cluster knows how members are found, and what is above it; another membership must not change a decision"},
-	{"github.com/buraksezer/consistent/...", slices.Concat(withNode, []string{"ring", "cluster", "hybrid"}),
-		"only ring knows the algorithm, and what is above it"},
-	{"go.etcd.io/raft/...", slices.Concat(withNode, []string{"hybrid", "hybrid/internal/lease"}),
-		"only lease knows how the members agree, and what is above it"},
-	{"net", slices.Concat(withNode, []string{"cluster", "cluster/simnet", "httpapi/client", "httpapi/clientip", "internal/netlab"}),
-		"bucket, ring and hybrid do no I/O: they are tested with explicit time and messages in memory"},
-	{"testing", nil,
-		"package testing registers flags and does not belong in a program"},
-}
+// withoutIO are the packages that must not need package net, so that tests can give them time and messages.
+const withoutIO = "bucket ring hybrid/... internal/envelope internal/judge"
 
 // goPackage is what we read of the output of go list -json.
 type goPackage struct {
@@ -158,59 +116,43 @@ func listPackages(t *testing.T) (mine []goPackage, all map[string]goPackage) {
 // short is an import path of ours without the module; ok is false for the packages of others.
 func short(path string) (name string, ok bool) {
 	if path == module {
-		return "", true
+		return ".", true
 	}
 	return strings.CutPrefix(path, module+"/")
 }
 
-// matches says whether pattern, as in the tables, stands for the package.
-func matches(pattern, pkg string) bool {
-	if base, all := strings.CutSuffix(pattern, "/..."); all {
-		return pkg == base || strings.HasPrefix(pkg, base+"/")
-	}
-	return pkg == pattern
-}
-
-func anyMatches(patterns []string, pkg string) bool {
-	return slices.ContainsFunc(patterns, func(p string) bool { return matches(p, pkg) })
-}
-
-func display(pkg string) string {
-	if pkg == "" {
-		return "the root package"
-	}
-	return pkg
+// matches says whether one of the names in a cell of the tables stands for the package.
+func matches(cell, pkg string) bool {
+	return slices.ContainsFunc(strings.Fields(cell), func(name string) bool {
+		base, below := strings.CutSuffix(name, "/...")
+		return pkg == base || below && strings.HasPrefix(pkg, base+"/")
+	})
 }
 
 func TestImportsGoOneWay(t *testing.T) {
 	mine, _ := listPackages(t)
 	for _, p := range mine {
 		name, _ := short(p.ImportPath)
-		i := slices.IndexFunc(ours, func(l layer) bool { return matches(l.pkg, name) })
+		i := slices.IndexFunc(layers, func(l struct{ pkg, may string }) bool { return matches(l.pkg, name) })
 		if i < 0 {
-			t.Errorf("package %s is not part of the architecture: put it inside one of the packages of `ours` in this file, or decide there what it may import and why", name)
+			t.Errorf("package %q has no row in layers: decide there what it may import", name)
 			continue
 		}
-		rule := ours[i]
 		for _, path := range p.Imports {
-			if imp, ok := short(path); ok && !matches(rule.pkg, imp) && !anyMatches(rule.may, imp) {
-				t.Errorf("%s imports %s: %s", display(name), display(imp), rule.reason)
+			if imp, ok := short(path); ok && !matches(layers[i].pkg, imp) && !matches(layers[i].may, imp) {
+				t.Errorf("%q imports %q, but may import only %q", name, imp, layers[i].may)
+			}
+			for library, may := range importers {
+				if matches(library, path) && !matches(may, name) {
+					t.Errorf("%q imports %s, but only %q may", name, path, may)
+				}
 			}
 		}
-	}
-}
-
-func TestOthersAreImportedWhereTheyBelong(t *testing.T) {
-	mine, _ := listPackages(t)
-	for _, p := range mine {
-		name, _ := short(p.ImportPath)
-		for _, rule := range outside {
-			if anyMatches(rule.in, name) {
-				continue
-			}
-			if i := slices.IndexFunc(p.Deps, func(dep string) bool { return matches(rule.dep, dep) }); i >= 0 {
-				t.Errorf("%s needs %s: %s", display(name), p.Deps[i], rule.reason)
-			}
+		if matches(withoutIO, name) && slices.Contains(p.Deps, "net") {
+			t.Errorf("%q needs package net, but must do no I/O", name)
+		}
+		if slices.Contains(p.Deps, "testing") {
+			t.Errorf("%q needs package testing, which does not belong in a program", name)
 		}
 	}
 }
