@@ -8,8 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	mathrand "math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -24,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 type decision = client.Decision
@@ -99,24 +98,11 @@ func needProcesses(t *testing.T) {
 // they are not among those that systems give to whoever asks for any port, or dials.
 func lastingPorts(t *testing.T, n int) (all []string) {
 	t.Helper()
-	for range 1000 {
-		address := fmt.Sprintf("127.0.0.1:%d", 10000+mathrand.IntN(20000))
-		l, err := net.Listen("tcp", address)
-		if err != nil {
-			continue
-		}
-		defer l.Close() // only at the end, so that no two are the same
-		p, err := net.ListenPacket("udp", address)
-		if err != nil {
-			continue
-		}
-		p.Close()
-		if all = append(all, address); len(all) == n {
-			return all
-		}
+	all, err := proc.Addresses(n)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatalf("not %d free ports in 1000 tries", n)
-	return nil
+	return all
 }
 
 // server is a process of `serve`.

@@ -99,7 +99,7 @@ func (a *authority) load(yaml string) (config.Config, error) {
 	if err := os.WriteFile(file, []byte(yaml), 0o600); err != nil {
 		a.t.Fatal(err)
 	}
-	return config.Load(file, nil, nil)
+	return config.Read(file, nil, nil).Config()
 }
 
 func (a *authority) mustLoad(yaml string) config.Config {

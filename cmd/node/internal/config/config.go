@@ -33,7 +33,7 @@ type Config struct {
 	// node alone without a cluster port, as long as no field of cluster is set.
 	Node jatah.Config
 	// SecretFile is the file that holds the secrets, "" when they are given
-	// directly or not at all. [Load] has read it into Node.Secrets.
+	// directly or not at all. [Read] has read it into Node.Secrets.
 	SecretFile string
 	// LimitsDir is a directory with files of limits, "" if there is none. Their limits are in Limits.
 	LimitsDir string
@@ -41,7 +41,7 @@ type Config struct {
 	LogRefusals bool
 	// TLS is how the API answers; nil: in plain HTTP.
 	TLS *TLS
-	// TokensFile has the tokens of callers, "" if they need none. [Load] has read it into Tokens.
+	// TokensFile has the tokens of callers, "" if they need none. [Read] has read it into Tokens.
 	TokensFile string
 	Tokens     *httpapi.Tokens
 	// InsecureAdmin lets everybody do everything where there are no tokens.
@@ -69,13 +69,7 @@ type Setting struct {
 	Value string // lists: separated by commas
 }
 
-// Load is [Read] and what it amounts to: it reads the file (none if path is ""), the files of limits_dir, the environment in the form of
-// os.Environ, and the flags, and then the secret's file if there is one.
-func Load(path string, environ []string, flags []Setting) (Config, error) {
-	return Read(path, environ, flags).Config()
-}
-
-// Merge is Load without any input or output: doc may be nil, neither a secret
+// Merge is [Read] without any input or output: doc may be nil, neither a secret
 // file nor limits_dir is read, and the node's name stays empty when it is not given.
 func Merge(doc *Document, environ []string, flags []Setting) (Config, error) {
 	return merge(doc, environ, flags).finish()

@@ -193,7 +193,7 @@ func TestStateIsKeptBesideTheConfiguration(t *testing.T) {
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "state_dir: state\n")
 	for want, flags := range map[string][]Setting{filepath.Join(dir, "state"): nil, "here": {{"--state-dir", "state_dir", "here"}}} {
-		cfg, err := Load(file, nil, flags)
+		cfg, err := Read(file, nil, flags).Config()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +208,7 @@ func TestSecretFileIsFoundBesideTheConfiguration(t *testing.T) {
 	secret := []byte("0123456789abcdef01234567")
 	write(t, filepath.Join(dir, "secret"), base64.StdEncoding.EncodeToString(secret)+"\n")
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "cluster: {bind: 0.0.0.0:7946, secret_file: secret}\n")
-	cfg, err := Load(file, nil, nil)
+	cfg, err := Read(file, nil, nil).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,13 +221,13 @@ func TestSecretFileIsFoundBesideTheConfiguration(t *testing.T) {
 	}
 
 	// A secret of a later layer is the one that counts.
-	cfg, err = Load(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="}, nil)
+	cfg, err = Read(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="}, nil).Config()
 	if err != nil || string(cfg.Node.Secrets[0]) != "0123456789abcdef" {
 		t.Errorf("secret %q, error %v", cfg.Node.Secrets, err)
 	}
 	other := write(t, filepath.Join(dir, "other"), "MTExMTExMTExMTExMTExMQ==")
-	cfg, err = Load(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="},
-		[]Setting{{"--secret-file", "cluster.secret_file", other}})
+	cfg, err = Read(file, []string{"JATAH_CLUSTER_SECRET=MDEyMzQ1Njc4OWFiY2RlZg=="},
+		[]Setting{{"--secret-file", "cluster.secret_file", other}}).Config()
 	if err != nil || string(cfg.Node.Secrets[0]) != "1111111111111111" {
 		t.Errorf("secret %q, error %v", cfg.Node.Secrets, err)
 	}
@@ -236,15 +236,15 @@ func TestSecretFileIsFoundBesideTheConfiguration(t *testing.T) {
 func TestUnreadableSourcesAreNamed(t *testing.T) {
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "cluster:\n  secret_file: absent\n")
-	_, err := Load(file, nil, nil)
+	_, err := Read(file, nil, nil).Config()
 	if want := file + ":2:16: cluster.secret_file: "; err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("got %v, want %q", err, want)
 	}
-	if _, err = Load(filepath.Join(dir, "absent.yaml"), nil, nil); !errors.Is(err, os.ErrNotExist) {
+	if _, err = Read(filepath.Join(dir, "absent.yaml"), nil, nil).Config(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want that the file does not exist", err)
 	}
 	large := write(t, filepath.Join(dir, "large.yaml"), strings.Repeat("#\n", maxFile))
-	if _, err = Load(large, nil, nil); err == nil || !strings.Contains(err.Error(), "larger than 4 MiB") {
+	if _, err = Read(large, nil, nil).Config(); err == nil || !strings.Contains(err.Error(), "larger than 4 MiB") {
 		t.Errorf("got %v, want that the file is too large", err)
 	}
 }

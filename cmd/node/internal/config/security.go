@@ -35,7 +35,7 @@ type TLS struct {
 	ClientAuth                      tls.ClientAuthType // of a certificate of the client; without ClientCAFile none is asked for
 	MinVersion                      uint16             // 0: TLS 1.2
 
-	// What the files have. [Load] reads them.
+	// What the files have. [Read] reads them.
 	Certificate tls.Certificate // with its Leaf
 	ClientCAs   *x509.CertPool  // nil: there is no ClientCAFile
 	// ClientCAsUntil is when the first of ClientCAs expires.

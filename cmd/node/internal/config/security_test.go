@@ -62,7 +62,7 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 	other, _ := pair(t, until.Add(-time.Hour))
 	dir := inDir(t, map[string]string{"c.pem": cert, "k.pem": key, "ca.pem": cert + other, "tokens": goodTokens,
 		"jatah.yaml": "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem, min_version: \"1.3\"}\ntokens_file: tokens\nmax_connections: 7\n"})
-	cfg, err := Load(filepath.Join(dir, "jatah.yaml"), nil, nil)
+	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,14 +89,14 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 	}
 	at := func(name string) string { return filepath.Join(dir, name) }
 	environ := []string{"JATAH_TLS_CERT_FILE=" + at("c.pem"), "JATAH_TLS_KEY_FILE=" + at("k.pem"), "JATAH_TOKENS_FILE=" + at("tokens")}
-	cfg, err := Load("", environ, nil)
+	cfg, err := Read("", environ, nil).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(cfg.Warnings) != 2 || !strings.Contains(cfg.Warnings[0], "k.pem") || !strings.Contains(cfg.Warnings[1], "tokens") {
 		t.Errorf("%q", cfg.Warnings)
 	}
-	if cfg, err = Load("", append(environ[:1:1], environ[1], "JATAH_TOKENS_FILE="+at("digests")), nil); err != nil || len(cfg.Warnings) != 1 {
+	if cfg, err = Read("", append(environ[:1:1], environ[1], "JATAH_TOKENS_FILE="+at("digests")), nil).Config(); err != nil || len(cfg.Warnings) != 1 {
 		t.Errorf("digests: %v %q", err, cfg.Warnings)
 	}
 }
@@ -129,7 +129,7 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 		"tokens:\n- {name: a, role: take, token: " + webToken + ", token: " + webToken + "}":                         "given twice",
 	} {
 		file := write(t, filepath.Join(t.TempDir(), "tokens"), content)
-		_, err := Load("", []string{"JATAH_TOKENS_FILE=" + file}, nil)
+		_, err := Read("", []string{"JATAH_TOKENS_FILE=" + file}, nil).Config()
 		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), file) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "0123456789abcdef") || strings.Contains(err.Error(), "1234567890123") {
@@ -160,14 +160,14 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 		"tokens_file: gone":                                                   "1:14: tokens_file: open",
 	} {
 		file := write(t, filepath.Join(dir, "jatah.yaml"), content+"\n")
-		if _, err := Load(file, nil, nil); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+		if _, err := Read(file, nil, nil).Config(); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "MHcC") || strings.Contains(err.Error(), "MIG") {
 			t.Errorf("%s: a key is shown: %v", content, err)
 		}
 	}
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "tls: {cert_file: \"\", key_file: \"\"}\n")
-	if cfg, err := Load(file, nil, nil); err != nil || cfg.TLS != nil {
+	if cfg, err := Read(file, nil, nil).Config(); err != nil || cfg.TLS != nil {
 		t.Errorf("empty names: %v %+v", err, cfg.TLS)
 	}
 }

@@ -63,7 +63,7 @@ func TestDirectoryOfLimits(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := tree(t, t.TempDir(), append([]string{"jatah.yaml", "limits_dir: d\n"}, c.files...)...)
-			cfg, err := Load(filepath.Join(dir, "jatah.yaml"), nil, nil)
+			cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -105,7 +105,7 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := tree(t, t.TempDir(), append([]string{"jatah.yaml", c.main}, c.files...)...)
-			_, err := Load(filepath.Join(dir, "jatah.yaml"), nil, nil)
+			_, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
 			if err == nil {
 				t.Fatal("it is taken")
 			}
@@ -125,8 +125,8 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 // The files of the directory are of the layer of the file, wherever the directory is named: variables and flags beat both.
 func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", apiFile, "d/b.yaml", loginFile, "e/c.yaml", loginFile, "jatah.yaml", "limits_dir: e\n")
-	cfg, err := Load(filepath.Join(dir, "jatah.yaml"), []string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d"), "JATAH_LIMITS=api=7/s"},
-		[]Setting{{"--limit", "limits", "login=8/s"}})
+	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), []string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d"), "JATAH_LIMITS=api=7/s"},
+		[]Setting{{"--limit", "limits", "login=8/s"}}).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	if !slices.EqualFunc(cfg.Limits, want, jatah.Limit.Equal) {
 		t.Errorf("the limits are %+v, want %+v", cfg.Limits, want)
 	}
-	if cfg, err := Load("", nil, []Setting{{"--limits-dir", "limits_dir", filepath.Join(dir, "e")}}); err != nil || !slices.Equal(limitNames(cfg), []string{"login"}) {
+	if cfg, err := Read("", nil, []Setting{{"--limits-dir", "limits_dir", filepath.Join(dir, "e")}}).Config(); err != nil || !slices.Equal(limitNames(cfg), []string{"login"}) {
 		t.Errorf("without a file: %+v, %v", cfg.Limits, err)
 	}
 }
@@ -142,7 +142,7 @@ func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 // The configuration file may live in the directory itself.
 func TestTheConfigurationFileIsNotReadAgainAsLimits(t *testing.T) {
 	dir := tree(t, t.TempDir(), "jatah.yaml", "limits_dir: .\nnode: n\n"+apiFile, "login.yaml", loginFile)
-	cfg, err := Load(filepath.Join(dir, "jatah.yaml"), nil, nil)
+	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
 	if err != nil || !slices.Equal(limitNames(cfg), []string{"api", "login"}) {
 		t.Errorf("%+v, %v", cfg.Limits, err)
 	}
