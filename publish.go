@@ -289,31 +289,15 @@ func (p *published) read(name string) {
 
 // fits says whether a definition goes with those above it, and how many these are: by what is defined here and what is published.
 func (n *Node) fits(d *definition) (depth int, err error) {
-	child := d.spec
-	for child.Parent != "" {
-		depth++
-		parent := child.Parent
-		var s hybrid.Spec
-		switch up := n.pub.defs[parent]; {
-		case parent == d.spec.Name:
-			return 0, fmt.Errorf("%w %q: its parents lead back to itself", ErrLimit, d.spec.Name)
-		case depth > hybrid.MaxParents:
-			return 0, fmt.Errorf("%w %q: it has more than %d parents", ErrLimit, d.spec.Name, hybrid.MaxParents)
-		case n.own[parent]:
-			if x, ok := n.limiters.Load(parent); ok {
-				s = x.l.Spec()
-			}
-		case up != nil && up.err == nil:
-			s = up.spec
-		default:
-			return 0, fmt.Errorf("%w %q: the parent %q of %q is not defined on this node; define it first", ErrLimit, d.spec.Name, parent, child.Name)
+	return hybrid.CheckParents(&d.spec, func(name string) *hybrid.Spec {
+		if x, ok := n.limiters.Load(name); ok && n.own[name] {
+			return new(x.l.Spec())
 		}
-		if countsPermits(s) {
-			return 0, fmt.Errorf("%w %q: the parent %q counts permits, not tokens", ErrLimit, d.spec.Name, parent)
+		if up := n.pub.defs[name]; up != nil && up.err == nil {
+			return &up.spec
 		}
-		child = s
-	}
-	return depth, nil
+		return nil
+	})
 }
 
 // usePublished defines a limit as it was published. Called with the lock defining held.

@@ -62,6 +62,23 @@ func (n *Node) SetLimits(limits ...Limit) error {
 	return nil
 }
 
+// CheckLimits returns the error that Open would return for these limits, without a node. Beyond [Limit.Validate] it
+// finds names that are given twice and bad parents. The error has the form that [Node.SetLimits] describes.
+func CheckLimits(limits ...Limit) error {
+	specs, err := specsOf(limits)
+	if err != nil {
+		return err
+	}
+	byName, errs := make(map[string]*hybrid.Spec, len(specs)), make([]error, len(specs))
+	for i := range specs {
+		byName[specs[i].Name] = &specs[i]
+	}
+	for i := range specs {
+		_, errs[i] = hybrid.CheckParents(&specs[i], func(name string) *hybrid.Spec { return byName[name] })
+	}
+	return joinLimits(limits, errs)
+}
+
 func specsOf(limits []Limit) ([]hybrid.Spec, error) {
 	specs, errs := make([]hybrid.Spec, len(limits)), make([]error, len(limits))
 	seen := make(map[string]bool, len(limits))

@@ -51,7 +51,8 @@ func check(s, now *Spec, after func(name string) *Spec) error {
 			return err
 		}
 	}
-	return checkParents(s, after)
+	_, err := CheckParents(s, after)
+	return err
 }
 
 // checkChange refuses what a limit in use cannot become: permits are not tokens.

@@ -3,6 +3,8 @@ package hybrid
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 // ErrParent says that the parent of a limit has been removed: nothing passes under the limit until it is defined again.
@@ -39,7 +41,7 @@ func (l *Limit) up() (*Limit, error) {
 
 // findParent is the parent of a limit that is about to be defined; all parents above must be known and none may be the limit.
 func (e *Engine) findParent(s *Spec) (first *Limit, err error) {
-	if err := checkParents(s, e.specOf); err != nil || s.Parent == "" {
+	if _, err := CheckParents(s, e.specOf); err != nil || s.Parent == "" {
 		return nil, err
 	}
 	first, _ = e.limits.Load(s.Parent)
@@ -54,26 +56,31 @@ func (e *Engine) specOf(name string) *Spec {
 	return nil
 }
 
-// checkParents says what is wrong with the parents of a limit, whose definitions spec knows.
-func checkParents(s *Spec, spec func(name string) *Spec) error {
-	path := fmt.Sprintf("%q", s.Name)
-	child := s.Name
-	for name, n := s.Parent, 1; name != ""; n++ {
-		path += fmt.Sprintf(" under %q", name)
-		if name == s.Name {
-			return fmt.Errorf("%w %q: its parents lead back to itself: %s", ErrSpec, s.Name, path)
-		}
-		if n > MaxParents {
-			return fmt.Errorf("%w %q: it has more than %d parents: %s", ErrSpec, s.Name, MaxParents, path)
-		}
-		p := spec(name)
-		if p == nil {
-			return fmt.Errorf("%w %q: the parent %q of %q is not defined on this node; define it first", ErrSpec, s.Name, name, child)
-		}
-		if p.permits() {
-			return fmt.Errorf("%w %q: the parent %q counts permits, not tokens", ErrSpec, s.Name, name)
-		}
-		child, name = name, p.Parent
+// CheckParents returns how many parents are above a limit, or what is wrong with them. It has all rules on chains of
+// parents. spec finds a definition, or returns nil.
+func CheckParents(s *Spec, spec func(name string) *Spec) (depth int, err error) {
+	chain := []string{s.Name}
+	refuse := func(format string, args ...any) (int, error) {
+		return 0, fmt.Errorf("%w %q: %s", ErrSpec, s.Name, fmt.Sprintf(format, args...))
 	}
-	return nil
+	path := func() string { return `"` + strings.Join(chain, `" under "`) + `"` }
+	for child := s; child.Parent != ""; depth++ {
+		name := child.Parent
+		parent, circle := spec(name), slices.Contains(chain, name)
+		chain = append(chain, name)
+		switch {
+		case name == s.Name:
+			return refuse("its parents lead back to itself: %s", path())
+		case circle:
+			return refuse("its parents lead into a circle: %s", path())
+		case depth == MaxParents:
+			return refuse("it has more than %d parents: %s", MaxParents, path())
+		case parent == nil:
+			return refuse("the parent %q of %q is not defined on this node; define it first", name, child.Name)
+		case parent.permits():
+			return refuse("the parent %q counts permits, not tokens", name)
+		}
+		child = parent
+	}
+	return depth, nil
 }

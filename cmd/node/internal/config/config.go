@@ -207,7 +207,7 @@ func (l *loader) finish() (Config, error) {
 	l.checkSecret()
 	l.checkTLS()
 	l.checkTokenNames()
-	l.orderLimits()
+	l.checkParents()
 	l.checkEdge()
 	if len(l.problems) > 0 {
 		return Config{}, l.problems

@@ -59,7 +59,7 @@ func TestDirectoryOfLimits(t *testing.T) {
 		{"two names of one file", []string{"d/a.yaml", apiFile, "d/b.yaml", "-> a.yaml", "d/c.yaml", "-> ../d/b.yaml"}, []string{"api"}},
 		{"a link to a file elsewhere", []string{"elsewhere/a", apiFile, "d/a.yaml", "-> ../elsewhere/a"}, []string{"api"}},
 		{"no limits yet", []string{"d/a.yaml", "limits: []\n", "d/b.yaml", apiFile}, []string{"api"}},
-		{"a parent in another file", []string{"d/a.yaml", "limits: [{name: child, rate: 1/s, parent: api}]\n", "d/b.yaml", apiFile}, []string{"api", "child"}},
+		{"a parent in another file", []string{"d/a.yaml", "limits: [{name: child, rate: 1/s, parent: api}]\n", "d/b.yaml", apiFile}, []string{"child", "api"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := tree(t, t.TempDir(), append([]string{"jatah.yaml", "limits_dir: d\n"}, c.files...)...)
