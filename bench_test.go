@@ -128,14 +128,16 @@ func BenchmarkTakeAlone(b *testing.B) {
 
 // BenchmarkBareBucket is the floor: one bucket without a table, with the clock that it needs.
 func BenchmarkBareBucket(b *testing.B) {
-	p, err := bucket.NewParams(jatah.PerSecond(3e9), 1<<40)
+	rule, err := bucket.Compile(bucket.Spec{Rates: []jatah.Rate{jatah.PerSecond(3e9)}, Burst: 1 << 40})
 	if err != nil {
 		b.Fatal(err)
 	}
-	x := bucket.New(p)
+	var s bucket.State
 	start := time.Now()
 	b.ReportAllocs()
 	for b.Loop() {
-		x.Take(int64(time.Since(start)), 1)
+		if now := int64(time.Since(start)); rule.Remaining(s, now) >= 1 {
+			s = rule.Charge(s, now, 1)
+		}
 	}
 }

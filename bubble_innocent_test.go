@@ -108,7 +108,6 @@ func (s *service) stutter(h *host, times int) {
 		s.t.Logf("after %v: %s pauses", s.now(), h.name)
 		h.pause()
 		time.Sleep(500 * time.Millisecond)
-		jatah.Wake(h.node(), 500*time.Millisecond)
 		s.mu.Lock()
 		s.users.paused += 500 * time.Millisecond
 		s.mu.Unlock()

@@ -20,8 +20,10 @@ type meter struct {
 	last         time.Duration
 	worst        float64
 	admitted     int64
-	rule         bucket.Meter // another rule than a token bucket; begun is the Unix time of the bubble's begin
+	rule         *bucket.Rule // another rule than a token bucket; begun is the Unix time of the bubble's begin
 	begun        int64
+	state        bucket.State
+	forgiven     int64 // tokens beyond the rule's bound of debts. They are excess too
 
 	owners *meter  // the same without what fallback share let in
 	shares float64 // what that fallback may add to the excess, see allowShare
@@ -29,9 +31,11 @@ type meter struct {
 
 func (m *meter) admit(now time.Duration, cost int64) {
 	if m.rule != nil {
-		m.rule.Advance(m.begun+int64(now), 1, 0)
-		m.rule.Use(float64(cost), 0)
-		m.worst = math.Max(m.worst, -m.rule.Free())
+		at := m.begun + int64(now)
+		want := m.rule.Remaining(m.state, at) - cost
+		m.state = m.rule.Charge(m.state, at, cost)
+		m.forgiven += m.rule.Remaining(m.state, at) - want
+		m.worst = math.Max(m.worst, float64(m.forgiven)-m.rule.Tokens(m.state, at))
 		m.admitted += cost
 		return
 	}
@@ -108,8 +112,7 @@ func (b *bubble) newMeter() *meter {
 	l := b.limit
 	m := &meter{perNs: float64(l.Rate.Count) / float64(l.Rate.Per), burst: float64(l.Burst), last: b.now()}
 	if b.alg != nil {
-		m.rule, m.begun = b.alg.New(), b.begin.UnixNano()
-		m.rule.Advance(m.begun+int64(b.now()), 1, 0)
+		m.rule, m.begun = b.alg, b.begin.UnixNano()
 	}
 	return m
 }

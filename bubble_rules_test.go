@@ -11,11 +11,11 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// The oracle of another rule than one token bucket is one bucket.Meter of the whole limit, which is told of everything that any node
+// The oracle of another rule than one token bucket is one bucket.State of the whole limit, which is told of everything that any node
 // admits. That its arithmetic is right is proved in package bucket, against twins of its own.
 
 // ruleOf is a limit's rule for the oracle; nil: one token bucket.
-func ruleOf(t *testing.T, l jatah.Limit) *bucket.Algorithm {
+func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {
 	t.Helper()
 	if (l.Algorithm == "" || l.Algorithm == jatah.TokenBucket) && len(l.Rates) == 0 {
 		return nil
@@ -76,10 +76,10 @@ func ruleName(l jatah.Limit) string {
 
 // alone counts what one exact meter admits that is asked for a token at the load, evenly, from one time of the bubble until another.
 func (b *bubble) alone(from, to time.Duration, load float64) (n int64) {
-	m := b.alg.New()
+	var s bucket.State
 	for at := from; at < to; at += time.Duration(float64(time.Second) / load) {
-		if m.Advance(b.begin.UnixNano()+int64(at), 1, 0); m.Free() >= 1 {
-			m.Use(1, 0)
+		if now := b.begin.UnixNano() + int64(at); b.alg.Remaining(s, now) >= 1 {
+			s = b.alg.Charge(s, now, 1)
 			n++
 		}
 	}

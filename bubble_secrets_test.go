@@ -55,7 +55,7 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 				t.Errorf("%s: %+v, %d members", h.name, s.Dropped, s.Members)
 			}
 			for _, m := range h.node().Info().Members {
-				if !slices.Equal(m.Secrets, []string{jatah.Fingerprint(next)}) || m.Protocol != 5 {
+				if !slices.Equal(m.Secrets, []string{jatah.Fingerprint(next)}) || m.Protocol != 6 {
 					t.Errorf("%s of %s: %q, protocol %d", h.name, m.Name, m.Secrets, m.Protocol)
 				}
 			}

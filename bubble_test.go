@@ -38,7 +38,7 @@ type bubble struct {
 	seed  uint64
 	begin time.Time
 	limit jatah.Limit
-	alg   *bucket.Algorithm // nil: one token bucket of the limit
+	alg   *bucket.Rule // nil: one token bucket of the limit
 	keys  []string
 	hosts []*host
 	tune  func(*jatah.Config) // nil: nothing to change

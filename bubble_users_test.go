@@ -35,10 +35,10 @@ type judged struct {
 type user struct {
 	key      *judge.Key
 	plan     string
-	paused   time.Duration          // users.paused when the user came
-	waiting  int                    // requests without an answer
-	mostUsed float64                // of the exact bucket, at any time
-	shares   map[*life]bucket.Meter // one K-th of the limit for each process, charged with what its fallback let in
+	paused   time.Duration       // users.paused when the user came
+	waiting  int                 // requests without an answer
+	mostUsed float64             // of the exact bucket, at any time
+	shares   map[*life]*ownShare // one K-th of the limit for each process, charged with what its fallback let in
 }
 
 func (b *bubble) users(limits ...jatah.Limit) *users {
@@ -62,7 +62,7 @@ func (u *users) configure(c *jatah.Config) {
 }
 
 // rule is the exact rule of a plan.
-func (u *users) rule(l jatah.Limit, plan string) *bucket.Algorithm {
+func (u *users) rule(l jatah.Limit, plan string) *bucket.Rule {
 	if plan != "" {
 		l.Rate, l.Burst = l.Plans[plan].Rate, l.Plans[plan].Burst
 	}
@@ -73,14 +73,24 @@ func (u *users) rule(l jatah.Limit, plan string) *bucket.Algorithm {
 	return ruleOf(u.b.t, l)
 }
 
+// ownShare is what one process has used of its share of a user's limit.
+type ownShare struct {
+	rule  *bucket.Rule
+	state bucket.State
+}
+
+func (s *ownShare) tokens() float64 { return s.rule.Tokens(s.state, time.Now().UnixNano()) }
+func (s *ownShare) charge(n int64)  { s.state = s.rule.Charge(s.state, time.Now().UnixNano(), n) }
+
 // share returns the twin of a node's own bucket for a user, and K. Called with bubble.mu held.
-func (u *users) share(at *life, l *judged, x *user) (bucket.Meter, float64) {
-	if x.shares[at] == nil {
-		x.shares[at] = u.rule(l.def, x.plan).New()
-	}
+func (u *users) share(at *life, l *judged, x *user) (*ownShare, float64) {
 	k := sharers(at.node.Info())
-	x.shares[at].Advance(time.Now().UnixNano(), 1/k, 0)
-	return x.shares[at], k
+	share := &ownShare{rule: u.rule(l.def, x.plan).Share(int(k), 0)}
+	if old := x.shares[at]; old != nil {
+		share.state = share.rule.Convert(old.state, time.Now().UnixNano(), old.rule, false)
+	}
+	x.shares[at] = share
+	return share, k
 }
 
 // excused says whether a refusal by a ready node does not count. Only a node that cannot reach the owner is excused,
@@ -93,7 +103,7 @@ func (u *users) excused(at *life, l *judged, key string, cost int64, d jatah.Dec
 		return false
 	default: // a share begins with one K-th of the balance that the node heard last
 		share, k := u.share(at, l, x)
-		return share.Free()-(x.mostUsed+perSecond(l.def)*l.judge.Lag.Seconds())/k < float64(cost)
+		return share.tokens()-(x.mostUsed+perSecond(l.def)*l.judge.Lag.Seconds())/k < float64(cost)
 	}
 }
 
@@ -113,14 +123,14 @@ func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.
 	x, sent := l.users[key], time.Now()
 	if x == nil {
 		x = &user{key: l.judge.Key(key, u.rule(l.def, plan)), plan: plan, paused: u.paused,
-			shares: map[*life]bucket.Meter{}}
+			shares: map[*life]*ownShare{}}
 		l.users[key] = x
 	}
 	ready := at.node.Ready() == nil
 	if x.plan != plan && x.waiting == 0 && ready && !b.outOfReach(at.node, l.def.Name, key) {
 		clear(x.shares)
 		x.plan = plan
-		x.key.Change(sent.UnixNano(), u.rule(l.def, plan), bucket.Move)
+		x.key.Change(sent.UnixNano(), u.rule(l.def, plan), true)
 	}
 	lim, _ = lim.Plan(x.plan)
 	x.key.Send(sent.UnixNano(), cost)
@@ -135,7 +145,7 @@ func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.
 		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def, x.plan).Limit())-x.key.Room(now))
 		if d.Source == jatah.SourceShare {
 			share, _ := u.share(at, l, x)
-			share.Use(float64(cost), 0)
+			share.charge(cost)
 		}
 	case errors.Is(d.Err, jatah.ErrClosed), !ready && errors.Is(d.Err, jatah.ErrUndecided),
 		u.excused(at, l, key, cost, d):
@@ -206,7 +216,7 @@ func (u *users) change(l *judged, rate jatah.Rate, define func(jatah.Limit)) {
 	u.b.mu.Lock()
 	l.def.Rate = rate
 	for _, x := range l.users {
-		x.key.Change(time.Now().UnixNano(), u.rule(l.def, x.plan), bucket.Resize)
+		x.key.Change(time.Now().UnixNano(), u.rule(l.def, x.plan), false)
 		clear(x.shares)
 	}
 	u.b.mu.Unlock()

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // ClusterStats are the counters of all members.
@@ -80,9 +81,5 @@ func (n *Node) answerStats(context.Context, string, []byte) ([]byte, error) {
 			}
 		}
 	}
-	b, err := packTop(&a)
-	if err != nil {
-		return nil, fmt.Errorf("jatah: the counters: %w", err)
-	}
-	return b, nil
+	return wire.Marshal(&a), nil
 }

@@ -16,6 +16,9 @@ import (
 
 const module = "github.com/jatah-io/jatah"
 
+// plumbing is what the rooms of hybrid share.
+const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/safeguard"
+
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
@@ -38,7 +41,14 @@ var layers = []struct{ pkg, may string }{
 	// cluster carries bytes and hybrid decides. Only the root knows both.
 	{"cluster", "ring internal/wire"},
 	{"hybrid/internal/lease", "internal/wire"},
-	{"hybrid/...", "bucket ring internal/budget internal/keytable internal/topk internal/wire"},
+	{"hybrid/internal/safeguard", ""},
+	{"hybrid/internal/replica", plumbing},
+	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/replica"},
+	{"hybrid/internal/members", plumbing + " ring hybrid/internal/lease hybrid/internal/replica"},
+	{"hybrid/internal/credit", plumbing + " hybrid/internal/owner"},
+	{"hybrid/internal/fallback", plumbing + " bucket hybrid/internal/owner"},
+	{"hybrid/internal/ask", plumbing + " hybrid/internal/members hybrid/internal/owner"},
+	{"hybrid", "hybrid/internal/... bucket ring internal/budget internal/keytable internal/topk internal/wire"},
 	{".", "bucket ring cluster hybrid internal/topk internal/wire"},
 
 	// All above the root use only what any embedder can use.

@@ -1,8 +1,6 @@
 package jatah
 
 import (
-	"time"
-
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -21,6 +19,3 @@ func Owner(n *Node, limit, key string) string {
 	name, _ := r.Owner(r.Partition(r.Hash(limit, key)))
 	return name
 }
-
-// Wake tells the engine that its process stood still for d. A pause in simnet stops only the traffic, not the ticks.
-func Wake(n *Node, d time.Duration) { n.e.Tick(n.e.Now(), d) }

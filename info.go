@@ -65,7 +65,7 @@ func (n *Node) Info() Info {
 	}
 	if n.c == nil {
 		i.Members = []MemberInfo{{Name: n.cfg.Node, HTTP: n.cfg.HTTP, Version: n.cfg.Version, State: Alive, Self: true,
-			Incarnation: fmt.Sprintf("%016x", h.Incarnation), Partitions: h.Partitions, InTable: true, Leased: true}}
+			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InTable: true, Leased: true}}
 		i.Coordinator, i.Table, i.Lease = n.cfg.Node, 0, Never
 		return i
 	}
@@ -110,10 +110,10 @@ type Stats struct {
 
 	Members, MembersFailed int // gauges
 
-	Accounts int // gauge: keys that this node was asked for and remembers
-	Active   int // gauge: of these, with credit, debt or something to report
-	Ledgers  int // gauge: keys owned here that are not full
-	Buckets  int // gauge: keys decided on a bare bucket
+	Accounts int // gauge: keys that are busy at this node, or for which it owes something
+	Active   int // gauge: of these, the busy ones
+	Ledgers  int // gauge: records of keys that this node owns in a cluster
+	Buckets  int // gauge: records of a node alone, and of mode split
 
 	Evictions, Overflows uint64 // keys forgotten; requests refused because the table was full
 	Memory               MemoryStats
@@ -177,7 +177,8 @@ type Histogram = hybrid.Histogram
 func (n *Node) Stats() Stats {
 	h := n.e.Stats()
 	s := Stats{Ask: AskStats{h.Asks, h.Resent, h.TimedOut, h.Silent, h.Canceled, h.InFlight, h.AskLatency}, Members: 1,
-		Accounts: h.Accounts, Active: h.Active, Ledgers: h.Ledgers, Buckets: h.Buckets, Evictions: h.Evictions, Overflows: h.Overflows, Memory: h.Memory,
+		Accounts: h.Busy + h.Owing, Active: h.Busy, Ledgers: h.Owned, Buckets: h.Local, Evictions: h.Evictions,
+		Overflows: h.Memory.Overflowed[OverflowDeny], Memory: h.Memory,
 		Debt: h.Debt, Pauses: h.Pauses, HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut, HandOffsLost: h.HandOffsLost, Tick: h.Tick, Ticks: h.Ticks,
 		LeaseLapses: h.LeaseLapses, Undecided: h.Undecided,
 		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent}}

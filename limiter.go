@@ -75,7 +75,10 @@ func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision)
 	if l.l.Parent() != nil {
 		return l.l.BeginUnder(key, cost).Finish(ctx).Decisions[0]
 	}
-	return l.l.NotOnCredit(ctx, key, cost)
+	if p := l.l.Ask(&d, key, cost); p != nil {
+		return l.l.Finish(ctx, p)
+	}
+	return d
 }
 
 // TakeBytes is Take for a key that lies in a buffer, which the caller must not change until it returns. It is not kept.

@@ -30,7 +30,7 @@ type Node struct {
 	state   *state        // nil: nothing is kept
 	close   sync.Once
 	err     error
-	hangUp  context.CancelFunc // ends the engine's transfers and probes
+	hangUp  context.CancelFunc // ends the engine's probes
 
 	defining sync.Mutex // one definition or removal at a time, so that a limiter fits its limit
 	limiters *xsync.Map[string, *Limiter]
@@ -104,10 +104,10 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 				n.e.Run()
 			}
 		},
-		Packet:   func(from string, msg []byte) { n.e.Receive(n.e.Now(), from, msg) },
-		Transfer: func(from string, msg []byte) { n.e.ReceiveTransfer(n.e.Now(), from, msg) },
-		Urgent:   func(from string, msg []byte) { n.e.ReceiveUrgent(from, msg) },
-		Call:     n.answerCall,
+		Packet:  func(from string, msg []byte) { n.e.Receive(from, msg) },
+		Request: func(from string, msg []byte, reply func([]byte)) { n.e.Serve(from, msg, reply) },
+		Urgent:  func(from string, msg []byte) { n.e.ReceiveUrgent(from, msg) },
+		Call:    n.answerCall,
 		Down: func(err error) {
 			n.down.Store(&err)
 			close(n.downed)
@@ -148,13 +148,8 @@ func (w network) Dead(name string, process uint64) bool {
 	return w.n.c.Dead(w.ctx, name, process)
 }
 
-// transferTimeout bounds one attempt of a hand-off; the engine tries again.
-const transferTimeout = 2 * time.Second
-
-func (w network) Transfer(to string, msg []byte) error {
-	ctx, cancel := context.WithTimeout(w.ctx, transferTimeout)
-	defer cancel()
-	return w.n.c.Transfer(ctx, to, msg)
+func (w network) Request(to string, msg []byte, done func([]byte, error)) error {
+	return w.n.c.Request(to, msg, done)
 }
 
 func (n *Node) setView(v *cluster.View) {
@@ -165,7 +160,7 @@ func (n *Node) setView(v *cluster.View) {
 	for _, l := range v.Lost {
 		hv.Lost = append(hv.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
 	}
-	n.e.SetView(n.e.Now(), hv)
+	n.e.SetView(hv)
 	n.watch.view(v, time.Now())
 }
 
@@ -381,7 +376,7 @@ func (n *Node) endWaits() {
 
 // leave hands over and tells the others.
 func (n *Node) leave(ctx context.Context) error {
-	n.e.Leave(n.e.Now())
+	n.e.Leave()
 	t := time.NewTicker(2 * time.Millisecond)
 	defer t.Stop()
 	for !n.e.Left() && ctx.Err() == nil && n.down.Load() == nil {

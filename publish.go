@@ -145,7 +145,7 @@ func (n *Node) allowed(name string, next *definition) error {
 }
 
 // Unpublish removes a limit that was published, and all its keys, on all nodes: as [Node.RemoveLimit] does on one. Where a program defines the
-// name too that stays. The removal is remembered for a week; a node that was away for longer, with its StateDir, brings the limit back. It
+// name too that stays. The last 10000 removals are remembered, so a node that was away does not undo them. It
 // waits as Publish does. Errors: ErrUnknownLimit, ErrDefined, ErrParent if a published limit has it as Parent, ErrClosed.
 func (n *Node) Unpublish(ctx context.Context, name string) error {
 	if err := n.unpublish(name); err != nil {

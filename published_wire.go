@@ -1,11 +1,10 @@
 package jatah
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
-	"github.com/vmihailenco/msgpack/v5"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // publishedFormat is the version of what a published limit is sent and kept as: the msgpack array [version, limit], the limit as a map of its fields by
@@ -17,36 +16,25 @@ const publishedFormat = 1
 var errUnreadable = errors.New("jatah: a published limit that this version cannot read; it is passed on as it is. Use the version that published it, or publish it anew")
 
 func encodeLimit(l Limit) ([]byte, error) {
-	var b bytes.Buffer
-	e := msgpack.NewEncoder(&b)
-	e.SetOmitEmpty(true)
-	e.UseCompactInts(true)
-	err := errors.Join(e.EncodeArrayLen(2), e.EncodeInt(publishedFormat), e.Encode(&l))
-	if err != nil {
+	var w wire.Writer
+	w.Array(2)
+	w.Int(publishedFormat)
+	if err := w.Named(&l); err != nil {
 		return nil, fmt.Errorf("%w %q: %w", ErrLimit, l.Name, err)
 	}
-	return b.Bytes(), nil
+	return w.Bytes(), nil
 }
 
 func decodeLimit(value []byte) (l Limit, err error) {
-	bad := func(format string, args ...any) (Limit, error) {
-		return Limit{}, fmt.Errorf("%w: "+format, append([]any{errUnreadable}, args...)...)
+	var r wire.Reader
+	if r.Reset(value); r.Array() != 2 {
+		r.Fail(wire.ErrMalformed)
 	}
-	// Once over it all, since the decoder makes room for as many elements as a value claims to have.
-	r := bytes.NewReader(value)
-	if err := msgpack.NewDecoder(r).Skip(); err != nil || r.Len() > 0 {
-		return bad("it is malformed")
+	if format := r.Int(); format != publishedFormat {
+		r.Fail(fmt.Errorf("its format is %d, this version reads %d", format, publishedFormat))
 	}
-	d := msgpack.NewDecoder(bytes.NewReader(value))
-	d.DisallowUnknownFields(true)
-	if n, err := d.DecodeArrayLen(); err != nil || n != 2 {
-		return bad("it is malformed")
-	}
-	if format, err := d.DecodeInt(); err != nil || format != publishedFormat {
-		return bad("its format is %d, this version reads %d", format, publishedFormat)
-	}
-	if err := d.Decode(&l); err != nil {
-		return bad("%w", err)
+	if r.Named(&l); r.Err() != nil {
+		return Limit{}, fmt.Errorf("%w: %w", errUnreadable, r.Err())
 	}
 	return l, nil
 }

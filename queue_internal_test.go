@@ -37,39 +37,33 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 			told := 0
 			for seed := range uint64(400) {
 				rng := rand.New(rand.NewPCG(seed, 3))
-				m, now, unit := a.New(), int64(1e18)+rng.Int64N(1e15), int64(rate.Per)/20
-				m.Advance(now, 1, 0)
-				pass := func(cost float64) bool {
-					if m.Free() < cost {
+				m, now, unit := bucket.State{}, int64(1e18)+rng.Int64N(1e15), int64(rate.Per)/20
+				pass := func(cost int64) bool {
+					if a.Remaining(m, now) < cost {
 						return false
 					}
-					m.Use(cost, 0)
+					m = a.Charge(m, now, cost)
 					return true
 				}
-				cost := func() float64 { return float64(1 + rng.IntN(int(min(p.burst, 12)))) }
+				cost := func() int64 { return int64(1 + rng.IntN(int(min(p.burst, 12)))) }
 				for range rng.IntN(40) { // a past
 					now += rng.Int64N(2 * unit)
-					m.Advance(now, 1, 0)
 					pass(cost())
 				}
 				head := cost()
-				for m.Free() >= head {
+				for a.Remaining(m, now) >= head {
 					pass(head)
 				}
-				since := now + int64(m.Wait(head))
-				m.Advance(since, 1, 0)
+				since := now + int64(a.Wait(m, now, head))
+				now = since
 				if !pass(head) {
 					t.Fatalf("seed %d: the head is denied when it was told to come back", seed)
 				}
-				now = since
 				behind := uint64(0)
 				for range 30 {
 					c := cost()
 					behind += uint64(c)
-					if m.Free() < c {
-						now += int64(m.Wait(c))
-						m.Advance(now, 1, 0)
-					}
+					now += int64(a.Wait(m, now, c))
 					if !pass(c) {
 						t.Fatalf("seed %d: denied when it was told to come back", seed)
 					}

@@ -104,7 +104,7 @@ func (n *Node) abandonState() {
 // load gives the engine what the file has.
 func (s *state) load() error {
 	return s.read(s.path, s.header(), "keys start as if there were none", func(payload []byte) error {
-		return s.n.e.Restore(s.n.e.Now(), time.Now(), payload)
+		return s.n.e.Restore(time.Now(), payload)
 	})
 }
 
@@ -190,7 +190,7 @@ func (s *state) write() error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	now := time.Now()
-	err := replaceSealed(s.path, s.header(), now, s.n.e.Snapshot(s.n.e.Now(), now))
+	err := replaceSealed(s.path, s.header(), now, s.n.e.Snapshot(now))
 	if err == nil {
 		s.writes.Add(1)
 		return nil

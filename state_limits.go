@@ -11,7 +11,7 @@ import (
 
 const (
 	limitsFormat  = "jatah limits"
-	limitsVersion = 1
+	limitsVersion = 2
 )
 
 func (s *state) limitsPath() string { return strings.TrimSuffix(s.path, ".state") + ".limits" }

@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// What nodes tell each other of their counters, written and read as in top_wire.go: a reader leaves out fields that it does not know.
+// What nodes tell each other of their counters. A reader leaves out fields that it does not know.
 
 const (
 	statsTopic = ownTopics + "stats"
@@ -91,66 +92,34 @@ func wireOf(n *NodeStats) statsAnswer {
 	return a
 }
 
-func (r *topReader) stats() (a statsAnswer) {
-	r.record(6, func() {
-		a.Ready, a.K = topField(r, r.d.DecodeBool), r.level()
-		a.Limits = topList(r, r.statsLimit)
-		a.Omitted, a.Ask, a.Gauges = r.level(), r.ask(), r.counters()
-	})
-	return a
-}
-
-func (r *topReader) statsLimit() (l wireLimit) {
-	r.record(7, func() {
-		l.Name, l.Mode, l.Counts = topField(r, r.d.DecodeString), r.level(), r.counters()
-		l.DryRun, l.Keys, l.Merged, l.Held = r.count64(), r.count64(), r.count64(), r.count64()
-	})
-	return l
-}
-
-func (r *topReader) ask() (a wireAsk) {
-	r.record(7, func() {
-		a.Sent, a.Resent, a.TimedOut, a.InFlight = r.count64(), r.count64(), r.count64(), r.count64()
-		a.Sum = r.upTo(math.MaxInt64) // asks that wait side by side add up to more than any clock shows
-		a.Bounds, a.Counts = r.counters(), r.counters()
-	})
-	return a
-}
-
-// count64 reads a number that is not negative, and not so large that sums overflow.
-func (r *topReader) count64() uint64 { return r.upTo(mostCounted) }
-
-func (r *topReader) upTo(most uint64) uint64 {
-	v := topField(r, r.d.DecodeUint64)
-	if v > most {
-		r.err = fmt.Errorf("a count of %d", v)
-		return 0
+// valid says that a node can have written a.
+func (a *statsAnswer) valid() bool {
+	for _, l := range a.Limits {
+		if !counted(l.Counts...) || !counted(uint64(l.Mode), l.DryRun, l.Keys, l.Merged, l.Held) {
+			return false
+		}
 	}
-	return v
+	ask := &a.Ask
+	return counted(uint64(a.K), uint64(a.Omitted), ask.Sent, ask.Resent, ask.TimedOut, ask.InFlight) &&
+		counted(a.Gauges...) && counted(ask.Bounds...) && counted(ask.Counts...) &&
+		ask.Sum <= math.MaxInt64 && len(ask.Counts) == len(ask.Bounds)+1 && slices.IsSorted(ask.Bounds)
 }
 
-// level is count64 of something that there is a number of.
-func (r *topReader) level() int { return int(min(r.count64(), math.MaxInt32)) }
-
-func (r *topReader) counters() []uint64 {
-	list := topList(r, r.count64)
-	if r.err == nil && len(list) > mostLists {
-		r.err = fmt.Errorf("%d counters", len(list))
-	}
-	return list
+// counted says that sums of these numbers do not overflow.
+func counted(list ...uint64) bool {
+	return len(list) == 0 || len(list) <= mostLists && slices.Max(list) <= mostCounted
 }
 
 var errStats = errors.New("its counters cannot be read")
 
 // readStats reads what answerStats wrote, and refuses what it cannot have written.
 func readStats(node string, b []byte) (NodeStats, error) {
-	r := newTopReader(b)
-	a := r.stats()
-	if r.err != nil {
-		return NodeStats{}, fmt.Errorf("%w: %w: %w", ErrAnswer, errStats, r.err)
+	var a statsAnswer
+	if err := wire.Unmarshal(b, &a); err != nil {
+		return NodeStats{}, fmt.Errorf("%w: %w: %w", ErrAnswer, errStats, err)
 	}
 	n := NodeStats{Node: node, Ready: a.Ready, K: a.K, Omitted: a.Omitted}
-	if len(a.Ask.Counts) != len(a.Ask.Bounds)+1 || !slices.IsSorted(a.Ask.Bounds) {
+	if !a.valid() {
 		return NodeStats{}, fmt.Errorf("%w: %w", ErrAnswer, errStats)
 	}
 	s := &n.Stats

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 func someStats() NodeStats {
@@ -27,19 +29,10 @@ func someStats() NodeStats {
 	}}
 }
 
-func packed(t testing.TB, v any) []byte {
-	t.Helper()
-	b, err := packTop(v)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
 func TestStatsAreReadAsTheyWereWritten(t *testing.T) {
 	want := someStats()
 	a := wireOf(&want)
-	got, err := readStats("n2", packed(t, &a))
+	got, err := readStats("n2", wire.Marshal(&a))
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, want)
 	}
@@ -61,12 +54,12 @@ func TestStatsOfOtherVersions(t *testing.T) {
 	l := flat{a.Ready, a.K, a.Limits, a.Omitted, a.Ask, append(a.Gauges[:len(a.Gauges):len(a.Gauges)], 1, 2, 3),
 		map[string][]string{"x": {"y"}}}
 	l.Limits[0].Counts = append(l.Limits[0].Counts, 5, 6)
-	if got, err := readStats("n2", packed(t, &l)); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := readStats("n2", wire.Marshal(&l)); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("later: %v\ngot  %+v\nwant %+v", err, got, want)
 	}
 	a = wireOf(&want)
 	a.Gauges = a.Gauges[:3]
-	got, err := readStats("n2", packed(t, &a))
+	got, err := readStats("n2", wire.Marshal(&a))
 	if err != nil || got.Stats.Accounts != 11 || got.Stats.Active != 0 || got.Stats.BytesOut != 0 {
 		t.Errorf("earlier: %+v, %v", got, err)
 	}
@@ -86,7 +79,7 @@ func TestStatsThatCannotBe(t *testing.T) {
 		s := someStats()
 		a := wireOf(&s)
 		spoil(&a)
-		if got, err := readStats("n2", packed(t, &a)); !errors.Is(err, ErrAnswer) {
+		if got, err := readStats("n2", wire.Marshal(&a)); !errors.Is(err, ErrAnswer) {
 			t.Errorf("%s: %v, %+v", name, err, got)
 		}
 	}
@@ -112,8 +105,8 @@ func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 func FuzzStatsAnswer(f *testing.F) {
 	s := someStats()
 	a := wireOf(&s)
-	f.Add(packed(f, &a))
-	f.Add(packed(f, &statsAnswer{}))
+	f.Add(wire.Marshal(&a))
+	f.Add(wire.Marshal(&statsAnswer{}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := readStats("n2", b)
 		if err != nil {
@@ -123,7 +116,7 @@ func FuzzStatsAnswer(f *testing.F) {
 			return
 		}
 		a := wireOf(&got)
-		again, err := readStats("n2", packed(t, &a))
+		again, err := readStats("n2", wire.Marshal(&a))
 		if err != nil || len(again.Stats.Limits) != len(got.Stats.Limits) || again.Stats.Ask.Latency.Count != got.Stats.Ask.Latency.Count {
 			t.Errorf("%+v was read again as %+v, %v", got, again, err)
 		}

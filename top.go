@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/topk"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // MaxTop is the most keys that Node.Top lists.
@@ -64,10 +65,7 @@ func (n *Node) Top(ctx context.Context, limit string, keys int) (Top, error) {
 			return Top{}, fmt.Errorf("%w: %q", ErrUnknownLimit, limit)
 		}
 	}
-	q, err := packTop(&topQuestion{Limit: limit})
-	if err != nil {
-		return Top{}, err
-	}
+	q := wire.Marshal(&topQuestion{Limit: limit})
 	var t Top
 	used, refused := map[string][]topk.Summary{}, map[string][]topk.Summary{}
 	for _, r := range n.AskAll(ctx, topTopic, q) {
@@ -111,10 +109,9 @@ func mergeTop(name string, used, refused []topk.Summary, keys int) LimitTop {
 
 // answerTop tells another node what this one has counted.
 func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, error) {
-	r := newTopReader(question)
-	q := r.question()
-	if r.err != nil {
-		return nil, fmt.Errorf("the question cannot be read: %w", r.err)
+	var q topQuestion
+	if err := wire.Unmarshal(question, &q); err != nil {
+		return nil, fmt.Errorf("the question cannot be read: %w", err)
 	}
 	var names []string
 	for _, s := range n.e.Specs() {
@@ -135,5 +132,5 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 		refused.Cut(math.MaxInt, room)
 		a.Limits = append(a.Limits, topLimit{name, countsOf(&used), countsOf(&refused)})
 	}
-	return packTop(&a)
+	return wire.Marshal(&a), nil
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/topk"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 func TestSplitKey(t *testing.T) {
@@ -54,10 +55,7 @@ func FuzzQuestion(f *testing.F) {
 // FuzzTopAnswer: whatever a member says is refused or merged; it never makes a count negative.
 func FuzzTopAnswer(f *testing.F) {
 	for _, a := range []topAnswer{{}, {Limits: []topLimit{{Name: "api", Used: topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 1, 2}}}, Refused: topCounts{Span: 1e9, Sample: 1}}}}} {
-		b, err := packTop(&a)
-		if err != nil {
-			f.Fatal(err)
-		}
+		b := wire.Marshal(&a)
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -105,11 +103,8 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 		if spoil != nil {
 			spoil(&a)
 		}
-		b, err := packTop(&a)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err = readTop(b, "api"); (err == nil) != (spoil == nil) {
+		b := wire.Marshal(&a)
+		if _, err := readTop(b, "api"); (err == nil) != (spoil == nil) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -124,10 +119,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 	defer n.Close()
 	ask := func(limit string) topAnswer {
 		t.Helper()
-		q, err := packTop(&topQuestion{limit})
-		if err != nil {
-			t.Fatal(err)
-		}
+		q := wire.Marshal(&topQuestion{limit})
 		b, err := n.answerTop(context.Background(), "n2", q)
 		if err != nil || len(b) > MaxAnswer {
 			t.Fatalf("%d bytes, %v", len(b), err)
@@ -219,10 +211,7 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 	}
 	c := counts{Span: 1e9, Sample: 1, Keys: []count{{"a", 3, 2, 1}, {"b", 2, 0, 1}}, More: map[string][]string{"x": {"y", "z"}, "y": nil}}
 	l := limit{Name: "api", Used: c, Refused: c, More: []byte("more")}
-	b, err := packTop(&answer{Limits: []limit{l}, More: []limit{l}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := wire.Marshal(&answer{Limits: []limit{l}, More: []limit{l}})
 	known := topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 3, 2}, {"b", 2, 0}}}
 	want := topAnswer{Limits: []topLimit{{"api", known, known}}}
 	if a, err := readTop(b, "api"); err != nil || !reflect.DeepEqual(a, want) {

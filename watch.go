@@ -33,7 +33,7 @@ type watcher struct {
 	cut     bool                 // a partition was suspected, and is not over
 
 	// Only the loop uses these.
-	signs    hybrid.Signs
+	signs    hybrid.Health
 	ready    bool
 	doubtful map[string]bool // silent at the last look, which may be a packet or two
 	silent   map[string]bool
@@ -50,7 +50,7 @@ func (w *watcher) run(n *Node) {
 	t := time.NewTicker(max(watchTime, n.cfg.SyncInterval))
 	defer t.Stop()
 	for {
-		w.look(n.e.Signs(), n.settled(), time.Now())
+		w.look(n.e.Health(), n.settled(), time.Now())
 		select {
 		case <-w.done:
 			return
@@ -162,7 +162,7 @@ func (w *watcher) judge(now time.Time) {
 }
 
 // look compares what the engine counts with the look before.
-func (w *watcher) look(s hybrid.Signs, ready bool, now time.Time) {
+func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
 	before := w.signs
 	w.signs = s
 	paused := s.Pauses > before.Pauses
@@ -188,7 +188,7 @@ func (w *watcher) look(s hybrid.Signs, ready bool, now time.Time) {
 }
 
 // noteTable notes a new coordinator and a new member table.
-func (w *watcher) noteTable(before, s *hybrid.Signs) {
+func (w *watcher) noteTable(before, s *hybrid.Health) {
 	switch s.Coordinator {
 	case before.Coordinator:
 	case "":
@@ -203,7 +203,7 @@ func (w *watcher) noteTable(before, s *hybrid.Signs) {
 }
 
 // noteLease notes that this node's lease has run out or is back. The first lease is no event: EventReady follows it.
-func (w *watcher) noteLease(before, s *hybrid.Signs) {
+func (w *watcher) noteLease(before, s *hybrid.Health) {
 	switch {
 	case before.Leased && !s.Leased:
 		w.log.note(Event{Kind: EventLease, Text: "this node has no lease, so it decides for no key", Warn: true})

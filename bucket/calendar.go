@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// calendarWindows are the hours, days, weeks (from Monday, as in ISO 8601), months or years of a
+// calendar has the hours, days, weeks (from Monday, as in ISO 8601), months or years of a
 // time zone. Days with a change of the clocks last 23 or 25 hours. They all start at the first
 // instant that has their date, which is not midnight where the clocks skip it.
-type calendarWindows struct {
+type calendar struct {
 	unit string
 	zone *time.Location
 }
@@ -41,7 +41,8 @@ func loadZone(name string) (*time.Location, error) {
 	}
 	loc, err := time.LoadLocation(name)
 	if err != nil {
-		return nil, specError("timezone %q: %v; use a name such as Europe/Berlin (a program without zone files must import time/tzdata)", name, err)
+		return nil, specError("timezone %q: %v; use a name such as Europe/Berlin "+
+			"(a program without zone files must import time/tzdata)", name, err)
 	}
 	return loc, nil
 }
@@ -49,39 +50,36 @@ func loadZone(name string) (*time.Location, error) {
 // maxCalendar keeps ends of windows within the range of nanoseconds.
 const maxCalendar = math.MaxInt64 - int64(2*year)
 
-func (c calendarWindows) at(now int64) window {
+// end returns when the window ends that now lies in.
+func (c calendar) end(now int64) int64 {
 	if now > maxCalendar {
-		return window{maxCalendar, math.MaxInt64}
+		return math.MaxInt64
 	}
 	t := time.Unix(0, now).In(c.zone)
 	if c.unit == "hour" {
-		return hourOf(t)
+		return endOfHour(t)
 	}
-	y, m, d := t.Date()
-	start, end := c.dates(y, m, d)
-	// Where the clocks went back across midnight an hour of the day before follows the start
-	// of a day; it belongs to that day.
+	end := c.next(t.Date())
+	// Where the clocks went back across midnight, an hour of the day before follows the start of a day.
+	// That hour belongs to the new day.
 	if !end.After(t) {
-		y, m, d = end.Date()
-		if _, e := c.dates(y, m, d); e.After(t) {
-			start, end = end, e
-		}
+		end = c.next(end.Date())
 	}
-	return window{max(start.UnixNano(), 0), end.UnixNano()}
+	return end.UnixNano()
 }
 
-// dates returns the window that a date lies in.
-func (c calendarWindows) dates(y int, m time.Month, d int) (start, end time.Time) {
+// next returns the start of the first window after a date.
+func (c calendar) next(y int, m time.Month, d int) time.Time {
 	switch c.unit {
 	case "week":
 		d -= (int(time.Date(y, m, d, 12, 0, 0, 0, time.UTC).Weekday()) + 6) % 7
-		return midnight(y, m, d, c.zone), midnight(y, m, d+7, c.zone)
+		return midnight(y, m, d+7, c.zone)
 	case "month":
-		return midnight(y, m, 1, c.zone), midnight(y, m+1, 1, c.zone)
+		return midnight(y, m+1, 1, c.zone)
 	case "year":
-		return midnight(y, 1, 1, c.zone), midnight(y+1, 1, 1, c.zone)
+		return midnight(y+1, 1, 1, c.zone)
 	}
-	return midnight(y, m, d, c.zone), midnight(y, m, d+1, c.zone)
+	return midnight(y, m, d+1, c.zone)
 }
 
 // midnight returns the first instant whose local date is this one or later. time.Date will not do: where the clocks
@@ -117,28 +115,9 @@ func bounds(t time.Time) (from, to time.Time) {
 	return from, to
 }
 
-// hourOf returns the hour of the wall clock, cut where the clocks change.
-func hourOf(t time.Time) window {
-	_, off := t.Zone()
-	o := int64(off) * int64(time.Second)
-	local := t.UnixNano() + o
-	h := local % int64(time.Hour)
-	if h < 0 {
-		h += int64(time.Hour)
-	}
-	w := window{local - h - o, local - h - o + int64(time.Hour)}
-	from, to := bounds(t)
-	w.start = max(w.start, from.UnixNano(), 0)
-	w.end = min(w.end, to.UnixNano())
-	return w
-}
-
-// number is the start in seconds of Unix time: all changes of clocks happen at whole seconds.
-func (c calendarWindows) number(w window) int64 { return w.start / int64(time.Second) }
-
-func (c calendarWindows) start(n int64) (int64, bool) {
-	if n < 0 || n > maxCalendar/int64(time.Second) {
-		return 0, false
-	}
-	return n * int64(time.Second), true
+// endOfHour returns the next full hour of the wall clock, or the next change of the clocks if that comes first.
+func endOfHour(t time.Time) int64 {
+	_, minute, second := t.Clock()
+	_, change := bounds(t)
+	return min((t.Unix()+int64(3600-60*minute-second))*int64(time.Second), change.UnixNano())
 }

@@ -7,25 +7,29 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-func ExampleBucket() {
-	p, err := bucket.NewParams(bucket.Per(100, time.Minute), 20)
+func ExampleRule() {
+	rule, err := bucket.Parse("100/min,burst=20")
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	b := bucket.New(p)
-	now := int64(0) // in a program: int64(time.Since(epoch)), which is monotonic
-	fmt.Println(b.Take(now, 18).Remaining)
-	r := b.Take(now, 5)
-	fmt.Println(r.OK, r.Remaining, r.RetryAfter, r.ResetAfter)
-	now += int64(r.RetryAfter)
-	fmt.Println(b.Take(now, 5).OK)
-	fmt.Println(b.Take(now, 21).RetryAfter == bucket.Never)
+	var key bucket.State
+	now := time.Now().UnixNano()
+	key = rule.Charge(key, now, 18)
+	fmt.Println(rule.Remaining(key, now), "left, 5 in", rule.Wait(key, now, 5), "and all in", rule.Reset(key, now))
+	// Output: 2 left, 5 in 1.8s and all in 10.8s
+}
+
+func ExampleRule_Share() {
+	rule, _ := bucket.Parse("10/s")
+	for rank := range 3 {
+		share := rule.Share(3, rank)
+		fmt.Println(share, "holds", share.Limit())
+	}
 	// Output:
-	// 2
-	// false 2 1.8s 10.8s
-	// true
-	// true
+	// 10/s,shares=3,rank=0 holds 4
+	// 10/s,shares=3,rank=1 holds 3
+	// 10/s,shares=3,rank=2 holds 3
 }
 
 func ExampleParseRate() {
@@ -43,14 +47,4 @@ func ExampleParseRate() {
 	// 5 per 1m30s, or 5/90s
 	// bucket: malformed rate "0.5/s": "0.5" is not a whole number; lengthen the duration instead (0.5/s is 1/2s)
 	// bucket: rate out of range: 1/3year is slower than 1/year
-}
-
-func ExampleTable() {
-	p, _ := bucket.NewParams(bucket.Per(1, time.Second), 3)
-	t := bucket.NewTable(p, 1000)
-	fmt.Println(t.Take("alice", 0, 3).OK, t.Take("alice", 0, 1).OK, t.Take("bob", 0, 1).OK)
-	fmt.Println(t.Len(), t.Sweep(int64(time.Second), 100), t.Len()) // bob is full again
-	// Output:
-	// true false true
-	// 2 1 1
 }

@@ -1,72 +1,26 @@
 package bucket
 
-import (
-	"math"
-	"time"
-)
+import "time"
 
-// fixedWindow counts what is used in windows: [k*P, (k+1)*P) from the Unix epoch, or those of a calendar. Twice
-// the limit can pass in a short time around the end of a window: that is the price of fixed windows.
+// fixedWindow counts what is used in each window. Twice the limit can pass in a short time around the end of a window.
+// A debt ends with its window.
 //
-// Free = part*limit - out - max(0, used - kept). Where nodes disagree about the time, a share that moves within the
-// difference around the end of a window may be counted as new at both.
+// Data is two varints: the number of the window, and the tokens used in it.
 type fixedWindow struct {
-	moment
-	rule *windowRule
-	span window
-	used float64 // in this window
-	kept float64 // of shares that left in this window: elsewhere they count from the next one
-}
-
-// windowRule is a compiled fixed_window.
-type windowRule struct {
-	tokens  float64
-	roundUp bool
+	quota
 	windows windows
 }
 
-// window is the time [start, end) in nanoseconds.
-type window struct{ start, end int64 }
-
-// windows tells which window a time lies in. number and start convert between a window and
-// a number that is the same on all nodes.
-type windows interface {
-	at(now int64) window
-	number(w window) int64
-	start(number int64) (int64, bool)
-}
-
-// epochWindows are windows of one length.
-type epochWindows int64
-
-func (p epochWindows) at(now int64) window {
-	start := now - now%int64(p)
-	if start > math.MaxInt64-int64(p) {
-		return window{start, math.MaxInt64}
-	}
-	return window{start, start + int64(p)}
-}
-
-func (p epochWindows) number(w window) int64 { return w.start / int64(p) }
-
-func (p epochWindows) start(n int64) (int64, bool) {
-	if n < 0 || n > math.MaxInt64/int64(p) {
-		return 0, false
-	}
-	return n * int64(p), true
-}
-
-func compileWindow(s Spec, r Rate, _ int64, _ *Algorithm) (rule, error) {
-	tokens, err := windowTokens(r)
+func compileFixed(s Spec, r Rate) (algorithm, error) {
+	q, err := newQuota(r)
 	if err != nil {
 		return nil, err
 	}
-	w := &windowRule{tokens: tokens, roundUp: s.RoundUp, windows: epochWindows(max(r.Per, 1))}
 	if s.Calendar == "" {
 		if s.Timezone != "" {
 			return nil, specError("timezone %q without a calendar; set calendar to day, for example", s.Timezone)
 		}
-		return w, nil
+		return &fixedWindow{q, windows{length: int64(r.Per)}}, nil
 	}
 	per, ok := nominal(s.Calendar)
 	if !ok {
@@ -79,156 +33,80 @@ func compileWindow(s Spec, r Rate, _ int64, _ *Algorithm) (rule, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.windows = calendarWindows{s.Calendar, zone}
-	return w, nil
+	return &fixedWindow{q, windows{int64(per), &calendar{s.Calendar, zone}}}, nil
 }
 
-func (r *windowRule) meter() Meter      { return &fixedWindow{rule: r} }
-func (r *windowRule) capacity() float64 { return r.tokens }
-
-func (r *windowRule) share(k, rank int) rule {
-	s := *r
-	s.tokens = wholeShare(r.tokens, k, rank)
-	return &s
+func (f *fixedWindow) share(k, rank int64) algorithm {
+	return &fixedWindow{f.divide(k, rank), f.windows}
 }
 
-func (r *windowRule) amount(part float64) float64 { return amount(r.tokens, part, r.roundUp) }
-
-func (m *fixedWindow) Advance(now int64, part, out float64) {
-	now, part, out = m.later(now, part, out)
-	if !m.begun {
-		m.moment = moment{now, part, out, true}
-		m.span = m.rule.windows.at(now)
-		return
-	}
-	if now >= m.span.end {
-		m.span, m.used, m.kept = m.rule.windows.at(now), 0, 0
-	}
-	m.now = now
-	m.used += m.consumed(0, out)
-	m.share(part)
-}
-
-// share books a change of part: what is free stays.
-func (m *fixedWindow) share(part float64) {
-	if part == m.part {
-		return
-	}
-	more := m.rule.amount(part) - m.rule.amount(m.part)
-	m.part = part
-	m.used, m.kept = book(m.used, m.kept, more)
-}
-
-// book keeps Free when the tokens of a part grow by more: first what is kept goes back, the rest
-// came used up. When they shrink, the difference is kept.
-func book(used, kept, more float64) (float64, float64) {
-	if more <= 0 {
-		return used, snap(kept - more)
-	}
-	back := min(kept, more)
-	return snap(used + more - back), snap(kept - back)
-}
-
-func (m *fixedWindow) Free() float64 {
-	// What is kept may be used, but not given away as credit: that might be spent in the next window.
-	return snap(m.rule.amount(m.part) - m.out - max(m.used-m.kept, 0))
-}
-
-func (m *fixedWindow) Use(n, out float64) {
-	m.used = min(m.used+m.consumed(n, out), maxDebt)
-}
-
-func (m *fixedWindow) Return(n, out float64) {
-	m.used = max(m.used+m.consumed(-n, out), 0)
-}
-
-func (m *fixedWindow) Wait(n float64) time.Duration {
+func (f *fixedWindow) memory() time.Duration {
+	length := time.Duration(f.windows.length)
 	switch {
-	case m.Free() >= n:
-		return 0
-	case snap(m.rule.amount(m.part)-m.out) < n || m.span.end == math.MaxInt64:
-		return Never
+	case f.windows.calendar == nil || length < day:
+		return length
+	case length < month:
+		return length + 2*time.Hour // the clocks may go back
 	}
-	return time.Duration(m.span.end - m.now)
+	return length + day + 2*time.Hour
 }
 
-func (m *fixedWindow) Reset() time.Duration { return until(m.span.end, m.now) }
-
-func (m *fixedWindow) Fresh() bool { return m.used == 0 && m.kept == 0 && m.out == 0 }
-
-func (m *fixedWindow) clone() Meter {
-	c := *m
-	return &c
+// read returns what is used, and until when. Both are 0 if nothing counts any more.
+func (f *fixedWindow) read(s State, now int64) (used, end int64) {
+	in := varints(s.Data)
+	end, used = f.windows.read(in.next(), s.Updated), in.amount()
+	if used == 0 || end <= now {
+		return 0, 0
+	}
+	return used, end
 }
 
-func (m *fixedWindow) capacity() float64 { return m.rule.capacity() }
-
-func (m *fixedWindow) taken() float64 { return m.used }
-
-func (m *fixedWindow) adopt(old Meter) error {
-	o, ok := old.(*fixedWindow)
-	if !ok {
-		return errKind
+// write takes an end of 0 for the present window.
+func (f *fixedWindow) write(data []byte, now, used, end int64) []byte {
+	if end == 0 {
+		end = f.windows.end(now)
 	}
-	m.moment, m.used = o.moment, o.used
-	m.span = m.rule.windows.at(o.now)
-	if o.kept > 0 { // shares that left, at the new size
-		m.kept = o.kept * m.rule.tokens / max(o.rule.tokens, 1)
-	}
-	return nil
+	return appendAmount(f.windows.write(data[:0], end), used)
 }
 
-func (m *fixedWindow) State(b []byte) []byte {
-	b = m.moment.header(b, kindFixed)
-	b = putInt(b, m.rule.windows.number(m.span))
-	return putFloats(b, m.used, m.kept)
+func (f *fixedWindow) level(s State, now int64) level {
+	used, _ := f.read(s, now)
+	return level{whole: f.tokens - used}
 }
 
-func (m *fixedWindow) Load(b []byte, now int64) error {
-	r := newReader(b, kindFixed)
-	n := *m
-	n.moment = r.header(now)
-	number := r.int()
-	n.used, n.kept = r.amount(), r.amount()
-	if err := r.end(); err != nil {
-		return err
+func (f *fixedWindow) wait(s State, now, n int64) time.Duration {
+	if used, end := f.read(s, now); used+n > f.tokens {
+		return until(end, now)
 	}
-	if !n.begun {
-		*m = fixedWindow{moment: n.moment, rule: m.rule}
-		return nil
-	}
-	span, ahead, err := loadWindow(m.rule.windows, number, n.now)
-	if err != nil {
-		return err
-	}
-	if n.now >= span.end { // of a window that is over
-		span, n.used, n.kept = m.rule.windows.at(n.now), 0, 0
-	}
-	n.span = span
-	if ahead {
-		n.now = span.start
-	}
-	*m = n
-	return nil
+	return 0
 }
 
-// loadWindow finds the window of a number. One that is just ahead comes from a node whose clock is ahead: time
-// stands still until ours has caught up. One that is further ahead counts as the present
-// one, so that a clock gone wrong elsewhere cannot stop this key.
-func loadWindow(ws windows, number, now int64) (w window, ahead bool, err error) {
-	start, ok := ws.start(number)
-	if !ok {
-		return window{}, false, stateError("window %d does not exist", number)
+func (f *fixedWindow) reset(s State, now int64) time.Duration { return f.wait(s, now, f.tokens) }
+
+func (f *fixedWindow) charge(s State, now, n int64) []byte {
+	used, end := f.read(s, now)
+	return f.write(s.Data, now, deepen(used, n, f.most), end)
+}
+
+func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
+	used, end := f.read(s, now)
+	if t.Ago == 0 || f.windows.end(now-int64(t.Ago)) == end {
+		used = max(used-n, 0)
 	}
-	w, here := ws.at(start), ws.at(now)
-	if w.start != start {
-		return window{}, false, stateError("no window of this limit starts with number %d", number)
+	return f.write(s.Data, now, used, end)
+}
+
+func (f *fixedWindow) add(s, other State, now, most int64) []byte {
+	used, end := f.read(s, now)
+	more, otherEnd := f.read(other, now)
+	return f.write(s.Data, now, deepen(used, min(more, most), f.most), max(end, otherEnd))
+}
+
+// adopt counts what another rule has used in the present window of this one.
+func (f *fixedWindow) adopt(s State, now int64, from *fixedWindow) []byte {
+	used, end := from.read(s, now)
+	if f.windows.end(now) != from.windows.end(now) || f.windows.length != from.windows.length {
+		end = 0
 	}
-	switch {
-	case w.start <= here.start:
-		return w, false, nil
-	case w.start == here.end:
-		return w, true, nil
-	}
-	return here, false, nil
+	return f.write(s.Data, now, used, end)
 }

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"time"
 )
 
@@ -16,49 +17,41 @@ import (
 // taking a place, if that is above max_wait or if more than `queue` tokens would wait. Both say
 // B + n <= 1 + min(queue, max_wait/T): a bucket of that size, whose level also tells the delay.
 
-// queueMeter is a leaky bucket as a queue.
-type queueMeter struct{ bucketMeter }
-
-// Delay is the time until all but one token have left the bucket: then the last one departs.
-func (m *queueMeter) Delay() time.Duration {
-	need := m.rule.amount(m.part) - 1
-	c := m.bucketMeter
-	c.out = 0
-	return c.Wait(need)
-}
-
-func (m *queueMeter) clone() Meter {
-	c := *m
-	return &c
-}
-
-func compileLeaky(s Spec, r Rate, burst int64, a *Algorithm) (rule, error) {
-	if s.Queue == 0 && s.MaxWait == 0 {
-		return compileTokenBucket(s, r, burst, a)
-	}
+func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	switch {
+	case s.Queue == 0 && s.MaxWait == 0:
+		return compileTokenBucket(s, r)
 	case s.Burst != 0:
-		return nil, specError("burst and queue exclude each other: with a queue one token passes at once and the others wait")
+		return nil, specError("burst and queue exclude each other: " +
+			"with a queue one token passes at once and the others wait")
 	case s.Queue < 0 || s.Queue >= maxTokens:
-		return nil, specError("queue is %d; it must be between 1 and %d", s.Queue, int64(maxTokens-1))
+		return nil, specError("queue is %d; it must be between 1 and %d", s.Queue, maxTokens-1)
 	case s.MaxWait < 0:
 		return nil, specError("max_wait %v is negative", s.MaxWait)
 	case len(s.Rates) > 1:
 		return nil, specError("a queue has one rate; use leaky_bucket without queue and max_wait for several")
 	}
-	q := newBucketRule(s, r, 1)
-	q.queue = true
-	if r.Count == 0 {
-		return q, nil
-	}
-	wait := float64(maxTokens)
+	b := newTokenBucket(r, 1+cmp.Or(s.Queue, maxTokens))
 	if s.MaxWait > 0 {
-		whole, frac := q.refill(int64(s.MaxWait))
-		wait = min(wait, whole+frac)
+		b.full = b.full.min(b.units(1).add(b.refill(int64(s.MaxWait))))
+		b.most = newTokenBucket(r, capacity(b)).most
 	}
-	if s.Queue > 0 {
-		wait = min(wait, float64(s.Queue))
+	b.queue = true
+	return b, nil
+}
+
+// delay is the time until all but one token have left the bucket. Then the last one departs.
+func (b *tokenBucket) delay(s State, now int64) time.Duration {
+	return b.timeFor(b.deficit(s, now).sub(b.units(1)))
+}
+
+// lastInQueue tells whether nobody has a place behind the n tokens of a take.
+// If an earlier place came back, the next request would depart together with the last one.
+func (b *tokenBucket) lastInQueue(deficit uint128, n int64, t Taken) bool {
+	if t.Reset == 0 {
+		return !b.units(n).less(deficit)
 	}
-	q.burst = 1 + wait
-	return q, nil
+	// A later take has moved the end of the queue by a token or more. Less than that is the error of t.Ago.
+	end := b.refill(int64(t.Reset)).sub(b.refill(int64(t.Ago)))
+	return !end.add(uint128{lo: b.unit / 2}).less(deficit)
 }

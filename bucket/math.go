@@ -102,3 +102,11 @@ func whole(r *big.Rat, up bool) int64 {
 	}
 	return math.MaxInt64
 }
+
+func ceil(r *big.Rat) *big.Int {
+	q, m := new(big.Int).QuoRem(r.Num(), r.Denom(), new(big.Int))
+	if m.Sign() > 0 {
+		q.Add(q, big.NewInt(1))
+	}
+	return q
+}

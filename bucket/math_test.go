@@ -30,7 +30,8 @@ func TestTheMathsOfBursts(t *testing.T) {
 		n    int64
 		d    time.Duration
 		want int64
-	}{{0, 0, 0}, {-3, time.Second, 0}, {50, 0, 50}, {50, time.Second, 40}, {50, 5 * time.Second, 1}, {50, time.Hour, 1}, {51, 1050 * time.Millisecond, 41}} {
+	}{{0, 0, 0}, {-3, time.Second, 0}, {50, 0, 50}, {50, time.Second, 40}, {50, 5 * time.Second, 1},
+		{50, time.Hour, 1}, {51, 1050 * time.Millisecond, 41}} {
 		if got := BurstNeeded(c.n, c.d, r); got != c.want {
 			t.Errorf("%d in %v need a burst of %d, want %d", c.n, c.d, got, c.want)
 		}
@@ -64,13 +65,13 @@ func TestTheMathsAtTheEdges(t *testing.T) {
 
 // TestBurstNeededIsTheLeast sends the requests to real buckets.
 func TestBurstNeededIsTheLeast(t *testing.T) {
-	rnd := source(t)
+	rnd := source()
 	for range 300 {
 		r := Per(1+rnd.Int64N(20), time.Second)
 		n := 2 + rnd.Int64N(40)
 		gap := rnd.Int64N(second / 5)
 		serves := func(burst int64) bool {
-			m := mustCompile(t, Spec{Rates: []Rate{r}, Burst: burst}).New()
+			m := &key{rule: mustCompile(t, Spec{Rates: []Rate{r}, Burst: burst})}
 			for i := range n {
 				if !spend(m, t0+i*gap, 1) {
 					return false

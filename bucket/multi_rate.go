@@ -2,168 +2,94 @@ package bucket
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 	"time"
 )
 
-// multiMeter is several rates in one limit, such as 10/s and 1000/h: a meter of meters. A request passes if all
-// of them agree, and then all of them are charged; else none is. The tightest one answers.
-type multiMeter struct {
-	moment
-	meters []Meter
+// multiRate is several rates in one limit, such as 10/s and 1000/h. All of them are charged, and the tightest answers.
+//
+// Data is the Data of each rate, with its length before it.
+type multiRate []algorithm
+
+func (m multiRate) share(k, rank int64) algorithm { return m.divide(k, rank) }
+
+func (m multiRate) divide(k, rank int64) multiRate {
+	shares := make(multiRate, len(m))
+	for i, a := range m {
+		shares[i] = a.share(k, rank)
+	}
+	return shares
 }
 
-func (m *multiMeter) Advance(now int64, part, out float64) {
-	now, part, out = m.later(now, part, out)
-	m.moment = moment{now, part, out, true}
-	for _, x := range m.meters {
-		x.Advance(now, part, out)
+func (m multiRate) memory() (longest time.Duration) {
+	for _, a := range m {
+		longest = max(longest, a.memory())
 	}
+	return longest
 }
 
-func (m *multiMeter) Free() float64 {
-	free := m.meters[0].Free()
-	for _, x := range m.meters[1:] {
-		free = min(free, x.Free())
+// part returns the state of rate i. The state of a single rate has no length before it.
+func (m multiRate) part(s State, i int) State {
+	if len(m) == 1 {
+		return s
 	}
-	return free
+	in := varints(s.Data)
+	for range i {
+		in.blob()
+	}
+	return State{s.Updated, in.blob()}
 }
 
-func (m *multiMeter) Use(n, out float64) {
-	m.out = out
-	for _, x := range m.meters {
-		x.Use(n, out)
-	}
-}
-
-func (m *multiMeter) Return(n, out float64) {
-	m.out = out
-	for _, x := range m.meters {
-		x.Return(n, out)
-	}
-}
-
-// Wait is the longest of all. Where shares left Free may fall again, so that one meter has
-// enough only before another one has: then the search goes on from there.
-func (m *multiMeter) Wait(n float64) time.Duration {
-	total := m.longest(n)
-	if total == 0 || total == Never || m.part == 1 {
-		return total
-	}
-	for c := m.copy(); ; {
-		c.Advance(m.now+int64(total), m.part, m.out)
-		w := c.longest(n)
-		if w == 0 {
-			return total
+// rewrite returns Data with one part for each rate of m. change gets a copy of the part that s has under the rates of
+// from, and returns the new part. The new parts grow behind s.Data, and move to its front in the end.
+func (m multiRate) rewrite(s State, from multiRate, change func(i int, part State) []byte) []byte {
+	data := s.Data
+	for i := range m {
+		start := len(data)
+		data = append(data, from.part(s, i).Data...)
+		data = append(data[:start], change(i, State{s.Updated, data[start:]})...)
+		if len(m) > 1 {
+			var size [binary.MaxVarintLen64]byte
+			data = slices.Insert(data, start, appendAmount(size[:0], int64(len(data)-start))...)
 		}
-		if w >= Never-total-time.Duration(m.now) {
-			return Never
+	}
+	return append(data[:0], data[len(s.Data):]...)
+}
+
+func (m multiRate) level(s State, now int64) level {
+	least := level{whole: math.MaxInt64}
+	for i, a := range m {
+		l := a.level(m.part(s, i), now)
+		if l.whole < least.whole || l.whole == least.whole && l.fraction() < least.fraction() {
+			least = l
 		}
-		total += w
-	}
-}
-
-func (m *multiMeter) longest(n float64) time.Duration {
-	w := time.Duration(0)
-	for _, x := range m.meters {
-		w = max(w, x.Wait(n))
-	}
-	return w
-}
-
-func (m *multiMeter) Reset() time.Duration {
-	w := time.Duration(0)
-	for _, x := range m.meters {
-		w = max(w, x.Reset())
-	}
-	return w
-}
-
-func (m *multiMeter) Fresh() bool {
-	return !slices.ContainsFunc(m.meters, func(x Meter) bool { return !x.Fresh() })
-}
-
-// capacity is that of the tightest rate.
-func (m *multiMeter) capacity() float64 {
-	least := m.meters[0].capacity()
-	for _, x := range m.meters[1:] {
-		least = min(least, x.capacity())
 	}
 	return least
 }
 
-func (m *multiMeter) taken() float64 {
-	n := m.meters[0].taken()
-	for _, x := range m.meters[1:] {
-		n = max(n, x.taken())
+func (m multiRate) wait(s State, now, n int64) (longest time.Duration) {
+	for i, a := range m {
+		longest = max(longest, a.wait(m.part(s, i), now, n))
 	}
-	return n
+	return longest
 }
 
-func (m *multiMeter) copy() *multiMeter {
-	c := &multiMeter{moment: m.moment, meters: make([]Meter, len(m.meters))}
-	for i, x := range m.meters {
-		c.meters[i] = x.clone()
+func (m multiRate) reset(s State, now int64) (longest time.Duration) {
+	for i, a := range m {
+		longest = max(longest, a.reset(m.part(s, i), now))
 	}
-	return c
+	return longest
 }
 
-func (m *multiMeter) clone() Meter { return m.copy() }
-
-func (m *multiMeter) State(b []byte) []byte {
-	b = m.header(b, kindMulti)
-	b = append(b, byte(len(m.meters)))
-	for _, x := range m.meters {
-		s := x.State(nil)
-		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
-	}
-	return b
+func (m multiRate) charge(s State, now, n int64) []byte {
+	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].charge(part, now, n) })
 }
 
-func (m *multiMeter) Load(b []byte, now int64) error {
-	r := newReader(b, kindMulti)
-	n := multiMeter{moment: r.header(now)}
-	if count := int(r.byte()); count != len(m.meters) {
-		r.fail("it has %d rates and not %d", count, len(m.meters))
-	}
-	for _, x := range m.meters {
-		part := r.bytes()
-		if r.err != nil {
-			break
-		}
-		c := x.clone()
-		if err := c.Load(part, now); err != nil {
-			return err
-		}
-		if y := c.at(); y.begun != n.begun || y.part != n.part || y.out != n.out {
-			r.fail("its rates disagree about the part or the credit")
-		}
-		n.now = max(n.now, c.at().now)
-		n.meters = append(n.meters, c)
-	}
-	if err := r.end(); err != nil {
-		return err
-	}
-	if n.begun { // bring them to one time: one may be ahead
-		n.Advance(n.now, n.part, n.out)
-	}
-	*m = n
-	return nil
+func (m multiRate) refund(s State, now, n int64, t Taken) []byte {
+	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].refund(part, now, n, t) })
 }
 
-// adopt lets each rate go on where the one in the same place ended. A rate that is added starts as new.
-func (m *multiMeter) adopt(old Meter) error {
-	olds := []Meter{old}
-	if o, ok := old.(*multiMeter); ok {
-		olds = o.meters
-	}
-	m.moment = *old.at()
-	for i, x := range m.meters {
-		if i < len(olds) {
-			goOn(x, olds[i])
-		} else {
-			x.Advance(m.now, m.part, m.out)
-		}
-	}
-	return nil
+func (m multiRate) add(s, other State, now, most int64) []byte {
+	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].add(part, m.part(other, i), now, most) })
 }

@@ -146,7 +146,8 @@ func parsePer(s string) (time.Duration, error) {
 		}
 		size, ok := unitSize(rest[:letters])
 		if !ok {
-			return 0, fmt.Errorf("unknown unit of time %q; use s, min, h, d, week, month, year, ms, us or ns", rest[:letters])
+			return 0, fmt.Errorf("unknown unit of time %q; use s, min, h, d, week, month, year, ms, us or ns",
+				rest[:letters])
 		}
 		rest = rest[letters:]
 		hi, lo := bits.Mul64(uint64(n), uint64(size))
@@ -226,4 +227,12 @@ func (r *Rate) UnmarshalText(text []byte) error {
 	}
 	*r = parsed
 	return nil
+}
+
+// faster tells whether a > b.
+func faster(a, b Rate) bool {
+	if b.Count == 0 {
+		return a.Count > 0
+	}
+	return mul(uint64(b.Count), uint64(a.Per)).less(mul(uint64(a.Count), uint64(b.Per)))
 }

@@ -83,7 +83,8 @@ func TestParseRateSaysWhatToDo(t *testing.T) {
 		{"4/ns", ErrRateRange, "faster"},
 	} {
 		_, err := ParseRate(c.in)
-		if !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.says) || !strings.HasPrefix(err.Error(), "bucket: ") {
+		if !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.says) || !strings.HasPrefix(err.Error(),
+			"bucket: ") {
 			t.Errorf("%q: %v; want %v with %q", c.in, err, c.is, c.says)
 		}
 	}
@@ -134,7 +135,8 @@ func TestRateAsText(t *testing.T) {
 }
 
 func FuzzParseRate(f *testing.F) {
-	for _, s := range []string{"100/min", "5r/m", "5/1m30s", "0/s", "1/3d4h5m6s7ms8us9ns", "0.5/s", "3/month", "1/μs", "9/9µs"} {
+	for _, s := range []string{"100/min", "5r/m", "5/1m30s", "0/s", "1/3d4h5m6s7ms8us9ns", "0.5/s", "3/month",
+		"1/μs", "9/9µs"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -1,271 +1,207 @@
 package bucket
 
 import (
-	"math"
-	"slices"
+	"cmp"
+	"encoding/binary"
+	"sort"
 	"sync/atomic"
 	"time"
 )
 
-// slidingLog keeps each use for the period P: in any interval of length P at most the limit passes, exactly.
+// slidingLog counts each use for the period P. In any interval of length P at most the limit passes, exactly.
 //
-//	Free = part*limit - sum(log) - out
+// The log holds at most MaxLog events. When it is full, neighbours are merged in pairs with the later time of both.
+// Usage then ages late, never early, and Rule.Coalesced counts the merge.
 //
-// When the part falls, Free falls with it at once: whatever were used of a share after it left would still count
-// here when the share, a period later, counts as unused elsewhere.
-//
-// What is granted as credit counts while it is out, and enters the log when it is known to be
-// spent. The log holds at most MaxLog events. When it is full, neighbours are merged in pairs with the later
-// time of both: usage then ages late, never early, and Algorithm.Coalesced counts it.
+// Data is a list of marks of 16 bytes, oldest first. Each has a time and the sum of all tokens before it.
+// The last mark stands for State.Updated, and the others are the events. Only differences between marks have a meaning,
+// so both numbers may wrap around. A decision is a binary search, and a charge changes no earlier mark.
 type slidingLog struct {
-	moment
-	rule *logRule
-	log  []event // oldest first; log[:gone] is over
-	gone int
-	sum  float64
-}
-
-type event struct {
-	at int64
-	n  float64
-}
-
-// logRule is a compiled sliding_log.
-type logRule struct {
-	tokens    float64
+	quota
 	period    int64
-	max       int
-	roundUp   bool
+	maxEvents int
 	coalesced *atomic.Uint64
 }
 
-func compileLog(s Spec, r Rate, _ int64, a *Algorithm) (rule, error) {
-	tokens, err := windowTokens(r)
-	if err != nil {
-		return nil, err
-	}
-	most := s.MaxLog
-	if most == 0 {
-		most = DefaultMaxLog
-	}
-	if most < 2 || most > 1<<20 {
-		return nil, specError("max_log is %d; it must be between 2 and %d events", most, 1<<20)
-	}
-	return &logRule{tokens, int64(max(r.Per, 1)), most, s.RoundUp, a.coalesced}, nil
+const markSize = 16
+
+type mark struct{ time, sum uint64 }
+
+// events is a log as of some moment.
+type events struct {
+	marks []byte // of the events that still count
+	now   mark
 }
 
-func (r *logRule) meter() Meter                { return &slidingLog{rule: r} }
-func (r *logRule) capacity() float64           { return r.tokens }
-func (r *logRule) amount(part float64) float64 { return amount(r.tokens, part, r.roundUp) }
+func (e *events) len() int { return len(e.marks) / markSize }
 
-func (r *logRule) share(k, rank int) rule {
-	s := *r
-	s.tokens = wholeShare(r.tokens, k, rank)
-	return &s
+// at returns the mark of an event. The mark after the last event is now.
+func (e *events) at(i int) mark {
+	if i >= e.len() {
+		return e.now
+	}
+	b := e.marks[i*markSize:]
+	return mark{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}
 }
 
-// end is when an event at t is over: it lasts for [t, t+P).
-func (r *logRule) end(t int64) int64 {
-	if t > math.MaxInt64-r.period {
-		return math.MaxInt64
+func (e *events) age(i int) uint64 { return e.now.time - e.at(i).time }
+
+// from returns the tokens of event i and all later ones.
+func (e *events) from(i int) int64 { return int64(min(e.now.sum-e.at(i).sum, uint64(maxAmount))) }
+
+// younger returns the first event whose age is below the given one.
+func (e *events) younger(age uint64) int {
+	if e.age(0) < age {
+		return 0
 	}
-	return t + r.period
+	return sort.Search(e.len(), func(i int) bool { return e.age(i) < age })
 }
 
-func (m *slidingLog) Advance(now int64, part, out float64) {
-	now, part, out = m.later(now, part, out)
-	if !m.begun {
-		m.moment = moment{now, part, out, true}
-		return
-	}
-	m.now = now
-	m.expire()
-	m.add(m.consumed(0, out))
-	if part != m.part {
-		more := m.rule.amount(part) - m.rule.amount(m.part)
-		m.part = part
-		m.add(snap(more))
-	}
-}
-
-func (m *slidingLog) expire() {
-	for m.gone < len(m.log) && m.rule.end(m.log[m.gone].at) <= m.now {
-		m.sum -= m.log[m.gone].n
-		m.gone++
-	}
-	if m.gone == len(m.log) {
-		m.log, m.gone, m.sum = m.log[:0], 0, 0
-		if cap(m.log) > 64 {
-			m.log = nil // the burst is over
-		}
-	} else if m.gone > len(m.log)/2 {
-		m.log = append(m.log[:0], m.log[m.gone:]...)
-		m.gone = 0
-	}
-}
-
-// add logs n tokens as of now.
-func (m *slidingLog) add(n float64) {
+// push logs n tokens as the newest event.
+func (e *events) push(age uint64, n int64) {
 	if n <= 0 {
 		return
 	}
-	n = min(n, maxDebt-m.sum)
-	if last := len(m.log) - 1; last >= m.gone && m.log[last].at == m.now {
-		m.log[last].n += n
-	} else {
-		if len(m.log)-m.gone >= m.rule.max {
-			m.coalesce()
+	if e.len() == 0 || e.age(e.len()-1) != age {
+		e.marks = appendMark(e.marks, mark{e.now.time - age, e.now.sum})
+	}
+	e.now.sum += uint64(n)
+}
+
+func (e *events) write(data []byte) []byte { return appendMark(append(data[:0], e.marks...), e.now) }
+
+func appendMark(b []byte, m mark) []byte {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, m.time), m.sum)
+}
+
+func compileLog(s Spec, r Rate) (algorithm, error) {
+	q, err := newQuota(r)
+	if err != nil {
+		return nil, err
+	}
+	most := cmp.Or(s.MaxLog, DefaultMaxLog)
+	if most < 2 || most > 1<<20 {
+		return nil, specError("max_log is %d; it must be between 2 and %d events", most, 1<<20)
+	}
+	return &slidingLog{q, int64(r.Per), most, new(atomic.Uint64)}, nil
+}
+
+func (l *slidingLog) share(k, rank int64) algorithm {
+	return &slidingLog{l.divide(k, rank), l.period, l.maxEvents, l.coalesced}
+}
+
+func (l *slidingLog) memory() time.Duration { return time.Duration(l.period) }
+
+// read returns a view of s.Data.
+func (l *slidingLog) read(s State, now int64) events {
+	e, elapsed := events{marks: s.Data}, uint64(now-s.Updated)
+	last := e.len() - 1
+	if last < 1 || elapsed >= uint64(l.period) {
+		return events{marks: s.Data[:0]}
+	}
+	e = events{s.Data[:last*markSize], e.at(last)}
+	e.now.time += elapsed
+	e.marks = e.marks[e.younger(uint64(l.period))*markSize:]
+	return e
+}
+
+// coalesce halves the log until it has at most so many events.
+// Merging all pairs at once costs little per event, and spreads the error evenly.
+func (l *slidingLog) coalesce(e *events, most int) {
+	for e.len() > most {
+		merged := e.marks[:0]
+		for i := 0; i < e.len(); i += 2 {
+			merged = appendMark(merged, mark{e.at(min(i+1, e.len()-1)).time, e.at(i).sum})
 		}
-		m.log = append(m.log, event{m.now, n})
-	}
-	m.sum += n
-}
-
-// coalesce halves the log. Doing all pairs at once costs little per event, and the error, the time
-// between two neighbours, is spread evenly.
-func (m *slidingLog) coalesce() {
-	live := m.log[m.gone:]
-	merged := live[:0]
-	for i := 0; i < len(live); i += 2 {
-		e := live[i]
-		if i+1 < len(live) {
-			e = event{live[i+1].at, e.n + live[i+1].n}
-		}
-		merged = append(merged, e)
-	}
-	m.log = m.log[:m.gone+len(merged)]
-	m.rule.coalesced.Add(1)
-}
-
-// remove takes n tokens off the log, the newest first.
-func (m *slidingLog) remove(n float64) {
-	for n > 0 && len(m.log) > m.gone {
-		last := &m.log[len(m.log)-1]
-		if last.n > n {
-			last.n -= n
-			m.sum -= n
-			return
-		}
-		n -= last.n
-		m.sum -= last.n
-		m.log = m.log[:len(m.log)-1]
-	}
-	if len(m.log) == m.gone {
-		m.log, m.gone, m.sum = m.log[:0], 0, 0
+		e.marks = merged
+		l.coalesced.Add(1)
 	}
 }
 
-func (m *slidingLog) Free() float64 {
-	return snap(m.rule.amount(m.part) - m.sum - m.out)
+func (l *slidingLog) level(s State, now int64) level {
+	e := l.read(s, now)
+	return level{whole: l.tokens - e.from(0)}
 }
 
-func (m *slidingLog) Use(n, out float64) { m.add(m.consumed(n, out)) }
-
-func (m *slidingLog) Return(n, out float64) {
-	if c := m.consumed(-n, out); c > 0 {
-		m.add(c)
-	} else {
-		m.remove(-c)
-	}
-}
-
-func (m *slidingLog) Wait(n float64) time.Duration {
-	free := m.Free()
-	if free >= n {
+func (l *slidingLog) wait(s State, now, n int64) time.Duration {
+	e := l.read(s, now)
+	if e.from(0)+n <= l.tokens {
 		return 0
 	}
-	for i := m.gone; i < len(m.log); i++ {
-		end := m.rule.end(m.log[i].at)
-		if end == math.MaxInt64 {
-			return Never
+	return l.expiry(&e, sort.Search(e.len(), func(i int) bool { return e.from(i+1)+n <= l.tokens }))
+}
+
+func (l *slidingLog) reset(s State, now int64) time.Duration {
+	if e := l.read(s, now); e.len() > 0 {
+		return l.expiry(&e, e.len()-1)
+	}
+	return 0
+}
+
+// expiry returns for how long an event still counts.
+func (l *slidingLog) expiry(e *events, i int) time.Duration {
+	return time.Duration(l.period - int64(min(e.age(i), uint64(l.period-1))))
+}
+
+// charge counts the new tokens in full even at the bound of debts, because they last longest. The oldest tokens go.
+func (l *slidingLog) charge(s State, now, n int64) []byte {
+	e := l.read(s, now)
+	if n > 0 && e.len() > 0 && e.age(e.len()-1) > 0 {
+		l.coalesce(&e, l.maxEvents-1)
+	}
+	most := max(l.most, e.from(0))
+	e.push(0, min(n, l.most))
+	e.keepNewest(most)
+	return e.write(s.Data)
+}
+
+// keepNewest drops all but so many tokens.
+func (e *events) keepNewest(tokens int64) {
+	if used := e.from(0); used > tokens {
+		e.cut(tokens, used)
+	}
+}
+
+// cut drops the tokens from lo up to hi. The newest token has the number 0.
+func (e *events) cut(lo, hi int64) {
+	rest := events{marks: e.marks[:0]}
+	for i := range e.len() {
+		first, end := e.from(i+1), e.from(i)
+		rest.push(e.age(i), end-first-max(min(end, hi)-max(first, lo), 0))
+	}
+	*e = rest
+}
+
+// refund drops the first n tokens since the take. If there are fewer, it drops the newest n.
+func (l *slidingLog) refund(s State, now, n int64, t Taken) []byte {
+	e := l.read(s, now)
+	if int64(t.Ago) < l.period {
+		hi := max(e.from(e.younger(uint64(t.Ago)+1)), n)
+		e.cut(hi-n, hi)
+	}
+	return e.write(s.Data)
+}
+
+func (l *slidingLog) add(s, other State, now, most int64) []byte {
+	e, o := l.read(s, now), l.read(other, now)
+	sum := events{marks: s.Data[len(s.Data):]}
+	for i, j := 0, 0; i < e.len() || j < o.len(); {
+		if j == o.len() || i < e.len() && e.age(i) >= o.age(j) {
+			sum.push(e.age(i), e.from(i)-e.from(i+1))
+			i++
+		} else {
+			sum.push(o.age(j), min(o.from(j), most)-o.from(j+1))
+			j++
 		}
-		free = snap(free + m.log[i].n)
-		if i+1 == len(m.log) {
-			// The last one leaves nothing: no rounding is left either.
-			free = snap(m.rule.amount(m.part) - m.out)
-		}
-		if free >= n {
-			return time.Duration(end - m.now)
-		}
 	}
-	return Never
+	sum.keepNewest(max(l.most, e.from(0)))
+	l.coalesce(&sum, l.maxEvents)
+	return sum.write(s.Data)
 }
 
-func (m *slidingLog) Reset() time.Duration {
-	if len(m.log) == m.gone {
-		return 0
-	}
-	return until(m.rule.end(m.log[len(m.log)-1].at), m.now)
-}
-
-func (m *slidingLog) Fresh() bool { return len(m.log) == m.gone && m.out == 0 }
-
-func (m *slidingLog) clone() Meter {
-	c := *m
-	c.log, c.gone = slices.Clone(m.log[m.gone:]), 0
-	return &c
-}
-
-func (m *slidingLog) capacity() float64 { return m.rule.capacity() }
-
-func (m *slidingLog) taken() float64 { return m.sum }
-
-func (m *slidingLog) adopt(old Meter) error {
-	o, ok := old.(*slidingLog)
-	if !ok {
-		return errKind
-	}
-	rule := m.rule
-	*m = *o
-	m.rule = rule
-	m.log, m.gone = slices.Clone(o.log[o.gone:]), 0
-	for len(m.log) > rule.max {
-		m.coalesce()
-	}
-	m.expire()
-	return nil
-}
-
-func (m *slidingLog) State(b []byte) []byte {
-	b = m.header(b, kindLog)
-	b = putInt(b, int64(len(m.log)-m.gone))
-	for _, e := range m.log[m.gone:] {
-		b = putFloats(putInt(b, m.now-e.at), e.n)
-	}
-	return b
-}
-
-func (m *slidingLog) Load(b []byte, now int64) error {
-	r := newReader(b, kindLog)
-	n := slidingLog{moment: r.header(now), rule: m.rule}
-	count := r.int()
-	if count < 0 || count > int64(len(r.b)/9) {
-		r.fail("it cannot hold %d events", count)
-		count = 0
-	}
-	for last := int64(0); count > 0 && r.err == nil; count-- {
-		e := event{n.now - r.age(n.now), r.amount()}
-		if e.at < last {
-			r.fail("its events are not in order")
-		}
-		last = e.at
-		n.log = append(n.log, e)
-		n.sum += e.n
-	}
-	if n.sum > maxDebt {
-		r.fail("it holds too many tokens")
-	}
-	if err := r.end(); err != nil {
-		return err
-	}
-	if !n.begun {
-		*m = slidingLog{moment: n.moment, rule: m.rule}
-		return nil
-	}
-	for len(n.log) > n.rule.max {
-		n.coalesce()
-	}
-	n.expire()
-	*m = n
-	return nil
+// adopt goes on with the events that still count in another log.
+func (l *slidingLog) adopt(s State, now int64, from *slidingLog) []byte {
+	e := from.read(s, now)
+	l.coalesce(&e, l.maxEvents)
+	return e.write(s.Data)
 }

@@ -1,222 +1,96 @@
 package bucket
 
-import (
-	"math"
-	"math/bits"
-	"time"
-)
+import "time"
 
-// slidingWindow estimates the usage of the last period P from two counters: that of the current window of
-// the epoch, and that of the one before, weighted with how much of it lies in the last period:
+// slidingWindow estimates the usage of the last period P from two counters. One is for the current window. The other
+// is for the window before, and fades while the current one runs:
 //
-//	Free = part*limit - out - max(0, cur - kept) - prev*(P-e)/P
+//	tokens = limit - current - previous * (end - now)/P
 //
-// with e the time since the current window began. The arithmetic is exact where part is 1. The
-// estimate takes the usage of the window before as spread evenly; where it was not, up to twice
-// the limit can pass in a period, and less than the limit too. Use sliding_log for an exact one.
+// The estimate takes the previous usage as spread evenly. Where it was not, up to twice the limit can pass in a period,
+// and less than the limit too. A sliding_log is exact.
+//
+// Data is three varints: the number of the current window, and the two counters.
 type slidingWindow struct {
-	moment
-	rule      *slidingRule
-	start     int64
-	cur, prev float64 // used in this window and in the one before
-	kept      float64 // of shares that left in this window: elsewhere they count as used in it
+	quota
+	windows windows
 }
 
-// slidingRule is a compiled sliding_window.
-type slidingRule struct {
-	tokens  float64
-	period  int64
-	roundUp bool
+type counters struct{ end, current, previous int64 }
+
+func compileSliding(_ Spec, r Rate) (algorithm, error) {
+	q, err := newQuota(r)
+	return &slidingWindow{q, windows{length: int64(r.Per)}}, err
 }
 
-func compileSliding(s Spec, r Rate, _ int64, _ *Algorithm) (rule, error) {
-	tokens, err := windowTokens(r)
-	if err != nil {
-		return nil, err
+func (w *slidingWindow) share(k, rank int64) algorithm {
+	return &slidingWindow{w.divide(k, rank), w.windows}
+}
+
+func (w *slidingWindow) memory() time.Duration {
+	return time.Duration(plus(w.windows.length, w.windows.length))
+}
+
+func (w *slidingWindow) read(s State, now int64) counters {
+	in := varints(s.Data)
+	c := counters{w.windows.read(in.next(), s.Updated), in.amount(), in.amount()}
+	if c.end <= now {
+		c = counters{end: plus(c.end, w.windows.length), previous: c.current}
 	}
-	return &slidingRule{tokens, int64(max(r.Per, 1)), s.RoundUp}, nil
-}
-
-func (r *slidingRule) meter() Meter                { return &slidingWindow{rule: r} }
-func (r *slidingRule) capacity() float64           { return r.tokens }
-func (r *slidingRule) amount(part float64) float64 { return amount(r.tokens, part, r.roundUp) }
-
-func (r *slidingRule) share(k, rank int) rule {
-	s := *r
-	s.tokens = wholeShare(r.tokens, k, rank)
-	return &s
-}
-
-// turn moves the counters to the window of t. What is kept takes off what was used in the same window, since
-// elsewhere both fade together. What of it was not used by then ends: a use in the next window
-// would outlast what fades elsewhere.
-func (m *slidingWindow) turn(t int64) {
-	switch w := t/m.rule.period - m.start/m.rule.period; {
-	case w <= 0:
-		return
-	case w == 1:
-		m.prev = max(m.cur-m.kept, 0)
-	default:
-		m.prev = 0
+	if c.end <= now || c.current+c.previous == 0 {
+		c = counters{end: w.windows.end(now)}
 	}
-	m.cur, m.kept = 0, 0
-	m.start = t - t%m.rule.period
+	return c
 }
 
-// free is Free at t in the current window.
-func (m *slidingWindow) free(t int64) float64 {
-	whole, frac := portion(m.prev, m.rule.period-(t-m.start), m.rule.period)
-	return below(m.rule.amount(m.part)-m.out-max(m.cur-m.kept, 0)-whole, frac)
+func (w *slidingWindow) write(data []byte, c counters) []byte {
+	return appendAmount(appendAmount(w.windows.write(data[:0], c.end), c.current), c.previous)
 }
 
-// portion returns x * num/den for 0 <= num <= den as a whole number and a fraction below 1, exactly where x is
-// whole; a fraction that is not 0 stays above 0.
-func portion(x float64, num, den int64) (whole, frac float64) {
-	w, f := math.Modf(x)
-	hi, lo := bits.Mul64(uint64(w), uint64(num))
-	q, rem := bits.Div64(hi, lo, uint64(den))
-	whole, frac = float64(q), float64(rem)/float64(den)+f*float64(num)/float64(den)
-	if frac >= 1 {
-		if f == 0 {
-			return whole, math.Nextafter(1, 0)
-		}
-		return whole + 1, frac - 1
+func (w *slidingWindow) level(s State, now int64) level {
+	c, period := w.read(s, now), w.windows.length
+	faded, part := mul(uint64(c.previous), uint64(max(period-(c.end-now), 0))).div(uint64(period))
+	return level{w.tokens - c.current - c.previous + faded, part, uint64(period)}
+}
+
+func (w *slidingWindow) wait(s State, now, n int64) time.Duration {
+	c, room := w.read(s, now), w.tokens-n
+	if c.current+c.previous <= room {
+		return 0
 	}
-	return whole, frac
+	if c.current > room { // the current window must fade too
+		c = counters{end: plus(c.end, w.windows.length), previous: c.current}
+	}
+	if until(c.end, now) == Never {
+		return Never
+	}
+	early, _ := mul(uint64(room-c.current), uint64(w.windows.length)).div(uint64(c.previous))
+	return time.Duration(max(c.end-now-early, 0))
 }
 
-func (m *slidingWindow) Advance(now int64, part, out float64) {
-	now, part, out = m.later(now, part, out)
-	if !m.begun {
-		m.moment = moment{now, part, out, true}
-		m.start = now - now%m.rule.period
-		return
-	}
-	m.turn(now)
-	m.now = now
-	m.cur = min(m.cur+m.consumed(0, out), maxDebt)
-	if part != m.part {
-		more := m.rule.amount(part) - m.rule.amount(m.part)
-		m.part = part
-		m.cur, m.kept = book(m.cur, m.kept, more)
-	}
+func (w *slidingWindow) reset(s State, now int64) time.Duration { return w.wait(s, now, w.tokens) }
+
+func (w *slidingWindow) charge(s State, now, n int64) []byte {
+	c := w.read(s, now)
+	c.current = deepen(c.current, n, w.most)
+	return w.write(s.Data, c)
 }
 
-func (m *slidingWindow) Free() float64 { return m.free(m.now) }
-
-func (m *slidingWindow) Use(n, out float64) {
-	m.cur = min(m.cur+m.consumed(n, out), maxDebt)
+func (w *slidingWindow) refund(s State, now, n int64, t Taken) []byte {
+	c := w.read(s, now)
+	switch w.windows.since(now, t) {
+	case 0:
+		c.current, c.previous = max(c.current-n, 0), max(c.previous-max(n-c.current, 0), 0)
+	case 1:
+		c.previous = max(c.previous-n, 0)
+	}
+	return w.write(s.Data, c)
 }
 
-// Return takes tokens off this window, and what it does not hold off the one before.
-func (m *slidingWindow) Return(n, out float64) {
-	m.cur = snap(m.cur + m.consumed(-n, out)) // shares of a third bring back three times a third: all of it
-	if m.cur < 0 {
-		m.prev = max(m.prev+m.cur, 0)
-		m.cur = 0
-	}
-}
-
-// Wait looks at what is left of this window, at the next one, in which what is used now fades, and at
-// the time after it, when all is forgotten.
-func (m *slidingWindow) Wait(n float64) time.Duration {
-	c := *m
-	for range 2 {
-		end := c.start + c.rule.period
-		if end < c.start {
-			return Never // of the clock
-		}
-		if t := c.first(n, end); t < end {
-			return time.Duration(t - m.now)
-		}
-		c.turn(end)
-		c.now = end
-	}
-	if c.free(c.now) >= n {
-		return time.Duration(c.now - m.now)
-	}
-	return Never
-}
-
-// first returns the first time from now on, before end, at which n are free, or end.
-func (m *slidingWindow) first(n float64, end int64) int64 {
-	if m.free(m.now) >= n {
-		return m.now
-	}
-	left := (m.rule.amount(m.part) - m.out - max(m.cur-m.kept, 0) - n) / m.prev // of the window before
-	guess := max(end-toTime(left*float64(m.rule.period)), m.now)
-	return firstTime(m.now, guess, func(t int64) bool { return t >= end || m.free(t) >= n })
-}
-
-func (m *slidingWindow) Reset() time.Duration {
-	left := m.rule.period - (m.now - m.start)
-	switch {
-	case m.cur > m.kept:
-		if left > math.MaxInt64-m.rule.period {
-			return Never
-		}
-		return time.Duration(left + m.rule.period)
-	case m.prev != 0 || m.cur != 0 || m.kept != 0:
-		return time.Duration(left)
-	}
-	return 0
-}
-
-func (m *slidingWindow) Fresh() bool {
-	return m.cur == 0 && m.prev == 0 && m.kept == 0 && m.out == 0
-}
-
-func (m *slidingWindow) clone() Meter {
-	c := *m
-	return &c
-}
-
-func (m *slidingWindow) capacity() float64 { return m.rule.capacity() }
-
-func (m *slidingWindow) taken() float64 {
-	return m.rule.amount(m.part) - m.Free() - m.out
-}
-
-func (m *slidingWindow) adopt(old Meter) error {
-	o, ok := old.(*slidingWindow)
-	if !ok || o.rule.period != m.rule.period {
-		return errKind
-	}
-	rule := m.rule
-	*m = *o
-	m.rule = rule
-	m.kept = o.kept * rule.tokens / max(o.rule.tokens, 1)
-	return nil
-}
-
-func (m *slidingWindow) State(b []byte) []byte {
-	b = m.header(b, kindSliding)
-	b = putInt(b, m.start/m.rule.period)
-	return putFloats(b, m.cur, m.prev, m.kept)
-}
-
-func (m *slidingWindow) Load(b []byte, now int64) error {
-	r := newReader(b, kindSliding)
-	n := *m
-	n.moment = r.header(now)
-	number := r.int()
-	n.cur, n.prev, n.kept = r.amount(), r.amount(), r.amount()
-	if err := r.end(); err != nil {
-		return err
-	}
-	if !n.begun {
-		*m = slidingWindow{moment: n.moment, rule: m.rule}
-		return nil
-	}
-	w, ahead, err := loadWindow(epochWindows(m.rule.period), number, n.now)
-	if err != nil {
-		return err
-	}
-	n.start = w.start
-	if ahead {
-		n.now = w.start
-	}
-	n.turn(n.now)
-	*m = n
-	return nil
+func (w *slidingWindow) add(s, other State, now, most int64) []byte {
+	c, o := w.read(s, now), w.read(other, now)
+	c.end = max(c.end, o.end)
+	c.current = deepen(c.current, min(o.current, most), w.most)
+	c.previous = deepen(c.previous, min(o.previous, max(most-o.current, 0)), w.most)
+	return w.write(s.Data, c)
 }

@@ -1,296 +1,147 @@
 package bucket
 
 import (
+	"fmt"
+	"math"
 	"math/big"
-	"math/rand/v2"
 	"testing"
 	"time"
 )
 
-// twin is a deliberately dumb token bucket: a level that refills, in fractions of any size.
-type twin struct {
-	perNano *big.Rat
-	burst   int64
-	level   *big.Rat
-	last    int64
+func rat(n int64) *big.Rat         { return big.NewRat(n, 1) }
+func sum(a, b *big.Rat) *big.Rat   { return new(big.Rat).Add(a, b) }
+func minus(a, b *big.Rat) *big.Rat { return new(big.Rat).Sub(a, b) }
+func times(a, b *big.Rat) *big.Rat { return new(big.Rat).Mul(a, b) }
+
+func larger(a, b *big.Rat) *big.Rat {
+	if a.Cmp(b) > 0 {
+		return a
+	}
+	return b
 }
 
-func rat(n int64) *big.Rat { return big.NewRat(n, 1) }
+// history is the dumb twin of all algorithms. It keeps every use, and answers from the definitions, in fractions.
+type history []struct{ at, n int64 }
 
-func newTwin(r Rate, num, den, burst int64) *twin {
-	w := &twin{burst: burst, level: rat(burst), perNano: new(big.Rat)}
-	if r.Count > 0 {
-		w.perNano.Mul(big.NewRat(r.Count, int64(r.Per)), big.NewRat(num, den))
-	}
-	return w
-}
-
-// at returns the level at now; time before the last change stands still.
-func (w *twin) at(now int64) *big.Rat {
-	now = max(now, w.last)
-	l := new(big.Rat).Mul(rat(now-w.last), w.perNano)
-	l.Add(l, w.level)
-	if l.Cmp(rat(w.burst)) > 0 {
-		return rat(w.burst)
-	}
-	return l
-}
-
-// change moves the level by n tokens, up to the burst.
-func (w *twin) change(now, n int64) {
-	l := w.at(now)
-	l.Add(l, rat(n))
-	if l.Cmp(rat(w.burst)) > 0 {
-		l = rat(w.burst)
-	}
-	w.level, w.last = l, max(now, w.last)
-}
-
-// until returns how long after now (of the caller's clock) the level has risen by gap, rounded up;
-// huge values as a big.Int.
-func (w *twin) until(now int64, gap *big.Rat) *big.Int {
-	if gap.Sign() <= 0 {
-		return new(big.Int)
-	}
-	d := new(big.Rat).Quo(gap, w.perNano)
-	d.Add(d, rat(max(now, w.last)-now))
-	return ceil(d)
-}
-
-func floor(r *big.Rat) int64 {
-	return new(big.Int).Div(r.Num(), r.Denom()).Int64()
-}
-
-// differ explains why got cannot be the answer to a take of n (or the state after a change, n = 0)
-// at now, given the level. It allows slack nanoseconds of refill between got and the truth.
-func (w *twin) differ(now, n int64, level *big.Rat, slack int64, got Result, took bool) string {
-	eps := new(big.Rat).Mul(rat(slack), w.perNano)
-	after := new(big.Rat).Set(level)
-	if took {
-		after.Sub(after, rat(n))
-	}
-	lo, hi := new(big.Rat).Sub(after, eps), new(big.Rat).Add(after, eps)
-	if got.Remaining < min(max(floor(lo), 0), w.burst) || got.Remaining > min(max(floor(hi), 0), w.burst) {
-		return "remaining"
-	}
-	if !w.near(now, new(big.Rat).Sub(rat(w.burst), after), eps, got.ResetAfter) {
-		return "reset after"
-	}
-	if took || n > w.burst {
-		want := time.Duration(0)
-		if !took {
-			want = Never
-		}
-		if got.RetryAfter != want {
-			return "retry after"
-		}
-		return ""
-	}
-	if !w.near(now, new(big.Rat).Sub(rat(n), level), eps, got.RetryAfter) {
-		return "retry after"
-	}
-	return ""
-}
-
-// near tells whether got is how long a level takes to rise by gap, give or take eps. It allows
-// Never where the clock ends before.
-func (w *twin) near(now int64, gap, eps *big.Rat, got time.Duration) bool {
-	lo := w.until(now, new(big.Rat).Sub(gap, eps))
-	hi := w.until(now, new(big.Rat).Add(gap, eps))
-	if got == Never {
-		return hi.Add(hi, big.NewInt(now)).Cmp(big.NewInt(int64(clockRange))) >= 0
-	}
-	d := big.NewInt(int64(got))
-	return lo.Cmp(d) <= 0 && d.Cmp(hi) <= 0
-}
-
-// pair is a bucket and its twin, compared after every step.
-type pair struct {
-	t *testing.T
-	b *Bucket
-	w *twin
-}
-
-func newPair(t *testing.T, p *Params, num, den int64) *pair {
-	return &pair{t, New(p), newTwin(p.rate, num, den, p.burst)}
-}
-
-// slack is by how many nanoseconds the bucket may differ.
-func (x *pair) slack() int64 {
-	if x.b.p.exact {
-		return 0
-	}
-	return 1
-}
-
-func (x *pair) take(now, n int64) Result {
-	x.t.Helper()
-	before := x.b.tat.Load()
-	level := x.w.at(now)
-	r := x.b.Take(now, n)
-	if x.b.p.DenyAll() {
-		if (r != Result{RetryAfter: Never}) || x.b.tat.Load() != before {
-			x.t.Fatalf("take(%d, %d) at rate 0: %+v", now, n, r)
-		}
-		return r
-	}
-	gap := new(big.Rat).Sub(rat(n), level)
-	may := n <= x.w.burst && x.w.until(now, gap).Cmp(big.NewInt(max(0, x.w.last-now)+x.slack())) <= 0
-	must := n <= x.w.burst && gap.Add(gap, new(big.Rat).Mul(rat(x.slack()), x.w.perNano)).Sign() <= 0
-	if r.OK && !may || !r.OK && must {
-		x.t.Fatalf("take(%d, %d): %+v, but the level is %s", now, n, r, level.FloatString(12))
-	}
-	if why := x.w.differ(now, n, level, x.slack(), r, r.OK); why != "" {
-		x.t.Fatalf("take(%d, %d): %+v: wrong %s: the level was %s", now, n, r, why, level.FloatString(12))
-	}
-	if r.OK && n > 0 {
-		x.w.change(now, -n)
-	} else if x.b.tat.Load() != before {
-		x.t.Fatalf("take(%d, %d): %+v changed the state", now, n, r)
-	}
-	x.holds(now, n, r)
-	x.levels(now)
-	return r
-}
-
-// holds checks the promises of an answer on copies of the bucket.
-func (x *pair) holds(now, n int64, r Result) {
-	x.t.Helper()
-	if r.RetryAfter != Never && r.RetryAfter > 0 {
-		at := now + int64(r.RetryAfter)
-		if c := x.copy(); !c.Take(at, n).OK {
-			x.t.Fatalf("take(%d, %d): %+v, but not after that wait", now, n, r)
-		}
-		if c := x.copy(); c.Take(at-1, n).OK {
-			x.t.Fatalf("take(%d, %d): %+v, but it passes 1 ns earlier", now, n, r)
+// between returns the tokens used in [from, to).
+func (h history) between(from, to int64) *big.Rat {
+	n := int64(0)
+	for _, use := range h {
+		if from <= use.at && use.at < to {
+			n += use.n
 		}
 	}
-	if r.ResetAfter == 0 && !x.b.Full(now) {
-		x.t.Fatalf("at %d: %+v, but it is not full", now, r)
+	return rat(n)
+}
+
+func (h history) used(s Spec, r Rate, now int64) *big.Rat {
+	period := int64(r.Per)
+	start := now - now%period
+	switch s.Algorithm {
+	case "fixed_window":
+		return h.between(start, now+1)
+	case "sliding_window":
+		weight := big.NewRat(start+period-now, period)
+		return sum(h.between(start, now+1), times(h.between(start-period, start), weight))
+	case "sliding_log":
+		return h.between(now-period+1, now+1)
 	}
-	if r.ResetAfter != Never && r.ResetAfter > 0 {
-		if at := now + int64(r.ResetAfter); !x.b.Full(at) || x.b.Full(at-1) {
-			x.t.Fatalf("at %d: %+v, but then full is %v, and %v before", now, r, x.b.Full(at), x.b.Full(at-1))
+	deficit, last := rat(0), t0
+	for _, use := range h {
+		deficit = sum(larger(minus(deficit, h.refill(s, r, last, use.at)), rat(0)), rat(use.n))
+		last = use.at
+	}
+	return larger(minus(deficit, h.refill(s, r, last, now)), rat(0))
+}
+
+func (h history) refill(s Spec, r Rate, from, to int64) *big.Rat {
+	if s.BurstTime == 0 {
+		return times(perNano(r), rat(to-from))
+	}
+	total, span := rat(0), int64(s.BurstTime)
+	for from < to {
+		start, speed := from-from%(span/16), r
+		if h.between(start-span, start).Cmp(times(perNano(s.BurstThreshold), rat(span))) < 0 {
+			speed = s.BurstRate
+		}
+		end := min(start+span/16, to)
+		total, from = sum(total, times(perNano(speed), rat(end-from))), end
+	}
+	return total
+}
+
+func (h history) remaining(s Spec, now int64) int64 {
+	least := int64(math.MaxInt64)
+	for i, r := range s.Rates {
+		limit := r.Count
+		if i == 0 && s.Burst > 0 {
+			limit = s.Burst
+		}
+		least = min(least, limit-whole(h.used(s, r, now), true))
+	}
+	return least
+}
+
+// Equal answers keep both promises: no more passes than the definition allows, and no less.
+func TestRulesAgreeWithTheirTwins(t *testing.T) {
+	rnd := source()
+	rate := func() Rate { // up to numbers that need 128 bits
+		count := 1 + rnd.Int64N(4<<rnd.IntN(45))
+		return Per(count, time.Duration(count+rnd.Int64N(1<<rnd.IntN(50))))
+	}
+	for round := range 200 {
+		text := rate().String()
+		if round%3 == 0 {
+			text += "+" + rate().String()
+		}
+		text += []string{"", ",burst=7", fixed, sliding, logged}[round%5]
+		if round%29 == 0 {
+			text = fmt.Sprint(1+rnd.IntN(20), "/3s", averaged)
+		}
+		k, h := newKey(t, text), history{}
+		spec := k.rule.Spec()
+		for range 30 {
+			k.now += rnd.Int64N(int64(k.rule.Memory())>>rnd.IntN(8) + 1)
+			n := rnd.Int64N(k.rule.Limit() + 1)
+			if got, want := k.remaining(), h.remaining(spec, k.now); got != want {
+				t.Fatalf("%s after %v: %d tokens at %d, want %d", text, h, got, k.now, want)
+			}
+			then := k.now + int64(k.wait(n))
+			if h.remaining(spec, then) < n || then > k.now && h.remaining(spec, then-1) >= n {
+				t.Fatalf("%s after %v: %d is not the first time with %d tokens", text, h, then, n)
+			}
+			if k.remaining() < 0 || rnd.IntN(2) == 0 { // otherwise it may run into debt
+				k.now = then
+			}
+			k.charge(n)
+			h = append(h, history{{k.now, n}}...)
 		}
 	}
 }
 
-func (x *pair) copy() *Bucket {
-	c := New(x.b.p)
-	c.tat.Store(x.b.tat.Load())
-	c.newest.Store(x.b.newest.Load())
-	return c
-}
-
-func (x *pair) levels(now int64) {
-	x.t.Helper()
-	got, ok := x.b.Tokens(now)
-	if !ok {
-		x.t.Fatal("sealed")
-	}
-	d := new(big.Rat).Sub(got, x.w.at(now))
-	if d.Abs(d).Cmp(new(big.Rat).Mul(rat(x.slack()), x.w.perNano)) > 0 {
-		x.t.Fatalf("at %d: %s tokens, want %s", now, got.FloatString(15), x.w.at(now).FloatString(15))
-	}
-}
-
-// move refunds (n > 0) or charges (n < 0).
-func (x *pair) move(now, n int64) Result {
-	x.t.Helper()
-	before := x.b.tat.Load()
-	var r Result
-	if n >= 0 {
-		r = x.b.Refund(now, n)
-	} else {
-		r = x.b.Charge(now, -n)
-	}
-	if x.b.tat.Load() != before { // not if it was full, or n is 0
-		x.w.change(now, n)
-	}
-	if !r.OK {
-		x.t.Fatalf("move(%d, %d): %+v", now, n, r)
-	}
-	if x.b.p.DenyAll() {
-		if (r != Result{OK: true, RetryAfter: Never}) {
-			x.t.Fatalf("move(%d, %d) at rate 0: %+v", now, n, r)
-		}
-	} else {
-		if why := x.w.differ(now, 0, x.w.at(now), x.slack(), r, false); why != "" {
-			x.t.Fatalf("move(%d, %d): %+v: wrong %s: the level is %s", now, n, r, why, x.w.at(now).FloatString(12))
-		}
-		x.holds(now, 0, r)
-	}
-	x.levels(now)
-	return r
-}
-
-// convert changes the limit. The level may lose less than one unit of the new Params, and goes on
-// from there.
-func (x *pair) convert(now int64, p *Params, num, den int64) {
-	x.t.Helper()
-	x.levels(now)
-	before, _ := x.b.Tokens(now)
-	next, ok := x.b.Convert(p, now)
-	if !ok {
-		x.t.Fatal("cannot convert")
-	}
-	if before.Cmp(rat(p.burst)) > 0 {
-		before = rat(p.burst)
-	}
-	after, _ := next.Tokens(now)
-	lost := new(big.Rat).Sub(before, after)
-	if lost.Sign() < 0 || lost.Cmp(new(big.Rat).SetFrac(big.NewInt(1), new(big.Int).SetUint64(p.unit))) >= 0 {
-		x.t.Fatalf("convert(%d) from %s to %s: kept %s of %s", now, x.b.p.rate, p.rate, after.FloatString(15), before.FloatString(15))
-	}
-	if r := x.b.Take(now, 1); r != (Result{Sealed: true}) {
-		x.t.Fatalf("the old bucket answers %+v", r)
-	}
-	if _, again := x.b.Convert(p, now); again {
-		x.t.Fatal("converted twice")
-	}
-	last := max(now, x.w.last)
-	x.b, x.w = next, newTwin(p.rate, num, den, p.burst)
-	x.w.level, x.w.last = after, last
-}
-
-// logUniform returns a number in [lo, hi], each order of magnitude as likely as the other.
-func logUniform(rnd *rand.Rand, lo, hi int64) int64 {
-	bitsOf := func(v int64) int { return big.NewInt(v).BitLen() }
-	for {
-		n := bitsOf(lo) + rnd.IntN(bitsOf(hi)-bitsOf(lo)+1)
-		v := int64(1) << max(n-1, 0)
-		v += rnd.Int64N(v)
-		if v >= lo && v <= hi {
-			return v
-		}
-	}
-}
-
-// randomLimit draws a share of a rate between 1 per year and 3e9/s, and a burst that the Params
-// accept.
-func randomLimit(rnd *rand.Rand) (p *Params, num, den int64) {
-	awkward := []Rate{
-		Per(7, time.Second), Per(65535, time.Second), Per(2000, time.Second), Per(6000, time.Second),
-		Per(3, time.Second), Per(1e9, time.Second), Per(999999937, time.Second), Per(3e9, time.Second),
-		Per(2999999999, time.Second), Per(1, year), Per(1, 364*day), Per(100, time.Minute), {},
-	}
-	for {
-		r := Per(logUniform(rnd, 1, 1e12), time.Duration(logUniform(rnd, 1, int64(year))))
-		if rnd.IntN(2) == 0 {
-			r = awkward[rnd.IntN(len(awkward))]
-		}
-		burst := logUniform(rnd, 1, 1<<uint(1+rnd.IntN(45)))
-		p, err := NewParams(r, burst)
-		if err != nil || p.FillTime() > 30*year {
-			continue
-		}
-		if rnd.IntN(4) > 0 {
-			return p, 1, 1
-		}
-		den := 1 + rnd.Int64N(100)
-		num := 1 + rnd.Int64N(den)
-		if p, err = NewShare(r, num, den, burst/den); err == nil && p.FillTime() < 30*year {
-			return p, num, den
+// A key whose take was given back is like a key that never had the take. A bucket may have less, but never more.
+func TestARefundOnlyUndoesItsTake(t *testing.T) {
+	rnd := source()
+	for _, kind := range []string{"", fixed, sliding, logged} {
+		for range 500 {
+			with, without := newKey(t, "10/min"+kind), newKey(t, "10/min"+kind)
+			traffic := func() {
+				for range rnd.IntN(4) {
+					n := rnd.Int64N(4)
+					ok := spend(with, with.now+rnd.Int64N(40*second), n)
+					if without.now = with.now; ok {
+						without.charge(n)
+					}
+				}
+			}
+			traffic()
+			cancel := with.reserve(rnd.Int64N(with.remaining() + 1))
+			traffic()
+			cancel()
+			if got, want := with.tokens(), without.tokens(); got > want ||
+				kind != "" && (got != want || with.reset() != without.reset()) {
+				t.Fatalf("%s: %v tokens and new in %v, want %v and %v", kind, got, with.reset(), want, without.reset())
+			}
 		}
 	}
 }

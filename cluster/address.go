@@ -183,7 +183,7 @@ func (c *Cluster) move(to netip.AddrPort) {
 	old := c.addr.Swap(&to)
 	c.setMeta(func(m *meta) {
 		m.extra.Moves++
-		m.extra.Addr = to
+		m.extra.Addr = to.String()
 		c.hurry()
 	})
 	if c.ready.Load() {
@@ -195,12 +195,12 @@ func (c *Cluster) move(to netip.AddrPort) {
 // noteMove follows a process to the address in its metadata, unless a later one is known. What the old address has
 // proven counts no more. Called with mu held.
 func (c *Cluster) noteMove(name string, t *trace, m *meta) {
-	to := m.extra.Addr
+	to, _ := netip.ParseAddrPort(m.extra.Addr)
 	if m.extra.Moves <= t.moves || !to.IsValid() {
 		return
 	}
 	wire := wireName(name, t.proc)
-	if p := c.peers[wire]; p != nil && p.meta.State == active {
+	if p := c.peers[t.proc]; p != nil && p.meta.State == active {
 		c.log.Info("cluster: a member has a new address", "node", name, "was", t.addr(), "address", to)
 	}
 	t.at.Store(&to)

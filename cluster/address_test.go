@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
@@ -119,7 +120,7 @@ func TestAddressChangesUnderARunningNode(t *testing.T) {
 		cfg, ev := w.config("n3"), echo()
 		cfg.Transport, cfg.host = r, r
 		ev.Joining = func(c *Cluster) { c.bind = netip.IPv4Unspecified() }
-		proc := process(startReal(t, cfg, ev).Incarnation())
+		proc := process(startReal(t, cfg, ev).inc)
 		check := func(n *node, addr string) {
 			t.Helper()
 			w.within(1500*time.Millisecond, fmt.Sprint(n.cfg.Name, " sees n3 at ", addr), func() bool {

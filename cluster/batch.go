@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"errors"
+	"math"
+	"slices"
 	"sync"
 )
 
@@ -21,90 +23,50 @@ const (
 // its own call; frames that come meanwhile wait and leave together in the next packet. So there is
 // no delay at rest and no packet more than needed under load. Safe for concurrent use.
 type batcher struct {
-	space int                              // bytes of frames that fit a packet, > frameOverhead
-	write func(frames int, encoded []byte) // sends one packet; encoded is only valid during the call
-	spawn func(func())                     // runs a function on another goroutine
-	drop  func(frames int)                 // counts what did not fit the queue
+	from, to Incarnation
+	space    int               // bytes of frames that fit a packet, > frameOverhead
+	write    func(*packet)     // sends one packet
+	spawn    func(func()) bool // runs a function on another goroutine, unless the cluster is closed
+	drop     func()            // counts a frame that did not fit the queue
 
 	mu      sync.Mutex
 	sending bool
-	queue   []byte // encoded frames
-	ends    []int  // where each ends
-	spare   []byte // the queue's other buffer, while sending
-	cuts    []int
+	queue   []*packet
 }
 
 // add queues one frame and sends if nobody is. The body is copied.
 func (b *batcher) add(k kind, id uint64, body []byte) error {
 	b.mu.Lock()
-	if len(b.queue)+len(body)+frameOverhead > maxQueued && len(b.queue) > 0 {
+	switch f, n := (frame{k, id, body}), len(b.queue); {
+	case n > 0 && b.queue[n-1].Len()+frameOverhead+len(body) <= headOverhead+b.space:
+		f.write(&b.queue[n-1].Writer)
+	case n*b.space < maxQueued:
+		b.queue = append(b.queue, newPacket(b.from, b.to, f))
+	default:
 		b.mu.Unlock()
-		b.drop(1)
+		b.drop()
 		return ErrBusy
 	}
-	b.queue = appendFrame(b.queue, k, id, body)
-	b.ends = append(b.ends, len(b.queue))
-	if b.sending {
-		b.mu.Unlock()
-		return nil
-	}
+	idle := !b.sending
 	b.sending = true
 	b.mu.Unlock()
-	if !b.flush(maxTurns) {
-		b.spawn(func() { b.flush(-1) })
+	if idle && !b.flush(maxTurns) {
+		b.spawn(func() { b.flush(math.MaxInt) })
 	}
 	return nil
 }
 
-// flush sends what is queued until nothing is, or until turns packets were sent (-1: no limit).
-// It says whether nothing is left. Only the one that set sending may call it.
+// flush sends at most so many packets, and says whether none is left. Only the caller that set sending may call it.
 func (b *batcher) flush(turns int) bool {
-	for {
-		b.mu.Lock()
-		if len(b.ends) == 0 {
-			b.sending = false
-			b.mu.Unlock()
-			return true
-		}
-		if turns == 0 {
-			b.mu.Unlock()
-			return false
-		}
-		queue, ends := b.queue, b.ends
-		b.queue, b.ends = b.spare[:0], b.cuts[:0]
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for ; turns > 0 && len(b.queue) > 0; turns-- {
+		w := b.queue[0]
+		b.queue = slices.Delete(b.queue, 0, 1)
 		b.mu.Unlock()
-
-		turns -= b.send(queue, ends, turns)
-
+		b.write(w)
 		b.mu.Lock()
-		b.spare, b.cuts = keep(queue), ends[:0]
-		b.mu.Unlock()
 	}
-}
-
-// send writes the frames in as few packets as their order allows. It gives the number of turns
-// used up, at most those left, since what was taken off the queue has to be sent.
-func (b *batcher) send(queue []byte, ends []int, left int) int {
-	packets, start, first := 0, 0, 0
-	for i, end := range ends {
-		last := i == len(ends)-1
-		if !last && ends[i+1]-start <= b.space && i-first+1 < maxFrames {
-			continue
-		}
-		b.write(i-first+1, queue[start:end])
-		packets++
-		start, first = end, i+1
-	}
-	if left < 0 {
-		return 0
-	}
-	return min(packets, left)
-}
-
-// keep gives a buffer for the next round, but lets go of one that a burst has blown up.
-func keep(b []byte) []byte {
-	if cap(b) > 64<<10 {
-		return nil
-	}
-	return b[:0]
+	b.sending = len(b.queue) > 0
+	return !b.sending
 }

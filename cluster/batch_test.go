@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // sent collects what a batcher writes, and checks each packet.
@@ -23,7 +25,8 @@ type sent struct {
 	packets int
 }
 
-func (s *sent) write(frames int, encoded []byte) {
+func (s *sent) write(w *packet) {
+	encoded := w.Bytes()
 	s.mu.Lock()
 	if s.writing {
 		s.t.Error("two writes at once")
@@ -41,17 +44,15 @@ func (s *sent) write(frames int, encoded []byte) {
 	if !bytes.Equal(copied, encoded) {
 		s.t.Error("the bytes changed during the write")
 	}
-	if len(encoded) > s.space {
+	if len(encoded) > headOverhead+s.space {
 		s.t.Errorf("a packet of %d bytes, at most %d fit", len(encoded), s.space)
 	}
-	h := header{from: "n"}
-	p, err := parsePacket(appendPacket(nil, &h, frames, encoded))
-	if err != nil {
-		s.t.Errorf("%d frames: %v", frames, err)
-		return
-	}
-	for range p.frames {
-		f := p.next()
+	var r wire.Reader
+	r.Reset(encoded)
+	r.Uint()
+	r.Uint()
+	for r.More() {
+		f := readFrame(&r)
 		s.ids = append(s.ids, f.id)
 		if len(f.body) >= 8 && binary.BigEndian.Uint64(f.body) != f.id {
 			s.t.Errorf("frame %d has the body of %d", f.id, binary.BigEndian.Uint64(f.body))
@@ -67,7 +68,7 @@ func TestBatcherLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := &sent{t: t, space: 300, delay: time.Microsecond}
 		var spawned sync.WaitGroup
-		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) { spawned.Go(f) }, drop: func(int) {}}
+		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) bool { spawned.Go(f); return true }}
 		var senders sync.WaitGroup
 		const each = 400
 		for s := range uint64(8) {
@@ -108,7 +109,7 @@ func TestBatcherLosesNothing(t *testing.T) {
 func TestBatcherSendsAtOnceWhenIdleAndTogetherWhenBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := &sent{t: t, space: 1000, delay: time.Millisecond}
-		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) { go f() }, drop: func(int) {}}
+		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) bool { go f(); return true }}
 		began := time.Now()
 		go func() { _ = b.add(kindMsg, 0, nil) }()
 		time.Sleep(100 * time.Microsecond) // the first one is being written
@@ -131,7 +132,7 @@ func TestBatcherSendsAtOnceWhenIdleAndTogetherWhenBusy(t *testing.T) {
 func TestBatcherLetsItsCallerGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := &sent{t: t, space: frameOverhead + 8, delay: time.Millisecond}
-		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) { go f() }, drop: func(int) {}}
+		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) bool { go f(); return true }}
 		stop := make(chan struct{})
 		go func() {
 			for i := uint64(1); ; i++ {
@@ -157,8 +158,8 @@ func TestBatcherQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		block, dropped := make(chan struct{}), 0
 		b := &batcher{
-			space: 1000, write: func(int, []byte) { <-block },
-			spawn: func(f func()) { go f() }, drop: func(n int) { dropped += n },
+			space: 1000, write: func(*packet) { <-block },
+			spawn: func(f func()) bool { go f(); return true }, drop: func() { dropped++ },
 		}
 		go func() { _ = b.add(kindMsg, 0, nil) }()
 		synctest.Wait()
@@ -176,41 +177,4 @@ func TestBatcherQueueIsBounded(t *testing.T) {
 		}
 		close(block)
 	})
-}
-
-func TestRequestsAreSeenOnce(t *testing.T) {
-	var s seen
-	now := time.Unix(0, 0)
-	want := func(id uint64, want seenState) {
-		t.Helper()
-		if got, _ := s.begin(id, now); got != want {
-			t.Errorf("request %d: %d, want %d", id, got, want)
-		}
-	}
-	want(5, seenNew)
-	want(5, seenRunning)
-	s.finish(5, answer{body: []byte("a")})
-	want(5, seenAnswered)
-	want(3, seenNew) // out of order
-	s.cancel(3)
-	want(3, seenNew) // it had not run
-	now = now.Add(seenFor)
-	want(6, seenNew) // and with it the old ones are forgotten
-	want(5, seenTooOld)
-	want(4, seenTooOld)
-	for id := uint64(7); id < 7+2*seenMax; id++ {
-		want(id, seenNew)
-	}
-	want(7, seenTooOld)
-	want(7+2*seenMax-1, seenRunning)
-	if len(s.m) > seenMax {
-		t.Errorf("%d are remembered", len(s.m))
-	}
-	for id := uint64(1 << 20); id < 1<<20+100; id++ {
-		want(id, seenNew)
-		s.finish(id, answer{body: make([]byte, 1<<20)})
-	}
-	if s.bytes > seenBytes+2<<20 {
-		t.Errorf("%d bytes are remembered", s.bytes)
-	}
 }

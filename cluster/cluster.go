@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"log/slog"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -35,6 +35,10 @@ type Events struct {
 	// Urgent gets what SendUrgent sent, also while Packet runs. It holds up all packets, so it must not block or
 	// wait for a lock that Packet needs. msg is only valid during the call. Streams run it concurrently.
 	Urgent func(from string, msg []byte)
+	// Request gets what Request sent, once. It runs where Packet does, and msg is only valid during the call.
+	// It calls reply once, at once or later from any goroutine. reply does not keep its argument.
+	// The sender need not be in the view: it may be about to join, or have just left.
+	Request func(from string, msg []byte, reply func([]byte))
 	// Call answers a Call, on a goroutine of its own; at most maxHandlers run at once, and
 	// requests beyond that wait to be sent again. ctx ends when the cluster is closed.
 	// An error goes back as its text.
@@ -44,7 +48,8 @@ type Events struct {
 	// The sender need not be in the view: it may be about to join, or have just left.
 	Transfer func(from string, msg []byte)
 	// Down is called once if the node has to go, because another process holds its name
-	// by now (ErrNameTaken), it has met an older cluster with another hash seed (an *ApartError), or its incarnations are used up. It is closing when this is called.
+	// by now (ErrNameTaken), or it has met an older cluster with another hash seed (an *ApartError).
+	// It is closing when this is called.
 	Down func(error)
 }
 
@@ -69,25 +74,25 @@ type Cluster struct {
 
 	ctx    context.Context // ended by Close
 	cancel context.CancelFunc
-	inc    atomic.Uint64 // our incarnation; the same as meta.Incarnation
+	inc    Incarnation
 	lastID atomic.Uint64 // of requests
 	snap   atomic.Pointer[snapshot]
 	ready  atomic.Bool
 	n      counters
 
-	waiting   waiters
-	slots     chan struct{}
+	handlers  atomic.Int32  // that run on goroutines of their own
 	signal    chan struct{} // room for one: the view may have changed
 	search    chan struct{} // room for one: there may be an address to knock at
 	progress  chan struct{} // room for one: a look-up or a knock has ended
+	newView   chan struct{} // room for one: pullLoop has not seen the view
 	first     chan struct{} // closed when the first view is out
-	strangers chan string   // room for one: the wire name of who spoke
+	strangers chan uint64   // room for one: the process that spoke
 
 	mu         sync.Mutex // guards what follows; never held while calling memberlist
 	meta       meta
 	metaBytes  []byte
-	peers      map[string]*peer // by wire name: all processes memberlist sees alive, but us
-	gone       map[string]*peer // processes that were there, should they come back
+	peers      map[uint64]*peer // by process: all that memberlist sees alive, but us
+	gone       map[uint64]*peer // processes that were there, should they come back
 	lost       map[string]lostMember
 	forgotten  map[string]uint64 // processes, by name
 	traces     map[string]*trace // by wire name
@@ -99,6 +104,7 @@ type Cluster struct {
 	announce lock // one at a time tells memberlist our metadata
 	rekey    lock // one at a time changes the secrets
 	choosing lock // one at a time chooses the address
+	merging  lock // one at a time takes records of the register
 	yielding atomic.Bool
 
 	life   sync.RWMutex // guards closed against spawn
@@ -107,8 +113,6 @@ type Cluster struct {
 	leave  lock // one at a time of Leave and the end of Close
 	left   bool
 	ended  chan struct{} // closed when Close is done
-
-	spread spreader
 }
 
 // Start joins the cluster and returns when this node is a member of it. If no seed can be reached it
@@ -121,14 +125,13 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg: cfg, ev: ev, log: cfg.Logger,
-		slots:    make(chan struct{}, maxHandlers),
 		announce: make(lock, 1), rekey: make(lock, 1), leave: make(lock, 1), ended: make(chan struct{}),
-		signal: make(chan struct{}, 1), first: make(chan struct{}), strangers: make(chan string, 1),
-		peers: make(map[string]*peer), gone: make(map[string]*peer), lost: make(map[string]lostMember),
+		signal: make(chan struct{}, 1), first: make(chan struct{}), strangers: make(chan uint64, 1),
+		peers: make(map[uint64]*peer), gone: make(map[uint64]*peer), lost: make(map[string]lostMember),
 		forgotten: make(map[string]uint64), warned: make(map[string]time.Time),
 		traces: make(map[string]*trace), places: make(map[netip.AddrPort]*place),
 		search: make(chan struct{}, 1), progress: make(chan struct{}, 1), choosing: make(lock, 1),
-		spread: spreader{backlog: make(map[*peer]*backlog), members: make(chan struct{}, 1), turn: make(lock, 1)},
+		newView: make(chan struct{}, 1), merging: make(lock, 1),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.snap.Store(&snapshot{view: &View{Self: cfg.Name}})
@@ -156,23 +159,18 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.spawn(c.compareLoop)
 	c.spawn(c.strangerLoop)
 	c.spawn(c.addressLoop)
-	if cfg.Register != nil {
-		c.membersChanged()
-		c.spawn(c.spreadLoop)
-		c.catchUp(ctx)
-	}
+	c.catchUp(ctx)
 	return c, nil
 }
 
 // create opens the transport and makes the memberlist, which from then on can be talked to.
 func (c *Cluster) create(ctx context.Context) error {
 	c.meta = newMeta(c.cfg, newIncarnation(), time.Now())
-	c.inc.Store(c.meta.Incarnation)
+	c.inc = c.meta.Incarnation
+	c.lastID.Store(firstID)
 	c.wire = wireName(c.cfg.Name, process(c.meta.Incarnation))
+	c.metaBytes = c.meta.encode()
 	var err error
-	if c.metaBytes, err = c.meta.encode(); err != nil {
-		return err
-	}
 	logger := newLogBridge(c.log)
 	if c.sealing, err = newSealing(c.cfg.ClusterName, c.cfg.Secrets); err != nil {
 		return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
@@ -183,7 +181,7 @@ func (c *Cluster) create(ctx context.Context) error {
 	}
 	c.tr = tr
 	c.addr.Store(&tr.advertise)
-	tr.sifting.Go(func() { tr.answerKnocks(process(c.inc.Load())) })
+	tr.sifting.Go(func() { tr.answerKnocks(process(c.inc)) })
 	c.tellBuffer()
 
 	m := c.cfg.memberlistConfig()
@@ -201,18 +199,13 @@ func (c *Cluster) create(ctx context.Context) error {
 		}
 		c.keyring = m.Keyring
 	}
-	c.space = c.frameSpace()
+	c.space = c.cfg.PacketSize - c.sealing.head() - c.sealing.tail() - headOverhead
 	c.probe = m.ProbeTimeout
 	if c.ml, err = memberlist.Create(m); err != nil {
 		_ = tr.Shutdown()
 		return fmt.Errorf("cluster: %w", err)
 	}
 	return nil
-}
-
-// frameSpace is what is left of a packet for frames after all headers.
-func (c *Cluster) frameSpace() int {
-	return c.cfg.PacketSize - c.sealing.head() - c.sealing.tail() - headOverhead - len(c.cfg.Name)
 }
 
 // openTransport decides on the addresses and opens the sockets, unless a transport was given.
@@ -272,36 +265,13 @@ func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, 
 // Addr is the address this node advertises. It can change: see Config.Advertise.
 func (c *Cluster) Addr() netip.AddrPort { return *c.addr.Load() }
 
-// Incarnation of this node as it is now.
-func (c *Cluster) Incarnation() Incarnation { return c.inc.Load() }
-
-// Renew begins a new incarnation of this process: packets for the old one are dropped from now
-// on. For a node that cannot know what it missed, for having been suspended. Calls
-// in progress go on.
-func (c *Cluster) Renew() Incarnation {
-	_ = c.sealing.renew() // fails only for secrets that newSealing refused
-	spent := false
-	c.setMeta(func(m *meta) {
-		if spent = process(m.Incarnation+1) != process(m.Incarnation); !spent {
-			m.Incarnation++
-		}
-	})
-	if spent {
-		c.fail(errors.New("cluster: this process has used up its incarnations, start it again"))
-	}
-	return c.inc.Load()
-}
-
 // setMeta changes what this node tells about itself, and tells it.
 func (c *Cluster) setMeta(change func(*meta)) {
 	c.announce.lock() // the order of changes is the order of announcements
 	defer c.announce.unlock()
 	c.mu.Lock()
 	change(&c.meta)
-	c.inc.Store(c.meta.Incarnation)
-	if b, err := c.meta.encode(); err == nil { // numbers only: it was checked with room for them
-		c.metaBytes = b
-	}
+	c.metaBytes = c.meta.encode()
 	c.mu.Unlock()
 	c.poke()
 	// The broadcast is queued before UpdateNode begins to wait for its end, which it need not.
@@ -392,7 +362,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	c.setMeta(func(m *meta) { m.State = leaving })
-	err := c.tellAll(ctx, control{Op: opLeave})
+	err := c.tellAll(ctx, c.staying(), control{Op: opLeave})
 	// Telling each by itself is what makes it certain; memberlist's own farewell is for processes
 	// that joined meanwhile and for its probes to stop. It waits for some rounds of gossip: with one other
 	// member four, 0.8 s. Those rounds never end if the others leave too, so its timeout is no error.

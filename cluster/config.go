@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/hashicorp/memberlist"
+
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -25,7 +26,7 @@ const DefaultPort = 7946
 
 // Protocol is the version of what nodes say to each other. This build speaks no other one. A later build may speak a
 // range of versions: nodes join each other if they have one in common, see Member.Protocol.
-const Protocol = 5
+const Protocol = 6
 
 const delegateProtocol = 2
 
@@ -101,7 +102,7 @@ type Config struct {
 	Settle time.Duration
 	Grace  time.Duration
 
-	// Register is shared with all members that have one. Nil: this node has none, and passes none on.
+	// Register is shared with all members. Default: an empty one.
 	Register *Register
 
 	// Resolver looks up host names of Join, Bind and Advertise. Default net.DefaultResolver.
@@ -149,6 +150,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
+	}
+	if c.Register == nil {
+		c.Register = NewRegister(nil)
 	}
 	if c.host == nil {
 		c.host = thisHost{}

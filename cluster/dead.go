@@ -139,7 +139,8 @@ func (c *Cluster) traceOf(name string, proc uint64, addr netip.AddrPort) *trace 
 	if len(c.traces) >= len(c.peers)+maxTraces {
 		var oldest string
 		for w, t := range c.traces {
-			if c.peers[w] == nil && c.gone[w] == nil && (oldest == "" || t.since.Before(c.traces[oldest].since)) {
+			unused := c.peers[t.proc] == nil && c.gone[t.proc] == nil
+			if unused && (oldest == "" || t.since.Before(c.traces[oldest].since)) {
 				oldest = w
 			}
 		}

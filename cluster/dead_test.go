@@ -60,7 +60,7 @@ func TestRestartedSeedWithoutJoinIsFound(t *testing.T) {
 		inBubble(t, func(t *testing.T, w *world) {
 			n1, n2, n3 := w.three()
 			w.crash(n1)
-			n2.Dead(t.Context(), "n1", process(n1.Incarnation()))
+			n2.Dead(t.Context(), "n1", process(n1.inc))
 			time.Sleep(away)
 			n1 = w.start(1, Config{Name: "n1", Logger: quiet()})
 			w.within(600*time.Millisecond, "n1 is found", func() bool { return alive("n1 n2 n3", n1, n2, n3) })

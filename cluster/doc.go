@@ -1,11 +1,10 @@
-// Package cluster says who is alive and carries messages between the members. Who is alive it knows from memberlist, whose
-// socket its packets share.
+// Package cluster says who is alive and carries messages between the members.
+// memberlist detects failures, and shares its socket with this package.
 //
 // # Words
 //
 //   - member: a process with a name, alive as far as this node can tell, that has finished joining.
-//   - process: one run of a member. Each has an [Incarnation]: 40 random bits drawn at the
-//     start and a counter that [Cluster.Renew] raises.
+//   - process: one run of a member. Each has an [Incarnation], drawn at the start.
 //   - view: the set of members as this node sees it. Immutable.
 //   - lost: a member that failed, or that left in good order, and is still remembered.
 //   - knock: a short stream that asks which process listens at an address. It proves deaths and finds members.
@@ -22,14 +21,14 @@
 //     all nodes choose the same one, and the other shuts down and reports it with Events.Down.
 //   - A name is free at once when its process left in good order, and as soon as its process stops
 //     answering when it crashed, at whatever address the next one is.
-//   - A call is executed at most once, however often the network loses or doubles its packets.
+//   - A [Cluster.Request] or Call is carried out at most once, however often its packets are lost or doubled.
 //   - With a secret, no message is taken in that was not made by a process which has it, for a cluster of this name.
 //   - A packet is never larger than Config.PacketSize, and only members' packets that are meant
-//     for this incarnation reach the handlers. A transfer is also taken from a process that joins or has just left.
+//     for this process reach the handlers. A request is also taken from a process that joins or has just left.
 //   - A node that joins or leaves tells each member directly. Without loss, all views change within a few round trips.
 //   - Nodes that lost each other try again for as long as they run.
-//   - What is written to a [Register] reaches every member that has one, within a round trip or two where nothing is lost, and
-//     at the latest when the members can reach each other again; then all have the same.
+//   - What is written to a [Register] reaches every member in a round trip. A member that was cut off has it
+//     within seconds of its return.
 //   - Secrets can be changed while nodes run, in three steps, without a packet being dropped: see [Cluster.SetSecrets].
 //   - A node that does not speak [Protocol] is kept out. What a newer version adds is left out, not refused.
 //   - Close ends all goroutines that Start began.
@@ -42,15 +41,17 @@
 //     open whether the call was executed.
 //   - A proof of death can be false. A firewall may refuse connections, or a process may lose its address to another
 //     host before it has announced a new one. The secret covers neither refusals nor knocks.
-//   - Without a secret anyone who can send a packet to the port can be a member. With one, a packet that was recorded
-//     can be sent again, to the same incarnation: nothing that is said here means more when it is said twice.
+//   - Without a secret anyone who can send a packet to the port can be a member.
 //
-// # How packets travel
+// # How messages travel
 //
-// A message is one write to the UDP socket by the goroutine that sends it, and one read by the goroutine that hands it to
-// Events.Packet; nothing is queued in between but what comes while a packet to the same member is being written: that shares the
-// next one. Streams, and what memberlist says itself, go through memberlist. With a secret both are encrypted and authenticated with it, our
-// packets by keys that are made of it for each process (seal.go has the form); a packet that is not is dropped and counted as foreign.
+// The goroutine that sends a message writes it to the UDP socket, and the goroutine that reads it runs the handler.
+// Messages that come during a write share the next packet (packet.go). A Request of up to 64 KiB travels as several
+// packets, and so does its answer. Anything else that exceeds a packet takes a TCP stream of memberlist.
+// request.go explains repeats, seal.go encryption, and spread.go how the register reaches all members.
+//
+// Gossip carries the metadata of each process (meta.go): its protocols, the constants that must agree, the hash seed
+// and fingerprints of its secrets. docs/secure-cluster.md says what an attacker on the network can do.
 //
 // # How names work
 //

@@ -66,7 +66,7 @@ func TestATransferMayFollowTheFarewell(t *testing.T) {
 		n1, n2, _ := w.three()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if err := n1.tellAll(ctx, control{Op: opLeave}); err != nil {
+		if err := n1.tellAll(ctx, n1.staying(), control{Op: opLeave}); err != nil {
 			t.Fatal(err)
 		}
 		if err := n1.Transfer(ctx, "n2", []byte("x")); err != nil || !slices.Contains(n2.packets, "n1 transfers 1") {
@@ -83,7 +83,7 @@ func TestARestartAfterACrashIsSeenAtOnce(t *testing.T) {
 			time.Sleep(time.Duration(down) * time.Second)
 			n3 = w.start(3, w.config("n3"))
 			time.Sleep(5 * time.Millisecond)
-			if m, _ := n1.View().Member("n3"); m.Incarnation != n3.Incarnation() {
+			if m, _ := n1.View().Member("n3"); m.Incarnation != n3.inc {
 				t.Errorf("down for %d s: n1 does not see the new process", down)
 			}
 		})
@@ -93,7 +93,7 @@ func TestARestartAfterACrashIsSeenAtOnce(t *testing.T) {
 func TestANewcomerDoesNotCountAMemberThatHasJustLeft(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		_, _, n3 := w.three()
-		if err := n3.tellAll(t.Context(), control{Op: opLeave}); err != nil {
+		if err := n3.tellAll(t.Context(), n3.staying(), control{Op: opLeave}); err != nil {
 			t.Fatal(err)
 		}
 		if n4 := w.start(4, w.config("n4")); !alive("n1 n2 n4", n4) {

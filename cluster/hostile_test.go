@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // tap is a transport that keeps a copy of every datagram that it sends, as somebody on the network can.
@@ -209,12 +210,8 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}
-		head := header{from: "n1", sender: h.nodes[0].Incarnation(), receiver: h.nodes[1].Incarnation()}
-		leave, err := marshal(&control{Op: opLeave})
-		if err != nil {
-			t.Fatal(err)
-		}
-		packet := appendPacket(nil, &head, 1, appendFrame(nil, kindControl, 1<<40, leave))
+		leave := wire.Marshal(&control{Op: opLeave})
+		packet := newPacket(h.nodes[0].inc, h.nodes[1].inc, frame{kindControl, 1 << 40, leave}).Bytes()
 		for _, s := range []*sealing{newSealingFor(t, "jatah"), newSealingFor(t, "jatah", secret('b', 16)), newSealingFor(t, "other", secret('a', 16))} {
 			h.inject(s.sealed(packet), at(2))
 			sent++
@@ -230,7 +227,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 	})
 }
 
-// Datagrams that were recorded are sent again: at once, later, to another node, when the receiver has another incarnation, and when the
+// Datagrams that were recorded are sent again: at once, later, to another node, and when the
 // sender was started again. Calls are not executed again, and neither members nor the register change, in all but what a node of the same incarnation
 // hears once more as a message, which has to be bearable twice.
 func TestReplayedTrafficChangesNothing(t *testing.T) {
@@ -274,23 +271,17 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 		}
 		replay("at once", same)
 		replay("to another node", another)
-		time.Sleep(2 * time.Minute) // what was executed is forgotten
+		time.Sleep(2 * time.Minute) // the answers are forgotten
 		replay("later", same)
-		for _, n := range h.nodes {
-			n.Renew()
-		}
-		time.Sleep(10 * time.Second)
-		was := len(h.nodes[1].packets)
-		replay("to later incarnations", same)
-		if now := len(h.nodes[1].packets); now != was {
-			t.Errorf("%d messages for an earlier incarnation were taken", now-was)
-		}
 		_ = h.nodes[0].Leave(t.Context())
 		_ = h.nodes[0].Close()
 		time.Sleep(5 * time.Second)
 		h.boot(0)
 		h.settle()
 		replay("after a restart", same)
+		if n := len(h.nodes[0].packets); n > 0 {
+			t.Errorf("%d messages for an earlier process were taken", n)
+		}
 		h.talk(2)
 	})
 }

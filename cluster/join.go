@@ -179,9 +179,15 @@ func (c *Cluster) compareLoop() {
 
 // sweep forgets answers that nobody will ask for again, and what left long ago.
 func (c *Cluster) sweep() {
-	now := time.Now()
-	for _, p := range c.snap.Load().byProc {
-		p.seen.sweep(now)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.peers {
+		p.served.sweep()
+		p.pieces.sweep()
+	}
+	for _, p := range c.gone {
+		p.served.sweep()
+		p.pieces.sweep()
 	}
 	c.poke()
 }

@@ -16,7 +16,7 @@ func TestNodesFindEachOther(t *testing.T) {
 		for _, n := range []*node{n1, n2, n3} {
 			v := n.View()
 			if m, ok := v.Member("n2"); !ok || m.HTTP != "n2.example:80" || m.Version != "v1" || m.Addr != at(2) ||
-				m.Incarnation != n2.Incarnation() || m.Protocol != Protocol {
+				m.Incarnation != n2.inc || m.Protocol != Protocol {
 				t.Errorf("%s sees %+v", v.Self, m)
 			}
 			n.mu.Lock()
@@ -265,7 +265,7 @@ func TestForgottenBeforeItIsLost(t *testing.T) {
 		n1, n2, n3 := w.three()
 		w.crash(n2)
 		if _, err := n3.tell(t.Context(), n3.snap.Load().byName["n1"],
-			control{Op: opForget, Name: "n2", Proc: process(n2.Incarnation())}); err != nil {
+			control{Op: opForget, Name: "n2", Proc: process(n2.inc)}); err != nil {
 			t.Fatal(err)
 		}
 		w.within(15*time.Second, "n2 is gone", func() bool { return alive("n1 n3", n1, n3) })

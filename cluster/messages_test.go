@@ -101,43 +101,6 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 	})
 }
 
-func TestPacketsForAnotherIncarnationAreDropped(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
-		old := n2.Incarnation()
-		w.net.Isolate(at(2)) // so that n1 does not hear of it
-		if n2.Renew() <= old || n2.Incarnation() == old {
-			t.Fatal("not a new incarnation")
-		}
-		time.Sleep(time.Millisecond) // let go of what is under way
-		w.net.Heal()
-		if err := n1.Send("n2", []byte("for the old one")); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(5 * time.Millisecond)
-		if n2.Stats().DropStale == 0 || len(n2.packets) != 0 { // nodes compare views now and then, which may be dropped as well
-			t.Errorf("dropped %d, got %q", n2.Stats().DropStale, n2.packets)
-		}
-		// A packet of the new incarnation is enough for n1 to know it.
-		if err := n2.Send("n1", []byte("hello")); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(5 * time.Millisecond)
-		if m, _ := n1.View().Member("n2"); m.Incarnation != n2.Incarnation() {
-			t.Errorf("n1 still knows %x, it is %x", m.Incarnation, n2.Incarnation())
-		}
-		if err := n1.Send("n2", []byte("for the new one")); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(5 * time.Millisecond)
-		n2.mu.Lock()
-		defer n2.mu.Unlock()
-		if !slices.Equal(n2.packets, []string{"n1 for the new one"}) {
-			t.Errorf("n2 got %q", n2.packets)
-		}
-	})
-}
-
 // A call survives a split that the caller does not notice, and still runs once.
 func TestCallRunsOnceAcrossASplit(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
@@ -166,9 +129,8 @@ func TestCallRunsOnceAcrossASplit(t *testing.T) {
 func TestRequestRunsOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
-		h := header{from: "n1", sender: n1.Incarnation(), receiver: n2.Incarnation()}
 		again := func(body string) {
-			n2.receive(appendPacket(nil, &h, 1, appendFrame(nil, kindCall, 1000, []byte(body))))
+			n2.receive(newPacket(n1.inc, n2.inc, frame{kindCall, 1000, []byte(body)}).Bytes())
 		}
 		again("slow x")
 		again("slow x")
@@ -182,7 +144,7 @@ func TestRequestRunsOnce(t *testing.T) {
 		n2.mu.Unlock()
 
 		n2.Cluster.mu.Lock()
-		sender := n2.peers[n1.wire].node
+		sender := n2.peers[process(n1.inc)].node
 		n2.Cluster.mu.Unlock()
 		sender.Meta = (&delegate{n1.Cluster}).NodeMeta(512)
 		(&delegate{n2.Cluster}).NotifyLeave(&sender)

@@ -1,39 +1,25 @@
 package cluster
 
 import (
-	"bytes"
 	"cmp"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Incarnation names one process and how often it has begun anew: 40 random bits drawn at the
-// start, and 24 bits that count the calls of Renew. Never 0. Of two incarnations of one
-// process the higher one is the newer.
+// Incarnation names one process. It is drawn at the start, and is never 0.
 type Incarnation = uint64
 
-// renewBits counts the renewals. Enough for one a second for half a year.
-const renewBits = 24
+func newIncarnation() Incarnation { return max(rand.Uint64(), 1<<32) }
 
-func newIncarnation() Incarnation {
-	var b [8]byte
-	for {
-		_, _ = rand.Read(b[:]) // never fails
-		if inc := binary.BigEndian.Uint64(b[:]) &^ (1<<renewBits - 1); inc != 0 {
-			return inc
-		}
-	}
-}
-
-// process is the part of an incarnation that stays the same for the life of the process.
-func process(inc Incarnation) uint64 { return inc >> renewBits }
+// process is the short form of an incarnation: its first 40 bits.
+func process(inc Incarnation) uint64 { return inc >> 24 }
 
 // wireName is the name memberlist knows a process by: "n1/c0ffee1234".
 func wireName(name string, proc uint64) string { return fmt.Sprintf("%s/%010x", name, proc) }
@@ -47,8 +33,7 @@ const (
 	leaving // in good order; out of all views
 )
 
-// metaVersion is raised when a field of meta is added or changes its meaning: decoders of another version then
-// keep the process out, since an array has to have as many elements as they have fields. What comes after the array, metaExtra, they do not look at.
+// metaVersion and the fields of meta stay as they are, so that builds of any protocol can name their mismatch.
 const metaVersion = 1
 
 // meta is what a process tells about itself by gossip. memberlist allows 512 bytes.
@@ -75,15 +60,16 @@ type meta struct {
 	extra metaExtra
 }
 
-// marshal writes structs as arrays of their fields, which is short; decoding takes either form.
-func marshal(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := msgpack.NewEncoder(&b)
-	e.UseArrayEncodedStructs(true)
-	if err := e.Encode(v); err != nil {
-		return nil, err
-	}
-	return b.Bytes(), nil
+// metaExtra follows meta. A later version may add fields at its end.
+type metaExtra struct {
+	Protocol uint8  // the newest spoken
+	Born     uint64 // Unix milliseconds when the hash seed was made; 0: it was not made of a secret
+	Seeking  bool   // while joining: takes over the hash seed of the cluster that it finds, and has none yet
+	Secrets  string // fingerprints of those accepted, the one in use first
+	Lonely   bool   // has made its hash seed, and had no other member since
+
+	Moves uint32 // how often its address has changed
+	Addr  string // the present address, if it has changed
 }
 
 var errMeta = errors.New("cluster: not a node of ours")
@@ -95,55 +81,29 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 		Partitions: c.Ring.Partitions, Seed: c.Ring.Seed, Load: c.Ring.Load, Replication: c.Ring.Replication,
 		Sync: c.SyncInterval, Settle: c.Settle, Grace: c.Grace,
 	}
-	if c.Register != nil {
-		m.extra.Register = registerFormat
-	}
 	m.extra.Protocol = cmp.Or(c.newest, Protocol)
 	m.extra.Seeking = c.SecretSeed && len(c.Secrets) > 0
 	m.extra.Secrets = fingerprints(c.Secrets)
 	return m
 }
 
-func (m *meta) encode() ([]byte, error) {
-	b, err := marshal(m)
-	if err != nil {
-		return nil, fmt.Errorf("cluster: metadata: %w", err)
-	}
-	if b, err = m.extra.append(b); err != nil {
-		return nil, fmt.Errorf("cluster: metadata: %w", err)
-	}
-	if len(b) > memberlist.MetaMaxSize {
-		return nil, fmt.Errorf("%w: metadata has %d bytes, at most %d: shorten the HTTP address or the version",
-			ErrConfig, len(b), memberlist.MetaMaxSize)
-	}
-	return b, nil
-}
+// encode fits into memberlist's bound, because Config bounds all texts.
+func (m *meta) encode() []byte { return append(wire.Marshal(m), wire.Marshal(&m.extra)...) }
 
-// decodeMeta reads the metadata of a process known to memberlist as wire. It also gives its name.
-func decodeMeta(wire string, b []byte) (name string, m meta, err error) {
-	name, hex, ok := cutLast(wire, '/')
-	if !ok || len(b) > memberlist.MetaMaxSize {
-		return "", m, fmt.Errorf("%w: %q", errMeta, wire)
+// decodeMeta reads the metadata of the process that memberlist knows by a wire name. It also gives the node's name.
+func decodeMeta(known string, b []byte) (name string, m meta, err error) {
+	if wire.Unmarshal(b, &m, &m.extra) != nil {
+		m = meta{} // a build of another protocol may have other extras
+		err = wire.Unmarshal(b, &m)
 	}
-	r := bytes.NewReader(b)
-	if err := msgpack.NewDecoder(r).Decode(&m); err != nil {
-		return "", m, fmt.Errorf("%w: %q: %w", errMeta, wire, err)
-	}
-	m.extra = decodeExtra(b[len(b)-r.Len():])
-	if m.Format != metaVersion {
-		return "", m, fmt.Errorf("%w: %q has metadata of format %d, this version reads %d", errMeta, wire, m.Format, metaVersion)
-	}
-	if checkName(name) != nil || wireName(name, process(m.Incarnation)) != name+"/"+hex || m.Incarnation == 0 {
-		return "", m, fmt.Errorf("%w: name %q and incarnation %x do not fit", errMeta, wire, m.Incarnation)
+	name = known[:max(0, strings.LastIndexByte(known, '/'))]
+	switch {
+	case err != nil, len(b) > memberlist.MetaMaxSize, m.Format != metaVersion:
+		return "", m, fmt.Errorf("%w: the metadata of %q cannot be read", errMeta, known)
+	case checkName(name) != nil, wireName(name, process(m.Incarnation)) != known, m.Incarnation == 0:
+		return "", m, fmt.Errorf("%w: name %q and incarnation %x do not fit", errMeta, known, m.Incarnation)
 	}
 	return name, m, nil
-}
-
-func cutLast(s string, sep byte) (before, after string, ok bool) {
-	if i := strings.LastIndexByte(s, sep); i >= 0 {
-		return s[:i], s[i+1:], true
-	}
-	return s, "", false
 }
 
 // differs names the first constant in which two nodes must agree and do not.
@@ -189,4 +149,22 @@ func (m *meta) member(name, addr string, to *meta) Member {
 		Name: name, Addr: addr, Incarnation: m.Incarnation, HTTP: m.HTTP, Version: m.Version, Protocol: m.speaks(to),
 		Settle: m.Settle, Grace: m.Grace, secrets: m.extra.Secrets,
 	}
+}
+
+// newest is the highest protocol that a process speaks.
+func (m *meta) newest() uint8 { return max(m.Protocol, m.extra.Protocol) }
+
+// speaks is the protocol that two processes speak with each other; 0: they have none in common.
+func (m *meta) speaks(o *meta) uint8 {
+	if both := min(m.newest(), o.newest()); both >= max(m.Protocol, o.Protocol) {
+		return both
+	}
+	return 0
+}
+
+func (m *meta) protocols() string {
+	if m.newest() == m.Protocol {
+		return fmt.Sprint(m.Protocol)
+	}
+	return fmt.Sprintf("%d to %d", m.Protocol, m.newest())
 }

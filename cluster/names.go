@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"net"
+	"slices"
 	"time"
 )
 
@@ -71,16 +71,7 @@ func (c *Cluster) rivalsLocked() (rivals []*peer, highest uint64) {
 }
 
 func subset(a, b []*peer) bool {
-	known := make(map[*peer]bool, len(b))
-	for _, p := range b {
-		known[p] = true
-	}
-	for _, p := range a {
-		if !known[p] {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(a, func(p *peer) bool { return !slices.Contains(b, p) })
 }
 
 // answers says whether a process is alive: it, and only it, answers a ping to its wire name. Other
@@ -144,8 +135,6 @@ type pingAddr string
 
 func (a pingAddr) Network() string { return "udp" }
 func (a pingAddr) String() string  { return string(a) }
-
-var _ net.Addr = pingAddr("")
 
 // ping asks the process with this wire name at this address for a sign of life, a few times.
 func (c *Cluster) ping(wire, addr string) bool {

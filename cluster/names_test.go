@@ -55,7 +55,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 				started := time.Since(began)
 				w.within(3*time.Second, "n2's new incarnation everywhere", func() bool {
 					for _, n := range []*node{n1, n3} {
-						if m, _ := n.View().Member("n2"); m.Incarnation != again.Incarnation() {
+						if m, _ := n.View().Member("n2"); m.Incarnation != again.inc {
 							return false
 						}
 					}
@@ -67,7 +67,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 				}
 				// The ghost of the old process must not take the name back when memberlist notices.
 				time.Sleep(time.Minute)
-				if m, _ := n1.View().Member("n2"); m.Incarnation != again.Incarnation() || again.down != nil {
+				if m, _ := n1.View().Member("n2"); m.Incarnation != again.inc || again.down != nil {
 					t.Errorf("a minute later: %+v, down: %v", m, again.down)
 				}
 			})
@@ -163,7 +163,7 @@ func TestPausedProcessWhoseNameWasTakenGoes(t *testing.T) {
 			return n2.down != nil
 		})
 		time.Sleep(30 * time.Second)
-		if m, _ := n1.View().Member("n2"); m.Incarnation != again.Incarnation() || !alive("n1 n2 n3", n1, n3, again) || again.down != nil {
+		if m, _ := n1.View().Member("n2"); m.Incarnation != again.inc || !alive("n1 n2 n3", n1, n3, again) || again.down != nil {
 			t.Errorf("n1 sees %s; the new one is down: %v", names(n1.View()), again.down)
 		}
 	})

@@ -1,178 +1,177 @@
 package cluster
 
 import (
-	"encoding/binary"
-	"errors"
+	"slices"
+	"sync"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A packet is the msgpack array
-//
-//	[version, sender name, sender incarnation, receiver incarnation, [[kind, id, body], ...]]
-//
-// The same form goes over streams, with one frame. It is written and read by hand, in the fixed
-// sizes below, so that a packet costs no allocation and its size is known before it is built;
-// any msgpack library can read it. A receiver incarnation of 0 means: whoever has the address.
-//
-// Newer versions may add fields at the end of both arrays, up to 15, and kinds.
-// Readers leave out the fields that they do not know. They count and drop frames of unknown kinds.
+// A packet is a row of msgpack values: the incarnations of the sender and of the receiver, and then kind, id and body
+// of each frame. A stream carries a packet with one frame. Frames of unknown kinds are counted and dropped.
 
 // kind of a frame.
 type kind uint8
 
 const (
 	kindMsg      kind = iota + 1 // to Events.Packet
-	kindCall                     // to Events.Call; answered
-	kindTransfer                 // to Events.Transfer; answered with an empty body when taken
-	kindControl                  // to this package; answered
-	kindAnswer                   // id of the request, body of the answer
-	kindError                    // id of the request, body is the error's text
 	kindUrgent                   // to Events.Urgent
+	kindRequest                  // to Events.Request; answered
+	kindCall                     // to Events.Call; answered
+	kindControl                  // to this package; answered
+	kindAnswer                   // has the id of its request
+	kindError                    // an answer whose body is the text of an error
+	kindPoll                     // asks again for the answer to a request that is larger than a packet
+	kindSettled                  // the caller has the answer
+	kindPiece                    // a part of a request or an answer
+	kindTransfer                 // to Events.Transfer; answered
 	kindEnd
 )
 
 const (
-	packetVersion = 1
-
-	arrayOf0  = 0x90
-	arrayOf3  = 0x93
-	arrayOf5  = 0x95
-	uint64Tag = 0xcf
-	str8Tag   = 0xd9
-	bin32Tag  = 0xc6
-	array16   = 0xdc
-
-	// frameOverhead is what a frame adds to its body: array, kind, id (9 bytes), body header (5).
-	frameOverhead = 1 + 1 + 9 + 5
-	// headOverhead is the packet without sender name and frames.
-	headOverhead = 1 + 1 + 2 + 9 + 9 + 3
-
-	// maxFrames in a packet: the count has 16 bits.
-	maxFrames = 1<<16 - 1
+	// headOverhead is the most that the two incarnations take.
+	headOverhead = 9 + 9
+	// frameOverhead is the most that kind, id and length add to a body in a datagram.
+	frameOverhead = 1 + 9 + 3
+	// firstID makes all ids take 9 bytes, so that Probe can fill a packet exactly.
+	firstID = 1 << 32
 )
 
-var errPacket = errors.New("cluster: malformed packet")
-
-// header says who sends a packet to whom.
-type header struct {
-	from     string
-	sender   Incarnation
-	receiver Incarnation
-}
-
-// size of a packet with this header and no frames.
-func (h *header) size() int { return headOverhead + len(h.from) }
-
-// appendPacket adds a packet of frames that were encoded with appendFrame.
-func appendPacket(b []byte, h *header, frames int, encoded []byte) []byte {
-	b = append(b, arrayOf5, packetVersion, str8Tag, byte(len(h.from)))
-	b = append(b, h.from...)
-	b = append(b, uint64Tag)
-	b = binary.BigEndian.AppendUint64(b, h.sender)
-	b = append(b, uint64Tag)
-	b = binary.BigEndian.AppendUint64(b, h.receiver)
-	b = append(b, array16)
-	b = binary.BigEndian.AppendUint16(b, uint16(frames))
-	return append(b, encoded...)
-}
-
-// appendFrame adds one frame: len(body) + frameOverhead bytes.
-func appendFrame(b []byte, k kind, id uint64, body []byte) []byte {
-	b = append(b, arrayOf3, byte(k), uint64Tag)
-	b = binary.BigEndian.AppendUint64(b, id)
-	b = append(b, bin32Tag)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(body)))
-	return append(b, body...)
-}
-
-// frame of a packet that was read. body is a part of the packet's own bytes.
 type frame struct {
 	kind kind
 	id   uint64
 	body []byte
 }
 
-// packet that was read. Its strings and bodies are parts of the bytes it was read from.
+func (f frame) write(w *wire.Writer) {
+	w.Uint(uint64(f.kind))
+	w.Uint(f.id)
+	w.Blob(f.body)
+}
+
+// readFrame does not copy the body.
+func readFrame(r *wire.Reader) frame {
+	return frame{kind(min(r.Uint(), uint64(kindEnd))), r.Uint(), r.Blob()}
+}
+
+// packet is a packet that is being written.
 type packet struct {
-	from     []byte
-	sender   Incarnation
-	receiver Incarnation
-	frames   int // of which some may be of kinds that are not known
-	rest     []byte
+	wire.Writer
+	sealed []byte // room for its datagram
 }
 
-// arrayOf says whether c begins an array of less than 16 elements, and of at least n, and how many more than that.
-func arrayOf(c byte, n int) (more int, ok bool) {
-	more = int(c&0xf) - n
-	return more, c&^0xf == arrayOf0 && more >= 0
+var (
+	packets = sync.Pool{New: func() any { return new(packet) }}
+	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
+)
+
+func newPacket(from, to Incarnation, first frame) *packet {
+	w := packets.Get().(*packet)
+	w.Reset()
+	w.Uint(from)
+	w.Uint(to)
+	first.write(&w.Writer)
+	return w
 }
 
-// skipValues is skipValue n times.
-func skipValues(b []byte, n int) ([]byte, bool) {
-	for range n {
-		var ok bool
-		if b, ok = skipValue(b); !ok {
-			return nil, false
+// post seals a packet, and writes it to the socket after a prefix. The packet must not be used afterwards.
+func (c *Cluster) post(p *peer, w *packet, prefix ...byte) {
+	defer packets.Put(w)
+	head := len(prefix) + c.sealing.head()
+	size := head + w.Len() + c.sealing.tail()
+	w.sealed = slices.Grow(w.sealed[:0], size)[:size]
+	copy(w.sealed, prefix)
+	copy(w.sealed[head:], w.Bytes())
+	c.sealing.seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the tail has room
+	if err := c.tr.post(w.sealed, p.addr(), p.dest); err != nil {
+		c.n.sendErrors.Add(1)
+		return
+	}
+	c.n.packetsOut.Add(1)
+	c.n.bytesOut.Add(int64(w.Len()))
+}
+
+// stream sends a packet over a stream of its own, and says whether it was written. It blocks meanwhile.
+func (c *Cluster) stream(p *peer, w *packet) bool {
+	if err := c.ml.SendReliable(&p.node, w.Bytes()); err != nil {
+		c.n.sendErrors.Add(1)
+		return false
+	}
+	c.n.streamsOut.Add(1)
+	c.n.bytesOut.Add(int64(w.Len()))
+	return true
+}
+
+// datagram takes one of our datagrams, which it may change. It does not block.
+func (c *Cluster) datagram(b []byte) {
+	if b, ok := c.sealing.open(b); !ok {
+		c.n.dropForeign.Add(1)
+	} else if from := c.receive(b); from != nil {
+		from.heard.Add(1)
+	}
+}
+
+// receive takes a packet. It returns the sender, or nil if it has dropped the packet. It does not block.
+func (c *Cluster) receive(b []byte) *peer {
+	c.n.packetsIn.Add(1)
+	c.n.bytesIn.Add(int64(len(b)))
+	r := readers.Get().(*wire.Reader)
+	defer readers.Put(r)
+	r.Reset(b)
+	sender, receiver, s := process(r.Uint()), r.Uint(), c.snap.Load()
+	from := s.byProc[sender]
+	switch {
+	case r.Err() != nil:
+		c.n.dropMalformed.Add(1)
+		return nil
+	case from == nil:
+		c.n.dropUnknown.Add(1)
+		c.stranger(sender)
+		return nil
+	case receiver != c.inc:
+		c.n.dropStale.Add(1)
+		return nil
+	}
+	holder := s.byName[from.name]
+	if holder != from {
+		c.spoke(from)
+	}
+	for r.More() {
+		if f := readFrame(r); r.Err() != nil {
+			c.n.dropMalformed.Add(1)
+		} else {
+			c.dispatch(from, holder, f)
 		}
 	}
-	return b, true
+	return from
 }
 
-// parsePacket reads the header and checks that the frames are whole, so that next cannot fail.
-func parsePacket(b []byte) (packet, error) {
-	var p packet
-	if len(b) < headOverhead || b[1] != packetVersion || b[2] != str8Tag {
-		return p, errPacket
-	}
-	more, ok := arrayOf(b[0], 5)
-	n := int(b[3])
-	if !ok || len(b) < headOverhead+n {
-		return p, errPacket
-	}
-	p.from, b = b[4:4+n], b[4+n:]
-	if b[0] != uint64Tag || b[9] != uint64Tag || b[18] != array16 {
-		return p, errPacket
-	}
-	p.sender = binary.BigEndian.Uint64(b[1:])
-	p.receiver = binary.BigEndian.Uint64(b[10:])
-	p.frames = int(binary.BigEndian.Uint16(b[19:]))
-	p.rest = b[21:]
-
-	rest := p.rest
-	for range p.frames {
-		_, end, ok := cutFrame(rest)
-		if !ok {
-			return p, errPacket
+// dispatch acts on a frame. holder is the member that has the sender's name, if there is one.
+func (c *Cluster) dispatch(from, holder *peer, f frame) {
+	// A request may overtake the news that its sender has joined, or follow the news that it has left.
+	between := (f.kind == kindRequest || f.kind == kindTransfer) && holder == nil && from.name != c.cfg.Name
+	switch {
+	case f.kind >= kindEnd:
+		c.n.dropNewer.Add(1)
+	case f.kind == kindAnswer, f.kind == kindError:
+		from.answered(f)
+	case f.kind == kindPoll:
+		c.admit(from, f)
+	case f.kind == kindSettled:
+		from.served.keep(f.id, nil)
+	case f.kind == kindPiece:
+		if whole, ok := from.pieces.add(f); ok && whole.kind != kindPiece {
+			c.dispatch(from, holder, whole)
 		}
-		rest = rest[end:]
+	case f.kind == kindControl:
+		c.serve(from, f)
+	case !c.ready.Load(), holder != from && !between: // the kinds below are for members
+		c.n.dropUnknown.Add(1)
+	case f.kind == kindRequest, f.kind == kindCall, f.kind == kindTransfer:
+		c.serve(from, f)
+	case f.kind == kindMsg && c.ev.Packet != nil:
+		c.ev.Packet(from.name, f.body)
+	case f.kind == kindUrgent && c.ev.Urgent != nil:
+		c.ev.Urgent(from.name, f.body)
 	}
-	if rest, ok = skipValues(rest, more); !ok || len(rest) != 0 {
-		return p, errPacket
-	}
-	return p, nil
-}
-
-// cutFrame reads the frame at the beginning of b, and where it ends.
-func cutFrame(b []byte) (f frame, end int, ok bool) {
-	if len(b) < frameOverhead || b[1] == 0 || b[1] >= 0x80 || b[2] != uint64Tag || b[11] != bin32Tag {
-		return f, 0, false
-	}
-	more, ok := arrayOf(b[0], 3)
-	size := uint64(binary.BigEndian.Uint32(b[12:]))
-	if !ok || uint64(len(b)-frameOverhead) < size {
-		return f, 0, false
-	}
-	end = frameOverhead + int(size)
-	f = frame{kind: kind(b[1]), id: binary.BigEndian.Uint64(b[3:]), body: b[frameOverhead:end:end]}
-	if more == 0 {
-		return f, end, true
-	}
-	rest, ok := skipValues(b[end:], more)
-	return f, len(b) - len(rest), ok
-}
-
-// next takes the next frame off; call it frames times.
-func (p *packet) next() frame {
-	f, end, _ := cutFrame(p.rest)
-	p.rest = p.rest[end:]
-	return f
 }

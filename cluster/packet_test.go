@@ -1,99 +1,85 @@
 package cluster
 
 import (
-	"bytes"
 	"math/rand/v2"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/vmihailenco/msgpack/v5"
 )
 
-func TestPacketIsMsgpack(t *testing.T) {
-	body := appendFrame(nil, kindMsg, 0, []byte("one"))
-	body = appendFrame(body, kindCall, 7, nil)
-	h := header{from: "n1", sender: 5, receiver: 1 << 63}
-	b := appendPacket(nil, &h, 2, body)
-	if len(b) != h.size()+2*frameOverhead+3 {
-		t.Errorf("%d bytes, size and overhead say %d", len(b), h.size()+2*frameOverhead+3)
-	}
-	var got struct {
-		Version          uint8
-		From             string
-		Sender, Receiver uint64
-		Frames           []struct {
-			Kind uint8
-			ID   uint64
-			Body []byte
-		}
-	}
-	if err := msgpack.Unmarshal(b, &got); err != nil {
-		t.Fatal(err)
-	}
-	if got.Version != 1 || got.From != "n1" || got.Sender != 5 || got.Receiver != 1<<63 || len(got.Frames) != 2 ||
-		string(got.Frames[0].Body) != "one" || got.Frames[1].Kind != uint8(kindCall) || got.Frames[1].ID != 7 {
-		t.Errorf("a msgpack library reads %+v", got)
-	}
+// listener is a cluster of incarnation 1 that knows the process of incarnation 1<<40. It has no network.
+func listener(ev Events) *Cluster {
+	c := &Cluster{ev: ev, inc: 1, space: 1000, closed: true}
+	p := &peer{name: "n2", out: &batcher{space: c.space, write: func(*packet) {}}}
+	c.snap.Store(&snapshot{byName: map[string]*peer{"n2": p}, byProc: map[uint64]*peer{process(1 << 40): p}})
+	c.ready.Store(true)
+	return c
 }
 
-// What was read and written again is the same; what was cut or changed is refused or still whole.
+// Whatever a packet holds, nothing panics and no request runs twice.
 func FuzzPacket(f *testing.F) {
-	h := header{from: "n1", sender: 1 << 40, receiver: 2 << 40}
-	f.Add(appendPacket(nil, &h, 1, appendFrame(nil, kindCall, 9, []byte("body"))))
-	f.Add(appendPacket(nil, &h, 0, nil))
-	f.Add([]byte{arrayOf5, packetVersion, str8Tag, 255})
+	for k := range kindEnd {
+		f.Add(newPacket(1<<40, 1, frame{k, 9, []byte{byte(kindRequest), 0, 1, 'x'}}).Bytes())
+	}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		p, err := parsePacket(in)
-		if err != nil {
-			return
+		ran := map[uint64]bool{}
+		c := listener(Events{})
+		c.ev.Request = func(_ string, msg []byte, reply func([]byte)) {
+			var sum uint64 // changes with each new request
+			for _, slot := range c.others()[0].served.slots {
+				sum += mix(slot.id)
+			}
+			if ran[sum] {
+				t.Errorf("%q runs again", msg)
+			}
+			ran[sum] = true
+			reply(msg)
 		}
-		h := header{from: string(p.from), sender: p.sender, receiver: p.receiver}
-		var frames []byte
-		n := p.frames
-		for range n {
-			f := p.next()
-			frames = appendFrame(frames, f.kind, f.id, f.body)
-		}
-		if out := appendPacket(nil, &h, n, frames); !bytes.Equal(in, out) {
-			t.Errorf("%x became %x", in, out)
-		}
+		c.receive(in)
+		c.receive(in)
 	})
 }
 
-func TestCutPacketsAreRefused(t *testing.T) {
-	h := header{from: "n1", sender: 1, receiver: 2}
-	whole := appendPacket(nil, &h, 1, appendFrame(nil, kindMsg, 9, []byte("body")))
+func TestPacketsThatAreDropped(t *testing.T) {
+	var got []string
+	c := listener(Events{Packet: func(_ string, msg []byte) { got = append(got, string(msg)) }})
+	msg := frame{kind: kindMsg, body: []byte("body")}
+	whole := newPacket(1<<40, 1, msg).Bytes()
 	for n := range whole {
-		if _, err := parsePacket(whole[:n]); err == nil {
-			t.Errorf("the first %d of %d bytes pass", n, len(whole))
-		}
+		c.receive(whole[:n])
 	}
-	if _, err := parsePacket(append(bytes.Clone(whole), 0)); err == nil {
-		t.Error("a byte too many passes")
+	if n := int(c.n.dropMalformed.Load()); got != nil || n != len(whole)-1 { // the head alone is a packet
+		t.Errorf("cut: got %q, dropped %d", got, n)
+	}
+	if c.receive(newPacket(1<<40, 2, msg).Bytes()); got != nil || c.n.dropStale.Load() != 1 {
+		t.Errorf("for another process: got %q", got)
+	}
+	w := newPacket(1<<40, 1, frame{kindEnd + 3, 2, []byte("new")})
+	msg.write(&w.Writer)
+	if c.receive(w.Bytes()); len(got) != 1 || got[0] != "body" || c.n.dropNewer.Load() != 1 {
+		t.Errorf("after a frame of a newer version: got %q", got)
+	}
+}
+
+func TestFullFrameFillsAPacket(t *testing.T) {
+	w := newPacket(newIncarnation(), newIncarnation(), frame{kindControl, firstID, make([]byte, 900)})
+	if w.Len() != headOverhead+frameOverhead+900 {
+		t.Errorf("%d bytes", w.Len())
 	}
 }
 
 func TestReceivingDoesNotAllocate(t *testing.T) {
-	h := header{from: "n1", sender: 1, receiver: 2}
-	b := appendPacket(nil, &h, 1, appendFrame(nil, kindMsg, 9, []byte("body")))
-	if n := testing.AllocsPerRun(100, func() {
-		p, err := parsePacket(b)
-		if err != nil || p.next().kind != kindMsg {
-			t.Fatal("not read")
-		}
-	}); n != 0 {
-		t.Errorf("%v allocations", n)
+	got := 0
+	c := listener(Events{Packet: func(string, []byte) { got++ }})
+	b := newPacket(1<<40, 1, frame{kindMsg, 0, []byte("body")}).Bytes()
+	if n := testing.AllocsPerRun(100, func() { c.receive(b) }); n != 0 || got == 0 {
+		t.Errorf("%v allocations, %d messages", n, got)
 	}
 }
 
 func FuzzMeta(f *testing.F) {
-	m := meta{Format: metaVersion, Incarnation: 7 << renewBits, HTTP: "a:1", Version: "v", Partitions: 271}
-	b, err := m.encode()
-	if err != nil {
-		f.Fatal(err)
-	}
+	m := meta{Format: metaVersion, Incarnation: 7 << 24, HTTP: "a:1", Version: "v", Partitions: 271}
+	b := m.encode()
 	f.Add(wireName("n1", 7), b)
 	f.Add("n1", []byte{0xc0})
 	f.Fuzz(func(t *testing.T, wire string, in []byte) {
@@ -115,11 +101,12 @@ func TestMetaFitsMemberlist(t *testing.T) {
 	m := meta{Claim: 1 << 63, Started: 1 << 62}
 	n := newMeta(c, 1<<63, time.Unix(0, 0))
 	n.Claim, n.Started = m.Claim, m.Started
-	n.extra.Moves, n.extra.Addr = 1<<31, netip.MustParseAddrPort("[fd00::1]:7946")
+	n.extra.Moves, n.extra.Addr = 1<<31, "[fd00:1111:2222:3333:4444:5555:6666:7777]:17946"
 	n.extra.Born, n.extra.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
-	b, err := n.encode()
-	if err != nil || len(b) > 512 {
-		t.Errorf("the largest metadata has %d bytes: %v", len(b), err)
+	n.Sync, n.Settle = Never, Never
+	b := n.encode()
+	if len(b) > 512 {
+		t.Errorf("the largest metadata has %d bytes", len(b))
 	}
 	name, got, err := decodeMeta(wireName(c.Name, process(1<<63)), b)
 	if err != nil || name != c.Name || got != n {

@@ -2,10 +2,10 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // Reach says what of this node's traffic arrives at a member, as its answers show. Where nothing comes back, nothing is known of
@@ -19,9 +19,6 @@ type Reach struct {
 
 // probeStep is how long a probe waits for an answer in packets, and then again for one over a stream.
 const probeStep = 500 * time.Millisecond
-
-// maxProbeAnswer bounds what a probe may ask for: no packet is larger.
-const maxProbeAnswer = 64 << 10
 
 // Probe sends a member packets, small and of full size, and a stream, and asks for answers in packets and, where they do not come, over streams; so
 // it tells the way there from the way back, and UDP from TCP. It takes at most a second. Lost packets are sent again, as all requests
@@ -46,21 +43,18 @@ func (c *Cluster) Probe(ctx context.Context, to string) (Reach, error) {
 // fullProbe is the padding with which a probe just fits a packet.
 func (c *Cluster) fullProbe() int {
 	const some = 300 // the length of more than 255 bytes has the same form up to 65535
-	b, err := marshal(&control{Op: opProbe, Data: make([]byte, some)})
-	if err != nil {
-		return 0 // cannot be: it is always the same message
-	}
+	b := wire.Marshal(&control{Op: opProbe, Data: make([]byte, some)})
 	return c.space - frameOverhead - (len(b) - some)
 }
 
 // probeOne sends one request with so much padding until it is answered, first by a packet and then over a stream.
 func (c *Cluster) probeOne(ctx context.Context, p *peer, padding int) (arrived bool, took time.Duration) {
-	for _, answer := range []uint64{0, uint64(c.space)} {
+	for answer := range uint64(2) {
 		step, cancel := context.WithTimeout(ctx, probeStep)
 		begin := time.Now()
 		_, err := c.tell(step, p, control{Op: opProbe, Proc: answer, Data: make([]byte, padding)})
 		cancel()
-		if err == nil || errors.Is(err, ErrRemote) { // of an older version: it does not know the operation, but has heard of it
+		if err == nil {
 			if answer == 0 {
 				took = max(1, time.Since(begin))
 			}
@@ -68,14 +62,6 @@ func (c *Cluster) probeOne(ctx context.Context, p *peer, padding int) (arrived b
 		}
 	}
 	return false, 0
-}
-
-// answerProbe is as long as the probe wants, so that it comes by a packet or by a stream.
-func answerProbe(m *control) ([]byte, error) {
-	if m.Proc > maxProbeAnswer {
-		return nil, fmt.Errorf("%w: control: a probe that wants %d bytes", errPacket, m.Proc)
-	}
-	return make([]byte, m.Proc), nil
 }
 
 // Heard is how many packets of the member's process were taken in so far, without streams. 0 for who is no member.

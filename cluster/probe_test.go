@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // sieve is a transport that loses the packets that drop says, and no stream.
@@ -101,13 +102,10 @@ func TestProbeTellsTheWaysApart(t *testing.T) {
 func TestFullProbeFillsAPacket(t *testing.T) {
 	for _, size := range []int{1000, 1400, 65000} {
 		c := &Cluster{space: size - 60}
-		b, err := marshal(&control{Op: opProbe, Data: make([]byte, c.fullProbe())})
-		if err != nil || len(b)+frameOverhead != c.space {
-			t.Errorf("packets of %d: a frame of %d bytes, want %d (%v)", size, len(b)+frameOverhead, c.space, err)
+		b := wire.Marshal(&control{Op: opProbe, Data: make([]byte, c.fullProbe())})
+		if len(b)+frameOverhead != c.space {
+			t.Errorf("packets of %d: a frame of %d bytes, want %d", size, len(b)+frameOverhead, c.space)
 		}
-	}
-	if _, err := answerProbe(&control{Proc: maxProbeAnswer + 1}); err == nil {
-		t.Error("a probe may ask for any answer")
 	}
 }
 

@@ -3,123 +3,79 @@ package cluster
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/fnv"
+	"hash/crc32"
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Bounds of a [Register].
+// Bounds of a [Register]. The two sides of a partition may each fill theirs, so a register takes twice MaxNames and
+// maxValues from other nodes. Even then all of it fits into one message.
 const (
-	MaxValue = 64 << 10 // bytes of one value
-	MaxNames = 10_000   // names that have a value
-	maxName  = 128      // bytes
-	// maxValues bounds all values together, in bytes.
-	maxValues = 32 << 20
-	// The sides of a partition may have filled their registers apart from each other; what comes from others is taken up to twice
-	// the bounds for what is written here.
-	mergeNames, mergeValues = 2 * MaxNames, 2 * maxValues
-	// maxGone is how many removals are remembered. Beyond that the oldest versions are forgotten, everywhere the same.
-	maxGone = 10_000
-	// goneFor is how long a removal is remembered: a node that was away for longer, cut off or stopped with its state on disk, brings back
-	// what it still has. A removal takes about a hundred bytes, so a week costs nothing.
-	goneFor = 7 * 24 * time.Hour
-	// maxVersion is far above what anybody writes; more is not taken, so that no counter runs over.
-	maxVersion = 1 << 56
+	MaxValue  = 64 << 10 // bytes of one value
+	MaxNames  = 10_000   // names that have a value
+	maxName   = 128      // bytes
+	maxValues = 5 << 20  // bytes of all values
+	maxGone   = 10_000   // removals that are remembered
+	maxClock  = 1 << 56  // keeps one absurd version from using up the versions of all names
 )
+
+// shards is the number of parts that two registers compare. Their sums fit into the smallest packet.
+const shards = 64
 
 // ErrFull: the register has no room for another name or that large a value.
 var ErrFull = errors.New("cluster: the register is full")
 
-// Register is a small map from names to values that all members of a cluster share: what is written on one node reaches the others,
-// also those that join later, and those that were cut off. Give it to Config.Register; alone it is a map. Make it with
-// NewRegister. Safe for concurrent use; values that it returns must not be changed.
+// Register is a small map from names to values that all members share. Make it with NewRegister and give it to
+// Config.Register. It is safe for concurrent use. Values that it takes or returns must not be changed.
 //
-// Each write has a version, one above all that the writer has seen (Lamport, 1978), so that no clocks are compared; the higher version wins, of
-// two equal ones that of the higher origin, a number drawn by each process. Of two writes that did not know of each other one wins, the same on
-// all nodes. A removal is a write too. Every node takes what it is told by this order alone, so what is lost, doubled or late does no harm.
+// Each write has a version above all that its writer has seen (Lamport, 1978), so no clocks are compared. The higher
+// version wins, and then the higher origin. A removal is a write too. So writes may arrive in any order, and twice.
 type Register struct {
 	changed func(names []string)
-	origin  uint64
+	origin  uint64 // random
 
 	mu      sync.Mutex
 	clock   uint64 // the highest version seen
-	records map[string]record
-	gone    int    // of these
-	bytes   int    // of all values
-	sum     uint64 // of all records: equal on nodes that have the same
+	records map[string]*record
+	gone    []*record      // the removals among them, oldest first
+	bytes   int            // of all values
+	sums    [shards]uint64 // equal on nodes that have the same records in that shard
 }
 
-// record is the last write of a name.
+// record is the last write of a name, in memory, in messages and on disk. It never changes.
 type record struct {
-	version, origin uint64
-	gone            bool
-	since           time.Time // of a removal
-	value           []byte
+	Name            string
+	Version, Origin uint64
+	Gone            bool
+	Value           []byte
 }
 
-// NewRegister makes an empty one. changed is called with the names whose values others have changed, before they are told that
-// it has arrived, on a goroutine that may take its time; it may read the register. It is not called for what Put and Delete do.
+func (w *record) live() bool { return w != nil && !w.Gone }
+
+func (w *record) valid() bool {
+	return w.Name != "" && len(w.Name) <= maxName && w.Version > 0 && len(w.Value) <= MaxValue
+}
+
+func (w *record) compare(o *record) int {
+	return cmp.Or(cmp.Compare(w.Version, o.Version), cmp.Compare(w.Origin, o.Origin), cmp.Compare(w.Name, o.Name))
+}
+
+func (w *record) shard() uint64 { return mix(uint64(crc32.ChecksumIEEE([]byte(w.Name)))) % shards }
+func (w *record) hash() uint64  { return mix(mix(w.Version) ^ w.Origin) }
+
+// NewRegister makes an empty register. changed may be nil. It gets the names that other nodes have changed, before
+// their Announce returns. It may take its time, and may read the register. Put, Delete and Restore do not call it.
 func NewRegister(changed func(names []string)) *Register {
-	if changed == nil {
-		changed = func([]string) {}
-	}
-	return &Register{changed: changed, origin: rand.Uint64(), records: map[string]record{}}
+	return &Register{changed: changed, origin: rand.Uint64(), records: map[string]*record{}}
 }
 
-// beats says which of two writes of one name counts: a total order.
-func (r record) beats(o record) bool {
-	gone := func(r record) int {
-		if r.gone {
-			return 1
-		}
-		return 0
-	}
-	return cmp.Or(cmp.Compare(r.version, o.version), cmp.Compare(r.origin, o.origin), gone(r)-gone(o), bytes.Compare(r.value, o.value)) > 0
-}
-
-// hash of what makes a write different from others.
-func (r record) hash(name string) uint64 {
-	h := fnv.New64a()
-	var b [16]byte
-	binary.BigEndian.PutUint64(b[:], r.version)
-	binary.BigEndian.PutUint64(b[8:], r.origin)
-	h.Write(b[:])
-	h.Write([]byte(name))
-	return mix(h.Sum64())
-}
-
-// set replaces the record of a name. Called with mu held.
-func (r *Register) set(name string, next record) {
-	r.drop(name)
-	r.records[name] = next
-	r.clock = max(r.clock, next.version)
-	r.bytes += len(next.value)
-	r.sum += next.hash(name)
-	if next.gone {
-		r.gone++
-	}
-}
-
-func (r *Register) drop(name string) {
-	was, ok := r.records[name]
-	if !ok {
-		return
-	}
-	delete(r.records, name)
-	r.bytes -= len(was.value)
-	r.sum -= was.hash(name)
-	if was.gone {
-		r.gone--
-	}
-}
-
-// Put gives a name a value, which is kept and must not be changed; putting the value that it has is no write. The name has 1 to 128 bytes. Errors:
-// ErrFull, or what is wrong with the name.
+// Put gives a value to a name of 1 to 128 bytes. The same value again is no write.
+// The error is ErrFull, or says what is wrong with the name.
 func (r *Register) Put(name string, value []byte) error {
 	if name == "" || len(name) > maxName {
 		return fmt.Errorf("cluster: a name in the register has 1 to %d bytes, not %d", maxName, len(name))
@@ -129,186 +85,143 @@ func (r *Register) Put(name string, value []byte) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	was, ok := r.records[name]
-	live := ok && !was.gone
-	switch {
-	case live && bytes.Equal(was.value, value):
+	if was := r.records[name]; was.live() && bytes.Equal(was.Value, value) {
 		return nil
-	case !live && len(r.records)-r.gone >= MaxNames:
-		return fmt.Errorf("%w: %d names; remove some", ErrFull, MaxNames)
-	case r.bytes-len(was.value)+len(value) > maxValues:
-		return fmt.Errorf("%w: %d bytes in all; remove some", ErrFull, maxValues)
 	}
-	next, ok := r.next(was)
-	if !ok {
-		return fmt.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, name)
-	}
-	next.value = value
-	r.set(name, next)
-	return nil
+	return r.write(&record{Name: name, Value: value})
 }
 
-// next is a write that beats the last one of a name. When a member has told of the highest version, which nobody reaches by counting, the
-// origin has to do it: by a random step, so that two who do not know of each other differ. Called with mu held.
-func (r *Register) next(was record) (next record, ok bool) {
-	switch step := 1 + rand.Uint64N(1<<32); {
-	case r.clock < maxVersion:
-		return record{version: r.clock + 1, origin: r.origin}, true
-	case was.version < maxVersion:
-		return record{version: maxVersion, origin: r.origin}, true
-	default:
-		return record{version: maxVersion, origin: was.origin + step}, was.origin+step > was.origin
-	}
-}
-
-// Delete removes a name; it says whether it had a value.
+// Delete removes a name, and says whether it had a value.
 func (r *Register) Delete(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	was, ok := r.records[name]
-	if !ok || was.gone {
-		return false
+	return r.records[name].live() && r.write(&record{Name: name, Gone: true}) == nil
+}
+
+// write stores a record of this node. Called with mu held.
+func (r *Register) write(w *record) error {
+	w.Version, w.Origin = r.clock+1, r.origin
+	if was := r.records[w.Name]; was != nil {
+		if w.Version = max(r.clock, was.Version) + 1; w.Version == 0 {
+			return fmt.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
+		}
 	}
-	next, ok := r.next(was)
-	if !ok {
-		return false
+	return r.store(w, MaxNames, maxValues)
+}
+
+// store replaces the record of a name, unless the register would grow beyond the bounds. Called with mu held.
+func (r *Register) store(w *record, names, size int) error {
+	was, growth := r.records[w.Name], len(w.Value)
+	if was != nil {
+		growth -= len(was.Value)
 	}
-	next.gone, next.since = true, time.Now()
-	r.set(name, next)
-	r.trim()
-	return true
+	switch {
+	case w.live() && !was.live() && len(r.records)-len(r.gone) >= names:
+		return fmt.Errorf("%w: %d names; remove some", ErrFull, names)
+	case growth > 0 && r.bytes+growth > size:
+		return fmt.Errorf("%w: %d bytes in all; remove some", ErrFull, size)
+	case was != nil:
+		r.drop(was)
+	}
+	r.records[w.Name] = w
+	r.clock = max(r.clock, min(w.Version, maxClock))
+	r.bytes += len(w.Value)
+	r.sums[w.shard()] += w.hash()
+	if w.Gone {
+		i, _ := slices.BinarySearchFunc(r.gone, w, (*record).compare)
+		if r.gone = slices.Insert(r.gone, i, w); len(r.gone) > maxGone {
+			r.drop(r.gone[0]) // the same one on all nodes
+		}
+	}
+	return nil
+}
+
+func (r *Register) drop(w *record) {
+	delete(r.records, w.Name)
+	r.bytes -= len(w.Value)
+	r.sums[w.shard()] -= w.hash()
+	if i, ok := slices.BinarySearchFunc(r.gone, w, (*record).compare); ok {
+		r.gone = slices.Delete(r.gone, i, i+1)
+	}
 }
 
 // Get is the value of a name.
 func (r *Register) Get(name string) ([]byte, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	rec, ok := r.records[name]
-	return rec.value, ok && !rec.gone
+	if w := r.record(name); w.live() {
+		return w.Value, true
+	}
+	return nil, false
 }
 
-// Names lists those that have a value, sorted.
-func (r *Register) Names() []string {
+func (r *Register) record(name string) *record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	names := make([]string, 0, len(r.records)-r.gone)
-	for name, rec := range r.records {
-		if !rec.gone {
-			names = append(names, name)
+	return r.records[name]
+}
+
+// Names lists the names that have a value, sorted.
+func (r *Register) Names() (names []string) {
+	for _, w := range r.differing(nil) {
+		if w.live() {
+			names = append(names, w.Name)
 		}
 	}
 	slices.Sort(names)
 	return names
 }
 
-// trim forgets the removals with the lowest versions while there are too many. Called with mu held.
-func (r *Register) trim() {
-	if r.gone <= maxGone {
-		return
-	}
-	var names []string
-	for name, rec := range r.records {
-		if rec.gone {
-			names = append(names, name)
-		}
-	}
-	slices.SortFunc(names, func(a, b string) int {
-		if r.records[a].beats(r.records[b]) {
-			return 1
-		}
-		return -1
-	})
-	for _, name := range names[:len(names)-maxGone] {
-		r.drop(name)
-	}
-}
-
-// expire forgets removals that are old enough. Called with mu held.
-func (r *Register) expire(now time.Time) {
-	for name, rec := range r.records {
-		if rec.gone && now.Sub(rec.since) >= goneFor {
-			r.drop(name)
-		}
-	}
-}
-
-// merge takes what is newer than what is here. It returns the names whose values are others now, and how many records were refused
-// for being malformed or for want of room.
-func (r *Register) merge(ws []wireRecord, now time.Time) (names []string, refused int) {
+func (r *Register) digest() [shards]uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i := range ws {
-		w := &ws[i]
-		if !w.valid() {
-			refused++
+	return r.sums
+}
+
+// differing lists the records of the shards that have other sums than these. Without sums it lists all.
+func (r *Register) differing(sums []uint64) (list []*record) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if slices.Equal(sums, r.sums[:]) {
+		return nil
+	}
+	for _, w := range r.records {
+		if len(sums) != shards || sums[w.shard()] != r.sums[w.shard()] {
+			list = append(list, w)
+		}
+	}
+	return list
+}
+
+// merge takes the newer ones of an encoded list of records, and returns the names whose values have changed.
+// A malformed list changes nothing. ErrFull says that some records found no room.
+func (r *Register) merge(b []byte) (names []string, err error) {
+	var list []record
+	if err := wire.Unmarshal(b, &list); err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(list, func(w record) bool { return !w.valid() }); i >= 0 {
+		return nil, fmt.Errorf("%w: record %d of the register", wire.ErrMalformed, i)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, w := range list {
+		was := r.records[w.Name]
+		if was != nil && w.compare(was) <= 0 {
 			continue
 		}
-		if w.Gone && w.Age >= goneFor {
-			continue
-		}
-		next := record{version: w.Version, origin: w.Origin, gone: w.Gone, value: w.Value}
-		if w.Gone {
-			next.since = now.Add(-w.Age)
-		}
-		was, known := r.records[w.Name]
-		if known && !next.beats(was) {
-			// The same removal grows no younger by being told on.
-			if was.gone && next.gone && was.version == next.version && was.origin == next.origin && next.since.Before(was.since) {
-				was.since = next.since
-				r.records[w.Name] = was
-			}
-			continue
-		}
-		if !known && !next.gone && len(r.records)-r.gone >= mergeNames || r.bytes-len(was.value)+len(next.value) > mergeValues {
-			refused++
-			continue
-		}
-		r.set(w.Name, next)
-		if !next.gone || known && !was.gone {
+		if full := r.store(&w, 2*MaxNames, 2*maxValues); full != nil {
+			err = full
+		} else if w.live() || was.live() {
 			names = append(names, w.Name)
 		}
 	}
-	r.trim()
-	return names, refused
+	return names, err
 }
 
-// Encode is all of it, to be kept.
-func (r *Register) Encode() []byte {
-	now := time.Now()
-	r.mu.Lock()
-	r.expire(now)
-	k := keptRegister{Clock: r.clock, Written: now.UnixMilli(), Records: make([]wireRecord, 0, len(r.records))}
-	for name, rec := range r.records {
-		k.Records = append(k.Records, rec.wire(name, now))
-	}
-	r.mu.Unlock()
-	b, _ := marshal(&k) // of plain fields into memory: cannot fail
-	return b
-}
+// Encode returns the whole register, for a file.
+func (r *Register) Encode() []byte { return wire.Marshal(r.differing(nil)) }
 
-// Restore takes what Encode returned, as if another node had said it; changed is not called. Use it before the cluster starts. An
-// error says that it cannot be read; the register is then as it was.
+// Restore merges what Encode returned. Bytes that cannot be read change nothing.
 func (r *Register) Restore(b []byte) error {
-	k, err := readKept(b)
-	if err != nil {
-		return err
-	}
-	now := time.Now()
-	away := max(0, now.Sub(time.UnixMilli(k.Written)))
-	for i := range k.Records {
-		w := &k.Records[i]
-		if !w.valid() {
-			return fmt.Errorf("%w: register: record %d", errPacket, i)
-		}
-		if w.Gone {
-			w.Age += min(away, goneFor)
-		}
-	}
-	r.merge(k.Records, now)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if k.Clock <= maxVersion {
-		r.clock = max(r.clock, k.Clock)
-	}
-	return nil
+	_, err := r.merge(b)
+	return err
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // content is what a register has, to compare.
@@ -32,13 +32,7 @@ func put(t *testing.T, r *Register, name, value string) {
 	}
 }
 
-// records are all of a register, as they are sent.
-func records(r *Register) (ws []wireRecord) {
-	for name, rec := range r.records {
-		ws = append(ws, rec.wire(name, time.Now()))
-	}
-	return ws
-}
+func records(r *Register) []*record { return r.differing(nil) }
 
 func TestRegisterAlone(t *testing.T) {
 	r := NewRegister(nil)
@@ -60,8 +54,8 @@ func TestRegisterAlone(t *testing.T) {
 		t.Errorf("%s", content(r))
 	}
 	put(t, r, "a", "4")
-	if got := content(r); got != "a=4 b=2" || r.gone != 0 || r.bytes != 2 {
-		t.Errorf("%s, %d removals, %d bytes", got, r.gone, r.bytes)
+	if got := content(r); got != "a=4 b=2" || len(r.gone) != 0 || r.bytes != 2 {
+		t.Errorf("%s, %d removals, %d bytes", got, len(r.gone), r.bytes)
 	}
 }
 
@@ -92,8 +86,8 @@ func TestRegisterBounds(t *testing.T) {
 		put(t, r, fmt.Sprint("x", i%100), fmt.Sprint(i))
 		r.Delete(fmt.Sprint("x", i%100))
 	}
-	if r.gone > maxGone || len(r.records) > MaxNames+maxGone {
-		t.Errorf("%d removals are remembered in %d records", r.gone, len(r.records))
+	if len(r.gone) > maxGone || len(r.records) > MaxNames+maxGone {
+		t.Errorf("%d removals are remembered in %d records", len(r.gone), len(r.records))
 	}
 	for i := 0; r.bytes+MaxValue <= maxValues; i++ {
 		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
@@ -101,16 +95,22 @@ func TestRegisterBounds(t *testing.T) {
 	if err := r.Put("last", make([]byte, MaxValue)); !errors.Is(err, ErrFull) {
 		t.Errorf("too many bytes in all: %v", err)
 	}
-	// What others send is bounded too, whatever they send.
-	var ws []wireRecord
-	for i := range 3 * MaxNames {
-		ws = append(ws, wireRecord{Name: fmt.Sprint("other", i), Version: uint64(i + 1), Gone: i%2 == 0})
+	// What others send is bounded too, and the fullest register fits into a message.
+	var ws []record
+	for i := range 4 * MaxNames {
+		w := record{Name: fmt.Sprintf("%0*d", maxName, i), Version: uint64(i) + 1<<40, Origin: 1 << 63, Gone: i%3 == 0}
+		if !w.Gone {
+			w.Value = make([]byte, maxValues/MaxNames)
+		}
+		ws = append(ws, w)
 	}
-	if _, refused := r.merge(ws, time.Now()); refused != 0 && len(r.records) < mergeNames {
-		t.Errorf("%d refused though there is room", refused)
+	r = NewRegister(nil)
+	err := r.Restore(wire.Marshal(ws))
+	if size := len(r.Encode()); !errors.Is(err, ErrFull) || len(r.records) != 2*MaxNames+maxGone || size > MaxTransfer {
+		t.Errorf("%d records of %d bytes, %v", len(r.records), size, err)
 	}
-	if r.gone > maxGone || len(r.records)-r.gone > mergeNames {
-		t.Errorf("%d removals in %d records", r.gone, len(r.records))
+	if !r.Delete(ws[1].Name) {
+		t.Error("nothing can be removed from a register that is too full")
 	}
 }
 
@@ -123,7 +123,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 		for i := range writers {
 			writers[i] = NewRegister(nil)
 		}
-		var all []wireRecord
+		var all []*record
 		for i := range 40 {
 			w := writers[rng.IntN(len(writers))]
 			name := fmt.Sprint(rng.IntN(5))
@@ -134,7 +134,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 			}
 			all = append(all, records(w)...)
 			if len(all) > 0 && rng.IntN(3) == 0 {
-				writers[rng.IntN(len(writers))].merge(all[rng.IntN(len(all)):], time.Now())
+				writers[rng.IntN(len(writers))].merge(wire.Marshal(all[rng.IntN(len(all)):]))
 			}
 		}
 		var first *Register
@@ -143,8 +143,8 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 			rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 			for rest := all; len(rest) > 0; {
 				n := 1 + rng.IntN(len(rest))
-				r.merge(rest[:n], time.Now())
-				r.merge(rest[:rng.IntN(n)], time.Now())
+				r.merge(wire.Marshal(rest[:n]))
+				r.merge(wire.Marshal(rest[:rng.IntN(n)]))
 				rest = rest[n:]
 			}
 			if first == nil {
@@ -157,45 +157,37 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 	}
 }
 
-// A removal is remembered for its time, counted from when it was made wherever it is told and while it is on disk, and no longer.
-func TestRemovalsAge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a, b := NewRegister(nil), NewRegister(nil)
-		put(t, a, "x", "1")
-		old := records(a)
-		a.Delete("x")
-		time.Sleep(goneFor / 2)
-		b.merge(records(a), time.Now())
-		kept := b.Encode()
-		time.Sleep(goneFor/2 - time.Second)
-		c := NewRegister(nil)
-		if err := c.Restore(kept); err != nil {
-			t.Fatal(err)
-		}
-		for _, r := range []*Register{a, b, c} {
-			if r.sweep(time.Now()); r.gone != 1 {
-				t.Error("forgotten too early")
-			}
-			if r.merge(old, time.Now()); content(r) != "" {
-				t.Errorf("%s is back", content(r))
-			}
-		}
-		told := records(b)
-		time.Sleep(2 * time.Second)
-		for _, r := range []*Register{a, b, c} {
-			if r.sweep(time.Now()); r.gone != 0 || r.digest() != 0 {
-				t.Error("remembered too long")
-			}
-			told[0].Age = goneFor
-			if r.merge(told, time.Now()); r.gone != 0 {
-				t.Error("a removal that is too old was taken")
-			}
-			put(t, r, "y", "2")
-			if r.records["y"].version <= told[0].Version {
-				t.Error("a version is used again though its removal was forgotten")
-			}
-		}
-	})
+// The newest removals are remembered, also on disk, and all nodes forget the same ones.
+func TestRemovalsAreRemembered(t *testing.T) {
+	a, b := NewRegister(nil), NewRegister(nil)
+	put(t, a, "first", "1")
+	put(t, a, "second", "2")
+	old := a.Encode()
+	a.Delete("first")
+	a.Delete("second")
+	early := a.Encode()
+	for i := range maxGone - 1 {
+		put(t, a, fmt.Sprint(i), "v")
+		a.Delete(fmt.Sprint(i))
+	}
+	if err := errors.Join(b.Restore(a.Encode()), b.Restore(early)); err != nil || a.digest() != b.digest() {
+		t.Errorf("the two differ: %v", err)
+	}
+	if err := b.Restore(old); err != nil || content(b) != "first=1" {
+		t.Errorf("%q is back, %v", content(b), err)
+	}
+}
+
+func TestPullBringsOnlyTheShardThatDiffers(t *testing.T) {
+	r := NewRegister(nil)
+	for i := range 10 * shards {
+		put(t, r, fmt.Sprint(i), "v")
+	}
+	sums := r.digest()
+	put(t, r, "7", "w")
+	if got := r.differing(sums[:]); len(got) > 30 || !slices.Contains(got, r.record("7")) {
+		t.Errorf("%d records", len(got))
+	}
 }
 
 func TestRegisterOnDisk(t *testing.T) {
@@ -215,7 +207,7 @@ func TestRegisterOnDisk(t *testing.T) {
 			t.Errorf("%q: %v", bad, err)
 		}
 	}
-	bad, _ := marshal(&keptRegister{Records: []wireRecord{{Name: "good", Version: 9, Value: []byte("v")}, {Name: "bad"}}})
+	bad := wire.Marshal([]record{{Name: "good", Version: 9, Value: []byte("v")}, {Name: "bad"}})
 	if err := b.Restore(bad); err == nil || content(a) != content(b) {
 		t.Errorf("a malformed record: %v", err)
 	}
@@ -227,22 +219,12 @@ func FuzzRegisterMessages(f *testing.F) {
 	_ = r.Put("a", []byte("1"))
 	_ = r.Put("b", nil)
 	r.Delete("b")
-	ws := records(r)
-	stamps := r.stamps()
-	for _, v := range []any{&ws, &stamps, r.difference(nil, time.Now()), &keptRegister{Clock: 1 << 60, Records: ws}} {
-		b, err := marshal(v)
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(b)
-	}
+	f.Add(r.Encode())
+	f.Add(wire.Marshal(r.digest()))
 	for _, v := range []any{&control{Op: opMeta, Name: "n", Addr: "a", Proc: 1 << 60, Data: []byte("d")},
 		&sharedState{Lost: []sharedLost{{Name: "n2", Addr: "10.0.0.2:1", Incarnation: 1 << 30, Claim: 2, Age: time.Hour,
 			Left: true}}, Forgotten: []sharedName{{"n3", 7}}}} {
-		b, err := marshal(v)
-		if err != nil {
-			f.Fatal(err)
-		}
+		b := wire.Marshal(v)
 		f.Add(b)
 	}
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
@@ -255,59 +237,24 @@ func FuzzRegisterMessages(f *testing.F) {
 			cfg.Join, cfg.Register = nil, NewRegister(nil)
 			n := w.start(1, cfg)
 			put(t, cfg.Register, "own", "v")
-			for _, o := range []op{opRecords, opSum, opStamps} {
-				before := content(cfg.Register)
-				_, err := n.registerControl(&peer{name: "other"}, control{Op: o, Data: b})
-				if err != nil && content(cfg.Register) != before {
-					t.Errorf("%v, and yet it changed to %s", err, content(cfg.Register))
-				}
+			if err := cfg.Register.Restore(b); errors.Is(err, wire.ErrMalformed) && content(cfg.Register) != "own=v" {
+				t.Errorf("%v, and yet it changed to %s", err, content(cfg.Register))
 			}
-			_ = NewRegister(nil).Restore(b)
+			_, _ = n.answerPull(b)
 			n.mergeState(b)
 			_, _ = n.control(&peer{name: "other", wire: "other/0000000001"}, b)
-			for name, rec := range cfg.Register.records {
-				if w := rec.wire(name, time.Now()); !w.valid() {
+			for _, w := range cfg.Register.records {
+				if !w.valid() {
 					t.Errorf("%+v was taken", w)
 				}
 			}
-			if cfg.Register.clock > maxVersion {
+			if cfg.Register.clock > maxClock {
 				t.Errorf("clock %d", cfg.Register.clock)
 			}
 			_ = n.Close()
 			time.Sleep(time.Minute)
 		})
 	})
-}
-
-func TestControlAndSharedStateAreReadAsWritten(t *testing.T) {
-	m := control{Op: opPing, Name: "n", Addr: "a", Proc: 1 << 60, Data: []byte("d")}
-	b, err := marshal(&m)
-	if got, e := readControl(b); err != nil || e != nil || !reflect.DeepEqual(got, m) {
-		t.Errorf("%v %v: %+v", err, e, got)
-	}
-	if b, err = marshal(&control{Op: opLeave}); err == nil {
-		_, err = readControl(b)
-	}
-	if err != nil {
-		t.Error(err)
-	}
-	s := sharedState{Lost: []sharedLost{{Name: "n2", Addr: "10.0.0.2:1", Incarnation: 1 << 30, Claim: 2, Age: time.Hour, Left: true}},
-		Forgotten: []sharedName{{"n3", 7}}}
-	if b, err = marshal(&s); err == nil {
-		var got sharedState
-		if got, err = readShared(b); !reflect.DeepEqual(got, s) {
-			t.Errorf("%+v", got)
-		}
-	}
-	if err != nil {
-		t.Error(err)
-	}
-	if b, err = marshal(&sharedState{}); err == nil {
-		_, err = readShared(b)
-	}
-	if err != nil {
-		t.Error(err)
-	}
 }
 
 func sameContent(rs []*Register) bool {
@@ -317,9 +264,9 @@ func sameContent(rs []*Register) bool {
 // A member that tells of the highest version there is takes nothing away from the others: all names can still be written, also those that it told of.
 func TestTheHighestVersionIsNoEnd(t *testing.T) {
 	a, b := NewRegister(nil), NewRegister(nil)
-	forged := wireRecord{Name: "forged", Version: maxVersion, Origin: 1 << 63, Value: []byte("x")}
+	forged := record{Name: "forged", Version: maxClock, Origin: 1 << 63, Value: []byte("x")}
 	for _, r := range []*Register{a, b} {
-		if _, refused := r.merge([]wireRecord{forged}, time.Now()); refused != 0 {
+		if _, err := r.merge(wire.Marshal([]record{forged})); err != nil {
 			t.Fatal("it is not taken")
 		}
 	}
@@ -332,8 +279,8 @@ func TestTheHighestVersionIsNoEnd(t *testing.T) {
 		}
 		put(t, b, "forged", fmt.Sprint("c", i))
 		for range 2 {
-			a.merge(records(b), time.Now())
-			b.merge(records(a), time.Now())
+			a.merge(wire.Marshal(records(b)))
+			b.merge(wire.Marshal(records(a)))
 		}
 		if content(a) != content(b) || a.digest() != b.digest() {
 			t.Fatalf("%s and %s", content(a), content(b))

@@ -19,10 +19,9 @@ import (
 //	plain:  0xb5, length of the label, label, CRC-32C of the packet, packet
 //	sealed: 0xb6, salt (16), nonce (12), packet under AES-GCM, tag (16)
 //
-// A sealed one is under a key made of the secret, the salt and the label. So it can be read only with the same secret in a
-// cluster of the same name, and no nonce ever meets one that memberlist drew for the secret itself. Each process draws a salt of its
-// own, and another one with each incarnation; a nonce is a counter and 32 random bits. The counter alone makes it unique, but for a
-// machine that is copied while it runs: there the random bits do until the copy has found out and renewed its incarnation.
+// The key is HKDF-SHA256 of the secret, the salt and the label. So only a cluster of the same name and secret reads the
+// packet, and no nonce meets one that memberlist drew for the secret itself. Each process draws its own salt. A nonce
+// is a counter and 32 random bits. Those bits are all that protects a machine which is copied while it runs.
 const (
 	plainDatagram  = 0xb5
 	sealedDatagram = 0xb6
@@ -47,7 +46,6 @@ type sealing struct {
 	plain   bool // without a secret, which does not change
 	secrets atomic.Pointer[[][]byte]
 	writer  atomic.Pointer[sealer]
-	change  sync.Mutex // one change of the writer at a time
 
 	reading sync.Mutex // guards what follows
 	readers map[[saltSize]byte]cipher.AEAD
@@ -66,16 +64,15 @@ func newSealing(label string, secrets [][]byte) (*sealing, error) {
 	return s, s.set(secrets)
 }
 
-// set changes the secrets. What was sealed with one that is gone is refused from the next datagram on.
+// set changes the secrets, for one caller at a time.
+// What was sealed with one that is gone is refused from the next datagram on.
 func (s *sealing) set(secrets [][]byte) error {
-	s.change.Lock()
-	defer s.change.Unlock()
 	before := s.secrets.Load()
 	s.secrets.Store(&secrets)
 	if before != nil && len(secrets) > 0 && bytes.Equal((*before)[0], secrets[0]) {
 		return nil
 	}
-	return s.renewLocked()
+	return s.renew()
 }
 
 // accepted are the secrets. They must not be changed.
@@ -83,12 +80,6 @@ func (s *sealing) accepted() [][]byte { return *s.secrets.Load() }
 
 // renew begins to seal under another salt.
 func (s *sealing) renew() error {
-	s.change.Lock()
-	defer s.change.Unlock()
-	return s.renewLocked()
-}
-
-func (s *sealing) renewLocked() error {
 	if s.plain {
 		return nil
 	}

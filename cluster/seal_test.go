@@ -200,8 +200,7 @@ func TestForgedDatagramsReachNobody(t *testing.T) {
 		}
 		send := func(s *sealing, body string) {
 			t.Helper()
-			h := header{from: "n1", sender: n1.Incarnation(), receiver: n2.Incarnation()}
-			packet := appendPacket(nil, &h, 1, appendFrame(nil, kindMsg, 0, []byte(body)))
+			packet := newPacket(n1.inc, n2.inc, frame{kindMsg, 0, []byte(body)}).Bytes()
 			if _, err := stranger.WriteTo(s.sealed(packet), at(2)); err != nil {
 				t.Fatal(err)
 			}

@@ -98,7 +98,7 @@ func (c *Cluster) due(now time.Time, every time.Duration) (due []netip.AddrPort)
 	}
 	delete(waits, c.Addr())
 	maps.DeleteFunc(c.places, func(a netip.AddrPort, _ *place) bool { return waits[a] == 0 })
-	living := map[uint64]netip.AddrPort{process(c.inc.Load()): c.Addr()}
+	living := map[uint64]netip.AddrPort{process(c.inc): c.Addr()}
 	for _, p := range c.peers {
 		if p.stays() {
 			living[p.proc] = p.addr()
@@ -136,12 +136,7 @@ func (c *Cluster) placeAt(a netip.AddrPort) *place {
 func (c *Cluster) knows(proc uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, p := range c.peers {
-		if p.proc == proc {
-			return true
-		}
-	}
-	return proc == process(c.inc.Load())
+	return c.peers[proc] != nil || proc == process(c.inc)
 }
 
 // follow exchanges states with a stranger that a knock has found. It then records the outcome, so a view in
@@ -212,7 +207,7 @@ func (c *Cluster) reached() bool {
 		}
 	}
 	// Addresses at which the same process has answered belong to one host.
-	hosts := map[uint64]bool{process(c.inc.Load()): true}
+	hosts := map[uint64]bool{process(c.inc): true}
 	for _, a := range c.seedAddrs() {
 		pl := c.placeAt(a)
 		switch ok := pl.outcome == answered || pl.outcome == refused || c.forgottenAt(a); {

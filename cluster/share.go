@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // ErrAlive: a member cannot be forgotten while it is alive.
@@ -18,18 +20,17 @@ var ErrAlive = errors.New("cluster: member is alive")
 type op uint8
 
 const (
-	opLeave   op = iota + 1 // the sender leaves in good order
-	opForget                // forget the lost member Name, process Proc
-	opMeta                  // the sender's metadata is Data now
-	opDigest                // the answer is the digest of all living processes the receiver knows
-	opPing                  // ping the process with wire name Name at Addr; the answer is one byte, 1 for alive
-	opRecords               // Data has records of the register
-	opSum                   // the answer is the sum of the register
-	opStamps                // Data says what the sender's register has; the answer is the difference
-	opProbe                 // the answer is Proc bytes; Data is padding
+	opLeave  op = iota + 1 // the sender leaves in good order
+	opForget               // forget the lost member Name, process Proc
+	opMeta                 // the sender's metadata is Data now
+	opDigest               // the answer is the digest of all living processes the receiver knows
+	opPing                 // ping the process with wire name Name at Addr; the answer is one byte, 1 for alive
+	opPush                 // Data has records of the register
+	opPull                 // Data has the sums of the sender's register; the answer has records
+	opProbe                // the answer needs a stream if Proc is 1; Data is padding
 )
 
-// control is the body of a kindControl frame. Its number of fields is fixed: a decoder refuses an array of another length.
+// control is the body of a kindControl frame.
 type control struct {
 	Op   op
 	Name string
@@ -40,11 +41,7 @@ type control struct {
 
 // tell sends a control message to one process and waits for the answer.
 func (c *Cluster) tell(ctx context.Context, p *peer, m control) ([]byte, error) {
-	b, err := marshal(&m)
-	if err != nil {
-		return nil, fmt.Errorf("cluster: control message: %w", err)
-	}
-	return c.ask(ctx, p, kindControl, b)
+	return c.ask(ctx, p, kindControl, wire.Marshal(&m))
 }
 
 // staying lists the processes that have neither left nor been proven dead.
@@ -60,11 +57,10 @@ func (c *Cluster) staying() []*peer {
 	return all
 }
 
-// tellAll sends a control message to all processes that have not left and waits until all have
+// tellAll sends a control message to some processes and waits until all have
 // answered. The error joins those of the members that did not; what became of others is no
 // matter.
-func (c *Cluster) tellAll(ctx context.Context, m control) error {
-	all := c.staying()
+func (c *Cluster) tellAll(ctx context.Context, all []*peer, m control) error {
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
 	for i, p := range all {
@@ -146,8 +142,8 @@ func mix(x uint64) uint64 {
 
 // control acts on a control message.
 func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
-	m, err := readControl(b)
-	if err != nil {
+	var m control
+	if err := wire.Unmarshal(b, &m); err != nil {
 		return nil, err
 	}
 	switch m.Op {
@@ -166,7 +162,7 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 	case opMeta:
 		name, told, err := decodeMeta(from.wire, m.Data)
 		if err != nil || name != from.name {
-			return nil, fmt.Errorf("%w: control: metadata", errPacket)
+			return nil, fmt.Errorf("%w: control: metadata", wire.ErrMalformed)
 		}
 		if err := c.compatible(name, &from.node, &told); err != nil {
 			return nil, err
@@ -180,18 +176,21 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 		return binary.BigEndian.AppendUint64(nil, c.digest()), nil
 	case opPing:
 		if _, err := netip.ParseAddrPort(m.Addr); err != nil {
-			return nil, fmt.Errorf("%w: control: address %q", errPacket, m.Addr)
+			return nil, fmt.Errorf("%w: control: address %q", wire.ErrMalformed, m.Addr)
 		}
 		if c.ping(m.Name, m.Addr) {
 			return []byte{1}, nil
 		}
 		return []byte{0}, nil
-	case opRecords, opSum, opStamps:
-		return c.registerControl(from, m)
+	case opPush:
+		c.takeRecords(from, m.Data)
+		return nil, nil
+	case opPull:
+		return c.answerPull(m.Data)
 	case opProbe:
-		return answerProbe(&m)
+		return make([]byte, btoi(m.Proc != 0)*c.space), nil
 	}
-	return nil, fmt.Errorf("%w: control: operation %d", errPacket, m.Op)
+	return nil, fmt.Errorf("%w: control: operation %d", wire.ErrMalformed, m.Op)
 }
 
 // forgetTimeout is how long Forget goes on telling one member.
@@ -216,7 +215,7 @@ func (c *Cluster) Forget(name string) error {
 		ctx, cancel := context.WithTimeout(c.ctx, forgetTimeout)
 		defer cancel()
 		// Whoever does not hear it now hears it with the next exchange of states.
-		_ = c.tellAll(ctx, control{Op: opForget, Name: name, Proc: process(l.inc)})
+		_ = c.tellAll(ctx, c.staying(), control{Op: opForget, Name: name, Proc: process(l.inc)})
 	})
 	return nil
 }
@@ -267,25 +266,20 @@ func (c *Cluster) localState() []byte {
 		s.Forgotten = append(s.Forgotten, sharedName{Name: name, Proc: proc})
 	}
 	c.mu.Unlock()
-	b, err := marshal(&s)
-	if err != nil {
-		c.log.Error("cluster: state", "error", err)
-		return nil
-	}
-	return b
+	return wire.Marshal(&s)
 }
 
 // mergeState takes the other side's. Called by memberlist without its lock.
 func (c *Cluster) mergeState(b []byte) {
-	s, err := readShared(b)
-	if err != nil {
+	var s sharedState
+	if err := wire.Unmarshal(b, &s); err != nil {
 		c.n.dropMalformed.Add(1)
 		return
 	}
 	now := time.Now()
 	c.mu.Lock()
 	for _, f := range s.Forgotten {
-		if !c.aliveLocked(f.Name, f.Proc) {
+		if !c.aliveLocked(f.Proc) {
 			c.forget(f.Name, f.Proc)
 		}
 	}
@@ -301,12 +295,12 @@ func (c *Cluster) mergeState(b []byte) {
 // not move when the same loss is heard of again, or it would never grow old. Called with mu held.
 func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	proc := process(l.Incarnation)
-	if p := c.peers[wireName(l.Name, proc)]; p != nil && l.Left {
+	if p := c.peers[proc]; p != nil && l.Left {
 		p.left = true // memberlist lists it as alive until gossip has brought its farewell
 	}
 	addr, err := netip.ParseAddrPort(l.Addr)
 	if checkName(l.Name) != nil || err != nil || l.Age < 0 || c.forgotten[l.Name] == proc ||
-		c.aliveLocked(l.Name, proc) || l.Name == c.cfg.Name && proc == process(c.meta.Incarnation) {
+		c.aliveLocked(proc) || l.Name == c.cfg.Name && proc == process(c.meta.Incarnation) {
 		return
 	}
 	if t := c.traceOf(l.Name, proc, addr); l.Left {
@@ -325,7 +319,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 
 // aliveLocked says whether this process is alive. A name that is held by a later process is
 // taken out of the lost by the next rebuild.
-func (c *Cluster) aliveLocked(name string, proc uint64) bool {
-	p := c.peers[wireName(name, proc)]
+func (c *Cluster) aliveLocked(proc uint64) bool {
+	p := c.peers[proc]
 	return p != nil && p.stays()
 }

@@ -131,7 +131,7 @@ func TestAnnounceAfterAnswersWereLost(t *testing.T) {
 		if err := nodes[0].Announce(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%v", err)
 		}
-		time.Sleep(3 * seenFor)
+		time.Sleep(3 * requestTimeout)
 		if content(rs[2]) != "a=1" || !alive("n1 n2 n3", nodes...) {
 			t.Fatalf("the test shows nothing: %q", content(rs[2]))
 		}

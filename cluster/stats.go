@@ -12,13 +12,13 @@ type Stats struct {
 	SendErrors            int64 // writes or streams that failed
 
 	DropUnknown   int64 // from a process that is not a member
-	DropStale     int64 // for or from another incarnation, or a request too old to tell whether it ran
+	DropStale     int64 // for another process
 	DropMalformed int64
 	DropNewer     int64 // parts of packets, of kinds that this version does not know
 	DropForeign   int64 // not from a process with our cluster's name and secret, or damaged on the way
 	DropBusy      int64 // no room in a queue, or all handlers busy
 
-	Calls, Resends, Timeouts int64 // Call, Transfer and our own; sent again; given up with their context
+	Calls, Resends, Timeouts int64 // requests of all kinds; sent again; given up for lack of time
 	Duplicates               int64 // requests that came again and were not run again
 
 	Rejoins, RejoinErrors int64 // attempts to reach seeds and lost members after the start

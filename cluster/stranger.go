@@ -16,12 +16,12 @@ import (
 const strangerEvery = time.Second
 
 // stranger asks for an exchange of states because of a packet from a process that is not known to live. It does not block.
-func (c *Cluster) stranger(name string, proc uint64) {
-	if !c.ready.Load() || name == c.cfg.Name && proc == process(c.inc.Load()) {
+func (c *Cluster) stranger(proc uint64) {
+	if !c.ready.Load() || proc == process(c.inc) {
 		return
 	}
 	select {
-	case c.strangers <- wireName(name, proc):
+	case c.strangers <- proc:
 	default: // one is waiting already
 	}
 }
@@ -30,11 +30,11 @@ func (c *Cluster) stranger(name string, proc uint64) {
 func (c *Cluster) strangerLoop() {
 	for {
 		select {
-		case wire := <-c.strangers:
-			if a, ok := c.whoKnows(wire); ok {
+		case proc := <-c.strangers:
+			if a, ok := c.whoKnows(proc); ok {
 				c.n.strangers.Add(1)
 				if err := c.contact(a); err != nil {
-					c.log.Debug("cluster: asking about a stranger", "process", wire, "address", a, "error", err)
+					c.log.Debug("cluster: asking about a stranger", "process", proc, "address", a, "error", err)
 				}
 			}
 		case <-c.ctx.Done():
@@ -47,13 +47,13 @@ func (c *Cluster) strangerLoop() {
 }
 
 // whoKnows is the stranger's own address if it was a member before, else that of any other member: one of them has told it of us.
-func (c *Cluster) whoKnows(wire string) (netip.AddrPort, bool) {
+func (c *Cluster) whoKnows(proc uint64) (netip.AddrPort, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.meta.State == leaving || c.peers[wire] != nil {
+	if c.meta.State == leaving || c.peers[proc] != nil {
 		return netip.AddrPort{}, false
 	}
-	if p := c.gone[wire]; p != nil {
+	if p := c.gone[proc]; p != nil {
 		return p.addr(), true
 	}
 	var any []netip.AddrPort

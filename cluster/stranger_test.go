@@ -10,8 +10,7 @@ import (
 func TestStrangerIsAskedAbout(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
-		from := header{from: "n9", sender: newIncarnation()}
-		stray := appendPacket(nil, &from, 0, nil)
+		stray := newPacket(newIncarnation(), n1.inc, frame{kind: kindMsg}).Bytes()
 		before := n2.Stats().StreamsOut
 		for range 1000 {
 			n1.receive(stray)
@@ -30,17 +29,16 @@ func TestStrangerIsAskedAbout(t *testing.T) {
 func TestDeadThatSpeaksIsAskedItself(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
-		wire := n3.wire
 		w.crash(n3)
 		w.within(30*time.Second, "n3 is lost", func() bool { return alive("n1 n2", n1, n2) })
-		a, ok := n1.whoKnows(wire)
+		a, ok := n1.whoKnows(process(n3.inc))
 		if !ok || a.String() != at(3) {
 			t.Errorf("asks %v, %v about the dead n3, want its own address %s", a, ok, at(3))
 		}
-		if a, ok := n1.whoKnows("n9/0123456789"); !ok || a.String() != at(2) {
+		if a, ok := n1.whoKnows(9); !ok || a.String() != at(2) {
 			t.Errorf("asks %v, %v about a process it never knew, want the other member %s", a, ok, at(2))
 		}
-		if _, ok := n1.whoKnows(n2.wire); ok {
+		if _, ok := n1.whoKnows(process(n2.inc)); ok {
 			t.Error("asks about a member that is alive")
 		}
 	})

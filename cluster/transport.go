@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"net/netip"
@@ -29,8 +30,6 @@ type transport struct {
 	ctx    context.Context // ended by Shutdown
 	cancel context.CancelFunc
 	once   sync.Once
-	mu     sync.Mutex
-	conns  map[*trackedConn]struct{}
 }
 
 // wrapTransport is for a transport that was given: our datagrams are taken out of what it brings, before memberlist's queue.
@@ -55,8 +54,7 @@ func wrapSockets(t *sockets, advertise netip.AddrPort) *transport {
 }
 
 func newTransport(t memberlist.Transport, advertise netip.AddrPort) *transport {
-	w := &transport{Transport: t, advertise: advertise, conns: make(map[*trackedConn]struct{})}
-	w.streams = make(chan net.Conn)
+	w := &transport{Transport: t, advertise: advertise, streams: make(chan net.Conn)}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	return w
 }
@@ -101,17 +99,14 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet {
 	return t.packets
 }
 
-// post sends one of our datagrams.
+// post sends one of our datagrams and does not keep b.
 func (t *transport) post(b []byte, to netip.AddrPort, node memberlist.Address) error {
 	if t.sockets != nil {
 		return t.sockets.write(b, to)
 	}
-	_, err := t.WriteToAddress(b, node)
+	_, err := t.WriteToAddress(bytes.Clone(b), node)
 	return err
 }
-
-// keeps says whether post may keep what it sends, as a transport that was given may.
-func (t *transport) keeps() bool { return t.sockets == nil }
 
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
@@ -154,15 +149,7 @@ func (t *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 		return nil, err
 	}
 	_ = conn.SetDeadline(time.Now().Add(streamTimeout))
-	c := &trackedConn{Conn: conn, t: t}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if err := t.ctx.Err(); err != nil {
-		_ = conn.Close()
-		return nil, err
-	}
-	t.conns[c] = struct{}{}
-	return c, nil
+	return &trackedConn{conn, context.AfterFunc(t.ctx, func() { _ = conn.Close() })}, nil
 }
 
 // Shutdown may be called again: memberlist does so when it fails to start, and so do we.
@@ -170,12 +157,6 @@ func (t *transport) Shutdown() error {
 	var err error
 	t.once.Do(func() {
 		t.cancel()
-		t.mu.Lock()
-		for c := range t.conns {
-			_ = c.Conn.Close()
-		}
-		clear(t.conns)
-		t.mu.Unlock()
 		err = t.Transport.Shutdown()
 		t.sifting.Wait()
 	})
@@ -185,12 +166,10 @@ func (t *transport) Shutdown() error {
 // trackedConn is a stream that Shutdown can end.
 type trackedConn struct {
 	net.Conn
-	t *transport
+	untrack func() bool
 }
 
 func (c *trackedConn) Close() error {
-	c.t.mu.Lock()
-	delete(c.t.conns, c)
-	c.t.mu.Unlock()
+	c.untrack()
 	return c.Conn.Close()
 }

@@ -20,31 +20,22 @@ func (c *Cluster) SendUrgent(to string, msg []byte) error {
 	if err != nil {
 		return err
 	}
-	if 1+len(msg) > c.MaxMessage() {
-		return c.streamUrgent(p, msg)
-	}
-	h, head := c.headerTo(p), 1+c.sealing.head()
-	size := h.size() + frameOverhead + len(msg)
-	b := make([]byte, head+size+c.sealing.tail())
-	b[0] = urgentDatagram
-	c.sealing.seal(appendFrame(appendPacket(b[1:head], &h, 1, nil), kindUrgent, 0, msg)) // in place: b has the room
-	c.post(p, b, size)
-	return nil
-}
-
-func (c *Cluster) streamUrgent(p *peer, msg []byte) error {
 	if len(msg) > MaxTransfer {
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(msg), MaxTransfer)
+	}
+	w := newPacket(c.inc, p.inc, frame{kind: kindUrgent, body: msg})
+	if len(msg) < c.MaxMessage() {
+		c.post(p, w, urgentDatagram)
+		return nil
 	}
 	if p.urgent.Add(1) > urgentStreams {
 		p.urgent.Add(-1)
 		c.n.dropBusy.Add(1)
 		return ErrBusy
 	}
-	b := c.streamPacket(p, kindUrgent, 0, msg)
 	if !c.spawn(func() {
 		defer p.urgent.Add(-1)
-		_ = c.stream(p, b)
+		c.stream(p, w)
 	}) {
 		return ErrClosed
 	}

@@ -22,7 +22,7 @@ type Member struct {
 	secrets string
 }
 
-// Process tells this run of the member from all others. It has 40 bits, is never 0, and outlasts Renew.
+// Process tells this run of the member from all others. It has 40 bits and is never 0.
 func (m Member) Process() uint64 { return process(m.Incarnation) }
 
 // Secrets are the fingerprints of the secrets that the member accepts, the one that it uses first.
@@ -111,7 +111,7 @@ func (c *Cluster) viewLoop() {
 		if !c.rebuild() {
 			continue
 		}
-		c.membersChanged()
+		wake(c.newView)
 		if c.ev.View != nil {
 			c.ev.View(c.View())
 		}
@@ -130,10 +130,11 @@ func (c *Cluster) viewLoop() {
 func (c *Cluster) rebuild() bool {
 	old := c.snap.Load()
 	ready := c.ready.Load()
-	s := &snapshot{byName: make(map[string]*peer), byProc: make(map[uint64]*peer)}
+	s := &snapshot{byName: make(map[string]*peer)}
 	v := &View{Self: c.cfg.Name}
 
 	c.mu.Lock()
+	s.byProc = maps.Clone(c.peers)
 	contested := c.chooseHolders(s)
 	c.noteLost(old, s, time.Now())
 	c.fill(v, s)
@@ -157,7 +158,6 @@ func (c *Cluster) rebuild() bool {
 // outranks us. Called with mu held.
 func (c *Cluster) chooseHolders(s *snapshot) (contested bool) {
 	for _, p := range c.peers {
-		s.byProc[p.proc] = p
 		if !p.stays() || p.meta.State != active || p.meta.apart(&c.meta) {
 			continue
 		}
@@ -185,7 +185,7 @@ func (p *peer) replaces(o *peer) bool {
 func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	for name, p := range old.byName {
 		if s.byName[name] == nil && c.forgotten[name] != p.proc {
-			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc.Load(), claim: p.meta.Claim, since: now, left: p.left}
+			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc, claim: p.meta.Claim, since: now, left: p.left}
 			c.hurry()
 		}
 	}
@@ -227,9 +227,7 @@ func (c *Cluster) fill(v *View, s *snapshot) {
 	}
 	v.Members = append(v.Members, c.meta.member(c.cfg.Name, c.Addr().String(), &c.meta))
 	for name, p := range s.byName {
-		m := p.meta.member(name, p.addr().String(), &c.meta)
-		m.Incarnation = p.inc.Load()
-		v.Members = append(v.Members, m)
+		v.Members = append(v.Members, p.meta.member(name, p.addr().String(), &c.meta))
 	}
 	slices.SortFunc(v.Members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	for _, m := range v.Members {

@@ -91,6 +91,20 @@ func (w *world) try(i int, cfg Config) (*node, error) {
 			}
 			return append([]byte("re "), req...), nil
 		},
+		Request: func(_ string, msg []byte, reply func([]byte)) {
+			n.mu.Lock()
+			n.executed[string(msg)]++
+			n.mu.Unlock()
+			switch word, _, _ := strings.Cut(string(msg), " "); word {
+			case "never":
+			case "slow":
+				time.AfterFunc(300*time.Millisecond, func() { reply([]byte(word)) })
+			case "echo":
+				reply(msg)
+			default:
+				reply([]byte(word))
+			}
+		},
 		Transfer: func(from string, msg []byte) {
 			n.mu.Lock()
 			defer n.mu.Unlock()

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// CheckAll says what Define would say against each of several definitions, whose names differ, once all of them were defined and the limits
-// named in gone were removed. So they can be defined all or none: it is nil if all are good, else it has an entry for each definition, nil
-// where that is good. A name that is also among specs is removed first, so that it can become what it could not while it is in use. It changes nothing; the caller sees to it that nobody else defines or removes limits until it has done so itself.
+// CheckAll says what Define would say against each of specs, once all were defined and the limits in gone removed.
+// It returns nil if all are good, and otherwise one entry for each. A name in both lists is removed first.
+// CheckAll changes nothing. The caller keeps others from defining limits until it has done so itself.
 func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
 	next := make(map[string]*Spec, len(specs)+len(gone))
 	for _, name := range gone {
@@ -43,9 +43,6 @@ func check(s, now *Spec, after func(name string) *Spec) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	if _, _, err := compilePlans(*s); err != nil {
-		return err
-	}
 	if now != nil {
 		if err := checkChange(now, s); err != nil {
 			return err
@@ -58,7 +55,8 @@ func check(s, now *Spec, after func(name string) *Spec) error {
 // checkChange refuses what a limit in use cannot become: permits are not tokens.
 func checkChange(now, next *Spec) error {
 	if now.permits() != next.permits() {
-		return fmt.Errorf("%w %q: it cannot become concurrency, or stop being it, while it is in use; remove it first, or give the new one another name", ErrSpec, next.Name)
+		return fmt.Errorf("%w %q: it cannot become concurrency, or stop being it, while it is in use; "+
+			"remove it first, or give the new one another name", ErrSpec, next.Name)
 	}
 	return nil
 }

@@ -2,212 +2,161 @@ package hybrid
 
 import (
 	"math"
+	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/hybrid/internal/fallback"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 )
 
-// fallback is what a node keeps of a key while it decides without the key's owner, for FallbackShare.
-type fallback struct {
-	share bucket.Meter // the node's own bucket: one k-th of the limit. Nil: the owner has answered since
-	k     int
-	first float64 // the most that the first request may cost
-	taken int64   // from share
+// pairPatience is how long one of two members goes without a lease before it uses the whole limit.
+// It cannot tell a dead host from a cut, and hosts die more often than links.
+const pairPatience = int64(3 * time.Second)
 
-	// The debt is in the account's counters. owed is the same debt on a meter of the whole limit, where it refills.
-	owed  bucket.Meter
-	since int64 // own clock
+// fallBack decides a request without its owner.
+func (r *request) fallBack(now int64) {
+	e := r.limit.e
+	if r.quiet || r.onCredit(now) {
+		return
+	}
+	if e.closed() || r.limit.gone.Load() {
+		r.fail(ErrClosed)
+		return
+	}
+	known := r.known(now)
+	switch r.describeKnown(known, now); r.Op {
+	case owner.Take, owner.Acquire:
+		r.takeWithoutOwner(known, now)
+	case owner.Check:
+		r.result.RetryAfter = known.Wait(r.N, now)
+		r.result.OK = r.result.RetryAfter == 0
+	case owner.Charge, owner.Refund, owner.Release:
+		r.result.OK, r.result.Source = true, SourceShare
+		if !r.underWay && mustBeTold(r.Op, r.answer.Status) && !e.fallback.Owe(r.Request, now) {
+			r.answer.Status = owner.Full
+		}
+	default:
+		r.result.Err, r.result.Source = ErrUnreachable, SourceShare
+		burst := known.Rule.Limit()
+		r.answer = owner.Decision{Status: owner.OK, Plan: r.def.Plan, Burst: burst, Free: known.Free,
+			Used: burst - known.Free, Balance: float64(known.Free), Next: known.Next, ResetAfter: known.Reset(now)}
+	}
 }
 
-const (
-	// pairPatience is how long one of two members goes without a lease before it uses the whole limit.
-	// It cannot tell a dead host from a cut, and hosts die more often than links.
-	pairPatience = int64(3 * time.Second)
-	// ownerBackIn is the wait that a denial names if only the silence of the owner stands in the way.
-	ownerBackIn = time.Second
-)
-
-// fall decides a request by fallback: its ask has timed out, or the owner is unavailable.
-func (e *Engine) fall(a *account, cost, now int64) Decision {
-	s := &a.limit.spec
-	d := a.decision(false, SourceShare, now)
-	d.RetryAfter = e.cfg.Tick
+// takeWithoutOwner applies the limit's Fallback.
+func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
+	e, d, f := r.limit.e, &r.result, r.def.spec.Fallback
 	switch {
-	case cost == 0:
-		d.OK, d.Source, d.Err = true, SourceLocal, ErrUnreachable
-		return d
-	case s.Fallback == FallbackAllow:
+	case f == FallbackAllow:
 		d.OK, d.Source, d.MaxExcess = true, SourceAllow, math.MaxInt64
-	case s.Fallback == FallbackWait || !e.started:
-		d.Source, d.Err = SourceDeny, ErrUndecided
-	case s.Fallback == FallbackDeny:
-		d.Source = SourceDeny
-	case s.permits():
-		e.fallOnPermits(a, &d, cost, now)
-	default:
-		e.fallOnShare(a, &d, cost, now)
-	}
-	if d.OK {
-		d.RetryAfter = 0
-	}
-	if d.OK && (d.Source == SourceShare || s.permits()) {
-		a.gain(-cost)
-		e.activate(a)
-	}
-	return d
-}
-
-// sharers is the number of nodes among which the fallback divides a limit.
-func (e *Engine) sharers(now int64) int {
-	k := e.k
-	if !e.listed(e.status.Table) {
-		k++
-	}
-	if k == 2 && e.withoutLease(now) >= pairPatience && e.off&rulePair == 0 {
-		return 1
-	}
-	return k
-}
-
-// fallOnShare decides from the node's own bucket. A request that is too dear for that bucket passes if it is the
-// first one and the key had room for it, or if the bucket is full. The bucket is in debt then.
-func (e *Engine) fallOnShare(a *account, d *Decision, cost, now int64) {
-	d.MaxExcess += a.limit.spec.Burst
-	if wait := a.leastWait(cost, now); wait > 0 {
-		d.RetryAfter = wait
+		return
+	case f == FallbackWait || !e.members.Started():
+		d.Source, d.RetryAfter, d.Err = SourceDeny, e.cfg.Tick, ErrUndecided
+		return
+	case f == FallbackDeny || e.cfg.off.Has(safeguard.Share):
+		d.Source, d.RetryAfter = SourceDeny, e.cfg.Tick
 		return
 	}
-	f, c := e.fallbackOf(a, now), float64(cost)
-	if f == nil || e.off&ruleShare != 0 {
-		return
+	k := len(e.members.Routes().Sharers)
+	if k == 2 && e.members.WithoutLease(now) >= pairPatience && !e.cfg.off.Has(safeguard.Pair) {
+		k = 1
 	}
-	if d.OK = c <= f.share.Free() || f.taken == 0 && c <= f.first || f.share.Fresh(); d.OK {
-		f.taken += cost
-		f.share.Use(c, 0)
-		f.owed.Use(max(0, c-float64(max(0, a.left()))), 0)
-		if q, ok := f.share.(bucket.Delayer); ok {
-			d.Delay = q.Delay()
-		}
+	if r.def.Permits {
+		r.answer = e.permits.share(r, min((r.def.spec.Burst+int64(k)-1)/int64(k), known.Free))
 	} else {
-		d.RetryAfter = max(1, min(f.share.Wait(c), f.share.Reset(), ownerBackIn))
+		r.answer = e.fallback.Take(&r.Request, known, k, now)
 	}
-	d.Remaining, d.ResetAfter = int64(max(0, f.share.Free())), f.share.Reset()
+	d.Source, d.MaxExcess = SourceShare, d.MaxExcess+r.def.spec.Burst
+	d.OK, d.Remaining, d.ResetAfter = r.answer.Status == owner.OK, max(0, r.answer.Free), r.answer.ResetAfter
+	if r.owed, r.at = d.OK, now; d.OK {
+		d.Delay = r.answer.Wait
+	} else {
+		d.RetryAfter = r.answer.Wait
+	}
 }
 
-// fallbackOf brings the account's fallback to now, and makes it if there is none. Nil: the limit has no meter.
-func (e *Engine) fallbackOf(a *account, now int64) *fallback {
-	alg, k, wall := a.limit.algorithm(), e.sharers(now), e.wall(now)
-	if alg == nil {
-		return nil
+// known returns the last balance that this node knows of the key: from an answer, or from a record that it has.
+func (r *request) known(now int64) fallback.Balance {
+	e := r.limit.e
+	b := e.fallback.Balance(&r.Request, now)
+	if d, at := e.owner.Look(now, r.Request); at > b.At {
+		if r.def.Permits {
+			d.Used -= e.permits.count(r)
+		}
+		b.At, b.Free, b.Next, b.ResetAfter = at, b.Rule.Limit()-max(0, d.Used), d.Next, d.ResetAfter
 	}
-	f := a.fallback
-	if f == nil {
-		f = &fallback{owed: alg.New(), since: now}
-		f.owed.Advance(wall, 1, 0)
-		f.owed.Use(float64(max(0, -a.left())), 0)
-		a.fallback = f
+	if r.entry != nil && b.At != 0 {
+		b.Free -= r.entry.Unreported()
 	}
-	f.owed.Advance(wall, 1, 0)
-	if f.share != nil && (k > 1 || f.k == 1) {
-		f.share.Advance(wall, 1/float64(k), 0)
-		return f
-	}
-	burst := float64(a.limit.spec.Burst)
-	f.share, f.k, f.taken = alg.New(), k, 0
-	f.first = a.lastBalance(alg, now) - min(float64(max(0, -a.left())), max(0, burst-f.owed.Free()))
-	if f.share.Advance(wall, 1/float64(k), 0); f.first < burst {
-		f.share.Use(max(0, f.share.Free()-max(0, f.first)/float64(k)), 0)
-	}
-	return f
+	return b
 }
 
-// lastBalance is what the key had when its owner spoke last, with the refill since. Without news the key is full.
-func (a *account) lastBalance(alg *bucket.Algorithm, now int64) float64 {
-	l, at := a.limit, a.moment.Load()
-	if !a.heard || l.alg != nil && now-at >= a.waits.reset && a.outAll == 0 {
-		return float64(l.spec.Burst)
-	}
-	m := alg.New()
-	m.Advance(l.e.wall(at), 1, 0)
-	m.Use(max(0, float64(l.spec.Burst)-a.knownFree()), 0)
-	m.Advance(l.e.wall(now), 1, 0)
-	return m.Free()
+func (r *request) describeKnown(b fallback.Balance, now int64) {
+	r.result = Decision{}
+	r.def.describe(&r.result, credit.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At})
 }
 
-// knownFree is the balance that the owner told last, with the credit that may be unspent.
-func (a *account) knownFree() float64 {
-	free := a.known + float64(a.unspentOut())
-	if a.planned != nil {
-		free += float64(a.limit.spec.Burst - a.planned.spec.Burst)
-	}
-	return free
+// maxPayments bounds the debts that are on their way to one owner, so that new requests get through too.
+const maxPayments = 128
+
+// payments is the state of Engine.pay.
+type payments struct {
+	mu   sync.Mutex
+	turn int // the partition that is served first
 }
 
-// unspentOut is the credit that was out when the owner spoke last, less what this node has spent of it since.
-func (a *account) unspentOut() int64 {
-	return max(0, a.outAll-max(0, min(a.counters().c, a.g-a.r)-a.ack.c))
-}
-
-// leastWait is how long a cost must wait even if the owner answers, by the balance that the owner told last.
-func (a *account) leastWait(cost, now int64) time.Duration {
-	short := float64(cost-min(0, a.left())) - a.knownFree()
-	if !a.heard || short <= 0 {
-		return 0
-	}
-	age := time.Duration(now - a.moment.Load())
-	if a.limit.alg != nil {
-		return wait(a.waits.next) - age
-	}
-	return a.limit.fill(short) - age
-}
-
-// redefineFallback lets the fallback of a key go on under other amounts, with what was used.
-func (a *account) redefineFallback(convert func(bucket.Meter, *bucket.Algorithm) bucket.Meter) {
-	f, alg := a.fallback, a.limit.algorithm()
-	if f == nil || alg == nil {
-		a.fallback = nil
+// pay tells owners what this node has decided without them.
+func (e *Engine) pay(now int64) {
+	s := &e.payments
+	if e.fallback.Debts() == 0 || !s.mu.TryLock() {
 		return
 	}
-	if f.owed = convert(f.owed, alg); f.share != nil {
-		f.share = convert(f.share, alg)
-	}
-}
-
-// debt tells the owner how old the tokens are that a node let in by fallback.
-type debt struct {
-	age   int64   // of the first of them, ns; 0: there are none
-	fresh float64 // how many would not have refilled yet, even if nobody else had used the key
-	state []byte  // the same for each rate, as a meter, if the rule has several
-}
-
-func (a *account) debt(now int64) debt {
-	f := a.fallback
-	if f == nil || a.left() >= 0 {
-		return debt{}
-	}
-	f.owed.Advance(a.limit.e.wall(now), 1, 0)
-	d := debt{age: max(1, now-f.since), fresh: bound(max(0, bucket.Taken(f.owed)))}
-	if r := a.limit.spec.Rule; r != nil && len(r.Rates) > 1 {
-		d.state = bucket.Coarse(f.owed, minState/18).State(nil)
-	}
-	return d
-}
-
-// charge takes n tokens that a node spent beyond its credit. What would have refilled by now is not charged.
-// Otherwise a user within the limit would pay for a long cut all at once, and be refused.
-func (l *ledger) charge(n float64, d debt, now int64) {
-	switch {
-	case d.age == 0 || l.limit.e.off&ruleRefilled != 0:
-	case l.m == nil:
-		unused := float64(max(0, l.fullAt-(now-d.age))) * l.limit.perNs // refill that a full pool may have lost
-		n = max(min(n, d.fresh), n-unused)
-	default:
-		if owed := l.limit.alg.New(); len(d.state) > 0 && owed.Load(d.state, l.limit.e.wall(now)) == nil {
-			bucket.UseOf(l.m, owed, max(0, d.fresh-n), l.outstanding())
-			l.spent += min(n, d.fresh)
-			return
+	defer s.mu.Unlock()
+	owners := e.members.Routes().Owners
+	for n, left := 0, 16*maxPayments; n < len(owners) && left > 0; n++ {
+		s.turn = (s.turn + 1) % len(owners)
+		// A late answer may still show that the owner has counted a part of the debt.
+		to := owners[s.turn]
+		if !e.members.Available(to, now) || e.asks.Overdue(to) {
+			continue
 		}
-		n = min(n, d.fresh)
+		for ; left > 0 && to.Paying.Load() < maxPayments; left-- {
+			debt, ok := e.fallback.Next(s.turn)
+			if !ok {
+				break
+			}
+			to.Paying.Add(1)
+			e.payOne(debt, now, func(done bool) {
+				e.fallback.Paid(&debt, done, e.Now())
+				if to.Paying.Add(-1); done {
+					e.loops.wake()
+				}
+			})
+		}
 	}
-	l.spend(n)
+}
+
+func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
+	l := e.find(debt.Terms.Limit, debt.Terms.Plan, debt.Key)
+	if l == nil || l.def.Load().Permits != debt.Terms.Permits || e.cfg.off.Has(safeguard.Debt) {
+		then(true)
+		return
+	}
+	r := &request{Request: debt, limit: l, def: l.def.Load(), quiet: true}
+	if r.locate(debt.Key); r.Op == owner.Hold {
+		e.permits.describe(&r.Request, now)
+	} else if len(debt.Debt.Data) > 0 {
+		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
+		r.Debt = r.Terms.Rule.Convert(r.Debt, now, debt.Terms.Rule, true)
+	}
+	r.goOn(now, func(r *request) { then(!mustBeTold(r.Op, r.answer.Status)) })
+}
+
+// goOn starts a request, and calls then with the result, at once or later.
+func (r *request) goOn(now int64, then func(*request)) {
+	if r.start(now, then) == nil {
+		then(r)
+	}
 }

@@ -1,543 +1,258 @@
 package hybrid
 
 import (
-	"context"
-	"fmt"
-	"math"
+	"cmp"
+	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
-	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/keytable"
+	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/ring"
 )
 
-// Limit is a handle on one limit of an engine. Get it from Engine.Define; safe for any number of
-// goroutines; must not be copied.
+// Limit is a handle on one limit of an engine, or on one of its plans. It stays valid while the definition changes.
+// Get it from Engine.Define. It is safe for concurrent use.
 type Limit struct {
-	e         *Engine
-	root      *Limit                     // of a plan: the limit it belongs to; else itself
-	plan      string                     // "": the limit itself
-	plans     *atomic.Pointer[planTable] // nil: neither plans nor overrides
-	whole     atomic.Pointer[splitShare] // where this node is alone and there are plans
-	spec      Spec                       // changed only with all of Engine.mu; read through def on the way without it
-	perNs     float64
-	params    *bucket.Params // of one token bucket
-	def       atomic.Pointer[Spec]
-	keys      *keytable.Table[purse] // of all keys that this node has credit or an account of, or that are solo
-	quick     atomic.Pointer[quick]
-	buckets   *bucket.Table                      // alone and split: the bare bucket
-	alg       *bucket.Algorithm                  // nil: a token bucket; changed only with all of Engine.mu
-	plain     *bucket.Algorithm                  // see algorithm
-	meters    *atomic.Pointer[bucket.MeterTable] // alone and split, where it is another rule
-	split     atomic.Pointer[splitShare]
-	counts    [2][Sources]*xsync.Counter // decisions: denied, allowed; without those on credit
-	spent     int64                      // tokens spent on credit without the lock: decisions, but for bulk. Under Engine.mu; of the root
-	bulk      *bulkCount                 // shared with the plans
-	onCredit  uint64                     // decisions on credit that were reported last, under Engine.mu
-	dryRun    *xsync.Counter
-	near      *xsync.Counter // decisions that left little, see nearly
-	top       *top           // shared with the plans
-	gone      *atomic.Bool
-	parent    *atomic.Pointer[Limit]
-	learned   atomic.Bool // only other members have defined this limit or plan, see learn.go
-	leftover  bool        // learned just after it was removed here; under Engine.mu
-	learnedAt int64       // own clock, under Engine.mu
-	crowded   atomic.Bool // it was said that a log is too small
+	*family
+	def atomic.Pointer[definition]
 }
 
-// Validate says what is wrong with a definition.
-func (s Spec) Validate() error {
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%w %q: %s", ErrSpec, s.Name, fmt.Sprintf(format, args...))
-	}
-	if err := s.Rate.Validate(); err != nil {
-		return bad("%v", err)
-	}
-	switch {
-	case s.Rate.Count > 0 && s.Burst < 1:
-		return bad("burst is %d; it must be at least 1", s.Burst)
-	case s.Burst < 0 || s.Burst > maxBurst:
-		return bad("burst is %d; it must be between 0 and %d", s.Burst, int64(maxBurst))
-	case int(s.Mode) >= len(modeNames):
-		return bad("mode %d does not exist", s.Mode)
-	case int(s.Fallback) >= len(fallbackNames):
-		return bad("fallback %d does not exist", s.Fallback)
-	case !(s.Overshoot >= 0 && s.Overshoot <= 1):
-		return bad("overshoot is %v; it is a part of the burst, from 0 to 1", s.Overshoot)
-	}
-	if s.TTL != 0 && !s.permits() {
-		return bad("ttl is %v; only permits of concurrency have one, leave it out", s.TTL)
-	}
-	if s.Rule != nil {
-		alg, err := s.compile()
-		switch {
-		case err != nil:
-			return bad("%v", err)
-		case s.permits() && s.TTL < time.Millisecond:
-			return bad("ttl is %v; a permit lives for at least 1ms", s.TTL)
-		case s.permits() && s.Overshoot != 0:
-			return bad("overshoot has no meaning for concurrency; leave it out")
-		case s.permits() && (s.Rate.Count == 0 || s.Burst != alg.Limit()):
-			return bad("rate is %v and burst %d; of permits they must be any rate and the max %d", s.Rate, s.Burst, alg.Limit())
-		case s.permits():
-			return nil
-		case alg.DenyAll() != (s.Rate.Count == 0) || !alg.DenyAll() && (s.Rate != s.Rule.Rates[0] || s.Burst != alg.Limit()):
-			return bad("rate and burst are %v and %d; they must be the rule's first rate and its capacity %d", s.Rate, s.Burst, alg.Limit())
-		}
-		return s.validatePlans()
-	}
-	if _, err := bucket.NewParams(s.Rate, s.Burst); err != nil {
-		return bad("%v", err)
-	}
-	return s.validatePlans()
+// family is what a limit and its plans share.
+type family struct {
+	e      *Engine
+	root   *Limit
+	plans  atomic.Pointer[planTable] // nil: neither plans nor overrides
+	credit credit.Table
+	gone   atomic.Bool
+	stats  limitCounts
 }
 
-// maxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.
-const maxBurst = 1 << 50
+// definition is the compiled Spec of one plan. A change makes a new one, which ends all credit of the old one.
+type definition struct {
+	owner.Terms
+	spec      Spec
+	parent    *Limit
+	maxExcess int64
+	lendable  bool                          // nodes may get credit
+	shares    atomic.Pointer[[]owner.Terms] // in mode Split, by rank
+}
+
+// planTable says which plan holds for a key. It never changes.
+type planTable struct {
+	byName, byKey map[string]*Limit
+	prefixes      []Override // the longest first
+}
 
 // Define makes a limit, or changes the one of the same name while it is in use: what was used stays used.
+// The error wraps ErrSpec.
 func (e *Engine) Define(s Spec) (*Limit, error) {
-	if err := s.Validate(); err != nil {
+	e.defining.Lock()
+	defer e.defining.Unlock()
+	if err := check(&s, e.specOf(s.Name), e.specOf); err != nil {
 		return nil, err
 	}
-	own, plans, err := compilePlans(s)
-	if err != nil {
-		return nil, err
-	}
-	e.mu.Lock()
-	defer e.unlock()
-	parent, err := e.findParent(&s)
-	if err != nil {
-		return nil, err
-	}
-	if l, ok := e.Lookup(s.Name); ok {
-		if err := checkChange(&l.spec, &s); err != nil {
-			return nil, err
-		}
-	}
-	return e.define(own, plans, parent, false, e.now()), nil
-}
-
-// define makes or changes a limit whose definition was checked.
-func (e *Engine) define(own compiled, plans map[string]compiled, parent *Limit, learned bool, now int64) *Limit {
-	s := &own.spec
-	l, ok := e.limits.Load(s.Name)
-	if ok && checkChange(&l.spec, s) != nil { // a learned limit of another kind
-		e.remove(l)
-		ok = false
-	}
+	l, ok := e.Lookup(s.Name)
 	if !ok {
-		l = &Limit{e: e, keys: keytable.NewIn[purse](e.budget), bulk: newBulkCount(), buckets: bucket.NewTableIn(own.params, e.budget), dryRun: xsync.NewCounter(), near: xsync.NewCounter(),
-			meters: &atomic.Pointer[bucket.MeterTable]{}, plans: &atomic.Pointer[planTable]{}, gone: &atomic.Bool{}, parent: &atomic.Pointer[Limit]{}, top: newTop(now)}
-		l.root = l
-		for i := range l.counts {
-			for j := range l.counts[i] {
-				l.counts[i][j] = xsync.NewCounter()
-			}
-		}
-		all, next := l.family(own, plans)
-		for _, v := range all {
-			v.become(next[v], len(all) > 1)
-		}
-		l.newTable(own.params, now)
-		l.publish(all)
-		l.parent.Store(parent)
-		l.setQuick()
-		l.learned.Store(learned)
-		e.defined(l, now)
-		e.limits.Store(s.Name, l)
-		e.all = append(e.all, l)
-		if s.permits() {
-			e.permitLimits++
-		}
-		return l
+		l = &Limit{family: &family{e: e}}
+		l.root, l.credit.Count = l, l.stats.countLocal
+		l.stats.init(e.Now())
+	} else if d := l.def.Load(); reflect.DeepEqual(d.spec, s) && d.parent == l.Parent() {
+		return l, nil
 	}
-	l.parent.Store(parent)
-	if !reflect.DeepEqual(l.spec, own.spec) {
-		e.redefine(l, own, plans, now)
-		if !learned && !e.alone() {
-			e.redefined = append(e.redefined, s.Name)
-		}
+	l.define("", s)
+	if len(s.Plans)+len(s.Overrides) > 0 || l.plans.Load() != nil {
+		l.definePlans(s)
 	}
-	l.setQuick()
-	for _, v := range l.all() {
-		if _, own := plans[v.plan]; own {
-			v.learned.Store(false)
-		}
-	}
-	l.learned.Store(learned)
-	return l
+	e.limits.Store(s.Name, l)
+	return l, nil
 }
 
-// redefine changes a limit: tokens that are there stay, down to a lower burst; a raised burst gives none. In windows what was
-// used stays used.
-func (e *Engine) redefine(l *Limit, own compiled, plans map[string]compiled, now int64) {
-	e.dissolve(l, now)
-	all, next := l.family(own, plans)
-	same := map[*Limit]bool{} // plans whose amounts stay: their ledgers are left alone
-	for v, c := range next {
-		same[v] = v.sameAmounts(c)
+func (l *Limit) define(plan string, s Spec) {
+	queues := s.Rule != nil && (s.Rule.Queue > 0 || s.Rule.MaxWait > 0)
+	if queues && s.Mode == Hybrid {
+		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
 	}
-	each := func(f func(p *partition, x *ledger)) {
-		for _, p := range e.parts {
-			if p.owned {
-				e.eachLedger(p, l, func(x *ledger) {
-					if !same[x.limit] {
-						f(p, x)
-					}
-				})
-			}
-		}
+	rule, _ := s.compile() // the definition has been checked
+	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s}
+	d.lendable = s.Mode != Strict && !queues
+	if s.Mode == Hybrid && !l.e.alone() {
+		d.maxExcess = int64(s.Overshoot * float64(s.Burst))
 	}
-	each(func(_ *partition, x *ledger) {
-		x.refill(now)
-		full := x.isFull(now)
-		x.pool, x.at = x.level(now), now
-		x.remeter(next[x.limit].alg, x.pool, now)
-		if full { // like a key without a ledger
-			x.pool = float64(next[x.limit].spec.Burst)
-		}
-	})
-	for _, v := range all {
-		v.become(next[v], len(all) > 1)
+	d.Careful = s.Fallback == FallbackWait && !l.e.alone()
+	d.Split = s.Mode == Split && !l.e.alone()
+	d.parent, _ = l.e.Lookup(s.Parent)
+	if old := l.def.Load(); old != nil && old.Text == d.Text {
+		d.Since, d.Rule = old.Since, old.Rule
+	} else if old != nil {
+		d.Since = l.e.Now()
 	}
-	l.publish(all)
-	for _, v := range all {
-		if v.spec.Mode == Split && !e.alone() {
-			_, _ = v.makeSplit() // it is compiled already, so it succeeds
-		}
-	}
-	l.newTable(own.params, now)
-	each(func(p *partition, x *ledger) {
-		x.clamp(now)
-		if x.outstanding() > min(x.burst(), x.limit.mostSpare()*float64(len(x.entries))) {
-			e.recallAll(x, "", now) // the holders may not have the new definition yet
-		}
-		e.tellOf(p, x, true)
-	})
-	e.eachAccount(l, func(a *account) {
-		a.refusal.Store(nil)
-		a.waits = waits{}
-		a.redefineFallback(bucket.Resize)
-		a.r += a.drain() // the new definition may allow less than the node holds
-	})
+	l.def.Store(d)
 }
 
-// Remove forgets a limit and all its keys. Requests through an old handle are refused.
-func (e *Engine) Remove(name string) bool {
-	e.mu.Lock()
-	defer e.unlock()
-	l, ok := e.Lookup(name)
-	if ok {
-		e.remove(l)
+// definePlans defines the plans of s. A plan that is gone gets the limit's own amounts, because it may have handles.
+func (l *Limit) definePlans(s Spec) {
+	t := &planTable{byName: map[string]*Limit{"": l}, byKey: map[string]*Limit{}}
+	if old := l.plans.Load(); old != nil {
+		maps.Copy(t.byName, old.byName)
 	}
-	return ok
-}
-
-func (e *Engine) remove(l *Limit) {
-	name := l.spec.Name
-	e.limits.Delete(name)
-	l.gone.Store(true)
-	l.setQuick()
-	e.dropSolo(l)
-	if i := slices.Index(e.all, l); i < e.spentAt {
-		e.all, e.spentAt = slices.Delete(e.all, i, i+1), e.spentAt-1
-	} else {
-		e.all = slices.Delete(e.all, i, i+1)
+	for name := range s.Plans {
+		t.byName[name] = cmp.Or(t.byName[name], &Limit{family: l.family})
 	}
-	if l.spec.permits() {
-		e.permitLimits--
-		e.permits.removeAll(l)
-	}
-	for _, p := range e.parts {
-		if !p.owned {
-			continue
-		}
-		for k, x := range p.ledgers {
-			if k.limit == l {
-				e.unstore(p, k, x)
-				p.notMissing(x)
-			}
+	for name, plan := range t.byName {
+		if amounts, ok := s.Plans[name]; ok {
+			plan.define(name, s.with(amounts))
+		} else if plan != l {
+			plan.define(name, s.with(Amounts{s.Rate, s.Burst, s.Rule}))
 		}
 	}
-	e.forgetRecords(name)
-	if !e.alone() && !l.learned.Load() {
-		e.removed = append(e.removed, removedLimit{name, e.now()})
+	for _, o := range s.Overrides {
+		if o.Prefix {
+			t.prefixes = append(t.prefixes, o)
+		} else {
+			t.byKey[o.Key] = t.byName[o.Plan]
+		}
 	}
-	e.eachAccount(l, func(a *account) { a.drain() })
-	l.forgetTables()
+	slices.SortStableFunc(t.prefixes, func(a, b Override) int { return len(b.Key) - len(a.Key) })
+	l.plans.Store(t)
 }
 
 // Lookup finds a limit that was defined on this node.
-func (e *Engine) Lookup(name string) (*Limit, bool) {
-	if l, ok := e.limits.Load(name); ok && !l.learned.Load() {
-		return l, true
+func (e *Engine) Lookup(name string) (*Limit, bool) { return e.limits.Load(name) }
+
+// Specs lists the definitions of all limits, in no order.
+func (e *Engine) Specs() (specs []Spec) {
+	for _, l := range e.limits.Range {
+		specs = append(specs, l.Spec())
 	}
-	return nil, false
+	return specs
 }
 
 // Spec is the limit's present definition.
-func (l *Limit) Spec() Spec { return *l.def.Load() }
+func (l *Limit) Spec() Spec { return *l.Current() }
 
-// Take decides a request of the given cost, in tokens, for one key. It does not wait on credit or on a denial that
-// stands. Otherwise it waits for the owner, usually up to the ask timeout: see patient, awaitsHandOff and prolongAsks.
-func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	if l.OnCredit(&d, key, cost) {
-		return d
+// Current is Spec without the copy. The caller must not change it. Another pointer means another definition.
+func (l *Limit) Current() *Spec { return &l.def.Load().spec }
+
+// PlanName is the name of the plan that this handle is for. "" is the limit itself.
+func (l *Limit) PlanName() string { return l.def.Load().Plan }
+
+// Plan returns the handle on one of the limit's plans. "" is the limit itself.
+func (l *Limit) Plan(name string) (*Limit, bool) {
+	if t := l.plans.Load(); t != nil {
+		plan, ok := t.byName[name]
+		return plan, ok
 	}
-	return l.NotOnCredit(ctx, key, cost)
+	return l.root, name == ""
 }
 
-// NotOnCredit is Take for who has just heard from OnCredit that there is none.
-func (l *Limit) NotOnCredit(ctx context.Context, key string, cost int64) Decision {
-	l = l.For(key)
-	s := l.def.Load()
-	switch {
-	case s.permits():
-		return s.noTokens()
-	case l.e.alone():
-		if d, ok := l.simple(s, cost); ok {
-			return l.count(s, key, d)
-		}
-		if s.Rule != nil || l.plans.Load() != nil {
-			return l.countBare(s, key, cost, l.takeBucket(s, key, cost))
-		}
-		if r := l.buckets.Take(key, l.e.now(), cost); !r.Overflow {
-			return l.countBare(s, key, cost, l.fromBucket(s, r, nil))
-		}
-		return l.countBare(s, key, cost, l.takeBucket(s, key, cost))
+// For returns the plan that holds for a key: that of its override, or else l.
+func (l *Limit) For(key string) *Limit {
+	if t := l.plans.Load(); t != nil {
+		return t.pick(l, key)
 	}
-	d, w := l.start(s, key, cost)
-	if w == nil {
-		return d
-	}
-	return l.Finish(ctx, w)
+	return l
 }
 
-// Pending is a request that waits for the owner.
-type Pending = waiter
-
-// Begin starts a request. Either it is decided at once and the Pending is nil, or Finish waits for the answer. So many
-// requests can be started before the first is waited for.
-func (l *Limit) Begin(key string, cost int64) (d Decision, w *Pending) {
-	if l.OnCredit(&d, key, cost) {
-		return d, nil
+func (t *planTable) pick(l *Limit, key string) *Limit {
+	if plan := t.byKey[key]; plan != nil {
+		return plan
 	}
-	return l.BeginNotOnCredit(key, cost)
-}
-
-// BeginNotOnCredit is Begin as NotOnCredit is Take.
-func (l *Limit) BeginNotOnCredit(key string, cost int64) (Decision, *Pending) {
-	l = l.For(key)
-	s := l.def.Load()
-	if s.permits() {
-		return s.noTokens(), nil
-	}
-	return l.start(s, key, cost)
-}
-
-// noTokens refuses what is done to tokens where there are permits.
-func (s *Spec) noTokens() Decision {
-	return Decision{Mode: s.Mode, RetryAfter: bucket.Never, Err: fmt.Errorf("%w: %q", ErrConcurrency, s.Name)}
-}
-
-// start is Begin for tokens and permits.
-func (l *Limit) start(s *Spec, key string, cost int64) (Decision, *Pending) {
-	p, word := l.keys.Find(key)
-	a := l.e.accountIn(p, key)
-	if a != nil && a.as.Load() != l {
-		a = nil // it has another plan yet
-	}
-	if a != nil && cost > 0 && s.Mode == Hybrid && s.Rate.Count != 0 { // rate 0 denies also what credit covers
-		if left, ok := a.spendFree(l, word, cost); ok {
-			d := l.credited(s, a, left)
-			if d.Remaining < nearly(s.Burst) {
-				l.near.Inc()
-			}
-			return d, nil
+	for _, o := range t.prefixes {
+		if strings.HasPrefix(key, o.Key) {
+			return t.byName[o.Plan]
 		}
 	}
-	if d, ok := l.simple(s, cost); ok {
-		return l.count(s, key, d), nil
-	}
-	if l.e.alone() || s.Mode == Split {
-		return l.countBare(s, key, cost, l.takeBucket(s, key, cost)), nil
-	}
-	now := l.e.now()
-	if p != nil && word&creditSolo != 0 {
-		if d, ok := l.refuseSolo(s, p, word, cost, now); ok {
-			return l.count(s, key, d), nil
+	return l
+}
+
+// find returns the handle that holds for a key under a named plan, or nil.
+func (e *Engine) find(limit, plan, key string) *Limit {
+	if l, ok := e.Lookup(limit); ok {
+		if l, ok = l.Plan(plan); ok {
+			return l.For(key)
 		}
 	}
-	if a != nil && cost > 0 {
-		if retry := a.mustWait(cost, now); retry > 0 {
-			a.denied.Add(cost)
-			if a.ownerFull() {
-				return l.overflow(s, key, cost, l.e.noRoom(s))
-			}
-			return l.count(s, key, a.denial(l, cost, retry, SourceLocal, now)), nil
+	return nil
+}
+
+func (e *Engine) termsFor(limit, plan, key string) *owner.Terms {
+	if l := e.find(limit, plan, key); l != nil {
+		return &l.def.Load().Terms
+	}
+	return nil
+}
+
+func (e *Engine) shareFor(limit, plan, key string) *owner.Terms {
+	if l := e.find(limit, plan, key); l != nil {
+		hash, _ := e.place(limit, key)
+		return e.share(l.def.Load(), hash)
+	}
+	return nil
+}
+
+// share returns this node's part of a limit in mode Split. The hash of the key says which nodes get the odd tokens.
+func (e *Engine) share(d *definition, hash uint64) *owner.Terms {
+	routes, shares := e.members.Routes(), d.shares.Load()
+	k := len(routes.Sharers)
+	if shares == nil || len(*shares) != k {
+		shares = new(make([]owner.Terms, k))
+		for rank := range k {
+			t := owner.NewTerms(d.Limit, d.Plan, d.Rule.Share(k, rank))
+			t.Split, t.Since = true, max(d.Since, routes.Since)
+			(*shares)[rank] = t
 		}
+		d.shares.Store(shares)
 	}
-	if p == nil && cost > 0 && cost <= s.Burst && l.e.crowded(now) && !l.e.isShared(key, l.plan) {
-		return l.overflow(s, key, cost, l.e.noRoom(s)) // a flood of new keys ends here
+	if k == 1 {
+		return &(*shares)[0]
 	}
-	d, w := l.e.begin(now, l, key, cost)
-	if w == nil && d.Err == ErrOverflow {
-		return l.overflow(s, key, cost, d)
-	}
-	if w == nil {
-		return l.count(s, key, d), nil
-	}
-	return d, w
+	return &(*shares)[ring.Rank(routes.Sharers, e.cfg.Node, hash)]
 }
 
-// Finish waits for a request that Begin started.
-func (l *Limit) Finish(ctx context.Context, w *Pending) Decision {
-	s := l.def.Load()
-	select {
-	case d := <-w.done:
-		return l.finished(ctx, s, w, d)
-	case <-ctx.Done():
-		select {
-		case d := <-w.done:
-			return l.finished(ctx, s, w, d)
-		default:
+// removal is a limit that was removed here. Other nodes hear of that later, and may send its records until then.
+type removal struct {
+	name string
+	at   int64
+}
+
+// removalSpreads is more time than a removal needs to reach every node.
+const removalSpreads = int64(5 * time.Second)
+
+// Remove forgets a limit and all its keys, without looking at them. Requests through an old handle get ErrClosed.
+func (e *Engine) Remove(name string) bool {
+	e.defining.Lock()
+	defer e.defining.Unlock()
+	l, ok := e.limits.LoadAndDelete(name)
+	if !ok {
+		return false
+	}
+	l.gone.Store(true)
+	e.credit.Close(&l.credit)
+	if l.def.Load().Permits {
+		e.permits.drop(e.budget, func(p *Permit) bool { return p.l == l })
+	}
+	if e.owner.Store.Drop(name, true); !e.alone() {
+		e.split.Store.Drop(name, true)
+		e.fallback.Drop(name)
+		e.removed = append(e.removed, removal{name, e.Now()})
+	}
+	return true
+}
+
+func (e *Engine) tickLimits(now int64) {
+	for _, l := range e.limits.Range {
+		l.tickStats(now)
+	}
+	e.defining.Lock()
+	defer e.defining.Unlock()
+	for n := 0; n < 100 && len(e.removed) > 0 && now >= e.removed[0].at+removalSpreads; n++ {
+		if _, again := e.Lookup(e.removed[0].name); !again {
+			e.owner.Store.Drop(e.removed[0].name, false)
 		}
-		l.e.stats.canceled.Add(1)
-		return l.count(s, w.key, Decision{Mode: s.Mode, Source: SourceDeny, Err: ctx.Err()})
+		e.removed = e.removed[1:]
 	}
-}
-
-// finished counts the answer to a request that waited. Where the owner had no room for the key it goes on as the policy says.
-func (l *Limit) finished(ctx context.Context, s *Spec, w *Pending, d Decision) Decision {
-	if d.Err != ErrOverflow {
-		return l.count(s, w.key, d)
-	}
-	l = l.For(w.key)
-	d, next := l.overflow(l.def.Load(), w.key, w.cost, d)
-	if next == nil {
-		return d
-	}
-	l.e.mu.Lock()
-	next.until = min(next.until, w.until) // all together no longer than one
-	l.e.mu.Unlock()
-	return l.Finish(ctx, next)
-}
-
-// simple decides what needs no state.
-func (l *Limit) simple(s *Spec, cost int64) (d Decision, ok bool) {
-	if cost >= 0 && s.Rate.Count != 0 && !l.gone.Load() && !l.e.closed.Load() {
-		return d, false
-	}
-	d = Decision{Mode: s.Mode, RetryAfter: bucket.Never}
-	switch {
-	case cost < 0:
-		d.Err = fmt.Errorf("%w: %d", ErrNegativeCost, cost)
-	case l.gone.Load() || l.e.closed.Load():
-		d.Err = ErrClosed
-	}
-	return d, true
-}
-
-func (l *Limit) count(s *Spec, key string, d Decision) Decision {
-	if d.Err == ErrUndecided {
-		if l.e.stats.undecided.Add(1); s.DryRun {
-			d.Err = nil
-		}
-	}
-	if d.Err != nil {
-		return d
-	}
-	i, near := 0, false
-	if d.OK {
-		i, near = 1, d.Remaining < nearly(s.Burst)
-	} else {
-		l.top.refused.Note(key, 1)
-	}
-	l.counts[i][d.Source].Inc()
-	if near {
-		l.near.Inc() // after it: Stats reads them the other way round
-	}
-	if !d.OK && s.DryRun {
-		l.dryRun.Inc()
-		d.OK, d.DryRun = true, true
-	}
-	return d
-}
-
-// nearly is what a key that is near its limit has less than: a fifth of the burst, so that four fifths are used.
-func nearly(burst int64) int64 { return (burst + 4) / 5 }
-
-// credited describes a request that credit covered.
-func (l *Limit) credited(s *Spec, a *account, left int64) Decision {
-	rest := min(max(0, a.balance.Load())+left, s.Burst)
-	reset := time.Duration(0)
-	if s.Rule != nil {
-		reset = wait(a.reset.Load())
-	} else {
-		reset = s.fill(float64(s.Burst - rest))
-	}
-	return Decision{OK: true, Remaining: rest, ResetAfter: reset, Mode: s.Mode,
-		asOf: l.e.unix(a.moment.Load()), MaxExcess: int64(s.Overshoot * float64(s.Burst))}
-}
-
-// fill is how long the whole limit takes to gain some tokens.
-func (l *Limit) fill(tokens float64) time.Duration { return l.def.Load().fill(tokens) }
-
-func (s *Spec) fill(tokens float64) time.Duration {
-	if tokens <= 0 {
-		return 0
-	}
-	if ns := math.Ceil(tokens * float64(s.Rate.Per) / float64(s.Rate.Count)); ns < math.MaxInt64 {
-		return time.Duration(ns)
-	}
-	return bucket.Never
-}
-
-// decision describes the account after the owner's answer.
-func (a *account) decision(ok bool, src Source, now int64) Decision {
-	s := a.limit.def.Load()
-	rest := min(max(0, int64(math.Floor(a.known))+max(0, a.left())), s.Burst)
-	d := Decision{OK: ok, Remaining: rest, Mode: s.Mode, Source: src, MaxExcess: int64(s.Overshoot * float64(s.Burst))}
-	d.ResetAfter = a.resetAfter(s, a.known+float64(max(0, a.left())), now)
-	if at := a.moment.Load(); at > 0 && at != now {
-		d.asOf = a.limit.e.unix(at)
-	}
-	return d
-}
-
-// denial is a refusal that ends after retry.
-func (a *account) denial(l *Limit, cost, retry int64, src Source, now int64) Decision {
-	s := l.def.Load()
-	d := Decision{Mode: s.Mode, Source: src, RetryAfter: wait(retry), MaxExcess: int64(s.Overshoot * float64(s.Burst))}
-	if cost > s.Burst {
-		d.RetryAfter = bucket.Never
-	}
-	bal := 0.0
-	if r := a.refusal.Load(); r != nil {
-		if bal = r.bal; now > r.at && !math.IsInf(r.rate, 0) {
-			bal += float64(now-r.at) * r.rate
-		}
-		if r.at != now {
-			d.asOf = l.e.unix(r.at)
-		}
-	}
-	bal += float64(a.left())
-	d.Remaining = min(max(0, int64(math.Floor(bal))), s.Burst)
-	if d.ResetAfter = max(s.fill(float64(s.Burst)-bal), 0); s.Rule != nil {
-		d.ResetAfter = wait(max(0, a.reset.Load()-(now-a.moment.Load())))
-	}
-	return d
-}
-
-// resetAfter is how long it takes until the key is as new, from the balance or as the owner told it.
-func (a *account) resetAfter(s *Spec, level float64, now int64) time.Duration {
-	if s.Rule != nil {
-		return wait(max(0, a.waits.reset-(now-a.moment.Load())))
-	}
-	return s.fill(float64(s.Burst) - level)
 }

@@ -1,20 +1,22 @@
 package hybrid
 
 import (
+	"math"
 	"strconv"
-	"strings"
+	"sync/atomic"
+	"time"
 
-	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// Overflow says what a new key gets when there is no room for it: when all room is taken by keys that are not full. The zero value is OverflowDeny.
+// Overflow says what a new key gets when all room is taken by keys that are not full. The zero value is OverflowDeny.
 type Overflow uint8
 
 // What a new key may get.
 const (
 	OverflowDeny   Overflow = iota // refused, with ErrOverflow
 	OverflowAllow                  // admitted, and not counted on any key
-	OverflowShared                 // decided on one of 1024 keys that new keys share, chosen by a seeded hash of the key
+	OverflowShared                 // decided on one of 1024 shared keys, chosen by a seeded hash
 	numOverflows
 )
 
@@ -40,141 +42,85 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// Where a new key finds no room it may be decided on a shared key: an ordinary key of the limit, with an account, a ledger, and an owner of its own, so that
-// all that is promised of a key holds for it, in the whole cluster. No list of parts makes such a key, see Key in the root. It may use
-// the part of the memory that is kept back, and all nodes choose the same one for a key.
-
-// sharedKeys is how many there are for a limit and plan.
-const sharedKeys = 1024
-
-const sharedPrefix = "\x00overflow:"
-
-// sharedNames are the shared keys of limits without plans.
-func sharedNames() []string {
-	names := make([]string, sharedKeys)
-	for i := range names {
-		names[i] = sharedPrefix + strconv.Itoa(i)
+// sharedKey is the key that stands in for one without room. It is an ordinary key, stored beyond the bounds.
+func sharedKey(hash uint64, plan string) string {
+	key := "\x00overflow:" + strconv.Itoa(int(hash>>54))
+	if plan != "" {
+		key += ":" + plan
 	}
-	return names
+	return key
 }
 
-func (e *Engine) sharedName(i int, plan string) string {
-	if plan == "" {
-		return e.sharedNames[i]
-	}
-	return e.sharedNames[i] + ":" + plan
+// overflowState is what a node knows of its lack of room.
+type overflowState struct {
+	lastAt    atomic.Int64 // when a key last found no room; 0: not lately
+	evictedAt atomic.Int64 // when a new key last looked for room in vain
+	loggedAt  int64        // of the tick alone, like logged
+	logged    bool
 }
 
-// sharedKey is the shared key that a key is decided on.
-func (l *Limit) sharedKey(key string) string {
-	h := l.e.hash(l, key) ^ l.e.overflowSeed
-	return l.e.sharedName(int((h^h>>29)*0x9e3779b97f4a7c15>>54), l.plan) // 10 bits; others than choose the partition
+// evictPerTick is about how many records a tick looks at, to find those of keys that are full again.
+const evictPerTick = 20_000
+
+func (e *Engine) evict(now, before int64, most int) int {
+	e.fallback.Evict(before, most)
+	return e.owner.Store.Evict(now, before, most) + e.split.Store.Evict(now, before, most)
 }
 
-// isShared says that a key is a shared one. Only so many are, since they may use what is kept back.
-func (e *Engine) isShared(key, plan string) bool {
-	rest, ok := strings.CutPrefix(key, sharedPrefix)
-	if !ok {
+// makeRoom evicts full keys for a new one, and says whether it did. A flood tries that once in a millisecond.
+func (e *Engine) makeRoom(now int64) bool {
+	last := e.overflow.evictedAt.Load()
+	if now-last < int64(time.Millisecond) || !e.overflow.evictedAt.CompareAndSwap(last, now) {
 		return false
 	}
-	digits, _, _ := strings.Cut(rest, ":")
-	i, err := strconv.Atoi(digits)
-	return err == nil && i >= 0 && i < sharedKeys && key == e.sharedName(i, plan)
+	return e.evict(now, now, 256) > 0 && e.overflow.evictedAt.CompareAndSwap(now, last)
 }
 
-// policy is what a key gets that found no room. Permits are held by key, and a shared key is the last resort.
-func (l *Limit) policy(s *Spec, key string) Overflow {
-	if o := l.e.cfg.Overflow; o == OverflowAllow && !s.permits() || o == OverflowShared && !s.permits() && !l.e.isShared(key, l.plan) {
-		return o
-	}
-	return OverflowDeny
-}
-
-// overflow decides a request whose key found no room; d is the refusal.
-func (l *Limit) overflow(s *Spec, key string, cost int64, d Decision) (Decision, *Pending) {
-	policy := l.policy(s, key)
-	l.e.overflowed(policy)
-	switch policy {
-	case OverflowAllow:
-		return l.count(s, key, s.uncounted()), nil
-	case OverflowShared:
-		key = l.sharedKey(key)
-		var shared Decision
-		if l.OnCredit(&shared, key, cost) {
-			return shared, nil
+// tickMemory evicts keys that have been full for a second. It logs a lack of room, at most once a minute, and its end.
+func (e *Engine) tickMemory(now int64) {
+	e.evict(now, now-int64(time.Second), evictPerTick)
+	o := &e.overflow
+	switch last := o.lastAt.Load(); {
+	case last == 0:
+	case now-last >= int64(10*time.Second) && !e.budget.Tight():
+		if o.lastAt.Store(0); o.logged {
+			e.cfg.Logger.Info("there is room for new keys again", "keys", e.budget.Keys(), "bytes", e.budget.Bytes())
 		}
-		return l.start(s, key, cost)
+		o.logged = false
+	case !o.logged && now-o.loggedAt >= int64(time.Minute):
+		o.logged, o.loggedAt = true, now
+		m := e.Memory()
+		e.cfg.Logger.Warn("no room for new keys: all that are kept have been used and are not full again; "+
+			"raise max_keys or max_memory, or see what sends so many keys", "overflow", e.cfg.Overflow.String(),
+			"keys", m.Keys, "max_keys", m.MaxKeys, "bytes", m.Used, "max_memory", m.Limit)
 	}
-	return d, nil
 }
 
-// noRoom is the refusal.
-func (e *Engine) noRoom(s *Spec) Decision {
-	return Decision{Mode: s.Mode, RetryAfter: e.cfg.Tick, Err: ErrOverflow}
+// Memory is what the keys of an engine take.
+type Memory struct {
+	Keys, MaxKeys int64             // keys owned here, and their bound; 0: none
+	Used, Limit   int64             // bytes, and their bound; 0: none
+	Parts         map[string]int64  // bytes by what they are for
+	Overflowed    [Overflows]uint64 // requests of new keys that found no room, by what they got
+	Full          bool              // a new key found no room in the last seconds
 }
 
-// uncounted admits what nothing is known of.
-func (s *Spec) uncounted() Decision {
-	return Decision{OK: true, Mode: s.Mode, Source: SourceAllow, MaxExcess: int64(s.Overshoot * float64(s.Burst))}
-}
-
-// ownerFull says that the owner of the key has no room for it, by a denial that stands.
-func (a *account) ownerFull() bool {
-	r := a.refusal.Load()
-	return r != nil && r.overflow
-}
-
-// makeRoomInTables forgets full keys in the tables of some limits, once in a while; it says whether it did.
-func (e *Engine) makeRoomInTables() bool {
-	now := e.now()
-	if last := e.roomAt.Load(); now-last < crowdedFor || !e.roomAt.CompareAndSwap(last, now) {
-		return false
-	}
-	e.mu.Lock()
-	var some []*Limit
-	for range min(len(e.all), roomLimits) {
-		e.roomFrom = (e.roomFrom + 1) % len(e.all)
-		some = append(some, e.all[e.roomFrom])
-	}
-	e.mu.Unlock()
-	n := 0
-	for _, l := range some {
-		if t := l.meters.Load(); t != nil {
-			n += t.Sweep(e.wall(now), looks)
-		} else {
-			n += l.buckets.Sweep(now, looks)
+// Memory counts the memory of keys.
+func (e *Engine) Memory() Memory {
+	unbounded := func(n int64) int64 {
+		if n == math.MaxInt64 {
+			return 0
 		}
-		if n >= looks {
-			break
-		}
+		return n
 	}
-	return n > 0
-}
-
-// hasKey says that this node's tables have something of a key.
-func (l *Limit) hasKey(key string) bool {
-	if t := l.meters.Load(); t != nil {
-		return t.Has(key)
+	b := e.budget
+	m := Memory{Keys: b.Keys(), MaxKeys: unbounded(b.MaxKeys()), Used: b.Bytes(), Limit: unbounded(b.MaxBytes()),
+		Parts: make(map[string]int64, budget.Parts), Full: e.overflow.lastAt.Load() != 0}
+	for p := range budget.Part(budget.Parts) {
+		m.Parts[p.String()] = b.Part(p)
 	}
-	return l.buckets.Has(key)
-}
-
-func reservedOnBuckets(t *bucket.Table, o op, key string, p *bucket.Params, now, n int64) bucket.Result {
-	switch o {
-	case opTake:
-		return t.TakeReserved(key, p, now, n)
-	case opCharge:
-		return t.ChargeReserved(key, p, now, n)
+	for i := range m.Overflowed {
+		m.Overflowed[i] = e.stats.overflowed[i].Load()
 	}
-	return onBuckets(t, o, key, p, now, n)
-}
-
-func reservedOnMeters(t *bucket.MeterTable, o op, key string, a *bucket.Algorithm, now, n int64) bucket.Result {
-	switch o {
-	case opTake:
-		return t.TakeReserved(key, a, now, n)
-	case opCharge:
-		return t.ChargeReserved(key, a, now, n)
-	}
-	return onMeters(t, o, key, a, now, n)
+	return m
 }

@@ -7,51 +7,49 @@ import (
 	"strings"
 )
 
-// ErrParent says that the parent of a limit has been removed: nothing passes under the limit until it is defined again.
+// ErrParent says that the parent of a limit was removed. Nothing passes under the limit until the parent is back.
 var ErrParent = errors.New("hybrid: the parent of the limit is not defined any more")
 
 // MaxParents is how long a chain of parents may be.
 const MaxParents = 8
 
-// Parent is the limit that this one is under, nil: none. A take is then the same take on both, of the parent's one key that all
-// children share: the parent's name.
-func (l *Limit) Parent() *Limit { return l.parent.Load() }
-
-// BeginUnder starts a take of a limit that has a parent: the same take on both, charged together or not at all. Finish gives one
-// Decision.
-func (l *Limit) BeginUnder(key string, cost int64) *All { return l.e.BeginAll([]Take{{l, key, cost}}) }
-
-// up is Parent, found anew where the parent was removed and defined again.
-func (l *Limit) up() (*Limit, error) {
-	for {
-		p := l.parent.Load()
-		if p == nil || !p.gone.Load() {
-			return p, nil
-		}
-		s := l.def.Load()
-		if q, ok := l.e.Lookup(s.Parent); ok {
-			l.parent.CompareAndSwap(p, q)
-			return q, nil
-		}
-		if l.parent.Load() == p { // else the limit was put under another, or none, and then p was removed
-			return nil, fmt.Errorf("%w: %q under %q", ErrParent, s.Name, s.Parent)
+// Parent is the limit that this one is under, or nil. Each take then also takes from one key of the parent, which
+// has the parent's name. The result may have been removed.
+func (l *Limit) Parent() *Limit {
+	p := l.def.Load().parent
+	if p != nil && p.gone.Load() {
+		if again, ok := l.e.Lookup(p.Current().Name); ok {
+			return again
 		}
 	}
+	return p
 }
 
-// findParent is the parent of a limit that is about to be defined; all parents above must be known and none may be the limit.
-func (e *Engine) findParent(s *Spec) (first *Limit, err error) {
-	if _, err := CheckParents(s, e.specOf); err != nil || s.Parent == "" {
-		return nil, err
+// BeginUnder starts a take of a limit that has a parent. Both are charged, or none. Finish gives one Decision.
+func (l *Limit) BeginUnder(key string, cost int64) *All { return l.e.BeginAll([]Take{{l, key, cost}}) }
+
+// Under makes d, of a key, the decision of the key and its parent together.
+func (d *Decision) Under(parent Decision) {
+	switch {
+	case d.Err != nil:
+	case parent.Err != nil:
+		d.OK, d.Err = false, parent.Err
+	case !parent.OK && (d.OK || parent.RetryAfter > d.RetryAfter):
+		d.OK, d.Source, d.asOf, d.MaxExcess = false, parent.Source, parent.asOf, parent.MaxExcess
 	}
-	first, _ = e.limits.Load(s.Parent)
-	return first, nil
+	d.Remaining = min(d.Remaining, parent.Remaining)
+	d.RetryAfter = max(d.RetryAfter, parent.RetryAfter)
+	d.ResetAfter = max(d.ResetAfter, parent.ResetAfter)
+	if d.Delay = max(d.Delay, parent.Delay); !d.OK { // a parent that queues holds back all that is under it
+		d.Delay = 0
+	}
+	d.DryRun = d.DryRun || parent.DryRun
 }
 
 // specOf is the definition of a limit now, nil: there is none.
 func (e *Engine) specOf(name string) *Spec {
 	if l, ok := e.Lookup(name); ok {
-		return l.def.Load()
+		return l.Current()
 	}
 	return nil
 }

@@ -3,52 +3,132 @@ package hybrid
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/topk"
 )
 
-// counts are the engine's counters; they only grow, but for tick.
+// counts are the engine's counters. See Stats.
 type counts struct {
-	asks, resent, timedOut         atomic.Uint64
-	sent, unsent, malformed, stale atomic.Uint64
-	debt, pauses                   atomic.Uint64
-	ownerFull, swept               atomic.Uint64
-	overflowed                     [Overflows]atomic.Uint64
-	handOffsIn, handOffsOut        atomic.Uint64
-	handOffsLost                   atomic.Uint64
-	tick                           atomic.Int64 // ns that the last one took
-	silent, canceled, undecided    atomic.Uint64
-	asking, ticking                durations
+	asks, timedOut, silent, canceled, undecided atomic.Uint64
+	unsent, malformed, stale, pauses            atomic.Uint64
+	overflowed                                  [Overflows]atomic.Uint64
+	tick                                        atomic.Int64
+	asking, ticking                             durations
 }
 
-// init names the bounds of the classic histograms: an ask takes a round trip, a tick grows with what there is to say.
 func (c *counts) init() {
 	const us, ms = time.Microsecond, time.Millisecond
 	c.asking.init(50*us, 100*us, 200*us, 500*us, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms)
 	c.ticking.init(100*us, 200*us, 500*us, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms, 200*ms, 500*ms, time.Second)
 }
 
-// Stats is a snapshot of an engine's counters. All but the gauges named as such only grow.
+// limitCounts are the counters of a limit and its plans. See LimitStats.
+type limitCounts struct {
+	allowed, denied [Sources]atomic.Uint64
+	dryRun, near    atomic.Uint64
+	permits         atomic.Int64
+	used, refused   *topk.Recent
+	warned          bool // that a log is too small; of the tick alone
+}
+
+func (c *limitCounts) init(now int64) { c.used, c.refused = topk.NewRecent(now), topk.NewRecent(now) }
+
+// countLocal adds the decisions that OnCredit has made for one key.
+func (c *limitCounts) countLocal(key string, allowed, tokens, denied int64) {
+	c.allowed[SourceLocal].Add(uint64(allowed))
+	c.denied[SourceLocal].Add(uint64(denied))
+	c.used.Note(key, tokens)
+	c.refused.Note(key, denied)
+}
+
+// passDryRun turns a denial into an admission, if the limit is in dry run.
+func (c *limitCounts) passDryRun(def *definition, d *Decision) {
+	if def.spec.DryRun {
+		c.dryRun.Add(1)
+		d.OK, d.DryRun = true, true
+	}
+}
+
+// near says that less than a fifth of the burst is left.
+func (def *definition) near(remaining int64) bool { return remaining*5 < def.spec.Burst }
+
+// count counts the result of a take or an acquire, and applies dry run.
+func (r *request) count() {
+	c, d := &r.limit.stats, &r.result
+	if d.Err == ErrUndecided {
+		if r.limit.e.stats.undecided.Add(1); r.def.spec.DryRun {
+			d.Err = nil
+		}
+	}
+	switch {
+	case d.Err != nil:
+	case d.OK:
+		if c.allowed[d.Source].Add(1); r.def.near(d.Remaining) {
+			c.near.Add(1)
+		}
+		if r.Op == owner.Acquire {
+			c.used.Note(r.Key, 1)
+		} else {
+			c.used.Note(r.Key, r.N)
+		}
+	default:
+		c.denied[d.Source].Add(1)
+		c.refused.Note(r.Key, 1)
+		c.passDryRun(r.def, d)
+	}
+}
+
+// countIn counts a request that somebody waits for.
+func (r *request) countIn(counter *atomic.Uint64) {
+	if !r.quiet {
+		counter.Add(1)
+	}
+}
+
+func (l *Limit) tickStats(now int64) {
+	l.stats.used.Tick(now)
+	l.stats.refused.Tick(now)
+	if def := l.def.Load(); !l.stats.warned && def.Rule.Coalesced() > 0 {
+		l.stats.warned = true
+		l.e.cfg.Logger.Warn("a key used more of a sliding_log than it remembers: neighbours are merged, "+
+			"so that usage ages late, never early; raise max_log, or choose sliding_window", "limit", def.Limit)
+	}
+}
+
+// Top says which keys used most tokens or permits on this node in the last minute, and which were refused most often.
+// Decisions of busy keys are in it from the next tick on. Refunds are not taken off.
+func (l *Limit) Top() (used, refused topk.Summary) {
+	now := l.e.Now()
+	return l.stats.used.Summary(now), l.stats.refused.Summary(now)
+}
+
+// Stats is a snapshot of an engine's counters. All but the gauges only grow.
 type Stats struct {
+	Counters
 	Limits []LimitStats
 
-	Asks, Resent, TimedOut uint64 // messages, repeats, requests that were not answered in time
-	Silent                 uint64 // requests decided by fallback, since the owner of their key was silent: not asked, or given up before their time was over
+	Asks, Resent, TimedOut uint64 // requests that waited for an owner, their repeats, and those without an answer
+	Silent                 uint64 // requests that did not wait, because their owner was silent
 	Canceled               uint64 // requests whose context ended before the owner answered
 	Undecided              uint64 // requests that ended with ErrUndecided
-	LeaseLapses            uint64 // how often the lease of this node ran out
 	InFlight               int    // gauge
 	AskLatency             Histogram
 
-	Accounts, Active, Ledgers, Buckets int // gauges
-	Evictions, Overflows               uint64
-	Memory                             Memory
-	Debt                               uint64 // tokens spent beyond credit, learned of by this node as owner
-	Pauses                             uint64
-	HandOffsIn, HandOffsOut            uint64
-	HandOffsLost                       uint64
-	MessagesOut, Unsent                uint64
-	Malformed, Stale                   uint64
-	Tick                               time.Duration // gauge: what the last tick took
-	Ticks                              Histogram
+	Busy, Owing              int // gauges: keys with credit or a refusal here, and keys with a debt
+	Owned, Local             int // gauges: records that this node owns for a cluster, and for itself alone
+	Evictions                uint64
+	Memory                   Memory
+	Debt                     uint64        // tokens that this node has counted as owner after they were spent
+	Unsent, Malformed, Stale uint64        // messages
+	Tick                     time.Duration // gauge: what the last tick took
+	Ticks                    Histogram
+}
+
+// Counters count what happens to a node as a member. Hand-offs are counted in partitions.
+type Counters struct {
+	Pauses, LeaseLapses                   uint64
+	HandOffsIn, HandOffsOut, HandOffsLost uint64
 }
 
 // LimitStats counts the decisions of one limit by result and source.
@@ -57,65 +137,71 @@ type LimitStats struct {
 	Mode            Mode
 	Allowed, Denied [Sources]uint64
 	DryRun          uint64 // denials that dry run turned into admissions
-	Near            uint64 // of Allowed, those that left less than a fifth of the burst, by what Decision.Remaining said
-	Keys            int    // gauge
+	Near            uint64 // of Allowed, those that left less than a fifth of the burst
+	Keys            int    // gauge: records that this node owns
 	Merged          uint64 // sliding logs that were full, so that neighbours were merged
-	Permits         int    // gauge: permits that this node holds
+	Permits         int    // gauge: held permits that this node has given
 }
 
 // Stats returns the counters.
 func (e *Engine) Stats() Stats {
-	s := Stats{Asks: e.stats.asks.Load(), Resent: e.stats.resent.Load(), TimedOut: e.stats.timedOut.Load(),
-		Overflows: e.stats.ownerFull.Load() + e.stats.overflowed[OverflowDeny].Load(), Memory: e.Memory(), Evictions: e.stats.swept.Load(), Debt: e.stats.debt.Load(), Pauses: e.stats.pauses.Load(),
-		HandOffsIn: e.stats.handOffsIn.Load(), HandOffsOut: e.stats.handOffsOut.Load(), HandOffsLost: e.stats.handOffsLost.Load(),
-		MessagesOut: e.stats.sent.Load(), Unsent: e.stats.unsent.Load(), Malformed: e.stats.malformed.Load(), Stale: e.stats.stale.Load(),
-		Silent: e.stats.silent.Load(), Canceled: e.stats.canceled.Load(),
-		Undecided: e.stats.undecided.Load(), LeaseLapses: e.membership.lapses.Load(),
-		Tick: time.Duration(e.stats.tick.Load()), Ticks: e.stats.ticking.histogram(), AskLatency: e.stats.asking.histogram()}
-	near := map[string]uint64{} // before the decisions that they are a part of
-	e.limits.Range(func(name string, l *Limit) bool {
-		near[name] = uint64(l.near.Value())
-		return true
-	})
-	e.mu.Lock()
-	for rounds := 0; rounds < 2; { // the first may have been under way
-		if !e.settleSpent(e.now(), soloStep) {
-			rounds++
-		}
-		e.breathe()
+	c, keys := &e.stats, map[string]int{}
+	s := Stats{Counters: e.counters(), Asks: c.asks.Load(), Resent: e.asks.Repeated.Load(), TimedOut: c.timedOut.Load(),
+		Silent: c.silent.Load(), Canceled: c.canceled.Load(), Undecided: c.undecided.Load(),
+		InFlight: e.asks.Waiting(), AskLatency: c.asking.histogram(), Owing: e.fallback.Debts(),
+		Owned: e.owner.Store.Count(keys), Local: e.split.Store.Count(keys), Memory: e.Memory(),
+		Evictions: e.owner.Store.Evicted.Load() + e.split.Store.Evicted.Load(), Debt: e.owner.Charged.Load(),
+		Unsent: c.unsent.Load(), Malformed: c.malformed.Load(), Stale: c.stale.Load(),
+		Tick: time.Duration(c.tick.Load()), Ticks: c.ticking.histogram()}
+	if e.alone() {
+		s.Owned, s.Local, s.Debt = 0, s.Owned, 0
 	}
-	for _, a := range e.hot {
-		a.settleSpent() // it is not marked
+	for _, entry := range e.credit.Entries() {
+		entry.Count()
+		s.Busy++
 	}
-	s.InFlight, s.Accounts, s.Active, s.Ledgers = len(e.asks), e.accounts.n+e.nsolo, len(e.active), e.nledgers+e.nsolo
-	onCredit := map[*Limit]uint64{}
-	e.limits.Range(func(_ string, l *Limit) bool {
-		l.onCredit = max(l.onCredit, uint64(max(0, l.spent+l.bulk.beyond())))
-		onCredit[l] = l.onCredit
-		return true
-	})
-	e.mu.Unlock()
-	e.limits.Range(func(name string, l *Limit) bool {
-		if l.learned.Load() {
-			return true
+	for name, l := range e.limits.Range {
+		def, allowed := l.def.Load(), uint64(0)
+		x := LimitStats{Name: name, Mode: def.spec.Mode, DryRun: l.stats.dryRun.Load(), Keys: keys[name],
+			Merged: def.Rule.Coalesced(), Permits: int(l.stats.permits.Load())}
+		for i := range Sources {
+			x.Allowed[i], x.Denied[i] = l.stats.allowed[i].Load(), l.stats.denied[i].Load()
+			allowed += x.Allowed[i]
 		}
-		x := LimitStats{Name: name, Mode: l.Spec().Mode, DryRun: uint64(l.dryRun.Value()), Near: near[name], Keys: l.keys.Len() + l.buckets.Len(), Permits: e.permits.held(l)}
-		if t := l.meters.Load(); t != nil {
-			x.Keys += t.Len()
-			x.Merged = t.Algorithm().Coalesced()
-			s.Buckets += t.Len()
-			m := t.Stats()
-			s.Evictions += uint64(m.Evictions)
-		}
-		for i := range x.Allowed {
-			x.Denied[i], x.Allowed[i] = uint64(l.counts[0][i].Value()), uint64(l.counts[1][i].Value())
-		}
-		x.Allowed[SourceLocal] += onCredit[l]
-		b := l.buckets.Stats()
-		s.Buckets += l.buckets.Len()
-		s.Evictions += uint64(b.Evictions)
+		x.Near = min(l.stats.near.Load(), allowed)
 		s.Limits = append(s.Limits, x)
-		return true
-	})
+	}
 	return s
+}
+
+func (e *Engine) counters() Counters {
+	store := e.owner.Store
+	return Counters{Pauses: e.stats.pauses.Load(), LeaseLapses: e.members.Lapses.Load(),
+		HandOffsIn: store.HandOffsIn.Load(), HandOffsOut: store.HandOffsOut.Load(),
+		HandOffsLost: store.HandOffsLate.Load()}
+}
+
+// Health is how a node stands as a member. It is cheap enough to be read each second.
+type Health struct {
+	Counters
+	Silent      []string // members that have not answered for three ticks
+	Coordinator string   // "": none is known
+	Table       uint64   // version of the member table; 0: none
+	Members     []string // of that table
+	Leased      bool
+}
+
+// Health reads it.
+func (e *Engine) Health() Health {
+	info := e.Info()
+	h := Health{Counters: e.counters(), Coordinator: info.Coordinator, Table: info.Table, Leased: info.Lease > 0}
+	for _, m := range info.Members {
+		if m.InTable {
+			h.Members = append(h.Members, m.Name)
+		}
+		if m.Silent {
+			h.Silent = append(h.Silent, m.Name)
+		}
+	}
+	return h
 }

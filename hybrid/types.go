@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/jatah-io/jatah/bucket"
 )
 
 // Errors that a [Decision] or a call of this package may carry.
@@ -52,7 +50,7 @@ type Source uint8
 
 // The sources of a decision.
 const (
-	SourceLocal Source = iota // in local memory: credit, the bare bucket, or a standing denial
+	SourceLocal Source = iota // in local memory: credit, a busy key of this node, or a repeated denial
 	SourceOwner               // by the owner, for this request
 	SourceShare               // fallback: from the node's own bucket; owed to the owner
 	SourceDeny                // fallback: deny
@@ -117,40 +115,23 @@ func (f *Fallback) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// Spec is the definition of one limit. It is a plain value.
-type Spec struct {
-	Name      string
-	Rate      bucket.Rate  // tokens per duration; count 0 denies everything
-	Burst     int64        // tokens that a full key holds: the largest cost
-	Rule      *bucket.Spec // another rule than a token bucket of Rate and Burst, of which Rate is the first rate and Burst the capacity; nil: none. Not changed afterwards
-	Mode      Mode
-	Fallback  Fallback
-	Overshoot float64       // phi: the part of the burst that may be exceeded to save waiting; 0 to 1
-	TTL       time.Duration // of a permit, where the rule is concurrency: the longest life without being renewed
-	DryRun    bool          // count what would be denied, deny nothing
-
-	Plans     map[string]Amounts // other amounts, which a caller names, or an override
-	Overrides []Override
-	Parent    string // the limit that every take is under too, which has one key for all its children; "": none
-}
-
-// Decision is the answer to one request. A denial is a Decision, not an error. It is copied with each request, so it is kept small.
+// Decision is the answer to one request. A denial is a Decision, not an error.
 type Decision struct {
 	OK         bool
 	DryRun     bool // OK only because the limit is in dry run
 	Source     Source
 	Mode       Mode
 	Remaining  int64         // whole tokens left for the key, as far as known here
-	RetryAfter time.Duration // shortest wait that helps; bucket.Never when none does; 0 when OK, unless that is for DryRun only
+	RetryAfter time.Duration // the shortest wait that helps, or bucket.Never; 0 when OK without DryRun
 	ResetAfter time.Duration // until the key is full again if nothing else comes
-	MaxExcess  int64         // tokens that the limit's mode and overshoot may let through beyond burst + rate*t in the worst moment: without faults, or where the decision was made by fallback, in that fault
-	Delay      time.Duration // OK, but not before this is over: a queue spaces its departures. The caller waits
+	MaxExcess  int64         // tokens that overshoot, and the fallback if it has decided, may let in beyond the limit
+	Delay      time.Duration // OK, but the caller must wait for so long: a queue spaces its departures
 	Err        error         // the request could not be decided: bad cost, closed, context ended, table full
 
 	asOf int64 // Unix time, ns; 0: see AsOf
 }
 
-// AsOf is when the state that the decision rests on was known here; the zero time: at the time of the decision, as on a node alone.
+// AsOf is when the owner last told this node of the key. It is the zero time if the decision rests on the present.
 func (d Decision) AsOf() time.Time {
 	if d.asOf == 0 {
 		return time.Time{}
@@ -161,16 +142,16 @@ func (d Decision) AsOf() time.Time {
 // State is what is known of one key: at its owner where it can be reached.
 type State struct {
 	Limit, Key  string
-	Plan        string // whose amounts these are: what the key has at its owner; where this node decides alone or in mode split, what the caller names. "": the limit's own
+	Plan        string // the plan that the key has; "": the limit's own amounts
 	Owner       string
 	Mode        Mode
 	Source      Source
-	Balance     float64 // tokens in the pool; negative: debt
+	Balance     float64 // tokens at the owner; negative: debt
 	Burst       int64
 	Outstanding int64         // credit that nodes hold
 	Held        int64         // permits that are held, where the rule is concurrency
 	Credit      int64         // credit that this node holds
-	Remaining   int64         // whole tokens in the pool and out as credit, at least 0
+	Remaining   int64         // whole tokens at the owner and out as credit, at least 0
 	RetryAfter  time.Duration // wait for one token
 	ResetAfter  time.Duration
 	Age         time.Duration // since this node last heard of the key's balance

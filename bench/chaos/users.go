@@ -42,7 +42,7 @@ func steadyLimits() []client.Limit {
 const day = 24 * time.Hour
 
 // exact returns the exact rule for a rate.
-func exact(algorithm string, rate bucket.Rate) *bucket.Algorithm {
+func exact(algorithm string, rate bucket.Rate) *bucket.Rule {
 	a, err := bucket.Compile(bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}})
 	if err != nil {
 		panic(err) // the arguments are constants of this file
@@ -164,7 +164,7 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 	for i := 0; i < requests && ctx.Err() == nil; i++ {
 		if l.Plans != nil && i == 2 {
 			u.request.Plan, most = "pro", 2*most
-			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), bucket.Move)
+			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), true)
 		}
 		u.request.Cost = []int64{1, 1 + rng.Int64N(most), most, most}[rng.IntN(4)]
 		r.take(ctx, u, rng.Int())

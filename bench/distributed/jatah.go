@@ -127,13 +127,9 @@ func (e *embedded) targets(ctx context.Context, procs []*proc.Process, note stri
 
 // overHTTP asks nodes with the client of the API, each client one node.
 func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode, batches []int) ([]*target, error) {
-	var clients []*client.Client
-	for _, addr := range g.HTTP {
-		c, err := client.New(client.Config{Addrs: []string{"http://" + addr}})
-		if err != nil {
-			return nil, fmt.Errorf("distributed: %w", err)
-		}
-		clients = append(clients, c)
+	clients, err := clientsOf(g)
+	if err != nil {
+		return nil, err
 	}
 	var ts []*target
 	for _, m := range modes {

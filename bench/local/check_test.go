@@ -41,12 +41,12 @@ func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
 	}{
 		{"all is well", nil, nil},
 		{"noise", map[[3]string]float64{{"hot1/seq", "cpu ns/op", baseline}: 55, {"keys10k/seq", "allocs/op", baseline}: 0.2}, nil},
-		{"an allocation", map[[3]string]float64{{"hot1/seq", "allocs/op", baseline}: 1}, []string{"hot1/seq: jatah hybrid allocates 1.000"}},
-		{"an allocation for denials", map[[3]string]float64{{"denied/seq", "allocs/op", baseline}: 2}, []string{"denied/seq: jatah hybrid allocates 2.000"}},
-		{"far from the floor", map[[3]string]float64{{"keys10k/seq", "cpu ns/op", baseline}: 57}, []string{"keys10k/seq: jatah hybrid takes 57.0 ns, more than 4 times"}},
-		{"slower than a peer", map[[3]string]float64{{"hot1/seq", "cpu ns/op", "throttled"}: 19}, []string{"hot1/seq: jatah hybrid takes 20.0 ns, throttled 19.0"}},
-		{"not measured", map[[3]string]float64{{"hot1/seq", "cpu ns/op", baseline}: missing}, []string{"hot1/seq: jatah hybrid was not measured"}},
-		{"allocations not measured", map[[3]string]float64{{"denied/seq", "allocs/op", baseline}: missing}, []string{"denied/seq: jatah hybrid allocates"}},
+		{"an allocation", map[[3]string]float64{{"hot1/seq", "allocs/op", baseline}: 1}, []string{"hot1/seq: jatah allocates 1.000"}},
+		{"an allocation for denials", map[[3]string]float64{{"denied/seq", "allocs/op", baseline}: 2}, []string{"denied/seq: jatah allocates 2.000"}},
+		{"far from the floor", map[[3]string]float64{{"keys10k/seq", "cpu ns/op", baseline}: 57}, []string{"keys10k/seq: jatah takes 57.0 ns, more than 4 times"}},
+		{"slower than a peer", map[[3]string]float64{{"hot1/seq", "cpu ns/op", "throttled"}: 19}, []string{"hot1/seq: jatah takes 20.0 ns, throttled 19.0"}},
+		{"not measured", map[[3]string]float64{{"hot1/seq", "cpu ns/op", baseline}: missing}, []string{"hot1/seq: jatah was not measured"}},
+		{"allocations not measured", map[[3]string]float64{{"denied/seq", "allocs/op", baseline}: missing}, []string{"denied/seq: jatah allocates"}},
 		{"no floor", map[[3]string]float64{{"hot1/seq", "cpu ns/op", "floor"}: missing}, nil},
 	} {
 		got := checkTake(results(c.changed))

@@ -15,7 +15,7 @@ func memorySuite() report.Suite {
 		Name: "memory", Baseline: baseline, Modules: modules(), Run: runMemory,
 		Doc: "What a peer keeps for each key: growth of the objects in the heap after a collection (`/memory/classes/heap/objects:bytes`), less the bytes of the keys themselves, which are strings that nobody else " +
 			"holds. GC: the median of five full collections (`runtime.GC`) with all those keys, and nothing else in the heap; the row nothing is a process without any limiter. new: the time on the clock that the first request of " +
-			"each key takes, for hybrid with the wait for its first credit.",
+			"each key takes.",
 	}
 }
 
@@ -50,7 +50,7 @@ func weigh(ctx context.Context, p peer, keys int, emit func(report.Sample)) erro
 	quietHeap()
 	before := heapObjects()
 	start := time.Now()
-	s, err := p.known(ctx, ample, keys)
+	s, err := p.known(ctx, lasting, keys)
 	if err != nil {
 		return err
 	}

@@ -11,30 +11,14 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// name of what the ratios refer to.
-const baseline = "jatah hybrid"
+// baseline is the peer that the ratios refer to.
+const baseline = "jatah"
 
-func jatahHybrid() peer {
-	return peer{name: baseline, big: true,
-		note: "on credit, in mode hybrid: one node of a cluster that it is alone in so far, on a network in memory; what every node of a cluster does for a key that it has credit for",
+// ours is a node with one limit in a mode.
+func ours(name string, cfg jatah.Config, mode jatah.Mode, note string) peer {
+	return peer{name: name, note: note, big: name == baseline,
 		open: func(ctx context.Context, q quota, keys int) (*subject, error) {
-			return openJatah(ctx, member(), jatah.Limit{Rate: jatah.Per(q.tokens, q.per)}, keys)
-		}}
-}
-
-func jatahAlone() peer {
-	return peer{name: "jatah alone",
-		note: "`jatah.Start` with a zero Config: a bare bucket for each key, exact, with a clock",
-		open: func(ctx context.Context, q quota, keys int) (*subject, error) {
-			return openJatah(ctx, jatah.Config{}, jatah.Limit{Rate: jatah.Per(q.tokens, q.per)}, keys)
-		}}
-}
-
-func jatahSplit() peer {
-	return peer{name: "jatah split",
-		note: "mode split: as hybrid, but a node spends its own share of a limit and talks to nobody",
-		open: func(ctx context.Context, q quota, keys int) (*subject, error) {
-			return openJatah(ctx, member(), jatah.Limit{Rate: jatah.Per(q.tokens, q.per), Mode: jatah.Split}, keys)
+			return openJatah(ctx, cfg, jatah.Limit{Rate: jatah.Per(q.tokens, q.per), Mode: mode}, keys)
 		}}
 }
 

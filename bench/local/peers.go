@@ -15,6 +15,7 @@ import (
 	"go.uber.org/ratelimit"
 	"golang.org/x/time/rate"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/floor"
 )
 
@@ -27,6 +28,8 @@ type quota struct {
 var (
 	// ample never denies: a billion tokens per second, an hour's at once.
 	ample = quota{3_600_000_000_000, time.Hour}
+	// lasting refills so slowly that no limiter may forget a key that was used once.
+	lasting = quota{1000, 1000 * time.Hour}
 	// spent denies all but the first request of a key.
 	spent = quota{1, 1000 * time.Hour}
 )
@@ -56,7 +59,9 @@ type subject struct {
 
 func peers() []peer {
 	return append([]peer{
-		jatahHybrid(), jatahAlone(), jatahSplit(),
+		ours(baseline, jatah.Config{}, jatah.Hybrid, "`jatah.Start` with a zero Config: a node alone"),
+		ours("jatah member", member(), jatah.Hybrid, "the only member of a cluster, on a network in memory"),
+		ours("jatah split", member(), jatah.Split, "the same in mode split"),
 		{name: "floor", big: true, open: openFloor,
 			note: "what the machine allows: hash, table, key comparison and one compare-and-swap, without clock, refill, growth or API; made for the number of keys"},
 		{name: "go-limiter", big: true, open: openGoLimiter,

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -219,7 +218,7 @@ func TestTheAverageBurstsAsThePageSays(t *testing.T) {
 // row finds a line of the page's first table by the algorithm and what stands beside it.
 var row = regexp.MustCompile("(?m)^\\| `?([^|`]+)`?( as a meter| as a queue)? \\|[^|]*\\|[^|]*\\|([^|]*)\\|[^|]*\\|$")
 
-func TestTheMemoryOfAKeyIsAboutWhatThePageSays(t *testing.T) {
+func TestTheMemoryOfAKeyIsWhatThePageSays(t *testing.T) {
 	said := map[string]int{}
 	for _, m := range row.FindAllStringSubmatch(readPage(t), -1) {
 		if b := regexp.MustCompile(`(\d+) B`).FindStringSubmatch(m[3]); b != nil {
@@ -243,37 +242,21 @@ func TestTheMemoryOfAKeyIsAboutWhatThePageSays(t *testing.T) {
 		got, want := memory(t, spec), said[name]
 		if want == 0 {
 			t.Errorf("the page has no line with the memory of %s (%d B)", name, got)
-		} else if got < want*7/10 || got > want*13/10 {
+		} else if got != want {
 			t.Errorf("%s: %d B per key, the page says %d", name, got, want)
 		}
 	}
 }
 
-// memory is what a key takes in bytes, out of many that were used once.
+// memory is the size of the state of a key that was used once.
 func memory(t *testing.T, spec bucket.Spec) int {
 	t.Helper()
 	a, err := bucket.Compile(spec)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const n = 30000
-	heap := func() int64 {
-		runtime.GC()
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
-	before := heap()
-	keys := bucket.NewMeterTable(a, n)
-	for i := range int64(n) {
-		keys.Take(fmt.Sprintf("user%06d", i), i, 1)
-	}
-	after := heap()
-	if keys.Len() != n {
-		t.Fatalf("only %d of %d keys are stored", keys.Len(), n)
-	}
-	return int(after-before) / n
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
+	return len(a.Charge(bucket.State{}, now, 1).Data)
 }
 
 func TestAPageWithoutMarksIsLeftAlone(t *testing.T) {

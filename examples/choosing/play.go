@@ -24,14 +24,16 @@ func play(c contender, phases []phase) (result, error) {
 	if err != nil {
 		return result{}, fmt.Errorf("%s: %w", c.name, err)
 	}
-	keys := bucket.NewMeterTable(a, 1)
+	var key bucket.State
 	r := result{contender: c}
 	for _, now := range arrivals(phases) {
 		r.asked++
-		if d := keys.Take("key", now, 1); d.OK {
+		if a.Remaining(key, now) >= 1 {
+			key = a.Charge(key, now, 1)
+			delay := a.Delay(key, now)
 			r.admitted = append(r.admitted, now)
-			r.passed = append(r.passed, now+int64(d.Delay))
-			r.longest = max(r.longest, d.Delay)
+			r.passed = append(r.passed, now+int64(delay))
+			r.longest = max(r.longest, delay)
 		}
 	}
 	slices.Sort(r.passed)

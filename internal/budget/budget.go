@@ -1,9 +1,7 @@
-// Package budget bounds how many keys the tables of a node hold together, and how many bytes.
+// Package budget bounds the keys and the bytes that the tables of a node hold together.
 //
-// Whoever stores something asks first, so that the bounds hold beside any number of goroutines: there is no moment at which more was given
-// than there is. What must be stored in any case (a debt that another node hands over) is added beyond the bounds, and leaves less to others.
-//
-// A part of the bytes is kept back for those who ask with reserved.
+// A table asks before it allocates, so the bounds hold with any number of goroutines. What must be stored in any case,
+// such as a record that another node hands over, is added beyond the bounds. It leaves less room for new keys.
 package budget
 
 import (
@@ -14,110 +12,56 @@ import (
 // Part says what bytes are for.
 type Part int
 
-// The parts.
+// The parts. Their names are labels of metrics.
 const (
-	Records  Part = iota // of keys: memory of key tables as it was allocated, index included
-	Accounts             // keys that this node has from other owners, or from itself
-	Ledgers              // keys that it owns
-	Standby              // copies of what others own
-	Meters               // keys of rules that are not one token bucket
-	Permits
-	numParts
+	Records  Part = iota // records of keys that this node decides by itself
+	Accounts             // credit
+	Ledgers              // records of keys that this node owns for the cluster
+	Standby              // records that this node keeps as a backup
+	Permits              // permits that this process holds
+
+	Parts = iota // the number of parts
 )
 
-// Parts is their number.
-const Parts = int(numParts)
-
 func (p Part) String() string {
-	return [...]string{"records", "accounts", "ledgers", "standby", "meters", "permits"}[p]
+	return [Parts]string{"records", "accounts", "ledgers", "standby", "permits"}[p]
 }
 
-// Budget is the bounds and what of them is used. Make it with New; safe for any number of goroutines; must not be copied. What takes and
-// gives back may be asked of a nil Budget, which has no bounds and counts nothing.
+// hasKeys reports whether the keys of a part count against the bound.
+func (p Part) hasKeys() bool { return p == Records || p == Ledgers }
+
+// Budget has the bounds and what is used of them. It is safe for concurrent use.
+// The methods that take and add also work on a nil Budget, which has no bounds.
 type Budget struct {
-	maxKeys, maxBytes atomic.Int64
-	reserve           int64
+	maxKeys, maxBytes int64
 	keys, bytes       atomic.Int64
 	parts             [Parts]atomic.Int64
 }
 
-// New makes a budget; a bound of 0 is none. reserve is how many of the bytes are kept back.
-func New(maxKeys, maxBytes, reserve int64) *Budget {
-	b := &Budget{reserve: reserve}
+// New returns a budget. A bound of 0 is no bound.
+func New(maxKeys, maxBytes int64) *Budget {
+	if maxKeys <= 0 {
+		maxKeys = math.MaxInt64
+	}
 	if maxBytes <= 0 {
-		maxBytes, b.reserve = math.MaxInt64, 0
+		maxBytes = math.MaxInt64
 	}
-	b.maxBytes.Store(maxBytes)
-	b.SetMaxKeys(maxKeys)
-	return b
+	return &Budget{maxKeys: maxKeys, maxBytes: maxBytes}
 }
 
-// SetMaxKeys changes the bound on keys. Nothing is taken away from who has more.
-func (b *Budget) SetMaxKeys(n int64) {
-	if n <= 0 {
-		n = math.MaxInt64
-	}
-	b.maxKeys.Store(n)
-}
-
-// MaxKeys is the bound on keys; math.MaxInt64: none.
-func (b *Budget) MaxKeys() int64 { return b.maxKeys.Load() }
-
-// MaxBytes is the bound on bytes, with what is kept back; math.MaxInt64: none.
-func (b *Budget) MaxBytes() int64 { return b.maxBytes.Load() }
-
-// Key takes room for a key; false: there is none. Keys with reserved are beyond the bound, their number is for the caller to bound.
-func (b *Budget) Key(reserved bool) bool {
+// Take takes n bytes if there are that many.
+func (b *Budget) Take(p Part, n int64) bool {
 	if b == nil {
 		return true
 	}
-	for n := b.keys.Load(); reserved || n < b.maxKeys.Load(); n = b.keys.Load() {
-		if b.keys.CompareAndSwap(n, n+1) {
-			return true
-		}
+	if !take(&b.bytes, n, b.maxBytes) {
+		return false
 	}
-	return false
+	b.parts[p].Add(n)
+	return true
 }
 
-// DropKey gives the room of a key back.
-func (b *Budget) DropKey() {
-	if b != nil {
-		b.keys.Add(-1)
-	}
-}
-
-// DropKeys gives the room of some keys back.
-func (b *Budget) DropKeys(n int) {
-	if b != nil {
-		b.keys.Add(-int64(n))
-	}
-}
-
-// Keys is how many keys have room.
-func (b *Budget) Keys() int64 { return b.keys.Load() }
-
-// KeysFull says that there is no room for another key.
-func (b *Budget) KeysFull() bool { return b.keys.Load() >= b.maxKeys.Load() }
-
-// Take takes bytes; false: there are not as many.
-func (b *Budget) Take(p Part, n int64, reserved bool) bool {
-	if b == nil {
-		return true
-	}
-	most := b.maxBytes.Load()
-	if !reserved {
-		most -= b.reserve
-	}
-	for used := b.bytes.Load(); used+n <= most; used = b.bytes.Load() {
-		if b.bytes.CompareAndSwap(used, used+n) {
-			b.parts[p].Add(n)
-			return true
-		}
-	}
-	return false
-}
-
-// Add takes bytes without asking, or below 0 gives them back.
+// Add takes n bytes without asking. A negative n gives bytes back.
 func (b *Budget) Add(p Part, n int64) {
 	if b != nil && n != 0 {
 		b.bytes.Add(n)
@@ -125,14 +69,41 @@ func (b *Budget) Add(p Part, n int64) {
 	}
 }
 
-// Bytes is how many bytes are taken.
+// TakeKey takes room for a key if there is any. Only the keys of Records and Ledgers count.
+func (b *Budget) TakeKey(p Part) bool {
+	return b == nil || !p.hasKeys() || take(&b.keys, 1, b.maxKeys)
+}
+
+// AddKeys takes room for n keys without asking. A negative n gives room back.
+func (b *Budget) AddKeys(p Part, n int) {
+	if b != nil && n != 0 && p.hasKeys() {
+		b.keys.Add(int64(n))
+	}
+}
+
+func take(used *atomic.Int64, n, bound int64) bool {
+	for old := used.Load(); n <= bound-old; old = used.Load() {
+		if used.CompareAndSwap(old, old+n) {
+			return true
+		}
+	}
+	return false
+}
+
+// MaxKeys returns the bound on keys, or math.MaxInt64.
+func (b *Budget) MaxKeys() int64 { return b.maxKeys }
+
+// MaxBytes returns the bound on bytes, or math.MaxInt64.
+func (b *Budget) MaxBytes() int64 { return b.maxBytes }
+
+// Keys returns the number of keys that count.
+func (b *Budget) Keys() int64 { return b.keys.Load() }
+
+// Bytes returns the bytes of all parts.
 func (b *Budget) Bytes() int64 { return b.bytes.Load() }
 
-// Part is how many bytes are taken for a part.
+// Part returns the bytes of one part.
 func (b *Budget) Part(p Part) int64 { return b.parts[p].Load() }
 
-// Tight says that there is no room for another key, or less than a 32nd of the bytes.
-func (b *Budget) Tight() bool {
-	most := b.maxBytes.Load()
-	return b.KeysFull() || most != math.MaxInt64 && b.bytes.Load() > most-b.reserve-most/32
-}
+// Tight reports whether there is no room for another key, or less than a 32nd of the bytes is left.
+func (b *Budget) Tight() bool { return b.Keys() >= b.maxKeys || b.Bytes() > b.maxBytes-b.maxBytes/32 }

@@ -11,6 +11,7 @@ package judge
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +29,7 @@ type Judge struct {
 	Refused   int      // requests of innocent keys that were refused: each breaks the promise
 	Excused   int      // requests of innocent keys that were refused, and that the caller does not count
 	LongWaits int      // denials of other keys that named a longer wait than the exact bucket needs
-	Excess    float64  // the deepest deficit of any exact bucket, in tokens: the first promise
+	Excess    float64  // the deepest deficit of any exact bucket, in tokens, up to 8 limits: the first promise
 	Examples  []string // the first of Refused and of LongWaits, in words
 
 	keys []*Key
@@ -38,8 +39,9 @@ type Judge struct {
 type Key struct {
 	judge   *Judge
 	name    string
-	exact   bucket.Meter // charged with what the cluster admitted
-	alone   bucket.Meter // decides by itself, as one node would
+	rule    *bucket.Rule
+	exact   bucket.State // charged with what the cluster admitted
+	alone   bucket.State // decides by itself, as one node would
 	burst   float64      // at the start
 	margin  float64      // whole tokens that refill in Judge.Lag
 	pending int64        // tokens of requests that have no answer yet
@@ -49,14 +51,13 @@ type Key struct {
 }
 
 // Key begins a key that has used nothing. The name appears in Examples.
-func (j *Judge) Key(name string, rule *bucket.Algorithm) *Key {
-	k := &Key{judge: j, name: name, exact: rule.New(), alone: rule.New(), margin: j.margin(rule),
-		burst: float64(max(1, rule.Limit()))}
+func (j *Judge) Key(name string, rule *bucket.Rule) *Key {
+	k := &Key{judge: j, name: name, rule: rule, margin: j.margin(rule), burst: float64(max(1, rule.Limit()))}
 	j.keys = append(j.keys, k)
 	return k
 }
 
-func (j *Judge) margin(rule *bucket.Algorithm) (tokens float64) {
+func (j *Judge) margin(rule *bucket.Rule) (tokens float64) {
 	for _, r := range rule.Spec().Rates {
 		tokens = max(tokens, math.Floor(float64(r.Count)*float64(j.Lag)/float64(r.Per)))
 	}
@@ -65,18 +66,13 @@ func (j *Judge) margin(rule *bucket.Algorithm) (tokens float64) {
 
 // Room returns the tokens that the exact bucket has.
 func (k *Key) Room(now int64) float64 {
-	k.exact.Advance(now, 1, 0)
-	k.alone.Advance(now, 1, 0)
-	return k.exact.Free()
+	return k.rule.Tokens(k.exact, now)
 }
 
-// Change gives the key another rule. convert is [bucket.Resize] for a limit that changes, and [bucket.Move] for a key
-// that changes its plan.
-func (k *Key) Change(now int64, rule *bucket.Algorithm, convert func(bucket.Meter, *bucket.Algorithm) bucket.Meter) {
-	if k.Room(now); k.exact.Fresh() { // a full key is a new key, also under a raised limit
-		k.exact, k.alone = rule.New(), rule.New()
-	}
-	k.exact, k.alone, k.margin = convert(k.exact, rule), convert(k.alone, rule), k.judge.margin(rule)
+// Change gives the key another rule. newPlan says that the key changes its plan. Otherwise the limit changes.
+func (k *Key) Change(now int64, rule *bucket.Rule, newPlan bool) {
+	k.exact, k.alone = rule.Convert(k.exact, now, k.rule, newPlan), rule.Convert(k.alone, now, k.rule, newPlan)
+	k.rule, k.margin = rule, k.judge.margin(rule)
 }
 
 // Send notes a request. Admit, Refuse or Excuse must follow. Until then the request counts as if it had passed,
@@ -88,8 +84,8 @@ func (k *Key) Send(now, cost int64) {
 	}
 	k.guilty = k.guilty || room < float64(cost)
 	k.pending += cost
-	if k.alone.Free() >= float64(cost) {
-		k.alone.Use(float64(cost), 0)
+	if k.rule.Remaining(k.alone, now) >= cost {
+		k.alone = k.rule.Charge(k.alone, now, cost)
 		k.admittedAlone += cost
 	}
 }
@@ -97,7 +93,7 @@ func (k *Key) Send(now, cost int64) {
 // Admit notes that a request passed.
 func (k *Key) Admit(now, cost int64) {
 	k.judge.Excess = max(k.judge.Excess, float64(cost)-k.Room(now))
-	k.exact.Use(float64(cost), 0)
+	k.exact = k.rule.Charge(k.exact, now, cost)
 	k.pending -= cost
 	k.admitted += cost
 	if !k.guilty {
@@ -117,9 +113,8 @@ func (k *Key) Excuse(cost int64) {
 func (k *Key) Refuse(now, cost int64, wait time.Duration, where string) {
 	j, room := k.judge, k.Room(now)
 	k.pending -= cost
-	after := bucket.Clone(k.exact)
-	after.Use(float64(k.pending), 0)
-	exact := after.Wait(float64(cost))
+	after := bucket.State{Updated: k.exact.Updated, Data: slices.Clone(k.exact.Data)}
+	exact := k.rule.Wait(k.rule.Charge(after, now, k.pending), now, cost)
 	count := &j.Refused
 	if k.guilty {
 		if count = &j.LongWaits; wait-j.Lag <= exact {

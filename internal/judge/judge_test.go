@@ -8,7 +8,7 @@ import (
 )
 
 func TestVerdicts(t *testing.T) {
-	rule := func(count int64, per time.Duration) *bucket.Algorithm {
+	rule := func(count int64, per time.Duration) *bucket.Rule {
 		a, err := bucket.Compile(bucket.Spec{Rates: []bucket.Rate{bucket.Per(count, per)}})
 		if err != nil {
 			t.Fatal(err)
@@ -18,7 +18,7 @@ func TestVerdicts(t *testing.T) {
 	var k *Key
 	admit := func(cost int64) { k.Send(0, cost); k.Admit(0, cost) }
 	refuse := func(cost int64, wait time.Duration) { k.Send(0, cost); k.Refuse(0, cost, wait, "") }
-	fast := func() { k.Change(0, rule(10, time.Second), bucket.Resize) }
+	fast := func() { k.Change(0, rule(10, time.Second), false) }
 	type verdict struct {
 		served, refused, excused, longWaits int
 		excess, utilization                 float64

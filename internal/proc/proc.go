@@ -194,6 +194,19 @@ func parseCPU(stat string) (time.Duration, error) {
 	return time.Duration(ticks) * 10 * time.Millisecond, nil
 }
 
+// Resident is the resident memory of the process in bytes. It needs Linux.
+func (p *Process) Resident() (int64, error) {
+	var size, resident int64
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", p.PID()))
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &size, &resident)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("proc: memory of %s: %w", p.name, err)
+	}
+	return resident * int64(os.Getpagesize()), nil
+}
+
 // StopAll stops processes one after the other, the last first.
 func StopAll(ps []*Process) error {
 	var errs []error

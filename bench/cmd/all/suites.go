@@ -13,6 +13,6 @@ import (
 func suites() []report.Suite {
 	return slices.Concat(
 		local.Suites(),
-		[]report.Suite{distributed.Speed(), distributed.Flood(), overhttp.Suite()},
+		[]report.Suite{distributed.Speed(), distributed.Flood(), distributed.Once(), overhttp.Suite()},
 	)
 }

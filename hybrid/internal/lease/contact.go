@@ -140,7 +140,8 @@ func (m *Member) Receive(now int64, from string, msg []byte) {
 	m.wire.read(msg)
 	m.wire.message(&n)
 	m.wire.in.Reset(nil)
-	if m.wire.bad || n.to != m.self.Process || n.process == 0 || from == "" || from == m.self.Name || n.echo > m.now {
+	if m.wire.bad() || n.to != m.self.Process || n.process == 0 || from == "" || from == m.self.Name ||
+		n.echo > m.now {
 		return
 	}
 	c := m.contact(Peer{from, n.process})

@@ -110,7 +110,7 @@ func New(cfg Config, now int64) *Member {
 	m := &Member{
 		cfg: cfg, beat: tick / 4, tick: tick, ttl: 5 * tick, expiry: 5*tick + 5*tick/100,
 		patience: max(int64(1500*time.Millisecond), tick),
-		wire:     newCodec(), now: origin, offset: origin - now,
+		wire:     new(codec), now: origin, offset: origin - now,
 		view: View{Grace: -1}, contacts: make(map[Peer]*contact),
 		membership: membership{self: newEntry(cfg.Self, 0), began: origin, alive: origin},
 	}

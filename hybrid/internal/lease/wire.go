@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/vmihailenco/msgpack/v5"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // The kinds of messages.
@@ -46,40 +46,36 @@ type message struct {
 
 // codec reads or writes fields, so that one function describes a format in both directions.
 type codec struct {
-	reading, bad bool
-	in           bytes.Reader
-	out          bytes.Buffer
-	dec          *msgpack.Decoder
-	enc          *msgpack.Encoder
-}
-
-func newCodec() *codec {
-	w := new(codec)
-	w.dec, w.enc = msgpack.NewDecoder(&w.in), msgpack.NewEncoder(&w.out)
-	return w
+	reading bool
+	in      wire.Reader
+	out     wire.Writer
 }
 
 func (w *codec) read(b []byte) {
-	w.reading, w.bad = true, false
+	w.reading = true
 	w.in.Reset(b)
 }
 
 func (w *codec) write() {
-	w.reading, w.bad = false, false
+	w.reading = false
 	w.out.Reset()
 }
 
+func (w *codec) bad() bool { return w.in.Err() != nil }
+
 func (w *codec) require(ok bool) bool {
-	w.bad = w.bad || !ok
-	return !w.bad
+	if !ok {
+		w.in.Fail(wire.ErrMalformed)
+	}
+	return !w.bad()
 }
 
 func numbers[T int | int64 | uint64](w *codec, fields ...*T) {
 	for _, f := range fields {
-		if !w.reading {
-			_ = w.enc.EncodeUint(uint64(*f)) // a buffer takes everything
-		} else if x, err := w.dec.DecodeUint64(); w.require(err == nil) {
-			*f = T(x)
+		if w.reading {
+			*f = T(w.in.Uint())
+		} else {
+			w.out.Uint(uint64(*f))
 		}
 	}
 }
@@ -99,30 +95,28 @@ func (w *codec) flags(fields ...*bool) {
 }
 
 func (w *codec) bytes(b *[]byte) {
-	if !w.reading {
-		_ = w.enc.EncodeBytes(*b)
-	} else if n, err := w.dec.DecodeBytesLen(); w.require(err == nil && n <= w.in.Len()) && n > 0 {
-		*b = make([]byte, n)
-		_, _ = w.in.Read(*b)
+	if w.reading {
+		*b = bytes.Clone(w.in.Blob())
+	} else {
+		w.out.Blob(*b)
 	}
 }
 
 func (w *codec) name(s *string) {
-	if !w.reading {
-		_ = w.enc.EncodeString(*s)
-		return
+	if w.reading {
+		*s = w.in.String()
+	} else {
+		w.out.String(*s)
 	}
-	var b []byte
-	w.bytes(&b)
-	*s = string(b)
 }
 
 func list[T any](w *codec, items *[]T, each func(*T)) {
-	n := len(*items)
-	if numbers(w, &n); w.reading && w.require(n >= 0 && n <= w.in.Len()) && n > 0 {
+	if !w.reading {
+		w.out.Array(len(*items))
+	} else if n := w.in.Array(); n > 0 {
 		*items = make([]T, n)
 	}
-	for i := 0; i < len(*items) && !w.bad; i++ {
+	for i := range *items {
 		each(&(*items)[i])
 	}
 }

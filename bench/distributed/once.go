@@ -1,0 +1,224 @@
+package distributed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/jatah-io/jatah/bench/internal/proc"
+	"github.com/jatah-io/jatah/bench/internal/servers"
+	"github.com/jatah-io/jatah/bench/report"
+	"github.com/jatah-io/jatah/httpapi/client"
+)
+
+const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are asked in turn over HTTP, and keep
+each key twice. One Redis keeps it once. The servers are new for each measurement, and 12 callers ask them at once.
+Single requests are measured with a tenth of the users.
+
+Processor time and memory are those of all servers together, without the callers, until a second after the last answer.
+The 13 bytes of the key are subtracted once. Counted memory is what the servers report (jatah_memory_bytes,
+used_memory). Resident memory includes garbage that Go has not collected yet.`
+
+const (
+	onceCallers = 12
+	onceKeyLen  = len("user:00000000")
+)
+
+// Once is the suite of keys that are used once.
+func Once() report.Suite {
+	return report.Suite{Name: "once", Doc: onceDoc, Baseline: "jatah", Modules: modules[1:2], Run: runOnce}
+}
+
+// A store is a target whose servers say how many bytes they hold.
+type store struct {
+	target
+	counted func() (float64, error)
+}
+
+type openStore func(ctx context.Context, dir string, batch int, all *cleanup) (*store, error)
+
+func runOnce(ctx context.Context, o report.Options, emit func(report.Sample)) error {
+	users := 1_000_000
+	if o.Short {
+		users, o.Rounds = 20_000, 1
+	}
+	for range o.Rounds {
+		for _, c := range []struct{ batch, users int }{{100, users}, {1, users / 10}} {
+			for _, open := range []openStore{threeNodes, oneRedis} {
+				var all cleanup
+				s, err := open(ctx, o.Dir, c.batch, &all)
+				if err == nil {
+					err = s.measure(ctx, c.users, emit)
+				} else if errors.Is(err, exec.ErrNotFound) && o.Short {
+					o.Log("Redis is left out: %v", err)
+					continue
+				}
+				if err = errors.Join(err, all.run()); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (s *store) measure(ctx context.Context, users int, emit func(report.Sample)) error {
+	before, err := s.usage()
+	if err != nil {
+		return err
+	}
+	got, err := s.askEach(ctx, users)
+	if err != nil {
+		return err
+	}
+	sleep(ctx, time.Second) // backups get their records
+	after, err := s.usage()
+	if err != nil {
+		return err
+	}
+	perUser := func(name, unit string, sum float64) {
+		emit(report.Sample{Case: name, Peer: s.name, Note: s.note, Unit: unit, Plain: unit == "%",
+			Params: map[string]float64{"batch": float64(s.batch)}, Values: []float64{sum / float64(users)}})
+	}
+	perUser("processor time", "µs", micros(after.cpu-before.cpu))
+	perUser("denied or decided by a fallback", "%", 100*float64(users-got.allowed))
+	if keys := float64(users * onceKeyLen); s.batch > 1 {
+		perUser("counted memory", "B/key", after.counted-before.counted-keys)
+		perUser("resident memory", "B/key", after.resident-before.resident-keys)
+	}
+	return nil
+}
+
+// askEach takes one token for each user.
+func (s *store) askEach(ctx context.Context, users int) (sum answer, err error) {
+	var callers sync.WaitGroup
+	var answers [onceCallers]answer
+	var errs [onceCallers]error
+	for c := range onceCallers {
+		callers.Go(func() {
+			keys := make([]string, s.batch)
+			for first := c * s.batch; first < users && errs[c] == nil; first += onceCallers * s.batch {
+				for i := range keys {
+					keys[i] = fmt.Sprintf("user:%08d", first+i)
+				}
+				got, err := s.take(ctx, c%s.clients, keys)
+				answers[c], errs[c] = answers[c].plus(got), err
+			}
+		})
+	}
+	callers.Wait()
+	for _, a := range answers {
+		sum = sum.plus(a)
+	}
+	return sum, errors.Join(errs[:]...)
+}
+
+// usage is what the servers of a store have used so far.
+type usage struct {
+	cpu               time.Duration
+	counted, resident float64
+}
+
+func (s *store) usage() (u usage, err error) {
+	for _, p := range s.procs {
+		cpu, err := p.CPU()
+		if err != nil {
+			return u, err
+		}
+		resident, err := p.Resident()
+		if err != nil {
+			return u, err
+		}
+		u.cpu += cpu
+		u.resident += float64(resident)
+	}
+	u.counted, err = s.counted()
+	return u, err
+}
+
+func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
+	program, err := proc.BuildNode(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	g, err := servers.Nodes(ctx, dir, program, 3, "daily=5/24h")
+	if err != nil {
+		return nil, err
+	}
+	all.add(g.Stop)
+	clients, err := clientsOf(g)
+	if err != nil {
+		return nil, err
+	}
+	t := target{name: "jatah", note: g.Note, clients: len(clients), batch: batch, procs: g.Procs}
+	if t.take = httpBatch(clients, "daily"); batch == 1 {
+		t.take = httpTake(clients, "daily")
+	}
+	return &store{t, func() (float64, error) { return countedByNodes(g) }}, nil
+}
+
+func clientsOf(g *servers.Group) (clients []*client.Client, err error) {
+	for _, addr := range g.HTTP {
+		c, err := client.New(client.Config{Addrs: []string{"http://" + addr}})
+		if err != nil {
+			return nil, fmt.Errorf("distributed: %w", err)
+		}
+		clients = append(clients, c)
+	}
+	return clients, nil
+}
+
+var memoryMetric = regexp.MustCompile(`(?m)^jatah_memory_bytes\{.*\} (\S+)$`)
+
+func countedByNodes(g *servers.Group) (sum float64, err error) {
+	for _, addr := range g.HTTP {
+		resp, err := http.Get("http://" + addr + "/metrics")
+		if err != nil {
+			return 0, err
+		}
+		page, err := io.ReadAll(resp.Body)
+		if err = errors.Join(err, resp.Body.Close()); err != nil {
+			return 0, err
+		}
+		for _, match := range memoryMetric.FindAllSubmatch(page, -1) {
+			bytes, err := strconv.ParseFloat(string(match[1]), 64)
+			if err != nil {
+				return 0, err
+			}
+			sum += bytes
+		}
+	}
+	return sum, nil
+}
+
+func oneRedis(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
+	g, err := servers.Redis(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	all.add(g.Stop)
+	db := redis.NewClient(&redis.Options{Addr: g.Addr})
+	all.add(db.Close)
+	t := target{name: "redis", note: "INCR and EXPIRE in a pipeline; " + g.Note, clients: 1, batch: batch, procs: g.Procs}
+	t.take = func(ctx context.Context, _ int, keys []string) (answer, error) {
+		pipe := db.Pipeline()
+		for _, key := range keys {
+			pipe.Incr(ctx, key)
+			pipe.Expire(ctx, key, 24*time.Hour)
+		}
+		_, err := pipe.Exec(ctx)
+		return answer{allowed: len(keys)}, err
+	}
+	return &store{t, func() (float64, error) {
+		return strconv.ParseFloat(db.InfoMap(ctx, "memory").Item("Memory", "used_memory"), 64)
+	}}, nil
+}

@@ -1,0 +1,54 @@
+package bucket
+
+import (
+	"bytes"
+	"math"
+	"testing"
+	"time"
+)
+
+func FuzzParse(f *testing.F) {
+	for _, text := range append(tens(), "1/year,shares=1000,rank=0", "algorithm=concurrency,max=2", "1/s,x=1", "") {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		r, err := Parse(text)
+		if err != nil {
+			return
+		}
+		k := newKey(t, r.String())
+		if k.rule.String() != r.String() || k.rule.Limit() != r.Limit() || k.rule.Memory() != r.Memory() {
+			t.Fatalf("%s is read back as %s", r, k.rule)
+		}
+		if k.charge(r.Limit()); r.PerSecond() > 0 && (k.remaining() != 0 || k.reset() > r.Memory() &&
+			k.reset() != Never) {
+			t.Fatalf("%s: all is used, but %d are left, and it is new in %v", r, k.remaining(), k.reset())
+		}
+	})
+}
+
+// FuzzData gives any bytes and any numbers to every method.
+func FuzzData(f *testing.F) {
+	var rules []*Rule
+	for i, text := range append(tens(), "0/s", "3/ns"+sliding, "999/290year"+sliding, "9/s"+logged+",max_log=2") {
+		k := newKey(f, text)
+		spend(k, t0, 1)
+		spend(k, t0+1, 2)
+		rules = append(rules, k.rule)
+		f.Add(uint8(i), uint8(i+1), k.state.Data, t0, t0+second, int64(3))
+		f.Add(uint8(i), uint8(i), bytes.Repeat([]byte{255, 254, 127}, 30), -t0, int64(math.MaxInt64), t0)
+	}
+	f.Fuzz(func(t *testing.T, i, j uint8, data []byte, updated, now, n int64) {
+		r, from := rules[int(i)%len(rules)], rules[int(j)%len(rules)]
+		state := func() State { return State{updated, bytes.Clone(data)} }
+		for step, s := range []State{
+			state(), r.Charge(state(), now, n), r.Refund(state(), now, n, Taken{time.Duration(n), time.Second}),
+			r.Add(state(), state(), now, n), r.Convert(state(), now, from, n%2 == 0),
+		} {
+			left, wait, reset := r.Tokens(s, now), r.Wait(s, now, n), r.Reset(s, now)
+			if !(left <= float64(r.Limit())) || min(wait, reset, r.Delay(s, now)) < 0 {
+				t.Fatalf("%s, step %d: %v tokens, wait %v, new in %v", r, step, left, wait, reset)
+			}
+		}
+	})
+}

@@ -1,0 +1,94 @@
+package bucket
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+	_ "time/tzdata" // calendars are tested in real zones
+)
+
+const (
+	second = int64(time.Second)
+	t0     = 1699920000 * second // 2023-11-14T00:00:00Z
+)
+
+// The ends of the texts of rules.
+const (
+	fixed    = ",algorithm=fixed_window"
+	sliding  = ",algorithm=sliding_window"
+	logged   = ",algorithm=sliding_log"
+	queued   = ",algorithm=leaky_bucket,queue=9"
+	averaged = ",algorithm=burst_average,burst=10,burst_rate=47/s,burst_threshold=3/2s,burst_time=4s"
+)
+
+// tens returns a rule of each kind with a limit of 10.
+func tens() []string {
+	return []string{
+		"10/min", "10/min" + fixed, "10/min" + sliding, "10/min" + logged, "10/min" + queued, "10/min" + averaged,
+		"10/min+20/s", "10/min+20/s" + logged, "10/h" + fixed + ",calendar=hour,timezone=Europe/Berlin",
+	}
+}
+
+func source() *rand.Rand { return rand.New(rand.NewPCG(1, 1)) }
+
+func specMinute(algorithm string, n int64) Spec {
+	return Spec{Algorithm: algorithm, Rates: []Rate{Per(n, time.Minute)}}
+}
+
+func mustCompile(t testing.TB, s Spec) *Rule {
+	t.Helper()
+	r, err := Compile(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// key is a state with its rule and its clock.
+type key struct {
+	rule  *Rule
+	state State
+	now   int64
+}
+
+func newKey(t testing.TB, text string) *key {
+	t.Helper()
+	r, err := Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &key{rule: r, now: t0}
+}
+
+func (k *key) remaining() int64           { return k.rule.Remaining(k.state, k.now) }
+func (k *key) tokens() float64            { return k.rule.Tokens(k.state, k.now) }
+func (k *key) wait(n int64) time.Duration { return k.rule.Wait(k.state, k.now, n) }
+func (k *key) reset() time.Duration       { return k.rule.Reset(k.state, k.now) }
+func (k *key) charge(n int64)             { k.state = k.rule.Charge(k.state, k.now, n) }
+func (k *key) refund(n int64, t Taken)    { k.state = k.rule.Refund(k.state, k.now, n, t) }
+
+// reserve charges n tokens, and returns a function that gives them back.
+func (k *key) reserve(n int64) (cancel func()) {
+	k.charge(n)
+	at, reset := k.now, k.reset()
+	return func() { k.refund(n, Taken{time.Duration(k.now - at), reset}) }
+}
+
+// spend takes n tokens if they are there.
+func spend(k *key, now, n int64) bool {
+	if k.now = now; k.remaining() < n {
+		return false
+	}
+	k.charge(n)
+	return true
+}
+
+// spendMany tells how many of so many takes of one token pass.
+func spendMany(k *key, now int64, times int) (allowed int) {
+	for range times {
+		if spend(k, now, 1) {
+			allowed++
+		}
+	}
+	return allowed
+}

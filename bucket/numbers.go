@@ -1,0 +1,119 @@
+package bucket
+
+import (
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"time"
+)
+
+const (
+	maxTokens int64 = 1 << 50 // the largest limit
+	maxAmount int64 = 1 << 56 // no state counts more tokens, so sums of a few amounts fit an int64
+	maxDebt         = 8       // a charge leaves a debt of at most so many times the limit
+)
+
+// uint128 is an unsigned number whose arithmetic saturates at both ends.
+type uint128 struct{ hi, lo uint64 }
+
+func mul(a, b uint64) uint128 {
+	hi, lo := bits.Mul64(a, b)
+	return uint128{hi, lo}
+}
+
+func (x uint128) add(y uint128) uint128 {
+	lo, carry := bits.Add64(x.lo, y.lo, 0)
+	hi, carry := bits.Add64(x.hi, y.hi, carry)
+	return uint128{hi | -carry, lo | -carry}
+}
+
+func (x uint128) sub(y uint128) uint128 {
+	lo, borrow := bits.Sub64(x.lo, y.lo, 0)
+	hi, borrow := bits.Sub64(x.hi, y.hi, borrow)
+	return uint128{hi &^ -borrow, lo &^ -borrow}
+}
+
+func (x uint128) less(y uint128) bool { return x.hi < y.hi || x.hi == y.hi && x.lo < y.lo }
+
+func (x uint128) min(y uint128) uint128 {
+	if x.less(y) {
+		return x
+	}
+	return y
+}
+
+func (x uint128) max(y uint128) uint128 {
+	if x.less(y) {
+		return y
+	}
+	return x
+}
+
+// div returns x/d and the remainder. The quotient saturates, also if d is 0.
+func (x uint128) div(d uint64) (quotient int64, rest uint64) {
+	if x.hi >= d {
+		return math.MaxInt64, 0
+	}
+	q, rest := bits.Div64(x.hi, x.lo, d)
+	return int64(min(q, math.MaxInt64)), rest
+}
+
+// ceil returns x/d, rounded up.
+func (x uint128) ceil(d uint64) int64 {
+	q, rest := x.div(d)
+	return plus(q, int64(min(rest, 1)))
+}
+
+// scale returns x*num/den, rounded up. It is exact while x/den and num fit an int64.
+func (x uint128) scale(num, den uint64) uint128 {
+	if num == den {
+		return x
+	}
+	q, rest := x.div(den)
+	return mul(uint64(q), num).add(uint128{lo: uint64(mul(rest, num).ceil(den))})
+}
+
+func gcd(a, b uint64) uint64 {
+	for b != 0 {
+		a, b = b, a%b
+	}
+	return a
+}
+
+// plus returns a+b for b >= 0, saturated.
+func plus(a, b int64) int64 { return min(a, math.MaxInt64-b) + b }
+
+// deepen adds n to what is used, up to most. An amount that is above most already stays as it is.
+func deepen(used, n, most int64) int64 { return max(used, min(plus(used, n), most)) }
+
+// until returns the wait from now to t. A time that has saturated never comes.
+func until(t, now int64) time.Duration {
+	if t == math.MaxInt64 && now < t {
+		return Never
+	}
+	return time.Duration(t - now)
+}
+
+// wholeShare is floor or ceil of tokens/k by rank, so that the shares of all ranks add up.
+func wholeShare(tokens, k, rank int64) int64 { return (tokens + k - 1 - rank) / k }
+
+// varints reads State.Data. Missing and malformed numbers are 0.
+type varints []byte
+
+func (v *varints) next() uint64 {
+	x, size := binary.Uvarint(*v)
+	*v = (*v)[max(size, 0):]
+	return x
+}
+
+func (v *varints) amount() int64 { return int64(min(v.next(), uint64(maxAmount))) }
+
+// blob reads a length and so many bytes.
+func (v *varints) blob() []byte {
+	size := v.next()
+	b := (*v)[:min(size, uint64(len(*v)))]
+	*v = (*v)[len(b):]
+	return b
+}
+
+func appendAmount(b []byte, n int64) []byte { return binary.AppendUvarint(b, uint64(n)) }

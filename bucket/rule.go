@@ -1,0 +1,216 @@
+package bucket
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// Never is the wait that says: no wait helps.
+const Never = time.Duration(math.MaxInt64)
+
+// State is what one key has used under one Rule. Without Data the key is as new.
+type State struct {
+	Updated int64  // when Data was written
+	Data    []byte // amounts, ages and numbers of windows, but no time of a clock
+}
+
+// clock returns the time that counts for the state. Time stands still until Updated.
+func (s State) clock(now int64) int64 {
+	if len(s.Data) == 0 {
+		return max(now, 0)
+	}
+	return max(now, s.Updated, 0)
+}
+
+// Taken describes the take whose tokens are given back. The zero value says that the take is unknown.
+type Taken struct {
+	Ago   time.Duration // how long ago the tokens were taken
+	Reset time.Duration // what Rule.Reset said just after that
+}
+
+// algorithm is the arithmetic behind the methods of Rule with the same names.
+// Rule sees to it that now is not before s.Updated, and that nobody waits for more than the limit.
+// The methods that return bytes return the Data as of now, and may write over s.Data.
+type algorithm interface {
+	level(s State, now int64) level
+	wait(s State, now, n int64) time.Duration
+	reset(s State, now int64) time.Duration
+
+	charge(s State, now, n int64) []byte
+	refund(s State, now, n int64, t Taken) []byte
+	add(s, other State, now, most int64) []byte
+
+	share(k, rank int64) algorithm
+	memory() time.Duration
+}
+
+// level is whole + part/unit tokens. The fraction is below 1.
+type level struct {
+	whole      int64
+	part, unit uint64
+}
+
+func (l level) fraction() float64 { return float64(l.part) / float64(max(l.unit, 1)) }
+
+// capacity returns the tokens of a new key.
+func capacity(a algorithm) int64 { return a.level(State{}, 0).whole }
+
+// Rule is a compiled Spec. It is immutable and safe for concurrent use. Make it with Compile or Parse.
+//
+// Methods that return a State may write over s.Data and append to it. They do not allocate if it has room.
+// A now before s.Updated counts as s.Updated, and waits are longer by the difference.
+type Rule struct {
+	algorithm algorithm // all of rates together
+	limit     int64
+	denyAll   bool
+	rates     multiRate
+	k, rank   int64 // of a share
+	text      string
+	spec      Spec
+}
+
+// finish derives the other fields from spec, rates, k and rank.
+func (r *Rule) finish() *Rule {
+	r.algorithm = r.rates[0]
+	if len(r.rates) > 1 {
+		r.algorithm = r.rates
+	}
+	r.denyAll = slices.ContainsFunc(r.spec.Rates, func(x Rate) bool { return x.Count == 0 })
+	if !r.denyAll {
+		r.limit = capacity(r.algorithm)
+	}
+	r.text = r.format()
+	return r
+}
+
+// Spec returns the definition. A share returns that of the whole limit.
+func (r *Rule) Spec() Spec {
+	s := r.spec
+	s.Rates = slices.Clone(s.Rates)
+	return s
+}
+
+// Limit returns the largest cost that can ever pass. For concurrency it is the number of permits.
+func (r *Rule) Limit() int64 { return r.limit }
+
+// DenyAll tells whether a rate is 0. Then nothing passes, not even a cost of 0.
+func (r *Rule) DenyAll() bool { return r.denyAll }
+
+// Coalesced returns how often a sliding_log was full and merged events. A rule and its shares count together.
+func (r *Rule) Coalesced() (n uint64) {
+	for _, a := range r.rates {
+		if l, ok := a.(*slidingLog); ok {
+			n += l.coalesced.Load()
+		}
+	}
+	return n
+}
+
+// PerSecond returns the tokens that the slowest rate refills in a second. It is 0 for concurrency.
+func (r *Rule) PerSecond() float64 {
+	if r.denyAll || len(r.spec.Rates) == 0 {
+		return 0
+	}
+	slowest := math.Inf(1)
+	for _, x := range r.spec.Rates {
+		slowest = min(slowest, float64(x.Count)/x.Per.Seconds())
+	}
+	return slowest / float64(r.k)
+}
+
+// Linear tells whether the rule is a token bucket or a leaky bucket with one rate.
+func (r *Rule) Linear() bool {
+	_, ok := r.algorithm.(*tokenBucket)
+	return ok && len(r.spec.Rates) == 1
+}
+
+// Memory returns the longest time for which a use within the limit counts.
+func (r *Rule) Memory() time.Duration { return r.algorithm.memory() }
+
+// Share returns the rule of one of k holders of the limit who do not talk to each other. Speeds are divided by k.
+// Amounts are divided into whole tokens that add up over the ranks 0 to k-1. The low ranks get the remainder.
+func (r *Rule) Share(k, rank int) *Rule {
+	if k <= 1 {
+		return r
+	}
+	n, i := int64(k), int64(min(max(rank, 0), k-1))
+	share := &Rule{spec: r.spec, rates: r.rates.divide(n, i), k: r.k * n, rank: r.rank + r.k*i}
+	return share.finish()
+}
+
+// Remaining returns the whole tokens that the key has, rounded down. Below 0 the key is in debt.
+func (r *Rule) Remaining(s State, now int64) int64 {
+	if len(s.Data) == 0 {
+		return r.limit
+	}
+	return min(r.algorithm.level(s, s.clock(now)).whole, r.limit)
+}
+
+// Tokens is Remaining with the fraction.
+func (r *Rule) Tokens(s State, now int64) float64 {
+	l := r.algorithm.level(s, s.clock(now))
+	if r.denyAll && l.whole >= 0 {
+		return 0
+	}
+	// Rounding must not complete a token.
+	return min(float64(l.whole)+l.fraction(), math.Nextafter(float64(l.whole+1), math.Inf(-1)))
+}
+
+// Wait returns how long it takes until the key has n tokens. For n = 0 that is until it is out of debt.
+// The wait is Never if n is above Limit, or if the rule denies all.
+func (r *Rule) Wait(s State, now, n int64) time.Duration {
+	if n > r.limit || r.denyAll {
+		return Never
+	}
+	at := s.clock(now)
+	return seenFrom(now, at, r.algorithm.wait(s, at, max(n, 0)))
+}
+
+// Reset returns how long it takes until the key is as new. It is 0 exactly if the state may be forgotten.
+func (r *Rule) Reset(s State, now int64) time.Duration {
+	at := s.clock(now)
+	return seenFrom(now, at, r.algorithm.reset(s, at))
+}
+
+// Delay returns how long the token that was charged last waits in a queue. It is 0 for rules without a queue.
+func (r *Rule) Delay(s State, now int64) time.Duration {
+	b, ok := r.algorithm.(*tokenBucket)
+	if !ok || !b.queue {
+		return 0
+	}
+	at := s.clock(now)
+	return seenFrom(now, at, b.delay(s, at))
+}
+
+// seenFrom turns a wait that begins at a later time into one that begins now.
+func seenFrom(now, later int64, wait time.Duration) time.Duration {
+	if wait == 0 || now == later {
+		return wait
+	}
+	return time.Duration(plus(int64(wait), later-max(now, 0)))
+}
+
+// Charge counts n tokens as used, whether the key has them or not.
+// It forgives a debt beyond 8 times the count of the rate, or 8 times the burst if that is more.
+func (r *Rule) Charge(s State, now, n int64) State {
+	now = s.clock(now)
+	return State{now, r.algorithm.charge(s, now, max(n, 0))}
+}
+
+// Refund gives back n tokens of a take, as far as they still count. Tokens of a window that is over do not come back,
+// nor do tokens that have refilled. If the take is unknown, the newest tokens come back.
+//
+// A queue takes back only its last places, because the requests behind any other place keep their times.
+func (r *Rule) Refund(s State, now, n int64, t Taken) State {
+	now = s.clock(now)
+	t = Taken{max(t.Ago, 0), max(t.Reset, 0)}
+	return State{now, r.algorithm.refund(s, now, min(max(n, 0), maxAmount), t)}
+}
+
+// Add charges s with what still counts in another state of the same rule, rate by rate. It adds at most the newest
+// `most` tokens, and they keep their ages. The two states must not share memory.
+func (r *Rule) Add(s, other State, now, most int64) State {
+	now = other.clock(s.clock(now))
+	return State{now, r.algorithm.add(s, other, now, min(max(most, 0), maxAmount))}
+}

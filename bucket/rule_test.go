@@ -1,0 +1,215 @@
+package bucket
+
+import (
+	"math"
+	"testing"
+	"time"
+)
+
+func TestWhatARuleSaysOfItself(t *testing.T) {
+	type facts struct {
+		limit     int64
+		perSecond float64
+		linear    bool
+		memory    time.Duration
+	}
+	for text, want := range map[string]facts{
+		"120/min,burst=20":                    {20, 2, true, 10 * time.Second},
+		"10/s,shares=4,rank=0":                {3, 2.5, true, 1200 * time.Millisecond},
+		"10/s+60/min":                         {10, 1, false, time.Minute},
+		"60/min" + sliding:                    {60, 1, false, 2 * time.Minute},
+		"0/s,burst=5":                         {0, 0, true, 0},
+		"algorithm=concurrency,max=3":         {3, 0, false, 0},
+		"1/s" + queued + ",max_wait=2.5s":     {3, 1, true, 3500 * time.Millisecond},
+		"1/s" + queued + ",shares=20,rank=19": {1, 0.05, true, 20 * time.Second},
+	} {
+		r := newKey(t, text).rule
+		if got := (facts{r.Limit(), r.PerSecond(), r.Linear(), r.Memory()}); got != want || r.String() != text {
+			t.Errorf("%s: %s has %+v, want %+v", text, r, got, want)
+		}
+	}
+}
+
+func TestADebtHasABound(t *testing.T) {
+	for _, text := range tens() {
+		k := newKey(t, text)
+		k.charge(math.MaxInt64)
+		k.charge(math.MaxInt64)
+		// The rules with 20/s beside 10/min may owe 160.
+		if got := k.remaining(); got != -80*int64(len(k.rule.rates)) || k.reset() > 9*k.rule.Memory() {
+			t.Errorf("%s: %d tokens, new in %v", text, got, k.reset())
+		}
+	}
+}
+
+func TestRateZeroDeniesAllAndCountsNothing(t *testing.T) {
+	for _, kind := range []string{"", ",burst=5", fixed, sliding, logged, queued} {
+		k := newKey(t, "0/s"+kind)
+		if k.charge(3); k.tokens() != 0 || k.remaining() != 0 || k.wait(0) != Never || k.reset() != 0 {
+			t.Errorf("%s: %v tokens, wait %v, new in %v", k.rule, k.tokens(), k.wait(0), k.reset())
+		}
+	}
+}
+
+func TestAnEarlyRefundGivesAllAndALateOneNothing(t *testing.T) {
+	for _, text := range tens() {
+		k := newKey(t, text)
+		cancel := k.reserve(10)
+		k.now += second / 10
+		if cancel(); k.reset() != 0 {
+			t.Errorf("%s: %v tokens after an early refund", text, k.tokens())
+		}
+		cancel = k.reserve(10)
+		k.now += int64(k.rule.Memory())
+		k.charge(10)
+		if cancel(); k.tokens() != 0 {
+			t.Errorf("%s: %v tokens after a late refund", text, k.tokens())
+		}
+		if k.refund(math.MaxInt64, Taken{}); k.tokens() != 10 {
+			t.Errorf("%s: %v tokens after a refund of everything", text, k.tokens())
+		}
+	}
+}
+
+func TestOlderTokensRefillFirst(t *testing.T) {
+	k := newKey(t, "10/10s")
+	k.charge(5)
+	cancel := k.reserve(4)
+	spend(k, t0+6*second, 7) // the 5 have refilled, and 1 of the 4
+	if cancel(); k.tokens() != 3 {
+		t.Errorf("%v tokens came back, want 3", k.tokens())
+	}
+}
+
+func TestAQueueTakesBackOnlyItsLastPlace(t *testing.T) {
+	k := newKey(t, "1/s"+queued)
+	k.charge(1)
+	early, middle, last := k.reserve(1), k.reserve(1), k.reserve(1)
+	for i, step := range []struct {
+		cancel func()
+		places time.Duration
+	}{{early, 4}, {func() { k.refund(1, Taken{}) }, 4}, {last, 3}, {middle, 2}} {
+		if step.cancel(); k.reset() != step.places*time.Second {
+			t.Errorf("step %d: the queue is %v long, want %d s", i, k.reset(), step.places)
+		}
+	}
+}
+
+func TestAStateMovesToAClockThatIsBehind(t *testing.T) {
+	for _, text := range tens() {
+		for _, behind := range []time.Duration{time.Millisecond, 3 * time.Second, time.Hour, year} {
+			k := newKey(t, text)
+			k.charge(10) // at the very start of a window
+			wait, reset := k.wait(1), k.reset()
+			k.now -= int64(behind)
+			if k.tokens() != 0 || k.wait(1) != wait+behind {
+				t.Errorf("%s, %v before Updated: %v tokens, wait %v", text, behind, k.tokens(), k.wait(1))
+			}
+			k.state.Updated = k.now
+			if k.charge(0); k.wait(1) < wait || k.reset() > reset+3*time.Second {
+				t.Errorf("%s, %v behind: wait %v, new in %v", text, behind, k.wait(1), k.reset())
+			}
+		}
+	}
+}
+
+func TestAddKeepsAges(t *testing.T) {
+	for _, text := range tens() {
+		a, b, both := newKey(t, text), newKey(t, text), newKey(t, text)
+		for i, k := range []*key{a, b, a, b} {
+			spend(k, t0+int64(i/2)*1e6, 2)
+			spend(both, k.now, 2)
+		}
+		if got := a.rule.Remaining(a.rule.Add(State{}, b.state, a.now, 3), a.now); got != 7 {
+			t.Errorf("%s: %d left after adding at most 3", text, got)
+		}
+		a.now, both.now = t0+2e6, t0+2e6
+		a.state = a.rule.Add(a.state, b.state, a.now, math.MaxInt64)
+		// Two buckets have refilled side by side for 2 ms.
+		if early := both.reset() - a.reset(); a.remaining() != 2 || early < 0 || early > 2*time.Millisecond {
+			t.Errorf("%s: %d left, new in %v, want %v", text, a.remaining(), a.reset(), both.reset())
+		}
+		later := b.now + int64(b.reset())
+		if got := a.rule.Reset(a.rule.Add(State{}, b.state, later, 10), later); got != 0 {
+			t.Errorf("%s: tokens that are over count for %v", text, got)
+		}
+	}
+}
+
+func TestConvert(t *testing.T) {
+	for _, c := range []struct {
+		from, to             string
+		used, changed, moved int64 // then the tokens after a change of the limit, and of the plan
+	}{
+		{"10/min", "100/min", 0, 100, 100},
+		{"10/min", "100/min", 4, 6, 96},
+		{"10/min", "3/h", 4, 3, -1},
+		{"10/min", "7/s", 15, -5, -8},
+		{"100/min", "1/min", 200, -8, -199},
+		{"10/min", "10/min+5/h", 4, 5, 1},
+		{"10/min+5/h", "20/min", 4, 6, 16},
+		{"10/min", "3/min" + fixed, 4, 0, 0},
+		{"10/min" + fixed, "3/h" + fixed, 4, -1, -1},
+		{"10/min" + sliding, "3/min" + sliding, 4, -1, -1},
+		{"10/min" + sliding, "20/h" + sliding, 4, 16, 16},
+		{"10/min" + logged, "3/h" + logged, 4, -1, -1},
+		{"10/min" + logged, "3/min", 4, 0, -1},
+		{"10/min" + averaged, "1/s" + averaged, 4, 6, 6},
+		{"10/min", "algorithm=concurrency,max=9", 4, 9, 9},
+	} {
+		for keepUsed, want := range map[bool]int64{false: c.changed, true: c.moved} {
+			k, to := newKey(t, c.from), newKey(t, c.to).rule
+			k.charge(c.used)
+			if got := to.Remaining(to.Convert(k.state, t0, k.rule, keepUsed), t0); got != want {
+				t.Errorf("%+v, keepUsed %v: %d", c, keepUsed, got)
+			}
+		}
+	}
+}
+
+func TestSharesAddUpToTheLimit(t *testing.T) {
+	for _, text := range []string{"10/min", "10/min" + fixed, "10/min" + sliding, "10/min" + logged,
+		"10/s" + averaged} {
+		for k := 1; k < 13; k++ {
+			passed := 0
+			for rank := range k {
+				passed += spendMany(&key{rule: newKey(t, text).rule.Share(k, rank)}, t0, 11)
+			}
+			if passed != 10 {
+				t.Errorf("%s: %d shares let %d pass", text, k, passed)
+			}
+		}
+	}
+}
+
+func TestNothingAllocatesIfDataHasRoom(t *testing.T) {
+	for _, text := range tens() {
+		k, other := newKey(t, text), newKey(t, text)
+		k.state.Data = make([]byte, 0, 4096)
+		other.charge(1)
+		if n := testing.AllocsPerRun(10, func() {
+			spend(k, k.now+int64(k.wait(2))+1, 2)
+			k.refund(1, Taken{1, k.reset()})
+			k.state = k.rule.Convert(k.rule.Add(k.state, other.state, k.now, 1), k.now, k.rule, true)
+		}); n > 0 {
+			t.Errorf("%s: %v allocations", text, n)
+		}
+	}
+}
+
+// BenchmarkTake is Remaining, Charge and Reset of a busy key. The log holds 500 events.
+func BenchmarkTake(b *testing.B) {
+	for _, text := range []string{
+		"1000/s", "999/s", "1000/s+60000/min", "1000/s" + fixed, "1000/s" + sliding, "1000/s" + logged,
+		"1000/s,algorithm=burst_average,burst_rate=2000/s,burst_threshold=400/s,burst_time=16s",
+	} {
+		b.Run(text, func(b *testing.B) {
+			k := newKey(b, text)
+			b.ReportAllocs()
+			for b.Loop() {
+				spend(k, k.now+2e6, 1)
+				k.reset()
+			}
+		})
+	}
+}

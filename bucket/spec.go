@@ -1,0 +1,132 @@
+package bucket
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Errors of a definition; match them with errors.Is. Their texts name the field.
+var (
+	ErrSpec  = errors.New("bucket: bad definition")
+	ErrBurst = errors.New("bucket: burst out of range")
+)
+
+// DefaultMaxLog is how many events a sliding_log keeps per key if MaxLog is 0.
+const DefaultMaxLog = 1024
+
+// Spec defines a limit. Fields that an algorithm does not use must be zero.
+type Spec struct {
+	Algorithm string // a name of Algorithms; "" is token_bucket
+
+	// Rates: the first is the rate of the limit. More of them hold too: a request passes
+	// if all agree, and the tightest one answers.
+	Rates []Rate
+
+	Burst int64 // tokens of a bucket when full, for the first rate; 0: the rate's count
+
+	Calendar string // fixed_window: hour, day, week, month or year instead of the rate's duration; "": from the epoch
+	Timezone string // of the calendar, such as Europe/Berlin; "": UTC
+
+	Queue   int64         // leaky_bucket: how many tokens may wait; 0 with MaxWait: no bound
+	MaxWait time.Duration // leaky_bucket: the longest wait; 0 with Queue: no bound
+
+	BurstRate      Rate          // burst_average: the speed while the average is below the threshold
+	BurstThreshold Rate          // burst_average
+	BurstTime      time.Duration // burst_average: over how long the average is taken
+
+	MaxLog int // sliding_log: events kept per key; 0: DefaultMaxLog
+
+	Max int64 // concurrency: permits held at once. It has no rates
+}
+
+// family is one line of the table of algorithms.
+type family struct {
+	name    string
+	fields  string // the fields of Spec that it uses, beside Rates
+	compile func(s Spec, r Rate) (algorithm, error)
+}
+
+// families is the table: an algorithm is a file and a line here.
+func families() []family {
+	return []family{
+		{"token_bucket", "burst", compileTokenBucket},
+		{"fixed_window", "calendar timezone", compileFixed},
+		{"sliding_window", "", compileSliding},
+		{"sliding_log", "max_log", compileLog},
+		{"leaky_bucket", "burst queue max_wait", compileLeaky},
+		{"burst_average", "burst burst_rate burst_threshold burst_time", compileAverage},
+		{"concurrency", "max", compileConcurrency},
+	}
+}
+
+// Algorithms returns the names of all algorithms, in the order of the documentation.
+func Algorithms() []string {
+	var names []string
+	for _, f := range families() {
+		names = append(names, f.name)
+	}
+	return names
+}
+
+// Validate tells what is wrong with the definition, as Compile does.
+func (s Spec) Validate() error {
+	_, err := Compile(s)
+	return err
+}
+
+// Compile checks a definition and prepares its arithmetic. Errors match ErrSpec, ErrRateRange or ErrBurst.
+func Compile(s Spec) (*Rule, error) {
+	s.Rates = slices.Clone(s.Rates)
+	s.Algorithm = cmp.Or(s.Algorithm, "token_bucket")
+	i := slices.IndexFunc(families(), func(f family) bool { return f.name == s.Algorithm })
+	if i < 0 {
+		return nil, specError("algorithm %q is unknown; use one of %s", s.Algorithm, strings.Join(Algorithms(), ", "))
+	}
+	f := families()[i]
+	rates := s.Rates
+	switch permits := s.Algorithm == "concurrency"; {
+	case permits && len(rates) > 0:
+		return nil, specError("rate has no meaning for %s, which has a max; leave it out", f.name)
+	case permits:
+		rates = make([]Rate, 1)
+	case len(rates) == 0:
+		return nil, specError("rate is missing")
+	}
+	for _, x := range s.fields() {
+		if x.text() != "" && !slices.Contains(strings.Fields(f.fields), x.name) {
+			return nil, specError("%s has no meaning for %s; leave it out", x.name, f.name)
+		}
+	}
+	rule := &Rule{spec: s, k: 1}
+	for _, r := range rates {
+		if err := r.Validate(); err != nil {
+			return nil, fmt.Errorf("%w: rate %s: %w", ErrSpec, r, err)
+		}
+		if r.Per <= 0 {
+			r.Per = time.Second // the zero Rate is 0/s
+		}
+		a, err := f.compile(s, r)
+		if err != nil {
+			return nil, err
+		}
+		rule.rates = append(rule.rates, a)
+		s.Burst = 0 // only the first rate has a burst of its own
+	}
+	return rule.finish(), nil
+}
+
+// compileConcurrency makes a bucket that stays full. The owner of a key lists the permits itself.
+func compileConcurrency(s Spec, _ Rate) (algorithm, error) {
+	if s.Max < 1 || s.Max > maxTokens {
+		return nil, specError("max is %d; it is how many permits are held at once, from 1 to %d", s.Max, maxTokens)
+	}
+	return newTokenBucket(Rate{}, s.Max), nil
+}
+
+func specError(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrSpec, fmt.Sprintf(format, args...))
+}

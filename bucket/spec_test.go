@@ -1,0 +1,88 @@
+package bucket
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestEveryAlgorithmIsInTheTable(t *testing.T) {
+	want := []string{"token_bucket", "fixed_window", "sliding_window", "sliding_log", "leaky_bucket",
+		"burst_average", "concurrency"}
+	if got := Algorithms(); !slices.Equal(got, want) {
+		t.Errorf("%v", got)
+	}
+	a := mustCompile(t, Spec{Rates: []Rate{Per(5, time.Second), Per(3, time.Minute)}})
+	if a.Spec().Algorithm != "token_bucket" || a.Limit() != 3 || a.DenyAll() {
+		t.Errorf("%+v, limit %d", a.Spec(), a.Limit())
+	}
+	a.Spec().Rates[0] = Rate{}
+	if a.DenyAll() || a.Spec().Rates[0].Count != 5 {
+		t.Error("an algorithm can be changed from outside")
+	}
+}
+
+func TestABadDefinitionNamesItsField(t *testing.T) {
+	r := []Rate{Per(10, time.Second)}
+	burst := Spec{Algorithm: "burst_average", Rates: r, BurstRate: Per(20, time.Second),
+		BurstThreshold: Per(5, time.Second), BurstTime: time.Minute}
+	change := func(f func(*Spec)) Spec {
+		s := burst
+		f(&s)
+		return s
+	}
+	for _, c := range []struct {
+		spec Spec
+		says string
+	}{
+		{Spec{Algorithm: "tokenbucket", Rates: r}, "sliding_log"},
+		{Spec{}, "rate is missing"},
+		{Spec{Rates: []Rate{Per(-1, time.Second)}}, "negative"},
+		{Spec{Algorithm: "leaky_bucket", Rates: r, Burst: -1}, "burst"},
+		{Spec{Rates: r, Burst: 1 << 51}, "burst"},
+		{Spec{Rates: r, Queue: 5}, "queue has no meaning for token_bucket"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Burst: 5}, "burst has no meaning"},
+		{Spec{Algorithm: "sliding_window", Rates: r, Calendar: "day"}, "calendar has no meaning"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Timezone: "Europe/Berlin"}, "without a calendar"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Calendar: "fortnight"}, "fortnight"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Calendar: "day"}, "needs a rate per day"},
+		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "Europe/Bern"},
+			"tzdata"},
+		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "Local"}, "Local"},
+		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(1<<51, 30*day)}}, "tokens per window"},
+		{Spec{Algorithm: "sliding_log", Rates: r, MaxLog: 1}, "max_log"},
+		{Spec{Algorithm: "leaky_bucket", Rates: r, Queue: -1}, "queue"},
+		{Spec{Algorithm: "leaky_bucket", Rates: r, MaxWait: -1}, "max_wait"},
+		{Spec{Algorithm: "leaky_bucket", Rates: r, Queue: 5, Burst: 5}, "exclude"},
+		{Spec{Algorithm: "leaky_bucket", Rates: append(r, r...), Queue: 5}, "one rate"},
+		{change(func(s *Spec) { s.Rates = append(r, r...) }), "one rate"},
+		{change(func(s *Spec) { s.BurstRate = Rate{} }), "burst_rate"},
+		{change(func(s *Spec) { s.BurstThreshold = Rate{} }), "burst_threshold"},
+		{change(func(s *Spec) { s.BurstTime = time.Millisecond }), "burst_time"},
+		{change(func(s *Spec) { s.BurstRate = Per(10, time.Second) }), "not faster"},
+		{change(func(s *Spec) { s.BurstThreshold = Per(1200, time.Minute) }), "never end"},
+	} {
+		err := c.spec.Validate()
+		if !errors.Is(err, ErrSpec) || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%+v: %v, which does not say %q", c.spec, err, c.says)
+		}
+	}
+	for _, s := range []Spec{
+		burst, {Rates: []Rate{{}}}, {Algorithm: "leaky_bucket", Rates: r, MaxWait: time.Second},
+		{Algorithm: "fixed_window", Rates: []Rate{Per(10, week)}, Calendar: "week", Timezone: "America/New_York"},
+	} {
+		if err := s.Validate(); err != nil {
+			t.Errorf("%+v: %v", s, err)
+		}
+	}
+}
+
+func TestABurstMustFillWithinACentury(t *testing.T) {
+	for burst, want := range map[int64]error{-1: ErrBurst, 100: nil, 101: ErrBurst} {
+		if err := (Spec{Rates: []Rate{Per(1, year)}, Burst: burst}).Validate(); !errors.Is(err, want) {
+			t.Errorf("burst %d: %v, want %v", burst, err, want)
+		}
+	}
+}

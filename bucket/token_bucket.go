@@ -1,0 +1,183 @@
+package bucket
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+)
+
+// tokenBucket holds at most a burst of tokens, starts full and refills continuously.
+// In any time t at most burst + rate*t tokens pass.
+//
+// It counts in units so small that both a token and the refill of a nanosecond are whole numbers of them.
+// Data is the deficit, the units that the bucket lacks to be full: 8 bytes, or 16 if it needs them.
+type tokenBucket struct {
+	unit  uint64  // units of a token
+	speed uint64  // units that refill in a nanosecond
+	full  uint128 // units of the burst
+	most  uint128 // the largest deficit that a charge leaves
+	queue bool    // see leaky_bucket.go
+}
+
+func newTokenBucket(r Rate, burst int64) *tokenBucket {
+	if r.Count == 0 {
+		// Nothing would ever refill a charge, so none is counted. A converted key keeps its level.
+		const unit = 1e9
+		return &tokenBucket{unit: unit, full: mul(uint64(burst), unit)}
+	}
+	common := gcd(uint64(r.Count), uint64(r.Per))
+	b := &tokenBucket{unit: uint64(r.Per) / common, speed: uint64(r.Count) / common}
+	b.full = b.units(burst)
+	b.most = b.units(burst + maxDebt*max(burst, min(r.Count, maxTokens)))
+	return b
+}
+
+func compileTokenBucket(s Spec, r Rate) (algorithm, error) {
+	burst := cmp.Or(s.Burst, r.Count)
+	plain := s.Algorithm == "token_bucket" && len(s.Rates) == 1
+	if plain && burst < 0 {
+		return nil, fmt.Errorf("%w: %d is negative", ErrBurst, burst)
+	}
+	if err := checkBurst(burst); err != nil {
+		return nil, err
+	}
+	b := newTokenBucket(r, burst)
+	if plain && b.memory() > 100*year {
+		return nil, fmt.Errorf("%w: %d tokens at %s take more than 100 years to fill; "+
+			"lower the burst or raise the rate", ErrBurst, burst, r)
+	}
+	return b, nil
+}
+
+func checkBurst(burst int64) error {
+	if burst < 0 || burst > maxTokens {
+		return specError("burst is %d; it must be between 1 and %d", burst, maxTokens)
+	}
+	return nil
+}
+
+// refine changes to a unit that is a multiple of the present one.
+func (b *tokenBucket) refine(unit uint64) {
+	b.speed *= unit / b.unit
+	b.full, b.most, b.unit = b.full.scale(unit, b.unit), b.most.scale(unit, b.unit), unit
+}
+
+func (b *tokenBucket) share(k, rank int64) algorithm { return b.divide(k, rank) }
+
+func (b *tokenBucket) divide(k, rank int64) *tokenBucket {
+	s := *b
+	unit := mul(b.unit, uint64(k))
+	coarse := uint64(unit.ceil(math.MaxInt64)) // above 1 only if k periods of the rate last for centuries
+	s.unit = uint64(unit.ceil(coarse))
+	s.speed = max(b.speed/coarse, min(b.speed, 1))
+	s.most = b.most.scale(s.unit, b.unit)
+	if b.queue { // a queue divides like a speed, but each share may let one token depart
+		s.full = b.full.scale(s.unit/uint64(k), b.unit).max(s.units(1))
+	} else {
+		s.full = s.units(wholeShare(capacity(b), k, rank))
+	}
+	return &s
+}
+
+func (b *tokenBucket) memory() time.Duration {
+	if b.speed == 0 {
+		return 0
+	}
+	return b.timeFor(b.full)
+}
+
+func (b *tokenBucket) units(tokens int64) uint128 { return mul(uint64(tokens), b.unit) }
+func (b *tokenBucket) refill(ns int64) uint128    { return mul(uint64(ns), b.speed) }
+
+// timeFor returns how long so many units take to refill.
+func (b *tokenBucket) timeFor(units uint128) time.Duration {
+	if units.hi == 0 && (b.speed == 1 || units.lo == 0) { // most rates need no division
+		return time.Duration(min(units.lo, math.MaxInt64))
+	}
+	return time.Duration(units.ceil(b.speed))
+}
+
+func (b *tokenBucket) deficit(s State, now int64) uint128 {
+	return readDeficit(s.Data).sub(b.refill(now - s.Updated))
+}
+
+func readDeficit(data []byte) (d uint128) {
+	if len(data) >= 8 {
+		d.lo = binary.LittleEndian.Uint64(data)
+	}
+	if len(data) >= 16 {
+		d.hi = binary.LittleEndian.Uint64(data[8:])
+	}
+	return d
+}
+
+func writeDeficit(data []byte, d uint128) []byte {
+	data = binary.LittleEndian.AppendUint64(data[:0], d.lo)
+	if d.hi != 0 {
+		data = binary.LittleEndian.AppendUint64(data, d.hi)
+	}
+	return data
+}
+
+// deepen adds to a deficit, up to the bound of debts. A deficit that is beyond the bound already stays as it is.
+func (b *tokenBucket) deepen(deficit, more uint128) uint128 {
+	return deficit.add(more.min(b.most.sub(deficit)))
+}
+
+func (b *tokenBucket) levelOf(deficit uint128) level {
+	if !b.full.less(deficit) {
+		tokens, part := b.full.sub(deficit).div(b.unit)
+		return level{tokens, part, b.unit}
+	}
+	debt, part := deficit.sub(b.full).sub(uint128{lo: 1}).div(b.unit)
+	return level{-min(debt, maxAmount) - 1, b.unit - 1 - part, b.unit}
+}
+
+func (b *tokenBucket) waitFor(deficit uint128, n int64) time.Duration {
+	return b.timeFor(deficit.add(b.units(n)).sub(b.full))
+}
+
+func (b *tokenBucket) level(s State, now int64) level { return b.levelOf(b.deficit(s, now)) }
+
+func (b *tokenBucket) wait(s State, now, n int64) time.Duration {
+	return b.waitFor(b.deficit(s, now), n)
+}
+
+func (b *tokenBucket) reset(s State, now int64) time.Duration { return b.timeFor(b.deficit(s, now)) }
+
+func (b *tokenBucket) charge(s State, now, n int64) []byte {
+	return writeDeficit(s.Data, b.deepen(b.deficit(s, now), b.units(n)))
+}
+
+func (b *tokenBucket) refund(s State, now, n int64, t Taken) []byte {
+	deficit, back := b.deficit(s, now), b.refundable(s, now, n, t)
+	if b.queue && !b.lastInQueue(deficit, n, t) {
+		back = back.min(deficit.sub(b.full)) // a debt is nobody's place
+	}
+	return writeDeficit(s.Data, deficit.sub(back))
+}
+
+// refundable returns how much of a take of n tokens still counted at s.Updated.
+// Tokens refill in the order in which they were taken, so the deficit before the take refills first.
+func (b *tokenBucket) refundable(s State, now, n int64, t Taken) uint128 {
+	then := b.refill(int64(t.Reset)).min(b.full).max(b.units(n))
+	since := b.refill(int64(t.Ago)).sub(b.refill(now - s.Updated))
+	return then.sub(since).min(b.units(n))
+}
+
+func (b *tokenBucket) add(s, other State, now, most int64) []byte {
+	return writeDeficit(s.Data, b.deepen(b.deficit(s, now), b.deficit(other, now).min(b.units(most))))
+}
+
+// keepTokens converts a deficit of another bucket so that the tokens stay, up to the burst. A debt stays too.
+func (b *tokenBucket) keepTokens(deficit uint128, from *tokenBucket) uint128 {
+	l := from.levelOf(deficit)
+	part, _ := mul(l.part, b.unit).div(l.unit)
+	deficit = b.full.add(b.units(max(-l.whole, 0))).sub(b.units(max(l.whole, 0))).sub(uint128{lo: uint64(part)})
+	if b.speed == 0 {
+		return deficit
+	}
+	return deficit.min(b.most)
+}

@@ -1,0 +1,201 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster/simnet"
+)
+
+type result struct {
+	reply string
+	err   error
+	took  time.Duration
+}
+
+// request begins a request. A second call of done panics.
+func (n *node) request(to, msg string) <-chan result {
+	ch, began, b := make(chan result, 1), time.Now(), []byte(msg)
+	done := func(reply []byte, err error) {
+		ch <- result{string(reply), err, time.Since(began)}
+		close(ch)
+	}
+	if err := n.Request(to, b, done); err != nil {
+		done(nil, err)
+	}
+	clear(b)
+	return ch
+}
+
+func (n *node) ranOnce(t *testing.T, requests int) {
+	t.Helper()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for msg, times := range n.executed {
+		if times != 1 {
+			t.Errorf("%.20q ran %d times", msg, times)
+		}
+	}
+	if len(n.executed) != requests {
+		t.Errorf("%d requests ran, want %d", len(n.executed), requests)
+	}
+}
+
+// kept is how many bytes of answers n keeps for a member.
+func (n *node) kept(member string) (size int) {
+	s := &n.snap.Load().byName[member].served
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, slot := range s.slots {
+		if slot.answer != nil {
+			size += len(slot.answer.body)
+		}
+	}
+	return size
+}
+
+func TestRequestsRunOnceOnABadNetwork(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		w.set(simnet.Conditions{Loss: 0.1, Duplicate: 0.3, DelayMin: time.Millisecond, DelayMax: 30 * time.Millisecond})
+		var wg sync.WaitGroup
+		for caller, size := range []int{0, 0, 0, 1000, 3000, 3000, 9000, 70000} {
+			wg.Go(func() {
+				for i := range 40 {
+					msg := fmt.Sprint("echo ", caller, i, strings.Repeat(fmt.Sprint(100+i), size/3))
+					if r := <-n1.request("n2", msg); r.err != nil || r.reply != msg {
+						t.Errorf("%.20q: %.20q, %v", msg, r.reply, r.err)
+					}
+				}
+			})
+		}
+		if r := <-n1.request("n2", "slow"); r.reply != "slow" {
+			t.Errorf("a late reply: %+v", r)
+		}
+		wg.Wait()
+		n2.ranOnce(t, 8*40+1)
+	})
+}
+
+func TestRequestsOfSomeKilobytesNeedNoStream(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		for _, size := range []int{n1.MaxMessage(), n1.MaxMessage() + 1, 2 * (n1.MaxMessage() - pieceHead), maxSplit} {
+			msg := "echo " + strings.Repeat("x", size-5)
+			if r := <-n1.request("n2", msg); r.reply != msg || r.took > time.Millisecond {
+				t.Errorf("%d bytes: %d came back after %v, %v", size, len(r.reply), r.took, r.err)
+			}
+		}
+		if n := n1.Stats().StreamsOut + n2.Stats().StreamsOut; n > 0 {
+			t.Errorf("%d streams", n)
+		}
+	})
+}
+
+func TestStuckRequestHoldsNothingElse(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		stuck := n1.request("n2", "never")
+		for i := range maxSlots + 1 {
+			if r := <-n1.request("n2", fmt.Sprint("echo ", i)); r.err != nil || r.took > time.Millisecond {
+				t.Fatalf("request %d: %+v", i, r)
+			}
+		}
+		<-n1.request("n2", "echo "+strings.Repeat("x", 5000))
+		time.Sleep(time.Millisecond)
+		if size := n2.kept("n1"); size > 100 {
+			t.Errorf("%d bytes of answers are kept", size)
+		}
+		if r := <-stuck; !errors.Is(r.err, context.DeadlineExceeded) || r.took.Round(time.Second) != requestTimeout {
+			t.Errorf("the stuck one: %+v", r)
+		}
+	})
+}
+
+func TestLostAnswerToALargeRequestIsFetchedSoon(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		for _, size := range []int{5000, 100000} {
+			done := n1.request("n2", "slow "+strings.Repeat("x", size))
+			time.Sleep(290 * time.Millisecond)
+			w.net.Cut(at(2), at(1))
+			time.Sleep(20 * time.Millisecond)
+			w.net.Heal()
+			if r := <-done; r.err != nil || r.took > 311*time.Millisecond+maxResend {
+				t.Errorf("%d bytes: %+v", size, r)
+			}
+		}
+		n2.ranOnce(t, 2)
+	})
+}
+
+func TestRequestOutlastsAFalseFailure(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, _ := w.three()
+		done := n1.request("n2", "slow")
+		time.Sleep(time.Millisecond)
+		w.net.Isolate(at(2))
+		w.within(25*time.Second, "n2 is lost", func() bool { return alive("n1 n3", n1) })
+		time.Sleep(time.Second)
+		w.net.Heal()
+		if r := <-done; r.reply != "slow" {
+			t.Errorf("%+v", r)
+		}
+		n2.ranOnce(t, 1)
+	})
+}
+
+func TestRequestsEnd(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, n2, n3 := w.three()
+		ends := func(why string, done <-chan result, want error) {
+			if r := <-done; !errors.Is(r.err, want) || r.took > time.Second {
+				t.Errorf("%s: %+v", why, r)
+			}
+		}
+		done := n1.request("n3", "never")
+		_ = n3.Leave(t.Context())
+		ends("left", done, ErrUnknownMember)
+
+		done = n1.request("n2", "never")
+		w.crash(n2)
+		n2 = w.start(2, w.config("n2"))
+		ends("replaced", done, ErrUnknownMember)
+		n2.ranOnce(t, 0)
+
+		done = n1.request("n2", "never")
+		for range maxSlots {
+			n1.request("n2", "never")
+		}
+		ends("no slot", n1.request("n2", "x"), ErrBusy)
+		_ = n1.Close()
+		ends("closing", done, ErrClosed)
+		ends("closed", n1.request("n2", "x"), ErrClosed)
+	})
+}
+
+// One request after the other over loopback, with a short answer.
+func BenchmarkRequest(b *testing.B) {
+	x, _ := benchPair(b, Events{Request: func(_ string, msg []byte, reply func([]byte)) { reply(msg[:16]) }}, 0)
+	ended := make(chan error, 1)
+	done := func(_ []byte, err error) { ended <- err }
+	for _, size := range []int{64, 24 << 10} {
+		b.Run(fmt.Sprint("bytes=", size), func(b *testing.B) {
+			msg := make([]byte, size)
+			b.ReportAllocs()
+			for b.Loop() {
+				if err := x.Request("y", msg, done); err != nil {
+					b.Fatal(err)
+				}
+				if err := <-ended; err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

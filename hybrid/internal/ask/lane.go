@@ -1,0 +1,189 @@
+package ask
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Kind is the first field of a message with requests.
+const Kind = 'A'
+
+// Class sorts the asks for one owner. Each class has its own lane, so no class waits behind another.
+type Class uint8
+
+// The classes.
+const (
+	Cold       Class = iota // of keys that this node does not know. They come in floods.
+	Known                   // of busy keys
+	Confirmed               // their answers wait for the backup
+	Background              // reports and debts: nobody waits for them
+	classes
+)
+
+const (
+	// window is how many asks of a lane may be on their way. Those of several nodes fit into a socket buffer.
+	window = 256
+	// While eagerCalls are on their way, asks gather until an answer comes, a packet is full, or gatherFor is over.
+	eagerCalls = 2
+	fullPacket = 28
+	gatherFor  = int64(2 * time.Millisecond)
+)
+
+type laneID struct {
+	to    *members.Peer
+	class Class
+}
+
+// lane is the asks of one class for one owner.
+type lane struct {
+	laneID
+	queue              []*Ask
+	calls, flying      int // messages on their way, and the asks in them
+	overdue            int // of these asks, those that have timed out
+	sentAt, answeredAt int64
+}
+
+func (l *lane) busy() bool { return l.flying+len(l.queue) >= window/4 }
+
+// call is one message and the asks in it.
+type call struct {
+	lane *lane
+	asks []*Ask
+	msg  *wire.Writer
+}
+
+var (
+	writers = sync.Pool{New: func() any { return new(wire.Writer) }}
+	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
+)
+
+// pack appends the messages that may leave now.
+func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
+	for {
+		for len(l.queue) > 0 && l.queue[0].index < 0 {
+			l.pop()
+		}
+		gather := l.calls >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
+		if len(l.queue) == 0 || l.flying >= window || gather {
+			return calls
+		}
+		x := c.write(l, now)
+		l.calls, l.flying, l.sentAt = l.calls+1, l.flying+len(x.asks), now
+		calls = append(calls, x)
+	}
+}
+
+func (l *lane) pop() { l.queue[0], l.queue = nil, l.queue[1:] }
+
+// write fills a message, so that it and its reply fit into a packet each. Terms are written at their first use.
+func (c *Client) write(l *lane, now int64) *call {
+	w := writers.Get().(*wire.Writer)
+	w.Reset()
+	w.Uint(Kind)
+	w.Uint(c.cfg.Members.Process())
+	w.Int(now)
+	x := &call{lane: l, msg: w, asks: make([]*Ask, 0, min(len(l.queue), 2*fullPacket))}
+	terms := make([]*owner.Terms, 0, 8)
+	for room, reply := c.cfg.MaxMessage(), w.Len(); len(l.queue) > 0; l.pop() {
+		a, start := l.queue[0], w.Len()
+		if a.index < 0 {
+			continue
+		}
+		i := slices.Index(terms, a.Request.Terms)
+		if w.Int(int64(i)); i < 0 {
+			terms = append(terms, a.Request.Terms)
+			a.Request.Terms.Write(w)
+		}
+		a.Request.Write(w, now)
+		if reply += a.Request.DecisionSize(); max(w.Len(), reply) > room && len(x.asks) > 0 {
+			w.Truncate(start)
+			break
+		}
+		a.flying, a.Sent = true, now
+		x.asks = append(x.asks, a)
+	}
+	return x
+}
+
+// Read reads a message, of which the kind has been read, and calls decide for each request. The request is good
+// during that call. Read appends the decisions to reply.
+func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
+	decide func(r *owner.Request, d *owner.Decision, sent int64)) {
+	from := in.Uint()
+	sent := m.Running(from).OwnTime(in.Int(), now)
+	reply.Int(now)
+	terms := make([]*owner.Terms, 0, 8)
+	var r owner.Request
+	var d owner.Decision
+	for in.More() {
+		i := in.Int()
+		if i < 0 {
+			i, terms = int64(len(terms)), append(terms, owner.ReadTerms(in))
+		} else if i >= int64(len(terms)) {
+			in.Fail(errors.New("ask: a request without terms"))
+		}
+		if r.Read(in, sent); in.Err() != nil {
+			return
+		}
+		r.Terms, r.From, d = terms[i], from, owner.Decision{}
+		decide(&r, &d, sent)
+		d.Write(reply, r.Op)
+	}
+}
+
+func (c *Client) send(calls []*call) {
+	for _, x := range calls {
+		done := func(reply []byte, _ error) { c.landed(x, reply, owner.Unknown) }
+		if c.cfg.Send(x.lane.to, x.msg.Bytes(), done) != nil {
+			c.landed(x, nil, owner.Retry)
+		}
+		writers.Put(x.msg)
+	}
+}
+
+// landed hands out the decisions of a reply. Without a reply, all asks get the status failure.
+func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
+	now, l := c.cfg.Now(), x.lane
+	c.mu.Lock()
+	overdue := 0
+	for _, a := range x.asks {
+		if a.flying = false; a.index < 0 {
+			overdue++
+		} else {
+			c.remove(a)
+		}
+	}
+	if l.calls, l.flying = l.calls-1, l.flying-len(x.asks); len(reply) > 0 {
+		l.answeredAt = now
+	}
+	calls := c.pack(nil, l, now)
+	c.mu.Unlock()
+	c.send(calls)
+
+	in := readers.Get().(*wire.Reader)
+	in.Reset(reply)
+	decided := l.to.OwnTime(in.Int(), now)
+	if len(reply) > 0 && l.to != c.cfg.Members.Self {
+		l.to.Heard(now)
+	}
+	var d owner.Decision
+	for _, a := range x.asks {
+		if d = (owner.Decision{Status: failure}); len(reply) > 0 {
+			d.Read(in, a.Request.Op)
+		}
+		a.Decided = max(a.Sent, decided)
+		a.Caller.Answered(&d, now)
+	}
+	readers.Put(in)
+	if overdue > 0 {
+		c.mu.Lock()
+		l.overdue -= overdue
+		c.mu.Unlock()
+	}
+}

@@ -1,0 +1,239 @@
+package credit
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+)
+
+const (
+	// idleAfter is when a node returns credit that it has not used.
+	idleAfter = int64(2 * time.Second)
+	// The word of an entry has the credit above a count of the takes. So one swap decides a request and counts it.
+	takeBits = 26
+	maxTakes = 1<<takeBits - 1
+)
+
+// Entry is one busy key. It is safe for concurrent use.
+type Entry struct {
+	word    atomic.Uint64
+	terms   atomic.Pointer[owner.Terms] // credit and refusal hold for these terms only
+	free    atomic.Int64                // tokens at the owner, by its last answer
+	reset   atomic.Int64                // until the key is full, once all credit is spent
+	step    atomic.Uint64               // a float64: the time that one token needs to refill; 0 in windows
+	heardAt atomic.Int64
+	refusal atomic.Pointer[refusal]
+	denied  atomic.Int64
+
+	Key     string
+	table   *Table
+	cfg     *Config
+	id      uint64
+	dropped atomic.Bool
+
+	mu                sync.Mutex
+	granted, returned int64 // the rest of granted is credit, or is used
+	answered          struct{ used, returned int64 }
+	counted           int64 // used tokens that the statistics have
+	renewedAt, usedAt int64
+	refusedAt         int64
+	cost              int64 // of the last request that went to the owner
+	demand, peak      int64 // tokens asked for in this tick, and in a tick before
+	reporting         bool
+}
+
+// Balance describes a key after a local decision.
+type Balance struct {
+	Remaining  int64
+	ResetAfter time.Duration
+	AsOf       int64
+}
+
+// Terms returns the terms of the key's last request, or nil.
+func (e *Entry) Terms() *owner.Terms { return e.terms.Load() }
+
+// Left returns the credit.
+func (e *Entry) Left() int64 { return int64(e.word.Load() >> takeBits) }
+
+// Heard says that an owner has answered for the key.
+func (e *Entry) Heard() bool { return e != nil && e.heardAt.Load() != 0 }
+
+// Spend takes n tokens of credit, and counts the decision. It reads no clock.
+func (e *Entry) Spend(n int64) (left int64, ok bool) { return e.spend(n, 1) }
+
+func (e *Entry) spend(n int64, takes uint64) (left int64, ok bool) {
+	for {
+		w := e.word.Load()
+		if uint64(n-1) >= w>>takeBits || w&maxTakes == maxTakes {
+			return 0, false
+		}
+		if e.word.CompareAndSwap(w, w-uint64(n)<<takeBits+takes) {
+			return int64(w>>takeBits) - n, true
+		}
+	}
+}
+
+// SpendUncounted is Spend for a caller that counts the decision itself.
+func (e *Entry) SpendUncounted(n int64) (left int64, ok bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if left, ok = e.spend(n, 0); ok {
+		e.counted, e.demand = e.counted+n, e.demand+n
+	}
+	return left, ok
+}
+
+// Balance describes the key when so much credit is left.
+func (e *Entry) Balance(left int64) Balance {
+	reset := e.reset.Load() - int64(float64(left)*math.Float64frombits(e.step.Load()))
+	return Balance{e.free.Load() + left, time.Duration(max(0, reset)), e.heardAt.Load()}
+}
+
+// drain returns all credit.
+func (e *Entry) drain() { e.returned += int64(e.word.And(maxTakes) >> takeBits) }
+
+func (e *Entry) used() int64 { return e.granted - e.returned - e.Left() }
+
+// Unreported returns the tokens that were spent since the owner's last answer.
+func (e *Entry) Unreported() int64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.used() - e.answered.used
+}
+
+// Missed notes a request of n tokens that the credit did not cover. The rest of the credit goes back with it.
+func (e *Entry) Missed(t *owner.Terms, n, now int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.terms.Load() != t {
+		e.drain()
+		e.refusal.Store(nil)
+		e.terms.Store(t)
+	} else if e.Left() < n {
+		e.drain()
+	}
+	e.cost, e.usedAt = min(n, owner.MaxCredit), now
+	e.demand += e.cost
+}
+
+// Report returns what the owner must know. With more, it asks for what the node needs in three ticks.
+func (e *Entry) Report(more bool, now int64) owner.Credit {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.count()
+	c := owner.Credit{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
+	if more && now < e.usedAt+idleAfter/2 && !e.dropped.Load() {
+		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
+	}
+	if c.Want > 0 || !e.settled() {
+		c.ID = e.id
+	}
+	return c
+}
+
+// Reported ends a report that Book.Tick asked for, answered or not.
+func (e *Entry) Reported() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.reporting = false
+}
+
+// Apply takes in the owner's answer to a request that was made under the terms t, and left at the time sent.
+func (e *Entry) Apply(t *owner.Terms, r *owner.Request, d *owner.Decision, sent, now int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if r.Credit.ID == e.id {
+		e.answered.used = max(e.answered.used, r.Credit.Used)
+		e.answered.returned = max(e.answered.returned, r.Credit.Returned)
+		e.renewedAt = max(e.renewedAt, sent)
+	}
+	more := max(0, d.Granted-e.granted)
+	if d.Recall || e.terms.Load() != t && more > 0 || e.expired(now) || e.Left()+more > owner.MaxCredit {
+		e.giveUp(d.Granted)
+		more = 0
+	}
+	if e.terms.Load() != t {
+		return
+	}
+	var step float64
+	if rule := r.Terms.Rule; rule.Linear() && rule.PerSecond() > 0 {
+		step = float64(time.Second) / rule.PerSecond()
+	}
+	e.step.Store(math.Float64bits(step))
+	e.free.Store(max(0, d.Free))
+	e.reset.Store(int64(min(d.ResetAfter, longest)) + int64(float64(e.Left()+more)*step))
+	e.heardAt.Store(now)
+	e.granted += more
+	e.word.Add(uint64(more) << takeBits)
+}
+
+// expired says that the credit would end before the next tick. Spend reads no clock, so it must go now.
+func (e *Entry) expired(now int64) bool {
+	return e.dropped.Load() || now+e.cfg.Tick > e.renewedAt+e.cfg.TTL && !e.cfg.Off.Has(safeguard.Expire)
+}
+
+// giveUp returns the credit, and grants up to the owner's counter that have not arrived.
+func (e *Entry) giveUp(granted int64) {
+	more := max(0, granted-e.granted)
+	e.granted, e.returned = e.granted+more, e.returned+more
+	e.drain()
+}
+
+// Return gives up the credit. The next report tells the owner. The zero Recall stands for this node's own wish.
+func (e *Entry) Return(r owner.Recall) (mustReport bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if r.ID != 0 && r.ID != e.id {
+		return false
+	}
+	if e.giveUp(r.Granted); r.ID != 0 {
+		e.answered.returned = -1 // after a crash the owner may know less than its predecessor did
+	}
+	return !e.settled()
+}
+
+func (e *Entry) settled() bool { return e.answered.used+e.answered.returned == e.granted }
+
+// Count brings the statistics up to date.
+func (e *Entry) Count() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.count()
+}
+
+func (e *Entry) count() {
+	if e.word.Load()&maxTakes == 0 && e.denied.Load() == 0 {
+		return
+	}
+	w, denied := e.word.And(^uint64(maxTakes)), e.denied.Swap(0)
+	tokens := e.granted - e.returned - int64(w>>takeBits) - e.counted
+	e.counted, e.demand = e.counted+tokens, e.demand+tokens+min(denied*e.cost, owner.MaxCredit)
+	e.table.Count(e.Key, int64(w&maxTakes), tokens, denied)
+}
+
+// tick says whether a report is due.
+func (e *Entry) tick(now int64) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.count(); e.demand > 0 {
+		e.usedAt = now
+	}
+	e.peak, e.demand = max(e.demand, e.peak*3/4), 0
+	idle := now >= e.usedAt+idleAfter
+	if idle || e.expired(now) {
+		e.drain()
+	}
+	if e.table.closed.Load() || idle && (e.settled() || now >= e.usedAt+owner.SettleWithin) {
+		e.count()
+		e.dropped.Store(true)
+		return false
+	}
+	news := e.used() != e.answered.used || e.returned != e.answered.returned
+	due := !e.reporting && (news || e.Left() > 0 && now-e.renewedAt > e.cfg.TTL*3/10)
+	e.reporting = e.reporting || due
+	return due
+}

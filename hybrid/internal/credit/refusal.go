@@ -1,0 +1,64 @@
+package credit
+
+import (
+	"math"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// longest is a wait that can be added to a time.
+const longest = time.Duration(math.MaxInt64 / 4)
+
+// refusal is the owner's last refusal. The node repeats it for a tick at most, so a flood is refused in memory.
+type refusal struct {
+	cost, remaining int64
+	step            float64 // see Entry.step
+	at, stale       int64
+	fitsAt, fullAt  int64
+	pacedUntil      int64 // the node does not ask again before
+}
+
+// Refuse remembers a refusal of n tokens, and returns the wait to name.
+// With pace, a node that is refused again and again asks only when a quarter of the burst may have refilled.
+func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, now int64) time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.terms.Load() != t || max(d.Wait, d.ResetAfter) > longest {
+		return d.Wait
+	}
+	r := &refusal{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
+		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.Wait), fullAt: now + int64(d.ResetAfter)}
+	if pace && now < e.refusedAt+2*e.cfg.Tick {
+		quarter := float64(t.Rule.Limit()) / 4 / t.Rule.PerSecond() * float64(time.Second)
+		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), quarter))
+	}
+	e.refusedAt = now
+	e.refusal.Store(r)
+	return time.Duration(max(r.fitsAt, r.pacedUntil) - now)
+}
+
+// Forget drops the refusal, because the key has changed.
+func (e *Entry) Forget() { e.refusal.Store(nil) }
+
+// Refusing says that there may be a refusal. It saves reading the clock.
+func (e *Entry) Refusing() bool { return e.refusal.Load() != nil }
+
+// Refused returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
+func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
+	r := e.refusal.Load()
+	if r == nil || now >= r.stale || n <= r.remaining || n != r.cost && r.step == 0 {
+		return 0, Balance{}
+	}
+	until := r.fitsAt
+	if n != r.cost {
+		until += int64(min(math.Ceil(float64(n-r.cost)*r.step), float64(longest)))
+	}
+	if until > r.at && n >= r.cost {
+		until = max(until, r.pacedUntil)
+	}
+	return time.Duration(max(0, until-now)), Balance{r.remaining, time.Duration(max(0, r.fullAt-now)), r.at}
+}
+
+// Deny counts a request that Refused has decided.
+func (e *Entry) Deny() { e.denied.Add(1) }

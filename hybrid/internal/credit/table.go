@@ -1,0 +1,154 @@
+// Package credit holds what a node may decide by itself for its busy keys: tokens that the key's owner has granted,
+// and the owner's last refusal. Entry.Spend and Entry.Refused take no lock.
+//
+// A key that is not busy has no entry. All times are nanoseconds of this node's clock.
+package credit
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// maxEntries bounds the work of a tick. Further busy keys ask their owners.
+const maxEntries = 1 << 16
+
+// Config is what a Book needs.
+type Config struct {
+	Tick   int64
+	TTL    int64 // of credit, from the request that brought or renewed it
+	Budget *budget.Budget
+	Off    safeguard.Set
+}
+
+// Book has the entries of all limits of a node. It is safe for concurrent use.
+type Book struct {
+	cfg    Config
+	recent [1 << 14]atomic.Uint64 // see Use
+
+	mu      sync.Mutex
+	entries []*Entry
+	lastID  uint64
+}
+
+// NewBook returns an empty book.
+func NewBook(cfg Config) *Book { return &Book{cfg: cfg} }
+
+// Table finds the entries of one limit. It is safe for concurrent use.
+type Table struct {
+	// Count is told of decisions that were made without a lock, at each tick.
+	Count func(key string, allowed, tokens, denied int64)
+
+	entries atomic.Pointer[xsync.Map[string, *Entry]] // nil while there is none
+	closed  atomic.Bool
+}
+
+// Find returns the entry of a key, or nil.
+func (t *Table) Find(key string) *Entry {
+	m := t.entries.Load()
+	if m == nil {
+		return nil
+	}
+	e, _ := m.Load(key)
+	return e
+}
+
+// Close ends all credit of a table. The next tick drops the entries.
+func (b *Book) Close(t *Table) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t.closed.Store(true)
+	t.entries.Store(nil)
+}
+
+// Use notes a use of the key with this hash, and returns the number of its uses within about a second.
+// The count starts anew when it reaches busy, which is below 256. It may be too low, because keys share slots.
+func (b *Book) Use(hash uint64, now int64, busy int) int {
+	// A slot has 24 bits of the hash, 8 of the count, and 32 of the time of the first use.
+	const tagShift, one, timeShift = 40, 1 << 32, 20
+	slot := &b.recent[hash>>16%uint64(len(b.recent))]
+	old, at := slot.Load(), uint32(now>>timeShift)
+	uses, fresh := int(uint8(old>>32)), at-uint32(old) <= uint32(time.Second>>timeShift)
+	switch same := old>>tagShift == hash>>tagShift; {
+	case fresh && same && uses+1 >= busy:
+		slot.Store(0)
+		return busy
+	case fresh && same:
+		slot.Store(old + one)
+		return uses + 1
+	case !fresh || uses < 2 && (hash+uint64(now))*0x9e3779b97f4a7c15>>63 == 0:
+		// A coin decides between two new keys. Otherwise keys that take turns would push each other out for ever.
+		slot.Store(hash>>tagShift<<tagShift | one | uint64(at))
+	}
+	return 1
+}
+
+// Add returns the entry of a key, and makes one if there is none. It returns nil if there is no room.
+func (b *Book) Add(t *Table, key string, now int64) *Entry {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := t.Find(key); e != nil || t.closed.Load() {
+		return e
+	}
+	if int64(len(b.entries)) >= min(maxEntries, b.cfg.Budget.MaxKeys()) ||
+		!b.cfg.Budget.Take(budget.Accounts, size(key)) {
+		return nil
+	}
+	b.lastID++
+	e := &Entry{Key: strings.Clone(key), table: t, cfg: &b.cfg, id: b.lastID, usedAt: now}
+	if t.entries.Load() == nil {
+		t.entries.Store(xsync.NewMap[string, *Entry]())
+	}
+	t.entries.Load().Store(e.Key, e)
+	b.entries = append(b.entries, e)
+	return e
+}
+
+func size(key string) int64 {
+	const inMap = 120 // with a refusal
+	return int64(unsafe.Sizeof(Entry{})) + inMap + int64(len(key))
+}
+
+// Entries returns all entries. The caller must not change the slice.
+func (b *Book) Entries() []*Entry {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.entries
+}
+
+// Tick ends credit that is idle or was not renewed, and drops the entries of quiet keys.
+// It calls report for each entry whose owner must hear of it. The caller then calls Entry.Reported once.
+func (b *Book) Tick(now int64, report func(*Entry)) {
+	dropped := false
+	for _, e := range b.Entries() {
+		if e.tick(now) {
+			report(e)
+		}
+		dropped = dropped || e.dropped.Load()
+	}
+	if !dropped {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.entries = slices.DeleteFunc(slices.Clone(b.entries), func(e *Entry) bool {
+		if !e.dropped.Load() {
+			return false
+		}
+		if m := e.table.entries.Load(); m != nil {
+			if m.Delete(e.Key); m.Size() == 0 {
+				e.table.entries.Store(nil)
+			}
+		}
+		b.cfg.Budget.Add(budget.Accounts, -size(e.Key))
+		return true
+	})
+}

@@ -1,0 +1,160 @@
+package fallback
+
+import (
+	"math"
+	"strings"
+	"unsafe"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// maxLater bounds the requests that wait for the owner of one key.
+const maxLater = 1 << 12
+
+// debt is what the owner of one key has not heard yet. It is paid one request at a time, so the order is kept.
+type debt struct {
+	terms *owner.Terms
+	key   string
+	share share
+
+	tokens int64        // let in, and not sent yet
+	state  bucket.State // the same tokens under the whole limit, where they refill
+	since  int64
+	paying int64           // tokens on their way to the owner
+	later  []owner.Request // refunds, and news of permits
+}
+
+func size(key string) int64 {
+	const inMap = 400 // with the rule of a share
+	return int64(unsafe.Sizeof(debt{})) + inMap + int64(len(key))
+}
+
+// Debts returns the number of keys whose owners have something to hear.
+func (t *Table) Debts() int { return int(t.debts.Load()) }
+
+// debt finds or makes the debt of a request's key, under the request's terms. It returns nil if there is no room.
+func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
+	if x := p.debts[name{r.Terms.Limit, r.Key}]; x != nil {
+		if from, to := x.terms, r.Terms; from.Text != to.Text {
+			x.terms, x.state = to, to.Rule.Convert(x.state, now, from.Rule, true)
+			if x.share.rule != nil {
+				x.share.convert(to.Rule, x.share.k, from.Plan != to.Plan, now)
+			}
+		}
+		return x
+	}
+	if r.Force {
+		t.budget.Add(budget.Accounts, size(r.Key))
+	} else if t.debts.Load() >= t.budget.MaxKeys() || !t.budget.Take(budget.Accounts, size(r.Key)) {
+		return nil
+	}
+	if t.debts.Add(1); p.debts == nil {
+		p.debts = map[name]*debt{}
+	}
+	x := &debt{terms: r.Terms, key: strings.Clone(r.Key), since: now}
+	p.debts[name{x.terms.Limit, x.key}], p.due = x, append(p.due, x)
+	return x
+}
+
+func (x *debt) unpaid() int64 {
+	if x == nil {
+		return 0
+	}
+	return x.tokens + x.paying
+}
+
+func (x *debt) add(n, now int64) {
+	if x.tokens == 0 {
+		x.since = now
+	}
+	x.tokens += min(n, math.MaxInt64/4-x.unpaid())
+	x.state = x.terms.Rule.Charge(x.state, now, n)
+}
+
+// Owe keeps a charge, a refund or news of a permit for the key's owner. It returns false if there is no room.
+func (t *Table) Owe(r owner.Request, now int64) bool {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	x := t.debt(p, &r, now)
+	switch {
+	case x == nil:
+		return false
+	case r.Op == owner.Charge:
+		x.add(r.N, now)
+		return true
+	}
+	r.Key, r.Credit = x.key, owner.Credit{}
+	for i := range x.later {
+		if old := &x.later[i]; r.Permit != 0 && old.Permit == r.Permit {
+			*old = r // only the newest word on a permit counts
+			return true
+		}
+	}
+	if len(x.later) >= maxLater {
+		return false
+	}
+	x.later = append(x.later, r)
+	return true
+}
+
+// Cancel takes the tokens of r out of the key's debt, and says whether they were in it.
+// With unused they go back into the share too. Without it, the owner has counted them already.
+func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	x := p.debts[name{r.Terms.Limit, r.Key}]
+	if x == nil || x.tokens < r.N {
+		return false
+	}
+	x.tokens, x.state = x.tokens-r.N, x.terms.Rule.Refund(x.state, now, r.N, bucket.Taken{})
+	if s := &x.share; unused && s.rule != nil {
+		s.state, s.taken = s.rule.Refund(s.state, now, r.N, bucket.Taken{}), s.taken-r.N
+	}
+	return true
+}
+
+// Next returns the next request that the owner of a partition must get. The caller then calls Paid once.
+func (t *Table) Next(partition int) (r owner.Request, ok bool) {
+	p := t.lock(partition)
+	defer p.mu.Unlock()
+	if len(p.due) == 0 {
+		return r, false
+	}
+	x := p.due[0]
+	p.due[0], p.due = nil, p.due[1:]
+	if x.tokens == 0 && len(x.later) > 0 {
+		r, x.later = x.later[0], x.later[1:]
+		return r, true
+	}
+	// A charge of no tokens is sent too. Its answer shows that the share is no longer needed.
+	r = owner.Request{Terms: x.terms, Key: x.key, Partition: partition, Op: owner.Charge, Force: true,
+		N: x.tokens, At: x.since, Debt: x.state}
+	x.paying, x.tokens, x.state = x.tokens, 0, bucket.State{}
+	return r, true
+}
+
+// Paid ends a request of Next. Unless it is done, Next returns it again.
+func (t *Table) Paid(r *owner.Request, done bool, now int64) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	x := p.debts[name{r.Terms.Limit, r.Key}]
+	switch x.paying = 0; {
+	case done && x.tokens == 0 && len(x.later) == 0:
+		if delete(p.debts, name{r.Terms.Limit, r.Key}); len(p.debts) == 0 {
+			p.debts, p.due = nil, nil
+		}
+		t.debts.Add(-1)
+		t.budget.Add(budget.Accounts, -size(x.key))
+		return
+	case done:
+	case r.Op == owner.Charge:
+		rule := x.terms.Rule
+		x.state = rule.Add(rule.Convert(r.Debt, now, r.Terms.Rule, true), x.state, now, x.tokens)
+		x.tokens, x.since = x.tokens+r.N, min(x.since, r.At)
+	default:
+		x.later = append([]owner.Request{*r}, x.later...)
+	}
+	p.due = append(p.due, x)
+}

@@ -1,0 +1,261 @@
+// Package members tells the rest of the engine who owns a partition, and whether that owner answers.
+//
+// It runs package lease, puts the ring over each new member table (table.go), gives the store its roles, and exchanges
+// heartbeats with the other nodes (peer.go). All times are nanoseconds of this node's clock.
+package members
+
+import (
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/lease"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// View is what gossip knows: which processes there are. The member table says which of them own keys.
+type View struct {
+	Alive   map[string]uint64 // for each name the number of its process, not 0; includes this node
+	Lost    []Lost
+	Reached bool          // most seeds have answered or refused, so this node may found a cluster
+	Settle  time.Duration // the longest of all nodes; 0: as configured
+	Grace   time.Duration // the same
+}
+
+// Lost is a node that gossip no longer sees alive.
+type Lost struct {
+	Name string
+	Left bool // in good order
+}
+
+// Network carries an engine's messages to other members. Package cluster is the real one.
+type Network interface {
+	// Send is one way, and may lose, double, delay and reorder. It does not block, and does not keep msg.
+	Send(to string, msg []byte) error
+	// SendUrgent is Send for leases: the message must not wait behind others. It may have any size, and may be kept.
+	SendUrgent(to string, msg []byte) error
+	// Request is repeated until it is answered, and carried out at most once. It does not block, and does not keep msg.
+	// Unless Request returns an error, done runs once, later.
+	Request(to string, msg []byte, done func(reply []byte, err error)) error
+	// Dead looks for proof that a process has ended. Silence is no proof. It may block.
+	Dead(name string, process uint64) bool
+}
+
+// Config is what Members needs. See hybrid.Config for the settings.
+type Config struct {
+	Node                string
+	Process             uint64 // of a node alone
+	Network             Network
+	Ring                ring.Config
+	Tick, Settle, Grace time.Duration
+	Expect              int
+	Log                 *slog.Logger
+	Now                 func() int64
+	Spawn               func(func()) // runs what may block
+	Wake                func()       // there is a new table
+}
+
+// Members is one node's part in the cluster. It is safe for concurrent use.
+type Members struct {
+	Store  *replica.Store // set it before the first call
+	Self   *Peer
+	Lapses atomic.Uint64 // of the lease
+
+	cfg      Config
+	routes   atomic.Pointer[Routes]
+	leaseEnd atomic.Int64 // when the last lease ends or ended
+	ready    chan struct{}
+
+	mu        sync.Mutex
+	member    *lease.Member // nil before the first view and after Close
+	closed    bool
+	suspects  []lease.Peer // to be probed when the lock is released
+	view      View
+	status    lease.Status
+	ring      *ring.Ring
+	ended     []uint64 // processes that are proven dead, and that gossip still shows
+	progress  replica.Progress
+	lapsed    bool
+	leaseLost bool // the log says so
+}
+
+// Routes is what requests need to know of the cluster. It never changes, so they read it without a lock.
+type Routes struct {
+	Owners  []*Peer  // by partition; nil before the first table
+	Sharers []string // the members of the table, and this node
+	Since   int64    // when the table came
+
+	process uint64
+	grace   time.Duration
+	peers   map[string]*Peer // the members, and the living nodes that may become members
+	alive   map[uint64]*Peer // the same by process
+}
+
+// New returns the part of a node that has met nobody yet. Without a network, the node owns all partitions.
+func New(cfg Config) *Members {
+	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
+	r := &Routes{Owners: make([]*Peer, cfg.Ring.Partitions), Sharers: []string{cfg.Node}, process: cfg.Process,
+		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self}}
+	if cfg.Network == nil {
+		r.Owners = slices.Repeat([]*Peer{m.Self}, len(r.Owners))
+		close(m.ready)
+	}
+	m.routes.Store(r)
+	return m
+}
+
+// Routes returns the present routes.
+func (m *Members) Routes() *Routes { return m.routes.Load() }
+
+// Peer returns the node of a name, or nil.
+func (m *Members) Peer(name string) *Peer { return m.Routes().peers[name] }
+
+// Running returns the node on which a process runs, or nil.
+func (m *Members) Running(process uint64) *Peer { return m.Routes().alive[process] }
+
+// Alive says whether a process may still run.
+func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil }
+
+// Process is the number of this process.
+func (m *Members) Process() uint64 { return m.Routes().process }
+
+// Grace is how long nodes without a majority wait to found a cluster. Negative means for ever.
+func (m *Members) Grace() time.Duration { return m.Routes().grace }
+
+// Ready is closed when the node is in the member table, has a lease and has got its keys.
+func (m *Members) Ready() <-chan struct{} { return m.ready }
+
+// Started says that Ready is closed.
+func (m *Members) Started() bool {
+	select {
+	case <-m.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// WithoutLease returns for how long this node has had no lease. It is 0 before the node is ready.
+func (m *Members) WithoutLease(now int64) int64 {
+	if !m.Started() {
+		return 0
+	}
+	return max(0, now-m.leaseEnd.Load())
+}
+
+// SetView takes in what gossip knows. It keeps v.
+func (m *Members) SetView(v View) {
+	m.mu.Lock()
+	m.view = v
+	m.publish(*m.Routes())
+	if now := m.cfg.Now(); m.member == nil && !m.closed {
+		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
+			Send:  func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease repeats what is lost
+			Probe: func(p lease.Peer) { m.suspects = append(m.suspects, p) },
+		}, now)
+	}
+	m.mu.Unlock()
+	lv := lease.View{Reached: v.Reached, Grace: m.Grace()}
+	for _, name := range slices.Sorted(maps.Keys(v.Alive)) {
+		if name != m.cfg.Node {
+			lv.Peers = append(lv.Peers, lease.Peer{Name: name, Process: v.Alive[name]})
+		}
+	}
+	m.with(func(l *lease.Member, now int64) { l.SetView(now, lv) })
+}
+
+func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Process: m.Process()} }
+
+// with calls f, and then follows the status of the lease.
+func (m *Members) with(f func(l *lease.Member, now int64)) {
+	m.mu.Lock()
+	if m.member != nil {
+		now := m.cfg.Now()
+		for f(m.member, now); m.follow(now); {
+			m.member.Ack(now, m.status.Table, m.progress.Awaited > 0)
+		}
+	}
+	suspects := m.suspects
+	m.suspects = nil
+	m.mu.Unlock()
+	for _, p := range suspects {
+		m.cfg.Spawn(func() {
+			if m.cfg.Network.Dead(p.Name, p.Process) {
+				m.with(func(l *lease.Member, now int64) { l.Died(now, p) })
+			}
+		})
+	}
+}
+
+// follow takes in the newest status. It returns true if the coordinator must hear what this node has done with it.
+func (m *Members) follow(now int64) (ack bool) {
+	s, old, before := m.member.Status(), m.status, m.progress
+	if has(s.Table, m.self()) && len(s.Table.Members) == 1 {
+		s.Until = math.MaxInt64 // nobody can remove the only member
+	}
+	if m.status = s; s.Coordinator != old.Coordinator && s.Coordinator != "" {
+		m.cfg.Log.Info("the cluster has a new coordinator", "coordinator", s.Coordinator)
+	}
+	if s.Table != old.Table {
+		m.Store.SetLease(min(s.Until, old.Until)) // a lease holds for one table only
+		m.adopt(old.Table, now)
+	}
+	m.Store.SetLease(s.Until)
+	if s.Table != old.Table || before != (replica.Progress{}) {
+		m.progress = m.Store.Open(now, s.Adopted, s.Calm, int64(m.settle()))
+	}
+	if now < s.Until {
+		m.leaseEnd.Store(s.Until)
+		m.Self.unleased.Store(false)
+		if m.lapsed = false; m.progress.Closed == 0 && !m.Started() {
+			close(m.ready)
+		}
+	} else if end := m.leaseEnd.Load(); end != 0 && !m.lapsed {
+		m.leaseEnd.Store(min(end, now))
+		m.lapsed = true
+		m.Lapses.Add(1)
+	}
+	return s.Table != old.Table || (before.Awaited > 0) != (m.progress.Awaited > 0)
+}
+
+func (m *Members) settle() time.Duration { return max(m.view.Settle, m.cfg.Settle) }
+
+// Poll takes in what has become of hand-offs.
+func (m *Members) Poll() { m.with(func(*lease.Member, int64) {}) }
+
+// ReceiveUrgent takes in what a member sent with Network.SendUrgent.
+func (m *Members) ReceiveUrgent(from string, msg []byte) {
+	m.with(func(l *lease.Member, now int64) { l.Receive(now, from, msg) })
+}
+
+// TickLease renews the lease, and returns when it wants to be called again.
+func (m *Members) TickLease() (next time.Duration) {
+	next = m.cfg.Tick
+	m.with(func(l *lease.Member, now int64) {
+		l.Tick(now)
+		next = l.Beat()
+	})
+	return next
+}
+
+// Leave asks the coordinator to give this node's partitions to others.
+func (m *Members) Leave() { m.with((*lease.Member).Leave) }
+
+// Left says that the node has handed over its keys and its vote after Leave, or that nobody can take them.
+func (m *Members) Left() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.member == nil || m.status.Left && m.progress.Awaited == 0
+}
+
+// Close ends this node's part.
+func (m *Members) Close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.member, m.closed = nil, true
+}

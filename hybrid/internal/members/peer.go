@@ -1,0 +1,128 @@
+package members
+
+import (
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Kind is the first field of a heartbeat.
+const Kind = 'H'
+
+// silentTicks is when requests stop waiting for a node. The ticks are counted, so a pause of this node blames nobody.
+const silentTicks = 3
+
+// Peer is one process of a node, perhaps this one. It is safe for concurrent use.
+type Peer struct {
+	Name   string
+	Paying atomic.Int32 // debts that are on their way to the peer
+
+	missed   atomic.Int32 // own ticks since heardAt
+	heardAt  atomic.Int64 // the last proof that both directions work
+	listedAt atomic.Int64
+	unleased atomic.Bool
+	probing  atomic.Bool
+	sent     atomic.Int64 // the peer's clock in its last heartbeat
+	offset   atomic.Int64 // the own clock less that
+	echoed   atomic.Int64 // the newest own time that the peer has echoed
+}
+
+// Heard notes an answer of the peer.
+func (p *Peer) Heard(now int64) {
+	p.heardAt.Store(now)
+	p.missed.Store(0)
+}
+
+// welcome gives a new member some ticks to answer and to get its lease.
+func (p *Peer) welcome(now int64) {
+	p.Heard(now)
+	p.listedAt.Store(now)
+	p.unleased.Store(false)
+}
+
+// OwnTime converts the time at which the peer sent a message to this node's clock. The result is never too early.
+// A message may hang for seconds in a cut, so the time of its arrival says little. p may be nil.
+func (p *Peer) OwnTime(sent, now int64) int64 {
+	if p == nil || p.sent.Load() == 0 {
+		return now
+	}
+	return min(now, sent+p.offset.Load())
+}
+
+func (m *Members) silent(p *Peer, now int64) bool {
+	return p != m.Self && p.missed.Load() >= silentTicks && now-p.heardAt.Load() >= silentTicks*int64(m.cfg.Tick)
+}
+
+// Available says that it is worth waiting for an owner: there is one, it answers, and it has a lease.
+func (m *Members) Available(p *Peer, now int64) bool {
+	return p != nil && !p.unleased.Load() && !m.silent(p, now)
+}
+
+// Tick sends a heartbeat to each node. leaving keeps the log quiet about the end of the lease.
+func (m *Members) Tick(now int64, leaving bool) {
+	m.tickSelf(now, leaving)
+	peers := m.Routes().peers
+	var w wire.Writer
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		p := peers[name]
+		if p == m.Self {
+			continue
+		}
+		w.Reset()
+		w.Uint(Kind)
+		w.Uint(m.Process())
+		w.Int(now)
+		w.Int(p.sent.Load())
+		w.Bool(m.Self.unleased.Load())
+		p.missed.Add(1)
+		if now-p.heardAt.Load() < int64(m.cfg.Tick)*3/2 || p.probing.Swap(true) {
+			_ = m.cfg.Network.Send(name, w.Bytes()) // the next tick sends another
+			continue
+		}
+		// A request is repeated, so a few lost packets do not make the peer silent.
+		done := func(_ []byte, err error) {
+			if p.probing.Store(false); err == nil {
+				p.Heard(m.cfg.Now())
+			}
+		}
+		if err := m.cfg.Network.Request(name, w.Bytes(), done); err != nil {
+			done(nil, err)
+		}
+	}
+}
+
+// tickSelf notices a lease that stays away for more than a moment, and its return.
+func (m *Members) tickSelf(now int64, leaving bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.WithoutLease(now) == 0 {
+		m.Self.Heard(now)
+		if m.leaseLost {
+			m.cfg.Log.Info("this node has a lease again")
+		}
+		m.leaseLost = false
+		return
+	}
+	missed := m.Self.missed.Add(1)
+	if m.Self.unleased.Store(missed > silentTicks); missed > 1 && !m.leaseLost && !leaving {
+		m.cfg.Log.Warn("this node has no lease, because no coordinator answers; the fallback decides for its keys")
+		m.leaseLost = true
+	}
+}
+
+// Receive takes in a heartbeat, of which the kind has been read.
+func (m *Members) Receive(now int64, r *wire.Reader) {
+	p, sent, echo, unleased := m.Running(r.Uint()), r.Int(), r.Int(), r.Bool()
+	if r.Err() != nil || p == nil || p == m.Self || sent <= p.sent.Load() {
+		return
+	}
+	p.offset.Store(now - sent)
+	p.sent.Store(sent)
+	p.unleased.Store(unleased && now-p.listedAt.Load() >= silentTicks*int64(m.cfg.Tick))
+	if echo > p.echoed.Load() && echo <= now {
+		p.echoed.Store(echo)
+		p.Heard(now)
+	}
+}

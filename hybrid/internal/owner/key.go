@@ -1,0 +1,142 @@
+package owner
+
+import (
+	"encoding/binary"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+)
+
+// key is the record of one key, unpacked for the time of one request.
+type key struct {
+	owner   *Owner
+	now     int64
+	record  replica.Record // as it was read
+	changed bool
+	spent   int64 // tokens that this request has added
+	recalls []Recall
+	buffer  []byte
+
+	terms        *Terms
+	state        bucket.State
+	permits      permits // in the place of state
+	fullAt       int64   // when the key was last as new
+	versions     []version
+	grants       []grant
+	calmUntil    int64 // nobody gets credit before
+	refusedUntil int64 // the key counts as overloaded before
+}
+
+var keys = sync.Pool{New: func() any { return new(key) }}
+
+func (o *Owner) newKey(now int64) *key {
+	k := keys.Get().(*key)
+	k.owner, k.now = o, now
+	k.clear()
+	return k
+}
+
+func (k *key) clear() {
+	k.record.Expires, k.changed, k.spent, k.recalls = 0, false, 0, nil
+	k.state, k.permits = bucket.State{Updated: k.now, Data: k.state.Data[:0]}, k.permits[:0]
+	k.versions, k.grants = k.versions[:0], k.grants[:0]
+	k.fullAt, k.calmUntil, k.refusedUntil = k.now, 0, 0
+}
+
+func (k *key) free() { keys.Put(k) }
+
+func (k *key) off(s safeguard.Set) bool { return k.owner.cfg.Off.Has(s) }
+
+// after returns the time in d from now, without overflow.
+func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.MaxInt64/2)) }
+
+// store writes the key back. It returns false if a new key finds no room.
+func (k *key) store(p *replica.Partition, r *Request, reset time.Duration) bool {
+	expires := k.after(reset)
+	for i := range k.grants {
+		expires = max(expires, k.grants[i].ends)
+	}
+	if tenure, serial := p.Write(); tenure != 0 {
+		k.count(tenure, serial)
+		// The record outlives its older copies. Otherwise one of them could undo a reset or a refund.
+		expires = max(expires, k.record.Expires)
+	} else if k.versions = k.versions[:0]; !k.terms.Permits {
+		k.fullAt = k.now // only debts need it, and this saves bytes
+	}
+	if expires <= k.now {
+		p.Delete(r.Terms.Limit, r.Key)
+		return true
+	}
+	k.buffer = k.encode(k.buffer[:0])
+	k.record = replica.Record{Table: r.Terms.Limit, Key: r.Key, Rule: k.terms.Text,
+		Updated: k.now, Expires: expires, Data: k.buffer}
+	return p.Put(&k.record, r.Force)
+}
+
+// encode appends the data of the record: varints, and then the rule's own bytes.
+// Times are counted from Record.Updated, so the bytes mean the same on every node.
+func (k *key) encode(b []byte) []byte {
+	put := func(numbers ...int64) {
+		for _, n := range numbers {
+			b = binary.AppendVarint(b, n)
+		}
+	}
+	put(int64(len(k.grants)*(maxVersions+1)+len(k.versions)), k.fullAt-k.now, k.state.Updated-k.now)
+	for _, v := range k.versions {
+		put(int64(v.tenure), int64(v.serial), v.spent)
+	}
+	if len(k.grants) > 0 {
+		put(max(0, k.calmUntil-k.now), max(0, k.refusedUntil-k.now))
+	}
+	for _, g := range k.grants {
+		put(int64(g.holder), int64(g.id), g.granted, g.used, g.returned, g.ends-k.now, int64(g.state))
+		if g.state == recalled {
+			put(g.recalledAt - k.now)
+		}
+	}
+	return append(append(b, k.state.Data...), k.permits...)
+}
+
+// decode unpacks k.record, which probably has the terms likely. A record that makes no sense counts as none.
+func (k *key) decode(likely *Terms) (ok bool) {
+	b, at, ok := k.record.Data, k.record.Updated, true
+	get := func() int64 {
+		n, size := binary.Varint(b)
+		b, ok = b[max(0, size):], ok && size > 0
+		return n
+	}
+	k.now = max(k.now, at) // another goroutine may have read the clock later, and got the lock earlier
+	counts := get()
+	k.fullAt, k.state.Updated = at+get(), at+get()
+	for range counts % (maxVersions + 1) {
+		k.versions = append(k.versions, version{uint32(get()), uint64(get()), get()})
+	}
+	if counts /= maxVersions + 1; counts > 0 {
+		k.calmUntil, k.refusedUntil = at+get(), at+get()
+	}
+	for ; counts > 0 && ok; counts-- {
+		g := grant{holder: uint64(get()), id: uint64(get()), granted: get(), used: get(), returned: get(),
+			ends: at + get(), state: grantState(get())}
+		if g.state == recalled {
+			g.recalledAt = at + get()
+		}
+		k.grants = append(k.grants, g)
+	}
+	if k.terms = likely; likely == nil || likely.Text != k.record.Rule {
+		k.terms, _ = parse(k.record.Rule)
+	}
+	switch {
+	case !ok || k.terms == nil:
+		k.clear()
+		return false
+	case k.terms.Permits:
+		k.permits = append(k.permits, b[:len(b)-len(b)%permitSize]...)
+	default:
+		k.state.Data = append(k.state.Data, b...)
+	}
+	return true
+}

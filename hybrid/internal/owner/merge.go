@@ -1,0 +1,114 @@
+package owner
+
+import (
+	"math"
+	"slices"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+)
+
+// Two records of one key meet when a removed owner comes back, when a hand-off is late, or when state files are read.
+// Each record has a version vector: one entry for each of the last owners that changed it.
+// The vectors tell whether one record is an older copy of the other, or what each has counted that the other has not.
+
+// version is what one owner has done to a record. See replica.Partition.Write.
+type version struct {
+	tenure uint32
+	serial uint64 // of the last change
+	spent  int64  // tokens
+}
+
+// maxVersions bounds the size of a record. The oldest entry goes first.
+const maxVersions = 7
+
+func (k *key) version(tenure uint32) int {
+	return slices.IndexFunc(k.versions, func(v version) bool { return v.tenure == tenure })
+}
+
+// count notes a change in the vector.
+func (k *key) count(tenure uint32, serial uint64) {
+	v := version{tenure, serial, k.spent}
+	if i := k.version(tenure); i >= 0 {
+		v.spent += k.versions[i].spent
+	}
+	k.setVersion(v)
+}
+
+func (k *key) setVersion(v version) {
+	if i := k.version(v.tenure); i >= 0 {
+		k.versions[i] = v
+		return
+	}
+	if len(k.versions) == maxVersions {
+		k.versions = slices.Delete(k.versions, 0, 1)
+	}
+	k.versions = append(k.versions, v)
+}
+
+// complete says that the vector names all owners that the record has had. A node alone writes no vector.
+func (k *key) complete() bool { return len(k.versions) > 0 && len(k.versions) < maxVersions }
+
+// beyond returns the entries in which k is ahead of other, and their tokens. related says that both have one origin.
+func (k *key) beyond(other *key) (ahead []version, spent int64, related bool) {
+	for _, v := range k.versions {
+		var known version
+		if i := other.version(v.tenure); i >= 0 {
+			if !related && !other.complete() {
+				ahead, spent = nil, 0 // other has dropped the entries before this one
+			}
+			known, related = other.versions[i], true
+		}
+		if v.serial > known.serial {
+			ahead, spent = append(ahead, v), spent+v.spent-known.spent
+		}
+	}
+	return ahead, max(0, spent), related
+}
+
+// Merge joins two records of a key. The newer one counts, plus the use that only the other one knows.
+func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
+	newer, older := mine, theirs
+	if theirs.Updated > mine.Updated {
+		newer, older = theirs, mine
+	}
+	k, other := o.newKey(now), o.newKey(now)
+	defer k.free()
+	defer other.free()
+	if k.record, other.record = *newer, *older; !k.decode(nil) {
+		return older
+	}
+	if !other.decode(k.terms) {
+		return newer
+	}
+	ahead, spent, related := other.beyond(k)
+	if related && len(ahead) == 0 {
+		return newer
+	}
+	if own, _, _ := k.beyond(other); related && len(own) == 0 {
+		return older // it only looks older, because ages are not exact
+	}
+	other.convert(k.terms)
+	switch rule := k.terms.Rule; {
+	case k.off(safeguard.Merge):
+	case k.terms.Permits:
+		if !related { // a related record would bring released permits back
+			k.addPermits(other)
+		}
+	case related:
+		k.state = rule.Add(k.state, other.state, k.now, spent)
+	case k.complete() && other.complete():
+		k.state = rule.Add(k.state, other.state, k.now, math.MaxInt64)
+	case other.remaining() < k.remaining(): // one may include the other, so a sum could refuse innocent users
+		k.state, other.state = other.state, k.state
+	}
+	for _, v := range ahead {
+		if related || k.complete() {
+			k.setVersion(v)
+		}
+	}
+	merged := *newer
+	merged.Key, merged.Updated, merged.Data = theirs.Key, k.now, k.encode(nil)
+	merged.Expires = max(mine.Expires, theirs.Expires) // Owner.Expires corrects it
+	return &merged
+}

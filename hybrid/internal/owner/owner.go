@@ -1,0 +1,248 @@
+// Package owner decides for the keys that this node owns. A node alone, and a node in mode split, run the same code.
+//
+// Owner.Decide reads the key's record, applies the limit's rule, and writes the record back. key.go has the record's
+// bytes. credit.go gives credit and recalls it. permit.go lists permits. merge.go joins the records of two owners.
+// All times are nanoseconds of this node's clock.
+package owner
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+)
+
+// Node is what an owner asks its node, under the lock of a partition.
+type Node interface {
+	// Process is the number of this process.
+	Process() uint64
+	// Alive says whether a process may still run.
+	Alive(process uint64) bool
+	// Grace bounds the time for which careful limits do not decide lost keys. Negative means no bound.
+	Grace() time.Duration
+}
+
+// Config is what an Owner needs.
+type Config struct {
+	Node       Node
+	Terms      func(limit, plan, key string) *Terms // as this node defines them; nil if it does not
+	Tick       int64
+	CreditTTL  int64 // how long a node may spend credit that was not renewed
+	RecallWait int64 // how long a request waits for recalled credit
+	Off        safeguard.Set
+}
+
+// Owner decides on the records of one store. It is safe for concurrent use.
+type Owner struct {
+	Store   *replica.Store
+	Charged atomic.Uint64 // tokens that were counted after they were spent
+	cfg     Config
+}
+
+// New returns an owner with an empty store.
+func New(cfg Config, store replica.Config) *Owner {
+	o := &Owner{cfg: cfg}
+	store.Contents = o
+	o.Store = replica.New(store)
+	return o
+}
+
+// Decide carries out a request, and writes the answer to d. The caller must pass the recalls on to their holders.
+func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
+	*d = Decision{}
+	p, decides := o.Store.Lock(r.Partition, now)
+	defer p.Unlock()
+	if !decides || o.lost(p, now, r) {
+		return nil
+	}
+	k := o.load(p, now, r)
+	defer k.free()
+	g := k.report(r)
+	if d.Status = OK; r.Terms.Permits {
+		k.decidePermit(r, d)
+	} else {
+		k.decide(r, d)
+		k.answerCredit(g, r, d)
+		k.describe(r, d)
+	}
+	if k.changed && !k.store(p, r, d.ResetAfter) {
+		*d = Decision{Status: Full}
+	}
+	return k.recalls
+}
+
+// lost says that a careful limit must not let a request in, because the key's record may have been lost.
+func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
+	if p.LostAt() == 0 || !r.Terms.Careful || r.Op != Take {
+		return false
+	}
+	ago, grace := time.Duration(now-p.LostAt()), o.cfg.Node.Grace()
+	return ago < r.Terms.Rule.Memory() && (grace < 0 || ago < grace)
+}
+
+// load returns the state of a key. A key has the plan of the last request that used it.
+func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
+	k := o.newKey(now)
+	if !p.Get(r.Terms.Limit, r.Key, &k.record) || !k.decode(r.Terms) {
+		k.terms = r.Terms
+		return k
+	}
+	k.writeOff()
+	if k.terms.Plan != r.Terms.Plan {
+		k.convert(o.cfg.Terms(r.Terms.Limit, k.terms.Plan, r.Key))
+	}
+	uses := r.Op == Take || r.Op == Check || r.Op == Charge && (r.At == 0 || r.N > 0)
+	if uses || k.terms.Plan == r.Terms.Plan || k.terms.Permits != r.Terms.Permits {
+		k.convert(r.Terms)
+	}
+	if r.Op == Check && r.Credit.ID == 0 {
+		k.changed, k.recalls = false, nil
+	}
+	return k
+}
+
+// convert brings the key under other terms. So a change of a limit need not look at any key.
+func (k *key) convert(to *Terms) {
+	from := k.terms
+	if to == nil || to.Text == from.Text {
+		return
+	}
+	switch {
+	case from.Permits != to.Permits:
+		k.state.Data, k.permits, k.grants = k.state.Data[:0], k.permits[:0], k.grants[:0]
+	case to.Permits:
+	case from.Plan != to.Plan:
+		k.state = to.Rule.Convert(k.state, k.now, from.Rule, true)
+	case to.Since != 0:
+		k.state = to.Rule.Convert(k.state, min(k.now, max(to.Since, k.record.Updated)), from.Rule, false)
+	default: // another process wrote the record: used tokens stay used, but a lower burst makes no debt
+		debt := min(0, from.Rule.Remaining(k.state, k.now))
+		k.state = to.Rule.Convert(k.state, k.now, from.Rule, true)
+		if more := debt - to.Rule.Remaining(k.state, k.now); more > 0 && to.Rule.Linear() {
+			k.state = to.Rule.Refund(k.state, k.now, more, bucket.Taken{})
+		}
+	}
+	k.terms, k.changed = to, true
+	k.recallAll() // the new terms may allow less than nodes hold
+}
+
+// decide carries out an operation on tokens.
+func (k *key) decide(r *Request, d *Decision) {
+	rule := k.terms.Rule
+	switch r.Op {
+	case Take, Check:
+		switch {
+		case k.available() >= r.N, r.N == 0 && k.remaining() >= 0:
+			if r.Op == Take {
+				k.charge(r.N)
+				d.Wait = rule.Delay(k.state, k.now)
+			}
+		case r.N <= rule.Limit() && k.awaitsCredit():
+			d.Status = Retry
+		default:
+			d.Status, d.Wait = Refused, k.refuse(r.N)
+		}
+	case Charge:
+		k.owner.Charged.Add(uint64(min(r.N, math.MaxUint32)))
+		if r.At == 0 || k.off(safeguard.Refilled) {
+			k.charge(r.N)
+		} else if r.N > 0 {
+			k.chargeDebt(r)
+		}
+	case Refund:
+		k.refund(r.N, r.At, r.Reset)
+	case Reset:
+		k.state.Data, k.changed = k.state.Data[:0], true
+	}
+}
+
+func (k *key) remaining() int64 { return k.terms.Rule.Remaining(k.state, k.now) }
+
+func (k *key) charge(n int64) {
+	if n == 0 {
+		return
+	}
+	if k.terms.Rule.Reset(k.state, k.now) == 0 {
+		k.fullAt = k.now
+	}
+	k.state = k.terms.Rule.Charge(k.state, k.now, n)
+	k.spent, k.changed = k.spent+min(n, 1<<53), true
+}
+
+// refund gives back n tokens that were taken at the time at, if that is known.
+func (k *key) refund(n, at int64, reset time.Duration) {
+	var taken bucket.Taken
+	if at != 0 {
+		taken = bucket.Taken{Ago: time.Duration(max(0, k.now-at)), Reset: reset}
+	}
+	before := k.remaining()
+	k.state = k.terms.Rule.Refund(k.state, k.now, n, taken)
+	k.spent, k.changed = k.spent-(k.remaining()-before), true
+}
+
+// chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
+// Otherwise a user within the limit would pay for a long outage all at once, and be refused.
+func (k *key) chargeDebt(r *Request) {
+	rule, before := k.terms.Rule, k.remaining()
+	if rule.Reset(k.state, k.now) == 0 {
+		k.fullAt = k.now
+	}
+	// Refill can have gone unused only until the key was last full.
+	unused := time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
+	if due := float64(r.N) - unused; rule.Linear() && due >= float64(rule.Limit()-rule.Remaining(r.Debt, k.now)) {
+		k.charge(r.N - int64(unused))
+		return
+	}
+	k.state = rule.Add(k.state, r.Debt, k.now, r.N)
+	k.spent, k.changed = k.spent+before-k.remaining(), true
+}
+
+// describe tells how the key stands after a request.
+func (k *key) describe(r *Request, d *Decision) {
+	rule, remaining := k.terms.Rule, k.remaining()
+	d.Free, d.Used, d.ResetAfter = remaining-k.out(), rule.Limit()-remaining, rule.Reset(k.state, k.now)
+	if d.Used > 0 && (r.Op == Peek || r.From != k.owner.cfg.Node.Process()) {
+		d.Next = rule.Wait(k.state, k.now, max(0, remaining)+1)
+	}
+	if r.Op == Peek {
+		d.Plan, d.Burst, d.Balance = k.terms.Plan, rule.Limit(), rule.Tokens(k.state, k.now)
+	}
+}
+
+// Look describes a key as of its record's last change, even from a backup or without a lease. It changes nothing.
+// The time is 0 if there is no record, or if the key is full by now.
+func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
+	p, _ := o.Store.Lock(r.Partition, now)
+	defer p.Unlock()
+	r.Op, r.Permit = Check, 0
+	k := o.load(p, 0, &r)
+	defer k.free()
+	if r.Op, at = Peek, k.now; r.Terms.Permits {
+		k.now = max(k.now, now)
+		k.decidePermit(&r, &d)
+	} else {
+		k.describe(&r, &d)
+	}
+	if k.after(d.ResetAfter) <= now {
+		return d, 0
+	}
+	return d, at
+}
+
+// Expires returns until when a record is needed. That may be later than the record says, if its limit has changed.
+func (o *Owner) Expires(now int64, r *replica.Record) int64 {
+	k := o.newKey(now)
+	defer k.free()
+	if k.record = *r; !k.decode(nil) || k.terms.Permits {
+		return 0
+	}
+	k.writeOff()
+	k.convert(o.cfg.Terms(r.Table, k.terms.Plan, r.Key))
+	if reset := k.terms.Rule.Reset(k.state, now); reset > 0 {
+		return k.after(reset)
+	}
+	return 0
+}

@@ -1,0 +1,88 @@
+package owner
+
+import (
+	"encoding/binary"
+	"time"
+)
+
+// permits are the held permits of a key. They stay packed, because a key may have thousands.
+type permits []byte
+
+const permitSize = 24
+
+type permit struct {
+	id     uint64
+	holder uint64 // the process with which the permit ends; 0: none
+	ends   int64  // counted from key.fullAt
+}
+
+func (ps permits) len() int { return len(ps) / permitSize }
+
+func (ps permits) at(i int) permit {
+	b, le := ps[i*permitSize:][:permitSize], binary.LittleEndian
+	return permit{le.Uint64(b), le.Uint64(b[8:]), int64(le.Uint64(b[16:]))}
+}
+
+func (ps permits) with(p permit) permits {
+	le := binary.LittleEndian
+	return le.AppendUint64(le.AppendUint64(le.AppendUint64(ps, p.id), p.holder), uint64(p.ends))
+}
+
+func (ps permits) without(i int) permits {
+	last := len(ps) - permitSize
+	copy(ps[i*permitSize:], ps[last:])
+	return ps[:last]
+}
+
+// decidePermit carries out an operation on permits.
+func (k *key) decidePermit(r *Request, d *Decision) {
+	most, now := k.terms.Rule.Limit(), k.now-k.fullAt
+	p, found, last := k.takeOut(r.Permit)
+	ends := k.after(time.Duration(r.N)) - k.fullAt
+	switch {
+	case r.Op == Peek:
+	case found && r.Op == Release:
+		k.changed = true
+	case found, r.Op == Hold, r.Op == Acquire && int64(k.permits.len()) < most:
+		if p.id, p.ends = r.Permit, max(p.ends, ends); r.Bound {
+			p.holder = r.From
+		}
+		k.permits, k.changed, last = k.permits.with(p), true, max(last, p.ends)
+		d.Wait = time.Duration(p.ends - now)
+	default:
+		d.Status = Refused
+	}
+	d.Used, d.ResetAfter = int64(k.permits.len()), time.Duration(max(0, last-now))
+	d.Free, d.Burst, d.Balance = most-d.Used, most, float64(most-d.Used)
+}
+
+// takeOut removes the permit id, and all permits that are over. last is when the others end.
+func (k *key) takeOut(id uint64) (wanted permit, found bool, last int64) {
+	var alive uint64 // the holder that was checked last
+	for i := k.permits.len() - 1; i >= 0; i-- {
+		switch p := k.permits.at(i); {
+		case p.ends <= k.now-k.fullAt, p.holder != 0 && p.holder != alive && !k.owner.cfg.Node.Alive(p.holder):
+		case p.id == id:
+			wanted, found = p, true
+		default:
+			alive, last = p.holder, max(last, p.ends)
+			continue
+		}
+		k.permits = k.permits.without(i)
+	}
+	return wanted, found, last
+}
+
+// addPermits adds the permits of another record of the key.
+func (k *key) addPermits(other *key) {
+	has := map[uint64]bool{}
+	for i := range k.permits.len() {
+		has[k.permits.at(i).id] = true
+	}
+	for i := range other.permits.len() {
+		if p := other.permits.at(i); !has[p.id] {
+			p.ends += other.fullAt - k.fullAt
+			k.permits = k.permits.with(p)
+		}
+	}
+}

@@ -1,0 +1,189 @@
+package owner
+
+import (
+	"errors"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Op says what a request wants.
+type Op uint8
+
+// The operations.
+const (
+	Take    Op = iota // N tokens, if they are there
+	Check             // as Take, but nothing is taken
+	Peek              // describe the key, under the plan that it has
+	Report            // nothing but the request's Credit
+	Charge            // N tokens, there or not
+	Refund            // N tokens go back
+	Reset             // the key is full again
+	Acquire           // a permit for N ns, if one is free
+	Hold              // the same, free or not: its holder has it already
+	Renew             // the permit lives for N ns from now
+	Release
+	numOps
+)
+
+// Request is one operation on one key.
+type Request struct {
+	Terms     *Terms
+	Key       string
+	Partition int    // not sent
+	From      uint64 // the process that asks
+	Op        Op
+	Force     bool // store the key even if there is no room
+	N         int64
+	Credit    Credit
+
+	// A Refund may name the take that it undoes. A Charge may be a debt, which began at that time.
+	At    int64         // 0: neither
+	Reset time.Duration // Refund: Decision.ResetAfter of the take
+	Debt  bucket.State  // Charge: the key's state if nobody else had used it
+
+	Permit uint64
+	Bound  bool // the permit ends with the process From
+}
+
+// Credit is what a node says of its credit for a key, in tokens.
+// The counters only grow, so a report may be lost or late: the next one says everything again.
+type Credit struct {
+	ID                      uint64 // chosen by the node; 0: the key is not busy there
+	Granted, Used, Returned int64
+	Counted                 int64 // the part of Used that an owner has answered to
+	Want                    int64 // how much the node would like to hold
+}
+
+// Status is the outcome of a request.
+type Status uint8
+
+// The outcomes.
+const (
+	Retry   Status = iota // not carried out; ask again in a moment
+	OK                    // carried out
+	Refused               // too few tokens, or no such permit
+	Full                  // no room for a new key
+	Unknown               // never sent by an owner: the call failed, and may have been carried out
+)
+
+// Decision is the answer to a request. Amounts are tokens.
+type Decision struct {
+	Status     Status
+	Recall     bool          // the node must return its credit
+	Free       int64         // neither used nor out as credit; below 0 a debt
+	Used       int64         // what a full key has more, credit apart
+	Granted    int64         // the counter of the request's Credit
+	Wait       time.Duration // Refused: until the request fits. OK: until it may leave its queue, or a permit's life.
+	Next       time.Duration // until there is one token more; only for other nodes and for Peek
+	ResetAfter time.Duration
+
+	// Of a Peek only.
+	Plan    string
+	Burst   int64
+	Balance float64
+}
+
+// DecisionSize is about the most bytes that the Decision on r takes.
+func (r *Request) DecisionSize() int {
+	if r.Op == Peek {
+		return 130 + len(r.Key)
+	}
+	return 40
+}
+
+// Flags of a request, above its Op. The last three say which fields follow.
+const (
+	flagForce = 16 << iota
+	flagBound
+	flagCredit
+	flagAt
+	flagPermit
+)
+
+func flag(bit uint64, set bool) uint64 {
+	if set {
+		return bit
+	}
+	return 0
+}
+
+// Write appends the request without its Terms.
+func (r *Request) Write(w *wire.Writer, now int64) {
+	w.Uint(uint64(r.Op) | flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
+		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0))
+	w.String(r.Key)
+	w.Int(r.N)
+	if c := &r.Credit; c.ID != 0 {
+		w.Uint(c.ID)
+		for _, n := range [...]int64{c.Granted, c.Used, c.Returned, c.Counted, c.Want} {
+			w.Int(n)
+		}
+	}
+	if r.At != 0 {
+		w.Int(max(0, now-r.At))
+		w.Int(int64(r.Reset))
+		w.Int(max(0, now-r.Debt.Updated))
+		w.Blob(r.Debt.Data)
+	}
+	if r.Permit != 0 {
+		w.Uint(r.Permit)
+	}
+}
+
+var errRange = errors.New("owner: a number is out of range")
+
+func natural(in *wire.Reader) int64 {
+	n := in.Int()
+	if n < 0 {
+		in.Fail(errRange)
+	}
+	return n
+}
+
+// Read reads what Write wrote at the time sent. The request then points into the message.
+func (r *Request) Read(in *wire.Reader, sent int64) {
+	flags := in.Uint()
+	*r = Request{Op: Op(flags % flagForce), Force: flags&flagForce != 0, Bound: flags&flagBound != 0,
+		Key: in.View(), N: natural(in)}
+	if flags&flagCredit != 0 {
+		r.Credit = Credit{in.Uint(), natural(in), natural(in), natural(in), natural(in), natural(in)}
+	}
+	if flags&flagAt != 0 {
+		r.At, r.Reset = max(1, sent-natural(in)), time.Duration(natural(in))
+		r.Debt = bucket.State{Updated: max(0, sent-natural(in)), Data: in.Blob()}
+	}
+	if flags&flagPermit != 0 {
+		r.Permit = in.Uint()
+	}
+	if r.Op >= numOps {
+		in.Fail(errRange)
+	}
+}
+
+// Write appends the decision on a request for op.
+func (d *Decision) Write(w *wire.Writer, op Op) {
+	w.Uint(uint64(d.Status)<<1 | flag(1, d.Recall))
+	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
+		w.Int(n)
+	}
+	if op == Peek {
+		w.String(d.Plan)
+		w.Int(d.Burst)
+		w.Float(d.Balance)
+	}
+}
+
+// Read reads what Write wrote. Bad bytes give the status Unknown.
+func (d *Decision) Read(in *wire.Reader, op Op) {
+	head := in.Uint()
+	*d = Decision{Status: Status(head >> 1), Recall: head&1 != 0, Free: in.Int(), Used: in.Int(), Granted: natural(in),
+		Wait: time.Duration(natural(in)), Next: time.Duration(natural(in)), ResetAfter: time.Duration(natural(in))}
+	if op == Peek {
+		d.Plan, d.Burst, d.Balance = in.String(), in.Int(), in.Float()
+	}
+	if in.Err() != nil || d.Status > Unknown {
+		*d = Decision{Status: Unknown}
+	}
+}

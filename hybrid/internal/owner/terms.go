@@ -1,0 +1,73 @@
+package owner
+
+import (
+	"strings"
+
+	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Terms are what an owner must know of one plan of a limit. They never change.
+// Requests carry their terms, so an owner can decide for a limit that its own program has not defined.
+type Terms struct {
+	Limit, Plan string
+	Rule        *bucket.Rule
+	Text        string // rule and plan, as records and messages name them
+	Permits     bool   // the limit counts permits, not tokens
+	Careful     bool   // fallback wait: no answer is better than one that a crash could undo
+	Split       bool   // the rule is a node's own share
+	Since       int64  // when these terms replaced others on this node; 0: they are the first
+}
+
+// NewTerms returns the terms of a plan. The plan "" is the limit itself.
+func NewTerms(limit, plan string, rule *bucket.Rule) Terms {
+	return Terms{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
+		Permits: rule.Spec().Algorithm == "concurrency"}
+}
+
+// Confirmed says that answers wait until the backup has the record.
+func (t *Terms) Confirmed() bool { return (t.Careful || t.Permits) && !t.Split }
+
+// Write appends the terms.
+func (t *Terms) Write(w *wire.Writer) {
+	w.String(t.Limit)
+	w.String(t.Text)
+	w.Bool(t.Careful)
+	w.Bool(t.Split)
+}
+
+// ReadTerms reads what Write wrote.
+func ReadTerms(in *wire.Reader) *Terms {
+	limit := in.String()
+	known, err := parse(in.View())
+	if err != nil {
+		in.Fail(err)
+		return nil
+	}
+	t := *known
+	t.Limit, t.Careful, t.Split = limit, in.Bool(), in.Bool()
+	return &t
+}
+
+// parsed is the cache of parse.
+var parsed = xsync.NewMap[string, *Terms]()
+
+// parse reads Terms.Text.
+func parse(text string) (*Terms, error) {
+	if t, ok := parsed.Load(text); ok {
+		return t, nil
+	}
+	words, plan, _ := strings.Cut(strings.Clone(text), "\n")
+	rule, err := bucket.Parse(words)
+	if err != nil {
+		return nil, err
+	}
+	if parsed.Size() >= 1<<14 {
+		parsed.Clear()
+	}
+	t := NewTerms("", plan, rule)
+	parsed.Store(t.Text, &t)
+	return &t, nil
+}

@@ -1,0 +1,214 @@
+package replica
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+const (
+	// keepBackupTicks is how long a former backup or owner keeps its records. The next backup has them all by then.
+	// The present backup keeps each record until its key is full again.
+	keepBackupTicks = 30
+	// lateHandOff is when a hand-off counts as late. The node goes on trying.
+	lateHandOff = int64(time.Minute)
+	// unknown is the value of lostAt in a partition of which this node has not got all records.
+	unknown = math.MaxInt64
+)
+
+// TableID names one version of a cluster's member table.
+type TableID struct{ Cluster, Version uint64 }
+
+// Member is one process of a node.
+type Member struct {
+	Name    string
+	Process uint64
+}
+
+// Change is the step from this node's last member table to a new one.
+type Change struct {
+	Table    TableID
+	Self     Member
+	Stayed   bool  // this node was a member all the time, so its records are up to date
+	Founded  bool  // the table is the first of its cluster
+	LeaseEnd int64 // of this node's last lease; 0 if it never had one
+
+	Owner, Backup func(partition int) Member // by the new table; zero if there is none
+	Former        func(partition int) string // the owner by the table before, if that one is still a member
+	Crashed       func(partition int) bool   // the last owner that this node knew went without a hand-off
+}
+
+// role is what this node has to do for a partition.
+type role struct {
+	id            int
+	owned, backup bool
+	current       bool // the records here are as new as the owner's last copies
+	idleTicks     int  // since the records here were last needed
+
+	// A new owner waits for two things.
+	former  string // this member may still decide
+	waiting bool   // the newest records have not arrived
+
+	handing bool  // the owner may lack records that are here
+	newest  bool  // and no member has newer ones
+	late    bool  // see lateHandOff
+	since   int64 // the start of the waiting or the handing
+
+	to      *stream // nil: nobody gets the records
+	queued  bool    // in to.queue
+	flight  *flight // one message at a time, so that records arrive in order
+	told    bool    // the receiver knows that it has got all
+	waiters []waiter
+}
+
+// Adopt gives each partition its role under a new table. Call Flush afterwards.
+func (s *Store) Adopt(now int64, c Change) {
+	s.each(func(p *Partition) {
+		s.table = c.Table
+		was, owner := p.role, c.Owner(p.id)
+		holds := was.owned || p.lostAt != unknown || p.Len() > 0
+		p.former = "" // there is a new table only when all members have the last one
+		p.owned, p.current = owner == c.Self, was.current && c.Stayed
+		p.backup = !p.owned && holds && c.Backup(p.id) == c.Self
+		p.newest = c.Stayed && (was.handing && was.newest || p.current && (was.owned || c.Crashed(p.id)))
+		p.handing = !p.owned && holds && (was.owned || was.handing || c.Crashed(p.id))
+		p.current = p.current && (p.owned || p.backup)
+		if !c.Stayed && !c.Founded && !was.owned && !was.handing {
+			p.lostAt = unknown // the owner had another backup meanwhile
+		}
+		var to Member
+		switch {
+		case p.owned:
+			if !was.owned || !c.Stayed {
+				s.takeOver(p, now, &c)
+			}
+			if !s.cfg.Off.Has(safeguard.Backup) {
+				to = c.Backup(p.id)
+			}
+		case p.handing:
+			p.CountAs(budget.Standby)
+			to, p.since, p.told = owner, now, false
+		}
+		// A backup that stays, or becomes the owner, needs only the last changes.
+		if !was.owned || !c.Stayed || p.to == nil || p.to.member != to {
+			s.sendAllTo(p, to)
+		}
+		p.update()
+	})
+}
+
+func (s *Store) takeOver(p *Partition, now int64, c *Change) {
+	p.CountAs(budget.Ledgers)
+	p.former, p.waiting, p.since = c.Former(p.id), !p.newest, now
+	const mix = 0x9e3779b97f4a7c15
+	p.tenure = uint32(((c.Self.Process^c.Table.Cluster>>1)*mix+c.Table.Version)*mix>>32) | 1
+	if c.Founded { // only a node that had a lease in a former cluster misses anything
+		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
+	}
+	if s.cfg.Off.Has(safeguard.Former) {
+		p.former, p.waiting, p.lostAt = "", false, 0
+	}
+}
+
+// update draws the consequences of a changed role.
+func (p *Partition) update() {
+	if p.open = p.owned && p.former == "" && !p.waiting; p.owned {
+		p.current = !p.waiting
+	}
+	p.enqueue()
+}
+
+// Progress counts the partitions that a change of members still concerns.
+type Progress struct {
+	Closed  int // this node owns them, and cannot decide yet
+	Handing int // this node hands them over
+	Awaited int // of those, the ones that the owner still waits for
+}
+
+// Open ends the waits of a new owner when nothing more is to be expected. adopted says that all members have the
+// table, and calm that none has records to hand over. settle is the longest wait for records.
+func (s *Store) Open(now int64, adopted, calm bool, settle int64) (n Progress) {
+	s.each(func(p *Partition) {
+		if p.handing {
+			if n.Handing++; now < p.since+settle {
+				n.Awaited++
+			}
+		}
+		if !p.owned || p.open {
+			return
+		}
+		if !adopted {
+			p.since = now
+		} else if p.former = ""; calm || now >= p.since+settle {
+			p.waiting, p.lostAt = false, min(p.lostAt, now)
+		}
+		if p.update(); !p.open {
+			n.Closed++
+		}
+	})
+	return n
+}
+
+// gotAll takes in that a member has sent all its records of a partition.
+func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64) {
+	if lostAt < p.lostAt {
+		p.lostAt, p.told = lostAt, false
+	}
+	if !p.owned {
+		p.current = true
+		return
+	}
+	if from == p.former {
+		p.former = ""
+	}
+	p.waiting = p.waiting && !newest
+	p.update()
+	s.HandOffsIn.Add(1)
+	s.cfg.Wake()
+}
+
+// Tick sends the backups what has changed, and drops the partitions that this node no longer needs.
+func (s *Store) Tick(now int64) {
+	s.each(func(p *Partition) {
+		// A node without a lease cannot know its role.
+		if p.idleTicks++; p.owned || p.backup || p.handing || now >= s.leaseEnd.Load() {
+			p.idleTicks = 0
+		}
+		if p.idleTicks == keepBackupTicks {
+			p.Clear()
+			p.lostAt = unknown
+		}
+		late := p.handing && now > p.since+lateHandOff
+		if late && !p.late {
+			s.HandOffsLate.Add(1)
+		}
+		p.late = late
+		p.enqueue()
+	})
+	s.Flush(now)
+}
+
+// sendAllTo begins anew with a member that has none of the records. The zero Member stands for nobody.
+func (s *Store) sendAllTo(p *Partition, m Member) {
+	if old := p.to; old != nil {
+		old.queue = slices.DeleteFunc(old.queue, func(q *Partition) bool { return q == p })
+		if old.users--; old.users == 0 {
+			s.streams = slices.DeleteFunc(s.streams, func(t *stream) bool { return t == old })
+		}
+	}
+	p.to, p.queued, p.flight, p.told = nil, false, nil, false
+	if p.Track(m != Member{}); m == (Member{}) {
+		s.confirm(p, len(p.waiters))
+		return
+	}
+	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m })
+	if i < 0 {
+		i, s.streams = len(s.streams), append(s.streams, &stream{member: m})
+	}
+	p.to = s.streams[i]
+	p.to.users++
+	p.to.pause, p.to.resumeAt = 0, 0
+}

@@ -1,0 +1,164 @@
+// Package replica keeps the records of keys, and carries them to the backup, to the next owner and into the state file.
+// It never reads the data of a record, so any kind of state can live at an owner.
+//
+// A node sends the records of a partition to one member at most. The owner sends them to the backup. Any other node
+// sends them to the owner, if the owner may lack some: that is a hand-off. The backup overwrites, the owner merges.
+//
+// roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends and receives.
+// encoding.go has the bytes. All times are nanoseconds of this node's clock.
+package replica
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+// Record is the state of one key.
+type Record = keytable.Record
+
+// Contents is the side that can read records. Its methods run under the lock of a partition.
+type Contents interface {
+	// Merge joins two records of one key. Merging the same record again must change nothing.
+	Merge(now int64, mine, theirs *Record) *Record
+	// Expires checks a record before its eviction. It returns until when the record is really needed.
+	Expires(now int64, r *Record) int64
+}
+
+// Config is what a Store needs. A Store without Send owns all partitions for ever.
+type Config struct {
+	Partitions int
+	Budget     *budget.Budget
+	Contents   Contents
+
+	Tick       int64
+	Now        func() int64
+	MaxMessage func() int                                                            // bytes of a packet
+	Send       func(to string, msg []byte, done func(reply []byte, err error)) error // to the member's Store.Receive
+	Wake       func()                                                                // asks for Open and Flush
+	Off        safeguard.Set
+}
+
+// Store holds the records of one node. It is safe for concurrent use.
+type Store struct {
+	// HandOffsIn, HandOffsOut and HandOffsLate count partitions. Evicted counts records.
+	HandOffsIn, HandOffsOut, HandOffsLate, Evicted atomic.Uint64
+
+	cfg      Config
+	parts    []Partition
+	leaseEnd atomic.Int64
+	swept    atomic.Uint32 // the partition at which eviction goes on
+
+	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
+	table     TableID
+	streams   []*stream
+	confirmed []waiter // to be told by the next Flush
+}
+
+// Partition is the records of one slot of the ring. Use it between Store.Lock and Unlock.
+type Partition struct {
+	*keytable.Table
+
+	mu     sync.Mutex
+	open   bool   // this node owns the partition and waits for nobody
+	lostAt int64  // see LostAt; changed under both locks
+	tenure uint32 // see Write
+	writes uint64
+
+	role
+}
+
+// New returns an empty store.
+func New(cfg Config) *Store {
+	s := &Store{cfg: cfg, parts: make([]Partition, cfg.Partitions)}
+	for i := range s.parts {
+		p := &s.parts[i]
+		if p.id = i; cfg.Send == nil {
+			p.Table, p.open, p.owned = keytable.New(cfg.Budget, budget.Records), true, true
+		} else {
+			p.Table, p.lostAt = keytable.New(cfg.Budget, budget.Standby), unknown
+		}
+	}
+	return s
+}
+
+// SetLease says until when this node may decide for the partitions that it owns.
+func (s *Store) SetLease(until int64) { s.leaseEnd.Store(until) }
+
+// Lock locks a partition, and says whether this node may decide for its keys.
+func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
+	p = &s.parts[partition]
+	p.mu.Lock()
+	return p, p.open && (s.cfg.Send == nil || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease))
+}
+
+// Unlock ends the use of the partition.
+func (p *Partition) Unlock() { p.mu.Unlock() }
+
+// LostAt returns when records were lost, because owner and backup failed together. 0 means that none are missing.
+func (p *Partition) LostAt() int64 { return p.lostAt }
+
+// Write numbers a change. tenure names one node's time as the partition's owner, and serial grows within that time.
+// tenure is 0 in a store that no other node knows.
+func (p *Partition) Write() (tenure uint32, serial uint64) {
+	p.writes++
+	return p.tenure, p.writes
+}
+
+// each calls f for every partition, under both locks.
+func (s *Store) each(f func(p *Partition)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range s.parts {
+		p := &s.parts[i]
+		p.mu.Lock()
+		f(p)
+		p.mu.Unlock()
+	}
+}
+
+// Evict drops records that had expired at the time before. It stops when it has looked at about most records.
+func (s *Store) Evict(now, before int64, most int) (evicted int) {
+	check := func(r *Record) int64 { return s.cfg.Contents.Expires(now, r) }
+	for n := 0; n < len(s.parts) && most > 0; n++ {
+		p, _ := s.Lock(int(s.swept.Add(1)%uint32(len(s.parts))), now)
+		looked, gone := p.Sweep(before, check)
+		p.Unlock()
+		most, evicted = most-looked, evicted+gone
+	}
+	s.Evicted.Add(uint64(evicted))
+	return evicted
+}
+
+// Drop forgets the backups of a table, and with owned all its other records too. It does not look at them.
+func (s *Store) Drop(table string, owned bool) {
+	s.each(func(p *Partition) {
+		if owned || !p.owned {
+			p.Drop(table)
+		}
+	})
+}
+
+// Count adds the number of records that this node owns to byTable, and returns their sum.
+func (s *Store) Count(byTable map[string]int) (sum int) {
+	s.each(func(p *Partition) {
+		if p.owned {
+			sum += p.Len()
+			p.Counts(func(table string, n int) { byTable[table] += n })
+		}
+	})
+	return sum
+}
+
+// put takes in a record from elsewhere. It is stored beyond the bounds on memory, or its use would be forgotten.
+func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
+	if (p.owned || p.handing) && p.Get(r.Table, r.Key, scratch) {
+		if r = s.cfg.Contents.Merge(now, scratch, r); r == scratch {
+			return
+		}
+	}
+	p.Put(r, true)
+}

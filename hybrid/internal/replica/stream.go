@@ -1,0 +1,239 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// window is how many messages may be on their way to one member. Those of several nodes fit into a socket buffer.
+const window = 16
+
+// stream sends the records of some partitions to one member.
+type stream struct {
+	member   Member
+	users    int          // partitions
+	queue    []*Partition // those that have something to send
+	flying   int          // messages
+	busyAt   int64        // since when the member owes an answer; 0: it owes none
+	pause    int64        // after the last failure
+	resumeAt int64
+}
+
+// flight is one message on its way.
+type flight struct {
+	stream   *stream
+	table    TableID
+	sections []section
+	encoder  *encoder
+}
+
+// section is the part of a message that concerns one partition.
+type section struct {
+	p       *Partition
+	waiters int  // how many of p.waiters have their records in it
+	more    bool // not all changes fit
+	last    bool // the receiver has all records after it
+}
+
+// waiter waits until a second member has the record of a key.
+type waiter struct {
+	table, key string
+	done       func()
+}
+
+// Confirm runs done when the backup or the next owner has the key's record, or when there is no other member.
+// Call Flush afterwards. Confirm keeps both strings.
+func (s *Store) Confirm(partition int, table, key string, done func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p, _ := s.Lock(partition, 0)
+	defer p.Unlock()
+	if p.waiters = append(p.waiters, waiter{table, key, done}); p.to == nil {
+		s.confirm(p, len(p.waiters))
+	}
+	p.enqueue()
+}
+
+func (s *Store) confirm(p *Partition, n int) {
+	s.confirmed = append(s.confirmed, p.waiters[:n]...)
+	p.waiters = slices.Delete(p.waiters, 0, n)
+}
+
+// Lag returns for how long the backup of a partition has owed an answer.
+func (s *Store) Lag(partition int, now int64) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t := s.parts[partition].to; t != nil && t.busyAt != 0 {
+		return now - t.busyAt
+	}
+	return 0
+}
+
+// enqueue lets the next Flush send the partition's news, if it has any.
+func (p *Partition) enqueue() {
+	if p.to == nil || p.queued || p.flight != nil {
+		return
+	}
+	if len(p.waiters) > 0 || (p.open || p.handing) && (!p.told || p.Unsent()) {
+		p.to.queue, p.queued = append(p.to.queue, p), true
+	}
+}
+
+// Flush sends as much as the members take. It returns when it wants to be called again, or 0.
+func (s *Store) Flush(now int64) (next int64) {
+	var flights []*flight
+	s.mu.Lock()
+	for _, t := range s.streams {
+		if now < t.resumeAt && (next == 0 || t.resumeAt < next) {
+			next = t.resumeAt
+		}
+		for now >= t.resumeAt && t.flying < window && len(t.queue) > 0 {
+			flights = append(flights, s.pack(t, now))
+		}
+	}
+	confirmed := s.confirmed
+	s.confirmed = nil
+	s.mu.Unlock()
+	for _, w := range confirmed {
+		w.done()
+	}
+	for _, f := range flights {
+		done := func(reply []byte, err error) { s.landed(f, err == nil && string(reply) == taken) }
+		if err := s.cfg.Send(f.stream.member.Name, f.encoder.Bytes(), done); err != nil {
+			done(nil, err)
+		}
+		encoders.Put(f.encoder)
+	}
+	return next
+}
+
+// pack fills a message. Partitions that somebody waits for go first.
+func (s *Store) pack(t *stream, now int64) *flight {
+	f := &flight{stream: t, table: s.table, encoder: newEncoder(now, s.cfg.MaxMessage())}
+	f.encoder.header(s.table)
+	for len(t.queue) > 0 && !f.encoder.full() {
+		i := max(0, slices.IndexFunc(t.queue, func(p *Partition) bool { return len(p.waiters) > 0 || p.handing }))
+		p := t.queue[i]
+		t.queue, p.queued, p.flight = slices.Delete(t.queue, i, i+1), false, f
+		f.sections = append(f.sections, p.pack(f.encoder))
+	}
+	if t.flying++; t.busyAt == 0 {
+		t.busyAt = now
+	}
+	return f
+}
+
+func (p *Partition) pack(e *encoder) section {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e.partition(p.id)
+	sec := section{p: p}
+	var written []waiter
+	write := func(r *Record) bool {
+		twice := slices.ContainsFunc(written, func(w waiter) bool { return w.key == r.Key && w.table == r.Table })
+		return twice || e.record(r)
+	}
+	for _, w := range p.waiters {
+		if r := new(Record); p.Get(w.table, w.key, r) && !write(r) {
+			break
+		}
+		sec.waiters++
+		written = p.waiters[:sec.waiters]
+	}
+	p.Collect(write)
+	sec.more = p.Unsent()
+	if sec.last = !p.told && !sec.more && (p.open || p.handing); sec.last {
+		e.end(p.newest, p.lostAt)
+	}
+	return sec
+}
+
+// landed takes in what became of a message, and sends the next ones.
+func (s *Store) landed(f *flight, ok bool) {
+	now, t := s.cfg.Now(), f.stream
+	s.mu.Lock()
+	if t.flying--; ok {
+		if t.pause, t.busyAt = 0, now; t.flying == 0 {
+			t.busyAt = 0
+		}
+	} else if now >= t.resumeAt {
+		t.pause = min(t.pause+t.pause/4+int64(time.Millisecond), s.cfg.Tick)
+		t.resumeAt = now + t.pause
+		s.cfg.Wake()
+	}
+	for _, sec := range f.sections {
+		if sec.p.flight == f {
+			sec.last = sec.last && f.table == s.table
+			s.landedSection(sec, ok)
+		}
+	}
+	s.mu.Unlock()
+	s.Flush(now)
+}
+
+func (s *Store) landedSection(sec section, ok bool) {
+	p := sec.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.Sent(ok)
+	if p.flight = nil; ok {
+		s.confirm(p, sec.waiters)
+		p.told = p.told || sec.last
+	}
+	switch {
+	case p.handing && p.told:
+		p.handing = false
+		s.sendAllTo(p, Member{})
+		s.HandOffsOut.Add(1)
+		s.cfg.Wake()
+	case !ok || sec.more || !p.told || len(p.waiters) > 0: // other changes wait for the tick
+		p.enqueue()
+	}
+}
+
+// The replies to a message, in msgpack: true and false.
+const taken, notTaken = "\xc3", "\xc2"
+
+// Receive takes in a message, of which the kind has been read. ownTime converts a time of the sender's clock.
+// Records are taken only from a member with the same table, so both sides agree on their roles.
+func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int64) int64) (reply []byte) {
+	d := decoder{Reader: r, at: ownTime(r.Int())}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if id := (TableID{r.Uint(), r.Uint()}); id != s.table || id == (TableID{}) {
+		return []byte(notTaken)
+	}
+	var p *Partition
+	var record, scratch Record
+	for r.More() {
+		tag := r.Uint()
+		if tag == tagPartition {
+			p = nil
+			if i := r.Uint(); i < uint64(len(s.parts)) {
+				p = &s.parts[i]
+				p.backup = !p.owned
+				continue
+			}
+		}
+		if p == nil {
+			r.Fail(errors.New("replica: no such partition"))
+			break
+		}
+		p.mu.Lock()
+		if tag == tagEnd {
+			if newest, lostAt := d.end(); r.Err() == nil {
+				s.gotAll(p, from, newest, lostAt)
+			}
+		} else if d.record(tag, &record) {
+			s.put(p, now, &record, &scratch)
+		}
+		p.mu.Unlock()
+	}
+	if r.Err() != nil {
+		return []byte(notTaken)
+	}
+	return []byte(taken)
+}

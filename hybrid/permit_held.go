@@ -1,0 +1,171 @@
+package hybrid
+
+import (
+	"math"
+	"sync"
+	"time"
+	"unsafe"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// heldPermits are the permits that this node has given. Owners have the lists that count.
+// This one serves the fallback and the statistics, and tells owners of permits that they may have lost.
+type heldPermits struct {
+	mu       sync.Mutex
+	byNumber map[uint64]*Permit
+	byKey    map[limitKey]int64 // counts the listed ones
+	due      int64              // no permit ends before
+	table    int64              // members.Routes.Since at the last tick
+}
+
+type limitKey struct {
+	limit *family
+	key   string
+}
+
+func (p *Permit) size() int64 {
+	const inMaps = 150 // with the id
+	return int64(unsafe.Sizeof(*p)) + inMaps + int64(len(p.key))
+}
+
+// add keeps a permit that is about to be asked for. It returns false if there is no room.
+func (h *heldPermits) add(b *budget.Budget, p *Permit) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if int64(len(h.byNumber)) >= b.MaxKeys() || !b.Take(budget.Permits, p.size()) {
+		return false
+	}
+	if h.byNumber == nil {
+		h.byNumber, h.byKey = map[uint64]*Permit{}, map[limitKey]int64{}
+	}
+	h.byNumber[number(p.id)], h.due = p, min(h.due, p.ends)
+	p.l.stats.permits.Add(1)
+	return true
+}
+
+func (h *heldPermits) list(p *Permit) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.listLocked(h.byNumber[number(p.id)])
+}
+
+func (h *heldPermits) listLocked(p *Permit) {
+	if p != nil && !p.listed {
+		p.listed = true
+		h.byKey[limitKey{p.l.family, p.key}]++
+	}
+}
+
+func (h *heldPermits) remove(b *budget.Budget, p *Permit) {
+	delete(h.byNumber, number(p.id))
+	b.Add(budget.Permits, -p.size())
+	p.l.stats.permits.Add(-1)
+	if k := (limitKey{p.l.family, p.key}); p.listed {
+		if h.byKey[k]--; h.byKey[k] == 0 {
+			delete(h.byKey, k)
+		}
+	}
+}
+
+// update lets a permit live for so long from now. A life of 0 ends it.
+func (h *heldPermits) update(b *budget.Budget, permit uint64, now, life int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p := h.byNumber[permit]; p != nil && life <= 0 {
+		h.remove(b, p)
+	} else if p != nil {
+		p.ends = max(p.ends, now+life)
+	}
+}
+
+// look returns for how long the permit of a request still lives here. A release ends it.
+func (h *heldPermits) look(b *budget.Budget, r *request, now int64) (left time.Duration, listed bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.byNumber[r.Permit]
+	if p == nil || p.l != r.limit || p.key != r.Key {
+		return 0, false
+	}
+	if r.Op == owner.Release {
+		h.remove(b, p)
+	}
+	return time.Duration(p.ends - now), p.listed
+}
+
+// describe makes r tell how its permit stands now: held for some time, or released.
+func (h *heldPermits) describe(r *owner.Request, now int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p := h.byNumber[r.Permit]; p != nil && p.listed && p.ends > now {
+		r.N, r.Bound = p.ends-now, p.bound
+	} else {
+		r.Op = owner.Release
+	}
+}
+
+// count returns how many permits of a request's key this node has given.
+func (h *heldPermits) count(r *request) int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.byKey[limitKey{r.limit.family, r.Key}]
+}
+
+// heldByOthers returns how many of the permits that an owner has counted were given by other nodes.
+func (r *request) heldByOthers(d *owner.Decision) int64 {
+	n := d.Used - r.limit.e.permits.count(r)
+	if r.Op == owner.Acquire && d.Status == owner.OK {
+		n-- // not listed here yet
+	}
+	return n
+}
+
+// share gives the permit of a request without its owner, if this node has given fewer than most.
+func (h *heldPermits) share(r *request, most int64) owner.Decision {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	free := most - h.byKey[limitKey{r.limit.family, r.Key}]
+	if free <= 0 {
+		return owner.Decision{Status: owner.Refused}
+	}
+	h.listLocked(h.byNumber[r.Permit])
+	return owner.Decision{Status: owner.OK, Free: free - 1}
+}
+
+// drop forgets the permits for which over says true.
+func (h *heldPermits) drop(b *budget.Budget, over func(*Permit) bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.due = math.MaxInt64
+	for _, p := range h.byNumber {
+		if over(p) {
+			h.remove(b, p)
+		} else {
+			h.due = min(h.due, p.ends)
+		}
+	}
+}
+
+// tickPermits forgets expired permits. After a change of members it tells the owners of the permits that end with
+// this process: they may have taken the process for dead, or lost their lists.
+func (e *Engine) tickPermits(now int64) {
+	h, table := &e.permits, e.members.Routes().Since
+	h.mu.Lock()
+	due, changed := now >= h.due, h.table != table
+	h.table = table
+	h.mu.Unlock()
+	if !due && !changed {
+		return
+	}
+	var tell []*Permit
+	h.drop(e.budget, func(p *Permit) bool {
+		if changed && p.bound && p.listed && !p.l.def.Load().Split {
+			tell = append(tell, p)
+		}
+		return p.ends <= now
+	})
+	for _, p := range tell {
+		p.tellOwner()
+	}
+}

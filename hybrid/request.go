@@ -1,0 +1,252 @@
+package hybrid
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// A key is busy, and gets credit, after so many uses within a second. A key of this node needs more uses, because
+// asking for it is a function call.
+const (
+	busyElsewhere = 2
+	busyHere      = 32
+)
+
+// request is one operation on one key, from the call to the decision.
+type request struct {
+	owner.Request
+	limit     *Limit
+	def       *definition
+	hash      uint64
+	to        *members.Peer // who decides; nil: nobody yet
+	entry     *credit.Entry // nil: the key is not busy
+	again     bool          // the key was used in the last second
+	quiet     bool          // nobody waits for the result
+	underWay  bool          // its time is over, but the owner may still answer
+	returning bool          // it gives credit back, and the owner may be waiting for that
+	owed      bool          // the tokens are a debt
+	answer    owner.Decision
+	at        int64 // when the answer was decided
+	result    Decision
+}
+
+// init prepares a request. It returns false if the result is clear without any state.
+func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
+	l = l.For(key)
+	def := l.def.Load()
+	r.limit, r.def, r.Op, r.N, r.result.Mode = l, def, op, n, def.spec.Mode
+	switch r.locate(key); {
+	case def.Permits && op < owner.Acquire && op != owner.Peek:
+		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
+	case n < 0:
+		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
+	case l.gone.Load() || l.e.closed():
+		r.result.Err = ErrClosed
+	case def.Split && l.e.members.Routes().Since == 0:
+		r.fail(ErrUndecided)
+		return false
+	case def.spec.Rate.Count != 0 || op == owner.Peek || op == owner.Reset:
+		if op == owner.Take && (n == 0 || n > def.spec.Burst) {
+			r.Op = owner.Check
+		}
+		return true
+	}
+	r.result.RetryAfter = bucket.Never
+	return false
+}
+
+// locate finds who decides for a key, and under which terms.
+func (r *request) locate(key string) {
+	e := r.limit.e
+	r.Key, r.From, r.entry = key, e.members.Process(), r.limit.credit.Find(key)
+	if r.hash, r.Partition = e.place(r.def.Limit, key); r.def.Split {
+		r.Terms, r.to = e.share(r.def, r.hash), e.members.Self
+	} else {
+		r.Terms, r.to = &r.def.Terms, e.members.Routes().Owners[r.Partition]
+	}
+}
+
+func (r *request) fail(err error) {
+	r.result = Decision{Mode: r.def.spec.Mode, RetryAfter: r.limit.e.cfg.Tick, Err: err}
+}
+
+// here says that this node can decide without waiting for another one.
+func (r *request) here() bool {
+	m := r.limit.e.members
+	return r.to == m.Self && (!r.Terms.Confirmed() || len(m.Routes().Sharers) == 1)
+}
+
+// run decides a request, and returns it with its result.
+func (r *request) run(ctx context.Context) *request {
+	if p := r.start(r.limit.e.Now(), nil); p != nil {
+		return p.wait(ctx)
+	}
+	return r
+}
+
+// start is the way of a request that credit has not decided. It returns nil if r has its result.
+// Otherwise a copy of r waits for the owner, and is passed to then, if that is not nil.
+func (r *request) start(now int64, then func(*request)) *Pending {
+	here := r.here()
+	if r.Op == owner.Take {
+		r.noteUse(here, now)
+	}
+	for {
+		switch {
+		case here && r.decideHere(now):
+			r.conclude(now)
+		case !here && r.decideWithoutAsking(now):
+		default:
+			if p := r.ask(now, then); p != nil {
+				return p
+			}
+			r.fallBack(now)
+		}
+		if r.answer.Status != owner.Full || !r.overflow(now) {
+			return nil
+		}
+		here = r.here()
+	}
+}
+
+// noteUse gives a busy key an entry, in which credit and refusals are kept.
+func (r *request) noteUse(here bool, now int64) {
+	if r.again = true; r.entry == nil {
+		book, busy := r.limit.e.credit, busyElsewhere
+		if here {
+			busy = busyHere
+		}
+		uses := book.Use(r.hash, now, busy)
+		if r.again = uses > 1; uses == busy {
+			r.entry = book.Add(&r.limit.credit, r.Key, now)
+		}
+	}
+	if r.entry != nil {
+		r.entry.Missed(&r.def.Terms, r.N, now)
+	}
+}
+
+// report adds what the owner must know of this node's credit.
+func (r *request) report(now int64) {
+	if r.entry != nil {
+		more := r.def.lendable && (r.Op == owner.Take || r.Op == owner.Report && !r.returning)
+		r.Credit = r.entry.Report(more && r.entry.Terms() == &r.def.Terms && !r.limit.e.leaving.Load(), now)
+	}
+}
+
+// decideHere asks this node's own owner. It returns false if the request has to wait after all.
+func (r *request) decideHere(now int64) bool {
+	for {
+		r.report(now)
+		if again := r.limit.e.decide(now, &r.Request, &r.answer); r.answer.Status != owner.Retry {
+			r.hear(&r.answer, now, now)
+			r.at = now
+			return true
+		} else if !again {
+			return false
+		}
+	}
+}
+
+// decideWithoutAsking decides what can never pass, and what overshoot lets in.
+func (r *request) decideWithoutAsking(now int64) bool {
+	e := r.limit.e
+	switch {
+	case r.Op == owner.Check && r.N > r.def.spec.Burst:
+		r.describeKnown(r.known(now), now)
+		r.result.RetryAfter = bucket.Never
+		return true
+	case r.Op != owner.Take || r.def.maxExcess == 0 || r.def.spec.Mode != Hybrid || !e.members.Available(r.to, now):
+		return false
+	}
+	known, allowance := r.known(now), r.def.maxExcess/int64(len(e.members.Routes().Sharers))
+	if known.At != 0 && known.Free <= r.def.maxExcess || !e.fallback.Overshoot(&r.Request, allowance, now) {
+		return false
+	}
+	r.describeKnown(known, now)
+	r.result.OK, r.result.Remaining, r.owed, r.at = true, max(0, r.result.Remaining-r.N), true, now
+	e.loops.wake()
+	return true
+}
+
+// onCredit is OnCredit for a take that is counted later.
+func (r *request) onCredit(now int64) bool {
+	if r.Op != owner.Take || r.entry == nil || r.entry.Terms() != &r.def.Terms {
+		return false
+	}
+	left, ok := r.entry.SpendUncounted(r.N)
+	if ok {
+		r.result, r.at = Decision{OK: true}, now
+		r.def.describe(&r.result, r.entry.Balance(left))
+	}
+	return ok
+}
+
+// hear takes in what an answer says of the key, even if the answer is late.
+func (r *request) hear(d *owner.Decision, sent, now int64) {
+	e := r.limit.e
+	if d.Status != owner.OK && d.Status != owner.Refused {
+		return
+	}
+	if r.entry != nil {
+		r.entry.Apply(&r.def.Terms, &r.Request, d, sent, now)
+		if d.Status == owner.OK && r.Op != owner.Report && r.Op != owner.Peek && r.Op != owner.Check {
+			r.entry.Forget()
+		}
+	}
+	if r.to != e.members.Self || e.fallback.Debts() > 0 && !r.def.Split {
+		heard := *d
+		if r.def.Permits {
+			heard.Used = r.heldByOthers(d)
+		}
+		e.fallback.Heard(&r.Request, &heard, r.entry != nil || r.def.maxExcess > 0, now)
+	}
+}
+
+// conclude makes the result of the owner's answer.
+func (r *request) conclude(now int64) {
+	e, d, own := r.limit.e, &r.answer, int64(0)
+	if r.entry != nil {
+		own = r.entry.Left()
+	}
+	r.result = Decision{OK: d.Status == owner.OK, Source: SourceOwner}
+	r.def.describe(&r.result, credit.Balance{Remaining: d.Free + own, ResetAfter: d.ResetAfter})
+	if e.alone() || r.def.Split || r.again && r.def.spec.Mode == Hybrid && r.here() {
+		r.result.Source = SourceLocal
+	}
+	switch {
+	case d.Status == owner.OK && r.Op == owner.Take:
+		r.result.Delay = d.Wait
+	case d.Status == owner.Refused && r.Op == owner.Take && r.entry != nil:
+		r.result.RetryAfter = r.entry.Refuse(&r.def.Terms, r.N, d, !r.def.Split && len(e.members.Routes().Sharers) > 1, now)
+	case d.Status == owner.Refused:
+		r.result.RetryAfter = d.Wait
+	}
+}
+
+// overflow decides a request whose key has found no room. It returns true if r must start anew, on a shared key.
+func (r *request) overflow(now int64) (again bool) {
+	e := r.limit.e
+	policy := e.cfg.Overflow
+	if r.def.Permits || r.Force || r.Op == owner.Report {
+		policy = OverflowDeny
+	}
+	e.stats.overflowed[policy].Add(1)
+	e.overflow.lastAt.Store(now)
+	switch r.answer.Status = owner.Retry; policy {
+	case OverflowShared:
+		r.locate(sharedKey(r.hash, r.def.Plan))
+		r.Force, r.Credit = true, owner.Credit{}
+		return true
+	case OverflowAllow:
+		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.maxExcess}
+	default:
+		r.fail(ErrOverflow)
+	}
+	return false
+}

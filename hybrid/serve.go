@@ -1,0 +1,159 @@
+package hybrid
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// The kinds of messages that the engine writes itself. Packages ask, replica and members have one each.
+const (
+	kindRecall = 'C'
+	kindPermit = 'P'
+)
+
+var (
+	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
+	writers = sync.Pool{New: func() any { return new(wire.Writer) }}
+)
+
+// ReceiveUrgent takes in what a member sent with Network.SendUrgent.
+func (e *Engine) ReceiveUrgent(from string, msg []byte) { e.members.ReceiveUrgent(from, msg) }
+
+// Receive takes in what a member sent with Network.Send. It keeps nothing of msg.
+func (e *Engine) Receive(from string, msg []byte) { e.Serve(from, msg, func([]byte) {}) }
+
+// Serve takes in what a member sent with Network.Request. It calls reply once, now or later. It keeps nothing of msg.
+func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
+	now, in := e.Now(), readers.Get().(*wire.Reader)
+	defer readers.Put(in)
+	in.Reset(msg)
+	var answer []byte
+	kind := in.Uint()
+	switch kind {
+	case ask.Kind:
+		e.serveAsks(now, in, reply)
+	case replica.Kind:
+		peer := e.members.Peer(from)
+		answer = e.owner.Store.Receive(now, from, in, func(sent int64) int64 { return peer.OwnTime(sent, now) })
+	case members.Kind:
+		e.members.Receive(now, in)
+	case kindRecall:
+		e.recalled(now, in.View(), in.View(), owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
+	case kindPermit:
+		e.permits.update(e.budget, in.Uint(), now, in.Int())
+	default:
+		in.Fail(errors.New("hybrid: unknown kind of message"))
+	}
+	if in.Err() != nil {
+		e.stats.malformed.Add(1)
+		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
+	}
+	if kind != ask.Kind {
+		reply(answer)
+	}
+}
+
+// call is Network.Request, also to this node itself.
+func (e *Engine) call(to *members.Peer, msg []byte, done func([]byte, error)) error {
+	if to != e.members.Self {
+		return e.cfg.Network.Request(to.Name, msg, done)
+	}
+	e.Serve(to.Name, msg, func(reply []byte) { done(reply, nil) })
+	return nil
+}
+
+// serveAsks decides the requests of one message. The reply waits for the backups that have to confirm.
+func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
+	store, w := e.owner.Store, writers.Get().(*wire.Writer)
+	w.Reset()
+	var missing atomic.Int32
+	release := func() {
+		if missing.Add(-1) < 0 {
+			reply(w.Bytes())
+			writers.Put(w)
+		}
+	}
+	ask.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
+		if now-sent > int64(e.cfg.AskTimeout+3*e.cfg.Tick) {
+			e.stats.stale.Add(1)
+			return // the request has hung in a cut or a pause. Its node asks again if it still wants an answer.
+		}
+		_, r.Partition = e.place(r.Terms.Limit, r.Key)
+		confirm := r.Terms.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
+		if confirm && store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout) {
+			if confirm = false; r.Terms.Careful && (r.Op != owner.Peek || r.Credit.ID != 0) {
+				return
+			}
+		}
+		e.useOwnTerms(r, now)
+		for e.decide(now, r, d) && d.Status == owner.Retry {
+			continue
+		}
+		changed := d.Status == owner.OK && r.Op != owner.Peek && r.Op != owner.Check
+		if confirm && (changed || d.Granted > r.Credit.Granted) {
+			missing.Add(1)
+			store.Confirm(r.Partition, r.Terms.Limit, strings.Clone(r.Key), release)
+		}
+	})
+	if missing.Load() > 0 {
+		store.Flush(now)
+	}
+	release()
+}
+
+// useOwnTerms lets this node's definition of a limit count, if it has one of the same kind.
+func (e *Engine) useOwnTerms(r *owner.Request, now int64) {
+	own := e.termsFor(r.Terms.Limit, r.Terms.Plan, r.Key)
+	if own == nil || own.Permits != r.Terms.Permits || own.Split || r.Terms.Split {
+		return
+	}
+	if len(r.Debt.Data) > 0 && own.Text != r.Terms.Text {
+		r.Debt.Data = slices.Clone(r.Debt.Data)
+		r.Debt = own.Rule.Convert(r.Debt, now, r.Terms.Rule, true)
+	}
+	r.Terms = own
+}
+
+// decide lets this node's owner decide. It returns true if credit has come back, so that a retry is worth it at once.
+func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again bool) {
+	o := e.owner
+	if r.Terms.Split {
+		o = e.split
+	}
+	recalls := o.Decide(now, r, d)
+	if d.Status == owner.Full && e.makeRoom(now) {
+		recalls = o.Decide(now, r, d)
+	}
+	if d.Status == owner.Full {
+		e.overflow.lastAt.Store(now)
+	}
+	for _, recall := range recalls {
+		switch holder := e.members.Running(recall.Holder); holder {
+		case nil:
+		case e.members.Self:
+			again = e.recalled(now, r.Terms.Limit, r.Key, recall) || again
+		default:
+			var w wire.Writer
+			w.Uint(kindRecall)
+			w.String(r.Terms.Limit)
+			w.String(r.Key)
+			w.Uint(recall.Holder)
+			w.Uint(recall.ID)
+			w.Int(recall.Granted)
+			if e.cfg.Network.Send(holder.Name, w.Bytes()) != nil {
+				e.stats.unsent.Add(1)
+			}
+		}
+	}
+	return again
+}

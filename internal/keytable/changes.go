@@ -1,0 +1,79 @@
+package keytable
+
+import "slices"
+
+// changes says which records the receiver of a table does not have yet.
+type changes struct {
+	queue    []uint32 // places, oldest first: those in flight, then the unsent ones. Some may be holes by now
+	inFlight int
+	all      bool // every record is unsent, whatever the queue and the flags say
+}
+
+// Track turns the tracking of changes on or off, and forgets what is in flight.
+// With on, all records are unsent now, and each Put makes its record unsent.
+func (t *Table) Track(on bool) {
+	t.tracking = on
+	t.changes = changes{all: on && t.records > 0}
+	t.settle()
+}
+
+// Unsent reports whether Collect has work to do. It may find that the unsent records were deleted.
+func (t *Table) Unsent() bool { return t.changes.all || t.changes.inFlight < len(t.changes.queue) }
+
+// Collect offers the unsent records, oldest first, until take returns false. That record stays unsent.
+// The records taken are in flight.
+func (t *Table) Collect(take func(*Record) bool) {
+	c := &t.changes
+	if c.all {
+		*c = changes{queue: make([]uint32, 0, t.records)}
+		for place := range t.entries {
+			t.enqueue(place)
+		}
+	}
+	for ; c.inFlight < len(c.queue); c.inFlight++ {
+		e := t.at(c.queue[c.inFlight])
+		if t.alive(e) && !take(t.show(e)) {
+			return
+		}
+		e.mark(unsent, false)
+	}
+}
+
+// Sent ends the flight. Without ok, its records are unsent again.
+func (t *Table) Sent(ok bool) {
+	c, again := &t.changes, 0
+	if !ok {
+		for _, place := range c.queue[:c.inFlight] {
+			if e := t.at(place); !e.is(unsent) {
+				e.mark(unsent, true)
+				c.queue[again] = place
+				again++
+			}
+		}
+	}
+	c.queue, c.inFlight = slices.Delete(c.queue, again, c.inFlight), 0
+	if cap(c.queue) > 4*len(c.queue)+256 {
+		c.queue = append([]uint32(nil), c.queue...)
+		t.settle()
+	}
+}
+
+func (t *Table) enqueue(place uint32) {
+	t.at(place).mark(unsent, true)
+	t.changes.queue = append(t.changes.queue, place)
+	t.settle()
+}
+
+// forwardChanges returns the changes of discarded contents, with the places that rebuild has given to the records.
+func (c *contents) forwardChanges() changes {
+	moved := changes{all: c.changes.all, queue: c.changes.queue[:0]}
+	for i, place := range c.changes.queue {
+		if e := c.at(place); c.alive(e) {
+			moved.queue = append(moved.queue, e.forwarded())
+			if i < c.changes.inFlight {
+				moved.inFlight++
+			}
+		}
+	}
+	return moved
+}

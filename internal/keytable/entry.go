@@ -1,0 +1,94 @@
+package keytable
+
+import (
+	"encoding/binary"
+	"math"
+	"unsafe"
+)
+
+// An entry is a record in the arena: a header, the key, the data, and slack into which the data can grow.
+// The slice may go on beyond the end of the entry.
+type entry []byte
+
+// The offsets of the header's fields.
+const (
+	atUpdated  = 0
+	atExpires  = 8
+	atKind     = 16 // the flags are its lowest bits
+	atDataLen  = 20
+	atKeyLen   = 24
+	atSlack    = 26
+	headerSize = 28
+)
+
+// The flags of an entry.
+const (
+	deleted = 1 << iota
+	unsent
+	flagBits = iota
+)
+
+// align divides the size of every entry.
+const align = 4
+
+var le = binary.LittleEndian
+
+// entrySize returns the size of a new entry. The slack grows with the data, so that a growing log seldom moves.
+func entrySize(r *Record) int {
+	slack := min(max(1, len(r.Data)/8), math.MaxUint16/2)
+	return (headerSize + len(r.Key) + len(r.Data) + slack + align - 1) / align * align
+}
+
+func (e entry) updated() int64 { return int64(le.Uint64(e[atUpdated:])) }
+func (e entry) expires() int64 { return int64(le.Uint64(e[atExpires:])) }
+func (e entry) kind() uint32   { return le.Uint32(e[atKind:]) >> flagBits }
+func (e entry) dataLen() int   { return int(le.Uint32(e[atDataLen:])) }
+func (e entry) keyLen() int    { return int(le.Uint16(e[atKeyLen:])) }
+func (e entry) room() int      { return e.dataLen() + int(le.Uint16(e[atSlack:])) }
+func (e entry) size() int      { return headerSize + e.keyLen() + e.room() }
+func (e entry) key() string    { return unsafe.String(&e[headerSize], e.keyLen()) }
+
+func (e entry) data() []byte {
+	n := e.dataLen()
+	return e[headerSize+e.keyLen():][:n:n]
+}
+
+func (e entry) setExpires(at int64) { le.PutUint64(e[atExpires:], uint64(at)) }
+
+// setKind also clears the flags.
+func (e entry) setKind(kind uint32) { le.PutUint32(e[atKind:], kind<<flagBits) }
+
+func (e entry) is(flag byte) bool { return e[atKind]&flag != 0 }
+
+func (e entry) mark(flag byte, on bool) {
+	e[atKind] &^= flag
+	if on {
+		e[atKind] |= flag
+	}
+}
+
+// init writes the key of a new entry. The rest of the slice becomes the room for data.
+func (e entry) init(key string) {
+	le.PutUint16(e[atKeyLen:], uint16(len(key)))
+	le.PutUint32(e[atDataLen:], uint32(len(e)-headerSize-len(key)))
+	copy(e[headerSize:], key)
+}
+
+// fits reports whether the entry has room for data, and not far too much.
+func (e entry) fits(data []byte) bool {
+	slack := e.room() - len(data)
+	return slack >= 0 && slack <= min(128+len(data), math.MaxUint16)
+}
+
+// write stores the times and the data of r, which must fit.
+func (e entry) write(r *Record) {
+	le.PutUint64(e[atUpdated:], uint64(r.Updated))
+	e.setExpires(r.Expires)
+	le.PutUint16(e[atSlack:], uint16(e.room()-len(r.Data)))
+	le.PutUint32(e[atDataLen:], uint32(len(r.Data)))
+	copy(e.data(), r.Data)
+}
+
+// forward notes in an entry of a discarded arena where its copy is.
+func (e entry) forward(place uint32) { le.PutUint32(e[atUpdated:], place) }
+func (e entry) forwarded() uint32    { return le.Uint32(e[atUpdated:]) }

@@ -1,0 +1,172 @@
+package keytable
+
+import (
+	"maps"
+	"math"
+	"math/rand/v2"
+	"reflect"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+type id struct{ table, key string }
+
+// A twin does to maps what it does to a table.
+type twin struct {
+	*testing.T
+	*rand.Rand
+	table            *Table
+	keys             int
+	records          map[id]Record
+	unsent, inFlight map[id]bool
+}
+
+func TestTableAgreesWithAMap(t *testing.T) {
+	for seed := range 24 {
+		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			b := budget.New(int64(seed%2*100), int64(seed%3*20_000))
+			w := twin{T: t, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), table: New(b, budget.Records),
+				keys: 1 + seed*seed, records: map[id]Record{}, unsent: map[id]bool{}, inFlight: map[id]bool{}}
+			for range 5000 {
+				w.step()
+				if n := len(w.records); w.table.Len() != n || b.Keys() != int64(n) {
+					t.Fatalf("%d records, %d in the budget, want %d", w.table.Len(), b.Keys(), n)
+				}
+			}
+			if w.table.Sweep(math.MaxInt64, nil); b.Bytes() != 0 {
+				t.Errorf("an empty table has %d bytes", b.Bytes())
+			}
+		})
+	}
+}
+
+func (w *twin) step() {
+	n := w.IntN(w.keys)
+	k := id{strconv.Itoa(w.IntN(3)), strings.Repeat(strconv.Itoa(n), n%7)}
+	switch op := w.IntN(1000); {
+	case op < 800:
+		w.put(k)
+	case op < 880:
+		w.table.Delete(k.table, k.key)
+		w.forget(k)
+	case op < 920:
+		w.collect(w.IntN(100))
+	case op < 960:
+		w.table.Sent(op%2 == 0)
+		if op%2 != 0 {
+			maps.Copy(w.unsent, w.inFlight)
+		}
+		clear(w.inFlight)
+	case op < 975:
+		w.sweep(w.Int64N(300))
+	case op < 980:
+		w.track(op > 975)
+	case op < 983:
+		w.table.Drop(k.table)
+		for other := range w.records {
+			if other.table == k.table {
+				w.forget(other)
+			}
+		}
+	default:
+		w.compareAll()
+	}
+}
+
+func (w *twin) forget(k id) {
+	delete(w.records, k)
+	delete(w.unsent, k)
+	delete(w.inFlight, k)
+}
+
+func (w *twin) compare(r *Record) id {
+	k := id{r.Table, strings.Clone(r.Key)}
+	if !reflect.DeepEqual(*r, w.records[k]) {
+		w.Fatalf("got %v, want %v", *r, w.records[k])
+	}
+	return k
+}
+
+func (w *twin) put(k id) {
+	var r Record
+	_, known := w.records[k]
+	if w.table.Get(k.table, k.key, &r) != known {
+		w.Fatalf("Get(%v) = %v", k, !known)
+	} else if known {
+		w.compare(&r)
+	}
+	r = Record{k.table, k.key, strconv.Itoa(w.IntN(9) / 8), w.Int64(), w.Int64N(1000), []byte{}}
+	for range w.IntN(1 << w.IntN(10)) {
+		r.Data = append(r.Data, byte(w.Int()))
+	}
+	if force := w.IntN(20) == 0; w.table.Put(&r, force) {
+		w.records[k] = r
+		if w.table.tracking {
+			w.unsent[k] = true
+		}
+	} else if known || force {
+		w.Fatalf("no room for %v", k)
+	}
+}
+
+func (w *twin) track(on bool) {
+	w.table.Track(on)
+	clear(w.unsent)
+	clear(w.inFlight)
+	for k := range w.records {
+		if on {
+			w.unsent[k] = true
+		}
+	}
+}
+
+func (w *twin) collect(most int) {
+	if len(w.unsent) > 0 && !w.table.Unsent() {
+		w.Fatalf("the table does not know of %d unsent records", len(w.unsent))
+	}
+	w.table.Collect(func(r *Record) bool {
+		k := w.compare(r)
+		if !w.unsent[k] {
+			w.Fatalf("%v is offered, but not unsent", k)
+		}
+		if most--; most >= 0 {
+			delete(w.unsent, k)
+			w.inFlight[k] = true
+		}
+		return most >= 0
+	})
+	if most >= 0 && (len(w.unsent) > 0 || w.table.Unsent()) {
+		w.Fatalf("not offered: %v", w.unsent)
+	}
+}
+
+func (w *twin) sweep(before int64) {
+	_, evicted := w.table.Sweep(before, func(r *Record) int64 { return 2 * w.records[w.compare(r)].Expires })
+	for k, r := range w.records {
+		if 2*r.Expires <= before {
+			w.forget(k)
+			evicted--
+		} else if r.Expires <= before {
+			r.Expires *= 2
+			w.records[k] = r
+		}
+	}
+	if evicted != 0 {
+		w.Fatalf("%d evictions too many", evicted)
+	}
+}
+
+func (w *twin) compareAll() {
+	want, seen, counts := map[string]int{}, map[string]int{}, map[string]int{}
+	for k := range w.records {
+		want[k.table]++
+	}
+	w.table.Each(func(r *Record) { seen[w.compare(r).table]++ })
+	w.table.Counts(func(table string, n int) { counts[table] = n })
+	if !maps.Equal(seen, want) || !maps.Equal(counts, want) {
+		w.Fatalf("Each saw %v, Counts %v, want %v", seen, counts, want)
+	}
+}
