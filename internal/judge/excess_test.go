@@ -1,0 +1,29 @@
+package judge
+
+import (
+	"testing"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+func TestExcess(t *testing.T) {
+	rule, err := bucket.Parse("1/s,burst=2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const s = 1e9
+	for name, c := range map[string]struct {
+		admissions []Admission
+		want       float64
+	}{
+		"within the limit":       {[]Admission{{s, s, 2}, {2 * s, 2 * s, 1}}, 0},
+		"too early":              {[]Admission{{s, s, 2}, {s, 1.5 * s, 1}}, 0.5},
+		"a slow first answer":    {[]Admission{{s, 2 * s, 2}, {2 * s, 2 * s, 1}}, 0},
+		"a slow one overtaken":   {[]Admission{{s, s, 2}, {s, 3 * s, 1}, {2 * s, 2 * s, 1}}, 0},
+		"beyond a debt's bounds": {[]Admission{{s, s, 100}}, 98},
+	} {
+		if got := Excess(rule, c.admissions); got != c.want {
+			t.Errorf("%s: excess %v, want %v", name, got, c.want)
+		}
+	}
+}
