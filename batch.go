@@ -77,7 +77,7 @@ func start(ds []Decision, waits []begun, l *hybrid.Limit, key string, cost int64
 	if l.Parent() != nil {
 		return ds, append(waits, begun{last, l, nil, l.BeginUnder(key, cost)})
 	}
-	if p := l.Ask(&ds[last], key, cost); p != nil {
+	if p := l.AskInOrder(&ds[last], key, cost); p != nil {
 		waits = append(waits, begun{last, l, p, nil})
 	}
 	return ds, waits

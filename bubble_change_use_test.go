@@ -161,7 +161,7 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 			const burst = 20
 			var admitted [3]atomic.Int64
 			var all sync.WaitGroup
-			end := time.Now().Add(5 * time.Second)
+			end := time.Now().Add(20 * time.Second)
 			for i, h := range b.hosts {
 				n := h.node()
 				if i == 0 {

@@ -1,6 +1,7 @@
 package jatah_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -8,42 +9,28 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/judge"
 )
 
 // The oracle of a bubble judges the first promise: never more than the limit. For the second one see users.
 
-// meter is the exact and dumb twin of one key for the whole cluster: one bucket that admits
-// all and notes its deepest deficit, in tokens.
+// meter notes what the whole cluster has admitted of one key.
 type meter struct {
-	perNs, burst float64
-	used         float64
-	last         time.Duration
-	worst        float64
-	admitted     int64
-	rule         *bucket.Rule // another rule than a token bucket; begun is the Unix time of the bubble's begin
-	begun        int64
-	state        bucket.State
-	forgiven     int64 // tokens beyond the rule's bound of debts. They are excess too
+	rule       *bucket.Rule
+	admissions []judge.Admission
+	admitted   int64
 
 	owners *meter  // the same without what fallback share let in
 	shares float64 // what that fallback may add to the excess, see allowShare
 }
 
-func (m *meter) admit(now time.Duration, cost int64) {
-	if m.rule != nil {
-		at := m.begun + int64(now)
-		want := m.rule.Remaining(m.state, at) - cost
-		m.state = m.rule.Charge(m.state, at, cost)
-		m.forgiven += m.rule.Remaining(m.state, at) - want
-		m.worst = math.Max(m.worst, float64(m.forgiven)-m.rule.Tokens(m.state, at))
-		m.admitted += cost
-		return
-	}
-	m.used = math.Max(0, m.used-float64(now-m.last)*m.perNs) + float64(cost)
-	m.last = now
-	m.worst = math.Max(m.worst, m.used-m.burst)
+func (m *meter) admit(took time.Duration, cost int64) {
+	now := time.Now().UnixNano()
+	m.admissions = append(m.admissions, judge.Admission{Asked: now - int64(took), Answered: now, Cost: cost})
 	m.admitted += cost
 }
+
+func (m *meter) worst() float64 { return judge.Excess(m.rule, m.admissions) }
 
 // take asks for cost tokens at one host, waits for the decision and tells the oracle.
 func (h *host) take(key string, cost int64) (d jatah.Decision) {
@@ -79,7 +66,7 @@ func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decis
 	b.bySource[d.Source]++
 	b.slowest = max(b.slowest, took)
 	if d.OK && cost > 0 {
-		b.admit(l, key, cost, d.Source)
+		b.admit(l, key, cost, d.Source, took)
 	}
 	if d.Source == jatah.SourceOwner {
 		delete(b.spells, spell{l, key})
@@ -90,12 +77,12 @@ func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decis
 }
 
 // admit tells the oracle of tokens that passed. Called with bubble.mu held.
-func (b *bubble) admit(l *life, key string, cost int64, source jatah.Source) {
+func (b *bubble) admit(l *life, key string, cost int64, source jatah.Source, took time.Duration) {
 	m := b.meter(key)
-	if m.admit(b.now(), cost); source == jatah.SourceShare {
+	if m.admit(took, cost); source == jatah.SourceShare {
 		b.allowShare(l, key)
 	} else {
-		m.owners.admit(b.now(), cost)
+		m.owners.admit(took, cost)
 	}
 }
 
@@ -109,12 +96,8 @@ func (b *bubble) meter(key string) *meter {
 }
 
 func (b *bubble) newMeter() *meter {
-	l := b.limit
-	m := &meter{perNs: float64(l.Rate.Count) / float64(l.Rate.Per), burst: float64(l.Burst), last: b.now()}
-	if b.alg != nil {
-		m.rule, m.begun = b.alg, b.begin.UnixNano()
-	}
-	return m
+	plain, _ := bucket.Compile(bucket.Spec{Rates: []bucket.Rate{b.limit.Rate}, Burst: b.limit.Burst})
+	return &meter{rule: cmp.Or(b.alg, plain)}
 }
 
 // most is the largest cost that can pass.
@@ -137,7 +120,7 @@ func (b *bubble) excess() (x float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range b.meters {
-		x = max(x, m.worst)
+		x = max(x, m.worst())
 	}
 	return x
 }
@@ -194,9 +177,9 @@ func (b *bubble) checkExcess(forgotten float64) {
 	defer b.mu.Unlock()
 	most := forgotten + b.limit.Overshoot*float64(b.most()) + tolerance
 	for key, m := range b.meters {
-		if m.owners.worst > most || m.worst > most+m.shares {
+		if m.owners.worst() > most || m.worst() > most+m.shares {
 			b.t.Errorf("seed %d: %s: excess %.2f by owners and %.2f in all; promised are %.2f and %.2f",
-				b.seed, key, m.owners.worst, m.worst, most, most+m.shares)
+				b.seed, key, m.owners.worst(), m.worst(), most, most+m.shares)
 		}
 	}
 }
@@ -218,7 +201,10 @@ func (b *bubble) outOfReach(n *jatah.Node, limit, key string) bool {
 	if n.Info().Lease == 0 { // its table may be old
 		return true
 	}
-	owner := jatah.Owner(n, limit, key)
+	owner, backup := jatah.Owners(n, limit, key)
+	if l, _ := n.Lookup(limit); l.Limit().Fallback == jatah.FallbackWait && b.cuts[[2]string{owner, backup}] {
+		return true // no answer is confirmed
+	}
 	for _, h := range b.hosts {
 		if l := h.life.Load(); l != nil && h.name == owner && !b.paused[owner] {
 			return b.cuts[[2]string{n.Name(), owner}] || l.node.Info().Lease == 0

@@ -35,7 +35,7 @@ func (h *host) takeAll(reqs []jatah.Request) (r jatah.Result) {
 	b.slowest = max(b.slowest, took)
 	if r.OK {
 		for i, q := range reqs {
-			b.admit(l, q.Key, q.Cost, r.Decisions[i].Source)
+			b.admit(l, q.Key, q.Cost, r.Decisions[i].Source, b.now()-begin)
 		}
 	}
 	return r

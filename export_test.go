@@ -7,8 +7,8 @@ import (
 // Queues is the number of keys that somebody waits for.
 func Queues(l *Limiter) int { return l.queues.Size() }
 
-// Owner is the member that owns a key by the node's table. Nobody is asked.
-func Owner(n *Node, limit, key string) string {
+// Owners returns the owner and the backup of a key by the node's table. Nobody is asked.
+func Owners(n *Node, limit, key string) (owner, backup string) {
 	var names []string
 	for _, m := range n.e.Info().Members {
 		if m.Partitions > 0 {
@@ -16,6 +16,14 @@ func Owner(n *Node, limit, key string) string {
 		}
 	}
 	r, _ := ring.New(n.ring, names)
-	name, _ := r.Owner(r.Partition(r.Hash(limit, key)))
-	return name
+	p := r.Partition(r.Hash(limit, key))
+	owner, _ = r.Owner(p)
+	backup, _ = r.Backup(p)
+	return owner, backup
+}
+
+// Owner is the first result of Owners.
+func Owner(n *Node, limit, key string) string {
+	owner, _ := Owners(n, limit, key)
+	return owner
 }

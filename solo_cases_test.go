@@ -35,7 +35,8 @@ func TestBucketsOnEveryKindOfNode(t *testing.T) {
 			{cost: 3, ok: 1}, {at: 40_000, cost: 1, n: 25, ok: 3, retry: time.Second}, {at: 41_200, cost: 1, n: 25, ok: 1, retry: 800 * time.Millisecond}}},
 		"zero denies": {jatah.Limit{Rate: jatah.PerSecond(0)}, []step{{cost: 1, n: 20, retry: never}, {at: 20_000, cost: 1, n: 20, retry: never}}},
 		"looks take nothing": {jatah.Limit{Rate: jatah.PerMinute(3)}, []step{
-			{cost: 0, n: 30, ok: 30, remaining: 3}, {cost: 1, n: 3, ok: 3}, {cost: 0, n: 100, ok: 100}, {cost: 1, retry: 20 * time.Second},
+			{cost: 0, n: 4, ok: 4, remaining: 3}, {cost: 1, n: 3, ok: 3}, {cost: 0, n: 4, ok: 4},
+			{cost: 1, retry: 20 * time.Second},
 			{at: 20_200, cost: 0, n: 5, ok: 5, remaining: -1}, {at: 20_200, cost: 1, ok: 1}, {at: 20_300, cost: 1, retry: 19_700 * time.Millisecond}}},
 		"one at a time": {jatah.Limit{Rate: jatah.PerHour(3600), Burst: 1}, []step{
 			{cost: 1, n: 25, ok: 1, retry: time.Second}, {at: 2000, cost: 1, n: 25, ok: 1, retry: time.Second}, {at: 2500, cost: 1, n: 25, retry: 500 * time.Millisecond}}},

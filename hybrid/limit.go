@@ -85,10 +85,8 @@ func (l *Limit) define(plan string, s Spec) {
 	d.Careful = s.Fallback == FallbackWait && !l.e.alone()
 	d.Split = s.Mode == Split && !l.e.alone()
 	d.parent, _ = l.e.Lookup(s.Parent)
-	if old := l.def.Load(); old != nil && old.Text == d.Text {
-		d.Since, d.Rule = old.Since, old.Rule
-	} else if old != nil {
-		d.Since = l.e.Now()
+	if old := l.def.Load(); old != nil {
+		d.Replace(&old.Terms, l.e.Now())
 	}
 	l.def.Store(d)
 }

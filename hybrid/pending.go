@@ -29,8 +29,8 @@ func (r *request) ask(now int64, then func(*request)) *Pending {
 			p.done = make(chan *request, 1)
 		}
 		f := r.def.spec.Fallback
-		p.ask = ask.Ask{Request: &p.Request, Caller: (*caller)(p), Class: r.class(),
-			Patient: f == FallbackWait || f == FallbackDeny}
+		p.ask = ask.Ask{Request: &p.Request, Caller: (*caller)(p), Class: r.class(), Ordered: r.ordered,
+			Heard: r.entry.Heard(), Patient: f == FallbackWait || f == FallbackDeny}
 		if r.def.Split {
 			p.ask.To = r.to
 		}
@@ -49,7 +49,7 @@ func (r *request) class() ask.Class {
 		return ask.Confirmed
 	case r.quiet && !r.returning:
 		return ask.Background
-	case r.entry.Heard():
+	case r.entry.Heard() && !r.ordered:
 		return ask.Known
 	}
 	return ask.Cold

@@ -26,6 +26,7 @@ type request struct {
 	to        *members.Peer // who decides; nil: nobody yet
 	entry     *credit.Entry // nil: the key is not busy
 	again     bool          // the key was used in the last second
+	ordered   bool          // it is part of a batch
 	quiet     bool          // nobody waits for the result
 	underWay  bool          // its time is over, but the owner may still answer
 	returning bool          // it gives credit back, and the owner may be waiting for that

@@ -67,9 +67,16 @@ func (def *definition) describe(d *Decision, b credit.Balance) {
 }
 
 // Ask brings a take to the owner of its key. It returns nil if d has the decision, and otherwise what Finish needs.
-func (l *Limit) Ask(d *Decision, key string, cost int64) *Pending {
+func (l *Limit) Ask(d *Decision, key string, cost int64) *Pending { return l.ask(d, key, cost, false) }
+
+// AskInOrder is Ask for the takes of a batch. They reach an owner in their order, unless packets are lost.
+func (l *Limit) AskInOrder(d *Decision, key string, cost int64) *Pending {
+	return l.ask(d, key, cost, true)
+}
+
+func (l *Limit) ask(d *Decision, key string, cost int64, ordered bool) *Pending {
 	var r request
-	if r.init(l, key, owner.Take, cost) {
+	if r.ordered = ordered; r.init(l, key, owner.Take, cost) {
 		if p := r.start(l.e.Now(), nil); p != nil {
 			return p
 		}

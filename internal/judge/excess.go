@@ -10,29 +10,41 @@ import (
 // Admission is a request that passed. It was decided at some moment from Asked to Answered, in ns since 1970.
 type Admission struct{ Asked, Answered, Cost int64 }
 
-// Excess returns the deepest debt, in tokens, that the admissions leave in one exact bucket.
-// Each counts as soon as it has been asked for and fits, and at the latest when it is answered.
+// Excess returns the deepest debt, in tokens, that the admissions have certainly left in one exact bucket.
+// It looks at the moment of each answer. All that is answered by then counts from the moment of its question.
 func Excess(rule *bucket.Rule, admissions []Admission) (worst float64) {
-	coming := slices.SortedFunc(slices.Values(admissions), func(a, b Admission) int {
+	open := slices.SortedFunc(slices.Values(admissions), func(a, b Admission) int {
 		return cmp.Compare(a.Asked, b.Asked)
 	})
-	var open []Admission // the most urgent first
-	var state bucket.State
-	var now, forgiven int64 // a rule bounds debts, but the tokens beyond that bound are excess too
-	for len(coming)+len(open) > 0 {
-		var at int64
-		if len(open) > 0 {
-			at = now + min(open[0].Answered-now, int64(rule.Wait(state, now, open[0].Cost)))
+	var answers []int64
+	for _, a := range admissions {
+		answers = append(answers, a.Answered)
+	}
+	slices.Sort(answers)
+	var settled tally // all before open
+	for _, now := range slices.Compact(answers) {
+		for ; len(open) > 0 && open[0].Answered <= now; open = open[1:] {
+			settled.add(rule, open[0])
 		}
-		if len(coming) > 0 && (len(open) == 0 || coming[0].Asked <= at) {
-			now, open, coming = coming[0].Asked, append(open, coming[0]), coming[1:]
-			slices.SortFunc(open, func(a, b Admission) int { return cmp.Compare(a.Answered, b.Answered) })
-			continue
+		all := settled
+		all.Data = slices.Clone(all.Data)
+		for i := 0; i < len(open) && open[i].Asked <= now; i++ {
+			if open[i].Answered <= now {
+				all.add(rule, open[i])
+			}
 		}
-		want := rule.Remaining(state, at) - open[0].Cost
-		now, state, open = at, rule.Charge(state, at, open[0].Cost), open[1:]
-		forgiven += rule.Remaining(state, now) - want
-		worst = max(worst, float64(forgiven)-rule.Tokens(state, now))
+		worst = max(worst, float64(all.forgiven)-rule.Tokens(all.State, now))
 	}
 	return worst
+}
+
+type tally struct {
+	bucket.State
+	forgiven int64 // a rule bounds debts, but the tokens beyond that bound are excess too
+}
+
+func (t *tally) add(rule *bucket.Rule, a Admission) {
+	want := rule.Remaining(t.State, a.Asked) - a.Cost
+	t.State = rule.Charge(t.State, a.Asked, a.Cost)
+	t.forgiven += rule.Remaining(t.State, a.Asked) - want
 }

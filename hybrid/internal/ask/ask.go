@@ -36,6 +36,8 @@ type Ask struct {
 	Caller  Caller
 	Class   Class
 	To      *members.Peer // nil: the owner of the key
+	Heard   bool          // an owner has answered for the key before
+	Ordered bool          // of a batch: it should not overtake the asks before it
 	Patient bool          // a busy owner is worth waiting for, even while its answers pause
 
 	Began         int64
@@ -86,7 +88,9 @@ func (c *Client) Waiting() int {
 
 // Start sends an ask. It returns false, and calls nothing, if no owner is available.
 func (c *Client) Start(a *Ask, now int64) bool {
-	a.Began, a.deadline = now, now+c.cfg.Timeout
+	if a.Began, a.deadline = now, now+c.cfg.Timeout; a.Class == Confirmed {
+		a.deadline += c.cfg.Timeout // for the way to the backup
+	}
 	c.mu.Lock()
 	if !c.enqueue(a, now) {
 		c.mu.Unlock()
@@ -134,7 +138,7 @@ func (c *Client) remove(a *Ask) {
 
 // enqueue puts an ask into the lane of its present owner, if that one is available.
 func (c *Client) enqueue(a *Ask, now int64) bool {
-	id := laneID{cmp.Or(a.To, c.cfg.Members.Routes().Owners[a.Request.Partition]), a.Class}
+	id := laneID{cmp.Or(a.To, c.cfg.Members.Routes().Owners[a.Request.Partition]), a.Class, a.Ordered}
 	if c.closed || a.To == nil && !c.cfg.Members.Available(id.to, now) {
 		return false
 	}
@@ -143,7 +147,7 @@ func (c *Client) enqueue(a *Ask, now int64) bool {
 		l = &lane{laneID: id}
 		c.byPeer[id], c.lanes = l, append(c.lanes, l)
 	}
-	a.lane, a.retryAt, a.crowded = l, 0, l.busy()
+	a.lane, a.retryAt, a.crowded = l, 0, l.busy(a)
 	l.queue = append(l.queue, a)
 	return true
 }
@@ -220,7 +224,7 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if m := c.cfg.Members; a.Request.Terms.Careful && m.Started() && now < min(m.Routes().Since, a.Began)+3*c.cfg.Tick {
 		return true
 	}
-	a.crowded = a.crowded || a.lane.busy()
+	a.crowded = a.crowded || a.lane.busy(a)
 	return a.crowded && a.tries == 0 && (a.Patient || now < a.lane.answeredAt+c.cfg.Timeout)
 }
 
@@ -228,12 +232,7 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 func (c *Client) Overdue(p *members.Peer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for class := range classes {
-		if l := c.byPeer[laneID{p, class}]; l != nil && l.overdue > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.lanes, func(l *lane) bool { return l.to == p && l.overdue > 0 })
 }
 
 // Close ends the time of all asks, and takes no new ones.

@@ -23,7 +23,6 @@ const (
 	Known                   // of busy keys
 	Confirmed               // their answers wait for the backup
 	Background              // reports and debts: nobody waits for them
-	classes
 )
 
 const (
@@ -36,8 +35,9 @@ const (
 )
 
 type laneID struct {
-	to    *members.Peer
-	class Class
+	to      *members.Peer
+	class   Class
+	ordered bool
 }
 
 // lane is the asks of one class for one owner.
@@ -49,7 +49,11 @@ type lane struct {
 	sentAt, answeredAt int64
 }
 
-func (l *lane) busy() bool { return l.flying+len(l.queue) >= window/4 }
+// busy says that an ask is part of a backlog. New keys wait for a busy owner sooner than known ones do.
+func (l *lane) busy(a *Ask) bool {
+	n := l.flying - l.overdue + len(l.queue)
+	return n >= window || n >= window/4 && !a.Heard
+}
 
 // call is one message and the asks in it.
 type call struct {
@@ -70,6 +74,9 @@ func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
 			l.pop()
 		}
 		gather := l.calls >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
+		if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
+			gather = l.calls > 0 && now < l.sentAt+c.cfg.Timeout/4
+		}
 		if len(l.queue) == 0 || l.flying >= window || gather {
 			return calls
 		}
@@ -90,7 +97,11 @@ func (c *Client) write(l *lane, now int64) *call {
 	w.Int(now)
 	x := &call{lane: l, msg: w, asks: make([]*Ask, 0, min(len(l.queue), 2*fullPacket))}
 	terms := make([]*owner.Terms, 0, 8)
-	for room, reply := c.cfg.MaxMessage(), w.Len(); len(l.queue) > 0; l.pop() {
+	room := c.cfg.MaxMessage()
+	if l.ordered {
+		room *= window / fullPacket
+	}
+	for reply := w.Len(); len(l.queue) > 0; l.pop() {
 		a, start := l.queue[0], w.Len()
 		if a.index < 0 {
 			continue

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// idleAfter is when a node returns credit that it has not used.
-	idleAfter = int64(2 * time.Second)
+	// A node returns credit that it has not used for idleAfter, or for idleAtFirst if it has never used any.
+	idleAtFirst = int64(2 * time.Second)
+	idleAfter   = int64(8 * time.Second)
 	// The word of an entry has the credit above a count of the takes. So one swap decides a request and counts it.
 	takeBits = 26
 	maxTakes = 1<<takeBits - 1
@@ -126,7 +127,7 @@ func (e *Entry) Report(more bool, now int64) owner.Credit {
 	defer e.mu.Unlock()
 	e.count()
 	c := owner.Credit{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
-	if more && now < e.usedAt+idleAfter/2 && !e.dropped.Load() {
+	if more && !e.idle(now) && !e.dropped.Load() {
 		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
 	}
 	if c.Want > 0 || !e.settled() {
@@ -196,6 +197,10 @@ func (e *Entry) Return(r owner.Recall) (mustReport bool) {
 	return !e.settled()
 }
 
+func (e *Entry) idle(now int64) bool {
+	return now >= e.usedAt+idleAfter || e.counted == 0 && now >= e.usedAt+idleAtFirst
+}
+
 func (e *Entry) settled() bool { return e.answered.used+e.answered.returned == e.granted }
 
 // Count brings the statistics up to date.
@@ -223,7 +228,7 @@ func (e *Entry) tick(now int64) bool {
 		e.usedAt = now
 	}
 	e.peak, e.demand = max(e.demand, e.peak*3/4), 0
-	idle := now >= e.usedAt+idleAfter
+	idle := e.idle(now)
 	if idle || e.expired(now) {
 		e.drain()
 	}

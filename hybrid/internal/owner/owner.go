@@ -106,8 +106,16 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 
 // convert brings the key under other terms. So a change of a limit need not look at any key.
 func (k *key) convert(to *Terms) {
+	if to == nil || to == k.terms && to.Since <= k.record.Updated {
+		return
+	}
+	for i := range to.earlier {
+		if t := &to.earlier[i]; t.Since > k.record.Updated && t.Plan == k.terms.Plan {
+			k.convert(t)
+		}
+	}
 	from := k.terms
-	if to == nil || to.Text == from.Text {
+	if to.Text == from.Text {
 		return
 	}
 	switch {
@@ -125,7 +133,7 @@ func (k *key) convert(to *Terms) {
 			k.state = to.Rule.Refund(k.state, k.now, more, bucket.Taken{})
 		}
 	}
-	k.terms, k.changed = to, true
+	k.terms, k.changed, k.record.Updated = to, true, max(k.record.Updated, to.Since)
 	k.recallAll() // the new terms may allow less than nodes hold
 }
 

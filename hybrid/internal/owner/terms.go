@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/puzpuzpuz/xsync/v4"
@@ -14,17 +15,30 @@ import (
 type Terms struct {
 	Limit, Plan string
 	Rule        *bucket.Rule
-	Text        string // rule and plan, as records and messages name them
-	Permits     bool   // the limit counts permits, not tokens
-	Careful     bool   // fallback wait: no answer is better than one that a crash could undo
-	Split       bool   // the rule is a node's own share
-	Since       int64  // when these terms replaced others on this node; 0: they are the first
+	Text        string  // rule and plan, as records and messages name them
+	Permits     bool    // the limit counts permits, not tokens
+	Careful     bool    // fallback wait: no answer is better than one that a crash could undo
+	Split       bool    // the rule is a node's own share
+	Since       int64   // when these terms replaced others on this node; 0: they are the first
+	earlier     []Terms // the last changes before these, the oldest first
 }
 
 // NewTerms returns the terms of a plan. The plan "" is the limit itself.
 func NewTerms(limit, plan string, rule *bucket.Rule) Terms {
 	return Terms{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
 		Permits: rule.Spec().Algorithm == "concurrency"}
+}
+
+// Replace notes that t takes the place of old now. An idle key goes through the last changes when it is used again.
+func (t *Terms) Replace(old *Terms, now int64) {
+	const remembered = 8
+	if t.Text == old.Text {
+		t.Rule, t.Since, t.earlier = old.Rule, old.Since, old.earlier
+		return
+	}
+	last := *old
+	last.earlier = nil
+	t.Since, t.earlier = now, slices.Concat(old.earlier[max(0, len(old.earlier)-remembered):], []Terms{last})
 }
 
 // Confirmed says that answers wait until the backup has the record.
