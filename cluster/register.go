@@ -217,8 +217,23 @@ func (r *Register) merge(b []byte) (names []string, err error) {
 	return names, err
 }
 
-// Encode returns the whole register, for a file.
-func (r *Register) Encode() []byte { return wire.Marshal(r.differing(nil)) }
+// Encode returns the whole register, for a file. That is written with each change, and wire.Marshal is too slow for it.
+func (r *Register) Encode() []byte {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var out wire.Writer
+	out.Grow(r.bytes + 48*len(r.records))
+	out.Array(len(r.records))
+	for _, w := range r.records {
+		out.Array(5)
+		out.String(w.Name)
+		out.Uint(w.Version)
+		out.Uint(w.Origin)
+		out.Bool(w.Gone)
+		out.Blob(w.Value)
+	}
+	return out.Bytes()
+}
 
 // Restore merges what Encode returned. Bytes that cannot be read change nothing.
 func (r *Register) Restore(b []byte) error {
