@@ -16,7 +16,7 @@ import (
 )
 
 // Events are the callbacks of a cluster; nil ones are left out. None is called before Start is
-// about to return. Packet, Urgent, Call and Transfer may be called before the View that
+// about to return. Packet, Urgent, Request and Call may be called before the View that
 // first shows the sender is delivered, but not before Cluster.View shows it. They must not
 // call Close or Leave.
 type Events struct {
@@ -43,17 +43,13 @@ type Events struct {
 	// requests beyond that wait to be sent again. ctx ends when the cluster is closed.
 	// An error goes back as its text.
 	Call func(ctx context.Context, from string, req []byte) ([]byte, error)
-	// Transfer takes what Transfer sent, on a goroutine of its own, counted with Call's.
-	// The sender's Transfer returns when it has. msg may be kept.
-	// The sender need not be in the view: it may be about to join, or have just left.
-	Transfer func(from string, msg []byte)
 	// Down is called once if the node has to go, because another process holds its name
 	// by now (ErrNameTaken), or it has met an older cluster with another hash seed (an *ApartError).
 	// It is closing when this is called.
 	Down func(error)
 }
 
-// maxHandlers is how many Call and Transfer handlers run at once.
+// maxHandlers is about how many handlers of calls and control messages run at once.
 const maxHandlers = 1024
 
 // Cluster is one node's part in a cluster. Make it with Start. Safe for concurrent use.

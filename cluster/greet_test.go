@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -61,16 +60,16 @@ func TestAllViewsChangeTogether(t *testing.T) {
 	}
 }
 
-func TestATransferMayFollowTheFarewell(t *testing.T) {
+func TestARequestMayFollowTheFarewell(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
+		n1, _, _ := w.three()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		if err := n1.tellAll(ctx, n1.staying(), control{Op: opLeave}); err != nil {
 			t.Fatal(err)
 		}
-		if err := n1.Transfer(ctx, "n2", []byte("x")); err != nil || !slices.Contains(n2.packets, "n1 transfers 1") {
-			t.Errorf("%v, %q", err, n2.packets)
+		if r := <-n1.request("n2", "x"); r.reply != "x" || r.took > time.Millisecond {
+			t.Errorf("%+v", r)
 		}
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,7 +73,7 @@ func TestCallErrors(t *testing.T) {
 
 func TestBigMessagesGoOverStreams(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		n1, n2, _ := w.three()
+		n1, _, _ := w.three()
 		w.set(simnet.Conditions{Loss: 0.05, DelayMin: time.Millisecond, DelayMax: 3 * time.Millisecond})
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
@@ -86,16 +85,11 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 			t.Errorf("big answer: %d bytes, %v", len(got), err)
 		}
 		for _, size := range []int{0, 10, n1.MaxMessage(), n1.MaxMessage() + 1, 5 << 20} {
-			if err := n1.Transfer(ctx, "n2", make([]byte, size)); err != nil {
-				t.Errorf("transfer of %d: %v", size, err)
+			if r := <-n1.request("n2", strings.Repeat("x", size)); r.err != nil || len(r.reply) != size {
+				t.Errorf("request of %d: %d bytes, %v", size, len(r.reply), r.err)
 			}
-			n2.mu.Lock()
-			if want := fmt.Sprint("n1 transfers ", size); !slices.Contains(n2.packets, want) {
-				t.Errorf("Transfer returned before it was taken: %q", want)
-			}
-			n2.mu.Unlock()
 		}
-		if err := n1.Transfer(ctx, "n2", make([]byte, MaxTransfer+1)); !errors.Is(err, ErrTooLarge) {
+		if err := n1.Request("n2", make([]byte, MaxTransfer+1), nil); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("too large: %v", err)
 		}
 	})

@@ -14,17 +14,16 @@ import (
 type kind uint8
 
 const (
-	kindMsg      kind = iota + 1 // to Events.Packet
-	kindUrgent                   // to Events.Urgent
-	kindRequest                  // to Events.Request; answered
-	kindCall                     // to Events.Call; answered
-	kindControl                  // to this package; answered
-	kindAnswer                   // has the id of its request
-	kindError                    // an answer whose body is the text of an error
-	kindPoll                     // asks again for the answer to a request that is larger than a packet
-	kindSettled                  // the caller has the answer
-	kindPiece                    // a part of a request or an answer
-	kindTransfer                 // to Events.Transfer; answered
+	kindMsg     kind = iota + 1 // to Events.Packet
+	kindUrgent                  // to Events.Urgent
+	kindRequest                 // to Events.Request; answered
+	kindCall                    // to Events.Call; answered
+	kindControl                 // to this package; answered
+	kindAnswer                  // has the id of its request
+	kindError                   // an answer whose body is the text of an error
+	kindPoll                    // asks again for the answer to a request that is larger than a packet
+	kindSettled                 // the caller has the answer
+	kindPiece                   // a part of a request or an answer
 	kindEnd
 )
 
@@ -149,7 +148,7 @@ func (c *Cluster) receive(b []byte) *peer {
 // dispatch acts on a frame. holder is the member that has the sender's name, if there is one.
 func (c *Cluster) dispatch(from, holder *peer, f frame) {
 	// A request may overtake the news that its sender has joined, or follow the news that it has left.
-	between := (f.kind == kindRequest || f.kind == kindTransfer) && holder == nil && from.name != c.cfg.Name
+	between := f.kind == kindRequest && holder == nil && from.name != c.cfg.Name
 	switch {
 	case f.kind >= kindEnd:
 		c.n.dropNewer.Add(1)
@@ -167,7 +166,7 @@ func (c *Cluster) dispatch(from, holder *peer, f frame) {
 		c.serve(from, f)
 	case !c.ready.Load(), holder != from && !between: // the kinds below are for members
 		c.n.dropUnknown.Add(1)
-	case f.kind == kindRequest, f.kind == kindCall, f.kind == kindTransfer:
+	case f.kind == kindRequest, f.kind == kindCall:
 		c.serve(from, f)
 	case f.kind == kindMsg && c.ev.Packet != nil:
 		c.ev.Packet(from.name, f.body)

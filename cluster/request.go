@@ -87,15 +87,6 @@ func (c *Cluster) Call(ctx context.Context, to string, req []byte) ([]byte, erro
 	return c.ask(ctx, p, kindCall, req)
 }
 
-// Transfer is a Call to a member's Events.Transfer.
-func (c *Cluster) Transfer(ctx context.Context, to string, msg []byte) error {
-	p, err := c.peer(to)
-	if err == nil {
-		_, err = c.ask(ctx, p, kindTransfer, msg)
-	}
-	return err
-}
-
 // ask begins a request and waits for its end.
 func (c *Cluster) ask(ctx context.Context, p *peer, k kind, body []byte) (reply []byte, err error) {
 	if err := ctx.Err(); err != nil {

@@ -101,9 +101,6 @@ func (c *Cluster) handle(from *peer, k kind, body []byte) ([]byte, error) {
 		return c.control(from, body)
 	case k == kindCall && c.ev.Call != nil:
 		return c.ev.Call(c.ctx, from.name, body)
-	case k == kindTransfer && c.ev.Transfer != nil:
-		c.ev.Transfer(from.name, body)
-		return nil, nil
 	}
 	return nil, errors.New("such requests are not answered here")
 }

@@ -105,11 +105,6 @@ func (w *world) try(i int, cfg Config) (*node, error) {
 				reply([]byte(word))
 			}
 		},
-		Transfer: func(from string, msg []byte) {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			n.packets = append(n.packets, fmt.Sprintf("%s transfers %d", from, len(msg)))
-		},
 		Down: func(err error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()

@@ -1,7 +1,7 @@
 // Package wire writes and reads the msgpack of all messages and files.
 //
 // It wraps the encoder and the decoder of vmihailenco/msgpack. Writing cannot fail. A Reader keeps its first error, so
-// the caller checks once, at the end. A Reader believes no length that exceeds its input, so any bytes are safe to read.
+// the caller checks once, at the end. A Reader believes no length that exceeds its input, so any bytes are safe.
 package wire
 
 import (
