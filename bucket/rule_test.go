@@ -81,6 +81,18 @@ func TestOlderTokensRefillFirst(t *testing.T) {
 	}
 }
 
+func TestALogFindsATakeWhoseAgeIsALittleWrong(t *testing.T) {
+	for _, wrong := range []time.Duration{-time.Millisecond, time.Millisecond} {
+		k := newKey(t, "3/min"+logged)
+		for i := range int64(3) {
+			spend(k, t0+i*10*second, 1)
+		}
+		if k.refund(1, Taken{Ago: 10*time.Second + wrong}); k.wait(2) != 40*time.Second || k.wait(3) != time.Minute {
+			t.Errorf("wrong by %v: the other events end in %v and %v", wrong, k.wait(2), k.wait(3))
+		}
+	}
+}
+
 func TestAQueueTakesBackOnlyItsLastPlace(t *testing.T) {
 	k := newKey(t, "1/s"+queued)
 	k.charge(1)

@@ -172,11 +172,15 @@ func (e *events) cut(lo, hi int64) {
 	*e = rest
 }
 
-// refund drops the first n tokens since the take. If there are fewer, it drops the newest n.
+// refund drops n tokens from the event nearest to the take on. If there are fewer, it drops the newest n.
 func (l *slidingLog) refund(s State, now, n int64, t Taken) []byte {
 	e := l.read(s, now)
-	if int64(t.Ago) < l.period {
-		hi := max(e.from(e.younger(uint64(t.Ago)+1)), n)
+	if ago := uint64(t.Ago); ago < uint64(l.period) {
+		i := e.younger(ago + 1)
+		if i > 0 && e.age(i-1)-ago < ago-e.age(i) {
+			i--
+		}
+		hi := max(e.from(i), n)
 		e.cut(hi-n, hi)
 	}
 	return e.write(s.Data)
