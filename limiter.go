@@ -21,13 +21,14 @@ type Limiter struct {
 	now    func() int64 // the engine's clock
 	costs  atomic.Pointer[costTable]
 	queues *xsync.Map[string, *queue] // of the keys that somebody waits for
-	shut   atomic.Bool                // nobody may wait any more
+	shut   chan struct{}              // closed when nobody may wait any more. Plans share it with their limit
 	slack  int64                      // ns: how much sooner those behind a denied request may pass than it says, see slackOf
 	cache  termsCache
 }
 
 func newLimiter(h *hybrid.Limit, now func() int64, slack time.Duration) *Limiter {
-	return &Limiter{l: h, now: now, slack: int64(slack), queues: xsync.NewMap[string, *queue](), plans: xsync.NewMap[string, *Limiter]()}
+	return &Limiter{l: h, now: now, slack: int64(slack), shut: make(chan struct{}),
+		queues: xsync.NewMap[string, *queue](), plans: xsync.NewMap[string, *Limiter]()}
 }
 
 // slackOf is how much more a key may hold than a denial says, in the time that it takes to gain it. A node alone says exactly when a

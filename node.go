@@ -231,6 +231,9 @@ func (n *Node) Limit(l Limit) (*Limiter, error) {
 	}
 	n.defining.Lock()
 	defer n.defining.Unlock()
+	if n.leaving.Load() {
+		return nil, ErrClosed
+	}
 	if n.mustMakeWay(&s) {
 		if errs := n.e.CheckAll([]hybrid.Spec{s}, []string{s.Name}); errs != nil {
 			return nil, errs[0]
@@ -251,7 +254,9 @@ func (n *Node) define(s hybrid.Spec, routes map[string]int64) (*Limiter, error) 
 	x, ok := n.limiters.Load(s.Name)
 	if !ok {
 		x = newLimiter(h, n.e.Now, n.cfg.slackOf())
-		x.shut.Store(n.leaving.Load())
+		if n.leaving.Load() {
+			x.shutdown()
+		}
 	}
 	costs := newCostTable(routes)
 	x.each(func(x *Limiter) { x.costs.Store(costs) })

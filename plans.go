@@ -26,9 +26,8 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 		return x, nil
 	}
 	x, _ := l.plans.LoadOrCompute(name, func() (*Limiter, bool) {
-		x := &Limiter{l: p, root: l, now: l.now, slack: l.slack, queues: xsync.NewMap[string, *queue]()}
+		x := &Limiter{l: p, root: l, now: l.now, slack: l.slack, shut: l.shut, queues: xsync.NewMap[string, *queue]()}
 		x.costs.Store(l.costs.Load())
-		x.shut.Store(l.shut.Load())
 		return x, false
 	})
 	return x, nil

@@ -115,7 +115,7 @@ func (l *Limiter) join(key string, w *waiter) (q *queue, leads bool, err error) 
 		q.mu.Unlock() // it was the last one's, who has taken it off the map meanwhile
 	}
 	defer q.mu.Unlock()
-	if l.shut.Load() { // after the queue can be found: either shutdown finds it, or it is seen here
+	if l.isShut() { // after the queue can be found: either shutdown finds it, or it is seen here
 		q.dropIfEmpty()
 		return q, false, ErrClosed
 	}
@@ -262,9 +262,20 @@ func (q *queue) retry(blind bool) {
 	}
 }
 
-// shutdown ends all waits, and lets nobody wait any more.
+func (l *Limiter) isShut() bool {
+	select {
+	case <-l.shut:
+		return true
+	default:
+		return false
+	}
+}
+
+// shutdown ends all waits, and lets nobody wait any more. Called with Node.defining held.
 func (l *Limiter) shutdown() {
-	l.shut.Store(true)
+	if !l.isShut() {
+		close(l.shut)
+	}
 	l.queues.Range(func(_ string, q *queue) bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()

@@ -65,6 +65,8 @@ func (l *Limiter) delay(ctx context.Context, key string, cost int64, d time.Dura
 			return nil
 		case <-ctx.Done():
 			err = ctx.Err()
+		case <-l.shut:
+			err = ErrClosed
 		}
 	}
 	l.Refund(context.WithoutCancel(ctx), key, cost)
