@@ -174,8 +174,9 @@ func TestDaysWithAChangeOfTheClocksAreShorterAndLonger(t *testing.T) {
 func TestAQueueTellsEachWhenToStart(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5), Queue: 5})
+		var d jatah.Decision
 		for i := range 6 {
-			if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Duration(i)*12*time.Second || d.RetryAfter != 0 {
+			if d = api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Duration(i)*12*time.Second || d.RetryAfter != 0 {
 				t.Errorf("request %d: %+v, want it to start after %d s", i, d, 12*i)
 			}
 		}
@@ -184,8 +185,8 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 				t.Errorf("the seventh: %+v", d)
 			}
 		}
-		// Who does not wait after all can give the place back.
-		if d := api.Refund(t.Context(), "u", 1); !d.OK || d.Delay != 0 {
+		// The last one does not wait after all, and gives the place back.
+		if d := api.Undo(t.Context(), "u", 1, d, 0); !d.OK || d.Delay != 0 {
 			t.Errorf("a place given back: %+v", d)
 		}
 		if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Minute {

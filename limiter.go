@@ -107,20 +107,35 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 
 // Refund gives n tokens back, never above the burst. If the owner of the key does not answer now it is told later.
 // The Decision describes the key afterwards; OK means that the refund counts. It goes to a Parent's key too; Peek and Reset do not.
+//
+// Refund does not know when the tokens were taken, and frees no place in a queue. For a take of your own, use Undo.
 func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
+	return l.Undo(ctx, key, n, Decision{}, 0)
+}
+
+// Undo is Refund for n tokens of a known take. take is its Decision, and ago is the time since then.
+// Only tokens that still count come back: none of a window that is over, and none that have refilled.
+// A place in a queue comes back only if nobody has a place behind it.
+// Of a take that passed only by dry run or by fallback allow, nothing comes back.
+func (l *Limiter) Undo(ctx context.Context, key string, n int64, take Decision, ago time.Duration) Decision {
 	if err := checkKey(key); err != nil {
 		return l.bad(err)
 	}
-	d := l.refund(ctx, key, n)
-	l.wake(key)
-	return d
-}
-
-func (l *Limiter) refund(ctx context.Context, key string, n int64) Decision {
-	if l.l.Parent() != nil {
-		return l.throughParents(key, func(l *hybrid.Limit, key string) Decision { return l.Refund(ctx, key, n) })
+	if take.DryRun || take.Source == SourceAllow {
+		return take
 	}
-	return l.l.Refund(ctx, key, n)
+	defer l.wake(key)
+	if l.l.Parent() == nil {
+		return l.l.Undo(ctx, key, n, bucket.Taken{Ago: ago, Reset: take.ResetAfter})
+	}
+	return l.throughParents(key, func(l *hybrid.Limit, key string) Decision {
+		// ResetAfter is the longest of the chain. A queue needs its own, which is one departure after the delay.
+		reset := take.ResetAfter
+		if s := l.For(key).Spec(); s.Rule != nil && (s.Rule.Queue > 0 || s.Rule.MaxWait > 0) && s.Rate.Count > 0 {
+			reset = min(reset, take.Delay+s.Rate.Per/time.Duration(s.Rate.Count))
+		}
+		return l.Undo(ctx, key, n, bucket.Taken{Ago: ago, Reset: reset})
+	})
 }
 
 // Charge takes n tokens after the fact, whether they are there or not: the key may go into debt. Otherwise as Refund.

@@ -1,6 +1,7 @@
 package jatah_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -39,4 +40,29 @@ func TestAClosedNodeDefinesNothing(t *testing.T) {
 			t.Errorf("%v; the limits are %v", err, n.Limits())
 		}
 	})
+}
+
+// A waiter has the place at 1 s and gives up. Its place goes to the next request only if it was the last one.
+func TestNoTwoRequestsDepartTogether(t *testing.T) {
+	for _, under := range []bool{false, true} {
+		for behind, want := range map[int64]time.Duration{0: ms(800), 1: ms(2800)} {
+			alone(t, oneEachSecond(), func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+				if under {
+					l = mustLimit(t, n, jatah.Limit{Rate: jatah.PerDay(10), Parent: "out"})
+				}
+				l.Take(t.Context(), "k", 1)
+				ctx, giveUp := context.WithCancel(t.Context())
+				time.AfterFunc(ms(200), func() {
+					l.Take(t.Context(), "k", behind)
+					giveUp()
+				})
+				if _, err := l.Wait(ctx, "k", 1); !errors.Is(err, context.Canceled) {
+					t.Fatal(err)
+				}
+				if d := l.Take(t.Context(), "k", 1); d.Delay != want {
+					t.Errorf("parent %v, %d behind: the next departs in %v, want %v", under, behind, d.Delay, want)
+				}
+			})
+		}
+	}
 }

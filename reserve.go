@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 )
 
 // Reservation is what Limiter.Reserve has taken for a request whose cost is known only when it is over. Settle it once, with
@@ -15,6 +16,7 @@ type Reservation struct {
 	key      string
 	estimate int64
 	d        Decision // by which it was made
+	at       int64    // when, by the engine's clock
 	settled  atomic.Bool
 }
 
@@ -22,11 +24,12 @@ type Reservation struct {
 // why. Estimate high rather than low: what was taken too much comes back with Commit, while a request that turns out to cost more
 // leaves the key in debt, which those after it repay by waiting.
 func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Reservation, Decision) {
+	at := l.now()
 	d := l.Take(ctx, key, estimate)
 	if !d.OK || d.Err != nil {
 		return nil, d
 	}
-	return &Reservation{l: l, key: key, estimate: estimate, d: d}, d
+	return &Reservation{l: l, key: key, estimate: estimate, d: d, at: at}, d
 }
 
 // Key is the key that was charged.
@@ -36,7 +39,7 @@ func (r *Reservation) Key() string { return r.key }
 func (r *Reservation) Estimate() int64 { return r.estimate }
 
 // Commit settles the reservation at what the request really cost, in tokens: less than the estimate gives the rest back, as
-// Refund does; more is charged on top, as Charge does, whether it is there or not. It counts also when ctx has ended,
+// Undo does; more is charged on top, as Charge does, whether it is there or not. It counts also when ctx has ended,
 // and waits for the owner no longer than a take. The Decision describes the key afterwards, and is OK if the
 // reservation is settled. Where the estimate was right, it is the Decision of Reserve.
 //
@@ -58,8 +61,8 @@ func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
 	case r.d.DryRun:
 	case actual > r.estimate:
 		d = r.l.Charge(ctx, r.key, actual-r.estimate)
-	case actual < r.estimate && r.d.Source != SourceAllow:
-		d = r.l.Refund(ctx, r.key, r.estimate-actual)
+	case actual < r.estimate:
+		d = r.l.Undo(ctx, r.key, r.estimate-actual, r.d, time.Duration(r.l.now()-r.at))
 	}
 	if errors.Is(d.Err, ErrOverflow) || errors.Is(d.Err, ErrClosed) {
 		r.settled.Store(false)

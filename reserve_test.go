@@ -237,3 +237,25 @@ func ExampleReservation_Commit() {
 	// true
 	// false true
 }
+
+func TestAReservationThatNoLongerCountsGivesNothingBack(t *testing.T) {
+	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow, jatah.SlidingLog} {
+		for _, under := range []bool{false, true} {
+			limit := jatah.Limit{Name: "total", Algorithm: algorithm, Rate: jatah.PerSecond(6)}
+			alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+				if under {
+					l = mustLimit(t, n, jatah.Limit{Rate: jatah.PerDay(100), Parent: "total"})
+				}
+				old, _ := l.Reserve(t.Context(), "k", 6)
+				time.Sleep(2 * time.Second)
+				fresh, _ := l.Reserve(t.Context(), "k", 6)
+				if d := old.Cancel(t.Context()); !d.OK || d.Remaining != 0 {
+					t.Errorf("%s, parent %v: the old one: %+v", algorithm, under, d)
+				}
+				if d := fresh.Cancel(t.Context()); !d.OK || d.Remaining != 6 {
+					t.Errorf("%s, parent %v: the fresh one: %+v", algorithm, under, d)
+				}
+			})
+		}
+	}
+}

@@ -26,7 +26,7 @@ const (
 // tokens and delays nobody. What is known is the soonest moment at which the limit could admit the request after all that wait before
 // it, if nothing else takes tokens and none are given back. Where others take them it may turn out later that the deadline
 // cannot be met; then Wait returns at that time, and otherwise when the context ends, with its error. A request that was not granted has
-// taken nothing.
+// taken nothing, except for a place in the middle of a leaky bucket's queue: see Undo.
 //
 // Other errors come at once as well: ErrImpossible, ErrNegativeCost, ErrKeyEmpty, ErrKeyTooLong, ErrOverflow. When the limit is removed or the
 // node is closed, all who wait get ErrClosed. Decision.Err is the same error; a Decision with ErrDeadline says in RetryAfter how long the
@@ -42,7 +42,7 @@ func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (Decision, e
 		d.OK, d.Err = false, err
 		return d, err
 	}
-	if err := l.delay(ctx, key, cost, d.Delay); err != nil {
+	if err := l.delay(ctx, key, cost, d); err != nil {
 		d.OK, d.Err, d.RetryAfter = false, err, d.Delay
 		return d, err
 	}
@@ -50,11 +50,12 @@ func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (Decision, e
 }
 
 // delay waits until a request that has its place in a queue may depart. One that cannot, or no longer wants to, gives the place back.
-func (l *Limiter) delay(ctx context.Context, key string, cost int64, d time.Duration) error {
+func (l *Limiter) delay(ctx context.Context, key string, cost int64, take Decision) error {
+	d := take.Delay
 	if d <= 0 {
 		return nil
 	}
-	err := error(nil)
+	at, err := l.now(), error(nil)
 	if end, ends := ctx.Deadline(); ends && time.Until(end) < d {
 		err = &tooLateError{d, max(0, time.Until(end))}
 	} else {
@@ -69,7 +70,7 @@ func (l *Limiter) delay(ctx context.Context, key string, cost int64, d time.Dura
 			err = ErrClosed
 		}
 	}
-	l.Refund(context.WithoutCancel(ctx), key, cost)
+	l.Undo(context.WithoutCancel(ctx), key, cost, take, time.Duration(l.now()-at))
 	return err
 }
 
