@@ -118,7 +118,7 @@ func New(node *jatah.Node, cfg Config) (*Edge, error) {
 
 // Decide finds the rule for a request and takes what it costs. It waits like [jatah.Limiter.Take]: once for all
 // tokens, and once for each permit. Unless the verdict is a refusal, call its Settle exactly once, when the request is
-// over; [Edge.Middleware] does all that.
+// over; [Edge.Middleware] does all that. Under a limit with a queue, Decide also waits for the request's turn.
 func (e *Edge) Decide(ctx context.Context, q *Request) *Verdict {
 	v := new(Verdict)
 	e.decide(ctx, v, q)
@@ -159,7 +159,7 @@ func (v *Verdict) decide(ctx context.Context) {
 	for _, i := range v.rule.permits {
 		ok = ok && v.acquire(ctx, i)
 	}
-	ok = ok && v.take(ctx)
+	ok = ok && v.take(ctx) && v.awaitTurn(ctx)
 	if ok {
 		v.measureNow(true)
 		return
@@ -255,6 +255,30 @@ func (v *Verdict) take(ctx context.Context) bool {
 		v.Err = res.Err
 	}
 	return res.OK
+}
+
+// awaitTurn holds a request back until its queues let it depart. A request whose context ends first is refused.
+func (v *Verdict) awaitTurn(ctx context.Context) bool {
+	var slowest *Taken
+	for _, i := range v.rule.tokens {
+		if t := &v.Takes[i]; t.Decision.Delay > v.waited && !v.rule.DryRun {
+			slowest, v.waited = t, t.Decision.Delay
+		}
+	}
+	if slowest == nil {
+		return true
+	}
+	began := time.Now()
+	select {
+	case <-time.After(v.waited):
+		return true
+	case <-ctx.Done():
+	}
+	for _, i := range v.rule.tokens {
+		v.Takes[i].commit(context.WithoutCancel(ctx), 0, time.Since(began))
+	}
+	slowest.Decision.OK, slowest.Decision.RetryAfter = false, v.waited
+	return v.passed(slowest)
 }
 
 // passed notes where a take refuses, or could not be decided.

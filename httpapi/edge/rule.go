@@ -95,7 +95,7 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 		}
 		if l.Limit().Algorithm != jatah.Concurrency {
 			c.tokens = append(c.tokens, i)
-			c.timed = c.timed || len(u.After) > 0
+			c.timed = c.timed || u.late()
 			continue
 		}
 		if u.Cost != nil || u.Counts != nil || u.After != nil || u.Plan != nil || u.Candidates != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"net/http"
 	"time"
-
-	"github.com/jatah-io/jatah"
 )
 
 // settleCosts brings what was taken to what the request has cost, now that it is over. gone says that the client has left: it owes all the
@@ -19,7 +17,7 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 		o.Status = http.StatusOK
 	}
 	if o.Took == 0 && !v.began.IsZero() {
-		o.Took = time.Since(v.began)
+		o.Took = time.Since(v.began) - v.waited
 	}
 	for _, i := range v.rule.tokens {
 		u, t := &v.rule.Uses[i], &v.Takes[i]
@@ -33,7 +31,7 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 		for _, after := range u.After {
 			actual = saturating(actual, max(0, after(v.request, o)))
 		}
-		t.commit(ctx, actual)
+		t.commit(ctx, actual, time.Since(v.began))
 		if v.rule.candidates != nil {
 			v.measure(i, actual)
 		}
@@ -48,12 +46,12 @@ func unproved(o Outcome, gone bool) bool {
 }
 
 // commit settles a take at what the request really cost: see jatah.Reservation.Commit, which this does for takes of several limits too.
-func (t *Taken) commit(ctx context.Context, actual int64) {
+func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
 	switch {
 	case t.Decision.DryRun:
 	case actual > t.Cost:
 		t.limiter.Charge(ctx, t.Key, actual-t.Cost)
-	case actual < t.Cost && t.Decision.Source != jatah.SourceAllow:
-		t.limiter.Refund(ctx, t.Key, t.Cost-actual)
+	case actual < t.Cost:
+		t.limiter.Undo(ctx, t.Key, t.Cost-actual, t.Decision, ago)
 	}
 }

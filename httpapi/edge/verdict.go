@@ -32,7 +32,8 @@ type Verdict struct {
 	edge     *Edge
 	rule     *rule
 	request  *Request
-	began    time.Time // where the rule is timed
+	waited   time.Duration // in a queue
+	began    time.Time     // where the rule is timed
 	settled  bool
 	answered Outcome   // as Answered says
 	priced   bool      // what it costs is known
