@@ -10,15 +10,14 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// operation is a method of a limiter that makes a decision.
-type operation func(l *jatah.Limiter, ctx context.Context, key string, cost int64) jatah.Decision
-
 // decider decides what the body in s.in asks for. Denials have the status deny; the answer's body is s.out.
 type decider func(ctx context.Context, s *scratch, deny int) (answer, *problem)
 
 // decision serves take, refund and charge, which differ in the operation only.
-func (h *Handler) decision(op operation) http.HandlerFunc {
-	return h.answering(func(ctx context.Context, s *scratch, deny int) (answer, *problem) { return h.decide(ctx, op, s, deny) })
+func (h *Handler) decision(call string) http.HandlerFunc {
+	return h.answering(func(ctx context.Context, s *scratch, deny int) (answer, *problem) {
+		return h.decide(ctx, call, s, deny)
+	})
 }
 
 // answering serves a call that charges, and so may be repeated with an Idempotency-Key.
@@ -58,8 +57,12 @@ func (h *Handler) answerTo(r *http.Request, decide decider, s *scratch) (a answe
 }
 
 // decide makes the decision that s.in asks for. The answer's body is s.out.
-func (h *Handler) decide(ctx context.Context, op operation, s *scratch, deny int) (a answer, p *problem) {
-	t, p := decodeTake(s.in, takeShape)
+func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int) (a answer, p *problem) {
+	of := takeShape
+	if call == "refund" {
+		of = refundShape
+	}
+	t, p := decodeTake(s.in, of)
 	if p != nil {
 		return a, p
 	}
@@ -67,7 +70,19 @@ func (h *Handler) decide(ctx context.Context, op operation, s *scratch, deny int
 	if p != nil {
 		return a, p
 	}
-	d := op(limiter, ctx, t.key, t.cost)
+	var d jatah.Decision
+	began := h.now()
+	switch call {
+	case "take":
+		d = limiter.Take(ctx, t.key, t.cost)
+	case "charge":
+		d = limiter.Charge(ctx, t.key, t.cost)
+	case "refund":
+		d = limiter.Undo(ctx, t.key, t.cost, jatah.Decision{ResetAfter: t.resetAfter, Delay: t.delay}, t.ago)
+	}
+	if h.cfg.Decided != nil {
+		h.tell(ctx, call, began, DecidedTake{limiter.Terms(t.key).Name, t.key, t.cost, d})
+	}
 	if d.Err != nil {
 		return a, h.problemOf(d.Err, string(t.limit))
 	}

@@ -22,19 +22,6 @@ type DecidedTake struct {
 	Decision jatah.Decision
 }
 
-// observed is op with the program's hook.
-func (h *Handler) observed(call string, op operation) operation {
-	if h.cfg.Decided == nil {
-		return op
-	}
-	return func(l *jatah.Limiter, ctx context.Context, key string, cost int64) jatah.Decision {
-		began := time.Now()
-		d := op(l, ctx, key, cost)
-		h.tell(ctx, call, began, DecidedTake{l.Terms(key).Name, key, cost, d})
-		return d
-	}
-}
-
 func (h *Handler) tell(ctx context.Context, call string, began time.Time, takes ...DecidedTake) {
 	h.cfg.Decided(ctx, &Decided{Call: call, Began: began, Takes: takes})
 }

@@ -26,6 +26,8 @@ type take struct {
 	cost   int64
 	permit string
 	ttl    time.Duration
+
+	ago, resetAfter, delay time.Duration // of the take that a refund undoes
 }
 
 // The fields of all bodies. Bit i stands for fieldNames[i].
@@ -38,9 +40,14 @@ const (
 	fieldPermit
 	fieldTTL
 	fieldTakes
+	fieldAgo
+	fieldResetAfter
+	fieldDelay
 )
 
-var fieldNames = []string{"limit", "key", "cost", "route", "plan", "permit", "ttl_ms", "takes"}
+var fieldNames = []string{
+	"limit", "key", "cost", "route", "plan", "permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms",
+}
 
 // shape says which fields the body of a call may have, as bits and in the words of an error.
 type shape struct {
@@ -53,6 +60,8 @@ const takeExample = `{"limit":"...","key":"..."}`
 var (
 	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan,
 		"the fields are limit, key and cost, or route instead of cost, and plan", takeExample}
+	refundShape = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
+		takeShape.hint + "; ago_ms, reset_after_ms and delay_ms describe the take", takeExample}
 	acquireShape = &shape{fieldLimit | fieldKey | fieldPermit | fieldTTL,
 		"the fields are limit, key, ttl_ms and permit", takeExample}
 	releaseShape = &shape{fieldLimit | fieldKey | fieldPermit, "the fields are limit, key and permit", takeExample}
@@ -133,13 +142,14 @@ func (s *scanner) take(t *take, of *shape) {
 				s.fail(badField("permit", must))
 			}
 		case fieldTTL:
-			const must = "ttl_ms must be a whole number of milliseconds, of at least 1, " +
-				"or left out for the ttl of the limit."
-			ms, err := strconv.ParseInt(string(s.number("ttl_ms", must)), 10, 64)
-			if err != nil || ms < 1 || ms > math.MaxInt64/int64(time.Millisecond) {
-				s.fail(badField("ttl_ms", must))
-			}
-			t.ttl = time.Duration(ms) * time.Millisecond
+			t.ttl = s.millis("ttl_ms", 1, "ttl_ms must be a whole number of milliseconds, of at least 1, "+
+				"or left out for the ttl of the limit.")
+		case fieldAgo:
+			t.ago = s.millis("ago_ms", 0, "ago_ms must be the whole milliseconds since the take.")
+		case fieldResetAfter:
+			t.resetAfter = s.millis("reset_after_ms", 0, "reset_after_ms must be the number that the take gave.")
+		case fieldDelay:
+			t.delay = s.millis("delay_ms", 0, "delay_ms must be the number that the take gave.")
 		}
 	})
 	switch {
@@ -151,6 +161,14 @@ func (s *scanner) take(t *take, of *shape) {
 		s.fail(badField("route",
 			"cost and route are both there; send a cost, or the route whose cost the limit names."))
 	}
+}
+
+func (s *scanner) millis(field string, least int64, must string) time.Duration {
+	ms, err := strconv.ParseInt(string(s.number(field, must)), 10, 64)
+	if err != nil || ms < least || ms > math.MaxInt64/int64(time.Millisecond) {
+		s.fail(badField(field, "%s", must))
+	}
+	return time.Duration(ms) * time.Millisecond
 }
 
 // key reads a string or an array of strings.

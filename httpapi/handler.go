@@ -134,7 +134,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	h.gate.log = cfg.Logger
 	h.SetAccess(cfg.Access)
 	h.scratch.New = func() any { return new(scratch) }
-	h.take = h.decision(h.observed("take", (*jatah.Limiter).Take))
+	h.take = h.decision("take")
 	h.register()
 	_ = node.Answer(penaltiesTopic, h.answerPenalties) // the topic is a good one
 	return h
@@ -176,8 +176,8 @@ const open Role = 0
 func (h *Handler) routes() []route {
 	all := []route{
 		{"POST", "/v1/take", RoleTake, h.take},
-		{"POST", "/v1/refund", RoleTake, h.decision(h.observed("refund", (*jatah.Limiter).Refund))},
-		{"POST", "/v1/charge", RoleTake, h.decision(h.observed("charge", (*jatah.Limiter).Charge))},
+		{"POST", "/v1/refund", RoleTake, h.decision("refund")},
+		{"POST", "/v1/charge", RoleTake, h.decision("charge")},
 		{"POST", "/v1/take-all", RoleTake, h.answering(h.decideAll)},
 		{"POST", "/v1/acquire", RoleTake, h.acquire},
 		{"POST", "/v1/release", RoleTake, h.release},

@@ -113,7 +113,7 @@ var errDenied = errors.New("client: denied")
 
 // delayed waits until a request that has its place in a queue may go on. One that cannot gives the place back.
 func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, error) {
-	err := error(nil)
+	began, err := time.Now(), error(nil)
 	if end, ends := ctx.Deadline(); ends && time.Until(end) < d.Delay {
 		err = tooLate(d.Delay, time.Until(end), errQueue)
 	} else if d.Delay > 0 {
@@ -123,6 +123,8 @@ func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, 
 		return d, nil
 	}
 	r.Cost, r.Route = d.Cost, ""
+	r.take = fmt.Sprintf(`,"ago_ms":%d,"reset_after_ms":%d,"delay_ms":%d`,
+		time.Since(began).Milliseconds(), d.ResetAfter.Milliseconds(), d.Delay.Milliseconds())
 	d.Allowed, d.RetryAfter = false, d.Delay
 	if _, failed := c.Refund(context.WithoutCancel(ctx), r); failed != nil {
 		err = fmt.Errorf("%w; its place in the queue could not be given back: %w", err, failed)

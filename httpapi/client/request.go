@@ -17,6 +17,8 @@ type Request struct {
 	Cost  int64  // tokens. 0: a look, which takes nothing
 	Route string // instead of Cost, which must be 0: what the definition of the limit says that the route costs. "": Cost
 	Plan  string // of the limit, that the key has. "": none is named
+
+	take string // more JSON fields, which describe the take that a refund undoes
 }
 
 // appendRequest writes a request as the API reads it.
@@ -36,7 +38,7 @@ func appendRequest(b []byte, r *Request) ([]byte, error) {
 		b = append(b, `,"plan":`...)
 		b = appendString(b, r.Plan)
 	}
-	return append(b, '}'), nil
+	return append(append(b, r.take...), '}'), nil
 }
 
 // appendLimitKey writes the beginning of an object.
