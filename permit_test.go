@@ -323,3 +323,16 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 		}
 	})
 }
+
+func TestPeekCountsPermitsAboveALoweredMax(t *testing.T) {
+	limit := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 3}
+	alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+		for range limit.Max {
+			l.Acquire(t.Context(), "k", 0)
+		}
+		limit.Max = 1
+		if st, err := mustLimit(t, n, limit).Peek(t.Context(), "k"); err != nil || st.Held != 3 || st.Remaining != 0 {
+			t.Errorf("%+v, %v", st, err)
+		}
+	})
+}

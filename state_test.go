@@ -258,3 +258,31 @@ func TestStateName(t *testing.T) {
 		seen[got] = name
 	}
 }
+
+// Each bubble's clock begins at the same time, so the second process starts an hour before the first one ended.
+func TestAClockThatWentBackCostsOneWindow(t *testing.T) {
+	for _, algorithm := range []string{TokenBucket, FixedWindow, SlidingWindow, SlidingLog} {
+		dir := t.TempDir()
+		process := func(start time.Duration, f func(*testing.T, *Limiter)) {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(start)
+				n, _, _ := begin(t, dir, "n1")
+				l, err := n.Limit(Limit{Name: "short", Algorithm: algorithm, Rate: Per(5, 5*time.Second)})
+				if err != nil {
+					t.Fatal(err)
+				}
+				f(t, l)
+			})
+		}
+		process(time.Hour, func(t *testing.T, l *Limiter) { l.Take(t.Context(), "k", 5) })
+		process(0, func(t *testing.T, l *Limiter) {
+			d := l.Take(t.Context(), "k", 1)
+			if d.OK || d.RetryAfter > 6*time.Second {
+				t.Fatalf("%s: %+v", algorithm, d)
+			}
+			if time.Sleep(d.RetryAfter); !l.Take(t.Context(), "k", 1).OK {
+				t.Errorf("%s: refused after the wait of %v", algorithm, d.RetryAfter)
+			}
+		})
+	}
+}
