@@ -14,7 +14,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/jatah-io/jatah/bench/internal/proc"
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/httpapi/client"
@@ -146,7 +145,7 @@ func (s *store) usage() (u usage, err error) {
 }
 
 func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
-	program, err := proc.BuildNode(ctx, dir)
+	program, err := servers.BuildNode(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
