@@ -7,9 +7,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 )
 
-// Permit is one of the permits of a Concurrency limit. It is given back exactly once: by Release, when it expires, or when the node is
-// closed or its limit removed. A nil Permit holds nothing, and its Release does nothing. For the methods: go doc
-// github.com/jatah-io/jatah/hybrid.Permit
+// Permit is one of the permits of a Concurrency limit. It is given back exactly once: by Release, when it expires, or
+// when its limit is removed. A permit of Acquire also ends with its node. A nil Permit holds nothing, and its Release
+// does nothing. For the methods: go doc github.com/jatah-io/jatah/hybrid.Permit
 type Permit = hybrid.Permit
 
 // Acquire takes a permit of a Concurrency limit, if one of its Max is free for the key in the whole cluster. It lives for ttl, at most and by default
@@ -32,8 +32,17 @@ func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*
 	return l.l.Acquire(ctx, key, ttl)
 }
 
-// Release gives back a permit by its id, at whichever node of the cluster it is held. The error is ErrPermit if it is not held (any
-// more); ErrUnreachable if the node that holds it does not answer: unless the release arrived, the permit expires there.
+// AcquireFor is Acquire for a client in another process, whose work goes on when this node ends. So the permit is held
+// until it is released or its ttl is over. Only in mode Split it ends with this node.
+func (l *Limiter) AcquireFor(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
+	if err := checkKey(key); err != nil {
+		return nil, l.bad(err)
+	}
+	return l.l.AcquireFor(ctx, key, ttl)
+}
+
+// Release gives back a permit by its id, at any node. The error is ErrPermit if the permit is not held.
+// With ErrUnreachable the owner of the key has not answered, and this node tells it later.
 func (l *Limiter) Release(ctx context.Context, key, id string) error {
 	if err := checkKey(key); err != nil {
 		return err
@@ -41,7 +50,7 @@ func (l *Limiter) Release(ctx context.Context, key, id string) error {
 	return l.l.Release(ctx, key, id)
 }
 
-// Renew lets a permit live for ttl from now, 0 for the limit's TTL, at whichever node of the cluster it is held. It returns for how long
+// Renew lets a permit live for ttl from now, 0 for the limit's TTL, at any node. It returns for how long
 // it now lives at least: less than asked where the owner of the key does not answer. Errors: as Release, ErrTTL.
 func (l *Limiter) Renew(ctx context.Context, key, id string, ttl time.Duration) (time.Duration, error) {
 	if err := checkKey(key); err != nil {

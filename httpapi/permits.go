@@ -48,7 +48,7 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	began := h.now()
-	permit, d := l.Acquire(r.Context(), b.key, b.ttl)
+	permit, d := l.AcquireFor(r.Context(), b.key, b.ttl)
 	if h.cfg.Decided != nil {
 		h.tell(r.Context(), "acquire", began, DecidedTake{l.Terms(b.key).Name, b.key, 1, d})
 	}
@@ -127,11 +127,11 @@ func (h *Handler) release(w http.ResponseWriter, r *http.Request) {
 	h.writeBody(w, []byte("{\"released\":true}\n"))
 }
 
-// permitProblem is problemOf for a permit that another node may hold.
+// permitProblem is problemOf for a renewal or a release.
 func (h *Handler) permitProblem(err error, limit string) *problem {
 	p := h.problemOf(err, limit)
 	if p.slug == "undecided" {
-		p.detail = "The node that holds the permit did not answer; try again."
+		p.detail = "The owner of the key did not answer; try again."
 	}
 	return p
 }
