@@ -1,0 +1,94 @@
+package hybrid
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/judge"
+)
+
+// twin is one exact bucket for a key of the world's limit. It sees each simNode.take.
+type twin struct {
+	*judge.Key
+	all, owned []judge.Admission // owned: by an owner or on credit, not by fallback
+}
+
+func (w *world) rule(s Spec) *bucket.Rule {
+	rule, err := s.compile()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return rule
+}
+
+func (w *world) twin(key string) *twin {
+	if w.twins[key] == nil {
+		w.twins[key] = &twin{Key: w.judge.Key(key, w.rule(w.spec))}
+	}
+	return w.twins[key]
+}
+
+// take begins a take of the world's limit. The key's twin sees the decision before then does.
+func (n *simNode) take(key string, cost int64, then func(Decision)) {
+	w, x, asked := n.w, n.w.twin(key), worldEpoch+n.w.now
+	w.offered++
+	x.Send(asked, cost)
+	n.begin(n.limit, key, cost, func(d Decision) {
+		now, byOwner := worldEpoch+w.now, d.Err == nil && d.Source <= SourceOwner
+		w.sources[d.Source]++
+		if w.slowest = max(w.slowest, now-asked); d.Err == ErrUndecided {
+			w.undecided++
+		}
+		switch a := (judge.Admission{Asked: asked, Answered: now, Cost: cost}); {
+		case d.OK:
+			x.Admit(now, cost)
+			if x.all = append(x.all, a); byOwner {
+				x.owned = append(x.owned, a)
+			}
+		case byOwner:
+			x.Refuse(now, cost, d.RetryAfter, n.name+" at "+time.Duration(w.now).String())
+		default:
+			x.Excuse(cost)
+		}
+		then(d)
+	})
+}
+
+// excess is the most tokens that any key has got beyond the limit.
+func (w *world) excess() (worst float64) {
+	for _, key := range slices.Sorted(maps.Keys(w.twins)) {
+		worst = max(worst, judge.Excess(w.rule(w.spec), w.twins[key].all))
+	}
+	return worst
+}
+
+// verify looks at both promises: no key has got more than most tokens too many, and no owner has refused an innocent.
+func (w *world) verify(most float64) {
+	w.t.Helper()
+	if got := w.excess(); got > most+1e-6 {
+		w.t.Errorf("%.2f tokens passed beyond the limit, want at most %.2f", got, most)
+	}
+	if w.judge.Refused > 0 {
+		w.t.Error(&w.judge)
+	}
+}
+
+func TestAWorldReplaysFromItsSeed(t *testing.T) {
+	play := func() string {
+		w := newWorld(t, *firstSeed, 5, testSpec(20, 20), 20).start(4)
+		w.loss = 0.1
+		w.load(500, 4, func() bool { return true })
+		for _, fault := range "jsrpl" {
+			w.strike(fault, 4)
+			w.sleep(4 * sec)
+		}
+		return fmt.Sprint(w.seq, w.messages, w.sources, w.excess())
+	}
+	if first, second := play(), play(); first != second {
+		t.Errorf("one seed gave %s and then %s", first, second)
+	}
+}

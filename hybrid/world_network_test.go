@@ -1,0 +1,156 @@
+package hybrid
+
+import (
+	"bytes"
+	"context"
+	"errors"
+)
+
+// The network of a world delays each packet by 0.2 to 1.2 ms. With world.loss it also loses, doubles and reorders.
+
+var errNoMember = errors.New("no such member")
+
+// push tells the engine what the node sees.
+func (n *simNode) push() {
+	v, silent := View{Alive: map[string]uint64{}}, 0
+	for i, process := range n.view {
+		v.Alive[n.w.nodes[i].name] = process
+	}
+	for _, o := range n.w.nodes[:n.w.seeds] {
+		if !n.reaches(o) {
+			silent++
+		}
+	}
+	v.Reached = silent == 0 || 2*silent < n.w.seeds
+	n.e.SetView(v)
+	n.settle()
+}
+
+// reaches says that a connection to another node's host is answered or refused.
+func (n *simNode) reaches(o *simNode) bool {
+	return !o.hostDown && !n.w.cut[[2]int{n.id, o.id}] && !n.w.cut[[2]int{o.id, n.id}]
+}
+
+func (n *simNode) Dead(name string, process uint64) bool {
+	o := n.w.named(name)
+	return o != nil && n.reaches(o) && (!o.alive || o.process != process)
+}
+
+func (n *simNode) SendUrgent(to string, msg []byte) error {
+	if o, from := n.w.named(to), n.name; o != nil {
+		n.deliver(o, o.process, msg, func(b []byte) { o.e.ReceiveUrgent(from, b) })
+	}
+	return nil
+}
+
+func (n *simNode) Send(to string, msg []byte) error {
+	if o, from := n.w.named(to), n.name; o != nil {
+		n.w.messages++
+		n.deliver(o, o.process, msg, func(b []byte) { o.e.Receive(from, b) })
+	}
+	return nil
+}
+
+// Request repeats and gives up as package cluster does.
+func (n *simNode) Request(to string, msg []byte, done func([]byte, error)) error {
+	o := n.w.named(to)
+	if o == nil {
+		return errNoMember
+	}
+	c := &simCall{from: n, to: o, caller: n.process, callee: o.process, began: n.w.now, msg: bytes.Clone(msg),
+		done: done}
+	c.send(5 * ms)
+	return nil
+}
+
+// simCall is one request, on both of its sides.
+type simCall struct {
+	from, to                *simNode
+	caller, callee          uint64
+	began                   int64
+	msg, reply              []byte
+	served, answered, ended bool
+	done                    func([]byte, error)
+}
+
+func (c *simCall) send(wait int64) {
+	n := c.from
+	n.w.messages++
+	n.deliver(c.to, c.callee, c.msg, c.serve)
+	n.after(wait, func() {
+		replaced := c.to.process != c.callee && n.view[c.to.id] == c.to.process
+		switch age := n.w.now - c.began; {
+		case c.ended:
+		case age >= 30*sec:
+			c.end(nil, context.DeadlineExceeded)
+		case age >= 100*ms && (replaced || n.left[c.callee]):
+			c.end(nil, errNoMember)
+		default:
+			c.send(min(2*wait, 100*ms))
+		}
+	})
+}
+
+func (c *simCall) serve(msg []byte) {
+	if c.answered {
+		c.answer()
+	} else if !c.served {
+		c.served = true
+		c.to.e.Serve(c.from.name, msg, func(reply []byte) {
+			if c.answered {
+				c.to.w.t.Error("a request was answered twice")
+			}
+			c.answered, c.reply = true, bytes.Clone(reply)
+			c.answer()
+		})
+	}
+}
+
+func (c *simCall) answer() {
+	c.to.w.messages++
+	c.to.deliver(c.from, c.caller, c.reply, func(reply []byte) { c.end(reply, nil) })
+}
+
+func (c *simCall) end(reply []byte, err error) {
+	if !c.ended {
+		c.ended = true
+		c.done(reply, err)
+	}
+}
+
+// deliver sends one packet to a process.
+func (n *simNode) deliver(to *simNode, process uint64, msg []byte, receive func([]byte)) {
+	w, copies := n.w, 1
+	if !to.alive || w.cut[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
+		return
+	}
+	if w.loss > 0 && w.rng.Float64() < 0.05 {
+		copies = 2
+	}
+	for range copies {
+		d, packet := ms/5+w.uniform(ms), bytes.Clone(msg)
+		if w.loss > 0 && w.rng.Float64() < 0.02 {
+			d += w.uniform(400 * ms)
+		}
+		w.after(d, func() {
+			to.enter(process, func() {
+				receive(packet)
+				clear(packet) // as the next packet would: an engine that has kept a part of it goes wrong
+			})
+		})
+	}
+}
+
+// sever cuts the link between two nodes, both ways. Nobody is told.
+func (w *world) sever(a, b *simNode) {
+	w.cut[[2]int{a.id, b.id}], w.cut[[2]int{b.id, a.id}] = true, true
+}
+
+// isolate severs a node from all others.
+func (w *world) isolate(n *simNode) {
+	for _, o := range w.nodes {
+		if o != n {
+			w.sever(n, o)
+		}
+	}
+}

@@ -1,0 +1,395 @@
+package hybrid
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/judge"
+	"github.com/jatah-io/jatah/ring"
+)
+
+var firstSeed = flag.Uint64("seed", 1, "first seed of the worlds")
+
+const (
+	ms        = int64(time.Millisecond)
+	sec       = int64(time.Second)
+	tick      = 100 * ms
+	roundTrip = 3 * ms
+	// worldEpoch is the Unix time at which a world begins: a whole number of days.
+	worldEpoch = 1699920000 * sec
+)
+
+// A world runs engines in virtual time, on one goroutine. Everything in it follows from its seed.
+// world_network_test.go has its network, world_faults_test.go its faults, and twin_test.go judges its decisions.
+type world struct {
+	t     testing.TB
+	rng   *rand.Rand
+	now   int64 // since worldEpoch
+	queue eventQueue
+	seq   int
+	nodes []*simNode
+	seeds int // the first nodes are the seeds of all
+	spec  Spec
+	keys  []string
+	cut   map[[2]int]bool // from, to
+	loss  float64
+
+	// Set these before start.
+	cfg    Config        // of each engine
+	skew   int64         // clocks differ by up to so much
+	word   int64         // the longest time in which nodes hear of a join or leave; 0: as slowly as by gossip
+	onBoot func(*Engine) // may be nil
+
+	judge                                judge.Judge
+	twins                                map[string]*twin
+	offered, waited, undecided, messages int
+	slowest                              int64
+	sources                              [Sources]int
+}
+
+// newWorld makes a world with so many nodes, none of which runs yet. Each will define spec.
+func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world {
+	if raceDetector {
+		t.Skip("a world is one goroutine: there is nothing to race, and the detector makes it slow")
+	}
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec,
+		twins: map[string]*twin{}, cfg: Config{Ring: ring.Config{Partitions: 5}, Grace: 20 * time.Second}}
+	w.judge.Lag = time.Duration(3 * tick) // a report comes with the next tick, and again if the owner has changed
+	if spec.Rule == nil {                 // only windows need the time of day
+		w.skew = 1000 * sec
+	}
+	for i := range keys {
+		w.keys = append(w.keys, fmt.Sprint("key-", i))
+	}
+	for i := range nodes {
+		w.nodes = append(w.nodes, &simNode{w: w, id: i, name: fmt.Sprint("n", i)})
+	}
+	return w
+}
+
+// quiet is a cluster of n nodes that all have a lease. The spare nodes may join later.
+func quiet(t testing.TB, n, spare int, spec Spec) *world {
+	return newWorld(t, *firstSeed, n+spare, spec, 1).start(n)
+}
+
+// start founds a cluster of the first nodes. That happens before the world's time begins.
+func (w *world) start(nodes int) *world {
+	loss := w.loss
+	w.seeds, w.now, w.loss = nodes, -3*sec, 0
+	for _, n := range w.nodes[:nodes] {
+		n.boot()
+	}
+	for _, n := range w.nodes[:nodes] {
+		for _, o := range w.nodes[:nodes] {
+			n.view[o.id] = o.process
+		}
+		n.push()
+	}
+	w.run(0)
+	w.loss, w.messages = loss, 0
+	return w
+}
+
+func testSpec(rate, burst int64) Spec {
+	return Spec{Name: "api", Rate: bucket.Per(rate, time.Second), Burst: burst}
+}
+
+// slow is a limit that gains next to nothing in a test, so that balances are exact. It gives no credit.
+func slow(burst int64) Spec {
+	return Spec{Name: "api", Rate: bucket.Per(1, 24*time.Hour), Burst: burst}
+}
+
+type event struct {
+	at  int64
+	seq int
+	do  func()
+}
+
+func (x *event) before(y *event) bool { return x.at < y.at || x.at == y.at && x.seq < y.seq }
+
+// eventQueue is a binary heap. With container/heap, it took a sixth of the time of all tests.
+type eventQueue []event
+
+func (q *eventQueue) push(x event) {
+	h := append(*q, x)
+	i := len(h) - 1
+	for ; i > 0 && x.before(&h[(i-1)/2]); i = (i - 1) / 2 {
+		h[i] = h[(i-1)/2]
+	}
+	h[i], *q = x, h
+}
+
+func (q *eventQueue) pop() event {
+	h, n, i := *q, len(*q)-1, 0
+	first, last := h[0], h[n]
+	for child := 1; child < n; i, child = child, 2*child+1 {
+		if child+1 < n && h[child+1].before(&h[child]) {
+			child++
+		}
+		if last.before(&h[child]) {
+			break
+		}
+		h[i] = h[child]
+	}
+	h[i], *q = last, h[:n]
+	return first
+}
+
+func (w *world) after(d int64, f func()) {
+	w.seq++
+	w.queue.push(event{w.now + max(0, d), w.seq, f})
+}
+
+// every calls f now, and again after each d.
+func (w *world) every(d int64, f func()) {
+	f()
+	w.after(d, func() { w.every(d, f) })
+}
+
+// step lets the next event happen.
+func (w *world) step() {
+	x := w.queue.pop()
+	w.now = x.at
+	x.do()
+}
+
+func (w *world) run(until int64) {
+	for len(w.queue) > 0 && w.queue[0].at <= until {
+		w.step()
+	}
+	w.now = max(w.now, until)
+}
+
+func (w *world) sleep(d int64) { w.run(w.now + d) }
+
+// until runs the world until ok says true. That must take no longer than d.
+func (w *world) until(d int64, what string, ok func() bool) {
+	for end := w.now + d; !ok(); w.step() {
+		if w.now > end {
+			w.t.Helper()
+			w.t.Fatalf("waited %v in vain for %s", time.Duration(d), what)
+		}
+	}
+}
+
+// uniform is a duration from 0 up to d.
+func (w *world) uniform(d int64) int64 { return int64(w.rng.Float64() * float64(d)) }
+
+func (w *world) alive() []*simNode {
+	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *simNode) bool { return !n.alive })
+}
+
+// named returns the node of a name, or nil.
+func (w *world) named(name string) *simNode {
+	for _, n := range w.nodes {
+		if n.name == name {
+			return n
+		}
+	}
+	return nil
+}
+
+// owner is who owns a key, as the first running node sees it.
+func (w *world) owner(key string) *simNode {
+	for _, n := range w.nodes {
+		if n.serves() && n.ownerOf(w.spec.Name, key) != "" {
+			return w.named(n.ownerOf(w.spec.Name, key))
+		}
+	}
+	return w.nodes[0]
+}
+
+// others are the living nodes that do not own the key.
+func (w *world) others(key string) []*simNode {
+	return slices.DeleteFunc(w.alive(), func(n *simNode) bool { return n == w.owner(key) })
+}
+
+// define changes the limit on all living nodes at once.
+func (w *world) define(s Spec) {
+	w.spec = s
+	for _, n := range w.alive() {
+		n.define(s)
+	}
+	for _, x := range w.twins {
+		x.Change(worldEpoch+w.now, w.rule(s), false)
+	}
+}
+
+// load sends takes of random keys to random nodes, while on says so. perSecond is the rate of so many nodes together.
+func (w *world) load(perSecond float64, nodes int, on func() bool) {
+	w.after(int64(w.rng.ExpFloat64()*float64(sec)*float64(nodes)/float64(len(w.nodes))/perSecond), func() {
+		if n := w.nodes[w.rng.IntN(len(w.nodes))]; on() && n.serves() {
+			n.take(w.keys[w.rng.IntN(len(w.keys))], 1, func(Decision) {})
+		}
+		w.load(perSecond, nodes, on)
+	})
+}
+
+// simNode is one member: its engine, and what it believes of the others. It is the engine's Network too.
+type simNode struct {
+	w             *world
+	id            int
+	name          string
+	e             *Engine
+	limit         *Limit
+	alive, paused bool
+	hostDown      bool // of a dead node: its address is silent, so there is no proof
+	process       uint64
+	view          map[int]uint64  // the processes that it sees
+	left          map[uint64]bool // the processes that it has seen leave
+	pollAt        int64           // by the engine's clock; 0: no poll is due
+}
+
+// boot begins a process.
+func (n *simNode) boot() {
+	w, cfg, skew := n.w, n.w.cfg, n.w.uniform(n.w.skew)
+	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
+	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
+	cfg.Node, cfg.Network = n.name, n
+	cfg.clock, cfg.spawn = func() int64 { return worldEpoch + w.now + skew }, func(f func()) { f() }
+	n.e = New(cfg)
+	if n.limit = n.define(w.spec); w.onBoot != nil {
+		w.onBoot(n.e)
+	}
+	n.repeat(w.uniform(tick), func() int64 {
+		n.e.tick(n.e.Now())
+		return int64(n.e.cfg.Tick)*95/100 + w.uniform(int64(n.e.cfg.Tick)/10)
+	})
+	n.repeat(w.uniform(25*ms), func() int64 { return int64(n.e.members.TickLease()) })
+}
+
+// after runs f in the node's present process, unless that has ended. A paused process catches up in any order.
+func (n *simNode) after(d int64, f func()) {
+	process := n.process
+	n.w.after(d, func() { n.enter(process, f) })
+}
+
+func (n *simNode) enter(process uint64, f func()) {
+	switch {
+	case !n.alive || n.process != process:
+	case n.paused:
+		n.after(20*ms+n.w.uniform(50*ms), f)
+	default:
+		f()
+		n.settle()
+	}
+}
+
+func (n *simNode) repeat(d int64, f func() (next int64)) { n.after(d, func() { n.repeat(f(), f) }) }
+
+// settle lets the engine poll if it has asked for that. Call it after each direct call of the engine.
+func (n *simNode) settle() {
+	if len(n.e.loops.kick) > 0 {
+		<-n.e.loops.kick
+		n.pollBy(n.e.Now())
+	}
+}
+
+func (n *simNode) pollBy(at int64) {
+	if at == 0 || n.pollAt != 0 && n.pollAt <= at {
+		return
+	}
+	n.pollAt = at
+	n.after(at-n.e.Now(), func() {
+		if n.pollAt == at {
+			n.pollAt = 0
+			n.pollBy(n.e.poll(n.e.Now()))
+		}
+	})
+}
+
+func (n *simNode) define(s Spec) *Limit {
+	l, err := n.e.Define(s)
+	if err != nil {
+		n.w.t.Fatal(err)
+	}
+	return l
+}
+
+// serves says that the node takes requests.
+func (n *simNode) serves() bool { return n.alive && !n.paused && !n.e.closed() }
+
+// ownerOf names the owner of a key by this node's table; "" if there is none.
+func (n *simNode) ownerOf(limit, key string) string {
+	_, partition := n.e.place(limit, key)
+	if p := n.e.members.Routes().Owners[partition]; p != nil {
+		return p.Name
+	}
+	return ""
+}
+
+// begin is Limit.Take with a callback.
+func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
+	var r request
+	if l.OnCredit(&r.result, key, cost) {
+		then(r.result)
+		return
+	}
+	finish := func(r *request) {
+		r.count()
+		then(r.result)
+	}
+	if !r.init(l, key, owner.Take, cost) || r.start(n.e.Now(), finish) == nil {
+		finish(&r)
+	} else {
+		n.w.waited++
+	}
+	n.settle()
+}
+
+// ask takes, and runs the world until the decision is there.
+func (n *simNode) ask(key string, cost int64) Decision {
+	var got *Decision
+	n.take(key, cost, func(d Decision) { got = &d })
+	n.w.until(2*sec, "a decision", func() bool { return got != nil })
+	return *got
+}
+
+// takes asks one by one until the first refusal, at most most times, and returns how many passed.
+func (n *simNode) takes(key string, most int) (ok int) {
+	for ok < most && n.ask(key, 1).OK {
+		ok++
+	}
+	return ok
+}
+
+// ctx is for the methods of an engine that wait, such as Limit.Refund. The twins do not see such calls.
+func (n *simNode) ctx() context.Context { return worldContext{context.Background(), n} }
+
+type worldContext struct {
+	context.Context
+	n *simNode
+}
+
+// Done runs the world until the node waits for no owner. So the caller finds its answer, and does not block.
+func (c worldContext) Done() <-chan struct{} {
+	c.n.settle()
+	c.n.w.until(5*sec, "all answers", func() bool { return c.n.e.asks.Waiting() == 0 })
+	return nil
+}
+
+// peek describes a key as its owner sees it.
+func (w *world) peek(key string) State {
+	n := w.owner(key)
+	st, err := n.limit.Peek(n.ctx(), key)
+	if err != nil {
+		w.t.Helper()
+		w.t.Fatalf("peek at %s: %v", key, err)
+	}
+	return st
+}
+
+// credit is what the node holds of a key.
+func (n *simNode) credit(key string) int64 {
+	if entry := n.limit.credit.Find(key); entry != nil {
+		return entry.Left()
+	}
+	return 0
+}
