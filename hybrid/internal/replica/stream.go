@@ -93,6 +93,9 @@ func (s *Store) Flush(now int64) (next int64) {
 		for now >= t.resumeAt && t.flying < window && len(t.queue) > 0 {
 			flights = append(flights, s.pack(t, now))
 		}
+		if t.flying == 0 && len(t.queue) == 0 {
+			t.busyAt = 0
+		}
 	}
 	confirmed := s.confirmed
 	s.confirmed = nil
@@ -156,9 +159,7 @@ func (s *Store) landed(f *flight, ok bool) {
 	now, t := s.cfg.Now(), f.stream
 	s.mu.Lock()
 	if t.flying--; ok {
-		if t.pause, t.busyAt = 0, now; t.flying == 0 {
-			t.busyAt = 0
-		}
+		t.pause, t.busyAt = 0, now
 	} else if now >= t.resumeAt {
 		t.pause = min(t.pause+t.pause/4+int64(time.Millisecond), s.cfg.Tick)
 		t.resumeAt = now + t.pause
