@@ -151,7 +151,13 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
 		r.Debt = r.Terms.Rule.Convert(r.Debt, now, debt.Terms.Rule, true)
 	}
-	r.goOn(now, func(r *request) { then(!mustBeTold(r.Op, r.answer.Status)) })
+	r.goOn(now, func(r *request) {
+		since := r.Request
+		if r.Op == owner.Hold {
+			e.permits.describe(&since, e.Now()) // a release may have overtaken the news
+		}
+		then(!mustBeTold(r.Op, r.answer.Status) && since.Op == r.Op)
+	})
 }
 
 // goOn starts a request, and calls then with the result, at once or later.
