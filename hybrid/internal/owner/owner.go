@@ -94,7 +94,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	if k.terms.Plan != r.Terms.Plan {
 		k.convert(o.cfg.Terms(r.Terms.Limit, k.terms.Plan, r.Key))
 	}
-	uses := r.Op == Take || r.Op == Check || r.Op == Charge && (r.At == 0 || r.N > 0)
+	uses := r.Op == Take || r.Op == Check || r.Op == Refund || r.Op == Charge && (r.At == 0 || r.N > 0)
 	if uses || k.terms.Plan == r.Terms.Plan || k.terms.Permits != r.Terms.Permits {
 		k.convert(r.Terms)
 	}
