@@ -12,8 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
 )
 
@@ -122,15 +120,15 @@ func TestFollowersWaitForTheFirstAndForNothingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perMinute("api", 10, 10))
 		gate, calls := make(chan struct{}), 0
-		slow := func(l *jatah.Limiter, ctx context.Context, key string, cost int64) jatah.Decision {
+		slow := func(ctx context.Context, s *scratch, deny int) (answer, *problem) {
 			calls++
 			<-gate
 			if ctx.Err() != nil {
 				t.Error("the decision depends on the client that hung up")
 			}
-			return l.Take(ctx, key, cost)
+			return a.h.decide(ctx, "take", s, deny)
 		}
-		serve := a.h.decision(slow)
+		serve := a.h.answering(slow)
 		ctx, hangUp := context.WithCancel(t.Context())
 		send := func(ctx context.Context, body string) *httptest.ResponseRecorder {
 			r := httptest.NewRequestWithContext(ctx, "POST", "/v1/take", strings.NewReader(body))
@@ -169,7 +167,7 @@ func TestFollowersWaitForTheFirstAndForNothingElse(t *testing.T) {
 
 func TestAfterAPanicOfTheFirstTheNextDecides(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
-	serve := a.h.decision(func(*jatah.Limiter, context.Context, string, int64) jatah.Decision { panic("broken") })
+	serve := a.h.answering(func(context.Context, *scratch, int) (answer, *problem) { panic("broken") })
 	r := httptest.NewRequestWithContext(t.Context(), "POST", "/v1/take", strings.NewReader(`{"limit":"api","key":"u"}`))
 	r.Header.Set("Idempotency-Key", "k")
 	func() {
