@@ -113,7 +113,7 @@ func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
 	return l.Undo(ctx, key, n, Decision{}, 0)
 }
 
-// Undo is Refund for n tokens of a known take. take is its Decision, and ago is the time since then.
+// Undo is Refund for n tokens of a known take. take is its Decision, and ago is the time since it returned.
 // Only tokens that still count come back: none of a window that is over, and none that have refilled.
 // A place in a queue comes back only if nobody has a place behind it.
 // Of a take that passed only by dry run or by fallback allow, nothing comes back.

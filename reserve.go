@@ -24,12 +24,11 @@ type Reservation struct {
 // why. Estimate high rather than low: what was taken too much comes back with Commit, while a request that turns out to cost more
 // leaves the key in debt, which those after it repay by waiting.
 func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Reservation, Decision) {
-	at := l.now()
 	d := l.Take(ctx, key, estimate)
 	if !d.OK || d.Err != nil {
 		return nil, d
 	}
-	return &Reservation{l: l, key: key, estimate: estimate, d: d, at: at}, d
+	return &Reservation{l: l, key: key, estimate: estimate, d: d, at: l.now()}, d
 }
 
 // Key is the key that was charged.

@@ -90,7 +90,8 @@ func (f *fixedWindow) charge(s State, now, n int64) []byte {
 
 func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
 	used, end := f.read(s, now)
-	if t.Ago == 0 || f.windows.end(now-int64(t.Ago)) == end {
+	over := t.Reset > 0 && t.Ago >= t.Reset // also if Ago is a little short, and points into the next window
+	if t.Ago == 0 || !over && f.windows.end(now-int64(t.Ago)) == end {
 		used = max(used-n, 0)
 	}
 	return f.write(s.Data, now, used, end)

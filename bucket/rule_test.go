@@ -93,6 +93,16 @@ func TestALogFindsATakeWhoseAgeIsALittleWrong(t *testing.T) {
 	}
 }
 
+func TestATakeAtTheEndOfAWindowGivesNothingToTheNext(t *testing.T) {
+	k := newKey(t, "3/min"+fixed)
+	spend(k, t0-1, 3) // the caller hears of it at t0
+	taken := Taken{Ago: time.Second, Reset: k.reset()}
+	spend(k, t0+second, 3)
+	if k.refund(3, taken); k.remaining() != 0 {
+		t.Errorf("%d tokens came back", k.remaining())
+	}
+}
+
 func TestAQueueTakesBackOnlyItsLastPlace(t *testing.T) {
 	k := newKey(t, "1/s"+queued)
 	k.charge(1)

@@ -134,13 +134,13 @@ func (e *Edge) decide(ctx context.Context, v *Verdict, q *Request) {
 		return
 	}
 	var began time.Time
-	if v.rule.timed || e.cfg.Decided != nil {
+	if e.cfg.Decided != nil {
 		began = time.Now()
 	}
-	if v.rule.timed {
-		v.began = began
-	}
 	v.decide(ctx)
+	if v.rule.timed {
+		v.began = time.Now()
+	}
 	v.rule.counts.note(v)
 	if e.refusals != nil && !v.OK {
 		v.log(e.refusals)

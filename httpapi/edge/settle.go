@@ -17,7 +17,7 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 		o.Status = http.StatusOK
 	}
 	if o.Took == 0 && !v.began.IsZero() {
-		o.Took = time.Since(v.began) - v.waited
+		o.Took = time.Since(v.began)
 	}
 	for _, i := range v.rule.tokens {
 		u, t := &v.rule.Uses[i], &v.Takes[i]
@@ -31,7 +31,7 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 		for _, after := range u.After {
 			actual = saturating(actual, max(0, after(v.request, o)))
 		}
-		t.commit(ctx, actual, time.Since(v.began))
+		t.commit(ctx, actual, time.Since(v.began)+v.waited)
 		if v.rule.candidates != nil {
 			v.measure(i, actual)
 		}
