@@ -32,7 +32,7 @@ func (c *contents) entries(yield func(uint32, entry) bool) {
 }
 
 func (t *Table) hash(table, key string) uint64 {
-	return maphash.String(t.seed, key) + 3*maphash.String(t.seed, table)
+	return maphash.Comparable(t.seed, key) + 3*maphash.Comparable(t.seed, table)
 }
 
 // find returns the slot and the entry of a key. Without an entry, the slot is the one that the key should get.
@@ -47,6 +47,7 @@ func (c *contents) find(hash uint64, table, key string) (int, entry) {
 			if !c.alive(e) {
 				hole = slot
 			} else if e.key() == key && c.kinds.name(e.kind()).table == table {
+				c.last = word & c.placeMask
 				return slot, e
 			}
 		}
@@ -66,7 +67,8 @@ func (c *contents) allocate(slot int, hash uint64, size int, kind uint32) entry 
 		c.freeSlots--
 	}
 	offset := len(c.arena)
-	c.index[slot] = uint32(hash)&^c.placeMask | placeOf(offset)
+	c.last = placeOf(offset)
+	c.index[slot] = uint32(hash)&^c.placeMask | c.last
 	c.arena = c.arena[:offset+size]
 	c.count(kind, 1, size)
 	e := entry(c.arena[offset:])
@@ -138,7 +140,7 @@ func (t *Table) rebuild(bytes, slots int) {
 		moved.setKind(kind)
 		moved.mark(unsent, e.is(unsent))
 		t.earliest = min(t.earliest, e.expires())
-		e.forward(t.index[slot] & t.placeMask)
+		e.forward(t.last)
 	}
 	t.changes = old.forwardChanges()
 }

@@ -80,13 +80,13 @@ func (e entry) fits(data []byte) bool {
 	return slack >= 0 && slack <= min(128+len(data), math.MaxUint16)
 }
 
-// write stores the times and the data of r, which must fit.
-func (e entry) write(r *Record) {
-	le.PutUint64(e[atUpdated:], uint64(r.Updated))
-	e.setExpires(r.Expires)
-	le.PutUint16(e[atSlack:], uint16(e.room()-len(r.Data)))
-	le.PutUint32(e[atDataLen:], uint32(len(r.Data)))
-	copy(e.data(), r.Data)
+// write stores the times and the data, which must fit.
+func (e entry) write(updated, expires int64, data []byte) {
+	le.PutUint16(e[atSlack:], uint16(e.room()-len(data)))
+	le.PutUint32(e[atDataLen:], uint32(len(data)))
+	le.PutUint64(e[atUpdated:], uint64(updated))
+	e.setExpires(expires)
+	copy(e[headerSize+e.keyLen():], data)
 }
 
 // forward notes in an entry of a discarded arena where its copy is.

@@ -7,7 +7,8 @@ import (
 
 // A kind is a pair of table and rule. Entries have its number in place of the two strings.
 type kind struct {
-	name    unique.Handle[name] // all partitions share the strings
+	name
+	shared  unique.Handle[name] // lets all partitions share the strings
 	bytes   int
 	records int32
 	older   uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
@@ -16,7 +17,7 @@ type kind struct {
 type name struct{ table, rule string }
 
 // kindSize is about what a kind takes in the slice and the map of a dictionary.
-const kindSize = 72
+const kindSize = 112
 
 // A dictionary numbers the kinds of a table.
 type dictionary struct {
@@ -24,7 +25,7 @@ type dictionary struct {
 	newest map[string]uint32 // for each table, the number of its newest kind, plus 1
 }
 
-func (d *dictionary) name(kind uint32) name { return d.all[kind].name.Value() }
+func (d *dictionary) name(kind uint32) *name { return &d.all[kind].name }
 
 func (d *dictionary) find(table, rule string) (kind uint32, ok bool) {
 	for n := d.newest[table]; n > 0; n = d.all[n-1].older {
@@ -49,7 +50,7 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 		d.newest = map[string]uint32{}
 	}
 	table := n.Value().table
-	d.all = append(d.all, kind{name: n, older: d.newest[table]})
+	d.all = append(d.all, kind{name: n.Value(), shared: n, older: d.newest[table]})
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)
 }
@@ -59,7 +60,7 @@ func (d *dictionary) copyFrom(old *dictionary) []uint32 {
 	numbers := make([]uint32, len(old.all))
 	for i, k := range old.all {
 		if k.records > 0 {
-			numbers[i] = d.push(k.name)
+			numbers[i] = d.push(k.shared)
 		}
 	}
 	return numbers

@@ -43,6 +43,7 @@ type contents struct {
 	arena     []byte
 	index     []uint32 // 0 is a free slot; any other has a place, and bits of the hash above it
 	placeMask uint32   // the bits of a slot that are the place
+	last      uint32   // the place of the entry that was found or added last
 	freeSlots int      // how many more slots may be used
 	kinds     dictionary
 	records   int
@@ -83,17 +84,27 @@ func (t *Table) Get(table, key string, r *Record) bool {
 // It never stores a key that is longer than MaxKey.
 func (t *Table) Put(r *Record, force bool) bool {
 	hash := t.hash(r.Table, r.Key)
-	slot, e := t.find(hash, r.Table, r.Key)
+	_, e := t.find(hash, r.Table, r.Key)
 	if e == nil || !e.fits(r.Data) || t.kinds.name(e.kind()).rule != r.Rule {
 		if !t.admit(r, e != nil, force) {
 			return false
 		}
-		slot, e = t.insert(hash, r)
+		t.insert(hash, r)
 	}
-	e.write(r)
-	t.earliest = min(t.earliest, r.Expires)
+	return t.Rewrite(r.Updated, r.Expires, r.Data)
+}
+
+// Rewrite is a quicker Put for the record that Get has just found, if its rule stays.
+// It does nothing and returns false if the data does not fit into the record's place.
+func (t *Table) Rewrite(updated, expires int64, data []byte) bool {
+	e := t.at(t.last)
+	if !e.fits(data) {
+		return false
+	}
+	e.write(updated, expires, data)
+	t.earliest = min(t.earliest, expires)
 	if t.tracking && !e.is(unsent) {
-		t.enqueue(t.index[slot] & t.placeMask)
+		t.enqueue(t.last)
 	}
 	return true
 }
@@ -116,15 +127,14 @@ func (t *Table) admit(r *Record, known, force bool) bool {
 }
 
 // insert appends an entry for r. It takes the place of the entry that the key had.
-func (t *Table) insert(hash uint64, r *Record) (slot int, e entry) {
+func (t *Table) insert(hash uint64, r *Record) {
 	slot, old := t.find(hash, r.Table, r.Key)
 	if old != nil {
 		t.remove(old)
 	}
-	e = t.allocate(slot, hash, entrySize(r), t.kinds.add(r.Table, r.Rule))
+	e := t.allocate(slot, hash, entrySize(r), t.kinds.add(r.Table, r.Rule))
 	e.init(r.Key)
 	t.settle()
-	return slot, e
 }
 
 // Delete forgets the record of a key.
