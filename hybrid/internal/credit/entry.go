@@ -21,6 +21,8 @@ const (
 
 // Entry is one busy key. It is safe for concurrent use.
 type Entry struct {
+	Key     string
+	short   [24]byte // holds a short Key, which saves Find a cache miss
 	word    atomic.Uint64
 	terms   atomic.Pointer[owner.Terms] // credit and refusal hold for these terms only
 	free    atomic.Int64                // tokens at the owner, by its last answer
@@ -30,7 +32,6 @@ type Entry struct {
 	refusal atomic.Pointer[refusal]
 	denied  atomic.Int64
 
-	Key     string
 	table   *Table
 	cfg     *Config
 	id      uint64

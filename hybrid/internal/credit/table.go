@@ -12,8 +12,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/internal/budget"
 )
@@ -47,18 +45,8 @@ type Table struct {
 	// Count is told of decisions that were made without a lock, at each tick.
 	Count func(key string, allowed, tokens, denied int64)
 
-	entries atomic.Pointer[xsync.Map[string, *Entry]] // nil while there is none
-	closed  atomic.Bool
-}
-
-// Find returns the entry of a key, or nil.
-func (t *Table) Find(key string) *Entry {
-	m := t.entries.Load()
-	if m == nil {
-		return nil
-	}
-	e, _ := m.Load(key)
-	return e
+	index  atomic.Pointer[index] // nil while there is no entry
+	closed atomic.Bool
 }
 
 // Close ends all credit of a table. The next tick drops the entries.
@@ -66,7 +54,7 @@ func (b *Book) Close(t *Table) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t.closed.Store(true)
-	t.entries.Store(nil)
+	t.index.Store(nil)
 }
 
 // Use notes a use of the key with this hash, and returns the number of its uses within about a second.
@@ -77,16 +65,17 @@ func (b *Book) Use(hash uint64, now int64, busy int) int {
 	slot := &b.recent[hash>>16%uint64(len(b.recent))]
 	old, at := slot.Load(), uint32(now>>timeShift)
 	uses, fresh := int(uint8(old>>32)), at-uint32(old) <= uint32(time.Second>>timeShift)
+	first := hash>>tagShift<<tagShift | one | uint64(at)
 	switch same := old>>tagShift == hash>>tagShift; {
 	case fresh && same && uses+1 >= busy:
-		slot.Store(0)
+		slot.Store(first)
 		return busy
 	case fresh && same:
 		slot.Store(old + one)
 		return uses + 1
 	case !fresh || uses < 2 && (hash+uint64(now))*0x9e3779b97f4a7c15>>63 == 0:
 		// A coin decides between two new keys. Otherwise keys that take turns would push each other out for ever.
-		slot.Store(hash>>tagShift<<tagShift | one | uint64(at))
+		slot.Store(first)
 	}
 	return 1
 }
@@ -104,17 +93,17 @@ func (b *Book) Add(t *Table, key string, now int64) *Entry {
 	}
 	b.lastID++
 	e := &Entry{Key: strings.Clone(key), table: t, cfg: &b.cfg, id: b.lastID, usedAt: now}
-	if t.entries.Load() == nil {
-		t.entries.Store(xsync.NewMap[string, *Entry]())
+	if len(key) <= len(e.short) {
+		e.Key = unsafe.String(&e.short[0], copy(e.short[:], key))
 	}
-	t.entries.Load().Store(e.Key, e)
+	t.add(e)
 	b.entries = append(b.entries, e)
 	return e
 }
 
 func size(key string) int64 {
-	const inMap = 120 // with a refusal
-	return int64(unsafe.Sizeof(Entry{})) + inMap + int64(len(key))
+	const inIndex = 120 // with a refusal
+	return int64(unsafe.Sizeof(Entry{})) + inIndex + int64(len(key))
 }
 
 // Entries returns all entries. The caller must not change the slice.
@@ -139,16 +128,16 @@ func (b *Book) Tick(now int64, report func(*Entry)) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	tables := map[*Table]bool{}
 	b.entries = slices.DeleteFunc(slices.Clone(b.entries), func(e *Entry) bool {
 		if !e.dropped.Load() {
 			return false
 		}
-		if m := e.table.entries.Load(); m != nil {
-			if m.Delete(e.Key); m.Size() == 0 {
-				e.table.entries.Store(nil)
-			}
-		}
+		tables[e.table] = true
 		b.cfg.Budget.Add(budget.Accounts, -size(e.Key))
 		return true
 	})
+	for t := range tables {
+		t.prune()
+	}
 }
