@@ -64,6 +64,7 @@ type Rule struct {
 	algorithm algorithm // all of rates together
 	limit     int64
 	denyAll   bool
+	perSecond float64
 	rates     multiRate
 	k, rank   int64 // of a share
 	text      string
@@ -80,7 +81,7 @@ func (r *Rule) finish() *Rule {
 	if !r.denyAll {
 		r.limit = capacity(r.algorithm)
 	}
-	r.text = r.format()
+	r.perSecond, r.text = r.slowest(), r.format()
 	return r
 }
 
@@ -108,7 +109,9 @@ func (r *Rule) Coalesced() (n uint64) {
 }
 
 // PerSecond returns the tokens that the slowest rate refills in a second. It is 0 for concurrency.
-func (r *Rule) PerSecond() float64 {
+func (r *Rule) PerSecond() float64 { return r.perSecond }
+
+func (r *Rule) slowest() float64 {
 	if r.denyAll || len(r.spec.Rates) == 0 {
 		return 0
 	}
@@ -196,6 +199,27 @@ func seenFrom(now, later int64, wait time.Duration) time.Duration {
 func (r *Rule) Charge(s State, now, n int64) State {
 	now = s.clock(now)
 	return State{now, r.algorithm.charge(s, now, max(n, 0))}
+}
+
+// Outcome is the result of Take.
+type Outcome struct {
+	OK        bool
+	Remaining int64
+	Wait      time.Duration // Delay if OK, and Wait if not
+	Reset     time.Duration
+}
+
+// Take charges n > 0 tokens to s if the key has them. wasNew tells whether Reset was 0 before.
+func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
+	if b, ok := r.algorithm.(*tokenBucket); ok && !b.queue && n <= r.limit && now >= max(s.Updated, 0) {
+		return b.take(s, now, n) // the same, but it reads the state only once
+	}
+	wasNew = r.Reset(*s, now) == 0
+	if left := r.Remaining(*s, now); left < n {
+		return Outcome{false, left, r.Wait(*s, now, n), r.Reset(*s, now)}, wasNew
+	}
+	*s = r.Charge(*s, now, n)
+	return Outcome{true, r.Remaining(*s, now), r.Delay(*s, now), r.Reset(*s, now)}, wasNew
 }
 
 // Refund gives back n tokens of a take, as far as they still count. Tokens of a window that is over do not come back,

@@ -151,6 +151,16 @@ func (b *tokenBucket) charge(s State, now, n int64) []byte {
 	return writeDeficit(s.Data, b.deepen(b.deficit(s, now), b.units(n)))
 }
 
+func (b *tokenBucket) take(s *State, now, n int64) (o Outcome, wasNew bool) {
+	before := b.deficit(*s, now)
+	after := before.add(b.units(n))
+	if b.full.less(after) {
+		return Outcome{false, b.levelOf(before).whole, b.waitFor(before, n), b.timeFor(before)}, false
+	}
+	s.Updated, s.Data = now, writeDeficit(s.Data, after)
+	return Outcome{true, b.levelOf(after).whole, 0, b.timeFor(after)}, before == uint128{}
+}
+
 func (b *tokenBucket) refund(s State, now, n int64, t Taken) []byte {
 	deficit, back := b.deficit(s, now), b.refundable(s, now, n, t)
 	if b.queue && !b.lastInQueue(deficit, n, t) {

@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"cmp"
+	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -106,9 +107,6 @@ func New(cfg Config) *Engine {
 	if cfg.spawn == nil {
 		cfg.spawn = e.loops.spawn
 	}
-	if e.alone() && cfg.Ring.Seed == 0 {
-		e.cfg.Ring.Seed = rand.Uint64() // so that nobody can choose keys that collide
-	}
 	tick, wake, maxMessage := int64(cfg.Tick), e.loops.wake, func() int { return int(e.maxMessage.Load()) }
 	e.members = members.New(members.Config{Node: cfg.Node, Process: rand.Uint64()>>24 | 1, Network: cfg.Network,
 		Ring: cfg.Ring, Tick: cfg.Tick, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect, Log: cfg.Logger,
@@ -134,8 +132,15 @@ func (e *Engine) alone() bool { return e.cfg.Network == nil }
 
 func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 
+var privateSeed = maphash.MakeSeed()
+
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
+	if e.alone() && e.cfg.Ring.Seed == 0 {
+		// No other node has to agree. This hash is quicker, and nobody can choose keys that collide.
+		hash = maphash.Comparable(privateSeed, key) + 3*maphash.Comparable(privateSeed, limit)
+		return hash, int(uint64(uint16(hash)) * uint64(e.cfg.Ring.Partitions) >> 16)
+	}
 	hash = ring.Hash(e.cfg.Ring.Seed, limit, key)
 	return hash, int(hash % uint64(e.cfg.Ring.Partitions))
 }

@@ -37,6 +37,7 @@ type definition struct {
 	spec      Spec
 	parent    *Limit
 	maxExcess int64
+	ownCredit int64                         // the most that this node gets for a key that it owns
 	lendable  bool                          // nodes may get credit
 	shares    atomic.Pointer[[]owner.Terms] // in mode Split, by rank
 }
@@ -78,7 +79,9 @@ func (l *Limit) define(plan string, s Spec) {
 	}
 	rule, _ := s.compile() // the definition has been checked
 	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s}
-	d.lendable = s.Mode != Strict && !queues
+	if d.lendable = s.Mode != Strict && !queues; d.lendable {
+		d.ownCredit = owner.OwnCredit(rule)
+	}
 	if s.Mode == Hybrid && !l.e.alone() {
 		d.maxExcess = int64(s.Overshoot * float64(s.Burst))
 	}

@@ -63,20 +63,24 @@ func (r *request) count() {
 	}
 	switch {
 	case d.Err != nil:
-	case d.OK:
-		if c.allowed[d.Source].Add(1); r.def.near(d.Remaining) {
-			c.near.Add(1)
-		}
-		if r.Op == owner.Acquire {
-			c.used.Note(r.Key, 1)
-		} else {
-			c.used.Note(r.Key, r.N)
-		}
+	case r.Op == owner.Acquire:
+		c.count(r.def, d, r.Key, 1)
 	default:
-		c.denied[d.Source].Add(1)
-		c.refused.Note(r.Key, 1)
-		c.passDryRun(r.def, d)
+		c.count(r.def, d, r.Key, r.N)
 	}
+}
+
+func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int64) {
+	if !d.OK {
+		c.denied[d.Source].Add(1)
+		c.refused.Note(key, 1)
+		c.passDryRun(def, d)
+		return
+	}
+	if c.allowed[d.Source].Add(1); def.near(d.Remaining) {
+		c.near.Add(1)
+	}
+	c.used.Note(key, tokens)
 }
 
 // countIn counts a request that somebody waits for.

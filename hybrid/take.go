@@ -75,9 +75,13 @@ func (l *Limit) AskInOrder(d *Decision, key string, cost int64) *Pending {
 }
 
 func (l *Limit) ask(d *Decision, key string, cost int64, ordered bool) *Pending {
+	now := l.e.Now()
+	if l.direct(d, key, cost, now) {
+		return nil
+	}
 	var r request
 	if r.ordered = ordered; r.init(l, key, owner.Take, cost) {
-		if p := r.start(l.e.Now(), nil); p != nil {
+		if p := r.start(now, nil); p != nil {
 			return p
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 )
 
@@ -130,9 +131,14 @@ func (k *key) mostCredit(g *grant) int64 {
 	rule := k.terms.Rule
 	most := min(MaxCredit, (k.available()+g.out())/int64(len(k.grants)+1), int64(rule.PerSecond()+1e-9))
 	if g.holder == k.owner.cfg.Node.Process() {
-		most = min(most, rule.Limit()/OwnCreditPart)
+		most = min(most, OwnCredit(rule))
 	}
 	return most
+}
+
+// OwnCredit is the most credit that the owner's own node gets.
+func OwnCredit(rule *bucket.Rule) int64 {
+	return min(rule.Limit()/OwnCreditPart, int64(min(rule.PerSecond()+1e-9, MaxCredit)))
 }
 
 func (k *key) recallAll() {

@@ -41,7 +41,7 @@ func (o *Owner) newKey(now int64) *key {
 }
 
 func (k *key) clear() {
-	k.record.Expires, k.changed, k.spent, k.recalls = 0, false, 0, nil
+	k.record.Rule, k.record.Expires, k.changed, k.spent, k.recalls = "", 0, false, 0, nil
 	k.state, k.permits = bucket.State{Updated: k.now, Data: k.state.Data[:0]}, k.permits[:0]
 	k.versions, k.grants = k.versions[:0], k.grants[:0]
 	k.fullAt, k.calmUntil, k.refusedUntil = k.now, 0, 0
@@ -55,7 +55,7 @@ func (k *key) off(s safeguard.Set) bool { return k.owner.cfg.Off.Has(s) }
 func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.MaxInt64/2)) }
 
 // store writes the key back. It returns false if a new key finds no room.
-func (k *key) store(p *replica.Partition, r *Request, reset time.Duration) bool {
+func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
 	expires := k.after(reset)
 	for i := range k.grants {
 		expires = max(expires, k.grants[i].ends)
@@ -68,18 +68,35 @@ func (k *key) store(p *replica.Partition, r *Request, reset time.Duration) bool 
 		k.fullAt = k.now // only debts need it, and this saves bytes
 	}
 	if expires <= k.now {
-		p.Delete(r.Terms.Limit, r.Key)
+		p.Delete(limit, name)
 		return true
 	}
 	k.buffer = k.encode(k.buffer[:0])
-	k.record = replica.Record{Table: r.Terms.Limit, Key: r.Key, Rule: k.terms.Text,
-		Updated: k.now, Expires: expires, Data: k.buffer}
-	return p.Put(&k.record, r.Force)
+	if k.record.Rule == k.terms.Text && p.Rewrite(k.now, expires, k.buffer) {
+		return true
+	}
+	return p.Put(&replica.Record{Table: limit, Key: name, Rule: k.terms.Text,
+		Updated: k.now, Expires: expires, Data: k.buffer}, force)
 }
 
 // encode appends the data of the record: varints, and then the rule's own bytes.
 // Times are counted from Record.Updated, so the bytes mean the same on every node.
 func (k *key) encode(b []byte) []byte {
+	if len(k.grants)+len(k.versions) == 0 && k.fullAt == k.now && k.state.Updated == k.now {
+		b = append(b, bare)
+	} else {
+		b = k.encodeHead(b)
+	}
+	if k.terms.Permits {
+		return append(b, k.permits...)
+	}
+	return append(b, k.state.Data...)
+}
+
+// bare stands for varints that are all 0, as those of a node alone usually are. It is the varint -1.
+const bare = 1
+
+func (k *key) encodeHead(b []byte) []byte {
 	put := func(numbers ...int64) {
 		for _, n := range numbers {
 			b = binary.AppendVarint(b, n)
@@ -98,18 +115,40 @@ func (k *key) encode(b []byte) []byte {
 			put(g.recalledAt - k.now)
 		}
 	}
-	return append(append(b, k.state.Data...), k.permits...)
+	return b
 }
 
 // decode unpacks k.record, which probably has the terms likely. A record that makes no sense counts as none.
 func (k *key) decode(likely *Terms) (ok bool) {
 	b, at, ok := k.record.Data, k.record.Updated, true
+	k.now = max(k.now, at) // another goroutine may have read the clock later, and got the lock earlier
+	if len(b) > 0 && b[0] == bare {
+		b, k.fullAt, k.state.Updated = b[1:], at, at
+	} else {
+		b, ok = k.decodeHead(b, at)
+	}
+	if k.terms = likely; likely == nil || likely.Text != k.record.Rule {
+		k.terms, _ = parse(k.record.Rule)
+	}
+	switch {
+	case !ok || k.terms == nil:
+		k.clear()
+		return false
+	case k.terms.Permits:
+		k.permits = append(k.permits, b[:len(b)-len(b)%permitSize]...)
+	default:
+		k.state.Data = append(k.state.Data, b...)
+	}
+	return true
+}
+
+func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
+	ok = true
 	get := func() int64 {
 		n, size := binary.Varint(b)
 		b, ok = b[max(0, size):], ok && size > 0
 		return n
 	}
-	k.now = max(k.now, at) // another goroutine may have read the clock later, and got the lock earlier
 	counts := get()
 	k.fullAt, k.state.Updated = at+get(), at+get()
 	for range counts % (maxVersions + 1) {
@@ -126,17 +165,5 @@ func (k *key) decode(likely *Terms) (ok bool) {
 		}
 		k.grants = append(k.grants, g)
 	}
-	if k.terms = likely; likely == nil || likely.Text != k.record.Rule {
-		k.terms, _ = parse(k.record.Rule)
-	}
-	switch {
-	case !ok || k.terms == nil:
-		k.clear()
-		return false
-	case k.terms.Permits:
-		k.permits = append(k.permits, b[:len(b)-len(b)%permitSize]...)
-	default:
-		k.state.Data = append(k.state.Data, b...)
-	}
-	return true
+	return b, ok
 }

@@ -68,7 +68,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		k.answerCredit(g, r, d)
 		k.describe(r, d)
 	}
-	if k.changed && !k.store(p, r, d.ResetAfter) {
+	if k.changed && !k.store(p, r.Terms.Limit, r.Key, d.ResetAfter, r.Force) {
 		*d = Decision{Status: Full}
 	}
 	return k.recalls
