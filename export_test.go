@@ -5,7 +5,7 @@ import (
 )
 
 // Queues is the number of keys that somebody waits for.
-func Queues(l *Limiter) int { return l.queues.Size() }
+func Queues(l *Limiter) int { return l.queues.made().Size() }
 
 // Owners returns the owner and the backup of a key by the node's table. Nobody is asked.
 func Owners(n *Node, limit, key string) (owner, backup string) {

@@ -6,8 +6,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 )
@@ -17,18 +15,17 @@ import (
 type Limiter struct {
 	l      *hybrid.Limit
 	root   *Limiter // of a plan: that of the limit
-	plans  *xsync.Map[string, *Limiter]
+	plans  lazyMap[*Limiter]
 	now    func() int64 // the engine's clock
 	costs  atomic.Pointer[costTable]
-	queues *xsync.Map[string, *queue] // of the keys that somebody waits for
-	shut   chan struct{}              // closed when nobody may wait any more. Plans share it with their limit
-	slack  int64                      // ns: how much sooner those behind a denied request may pass than it says, see slackOf
+	queues lazyMap[*queue] // of the keys that somebody waits for
+	shut   chan struct{}   // closed when nobody may wait any more. Plans share it with their limit
+	slack  int64           // ns: how much sooner those behind a denied request may pass than it says, see slackOf
 	cache  termsCache
 }
 
 func newLimiter(h *hybrid.Limit, now func() int64, slack time.Duration) *Limiter {
-	return &Limiter{l: h, now: now, slack: int64(slack), shut: make(chan struct{}),
-		queues: xsync.NewMap[string, *queue](), plans: xsync.NewMap[string, *Limiter]()}
+	return &Limiter{l: h, now: now, slack: int64(slack), shut: make(chan struct{})}
 }
 
 // slackOf is how much more a key may hold than a denial says, in the time that it takes to gain it. A node alone says exactly when a

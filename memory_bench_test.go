@@ -147,3 +147,26 @@ func memoryNow() (heap, resident int64) {
 	}
 	return int64(m.HeapAlloc), resident
 }
+
+// A service may define a limit for each of its tenants.
+func TestADefinitionIsSmall(t *testing.T) {
+	const limits = 1000
+	node, err := jatah.Start(t.Context(), jatah.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	before, _ := memoryNow()
+	for i := range limits {
+		l, err := node.Limit(jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Take(t.Context(), "user", 1)
+	}
+	after, _ := memoryNow()
+	each := (after - before) / limits
+	if t.Logf("a limit with one key takes %d bytes", each); each > 3<<10 {
+		t.Error("that is more than 3 KiB")
+	}
+}

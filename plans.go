@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/hybrid"
 )
 
@@ -25,8 +23,8 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 	if x, ok := l.plans.Load(name); ok {
 		return x, nil
 	}
-	x, _ := l.plans.LoadOrCompute(name, func() (*Limiter, bool) {
-		x := &Limiter{l: p, root: l, now: l.now, slack: l.slack, shut: l.shut, queues: xsync.NewMap[string, *queue]()}
+	x, _ := l.plans.made().LoadOrCompute(name, func() (*Limiter, bool) {
+		x := &Limiter{l: p, root: l, now: l.now, slack: l.slack, shut: l.shut}
 		x.costs.Store(l.costs.Load())
 		return x, false
 	})

@@ -106,7 +106,7 @@ func (p pace) soonest(since int64, head, behind uint64) int64 {
 func (l *Limiter) join(key string, w *waiter) (q *queue, leads bool, err error) {
 	for {
 		if q, _ = l.queues.Load(key); q == nil {
-			q, _ = l.queues.LoadOrStore(key, &queue{of: l, key: key})
+			q, _ = l.queues.made().LoadOrStore(key, &queue{of: l, key: key})
 		}
 		q.mu.Lock()
 		if !q.gone {
@@ -183,7 +183,7 @@ func (q *queue) unlink(w *waiter) {
 func (q *queue) dropIfEmpty() {
 	if q.head == nil {
 		q.gone = true
-		q.of.queues.Delete(q.key)
+		q.of.queues.made().Delete(q.key)
 	}
 }
 
