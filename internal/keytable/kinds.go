@@ -28,6 +28,9 @@ type dictionary struct {
 func (d *dictionary) name(kind uint32) *name { return &d.all[kind].name }
 
 func (d *dictionary) find(table, rule string) (kind uint32, ok bool) {
+	if n := len(d.all) - 1; n >= 0 && d.all[n].records > 0 && d.all[n].name == (name{table, rule}) {
+		return uint32(n), true // without the cache misses of the map
+	}
 	for n := d.newest[table]; n > 0; n = d.all[n-1].older {
 		if d.name(n-1).rule == rule {
 			return n - 1, true
