@@ -66,6 +66,7 @@ func (b *Book) Use(hash uint64, now int64, busy int) int {
 	old, at := slot.Load(), uint32(now>>timeShift)
 	uses, fresh := int(uint8(old>>32)), at-uint32(old) <= uint32(time.Second>>timeShift)
 	first := hash>>tagShift<<tagShift | one | uint64(at)
+	dice := (hash + uint64(now)) * 0x9e3779b97f4a7c15 >> 61 // 0 to 7
 	switch same := old>>tagShift == hash>>tagShift; {
 	case fresh && same && uses+1 >= busy:
 		slot.Store(first)
@@ -73,9 +74,11 @@ func (b *Book) Use(hash uint64, now int64, busy int) int {
 	case fresh && same:
 		slot.Store(old + one)
 		return uses + 1
-	case !fresh || uses < 2 && (hash+uint64(now))*0x9e3779b97f4a7c15>>63 == 0:
+	case !fresh || uses < 2 && dice < 4:
 		// A coin decides between two new keys. Otherwise keys that take turns would push each other out for ever.
 		slot.Store(first)
+	case dice == 0: // a busy key wears down a quiet one that has its slot
+		slot.Store(old - one)
 	}
 	return 1
 }
