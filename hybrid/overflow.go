@@ -59,6 +59,9 @@ type overflowState struct {
 	logged    bool
 }
 
+// keepFull is how long the record of a full key stays. Its next use is cheaper than that of a new key.
+const keepFull = int64(4 * time.Second)
+
 // evictPerTick is about how many records a tick looks at, to find those of keys that are full again.
 const evictPerTick = 20_000
 
@@ -76,9 +79,9 @@ func (e *Engine) makeRoom(now int64) bool {
 	return e.evict(now, now, 256) > 0 && e.overflow.evictedAt.CompareAndSwap(now, last)
 }
 
-// tickMemory evicts keys that have been full for a second. It logs a lack of room, at most once a minute, and its end.
+// tickMemory evicts keys that have been full for a while. It logs a lack of room, at most once a minute, and its end.
 func (e *Engine) tickMemory(now int64) {
-	e.evict(now, now-int64(time.Second), evictPerTick)
+	e.evict(now, now-keepFull, evictPerTick)
 	o := &e.overflow
 	switch last := o.lastAt.Load(); {
 	case last == 0:
