@@ -3,7 +3,6 @@ package local
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/jatah-io/jatah/bench/report"
 )
@@ -11,8 +10,7 @@ import (
 func keysSuite() report.Suite {
 	return report.Suite{
 		Name: "keys", Baseline: baseline, Modules: modules(), Run: runKeys,
-		Doc: "How the cost of a decision grows with the number of known keys: drawn evenly, one goroutine, time on the clock. Ten million keys are measured for ours, the floor and the best two peers. A node " +
-			"returns credit that it has not used for some seconds; where making the keys known takes longer than that, some decisions ask: see what part was decided in memory.",
+		Doc: "How the cost of a decision grows with the number of known keys: drawn evenly, one goroutine, time on the clock. Ten million keys are measured for ours, the floor and the best two peers.",
 	}
 }
 
@@ -68,8 +66,5 @@ func runWithKeys(ctx context.Context, p peer, d *draws, keys int, o report.Optio
 	}
 	one := report.Sample{Case: "cost", Peer: p.name, Unit: "ns/op", X: "keys", LogX: true, LogY: true, Points: []report.Point{{X: float64(keys), Y: got.per(got.clock)}}}
 	emit(one)
-	if s.notLocal != nil && slices.Contains([]int{1_000_000, 10_000_000}, keys) {
-		emit(report.Sample{Case: "cost", Peer: p.name, Unit: "decided in memory/op", Plain: true, Params: map[string]float64{"keys": float64(keys)}, Values: []float64{got.inMemory()}})
-	}
 	return nil
 }

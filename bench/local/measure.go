@@ -34,9 +34,6 @@ func (p peer) known(ctx context.Context, q quota, n int) (*subject, error) {
 			s.take(keyOf(i))
 		}
 	}
-	if s.notLocal != nil {
-		s.notLocal()
-	}
 	return s, nil
 }
 
@@ -112,28 +109,23 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 }
 
 const (
-	// mostWarm bounds the time for going through the draws before a turn; only what takes microseconds for each needs more.
-	mostWarm = 3 * time.Second
-	// warmEnough is the part of decisions made in memory with which ours is warm.
-	warmEnough = 0.999
+	// A peer warms up for at least leastWarm of processor time, and for at most mostWarm on the clock.
+	leastWarm = 500 * time.Millisecond
+	mostWarm  = 3 * time.Second
 )
 
-// warm goes through the draws once, so that a turn does not begin with the processor's caches as opening left them. Ours goes on until it has credit
-// for what is drawn: a node returns what it has not used for some seconds, and making many keys known takes longer.
+// warm goes through the draws at least once, so that caches are filled and a node has found its busy keys.
 func (s *subject) warm(ctx context.Context, d *draws) error {
 	end := time.Now().Add(mostWarm)
-	for {
-		done := 0
-		for ; done <= d.mask && time.Now().Before(end); done += chunk {
-			s.some(d, done)
+	start, err := processorTime()
+	for done, used := 0, start; err == nil && time.Now().Before(end); done += chunk {
+		if done > d.mask && (used-start > leastWarm || done > 64*d.mask) {
+			break
 		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if s.notLocal == nil || float64(s.notLocal()) <= (1-warmEnough)*float64(done) || !time.Now().Before(end) {
-			return nil
-		}
+		s.some(d, done)
+		used, err = processorTime()
 	}
+	return errors.Join(err, ctx.Err())
 }
 
 // some takes a chunk of drawn keys and counts those allowed. It is the loop that is measured.

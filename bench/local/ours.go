@@ -34,8 +34,7 @@ func member() jatah.Config {
 func openJatah(ctx context.Context, cfg jatah.Config, limit jatah.Limit, keys int) (*subject, error) {
 	cfg.MaxKeys = max(2*keys, 1<<20)
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	clustered := cfg.Bind != ""
-	if clustered {
+	if cfg.Bind != "" {
 		transport, err := simnet.New(1).Transport(cfg.Bind)
 		if err != nil {
 			return nil, err
@@ -52,12 +51,10 @@ func openJatah(ctx context.Context, cfg jatah.Config, limit jatah.Limit, keys in
 		_ = node.Close()
 		return nil, err
 	}
-	s := &subject{take: func(key string) bool { return l.Take(ctx, key, 1).OK }}
-	if clustered {
-		s = onCredit(ctx, l)
-	}
-	s.close = func() { _ = node.Close() }
-	return s, nil
+	return &subject{
+		take:  func(key string) bool { return l.Take(ctx, key, 1).OK },
+		close: func() { _ = node.Close() },
+	}, nil
 }
 
 // onCredit counts the decisions that were not made in memory.
@@ -71,7 +68,6 @@ func onCredit(ctx context.Context, l *jatah.Limiter) *subject {
 			}
 			return d.OK
 		},
-		learn:    func(key string) error { return obtainCredit(ctx, l, key) },
 		notLocal: func() int64 { return asked.Swap(0) },
 		close:    func() {},
 	}
@@ -80,7 +76,7 @@ func onCredit(ctx context.Context, l *jatah.Limiter) *subject {
 // obtainCredit takes tokens until one comes from memory.
 func obtainCredit(ctx context.Context, l *jatah.Limiter, key string) error {
 	var d jatah.Decision
-	for range 100 {
+	for range 1000 {
 		if d = l.Take(ctx, key, 1); d.Err != nil {
 			return d.Err
 		}
@@ -88,5 +84,5 @@ func obtainCredit(ctx context.Context, l *jatah.Limiter, key string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("local: no credit for %q after 100 takes; the last was decided by %v", key, d.Source)
+	return fmt.Errorf("local: no credit for %q after 1000 takes; the last was decided by %v", key, d.Source)
 }

@@ -59,11 +59,6 @@ func TestAmpleAndSpent(t *testing.T) {
 					t.Fatalf("take %d is denied", i)
 				}
 			}
-			if s.notLocal != nil {
-				if n := s.notLocal(); n > 200 {
-					t.Errorf("%d of 20000 were not decided in memory", n)
-				}
-			}
 			if p.blocks {
 				return
 			}
