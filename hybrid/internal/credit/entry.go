@@ -30,7 +30,6 @@ type Entry struct {
 	step    atomic.Uint64               // a float64: the time that one token needs to refill; 0 in windows
 	heardAt atomic.Int64
 	refusal atomic.Pointer[refusal]
-	denied  atomic.Int64
 
 	table   *Table
 	cfg     *Config
@@ -40,7 +39,8 @@ type Entry struct {
 	mu                sync.Mutex
 	granted, returned int64 // the rest of granted is credit, or is used
 	answered          struct{ used, returned int64 }
-	counted           int64 // used tokens that the statistics have
+	denied            atomic.Int64 // not under mu; it is here to be on another cache line than what a refusal reads
+	counted           int64        // used tokens that the statistics have
 	renewedAt, usedAt int64
 	refusedAt         int64
 	cost              int64 // of the last request that went to the owner
