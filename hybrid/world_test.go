@@ -328,7 +328,7 @@ func (n *simNode) ownerOf(limit, key string) string {
 // begin is Limit.Take with a callback.
 func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
 	var r request
-	if l.OnCredit(&r.result, key, cost) {
+	if l.OnCredit(&r.result, key, cost) || l.direct(&r.result, key, cost, n.e.Now()) {
 		then(r.result)
 		return
 	}
