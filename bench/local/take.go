@@ -56,7 +56,7 @@ func groups(short bool) []group {
 // turnLength is how long a peer has its turn in a case.
 func turnLength(short bool) time.Duration {
 	if short {
-		return 30 * time.Millisecond
+		return 100 * time.Millisecond // so that each turn of a node has one tick in it
 	}
 	return 300 * time.Millisecond
 }
