@@ -16,8 +16,8 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// BenchmarkMemoryPerKey is what a key takes beside its 13 bytes, in three ways: as the node counts it, as the heap grew, and as the process did. In the
-// cluster it is that of a key's user, owner and heir together, which are three nodes in one process.
+// BenchmarkMemoryPerKey is what a key takes beside its 13 bytes: as the node counts it, as the heap grew, and as the
+// process grew. The cluster is three nodes in one process, and the numbers are those of all three together.
 //
 //	go test -run '^$' -bench BenchmarkMemoryPerKey -benchtime 1x .
 func BenchmarkMemoryPerKey(b *testing.B) {
@@ -61,7 +61,7 @@ func keyMemory(b *testing.B, nodes int, limit jatah.Limit, n int) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			cfg.Transport, cfg.Join, cfg.Expect = tr, []string{"10.0.0.1:7946"}, nodes
+			cfg.Transport, cfg.Join = tr, []string{"10.0.0.1:7946"}
 		}
 		node, err := jatah.Start(context.Background(), cfg)
 		if err != nil {
@@ -77,7 +77,7 @@ func keyMemory(b *testing.B, nodes int, limit jatah.Limit, n int) {
 		limiters[i%len(limiters)].Take(context.Background(), fmt.Sprintf("user:%08d", i), 50)
 	}
 	if nodes > 1 {
-		time.Sleep(4 * memoryTick) // copies for the heirs
+		time.Sleep(4 * memoryTick) // backups get their records
 	}
 	counted := int64(0)
 	for _, m := range members {

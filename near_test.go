@@ -103,7 +103,7 @@ func TestNearIsNeverMoreThanAdmitted(t *testing.T) {
 	takers.Wait()
 }
 
-// BenchmarkTakeNear is BenchmarkTake/hot1/seq for a key that is near its limit, so that each decision is counted twice.
+// BenchmarkTakeNear is BenchmarkTake for a key that is near its limit, so that each decision is counted twice.
 func BenchmarkTakeNear(b *testing.B) {
 	l := onCredit(b, []string{"u"})
 	ctx := context.Background()

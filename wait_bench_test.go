@@ -12,21 +12,12 @@ import (
 // BenchmarkWait is what a request that need not wait costs, beside Take: with no queue anywhere, and while other keys have some.
 func BenchmarkWait(b *testing.B) {
 	keys := benchKeys(1)
-	node, err := jatah.Start(context.Background(), jatah.Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer node.Close()
-	alone, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9), Burst: 1 << 40})
-	if err != nil {
-		b.Fatal(err)
-	}
 	end, cancel := context.WithTimeout(context.Background(), time.Hour)
 	defer cancel()
 	limits := []struct {
 		name string
 		l    *jatah.Limiter
-	}{{"alone", alone}, {"credit", onCredit(b, keys)}}
+	}{{"record", benchLimit(b, 100, keys)}, {"credit", onCredit(b, keys)}}
 	for _, x := range limits {
 		b.Run("take/"+x.name, func(b *testing.B) {
 			for b.Loop() {
