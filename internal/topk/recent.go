@@ -21,8 +21,8 @@ const (
 
 // Recent counts what keys had in the last minute. Make it with NewRecent; it must not be copied. Safe for any number of goroutines.
 //
-// Times are nanoseconds of a clock of the caller's choice. Memory: nothing until something is noted, then two sketches: 50 KB and 512 keys, of
-// 1 KiB at most.
+// Times are nanoseconds of a clock of the caller's choice. Memory grows with the keys of the last two minutes, up to
+// two sketches: 50 KB and 512 keys.
 type Recent struct {
 	every atomic.Int64 // a power of two: one note in so many is taken in, or those that are as large
 
@@ -45,43 +45,19 @@ func NewRecent(now int64) *Recent {
 // taken in; beyond, one of n less than N is taken in as N, with the chance n/N, so that on average nothing is missing. Then it
 // takes a few nanoseconds.
 func (r *Recent) Note(key string, n int64) {
-	if n = r.Sample(n); n > 0 {
-		r.Add(key, n)
-	}
-}
-
-// Sample says as how much a note of n is taken in: 0 if not at all. Add does it then. So the key need not be at hand before.
-func (r *Recent) Sample(n int64) int64 {
 	if every := r.every.Load(); n < every {
 		if n <= 0 || int64(rand.Uint64()&uint64(every-1)) >= n {
-			return 0
+			return
 		}
-		return every
+		n = every
 	}
-	return n
-}
-
-// Add is for what Sample has let in.
-func (r *Recent) Add(key string, n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.window().Add(key, n)
-	r.spend()
-}
-
-// AddBytes is Add for a key that lies in a buffer.
-func (r *Recent) AddBytes(key []byte, n int64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.window().AddBytes(key, n)
-	r.spend()
-}
-
-func (r *Recent) window() *Sketch {
 	if r.this == nil {
 		r.this = NewSketch(Keys)
 	}
-	return r.this
+	r.this.Add(key, n)
+	r.spend()
 }
 
 // spend takes one note off the budget.
@@ -114,15 +90,10 @@ func (r *Recent) turn(now int64) {
 		return
 	}
 	far := now-r.start >= 2*int64(Window)
-	r.this, r.was = r.was, r.this
+	r.this, r.was = nil, r.this
 	r.sampled = [2]int64{r.every.Load(), r.sampled[0]}
-	if r.this != nil {
-		r.this.Clear()
-	}
 	if r.start += int64(Window); far { // nobody ticked for long
-		if r.start = now; r.was != nil {
-			r.was.Clear()
-		}
+		r.start, r.was = now, nil
 	}
 }
 

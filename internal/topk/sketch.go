@@ -34,15 +34,6 @@ func (s *Sketch) Add(key string, n int64) {
 	s.insert(strings.Clone(key), n) // its bytes may belong to a request
 }
 
-// AddBytes is Add for a key that lies in a buffer.
-func (s *Sketch) AddBytes(key []byte, n int64) {
-	if i, ok := s.index[string(key)]; ok || n <= 0 {
-		s.more(i, n)
-		return
-	}
-	s.insert(string(key), n)
-}
-
 // more adds to a key that is kept; n below 1 is nothing.
 func (s *Sketch) more(i uint32, n int64) {
 	if n > 0 {
@@ -75,13 +66,6 @@ func (s *Sketch) Floor() int64 {
 		return 0
 	}
 	return s.slots[s.heap[0]].count
-}
-
-// Clear forgets all keys and keeps the memory.
-func (s *Sketch) Clear() {
-	clear(s.index)
-	clear(s.slots) // so that the keys are not kept
-	s.slots, s.heap = s.slots[:0], s.heap[:0]
 }
 
 // bounds are the least and the most that a key counts.
