@@ -25,7 +25,7 @@ type Peer struct {
 	unleased atomic.Bool
 	probing  atomic.Bool
 	sent     atomic.Int64 // the peer's clock in its last heartbeat
-	offset   atomic.Int64 // the own clock less that
+	offset   atomic.Int64 // the own clock less the peer's
 	echoed   atomic.Int64 // the newest own time that the peer has echoed
 }
 
@@ -118,7 +118,12 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	if r.Err() != nil || p == nil || p == m.Self || sent <= p.sent.Load() {
 		return
 	}
-	p.offset.Store(now - sent)
+	// The heartbeat left between echo and now. It may have hung too, so the offset grows only as clocks can drift.
+	offset := now - sent
+	if last := p.sent.Load(); last != 0 {
+		offset = min(offset, max(echo-sent, p.offset.Load()+(sent-last)/1000))
+	}
+	p.offset.Store(offset)
 	p.sent.Store(sent)
 	p.unleased.Store(unleased && now-p.listedAt.Load() >= silentTicks*int64(m.cfg.Tick))
 	if echo > p.echoed.Load() && echo <= now {
