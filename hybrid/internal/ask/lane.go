@@ -179,8 +179,9 @@ func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 
 	in := readers.Get().(*wire.Reader)
 	in.Reset(reply)
-	decided := l.to.OwnTime(in.Int(), now)
+	decided := in.Int()
 	if len(reply) > 0 && l.to != c.cfg.Members.Self {
+		decided = l.to.OwnTime(decided, now)
 		l.to.Heard(now)
 	}
 	var d owner.Decision
