@@ -30,7 +30,7 @@ func (r *request) ask(now int64, then func(*request)) *Pending {
 		}
 		f := r.def.spec.Fallback
 		p.ask = ask.Ask{Request: &p.Request, Caller: (*caller)(p), Class: r.class(), Ordered: r.ordered,
-			Heard: r.entry.Heard(), Patient: f == FallbackWait || f == FallbackDeny}
+			Heard: r.entry.Heard(), Patient: f == FallbackWait || f == FallbackDeny, Lasting: r.quiet && r.repeatable()}
 		if r.def.Split {
 			p.ask.To = r.to
 		}
@@ -41,6 +41,11 @@ func (r *request) ask(now int64, then func(*request)) *Pending {
 	}
 	r.countIn(&e.stats.silent)
 	return nil
+}
+
+// repeatable says that the request may be carried out twice. So it need not wait for an owner that may be dead.
+func (r *request) repeatable() bool {
+	return r.Op == owner.Report || r.Op == owner.Hold || r.Op == owner.Release
 }
 
 func (r *request) class() ask.Class {
@@ -115,12 +120,12 @@ func (c *caller) Answered(d *owner.Decision, now int64) {
 // TimedOut lets the fallback decide, although the owner may still carry the request out.
 func (c *caller) TimedOut(now int64) {
 	p := (*Pending)(c)
-	if p.quiet || p.ended.Swap(true) {
+	if p.quiet && !p.repeatable() || p.ended.Swap(true) {
 		return
 	}
 	r := p.request // Answered may read the original meanwhile
 	r.countIn(&r.limit.e.stats.timedOut)
-	r.underWay = true
+	r.underWay = !r.repeatable()
 	r.fallBack(now)
 	p.end(&r, now)
 }
@@ -135,7 +140,7 @@ func (p *Pending) late(d *owner.Decision, now int64) {
 			return // the fallback has let the request in, and now the owner has counted it
 		}
 		next.Op, next.At, next.Reset = owner.Refund, p.ask.Decided, d.ResetAfter
-	case p.Op == owner.Acquire && (d.Status == owner.OK || d.Status == owner.Unknown):
+	case (p.Op == owner.Acquire || p.Op == owner.Hold) && (d.Status == owner.OK || d.Status == owner.Unknown):
 		next.Op = owner.Hold // see Engine.pay: it becomes a release unless the fallback has given the permit
 	case !mustBeTold(p.Op, d.Status):
 		return
