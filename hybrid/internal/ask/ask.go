@@ -39,7 +39,7 @@ type Ask struct {
 	Heard   bool          // an owner has answered for the key before
 	Ordered bool          // of a batch: it should not overtake the asks before it
 	Patient bool          // a busy owner is worth waiting for, even while its answers pause
-	Lasting bool          // once it is sent, it waits for long, unless the owner falls silent
+	Lasting bool          // once it is sent, it waits for long, unless the owner changes or falls silent
 
 	Began         int64
 	Sent, Decided int64 // of the last attempt
@@ -221,7 +221,7 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if now >= a.Began+busyTimeouts*c.cfg.Timeout {
 		return false
 	}
-	if a.Lasting && a.flying {
+	if a.Lasting && a.flying && a.lane.to == c.cfg.Members.Routes().Owners[a.Request.Partition] {
 		return true
 	}
 	// A hand-off takes longer than an answer, and a careful limit has no fallback that lets in.
