@@ -1,7 +1,9 @@
 package hybrid
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"sync"
 	"time"
 	"unsafe"
@@ -165,6 +167,9 @@ func (e *Engine) tickPermits(now int64) {
 		}
 		return p.ends <= now
 	})
+	h.mu.Lock()
+	slices.SortFunc(tell, func(a, b *Permit) int { return cmp.Compare(a.ends, b.ends) }) // so that seeded runs repeat
+	h.mu.Unlock()
 	for _, p := range tell {
 		p.tellOwner()
 	}

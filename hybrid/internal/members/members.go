@@ -121,6 +121,12 @@ func (m *Members) Running(process uint64) *Peer { return m.Routes().alive[proces
 // Alive says whether a process may still run.
 func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil }
 
+// Outsiders says that gossip sees nodes alive that are not in the member table.
+func (m *Members) Outsiders() bool {
+	r := m.Routes()
+	return len(r.peers) > len(r.Sharers)
+}
+
 // Process is the number of this process.
 func (m *Members) Process() uint64 { return m.Routes().process }
 

@@ -21,6 +21,8 @@ type Node interface {
 	Process() uint64
 	// Alive says whether a process may still run.
 	Alive(process uint64) bool
+	// Outsiders says that some of these processes are not members.
+	Outsiders() bool
 	// Grace bounds the time for which careful limits do not decide lost keys. Negative means no bound.
 	Grace() time.Duration
 }
@@ -55,14 +57,21 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	*d = Decision{}
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
-	if !decides || o.lost(p, now, r) {
+	lost := o.lost(p, now, r)
+	if !decides || lost && (r.Op == Take || r.Op == Acquire) {
 		return nil
 	}
 	k := o.load(p, now, r)
 	defer k.free()
+	if lost {
+		k.calmUntil = k.now + 1 // no credit either
+	}
 	g := k.report(r)
 	if d.Status = OK; r.Terms.Permits {
-		k.decidePermit(r, d)
+		if k.decidePermit(r, d); r.Op == Release && p.LostAt() != 0 {
+			// A lost list may come back with this permit. It must find a newer one.
+			k.changed, k.record.Expires = true, max(k.record.Expires, k.after(time.Duration(r.N)))
+		}
 	} else {
 		k.decide(r, d)
 		k.answerCredit(g, r, d)
@@ -74,13 +83,17 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	return k.recalls
 }
 
-// lost says that a careful limit must not let a request in, because the key's record may have been lost.
+// lost says that the owner must let nothing in, because the key's record may have been lost.
 func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
-	if p.LostAt() == 0 || !r.Terms.Careful || r.Op != Take {
+	if p.LostAt() == 0 || !r.Terms.Confirmed() {
 		return false
 	}
 	ago, grace := time.Duration(now-p.LostAt()), o.cfg.Node.Grace()
-	return ago < r.Terms.Rule.Memory() && (grace < 0 || ago < grace)
+	counts := ago < r.Terms.Rule.Memory()
+	if r.Terms.Permits { // the holders tell a new owner of their permits, if they can reach it
+		counts = int64(ago) < 2*o.cfg.CreditTTL || o.cfg.Node.Outsiders()
+	}
+	return counts && (grace < 0 || ago < grace)
 }
 
 // load returns the state of a key. A key has the plan of the last request that used it.

@@ -62,6 +62,7 @@ func (k *key) takeOut(id uint64) (wanted permit, found bool, last int64) {
 	for i := k.permits.len() - 1; i >= 0; i-- {
 		switch p := k.permits.at(i); {
 		case p.ends <= k.now-k.fullAt, p.holder != 0 && p.holder != alive && !k.owner.cfg.Node.Alive(p.holder):
+			k.changed = true // or the permit would be back when its process is
 		case p.id == id:
 			wanted, found = p, true
 		default:
@@ -73,14 +74,15 @@ func (k *key) takeOut(id uint64) (wanted permit, found bool, last int64) {
 	return wanted, found, last
 }
 
-// addPermits adds the permits of another record of the key.
+// addPermits adds the permits of another record of the key. It leaves out those that end with a process:
+// that process tells the owner which of them it still holds.
 func (k *key) addPermits(other *key) {
 	has := map[uint64]bool{}
 	for i := range k.permits.len() {
 		has[k.permits.at(i).id] = true
 	}
 	for i := range other.permits.len() {
-		if p := other.permits.at(i); !has[p.id] {
+		if p := other.permits.at(i); !has[p.id] && p.holder == 0 {
 			p.ends += other.fullAt - k.fullAt
 			k.permits = k.permits.with(p)
 		}
