@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -17,6 +18,7 @@ type version struct {
 	tenure uint32
 	serial uint64 // of the last change
 	spent  int64  // tokens
+	at     int64  // of the last change
 }
 
 // maxVersions bounds the size of a record. The oldest entry goes first.
@@ -28,36 +30,43 @@ func (k *key) version(tenure uint32) int {
 
 // count notes a change in the vector.
 func (k *key) count(tenure uint32, serial uint64) {
-	v := version{tenure, serial, k.spent}
+	v := version{tenure, serial, k.spent, k.now}
 	if i := k.version(tenure); i >= 0 {
 		v.spent += k.versions[i].spent
 	}
 	k.setVersion(v)
 }
 
+// setVersion keeps the vector in the order of time.
 func (k *key) setVersion(v version) {
 	if i := k.version(v.tenure); i >= 0 {
 		k.versions[i] = v
-		return
+	} else {
+		k.versions = append(k.versions, v)
 	}
-	if len(k.versions) == maxVersions {
-		k.versions = slices.Delete(k.versions, 0, 1)
-	}
-	k.versions = append(k.versions, v)
+	slices.SortStableFunc(k.versions, func(a, b version) int { return cmp.Compare(a.at, b.at) })
+	k.versions = slices.Delete(k.versions, 0, max(0, len(k.versions)-maxVersions))
 }
 
-// complete says that the vector names all owners that the record has had. A node alone writes no vector.
-func (k *key) complete() bool { return len(k.versions) > 0 && len(k.versions) < maxVersions }
+// mayHaveDropped says that k may include the changes of v without an entry for them. A node alone writes no vector.
+// Ages are not exact, so there is a margin.
+func (k *key) mayHaveDropped(v version) bool {
+	return len(k.versions) == 0 || len(k.versions) == maxVersions && v.at <= k.versions[0].at+k.owner.cfg.Tick
+}
+
+// apart says that k has all its entries, and that other cannot have dropped any of them.
+func (k *key) apart(other *key) bool {
+	return len(k.versions) > 0 && len(k.versions) < maxVersions && !other.mayHaveDropped(k.versions[0])
+}
 
 // beyond returns the entries in which k is ahead of other, and their tokens. related says that both have one origin.
 func (k *key) beyond(other *key) (ahead []version, spent int64, related bool) {
 	for _, v := range k.versions {
 		var known version
 		if i := other.version(v.tenure); i >= 0 {
-			if !related && !other.complete() {
-				ahead, spent = nil, 0 // other has dropped the entries before this one
-			}
 			known, related = other.versions[i], true
+		} else if other.mayHaveDropped(v) {
+			continue
 		}
 		if v.serial > known.serial {
 			ahead, spent = append(ahead, v), spent+v.spent-known.spent
@@ -97,15 +106,15 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		}
 	case related:
 		k.state = rule.Add(k.state, other.state, k.now, spent)
-	case k.complete() && other.complete():
+	case k.apart(other), other.apart(k):
 		k.state = rule.Add(k.state, other.state, k.now, math.MaxInt64)
-	case other.remaining() < k.remaining(): // one may include the other, so a sum could refuse innocent users
+	}
+	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
+	if !k.terms.Permits && !other.apart(k) && other.remaining() < k.remaining() {
 		k.state, other.state = other.state, k.state
 	}
 	for _, v := range ahead {
-		if related || k.complete() {
-			k.setVersion(v)
-		}
+		k.setVersion(v)
 	}
 	merged := *newer
 	merged.Key, merged.Updated, merged.Data = theirs.Key, k.now, k.encode(nil)
