@@ -22,6 +22,7 @@ const (
 type grant struct {
 	holder, id              uint64
 	granted, used, returned int64
+	recounted               int64 // the part of used that a lost owner had counted too
 	ends                    int64 // unless a report renews it
 	state                   grantState
 	recalledAt              int64
@@ -94,6 +95,7 @@ func (k *key) report(r *Request) *grant {
 	}
 	g := &k.grants[i]
 	used := max(0, c.Used-g.used)
+	g.recounted += max(0, c.Counted-g.used)
 	if k.changed = k.changed || g.rest() > 0; g.state == writtenOff {
 		counted := min(used, g.rest())
 		k.refund(g.rest()-counted, g.ends, 0)

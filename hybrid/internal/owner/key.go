@@ -110,7 +110,7 @@ func (k *key) encodeHead(b []byte) []byte {
 		put(max(0, k.calmUntil-k.now), max(0, k.refusedUntil-k.now))
 	}
 	for _, g := range k.grants {
-		put(int64(g.holder), int64(g.id), g.granted, g.used, g.returned, g.ends-k.now, int64(g.state))
+		put(int64(g.holder), int64(g.id), g.granted, g.used, g.returned, g.recounted, g.ends-k.now, int64(g.state))
 		if g.state == recalled {
 			put(g.recalledAt - k.now)
 		}
@@ -159,7 +159,7 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 	}
 	for ; counts > 0 && ok; counts-- {
 		g := grant{holder: uint64(get()), id: uint64(get()), granted: get(), used: get(), returned: get(),
-			ends: at + get(), state: grantState(get())}
+			recounted: get(), ends: at + get(), state: grantState(get())}
 		if g.state == recalled {
 			g.recalledAt = at + get()
 		}

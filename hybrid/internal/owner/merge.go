@@ -75,6 +75,14 @@ func (k *key) beyond(other *key) (ahead []version, spent int64, related bool) {
 	return ahead, max(0, spent), related
 }
 
+// takeRecounted returns the spent credit that two owners have counted, and forgets it.
+func (k *key) takeRecounted() (sum int64) {
+	for i := range k.grants {
+		sum, k.grants[i].recounted = sum+k.grants[i].recounted, 0
+	}
+	return sum
+}
+
 // Merge joins two records of a key. The newer one counts, plus the use that only the other one knows.
 func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	newer, older := mine, theirs
@@ -105,12 +113,13 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 			k.addPermits(other)
 		}
 	case related:
-		k.state = rule.Add(k.state, other.state, k.now, spent)
+		k.state = rule.Add(k.state, other.state, k.now, max(0, spent-k.takeRecounted()-other.takeRecounted()))
 	case k.apart(other), other.apart(k):
 		k.state = rule.Add(k.state, other.state, k.now, math.MaxInt64)
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
-	if !k.terms.Permits && !other.apart(k) && other.remaining() < k.remaining() {
+	missing := !other.apart(k) && (!related || ahead[0] == other.versions[0])
+	if missing && !k.terms.Permits && other.remaining() < k.remaining() {
 		k.state, other.state = other.state, k.state
 	}
 	for _, v := range ahead {
