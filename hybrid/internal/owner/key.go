@@ -104,7 +104,7 @@ func (k *key) encodeHead(b []byte) []byte {
 	}
 	put(int64(len(k.grants)*(maxVersions+1)+len(k.versions)), k.fullAt-k.now, k.state.Updated-k.now)
 	for _, v := range k.versions {
-		put(int64(v.tenure), int64(v.serial), v.spent, v.at-k.now)
+		put(int64(v.tenure), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
 	}
 	if len(k.grants) > 0 {
 		put(max(0, k.calmUntil-k.now), max(0, k.refusedUntil-k.now))
@@ -152,7 +152,7 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 	counts := get()
 	k.fullAt, k.state.Updated = at+get(), at+get()
 	for range counts % (maxVersions + 1) {
-		k.versions = append(k.versions, version{uint32(get()), uint64(get()), get(), at + get()})
+		k.versions = append(k.versions, version{uint32(get()), uint64(get()), get(), at + get(), at + get()})
 	}
 	if counts /= maxVersions + 1; counts > 0 {
 		k.calmUntil, k.refusedUntil = at+get(), at+get()

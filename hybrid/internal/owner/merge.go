@@ -18,6 +18,7 @@ type version struct {
 	tenure uint32
 	serial uint64 // of the last change
 	spent  int64  // tokens
+	first  int64  // the time of the first change
 	at     int64  // of the last change
 }
 
@@ -30,9 +31,9 @@ func (k *key) version(tenure uint32) int {
 
 // count notes a change in the vector.
 func (k *key) count(tenure uint32, serial uint64) {
-	v := version{tenure, serial, k.spent, k.now}
+	v := version{tenure, serial, k.spent, k.now, k.now}
 	if i := k.version(tenure); i >= 0 {
-		v.spent += k.versions[i].spent
+		v.spent, v.first = v.spent+k.versions[i].spent, k.versions[i].first
 	}
 	k.setVersion(v)
 }
@@ -51,12 +52,12 @@ func (k *key) setVersion(v version) {
 // mayHaveDropped says that k may include the changes of v without an entry for them. A node alone writes no vector.
 // Ages are not exact, so there is a margin.
 func (k *key) mayHaveDropped(v version) bool {
-	return len(k.versions) == 0 || len(k.versions) == maxVersions && v.at <= k.versions[0].at+k.owner.cfg.Tick
+	return len(k.versions) == 0 || len(k.versions) == maxVersions && v.first <= k.versions[0].at+k.owner.cfg.Tick
 }
 
 // apart says that k has all its entries, and that other cannot have dropped any of them.
 func (k *key) apart(other *key) bool {
-	return len(k.versions) > 0 && len(k.versions) < maxVersions && !other.mayHaveDropped(k.versions[0])
+	return len(k.versions) > 0 && len(k.versions) < maxVersions && !slices.ContainsFunc(k.versions, other.mayHaveDropped)
 }
 
 // beyond returns the entries in which k is ahead of other, and their tokens. related says that both have one origin.
@@ -72,7 +73,7 @@ func (k *key) beyond(other *key) (ahead []version, spent int64, related bool) {
 			ahead, spent = append(ahead, v), spent+v.spent-known.spent
 		}
 	}
-	return ahead, max(0, spent), related
+	return ahead, spent, related
 }
 
 // takeRecounted returns the spent credit that two owners have counted, and forgets it.
@@ -112,13 +113,15 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		if !related { // a related record would bring released permits back
 			k.addPermits(other)
 		}
+	case related && spent < 0:
+		k.refund(-spent, 0, 0)
 	case related:
 		k.state = rule.Add(k.state, other.state, k.now, max(0, spent-k.takeRecounted()-other.takeRecounted()))
 	case k.apart(other), other.apart(k):
 		k.state = rule.Add(k.state, other.state, k.now, math.MaxInt64)
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
-	missing := !other.apart(k) && (!related || ahead[0] == other.versions[0])
+	missing := !other.apart(k) && (!related || len(k.versions) < maxVersions || ahead[0] == other.versions[0])
 	if missing && !k.terms.Permits && other.remaining() < k.remaining() {
 		k.state, other.state = other.state, k.state
 	}
