@@ -142,6 +142,7 @@ func (p *Pending) late(d *owner.Decision, now int64) {
 		next.Op, next.At, next.Reset = owner.Refund, p.ask.Decided, d.ResetAfter
 	case (p.Op == owner.Acquire || p.Op == owner.Hold) && (d.Status == owner.OK || d.Status == owner.Unknown):
 		next.Op = owner.Hold // see Engine.pay: it becomes a release unless the fallback has given the permit
+	case p.Op == owner.Release: // its owner may have been replaced meanwhile
 	case !mustBeTold(p.Op, d.Status):
 		return
 	}

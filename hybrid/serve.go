@@ -99,7 +99,8 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		for e.decide(now, r, d) && d.Status == owner.Retry {
 			continue
 		}
-		changed := d.Status == owner.OK && r.Op != owner.Peek && r.Op != owner.Check
+		changed := d.Status == owner.OK && r.Op != owner.Peek && r.Op != owner.Check ||
+			d.Status == owner.Refused && r.Op == owner.Release // the backup may lack an earlier attempt
 		if confirm && (changed || d.Granted > r.Credit.Granted) {
 			missing.Add(1)
 			store.Confirm(r.Partition, r.Terms.Limit, strings.Clone(r.Key), release)
