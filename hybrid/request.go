@@ -135,7 +135,8 @@ func (r *request) noteUse(here bool, now int64) {
 // report adds what the owner must know of this node's credit.
 func (r *request) report(now int64) {
 	if r.entry != nil {
-		more := r.def.lendable && (r.Op == owner.Take || r.Op == owner.Report && !r.returning)
+		overshot := r.Op == owner.Charge && r.quiet && r.def.maxExcess > 0
+		more := r.def.lendable && (r.Op == owner.Take || overshot || r.Op == owner.Report && !r.returning)
 		r.Credit = r.entry.Report(more && r.entry.Terms() == &r.def.Terms && !r.limit.e.leaving.Load(), now)
 	}
 }
