@@ -3,6 +3,7 @@ package hybrid
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -14,7 +15,15 @@ import (
 // twin is one exact bucket for a key of the world's limit. It sees each simNode.take.
 type twin struct {
 	*judge.Key
-	all, owned []judge.Admission // owned: by an owner or on credit, not by fallback
+	all, owned  []judge.Admission // owned: by an owner or on credit, not by fallback
+	used        int64             // tokens
+	shares      map[*Engine]shareTwin
+	beyondShare float64 // the most that a node has let in beyond its share
+
+	tenures []uint32 // of the owners so far
+	owner   *simNode
+	process uint64  // of owner
+	lost    float64 // owners
 }
 
 func (w *world) rule(s Spec) *bucket.Rule {
@@ -27,17 +36,26 @@ func (w *world) rule(s Spec) *bucket.Rule {
 
 func (w *world) twin(key string) *twin {
 	if w.twins[key] == nil {
-		w.twins[key] = &twin{Key: w.judge.Key(key, w.rule(w.spec))}
+		w.twins[key] = &twin{Key: w.judge.Key(key, w.rule(w.spec)), shares: map[*Engine]shareTwin{}}
 	}
 	return w.twins[key]
 }
 
 // take begins a take of the world's limit. The key's twin sees the decision before then does.
 func (n *simNode) take(key string, cost int64, then func(Decision)) {
+	decided := n.offer(key, cost)
+	n.begin(n.limit, key, cost, func(d Decision) {
+		decided(d)
+		then(d)
+	})
+}
+
+// offer shows a request to the key's twin. Pass its decision to the result.
+func (n *simNode) offer(key string, cost int64) func(Decision) {
 	w, x, asked := n.w, n.w.twin(key), worldEpoch+n.w.now
 	w.offered++
 	x.Send(asked, cost)
-	n.begin(n.limit, key, cost, func(d Decision) {
+	return func(d Decision) {
 		now, byOwner := worldEpoch+w.now, d.Err == nil && d.Source <= SourceOwner
 		w.sources[d.Source]++
 		if w.slowest = max(w.slowest, now-asked); d.Err == ErrUndecided {
@@ -46,16 +64,103 @@ func (n *simNode) take(key string, cost int64, then func(Decision)) {
 		switch a := (judge.Admission{Asked: asked, Answered: now, Cost: cost}); {
 		case d.OK:
 			x.Admit(now, cost)
-			if x.all = append(x.all, a); byOwner {
+			if x.all, x.used = append(x.all, a), x.used+cost; byOwner {
 				x.owned = append(x.owned, a)
+			} else if d.Source == SourceShare {
+				x.noteShare(n, key, cost)
 			}
 		case byOwner:
 			x.Refuse(now, cost, d.RetryAfter, n.name+" at "+time.Duration(w.now).String())
+		case now > asked && w.loss > 0: // the owner may have counted it, and not have heard yet that it failed
+			w.after(int64(w.rule(w.spec).Memory()), func() { x.Excuse(cost) })
 		default:
 			x.Excuse(cost)
 		}
-		then(d)
+	}
+}
+
+// shareTwin is what one node has let in by fallback since an owner last answered it.
+type shareTwin struct {
+	heardAt, last int64
+	k, used       float64
+}
+
+func (x *twin) noteShare(n *simNode, key string, cost int64) {
+	w, entry, k := n.w, n.limit.credit.Find(key), float64(len(n.e.members.Routes().Sharers))
+	if entry == nil {
+		return // only a busy key tells when its owner answered
+	}
+	if k == 2 && n.e.members.WithoutLease(n.e.Now()) >= pairPatience {
+		k = 1
+	}
+	s := x.shares[n.e]
+	if heardAt := entry.Balance(0).AsOf; s.heardAt != heardAt || s.k != k {
+		s = shareTwin{heardAt: heardAt, k: k}
+	}
+	rate := w.spec.Rate
+	perNs, burst := float64(rate.Count)/float64(rate.Per)/k, math.Ceil(float64(w.spec.Burst)/k)
+	if r := w.spec.Rule; r != nil { // two windows may touch, and each is rounded up
+		perNs, burst = max(perNs+1/float64(rate.Per), float64(r.BurstRate.Count)/float64(sec)/k), 2*burst
+	}
+	s.used, s.last = max(0, s.used-float64(w.now-s.last)*perNs)+float64(cost), w.now
+	x.shares[n.e], x.beyondShare = s, max(x.beyondShare, s.used-burst)
+}
+
+// watchOwners counts the owners that each key loses. With single, two nodes must never decide for one key.
+func (w *world) watchOwners(single bool) {
+	w.every(23*ms, func() {
+		for _, key := range w.keys {
+			x, deciders := w.twin(key), 0
+			for _, n := range w.alive() {
+				if tenure, ok := n.decides(key); ok {
+					deciders++
+					x.noteOwner(n, tenure)
+				}
+			}
+			if single && deciders > 1 {
+				w.t.Fatalf("at %d ms %d nodes decide for %s", w.now/ms, deciders, key)
+			}
+		}
 	})
+}
+
+func (n *simNode) decides(key string) (tenure uint32, ok bool) {
+	_, partition := n.e.place(n.w.spec.Name, key)
+	p, ok := n.e.owner.Store.Lock(partition, n.e.Now())
+	defer p.Unlock()
+	tenure, _ = p.Write()
+	return tenure, ok
+}
+
+// noteOwner counts the last owner as lost, unless it was able to hand over to n.
+func (x *twin) noteOwner(n *simNode, tenure uint32) {
+	if slices.Contains(x.tenures, tenure) {
+		return
+	}
+	if o := x.owner; o != nil {
+		member := slices.Contains(n.e.members.Routes().Sharers, o.name) || o.e.leaving.Load()
+		if o == n || !member || !o.alive || o.process != x.process || o.paused || !o.reaches(n) {
+			x.lost++
+		}
+	}
+	x.tenures, x.owner, x.process = append(x.tenures, tenure), n, n.process
+}
+
+// verifyFaults is verify with a bound for each cause. Owners may allow extra tokens beyond the limit, and perLoss more
+// for each lost owner: see watchOwners. By fallback, a node may add its share.
+func (w *world) verifyFaults(extra, perLoss float64) {
+	w.t.Helper()
+	for key, x := range w.twins {
+		if got, most := judge.Excess(w.rule(w.spec), x.owned), extra+perLoss*x.lost; got > most+1e-6 {
+			w.t.Errorf("owners allowed %.2f too much of %s, want at most %.2f with %v lost", got, key, most, x.lost)
+		}
+		if x.beyondShare > 1e-6 || w.spec.Fallback == FallbackWait && len(x.all) > len(x.owned) {
+			w.t.Errorf("a node let in %.2f of %s beyond its share", x.beyondShare, key)
+		}
+	}
+	if w.judge.Refused > 0 {
+		w.t.Error(&w.judge)
+	}
 }
 
 // excess is the most tokens that any key has got beyond the limit.

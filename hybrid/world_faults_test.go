@@ -15,7 +15,7 @@ const (
 	faultJoin      = 'j'
 	faultJoinCut   = 'k' // a node joins, and the members fall apart before all have heard of it
 	faultRumour    = 'w' // the others declare a member dead that lives and is reached
-	faultLong      = 'L' // a partition that outlasts grace
+	faultLong      = 'L' // a partition that outlasts the usual grace by 15 s
 	faultRolling   = 'R' // every member in turn leaves and comes back
 )
 
@@ -82,7 +82,7 @@ func (w *world) strike(kind rune, n int) {
 	case faultPartition:
 		w.split(n, 8*sec)
 	case faultLong:
-		w.split(n, int64(w.cfg.Grace)+15*sec)
+		w.split(n, 35*sec)
 	case faultOneWay:
 		for i := range n {
 			for j := range n {
@@ -233,4 +233,14 @@ func (w *world) roll(i, n int) {
 			w.after(3*sec, func() { w.roll(i+1, n) })
 		})
 	})
+}
+
+// recover ends all faults. It lasts until the living nodes are one cluster, even if that takes grace.
+func (w *world) recover() {
+	w.loss = 0
+	w.sleep(10 * sec)
+	w.revive(w.nodes[0])
+	w.heal()
+	w.detect()
+	w.sleep(int64(w.cfg.Grace) + 10*sec)
 }

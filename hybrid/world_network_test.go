@@ -4,9 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
 // The network of a world delays each packet by 0.2 to 1.2 ms. With world.loss it also loses, doubles and reorders.
+
+// kindLease stands for the packets of SendUrgent.
+const kindLease = 0
 
 var errNoMember = errors.New("no such member")
 
@@ -38,7 +43,7 @@ func (n *simNode) Dead(name string, process uint64) bool {
 
 func (n *simNode) SendUrgent(to string, msg []byte) error {
 	if o, from := n.w.named(to), n.name; o != nil {
-		n.deliver(o, o.process, msg, func(b []byte) { o.e.ReceiveUrgent(from, b) })
+		n.deliver(o, o.process, kindLease, msg, func(b []byte) { o.e.ReceiveUrgent(from, b) })
 	}
 	return nil
 }
@@ -46,7 +51,7 @@ func (n *simNode) SendUrgent(to string, msg []byte) error {
 func (n *simNode) Send(to string, msg []byte) error {
 	if o, from := n.w.named(to), n.name; o != nil {
 		n.w.messages++
-		n.deliver(o, o.process, msg, func(b []byte) { o.e.Receive(from, b) })
+		n.deliver(o, o.process, msg[0], msg, func(b []byte) { o.e.Receive(from, b) })
 	}
 	return nil
 }
@@ -76,7 +81,7 @@ type simCall struct {
 func (c *simCall) send(wait int64) {
 	n := c.from
 	n.w.messages++
-	n.deliver(c.to, c.callee, c.msg, c.serve)
+	n.deliver(c.to, c.callee, c.msg[0], c.msg, c.serve)
 	n.after(wait, func() {
 		replaced := c.to.process != c.callee && n.view[c.to.id] == c.to.process
 		switch age := n.w.now - c.began; {
@@ -108,7 +113,7 @@ func (c *simCall) serve(msg []byte) {
 
 func (c *simCall) answer() {
 	c.to.w.messages++
-	c.to.deliver(c.from, c.caller, c.reply, func(reply []byte) { c.end(reply, nil) })
+	c.to.deliver(c.from, c.caller, c.msg[0], c.reply, func(reply []byte) { c.end(reply, nil) })
 }
 
 func (c *simCall) end(reply []byte, err error) {
@@ -118,17 +123,23 @@ func (c *simCall) end(reply []byte, err error) {
 	}
 }
 
-// deliver sends one packet to a process.
-func (n *simNode) deliver(to *simNode, process uint64, msg []byte, receive func([]byte)) {
+// deliver sends one packet to a process. A reply has the kind of its request.
+func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, receive func([]byte)) {
 	w, copies := n.w, 1
 	if !to.alive || w.cut[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
+		return
+	}
+	least := ms / 5
+	if kind == kindLease {
+		least += to.leaseDelay
+	} else if w.lose != nil && w.lose(n, to, kind) {
 		return
 	}
 	if w.loss > 0 && w.rng.Float64() < 0.05 {
 		copies = 2
 	}
 	for range copies {
-		d, packet := ms/5+w.uniform(ms), bytes.Clone(msg)
+		d, packet := least+w.uniform(ms), bytes.Clone(msg)
 		if w.loss > 0 && w.rng.Float64() < 0.02 {
 			d += w.uniform(400 * ms)
 		}
@@ -144,6 +155,22 @@ func (n *simNode) deliver(to *simNode, process uint64, msg []byte, receive func(
 // sever cuts the link between two nodes, both ways. Nobody is told.
 func (w *world) sever(a, b *simNode) {
 	w.cut[[2]int{a.id, b.id}], w.cut[[2]int{b.id, a.id}] = true, true
+}
+
+// mute loses all packets from and to a node but those of leases. So the node keeps its keys.
+func (w *world) mute(n *simNode) {
+	w.lose = func(from, to *simNode, _ byte) bool { return from == n || to == n }
+}
+
+// holdRecords loses all backups and hand-offs.
+func (w *world) holdRecords() {
+	w.lose = func(_, _ *simNode, kind byte) bool { return kind == replica.Kind }
+}
+
+// mend ends all cuts, and mute and holdRecords. Nobody is told.
+func (w *world) mend() {
+	clear(w.cut)
+	w.lose = nil
 }
 
 // isolate severs a node from all others.

@@ -40,6 +40,7 @@ type world struct {
 	keys  []string
 	cut   map[[2]int]bool // from, to
 	loss  float64
+	lose  func(from, to *simNode, kind byte) bool // loses more packets, but none of leases; may be nil
 
 	// Set these before start.
 	cfg    Config        // of each engine
@@ -64,6 +65,9 @@ func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world 
 	w.judge.Lag = time.Duration(3 * tick) // a report comes with the next tick, and again if the owner has changed
 	if spec.Rule == nil {                 // only windows need the time of day
 		w.skew = 1000 * sec
+	}
+	if s, ok := t.(*sabotage); ok {
+		w.cfg.off = s.off
 	}
 	for i := range keys {
 		w.keys = append(w.keys, fmt.Sprint("key-", i))
@@ -244,16 +248,19 @@ type simNode struct {
 	process       uint64
 	view          map[int]uint64  // the processes that it sees
 	left          map[uint64]bool // the processes that it has seen leave
+	skew          int64           // its clock is so far ahead
+	leaseDelay    int64           // of the lease packets to this node
 	pollAt        int64           // by the engine's clock; 0: no poll is due
 }
 
 // boot begins a process.
 func (n *simNode) boot() {
-	w, cfg, skew := n.w, n.w.cfg, n.w.uniform(n.w.skew)
+	w, cfg := n.w, n.w.cfg
+	n.skew = w.uniform(w.skew)
 	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
 	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
 	cfg.Node, cfg.Network = n.name, n
-	cfg.clock, cfg.spawn = func() int64 { return worldEpoch + w.now + skew }, func(f func()) { f() }
+	cfg.clock, cfg.spawn = func() int64 { return worldEpoch + w.now + n.skew }, func(f func()) { f() }
 	n.e = New(cfg)
 	if n.limit = n.define(w.spec); w.onBoot != nil {
 		w.onBoot(n.e)

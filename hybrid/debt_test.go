@@ -1,0 +1,132 @@
+package hybrid
+
+import (
+	"math"
+	"testing"
+
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+)
+
+// Requests are refused until a charge is repaid, and no longer.
+func TestDebtIsRepaidByRefill(t *testing.T) {
+	for i := range 6 {
+		w := quiet(t, 3, 0, testSpec(10, 10).in(Mode(i/3), FallbackShare))
+		n, other := w.nodes[i%3], w.nodes[(i+1)%3]
+		if d := n.charge("k", 30); !d.OK || d.Remaining != 0 || d.RetryAfter != 0 {
+			t.Errorf("charge: %+v", d)
+		}
+		early := other.paced("k", 418, 5*ms)
+		w.sleep(tick + 20*ms) // the refusal of an overload stands for a tick
+		expect(t, "passed before and after 2.1 s", []int{early, other.takes("k", 1)}, 0, 1)
+	}
+}
+
+func TestDebtOfAnySizeIsTold(t *testing.T) {
+	w, n := outage(t, slow(10), 0)
+	for range 12 {
+		n.limit.Charge(n.ctx(), "k", math.MaxInt64)
+	}
+	w.mend()
+	w.sleep(sec)
+	if d := n.ask("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Owing > 0 {
+		t.Errorf("a key in debt: %+v", d)
+	}
+}
+
+// The fast rate has forgotten the outage, the slow one has not.
+func TestDebtIsChargedRateByRate(t *testing.T) {
+	w, n := outage(t, ruledBy("30/s+150/24h"), 0)
+	during := n.paced("k", 60, sec/8)
+	w.mend()
+	w.sleep(sec / 2)
+	got := []int{during, n.takes("k", 30), n.paced("k", 100, sec/8)}
+	expect(t, "passed in the outage, at once after it, and later", got, 50, 30, 70)
+}
+
+func TestDebtIsPaidOnceThroughARestart(t *testing.T) {
+	w, n := outage(t, slow(90), 0)
+	expect(t, "passed by fallback", []int{n.takes("k", 10)}, 10)
+	o := w.owner("k")
+	o.kill()
+	w.mend()
+	w.revive(o)
+	w.sleep(3 * sec)
+	w.verifyQuotas()
+}
+
+// The fallback lets a take in whose ask or whose answer is only late.
+func TestALateTakeCountsOnce(t *testing.T) {
+	for _, late := range []int64{0, sec} {
+		for _, answer := range []bool{false, true} {
+			w := quiet(t, 3, 0, slow(100))
+			o, _, n := w.roles("k")
+			w.lose = func(from, _ *simNode, kind byte) bool { return kind == ask.Kind && (from == o) == answer }
+			if d := n.ask("k", 10); !d.OK || d.Source != SourceShare {
+				t.Fatalf("got %+v, want it allowed by share", d)
+			}
+			w.after(late, w.mend)
+			w.sleep(2 * sec)
+			w.verifyQuotas()
+		}
+	}
+}
+
+// A node spends overshoot * burst / members without waiting, and nothing when the last balance was low.
+func TestOvershootIsSpentOnceUntilCharged(t *testing.T) {
+	s := slow(12)
+	s.Overshoot = 0.5
+	w := quiet(t, 3, 0, s)
+	n := w.others("k")[0]
+	for i, source := range []Source{SourceLocal, SourceLocal, SourceOwner} {
+		if d := n.ask("k", 1); !d.OK || d.Source != source || d.MaxExcess != 6 {
+			t.Fatalf("take %d: %+v", i, d)
+		}
+	}
+	w.sleep(3 * tick)
+	expect(t, "counted, and passed later", []int{int(w.counted("k")), n.paced("k", 20, tick)}, 3, 9)
+}
+
+func TestOvershootOfAllNodesAtOnce(t *testing.T) {
+	s := slow(30)
+	s.Overshoot = 0.2
+	w := quiet(t, 3, 0, s)
+	for range 20 {
+		for i := range 150 {
+			w.nodes[i%3].take("k", 1, func(Decision) {})
+		}
+		if w.sleep(20 * ms); w.twin("k").used < 30 {
+			t.Fatalf("only %d of 30 passed", w.twin("k").used)
+		}
+	}
+	w.verify(6)
+}
+
+func TestSplitSharesAddUpToTheLimit(t *testing.T) {
+	for nodes := 1; nodes <= 7; nodes++ {
+		for _, burst := range []int{1, 5, 7, 100} {
+			w := newWorld(t, *firstSeed, nodes, slow(int64(burst)).in(Split, FallbackShare), 10).start(nodes)
+			for _, key := range w.keys {
+				for _, n := range w.nodes {
+					if own := n.takes(key, 200); own != burst/nodes && own != burst/nodes+1 {
+						t.Errorf("%s of %d admits %d of %d", n.name, nodes, own, burst)
+					}
+				}
+				expect(t, "tokens and messages", []int{int(w.twin(key).used), w.messages}, burst, 0)
+			}
+		}
+	}
+}
+
+func TestSplitFollowsTheMembers(t *testing.T) {
+	w := quiet(t, 3, 0, testSpec(60, 60).in(Split, FallbackShare))
+	n := w.nodes[0]
+	expect(t, "one of three", []int{n.takes("k", 100)}, 20)
+	w.nodes[1].kill()
+	w.nodes[2].kill()
+	w.detect()
+	w.sleep(8 * sec)
+	expect(t, "the last of three", []int{n.takes("k", 100)}, 60)
+	w.revive(w.nodes[1])
+	w.sleep(4 * sec)
+	expect(t, "two nodes", []int{n.takes("k", 100), w.nodes[1].takes("k", 100)}, 30, 30)
+}

@@ -1,0 +1,163 @@
+package hybrid
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// outage is a cluster of three in which the owner of "k" has fallen silent, but keeps its lease.
+// The returned node has no backup of the key. It has used so many tokens of it before, in a row.
+func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
+	w := quiet(t, 3, 0, s)
+	o, _, n := w.roles("k")
+	expect(t, "passed before the outage", []int{n.takes("k", used)}, used)
+	w.sleep(2 * tick)
+	w.mute(o)
+	w.sleep(5 * tick)
+	return w, n
+}
+
+// The fallbacks that keep no bucket answer at once, and owe nothing.
+func TestSilentOwner(t *testing.T) {
+	for f, want := range map[Fallback]Decision{
+		FallbackAllow: {OK: true, Source: SourceAllow},
+		FallbackDeny:  {Source: SourceDeny, RetryAfter: time.Duration(tick)},
+		FallbackWait:  {Source: SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUndecided},
+	} {
+		w, n := outage(t, slow(5).in(Hybrid, f), 0)
+		for range 20 {
+			d, p := n.limit.Begin("k", 1)
+			if p != nil || want != (Decision{OK: d.OK, Source: d.Source, RetryAfter: d.RetryAfter, Err: d.Err}) {
+				t.Fatalf("%v: %+v", f, d)
+			}
+			w.sleep(tick)
+		}
+		if all := n.e.TakeAll(n.ctx(), []Take{{n.limit, "k", 1}}); all.OK != want.OK || all.Err != want.Err {
+			t.Errorf("%v, a take-all: %+v", f, all)
+		}
+		w.mend()
+		w.sleep(3 * tick)
+		expect(t, f.String()+": passed afterwards", []int{n.takes("k", 10)}, 5)
+	}
+}
+
+func TestShareIsAPartOfTheLastBalance(t *testing.T) {
+	eachQuota(t, func(t *testing.T, s Spec) {
+		for used, share := range map[int]int{0: 30, 30: 20, 90: 0} {
+			w, n := outage(t, s, used)
+			passed := n.takes("k", 100)
+			w.sleep(3 * sec)
+			d := n.ask("k", 1)
+			if passed != share || d.OK || d.Err != nil || d.Source != SourceShare || d.RetryAfter <= 0 ||
+				(d.RetryAfter > time.Second) != (used == 90) {
+				t.Errorf("%d used: %d passed, want %d; then %+v", used, passed, share, d)
+			}
+			w.mend()
+			w.sleep(sec)
+			w.verifyQuotas()
+		}
+	})
+}
+
+// A node remembers the balance of a key that it has used only once if more than half is gone.
+func TestShareOfAKeyThatWasUsedOnce(t *testing.T) {
+	for used, share := range map[int64]int{45: 30, 48: 14, 90: 0} {
+		w := quiet(t, 3, 0, slow(90))
+		_, _, n := w.roles("k")
+		n.ask("k", used)
+		w.isolate(n)
+		w.detect()
+		w.sleep(10 * sec)
+		expect(t, fmt.Sprint("passed after ", used), []int{n.takes("k", 100)}, share)
+		w.verify(0)
+	}
+}
+
+// The owner charges nothing for the window that is over.
+func TestShareOfAWindowIsNewWithTheWindow(t *testing.T) {
+	w, n := outage(t, ruledBy("90/10s,algorithm=fixed_window").in(Strict, FallbackShare), 60)
+	old := n.takes("k", 100)
+	w.run(11 * sec)
+	next := n.takes("k", 100)
+	w.mend()
+	w.sleep(sec)
+	expect(t, "passed in the old window, the next, and at the owner", []int{old, next, n.takes("k", 100)}, 10, 30, 60)
+}
+
+// The first request may cost all that the key had. A take-all that fails does not count as the first.
+func TestDearFirstRequest(t *testing.T) {
+	eachQuota(t, func(t *testing.T, s Spec) {
+		w, n := outage(t, s, 30)
+		if d := n.ask("k", 61); d.OK {
+			t.Errorf("61 of 60: %+v", d)
+		}
+		w.mute(n)
+		s.Name, s.Fallback = "denied", FallbackDeny
+		takes := []Take{{n.limit, "k", 50}}
+		for i := range 10 {
+			if key := fmt.Sprint(i); n.ownerOf(s.Name, key) != n.name {
+				if all := n.e.TakeAll(n.ctx(), append(takes, Take{n.define(s), key, 1})); all.OK {
+					t.Errorf("a take-all with a key that is denied: %+v", all)
+				}
+			}
+		}
+		if dear, next := n.ask("k", 50), n.ask("k", 1); !dear.OK || dear.Source != SourceShare || next.OK {
+			t.Errorf("50 of 60: %+v, and then %+v", dear, next)
+		}
+		w.mend()
+		w.sleep(sec)
+		w.verifyQuotas()
+	})
+}
+
+// Each one waits until the node's bucket is full again.
+func TestDearRequestsPassAtTheRateOfTheShare(t *testing.T) {
+	w, n := outage(t, testSpec(30, 30), 0)
+	for i := range 9 {
+		if d := n.ask("k", 20); d.OK != (i%3 == 0) {
+			t.Errorf("after %d ms: %+v", 700*i, d)
+		}
+		w.sleep(700 * ms)
+	}
+}
+
+func TestDryRunPassesWithoutAnOwner(t *testing.T) {
+	for _, f := range []Fallback{FallbackShare, FallbackWait, FallbackDeny} {
+		s := slow(5)
+		s.Fallback, s.DryRun = f, true
+		_, n := outage(t, s, 5)
+		if d := n.ask("k", 1); !d.OK || !d.DryRun || d.Err != nil {
+			t.Errorf("%v: %+v", f, d)
+		}
+		if all := n.e.TakeAll(n.ctx(), []Take{{n.limit, "k", 1}}); !all.OK || !all.Decisions[0].DryRun {
+			t.Errorf("%v, a take-all: %+v", f, all)
+		}
+	}
+}
+
+func TestShareIsNotGivenAgainUnderTheNextSilentOwner(t *testing.T) {
+	w := quiet(t, 4, 0, slow(80))
+	o, _, n := w.roles("k")
+	w.mute(n)
+	w.sleep(5 * tick)
+	first := n.takes("k", 100)
+	o.kill()
+	w.sleep(2 * sec)
+	expect(t, "passed under each owner", []int{first, n.takes("k", 100)}, 20, 0)
+	w.mend()
+	w.sleep(sec)
+	w.verifyQuotas()
+}
+
+func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
+	_, n := outage(t, ruledBy("30/s,algorithm=leaky_bucket,queue=30"), 0)
+	last := n.ask("k", 1).Delay
+	for range 5 {
+		d := n.ask("k", 1)
+		if !d.OK || d.Source != SourceShare || d.Delay-last < 99*time.Millisecond {
+			t.Errorf("after one that departs in %v: %+v", last, d)
+		}
+		last = d.Delay
+	}
+}

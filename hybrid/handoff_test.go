@@ -1,0 +1,168 @@
+package hybrid
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+)
+
+// changes befall a usedWorld of three nodes. x owns the first key.
+var changes = map[string]func(w *world, x *simNode){
+	"join and leave": func(w *world, x *simNode) {
+		w.join()
+		x.takeEach(1)
+		w.leave(x, nil)
+	},
+	"rolling restart": func(w *world, _ *simNode) {
+		last := w.nodes[2].process
+		w.roll(0, 3)
+		w.until(20*sec, "the last restart", func() bool { return w.nodes[2].process != last })
+	},
+	"hand-off before the table": func(w *world, _ *simNode) {
+		w.nodes[3].leaseDelay = 30 * ms
+		w.join()
+	},
+	"late hand-off": func(w *world, x *simNode) { // the new owner gives up waiting, and then both uses count
+		w.holdRecords()
+		w.join()
+		w.sleep(sec)
+		x.takeEach(7)
+		w.mend()
+	},
+	"hand-off whose answers are lost": func(w *world, x *simNode) {
+		w.lose = func(from, _ *simNode, kind byte) bool { return from.id == 3 && kind == replica.Kind }
+		w.join()
+		x.takeEach(7)
+		w.leave(w.nodes[3], nil)
+		w.after(tick, w.mend)
+	},
+	"crash": func(_ *world, x *simNode) { x.kill() },
+	"restart": func(w *world, x *simNode) {
+		x.kill()
+		w.sleep(sec / 2)
+		w.revive(x)
+	},
+	"crash and join at once": func(w *world, x *simNode) {
+		x.kill()
+		w.revive(w.nodes[3])
+	},
+	"newcomer dies at once": func(w *world, _ *simNode) {
+		w.word = 10 * ms
+		w.revive(w.nodes[3])
+		w.sleep(30 * ms)
+		w.nodes[3].kill()
+	},
+	"pause after pause": func(w *world, _ *simNode) {
+		for i := range 12 {
+			w.pause(sec/2, w.nodes[i/4])
+			w.sleep(tick)
+		}
+	},
+	"pause of all": func(w *world, _ *simNode) { w.pause(900*ms, w.alive()...) },
+	"use during a pause": func(w *world, x *simNode) {
+		x.paused = true
+		w.sleep(2 * sec)
+		w.nodes[(x.id+1)%3].takeEach(5)
+		x.paused = false
+	},
+	"use on both sides of a cut": func(w *world, x *simNode) {
+		x.takeEach(1) // the backup may lack this
+		w.isolate(x)
+		w.detect()
+		w.sleep(7 * sec)
+		w.nodes[(x.id+1)%3].takeEach(5)
+		x.takeEach(2)
+		w.heal()
+	},
+}
+
+// join starts the last node, and gives it time to get its keys.
+func (w *world) join() {
+	n := w.nodes[len(w.nodes)-1]
+	w.revive(n)
+	if w.sleep(2 * sec); !slices.ContainsFunc(w.keys, func(key string) bool { return w.owner(key) == n }) {
+		w.t.Fatal("the newcomer owns no key")
+	}
+}
+
+func keepsBalances(t testing.TB, s Spec, change func(*world, *simNode)) {
+	w := usedWorld(t, 3, s)
+	change(w, w.owner(w.keys[0]))
+	w.sleep(3 * sec)
+	w.verifyQuotas()
+}
+
+func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
+	for name, change := range changes {
+		t.Run(name, func(t *testing.T) {
+			eachQuota(t, func(t *testing.T, s Spec) { keepsBalances(t, s, change) })
+			t.Run("wait", func(t *testing.T) { keepsBalances(t, slow(90).in(Hybrid, FallbackWait), change) })
+		})
+	}
+}
+
+// Credit is neither lost nor counted twice while its holder lives.
+func TestChangesOfOwnerKeepCredit(t *testing.T) {
+	for name, change := range changes {
+		t.Run(name, func(t *testing.T) {
+			keepsBalances(t, creditQuota(), func(w *world, x *simNode) {
+				n := w.nodes[(x.id+1)%3]
+				for _, key := range w.keys {
+					n.borrow(key)
+				}
+				w.sleep(3 * tick)
+				n.takeEach(2)
+				change(w, x)
+			})
+		})
+	}
+}
+
+// The owner leaves, or the asker is paused, while an answer travels.
+func TestAnAnswerOnItsWayIsNotLost(t *testing.T) {
+	for _, what := range []string{"leave", "pause"} {
+		w := quiet(t, 3, 0, slow(90))
+		o, _, n := w.roles("k")
+		w.word, w.cut[[2]int{o.id, n.id}] = ms, true
+		var got Decision
+		n.take("k", 60, func(d Decision) { got = d })
+		w.sleep(roundTrip)
+		if w.mend(); what == "leave" {
+			w.leave(o, nil)
+		} else {
+			w.pause(sec/2, n)
+		}
+		if w.sleep(2 * sec); !got.OK || got.Remaining != 30 {
+			t.Errorf("%s: %+v", what, got)
+		}
+		w.verifyQuotas()
+	}
+}
+
+// The newcomer gets its table later than a request waits as a rule.
+func TestWaitSitsOutASlowHandOff(t *testing.T) {
+	w := newWorld(t, *firstSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
+	w.nodes[3].leaseDelay = 120 * ms
+	for w.revive(w.nodes[3]); w.now < 3*sec; w.sleep(15 * ms) {
+		for _, key := range w.keys {
+			w.nodes[0].take(key, 1, func(Decision) {})
+		}
+	}
+	if w.undecided > 0 || w.slowest <= 100*ms {
+		t.Errorf("%d requests were undecided, and the slowest took %d ms", w.undecided, w.slowest/ms)
+	}
+	w.verifyQuotas()
+}
+
+func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
+	w := newWorld(t, *firstSeed, 4, ruledBy("1000/min,algorithm=sliding_log").in(Strict, FallbackShare), 6)
+	w.cfg.MaxMessage = 500
+	w.start(3)
+	for i := range 400 {
+		w.nodes[i%3].takeEach(1)
+		w.sleep(10 * ms)
+	}
+	w.join()
+	w.verifyQuotas()
+}

@@ -1,0 +1,157 @@
+package hybrid
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/judge"
+)
+
+// verifyEmpty checks that the living nodes keep nothing of any key.
+func (w *world) verifyEmpty() {
+	w.t.Helper()
+	for _, n := range w.alive() {
+		s := n.e.Stats()
+		if m := s.Memory; m.Keys != 0 || m.Used != 0 || m.Full || s.Busy+s.Owing+s.InFlight+s.Owned+s.Local != 0 {
+			w.t.Errorf("%s keeps %+v, %d busy keys, %d debts and %d asks", n.name, m, s.Busy, s.Owing, s.InFlight)
+		}
+	}
+}
+
+// More keys come than there is room for. No key gets more than its limit for that, and the room comes back.
+func TestCrowdedWorlds(t *testing.T) {
+	for policy := range numOverflows {
+		eachSeed(t, policy.String(), func(t *testing.T, seed uint64) {
+			w := newWorld(t, seed, 4, testSpec(1, 5).in(Hybrid, FallbackWait), 150)
+			w.cfg.Overflow, w.cfg.MaxKeys, w.loss = policy, 8+w.rng.IntN(11), 0.02
+			keys, on, over := w.keys, true, uint64(0)
+			w.keys = keys[:10]
+			w.start(3).every(5*ms, func() {
+				n, key := w.nodes[w.rng.IntN(4)], keys[w.rng.IntN([]int{10, 150}[w.rng.IntN(2)])]
+				if on && n.serves() {
+					n.takeCrowded(key)
+					over = max(over, n.e.stats.overflowed[policy].Load())
+				}
+			})
+			w.suffer([]string{"l", "s", "pascrjlR"}[(int(seed)+int(policy))%3], 3, func() {})
+			on = false
+			w.recover()
+			if w.verify(0); over < 100 {
+				t.Errorf("only %d requests found no room", over)
+			}
+			w.verifyEmpty()
+		})
+	}
+}
+
+// takeCrowded shows an admission to the twin of the key that it was counted on. That may be a shared key.
+func (n *simNode) takeCrowded(key string) {
+	w, asked, r := n.w, worldEpoch+n.w.now, new(request)
+	r.init(n.limit, key, owner.Take, 1)
+	r.goOn(n.e.Now(), func(r *request) {
+		switch d, x := r.result, w.twin(r.Key); {
+		case d.Source == SourceAllow && w.cfg.Overflow != OverflowAllow,
+			d.Err == ErrOverflow && w.cfg.Overflow != OverflowDeny:
+			w.t.Errorf("overflow %v gave %+v", w.cfg.Overflow, d)
+		case d.OK && d.Source != SourceAllow:
+			x.all = append(x.all, judge.Admission{Asked: asked, Answered: worldEpoch + w.now, Cost: 1})
+		}
+	})
+	n.settle()
+}
+
+// Limits of several kinds are changed, removed and made anew, under faults and a bound on memory.
+func TestAllMemoryComesBack(t *testing.T) {
+	for nodes := 1; nodes <= 3; nodes++ {
+		eachSeed(t, fmt.Sprint(nodes), func(t *testing.T, seed uint64) {
+			specs := []Spec{testSpec(1, 8), testSpec(1, 5).in(Hybrid, FallbackWait),
+				testSpec(1, 9).in(Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
+				ruledBy("6/5s,algorithm=sliding_window").in(Split, FallbackShare)}
+			w, on := newWorld(t, seed, nodes+1, specs[0], 1), true
+			w.cfg.Overflow, w.cfg.MaxMemory, w.loss = Overflow(w.rng.IntN(Overflows)), 16<<10+w.rng.Int64N(60<<10), 0.01
+			w.start(nodes).every(5*ms, func() {
+				n, i := w.nodes[w.rng.IntN(nodes+1)], w.rng.IntN(len(specs))
+				if specs[i].Name = fmt.Sprint("limit-", i); on && n.serves() {
+					n.doAnything(specs[i])
+				}
+			})
+			w.suffer([]string{"jrs", "pascrjl"}[min(1, nodes-1)], nodes, func() { specs[w.rng.IntN(3)].Burst++ })
+			on = false
+			w.recover()
+			w.sleep(40 * sec) // the deepest debt is repaid
+			w.verifyEmpty()
+		})
+	}
+}
+
+// doAnything defines a limit, and does something random with it.
+func (n *simNode) doAnything(s Spec) {
+	w, l := n.w, n.define(s)
+	key, cost := fmt.Sprint("key-", w.rng.IntN(40)*w.rng.IntN(40)), 1+w.rng.Int64N(3)
+	switch op := w.rng.IntN(1000); {
+	case op == 0:
+		n.e.Remove(s.Name)
+	case op < 100:
+		r := new(request)
+		r.init(l, key, []owner.Op{owner.Refund, owner.Charge}[op%2], cost)
+		r.goOn(n.e.Now(), func(*request) {})
+	case op < 150:
+		n.e.TakeAll(impatient(), []Take{{l, key, cost}, {n.limit, key, 1}})
+	default:
+		decided, due := false, w.now+400*ms
+		n.begin(l, key, cost, func(Decision) { decided = true })
+		n.after(400*ms, func() {
+			if !decided && w.now == due { // later: the node was paused
+				w.t.Errorf("at %d ms a request has waited at %s for 400 ms", w.now/ms, n.name)
+			}
+		})
+	}
+	n.settle()
+}
+
+// Backups and hand-offs are stored beyond the bound, so no use is forgotten.
+func TestAMemberJoinsAFullNode(t *testing.T) {
+	for _, f := range []Fallback{FallbackShare, FallbackWait} {
+		w := newWorld(t, *firstSeed, 2, slow(5).in(Hybrid, f), 5000)
+		w.cfg.MaxMemory = 64 << 10
+		first := w.start(1).nodes[0]
+		first.takeEach(3)
+		maps.DeleteFunc(w.twins, func(_ string, x *twin) bool { return x.used == 0 })
+		if m := first.e.Memory(); len(w.twins) < 300 || !m.Full {
+			t.Fatalf("%d keys have found room: %+v", len(w.twins), m)
+		}
+		w.cfg.MaxMemory /= 4
+		w.join()
+		w.verifyQuotas()
+	}
+}
+
+func TestNothingIsForgottenForWantOfRoom(t *testing.T) {
+	w := newWorld(t, *firstSeed, 1, ruledBy("5/h"), 50)
+	w.cfg.MaxKeys = 50
+	n := w.start(1).nodes[0]
+	n.takeEach(5)
+	for _, rule := range []string{"5/h,algorithm=fixed_window", "5/h"} {
+		w.define(ruledBy(rule))
+		w.verifyQuotas()
+	}
+	restart := n.save()
+	n.kill()
+	w.cfg.MaxKeys = 10
+	restart()
+	w.sleep(3 * sec)
+	w.verifyQuotas()
+}
+
+func TestBackupsForgetARemovedLimit(t *testing.T) {
+	w := usedWorld(t, 3, slow(90))
+	w.nodes[0].takeEach(1)
+	for _, n := range w.alive() { // the later ones still send backups
+		n.e.Remove("api")
+		w.sleep(2 * tick)
+	}
+	w.sleep(10 * sec)
+	w.verifyEmpty()
+}

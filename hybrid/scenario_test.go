@@ -1,0 +1,146 @@
+package hybrid
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// Scenarios are told on a quiet world. What they assert does not depend on the delays of its network.
+
+func (s Spec) in(m Mode, f Fallback) Spec {
+	s.Mode, s.Fallback = m, f
+	return s
+}
+
+// ruledBy is a limit with a rule in the words of bucket.Parse.
+func ruledBy(text string) Spec {
+	rule, err := bucket.Parse(text)
+	if err != nil {
+		panic(err)
+	}
+	spec := rule.Spec()
+	return Spec{Name: "api", Rate: spec.Rates[0], Burst: rule.Limit(), Rule: &spec}
+}
+
+// eachQuota runs a test for limits of 90 tokens that gain next to nothing meanwhile, one of each kind.
+func eachQuota(t *testing.T, test func(*testing.T, Spec)) {
+	t.Run("plain", func(t *testing.T) { test(t, slow(90)) })
+	t.Run("strict", func(t *testing.T) { test(t, slow(90).in(Strict, FallbackShare)) })
+	for _, text := range []string{
+		"90/24h+300/168h", "90/24h,algorithm=fixed_window", "90/24h,algorithm=sliding_window",
+		"90/24h,algorithm=sliding_log", "90/24h+300/168h,algorithm=sliding_log",
+	} {
+		t.Run(text, func(t *testing.T) { test(t, ruledBy(text)) })
+	}
+}
+
+// creditQuota is a quota that gives credit. Its window outlasts a test, so balances are exact.
+func creditQuota() Spec { return ruledBy("6000/10m,algorithm=fixed_window") }
+
+// usedWorld is a quiet world with one spare node. Each key has used another amount, and some are in debt.
+func usedWorld(t testing.TB, nodes int, s Spec) *world {
+	w := newWorld(t, *firstSeed, nodes+1, s, 20).start(nodes)
+	for i, key := range w.keys {
+		n := w.nodes[i%nodes]
+		if n.ask(key, int64(3*i)); i%4 == 3 {
+			n.charge(key, 100)
+		}
+	}
+	w.sleep(2 * tick)
+	return w
+}
+
+// charge is Limit.Charge, seen by the twin.
+func (n *simNode) charge(key string, tokens int64) Decision {
+	x := n.w.twin(key)
+	x.Send(worldEpoch+n.w.now, tokens)
+	x.Admit(worldEpoch+n.w.now, tokens)
+	x.used += tokens
+	return n.limit.Charge(n.ctx(), key, tokens)
+}
+
+// takeEach takes of all keys.
+func (n *simNode) takeEach(cost int64) {
+	for _, key := range n.w.keys {
+		n.ask(key, cost)
+	}
+}
+
+// borrow takes until the node has credit for a key.
+func (n *simNode) borrow(key string) {
+	for i := 0; n.credit(key) < 5; i++ {
+		if !n.ask(key, 1).OK || i == 200 {
+			n.w.t.Fatalf("%s gets no credit for %s", n.name, key)
+		}
+	}
+}
+
+// paced asks so many times at even intervals, and returns how many requests passed.
+func (n *simNode) paced(key string, requests int, every int64) (passed int) {
+	for range requests {
+		next := n.w.now + every
+		passed += n.takes(key, 1)
+		n.w.run(next)
+	}
+	return passed
+}
+
+// pause stops nodes for some time.
+func (w *world) pause(d int64, nodes ...*simNode) {
+	for _, n := range nodes {
+		n.paused = true
+	}
+	w.sleep(d)
+	for _, n := range nodes {
+		n.paused = false
+	}
+}
+
+// roles returns the owner of a key, its backup, and a member that is neither.
+func (w *world) roles(key string) (o, backup, third *simNode) {
+	o = w.owner(key)
+	r, err := ring.New(w.cfg.Ring, o.e.members.Routes().Sharers)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	_, partition := o.e.place(w.spec.Name, key)
+	name, _ := r.Backup(partition)
+	return o, w.named(name), slices.DeleteFunc(w.others(key), func(n *simNode) bool { return n.name == name })[0]
+}
+
+// counted is how many tokens of a key its owner takes for used.
+func (w *world) counted(key string) int64 {
+	st := w.peek(key)
+	return st.Burst - st.Outstanding - int64(math.Floor(st.Balance+1e-6))
+}
+
+// verifyQuotas looks at both promises for a limit that does not refill. Each key is charged what it has used, to the
+// token. The rest passes, and no more.
+func (w *world) verifyQuotas() {
+	w.t.Helper()
+	for i, key := range slices.Sorted(maps.Keys(w.twins)) {
+		n, used := w.alive()[i%len(w.alive())], w.twins[key].used
+		if got := w.counted(key); got != used {
+			w.t.Fatalf("%s has used %d, and %s counts %d", key, used, w.owner(key).name, got)
+		}
+		if rest := w.spec.Burst - used; rest > 0 && !n.ask(key, rest).OK || n.ask(key, 1).OK {
+			w.t.Fatalf("%s does not get exactly the %d that it has left", key, rest)
+		}
+	}
+	if w.judge.Refused > 0 {
+		w.t.Error(&w.judge)
+	}
+}
+
+// expect compares numbers.
+func expect(t testing.TB, what string, got []int, want ...int) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}

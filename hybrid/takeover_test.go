@@ -1,0 +1,157 @@
+package hybrid
+
+import (
+	"testing"
+	"time"
+)
+
+func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
+	for i := range 6 {
+		w := usedWorld(t, 3, slow(90).in(Hybrid, Fallback(i/3)))
+		w.nodes[i%3].kill()
+		w.sleep(sec)
+		w.verifyQuotas()
+	}
+}
+
+// The second crash comes three ticks after the new table. Each new backup needs hundreds of packets.
+func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
+	w := newWorld(t, *firstSeed, 4, slow(5), 3000)
+	w.cfg.MaxMessage = 400
+	w.start(4).nodes[0].takeEach(2)
+	w.sleep(2 * tick)
+	o, backup, n := w.roles(w.keys[0])
+	backup.kill()
+	w.until(sec, "the new table", func() bool { return n.e.Info().K == 3 })
+	w.sleep(3 * tick)
+	o.kill()
+	w.sleep(3 * sec)
+	w.verifyQuotas()
+}
+
+// save writes a node's state file. The result starts a new process from that file.
+func (n *simNode) save() (restart func()) {
+	w := n.w
+	file := n.e.Snapshot(time.Unix(0, worldEpoch+w.now))
+	return func() {
+		w.onBoot = func(e *Engine) {
+			if err := e.Restore(time.Unix(0, worldEpoch+w.now), file); err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		w.revive(n)
+		w.onBoot = nil
+	}
+}
+
+func TestStateFilesHelpWhenOwnerAndBackupCrash(t *testing.T) {
+	for i := range 3 {
+		w := usedWorld(t, 3, slow(90))
+		for _, n := range []*simNode{w.nodes[i], w.nodes[(i+1)%3]} {
+			w.after(0, n.save())
+			n.kill()
+		}
+		w.sleep(5 * sec)
+		w.verifyQuotas()
+	}
+}
+
+// A backup serves a key, refunds a part, and hands it back. Then it restarts with a file of that time.
+func TestAnOldStateFileIsNotChargedAgain(t *testing.T) {
+	eachQuota(t, func(t *testing.T, s Spec) {
+		w := quiet(t, 3, 0, s)
+		o, backup, _ := w.roles("k")
+		o.limit.Charge(o.ctx(), "k", 9)
+		w.sleep(sec)
+		o.paused = true
+		w.sleep(2 * sec)
+		backup.ask("k", 5)
+		restart := backup.save()
+		backup.limit.Refund(backup.ctx(), "k", 9)
+		o.paused = false
+		w.sleep(2 * sec)
+		backup.kill()
+		restart()
+		w.sleep(3 * sec)
+		w.verifyQuotas()
+	})
+}
+
+// The third owner has from its backup what the second one spent. That must not count twice.
+func TestTwoFormerOwnersComeBack(t *testing.T) {
+	w := quiet(t, 5, 0, slow(100))
+	first, second, _ := w.roles("k")
+	for _, n := range []*simNode{first, second} {
+		n.ask("k", 10)
+		w.sleep(sec)
+		w.isolate(n)
+		w.sleep(2 * sec)
+	}
+	w.mend()
+	w.isolate(second)
+	w.sleep(2 * sec)
+	w.mend()
+	w.sleep(2 * sec)
+	w.verifyQuotas()
+}
+
+func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
+	s := slow(90).in(Hybrid, FallbackWait)
+	w := usedWorld(t, 3, s)
+	o := w.owner(w.keys[0])
+	o.kill()
+	w.spec.Name = "another"
+	w.revive(o)
+	w.sleep(4 * sec)
+	w.spec, o.limit = s, o.define(s)
+	w.verifyQuotas()
+}
+
+// With fallback wait, a key that has lost owner and backup is undecided until grace is over. It gets no credit either.
+func TestLostKeysAreUndecided(t *testing.T) {
+	w := quiet(t, 5, 0, creditQuota().in(Hybrid, FallbackWait))
+	o, backup, n := w.roles("k")
+	n.ask("k", w.spec.Burst-50)
+	n.borrow("k")
+	o.kill()
+	backup.kill()
+	n.paced("k", 100, 50*ms)
+	if w.verify(0); w.undecided == 0 {
+		t.Error("no request was undecided")
+	}
+	w.sleep(int64(w.cfg.Grace))
+	if s := n.e.Stats(); s.Busy+s.Owing+s.InFlight > 0 || !n.ask("k", 1).OK {
+		t.Errorf("after grace the key is refused, or has left work behind: %+v", s)
+	}
+}
+
+// A node wakes up with credit that was written off. The key gets back what the node did not spend.
+func TestPauseOfAHolder(t *testing.T) {
+	w, n := borrowed(t, creditQuota())
+	n.paused = true
+	w.sleep(2 * sec)
+	if got, want := w.counted("k"), w.twin("k").used+n.credit("k"); got != want {
+		t.Errorf("the owner counts %d, want %d with the credit", got, want)
+	}
+	n.paused = false
+	n.ask("k", 1)
+	w.sleep(3 * sec)
+	w.verifyQuotas()
+}
+
+// One of three is dead when another stands still for a moment. The two go on long before grace is over.
+func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
+	for _, f := range []Fallback{FallbackWait, FallbackShare} {
+		w := quiet(t, 3, 0, testSpec(30, 30).in(Hybrid, f))
+		w.nodes[0].kill()
+		w.detect()
+		w.sleep(7 * sec)
+		w.pause(900*ms, w.nodes[1])
+		w.sleep(4 * sec)
+		w.load(100, 2, func() bool { return true })
+		w.sleep(10 * sec)
+		if w.verify(0); w.judge.Utilization() < 0.95 {
+			t.Errorf("%v: %v", f, &w.judge)
+		}
+	}
+}

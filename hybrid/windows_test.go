@@ -1,0 +1,72 @@
+package hybrid
+
+import (
+	"testing"
+	"time"
+)
+
+// The asker's clock is 5 s ahead.
+func TestWindowsFollowTheClockOfTheOwner(t *testing.T) {
+	for _, m := range []Mode{Hybrid, Strict} {
+		w := quiet(t, 3, 0, ruledBy("10/20s,algorithm=fixed_window").in(m, FallbackShare))
+		_, _, asker := w.roles("k")
+		asker.skew += 5 * sec
+		w.run(17 * sec)
+		expect(t, "passed", []int{asker.takes("k", 20)}, 10)
+		for _, n := range w.nodes {
+			d := n.ask("k", 1)
+			st, _ := n.limit.Peek(n.ctx(), "k")
+			for _, wait := range []time.Duration{d.RetryAfter, d.ResetAfter, st.RetryAfter, st.ResetAfter} {
+				if off := w.now + int64(wait) - 20*sec; off < 0 || off > 2*roundTrip {
+					t.Errorf("%s at %d ms: %+v, %+v", n.name, w.now/ms, d, st)
+				}
+			}
+		}
+		w.run(19 * sec)
+		early := asker.paced("k", 20, 50*ms)
+		w.sleep(roundTrip)
+		expect(t, "passed before and after the end", []int{early, asker.takes("k", 20)}, 0, 10)
+		w.verify(0)
+	}
+}
+
+// Credit that is out at the end of a window may count in the next one.
+func TestFaultOverTheEndOfAWindow(t *testing.T) {
+	for _, away := range []int64{600 * ms, 3500 * ms} {
+		for _, crash := range []bool{false, true} {
+			w := quiet(t, 3, 0, ruledBy("30/20s,algorithm=fixed_window"))
+			o, _, n := w.roles("k")
+			w.run(20*sec - away + 10*ms)
+			if n.takes("k", 10); crash {
+				o.kill()
+			}
+			w.pause(away, o)
+			w.sleep(2 * sec)
+			if got := n.takes("k", 100); got < 28 || got > 30 {
+				t.Errorf("away for %v, crash %v: %d of 30 passed", time.Duration(away), crash, got)
+			}
+		}
+	}
+}
+
+// Each node offers 200 a second. None may take the next window for itself because it was refused for long.
+func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
+	w := quiet(t, 3, 0, ruledBy("1000/10s,algorithm=fixed_window"))
+	w.load(600, 3, func() bool { return true })
+	w.run(10*sec - ms)
+	expect(t, "passed in the first window", []int{int(w.twin(w.keys[0]).used)}, 1000)
+	allowed := func(n *simNode) uint64 {
+		by := n.e.Stats().Limits[0].Allowed
+		return by[SourceLocal] + by[SourceOwner]
+	}
+	for _, n := range w.nodes {
+		before := allowed(n)
+		w.after(sec, func() {
+			if got := allowed(n) - before; got < 120 {
+				t.Errorf("%s let %d through in the first second of the next window", n.name, got)
+			}
+		})
+	}
+	w.sleep(3 * sec)
+	w.verify(0)
+}
