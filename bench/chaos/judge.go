@@ -176,19 +176,9 @@ func (r *run) heldAtOnce() (n int, at time.Duration) {
 	r.load.mu.Lock()
 	held := slices.Clone(r.load.permits)
 	r.load.mu.Unlock()
-	for i := range held {
-		// With the node that holds them they end.
-		if end, ok := r.c.nodes[held[i].node].end(held[i].start); ok {
-			held[i].to = min(held[i].to, end.Sub(r.load.begin))
-		}
-	}
 	n, at = most(held, func(at time.Duration) bool {
 		return slices.ContainsFunc(events, func(e event) bool {
-			switch e.kind {
-			case Pause, Isolate, OneWay, Halves, Corner, Loss: // who was declared dead while it lives may hold besides
-				return e.from <= at && at <= e.to+permitTTL
-			}
-			return false
+			return e.losesBackups() && e.from <= at && at <= e.to
 		})
 	})
 	if n > maxPermits {

@@ -37,7 +37,6 @@ type node struct {
 	mu      sync.Mutex
 	process *proc.Process // nil: it does not run
 	starts  int
-	ends    map[int]time.Time // when each process was told to end, by the number of its start
 }
 
 func nodeName(index int) string { return fmt.Sprintf("n%d", index+1) }
@@ -76,21 +75,7 @@ func (n *node) take() *proc.Process {
 	p := n.process
 	n.process = nil
 	n.ready.Store(false)
-	if p != nil {
-		if n.ends == nil {
-			n.ends = make(map[int]time.Time)
-		}
-		n.ends[n.starts] = time.Now()
-	}
 	return p
-}
-
-// end is when a process of the node was told to end; not ok if it was not.
-func (n *node) end(start int) (at time.Time, ok bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	at, ok = n.ends[start]
-	return at, ok
 }
 
 // kill ends the process at once.

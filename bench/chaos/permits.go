@@ -13,8 +13,6 @@ import (
 // holding is when a permit was certainly held: from the answer that gave it until before it was asked to be released.
 type holding struct {
 	from, to time.Duration
-	node     int
-	start    int // which process of the node
 }
 
 // permitKey is one for all.
@@ -31,7 +29,7 @@ func (l *load) hold(ctx context.Context, n *node) {
 
 // holdOne is false if there was none to have.
 func (l *load) holdOne(ctx context.Context, n *node) bool {
-	troubled, start, sent := n.troubled.Load() > 0, n.started(), l.now()
+	troubled, sent := n.troubled.Load() > 0, l.now()
 	p, d, err := n.ask.Acquire(ctx, permits, client.Key{permitKey}, permitTTL)
 	done := l.now()
 	if err != nil {
@@ -47,10 +45,10 @@ func (l *load) holdOne(ctx context.Context, n *node) bool {
 		return false
 	}
 	pause(ctx, time.Duration(50+rand.IntN(400))*time.Millisecond)
-	h := holding{from: done, to: min(l.now(), time.Until(p.Expires())+l.now()), node: n.index, start: start}
+	h := holding{from: done, to: min(l.now(), time.Until(p.Expires())+l.now())}
 	for try := 0; ; try++ {
 		// The load may end before the permit is given back; then it expires.
-		if err = p.Release(ctx); err == nil || try > 5 || ctx.Err() != nil || n.started() != start {
+		if err = p.Release(ctx); err == nil || try > 5 || ctx.Err() != nil {
 			break
 		}
 		pause(ctx, time.Second)

@@ -83,10 +83,11 @@ func (e event) lost() span {
 
 // promise is what owners may admit beyond b + r·t for an event, in a cluster of so many nodes.
 //
-//   - A lost owner: uncopied, which is what it admitted since its last copy.
+//   - A lost owner: uncopied, which is what it admitted since its last copy. With wait nothing, because
+//     the backup confirms each answer.
 //   - An owner and its backup lost together: b. With wait nothing more is admitted, because such a key is undecided
 //     until it has refilled. Only a stop of all nodes may forget that too.
-//   - A pause: b, for that and for the credit that the node held.
+//   - A pause: b, for that and for the credit that the node held. With wait only that credit: r at most.
 //   - With split: b when K changes. The m nodes that are cut off for t seconds keep their parts: m·r·t/K more.
 func (r rule) promise(e event, uncopied float64, nodes int) float64 {
 	b, t := float64(r.burst), traitOf(e.kind)
@@ -95,11 +96,13 @@ func (r rule) promise(e event, uncopied float64, nodes int) float64 {
 		return 0
 	case r.mode == "split" && t.network:
 		return b + float64(max(1, len(e.nodes)))*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
-	case r.mode == "split", e.kind == Pause:
+	case r.mode == "split", e.kind == Pause && r.fallback != "wait":
 		return float64(e.times) * b
-	case !t.loses:
+	case e.kind == Pause && r.mode == "hybrid":
+		return float64(e.times) * float64(r.rate)
+	case !t.loses, r.fallback == "wait" && e.kind != Blackout:
 		return 0
-	case e.losesBackups() && (r.fallback != "wait" || e.kind == Blackout):
+	case e.losesBackups():
 		return b
 	}
 	return uncopied

@@ -134,8 +134,8 @@ func (r *run) rest(from time.Duration, after string) {
 		}
 	}
 	r.plateaus = append(r.plateaus, p)
-	r.o.Log("%7.1f s  %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, accounts %.0f, ledgers %.0f", p.to.Seconds(), r.walk.passes.Load(),
-		p.values[mResident]/(1<<20), p.values[mNextGC]/(2<<20), p.values[mRoutines], p.values[mFiles], p.values[mAccounts], p.values[mLedgers])
+	r.o.Log("%7.1f s  %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, busy keys %.0f, records %.0f", p.to.Seconds(), r.walk.passes.Load(),
+		p.values[mResident]/(1<<20), p.values[mNextGC]/(2<<20), p.values[mRoutines], p.values[mFiles], p.values[mBusy], p.values[mRecords])
 }
 
 func median(v []float64) float64 {
@@ -205,7 +205,7 @@ func (r *run) judgeFlat(w io.Writer) {
 	for _, m := range soaked() {
 		fmt.Fprintf(w, " %s |", m.name)
 	}
-	fmt.Fprint(w, " accounts | ledgers |\n|---|---|---|---|---|---|---|---|\n")
+	fmt.Fprint(w, " busy keys | records |\n|---|---|---|---|---|---|---|---|\n")
 	for i, p := range r.plateaus {
 		warm := ""
 		if i < r.o.Nodes {
@@ -215,7 +215,7 @@ func (r *run) judgeFlat(w io.Writer) {
 		for _, m := range soaked() {
 			fmt.Fprintf(w, " %.1f |", p.values[m.metric]/m.unit)
 		}
-		fmt.Fprintf(w, " %.0f | %.0f |\n", p.values[mAccounts], p.values[mLedgers])
+		fmt.Fprintf(w, " %.0f | %.0f |\n", p.values[mBusy], p.values[mRecords])
 	}
 	warm := r.plateaus[min(r.o.Nodes, len(r.plateaus)):]
 	fmt.Fprintln(w)

@@ -31,8 +31,8 @@ const (
 	mRefused  = `jatah_config_reloads_total{result="refused"}`
 	mWrites   = `jatah_state_writes_total{result="ok"}`
 	mFailures = `jatah_state_writes_total{result="failed"}`
-	mAccounts = `jatah_table_entries{kind="account"}`
-	mLedgers  = `jatah_table_entries{kind="ledger"}`
+	mBusy     = `jatah_table_entries{kind="account"}`
+	mRecords  = `jatah_table_entries{kind="ledger"}`
 )
 
 // watch reads the metrics of all nodes from time to time. Safe for concurrent use.
@@ -132,7 +132,7 @@ func (w *watch) read(ctx context.Context, n *node) (map[string]float64, error) {
 
 func kept(name string) bool {
 	switch name {
-	case mResident, mNextGC, mHeap, mRoutines, mFiles, mPauses, mApplied, mRefused, mWrites, mFailures, mAccounts, mLedgers:
+	case mResident, mNextGC, mHeap, mRoutines, mFiles, mPauses, mApplied, mRefused, mWrites, mFailures, mBusy, mRecords:
 		return true
 	}
 	return false

@@ -131,7 +131,9 @@ func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses in
 	rate, burst := float64(l.rate), float64(l.burst)
 	bound := 1 + float64(pauses)*burst
 	for _, lost := range losses {
-		bound += f.parts.Uncopied(lost.from, lost.to, burst)
+		if l.fallback != "wait" { // there the backup confirms each answer
+			bound += f.parts.Uncopied(lost.from, lost.to, burst)
+		}
 	}
 	if e := envelope.WorstExcess(f.parts.Owned, rate, burst); e.Tokens > bound {
 		t.Errorf("%s, %s: owners admitted too much: %+v, want at most %.0f", fault, l.name, e, bound)

@@ -107,6 +107,8 @@ func (v *verdict) judgeExcess(s *show, name string, records []record) {
 	kill := envelope.Allowance{From: f.killed, To: math.MaxInt64, Tokens: key.Uncopied(f.killed, f.killed, b)}
 	if l.Mode == jatah.Split { // K changes twice
 		kill.Tokens = 2 * b
+	} else if l.Fallback == jatah.FallbackWait { // the backup has confirmed each answer
+		kill.Tokens = 0
 	}
 	kill.Tokens += float64(f.pauses-f.pausesBefore) * b
 	for _, e := range []envelope.Excess{
