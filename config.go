@@ -61,10 +61,10 @@ type Config struct {
 	// found a cluster, so the smaller side of a cut founds none.
 	Expect int
 
-	// MaxKeys bounds the keys that are used at this node and not full, over all limits, and apart from those the keys that it owns for the cluster.
+	// MaxKeys bounds the keys that this node owns and that are not full, over all limits. Backups do not count.
 	// Default 1 Mi; where MaxMemory is set, none.
 	MaxKeys int
-	// MaxMemory bounds the memory of keys, in bytes: tables with their index, accounts, ledgers, copies for others, meters, permits. At least
+	// MaxMemory bounds the memory of keys, in bytes: records, backups, credit, debts and permits. At least
 	// MinMemory; 0: no bound. The process takes more: see docs/memory.md.
 	MaxMemory int64
 	// Overflow says what a new key gets when there is no room for it. The zero value is OverflowDeny. The same on all nodes.

@@ -40,7 +40,7 @@ type checkup struct {
 	MemoryUsed                uint64 // by Go, bytes
 	MemoryMax                 uint64 // of the container or service, bytes; 0: there is none, or it is not known
 	MemoryGo                  uint64 // GOMEMLIMIT, bytes; 0: there is none
-	Asks, AsksResent          uint64
+	Asks, AsksTimedOut        uint64
 	StateFailures             uint64
 
 	ahead, unsure time.Duration // of its wall clock before the asker's, give or take; set by the asker
@@ -76,7 +76,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 		c.MemoryGo = uint64(limit)
 	}
 	s := n.Stats()
-	c.Asks, c.AsksResent, c.StateFailures = s.Ask.Sent, s.Ask.Resent, s.StateFailures
+	c.Asks, c.AsksTimedOut, c.StateFailures = s.Ask.Sent, s.Ask.TimedOut, s.StateFailures
 	if n.c == nil {
 		return c
 	}

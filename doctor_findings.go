@@ -148,7 +148,7 @@ func (w *ward) checkLink(from string, l *linkup) {
 			fmt.Sprintf("The way has a smaller MTU and does not say so: give its tunnel or interface an MTU of %d or more, let ICMP \"fragmentation needed\" through, or embed with a smaller Config.PacketSize.", size+ipUDP))
 	case l.Reach.Packet && !l.Reach.Stream:
 		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),
-			fmt.Sprintf("Open TCP from %s to %s: hand-offs and long messages need it.", w.at(from), addr))
+			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", w.at(from), addr))
 	case l.Reach.Packet && l.Silent > 0 && (back == nil || back.Reach.Packet):
 		w.problem("silence", both, fmt.Sprintf("%s has answered no report of %s for %v, though packets pass both ways.", l.To, from, l.Silent.Round(100*time.Millisecond)),
 			fmt.Sprintf("If it lasts, %s is overloaded or was paused: see its processor time, its limit of processor time, and jatah_pauses_total.", l.To))
@@ -273,7 +273,7 @@ func (w *ward) checkClock(name string, r *checkup) {
 			word = "back"
 		}
 		w.note("clock", []string{name}, fmt.Sprintf("The clock of %s was set %s by %v since the node started, or the machine slept.", name, word, r.Step.Abs().Round(time.Millisecond)),
-			"Nothing, if that was once; else look at what sets the clock.")
+			"If the clock was wrong before, restart the node: its windows go by the time of day at its start.")
 	}
 }
 
@@ -295,8 +295,10 @@ func (w *ward) checkResources(name string, r *checkup) {
 		w.problem("files", who, fmt.Sprintf("%s has %d files and connections open, of at most %d.", name, r.Files, r.FilesMax), "Raise LimitNOFILE of its service (ulimit -n), or find who keeps so many connections.")
 	}
 	w.checkMemory(name, r)
-	if r.Asks > 1000 && r.AsksResent > r.Asks/10 {
-		w.note("asks", who, fmt.Sprintf("%s had to repeat %d of %d questions to owners since it started.", name, r.AsksResent, r.Asks), "Packets are lost or owners are slow: look for findings about packets and buffers, and at the processor time of all nodes.")
+	if r.Asks > 1000 && r.AsksTimedOut > r.Asks/20 {
+		w.note("asks", who, fmt.Sprintf("Owners answered %s too late for %d of %d requests since it started.",
+			name, r.AsksTimedOut, r.Asks),
+			"Packets are lost or owners are slow: look for findings about packets and buffers, and at the processor time of all nodes.")
 	}
 	if r.StateFailures > 0 {
 		w.problem("state", who, fmt.Sprintf("%s could not write its state %d times since it started.", name, r.StateFailures), "Its log says why; look at the space left and the permissions of state_dir, then restart it.")

@@ -31,7 +31,7 @@ const (
 	EventAnswers   = "answers"   // one that was silent does again
 	EventPartition = "partition" // several members fell silent or failed at once: the network may be cut
 	EventHealed    = "healed"    // all of them are back, have left or were forgotten
-	EventHandOff   = "hand-off"  // ledgers went to new owners
+	EventHandOff   = "hand-off"  // records went to new owners
 	EventPaused    = "paused"    // this process or its machine stood still
 
 	EventCoordinator = "coordinator" // another member gives the leases, or none does

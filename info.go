@@ -32,7 +32,7 @@ type Info struct {
 	Lease       time.Duration // what is left of this node's lease; 0: it has none; Never: it runs alone
 	Settle      time.Duration // the longest that a new owner waits for a hand-off
 	Grace       time.Duration // until nodes without a majority found a cluster of their own; may be Never
-	Handing     int           // hand-offs in flight
+	Handing     int           // partitions that the node is handing over
 }
 
 // MemberInfo is one member as this node sees it.
@@ -117,7 +117,7 @@ type Stats struct {
 
 	Evictions, Overflows uint64 // keys forgotten; requests refused because the table was full
 	Memory               MemoryStats
-	Debt                 uint64 // tokens spent beyond credit, learned of afterwards by this node as owner
+	Debt                 uint64 // tokens that this node, as owner, counted after they were spent
 	Pauses               uint64 // times that this node noticed it had been paused
 	LeaseLapses          uint64 // times that this node's lease ran out
 	Undecided            uint64 // requests that ended with ErrUndecided
@@ -137,7 +137,7 @@ type Stats struct {
 }
 
 // MemoryStats is what keys take of this node's memory. Keys and bytes are gauges; a bound of 0 is none. Parts are the bytes by what they are for:
-// records, accounts, ledgers, standby, meters, permits. Overflowed counts requests of new keys that found no room, by the policy that decided them: an
+// records, accounts, ledgers, standby (backups), permits. Overflowed counts requests of new keys that found no room, by the policy that decided them: an
 // index is an Overflow. Full: some found none in the last seconds.
 type MemoryStats = hybrid.Memory
 
@@ -148,9 +148,9 @@ type LimitStats struct {
 	Decisions []DecisionCount // every combination that occurred
 	DryRun    uint64          // denials that dry run turned into admissions
 	Near      uint64          // admissions that left less than a fifth of the burst, as far as this node knew: by Decision.Remaining
-	Keys      int             // gauge
+	Keys      int             // gauge: records that this node owns
 	Merged    uint64          // sliding logs that were full, so that neighbours were merged: raise MaxLog if that matters
-	Permits   int             // gauge: permits that this node holds
+	Permits   int             // gauge: held permits that this node has given
 }
 
 // DecisionCount is a number of decisions of one kind.
@@ -162,7 +162,7 @@ type DecisionCount struct {
 
 // AskStats is about requests that waited for an owner.
 type AskStats struct {
-	Sent, Resent, TimedOut uint64 // messages; repeats among them; requests given up
+	Sent, Resent, TimedOut uint64 // requests; times that one was asked again; requests given up
 	Silent                 uint64 // requests decided by fallback because the owner was silent: not asked, or given up before their time was over
 	Canceled               uint64 // requests whose context ended before the owner answered
 	InFlight               int    // gauge

@@ -45,7 +45,7 @@ type Mode = hybrid.Mode
 
 // The modes of a limit.
 const (
-	Hybrid = hybrid.Hybrid // nodes spend credit that the key's owner granted; the default
+	Hybrid = hybrid.Hybrid // nodes spend credit that the key's owner gave; the default
 	Strict = hybrid.Strict // the owner decides each request
 	Split  = hybrid.Split  // every node has 1/K of the limit to itself
 )

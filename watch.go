@@ -176,13 +176,13 @@ func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
 		w.log.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
 	}
 	if in := s.HandOffsIn - before.HandOffsIn; in > 0 {
-		w.log.note(Event{Kind: EventHandOff, Text: "took over ledgers from their owner before, in " + parts(in)})
+		w.log.note(Event{Kind: EventHandOff, Text: "took over the records of " + parts(in)})
 	}
 	if out := s.HandOffsOut - before.HandOffsOut; out > 0 {
-		w.log.note(Event{Kind: EventHandOff, Text: "handed ledgers to their new owner, in " + parts(out)})
+		w.log.note(Event{Kind: EventHandOff, Text: "handed over the records of " + parts(out)})
 	}
 	if lost := s.HandOffsLost - before.HandOffsLost; lost > 0 {
-		w.log.note(Event{Kind: EventHandOff, Text: parts(lost) + " of the ledgers could not be handed over: their keys start anew", Warn: true})
+		w.log.note(Event{Kind: EventHandOff, Text: "the hand-off of " + parts(lost) + " is a minute late", Warn: true})
 	}
 	w.listen(s.Silent, paused, now)
 }
@@ -216,9 +216,9 @@ func (w *watcher) noteLease(before, s *hybrid.Health) {
 
 func parts(n uint64) string {
 	if n == 1 {
-		return "1 part"
+		return "1 partition"
 	}
-	return fmt.Sprintf("%d parts", n)
+	return fmt.Sprintf("%d partitions", n)
 }
 
 // listen notes who fell silent and who answers again.

@@ -318,7 +318,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, result: lost, severity: warning}
             exp_annotations:
               summary: 'a could not hand over keys that it owned.'
-              description: "A node stopped before the others had taken its keys, or they did not answer. Their new owners start from what they know as heirs."
+              description: "The new owners have not taken its records for a minute. The node goes on trying. Run jatah doctor."
       - alertname: JatahHandOffsLost
         eval_time: 30m
         exp_alerts: []

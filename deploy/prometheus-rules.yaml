@@ -148,4 +148,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} could not hand over keys that it owned.'
-          description: 'A node stopped before the others had taken its keys, or they did not answer. Their new owners start from what they know as heirs.'
+          description: 'The new owners have not taken its records for a minute. The node goes on trying. Run jatah doctor.'

@@ -18,7 +18,7 @@ type clusterBody struct {
 	Partitions  int          `json:"partitions"`
 	SettleMS    int64        `json:"settle_ms"`
 	GraceMS     *int64       `json:"grace_ms"` // null: never
-	Handing     int          `json:"handing"`  // hand-offs in flight
+	Handing     int          `json:"handing"`  // partitions that the node is handing over
 	Members     []memberBody `json:"members"`
 }
 

@@ -99,7 +99,7 @@ type Cluster struct {
 	Lease       time.Duration // what is left of the node's lease; 0: it has none; Never: it runs alone
 	Settle      time.Duration // the longest that a new owner waits for a hand-off
 	Grace       time.Duration // until nodes without a majority found a cluster of their own; may be Never
-	Handing     int           // hand-offs in flight
+	Handing     int           // partitions that the node is handing over
 	Members     []Member      // by name
 }
 

@@ -58,7 +58,7 @@ type totals struct {
 	packetsIn, packetsOut      float64
 	bytesIn, bytesOut          float64
 	owed                       uint64
-	inFlight, keys, ledgers    int
+	inFlight, keys             int
 	evictions, overflow, pause uint64
 	tick                       time.Duration
 }
@@ -131,8 +131,7 @@ func (f *feed) take(now time.Time, nodes []jatah.NodeStats) {
 func (f *feed) node(now time.Time, n *jatah.NodeStats, fresh map[string]*use) {
 	s, t := &n.Stats, &f.state
 	t.inFlight += s.Ask.InFlight
-	t.keys += s.Accounts + s.Buckets
-	t.ledgers += s.Ledgers
+	t.keys += s.Ledgers + s.Buckets
 	t.owed += s.Debt
 	t.evictions += s.Evictions
 	t.overflow += s.Overflows

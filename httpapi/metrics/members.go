@@ -32,7 +32,7 @@ func newMemberDescs() memberDescs {
 		leased:      def("leased", "1: this node has a lease, so it decides for the keys that it owns."),
 		partitions:  def("partitions", "Partitions of the keys."),
 		owned:       def("partitions_owned", "Partitions whose keys this node owns."),
-		handing:     def("hand_offs_in_flight", "Hand-offs that are not acknowledged yet."),
+		handing:     def("hand_offs_in_flight", "Partitions that this node is handing over."),
 		age:         def("member_answer_age_seconds", "Time since a member last answered this node.", "member"),
 	}
 }

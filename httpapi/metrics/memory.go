@@ -18,7 +18,7 @@ func newMemoryDescs() memoryDescs {
 	return memoryDescs{
 		used:       def("memory_bytes", "Memory that keys take, by what it is for. The process takes more.", "part"),
 		limit:      def("memory_limit_bytes", "Bound on the memory of keys, max_memory; 0: none."),
-		keys:       def("keys", "Keys that this node uses and that are not full; those that it owns are counted apart."),
+		keys:       def("keys", "Keys whose records this node owns. Backups are not counted."),
 		keyLimit:   def("keys_limit", "Bound on these, max_keys; 0: none."),
 		overflowed: def("overflow_decisions_total", "Requests of new keys that found no room, by the policy that decided them.", "policy"),
 		full:       def("memory_full", "1: a new key found no room in the last seconds."),
