@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -105,5 +106,17 @@ func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 	// A request without an answer may have been charged.
 	if got, lost := admitted.Load(), unanswered.Load(); got > quota || got+lost < quota {
 		t.Errorf("%d requests passed and %d got no decision, of a quota of %d", got, lost, quota)
+	}
+}
+
+// The table drops a killed member before it has missed three heartbeats. Requests must still stop waiting for it.
+func TestNoRequestWaitsOutALongTimeoutForAKilledOwner(t *testing.T) {
+	besideOthers(t)
+	nodes := startCluster(t, 3, "--ask-timeout", "1m", "--limit", "api=1000/d")
+	key := nodes[0].keyOf("api", "n3")
+	nodes[2].kill()
+	// The network itself gives up after 30 s.
+	if d, err := nodes[0].ask(&http.Client{Timeout: 20 * time.Second}, "api", key); err != nil || !d.Allowed {
+		t.Errorf("%+v, %v", d, err)
 	}
 }

@@ -52,7 +52,10 @@ func (p *Peer) OwnTime(sent, now int64) int64 {
 }
 
 func (m *Members) silent(p *Peer, now int64) bool {
-	return p != m.Self && p.missed.Load() >= silentTicks && now-p.heardAt.Load() >= silentTicks*int64(m.cfg.Tick)
+	if p == m.Self || now-p.heardAt.Load() < silentTicks*int64(m.cfg.Tick) {
+		return false
+	}
+	return p.missed.Load() >= silentTicks || m.Peer(p.Name) != p // a removed peer gets no heartbeats that it could miss
 }
 
 // Available says that it is worth waiting for an owner: there is one, it answers, and it has a lease.
