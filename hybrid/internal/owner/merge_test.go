@@ -1,0 +1,163 @@
+package owner
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+const ms = int64(time.Millisecond)
+
+// hundreds are rules of 100 tokens, of which none comes back during a test.
+var hundreds = []bucket.Spec{
+	{Rates: []bucket.Rate{bucket.Per(100, time.Hour)}},
+	{Rates: []bucket.Rate{bucket.Per(100, time.Hour), bucket.Per(500, 24*time.Hour)}},
+	{Algorithm: "fixed_window", Rates: []bucket.Rate{bucket.Per(100, time.Hour)}},
+	{Algorithm: "sliding_window", Rates: []bucket.Rate{bucket.Per(100, time.Hour)}},
+	{Algorithm: "sliding_log", Rates: []bucket.Rate{bucket.Per(100, time.Hour)}},
+}
+
+var fivePermits = bucket.Spec{Algorithm: "concurrency", Max: 5}
+
+// life is one key, which goes from owner to owner. It is also the Node of these owners.
+type life struct {
+	testing.TB
+	terms  Terms
+	now    int64
+	tables uint64
+}
+
+func (*life) Process() uint64      { return 1 }
+func (*life) Alive(uint64) bool    { return true }
+func (*life) Grace() time.Duration { return 0 }
+
+func newLife(t testing.TB, s bucket.Spec) *life {
+	rule, err := bucket.Compile(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &life{TB: t, terms: NewTerms("api", "", rule), now: int64(480_000 * time.Hour)}
+}
+
+// owner returns a new owner of the key, which has merged these records. Nil records are skipped.
+func (l *life) owner(records ...*replica.Record) *Owner {
+	o := New(Config{Node: l, Terms: func(_, _, _ string) *Terms { return nil },
+		Tick: 100 * ms, CreditTTL: 500 * ms, RecallWait: 25 * ms},
+		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
+	l.tables++
+	self := replica.Member{Name: "self"}
+	o.Store.Adopt(l.now, replica.Change{Table: replica.TableID{Version: l.tables}, Self: self,
+		Owner:  func(int) replica.Member { return self },
+		Backup: func(int) replica.Member { return replica.Member{} },
+		Former: func(int) string { return "" }})
+	o.Store.Open(l.now, true, true, 0)
+	for _, r := range records {
+		if r != nil {
+			o.Store.Restore(l.now, 0, r)
+		}
+	}
+	return o
+}
+
+func (l *life) decide(o *Owner, r Request) (d Decision, recalls []Recall) {
+	l.now += ms
+	r.Terms, r.Key = &l.terms, "k"
+	recalls = o.Decide(l.now, &r, &d)
+	return d, recalls
+}
+
+// after returns the record that is left when each request has been decided by another owner.
+func (l *life) after(record *replica.Record, requests ...Request) *replica.Record {
+	for _, r := range requests {
+		o := l.owner(record)
+		l.decide(o, r)
+		p, _ := o.Store.Lock(0, l.now)
+		if record = new(replica.Record); !p.Get("api", "k", record) {
+			l.Fatalf("%+v has left no record", r)
+		}
+		record.Data = bytes.Clone(record.Data)
+		p.Unlock()
+	}
+	return record
+}
+
+// mergeTo checks the use that two records add up to, in both orders, and when they come again.
+func (l *life) mergeTo(name string, used int64, a, b *replica.Record) {
+	l.Helper()
+	for i, records := range [][]*replica.Record{{a, b}, {b, a}, {a, b, a, b}, {b, a, b, a}} {
+		if d, _ := l.decide(l.owner(records...), Request{Op: Peek}); d.Status != OK || d.Used != used {
+			l.Errorf("%v, %s, order %d: %d are used, want %d", l.terms.Rule, name, i, d.Used, used)
+		}
+	}
+}
+
+func TestMergeCountsEachTokenOnce(t *testing.T) {
+	for _, rule := range hundreds {
+		l := newLife(t, rule)
+		chain := func(r *replica.Record, owners int) *replica.Record { // each owner counts one token
+			for range owners {
+				r = l.after(r, Request{N: 1})
+			}
+			return r
+		}
+		ten := l.after(nil, Request{N: 10})
+		l.mergeTo("a copy", 10, ten, ten)
+		l.mergeTo("an older copy", 13, ten, chain(ten, 3))
+		l.mergeTo("a fork", 15, chain(ten, 2), chain(ten, 3))
+		l.mergeTo("two origins", 12, ten, chain(nil, 2))
+		l.mergeTo("a refund", 6, ten, l.after(ten, Request{Op: Refund, N: 4}))
+		reset := l.after(ten, Request{Op: Reset})
+		l.mergeTo("a reset", 0, ten, reset)
+		late := *ten
+		late.Updated = reset.Updated + ms
+		l.mergeTo("a reset, and a copy that looks newer", 0, &late, reset)
+		l.mergeTo("a fork with a reset", 2, chain(ten, 2), l.after(ten, Request{Op: Reset}))
+
+		full := chain(ten, maxVersions)
+		l.mergeTo("a copy that the vector has forgotten", 10+maxVersions, ten, full)
+		l.mergeTo("an older copy, full vectors", 13+maxVersions, full, chain(full, 3))
+		l.mergeTo("a fork, full vectors", 15+maxVersions, chain(full, 2), chain(full, 3))
+		l.mergeTo("two origins that fill the vector", 2+maxVersions, chain(nil, 3), chain(nil, maxVersions-1))
+	}
+}
+
+func TestMergeOfPermits(t *testing.T) {
+	l := newLife(t, fivePermits)
+	acquire := func(id uint64) Request { return Request{Op: Acquire, Permit: id, N: int64(time.Minute)} }
+	two := l.after(nil, acquire(1), acquire(2))
+	l.mergeTo("two origins", 3, two, l.after(nil, acquire(2), acquire(3)))
+	l.mergeTo("a release", 1, two, l.after(two, Request{Op: Release, Permit: 1}))
+}
+
+// Any bytes in a record are safe.
+func FuzzRecord(f *testing.F) {
+	rules := append([]bucket.Spec{fivePermits, tenASecond}, hundreds...)
+	use := Request{N: 1, From: 2, Credit: Credit{ID: 1, Want: 5}, Permit: 1}
+	good := func(l *life) *replica.Record {
+		if l.terms.Permits {
+			return l.after(nil, Request{Op: Acquire, Permit: 1, N: 1000 * ms})
+		}
+		return l.after(nil, use, use)
+	}
+	for i, rule := range rules {
+		f.Add(uint8(i), good(newLife(f, rule)).Data)
+	}
+	f.Fuzz(func(t *testing.T, rule uint8, data []byte) {
+		l := newLife(t, rules[int(rule)%len(rules)])
+		sound := good(l)
+		bad := *sound
+		if bad.Data = data; len(data) == 0 {
+			return
+		}
+		for _, o := range []*Owner{l.owner(&bad), l.owner(sound, &bad), l.owner(&bad, sound)} {
+			o.Expires(l.now, &bad)
+			for r := use; r.Op < numOps; r.Op++ {
+				l.decide(o, r)
+			}
+		}
+	})
+}

@@ -1,0 +1,208 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+const (
+	tick, hour = int64(100 * time.Millisecond), int64(time.Hour)
+	partitions = 3
+	packet     = 300
+)
+
+// letters is a kind of state that is no limit: a set of bytes.
+type letters struct{}
+
+func (letters) Expires(int64, *Record) int64 { return 0 }
+
+func (letters) Merge(_ int64, mine, theirs *Record) *Record {
+	both := *theirs
+	both.Data = slices.Concat(mine.Data, theirs.Data)
+	slices.Sort(both.Data)
+	both.Data = slices.Compact(both.Data)
+	return &both
+}
+
+// trio is the stores a, b and c. Their network reorders messages, and loses a fifth of the messages and replies.
+type trio struct {
+	*testing.T
+	stores  map[string]*Store
+	rng     *rand.Rand
+	now     int64
+	version uint64
+	owner   string
+	flying  []func()
+	largest int // message
+}
+
+// newTrio makes a the owner of all partitions, and b the backup.
+func newTrio(t *testing.T) *trio {
+	c := &trio{T: t, stores: map[string]*Store{}, rng: rand.New(rand.NewPCG(1, 1)), now: hour}
+	for _, name := range []string{"a", "b", "c"} {
+		c.stores[name] = New(Config{Partitions: partitions, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
+			Now: func() int64 { return c.now }, MaxMessage: func() int { return packet }, Wake: func() {},
+			Send: func(to string, msg []byte, done func([]byte, error)) error {
+				msg, c.largest = bytes.Clone(msg), max(c.largest, len(msg))
+				c.flying = append(c.flying, func() { done(c.deliver(name, to, msg)) })
+				return nil
+			}})
+		c.stores[name].SetLease(math.MaxInt64)
+	}
+	c.change("a", "b", "")
+	c.stores["a"].Open(c.now, true, true, 0)
+	return c
+}
+
+func (c *trio) deliver(from, to string, msg []byte) ([]byte, error) {
+	if c.rng.IntN(5) > 0 {
+		var in wire.Reader
+		in.Reset(msg[1:])
+		reply := c.stores[to].Receive(c.now, from, &in, func(sent int64) int64 { return sent })
+		if clear(msg); c.rng.IntN(5) > 0 {
+			return reply, nil
+		}
+	}
+	return nil, errors.New("lost")
+}
+
+// change gives a new table to all stores but the owner that has crashed, if there is one.
+func (c *trio) change(owner, backup, crashed string) {
+	c.version++
+	former := c.owner
+	if c.owner = owner; crashed != "" {
+		former = ""
+	}
+	for name, s := range c.stores {
+		if name != crashed {
+			s.Adopt(c.now, Change{Table: TableID{1, c.version}, Self: Member{Name: name},
+				Founded: c.version == 1, Stayed: c.version > 1 && s.table.Version == c.version-1,
+				Owner:   func(int) Member { return Member{Name: owner} },
+				Backup:  func(int) Member { return Member{Name: backup} },
+				Former:  func(int) string { return former },
+				Crashed: func(int) bool { return crashed != "" }})
+		}
+	}
+}
+
+// settle runs for longer than a former backup keeps its records.
+func (c *trio) settle() {
+	for range 3 * keepBackupTicks {
+		c.now += tick
+		for _, name := range []string{"a", "b", "c"} {
+			c.stores[name].Tick(c.now)
+		}
+		for len(c.flying) > 0 {
+			i := c.rng.IntN(len(c.flying))
+			land := c.flying[i]
+			c.flying = slices.Delete(c.flying, i, i+1)
+			land()
+		}
+	}
+}
+
+// put gives the keys 0 to n-1 the same data.
+func (c *trio) put(store string, n int, data string) {
+	for i := range n {
+		p, _ := c.stores[store].Lock(i%partitions, c.now)
+		p.Put(&Record{Table: "sets", Key: fmt.Sprint(i), Rule: "letters", Updated: hour, Expires: 2 * hour,
+			Data: []byte(data)}, false)
+		p.Unlock()
+	}
+}
+
+// has checks that a store has n records, all as put wrote them, and whether it decides.
+func (c *trio) has(store string, n int, data string, decides bool) {
+	c.Helper()
+	all, good := 0, 0
+	for i := range partitions {
+		p, open := c.stores[store].Lock(i, c.now)
+		p.Each(func(r *Record) {
+			if all++; string(r.Data) == data && r.Rule == "letters" && r.Updated == hour && r.Expires >= 2*hour {
+				good++
+			}
+		})
+		if p.Unlock(); open != decides {
+			c.Errorf("%s decides for partition %d: %v", store, i, open)
+		}
+	}
+	if all != n || good != n {
+		c.Errorf("%s has %d records, %d of them right, want %d", store, all, good, n)
+	}
+}
+
+func TestRecordsFollowTheirOwner(t *testing.T) {
+	c := newTrio(t)
+	for _, data := range []string{"x", "y"} {
+		c.put("a", 100, data)
+		c.settle()
+		c.has("b", 100, data, false)
+	}
+	c.put("a", 100, "z")
+	c.change("c", "a", "")
+	c.has("a", 100, "z", false)
+	c.has("c", 0, "", false)
+	c.settle()
+	c.has("c", 100, "z", true)
+	c.has("a", 100, "z", false)
+	c.has("b", 0, "", false)
+	if c.largest > packet {
+		t.Errorf("a message has %d bytes, a packet %d", c.largest, packet)
+	}
+}
+
+func TestRecordsOfARemovedOwnerAreMergedWhenItReturns(t *testing.T) {
+	c := newTrio(t)
+	c.put("a", 10, "x")
+	c.settle()
+	c.change("b", "c", "a")
+	c.has("b", 10, "x", true)
+	c.put("a", 10, "ax")
+	c.put("b", 10, "bx")
+	c.settle()
+	c.has("b", 10, "bx", true) // a has another table
+	c.change("b", "c", "")
+	c.settle()
+	c.has("b", 10, "abx", true)
+	c.has("c", 10, "abx", false)
+}
+
+func TestConfirmWaitsForTheBackup(t *testing.T) {
+	c, confirmed := newTrio(t), 0
+	for i := range 20 {
+		data := strings.Repeat("x", 1+i*packet/4)
+		c.put("a", 1, data)
+		c.stores["a"].Confirm(0, "sets", "0", func() {
+			c.has("b", 1, data, false)
+			confirmed++
+		})
+		c.settle()
+	}
+	if confirmed != 20 {
+		t.Errorf("%d of 20 changes were confirmed", confirmed)
+	}
+}
+
+func TestRestoredRecordsReachTheOwner(t *testing.T) {
+	before, c := newTrio(t), newTrio(t)
+	before.put("a", 10, "x")
+	c.put("a", 10, "y")
+	if err := Read(before.stores["a"].Save(hour, false), hour, func(r *Record) {
+		c.stores["c"].Restore(hour, int(r.Key[0]-'0')%partitions, r)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	c.change("a", "b", "")
+	c.settle()
+	c.has("a", 10, "xy", true)
+}
