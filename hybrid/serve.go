@@ -142,7 +142,11 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 		switch holder := e.members.Running(recall.Holder); holder {
 		case nil:
 		case e.members.Self:
-			again = e.recalled(now, r.Terms.Limit, r.Key, recall) || again
+			// After a change of mode the credit goes back to the other store, so a retry would find nothing new.
+			own := e.termsFor(r.Terms.Limit, "", r.Key)
+			if e.recalled(now, r.Terms.Limit, r.Key, recall) && own != nil && own.Split == r.Terms.Split {
+				again = true
+			}
 		default:
 			var w wire.Writer
 			w.Uint(kindRecall)
