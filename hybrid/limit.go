@@ -234,7 +234,7 @@ func (e *Engine) Remove(name string) bool {
 	l.gone.Store(true)
 	e.credit.Close(&l.credit)
 	if l.def.Load().Permits {
-		e.permits.drop(e.budget, func(p *Permit) bool { return p.l == l })
+		e.permits.drop(e.budget, func(p *Permit) bool { return p.l.root == l })
 	}
 	if e.owner.Store.Drop(name, true); !e.alone() {
 		e.split.Store.Drop(name, true)

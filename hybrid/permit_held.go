@@ -87,7 +87,7 @@ func (h *heldPermits) look(b *budget.Budget, r *request, now int64) (left time.D
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := h.byNumber[r.Permit]
-	if p == nil || p.l != r.limit || p.key != r.Key {
+	if p == nil || p.l.root != r.limit.root || p.key != r.Key {
 		return 0, false
 	}
 	if r.Op == owner.Release {
