@@ -47,7 +47,11 @@ func (e *Entry) Refusing() bool { return e.refusal.Load() != nil }
 // Refused returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
 func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 	r := e.refusal.Load()
-	if r == nil || now >= r.stale || n <= r.remaining || n != r.cost && r.step == 0 {
+	if r == nil || now >= r.stale || n <= r.remaining {
+		return 0, Balance{}
+	}
+	// In a window only the owner knows the wait of another cost. A flood of dearer requests gets the shorter wait.
+	if r.step == 0 && (n < r.cost || n > r.cost && r.pacedUntil == 0) {
 		return 0, Balance{}
 	}
 	until := r.fitsAt
