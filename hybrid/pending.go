@@ -54,10 +54,8 @@ func (r *request) class() ask.Class {
 		return ask.Confirmed
 	case r.quiet && !r.returning:
 		return ask.Background
-	case r.entry.Heard() && !r.ordered:
-		return ask.Known
 	}
-	return ask.Cold
+	return ask.Plain
 }
 
 // wait returns the request with its result.

@@ -139,7 +139,8 @@ func (c *Client) remove(a *Ask) {
 
 // enqueue puts an ask into the lane of its present owner, if that one is available.
 func (c *Client) enqueue(a *Ask, now int64) bool {
-	id := laneID{cmp.Or(a.To, c.cfg.Members.Routes().Owners[a.Request.Partition]), a.Class, a.Ordered}
+	to := cmp.Or(a.To, c.cfg.Members.Routes().Owners[a.Request.Partition])
+	id := laneID{to, a.Class, a.Ordered, a.Heard && !a.Ordered}
 	if c.closed || a.To == nil && !c.cfg.Members.Available(id.to, now) {
 		return false
 	}

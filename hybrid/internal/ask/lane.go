@@ -19,8 +19,7 @@ type Class uint8
 
 // The classes.
 const (
-	Cold       Class = iota // of keys that this node does not know. They come in floods.
-	Known                   // of busy keys
+	Plain      Class = iota // the owner answers at once
 	Confirmed               // their answers wait for the backup
 	Background              // reports and debts: nobody waits for them
 )
@@ -38,6 +37,7 @@ type laneID struct {
 	to      *members.Peer
 	class   Class
 	ordered bool
+	heard   bool // new keys come in floods, and busy keys must not wait behind them
 }
 
 // lane is the asks of one class for one owner.
