@@ -202,9 +202,7 @@ func (e *Engine) share(d *definition, hash uint64) *owner.Terms {
 	if shares == nil || len(*shares) != k {
 		shares = new(make([]owner.Terms, k))
 		for rank := range k {
-			t := owner.NewTerms(d.Limit, d.Plan, d.Rule.Share(k, rank))
-			t.Split, t.Since = true, max(d.Since, routes.Since)
-			(*shares)[rank] = t
+			(*shares)[rank] = d.Share(k, rank, routes.Since)
 		}
 		d.shares.Store(shares)
 	}

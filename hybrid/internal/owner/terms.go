@@ -41,6 +41,16 @@ func (t *Terms) Replace(old *Terms, now int64) {
 	t.Since, t.earlier = now, slices.Concat(old.earlier[max(0, len(old.earlier)-remembered):], []Terms{last})
 }
 
+// Share returns the terms of one of k nodes in mode split. since is when k came about.
+func (t *Terms) Share(k, rank int, since int64) Terms {
+	share := NewTerms(t.Limit, t.Plan, t.Rule.Share(k, rank))
+	share.Split, share.Since = true, max(t.Since, since)
+	for i := range t.earlier {
+		share.earlier = append(share.earlier, t.earlier[i].Share(k, rank, 0))
+	}
+	return share
+}
+
 // Confirmed says that answers wait until the backup has the record.
 func (t *Terms) Confirmed() bool { return (t.Careful || t.Permits) && !t.Split }
 
