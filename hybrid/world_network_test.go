@@ -126,6 +126,9 @@ func (c *simCall) end(reply []byte, err error) {
 // deliver sends one packet to a process. A reply has the kind of its request.
 func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, receive func([]byte)) {
 	w, copies := n.w, 1
+	if w.onPacket != nil {
+		w.onPacket(msg)
+	}
 	if !to.alive || w.cut[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
 		return
 	}

@@ -1,0 +1,143 @@
+package hybrid
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/ring"
+)
+
+// threads is a network that delivers each message on a goroutine of its own. Unlike a world, it lets engines race.
+type threads struct {
+	from    string
+	engines map[string]*Engine
+}
+
+func (threads) Dead(string, uint64) bool { return false }
+
+func (n threads) Send(to string, msg []byte) error { return n.Request(to, msg, func([]byte, error) {}) }
+
+func (n threads) SendUrgent(to string, msg []byte) error {
+	go n.engines[to].ReceiveUrgent(n.from, msg)
+	return nil
+}
+
+func (n threads) Request(to string, msg []byte, done func([]byte, error)) error {
+	go n.engines[to].Serve(n.from, bytes.Clone(msg), func(reply []byte) { go done(bytes.Clone(reply), nil) })
+	return nil
+}
+
+// racing runs engines in a synctest bubble, and returns their handles on a limit. One engine is a node alone.
+func racing(t *testing.T, nodes int, cfg Config, s Spec) (limits []*Limit) {
+	engines, view := map[string]*Engine{}, View{Alive: map[string]uint64{}, Reached: true}
+	for i := range nodes {
+		if cfg.Node, cfg.Ring = fmt.Sprint("n", i), (ring.Config{Partitions: 5}); nodes > 1 {
+			cfg.Network = threads{cfg.Node, engines}
+		}
+		engines[cfg.Node], view.Alive[cfg.Node] = New(cfg), uint64(1+i)
+	}
+	for _, e := range engines {
+		l, err := e.Define(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if limits = append(limits, l); nodes > 1 {
+			e.SetView(view)
+		}
+		e.Run()
+		t.Cleanup(e.Close)
+	}
+	time.Sleep(3 * time.Second)
+	return limits
+}
+
+// Goroutines use up one key, while ticks, snapshots and changes of the limit go on. Exactly the limit passes.
+func TestConcurrentCallsAddUp(t *testing.T) {
+	const tokens = 6000
+	for _, nodes := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			limits := racing(t, nodes, Config{}, limitOf("fixed_window", tokens, time.Minute))
+			var passed atomic.Int64
+			var wg sync.WaitGroup
+			for g := range 6 {
+				wg.Go(func() {
+					for i := range tokens / 4 {
+						if mixedTake(t, limits[g%nodes], i+17*g) {
+							passed.Add(1)
+						}
+					}
+				})
+			}
+			wg.Wait()
+			var allowed, denied uint64
+			for _, l := range limits {
+				x := l.e.Stats().Limits[0]
+				allowed += x.Allowed[SourceLocal] + x.Allowed[SourceOwner]
+				denied += x.Denied[SourceLocal] + x.Denied[SourceOwner]
+			}
+			if passed.Load() != tokens || allowed != tokens || denied != tokens/2 {
+				t.Errorf("%d nodes: %d of %d passed; counted are %d and %d", nodes, passed.Load(), tokens, allowed, denied)
+			}
+		})
+	}
+}
+
+// mixedTake takes one token. Now and then it does something else too, which leaves the balance as it is.
+func mixedTake(t *testing.T, l *Limit, i int) bool {
+	switch ctx := t.Context(); i % 100 {
+	case 0:
+		time.Sleep(time.Duration(tick - l.e.Now()%tick)) // wakes up together with the tick
+	case 20:
+		s := l.Spec()
+		s.Fallback = []Fallback{FallbackShare, FallbackWait}[i/100%2]
+		if _, err := l.e.Define(s); err != nil {
+			t.Error(err)
+		}
+	case 40:
+		if i < 500 { // while no take can miss these tokens
+			l.Charge(ctx, "k", 2)
+			l.Refund(ctx, "k", 2)
+		}
+	case 60:
+		_, _ = l.Peek(ctx, "k")
+		l.e.Snapshot(time.Now())
+		l.e.Stats()
+	case 10, 30, 50:
+		return l.e.TakeAll(ctx, []Take{{l, "k", 1}}).OK
+	}
+	return l.Take(t.Context(), "k", 1).OK
+}
+
+func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {
+	const bound = 1 << 20
+	synctest.Test(t, func(t *testing.T) {
+		l, ctx := racing(t, 1, Config{MaxMemory: bound}, testSpec(1, 3))[0], t.Context()
+		l.Charge(ctx, "in debt", 5)
+		var overflowed atomic.Uint64
+		var wg sync.WaitGroup
+		for g := range 4 {
+			wg.Go(func() {
+				for i := range 3000 {
+					if l.Take(ctx, fmt.Sprint(g, i, strings.Repeat("x", i%300)), 1).Err == ErrOverflow {
+						overflowed.Add(1)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		m, d := l.e.Memory(), l.Take(ctx, "in debt", 1)
+		if m.Used > bound || m.Used < bound/2 || m.Overflowed[OverflowDeny] != overflowed.Load() || d.OK || d.Err != nil {
+			t.Errorf("%d keys found no room: %+v; the key in debt gets %+v", overflowed.Load(), m, d)
+		}
+		time.Sleep(15 * time.Second)
+		if m := l.e.Memory(); m.Used != 0 || m.Full {
+			t.Errorf("when all keys are full again: %+v", m)
+		}
+	})
+}

@@ -1,0 +1,212 @@
+package hybrid
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// A lower burst cuts what is left, a higher one gives nothing, and a debt stays.
+func TestABucketChangesLive(t *testing.T) {
+	everywhere(t, slow(100), func(t *testing.T, u user) {
+		u.passes(1)
+		u.change(slow(10))
+		u.passes(1)
+		u.change(slow(1000))
+		u.has(9)
+		u.charge(21)
+		u.change(slow(5))
+		u.change(slow(500))
+		u.has(-12)
+		u.change(testSpec(1, 500))
+		u.w.sleep(2 * sec)
+		u.has(-10)
+	})
+}
+
+func TestAKeyOutlivesItsOldRate(t *testing.T) {
+	everywhere(t, testSpec(1, 2), func(t *testing.T, u user) {
+		u.passes(2)
+		u.change(slow(2))
+		u.w.sleep(5 * sec)
+		u.has(0)
+	})
+}
+
+func TestAnIdleKeyGoesThroughEachChange(t *testing.T) {
+	everywhere(t, slow(9), func(t *testing.T, u user) {
+		u.passes(9)
+		u.change(testSpec(1, 9))
+		u.w.sleep(2 * sec)
+		u.change(slow(9))
+		u.has(2)
+	})
+}
+
+func TestAWindowChangesLive(t *testing.T) {
+	for _, algorithm := range []string{"fixed_window", "sliding_window", "sliding_log"} {
+		everywhere(t, yearly(algorithm, 100), func(t *testing.T, u user) {
+			u.passes(50)
+			for _, count := range []int64{200, 20, 60, 100} {
+				u.change(yearly(algorithm, count))
+				u.has(float64(count - 50))
+			}
+		})
+	}
+}
+
+func TestAnotherAlgorithmKeepsWhatWasUsed(t *testing.T) {
+	everywhere(t, yearly("token_bucket", 100), func(t *testing.T, u user) {
+		u.passes(30)
+		for _, from := range plainAlgorithms {
+			for _, to := range plainAlgorithms {
+				u.change(yearly(from, 100))
+				u.change(yearly(to, 100))
+				u.has(70)
+			}
+		}
+	})
+}
+
+func TestALowerLimitTakesCreditBack(t *testing.T) {
+	s := testSpec(1000, 1000)
+	s.Plans = map[string]Amounts{"free": {Rate: slow(2).Rate, Burst: 2}}
+	for first := range 3 {
+		for _, c := range []struct {
+			next Spec
+			plan string
+			want int
+		}{{slow(2), "", 2}, {testSpec(0, 0), "", 0}, {s, "free", 2}} {
+			w, passed := quiet(t, 3, 0, s), 0
+			for _, n := range w.nodes {
+				n.user("k").borrow()
+			}
+			w.sleep(sec)
+			w.define(c.next)
+			for i := range 30 {
+				if w.nodes[(first+i)%3].user("k").as(c.plan).try(1).OK {
+					passed++
+				}
+			}
+			if passed != c.want {
+				t.Errorf("plan %q, from node %d on: %d passed, want %d", c.plan, first, passed, c.want)
+			}
+		}
+	}
+}
+
+// The owner has changed to mode split, and holds credit of before. The other node has not heard of the change.
+func TestRecallDuringAChangeOfMode(t *testing.T) {
+	home, a, _ := threeUsers(t, lending())
+	left, s := 600-home.borrow(), lending()
+	s.Mode = Split
+	home.define(s)
+	a.refused(left + 1)
+}
+
+// withPlans has 10 tokens, and 200 in the plan pro.
+func withPlans(algorithm string) Spec {
+	s, pro := yearly(algorithm, 10), yearly(algorithm, 200)
+	s.Plans = map[string]Amounts{"pro": {pro.Rate, pro.Burst, pro.Rule}}
+	s.Overrides = []Override{{Key: "vip", Plan: "pro"}, {Key: "in:", Prefix: true, Plan: "pro"}, {Key: "in:x"},
+		{Key: "in:test:", Prefix: true}}
+	return s
+}
+
+func TestAChangeOfPlanKeepsWhatWasUsed(t *testing.T) {
+	for _, algorithm := range plainAlgorithms {
+		everywhere(t, withPlans(algorithm), func(t *testing.T, u user) {
+			u.passes(7)
+			u.refused(4)
+			u.as("pro").passes(190)
+			u.check(u.has(3).Plan == "pro", "a peek does not show the plan of the key")
+			for range 3 {
+				u.refused(1)
+				u.as("pro").passes(1)
+			}
+			u.as("pro").refused(1)
+		})
+	}
+}
+
+// The whole key counts first, then the longest prefix, whatever plan is named.
+func TestOverrides(t *testing.T) {
+	everywhere(t, withPlans("token_bucket"), func(t *testing.T, u user) {
+		u.as("pro").on("in:x").refused(11)
+		for key, n := range map[string]int64{"vip": 200, "in:": 200, "in:x2": 200, "in:x": 10, "in:test:a": 10, "VIP": 10} {
+			u.on(key).passes(n)
+			u.on(key).refused(1)
+		}
+	})
+}
+
+func TestPlansChangeLive(t *testing.T) {
+	everywhere(t, withPlans("token_bucket"), func(t *testing.T, u user) {
+		pro, s := u.as("pro"), withPlans("token_bucket")
+		pro.passes(180)
+		for _, s.Plans = range []map[string]Amounts{nil, {"pro": {Rate: s.Rate, Burst: -1}}} {
+			_, err := u.e.Define(s)
+			u.check(errors.Is(err, ErrSpec), "the plans %v: %v", s.Plans, err)
+		}
+		s.Plans = map[string]Amounts{"pro": {Rate: s.Rate, Burst: 50}}
+		u.change(s)
+		pro.has(20)
+		u.change(slow(10))
+		u.check(pro.on("new").refused(11).RetryAfter == bucket.Never, "a plan that is gone keeps its amounts")
+	})
+}
+
+func TestSharesOfSplitAddUp(t *testing.T) {
+	s := withPlans("token_bucket")
+	s.Mode = Split
+	w, passed := quiet(t, 3, 0, s), 0
+	for _, n := range w.nodes {
+		passed += n.takes("k", 100) + n.takes("vip", 100)
+	}
+	if passed != 210 || w.messages != 0 {
+		t.Errorf("%d of 210 passed, with %d messages", passed, w.messages)
+	}
+}
+
+func TestAnOwnerDecidesForALimitThatItLacks(t *testing.T) {
+	home, a, _ := threeUsers(t, slow(90))
+	home.e.Remove("api")
+	a.passes(20)
+	a.w.sleep(2 * removalSpreads)
+	a.has(70)
+	a.define(slow(50))
+	a.has(30) // the owner has not seen the change, so used tokens stay used
+	a.check(len(home.e.Specs())+len(home.e.Stats().Limits) == 0, "the owner shows the limit")
+	home.under("api", slow(50)).has(30)
+}
+
+func TestADeploymentAddsAPlan(t *testing.T) {
+	s := withPlans("token_bucket")
+	for _, s.Fallback = range []Fallback{FallbackShare, FallbackWait} {
+		_, a, _ := threeUsers(t, s.with(Amounts{s.Rate, s.Burst, s.Rule}))
+		a.under("api", s).as("pro").passes(120)
+		a.w.spec = s
+		a.w.roll(0, 3)
+		a.w.sleep(15 * sec)
+		a.user("k").as("pro").passes(80)
+		a.user("k").has(0)
+	}
+}
+
+// The backup hears of the removal first, and gets a record after that.
+func TestRemoveLeavesNothing(t *testing.T) {
+	everywhere(t, lending(), func(t *testing.T, u user) {
+		u.takes(u.key, 100)
+		for _, n := range append(u.w.others(u.key), u.w.owner(u.key)) {
+			u.check(n.e.Remove("api") && !n.e.Remove("api"), "Remove does not say whether there was a limit")
+			u.check(errors.Is(n.user(u.key).try(1).Err, ErrClosed), "an old handle still decides")
+			u.w.sleep(2 * tick)
+		}
+		u.w.sleep(removalSpreads + sec)
+		for _, n := range u.w.nodes {
+			u.check(n.e.Memory().Used == 0, "%s keeps %+v", n.name, n.e.Memory())
+		}
+		u.under("api", u.w.spec).passes(600)
+	})
+}

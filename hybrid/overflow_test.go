@@ -1,0 +1,74 @@
+package hybrid
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+)
+
+func TestOverflowPolicies(t *testing.T) {
+	const keys = 1500
+	for policy := range numOverflows {
+		w := newWorld(t, *firstSeed, 2, slow(2), 0)
+		w.cfg.MaxKeys, w.cfg.Overflow = 1, policy
+		for _, debtor := range []user{loneUser(t, w.spec, w.cfg), w.start(2).others("k")[0].user("k")} {
+			debtor.charge(5)
+			uses := map[string]int{}
+			for i, u := range debtor.neighbours(keys) {
+				var d Decision
+				if i%2 == 0 {
+					d = u.try(1)
+				} else {
+					d = u.e.TakeAll(u.ctx(), []Take{u.wants(1)}).Decisions[0]
+				}
+				hash, _ := u.e.place("api", u.key)
+				uses[sharedKey(hash, "")]++
+				u.check([]bool{
+					OverflowDeny:   !d.OK && d.Err == ErrOverflow && d.RetryAfter == u.e.cfg.Tick,
+					OverflowAllow:  d.OK && d.Source == SourceAllow,
+					OverflowShared: d.Err == nil && d.OK == (uses[sharedKey(hash, "")] <= 2),
+				}[policy], "%v, key %d: %+v", policy, i, d)
+			}
+			debtor.has(-3)
+			debtor.check(debtor.e.Memory().Overflowed[policy] == keys && debtor.w.owner("k").e.Memory().Full,
+				"%v: %+v", policy, debtor.e.Memory())
+		}
+	}
+}
+
+// No key is evicted before it is full, and a new key finds room whenever another one is full.
+func TestOnlyFullKeysAreEvicted(t *testing.T) {
+	u, fullAt, overflowed := loneUser(t, testSpec(1, 10), Config{MaxKeys: 40}), map[string]int64{}, 0
+	for w := u.w; w.now < 300*sec; w.sleep(10 * ms * (1 + w.rng.Int64N(10))) {
+		cost, inUse := 1+w.rng.Int64N(10), 0
+		for _, at := range fullAt {
+			if at >= w.now {
+				inUse++
+			}
+		}
+		u.key = fmt.Sprint(w.rng.IntN(120))
+		d, next := u.try(cost), max(fullAt[u.key], w.now)+cost*sec
+		if d.Err == ErrOverflow {
+			overflowed++
+			u.check(inUse >= 40 && fullAt[u.key] <= w.now, "no room beside %d keys", inUse)
+		} else if u.check(d.OK == (next <= w.now+10*sec) && u.e.budget.Keys() <= 40, "%+v", d); d.OK {
+			fullAt[u.key] = next
+		}
+	}
+	u.check(overflowed > 100, "only %d keys found no room", overflowed)
+}
+
+func TestLackOfRoomIsLoggedOnceAMinute(t *testing.T) {
+	var log strings.Builder
+	u := loneUser(t, testSpec(1, 5), Config{MaxKeys: 5, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	for _, want := range []int{1, 1, 2} {
+		for _, u := range u.neighbours(20) {
+			u.try(5)
+		}
+		u.w.sleep(35 * sec)
+		text := log.String()
+		u.check(strings.Count(text, "no room for new keys") == want && strings.Count(text, "there is room") == want &&
+			!u.e.Memory().Full, "want both lines %d times:\n%s", want, text)
+	}
+}

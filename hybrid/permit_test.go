@@ -1,0 +1,56 @@
+package hybrid
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+func atOnce(permits int64) Spec {
+	return Spec{Name: "api", Rate: bucket.Per(1, time.Second), Burst: permits, TTL: time.Minute,
+		Rule: &bucket.Spec{Algorithm: "concurrency", Max: permits}}
+}
+
+func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
+	s := atOnce(3)
+	for _, s.Mode = range []Mode{Hybrid, Split} {
+		w := quiet(t, 3, 0, s)
+		for i := range 9 {
+			giver, u := w.nodes[i/3].user("k"), w.nodes[i%3].user("k")
+			held := func(want int) {
+				t.Helper()
+				st, _ := giver.l.Peek(giver.ctx(), "k")
+				given := giver.e.Stats().Limits[0].Permits
+				u.check(int(st.Held) == want && given == want, "%s has given %d: %+v", giver.name, given, st)
+			}
+			p, _ := giver.l.AcquireFor(giver.ctx(), "k", time.Second/2)
+			life, err := u.l.Renew(u.ctx(), "k", p.ID(), 2*time.Second)
+			u.check(life == 2*time.Second && err == nil, "renewed for %v: %v", life, err)
+			u.check(u.l.Release(u.ctx(), "other", p.ID()) == ErrPermit, "released under another key")
+			w.sleep(sec)
+			held(1)
+			u.check(u.l.Release(u.ctx(), "k", p.ID()) == nil, "not released")
+			w.sleep(roundTrip)
+			held(0)
+			for _, id := range []string{p.ID(), "", "x@nobody"} {
+				_, err = u.l.Renew(u.ctx(), "k", id, 0)
+				u.check(err == ErrPermit && u.l.Release(u.ctx(), "k", id) == ErrPermit, "%q is held: %v", id, err)
+			}
+		}
+	}
+}
+
+func TestPermitsOfAnOverride(t *testing.T) {
+	s := atOnce(1)
+	s.Plans, s.Overrides = map[string]Amounts{"pro": {s.Rate, 2, atOnce(2).Rule}}, []Override{{Key: "k", Plan: "pro"}}
+	s.DryRun = true
+	everywhere(t, s, func(t *testing.T, u user) {
+		for i := range 3 {
+			p, d := u.l.Acquire(u.ctx(), u.key, 0)
+			u.check(d.DryRun == (i == 2), "permit %d: %+v", i, d)
+			defer func() { u.check(u.l.Release(u.ctx(), u.key, p.ID()) == nil, "permit %d is not released", i) }()
+		}
+		u.inTop(2, 1)
+	})
+}

@@ -1,0 +1,114 @@
+package hybrid
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+func TestAKeyUsedOnceCostsOneAsk(t *testing.T) {
+	home, a, _ := threeUsers(t, lending())
+	sent := a.spy()
+	for _, u := range a.neighbours(100) {
+		u.passes(1)
+	}
+	kept := a.e.budget.Part(budget.Accounts)
+	a.w.sleep(10 * sec)
+	a.check(sent.asks == 100 && kept == 0, "100 keys cost %d messages, and %d bytes at the asker", sent.asks, kept)
+	a.check(home.e.Stats().Owned == 100, "the owner has %+v", home.e.Memory())
+}
+
+func TestCreditBeginsWithTheSecondUseInASecond(t *testing.T) {
+	_, a, _ := threeUsers(t, lending())
+	for i, pause := range []int64{0, 1100 * ms, 900 * ms} {
+		a.w.sleep(pause)
+		d := a.passes(1)
+		a.check(d.Source == SourceOwner && a.credit(a.key) > 0 == (i == 2), "use %d: a credit of %d", i, a.credit(a.key))
+	}
+	d := a.passes(1)
+	a.check(d.Source == SourceLocal && d.Remaining == 596 && a.asked() == 3, "on credit: %+v", d)
+}
+
+func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
+	twoRates, strict := testSpec(1000, 1000), lending()
+	twoRates.Rule = &bucket.Spec{Rates: []bucket.Rate{twoRates.Rate, bucket.Per(7200, time.Hour)}}
+	strict.Mode = Strict
+	for s, want := range map[*Spec]int64{new(slow(1000)): 0, new(testSpec(50, 1000)): 50, &twoRates: 2, &strict: 0} {
+		_, a, _ := threeUsers(t, *s)
+		var most int64
+		for range 200 {
+			a.passes(1)
+			most = max(most, a.credit(a.key))
+		}
+		a.check(most == want, "the node held up to %d, want %d", most, want)
+	}
+}
+
+// All nodes hold credit, and one wants all that is left. The first packets between owner and holder may be lost.
+func TestCreditIsRecalled(t *testing.T) {
+	for i := range 6 {
+		home, a, b := threeUsers(t, lending())
+		left := 600 - home.borrow() - a.borrow() - b.borrow() - 1
+		a.passes(1)
+		if link, ok := map[int][2]int{1: {home.id, a.id}, 2: {a.id, home.id}}[i/2]; ok {
+			a.w.cut[link] = true
+			a.w.after(5*ms, a.w.heal)
+		}
+		[]user{home, b}[i%2].passes(left)
+		a.refused(1)
+		home.has(0)
+	}
+}
+
+func TestUnspentCreditComesBack(t *testing.T) {
+	for name, event := range map[string]func(user){
+		"idle":   func(a user) { a.w.sleep(9 * sec) },
+		"strict": func(a user) { a.w.spec.Mode = Strict; a.change(lending()) },
+		"leave":  func(a user) { a.e.Leave(); a.w.after(roundTrip, a.kill) },
+	} {
+		home, a, _ := threeUsers(t, lending())
+		used := a.borrow() + 1
+		a.passes(1)
+		event(a)
+		a.w.sleep(2 * sec)
+		st := home.has(float64(600 - used))
+		a.check(st.Outstanding == 0 && (name != "idle" || a.e.Stats().Busy == 0), "%s: %+v", name, st)
+	}
+}
+
+// The key has room, so the refusal must not send the user away until the window ends.
+func TestWaitIsShortWhileCreditIsOutOfReach(t *testing.T) {
+	_, a, b := threeUsers(t, lending())
+	left := 600 - a.borrow()
+	a.paused = true
+	d := b.refused(left)
+	b.check(d.RetryAfter <= time.Second, "%+v", d)
+}
+
+func TestLostAndDoubledPacketsChangeNoBalance(t *testing.T) {
+	s := limitOf("fixed_window", 36_000, time.Hour)
+	for _, s.Mode = range []Mode{Hybrid, Strict} {
+		w, left := quiet(t, 3, 1, s), int64(36_000)
+		w.loss = 0.1
+		w.after(3*sec, func() { w.revive(w.nodes[3]) })
+		for i := range 600 {
+			u, cost := w.nodes[w.rng.IntN(3)].user("k"), 1+w.rng.Int64N(5)
+			switch i % 10 {
+			case 8:
+				u.charge(cost)
+			case 9:
+				u.refund(1)
+				cost = -1
+			default:
+				u.passes(cost)
+			}
+			left -= cost
+			w.sleep(w.uniform(20 * ms))
+		}
+		w.loss = 0
+		w.sleep(3 * sec)
+		w.nodes[0].user("k").has(float64(left))
+	}
+}

@@ -1,0 +1,172 @@
+package hybrid
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+)
+
+// spy stands between an engine and its network. It sees asks and news of permits.
+type spy struct {
+	*simNode
+	asks          int // messages
+	sent, replies [][]byte
+	forged        []byte // if not nil, it replaces each reply
+	perByte       int64  // the time that the receiver needs
+	freeAt        int64
+}
+
+func (n *simNode) spy() *spy {
+	s := &spy{simNode: n}
+	n.e.cfg.Network = s
+	return s
+}
+
+func (s *spy) Request(to string, msg []byte, done func([]byte, error)) error {
+	if msg = bytes.Clone(msg); msg[0] == ask.Kind {
+		s.asks++
+	}
+	s.sent, s.freeAt = append(s.sent, msg), max(s.freeAt, s.w.now)+int64(len(msg))*s.perByte
+	s.after(s.freeAt-s.w.now, func() {
+		_ = s.simNode.Request(to, msg, func(reply []byte, err error) {
+			if s.replies = append(s.replies, bytes.Clone(reply)); s.forged != nil {
+				reply = s.forged
+			}
+			done(reply, err)
+		})
+	})
+	return nil
+}
+
+func TestAsksShareMessagesThatFitAPacket(t *testing.T) {
+	for _, s := range []Spec{slow(5), limitOf("fixed_window", maxBurst, 1000*time.Hour)} {
+		_, a, _ := threeUsers(t, s)
+		seen := a.spy()
+		for i, u := range a.neighbours(200) {
+			a.take(u.key, s.Burst/2, func(Decision) {})
+			a.check(i > 0 || seen.asks == 1 && len(seen.sent[0]) < 100, "a lone ask has left as %q", seen.sent)
+		}
+		a.w.sleep(2 * roundTrip)
+		a.check(a.w.sources[SourceOwner] == 200 && seen.asks <= 12, "%v in %d messages", a.w.sources, seen.asks)
+		for i := range 200 {
+			a.take(strings.Repeat("k", i*4), 1, func(Decision) {})
+		}
+		a.w.sleep(tick)
+		for _, msg := range append(seen.sent, seen.replies...) {
+			a.check(len(msg) <= 1200, "a message has %d bytes", len(msg))
+		}
+	}
+}
+
+func TestAsksBehindLostOnesLeaveSoon(t *testing.T) {
+	home, a, _ := threeUsers(t, slow(5))
+	seen := a.spy()
+	a.w.sever(a.simNode, home.simNode)
+	for _, u := range a.neighbours(5) {
+		a.take(u.key, 1, func(Decision) {})
+	}
+	before := seen.asks
+	a.w.sleep(5 * ms)
+	a.check(seen.asks == before+1, "%d messages at once, and %d after 5 ms", before, seen.asks)
+}
+
+// A node asks a slow owner for thousands of new keys at once.
+func TestBacklogAtAnOwner(t *testing.T) {
+	const keys = 4000
+	for name, c := range map[string]struct {
+		fallback    Fallback
+		perByte     int64
+		dies, all   bool // all: the owner decides all requests
+		least, most int64
+	}{
+		"share":       {FallbackShare, 3000, false, true, 150 * ms, sec},
+		"wait":        {FallbackWait, 3000, false, true, 150 * ms, sec},
+		"deny":        {FallbackDeny, 3000, false, true, 150 * ms, sec},
+		"too slow":    {FallbackWait, 60_000, false, false, sec, sec + 10*ms},
+		"dead, share": {FallbackShare, 6000, true, false, 0, tick},
+		"dead, wait":  {FallbackWait, 6000, true, false, 0, 4 * tick},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := slow(90)
+			s.Fallback = c.fallback
+			home, a, _ := threeUsers(t, s)
+			w, seen, users, decided := a.w, a.spy(), a.neighbours(keys), 0
+			a.takes(a.key, 2)
+			seen.perByte = c.perByte
+			for _, u := range users {
+				a.take(u.key, 1, func(d Decision) {
+					decided++
+					u.check(d.OK && (d.Source == SourceOwner || !c.all) || !c.all && d.Err == ErrUndecided, "%+v", d)
+				})
+			}
+			a.check(seen.asks < 20, "%d messages have left before the first answer", seen.asks)
+			if w.sleep(20 * ms); c.dies {
+				home.alive, home.hostDown = false, true
+			} else if c.all {
+				d := a.ask(a.key, 1)
+				a.check(d.Source == SourceOwner && decided < keys/2, "a known key, after %d new ones: %+v", decided, d)
+			}
+			w.until(2*sec, "all decisions", func() bool { return decided == keys })
+			a.check(c.least <= w.slowest && w.slowest <= c.most, "the last took %v", time.Duration(w.slowest))
+			for i := 0; c.all && i < keys; i += 10 {
+				home.on(users[i].key).has(89)
+			}
+		})
+	}
+}
+
+// converse makes a cluster send each kind of request.
+func converse(home, a user) {
+	for range 3 {
+		a.try(1)
+	}
+	home.try(597)
+	a.refund(5)
+	_, _ = a.l.Peek(a.ctx(), a.key)
+	p, _ := a.under("jobs", atOnce(2)).l.Acquire(a.ctx(), a.key, 0)
+	_ = home.under("jobs", atOnce(2)).l.Release(home.ctx(), a.key, p.ID())
+	a.w.sleep(2 * tick)
+}
+
+// No message makes a node panic or hang, and each gets one reply.
+func FuzzServe(f *testing.F) {
+	home, a, _ := threeUsers(f, lending())
+	kinds := map[[2]int]bool{}
+	a.w.onPacket = func(msg []byte) {
+		if len(msg) > 0 && !kinds[[2]int{int(msg[0]), len(msg)}] {
+			kinds[[2]int{int(msg[0]), len(msg)}] = true
+			f.Add(bytes.Clone(msg))
+		}
+	}
+	converse(home, a)
+	f.Fuzz(func(t *testing.T, msg []byte) {
+		home, a, _ := threeUsers(t, lending())
+		replies := 0
+		a.borrow()
+		home.e.Serve(a.name, msg, func([]byte) { replies++ })
+		a.e.Serve(home.name, msg, func([]byte) { replies++ })
+		converse(home, a)
+		a.check(replies == 2, "%d replies to two messages", replies)
+	})
+}
+
+// No reply makes a node panic, or leaves a request undecided for ever.
+func FuzzReply(f *testing.F) {
+	home, a, _ := threeUsers(f, lending())
+	seen := a.spy()
+	converse(home, a)
+	for _, reply := range seen.replies {
+		f.Add(reply)
+	}
+	f.Fuzz(func(t *testing.T, reply []byte) {
+		home, a, _ := threeUsers(t, lending())
+		a.spy().forged = reply
+		converse(home, a)
+		a.w.isolate(a.simNode)
+		d := a.try(2)
+		a.check(d.Remaining >= 0 && d.Remaining <= 600 && d.RetryAfter >= 0, "%+v", d)
+	})
+}

@@ -1,0 +1,134 @@
+package hybrid
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// restarted returns the user at a new process alone, which starts so much later by the time of day.
+func (u user) restarted(later time.Duration, s Spec) user {
+	next, wall := loneUser(u.w.t, s, Config{}), time.Unix(0, u.e.Now())
+	next.w.now, next.w.queue = u.w.now+int64(later), nil
+	err := next.e.Restore(wall.Add(later), u.e.Snapshot(wall))
+	u.check(err == nil, "%v", err)
+	return next
+}
+
+// 60 of 100 tokens were used before the restart.
+func TestWhatASavedKeyHasLeft(t *testing.T) {
+	const h = time.Hour
+	tokens, fixed := limitOf("token_bucket", 100, 10*h), limitOf("fixed_window", 100, 10*h)
+	sliding, log := limitOf("sliding_window", 100, 10*h), limitOf("sliding_log", 100, 10*h)
+	for i, c := range []struct {
+		from, to Spec
+		later    time.Duration
+		want     float64
+	}{
+		{tokens, tokens, h, 50}, {tokens, tokens, -h, 40}, {tokens, tokens, 1e5 * h, 100},
+		{fixed, fixed, 9 * h, 40}, {fixed, fixed, 10 * h, 100}, {fixed, fixed, -48 * h, 40},
+		{sliding, sliding, 15 * h, 70}, {sliding, sliding, -h, 40},
+		{log, log, 9 * h, 40}, {log, log, 11 * h, 100}, {log, log, -h, 40},
+		{tokens, slow(1000), 0, 940}, {tokens, slow(80), 0, 20}, {tokens, slow(50), 0, 0},
+		{fixed, yearly("fixed_window", 1000), 0, 940}, {fixed, log, 0, 40}, {fixed, tokens, 0, 40}, {tokens, log, 0, 40},
+	} {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			u, unrelated := loneUser(t, c.from, Config{}), slow(1)
+			u.passes(60)
+			unrelated.Name = "unrelated" // a process in between does not define the limit
+			u.restarted(0, unrelated).restarted(c.later, c.to).has(c.want)
+		})
+	}
+}
+
+func TestEveryRuleOutlivesItsProcess(t *testing.T) {
+	hourly := func(n int64) bucket.Rate { return bucket.Per(n, time.Hour) }
+	rates := []bucket.Rate{hourly(50)}
+	for _, rule := range []bucket.Spec{
+		{Rates: []bucket.Rate{hourly(50), bucket.Per(100, 5*time.Hour)}},
+		{Algorithm: "fixed_window", Rates: rates, Calendar: "hour", Timezone: "Asia/Kolkata"},
+		{Algorithm: "sliding_window", Rates: rates},
+		{Algorithm: "sliding_log", Rates: rates, MaxLog: 8},
+		{Algorithm: "leaky_bucket", Rates: rates, Queue: 40},
+		{Algorithm: "burst_average", Rates: rates, Burst: 50, BurstRate: hourly(200), BurstThreshold: hourly(25),
+			BurstTime: 4 * time.Hour},
+	} {
+		s := Spec{Name: "api", Rate: rates[0], Rule: &rule, Plans: map[string]Amounts{"pro": {hourly(99), 99, nil}}}
+		s.Burst = (&world{t: t}).rule(s).Limit()
+		twin, u := loneUser(t, s, Config{}), loneUser(t, s, Config{})
+		for i := range 60 {
+			pause, cost, plan := twin.w.uniform(600*sec), 1+twin.w.rng.Int64N(20), []string{"", "pro"}[i/20%2]
+			u, twin.w.now = u.restarted(time.Duration(pause), s), twin.w.now+pause
+			got, want := u.as(plan).try(cost), twin.as(plan).try(cost)
+			u.check(got == want, "after %d restarts %+v, without %+v", i+1, got, want)
+		}
+		u.reset()
+		u.check(u.passes(0).ResetAfter == 0, "the rule remembers something after a reset")
+	}
+}
+
+func TestOnlyPermitsForClientsAreSaved(t *testing.T) {
+	u := loneUser(t, atOnce(5), Config{})
+	u.l.Acquire(u.ctx(), u.key, 0)
+	u.l.AcquireFor(u.ctx(), u.key, 0)
+	u.restarted(time.Second, u.w.spec).has(4)
+	u.restarted(time.Minute, u.w.spec).has(5)
+}
+
+func TestCreditIsSavedAsUnspentAfterClose(t *testing.T) {
+	u := loneUser(t, lending(), Config{})
+	left := 600 - u.borrow() - 1
+	u.passes(1)
+	u.restarted(time.Second, lending()).refused(left + 1)
+	u.e.Close()
+	u.restarted(time.Second, lending()).has(float64(left))
+}
+
+// Owner and backup have the key in their files. It counts once, and an old file changes nothing in a running cluster.
+func TestAClusterStartsFromItsFiles(t *testing.T) {
+	home, _, _ := threeUsers(t, slow(100))
+	home.passes(60)
+	home.w.sleep(2 * tick)
+	w, wall := newWorld(t, *firstSeed+1, 3, slow(100), 0), time.Unix(0, worldEpoch)
+	w.onBoot = func(e *Engine) {
+		home.check(e.Restore(wall, home.w.named(e.cfg.Node).e.Snapshot(wall)) == nil, "not restored")
+	}
+	u := w.start(3).nodes[0].user("k")
+	u.has(40)
+	u.refund(30)
+	w.roll(0, 3)
+	w.sleep(15 * sec)
+	u.user("k").has(70)
+}
+
+func someSnapshot(t testing.TB) []byte {
+	u := loneUser(t, lending(), Config{})
+	u.borrow()
+	u.under("log", yearly("sliding_log", 5)).passes(1)
+	u.under("jobs", atOnce(5)).l.AcquireFor(u.ctx(), u.key, 0)
+	return u.e.Snapshot(time.Unix(0, worldEpoch))
+}
+
+func TestACutSnapshotIsRefused(t *testing.T) {
+	u, snapshot := loneUser(t, lending(), Config{}), someSnapshot(t)
+	for n := range snapshot {
+		err := u.e.Restore(time.Unix(0, worldEpoch), snapshot[:n])
+		u.check(errors.Is(err, ErrSnapshot) && u.e.Memory().Keys == 0, "%d of %d bytes: %v", n, len(snapshot), err)
+	}
+}
+
+func FuzzRestore(f *testing.F) {
+	f.Add(someSnapshot(f))
+	f.Fuzz(func(t *testing.T, snapshot []byte) {
+		u := loneUser(t, lending(), Config{})
+		err := u.e.Restore(time.Unix(0, worldEpoch), snapshot)
+		u.check(err == nil || errors.Is(err, ErrSnapshot) && u.e.Memory().Keys == 0, "%v", err)
+		u.try(1)
+		u.under("log", slow(5)).try(1)
+		u.under("jobs", atOnce(5)).l.Acquire(u.ctx(), u.key, 0)
+		u.restarted(time.Hour, lending())
+	})
+}

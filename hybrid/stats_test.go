@@ -1,0 +1,65 @@
+package hybrid
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+)
+
+// inTop checks the tokens and the refusals that Top has of the key.
+func (u user) inTop(tokens, refusals int64) {
+	u.w.t.Helper()
+	u.w.sleep(2 * tick)
+	used, refused := u.l.Top()
+	u.check(used.Find(u.key).Count == tokens && refused.Find(u.key).Count == refusals,
+		"used %+v and refused %+v, want %d and %d", used.Items, refused.Items, tokens, refusals)
+}
+
+func TestTopCountsEachKindOfRequest(t *testing.T) {
+	everywhere(t, withPlans("token_bucket"), func(t *testing.T, u user) {
+		for _, cost := range []int64{4, 7, 0, -1, 11} {
+			u.try(cost)
+		}
+		u.charge(3)
+		u.refund(2)
+		u.as("pro").passes(15)
+		u.inTop(22, 2)
+		b, c := u.on("b"), u.on("c")
+		u.together("", b.wants(6), c.wants(1), b.wants(1))
+		u.together("api", b.wants(6), c.wants(1))
+		b.inTop(7, 1)
+		c.inTop(1, 0)
+	})
+}
+
+func TestEachDecisionOfABusyKeyIsCounted(t *testing.T) {
+	s := lending()
+	for _, s.DryRun = range []bool{false, true} {
+		everywhere(t, s, func(t *testing.T, u user) {
+			for i := range 400 {
+				if u.check(u.try(2).OK == (i < 300 || s.DryRun), "take %d", i); i == 100 {
+					next := s
+					next.Fallback = FallbackDeny
+					u.change(next)
+				}
+			}
+			x := u.e.Stats().Limits[0]
+			u.check(x.Allowed[SourceLocal]+x.Allowed[SourceOwner] == 300 && x.Near == 60 &&
+				x.Denied[SourceLocal]+x.Denied[SourceOwner] == 100 && (x.DryRun == 100) == s.DryRun, "%+v", x)
+			u.inTop(600, 100)
+		})
+	}
+}
+
+func TestALogThatIsTooSmallIsReportedOnce(t *testing.T) {
+	var log strings.Builder
+	s := yearly("sliding_log", 100)
+	s.Rule.MaxLog = 8
+	u := loneUser(t, s, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	for range 20 {
+		u.passes(1)
+		u.w.sleep(tick)
+	}
+	x := u.e.Stats().Limits[0]
+	u.check(strings.Count(log.String(), "raise max_log") == 1 && x.Merged > 0 && x.Keys == 1, "%+v\n%s", x, &log)
+}

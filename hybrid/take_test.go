@@ -1,0 +1,222 @@
+package hybrid
+
+import (
+	"context"
+	"errors"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// Small limits get no credit at their owner, so all numbers are exact. Large ones may lag by that credit.
+func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
+	for _, algorithm := range plainAlgorithms {
+		for _, count := range []int64{1, 7, 200, 2000} {
+			s := limitOf(algorithm, count, time.Second)
+			followTwin(loneUser(t, s, Config{}), count/256)
+			followTwin(quiet(t, 1, 0, s).nodes[0].user("k"), count/256)
+		}
+	}
+}
+
+func followTwin(u user, lag int64) {
+	w, rule, state := u.w, u.w.rule(u.w.spec), bucket.State{}
+	for i := range 6000 {
+		if w.sleep(w.uniform(min(2*sec/rule.Limit(), 20*ms))); w.rng.IntN(2000) == 0 {
+			w.sleep(w.uniform(10 * sec))
+		}
+		now, cost := u.e.Now(), w.rng.Int64N(5)
+		d, wait, left := u.try(cost), rule.Wait(state, now, cost), rule.Remaining(state, now)
+		if d.OK != (wait == 0) {
+			u.check(!d.OK && left-cost < lag, "step %d, %d of %d tokens: %+v", i, cost, left, d)
+		}
+		if d.OK {
+			state, left = rule.Charge(state, now, cost), left-cost
+		}
+		if !d.AsOf().IsZero() { // a repeated refusal has the balance of its time
+			left = min(left, d.Remaining)
+		}
+		reset := rule.Reset(state, now)
+		u.check(lag > 0 || d.Remaining == left && (d.RetryAfter-wait).Abs() <= 1 && d.ResetAfter == reset,
+			"step %d, cost %d: %+v, want %d left, a wait of %v and a reset in %v", i, cost, d, left, wait, reset)
+	}
+}
+
+func TestWhatCanNeverPassAndWhatTakesNothing(t *testing.T) {
+	everywhere(t, slow(30), func(t *testing.T, u user) {
+		u.check(u.refused(31).RetryAfter == bucket.Never, "a cost above the burst is told to wait")
+		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
+		for range 50 {
+			u.check(u.passes(0).Remaining == 30, "a look has taken tokens")
+		}
+		for _, n := range u.w.nodes {
+			u.check(n.e.Memory().Used == 0, "looks have left %+v", n.e.Memory())
+		}
+	})
+}
+
+func TestChargeRefundAndReset(t *testing.T) {
+	for _, algorithm := range plainAlgorithms {
+		everywhere(t, yearly(algorithm, 20), func(t *testing.T, u user) {
+			u.charge(100)
+			u.refused(0)
+			u.refund(90)
+			u.has(10)
+			u.passes(0)
+			u.refund(math.MaxInt64)
+			u.has(20)
+			u.charge(math.MaxInt64)
+			u.refused(1)
+			u.reset()
+			u.passes(20)
+		})
+	}
+}
+
+func TestHugeNumbersAreHandedOver(t *testing.T) {
+	home, a, _ := threeUsers(t, limitOf("fixed_window", maxBurst, 1000*time.Hour))
+	for range 20 {
+		a.passes(maxBurst)
+		home.reset()
+	}
+	a.passes(maxBurst - 3)
+	a.w.leave(home.simNode, nil)
+	a.w.sleep(3 * sec)
+	a.has(3)
+}
+
+func TestARefusalLetsCheaperRequestsPass(t *testing.T) {
+	everywhere(t, slow(5), func(t *testing.T, u user) {
+		u.passes(2)
+		for left := int64(3); left >= 0; left-- {
+			for range 2 * busyHere {
+				d := u.refused(5)
+				u.check(d.Remaining == left && d.RetryAfter.Round(time.Minute).Hours() == float64(24*(5-left)), "%+v", d)
+			}
+			u.check(u.try(1).OK == (left > 0), "one of %d tokens", left)
+		}
+	})
+}
+
+func TestRetryAfterIsHonest(t *testing.T) {
+	for _, rate := range []int64{1, 7, 50} {
+		everywhere(t, testSpec(rate, 9), func(t *testing.T, u user) {
+			for cost := int64(1); cost <= 9; cost += 2 {
+				u.takes(u.key, 50)
+				u.w.sleep(2 * tick) // so that the key does not count as flooded
+				if d := u.ask(u.key, cost); !d.OK {
+					exact := (float64(cost) - u.w.twin(u.key).Room(worldEpoch+u.w.now)) / float64(rate)
+					u.check(math.Abs(d.RetryAfter.Seconds()-exact) < 0.003, "want a wait of %.3f s: %+v", exact, d)
+					u.w.sleep(int64(d.RetryAfter))
+					u.check(u.ask(u.key, cost).OK, "%d are refused after the wait of %+v", cost, d)
+				}
+			}
+		})
+	}
+}
+
+func TestAFloodIsRefusedInMemory(t *testing.T) {
+	for _, s := range []Spec{slow(10), testSpec(10, 10), yearly("fixed_window", 10), yearly("sliding_log", 10)} {
+		everywhere(t, s, func(t *testing.T, u user) {
+			u.takes(u.key, 100)
+			most := u.asked() + 3*11 // one for each cost and tick
+			for end := u.w.now + sec; u.w.now < end; u.w.sleep(ms) {
+				if u.try(1 + u.w.rng.Int64N(3)).OK {
+					most += 2
+				}
+			}
+			u.check(u.asked() <= most, "%d asks, want at most %d", u.asked(), most)
+		})
+	}
+}
+
+func TestNewsLiftsARefusalWithinATick(t *testing.T) {
+	for _, news := range []func(home user){
+		user.reset,
+		func(home user) { home.refund(2) },
+		func(home user) { home.define(testSpec(1000, 5)) },
+	} {
+		home, a, _ := threeUsers(t, slow(5))
+		a.takes(a.key, 10)
+		news(home)
+		a.w.sleep(tick)
+		a.passes(2)
+	}
+}
+
+func TestSmallBurstsUseTheirRate(t *testing.T) {
+	for _, c := range []struct {
+		rate, burst int64
+		least       float64
+	}{{10, 1, 0.95}, {50, 1, 0.9}, {50, 2, 0.95}, {50, 5, 0.98}, {200, 5, 0.97}} {
+		s := testSpec(c.rate, c.burst)
+		for _, s.Mode = range []Mode{Hybrid, Strict} {
+			w := quiet(t, 5, 0, s)
+			w.load(3*float64(c.rate), 5, func() bool { return true })
+			if w.sleep(10 * sec); w.judge.Utilization() < c.least || w.excess() > 1e-6 {
+				t.Errorf("%v, %+v: %.3f was used, %.2f too much", s.Mode, c, w.judge.Utilization(), w.excess())
+			}
+		}
+	}
+}
+
+func TestOvershootIsOnceInAWindow(t *testing.T) {
+	s := limitOf("fixed_window", 100, 10*time.Minute)
+	s.Overshoot = 0.3
+	w := quiet(t, 3, 0, s)
+	for range 3 {
+		for _, n := range w.nodes {
+			n.takes("k", 120)
+		}
+		w.sleep(40 * sec)
+	}
+	w.verify(30)
+}
+
+func TestACanceledTakeCostsNothing(t *testing.T) {
+	_, a, _ := threeUsers(t, slow(9))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	a.check(errors.Is(a.l.Take(ctx, a.key, 4).Err, context.Canceled), "the take was not canceled")
+	all := a.e.TakeAll(ctx, []Take{a.wants(3), a.on("other").wants(3)})
+	a.check(errors.Is(all.Err, context.Canceled), "%+v", all)
+	a.w.sleep(tick)
+	a.has(9)
+	a.on("other").has(9)
+}
+
+func TestCloseEndsWhatWaits(t *testing.T) {
+	_, a, _ := threeUsers(t, lending())
+	a.borrow()
+	_, waiting := a.l.Begin(a.neighbours(1)[0].key, 1)
+	a.e.Close()
+	a.e.Close()
+	_, peek := a.l.Peek(a.ctx(), a.key)
+	for i, err := range []error{a.l.Finish(a.ctx(), waiting).Err, a.try(1).Err, a.try(0).Err, peek} {
+		a.check(errors.Is(err, ErrClosed), "call %d: %v", i, err)
+	}
+}
+
+func TestLocalDecisionsAllocateNothing(t *testing.T) {
+	everywhere(t, limitOf("fixed_window", 1e6, time.Minute), func(t *testing.T, u user) {
+		for _, ok := range []bool{true, false} {
+			for range 1000 {
+				u.try(1)
+			}
+			if ok && u.w.spec.Mode != Strict {
+				u.w.sleep(tick) // fills the credit up
+			}
+			if !ok || u.w.spec.Mode != Strict {
+				n := testing.AllocsPerRun(100, func() {
+					if d, p := u.l.Begin(u.key, 1); p != nil || d.OK != ok {
+						t.Fatalf("not decided locally as %v: %+v", ok, d)
+					}
+				})
+				u.check(n == 0, "%v allocations", n)
+			}
+			u.charge(1e6)
+		}
+	})
+}

@@ -1,0 +1,97 @@
+package hybrid
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+func (u user) wants(cost int64) Take { return Take{u.l, u.key, cost} }
+
+// together checks which limit refuses a take-all. "" means that it passes.
+func (u user) together(violated string, takes ...Take) AllDecision {
+	u.w.t.Helper()
+	d := u.e.TakeAll(u.ctx(), takes)
+	u.check(d.OK == (violated == "") && (d.OK || slices.Equal(d.Violated, []string{violated})), "%+v", d)
+	return d
+}
+
+func TestTakeAllChargesAllOrNothing(t *testing.T) {
+	small := slow(3)
+	for _, small.Mode = range []Mode{Hybrid, Strict, Split} {
+		everywhere(t, slow(5), func(t *testing.T, a user) {
+			s := small
+			if s.Mode == Split {
+				s.Burst *= int64(len(a.w.nodes))
+			}
+			for _, a.key = range []string{"k", "l", "m", "n"} { // with different owners
+				b := a.under("b", s)
+				d := a.together("b", a.wants(4), b.wants(4))
+				a.check(d.RetryAfter == bucket.Never && d.Decisions[0].OK && d.Decisions[0].Remaining == 5, "%+v", d)
+				d = a.together("", a.wants(3), b.wants(3))
+				a.check(d.Decisions[0].Remaining == 2 && d.Decisions[1].Remaining == 0, "%+v", d)
+				asks := a.asked()
+				for range 50 {
+					d = a.together("b", a.wants(2), b.wants(1))
+					a.check(d.RetryAfter > 23*time.Hour && d.Decisions[0].Remaining == 2, "%+v", d)
+				}
+				a.check(a.asked() <= asks+3, "a known refusal has cost %d asks", a.asked()-asks)
+				a.has(2)
+			}
+		})
+	}
+}
+
+func TestTakeAllOfOddRequests(t *testing.T) {
+	everywhere(t, slow(5), func(t *testing.T, u user) {
+		dry := slow(1)
+		dry.DryRun = true
+		u.together("")
+		u.together("api", u.wants(3), u.wants(3))
+		d := u.e.TakeAll(u.ctx(), []Take{u.wants(1), u.on("other").wants(1), u.wants(-1)})
+		u.check(!d.OK && errors.Is(d.Err, ErrNegativeCost), "%+v", d)
+		d = u.together("", u.wants(2), u.on("other").wants(5), u.wants(3), u.under("dry", dry).wants(3))
+		u.check(d.Decisions[0] == d.Decisions[2] && d.Decisions[3].DryRun, "%+v", d)
+		u.together("", u.wants(0))
+		u.has(0)
+		u.charge(1)
+		u.together("api", u.wants(0))
+	})
+}
+
+// Take-alls of all nodes contend for the same keys. Each key is charged what those that passed wanted of it.
+func TestTakeAllIsNeverChargedInPart(t *testing.T) {
+	for i := range uint64(6) {
+		s := lending()
+		s.Mode = []Mode{Hybrid, Strict}[i%2]
+		w := newWorld(t, *firstSeed+i, 3, s, 5).start(3)
+		w.loss = []float64{0, 0.05, 0.2}[i/2]
+		begun, used := map[*All][]Take{}, map[string]int64{}
+		for range 1000 {
+			n, takes := w.nodes[w.rng.IntN(3)], []Take(nil)
+			for _, k := range w.rng.Perm(5)[:2+w.rng.IntN(2)] {
+				takes = append(takes, n.user(w.keys[k]).wants(1+w.rng.Int64N(3)))
+			}
+			begun[n.e.BeginAll(takes)] = takes
+			n.settle()
+			w.sleep(w.uniform(2 * ms))
+		}
+		w.loss = 0
+		w.sleep(3 * sec)
+		for all, takes := range begun {
+			if all.Finish(t.Context()).OK {
+				for _, take := range takes {
+					used[take.Key] += take.Cost
+				}
+			}
+		}
+		for _, key := range w.keys {
+			u := w.nodes[0].user(key)
+			u.has(float64(600 - used[key]))
+			u.check(used[key] > 500, "only %d passed", used[key])
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package hybrid
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/jatah-io/jatah/ring"
+)
+
+// A node at rest sends one packet per tick to each other member, beside those for leases.
+func TestMessagesAtRest(t *testing.T) {
+	for _, nodes := range []int{3, 10, 30} {
+		w := quiet(t, nodes, 0, slow(1))
+		w.sleep(50 * tick)
+		if want := 50 * nodes * (nodes - 1); w.messages < want*98/100 || w.messages > want*102/100 {
+			t.Errorf("%d nodes sent %d messages in 50 ticks, want about %d", nodes, w.messages, want)
+		}
+	}
+}
+
+func onDefaultRing(b *testing.B, nodes int, s Spec) *world {
+	w := newWorld(b, 1, nodes, s, 0)
+	w.cfg.Ring = ring.Config{}
+	return w.start(nodes)
+}
+
+// BenchmarkTickIdle is one tick of a node that owns a million keys, which nobody uses at present.
+func BenchmarkTickIdle(b *testing.B) {
+	u := onDefaultRing(b, 3, slow(30)).owner("k").user("k")
+	for _, u := range u.neighbours(1_000_000) {
+		u.try(1)
+	}
+	u.w.sleep(10 * sec)
+	for b.Loop() {
+		u.e.tick(u.e.Now())
+	}
+}
+
+// BenchmarkTickActive is one tick in which each of 10 000 keys was used on credit.
+// It has the work of both nodes: takes, reports, answers and backups.
+func BenchmarkTickActive(b *testing.B) {
+	w := onDefaultRing(b, 2, testSpec(1e6, 1e6))
+	users, size := w.others("k")[0].user("k").neighbours(10_000), 0
+	round := func() {
+		for _, u := range users {
+			u.l.Begin(u.key, 1)
+		}
+		w.sleep(tick)
+	}
+	for range 30 {
+		round()
+	}
+	asks := users[0].asked()
+	w.onPacket = func(msg []byte) { size += len(msg) }
+	for b.Loop() {
+		round()
+	}
+	uses := float64(b.N * len(users))
+	b.ReportMetric(float64(b.Elapsed())/uses, "ns/key")
+	b.ReportMetric(float64(size)/uses, "B/key")
+	b.ReportMetric(float64(users[0].asked()-asks)/uses, "asks/key")
+}
+
+// BenchmarkTickAtRest is one tick of a whole cluster without requests. ns/packet spreads it over the heartbeats.
+func BenchmarkTickAtRest(b *testing.B) {
+	for _, nodes := range []int{3, 10, 30, 100} {
+		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
+			w := onDefaultRing(b, nodes, slow(1))
+			for b.Loop() {
+				w.sleep(tick)
+			}
+			b.ReportMetric(float64(b.Elapsed())/float64(w.messages), "ns/packet")
+			b.ReportMetric(float64(w.messages)/float64(b.N*nodes), "packets/node")
+		})
+	}
+}

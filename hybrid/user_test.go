@@ -1,0 +1,142 @@
+package hybrid
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// user calls one limit of one node of a world, for one key, and checks the answers.
+type user struct {
+	*simNode
+	l   *Limit
+	key string
+}
+
+func (n *simNode) user(key string) user { return user{n, n.limit, key} }
+
+// loneUser is at a node without a network.
+func loneUser(t testing.TB, s Spec, cfg Config) user {
+	n := newWorld(t, *firstSeed, 1, s, 0).nodes[0]
+	n.boot()
+	cfg.Node, cfg.Ring, cfg.clock = n.name, n.w.cfg.Ring, func() int64 { return worldEpoch + n.w.now }
+	cfg.Ring.Seed = *firstSeed
+	n.e = New(cfg)
+	n.limit = n.define(s)
+	return n.user("k")
+}
+
+// threeUsers share a key in a cluster of three. The first is at the key's owner.
+func threeUsers(t testing.TB, s Spec) (home, a, b user) {
+	w := quiet(t, 3, 0, s)
+	return w.owner("k").user("k"), w.others("k")[0].user("k"), w.others("k")[1].user("k")
+}
+
+// everywhere plays a story in each place from which one user sees the whole limit.
+func everywhere(t *testing.T, s Spec, story func(*testing.T, user)) {
+	split, strict := s, s
+	split.Mode, strict.Mode = Split, Strict
+	t.Run("alone", func(t *testing.T) { story(t, loneUser(t, s, Config{})) })
+	t.Run("split", func(t *testing.T) { story(t, quiet(t, 1, 0, split).nodes[0].user("k")) })
+	t.Run("owner", func(t *testing.T) { story(t, quiet(t, 2, 0, s).owner("k").user("k")) })
+	t.Run("other", func(t *testing.T) { story(t, quiet(t, 2, 0, s).others("k")[0].user("k")) })
+	t.Run("strict", func(t *testing.T) { story(t, quiet(t, 2, 0, strict).others("k")[0].user("k")) })
+}
+
+var plainAlgorithms = []string{"token_bucket", "leaky_bucket", "fixed_window", "sliding_window", "sliding_log"}
+
+func limitOf(algorithm string, count int64, per time.Duration) Spec {
+	rate := bucket.Per(count, per)
+	return Spec{Name: "api", Rate: rate, Burst: count, Rule: &bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}}}
+}
+
+// yearly gains next to nothing in a test.
+func yearly(algorithm string, count int64) Spec { return limitOf(algorithm, count, 365*24*time.Hour) }
+
+// lending has 600 tokens and gives a credit of 10. It gains nothing in the first minute of a world.
+func lending() Spec { return limitOf("fixed_window", 600, time.Minute) }
+
+func (u user) on(key string) user { return user{u.simNode, u.l, key} }
+
+// under defines another limit at the user's node only.
+func (u user) under(name string, s Spec) user {
+	s.Name = name
+	return user{u.simNode, u.define(s), u.key}
+}
+
+func (u user) as(plan string) user {
+	u.l, _ = u.l.Plan(plan)
+	return u
+}
+
+// neighbours returns users of other keys with the same owner.
+func (u user) neighbours(n int) (all []user) {
+	for i := 0; len(all) < n; i++ {
+		if key := fmt.Sprintf("user:%07d", i); u.ownerOf("api", key) == u.ownerOf("api", u.key) {
+			all = append(all, u.on(key))
+		}
+	}
+	return all
+}
+
+// change defines the limit anew on all nodes, in the mode that it has.
+func (u user) change(s Spec) {
+	s.Mode = u.w.spec.Mode
+	u.w.sleep(ms)
+	u.w.define(s)
+}
+
+func (u user) try(cost int64) Decision { return u.l.Take(u.ctx(), u.key, cost) }
+func (u user) charge(n int64)          { u.l.Charge(u.ctx(), u.key, n) }
+func (u user) refund(n int64)          { u.l.Refund(u.ctx(), u.key, n) }
+
+func (u user) reset() {
+	if err := u.l.Reset(u.ctx(), u.key); err != nil {
+		u.w.t.Fatal(err)
+	}
+}
+
+func (u user) check(ok bool, format string, args ...any) {
+	if !ok {
+		u.w.t.Helper()
+		u.w.t.Fatalf("%s of %v at %s: %s", u.key, u.l.def.Load().Rule, u.name, fmt.Sprintf(format, args...))
+	}
+}
+
+func (u user) passes(cost int64) Decision {
+	u.w.t.Helper()
+	d := u.try(cost)
+	u.check(d.OK, "a cost of %d is refused: %+v", cost, d)
+	return d
+}
+
+func (u user) refused(cost int64) Decision {
+	u.w.t.Helper()
+	d := u.try(cost)
+	u.check(!d.OK && d.Err == nil && d.RetryAfter > 0, "a cost of %d is not refused: %+v", cost, d)
+	return d
+}
+
+// has checks the tokens of the key, with the credit that is out. Below 0 is a debt.
+func (u user) has(tokens float64) State {
+	u.w.t.Helper()
+	st, err := u.l.Peek(u.ctx(), u.key)
+	u.check(err == nil && math.Abs(st.Balance+float64(st.Outstanding)-tokens) < 0.01,
+		"want %v tokens: %+v, %v", tokens, st, err)
+	return st
+}
+
+// borrow takes single tokens until the node has credit, and returns how many.
+func (u user) borrow() (taken int64) {
+	u.w.t.Helper()
+	for ; u.credit(u.key) == 0; taken++ {
+		u.passes(1)
+		u.check(taken < 2*busyHere, "the node gets no credit")
+	}
+	return taken
+}
+
+func (u user) asked() uint64 { return u.e.stats.asks.Load() }
