@@ -66,7 +66,7 @@ func (b *Book) Use(hash uint64, now int64, busy int) int {
 	old, at := slot.Load(), uint32(now>>timeShift)
 	uses, fresh := int(uint8(old>>32)), at-uint32(old) <= uint32(time.Second>>timeShift)
 	first := hash>>tagShift<<tagShift | one | uint64(at)
-	dice := (hash + uint64(now)) * 0x9e3779b97f4a7c15 >> 61 // 0 to 7
+	dice := (hash ^ uint64(now)) * 0x9e3779b97f4a7c15 >> 61 // 0 to 7
 	switch same := old>>tagShift == hash>>tagShift; {
 	case fresh && same && uses+1 >= busy:
 		slot.Store(first)
