@@ -14,7 +14,7 @@ type spy struct {
 	*simNode
 	asks          int // messages
 	sent, replies [][]byte
-	forged        []byte // if not nil, it replaces each reply
+	forged        []byte // if not nil, it replaces the first replies
 	perByte       int64  // the time that the receiver needs
 	freeAt        int64
 }
@@ -32,7 +32,7 @@ func (s *spy) Request(to string, msg []byte, done func([]byte, error)) error {
 	s.sent, s.freeAt = append(s.sent, msg), max(s.freeAt, s.w.now)+int64(len(msg))*s.perByte
 	s.after(s.freeAt-s.w.now, func() {
 		_ = s.simNode.Request(to, msg, func(reply []byte, err error) {
-			if s.replies = append(s.replies, bytes.Clone(reply)); s.forged != nil {
+			if s.replies = append(s.replies, bytes.Clone(reply)); s.forged != nil && len(s.replies) < 20 {
 				reply = s.forged
 			}
 			done(reply, err)
