@@ -82,7 +82,7 @@ func TestConcurrentCallsAddUp(t *testing.T) {
 				denied += x.Denied[SourceLocal] + x.Denied[SourceOwner]
 			}
 			if passed.Load() != tokens || allowed != tokens || denied != tokens/2 {
-				t.Errorf("%d nodes: %d of %d passed; counted are %d and %d", nodes, passed.Load(), tokens, allowed, denied)
+				t.Errorf("%d nodes: %d passed; counted are %d and %d", nodes, passed.Load(), allowed, denied)
 			}
 		})
 	}
@@ -132,7 +132,8 @@ func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {
 		}
 		wg.Wait()
 		m, d := l.e.Memory(), l.Take(ctx, "in debt", 1)
-		if m.Used > bound || m.Used < bound/2 || m.Overflowed[OverflowDeny] != overflowed.Load() || d.OK || d.Err != nil {
+		if m.Used > bound || m.Used < bound/2 || m.Overflowed[OverflowDeny] != overflowed.Load() ||
+			d.OK || d.Err != nil {
 			t.Errorf("%d keys found no room: %+v; the key in debt gets %+v", overflowed.Load(), m, d)
 		}
 		time.Sleep(15 * time.Second)

@@ -134,7 +134,9 @@ func TestAChangeOfPlanKeepsWhatWasUsed(t *testing.T) {
 func TestOverrides(t *testing.T) {
 	everywhere(t, withPlans("token_bucket"), func(t *testing.T, u user) {
 		u.as("pro").on("in:x").refused(11)
-		for key, n := range map[string]int64{"vip": 200, "in:": 200, "in:x2": 200, "in:x": 10, "in:test:a": 10, "VIP": 10} {
+		for key, n := range map[string]int64{
+			"vip": 200, "in:": 200, "in:x2": 200, "in:x": 10, "in:test:a": 10, "VIP": 10,
+		} {
 			u.on(key).passes(n)
 			u.on(key).refused(1)
 		}

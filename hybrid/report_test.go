@@ -24,8 +24,8 @@ func TestCreditBeginsWithTheSecondUseInASecond(t *testing.T) {
 	_, a, _ := threeUsers(t, lending())
 	for i, pause := range []int64{0, 1100 * ms, 900 * ms} {
 		a.w.sleep(pause)
-		d := a.passes(1)
-		a.check(d.Source == SourceOwner && a.credit(a.key) > 0 == (i == 2), "use %d: a credit of %d", i, a.credit(a.key))
+		d, credit := a.passes(1), a.credit(a.key)
+		a.check(d.Source == SourceOwner && (credit > 0) == (i == 2), "use %d: a credit of %d", i, credit)
 	}
 	d := a.passes(1)
 	a.check(d.Source == SourceLocal && d.Remaining == 596 && a.asked() == 3, "on credit: %+v", d)

@@ -33,7 +33,8 @@ func TestWhatASavedKeyHasLeft(t *testing.T) {
 		{sliding, sliding, 15 * h, 70}, {sliding, sliding, -h, 40},
 		{log, log, 9 * h, 40}, {log, log, 11 * h, 100}, {log, log, -h, 40},
 		{tokens, slow(1000), 0, 940}, {tokens, slow(80), 0, 20}, {tokens, slow(50), 0, 0},
-		{fixed, yearly("fixed_window", 1000), 0, 940}, {fixed, log, 0, 40}, {fixed, tokens, 0, 40}, {tokens, log, 0, 40},
+		{fixed, yearly("fixed_window", 1000), 0, 940},
+		{fixed, log, 0, 40}, {fixed, tokens, 0, 40}, {tokens, log, 0, 40},
 	} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			u, unrelated := loneUser(t, c.from, Config{}), slow(1)

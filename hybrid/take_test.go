@@ -93,7 +93,8 @@ func TestARefusalLetsCheaperRequestsPass(t *testing.T) {
 		for left := int64(3); left >= 0; left-- {
 			for range 2 * busyHere {
 				d := u.refused(5)
-				u.check(d.Remaining == left && d.RetryAfter.Round(time.Minute).Hours() == float64(24*(5-left)), "%+v", d)
+				days := d.RetryAfter.Round(time.Minute).Hours() / 24
+				u.check(d.Remaining == left && days == float64(5-left), "%+v", d)
 			}
 			u.check(u.try(1).OK == (left > 0), "one of %d tokens", left)
 		}
