@@ -118,7 +118,8 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 	if g == nil {
 		return
 	}
-	if d.Status == OK && g.state == held && k.now >= k.calmUntil && k.terms.Plan == r.Terms.Plan {
+	idle := r.Op == Report && r.Credit.Used == r.Credit.Counted && g.out() > 0
+	if d.Status == OK && !idle && g.state == held && k.now >= k.calmUntil && k.terms.Plan == r.Terms.Plan {
 		if target := min(r.Credit.Want, k.mostCredit(g)); target >= r.N {
 			g.granted += max(0, target-g.out())
 		}
