@@ -58,7 +58,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	lost := o.lost(p, now, r)
-	if !decides || lost && (r.Op == Take || r.Op == Acquire) {
+	if !decides || lost && (r.Op == Take || r.Op == Acquire) || o.undoesLostTake(p, now, r) {
 		return nil
 	}
 	k := o.load(p, now, r)
@@ -94,6 +94,11 @@ func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
 		counts = int64(ago) < 2*o.cfg.CreditTTL || o.cfg.Node.Outsiders()
 	}
 	return counts && (grace < 0 || ago < grace)
+}
+
+// undoesLostTake says that a refund must wait for a former owner, because only that one has counted the take.
+func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool {
+	return r.Op == Refund && r.At != 0 && r.At < p.LostAt() && now < r.At+SettleWithin && o.cfg.Node.Outsiders()
 }
 
 // load returns the state of a key. A key has the plan of the last request that used it.
