@@ -33,18 +33,20 @@ func Excess(rule *bucket.Rule, admissions []Admission) (worst float64) {
 				all.add(rule, open[i])
 			}
 		}
-		worst = max(worst, float64(all.forgiven)-rule.Tokens(all.State, now))
+		worst = max(worst, all.forgiven-rule.Tokens(all.State, now))
 	}
 	return worst
 }
 
 type tally struct {
 	bucket.State
-	forgiven int64 // a rule bounds debts, but the tokens beyond that bound are excess too
+	forgiven float64 // a rule bounds debts, but the tokens beyond that bound are excess too
 }
 
 func (t *tally) add(rule *bucket.Rule, a Admission) {
-	want := rule.Remaining(t.State, a.Asked) - a.Cost
+	want := rule.Tokens(t.State, a.Asked) - float64(a.Cost)
 	t.State = rule.Charge(t.State, a.Asked, a.Cost)
-	t.forgiven += rule.Remaining(t.State, a.Asked) - want
+	if want < 0 {
+		t.forgiven += rule.Tokens(t.State, a.Asked) - want
+	}
 }
