@@ -41,6 +41,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	if err := errors.Join(in.Err(), replica.Read(owned, at, skip), replica.Read(shares, at, skip)); err != nil {
 		return fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
+	e.owner.Restored = true
 	into := func(s *replica.Store) func(*replica.Record) {
 		return func(r *replica.Record) {
 			_, partition := e.place(r.Table, r.Key)

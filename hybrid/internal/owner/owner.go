@@ -39,9 +39,10 @@ type Config struct {
 
 // Owner decides on the records of one store. It is safe for concurrent use.
 type Owner struct {
-	Store   *replica.Store
-	Charged atomic.Uint64 // tokens that were counted after they were spent
-	cfg     Config
+	Store    *replica.Store
+	Charged  atomic.Uint64 // tokens that were counted after they were spent
+	Restored bool          // a state file was read. Set it before the first request.
+	cfg      Config
 }
 
 // New returns an owner with an empty store.
@@ -144,7 +145,13 @@ func (k *key) convert(to *Terms) {
 		k.state = to.Rule.Convert(k.state, k.now, from.Rule, true)
 	case to.Since != 0:
 		k.state = to.Rule.Convert(k.state, min(k.now, max(to.Since, k.record.Updated)), from.Rule, false)
-	default: // another process wrote the record: used tokens stay used, but a lower burst makes no debt
+	case len(k.versions) > 0 && !k.owner.Restored: // the limit changed before this member came. When is not known.
+		at := k.now
+		if to.Rule.PerSecond() > from.Rule.PerSecond() {
+			at = k.record.Updated
+		}
+		k.state = to.Rule.Convert(k.state, at, from.Rule, false)
+	default: // the record may come from a state file: used tokens stay used, but a lower burst makes no debt
 		debt := min(0, from.Rule.Remaining(k.state, k.now))
 		k.state = to.Rule.Convert(k.state, k.now, from.Rule, true)
 		if more := debt - to.Rule.Remaining(k.state, k.now); more > 0 && to.Rule.Linear() {
