@@ -107,6 +107,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		return older // it only looks older, because ages are not exact
 	}
 	other.convert(k.terms)
+	twice := k.takeRecounted() + other.takeRecounted()
 	switch rule := k.terms.Rule; {
 	case k.off(safeguard.Merge):
 	case k.terms.Permits:
@@ -116,9 +117,10 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	case related && spent < 0:
 		k.refund(-spent, 0, 0)
 	case related:
-		k.state = rule.Add(k.state, other.state, k.now, max(0, spent-k.takeRecounted()-other.takeRecounted()))
+		k.state = rule.Add(k.state, other.state, k.now, max(0, spent-twice))
 	case k.apart(other), other.apart(k):
 		k.state = rule.Add(k.state, other.state, k.now, math.MaxInt64)
+		k.refund(twice, 0, 0)
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
 	missing := !other.apart(k) && (!related || len(k.versions) < maxVersions || ahead[0] == other.versions[0])

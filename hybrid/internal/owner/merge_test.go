@@ -34,6 +34,7 @@ type life struct {
 func (*life) Process() uint64      { return 1 }
 func (*life) Alive(uint64) bool    { return true }
 func (*life) Grace() time.Duration { return 0 }
+func (*life) Outsiders() bool      { return false }
 
 func newLife(t testing.TB, s bucket.Spec) *life {
 	rule, err := bucket.Compile(s)
@@ -73,6 +74,7 @@ func (l *life) decide(o *Owner, r Request) (d Decision, recalls []Recall) {
 // after returns the record that is left when each request has been decided by another owner.
 func (l *life) after(record *replica.Record, requests ...Request) *replica.Record {
 	for _, r := range requests {
+		l.now += 200 * ms // vectors tell owners apart by time
 		o := l.owner(record)
 		l.decide(o, r)
 		p, _ := o.Store.Lock(0, l.now)
