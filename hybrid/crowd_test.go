@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -40,7 +41,7 @@ type visitor struct {
 	shared     map[*Engine]int64 // tokens that a node has let in by fallback
 	late       int64             // crowd.late when the user came, less an outage that was on
 	dearest    int64             // the largest cost so far
-	unanswered int64             // tokens refused after an unanswered ask: the owner may have granted them
+	unanswered int64             // tokens of asks without an answer: the owner may have counted them
 	key, plan  string
 	sentAt     int64
 }
@@ -182,12 +183,13 @@ func (c *crowd) request(u *visitor, cost int64) {
 			}
 			u.Admit(worldEpoch+c.now, cost)
 		case away && d.Source == SourceShare && c.beyondShare(u, n.e, cost), c.stranded(u, cost, dearest):
-			if u.Excuse(cost); d.Source == SourceShare && c.now > sent {
-				u.unanswered += cost
-			}
+			u.Excuse(cost)
 		default:
 			where := fmt.Sprintf("%v at %s, owner %s, source %v", time.Duration(c.now), n.name, owner, d.Source)
 			u.Refuse(worldEpoch+c.now, cost, d.RetryAfter-c.behind(u), where)
+		}
+		if d.Source == SourceShare && c.now > sent {
+			u.unanswered += cost
 		}
 	}
 	n.begin(l, u.key, cost, decided)
@@ -208,11 +210,12 @@ func (c *crowd) behind(u *visitor) time.Duration {
 // beyondShare says that a request is not the first that a node decides by fallback, and exceeds the node's share.
 func (c *crowd) beyondShare(u *visitor, e *Engine, cost int64) bool {
 	used, k := u.shared[e], float64(max(c.seeds, len(e.members.Routes().Sharers)))
-	return used > 0 && float64(used+cost) > u.Room(worldEpoch+c.now)/k
+	room := u.Room(worldEpoch+c.now) - math.Floor(c.rule(u).PerSecond()*c.Lag.Seconds()) // as the owner saw it
+	return used > 0 && float64(used+cost) > room/k
 }
 
 // stranded says that a cost fits only with credit that may lie at a node out of reach. The owner must count that credit
-// as used. It is about as much as the user's dearest request.
+// as used. It is about as much as the user's dearest request, or up to half the burst of a fast limit.
 func (c *crowd) stranded(u *visitor, cost, dearest int64) bool {
 	end := c.cutUntil
 	for _, until := range c.away {
@@ -220,6 +223,7 @@ func (c *crowd) stranded(u *visitor, cost, dearest int64) bool {
 	}
 	if c.specs[u.spec].Rate.Per == time.Second {
 		end += sec // until it has refilled
+		dearest = max(dearest, c.specs[u.spec].Burst/2)
 	}
 	return c.late > 0 && c.now < end && u.Room(worldEpoch+c.now) < float64(cost+max(dearest, u.unanswered))
 }

@@ -130,3 +130,25 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 	w.sleep(4 * sec)
 	expect(t, "two nodes", []int{n.takes("k", 100), w.nodes[1].takes("k", 100)}, 30, 30)
 }
+
+// The answer to a take hangs until its tokens have refilled. To undo the take then would give them twice.
+func TestALateUndoGivesNothingBackThatHasRefilled(t *testing.T) {
+	for i := range uint64(20) {
+		w := newWorld(t, *firstSeed+i, 3, testSpec(10, 10).in(Strict, FallbackWait), 1).start(3)
+		o, _, n := w.roles("k")
+		if i%2 == 0 {
+			w.holdRecords()
+			o.ask("k", 10)
+		} else {
+			w.lose = func(from, to *simNode, _ byte) bool { return from == o && to == n }
+			n.ask("k", 10)
+		}
+		w.sleep(3 * sec)
+		o.charge("k", 10)
+		w.mend()
+		w.sleep(3 * tick)
+		if got := o.takes("k", 10); got > 4 {
+			t.Errorf("world %d: %d tokens are back after three ticks", i, got)
+		}
+	}
+}

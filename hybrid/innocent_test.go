@@ -19,8 +19,10 @@ func TestNobodyInnocentIsRefused(t *testing.T) {
 
 // verdict ends a test. exact says that there was no fault, so nothing may pass beyond the limit.
 func (c *crowd) verdict(exact bool) {
+	// The judge counts a take when its answer arrives. The fastest limit has refilled a little by then.
+	const onTheWay = 20 * float64(roundTrip) / float64(sec)
 	say := c.t.Log
-	if c.Refused > 0 || c.LongWaits > 0 || c.Served < 100 || exact && (c.Excess > 1e-6 || c.Utilization() < 0.95) {
+	if c.Refused > 0 || c.LongWaits > 0 || c.Served < 100 || exact && (c.Excess > onTheWay || c.Utilization() < 0.95) {
 		say = c.t.Error
 	}
 	say(&c.Judge)

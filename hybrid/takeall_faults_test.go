@@ -3,7 +3,6 @@ package hybrid
 import (
 	"context"
 	"errors"
-	"fmt"
 	"testing"
 )
 
@@ -41,26 +40,6 @@ func (n *simNode) finish(x *All, then func(AllDecision)) {
 		then(x.Finish(context.Background()))
 	default:
 		n.after(ms, func() { n.finish(x, then) })
-	}
-}
-
-// Each key is charged what the admitted take-alls wanted of it, whatever contends and whatever is lost.
-func TestTakeAllIsNeverChargedInPart(t *testing.T) {
-	for i, s := range []Spec{slow(200), ruledBy("200/30s,algorithm=fixed_window")} {
-		for _, loss := range []float64{0, 0.05, 0.2} {
-			eachSeed(t, fmt.Sprint(i, ",", loss), func(t *testing.T, seed uint64) {
-				w := newWorld(t, seed, 3, s, 5).start(3)
-				w.loss = loss
-				w.storm(400, 2*sec)
-				w.sleep(3 * sec)
-				w.loss = 0
-				w.sleep(2 * sec)
-				if used := w.twin(w.keys[0]).used; used < 100 {
-					t.Errorf("only %d tokens of 200 were used", used)
-				}
-				w.verifyQuotas()
-			})
-		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -94,7 +95,8 @@ func (x *twin) noteShare(n *simNode, key string, cost int64) {
 		k = 1
 	}
 	s := x.shares[n.e]
-	if heardAt := entry.Balance(0).AsOf; s.heardAt != heardAt || s.k != k {
+	heardAt := cmp.Or(entry.Balance(0).AsOf, n.answeredAt[n.ownerOf(w.spec.Name, key)])
+	if s.heardAt != heardAt || s.k != k {
 		s = shareTwin{heardAt: heardAt, k: k}
 	}
 	rate := w.spec.Rate

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
@@ -118,7 +119,9 @@ func (c *simCall) answer() {
 
 func (c *simCall) end(reply []byte, err error) {
 	if !c.ended {
-		c.ended = true
+		if c.ended = true; err == nil && c.msg[0] == ask.Kind {
+			c.from.answeredAt[c.to.name] = c.from.w.now
+		}
 		c.done(reply, err)
 	}
 }

@@ -248,17 +248,18 @@ type simNode struct {
 	alive, paused bool
 	hostDown      bool // of a dead node: its address is silent, so there is no proof
 	process       uint64
-	view          map[int]uint64  // the processes that it sees
-	left          map[uint64]bool // the processes that it has seen leave
-	skew          int64           // its clock is so far ahead
-	leaseDelay    int64           // of the lease packets to this node
-	pollAt        int64           // by the engine's clock; 0: no poll is due
+	view          map[int]uint64   // the processes that it sees
+	left          map[uint64]bool  // the processes that it has seen leave
+	skew          int64            // its clock is so far ahead
+	leaseDelay    int64            // of the lease packets to this node
+	answeredAt    map[string]int64 // when each node last answered an ask
+	pollAt        int64            // by the engine's clock; 0: no poll is due
 }
 
 // boot begins a process.
 func (n *simNode) boot() {
 	w, cfg := n.w, n.w.cfg
-	n.skew = w.uniform(w.skew)
+	n.skew, n.answeredAt = w.uniform(w.skew), map[string]int64{}
 	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
 	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
 	cfg.Node, cfg.Network = n.name, n

@@ -57,7 +57,8 @@ func (k *key) mayHaveDropped(v version) bool {
 
 // apart says that k has all its entries, and that other cannot have dropped any of them.
 func (k *key) apart(other *key) bool {
-	return len(k.versions) > 0 && len(k.versions) < maxVersions && !slices.ContainsFunc(k.versions, other.mayHaveDropped)
+	return len(k.versions) > 0 && len(k.versions) < maxVersions &&
+		!slices.ContainsFunc(k.versions, other.mayHaveDropped)
 }
 
 // beyond returns the entries in which k is ahead of other, and their tokens. related says that both have one origin.
