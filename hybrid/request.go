@@ -198,7 +198,7 @@ func (r *request) hear(d *owner.Decision, sent, now int64) {
 	if r.entry != nil {
 		r.entry.Apply(&r.def.Terms, &r.Request, d, sent, now)
 		if d.Status == owner.OK && r.Op != owner.Report && r.Op != owner.Peek && r.Op != owner.Check {
-			r.entry.Forget()
+			r.entry.Forget(r.Op)
 		}
 	}
 	if r.to != e.members.Self || e.fallback.Debts() > 0 && !r.def.Split {

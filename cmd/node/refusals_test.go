@@ -39,7 +39,7 @@ func (s *server) metric(t *testing.T, series string) (sum float64) {
 }
 
 // A flood of requests for one key that is refused stays on the node that it hits: a denial stands for at least one sync interval, or a
-// quarter of the time in which the key fills where that is less. So each client asks the owner at most that often.
+// quarter of the time in which the key fills where that is less. So the owner is asked so often and not more, however hard the flood is.
 func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 	needProcesses(t) // alone: the flood takes all that the machine has
 	const flooders, length = 16, time.Second
@@ -87,13 +87,11 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 			ticks := took.Seconds()/0.1 + 2
 			// A request that passes may have asked, as may one for each denial that has run out; the burst adds its own. What is
 			// decided without the owner, because this machine let it answer late, is asked again.
-			rounds := ticks + float64(allowed.Load()+late.Load()) + 20
-			// The requests that arrive before the next denial ask too, but they share packets.
-			if most := rounds + flooders*ticks; asked > most {
+			if most := ticks + float64(allowed.Load()+late.Load()) + 20; asked > most {
 				t.Errorf("%v asks for %d allowed in %v, want at most %.0f", asked, allowed.Load(), took, most)
 			}
 			// Besides, each tick has a packet each way, the members' gossip and probes some more.
-			if most := 2*min(asked, rounds) + 6*ticks + 50; sent > most {
+			if most := 2*asked + 6*ticks + 50; sent > most {
 				t.Errorf("%v packets in %v, want at most %.0f", sent, took, most)
 			}
 			// A pause of a process may let the burst through once more, and an owner that is late what is spent ahead.

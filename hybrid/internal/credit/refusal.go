@@ -2,6 +2,7 @@ package credit
 
 import (
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -10,13 +11,15 @@ import (
 // longest is a wait that can be added to a time.
 const longest = time.Duration(math.MaxInt64 / 4)
 
-// refusal is the owner's last refusal. The node repeats it for a tick at most, so a flood is refused in memory.
+// refusal is the owner's last refusal. The node repeats it for about a tick, so a flood is refused in memory.
 type refusal struct {
 	cost, remaining int64
 	step            float64 // see Entry.step
 	at, stale       int64
 	fitsAt, fullAt  int64
-	pacedUntil      int64 // the node does not ask again before
+	pacedUntil      int64        // the node does not ask again before
+	renewing        atomic.Bool  // one request has gone to the owner since stale
+	asked           atomic.Int64 // tokens of a flood that have been asked for since at
 }
 
 // Refuse remembers a refusal of n tokens, and returns the wait to name.
@@ -38,8 +41,12 @@ func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, no
 	return time.Duration(max(r.fitsAt, r.pacedUntil) - now)
 }
 
-// Forget drops the refusal, because the key has changed.
-func (e *Entry) Forget() { e.refusal.Store(nil) }
+// Forget drops the refusal, because the key has changed. The refusal of a flood has counted the takes, so it stays.
+func (e *Entry) Forget(op owner.Op) {
+	if r := e.refusal.Load(); r != nil && (op != owner.Take || r.asked.Load() == 0 || r.step == 0) {
+		e.refusal.Store(nil)
+	}
+}
 
 // Refusing says that there may be a refusal. It saves reading the clock.
 func (e *Entry) Refusing() bool { return e.refusal.Load() != nil }
@@ -47,7 +54,8 @@ func (e *Entry) Refusing() bool { return e.refusal.Load() != nil }
 // Refused returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
 func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 	r := e.refusal.Load()
-	if r == nil || now >= r.stale || n <= r.remaining {
+	// Of a flood only one request renews the refusal. The others are refused while that one is under way.
+	if r == nil || n <= r.remaining || now >= r.stale && (now >= r.stale+e.cfg.Tick/4 || !r.renewing.Swap(true)) {
 		return 0, Balance{}
 	}
 	// In a window only the owner knows the wait of another cost. A flood of dearer requests gets the shorter wait.
@@ -55,11 +63,14 @@ func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 		return 0, Balance{}
 	}
 	until := r.fitsAt
-	if n != r.cost {
-		until += int64(min(math.Ceil(float64(n-r.cost)*r.step), float64(longest)))
+	if more := n - r.cost + r.asked.Load(); more != 0 {
+		until += int64(min(math.Ceil(float64(more)*r.step), float64(longest)))
 	}
 	if until > r.at && n >= r.cost {
 		until = max(until, r.pacedUntil)
+	}
+	if until <= now && r.pacedUntil != 0 {
+		r.asked.Add(n)
 	}
 	return time.Duration(max(0, until-now)), Balance{r.remaining, time.Duration(max(0, r.fullAt-now)), r.at}
 }
