@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -49,6 +50,16 @@ func sharedKey(hash uint64, plan string) string {
 		key += ":" + plan
 	}
 	return key
+}
+
+// onSharedKey says that a refund or a peek belongs to a shared key, because the takes of its key go there.
+func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
+	follows := (r.Op == owner.Refund || r.Op == owner.Peek) && !r.Force && !r.Terms.Permits
+	if !follows || e.cfg.Overflow != OverflowShared || e.overflow.lastAt.Load() == 0 || !e.budget.Tight() {
+		return false
+	}
+	_, at := o.Look(now, *r)
+	return at == 0
 }
 
 // overflowState is what a node knows of its lack of room.

@@ -37,6 +37,16 @@ func TestOverflowPolicies(t *testing.T) {
 	}
 }
 
+func TestRefundsAndPeeksFollowATakeToItsSharedKey(t *testing.T) {
+	first := loneUser(t, slow(5), Config{MaxKeys: 1, Overflow: OverflowShared})
+	first.try(1)
+	u := first.neighbours(1)[0]
+	u.try(3)
+	u.has(2)
+	u.limit.Refund(u.ctx(), u.key, 2)
+	u.has(4)
+}
+
 // No key is evicted before it is full, and a new key finds room whenever another one is full.
 func TestOnlyFullKeysAreEvicted(t *testing.T) {
 	u, fullAt, overflowed := loneUser(t, testSpec(1, 10), Config{MaxKeys: 40}), map[string]int64{}, 0

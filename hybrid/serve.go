@@ -131,12 +131,15 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 	if r.Terms.Split {
 		o = e.split
 	}
+	shared := e.onSharedKey(o, r, now)
 	recalls := o.Decide(now, r, d)
 	if d.Status == owner.Full && e.makeRoom(now) {
 		recalls = o.Decide(now, r, d)
 	}
 	if d.Status == owner.Full {
 		e.overflow.lastAt.Store(now)
+	} else if shared && d.Status == owner.OK {
+		d.Status = owner.Full
 	}
 	for _, recall := range recalls {
 		switch holder := e.members.Running(recall.Holder); holder {
