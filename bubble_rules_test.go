@@ -208,11 +208,13 @@ func TestBatchThroughQueueDepartsInOrder(t *testing.T) {
 			for range 40 {
 				reqs = append(reqs, jatah.Request{Limit: "api", Key: "batch" + h.name, Cost: 1})
 			}
+			begin := time.Now()
 			for i, d := range h.node().Batch(b.t.Context(), reqs) {
+				turn := time.Duration(i) * 20 * time.Millisecond // counted from the first decision
 				switch {
 				case d.Err != nil || d.OK != (i < 26):
 					t.Errorf("%s: request %d of 40 through a queue of 25 and one that departs: %+v", h.name, i, d)
-				case d.OK && (d.Delay < time.Duration(i)*20*time.Millisecond-time.Millisecond || d.Delay > time.Duration(i)*20*time.Millisecond):
+				case d.OK && (d.Delay < turn-time.Since(begin) || d.Delay > turn):
 					t.Errorf("%s: request %d departs after %v", h.name, i, d.Delay)
 				case !d.OK && (d.RetryAfter <= 0 || d.RetryAfter > 40*20*time.Millisecond):
 					t.Errorf("%s: request %d: %+v", h.name, i, d)
