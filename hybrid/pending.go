@@ -134,7 +134,7 @@ func (p *Pending) late(d *owner.Decision, now int64) {
 	next.Force = true
 	switch {
 	case p.Op == owner.Take && d.Status == owner.OK && !e.cfg.off.Has(safeguard.Undo):
-		if e.fallback.Cancel(&next, false, now) {
+		if p.def.spec.Fallback == FallbackShare && e.fallback.Cancel(&next, false, now) {
 			return // the fallback has let the request in, and now the owner has counted it
 		}
 		next.Op, next.At, next.Reset = owner.Refund, p.ask.Decided, d.ResetAfter
