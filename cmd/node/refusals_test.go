@@ -87,7 +87,8 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 			ticks := took.Seconds()/0.1 + 2
 			// A request that passes may have asked, as may one for each denial that has run out; the burst adds its own. What is
 			// decided without the owner, because this machine let it answer late, is asked again.
-			if most := ticks + float64(allowed.Load()+late.Load()) + 20; asked > most {
+			// All clients ask until the first denial is there.
+			if most := ticks + float64(allowed.Load()+late.Load()) + 20 + flooders; asked > most {
 				t.Errorf("%v asks for %d allowed in %v, want at most %.0f", asked, allowed.Load(), took, most)
 			}
 			// Besides, each tick has a packet each way, the members' gossip and probes some more.
