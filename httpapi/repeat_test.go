@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"log/slog"
 	"net/http/httptest"
 	"reflect"
@@ -12,7 +13,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
 )
 
 func sameAnswer(t *testing.T, a, b *httptest.ResponseRecorder) {
