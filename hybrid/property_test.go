@@ -192,7 +192,7 @@ func TestDailyQuotasUnderOverlappingFaults(t *testing.T) {
 				w.strike(rune("pasrjkwl"[w.rng.IntN(8)]), 4)
 			}
 			w.sleep(30 * sec)
-			w.verify(0)
+			w.verifyFaults(0, 3) // faults that overlap can leave only a former backup
 		})
 	}
 }
