@@ -99,7 +99,7 @@ func TestALowerLimitTakesCreditBack(t *testing.T) {
 // The owner has changed to mode split, and holds credit of before. The other node has not heard of the change.
 func TestRecallDuringAChangeOfMode(t *testing.T) {
 	home, a, _ := threeUsers(t, lending())
-	left, s := 600-home.borrow(), lending()
+	left, s := 900-home.borrow(), lending()
 	s.Mode = Split
 	home.define(s)
 	a.refused(left + 1)
@@ -209,6 +209,6 @@ func TestRemoveLeavesNothing(t *testing.T) {
 		for _, n := range u.w.nodes {
 			u.check(n.e.Memory().Used == 0, "%s keeps %+v", n.name, n.e.Memory())
 		}
-		u.under("api", u.w.spec).passes(600)
+		u.under("api", u.w.spec).passes(900)
 	})
 }

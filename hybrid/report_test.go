@@ -28,7 +28,7 @@ func TestCreditBeginsWithTheSecondUseInASecond(t *testing.T) {
 		a.check(d.Source == SourceOwner && (credit > 0) == (i == 2), "use %d: a credit of %d", i, credit)
 	}
 	d := a.passes(1)
-	a.check(d.Source == SourceLocal && d.Remaining == 596 && a.asked() == 3, "on credit: %+v", d)
+	a.check(d.Source == SourceLocal && d.Remaining == 896 && a.asked() == 3, "on credit: %+v", d)
 }
 
 func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
@@ -50,7 +50,7 @@ func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
 func TestCreditIsRecalled(t *testing.T) {
 	for i := range 6 {
 		home, a, b := threeUsers(t, lending())
-		left := 600 - home.borrow() - a.borrow() - b.borrow() - 1
+		left := 900 - home.borrow() - a.borrow() - b.borrow() - 1
 		a.passes(1)
 		if link, ok := map[int][2]int{1: {home.id, a.id}, 2: {a.id, home.id}}[i/2]; ok {
 			a.w.cut[link] = true
@@ -73,7 +73,7 @@ func TestUnspentCreditComesBack(t *testing.T) {
 		a.passes(1)
 		event(a)
 		a.w.sleep(2 * sec)
-		st := home.has(float64(600 - used))
+		st := home.has(float64(900 - used))
 		a.check(st.Outstanding == 0 && (name != "idle" || a.e.Stats().Busy == 0), "%s: %+v", name, st)
 	}
 }
@@ -81,7 +81,7 @@ func TestUnspentCreditComesBack(t *testing.T) {
 // The key has room, so the refusal must not send the user away until the window ends.
 func TestWaitIsShortWhileCreditIsOutOfReach(t *testing.T) {
 	_, a, b := threeUsers(t, lending())
-	left := 600 - a.borrow()
+	left := 900 - a.borrow()
 	a.paused = true
 	d := b.refused(left)
 	b.check(d.RetryAfter <= time.Second, "%+v", d)

@@ -123,7 +123,7 @@ func converse(home, a user) {
 	for range 3 {
 		a.try(1)
 	}
-	home.try(597)
+	home.try(897)
 	a.refund(5)
 	_, _ = a.l.Peek(a.ctx(), a.key)
 	p, _ := a.under("jobs", atOnce(2)).l.Acquire(a.ctx(), a.key, 0)
@@ -167,6 +167,6 @@ func FuzzReply(f *testing.F) {
 		converse(home, a)
 		a.w.isolate(a.simNode)
 		d := a.try(2)
-		a.check(d.Remaining >= 0 && d.Remaining <= 600 && d.RetryAfter >= 0, "%+v", d)
+		a.check(d.Remaining >= 0 && d.Remaining <= 900 && d.RetryAfter >= 0, "%+v", d)
 	})
 }

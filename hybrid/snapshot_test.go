@@ -81,7 +81,7 @@ func TestOnlyPermitsForClientsAreSaved(t *testing.T) {
 
 func TestCreditIsSavedAsUnspentAfterClose(t *testing.T) {
 	u := loneUser(t, lending(), Config{})
-	left := 600 - u.borrow() - 1
+	left := 900 - u.borrow() - 1
 	u.passes(1)
 	u.restarted(time.Second, lending()).refused(left + 1)
 	u.e.Close()

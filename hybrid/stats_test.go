@@ -37,7 +37,7 @@ func TestEachDecisionOfABusyKeyIsCounted(t *testing.T) {
 	for _, s.DryRun = range []bool{false, true} {
 		everywhere(t, s, func(t *testing.T, u user) {
 			for i := range 400 {
-				if u.check(u.try(2).OK == (i < 300 || s.DryRun), "take %d", i); i == 100 {
+				if u.check(u.try(3).OK == (i < 300 || s.DryRun), "take %d", i); i == 100 {
 					next := s
 					next.Fallback = FallbackDeny
 					u.change(next)
@@ -46,7 +46,7 @@ func TestEachDecisionOfABusyKeyIsCounted(t *testing.T) {
 			x := u.e.Stats().Limits[0]
 			u.check(x.Allowed[SourceLocal]+x.Allowed[SourceOwner] == 300 && x.Near == 60 &&
 				x.Denied[SourceLocal]+x.Denied[SourceOwner] == 100 && (x.DryRun == 100) == s.DryRun, "%+v", x)
-			u.inTop(600, 100)
+			u.inTop(900, 100)
 		})
 	}
 }

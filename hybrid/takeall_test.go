@@ -90,7 +90,7 @@ func TestTakeAllIsNeverChargedInPart(t *testing.T) {
 		}
 		for _, key := range w.keys {
 			u := w.nodes[0].user(key)
-			u.has(float64(600 - used[key]))
+			u.has(float64(900 - used[key]))
 			u.check(used[key] > 500, "only %d passed", used[key])
 		}
 	}

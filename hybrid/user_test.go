@@ -57,8 +57,8 @@ func limitOf(algorithm string, count int64, per time.Duration) Spec {
 // yearly gains next to nothing in a test.
 func yearly(algorithm string, count int64) Spec { return limitOf(algorithm, count, 365*24*time.Hour) }
 
-// lending has 600 tokens and gives a credit of 10. It gains nothing in the first minute of a world.
-func lending() Spec { return limitOf("fixed_window", 600, time.Minute) }
+// lending has 900 tokens and gives a credit of 10. It gains nothing in the first 90 s of a world.
+func lending() Spec { return limitOf("fixed_window", 900, 90*time.Second) }
 
 func (u user) on(key string) user { return user{u.simNode, u.l, key} }
 
