@@ -152,3 +152,14 @@ func TestALateUndoGivesNothingBackThatHasRefilled(t *testing.T) {
 		}
 	}
 }
+
+func TestChargesAndRefundsOutliveTheOwnerThatTheyWereSentTo(t *testing.T) {
+	home, a, b := threeUsers(t, slow(100))
+	a.passes(50)
+	a.w.sleep(sec)
+	home.kill()
+	a.refund(20)
+	b.charge(5)
+	a.w.sleep(2 * sec)
+	a.has(65)
+}

@@ -157,7 +157,7 @@ func (c *Client) enqueue(a *Ask, now int64) bool {
 // Poll repeats asks, and ends those that have waited too long. It returns when it wants to be called again, or 0.
 func (c *Client) Poll(now int64) (next int64) {
 	var unsent, flying []*Ask
-	var calls []*call
+	var calls, dead []*call
 	c.mu.Lock()
 	stoodStill := c.pollAt != 0 && now-c.pollAt > c.cfg.Timeout/2
 	next = now + min(pollEvery, c.cfg.Timeout)
@@ -180,8 +180,10 @@ func (c *Client) Poll(now int64) (next int64) {
 		a.index = -1
 	}
 	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
-		calls = c.pack(calls, l, now)
-		idle := l.calls == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
+		if calls = c.pack(calls, l, now); l.to.Dead.Load() {
+			dead = append(dead, l.calls...)
+		}
+		idle := len(l.calls) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
 		if idle {
 			delete(c.byPeer, l.laneID)
 		}
@@ -196,6 +198,9 @@ func (c *Client) Poll(now int64) (next int64) {
 	c.send(calls)
 	for _, a := range flying {
 		a.Caller.TimedOut(now)
+	}
+	for _, x := range dead {
+		c.abandon(x)
 	}
 	for _, a := range unsent {
 		a.Caller.Answered(&owner.Decision{Status: owner.Retry}, now)

@@ -44,8 +44,9 @@ type laneID struct {
 type lane struct {
 	laneID
 	queue              []*Ask
-	calls, flying      int // messages on their way, and the asks in them
-	overdue            int // of these asks, those that have timed out
+	calls              []*call // on their way
+	flying             int     // asks in them
+	overdue            int     // of these asks, those that have timed out
 	sentAt, answeredAt int64
 }
 
@@ -73,15 +74,15 @@ func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
 		for len(l.queue) > 0 && l.queue[0].index < 0 {
 			l.pop()
 		}
-		gather := l.calls >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
+		gather := len(l.calls) >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
 		if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
-			gather = l.calls > 0 && now < l.sentAt+c.cfg.Timeout/4
+			gather = len(l.calls) > 0 && now < l.sentAt+c.cfg.Timeout/4
 		}
 		if len(l.queue) == 0 || l.flying >= window || gather {
 			return calls
 		}
 		x := c.write(l, now)
-		l.calls, l.flying, l.sentAt = l.calls+1, l.flying+len(x.asks), now
+		l.calls, l.flying, l.sentAt = append(l.calls, x), l.flying+len(x.asks), now
 		calls = append(calls, x)
 	}
 }
@@ -162,7 +163,11 @@ func (c *Client) send(calls []*call) {
 func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 	now, l := c.cfg.Now(), x.lane
 	c.mu.Lock()
-	overdue := 0
+	i, overdue := slices.Index(l.calls, x), 0
+	if i < 0 { // see abandon
+		c.mu.Unlock()
+		return
+	}
 	for _, a := range x.asks {
 		if a.flying = false; a.index < 0 {
 			overdue++
@@ -170,7 +175,7 @@ func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 			c.remove(a)
 		}
 	}
-	if l.calls, l.flying = l.calls-1, l.flying-len(x.asks); len(reply) > 0 {
+	if l.calls, l.flying = slices.Delete(l.calls, i, i+1), l.flying-len(x.asks); len(reply) > 0 {
 		l.answeredAt = now
 	}
 	calls := c.pack(nil, l, now)
@@ -197,5 +202,15 @@ func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 		c.mu.Lock()
 		l.overdue -= overdue
 		c.mu.Unlock()
+	}
+}
+
+// abandon ends a call to a dead owner. An answer leaves before the copy for the backup, so the next owner knows nothing
+// of a request without an answer. With confirmed answers the order is the other way round.
+func (c *Client) abandon(x *call) {
+	if x.lane.class == Confirmed {
+		c.landed(x, nil, owner.Unknown)
+	} else {
+		c.landed(x, nil, owner.Retry)
 	}
 }

@@ -18,6 +18,7 @@ const silentTicks = 3
 type Peer struct {
 	Name   string
 	Paying atomic.Int32 // debts that are on their way to the peer
+	Dead   atomic.Bool  // the process was removed from the table on a proof of death
 
 	missed   atomic.Int32 // own ticks since heardAt
 	heardAt  atomic.Int64 // the last proof that both directions work

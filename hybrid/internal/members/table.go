@@ -43,6 +43,9 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 		crashed[e.Name] = !has(t, e.Peer) && (lapsed || !e.Leaving)
 		if crashed[e.Name] && !lapsed && (c.Stayed || c.Founded) {
 			m.ended = append(m.ended, e.Process)
+			if p := m.Running(e.Process); p != nil && c.Stayed {
+				p.Dead.Store(true)
+			}
 		}
 	}
 	name := func(name string, _ bool) string { return name }
