@@ -53,7 +53,7 @@ type Config struct {
 	//   - The limit has FallbackWait, and the member table has just changed: up to three sync intervals.
 	//   - This process stood still: the wait begins again, once.
 	AskTimeout time.Duration
-	// Settle is the longest that a new owner waits for the former owner's keys. Default 2 s.
+	// Settle is how long a new owner waits for the former owner's keys while none arrive. Default 2 s.
 	Settle time.Duration
 	// Grace is how long nodes without a majority wait before they found a cluster of their own. Default 60 s, or Never.
 	Grace time.Duration

@@ -42,7 +42,7 @@ type Config struct {
 	Ring       ring.Config
 	Tick       time.Duration // sync interval; 100 ms
 	AskTimeout time.Duration // how long to wait for an owner, see Limit.Take; 50 ms
-	Settle     time.Duration // longest wait of a new owner for a hand-off; 2 s
+	Settle     time.Duration // longest wait for a hand-off that makes no progress; 2 s
 	Grace      time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
 	Expect     int           // if not 0, a cluster is founded only by more than half as many nodes
 	MaxMessage int           // bytes; 1200

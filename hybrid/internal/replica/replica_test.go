@@ -206,3 +206,31 @@ func TestRestoredRecordsReachTheOwner(t *testing.T) {
 	c.settle()
 	c.has("a", 10, "xy", true)
 }
+
+// roundTrip takes a tick, and lands the messages that are on their way.
+func (c *trio) roundTrip() {
+	c.now += tick
+	c.stores["a"].Flush(c.now)
+	flying := c.flying
+	c.flying = nil
+	for _, land := range flying {
+		land()
+	}
+}
+
+func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
+	const settle = 5 * tick
+	c, data := newTrio(t), strings.Repeat("x", packet)
+	c.put("a", 100, data)
+	c.change("c", "b", "")
+	for range 20 {
+		c.roundTrip()
+	}
+	for _, want := range []int{partitions, 0} {
+		former, next := c.stores["a"].Open(c.now, true, false, settle), c.stores["c"].Open(c.now, true, false, settle)
+		if former.Awaited != want || next.Closed != want {
+			t.Errorf("former owner %+v, new owner %+v, want both to wait for %d", former, next, want)
+		}
+		c.now += settle
+	}
+}

@@ -129,11 +129,12 @@ type Progress struct {
 }
 
 // Open ends the waits of a new owner when nothing more is to be expected. adopted says that all members have the
-// table, and calm that none has records to hand over. settle is the longest wait for records.
+// table, and calm that none has records to hand over. settle is the longest wait while no records move.
 func (s *Store) Open(now int64, adopted, calm bool, settle int64) (n Progress) {
 	s.each(func(p *Partition) {
+		stalled := now >= max(p.since, s.movedAt)+settle
 		if p.handing {
-			if n.Handing++; now < p.since+settle {
+			if n.Handing++; !stalled {
 				n.Awaited++
 			}
 		}
@@ -142,7 +143,7 @@ func (s *Store) Open(now int64, adopted, calm bool, settle int64) (n Progress) {
 		}
 		if !adopted {
 			p.since = now
-		} else if p.former = ""; calm || now >= p.since+settle {
+		} else if p.former = ""; calm || stalled {
 			p.waiting, p.lostAt = false, min(p.lostAt, now)
 		}
 		if p.update(); !p.open {

@@ -55,6 +55,7 @@ type Store struct {
 	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
 	table     TableID
 	streams   []*stream
+	movedAt   int64    // when a hand-off from or to this node last made progress
 	confirmed []waiter // to be told by the next Flush
 }
 

@@ -167,6 +167,9 @@ func (s *Store) landed(f *flight, ok bool) {
 	}
 	for _, sec := range f.sections {
 		if sec.p.flight == f {
+			if ok && sec.p.handing {
+				s.movedAt = now
+			}
 			sec.last = sec.last && f.table == s.table
 			s.landedSection(sec, ok)
 		}
@@ -215,7 +218,9 @@ func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int
 			p = nil
 			if i := r.Uint(); i < uint64(len(s.parts)) {
 				p = &s.parts[i]
-				p.backup = !p.owned
+				if p.backup = !p.owned; p.owned {
+					s.movedAt = now
+				}
 				continue
 			}
 		}
