@@ -47,9 +47,10 @@ type Config struct {
 	// SyncInterval is the time between two reports to the owners. Default 100 ms; the same on all nodes.
 	SyncInterval time.Duration
 	// AskTimeout is how long a decision waits for an owner before the fallback decides. Default 50 ms.
-	// A decision waits longer in three cases:
+	// A decision waits longer in these cases:
 	//
-	//   - The key is new at this node, and its owner is busy: up to 20 times AskTimeout.
+	//   - The backup must confirm, as with FallbackWait and permits: twice AskTimeout.
+	//   - The owner works through a backlog: up to 20 times AskTimeout.
 	//   - The limit has FallbackWait, and the member table has just changed: up to three sync intervals.
 	//   - This process stood still: the wait begins again, once.
 	AskTimeout time.Duration

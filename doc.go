@@ -19,12 +19,11 @@
 // starts with burst tokens and gains rate tokens per time, never above burst. A denial is a [Decision],
 // not an error.
 //
-// Who would rather wait than be denied calls [Limiter.Wait]. Where the cost of a request is known only when it is over, [Limiter.Reserve]
-// takes an estimate and settles the difference. [Limit.Costs] names what routes cost. [Node.Publish] defines
-// a limit on all nodes. [Limiter.TakeBytes] with [AppendKey], [Node.AppendBatch] and [Limiter.Terms] are for who counts allocations. [Node.Top] says which keys use most and which are
-// refused most in the whole cluster; [Node.AskAll] puts questions of your own to all members. [Node.ClusterStats] are the counters
-// of all, [Node.Events] what happened to them. [Node.SetLimits] replaces all limits of a
-// program at once.
+// [Limiter.Wait] waits instead of denying. [Limiter.Reserve] takes an estimate, and settles the real cost later.
+// [Limit.Costs] names what routes cost. [Node.Publish] defines a limit on all nodes, and [Node.SetLimits] replaces all
+// limits of a program. [Limiter.TakeBytes] with [AppendKey], [Node.AppendBatch] and [Limiter.Terms] save allocations.
+// [Node.Top] names the keys that use most and are refused most. [Node.ClusterStats] has the counters of all members,
+// and [Node.Events] what happened to them. [Node.AskAll] puts your own questions to them.
 //
 // Package httpapi/edge limits HTTP requests as middleware, httpapi serves the decisions to other languages and to proxies, and httpapi/client asks
 // for them.
@@ -36,7 +35,7 @@
 //     token bucket promise what one node alone would admit: per window, where they have windows. What other faults may add
 //     is stated with [Fallback].
 //   - [Limiter.Take] waits for an owner no longer than Config.AskTimeout, except in the cases named there.
-//   - A single node decides exactly: integers, no drift.
+//   - A single node counts in integers, without drift. It may refuse a busy key up to burst/256 tokens early.
 //
 // All types are safe for any number of goroutines unless they are plain values.
 package jatah

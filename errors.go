@@ -45,7 +45,7 @@ var (
 	ErrUndecided = hybrid.ErrUndecided
 	// ErrOverflow: a new key found no room; see Config.MaxKeys and Config.Overflow.
 	ErrOverflow = hybrid.ErrOverflow
-	// ErrPermit: the permit is not held: it was released or has expired, or its node is gone.
+	// ErrPermit: the permit is not held: it was released or has expired, or has ended with its process.
 	ErrPermit = hybrid.ErrPermit
 	// ErrConcurrency: tokens were asked of a limit that counts permits.
 	ErrConcurrency = hybrid.ErrConcurrency

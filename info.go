@@ -136,9 +136,9 @@ type Stats struct {
 	LookupErrors          uint64            // names in Config.Join that could not be looked up
 }
 
-// MemoryStats is what keys take of this node's memory. Keys and bytes are gauges; a bound of 0 is none. Parts are the bytes by what they are for:
-// records, accounts, ledgers, standby (backups), permits. Overflowed counts requests of new keys that found no room, by the policy that decided them: an
-// index is an Overflow. Full: some found none in the last seconds.
+// MemoryStats is what keys take of this node's memory. A bound of 0 is none. Parts has the bytes by purpose, as in
+// docs/memory.md. Overflowed counts the requests of new keys that found no room, indexed by Overflow.
+// Full says that a key found no room in the last seconds.
 type MemoryStats = hybrid.Memory
 
 // LimitStats counts the decisions of one limit.
@@ -163,7 +163,7 @@ type DecisionCount struct {
 // AskStats is about requests that waited for an owner.
 type AskStats struct {
 	Sent, Resent, TimedOut uint64 // requests; times that one was asked again; requests given up
-	Silent                 uint64 // requests decided by fallback because the owner was silent: not asked, or given up before their time was over
+	Silent                 uint64 // requests that did not ask, because the owner was silent
 	Canceled               uint64 // requests whose context ended before the owner answered
 	InFlight               int    // gauge
 	Latency                Histogram

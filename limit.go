@@ -74,7 +74,7 @@ type Source = hybrid.Source
 
 // The sources of a decision.
 const (
-	SourceLocal = hybrid.SourceLocal // in this node's memory: credit, the bare bucket, a denial that stands
+	SourceLocal = hybrid.SourceLocal // in this node's memory: credit, a key of its own, a repeated denial
 	SourceOwner = hybrid.SourceOwner // the owner, for this request
 	SourceShare = hybrid.SourceShare // the owner is silent: from the small bucket of fallback share
 	SourceDeny  = hybrid.SourceDeny  // the owner is silent, fallback deny or wait

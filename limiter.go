@@ -58,7 +58,7 @@ func (l *Limiter) Limit() Limit {
 // Take decides a request of the given cost in tokens for a key. Cost 0 is a look.
 // Under a limit with a Parent it is the same take on both.
 //
-// Take waits for the key's owner up to Config.AskTimeout, and never beyond the end of ctx. A new key at a busy owner
+// Take waits for the key's owner up to Config.AskTimeout, and never beyond the end of ctx. At an owner with a backlog it
 // may wait 20 times as long; Config.AskTimeout lists all exceptions.
 //
 // Decision.Err tells of bad input: ErrKeyEmpty, ErrKeyTooLong, ErrNegativeCost.
@@ -105,7 +105,7 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 // Refund gives n tokens back, never above the burst. If the owner of the key does not answer now it is told later.
 // The Decision describes the key afterwards; OK means that the refund counts. It goes to a Parent's key too; Peek and Reset do not.
 //
-// Refund does not know when the tokens were taken, and frees no place in a queue. For a take of your own, use Undo.
+// Refund does not know when the tokens were taken, and frees no place in a queue while others wait. See Undo.
 func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
 	return l.Undo(ctx, key, n, Decision{}, 0)
 }

@@ -221,9 +221,9 @@ func (n *Node) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Limit defines a limit, or changes the one of the same name while it is in use: what was used stays used. Only a change to or from
-// mode split starts keys anew, since a share of one's own knows nothing of a pool: it may let one burst through once more. The
-// error wraps ErrLimit. A Parent must be defined on this node already. It takes the place of a published limit of the name, see Publish, on this node.
+// Limit defines a limit, or changes the one of the same name while it is in use: what was used stays used. Only a
+// change to or from mode split starts keys anew, so one more burst may pass. A Parent must be defined here already.
+// On this node the limit replaces a published one of its name: see Publish. The error wraps ErrLimit.
 func (n *Node) Limit(l Limit) (*Limiter, error) {
 	s, err := l.spec()
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // does nothing. For the methods: go doc github.com/jatah-io/jatah/hybrid.Permit
 type Permit = hybrid.Permit
 
-// Acquire takes a permit of a Concurrency limit, if one of its Max is free for the key in the whole cluster. It lives for ttl, at most and by default
-// (0) the limit's TTL, unless it is renewed. It does not wait for a permit, and blocks no longer than Take does.
+// Acquire takes a permit of a Concurrency limit, if the key has one free. Unless renewed, it lives for ttl: at most and
+// by default (0) the limit's TTL. Acquire waits for the owner and its backup, but not for a permit to become free.
 // The Permit is nil if Decision.OK is false; errors are told in Decision.Err: as Take, ErrNotConcurrency, ErrTTL.
 //
 //	p, d := uploads.Acquire(ctx, user, 0)

@@ -21,9 +21,9 @@ type Result = hybrid.AllDecision
 // Where the whole is refused, Violated has the limits known to refuse it: while one refuses by what this node knows, the owners of other keys are
 // not asked. The Decisions of what would have passed are OK, and as if nothing had been taken. Without reqs the Result is OK.
 //
-// While it waits for owners, tokens are held that others are refused. Two that want the last tokens of the same keys at the same
-// moment may both be refused. Bad input is told in Err and in the Decision of its request: ErrUnknownLimit, ErrKeyEmpty, ErrKeyTooLong,
-// ErrNegativeCost; so are ErrUndecided, ErrClosed, ErrOverflow, ErrParent and the context's error.
+// TakeAll takes, and gives back if one key refuses. So two calls that want the same last tokens may both be refused.
+// Err and the Decision of a request tell of bad input: ErrUnknownLimit, ErrKeyEmpty, ErrKeyTooLong, ErrNegativeCost.
+// They may also have ErrUndecided, ErrClosed, ErrOverflow, ErrParent or the context's error.
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 	takes := make([]hybrid.Take, len(reqs))
 	var bad *Result

@@ -58,7 +58,7 @@ type peekBody struct {
 	Mode         string  `json:"mode"`
 	Burst        int64   `json:"burst"`
 	Remaining    int64   `json:"remaining"`
-	Balance      float64 `json:"balance"`        // tokens in the owner's pool; negative: debt
+	Balance      float64 `json:"balance"`        // tokens at the owner; negative: debt
 	Outstanding  int64   `json:"outstanding"`    // tokens out as credit
 	Credit       int64   `json:"credit"`         // of these, with this node
 	Held         *int64  `json:"held,omitempty"` // permits, where the limit counts them

@@ -144,8 +144,8 @@ type State struct {
 
 	Burst       int64
 	Remaining   int64   // what all nodes together may still admit at once
-	Balance     float64 // tokens in the owner's pool; negative when in debt
-	Outstanding int64   // tokens that left the pool for nodes, which spend them without asking
+	Balance     float64 // tokens at the owner; negative when in debt
+	Outstanding int64   // credit, which nodes spend without asking
 	Credit      int64   // of these, with the node that was asked
 	Held        int64   // permits, of a limit that counts them
 

@@ -57,7 +57,7 @@ var nodeFields = slices.Concat([]*field{
 	{"state_dir", "state-dir", text, "a directory for what was used, which then survives a stop of all nodes, such as /var/lib/jatah", setText(func(c *Config) *string { return &c.Node.StateDir })},
 	{limitsDirPath, "limits-dir", text, "a directory with files of limits, such as /etc/jatah/limits.d", setText(func(c *Config) *string { return &c.LimitsDir })},
 	{"log_refusals", "log-refusals", boolean, "true or false", setBool(func(c *Config) *bool { return &c.LogRefusals })},
-	{"max_keys", "max-keys", integer, "the most keys that this node remembers, such as 1000000", setMaxKeys},
+	{"max_keys", "max-keys", integer, "the most keys that this node owns, such as 1000000", setMaxKeys},
 	{"max_memory", "max-memory", text, "the most memory for keys, such as 512MiB", setMaxMemory},
 	{"overflow", "overflow", word, "what a new key gets when there is no room: deny, allow or shared", setOverflow},
 	{"cluster.name", "cluster", text, "the cluster's name, such as jatah", setName(64, func(c *Config) *string { return &c.Node.Cluster })},
