@@ -19,9 +19,8 @@ func clock(id int32) time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// both reads both clocks at one moment, as nearly as it can: what passes between the two readings, when the machine runs something else
-// then, would look like sleep at the next one.
-func both() *bootClock {
+// newBootClock reads both clocks as close together as it can. A gap between the readings would look like sleep.
+func newBootClock() *bootClock {
 	const near, tries = 100 * time.Microsecond, 10
 	c, apart := &bootClock{}, time.Duration(0)
 	for i := range tries {
@@ -38,11 +37,9 @@ func both() *bootClock {
 	return c
 }
 
-func newBootClock() *bootClock { return both() }
-
 // suspended is how long the machine slept since the last call.
 func (c *bootClock) suspended() time.Duration {
-	now := both()
+	now := newBootClock()
 	slept := (now.boot - c.boot) - (now.mono - c.mono)
 	*c = *now
 	if slept < 10*time.Millisecond { // the noise of reading two clocks

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// After a sleep the engine reads the time of day anew. If noise counted as sleep, windows would follow each step of
-// that clock, and a step back would close them for as long.
+// The engine adds each sleep to its clock. If noise counted as sleep, that clock would run fast.
 func TestOnlySleepCountsAsSuspended(t *testing.T) {
 	c := newBootClock()
 	for range 1000 {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// CheckAll says what Define would say against each of specs, once all were defined and the limits in gone removed.
+// CheckAll returns the errors that Define would give if all specs were defined and the limits in gone removed.
 // It returns nil if all are good, and otherwise one entry for each. A name in both lists is removed first.
 // CheckAll changes nothing. The caller keeps others from defining limits until it has done so itself.
 func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
@@ -24,11 +24,11 @@ func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
 	}
 	var errs []error
 	for i := range specs {
-		now := e.specOf(specs[i].Name)
+		old := e.specOf(specs[i].Name)
 		if slices.Contains(gone, specs[i].Name) {
-			now = nil
+			old = nil
 		}
-		if err := check(&specs[i], now, after); err != nil {
+		if err := check(&specs[i], old, after); err != nil {
 			if errs == nil {
 				errs = make([]error, len(specs))
 			}
@@ -38,13 +38,13 @@ func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
 	return errs
 }
 
-// check is about one that takes the place of now, nil: of none.
-func check(s, now *Spec, after func(name string) *Spec) error {
+// check validates s, which replaces old if that is not nil. after finds the other definitions.
+func check(s, old *Spec, after func(name string) *Spec) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	if now != nil {
-		if err := checkChange(now, s); err != nil {
+	if old != nil {
+		if err := checkChange(old, s); err != nil {
 			return err
 		}
 	}
@@ -53,8 +53,8 @@ func check(s, now *Spec, after func(name string) *Spec) error {
 }
 
 // checkChange refuses what a limit in use cannot become: permits are not tokens.
-func checkChange(now, next *Spec) error {
-	if now.permits() != next.permits() {
+func checkChange(old, next *Spec) error {
+	if old.permits() != next.permits() {
 		return fmt.Errorf("%w %q: it cannot become concurrency, or stop being it, while it is in use; "+
 			"remove it first, or give the new one another name", ErrSpec, next.Name)
 	}

@@ -4,7 +4,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 )
 
-// direct decides the most common take without credit: this node owns the key, and nothing about the key is special.
+// direct decides the most common take without credit: this node owns the key, and no backup has to confirm.
 // It is only a short cut. If it returns false, nothing has happened, and the take goes the way of every request.
 func (l *Limit) direct(d *Decision, key string, cost, now int64) bool {
 	e, def := l.e, l.For(key).def.Load()

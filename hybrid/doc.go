@@ -5,13 +5,13 @@
 //
 //  1. [Limit.OnCredit] (take.go). A busy key has credit on this node. One compare-and-swap spends it.
 //     The next tick reports that to the owner (report.go).
-//  2. request.start (request.go). Without credit the key's owner decides. If this node is the owner, that is a function
-//     call. Otherwise the request waits (pending.go), and the owner's node serves it (serve.go).
+//  2. [Limit.Ask]. Without credit the key's owner decides. A plain take of this node's own key ends in direct.go.
+//     All others go through request.start (request.go), and may wait (pending.go) for the owner's node (serve.go).
 //  3. request.fallBack (fallback.go). If no answer comes in time, the limit's [Fallback] decides.
 //
 // A node alone owns all keys. In mode [Split] each node owns its share of every key. Both go the same way.
 //
-// # The rooms
+// # The parts
 //
 // Each package in internal has one job, and its own locks:
 //

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// Histogram is a distribution of durations, twice: by the bounds that it names, and finer by bounds that grow exponentially, as
-// native histograms of Prometheus and exponential ones of OpenTelemetry have them. Neither is cumulative.
+// Histogram counts durations by coarse bounds, and by fine ones that grow by 9 %. Neither count is cumulative.
+// The fine bounds are schema 3 of Prometheus's native histograms, and scale 3 of OpenTelemetry's exponential ones.
 type Histogram struct {
 	Bounds []time.Duration
 	Counts []uint64 // one more than Bounds: Counts[i] are those up to Bounds[i], the last those above
 	Sum    time.Duration
 	Count  uint64 // the sum of Counts
 
-	// Fine[i] are those up to 2^((FineFirst+i)/8) seconds, and not in Fine[i-1]: bounds that grow by 9 %, schema 3 of native and scale 3 of exponential
-	// histograms. The first has all that are shorter, the last also those above. It was read later than Counts, so it may have a few more.
+	// Fine[i] counts up to 2^((FineFirst+i)/8) seconds, and the last one also all above.
+	// Fine is read after Counts, so it may have a few more.
 	Fine      []uint64
 	FineFirst int
 }

@@ -172,8 +172,8 @@ func (e *Engine) Left() bool {
 		e.returnCredit()
 		e.pay(now)
 	}
-	lastWords := max(e.cfg.AskTimeout, 3*e.cfg.Tick)
-	return e.closed() && (e.asks.Waiting()+e.fallback.Debts() == 0 || now > e.closedAt.Load()+int64(lastWords))
+	patience := max(e.cfg.AskTimeout, 3*e.cfg.Tick)
+	return e.closed() && (e.asks.Waiting()+e.fallback.Debts() == 0 || now > e.closedAt.Load()+int64(patience))
 }
 
 // Close ends the loops, and the requests that wait. Call Leave first to hand the keys over.

@@ -151,7 +151,7 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
 		r.Debt = r.Terms.Rule.Convert(r.Debt, now, debt.Terms.Rule, true)
 	}
-	r.goOn(now, func(r *request) {
+	r.startThen(now, func(r *request) {
 		since := r.Request
 		if r.Op == owner.Hold {
 			e.permits.describe(&since, e.Now()) // a release may have overtaken the news
@@ -160,8 +160,8 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 	})
 }
 
-// goOn starts a request, and calls then with the result, at once or later.
-func (r *request) goOn(now int64, then func(*request)) {
+// startThen starts a request, and calls then with the result, at once or later.
+func (r *request) startThen(now int64, then func(*request)) {
 	if r.start(now, then) == nil {
 		then(r)
 	}

@@ -34,12 +34,12 @@ type family struct {
 // definition is the compiled Spec of one plan. A change makes a new one, which ends all credit of the old one.
 type definition struct {
 	owner.Terms
-	spec      Spec
-	parent    *Limit
-	maxExcess int64
-	ownCredit int64                         // the most that this node gets for a key that it owns
-	lendable  bool                          // nodes may get credit
-	shares    atomic.Pointer[[]owner.Terms] // in mode Split, by rank
+	spec        Spec
+	parent      *Limit
+	maxExcess   int64
+	ownCredit   int64 // the most that this node gets for a key that it owns
+	givesCredit bool
+	shares      atomic.Pointer[[]owner.Terms] // in mode Split, by rank
 }
 
 // planTable says which plan holds for a key. It never changes.
@@ -79,7 +79,7 @@ func (l *Limit) define(plan string, s Spec) {
 	}
 	rule, _ := s.compile() // the definition has been checked
 	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s}
-	if d.lendable = s.Mode != Strict && !queues; d.lendable {
+	if d.givesCredit = s.Mode != Strict && !queues; d.givesCredit {
 		d.ownCredit = owner.OwnCredit(rule)
 	}
 	if s.Mode == Hybrid && !l.e.alone() {

@@ -50,7 +50,7 @@ func TestCrowdedWorlds(t *testing.T) {
 func (n *simNode) takeCrowded(key string) {
 	w, asked, r := n.w, worldEpoch+n.w.now, new(request)
 	r.init(n.limit, key, owner.Take, 1)
-	r.goOn(n.e.Now(), func(r *request) {
+	r.startThen(n.e.Now(), func(r *request) {
 		switch d, x := r.result, w.twin(r.Key); {
 		case d.Source == SourceAllow && w.cfg.Overflow != OverflowAllow,
 			d.Err == ErrOverflow && w.cfg.Overflow != OverflowDeny:
@@ -96,7 +96,7 @@ func (n *simNode) doAnything(s Spec) {
 	case op < 100:
 		r := new(request)
 		r.init(l, key, []owner.Op{owner.Refund, owner.Charge}[op%2], cost)
-		r.goOn(n.e.Now(), func(*request) {})
+		r.startThen(n.e.Now(), func(*request) {})
 	case op < 150:
 		n.e.TakeAll(impatient(), []Take{{l, key, cost}, {n.limit, key, 1}})
 	default:

@@ -66,11 +66,11 @@ func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
 type overflowState struct {
 	lastAt    atomic.Int64 // when a key last found no room; 0: not lately
 	evictedAt atomic.Int64 // when a new key last looked for room in vain
-	loggedAt  int64        // of the tick alone, like logged
+	loggedAt  int64        // only the tick uses this and logged
 	logged    bool
 }
 
-// keepFull is how long the record of a full key stays. Its next use is cheaper than that of a new key.
+// keepFull is how long the record of a full key stays, at owner and backup. A known key is cheaper than a new one.
 const keepFull = int64(4 * time.Second)
 
 // evictPerTick is about how many records a tick looks at, to find those of keys that are full again.

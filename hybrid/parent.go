@@ -28,7 +28,7 @@ func (l *Limit) Parent() *Limit {
 // BeginUnder starts a take of a limit that has a parent. Both are charged, or none. Finish gives one Decision.
 func (l *Limit) BeginUnder(key string, cost int64) *All { return l.e.BeginAll([]Take{{l, key, cost}}) }
 
-// Under makes d, of a key, the decision of the key and its parent together.
+// Under merges the parent's decision into d.
 func (d *Decision) Under(parent Decision) {
 	switch {
 	case d.Err != nil:
@@ -46,7 +46,7 @@ func (d *Decision) Under(parent Decision) {
 	d.DryRun = d.DryRun || parent.DryRun
 }
 
-// specOf is the definition of a limit now, nil: there is none.
+// specOf returns the present definition of a limit, or nil.
 func (e *Engine) specOf(name string) *Spec {
 	if l, ok := e.Lookup(name); ok {
 		return l.Current()

@@ -15,7 +15,7 @@ type Pending struct {
 	request
 	ask   ask.Ask
 	ended atomic.Bool
-	then  func(*request) // gets the result, unless done does
+	then  func(*request) // gets the result; if nil, done gets it
 	done  chan *request
 }
 
@@ -69,7 +69,8 @@ func (p *Pending) wait(ctx context.Context) *request {
 		return <-p.done
 	}
 	p.limit.e.stats.canceled.Add(1)
-	return &request{limit: p.limit, def: p.def, result: Decision{Mode: p.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}}
+	d := Decision{Mode: p.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
+	return &request{limit: p.limit, def: p.def, result: d}
 }
 
 // end delivers the result that r has.
@@ -106,7 +107,7 @@ func (c *caller) Answered(d *owner.Decision, now int64) {
 	case d.Status == owner.Retry || d.Status == owner.Unknown:
 		r.countIn(&e.stats.timedOut)
 		r.fallBack(now)
-	case d.Status == owner.Refused && r.onCredit(now): // the answer to another request has brought it
+	case d.Status == owner.Refused && r.onCredit(now): // another answer has brought credit meanwhile
 	default:
 		if r.conclude(now); !r.quiet {
 			e.stats.asking.note(now - p.ask.Began)
@@ -128,7 +129,7 @@ func (c *caller) TimedOut(now int64) {
 	p.end(&r, now)
 }
 
-// late puts things right after an outcome that nobody waits for any more.
+// late corrects the owner's count after an outcome that nobody waits for any more.
 func (p *Pending) late(d *owner.Decision, now int64) {
 	e, next := p.limit.e, p.Request
 	next.Force = true
@@ -139,7 +140,7 @@ func (p *Pending) late(d *owner.Decision, now int64) {
 		}
 		next.Op, next.At, next.Reset = owner.Refund, p.ask.Decided, d.ResetAfter
 	case (p.Op == owner.Acquire || p.Op == owner.Hold) && (d.Status == owner.OK || d.Status == owner.Unknown):
-		next.Op = owner.Hold // see Engine.pay: it becomes a release unless the fallback has given the permit
+		next.Op = owner.Hold // see Engine.payOne: it becomes a release unless the fallback has given the permit
 	case p.Op == owner.Release: // its owner may have been replaced meanwhile
 	case !mustBeTold(p.Op, d.Status):
 		return

@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// heldPermits are the permits that this node has given. Owners have the lists that count.
-// This one serves the fallback and the statistics, and tells owners of permits that they may have lost.
+// heldPermits are the permits that this node has given. Owners decide by their own lists.
+// This list serves the fallback and the statistics, and tells owners of permits that they may have lost.
 type heldPermits struct {
 	mu       sync.Mutex
 	byNumber map[uint64]*Permit

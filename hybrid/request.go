@@ -91,7 +91,7 @@ func (r *request) run(ctx context.Context) *request {
 }
 
 // start is the way of a request that credit has not decided. It returns nil if r has its result.
-// Otherwise a copy of r waits for the owner, and is passed to then, if that is not nil.
+// Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use Pending.wait.
 func (r *request) start(now int64, then func(*request)) *Pending {
 	here := r.here()
 	if r.Op == owner.Take {
@@ -136,7 +136,7 @@ func (r *request) noteUse(here bool, now int64) {
 func (r *request) report(now int64) {
 	if r.entry != nil {
 		overshot := r.Op == owner.Charge && r.quiet && r.def.maxExcess > 0
-		more := r.def.lendable && (r.Op == owner.Take || overshot || r.Op == owner.Report && !r.returning)
+		more := r.def.givesCredit && (r.Op == owner.Take || overshot || r.Op == owner.Report && !r.returning)
 		r.Credit = r.entry.Report(more && r.entry.Terms() == &r.def.Terms && !r.limit.e.leaving.Load(), now)
 	}
 }
@@ -210,7 +210,7 @@ func (r *request) hear(d *owner.Decision, sent, now int64) {
 	}
 }
 
-// conclude makes the result of the owner's answer.
+// conclude turns the owner's answer into the result.
 func (r *request) conclude(now int64) {
 	e, d, own := r.limit.e, &r.answer, int64(0)
 	if r.entry != nil {
@@ -225,7 +225,8 @@ func (r *request) conclude(now int64) {
 	case d.Status == owner.OK && r.Op == owner.Take:
 		r.result.Delay = d.Wait
 	case d.Status == owner.Refused && r.Op == owner.Take && r.entry != nil:
-		r.result.RetryAfter = r.entry.Refuse(&r.def.Terms, r.N, d, !r.def.Split && len(e.members.Routes().Sharers) > 1, now)
+		pace := !r.def.Split && len(e.members.Routes().Sharers) > 1
+		r.result.RetryAfter = r.entry.Refuse(&r.def.Terms, r.N, d, pace, now)
 	case d.Status == owner.Refused:
 		r.result.RetryAfter = d.Wait
 	}

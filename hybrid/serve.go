@@ -112,7 +112,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 	release()
 }
 
-// useOwnTerms lets this node's definition of a limit count, if it has one of the same kind.
+// useOwnTerms replaces the request's terms by this node's, if it defines a limit of the same kind.
 func (e *Engine) useOwnTerms(r *owner.Request, now int64) {
 	own := e.termsFor(r.Terms.Limit, r.Terms.Plan, r.Key)
 	if own == nil || own.Permits != r.Terms.Permits || own.Split || r.Terms.Split {

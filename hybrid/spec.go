@@ -21,7 +21,7 @@ type Spec struct {
 
 	Plans     map[string]Amounts // other amounts, which a caller names, or an override
 	Overrides []Override
-	Parent    string // a limit with one key for all its children, of which each take takes too; "": none
+	Parent    string // each take also takes from the one key of this limit; "": none
 }
 
 // Amounts are the tokens of one plan of a limit. The fields mean what they mean in Spec.

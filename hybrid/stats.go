@@ -29,7 +29,7 @@ type limitCounts struct {
 	dryRun, near    atomic.Uint64
 	permits         atomic.Int64
 	used, refused   *topk.Recent
-	warned          bool // that a log is too small; of the tick alone
+	warned          bool // that a log is too small; only the tick uses it
 }
 
 func (c *limitCounts) init(now int64) { c.used, c.refused = topk.NewRecent(now), topk.NewRecent(now) }
@@ -195,7 +195,7 @@ type Health struct {
 	Leased      bool
 }
 
-// Health reads it.
+// Health returns the node's present health.
 func (e *Engine) Health() Health {
 	info := e.Info()
 	h := Health{Counters: e.counters(), Coordinator: info.Coordinator, Table: info.Table, Leased: info.Lease > 0}

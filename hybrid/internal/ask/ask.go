@@ -39,7 +39,7 @@ type Ask struct {
 	Heard   bool          // an owner has answered for the key before
 	Ordered bool          // of a batch: it should not overtake the asks before it
 	Patient bool          // a busy owner is worth waiting for, even while its answers pause
-	Lasting bool          // once it is sent, it waits for long, unless the owner changes or falls silent
+	Lasting bool          // once sent, it waits for busyTimeouts, unless the owner changes or falls silent
 
 	Began         int64
 	Sent, Decided int64 // of the last attempt
@@ -245,7 +245,7 @@ func (c *Client) Overdue(p *members.Peer) bool {
 	return slices.ContainsFunc(c.lanes, func(l *lane) bool { return l.to == p && l.overdue > 0 })
 }
 
-// Close ends the time of all asks, and takes no new ones.
+// Close times out all asks, and takes no new ones.
 func (c *Client) Close(now int64) {
 	c.mu.Lock()
 	c.closed = true

@@ -50,7 +50,7 @@ type lane struct {
 	sentAt, answeredAt int64
 }
 
-// busy says that an ask is part of a backlog. New keys wait for a busy owner sooner than known ones do.
+// busy says that an ask is part of a backlog. For new keys a shorter line counts as one.
 func (l *lane) busy(a *Ask) bool {
 	n := l.flying - l.overdue + len(l.queue)
 	return n >= window || n >= window/4 && !a.Heard

@@ -14,7 +14,7 @@ const (
 	// A node returns credit that it has not used for idleAfter, or for idleAtFirst if it has never used any.
 	idleAtFirst = int64(2 * time.Second)
 	idleAfter   = int64(8 * time.Second)
-	// The word of an entry has the credit above a count of the takes. So one swap decides a request and counts it.
+	// Entry.word has the credit in its high bits, and counts takes in the low ones. So one swap decides and counts.
 	takeBits = 26
 	maxTakes = 1<<takeBits - 1
 )
@@ -44,7 +44,7 @@ type Entry struct {
 	renewedAt, usedAt int64
 	refusedAt         int64
 	cost              int64 // of the last request that went to the owner
-	demand, peak      int64 // tokens asked for in this tick, and in a tick before
+	demand, peak      int64 // tokens asked for in this tick, and the fading maximum of earlier ticks
 	reporting         bool
 }
 
@@ -95,7 +95,7 @@ func (e *Entry) Balance(left int64) Balance {
 	return Balance{e.free.Load() + left, time.Duration(max(0, reset)), e.heardAt.Load()}
 }
 
-// drain returns all credit.
+// drain counts all credit as returned.
 func (e *Entry) drain() { e.returned += int64(e.word.And(maxTakes) >> takeBits) }
 
 func (e *Entry) used() int64 { return e.granted - e.returned - e.Left() }
@@ -178,7 +178,7 @@ func (e *Entry) expired(now int64) bool {
 	return e.dropped.Load() || now+e.cfg.Tick > e.renewedAt+e.cfg.TTL && !e.cfg.Off.Has(safeguard.Expire)
 }
 
-// giveUp returns the credit, and grants up to the owner's counter that have not arrived.
+// giveUp is drain, also for credit that the owner has granted and that has not arrived.
 func (e *Entry) giveUp(granted int64) {
 	more := max(0, granted-e.granted)
 	e.granted, e.returned = e.granted+more, e.returned+more

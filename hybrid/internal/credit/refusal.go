@@ -41,7 +41,7 @@ func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, no
 	return time.Duration(max(r.fitsAt, r.pacedUntil) - now)
 }
 
-// Forget drops the refusal, because the key has changed. The refusal of a flood has counted the takes, so it stays.
+// Forget drops the refusal, because the key has changed. It stays after a take that refusal.asked has counted.
 func (e *Entry) Forget(op owner.Op) {
 	if r := e.refusal.Load(); r != nil && (op != owner.Take || r.asked.Load() == 0 || r.step == 0) {
 		e.refusal.Store(nil)

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// MaxCredit bounds the credit of one node for one key, so that it fits into a part of a word.
+	// MaxCredit bounds the credit of one node for one key, so that it fits into the word of a credit.Entry.
 	MaxCredit = 1 << 36
 	// OwnCreditPart is the part of the burst that the owner's own node may hold. Spent credit is counted up to a tick
 	// late, which can cost the key as much refill. Asking is cheap on this node, so that error is kept tiny.
@@ -158,7 +158,7 @@ func (k *key) recall(g *grant) (coming bool) {
 	}
 	wait := k.owner.cfg.RecallWait
 	if g.state == held {
-		// Without the calm, busy nodes would have the tokens again before the waiting request comes back.
+		// Without calmUntil, busy nodes would have the tokens again before the waiting request comes back.
 		g.state, g.recalledAt, k.calmUntil, k.changed = recalled, k.now, k.now+wait, true
 	}
 	if coming = k.now < g.recalledAt+wait; coming {

@@ -24,7 +24,7 @@ type key struct {
 	terms        *Terms
 	state        bucket.State
 	permits      permits // in the place of state
-	fullAt       int64   // when the key was last as new
+	fullAt       int64   // when the key was last full
 	versions     []version
 	grants       []grant
 	calmUntil    int64 // nobody gets credit before
@@ -118,7 +118,7 @@ func (k *key) encodeHead(b []byte) []byte {
 	return b
 }
 
-// decode unpacks k.record, which probably has the terms likely. A record that makes no sense counts as none.
+// decode unpacks k.record, and parses its terms unless they equal likely. A damaged record counts as none.
 func (k *key) decode(likely *Terms) (ok bool) {
 	b, at, ok := k.record.Data, k.record.Updated, true
 	k.now = max(k.now, at) // another goroutine may have read the clock later, and got the lock earlier

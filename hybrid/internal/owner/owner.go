@@ -21,7 +21,7 @@ type Node interface {
 	Process() uint64
 	// Alive says whether a process may still run.
 	Alive(process uint64) bool
-	// Outsiders says that some of these processes are not members.
+	// Outsiders says that some living processes are not in the member table.
 	Outsiders() bool
 	// Grace bounds the time for which careful limits do not decide lost keys. Negative means no bound.
 	Grace() time.Duration

@@ -52,7 +52,7 @@ type Request struct {
 type Credit struct {
 	ID                      uint64 // chosen by the node; 0: the key is not busy there
 	Granted, Used, Returned int64
-	Counted                 int64 // the part of Used that an owner has answered to
+	Counted                 int64 // the part of Used that an owner has acknowledged
 	Want                    int64 // how much the node would like to hold
 }
 
@@ -73,7 +73,7 @@ type Decision struct {
 	Status     Status
 	Recall     bool          // the node must return its credit
 	Free       int64         // neither used nor out as credit; below 0 a debt
-	Used       int64         // what a full key has more, credit apart
+	Used       int64         // missing from a full key, without the credit that is out
 	Granted    int64         // the counter of the request's Credit
 	Wait       time.Duration // Refused: until the request fits. OK: until it may leave its queue, or a permit's life.
 	Next       time.Duration // until there is one token more; only for other nodes and for Peek

@@ -11,7 +11,7 @@ import (
 
 const (
 	// keepBackupTicks is how long a former backup or owner keeps its records. The next backup has them all by then.
-	// The present backup keeps each record until its key is full again.
+	// The present backup keeps each record until its key is full again, plus keepFull of package hybrid.
 	keepBackupTicks = 30
 	// lateHandOff is when a hand-off counts as late. The node goes on trying.
 	lateHandOff = int64(time.Minute)
@@ -113,7 +113,7 @@ func (s *Store) takeOver(p *Partition, now int64, c *Change) {
 	}
 }
 
-// update draws the consequences of a changed role.
+// update opens or closes the partition after a change of its role, and queues what it has to send.
 func (p *Partition) update() {
 	if p.open = p.owned && p.former == "" && !p.waiting; p.owned {
 		p.current = !p.waiting

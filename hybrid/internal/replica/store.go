@@ -134,7 +134,7 @@ func (s *Store) Evict(now, before int64, most int) (evicted int) {
 	return evicted
 }
 
-// Drop forgets the backups of a table, and with owned all its other records too. It does not look at them.
+// Drop forgets a limit's backups, and with owned all its other records too. It does not look at them.
 func (s *Store) Drop(table string, owned bool) {
 	s.each(func(p *Partition) {
 		if owned || !p.owned {
