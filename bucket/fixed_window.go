@@ -61,7 +61,7 @@ func (f *fixedWindow) read(s State, now int64) (used, end int64) {
 	return used, end
 }
 
-// write takes an end of 0 for the present window.
+// write returns the Data. An end of 0 means the present window.
 func (f *fixedWindow) write(data []byte, now, used, end int64) []byte {
 	if end == 0 {
 		end = f.windows.end(now)

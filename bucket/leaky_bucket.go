@@ -7,9 +7,8 @@ import (
 
 // A leaky bucket comes in two forms.
 //
-// As a meter (no queue, no max_wait) what is used fills a bucket of the size burst that leaks at the
-// rate, and what would overflow is refused. Its level is burst minus that of a token bucket, so it is
-// one: the same code.
+// Without queue and max_wait, each use fills a bucket of the size burst, which leaks at the rate. A request that would
+// overflow it is refused. That is a token bucket upside down, so both run the same code.
 //
 // As a queue (queue or max_wait) it delays: tokens depart one each T = 1/rate. A request of n
 // is n tokens that arrive together, and departs with the last of them. With B tokens not yet gone

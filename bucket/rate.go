@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// Units of time that a rate may name. A month is 30 days and a year 365:
-// a rate is a quotient and not an appointment in a calendar.
+// Units of time that a rate may name. A month is 30 days and a year 365, whatever the calendar says.
 const (
 	day   = 24 * time.Hour
 	week  = 7 * day

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Never is the wait that says: no wait helps.
+// Never is the wait of a request that cannot pass at any time.
 const Never = time.Duration(math.MaxInt64)
 
 // State is what one key has used under one Rule. Without Data the key is as new.
@@ -61,7 +61,7 @@ func capacity(a algorithm) int64 { return a.level(State{}, 0).whole }
 // Methods that return a State may write over s.Data and append to it. They do not allocate if it has room.
 // A now before s.Updated counts as s.Updated, and waits are longer by the difference.
 type Rule struct {
-	algorithm algorithm // all of rates together
+	algorithm algorithm // all rates together
 	limit     int64
 	denyAll   bool
 	perSecond float64

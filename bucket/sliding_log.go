@@ -172,7 +172,7 @@ func (e *events) cut(lo, hi int64) {
 	*e = rest
 }
 
-// refund drops n tokens from the event nearest to the take on. If there are fewer, it drops the newest n.
+// refund drops n tokens, starting at the event nearest to the take. If there are fewer, it drops the newest n.
 func (l *slidingLog) refund(s State, now, n int64, t Taken) []byte {
 	e := l.read(s, now)
 	if ago := uint64(t.Ago); ago < uint64(l.period) {
