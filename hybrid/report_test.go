@@ -14,7 +14,7 @@ func TestAKeyUsedOnceCostsOneAsk(t *testing.T) {
 	for _, u := range a.neighbours(100) {
 		u.passes(1)
 	}
-	kept := a.e.budget.Part(budget.Accounts)
+	kept := a.e.budget.Part(budget.Credit)
 	a.w.sleep(10 * sec)
 	a.check(sent.asks == 100 && kept == 0, "100 keys cost %d messages, and %d bytes at the asker", sent.asks, kept)
 	a.check(home.e.Stats().Owned == 100, "the owner has %+v", home.e.Memory())

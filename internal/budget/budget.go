@@ -12,13 +12,13 @@ import (
 // Part says what bytes are for.
 type Part int
 
-// The parts. Their names are labels of metrics.
+// The parts. String returns their labels in metrics.
 const (
-	Records  Part = iota // records of keys that this node decides by itself
-	Accounts             // credit
-	Ledgers              // records of keys that this node owns for the cluster
-	Standby              // records that this node keeps as a backup
-	Permits              // permits that this process holds
+	Records Part = iota // records of keys that this node decides by itself
+	Credit              // credit, refusals, and the balances and debts of the fallback
+	Owned               // records of keys that this node owns for the cluster
+	Backups             // records that this node keeps as a backup
+	Permits             // permits that this process holds
 
 	Parts = iota // the number of parts
 )
@@ -28,7 +28,7 @@ func (p Part) String() string {
 }
 
 // hasKeys reports whether the keys of a part count against the bound.
-func (p Part) hasKeys() bool { return p == Records || p == Ledgers }
+func (p Part) hasKeys() bool { return p == Records || p == Owned }
 
 // Budget has the bounds and what is used of them. It is safe for concurrent use.
 // The methods that take and add also work on a nil Budget, which has no bounds.
@@ -69,7 +69,7 @@ func (b *Budget) Add(p Part, n int64) {
 	}
 }
 
-// TakeKey takes room for a key if there is any. Only the keys of Records and Ledgers count.
+// TakeKey takes room for a key if there is any. Only the keys of Records and Owned count.
 func (b *Budget) TakeKey(p Part) bool {
 	return b == nil || !p.hasKeys() || take(&b.keys, 1, b.maxKeys)
 }

@@ -9,25 +9,25 @@ import (
 
 func TestBytesEndAtTheBound(t *testing.T) {
 	b := New(0, 100)
-	if !b.Take(Accounts, 95) || b.Take(Ledgers, 6) || !b.Take(Ledgers, 5) {
+	if !b.Take(Credit, 95) || b.Take(Owned, 6) || !b.Take(Owned, 5) {
 		t.Errorf("%d bytes are taken, want 95 and 5 but not 6", b.Bytes())
 	}
-	b.Add(Standby, 50)
-	b.Add(Accounts, -50)
-	if b.Bytes() != 100 || b.Part(Accounts) != 45 || b.Part(Ledgers) != 5 || b.Part(Standby) != 50 {
-		t.Errorf("%d are used: %d, %d, %d", b.Bytes(), b.Part(Accounts), b.Part(Ledgers), b.Part(Standby))
+	b.Add(Backups, 50)
+	b.Add(Credit, -50)
+	if b.Bytes() != 100 || b.Part(Credit) != 45 || b.Part(Owned) != 5 || b.Part(Backups) != 50 {
+		t.Errorf("%d are used: %d, %d, %d", b.Bytes(), b.Part(Credit), b.Part(Owned), b.Part(Backups))
 	}
-	if b.Take(Accounts, 1) {
+	if b.Take(Credit, 1) {
 		t.Error("what was added beyond the bound does not count")
 	}
 }
 
 func TestKeysEndAtTheBound(t *testing.T) {
 	b := New(2, 0)
-	if !b.TakeKey(Records) || !b.TakeKey(Ledgers) || b.TakeKey(Records) || !b.Tight() {
+	if !b.TakeKey(Records) || !b.TakeKey(Owned) || b.TakeKey(Records) || !b.Tight() {
 		t.Fatalf("%d keys, want 2 and no room", b.Keys())
 	}
-	if b.AddKeys(Standby, 5); !b.TakeKey(Standby) || b.Keys() != 2 {
+	if b.AddKeys(Backups, 5); !b.TakeKey(Backups) || b.Keys() != 2 {
 		t.Error("the keys of a backup count")
 	}
 	if b.AddKeys(Records, -1); b.Tight() || !b.TakeKey(Records) {

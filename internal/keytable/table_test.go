@@ -69,9 +69,9 @@ func TestAFloodEndsAtTheBoundAndItsMemoryGoesBack(t *testing.T) {
 
 func TestCountAsMovesBytesAndKeys(t *testing.T) {
 	b := budget.New(1, 0)
-	table := fill(New(b, budget.Standby), 10)
-	if table.CountAs(budget.Ledgers); b.Keys() != 10 || b.Part(budget.Ledgers) != b.Bytes() {
-		t.Errorf("%d keys count, and %d of %d bytes", b.Keys(), b.Part(budget.Ledgers), b.Bytes())
+	table := fill(New(b, budget.Backups), 10)
+	if table.CountAs(budget.Owned); b.Keys() != 10 || b.Part(budget.Owned) != b.Bytes() {
+		t.Errorf("%d keys count, and %d of %d bytes", b.Keys(), b.Part(budget.Owned), b.Bytes())
 	}
 }
 

@@ -91,7 +91,7 @@ func (b *Book) Add(t *Table, key string, now int64) *Entry {
 		return e
 	}
 	if int64(len(b.entries)) >= min(maxEntries, b.cfg.Budget.MaxKeys()) ||
-		!b.cfg.Budget.Take(budget.Accounts, size(key)) {
+		!b.cfg.Budget.Take(budget.Credit, size(key)) {
 		return nil
 	}
 	b.lastID++
@@ -137,7 +137,7 @@ func (b *Book) Tick(now int64, report func(*Entry)) {
 			return false
 		}
 		tables[e.table] = true
-		b.cfg.Budget.Add(budget.Accounts, -size(e.Key))
+		b.cfg.Budget.Add(budget.Credit, -size(e.Key))
 		return true
 	})
 	for t := range tables {

@@ -46,8 +46,8 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 		return x
 	}
 	if r.Force {
-		t.budget.Add(budget.Accounts, size(r.Key))
-	} else if t.debts.Load() >= t.budget.MaxKeys() || !t.budget.Take(budget.Accounts, size(r.Key)) {
+		t.budget.Add(budget.Credit, size(r.Key))
+	} else if t.debts.Load() >= t.budget.MaxKeys() || !t.budget.Take(budget.Credit, size(r.Key)) {
 		return nil
 	}
 	if t.debts.Add(1); p.debts == nil {
@@ -146,7 +146,7 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 			p.debts, p.due = nil, nil
 		}
 		t.debts.Add(-1)
-		t.budget.Add(budget.Accounts, -size(x.key))
+		t.budget.Add(budget.Credit, -size(x.key))
 		return
 	case done:
 	case r.Op == owner.Charge:

@@ -39,7 +39,7 @@ type name struct{ limit, key string }
 func New(partitions int, b *budget.Budget) *Table {
 	t := &Table{budget: b, parts: make([]partition, partitions)}
 	for i := range t.parts {
-		t.parts[i].balances = keytable.New(b, budget.Accounts)
+		t.parts[i].balances = keytable.New(b, budget.Credit)
 	}
 	return t
 }

@@ -89,7 +89,7 @@ func (s *Store) Adopt(now int64, c Change) {
 				to = c.Backup(p.id)
 			}
 		case p.handing:
-			p.CountAs(budget.Standby)
+			p.CountAs(budget.Backups)
 			to, p.since, p.told = owner, now, false
 		}
 		// A backup that stays, or becomes the owner, needs only the last changes.
@@ -101,7 +101,7 @@ func (s *Store) Adopt(now int64, c Change) {
 }
 
 func (s *Store) takeOver(p *Partition, now int64, c *Change) {
-	p.CountAs(budget.Ledgers)
+	p.CountAs(budget.Owned)
 	p.former, p.waiting, p.since = c.Former(p.id), !p.newest, now
 	const mix = 0x9e3779b97f4a7c15
 	p.tenure = uint32(((c.Self.Process^c.Table.Cluster>>1)*mix+c.Table.Version)*mix>>32) | 1

@@ -80,7 +80,7 @@ func New(cfg Config) *Store {
 		if p.id = i; cfg.Send == nil {
 			p.Table, p.open, p.owned = keytable.New(cfg.Budget, budget.Records), true, true
 		} else {
-			p.Table, p.lostAt = keytable.New(cfg.Budget, budget.Standby), unknown
+			p.Table, p.lostAt = keytable.New(cfg.Budget, budget.Backups), unknown
 		}
 	}
 	return s
