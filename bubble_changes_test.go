@@ -221,7 +221,7 @@ func TestQuietClusterHoldsNothing(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		for _, h := range b.hosts {
 			if s := h.node().Stats(); s.Active != 0 || s.Ledgers != 0 {
-				t.Errorf("%s: %d accounts hold credit or have something to report, and %d keys are not full", h.name, s.Active, s.Ledgers)
+				t.Errorf("%s: %d keys are busy, and %d keys are not full", h.name, s.Active, s.Ledgers)
 			}
 		}
 	})

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Names and keys of the greatest length fit into messages: such keys are decided, reported, kept by heirs and handed over like all others.
+// The longest names and keys fit into messages. They are decided, reported, backed up and handed over like all others.
 func TestLongestNamesAndKeys(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
 		t.Run(mode.String(), func(t *testing.T) {

@@ -62,7 +62,7 @@ func (b *bubble) contend(n int, every time.Duration) {
 	all.Wait()
 }
 
-// left is what the owner of a key has for it, in its pool and out as credit.
+// left is what the owner of a key has for it, with the credit that is out.
 func (b *bubble) left(key string) int64 {
 	b.t.Helper()
 	st, err := b.up()[0].life.Load().lim.Peek(b.t.Context(), key)

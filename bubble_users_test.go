@@ -221,7 +221,7 @@ func (u *users) change(l *judged, rate jatah.Rate, define func(jatah.Limit)) {
 	}
 	u.b.mu.Unlock()
 	define(l.def)
-	time.Sleep(l.judge.Lag) // owners that have only learned the limit hear of the change
+	time.Sleep(l.judge.Lag) // owners that have not defined the limit hear of the change
 }
 
 // check fails the test if an innocent user was refused or a wait was too long. If all changes were planned, any excess
