@@ -176,7 +176,8 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5), Queue: 5})
 		var d jatah.Decision
 		for i := range 6 {
-			if d = api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Duration(i)*12*time.Second || d.RetryAfter != 0 {
+			d = api.Take(t.Context(), "u", 1)
+			if !d.OK || d.Delay != time.Duration(i)*12*time.Second || d.RetryAfter != 0 {
 				t.Errorf("request %d: %+v, want it to start after %d s", i, d, 12*i)
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// The oracle of another rule than one token bucket is one bucket.State of the whole limit, which is told of everything that any node
-// admits. That its arithmetic is right is proved in package bucket, against twins of its own.
+// The oracle of another rule than one token bucket is one bucket.State of the whole limit, which is told of everything
+// that any node admits. That its arithmetic is right is proved in package bucket, against twins of its own.
 
 // ruleOf is a limit's rule for the oracle; nil: one token bucket.
 func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {

@@ -298,7 +298,8 @@ func (w *ward) checkResources(name string, r *checkup) {
 	if r.Asks > 1000 && r.AsksTimedOut > r.Asks/20 {
 		w.note("asks", who, fmt.Sprintf("Owners answered %s too late for %d of %d requests since it started.",
 			name, r.AsksTimedOut, r.Asks),
-			"Packets are lost or owners are slow: look for findings about packets and buffers, and at the processor time of all nodes.")
+			"Packets are lost or owners are slow: look for findings about packets and buffers, "+
+				"and at the processor time of all nodes.")
 	}
 	if r.StateFailures > 0 {
 		w.problem("state", who, fmt.Sprintf("%s could not write its state %d times since it started.", name, r.StateFailures), "Its log says why; look at the space left and the permissions of state_dir, then restart it.")

@@ -169,7 +169,8 @@ func TestHandOffsAreNoted(t *testing.T) {
 func TestCoordinatorTableAndLeaseAreNoted(t *testing.T) {
 	x := newWatched(t)
 	look := func(coordinator string, table uint64, leased bool, lapses uint64) {
-		x.w.look(hybrid.Health{Coordinator: coordinator, Table: table, Leased: leased, Counters: hybrid.Counters{LeaseLapses: lapses}}, false,
+		x.w.look(hybrid.Health{Coordinator: coordinator, Table: table, Leased: leased,
+			Counters: hybrid.Counters{LeaseLapses: lapses}}, false,
 			x.now)
 	}
 	look("", 0, false, 0)

@@ -58,8 +58,8 @@ func (l *Limiter) Limit() Limit {
 // Take decides a request of the given cost in tokens for a key. Cost 0 is a look.
 // Under a limit with a Parent it is the same take on both.
 //
-// Take waits for the key's owner up to Config.AskTimeout, and never beyond the end of ctx. At an owner with a backlog it
-// may wait 20 times as long; Config.AskTimeout lists all exceptions.
+// Take waits for the key's owner up to Config.AskTimeout, and never beyond the end of ctx. At an owner with a backlog
+// it may wait 20 times as long; Config.AskTimeout lists all exceptions.
 //
 // Decision.Err tells of bad input: ErrKeyEmpty, ErrKeyTooLong, ErrNegativeCost.
 // It may also be ErrUndecided, ErrClosed, ErrOverflow, ErrParent or the context's error.

@@ -49,8 +49,7 @@ func TestMathSaysNeverAndForEver(t *testing.T) {
 	}
 }
 
-// The formulas must hold for the buckets that limits are made of. A node that is alone decides on the bare
-// bucket, so one token per hour is no refill that a test could see.
+// The formulas must hold for real limits. One token per hour is no refill that a test could see.
 func TestABurstIsWhatAFullKeyServes(t *testing.T) {
 	node, err := jatah.Start(t.Context(), jatah.Config{})
 	if err != nil {

@@ -163,7 +163,8 @@ func TestPausedProcessWhoseNameWasTakenGoes(t *testing.T) {
 			return n2.down != nil
 		})
 		time.Sleep(30 * time.Second)
-		if m, _ := n1.View().Member("n2"); m.Incarnation != again.inc || !alive("n1 n2 n3", n1, n3, again) || again.down != nil {
+		if m, _ := n1.View().Member("n2"); m.Incarnation != again.inc || !alive("n1 n2 n3", n1, n3, again) ||
+			again.down != nil {
 			t.Errorf("n1 sees %s; the new one is down: %v", names(n1.View()), again.down)
 		}
 	})

@@ -185,28 +185,44 @@ func FuzzBatchesNeverPanic(f *testing.F) {
 // readings are bodies that are good, or nearly so.
 func readings() []string {
 	all := []string{
-		``, ` `, `{}`, `{ }`, `[]`, `{"takes":[]}`, `{"takes":[]]}`, `{"takes":[}`, `{"takes":[,]}`, `{"takes":[]},`, `{"takes":[]`, "{\"takes\":[]}\x00",
-		`{"limit":"a","key":"b"}`, `{"key":"b","limit":"a"}`, " {\t\"limit\":\n\"a\" ,\r\"key\": \"b\" , \"cost\": 7 } \n", `{"limit" :"a","key":"b"}`,
-		`{"limit":"a","key":"b",}`, `{"limit":"a","key":"b"}}`, `{"limit":"a","key":"b"} {`, `{"limit":"a","key":"b"`, `{"limit":"a","key":"b","cost":`,
-		`{"limit":"a","key":"b","cost":1`, `{"limit":"a","key":"b","limit":"a"}`, `{"limit":"a","key":"b","key":"b"}`, `{"limit":"a","cost":1,"cost":1,"key":"b"}`,
+		``, ` `, `{}`, `{ }`, `[]`, `{"takes":[]}`, `{"takes":[]]}`, `{"takes":[}`, `{"takes":[,]}`, `{"takes":[]},`,
+		`{"takes":[]`, "{\"takes\":[]}\x00",
+		`{"limit":"a","key":"b"}`, `{"key":"b","limit":"a"}`,
+		" {\t\"limit\":\n\"a\" ,\r\"key\": \"b\" , \"cost\": 7 } \n", `{"limit" :"a","key":"b"}`,
+		`{"limit":"a","key":"b",}`, `{"limit":"a","key":"b"}}`, `{"limit":"a","key":"b"} {`, `{"limit":"a","key":"b"`,
+		`{"limit":"a","key":"b","cost":`,
+		`{"limit":"a","key":"b","cost":1`, `{"limit":"a","key":"b","limit":"a"}`, `{"limit":"a","key":"b","key":"b"}`,
+		`{"limit":"a","cost":1,"cost":1,"key":"b"}`,
 		`{"limit":"a","key":"b","route":"/x"}`, `{"limit":"a","key":"b","route":"/x","cost":1}`,
-		`{"takes":[{"limit":"a","key":"b","route":"/x","cost":1} {"limit":"a","key":"b"}]}`, `{"limit":"a","key":"b","plan":"big"}`, `{"limit":"a","key":"b","plan":""}`,
-		`{"key":"b"}`, `{"limit":"a"}`, `{"limit":"a","key":["b","c"]}`, `{"limit":"a","key":[]}`, `{"limit":"a","key":["b",1]}`, `{"limit":"a","key":"b","coat":1}`,
-		`{"limit":"a","key":"\u0062"}`, `{"limit":"a","key":"\u0000b"}`, `{"limit":"a\n","key":"b"}`, "{\"limit\":\"a\",\"key\":\"\x1f\"}", "{\"limit\":\"a\",\"key\":\"\x7f\xff\"}",
-		"{\"limit\":\"a\",\"key\":\"\x00\"}", `{"limit":"","key":""}`, `{"limit":1,"key":"b"}`, `{"limit":null,"key":"b"}`, `{"Limit":"a","key":"b"}`, `{"l\u0069mit":"a","key":"b"}`,
-		`{"limit":"a","key":"01234567"}`, `{"limit":"a","key":"0123456\"7"}`, `{"limit":"a","key":"0123456789abcdef","cost":12}`, "{\"limit\":\"a\",\"key\":\"0123456789abcde\n\"}",
-		`{"limit":"a","key":"é日本\u00e9"}`, "{\"limit\":\"a\",\"key\":\"é\x80日本\xc3\"}", "\ufeff" + `{"limit":"a","key":"b"}`, "{\"limit\":\"a\",\u00a0\"key\":\"b\"}",
+		`{"takes":[{"limit":"a","key":"b","route":"/x","cost":1} {"limit":"a","key":"b"}]}`,
+		`{"limit":"a","key":"b","plan":"big"}`, `{"limit":"a","key":"b","plan":""}`,
+		`{"key":"b"}`, `{"limit":"a"}`, `{"limit":"a","key":["b","c"]}`, `{"limit":"a","key":[]}`,
+		`{"limit":"a","key":["b",1]}`, `{"limit":"a","key":"b","coat":1}`,
+		`{"limit":"a","key":"\u0062"}`, `{"limit":"a","key":"\u0000b"}`, `{"limit":"a\n","key":"b"}`,
+		"{\"limit\":\"a\",\"key\":\"\x1f\"}", "{\"limit\":\"a\",\"key\":\"\x7f\xff\"}",
+		"{\"limit\":\"a\",\"key\":\"\x00\"}", `{"limit":"","key":""}`, `{"limit":1,"key":"b"}`,
+		`{"limit":null,"key":"b"}`, `{"Limit":"a","key":"b"}`, `{"l\u0069mit":"a","key":"b"}`,
+		`{"limit":"a","key":"01234567"}`, `{"limit":"a","key":"0123456\"7"}`,
+		`{"limit":"a","key":"0123456789abcdef","cost":12}`, "{\"limit\":\"a\",\"key\":\"0123456789abcde\n\"}",
+		`{"limit":"a","key":"é日本\u00e9"}`, "{\"limit\":\"a\",\"key\":\"é\x80日本\xc3\"}",
+		"\ufeff" + `{"limit":"a","key":"b"}`, "{\"limit\":\"a\",\u00a0\"key\":\"b\"}",
 	}
-	for _, cost := range []string{"0", "00", "-0", "-1", "01", "1.0", "1e3", "1E", "1.", "+1", "0x1", " 1", "1 2", `"1"`, "true", "1}", "1_0",
-		"999999999999999999", "1000000000000000000", "9223372036854775807", "9223372036854775808", "99999999999999999999999999"} {
+	for _, cost := range []string{"0", "00", "-0", "-1", "01", "1.0", "1e3", "1E", "1.", "+1", "0x1", " 1", "1 2",
+		`"1"`, "true", "1}", "1_0",
+		"999999999999999999", "1000000000000000000", "9223372036854775807", "9223372036854775808",
+		"99999999999999999999999999"} {
 		all = append(all, `{"limit":"a","key":"b","cost":`+cost+`}`, `{"cost":`+cost+`,"limit":"a","key":"b"}`)
 	}
 	for _, one := range all[:len(all):len(all)] {
-		all = append(all, `{"takes":[`+one+`]}`, ` { "takes" : [ {"limit":"x","key":"y","cost":3} , `+one+` , {"key":"z","limit":"w"} ] } `)
+		all = append(all, `{"takes":[`+one+`]}`,
+			` { "takes" : [ {"limit":"x","key":"y","cost":3} , `+one+` , {"key":"z","limit":"w"} ] } `)
 	}
-	return append(all, `{"takes":[{"limit":"a","key":"b"}],"takes":[]}`, `{"takes":[{"limit":"a","key":"b"}],"x":1}`, `{"x":1,"takes":[]}`, `{"t\u0061kes":[]}`,
-		`{"takes":[{"limit":"a","key":"b"} {"limit":"a","key":"b"}]}`, `{"takes":[{"limit":"a","key":"b"},]}`, `{"takes":{"limit":"a","key":"b"}}`,
-		`{"takes":[`+strings.Repeat(`{"limit":"a","key":"b"},`, 9)+`{"limit":"a","key":"b"}]}`, `{"takes":[`+strings.Repeat(`{"limit":"a","key":"b"},`, 10)+`{"limit":"a","key":"b"}]}`)
+	return append(all, `{"takes":[{"limit":"a","key":"b"}],"takes":[]}`, `{"takes":[{"limit":"a","key":"b"}],"x":1}`,
+		`{"x":1,"takes":[]}`, `{"t\u0061kes":[]}`,
+		`{"takes":[{"limit":"a","key":"b"} {"limit":"a","key":"b"}]}`, `{"takes":[{"limit":"a","key":"b"},]}`,
+		`{"takes":{"limit":"a","key":"b"}}`,
+		`{"takes":[`+strings.Repeat(`{"limit":"a","key":"b"},`, 9)+`{"limit":"a","key":"b"}]}`,
+		`{"takes":[`+strings.Repeat(`{"limit":"a","key":"b"},`, 10)+`{"limit":"a","key":"b"}]}`)
 }
 
 func FuzzJSONStringsAreReadBack(f *testing.F) {

@@ -12,7 +12,8 @@ import (
 
 // Two nodes get the same takes, charges and changes of the limit. Only one of them may use the short cut.
 func TestTheShortCutDecidesLikeTheLongWay(t *testing.T) {
-	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_window", "sliding_log", "leaky_bucket"} {
+	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_window", "sliding_log",
+		"leaky_bucket"} {
 		now, random, shortCuts := int64(1e18), rand.New(rand.NewPCG(1, 2)), 0
 		cfg := Config{clock: func() int64 { return now }}
 		engines := [...]*Engine{New(cfg), New(cfg)}

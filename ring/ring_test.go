@@ -314,7 +314,8 @@ func TestARingHasManyReaders(t *testing.T) {
 				r := rings[round%len(rings)]
 				p := (round*7 + reader) % r.Partitions()
 				if backup, ok := r.Backup(p); !ok || backup != backups[r.Len()-2][p] {
-					t.Errorf("backup of partition %d among %d is %q, want %q", p, r.Len(), backup, backups[r.Len()-2][p])
+					t.Errorf("backup of partition %d among %d is %q, want %q", p, r.Len(), backup,
+						backups[r.Len()-2][p])
 					return
 				}
 				r.Members()[0] = "changed by a reader"

@@ -110,7 +110,8 @@ func (r *run) body(w *strings.Builder, dir, stem string) error {
 	wrong := r.judgeErrors()
 	fmt.Fprintf(w, "\n%d nodes, %d steps, %d decisions in %v.\n", r.o.Nodes, len(r.steps), r.load.decisions.Load(), (r.ended - r.started).Round(time.Second))
 	excessTable(w, findings)
-	fmt.Fprintf(w, "\nPermits: at most %d of %d were certainly held at once (at %.1f s; outside of halves, loss and blackout), %d taken, %d refused.\n",
+	fmt.Fprintf(w, "\nPermits: at most %d of %d were certainly held at once "+
+		"(at %.1f s; outside of halves, loss and blackout), %d taken, %d refused.\n",
 		held, maxPermits, at.Seconds(), r.load.held, r.load.denied)
 	useTable(w, findings)
 	r.errorTable(w, wrong)

@@ -8,6 +8,6 @@
 //   - caller: a goroutine that asks again as soon as it is answered. flood: many callers of three clients on one key, far above its limit.
 //   - bound: what a limit may admit: burst + rate*t. excess: the most that was admitted above it in any interval.
 //
-// There are three suites. [Speed] measures how long a decision takes and how many there are per second. [Flood] compares
+// There are three suites. [Speed] measures how long a decision takes and how many fit in a second. [Flood] compares
 // what is admitted with the limit. [Once] measures what a key costs that is used once.
 package distributed

@@ -207,7 +207,8 @@ func oneRedis(ctx context.Context, dir string, batch int, all *cleanup) (*store,
 	all.add(g.Stop)
 	db := redis.NewClient(&redis.Options{Addr: g.Addr})
 	all.add(db.Close)
-	t := target{name: "redis", note: "INCR and EXPIRE in a pipeline; " + g.Note, clients: 1, batch: batch, procs: g.Procs}
+	t := target{name: "redis", note: "INCR and EXPIRE in a pipeline; " + g.Note, clients: 1, batch: batch,
+		procs: g.Procs}
 	t.take = func(ctx context.Context, _ int, keys []string) (answer, error) {
 		pipe := db.Pipeline()
 		for _, key := range keys {

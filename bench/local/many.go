@@ -10,7 +10,8 @@ import (
 func keysSuite() report.Suite {
 	return report.Suite{
 		Name: "keys", Baseline: baseline, Modules: modules(), Run: runKeys,
-		Doc: "How the cost of a decision grows with the number of known keys: drawn evenly, one goroutine, time on the clock. Ten million keys are measured for ours, the floor and the best two peers.",
+		Doc: "How the cost of a decision grows with the number of known keys: drawn evenly, one goroutine, " +
+			"time on the clock. Ten million keys are measured for ours, the floor and the best two peers.",
 	}
 }
 

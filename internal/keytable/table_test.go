@@ -14,7 +14,8 @@ const keyLen = len("user:00000000")
 
 // user returns a record that expires at i.
 func user(i int) *Record {
-	return &Record{Table: "api", Key: fmt.Sprintf("user:%08d", i), Rule: "5/h", Expires: int64(i), Data: make([]byte, 10)}
+	return &Record{Table: "api", Key: fmt.Sprintf("user:%08d", i), Rule: "5/h", Expires: int64(i),
+		Data: make([]byte, 10)}
 }
 
 func fill(t *Table, n int) *Table {

@@ -14,7 +14,8 @@ import (
 func BuildNode(ctx context.Context, dir string, flags ...string) (string, error) {
 	where, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/jatah-io/jatah").Output()
 	if err != nil {
-		return "", fmt.Errorf("servers: where the module of the node is: %w; run this inside the module bench, with the go command in PATH", err)
+		return "", fmt.Errorf("servers: where the module of the node is: %w; "+
+			"run this inside the module bench, with the go command in PATH", err)
 	}
 	return build(ctx, strings.TrimSpace(string(where)), dir, "jatah", "./cmd/node", flags...)
 }

@@ -29,7 +29,8 @@ export function tiles(f) {
 		{ name: "Debt", value: rate(f.debt), unit: "/s", more: count(f.debt_total) + " tokens in all", level: f.debt > 0 },
 		coordinatorTile(f),
 		{ name: "Sync", value: f.members.length > 1 ? millis(f.tick_ms) : "–", more: f.members.length === 1 ? "nobody to sync with" : bytes(f.bytes_out) + "/s sent" },
-		{ name: "Hand-offs", value: count(f.handing), more: f.handing ? "partitions in flight" : "none in flight", warn: f.pauses ? count(f.pauses) + (f.pauses === 1 ? " pause" : " pauses") : "" },
+		{ name: "Hand-offs", value: count(f.handing), more: f.handing ? "partitions in flight" : "none in flight",
+			warn: f.pauses ? count(f.pauses) + (f.pauses === 1 ? " pause" : " pauses") : "" },
 	];
 	rows($("tiles"), list, (t) => t.name, (t) => {
 		const e = el("div", "tile " + (t.kind || ""));

@@ -53,7 +53,8 @@ func TestBadParentsAreRefused(t *testing.T) {
 
 // A chain that a node would refuse is refused in the file, and the longest that it takes is not.
 func TestLongestChainOfParents(t *testing.T) {
-	for n, want := range map[int]string{8: "", 9: `f.yaml:11:5: limits.l9.parent: it has more than 8 parents: "l9" under "l8" under `} {
+	for n, want := range map[int]string{8: "",
+		9: `f.yaml:11:5: limits.l9.parent: it has more than 8 parents: "l9" under "l8" under `} {
 		file := "limits:\n  - {name: l0, rate: 5/s}\n"
 		for i := 1; i <= n; i++ {
 			file += fmt.Sprintf("  - {name: l%d, rate: 5/s, parent: l%d}\n", i, i-1)

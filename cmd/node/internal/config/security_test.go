@@ -96,7 +96,8 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 	if len(cfg.Warnings) != 2 || !strings.Contains(cfg.Warnings[0], "k.pem") || !strings.Contains(cfg.Warnings[1], "tokens") {
 		t.Errorf("%q", cfg.Warnings)
 	}
-	if cfg, err = Read("", append(environ[:1:1], environ[1], "JATAH_TOKENS_FILE="+at("digests")), nil).Config(); err != nil || len(cfg.Warnings) != 1 {
+	cfg, err = Read("", append(environ[:1:1], environ[1], "JATAH_TOKENS_FILE="+at("digests")), nil).Config()
+	if err != nil || len(cfg.Warnings) != 1 {
 		t.Errorf("digests: %v %q", err, cfg.Warnings)
 	}
 }
@@ -160,7 +161,8 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 		"tokens_file: gone":                                                   "1:14: tokens_file: open",
 	} {
 		file := write(t, filepath.Join(dir, "jatah.yaml"), content+"\n")
-		if _, err := Read(file, nil, nil).Config(); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+		if _, err := Read(file, nil, nil).Config(); !errors.Is(err, ErrInvalid) ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "MHcC") || strings.Contains(err.Error(), "MIG") {
 			t.Errorf("%s: a key is shown: %v", content, err)

@@ -59,7 +59,9 @@ func TestDirectoryOfLimits(t *testing.T) {
 		{"two names of one file", []string{"d/a.yaml", apiFile, "d/b.yaml", "-> a.yaml", "d/c.yaml", "-> ../d/b.yaml"}, []string{"api"}},
 		{"a link to a file elsewhere", []string{"elsewhere/a", apiFile, "d/a.yaml", "-> ../elsewhere/a"}, []string{"api"}},
 		{"no limits yet", []string{"d/a.yaml", "limits: []\n", "d/b.yaml", apiFile}, []string{"api"}},
-		{"a parent in another file", []string{"d/a.yaml", "limits: [{name: child, rate: 1/s, parent: api}]\n", "d/b.yaml", apiFile}, []string{"child", "api"}},
+		{"a parent in another file",
+			[]string{"d/a.yaml", "limits: [{name: child, rate: 1/s, parent: api}]\n", "d/b.yaml", apiFile},
+			[]string{"child", "api"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := tree(t, t.TempDir(), append([]string{"jatah.yaml", "limits_dir: d\n"}, c.files...)...)
@@ -125,7 +127,8 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 // The files of the directory are of the layer of the file, wherever the directory is named: variables and flags beat both.
 func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", apiFile, "d/b.yaml", loginFile, "e/c.yaml", loginFile, "jatah.yaml", "limits_dir: e\n")
-	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), []string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d"), "JATAH_LIMITS=api=7/s"},
+	cfg, err := Read(filepath.Join(dir, "jatah.yaml"),
+		[]string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d"), "JATAH_LIMITS=api=7/s"},
 		[]Setting{{"--limit", "limits", "login=8/s"}}).Config()
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +137,8 @@ func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	if !slices.EqualFunc(cfg.Limits, want, jatah.Limit.Equal) {
 		t.Errorf("the limits are %+v, want %+v", cfg.Limits, want)
 	}
-	if cfg, err := Read("", nil, []Setting{{"--limits-dir", "limits_dir", filepath.Join(dir, "e")}}).Config(); err != nil || !slices.Equal(limitNames(cfg), []string{"login"}) {
+	if cfg, err := Read("", nil, []Setting{{"--limits-dir", "limits_dir",
+		filepath.Join(dir, "e")}}).Config(); err != nil || !slices.Equal(limitNames(cfg), []string{"login"}) {
 		t.Errorf("without a file: %+v, %v", cfg.Limits, err)
 	}
 }
