@@ -44,10 +44,8 @@ func TestFindingsOfANode(t *testing.T) {
 		{"no GOMEMLIMIT and half used", func(_ *ward, c *checkup) { c.MemoryGo, c.MemoryUsed = 0, 300<<20 }, "memory", false, "GOMEMLIMIT is not set"},
 		{"GOMEMLIMIT above", func(_ *ward, c *checkup) { c.MemoryGo = 600 << 20 }, "memory", false, "600 MiB, is above"},
 		{"full", func(_ *ward, c *checkup) { c.MemoryUsed = 490 << 20 }, "memory", false, "uses 490 MiB of the 500 MiB"},
-		{"asks", func(_ *ward, c *checkup) {
-			c.Asks, c.AsksTimedOut =
-				2000, 300
-		}, "asks", true, "too late for 300 of 2000"},
+		{"asks", func(_ *ward, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 },
+			"asks", true, "too late for 300 of 2000"},
 		{"few asks", func(_ *ward, c *checkup) { c.Asks, c.AsksTimedOut = 20, 15 }, "", false, ""},
 		{"state", func(_ *ward, c *checkup) { c.StateFailures = 3 }, "state", false, "could not write its state 3 times"},
 		{"version", func(_ *ward, c *checkup) { c.Version = "v2" }, "versions", true, "n1: v1, protocol 2; n2: v2, protocol 2"},

@@ -134,7 +134,8 @@ func (r *run) rest(from time.Duration, after string) {
 		}
 	}
 	r.plateaus = append(r.plateaus, p)
-	r.o.Log("%7.1f s  %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, busy keys %.0f, records %.0f", p.to.Seconds(), r.walk.passes.Load(),
+	r.o.Log("%7.1f s  %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, "+
+		"busy keys %.0f, records %.0f", p.to.Seconds(), r.walk.passes.Load(),
 		p.values[mResident]/(1<<20), p.values[mNextGC]/(2<<20), p.values[mRoutines], p.values[mFiles], p.values[mBusy],
 		p.values[mRecords])
 }

@@ -169,8 +169,8 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	s := &f.state
 	fr.Now = s.now.body()
 	fr.Ask = askBody{Sent: tidy(s.asks), TimedOut: tidy(s.timedOut), InFlight: s.inFlight, P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
-	fr.Debt, fr.DebtAll, fr.Keys, fr.Evictions, fr.Overflows, fr.Pauses =
-		tidy(s.debt), s.owed, s.keys, s.evictions, s.overflow, s.pause
+	fr.Debt, fr.DebtAll, fr.Keys = tidy(s.debt), s.owed, s.keys
+	fr.Evictions, fr.Overflows, fr.Pauses = s.evictions, s.overflow, s.pause
 	fr.PacketsIn, fr.PacketsOut, fr.BytesIn, fr.BytesOut = tidy(s.packetsIn), tidy(s.packetsOut), tidy(s.bytesIn), tidy(s.bytesOut)
 	fr.TickMS = tidy(s.tick.Seconds() * 1000)
 	h.addLimits(&fr, f, v)

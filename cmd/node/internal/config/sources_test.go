@@ -137,8 +137,8 @@ func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	if !slices.EqualFunc(cfg.Limits, want, jatah.Limit.Equal) {
 		t.Errorf("the limits are %+v, want %+v", cfg.Limits, want)
 	}
-	if cfg, err := Read("", nil, []Setting{{"--limits-dir", "limits_dir",
-		filepath.Join(dir, "e")}}).Config(); err != nil || !slices.Equal(limitNames(cfg), []string{"login"}) {
+	cfg, err = Read("", nil, []Setting{{"--limits-dir", "limits_dir", filepath.Join(dir, "e")}}).Config()
+	if err != nil || !slices.Equal(limitNames(cfg), []string{"login"}) {
 		t.Errorf("without a file: %+v, %v", cfg.Limits, err)
 	}
 }
