@@ -30,7 +30,7 @@ type Info struct {
 	Coordinator string        // the member that gives the leases; "": this node knows of none
 	Table       uint64        // version of the member table; 0: this node has none
 	Lease       time.Duration // what is left of this node's lease; 0: it has none; Never: it runs alone
-	Settle      time.Duration // the longest that a new owner waits for a hand-off
+	Settle      time.Duration // how long a new owner waits for a stalled hand-off
 	Grace       time.Duration // until nodes without a majority found a cluster of their own; may be Never
 	Handing     int           // partitions that the node is handing over
 }
