@@ -234,3 +234,13 @@ func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
 		c.now += settle
 	}
 }
+
+func TestLargePartitionsMoveInFewRoundTrips(t *testing.T) {
+	c := newTrio(t)
+	c.put("a", 5000, "x")
+	c.change("c", "b", "")
+	for range 10 {
+		c.roundTrip()
+	}
+	c.has("c", 5000, "x", true)
+}

@@ -44,6 +44,7 @@ type Change struct {
 // role is what this node has to do for a partition.
 type role struct {
 	id            int
+	table         TableID // that gave the role
 	owned, backup bool
 	current       bool // the records here are as new as the owner's last copies
 	idleTicks     int  // since the records here were last needed
@@ -67,7 +68,7 @@ type role struct {
 // Adopt gives each partition its role under a new table. Call Flush afterwards.
 func (s *Store) Adopt(now int64, c Change) {
 	s.each(func(p *Partition) {
-		s.table = c.Table
+		s.table, p.table = c.Table, c.Table
 		was, owner := p.role, c.Owner(p.id)
 		holds := was.owned || p.lostAt != unknown || p.Len() > 0
 		p.former = "" // there is a new table only when all members have the last one

@@ -8,8 +8,14 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// window is how many messages may be on their way to one member. Those of several nodes fit into a socket buffer.
-const window = 16
+const (
+	// window is how many messages may be on their way to one member. Those of several nodes fit into a socket buffer.
+	window = 16
+	// A whole partition of bulkRecords or more goes in large messages. Packets would need too many round trips.
+	bulkRecords = 128
+	bulkBytes   = 256 << 10
+	bulkWindow  = 2
+)
 
 // stream sends the records of some partitions to one member.
 type stream struct {
@@ -17,6 +23,7 @@ type stream struct {
 	users    int          // partitions
 	queue    []*Partition // those that have something to send
 	flying   int          // messages
+	bulks    int          // of these, the large ones
 	busyAt   int64        // since when the member owes an answer; 0: it owes none
 	pause    int64        // after the last failure
 	resumeAt int64
@@ -28,6 +35,7 @@ type flight struct {
 	table    TableID
 	sections []section
 	encoder  *encoder
+	bulk     bool
 }
 
 // section is the part of a message that concerns one partition.
@@ -120,6 +128,10 @@ func (s *Store) pack(t *stream, now int64) *flight {
 	for len(t.queue) > 0 && !f.encoder.full() {
 		i := max(0, slices.IndexFunc(t.queue, func(p *Partition) bool { return len(p.waiters) > 0 || p.handing }))
 		p := t.queue[i]
+		if len(f.sections) == 0 && t.bulks < bulkWindow && p.bulky() {
+			f.bulk, f.encoder.room = true, bulkBytes
+			t.bulks++
+		}
 		t.queue, p.queued, p.flight = slices.Delete(t.queue, i, i+1), false, f
 		f.sections = append(f.sections, p.pack(f.encoder))
 	}
@@ -127,6 +139,12 @@ func (s *Store) pack(t *stream, now int64) *flight {
 		t.busyAt = now
 	}
 	return f
+}
+
+func (p *Partition) bulky() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.told && len(p.waiters) == 0 && p.Len() >= bulkRecords
 }
 
 func (p *Partition) pack(e *encoder) section {
@@ -158,6 +176,9 @@ func (p *Partition) pack(e *encoder) section {
 func (s *Store) landed(f *flight, ok bool) {
 	now, t := s.cfg.Now(), f.stream
 	s.mu.Lock()
+	if f.bulk {
+		t.bulks--
+	}
 	if t.flying--; ok {
 		t.pause, t.busyAt = 0, now
 	} else if now >= t.resumeAt {
@@ -205,41 +226,50 @@ const taken, notTaken = "\xc3", "\xc2"
 // Records are taken only from a member with the same table, so both sides agree on their roles.
 func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int64) int64) (reply []byte) {
 	d := decoder{Reader: r, at: ownTime(r.Int())}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if id := (TableID{r.Uint(), r.Uint()}); id != s.table || id == (TableID{}) {
-		return []byte(notTaken)
-	}
+	table := TableID{r.Uint(), r.Uint()}
 	var p *Partition
 	var record, scratch Record
-	for r.More() {
+	agreed := table != TableID{}
+	for agreed && r.More() {
 		tag := r.Uint()
 		if tag == tagPartition {
 			p = nil
 			if i := r.Uint(); i < uint64(len(s.parts)) {
 				p = &s.parts[i]
+			}
+		}
+		switch {
+		case p == nil:
+			r.Fail(errors.New("replica: no such partition"))
+		case tag == tagPartition:
+			s.mu.Lock()
+			agreed = p.under(table, func() {
 				if p.backup = !p.owned; p.owned {
 					s.movedAt = now
 				}
-				continue
-			}
+			})
+			s.mu.Unlock()
+		case tag == tagEnd:
+			newest, lostAt := d.end()
+			s.mu.Lock()
+			agreed = r.Err() == nil && p.under(table, func() { s.gotAll(p, from, newest, lostAt) })
+			s.mu.Unlock()
+		case d.record(tag, &record): // without s.mu, or the lease would wait for large messages
+			agreed = p.under(table, func() { s.put(p, now, &record, &scratch) })
 		}
-		if p == nil {
-			r.Fail(errors.New("replica: no such partition"))
-			break
-		}
-		p.mu.Lock()
-		if tag == tagEnd {
-			if newest, lostAt := d.end(); r.Err() == nil {
-				s.gotAll(p, from, newest, lostAt)
-			}
-		} else if d.record(tag, &record) {
-			s.put(p, now, &record, &scratch)
-		}
-		p.mu.Unlock()
 	}
-	if r.Err() != nil {
+	if !agreed || r.Err() != nil {
 		return []byte(notTaken)
 	}
 	return []byte(taken)
+}
+
+// under runs f with the partition locked, if the partition has its role from that table.
+func (p *Partition) under(table TableID, f func()) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.table == table {
+		f()
+	}
+	return p.table == table
 }
