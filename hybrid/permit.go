@@ -193,6 +193,9 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	}
 	r = r.run(ctx)
 	answered := r.result.Source != SourceShare
+	if op == owner.Release && r.answer.Status != owner.OK && giver != nil && giver != e.members.Self {
+		e.releaseAtGiver(giver, l.Current().Name, key, number(id))
+	}
 	switch {
 	case answered && r.result.Err != nil:
 		return 0, r.result.Err
@@ -218,4 +221,27 @@ func (e *Engine) tellGiver(giver *members.Peer, permit uint64, now int64, life t
 	w.Uint(permit)
 	w.Int(int64(life))
 	_ = e.cfg.Network.Request(giver.Name, w.Bytes(), func([]byte, error) {}) // or else the permit expires there
+}
+
+// releaseAtGiver passes on a release that no owner has taken. The fallback may have given the permit, and then its
+// node is still to tell the owner of it.
+func (e *Engine) releaseAtGiver(giver *members.Peer, limit, key string, permit uint64) {
+	var w wire.Writer
+	w.Uint(kindRelease)
+	w.String(limit)
+	w.String(key)
+	w.Uint(permit)
+	_ = e.cfg.Network.Request(giver.Name, w.Bytes(), func([]byte, error) {}) // or else the permit expires
+}
+
+// releasedElsewhere is the other side of releaseAtGiver.
+func (e *Engine) releasedElsewhere(limit, key string, permit uint64) {
+	e.permits.mu.Lock()
+	p := e.permits.byNumber[permit]
+	e.permits.mu.Unlock()
+	if p != nil && p.key == key && p.l.Current().Name == limit {
+		e.permits.update(e.budget, permit, 0, 0)
+		p.tellOwner()
+		e.loops.wake()
+	}
 }

@@ -148,3 +148,16 @@ func TestALostAnswerLeaksNoPermit(t *testing.T) {
 	w.sleep(2 * sec)
 	expect(t, "acquired without an answer, and free later", []int{unanswered, other.acquires("k")}, 0, 4)
 }
+
+func TestAReleaseElsewhereMayOvertakeAPermitOfTheFallback(t *testing.T) {
+	for key, free := range map[string]int{"k": 4, "another key": 3} {
+		w := quiet(t, 3, 0, permitSpec(4, time.Hour))
+		o, other, giver := w.roles("k")
+		w.lose = func(from, to *simNode, _ byte) bool { return from == giver && to == o }
+		p, _ := giver.limit.AcquireFor(giver.ctx(), "k", 0)
+		_ = other.limit.Release(other.ctx(), key, p.ID())
+		w.mend()
+		w.sleep(2 * sec)
+		expect(t, "free after a release for "+key, []int{other.acquires("k")}, free)
+	}
+}

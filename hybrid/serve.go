@@ -17,8 +17,9 @@ import (
 
 // The kinds of messages that the engine writes itself. Packages ask, replica and members have one each.
 const (
-	kindRecall = 'C'
-	kindPermit = 'P'
+	kindRecall  = 'C'
+	kindPermit  = 'P'
+	kindRelease = 'F'
 )
 
 var (
@@ -51,6 +52,8 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.recalled(now, in.View(), in.View(), owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
 	case kindPermit:
 		e.permits.update(e.budget, in.Uint(), now, in.Int())
+	case kindRelease:
+		e.releasedElsewhere(in.View(), in.View(), in.Uint())
 	default:
 		in.Fail(errors.New("hybrid: unknown kind of message"))
 	}
