@@ -166,3 +166,19 @@ func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
 	w.join()
 	w.verifyQuotas()
 }
+
+func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
+	w := newWorld(t, *firstSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
+	next := w.nodes[3]
+	w.holdRecords()
+	w.revive(next)
+	var key string
+	w.until(5*sec, "a key of the newcomer", func() bool {
+		key = w.keys[w.rng.IntN(len(w.keys))]
+		return w.owner(key) == next
+	})
+	w.after(6*tick, w.mend)
+	if d := w.nodes[0].ask(key, 1); !d.OK {
+		t.Errorf("%+v", d)
+	}
+}

@@ -231,8 +231,10 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 		return true
 	}
 	// A hand-off takes longer than an answer, and a careful limit has no fallback that lets in.
-	if m := c.cfg.Members; a.Request.Terms.Careful && m.Started() && now < min(m.Routes().Since, a.Began)+3*c.cfg.Tick {
-		return true
+	if m := c.cfg.Members; a.Request.Terms.Careful && m.Started() {
+		if now < min(m.Routes().Since, a.Began)+3*c.cfg.Tick || now < m.MovingAt.Load()+c.cfg.Tick {
+			return true
+		}
 	}
 	a.crowded = a.crowded || a.lane.busy(a)
 	return a.crowded && a.tries == 0 && (a.Patient || now < a.lane.answeredAt+c.cfg.Timeout)

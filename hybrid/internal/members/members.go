@@ -62,9 +62,10 @@ type Config struct {
 
 // Members is one node's part in the cluster. It is safe for concurrent use.
 type Members struct {
-	Store  *replica.Store // set it before the first call
-	Self   *Peer
-	Lapses atomic.Uint64 // of the lease
+	Store    *replica.Store // set it before the first call
+	Self     *Peer
+	Lapses   atomic.Uint64 // of the lease
+	MovingAt atomic.Int64  // when some member last had records to hand over
 
 	cfg      Config
 	routes   atomic.Pointer[Routes]
@@ -216,6 +217,9 @@ func (m *Members) follow(now int64) (ack bool) {
 		m.progress = m.Store.Open(now, s.Adopted, s.Calm, int64(m.settle()))
 	}
 	if now < s.Until {
+		if s.Adopted && (!s.Calm || !old.Calm) {
+			m.MovingAt.Store(now)
+		}
 		m.leaseEnd.Store(s.Until)
 		m.Self.unleased.Store(false)
 		if m.lapsed = false; m.progress.Closed == 0 && !m.Started() {
