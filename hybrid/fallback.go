@@ -30,7 +30,7 @@ func (r *request) fallBack(now int64) {
 	case owner.Take, owner.Acquire:
 		r.takeWithoutOwner(known, now)
 	case owner.Check:
-		r.result.RetryAfter = known.Wait(r.N, now)
+		r.result.RetryAfter = max(known.Wait(r.N, now), e.fallback.Wait(&r.Request, now))
 		r.result.OK = r.result.RetryAfter == 0
 	case owner.Charge, owner.Refund, owner.Release:
 		r.result.OK, r.result.Source = true, SourceShare

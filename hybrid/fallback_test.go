@@ -161,3 +161,18 @@ func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
 		last = d.Delay
 	}
 }
+
+func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
+	_, n := outage(t, slow(90), 0)
+	u := n.user("k")
+	for range 100 {
+		u.passes(1)
+		u.refund(1)
+	}
+	u.passes(1)
+	u.charge(89)
+	u.refused(1)
+	u.passes(0)
+	u.charge(10)
+	u.refused(0)
+}

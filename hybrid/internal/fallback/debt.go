@@ -3,6 +3,7 @@ package fallback
 import (
 	"math"
 	"strings"
+	"time"
 	"unsafe"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -83,6 +84,11 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 		return false
 	case r.Op == owner.Charge:
 		x.add(r.N, now)
+		if s := &x.share; s.rule != nil {
+			s.state = s.rule.Charge(s.state, now, r.N)
+		}
+		return true
+	case r.Op == owner.Refund && (r.At == 0 || r.At >= x.since) && x.cancel(&r, true, now):
 		return true
 	}
 	r.Key, r.Credit = x.key, owner.Credit{}
@@ -104,15 +110,32 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	x := p.debts[name{r.Terms.Limit, r.Key}]
+	return p.debts[name{r.Terms.Limit, r.Key}].cancel(r, unused, now)
+}
+
+func (x *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	if x == nil || x.tokens < r.N {
 		return false
 	}
-	x.tokens, x.state = x.tokens-r.N, x.terms.Rule.Refund(x.state, now, r.N, bucket.Taken{})
+	var taken bucket.Taken
+	if r.At != 0 {
+		taken = bucket.Taken{Ago: time.Duration(max(0, now-r.At)), Reset: r.Reset}
+	}
+	x.tokens, x.state = x.tokens-r.N, x.terms.Rule.Refund(x.state, now, r.N, taken)
 	if s := &x.share; unused && s.rule != nil {
-		s.state, s.taken = s.rule.Refund(s.state, now, r.N, bucket.Taken{}), s.taken-r.N
+		s.state, s.taken = s.rule.Refund(s.state, now, r.N, taken), s.taken-r.N
 	}
 	return true
+}
+
+// Wait returns how long the tokens of r must be waited for because of this node's debt alone.
+func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	if x := p.debts[name{r.Terms.Limit, r.Key}]; x != nil {
+		return x.terms.Rule.Wait(x.state, now, r.N)
+	}
+	return 0
 }
 
 // Next returns the next request that the owner of a partition must get. The caller then calls Paid once.

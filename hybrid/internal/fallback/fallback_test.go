@@ -74,7 +74,7 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 	if got := k.drain(1, now); got != 2 {
 		t.Errorf("2 unused tokens went back into the share, and %d came out", got)
 	}
-	k.Owe(*k.request(owner.Refund, 4), now)
+	k.Owe(*k.request(owner.Refund, 9), now) // more than the debt
 	if k.Owe(owner.Request{Terms: &k.terms, Key: "other", Op: owner.Charge, N: 1}, now) {
 		t.Error("a second debt has found room")
 	}
@@ -93,7 +93,7 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 		sent = append(sent, r.N)
 		k.Paid(&r, done, now)
 	}
-	if !slices.Equal(sent, []int64{7, 12, 4, 4}) || k.Debts() != 0 || k.budget.Bytes() != 0 {
+	if !slices.Equal(sent, []int64{7, 12, 9, 9}) || k.Debts() != 0 || k.budget.Bytes() != 0 {
 		t.Errorf("the payments were %v; %d debts and %d bytes are left", sent, k.Debts(), k.budget.Bytes())
 	}
 }
