@@ -82,6 +82,12 @@ func (e *Engine) BeginAll(takes []Take) *All {
 	for i, t := range takes {
 		x.addChain(i, t, index)
 	}
+	for _, k := range x.links {
+		// A parent was removed just now. Its child may have got another one before.
+		if p := &x.parts[k.part]; p.result.Err == ErrClosed && !e.closed() && !takes[k.take].Limit.gone.Load() {
+			return e.BeginAll(takes)
+		}
+	}
 	for i := range x.parts {
 		x.order = append(x.order, &x.parts[i])
 	}
