@@ -95,7 +95,7 @@ func (s schedule) play(t testing.TB, seed uint64, extra float64) {
 // packets, planned changes lose nothing, and a crash loses the requests of five ticks at most.
 func (s schedule) perLoss(rate float64) float64 {
 	switch {
-	case s.spec.Fallback == FallbackWait && !strings.ContainsAny(s.faults, "Lk"): // k can leave only a former backup
+	case s.spec.Fallback == FallbackWait && !strings.Contains(s.faults, "L"):
 		return 0
 	case s.loss <= 0.05 && strings.Trim(s.faults, "jlRw") == "":
 		return 0

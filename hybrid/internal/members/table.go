@@ -53,6 +53,7 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	c.Backup = func(p int) replica.Member { return members[name(m.ring.Backup(p))] }
 	c.Former = func(p int) string { return stay[name(before.Owner(p))] }
 	c.Crashed = func(p int) bool { return old != nil && crashed[name(oldRing.Owner(p))] }
+	c.BackupCrashed = func(p int) bool { return old != nil && crashed[name(oldRing.Backup(p))] }
 	m.Store.Adopt(now, c)
 
 	r := *m.Routes()

@@ -90,7 +90,7 @@ func (c *trio) change(owner, backup, crashed string) {
 				Owner:   func(int) Member { return Member{Name: owner} },
 				Backup:  func(int) Member { return Member{Name: backup} },
 				Former:  func(int) string { return former },
-				Crashed: func(int) bool { return crashed != "" }})
+				Crashed: func(int) bool { return crashed != "" }, BackupCrashed: func(int) bool { return false }})
 		}
 	}
 }

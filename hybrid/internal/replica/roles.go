@@ -39,6 +39,7 @@ type Change struct {
 	Owner, Backup func(partition int) Member // by the new table; zero if there is none
 	Former        func(partition int) string // the owner by the table before, if that one is still a member
 	Crashed       func(partition int) bool   // the last owner that this node knew went without a hand-off
+	BackupCrashed func(partition int) bool   // the same of its backup
 }
 
 // role is what this node has to do for a partition.
@@ -79,6 +80,11 @@ func (s *Store) Adopt(now int64, c Change) {
 		p.current = p.current && (p.owned || p.backup)
 		if !c.Stayed && !c.Founded && !was.owned && !was.handing {
 			p.lostAt = unknown // the owner had another backup meanwhile
+		}
+		// The records of a former backup are complete only together with the changes that the next backup got.
+		former := holds && !was.owned && !was.current && !(was.handing && was.newest)
+		if former && (c.BackupCrashed(p.id) || was.handing && c.Crashed(p.id)) {
+			p.lostAt = unknown
 		}
 		var to Member
 		switch {
