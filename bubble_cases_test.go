@@ -169,9 +169,9 @@ func TestNodeAloneKeepsNothingToReport(t *testing.T) {
 			}
 		}
 		b.offer(0)
-		time.Sleep(6 * time.Second)
+		time.Sleep(9 * time.Second) // idle credit goes back after 8 s
 		if s := b.hosts[0].node().Stats(); s.Active != 0 {
-			t.Errorf("%d accounts have something to report", s.Active)
+			t.Errorf("%d keys have something to report", s.Active)
 		}
 		if n := b.admitted("key-0"); n < 20*1000*98/100 || b.excess() > tolerance {
 			t.Errorf("%d admitted in 20 s, excess %v", n, b.excess())
