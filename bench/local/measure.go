@@ -108,24 +108,16 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 	return c, nil
 }
 
-const (
-	// A peer warms up for at least leastWarm of processor time, and for at most mostWarm on the clock.
-	leastWarm = 500 * time.Millisecond
-	mostWarm  = 3 * time.Second
-)
+// mostWarm bounds the time for going through the draws before a turn.
+const mostWarm = 3 * time.Second
 
-// warm goes through the draws at least once, so that caches are filled and a node has found its busy keys.
+// warm goes through the draws before a turn, so that the processor's caches are filled.
 func (s *subject) warm(ctx context.Context, d *draws) error {
 	end := time.Now().Add(mostWarm)
-	start, err := processorTime()
-	for done, used := 0, start; err == nil && time.Now().Before(end); done += chunk {
-		if done > d.mask && (used-start > leastWarm || done > 64*d.mask) {
-			break
-		}
+	for done := 0; done < max(d.mask+1, s.warmUp) && time.Now().Before(end); done += chunk {
 		s.some(d, done)
-		used, err = processorTime()
 	}
-	return errors.Join(err, ctx.Err())
+	return ctx.Err()
 }
 
 // some takes a chunk of drawn keys and counts those allowed. It is the loop that is measured.

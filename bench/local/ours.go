@@ -52,8 +52,9 @@ func openJatah(ctx context.Context, cfg jatah.Config, limit jatah.Limit, keys in
 		return nil, err
 	}
 	return &subject{
-		take:  func(key string) bool { return l.Take(ctx, key, 1).OK },
-		close: func() { _ = node.Close() },
+		take:   func(key string) bool { return l.Take(ctx, key, 1).OK },
+		close:  func() { _ = node.Close() },
+		warmUp: 200 * min(keys, 10_000),
 	}, nil
 }
 

@@ -52,6 +52,8 @@ type subject struct {
 	take func(key string) bool
 	// learn makes a key known, which may cost a token. Nil: a take does.
 	learn func(key string) error
+	// warmUp is how many takes it needs to find its busy keys.
+	warmUp int
 	// notLocal says how many of the takes since the last call were not decided in memory. Nil: all were.
 	notLocal func() int64
 	close    func()
