@@ -25,7 +25,10 @@ func (r *request) ask(now int64, then func(*request)) *Pending {
 	if r.def.Split || e.members.Available(r.to, now) {
 		r.report(now)
 		p := &Pending{request: *r, then: then}
-		if p.Key = strings.Clone(r.Key); then == nil { // the caller's key may lie in a buffer
+		if r.Op != owner.Report {
+			p.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
+		}
+		if then == nil {
 			p.done = make(chan *request, 1)
 		}
 		f := r.def.spec.Fallback

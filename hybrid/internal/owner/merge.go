@@ -45,6 +45,9 @@ func (k *key) setVersion(v version) {
 	} else {
 		k.versions = append(k.versions, v)
 	}
+	if len(k.versions) == 1 {
+		return
+	}
 	slices.SortStableFunc(k.versions, func(a, b version) int { return cmp.Compare(a.at, b.at) })
 	k.versions = slices.Delete(k.versions, 0, max(0, len(k.versions)-maxVersions))
 }
