@@ -9,8 +9,10 @@ import (
 )
 
 const (
-	// window is how many messages may be on their way to one member. Those of several nodes fit into a socket buffer.
+	// window is how many packets may be on their way to one member. Those of several nodes fit into a socket buffer.
 	window = 16
+	// bulk is how many packets a message may have if nobody waits for it. They share one reply.
+	bulk = 4
 	// A whole partition of bulkRecords or more goes in large messages. Packets would need too many round trips.
 	bulkRecords = 128
 	bulkBytes   = 256 << 10
@@ -22,7 +24,7 @@ type stream struct {
 	member   Member
 	users    int          // partitions
 	queue    []*Partition // those that have something to send
-	flying   int          // messages
+	flying   int          // packets, at most
 	bulks    int          // of these, the large ones
 	busyAt   int64        // since when the member owes an answer; 0: it owes none
 	pause    int64        // after the last failure
@@ -35,6 +37,7 @@ type flight struct {
 	table    TableID
 	sections []section
 	encoder  *encoder
+	packets  int
 	bulk     bool
 }
 
@@ -123,10 +126,15 @@ func (s *Store) Flush(now int64) (next int64) {
 
 // pack fills a message. Partitions that somebody waits for go first.
 func (s *Store) pack(t *stream, now int64) *flight {
-	f := &flight{stream: t, table: s.table, encoder: newEncoder(now, s.cfg.MaxMessage())}
+	f := &flight{stream: t, table: s.table, packets: 1}
+	size := s.cfg.MaxMessage()
+	if t.flying+bulk <= window && !slices.ContainsFunc(t.queue, (*Partition).urgent) {
+		f.packets, size = bulk, bulk*size*15/16 // each packet has a header
+	}
+	f.encoder = newEncoder(now, size)
 	f.encoder.header(s.table)
 	for len(t.queue) > 0 && !f.encoder.full() {
-		i := max(0, slices.IndexFunc(t.queue, func(p *Partition) bool { return len(p.waiters) > 0 || p.handing }))
+		i := max(0, slices.IndexFunc(t.queue, (*Partition).urgent))
 		p := t.queue[i]
 		if len(f.sections) == 0 && t.bulks < bulkWindow && p.bulky() {
 			f.bulk, f.encoder.room = true, bulkBytes
@@ -135,7 +143,7 @@ func (s *Store) pack(t *stream, now int64) *flight {
 		t.queue, p.queued, p.flight = slices.Delete(t.queue, i, i+1), false, f
 		f.sections = append(f.sections, p.pack(f.encoder))
 	}
-	if t.flying++; t.busyAt == 0 {
+	if t.flying += f.packets; t.busyAt == 0 {
 		t.busyAt = now
 	}
 	return f
@@ -146,6 +154,8 @@ func (p *Partition) bulky() bool {
 	defer p.mu.Unlock()
 	return !p.told && len(p.waiters) == 0 && p.Len() >= bulkRecords
 }
+
+func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
 
 func (p *Partition) pack(e *encoder) section {
 	p.mu.Lock()
@@ -179,7 +189,7 @@ func (s *Store) landed(f *flight, ok bool) {
 	if f.bulk {
 		t.bulks--
 	}
-	if t.flying--; ok {
+	if t.flying -= f.packets; ok {
 		t.pause, t.busyAt = 0, now
 	} else if now >= t.resumeAt {
 		t.pause = min(t.pause+t.pause/4+int64(time.Millisecond), s.cfg.Tick)
