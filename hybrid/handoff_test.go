@@ -182,3 +182,15 @@ func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
 		t.Errorf("%+v", d)
 	}
 }
+
+// This test hangs if the lease waits for the store.
+func TestTheLeaseDoesNotWaitForAHandOff(t *testing.T) {
+	w := usedWorld(t, 3, slow(90))
+	next := w.nodes[3]
+	w.holdRecords()
+	w.revive(next)
+	w.until(5*sec, "a table", func() bool { return next.e.members.Routes().Since != 0 })
+	p, _ := next.e.owner.Store.Lock(0, 0)
+	defer p.Unlock()
+	next.e.members.TickLease()
+}

@@ -69,6 +69,9 @@ func (t *Table) CountAs(part budget.Part) {
 // Len returns the number of records.
 func (t *Table) Len() int { return t.records }
 
+// Bytes returns the memory that the table takes.
+func (t *Table) Bytes() int64 { return t.counted }
+
 // Get fills r with the record of a key, expired or not. If there is none, it returns false and leaves r as it is.
 func (t *Table) Get(table, key string, r *Record) bool {
 	_, e := t.find(t.hash(table, key), table, key)

@@ -57,7 +57,7 @@ type Config struct {
 	Log                 *slog.Logger
 	Now                 func() int64
 	Spawn               func(func()) // runs what may block
-	Wake                func()       // there is a new table
+	Wake                func()       // asks for Poll
 }
 
 // Members is one node's part in the cluster. It is safe for concurrent use.
@@ -201,7 +201,7 @@ func (m *Members) with(f func(l *lease.Member, now int64)) {
 
 // follow takes in the newest status. It returns true if the coordinator must hear what this node has done with it.
 func (m *Members) follow(now int64) (ack bool) {
-	s, old, before := m.member.Status(), m.status, m.progress
+	s, old := m.member.Status(), m.status
 	if has(s.Table, m.self()) && len(s.Table.Members) == 1 {
 		s.Until = math.MaxInt64 // nobody can remove the only member
 	}
@@ -213,8 +213,10 @@ func (m *Members) follow(now int64) (ack bool) {
 		m.adopt(old.Table, now)
 	}
 	m.Store.SetLease(s.Until)
-	if s.Table != old.Table || before != (replica.Progress{}) {
-		m.progress = m.Store.Open(now, s.Adopted, s.Calm, int64(m.settle()))
+	if s.Table != old.Table {
+		m.progress = m.open(now, s, m.settle())
+	} else if s.Adopted != old.Adopted || s.Calm != old.Calm {
+		m.cfg.Wake()
 	}
 	if now < s.Until {
 		if s.Adopted && (!s.Calm || !old.Calm) {
@@ -230,13 +232,35 @@ func (m *Members) follow(now int64) (ack bool) {
 		m.lapsed = true
 		m.Lapses.Add(1)
 	}
-	return s.Table != old.Table || (before.Awaited > 0) != (m.progress.Awaited > 0)
+	return s.Table != old.Table
 }
 
 func (m *Members) settle() time.Duration { return max(m.view.Settle, m.cfg.Settle) }
 
-// Poll takes in what has become of hand-offs.
-func (m *Members) Poll() { m.with(func(*lease.Member, int64) {}) }
+func (m *Members) open(now int64, s lease.Status, settle time.Duration) replica.Progress {
+	id := replica.TableID{Cluster: s.Table.Cluster, Version: s.Table.Version}
+	return m.Store.Open(now, id, s.Adopted, s.Calm, int64(settle))
+}
+
+// Poll takes in what has become of hand-offs. Call it from one goroutine at a time.
+// It asks the store without the lock, because the store is busy then and the lease must not wait.
+func (m *Members) Poll() {
+	m.mu.Lock()
+	s, before, settle := m.status, m.progress, m.settle()
+	m.mu.Unlock()
+	if before == (replica.Progress{}) {
+		return
+	}
+	progress := m.open(m.cfg.Now(), s, settle)
+	m.with(func(l *lease.Member, now int64) {
+		if m.status.Table != s.Table {
+			return
+		}
+		if m.progress = progress; (before.Awaited > 0) != (progress.Awaited > 0) {
+			l.Ack(now, s.Table, progress.Awaited > 0)
+		}
+	})
+}
 
 // ReceiveUrgent takes in what a member sent with Network.SendUrgent.
 func (m *Members) ReceiveUrgent(from string, msg []byte) {
@@ -248,7 +272,9 @@ func (m *Members) TickLease() (next time.Duration) {
 	next = m.cfg.Tick
 	m.with(func(l *lease.Member, now int64) {
 		l.Tick(now)
-		next = l.Beat()
+		if next = l.Beat(); m.progress != (replica.Progress{}) {
+			m.cfg.Wake()
+		}
 	})
 	return next
 }

@@ -55,7 +55,7 @@ func (l *life) owner(records ...*replica.Record) *Owner {
 		Owner:  func(int) replica.Member { return self },
 		Backup: func(int) replica.Member { return replica.Member{} },
 		Former: func(int) string { return "" }})
-	o.Store.Open(l.now, true, true, 0)
+	o.Store.Open(l.now, replica.TableID{Version: l.tables}, true, true, 0)
 	for _, r := range records {
 		if r != nil {
 			o.Store.Restore(l.now, 0, r)

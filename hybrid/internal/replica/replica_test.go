@@ -60,7 +60,7 @@ func newTrio(t *testing.T) *trio {
 		c.stores[name].SetLease(math.MaxInt64)
 	}
 	c.change("a", "b", "")
-	c.stores["a"].Open(c.now, true, true, 0)
+	c.stores["a"].Open(c.now, TableID{1, c.version}, true, true, 0)
 	return c
 }
 
@@ -220,14 +220,15 @@ func (c *trio) roundTrip() {
 
 func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
 	const settle = 5 * tick
-	c, data := newTrio(t), strings.Repeat("x", packet)
-	c.put("a", 100, data)
+	c, data := newTrio(t), strings.Repeat("x", packet/2)
+	c.put("a", 60, data)
 	c.change("c", "b", "")
-	for range 20 {
+	for range 12 {
 		c.roundTrip()
 	}
 	for _, want := range []int{partitions, 0} {
-		former, next := c.stores["a"].Open(c.now, true, false, settle), c.stores["c"].Open(c.now, true, false, settle)
+		former := c.stores["a"].Open(c.now, TableID{1, c.version}, true, false, settle)
+		next := c.stores["c"].Open(c.now, TableID{1, c.version}, true, false, settle)
 		if former.Awaited != want || next.Closed != want {
 			t.Errorf("former owner %+v, new owner %+v, want both to wait for %d", former, next, want)
 		}
@@ -236,11 +237,20 @@ func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
 }
 
 func TestLargePartitionsMoveInFewRoundTrips(t *testing.T) {
-	c := newTrio(t)
-	c.put("a", 5000, "x")
-	c.change("c", "b", "")
-	for range 10 {
-		c.roundTrip()
+	for n, data := range map[int]string{5000: "x", 360: "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"} {
+		c := newTrio(t)
+		c.put("a", n, data)
+		c.change("c", "b", "")
+		for range 10 {
+			c.roundTrip()
+		}
+		c.has("c", n, data, true)
 	}
-	c.has("c", 5000, "x", true)
+}
+
+func TestNewsOfAnOlderTableOpensNothing(t *testing.T) {
+	c := newTrio(t)
+	c.change("c", "b", "")
+	c.stores["c"].Open(c.now, TableID{1, c.version - 1}, true, true, 0)
+	c.has("c", 0, "", false)
 }

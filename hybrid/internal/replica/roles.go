@@ -137,7 +137,8 @@ type Progress struct {
 
 // Open ends the waits of a new owner when nothing more is to be expected. adopted says that all members have the
 // table, and calm that none has records to hand over. settle is the longest wait while no records move.
-func (s *Store) Open(now int64, adopted, calm bool, settle int64) (n Progress) {
+// Open changes nothing if the store has another table by now.
+func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64) (n Progress) {
 	s.each(func(p *Partition) {
 		stalled := now >= max(p.since, s.movedAt)+settle
 		if p.handing {
@@ -145,7 +146,7 @@ func (s *Store) Open(now int64, adopted, calm bool, settle int64) (n Progress) {
 				n.Awaited++
 			}
 		}
-		if !p.owned || p.open {
+		if !p.owned || p.open || p.table != table {
 			return
 		}
 		if !adopted {

@@ -13,10 +13,10 @@ const (
 	window = 16
 	// bulk is how many packets a message may have if nobody waits for it. They share one reply.
 	bulk = 4
-	// A whole partition of bulkRecords or more goes in large messages. Packets would need too many round trips.
-	bulkRecords = 128
-	bulkBytes   = 256 << 10
-	bulkWindow  = 2
+	// A whole partition of bulkFrom bytes or more goes in large messages. Packets would need too many round trips.
+	bulkFrom   = 8 << 10
+	bulkBytes  = 256 << 10
+	bulkWindow = 2
 )
 
 // stream sends the records of some partitions to one member.
@@ -152,7 +152,7 @@ func (s *Store) pack(t *stream, now int64) *flight {
 func (p *Partition) bulky() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.told && len(p.waiters) == 0 && p.Len() >= bulkRecords
+	return !p.told && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
 }
 
 func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
