@@ -51,7 +51,8 @@ type Config struct {
 	//
 	//   - The backup must confirm, as with FallbackWait and permits: twice AskTimeout.
 	//   - The owner works through a backlog: up to 20 times AskTimeout.
-	//   - The limit has FallbackWait, and the member table has just changed: up to three sync intervals.
+	//   - The limit has FallbackWait, and the member table has just changed: three sync intervals but at least 0.3 s,
+	//     or up to 20 timeouts while records are handed over.
 	//   - This process stood still: the wait begins again, once.
 	AskTimeout time.Duration
 	// Settle is how long a new owner waits for the former owner's keys while none arrive. Default 2 s.

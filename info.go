@@ -47,7 +47,7 @@ type MemberInfo struct {
 	Voter                     bool          // it votes on the table and the coordinator
 	Leaving                   bool          // it hands over its keys before it leaves the table
 	Leased                    bool          // it has a lease, as far as this node knows
-	Silent                    bool          // has not answered this node for three sync intervals
+	Silent                    bool          // has not answered this node for three sync intervals, at least 0.3 s
 	Heard                     time.Duration // since it last answered
 	Protocol                  int           // the newest that it and this node speak; 0: it is gone, or this node is alone
 	Secrets                   []string      // fingerprints of the secrets it accepts, the one it uses first; see Fingerprint. None: it does not tell, or has none

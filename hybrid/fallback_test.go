@@ -176,3 +176,14 @@ func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 	u.charge(10)
 	u.refused(0)
 }
+
+func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
+	w := newWorld(t, *firstSeed, 3, slow(90).in(Strict, FallbackWait), 1)
+	w.cfg.Tick = 10 * time.Millisecond
+	o, _, n := w.start(3).roles("k")
+	w.mute(o)
+	w.after(60*ms, w.mend)
+	if d := n.ask("k", 1); !d.OK {
+		t.Errorf("%+v", d)
+	}
+}

@@ -87,7 +87,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		}
 	}
 	ask.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
-		if now-sent > int64(e.cfg.AskTimeout+3*e.cfg.Tick) {
+		if now-sent > int64(e.cfg.AskTimeout)+e.members.Patience() {
 			e.stats.stale.Add(1)
 			return // the request has hung in a cut or a pause. Its node asks again if it still wants an answer.
 		}

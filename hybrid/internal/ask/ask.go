@@ -232,7 +232,7 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	}
 	// A hand-off takes longer than an answer, and a careful limit has no fallback that lets in.
 	if m := c.cfg.Members; a.Request.Terms.Careful && m.Started() {
-		if now < min(m.Routes().Since, a.Began)+3*c.cfg.Tick || now < m.MovingAt.Load()+c.cfg.Tick {
+		if now < min(m.Routes().Since, a.Began)+m.Patience() || now < m.MovingAt.Load()+m.Patience()/3 {
 			return true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -52,8 +53,11 @@ func (p *Peer) OwnTime(sent, now int64) int64 {
 	return min(now, sent+p.offset.Load())
 }
 
+// Patience is for how long a node may be quiet. A short tick does not shorten the pauses of a busy processor.
+func (m *Members) Patience() int64 { return silentTicks * int64(max(m.cfg.Tick, 100*time.Millisecond)) }
+
 func (m *Members) silent(p *Peer, now int64) bool {
-	if p == m.Self || now-p.heardAt.Load() < silentTicks*int64(m.cfg.Tick) {
+	if p == m.Self || now-p.heardAt.Load() < m.Patience() {
 		return false
 	}
 	return p.missed.Load() >= silentTicks || m.Peer(p.Name) != p // a removed peer gets no heartbeats that it could miss
@@ -129,7 +133,7 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	}
 	p.offset.Store(offset)
 	p.sent.Store(sent)
-	p.unleased.Store(unleased && now-p.listedAt.Load() >= silentTicks*int64(m.cfg.Tick))
+	p.unleased.Store(unleased && now-p.listedAt.Load() >= m.Patience())
 	if echo > p.echoed.Load() && echo <= now {
 		p.echoed.Store(echo)
 		p.Heard(now)
