@@ -161,3 +161,17 @@ func TestAReleaseElsewhereMayOvertakeAPermitOfTheFallback(t *testing.T) {
 		expect(t, "free after a release for "+key, []int{other.acquires("k")}, free)
 	}
 }
+
+func TestAReleaseThatTheBackupMissedOutlastsItsOwner(t *testing.T) {
+	w := quiet(t, 3, 0, permitSpec(4, time.Hour))
+	o, _, n := w.roles("k")
+	first, _ := o.limit.AcquireFor(o.ctx(), "k", 0)
+	w.isolate(o)
+	_, _ = o.limit.Renew(o.ctx(), "k", first.ID(), 0) // so that the owner finds its backup silent
+	_ = o.limit.Release(o.ctx(), "k", first.ID())
+	w.sleep(3 * sec)
+	n.limit.AcquireFor(n.ctx(), "k", 0)
+	w.mend()
+	w.sleep(3 * sec)
+	expect(t, "free", []int{n.acquires("k")}, 3)
+}

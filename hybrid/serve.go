@@ -107,6 +107,8 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		if confirm && (changed || d.Granted > r.Credit.Granted) {
 			missing.Add(1)
 			store.Confirm(r.Partition, r.Terms.Limit, strings.Clone(r.Key), release)
+		} else if r.Op == owner.Release && d.Status == owner.OK && r.Terms.Confirmed() {
+			e.releaseAgain(*r, now)
 		}
 	})
 	if missing.Load() > 0 {
@@ -126,6 +128,15 @@ func (e *Engine) useOwnTerms(r *owner.Request, now int64) {
 		r.Debt = own.Rule.Convert(r.Debt, now, r.Terms.Rule, true)
 	}
 	r.Terms = own
+}
+
+// releaseAgain repeats a release that a silent backup has missed, once another member has the record.
+// The backup may be the owner by then, and still list the permit. A long silence must not fill the memory.
+func (e *Engine) releaseAgain(r owner.Request, now int64) {
+	if store := e.owner.Store; store.Lag(r.Partition, now) < owner.SettleWithin {
+		r.Key, r.Debt.Data = strings.Clone(r.Key), nil
+		store.Confirm(r.Partition, r.Terms.Limit, r.Key, func() { e.fallback.Owe(r, e.Now()) })
+	}
 }
 
 // decide lets this node's owner decide. It returns true if credit has come back, so that a retry is worth it at once.
