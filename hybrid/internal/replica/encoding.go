@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"math"
 	"sync"
@@ -123,6 +124,7 @@ func (d *decoder) record(tag uint64, r *Record) bool {
 // Save returns the records for a state file. It locks one partition at a time, so requests go on.
 func (s *Store) Save(now int64, backups bool) []byte {
 	e := newEncoder(now, math.MaxInt)
+	pieces := make([][]byte, len(s.parts)) // one large buffer would grow while a partition is locked
 	for i := range s.parts {
 		p, _ := s.Lock(i, now)
 		if backups || p.owned || p.handing {
@@ -133,8 +135,10 @@ func (s *Store) Save(now int64, backups bool) []byte {
 			})
 		}
 		p.Unlock()
+		pieces[i] = bytes.Clone(e.Bytes())
+		e.Reset()
 	}
-	return e.Bytes()
+	return bytes.Join(pieces, nil)
 }
 
 // Read calls f for each record that Save wrote at the time at.

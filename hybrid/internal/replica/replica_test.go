@@ -237,7 +237,8 @@ func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
 }
 
 func TestLargePartitionsMoveInFewRoundTrips(t *testing.T) {
-	for n, data := range map[int]string{5000: "x", 360: "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"} {
+	const long = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+	for n, data := range map[int]string{5000: "x", 360: long} {
 		c := newTrio(t)
 		c.put("a", n, data)
 		c.change("c", "b", "")
