@@ -209,3 +209,20 @@ func (l *slidingLog) adopt(s State, now int64, from *slidingLog) []byte {
 	l.coalesce(&e, l.maxEvents)
 	return e.write(s.Data)
 }
+
+// Shrink halves the state of a sliding_log, for a node that is out of memory. Usage then ages late, never early.
+// The states of other algorithms stay as they are.
+func (r *Rule) Shrink(s State) State {
+	if r.spec.Algorithm != "sliding_log" {
+		return s
+	}
+	return State{s.Updated, r.rates.rewrite(s, r.rates, func(i int, part State) []byte {
+		l, ok := r.rates[i].(*slidingLog)
+		if !ok {
+			return part.Data
+		}
+		e := l.read(part, s.Updated)
+		l.coalesce(&e, max(2, e.len()-1))
+		return e.write(part.Data)
+	})}
+}

@@ -82,3 +82,17 @@ func TestLackOfRoomIsLoggedOnceAMinute(t *testing.T) {
 			!u.e.Memory().Full, "want both lines %d times:\n%s", want, text)
 	}
 }
+
+func TestLogsDoNotOutgrowMaxMemory(t *testing.T) {
+	const most = 1 << 20
+	first := loneUser(t, yearly("sliding_log", 100), Config{MaxMemory: most})
+	users := first.neighbours(2000)
+	for range 100 {
+		first.w.sleep(100 * ms)
+		for _, u := range users {
+			u.passes(1)
+		}
+	}
+	users[0].refused(1)
+	first.check(first.e.Memory().Used <= most*11/10, "%+v", first.e.Memory())
+}

@@ -75,6 +75,10 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 	if k.record.Rule == k.terms.Text && p.Rewrite(k.now, expires, k.buffer) {
 		return true
 	}
+	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() { // a known key is always stored, but need not grow
+		k.state = k.terms.Rule.Shrink(k.state)
+		k.buffer = k.encode(k.buffer[:0])
+	}
 	return p.Put(&replica.Record{Table: limit, Key: name, Rule: k.terms.Text,
 		Updated: k.now, Expires: expires, Data: k.buffer}, force)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // Node is what an owner asks its node, under the lock of a partition.
@@ -43,11 +44,12 @@ type Owner struct {
 	Charged  atomic.Uint64 // tokens that were counted after they were spent
 	Restored bool          // a state file was read. Set it before the first request.
 	cfg      Config
+	budget   *budget.Budget
 }
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
-	o := &Owner{cfg: cfg}
+	o := &Owner{cfg: cfg, budget: store.Budget}
 	store.Contents = o
 	o.Store = replica.New(store)
 	return o
