@@ -190,6 +190,7 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 		return err
 	}
 	limitMemory(cfg.Node.MaxMemory, log)
+	go paceCollector(ctx)
 	reload := newReloader(node, sources, started, log)
 	reload.taken = func(next config.Config) { last.Store(&next) }
 	var api *httpapi.Handler
