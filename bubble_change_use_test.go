@@ -155,7 +155,9 @@ func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 	for i := range max(1, *schedules/4) {
 		seed := *firstSeed + uint64(i)
-		publishing(t, seed, 3, func(b *bubble) {
+		inBubble(t, seed, hourlyLimit("node", 10), 0, func(b *bubble) {
+			b.tune = func(c *jatah.Config) { c.AskTimeout = 200 * time.Millisecond } // two round trips of this weather
+			b.start(3)
 			b.together(time.Minute, 3)
 			b.weather(simnet.Conditions{Loss: 0.3, DelayMin: time.Millisecond, DelayMax: 50 * time.Millisecond})
 			const burst = 20
@@ -167,7 +169,7 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 				if i == 0 {
 					all.Go(func() {
 						limit := hourlyLimit("new", burst)
-						limit.Fallback = jatah.FallbackWait // most answers take longer than AskTimeout here
+						limit.Fallback = jatah.FallbackWait // many answers take longer than AskTimeout here
 						_, _ = n.Publish(b.t.Context(), limit)
 					})
 				}
