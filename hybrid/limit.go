@@ -79,7 +79,9 @@ func (l *Limit) define(plan string, s Spec) {
 	}
 	rule, _ := s.compile() // the definition has been checked
 	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s}
-	if d.givesCredit = s.Mode != Strict && !queues; d.givesCredit {
+	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
+	averages := s.Rule != nil && s.Rule.BurstTime > 0
+	if d.givesCredit = s.Mode != Strict && !queues && !averages; d.givesCredit {
 		d.ownCredit = owner.OwnCredit(rule)
 	}
 	if s.Mode == Hybrid && !l.e.alone() {
