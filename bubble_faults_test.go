@@ -213,11 +213,11 @@ func (s schedule) event(b *bubble, load float64) (forgotten float64) {
 }
 
 // longestDecision is the ask timeout, the 5 ms after which asks are looked at, and a round trip.
-// With fallback wait a request may sit out a hand-off for three ticks instead of the ask timeout.
+// With fallback wait a request may sit out a hand-off for up to 20 timeouts.
 func (b *bubble) longestDecision() time.Duration {
 	wait := 50 * time.Millisecond
 	if b.limit.Fallback == jatah.FallbackWait {
-		wait = 300 * time.Millisecond
+		wait *= 20
 	}
 	return wait + 5*time.Millisecond + 2400*time.Microsecond
 }
