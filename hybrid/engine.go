@@ -116,7 +116,8 @@ func New(cfg Config) *Engine {
 	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Wake: wake, Off: cfg.off}
 	e.split = owner.New(decide, store)
-	if decide.Terms = e.termsFor; !e.alone() {
+	decide.Terms = e.termsFor
+	if !e.alone() {
 		store.Send = cfg.Network.Request
 	}
 	e.owner = owner.New(decide, store)

@@ -26,7 +26,8 @@ func (r *request) fallBack(now int64) {
 		return
 	}
 	known := r.known(now)
-	switch r.describeKnown(known, now); r.Op {
+	r.describeKnown(known, now)
+	switch r.Op {
 	case owner.Take, owner.Acquire:
 		r.takeWithoutOwner(known, now)
 	case owner.Check:
@@ -70,7 +71,8 @@ func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
 	}
 	d.Source, d.MaxExcess = SourceShare, d.MaxExcess+r.def.spec.Burst
 	d.OK, d.Remaining, d.ResetAfter = r.answer.Status == owner.OK, max(0, r.answer.Free), r.answer.ResetAfter
-	if r.owed, r.at = d.OK, now; d.OK {
+	r.owed, r.at = d.OK, now
+	if d.OK {
 		d.Delay = r.answer.Wait
 	} else {
 		d.RetryAfter = r.answer.Wait
@@ -130,7 +132,8 @@ func (e *Engine) pay(now int64) {
 			to.Paying.Add(1)
 			e.payOne(debt, now, func(done bool) {
 				e.fallback.Paid(&debt, done, e.Now())
-				if to.Paying.Add(-1); done {
+				to.Paying.Add(-1)
+				if done {
 					e.loops.wake()
 				}
 			})
@@ -145,7 +148,8 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		return
 	}
 	r := &request{Request: debt, limit: l, def: l.def.Load(), quiet: true}
-	if r.locate(debt.Key); r.Op == owner.Hold {
+	r.locate(debt.Key)
+	if r.Op == owner.Hold {
 		e.permits.describe(&r.Request, now)
 	} else if len(debt.Debt.Data) > 0 {
 		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)

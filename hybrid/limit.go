@@ -236,7 +236,8 @@ func (e *Engine) Remove(name string) bool {
 	if l.def.Load().Permits {
 		e.permits.drop(e.budget, func(p *Permit) bool { return p.l.root == l })
 	}
-	if e.owner.Store.Drop(name, true); !e.alone() {
+	e.owner.Store.Drop(name, true)
+	if !e.alone() {
 		e.split.Store.Drop(name, true)
 		e.fallback.Drop(name)
 		e.removed = append(e.removed, removal{name, e.Now()})

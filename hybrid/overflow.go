@@ -97,7 +97,8 @@ func (e *Engine) tickMemory(now int64) {
 	switch last := o.lastAt.Load(); {
 	case last == 0:
 	case now-last >= int64(10*time.Second) && !e.budget.Tight():
-		if o.lastAt.Store(0); o.logged {
+		o.lastAt.Store(0)
+		if o.logged {
 			e.cfg.Logger.Info("there is room for new keys again", "keys", e.budget.Keys(), "bytes", e.budget.Bytes())
 		}
 		o.logged = false

@@ -106,13 +106,15 @@ func (c *caller) Answered(d *owner.Decision, now int64) {
 		return
 	}
 	r := &p.request
-	switch r.answer, r.at = *d, p.ask.Decided; {
+	r.answer, r.at = *d, p.ask.Decided
+	switch {
 	case d.Status == owner.Retry || d.Status == owner.Unknown:
 		r.countIn(&e.stats.timedOut)
 		r.fallBack(now)
 	case d.Status == owner.Refused && r.onCredit(now): // another answer has brought credit meanwhile
 	default:
-		if r.conclude(now); !r.quiet {
+		r.conclude(now)
+		if !r.quiet {
 			e.stats.asking.note(now - p.ask.Began)
 		}
 	}

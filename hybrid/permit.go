@@ -103,7 +103,8 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (*Permit, *
 		return nil, r
 	}
 	p := &Permit{l: l, key: strings.Clone(key), id: id, bound: bound, ends: e.Now() + r.N}
-	if r.Bound = bound; !e.permits.add(e.budget, p) {
+	r.Bound = bound
+	if !e.permits.add(e.budget, p) {
 		r.fail(ErrOverflow)
 		return nil, r
 	}
@@ -120,11 +121,13 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 		p.tellOwner()
 	}
 	if d.Err == nil {
-		if d.ResetAfter = bucket.Never; !d.OK {
+		d.ResetAfter = bucket.Never
+		if !d.OK {
 			d.RetryAfter = e.cfg.Tick // a permit may come back at any time
 		}
 	}
-	if r.count(); !d.OK {
+	r.count()
+	if !d.OK {
 		e.permits.update(e.budget, number(p.id), 0, 0)
 		return nil, *d
 	}

@@ -41,7 +41,8 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	l = l.For(key)
 	def := l.def.Load()
 	r.limit, r.def, r.Op, r.N, r.result.Mode = l, def, op, n, def.spec.Mode
-	switch r.locate(key); {
+	r.locate(key)
+	switch {
 	case def.Permits && op < owner.Acquire && op != owner.Peek:
 		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
 	case n < 0:
@@ -65,7 +66,8 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 func (r *request) locate(key string) {
 	e := r.limit.e
 	r.Key, r.From, r.entry = key, e.members.Process(), r.limit.credit.Find(key)
-	if r.hash, r.Partition = e.place(r.def.Limit, key); r.def.Split {
+	r.hash, r.Partition = e.place(r.def.Limit, key)
+	if r.def.Split {
 		r.Terms, r.to = e.share(r.def, r.hash), e.members.Self
 	} else {
 		r.Terms, r.to = &r.def.Terms, e.members.Routes().Owners[r.Partition]
@@ -117,13 +119,15 @@ func (r *request) start(now int64, then func(*request)) *Pending {
 
 // noteUse gives a busy key an entry, in which credit and refusals are kept.
 func (r *request) noteUse(here bool, now int64) {
-	if r.again = true; r.entry == nil {
+	r.again = true
+	if r.entry == nil {
 		book, busy := r.limit.e.credit, busyElsewhere
 		if here {
 			busy = busyHere
 		}
 		uses := book.Use(r.hash, now, busy)
-		if r.again = uses > 1; uses == busy {
+		r.again = uses > 1
+		if uses == busy {
 			r.entry = book.Add(&r.limit.credit, r.Key, now)
 		}
 	}
@@ -241,7 +245,8 @@ func (r *request) overflow(now int64) (again bool) {
 	}
 	e.stats.overflowed[policy].Add(1)
 	e.overflow.lastAt.Store(now)
-	switch r.answer.Status = owner.Retry; policy {
+	r.answer.Status = owner.Retry
+	switch policy {
 	case OverflowShared:
 		r.locate(sharedKey(r.hash, r.def.Plan))
 		r.Force, r.Credit = true, owner.Credit{}

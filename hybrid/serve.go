@@ -94,7 +94,8 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		_, r.Partition = e.place(r.Terms.Limit, r.Key)
 		confirm := r.Terms.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
 		if confirm && store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout) {
-			if confirm = false; r.Terms.Careful && (r.Op != owner.Peek || r.Credit.ID != 0) {
+			confirm = false
+			if r.Terms.Careful && (r.Op != owner.Peek || r.Credit.ID != 0) {
 				return
 			}
 		}

@@ -57,7 +57,8 @@ func (def *definition) near(remaining int64) bool { return remaining*5 < def.spe
 func (r *request) count() {
 	c, d := &r.limit.stats, &r.result
 	if d.Err == ErrUndecided {
-		if r.limit.e.stats.undecided.Add(1); r.def.spec.DryRun {
+		r.limit.e.stats.undecided.Add(1)
+		if r.def.spec.DryRun {
 			d.Err = nil
 		}
 	}
@@ -77,7 +78,8 @@ func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int
 		c.passDryRun(def, d)
 		return
 	}
-	if c.allowed[d.Source].Add(1); def.near(d.Remaining) {
+	c.allowed[d.Source].Add(1)
+	if def.near(d.Remaining) {
 		c.near.Add(1)
 	}
 	c.used.Note(key, tokens)

@@ -42,7 +42,8 @@ func (l *Limit) OnCredit(d *Decision, key string, cost int64) bool {
 	}
 	if left, ok := entry.Spend(cost); ok {
 		d.OK = true
-		if def.describe(d, entry.Balance(left)); def.near(d.Remaining) {
+		def.describe(d, entry.Balance(left))
+		if def.near(d.Remaining) {
 			l.stats.near.Add(1)
 		}
 		return true
@@ -80,7 +81,8 @@ func (l *Limit) ask(d *Decision, key string, cost int64, ordered bool) *Pending 
 		return nil
 	}
 	var r request
-	if r.ordered = ordered; r.init(l, key, owner.Take, cost) {
+	r.ordered = ordered
+	if r.init(l, key, owner.Take, cost) {
 		if p := r.start(now, nil); p != nil {
 			return p
 		}
@@ -156,11 +158,13 @@ func (r *request) state(key string) State {
 	if d.Status != owner.OK {
 		return st
 	}
-	if st.Plan = d.Plan; !r.def.Split {
+	st.Plan = d.Plan
+	if !r.def.Split {
 		st.Burst = d.Burst
 	}
 	st.Remaining, st.Outstanding, st.ResetAfter = max(0, d.Burst-d.Used), d.Burst-d.Used-d.Free, d.ResetAfter
-	if st.Balance = d.Balance - float64(st.Outstanding); st.Remaining == 0 {
+	st.Balance = d.Balance - float64(st.Outstanding)
+	if st.Remaining == 0 {
 		st.RetryAfter = cmp.Or(d.Next, bucket.Never)
 	}
 	if r.def.Permits && d.Used > 0 {

@@ -152,7 +152,8 @@ func (x *All) look(now int64) {
 			p.def.describe(&p.result, p.entry.Balance(p.entry.Left()))
 		case p.here():
 			check := p.request
-			if check.Op, p.result.OK = owner.Check, true; check.decideHere(now) && check.answer.Status != owner.Full {
+			check.Op, p.result.OK = owner.Check, true
+			if check.decideHere(now) && check.answer.Status != owner.Full {
 				check.conclude(now)
 				p.result, p.decided = check.result, !check.result.OK
 			}

@@ -114,7 +114,8 @@ func (e *Engine) tick(now int64) {
 
 func (e *Engine) noticePause(now int64) {
 	away := now - cmp.Or(e.loops.lastTick, now)
-	if e.loops.lastTick = now; away-int64(e.cfg.Tick) > e.cfg.ttl()/2 && len(e.members.Routes().Sharers) > 1 {
+	e.loops.lastTick = now
+	if away-int64(e.cfg.Tick) > e.cfg.ttl()/2 && len(e.members.Routes().Sharers) > 1 {
 		e.cfg.Logger.Warn("this node was paused", "for", time.Duration(away))
 		e.stats.pauses.Add(1)
 	}

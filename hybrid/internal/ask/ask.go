@@ -89,7 +89,8 @@ func (c *Client) Waiting() int {
 
 // Start sends an ask. It returns false, and calls nothing, if no owner is available.
 func (c *Client) Start(a *Ask, now int64) bool {
-	if a.Began, a.deadline = now, now+c.cfg.Timeout; a.Class == Confirmed {
+	a.Began, a.deadline = now, now+c.cfg.Timeout
+	if a.Class == Confirmed {
 		a.deadline += c.cfg.Timeout // for the way to the backup
 	}
 	c.mu.Lock()
@@ -171,7 +172,8 @@ func (c *Client) Poll(now int64) (next int64) {
 			i++
 			continue
 		}
-		if c.remove(a); a.flying {
+		c.remove(a)
+		if a.flying {
 			a.lane.overdue++
 			flying = append(flying, a)
 		} else {
@@ -180,7 +182,8 @@ func (c *Client) Poll(now int64) (next int64) {
 		a.index = -1
 	}
 	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
-		if calls = c.pack(calls, l, now); l.to.Dead.Load() {
+		calls = c.pack(calls, l, now)
+		if l.to.Dead.Load() {
 			dead = append(dead, l.calls...)
 		}
 		idle := len(l.calls) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
@@ -190,7 +193,8 @@ func (c *Client) Poll(now int64) (next int64) {
 		return idle
 	})
 	// Each Poll looks at all asks, so there are fewer polls when there are many asks.
-	if next = max(next, now+min(pollEvery, int64(len(c.waiting))*int64(time.Microsecond))); len(c.waiting) == 0 {
+	next = max(next, now+min(pollEvery, int64(len(c.waiting))*int64(time.Microsecond)))
+	if len(c.waiting) == 0 {
 		next = 0
 	}
 	c.pollAt = next

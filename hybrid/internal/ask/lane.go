@@ -108,7 +108,8 @@ func (c *Client) write(l *lane, now int64) *call {
 			continue
 		}
 		i := slices.Index(terms, a.Request.Terms)
-		if w.Int(int64(i)); i < 0 {
+		w.Int(int64(i))
+		if i < 0 {
 			terms = append(terms, a.Request.Terms)
 			a.Request.Terms.Write(w)
 		}
@@ -140,7 +141,8 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 		} else if i >= int64(len(terms)) {
 			in.Fail(errors.New("ask: a request without terms"))
 		}
-		if r.Read(in, sent); in.Err() != nil {
+		r.Read(in, sent)
+		if in.Err() != nil {
 			return
 		}
 		r.Terms, r.From, d = terms[i], from, owner.Decision{}
@@ -169,13 +171,15 @@ func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 		return
 	}
 	for _, a := range x.asks {
-		if a.flying = false; a.index < 0 {
+		a.flying = false
+		if a.index < 0 {
 			overdue++
 		} else {
 			c.remove(a)
 		}
 	}
-	if l.calls, l.flying = slices.Delete(l.calls, i, i+1), l.flying-len(x.asks); len(reply) > 0 {
+	l.calls, l.flying = slices.Delete(l.calls, i, i+1), l.flying-len(x.asks)
+	if len(reply) > 0 {
 		l.answeredAt = now
 	}
 	calls := c.pack(nil, l, now)

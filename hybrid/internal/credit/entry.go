@@ -192,7 +192,8 @@ func (e *Entry) Return(r owner.Recall) (mustReport bool) {
 	if r.ID != 0 && r.ID != e.id {
 		return false
 	}
-	if e.giveUp(r.Granted); r.ID != 0 {
+	e.giveUp(r.Granted)
+	if r.ID != 0 {
 		e.answered.returned = -1 // after a crash the owner may know less than its predecessor did
 	}
 	return !e.settled()
@@ -225,7 +226,8 @@ func (e *Entry) count() {
 func (e *Entry) tick(now int64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.count(); e.demand > 0 {
+	e.count()
+	if e.demand > 0 {
 		e.usedAt = now
 	}
 	e.peak, e.demand = max(e.demand, e.peak*3/4), 0

@@ -70,7 +70,8 @@ func (t *Table) Balance(r *owner.Request, now int64) Balance {
 	var known keytable.Record
 	if p.balances.Get(r.Terms.Limit, r.Key, &known) && now < known.Expires {
 		b.At, b.ResetAfter = known.Updated, time.Duration(known.Expires-known.Updated)
-		if b.Free -= int64(binary.LittleEndian.Uint64(known.Data)); known.Rule == r.Terms.Text {
+		b.Free -= int64(binary.LittleEndian.Uint64(known.Data))
+		if known.Rule == r.Terms.Text {
 			b.Next = time.Duration(binary.LittleEndian.Uint64(known.Data[8:]))
 		}
 	}

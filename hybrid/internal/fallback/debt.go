@@ -51,7 +51,8 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	} else if t.debts.Load() >= t.budget.MaxKeys() || !t.budget.Take(budget.Credit, size(r.Key)) {
 		return nil
 	}
-	if t.debts.Add(1); p.debts == nil {
+	t.debts.Add(1)
+	if p.debts == nil {
 		p.debts = map[name]*debt{}
 	}
 	x := &debt{terms: r.Terms, key: strings.Clone(r.Key), since: now}
@@ -163,7 +164,8 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	x := p.debts[name{r.Terms.Limit, r.Key}]
-	switch x.paying = 0; {
+	x.paying = 0
+	switch {
 	case done && x.tokens == 0 && len(x.later) == 0:
 		if delete(p.debts, name{r.Terms.Limit, r.Key}); len(p.debts) == 0 {
 			p.debts, p.due = nil, nil

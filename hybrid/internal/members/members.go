@@ -205,7 +205,8 @@ func (m *Members) follow(now int64) (ack bool) {
 	if has(s.Table, m.self()) && len(s.Table.Members) == 1 {
 		s.Until = math.MaxInt64 // nobody can remove the only member
 	}
-	if m.status = s; s.Coordinator != old.Coordinator && s.Coordinator != "" {
+	m.status = s
+	if s.Coordinator != old.Coordinator && s.Coordinator != "" {
 		m.cfg.Log.Info("the cluster has a new coordinator", "coordinator", s.Coordinator)
 	}
 	if s.Table != old.Table {
@@ -224,7 +225,8 @@ func (m *Members) follow(now int64) (ack bool) {
 		}
 		m.leaseEnd.Store(s.Until)
 		m.Self.unleased.Store(false)
-		if m.lapsed = false; m.progress.Closed == 0 && !m.Started() {
+		m.lapsed = false
+		if m.progress.Closed == 0 && !m.Started() {
 			close(m.ready)
 		}
 	} else if end := m.leaseEnd.Load(); end != 0 && !m.lapsed {
@@ -256,7 +258,8 @@ func (m *Members) Poll() {
 		if m.status.Table != s.Table {
 			return
 		}
-		if m.progress = progress; (before.Awaited > 0) != (progress.Awaited > 0) {
+		m.progress = progress
+		if (before.Awaited > 0) != (progress.Awaited > 0) {
 			l.Ack(now, s.Table, progress.Awaited > 0)
 		}
 	})
@@ -272,7 +275,8 @@ func (m *Members) TickLease() (next time.Duration) {
 	next = m.cfg.Tick
 	m.with(func(l *lease.Member, now int64) {
 		l.Tick(now)
-		if next = l.Beat(); m.progress != (replica.Progress{}) {
+		next = l.Beat()
+		if m.progress != (replica.Progress{}) {
 			m.cfg.Wake()
 		}
 	})

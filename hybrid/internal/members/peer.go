@@ -91,7 +91,8 @@ func (m *Members) Tick(now int64, leaving bool) {
 		}
 		// A request is repeated, so a few lost packets do not make the peer silent.
 		done := func(_ []byte, err error) {
-			if p.probing.Store(false); err == nil {
+			p.probing.Store(false)
+			if err == nil {
 				p.Heard(m.cfg.Now())
 			}
 		}
@@ -114,7 +115,8 @@ func (m *Members) tickSelf(now int64, leaving bool) {
 		return
 	}
 	missed := m.Self.missed.Add(1)
-	if m.Self.unleased.Store(missed > silentTicks); missed > 1 && !m.leaseLost && !leaving {
+	m.Self.unleased.Store(missed > silentTicks)
+	if missed > 1 && !m.leaseLost && !leaving {
 		m.cfg.Log.Warn("this node has no lease, because no coordinator answers; the fallback decides for its keys")
 		m.leaseLost = true
 	}

@@ -26,7 +26,8 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	c := replica.Change{Table: replica.TableID{Cluster: t.Cluster, Version: t.Version}, Self: replica.Member(m.self()),
 		Founded: len(t.Before) == 0, LeaseEnd: m.leaseEnd.Load()}
 	c.Stayed = has(old, m.self()) && has(t, m.self()) && old.Cluster == t.Cluster && old.Version == t.Version-1
-	if m.ring = m.ringOf(t.Members); !c.Stayed {
+	m.ring = m.ringOf(t.Members)
+	if !c.Stayed {
 		before = m.ringOf(t.Before)
 	}
 	members, stay, crashed := map[string]replica.Member{}, map[string]string{}, map[string]bool{}

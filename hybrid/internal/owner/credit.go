@@ -72,7 +72,8 @@ func (k *key) writeOff() {
 	kept := k.grants[:0]
 	for _, g := range k.grants {
 		if k.now > g.ends && g.out() > 0 {
-			if g.state = writtenOff; !k.off(safeguard.WriteOff) {
+			g.state = writtenOff
+			if !k.off(safeguard.WriteOff) {
 				k.state = k.terms.Rule.Charge(k.state, g.ends, g.rest())
 			}
 		}
@@ -96,7 +97,8 @@ func (k *key) report(r *Request) *grant {
 	g := &k.grants[i]
 	used := max(0, c.Used-g.used)
 	g.recounted += max(0, c.Counted-g.used)
-	if k.changed = k.changed || g.rest() > 0; g.state == writtenOff {
+	k.changed = k.changed || g.rest() > 0
+	if g.state == writtenOff {
 		counted := min(used, g.rest())
 		k.refund(g.rest()-counted, g.ends, 0)
 		used, g.state, g.recalledAt = used-counted, recalled, k.now

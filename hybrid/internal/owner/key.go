@@ -131,7 +131,8 @@ func (k *key) decode(likely *Terms) (ok bool) {
 	} else {
 		b, ok = k.decodeHead(b, at)
 	}
-	if k.terms = likely; likely == nil || likely.Text != k.record.Rule {
+	k.terms = likely
+	if likely == nil || likely.Text != k.record.Rule {
 		k.terms, _ = parse(k.record.Rule)
 	}
 	switch {
@@ -158,7 +159,8 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 	for range counts % (maxVersions + 1) {
 		k.versions = append(k.versions, version{uint32(get()), uint64(get()), get(), at + get(), at + get()})
 	}
-	if counts /= maxVersions + 1; counts > 0 {
+	counts /= maxVersions + 1
+	if counts > 0 {
 		k.calmUntil, k.refusedUntil = at+get(), at+get()
 	}
 	for ; counts > 0 && ok; counts-- {

@@ -97,7 +97,8 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	k, other := o.newKey(now), o.newKey(now)
 	defer k.free()
 	defer other.free()
-	if k.record, other.record = *newer, *older; !k.decode(nil) {
+	k.record, other.record = *newer, *older
+	if !k.decode(nil) {
 		return older
 	}
 	if !other.decode(k.terms) {

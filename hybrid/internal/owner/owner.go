@@ -70,8 +70,10 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		k.calmUntil = k.now + 1 // no credit either
 	}
 	g := k.report(r)
-	if d.Status = OK; r.Terms.Permits {
-		if k.decidePermit(r, d); r.Op == Release && p.LostAt() != 0 {
+	d.Status = OK
+	if r.Terms.Permits {
+		k.decidePermit(r, d)
+		if r.Op == Release && p.LostAt() != 0 {
 			// A lost list may come back with this permit. It must find a newer one.
 			k.changed, k.record.Expires = true, max(k.record.Expires, k.after(time.Duration(r.N)))
 		}
@@ -255,7 +257,8 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	r.Op, r.Permit = Check, 0
 	k := o.load(p, 0, &r)
 	defer k.free()
-	if r.Op, at = Peek, k.now; r.Terms.Permits {
+	r.Op, at = Peek, k.now
+	if r.Terms.Permits {
 		k.now = max(k.now, now)
 		k.decidePermit(&r, &d)
 	} else {
@@ -271,7 +274,8 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 func (o *Owner) Expires(now int64, r *replica.Record) int64 {
 	k := o.newKey(now)
 	defer k.free()
-	if k.record = *r; !k.decode(nil) || k.terms.Permits {
+	k.record = *r
+	if !k.decode(nil) || k.terms.Permits {
 		return 0
 	}
 	k.writeOff()

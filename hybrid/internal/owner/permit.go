@@ -44,7 +44,8 @@ func (k *key) decidePermit(r *Request, d *Decision) {
 	case found && r.Op == Release:
 		k.changed = true
 	case found, r.Op == Hold, r.Op == Acquire && int64(k.permits.len()) < most:
-		if p.id, p.ends = r.Permit, max(p.ends, ends); r.Bound {
+		p.id, p.ends = r.Permit, max(p.ends, ends)
+		if r.Bound {
 			p.holder = r.From
 		}
 		k.permits, k.changed, last = k.permits.with(p), true, max(last, p.ends)

@@ -16,7 +16,8 @@ func (o *Owner) TryTake(now int64, t *Terms, partition int, name string, n int64
 		return d, false
 	}
 	d, wasNew := rule.Take(&k.state, k.now, n)
-	if k.spent = n; wasNew {
+	k.spent = n
+	if wasNew {
 		k.fullAt = k.now
 	}
 	return d, !d.OK || k.store(p, t.Limit, name, d.Reset, false)

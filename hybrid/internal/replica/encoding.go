@@ -74,7 +74,8 @@ func (e *encoder) record(r *Record) bool {
 		tag = tagRecord + uint64(len(e.tags))
 		e.tags[names{r.Table, r.Rule}] = tag
 	}
-	if e.Uint(tag); !known {
+	e.Uint(tag)
+	if !known {
 		e.String(r.Table)
 		e.String(r.Rule)
 	}

@@ -122,7 +122,8 @@ func (s *Store) takeOver(p *Partition, now int64, c *Change) {
 
 // update opens or closes the partition after a change of its role, and queues what it has to send.
 func (p *Partition) update() {
-	if p.open = p.owned && p.former == "" && !p.waiting; p.owned {
+	p.open = p.owned && p.former == "" && !p.waiting
+	if p.owned {
 		p.current = !p.waiting
 	}
 	p.enqueue()
@@ -142,7 +143,8 @@ func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64)
 	s.each(func(p *Partition) {
 		stalled := now >= max(p.since, s.movedAt)+settle
 		if p.handing {
-			if n.Handing++; !stalled {
+			n.Handing++
+			if !stalled {
 				n.Awaited++
 			}
 		}
@@ -154,7 +156,8 @@ func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64)
 		} else if p.former = ""; calm || stalled {
 			p.waiting, p.lostAt = false, min(p.lostAt, now)
 		}
-		if p.update(); !p.open {
+		p.update()
+		if !p.open {
 			n.Closed++
 		}
 	})
@@ -183,7 +186,8 @@ func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64) {
 func (s *Store) Tick(now int64) {
 	s.each(func(p *Partition) {
 		// A node without a lease cannot know its role.
-		if p.idleTicks++; p.owned || p.backup || p.handing || now >= s.leaseEnd.Load() {
+		p.idleTicks++
+		if p.owned || p.backup || p.handing || now >= s.leaseEnd.Load() {
 			p.idleTicks = 0
 		}
 		if p.idleTicks == keepBackupTicks {

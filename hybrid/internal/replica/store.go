@@ -77,7 +77,8 @@ func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, parts: make([]Partition, cfg.Partitions)}
 	for i := range s.parts {
 		p := &s.parts[i]
-		if p.id = i; cfg.Send == nil {
+		p.id = i
+		if cfg.Send == nil {
 			p.Table, p.open, p.owned = keytable.New(cfg.Budget, budget.Records), true, true
 		} else {
 			p.Table, p.lostAt = keytable.New(cfg.Budget, budget.Backups), unknown

@@ -143,7 +143,8 @@ func (s *Store) pack(t *stream, now int64) *flight {
 		t.queue, p.queued, p.flight = slices.Delete(t.queue, i, i+1), false, f
 		f.sections = append(f.sections, p.pack(f.encoder))
 	}
-	if t.flying += f.packets; t.busyAt == 0 {
+	t.flying += f.packets
+	if t.busyAt == 0 {
 		t.busyAt = now
 	}
 	return f
@@ -189,7 +190,8 @@ func (s *Store) landed(f *flight, ok bool) {
 	if f.bulk {
 		t.bulks--
 	}
-	if t.flying -= f.packets; ok {
+	t.flying -= f.packets
+	if ok {
 		t.pause, t.busyAt = 0, now
 	} else if now >= t.resumeAt {
 		t.pause = min(t.pause+t.pause/4+int64(time.Millisecond), s.cfg.Tick)
@@ -214,7 +216,8 @@ func (s *Store) landedSection(sec section, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.Sent(ok)
-	if p.flight = nil; ok {
+	p.flight = nil
+	if ok {
 		s.confirm(p, sec.waiters)
 		p.told = p.told || sec.last
 	}
@@ -254,7 +257,8 @@ func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int
 		case tag == tagPartition:
 			s.mu.Lock()
 			agreed = p.under(table, func() {
-				if p.backup = !p.owned; p.owned {
+				p.backup = !p.owned
+				if p.owned {
 					s.movedAt = now
 				}
 			})
