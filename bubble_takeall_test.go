@@ -132,7 +132,7 @@ func TestTakeAllsOutliveAnOwner(t *testing.T) {
 					}
 					// The keys are used up by the crash. A copy that is lost is sent again after three ticks.
 					b.checkExcess(perSecond(limit) * 0.5)
-					if b.slowest > b.longestDecision() {
+					if b.slowest > 3*b.longestDecision() { // to ask, to replace credit that is gone, and to undo
 						t.Errorf("seed %d: a take-all took %v", seed, b.slowest)
 					}
 				})
