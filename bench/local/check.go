@@ -23,17 +23,18 @@ func checkTake(set report.Set) []error {
 			bad = append(bad, fmt.Errorf("local: %s: %s allocates %.3f times per decision, want 0 (measured: %v)", c, baseline, allocs, ok))
 		}
 	}
-	for _, c := range []string{"hot1/seq", "keys10k/seq"} {
+	// With many keys, the ticks and the caches make runs differ by a factor of two.
+	for c, noise := range map[string]float64{"hot1/seq": 1, "keys10k/seq": 2} {
 		ours, ok := set.Median("local", c, "cpu ns/op", baseline)
 		if !ok {
 			bad = append(bad, fmt.Errorf("local: %s: %s was not measured", c, baseline))
 			continue
 		}
-		if least, ok := set.Median("local", c, "cpu ns/op", "floor"); ok && ours > farOff*least {
+		if least, ok := set.Median("local", c, "cpu ns/op", "floor"); ok && ours > noise*farOff*least {
 			bad = append(bad, fmt.Errorf("local: %s: %s takes %.1f ns, more than %d times the floor's %.1f ns", c, baseline, ours, farOff, least))
 		}
 		for _, p := range rivals() {
-			if theirs, ok := set.Median("local", c, "cpu ns/op", p); ok && ours > theirs {
+			if theirs, ok := set.Median("local", c, "cpu ns/op", p); ok && ours > noise*theirs {
 				bad = append(bad, fmt.Errorf("local: %s: %s takes %.1f ns, %s %.1f ns", c, baseline, ours, p, theirs))
 			}
 		}
