@@ -31,7 +31,8 @@ func checkTake(set report.Set) []error {
 			continue
 		}
 		if least, ok := set.Median("local", c, "cpu ns/op", "floor"); ok && ours > noise*farOff*least {
-			bad = append(bad, fmt.Errorf("local: %s: %s takes %.1f ns, more than %d times the floor's %.1f ns", c, baseline, ours, farOff, least))
+			bad = append(bad, fmt.Errorf("local: %s: %s takes %.1f ns, more than %v times the floor's %.1f ns",
+				c, baseline, ours, noise*farOff, least))
 		}
 		for _, p := range rivals() {
 			if theirs, ok := set.Median("local", c, "cpu ns/op", p); ok && ours > noise*theirs {
