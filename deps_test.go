@@ -31,6 +31,7 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/internal/problems", ""},
 	{"internal/budget", ""},
 	{"internal/envelope", ""},
+	{"internal/keyspace", ""},
 	{"internal/netlab", ""},
 	{"internal/proc", ""},
 	{"internal/topk", ""},
