@@ -67,7 +67,7 @@ type Config struct {
 	// Default 1 Mi; where MaxMemory is set, none.
 	MaxKeys int
 	// MaxMemory bounds the memory of keys, in bytes: records, backups, credit, debts and permits. At least
-	// MinMemory; 0: no bound. The process takes more: see docs/memory.md.
+	// MinMemory; 0: no bound. The process takes more: see docs/how-to/bound-memory.md.
 	MaxMemory int64
 	// Overflow says what a new key gets when there is no room for it. The zero value is OverflowDeny. The same on all nodes.
 	Overflow Overflow

@@ -17,7 +17,7 @@ const doctorTime = 5 * time.Second
 
 // Finding is one thing that is wrong with a cluster, or that may be.
 type Finding struct {
-	Check   string   // what was looked at, such as lease or packets; docs/deployment.md lists all
+	Check   string   // what was looked at, such as lease or packets; docs/how-to/deploy.md lists all
 	Note    bool     // worth knowing; nothing has to be done now
 	Nodes   []string // whom it is about, sorted
 	Problem string   // a sentence

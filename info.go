@@ -137,7 +137,7 @@ type Stats struct {
 }
 
 // MemoryStats is what keys take of this node's memory. A bound of 0 is none. Parts has the bytes by purpose, as in
-// docs/memory.md. Overflowed counts the requests of new keys that found no room, indexed by Overflow.
+// docs/how-to/bound-memory.md. Overflowed counts the requests of new keys that found no room, indexed by Overflow.
 // Full says that a key found no room in the last seconds.
 type MemoryStats = hybrid.Memory
 

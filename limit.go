@@ -54,7 +54,7 @@ const (
 func ParseMode(s string) (Mode, error) { return hybrid.ParseMode(s) }
 
 // Fallback says how a node decides a request that finds no credit while no owner answers. That happens when the
-// owner is silent, has no lease, or is late by Config.AskTimeout. docs/protocol.md has what each fallback may let
+// owner is silent, has no lease, or is late by Config.AskTimeout. docs/why/protocol.md has what each fallback may let
 // through beyond burst + rate*t. A partition that outlasts Config.Grace gives each side the whole limit.
 type Fallback = hybrid.Fallback
 
@@ -86,7 +86,7 @@ const (
 // github.com/jatah-io/jatah/hybrid.Decision
 type Decision = hybrid.Decision
 
-// The algorithms of a limit: how time gives tokens back. See docs/choosing.md for which one suits what.
+// The algorithms of a limit: how time gives tokens back. See docs/why/choosing.md for which one suits what.
 const (
 	TokenBucket   = "token_bucket"   // Burst at once, and Rate over time; the default
 	FixedWindow   = "fixed_window"   // Rate.Count in each window of Rate.Per, counted from the Unix epoch or by Calendar

@@ -281,7 +281,7 @@ func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
 	}
 }
 
-// The numbers of docs/configuration.md: one rate for some, several for others, on the same usage, to and fro.
+// The numbers of docs/reference/configuration.md: one rate for some, several for others, on the same usage, to and fro.
 func TestPlansOfOneRateAndOfSeveral(t *testing.T) {
 	l := jatah.Limit{Name: "api", Rate: jatah.PerMinute(10), Plans: map[string]jatah.Plan{
 		"free": {Rate: jatah.PerDay(100), Burst: 20}, "pro": {Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(100000)}, Burst: 50}}}

@@ -26,7 +26,7 @@ x-environment: &environment
   JATAH_CLUSTER_JOIN: n1:7946,n2:7946,n3:7946
   JATAH_CLUSTER_EXPECT: "3"
   JATAH_CLUSTER_SECRET_FILE: /run/secrets/jatah
-  JATAH_MAX_MEMORY: 80MiB # of mem_limit, what docs/memory.md leaves for keys: a flood of them must not end the node
+  JATAH_MAX_MEMORY: 80MiB # of mem_limit, what docs/how-to/bound-memory.md leaves for keys: a flood of them must not end the node
   GOMEMLIMIT: 230MiB
 
 services:

@@ -5,11 +5,11 @@
 http: 10.0.0.1:8080           # for services and the proxy; keep it on a private network. 127.0.0.1:8080: for this host only
 node: n1                      # default: the host's name
 state_dir: /var/lib/jatah     # on every node: what was used survives a stop of all of them; without it keys then start full
-max_memory: 512MiB            # for keys; the process takes more, see docs/memory.md
+max_memory: 512MiB            # for keys; the process takes more, see docs/how-to/bound-memory.md
 overflow: deny                # what a new key gets when that is full: deny, allow or shared
 # limits_dir: limits.d        # more files with limits, beside this one or as a config map is mounted
 
-# Who may call, and how: docs/secure-cluster.md makes these files. Without tokens everybody who reaches the address may take and read, and
+# Who may call, and how: docs/how-to/secure-cluster.md makes these files. Without tokens everybody who reaches the address may take and read, and
 # admin calls are answered on this host only.
 # tokens_file: tokens.yaml
 # tls: {cert_file: n1.pem, key_file: n1-key.pem} # for callers with certificates: client_ca_file: ca.pem
@@ -48,7 +48,7 @@ limits:
     burst: 20                 # of the first
   - name: plan
     rate: 1000/d
-    algorithm: fixed_window   # or sliding_window, sliding_log, leaky_bucket, burst_average: docs/choosing.md
+    algorithm: fixed_window   # or sliding_window, sliding_log, leaky_bucket, burst_average: docs/why/choosing.md
     calendar: day             # from midnight to midnight; or hour, week, month, year
     timezone: Europe/Berlin
   - name: mail

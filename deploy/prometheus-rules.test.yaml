@@ -198,7 +198,7 @@ tests:
           - exp_labels: {reason: foreign, job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'a drops 2 packets a second: foreign.'
-              description: "foreign: another secret or cluster name, or somebody probes the port. malformed: another version, or damage. newer: an upgrade is under way, and this node is still to come. busy: the node is overloaded. unsent: the socket or the network refuses. See docs/metrics.md."
+              description: "foreign: another secret or cluster name, or somebody probes the port. malformed: another version, or damage. newer: an upgrade is under way, and this node is still to come. busy: the node is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md."
   # a loses a tenth of its questions, b one in a thousand and what its callers cancel.
   - interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-# Recording rules and alerts for Jatah. docs/metrics.md says what each means and what to do. Checked with:
+# Recording rules and alerts for Jatah. docs/reference/metrics.md says what each means and what to do. Checked with:
 #   promtool check rules prometheus-rules.yaml && promtool test rules prometheus-rules.test.yaml
 groups:
   - name: jatah-records
@@ -99,7 +99,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} drops {{ $value | printf "%.3g" }} packets a second: {{ $labels.reason }}.'
-          description: 'foreign: another secret or cluster name, or somebody probes the port. malformed: another version, or damage. newer: an upgrade is under way, and this node is still to come. busy: the node is overloaded. unsent: the socket or the network refuses. See docs/metrics.md.'
+          description: 'foreign: another secret or cluster name, or somebody probes the port. malformed: another version, or damage. newer: an upgrade is under way, and this node is still to come. busy: the node is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md.'
       - alert: JatahAsksTimeOut
         expr: |
           sum by (job, instance) (rate(jatah_ask_failures_total{reason="timeout"}[5m]))

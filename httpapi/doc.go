@@ -5,7 +5,7 @@
 // A decision is the answer to a take, refund or charge; a denial is a decision
 // (status 429; 503 by fallback deny) and not an error. A problem is an error in the form of RFC 9457
 // (application/problem+json): type, title, status, detail and, where one field
-// of the request is to blame, field. The endpoints are listed in docs/http-api.md.
+// of the request is to blame, field. The endpoints are listed in docs/reference/http-api.md.
 //
 // Proxies ask by forward auth once the handler has rules: see [Handler.SetEdge]. The same rules as middleware are package httpapi/edge.
 //

@@ -1,5 +1,5 @@
 // Package hybrid decides requests for one node: on credit, at the owner of the key, or by fallback.
-// docs/protocol.md says what it promises, with the formulas.
+// docs/why/protocol.md says what it promises, with the formulas.
 //
 // # The way of a take
 //

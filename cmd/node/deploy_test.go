@@ -155,7 +155,7 @@ func TestNodesStartInCompose(t *testing.T) {
 	}
 }
 
-// TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys, by the sum of docs/memory.md, wherever a container has one.
+// TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys, by the sum of docs/how-to/bound-memory.md, wherever a container has one.
 func TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys(t *testing.T) {
 	number := func(text, form string) (mib int) {
 		t.Helper()

@@ -107,7 +107,7 @@ func TestMathSaysWhatIsMissingOrCannotBe(t *testing.T) {
 
 // The documentation shows what the command prints.
 func TestMathInThePagesIsWhatItPrints(t *testing.T) {
-	page, err := os.ReadFile("../../docs/choosing.md")
+	page, err := os.ReadFile("../../docs/why/choosing.md")
 	if err != nil {
 		t.Fatal(err)
 	}

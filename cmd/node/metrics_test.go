@@ -35,7 +35,7 @@ edge:
     - {name: known, use: [{limit: api, key: address, candidates: [lower]}]}
 `
 
-const metricsPage = "../../docs/metrics.md"
+const metricsPage = "../../docs/reference/metrics.md"
 
 // exported is a metric of a node's /metrics.
 type exported struct {

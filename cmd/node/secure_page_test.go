@@ -35,7 +35,7 @@ func TestThePageOfStepsForASecureCluster(t *testing.T) {
 			t.Skipf("no %s here", tool)
 		}
 	}
-	page, err := os.ReadFile("../../docs/secure-cluster.md")
+	page, err := os.ReadFile("../../docs/how-to/secure-cluster.md")
 	if err != nil {
 		t.Fatal(err)
 	}

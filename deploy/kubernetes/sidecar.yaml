@@ -64,7 +64,7 @@ spec:
           env:
             - {name: JATAH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            - {name: JATAH_MAX_MEMORY, value: 32MiB} # for keys: of the limit, what docs/memory.md leaves. A flood of keys must not end the node
+            - {name: JATAH_MAX_MEMORY, value: 32MiB} # for keys: of the limit, what docs/how-to/bound-memory.md leaves. A flood of keys must not end the node
             - {name: GOMEMLIMIT, value: 172MiB} # nine tenths of the limit
           ports:
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}

@@ -42,7 +42,7 @@ spec:
           env:
             - {name: JATAH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            - {name: JATAH_MAX_MEMORY, value: 80MiB} # for keys: of the limit, what docs/memory.md leaves. A flood of keys must not end the node
+            - {name: JATAH_MAX_MEMORY, value: 80MiB} # for keys: of the limit, what docs/how-to/bound-memory.md leaves. A flood of keys must not end the node
             - {name: GOMEMLIMIT, value: 230MiB} # nine tenths of the limit
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}

@@ -1,5 +1,5 @@
 // Command choosing sends the same requests to every algorithm of package bucket and draws what passes: the pictures
-// and the table of docs/choosing.md. Time is made up, so that the result is the same on every run and machine.
+// and the table of docs/why/choosing.md. Time is made up, so that the result is the same on every run and machine.
 //
 //	go run ./examples/choosing
 //
@@ -17,7 +17,7 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	docs := flag.String("docs", "docs", "`directory` of choosing.md")
+	docs := flag.String("docs", "docs/why", "`directory` of choosing.md")
 	flag.Parse()
 	if err := run(*docs); err != nil {
 		log.Fatal("choosing: ", err)

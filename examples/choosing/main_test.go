@@ -18,7 +18,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-const docs = "../../docs"
+const docs = "../../docs/why"
 
 func readPage(t *testing.T) string {
 	t.Helper()
@@ -54,7 +54,7 @@ func TestThePageAndItsPicturesAreWhatTheProgramMakes(t *testing.T) {
 			continue
 		}
 		if have = bytes.ReplaceAll(have, []byte("\r\n"), []byte("\n")); !bytes.Equal(have, want) {
-			t.Errorf("docs/%s is not what the program makes: go run ./examples/choosing, look at it, and commit it", name)
+			t.Errorf("docs/why/%s is not what the program makes: go run ./examples/choosing, look at it, and commit it", name)
 		}
 		if !strings.Contains(readPage(t), "("+name+")") && name != "choosing.md" {
 			t.Errorf("the page does not show %s", name)

@@ -9,7 +9,7 @@
 //   - A scrape reads counters; it stops no decision. Counters count since the start of the node.
 //   - Histograms are classic ones, and native ones too for scrapers that ask for them.
 //
-// docs/metrics.md has all metrics in a table, and what to do about them.
+// docs/reference/metrics.md has all metrics in a table, and what to do about them.
 //
 // # No guarantees
 //

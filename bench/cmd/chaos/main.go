@@ -6,7 +6,7 @@
 //	go run ./cmd/chaos -soak 60m
 //
 // The page is <o>/<date>-<commit>-chaos.md, or -soak.md, with plots beside it. It ends with code 1 when a promise was broken, and then keeps the logs of the nodes
-// too. Progress goes to standard error. docs/reliability.md says what is judged.
+// too. Progress goes to standard error. docs/why/reliability.md says what is judged.
 package main
 
 import (

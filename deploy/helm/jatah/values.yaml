@@ -7,7 +7,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # names
 
-# Fields of jatah.yaml, docs/configuration.md. The chart sets http, node, state_dir, max_memory, tls, tokens_file, and bind, join, advertise, expect and secret_file of cluster.
+# Fields of jatah.yaml, docs/reference/configuration.md. The chart sets http, node, state_dir, max_memory, tls, tokens_file, and bind, join, advertise, expect and secret_file of cluster.
 # Limits that change here count without a restart, a minute or two after the upgrade; the rest restarts pods one by one.
 config:
   cluster:
@@ -52,7 +52,7 @@ service:
 resources:
   requests: {cpu: 250m, memory: 256Mi}
   limits: {memory: 256Mi} # none of processor time: a node that is throttled for a third of a second counts as paused
-maxMemory: 80MiB # for keys, max_memory: four fifths of what the limit has beyond 150 MiB, docs/memory.md. A flood of keys must not end the node
+maxMemory: 80MiB # for keys, max_memory: four fifths of what the limit has beyond 150 MiB, docs/how-to/bound-memory.md. A flood of keys must not end the node
 goMemLimit: 230MiB # nine tenths of the limit
 
 podDisruptionBudget:

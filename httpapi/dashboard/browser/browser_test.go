@@ -220,7 +220,7 @@ func (x *tab) picture(name string) {
 	}
 	x.size(width, 900)
 	b = fewer(x, b)
-	file := filepath.Join("..", "..", "..", "docs", "dashboard", name+".png")
+	file := filepath.Join("..", "..", "..", "docs", "how-to", "dashboard", name+".png")
 	if err := os.WriteFile(file, b, 0o644); err != nil {
 		x.Fatal(err)
 	}
