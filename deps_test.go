@@ -31,13 +31,15 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/internal/problems", ""},
 	{"internal/budget", ""},
 	{"internal/envelope", ""},
-	{"internal/keyspace", ""},
+	{"internal/keyspace/...", ""},
 	{"internal/netlab", ""},
 	{"internal/proc", ""},
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/keytable", "internal/budget"},
 	{"internal/judge", "bucket"},
+	{"redisapi/internal/resp", "internal/keyspace"},
+	{"redisapi/internal/command", "internal/keyspace internal/wire redisapi/internal/resp"},
 
 	// cluster carries bytes and hybrid decides. Only the root knows both.
 	{"cluster", "ring internal/wire"},
