@@ -55,7 +55,7 @@ var layers = []struct{ pkg, may string }{
 	{".", "bucket ring cluster hybrid internal/topk internal/wire"},
 
 	// All above the root use only what any embedder can use.
-	{"internal/definition", "."},
+	{"internal/definition", ". bucket"},
 	{"httpapi/internal/...", "."},
 	{"httpapi/edge", ". httpapi/clientip httpapi/internal/..."},
 	{"httpapi/metrics", ". httpapi/edge"},

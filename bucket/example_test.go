@@ -45,6 +45,6 @@ func ExampleParseRate() {
 	// 100 per 1m0s, or 100/min
 	// 5 per 1m0s, or 5/min
 	// 5 per 1m30s, or 5/90s
-	// bucket: malformed rate "0.5/s": "0.5" is not a whole number; lengthen the duration instead (0.5/s is 1/2s)
+	// 1 per 2s, or 1/2s
 	// bucket: rate out of range: 1/3year is slower than 1/year
 }

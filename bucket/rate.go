@@ -3,19 +3,13 @@ package bucket
 import (
 	"errors"
 	"fmt"
-	"math"
+	"math/big"
 	"math/bits"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
-)
-
-// Units of time that a rate may name. A month is 30 days and a year 365, whatever the calendar says.
-const (
-	day   = 24 * time.Hour
-	week  = 7 * day
-	month = 30 * day
-	year  = 365 * day
+	"unicode"
 )
 
 // MaxPerSecond is the fastest rate.
@@ -58,116 +52,70 @@ func (r Rate) Validate() error {
 	return nil
 }
 
-// unit is one word for a duration; the first of a size is the one String writes.
-type unit struct {
-	word string
-	size time.Duration
-}
-
-func units() []unit {
-	return []unit{
-		{"year", year}, {"years", year}, {"y", year},
-		{"month", month}, {"months", month},
-		{"week", week}, {"weeks", week}, {"w", week},
-		{"d", day}, {"day", day}, {"days", day},
-		{"h", time.Hour}, {"hour", time.Hour}, {"hours", time.Hour}, {"hr", time.Hour},
-		{"min", time.Minute}, {"m", time.Minute}, {"minute", time.Minute}, {"minutes", time.Minute},
-		{"s", time.Second}, {"sec", time.Second}, {"second", time.Second}, {"seconds", time.Second},
-		{"ms", time.Millisecond},
-		{"us", time.Microsecond}, {"µs", time.Microsecond}, {"μs", time.Microsecond},
-		{"ns", time.Nanosecond},
-	}
-}
-
-// ParseRate reads a rate: whole tokens, a slash and a duration, as in 100/min,
-// 5/10s, 1/1m30s, 3/2d, 0/s, or in the manner of nginx 5r/s and 30r/m. Units are s, sec,
-// second; m, min, minute; h, hour; d, day; w, week; month (30 days); year (365
-// days); ms, us and ns. Decimals are refused, since 0.1 of a token is better said as a duration.
+// ParseRate reads tokens, a slash and a duration: 100/min, 5/10s, 3/1.5h, 0.5/s, 1e6/day, 0/s, or 30r/m as in nginx.
+// The duration has the grammar of [ParseDuration], and a leading 1 may be left out.
+//
+// A fraction becomes whole tokens in a longer time: 0.5/s is 1/2s, and 2.5/s is 5/2s. The count is also the default
+// burst, so it must stay close to the written number. If the exact count would be 10 or more, the written number is
+// rounded up instead: 12.5/s is 13/1040ms. The time is rounded up to nanoseconds, so the rate is never too fast.
+//
 // The rate is validated. Errors match ErrRateSyntax or ErrRateRange.
 func ParseRate(s string) (Rate, error) {
-	count, per, found := strings.Cut(strings.TrimSpace(s), "/")
+	count, per, found := strings.Cut(s, "/")
 	count, per = strings.TrimSpace(count), strings.TrimSpace(per)
 	if !found || count == "" || per == "" {
-		return Rate{}, fmt.Errorf("%w %q: want tokens per duration, such as 100/min or 5/10s", ErrRateSyntax, s)
-	}
-	n, err := parseCount(strings.TrimSuffix(count, "r"))
-	if err != nil {
-		return Rate{}, fmt.Errorf("%w %q: %w", ErrRateSyntax, s, err)
+		return Rate{}, fmt.Errorf("%w %.80q: want tokens per duration, such as 100/min or 5/10s", ErrRateSyntax, s)
 	}
 	d, err := parsePer(per)
 	if err != nil {
-		return Rate{}, fmt.Errorf("%w %q: %w", ErrRateSyntax, s, err)
+		return Rate{}, fmt.Errorf("%w %.80q: %w", ErrRateSyntax, s, err)
 	}
-	r := Rate{Count: n, Per: d}
+	r, err := parseTokens(strings.TrimSuffix(count, "r"), d)
+	if err != nil {
+		return Rate{}, fmt.Errorf("%w %.80q: %w", ErrRateSyntax, s, err)
+	}
 	if err := r.Validate(); err != nil {
 		return Rate{}, err
 	}
 	return r, nil
 }
 
-func parseCount(s string) (int64, error) {
-	if strings.ContainsAny(s, ".eE") {
-		return 0, fmt.Errorf("%q is not a whole number; lengthen the duration instead (0.5/s is 1/2s)", s)
+var tokensPattern = regexp.MustCompile(`^` + decimal + `(?:[eE][-+]?\d{1,3})?$`)
+
+// parseTokens reads the number of tokens of a rate, and makes it whole as ParseRate describes.
+func parseTokens(s string, per time.Duration) (Rate, error) {
+	if !tokensPattern.MatchString(s) {
+		return Rate{}, fmt.Errorf("%.40q is not a number of tokens; write one such as 1000, 0.5 or 1e6", s)
 	}
-	for _, c := range []byte(s) {
-		if c < '0' || c > '9' {
-			return 0, fmt.Errorf("%q is not a whole number of tokens", s)
-		}
+	tokens, _ := new(big.Rat).SetString(s) // the pattern has checked it
+	count, ok := roundUp(tokens)
+	switch {
+	case !ok:
+		return Rate{}, fmt.Errorf("%s tokens are too many; write a number below 2^63", s)
+	case tokens.IsInt():
+		return Per(count, per), nil
+	case tokens.Num().Cmp(big.NewInt(10)) < 0:
+		count = tokens.Num().Int64()
 	}
-	n, err := strconv.ParseInt(s, 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("%q is not a whole number of tokens below 2^63", s)
+	stretch := new(big.Rat).Quo(big.NewRat(count, 1), tokens)
+	ns, ok := roundUp(stretch.Mul(stretch, big.NewRat(int64(per), 1)))
+	if !ok {
+		return Rate{}, fmt.Errorf("%s tokens are too few; the slowest rate is 1/year", s)
 	}
-	return n, nil
+	return Per(count, time.Duration(ns)), nil
 }
 
-// parsePer reads a duration: numbers with units, the first number may be left out when it is 1.
+// parsePer reads the duration of a rate.
 func parsePer(s string) (time.Duration, error) {
-	if strings.Contains(s, ".") {
-		return 0, fmt.Errorf("%q has a decimal point; write whole units (1.5s is 1s500ms)", s)
+	text := s
+	if strings.IndexFunc(s, unicode.IsLetter) == 0 {
+		text = "1" + s
 	}
-	var total time.Duration
-	for rest := s; rest != ""; {
-		digits := len(rest) - len(strings.TrimLeft(rest, "0123456789"))
-		n := int64(1)
-		if digits > 0 {
-			var err error
-			if n, err = strconv.ParseInt(rest[:digits], 10, 64); err != nil {
-				return 0, fmt.Errorf("duration %q is too long", s)
-			}
-		} else if rest != s {
-			return 0, fmt.Errorf("duration %q is malformed", s)
-		}
-		rest = rest[digits:]
-		letters := strings.IndexAny(rest, "0123456789")
-		if letters < 0 {
-			letters = len(rest)
-		}
-		size, ok := unitSize(rest[:letters])
-		if !ok {
-			return 0, fmt.Errorf("unknown unit of time %q; use s, min, h, d, week, month, year, ms, us or ns",
-				rest[:letters])
-		}
-		rest = rest[letters:]
-		hi, lo := bits.Mul64(uint64(n), uint64(size))
-		if hi != 0 || lo > math.MaxInt64-uint64(total) {
-			return 0, fmt.Errorf("duration %q is too long", s)
-		}
-		total += time.Duration(lo)
+	d, err := parseDuration(s, text)
+	if err == nil && d == 0 {
+		err = fmt.Errorf("duration %.40q is zero", s)
 	}
-	if total == 0 {
-		return 0, fmt.Errorf("duration %q is zero", s)
-	}
-	return total, nil
-}
-
-func unitSize(word string) (time.Duration, bool) {
-	for _, u := range units() {
-		if u.word == word {
-			return u.size, true
-		}
-	}
-	return 0, false
+	return d, err
 }
 
 // String returns the shortest form that ParseRate reads back as the same value, such as 100/min or

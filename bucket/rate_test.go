@@ -44,6 +44,18 @@ func TestParseRate(t *testing.T) {
 		{"0/s", Per(0, time.Second), "0/s"},
 		{"0/h", Per(0, time.Hour), "0/h"},
 		{"3000000000/s", Per(3e9, time.Second), "3000000000/s"},
+		{"0.5/s", Per(1, 2*time.Second), "1/2s"},
+		{".25r/m", Per(1, 4*time.Minute), "1/4min"},
+		{"2.5/s", Per(5, 2*time.Second), "5/2s"},
+		{"12.5/s", Per(13, 1040*time.Millisecond), "13/1040ms"},
+		{"0.333/s", Per(1, 3003003004), "1/3s3ms3us4ns"}, // a burst of 333 would be a surprise
+		{"10.0/s", Per(10, time.Second), "10/s"},
+		{"010/s", Per(10, time.Second), "10/s"},
+		{"0.0/s", Per(0, time.Second), "0/s"},
+		{"1e6/day", Per(1e6, day), "1000000/d"},
+		{"1.5E+06/d", Per(1.5e6, day), "1500000/d"},
+		{"1e-1/s", Per(1, 10*time.Second), "1/10s"},
+		{"3/1.5h", Per(3, 90*time.Minute), "3/90min"},
 		{"3/ns", Per(3, 1), "3/ns"},
 	} {
 		got, err := ParseRate(c.in)
@@ -63,18 +75,20 @@ func TestParseRateSaysWhatToDo(t *testing.T) {
 		{"100", ErrRateSyntax, "100/min"},
 		{"/s", ErrRateSyntax, "100/min"},
 		{"5/", ErrRateSyntax, "100/min"},
-		{"0.5/s", ErrRateSyntax, "1/2s"},
-		{"1e3/s", ErrRateSyntax, "whole number"},
-		{"-1/s", ErrRateSyntax, "whole number"},
-		{"1,000/s", ErrRateSyntax, "whole number"},
-		{"r/s", ErrRateSyntax, "whole number"},
+		{"1e999999999/s", ErrRateSyntax, "number of tokens"},
+		{"0x10/s", ErrRateSyntax, "number of tokens"},
+		{"NaN/s", ErrRateSyntax, "number of tokens"},
+		{"1e-99/s", ErrRateSyntax, "1/year"},
+		{"0.5/year", ErrRateRange, "1/year"},
+		{"-1/s", ErrRateSyntax, "number of tokens"},
+		{"1,000/s", ErrRateSyntax, "number of tokens"},
+		{"r/s", ErrRateSyntax, "number of tokens"},
 		{"99999999999999999999/s", ErrRateSyntax, "2^63"},
-		{"5/1.5s", ErrRateSyntax, "1s500ms"},
 		{"5/fortnight", ErrRateSyntax, "unknown unit"},
-		{"5/10", ErrRateSyntax, "unknown unit"},
+		{"5/10", ErrRateSyntax, "with its unit"},
 		{"5/0s", ErrRateSyntax, "zero"},
-		{"5/-1s", ErrRateSyntax, "unknown unit"},
-		{"5/s/s", ErrRateSyntax, "unknown unit"},
+		{"5/-1s", ErrRateSyntax, "negative"},
+		{"5/s/s", ErrRateSyntax, "not a duration"},
 		{"5/300years", ErrRateSyntax, "too long"},
 		{"5/99999999999999999999s", ErrRateSyntax, "too long"},
 		{"5/200years200years", ErrRateSyntax, "too long"},
@@ -86,6 +100,23 @@ func TestParseRateSaysWhatToDo(t *testing.T) {
 		if !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.says) || !strings.HasPrefix(err.Error(),
 			"bucket: ") {
 			t.Errorf("%q: %v; want %v with %q", c.in, err, c.is, c.says)
+		}
+	}
+}
+
+func TestParseDuration(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"0": 0, "0s": 0, "1d": day, "90m": 90 * time.Minute, "1.5h": 90 * time.Minute, "1min30s": 90 * time.Second,
+		"2 weeks": 2 * week, "1h 30m": 90 * time.Minute, ".5d": 12 * time.Hour, "0.1ns": 1, "1.5µs": 1500,
+		time.Duration(math.MaxInt64).String(): math.MaxInt64,
+	} {
+		if got, err := ParseDuration(text); got != want || err != nil {
+			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "5", "h", "1h30", "-1s", "1M", "1,5h", "1.2.3s", "1e3s", "293y", "PT1H"} {
+		if got, err := ParseDuration(text); err == nil {
+			t.Errorf("%q is read as %v", text, got)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func (f field) set(text string) (err error) {
 	case *int64:
 		*v, err = strconv.ParseInt(text, 10, 64)
 	case *time.Duration:
-		*v, err = time.ParseDuration(text)
+		*v, err = ParseDuration(text)
 	case *Rate:
 		*v, err = ParseRate(text)
 	}

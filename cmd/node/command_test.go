@@ -38,7 +38,7 @@ func TestWrongUseEndsWith2AndSaysHowToGetHelp(t *testing.T) {
 		{[]string{"take", "api"}, "needs exactly: LIMIT KEY"},
 		{[]string{"take", "api", "u1", "--cost", "2"}, "flags come first"},
 		{[]string{"take", "--cost", "many", "api", "u1"}, `--cost: "many" will not do: write a whole number, such as 10` + "\nsee: jatah take -h"},
-		{[]string{"top", "--watch", "1"}, `--watch: "1" will not do: write a number with its unit, such as 500ms`},
+		{[]string{"top", "--watch", "1"}, `--watch: "1" is not a duration: write a number with its unit`},
 		{[]string{"math", "--rate", "x"}, `--rate: "x" will not do: malformed rate "x": want tokens per duration`},
 		{[]string{"key"}, "needs one of: new | list | rotate"},
 		{[]string{"forget"}, "needs exactly: NODE"},

@@ -186,6 +186,31 @@ func newFlags(name, text string) *flagSet {
 	return f
 }
 
+// durationFlag is a flag with the duration grammar of the configuration. The grammar of package flag has no days.
+type durationFlag time.Duration
+
+// String implements flag.Value.
+func (d *durationFlag) String() string { return time.Duration(*d).String() }
+
+// Set implements flag.Value.
+func (d *durationFlag) Set(s string) error {
+	parsed, err := definition.ParseDuration(s, 0)
+	*d = durationFlag(parsed)
+	return err
+}
+
+// DurationVar hides the method of flag.FlagSet, so that all commands have the same grammar.
+func (f *flagSet) DurationVar(p *time.Duration, name string, value time.Duration, usage string) {
+	*p = value
+	f.Var((*durationFlag)(p), name, usage)
+}
+
+// Duration is like DurationVar, and returns the variable.
+func (f *flagSet) Duration(name string, value time.Duration, usage string) *time.Duration {
+	f.DurationVar(&value, name, value, usage)
+	return &value
+}
+
 // parse reads the flags and checks the number of arguments after them.
 func (f *flagSet) parse(c console, args []string, arguments int) error {
 	switch err := f.Parse(args); {
@@ -242,12 +267,13 @@ func (f *flagSet) plain(err error) error {
 		switch get.Get().(type) {
 		case int, int64:
 			reason = "write a whole number, such as 10"
-		case time.Duration:
-			reason = "write a number with its unit, such as 500ms, 2s or 1m"
 		}
 	}
 	if name == "log-level" {
 		reason = "write debug, info, warn or error"
+	}
+	if strings.HasPrefix(reason, quoted) {
+		return fmt.Errorf("--%s: %s", name, reason)
 	}
 	return fmt.Errorf("--%s: %s will not do: %s", name, quoted, reason)
 }

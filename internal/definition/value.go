@@ -55,6 +55,9 @@ type Member struct {
 
 // Scalar is the value as it is written, if it is of the kind.
 func (v Value) Scalar(k Kind) (string, bool) {
+	if k == Integer && withExponent.MatchString(v.Text) { // YAML takes 1e6 for a text, JSON for a fraction
+		return v.Text, true
+	}
 	switch v.Shape {
 	case String:
 		return v.Text, k == Text || k == Word || k == Duration

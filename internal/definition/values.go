@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math/big"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 )
 
 // Plain is an error's text without the package prefixes: the place is what
@@ -22,11 +25,11 @@ func Plain(err error) string {
 	return s
 }
 
-// ParseDuration reads a duration of at least so much.
+// ParseDuration reads a duration in the grammar of bucket.ParseDuration. It refuses one that is shorter than least.
 func ParseDuration(s string, least time.Duration) (time.Duration, error) {
-	d, err := time.ParseDuration(s)
+	d, err := bucket.ParseDuration(s)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a duration: write a number with its unit, such as 100ms, 2s or 1m", s)
+		return 0, errors.New(Plain(err))
 	}
 	if d < least {
 		return 0, fmt.Errorf("%s is too short: write %v or more", s, least)
@@ -45,9 +48,17 @@ func ParseBool(s string) (bool, error) {
 	return false, fmt.Errorf("%q is neither true nor false", s)
 }
 
-// ParseWhole reads a whole number of at least so much.
+// withExponent matches numbers such as 1e6. Helm writes every number from a million up in this way.
+var withExponent = regexp.MustCompile(`^\d{1,20}(\.\d{1,20})?[eE]\+?\d{1,2}$`)
+
+// ParseWhole reads a whole number, such as 20 or 1e6. It refuses one that is smaller than least.
 func ParseWhole(s string, least int64) (int64, error) {
-	n, err := strconv.ParseInt(s, 10, 64)
+	digits := s
+	if withExponent.MatchString(s) {
+		exact, _ := new(big.Rat).SetString(s) // the pattern has checked it
+		digits = exact.RatString()
+	}
+	n, err := strconv.ParseInt(digits, 10, 64)
 	switch {
 	case errors.Is(err, strconv.ErrRange):
 		return 0, fmt.Errorf("%s is too large", s)

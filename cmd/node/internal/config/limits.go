@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -56,7 +57,7 @@ func (l *loader) compactLimit(at place, s string) jatah.Limit {
 	if strings.Contains(rate, "=") { // no rate, as of concurrency
 		options = rest
 		seen["rate"], seen["rates"] = false, false
-	} else if rates := splitList(rate, elementSeparator); len(rates) > 1 {
+	} else if rates := splitRates(rate); len(rates) > 1 {
 		l.setLimit(at, &limit, definition.FieldOf("rates"), rates...)
 	} else {
 		l.setLimit(at, &limit, definition.FieldOf("rate"), strings.TrimSpace(rate))
@@ -83,12 +84,15 @@ func (l *loader) compactLimit(at place, s string) jatah.Limit {
 	return limit
 }
 
-// elementSeparator stands between the elements of a list within a limit: commas stand between its options.
-const elementSeparator = "+"
+// signedExponent matches the middle of 1e+06, where the plus separates nothing.
+var signedExponent = regexp.MustCompile(`(\d[eE])\+`)
+
+// splitRates splits "10/s+500/h". A comma cannot separate rates, because it separates the options of a limit.
+func splitRates(s string) []string { return splitList(signedExponent.ReplaceAllString(s, "$1"), "+") }
 
 func elements(f *definition.Field, value string) []string {
 	if f.Kind == list {
-		return splitList(value, elementSeparator)
+		return splitRates(value)
 	}
 	return []string{value}
 }

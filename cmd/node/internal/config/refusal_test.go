@@ -60,7 +60,7 @@ var refusals = []struct {
 	{name: "a duration without a unit", file: "cluster:\n  grace: 60\n  ask_timeout: fast\n  sync_interval: -1s\n",
 		want: []string{`f.yaml:2:10: cluster.grace: needs a duration such as 60s, or never; this is the number 60`,
 			`f.yaml:3:16: cluster.ask_timeout: "fast" is not a duration: write a number with its unit`,
-			`f.yaml:4:18: cluster.sync_interval: -1s is too short`}},
+			`f.yaml:4:18: cluster.sync_interval: "-1s" is negative`}},
 	{name: "durations below what works", file: "cluster: {sync_interval: 1ms, ask_timeout: 1us, grace: 1ms}\n",
 		want: []string{`f.yaml:1:26: cluster.sync_interval: 1ms is too short: write 10ms or more`,
 			`f.yaml:1:44: cluster.ask_timeout: 1us is too short: write 1ms or more`, `f.yaml:1:56: cluster.grace: 1ms is too short: write 1s or more, or never`}},
@@ -100,7 +100,7 @@ var refusals = []struct {
 	{name: "a tab", file: "cluster:\n\tname: a\n", want: []string{`f.yaml:2:1: this is not YAML: `}},
 	{name: "no UTF-8", file: "node: a\ncluster: {name: \xff}\n", want: []string{`f.yaml:2:17: the file is not UTF-8 text`}},
 	{name: "several mistakes at once", file: "htp: a\ncluster:\n  grace: soon\nlimits:\n  - name: api\n    rate: 100/fortnight\n",
-		want: []string{`f.yaml:1:1: htp: `, `f.yaml:3:10: cluster.grace: "soon" is not a duration: write a number with its unit, such as 100ms, 2s or 1m, or never`,
+		want: []string{`f.yaml:1:1: htp: `, `f.yaml:3:10: cluster.grace: "soon" is not a duration: write a number with its unit, such as 100ms, 1.5h or 1d, or never`,
 			`f.yaml:6:11: limits[0].rate: `}},
 
 	{name: "a port that is open to the network", file: "cluster:\n  bind: 0.0.0.0:7946\n",
