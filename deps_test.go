@@ -46,12 +46,13 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/safeguard", ""},
 	{"hybrid/internal/replica", plumbing},
-	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/replica"},
+	{"hybrid/internal/value", plumbing + " internal/keyspace hybrid/internal/replica"},
+	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/replica hybrid/internal/value"},
 	{"hybrid/internal/members", plumbing + " ring hybrid/internal/lease hybrid/internal/replica"},
 	{"hybrid/internal/credit", plumbing + " hybrid/internal/owner"},
 	{"hybrid/internal/fallback", plumbing + " bucket hybrid/internal/owner"},
 	{"hybrid/internal/ask", plumbing + " hybrid/internal/members hybrid/internal/owner"},
-	{"hybrid", "hybrid/internal/... bucket ring internal/budget internal/keytable internal/topk internal/wire"},
+	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk"},
 	{".", "bucket ring cluster hybrid internal/topk internal/wire"},
 
 	// All above the root use only what any embedder can use.

@@ -18,6 +18,7 @@
 //   - credit: what this node may spend by itself.
 //   - ask: requests on their way to an owner.
 //   - owner: a key at its owner. It applies a rule of package bucket, and gives credit.
+//   - value: the values of the Redis port at their owner, and credit for its counters. values.go leads there.
 //   - replica: the records of keys, and their way to the backup, the next owner and the state file.
 //   - fallback: this node's share of a key while the owner is silent, and the debt.
 //   - members: who owns a partition, and whether that node answers.

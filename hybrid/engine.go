@@ -18,7 +18,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -81,6 +83,7 @@ type Engine struct {
 	asks     *ask.Client
 	fallback *fallback.Table
 	budget   *budget.Budget
+	values   Values
 
 	limits   *xsync.Map[string, *Limit]
 	defining sync.Mutex
@@ -105,12 +108,12 @@ func New(cfg Config) *Engine {
 	e.stats.init()
 	e.Fit(cmp.Or(cfg.MaxMessage, 1200))
 	if cfg.spawn == nil {
-		cfg.spawn = e.loops.spawn
+		e.cfg.spawn = e.loops.spawn
 	}
 	tick, wake, maxMessage := int64(cfg.Tick), e.loops.wake, func() int { return int(e.maxMessage.Load()) }
 	e.members = members.New(members.Config{Node: cfg.Node, Process: rand.Uint64()>>24 | 1, Network: cfg.Network,
 		Ring: cfg.Ring, Tick: cfg.Tick, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect, Log: cfg.Logger,
-		Now: e.Now, Spawn: cfg.spawn, Wake: wake})
+		Now: e.Now, Spawn: e.cfg.spawn, Wake: wake})
 	decide := owner.Config{Node: e.members, Terms: e.shareFor, Tick: tick, CreditTTL: cfg.ttl(),
 		RecallWait: int64(cfg.AskTimeout) / 2, Off: cfg.off}
 	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
@@ -126,6 +129,7 @@ func New(cfg Config) *Engine {
 	e.asks = ask.New(ask.Config{Members: e.members, Timeout: int64(cfg.AskTimeout), Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Send: e.call, Wake: wake})
 	e.fallback = fallback.New(cfg.Ring.Partitions, e.budget)
+	e.values = Values{e: e, credit: value.NewBook(), throttles: throttles{plans: xsync.NewMap[throttle, *Limit]()}}
 	return e
 }
 
@@ -137,6 +141,9 @@ var privateSeed = maphash.MakeSeed()
 
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
+	if limit == ThrottleLimit || limit == value.Table { // clients of a Redis cluster find the owner by the slot
+		return ring.Hash(e.cfg.Ring.Seed, limit, key), value.Partition(keyspace.Slot(key), e.cfg.Ring.Partitions)
+	}
 	if e.alone() && e.cfg.Ring.Seed == 0 {
 		// No other node has to agree. This hash is quicker, and nobody can choose keys that collide.
 		hash = maphash.Comparable(privateSeed, key) + 3*maphash.Comparable(privateSeed, limit)

@@ -128,8 +128,10 @@ func (e *Engine) Lookup(name string) (*Limit, bool) { return e.limits.Load(name)
 
 // Specs lists the definitions of all limits, in no order.
 func (e *Engine) Specs() (specs []Spec) {
-	for _, l := range e.limits.Range {
-		specs = append(specs, l.Spec())
+	for name, l := range e.limits.Range {
+		if name != ThrottleLimit {
+			specs = append(specs, l.Spec())
+		}
 	}
 	return specs
 }
@@ -174,6 +176,9 @@ func (t *planTable) pick(l *Limit, key string) *Limit {
 
 // find returns the handle that holds for a key under a named plan, or nil.
 func (e *Engine) find(limit, plan, key string) *Limit {
+	if limit == ThrottleLimit {
+		return e.values.findThrottle(plan)
+	}
 	if l, ok := e.Lookup(limit); ok {
 		if l, ok = l.Plan(plan); ok {
 			return l.For(key)
@@ -183,6 +188,9 @@ func (e *Engine) find(limit, plan, key string) *Limit {
 }
 
 func (e *Engine) termsFor(limit, plan, key string) *owner.Terms {
+	if limit == ThrottleLimit { // its plans never change, so requests and records have the right terms
+		return nil
+	}
 	if l := e.find(limit, plan, key); l != nil {
 		return &l.def.Load().Terms
 	}

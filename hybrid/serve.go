@@ -15,11 +15,12 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// The kinds of messages that the engine writes itself. Packages ask, replica and members have one each.
+// The kinds of messages that the engine writes itself. Packages ask, replica and members have their own.
 const (
-	kindRecall  = 'C'
-	kindPermit  = 'P'
-	kindRelease = 'F'
+	kindRecall        = 'C'
+	kindRecallCounter = 'D'
+	kindPermit        = 'P'
+	kindRelease       = 'F'
 )
 
 var (
@@ -43,6 +44,10 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	switch kind {
 	case ask.Kind:
 		e.serveAsks(now, in, reply)
+	case ask.KindPrograms:
+		e.servePrograms(slices.Clone(msg), reply)
+	case kindRecallCounter:
+		e.values.giveBack(e.values.credit.Find(in.View()), now)
 	case replica.Kind:
 		peer := e.members.Peer(from)
 		answer = e.owner.Store.Receive(now, from, in, func(sent int64) int64 { return peer.OwnTime(sent, now) })
@@ -61,7 +66,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.stats.malformed.Add(1)
 		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
 	}
-	if kind != ask.Kind {
+	if kind != ask.Kind && kind != ask.KindPrograms {
 		reply(answer)
 	}
 }
@@ -73,6 +78,19 @@ func (e *Engine) call(to *members.Peer, msg []byte, done func([]byte, error)) er
 	}
 	e.Serve(to.Name, msg, func(reply []byte) { done(reply, nil) })
 	return nil
+}
+
+// servePrograms is serveAsks on a goroutine of its own. A script may be slow, and other packets must not wait for it.
+func (e *Engine) servePrograms(msg []byte, reply func([]byte)) {
+	e.cfg.spawn(func() {
+		ok := decoded(msg, func(in *wire.Reader) {
+			in.Uint() // the kind
+			e.serveAsks(e.Now(), in, reply)
+		})
+		if !ok {
+			e.stats.malformed.Add(1)
+		}
+	})
 }
 
 // serveAsks decides the requests of one message. The reply waits for the backups that have to confirm.
@@ -90,6 +108,10 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		if now-sent > int64(e.cfg.AskTimeout)+e.members.Patience() {
 			e.stats.stale.Add(1)
 			return // the request has hung in a cut or a pause. Its node asks again if it still wants an answer.
+		}
+		if r.Op == owner.Run {
+			e.values.serve(r, d)
+			return
 		}
 		_, r.Partition = e.place(r.Terms.Limit, r.Key)
 		confirm := r.Terms.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
@@ -161,8 +183,8 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 		case nil:
 		case e.members.Self:
 			// After a change of mode the credit goes back to the other store, so a retry would find nothing new.
-			own := e.termsFor(r.Terms.Limit, "", r.Key)
-			if e.recalled(now, r.Terms.Limit, r.Key, recall) && own != nil && own.Split == r.Terms.Split {
+			own, ok := e.Lookup(r.Terms.Limit)
+			if ok && e.recalled(now, r.Terms.Limit, r.Key, recall) && own.def.Load().Split == r.Terms.Split {
 				again = true
 			}
 		default:

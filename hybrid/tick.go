@@ -102,6 +102,7 @@ func (e *Engine) Run() {
 func (e *Engine) tick(now int64) {
 	e.noticePause(now)
 	e.tickCredit(now)
+	e.values.tick(now)
 	e.tickPermits(now)
 	if !e.alone() {
 		e.members.Tick(now, e.leaving.Load())

@@ -40,6 +40,7 @@ type Ask struct {
 	Ordered bool          // of a batch: it should not overtake the asks before it
 	Patient bool          // a busy owner is worth waiting for, even while its answers pause
 	Lasting bool          // once sent, it waits for busyTimeouts, unless the owner changes or falls silent
+	Until   int64         // if set, the ask waits until then, also while its key has no owner that answers
 
 	Began         int64
 	Sent, Decided int64 // of the last attempt
@@ -89,7 +90,7 @@ func (c *Client) Waiting() int {
 
 // Start sends an ask. It returns false, and calls nothing, if no owner is available.
 func (c *Client) Start(a *Ask, now int64) bool {
-	a.Began, a.deadline = now, now+c.cfg.Timeout
+	a.Began, a.deadline = now, cmp.Or(a.Until, now+c.cfg.Timeout)
 	if a.Class == Confirmed {
 		a.deadline += c.cfg.Timeout // for the way to the backup
 	}
@@ -100,7 +101,10 @@ func (c *Client) Start(a *Ask, now int64) bool {
 	}
 	c.add(a)
 	var few [2]*call
-	calls := c.pack(few[:0], a.lane, now)
+	calls := few[:0]
+	if a.retryAt == 0 {
+		calls = c.pack(calls, a.lane, now)
+	}
 	c.pollBy(now + min(pollEvery, c.cfg.Timeout))
 	c.mu.Unlock()
 	c.send(calls)
@@ -139,11 +143,13 @@ func (c *Client) remove(a *Ask) {
 }
 
 // enqueue puts an ask into the lane of its present owner, if that one is available.
+// It returns false if the ask must end.
 func (c *Client) enqueue(a *Ask, now int64) bool {
 	to := cmp.Or(a.To, c.cfg.Members.Routes().Owners[a.Request.Partition])
 	id := laneID{to, a.Class, a.Ordered, a.Heard && !a.Ordered}
 	if c.closed || a.To == nil && !c.cfg.Members.Available(id.to, now) {
-		return false
+		a.retryAt = now + pollEvery
+		return a.Until != 0 && !c.closed
 	}
 	l := c.byPeer[id]
 	if l == nil {
@@ -165,7 +171,7 @@ func (c *Client) Poll(now int64) (next int64) {
 	for i := 0; i < len(c.waiting); {
 		a := c.waiting[i]
 		if stoodStill && !a.prolonged { // the owner is not to blame: its answer may be in the socket
-			a.deadline, a.prolonged = now+c.cfg.Timeout, true
+			a.deadline, a.prolonged = max(a.deadline, now+c.cfg.Timeout), true
 		}
 		if c.goesOn(a, now) {
 			next = min(next, a.deadline, cmp.Or(a.retryAt, next))
@@ -214,16 +220,23 @@ func (c *Client) Poll(now int64) (next int64) {
 
 // goesOn repeats an ask if that is due, and says whether it may go on waiting.
 func (c *Client) goesOn(a *Ask, now int64) bool {
-	if now >= a.deadline && c.worthWaiting(a, now) {
+	if now >= a.deadline && a.Until == 0 && c.worthWaiting(a, now) {
 		a.deadline = now + pollEvery
 	}
 	switch {
 	case c.closed || now >= a.deadline:
 		return false
+	case a.retryAt == 0 && a.Until != 0 && c.mayHearOf(a):
+		return true
 	case a.retryAt == 0:
 		return a.To != nil || c.cfg.Members.Available(a.lane.to, now)
 	}
 	return now < a.retryAt || c.enqueue(a, now)
+}
+
+// mayHearOf says that the outcome of an ask may still become known, although its owner is silent. See abandon.
+func (c *Client) mayHearOf(a *Ask) bool {
+	return a.lane.to == c.cfg.Members.Routes().Owners[a.Request.Partition] || a.lane.to.Dead.Load()
 }
 
 // worthWaiting says that an ask stays beyond its timeout.

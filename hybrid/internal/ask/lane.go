@@ -11,8 +11,11 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Kind is the first field of a message with requests.
-const Kind = 'A'
+// The first field of a message with requests.
+const (
+	Kind         = 'A'
+	KindPrograms = 'V' // of the class Programs
+)
 
 // Class sorts the asks for one owner. Each class has its own lane, so no class waits behind another.
 type Class uint8
@@ -22,6 +25,7 @@ const (
 	Plain      Class = iota // the owner answers at once
 	Confirmed               // their answers wait for the backup
 	Background              // reports and debts: nobody waits for them
+	Programs                // commands of the Redis port, which may be slow
 )
 
 const (
@@ -93,7 +97,11 @@ func (l *lane) pop() { l.queue[0], l.queue = nil, l.queue[1:] }
 func (c *Client) write(l *lane, now int64) *call {
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
-	w.Uint(Kind)
+	if l.class == Programs {
+		w.Uint(KindPrograms)
+	} else {
+		w.Uint(Kind)
+	}
 	w.Uint(c.cfg.Members.Process())
 	w.Int(now)
 	x := &call{lane: l, msg: w, asks: make([]*Ask, 0, min(len(l.queue), 2*fullPacket))}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/hybrid/internal/value"
 )
 
 // Two records of one key meet when a removed owner comes back, when a hand-off is late, or when state files are read.
@@ -90,6 +91,9 @@ func (k *key) takeRecounted() (sum int64) {
 
 // Merge joins two records of a key. The newer one counts, plus the use that only the other one knows.
 func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
+	if theirs.Table == value.Table {
+		return value.Merge(mine, theirs)
+	}
 	newer, older := mine, theirs
 	if theirs.Updated > mine.Updated {
 		newer, older = theirs, mine

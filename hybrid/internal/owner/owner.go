@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -272,6 +273,9 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 
 // Expires returns until when a record is needed. That may be later than the record says, if its limit has changed.
 func (o *Owner) Expires(now int64, r *replica.Record) int64 {
+	if r.Table == value.Table {
+		return 0
+	}
 	k := o.newKey(now)
 	defer k.free()
 	k.record = *r

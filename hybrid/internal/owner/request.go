@@ -24,6 +24,7 @@ const (
 	Hold              // the same, free or not: its holder has it already
 	Renew             // the permit lives for N ns from now
 	Release
+	Run // the Body is a request of package value
 	numOps
 )
 
@@ -45,6 +46,8 @@ type Request struct {
 
 	Permit uint64
 	Bound  bool // the permit ends with the process From
+
+	Body []byte // of Run
 }
 
 // Credit is what a node says of its credit for a key, in tokens.
@@ -83,6 +86,8 @@ type Decision struct {
 	Plan    string
 	Burst   int64
 	Balance float64
+
+	Body []byte // of Run only
 }
 
 // DecisionSize is about the most bytes that the Decision on r takes.
@@ -130,6 +135,9 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	if r.Permit != 0 {
 		w.Uint(r.Permit)
 	}
+	if r.Op == Run {
+		w.Blob(r.Body)
+	}
 }
 
 var errRange = errors.New("owner: a number is out of range")
@@ -157,6 +165,9 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	if flags&flagPermit != 0 {
 		r.Permit = in.Uint()
 	}
+	if r.Op == Run {
+		r.Body = in.Blob()
+	}
 	if r.Op >= numOps {
 		in.Fail(errRange)
 	}
@@ -173,6 +184,9 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 		w.Int(d.Burst)
 		w.Float(d.Balance)
 	}
+	if op == Run {
+		w.Blob(d.Body)
+	}
 }
 
 // Read reads what Write wrote. Bad bytes give the status Unknown.
@@ -182,6 +196,9 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 		Wait: time.Duration(natural(in)), Next: time.Duration(natural(in)), ResetAfter: time.Duration(natural(in))}
 	if op == Peek {
 		d.Plan, d.Burst, d.Balance = in.String(), in.Int(), in.Float()
+	}
+	if op == Run {
+		d.Body = in.Blob()
 	}
 	if in.Err() != nil || d.Status > Unknown {
 		*d = Decision{Status: Unknown}

@@ -1,0 +1,97 @@
+package hybrid
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// ThrottleLimit is the name under which statistics count the limits of Values.Throttle. No other limit can have it.
+const ThrottleLimit = "(CL.THROTTLE)"
+
+// maxThrottles bounds the cache of throttles. Their keys do not depend on it.
+const maxThrottles = 1 << 13
+
+// throttles are the token buckets that requests of the Redis port bring along. All are plans of one limit.
+// So a key keeps what it has used when a client names other amounts, and deleting the key resets it under all of them.
+type throttles struct {
+	once  sync.Once
+	limit *Limit
+	plans *xsync.Map[throttle, *Limit]
+}
+
+type throttle struct {
+	burst, count int64
+	period       time.Duration
+	mode         Mode
+}
+
+// throttlePlan is the name of a throttle's plan, with all its fields.
+const throttlePlan = "%d %d %d %d"
+
+// anyThrottle stands in requests whose outcome does not depend on any amounts.
+var anyThrottle = func() *owner.Terms {
+	rule, _ := bucket.Parse("1/s")
+	return new(owner.NewTerms(ThrottleLimit, "", rule))
+}()
+
+// Throttle returns a token bucket that holds burst tokens, and gains count in each period. Its keys are at the owners
+// of their slots. With strict, the owner decides each take. The error wraps ErrSpec.
+func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool) (*Limit, error) {
+	t, all := throttle{burst, count, period, Hybrid}, &v.throttles
+	if strict {
+		t.mode = Strict
+	}
+	if l, ok := all.plans.Load(t); ok {
+		return l, nil
+	}
+	s := Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked
+	if all.plans.Size() >= maxThrottles {
+		all.plans.Clear()
+	}
+	l := &Limit{family: all.limit.family}
+	l.define(fmt.Sprintf(throttlePlan, burst, count, period, t.mode), s)
+	l, _ = all.plans.LoadOrStore(t, l)
+	return l, nil
+}
+
+// findThrottle returns the throttle of a plan, or nil.
+func (v *Values) findThrottle(plan string) *Limit {
+	var t throttle
+	if _, err := fmt.Sscanf(plan, throttlePlan, &t.burst, &t.count, &t.period, &t.mode); err != nil {
+		return nil
+	}
+	l, _ := v.Throttle(t.burst, t.count, t.period, t.mode == Strict)
+	return l
+}
+
+// Deleted tells this node that a call has deleted a key. So the node drops what it remembers of the key's throttle.
+// Other nodes may repeat a refusal for one more tick.
+func (v *Values) Deleted(key string) {
+	if l, ok := v.e.Lookup(ThrottleLimit); ok {
+		if entry := l.credit.Find(key); entry != nil {
+			entry.Forget(owner.Reset)
+			v.e.giveBack(entry, owner.Recall{}, v.e.Now())
+		}
+	}
+}
+
+// throttled is value.Config.Throttled.
+func (v *Values) throttled(partition int, key string, reset bool) bool {
+	r := owner.Request{Terms: anyThrottle, Key: key, Partition: partition, Op: owner.Peek}
+	if reset {
+		r.Op = owner.Reset
+	}
+	var d owner.Decision
+	v.e.owner.Decide(v.e.Now(), &r, &d)
+	return d.Used > 0
+}
