@@ -30,6 +30,7 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/clientip", ""},
 	{"httpapi/internal/problems", ""},
 	{"internal/budget", ""},
+	{"internal/doccheck", ""},
 	{"internal/envelope", ""},
 	{"internal/keyspace/...", ""},
 	{"internal/netlab", ""},
