@@ -40,7 +40,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/keytable", "internal/budget"},
 	{"internal/judge", "bucket"},
 	{"redisapi/internal/resp", "internal/keyspace"},
-	{"redisapi/internal/command", "internal/keyspace internal/wire redisapi/internal/resp"},
+	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
 
 	// cluster carries bytes and hybrid decides. Only the root knows both.
 	{"cluster", "ring internal/wire"},

@@ -1,0 +1,160 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+)
+
+// scoreSize is the length of an entry's value in a sorted set: a float64 in little-endian order.
+const scoreSize = 8
+
+func decodeScore(value []byte) float64 {
+	return math.Float64frombits(binary.LittleEndian.Uint64(value))
+}
+
+func encodeScore(score float64) []byte {
+	if score == 0 {
+		score = 0 // Redis stores -0 as 0
+	}
+	return binary.LittleEndian.AppendUint64(nil, math.Float64bits(score))
+}
+
+func compareMembers(a, b entry) int {
+	if order := cmp.Compare(decodeScore(a.value), decodeScore(b.value)); order != 0 {
+		return order
+	}
+	return bytes.Compare(a.name, b.name)
+}
+
+// zaddOptions are the arguments of ZADD after the key.
+type zaddOptions struct {
+	nx, xx, gt, lt, ch, incr bool
+	members                  []member
+}
+
+type member struct {
+	score float64
+	name  []byte
+}
+
+func (o *zaddOptions) read(a *arguments) {
+	for a.flag("nx", &o.nx) || a.flag("xx", &o.xx) || a.flag("gt", &o.gt) || a.flag("lt", &o.lt) ||
+		a.flag("ch", &o.ch) || a.flag("incr", &o.incr) {
+	}
+	a.failIf(len(a.rest) == 0 || len(a.rest)%2 != 0, errSyntax)
+	a.failIf(o.nx && o.xx, "ERR XX and NX options at the same time are not compatible")
+	a.failIf(o.nx && (o.gt || o.lt) || o.gt && o.lt,
+		"ERR GT, LT, and/or NX options at the same time are not compatible")
+	a.failIf(o.incr && len(a.rest) > 2, "ERR INCR option supports a single increment-element pair")
+	for a.more() {
+		score, outOfRange, ok := parseFloat(a.next())
+		a.failIf(!ok || outOfRange, errFloat)
+		o.members = append(o.members, member{score, a.next()})
+	}
+}
+
+// ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member]...
+//
+// ZINCRBY is ZADD with INCR.
+func zadd(c *call) {
+	o := zaddOptions{incr: c.command == "zincrby"}
+	o.read(&c.arguments)
+	s := c.load(sortedSet)
+	count, applied := 0, false
+	for i := range o.members {
+		m := &o.members[i]
+		value, found := s.get(m.name)
+		if o.nx && found || o.xx && !found {
+			continue
+		}
+		if found && o.incr {
+			m.score += decodeScore(value)
+			c.failIf(math.IsNaN(m.score), "ERR resulting score is not a number (NaN)")
+		}
+		if found && (o.gt && m.score <= decodeScore(value) || o.lt && m.score >= decodeScore(value)) {
+			continue
+		}
+		if !found || o.ch && m.score != decodeScore(value) {
+			count++
+		}
+		s.put(m.name, encodeScore(m.score))
+		applied = true
+	}
+	slices.SortFunc(s.entries, compareMembers) // takes linear time if the entries are almost sorted
+	c.store(s.entries)
+	switch {
+	case !o.incr:
+		c.replyCount(count)
+	case applied:
+		c.w.Double(o.members[0].score)
+	default:
+		c.w.Null()
+	}
+}
+
+// ZSCORE key member
+func zscore(c *call) {
+	if value, found := c.load(sortedSet).get(c.next()); found {
+		c.w.Double(decodeScore(value))
+	} else {
+		c.w.Null()
+	}
+}
+
+// ZRANK or ZREVRANK key member [WITHSCORE]
+func zrank(dir direction) func(*call) {
+	return func(c *call) {
+		c.checkArity(len(c.rest) <= 2)
+		name, withScore := c.next(), c.accept("withscore")
+		c.failIf(c.more(), errSyntax)
+		s := c.load(sortedSet)
+		if dir == fromEnd {
+			slices.Reverse(s.entries)
+		}
+		switch rank, found := s.find(name); {
+		case found && withScore:
+			c.w.Array(2)
+			c.replyCount(rank)
+			c.w.Double(decodeScore(s.entries[rank].value))
+		case found:
+			c.replyCount(rank)
+		case withScore:
+			c.w.NullArray()
+		default:
+			c.w.Null()
+		}
+	}
+}
+
+// ZPOPMIN or ZPOPMAX key [count]
+func zpop(dir direction) func(*call) {
+	return func(c *call) {
+		c.failIf(len(c.rest) > 1, errSyntax)
+		count, hasCount := int64(1), c.more()
+		if hasCount {
+			count = c.nextCount()
+		}
+		taken, left := c.load(sortedSet).pop(count, dir)
+		c.replyScored(taken, hasCount && c.w.RESP3)
+		c.store(left)
+	}
+}
+
+// replyScored writes members and their scores, as an array of pairs or as a flat array.
+func (c *call) replyScored(entries []entry, pairs bool) {
+	if pairs {
+		c.w.Array(len(entries))
+	} else {
+		c.w.Array(2 * len(entries))
+	}
+	for _, e := range entries {
+		if pairs {
+			c.w.Array(2)
+		}
+		c.w.Bulk(e.name)
+		c.w.Double(decodeScore(e.value))
+	}
+}

@@ -1,0 +1,134 @@
+package command
+
+import (
+	"math"
+
+	"github.com/jatah-io/jatah/internal/keyspace"
+)
+
+// GET key
+func get(c *call) {
+	v, found := c.get(keyspace.String)
+	c.replyFound(v.Data, found)
+}
+
+// MGET key...
+func mget(c *call) {
+	c.w.Array(len(c.rest))
+	for c.more() {
+		v, found := c.tx.Get(view(c.next()))
+		c.replyFound(v.Data, found && v.Kind == keyspace.String)
+	}
+}
+
+// GETDEL key
+func getdel(c *call) {
+	get(c)
+	c.delete()
+}
+
+// GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]
+func getex(c *call) {
+	var e expiry
+	var persist bool
+	for c.acceptExpiry(&e) || c.flag("persist", &persist) {
+	}
+	c.failIf(c.more() || persist && e.unit != nil, errSyntax)
+	v, found := c.get(keyspace.String)
+	c.replyFound(v.Data, found)
+	if found && e.unit != nil {
+		c.setUntil(v, c.deadline(e))
+	} else if persist {
+		c.dropExpiry(v)
+	}
+}
+
+// GETSET key value
+func getset(c *call) {
+	get(c)
+	c.set(keyspace.Value{Data: c.next()})
+}
+
+// SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
+func set(c *call) {
+	v := keyspace.Value{Data: c.next()}
+	var e expiry
+	var nx, xx, getOld, keep bool
+	for c.acceptExpiry(&e) || c.flag("keepttl", &keep) ||
+		c.flag("nx", &nx) || c.flag("xx", &xx) || c.flag("get", &getOld) {
+	}
+	c.failIf(c.more() || nx && xx || keep && e.unit != nil, errSyntax)
+	expires := c.deadline(e)
+
+	old, found := c.getAny()
+	refused := nx && found || xx && !found
+	switch {
+	case getOld:
+		get(c)
+	case refused:
+		c.w.Null()
+	default:
+		c.w.Status("OK")
+	}
+	if keep && found {
+		v.Expires = old.Expires
+	}
+	switch {
+	case refused:
+	case expires != 0:
+		c.setUntil(v, expires)
+	default:
+		c.set(v)
+	}
+}
+
+// SETEX key time value
+func setex(unit *timeUnit) func(*call) {
+	return func(c *call) {
+		expires := c.deadline(expiry{unit, c.next()})
+		c.setUntil(keyspace.Value{Data: c.next()}, expires)
+		c.w.Status("OK")
+	}
+}
+
+// SETNX key value
+func setnx(c *call) {
+	_, found := c.getAny()
+	if !found {
+		c.set(keyspace.Value{Data: c.next()})
+	}
+	c.replyFlag(!found)
+}
+
+// MSET key value [key value]...
+func mset(c *call) {
+	c.checkArity(len(c.rest)%2 == 0)
+	for c.more() {
+		c.key = view(c.next())
+		c.set(keyspace.Value{Data: c.next()})
+	}
+	c.w.Status("OK")
+}
+
+func (c *call) incrBy(n int64) {
+	v, found := c.get(keyspace.String)
+	sum := c.sum(c.integer(orZero(v.Data, found), errInteger), n)
+	v.Data = c.digits(sum)
+	c.set(v)
+	c.w.Int(sum)
+}
+
+// DECRBY key n
+func decrby(c *call) {
+	n := c.nextInt()
+	c.failIf(n == math.MinInt64, "ERR decrement would overflow")
+	c.incrBy(-n)
+}
+
+// INCRBYFLOAT key x
+func incrbyfloat(c *call) {
+	v, found := c.get(keyspace.String)
+	v.Data = c.sumOfLongs(c.long(orZero(v.Data, found), errFloat), c.long(c.next(), errFloat))
+	c.set(v)
+	c.w.Bulk(v.Data)
+}
