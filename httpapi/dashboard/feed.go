@@ -53,14 +53,10 @@ type use struct {
 
 // totals are sums over the nodes of a scope.
 type totals struct {
-	now                        rate
-	asks, timedOut, debt       float64 // per second, smoothed
-	packetsIn, packetsOut      float64
-	bytesIn, bytesOut          float64
-	owed                       uint64
-	inFlight, keys             int
-	evictions, overflow, pause uint64
-	tick                       time.Duration
+	now      rate
+	timedOut float64 // asks per second, smoothed
+	keys     int
+	overflow uint64
 }
 
 func newFeed() *feed {
@@ -117,7 +113,7 @@ func (f *feed) take(now time.Time, nodes []jatah.NodeStats) {
 	}
 	f.state.now = total
 	if !second {
-		f.state.blend(&before)
+		f.state.timedOut = smooth(before.timedOut, f.state.timedOut)
 	}
 	if !first {
 		f.past.add(now, total, active)
@@ -130,13 +126,8 @@ func (f *feed) take(now time.Time, nodes []jatah.NodeStats) {
 // node adds what one node counted since it was last heard of.
 func (f *feed) node(now time.Time, n *jatah.NodeStats, fresh map[string]*use) {
 	s, t := &n.Stats, &f.state
-	t.inFlight += s.Ask.InFlight
 	t.keys += s.Ledgers + s.Buckets
-	t.owed += s.Debt
-	t.evictions += s.Evictions
 	t.overflow += s.Overflows
-	t.pause += s.Pauses
-	t.tick = max(t.tick, s.Tick)
 	was := f.last[n.Node]
 	is := &counted{at: now, limits: make(map[string]jatah.LimitStats, len(s.Limits)), stats: *s, again: was != nil, partial: n.Omitted > 0}
 	perSecond := func(uint64, uint64) float64 { return 0 }
@@ -148,13 +139,7 @@ func (f *feed) node(now time.Time, n *jatah.NodeStats, fresh map[string]*use) {
 			}
 			return float64(now-before) / span
 		}
-		t.asks += perSecond(s.Ask.Sent, was.stats.Ask.Sent)
 		t.timedOut += perSecond(s.Ask.TimedOut, was.stats.Ask.TimedOut)
-		t.debt += perSecond(s.Debt, was.stats.Debt)
-		t.packetsIn += perSecond(s.PacketsIn, was.stats.PacketsIn)
-		t.packetsOut += perSecond(s.PacketsOut, was.stats.PacketsOut)
-		t.bytesIn += perSecond(s.BytesIn, was.stats.BytesIn)
-		t.bytesOut += perSecond(s.BytesOut, was.stats.BytesOut)
 		f.latencies(&s.Ask.Latency, &was.stats.Ask.Latency)
 	}
 	var sum rate
@@ -260,13 +245,6 @@ func (u *use) blend(before *use) {
 	}
 }
 
-func (t *totals) blend(before *totals) {
-	for _, x := range [][2]*float64{{&t.asks, &before.asks}, {&t.timedOut, &before.timedOut}, {&t.debt, &before.debt}, {&t.packetsIn, &before.packetsIn},
-		{&t.packetsOut, &before.packetsOut}, {&t.bytesIn, &before.bytesIn}, {&t.bytesOut, &before.bytesOut}} {
-		*x[0] = smooth(*x[1], *x[0])
-	}
-}
-
 // latencies adds the asks that a node made since before. Nodes with other bounds than the first are left out.
 func (f *feed) latencies(now, before *jatah.Histogram) {
 	if f.under == nil {
@@ -305,13 +283,28 @@ func (f *feed) quantile(q float64) (time.Duration, bool) {
 	return low, true
 }
 
-// busiest lists limits, those with most decisions a second first, then by name.
+// byFallback returns the decisions per second that fallbacks made, over all limits.
+func (f *feed) byFallback() (sum float64) {
+	for _, u := range f.rates {
+		for source, r := range u.sources {
+			if source != jatah.SourceLocal && source != jatah.SourceOwner {
+				sum += r.allowed + r.refused
+			}
+		}
+	}
+	return sum
+}
+
+// busiest lists the limits by refusals per second, then by decisions per second, then by name.
 func (f *feed) busiest() []string {
 	names := make([]string, 0, len(f.rates))
 	for name := range f.rates {
 		names = append(names, name)
 	}
 	all := func(name string) float64 { return f.rates[name].smooth.allowed + f.rates[name].smooth.refused }
-	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(all(b), all(a)), cmp.Compare(a, b)) })
+	slices.SortFunc(names, func(a, b string) int {
+		refused := cmp.Compare(f.rates[b].smooth.refused, f.rates[a].smooth.refused)
+		return cmp.Or(refused, cmp.Compare(all(b), all(a)), cmp.Compare(a, b))
+	})
 	return names
 }

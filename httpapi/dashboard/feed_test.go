@@ -172,3 +172,18 @@ func TestQuantilesOfAsks(t *testing.T) {
 		t.Errorf("beyond all bounds: %v, want the last", d)
 	}
 }
+
+func TestFallbacksAreSummedAndRefusalsComeFirst(t *testing.T) {
+	f, now := newFeed(), time.Unix(1e9, 0)
+	for i := range uint64(2) {
+		cutOff := nodeStats("n1", "login", 10*i, 3*i)
+		cutOff.Stats.Limits[0].Decisions[0].Source = jatah.SourceShare
+		f.take(now.Add(time.Duration(i)*time.Second), []jatah.NodeStats{cutOff, nodeStats("n2", "api", 500*i, 0)})
+	}
+	if got := f.byFallback(); got != 10 {
+		t.Errorf("%v decisions a second by fallback, want 10", got)
+	}
+	if got := f.busiest(); !slices.Equal(got, []string{"login", "api"}) {
+		t.Errorf("the limits come in the order %v", got)
+	}
+}

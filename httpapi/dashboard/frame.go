@@ -24,28 +24,17 @@ type frame struct {
 	Reason      string   `json:"reason,omitempty"`
 	K           int      `json:"k"`
 	Coordinator string   `json:"coordinator"` // empty: the node knows of none
-	Table       uint64   `json:"table"`       // version of the member table; 0: none
 	LeaseMS     *int64   `json:"lease_ms"`    // left of the node's lease; 0: none; null: it runs alone
 	Partitions  int      `json:"partitions"`
-	GraceMS     *int64   `json:"grace_ms"` // null: for ever
-	Handing     int      `json:"handing"`
 	Members     []member `json:"members"`
 	Missing     []string `json:"missing"` // cluster: members that did not answer
 	Unknown     []string `json:"unknown"` // cluster: members of a version that cannot tell
 
 	Now         rateBody `json:"now"`
 	Ask         askBody  `json:"ask"`
-	Debt        float64  `json:"debt"`
-	DebtAll     uint64   `json:"debt_total"`
+	Fallback    float64  `json:"fallback"` // decisions that a fallback made
 	Keys        int      `json:"keys"`
-	Evictions   uint64   `json:"evictions"`
 	Overflows   uint64   `json:"overflows"`
-	Pauses      uint64   `json:"pauses"`
-	PacketsIn   float64  `json:"packets_in"`
-	PacketsOut  float64  `json:"packets_out"`
-	BytesIn     float64  `json:"bytes_in"`
-	BytesOut    float64  `json:"bytes_out"`
-	TickMS      float64  `json:"tick_ms"`
 	Limits      []limit  `json:"limits"`
 	LimitsTotal int      `json:"limits_total"` // that there are, also those that do not match
 	Matching    int      `json:"limits_matching"`
@@ -61,9 +50,7 @@ type rateBody struct {
 func (r rate) body() rateBody { return rateBody{tidy(r.allowed), tidy(r.refused)} }
 
 type askBody struct {
-	Sent     float64  `json:"sent"`
 	TimedOut float64  `json:"timed_out"`
-	InFlight int      `json:"in_flight"`
 	P50MS    *float64 `json:"p50_ms"` // null: nothing was asked lately
 	P99MS    *float64 `json:"p99_ms"`
 }
@@ -150,10 +137,12 @@ type view struct {
 // frame is the newest sample of a feed as one stream sees it, without events; ok is false before the first.
 func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	in := h.node.Info()
-	fr = frame{Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
-		Coordinator: in.Coordinator, Table: in.Table, LeaseMS: orNever(in.Lease), GraceMS: orNever(in.Grace),
-		Handing: in.Handing, Members: []member{}, Missing: append([]string{}, who.missing...),
-		Unknown: append([]string{}, who.unknown...), Limits: []limit{}, Events: []event{}}
+	fr = frame{
+		Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
+		Coordinator: in.Coordinator, LeaseMS: orNever(in.Lease),
+		Missing: append([]string{}, who.missing...), Unknown: append([]string{}, who.unknown...),
+		Members: []member{}, Limits: []limit{}, Events: []event{},
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.at.IsZero() {
@@ -167,12 +156,9 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 		fr.Members = append(fr.Members, h.member(f, &m, v, &who))
 	}
 	s := &f.state
-	fr.Now = s.now.body()
-	fr.Ask = askBody{Sent: tidy(s.asks), TimedOut: tidy(s.timedOut), InFlight: s.inFlight, P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
-	fr.Debt, fr.DebtAll, fr.Keys = tidy(s.debt), s.owed, s.keys
-	fr.Evictions, fr.Overflows, fr.Pauses = s.evictions, s.overflow, s.pause
-	fr.PacketsIn, fr.PacketsOut, fr.BytesIn, fr.BytesOut = tidy(s.packetsIn), tidy(s.packetsOut), tidy(s.bytesIn), tidy(s.bytesOut)
-	fr.TickMS = tidy(s.tick.Seconds() * 1000)
+	fr.Now, fr.Fallback = s.now.body(), tidy(f.byFallback())
+	fr.Ask = askBody{TimedOut: tidy(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
+	fr.Keys, fr.Overflows = s.keys, s.overflow
 	h.addLimits(&fr, f, v)
 	return fr, true
 }

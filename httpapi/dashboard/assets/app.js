@@ -1,23 +1,55 @@
-// The page: it follows one stream, and asks for the history and the keys of the limit that is chosen.
+// The page follows one stream of frames. It asks separately for keys, and for the history of the limit on show.
 import { put, count, rate } from "/dashboard/format.js";
 import { Stream, get, setToken, hasToken, Refused } from "/dashboard/stream.js";
 import { Chart } from "/dashboard/chart.js";
-import { tiles, members, Events, notices, Limits, definition, sources, keys } from "/dashboard/views.js";
+import { tiles, members, Events, notices } from "/dashboard/views.js";
+import { Limits, definition, sources, keys, refusals } from "/dashboard/limits.js";
+import { readView, addressOf } from "/dashboard/address.js";
 
 const $ = (id) => document.getElementById(id);
-const page = { scope: "node", find: "", limit: "", which: "used", frame: null, top: null, quiet: 0 };
 
-const traffic = new Chart($("traffic"), $("traffic-legend"), 190);
+// view is what the user chose. page.limit is the limit on show: the chosen one, or else the one that refuses most.
+let view = {};
+const page = { limit: "", frame: null, top: null, quiet: 0, dryRuns: new Set() };
+
+const traffic = new Chart($("traffic"), $("traffic-legend"), 250);
 const detail = new Chart($("detail-chart"), $("detail-legend"), 130);
 const events = new Events();
-const limits = new Limits(choose);
+const limits = new Limits(go);
 const stream = new Stream(hear, link);
 
+// go changes parts of the view. Each change but typing is a step for the Back button.
+function go(change) {
+	const address = addressOf({ ...view, ...change });
+	if ("find" in change) history.replaceState(null, "", address);
+	else if (address !== addressOf(view)) history.pushState(null, "", address);
+	applyView();
+	if (change.limit) reveal();
+}
+
+// applyView makes the page show the view of the address.
+function applyView() {
+	const before = view;
+	view = readView();
+	for (const input of $("scope").elements) input.checked = input.value === view.scope;
+	if (view.find !== before.find && $("find").value.trim() !== view.find) $("find").value = view.find;
+	for (const name of tabs) {
+		$("tab-" + name).setAttribute("aria-selected", name === view.keys);
+		$("tab-" + name).tabIndex = name === view.keys ? 0 : -1;
+	}
+	$("keys-panel").setAttribute("aria-labelledby", "tab-" + view.keys);
+	keys(page.top, view.keys);
+	if (view.limit !== before.limit) page.limit = "";
+	if (page.frame) showLimits(page.frame);
+	if (view.scope !== before.scope || view.find !== before.find) open();
+}
+addEventListener("popstate", applyView);
+
 function open() {
-	const q = new URLSearchParams({ scope: page.scope });
-	if (page.find) q.set("find", page.find);
-	if (page.limit) q.set("limit", page.limit);
-	page.pinned = page.limit;
+	const q = new URLSearchParams({ scope: view.scope });
+	if (view.find) q.set("find", view.find);
+	page.pinned = view.limit;
+	if (view.limit) q.set("limit", view.limit);
 	page.heard = Date.now();
 	stream.open("/v1/dashboard/stream?" + q);
 }
@@ -28,7 +60,7 @@ function hear(name, data) {
 	else if (name === "frame") show(data);
 }
 
-// begin is for what a stream tells from its beginning: it may be of another process than the one before, and seconds are missing between them.
+// begin starts again with a new stream. Seconds are missing, and the node may have restarted.
 function begin(past) {
 	traffic.fill(past);
 	events.clear();
@@ -42,7 +74,12 @@ function link(state, why) {
 	$("login").hidden = state !== "token";
 	if (state === "token") {
 		$("main").hidden = true;
-		put($("login-why"), hasToken() ? "The token was not accepted: " + why : "It needs the role read. The token stays in this tab and is forgotten with it.");
+		put(
+			$("login-why"),
+			hasToken()
+				? "The token was not accepted: " + why
+				: "It needs the role read. The token stays in this tab and is forgotten with it.",
+		);
 		put($("node"), location.host);
 		$("token").focus();
 	}
@@ -63,54 +100,74 @@ function show(f) {
 	members(f);
 	events.add(f.events);
 	if (!f.first) traffic.add(f.time, f.now.allowed, f.now.refused);
-	if (!f.limits.some((l) => l.name === page.limit)) {
-		if (page.limit !== page.pinned) return open(); // others are busier now, and a frame has only some: the chosen one is asked for by name
-		const busiest = [...f.limits].sort((a, b) => b.smooth.allowed + b.smooth.refused - a.smooth.allowed - a.smooth.refused)[0];
-		choose(busiest ? busiest.name : "", false);
+	for (const l of f.limits) {
+		if (l.dry_run) page.dryRuns.add(l.name);
+		else page.dryRuns.delete(l.name);
 	}
-	limits.show(f, page.limit, page.find);
-	const l = f.limits.find((x) => x.name === page.limit);
-	$("detail").hidden = !l;
-	if (!l) return;
-	put($("detail-h"), l.name);
-	put($("definition"), definition(l) + (l.dry_run ? " · dry run: nothing is refused, " + rate(l.dry) + "/s would be" : "") + " · " + count(l.allowed) + " allowed and " + count(l.refused) + " refused since the start");
-	sources(l);
-	if (detail.ready && !f.first) detail.add(f.time, l.now.allowed, l.now.refused);
+	askRefusals();
+	const l = showLimits(f);
+	if (l && detail.ready && !f.first) detail.add(f.time, l.now.allowed, l.now.refused);
 }
 
-// choose shows a limit in detail.
-async function choose(name, asked) {
-	if (name === page.limit && asked) return reveal();
+const byRefusals = (a, b) => b.smooth.refused - a.smooth.refused || b.refused - a.refused || b.allowed - a.allowed;
+
+// showLimits draws the list of limits and one limit in detail. It returns that limit, if there is one.
+function showLimits(f) {
+	let l = f.limits.find((x) => x.name === (view.limit || page.limit));
+	if (!l && !view.limit) l = [...f.limits].sort(byRefusals)[0];
+	if (!l && view.limit !== page.pinned) return open(); // A frame has only the busiest limits, so ask by name.
+	const name = l ? l.name : "";
+	if (name !== page.limit) select(name);
+	limits.show(f, name, view);
+	$("detail").hidden = !l;
+	$("no-limit").hidden = Boolean(l) || !view.limit;
+	put($("no-limit"), `There is no limit “${view.limit}”. Choose one from the list.`);
+	if (!l) return;
+	const parts = [definition(l)];
+	if (l.dry_run) parts.push(`dry run: nothing is refused, ${rate(l.dry)}/s would be`);
+	parts.push(`${count(l.allowed)} allowed and ${count(l.refused)} refused since the start`);
+	put($("detail-h"), name);
+	put($("definition"), parts.join(" · "));
+	sources(l);
+	return l;
+}
+
+// select empties the detail, and asks for the history and the keys of another limit.
+function select(name) {
 	page.limit = name;
 	page.top = null;
 	detail.clear();
-	if (page.frame) limits.show(page.frame, name, page.find);
 	if (!name) return;
-	keys(null, page.which);
+	keys(null, view.keys);
 	put($("keys-empty"), "Asking the members …");
 	top();
-	if (await recall() && asked) reveal();
+	recall();
 }
 
-// recall fills the chart of the chosen limit with what was before; false: something else was asked for meanwhile.
+// recall fills the chart of the limit on show with its history.
 let recalls = 0;
 async function recall() {
 	const mine = ++recalls;
 	detail.ready = false;
 	let past = null;
 	try {
-		past = await get("/v1/dashboard/history?" + new URLSearchParams({ scope: page.scope, limit: page.limit }));
-	} catch { /* then it begins now */ }
-	if (mine !== recalls) return false;
+		past = await get("/v1/dashboard/history?" + new URLSearchParams({ scope: view.scope, limit: page.limit }));
+	} catch {
+		/* The chart then begins now. */
+	}
+	if (mine !== recalls) return; // The user has chosen another limit meanwhile.
 	if (past) detail.fill(past);
 	detail.ready = true;
-	return true;
 }
 
-// reveal brings the detail into sight where it is below the list.
+// reveal scrolls to the detail if it is below the window.
 function reveal() {
 	const box = $("detail").getBoundingClientRect();
-	if (box.top > innerHeight - 120) $("detail").scrollIntoView({ block: "start", behavior: matchMedia("(prefers-reduced-motion: reduce)").matches ? "auto" : "smooth" });
+	if (box.top > innerHeight - 120)
+		$("detail").scrollIntoView({
+			block: "start",
+			behavior: matchMedia("(prefers-reduced-motion: reduce)").matches ? "auto" : "smooth",
+		});
 }
 
 let asking = null;
@@ -123,43 +180,62 @@ async function top() {
 		const t = await get("/v1/top?" + new URLSearchParams({ limit: name, n: "10" }), asking.signal);
 		if (page.limit !== name) return;
 		page.top = t.limits[0] || null;
-		keys(page.top, page.which);
-		const l = page.top;
-		put($("keys-note"), "Whole cluster, last " + (l ? Math.round(l.span_ms / 1000) : 60) + " s" + (l && l.sample > 1 ? ", one in " + l.sample + " counted" : "") + (t.missing.length ? " · without " + t.missing.join(", ") : ""));
+		keys(page.top, view.keys);
+		put($("keys-note"), coverage(t));
 	} catch (err) {
 		if (err instanceof Refused && page.limit === name) put($("keys-note"), "Keys cannot be shown: " + err.message);
 	}
 }
 setInterval(top, 3000);
 
-// A page that nobody looks at gives its stream back after a minute.
+// coverage says which time and which members an answer of /v1/top covers.
+function coverage(t) {
+	const most = (field) => Math.max(0, ...t.limits.map((l) => l[field]));
+	let text = `whole cluster, last ${Math.ceil(most("span_ms") / 1000) || 60} s`;
+	if (most("sample") > 1) text += ", estimated from a sample";
+	return t.missing.length ? `${text}, without ${t.missing.join(", ")}` : text;
+}
+
+// askRefusals fills "Who is refused". The answer covers all limits, so the pause grows with their number.
+let refusalsDue = 0;
+async function askRefusals() {
+	if (document.hidden || performance.now() < refusalsDue) return;
+	refusalsDue = performance.now() + 2500 + 10 * page.frame.limits_total;
+	try {
+		const t = await get("/v1/top?n=6");
+		const enforced = t.limits.filter((l) => !page.dryRuns.has(l.limit));
+		refusals(enforced, go);
+		put($("refusals-note"), coverage(t));
+	} catch (err) {
+		put($("refusals-note"), "cannot be updated: " + err.message);
+	}
+}
+
+// A hidden page closes its stream after a minute.
 document.addEventListener("visibilitychange", () => {
 	clearTimeout(page.quiet);
-	if (document.hidden) page.quiet = setTimeout(() => { stream.close(); page.asleep = true; }, 60000);
-	else if (page.asleep) { page.asleep = false; open(); }
+	if (document.hidden)
+		page.quiet = setTimeout(() => {
+			stream.close();
+			page.asleep = true;
+		}, 60000);
+	else if (page.asleep) {
+		page.asleep = false;
+		open();
+	}
 });
 
-// A stream that says nothing, not even that the node is still there, is dead, though nobody may ever tell its end of the connection: another is opened.
-setInterval(() => { if ($("link").dataset.state === "live" && !page.asleep && Date.now() - page.heard > 12000) open(); }, 1000);
+// A connection can die without an error. The page opens a new stream when even the heartbeats stop.
+setInterval(() => {
+	if ($("link").dataset.state === "live" && !page.asleep && Date.now() - page.heard > 12000) open();
+}, 1000);
 
-for (const input of $("scope").querySelectorAll("input")) {
-	input.checked = input.value === "node"; // a reload may have kept another
-	input.addEventListener("change", () => {
-		page.scope = input.value;
-		traffic.clear();
-		open();
-		const name = page.limit;
-		page.limit = "";
-		choose(name, false);
-	});
-}
+$("scope").addEventListener("change", (e) => go({ scope: e.target.value }));
 
 let typing = 0;
 $("find").addEventListener("input", () => {
-	page.find = $("find").value.trim().toLowerCase();
-	if (page.frame) limits.show(page.frame, page.limit, page.find);
 	clearTimeout(typing);
-	typing = setTimeout(open, 400);
+	typing = setTimeout(() => go({ find: $("find").value.trim() }), 250);
 });
 
 $("login").addEventListener("submit", (e) => {
@@ -169,25 +245,16 @@ $("login").addEventListener("submit", (e) => {
 	open();
 });
 
-const tabs = [$("tab-used"), $("tab-refused")];
-function pick(tab) {
-	page.which = tab === tabs[0] ? "used" : "refused";
-	for (const t of tabs) {
-		t.setAttribute("aria-selected", t === tab ? "true" : "false");
-		t.tabIndex = t === tab ? 0 : -1;
-	}
-	$("keys-panel").setAttribute("aria-labelledby", tab.id);
-	$("keys").replaceChildren();
-	keys(page.top, page.which);
-}
-for (const tab of tabs) {
-	tab.addEventListener("click", () => pick(tab));
+const tabs = ["refused", "used"];
+for (const name of tabs) {
+	const tab = $("tab-" + name);
+	tab.addEventListener("click", () => go({ keys: name }));
 	tab.addEventListener("keydown", (e) => {
 		if (!["ArrowLeft", "ArrowRight", "Home", "End"].includes(e.key)) return;
 		e.preventDefault();
-		const to = e.key === "Home" ? tabs[0] : e.key === "End" ? tabs[1] : tabs[1 - tabs.indexOf(tab)];
-		pick(to);
-		to.focus();
+		const to = e.key === "Home" ? tabs[0] : e.key === "End" ? tabs[1] : tabs[1 - tabs.indexOf(name)];
+		go({ keys: to });
+		$("tab-" + to).focus();
 	});
 }
 
@@ -195,7 +262,12 @@ function theme(name, keep) {
 	if (name === "auto") delete document.documentElement.dataset.theme;
 	else document.documentElement.dataset.theme = name;
 	put($("theme"), "Theme: " + name);
-	if (keep) try { localStorage.setItem("jatah-theme", name); } catch { /* then until it is closed */ }
+	if (keep)
+		try {
+			localStorage.setItem("jatah-theme", name);
+		} catch {
+			/* The theme then lasts until the page is closed. */
+		}
 	traffic.restyle();
 	detail.restyle();
 }
@@ -203,7 +275,9 @@ $("theme").addEventListener("click", () => {
 	const order = ["auto", "dark", "light"];
 	theme(order[(order.indexOf(document.documentElement.dataset.theme || "auto") + 1) % 3], true);
 });
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => theme(document.documentElement.dataset.theme || "auto", false));
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () =>
+	theme(document.documentElement.dataset.theme || "auto", false),
+);
 theme(document.documentElement.dataset.theme || "auto", false);
 
-open();
+applyView();

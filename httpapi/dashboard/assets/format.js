@@ -1,4 +1,4 @@
-// Numbers, times and elements. Text only ever becomes text: names and keys may hold markup.
+// Numbers, times and elements. Names and keys may hold markup, so they are only ever set as text.
 
 export function el(tag, className, text) {
 	const e = document.createElement(tag);
@@ -13,11 +13,17 @@ export function put(e, text) {
 	if (e.textContent !== text) e.textContent = text;
 }
 
-export function toggle(e, name, on) { e.classList.toggle(name, Boolean(on)); }
+export function toggle(e, name, on) {
+	e.classList.toggle(name, Boolean(on));
+}
 
-const units = [[1e9, "G"], [1e6, "M"], [1e4, "k"]];
+const units = [
+	[1e9, "G"],
+	[1e6, "M"],
+	[1e4, "k"],
+];
 
-// count is a number of things in at most five characters.
+// count formats a number in at most five characters.
 export function count(n) {
 	for (const [size, unit] of units) {
 		if (n >= size) {
@@ -28,17 +34,12 @@ export function count(n) {
 	return Math.round(n).toLocaleString("en");
 }
 
-// rate is a number per second: more digits where there are few.
+// rate formats a number per second. Small numbers get decimals.
 export function rate(n) {
 	if (n === 0) return "0";
 	if (n < 0.01) return "<0.01";
 	if (n < 10) return n.toFixed(n < 1 ? 2 : 1);
 	return count(n);
-}
-
-export function bytes(n) {
-	for (const [size, unit] of [[1e9, "GB"], [1e6, "MB"], [1e3, "kB"]]) if (n >= size) return (n / size).toFixed(1) + "\u202f" + unit;
-	return Math.round(n) + "\u202fB";
 }
 
 export function millis(ms) {
@@ -62,9 +63,11 @@ export function percent(part) {
 }
 
 const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
-export function time(ms) { return clock.format(ms); }
+export function time(ms) {
+	return clock.format(ms);
+}
 
-// rows makes the children of a parent those of the items, by key: what stays keeps its focus.
+// rows gives a parent one child for each item. It reuses children by key, so they keep the focus.
 export function rows(parent, items, keyOf, make, update) {
 	const have = new Map();
 	for (const child of parent.children) have.set(child.dataset.key, child);

@@ -1,22 +1,35 @@
-// What the page asks of the node: a stream of events, read with fetch so that it can have a token, and answers.
+// Requests to the node. The stream is read with fetch, because EventSource cannot send a token.
 
 const tokenKey = "jatah-token";
 
-function stored() { try { return sessionStorage.getItem(tokenKey) || ""; } catch { return ""; } }
+function stored() {
+	try {
+		return sessionStorage.getItem(tokenKey) || "";
+	} catch {
+		return "";
+	}
+}
 let token = stored();
 
-export function hasToken() { return token !== ""; }
+export function hasToken() {
+	return token !== "";
+}
 
 export function setToken(t) {
 	token = t;
 	try {
 		if (t) sessionStorage.setItem(tokenKey, t);
 		else sessionStorage.removeItem(tokenKey);
-	} catch { /* then it is asked for again */ }
+	} catch {
+		/* The page then asks again after a reload. */
+	}
 }
 
 export class Refused extends Error {
-	constructor(status, detail) { super(detail); this.status = status; }
+	constructor(status, detail) {
+		super(detail);
+		this.status = status;
+	}
 }
 
 async function call(path, signal) {
@@ -24,11 +37,17 @@ async function call(path, signal) {
 	const r = await fetch(path, { headers, signal, cache: "no-store", credentials: "same-origin" });
 	if (r.ok) return r;
 	let detail = r.status + " " + r.statusText;
-	try { detail = (await r.json()).detail || detail; } catch { /* no problem in JSON */ }
+	try {
+		detail = (await r.json()).detail || detail;
+	} catch {
+		/* The body is not JSON. */
+	}
 	throw new Refused(r.status, detail);
 }
 
-export async function get(path, signal) { return (await call(path, signal)).json(); }
+export async function get(path, signal) {
+	return (await call(path, signal)).json();
+}
 
 // follow reads one stream until it ends; on is called with the name and the data of each event.
 async function follow(path, signal, on) {
@@ -46,7 +65,7 @@ async function follow(path, signal, on) {
 				if (line.startsWith("event: ")) name = line.slice(7);
 				else if (line.startsWith("data: ")) data.push(line.slice(6));
 			}
-			on(name, data.length ? JSON.parse(data.join("\n")) : null); // a comment says that the node is still there
+			on(name, data.length ? JSON.parse(data.join("\n")) : null); // A heartbeat has no data.
 		}
 	}
 }
@@ -54,7 +73,11 @@ async function follow(path, signal, on) {
 // Stream is opened again when it breaks, after a pause that grows.
 export class Stream {
 	// state is called with "wait", "live", "lost" or "token", and why.
-	constructor(on, state) { this.on = on; this.state = state; this.abort = null; }
+	constructor(on, state) {
+		this.on = on;
+		this.state = state;
+		this.abort = null;
+	}
 
 	open(path) {
 		this.close();
@@ -63,7 +86,10 @@ export class Stream {
 		this.run(path, abort.signal);
 	}
 
-	close() { if (this.abort) this.abort.abort(); this.abort = null; }
+	close() {
+		if (this.abort) this.abort.abort();
+		this.abort = null;
+	}
 
 	async run(path, signal) {
 		let pause = 500;

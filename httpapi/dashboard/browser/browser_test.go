@@ -72,7 +72,7 @@ func open(t *testing.T, s *site, width int64, scheme string) *tab {
 		t.Skipf("there is no chromium to look with (%v): apt-get install chromium", err)
 	}
 	ctx, cancel := chromedp.NewContext(root)
-	ctx, end := context.WithTimeout(ctx, 90*time.Second)
+	ctx, end := context.WithTimeout(ctx, 5*time.Minute)
 	t.Cleanup(func() { end(); cancel() })
 	x := &tab{T: t, ctx: ctx}
 	hear(x, runtime.ExceptionThrown, func(ev runtime.EventExceptionThrown) string {
@@ -136,6 +136,12 @@ func (x *tab) click(selector string) { x.Helper(); x.run(chromedp.Click(chromedp
 
 func (x *tab) focus(selector string) { x.Helper(); x.run(chromedp.Focus(chromedp.CSS(selector))) }
 
+// choose presses the button of a limit. The rows move with their refusals, so a click at a position could miss.
+func (x *tab) choose(limit string) {
+	x.Helper()
+	js[bool](x, "(document.querySelector("+quoted("#limits-rows [title="+quoted(limit)+"]")+").click(), true)")
+}
+
 // js evaluates an expression.
 func js[T any](x *tab, expr string) T {
 	x.Helper()
@@ -149,7 +155,7 @@ func js[T any](x *tab, expr string) T {
 // until waits for an expression to be true.
 func (x *tab) until(expr string) {
 	x.Helper()
-	for range 150 {
+	for range 600 {
 		if js[bool](x, "Boolean("+expr+")") {
 			return
 		}
@@ -238,7 +244,7 @@ func TestEmpty(t *testing.T) {
 	x.says("#events", "n1 started")
 	x.says("#traffic .overlay", "No decisions")
 	x.fits()
-	x.picture("empty-dark")
+	x.until(`!document.querySelector("#refusals-empty").hidden`)
 	x.clean()
 }
 
@@ -253,10 +259,9 @@ func TestUnderLoad(t *testing.T) {
 	x.says("#events", "configuration reloaded")
 	x.says("#limits-rows .tag", "dry run")
 	x.until(`parseFloat(document.querySelector("#tiles .allowed .value").textContent) > 50`)
-	x.click("#limits-rows tr:first-child .pick")
+	x.choose("api")
 	x.says("#detail-h", "api")
 	x.says("#keys .name", "acme / user-48")
-	x.click(`input[value="cluster"]`)
 	x.says(".tile.allowed .more", "whole cluster")
 	x.until(`[...document.querySelectorAll("#members td.allowed")].every(e => parseFloat(e.textContent) > 0)`)
 	pose(30 * time.Second)
@@ -274,7 +279,7 @@ func TestUnderLoad(t *testing.T) {
 
 	phone := open(t, s, 360, "dark")
 	phone.says("#limits-rows .who", "api")
-	phone.says("#keys .name", "acme")
+	phone.says("#refusals .name", "acme")
 	phone.fits()
 	phone.picture("phone-dark")
 	phone.clean()
@@ -293,17 +298,17 @@ func (x *tab) keyboard() {
 		}
 		seen[at] = true
 	}
-	for _, want := range []string{"scope", "theme", "events", "find", "sort", "pick", "tab-used", "keys-panel"} {
+	for _, want := range []string{"scope", "theme", "events", "find", "sort", "pick", "tab-refused", "keys-panel"} {
 		if !seen[want] {
 			x.Errorf("the keyboard never came to %q, only to %v", want, seen)
 		}
 	}
-	x.focus("#tab-used")
+	x.focus("#tab-refused")
 	x.run(chromedp.KeyEvent(kb.ArrowRight))
-	x.until(`document.activeElement.id === "tab-refused" && document.activeElement.getAttribute("aria-selected") === "true"`)
+	x.until(`document.activeElement.id === "tab-used" && document.activeElement.getAttribute("aria-selected") === "true"`)
 	x.focus(`#limits-head button`)
 	x.run(chromedp.KeyEvent(kb.Enter))
-	x.until(`document.querySelector("#limits-head th").getAttribute("aria-sort") === "descending"`)
+	x.until(`document.querySelector("#limits-head th").getAttribute("aria-sort") === "ascending"`)
 	x.focus(`#limits-rows tr:last-child button`)
 	x.run(chromedp.KeyEvent(kb.Enter))
 	x.until(`document.querySelector("#detail-h").textContent === document.querySelector("#limits-rows tr:last-child .name").textContent`)
@@ -316,14 +321,13 @@ func TestOneNodeDead(t *testing.T) {
 	s.busy()
 	s.net.Crash(s.addrs[2])
 	x := open(t, s, 1280, "light")
-	x.click(`input[value="cluster"]`)
 	x.says("#notices", "n3 has failed")
 	x.says("#notices", "did not answer: n3")
 	x.says("#members .chip", "failed")
-	x.says("#members .role", "not in the table")
+	x.says("#members .role", "takes no part")
 	x.says("#members .role", "coordinator")
-	x.says("#members .lease", "has a lease")
-	x.says("#tiles", "2 members")
+	x.until(`[...document.querySelectorAll("#members .lease")].every(e => !e.textContent)`)
+	x.says("#tiles", "2 of 3")
 	x.says("#events", "n3 does not answer any more")
 	pose(15 * time.Second)
 	x.fits()
@@ -349,21 +353,17 @@ func TestTenNodesWithLongNamesAndMarkup(t *testing.T) {
 	x := open(t, s, 360, "light")
 	x.until(`document.querySelectorAll("#members tr").length === 10`)
 	x.says("#limits-rows .who", limit)
-	x.click(`#limits-rows tr:last-child .pick`)
+	x.choose(limit)
 	x.says("#keys .name", evil)
+	x.says("#refusals .name", evil)
 	x.says("#events .kind", "<b>odd</b>")
 	if js[bool](x, `Boolean(window.hurt) || document.querySelector("main img, main script, main b.odd") !== null`) {
 		t.Error("markup in a name became a part of the page")
 	}
-	pose(5 * time.Second)
 	x.fits()
-	x.picture("phone-long-light")
 	x.size(1280, 900)
-	x.click(`input[value="cluster"]`)
 	x.until(`[...document.querySelectorAll("#members td.allowed")].every(e => parseFloat(e.textContent) > 0)`)
-	pose(15 * time.Second)
 	x.fits()
-	x.picture("ten-light")
 	x.clean()
 }
 

@@ -1,0 +1,31 @@
+// The view lives in the address, so a link, a reload and the Back button all show the same page.
+
+// choices lists the values of each parameter, the default first. Parameters without a list take any text.
+const choices = {
+	scope: ["cluster", "node"],
+	limit: null,
+	keys: ["refused", "used"],
+	find: null,
+	sort: ["refused", "allowed", "part", "keys", "name"].flatMap((column) => ["-" + column, column]),
+};
+
+// The node refuses longer names in a query.
+const maxBytes = 128;
+
+// readView returns the view of the address. A value that makes no sense becomes the default.
+export function readView() {
+	const query = new URLSearchParams(location.search);
+	const view = {};
+	for (const [name, values] of Object.entries(choices)) {
+		const value = query.get(name) || "";
+		if (values) view[name] = values.includes(value) ? value : values[0];
+		else view[name] = new Blob([value]).size <= maxBytes ? value : "";
+	}
+	return view;
+}
+
+// addressOf returns the address of a view. Defaults are left out.
+export function addressOf(view) {
+	const changed = Object.entries(view).filter(([name, value]) => value !== (choices[name]?.[0] ?? ""));
+	return location.pathname + (changed.length ? "?" + new URLSearchParams(changed) : "");
+}

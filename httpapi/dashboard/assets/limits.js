@@ -1,0 +1,240 @@
+// The parts of the page that show limits and their keys.
+import { el, put, toggle, count, rate, percent, rows } from "/dashboard/format.js";
+import { cell } from "/dashboard/views.js";
+
+const $ = (id) => document.getElementById(id);
+
+const meanings = {
+	local: "in the node's own memory",
+	owner: "by asking the node that has the key",
+	share: "by fallback, from a small reserve",
+	deny: "refused by fallback",
+	allow: "let through by fallback",
+};
+
+// definition describes a limit. The short form leaves out the usual algorithm and the fallback.
+export function definition(l, short) {
+	if (!l.known) return "defined in the requests or at other members · " + l.mode;
+	const parts = [l.algorithm === "concurrency" ? l.burst + " permits at once" : l.rate];
+	if (l.algorithm !== "concurrency" && l.burst) parts.push("burst " + count(l.burst));
+	if (!short || (l.algorithm !== "token_bucket" && l.algorithm !== "concurrency"))
+		parts.push(l.algorithm.replaceAll("_", " "));
+	parts.push(l.mode);
+	if (!short) parts.push("fallback " + l.fallback);
+	return parts.join(" · ");
+}
+
+export function sources(l) {
+	const all = l.sources.map((s) => ({ ...s, sum: s.allowed + s.refused }));
+	const total = all.reduce((sum, s) => sum + s.sum, 0);
+	const busy = all.filter((s) => s.sum > 0);
+	const list = busy.length ? busy : [{ source: "local", allowed: 0, refused: 0, sum: 0 }];
+	rows(
+		$("sources"),
+		list,
+		(s) => s.source,
+		(s) => {
+			const li = el("li");
+			const track = el("span", "track two");
+			track.setAttribute("aria-hidden", "true");
+			track.append(el("i", "a"), el("i", "r"));
+			li.append(
+				el("span", "name", s.source),
+				el("span", "sub", meanings[s.source] || ""),
+				track,
+				el("span", "val"),
+			);
+			return li;
+		},
+		(li, s) => {
+			li.querySelector("i.a").style.width = (total ? (100 * s.allowed) / total : 0) + "%";
+			li.querySelector("i.r").style.width = (total ? (100 * s.refused) / total : 0) + "%";
+			put(li.querySelector(".val"), total ? percent(s.sum / total) + " · " + rate(s.sum) + "/s" : "idle");
+		},
+	);
+}
+
+const columns = [
+	{ id: "name", name: "Limit", of: (l) => l.name },
+	{ id: "allowed", name: "Allowed/s", n: true, of: (l) => l.smooth.allowed },
+	{ id: "refused", name: "Refused/s", n: true, of: (l) => l.smooth.refused },
+	{
+		id: "part",
+		name: "Refused",
+		n: true,
+		of: (l) => l.smooth.refused / Math.max(1e-9, l.smooth.allowed + l.smooth.refused),
+	},
+	{ id: "keys", name: "Keys", n: true, of: (l) => l.keys },
+];
+
+export class Limits {
+	// go is called with the parts of the view that the user changes.
+	constructor(go) {
+		this.go = go;
+		this.frame = null;
+		for (const c of columns) {
+			const th = el("th", c.n ? "n" : "");
+			th.scope = "col";
+			const b = el("button", "sort", c.name);
+			b.type = "button";
+			b.addEventListener("click", () => {
+				const down = this.sort === c.id ? !this.down : Boolean(c.n);
+				go({ sort: (down ? "-" : "") + c.id });
+			});
+			th.append(b);
+			c.head = th;
+			$("limits-head").append(th);
+		}
+	}
+
+	show(f, chosen, view) {
+		this.frame = f;
+		this.chosen = chosen;
+		this.find = view.find.toLowerCase();
+		this.down = view.sort.startsWith("-");
+		this.sort = view.sort.replace("-", "");
+		this.draw();
+	}
+
+	draw() {
+		for (const c of columns) {
+			if (c.id === this.sort) c.head.setAttribute("aria-sort", this.down ? "descending" : "ascending");
+			else c.head.removeAttribute("aria-sort");
+		}
+		const f = this.frame;
+		if (!f) return;
+		const of = columns.find((c) => c.id === this.sort).of;
+		const list = [...f.limits]
+			.filter((l) => !this.find || l.name.toLowerCase().includes(this.find))
+			.sort((a, b) => {
+				const x = of(a),
+					y = of(b);
+				const order = x < y ? -1 : x > y ? 1 : 0;
+				return (this.down ? -order : order) || (a.name < b.name ? -1 : 1);
+			});
+		put(
+			$("limits-note"),
+			f.limits_matching > list.length
+				? "the " + list.length + " busiest of " + count(f.limits_matching)
+				: f.limits_total === 1
+					? "1 limit"
+					: count(f.limits_total) + " limits",
+		);
+		$("limits-empty").hidden = list.length > 0;
+		put(
+			$("limits-empty"),
+			f.limits_total
+				? "No limit has “" + this.find + "” in its name."
+				: "No limits yet. Define one with: jatah serve --limit api=100/min,burst=20",
+		);
+		rows(
+			$("limits-rows"),
+			list,
+			(l) => l.name,
+			(l) => {
+				const tr = el("tr");
+				const th = el("th", "who");
+				th.scope = "row";
+				const b = el("button", "pick");
+				b.type = "button";
+				b.append(el("span", "name", l.name));
+				b.title = l.name;
+				b.addEventListener("click", () => this.go({ limit: l.name }));
+				th.append(b, el("span", "tag"), el("span", "sub"));
+				tr.append(th);
+				for (const c of columns.slice(1)) cell(tr, c.name, "n " + c.id);
+				const track = el("span", "track two");
+				track.setAttribute("aria-hidden", "true");
+				track.append(el("i", "a"), el("i", "r"));
+				tr.querySelector(".part").append(track, el("span", "val"));
+				tr.addEventListener("click", (e) => {
+					if (!e.target.closest("button") && !String(getSelection())) this.go({ limit: l.name });
+				});
+				return tr;
+			},
+			(tr, l) => {
+				const all = l.smooth.allowed + l.smooth.refused;
+				put(
+					tr.querySelector(".tag"),
+					l.dry_run ? "dry run" + (l.dry > 0 ? ", would refuse " + rate(l.dry) + "/s" : "") : "",
+				);
+				put(tr.querySelector(".sub"), definition(l, true));
+				put(tr.querySelector(".allowed"), rate(l.smooth.allowed));
+				put(tr.querySelector(".refused"), rate(l.smooth.refused));
+				put(tr.querySelector(".part .val"), all ? percent(l.smooth.refused / all) : "idle");
+				tr.querySelector("i.a").style.width = (all ? (100 * l.smooth.allowed) / all : 0) + "%";
+				tr.querySelector("i.r").style.width = (all ? (100 * l.smooth.refused) / all : 0) + "%";
+				put(tr.querySelector(".keys"), count(l.keys) + (l.permits ? " · " + count(l.permits) + " held" : ""));
+				toggle(tr, "chosen", l.name === this.chosen);
+				tr.querySelector(".pick").setAttribute("aria-pressed", l.name === this.chosen ? "true" : "false");
+			},
+		);
+	}
+}
+
+// keyCell makes the first cell of a key's row: its name above a bar.
+function keyCell(key) {
+	const th = el("th", "who");
+	th.scope = "row";
+	const track = el("span", "track refused");
+	track.setAttribute("aria-hidden", "true");
+	track.append(el("i"));
+	const name = el("span", "name", Array.isArray(key) ? key.join(" / ") : String(key));
+	name.title = name.textContent;
+	th.append(name, track);
+	return th;
+}
+
+// refusals draws the keys that were refused most, over all the given limits of /v1/top.
+export function refusals(limits, go) {
+	const all = limits.flatMap((l) => l.refused.map((k) => ({ ...k, limit: l.limit })));
+	const list = all.sort((a, b) => b.refused - a.refused).slice(0, 6);
+	$("refusals-empty").hidden = list.length > 0;
+	rows(
+		$("refusals"),
+		list,
+		(k) => JSON.stringify([k.limit, k.key]),
+		(k) => {
+			const button = el("button", "pick", k.limit);
+			button.type = "button";
+			button.addEventListener("click", () => go({ limit: k.limit, keys: "refused" }));
+			const tr = el("tr");
+			tr.append(keyCell(k.key), el("td"), el("td", "n"));
+			tr.cells[1].append(button);
+			return tr;
+		},
+		(tr, k) => {
+			tr.querySelector("i").style.width = (100 * k.refused) / list[0].refused + "%";
+			put(tr.cells[2], count(k.refused));
+		},
+	);
+}
+
+// keys draws the keys of one limit of /v1/top. which is "refused" or "used".
+export function keys(l, which) {
+	const list = l ? l[which] : [];
+	put($("keys-count"), which === "used" ? "Tokens" : "Refusals");
+	$("keys-empty").hidden = list.length > 0;
+	put(
+		$("keys-empty"),
+		which === "used" ? "Nobody used this limit in the last minute." : "Nobody was refused in the last minute.",
+	);
+	const most = Math.max(1, ...list.map((k) => k[which]));
+	rows(
+		$("keys"),
+		list,
+		(k) => JSON.stringify(k.key),
+		(k) => {
+			const tr = el("tr");
+			tr.append(keyCell(k.key), el("td", "n sum"), el("td", "n per"));
+			return tr;
+		},
+		(tr, k) => {
+			tr.querySelector(".track").className = "track " + which;
+			tr.querySelector("i").style.width = (100 * k[which]) / most + "%";
+			const error = k[which + "_error"];
+			put(tr.querySelector(".sum"), count(k[which]) + (error ? " +" + count(error) + " at most" : ""));
+			put(tr.querySelector(".per"), rate(k[which + "_per_second"]));
+		},
+	);
+}

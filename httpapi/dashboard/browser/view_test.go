@@ -1,0 +1,70 @@
+package browser
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/jatah-io/jatah"
+)
+
+// refusingSite has a busy limit that refuses nobody, a dry run, and a limit that has refused mallory at another node.
+func refusingSite(t *testing.T) *site {
+	s := newSite(t, nil, "n1", "n2")
+	s.define(
+		jatah.Limit{Name: "api", Rate: jatah.PerSecond(100000), Fallback: jatah.FallbackAllow},
+		jatah.Limit{Name: "login", Rate: jatah.PerDay(1)},
+		jatah.Limit{Name: "trial", Rate: jatah.PerDay(1), DryRun: true},
+	)
+	for _, use := range [][2]string{{"login", "mallory"}, {"trial", "bob"}, {"api", "ada"}} {
+		l, _ := s.nodes[1].Lookup(use[0])
+		for range 20 {
+			l.Take(t.Context(), use[1], 1)
+		}
+	}
+	s.use(0, "api", "ada", 50)
+	s.use(1, "login", "mallory", 10)
+	return s
+}
+
+func TestTheFirstScreenShowsWhoIsRefusedInTheCluster(t *testing.T) {
+	x := open(t, refusingSite(t), 1280, "light")
+	x.says(".tile.allowed", "whole cluster")
+	x.says("#refusals tr:first-child", "mallorylogin")
+	x.says("#limits-rows tr:first-child", "login")
+	x.until(`document.querySelectorAll("#refusals tr").length === 1`) // The dry run refuses nobody.
+	x.until(`document.querySelector("#refusals").getBoundingClientRect().bottom < innerHeight`)
+	x.click("#refusals .pick")
+	x.says("#keys", "mallory")
+	x.says("#keys-count", "Refusals")
+	x.clean()
+}
+
+func TestTheViewIsInTheAddress(t *testing.T) {
+	s := refusingSite(t)
+	x := open(t, s, 1280, "light")
+	x.says("#limits-rows", "api")
+	x.click(`input[value="node"]`)
+	x.choose("api")
+	js[bool](x, `(document.querySelector("#tab-used").click(), document.querySelector(".sort").click(), true)`)
+	x.run(chromedp.SendKeys(chromedp.ID("find"), "ap"))
+	x.until(`location.search === "?scope=node&limit=api&keys=used&find=ap&sort=name"`)
+
+	x.run(chromedp.Reload())
+	x.says(".tile.allowed", "at this node")
+	x.says("#detail-h", "api")
+	x.says("#keys", "ada")
+	x.says(`[aria-sort="ascending"]`, "Limit")
+	x.until(`document.querySelectorAll("#limits-rows tr").length === 1`)
+
+	js[bool](x, "(history.go(-4), true)")
+	x.says(".tile.allowed", "whole cluster")
+	x.says(`[aria-selected="true"]`, "Refused most")
+	x.until(`document.querySelectorAll("#limits-rows tr").length === 3`)
+
+	x.run(chromedp.Navigate(s.url + "?scope=x&sort=x&keys=x&limit=gone&find=" + strings.Repeat("x", 200)))
+	x.says("#no-limit:not([hidden])", "no limit “gone”")
+	x.says("#limits-rows", "login")
+	x.clean()
+}
