@@ -1,5 +1,5 @@
-// Command middleware is a shop whose requests are limited where they come in: customers by their account, visitors by their address,
-// wrong passwords, and exports by what they cost.
+// Command middleware is a shop that limits requests with rules. Customers are counted by account and visitors by
+// address. Wrong passwords have their own limits, and exports are counted by their size.
 //
 //	go run ./examples/middleware
 //	curl -i http://127.0.0.1:8090/                                          # a visitor: 60 an hour
@@ -7,16 +7,22 @@
 //	curl -i -d 'user=alice&password=guess' http://127.0.0.1:8090/login      # 401, from the sixth on 429
 //	curl -i -b session=5e55 'http://127.0.0.1:8090/export?rows=1001'        # costs 3 of 100 a day
 //	curl http://127.0.0.1:8091/v1/edge                                      # what the rules did
+//
+// Several instances share the limits. The flags and JATAH_SECRET work as in examples/embed.
 package main
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -25,41 +31,77 @@ import (
 	"github.com/jatah-io/jatah/httpapi/metrics"
 )
 
+// drainTime is how long running requests may take after a signal.
+const drainTime = 20 * time.Second
+
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := run(ctx); err != nil {
-		log.Fatal(err)
+	cfg := jatah.Config{Limits: limits}
+	addr := flag.String("http", "127.0.0.1:8090", "`address` of the service")
+	adminAddr := flag.String("admin", "127.0.0.1:8091", "`address` for operators; keep it private")
+	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
+	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
+	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
+	flag.Parse()
+	if *join != "" {
+		cfg.Join = strings.Split(*join, ",")
+	}
+	if err := run(cfg, *addr, *adminAddr); err != nil {
+		log.Fatal(err) // log.Fatal skips deferred calls, so they are all in run.
 	}
 }
 
-func run(ctx context.Context) error {
-	// With Bind, Join and Secret set, all instances of the service keep the limits together.
-	node, err := jatah.Start(ctx, jatah.Config{Limits: limits})
+func run(cfg jatah.Config, addr, adminAddr string) (err error) {
+	// Docker, Kubernetes and systemd send SIGTERM. Ctrl-C sends an interrupt.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
+
+	if cfg.Secret, err = base64.StdEncoding.DecodeString(os.Getenv("JATAH_SECRET")); err != nil {
+		return fmt.Errorf("JATAH_SECRET must be base64: %w", err)
+	}
+	node, err := jatah.Start(ctx, cfg)
+	if errors.Is(err, context.Canceled) {
+		return nil // The signal came while the node was joining.
+	}
 	if err != nil {
 		return err
 	}
-	defer node.Close()
+	// Close runs after the last request. It hands this node's counts to the other instances.
+	defer func() { err = errors.Join(err, node.Close()) }()
+
 	e, err := newEdge(node)
 	if err != nil {
 		return err
 	}
 
-	// For whoever runs the service, and not for its clients: who is paused and limited, what the rules did, metrics.
+	// Operators see here who is limited or paused, what the rules did, and the metrics.
 	admin := httpapi.New(node, httpapi.Config{
 		Edges:   func() []*edge.Edge { return []*edge.Edge{e} },
 		Metrics: metrics.Handler(node, "1.0", metrics.NewEdgeCollector(func() *edge.Edge { return e })),
 	})
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	public := http.NewServeMux()
+	public.Handle("/", shop(e))
+	public.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { // No rule limits the probes.
+		if err := node.Ready(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+
+	// ListenAndServe drains its server when ctx ends. If one server fails or the node stops, both servers end.
 	ended := make(chan error, 2)
-	for addr, handler := range map[string]http.Handler{"127.0.0.1:8090": shop(e), "127.0.0.1:8091": admin} {
-		go func() { ended <- httpapi.ListenAndServe(ctx, addr, handler, nil, 5*time.Second) }()
+	serve := func(addr string, handler http.Handler) {
+		defer stop()
+		ended <- httpapi.ListenAndServe(ctx, addr, handler, nil, drainTime)
 	}
-	log.Print("try: curl -i http://127.0.0.1:8090/")
-	err = <-ended
-	cancel() // if one of them fails the other ends too
-	return errors.Join(err, <-ended)
+	go serve(addr, public)
+	go serve(adminAddr, admin)
+	log.Printf("try: curl -i http://%s/", addr)
+	select {
+	case <-ctx.Done():
+	case <-node.Down():
+		stop()
+	}
+	return errors.Join(<-ended, <-ended, node.Err())
 }
 
 var limits = []jatah.Limit{
@@ -76,7 +118,7 @@ func newEdge(node *jatah.Node) (*edge.Edge, error) {
 	user := edge.Body("user").Part()
 	return edge.New(node, edge.Config{
 		Account: edge.AccountFromContext(account{}),
-		// The first rule that is for a request decides.
+		// The first rule that matches a request decides.
 		Rules: []edge.Rule{
 			{
 				Name: "login",
@@ -97,16 +139,20 @@ func newEdge(node *jatah.Node) (*edge.Edge, error) {
 					After: []edge.After{edge.ResponseBytes(1 << 20)},
 				}},
 			},
-			{Name: "known", When: []edge.Condition{edge.Authenticated()}, Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Account()}}}},
+			{
+				Name: "known",
+				When: []edge.Condition{edge.Authenticated()},
+				Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Account()}}},
+			},
 			{Name: "visitors", Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}}}},
 		},
 	})
 }
 
-// account is where the context of a request has the account.
+// account is the context key for the name of the signed-in user.
 type account struct{}
 
-// sessions are those who are signed in; a real service has its own.
+// sessions maps cookies to users. A real service has its own session store.
 var sessions = map[string]string{"5e55": "alice"}
 
 // signedIn is the authentication of the service. It comes before the edge, so that the rules know who is asking.

@@ -1,0 +1,9 @@
+// Package examples holds programs and tests to copy from.
+//
+//   - embed: a service that limits its callers, alone or as several instances.
+//   - middleware: a shop with rules for visitors, customers, logins and exports.
+//   - frameworks: the middleware in gin, echo and chi.
+//   - clients: Python and Node programs that call the HTTP API.
+//   - faults: a test of your own limits while the network fails.
+//   - choosing: the same traffic under each algorithm, as pictures.
+package examples

@@ -1,0 +1,120 @@
+//go:build unix
+
+package examples
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/proc"
+)
+
+func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
+	bin := t.TempDir()
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin,
+		"./embed", "./middleware")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+	peer, err := jatah.Start(t.Context(),
+		jatah.Config{Node: "peer", Bind: "127.0.0.1:0", Profile: "lan", Logger: slog.New(slog.DiscardHandler)})
+	check(t, err)
+	defer peer.Close()
+
+	for example, flags := range map[string][]string{"embed": nil, "middleware": {"-admin", "127.0.0.1:0"}} {
+		for _, signal := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
+			name := example + "-" + signal.String()
+			t.Run(name, func(t *testing.T) {
+				addrs, err := proc.Addresses(1)
+				check(t, err)
+				args := []string{"-node", name, "-http", addrs[0], "-bind", "127.0.0.1:0", "-join", peer.Addr()}
+				p, err := proc.Start(t.Context(), proc.Spec{
+					Program: filepath.Join(bin, example), Args: append(args, flags...), Env: []string{},
+					Dir: t.TempDir(), Ready: proc.HTTPReady("http://" + addrs[0] + "/readyz"),
+				})
+				check(t, err)
+				defer p.Kill()
+				awaitState(t, peer, name, jatah.Alive)
+
+				finish := beginRequest(t, addrs[0], "user="+name)
+				check(t, p.Signal(signal))
+				await(t, "the port is closed", func() bool { return !listens(addrs[0]) })
+				awaitState(t, peer, name, jatah.Alive) // The running request still needs the node.
+				want := map[string]int{"embed": http.StatusOK, "middleware": http.StatusUnauthorized}[example]
+				if got := finish(); got != want {
+					t.Errorf("the running request got status %d, want %d", got, want)
+				}
+				awaitState(t, peer, name, jatah.Left)
+				<-p.Ended()
+				check(t, p.Err())
+			})
+		}
+	}
+}
+
+// beginRequest returns when a handler waits for the form of a request. finish sends the form and returns the status.
+func beginRequest(t *testing.T, addr, form string) (finish func() int) {
+	conn, err := net.Dial("tcp", addr)
+	check(t, err)
+	t.Cleanup(func() { conn.Close() })
+	check(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	answers := bufio.NewReader(conn)
+	send := func(text string) int {
+		_, err := io.WriteString(conn, text)
+		check(t, err)
+		answer, err := http.ReadResponse(answers, nil)
+		check(t, err)
+		return answer.StatusCode
+	}
+	head := fmt.Sprintf("POST /login HTTP/1.1\r\nHost: example\r\nExpect: 100-continue\r\n"+
+		"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: %d\r\n\r\n", len(form))
+	if got := send(head); got != http.StatusContinue {
+		t.Fatalf("status %d before the form was sent", got)
+	}
+	return func() int { return send(form) }
+}
+
+func listens(addr string) bool {
+	conn, err := net.Dial("tcp", addr)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
+}
+
+func awaitState(t *testing.T, peer *jatah.Node, name, state string) {
+	t.Helper()
+	await(t, "the cluster sees the example as "+state, func() bool {
+		return slices.ContainsFunc(peer.Info().Members, func(m jatah.MemberInfo) bool {
+			return m.Name == name && m.State == state
+		})
+	})
+}
+
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("not true after a minute: %s", what)
+		}
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
