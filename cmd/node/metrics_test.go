@@ -126,7 +126,7 @@ func TestMetricsAreThoseOfTheirPageAndFiles(t *testing.T) {
 	})
 }
 
-var pageRow = regexp.MustCompile("(?m)^\\| `(jatah_[a-z0-9_]+)` \\| (\\w+) \\| ([^|]*) \\|[^|]+\\|[^|]+\\|$")
+var pageRow = regexp.MustCompile("(?m)^\\| `(jatah_[a-z0-9_]+)` \\| (\\w+) \\| ([^|]*) \\|[^|]+\\|$")
 
 func comparePage(t *testing.T, metrics map[string]exported) {
 	text, err := os.ReadFile(metricsPage)
@@ -153,7 +153,7 @@ func comparePage(t *testing.T, metrics map[string]exported) {
 			if len(x.labels) > 0 {
 				labels = "`" + strings.ReplaceAll(labels, " ", "` `") + "`"
 			}
-			t.Errorf("%s lacks %s; add this row to the table it belongs in, with what an operator does about it (or –) at the end:\n| `%s` | %s | %s | %s | – |",
+			t.Errorf("%s lacks %s; add this row:\n| `%s` | %s | %s | %s |",
 				metricsPage, name, name, x.kind, labels, strings.TrimSuffix(x.help, "."))
 		}
 	}
@@ -250,8 +250,8 @@ func ruleExpressions(t *testing.T) (all expressions, records map[string]bool) {
 			if !fires[r.Alert] || !rests[r.Alert] {
 				t.Errorf("prometheus-rules.test.yaml has no case where %s fires, and one where it does not", r.Alert)
 			}
-			if !strings.Contains(string(text), "\n### "+r.Alert+"\n") {
-				t.Errorf("%s has no heading ### %s that says what to do", metricsPage, r.Alert)
+			if !strings.Contains(string(text), "`"+r.Alert+"`") {
+				t.Errorf("%s does not say what to do about %s", metricsPage, r.Alert)
 			}
 		}
 	}

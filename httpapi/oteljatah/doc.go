@@ -1,29 +1,41 @@
-// Package oteljatah shows a [jatah.Node] to OpenTelemetry: its counters as metrics, and its decisions as spans.
+// Package oteljatah reports a [jatah.Node] to OpenTelemetry: its counters as metrics, and its decisions as spans.
 //
-// It is a module of its own, so that OpenTelemetry is needed only by those who use it. It needs the API alone: the SDK and its exporters are
-// chosen by the program.
+// The package is a module of its own, so other users of Jatah do not depend on OpenTelemetry.
+// Your program chooses the SDK and the exporters.
 //
 // # Metrics
 //
 //	registration, err := oteljatah.Metrics(node, provider)
 //	defer registration.Unregister()
 //
-// Instruments are named jatah.*, in base units, with attributes jatah.* that are names of limits and fixed words: never keys. They are read when the
-// program's reader collects; a decision is not touched.
+// The instruments are read when your reader collects, so they add no cost to a decision. They use base units, and their
+// attributes never hold keys. They mirror the metrics of docs/reference/metrics.md, with a count and a sum in place of
+// each histogram:
+//
+//	jatah.decisions  jatah.decisions.near_limit  jatah.decisions.dry_run_denied  jatah.limit.keys
+//	jatah.limit.permits  jatah.asks  jatah.asks.resent  jatah.ask.failures  jatah.ask.answers
+//	jatah.ask.duration  jatah.members  jatah.members.counted  jatah.members.silent  jatah.members.outside_table
+//	jatah.member_table.version  jatah.ready  jatah.leased  jatah.coordinator  jatah.coordinator.known
+//	jatah.lease.lapses  jatah.undecided  jatah.partitions.owned  jatah.hand_offs  jatah.debt  jatah.pauses
+//	jatah.network.packets  jatah.network.io  jatah.network.packets.dropped  jatah.table.entries
+//	jatah.table.evictions  jatah.table.overflows  jatah.syncs  jatah.sync.duration  jatah.state.writes
 //
 // # Traces
 //
 //	tracer := oteljatah.NewTracer(oteljatah.Config{})
-//	d := tracer.Take(ctx, api, "user:42", 1)        // instead of api.Take
+//	d := tracer.Take(ctx, api, "user:42", 1) // instead of api.Take
 //	h := httpapi.New(node, httpapi.Config{Decided: tracer.Decided})
 //	e, err := edge.New(node, edge.Config{Decided: tracer.Verdict, Rules: rules})
 //
-// A span has the limit, whether it allowed, the source, the mode and the cost. It has the key only with [Config.Key]: keys are often personal data. It is an
-// error only where nothing could be decided: a refusal is an answer. It is a child of the span that the context has: put otelhttp or the like around the
-// handler, so that the traces of callers go on. Where the owner of the key was asked, or should have been, the span has the event
-// jatah.ask, with what came of it. Of several takes in one call each is an event.
+// A span is a child of the span in the context. Wrap your handler in otelhttp to continue the traces of callers.
+// A span has an error only if there was no decision: a refusal is not an error. Spans have these attributes:
 //
-// # No guarantees
+//   - the request: jatah.limit, jatah.mode, jatah.cost, and jatah.rule for an edge.
+//   - the decision: jatah.allowed, jatah.source, jatah.remaining, jatah.retry_after in seconds, jatah.dry_run.
+//   - several takes in one call: jatah.takes and jatah.takes.allowed. The first 32 are events named jatah.take.
+//   - jatah.key, but only with [Config.Key], because keys are often personal data.
 //
-//   - A take on credit takes some tens of nanoseconds, a span that is recorded more than ten times that. Sample, or trace only what is slow anyway.
+// The event jatah.ask shows that the request needed the key's owner. Its jatah.ask.outcome is answered or unanswered.
+//
+// A recorded span costs much more than a decision from memory, so sample your traces.
 package oteljatah

@@ -384,14 +384,14 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 	if b, a := slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(got)); !slices.Equal(b, a) {
 		t.Errorf("the series are %v before any decision and %v after", b, a)
 	}
-	page, err := os.ReadFile("../../docs/reference/metrics.md")
+	page, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for series := range got {
 		name, _, _ := strings.Cut(series, "{")
-		if !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("docs/reference/metrics.md does not name `%s`", name)
+		if !slices.Contains(strings.Fields(string(page)), name) {
+			t.Errorf("doc.go does not name `%s`", name)
 		}
 		if strings.Contains(series, "secret") {
 			t.Errorf("a key is an attribute: %s", series)
