@@ -34,6 +34,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/envelope", ""},
 	{"internal/keyspace/...", ""},
 	{"internal/netlab", ""},
+	{"internal/openfiles", ""},
 	{"internal/proc", ""},
 	{"internal/topk", ""},
 	{"internal/wire", ""},
@@ -43,7 +44,7 @@ var layers = []struct{ pkg, may string }{
 	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
 
 	// cluster carries bytes and hybrid decides. Only the root knows both.
-	{"cluster", "ring internal/wire"},
+	{"cluster", "ring internal/openfiles internal/wire"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/safeguard", ""},
 	{"hybrid/internal/replica", plumbing},
@@ -62,8 +63,8 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/edge", ". httpapi/clientip httpapi/internal/..."},
 	{"httpapi/metrics", ". httpapi/edge"},
 	{"httpapi/dashboard", ". httpapi/internal/problems"},
-	{"httpapi", ". httpapi/edge httpapi/internal/... internal/definition"},
-	{"cmd/node/...", ". bucket httpapi/... internal/definition internal/envelope internal/judge internal/proc"},
+	{"httpapi", ". httpapi/edge httpapi/internal/... internal/definition internal/openfiles"},
+	{"cmd/node/...", ". bucket httpapi/... internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
 	{"examples/choosing", "bucket"},
 	{"examples/...", ". cluster/simnet httpapi/..."},
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/internal/openfiles"
 )
 
 const (
@@ -128,11 +130,12 @@ func (t *sockets) readPackets() {
 }
 
 func (t *sockets) acceptStreams() {
+	streams := &incoming{most: min(maxIncoming, openfiles.ForCluster())}
 	for {
 		conn, err := t.tcp.AcceptTCP()
 		if err == nil {
 			select {
-			case t.streams <- conn:
+			case t.streams <- streams.add(conn):
 			case <-t.closed:
 				_ = conn.Close()
 				return

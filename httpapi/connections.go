@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/openfiles"
 )
 
 // DefaultConnections is the most connections that a [Listener] has at once if it is not told. Each takes about 10 kB and a file descriptor.
@@ -26,6 +28,11 @@ type ConnectionStats struct {
 // waiting. Use [NewListener]. Safe for concurrent use.
 type Listener struct {
 	net.Listener
+	*connections
+}
+
+// connections are the bounds and counts that several listeners may share.
+type connections struct {
 	max, perAddress int
 	log             *slog.Logger
 	full            occasion
@@ -37,14 +44,26 @@ type Listener struct {
 	by map[netip.Addr]int // connections of an address, where that is bounded
 }
 
-// NewListener bounds ln. max is for all connections, 0: DefaultConnections; perAddress for those of one address, or of 64 bits of
-// IPv6, 0: any number, as is needed where all come through one proxy. A nil log is slog.Default.
+// NewListener bounds the connections of ln. A nil log means slog.Default.
+//
+// max bounds all connections; 0 means DefaultConnections. It is lowered, with a warning, to three quarters of the
+// process's limit of open files. perAddress bounds the connections of one IPv4 address or one IPv6 /64 network.
+// 0 means no bound, which is needed behind a proxy.
 func NewListener(ln net.Listener, max, perAddress int, log *slog.Logger) *Listener {
 	if log == nil {
 		log = slog.Default()
 	}
-	return &Listener{Listener: ln, max: cmp.Or(max, DefaultConnections), perAddress: perAddress, log: log, by: map[netip.Addr]int{}}
+	max = cmp.Or(max, DefaultConnections)
+	if room := openfiles.ForClients(); max > room {
+		log.Warn("max_connections is lowered to fit the limit of open files; raise ulimit -n or LimitNOFILE for more",
+			"max_connections", max, "lowered_to", room)
+		max = room
+	}
+	return &Listener{ln, &connections{max: max, perAddress: perAddress, log: log, by: map[netip.Addr]int{}}}
 }
+
+// Share bounds another port together with l. Both have the same bounds and Stats. Close each of them separately.
+func (l *Listener) Share(other net.Listener) *Listener { return &Listener{other, l.connections} }
 
 // Stats are the connections so far.
 func (l *Listener) Stats() ConnectionStats {

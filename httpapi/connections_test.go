@@ -277,3 +277,17 @@ func selfSigned(t *testing.T) tls.Certificate {
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
 }
+
+func TestPortsShareTheBoundOfConnections(t *testing.T) {
+	first := NewListener(newPipes(), 1, 0, slog.New(slog.DiscardHandler))
+	second := first.Share(newPipes())
+	a, b := net.Pipe()
+	held := first.admit(a)
+	if second.admit(b) != nil {
+		t.Error("the second port has a bound of its own")
+	}
+	held.Close()
+	if second.admit(b) == nil {
+		t.Error("the second port does not get the free place")
+	}
+}

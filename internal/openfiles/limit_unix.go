@@ -1,0 +1,14 @@
+//go:build unix
+
+package openfiles
+
+import "syscall"
+
+// limit returns the soft limit. The Go runtime has raised it as far as the hard limit allows.
+func limit() int {
+	var l syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
+		return unlimited
+	}
+	return int(min(l.Cur, unlimited))
+}
