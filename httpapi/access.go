@@ -86,8 +86,8 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 		if need == RoleAdmin {
 			h.gate.log.Info("admin call", "call", r.Method+" "+r.URL.Path, "token", token.Name, "peer", r.RemoteAddr)
 		}
-		if len(token.Limits) > 0 {
-			r = r.WithContext(context.WithValue(r.Context(), scopeKey{}, token))
+		if len(token.Limits) > 0 || r.Header["Idempotency-Key"] != nil {
+			r = r.WithContext(context.WithValue(r.Context(), tokenKey{}, token))
 		}
 	}
 	return r, true
@@ -174,7 +174,10 @@ func (p *problem) forProxy(asked bool) *problem {
 }
 
 // passedOn are headers of which a request has one if it came through a proxy that says so.
-var passedOn = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via", "True-Client-Ip", "Cf-Connecting-Ip"}
+var passedOn = []string{
+	"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via",
+	"True-Client-Ip", "Cf-Connecting-Ip",
+}
 
 // notLocal refuses an admin call that was not sent on this machine, or that a browser may have been tricked into: a page whose name was made to
 // mean 127.0.0.1 comes from the right address and from its own site, but it asks for that name.
@@ -185,6 +188,10 @@ func notLocal(r *http.Request) *problem {
 		why = "it comes from another machine"
 	case name != "localhost" && !strings.HasSuffix(name, ".localhost") && !isAddress(name):
 		why = "it asks for the name " + quote(name) + " and not for an address or localhost"
+	case !r.ProtoAtLeast(1, 1):
+		why = "it uses HTTP/1.0, as the proxy_pass of nginx does"
+	case fromAnotherUser(r):
+		why = "it comes from a process of neither root nor the node's user, which may be a proxy (try sudo)"
 	}
 	for _, name := range passedOn {
 		if len(r.Header[name]) > 0 {
@@ -220,13 +227,22 @@ func isLoopback(host string) bool {
 
 func isForwardAuth(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, forwardAuthPath) }
 
-// scopeKey is the place in a context of a token that is for some limits only.
-type scopeKey struct{}
+// tokenKey is the context key of the caller's token.
+type tokenKey struct{}
 
-// scopeOf is the token of a request if that is for some limits only.
-func scopeOf(ctx context.Context) *Token {
-	token, _ := ctx.Value(scopeKey{}).(*Token)
+// tokenOf returns the caller's token if it is for some limits only, or if the request has an Idempotency-Key.
+// Other requests do not pay for a new context.
+func tokenOf(ctx context.Context) *Token {
+	token, _ := ctx.Value(tokenKey{}).(*Token)
 	return token
+}
+
+// scopeOf returns the caller's token if it is for some limits only, and nil otherwise.
+func scopeOf(ctx context.Context) *Token {
+	if token := tokenOf(ctx); token != nil && len(token.Limits) > 0 {
+		return token
+	}
+	return nil
 }
 
 // outOfScope refuses a limit that the caller's token is not for.

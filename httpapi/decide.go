@@ -5,6 +5,7 @@ import (
 	"context"
 	"hash/maphash"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -117,14 +118,13 @@ func deniedAs(deny int, ds ...*jatah.Decision) int {
 // the others get its answer. Problems are not remembered, they charged nothing; so the
 // next request with the key decides anew.
 func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scratch, deny int) (answer, *problem) {
-	// The path is part of the key, so that a take and the charge after it may share a request's id.
-	key = r.URL.Path + " " + key
-	if token := scopeOf(r.Context()); token != nil { // nor may it get the answer to one that it could not send
-		key = token.Name + " " + key
+	id := repeatID{path: strings.Clone(r.URL.Path), key: key} // the path is a view of a request line of any length
+	if token := tokenOf(r.Context()); token != nil {
+		id.token = token.Name
 	}
 	print := h.fingerprint(r.URL.RawQuery, s.in)
 	for {
-		e, role := h.repeats.begin(time.Since(h.start), key, print)
+		e, role := h.repeats.begin(time.Since(h.start), id, print)
 		switch role {
 		case lead:
 			return h.lead(r, e, decide, s, deny)

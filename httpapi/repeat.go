@@ -36,25 +36,35 @@ func (a *answer) size() int {
 	return n
 }
 
-// repeats remembers answers by Idempotency-Key. The zero value is not ready; use
-// newRepeats. Safe for concurrent use. Times are durations since
-// an epoch of the caller and must not go back.
+// repeats remembers answers by token and Idempotency-Key. Make it with newRepeats. It is safe for concurrent use.
+// Times are durations since an epoch of the caller's choice, and must not go back.
 //
-// An entry is in flight until its first request is answered. All answers live equally
-// long, so the list of answered entries is in order of expiry and the oldest is always the first to go.
+// An entry is in flight until its first request is answered. When the memory is full, the token that holds the most
+// loses its oldest answer. So one caller's flood does not make another caller pay twice.
 type repeats struct {
 	maxEntries, maxBytes int
 
 	mu           sync.Mutex
-	entries      map[string]*repeat
-	first, last  *repeat // answered, oldest first
-	bytes        int     // of answered entries
-	early        uint64  // answers dropped before their time
+	entries      map[repeatID]*repeat
+	answered     map[string]*answerList // by token; no list is empty
+	bytes        int                    // of answered entries
+	early        uint64                 // answers dropped before their time
 	nextEarlyLog time.Duration
 }
 
+// repeatID names a request. It includes the path, so that a take and the charge after it may have the same key.
+type repeatID struct {
+	token, path, key string // token is the token's name, or empty at a node without tokens
+}
+
+// answerList holds the answered entries of one token. All live equally long, so the first expires first.
+type answerList struct {
+	first, last *repeat
+	bytes       int
+}
+
 type repeat struct {
-	key     string
+	id      repeatID
 	print   uint64        // hash of the request, to tell another request with the same key
 	done    chan struct{} // closed once answered or given up
 	answer  *answer       // valid after done; nil: given up, nothing was charged
@@ -74,29 +84,31 @@ const (
 )
 
 func newRepeats(entries, bytes int) *repeats {
-	return &repeats{maxEntries: entries, maxBytes: bytes, entries: make(map[string]*repeat)}
+	return &repeats{
+		maxEntries: entries, maxBytes: bytes,
+		entries: map[repeatID]*repeat{}, answered: map[string]*answerList{},
+	}
 }
 
 // begin finds or makes the entry of a key.
-func (m *repeats) begin(now time.Duration, key string, print uint64) (*repeat, role) {
+func (m *repeats) begin(now time.Duration, id repeatID, print uint64) (*repeat, role) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.expire(now)
-	if e := m.entries[key]; e != nil {
+	if e := m.entries[id]; e != nil {
 		if e.print != print {
 			return nil, conflict
 		}
 		return e, follow
 	}
 	for len(m.entries) >= m.maxEntries {
-		if m.first == nil {
+		if len(m.answered) == 0 {
 			return nil, crowded
 		}
-		m.early++
-		m.dropFirst()
+		m.evict()
 	}
-	e := &repeat{key: key, print: print, done: make(chan struct{})}
-	m.entries[key] = e
+	e := &repeat{id: id, print: print, done: make(chan struct{})}
+	m.entries[id] = e
 	return e, lead
 }
 
@@ -107,38 +119,55 @@ func (m *repeats) finish(now time.Duration, e *repeat, a *answer) {
 	defer m.mu.Unlock()
 	defer close(e.done)
 	if a == nil {
-		delete(m.entries, e.key)
+		delete(m.entries, e.id)
 		return
 	}
-	e.answer, e.expires, e.size = a, now+repeatFor, repeatOverhead+len(e.key)+a.size()
-	if m.last == nil {
-		m.first = e
+	e.answer, e.expires, e.size = a, now+repeatFor, repeatOverhead+len(e.id.path)+len(e.id.key)+a.size()
+	l := m.answered[e.id.token]
+	if l == nil {
+		l = &answerList{first: e}
+		m.answered[e.id.token] = l
 	} else {
-		m.last.next = e
+		l.last.next = e
 	}
-	m.last = e
+	l.last = e
+	l.bytes += e.size
 	m.bytes += e.size
 	m.expire(now)
 	for m.bytes > m.maxBytes {
-		m.early++
-		m.dropFirst()
+		m.evict()
 	}
 }
 
 func (m *repeats) expire(now time.Duration) {
-	for m.first != nil && m.first.expires <= now {
-		m.dropFirst()
+	for _, l := range m.answered {
+		for l.first != nil && l.first.expires <= now {
+			m.dropFirst(l)
+		}
 	}
 }
 
-func (m *repeats) dropFirst() {
-	e := m.first
-	if m.first = e.next; m.first == nil {
-		m.last = nil
+// evict drops the oldest answer of the token that holds the most memory.
+func (m *repeats) evict() {
+	var largest *answerList
+	for _, l := range m.answered {
+		if largest == nil || l.bytes > largest.bytes {
+			largest = l
+		}
+	}
+	m.early++
+	m.dropFirst(largest)
+}
+
+func (m *repeats) dropFirst(l *answerList) {
+	e := l.first
+	if l.first = e.next; l.first == nil {
+		delete(m.answered, e.id.token)
 	}
 	e.next = nil // a follower may still hold e; it must not hold the list
+	l.bytes -= e.size
 	m.bytes -= e.size
-	delete(m.entries, e.key)
+	delete(m.entries, e.id)
 }
 
 // droppedEarly returns how many answers had to go before their minute was over since

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah"
 )
 
 func sameAnswer(t *testing.T, a, b *httptest.ResponseRecorder) {
@@ -191,7 +193,7 @@ func anAnswer(n int) *answer {
 func TestRepeatsAreBoundedInNumberAndBytes(t *testing.T) {
 	m := newRepeats(100, 50*(repeatOverhead+4+100))
 	for i := range 1000 {
-		e, role := m.begin(0, fmt.Sprintf("%04d", i), 1)
+		e, role := m.begin(0, repeatID{key: fmt.Sprintf("%04d", i)}, 1)
 		if role != lead {
 			t.Fatalf("entry %d: role %d", i, role)
 		}
@@ -200,15 +202,15 @@ func TestRepeatsAreBoundedInNumberAndBytes(t *testing.T) {
 			t.Fatalf("after %d: %d entries, %d bytes", i+1, len(m.entries), m.bytes)
 		}
 	}
-	if _, role := m.begin(0, "0950", 1); role != follow {
+	if _, role := m.begin(0, repeatID{key: "0950"}, 1); role != follow {
 		t.Error("the newest 50 are not all there")
 	}
-	if _, role := m.begin(0, "0949", 1); role != lead {
+	if _, role := m.begin(0, repeatID{key: "0949"}, 1); role != lead {
 		t.Error("the 51st newest is still there")
 	}
-	e, _ := m.begin(0, "huge", 1)
+	e, _ := m.begin(0, repeatID{key: "huge"}, 1)
 	m.finish(0, e, anAnswer(1<<20)) // more than all may have together
-	if m.bytes != 0 || m.first != nil || m.last != nil {
+	if m.bytes != 0 || len(m.answered) != 0 {
 		t.Errorf("%d bytes are kept", m.bytes)
 	}
 	<-e.done
@@ -219,21 +221,21 @@ func TestRepeatsAreBoundedInNumberAndBytes(t *testing.T) {
 
 func TestRepeatsInFlightAreBounded(t *testing.T) {
 	m := newRepeats(2, 1<<20)
-	a, _ := m.begin(0, "a", 1)
-	m.begin(0, "b", 1)
-	if _, role := m.begin(0, "c", 1); role != crowded {
+	a, _ := m.begin(0, repeatID{key: "a"}, 1)
+	m.begin(0, repeatID{key: "b"}, 1)
+	if _, role := m.begin(0, repeatID{key: "c"}, 1); role != crowded {
 		t.Errorf("role %d, want crowded", role)
 	}
 	m.finish(0, a, nil)
-	if _, role := m.begin(0, "c", 1); role != lead {
+	if _, role := m.begin(0, repeatID{key: "c"}, 1); role != lead {
 		t.Errorf("role %d, want lead", role)
 	}
 }
 
 func TestRepeatsExpireAMinuteAfterTheirAnswer(t *testing.T) {
 	m := newRepeats(10, 1<<20)
-	a, _ := m.begin(0, "a", 1)
-	b, _ := m.begin(0, "b", 1)
+	a, _ := m.begin(0, repeatID{key: "a"}, 1)
+	b, _ := m.begin(0, repeatID{key: "b"}, 1)
 	m.finish(time.Second, b, anAnswer(1))
 	m.finish(30*time.Second, a, anAnswer(1))
 	for _, step := range []struct {
@@ -243,7 +245,7 @@ func TestRepeatsExpireAMinuteAfterTheirAnswer(t *testing.T) {
 	}{
 		{61*time.Second - 1, "b", follow}, {61 * time.Second, "b", lead}, {90*time.Second - 1, "a", follow}, {90 * time.Second, "a", lead},
 	} {
-		if _, got := m.begin(step.now, step.key, 1); got != step.want {
+		if _, got := m.begin(step.now, repeatID{key: step.key}, 1); got != step.want {
 			t.Errorf("%v %s: role %d, want %d", step.now, step.key, got, step.want)
 		}
 	}
@@ -270,4 +272,23 @@ func TestForgottenRepeatsAreLoggedOnceAMinute(t *testing.T) {
 			t.Errorf("%d lines: %s", n, log.String())
 		}
 	})
+}
+
+func TestIdempotencyKeysBelongToTheirToken(t *testing.T) {
+	cfg := Config{Access: Access{Tokens: tokensFor(t)}, RepeatEntries: 10}
+	a := newAPI(t, cfg, jatah.Limit{Name: "api", Rate: jatah.Per(100, 300*24*time.Hour)})
+	take := func(token, id, key string, remaining int) {
+		t.Helper()
+		w := a.take(`{"limit":"api","key":"`+key+`"}`, TokenHeader, token, "Idempotency-Key", id)
+		if got := w.Header().Get("X-RateLimit-Remaining"); got != fmt.Sprint(remaining) {
+			t.Errorf("%s, %s: %d %s; want %d left", token, id, w.Code, w.Body, remaining)
+		}
+	}
+	take(takeToken, "same", "u", 99)
+	take(adminToken, "same", "u", 98) // pays for itself
+	take(someToken, "same", "v", 99)  // is no conflict
+	for i := range 50 {
+		take(adminToken, fmt.Sprint(i), "flood", 99-i)
+	}
+	take(takeToken, "same", "u", 99) // has survived the flood
 }
