@@ -34,7 +34,20 @@ const (
 
 // Once is the suite of keys that are used once.
 func Once() report.Suite {
-	return report.Suite{Name: "once", Doc: onceDoc, Baseline: "jatah", Modules: modules[1:2], Run: runOnce}
+	return report.Suite{
+		Name: "once", Doc: onceDoc, Baseline: "jatah", Modules: modules[1:2], Run: runOnce,
+		Summary: report.Summary{
+			Title: "Three nodes beside Redis: each key once",
+			Conditions: "Processor time and memory of all servers, for each new key.\n" +
+				"Three nodes are asked over HTTP and keep each key twice. One Redis runs INCR and EXPIRE.",
+			Ours: []string{"jatah"}, Others: []string{"redis"},
+			Columns: []report.Column{
+				{Label: "µs, single requests", Case: "processor time batch=1", Unit: "µs"},
+				{Label: "µs, batches of 100", Case: "processor time batch=100", Unit: "µs"},
+				{Label: "resident bytes", Case: "resident memory batch=100", Unit: "B/key"},
+			},
+		},
+	}
 }
 
 // A store is a target whose servers say how many bytes they hold.

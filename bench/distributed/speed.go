@@ -13,20 +13,33 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-const speedDoc = `How long one decision takes for one caller, and how many there are per second for many callers, where the decision counts for more than one
-process. The limits are so high that nothing is denied; 1000 keys, the same names in the same order for all. Where a peer has owners of keys,
-the caller asks a node that owns none of them, which is its worst case.
+const speedDoc = `This suite measures decisions that count for several processes: the latency for one caller, and the
+throughput for many. All peers get the same 1000 keys in the same order, and the limits deny nothing. If a peer has
+owners of keys, the caller asks a node that owns none of them. That is the peer's worst case.
 
-Redis and gubernator are processes that this program asks over the loopback interface. Embedded, one node is in this program, and two others are
-processes of their own (` + "`jatah serve`" + `); over HTTP, this program asks one of them. All peers run from the beginning to the end of the suite, and are idle
-but for the one that is asked. "µs of processor time" is that of all processes of a peer and of this program, with what asking costs.
-Two readings of the clock are in each latency, which is most of what a decision in memory shows.
-No traffic is encrypted or authenticated, on any side. Only decisions count that were
-made as the peer means to: what failed, was decided by a fallback or was denied is not in the numbers but in a note; on an idle machine there should be none.`
+Redis and gubernator are processes on the loopback interface. One Jatah node is embedded in this program, and two are
+processes. The HTTP rows ask one of these two. All peers run all the time, but only one is asked at a time.
+
+Processor time is that of the peer's processes and of this program. Each latency includes two readings of the clock.
+No traffic is encrypted. Failures, denials and decisions of a fallback do not count, and a note reports them.`
 
 // Speed is the suite of latency and throughput.
 func Speed() report.Suite {
-	return report.Suite{Name: "distributed", Doc: speedDoc, Baseline: "jatah strict", Modules: modules, Run: runSpeed}
+	return report.Suite{
+		Name: "distributed", Doc: speedDoc, Baseline: "jatah strict", Modules: modules, Run: runSpeed,
+		Summary: report.Summary{
+			Title: "Three nodes beside Redis: busy keys",
+			Conditions: "1000 keys, a limit that denies nothing, on loopback. Jatah is embedded, or asked over HTTP.\n" +
+				"Mode `hybrid` spends credit here. Slow limits and rarely used keys cost as much as `strict`.",
+			Ours:   []string{"jatah hybrid", "jatah strict", "jatah HTTP hybrid"},
+			Others: []string{"redis INCR+EXPIRE", "redis_rate"},
+			Columns: []report.Column{
+				{Label: "median µs, 1 caller", Case: "latency p50", Unit: "µs"},
+				{Label: "p99 µs, 1 caller", Case: "latency p99", Unit: "µs"},
+				{Label: "decisions/s, 64 callers", Case: "decisions callers=64", Unit: "decisions/s", MoreIsBetter: true},
+			},
+		},
+	}
 }
 
 // modules are the peers'; the versions of the programs that are not modules stand in notes.

@@ -47,7 +47,7 @@ func checkTake(set report.Set) []error {
 func rivals() []string {
 	var names []string
 	for _, p := range peers() {
-		if !slices.Contains([]string{baseline, "jatah member", "jatah split", "floor"}, p.name) {
+		if !slices.Contains([]string{baseline, smallBurst, "jatah split", "floor"}, p.name) {
 			names = append(names, p.name)
 		}
 	}

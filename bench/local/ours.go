@@ -14,11 +14,16 @@ import (
 // baseline is the peer that the ratios refer to.
 const baseline = "jatah"
 
-// ours is a node with one limit in a mode.
-func ours(name string, cfg jatah.Config, mode jatah.Mode, note string) peer {
+// smallBurst is a node alone whose burst is too small for credit, like the burst of most limits for users.
+const smallBurst = "jatah, burst 100"
+
+// ours is a node with one limit. The quota sets the limit's rate, and bounds its burst.
+func ours(name string, cfg jatah.Config, limit jatah.Limit, note string) peer {
 	return peer{name: name, note: note, big: name == baseline,
 		open: func(ctx context.Context, q quota, keys int) (*subject, error) {
-			return openJatah(ctx, cfg, jatah.Limit{Rate: jatah.Per(q.tokens, q.per), Mode: mode}, keys)
+			l := limit
+			l.Rate, l.Burst = jatah.Per(q.tokens, q.per), min(l.Burst, q.tokens)
+			return openJatah(ctx, cfg, l, keys)
 		}}
 }
 

@@ -61,9 +61,9 @@ type subject struct {
 
 func peers() []peer {
 	return append([]peer{
-		ours(baseline, jatah.Config{}, jatah.Hybrid, "`jatah.Start` with a zero Config: a node alone"),
-		ours("jatah member", member(), jatah.Hybrid, "the only member of a cluster, on a network in memory"),
-		ours("jatah split", member(), jatah.Split, "the same in mode split"),
+		ours(baseline, jatah.Config{}, jatah.Limit{}, "`jatah.Start` with a zero Config: a node alone"),
+		ours(smallBurst, jatah.Config{}, jatah.Limit{Burst: 100}, "the same with a burst that gives no credit"),
+		ours("jatah split", member(), jatah.Limit{Mode: jatah.Split}, "mode split, on a network in memory"),
 		{name: "floor", big: true, open: openFloor,
 			note: "what the machine allows: hash, table, key comparison and one compare-and-swap, without clock, refill, growth or API; made for the number of keys"},
 		{name: "go-limiter", big: true, open: openGoLimiter,

@@ -19,12 +19,32 @@ func modules() []string {
 		"github.com/ulule/limiter/v3", "go.uber.org/ratelimit", "golang.org/x/time"}
 }
 
+const takeDoc = `Each peer decides about one token of one key, in one process. All keys are known before.
+
+- hot1 is one key. keys10k and uniform1M are 10 000 and a million keys that are used evenly.
+- zipf1M is a million keys that are used by Zipf's law with exponent 1.1. denied is one key without tokens.
+- seq is one goroutine. par is two at once, and the time is for both together.
+- ns/op is time on the clock. cpu ns/op and allocs/op include the peer's work in the background.
+- The gain of two goroutines is the time of seq divided by that of par.
+
+All times include drawing the key from a list, and a call through a function value.`
+
 func takeSuite() report.Suite {
 	return report.Suite{
-		Name: "local", Baseline: baseline, Modules: modules(), Run: runTake, Check: checkTake,
-		Doc: "One token of one key, decided in one process. hot1: one key; keys10k: ten thousand, evenly; zipf1M: a million by Zipf's law with exponent 1.1; uniform1M: a million, evenly; " +
-			"denied: one key that has nothing left. seq: one goroutine; par: two at once, and the time is for both together. All keys are known before. ns/op is time on the clock, cpu ns/op time on " +
-			"processors with what the peer does in the background; trust it more where the machine was busy. gain of two goroutines: time of seq by time of par, 2 at best. allocs/op has what the peer allocates in the background in it. All include drawing the key from a list, and a call through a function value, the same for all.",
+		Name: "local", Doc: takeDoc, Baseline: baseline, Modules: modules(), Run: runTake, Check: checkTake,
+		Summary: report.Summary{
+			Title: "One process",
+			Conditions: "Nanoseconds for a decision with `jatah.Config{}`, beside other libraries.\n" +
+				"One goroutine asks and the burst is very large, unless the table says otherwise.",
+			Ours: []string{baseline, smallBurst}, Others: rivals(),
+			Columns: []report.Column{
+				{Label: "1 key", Case: "hot1/seq", Unit: "ns/op"},
+				{Label: "10 000 keys", Case: "keys10k/seq", Unit: "ns/op"},
+				{Label: "10 000 keys, 2 goroutines", Case: "keys10k/par", Unit: "ns/op"},
+				{Label: "a million keys", Case: "uniform1M/seq", Unit: "ns/op"},
+				{Label: "a denial", Case: "denied/seq", Unit: "ns/op"},
+			},
+		},
 	}
 }
 

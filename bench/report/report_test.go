@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "write testdata/page.md anew")
 
 // sampleSuite has what a page can have: rounds, a peer that lacks a case, parameters, a curve, notes.
 func sampleSuite() Suite {
-	return Suite{Name: "demo", Doc: "What it is.", Baseline: "ours", Run: func(_ context.Context, o Options, emit func(Sample)) error {
+	run := func(_ context.Context, o Options, emit func(Sample)) error {
 		for round := range o.Rounds {
 			r := float64(round)
 			emit(Sample{Case: "hot", Peer: "ours", Unit: "ns/op", Values: []float64{20 + r}, Note: "alone"})
@@ -32,6 +32,10 @@ func sampleSuite() Suite {
 			}
 		}
 		return nil
+	}
+	return Suite{Name: "demo", Doc: "What it is.", Baseline: "ours", Run: run, Summary: Summary{
+		Title: "First", Conditions: "One key.", Ours: []string{"ours"}, Others: []string{"theirs"},
+		Columns: []Column{{Label: "ns", Case: "hot", Unit: "ns/op"}},
 	}}
 }
 

@@ -30,10 +30,14 @@ func Write(dir string, m Meta, suites []Suite, samples []Sample) (string, error)
 	m.head(&page)
 	set := Collect(samples)
 	for _, s := range suites {
+		s.Summary.write(&page, set, s.Name)
+	}
+	page.WriteString("\n## All results\n\nA cell has the median, the range, and in bold the ratio to the baseline.\n")
+	for _, s := range suites {
 		if len(set.All(s.Name)) == 0 {
 			continue
 		}
-		fmt.Fprintf(&page, "\n## %s\n\n%s\n", s.Name, strings.TrimSpace(s.Doc))
+		fmt.Fprintf(&page, "\n### %s\n\n%s\n", s.Name, strings.TrimSpace(s.Doc))
 		if err := s.body(&page, set, plots, m.Stem()); err != nil {
 			return "", fmt.Errorf("%w: suite %s: %w", ErrWrite, s.Name, err)
 		}
@@ -59,7 +63,6 @@ func (m Meta) head(b *strings.Builder) {
 	} {
 		fmt.Fprintf(b, "- %s: %s\n", row[0], cmp.Or(row[1], unknown))
 	}
-	b.WriteString("\nIn a cell: the median, (least–greatest), and in bold how many times the median of the suite's baseline it is.\n")
 }
 
 func (s Suite) body(b *strings.Builder, set Set, plots, link string) error {
