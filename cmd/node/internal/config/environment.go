@@ -42,6 +42,7 @@ func (l *loader) readEnvironment(environ []string) {
 	}
 	for _, entry := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(entry, "=")
+		value = strings.TrimSpace(value) // files of variables and mounted secrets often leave a space or a line end
 		if !strings.HasPrefix(name, variablePrefix) || value == "" {
 			continue
 		}

@@ -3,8 +3,8 @@ package config
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
-	"strings"
 
 	"github.com/jatah-io/jatah"
 )
@@ -34,28 +34,21 @@ func setOverflow(c *Config, v []string) (err error) {
 	return nil
 }
 
-// units of bytes, in the order in which their endings are tried.
-var units = []struct {
-	name string
-	size float64
-}{{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40}, {"KB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12}, {"B", 1}, {"", 1}}
+// units are the units of Go's GOMEMLIMIT and of Kubernetes, in bytes. A B may follow each.
+var units = map[string]float64{
+	"": 1, "k": 1e3, "K": 1e3, "M": 1e6, "G": 1e9, "T": 1e12,
+	"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40,
+}
 
-// parseBytes reads an amount of memory: 512MiB, 1.5GiB, 2GB, 536870912.
+var amountOfMemory = regexp.MustCompile(`^([\d.]+(?:e\+?\d+)?) ?([kKMGT]i?)?B?$`)
+
+// parseBytes reads an amount of memory, such as 512MiB, 1.2Gi, 2GB or 536870912. It rounds down to whole bytes.
 func parseBytes(s string) (int64, error) {
-	for _, u := range units {
-		digits, ok := strings.CutSuffix(s, u.name)
-		if !ok {
-			continue
+	if m := amountOfMemory.FindStringSubmatch(s); m != nil && units[m[2]] != 0 {
+		n, err := strconv.ParseFloat(m[1], 64)
+		if n *= units[m[2]]; err == nil && n < 1<<62 {
+			return int64(n), nil
 		}
-		digits = strings.TrimSuffix(digits, " ")
-		if strings.Trim(digits, "0123456789.") != "" {
-			break
-		}
-		n, err := strconv.ParseFloat(digits, 64)
-		if n *= u.size; err != nil || n != math.Trunc(n) || n >= 1<<62 {
-			break
-		}
-		return int64(n), nil
 	}
 	return 0, fmt.Errorf("%.40q is no amount of memory: write one such as 512MiB or 2GiB", s)
 }
