@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"time"
@@ -102,14 +101,8 @@ func longest(l jatah.Limit) (per time.Duration) {
 
 // directoryFindings tries what a node does in state_dir: to write a file and rename it.
 func directoryFindings(dir string) (all []finding) {
-	in, advice := dir, "Give the user of the service the directory: in a unit of systemd StateDirectory=, in Kubernetes fsGroup, else chown."
-	if _, err := os.Stat(dir); os.IsNotExist(err) {
-		for in = filepath.Dir(dir); in != filepath.Dir(in); in = filepath.Dir(in) {
-			if _, err := os.Stat(in); err == nil {
-				break
-			}
-		}
-	}
+	in := existingPart(dir)
+	advice := "Give the user of the service the directory: in a unit of systemd StateDirectory=, in Kubernetes fsGroup, else chown."
 	f, err := os.CreateTemp(in, ".jatah-doctor-*")
 	if err != nil {
 		return []finding{problemOf("state", advice, "This user cannot write to %s, where state_dir is: %v.", in, reason(err))}

@@ -134,8 +134,13 @@ func startServer(t *testing.T, args ...string) *server {
 // launch runs serve with JSON logs and does not wait.
 func launch(t *testing.T, args ...string) *server {
 	t.Helper()
-	s := &server{t: t, exited: make(chan struct{}), web: http.DefaultClient}
-	s.cmd = exec.Command(binary, append([]string{"serve", "--log-format", "json"}, args...)...)
+	return launchCommand(t, exec.Command(binary, append([]string{"serve", "--log-format", "json"}, args...)...))
+}
+
+// launchCommand runs a command that starts serve with JSON logs.
+func launchCommand(t *testing.T, cmd *exec.Cmd) *server {
+	t.Helper()
+	s := &server{t: t, cmd: cmd, exited: make(chan struct{}), web: http.DefaultClient}
 	s.cmd.Env = withoutSettings(os.Environ())
 	pipe, err := s.cmd.StderrPipe()
 	if err != nil {
@@ -154,7 +159,7 @@ func launch(t *testing.T, args ...string) *server {
 	t.Cleanup(func() {
 		s.kill()
 		if t.Failed() {
-			t.Logf("log of serve %q:\n%s", args, s.text())
+			t.Logf("log of %q:\n%s", cmd.Args, s.text())
 		}
 	})
 	return s

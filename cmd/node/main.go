@@ -53,7 +53,7 @@ type command struct {
 func commands() []command {
 	return []command{
 		{"serve", "", "run a node", serve},
-		{"check", "FILE", "check a configuration file", check},
+		{"check", "[FILE]", "check a configuration: file, variables and flags", check},
 		{"take", "LIMIT KEY", "ask a node for a decision", take},
 		{"cluster", "", "show the members as a node sees them", cluster},
 		{"top", "", "show which keys use most and which are refused most", top},
@@ -211,6 +211,9 @@ func (f *flagSet) Duration(name string, value time.Duration, usage string) *time
 	return &value
 }
 
+// optionalArgument, as the number of arguments, means none or one.
+const optionalArgument = -1
+
 // parse reads the flags and checks the number of arguments after them.
 func (f *flagSet) parse(c console, args []string, arguments int) error {
 	switch err := f.Parse(args); {
@@ -223,7 +226,7 @@ func (f *flagSet) parse(c console, args []string, arguments int) error {
 	for _, done := range f.parsed {
 		done(c.environ)
 	}
-	if f.NArg() == arguments {
+	if f.NArg() == arguments || arguments == optionalArgument && f.NArg() <= 1 {
 		return nil
 	}
 	for _, arg := range f.Args() {

@@ -91,7 +91,7 @@ func TestMathSaysWhatIsMissingOrCannotBe(t *testing.T) {
 		"--requests 1 --rate 1":                  "--rate: \"1\" will not do: malformed rate \"1\": want tokens per duration, such as 100/min or 5/10s",
 		"--burst 1 --rate 9999999999/s":          "--rate: \"9999999999/s\" will not do: rate out of range",
 		"--burst many --rate 1/s":                `--burst: "many" will not do: write a whole number`,
-		"--requests 1 --rate 1/s --within -1s":   "--within -1s is negative",
+		"--requests 1 --rate 1/s --within -1s":   `--within: "-1s" is negative`,
 		"--cost 1 --held 9 --burst 5 --rate 1/s": "--held 9 is more than --burst 5",
 		"--threshold 8/s --burst-rate 8/s --burst-time 16s":                "--threshold 8/s is not slower than --burst-rate 8/s: the burst would never end",
 		"--threshold 1/s --burst-rate 8/s --burst-time 0s":                 "--burst-time 0s",

@@ -9,9 +9,9 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"os/signal"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -107,7 +107,16 @@ func serve(ctx context.Context, c console, args []string) error {
 	if err != nil {
 		return usageError{"serve", err}
 	}
+	// Go ends a program that logs to a closed pipe. A node must outlive the collector of its log.
+	signal.Ignore(syscall.SIGPIPE)
+	// A request to reload must not end a node that is still starting.
+	early := make(chan os.Signal, 1)
+	signal.Notify(early, syscall.SIGHUP)
+	defer signal.Stop(early)
 	sources := config.Read(*path, c.environ, given.given)
+	if len(sources.Paths()) == 0 {
+		signal.Stop(early)
+	}
 	cfg, err := sources.Config()
 	if err != nil {
 		return err
@@ -307,50 +316,4 @@ func stop(node *jatah.Node, g *gate, srv *http.Server, log *slog.Logger) error {
 	}
 	log.Info("stopped")
 	return nil
-}
-
-func check(_ context.Context, c console, args []string) error {
-	flags := newFlags("check", "Reads a configuration file, limits_dir and the environment as serve would, and says what is wrong\nor what it amounts to. What may still go wrong with it jatah doctor --config FILE says.")
-	if err := flags.parse(c, args, 1); err != nil {
-		return err
-	}
-	path := flags.Arg(0)
-	sources := config.Read(path, c.environ, nil)
-	cfg, err := sources.Config()
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(c.out, "%s: ok\n", path)
-	fmt.Fprintf(c.out, "node %s, HTTP on %s, %s\n", cfg.Node.Node, cfg.HTTP, describeCluster(cfg))
-	describeAccess(c.out, cfg)
-	if files := sources.LimitFiles(); cfg.LimitsDir != "" {
-		fmt.Fprintf(c.out, "limits also from %s: %s\n", cfg.LimitsDir, cmp.Or(strings.Join(files, ", "), "no files yet"))
-	}
-	if len(cfg.Limits) == 0 {
-		fmt.Fprintln(c.out, "no limits: every take will be answered with 404 until one is defined")
-	}
-	for _, l := range cfg.Limits {
-		fmt.Fprintf(c.out, "limit %s: %s\n", l.Name, describeLimit(l))
-		for _, line := range describeParts(l) {
-			fmt.Fprintf(c.out, "  %s\n", line)
-		}
-	}
-	return checkEdge(c.out, cfg)
-}
-
-func describeCluster(cfg config.Config) string {
-	if cfg.Node.Bind == "" {
-		return "alone, without a cluster"
-	}
-	text := "cluster on " + cfg.Node.Bind
-	if len(cfg.Node.Join) > 0 {
-		text += ", joins " + strings.Join(cfg.Node.Join, " ")
-	}
-	switch n := len(cfg.Node.Secrets); {
-	case n == 1:
-		return text + ", encrypted"
-	case n > 1:
-		return fmt.Sprintf("%s, encrypted, %d secrets accepted", text, n)
-	}
-	return text + ", not encrypted"
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -204,6 +203,7 @@ func (l *loader) finish() (Config, error) {
 	if clusterAt.layer != 0 && l.cfg.Node.Bind == "" {
 		l.cfg.Node.Bind = DefaultBind
 	}
+	l.checkAddresses()
 	l.checkSecret()
 	l.checkTLS()
 	l.checkTokenNames()
@@ -229,16 +229,4 @@ func (l *loader) placePath(field string, path *string) {
 	if at := l.at[field]; at.layer == inFile && *path != "" && !filepath.IsAbs(*path) {
 		*path = filepath.Join(filepath.Dir(at.source), *path)
 	}
-}
-
-func isLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		host = address
-	}
-	if strings.EqualFold(host, "localhost") {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
 }

@@ -2,9 +2,7 @@ package config
 
 import (
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -93,53 +91,13 @@ func setText(at func(*Config) *string) func(*Config, []string) error {
 // setName takes what the protocol accepts as the name of a node or cluster.
 func setName(most int, at func(*Config) *string) func(*Config, []string) error {
 	return func(c *Config, v []string) error {
-		odd := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
+		odd := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
 		if v[0] == "" || len(v[0]) > most || strings.ContainsFunc(v[0], odd) {
 			return fmt.Errorf("%.40q is no name: write 1 to %d bytes without spaces", v[0], most)
 		}
 		*at(c) = v[0]
 		return nil
 	}
-}
-
-func setAddress(at func(*Config) *string) func(*Config, []string) error {
-	return func(c *Config, v []string) error {
-		if err := checkAddress(v[0]); err != nil {
-			return err
-		}
-		*at(c) = v[0]
-		return nil
-	}
-}
-
-func checkAddress(s string) error {
-	_, port, err := net.SplitHostPort(s)
-	if err != nil {
-		return fmt.Errorf("%q is not host:port: write an address such as 127.0.0.1:8080, or [::1]:8080 for IPv6", s)
-	}
-	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-		return fmt.Errorf("%q has no port from 0 to 65535 after the colon", s)
-	}
-	return nil
-}
-
-// setAdvertise takes a host alone too: the port is then that of bind.
-func setAdvertise(c *Config, v []string) error {
-	if strings.ContainsAny(v[0], " \t\r\n/") {
-		return fmt.Errorf("%q is no address: write host or host:port", v[0])
-	}
-	c.Node.Advertise = v[0]
-	return nil
-}
-
-func setJoin(c *Config, v []string) error {
-	for _, s := range v {
-		if s == "" || strings.ContainsAny(s, " \t\r\n") {
-			return fmt.Errorf("%q is no address: write host:port, a host name, or dns+srv://name", s)
-		}
-	}
-	c.Node.Join = v
-	return nil
 }
 
 func setExpect(c *Config, v []string) error {

@@ -259,6 +259,9 @@ func (s *Sources) Config() (Config, error) {
 	s.streams.ended = true
 	l.placePaths()
 	l.readSecurity(func(name string) extra { return s.extras[name] })
+	if s.Emptied() != nil {
+		l.warn("%s is empty, so it sets nothing: check that it is the right file, or write `limits: []`", s.path)
+	}
 	cfg, err := l.finish()
 	if err != nil {
 		return Config{}, err
@@ -367,8 +370,9 @@ func (s *Sources) Emptied() error {
 	if s.main == nil {
 		return nil
 	}
-	for line := range bytes.Lines(s.main.Data) {
-		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {
+	for line := range bytes.Lines(bytes.TrimPrefix(s.main.Data, []byte("\ufeff"))) {
+		line, _, _ = bytes.Cut(line, []byte("#"))
+		if !slices.Contains([]string{"", "---", "...", "{}", "null", "~"}, string(bytes.TrimSpace(line))) {
 			return nil
 		}
 	}

@@ -1,0 +1,137 @@
+package config
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// This file refuses the addresses that cannot work on any machine.
+
+// Listener is a TCP address that a node listens on, and the field that sets it.
+type Listener struct{ Field, Address string }
+
+// Listeners returns the addresses that the node listens on.
+func (c *Config) Listeners() (listeners []Listener) {
+	for _, l := range []Listener{{"http", c.HTTP}, {"cluster.bind", c.Node.Bind}} {
+		if l.Address != "" {
+			listeners = append(listeners, l)
+		}
+	}
+	return listeners
+}
+
+// setAddress sets an address to listen on. An empty host means all interfaces.
+func setAddress(at func(*Config) *string) func(*Config, []string) error {
+	return func(c *Config, v []string) error {
+		if _, _, err := splitAddress(v[0]); err != nil {
+			return err
+		}
+		*at(c) = v[0]
+		return nil
+	}
+}
+
+// hostName matches labels with dots between them. The last label is no number, so 10.0.0.256 does not match.
+var hostName = regexp.MustCompile(`^(\w[\w-]{0,62}\.)*(\d+-|\d*[A-Za-z_])[\w-]*\.?$`)
+
+// splitAddress reads host:port.
+func splitAddress(s string) (host string, port uint64, err error) {
+	host, digits, err := net.SplitHostPort(s)
+	if err != nil {
+		return "", 0, fmt.Errorf("%q is not host:port: write an address such as 127.0.0.1:8080, or [::1]:8080 for IPv6",
+			s)
+	}
+	if port, err = strconv.ParseUint(digits, 10, 16); err != nil {
+		return "", 0, fmt.Errorf("%q has no port from 0 to 65535 after the colon", s)
+	}
+	switch ip, _ := netip.ParseAddr(host); {
+	case host == "*":
+		err = fmt.Errorf("%q is no address: write 0.0.0.0:%d to listen on all interfaces", s, port)
+	case ip.IsMulticast():
+		err = fmt.Errorf("%q is a multicast address: write the address of one machine", s)
+	case ip.IsValid():
+	case strings.HasPrefix(s, "["), len(host) > 254, host != "" && !hostName.MatchString(host):
+		err = fmt.Errorf("%q is no address: write an IP address or a host name before the port", s)
+	}
+	return host, port, err
+}
+
+// splitPeer reads the address of a node, whose port may be left out.
+func splitPeer(s string) (host string, port uint64, err error) {
+	if !strings.Contains(s, ":") || strings.HasSuffix(s, "]") {
+		s += ":7946"
+	}
+	return splitAddress(s)
+}
+
+func setAdvertise(c *Config, v []string) error {
+	host, _, err := splitPeer(v[0])
+	if ip, _ := netip.ParseAddr(v[0]); ip.Is6() { // without a port it needs no brackets
+		host, _, err = splitPeer("[" + v[0] + "]")
+	}
+	if v[0] != "" && (err != nil || everywhere(host)) {
+		return fmt.Errorf("%q is no address: write host or host:port, as the other nodes reach this one", v[0])
+	}
+	c.Node.Advertise = v[0]
+	return nil
+}
+
+func setJoin(c *Config, v []string) error {
+	for _, s := range v {
+		if name, ok := strings.CutPrefix(s, "dns+srv://"); ok && hostName.MatchString(name) {
+			continue
+		}
+		if host, port, err := splitPeer(s); err != nil || host == "" || port == 0 {
+			return fmt.Errorf("%q is no address: write host:port, a host name, or dns+srv://name", s)
+		}
+	}
+	c.Node.Join = v
+	return nil
+}
+
+// checkAddresses refuses addresses that are valid alone, but not together.
+func (l *loader) checkAddresses() {
+	all := l.cfg.Listeners()
+	for i := range all {
+		for j := range i {
+			one, other := all[i], all[j]
+			if _, given := l.at[one.Field]; !given {
+				one, other = other, one
+			}
+			if overlap(one.Address, other.Address) {
+				l.problem(l.at[one.Field], one.Field, "%s needs the same port as %s, %s: choose another port",
+					one.Address, other.Field, other.Address)
+			}
+		}
+	}
+	if n := &l.cfg.Node; isLoopback(n.Advertise) && !isLoopback(n.Bind) {
+		l.problem(l.at["cluster.advertise"], "cluster.advertise",
+			"%s is a loopback address, but bind is %s: write an address that other nodes reach", n.Advertise, n.Bind)
+	}
+}
+
+// overlap reports whether a process cannot listen on both addresses.
+func overlap(a, b string) bool {
+	hostA, portA, _ := splitAddress(strings.Replace(a, "localhost:", "127.0.0.1:", 1))
+	hostB, portB, _ := splitAddress(strings.Replace(b, "localhost:", "127.0.0.1:", 1))
+	return portA != 0 && portA == portB && (hostA == hostB || everywhere(hostA) || everywhere(hostB))
+}
+
+// everywhere reports whether a host stands for all interfaces.
+func everywhere(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+
+func isLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		host = strings.Trim(address, "[]")
+	}
+	if strings.EqualFold(host, "localhost") {
+		return true
+	}
+	ip := net.ParseIP(host)
+	return ip != nil && ip.IsLoopback()
+}
