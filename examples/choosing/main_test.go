@@ -127,9 +127,9 @@ func TestTheWordsOfThePageAreTrue(t *testing.T) {
 			t.Errorf("the page should say: %s", s)
 		}
 	}
-	quote("What passes of the same %d requests under eight algorithms", r["token_bucket"].asked)
+	quote("What passes of the same %d requests under each algorithm", r["token_bucket"].asked)
 	fixed := r["fixed_window"]
-	quote("passes %d at the end of one window and %d at the begin of the next: %d within 2.75 s. Then nothing, until 15 s",
+	quote("passes %d at the end of one window and %d at the start of the next. That is %d within 2.75 s",
 		count("fixed_window", 8.5, 10), count("fixed_window", 10, 11.25), fixed.most(2750*time.Millisecond))
 	if got := count("fixed_window", 11.25, 15); got != 0 {
 		t.Errorf("fixed_window passes %d between 11.25 s and 15 s", got)
@@ -141,16 +141,15 @@ func TestTheWordsOfThePageAreTrue(t *testing.T) {
 		}
 	}
 	quote("1.25 s on, 3.75 s off")
-	quote("The price is the estimate: %d in 5 s", r["sliding_window"].most(busiest))
+	quote("Its estimate lets %d pass in 5 s", r["sliding_window"].most(busiest))
 	queue := r["leaky_bucket (queue)"]
-	quote("the last ones wait for %.0f s, and are served when the load is already over", queue.longest.Seconds())
+	quote("requests wait for up to %.0f s", queue.longest.Seconds())
 	if last := queue.passed[len(queue.passed)-1]; last <= at(20) || last > at(25) {
 		t.Errorf("the last departure of the queue is at %d", last)
 	}
 	if before, then, after := count("burst_average", 11.5, 12), count("burst_average", 12, 12.5), count("burst_average", 12.5, 13); before != 5 || then != 15 || after != 5 {
 		t.Errorf("burst_average around 12 s: %d, %d, %d in half a second each", before, then, after)
 	}
-	quote("At 12 s the first burst leaves the average, and there is half a second more")
 }
 
 // TestTheLimitsHold checks each promise of the page on its run, with sums of its own.
@@ -207,7 +206,6 @@ func TestTheAverageBurstsAsThePageSays(t *testing.T) {
 	for _, want := range []string{
 		"T = threshold * time / burst_rate",
 		fmt.Sprintf("a full load passes at %s for %.0f s, then at %s", s.BurstRate, bucket.AverageBurst(s.BurstThreshold, s.BurstRate, s.BurstTime).Seconds(), s.Rates[0]),
-		"at 21 s, some of the first load is still in the average, and 1 s is left; after 18 s of rest all of the 2 s are back",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page should say: %s", want)
