@@ -151,3 +151,20 @@ func TestExcerptsAreInTheirFiles(t *testing.T) {
 		}
 	})
 }
+
+// numbers matches the part of a page that quotes results, and the page of results that it links.
+var numbers = regexp.MustCompile(`(?s)<!-- numbers -->.*?(bench/results/\S+\.md).*<!-- end of numbers -->`)
+
+func TestQuotedNumbersWereMeasured(t *testing.T) {
+	for _, file := range []string{"README.md", "docs/why/performance.md"} {
+		m := numbers.FindStringSubmatch(read(t, file))
+		if m == nil {
+			t.Fatalf("%s quotes no page of results", file)
+		}
+		for line := range strings.Lines(m[0]) {
+			if strings.HasPrefix(line, "|") && !strings.Contains(read(t, m[1]), line) {
+				t.Errorf("%s: %s lacks the row %q", file, m[1], line)
+			}
+		}
+	}
+}
