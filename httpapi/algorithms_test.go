@@ -190,7 +190,7 @@ func TestEachOfSeveralRatesHasAPolicy(t *testing.T) {
 func TestOtherPolicies(t *testing.T) {
 	for want, l := range map[string]jatah.Limit{
 		`"x";q=5;w=60`:       {Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5)},
-		`"x";q=1;w=1`:        {Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8), BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second},
+		`"x";q=1`:            {Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8), BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second},
 		`"x";q=3;w=5`:        {Rates: []jatah.Rate{jatah.Per(2, 3*time.Second)}, Burst: 3},
 		`"x";q=0`:            {Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(0)},
 		`"x";q=10;w=2592000`: {Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, 30*24*time.Hour), Calendar: "month"},

@@ -57,7 +57,7 @@ func TestDecisionsByteForByte(t *testing.T) {
 				[6]string{"", `"slow";r=0;t=60`, `"slow";q=1;w=60`, "1", "0", "60"}},
 			{"/v1/take", `{"limit":"none","key":"\u00e9\n<&>"}`, 429,
 				`{"allowed":false,"limit":"none","key":"\u00e9\n<&>","cost":1,"remaining":0,"retry_after_ms":null,"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"the rate of the limit is 0, which denies everything"}`,
-				[6]string{"", `"none";r=0;t=0`, `"none";q=0`, "0", "0", "0"}},
+				[6]string{"", `"none";r=0`, `"none";q=0`, "0", "0", ""}},
 		} {
 			w := a.call("POST", step.target, step.body)
 			if w.Code != step.status || w.Body.String() != step.want+"\n" {

@@ -36,11 +36,11 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 			{"take", `{"plan":"","limit":"api","key":"u"}`, 429, // 8 are used of 4: a debt of 4
 				`{"allowed":false,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":75000,"reset_after_ms":120000,` + local + `}`, `"api";q=4;w=60`, `"api";r=0;t=120`, "4"},
 			{"take", `{"limit":"api","key":"v","cost":5}`, 429,
-				`{"allowed":false,"limit":"api","key":"v","cost":5,"remaining":4,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 5 exceeds the burst 4; it is never possible"}`, `"api";q=4;w=60`, `"api";r=4;t=0`, "4"},
+				`{"allowed":false,"limit":"api","key":"v","cost":5,"remaining":4,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 5 exceeds the burst 4; it is never possible"}`, `"api";q=4;w=60`, `"api";r=4`, "4"},
 			{"take", `{"limit":"api","key":"v","cost":3,"plan":"slow"}`, 429,
-				`{"allowed":false,"limit":"api","key":"v","plan":"slow","cost":3,"remaining":2,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 3 exceeds the burst 2; it is never possible"}`, `"api";q=2;w=180`, `"api";r=2;t=0`, "2"},
+				`{"allowed":false,"limit":"api","key":"v","plan":"slow","cost":3,"remaining":2,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 3 exceeds the burst 2; it is never possible"}`, `"api";q=2;w=180`, `"api";r=2`, "2"},
 			{"take", `{"limit":"api","key":"v","route":"/export"}`, 429, // costs are of the limit, also where only a plan lets them pass
-				`{"allowed":false,"limit":"api","key":"v","cost":6,"remaining":4,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 6 exceeds the burst 4; it is never possible"}`, `"api";q=4;w=60`, `"api";r=4;t=0`, "4"},
+				`{"allowed":false,"limit":"api","key":"v","cost":6,"remaining":4,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 6 exceeds the burst 4; it is never possible"}`, `"api";q=4;w=60`, `"api";r=4`, "4"},
 			{"take", `{"limit":"api","key":"v","route":"/export","plan":"big"}`, 200,
 				`{"allowed":true,"limit":"api","key":"v","plan":"big","cost":6,"remaining":2,"retry_after_ms":0,"reset_after_ms":45000,` + local + `}`, `"api";q=8;w=60`, `"api";r=2;t=45`, "8"},
 			{"refund", `{"limit":"api","key":"v","cost":6,"plan":"big"}`, 200,
@@ -52,7 +52,7 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 			{"take", `{"limit":"api","key":"in:7","cost":15}`, 200, // amounts of its own have no name
 				`{"allowed":true,"limit":"api","key":"in:7","cost":15,"remaining":1,"retry_after_ms":0,"reset_after_ms":56250,` + local + `}`, `"api";q=16;w=60`, `"api";r=1;t=57`, "16"},
 			{"take", `{"limit":"api","key":"x","plan":"big"}`, 429,
-				`{"allowed":false,"limit":"api","key":"x","cost":1,"remaining":0,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the rate of the limit is 0, which denies everything"}`, `"api";q=0`, `"api";r=0;t=0`, "0"},
+				`{"allowed":false,"limit":"api","key":"x","cost":1,"remaining":0,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the rate of the limit is 0, which denies everything"}`, `"api";q=0`, `"api";r=0`, "0"},
 			{"take-all", `{"takes":[{"limit":"api","key":"w","cost":5,"plan":"big"},{"limit":"api","key":"in:8","cost":15}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[{"allowed":true,"limit":"api","key":"w","plan":"big","cost":5,"remaining":3,"retry_after_ms":0,"reset_after_ms":37500,` + local + `},` +
 					`{"allowed":true,"limit":"api","key":"in:8","cost":15,"remaining":1,"retry_after_ms":0,"reset_after_ms":56250,` + local + `}]}`, `"api";q=16;w=60`, `"api";r=1;t=57`, "16"},

@@ -26,7 +26,7 @@ func TestTakeAllByteForByte(t *testing.T) {
 				`{"allowed":false,"violated":["three"],"results":[` +
 					`{"allowed":true,"limit":"five","key":"u","cost":4,"remaining":5,"retry_after_ms":0,"reset_after_ms":0,"mode":"hybrid","source":"local"},` +
 					`{"allowed":false,"limit":"three","key":["a","b"],"cost":4,"remaining":3,"retry_after_ms":null,"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"the cost 4 exceeds the burst 3; it is never possible"}]}`,
-				"", `"three";r=3;t=0`},
+				"", `"three";r=3`},
 			{"", `{"takes":[{"limit":"five","key":"u","cost":2},{"limit":"three","key":"u","cost":2}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[` +
 					`{"allowed":true,"limit":"five","key":"u","cost":2,"remaining":3,"retry_after_ms":0,"reset_after_ms":24000,"mode":"hybrid","source":"local"},` +
@@ -41,11 +41,11 @@ func TestTakeAllByteForByte(t *testing.T) {
 				`{"allowed":true,"violated":[],"results":[` +
 					`{"allowed":true,"limit":"dry","key":"u","cost":2,"remaining":1,"retry_after_ms":0,"reset_after_ms":0,"mode":"hybrid","source":"local","dry_run":true},` +
 					`{"allowed":true,"limit":"five","key":"u","cost":0,"remaining":3,"retry_after_ms":0,"reset_after_ms":24000,"mode":"hybrid","source":"local"}]}`,
-				"", `"dry";r=1;t=0`},
+				"", `"dry";r=1`},
 			{"", `{"takes":[{"limit":"child","key":"u","cost":7}]}`, 429,
 				`{"allowed":false,"violated":["total"],"results":[` +
 					`{"allowed":false,"limit":"child","key":"u","cost":7,"remaining":6,"retry_after_ms":null,"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"no wait helps"}]}`,
-				"", `"child";r=6;t=0`},
+				"", `"child";r=6`},
 		} {
 			w := a.call("POST", "/v1/take-all"+step.query, step.body)
 			if got := strings.TrimSuffix(w.Body.String(), "\n"); w.Code != step.status || got != step.want {

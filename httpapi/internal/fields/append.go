@@ -37,16 +37,28 @@ func appendItemName(b []byte, name string) []byte { return append(appendSFString
 
 func appendAmounts(b []byte, d *jatah.Decision) []byte {
 	b = appendSFInt(b, d.Remaining)
-	if d.ResetAfter != jatah.Never {
+	if resets(d) {
 		b = append(b, ";t="...)
 		b = appendSFInt(b, CeilSeconds(d.ResetAfter))
 	}
 	return b
 }
 
+// resets reports whether the client is told a reset time. A reset of 0 means "try again now", so it is left out
+// if the request can never pass or the limit has nothing to give.
+func resets(d *jatah.Decision) bool {
+	if d.ResetAfter == jatah.Never {
+		return false
+	}
+	return d.ResetAfter > 0 || d.OK && d.Remaining > 0 && d.RetryAfter != jatah.Never
+}
+
 // AppendPolicy writes the RateLimit-Policy list of a limit: one member, or one for each of several rates. The first has the name of the limit,
 // the others that with -2, -3 and so on.
 func AppendPolicy(b []byte, l *jatah.Limit) []byte {
+	if l.Algorithm == jatah.Concurrency {
+		return append(appendPolicyItem(b, l.Name, jatah.Rate{}, l.Max), `;qu="concurrent-requests"`...)
+	}
 	if len(l.Rates) == 0 {
 		return appendPolicyItem(b, l.Name, l.Rate, l.Capacity())
 	}
@@ -56,7 +68,7 @@ func AppendPolicy(b []byte, l *jatah.Limit) []byte {
 		case i > 0:
 			name += "-" + strconv.Itoa(i+1)
 			b = append(b, ", "...)
-		case l.Burst > 0:
+		case l.Burst > 0 && r.Count > 0:
 			quota = l.Burst
 		}
 		b = appendPolicyItem(b, name, r, quota)
@@ -64,13 +76,12 @@ func AppendPolicy(b []byte, l *jatah.Limit) []byte {
 	return b
 }
 
-// appendPolicyItem writes the member of the RateLimit-Policy list for one
-// rate: q is the burst and w the seconds in which it fills, rounded up, which for a window are its count and its
-// length. A limit that never fills has no w.
+// appendPolicyItem writes one rate of RateLimit-Policy. q is the burst, and w is its refill time in seconds, rounded
+// up. w is left out if the limit never refills, or refills in less than a second: w=1 would understate that rate.
 func appendPolicyItem(b []byte, name string, r jatah.Rate, burst int64) []byte {
 	b = append(appendSFString(b, name), ";q="...)
 	b = appendSFInt(b, burst)
-	if r.Count > 0 {
+	if r.Count > 0 && float64(burst)*float64(r.Per) >= float64(r.Count)*float64(time.Second) {
 		b = append(b, ";w="...)
 		b = appendSFInt(b, fillSeconds(r, burst))
 	}

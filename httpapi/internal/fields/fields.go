@@ -137,7 +137,7 @@ func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 func (s *Set) left(o Options, wall func() time.Time, d *jatah.Decision) {
 	s.b = strconv.AppendInt(s.b, d.Remaining, 10)
 	s.done(Remaining)
-	if d.ResetAfter == jatah.Never {
+	if !resets(d) {
 		return
 	}
 	if o.ResetEpoch {
