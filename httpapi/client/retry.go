@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"net/http"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -117,28 +114,4 @@ func saturate(a, b time.Duration) time.Duration {
 		return math.MaxInt64
 	}
 	return a + b
-}
-
-// retryAfter reads the header of that name, which is in seconds or a date. ok is false if there is none that can be read. A date is compared
-// with the Date of the same answer, if it has one, so that clocks need not agree.
-func retryAfter(head http.Header, now time.Time) (d time.Duration, ok bool) {
-	text := strings.TrimSpace(head.Get("Retry-After"))
-	if text == "" {
-		return 0, false
-	}
-	if strings.Trim(text, "0123456789") == "" {
-		seconds, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || seconds > int64(math.MaxInt64/time.Second) {
-			return math.MaxInt64, true
-		}
-		return time.Duration(seconds) * time.Second, true
-	}
-	at, err := http.ParseTime(text)
-	if err != nil {
-		return 0, false
-	}
-	if sent, err := http.ParseTime(head.Get("Date")); err == nil {
-		now = sent
-	}
-	return max(0, at.Sub(now)), true
 }

@@ -342,7 +342,8 @@ func TestRetryAfter(t *testing.T) {
 		want        time.Duration
 		ok          bool
 	}{
-		{"", "", 0, false}, {"soon", "", 0, false}, {"-1", "", 0, false}, {"1.5", "", 0, false}, {"1, 2", "", 0, false},
+		{"", "", 0, false}, {"soon", "", 0, false}, {"-1", "", 0, false}, {"NaN", "", 0, false}, {"Inf", "", 0, false},
+		{"1.5", "", 1500 * ms, true}, {"0.0001", "", ms, true}, {"1, 2", "", 2 * time.Second, true},
 		{"0", "", 0, true}, {" 7 ", "", 7 * time.Second, true}, {"9223372036854775808", "", math.MaxInt64, true}, {"9223372037", "", math.MaxInt64, true},
 		{now.Add(90 * time.Second).Format(http.TimeFormat), "", 90 * time.Second, true},
 		{now.Add(-time.Second).Format(http.TimeFormat), "", 0, true},

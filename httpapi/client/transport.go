@@ -118,8 +118,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 // note pauses the key of a request that was refused; for how long about.
 func (t *Transport) note(key string, sent time.Time, resp *http.Response) (pause time.Duration, refused bool) {
 	now := time.Now()
-	after, told := retryAfter(resp.Header, now)
-	if resp.StatusCode != http.StatusTooManyRequests && (resp.StatusCode != http.StatusServiceUnavailable || !told) {
+	after, refused := refusal(resp, now)
+	if !refused {
 		t.pauses.passed(key, sent)
 		return 0, false
 	}
