@@ -22,6 +22,9 @@ const (
 	forwarded    = "Forwarded"
 )
 
+// cloudFront is a header that always ends in a port, and has no brackets around an IPv6 address.
+const cloudFront = "Cloudfront-Viewer-Address"
+
 // maxHops ends the walk. Nobody has so many proxies one behind the other.
 const maxHops = 64
 
@@ -96,6 +99,9 @@ func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 	addr, _ := readAddr(peer)
 	if !r.trusts(peer, addr) {
 		r.warn.untrusted(addr, h, r.trustsAnybody())
+		if !r.warn.untrustedOnce.Load() && r.warn.samples() {
+			r.warn.hiddenProxy(addr, r.lastOf(h[r.header]))
+		}
 		return addr
 	}
 	lines := h[r.header]
@@ -103,17 +109,31 @@ func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 		r.warn.missing(addr, r.header, h)
 		return addr
 	}
+	var unread string
 	if r.header == forwardedFor || r.header == forwarded {
-		return r.walk(addr, lines)
+		addr, unread = r.walk(addr, lines)
+	} else if client, ok := r.read(trim(lines[0])); ok && len(lines) == 1 {
+		addr = client
 	}
-	if len(lines) > 1 {
-		return addr
-	}
-	if client, ok := readAddr(trim(lines[0])); ok {
-		return client
+	if r.warn.samples() {
+		r.warn.hiddenProxy(addr, r.lastOf([]string{unread}))
+		r.warn.oneClient(addr, r.header)
 	}
 	return addr
 }
+
+// lastOf returns the right-most entry of a header, or "". It looks at a bounded tail, because clients write the text.
+func (r *Resolver) lastOf(lines []string) string {
+	if len(lines) == 0 {
+		return ""
+	}
+	line := lines[len(lines)-1]
+	_, entry, _ := r.cut(line[max(0, len(line)-128):])
+	return trim(entry)
+}
+
+// nat64 holds IPv4 clients behind a translator (RFC 6052). Counted by their /64, they would all share one key.
+var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
 // Key is what to count the address by: "192.0.2.1", or the network of an IPv6 address, "2001:db8:1:2::/64"
 // (with IPv6Prefix 128 the address as it is), or Unknown.
@@ -121,6 +141,10 @@ func (r *Resolver) Key(a netip.Addr) string {
 	a = plain(a)
 	if !a.IsValid() {
 		return Unknown
+	}
+	if nat64.Contains(a) {
+		raw := a.As16()
+		a = netip.AddrFrom4([4]byte(raw[12:]))
 	}
 	var buf [64]byte
 	if a.Is4() || r.bits == 128 {
@@ -146,7 +170,7 @@ func (r *Resolver) trusts(peer string, addr netip.Addr) bool {
 }
 
 // walk goes through the entries of a list from the right, for as long as who wrote them is trusted.
-func (r *Resolver) walk(peer netip.Addr, lines []string) netip.Addr {
+func (r *Resolver) walk(peer netip.Addr, lines []string) (client netip.Addr, unread string) {
 	last, hops := peer, 0
 	for i := len(lines) - 1; i >= 0; i-- {
 		for rest, more := lines[i], true; more; {
@@ -157,15 +181,18 @@ func (r *Resolver) walk(peer netip.Addr, lines []string) netip.Addr {
 			}
 			addr, ok := r.read(entry)
 			if !ok {
-				return last
+				return last, ""
 			}
 			last = addr
 			if hops++; hops == maxHops || !r.proxies.has(addr) {
-				return last
+				if rest == "" && i > 0 {
+					rest = lines[i-1]
+				}
+				return last, rest
 			}
 		}
 	}
-	return last
+	return last, ""
 }
 
 // cut takes the right-most entry off a list.
@@ -182,6 +209,11 @@ func (r *Resolver) cut(list string) (rest, entry string, more bool) {
 func (r *Resolver) read(entry string) (netip.Addr, bool) {
 	if r.header == forwarded {
 		return readElement(entry)
+	}
+	if r.header == cloudFront {
+		if i := strings.LastIndexByte(entry, ':'); i >= 0 && isPort(entry[i:]) {
+			return readHost(entry[:i])
+		}
 	}
 	return readAddr(entry)
 }

@@ -12,6 +12,7 @@ type warnings struct {
 	to            *slog.Logger
 	untrustedOnce atomic.Bool
 	missingOnce   atomic.Bool
+	traffic       traffic
 }
 
 func (w *warnings) log(text string, args ...any) {
