@@ -126,6 +126,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	if !v.OK {
 		wait = v.wait()
 	}
+	v.request.expose(head)
 	s := v.edge.borrow()
 	v.render(s, -1, wait).Merge(head, v.rule.answer.fields())
 	v.edge.giveBack(s)
@@ -145,6 +146,7 @@ func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 	for _, name := range ofAnotherBody {
 		delete(head, name)
 	}
+	v.request.expose(head)
 	if a.Handler != nil {
 		v.render(s, -1, wait).Merge(head, a.fields())
 		var answered writer
@@ -154,6 +156,7 @@ func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
+	v.request.shareRefusal(head)
 	body := a.Page
 	if body != nil && v.Err == nil && !v.Undecided() {
 		head["Content-Type"] = v.rule.pageType

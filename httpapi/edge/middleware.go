@@ -44,6 +44,9 @@ func (e *Edge) Middleware(next http.Handler) http.Handler {
 		e.describe(&f.request, r)
 		v := &f.verdict
 		e.decide(r.Context(), v, &f.request)
+		if f.request.spared && len(v.Takes) == 0 {
+			w = &bodyless{ResponseWriter: w}
+		}
 		switch {
 		case v.rule == nil:
 			e.flights.Put(f)

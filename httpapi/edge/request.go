@@ -36,6 +36,8 @@ type Request struct {
 	named    bool // the keys of the rule that is being tried name the account
 	located  bool // they name the address
 	served   bool // HTTP is the request itself, so that its body may be read
+	free     bool // the request is a preflight, and the rule being tried does not count it
+	spared   bool // a rule was skipped for that reason
 	body     *bodyPeek
 }
 

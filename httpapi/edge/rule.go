@@ -114,11 +114,13 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 
 // find finds the rule for a request, as the path is read at present, and makes its keys; nil: there is none.
 func (v *Verdict) find(rules []*rule) *rule {
+	preflight := v.request.preflight()
 next:
 	for _, r := range rules {
 		if !v.request.asks(r) {
 			continue
 		}
+		v.request.free = preflight && len(r.Uses) > 0 // a condition or a key part may clear it
 		for _, holds := range r.When {
 			if !holds(v.request) {
 				continue next
@@ -133,7 +135,10 @@ next:
 			}
 			v.Takes = append(v.Takes, Taken{Name: r.Uses[i].Limit, Key: key})
 		}
-		return r
+		if !v.request.free {
+			return r
+		}
+		v.request.spared = true
 	}
 	return nil
 }

@@ -16,12 +16,19 @@ func Authenticated() Condition { return func(q *Request) bool { return q.Account
 
 // HasHeader holds where the header is there and not empty.
 func HasHeader(name string) Condition {
-	return func(q *Request) bool { return q.header(name) != "" }
+	return func(q *Request) bool {
+		q.free = q.free && !strings.EqualFold(name, preflightHeader)
+		return q.header(name) != ""
+	}
 }
 
 // HeaderIs holds where one line of the header is this value.
 func HeaderIs(name, value string) Condition {
-	return func(q *Request) bool { return slices.Contains(q.headers(name), value) }
+	return func(q *Request) bool {
+		holds := slices.Contains(q.headers(name), value)
+		q.free = q.free && !(holds && strings.EqualFold(name, preflightHeader))
+		return holds
+	}
 }
 
 // HasCookie holds where the cookie is there and not empty.
@@ -32,6 +39,7 @@ func HasCookie(name string) Condition {
 // Method holds for these methods; GET stands for HEAD too.
 func Method(methods ...string) Condition {
 	return func(q *Request) bool {
+		q.free = q.free && !slices.Contains(methods, "OPTIONS")
 		return slices.Contains(methods, q.Method) || q.Method == "HEAD" && slices.Contains(methods, "GET")
 	}
 }
