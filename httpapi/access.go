@@ -97,7 +97,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 	// Where a page of another site can make a browser send a request, being on the right machine means nothing. Forward auth has
 	// the headers of somebody else's request.
-	asked := isForwardAuth(r)
+	asked := forwardAuthPrefix(r) != ""
 	if !asked {
 		if err := g.sites.Check(r); err != nil {
 			g.crossSite.Add(1)
@@ -224,8 +224,6 @@ func isLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return err == nil && ip.Unmap().IsLoopback()
 }
-
-func isForwardAuth(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, forwardAuthPath) }
 
 // tokenKey is the context key of the caller's token.
 type tokenKey struct{}

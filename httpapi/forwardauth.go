@@ -1,8 +1,10 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,7 +14,20 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-const forwardAuthPath = "/v1/forward-auth"
+const (
+	forwardAuthPath = "/v1/forward-auth"
+	extAuthzPath    = "/v1/ext-authz" // Envoy appends the client's path and query
+)
+
+// forwardAuthPrefix returns the forward auth path that the request is for, or "".
+func forwardAuthPrefix(r *http.Request) string {
+	for _, prefix := range [...]string{forwardAuthPath, extAuthzPath} {
+		if rest, ok := strings.CutPrefix(r.URL.Path, prefix); ok && (rest == "" || rest[0] == '/') {
+			return prefix
+		}
+	}
+	return ""
+}
 
 // SetEdge lets proxies ask by forward auth, from now on by the rules of e; nil: no more. It is refused (edge.ErrConfig) if a rule has something
 // left to do when a request is over, which forward auth does not see. It may be called while requests are answered, each of which
@@ -54,11 +69,18 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		h.untrusted(w, r)
 		return
 	}
-	q, deny, p := h.asked(e, r)
+	asked, p := readQuestion(e, r)
 	if p != nil {
 		writeProblem(w, p)
 		return
 	}
+	q, err := e.Describe(r.Context(), asked.method, asked.host, asked.target, r.RemoteAddr, r.Header)
+	if err != nil {
+		name := askedTarget[0]
+		writeProblem(w, asked.denial(name, "%s is %s, which is no path with a query.", name, quote(asked.target)))
+		return
+	}
+	q.Only(asked.rules...)
 	v := e.Decide(r.Context(), q)
 	defer v.Settle(r.Context(), edge.Outcome{})
 	if v.OK {
@@ -66,7 +88,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusOK)
 		return
 	}
-	v.Refuse(&denying{ResponseWriter: w, status: deny}, r)
+	v.Refuse(&denying{ResponseWriter: w, status: asked.deny}, r)
 }
 
 // untrusted answers who is not believed. If it were the client itself that asks, as far as anybody can tell, then all requests of a proxy
@@ -82,47 +104,68 @@ func (h *Handler) untrusted(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// asked reads the question: the request that it is about, and the status of a denial by tokens, 0 for that of the rule.
-func (h *Handler) asked(e *edge.Edge, r *http.Request) (q *edge.Request, deny int, p *problem) {
-	only, p := askedRules(e, r)
-	if p != nil {
-		return nil, 0, p
+// question describes the request that a proxy asks about.
+type question struct {
+	method, host string
+	target       string   // path and query
+	rules        []string // the rules that may decide; nil means all
+	deny         int      // the status of a denial; 0 means the rule's status
+}
+
+// readQuestion reads the client's request from the headers, or from the request line if the proxy is Envoy.
+func readQuestion(e *edge.Edge, r *http.Request) (q question, p *problem) {
+	prefix := forwardAuthPrefix(r)
+	rest := r.URL.Path[len(prefix):]
+	if prefix == extAuthzPath || rest != "" && !hasAny(r, askedMethod) && !hasAny(r, askedTarget) {
+		// The client wrote the path and the query, so they name neither rules nor a status.
+		_, target, _ := strings.Cut(cmp.Or(r.RequestURI, r.URL.RequestURI()), prefix)
+		return question{method: r.Method, host: r.Host, target: target}, nil
 	}
-	deny, p = askedDeny(r)
-	if p != nil {
-		return nil, 0, p
+	if q.rules, p = askedRules(e, strings.Trim(rest, "/")); p != nil {
+		return q, p
 	}
-	method, p := askedIn(r, askedMethod, true)
-	if p != nil {
-		return nil, 0, p
+	if q.deny, p = askedDeny(r); p != nil {
+		return q, p
 	}
-	target, p := askedIn(r, askedTarget, true)
-	if p != nil {
-		return nil, 0, p
-	}
-	host, p := askedIn(r, askedHost, false)
-	if p != nil {
-		return nil, 0, p
-	}
-	q, err := e.Describe(r.Context(), method, host, target, r.RemoteAddr, r.Header)
-	if err != nil {
-		p := badQuestion(askedTarget[0], "%s is %s, which is no path with a query.", askedTarget[0], quote(target))
-		if deny != 0 {
-			p.status = deny // it is the client's, and not the proxy's as all else that is wrong with a question
+	for _, names := range [...][]string{askedMethod, askedTarget} {
+		if !hasAny(r, names) {
+			return q, badQuestion(names[0], "%s is missing: let the proxy say which request it asks about, by %s.",
+				names[0], strings.Join(names, " or "))
 		}
-		return nil, 0, p
 	}
-	q.Only(only...)
-	return q, deny, nil
+	if q.method, p = q.agreed(r, askedMethod, func(a, b string) bool { return a == b }); p != nil {
+		return q, p
+	}
+	if q.target, p = q.agreed(r, askedTarget, sameTarget); p != nil {
+		return q, p
+	}
+	_, q.target = splitURL(q.target)
+	if q.host, p = q.agreed(r, askedHost, strings.EqualFold); q.host == "" {
+		q.host, _ = splitURL(r.Header.Get("X-Original-Url"))
+	}
+	return q, p
+}
+
+func hasAny(r *http.Request, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return strings.Join(r.Header[name], "") != "" })
 }
 
 func badQuestion(field, format string, args ...any) *problem {
-	return &problem{slug: "bad-question", status: http.StatusBadRequest, field: field, detail: fmt.Sprintf(format, args...)}
+	detail := fmt.Sprintf(format, args...)
+	return &problem{slug: "bad-question", status: http.StatusBadRequest, field: field, detail: detail}
 }
 
-// askedIn reads one thing that is said in headers. Only one of the names is set by the proxy; under the others, if it does not remove them, a
-// client can say what it likes. So all must say the same.
-func askedIn(r *http.Request, names []string, needed bool) (string, *problem) {
+// denial is a bad question that the client may have caused. It has the status of a denial, because a proxy may be
+// configured to let a request pass on any other error.
+func (q *question) denial(field, format string, args ...any) *problem {
+	p := badQuestion(field, format, args...)
+	p.status = cmp.Or(q.deny, p.status)
+	return p
+}
+
+// agreed reads a value that has several header names. The proxy sets some of them and a client can send the others,
+// so all must mean the same.
+func (q *question) agreed(r *http.Request, names []string, same func(a, b string) bool) (string, *problem) {
 	var value, from string
 	for _, name := range names {
 		for _, v := range r.Header[name] {
@@ -130,15 +173,48 @@ func askedIn(r *http.Request, names []string, needed bool) (string, *problem) {
 			case v == "":
 			case from == "":
 				value, from = v, name
-			case v != value:
-				return "", badQuestion(name, "%s says %s and %s says %s: let the proxy set one and remove the other.", from, quote(value), name, quote(v))
+			case !same(v, value):
+				return "", q.denial(name, "%s says %s and %s says %s: let the proxy set one and remove the other.",
+					from, quote(value), name, quote(v))
 			}
 		}
 	}
-	if from == "" && needed {
-		return "", badQuestion(names[0], "%s is missing: let the proxy say which request it asks about, by %s.", names[0], strings.Join(names, " or "))
-	}
 	return value, nil
+}
+
+// splitURL splits a whole URL into its host and its path with the query. Any other text is returned as the target.
+//
+// Proxies build the URL from the client's Host header. With "Host: x?", url.Parse would read the path as a query and
+// the client would escape the rule for that path. So the path always starts at the first slash.
+func splitURL(s string) (host, target string) {
+	scheme, rest, whole := strings.Cut(s, "://")
+	if !whole || strings.Contains(scheme, "/") {
+		return "", s
+	}
+	if i := strings.IndexByte(rest, '/'); i >= 0 {
+		return rest[:i], rest[i:]
+	}
+	host, _, _ = strings.Cut(rest, "?")
+	return host, "/" + rest[len(host):]
+}
+
+// sameTarget reports whether two URLs or paths have the same path and query, however they are escaped.
+func sameTarget(a, b string) bool { return normalTarget(a) == normalTarget(b) }
+
+// normalTarget escapes a target in one fixed way. An encoded slash stays different from a slash.
+func normalTarget(s string) string {
+	_, s = splitURL(s)
+	path, query, _ := strings.Cut(s, "?")
+	elements := strings.Split(path, "/")
+	for i, element := range elements {
+		if plain, err := url.PathUnescape(element); err == nil && !strings.Contains(element, "#") {
+			elements[i] = url.PathEscape(plain)
+		}
+	}
+	if values, err := url.ParseQuery(query); err == nil && !strings.Contains(query, "#") {
+		query = values.Encode()
+	}
+	return strings.Join(elements, "/") + "?" + query
 }
 
 // askedDeny reads deny_status, 0 if there is none. Other parameters are not for us: some proxies leave the query of the client's request
@@ -160,8 +236,7 @@ func askedDeny(r *http.Request) (int, *problem) {
 }
 
 // askedRules are the rules that the path names, none for all. Unlike the query the path is the proxy's own.
-func askedRules(e *edge.Edge, r *http.Request) ([]string, *problem) {
-	given := r.PathValue("rules")
+func askedRules(e *edge.Edge, given string) ([]string, *problem) {
 	if given == "" {
 		return nil, nil
 	}

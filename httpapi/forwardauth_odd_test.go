@@ -2,7 +2,10 @@ package httpapi
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
@@ -20,4 +23,77 @@ func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
 			t.Errorf("%s: %d %s", target, w.Code, w.Body)
 		}
 	}
+}
+
+// shopLogin refuses every POST to shop.example/login.
+var shopLogin = edge.Rule{
+	Name: "login",
+	When: []edge.Condition{edge.Method("POST"), edge.Path("/login"), edge.HeaderIs("Host", "shop.example")},
+	Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}, Cost: edge.Fixed(3)}},
+}
+
+func TestAPathAndAURLAreComparedByMeaning(t *testing.T) {
+	a := gateAPI(t, Config{}, shopLogin)
+	for _, c := range []struct {
+		url, uri, host string
+		want           int
+	}{
+		{"https://shop.example/a?b=1", "/a?b=1", "", 200},
+		{"https://shop.example/login?to=https://x/y", "/login?to=https://x/y", "", 429},
+		{"https://shop.example//login", "//login", "", 429},
+		{"https://other.example/login", "/login", "", 200},
+		{"http://[::1]:8443/%7ea?q=a+b", "/~a?q=a%20b", "", 200},
+		{"https://shop.example?a", "/?a", "", 200},
+		{"https://shop.example/a?", "/a", "", 200},
+		{"https://x?/login", "", "shop.example", 429},
+		{"https://shop.example/login", "/health", "", 400},
+		{"https://shop.example/a?rows=900", "/a?rows=1", "", 400},
+		{"https://shop.example/a%2Fb", "/a/b", "", 400},
+	} {
+		head := []string{
+			"X-Original-Method", "POST", "X-Original-URL", c.url, "X-Original-URI", c.uri, "X-Forwarded-Host", c.host,
+		}
+		if w := a.call("POST", "/v1/forward-auth", "", head...); w.Code != c.want {
+			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
+		}
+		if w := a.call("POST", "/v1/forward-auth?deny_status=403", "", head...); c.want != 200 && w.Code != 403 {
+			t.Errorf("%+v for nginx: %d %s", c, w.Code, w.Body)
+		}
+	}
+}
+
+func TestEnvoyAppendsTheClientsPath(t *testing.T) {
+	a := gateAPI(t, Config{}, health, shopLogin)
+	for _, prefix := range []string{forwardAuthPath, extAuthzPath} {
+		for target, want := range map[string]int{
+			"/": 200, "/orders/1": 200, "/a//b": 200, "/?deny_status=x": 200, "/../take": 200, "/a%2Fb,c": 200,
+			"/login": 429, "//login": 429, "/%6cogin?deny_status=402": 429, "/a/../login": 400,
+		} {
+			if w := a.call("POST", "http://shop.example"+prefix+target, ""); w.Code != want {
+				t.Errorf("%s%s: %d, want %d: %s", prefix, target, w.Code, want, w.Body)
+			}
+		}
+	}
+	planted := []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/health", "X-Forwarded-Host", "x"}
+	if w := a.call("POST", "http://shop.example/v1/ext-authz/login", "", planted...); w.Code != 429 {
+		t.Errorf("a client that describes another request: %d", w.Code)
+	}
+}
+
+// SetEdge refuses limits with a queue, but a limit can get a queue later.
+func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := gateAPI(t, Config{}, byAddress)
+		queue := jatah.Limit{Name: "address", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 5}
+		if _, err := a.node.Limit(queue); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		began := time.Now()
+		for i := range time.Duration(3) {
+			if w := a.ask("/", "203.0.113.1"); w.Code != 200 || time.Since(began) != i*time.Second {
+				t.Errorf("request %d: %d after %v", i, w.Code, time.Since(began))
+			}
+		}
+	})
 }

@@ -160,6 +160,14 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+	// Envoy appends the client's path. The mux would answer a path with "//" or ".." with a redirect.
+	if prefix := forwardAuthPrefix(r); prefix != "" {
+		r.Pattern = prefix
+		if r, ok := h.admit(w, r, RoleTake); ok {
+			h.forwardAuth(w, r)
+		}
+		return
+	}
 	h.mux.ServeHTTP(w, r)
 }
 
@@ -231,9 +239,6 @@ func (h *Handler) register() {
 			})
 		})
 	}
-	asked := h.guard(RoleTake, h.forwardAuth)
-	h.mux.HandleFunc(forwardAuthPath, asked) // proxies ask by GET, or by the method of the request
-	h.mux.HandleFunc(forwardAuthPath+"/{rules...}", asked)
 	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, &problem{
 			slug: "unknown-path", status: http.StatusNotFound,
