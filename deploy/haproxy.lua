@@ -1,4 +1,4 @@
--- For haproxy.cfg beside this file: asks a node of Jatah whether a request may pass. HAProxy 2.6 or later, with Lua as Debian builds it.
+-- For haproxy.cfg beside this file: asks a node of Jatah whether a request may pass.
 
 -- Where haproxy.cfg has its frontend for questions.
 local url = "http://127.0.0.1:8079/v1/forward-auth"
@@ -6,10 +6,15 @@ local url = "http://127.0.0.1:8079/v1/forward-auth"
 -- true: requests pass while no node can decide, also under fallback wait or deny; false: they are refused with 503.
 local open = false
 
+-- true: keep the X-Forwarded-For of a load balancer in front. Add that balancer to trusted_proxies on the nodes.
+local behind_balancer = false
+
 -- What a client is told of an answer.
 local told = {
 	"content-type", "cache-control", "retry-after", "ratelimit", "ratelimit-policy",
-	"x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset", "ratelimit-limit", "ratelimit-remaining", "ratelimit-reset",
+	"x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset",
+	"ratelimit-limit", "ratelimit-remaining", "ratelimit-reset",
+	"access-control-allow-origin", "access-control-allow-credentials", "access-control-expose-headers",
 }
 
 -- What the client sends and is not passed on: what we say ourselves, and what is about the connection or the body.
@@ -36,6 +41,9 @@ core.register_action("jatah", { "http-req" }, function(txn)
 	ask["x-forwarded-uri"] = { txn.f:pathq() }
 	ask["x-forwarded-host"] = { txn.f:req_hdr("host") or "" }
 	ask["x-forwarded-for"] = { txn.f:src() }
+	if behind_balancer then
+		ask["x-forwarded-for"] = { (txn.f:req_fhdr("x-forwarded-for", -1) or "") .. ", " .. txn.f:src() }
+	end
 
 	txn.http:req_del_header("jatah-soft")
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -24,9 +25,10 @@ type proxy struct {
 	name  string
 	files []string // of deploy/; the first is what it is started with
 	// local is what has to be replaced in the files to run them here: PORT, DIR and QUESTIONS stand for what belongs there.
-	local []string
-	args  []string
-	gone  []int // what a client gets when no node is left
+	local  []string
+	args   []string
+	gone   []int // what a client gets when no node is left
+	silent bool  // it cannot add RateLimit to the response of an allowed request
 }
 
 var proxies = []proxy{
@@ -42,6 +44,14 @@ var proxies = []proxy{
 	{
 		name: "haproxy", files: []string{"haproxy.cfg", "haproxy.lua"}, args: []string{"-db", "-f", "FILE"}, gone: []int{503},
 		local: []string{"bind :80\n", "bind 127.0.0.1:PORT\n", "/etc/haproxy/haproxy.lua", "DIR/haproxy.lua", "127.0.0.1:8079", "127.0.0.1:QUESTIONS"},
+	},
+	{
+		name: "traefik", files: []string{"traefik-dynamic.yaml"}, gone: []int{500}, silent: true,
+		args: []string{
+			"--entrypoints.web.address=127.0.0.1:PORT", "--providers.file.filename=FILE",
+			"--global.checknewversion=false", "--entrypoints.web.transport.lifecycle.gracetimeout=10ms",
+		},
+		local: []string{"127.0.0.1:8080", "10.0.0.3:8080"}, // the node that is killed last
 	},
 }
 
@@ -66,23 +76,20 @@ func (p proxy) start(t *testing.T, nodes []*server, app string, more ...string) 
 		t.Skipf("%s is not installed; .ci/run tools installs it", p.name)
 	}
 	dir, port := t.TempDir(), freePort(t)
-	here := strings.NewReplacer("PORT", port, "DIR", dir, "QUESTIONS", freePort(t), "FILE", filepath.Join(dir, p.files[0]))
-	replace := append([]string{"127.0.0.1:3000", app}, p.local...)
-	for i, s := range nodes {
-		replace = append(replace, fmt.Sprintf("10.0.0.%d:8080", i+1), s.http)
-	}
-	replace = append(replace, more...)
+	here := strings.NewReplacer("PORT", port, "DIR", dir, "QUESTIONS", freePort(t),
+		"FILE", filepath.Join(dir, filepath.Base(p.files[0])))
+	replace := slices.Concat([]string{"127.0.0.1:3000", app}, p.local, more)
 	var all string
 	for _, name := range p.files {
-		content, err := os.ReadFile(filepath.Join("..", "..", "deploy", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		all += string(content)
+		content := repoText(t, "deploy/"+name)
+		all += content
 		for i := 0; i < len(replace); i += 2 {
-			content = []byte(strings.ReplaceAll(string(content), replace[i], here.Replace(replace[i+1])))
+			content = strings.ReplaceAll(content, replace[i], here.Replace(replace[i+1]))
 		}
-		if err := os.WriteFile(filepath.Join(dir, name), content, 0o644); err != nil {
+		for i := range 3 {
+			content = strings.ReplaceAll(content, fmt.Sprintf("10.0.0.%d:8080", i+1), nodes[i%len(nodes)].http)
+		}
+		if err := os.WriteFile(filepath.Join(dir, filepath.Base(name)), []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -104,6 +111,8 @@ func (p proxy) start(t *testing.T, nodes []*server, app string, more ...string) 
 		}
 		return err == nil
 	})
+	// Traefik listens before it has read its routes.
+	wait(t, p.name+" routing", func() bool { return f.send("127.0.0.2", "GET", "/health", "").status == 200 })
 	return f
 }
 
@@ -188,7 +197,6 @@ func startApp(t *testing.T) string {
 // behindProxies are the rules of the nodes: six requests of an address, or 500 of an account, and next to nothing comes back meanwhile. The owner
 // of a key decides each request, however long that takes, so that it is exactly six.
 const behindProxies = `
-cluster: {ask_timeout: 20s}
 limits:
   - {name: address, rate: 1/d, burst: 6, mode: strict}
   - {name: account, rate: 1/d, burst: 500, mode: strict}
@@ -204,7 +212,7 @@ edge:
 func startNodesBehindProxy(t *testing.T) []*server {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "jatah.yaml")
-	if err := os.WriteFile(file, []byte(behindProxies), 0o644); err != nil {
+	if err := os.WriteFile(file, []byte("cluster: {ask_timeout: 20s}"+behindProxies), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	return startCluster(t, 3, "--config", file)
@@ -219,7 +227,8 @@ func TestProxiesRefuseAtTheEdge(t *testing.T) {
 			}
 			nodes := startNodesBehindProxy(t)
 			f := p.start(t, nodes, startApp(t))
-			refusesExactly(t, f)
+			refusesExactly(t, p, f)
+			servesAPage(t, f, "127.0.0.6", "*")
 			leavesTheRestAlone(t, f)
 			survivesNodes(t, p, f, nodes)
 		})
@@ -227,7 +236,7 @@ func TestProxiesRefuseAtTheEdge(t *testing.T) {
 }
 
 // refusesExactly: two clients have their own keys, in each of which there are six requests, whatever they say about themselves.
-func refusesExactly(t *testing.T, f *front) {
+func refusesExactly(t *testing.T, p proxy, f *front) {
 	t.Helper()
 	for _, from := range []string{"127.0.0.2", "127.0.0.3"} {
 		for i := range 9 {
@@ -239,7 +248,9 @@ func refusesExactly(t *testing.T, f *front) {
 				if i >= 2 { // the third of six is half of them
 					want += "address"
 				}
-				if a.status != 200 || a.body != want || !strings.HasPrefix(a.head.Get("RateLimit"), fmt.Sprintf(`"address";r=%d`, 5-i)) || a.head.Get("RateLimit-Policy") == "" {
+				told := strings.HasPrefix(a.head.Get("RateLimit"), fmt.Sprintf(`"address";r=%d`, 5-i)) &&
+					a.head.Get("RateLimit-Policy") != ""
+				if a.status != 200 || a.body != want || told == p.silent {
 					t.Errorf("%s, request %d: %+v", from, i, a)
 				}
 				continue
@@ -262,6 +273,9 @@ func leavesTheRestAlone(t *testing.T, f *front) {
 	t.Helper()
 	if a := f.send("127.0.0.2", "GET", "/health", ""); a.status != 200 || a.head.Get("RateLimit") != "" || a.head.Get("RateLimit-Policy") != "" {
 		t.Errorf("/health: %+v", a)
+	}
+	if a := f.send("127.0.0.4", "GET", "/x", "", "Cookie", "sid="+strings.Repeat("x", 7000)); a.status != 200 {
+		t.Errorf("a large cookie: %+v", a)
 	}
 	for i, status := range []int{403, 500, 429, 404} {
 		target := fmt.Sprintf("/status/%d", status)

@@ -1,0 +1,58 @@
+# Envoy that asks three nodes of Jatah about each request. See docs/how-to/proxies/envoy.md.
+static_resources:
+  listeners:
+  - address: {socket_address: {address: 0.0.0.0, port_value: 80}}
+    filter_chains:
+    - filters:
+      - name: envoy.filters.network.http_connection_manager
+        typed_config:
+          "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+          stat_prefix: web
+          use_remote_address: true # appends the client to X-Forwarded-For; without it, clients choose their address
+          route_config:
+            virtual_hosts:
+            - {name: app, domains: ["*"], routes: [{match: {prefix: /}, route: {cluster: app}}]}
+          http_filters:
+          - name: envoy.filters.http.ext_authz
+            typed_config:
+              "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+              transport_api_version: V3
+              status_on_error: {code: ServiceUnavailable}
+              allowed_headers:
+                patterns: # add every header that your rules use
+                - exact: x-forwarded-for
+                # These tell a browser's preflight from a forged one.
+                - exact: origin
+                - exact: access-control-request-method
+                - exact: cookie
+                - exact: content-type
+                - exact: x-api-key
+                - exact: x-http-method-override
+                - exact: x-http-method
+                - exact: x-method-override
+              http_service:
+                server_uri: {uri: "http://jatah", cluster: jatah, timeout: 1s}
+                path_prefix: /v1/ext-authz
+                authorization_response:
+                  allowed_client_headers_on_success: {patterns: [{prefix: ratelimit}]}
+          - name: envoy.filters.http.router
+            typed_config:
+              "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router
+  clusters:
+  - name: jatah
+    connect_timeout: 0.2s
+    health_checks:
+    - {timeout: 1s, interval: 1s, unhealthy_threshold: 1, healthy_threshold: 1, http_health_check: {path: /readyz}}
+    load_assignment:
+      cluster_name: jatah
+      endpoints:
+      - lb_endpoints:
+        - endpoint: {address: {socket_address: {address: 10.0.0.1, port_value: 8080}}}
+        - endpoint: {address: {socket_address: {address: 10.0.0.2, port_value: 8080}}}
+        - endpoint: {address: {socket_address: {address: 10.0.0.3, port_value: 8080}}}
+  - name: app
+    load_assignment:
+      cluster_name: app
+      endpoints:
+      - lb_endpoints:
+        - endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: 3000}}}

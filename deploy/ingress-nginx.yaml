@@ -1,0 +1,39 @@
+# An Ingress whose controller asks Jatah about each request. See docs/how-to/proxies/ingress-nginx.md.
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: app
+  annotations:
+    nginx.ingress.kubernetes.io/auth-url: http://jatah.default.svc.cluster.local:8080/v1/forward-auth?deny_status=403
+    nginx.ingress.kubernetes.io/auth-proxy-set-headers: default/jatah-headers
+    # The two snippets turn nginx's 403 into a 429 with Retry-After. Remove them if your controller forbids snippets.
+    nginx.ingress.kubernetes.io/configuration-snippet: |
+      auth_request_set $jatah_retry $upstream_http_retry_after;
+      auth_request_set $jatah_ratelimit $upstream_http_ratelimit;
+      error_page 403 = @refused;
+    nginx.ingress.kubernetes.io/server-snippet: |
+      location @refused {
+        add_header Retry-After $jatah_retry always;
+        add_header RateLimit $jatah_ratelimit always;
+        add_header Access-Control-Allow-Origin * always;
+        add_header Access-Control-Expose-Headers "Retry-After, RateLimit" always;
+        return 429;
+      }
+spec:
+  ingressClassName: nginx
+  rules:
+    - host: shop.example
+      http:
+        paths:
+          - {path: /, pathType: Prefix, backend: {service: {name: app, port: {number: 3000}}}}
+---
+# Removes headers that a client must not set. X-User is the nodes' account_header.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: jatah-headers
+data:
+  X-User: ""
+  X-Forwarded-Method: ""
+  X-Forwarded-Uri: ""
+  X-Forwarded-Host: ""

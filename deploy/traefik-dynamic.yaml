@@ -1,0 +1,39 @@
+# Traefik that asks a node of Jatah about each request, before the application sees it.
+# This is a dynamic configuration for the file provider. It expects an entry point named web.
+# Do not name it traefik.yaml: Traefik would read it as its static configuration.
+#
+# On the nodes, with the address of Traefik as the node sees it:
+#   edge:
+#     trusted_proxies: [127.0.0.1]
+#     rules: [...]
+
+http:
+  routers:
+    app:
+      rule: PathPrefix(`/`)
+      entryPoints: [web]
+      middlewares: [no-claims, jatah]
+      service: app
+
+  middlewares:
+    # Removes headers that a client must not set: the nodes' account_header, and other names for the request.
+    no-claims:
+      headers:
+        customRequestHeaders:
+          X-User: ""
+          X-Original-Method: ""
+          X-Original-Uri: ""
+          X-Original-Url: ""
+    jatah:
+      forwardAuth:
+        # ForwardAuth takes one address: the node on this host, or a TCP balancer in front of several nodes.
+        address: http://127.0.0.1:8080/v1/forward-auth
+        trustForwardHeader: false
+        # These go to the application. Traefik cannot add them to the response of an allowed request.
+        authResponseHeaders: [RateLimit, RateLimit-Policy, Jatah-Soft]
+
+  services:
+    app:
+      loadBalancer:
+        servers:
+          - url: http://127.0.0.1:3000
