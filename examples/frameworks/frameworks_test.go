@@ -5,7 +5,10 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
@@ -167,5 +170,34 @@ func TestAllOfARouterIsLimited(t *testing.T) {
 				t.Errorf("%s: request %d: %d %s", name, i, res.StatusCode, body)
 			}
 		}
+	}
+}
+
+func TestRequestsWaitForATurnInAQueue(t *testing.T) {
+	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
+		synctest.Test(t, func(t *testing.T) {
+			node, err := jatah.Start(t.Context(), jatah.Config{Limits: []jatah.Limit{
+				{Name: "total", Rate: jatah.PerDay(100)},
+				{Name: "queue", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 5},
+			}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer node.Close()
+			key := []edge.Part{edge.Address()}
+			uses := []edge.Use{{Limit: "total", Key: key}, {Limit: "queue", Key: key}}
+			e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Uses: uses}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			began, served := time.Now(), []float64{}
+			h := build(e, func(*http.Request) { served = append(served, time.Since(began).Seconds()) })
+			for range 3 {
+				h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/login", nil))
+			}
+			if !slices.Equal(served, []float64{0, 1, 2}) {
+				t.Errorf("%s served after %v seconds", name, served)
+			}
+		})
 	}
 }
