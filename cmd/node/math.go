@@ -127,8 +127,6 @@ func (m *mathFlags) check() error {
 		return fmt.Errorf("--held %d is more than --burst %d, which is all that a bucket can hold", m.held, m.burst)
 	case m.given["requests"] && m.requests < 1:
 		return fmt.Errorf("--requests %d: ask for 1 or more", m.requests)
-	case m.within < 0:
-		return fmt.Errorf("--within %v is negative", m.within)
 	case !m.given["threshold"]:
 		return nil
 	case m.burstTime <= 0:
