@@ -1,9 +1,10 @@
-# The image has the program and certificates of authorities, and nothing else: no shell, no libraries, no user but a number.
+# The image holds the program, its licences and the certificates of authorities. It has no shell and no libraries.
 #
 #   docker build -f deploy/Dockerfile --build-arg VERSION=v0.1.0 -t jatah .
 #   docker run --rm --read-only -p 127.0.0.1:8080:8080 jatah serve --http 0.0.0.0:8080 --limit api=100/min,burst=20
 
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+# The digest decides, not the tag. docs/how-to/release.md says how to update it.
+FROM --platform=$BUILDPLATFORM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 WORKDIR /src
 # Modules first: they change less often than the rest, and their layer is kept.
 COPY go.mod go.sum ./
@@ -13,13 +14,16 @@ ARG VERSION=""
 # BuildKit sets these. Without it they are empty, and mean this machine.
 ARG TARGETOS TARGETARCH
 # There is no .git here, so the version is stamped. Static: a scratch image has no C library.
-RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -buildvcs=false -ldflags "-s -w -X main.stamped=$VERSION" -o /out/jatah ./cmd/node
+RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
+    go build -trimpath -buildvcs=false -ldflags "-s -w -X main.stamped=$VERSION" -o /out/jatah ./cmd/node
 RUN mkdir -p /out/state
 
 FROM scratch
-# For `jatah take --addr https://...` and the like; a node itself trusts nobody by them. Time zones are in the program.
+# Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the program.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/jatah /jatah
+COPY LICENSE cmd/node/internal/licenses/licenses.txt /licenses/
+COPY --from=build /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
 # A volume that is made new takes over owner and mode of this directory.
 COPY --from=build --chown=65532:65532 /out/state /var/lib/jatah
 USER 65532:65532

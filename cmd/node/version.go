@@ -4,7 +4,11 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+
+	"github.com/jatah-io/jatah/cmd/node/internal/licenses"
 )
+
+//go:generate go test ./internal/licenses -update
 
 // build is what the binary knows about how it was made.
 type build struct {
@@ -50,6 +54,7 @@ func (b build) short() string { return b.version[:min(len(b.version), 64)] }
 
 func version(_ context.Context, c console, args []string) error {
 	flags := newFlags("version", "Prints the version, the revision it was built from, and the version of Go.")
+	withLicenses := flags.Bool("licenses", false, "also print the licences of everything in this program")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}
@@ -62,5 +67,8 @@ func version(_ context.Context, c console, args []string) error {
 		}
 	}
 	fmt.Fprintf(c.out, ", %s\n", b.goVersion)
+	if *withLicenses {
+		fmt.Fprint(c.out, "\n", licenses.Text)
+	}
 	return nil
 }
