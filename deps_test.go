@@ -42,6 +42,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/judge", "bucket"},
 	{"redisapi/internal/resp", "internal/keyspace"},
 	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
+	{"redisapi/internal/script", "internal/keyspace redisapi/internal/command redisapi/internal/resp"},
 
 	// cluster carries bytes and hybrid decides. Only the root knows both.
 	{"cluster", "ring internal/openfiles internal/wire"},
@@ -76,6 +77,7 @@ var importers = map[string]string{
 	"github.com/goccy/go-yaml/...":     "cmd/node/...",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
 	"github.com/prometheus/...":        "httpapi/metrics cmd/node/... examples/...",
+	"github.com/yuin/gopher-lua/...":   "redisapi/internal/script",
 	"go.etcd.io/raft/...":              "hybrid/internal/lease",
 	"math/rand":                        "", // use math/rand/v2
 }

@@ -1,0 +1,155 @@
+package script
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/jatah-io/jatah/internal/keyspace"
+)
+
+const (
+	// maxBody is the size of the largest script, in bytes.
+	maxBody = 64 << 10
+	// maxScripts is the number of scripts that a Cache holds, and maxTotal the sum of their sizes in bytes.
+	maxScripts = 1000
+	maxTotal   = 4 << 20
+)
+
+// Bounds of the compiler. Its time grows with the product of the first two.
+const (
+	maxNodes     = 20_000 // statements and expressions
+	maxConstants = 1500   // different names, strings and numbers
+	maxNesting   = 200    // of the source, and also of replies, JSON, MessagePack and patterns
+)
+
+// Bounds of one run.
+const (
+	// MaxSteps is the main bound. A step is an instruction of the interpreter, or other work of about that cost.
+	MaxSteps = 1_000_000
+	// bytesPerStep is the price of memory. So a run allocates about 32 MB at most.
+	bytesPerStep = 32
+
+	maxString  = 1 << 20 // bytes
+	maxReply   = 1 << 20 // bytes
+	maxList    = 1 << 17 // items
+	maxResults = 8000    // of a function such as unpack
+	maxCalls   = 1024    // nested calls
+	maxPcalls  = 32      // nested calls of pcall
+)
+
+// The clock ends a run whose steps are unusually slow, such as comparisons of long strings.
+const (
+	// timePerStep makes MaxSteps last 100 ms at most.
+	timePerStep = 100 * time.Nanosecond
+	// maxLap is the most that one lap adds to the time. A busy machine that pauses a run for long does not end it.
+	maxLap      = 3 * time.Millisecond
+	stepsPerLap = 64
+	// freeSteps run before the first lap. The script of a limiter ends earlier, and never reads the clock.
+	freeSteps = 2000
+)
+
+// Estimates of the memory that gopher-lua allocates, in bytes.
+const (
+	itemBytes     = 32  // an item of a list
+	fieldBytes    = 256 // any other entry of a table
+	tableBytes    = 768
+	fieldMapBytes = 2560 // the maps that come with the first field of a table
+	threadBytes   = 96 * maxCalls
+)
+
+// budget counts what a run has used.
+type budget struct {
+	allowed  int // steps
+	steps    int
+	lapEnd   int // in steps after freeSteps
+	lapStart time.Time
+	elapsed  time.Duration
+}
+
+// spend counts steps, and ends the run if they are too many.
+func (b *budget) spend(steps int) {
+	b.steps += steps
+	if b.steps > freeSteps+b.lapEnd {
+		b.endLap()
+	}
+}
+
+func (b *budget) endLap() {
+	now := time.Now()
+	if b.lapEnd > 0 {
+		b.elapsed += min(now.Sub(b.lapStart), maxLap)
+	}
+	b.lapStart, b.lapEnd = now, b.steps-freeSteps+stepsPerLap
+	b.check()
+}
+
+// left returns the steps that the run may still take.
+func (b *budget) left() int { return b.allowed - max(b.steps, int(b.elapsed/timePerStep)) }
+
+func (b *budget) check() {
+	if b.steps > b.allowed {
+		exceeded("%d steps (%d bytes of memory count as one step)", MaxSteps, bytesPerStep)
+	}
+	if b.left() < 0 {
+		exceeded("%v", MaxSteps*timePerStep)
+	}
+}
+
+// spendBytes pays for memory that is allocated, copied or hashed.
+func (b *budget) spendBytes(n int) { b.spend(1 + n/bytesPerStep) }
+
+// grow appends s to a string that is being built, and pays for it.
+func (b *budget) grow(text []byte, s string) []byte {
+	checkLength(len(text) + len(s))
+	b.spendBytes(len(s))
+	return append(text, s...)
+}
+
+func checkLength(n int) {
+	if n > maxString {
+		exceeded("%d bytes in a string", maxString)
+	}
+}
+
+// exceeded ends the run with an error that pcall cannot catch.
+func exceeded(bound string, args ...any) {
+	text := "the script was stopped and has changed nothing: it exceeded the bound of " + fmt.Sprintf(bound, args...)
+	panic(&failure{value: lua.LString(text), fatal: true})
+}
+
+// stepCounter counts instructions. gopher-lua has no hook for that, but calls Done before each instruction.
+type stepCounter struct {
+	context.Context
+	budget *budget
+}
+
+func (c *stepCounter) Done() <-chan struct{} {
+	c.budget.spend(1)
+	return nil
+}
+
+// meteredTx counts the bytes that commands read and write. It never ends a run in the middle of a command.
+type meteredTx struct {
+	keyspace.Tx
+	budget *budget
+}
+
+func (t *meteredTx) Get(key string) (keyspace.Value, bool) {
+	v, found := t.Tx.Get(key)
+	t.budget.steps += len(v.Data) / (2 * bytesPerStep)
+	return v, found
+}
+
+func (t *meteredTx) Set(key string, v keyspace.Value) bool {
+	const stepsPerWrite = 50
+	t.budget.steps += stepsPerWrite + len(v.Data)/bytesPerStep
+	return t.Tx.Set(key, v)
+}
+
+// AddBesideCredit declines: a script must see exact values, and its changes must be easy to undo.
+func (t *meteredTx) AddBesideCredit(keyspace.Increment) (value int64, added, ok bool) {
+	return 0, false, false
+}
