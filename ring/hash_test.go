@@ -52,7 +52,7 @@ func TestRingsHashWithTheirSeed(t *testing.T) {
 	}
 }
 
-// TestTheHashIsFixed pins one value, found by another implementation of XXH64: nodes of different versions must agree on it.
+// TestTheHashIsFixed pins a value from another implementation of XXH64. All versions of a node must agree on it.
 func TestTheHashIsFixed(t *testing.T) {
 	const want = 0x5b946977434fb642
 	if got := Hash(42, "api", "user:42"); got != want {

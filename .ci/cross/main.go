@@ -1,6 +1,5 @@
-// Cross checks that all packages of this module and their tests are right for other systems: as a compiler would, by their types and
-// with the sizes that numbers have there, but without compiling anything. Nothing is kept from one run to the next, and a system
-// takes seconds, where compiling the standard library and everything else for it takes minutes of processor time.
+// Cross checks the types of all packages and tests for other systems, with their sizes of numbers. It generates no
+// code, so one system takes seconds instead of minutes.
 //
 //	go run .ci/cross/main.go darwin/arm64 linux/386
 package main

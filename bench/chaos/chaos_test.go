@@ -82,7 +82,7 @@ func TestOptionsThatShowNothingAreRefused(t *testing.T) {
 	}
 }
 
-// What the judge would let pass must not be more than the table of the README gives.
+// The judge must not let more pass than docs/reference/guarantees.md allows.
 func TestPromises(t *testing.T) {
 	ruleOf := func(name string) rule {
 		all := ruleSet(100)

@@ -17,8 +17,8 @@ import (
 
 const canStep = true
 
-// clock lets the clock of one node step and, at the end, step back. No tool can: a Go program asks the kernel's vDSO for the time, which no
-// library stands before, and a time namespace has no other time of day. So the copy of the vDSO in this one process is changed.
+// clock steps the time of day of one node, and steps it back at the end. It patches the vDSO of that process. No tool
+// can do this: Go bypasses libfaketime, and a time namespace cannot change the time of day.
 func (b *breaker) clock(ctx context.Context, n *node, s Step) error {
 	v, err := openVDSO(n.running().PID())
 	if err != nil {
@@ -155,7 +155,8 @@ func (v *vdso) back() error {
 	})
 }
 
-// halted runs f while the process stands still, none of its threads in the code that f changes: a few milliseconds, which no node takes for a pause.
+// halted runs f while the process is stopped outside the code that f changes. The stop lasts a few milliseconds, which
+// is too short for a node to notice.
 func (v *vdso) halted(f func() error) error {
 	for range 1000 {
 		if err := syscall.Kill(v.pid, syscall.SIGSTOP); err != nil {

@@ -38,7 +38,8 @@ type cluster struct {
 // patience is how long a try may take, and so how long a node need not answer after it was paused.
 const patience = 2 * time.Second
 
-// newCluster prepares the cluster in a directory; start starts it. With disks each node has a small one of its own, where that can be had.
+// newCluster prepares a cluster in a directory, without starting it. With disks, each node gets a small disk if the
+// machine allows that.
 func newCluster(dir, program string, size int, limits []string, disks bool) (*cluster, error) {
 	c := &cluster{size: size, limits: limits, churn: 1, secret: filepath.Join(dir, "secret")}
 	key := make([]byte, 32)

@@ -236,7 +236,7 @@ func (l *load) probe(ctx context.Context, n *node) {
 	}
 }
 
-// flash asks all nodes at once, for a while, for new keys, which are full: the worst there is for nodes that cannot ask.
+// flash asks all nodes at once for the same new keys. Full keys are the worst case for nodes that reach no owner.
 func (l *load) flash(ctx context.Context, name string, length time.Duration, rules []rule) {
 	var streams sync.WaitGroup
 	ctx, cancel := context.WithTimeout(ctx, length)

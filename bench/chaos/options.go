@@ -54,7 +54,7 @@ func (o Options) check() error {
 	return nil
 }
 
-// What is waited for before a promise counts as broken: much longer than the nodes take, so that a busy machine breaks none.
+// These waits are far longer than the nodes need, so that a busy machine does not fail a run.
 const (
 	recoverTime = 2 * time.Minute
 	changeTime  = 20 * time.Second

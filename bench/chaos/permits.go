@@ -67,7 +67,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// most is the greatest number of permits that were certainly held at once, and when; of intervals that meet no moment in which more may be.
+// most returns the largest number of permits that were certainly held at once, and the time. It skips intervals in
+// which a fault allows more.
 func most(held []holding, excused func(time.Duration) bool) (n int, at time.Duration) {
 	type edge struct {
 		at time.Duration

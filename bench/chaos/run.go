@@ -114,7 +114,8 @@ func (r *run) prepare(dir, program string) error {
 		line, _ := json.Marshal(l) // strings cannot fail, and JSON is YAML
 		lines = append(lines, string(line))
 	}
-	c, err := newCluster(dir, program, r.o.Nodes, lines, r.o.Soak == 0) // a soak fills no disk, and has too many keys for a small one
+	// A soak has too many keys for a small disk.
+	c, err := newCluster(dir, program, r.o.Nodes, lines, r.o.Soak == 0)
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ const (
 	restTime  = 30 * time.Second  // for which a plateau is sampled
 )
 
-// plateau is the whole cluster when all nodes have been up for a whole round of all keys: medians over restTime, summed over the nodes.
+// plateau holds medians over restTime, summed over the nodes. It is measured after every key has been used again.
 type plateau struct {
 	from, to time.Duration
 	after    string // the step before
@@ -78,7 +78,7 @@ func (r *run) soak(ctx context.Context) error {
 	return failed
 }
 
-// restarts lets all keys be known, samples, and restarts a node, again and again. Each node has its turn before one comes again.
+// restarts repeats three steps: use all keys, take samples, restart the next node.
 func (r *run) restarts(ctx context.Context, end time.Duration) error {
 	rng := rand.New(rand.NewPCG(r.o.Seed, 2))
 	order := rng.Perm(r.o.Nodes)
@@ -101,7 +101,7 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 			return nil
 		}
 		s := Step{Number: n, Nodes: order[(n-1)%r.o.Nodes:][:1], For: time.Duration(rng.IntN(5000)) * time.Millisecond}
-		// The same for a node in each turn, or turns could not be compared: a node that leaves hands over what one that is killed takes along.
+		// A node stops in the same way in each turn. A leave and a kill leave different memory behind.
 		if s.Kind = Kill; s.Nodes[0]%2 == 1 {
 			s.Kind = Restart
 		}

@@ -51,7 +51,7 @@ func (w *walk) run(ctx context.Context, perSecond float64) {
 
 func walkKey(i int) client.Key { return client.Key{fmt.Sprintf("user-%08d", i)} }
 
-// batch asks the node of these keys, always the same one, so that no other comes to know them. While it is down they are left out.
+// batch always asks the same node for these keys. It skips them while that node is down.
 func (w *walk) batch(ctx context.Context, first int, requests []client.Request) {
 	n := w.nodes[first/walkBatch%len(w.nodes)]
 	if n.running() == nil || n.troubled.Load() > 0 {

@@ -11,9 +11,8 @@ import (
 	"time"
 )
 
-// errUnused is of a request that was sent over a connection on which there had been none, a while after it was made. A server closes such
-// connections after some seconds, and net/http makes them when it dials for a request that another connection is free for first. That it
-// closes one just when it is used at last is not that it makes no decision.
+// errUnused marks the failure of the first request on an old connection. net/http sometimes dials a connection that it
+// does not need yet. The server may close it just when it is used, which is no fault of the node.
 var errUnused = errors.New("chaos: over a connection that was never used before")
 
 // web marks errors of connections that were never used.

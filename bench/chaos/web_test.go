@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A connection that is used at once and broken is the server's doing; only one that nothing has come over for long is excused.
+// A broken connection is excused only if it was unused for a long time.
 func TestABrokenConnectionIsTheServersDoing(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -18,9 +18,8 @@ func (a account) ratio() float64 { return float64(a.admitted) / a.bound }
 
 // accountOf reckons with the times at which callers were told of an admission, counted from the start of the flood.
 //
-// The length begins before anything was asked and ends when everything was answered, so an exact limiter is never above the bound, and is below it
-// by what it refuses too much. The excess has the times of the answers: one that was late by d may count up to rate*d too much,
-// because it stands beside admissions that came later.
+// The length covers all requests and answers, so an exact limiter never exceeds the bound. The excess uses the times of
+// the answers. An answer that is late by d can therefore add up to rate*d.
 func accountOf(r rule, length time.Duration, admissions []time.Duration) account {
 	a := account{admitted: len(admissions), length: length}
 	a.bound = float64(r.burst) + float64(r.rate)*length.Seconds()

@@ -1,12 +1,13 @@
-// Package distributed measures limiters that count for more than one process: Redis with three ways to limit, gubernator with three
-// behaviours, and a cluster of nodes in its three modes, embedded and over HTTP. All run as real processes that talk over the
-// loopback interface.
+// Package distributed measures limiters that count for several processes: Redis, gubernator and Jatah. All run as real
+// processes on the loopback interface.
 //
 // # Words
 //
-//   - target: one way to ask one peer. client: what one service instance has: a connection pool, an embedded node.
-//   - caller: a goroutine that asks again as soon as it is answered. flood: many callers of three clients on one key, far above its limit.
-//   - bound: what a limit may admit: burst + rate*t. excess: the most that was admitted above it in any interval.
+//   - A target is one way to ask one peer.
+//   - A client is the connection pool or the embedded node of one service instance.
+//   - A caller is a goroutine that asks again as soon as it has an answer.
+//   - In a flood, many callers of three clients ask for one key, far above its limit.
+//   - The bound is burst + rate*t. The excess is the most that was admitted above the bound in any interval.
 //
 // There are three suites. [Speed] measures how long a decision takes and how many fit in a second. [Flood] compares
 // what is admitted with the limit. [Once] measures what a key costs that is used once.

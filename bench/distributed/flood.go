@@ -78,8 +78,8 @@ func floodOf(ctx context.Context, t *target, l load, key string, emit func(repor
 	return nil
 }
 
-// flood asks for one key, and returns what was seen, when callers were told of admissions, and how long all took. Admissions by a fallback
-// are admissions.
+// flood asks for one key. It returns the counts, the times of the admissions, and the duration. Admissions by a
+// fallback count too.
 func flood(ctx context.Context, t *target, l load, key string) (sum tally, admissions []time.Duration, took time.Duration, err error) {
 	type seen struct {
 		tally

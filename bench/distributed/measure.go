@@ -40,7 +40,7 @@ func (s *tally) merge(o tally) {
 	}
 }
 
-// decisions are those that were made as the peer means to: not those by a fallback, and not those that an ample limit denied.
+// decisions counts the regular decisions. It leaves out fallbacks, and denials by an ample limit.
 func (s *tally) decisions() int { return s.allowed }
 
 // check refuses a measurement in which nothing was decided.
@@ -75,7 +75,7 @@ func (s *tally) spoilt(ample bool) string {
 	return text
 }
 
-// patience is how long a measurement goes on for a caller that got no decision yet, because the machine is busy with something else.
+// patience is how long a measurement waits for a caller's first decision on a busy machine.
 const patience = 20 * time.Second
 
 // timed has one caller ask for a while and counts how long each call took.

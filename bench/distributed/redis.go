@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
-// tokenBucket keeps tokens and the time of the last request in a hash. It takes the time of the server, so that clients need not agree.
+// tokenBucket keeps the tokens and the time of the last request in a hash. It uses the server's clock.
 var tokenBucket = redis.NewScript(`
 local rate, burst, cost = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local t = redis.call('TIME')

@@ -51,7 +51,7 @@ type target struct {
 	note    string
 	clients int // that take knows
 	batch   int // keys of one call
-	// keys are those that a caller uses: where a peer has owners of keys, keys of which the first client's node is no owner.
+	// keys are the keys that a caller uses. The first client's node owns none of them.
 	keys []string
 	// take decides one token for each of the keys, asked by a client.
 	take func(ctx context.Context, client int, keys []string) (answer, error)
@@ -64,8 +64,8 @@ const keysInUse = 1000
 // keyName: all targets draw from the same names in the same order.
 func keyName(i int) string { return fmt.Sprintf("user:%d", 10_000+i) }
 
-// firstKeys returns the first names that are wanted; nil wants all. Where want fails, it is asked again for a while: on a busy machine
-// an owner may be late.
+// firstKeys returns the first names that want accepts. A nil want accepts all. Errors are retried for a while, because
+// an owner may be late on a busy machine.
 func firstKeys(ctx context.Context, want func(key string) (bool, error)) ([]string, error) {
 	keys := make([]string, 0, keysInUse)
 	for i := 0; len(keys) < keysInUse; i++ {
@@ -91,8 +91,8 @@ func firstKeys(ctx context.Context, want func(key string) (bool, error)) ([]stri
 	return keys, nil
 }
 
-// drawn is the order in which a caller asks for its keys: long enough for any batch to be cut out of it at any place, and starting anew.
-// The same for all targets.
+// drawn returns the order of a caller's keys, which is the same for all targets. The end repeats the beginning, so a
+// batch can start anywhere.
 func (t *target) drawn() []string {
 	const length = 8192
 	r := rand.New(rand.NewPCG(1, 2))

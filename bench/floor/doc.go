@@ -1,8 +1,7 @@
-// Package floor is what the machine allows: the least that any limiter of many keys has to do for a decision, and nothing else.
+// Package floor does the least work that any limiter of many keys needs for a decision.
 //
-// A seeded hash of the key, a look into an open-addressing table whose slots hold the state itself, a comparison of the key, one
-// compare-and-swap on its credit. No clock, no refill, no growth, no deletion, no context, no answer but yes or no. It limits
-// nothing in earnest: it is the measure that real limiters are held against.
+// A decision is a seeded hash, a look-up in an open-addressing table, a comparison of the key and one compare-and-swap.
+// There is no clock, refill, growth or deletion. The benchmarks compare real limiters with this floor.
 //
 // # Guarantees
 //

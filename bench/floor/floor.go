@@ -26,7 +26,7 @@ const (
 
 // slot is one key: where its bytes are, and how many tokens it has.
 type slot struct {
-	// ref is tag<<placeBits | place; 0: the slot is free. It is written once, after the key and its credit, and so publishes them.
+	// ref is tag<<placeBits | place, or 0 in a free slot. It is written last, which publishes the key and its credit.
 	ref    atomic.Uint64
 	credit atomic.Int64
 }
@@ -44,8 +44,8 @@ type Table struct {
 	used   int // bytes of the arena
 }
 
-// New makes a table for so many keys with so many bytes in all. Its memory is taken at once: 16 bytes for each slot, of which there are
-// the power of two that leaves a quarter of them free, and the keys with two bytes each.
+// New makes a table for a number of keys and their total bytes. It allocates all memory at once. A slot takes 16 bytes,
+// and at least a quarter of the slots stay free. A key takes two bytes more than its length.
 func New(keys, keyBytes int) *Table {
 	slots := 1 << bits.Len(uint(keys+keys/3))
 	return &Table{

@@ -8,10 +8,9 @@ import (
 )
 
 const (
-	// farOff is how many times the floor ours may take before a run fails. What is aimed at is 1.5; the rest is for noise, and
-	// for the few rounds of a short run.
+	// farOff is the multiple of the floor's time at which a run fails. The goal is 1.5. The rest allows for noise.
 	farOff = 4
-	// mostAllocs leaves room for what the ticks of the node allocate in the background, which with one key is little. An allocation in a decision is 1.
+	// mostAllocs allows for the node's ticks in the background. An allocation in each decision would show as 1.
 	mostAllocs = 0.05
 )
 

@@ -1,14 +1,12 @@
-// Package local measures limiters as libraries in one process: ours, its peers, and the floor of what the machine allows.
+// Package local measures Jatah and other limiters as libraries in one process.
 //
-// There are five suites: local, the cost of a decision; keys, how it grows with the number of keys; memory, bytes per key and what the
-// collector makes of them; credit, our own decisions in a cluster of three nodes; latency, the distribution of our own decisions while everything else goes on.
+// Its suites are local, keys, memory, credit and latency. bench/README.md describes them.
 //
 // # Guarantees
 //
-// All peers get the same keys in the same order, drawn before the clock starts; the bytes of each drawn key lie one behind the other, as if
-// each had just been read from a request. In each round each peer is opened anew, has its turn alone, and is closed before the next is opened, so that none
-// pays for another's goroutines or garbage. The limits are so high that everything is allowed, or so low that nothing is; a run in which that is
-// not so fails.
+// All peers get the same keys in the same order. The keys are drawn before the clock starts, and lie next to each other
+// in memory. Only one peer is open at a time, so no peer pays for another's goroutines or garbage. A limit allows
+// either everything or nothing, and any other answer fails the run.
 //
 // # Not guaranteed
 //

@@ -35,14 +35,14 @@ const (
 // most draws: more would only take memory.
 const mostDraws = 1 << 24
 
-// draws is a sequence of keys that is gone through again and again. It is free of pointers, so that it costs the collector nothing.
+// draws is a repeating sequence of keys. It has no pointers, so it costs the garbage collector nothing.
 type draws struct {
 	text string
 	ends []uint32 // of each key in text; the first is 0
 	mask int      // the number of draws, less one
 }
 
-// draw draws keys out of the first n, the same ones each time: at least twice as many as there are keys, up to mostDraws.
+// draw makes a fixed sequence from the first n keys. The sequence has at least 2n entries, up to mostDraws.
 func draw(n int, s spread) *draws {
 	count := min(max(1<<bits.Len(uint(2*n-1)), 1<<14), mostDraws)
 	r := rand.New(rand.NewPCG(1, 2))

@@ -11,11 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrWrongAnswers: a peer denied what its limit allows, or the other way round, so what was measured is not what was meant.
+// ErrWrongAnswers means that a peer did not follow its limit, so the measurement is void.
 var ErrWrongAnswers = errors.New("local: a peer answered other than its limit says")
 
-// known opens the peer and makes the first n keys known to it: each a string of its own, as it would come from a request. If the limit is spent, so
-// are the keys.
+// known opens the peer and shows it the first n keys, each as a new string. Under the limit spent, this uses them up.
 func (p peer) known(ctx context.Context, q quota, n int) (*subject, error) {
 	s, err := p.open(ctx, q, n)
 	if err != nil {

@@ -1,6 +1,5 @@
-// Package overhttp measures what a decision over HTTP costs beyond HTTP itself: one node as users run it, beside a bare net/http handler
-// that sends what the node sent, byte for byte, without deciding anything, and beside one process of gubernator. wrk asks them in turn.
+// Package overhttp measures the cost of a decision beyond HTTP itself. wrk asks three peers in turn: one node, one
+// gubernator process, and a bare net/http handler that sends a copy of the node's answer.
 //
-// The peer "bare net/http" is what net/http can do on this machine. wrk itself uses the same processors, which makes all slower and ratios
-// kinder: they are not those of the handlers alone.
+// wrk shares the processors with the peers. That slows all peers down and makes their ratios look smaller.
 package overhttp

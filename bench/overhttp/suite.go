@@ -36,8 +36,8 @@ const (
 	keys      = 1000
 )
 
-// check fails when a take costs the node far more processor time than a bare handler, which says more than requests per second where something
-// else runs too. It aims at 0.7 of the bare handler's requests per second.
+// check fails if a take costs far more processor time than the bare handler. Processor time is steadier than throughput
+// on a busy machine. The goal is 0.7 of the bare handler's throughput.
 func check(s report.Set) []error {
 	const most = 4
 	ours, ok := s.Median("http", takeCase+timeCase, "µs", oursName)

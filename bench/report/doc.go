@@ -2,18 +2,16 @@
 //
 // # Words
 //
-//   - suite: a [Suite], benchmarks that belong together. case: what is done, such as "keys10k/seq". peer: who does it.
-//   - sample: one or more values of one case, peer and unit; a suite emits one for each round. round: one turn of all peers.
-//   - curve: the points of a sample, such as throughput against callers.
+//   - A [Suite] is a group of benchmarks. A case is one task, such as "keys10k/seq". A peer is one limiter.
+//   - In a round, each peer has one turn. A sample holds the values of one case, peer and unit.
+//   - A curve is the points of a sample, such as throughput against callers.
 //
 // # Guarantees
 //
-// Samples of the same suite, case, parameters, peer and unit are one: their values are collected, and of points with the same
-// X the median Y counts. So a suite emits what it has just measured and does no statistics. Suites, cases and peers come in the order in
-// which they were first emitted.
+// Samples with the same suite, case, parameters, peer and unit are merged. Points with the same X get the median Y. So
+// a suite needs no statistics of its own. Suites, cases and peers keep the order of their first sample.
 //
 // # Not guaranteed
 //
-// That a median of few rounds on a busy machine means much; therefore the page has the least and the greatest value beside each
-// median, and the load of the machine before and after.
+// A median of few rounds on a busy machine means little. So the page also shows the range and the machine's load.
 package report

@@ -10,8 +10,8 @@ const (
 	fine     = 1 << fineBits
 )
 
-// Histogram counts durations in buckets whose width is at most 1.6 % of what they hold, so that many samples cost no memory. The
-// zero value is empty. Not safe for concurrent use: have one per goroutine and Merge them.
+// Histogram counts durations in fixed memory, to within 1.6 %. The zero value is empty. It is not safe for concurrent
+// use: give each goroutine its own, and Merge them.
 type Histogram struct {
 	counts [(64 - fineBits) * fine]uint64
 	n      uint64
@@ -41,8 +41,8 @@ func (h *Histogram) Count() uint64 { return h.n }
 // Max is the longest duration, exactly; 0 where there is none.
 func (h *Histogram) Max() time.Duration { return h.max }
 
-// Quantile is a duration that the part q, 0 to 1, of all does not exceed: Quantile(0.99) is the 99th percentile, rounded up to
-// the end of its bucket. 0 where there is none.
+// Quantile returns the q-quantile, rounded up to the end of its bucket. Quantile(0.99) is the 99th percentile. An empty
+// histogram returns 0.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.n == 0 {
 		return 0
@@ -60,8 +60,8 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 // XTail labels the axis of Tail.
 const XTail = "1/(1 - quantile): 10 is p90, 100 p99, 1000 p99.9"
 
-// Tail is the distribution as a curve that shows its tail: X is 1/(1-q), to be drawn on a logarithmic axis labelled XTail, and Y the quantile in the
-// given unit. It ends where fewer than ten samples are beyond.
+// Tail returns the distribution as a curve for a logarithmic axis labelled XTail. X is 1/(1-q), and Y is the quantile
+// in the given unit. The curve ends where fewer than ten samples remain.
 func (h *Histogram) Tail(unit time.Duration) []Point {
 	var points []Point
 	for decade := 1.0; decade <= float64(h.n)/10; decade *= 10 {

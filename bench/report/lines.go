@@ -14,7 +14,7 @@ type Line struct {
 // Span is a part of the horizontal axis that is marked, such as the time of a fault.
 type Span struct{ From, To float64 }
 
-// DrawLines draws curves over each other into an SVG file, as many as there are colors and dashes for, and marks spans in gray.
+// DrawLines draws curves into one SVG file, and marks spans in gray. The colors and dashes bound the number of curves.
 func DrawLines(file, title, x, y string, lines []Line, marked []Span) error {
 	p := newPlot()
 	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = title, x, y

@@ -33,7 +33,7 @@ type Meta struct {
 	Versions   []string // "path version" of every module measured
 }
 
-// Look finds out what it can of this machine and program; what it cannot is "unknown". The commit is that of the working directory.
+// Look describes this machine, this program and the commit of the working directory. Missing facts are "unknown".
 func Look(ctx context.Context, suites []Suite, o Options) Meta {
 	m := Meta{Start: time.Now(), Commit: commit(ctx), Command: "go run ./cmd/all " + strings.Join(os.Args[1:], " "), Rounds: o.Rounds, Short: o.Short,
 		Processor: field("/proc/cpuinfo", "model name"), Processors: runtime.GOMAXPROCS(0), Memory: field("/proc/meminfo", "MemTotal"),

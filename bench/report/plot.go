@@ -139,7 +139,7 @@ func (t table) drawCurves(file string) error {
 	return p.Save(24*vg.Centimeter, 14*vg.Centimeter, file)
 }
 
-// fit gives the axis its scale, and ends that differ and that the scale can have, also where there is one point or none.
+// fit sets the scale and a valid range of the axis, even for one point or none.
 func fit(a *plot.Axis, logScale bool) {
 	if math.IsInf(a.Min, 0) || math.IsInf(a.Max, 0) {
 		a.Min, a.Max = 1, 10

@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// Set is samples, collected: one for each suite, case, parameters, unit and peer. The zero value is empty. It is a plain value, and not changed
-// once it is made.
+// Set holds one sample for each suite, case, parameters, unit and peer. It never changes. The zero value is empty.
 type Set struct {
 	samples []Sample
 }

@@ -15,11 +15,11 @@ type Suite struct {
 	Baseline string
 	// Summary is the part of the results that leads the page.
 	Summary Summary
-	// Modules are the paths of the modules that are measured; the page has their versions, as they are linked into this program.
+	// Modules are the paths of the measured modules. The page lists their versions.
 	Modules []string
 	// Run measures and emits, from one goroutine at a time. It ends early, with the context's error, when ctx does.
 	Run func(ctx context.Context, o Options, emit func(Sample)) error
-	// Check says what is wrong with the results, with much room for noise: it is for allocations and for ratios that are far off. Nil: nothing is checked.
+	// Check reports allocations and ratios that no noise explains. It may be nil.
 	Check func(Set) []error
 }
 
@@ -45,7 +45,7 @@ type Sample struct {
 	Params map[string]float64
 	Values []float64 // one for each round
 	Points []Point   // a curve
-	// X is the label of the curve's horizontal axis. LogX and LogY ask for logarithmic axes, on which only what is above 0 is drawn.
+	// X labels the curve's horizontal axis. LogX and LogY make the axes logarithmic, which hides values up to 0.
 	X          string
 	LogX, LogY bool
 	// Plain values are to be looked up: they get no ratios and no plot.
@@ -53,8 +53,7 @@ type Sample struct {
 	Note  string // how the peer was set up or what it cannot do; each different note of a peer is listed once
 }
 
-// RunSuites runs suites one after the other and returns all samples. A suite that fails ends no other one: its samples so far are kept, and its
-// error is part of the one returned.
+// RunSuites runs the suites in order, and returns all samples and errors. A failed suite does not stop the others.
 func RunSuites(ctx context.Context, suites []Suite, o Options) ([]Sample, error) {
 	var all []Sample
 	var errs []error

@@ -11,7 +11,7 @@ import (
 // columns is how many cases fit beside each other in a table, and groups in a plot.
 const columns = 4
 
-// table is the part of a suite's results that is shown together: one unit, a few cases, all peers that have any of them.
+// table holds the results for one unit and a few cases.
 type table struct {
 	suite, unit string
 	plain       bool
@@ -63,7 +63,7 @@ func split(s Set, suite string, wanted func(Sample) bool, most int) []table {
 	return all
 }
 
-// markdown has a row for each peer and a column for each case: median, least to greatest, and how many times the baseline's median.
+// markdown has a row for each peer and a column for each case. A cell has the median, the range and the ratio.
 func (t table) markdown(baseline string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "| %s | %s |\n|---|%s\n", t.unit, strings.Join(t.cases, " | "), strings.Repeat("---|", len(t.cases)))

@@ -13,8 +13,8 @@ import (
 // ErrWrite is wrapped by every error about the files of a report.
 var ErrWrite = errors.New("report: cannot write the results")
 
-// Write renders the samples as dir/<date>-<commit>.md with plots in dir/<date>-<commit>/ and returns the name of the page. It makes dir, and replaces
-// an earlier page of that name and its plots. Suites without samples are left out.
+// Write renders the samples as dir/<date>-<commit>.md, with plots in a folder of that name, and returns the page's
+// path. It makes dir, replaces an earlier page of that name, and skips suites without samples.
 func Write(dir string, m Meta, suites []Suite, samples []Sample) (string, error) {
 	if m.Commit == "" || strings.ContainsAny(m.Commit, `/\`) {
 		return "", fmt.Errorf("%w: the commit %q cannot be part of a file's name", ErrWrite, m.Commit)

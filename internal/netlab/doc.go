@@ -1,15 +1,15 @@
-// Package netlab makes networks of Linux network namespaces, for tests and benchmarks that run real processes and break what is between
-// them: one namespace for each node and one more, the hub, with the bridge that joins them. Nothing in a lab can reach, or be reached from,
-// the network of the machine. What a test says to a node it says from the hub, which no fault touches.
+// Package netlab builds networks of Linux namespaces, so that tests can break the paths between real processes. Each
+// node has a namespace. One more namespace, the hub, holds the bridge. Tests talk to the nodes from the hub, which no
+// fault touches. A lab has no connection to the machine's network.
 //
 //	node i: 10.77.i.1 and 10.77.i.2 on eth0   hub: 10.77.255.254 on br0
 //
-// It needs Linux, root, and the programs ip and iptables; [New] fails with [ErrUnavailable] where something of that is missing.
+// The package needs Linux, root, ip and iptables. Without them, [New] fails with [ErrUnavailable].
 //
 // # Guarantees
 //
-// A lab whose process ended without [Lab.Close] is removed by the next New with the same mark, and so are the processes that still run
-// in it. One that is in use is never touched.
+// If a process ends without [Lab.Close], the next New with the same mark removes its lab and the processes in it. New
+// never touches a lab that is in use.
 package netlab
 
 import "errors"

@@ -20,7 +20,7 @@ func (l *Lab) Everywhere(loss float64) (all []Drop) {
 	return all
 }
 
-// Apply makes these the only faults; none: the network is whole. It returns how many packets the faults before have dropped.
+// Apply replaces all faults with the given ones. It returns how many packets the former faults have dropped.
 func (l *Lab) Apply(drops ...Drop) (dropped uint64, err error) {
 	var (
 		mu      sync.Mutex

@@ -28,8 +28,8 @@ type Lab struct {
 
 const netnsPath = "/run/netns"
 
-// New makes a lab with so many nodes, at most 200. mark begins the names of its namespaces, MARK-RUN-LABEL, and keeps apart what is swept by
-// whom.
+// New makes a lab of at most 200 nodes. Its namespaces are named MARK-RUN-LABEL. New removes only abandoned labs with
+// the same mark.
 func New(mark string, nodes int) (*Lab, error) {
 	if os.Geteuid() != 0 {
 		return nil, fmt.Errorf("%w: only root can make them; run this with sudo -E env PATH=$PATH", ErrUnavailable)
@@ -46,7 +46,7 @@ func New(mark string, nodes int) (*Lab, error) {
 	rand.Read(id)
 	run := hex.EncodeToString(id)
 	l := &Lab{prefix: mark + "-" + run + "-", nodes: nodes}
-	// The lock ends with this process, however it ends, and so tells a later run that the namespaces are nobody's any more.
+	// The lock ends with this process. A later run then knows that the namespaces are abandoned.
 	var err error
 	if l.lock, err = os.OpenFile(lockFile(mark, run), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600); err != nil {
 		return nil, fmt.Errorf("netlab: %w", err)
@@ -162,8 +162,8 @@ func inUse(lock string) bool {
 	return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil
 }
 
-// In runs f on a thread that is in the namespace of a node, or of the hub: the sockets that f opens and the processes that it starts belong
-// there. f must do so in its own goroutine.
+// In runs f on a thread in the namespace of a node or of the hub. Sockets and processes belong to that namespace if f
+// makes them without starting another goroutine.
 func (l *Lab) In(node int, f func()) error {
 	target, err := os.Open(filepath.Join(netnsPath, l.namespace(node)))
 	if err != nil {
@@ -192,8 +192,7 @@ func (l *Lab) In(node int, f func()) error {
 	return nil
 }
 
-// Dial connects from the hub. The address must be a literal one: with nothing to look up and one address to try, the net package opens the
-// socket in the caller's goroutine.
+// Dial connects from the hub. The address must be an IP address, or package net may dial in another goroutine.
 func (l *Lab) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	dialer := net.Dialer{}
 	if e := l.In(Hub, func() { conn, err = dialer.DialContext(ctx, network, address) }); e != nil {

@@ -2,8 +2,8 @@ package proc
 
 import "syscall"
 
-// attributes: the death signal is sent when the thread that started the process ends. Go ends a thread only when a goroutine
-// that is locked to it returns, and none here is.
+// attributes asks for a signal when the parent's thread ends. Go ends a thread only when a locked goroutine returns,
+// and this package locks none.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -77,8 +77,7 @@ func (s Spec) open() (*os.File, error) {
 	return os.OpenFile(s.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 }
 
-// WaitReady waits until ready returns nil, up to 30 s. It is for processes that become ready only when others run too; those are started with
-// a nil Spec.Ready.
+// WaitReady waits up to 30 s until ready returns nil. Use it with a nil Spec.Ready for processes that need each other.
 func (p *Process) WaitReady(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
@@ -176,8 +175,8 @@ func (p *Process) CPU() (time.Duration, error) {
 	return parseCPU(string(text))
 }
 
-// parseCPU reads /proc/PID/stat. The name is in parentheses and may have spaces and parentheses; times in user mode and in the kernel are the
-// 12th and 13th field after it, in hundredths of a second on every Linux.
+// parseCPU reads /proc/PID/stat. The name is in parentheses, and may contain spaces and parentheses. The 12th and 13th
+// fields after the name are user and kernel time, in hundredths of a second.
 func parseCPU(stat string) (time.Duration, error) {
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 13 {

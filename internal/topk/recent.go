@@ -19,7 +19,7 @@ const (
 	maxEvery = 1 << 40
 )
 
-// Recent counts what keys had in the last minute. Make it with NewRecent; it must not be copied. Safe for any number of goroutines.
+// Recent counts the keys of the last minute. Make it with NewRecent, and do not copy it. It is safe for concurrent use.
 //
 // Times are nanoseconds of a clock of the caller's choice. Memory grows with the keys of the last two minutes, up to
 // two sketches: 50 KB and 512 keys.
@@ -41,9 +41,8 @@ func NewRecent(now int64) *Recent {
 	return r
 }
 
-// Note counts n for a key; n below 1 is nothing. While there are at most Budget notes between two ticks every one is
-// taken in; beyond, one of n less than N is taken in as N, with the chance n/N, so that on average nothing is missing. Then it
-// takes a few nanoseconds.
+// Note counts n for a key, and ignores n below 1. Up to Budget notes in a tick are exact. Beyond that, a note with n
+// below N counts as N with the chance n/N, which is right on average.
 func (r *Recent) Note(key string, n int64) {
 	if every := r.every.Load(); n < every {
 		if n <= 0 || int64(rand.Uint64()&uint64(every-1)) >= n {
@@ -97,8 +96,7 @@ func (r *Recent) turn(now int64) {
 	}
 }
 
-// Summary says what the keys had in the last minute: all of this window, and of the one before the part that is not over for a
-// minute, as if it had been even.
+// Summary returns the counts of the last minute: this window, and a proportional part of the previous one.
 func (r *Recent) Summary(now int64) Summary {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -20,7 +20,7 @@ type slot struct {
 	pos              uint32 // in the heap
 }
 
-// NewSketch returns an empty sketch for k keys, k at least 1. It takes memory as keys come: about 100 bytes for each, and the key.
+// NewSketch returns an empty sketch for k ≥ 1 keys. Each key takes about 100 bytes and its name when it comes.
 func NewSketch(k int) *Sketch {
 	return &Sketch{k: max(k, 1), index: map[string]uint32{}}
 }

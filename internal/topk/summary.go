@@ -9,10 +9,11 @@ import (
 
 // Summary is what was counted in a span of time up to now. A plain value.
 type Summary struct {
-	Span   time.Duration // what counts are of, at most Window
-	Sample int64         // 1: everything was counted. N: at times only one in N, as N, so that a count is off by about sqrt(count*N)
-	Floor  int64         // the most that a key which is not listed can count
-	Items  []Item        // the largest first
+	Span time.Duration // what counts are of, at most Window
+	// Sample is 1 if everything was counted. If it is N, a count is off by about sqrt(count*N).
+	Sample int64
+	Floor  int64  // the most that a key which is not listed can count
+	Items  []Item // the largest first
 }
 
 // Item is what one key counts: at least Count, and at most Error more.
@@ -35,7 +36,7 @@ func (s *Summary) sort() {
 	})
 }
 
-// Cut leaves the n largest, and those no larger than limit bytes in all, as Size reckons them. What is cut off is remembered in Floor.
+// Cut keeps at most the n largest keys, within limit bytes as Size counts them. Floor bounds the dropped counts.
 func (s *Summary) Cut(n, limit int) {
 	keep := 0
 	for size := 0; keep < min(n, len(s.Items)); keep++ {
@@ -62,7 +63,7 @@ func (s *Summary) Find(key string) Item {
 	return Item{Key: key, Error: s.Floor}
 }
 
-// Merge adds up what several nodes have counted. A key that one of them does not list may have counted up to its Floor there.
+// Merge adds the summaries of several nodes. A key that a summary lacks may have counted up to its Floor.
 func Merge(all []Summary) Summary {
 	m := Summary{Sample: 1}
 	type sum struct {

@@ -6,8 +6,8 @@
 //
 // The page is <o>/<date>-<commit>.md. Progress goes to standard error.
 //
-// A short run is for continuous integration: its numbers mean little, so it ends with code 1 only if a suite cannot run, or if a result is far
-// off: allocations where there must be none, ratios that no noise explains. A long run says so too, but after it has written the page, and with code 0.
+// A short run is for CI. It ends with code 1 if a suite cannot run, or if allocations or ratios are far off. A long run
+// reports results that are far off too, but ends with code 0.
 package main
 
 import (

@@ -1,5 +1,4 @@
-// Command bare answers every HTTP request with the same reply and decides nothing: what net/http can do on this machine. The suites build
-// and start it.
+// Command bare answers every HTTP request with the same reply. The suites use it to measure net/http alone.
 //
 //	bare -listen 127.0.0.1:8081 -reply FILE     # the file has an HTTP response, as on the wire
 package main

@@ -1,12 +1,12 @@
-// Command chaos breaks a cluster of real processes at random, under load, and judges whether it kept its promises. Run it in the module bench, as
-// root for faults of the network:
+// Command chaos breaks a cluster of real processes under load, and checks both promises. Run it in the module bench.
+// Faults of the network need root:
 //
 //	go run ./cmd/chaos -duration 30m -seed 42
 //	go run ./cmd/chaos -duration 60s -quick
 //	go run ./cmd/chaos -soak 60m
 //
-// The page is <o>/<date>-<commit>-chaos.md, or -soak.md, with plots beside it. It ends with code 1 when a promise was broken, and then keeps the logs of the nodes
-// too. Progress goes to standard error. docs/why/reliability.md says what is judged.
+// The report is <o>/<date>-<commit>-chaos.md, or -soak.md. If a promise was broken, the program keeps the logs of the
+// nodes and ends with code 1. Progress goes to standard error. bench/README.md lists the checks.
 package main
 
 import (

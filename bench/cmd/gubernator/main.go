@@ -1,8 +1,7 @@
 //go:build !nogubernator
 
-// Command gubernator runs one process of a cluster of gubernator whose members are given. The peer's own program cannot be used for several
-// processes on one machine: it finds members by memberlist under the name of the host, which they would share. All else is configured as there,
-// by GUBER_... in the environment.
+// Command gubernator runs one gubernator process with a fixed list of members. The original program names each member
+// after its host, so it cannot form a cluster on one machine. The GUBER_ variables work as in the original.
 //
 //	gubernator -peers 127.0.0.1:1051,127.0.0.1:1052
 //

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// BuildNode builds the program of the module that is measured and returns its path in dir; one that is there and up to date is kept. Flags
-// are those of go build, such as -race. It runs the go command, inside the module bench.
+// BuildNode builds the program jatah into dir and returns its path. Flags go to go build, such as -race. Call it inside
+// the module bench.
 func BuildNode(ctx context.Context, dir string, flags ...string) (string, error) {
 	where, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/jatah-io/jatah").Output()
 	if err != nil {

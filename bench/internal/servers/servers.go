@@ -1,6 +1,5 @@
-// Package servers starts the servers that the suites ask, each as its documentation says, on free ports of the loopback interface:
-// Redis, a cluster of gubernator, a cluster of nodes. What it starts is listening and knows its peers when it returns; when starting fails,
-// nothing is left running.
+// Package servers starts Redis, gubernator and Jatah on free loopback ports. A server listens and knows its peers when
+// its function returns. A failed start leaves nothing running.
 package servers
 
 import (
@@ -72,8 +71,8 @@ func Redis(ctx context.Context, dir string) (*Group, error) {
 	return g, nil
 }
 
-// Nodes starts the built program as n nodes "s1", "s2"... with the limits, each in the form of the flag --limit, and waits until all have
-// a lease. One node alone has no traffic with others.
+// Nodes starts n nodes "s1", "s2"... and waits until all have a lease. The limits have the form of the flag --limit. A
+// single node runs without a cluster.
 func Nodes(ctx context.Context, dir, program string, n int, limits ...string) (*Group, error) {
 	addrs, err := proc.Addresses(2 * n)
 	if err != nil {
