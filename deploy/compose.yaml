@@ -1,11 +1,11 @@
 # Three nodes in containers on one machine, as in deploy/jatah.yaml on three:
 #
-#   openssl rand -base64 32 > deploy/secret && chmod 644 deploy/secret   # the containers' user has to read it: keep the directory closed instead
+#   openssl rand -base64 32 > deploy/secret && chmod 644 deploy/secret   # The containers' user must read it.
 #   docker compose -f deploy/compose.yaml up --build
 #   docker compose -f deploy/compose.yaml exec n1 /jatah doctor
 #   docker compose -f deploy/compose.yaml --profile monitoring up         # Prometheus too
 #
-# Ask any of them: 127.0.0.1:8081, 8082, 8083. Limits that change in compose/jatah.yaml count as soon as it is saved.
+# The nodes listen on 127.0.0.1:8081, 8082 and 8083. They reload their limits when you save compose/jatah.yaml.
 
 x-node: &node
   image: jatah
@@ -14,7 +14,7 @@ x-node: &node
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
-  stop_grace_period: 15s # a node takes up to 10 to hand over and leave
+  stop_grace_period: 15s # A node needs up to 10 seconds to leave.
   mem_limit: 256m
   secrets: [jatah]
   networks: [nodes]
@@ -26,7 +26,7 @@ x-environment: &environment
   JATAH_CLUSTER_JOIN: n1:7946,n2:7946,n3:7946
   JATAH_CLUSTER_EXPECT: "3"
   JATAH_CLUSTER_SECRET_FILE: /run/secrets/jatah
-  JATAH_MAX_MEMORY: 80MiB # of mem_limit, what docs/how-to/bound-memory.md leaves for keys: a flood of them must not end the node
+  JATAH_MAX_MEMORY: 80MiB # This bound keeps a flood of keys within mem_limit: see docs/how-to/bound-memory.md.
   GOMEMLIMIT: 230MiB
 
 services:
@@ -35,7 +35,7 @@ services:
     hostname: n1
     environment: {<<: *environment, JATAH_NODE: n1}
     ports: ["127.0.0.1:8081:8080"]
-    # The directory and not the file: an editor that renames would leave a mounted file as it was.
+    # Mount the directory. A mounted file would not change when an editor replaces it.
     volumes: ["./compose:/etc/jatah:ro", "state1:/var/lib/jatah"]
   n2:
     <<: *node

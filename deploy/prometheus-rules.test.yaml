@@ -22,7 +22,8 @@ tests:
           - exp_labels: {limit: api, job: jatah, severity: warning}
             exp_annotations:
               summary: '50% of the requests under limit api are refused; an hour ago it was less than a third of that.'
-              description: "See who it is: jatah top, or GET /v1/top?limit=api. One key: its owner has a fault or attacks; nothing needs to be done. Many: the limit is too low for the load."
+              description: "To see who is refused, run jatah top or GET /v1/top?limit=api. One key is usually a faulty
+                client or an attack. Many keys mean that the limit is too low."
       - alertname: JatahFallbackInUse
         eval_time: 140m
         exp_alerts: []
@@ -49,7 +50,8 @@ tests:
           - exp_labels: {limit: api, job: jatah, severity: warning}
             exp_annotations:
               summary: '90% of the requests under limit api are refused; an hour ago it was less than a third of that.'
-              description: "See who it is: jatah top, or GET /v1/top?limit=api. One key: its owner has a fault or attacks; nothing needs to be done. Many: the limit is too low for the load."
+              description: "To see who is refused, run jatah top or GET /v1/top?limit=api. One key is usually a faulty
+                client or an attack. Many keys mean that the limit is too low."
   # A limit in dry run denies half, and lets it pass.
   - interval: 1m
     input_series:
@@ -85,8 +87,10 @@ tests:
         exp_alerts:
           - exp_labels: {limit: api, source: share, job: jatah, severity: warning}
             exp_annotations:
-              summary: '0.6 decisions a second under limit api are made by fallback (share), because owners of keys are silent.'
-              description: "A node is down, paused, or cut off from others: look at JatahNodeMissing, JatahMembersDisagree, jatah_members_silent and jatah_ask_failures_total."
+              summary: '0.6 decisions a second under limit api are made by fallback (share), because owners of keys are
+                silent.'
+              description: "A node is down, paused, or cut off from others: look at JatahNodeMissing,
+                JatahMembersDisagree, jatah_members_silent and jatah_ask_failures_total."
       - alertname: JatahFallbackInUse
         eval_time: 20m
         exp_alerts: []
@@ -133,7 +137,8 @@ tests:
           - exp_labels: {job: jatah, severity: warning}
             exp_annotations:
               summary: '1 members of jatah failed, and did not leave in good order.'
-              description: "The others take over their keys, as long as they have a coordinator. Start them again; if they are gone for good: jatah forget NODE."
+              description: "The others take over their keys, as long as they have a coordinator. Start them again; if
+                they are gone for good: jatah forget NODE."
       - alertname: JatahNodeMissing
         eval_time: 18m
         exp_alerts: []
@@ -166,7 +171,8 @@ tests:
           - exp_labels: {job: jatah, severity: critical}
             exp_annotations:
               summary: 'Nodes of jatah see different members: one sees 3, another fewer.'
-              description: "The network between them is cut, or some have another secret or cluster name. After grace each side uses the whole of every limit."
+              description: "The network between them is cut, or some have another secret or cluster name. After grace
+                each side uses the whole of every limit."
   # A node is ready after two minutes, another never.
   - interval: 1m
     input_series:
@@ -182,7 +188,8 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: critical}
             exp_annotations:
               summary: 'a is not ready.'
-              description: "GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a cluster (see expect)."
+              description: "GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a
+                cluster (see expect)."
   # Somebody sends two packets a second with another secret; a few others are stale.
   - interval: 1m
     input_series:
@@ -198,7 +205,9 @@ tests:
           - exp_labels: {reason: foreign, job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'a drops 2 packets a second: foreign.'
-              description: "foreign: another secret or cluster name, or somebody probes the port. malformed: another version, or damage. newer: an upgrade is under way, and this node is still to come. busy: the node is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md."
+              description: "foreign: another secret or cluster name, or somebody probes the port. malformed: another
+                version, or damage. newer: an upgrade is under way, and this node still has the old version. busy: the
+                node is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md."
   # a loses a tenth of its questions, b one in a thousand and what its callers cancel.
   - interval: 1m
     input_series:
@@ -217,7 +226,8 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'More than 5 % of the questions of a to owners are not answered in time.'
-              description: "Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip: compare it with jatah_ask_seconds."
+              description: "Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip:
+                compare it with jatah_ask_seconds."
   # The disk is full from 5m to 8m.
   - interval: 1m
     input_series:
@@ -233,7 +243,8 @@ tests:
           - exp_labels: {result: failed, job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'a cannot write its state file.'
-              description: "Its log says why; the disk may be full. Until it can, a stop of the whole cluster forgets what was used since."
+              description: "Its log says why; the disk may be full. Until it can, a stop of the whole cluster forgets
+                what was used since."
       - alertname: JatahStateWritesFail
         eval_time: 20m
         exp_alerts: []
@@ -274,7 +285,8 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'One sync in a hundred takes 75ms or longer on a; the sync interval is 100 ms by default.'
-              description: "The processor is throttled, or the node has too many active keys: give it more processor, or more nodes. A node that is late by more than 250 ms counts as paused."
+              description: "The processor is throttled, or the node has too many active keys: give it more processor, or
+                more nodes. A node that is late by more than 250 ms counts as paused."
   # One pause, a few requests without room, a hand-off that was lost.
   - interval: 1m
     input_series:
@@ -305,7 +317,8 @@ tests:
           - exp_labels: {job: jatah, instance: a, policy: shared, severity: critical}
             exp_annotations:
               summary: 'a has no room for new keys.'
-              description: "Requests of new keys are decided by overflow: shared. Raise the bound on keys or memory, or limit by something of which there are fewer."
+              description: "Requests of new keys are decided by overflow: shared. Raise the bound on keys or memory, or
+                choose a key with fewer distinct values."
       - alertname: JatahTableFull
         eval_time: 30m
         exp_alerts: []
@@ -318,7 +331,8 @@ tests:
           - exp_labels: {job: jatah, instance: a, result: lost, severity: warning}
             exp_annotations:
               summary: 'a could not hand over keys that it owned.'
-              description: "The new owners have not taken its records for a minute. The node goes on trying. Run jatah doctor."
+              description: "The new owners have not taken its records for a minute. The node goes on trying. Run jatah
+                doctor."
       - alertname: JatahHandOffsLost
         eval_time: 30m
         exp_alerts: []
@@ -352,7 +366,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: critical}
             exp_annotations:
               summary: 'a has no lease, so it decides for no key.'
-              description: 'It does not reach a coordinator. jatah doctor names the way that is closed.'
+              description: 'It does not reach a coordinator. jatah doctor names the broken link.'
       - alertname: JatahLeasesLapse
         eval_time: 4m
         exp_alerts: []
@@ -378,4 +392,5 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'a keeps refusing requests as undecided.'
-              description: 'No owner answers for limits with fallback wait, or the node gets traffic before it is ready.'
+              description: 'No owner answers for limits with fallback wait, or the node gets traffic before it is
+                ready.'

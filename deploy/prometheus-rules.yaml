@@ -6,9 +6,10 @@ groups:
       - record: job_limit:jatah_decisions:rate5m
         expr: sum by (job, limit) (rate(jatah_decisions_total[5m]))
       - record: job_limit:jatah_refusals:rate5m
-        expr: | # those of a dry run passed
+        expr: | # Denials in a dry run are not refusals.
           clamp_min(
-            sum by (job, limit) (rate(jatah_decisions_total{result="denied"}[5m])) - sum by (job, limit) (rate(jatah_dry_run_denied_total[5m])),
+            sum by (job, limit) (rate(jatah_decisions_total{result="denied"}[5m]))
+              - sum by (job, limit) (rate(jatah_dry_run_denied_total[5m])),
             0)
       - record: job_limit:jatah_refusals:ratio_rate5m
         expr: job_limit:jatah_refusals:rate5m / (job_limit:jatah_decisions:rate5m > 0)
@@ -26,24 +27,30 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the requests under limit {{ $labels.limit }} are refused; an hour ago it was less than a third of that.'
-          description: "See who it is: jatah top, or GET /v1/top?limit={{ $labels.limit }}. One key: its owner has a fault or attacks; nothing needs to be done. Many: the limit is too low for the load."
+          summary: '{{ $value | humanizePercentage }} of the requests under limit {{ $labels.limit }} are refused; an
+            hour ago it was less than a third of that.'
+          description: "To see who is refused, run jatah top or GET /v1/top?limit={{ $labels.limit }}. One key is
+            usually a faulty client or an attack. Many keys mean that the limit is too low."
       - alert: JatahFallbackInUse
-        expr: | # not for a few packets that were lost
+        expr: | # A few lost packets must not fire this alert.
           job_limit_source:jatah_fallback_decisions:rate5m > 0.02
-            and job_limit_source:jatah_fallback_decisions:rate5m > on (job, limit) group_left () 0.001 * job_limit:jatah_decisions:rate5m
+            and job_limit_source:jatah_fallback_decisions:rate5m
+              > on (job, limit) group_left () 0.001 * job_limit:jatah_decisions:rate5m
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value | printf "%.3g" }} decisions a second under limit {{ $labels.limit }} are made by fallback ({{ $labels.source }}), because owners of keys are silent.'
-          description: 'A node is down, paused, or cut off from others: look at JatahNodeMissing, JatahMembersDisagree, jatah_members_silent and jatah_ask_failures_total.'
+          summary: '{{ $value | printf "%.3g" }} decisions a second under limit {{ $labels.limit }} are made by fallback
+            ({{ $labels.source }}), because owners of keys are silent.'
+          description: 'A node is down, paused, or cut off from others: look at JatahNodeMissing, JatahMembersDisagree,
+            jatah_members_silent and jatah_ask_failures_total.'
       - alert: JatahNodeMissing
         expr: max by (job) (jatah_members{state="failed"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} members of {{ $labels.job }} failed, and did not leave in good order.'
-          description: 'The others take over their keys, as long as they have a coordinator. Start them again; if they are gone for good: jatah forget NODE.'
+          description: 'The others take over their keys, as long as they have a coordinator. Start them again; if they
+            are gone for good: jatah forget NODE.'
       - alert: JatahNodeDown
         expr: up{job=~".*jatah.*"} == 0
         for: 2m
@@ -57,7 +64,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Nodes of {{ $labels.job }} see different members: one sees {{ $value }}, another fewer.'
-          description: 'The network between them is cut, or some have another secret or cluster name. After grace each side uses the whole of every limit.'
+          description: 'The network between them is cut, or some have another secret or cluster name. After grace each
+            side uses the whole of every limit.'
       - alert: JatahNoCoordinator
         expr: max by (job) (jatah_coordinator) == 0
         for: 1m
@@ -71,7 +79,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has no lease, so it decides for no key.'
-          description: 'It does not reach a coordinator. jatah doctor names the way that is closed.'
+          description: 'It does not reach a coordinator. jatah doctor names the broken link.'
       - alert: JatahLeasesLapse
         expr: increase(jatah_lease_lapses_total[10m]) > 5
         for: 1m
@@ -92,14 +100,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} is not ready.'
-          description: 'GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a cluster (see expect).'
+          description: 'GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a
+            cluster (see expect).'
       - alert: JatahPacketsDropped
         expr: sum by (job, instance, reason) (rate(jatah_packets_dropped_total[5m])) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} drops {{ $value | printf "%.3g" }} packets a second: {{ $labels.reason }}.'
-          description: 'foreign: another secret or cluster name, or somebody probes the port. malformed: another version, or damage. newer: an upgrade is under way, and this node is still to come. busy: the node is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md.'
+          description: 'foreign: another secret or cluster name, or somebody probes the port. malformed: another
+            version, or damage. newer: an upgrade is under way, and this node still has the old version. busy: the node
+            is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md.'
       - alert: JatahAsksTimeOut
         expr: |
           sum by (job, instance) (rate(jatah_ask_failures_total{reason="timeout"}[5m]))
@@ -108,14 +119,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'More than 5 % of the questions of {{ $labels.instance }} to owners are not answered in time.'
-          description: 'Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip: compare it with jatah_ask_seconds.'
+          description: 'Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip: compare
+            it with jatah_ask_seconds.'
       - alert: JatahStateWritesFail
         expr: increase(jatah_state_writes_total{result="failed"}[5m]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot write its state file.'
-          description: 'Its log says why; the disk may be full. Until it can, a stop of the whole cluster forgets what was used since.'
+          description: 'Its log says why; the disk may be full. Until it can, a stop of the whole cluster forgets what
+            was used since.'
       - alert: JatahConfigReloadRefused
         expr: jatah_config_last_reload_successful == 0
         for: 1m
@@ -128,8 +141,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'One sync in a hundred takes {{ $value | humanizeDuration }} or longer on {{ $labels.instance }}; the sync interval is 100 ms by default.'
-          description: 'The processor is throttled, or the node has too many active keys: give it more processor, or more nodes. A node that is late by more than 250 ms counts as paused.'
+          summary: 'One sync in a hundred takes {{ $value | humanizeDuration }} or longer on {{ $labels.instance }}; the
+            sync interval is 100 ms by default.'
+          description: 'The processor is throttled, or the node has too many active keys: give it more processor, or
+            more nodes. A node that is late by more than 250 ms counts as paused.'
       - alert: JatahPaused
         expr: increase(jatah_pauses_total[10m]) > 0
         labels: {severity: warning}
@@ -142,10 +157,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has no room for new keys.'
-          description: 'Requests of new keys are decided by overflow: {{ $labels.policy }}. Raise the bound on keys or memory, or limit by something of which there are fewer.'
+          description: 'Requests of new keys are decided by overflow: {{ $labels.policy }}. Raise the bound on keys or
+            memory, or choose a key with fewer distinct values.'
       - alert: JatahHandOffsLost
         expr: increase(jatah_hand_offs_total{result="lost"}[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} could not hand over keys that it owned.'
-          description: 'The new owners have not taken its records for a minute. The node goes on trying. Run jatah doctor.'
+          description: 'The new owners have not taken its records for a minute. The node goes on trying. Run jatah
+            doctor.'

@@ -9,8 +9,8 @@ scrape_configs:
   - job_name: jatah # the alert JatahNodeDown looks for this word
     static_configs:
       - targets: ["10.0.0.1:8080", "10.0.0.2:8080", "10.0.0.3:8080"]
-    # Where the program knows them: ask for native histograms of jatah_ask_seconds and jatah_tick_duration_seconds, and keep the classic
-    # ones, which the rules and the dashboard use.
+    # Prometheus 3.8 and later can scrape native histograms with the two settings below.
+    # Keep the classic histograms too, because the rules and the dashboard use them.
     # scrape_native_histograms: true
     # always_scrape_classic_histograms: true
 

@@ -1,4 +1,4 @@
-# Limits that change here count within a minute or two, which is how long the cluster takes to bring a config map to its mounts. No pod restarts.
+# Changed limits apply without a restart. Kubernetes needs a minute or two to update the mounted file.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -12,7 +12,7 @@ data:
       bind: 0.0.0.0:7946
       join: [jatah-peers:7946]    # the headless service: all pods, ready or not
       secret_file: /etc/jatah-secret/secret
-      expect: 3                   # the replicas: only more than half of them found a cluster
+      expect: 3                   # the number of replicas; a new cluster needs more than half of them
       grace: 60s
     limits:
       - name: api

@@ -4,9 +4,9 @@
 #   kubectl apply -k deploy/kubernetes
 #   kubectl exec jatah-0 -- /jatah doctor
 #
-# sidecar.yaml is another way, beside an application of your own; it is not part of this.
+# sidecar.yaml is an alternative that runs a node in each pod of your application.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [config.yaml, services.yaml, statefulset.yaml, policies.yaml]
-images: # yours: docker build -f deploy/Dockerfile -t ... .
+images: # Build your image with: docker build -f deploy/Dockerfile -t NAME .
   - {name: jatah, newName: jatah, newTag: latest}

@@ -1,4 +1,4 @@
-# One node at a time may be taken away: the others take over from it.
+# Kubernetes may evict only one node at a time, so the others can take over its keys.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -21,10 +21,12 @@ spec:
   ingress:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: jatah}}}]
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
-    - from: [{podSelector: {}}] # who asks: every pod of the namespace. Name yours, and the namespace of Prometheus
+    # Every pod of the namespace may call the API. Narrow this to your clients, and add Prometheus.
+    - from: [{podSelector: {}}]
       ports: [{port: 8080, protocol: TCP}]
   egress:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: jatah}}}]
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
-    - to: [{namespaceSelector: {}}] # the DNS of the cluster, in whichever namespace. Change it where its pods have another port (OpenShift: 5353) or are no pods (a cache on the machine: an ipBlock)
+    # This rule allows DNS. On OpenShift, change the port to 5353. For a DNS cache on the host, use an ipBlock.
+    - to: [{namespaceSelector: {}}]
       ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]

@@ -1,5 +1,5 @@
-# For the nodes: the addresses of all pods. A node is not ready until it has joined, and joins by this name, so it must list those that are
-# not ready too: without publishNotReadyAddresses a cluster never starts.
+# The nodes find each other by this service. A node is not ready until it has joined.
+# So a cluster cannot start without publishNotReadyAddresses.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,11 +9,11 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: jatah}
-  ports: # both are needed: packets, and streams for what is too long for them
+  ports: # The nodes need both UDP and TCP.
     - {name: cluster-tcp, port: 7946, targetPort: cluster-tcp, protocol: TCP}
     - {name: cluster-udp, port: 7946, targetPort: cluster-udp, protocol: UDP}
 ---
-# For those who ask: the pods that are ready.
+# Clients use this service. It lists only ready pods.
 apiVersion: v1
 kind: Service
 metadata:

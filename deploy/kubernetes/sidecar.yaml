@@ -1,10 +1,10 @@
-# A node beside each pod of an application, which asks it on 127.0.0.1:8080: no way over the network for what is decided on credit. An
-# application in Go can embed the node instead: the same, without the second container.
+# This file puts a node into each pod of an application, at 127.0.0.1:8080. Busy keys are then decided within the pod.
+# A Go application can embed the node instead, and needs no second container.
 #
 # Pods of a Deployment have random names. Those that stop in good order hand their keys over. If one is killed without
 # notice, the others take its keys from their backups. state_dir needs names that stay, so it needs a StatefulSet.
 #
-# Needs Kubernetes 1.29 (containers that start before the others and end after them) and 1.30 (preStop sleep), and the secret of kustomization.yaml.
+# This file needs Kubernetes 1.30, and the secret that kustomization.yaml describes.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -31,7 +31,7 @@ metadata:
   labels: {app.kubernetes.io/name: shop}
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # else nobody is found by who is not ready yet
+  publishNotReadyAddresses: true # Nodes must find each other before they are ready.
   selector: {app.kubernetes.io/name: shop}
   ports:
     - {name: cluster-tcp, port: 7946, targetPort: cluster-tcp, protocol: TCP}
@@ -52,7 +52,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: shop}
     spec:
-      enableServiceLinks: false # variables such as JATAH_PORT, of a service with that name, are no settings and are refused
+      enableServiceLinks: false # The node would refuse a service's variables, such as JATAH_PORT.
       terminationGracePeriodSeconds: 45 # the application's preStop and end, then 10 seconds for the node
       securityContext:
         fsGroup: 65532
@@ -64,13 +64,14 @@ spec:
           env:
             - {name: JATAH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            - {name: JATAH_MAX_MEMORY, value: 32MiB} # for keys: of the limit, what docs/how-to/bound-memory.md leaves. A flood of keys must not end the node
+            # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
+            - {name: JATAH_MAX_MEMORY, value: 32MiB}
             - {name: GOMEMLIMIT, value: 172MiB} # nine tenths of the limit
           ports:
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}
             - {name: cluster-udp, containerPort: 7946, protocol: UDP}
-          # By command: from outside the pod nobody reaches 127.0.0.1. The application starts when the startup probe has passed; /readyz
-          # turns 200 a few seconds later.
+          # The probes run a command, because the kubelet cannot reach the pod's 127.0.0.1.
+          # The application starts after the startup probe. /readyz turns 200 a few seconds later.
           startupProbe:
             exec: {command: [/jatah, health, --live]}
             periodSeconds: 1
@@ -99,7 +100,7 @@ spec:
             - {name: jatah-secret, mountPath: /etc/jatah-secret, readOnly: true}
       containers:
         - name: shop
-          image: shop # yours
+          image: shop # your application
           lifecycle:
             preStop: {sleep: {seconds: 5}} # requests still come while the address leaves the endpoints
       volumes:

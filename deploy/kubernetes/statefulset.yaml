@@ -1,13 +1,13 @@
-# A StatefulSet for its names: a pod that was killed comes back as jatah-1, and finds its state file again.
+# A StatefulSet gives stable names. A killed pod comes back under its name and finds its state file.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: jatah
   labels: {app.kubernetes.io/name: jatah}
 spec:
-  replicas: 3 # as expect in the config map
+  replicas: 3 # Keep this equal to expect in the config map.
   serviceName: jatah-peers
-  podManagementPolicy: Parallel # nodes wait for each other; one after the other would take longer. Updates still go one by one
+  podManagementPolicy: Parallel # Nodes wait for each other, so they start together. Updates still go one by one.
   minReadySeconds: 5
   selector:
     matchLabels: {app.kubernetes.io/name: jatah}
@@ -15,7 +15,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: jatah}
     spec:
-      # Needed: for a service named jatah Kubernetes would set JATAH_PORT and the like, which are no settings and are refused.
+      # Kubernetes would set JATAH_PORT for a service named jatah, and the node refuses unknown variables.
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30 # preStop, and 10 seconds to hand over and leave
@@ -42,13 +42,14 @@ spec:
           env:
             - {name: JATAH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            - {name: JATAH_MAX_MEMORY, value: 80MiB} # for keys: of the limit, what docs/how-to/bound-memory.md leaves. A flood of keys must not end the node
+            # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
+            - {name: JATAH_MAX_MEMORY, value: 80MiB}
             - {name: GOMEMLIMIT, value: 230MiB} # nine tenths of the limit
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}
             - {name: cluster-udp, containerPort: 7946, protocol: UDP}
-          # Alive as soon as the port answers. Not /readyz: a node that waits for others is not helped by a restart.
+          # Do not use /readyz here. A restart does not help a node that waits for other nodes.
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
@@ -64,17 +65,17 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 2
           lifecycle:
-            # The node still decides while its address leaves the endpoints; then SIGTERM, and it hands over and leaves.
+            # The node keeps deciding while its address leaves the endpoints. SIGTERM comes after this sleep.
             preStop: {sleep: {seconds: 5}}
           resources:
             requests: {cpu: 250m, memory: 256Mi}
-            limits: {memory: 256Mi} # none of processor time: a node that is throttled for a third of a second counts as paused
+            limits: {memory: 256Mi} # Set no CPU limit. A node that is throttled for 0.3 s counts as paused.
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            - {name: config, mountPath: /etc/jatah, readOnly: true} # the directory: a file mounted by subPath never changes
+            - {name: config, mountPath: /etc/jatah, readOnly: true} # A subPath mount would never be updated.
             - {name: secret, mountPath: /etc/jatah-secret, readOnly: true}
             - {name: state, mountPath: /var/lib/jatah}
       volumes:

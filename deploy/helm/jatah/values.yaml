@@ -1,14 +1,15 @@
-# How many nodes. A cluster of one has nobody to take over from it.
+# The number of nodes. Run at least three to survive a dead host.
 replicas: 3
 
 image:
-  repository: jatah # yours: docker build -f deploy/Dockerfile -t ... .
+  repository: jatah # Build your image with: docker build -f deploy/Dockerfile -t NAME .
   tag: "" # default: the version of the chart's application
   pullPolicy: IfNotPresent
   pullSecrets: [] # names
 
-# Fields of jatah.yaml, docs/reference/configuration.md. The chart sets http, node, state_dir, max_memory, tls, tokens_file, and bind, join, advertise, expect and secret_file of cluster.
-# Limits that change here count without a restart, a minute or two after the upgrade; the rest restarts pods one by one.
+# The content of jatah.yaml: see docs/reference/configuration.md. The chart sets http, node, state_dir, max_memory, tls
+# and tokens_file. Under cluster it sets bind, join, advertise, expect and secret_file.
+# Changed limits apply a minute or two after the upgrade. Other changes restart the pods one by one.
 config:
   cluster:
     name: jatah
@@ -18,10 +19,10 @@ config:
       rate: 100/min
       burst: 20
 
-# Only more than half of so many nodes found a cluster. -1: as many as replicas, unless that is 2; 0: any number.
+# A new cluster needs more than half of this many nodes. -1: replicas, unless that is 2. 0: any number.
 expect: -1
 
-# What the nodes encrypt their traffic with: the name of a Secret, and the key in it. Make it before:
+# The Secret that encrypts the traffic between nodes, and the key in it. Create it first:
 #   kubectl create secret generic jatah --from-literal=secret="$(openssl rand -base64 32)"
 # Or give the value here, base64 of 16, 24 or 32 bytes, and it is kept in a Secret of the release.
 existingSecret: ""
@@ -32,15 +33,17 @@ secret: ""
 tls:
   secretName: "" # default: plain HTTP
   clientCA: false # the Secret has ca.crt, which signs certificates of clients
-  clientAuth: request # or require: then probes ask by command, with the node's own certificate, which ca.crt must have signed and which must be good for 127.0.0.1
+  # "request" or "require". With "require", probes use the node's own certificate. It must be signed by ca.crt and be
+  # valid for 127.0.0.1.
+  clientAuth: request
 
-# Tokens of those who call, from a Secret that has a tokens file. Its name and the key in it.
+# The Secret that holds the callers' tokens file, and the key in it.
 tokens:
   secretName: ""
   key: tokens.yaml
 
 persistence:
-  enabled: true # what was used survives a stop of all pods
+  enabled: true # Counts survive a stop of all pods.
   size: 1Gi
   storageClass: "" # default: that of the cluster
 
@@ -51,8 +54,8 @@ service:
 
 resources:
   requests: {cpu: 250m, memory: 256Mi}
-  limits: {memory: 256Mi} # none of processor time: a node that is throttled for a third of a second counts as paused
-maxMemory: 80MiB # for keys, max_memory: four fifths of what the limit has beyond 150 MiB, docs/how-to/bound-memory.md. A flood of keys must not end the node
+  limits: {memory: 256Mi} # Set no CPU limit. A node that is throttled for 0.3 s counts as paused.
+maxMemory: 80MiB # The bound for keys: 0.8 * (memory limit - 150 MiB). See docs/how-to/bound-memory.md.
 goMemLimit: 230MiB # nine tenths of the limit
 
 podDisruptionBudget:
@@ -61,17 +64,17 @@ podDisruptionBudget:
 
 networkPolicy:
   enabled: true
-  from: [{podSelector: {}}] # who may ask: all pods of the namespace
+  from: [{podSelector: {}}] # All pods of the namespace may call the API.
 
 serviceMonitor: # needs the Prometheus operator
   enabled: false
   interval: 15s
   labels: {}
-  tokenSecret: {} # name and key of a Secret with a token of a role that may read, where there are tokens
+  tokenSecret: {} # If you use tokens: name and key of a Secret whose token has the role read.
 prometheusRule: # the groups of deploy/prometheus-rules.yaml
   enabled: false
   labels: {}
-  groups: [] # helm install ... -f rules.yaml, where they stand under prometheusRule
+  groups: [] # Copy the groups here, or pass them in another values file.
 
 logFormat: json
 logLevel: info

@@ -24,7 +24,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- if ge (int .Values.expect) 0 }}{{ int .Values.expect }}{{ else if eq (int .Values.replicas) 2 }}0{{ else }}{{ int .Values.replicas }}{{ end -}}
 {{- end }}
 
-{{/* A probe of a path: by HTTP, or by command where clients need a certificate, which the kubelet has none of. */}}
+{{/* A probe uses HTTP. If clients need a certificate it runs a command, because the kubelet has none. */}}
 {{- define "jatah.probe" -}}
 {{- $v := .root.Values -}}
 {{- if and $v.tls.secretName $v.tls.clientCA (eq $v.tls.clientAuth "require") -}}

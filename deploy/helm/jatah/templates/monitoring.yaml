@@ -31,7 +31,7 @@ spec:
       authorization:
         credentials: {name: {{ . }}, key: {{ $.Values.serviceMonitor.tokenSecret.key }}}
       {{- end }}
-      relabelings: # alerts look for the word jatah, and add up by job: another release is another cluster
+      relabelings: # Alerts need "jatah" in the name of the job, and one job for each cluster.
         - {targetLabel: job, replacement: "{{ .Release.Namespace }}/{{ include "jatah.fullname" . }}"}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}

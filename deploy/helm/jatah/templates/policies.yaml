@@ -41,6 +41,7 @@ spec:
             matchLabels:
               {{- include "jatah.selector" . | nindent 14 }}
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
-    - to: [{namespaceSelector: {}}] # the DNS of the cluster, in whichever namespace. Change it where its pods have another port (OpenShift: 5353) or are no pods (a cache on the machine: an ipBlock)
+    # This rule allows DNS. On OpenShift, change the port to 5353. For a DNS cache on the host, use an ipBlock.
+    - to: [{namespaceSelector: {}}]
       ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
 {{- end }}

@@ -1,4 +1,4 @@
-# For the nodes: all pods, also those that are not ready yet, or nobody could join.
+# The nodes find each other by this service, so it also lists pods that are not ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -20,13 +20,13 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        # All but limits and edge counts from a restart on.
+        # All settings except limits and edge need a restart.
         checksum/config: {{ omit .Values.config "limits" "edge" | toYaml | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      enableServiceLinks: false # variables such as JATAH_PORT, of a service, are no settings and are refused
+      enableServiceLinks: false # The node would refuse a service's variables, such as JATAH_PORT.
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 20 }}
       {{- with .Values.image.pullSecrets }}
