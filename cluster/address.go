@@ -32,13 +32,14 @@ type host interface {
 
 type thisHost struct{}
 
-// guestInterfaces begin the names of interfaces that lead to a host's own guests. Many hosts share their addresses.
+// guestInterfaces are prefixes of interfaces that lead to containers and virtual machines. Many hosts have the same
+// addresses there.
 var guestInterfaces = []string{
 	"docker", "br-", "bridge", "veth", "virbr", "vmnet", "vboxnet", "cni", "podman", "lxc", "lxd", "flannel", "cali",
 }
 
 func (thisHost) addrs() (all []netip.Addr) {
-	interfaces, _ := net.Interfaces() // without them the routes remain
+	interfaces, _ := net.Interfaces() // After an error, the routes alone decide.
 	for _, in := range interfaces {
 		guests := slices.ContainsFunc(guestInterfaces, func(s string) bool { return strings.HasPrefix(in.Name, s) })
 		if guests || in.Flags&net.FlagUp == 0 {
@@ -192,8 +193,8 @@ func (c *Cluster) move(to netip.AddrPort) {
 	}
 }
 
-// noteMove follows a process to the address in its metadata, unless a later one is known. What the old address has
-// proven counts no more. Called with mu held.
+// noteMove takes a process's new address from its metadata, unless a later address is known. A proof of death from the
+// old address no longer counts. Called with mu held.
 func (c *Cluster) noteMove(name string, t *trace, m *meta) {
 	to, _ := netip.ParseAddrPort(m.extra.Addr)
 	if m.extra.Moves <= t.moves || !to.IsValid() {

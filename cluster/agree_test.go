@@ -89,7 +89,7 @@ func TestSecretsMustAgree(t *testing.T) {
 	})
 }
 
-// names of DNS, in memory.
+// fakeDNS is a name server in memory.
 type fakeDNS struct {
 	mu    sync.Mutex
 	hosts map[string][]string
@@ -123,8 +123,10 @@ func TestSeedsFromDNS(t *testing.T) {
 		t.Run(join, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
 				dns := &fakeDNS{
-					hosts: map[string][]string{"nodes.example": {"10.0.0.1", "10.0.0.2", "::ffff:10.0.0.2"}, "a.example": {"10.0.0.1"}, "b.example": {"10.0.0.2"}},
-					srv:   map[string][]*net.SRV{"_jatah._tcp.example": {{Target: "a.example.", Port: 7946}, {Target: "b.example.", Port: 7946}}},
+					hosts: map[string][]string{"nodes.example": {"10.0.0.1", "10.0.0.2", "::ffff:10.0.0.2"},
+						"a.example": {"10.0.0.1"}, "b.example": {"10.0.0.2"}},
+					srv: map[string][]*net.SRV{"_jatah._tcp.example": {{Target: "a.example.", Port: 7946},
+						{Target: "b.example.", Port: 7946}}},
 				}
 				config := func(name string) Config {
 					cfg := w.config(name)

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// gone is why a node went down because it had begun apart; nil: it has not.
+// gone returns the ApartError that stopped a node, or nil.
 func gone(n *node) *ApartError {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -19,20 +19,20 @@ func gone(n *node) *ApartError {
 	return e
 }
 
-// apart is a configuration of a node that makes a seed of its own unless it finds somebody.
+// apart configures a node that makes its own hash seed unless it finds a cluster.
 func (w *world) apart(name string, join []string, secrets ...[]byte) Config {
 	c := w.seeded(name, secrets...)
 	c.Join = join
 	return c
 }
 
-// A process of an older cluster that is no more is heard of, as by a packet that somebody kept and sends again: nobody gives up for it.
+// A replayed packet tells of a dead process of an older cluster. No node stops because of it.
 func TestNobodyGivesUpForADeadProcess(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
 		w.net.Partition([]string{at(1)}, []string{at(2), at(3)})
 		old := w.start(1, w.apart("n1", nil, a, b))
-		old.Cluster.mu.Lock() // it may change what it tells yet
+		old.Cluster.mu.Lock() // The node may still change its metadata.
 		kept := memberlist.Node{Name: old.wire, Addr: net.IPv4(10, 0, 0, 1), Port: 7946, Meta: old.metaBytes}
 		old.Cluster.mu.Unlock()
 		w.crash(old)
@@ -51,7 +51,7 @@ func TestNobodyGivesUpForADeadProcess(t *testing.T) {
 		if gone(n2) != nil || gone(n3) != nil || !alive("n2 n3", n2, n3) {
 			t.Errorf("%v, %v", gone(n2), gone(n3))
 		}
-		// One that lives is still given up for.
+		// The node does stop for a living process of the older cluster.
 		again := w.start(1, w.apart("n1", nil, a, b))
 		again.setMeta(func(m *meta) { m.extra.Born = 1 })
 		other := w.start(4, w.apart("n4", []string{at(1)}, a, b))
@@ -61,7 +61,8 @@ func TestNobodyGivesUpForADeadProcess(t *testing.T) {
 	})
 }
 
-// A node begins alone, cut off from a cluster of five, and by its clock before that: when they meet it is the one that gives up.
+// A node starts alone, cut off from a cluster of five. Its clock says that it is older. When they meet, the single node
+// must be the one that stops.
 func TestNoClusterGivesUpForALonelyNode(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)

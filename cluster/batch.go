@@ -7,21 +7,21 @@ import (
 	"sync"
 )
 
-// ErrBusy: more is waiting to be sent to a member than the network takes; the message was dropped.
+// ErrBusy means that the queue to a member is full. The message was dropped.
 var ErrBusy = errors.New("cluster: too much waiting to be sent")
 
 const (
-	// maxQueued is how many bytes may wait for one member: some milliseconds of a fast network.
-	// What waits longer is of no use to a protocol that repeats itself every 100 ms.
+	// maxQueued is how many bytes may wait for one member: a few milliseconds on a fast network. A longer queue would
+	// not help, because the protocol repeats its messages every 100 ms.
 	maxQueued = 1 << 20
-	// maxTurns is how many packets a caller sends on behalf of others before a goroutine of its
-	// own takes over, so that nobody's call lasts as long as the load does.
+	// maxTurns is how many packets a caller sends for other callers. Then a new goroutine takes over, so the call
+	// returns even under constant load.
 	maxTurns = 4
 )
 
-// batcher packs frames to one member into packets. Whoever finds it idle sends at once, in
-// its own call; frames that come meanwhile wait and leave together in the next packet. So there is
-// no delay at rest and no packet more than needed under load. Safe for concurrent use.
+// batcher packs the frames for one member into packets. A caller that finds it idle sends at once. Frames that arrive
+// during that write share the next packet. So an idle batcher adds no delay, and a busy one saves packets. It is safe
+// for concurrent use.
 type batcher struct {
 	from, to Incarnation
 	space    int               // bytes of frames that fit a packet, > frameOverhead
@@ -34,7 +34,7 @@ type batcher struct {
 	queue   []*packet
 }
 
-// add queues one frame and sends if nobody is. The body is copied.
+// add queues one frame, and sends it unless another caller is sending. It copies the body.
 func (b *batcher) add(k kind, id uint64, body []byte) error {
 	b.mu.Lock()
 	switch f, n := (frame{k, id, body}), len(b.queue); {
@@ -56,7 +56,8 @@ func (b *batcher) add(k kind, id uint64, body []byte) error {
 	return nil
 }
 
-// flush sends at most so many packets, and says whether none is left. Only the caller that set sending may call it.
+// flush sends a bounded number of packets and reports whether the queue is empty. Only the caller that set sending may
+// call it.
 func (b *batcher) flush(turns int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

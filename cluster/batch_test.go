@@ -60,8 +60,8 @@ func (s *sent) write(w *packet) {
 	}
 }
 
-// Whatever comes from however many at once, in sizes from nothing to all that fits: everything
-// that was taken is written once, in the order of each sender, in packets that are not too large.
+// Many goroutines add frames of all sizes. Each accepted frame is written once and in its sender's order. No packet is
+// too large.
 func TestBatcherLosesNothing(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -83,7 +83,7 @@ func TestBatcherLosesNothing(t *testing.T) {
 					if err := b.add(kindMsg, id, body); err != nil {
 						t.Errorf("add: %v", err)
 					}
-					clear(body) // the caller's own again
+					clear(body) // The caller may reuse its buffer.
 					if r.IntN(3) == 0 {
 						time.Sleep(time.Duration(r.IntN(2000)))
 					}

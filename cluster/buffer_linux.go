@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// receiveBufferOf is the size of the socket's receive buffer in the bytes that one asks for; 0: unknown.
+// receiveBufferOf returns the size of the socket's receive buffer in bytes, or 0 if it is unknown.
 func receiveBufferOf(conn *net.UDPConn) (size int) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -13,7 +13,7 @@ func receiveBufferOf(conn *net.UDPConn) (size int) {
 	}
 	_ = raw.Control(func(fd uintptr) {
 		if n, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF); err == nil {
-			size = n / 2 // Linux doubles what is asked for, for its own records, and tells the double
+			size = n / 2 // Linux reports twice the requested size, to cover its bookkeeping.
 		}
 	})
 	return size

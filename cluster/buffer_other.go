@@ -4,5 +4,5 @@ package cluster
 
 import "net"
 
-// receiveBufferOf is 0: it is not known here.
+// receiveBufferOf returns 0, because the size is unknown on this system.
 func receiveBufferOf(*net.UDPConn) int { return 0 }

@@ -15,13 +15,12 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Events are the callbacks of a cluster; nil ones are left out. None is called before Start is
-// about to return. Packet, Urgent, Request and Call may be called before the View that
-// first shows the sender is delivered, but not before Cluster.View shows it. They must not
-// call Close or Leave.
+// Events are the callbacks of a cluster. Each may be nil. The first calls come just before Start returns. A message may
+// arrive before the View callback has shown its sender, but Cluster.View already shows the sender then. Callbacks must
+// not call Close or Leave.
 type Events struct {
-	// Ring is called once, by Start, when the hash seed is decided and before this node is a member, with Config.Ring as it counts. It
-	// comes before all others. An error ends Start, which returns it.
+	// Ring is the first callback. Start calls it once, when the hash seed is decided and before this node is a member.
+	// It gets Config.Ring with that seed. If it returns an error, Start fails with that error.
 	Ring func(ring.Config) error
 	// Joining is called once, by Start, when the name was found free and before any member counts this node.
 	// It gets the cluster, so that the callbacks below can send before Start returns. Start may still fail.
@@ -29,8 +28,8 @@ type Events struct {
 	// View gets each new view, in order, from one goroutine. It should be quick: later views wait.
 	// Start waits for the first call, and only then tells the members of this node.
 	View func(*View)
-	// Packet gets what Send sent. It runs on the goroutine that reads all packets off the socket and must
-	// not block for long; it may call Send. msg is only valid during the call. Streams run it concurrently.
+	// Packet receives the messages of Send. It runs on the goroutine that reads the socket, so it must not block for
+	// long. It may call Send. msg is only valid during the call. Streams run it concurrently.
 	Packet func(from string, msg []byte)
 	// Urgent gets what SendUrgent sent, also while Packet runs. It holds up all packets, so it must not block or
 	// wait for a lock that Packet needs. msg is only valid during the call. Streams run it concurrently.
@@ -43,9 +42,8 @@ type Events struct {
 	// requests beyond that wait to be sent again. ctx ends when the cluster is closed.
 	// An error goes back as its text.
 	Call func(ctx context.Context, from string, req []byte) ([]byte, error)
-	// Down is called once if the node has to go, because another process holds its name
-	// by now (ErrNameTaken), or it has met an older cluster with another hash seed (an *ApartError).
-	// It is closing when this is called.
+	// Down is called once if the node stops by itself. Either another process now holds its name (ErrNameTaken), or it
+	// has met an older cluster with another hash seed (*ApartError). The node is already closing then.
 	Down func(error)
 }
 
@@ -61,8 +59,8 @@ type Cluster struct {
 	tr      *transport
 	sealing *sealing
 	keyring *memberlist.Keyring            // memberlist's; nil without secrets
-	wire    string                         // our name to memberlist
-	addr    atomic.Pointer[netip.AddrPort] // that this node announces
+	wire    string                         // this process's name in memberlist
+	addr    atomic.Pointer[netip.AddrPort] // the announced address
 	bind    netip.Addr                     // not valid with Config.Transport
 	lookups []*lookup                      // one for each entry of Config.Join
 	space   int                            // bytes of frames in a packet, after all headers
@@ -71,12 +69,12 @@ type Cluster struct {
 	ctx    context.Context // ended by Close
 	cancel context.CancelFunc
 	inc    Incarnation
-	lastID atomic.Uint64 // of requests
+	lastID atomic.Uint64 // the id of the last request
 	snap   atomic.Pointer[snapshot]
 	ready  atomic.Bool
 	n      counters
 
-	handlers  atomic.Int32  // that run on goroutines of their own
+	handlers  atomic.Int32  // handlers that run on their own goroutines
 	signal    chan struct{} // room for one: the view may have changed
 	search    chan struct{} // room for one: there may be an address to knock at
 	progress  chan struct{} // room for one: a look-up or a knock has ended
@@ -84,11 +82,11 @@ type Cluster struct {
 	first     chan struct{} // closed when the first view is out
 	strangers chan uint64   // room for one: the process that spoke
 
-	mu         sync.Mutex // guards what follows; never held while calling memberlist
+	mu         sync.Mutex // guards the fields below; never held during a call to memberlist
 	meta       meta
 	metaBytes  []byte
-	peers      map[uint64]*peer // by process: all that memberlist sees alive, but us
-	gone       map[uint64]*peer // processes that were there, should they come back
+	peers      map[uint64]*peer // by process: all others that memberlist sees alive
+	gone       map[uint64]*peer // former peers, kept in case they come back
 	lost       map[string]lostMember
 	forgotten  map[string]uint64 // processes, by name
 	traces     map[string]*trace // by wire name
@@ -97,23 +95,23 @@ type Cluster struct {
 	contesting bool      // a goroutine is finding out who holds our name
 	warned     map[string]time.Time
 
-	announce lock // one at a time tells memberlist our metadata
-	rekey    lock // one at a time changes the secrets
-	choosing lock // one at a time chooses the address
-	merging  lock // one at a time takes records of the register
+	announce lock // held while memberlist gets new metadata
+	rekey    lock // held while the secrets change
+	choosing lock // held while the address is chosen
+	merging  lock // held while records enter the register
 	yielding atomic.Bool
 
 	life   sync.RWMutex // guards closed against spawn
 	closed bool
 	wg     sync.WaitGroup
-	leave  lock // one at a time of Leave and the end of Close
+	leave  lock // keeps Leave and the end of Close apart
 	left   bool
 	ended  chan struct{} // closed when Close is done
 }
 
-// Start joins the cluster and returns when this node is a member of it. If no seed can be reached it
-// is alone for now, and keeps trying. ctx bounds the start only. Errors: ErrConfig, ErrMismatch,
-// ErrSecret, ErrNameTaken, or what the network says about Bind.
+// Start joins the cluster and returns when this node is a member. A node that reaches no seed starts alone and keeps
+// trying. ctx bounds only the start. Errors: ErrConfig, ErrMismatch, ErrSecret, ErrNameTaken, or a network error for
+// Bind.
 func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -141,7 +139,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	}
 	c.spawn(c.viewLoop)
 	if err := c.join(ctx); err != nil {
-		// So that others need not find out that we are gone; whether or not they hear it.
+		// Try to say goodbye, so the others need not detect a failure.
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = c.Leave(ctx)
@@ -151,7 +149,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.ready.Store(true)
 	c.poke()
 	<-c.first
-	c.introduce() // not earlier: members hand keys over at once, and the handlers need a view for that
+	c.introduce() // Members hand keys over at once, so the handlers must have a view first.
 	c.spawn(c.compareLoop)
 	c.spawn(c.strangerLoop)
 	c.spawn(c.addressLoop)
@@ -159,7 +157,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	return c, nil
 }
 
-// create opens the transport and makes the memberlist, which from then on can be talked to.
+// create opens the transport and starts memberlist. Other nodes can reach this one from then on.
 func (c *Cluster) create(ctx context.Context) error {
 	c.meta = newMeta(c.cfg, newIncarnation(), time.Now())
 	c.inc = c.meta.Incarnation
@@ -252,7 +250,8 @@ func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, 
 		want = netip.AddrPortFrom(want.Addr(), uint16(port))
 	}
 	if !ok && !want.IsValid() || want.Addr().IsUnspecified() {
-		return want, fmt.Errorf("%w: the transport gives %v:%d to advertise: set advertise to the address others reach this node at",
+		return want, fmt.Errorf("%w: the transport gives %v:%d to advertise: "+
+			"set advertise to the address others reach this node at",
 			ErrConfig, ip, port)
 	}
 	return want, nil
@@ -261,7 +260,7 @@ func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, 
 // Addr is the address this node advertises. It can change: see Config.Advertise.
 func (c *Cluster) Addr() netip.AddrPort { return *c.addr.Load() }
 
-// setMeta changes what this node tells about itself, and tells it.
+// setMeta changes this node's metadata and announces the change.
 func (c *Cluster) setMeta(change func(*meta)) {
 	c.announce.lock() // the order of changes is the order of announcements
 	defer c.announce.unlock()
@@ -270,7 +269,7 @@ func (c *Cluster) setMeta(change func(*meta)) {
 	c.metaBytes = c.meta.encode()
 	c.mu.Unlock()
 	c.poke()
-	// The broadcast is queued before UpdateNode begins to wait for its end, which it need not.
+	// UpdateNode queues the broadcast first. There is no need to wait until it has spread.
 	_ = c.ml.UpdateNode(time.Nanosecond)
 }
 
@@ -291,7 +290,7 @@ func (c *Cluster) Send(to string, msg []byte) error {
 // MaxMessage is the largest message that Send takes, in bytes.
 func (c *Cluster) MaxMessage() int { return c.space - frameOverhead }
 
-// peer is the process that holds a member's name.
+// peer returns the process that holds a member's name.
 func (c *Cluster) peer(name string) (*peer, error) {
 	if p := c.snap.Load().byName[name]; p != nil {
 		return p, nil
@@ -302,7 +301,7 @@ func (c *Cluster) peer(name string) (*peer, error) {
 	return nil, fmt.Errorf("%w: %q", ErrUnknownMember, name)
 }
 
-// spawn runs f on a goroutine that Close waits for. It does nothing and is false after Close.
+// spawn runs f on a goroutine that Close waits for. After Close it does nothing and returns false.
 func (c *Cluster) spawn(f func()) bool {
 	c.life.RLock()
 	defer c.life.RUnlock()
@@ -313,7 +312,7 @@ func (c *Cluster) spawn(f func()) bool {
 	return true
 }
 
-// sleep is false if the cluster was closed meanwhile.
+// sleep returns false if the cluster is closed during the wait.
 func (c *Cluster) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -334,7 +333,7 @@ func (c *Cluster) fail(err error) {
 		return
 	}
 	c.log.Error("cluster: going down", "error", err)
-	go func() { // not counted: Close waits for those that are
+	go func() { // Not spawn: Close would wait for its own goroutine.
 		_ = c.Close()
 		if c.ev.Down != nil && c.ready.Load() {
 			c.ev.Down(err)
@@ -345,9 +344,9 @@ func (c *Cluster) fail(err error) {
 // leaveTimeout bounds how long Leave goes on telling the others, whatever its context allows.
 const leaveTimeout = 3 * time.Second
 
-// Leave tells the others that this node goes in good order: it leaves their views at once and
-// its name is free. It still answers until Close. Idempotent; after Close it does nothing. An
-// error says that some member may take the departure for a failure.
+// Leave tells the other members that this node is leaving. They drop it from their views at once, and its name is free.
+// The node still answers until Close. A second call, or a call after Close, does nothing. After an error, some members
+// may see a failure instead of a leave.
 func (c *Cluster) Leave(ctx context.Context) error {
 	c.leave.lock()
 	defer c.leave.unlock()
@@ -359,16 +358,16 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	defer cancel()
 	c.setMeta(func(m *meta) { m.State = leaving })
 	err := c.tellAll(ctx, c.staying(), control{Op: opLeave})
-	// Telling each by itself is what makes it certain; memberlist's own farewell is for processes
-	// that joined meanwhile and for its probes to stop. It waits for some rounds of gossip: with one other
-	// member four, 0.8 s. Those rounds never end if the others leave too, so its timeout is no error.
+	// The direct messages make the leave reliable. memberlist's own Leave stops the probes, and reaches processes that
+	// have just joined. It waits for some rounds of gossip: 0.8 s with one other member. Those rounds never end if the
+	// others leave too, so a timeout is not an error.
 	end, _ := ctx.Deadline()
 	_ = c.ml.Leave(max(time.Millisecond, min(time.Second, time.Until(end))))
 	return err
 }
 
-// Close ends everything at once: without Leave it is a crash to the others. Idempotent; it
-// waits for the handlers that run.
+// Close stops the node at once and waits for running handlers. Without Leave, the other members see a crash. It is safe
+// to call twice.
 func (c *Cluster) Close() error {
 	c.life.Lock()
 	first := !c.closed
@@ -387,8 +386,8 @@ func (c *Cluster) Close() error {
 	return nil
 }
 
-// lock is a mutex that may be held while time passes: in a synctest bubble, who waits for a
-// sync.Mutex holds up the clock. Make it with room for one.
+// lock is a mutex that may be held while time passes. A goroutine that waits for a sync.Mutex would stop the clock of a
+// synctest bubble. Make the channel with capacity 1.
 type lock chan struct{}
 
 func (l lock) lock()   { l <- struct{}{} }

@@ -18,31 +18,31 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Never as [Config].Grace: a failed member counts until [Cluster.Forget].
+// Never is a value for [Config].Grace: a failed member then counts until [Cluster.Forget].
 const Never = time.Duration(math.MaxInt64)
 
 // DefaultPort is used where an address of Bind or Join has no port.
 const DefaultPort = 7946
 
-// Protocol is the version of what nodes say to each other. This build speaks no other one. A later build may speak a
-// range of versions: nodes join each other if they have one in common, see Member.Protocol.
+// Protocol is the version of the messages between nodes. This build speaks only this version. A later build may speak
+// several. Two nodes can join if they have a version in common: see Member.Protocol.
 const Protocol = 6
 
 const delegateProtocol = 2
 
 // Errors of [Start] and [Config]; match with errors.Is.
 var (
-	// ErrConfig: a setting is wrong; the text names it and says what to write.
+	// ErrConfig means that a setting is wrong. The text names the setting and says how to correct it.
 	ErrConfig = errors.New("cluster: bad configuration")
-	// ErrNameTaken: a live process already has this name.
+	// ErrNameTaken means that a living process already has this name.
 	ErrNameTaken = errors.New("cluster: name is taken")
-	// ErrMismatch: a constant that all nodes must share differs.
+	// ErrMismatch means that nodes differ in a setting that they must share.
 	ErrMismatch = errors.New("cluster: settings differ between nodes")
-	// ErrSecret: the seeds were reached but do not share our secret.
+	// ErrSecret means that the seeds answer but have another secret.
 	ErrSecret = errors.New("cluster: secrets differ between nodes")
 )
 
-// Profiles: how patient the failure detector is.
+// A profile sets how long the failure detector waits.
 const (
 	Local = "local" // one machine: a crash is seen in 2 to 4 s
 	LAN   = "lan"   // one data centre: 4 to 8 s
@@ -55,9 +55,9 @@ type Resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }
 
-// Config of a node. [Start] copies it; the caller's value is never changed.
+// Config configures a node. [Start] copies it and never changes the caller's value.
 type Config struct {
-	// Name of the node, unique in the cluster, 1 to 128 bytes without spaces. Needed.
+	// Name is required and must be unique in the cluster. It has 1 to 128 bytes and no spaces.
 	Name string
 	// ClusterName labels all traffic; nodes with another one are ignored. Default "jatah".
 	ClusterName string
@@ -66,21 +66,22 @@ type Config struct {
 	// DefaultPort, an empty host is all interfaces. Default "127.0.0.1:7946".
 	// Not used with Transport.
 	Bind string
-	// Advertise is "host" or "host:port" that others reach this node at. Default: the
-	// address bound to, or if Bind is all interfaces: an address of this host that Join lists, else the one that
-	// leads to the seeds, else a private one, else that of the default route. That choice follows changes of the host.
+	// Advertise is the "host" or "host:port" at which other nodes reach this one. The default is Bind. If Bind is all
+	// interfaces, the node takes the first that exists of: its own address in Join, the address that leads to the
+	// seeds, a private address, the address of the default route. It chooses again when the host's addresses change.
 	Advertise string
-	// Join lists seeds: "host:port", "[v6]:port", host names with any number of addresses,
-	// "dns+srv://_service._proto.name". Asked at start and again for as long as members are missing.
+	// Join lists seeds: "host:port", "[v6]:port", host names with any number of addresses, or
+	// "dns+srv://_service._proto.name". The node contacts them at the start, and again while members are missing.
 	Join []string
 
-	// Secrets encrypt all traffic: 16, 24 or 32 bytes each, at most MaxSecrets. The first one encrypts, all
-	// decrypt, so that they can be changed one node at a time, also while it runs: see SetSecrets. Needed when Bind or
-	// Advertise is not loopback, unless Insecure.
+	// Secrets encrypt all traffic. There are at most MaxSecrets, of 16, 24 or 32 bytes each. The first one encrypts and
+	// all of them decrypt, so nodes can change secrets one at a time: see SetSecrets. An address beyond loopback needs
+	// Secrets or Insecure.
 	Secrets  [][]byte
 	Insecure bool
-	// SecretSeed: the hash seed is that of the cluster which this node joins; where it finds none, one made of the first secret. So
-	// who does not have the secret cannot tell where a key belongs. Ring.Seed must be 0. Without Secrets it does nothing.
+	// SecretSeed hides from outsiders which node owns a key. The node takes the hash seed of the cluster that it joins.
+	// If it finds no cluster, it derives the seed from its first secret. Ring.Seed must be 0. Without Secrets the
+	// setting has no effect.
 	SecretSeed bool
 
 	// Profile is Local, LAN or WAN. Default: Local when Bind is loopback, else LAN.
@@ -89,12 +90,12 @@ type Config struct {
 	// Default 1400, which passes any ordinary network unfragmented.
 	PacketSize int
 
-	// HTTP and Version are told to the other members as they are; at most 200 and 64 bytes.
+	// HTTP and Version are passed to the other members unchanged. They have at most 200 and 64 bytes.
 	HTTP    string
 	Version string
 
-	// Ring and SyncInterval (default 100 ms) must be the same on all nodes: one that
-	// differs is refused. Ring.Seed and Ring.Partitions count as hash seed and partitions.
+	// Ring and SyncInterval (default 100 ms) must be the same on all nodes. A node with another hash seed, number of
+	// partitions or interval is refused.
 	Ring         ring.Config
 	SyncInterval time.Duration
 	// Settle (default 2 s) and Grace (default 60 s, or Never) should be the same on all
@@ -113,11 +114,11 @@ type Config struct {
 	// Logger gets this package's lines and memberlist's. Default: slog.Default().
 	Logger *slog.Logger
 
-	host           host  // of a test that plays another machine
-	oldest, newest uint8 // the protocols of a test that plays another build; 0: Protocol
+	host           host  // lets a test act as another machine
+	oldest, newest uint8 // let a test speak other protocols; 0: Protocol
 }
 
-// withDefaults is a copy of c with defaults filled in, or an error that names the setting.
+// withDefaults returns a copy of c with defaults filled in, or an error that names the wrong setting.
 func (c Config) withDefaults() (Config, error) {
 	c.Join = slices.Clone(c.Join)
 	c.Secrets = cloneSecrets(c.Secrets)
@@ -168,7 +169,8 @@ func (c Config) validate() error {
 		return err
 	}
 	if len(c.ClusterName) > 64 {
-		return fmt.Errorf("%w: cluster name %.20q... has %d bytes, at most 64", ErrConfig, c.ClusterName, len(c.ClusterName))
+		return fmt.Errorf("%w: cluster name %.20q... has %d bytes, at most 64",
+			ErrConfig, c.ClusterName, len(c.ClusterName))
 	}
 	if err := checkSecrets(c.Secrets); err != nil {
 		return err
@@ -188,7 +190,8 @@ func (c Config) validate() error {
 		return fmt.Errorf("%w: HTTP address (%d bytes) or version (%d bytes) is too long, at most 200 and 64",
 			ErrConfig, len(c.HTTP), len(c.Version))
 	}
-	for name, d := range map[string]time.Duration{"sync interval": c.SyncInterval, "settle": c.Settle, "grace": c.Grace} {
+	for name, d := range map[string]time.Duration{"sync interval": c.SyncInterval, "settle": c.Settle,
+		"grace": c.Grace} {
 		if d < time.Millisecond {
 			return fmt.Errorf("%w: %s %v, want at least 1ms", ErrConfig, name, d)
 		}
@@ -217,7 +220,7 @@ func checkName(name string) error {
 	return nil
 }
 
-// memberlistConfig is memberlist's preset for the profile with what this package needs changed.
+// memberlistConfig returns memberlist's preset for the profile, adjusted for this package.
 func (c Config) memberlistConfig() *memberlist.Config {
 	var m *memberlist.Config
 	switch c.Profile {
@@ -228,26 +231,28 @@ func (c Config) memberlistConfig() *memberlist.Config {
 	case WAN:
 		m = memberlist.DefaultWANConfig()
 		m.TCPTimeout = 10 * time.Second
-		m.ProbeTimeout = 1500 * time.Millisecond // and twice that before a name counts as free
+		m.ProbeTimeout = 1500 * time.Millisecond // A name counts as free after twice this time.
 	default:
 		m = memberlist.DefaultLANConfig()
 		// Push/pull also spreads who is lost and who is forgotten.
 		m.PushPullInterval = 15 * time.Second
 		m.TCPTimeout = 5 * time.Second
 	}
-	// A process that crashed counts among the members until it is reaped, also after its node has come back. Then memberlist
-	// expects more confirmations of a suspicion than there are members to give them, and waits six times as long.
+	// memberlist counts a crashed process until it is reaped, even after its node has come back. It then expects more
+	// confirmations of a suspicion than there are members, and by default waits six times as long.
 	m.SuspicionMaxTimeoutMult = 2
 	m.Label = c.ClusterName
 	// Compression halves the packet rate and doubles the round trip of small packets.
 	m.EnableCompression = false
 	m.UDPBufferSize = c.PacketSize
-	// Suspicion messages, and what comes over streams, must not be dropped.
+	// Suspicions and messages from streams must not be dropped.
 	m.HandoffQueueDepth = 8192
-	// Names are unique per process at this level (see meta.go), so a restarted node never has to
-	// reclaim one. Short all the same, should two processes ever draw the same number.
+	// Each process has its own name in memberlist (see meta.go), so a restarted node reclaims no name. The time matters
+	// only if two processes draw the same number.
 	m.DeadNodeReclaimTime = time.Second
-	// memberlist refuses by these before anybody can say why, so they stay as they are: what is spoken is agreed by the metadata.
-	m.DelegateProtocolMin, m.DelegateProtocolMax, m.DelegateProtocolVersion = delegateProtocol, delegateProtocol, delegateProtocol
+	// These versions never change, because memberlist would refuse a node without a clear reason. Nodes agree on the
+	// protocol through their metadata instead.
+	m.DelegateProtocolMin, m.DelegateProtocolMax = delegateProtocol, delegateProtocol
+	m.DelegateProtocolVersion = delegateProtocol
 	return m
 }

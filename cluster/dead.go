@@ -18,7 +18,8 @@ const (
 	maxTraces = 1024
 )
 
-// trace is what Dead needs to know of a process. It outlasts gossip's memory. Guarded by Cluster.mu.
+// trace holds the facts that Dead needs about a process. It is kept after gossip has forgotten the process. Guarded by
+// Cluster.mu.
 type trace struct {
 	proc  uint64
 	at    atomic.Pointer[netip.AddrPort] // its own address; may be read without the lock
@@ -90,10 +91,10 @@ type knocked struct {
 	addr    netip.AddrPort
 	began   time.Time
 	outcome outcome
-	proc    uint64 // that answered
+	proc    uint64 // the process that answered
 }
 
-// knock asks who listens at an address, and takes note of what an answer proves.
+// knock asks which process listens at an address, and records any proof of death.
 func (c *Cluster) knock(a netip.AddrPort, timeout time.Duration) knocked {
 	k := knocked{addr: a, began: time.Now()}
 	if k.outcome, k.proc = c.tr.knock(a, timeout); k.outcome == answered {
@@ -120,7 +121,7 @@ func (c *Cluster) prove(k knocked) {
 	}
 }
 
-// spoke takes back the proof against a process that goes on sending.
+// spoke withdraws the proof of death of a process that still sends packets.
 func (c *Cluster) spoke(p *peer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,21 +16,21 @@
 //   - [Cluster.SendUrgent] does not wait for Events.Packet, however slow that handler is.
 //   - Silence is never a proof of death: see [Cluster.Dead].
 //   - A node that has chosen its own address announces a new one when the host's changes. It stays the same process.
-//   - A name belongs to one process: a second one that joins while the first answers is
-//     refused, and the others never see it in a view. If two come to be through a partition,
-//     all nodes choose the same one, and the other shuts down and reports it with Events.Down.
-//   - A name is free at once when its process left in good order, and as soon as its process stops
-//     answering when it crashed, at whatever address the next one is.
-//   - A [Cluster.Request] or Call is carried out at most once, however often its packets are lost or doubled.
-//   - With a secret, no message is taken in that was not made by a process which has it, for a cluster of this name.
+//   - A name belongs to one process. A second process is refused while the first one answers, and never enters a view.
+//     After a partition two processes may have one name. All nodes then choose the same one. The other process stops
+//     and calls Events.Down.
+//   - A name is free at once after a leave. After a crash it is free as soon as the process stops answering. The next
+//     process may have any address.
+//   - A [Cluster.Request] or Call is carried out at most once, even if its packets are lost or doubled.
+//   - With a secret, a node accepts only messages from processes that have the same secret and cluster name.
 //   - A packet is never larger than Config.PacketSize, and only members' packets that are meant
 //     for this process reach the handlers. A request is also taken from a process that joins or has just left.
 //   - A node that joins or leaves tells each member directly. Without loss, all views change within a few round trips.
 //   - Nodes that lost each other try again for as long as they run.
-//   - What is written to a [Register] reaches every member in a round trip. A member that was cut off has it
-//     within seconds of its return.
+//   - A write to a [Register] reaches every member in one round trip. A member that was cut off gets the write within
+//     seconds of its return.
 //   - Secrets can be changed while nodes run, in three steps, without a packet being dropped: see [Cluster.SetSecrets].
-//   - A node that does not speak [Protocol] is kept out. What a newer version adds is left out, not refused.
+//   - A node that does not speak [Protocol] cannot join. Fields that a newer version adds are ignored.
 //   - Close ends all goroutines that Start began.
 //
 // # Not guaranteed
@@ -55,10 +55,9 @@
 //
 // # How names work
 //
-// To memberlist each process has a name of its own (the node's name and its 40 bits), so that
-// memberlist never sees a conflict: who holds a node's name is decided here, from the metadata.
-// A process first joins without being in anybody's view, looks for a holder of its name, and
-// pings it, and asks others to. If the holder answers, the newcomer gives up with
-// [ErrNameTaken]. If not, it claims the name with a number above the holder's, and every node
-// prefers the higher claim.
+// In memberlist, each process has a unique name: the node's name plus 40 random bits. So memberlist never sees a
+// conflict, and this package decides which process holds a node's name. A new process joins without entering any view.
+// It looks for a holder of its name, pings that holder, and asks other members to ping it too. If the holder answers,
+// the new process fails with [ErrNameTaken]. Otherwise it claims the name with a higher number than the holder's. Every
+// node prefers the higher claim.
 package cluster

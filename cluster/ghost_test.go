@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// What was recorded of a process that has gone for good, sent again when memberlist has forgotten it, cannot make it a member for longer than it
-// takes to find out that it does not answer.
+// An attacker replays the packets of a dead process after memberlist has forgotten it. The process may count as a
+// member only until the nodes notice that it does not answer.
 func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// tap is a transport that keeps a copy of every datagram that it sends, as somebody on the network can.
+// tap is a transport that records every datagram that it sends, as an eavesdropper could.
 type tap struct {
 	*simnet.Transport
 	mu   sync.Mutex
@@ -43,7 +43,7 @@ func (t *tap) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error)
 	return t.Transport.WriteToAddress(b, to)
 }
 
-// recorded are those kept so far, ours or memberlist's, at most so many, spread over all.
+// recorded returns an even sample of the recorded datagrams, either ours or memberlist's.
 func (t *tap) recorded(own bool, most int) []sentDatagram {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -55,7 +55,7 @@ func (t *tap) recorded(own bool, most int) []sentDatagram {
 	return some
 }
 
-// hostileWorld is three nodes with a secret and a register, whose datagrams are on record, and a stranger at the network.
+// hostileWorld has three nodes with a secret and a register, and an attacker who records their datagrams.
 type hostileWorld struct {
 	*world
 	nodes    []*node
@@ -76,7 +76,7 @@ func newHostileWorld(w *world) *hostileWorld {
 	return h
 }
 
-// boot starts the node of a place, again if there was one.
+// boot starts or restarts one node.
 func (h *hostileWorld) boot(i int) {
 	h.t.Helper()
 	tr, err := h.net.Transport(at(i + 1))
@@ -133,7 +133,8 @@ func (h *hostileWorld) talk(round int) {
 			if err := from.Send(to.cfg.Name, fmt.Appendf(nil, "%d", round)); err != nil {
 				h.t.Error(err)
 			}
-			if _, err := from.Call(h.t.Context(), to.cfg.Name, fmt.Appendf(nil, "%s %d", from.cfg.Name, round)); err != nil {
+			if _, err := from.Call(h.t.Context(), to.cfg.Name,
+				fmt.Appendf(nil, "%s %d", from.cfg.Name, round)); err != nil {
 				h.t.Error(err)
 			}
 		}
@@ -141,7 +142,7 @@ func (h *hostileWorld) talk(round int) {
 	time.Sleep(time.Second)
 }
 
-// state is all that must not change: members, who is lost, the register, and which calls were executed how often.
+// state returns everything that an attack must not change: members, lost members, the register and the counts of calls.
 func (h *hostileWorld) state() string {
 	var b bytes.Buffer
 	for _, n := range h.nodes {
@@ -170,8 +171,8 @@ func (h *hostileWorld) inject(b []byte, to string) {
 	}
 }
 
-// Datagrams that were changed or cut on the way, in every part and at every length, change nothing, and are counted. So are those that were made with
-// another secret, or for a cluster of another name.
+// Changed and truncated datagrams are counted and have no effect. The same holds for datagrams with another secret or
+// cluster name.
 func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)
@@ -199,7 +200,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			for _, d := range tap.recorded(false, 10) { // memberlist's: its label, version, nonce and what it encrypted
+			for _, d := range tap.recorded(false, 10) { // memberlist's: label, version, nonce and ciphertext
 				for i := range d.b {
 					c := bytes.Clone(d.b)
 					if c[i] ^= 1 << (i % 8); !ours(c) {
@@ -212,7 +213,8 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 		}
 		leave := wire.Marshal(&control{Op: opLeave})
 		packet := newPacket(h.nodes[0].inc, h.nodes[1].inc, frame{kindControl, 1 << 40, leave}).Bytes()
-		for _, s := range []*sealing{newSealingFor(t, "jatah"), newSealingFor(t, "jatah", secret('b', 16)), newSealingFor(t, "other", secret('a', 16))} {
+		for _, s := range []*sealing{newSealingFor(t, "jatah"), newSealingFor(t, "jatah", secret('b', 16)),
+			newSealingFor(t, "other", secret('a', 16))} {
 			h.inject(s.sealed(packet), at(2))
 			sent++
 		}
@@ -227,9 +229,8 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 	})
 }
 
-// Datagrams that were recorded are sent again: at once, later, to another node, and when the
-// sender was started again. Calls are not executed again, and neither members nor the register change, in all but what a node of the same incarnation
-// hears once more as a message, which has to be bearable twice.
+// Recorded datagrams are replayed at once, later, to another node, and after a restart of their sender. No call runs
+// again, and members and register stay the same. Only one-way messages may arrive twice, as Send allows.
 func TestReplayedTrafficChangesNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)

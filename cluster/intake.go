@@ -7,25 +7,25 @@ import (
 )
 
 const (
-	// relieveAfter is how long one datagram may be in its handler before another goroutine reads on. The kernel's buffer holds some
-	// hundred small datagrams by default, 25 ms of 20 000 a second.
+	// relieveAfter is how long a handler may run before another goroutine takes over the reading. The kernel's default
+	// buffer holds a few hundred small datagrams, which is 25 ms at 20 000 a second.
 	relieveAfter = 5 * time.Millisecond
-	// maxTaken is how many bytes of datagrams wait then. What comes beyond is dropped: it is old by the time it would be read.
+	// maxTaken is how many bytes may wait for the handler. Further datagrams are dropped, because they would be stale.
 	maxTaken = 4 << 20
 )
 
-// intake gives datagrams to a handler, one at a time and in order, on the goroutine that has read them: no hand-off and no copy. The
-// handler may be held up, as by the lock of an engine that is in its tick. Then a second goroutine begins to read and what it
-// reads waits here, so that the kernel's buffer does not overflow. The first one goes when it has handled all of that.
+// intake passes datagrams to a handler, one at a time and in order. The goroutine that reads a datagram also handles
+// it, which saves a copy. If the handler is slow, a second goroutine takes over the reading, so the kernel's buffer
+// does not overflow. Its datagrams wait in a queue. The first goroutine ends when it has emptied that queue.
 type intake struct {
 	handle func([]byte)
 	drop   func()
-	read   func() // starts a goroutine that reads; called while one that reads is in take
+	read   func() // starts another reader while the present one is in take
 
 	mu       sync.Mutex
 	busy     bool     // a goroutine is in handle, or between two of its calls
-	relieved bool     // and another one reads
-	queue    [][]byte // what came meanwhile
+	relieved bool     // another goroutine has taken over the reading
+	queue    [][]byte // datagrams that wait for the handler
 	bytes    int
 
 	watch    *time.Timer
@@ -33,7 +33,8 @@ type intake struct {
 	closed   bool
 }
 
-// take hands over one datagram, which it keeps only during the call. It is false if another goroutine reads by now: the caller must stop.
+// take handles one datagram and does not keep it. If it returns false, another goroutine now reads and the caller must
+// stop.
 func (in *intake) take(b []byte) bool {
 	in.mu.Lock()
 	if in.busy {
@@ -81,8 +82,8 @@ func (in *intake) lookAgain() {
 	in.watch.Reset(relieveAfter)
 }
 
-// look is what the timer runs, for as long as there is traffic. It relieves a reader that it finds in the
-// handler. One long call or many short ones make no difference to an urgent datagram in the kernel's buffer.
+// look runs on a timer while there is traffic. It starts another reader if the present one is in the handler. Many
+// short calls delay an urgent datagram as much as one long call, so look treats both alike.
 func (in *intake) look() {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// While a handler is held up another goroutine reads on. Nothing is handled twice, at once with another or out of order, and in the end one reads.
+// A second goroutine reads while a handler is blocked. Datagrams are still handled once, in order and one at a time.
+// Only one reader remains at the end.
 func TestReadingGoesOnWhileAHandlerIsHeldUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const every, held = 100 * time.Microsecond, 60 * time.Millisecond
@@ -114,8 +115,8 @@ func TestQuickHandlersAreLeftAlone(t *testing.T) {
 	})
 }
 
-// BenchmarkFlood sends 20 000 packets a second, one each 50 µs or as soon after as the machine allows, and counts those that do not
-// arrive. "held" is with a receiver that stops for 30 ms in each 100 ms, as for the lock of an engine in its tick.
+// BenchmarkFlood sends 20 000 packets a second and counts the lost ones. In the case "held", the receiver stops for 30
+// ms of every 100 ms.
 func BenchmarkFlood(b *testing.B) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}} {
 		for _, held := range []time.Duration{0, 30 * time.Millisecond} {
@@ -133,15 +134,16 @@ func flood(b *testing.B, secrets [][]byte, held time.Duration) {
 	var got atomic.Int64
 	stopped := time.Now()
 	x := startReal(b, Config{Name: "x", Bind: "127.0.0.1:0", Secrets: secrets}, Events{})
-	y := startReal(b, Config{Name: "y", Bind: "127.0.0.1:0", Secrets: secrets, Join: []string{x.Addr().String()}}, Events{
-		Packet: func(string, []byte) {
-			got.Add(1)
-			if held > 0 && time.Since(stopped) > 100*time.Millisecond {
-				time.Sleep(held)
-				stopped = time.Now()
-			}
-		},
-	})
+	y := startReal(b, Config{Name: "y", Bind: "127.0.0.1:0", Secrets: secrets, Join: []string{x.Addr().String()}},
+		Events{
+			Packet: func(string, []byte) {
+				got.Add(1)
+				if held > 0 && time.Since(stopped) > 100*time.Millisecond {
+					time.Sleep(held)
+					stopped = time.Now()
+				}
+			},
+		})
 	until(b, "two members", func() bool { return len(x.View().Members) == 2 && len(y.View().Members) == 2 })
 	msg := make([]byte, 200)
 	packets := x.Stats().PacketsOut

@@ -39,8 +39,8 @@ func (c *Cluster) join(ctx context.Context) error {
 	if err := c.awaitSeeds(ctx); err != nil {
 		return err
 	}
-	// What the contacts brought is seen by rivals at once, and by the view loop, which Send and
-	// Call need to reach those that are to vouch for a rival, as soon as it has run.
+	// rivals sees the new processes at once. The view loop must see them too, so that this node can ask them to ping a
+	// rival.
 	c.poke()
 	c.greet(ctx, c.patience())
 	c.decideSeed()
@@ -84,8 +84,8 @@ func (c *Cluster) greet(ctx context.Context, wait time.Duration) {
 	}
 }
 
-// awaitSeeds waits until the search has tried all seeds. It leaves stragglers behind once a member or most hosts have
-// answered. It is no error if no seed is reached, but it is if a seed says that we cannot be in one cluster.
+// awaitSeeds waits until the search has tried all seeds. It stops waiting for slow seeds once a member or most hosts
+// have answered. Silent seeds are not an error, but a seed with incompatible settings is.
 func (c *Cluster) awaitSeeds(ctx context.Context) error {
 	soon, latest := time.After(c.patience()), time.After(joinWait)
 	for {
@@ -146,24 +146,25 @@ func (c *Cluster) seedResults() seedResults {
 	return s
 }
 
-// contact exchanges states with whoever is at an address.
+// contact exchanges states with the process at an address.
 func (c *Cluster) contact(a netip.AddrPort) error {
 	_, err := c.ml.Join([]string{a.String()})
 	if err == nil {
 		return nil
 	}
-	// memberlist gives texts, no chains of errors.
+	// memberlist does not wrap its errors, so only the text can be matched.
 	text := err.Error()
 	if _, rest, ok := strings.Cut(text, ErrMismatch.Error()); ok {
 		return fmt.Errorf("%w%s", ErrMismatch, strings.TrimSpace(rest))
 	}
 	if strings.Contains(text, "encrypt") || strings.Contains(text, "decrypt") {
-		return fmt.Errorf("%w: seed %s has another secret or none; give this node the secret that the others use", ErrSecret, a)
+		return fmt.Errorf("%w: seed %s has another secret or none; give this node the secret that the others use",
+			ErrSecret, a)
 	}
 	return fmt.Errorf("cluster: %s: %w", a, err)
 }
 
-// compareLoop mends what gossip has missed, until the node leaves.
+// compareLoop repairs views that gossip has missed, until the node leaves.
 func (c *Cluster) compareLoop() {
 	for c.sleep(compareEvery + rand.N(compareEvery/2)) {
 		c.mu.Lock()
@@ -177,7 +178,7 @@ func (c *Cluster) compareLoop() {
 	}
 }
 
-// sweep forgets answers that nobody will ask for again, and what left long ago.
+// sweep drops answers that are no longer needed, and members that left long ago.
 func (c *Cluster) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

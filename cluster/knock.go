@@ -24,7 +24,7 @@ const (
 	firstByteWait = 5 * time.Second
 )
 
-// outcome of a knock.
+// outcome is the result of a knock.
 type outcome uint8
 
 const (
@@ -35,7 +35,7 @@ const (
 	answered         // a process has named itself
 )
 
-// knock gives the process too, if one has answered.
+// knock returns the outcome, and the process if one has answered.
 func (t *transport) knock(a netip.AddrPort, timeout time.Duration) (outcome, uint64) {
 	deadline := time.Now().Add(timeout)
 	conn, err := t.DialTimeout(a.String(), timeout)
@@ -58,7 +58,7 @@ func (t *transport) knock(a netip.AddrPort, timeout time.Duration) (outcome, uin
 	return garbled, 0
 }
 
-// StreamCh gives memberlist the streams that are no knocks.
+// StreamCh gives memberlist all streams except knocks.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
 // answerKnocks takes all streams until Shutdown.

@@ -10,12 +10,11 @@ import (
 	"time"
 )
 
-// quietFor is how long a line like one that was logged is kept back.
+// quietFor is the least time between two similar log lines.
 const quietFor = time.Minute
 
-// logBridge makes slog records of memberlist's lines, "[LEVEL] memberlist: text". Of lines that
-// differ in names, addresses and numbers only, one a minute is passed on: memberlist
-// repeats some for every packet.
+// logBridge turns memberlist's lines, "[LEVEL] memberlist: text", into slog records. memberlist repeats some lines for
+// every packet. So lines that differ only in names, addresses and numbers are logged once a minute.
 type logBridge struct {
 	to *slog.Logger
 
@@ -74,8 +73,8 @@ func (l *logBridge) allow(class string, now time.Time) (more int, ok bool) {
 	return more, true
 }
 
-// expected are beginnings of lines that belong to an ordinary restart, departure or partition, and
-// that memberlist logs as warnings or errors. What matters of them this package logs itself.
+// expected lists prefixes of memberlist's warnings that are normal during a restart, a leave or a partition. They
+// become debug lines, because the node logs these events in its own words.
 var expected = []string{
 	"Got ping for unexpected node", "Refuting a", "ignoring alive message", "Failed UDP ping",
 	"Failed fallback TCP ping", "Push/Pull with", "Failed push/pull merge", "Failed to send gossip",
@@ -83,8 +82,7 @@ var expected = []string{
 	"Failed to send",
 }
 
-// logLevel takes the level off a line. memberlist's errors are warnings to us: none of
-// them ends anything.
+// logLevel splits a line into level and text. memberlist's errors become warnings, because none of them stops the node.
 func logLevel(line string) (slog.Level, string) {
 	level := slog.LevelInfo
 	if rest, ok := strings.CutPrefix(line, "["); ok {

@@ -12,10 +12,10 @@ import (
 
 func TestMemberlistLinesGoToSlog(t *testing.T) {
 	for line, want := range map[string]string{
-		"[DEBUG] memberlist: Stream connection from=1":                              "DEBUG Stream connection from=1",
-		"[ERR] memberlist: Decrypt packet failed: x":                                "WARN Decrypt packet failed: x",
-		"[WARN] memberlist: Got ping for unexpected node 'n1/00' from=1.2.3.4:5":    "DEBUG Got ping for unexpected node 'n1/00' from=1.2.3.4:5",
-		"[INFO] memberlist: Marking n1/00 as failed, suspect timeout reached (0 x)": "DEBUG Marking n1/00 as failed, suspect timeout reached (0 x)",
+		"[DEBUG] memberlist: Stream connection from=1":            "DEBUG Stream connection from=1",
+		"[ERR] memberlist: Decrypt packet failed: x":              "WARN Decrypt packet failed: x",
+		"[WARN] memberlist: Got ping for unexpected node 'n1/00'": "DEBUG Got ping for unexpected node 'n1/00'",
+		"[INFO] memberlist: Marking n1/00 as failed":              "DEBUG Marking n1/00 as failed",
 		"no level": "INFO no level",
 	} {
 		level, text := logLevel(line)

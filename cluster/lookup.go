@@ -12,19 +12,19 @@ const (
 	lookupSoon = 200 * time.Millisecond
 	// lookupEvery is how often a name is looked up when all is well.
 	lookupEvery = 10 * time.Second
-	// absentWait is how long a name must not exist before that means that nobody is there. The records of a service
-	// appear a moment after its pods.
+	// absentWait is how long a name must be missing from DNS before the node concludes that no seed runs. The records
+	// of a service appear a moment after its pods.
 	absentWait = 4 * time.Second
 )
 
-// lookup is an entry of Config.Join and what it stands for. Guarded by Cluster.mu, except for the seed.
+// lookup is an entry of Config.Join with its addresses. Guarded by Cluster.mu, except for the seed.
 type lookup struct {
 	seed
-	addrs  []netip.AddrPort // of the last success: a name server that is away does not make the cluster smaller
-	usable []netip.AddrPort // those of addrs that count
-	asOf   time.Time        // when the newest look-up began that has ended
-	failed bool             // its result
-	absent time.Time        // since when the name does not exist; zero: it does, or nobody knows
+	addrs  []netip.AddrPort // from the last success, so a DNS outage does not shrink the cluster
+	usable []netip.AddrPort // the addresses of one IP family
+	asOf   time.Time        // when the newest finished look-up began
+	failed bool             // that look-up failed
+	absent time.Time        // since when DNS lacks the name; zero: it exists, or is unknown
 }
 
 // seedAddrs lists the distinct addresses of Join, without the one that this node announces. Called with mu held.

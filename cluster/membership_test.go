@@ -130,7 +130,7 @@ func TestNodeStartsAloneAndFindsTheSeedLater(t *testing.T) {
 	})
 }
 
-// Joining one after the other, leaving in the same order, and many at once.
+// Sixteen nodes join and then leave. All views must agree after the changes.
 func TestManyJoinAndLeave(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var nodes []*node

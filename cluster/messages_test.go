@@ -42,7 +42,8 @@ func TestCallsAreAnsweredOnceUnderLoss(t *testing.T) {
 func TestCallErrors(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
-		if _, err := n1.Call(t.Context(), "n2", []byte("fail me")); !errors.Is(err, ErrRemote) || !strings.Contains(err.Error(), "refused: me") {
+		if _, err := n1.Call(t.Context(), "n2", []byte("fail me")); !errors.Is(err, ErrRemote) ||
+			!strings.Contains(err.Error(), "refused: me") {
 			t.Errorf("handler's error: %v", err)
 		}
 		for _, to := range []string{"n7", "n1"} {
@@ -54,7 +55,8 @@ func TestCallErrors(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		if _, err := n1.Call(ctx, "n3", nil); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != 50*time.Millisecond {
+		if _, err := n1.Call(ctx, "n3", nil); !errors.Is(err, context.DeadlineExceeded) ||
+			time.Since(began) != 50*time.Millisecond {
 			t.Errorf("silent member: %v after %v", err, time.Since(began))
 		}
 		if _, err := n1.Call(t.Context(), "n3", nil); !errors.Is(err, ErrUnknownMember) { // until it is lost
@@ -118,8 +120,7 @@ func TestCallRunsOnceAcrossASplit(t *testing.T) {
 	})
 }
 
-// The network repeats a request while its handler runs, and when memberlist had the sender off its
-// list meanwhile.
+// A request is repeated while its handler runs, and after memberlist has dropped its sender for a while.
 func TestRequestRunsOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()

@@ -24,7 +24,7 @@ func process(inc Incarnation) uint64 { return inc >> 24 }
 // wireName is the name memberlist knows a process by: "n1/c0ffee1234".
 func wireName(name string, proc uint64) string { return fmt.Sprintf("%s/%010x", name, proc) }
 
-// state of a process, as it tells the others.
+// state is the stage of life that a process announces.
 type state uint8
 
 const (
@@ -36,14 +36,14 @@ const (
 // metaVersion and the fields of meta stay as they are, so that builds of any protocol can name their mismatch.
 const metaVersion = 1
 
-// meta is what a process tells about itself by gossip. memberlist allows 512 bytes.
+// meta is the metadata that a process spreads by gossip. memberlist allows 512 bytes.
 type meta struct {
 	Format      uint8
 	State       state
 	Incarnation Incarnation
-	Claim       uint64 // higher wins a name
+	Claim       uint64 // the higher claim wins a name
 	Started     int64  // Unix milliseconds; only breaks ties between equal claims
-	Protocol    uint8  // the oldest spoken
+	Protocol    uint8  // the oldest version that the process speaks
 	HTTP        string
 	Version     string
 
@@ -55,18 +55,18 @@ type meta struct {
 	Settle      time.Duration
 	Grace       time.Duration
 
-	Spare bool // unused; it keeps the form that older versions read, so that both sides can name the mismatch
+	Spare bool // unused; keeps the layout that older versions read
 
 	extra metaExtra
 }
 
 // metaExtra follows meta. A later version may add fields at its end.
 type metaExtra struct {
-	Protocol uint8  // the newest spoken
-	Born     uint64 // Unix milliseconds when the hash seed was made; 0: it was not made of a secret
-	Seeking  bool   // while joining: takes over the hash seed of the cluster that it finds, and has none yet
-	Secrets  string // fingerprints of those accepted, the one in use first
-	Lonely   bool   // has made its hash seed, and had no other member since
+	Protocol uint8  // the newest version that the process speaks
+	Born     uint64 // when the hash seed was made, in Unix ms; 0: not from a secret
+	Seeking  bool   // the process is joining and has no hash seed yet
+	Secrets  string // fingerprints of the accepted secrets, the one in use first
+	Lonely   bool   // the process made its own hash seed and has met no member since
 
 	Moves uint32 // how often its address has changed
 	Addr  string // the present address, if it has changed
@@ -106,10 +106,11 @@ func decodeMeta(known string, b []byte) (name string, m meta, err error) {
 	return name, m, nil
 }
 
-// differs names the first constant in which two nodes must agree and do not.
+// differs names the first shared setting in which two nodes differ.
 func (m *meta) differs(o *meta) error {
 	if m.speaks(o) == 0 {
-		return fmt.Errorf("%w: protocol is %s here and %s there, which have none in common: upgrade the older one, one release after the other",
+		return fmt.Errorf("%w: protocol is %s here and %s there, which have none in common: "+
+			"upgrade the older one, one release after the other",
 			ErrMismatch, m.protocols(), o.protocols())
 	}
 	for _, f := range []struct {
@@ -122,16 +123,16 @@ func (m *meta) differs(o *meta) error {
 		{"sync interval", m.Sync, o.Sync},
 	} {
 		if f.ours != f.theirs {
-			return fmt.Errorf("%w: %s is %v here and %v there, set the same everywhere", ErrMismatch, f.field, f.ours, f.theirs)
+			return fmt.Errorf("%w: %s is %v here and %v there, set the same everywhere",
+				ErrMismatch, f.field, f.ours, f.theirs)
 		}
 	}
 	return nil
 }
 
-// outranks says which of two processes of one name holds it. It is a total order on what both
-// tell about themselves, so every node that knows both comes to the same answer. A name that was
-// claimed knowing of another claim (a restart) beats that one; of equal claims (two sides of a
-// partition) the process that has run longer wins, since more depends on it.
+// outranks decides which of two processes holds their common name. It uses only their metadata, so all nodes decide
+// alike. After a restart, the new process has the higher claim and wins. After a partition, the claims are equal, and
+// the process that has run longer wins.
 func (m *meta) outranks(o *meta) bool {
 	if (m.State == active) != (o.State == active) {
 		return m.State == active
@@ -143,7 +144,7 @@ func (m *meta) outranks(o *meta) bool {
 	) < 0
 }
 
-// member is how the view of one process shows another, or itself.
+// member returns the Member that a view shows for this metadata.
 func (m *meta) member(name, addr string, to *meta) Member {
 	return Member{
 		Name: name, Addr: addr, Incarnation: m.Incarnation, HTTP: m.HTTP, Version: m.Version, Protocol: m.speaks(to),
@@ -154,7 +155,7 @@ func (m *meta) member(name, addr string, to *meta) Member {
 // newest is the highest protocol that a process speaks.
 func (m *meta) newest() uint8 { return max(m.Protocol, m.extra.Protocol) }
 
-// speaks is the protocol that two processes speak with each other; 0: they have none in common.
+// speaks returns the newest protocol that two processes share, or 0.
 func (m *meta) speaks(o *meta) uint8 {
 	if both := min(m.newest(), o.newest()); both >= max(m.Protocol, o.Protocol) {
 		return both

@@ -8,16 +8,14 @@ import (
 )
 
 const (
-	// pings of a rival, this far apart: with a fifth of all packets lost, 6 round trips fail
-	// together twice in a thousand times, and then others are asked as well.
+	// A rival gets several pings. With 20 % packet loss, all six fail in 2 of 1000 cases, so other members ping it too.
 	pings    = 6
 	pingGap  = 150 * time.Millisecond
 	vouchers = 3 // members that ping a rival for us
 )
 
-// claim makes this process the holder of its name, or fails with ErrNameTaken if another process
-// answers to it. Until then this process is in nobody's view, so a refusal disturbs nobody.
-// It calls free before each attempt to take the name.
+// claim makes this process the holder of its name. It fails with ErrNameTaken if another process of that name answers.
+// This process is in no view yet, so a failure disturbs no member. claim calls free before each attempt.
 func (c *Cluster) claim(ctx context.Context, free func()) error {
 	for {
 		rivals, highest := c.rivals()
@@ -33,7 +31,7 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 		free()
 		done := false
 		c.setMeta(func(m *meta) {
-			// One that has come up while we were pinging has to be pinged too.
+			// A rival that appeared during the pings must be pinged too.
 			if now, high := c.rivalsLocked(); !subset(now, rivals) {
 				return
 			} else if highest = max(highest, high); len(now) > 0 || m.State == joining {
@@ -48,8 +46,7 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 	}
 }
 
-// rivals are the living processes of our name that outrank us, and the highest claim that anyone we
-// know of has made on it.
+// rivals returns the living processes of this name that outrank this one, and the highest known claim on the name.
 func (c *Cluster) rivals() ([]*peer, uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,8 +71,8 @@ func subset(a, b []*peer) bool {
 	return !slices.ContainsFunc(a, func(p *peer) bool { return !slices.Contains(b, p) })
 }
 
-// answers says whether a process is alive: it, and only it, answers a ping to its wire name. Other
-// members ping it too, since the way from here to there may be the only thing that is broken.
+// answers reports whether a process is alive. Only that process answers a ping to its wire name. Other members ping it
+// too, because only this node's link to it may be broken.
 func (c *Cluster) answers(ctx context.Context, r *peer) bool {
 	if r.addr() == c.Addr() {
 		return false // its port is ours now
@@ -117,12 +114,12 @@ func (c *Cluster) answers(ctx context.Context, r *peer) bool {
 	return false
 }
 
-// helpers are a few other processes, members or not.
+// helpers picks a few other processes. They need not be members.
 func (c *Cluster) helpers(r *peer) []*peer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var hs []*peer
-	for _, p := range c.peers { // in no order, which is as good as at random
+	for _, p := range c.peers { // The order of a map is random enough.
 		if p.name != r.name && p.addr() != r.addr() && p.stays() && len(hs) < vouchers {
 			hs = append(hs, p)
 		}
@@ -170,9 +167,8 @@ func (c *Cluster) ping(wire, addr string) bool {
 	return false
 }
 
-// contest finds out, once at a time and in the background, whether a process that outranks us is
-// alive. Then this node goes: all others prefer the other one. If it is only a ghost that the failure
-// detector has not noticed yet, we claim the name above it.
+// contest checks in the background whether a process that outranks this one is alive. If it is, this node stops. If it
+// has died unnoticed, this node makes a higher claim. Only one check runs at a time.
 func (c *Cluster) contest() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,6 +188,6 @@ func (c *Cluster) contest() {
 			c.fail(err)
 			return
 		}
-		c.poke() // for one that came up meanwhile
+		c.poke() // Another rival may have appeared meanwhile.
 	})
 }

@@ -65,7 +65,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 				if started > 5*time.Second {
 					t.Errorf("start took %v though the old process was gone", started)
 				}
-				// The ghost of the old process must not take the name back when memberlist notices.
+				// The dead process must not get the name back when memberlist notices its death.
 				time.Sleep(time.Minute)
 				if m, _ := n1.View().Member("n2"); m.Incarnation != again.inc || again.down != nil {
 					t.Errorf("a minute later: %+v, down: %v", m, again.down)
@@ -170,7 +170,7 @@ func TestPausedProcessWhoseNameWasTakenGoes(t *testing.T) {
 	})
 }
 
-// A seed that swallows everything must not keep the second process from finding out in time.
+// A silent seed must not delay the second process in finding that its name is taken.
 func TestSecondProcessIsRefusedInTimeWithADeadSeed(t *testing.T) {
 	for _, profile := range []string{Local, LAN, WAN} {
 		t.Run(profile, func(t *testing.T) {

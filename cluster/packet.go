@@ -10,7 +10,7 @@ import (
 // A packet is a row of msgpack values: the incarnations of the sender and of the receiver, and then kind, id and body
 // of each frame. A stream carries a packet with one frame. Frames of unknown kinds are counted and dropped.
 
-// kind of a frame.
+// kind is the type of a frame.
 type kind uint8
 
 const (

@@ -117,7 +117,8 @@ func TestMetaFitsMemberlist(t *testing.T) {
 func TestOutranksIsATotalOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	draw := func() meta {
-		return meta{State: state(r.IntN(2)), Claim: uint64(r.IntN(2)), Started: int64(r.IntN(2)), Incarnation: uint64(r.IntN(3))}
+		return meta{State: state(r.IntN(2)), Claim: uint64(r.IntN(2)), Started: int64(r.IntN(2)),
+			Incarnation: uint64(r.IntN(3))}
 	}
 	for range 5000 {
 		a, b, c := draw(), draw(), draw()

@@ -24,9 +24,9 @@ const (
 // parcel is a request or an answer, which may have to be sent several times. Its frame never changes.
 type parcel struct {
 	frame
-	split     bool        // it may travel in pieces. Probe needs streams, and calls are rare, so only Request does
+	split     bool        // it may travel in pieces; true only for Request
 	streaming atomic.Bool // a stream has it, or has had it a moment ago
-	streams   int         // that were written to their end; guarded by streaming
+	streams   int         // completed streams; guarded by streaming
 }
 
 // ship sends a parcel in a packet, in pieces, or over a stream in the background. A failure counts as a loss.

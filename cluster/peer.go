@@ -59,7 +59,7 @@ func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
 // fits says whether a frame with this body has room in a packet.
 func (p *peer) fits(body []byte) bool { return len(body)+frameOverhead <= p.out.space }
 
-// delegate is how memberlist reaches a Cluster. All but NotifyMsg run under its lock.
+// delegate holds memberlist's callbacks. All except NotifyMsg run under memberlist's lock.
 type delegate struct{ c *Cluster }
 
 func (d *delegate) NotifyMsg(b []byte)              { d.c.receive(b) }
@@ -71,7 +71,7 @@ func (d *delegate) NodeMeta(int) []byte {
 	return d.c.metaBytes
 }
 
-// NotifyAlive keeps out processes that cannot be members with us.
+// NotifyAlive refuses incompatible processes.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == d.c.wire {
 		return nil
@@ -83,12 +83,12 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	return d.c.compatible(name, n, &m)
 }
 
-// NotifyMerge refuses to join, or to be joined by, a cluster with other constants.
+// NotifyMerge refuses to merge with a cluster whose shared settings differ.
 func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
 		name, m, err := decodeMeta(n.Name, n.Meta)
 		if err != nil || n.Name == d.c.wire {
-			continue // NotifyAlive keeps out what cannot be read
+			continue // NotifyAlive refuses unreadable metadata.
 		}
 		d.c.mu.Lock()
 		d.c.locate(name, n, &m) // a newcomer hears of suspects only here
@@ -103,7 +103,7 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	return nil
 }
 
-// compatible compares the constants that must agree. All metadata passes here, so it also notes new addresses.
+// compatible compares the shared settings. All metadata passes here, so it also records new addresses.
 func (c *Cluster) compatible(name string, n *memberlist.Node, theirs *meta) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -149,16 +149,16 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	c.poke()
 }
 
-// update takes metadata that may be older than what is known: what changes in it only grows.
-// Called with Cluster.mu held.
+// update merges metadata that may be out of date. That is safe, because the changing fields only grow. Called with
+// Cluster.mu held.
 func (p *peer) update(m meta) {
 	m.State, m.Claim = max(m.State, p.meta.State), max(m.Claim, p.meta.Claim)
 	p.meta = m
 	p.left = p.left || m.State == leaving
 }
 
-// keepGone keeps a process that memberlist took off its list: it may be back when a split heals, and
-// a request that it repeats then must not run a second time. Called with mu held.
+// keepGone remembers a process that memberlist has dropped. The process may return after a partition, and its repeated
+// requests must not run twice. Called with mu held.
 func (c *Cluster) keepGone(p *peer) {
 	for proc := range c.gone {
 		if len(c.gone) < maxLost {
@@ -171,7 +171,7 @@ func (c *Cluster) keepGone(p *peer) {
 	}
 }
 
-// alive takes what memberlist says about a living process.
+// alive records memberlist's news about a living process.
 func (c *Cluster) alive(n *memberlist.Node) {
 	if n.Name == c.wire {
 		return

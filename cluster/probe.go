@@ -8,21 +8,21 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Reach says what of this node's traffic arrives at a member, as its answers show. Where nothing comes back, nothing is known of
-// what arrived.
+// Reach says which kinds of traffic from this node arrive at a member. A kind counts only if the member's answer came
+// back.
 type Reach struct {
 	Packet    bool          // a small UDP packet
 	Full      bool          // a UDP packet of Config.PacketSize
 	Stream    bool          // a TCP stream
-	RoundTrip time.Duration // of the small packet, as far as it was answered by one; 0: it was not
+	RoundTrip time.Duration // of the small packet; 0 if no packet answered it
 }
 
 // probeStep is how long a probe waits for an answer in packets, and then again for one over a stream.
 const probeStep = 500 * time.Millisecond
 
-// Probe sends a member packets, small and of full size, and a stream, and asks for answers in packets and, where they do not come, over streams; so
-// it tells the way there from the way back, and UDP from TCP. It takes at most a second. Lost packets are sent again, as all requests
-// are. Errors: ErrUnknownMember, ErrClosed.
+// Probe tests the links to a member with a small packet, a full packet and a stream. It asks for each answer in a
+// packet first, and then over a stream. So it can tell the two directions apart, and UDP from TCP. It repeats lost
+// packets and takes at most a second. Errors: ErrUnknownMember, ErrClosed.
 func (c *Cluster) Probe(ctx context.Context, to string) (Reach, error) {
 	p, err := c.peer(to)
 	if err != nil {
@@ -42,12 +42,12 @@ func (c *Cluster) Probe(ctx context.Context, to string) (Reach, error) {
 
 // fullProbe is the padding with which a probe just fits a packet.
 func (c *Cluster) fullProbe() int {
-	const some = 300 // the length of more than 255 bytes has the same form up to 65535
+	const some = 300 // Lengths from 256 to 65535 have the same encoded size.
 	b := wire.Marshal(&control{Op: opProbe, Data: make([]byte, some)})
 	return c.space - frameOverhead - (len(b) - some)
 }
 
-// probeOne sends one request with so much padding until it is answered, first by a packet and then over a stream.
+// probeOne sends one padded request. It asks for the answer in a packet first, and then over a stream.
 func (c *Cluster) probeOne(ctx context.Context, p *peer, padding int) (arrived bool, took time.Duration) {
 	for answer := range uint64(2) {
 		step, cancel := context.WithTimeout(ctx, probeStep)
@@ -64,7 +64,8 @@ func (c *Cluster) probeOne(ctx context.Context, p *peer, padding int) (arrived b
 	return false, 0
 }
 
-// Heard is how many packets of the member's process were taken in so far, without streams. 0 for who is no member.
+// Heard returns how many packets have arrived from a member's process, not counting streams. It is 0 for an unknown
+// name.
 func (c *Cluster) Heard(name string) uint64 {
 	if p := c.snap.Load().byName[name]; p != nil {
 		return p.heard.Load()
@@ -72,8 +73,8 @@ func (c *Cluster) Heard(name string) uint64 {
 	return 0
 }
 
-// ReceiveBuffer is the size in bytes of the UDP socket's receive buffer that was asked for, and what the kernel gave; both 0 where
-// that cannot be known, as with a Transport.
+// ReceiveBuffer returns the requested and the actual size of the UDP receive buffer, in bytes. Both are 0 if the size
+// is unknown, as with a Transport.
 func (c *Cluster) ReceiveBuffer() (wanted, given int) {
 	if c.tr.sockets == nil {
 		return 0, 0
@@ -84,10 +85,11 @@ func (c *Cluster) ReceiveBuffer() (wanted, given int) {
 	return receiveBuffer, given
 }
 
-// tellBuffer says once that the kernel gives less than was asked for.
+// tellBuffer logs once if the receive buffer is smaller than requested.
 func (c *Cluster) tellBuffer() {
 	if wanted, given := c.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
-		c.log.Info("cluster: the kernel gives a smaller receive buffer than asked for: bursts of packets may be lost, and are sent again; raise the sysctl net.core.rmem_max",
+		c.log.Info("cluster: the kernel gives a smaller receive buffer than asked for: "+
+			"bursts of packets may be lost, and are sent again; raise the sysctl net.core.rmem_max",
 			"wanted", wanted, "given", given)
 	}
 }
@@ -95,7 +97,7 @@ func (c *Cluster) tellBuffer() {
 // PacketSize is the largest UDP payload that this node sends, in bytes.
 func (c *Cluster) PacketSize() int { return c.cfg.PacketSize }
 
-// BoundPort is the port of this node's own sockets; 0 with a Transport. It differs from that of Addr where Advertise names another.
+// BoundPort returns the port of this node's sockets, or 0 with a Transport. Advertise may give Addr another port.
 func (c *Cluster) BoundPort() uint16 {
 	if c.tr.sockets == nil {
 		return 0

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// sieve is a transport that loses the packets that drop says, and no stream.
+// sieve is a transport that loses the packets that drop selects. Streams pass.
 type sieve struct {
 	*simnet.Transport
 	drop atomic.Pointer[func(to string, size int) bool] // nil: none
@@ -28,7 +28,7 @@ func (s *sieve) WriteToAddress(b []byte, to memberlist.Address) (time.Time, erro
 	return s.WriteTo(b, to.Addr)
 }
 
-// TestProbeTellsTheWaysApart: there and back, small and full packets, packets and streams.
+// Probe distinguishes the two directions, small and full packets, and streams.
 func TestProbeTellsTheWaysApart(t *testing.T) {
 	all := Reach{Packet: true, Full: true, Stream: true}
 	for _, c := range []struct {
@@ -45,7 +45,9 @@ func TestProbeTellsTheWaysApart(t *testing.T) {
 			drop := func(to string, size int) bool { return to == at(2) && size > 1300 }
 			s.drop.Store(&drop)
 		}, Reach{Packet: true, Stream: true}, all},
-		{"nothing from n1 to n2, so no streams and no answers either", func(w *world, _ *sieve) { w.net.Cut(at(1), at(2)) }, Reach{}, Reach{}},
+		{"nothing from n1 to n2, so no streams and no answers either", func(w *world, _ *sieve) {
+			w.net.Cut(at(1), at(2))
+		}, Reach{}, Reach{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
@@ -88,7 +90,8 @@ func TestProbeTellsTheWaysApart(t *testing.T) {
 					t.Errorf("it took %v", took)
 				}
 				if n1.Heard("n2") == heard || n1.Heard("n3") != 0 {
-					t.Errorf("n1 heard %d packets of n2, before %d, and %d of n3", n1.Heard("n2"), heard, n1.Heard("n3"))
+					t.Errorf("n1 heard %d packets of n2, before %d, and %d of n3",
+						n1.Heard("n2"), heard, n1.Heard("n3"))
 				}
 				if _, err := n1.Probe(t.Context(), "n3"); err == nil {
 					t.Error("a process that is not there was probed")
@@ -109,7 +112,7 @@ func TestFullProbeFillsAPacket(t *testing.T) {
 	}
 }
 
-// TestReceiveBufferIsWhatTheKernelGave, or is not known.
+// ReceiveBuffer reports the size that the kernel gave, or 0.
 func TestReceiveBufferIsWhatTheKernelGave(t *testing.T) {
 	c := startReal(t, Config{Name: "n1", Bind: "127.0.0.1:0"}, Events{})
 	if wanted, given := c.ReceiveBuffer(); wanted != 0 && (wanted != receiveBuffer || given < 2048) {

@@ -21,7 +21,8 @@ func TestWhichProtocolTwoSpeak(t *testing.T) {
 		return m
 	}
 	for _, c := range []struct{ a, b, c, d, want uint8 }{
-		{2, 2, 2, 2, 2}, {2, 3, 2, 2, 2}, {2, 3, 2, 3, 3}, {3, 4, 2, 3, 3}, {3, 4, 2, 2, 0}, {4, 5, 2, 3, 0}, {3, 3, 2, 3, 3}, {1, 1, 2, 3, 0},
+		{2, 2, 2, 2, 2}, {2, 3, 2, 2, 2}, {2, 3, 2, 3, 3}, {3, 4, 2, 3, 3}, {3, 4, 2, 2, 0}, {4, 5, 2, 3, 0},
+		{3, 3, 2, 3, 3}, {1, 1, 2, 3, 0},
 	} {
 		for _, got := range []uint8{of(c.a, c.b).speaks(of(c.c, c.d)), of(c.c, c.d).speaks(of(c.a, c.b))} {
 			if got != c.want {

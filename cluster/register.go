@@ -27,7 +27,7 @@ const (
 // shards is the number of parts that two registers compare. Their sums fit into the smallest packet.
 const shards = 64
 
-// ErrFull: the register has no room for another name or that large a value.
+// ErrFull means that the register has no room for another name, or for so large a value.
 var ErrFull = errors.New("cluster: the register is full")
 
 // Register is a small map from names to values that all members share. Make it with NewRegister and give it to
@@ -145,7 +145,7 @@ func (r *Register) drop(w *record) {
 	}
 }
 
-// Get is the value of a name.
+// Get returns the value of a name.
 func (r *Register) Get(name string) ([]byte, bool) {
 	if w := r.record(name); w.live() {
 		return w.Value, true
@@ -176,7 +176,7 @@ func (r *Register) digest() [shards]uint64 {
 	return r.sums
 }
 
-// differing lists the records of the shards that have other sums than these. Without sums it lists all.
+// differing lists the records of all shards whose sums differ from the given ones. Without sums it lists all records.
 func (r *Register) differing(sums []uint64) (list []*record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -191,8 +191,8 @@ func (r *Register) differing(sums []uint64) (list []*record) {
 	return list
 }
 
-// merge takes the newer ones of an encoded list of records, and returns the names whose values have changed.
-// A malformed list changes nothing. ErrFull says that some records found no room.
+// merge reads an encoded list of records and keeps those that are newer. It returns the names whose values have
+// changed. A malformed list changes nothing. ErrFull means that some records found no room.
 func (r *Register) merge(b []byte) (names []string, err error) {
 	var list []record
 	if err := wire.Unmarshal(b, &list); err != nil {
@@ -217,7 +217,8 @@ func (r *Register) merge(b []byte) (names []string, err error) {
 	return names, err
 }
 
-// Encode returns the whole register, for a file. That is written with each change, and wire.Marshal is too slow for it.
+// Encode returns the whole register for a file. The file is written after each change, and wire.Marshal would be too
+// slow for that.
 func (r *Register) Encode() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// content is what a register has, to compare.
+// content returns a register's entries in a comparable form.
 func content(r *Register) string {
 	var b strings.Builder
 	for _, name := range r.Names() {
@@ -95,7 +95,7 @@ func TestRegisterBounds(t *testing.T) {
 	if err := r.Put("last", make([]byte, MaxValue)); !errors.Is(err, ErrFull) {
 		t.Errorf("too many bytes in all: %v", err)
 	}
-	// What others send is bounded too, and the fullest register fits into a message.
+	// Records from other nodes are bounded too. The fullest register fits into one message.
 	var ws []record
 	for i := range 4 * MaxNames {
 		w := record{Name: fmt.Sprintf("%0*d", maxName, i), Version: uint64(i) + 1<<40, Origin: 1 << 63, Gone: i%3 == 0}
@@ -114,7 +114,7 @@ func TestRegisterBounds(t *testing.T) {
 	}
 }
 
-// Whatever the order in which writes arrive, how often, and in what pieces, the result is the same.
+// Writes give the same result in any order, in any grouping, and when they arrive twice.
 func TestRegisterOrderOfArrival(t *testing.T) {
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -199,7 +199,8 @@ func TestRegisterOnDisk(t *testing.T) {
 		}
 	}
 	b := NewRegister(func([]string) { t.Error("changed is for others") })
-	if err := b.Restore(a.Encode()); err != nil || content(a) != content(b) || a.digest() != b.digest() || a.clock != b.clock {
+	if err := b.Restore(a.Encode()); err != nil || content(a) != content(b) || a.digest() != b.digest() ||
+		a.clock != b.clock {
 		t.Errorf("%v: %s, want %s", err, content(b), content(a))
 	}
 	for _, bad := range [][]byte{nil, {0x93}, []byte("text"), bytes.Repeat([]byte{0xff}, 100)} {
@@ -213,7 +214,7 @@ func TestRegisterOnDisk(t *testing.T) {
 	}
 }
 
-// What a message says is bounded and checked; nothing panics, and what is malformed changes nothing.
+// No message causes a panic or exceeds the bounds. A malformed message changes nothing.
 func FuzzRegisterMessages(f *testing.F) {
 	r := NewRegister(nil)
 	_ = r.Put("a", []byte("1"))
@@ -258,10 +259,12 @@ func FuzzRegisterMessages(f *testing.F) {
 }
 
 func sameContent(rs []*Register) bool {
-	return !slices.ContainsFunc(rs, func(r *Register) bool { return r.digest() != rs[0].digest() || content(r) != content(rs[0]) })
+	return !slices.ContainsFunc(rs, func(r *Register) bool {
+		return r.digest() != rs[0].digest() || content(r) != content(rs[0])
+	})
 }
 
-// A member that tells of the highest version there is takes nothing away from the others: all names can still be written, also those that it told of.
+// A member sends the highest possible version. The other members can still write all names, including that one.
 func TestTheHighestVersionIsNoEnd(t *testing.T) {
 	a, b := NewRegister(nil), NewRegister(nil)
 	forged := record{Name: "forged", Version: maxClock, Origin: 1 << 63, Value: []byte("x")}

@@ -18,13 +18,13 @@ import (
 
 // Errors of sending; match with errors.Is.
 var (
-	// ErrUnknownMember: the view has no such member (any more), or it is this node itself.
+	// ErrUnknownMember means that the view has no such member, or that the name is this node's own.
 	ErrUnknownMember = errors.New("cluster: no such member")
-	// ErrTooLarge: the message is above MaxMessage (Send) or MaxTransfer.
+	// ErrTooLarge means that the message exceeds MaxMessage (for Send) or MaxTransfer.
 	ErrTooLarge = errors.New("cluster: message is too large")
-	// ErrClosed: the node has left or was closed.
+	// ErrClosed means that the node has left or was closed.
 	ErrClosed = errors.New("cluster: closed")
-	// ErrRemote: the other side's handler gave an error; its text follows.
+	// ErrRemote wraps the text of an error from the receiver's handler.
 	ErrRemote = errors.New("cluster: remote error")
 )
 
@@ -120,7 +120,7 @@ func (c *Cluster) begin(p *peer, k kind, body []byte, done func([]byte, error)) 
 	return r.id, nil
 }
 
-// occupy gives r a slot and an id, and sees to it that r is sent again.
+// occupy gives r a slot and an id, and schedules its repeat.
 func (c *Cluster) occupy(p *peer, r *call) error {
 	s := &p.calls
 	s.mu.Lock()
@@ -245,7 +245,7 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 	return due, false
 }
 
-// hopeless says why a request is not to be sent again, or is nil.
+// hopeless returns the reason to give up a request, or nil.
 func (c *Cluster) hopeless(p *peer, r *call) error {
 	s, age := c.snap.Load(), time.Since(r.began)
 	switch holder := s.byName[p.name]; {
@@ -279,7 +279,7 @@ func (p *peer) resendAfter() time.Duration {
 func (p *peer) measure(r *call) {
 	rtt := max(time.Since(r.began), 1)
 	if r.resent {
-		// A packet was lost, or the way has become longer. A little more than the average suits both cases.
+		// A packet was lost, or the round trip has grown. A little more than the average suits both cases.
 		rtt = min(rtt, p.resendAfter()/3)
 	}
 	if p.calls.rtt == 0 {

@@ -13,15 +13,15 @@ import (
 	"sync/atomic"
 )
 
-// Our packets share a socket with memberlist's and never enter its queues. The first byte tells them apart: memberlist's begin
-// with that of its label (244), or where there is none with the number of a version or message, below 20.
+// Our packets share a socket with memberlist's and never enter its queues. The first byte tells them apart. In
+// memberlist's packets it is 244 with a label, and below 20 without one.
 //
 //	plain:  0xb5, length of the label, label, CRC-32C of the packet, packet
 //	sealed: 0xb6, salt (16), nonce (12), packet under AES-GCM, tag (16)
 //
-// The key is HKDF-SHA256 of the secret, the salt and the label. So only a cluster of the same name and secret reads the
-// packet, and no nonce meets one that memberlist drew for the secret itself. Each process draws its own salt. A nonce
-// is a counter and 32 random bits. Those bits are all that protects a machine which is copied while it runs.
+// The key is HKDF-SHA256 of the secret, the salt and the label. So only a cluster with the same name and secret can
+// read the packet, and our nonces cannot collide with memberlist's. Each process draws its own salt. A nonce is a
+// counter and 32 random bits. Only those bits protect a virtual machine that is cloned while it runs.
 const (
 	plainDatagram  = 0xb5
 	sealedDatagram = 0xb6
@@ -31,7 +31,7 @@ const (
 	tagSize    = 16
 	sealedHead = 1 + saltSize + nonceSize
 
-	// sendersKept bounds the keys kept for reading; beyond it they are made anew as they are needed.
+	// sendersKept bounds the cache of senders' keys. A missing key is derived again.
 	sendersKept = 4096
 )
 
@@ -40,16 +40,16 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ours says whether a datagram is one of this package's.
 func ours(b []byte) bool { return len(b) > 0 && (b[0] == plainDatagram || b[0] == sealedDatagram) }
 
-// sealing is how one process's datagrams are made and read. Safe for concurrent use.
+// sealing encrypts and decrypts the datagrams of one process. It is safe for concurrent use.
 type sealing struct {
 	label   string
-	plain   bool // without a secret, which does not change
+	plain   bool // there is no secret; never changes
 	secrets atomic.Pointer[[][]byte]
 	writer  atomic.Pointer[sealer]
 
-	reading sync.Mutex // guards what follows
+	reading sync.Mutex // guards the fields below
 	readers map[[saltSize]byte]cipher.AEAD
-	made    *[][]byte // the secrets that readers were made of
+	made    *[][]byte // the secrets from which readers were derived
 }
 
 // sealer makes datagrams under one salt.
@@ -64,8 +64,7 @@ func newSealing(label string, secrets [][]byte) (*sealing, error) {
 	return s, s.set(secrets)
 }
 
-// set changes the secrets, for one caller at a time.
-// What was sealed with one that is gone is refused from the next datagram on.
+// set changes the secrets. Calls must not overlap. A removed secret is refused from the next datagram on.
 func (s *sealing) set(secrets [][]byte) error {
 	before := s.secrets.Load()
 	s.secrets.Store(&secrets)
@@ -75,7 +74,7 @@ func (s *sealing) set(secrets [][]byte) error {
 	return s.renew()
 }
 
-// accepted are the secrets. They must not be changed.
+// accepted returns the secrets. The caller must not change them.
 func (s *sealing) accepted() [][]byte { return *s.secrets.Load() }
 
 // renew begins to seal under another salt.
@@ -120,7 +119,8 @@ func (s *sealing) tail() int {
 	return 0
 }
 
-// seal makes a datagram of b, which has the packet after head bytes of any content. It works in place and may move b to grow it by tail.
+// seal turns b into a datagram. b holds head spare bytes and then the packet. seal works in place, but may reallocate b
+// to append the tail.
 func (s *sealing) seal(b []byte) []byte {
 	head := s.head()
 	w := s.writer.Load()
@@ -138,7 +138,8 @@ func (s *sealing) seal(b []byte) []byte {
 	return w.aead.Seal(b[:head], nonce, b[head:], nil)
 }
 
-// open gives the packet of a datagram, which it changes; false: it is not whole, or not of a process of this cluster with one of our secrets.
+// open returns the packet in a datagram, and overwrites the datagram. It returns false if the datagram is damaged, or
+// has another cluster name or an unknown secret.
 func (s *sealing) open(b []byte) ([]byte, bool) {
 	if s.plain {
 		return s.openPlain(b)
@@ -147,7 +148,7 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 	defer s.reading.Unlock()
 	secrets := s.secrets.Load()
 	if secrets != s.made {
-		clear(s.readers) // some may be of a secret that is not accepted any more
+		clear(s.readers) // Some keys may come from a removed secret.
 		s.made = secrets
 	}
 	if len(b) < sealedHead+tagSize || b[0] != sealedDatagram {
@@ -164,7 +165,7 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 		if err != nil {
 			return nil, false
 		}
-		// Not in place: what fails to open is cleared, and the next key is to be tried.
+		// A failed Open clears its output. Working in place would destroy the datagram before the next key is tried.
 		packet, err := aead.Open(nil, nonce, sealed, nil)
 		if err != nil {
 			continue

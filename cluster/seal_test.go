@@ -70,7 +70,7 @@ func TestDatagramsAreReadWhereTheyAreMeantToBe(t *testing.T) {
 	}
 }
 
-// Whatever is changed in a datagram, it is refused, by a reader that knows its sender and by one that does not.
+// Any change makes a datagram invalid, whether or not the reader knows its sender.
 func TestDamagedDatagramsAreRefused(t *testing.T) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}, {secret('b', 16), secret('a', 16)}} {
 		w := newSealingFor(t, "jatah", secrets[max(0, len(secrets)-1):]...)
@@ -100,7 +100,7 @@ func TestDamagedDatagramsAreRefused(t *testing.T) {
 	}
 }
 
-// What the same secret encrypts for memberlist cannot be passed off as ours.
+// memberlist's ciphertext is not accepted as our datagram, even with the same secret.
 func TestMemberlistsCiphertextIsRefused(t *testing.T) {
 	key := secret('a', 16)
 	r := newSealingFor(t, "jatah", key)
@@ -171,7 +171,7 @@ func FuzzDatagram(f *testing.F) {
 	f.Add(plain.sealed([]byte("packet")))
 	f.Add(sealed.sealed([]byte("packet")))
 	f.Add([]byte{plainDatagram, 255})
-	// Readers with a secret that nobody knows: whatever comes, nothing passes.
+	// A reader with an unknown secret accepts no input.
 	other := newSealingFor(f, "jatah", secret('z', 32), secret('y', 16))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if _, ok := other.open(bytes.Clone(in)); ok {
@@ -183,7 +183,7 @@ func FuzzDatagram(f *testing.F) {
 	})
 }
 
-// A stranger at the network who knows all but the secret cannot make a node take anything for a member's.
+// An attacker who knows everything except the secret cannot forge a member's message.
 func TestForgedDatagramsReachNobody(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		key := secret('a', 16)

@@ -34,7 +34,7 @@ const (
 	exchangeEvery = time.Second
 )
 
-// place is what the search knows of an address. Guarded by Cluster.mu.
+// place holds the search's results for one address. Guarded by Cluster.mu.
 type place struct {
 	outcome outcome   // silent also if the exchange of states failed
 	err     error     // of that exchange

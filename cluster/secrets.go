@@ -15,17 +15,17 @@ import (
 const (
 	// MaxSecrets is how many secrets a node accepts at once. A change of secrets needs two.
 	MaxSecrets = 8
-	// fingerprintSize is short, so that it says nothing about a secret but which one it is.
+	// fingerprintSize is small, so a fingerprint identifies a secret but reveals nothing useful.
 	fingerprintSize = 4
 )
 
-// Fingerprint names a secret without giving it away: 8 hexadecimal digits, made of it by HKDF. Two secrets have the same once in four
-// thousand millions.
+// Fingerprint identifies a secret without revealing it. It is 8 hexadecimal digits, derived with HKDF. Two secrets have
+// the same fingerprint with a chance of 1 in 2^32.
 func Fingerprint(secret []byte) string { return hex.EncodeToString(fingerprint(secret)) }
 
 func fingerprint(secret []byte) []byte { return derive(secret, "jatah fingerprint", fingerprintSize) }
 
-// hashSeed is the seed of a cluster that begins with this secret. Its name is part of it, as it is of the keys that datagrams are sealed with.
+// hashSeed derives the seed of a new cluster from its secret and its name.
 func hashSeed(secret []byte, label string) uint64 {
 	return binary.BigEndian.Uint64(derive(secret, "jatah hash seed\x00"+label, 8))
 }
@@ -38,7 +38,7 @@ func derive(secret []byte, info string, size int) []byte {
 	return key
 }
 
-// fingerprints are those of all secrets, one after the other.
+// fingerprints concatenates the fingerprints of all secrets.
 func fingerprints(secrets [][]byte) string {
 	var b []byte
 	for _, s := range secrets {
@@ -47,7 +47,7 @@ func fingerprints(secrets [][]byte) string {
 	return string(b)
 }
 
-// splitFingerprints are fingerprints as they are shown.
+// splitFingerprints splits concatenated fingerprints for display.
 func splitFingerprints(s string) (list []string) {
 	for one := range slices.Chunk([]byte(s), fingerprintSize) {
 		list = append(list, hex.EncodeToString(one))
@@ -55,10 +55,11 @@ func splitFingerprints(s string) (list []string) {
 	return list
 }
 
-// checkSecrets says what is wrong with a list, by place and never by content.
+// checkSecrets validates a list. Its errors name a secret by position, never by content.
 func checkSecrets(secrets [][]byte) error {
 	if len(secrets) > MaxSecrets {
-		return fmt.Errorf("%w: %d secrets, at most %d: drop those that no node uses any more", ErrConfig, len(secrets), MaxSecrets)
+		return fmt.Errorf("%w: %d secrets, at most %d: drop those that no node uses any more",
+			ErrConfig, len(secrets), MaxSecrets)
 	}
 	for i, s := range secrets {
 		if err := memberlist.ValidateKey(s); err != nil {
@@ -71,12 +72,12 @@ func checkSecrets(secrets [][]byte) error {
 	return nil
 }
 
-// SetSecrets changes the secrets of a node that runs: the first is used from now on, all are accepted, and no other is. What is under way under
-// a secret that is accepted before and after the call is not lost. So that nothing is dropped, change them in three steps, each on all nodes
-// before the next one: add the new one behind the old, put it first, remove the old. What other members accept is in their Member.Secrets.
+// SetSecrets changes the secrets of a running node. The first secret encrypts from now on, and only the listed secrets
+// are accepted. To lose no message, change a secret in three steps: add the new one last, put it first, remove the old
+// one. Finish each step on all nodes before the next. Member.Secrets shows which secrets a member accepts.
 //
-// Errors: ErrConfig, and nothing is changed, for a malformed list, and where a node is to begin or cease to encrypt: that takes a restart of the
-// whole cluster. ErrClosed.
+// An error changes nothing. It is ErrClosed, or ErrConfig for a malformed list. Turning encryption on or off is
+// ErrConfig too, because that needs a restart of the whole cluster.
 func (c *Cluster) SetSecrets(secrets [][]byte) error {
 	if err := checkSecrets(secrets); err != nil {
 		return err
@@ -96,7 +97,7 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 		return nil
 	}
 	secrets = cloneSecrets(secrets)
-	// memberlist accepts old and new ones while the datagrams change, and forgets the old ones last.
+	// memberlist first learns the new secrets. It drops the old ones after our datagrams have switched.
 	for _, s := range secrets {
 		if err := c.keyring.AddKey(s); err != nil {
 			return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
@@ -112,11 +113,11 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 	return nil
 }
 
-// useKeys makes a keyring that has all of these keys, and others, hold these, the first one in use.
+// useKeys reduces a keyring to the given keys and puts the first one in use. The keyring must already hold them all.
 //
-// A key is removed only from the end: RemoveKey moves what comes after it within the memory that readers of the list look at without a lock. Those
-// that stay come to the front by being used, the last of them first; for the microseconds of this a key is in use that the node accepts
-// and that others have most likely had for long.
+// Keys are removed only from the end. RemoveKey shifts the later keys in a slice that readers use without a lock. So
+// useKeys first moves the remaining keys to the front, by using each in reverse order. For some microseconds the node
+// then encrypts with another accepted key, which the other nodes most likely have.
 func useKeys(ring *memberlist.Keyring, keys [][]byte) error {
 	has := ring.GetKeys()
 	stays := func(k []byte) bool {
@@ -152,5 +153,5 @@ func cloneSecrets(secrets [][]byte) [][]byte {
 	return list
 }
 
-// Secrets are those that this node accepts, the one it uses first. They must not be changed.
+// Secrets returns the accepted secrets, with the one in use first. The caller must not change them.
 func (c *Cluster) Secrets() [][]byte { return c.sealing.accepted() }

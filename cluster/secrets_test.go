@@ -15,7 +15,8 @@ import (
 
 func TestFingerprintsNameSecrets(t *testing.T) {
 	a, b := secret('a', 16), secret('b', 16)
-	if f := Fingerprint(a); len(f) != 8 || f != Fingerprint(bytes.Clone(a)) || f == Fingerprint(b) || f == Fingerprint(secret('a', 32)) {
+	if f := Fingerprint(a); len(f) != 8 || f != Fingerprint(bytes.Clone(a)) || f == Fingerprint(b) ||
+		f == Fingerprint(secret('a', 32)) {
 		t.Errorf("%q", f)
 	}
 	want := []string{Fingerprint(a), Fingerprint(b)}
@@ -34,7 +35,8 @@ func TestKeyringsBecomeWhatTheyAreToBe(t *testing.T) {
 		}
 		return list
 	}
-	for _, c := range [][2]string{{"a", "a"}, {"a", "b"}, {"a", "ab"}, {"ab", "ba"}, {"ba", "b"}, {"abc", "c"}, {"abc", "ac"}, {"abc", "ca"},
+	for _, c := range [][2]string{{"a", "a"}, {"a", "b"}, {"a", "ab"}, {"ab", "ba"}, {"ba", "b"}, {"abc", "c"},
+		{"abc", "ac"}, {"abc", "ca"},
 		{"abcd", "bd"}, {"abcd", "dxb"}, {"abcdefgh", "hgfedcba"}, {"abcdefgh", "x"}} {
 		ring, err := memberlist.NewKeyring(k(c[0]), k(c[0])[0])
 		if err != nil {
@@ -74,7 +76,8 @@ func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 		for i := range MaxSecrets + 1 {
 			many = append(many, secret(byte(i), 16))
 		}
-		for name, list := range map[string][][]byte{"none": nil, "a short one": {a, secret('b', 15)}, "one twice": {a, b, a}, "too many": many} {
+		for name, list := range map[string][][]byte{"none": nil, "a short one": {a, secret('b', 15)},
+			"one twice": {a, b, a}, "too many": many} {
 			if err := n.SetSecrets(list); !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), string(a)) {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -106,7 +109,7 @@ func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 	})
 }
 
-// What was sealed with a secret that is gone is refused, also by a reader that has kept its key; what others sealed is read on.
+// A removed secret is refused even by a reader that has cached its key. The other secrets still work.
 func TestRemovedSecretsAreRefusedAtOnce(t *testing.T) {
 	a, b := secret('a', 16), secret('b', 32)
 	r, old, next := newSealingFor(t, "x", a, b), newSealingFor(t, "x", a), newSealingFor(t, "x", b)
@@ -136,8 +139,8 @@ func TestRemovedSecretsAreRefusedAtOnce(t *testing.T) {
 	}
 }
 
-// Five nodes change their secret one after the other through all three steps, while they talk in packets and streams: nothing is dropped, and
-// nothing is sent again.
+// Five nodes go through the three steps of a change while they send packets and streams. No message is dropped or
+// repeated.
 func TestSecretsChangeWithoutAGap(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		old, next := secret('a', 16), secret('b', 32)
@@ -184,7 +187,9 @@ func TestSecretsChangeWithoutAGap(t *testing.T) {
 			want := splitFingerprints(fingerprints(list))
 			w.within(time.Minute, "all tell which secrets they have", func() bool {
 				return !slices.ContainsFunc(ns, func(n *node) bool {
-					return slices.ContainsFunc(n.View().Members, func(m Member) bool { return !slices.Equal(m.Secrets(), want) })
+					return slices.ContainsFunc(n.View().Members, func(m Member) bool {
+						return !slices.Equal(m.Secrets(), want)
+					})
 				})
 			})
 		}
@@ -192,7 +197,8 @@ func TestSecretsChangeWithoutAGap(t *testing.T) {
 		<-done
 		for i, n := range ns {
 			s, was := n.Stats(), before[i]
-			if s.DropForeign+s.DropMalformed+s.DropUnknown+s.Resends+s.SendErrors != was.DropForeign+was.DropMalformed+was.DropUnknown+was.Resends+was.SendErrors ||
+			if s.DropForeign+s.DropMalformed+s.DropUnknown+s.Resends+s.SendErrors !=
+				was.DropForeign+was.DropMalformed+was.DropUnknown+was.Resends+was.SendErrors ||
 				s.DropForeign != 0 || s.Calls < was.Calls+100 {
 				t.Errorf("%s: %+v, before %+v", n.cfg.Name, s, was)
 			}
@@ -202,7 +208,7 @@ func TestSecretsChangeWithoutAGap(t *testing.T) {
 				}
 			}
 		}
-		// Who has the old one only is a stranger now.
+		// A node that has only the old secret is refused now.
 		cfg := w.config("n6")
 		cfg.Secrets = [][]byte{old}
 		if _, err := w.try(6, cfg); !errors.Is(err, ErrSecret) {

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// seeded is a configuration with a hash seed of the secret.
+// seeded configures a node that derives its hash seed from the secret.
 func (w *world) seeded(name string, secrets ...[]byte) Config {
 	c := w.config(name)
 	c.Secrets, c.SecretSeed = secrets, true
@@ -31,7 +31,7 @@ func TestTheSeedOutlivesTheSecretItWasMadeOf(t *testing.T) {
 				}
 			}
 		}
-		// Each is replaced by another, until nobody is left who was there when it began.
+		// The nodes are replaced one by one, until no founder is left.
 		ns := []*node{n1, n2}
 		for i := 3; i <= 6; i++ {
 			cfg := w.seeded(fmt.Sprint("n", i), b)
@@ -109,8 +109,8 @@ func TestARefusedRingEndsTheStart(t *testing.T) {
 	})
 }
 
-// Two clusters that began apart, with other secrets first, meet: the members of the younger one go, and say whom they have met; started again
-// with that address they are members of the other one, also where they had no seeds at all.
+// Two clusters with different first secrets meet. The members of the younger one stop and report an address of the
+// older one. They join after a restart with that address, even if they had no seeds before.
 func TestOfTwoClustersThatBeganApartTheYoungerGives(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
@@ -119,14 +119,17 @@ func TestOfTwoClustersThatBeganApartTheYoungerGives(t *testing.T) {
 		old2 := w.start(2, w.apart("n2", []string{at(1)}, a, b))
 		time.Sleep(10 * time.Second)
 		new3, new4 := w.start(3, w.apart("n3", nil, b, a)), w.start(4, w.apart("n4", []string{at(3)}, b, a))
-		w.within(30*time.Second, "two clusters", func() bool { return alive("n1 n2", old1, old2) && alive("n3 n4", new3, new4) })
+		w.within(30*time.Second, "two clusters", func() bool {
+			return alive("n1 n2", old1, old2) && alive("n3 n4", new3, new4)
+		})
 		if old1.meta.Seed == new3.meta.Seed {
 			t.Fatal("they are not apart")
 		}
 		w.net.Heal()
 		w.within(20*time.Second, "n3 gives up", func() bool { return gone(new3) != nil })
 		e := gone(new3)
-		if !errors.Is(e, ErrMismatch) || e.Addr != at(1) && e.Addr != at(2) || strings.Contains(e.Error(), fmt.Sprint(old1.meta.Seed)) {
+		if !errors.Is(e, ErrMismatch) || e.Addr != at(1) && e.Addr != at(2) ||
+			strings.Contains(e.Error(), fmt.Sprint(old1.meta.Seed)) {
 			t.Errorf("%v", e)
 		}
 		again3 := w.start(3, w.apart("n3", []string{e.Addr}, b, a))

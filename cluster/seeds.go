@@ -14,7 +14,7 @@ import (
 
 const (
 	srvPrefix = "dns+srv://"
-	// lookupTimeout bounds one look-up; a name server that is away must not delay the start by more.
+	// lookupTimeout bounds one look-up, so a silent name server cannot delay the start for long.
 	lookupTimeout = 3 * time.Second
 )
 
@@ -37,7 +37,8 @@ func parseSeed(s string) (seed, error) {
 		return seed{text: text, srv: name}, nil
 	}
 	if i := strings.Index(text, "://"); i >= 0 {
-		return seed{}, fmt.Errorf("%w: join %q: unknown scheme %q, want host:port or %sname", ErrConfig, s, text[:i], srvPrefix)
+		return seed{}, fmt.Errorf("%w: join %q: unknown scheme %q, want host:port or %sname",
+			ErrConfig, s, text[:i], srvPrefix)
 	}
 	host, port, err := splitHostPort("join", text)
 	if err != nil {
@@ -88,8 +89,8 @@ func splitHostPort(setting, s string) (string, uint16, error) {
 	return host, uint16(port), nil
 }
 
-// allNotFound says that an error of resolve means that names do not exist, and nothing else: then nobody is there, as
-// before the first pod of a service is ready.
+// allNotFound reports that resolve failed only because names do not exist. No seed runs then, as before the first pod
+// of a service is ready.
 func allNotFound(err error) bool {
 	if all, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return !allNotFound(err) })
@@ -142,18 +143,18 @@ func lookupHost(ctx context.Context, r Resolver, host string, port uint16) ([]ne
 	return addrs, nil
 }
 
-// addresses is where a node listens and what it tells the others.
+// addresses holds the address that a node listens on and the one that it announces.
 type addresses struct {
 	bind      netip.AddrPort
 	advertise netip.AddrPort // port 0: that of bind
 }
 
-// loopback: neither side of it can be reached from another machine.
+// loopback reports that no other machine can reach either address.
 func (a addresses) loopback() bool {
 	return a.bind.Addr().IsLoopback() && a.advertise.Addr().IsLoopback()
 }
 
-// findAddresses decides on what to bind to and to advertise.
+// findAddresses chooses the addresses to bind and to advertise.
 func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	var a addresses
 	var err error
@@ -168,7 +169,8 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 			return a, err
 		}
 		if a.advertise.Addr().IsLoopback() && !a.bind.Addr().IsLoopback() {
-			return a, fmt.Errorf("%w: advertise %s is a loopback address but bind is %s: set advertise to an address others can reach",
+			return a, fmt.Errorf("%w: advertise %s is a loopback address but bind is %s: "+
+				"set advertise to an address others can reach",
 				ErrConfig, c.Advertise, c.Bind)
 		}
 	case everywhere:
@@ -182,15 +184,16 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 		a.advertise = netip.AddrPortFrom(a.bind.Addr(), 0)
 	}
 	if !a.loopback() && len(c.Secrets) == 0 && !c.Insecure {
-		return a, fmt.Errorf("%w: bind %s can be reached from other machines: set a secret (16, 24 or 32 bytes), or insecure to do without",
+		return a, fmt.Errorf("%w: bind %s can be reached from other machines: "+
+			"set a secret (16, 24 or 32 bytes), or insecure to do without",
 			ErrConfig, c.Bind)
 	}
 	return a, nil
 }
 
-// parseAdvertise reads "host" or "host:port"; without a port that of bind is meant.
+// parseAdvertise reads "host" or "host:port". The default port is the bound one.
 func parseAdvertise(ctx context.Context, r Resolver, s string) (netip.AddrPort, error) {
-	if ip, err := netip.ParseAddr(s); err == nil { // also a bare IPv6 address: no port, no doubt
+	if ip, err := netip.ParseAddr(s); err == nil { // A bare address has no port, even if it has colons.
 		return checkAdvertise(netip.AddrPortFrom(ip.Unmap(), 0), s)
 	}
 	if !strings.Contains(s, ":") || strings.HasSuffix(s, "]") {
@@ -205,7 +208,8 @@ func parseAdvertise(ctx context.Context, r Resolver, s string) (netip.AddrPort, 
 
 func checkAdvertise(a netip.AddrPort, s string) (netip.AddrPort, error) {
 	if ip := a.Addr(); ip.IsUnspecified() || ip.IsMulticast() {
-		return a, fmt.Errorf("%w: advertise %s is no address of one node: set advertise to the address others reach this node at", ErrConfig, s)
+		return a, fmt.Errorf("%w: advertise %s is no address of one node: "+
+			"set advertise to the address others reach this node at", ErrConfig, s)
 	}
 	return a, nil
 }
@@ -228,7 +232,7 @@ func oneAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrP
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("%w: %s %q: %w", ErrConfig, setting, s, err)
 	}
-	// A name with both kinds of addresses ("localhost") means the one that all can reach.
+	// A name such as "localhost" has both IP families. Choose the one that all nodes can reach.
 	slices.SortStableFunc(addrs, func(a, b netip.AddrPort) int {
 		return btoi(b.Addr().Is4()) - btoi(a.Addr().Is4())
 	})

@@ -29,7 +29,8 @@ func TestParseSeed(t *testing.T) {
 		case s.srv != "":
 			got = "srv " + s.srv
 		case s.host != "":
-			got = s.host + " " + strings.TrimPrefix(netip.AddrPortFrom(netip.IPv4Unspecified(), s.port).String(), "0.0.0.0:")
+			got = s.host + " " +
+				strings.TrimPrefix(netip.AddrPortFrom(netip.IPv4Unspecified(), s.port).String(), "0.0.0.0:")
 		}
 		if got != want {
 			t.Errorf("%q: got %s, want %s", in, got, want)
@@ -123,10 +124,12 @@ func TestWhatIsAdvertised(t *testing.T) {
 }
 
 func TestSecretIsNeededBeyondLoopback(t *testing.T) {
-	for _, c := range []Config{{Bind: "10.0.0.5:7"}, {Bind: "0.0.0.0:7"}, {Bind: "127.0.0.1:7", Advertise: "10.0.0.5"}} {
+	for _, c := range []Config{{Bind: "10.0.0.5:7"}, {Bind: "0.0.0.0:7"},
+		{Bind: "127.0.0.1:7", Advertise: "10.0.0.5"}} {
 		c.host = interfaces("10.0.0.5/8")
 		_, err := findAddresses(context.Background(), c)
-		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "set a secret") || !strings.Contains(err.Error(), "insecure") {
+		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "set a secret") ||
+			!strings.Contains(err.Error(), "insecure") {
 			t.Errorf("%s without a secret: %v", c.Bind, err)
 		}
 		c.Secrets = [][]byte{make([]byte, 16)}

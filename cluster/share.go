@@ -13,10 +13,10 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// ErrAlive: a member cannot be forgotten while it is alive.
+// ErrAlive means that Forget was called for a living member.
 var ErrAlive = errors.New("cluster: member is alive")
 
-// op of a control message.
+// op is the type of a control message.
 type op uint8
 
 const (
@@ -57,9 +57,7 @@ func (c *Cluster) staying() []*peer {
 	return all
 }
 
-// tellAll sends a control message to some processes and waits until all have
-// answered. The error joins those of the members that did not; what became of others is no
-// matter.
+// tellAll sends a control message to some processes and waits for all answers. It returns the errors of members only.
 func (c *Cluster) tellAll(ctx context.Context, all []*peer, m control) error {
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
@@ -74,12 +72,12 @@ func (c *Cluster) tellAll(ctx context.Context, all []*peer, m control) error {
 	return errors.Join(errs...)
 }
 
-// introduceTimeout is how long one process is told of our metadata before it is contacted like a seed.
+// introduceTimeout is how long introduce waits for a process before it contacts that process like a seed.
 const introduceTimeout = 2 * time.Second
 
-// introduce tells all processes that this one is a member now. Gossip does so too, but it passes by a
-// node now and then, which then has to wait for an exchange of states, a quarter of a minute or
-// more. Who does not know us at all gets such an exchange from us.
+// introduce tells all processes that this one is now a member. Gossip alone sometimes misses a node, which would then
+// wait 15 seconds or more for an exchange of states. A process that does not know this one gets such an exchange at
+// once.
 func (c *Cluster) introduce() {
 	c.mu.Lock()
 	m := control{Op: opMeta, Data: c.metaBytes}
@@ -98,9 +96,8 @@ func (c *Cluster) introduce() {
 	c.mu.Unlock()
 }
 
-// compare asks a process at random what it knows of who is alive, and exchanges states with it if that
-// is not what we know. Gossip is said a few times to a few nodes each, and now and then all of them
-// miss somebody; this finds it within seconds, for two small packets each few seconds.
+// compare asks a random process for its digest of living processes. If the digests differ, the two exchange states.
+// Gossip sometimes misses a node, and compare finds that within seconds. It costs two small packets every few seconds.
 func (c *Cluster) compare() {
 	all := c.staying()
 	if len(all) == 0 {
@@ -116,7 +113,7 @@ func (c *Cluster) compare() {
 	}
 }
 
-// digest of the living processes and what they have said that matters for views, in no order.
+// digest hashes the living processes and the metadata that affects views. The order does not matter.
 func (c *Cluster) digest() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +130,7 @@ func digestOne(m *meta) uint64 {
 	return mix(process(m.Incarnation)<<2 ^ uint64(m.State) ^ m.Claim<<48)
 }
 
-// mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014): with it sums of different sets differ.
+// mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014). It makes the sums of different sets differ.
 func mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
@@ -214,14 +211,14 @@ func (c *Cluster) Forget(name string) error {
 	c.spawn(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, forgetTimeout)
 		defer cancel()
-		// Whoever does not hear it now hears it with the next exchange of states.
+		// A member that misses this message learns the news from its next exchange of states.
 		_ = c.tellAll(ctx, c.staying(), control{Op: opForget, Name: name, Proc: process(l.inc)})
 	})
 	return nil
 }
 
-// forget drops the process from the lost, and keeps it from coming back by hearsay. Where it has not
-// been seen to fail yet it will not be counted as lost when it is. Called with mu held.
+// forget drops a lost process, and keeps other nodes' reports from bringing it back. If this node notices the failure
+// only later, the process does not count as lost then. Called with mu held.
 func (c *Cluster) forget(name string, proc uint64) {
 	if checkName(name) != nil {
 		return
@@ -232,8 +229,7 @@ func (c *Cluster) forget(name string, proc uint64) {
 	c.forgotten[name] = proc
 }
 
-// sharedState goes with memberlist's exchange of states: what a newcomer has to know of those that
-// are no longer there.
+// sharedState travels with memberlist's exchange of states. It tells a newcomer about lost and forgotten members.
 type sharedState struct {
 	Lost      []sharedLost
 	Forgotten []sharedName
@@ -244,7 +240,7 @@ type sharedLost struct {
 	Addr        string
 	Incarnation Incarnation
 	Claim       uint64
-	Age         time.Duration // and no time of day: clocks differ
+	Age         time.Duration // not a time of day, because clocks differ
 	Left        bool
 }
 
@@ -269,7 +265,7 @@ func (c *Cluster) localState() []byte {
 	return wire.Marshal(&s)
 }
 
-// mergeState takes the other side's. Called by memberlist without its lock.
+// mergeState merges another node's sharedState. memberlist calls it without its lock.
 func (c *Cluster) mergeState(b []byte) {
 	var s sharedState
 	if err := wire.Unmarshal(b, &s); err != nil {
@@ -291,8 +287,8 @@ func (c *Cluster) mergeState(b []byte) {
 	c.poke()
 }
 
-// mergeLost takes hearsay of one lost member. What was seen here counts more: the time of it does
-// not move when the same loss is heard of again, or it would never grow old. Called with mu held.
+// mergeLost merges another node's report of a lost member. A known loss keeps its time, or repeated reports would keep
+// it young for ever. Called with mu held.
 func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	proc := process(l.Incarnation)
 	if p := c.peers[proc]; p != nil && l.Left {
@@ -317,8 +313,8 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	}
 }
 
-// aliveLocked says whether this process is alive. A name that is held by a later process is
-// taken out of the lost by the next rebuild.
+// aliveLocked reports whether a process is alive. If a later process holds its name, the next rebuild drops the name
+// from the lost members.
 func (c *Cluster) aliveLocked(proc uint64) bool {
 	p := c.peers[proc]
 	return p != nil && p.stays()

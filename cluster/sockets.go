@@ -16,9 +16,10 @@ import (
 
 const (
 	maxDatagram = 64 << 10
-	// receiveBuffer of the UDP socket: a second of 100 nodes' packets. The kernel may give less.
+	// receiveBuffer is the requested size of the UDP buffer: one second of packets from 100 nodes. The kernel may give
+	// less.
 	receiveBuffer = 4 << 20
-	// acceptRetry is the pause after a failed accept: usually for want of file descriptors.
+	// acceptRetry is the pause after a failed accept. The usual cause is a lack of file descriptors.
 	acceptRetry = 50 * time.Millisecond
 	// readRetry keeps a socket that only gives errors from using up a core.
 	readRetry = time.Millisecond
@@ -26,8 +27,9 @@ const (
 	packetQueue = 1024
 )
 
-// sockets is a memberlist.Transport on one UDP and one TCP socket of the same port, and the way of our own datagrams, which go by
-// memberlist: they are handled by the goroutine that reads them. memberlist's own transport makes a buffer of 64 KiB for every packet.
+// sockets is a memberlist.Transport with one UDP and one TCP socket on the same port. Our own datagrams bypass
+// memberlist: the goroutine that reads them also handles them. memberlist's own transport would allocate 64 KiB for
+// every packet.
 type sockets struct {
 	udp     *net.UDPConn
 	tcp     *net.TCPListener
@@ -84,7 +86,7 @@ func open(bind netip.AddrPort, logger *log.Logger, handle func([]byte), drop fun
 		packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
 	t.in.handle, t.in.drop = handle, drop
-	t.in.read = func() { t.wg.Go(t.readPackets) } // the one that it relieves is still counted
+	t.in.read = func() { t.wg.Go(t.readPackets) } // The old reader still counts in wg, so Wait has not returned.
 	t.wg.Go(t.readPackets)
 	t.wg.Go(t.acceptStreams)
 	return t, nil
@@ -151,7 +153,7 @@ func (t *sockets) acceptStreams() {
 	}
 }
 
-// FinalAdvertiseAddr is not asked: transport, around this one, knows the address.
+// FinalAdvertiseAddr is never called, because the wrapping transport knows the address.
 func (t *sockets) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	a := t.tcp.Addr().(*net.TCPAddr)
 	return a.IP, a.Port, nil

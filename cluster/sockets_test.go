@@ -109,7 +109,7 @@ func TestStartNamesTheWrongSetting(t *testing.T) {
 func TestCloseEndsAllGoroutines(t *testing.T) {
 	before := runtime.NumGoroutine()
 	a := startReal(t, Config{Name: "a", Bind: "127.0.0.1:0"}, echo())
-	// A black hole as a seed: a dial to it must not outlive Close either.
+	// A dial to a silent seed must end with Close too.
 	b := startReal(t, Config{Name: "b", Bind: "127.0.0.1:0", Join: []string{a.Addr().String()}}, echo())
 	if _, err := b.Call(t.Context(), "a", make([]byte, 1<<20)); err != nil {
 		t.Error(err)
@@ -121,12 +121,13 @@ func TestCloseEndsAllGoroutines(t *testing.T) {
 
 func benchPair(b *testing.B, ev Events, packetSize int) (*Cluster, *Cluster) {
 	x := startReal(b, Config{Name: "x", Bind: "127.0.0.1:0", PacketSize: packetSize}, ev)
-	y := startReal(b, Config{Name: "y", Bind: "127.0.0.1:0", PacketSize: packetSize, Join: []string{x.Addr().String()}}, ev)
+	y := startReal(b, Config{Name: "y", Bind: "127.0.0.1:0", PacketSize: packetSize, Join: []string{x.Addr().String()}},
+		ev)
 	until(b, "two members", func() bool { return len(x.View().Members) == 2 && len(y.View().Members) == 2 })
 	return x, y
 }
 
-// A call there and back, one after the other: the round trip.
+// BenchmarkCall measures the round trip of one call at a time.
 func BenchmarkCall(b *testing.B) {
 	x, _ := benchPair(b, echo(), 0)
 	req := make([]byte, 64)
@@ -163,7 +164,9 @@ func BenchmarkCallParallel(b *testing.B) {
 func BenchmarkSendRoundTrip(b *testing.B) {
 	var x, y *Cluster
 	back := make(chan struct{}, 1)
-	x = startReal(b, Config{Name: "x", Bind: "127.0.0.1:0"}, Events{Packet: func(string, []byte) { back <- struct{}{} }})
+	x = startReal(b, Config{Name: "x", Bind: "127.0.0.1:0"}, Events{Packet: func(string, []byte) {
+		back <- struct{}{}
+	}})
 	ready := make(chan struct{})
 	y = startReal(b, Config{Name: "y", Bind: "127.0.0.1:0", Join: []string{x.Addr().String()}}, Events{
 		Packet: func(from string, msg []byte) { <-ready; _ = y.Send(from, msg) },

@@ -67,7 +67,7 @@ func TestRegisterReachesAll(t *testing.T) {
 		if err := first.Announce(t.Context(), "a"); err != nil || !sameContent(rs) {
 			t.Error(err)
 		}
-		// At rest there is next to nothing to say.
+		// An idle cluster sends very little.
 		before := w.net.Stats()
 		time.Sleep(time.Minute)
 		if streams := n2.Stats().StreamsOut; streams > 4 {
@@ -94,7 +94,8 @@ func TestLateJoinerHasTheRegister(t *testing.T) {
 		put(t, cfg.Register, "own", "1")
 		n3 := w.start(3, cfg)
 		rs = append(rs, cfg.Register)
-		if d := w.within(time.Second, "three agree", func() bool { return sameContent(rs) }); len(rs[0].Names()) != 2701 {
+		if d := w.within(time.Second, "three agree",
+			func() bool { return sameContent(rs) }); len(rs[0].Names()) != 2701 {
 			t.Errorf("after %v: %d names", d, len(rs[0].Names()))
 		}
 		_, _ = n3, nodes
@@ -119,8 +120,8 @@ func TestAnnounceGivesUpWithItsContext(t *testing.T) {
 	})
 }
 
-// A member takes a write, and its answers are lost for longer than it remembers them. When they come through again, what is announced then is
-// acknowledged.
+// A member takes a write, but its answers are lost for longer than it keeps them. After the link is mended, it
+// acknowledges new writes again.
 func TestAnnounceAfterAnswersWereLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		nodes, rs := w.registered(3)
@@ -145,7 +146,7 @@ func TestAnnounceAfterAnswersWereLost(t *testing.T) {
 	})
 }
 
-// A node that two others cannot tell anything hears it through a third.
+// A node that misses a write gets it through another member.
 func TestRegisterThroughAThird(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		nodes, rs := w.registered(3)
@@ -155,13 +156,13 @@ func TestRegisterThroughAThird(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		_ = nodes[0].Announce(ctx, "a")
-		// The second compares with one of the other two each second and a bit: in ten seconds it was never the third once in some hundreds of runs.
+		// The second node pulls from a random member about once a second. Ten seconds would sometimes be too short.
 		w.within(time.Minute, "the third has it", func() bool { return sameContent(rs) })
 	})
 }
 
-// Random writes on all nodes while messages are lost, doubled and late, nodes are cut off, crash with their state on disk and come back, all
-// at once: when it has been quiet for a while, all have the same, and the last write that everybody had time to hear of.
+// All nodes write at random while messages are lost, doubled and delayed. Nodes are cut off, crash, and return with
+// their state from disk. After a quiet time, all registers are equal and hold the last write that had time to spread.
 func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
 	for round := range 12 {
 		seed := *spreadSeed
@@ -179,7 +180,8 @@ func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
 	}
 }
 
-// sameProcesses says that nobody has a former process for a member any more: one that came back asks for the register before the others see it.
+// sameProcesses reports that no view still has a former process. A restarted node asks for the register before the
+// others see it.
 func sameProcesses(nodes []*node) bool {
 	for _, n := range nodes {
 		for _, m := range n.View().Members {
@@ -193,7 +195,8 @@ func sameProcesses(nodes []*node) bool {
 
 func randomSchedule(w *world, rng *rand.Rand) {
 	t := w.t
-	bad := simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond}
+	bad := simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: 200 * time.Microsecond,
+		DelayMax: 20 * time.Millisecond}
 	good := simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: time.Millisecond}
 	set := func(c simnet.Conditions) {
 		if err := w.net.Set(c); err != nil {
@@ -244,11 +247,15 @@ func randomSchedule(w *world, rng *rand.Rand) {
 		cfg.Register = rs[down]
 		nodes[down] = w.start(down+1, cfg)
 	}
-	w.within(2*time.Minute, "all agree", func() bool { return sameContent(rs) && alive("n1 n2 n3 n4", nodes...) && sameProcesses(nodes) })
-	// What the bad weather made nodes suspect ends in good weather: who is wrongly taken for dead is not told, and would write with an older version.
+	w.within(2*time.Minute, "all agree", func() bool {
+		return sameContent(rs) && alive("n1 n2 n3 n4", nodes...) && sameProcesses(nodes)
+	})
+	// Let false suspicions end first. A node that is taken for dead misses writes, and would write with an old version.
 	set(good)
 	time.Sleep(30 * time.Second)
-	w.within(time.Minute, "all see each other", func() bool { return alive("n1 n2 n3 n4", nodes...) && sameProcesses(nodes) })
+	w.within(time.Minute, "all see each other", func() bool {
+		return alive("n1 n2 n3 n4", nodes...) && sameProcesses(nodes)
+	})
 	for i, n := range nodes {
 		put(t, rs[i], "last", fmt.Sprint(i))
 		if err := n.Announce(t.Context(), "last"); err != nil {

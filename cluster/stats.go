@@ -2,13 +2,13 @@ package cluster
 
 import "sync/atomic"
 
-// Stats is a snapshot of counters since the start, and gauges. The counters are not read at one instant.
+// Stats is a snapshot of gauges, and of counters since the start. The values are not read at one instant.
 type Stats struct {
 	Members, Lost int // in the view now, this node included
 
 	PacketsIn, PacketsOut int64 // ours, not memberlist's; PacketsIn counts streams too
 	StreamsOut            int64
-	BytesIn, BytesOut     int64 // of packets and streams, without what seals them
+	BytesIn, BytesOut     int64 // of packets and streams, without encryption overhead
 	SendErrors            int64 // writes or streams that failed
 
 	DropUnknown   int64 // from a process that is not a member
@@ -39,11 +39,25 @@ func (c *Cluster) Stats() Stats {
 	n := &c.n
 	return Stats{
 		Members: len(v.Members), Lost: len(v.Lost),
-		PacketsIn: n.packetsIn.Load(), PacketsOut: n.packetsOut.Load(), StreamsOut: n.streamsOut.Load(),
-		BytesIn: n.bytesIn.Load(), BytesOut: n.bytesOut.Load(), SendErrors: n.sendErrors.Load(),
-		DropUnknown: n.dropUnknown.Load(), DropStale: n.dropStale.Load(),
-		DropMalformed: n.dropMalformed.Load(), DropForeign: n.dropForeign.Load(), DropBusy: n.dropBusy.Load(), DropNewer: n.dropNewer.Load(),
-		Calls: n.calls.Load(), Resends: n.resends.Load(), Timeouts: n.timeouts.Load(), Duplicates: n.duplicates.Load(),
-		Rejoins: n.rejoins.Load(), RejoinErrors: n.rejoinErrors.Load(), Strangers: n.strangers.Load(), LookupErrors: n.lookupErrors.Load(),
+		PacketsIn:     n.packetsIn.Load(),
+		PacketsOut:    n.packetsOut.Load(),
+		StreamsOut:    n.streamsOut.Load(),
+		BytesIn:       n.bytesIn.Load(),
+		BytesOut:      n.bytesOut.Load(),
+		SendErrors:    n.sendErrors.Load(),
+		DropUnknown:   n.dropUnknown.Load(),
+		DropStale:     n.dropStale.Load(),
+		DropMalformed: n.dropMalformed.Load(),
+		DropForeign:   n.dropForeign.Load(),
+		DropBusy:      n.dropBusy.Load(),
+		DropNewer:     n.dropNewer.Load(),
+		Calls:         n.calls.Load(),
+		Resends:       n.resends.Load(),
+		Timeouts:      n.timeouts.Load(),
+		Duplicates:    n.duplicates.Load(),
+		Rejoins:       n.rejoins.Load(),
+		RejoinErrors:  n.rejoinErrors.Load(),
+		Strangers:     n.strangers.Load(),
+		LookupErrors:  n.lookupErrors.Load(),
 	}
 }

@@ -6,27 +6,26 @@ import (
 	"time"
 )
 
-// A process that speaks to this node counts it as a member. If this node does not know it, or took it for dead, the
-// two views differ, and memberlist may leave it so until its next exchange of states, half a minute or more away: it tells
-// a newcomer nothing of members that are under suspicion at that moment, and a death that was reported with
-// an old incarnation is news to nobody but those who believe it.
-// So the first packet of such a process makes this node exchange states at once.
+// A process that sends to this node counts it as a member. If this node does not know the process, or takes it for
+// dead, their views differ. memberlist may need half a minute to repair that. It tells a newcomer nothing about
+// suspected members, and it does not correct a death that was reported with an old incarnation. So the first packet
+// from such a process makes this node exchange states at once.
 
 // strangerEvery is the least time between two exchanges for this reason.
 const strangerEvery = time.Second
 
-// stranger asks for an exchange of states because of a packet from a process that is not known to live. It does not block.
+// stranger requests an exchange of states after a packet from an unknown process. It does not block.
 func (c *Cluster) stranger(proc uint64) {
 	if !c.ready.Load() || proc == process(c.inc) {
 		return
 	}
 	select {
 	case c.strangers <- proc:
-	default: // one is waiting already
+	default: // A request is already waiting.
 	}
 }
 
-// strangerLoop does what stranger asks for.
+// strangerLoop runs the exchanges that stranger requests.
 func (c *Cluster) strangerLoop() {
 	for {
 		select {
@@ -46,7 +45,8 @@ func (c *Cluster) strangerLoop() {
 	}
 }
 
-// whoKnows is the stranger's own address if it was a member before, else that of any other member: one of them has told it of us.
+// whoKnows returns an address at which to ask about a stranger. That is the stranger's own address if it was a member
+// before. Otherwise it is any member's address, because a member must have told the stranger about this node.
 func (c *Cluster) whoKnows(proc uint64) (netip.AddrPort, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A packet from a process that nobody has introduced makes the node ask a member about it, and a flood of such packets not
-// more than once a second.
+// A packet from an unknown process makes the node ask a member. A flood of such packets causes at most one question a
+// second.
 func TestStrangerIsAskedAbout(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
@@ -25,7 +25,7 @@ func TestStrangerIsAskedAbout(t *testing.T) {
 	})
 }
 
-// What a process says that was taken for dead leads to that process itself.
+// A packet from a process that was taken for dead makes the node contact that process directly.
 func TestDeadThatSpeaksIsAskedItself(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()

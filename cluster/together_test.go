@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// again is a node that is started anew each time it goes because it began apart, as a program is.
+// again is a node that restarts after each ApartError, as the program does.
 type again struct {
 	w       *world
 	i       int
@@ -23,7 +23,7 @@ type again struct {
 	restart time.Time // the last one
 }
 
-// run starts it and keeps it up until the test ends.
+// run keeps the node running until the test ends.
 func (a *again) run(stop <-chan struct{}) {
 	for {
 		cfg := a.cfg
@@ -66,8 +66,8 @@ func (a *again) run(stop <-chan struct{}) {
 	}
 }
 
-// Nodes with the same secrets in another order, as in the middle of a change of them, start at the same time or in steps, with loss, and some of them cut
-// off from the others for a while: all end in one cluster, with one seed, and nobody starts again and again.
+// Nodes have the same secrets in different orders, as during a change of secrets. They start together or in steps, with
+// packet loss and temporary cuts. They must end in one cluster with one hash seed, without endless restarts.
 func TestAllWhoBeginTogetherEndTogether(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		for seed := range uint64(12) {
@@ -81,12 +81,13 @@ func TestAllWhoBeginTogetherEndTogether(t *testing.T) {
 func beginTogether(t *testing.T, w *world, size int, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, uint64(size)))
 	loss := []float64{0, 0.1, 0.2}[rng.IntN(3)]
-	if err := w.net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond, Loss: loss}); err != nil {
+	if err := w.net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond,
+		Loss: loss}); err != nil {
 		t.Fatal(err)
 	}
 	a, b := secret('a', 16), secret('b', 32)
 	step := []time.Duration{0, 300 * time.Millisecond, 3 * time.Second}[rng.IntN(3)]
-	for range rng.IntN(3) { // whoever is cut off is a seed as often as not
+	for range rng.IntN(3) { // About half of the cut-off nodes are seeds.
 		w.net.Isolate(at(1 + rng.IntN(size)))
 	}
 	stop := make(chan struct{})

@@ -15,24 +15,24 @@ import (
 // sends a message over one, and a peer that stops reading would hold the sender for ever.
 const streamTimeout = 30 * time.Second
 
-// transport is the one that carries the traffic, plus a way for our own datagrams around memberlist, an address to
-// advertise that is decided here, and a Shutdown that does not wait for dials and writes in progress.
+// transport wraps the real transport and adds three things. Our datagrams bypass memberlist. This package chooses the
+// advertised address. Shutdown does not wait for running dials and writes.
 type transport struct {
 	memberlist.Transport
-	aware     memberlist.NodeAwareTransport // the same, if it wants names of nodes
-	sockets   *sockets                      // the same, if it is ours
-	packets   chan *memberlist.Packet       // those for memberlist, if it is not
-	streams   chan net.Conn                 // those for memberlist
+	aware     memberlist.NodeAwareTransport // the wrapped transport, if it takes names of nodes
+	sockets   *sockets                      // the wrapped transport, if it is our sockets
+	packets   chan *memberlist.Packet       // memberlist's packets, if sockets is nil
+	streams   chan net.Conn                 // memberlist's streams
 	sifting   sync.WaitGroup
 	advertise netip.AddrPort // at the start
-	moved     sync.Map       // wire name to "host:port", of processes that are not where memberlist thinks
+	moved     sync.Map       // wire name to "host:port", for processes with a new address
 
 	ctx    context.Context // ended by Shutdown
 	cancel context.CancelFunc
 	once   sync.Once
 }
 
-// wrapTransport is for a transport that was given: our datagrams are taken out of what it brings, before memberlist's queue.
+// wrapTransport wraps Config.Transport. It takes out our datagrams before they reach memberlist's queue.
 func wrapTransport(t memberlist.Transport, advertise netip.AddrPort, handle func([]byte), drop func()) *transport {
 	w := newTransport(t, advertise)
 	w.aware, _ = t.(memberlist.NodeAwareTransport)
@@ -91,7 +91,7 @@ func (t *transport) sift(queue chan<- []byte, handle func([]byte), drop func()) 
 	}
 }
 
-// PacketCh is memberlist's.
+// PacketCh returns the packets for memberlist.
 func (t *transport) PacketCh() <-chan *memberlist.Packet {
 	if t.packets == nil {
 		return t.Transport.PacketCh()
@@ -152,7 +152,7 @@ func (t *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 	return &trackedConn{conn, context.AfterFunc(t.ctx, func() { _ = conn.Close() })}, nil
 }
 
-// Shutdown may be called again: memberlist does so when it fails to start, and so do we.
+// Shutdown is safe to call twice. After a failed start, both memberlist and this package call it.
 func (t *transport) Shutdown() error {
 	var err error
 	t.once.Do(func() {

@@ -15,7 +15,7 @@ type Member struct {
 	Incarnation Incarnation
 	HTTP        string // as in its Config
 	Version     string
-	Protocol    uint8         // the newest that it and this node speak
+	Protocol    uint8         // the newest version that it shares with this node
 	Settle      time.Duration // as in its Config
 	Grace       time.Duration
 
@@ -25,20 +25,20 @@ type Member struct {
 // Process tells this run of the member from all others. It has 40 bits and is never 0.
 func (m Member) Process() uint64 { return process(m.Incarnation) }
 
-// Secrets are the fingerprints of the secrets that the member accepts, the one that it uses first.
+// Secrets returns the fingerprints of the member's secrets, with the one in use first.
 func (m Member) Secrets() []string { return splitFingerprints(m.secrets) }
 
-// Lost is a member that is gone and still remembered: one that failed until Forget (of those
-// the newest 256), one that left for 10 minutes. A member that is alive is never among them.
+// Lost is a member that is gone but still remembered. A failed member stays until Forget, and one that left stays for
+// 10 minutes. At most 256 are kept. A living member is never lost.
 type Lost struct {
 	Name        string
 	Addr        string
 	Incarnation Incarnation
-	Since       time.Time // when this node saw it go, or heard of it, less the age it was told
+	Since       time.Time // when it was lost, by this node's clock
 	Left        bool      // in good order
 }
 
-// View is who is there as one node sees it. Immutable: neither it nor what it points to changes.
+// View lists the members as one node sees them. A View and its slices never change.
 type View struct {
 	Seq     uint64 // 1 for the first; each view is one more than the one before
 	Self    string
@@ -56,27 +56,29 @@ type View struct {
 
 // Member finds a member by name.
 func (v *View) Member(name string) (Member, bool) {
-	i, ok := slices.BinarySearchFunc(v.Members, name, func(m Member, name string) int { return cmp.Compare(m.Name, name) })
+	i, ok := slices.BinarySearchFunc(v.Members, name, func(m Member, name string) int {
+		return cmp.Compare(m.Name, name)
+	})
 	if !ok {
 		return Member{}, false
 	}
 	return v.Members[i], true
 }
 
-// snapshot is a view with what it takes to reach its members.
+// snapshot is a view with the connections to its members.
 type snapshot struct {
 	view   *View
-	byName map[string]*peer // who holds each member's name, but ours
+	byName map[string]*peer // the process that holds each other member's name
 	byProc map[uint64]*peer // all processes alive, members or not
 }
 
 const (
-	maxLost  = 256 // failed members that are remembered: a bound for clusters whose nodes have ever new names
+	maxLost  = 256 // lost members that are remembered; nodes may get a new name at each start
 	leftFor  = 10 * time.Minute
 	maxNamed = 1024 // forgotten names
 )
 
-// lostMember is a Lost with what is told to others of it.
+// lostMember is a Lost with the fields that other nodes need.
 type lostMember struct {
 	addr  netip.AddrPort
 	inc   Incarnation
@@ -85,7 +87,7 @@ type lostMember struct {
 	left  bool
 }
 
-// View is the current one.
+// View returns the current view.
 func (c *Cluster) View() *View { return c.snap.Load().view }
 
 // poke makes the view loop look again.
@@ -125,8 +127,8 @@ func (c *Cluster) viewLoop() {
 	}
 }
 
-// rebuild publishes a snapshot of what is known now. It says whether there is a new view, which is
-// not before the node is a member. Only viewLoop calls it.
+// rebuild publishes a new snapshot and reports whether the view has changed. There is no view before the node is a
+// member. Only viewLoop calls it.
 func (c *Cluster) rebuild() bool {
 	old := c.snap.Load()
 	ready := c.ready.Load()
@@ -154,8 +156,8 @@ func (c *Cluster) rebuild() bool {
 	return true
 }
 
-// chooseHolders decides for each name which process holds it. It says whether one of our own name
-// outranks us. Called with mu held.
+// chooseHolders decides which process holds each name. It reports whether another process outranks this one for its
+// name. Called with mu held.
 func (c *Cluster) chooseHolders(s *snapshot) (contested bool) {
 	for _, p := range c.peers {
 		if !p.stays() || p.meta.State != active || p.meta.apart(&c.meta) {
@@ -198,7 +200,7 @@ func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	c.boundLost(now)
 }
 
-// boundLost drops what left long ago, and the oldest of too many. Called with mu held.
+// boundLost drops members that left long ago, and the oldest ones beyond maxLost. Called with mu held.
 func (c *Cluster) boundLost(now time.Time) {
 	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool { return l.left && now.Sub(l.since) > leftFor })
 	for len(c.lost) > maxLost {
@@ -219,7 +221,7 @@ func (c *Cluster) boundLost(now time.Time) {
 	}
 }
 
-// fill writes members, lost and what is agreed into v. Called with mu held.
+// fill writes the members, the lost members and the agreed times into v. Called with mu held.
 func (c *Cluster) fill(v *View, s *snapshot) {
 	v.Reached = c.reached()
 	if len(s.byName) > 0 {
@@ -234,12 +236,14 @@ func (c *Cluster) fill(v *View, s *snapshot) {
 		v.Settle, v.Grace = max(v.Settle, m.Settle), max(v.Grace, m.Grace)
 		if m.Settle != c.cfg.Settle || m.Grace != c.cfg.Grace {
 			c.warn("agree "+m.Name, "cluster: settle or grace differs between nodes, the longest counts",
-				"node", m.Name, "settle", m.Settle, "grace", m.Grace, "settle_here", c.cfg.Settle, "grace_here", c.cfg.Grace)
+				"node", m.Name, "settle", m.Settle, "grace", m.Grace,
+				"settle_here", c.cfg.Settle, "grace_here", c.cfg.Grace)
 		}
 	}
 	for name, l := range c.lost {
 		if name != c.cfg.Name {
-			v.Lost = append(v.Lost, Lost{Name: name, Addr: l.addr.String(), Incarnation: l.inc, Since: l.since, Left: l.left})
+			v.Lost = append(v.Lost,
+				Lost{Name: name, Addr: l.addr.String(), Incarnation: l.inc, Since: l.since, Left: l.left})
 		}
 	}
 	slices.SortFunc(v.Lost, func(a, b Lost) int { return cmp.Compare(a.Name, b.Name) })

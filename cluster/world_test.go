@@ -27,7 +27,8 @@ func inBubble(t *testing.T, f func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) })
 		w := &world{t: t, net: simnet.New(1)}
-		if err := w.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 400 * time.Microsecond}); err != nil {
+		if err := w.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond,
+			DelayMax: 400 * time.Microsecond}); err != nil {
 			t.Fatal(err)
 		}
 		f(t, w)
@@ -36,7 +37,7 @@ func inBubble(t *testing.T, f func(t *testing.T, w *world)) {
 
 func at(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i) }
 
-// node is a cluster with what its events brought.
+// node is a Cluster with a record of its events.
 type node struct {
 	*Cluster
 	addr string
@@ -48,7 +49,7 @@ type node struct {
 	down     error
 }
 
-// config of a node of the world; seeds are the first two addresses.
+// config returns a node's configuration. The seeds are the first two addresses.
 func (w *world) config(name string) Config {
 	return Config{
 		Name: name, Join: []string{at(1), at(2)}, HTTP: name + ".example:80", Version: "v1",
@@ -180,7 +181,7 @@ func (w *world) within(limit time.Duration, what string, ok func() bool) time.Du
 	return time.Since(begin)
 }
 
-// crash ends a node as kill -9 does: nothing is said, its port is closed.
+// crash ends a node as kill -9 does: its port closes without a goodbye.
 func (w *world) crash(n *node) {
 	w.t.Helper()
 	_ = n.Close()

@@ -83,7 +83,7 @@ func (c *chaos) write(tr *simnet.Transport, to string, size int) {
 	_, _ = conn.Write(buf)
 }
 
-// read checks that what arrives is what was sent, or begins like it if the stream breaks.
+// read checks that the received bytes are the sent bytes, or a prefix of them if the stream breaks.
 func (c *chaos) read(conn net.Conn) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
@@ -109,7 +109,7 @@ func (c *chaos) read(conn net.Conn) {
 	}
 }
 
-// disturb changes something.
+// disturb makes a random change to the network.
 func (c *chaos) disturb(r *rand.Rand) {
 	n, a, b := c.n, addr(1+r.IntN(chaosHosts)), addr(1+r.IntN(chaosHosts))
 	switch r.IntN(12) {
@@ -167,7 +167,8 @@ func TestChaos(t *testing.T) {
 			c.all.Wait()
 			s := c.n.Stats()
 			balanced(t, s)
-			t.Logf("%d packets arrived, %d streams whole, %d broken; %+v", c.packets.Load(), c.whole.Load(), c.broken.Load(), s)
+			t.Logf("%d packets arrived, %d streams whole, %d broken; %+v",
+				c.packets.Load(), c.whole.Load(), c.broken.Load(), s)
 			if s.InFlight != 0 || c.packets.Load() == 0 || c.whole.Load() == 0 {
 				t.Error("something is left in flight, or nothing ever arrived")
 			}

@@ -1,7 +1,8 @@
-// Package simnet is a network in memory for memberlist, on which whole clusters run inside a testing/synctest bubble.
+// Package simnet is a network in memory. Whole clusters run on it inside a testing/synctest bubble. It is part of
+// Jatah's supported API: docs/how-to/test-under-faults.md shows how to test your own limits with it.
 //
-// A test makes a [Network] from a seed, gives each node a [Transport] of it, and then
-// changes the weather and breaks links as it likes, in virtual time:
+// A test makes a [Network] from a seed and gives each node a [Transport]. Then it adds loss or delay and breaks links,
+// in virtual time. The nodes may be Jatah nodes or plain memberlists:
 //
 //	func TestClusterSurvivesAPartition(t *testing.T) {
 //		synctest.Test(t, func(t *testing.T) {
@@ -36,29 +37,29 @@
 //		})
 //	}
 //
-// A bubble cannot end while goroutines of it wait: shut every memberlist down, then let some
-// virtual time pass, since a probe that is under way ends only when its time-out comes.
+// A bubble cannot end while its goroutines wait. So shut down every node, and then let some virtual time pass. A
+// running probe ends only with its timeout.
 //
 // # Words
 //
-//   - host: who holds an address, through a Transport.
+//   - host: the holder of an address, through a Transport.
 //   - link: one direction between two addresses.
-//   - conditions: probabilities and delays of links, the network's or a link's own.
-//   - cut: a link that drops all. [Network.Partition] and [Network.Isolate] cut many.
+//   - conditions: the loss and delay of a link.
+//   - cut: a link that drops everything. [Network.Partition] and [Network.Isolate] cut many links.
 //   - path: both directions of a pair, which a stream needs.
 //
 // # What is modelled
 //
-// Packets are UDP datagrams: lost, doubled, delayed and reordered by the conditions; dropped
-// by cuts, both when they are sent and when they would arrive; dropped by a full socket buffer
-// of 1500 packets. They go to whoever holds the address when they arrive.
+// Packets are UDP datagrams. The conditions lose, double, delay and reorder them. A cut drops them when they are sent
+// or when they would arrive. A full socket buffer of 1500 packets drops them too. A packet goes to the host that holds
+// the address when the packet arrives.
 //
-// Streams are TCP connections: in order and whole; slowed down by loss, not broken; stalled
-// by a cut of either direction; with a window of 64 KiB. Deadlines work at any time. A dial
-// takes a round trip, is refused where nobody listens, and times out where nothing answers.
+// Streams are TCP connections with a window of 64 KiB. Their bytes arrive complete and in order. Loss slows a stream
+// down, and a cut in either direction stalls it. Deadlines work at any time. A dial takes a round trip. It is refused
+// if no host listens, and times out if the path is cut.
 //
-// A pause is what a stopped process looks like from outside; [Network.Crash] a killed one; Crash
-// after Isolate a power cut. A restart is [Network.Transport] at the same or another address.
+// [Network.Pause] models a stopped process, and [Network.Crash] a killed one. Isolate followed by Crash models a power
+// cut. For a restart, call [Network.Transport] with the same or another address.
 //
 // # Guarantees
 //
@@ -67,17 +68,17 @@
 //     conditions at that time, whatever happens on other links.
 //   - Packets due at the same moment arrive in the order in which they were sent.
 //   - Every packet is accounted for, see [Stats].
-//   - There are no goroutines of its own that outlast an event, and one timer for all. Once
-//     all transports are shut down nothing is left, neither events nor connections.
+//   - The network has one timer and no lasting goroutines. No event or connection is left after all transports are shut
+//     down.
 //
 // # Not guaranteed
 //
 //   - A whole run is not replayed exactly: which goroutine of a bubble runs first is the
 //     scheduler's choice, and memberlist draws random numbers of its own. Assert invariants,
 //     not traces.
-//   - The goroutines and timers of a paused or crashed host run on. What they send goes
-//     nowhere, but they notice how time passes.
-//   - Bandwidth is unlimited, and packets of any size up to 65507 bytes fare alike.
+//   - The goroutines and timers of a paused or crashed host keep running. Their packets are dropped, but they see time
+//     pass.
+//   - Bandwidth is unlimited. Packets of all sizes up to 65507 bytes are treated alike.
 //
 // It also works outside of a bubble, in real time.
 package simnet

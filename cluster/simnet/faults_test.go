@@ -40,7 +40,7 @@ func TestCutIsOneWayAndDropsWhatIsInFlight(t *testing.T) {
 	})
 }
 
-// reach says which of the hosts hear each other: the rows send, the columns hear.
+// reach returns a matrix of working links. Rows are senders, and columns are receivers.
 func reach(t testing.TB, hosts []*simnet.Transport) string {
 	t.Helper()
 	var rows []byte
@@ -114,7 +114,8 @@ func TestPausedHostFindsItsPacketsLater(t *testing.T) {
 		}
 		got := numbers(b)
 		if len(got) != 1499 || !slices.IsSorted(got) || got[0] != 1 {
-			t.Errorf("found %d packets more, in order: %v, want the 1499 after the first", len(got), slices.IsSorted(got))
+			t.Errorf("found %d packets more, in order: %v, want the 1499 after the first",
+				len(got), slices.IsSorted(got))
 		}
 		s := n.Stats()
 		balanced(t, s)

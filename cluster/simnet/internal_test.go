@@ -33,12 +33,20 @@ func TestQueueGivesTheEarliestFirst(t *testing.T) {
 	}
 }
 
-// TestStreamsAreForgotten: however two ends come to their end, nothing of the stream is kept.
+// The network keeps nothing of a stream, in whatever way its two ends finish.
 func TestStreamsAreForgotten(t *testing.T) {
 	const a, b = "10.0.0.1:1", "10.0.0.2:1"
 	for what, end := range map[string]func(n *Network, near, far net.Conn){
-		"near first":        func(_ *Network, near, far net.Conn) { near.Close(); time.Sleep(time.Second); far.Close() },
-		"far first":         func(_ *Network, near, far net.Conn) { far.Close(); time.Sleep(time.Second); near.Close() },
+		"near first": func(_ *Network, near, far net.Conn) {
+			near.Close()
+			time.Sleep(time.Second)
+			far.Close()
+		},
+		"far first": func(_ *Network, near, far net.Conn) {
+			far.Close()
+			time.Sleep(time.Second)
+			near.Close()
+		},
 		"both at once":      func(_ *Network, near, far net.Conn) { far.Close(); near.Close() },
 		"crash":             func(n *Network, near, far net.Conn) { n.Crash(a); far.Close() },
 		"close, crash":      func(n *Network, near, far net.Conn) { far.Close(); n.Crash(a) },
@@ -81,7 +89,8 @@ func TestStreamsAreForgotten(t *testing.T) {
 			time.Sleep(time.Second)
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			if len(n.pipes) != 0 || len(ta.conns) != 0 || len(tb.conns) != 0 || len(n.queue.heap) != 0 || n.timerAt != idle {
+			if len(n.pipes) != 0 || len(ta.conns) != 0 || len(tb.conns) != 0 || len(n.queue.heap) != 0 ||
+				n.timerAt != idle {
 				t.Errorf("%s: left are %d pipes, %d and %d ends, %d events, timer at %v",
 					what, len(n.pipes), len(ta.conns), len(tb.conns), len(n.queue.heap), n.timerAt)
 			}

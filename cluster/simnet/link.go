@@ -10,20 +10,19 @@ import (
 // Link names one direction between two addresses.
 type Link struct{ From, To string }
 
-// Stats counts what became of the packets and streams of one link, or of all. Every
-// packet handed in, and every second copy, ends in exactly one of Delivered, Lost, Cut,
-// Overflow, Nobody and Muted, or is still InFlight:
+// Stats counts the packets and streams of one link or of all links. Each packet and each duplicate is counted in
+// exactly one of Delivered, Lost, Cut, Overflow, Nobody, Muted and InFlight:
 //
 //	Packets + Duplicated = Delivered + Lost + Cut + Overflow + Nobody + Muted + InFlight
 type Stats struct {
-	Packets     uint64 // handed in
+	Packets     uint64 // sent
 	Bytes       uint64 // of these packets
 	Duplicated  uint64 // second copies made
 	Delivered   uint64 // put into a socket buffer
-	Lost        uint64 // by Conditions.Loss
-	Cut         uint64 // by Cut, Partition or Isolate
-	Overflow    uint64 // by a full socket buffer
-	Nobody      uint64 // by the lack of a host at the address
+	Lost        uint64 // dropped by Conditions.Loss
+	Cut         uint64 // dropped by Cut, Partition or Isolate
+	Overflow    uint64 // dropped by a full socket buffer
+	Nobody      uint64 // dropped because the address has no host
 	Muted       uint64 // sent by a paused host
 	InFlight    uint64 // on their way
 	Dials       uint64 // connections asked for
@@ -50,7 +49,7 @@ func (s *Stats) add(o Stats) {
 	s.StreamBytes += o.StreamBytes
 }
 
-// Stats is the sum over all links.
+// Stats returns the sums over all links.
 func (n *Network) Stats() Stats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -61,7 +60,7 @@ func (n *Network) Stats() Stats {
 	return sum
 }
 
-// LinkStats is what became of what from sent to to.
+// LinkStats returns the counts of one direction between two addresses.
 func (n *Network) LinkStats(from, to string) Stats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,7 +70,7 @@ func (n *Network) LinkStats(from, to string) Stats {
 	return Stats{}
 }
 
-// Links are the directions that were ever used or named, sorted.
+// Links lists all directions that were ever used or configured, sorted.
 func (n *Network) Links() []Link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -95,7 +94,7 @@ type link struct {
 	stream  *rand.Rand // decides about streams
 }
 
-// fate is what will become of one packet.
+// fate says whether a packet is lost, doubled or delayed.
 type fate struct {
 	lost, twice   bool
 	delay, delay2 time.Duration // of the packet and its second copy

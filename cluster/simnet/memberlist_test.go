@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// newNetwork makes a network whose test ends with a minute of silence: a probe of memberlist that
-// is under way outlasts Shutdown by some seconds, and a bubble must not end before it.
+// newNetwork makes a network and ends the test with a minute of sleep. memberlist's probes outlast Shutdown by some
+// seconds, and the bubble must wait for them.
 func newNetwork(t testing.TB, seed uint64) *simnet.Network {
 	t.Helper()
 	t.Cleanup(func() { time.Sleep(time.Minute) })
@@ -22,7 +22,8 @@ func newNetwork(t testing.TB, seed uint64) *simnet.Network {
 }
 
 // newNode starts a memberlist on the network; the test ends it.
-func newNode(t testing.TB, n *simnet.Network, name, addr string, change func(*memberlist.Config)) *memberlist.Memberlist {
+func newNode(t testing.TB, n *simnet.Network, name, addr string,
+	change func(*memberlist.Config)) *memberlist.Memberlist {
 	t.Helper()
 	tr, err := n.Transport(addr)
 	if err != nil {
@@ -97,7 +98,7 @@ func TestPartitionIsDetectedAndHealsAfterJoin(t *testing.T) {
 			{"healed and joined again", func() { n.Heal(); join(t, c, addr(2)) }, "[3 3 3]"},
 			{"c paused", func() { n.Pause(addr(3)) }, "[2 2 1]"},
 			{"c resumed and joined again", func() { n.Resume(addr(3)); join(t, c, addr(2)) }, "[3 3 3]"},
-			// The remaining pair reaches c one by the way of the other: no one is declared dead.
+			// The two nodes still reach each other through the third, so neither is declared dead.
 			{"one link cut", func() { n.Cut(addr(1), addr(3)); n.Cut(addr(3), addr(1)) }, "[3 3 3]"},
 		} {
 			step.do()

@@ -11,28 +11,25 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Errors of this package, to be matched with errors.Is. What a fault does to a connection
-// is reported as the net package does: time-outs satisfy net.Error, refusals and resets are
-// syscall.ECONNREFUSED and syscall.ECONNRESET.
+// Match these errors with errors.Is. Faults on connections look as in package net: timeouts are a net.Error, refusals
+// are syscall.ECONNREFUSED, and resets are syscall.ECONNRESET.
 var (
-	// ErrAddress: an address is not of the form IP:port with a port above 0.
+	// ErrAddress means that an address is not IP:port with a port above 0.
 	ErrAddress = errors.New("simnet: bad address")
-	// ErrInUse: a transport with this address is still open.
+	// ErrInUse means that a transport with this address is still open.
 	ErrInUse = errors.New("simnet: address in use")
-	// ErrConditions: a probability outside 0 to 1, or a range of delays that is negative or reversed.
+	// ErrConditions means that a probability is outside 0 to 1, or a range of delays is negative or reversed.
 	ErrConditions = errors.New("simnet: bad conditions")
-	// ErrTooLong: a packet does not fit into a UDP datagram.
+	// ErrTooLong means that a packet does not fit into a UDP datagram.
 	ErrTooLong = errors.New("simnet: packet too long")
-	// ErrClosed: the transport was shut down or crashed, or its network closed.
+	// ErrClosed means that the transport was shut down or has crashed, or that its network was closed.
 	ErrClosed = errors.New("simnet: closed")
 )
 
-// DefaultDelay is the one-way delay of a network whose conditions were never set: about
-// that of one data centre.
+// DefaultDelay is the one-way delay of a new network. It is typical for one data centre.
 const DefaultDelay = 200 * time.Microsecond
 
-// Conditions are the weather on a link. The zero value is a perfect wire: nothing is lost and
-// everything arrives at once.
+// Conditions are the loss and delay of a link. With the zero value, nothing is lost and everything arrives at once.
 type Conditions struct {
 	// Loss is the probability, 0 to 1, that a packet vanishes. A lost piece of a stream is
 	// sent again after 200 ms, then 400 ms and so on, as TCP would; with 1 streams stall.
@@ -43,8 +40,8 @@ type Conditions struct {
 	// DelayMin and DelayMax bound the one-way delay, uniform between them. Packets that
 	// draw different delays overtake each other; the bytes of a stream stay in order.
 	DelayMin, DelayMax time.Duration
-	// Straggle is the probability, 0 to 1, that a packet is late by StraggleMin to
-	// StraggleMax besides, and so arrives after many that were sent later.
+	// Straggle is the probability, 0 to 1, that a packet gets an extra delay from StraggleMin to StraggleMax. Many
+	// later packets then overtake it.
 	Straggle                 float64
 	StraggleMin, StraggleMax time.Duration
 }
@@ -62,7 +59,8 @@ func (c Conditions) validate() error {
 		return fmt.Errorf("%w: delay from %v to %v, want 0 <= min <= max", ErrConditions, c.DelayMin, c.DelayMax)
 	}
 	if c.StraggleMin < 0 || c.StraggleMax < c.StraggleMin {
-		return fmt.Errorf("%w: stragglers from %v to %v, want 0 <= min <= max", ErrConditions, c.StraggleMin, c.StraggleMax)
+		return fmt.Errorf("%w: stragglers from %v to %v, want 0 <= min <= max",
+			ErrConditions, c.StraggleMin, c.StraggleMax)
 	}
 	return nil
 }
@@ -70,14 +68,13 @@ func (c Conditions) validate() error {
 // Network is a set of hosts and the links between them. Make it with [New], inside the
 // synctest bubble that uses it. Safe for concurrent use; must not be copied.
 //
-// Addresses are those of transports, "10.0.0.1:7946". A fault may name an address that has
-// no transport yet or no longer: it holds for whoever takes the address.
+// Addresses look like "10.0.0.1:7946". A fault may name an address without a transport. It then applies to the next
+// host that takes the address.
 type Network struct {
 	seed  uint64
 	epoch time.Time
 
-	// One mutex for everything: it is never held while waiting. That matters in a bubble,
-	// whose clock stands still as long as any goroutine waits for a mutex.
+	// mu guards everything and is never held during a wait. A goroutine that waits for a mutex stops a bubble's clock.
 	mu       sync.Mutex
 	hosts    map[string]*Transport
 	links    map[Link]*link
@@ -91,9 +88,8 @@ type Network struct {
 	closed   bool
 }
 
-// New makes a network without hosts, every link with [DefaultDelay] and no faults. The
-// seed decides the fate of the packets: the n-th packet of a link fares the same in every
-// run that sets the same conditions.
+// New makes a network without hosts or faults. Every link has [DefaultDelay]. With the same seed and conditions, the
+// n-th packet of a link has the same fate in every run.
 func New(seed uint64) *Network {
 	return &Network{
 		seed:     seed,
@@ -108,8 +104,8 @@ func New(seed uint64) *Network {
 	}
 }
 
-// Transport puts a host on the network. The address is free again after the transport's
-// Shutdown or [Network.Crash]; what is in flight then reaches the address's next holder.
+// Transport puts a host on the network. The address is free again after the transport's Shutdown or [Network.Crash].
+// Packets in flight then reach the next host at that address.
 func (n *Network) Transport(addr string) (*Transport, error) {
 	ap, err := parse(addr)
 	if err != nil {
@@ -128,8 +124,8 @@ func (n *Network) Transport(addr string) (*Transport, error) {
 	return t, nil
 }
 
-// Set makes c the conditions of all links, from the next packet on, except of those that
-// [Network.SetLink] gave conditions of their own.
+// Set changes the conditions of all links from the next packet on. Links configured with [Network.SetLink] keep their
+// own conditions.
 func (n *Network) Set(c Conditions) error {
 	if err := c.validate(); err != nil {
 		return err
@@ -141,7 +137,7 @@ func (n *Network) Set(c Conditions) error {
 	return nil
 }
 
-// SetLink gives what from sends to to conditions of its own; the way back keeps its own.
+// SetLink sets the conditions of one direction. The opposite direction does not change.
 func (n *Network) SetLink(from, to string, c Conditions) error {
 	if err := c.validate(); err != nil {
 		return err
@@ -161,9 +157,9 @@ func (n *Network) UnsetLink(from, to string) {
 	n.pumpAll()
 }
 
-// Cut drops all that from sends to to, also what is in flight, until [Network.Mend] or
-// [Network.Heal]. Packets the other way pass. Streams between the two stall both ways, since
-// acknowledgements are lost as well, and no new ones come about.
+// Cut drops all packets in one direction, including those in flight, until [Network.Mend] or [Network.Heal]. Packets in
+// the opposite direction pass. Streams stall in both directions, because acknowledgements are lost. New streams cannot
+// connect.
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -178,8 +174,8 @@ func (n *Network) Mend(from, to string) {
 	n.pumpAll()
 }
 
-// Partition cuts, both ways, every pair of addresses that are in different groups. Cuts that
-// exist stay; an address in no group keeps its links to all.
+// Partition cuts both directions between all addresses of different groups. Existing cuts stay. An address in no group
+// keeps all its links.
 func (n *Network) Partition(groups ...[]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -221,10 +217,9 @@ func (n *Network) Heal() {
 	n.pumpAll()
 }
 
-// Pause makes the host of this address neither read nor send, as a stopped process does:
-// packets to it wait in its socket buffer, which is bounded, and reads and writes of its
-// streams wait too. The network cannot stop the host's goroutines: they run on, and the
-// packets they send are dropped. No host, or paused already: no effect.
+// Pause makes a host look like a stopped process. Packets for it wait in its bounded socket buffer, and its streams
+// block. Its goroutines keep running, but the packets that they send are dropped. Pause does nothing if the host is
+// missing or already paused.
 func (n *Network) Pause(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -233,7 +228,7 @@ func (n *Network) Pause(addr string) {
 	}
 }
 
-// Resume ends a Pause; the host finds all that waited at once. Not paused: no effect.
+// Resume ends a Pause, if there is one. The host receives all waiting packets at once.
 func (n *Network) Resume(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -242,10 +237,9 @@ func (n *Network) Resume(addr string) {
 	}
 }
 
-// Crash takes the host of this address off the network without a good-bye, as a killed process:
-// its streams are reset, its transport fails, connections to it are refused. To lose
-// power instead, so that nothing answers at all, Isolate it first. The goroutines of
-// the host's user run on: shut memberlist down afterwards. No host: no effect.
+// Crash makes a host look like a killed process. Its streams are reset, its transport fails, and connections to it are
+// refused. Call Isolate first to model a power cut, where nothing answers. The node's goroutines keep running, so close
+// the node afterwards. Crash does nothing if the address has no host.
 func (n *Network) Crash(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -254,8 +248,7 @@ func (n *Network) Crash(addr string) {
 	}
 }
 
-// Close crashes all hosts and refuses new ones. It is idempotent. After it, and after the
-// transports' users have ended, nothing of the network runs.
+// Close crashes all hosts and refuses new ones. It is safe to call twice. The network leaves no goroutine behind.
 func (n *Network) Close() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -298,8 +291,8 @@ func (n *Network) link(from, to string) *link {
 	key := Link{canonical(from), canonical(to)}
 	l := n.links[key]
 	if l == nil {
-		// A generator per link and kind: how the scheduler interleaves the senders then does
-		// not decide which packet of a link is lost. The zero byte keeps the names apart.
+		// Each link has its own generators, so the scheduler cannot influence which packet is lost. The zero byte
+		// separates the names.
 		name := xxhash.Sum64String(key.From + "\x00" + key.To)
 		l = &link{
 			Link:    key,
@@ -319,7 +312,7 @@ func parse(addr string) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port()), nil
 }
 
-// canonical is the spelling that addresses are filed under; what is no address names nobody.
+// canonical returns the standard spelling of an address. An invalid address matches no host.
 func canonical(addr string) string {
 	if ap, err := parse(addr); err == nil {
 		return ap.String()

@@ -17,9 +17,8 @@ type event struct {
 	pipe *pipe  // of a stream, else nil
 }
 
-// queue is a binary heap of events, the earliest first. One queue with one timer, in place
-// of a timer for each packet, makes the order of arrivals exact: timers due at the
-// same moment fire in any order.
+// queue is a binary heap of events, the earliest first. One queue with one timer keeps arrivals in exact order.
+// Separate timers for the same moment would fire in any order.
 type queue struct {
 	heap []event
 	seq  uint64
@@ -66,7 +65,7 @@ func (q *queue) pop() event {
 
 func (n *Network) now() time.Duration { return time.Since(n.epoch) }
 
-// schedule puts an event on the queue and sees to it that the timer fires for it.
+// schedule queues an event and sets the timer for it.
 func (n *Network) schedule(e event) {
 	n.queue.push(e)
 	n.arm()
@@ -92,7 +91,7 @@ func (n *Network) arm() {
 	}
 }
 
-// run, called by the timer, delivers all that is due.
+// run delivers all events that are due. The timer calls it.
 func (n *Network) run() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -109,8 +108,7 @@ func (n *Network) run() {
 	n.arm()
 }
 
-// arrive ends a packet's way. Cuts and hosts are as they are now, not as they were when
-// it was sent.
+// arrive delivers or drops a packet. It uses the present cuts and hosts, not those at the time of sending.
 func (n *Network) arrive(l *link, buf []byte) {
 	t := n.hosts[l.To]
 	switch {
@@ -125,8 +123,7 @@ func (n *Network) arrive(l *link, buf []byte) {
 	}
 }
 
-// drain forgets what is in flight when there is nobody left to receive it, so that an
-// abandoned network holds neither timer nor memory.
+// drain drops all packets in flight when no host is left, so an abandoned network holds no timer or memory.
 func (n *Network) drain() {
 	for len(n.queue.heap) > 0 {
 		if e := n.queue.pop(); e.pipe == nil {

@@ -40,7 +40,7 @@ func chatter(t *testing.T, nodes int, virtual time.Duration) (sent, got int64) {
 			join(t, members[i], addr(1))
 		}
 	}
-	// A rumour may miss a node for good; the exchange of whole states, twice a minute, repairs that.
+	// Gossip may miss a node. The exchange of states repairs that twice a minute.
 	for known := false; !known; {
 		time.Sleep(time.Second)
 		known = true
@@ -52,7 +52,7 @@ func chatter(t *testing.T, nodes int, virtual time.Duration) (sent, got int64) {
 	var total atomic.Int64
 	for i, m := range members {
 		all.Go(func() {
-			// A phase of its own for each node, so that the clock has many stops.
+			// Each node starts at another moment, so the virtual clock has to stop often.
 			time.Sleep(time.Duration(i) * 7 * time.Millisecond)
 			msg := make([]byte, 64)
 			for range virtual / (200 * time.Millisecond) {

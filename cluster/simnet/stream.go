@@ -67,7 +67,7 @@ func (p *pipe) wait(deadline time.Time) {
 	}
 }
 
-// put sends a segment. Its delay may be shorter than that of one before: pump keeps the order.
+// put sends a segment. Its delay may be shorter than an earlier segment's, but pump keeps the order.
 func (p *pipe) put(s segment) {
 	n := p.net
 	s.at = n.now()
@@ -81,8 +81,7 @@ func (p *pipe) put(s segment) {
 	n.schedule(event{at: s.at, pipe: p})
 }
 
-// pump moves what has arrived to where it can be read, unless the path is cut: then it
-// stays in flight until pumpAll finds the path open.
+// pump makes arrived segments readable. While the path is cut, they stay in flight until pumpAll runs.
 func (n *Network) pump(p *pipe) {
 	if !n.path(p.from, p.to) {
 		return
@@ -98,7 +97,7 @@ func (n *Network) pump(p *pipe) {
 	now, moved := n.now(), 0
 	for _, s := range p.flight {
 		if s.at > now {
-			break // also those after it wait: bytes do not overtake each other
+			break // Later segments wait too, because bytes stay in order.
 		}
 		p.ready = append(p.ready, s.data...)
 		p.eof = p.eof || s.fin
@@ -118,7 +117,7 @@ func (n *Network) pump(p *pipe) {
 func (n *Network) pumpAll() {
 	for p := range n.pipes {
 		n.pump(p)
-		p.wake() // what a writer may do depends on the path as well
+		p.wake() // A writer may be waiting for the path too.
 	}
 }
 
@@ -149,7 +148,7 @@ func (c *conn) fail(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
 }
 
-// broken is why an operation cannot go on, or nil.
+// broken returns the error that ends an operation, or nil.
 func (c *conn) broken(deadline time.Time) error {
 	switch {
 	case c.closed:
@@ -213,7 +212,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	}
 }
 
-// Close ends the stream: what was written still arrives, then the other end reads io.EOF.
+// Close ends the stream. The other end reads all written bytes, and then io.EOF.
 func (c *conn) Close() error {
 	n := c.host.net
 	n.mu.Lock()
@@ -227,7 +226,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// abort ends the stream without a good-bye: the other end reads ECONNRESET, once the path lets it.
+// abort resets the stream. The other end reads ECONNRESET as soon as the path is open.
 func (c *conn) abort() {
 	c.closed = true
 	c.out.dead = true
@@ -236,7 +235,7 @@ func (c *conn) abort() {
 	delete(c.host.net.pipes, c.in)
 }
 
-// gone lets the other end and waiting calls of this one see that this end is no more.
+// gone tells the other end, and all waiting calls, that this end has closed.
 func (c *conn) gone() {
 	delete(c.host.conns, c)
 	c.in.deaf = true

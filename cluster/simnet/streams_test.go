@@ -70,7 +70,7 @@ func TestStreamCarriesBothWays(t *testing.T) {
 		if err := near.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if err := a.Shutdown(); err != nil { // what a closed stream carries still arrives
+		if err := a.Shutdown(); err != nil { // The bytes of a closed stream still arrive.
 			t.Fatal(err)
 		}
 		if rest, err := io.ReadAll(far); err != nil || string(rest) != "bye" {
@@ -90,7 +90,8 @@ func TestStreamIsWholeAndInOrderInBadWeather(t *testing.T) {
 		n := simnet.New(1)
 		a, b := host(t, n, addr(1)), host(t, n, addr(2))
 		near, far := dial(t, a, b)
-		set(t, n, simnet.Conditions{Loss: 0.2, Duplicate: 0.5, DelayMax: 50 * ms, Straggle: 0.1, StraggleMax: time.Second})
+		set(t, n, simnet.Conditions{Loss: 0.2, Duplicate: 0.5, DelayMax: 50 * ms, Straggle: 0.1,
+			StraggleMax: time.Second})
 		sent, got := sha256.New(), sha256.New()
 		var both sync.WaitGroup
 		both.Go(func() {

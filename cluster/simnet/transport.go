@@ -14,8 +14,8 @@ import (
 const (
 	// maxPacket is the largest payload of a UDP datagram over IPv4.
 	maxPacket = 65507
-	// socketBuffer is how many packets wait for a host that does not read; more are
-	// dropped. 2 MiB, what memberlist asks the kernel for, hold about this many full packets.
+	// socketBuffer is how many packets wait for a host that does not read. Further packets are dropped. About this many
+	// full packets fit into the 2 MiB that memberlist requests from the kernel.
 	socketBuffer = 1500
 	// backlog is how many connections wait to be accepted.
 	backlog = 128
@@ -27,9 +27,8 @@ const (
 	dialLimit = 2 * time.Minute
 )
 
-// Transport is one host's connection to the network. It implements
-// memberlist.NodeAwareTransport; put it into memberlist.Config.Transport. Made by
-// [Network.Transport]. Safe for concurrent use.
+// Transport connects one host to the network. Make it with [Network.Transport], and put it into jatah.Config.Transport
+// or memberlist.Config.Transport. It is safe for concurrent use.
 type Transport struct {
 	net     *Network
 	ap      netip.AddrPort
@@ -77,7 +76,7 @@ func (t *Transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error)
 	return addr.Unmap().AsSlice(), port, nil
 }
 
-// WriteTo sends a packet. A nil error means no more than that it was sent. b is copied.
+// WriteTo sends a copy of b as a packet. A nil error does not mean that the packet arrives.
 func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	n := t.net
 	n.mu.Lock()
@@ -99,7 +98,7 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	l.stats.Bytes += uint64(len(b))
 	buf := append([]byte(nil), b...)
 	if l.From == l.To {
-		n.arrive(l, buf) // the loopback interface has no weather
+		n.arrive(l, buf) // Loopback has no loss or delay.
 		return now, nil
 	}
 	f := l.draw(n.conditions(l))
@@ -166,7 +165,7 @@ func (t *Transport) resume() {
 	now := time.Now()
 	for _, p := range t.held {
 		p.Timestamp = now // memberlist stamps when it reads, not when the kernel received
-		t.packets <- p    // has room: held and this channel together never exceed it
+		t.packets <- p    // This cannot block: held and the channel share one bound.
 	}
 	t.held = nil
 	for _, c := range t.pending {
@@ -247,7 +246,7 @@ func (t *Transport) handshake(to string) (rtt time.Duration, sent bool) {
 	return rtt, !lost
 }
 
-// connect makes the two ends. No end and no error means that the answer did not come.
+// connect makes the two ends of a stream. It returns neither an end nor an error if the answer was lost.
 func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 	n := t.net
 	n.mu.Lock()
@@ -277,8 +276,8 @@ func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 	return near, nil
 }
 
-// sleep ends early when the host goes. It makes no timer that is over at once: in bubbles, under the race detector, the runtime can crash when two goroutines
-// look at such timers at the same time (Go 1.26, runtime.(*timer).maybeRunChan).
+// sleep ends early when the host shuts down. It avoids timers that expire at once. In a bubble under the race detector,
+// such timers can crash the runtime (Go 1.26, runtime.(*timer).maybeRunChan).
 func (t *Transport) sleep(d time.Duration) error {
 	if d <= 0 {
 		select {
@@ -298,8 +297,8 @@ func (t *Transport) sleep(d time.Duration) error {
 	}
 }
 
-// Shutdown takes the host off the network. Streams that are still open are reset; what
-// was written to closed ones still arrives. It is idempotent.
+// Shutdown takes the host off the network. Open streams are reset, but the bytes of closed streams still arrive. It is
+// safe to call twice.
 func (t *Transport) Shutdown() error {
 	t.net.mu.Lock()
 	defer t.net.mu.Unlock()

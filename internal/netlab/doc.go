@@ -1,29 +1,29 @@
-// Package netlab builds networks of Linux namespaces, so that tests can break the paths between real processes. Each
-// node has a namespace. One more namespace, the hub, holds the bridge. Tests talk to the nodes from the hub, which no
-// fault touches. A lab has no connection to the machine's network.
+// Package netlab builds networks from Linux network namespaces. Tests and benchmarks run real processes in them and
+// break the links. Each node has a namespace. One more namespace, the hub, has the bridge that joins them. A lab has no
+// connection to the machine's network. Tests talk to nodes from the hub, which faults do not affect.
 //
 //	node i: 10.77.i.1 and 10.77.i.2 on eth0   hub: 10.77.255.254 on br0
 //
-// The package needs Linux, root, ip and iptables. Without them, [New] fails with [ErrUnavailable].
+// A lab needs Linux, root, and the programs ip and iptables. Without them, [New] fails with [ErrUnavailable].
 //
 // # Guarantees
 //
-// If a process ends without [Lab.Close], the next New with the same mark removes its lab and the processes in it. New
+// If a program ends without [Lab.Close], the next New with the same mark removes its lab and the processes in it. New
 // never touches a lab that is in use.
 package netlab
 
 import "errors"
 
-// ErrUnavailable is wrapped by what New returns where this machine or user cannot make a lab; the text says what to do.
+// ErrUnavailable means that this machine or user cannot make a lab. New wraps it in a text that says what to do.
 var ErrUnavailable = errors.New("netlab: no network namespaces here")
 
-// Drop is that a part of the packets from one node to another is dropped. It goes one way. Nodes count from 1.
+// Drop is packet loss in one direction between two nodes. Nodes count from 1.
 type Drop struct {
 	From, To int
-	Loss     float64 // above 0; 1: all of them
+	Loss     float64 // the fraction that is lost: above 0, and at most 1
 }
 
-// Between drops on all links between two groups that have no node in common, in both directions.
+// Between returns the drops for all links between two disjoint groups, in both directions.
 func Between(a, b []int, loss float64) (all []Drop) {
 	for _, i := range a {
 		for _, j := range b {

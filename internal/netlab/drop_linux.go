@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Everywhere drops on all links, in both directions.
+// Everywhere returns the drops for all links, in both directions.
 func (l *Lab) Everywhere(loss float64) (all []Drop) {
 	for i := 1; i <= l.nodes; i++ {
 		for j := 1; j < i; j++ {
@@ -20,7 +20,8 @@ func (l *Lab) Everywhere(loss float64) (all []Drop) {
 	return all
 }
 
-// Apply replaces all faults with the given ones. It returns how many packets the former faults have dropped.
+// Apply replaces all faults. Without drops, it heals the network. It returns how many packets the previous faults have
+// dropped.
 func (l *Lab) Apply(drops ...Drop) (dropped uint64, err error) {
 	var (
 		mu      sync.Mutex

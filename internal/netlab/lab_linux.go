@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lab is a network of its own. Use [New]. Safe for concurrent use but for Close.
+// Lab is an isolated network. Make it with [New]. All methods except Close are safe for concurrent use.
 type Lab struct {
 	prefix string // of the names of all its namespaces
 	nodes  int
@@ -28,7 +28,7 @@ type Lab struct {
 
 const netnsPath = "/run/netns"
 
-// New makes a lab of at most 200 nodes. Its namespaces are named MARK-RUN-LABEL. New removes only abandoned labs with
+// New makes a lab with at most 200 nodes. Its namespaces are named MARK-RUN-LABEL. New removes only abandoned labs with
 // the same mark.
 func New(mark string, nodes int) (*Lab, error) {
 	if os.Geteuid() != 0 {
@@ -36,7 +36,8 @@ func New(mark string, nodes int) (*Lab, error) {
 	}
 	for _, tool := range []string{"ip", "iptables", "iptables-restore"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			return nil, fmt.Errorf("%w: the program %s is missing; install the packages iproute2 and iptables: %w", ErrUnavailable, tool, err)
+			return nil, fmt.Errorf("%w: the program %s is missing; install the packages iproute2 and iptables: %w",
+				ErrUnavailable, tool, err)
 		}
 	}
 	if err := sweep(mark); err != nil {
@@ -46,7 +47,7 @@ func New(mark string, nodes int) (*Lab, error) {
 	rand.Read(id)
 	run := hex.EncodeToString(id)
 	l := &Lab{prefix: mark + "-" + run + "-", nodes: nodes}
-	// The lock ends with this process. A later run then knows that the namespaces are abandoned.
+	// The kernel releases the lock when this process ends. A later run then knows that the lab is abandoned.
 	var err error
 	if l.lock, err = os.OpenFile(lockFile(mark, run), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600); err != nil {
 		return nil, fmt.Errorf("netlab: %w", err)
@@ -55,7 +56,8 @@ func New(mark string, nodes int) (*Lab, error) {
 		return nil, errors.Join(fmt.Errorf("netlab: locking %s: %w", l.lock.Name(), err), l.Close())
 	}
 	if out, err := exec.Command("ip", "netns", "add", l.namespace(Hub)).CombinedOutput(); err != nil {
-		return nil, errors.Join(fmt.Errorf("%w: this machine lets us make none: %w: %s", ErrUnavailable, err, out), l.Close())
+		return nil, errors.Join(fmt.Errorf("%w: this machine lets us make none: %w: %s", ErrUnavailable, err, out),
+			l.Close())
 	}
 	if err := l.build(); err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -105,7 +107,7 @@ func (l *Lab) build() error {
 	return nil
 }
 
-// Close ends what still runs in the lab and removes it.
+// Close kills the lab's processes and removes the lab.
 func (l *Lab) Close() error {
 	var failed []error
 	for i := Hub; i <= l.nodes; i++ {
@@ -115,7 +117,7 @@ func (l *Lab) Close() error {
 	return errors.Join(failed...)
 }
 
-// removeNamespace ends what still runs in a namespace of ours, and removes it; the links in it go with it.
+// removeNamespace kills the processes of one namespace, and removes it with its links.
 func removeNamespace(ns string) error {
 	if _, err := os.Stat(filepath.Join(netnsPath, ns)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -132,7 +134,7 @@ func removeNamespace(ns string) error {
 	return nil
 }
 
-// sweep removes what a run left that was killed or crashed.
+// sweep removes the labs of runs that crashed or were killed.
 func sweep(mark string) error {
 	var failed []error
 	spaces, _ := filepath.Glob(filepath.Join(netnsPath, mark+"-*"))
@@ -147,7 +149,7 @@ func sweep(mark string) error {
 	for _, lock := range locks {
 		run := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(lock), mark+"-"), ".lock")
 		if left, _ := filepath.Glob(filepath.Join(netnsPath, mark+"-"+run+"-*")); len(left) == 0 && !inUse(lock) {
-			_ = os.Remove(lock) // two that sweep at once may find the same one
+			_ = os.Remove(lock) // A concurrent sweep may have removed it already.
 		}
 	}
 	return errors.Join(failed...)
@@ -162,8 +164,8 @@ func inUse(lock string) bool {
 	return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil
 }
 
-// In runs f on a thread in the namespace of a node or of the hub. Sockets and processes belong to that namespace if f
-// makes them without starting another goroutine.
+// In runs f on a thread in the namespace of a node or of the hub. Sockets and processes that f creates belong to that
+// namespace. That does not hold for goroutines that f starts.
 func (l *Lab) In(node int, f func()) error {
 	target, err := os.Open(filepath.Join(netnsPath, l.namespace(node)))
 	if err != nil {
@@ -192,7 +194,8 @@ func (l *Lab) In(node int, f func()) error {
 	return nil
 }
 
-// Dial connects from the hub. The address must be an IP address, or package net may dial in another goroutine.
+// Dial connects from the hub. The address must be a literal IP and port, because only then does package net open the
+// socket on the caller's goroutine.
 func (l *Lab) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	dialer := net.Dialer{}
 	if e := l.In(Hub, func() { conn, err = dialer.DialContext(ctx, network, address) }); e != nil {

@@ -19,7 +19,7 @@ func New(string, int) (*Lab, error) {
 // Close does nothing.
 func (l *Lab) Close() error { return nil }
 
-// Address is of a lab that is not there.
+// Address has no meaning on this system.
 func (l *Lab) Address(int, int) string { return "" }
 
 // In fails.
@@ -31,5 +31,5 @@ func (l *Lab) Dial(context.Context, string, string) (net.Conn, error) { return n
 // Apply fails.
 func (l *Lab) Apply(...Drop) (uint64, error) { return 0, ErrUnavailable }
 
-// Everywhere is no link.
+// Everywhere returns no drops.
 func (l *Lab) Everywhere(float64) []Drop { return nil }

@@ -2,11 +2,11 @@
 //
 // # Guarantees
 //
-// [Process.Stop] returns when the process is gone: asked with SIGTERM, killed 15 seconds later.
-// On Linux the kernel kills a process when the program that started it ends. There each process also has a group of
-// its own, so an interrupt from the terminal reaches only the program, which then stops the process in good order.
+// [Process.Stop] sends SIGTERM, kills the process after 15 seconds, and returns when the process is gone. On Linux the
+// kernel kills a process when its parent program ends. Each process also has its own group there. So Ctrl-C reaches
+// only the parent, which then stops the process in good order.
 //
 // # Not guaranteed
 //
-// That a port which was free is still free when the server binds it: then starting fails, with what the server said.
+// Another program may take a free port before the server binds it. Start then fails with the server's output.
 package proc

@@ -17,7 +17,7 @@ func Addresses(n int) ([]string, error) {
 			failed = err
 			continue
 		}
-		// Kept open until all are found, or the same port might come twice.
+		// The listener stays open until all ports are found, so no port is returned twice.
 		defer ln.Close()
 		packets, err := net.ListenPacket("udp", ln.Addr().String())
 		if err != nil {

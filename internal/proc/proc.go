@@ -27,9 +27,9 @@ type Spec struct {
 	Program string
 	Args    []string
 	Env     []string // the whole environment, each "NAME=value"; nil: that of this process
-	Dir     string   // where a file is made that gets what the process prints
-	Log     string   // a file that gets it instead, behind what is there; "": a new one in Dir
-	// Ready returns nil when the process answers, and is asked again while it does not. Nil: it is ready at once.
+	Dir     string   // the directory for a new log file
+	Log     string   // a log file to append to; "": a new one in Dir
+	// Ready is polled until it returns nil. If Ready is nil, the process is ready at once.
 	Ready func(context.Context) error
 }
 
@@ -77,13 +77,14 @@ func (s Spec) open() (*os.File, error) {
 	return os.OpenFile(s.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 }
 
-// WaitReady waits up to 30 s until ready returns nil. Use it with a nil Spec.Ready for processes that need each other.
+// WaitReady polls ready for up to 30 s. Use it with a nil Spec.Ready for processes that need other processes to become
+// ready.
 func (p *Process) WaitReady(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	var last error // not the one that only says that the wait is over, if there was another
+	var last error // the last error before the timeout, which says more than the timeout does
 	for {
 		try, stop := context.WithTimeout(ctx, time.Second)
 		err := ready(try)
@@ -110,7 +111,7 @@ func (p *Process) PID() int { return p.cmd.Process.Pid }
 // Signal sends a signal. It fails if the process is gone.
 func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 
-// Kill ends the process at once, as kill -9 does, and waits until it is gone. It fails if that had ended by itself.
+// Kill ends the process as kill -9 does, and waits until it is gone. It fails if the process had already ended.
 func (p *Process) Kill() error {
 	if err := p.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("proc: %s ended by itself before it was killed: %w\n%s", p.name, err, p.said())
@@ -125,7 +126,7 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 // Err is nil if the process ended with code 0. Call it when Ended is closed.
 func (p *Process) Err() error { return p.err }
 
-// Stop ends the process. It fails if that had ended by itself, which spoils what was measured.
+// Stop ends the process. It fails if the process had already ended, because that spoils a measurement.
 func (p *Process) Stop() error {
 	select {
 	case <-p.ended:
@@ -148,7 +149,7 @@ func (p *Process) end() error {
 	return errors.Join(fmt.Errorf("proc: %s did not end within %v of SIGTERM and was killed", p.name, stopTime), err)
 }
 
-// said is the end of what the process printed.
+// said returns the end of the process's log.
 func (p *Process) said() string {
 	f, err := os.Open(p.log)
 	if err != nil {
@@ -175,8 +176,8 @@ func (p *Process) CPU() (time.Duration, error) {
 	return parseCPU(string(text))
 }
 
-// parseCPU reads /proc/PID/stat. The name is in parentheses, and may contain spaces and parentheses. The 12th and 13th
-// fields after the name are user and kernel time, in hundredths of a second.
+// parseCPU reads /proc/PID/stat. The name stands in parentheses, and may itself contain spaces and parentheses. User
+// time and system time are the 12th and 13th fields after it, in hundredths of a second.
 func parseCPU(stat string) (time.Duration, error) {
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 13 {

@@ -1,14 +1,15 @@
-// Package topk finds the keys that count most, in memory that does not grow with the number of keys.
+// Package topk finds the keys with the highest counts, in bounded memory.
 //
 // [Sketch] is the Space-Saving algorithm of Metwally, Agrawal and El Abbadi ("Efficient computation of frequent and
-// top-k elements in data streams", ICDT 2005). It keeps k keys. A new key replaces the smallest one, and inherits that
-// count as its possible error. So for each key in the sketch
+// top-k elements in data streams", ICDT 2005), with weighted counts. It keeps k keys. A new key replaces the smallest
+// one, and inherits that count as its possible error. For each kept key,
 //
 //	least <= what it truly counts <= most
 //
-// and a key that is not kept counts at most [Sketch.Floor], which is at most the sum of all counts divided by k.
+// Any other key has a count of at most [Sketch.Floor]. The floor is at most the sum of all counts divided by k.
 //
-// [Recent] counts the last minute with two sketches. Under load it takes samples, which bounds its cost.
+// [Recent] covers the last minute with two sketches, one for this minute and one for the previous minute. Under load it
+// bounds its cost by sampling: it records one count in N, multiplied by N.
 //
-// [Summary] is a copy of a sketch for other nodes. [Merge] adds summaries and their bounds.
+// [Summary] is a snapshot that can be sent to another node. [Merge] adds up summaries and their error bounds.
 package topk

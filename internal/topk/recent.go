@@ -9,22 +9,23 @@ import (
 )
 
 const (
-	// Keys is how many keys a sketch keeps: what counts more than 1/256 of all is found for certain.
+	// Keys is how many keys a sketch keeps. A key with more than 1/256 of the total is always among them.
 	Keys = 256
-	// Window is what counts are of: the last minute.
+	// Window is the time that the counts cover.
 	Window = time.Minute
-	// Budget is how many notes between two ticks are taken in before only one in N is: at 100 ns each, 0.2 ms.
+	// Budget is how many notes are recorded between two ticks before sampling begins. At 100 ns each, they take 0.2 ms.
 	Budget = 2048
 
 	maxEvery = 1 << 40
 )
 
-// Recent counts the keys of the last minute. Make it with NewRecent, and do not copy it. It is safe for concurrent use.
+// Recent counts by key over the last minute. Make it with NewRecent. It is safe for concurrent use and must not be
+// copied.
 //
-// Times are nanoseconds of a clock of the caller's choice. Memory grows with the keys of the last two minutes, up to
-// two sketches: 50 KB and 512 keys.
+// Times are nanoseconds on the caller's clock. Memory grows with the keys of the last two minutes, up to 50 KB and 512
+// keys.
 type Recent struct {
-	every atomic.Int64 // a power of two: one note in so many is taken in, or those that are as large
+	every atomic.Int64 // N of the sampling, a power of two; notes of at least N are always recorded
 
 	mu        sync.Mutex
 	left      int // of the budget
@@ -34,15 +35,15 @@ type Recent struct {
 	born      int64
 }
 
-// NewRecent returns one that has counted nothing up to now.
+// NewRecent returns an empty Recent that starts at now.
 func NewRecent(now int64) *Recent {
 	r := &Recent{left: Budget, start: now, born: now}
 	r.every.Store(1)
 	return r
 }
 
-// Note counts n for a key, and ignores n below 1. Up to Budget notes in a tick are exact. Beyond that, a note with n
-// below N counts as N with the chance n/N, which is right on average.
+// Note adds n to a key, and ignores n below 1. It records up to Budget notes between two ticks exactly. Beyond that it
+// samples: an n below N is recorded as N with the probability n/N. The counts stay right on average.
 func (r *Recent) Note(key string, n int64) {
 	if every := r.every.Load(); n < every {
 		if n <= 0 || int64(rand.Uint64()&uint64(every-1)) >= n {
@@ -72,7 +73,7 @@ func (r *Recent) setEvery(n int64) {
 	r.sampled[0] = max(r.sampled[0], n)
 }
 
-// Tick begins the next window when it is time, and lets more notes in again when there were few since the last tick.
+// Tick starts the next window when it is due. It also raises the sampling rate after a quiet tick.
 func (r *Recent) Tick(now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,7 +97,8 @@ func (r *Recent) turn(now int64) {
 	}
 }
 
-// Summary returns the counts of the last minute: this window, and a proportional part of the previous one.
+// Summary returns the counts of the last minute. It adds this window and the part of the previous window that is within
+// the minute. It assumes that the previous window's counts were spread evenly.
 func (r *Recent) Summary(now int64) Summary {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Sketch keeps the keys that count most of all that were added. Not for use by several goroutines.
+// Sketch keeps the keys with the highest counts. It is not safe for concurrent use.
 type Sketch struct {
 	k     int
 	index map[string]uint32 // place in slots
@@ -13,19 +13,20 @@ type Sketch struct {
 	heap  []uint32 // of places in slots, the smallest count first
 }
 
-// slot is one key. What it truly counts is from count-inherited to count.
+// slot is one key. Its true count is between count-inherited and count.
 type slot struct {
 	key              string
 	count, inherited int64
 	pos              uint32 // in the heap
 }
 
-// NewSketch returns an empty sketch for k ≥ 1 keys. Each key takes about 100 bytes and its name when it comes.
+// NewSketch returns an empty sketch for k keys. k must be at least 1. Each added key takes about 100 bytes plus its
+// name.
 func NewSketch(k int) *Sketch {
 	return &Sketch{k: max(k, 1), index: map[string]uint32{}}
 }
 
-// Add counts n more for a key; n below 1 is nothing. It takes O(log k). It keeps a copy of the key.
+// Add adds n to a key in O(log k), and ignores n below 1. It keeps a copy of the key.
 func (s *Sketch) Add(key string, n int64) {
 	if i, ok := s.index[key]; ok || n <= 0 {
 		s.more(i, n)
@@ -34,7 +35,7 @@ func (s *Sketch) Add(key string, n int64) {
 	s.insert(strings.Clone(key), n) // its bytes may belong to a request
 }
 
-// more adds to a key that is kept; n below 1 is nothing.
+// more adds n to a kept key, and ignores n below 1.
 func (s *Sketch) more(i uint32, n int64) {
 	if n > 0 {
 		x := &s.slots[i]
@@ -60,7 +61,7 @@ func (s *Sketch) insert(key string, n int64) {
 	s.down(0)
 }
 
-// Floor is the most that a key which the sketch does not keep can count.
+// Floor returns the highest possible count of a key that the sketch does not keep.
 func (s *Sketch) Floor() int64 {
 	if s == nil || len(s.slots) < s.k {
 		return 0
@@ -68,7 +69,7 @@ func (s *Sketch) Floor() int64 {
 	return s.slots[s.heap[0]].count
 }
 
-// bounds are the least and the most that a key counts.
+// bounds returns the lowest and the highest possible count of a key.
 func (s *Sketch) bounds(key string) (least, most int64) {
 	if s == nil {
 		return 0, 0
@@ -116,7 +117,7 @@ func (s *Sketch) swap(a, b uint32) {
 	s.slots[s.heap[a]].pos, s.slots[s.heap[b]].pos = a, b
 }
 
-// add saturates; both are not negative.
+// add adds two numbers that are not negative. It saturates instead of overflowing.
 func add(a, b int64) int64 {
 	if a > math.MaxInt64-b {
 		return math.MaxInt64

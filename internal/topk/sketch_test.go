@@ -36,7 +36,7 @@ func seeded(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 1))
 }
 
-// TestSketchBounds holds the sketch beside the twin: the bounds of every key, listed or not, contain the truth.
+// The bounds of every key contain its exact count, whether the sketch lists the key or not.
 func TestSketchBounds(t *testing.T) {
 	rng := seeded(t)
 	for range 15 {
@@ -72,7 +72,7 @@ func TestSketchBounds(t *testing.T) {
 	}
 }
 
-// TestRecentBounds: of this window and a part of the one before, also after what others have counted was added.
+// The bounds hold across two windows, and after a merge with other nodes' counts.
 func TestRecentBounds(t *testing.T) {
 	rng := seeded(t)
 	const nodes = 3
@@ -132,7 +132,7 @@ func TestRecentBounds(t *testing.T) {
 	}
 }
 
-// TestRecentSamples: beyond the budget counts are right on average, large ones in any case.
+// Beyond the budget, small counts are right on average and large counts are exact.
 func TestRecentSamples(t *testing.T) {
 	rng := seeded(t)
 	r, twin := NewRecent(0), exact{}
@@ -153,7 +153,8 @@ func TestRecentSamples(t *testing.T) {
 	if s.Sample < each/Budget/2 || s.Sample > 4*each/Budget*2 {
 		t.Errorf("one in %d is counted of %d in a tick", s.Sample, each)
 	}
-	if large := s.Items[0]; large.Key == "k0" && s.Find("large").Count != 1_000_000 || large.Key != "k0" && large.Count != 1_000_000 {
+	if large := s.Items[0]; large.Key == "k0" && s.Find("large").Count != 1_000_000 ||
+		large.Key != "k0" && large.Count != 1_000_000 {
 		t.Errorf("the large one counts %d", s.Find("large").Count)
 	}
 	for i := range 5 { // the largest keys
@@ -163,7 +164,7 @@ func TestRecentSamples(t *testing.T) {
 			t.Errorf("%s counts %d, said to be %d, and at most %d more", key, n, x.Count, x.Error)
 		}
 	}
-	for range 40 { // nothing comes: everything is counted again
+	for range 40 { // After a quiet time, sampling ends.
 		r.Tick(int64(ticks) * int64(100*time.Millisecond))
 	}
 	if r.every.Load() != 1 {
@@ -171,7 +172,7 @@ func TestRecentSamples(t *testing.T) {
 	}
 }
 
-// TestRecentForgets: what is a minute old fades, and is gone after two.
+// Counts fade after one minute and are gone after two.
 func TestRecentForgets(t *testing.T) {
 	r := NewRecent(0)
 	r.Note("a", 100)
@@ -179,7 +180,8 @@ func TestRecentForgets(t *testing.T) {
 	for _, c := range []struct {
 		at   time.Duration
 		want int64
-	}{{0, 100}, {59 * time.Second, 100}, {60 * time.Second, 100}, {90 * time.Second, 50}, {105 * time.Second, 25}, {119999 * time.Millisecond, 0}, {120 * time.Second, 0}, {time.Hour, 0}} {
+	}{{0, 100}, {59 * time.Second, 100}, {60 * time.Second, 100}, {90 * time.Second, 50}, {105 * time.Second, 25},
+		{119999 * time.Millisecond, 0}, {120 * time.Second, 0}, {time.Hour, 0}} {
 		if got := count(c.at); got != c.want {
 			t.Errorf("after %v: %d, want %d", c.at, got, c.want)
 		}
@@ -196,7 +198,7 @@ func TestRecentForgets(t *testing.T) {
 	}
 }
 
-// TestFloodOfKeys: a million keys take no more room than the sketch has, and do not hide the one that counts.
+// A million keys do not grow the sketch, and do not hide a heavy key.
 func TestFloodOfKeys(t *testing.T) {
 	r := NewRecent(0)
 	now, n := int64(0), 1_000_000
@@ -263,7 +265,7 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// BenchmarkNote is what it takes to count: a key that is kept, keys that push each other out, and beyond the budget.
+// BenchmarkNote measures a kept key, keys that replace each other, and sampling.
 func BenchmarkNote(b *testing.B) {
 	keys := make([]string, 1<<16)
 	for i := range keys {

@@ -7,23 +7,22 @@ import (
 	"time"
 )
 
-// Summary is what was counted in a span of time up to now. A plain value.
+// Summary holds the counts of a span of time that ends now.
 type Summary struct {
-	Span time.Duration // what counts are of, at most Window
-	// Sample is 1 if everything was counted. If it is N, a count is off by about sqrt(count*N).
-	Sample int64
-	Floor  int64  // the most that a key which is not listed can count
-	Items  []Item // the largest first
+	Span   time.Duration // the time that the counts cover, at most Window
+	Sample int64         // 1: exact. N: one in N was recorded, so a count is off by about sqrt(count*N)
+	Floor  int64         // the highest possible count of a key that is not listed
+	Items  []Item        // the largest first
 }
 
-// Item is what one key counts: at least Count, and at most Error more.
+// Item is one key. Its true count is between Count and Count+Error.
 type Item struct {
 	Key          string
 	Count, Error int64
 	Rate         float64 // Count per second
 }
 
-// rate reckons the rates from counts and span.
+// rate computes the rates from the counts and the span.
 func (s *Summary) rate() {
 	for i := range s.Items {
 		s.Items[i].Rate = float64(s.Items[i].Count) / s.Span.Seconds()
@@ -36,7 +35,8 @@ func (s *Summary) sort() {
 	})
 }
 
-// Cut keeps at most the n largest keys, within limit bytes as Size counts them. Floor bounds the dropped counts.
+// Cut keeps the largest items: at most n, and at most limit bytes as measured by Size. It raises Floor to cover the
+// dropped items.
 func (s *Summary) Cut(n, limit int) {
 	keep := 0
 	for size := 0; keep < min(n, len(s.Items)); keep++ {
@@ -53,7 +53,7 @@ func (s *Summary) Cut(n, limit int) {
 // Size is about how many bytes an item needs in a message.
 func (x *Item) Size() int { return len(x.Key) + 40 }
 
-// Find is what is known of one key.
+// Find returns the count and the error of one key.
 func (s *Summary) Find(key string) Item {
 	for _, x := range s.Items {
 		if x.Key == key {
@@ -63,7 +63,8 @@ func (s *Summary) Find(key string) Item {
 	return Item{Key: key, Error: s.Floor}
 }
 
-// Merge adds the summaries of several nodes. A key that a summary lacks may have counted up to its Floor.
+// Merge adds up the summaries of several nodes. If a summary does not list a key, its Floor is added to that key's
+// error.
 func Merge(all []Summary) Summary {
 	m := Summary{Sample: 1}
 	type sum struct {
