@@ -2,34 +2,37 @@ package jatah
 
 import (
 	"context"
+	"fmt"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/keys"
 )
 
-// Request is one of many decisions that are asked for together.
+// Request is one take of [Node.Batch] or [Node.TakeAll].
 type Request struct {
-	Limit, Key string
-	Cost       int64
-	Plan       string // "": none is named
+	Limit string // the name of the limit
+	Key   string // as in Limiter.Take
+	Cost  int64  // in tokens; 0 only checks the key
+	Plan  string // a name in Limit.Plans; "": the limit's own amounts
 }
 
-// Ask is a request by a handle, on which nothing is looked up any more. The Limiter must be of this process, and not nil.
-type Ask struct {
+// ask is the same type as inside.Ask.
+type ask = struct {
 	Limiter *Limiter
 	Key     string
 	Cost    int64
 }
 
-// Batch decides independent requests, in their order, and waits for all owners at once. An unknown limit is told
-// in that Decision's Err.
+// Batch decides independent requests in their order, and returns one Decision for each. It waits for all owners at the
+// same time. Decision.Err may be ErrUnknownLimit, or an error of [Limiter.Take].
 func (n *Node) Batch(ctx context.Context, reqs []Request) []Decision {
 	ds := make([]Decision, 0, len(reqs))
 	var waits []begun
 	for _, r := range reqs {
-		l, ok := n.e.Lookup(r.Limit)
+		l, ok := n.core.Engine.Lookup(r.Limit)
 		if !ok {
-			ds = append(ds, Decision{RetryAfter: bucket.Never, Err: ErrUnknownLimit})
+			ds = append(ds, Decision{Err: ErrUnknownLimit})
 			continue
 		}
 		l, err := planOf(l, r.Plan)
@@ -43,14 +46,12 @@ func (n *Node) Batch(ctx context.Context, reqs []Request) []Decision {
 	return ds
 }
 
-// AppendBatch is Batch for those who have handles and memory: it appends the decisions to ds, in the order of the asks, and allocates nothing
-// for keys that are known where ds has room, no owner has to be waited for and no limit has a Parent. A plan is asked for by its own handle: see
-// Limiter.Plan.
-func (n *Node) AppendBatch(ctx context.Context, ds []Decision, asks []Ask) []Decision {
+// appendBatch is Batch for limits that are already looked up. It appends the decisions to ds.
+func appendBatch(ctx context.Context, ds []Decision, asks []ask) []Decision {
 	var waits []begun
 	for i := range asks {
 		a := &asks[i]
-		ds, waits = start(ds, waits, a.Limiter.l, a.Key, a.Cost)
+		ds, waits = start(ds, waits, a.Limiter.limit, a.Key, a.Cost)
 	}
 	finish(ctx, ds, waits)
 	return ds
@@ -58,37 +59,83 @@ func (n *Node) AppendBatch(ctx context.Context, ds []Decision, asks []Ask) []Dec
 
 // begun is a decision that waits for an owner.
 type begun struct {
-	i int // of the decision
+	i int // the index of the decision
 	l *hybrid.Limit
 	p *hybrid.Pending
-	x *hybrid.All // of a limit with a parent
+	x *hybrid.All // set instead of p if the limit has a parent
 }
 
-// start appends a decision, or its place and who is waited for.
+// start appends a decision to ds. If an owner must answer first, the decision stays empty and waits gets an entry.
 func start(ds []Decision, waits []begun, l *hybrid.Limit, key string, cost int64) ([]Decision, []begun) {
-	if err := checkKey(key); err != nil {
+	if err := keys.Check(key); err != nil {
 		return append(ds, badDecision(l, err)), waits
 	}
 	ds = append(ds, Decision{})
 	last := len(ds) - 1
-	if l.OnCredit(&ds[last], key, cost) {
+	if l.OnCredit(ds[last].raw(), key, cost) {
 		return ds, waits
 	}
 	if l.Parent() != nil {
 		return ds, append(waits, begun{last, l, nil, l.BeginUnder(key, cost)})
 	}
-	if p := l.AskInOrder(&ds[last], key, cost); p != nil {
+	if p := l.AskInOrder(ds[last].raw(), key, cost); p != nil {
 		waits = append(waits, begun{last, l, p, nil})
 	}
+	ds[last].tidy()
 	return ds, waits
 }
 
 func finish(ctx context.Context, ds []Decision, waits []begun) {
 	for _, w := range waits {
 		if w.x != nil {
-			ds[w.i] = w.x.Finish(ctx).Decisions[0]
+			ds[w.i] = decisionOf(w.x.Finish(ctx).Decisions[0])
 			continue
 		}
-		ds[w.i] = w.l.Finish(ctx, w.p)
+		ds[w.i] = decisionOf(w.l.Finish(ctx, w.p))
 	}
+}
+
+// TakeAll charges all requests or none, even if their keys have different owners. It waits like [Limiter.Take], for
+// all owners at the same time. An empty list is OK.
+//
+// Two requests for the same limit and key count as their sum. A request of cost 0 denies only if its key is in debt. A
+// limit in dry run denies nothing. The parents of each limit are charged too.
+//
+// If this node already knows that one key denies, it asks no owner, so Result.Violated may be incomplete. Otherwise
+// TakeAll takes from all keys, and gives back if one denies. So two calls that want the same last tokens may both be
+// denied.
+//
+// Result.Err may be ErrUnknownLimit, or an error of Take.
+func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
+	takes := make([]hybrid.Take, len(reqs))
+	var bad *Result
+	for i, r := range reqs {
+		d := Decision{}
+		l, ok := n.core.Engine.Lookup(r.Limit)
+		var unknown error
+		if ok {
+			l, unknown = planOf(l, r.Plan)
+		}
+		switch err := keys.Check(r.Key); {
+		case !ok:
+			d.Err = fmt.Errorf("%w: %q", ErrUnknownLimit, r.Limit)
+		case unknown != nil:
+			d = badDecision(l, unknown)
+		case err != nil:
+			d = badDecision(l, err)
+		case r.Cost < 0:
+			d = badDecision(l, fmt.Errorf("%w: %d", errs.ErrNegativeCost, r.Cost))
+		default:
+			takes[i] = hybrid.Take{Limit: l, Key: r.Key, Cost: r.Cost}
+			continue
+		}
+		if bad == nil {
+			bad = &Result{Err: d.Err, Decisions: make([]Decision, len(reqs))}
+		}
+		bad.Decisions[i] = d
+	}
+	if bad != nil {
+		return *bad
+	}
+	return resultOf(n.core.Engine.TakeAll(ctx, takes))
 }

@@ -1,6 +1,7 @@
 package jatah
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"os"
@@ -10,41 +11,48 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/core"
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Config of a node. The zero value is one node without a network. Start copies it.
+// Config configures a node. The zero value is one node without a network. For a cluster, set Bind, Join and Secret.
+// [Start] copies the Config.
 type Config struct {
 	// Node is this node's name, unique in the cluster. Default: the host's name.
 	Node string
 
-	// Limits are defined before the node joins, so it knows them when it takes keys over. Node.Lookup finds them.
-	// A Parent must be among them, in any order. Node.Limit, Node.SetLimits and Node.RemoveLimit change them later.
+	// Limits are defined before the node joins, so it knows them when it takes over keys. Node.Lookup finds them. The
+	// Parent of a limit must be in the list too. The order does not matter.
 	Limits []Limit
 
-	// Bind is "host:port" for the cluster's traffic, TCP and UDP. Empty, without Transport: no network.
+	// Bind is the "host:port" for the traffic between nodes, TCP and UDP. Without Bind and Transport, the node runs
+	// alone.
 	Bind string
-	// Advertise is the address that others reach this node at. It must lead to this process only: an address that
-	// refuses connections counts as proof of its death. Default: the one bound to; with a Bind of 0.0.0.0, the one
-	// by which the node reaches its seeds.
+	// Advertise is the address at which other nodes reach this one. It must lead to this process only, because a
+	// refused connection counts as proof that the node is dead. Default: Bind. If Bind is 0.0.0.0, the default is the
+	// local address that reaches the seeds.
 	Advertise string
-	// Join lists seeds: "host:port", host names with many addresses, "dns+srv://_service._proto.name".
+	// Join lists the seeds: the nodes to contact first. An entry is "host:port" or "dns+srv://_service._proto.name". A
+	// host name may have many addresses. The list may include this node.
 	Join []string
-	// Cluster labels the traffic; nodes of other clusters are ignored. Default "jatah".
+	// Cluster is the name of the cluster. Nodes of other clusters are ignored. Default "jatah".
 	Cluster string
-	// Secrets encrypt it: 16, 24 or 32 random bytes each. The first is used, all are accepted, so that they can be changed one node at a time: see
-	// Node.SetSecrets. Needed beyond loopback, unless Insecure. Where a key belongs follows from the secret that a cluster began with, so
-	// nobody without it can aim keys at one node.
+	// Secrets encrypt the traffic between nodes. Each has 16, 24 or 32 random bytes. The node sends with the first and
+	// accepts all: see Node.SetSecrets. A secret is required beyond loopback, unless Insecure is set.
+	//
+	// The first secret of a cluster also decides which node owns a key, so an attacker cannot aim keys at one node.
 	Secrets [][]byte
-	// Secret is a list of one. Give one of the two.
-	Secret   []byte
+	// Secret is the short form of Secrets with one entry. Set only one of the two fields.
+	Secret []byte
+	// Insecure allows traffic without a secret beyond loopback. Anybody who reaches Bind can then join the cluster.
 	Insecure bool
-	// Profile says how patient the failure detector is: "local", "lan" or "wan". Default: by Bind.
+	// Profile sets the timeouts of the failure detector: "local", "lan" or "wan". The default depends on Bind.
 	Profile string
 	// PacketSize is the largest UDP payload, 1000 to 65000 bytes. Default 1400.
 	PacketSize int
 
-	// SyncInterval is the time between two reports to the owners. Default 100 ms; the same on all nodes.
+	// SyncInterval is how often a node reports its use of tokens to the owners. Default 100 ms. It must be the same on
+	// all nodes.
 	SyncInterval time.Duration
 	// AskTimeout is how long a decision waits for an owner before the fallback decides. Default 50 ms.
 	// A decision waits longer in these cases:
@@ -63,28 +71,39 @@ type Config struct {
 	// found a cluster, so the smaller side of a cut founds none.
 	Expect int
 
-	// MaxKeys bounds the keys that this node owns and that are not full, over all limits. Backups do not count.
-	// Default 1 Mi; where MaxMemory is set, none.
+	// MaxKeys bounds the keys that this node owns, over all limits. Full keys and backups do not count. The default is
+	// 1<<20, or no bound if MaxMemory is set.
 	MaxKeys int
-	// MaxMemory bounds the memory of keys, in bytes: records, backups, credit, debts and permits. At least
-	// MinMemory; 0: no bound. The process takes more: see docs/how-to/bound-memory.md.
+	// MaxMemory bounds the memory for keys, in bytes: records, backups, credit, debts and permits. It must be at least
+	// 8 MiB, or 0 for no bound. The whole process needs more memory than this.
 	MaxMemory int64
-	// Overflow says what a new key gets when there is no room for it. The zero value is OverflowDeny. The same on all nodes.
-	Overflow Overflow
+	// Overflow says what happens to a new key when MaxKeys or MaxMemory leaves no room. A key in use is never dropped
+	// for a new one. Set the same value on all nodes:
+	//
+	//   - "deny", the default: the request fails with ErrOverflow.
+	//   - "allow": the request passes with SourceAllow, and is not counted.
+	//   - "shared": a hash maps the key to one of 1024 shared keys of its limit.
+	//
+	// A Concurrency limit always denies.
+	Overflow string
 
-	// StateDir is a directory that only this node's processes write to, in files named after Node: what was used, and published limits, survive a stop of
-	// the whole cluster, so set it for quotas of hours and more, on every node. Empty: nothing is kept. It is made if it does not exist.
+	// StateDir is the directory in which the node saves its keys and the published limits. They then survive a stop of
+	// the whole cluster. Set it on every node if you have quotas of hours or more. The node creates the directory, and
+	// names the files after Node. Default: nothing is saved.
 	StateDir string
-	// StateInterval is how often the file is written while the node runs; a crash of all nodes at once forgets what was used
-	// since. Default 5 s, at least 100 ms.
+	// StateInterval is how often the node saves its keys. If all nodes crash at once, they forget the use since the
+	// last save. Default 5 s, at least 100 ms.
 	StateInterval time.Duration
 
-	// HTTP is the address of this node's HTTP API and Version its version, as told to the other members.
-	HTTP, Version string
+	// HTTP and Redis are the addresses of this node's HTTP API and Redis port, in at most 200 bytes together. The node
+	// only tells them to the other members. It does not listen there.
+	HTTP, Redis string
+	// Version is the version of this program as the other members see it, in at most 64 bytes.
+	Version string
 
 	// Logger gets log lines. Default: slog.Default().
 	Logger *slog.Logger
-	// Transport replaces sockets; cluster/simnet has one in memory. Nil: sockets.
+	// Transport replaces the sockets. Package cluster/simnet has a network in memory for tests.
 	Transport memberlist.Transport
 	// Resolver looks up the names in Join. Default net.DefaultResolver.
 	Resolver cluster.Resolver
@@ -105,7 +124,8 @@ func (c Config) withDefaults() (Config, error) {
 		c.Logger = slog.Default()
 	}
 	if c.alone() && len(c.Join) > 0 {
-		return c, fmt.Errorf("%w: Join is set but Bind is not; set Bind to the address for the cluster's traffic, such as 127.0.0.1:7946", ErrConfig)
+		return c, fmt.Errorf("%w: Join is set but Bind is not; set Bind to the address for the cluster's traffic, "+
+			"such as 127.0.0.1:7946", ErrConfig)
 	}
 	for _, d := range []struct {
 		name string
@@ -117,33 +137,38 @@ func (c Config) withDefaults() (Config, error) {
 		{"StateInterval", c.StateInterval, 100 * time.Millisecond},
 	} {
 		if d.v != 0 && d.v < d.min {
-			return c, fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default", ErrConfig, d.name, d.v, d.min)
+			return c, fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default",
+				ErrConfig, d.name, d.v, d.min)
 		}
 	}
 	if len(c.Secret) > 0 && len(c.Secrets) > 0 {
-		return c, fmt.Errorf("%w: Secret and Secrets are both set; put it first in Secrets, and leave Secret empty", ErrConfig)
+		return c, fmt.Errorf("%w: Secret and Secrets are both set; put it first in Secrets, and leave Secret empty",
+			ErrConfig)
 	}
 	if c.Expect < 0 || c.MaxKeys < 0 {
 		return c, fmt.Errorf("%w: Expect and MaxKeys must not be negative", ErrConfig)
 	}
-	if c.MaxMemory != 0 && c.MaxMemory < MinMemory {
-		return c, fmt.Errorf("%w: MaxMemory is %d bytes; it must be at least %d (8 MiB), or 0 for no bound", ErrConfig, c.MaxMemory, MinMemory)
+	if c.MaxMemory != 0 && c.MaxMemory < core.MinMemory {
+		return c, fmt.Errorf("%w: MaxMemory is %d bytes; it must be at least %d (8 MiB), or 0 for no bound",
+			ErrConfig, c.MaxMemory, core.MinMemory)
 	}
-	if int(c.Overflow) >= hybrid.Overflows {
-		return c, fmt.Errorf("%w: Overflow %d does not exist; use OverflowDeny, OverflowAllow or OverflowShared", ErrConfig, c.Overflow)
+	c.Overflow = cmp.Or(c.Overflow, "deny")
+	if _, err := hybrid.ParseOverflow(c.Overflow); err != nil {
+		return c, fmt.Errorf("%w: Overflow %q does not exist; use deny, allow or shared", ErrConfig, c.Overflow)
 	}
 	return c, nil
 }
 
 func (c Config) cluster() cluster.Config {
-	cc := cluster.Config{Name: c.Node, ClusterName: c.Cluster, Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
-		Insecure: c.Insecure, Profile: c.Profile, PacketSize: c.PacketSize, HTTP: c.HTTP, Version: c.Version,
-		SyncInterval: c.SyncInterval, Settle: c.Settle, Grace: c.Grace, Resolver: c.Resolver, Transport: c.Transport, Logger: c.Logger,
+	return cluster.Config{Name: c.Node, ClusterName: c.Cluster, Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
+		Insecure: c.Insecure, Profile: c.Profile, PacketSize: c.PacketSize, HTTP: c.HTTP, Redis: c.Redis,
+		Version:      c.Version,
+		SyncInterval: c.SyncInterval, Settle: c.Settle, Grace: c.Grace, Resolver: c.Resolver, Transport: c.Transport,
+		Logger:  c.Logger,
 		Secrets: c.secrets(), SecretSeed: true}
-	return cc
 }
 
-// secrets are those of both fields.
+// secrets returns Secret or Secrets as a list.
 func (c Config) secrets() [][]byte {
 	if len(c.Secret) > 0 {
 		return [][]byte{c.Secret}
@@ -152,31 +177,32 @@ func (c Config) secrets() [][]byte {
 }
 
 func (c Config) hybrid(n hybrid.Network, r ring.Config, maxMessage int) hybrid.Config {
-	return hybrid.Config{Node: c.Node, Network: n, Ring: r, Tick: c.SyncInterval, AskTimeout: c.AskTimeout, Settle: c.Settle, Grace: grace(c.Grace),
-		Expect: c.Expect, MaxMessage: maxMessage, MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: c.Overflow, Logger: c.Logger}
+	overflow, _ := hybrid.ParseOverflow(c.Overflow) // withDefaults has checked it
+	return hybrid.Config{Node: c.Node, Network: n, Ring: r, Tick: c.SyncInterval, AskTimeout: c.AskTimeout,
+		Settle: c.Settle, Grace: grace(c.Grace),
+		Expect: c.Expect, MaxMessage: maxMessage, MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
+		Logger: c.Logger}
 }
 
-// MinMemory is the least that Config.MaxMemory can be: below it one block of a table would be a good part of all.
-const MinMemory = 8 << 20
-
-// Overflow says what a new key gets when Config.MaxKeys or Config.MaxMemory leave no room for it, because all keys that are kept have been used and are
-// not full again: those are never forgotten for a new one.
-type Overflow = hybrid.Overflow
-
-// What a new key gets when there is no room. Permits of algorithm concurrency are refused by all three.
-const (
-	OverflowDeny   = hybrid.OverflowDeny   // it is refused, with ErrOverflow; the default
-	OverflowAllow  = hybrid.OverflowAllow  // it is admitted and counted nowhere, with SourceAllow
-	OverflowShared = hybrid.OverflowShared // it shares one of 1024 keys of the limit, which a seeded hash chooses
-)
-
-// ParseOverflow reads "deny", "allow" or "shared".
-func ParseOverflow(s string) (Overflow, error) { return hybrid.ParseOverflow(s) }
-
-// grace turns Never into what hybrid calls for ever.
+// grace turns Never into the engine's value for "no end".
 func grace(d time.Duration) time.Duration {
 	if d == Never {
 		return -1
 	}
 	return d
 }
+
+// slack returns the most by which a denial may overstate the wait. A node alone is exact. In a cluster, a node repeats
+// a denial for up to one sync interval, and the denial may already be that old.
+func (c Config) slack() time.Duration {
+	switch {
+	case c.alone():
+		return 0
+	case c.SyncInterval == 0:
+		return 2 * defaultSync
+	}
+	return 2 * c.SyncInterval
+}
+
+// defaultSync is the default of Config.SyncInterval.
+const defaultSync = 100 * time.Millisecond

@@ -3,6 +3,10 @@ package jatah_test
 import (
 	"encoding/json"
 	"errors"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"io"
 	"io/fs"
 	"os"
@@ -19,6 +23,12 @@ const module = "github.com/jatah-io/jatah"
 // plumbing is what the rooms of hybrid share.
 const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/safeguard"
 
+// parts are the packages that a node is made of.
+const parts = "bucket ring cluster hybrid internal/askall internal/core internal/errs internal/keys"
+
+// node is the root with the packages that give our own layers more than its API.
+const node = ". inspect internal/askall internal/errs internal/inside"
+
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
@@ -30,9 +40,12 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/clientip", ""},
 	{"httpapi/internal/problems", ""},
 	{"internal/budget", ""},
+	{"internal/clustertest", ""},
+	{"internal/costs", ""},
 	{"internal/doccheck", ""},
 	{"internal/envelope", ""},
 	{"internal/keyspace/...", ""},
+	{"internal/lazymap", ""},
 	{"internal/netlab", ""},
 	{"internal/openfiles", ""},
 	{"internal/proc", ""},
@@ -44,7 +57,7 @@ var layers = []struct{ pkg, may string }{
 	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
 	{"redisapi/internal/script", "internal/keyspace redisapi/internal/command redisapi/internal/resp"},
 
-	// cluster carries bytes and hybrid decides. Only the root knows both.
+	// cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring internal/openfiles internal/wire"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/safeguard", ""},
@@ -56,18 +69,29 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/fallback", plumbing + " bucket hybrid/internal/owner"},
 	{"hybrid/internal/ask", plumbing + " hybrid/internal/members hybrid/internal/owner"},
 	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk"},
-	{".", "bucket ring cluster hybrid internal/topk internal/wire"},
 
-	// All above the root use only what any embedder can use.
-	{"internal/definition", ". bucket"},
-	{"httpapi/internal/...", "."},
-	{"httpapi/edge", ". httpapi/clientip httpapi/internal/..."},
-	{"httpapi/metrics", ". httpapi/edge"},
-	{"httpapi/dashboard", ". httpapi/internal/problems"},
-	{"httpapi", ". httpapi/edge httpapi/internal/... internal/definition internal/openfiles"},
-	{"cmd/node/...", ". bucket httpapi/... internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
+	// The root and its parts.
+	{"internal/askall", "cluster"},
+	{"internal/errs", "cluster hybrid"},
+	{"internal/keys", "internal/errs"},
+	{"internal/published", "internal/wire"},
+	{"internal/statefile", "cluster hybrid internal/errs"},
+	{"internal/waiting", "bucket hybrid internal/errs internal/keys internal/lazymap"},
+	{"internal/core", "cluster hybrid ring internal/askall internal/statefile"},
+	{"inspect", parts + " internal/topk internal/wire"},
+	{".", parts + " inspect internal/costs internal/lazymap internal/published internal/statefile internal/waiting"},
+	{"internal/inside", parts + " . internal/waiting"},
+
+	// Our own layers may look inside a node. Examples use only what any program can use.
+	{"internal/definition", node + " bucket"},
+	{"httpapi/internal/...", node},
+	{"httpapi/edge", node + " httpapi/clientip httpapi/internal/..."},
+	{"httpapi/metrics", node + " httpapi/edge"},
+	{"httpapi/dashboard", node + " httpapi/internal/problems"},
+	{"httpapi", node + " httpapi/edge httpapi/internal/... internal/definition internal/openfiles"},
+	{"cmd/node/...", node + " bucket cluster httpapi/... internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
 	{"examples/choosing", "bucket"},
-	{"examples/...", ". cluster/simnet httpapi/..."},
+	{"examples/...", ". inspect cluster/simnet httpapi/..."},
 }
 
 // importers says which of our packages may import a library.
@@ -241,5 +265,52 @@ func TestNoPackageIsNamedForNothing(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// The count includes constants, variables, functions, types and methods.
+func TestTheRootExportsAtMost100Names(t *testing.T) {
+	var names []string
+	files, _ := filepath.Glob("*.go")
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.FileExports(parsed)
+		ast.Inspect(parsed, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				if n.Recv == nil || ast.IsExported(strings.TrimPrefix(types.ExprString(n.Recv.List[0].Type), "*")) {
+					names = append(names, n.Name.Name)
+				}
+				return false
+			case *ast.TypeSpec:
+				names = append(names, n.Name.Name)
+			case *ast.ValueSpec:
+				for _, name := range n.Names {
+					names = append(names, name.Name)
+				}
+			}
+			return true
+		})
+	}
+	t.Logf("%d names: %v", len(names), names)
+	if len(names) > 100 || !slices.Contains(names, "Take") {
+		t.Error("want at most 100 names, with Take among them: see docs/adr/0015-a-small-root-package.md")
+	}
+}
+
+// Only tracked files count, so that a binary or an editor's folder fails no test.
+func TestTheTopFolderHasAtMost40Entries(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), "git", "ls-tree", "--name-only", "HEAD").Output()
+	if err != nil {
+		t.Skipf("this is no git checkout: %v", err)
+	}
+	if entries := strings.Fields(string(out)); len(entries) > 40 {
+		t.Errorf("the top folder has %d entries: %v", len(entries), entries)
 	}
 }

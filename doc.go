@@ -1,41 +1,48 @@
-// Package jatah limits rates across many processes without a store between them: decisions are made in local memory or
-// by the node that owns the key, which decides for the whole limit. Nodes find each other by gossip. They agree on a
-// table of members, and the table gives each key one owner.
+// Package jatah limits rates in one process, or across many processes without a database between them.
 //
-// # Use
-//
-//	node, err := jatah.Start(ctx, jatah.Config{ // one node, no network
-//		Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100), Burst: 20}},
-//	})
-//	defer node.Close()
-//	api, _ := node.Lookup("api")
-//	if d := api.Take(ctx, "user:42", 1); !d.OK {
-//		// come back in d.RetryAfter
+//	node, err := jatah.Start(ctx, jatah.Config{}) // one node, no network
+//	if err != nil {
+//		return err
 //	}
+//	defer node.Close()
+//
+//	api, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Burst: 20})
+//	if err != nil {
+//		return err
+//	}
+//	if d := api.Take(ctx, "user:42", 1); !d.OK {
+//		fmt.Println(d) // denied, retry after 600ms
+//	}
+//
+// To share the limit between processes, set Bind, Join and Secret in the [Config]. The other code stays the same.
 //
 // # Words
 //
-// A limit is a named rule: rate, burst, algorithm, mode. A key says whose usage counts. A cost is in tokens. A key
-// starts with burst tokens and gains rate tokens per time, never above burst. A denial is a [Decision],
-// not an error.
+// A [Limit] is a named rule. It counts separately for each key, such as a user or an address. A key starts with
+// Burst tokens, and gains tokens at the Rate until it is full again. Each request has a cost in tokens.
 //
-// [Limiter.Wait] waits instead of denying. [Limiter.Reserve] takes an estimate, and settles the real cost later.
-// [Limit.Costs] names what routes cost. [Node.Publish] defines a limit on all nodes, and [Node.SetLimits] replaces all
-// limits of a program. [Limiter.TakeBytes] with [AppendKey], [Node.AppendBatch] and [Limiter.Terms] save allocations.
-// [Node.Top] names the keys that use most and are refused most. [Node.ClusterStats] has the counters of all members,
-// and [Node.Events] what happened to them. [Node.AskAll] puts your own questions to them.
+// A [Node] is your process's member of the cluster. Each key has one node as its owner, and another as its backup.
+// The owner hands out tokens of a busy key as credit, and nodes spend that credit from memory.
+// If the owner does not answer, the limit's [Fallback] decides.
 //
-// Package httpapi/edge limits HTTP requests as middleware, httpapi serves the decisions to other languages and to proxies, and httpapi/client asks
-// for them.
+// # What to call
+//
+//   - [Limiter.Take] allows or denies a request. [Limiter.Wait] blocks until it is allowed.
+//   - [Limiter.Reserve] takes an estimate, and settles the real cost later.
+//   - [Limiter.Acquire] bounds how many requests run at the same time.
+//   - [Node.TakeAll] charges several limits, all or none.
+//   - [Node.Publish] defines a limit on all nodes.
+//   - [Node.Inspect] shows members, counters and the busiest keys.
+//
+// Package [github.com/jatah-io/jatah/httpapi/edge] has middleware for net/http.
+// Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.
 //
 // # Guarantees
 //
-//   - In any interval of length t, all nodes together admit at most burst + rate*t of a key (with Limit.Overshoot plus that part
-//     of the burst), also while messages are lost and nodes join, leave and restart in good order. Other algorithms than the
-//     token bucket promise what one node alone would admit: per window, where they have windows. What other faults may add
-//     is stated with [Fallback].
-//   - [Limiter.Take] waits for an owner no longer than Config.AskTimeout, except in the cases named there.
-//   - A single node counts in integers, without drift. It may refuse a busy key up to burst/256 tokens early.
-//
-// All types are safe for any number of goroutines unless they are plain values.
+//   - In any interval t, all nodes together allow at most Burst + Rate*t tokens for a key. This also holds while
+//     packets are lost, and while nodes join, leave and restart in good order.
+//     Limit.Overshoot, crashes and the [Fallback] can add to it.
+//   - With the other algorithms, the cluster allows at most as much as one node would. Windows count one by one.
+//   - Take waits for an owner no longer than Config.AskTimeout, except in the cases listed there.
+//   - A single node counts in integers, without drift. It may deny a busy key up to Burst/256 tokens early.
 package jatah

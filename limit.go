@@ -1,320 +1,213 @@
 package jatah
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
-	"reflect"
-	"regexp"
-	"slices"
+	"math"
+	"math/bits"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 )
 
-// Never is the wait that says: no wait helps. As Config.Grace it means for ever.
+// Never is the largest Duration. As Decision.RetryAfter it means that no wait helps. As Config.Grace it means that
+// nodes wait without end.
 const Never = bucket.Never
 
-// MaxPerSecond is the fastest rate, in tokens per second.
-const MaxPerSecond = bucket.MaxPerSecond
-
-// Rate is a number of tokens per duration.
+// Rate is a number of tokens (Count) per duration (Per). It prints and marshals as text, such as "100/min".
 type Rate = bucket.Rate
 
-// Per is n tokens per d.
+// Per returns the rate of n tokens per d.
 func Per(n int64, d time.Duration) Rate { return bucket.Per(n, d) }
 
-// PerSecond is n tokens per second.
+// PerSecond returns the rate of n tokens per second.
 func PerSecond(n int64) Rate { return bucket.Per(n, time.Second) }
 
-// PerMinute is n tokens per minute.
+// PerMinute returns the rate of n tokens per minute.
 func PerMinute(n int64) Rate { return bucket.Per(n, time.Minute) }
 
-// PerHour is n tokens per hour.
+// PerHour returns the rate of n tokens per hour.
 func PerHour(n int64) Rate { return bucket.Per(n, time.Hour) }
 
-// PerDay is n tokens per 24 hours.
+// PerDay returns the rate of n tokens per 24 hours.
 func PerDay(n int64) Rate { return bucket.Per(n, 24*time.Hour) }
 
-// ParseRate reads "100/min", "5/10s", "7/s", "5r/m" and the like.
-func ParseRate(s string) (Rate, error) { return bucket.ParseRate(s) }
+// ParseRate reads a rate such as "7/s", "100/min", "5/10s" or "5r/m".
+func ParseRate(s string) (Rate, error) {
+	r, err := bucket.ParseRate(s)
+	if err != nil {
+		return r, fmt.Errorf("jatah: %w", err)
+	}
+	return r, nil
+}
 
-// Mode says who decides a request; see [Hybrid], [Strict], [Split].
+// Mode says which node decides a request. It prints and marshals as hybrid, strict or split.
 type Mode = hybrid.Mode
 
 // The modes of a limit.
 const (
-	Hybrid = hybrid.Hybrid // nodes spend credit that the key's owner gave; the default
-	Strict = hybrid.Strict // the owner decides each request
-	Split  = hybrid.Split  // every node has 1/K of the limit to itself
+	Hybrid = hybrid.Hybrid // the key's owner hands out tokens, and nodes spend them from memory; the default
+	Strict = hybrid.Strict // the key's owner decides each request
+	Split  = hybrid.Split  // each of N nodes has 1/N of the limit, and asks nobody
 )
 
-// ParseMode reads "hybrid", "strict" or "split".
-func ParseMode(s string) (Mode, error) { return hybrid.ParseMode(s) }
-
-// Fallback says how a node decides a request that finds no credit while no owner answers. That happens when the
-// owner is silent, has no lease, or is late by Config.AskTimeout. docs/why/protocol.md has what each fallback may let
-// through beyond burst + rate*t. A partition that outlasts Config.Grace gives each side the whole limit.
+// Fallback says how a node decides when it has no credit and the key's owner does not answer in time. It prints and
+// marshals as share, wait, deny or allow.
+//
+// FallbackShare and FallbackAllow keep serving, and may exceed the limit meanwhile: see Decision.MaxExcess. With any
+// fallback, a network partition that outlasts Config.Grace gives each side the whole limit.
 type Fallback = hybrid.Fallback
 
 // The fallbacks of a limit.
 const (
-	FallbackShare = hybrid.FallbackShare // admit from a small bucket, 1/K of the limit, and owe it; the default
-	FallbackWait  = hybrid.FallbackWait  // refuse with ErrUndecided until an owner answers
-	FallbackDeny  = hybrid.FallbackDeny  // refuse
-	FallbackAllow = hybrid.FallbackAllow // admit
+	FallbackShare = hybrid.FallbackShare // allow this node's share of the limit, and charge it later; the default
+	FallbackWait  = hybrid.FallbackWait  // fail with ErrUndecided until an owner answers
+	FallbackDeny  = hybrid.FallbackDeny  // deny every request
+	FallbackAllow = hybrid.FallbackAllow // allow every request
 )
 
-// ParseFallback reads "share", "wait", "deny" or "allow".
-func ParseFallback(s string) (Fallback, error) { return hybrid.ParseFallback(s) }
-
-// Source says how a decision was made: local, owner, share, deny or allow.
-type Source = hybrid.Source
-
-// The sources of a decision.
-const (
-	SourceLocal = hybrid.SourceLocal // in this node's memory: credit, a key of its own, a repeated denial
-	SourceOwner = hybrid.SourceOwner // the owner, for this request
-	SourceShare = hybrid.SourceShare // the owner is silent: from the small bucket of fallback share
-	SourceDeny  = hybrid.SourceDeny  // the owner is silent, fallback deny or wait
-	SourceAllow = hybrid.SourceAllow // the owner is silent, fallback allow; or there is no room for the key, overflow allow
-)
-
-// Decision is the answer to one request: OK; Remaining tokens; RetryAfter (Never: no wait helps) and ResetAfter; Source and Mode; MaxExcess in
-// tokens; Delay, of a queue; DryRun; Err; and by the method AsOf, when the state it rests on was known. For the fields and methods: go doc
-// github.com/jatah-io/jatah/hybrid.Decision
-type Decision = hybrid.Decision
-
-// The algorithms of a limit: how time gives tokens back. See docs/why/choosing.md for which one suits what.
+// The values of Limit.Algorithm. If you are not sure, use TokenBucket.
 const (
 	TokenBucket   = "token_bucket"   // Burst at once, and Rate over time; the default
-	FixedWindow   = "fixed_window"   // Rate.Count in each window of Rate.Per, counted from the Unix epoch or by Calendar
-	SlidingWindow = "sliding_window" // two windows, of which the one before counts with the part that is still in sight
+	FixedWindow   = "fixed_window"   // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
+	SlidingWindow = "sliding_window" // like FixedWindow, but the previous window counts in part
 	SlidingLog    = "sliding_log"    // exactly Rate.Count in any Rate.Per; remembers each request
-	LeakyBucket   = "leaky_bucket"   // a meter; with Queue or MaxWait a queue that spaces requests out
+	LeakyBucket   = "leaky_bucket"   // like TokenBucket; with Queue or MaxWait it spaces requests out
 	Concurrency   = "concurrency"    // Max permits held at once; no rate. See Limiter.Acquire
-	BurstAverage  = "burst_average"  // BurstRate while the average of BurstTime is below BurstThreshold, then Rate
+	BurstAverage  = "burst_average"  // BurstRate while the average is below BurstThreshold, then Rate
 )
 
-// Algorithms lists the names that Limit.Algorithm can have.
-func Algorithms() []string { return bucket.Algorithms() }
-
-// Limit is the definition of one rule. Compare with Equal. Fields that its algorithm does not use must be zero. It is not changed by a
-// Node, and must not be changed while a Node has it.
+// Limit defines one limit. Most limits need only Name, Rate and Burst. Fields of other algorithms must be zero. Do not
+// change the slices and maps of a Limit that you gave to a node, or got from one.
 type Limit struct {
-	Name      string   // 1 to 64 of letters, digits and _ . - / :
-	Rate      Rate     // count 0: deny everything
-	Rates     []Rate   // several rates at once, instead of Rate: a request passes if all agree, the tightest answers
-	Burst     int64    // tokens that a full key holds, of the first rate; 0: its count
-	Algorithm string   // one of Algorithms; "": TokenBucket
-	Mode      Mode     // zero: Hybrid. A queue is decided by the key's owner, as in Strict: departures are in the order of arrival
-	Overshoot float64  // phi, 0 to 1: the part of the burst that may be exceeded to save waiting
-	Fallback  Fallback // zero: FallbackShare
-	DryRun    bool     // count what would be denied, deny nothing
+	// Name has 1 to 64 characters: letters, digits and _ . - / :
+	Name string
+	// Rate is how fast a key gains tokens. A count of 0 denies everything.
+	Rate Rate
+	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
+	Rates []Rate
+	// Burst is the number of tokens in a full key, for the first rate. Default: the count of that rate.
+	Burst int64
+	// Algorithm says how tokens come back over time. Default TokenBucket.
+	Algorithm string
+	// Mode says which node decides. Default Hybrid. The key's owner decides for a queue, as in Strict.
+	Mode Mode
+	// Overshoot is the part of Burst, 0 to 1, that the cluster may allow in addition. It saves waits for the owner.
+	Overshoot float64
+	// Fallback says how to decide while the key's owner is silent. Default FallbackShare.
+	Fallback Fallback
+	// DryRun allows every request, and counts the ones that the limit would deny.
+	DryRun bool
 
-	Calendar string // FixedWindow: hour, day, week, month or year as the calendar has them; Rate.Per is its nominal length
-	Timezone string // of the calendar, such as Europe/Berlin; "": UTC
+	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.
+	Calendar string
+	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
+	Timezone string
 
-	Queue   int64         // LeakyBucket: how many tokens may wait; 0 with MaxWait: any number. Decision.Delay says for how long
-	MaxWait time.Duration // LeakyBucket: the longest wait; 0 with Queue: any
+	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
+	Queue int64
+	// MaxWait makes a LeakyBucket a queue with this longest wait. Set Queue, MaxWait or both.
+	MaxWait time.Duration
 
-	BurstRate      Rate          // BurstAverage: the speed while the average is below the threshold
-	BurstThreshold Rate          // BurstAverage
-	BurstTime      time.Duration // BurstAverage: over how long the average is taken
+	// BurstRate is the rate of a BurstAverage limit during a burst.
+	BurstRate Rate
+	// BurstThreshold is the average rate at which that burst ends.
+	BurstThreshold Rate
+	// BurstTime is the time over which the average is taken.
+	BurstTime time.Duration
 
-	// Plans are other amounts under the same name: free, pro. A caller names one with Limiter.Plan. A key has the plan of its last request;
-	// what it used stays used when that changes.
+	// Plans are other amounts for groups of users, such as "free" and "pro". Choose one with Limiter.Plan. A key has
+	// the plan of its last request. Used tokens stay used when the plan changes.
 	Plans map[string]Plan
-	// Overrides are for keys that have other amounts whatever plan a caller names.
+	// Overrides give some keys other amounts, whatever plan the caller chooses.
 	Overrides []Override
 
-	MaxLog int // SlidingLog: requests remembered per key, before neighbours are merged; 0: 1024
-	// Parent is the name of a limit defined before: a take is then the same take on both, charged together or not at all. All
-	// children share one key of the parent, its own name. It may have a parent too, up to eight. "": none.
+	// MaxLog is how many requests a SlidingLog remembers per key. Beyond that it merges neighbours. Default 1024.
+	MaxLog int
+	// Parent names a limit that caps all keys together. Each take then charges both limits, or neither. All children
+	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
 	Parent string
-	// Costs are in tokens, 0 to the largest burst of limit and plans, by route; see Limiter.Cost. A key ending in "*" is for all routes that begin with what stands before
-	// it. Nil: every route costs 1. The map of a definition that a node returns is for reading only.
+	// Costs maps routes to tokens, for Limiter.Cost. A route has at most 1024 bytes, and a last "*" makes it a prefix.
+	// A cost is 0 to the largest burst of the limit and its plans.
 	Costs map[string]int64
 
-	Max int64         // Concurrency: permits held at once per key, in the whole cluster
-	TTL time.Duration // Concurrency: how long a permit lives unless it is renewed, at most; 0: a minute
+	// Max is how many permits of a Concurrency limit a key may hold at once, in the whole cluster.
+	Max int64
+	// TTL is the longest life of a permit that is not renewed. Default one minute.
+	TTL time.Duration
 }
 
-// Plan is the amounts of one plan: the fields mean what they mean in Limit, whose algorithm, mode and fallback hold.
+// Plan has the amounts for one group of users. The fields mean the same as in [Limit]. All other settings come from
+// the limit.
 type Plan struct {
 	Rate  Rate
 	Rates []Rate
 	Burst int64
 }
 
-// Override gives some keys a plan or amounts of their own. A key of its own counts before a prefix, a longer prefix before a shorter.
+// Override gives one key, or all keys with a prefix, a fixed plan or their own amounts. With neither, the keys have
+// the limit's amounts. A Key wins over a Prefix, and a longer prefix over a shorter one.
 type Override struct {
-	Key    string // this key; or else
-	Prefix string // all keys that begin so
-	Plan   string // the name of one of Plans, "" with amounts below: those; "" without: the limit's own
+	Key    string // exactly this key
+	Prefix string // instead of Key: all keys that begin with this text
+	Plan   string // a name in Limit.Plans; or set the amounts below
 	Rate   Rate
 	Rates  []Rate
 	Burst  int64
 }
 
-// Equal says whether two definitions are the same, field by field. No costs and an empty map of costs are the same.
-func (l Limit) Equal(o Limit) bool {
-	if !maps.Equal(l.Costs, o.Costs) {
-		return false
-	}
-	l.Costs, o.Costs = nil, nil
-	return reflect.DeepEqual(l, o)
-}
-
-var limitName = regexp.MustCompile(`^[A-Za-z0-9_.\-/:]{1,64}$`)
-
-// Validate says what is wrong with the definition; the error wraps ErrLimit.
+// Validate returns an error that wraps ErrLimit if the definition is wrong. [CheckLimits] also checks parents.
 func (l Limit) Validate() error {
 	_, err := l.spec()
 	return err
 }
 
-func (l Limit) spec() (hybrid.Spec, error) {
-	if !limitName.MatchString(l.Name) {
-		return hybrid.Spec{}, fmt.Errorf("%w: the name %.80q must be 1 to 64 characters out of letters, digits and _.-/: without spaces", ErrLimit, l.Name)
+// Capacity returns the largest cost that can ever pass, in tokens. That is the burst of a bucket, the count of a
+// window, or the length of a queue plus one. With several rates it is the smallest of them. It is 0 if the limit
+// denies everything. The definition must be valid.
+func (l Limit) Capacity() int64 {
+	if l.Algorithm == Concurrency {
+		return l.Max
 	}
-	if len(l.Rates) == 1 && l.Rate == (Rate{}) {
-		l.Rate, l.Rates = l.Rates[0], nil
+	if len(l.Rates) == 0 {
+		return l.capacity(0, l.Rate)
 	}
-	if l.Parent != "" && l.Algorithm == Concurrency {
-		return hybrid.Spec{}, fmt.Errorf("%w %q: a limit of algorithm concurrency has no parent: permits are not tokens", ErrLimit, l.Name)
+	least := int64(math.MaxInt64)
+	for i, r := range l.Rates {
+		least = min(least, l.capacity(i, r))
 	}
-	if l.Parent != "" && (!limitName.MatchString(l.Parent) || l.Parent == l.Name) {
-		return hybrid.Spec{}, fmt.Errorf("%w %q: the parent %.80q must be the name of another limit", ErrLimit, l.Name, l.Parent)
-	}
-	s := hybrid.Spec{Name: l.Name, Rate: l.Rate, Burst: l.Burst, Mode: l.Mode, Fallback: l.Fallback, Overshoot: l.Overshoot, DryRun: l.DryRun, Parent: l.Parent, TTL: l.TTL}
-	if r := l.rule(); r != nil {
-		s.Rule = r
-		if len(l.Rates) > 0 && l.Rate != (Rate{}) {
-			return s, fmt.Errorf("%w %q: rate and rates are both given; write all of them in rates", ErrLimit, l.Name)
-		}
-		a, err := bucket.Compile(*r)
-		if err != nil {
-			return s, fmt.Errorf("%w %q: %w", ErrLimit, l.Name, err)
-		}
-		if l.Algorithm == Concurrency {
-			s.Rate, s.Burst, s.TTL = PerSecond(1), a.Limit(), cmp.Or(l.TTL, hybrid.DefaultTTL) // the rate is not used
-		} else if s.Rate, s.Burst = r.Rates[0], a.Limit(); a.DenyAll() {
-			s.Rate.Count, s.Burst = 0, 0
-		}
-	}
-	if s.Burst == 0 {
-		s.Burst = s.Rate.Count
-	}
-	if err := l.addPlans(&s); err != nil {
-		return s, err
-	}
-	if err := s.Validate(); err != nil {
-		return s, err
-	}
-	return s, l.checkCosts(mostBurst(s))
+	return least
 }
 
-var planName = regexp.MustCompile(`^[A-Za-z0-9_.\-]{1,64}$`)
-
-// addPlans compiles plans and overrides. One that has amounts of its own becomes a plan, with a name that none can have.
-func (l Limit) addPlans(s *hybrid.Spec) error {
-	plans := make(map[string]Plan)
-	if l.Algorithm == Concurrency && len(l.Plans)+len(l.Overrides) > 0 {
-		return fmt.Errorf("%w %q: a limit of algorithm concurrency has neither plans nor overrides; define a limit for each", ErrLimit, l.Name)
+// capacity returns the capacity of the i-th rate. Burst applies to the first rate only.
+func (l *Limit) capacity(i int, r Rate) int64 {
+	switch {
+	case r.Count == 0:
+		return 0
+	case i == 0 && l.Burst > 0:
+		return l.Burst
+	case l.queued():
+		return 1 + l.places(r)
+	case l.Algorithm == BurstAverage:
+		return 1
 	}
-	for name, p := range l.Plans {
-		if !planName.MatchString(name) {
-			return fmt.Errorf("%w %q: the plan name %.80q must be 1 to 64 characters out of letters, digits and _.-", ErrLimit, l.Name, name)
-		}
-		plans[name] = p
-	}
-	for _, o := range l.Overrides {
-		h := hybrid.Override{Key: o.Key, Plan: o.Plan}
-		switch {
-		case (o.Key == "") == (o.Prefix == ""):
-			return fmt.Errorf("%w %q: an override is for a key or for a prefix; give one of them", ErrLimit, l.Name)
-		case o.Prefix != "":
-			h.Key, h.Prefix = o.Prefix, true
-		}
-		if slices.ContainsFunc(s.Overrides, func(x hybrid.Override) bool { return x.Key == h.Key && x.Prefix == h.Prefix }) {
-			return fmt.Errorf("%w %q: two overrides for %q", ErrLimit, l.Name, h.Key)
-		}
-		if p := (Plan{o.Rate, o.Rates, o.Burst}); !reflect.DeepEqual(p, Plan{}) {
-			if o.Plan != "" {
-				return fmt.Errorf("%w %q: the override for %q has a plan and amounts; give one of them", ErrLimit, l.Name, h.Key)
-			}
-			h.Plan = h.Own()
-			plans[h.Plan] = p
-		}
-		s.Overrides = append(s.Overrides, h)
-	}
-	for name, p := range plans {
-		one := l
-		one.Rate, one.Rates, one.Burst, one.Plans, one.Overrides, one.Costs = p.Rate, p.Rates, p.Burst, nil, nil, nil
-		x, err := one.spec()
-		if err != nil {
-			return fmt.Errorf("plan %q: %w", name, err)
-		}
-		if s.Plans == nil {
-			s.Plans = make(map[string]hybrid.Amounts)
-		}
-		s.Plans[name] = hybrid.Amounts{Rate: x.Rate, Burst: x.Burst, Rule: x.Rule}
-	}
-	return nil
+	return r.Count
 }
 
-// rule is nil for one token bucket that Rate and Burst describe.
-func (l Limit) rule() *bucket.Spec {
-	r := bucket.Spec{Algorithm: l.Algorithm, Rates: slices.Clone(l.Rates), Burst: l.Burst, Calendar: l.Calendar, Timezone: l.Timezone, Queue: l.Queue, MaxWait: l.MaxWait,
-		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime, MaxLog: l.MaxLog, Max: l.Max}
-	if r.Algorithm == "" {
-		r.Algorithm = TokenBucket
-	}
-	if len(r.Rates) == 0 && (l.Algorithm != Concurrency || l.Rate != (Rate{})) {
-		r.Rates = []Rate{l.Rate}
-	}
-	plain := bucket.Spec{Algorithm: TokenBucket, Rates: r.Rates, Burst: r.Burst}
-	if len(r.Rates) == 1 && reflect.DeepEqual(r, plain) {
-		return nil
-	}
-	return &r
+func (l *Limit) queued() bool {
+	return l.Algorithm == LeakyBucket && (l.Queue > 0 || l.MaxWait > 0)
 }
 
-func limitOf(s hybrid.Spec) Limit {
-	l := Limit{Name: s.Name, Rate: s.Rate, Burst: s.Burst, Algorithm: TokenBucket, Mode: s.Mode, Overshoot: s.Overshoot, Fallback: s.Fallback, DryRun: s.DryRun, Parent: s.Parent}
-	if r := s.Rule; r != nil {
-		if l.Algorithm, l.Burst = r.Algorithm, r.Burst; len(r.Rates) != 1 {
-			l.Rate, l.Rates = Rate{}, slices.Clone(r.Rates)
-		} else {
-			l.Rate = r.Rates[0]
-		}
-		l.Calendar, l.Timezone, l.Queue, l.MaxWait, l.MaxLog = r.Calendar, r.Timezone, r.Queue, r.MaxWait, r.MaxLog
-		l.BurstRate, l.BurstThreshold, l.BurstTime, l.Max, l.TTL = r.BurstRate, r.BurstThreshold, r.BurstTime, r.Max, s.TTL
+// places returns how many whole tokens may wait in the queue.
+func (l *Limit) places(r Rate) int64 {
+	n := int64(math.MaxInt64 - 1)
+	if l.Queue > 0 {
+		n = l.Queue
 	}
-	plan := func(a hybrid.Amounts) Plan {
-		p := limitOf(hybrid.Spec{Rate: a.Rate, Burst: a.Burst, Rule: a.Rule})
-		return Plan{p.Rate, p.Rates, p.Burst}
-	}
-	for name, a := range s.Plans {
-		if planName.MatchString(name) {
-			if l.Plans == nil {
-				l.Plans = make(map[string]Plan)
-			}
-			l.Plans[name] = plan(a)
+	if hi, lo := bits.Mul64(uint64(l.MaxWait), uint64(r.Count)); l.MaxWait > 0 && r.Per > 0 && hi < uint64(r.Per) {
+		if q, _ := bits.Div64(hi, lo, uint64(r.Per)); q < uint64(n) {
+			n = int64(q)
 		}
 	}
-	for _, h := range s.Overrides {
-		o := Override{Key: h.Key, Plan: h.Plan}
-		if h.Prefix {
-			o.Key, o.Prefix = "", h.Key
-		}
-		if h.Plan == h.Own() {
-			p := plan(s.Plans[h.Plan])
-			o.Plan, o.Rate, o.Rates, o.Burst = "", p.Rate, p.Rates, p.Burst
-		}
-		l.Overrides = append(l.Overrides, o)
-	}
-	return l
+	return n
 }

@@ -1,131 +1,160 @@
 package jatah
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
-	"unsafe"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/keys"
+	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/waiting"
 )
 
-// Limiter is one limit of a node. It stays valid while the limit's definition changes: Node.Limit and Node.Lookup return the same
-// one until the limit is removed. Safe for any number of goroutines; must not be copied.
+// Limiter decides the requests of one limit. Get it from [Node.Limit] or [Node.Lookup], and keep it: it follows all
+// changes of the definition until the limit is removed. It is safe for concurrent use, and must not be copied.
+//
+// Most programs need one of these methods:
+//
+//   - [Limiter.Take] allows or denies a request at once.
+//   - [Limiter.Wait] blocks until the request is allowed.
+//   - [Limiter.Reserve] takes an estimate, and settles the real cost later.
+//   - [Limiter.Acquire] bounds how many requests run at the same time.
 type Limiter struct {
-	l      *hybrid.Limit
-	root   *Limiter // of a plan: that of the limit
-	plans  lazyMap[*Limiter]
-	now    func() int64 // the engine's clock
-	costs  atomic.Pointer[costTable]
-	queues lazyMap[*queue] // of the keys that somebody waits for
-	shut   chan struct{}   // closed when nobody may wait any more. Plans share it with their limit
-	slack  int64           // ns: how much sooner those behind a denied request may pass than it says, see slackOf
-	cache  termsCache
+	limit   *hybrid.Limit
+	root    *Limiter // for a plan, the Limiter of its limit; otherwise nil
+	plans   lazymap.Map[*Limiter]
+	now     func() int64 // the engine's clock
+	costs   atomic.Pointer[costs.Table]
+	waiters *waiting.Room
+	cache   termsCache
 }
 
 func newLimiter(h *hybrid.Limit, now func() int64, slack time.Duration) *Limiter {
-	return &Limiter{l: h, now: now, slack: int64(slack), shut: make(chan struct{})}
+	return &Limiter{limit: h, now: now, waiters: waiting.New(h, now, slack)}
 }
 
-// slackOf is how much more a key may hold than a denial says, in the time that it takes to gain it. A node alone says exactly when a
-// request passes. In a cluster a denial may stand for up to one sync interval though tokens are there already, so that an overload is
-// refused in memory; and it may have stood that long.
-func (c Config) slackOf() time.Duration {
-	switch {
-	case c.alone():
-		return 0
-	case c.SyncInterval == 0:
-		return 2 * defaultSync
-	}
-	return 2 * c.SyncInterval
-}
+// Key joins parts, such as a tenant and a user, into one key. Different lists of parts never give the same key.
+// A single part stays as it is, unless it begins with a zero byte. [inspect.SplitKey] returns the parts again.
+func Key(parts ...string) string { return keys.Join(parts...) }
 
-// defaultSync is the sync interval where the configuration has none.
-const defaultSync = 100 * time.Millisecond
-
-// State is what is known of one key: at its owner where that can be reached. Amounts are in tokens. For the fields: go doc
-// github.com/jatah-io/jatah/hybrid.State
-type State = hybrid.State
-
-// Limit is the present definition.
+// Limit returns the current definition.
 func (l *Limiter) Limit() Limit {
-	d := limitOf(l.l.Spec())
-	d.Costs = l.costs.Load().costs
+	d := limitOf(l.limit.Spec())
+	d.Costs = l.costs.Load().Map()
 	return d
 }
 
-// Take decides a request of the given cost in tokens for a key. Cost 0 is a look.
-// Under a limit with a Parent it is the same take on both.
+// Take takes cost tokens from a key, or denies the request and takes nothing. A cost of 0 only checks the key. The key
+// has 1 to 1024 bytes. If the limit has a Parent, Take charges both.
 //
-// Take waits for the key's owner up to Config.AskTimeout, and never beyond the end of ctx. At an owner with a backlog
-// it may wait 20 times as long; Config.AskTimeout lists all exceptions.
+// Take does not wait for tokens. It may wait for the key's owner, normally up to Config.AskTimeout, and never beyond
+// the end of ctx.
 //
-// Decision.Err tells of bad input: ErrKeyEmpty, ErrKeyTooLong, ErrNegativeCost.
-// It may also be ErrUndecided, ErrClosed, ErrOverflow, ErrParent or the context's error.
+// Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
+// the context's error, or ErrLimit if the Parent was removed.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	if err := checkKey(key); err != nil {
+	if err := keys.Check(key); err != nil {
 		return l.bad(err)
 	}
-	if l.l.OnCredit(&d, key, cost) {
+	if l.limit.OnCredit(d.raw(), key, cost) {
 		return d
 	}
-	if l.l.Parent() != nil {
-		return l.l.BeginUnder(key, cost).Finish(ctx).Decisions[0]
+	if l.limit.Parent() != nil {
+		return decisionOf(l.limit.BeginUnder(key, cost).Finish(ctx).Decisions[0])
 	}
-	if p := l.l.Ask(&d, key, cost); p != nil {
-		return l.l.Finish(ctx, p)
+	if p := l.limit.Ask(d.raw(), key, cost); p != nil {
+		return decisionOf(l.limit.Finish(ctx, p))
 	}
+	d.tidy()
 	return d
 }
 
-// TakeBytes is Take for a key that lies in a buffer, which the caller must not change until it returns. It is not kept.
-func (l *Limiter) TakeBytes(ctx context.Context, key []byte, cost int64) Decision {
-	return l.Take(ctx, unsafe.String(unsafe.SliceData(key), len(key)), cost) // whoever keeps a key copies it
+// Wait is like [Limiter.Take], but blocks until the request is allowed. The error is nil exactly if the request may
+// pass. Decision.Err has the same error.
+//
+// The waiters of one key pass in the order of their arrival at this node, whatever they cost. They do not hold back
+// calls of Take, or the requests of other nodes. A limit in dry run makes nobody wait.
+//
+// Wait returns ErrDeadline as soon as it knows that ctx ends too early, often at once. Decision.RetryAfter is then
+// the least time that the request needs. A failed Wait takes no tokens. The one exception is a place in the middle
+// of a LeakyBucket's queue, which stays taken.
+//
+// The other errors are ErrImpossible and those of Take. Wait never returns ErrUndecided: it tries again until an
+// owner answers or ctx ends. Each try counts as a decision in the node's counters.
+func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision, err error) {
+	*d.raw(), err = l.waiters.Admit(ctx, key, cost)
+	if err == nil && d.Delay > 0 {
+		at := l.now()
+		if err = l.waiters.Sleep(ctx, d.Delay); err != nil {
+			undo(context.WithoutCancel(ctx), l, key, cost, d, time.Duration(l.now()-at))
+			d.RetryAfter = d.Delay
+		}
+	}
+	if err != nil {
+		d.OK, d.Err = false, err
+		d.tidy()
+	}
+	return d, err
 }
 
-func (l *Limiter) bad(err error) Decision { return badDecision(l.l, err) }
+// wake tells the waiters of a key, under each plan, that tokens have come back.
+func (l *Limiter) wake(key string) {
+	cmp.Or(l.root, l).each(func(x *Limiter) { x.waiters.Wake(key) })
+}
+
+// endWaits ends all present and future calls of Wait with ErrClosed. The caller holds Node.defining.
+func (l *Limiter) endWaits() { l.each(func(x *Limiter) { x.waiters.Close() }) }
+
+func (l *Limiter) bad(err error) Decision { return badDecision(l.limit, err) }
 
 func badDecision(l *hybrid.Limit, err error) Decision {
-	return Decision{Mode: l.Spec().Mode, RetryAfter: bucket.Never, Err: err}
+	return Decision{Mode: l.Spec().Mode, Err: err}
 }
 
-// Peek looks at a key without changing it, at its owner. The error is ErrUnreachable if that does not answer in
-// time; the State then says what this node knew last, and how old that is.
-// State.Plan is the plan that the key has there, "" also if that is an override's own amounts.
+// Peek asks the owner for the state of a key, and changes nothing. If the owner does not answer in time, the error is
+// ErrUnreachable. The State then has the last numbers that this node knew, and their Age.
 func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
-	if err := checkKey(key); err != nil {
-		return State{Limit: l.l.Spec().Name, Key: key}, err
+	if err := keys.Check(key); err != nil {
+		return State{Limit: l.limit.Spec().Name, Key: key}, err
 	}
-	st, err := l.l.Peek(ctx, key)
+	st, err := l.limit.Peek(ctx, key)
 	st.Plan = namedPlan(st.Plan)
-	return st, err
+	return State(st), err
 }
 
-// Refund gives n tokens back, never above the burst. If the owner of the key does not answer now it is told later.
-// The Decision describes the key afterwards; OK means that the refund counts. It goes to a Parent's key too; Peek and Reset do not.
+// Refund gives n tokens back to a key and its parents, never above the burst. A silent owner is told later. The
+// Decision describes the key afterwards, and OK means that the refund counts.
 //
-// Refund does not know when the tokens were taken, and frees no place in a queue while others wait. See Undo.
+// Refund does not know when the tokens were taken, and frees no place in a queue while others wait. Use
+// [Limiter.Reserve] to undo one particular take.
 func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
-	return l.Undo(ctx, key, n, Decision{}, 0)
+	return undo(ctx, l, key, n, Decision{}, 0)
 }
 
-// Undo is Refund for n tokens of a known take. take is its Decision, and ago is the time since it returned.
-// Only tokens that still count come back: none of a window that is over, and none that have refilled.
-// A place in a queue comes back only if nobody has a place behind it.
-// Of a take that passed only by dry run or by fallback allow, nothing comes back.
-func (l *Limiter) Undo(ctx context.Context, key string, n int64, take Decision, ago time.Duration) Decision {
-	if err := checkKey(key); err != nil {
+// undo is Refund for n tokens of a known take. ago is the time since the take returned.
+//
+// Only tokens that still count come back: none of a past window, and none that have refilled. A place in a queue comes
+// back only if it is the last one. A take that passed by dry run or FallbackAllow gets nothing back.
+func undo(ctx context.Context, l *Limiter, key string, n int64, take Decision, ago time.Duration) Decision {
+	if err := keys.Check(key); err != nil {
 		return l.bad(err)
 	}
 	if take.DryRun || take.Source == SourceAllow {
 		return take
 	}
 	defer l.wake(key)
-	if l.l.Parent() == nil {
-		return l.l.Undo(ctx, key, n, bucket.Taken{Ago: ago, Reset: take.ResetAfter})
+	if l.limit.Parent() == nil {
+		return decisionOf(l.limit.Undo(ctx, key, n, bucket.Taken{Ago: ago, Reset: take.ResetAfter}))
 	}
-	return l.throughParents(key, func(l *hybrid.Limit, key string) Decision {
+	return l.throughParents(key, func(l *hybrid.Limit, key string) hybrid.Decision {
 		// ResetAfter is the longest of the chain. A queue needs its own, which is one departure after the delay.
 		reset := take.ResetAfter
 		if s := l.For(key).Spec(); s.Rule != nil && (s.Rule.Queue > 0 || s.Rule.MaxWait > 0) && s.Rate.Count > 0 {
@@ -135,23 +164,107 @@ func (l *Limiter) Undo(ctx context.Context, key string, n int64, take Decision, 
 	})
 }
 
-// Charge takes n tokens after the fact, whether they are there or not: the key may go into debt. Otherwise as Refund.
+// Charge takes n tokens from a key and its parents for work that is already done. The key may go into debt. A silent
+// owner is told later. The Decision describes the key afterwards, and OK means that the charge counts.
 func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
-	if err := checkKey(key); err != nil {
+	if err := keys.Check(key); err != nil {
 		return l.bad(err)
 	}
-	if l.l.Parent() != nil {
-		return l.throughParents(key, func(l *hybrid.Limit, key string) Decision { return l.Charge(ctx, key, n) })
+	if l.limit.Parent() != nil {
+		return l.throughParents(key, func(l *hybrid.Limit, key string) hybrid.Decision { return l.Charge(ctx, key, n) })
 	}
-	return l.l.Charge(ctx, key, n)
+	return decisionOf(l.limit.Charge(ctx, key, n))
 }
 
-// Reset makes a key full again. Credit that nodes hold for it stays with them.
+// Reset makes a key full again, but not its parents. Nodes keep the credit that they hold for the key. The error is
+// ErrUnreachable if the owner does not answer in time.
 func (l *Limiter) Reset(ctx context.Context, key string) error {
-	if err := checkKey(key); err != nil {
+	if err := keys.Check(key); err != nil {
 		return err
 	}
-	err := l.l.Reset(ctx, key)
+	err := l.limit.Reset(ctx, key)
 	l.wake(key)
 	return err
+}
+
+// throughParents does op on the key and on the parents' keys, at the same time.
+func (l *Limiter) throughParents(key string, op func(l *hybrid.Limit, key string) hybrid.Decision) Decision {
+	var above []*hybrid.Limit
+	for p := l.limit.Parent(); p != nil && len(above) < hybrid.MaxParents; p = p.Parent() {
+		above = append(above, p)
+	}
+	ds := make([]hybrid.Decision, len(above))
+	var wait sync.WaitGroup
+	for i, p := range above {
+		wait.Go(func() { ds[i] = op(p, p.Spec().Name) })
+	}
+	d := op(l.limit, key)
+	wait.Wait()
+	for _, up := range ds {
+		d.Under(up)
+	}
+	return decisionOf(d)
+}
+
+// Cost returns the cost of a route by Limit.Costs, or 1 if no entry matches. An exact entry wins, then the longest
+// prefix. So "/search/*" matches "/search/" and "/search/a", but not "/search". Routes are compared byte for byte,
+// without cleaning or unescaping.
+func (l *Limiter) Cost(route string) int64 { return l.costs.Load().Of(route) }
+
+// Plan returns the Limiter for one of Limit.Plans. The name "" gives the limit itself. An unknown name gives
+// ErrInvalid. If the plan is removed later, its Limiter uses the limit's own amounts.
+func (l *Limiter) Plan(name string) (*Limiter, error) {
+	if l.root != nil {
+		l = l.root
+	}
+	p, err := planOf(l.limit, name)
+	if err != nil {
+		return nil, err
+	}
+	if name == "" {
+		return l, nil
+	}
+	if x, ok := l.plans.Load(name); ok {
+		return x, nil
+	}
+	x, _ := l.plans.Made().LoadOrCompute(name, func() (*Limiter, bool) {
+		x := &Limiter{limit: p, root: l, now: l.now, waiters: l.waiters.ForPlan(p)}
+		x.costs.Store(l.costs.Load())
+		return x, false
+	})
+	return x, nil
+}
+
+// namedPlan returns the name of a plan, or "" for the hidden plan of an override.
+func namedPlan(name string) string {
+	if ownPlan(name) {
+		return ""
+	}
+	return name
+}
+
+// ownPlan reports whether a plan is the hidden plan of an override. Only these have a colon in their name.
+func ownPlan(name string) bool { return strings.Contains(name, ":") }
+
+// each calls f for l and for the limiters of its plans.
+func (l *Limiter) each(f func(*Limiter)) {
+	f(l)
+	l.plans.Range(func(_ string, x *Limiter) bool {
+		f(x)
+		return true
+	})
+}
+
+// planOf finds a plan by the name that a caller gives. It does not find removed or hidden plans.
+func planOf(l *hybrid.Limit, name string) (*hybrid.Limit, error) {
+	if name == "" {
+		return l, nil
+	}
+	s := l.Spec()
+	if _, ok := s.Plans[name]; ok && !ownPlan(name) {
+		if p, ok := l.Plan(name); ok {
+			return p, nil
+		}
+	}
+	return l, fmt.Errorf("%w: limit %q has no plan %.80q", errs.ErrUnknownPlan, s.Name, name)
 }

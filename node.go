@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,77 +13,70 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/core"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/statefile"
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Node is one member of a cluster, or a node alone. Make it with Start. Safe for any number of goroutines.
+// Node is one member of a cluster, or a limiter for one process. Make it with [Start], and end it with [Node.Close].
+// It is safe for concurrent use.
 type Node struct {
-	ring ring.Config
-
 	cfg     Config
-	e       *hybrid.Engine
-	c       *cluster.Cluster // nil: alone
-	leaving atomic.Bool
-	down    atomic.Pointer[error]
-	downed  chan struct{} // closed when down is set
-	state   *state        // nil: nothing is kept
-	close   sync.Once
-	err     error
-	hangUp  context.CancelFunc // ends the engine's probes
+	core    *core.Node
+	inspect *inspect.Node
+	watch   core.Watcher
 
-	defining sync.Mutex // one definition or removal at a time, so that a limiter fits its limit
+	cause    atomic.Pointer[error] // the result of Err
+	done     chan struct{}         // closed when cause is set
+	close    sync.Once
+	closeErr error
+	hangUp   context.CancelFunc // ends the engine's probes
+
+	defining sync.Mutex // allows one change of limits at a time, and guards own and pub
 	limiters *xsync.Map[string, *Limiter]
-	topics   topics
-	exams    exams
-	began    time.Time
-	events   eventLog
-	watch    *watcher
-	own      map[string]bool // the limits that Config.Limits, Limit and SetLimits defined
-	pub      *published
+	own      map[string]bool // the limits that Config.Limits, Limit and SetLimits have defined
+	pub      *catalog
 }
 
-// Start makes a node and joins its cluster. It returns when the node is ready to decide: a moment after it has joined
-// a living cluster, or about two seconds after a new one starts. If most hosts of Join are silent, it waits for up to
-// Config.Grace. ctx bounds the start only.
-// Errors: ErrConfig, ErrNameTaken, ErrMismatch, ErrSecret, ErrLimit as from SetLimits, what the network says about
-// Bind, or the context's.
+// Start makes a node, joins its cluster, and returns when the node is ready to decide. ctx bounds only the start.
+//
+// A node alone is ready at once. Joining a running cluster takes a moment, and founding one about two seconds. If most
+// hosts of Config.Join are silent, Start waits for up to Config.Grace.
+//
+// The error is ErrConfig, ErrLimit, an error of the network, or the context's error.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n, err := Open(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := n.Wait(ctx); err != nil {
+	if err := n.WaitReady(ctx); err != nil {
 		_ = n.Close()
 		return nil, err
 	}
 	return n, nil
 }
 
-// Open is Start without the wait: until the node is ready, requests may end with ErrUndecided.
-// See Ready and Wait.
+// Open is like [Start], but does not wait until the node is ready. Use it to answer health checks meanwhile. Requests
+// may end with ErrUndecided until [Node.Ready] returns nil.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	if _, err := specsOf(cfg.Limits); err != nil { // at once: the engine is made only after the seeds have answered
+	if _, err := specsOf(cfg.Limits); err != nil { // fail now, and not after the seeds have answered
 		return nil, err
 	}
-	n := &Node{cfg: cfg, downed: make(chan struct{}), limiters: xsync.NewMap[string, *Limiter](), own: map[string]bool{},
-		topics: newTopics(), began: time.Now()}
-	n.topics.set(topTopic, n.answerTop)
-	n.topics.set(doctorTopic, n.answerDoctor)
-	n.topics.set(statsTopic, n.answerStats)
-	n.watch = newWatcher(&n.events)
-	n.Note(Event{Kind: EventStarted, Node: cfg.Node, Text: cfg.Node + " started"})
-	n.pub = newPublished(n)
+	n := newNode(cfg)
 	if cfg.alone() {
 		if err := n.openEngine(nil, cluster.Config{}.Ring, 0); err != nil {
 			return nil, err
 		}
 		n.runState()
-		n.e.Run()
-		go n.watch.run(n)
+		n.core.Engine.Run()
+		go n.watch.Run()
 		return n, nil
 	}
 	cc := cfg.cluster()
@@ -92,33 +84,46 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	net := network{n: n}
 	net.ctx, n.hangUp = context.WithCancel(context.Background())
 	_, err = cluster.Start(ctx, cc, cluster.Events{
-		// Not before, as where a key belongs depends on the cluster that was found.
+		// The engine is made only now, because the cluster that was found decides how keys are placed.
 		Ring: func(r ring.Config) error { return n.openEngine(net, r, smallMessage) },
 		Joining: func(c *cluster.Cluster) {
-			n.c = c
-			n.e.Fit(c.MaxMessage())
+			n.core.Cluster = c
+			n.core.Topics.Connect(c)
+			n.core.Engine.Fit(c.MaxMessage())
 			n.runState()
 		},
 		View: func(v *cluster.View) {
 			if n.setView(v); v.Seq == 1 {
-				n.e.Run()
+				n.core.Engine.Run()
 			}
 		},
-		Packet:  func(from string, msg []byte) { n.e.Receive(from, msg) },
-		Request: func(from string, msg []byte, reply func([]byte)) { n.e.Serve(from, msg, reply) },
-		Urgent:  func(from string, msg []byte) { n.e.ReceiveUrgent(from, msg) },
-		Call:    n.answerCall,
-		Down: func(err error) {
-			n.down.Store(&err)
-			close(n.downed)
-		},
+		Packet:  func(from string, msg []byte) { n.core.Engine.Receive(from, msg) },
+		Request: func(from string, msg []byte, reply func([]byte)) { n.core.Engine.Serve(from, msg, reply) },
+		Urgent:  func(from string, msg []byte) { n.core.Engine.ReceiveUrgent(from, msg) },
+		Call:    n.core.Topics.Serve,
+		Down:    n.end,
 	})
 	if err != nil {
-		n.abandonState()
+		if n.core.State != nil {
+			n.core.State.Abandon()
+		}
 		return nil, err
 	}
-	go n.watch.run(n)
+	go n.watch.Run()
 	return n, nil
+}
+
+func newNode(cfg Config) *Node {
+	n := &Node{cfg: cfg, done: make(chan struct{}), limiters: xsync.NewMap[string, *Limiter](), own: map[string]bool{}}
+	n.core = &core.Node{
+		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
+		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
+		Ready: n.Ready, Limits: n.limitsByName, Published: n.isPublished,
+	}
+	n.core.Topics = askall.New(cfg.Node, n.core.Leaving.Load)
+	n.inspect, n.watch = inspect.New(n.core)
+	n.pub = newCatalog(n)
+	return n
 }
 
 // openEngine makes the engine before the node is a member. The engine gets Config.Limits, the state file and the
@@ -126,7 +131,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) error {
 	e := hybrid.New(n.cfg.hybrid(net, r, maxMessage))
 	n.defining.Lock()
-	n.e, n.ring = e, r
+	n.core.Engine, n.core.Ring = e, r
 	n.defining.Unlock()
 	if err := n.SetLimits(n.cfg.Limits...); err != nil {
 		return err
@@ -134,22 +139,42 @@ func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) err
 	return n.openState()
 }
 
-// network carries the engine's messages over the cluster. Node.c is set before the engine knows any member.
+func (n *Node) openState() (err error) {
+	if n.cfg.StateDir != "" {
+		n.core.State, err = statefile.Open(statefile.Config{
+			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
+			Engine: n.core.Engine, Register: n.pub.reg, Changes: n.pub.changes, Logger: n.cfg.Logger,
+		})
+	}
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	n.adopt(n.pub.reg.Names()...)
+	return err
+}
+
+// runState starts the writing of the state file. Call it before the node decides.
+func (n *Node) runState() {
+	if n.core.State != nil {
+		n.core.State.Run()
+	}
+}
+
+// network carries the engine's messages over the cluster. The cluster is set before the engine knows any member.
 type network struct {
 	n   *Node
 	ctx context.Context
 }
 
-func (w network) Send(to string, msg []byte) error { return w.n.c.Send(to, msg) }
+func (w network) Send(to string, msg []byte) error { return w.n.core.Cluster.Send(to, msg) }
 
-func (w network) SendUrgent(to string, msg []byte) error { return w.n.c.SendUrgent(to, msg) }
+func (w network) SendUrgent(to string, msg []byte) error { return w.n.core.Cluster.SendUrgent(to, msg) }
 
 func (w network) Dead(name string, process uint64) bool {
-	return w.n.c.Dead(w.ctx, name, process)
+	return w.n.core.Cluster.Dead(w.ctx, name, process)
 }
 
 func (w network) Request(to string, msg []byte, done func([]byte, error)) error {
-	return w.n.c.Request(to, msg, done)
+	return w.n.core.Cluster.Request(to, msg, done)
 }
 
 func (n *Node) setView(v *cluster.View) {
@@ -160,240 +185,193 @@ func (n *Node) setView(v *cluster.View) {
 	for _, l := range v.Lost {
 		hv.Lost = append(hv.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
 	}
-	n.e.SetView(hv)
-	n.watch.view(v, time.Now())
+	n.core.Engine.SetView(hv)
+	n.watch.View(v, time.Now())
 }
 
-// Name is the node's name.
+// Name returns the node's name: Config.Node, or its default.
 func (n *Node) Name() string { return n.cfg.Node }
 
-// Addr is the address of the cluster's traffic; empty where the node is alone.
+// Addr returns the address that other nodes can put into Config.Join. It is empty if the node runs alone.
 func (n *Node) Addr() string {
-	if n.c == nil {
+	if n.core.Cluster == nil {
 		return ""
 	}
-	return n.c.Addr().String()
+	return n.core.Cluster.Addr().String()
 }
 
-// Ready is nil when the node can decide, or says why it cannot.
+// Ready returns nil if the node can decide. Otherwise the error says why not. Use it for a readiness probe.
 func (n *Node) Ready() error {
-	switch down := n.down.Load(); {
-	case down != nil:
-		return fmt.Errorf("%w: %w", ErrNotReady, *down)
-	case n.leaving.Load():
-		return fmt.Errorf("%w: leaving the cluster", ErrNotReady)
-	case n.settled():
+	switch down := n.Err(); {
+	case down != nil && !errors.Is(down, ErrClosed):
+		return fmt.Errorf("%w: %w", errs.ErrNotReady, down)
+	case n.core.Leaving.Load():
+		return fmt.Errorf("%w: leaving the cluster", errs.ErrNotReady)
+	case n.core.Settled():
 		return nil
 	}
-	v := n.c.View()
+	v := n.core.Cluster.View()
 	switch {
 	case n.cfg.Expect >= 2*len(v.Members):
 		return fmt.Errorf("%w: %d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
-			ErrNotReady, len(v.Members), n.cfg.Expect)
+			errs.ErrNotReady, len(v.Members), n.cfg.Expect)
 	case !v.Reached:
 		return fmt.Errorf("%w: most seeds do not answer yet; start the other nodes, or correct Config.Join "+
-			"(cluster.join). Without an answer this node founds a cluster after Config.Grace", ErrNotReady)
+			"(cluster.join). Without an answer this node founds a cluster after Config.Grace", errs.ErrNotReady)
 	}
-	return fmt.Errorf("%w: waiting for a place in the member table", ErrNotReady)
+	return fmt.Errorf("%w: waiting for a place in the member table", errs.ErrNotReady)
 }
 
-// settled says that the node has been ready, now or before.
-func (n *Node) settled() bool {
+// WaitReady blocks until a node from [Open] is ready. It fails if the node or ctx ends first. The error says why the
+// node is not ready, and wraps the context's error if there is one.
+func (n *Node) WaitReady(ctx context.Context) error {
 	select {
-	case <-n.e.Ready():
-		return true
-	default:
-		return false
-	}
-}
-
-// Wait returns when the node is ready. Otherwise its error wraps ErrNotReady, and the context's error if that ended.
-func (n *Node) Wait(ctx context.Context) error {
-	select {
-	case <-n.e.Ready():
-	case <-n.downed:
-		return n.Ready()
+	case <-n.core.Engine.Ready():
+	case <-n.done:
 	case <-ctx.Done():
 		if err := n.Ready(); err != nil {
 			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 	}
+	return n.Ready()
+}
+
+// Done returns a channel that is closed when the node has ended. [Node.Err] then says why.
+func (n *Node) Done() <-chan struct{} { return n.done }
+
+// Err returns nil while the node runs, and ErrClosed after Close.
+//
+// In two rare cases a node drops out of its cluster by itself, and the error wraps ErrConfig. Another process may
+// hold its name after a network partition. Or the node has founded a cluster, and then met an older one
+// ([cluster.ApartError]). Close such a node, and start a new one.
+func (n *Node) Err() error {
+	if err := n.cause.Load(); err != nil {
+		return *err
+	}
 	return nil
 }
 
-// Limit defines a limit, or changes the one of the same name while it is in use: what was used stays used. Only a
-// change to or from mode split starts keys anew, so one more burst may pass. A Parent must be defined here already.
-// On this node the limit replaces a published one of its name: see Publish. The error wraps ErrLimit.
-func (n *Node) Limit(l Limit) (*Limiter, error) {
-	s, err := l.spec()
-	if err != nil {
-		return nil, err
+// end records the first reason why the node has ended.
+func (n *Node) end(cause error) {
+	if n.cause.CompareAndSwap(nil, &cause) {
+		close(n.done)
 	}
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	if n.leaving.Load() {
-		return nil, ErrClosed
-	}
-	if n.mustMakeWay(&s) {
-		if errs := n.e.CheckAll([]hybrid.Spec{s}, []string{s.Name}); errs != nil {
-			return nil, errs[0]
+}
+
+// Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.
+func (n *Node) Inspect() *inspect.Node { return n.inspect }
+
+// SetSecrets replaces Config.Secrets while the node runs.
+//
+// Change a secret in three steps, so that no packet is lost. Finish each step on all nodes before the next. First add
+// the new secret after the old one. Then put the new one first. Then remove the old one. [inspect.MemberInfo] shows
+// how far each member is.
+//
+// The error is ErrClosed, or ErrConfig for a bad list. To turn encryption on or off, you must stop all nodes.
+func (n *Node) SetSecrets(secrets ...[]byte) error {
+	if n.core.Cluster == nil {
+		if len(secrets) == 0 {
+			return nil
 		}
-		n.makeWay(s.Name)
+		return fmt.Errorf("%w: this node is alone, and has nothing to encrypt", ErrConfig)
 	}
-	x, err := n.define(s, l.Costs)
-	n.adopt(s.Name)
-	return x, err
+	before := n.secrets()
+	if err := n.core.Cluster.SetSecrets(secrets); err != nil {
+		return err
+	}
+	if after := n.secrets(); fmt.Sprint(before) != fmt.Sprint(after) {
+		n.cfg.Logger.Info("secrets changed", "uses", after[0], "accepts", after, "before", before)
+	}
+	return nil
 }
 
-// define is the second half of Limit. Called with the lock defining held.
-func (n *Node) define(s hybrid.Spec, routes map[string]int64) (*Limiter, error) {
-	h, err := n.e.Define(s)
-	if err != nil {
-		return nil, err
+// secrets returns the fingerprints of this node's secrets.
+func (n *Node) secrets() (list []string) {
+	for _, s := range n.core.Cluster.Secrets() {
+		list = append(list, cluster.Fingerprint(s))
 	}
-	x, ok := n.limiters.Load(s.Name)
-	if !ok {
-		x = newLimiter(h, n.e.Now, n.cfg.slackOf())
-		if n.leaving.Load() {
-			x.shutdown()
-		}
-	}
-	costs := newCostTable(routes)
-	x.each(func(x *Limiter) { x.costs.Store(costs) })
-	if !ok {
-		n.limiters.Store(s.Name, x)
-	}
-	x.each((*Limiter).redefined)
-	n.own[s.Name] = true
-	return x, nil
+	return list
 }
 
-// Lookup finds a limit by name.
-func (n *Node) Lookup(name string) (*Limiter, bool) {
-	return n.limiters.Load(name)
-}
-
-// Limits lists the definitions, sorted by name.
-func (n *Node) Limits() []Limit {
-	var ls []Limit
-	for _, s := range n.e.Specs() {
-		d := limitOf(s)
-		if l, ok := n.limiters.Load(s.Name); ok {
-			d.Costs = l.costs.Load().costs
-		}
-		ls = append(ls, d)
-	}
-	slices.SortFunc(ls, func(a, b Limit) int { return strings.Compare(a.Name, b.Name) })
-	return ls
-}
-
-// RemoveLimit forgets a limit that Config.Limits, Limit or SetLimits defined, and all its keys.
-// It says whether there was one. If one of the name is published
-// that takes its place, and what was used stays used. Otherwise requests through handles on it are refused from then on,
-// also those that wait, and so are takes of limits that have it as Parent, with ErrParent, until it is defined again.
-// If other members keep the limit, this node goes on deciding its keys for them. These keys start anew once.
-func (n *Node) RemoveLimit(name string) bool {
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	return n.release(name)
-}
-
-// release is RemoveLimit for one of several. Called with the lock defining held.
-func (n *Node) release(name string) bool {
-	if !n.own[name] {
-		return false
-	}
-	delete(n.own, name)
-	if n.adopt(name); n.pub.used[name] == nil {
-		n.remove(name)
-	}
-	return true
-}
-
-// remove forgets a limit, whoever defined it. Called with the lock defining held.
-func (n *Node) remove(name string) bool {
-	ok := n.e.Remove(name)
-	delete(n.own, name)
-	if l, had := n.limiters.LoadAndDelete(name); had {
-		l.each((*Limiter).shutdown)
-	}
-	return ok
-}
-
-// Forget drops a member that failed, on every node, and counts as proof of its death. Nodes that have lost their
-// majority then need not wait for Config.Grace. Do it only when the member is gone for good: if it still runs behind
-// a cut, both sides decide for the whole limit. Errors: ErrAlive, ErrUnknownNode.
+// Forget tells all nodes that a failed member is dead. Nodes that have lost their majority then need not wait for
+// Config.Grace. The error is ErrInvalid if the member is alive or unknown.
+//
+// Call it only if the member is gone for good. If it still runs behind a network partition, both sides allow the whole
+// limit.
 func (n *Node) Forget(_ context.Context, name string) error {
 	if name == n.cfg.Node {
-		return fmt.Errorf("%w: %q is this node", ErrAlive, name)
+		return fmt.Errorf("%w: %q is this node", errs.ErrAlive, name)
 	}
-	if n.c == nil {
-		return fmt.Errorf("%w: %q; this node is alone", ErrUnknownNode, name)
+	if n.core.Cluster == nil {
+		return fmt.Errorf("%w: %q; this node is alone", errs.ErrUnknownNode, name)
 	}
-	v := n.c.View()
+	v := n.core.Cluster.View()
 	if _, alive := v.Member(name); alive {
-		return fmt.Errorf("%w: %q; stop it first", ErrAlive, name)
+		return fmt.Errorf("%w: %q; stop it first", errs.ErrAlive, name)
 	}
 	if !slices.ContainsFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == name }) {
-		return fmt.Errorf("%w: %q", ErrUnknownNode, name)
+		return fmt.Errorf("%w: %q", errs.ErrUnknownNode, name)
 	}
-	return n.c.Forget(name)
+	return n.core.Cluster.Forget(name)
 }
 
 // leaveTimeout bounds Close: the hand-off and the announcement.
 const leaveTimeout = 5 * time.Second
 
-// Close hands over what the node owns, leaves the cluster and ends. It takes at most about five seconds.
-// Calls of Limiter.Wait that wait for tokens end at once with ErrClosed. Takes are decided until the keys are handed
-// over, and end with ErrClosed from then on. So stop sending requests first. Close is safe to call twice.
+// Close hands the node's keys to the other members, and leaves the cluster. It takes at most about five seconds.
+// Calling it again does no harm.
+//
+// Stop sending requests first. Calls of [Limiter.Wait] end with ErrClosed at once, and takes do so after the hand-off.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	return n.Shutdown(ctx)
 }
 
-// Shutdown is Close with a deadline: what is not handed over when ctx ends is lost, unless Config.StateDir keeps it.
+// Shutdown is like [Node.Close], but ctx sets the deadline. If the hand-off is not complete by then, the other members
+// use their backups of the keys.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.close.Do(func() {
-		n.watch.stop()
+		n.watch.Stop()
 		n.endWaits()
-		if n.c != nil {
-			n.err = n.leave(ctx)
+		if n.core.Cluster != nil {
+			n.closeErr = n.leave(ctx)
 		}
-		n.e.Close()
-		if n.state != nil {
-			n.err = errors.Join(n.err, n.state.end())
+		n.core.Engine.Close()
+		if n.core.State != nil {
+			n.closeErr = errors.Join(n.closeErr, n.core.State.Close())
 		}
+		n.end(ErrClosed)
 	})
-	return n.err
+	return n.closeErr
 }
 
-// endWaits tells all who wait that the node is going. It takes nobody else in.
+// endWaits marks the node as leaving, and ends all calls of Limiter.Wait.
 func (n *Node) endWaits() {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	n.leaving.Store(true)
+	n.core.Leaving.Store(true)
 	n.limiters.Range(func(_ string, l *Limiter) bool {
-		l.each((*Limiter).shutdown)
+		l.endWaits()
 		return true
 	})
 }
 
-// leave hands over and tells the others.
+// leave hands the keys over, and tells the other members.
 func (n *Node) leave(ctx context.Context) error {
-	n.e.Leave()
+	n.core.Engine.Leave()
 	t := time.NewTicker(2 * time.Millisecond)
 	defer t.Stop()
-	for !n.e.Left() && ctx.Err() == nil && n.down.Load() == nil {
+	for !n.core.Engine.Left() && ctx.Err() == nil && n.Err() == nil {
 		<-t.C
 	}
 	if ctx.Err() != nil {
 		n.cfg.Logger.Warn("left before the hand-off was complete; the backups of the keys take its place")
 	}
-	// No owner answers a node that says goodbye. Its fallback would let in what nobody is ever charged for.
+	// Close the engine first. No owner answers a node that has left, so nobody would pay for its fallback's takes.
 	n.hangUp()
-	n.e.Close()
-	return errors.Join(n.c.Leave(ctx), n.c.Close())
+	n.core.Engine.Close()
+	return errors.Join(n.core.Cluster.Leave(ctx), n.core.Cluster.Close())
 }
 
 // smallMessage fits in any packet size; it is used until the cluster has said what fits.

@@ -2,59 +2,126 @@ package jatah
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/keys"
 )
 
-// Permit is one of the permits of a Concurrency limit. It is given back exactly once: by Release, when it expires, or
-// when its limit is removed. A permit of Acquire also ends with its node. A nil Permit holds nothing, and its Release
-// does nothing. For the methods: go doc github.com/jatah-io/jatah/hybrid.Permit
-type Permit = hybrid.Permit
+// Permit is the right to run one request under a [Concurrency] limit. It ends when it is released, when it expires,
+// when its limit is removed, or when its node ends. It is safe for concurrent use.
+type Permit struct {
+	Key string // the key that the permit counts for
+	ID  string // unique in the cluster
 
-// Acquire takes a permit of a Concurrency limit, if the key has one free. Unless renewed, it lives for ttl: at most and
-// by default (0) the limit's TTL. Acquire waits for the owner and its backup, but not for a permit to become free.
-// The Permit is nil if Decision.OK is false; errors are told in Decision.Err: as Take, ErrNotConcurrency, ErrTTL.
+	held *hybrid.Permit
+}
+
+// Acquire takes a permit of a [Concurrency] limit, if the key has one free. It waits for the key's owner and its
+// backup, but not for a permit to become free. The Permit is nil if the Decision is not OK.
 //
-//	p, d := uploads.Acquire(ctx, user, 0)
-//	if !d.OK {
-//		return tooMany(d.RetryAfter)
-//	}
-//	defer p.Release(ctx) // also when what follows panics, or ctx ends
+// The permit expires after ttl, unless it is renewed. A ttl of 0 means Limit.TTL, which is also the maximum.
+// Release the permit when the work has ended, not when the client has gone.
 //
-// A permit should live exactly as long as the work: release it when the work has ended, not when its client has gone. Work that may take
-// longer than the TTL renews it. While the owner of the key is silent nobody gets more permits, but with FallbackShare, which may give up
-// to Max once more, and FallbackAllow.
+// While the owner is silent, FallbackShare may give up to Limit.Max more permits, and FallbackAllow any number.
+// The other fallbacks give none. Decision.Err has the errors of [Limiter.Take].
 func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
-	if err := checkKey(key); err != nil {
+	return l.acquire(key, func() (*hybrid.Permit, hybrid.Decision) { return l.limit.Acquire(ctx, key, ttl) })
+}
+
+// acquireFor is Acquire for a permit that outlives this node.
+func acquireFor(ctx context.Context, l *Limiter, key string, ttl time.Duration) (*Permit, Decision) {
+	return l.acquire(key, func() (*hybrid.Permit, hybrid.Decision) { return l.limit.AcquireFor(ctx, key, ttl) })
+}
+
+func (l *Limiter) acquire(key string, get func() (*hybrid.Permit, hybrid.Decision)) (*Permit, Decision) {
+	if err := keys.Check(key); err != nil {
 		return nil, l.bad(err)
 	}
-	return l.l.Acquire(ctx, key, ttl)
+	held, d := get()
+	if held == nil {
+		return nil, decisionOf(d)
+	}
+	return &Permit{Key: key, ID: held.ID(), held: held}, decisionOf(d)
 }
 
-// AcquireFor is Acquire for a client in another process, whose work goes on when this node ends. So the permit is held
-// until it is released or its ttl is over. Only in mode Split it ends with this node.
-func (l *Limiter) AcquireFor(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
-	if err := checkKey(key); err != nil {
-		return nil, l.bad(err)
+// Release gives the permit back, even if ctx has ended. It returns ErrPermit if the permit was no longer held.
+// On a nil Permit it does nothing.
+func (p *Permit) Release(ctx context.Context) error {
+	if p == nil {
+		return nil
 	}
-	return l.l.AcquireFor(ctx, key, ttl)
+	return p.held.Release(ctx)
 }
 
-// Release gives back a permit by its id, at any node. The error is ErrPermit if the permit is not held.
-// With ErrUnreachable the owner of the key has not answered, and this node tells it later.
-func (l *Limiter) Release(ctx context.Context, key, id string) error {
-	if err := checkKey(key); err != nil {
-		return err
+// Renew makes the permit live for ttl from now. A ttl of 0 means Limit.TTL. Renew returns how long the permit now
+// lives at least, which is less than ttl while the key's owner is silent.
+// The error is ErrPermit if the permit is no longer held, or ErrInvalid for a ttl out of range.
+func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, error) {
+	if p == nil {
+		return 0, ErrPermit
 	}
-	return l.l.Release(ctx, key, id)
+	return p.held.Renew(ctx, ttl)
 }
 
-// Renew lets a permit live for ttl from now, 0 for the limit's TTL, at any node. It returns for how long
-// it now lives at least: less than asked where the owner of the key does not answer. Errors: as Release, ErrTTL.
-func (l *Limiter) Renew(ctx context.Context, key, id string, ttl time.Duration) (time.Duration, error) {
-	if err := checkKey(key); err != nil {
-		return 0, err
-	}
-	return l.l.Renew(ctx, key, id, ttl)
+// Reservation is a take whose real cost is known only later. Settle it once, with Commit or Cancel. If you never do,
+// the estimate stays charged, and nothing leaks. It is safe for concurrent use, and must not be copied.
+type Reservation struct {
+	Key      string // the key that was charged; read only
+	Estimate int64  // the tokens that were taken; read only
+
+	l       *Limiter
+	d       Decision // the decision of Reserve
+	at      int64    // the time of d, by the engine's clock
+	settled atomic.Bool
 }
+
+// Reserve takes an estimated cost like [Limiter.Take]. The Reservation is nil if the Decision is not OK.
+//
+// Prefer a high estimate. Commit gives unused tokens back, but a low estimate leaves a debt that later requests must
+// wait for.
+func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Reservation, Decision) {
+	d := l.Take(ctx, key, estimate)
+	if !d.OK || d.Err != nil {
+		return nil, d
+	}
+	return &Reservation{l: l, Key: key, Estimate: estimate, d: d, at: l.now()}, d
+}
+
+// Commit settles the reservation at the actual cost, in tokens. It works even if ctx has ended.
+//
+// A cost above the estimate is charged like [Limiter.Charge]. A cost below it gives the rest back, except for tokens
+// that have refilled or belong to a past window. A request that passed only by dry run changes nothing. A request that
+// passed by FallbackAllow pays only for the cost above its estimate.
+//
+// The Decision describes the key afterwards. If the estimate was right, it is the Decision of Reserve. Decision.Err is
+// ErrInvalid for a negative cost or a second Commit. With ErrOverflow or ErrClosed nothing has changed, and you may
+// call Commit again.
+func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
+	if actual < 0 {
+		return r.l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, actual))
+	}
+	if !r.settled.CompareAndSwap(false, true) {
+		return r.l.bad(errs.ErrSettled)
+	}
+	d := r.d
+	ctx = context.WithoutCancel(ctx) // a cancelled request must be settled too
+	switch {
+	case r.d.DryRun:
+	case actual > r.Estimate:
+		d = r.l.Charge(ctx, r.Key, actual-r.Estimate)
+	case actual < r.Estimate:
+		d = undo(ctx, r.l, r.Key, r.Estimate-actual, r.d, time.Duration(r.l.now()-r.at))
+	}
+	if errors.Is(d.Err, ErrOverflow) || errors.Is(d.Err, ErrClosed) {
+		r.settled.Store(false)
+	}
+	return d
+}
+
+// Cancel is Commit with a cost of 0. After a Commit it changes nothing, so you can defer it.
+func (r *Reservation) Cancel(ctx context.Context) Decision { return r.Commit(ctx, 0) }

@@ -3,57 +3,47 @@ package jatah
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/published"
 )
 
-// ErrDefined: this node's program or file defines the limit, which counts there; change it there.
-var ErrDefined = errors.New("jatah: this node's own program or file defines the limit")
-
-// ErrFull: there are too many published limits, or one is too large.
-var ErrFull = cluster.ErrFull
-
-// announceWait is how long Publish and Unpublish wait for the members to have heard of it. Who is cut off hears of it later.
+// announceWait is how long Publish and Unpublish wait for the other members.
 const announceWait = time.Second
 
-// published is what a node knows of limits that were defined for the whole cluster. The register has them all. Which of them are in use here
-// follows from the register and from what this node defines itself, and not from the order in which it heard of them, so that all
-// nodes use the same. But for the register it is guarded by Node.defining.
-type published struct {
+// catalog has the published limits. The limits in use depend only on the register and on this node's own limits, never
+// on the order of changes. So all nodes agree. Node.defining guards the maps.
+type catalog struct {
 	reg   *cluster.Register
-	defs  map[string]*definition // what the register has
-	under map[string]bool        // of these, those that have a parent
-	used  map[string]*definition // are in use on this node
-	told  map[string]string      // what the log has said about them, so that it says so once
+	defs  map[string]*definition // all definitions in the register
+	under map[string]bool        // the names in defs that have a parent
+	used  map[string]*definition // the definitions in use on this node
+	told  map[string]string      // the last warning about each limit
 
-	writing sync.Mutex // guards what follows, and the file
-	failed  time.Time  // the last time that the log said so
-	due     bool       // it could not be written
-	ended   bool
-	changes chan struct{} // room for one: there is something to be written
+	changes chan struct{} // capacity 1; signals that the register must be saved
 }
 
-// definition is a published limit as it was read. Never changed.
+// definition is a decoded published limit. It never changes.
 type definition struct {
 	limit Limit
 	spec  hybrid.Spec
 	err   error // this version cannot read it
 }
 
-func newPublished(n *Node) *published {
-	p := &published{defs: map[string]*definition{}, under: map[string]bool{}, used: map[string]*definition{}, told: map[string]string{},
+func newCatalog(n *Node) *catalog {
+	p := &catalog{defs: map[string]*definition{}, under: map[string]bool{}, used: map[string]*definition{},
+		told:    map[string]string{},
 		changes: make(chan struct{}, 1)}
 	p.reg = cluster.NewRegister(func(names []string) {
 		n.defining.Lock()
-		if n.e != nil { // else there is nothing yet that could use them: openState adopts all that there are
+		if n.core.Engine != nil { // otherwise openState adopts all names later
 			n.adopt(names...)
 		}
 		n.defining.Unlock()
@@ -62,24 +52,26 @@ func newPublished(n *Node) *published {
 	return p
 }
 
-// Publish defines a limit on all nodes of the cluster, or changes it there: as [Node.Limit] does on one. Nodes that join later and those that are
-// cut off now have it as soon as they can be reached; of two changes that did not know of each other one wins, the same
-// everywhere. With Config.StateDir it outlasts a stop of the whole cluster. It is in use on this node when Publish
-// returns, and on all members that can be reached; for those that do not answer it waits a second, or until ctx ends, which is no error.
+// Publish defines or changes a limit on all nodes, as [Node.Limit] does on one. With Config.StateDir, the limit
+// survives a stop of the whole cluster.
 //
-// A node whose program defines a limit of the same name goes by its own definition, until it is removed. Where its Parent is not
-// there yet it is in use as soon as that is. Two nodes that cannot hear of each other may publish limits that go together with nothing, such as
-// each other's parents: those are in use nowhere until one of them is changed, and the log of each node says so.
+// When Publish returns, all reachable members use the limit. It waits for silent members for one second, or until ctx
+// ends, and that is no error. They get the limit later, and so do new members.
 //
-// Nothing is changed with an error: ErrLimit, ErrDefined if this node defines the name itself, ErrFull, ErrClosed.
+// A node that defines the same name itself keeps its own definition. A node that lacks the Parent uses the limit once
+// the Parent is there. If two nodes publish a name at the same time, the same definition wins everywhere. Limits that
+// conflict, such as two that are each other's parent, are logged and not used.
+//
+// The error is ErrClosed or ErrLimit, and then nothing has changed. ErrLimit also means that this node defines the
+// name itself, or that the published limits are too many or too large.
 func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
 	s, err := l.spec()
 	if err != nil {
 		return nil, err
 	}
-	value, err := encodeLimit(l)
+	value, err := published.Encode(l)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w %q: %w", ErrLimit, l.Name, err)
 	}
 	x, err := n.publish(s, l, value)
 	if err != nil {
@@ -94,18 +86,18 @@ func (n *Node) publish(s hybrid.Spec, l Limit, value []byte) (*Limiter, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	switch {
-	case n.leaving.Load():
+	case n.core.Leaving.Load():
 		return nil, ErrClosed
 	case n.own[name]:
-		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", ErrDefined, name)
+		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", errs.ErrDefined, name)
 	}
 	was := n.pub.defs[name]
 	if err := n.allowed(name, &definition{limit: l, spec: s}); err != nil {
 		return nil, err
 	}
-	if was == nil || was.err != nil || !was.limit.Equal(l) {
+	if was == nil || was.err != nil || !was.limit.equal(l) {
 		if err := n.pub.reg.Put(name, value); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w: %s", errs.ErrFull, strings.TrimPrefix(err.Error(), "jatah: "))
 		}
 		n.adopt(name)
 	}
@@ -116,7 +108,7 @@ func (n *Node) publish(s hybrid.Spec, l Limit, value []byte) (*Limiter, error) {
 	return x, nil
 }
 
-// allowed says whether a definition can be published: it fits, and no other that fits now would not.
+// allowed checks that a definition fits its parents, and that it breaks no other published limit.
 func (n *Node) allowed(name string, next *definition) error {
 	p := n.pub
 	var fit []string
@@ -144,9 +136,12 @@ func (n *Node) allowed(name string, next *definition) error {
 	return nil
 }
 
-// Unpublish removes a limit that was published, and all its keys, on all nodes: as [Node.RemoveLimit] does on one. Where a program defines the
-// name too that stays. The last 10000 removals are remembered, so a node that was away does not undo them. It
-// waits as Publish does. Errors: ErrUnknownLimit, ErrDefined, ErrParent if a published limit has it as Parent, ErrClosed.
+// Unpublish removes a published limit and its keys on all nodes. It waits like [Node.Publish]. Nodes that define the
+// name themselves keep their limit. The cluster remembers the last 10000 removals, so a returning node does not bring
+// the limit back.
+//
+// The error is ErrUnknownLimit or ErrClosed. It is ErrLimit if this node defines the name itself, or if the limit is
+// the Parent of a published limit.
 func (n *Node) Unpublish(ctx context.Context, name string) error {
 	if err := n.unpublish(name); err != nil {
 		return err
@@ -159,14 +154,14 @@ func (n *Node) unpublish(name string) error {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	switch {
-	case n.leaving.Load():
+	case n.core.Leaving.Load():
 		return ErrClosed
 	case n.own[name]:
-		return fmt.Errorf("%w: %q; remove it there", ErrDefined, name)
+		return fmt.Errorf("%w: %q; remove it there", errs.ErrDefined, name)
 	}
 	for _, child := range slices.Sorted(maps.Keys(n.pub.under)) {
 		if n.pub.used[child] != nil && n.pub.defs[child].limit.Parent == name {
-			return fmt.Errorf("%w: %q is that of %q; remove or change that first", ErrParent, name, child)
+			return fmt.Errorf("%w: %q is that of %q; remove or change that first", errs.ErrParent, name, child)
 		}
 	}
 	if !n.pub.reg.Delete(name) {
@@ -176,30 +171,30 @@ func (n *Node) unpublish(name string) error {
 	return nil
 }
 
-// Published says whether the limit of this name that is in use on this node was published, and not defined by its own program.
-func (n *Node) Published(name string) bool {
+// isPublished reports whether this node uses a published definition of the name.
+func (n *Node) isPublished(name string) bool {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	return n.pub.used[name] != nil
 }
 
-// announce keeps a change and tells the members.
+// announce saves a change, and tells the other members.
 func (n *Node) announce(ctx context.Context, name string) {
-	if n.state != nil {
-		_ = n.state.writeLimits() // which has logged it
+	if n.core.State != nil {
+		_ = n.core.State.WriteLimits() // WriteLimits logs the error
 	}
-	if n.c == nil {
+	if n.core.Cluster == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, announceWait)
 	defer cancel()
-	if err := n.c.Announce(ctx, name); err != nil {
+	if err := n.core.Cluster.Announce(ctx, name); err != nil {
 		n.cfg.Logger.Info("a published limit is not known everywhere yet", "limit", name, "err", err)
 	}
 }
 
-// adopt makes the limits of this node what they have to be after these names have changed in the register, or in what this node
-// defines itself. Called with the lock defining held.
+// adopt updates the limits in use after these names have changed, in the register or in this program. The caller holds
+// n.defining.
 func (n *Node) adopt(names ...string) {
 	p := n.pub
 	todo := make(map[string]bool, len(names)+len(p.under))
@@ -219,8 +214,10 @@ func (n *Node) adopt(names ...string) {
 			use = append(use, fitting{name, depth})
 		}
 	}
-	// Parents first, so that above each limit all is as it is to be.
-	slices.SortFunc(use, func(a, b fitting) int { return cmp.Or(cmp.Compare(a.depth, b.depth), strings.Compare(a.name, b.name)) })
+	// Define parents before their children.
+	slices.SortFunc(use, func(a, b fitting) int {
+		return cmp.Or(cmp.Compare(a.depth, b.depth), strings.Compare(a.name, b.name))
+	})
 	for _, u := range use {
 		if err := n.usePublished(p.defs[u.name]); err != nil {
 			p.tell(n, u.name, notInUse, err)
@@ -230,7 +227,8 @@ func (n *Node) adopt(names ...string) {
 
 const notInUse = "a published limit is not in use on this node"
 
-// judge returns the definition of a name that is to be in use, if that is another than now. What must not be in use it takes away.
+// judge returns the published definition that must replace the current one, or nil. It removes a published limit that
+// can no longer be used.
 func (n *Node) judge(name string) *definition {
 	p := n.pub
 	d := p.defs[name]
@@ -238,7 +236,8 @@ func (n *Node) judge(name string) *definition {
 	switch {
 	case n.own[name]:
 		if delete(p.used, name); d != nil {
-			p.tell(n, name, "a limit is published that this node defines itself; its own definition counts here", ErrDefined)
+			p.tell(n, name, "a limit is published that this node defines itself; its own definition counts here",
+				errs.ErrDefined)
 		} else {
 			delete(p.told, name)
 		}
@@ -246,7 +245,7 @@ func (n *Node) judge(name string) *definition {
 	case d == nil:
 		delete(p.told, name)
 	case d.err != nil:
-		p.tell(n, name, notInUse, d.err) // what was stays
+		p.tell(n, name, notInUse, d.err) // the old definition stays in use
 		return nil
 	default:
 		if _, err = n.fits(d); err == nil {
@@ -264,8 +263,8 @@ func (n *Node) judge(name string) *definition {
 	return nil
 }
 
-// read takes what the register has.
-func (p *published) read(name string) {
+// read copies one entry of the register into defs.
+func (p *catalog) read(name string) {
 	delete(p.under, name)
 	value, live := p.reg.Get(name)
 	if !live {
@@ -273,13 +272,13 @@ func (p *published) read(name string) {
 		return
 	}
 	d := &definition{}
-	if d.limit, d.err = decodeLimit(value); d.err == nil {
+	if d.limit, d.err = published.Decode[Limit](value); d.err == nil {
 		d.spec, d.err = d.limit.spec()
 	}
 	if d.err == nil && d.limit.Name != name {
-		d.err = fmt.Errorf("%w: it is the definition of %q", errUnreadable, d.limit.Name)
+		d.err = fmt.Errorf("%w: it is the definition of %q", published.ErrUnreadable, d.limit.Name)
 	}
-	if was := p.defs[name]; was != nil && was.err == nil && d.err == nil && was.limit.Equal(d.limit) {
+	if was := p.defs[name]; was != nil && was.err == nil && d.err == nil && was.limit.equal(d.limit) {
 		d = was
 	}
 	if p.defs[name] = d; d.err == nil && d.limit.Parent != "" {
@@ -287,11 +286,11 @@ func (p *published) read(name string) {
 	}
 }
 
-// fits says whether a definition goes with those above it, and how many these are: by what is defined here and what is published.
+// fits checks a definition against its own and published parents, and returns their number.
 func (n *Node) fits(d *definition) (depth int, err error) {
 	return hybrid.CheckParents(&d.spec, func(name string) *hybrid.Spec {
 		if x, ok := n.limiters.Load(name); ok && n.own[name] {
-			return new(x.l.Spec())
+			return new(x.limit.Spec())
 		}
 		if up := n.pub.defs[name]; up != nil && up.err == nil {
 			return &up.spec
@@ -300,10 +299,10 @@ func (n *Node) fits(d *definition) (depth int, err error) {
 	})
 }
 
-// usePublished defines a limit as it was published. Called with the lock defining held.
+// usePublished puts a published limit into use. The caller holds n.defining.
 func (n *Node) usePublished(d *definition) error {
-	if was, ok := n.limiters.Load(d.spec.Name); ok && countsPermits(was.l.Spec()) != countsPermits(d.spec) {
-		n.remove(d.spec.Name) // as it was elsewhere, or it could not have been made anew
+	if was, ok := n.limiters.Load(d.spec.Name); ok && countsPermits(was.limit.Spec()) != countsPermits(d.spec) {
+		n.remove(d.spec.Name) // the engine cannot change a limit between tokens and permits
 	}
 	_, err := n.define(d.spec, d.limit.Costs)
 	delete(n.own, d.spec.Name)
@@ -318,15 +317,15 @@ func (n *Node) usePublished(d *definition) error {
 
 func countsPermits(s hybrid.Spec) bool { return s.Rule != nil && s.Rule.Algorithm == Concurrency }
 
-// mustMakeWay says whether a published limit has to be removed before a definition of this program can take its place, since it cannot
-// become that. Called with the lock defining held.
+// mustMakeWay reports whether a published limit must be removed before s can replace it. That is so if one counts
+// tokens and the other permits. The caller holds n.defining.
 func (n *Node) mustMakeWay(s *hybrid.Spec) bool {
 	was, ok := n.limiters.Load(s.Name)
-	return ok && n.pub.used[s.Name] != nil && countsPermits(was.l.Spec()) != countsPermits(*s)
+	return ok && n.pub.used[s.Name] != nil && countsPermits(was.limit.Spec()) != countsPermits(*s)
 }
 
-// makeWay removes published limits, and all that was used of them. Call it when nothing can come in between any more, with the lock
-// defining held.
+// makeWay removes published limits and their keys. Call it only when their replacement can no longer fail. The caller
+// holds n.defining.
 func (n *Node) makeWay(names ...string) {
 	for _, name := range names {
 		n.remove(name)
@@ -334,16 +333,16 @@ func (n *Node) makeWay(names ...string) {
 	}
 }
 
-// tell logs something about a limit, unless that was the last thing it said about it.
-func (p *published) tell(n *Node, name, text string, err error) {
+// tell logs a warning about a limit, unless the last warning was the same.
+func (p *catalog) tell(n *Node, name, text string, err error) {
 	if what := text + err.Error(); p.told[name] != what {
 		p.told[name] = what
 		n.cfg.Logger.Warn(text, "limit", name, "err", err)
 	}
 }
 
-// changed has the register written soon.
-func (p *published) changed() {
+// changed asks for the register to be saved soon.
+func (p *catalog) changed() {
 	select {
 	case p.changes <- struct{}{}:
 	default:

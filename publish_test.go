@@ -1,8 +1,12 @@
 package jatah
 
 import (
+	"bytes"
+	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,7 +15,33 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/published"
 )
+
+// begin starts a node alone with its state in dir.
+func begin(t *testing.T, dir, name string) (*Node, *bytes.Buffer) {
+	t.Helper()
+	log := &bytes.Buffer{}
+	n, err := Open(t.Context(), Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.Close() })
+	if _, err := n.Limit(Limit{Name: "day", Rate: PerDay(100)}); err != nil {
+		t.Fatal(err)
+	}
+	return n, log
+}
+
+func remaining(t *testing.T, l *Limiter, key string) int64 {
+	t.Helper()
+	st, err := l.Peek(context.Background(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return st.Remaining
+}
 
 func mustPublish(t *testing.T, n *Node, l Limit) *Limiter {
 	t.Helper()
@@ -29,13 +59,13 @@ func hourly(name string, burst int64) Limit {
 // One node without a network publishes too, and what was used stays used through all that can happen to a definition.
 func TestPublishAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _, log := begin(t, "", "n1")
+		n, log := begin(t, "", "n1")
 		x := mustPublish(t, n, hourly("api", 10))
 		used := func(want int64, published bool) {
 			t.Helper()
 			now, ok := n.Lookup("api")
-			if !ok || n.Published("api") != published {
-				t.Fatalf("there %v, published %v", ok, n.Published("api"))
+			if !ok || n.Inspect().Published("api") != published {
+				t.Fatalf("there %v, published %v", ok, n.Inspect().Published("api"))
 			}
 			if got := remaining(t, now, "k"); got != want {
 				t.Errorf("%d remain, want %d", got, want)
@@ -59,7 +89,7 @@ func TestPublishAlone(t *testing.T) {
 			t.Errorf("nothing is said: %s", log)
 		}
 		for _, err := range []error{func() error { _, err := n.Publish(t.Context(), hourly("api", 9)); return err }(), n.Unpublish(t.Context(), "api")} {
-			if !errors.Is(err, ErrDefined) {
+			if !errors.Is(err, errs.ErrDefined) {
 				t.Errorf("%v", err)
 			}
 		}
@@ -74,13 +104,13 @@ func TestPublishAlone(t *testing.T) {
 		if err := n.Unpublish(t.Context(), "api"); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := n.Lookup("api"); ok || n.Published("api") {
+		if _, ok := n.Lookup("api"); ok || n.Inspect().Published("api") {
 			t.Error("still there")
 		}
 		if err := n.Unpublish(t.Context(), "api"); !errors.Is(err, ErrUnknownLimit) {
 			t.Errorf("%v", err)
 		}
-		if err := n.Unpublish(t.Context(), "day"); !errors.Is(err, ErrDefined) {
+		if err := n.Unpublish(t.Context(), "day"); !errors.Is(err, errs.ErrDefined) {
 			t.Errorf("%v", err)
 		}
 		n.Close()
@@ -96,7 +126,7 @@ func TestPublishAlone(t *testing.T) {
 // What is wrong with a limit is said before anything changes.
 func TestPublishChecksFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _, _ := begin(t, "", "n1")
+		n, _ := begin(t, "", "n1")
 		x := mustPublish(t, n, hourly("api", 10))
 		x.Take(t.Context(), "k", 4)
 		for _, bad := range []Limit{
@@ -115,10 +145,10 @@ func TestPublishChecksFirst(t *testing.T) {
 		for i := range 100 {
 			huge.Costs[fmt.Sprint(i, strings.Repeat("x", 900))] = 1
 		}
-		if _, err := n.Publish(t.Context(), huge); !errors.Is(err, ErrFull) {
+		if _, err := n.Publish(t.Context(), huge); !errors.Is(err, errs.ErrFull) {
 			t.Errorf("%v", err)
 		}
-		if y, ok := n.Lookup("api"); !ok || y != x || remaining(t, x, "k") != 6 || !n.Published("api") || len(x.Limit().Costs) > 0 {
+		if y, ok := n.Lookup("api"); !ok || y != x || remaining(t, x, "k") != 6 || !n.Inspect().Published("api") || len(x.Limit().Costs) > 0 {
 			t.Errorf("it changed: %v %+v", ok, x.Limit())
 		}
 		if _, ok := n.Lookup("new"); ok {
@@ -130,30 +160,30 @@ func TestPublishChecksFirst(t *testing.T) {
 // A limit that counts permits can take the place of one that counts tokens, and the reverse, when it is published anew.
 func TestPublishAnotherKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _, _ := begin(t, "", "n1")
+		n, _ := begin(t, "", "n1")
 		kinds := []Limit{hourly("x", 5), {Name: "x", Algorithm: Concurrency, Max: 3}, hourly("x", 6)}
 		for _, l := range kinds {
 			if x := mustPublish(t, n, l); x.Limit().Algorithm != map[bool]string{true: Concurrency, false: TokenBucket}[l.Max > 0] {
 				t.Errorf("%+v", x.Limit())
 			}
 		}
-		if _, err := n.Limit(kinds[1]); err != nil || n.Published("x") {
+		if _, err := n.Limit(kinds[1]); err != nil || n.Inspect().Published("x") {
 			t.Fatalf("%v", err)
 		}
-		if err := n.SetLimits(); err != nil || !n.Published("x") {
+		if err := n.SetLimits(); err != nil || !n.Inspect().Published("x") {
 			t.Errorf("%v", err)
 		}
 		if x, ok := n.Lookup("x"); !ok || x.Limit().Burst != 6 {
 			t.Error("the published one has not taken over")
 		}
-		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, ErrLimit) || !n.Published("x") {
-			t.Errorf("%v, published %v", err, n.Published("x"))
+		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, ErrLimit) || !n.Inspect().Published("x") {
+			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
-		if err := n.SetLimits(kinds[1], Limit{Name: "child", Rate: PerHour(1), Parent: "none"}); !errors.Is(err, ErrLimit) || !n.Published("x") {
-			t.Errorf("%v, published %v", err, n.Published("x"))
+		if err := n.SetLimits(kinds[1], Limit{Name: "child", Rate: PerHour(1), Parent: "none"}); !errors.Is(err, ErrLimit) || !n.Inspect().Published("x") {
+			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
-		if err := n.SetLimits(kinds[1]); err != nil || n.Published("x") {
-			t.Errorf("%v, published %v", err, n.Published("x"))
+		if err := n.SetLimits(kinds[1]); err != nil || n.Inspect().Published("x") {
+			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 	})
 }
@@ -161,7 +191,7 @@ func TestPublishAnotherKind(t *testing.T) {
 // What a program cannot define takes nothing from a published limit of the name: its permits stay held, and who has them can give them back.
 func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _, _ := begin(t, "", "n1")
+		n, _ := begin(t, "", "n1")
 		x := mustPublish(t, n, Limit{Name: "x", Algorithm: Concurrency, Max: 1})
 		p, d := x.Acquire(t.Context(), "k", 0)
 		if !d.OK {
@@ -176,7 +206,7 @@ func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 				t.Errorf("refused for %s: %v", what, err)
 			}
 		}
-		if now, ok := n.Lookup("x"); !ok || now != x || !n.Published("x") {
+		if now, ok := n.Lookup("x"); !ok || now != x || !n.Inspect().Published("x") {
 			t.Fatal("it is gone, or another")
 		}
 		if _, d := x.Acquire(t.Context(), "k", 0); d.OK || d.Err != nil {
@@ -210,7 +240,7 @@ func arrive(t *testing.T, n *Node, change func(r *cluster.Register)) {
 func put(t *testing.T, r *cluster.Register, ls ...Limit) {
 	t.Helper()
 	for _, l := range ls {
-		b, err := encodeLimit(l)
+		b, err := published.Encode(l)
 		if err == nil {
 			err = r.Put(l.Name, b)
 		}
@@ -223,7 +253,7 @@ func put(t *testing.T, r *cluster.Register, ls ...Limit) {
 // Children that arrive before their parents are in use as soon as those are, however deep, and whoever defines them.
 func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _, log := begin(t, "", "n1")
+		n, log := begin(t, "", "n1")
 		chain := []Limit{hourly("a", 5), hourly("b", 6), hourly("c", 7)}
 		chain[0].Parent, chain[1].Parent, chain[2].Parent = "b", "c", "d"
 		arrive(t, n, func(r *cluster.Register) { put(t, r, chain...) })
@@ -262,7 +292,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 			return l
 		}
 		start := func() *Node {
-			n, _, _ := begin(t, "", "n1")
+			n, _ := begin(t, "", "n1")
 			for _, name := range []string{"a", "b", "c"} {
 				mustPublish(t, n, hourly(name, 5))
 			}
@@ -279,7 +309,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 				arrive(t, n, changes[i])
 			}
 			for _, name := range []string{"a", "b", "c"} {
-				if _, ok := n.Lookup(name); ok || n.Published(name) {
+				if _, ok := n.Lookup(name); ok || n.Inspect().Published(name) {
 					t.Errorf("order %v: %s is in use", order, name)
 				}
 			}
@@ -296,7 +326,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, ErrParent) || !strings.Contains(err.Error(), `"c"`) {
+		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, errs.ErrParent) || !strings.Contains(err.Error(), `"c"`) {
 			t.Errorf("a parent: %v", err)
 		}
 		last := "c"
@@ -317,7 +347,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 // What this version cannot read is kept for others, said once, and not used; what was in use stays.
 func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	dir := t.TempDir()
-	n, _, log := begin(t, dir, "n1")
+	n, log := begin(t, dir, "n1")
 	mustPublish(t, n, hourly("api", 10))
 	odd := []byte("\x92\x02\x80 of another version")
 	for range 2 {
@@ -335,7 +365,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	}
 	n.pub.changed()
 	n.Close()
-	n, _, log = begin(t, dir, "n1")
+	n, log = begin(t, dir, "n1")
 	if b, _ := n.pub.reg.Get("new"); string(b) != string(odd) {
 		t.Errorf("kept as %q", b)
 	}
@@ -351,7 +381,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 // A restart keeps what is published and what was removed; a file that cannot be used is set aside, with a line in the log.
 func TestPublishedLimitsOnDisk(t *testing.T) {
 	dir := t.TempDir()
-	n, _, _ := begin(t, dir, "n1")
+	n, _ := begin(t, dir, "n1")
 	x := mustPublish(t, n, hourly("api", 10))
 	mustPublish(t, n, hourly("gone", 10))
 	old := n.pub.reg.Encode()
@@ -368,9 +398,9 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 	if err := os.WriteFile(name, crashed, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n, _, _ = begin(t, dir, "n1")
+	n, _ = begin(t, dir, "n1")
 	x, ok := n.Lookup("api")
-	if !ok || !n.Published("api") || remaining(t, x, "k") != 7 {
+	if !ok || !n.Inspect().Published("api") || remaining(t, x, "k") != 7 {
 		t.Fatalf("after a restart: %v", ok)
 	}
 	if err := n.pub.reg.Restore(old); err != nil {
@@ -381,11 +411,11 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 	}
 	n.Close()
 	for what, data := range map[string][]byte{"torn": crashed[:len(crashed)-9], "another file": []byte("text\n"), "empty": nil,
-		"no register": sealed(t, name, n.state.limitsHeader(), []byte("\xc1"))} {
+		"no register": withPayload(crashed, "\xc1")} {
 		if err := os.WriteFile(name, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		n, _, log := begin(t, dir, "n1")
+		n, log := begin(t, dir, "n1")
 		if _, ok := n.Lookup("api"); ok || !strings.Contains(log.String(), "set_aside_as") || !strings.Contains(log.String(), "published limits are those that other members have") {
 			t.Errorf("%s: %v, %s", what, ok, log)
 		}
@@ -395,10 +425,11 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 
 // What could not be written, as on a full disk, is written as soon as it can be, without another change; at the latest when the node ends.
 func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
+	const stateInterval = 5 * time.Second // the default
 	for _, ended := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			dir := t.TempDir()
-			n, _, log := begin(t, dir, "n1")
+			n, log := begin(t, dir, "n1")
 			inTheWay := filepath.Join(dir, "n1.limits.tmp")
 			if err := os.Mkdir(inTheWay, 0o700); err != nil {
 				t.Fatal(err)
@@ -420,30 +451,22 @@ func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
 				time.Sleep(stateInterval + time.Second)
 				synctest.Wait()
 			}
-			r := cluster.NewRegister(nil)
-			data, err := os.ReadFile(filepath.Join(dir, "n1.limits"))
-			if err == nil {
-				data, err = readState(data, n.state.limitsHeader())
+			copied := t.TempDir()
+			if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
+				t.Fatal(err)
 			}
-			if err == nil {
-				err = r.Restore(data)
-			}
-			if names := r.Names(); err != nil || strings.Join(names, " ") != "api other" {
-				t.Errorf("ended %v: %q, %v", ended, names, err)
+			next, _ := begin(t, copied, "n1")
+			if names := next.pub.reg.Names(); strings.Join(names, " ") != "api other" {
+				t.Errorf("ended %v: %q", ended, names)
 			}
 		})
 	}
 }
 
-// sealed is a good file with any payload.
-func sealed(t *testing.T, name string, h stateHeader, payload []byte) []byte {
-	t.Helper()
-	if err := replaceSealed(name, h, time.Unix(0, 0), payload); err != nil {
-		t.Fatal(err)
-	}
-	data, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return data
+// withPayload returns a valid file that has the header of another file.
+func withPayload(file []byte, payload string) []byte {
+	header, _, _ := bytes.Cut(file, []byte("\n"))
+	data := fmt.Appendf(nil, "%s\n%s", header, payload)
+	sum := sha256.Sum256(data)
+	return append(data, sum[:]...)
 }

@@ -197,7 +197,7 @@ func (c *Cluster) create(ctx context.Context) error {
 	c.probe = m.ProbeTimeout
 	if c.ml, err = memberlist.Create(m); err != nil {
 		_ = tr.Shutdown()
-		return fmt.Errorf("cluster: %w", err)
+		return fmt.Errorf("jatah: %w", err)
 	}
 	return nil
 }
@@ -228,7 +228,7 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 	}
 	t, err := listen(a.bind, logger, c.datagram, func() { c.n.dropBusy.Add(1) })
 	if err != nil {
-		return nil, fmt.Errorf("cluster: bind %s: %w", c.cfg.Bind, err)
+		return nil, fmt.Errorf("jatah: bind %s: %w", c.cfg.Bind, err)
 	}
 	port := a.advertise.Port()
 	if port == 0 {

@@ -33,13 +33,13 @@ const delegateProtocol = 2
 // Errors of [Start] and [Config]; match with errors.Is.
 var (
 	// ErrConfig means that a setting is wrong. The text names the setting and says how to correct it.
-	ErrConfig = errors.New("cluster: bad configuration")
+	ErrConfig = errors.New("jatah: bad configuration")
 	// ErrNameTaken means that a living process already has this name.
-	ErrNameTaken = errors.New("cluster: name is taken")
+	ErrNameTaken = fmt.Errorf("%w: name is taken", ErrConfig)
 	// ErrMismatch means that nodes differ in a setting that they must share.
-	ErrMismatch = errors.New("cluster: settings differ between nodes")
+	ErrMismatch = fmt.Errorf("%w: settings differ between nodes", ErrConfig)
 	// ErrSecret means that the seeds answer but have another secret.
-	ErrSecret = errors.New("cluster: secrets differ between nodes")
+	ErrSecret = fmt.Errorf("%w: secrets differ between nodes", ErrConfig)
 )
 
 // A profile sets how long the failure detector waits.
@@ -90,8 +90,9 @@ type Config struct {
 	// Default 1400, which passes any ordinary network unfragmented.
 	PacketSize int
 
-	// HTTP and Version are passed to the other members unchanged. They have at most 200 and 64 bytes.
+	// The other members see these texts unchanged. HTTP and Redis have at most 200 bytes together, and Version 64.
 	HTTP    string
+	Redis   string
 	Version string
 
 	// Ring and SyncInterval (default 100 ms) must be the same on all nodes. A node with another hash seed, number of
@@ -186,9 +187,10 @@ func (c Config) validate() error {
 	if c.PacketSize < 1000 || c.PacketSize > 65000 {
 		return fmt.Errorf("%w: packet size %d, want 1000 to 65000 bytes", ErrConfig, c.PacketSize)
 	}
-	if len(c.HTTP) > 200 || len(c.Version) > 64 {
-		return fmt.Errorf("%w: HTTP address (%d bytes) or version (%d bytes) is too long, at most 200 and 64",
-			ErrConfig, len(c.HTTP), len(c.Version))
+	if len(c.HTTP)+len(c.Redis) > 200 || len(c.Version) > 64 {
+		return fmt.Errorf("%w: HTTP address with Redis address (%d bytes) or version (%d) is too long, "+
+			"at most 200 and 64",
+			ErrConfig, len(c.HTTP)+len(c.Redis), len(c.Version))
 	}
 	for name, d := range map[string]time.Duration{"sync interval": c.SyncInterval, "settle": c.Settle,
 		"grace": c.Grace} {

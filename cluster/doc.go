@@ -1,6 +1,9 @@
 // Package cluster says who is alive and carries messages between the members.
 // memberlist detects failures, and shares its socket with this package.
 //
+// The exported names of this package are no promise to users: they may change in any release. Use package jatah.
+// Package cluster/simnet is different: it is meant for your tests, and is as stable as package jatah.
+//
 // # Words
 //
 //   - member: a process with a name, alive as far as this node can tell, that has finished joining.

@@ -109,7 +109,7 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 		case <-latest:
 			latest = nil
 		case <-ctx.Done():
-			return fmt.Errorf("cluster: joining: %w", ctx.Err())
+			return fmt.Errorf("jatah: joining: %w", ctx.Err())
 		}
 	}
 }
@@ -161,7 +161,7 @@ func (c *Cluster) contact(a netip.AddrPort) error {
 		return fmt.Errorf("%w: seed %s has another secret or none; give this node the secret that the others use",
 			ErrSecret, a)
 	}
-	return fmt.Errorf("cluster: %s: %w", a, err)
+	return fmt.Errorf("jatah: %s: %w", a, err)
 }
 
 // compareLoop repairs views that gossip has missed, until the node leaves.

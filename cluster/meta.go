@@ -70,9 +70,11 @@ type metaExtra struct {
 
 	Moves uint32 // how often its address has changed
 	Addr  string // the present address, if it has changed
+
+	Redis string
 }
 
-var errMeta = errors.New("cluster: not a node of ours")
+var errMeta = errors.New("jatah: not a node of ours")
 
 func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m := meta{
@@ -84,6 +86,7 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m.extra.Protocol = cmp.Or(c.newest, Protocol)
 	m.extra.Seeking = c.SecretSeed && len(c.Secrets) > 0
 	m.extra.Secrets = fingerprints(c.Secrets)
+	m.extra.Redis = c.Redis
 	return m
 }
 
@@ -148,7 +151,7 @@ func (m *meta) outranks(o *meta) bool {
 func (m *meta) member(name, addr string, to *meta) Member {
 	return Member{
 		Name: name, Addr: addr, Incarnation: m.Incarnation, HTTP: m.HTTP, Version: m.Version, Protocol: m.speaks(to),
-		Settle: m.Settle, Grace: m.Grace, secrets: m.extra.Secrets,
+		Redis: m.extra.Redis, Settle: m.Settle, Grace: m.Grace, secrets: m.extra.Secrets,
 	}
 }
 

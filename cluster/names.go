@@ -26,7 +26,7 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 			}
 		}
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("cluster: claiming the name: %w", err)
+			return fmt.Errorf("jatah: claiming the name: %w", err)
 		}
 		free()
 		done := false

@@ -28,7 +28,7 @@ const (
 const shards = 64
 
 // ErrFull means that the register has no room for another name, or for so large a value.
-var ErrFull = errors.New("cluster: the register is full")
+var ErrFull = errors.New("jatah: the register is full")
 
 // Register is a small map from names to values that all members share. Make it with NewRegister and give it to
 // Config.Register. It is safe for concurrent use. Values that it takes or returns must not be changed.
@@ -78,7 +78,7 @@ func NewRegister(changed func(names []string)) *Register {
 // The error is ErrFull, or says what is wrong with the name.
 func (r *Register) Put(name string, value []byte) error {
 	if name == "" || len(name) > maxName {
-		return fmt.Errorf("cluster: a name in the register has 1 to %d bytes, not %d", maxName, len(name))
+		return fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(name))
 	}
 	if len(value) > MaxValue {
 		return fmt.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(value), MaxValue)

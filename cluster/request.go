@@ -19,13 +19,13 @@ import (
 // Errors of sending; match with errors.Is.
 var (
 	// ErrUnknownMember means that the view has no such member, or that the name is this node's own.
-	ErrUnknownMember = errors.New("cluster: no such member")
+	ErrUnknownMember = errors.New("jatah: no such member")
 	// ErrTooLarge means that the message exceeds MaxMessage (for Send) or MaxTransfer.
-	ErrTooLarge = errors.New("cluster: message is too large")
+	ErrTooLarge = errors.New("jatah: message is too large")
 	// ErrClosed means that the node has left or was closed.
-	ErrClosed = errors.New("cluster: closed")
+	ErrClosed = errors.New("jatah: closed")
 	// ErrRemote wraps the text of an error from the receiver's handler.
-	ErrRemote = errors.New("cluster: remote error")
+	ErrRemote = errors.New("jatah: remote error")
 )
 
 // MaxTransfer is the size of the largest request and of the largest answer, in bytes.
@@ -90,7 +90,7 @@ func (c *Cluster) Call(ctx context.Context, to string, req []byte) ([]byte, erro
 // ask begins a request and waits for its end.
 func (c *Cluster) ask(ctx context.Context, p *peer, k kind, body []byte) (reply []byte, err error) {
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("cluster: call to %s: %w", p.name, err)
+		return nil, fmt.Errorf("jatah: call to %s: %w", p.name, err)
 	}
 	ended := make(chan error, 1)
 	id, err := c.begin(p, k, body, func(b []byte, err error) {
@@ -192,7 +192,7 @@ func (c *Cluster) giveUp(p *peer, id uint64, err error) {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		c.n.timeouts.Add(1)
 	}
-	r.done(nil, fmt.Errorf("cluster: call to %s: %w", p.name, err))
+	r.done(nil, fmt.Errorf("jatah: call to %s: %w", p.name, err))
 }
 
 // resendLoop repeats and ends the requests to one process. It runs until Close, or until it has long been idle.

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrAlive means that Forget was called for a living member.
-var ErrAlive = errors.New("cluster: member is alive")
+var ErrAlive = errors.New("jatah: member is alive")
 
 // op is the type of a control message.
 type op uint8

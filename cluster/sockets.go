@@ -162,7 +162,7 @@ func (t *sockets) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (t *sockets) WriteTo(b []byte, addr string) (time.Time, error) {
 	a, err := netip.ParseAddrPort(addr)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("cluster: address %q: %w", addr, err)
+		return time.Time{}, fmt.Errorf("jatah: address %q: %w", addr, err)
 	}
 	err = t.write(b, a)
 	return time.Now(), err

@@ -31,7 +31,7 @@ func (c *Cluster) Announce(ctx context.Context, name string) error {
 		return nil
 	}
 	if err := c.tellAll(ctx, c.others(), control{Op: opPush, Data: wire.Marshal([]*record{w})}); err != nil {
-		return fmt.Errorf("cluster: not all members have %q yet: %w", name, err)
+		return fmt.Errorf("jatah: not all members have %q yet: %w", name, err)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ type Member struct {
 	Addr        string // "host:port" of the cluster's traffic
 	Incarnation Incarnation
 	HTTP        string // as in its Config
+	Redis       string // as in its Config
 	Version     string
 	Protocol    uint8         // the newest version that it shares with this node
 	Settle      time.Duration // as in its Config

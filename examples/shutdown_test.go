@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/proc"
 )
 
@@ -46,17 +47,17 @@ func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
 				})
 				check(t, err)
 				defer p.Kill()
-				awaitState(t, peer, name, jatah.Alive)
+				awaitState(t, peer, name, inspect.Alive)
 
 				finish := beginRequest(t, addrs[0], "user="+name)
 				check(t, p.Signal(signal))
 				await(t, "the port is closed", func() bool { return !listens(addrs[0]) })
-				awaitState(t, peer, name, jatah.Alive) // The running request still needs the node.
+				awaitState(t, peer, name, inspect.Alive) // The running request still needs the node.
 				want := map[string]int{"embed": http.StatusOK, "middleware": http.StatusUnauthorized}[example]
 				if got := finish(); got != want {
 					t.Errorf("the running request got status %d, want %d", got, want)
 				}
-				awaitState(t, peer, name, jatah.Left)
+				awaitState(t, peer, name, inspect.Left)
 				<-p.Ended()
 				check(t, p.Err())
 			})
@@ -97,7 +98,7 @@ func listens(addr string) bool {
 func awaitState(t *testing.T, peer *jatah.Node, name, state string) {
 	t.Helper()
 	await(t, "the cluster sees the example as "+state, func() bool {
-		return slices.ContainsFunc(peer.Info().Members, func(m jatah.MemberInfo) bool {
+		return slices.ContainsFunc(peer.Inspect().Info().Members, func(m inspect.MemberInfo) bool {
 			return m.Name == name && m.State == state
 		})
 	})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/errs"
 )
 
 // keyBody is the key of a query as JSON: one string, or the parts of an array.
@@ -183,7 +184,7 @@ func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) {
 	if err := h.node.Ready(); err != nil {
 		writeProblem(w, &problem{
 			slug: "not-ready", status: http.StatusServiceUnavailable, retry: time.Second,
-			detail: "This node is not ready: " + strings.TrimPrefix(err.Error(), jatah.ErrNotReady.Error()+": ") + ".",
+			detail: "This node is not ready: " + strings.TrimPrefix(err.Error(), errs.ErrNotReady.Error()+": ") + ".",
 		})
 		return
 	}
@@ -213,12 +214,12 @@ func finite(f float64) float64 {
 // forgetProblem says why a member was not forgotten.
 func forgetProblem(err error, name string) *problem {
 	switch {
-	case errors.Is(err, jatah.ErrUnknownNode):
+	case errors.Is(err, errs.ErrUnknownNode):
 		return &problem{
 			slug: "unknown-node", status: http.StatusNotFound, field: "node",
 			detail: "No member is named " + quote(name) + "; GET /v1/cluster lists them.",
 		}
-	case errors.Is(err, jatah.ErrAlive):
+	case errors.Is(err, errs.ErrAlive):
 		return &problem{
 			slug: "cannot-forget", status: http.StatusConflict, field: "node",
 			detail: "Member " + quote(name) + " is alive; stop it first.",

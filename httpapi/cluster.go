@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 type clusterBody struct {
@@ -26,6 +26,7 @@ type memberBody struct {
 	Name        string   `json:"name"`
 	Addr        string   `json:"addr"`
 	HTTP        string   `json:"http"`
+	Redis       string   `json:"redis,omitempty"`
 	Version     string   `json:"version"`
 	State       string   `json:"state"`
 	Incarnation string   `json:"incarnation"`
@@ -48,10 +49,10 @@ func (h *Handler) cluster(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	writeJSON(w, clusterOf(h.node.Info()))
+	writeJSON(w, clusterOf(h.node.Inspect().Info()))
 }
 
-func clusterOf(in jatah.Info) clusterBody {
+func clusterOf(in inspect.Info) clusterBody {
 	c := clusterBody{
 		Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
 		Coordinator: in.Coordinator, Table: in.Table, LeaseMS: millis(in.Lease),
@@ -60,7 +61,8 @@ func clusterOf(in jatah.Info) clusterBody {
 	}
 	for i, m := range in.Members {
 		c.Members[i] = memberBody{
-			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, State: m.State, Incarnation: m.Incarnation, Self: m.Self,
+			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Redis: m.Redis, Version: m.Version,
+			State: m.State, Incarnation: m.Incarnation, Self: m.Self,
 			Partitions: m.Partitions, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
 			Silent: m.Silent, HeardMS: ceilDiv(m.Heard, time.Millisecond), Protocol: m.Protocol, Secrets: m.Secrets,
 		}

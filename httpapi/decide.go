@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // decider decides what the body in s.in asks for. Denials have the status deny; the answer's body is s.out.
@@ -79,10 +80,10 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	case "charge":
 		d = limiter.Charge(ctx, t.key, t.cost)
 	case "refund":
-		d = limiter.Undo(ctx, t.key, t.cost, jatah.Decision{ResetAfter: t.resetAfter, Delay: t.delay}, t.ago)
+		d = inside.Undo(ctx, limiter, t.key, t.cost, jatah.Decision{ResetAfter: t.resetAfter, Delay: t.delay}, t.ago)
 	}
 	if h.cfg.Decided != nil {
-		h.tell(ctx, call, began, DecidedTake{limiter.Terms(t.key).Name, t.key, t.cost, d})
+		h.tell(ctx, call, began, DecidedTake{inside.TermsOf(limiter, t.key).Name, t.key, t.cost, d})
 	}
 	if d.Err != nil {
 		return a, h.problemOf(d.Err, string(t.limit))

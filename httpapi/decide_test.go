@@ -16,6 +16,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func TestDecisionsByteForByte(t *testing.T) {
@@ -327,10 +330,10 @@ func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 
 func TestClusterOfLostMembers(t *testing.T) {
 	failed := time.Date(2026, 1, 2, 3, 4, 5, 6e8, time.UTC)
-	got, err := json.Marshal(clusterOf(jatah.Info{
+	got, err := json.Marshal(clusterOf(inspect.Info{
 		Node: "n1", Reason: "leaving", K: 2, Partitions: 271, Settle: 2 * time.Second, Grace: jatah.Never,
 		Coordinator: "n1", Table: 7, Lease: 1500 * time.Microsecond,
-		Members: []jatah.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: jatah.Failed, Incarnation: "0a",
+		Members: []inspect.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: inspect.Failed, Incarnation: "0a",
 			Since: failed, Partitions: 3,
 			InTable: true, Voter: true, Silent: true, Heard: time.Second}},
 	}))
@@ -356,10 +359,10 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 		{a.h.problemOf(fmt.Errorf("now: %w", jatah.ErrOverflow), "api"), 503, "undecided", "raise the bound on keys"},
 		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "undecided", "before it was decided"},
 		{a.h.problemOf(errors.New("odd"), "api"), 503, "undecided", "odd"},
-		{a.h.problemOf(jatah.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
+		{a.h.problemOf(errs.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
 		{ownerSilent(jatah.State{}), 503, "undecided", "look again."},
 		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "undecided", "1.235s ago: 7 tokens left"},
-		{forgetProblem(fmt.Errorf("%w: alive", jatah.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
+		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
 		{forgetProblem(context.Canceled, "n2"), 503, "undecided", "was not forgotten"},
 	} {
 		if row.p.status != row.status || row.p.slug != row.slug || !strings.Contains(row.p.detail, row.says) {
@@ -385,7 +388,7 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 
 func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
 	l, d := perMinute("api", 10, 10), jatah.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
-	got := string(appendDecision(nil, newFace(&jatah.Terms{Limit: l}), &d, []byte(`"u"`), 1))
+	got := string(appendDecision(nil, newFace(&inside.Terms{Limit: l}), &d, []byte(`"u"`), 1))
 	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,"reset_after_ms":60000,"mode":"hybrid","source":"local","dry_run":true}`
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // doctorTime is how long members are waited for: they probe each other for a second, and a stream may take another.
@@ -33,7 +33,7 @@ func (h *Handler) doctor(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	e := h.visits.join(r.Context(), h.node.Doctor)
+	e := h.visits.join(r.Context(), h.node.Inspect().Doctor)
 	if e == nil {
 		return // nobody waits for the answer
 	}
@@ -53,12 +53,12 @@ type visits struct {
 
 type visit struct {
 	done  chan struct{}
-	found jatah.Diagnosis // set when done is closed, as is err
+	found inspect.Diagnosis // set when done is closed, as is err
 	err   error
 }
 
 // join waits for the round that is under way, or makes one. Nil: ctx has ended before.
-func (v *visits) join(ctx context.Context, look func(context.Context) (jatah.Diagnosis, error)) *visit {
+func (v *visits) join(ctx context.Context, look func(context.Context) (inspect.Diagnosis, error)) *visit {
 	v.mu.Lock()
 	e := v.now
 	if e == nil {
@@ -83,7 +83,7 @@ func (v *visits) join(ctx context.Context, look func(context.Context) (jatah.Dia
 	}
 }
 
-func doctorOf(d *jatah.Diagnosis) doctorBody {
+func doctorOf(d *inspect.Diagnosis) doctorBody {
 	b := doctorBody{Node: d.Node, Answered: append([]string{}, d.Answered...), Missing: append([]string{}, d.Missing...), Findings: make([]findingBody, len(d.Findings))}
 	for i, f := range d.Findings {
 		b.Findings[i] = findingBody{Check: f.Check, Level: "problem", Nodes: append([]string{}, f.Nodes...), Problem: f.Problem, Advice: f.Advice}

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 func TestDoctor(t *testing.T) {
@@ -38,7 +38,7 @@ func TestDoctor(t *testing.T) {
 }
 
 func TestFindingsOverHTTP(t *testing.T) {
-	d := jatah.Diagnosis{Node: "n1", Answered: []string{"n1"}, Missing: []string{"n2"}, Findings: []jatah.Finding{
+	d := inspect.Diagnosis{Node: "n1", Answered: []string{"n1"}, Missing: []string{"n2"}, Findings: []inspect.Finding{
 		{Check: "packets", Nodes: []string{"n1", "n2"}, Problem: "p", Advice: "a"}, {Check: "clock", Note: true}}}
 	got, err := json.Marshal(doctorOf(&d))
 	want := `{"node":"n1","answered":["n1"],"missing":["n2"],"findings":[{"check":"packets","level":"problem","nodes":["n1","n2"],"problem":"p","advice":"a"},` +
@@ -52,10 +52,10 @@ func TestThoseWhoAskAtOnceShareARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var v visits
 		var rounds atomic.Int32
-		look := func(ctx context.Context) (jatah.Diagnosis, error) {
+		look := func(ctx context.Context) (inspect.Diagnosis, error) {
 			rounds.Add(1)
 			time.Sleep(time.Second)
-			return jatah.Diagnosis{Node: "n1"}, ctx.Err()
+			return inspect.Diagnosis{Node: "n1"}, ctx.Err()
 		}
 		first, leave := context.WithCancel(t.Context())
 		var wg sync.WaitGroup

@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/httpapi/internal/refusals"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Config says how a [Handler] behaves. The zero value serves all endpoints but
@@ -88,7 +89,7 @@ type scratch struct {
 
 	// Of several takes.
 	items     []item
-	asks      []jatah.Ask
+	asks      []inside.Ask
 	decisions []jatah.Decision
 }
 
@@ -136,7 +137,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	h.scratch.New = func() any { return new(scratch) }
 	h.take = h.decision("take")
 	h.register()
-	_ = node.Answer(penaltiesTopic, h.answerPenalties) // the topic is a good one
+	inside.Topics(node).Answer(penaltiesTopic, h.answerPenalties)
 	return h
 }
 

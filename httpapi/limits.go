@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // limitBody is a definition with the names and forms of the configuration file. What an algorithm does not use is left out.
@@ -64,7 +65,7 @@ func bodyOf(l jatah.Limit) limitBody {
 func burstOf(l jatah.Limit) *int64 {
 	burst := l.Burst
 	switch {
-	case l.Queued() || l.Algorithm == jatah.Concurrency || l.Algorithm == jatah.FixedWindow || l.Algorithm == jatah.SlidingWindow || l.Algorithm == jatah.SlidingLog:
+	case inside.Queued(l) || l.Algorithm == jatah.Concurrency || l.Algorithm == jatah.FixedWindow || l.Algorithm == jatah.SlidingWindow || l.Algorithm == jatah.SlidingLog:
 		return nil
 	case burst == 0 && len(l.Rates) > 0:
 		burst = l.Rates[0].Count

@@ -12,13 +12,16 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const (
 	penaltiesTopic = "httpapi.penalties" // of the questions to other nodes
 	penaltiesTime  = time.Second         // how long they are waited for
 	penaltiesN     = 100                 // that are listed if n does not say how many
-	maxPenalties   = 500                 // what a node answers fits into jatah.MaxAnswer then
+	maxPenalties   = 500                 // what a node answers fits into askall.MaxAnswer then
 )
 
 // penaltyQuestion is what a node asks all others: what they know, or to lift a key.
@@ -79,12 +82,12 @@ func (h *Handler) askPenalties(ctx context.Context, q penaltyQuestion, each func
 	ctx, cancel := context.WithTimeout(ctx, penaltiesTime)
 	defer cancel()
 	answered, missing = []string{}, []string{} // not nil: an empty list is [], not null
-	for _, r := range h.node.AskAll(ctx, penaltiesTopic, question) {
+	for _, r := range inside.Topics(h.node).AskAll(ctx, penaltiesTopic, question) {
 		var a penaltyAnswer
 		if r.Err == nil {
 			r.Err = json.Unmarshal(r.Answer, &a)
 		}
-		if r.Err != nil && !errors.Is(r.Err, jatah.ErrUnknownTopic) {
+		if r.Err != nil && !errors.Is(r.Err, askall.ErrUnknownTopic) {
 			missing = append(missing, r.Node)
 			continue
 		}
@@ -114,7 +117,7 @@ func (h *Handler) listPenalties(w http.ResponseWriter, r *http.Request) {
 	all := []penaltyBody{}
 	answered, missing := h.askPenalties(r.Context(), q, func(node string, a penaltyAnswer) {
 		for _, x := range a.Penalties {
-			key := keyBody(jatah.SplitKey(string(x.Key)))
+			key := keyBody(inspect.SplitKey(string(x.Key)))
 			all = append(all, penaltyBody{x.Rule, key, node, ceilDiv(x.Left, time.Millisecond), x.Level, x.Refusals})
 		}
 	})

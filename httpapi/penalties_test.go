@@ -132,7 +132,7 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 			nodes = append(nodes, &api{t: t, node: node, h: New(node, Config{Logger: slog.New(slog.DiscardHandler), Access: Access{InsecureAdmin: true}})})
 		}
 		for _, a := range nodes {
-			if err := a.node.Wait(t.Context()); err != nil {
+			if err := a.node.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

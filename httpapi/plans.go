@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/errs"
 )
 
 // underPlan is a limit under one of its plans.
@@ -18,7 +19,7 @@ func underPlan(l *jatah.Limiter, name string) (*jatah.Limiter, *problem) {
 		return under, nil
 	}
 	d := l.Limit()
-	if !errors.Is(err, jatah.ErrUnknownPlan) {
+	if !errors.Is(err, errs.ErrUnknownPlan) {
 		return nil, undecided("The plan could not be found: %v.", err)
 	}
 	names := slices.Sorted(maps.Keys(d.Plans))

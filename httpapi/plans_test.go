@@ -104,10 +104,10 @@ func TestUnknownPlansAreRefusedAndTakeNothing(t *testing.T) {
 func TestPeekAndLimitsShowPlans(t *testing.T) {
 	a := newAPI(t, Config{}, planned())
 	for query, want := range map[string]string{
-		"key=u":            `{"limit":"api","key":"u","owner":"` + a.node.Info().Node + `","mode":"hybrid","burst":4,"remaining":4,`,
-		"key=u&plan=big":   `{"limit":"api","key":"u","plan":"big","owner":"` + a.node.Info().Node + `","mode":"hybrid","burst":8,"remaining":8,`,
-		"key=vip":          `{"limit":"api","key":"vip","plan":"big","owner":"` + a.node.Info().Node + `","mode":"hybrid","burst":8,`,
-		"key=in:&plan=big": `{"limit":"api","key":"in:","owner":"` + a.node.Info().Node + `","mode":"hybrid","burst":16,`,
+		"key=u":            `{"limit":"api","key":"u","owner":"` + a.node.Inspect().Info().Node + `","mode":"hybrid","burst":4,"remaining":4,`,
+		"key=u&plan=big":   `{"limit":"api","key":"u","plan":"big","owner":"` + a.node.Inspect().Info().Node + `","mode":"hybrid","burst":8,"remaining":8,`,
+		"key=vip":          `{"limit":"api","key":"vip","plan":"big","owner":"` + a.node.Inspect().Info().Node + `","mode":"hybrid","burst":8,`,
+		"key=in:&plan=big": `{"limit":"api","key":"in:","owner":"` + a.node.Inspect().Info().Node + `","mode":"hybrid","burst":16,`,
 	} {
 		if w := a.call("GET", "/v1/peek?limit=api&"+query, ""); !strings.HasPrefix(w.Body.String(), want) {
 			t.Errorf("%s: %s, want %s", query, w.Body, want)

@@ -13,6 +13,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/httpapi/internal/problems"
+	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // knownLimits bounds how many limits the detail of an unknown-limit problem lists.
@@ -54,19 +56,19 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return h.unknownLimit(limit)
-	case errors.Is(err, jatah.ErrUnknownPlan): // removed since it was looked up
+	case errors.Is(err, errs.ErrUnknownPlan): // removed since it was looked up
 		return unknownPlan("The limit %s has no such plan any more.", quote(limit))
-	case errors.Is(err, jatah.ErrNegativeCost):
+	case errors.Is(err, errs.ErrNegativeCost):
 		return badField("cost", "cost must not be negative; use /v1/refund to give tokens back.")
-	case errors.Is(err, jatah.ErrKeyEmpty):
+	case errors.Is(err, errs.ErrKeyEmpty):
 		return badField("key", "key must not be empty; say whose usage is counted, for example a user or an address.")
-	case errors.Is(err, jatah.ErrKeyTooLong):
-		return badField("key", "key is longer than %d bytes; send a hash of it instead.", jatah.MaxKey)
-	case errors.Is(err, jatah.ErrConcurrency):
+	case errors.Is(err, errs.ErrKeyTooLong):
+		return badField("key", "key is longer than %d bytes; send a hash of it instead.", inside.MaxKey)
+	case errors.Is(err, errs.ErrConcurrency):
 		return badField("limit", "The limit %s counts permits; use /v1/acquire and /v1/release.", quote(limit))
-	case errors.Is(err, jatah.ErrNotConcurrency):
+	case errors.Is(err, errs.ErrNotConcurrency):
 		return badField("limit", "The limit %s gives no permits, since its algorithm is not concurrency; use /v1/take.", quote(limit))
-	case errors.Is(err, jatah.ErrTTL):
+	case errors.Is(err, errs.ErrTTL):
 		return badField("ttl_ms", "ttl_ms must be more than 0 and at most the ttl of the limit; leave it out for that, and renew.")
 	case errors.Is(err, jatah.ErrPermit):
 		return &problem{slug: "unknown-permit", status: http.StatusNotFound, field: "permit",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/errs"
 )
 
 // Where a limit comes from, as GET says.
@@ -20,7 +21,7 @@ const (
 
 func (h *Handler) bodyOf(l jatah.Limit) limitBody {
 	b := bodyOf(l)
-	if b.Origin = originLocal; h.node.Published(l.Name) {
+	if b.Origin = originLocal; h.node.Inspect().Published(l.Name) {
 		b.Origin = originAPI
 	}
 	return b
@@ -35,7 +36,7 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	was, known := h.node.Lookup(name)
-	if !known || !h.node.Published(name) || !reflect.DeepEqual(bodyOf(was.Limit()), bodyOf(limit)) {
+	if !known || !h.node.Inspect().Published(name) || !reflect.DeepEqual(bodyOf(was.Limit()), bodyOf(limit)) {
 		now, err := h.node.Publish(r.Context(), limit)
 		if err != nil {
 			writeProblem(w, publishProblem(err, name))
@@ -171,15 +172,15 @@ func publishProblem(err error, name string) *problem {
 	}
 	text := strings.TrimPrefix(err.Error(), jatah.ErrLimit.Error()+" ")
 	switch {
-	case errors.Is(err, jatah.ErrDefined):
+	case errors.Is(err, errs.ErrDefined):
 		return conflict("defined-here", "The limit %s is defined by the file or the program of this node; change it there.", quote(name))
-	case errors.Is(err, jatah.ErrParent):
-		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.", quote(name), strings.TrimPrefix(err.Error(), jatah.ErrParent.Error()+": "))
+	case errors.Is(err, errs.ErrParent):
+		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.", quote(name), strings.TrimPrefix(err.Error(), errs.ErrParent.Error()+": "))
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return conflict("changed-meanwhile", "The limit %s was removed at another node at this moment; look at it and send it again.", quote(name))
-	case errors.Is(err, jatah.ErrFull):
+	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
-			detail: "There is no room for it: " + strings.TrimPrefix(err.Error(), "cluster: ") + "."}
+			detail: "There is no room for it: " + strings.TrimPrefix(err.Error(), errs.ErrFull.Error()+": ") + "."}
 	case errors.Is(err, jatah.ErrLimit): // by itself it is good
 		return badField("parent", "The limit does not go with the others: %s.", text)
 	case errors.Is(err, jatah.ErrClosed):

@@ -10,16 +10,17 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/httpapi/internal/problems"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // face is what answers say of a limit whatever was decided. It is not changed once made.
 type face struct {
-	*jatah.Terms
+	*inside.Terms
 	heads           fields.Fixed
 	beforeKey, cost string // JSON, between what changes
 }
 
-func newFace(t *jatah.Terms) *face {
+func newFace(t *inside.Terms) *face {
 	name := appendJSON([]byte(`,"limit":`), t.Name)
 	f := &face{Terms: t, heads: fields.FixedOf(&t.Limit), beforeKey: string(append(name, `,"key":`...)), cost: `,"cost":`}
 	if t.Plan != "" {
@@ -30,7 +31,7 @@ func newFace(t *jatah.Terms) *face {
 
 // faceOf is the face of a limit as it holds for a key.
 func (h *Handler) faceOf(l *jatah.Limiter, key string) *face {
-	return h.faces.Of(l.Terms(key), newFace)
+	return h.faces.Of(inside.TermsOf(l, key), newFace)
 }
 
 // appendDecision writes a decision as JSON. echo is the key as JSON. Who is allowed

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 const (
@@ -53,7 +54,7 @@ func (h *Handler) top(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), topTime)
 	defer cancel()
-	t, err := h.node.Top(ctx, limit, n)
+	t, err := h.node.Inspect().Top(ctx, limit, n)
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		writeProblem(w, h.unknownLimit(limit))
@@ -78,8 +79,8 @@ func readTop(r *http.Request) (limit string, n int, p *problem) {
 		return limit, topKeys, p
 	}
 	n, err := strconv.Atoi(given)
-	if err != nil || n < 1 || n > jatah.MaxTop {
-		return "", 0, badQuery("n", "n must be a whole number from 1 to %d, how many keys to list of each limit.", jatah.MaxTop)
+	if err != nil || n < 1 || n > inspect.MaxTop {
+		return "", 0, badQuery("n", "n must be a whole number from 1 to %d, how many keys to list of each limit.", inspect.MaxTop)
 	}
 	return limit, n, nil
 }
@@ -92,7 +93,7 @@ func atMostOne(query url.Values, name string) (string, *problem) {
 	return oneOf(query, name)
 }
 
-func topOf(t *jatah.Top) topBody {
+func topOf(t *inspect.Top) topBody {
 	b := topBody{Limits: make([]topLimitBody, len(t.Limits)), Answered: append([]string{}, t.Answered...), Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
 		b.Limits[i] = topLimitBody{Limit: l.Limit, SpanMS: ceilDiv(l.Span, time.Millisecond), Sample: l.Sample, Used: topKeysOf(l.Used), Refused: topKeysOf(l.Refused)}
@@ -100,10 +101,10 @@ func topOf(t *jatah.Top) topBody {
 	return b
 }
 
-func topKeysOf(ks []jatah.TopKey) []topKeyBody {
+func topKeysOf(ks []inspect.TopKey) []topKeyBody {
 	bs := make([]topKeyBody, len(ks)) // not nil: an empty list is [], not null
 	for i, k := range ks {
-		bs[i] = topKeyBody{keyBody(jatah.SplitKey(k.Key)), k.Used, thousandths(k.UsedRate), k.UsedError, k.Refused, thousandths(k.RefusedRate), k.RefusedError}
+		bs[i] = topKeyBody{keyBody(inspect.SplitKey(k.Key)), k.Used, thousandths(k.UsedRate), k.UsedError, k.Refused, thousandths(k.RefusedRate), k.RefusedError}
 	}
 	return bs
 }

@@ -64,7 +64,7 @@ func cutOff(t *testing.T, net *simnet.Network, fallback jatah.Fallback) (node *j
 	time.Sleep(5 * time.Second)
 	net.Partition([]string{memberAddr(1), memberAddr(2)}, []string{memberAddr(3)})
 	time.Sleep(time.Second)
-	if c := clusterOf(node.Info()); !c.Ready || *c.LeaseMS != 0 {
+	if c := clusterOf(node.Inspect().Info()); !c.Ready || *c.LeaseMS != 0 {
 		t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", c)
 	}
 	return node
@@ -103,8 +103,8 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	if w := askOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`); w.Code != 200 {
 		t.Errorf("a dry run refuses: %d %s", w.Code, w.Body)
 	}
-	if p := h.Edge().Penalties("", 0); len(p) > 0 || node.Stats().Undecided < uint64(len(calls)) {
-		t.Errorf("penalties %+v, %d counted as undecided", p, node.Stats().Undecided)
+	if p := h.Edge().Penalties("", 0); len(p) > 0 || node.Inspect().Stats().Undecided < uint64(len(calls)) {
+		t.Errorf("penalties %+v, %d counted as undecided", p, node.Inspect().Stats().Undecided)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -1,6 +1,8 @@
 // Package hybrid decides requests for one node: on credit, at the owner of the key, or by fallback.
 // docs/why/protocol.md says what it promises, with the formulas.
 //
+// The exported names of this package are no promise to users: they may change in any release. Use package jatah.
+//
 // # The way of a take
 //
 //  1. [Limit.OnCredit] (take.go). A busy key has credit on this node. One compare-and-swap spends it.

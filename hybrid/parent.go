@@ -1,14 +1,13 @@
 package hybrid
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 )
 
 // ErrParent says that the parent of a limit was removed. Nothing passes under the limit until the parent is back.
-var ErrParent = errors.New("hybrid: the parent of the limit is not defined any more")
+var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more", ErrSpec)
 
 // MaxParents is how long a chain of parents may be.
 const MaxParents = 8
@@ -35,7 +34,7 @@ func (d *Decision) Under(parent Decision) {
 	case parent.Err != nil:
 		d.OK, d.Err = false, parent.Err
 	case !parent.OK && (d.OK || parent.RetryAfter > d.RetryAfter):
-		d.OK, d.Source, d.asOf, d.MaxExcess = false, parent.Source, parent.asOf, parent.MaxExcess
+		d.OK, d.Source, d.AsOf, d.MaxExcess = false, parent.Source, parent.AsOf, parent.MaxExcess
 	}
 	d.Remaining = min(d.Remaining, parent.Remaining)
 	d.RetryAfter = max(d.RetryAfter, parent.RetryAfter)

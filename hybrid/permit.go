@@ -21,13 +21,13 @@ import (
 // Errors of permits.
 var (
 	// ErrPermit says that a permit is not held: it was released or has expired, or its process has ended.
-	ErrPermit = errors.New("hybrid: unknown permit: it was released or has expired, or the node that gave it is gone")
+	ErrPermit = errors.New("jatah: unknown permit: it was released or has expired, or the node that gave it is gone")
 	// ErrConcurrency says that tokens were asked of a limit that counts permits.
-	ErrConcurrency = errors.New("hybrid: the limit counts permits; use Acquire and Release")
+	ErrConcurrency = fmt.Errorf("%w: the limit counts permits; use Acquire and Release", ErrInvalid)
 	// ErrNotConcurrency says that a permit was asked of a limit that counts tokens.
-	ErrNotConcurrency = errors.New("hybrid: the limit gives no permits; use Take")
+	ErrNotConcurrency = fmt.Errorf("%w: the limit gives no permits; use Take", ErrInvalid)
 	// ErrTTL says that a permit was asked for a time that its limit does not give.
-	ErrTTL = errors.New("hybrid: the time to live of a permit is out of range")
+	ErrTTL = fmt.Errorf("%w: the time to live of a permit is out of range", ErrInvalid)
 )
 
 // DefaultTTL is the longest life of a permit that is not renewed, where a limit does not say.

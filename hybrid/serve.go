@@ -60,7 +60,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case kindRelease:
 		e.releasedElsewhere(in.View(), in.View(), in.Uint())
 	default:
-		in.Fail(errors.New("hybrid: unknown kind of message"))
+		in.Fail(errors.New("jatah: unknown kind of message"))
 	}
 	if in.Err() != nil {
 		e.stats.malformed.Add(1)

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrSnapshot is wrapped by every error about bytes that are not a snapshot.
-var ErrSnapshot = errors.New("hybrid: not a snapshot")
+var ErrSnapshot = errors.New("jatah: not a snapshot")
 
 const snapshotVersion = 4
 

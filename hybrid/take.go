@@ -64,7 +64,7 @@ func (l *Limit) OnCredit(d *Decision, key string, cost int64) bool {
 
 func (def *definition) describe(d *Decision, b credit.Balance) {
 	d.Mode, d.MaxExcess = def.spec.Mode, def.maxExcess
-	d.Remaining, d.ResetAfter, d.asOf = min(max(0, b.Remaining), def.spec.Burst), b.ResetAfter, b.AsOf
+	d.Remaining, d.ResetAfter, d.AsOf = min(max(0, b.Remaining), def.spec.Burst), b.ResetAfter, b.AsOf
 }
 
 // Ask brings a take to the owner of its key. It returns nil if d has the decision, and otherwise what Finish needs.
@@ -173,8 +173,8 @@ func (r *request) state(key string) State {
 	if r.entry != nil {
 		st.Credit = r.entry.Left()
 	}
-	if r.result.asOf != 0 {
-		st.Age = time.Duration(r.limit.e.Now() - r.result.asOf)
+	if r.result.AsOf != 0 {
+		st.Age = time.Duration(r.limit.e.Now() - r.result.AsOf)
 	}
 	return st
 }

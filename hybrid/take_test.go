@@ -35,7 +35,7 @@ func followTwin(u user, lag int64) {
 		if d.OK {
 			state, left = rule.Charge(state, now, cost), left-cost
 		}
-		if !d.AsOf().IsZero() { // a repeated refusal has the balance of its time
+		if d.AsOf != 0 { // a repeated refusal has the balance of its time
 			left = min(left, d.Remaining)
 		}
 		reset := rule.Reset(state, now)

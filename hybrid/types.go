@@ -8,19 +8,21 @@ import (
 
 // Errors that a [Decision] or a call of this package may carry.
 var (
+	// ErrInvalid is wrapped by every error about a wrong call.
+	ErrInvalid = errors.New("jatah: invalid request")
 	// ErrNegativeCost says that a cost, refund or charge was below zero.
-	ErrNegativeCost = errors.New("hybrid: the cost must not be negative")
+	ErrNegativeCost = fmt.Errorf("%w: the cost must not be negative", ErrInvalid)
 	// ErrClosed says that the engine has been closed.
-	ErrClosed = errors.New("hybrid: the node is closed")
+	ErrClosed = errors.New("jatah: the node is closed")
 	// ErrSpec is wrapped by every error about the definition of a limit.
-	ErrSpec = errors.New("hybrid: bad limit")
+	ErrSpec = errors.New("jatah: bad limit")
 	// ErrUnreachable says that the owner of a key did not answer in time.
-	ErrUnreachable = errors.New("hybrid: the owner of the key did not answer")
+	ErrUnreachable = errors.New("jatah: the owner of the key did not answer")
 	// ErrUndecided says that no owner could decide a request, and the fallback does not let it in.
 	// The key may well be within its limit: try again after Decision.RetryAfter.
-	ErrUndecided = errors.New("hybrid: undecided: no owner of the key can decide now; try again")
+	ErrUndecided = errors.New("jatah: undecided: no owner of the key can decide now; try again")
 	// ErrOverflow says that a new key found no room in a full table.
-	ErrOverflow = errors.New("hybrid: the table of keys is full")
+	ErrOverflow = errors.New("jatah: the table of keys is full")
 )
 
 // Mode says who decides a request. The zero value is Hybrid.
@@ -116,6 +118,7 @@ func (f *Fallback) UnmarshalText(b []byte) (err error) {
 }
 
 // Decision is the answer to one request. A denial is a Decision, not an error.
+// jatah.Decision must have the same fields.
 type Decision struct {
 	OK         bool
 	DryRun     bool // OK only because the limit is in dry run
@@ -127,16 +130,7 @@ type Decision struct {
 	MaxExcess  int64         // tokens that overshoot, and the fallback if it has decided, may let in beyond the limit
 	Delay      time.Duration // OK, but the caller must wait for so long: a queue spaces its departures
 	Err        error         // the request could not be decided: bad cost, closed, context ended, table full
-
-	asOf int64 // Unix time, ns; 0: see AsOf
-}
-
-// AsOf is when the owner last told this node of the key. It is the zero time if the decision rests on the present.
-func (d Decision) AsOf() time.Time {
-	if d.asOf == 0 {
-		return time.Time{}
-	}
-	return time.Unix(0, d.asOf)
+	AsOf       int64         // when the owner last sent the balance, in Unix ns; 0: the balance is current
 }
 
 // State is what is known of one key: at its owner where it can be reached.

@@ -63,12 +63,12 @@ func (e *embedded) start(ctx context.Context, n int, join []string, others int, 
 	}
 	deadline := time.Now().Add(30 * time.Second)
 	for _, node := range e.nodes {
-		if err := node.Wait(ctx); err != nil {
+		if err := node.WaitReady(ctx); err != nil {
 			return err
 		}
 		// A node that is ready may still have a former table.
 		for ; ; time.Sleep(20 * time.Millisecond) {
-			info := node.Info()
+			info := node.Inspect().Info()
 			if info.K == n+others && info.Lease > 0 && info.Handing == 0 {
 				break
 			}

@@ -87,7 +87,7 @@ func openCluster(ctx context.Context, n int) (limits []*jatah.Limiter, stop func
 		limits = append(limits, l)
 	}
 	for _, node := range open {
-		if err := node.Wait(ctx); err != nil {
+		if err := node.WaitReady(ctx); err != nil {
 			stop()
 			return nil, nil, err
 		}

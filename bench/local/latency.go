@@ -138,7 +138,7 @@ func joinLatency(ctx context.Context, network *simnet.Network, name, addr string
 	// The limit comes before the lease: once others see the node as an owner they ask it.
 	l, err := node.Limit(jatah.Limit{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)})
 	if err == nil {
-		err = node.Wait(ctx)
+		err = node.WaitReady(ctx)
 	}
 	if err != nil {
 		_ = node.Close()

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
@@ -71,7 +71,7 @@ func TestCheckDescribesEveryAlgorithm(t *testing.T) {
 			t.Errorf("no line %q in\n%s", line, out)
 		}
 	}
-	for _, name := range jatah.Algorithms() {
+	for _, name := range bucket.Algorithms() {
 		if !strings.Contains(out, name) {
 			t.Errorf("%s is not in the file of this test", name)
 		}

@@ -219,7 +219,7 @@ func sentence(d client.Decision) string {
 	return b.String()
 }
 
-func cluster(ctx context.Context, c console, args []string) error {
+func showCluster(ctx context.Context, c console, args []string) error {
 	flags := newFlags("cluster",
 		"Shows the members, what they own, the coordinator and the leases, as one node sees it.")
 	var node api

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // describeLimit is what a definition amounts to, with what it leaves to defaults.
@@ -33,7 +34,7 @@ func describeLimit(l jatah.Limit) string {
 	add(l.Algorithm == jatah.Concurrency, "each for at most %v unless renewed", cmp.Or(l.TTL, time.Minute))
 	add(l.MaxLog > 0, "log %d", l.MaxLog)
 	mode := l.Mode
-	if l.Queued() && mode == jatah.Hybrid {
+	if inside.Queued(l) && mode == jatah.Hybrid {
 		mode = jatah.Strict // as the node will have it
 	}
 	add(true, "%s", mode)
@@ -48,7 +49,7 @@ func describeLimit(l jatah.Limit) string {
 func burstOf(l jatah.Limit) (burst int64, ok bool) {
 	switch l.Algorithm {
 	case "", jatah.TokenBucket, jatah.LeakyBucket:
-		return cmp.Or(l.Burst, rates(l)[0].Count), !l.Queued()
+		return cmp.Or(l.Burst, rates(l)[0].Count), !inside.Queued(l)
 	case jatah.BurstAverage:
 		return cmp.Or(l.Burst, 1), true
 	}

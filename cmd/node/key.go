@@ -15,9 +15,10 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 const keyHelp = "Makes and changes the secrets that nodes encrypt their traffic with.\n\n" +
@@ -81,9 +82,9 @@ func (f *keyFlags) members(ctx context.Context) (alive []client.Member, err erro
 	}
 	for _, m := range v.Members {
 		switch m.State {
-		case jatah.Alive:
+		case inspect.Alive:
 			alive = append(alive, m)
-		case jatah.Failed:
+		case inspect.Failed:
 			// It may come back with what it had.
 			return nil, fmt.Errorf("%s has failed: bring it back, or say `jatah forget %s` if it is gone for good", m.Name, m.Name)
 		}
@@ -162,7 +163,7 @@ func readSecrets(path string) (*secretsFile, error) {
 
 func (s *secretsFile) fingerprints() (list []string) {
 	for _, secret := range s.secrets {
-		list = append(list, jatah.Fingerprint(secret))
+		list = append(list, cluster.Fingerprint(secret))
 	}
 	return list
 }
@@ -218,7 +219,7 @@ func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 		added := newSecret()
 		secret, _ := base64.StdEncoding.DecodeString(added) // it was made a moment ago
 		lines = append(lines, added+" "+markNew+"\n")
-		step = fmt.Sprintf("step 1 of 3: %s is accepted besides %s.\n", jatah.Fingerprint(secret), fps[0])
+		step = fmt.Sprintf("step 1 of 3: %s is accepted besides %s.\n", cluster.Fingerprint(secret), fps[0])
 	case strings.Contains(s.lines[s.at[1]], markNew):
 		first, second := s.at[0], s.at[1]
 		lines[first], lines[second] = strings.Replace(lines[second], " "+markNew, "", 1), strings.TrimRight(lines[first], "\r\n")+" "+markOld+"\n"

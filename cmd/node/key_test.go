@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 )
 
@@ -24,7 +24,7 @@ func secretsIn(t *testing.T, path string) (fps []string) {
 		t.Fatal(err)
 	}
 	for _, s := range secrets {
-		fps = append(fps, jatah.Fingerprint(s))
+		fps = append(fps, cluster.Fingerprint(s))
 	}
 	return fps
 }

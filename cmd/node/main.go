@@ -55,7 +55,7 @@ func commands() []command {
 		{"serve", "", "run a node", serve},
 		{"check", "[FILE]", "check a configuration: file, variables and flags", check},
 		{"take", "LIMIT KEY", "ask a node for a decision", take},
-		{"cluster", "", "show the members as a node sees them", cluster},
+		{"cluster", "", "show the members as a node sees them", showCluster},
 		{"top", "", "show which keys use most and which are refused most", top},
 		{"limits", "", "show the limits of a node, or change one on all nodes", limits},
 		{"doctor", "", "look for what is wrong with a cluster, a configuration or this machine", doctor},

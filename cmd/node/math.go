@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 )
 
 const mathHelp = `Works out what a limit does and what to ask of it, from the flags that are given. b is the
@@ -58,7 +59,7 @@ func (m *mathFlags) register(f *flagSet) {
 // rate defines a flag that is a rate.
 func (f *flagSet) rate(at *jatah.Rate, name, usage string) {
 	f.Func(name, usage, func(s string) (err error) {
-		*at, err = jatah.ParseRate(s)
+		*at, err = bucket.ParseRate(s)
 		if err != nil { // the flag's name says where, so the package need not
 			return errors.New(strings.TrimPrefix(err.Error(), "bucket: "))
 		}
@@ -164,7 +165,7 @@ func (m *mathFlags) answers() []answer {
 		found = append(found, m.burstAnswers()...)
 	}
 	if m.given["burst"] {
-		a := answer{key: "recovery_s", name: "from empty to full", d: jatah.Recovery(m.burst, m.rate)}
+		a := answer{key: "recovery_s", name: "from empty to full", d: bucket.Recovery(m.burst, m.rate)}
 		a.formula = fmt.Sprintf("b / r = %d / %s", m.burst, m.rate)
 		if m.rate.Count == 0 {
 			a.endless, a.formula = "never", denies
@@ -175,7 +176,7 @@ func (m *mathFlags) answers() []answer {
 		found = append(found, m.retryAnswer())
 	}
 	if m.given["requests"] {
-		a := answer{key: "burst_needed", name: "burst needed", count: true, n: jatah.BurstNeeded(m.requests, m.within, m.rate)}
+		a := answer{key: "burst_needed", name: "burst needed", count: true, n: bucket.BurstNeeded(m.requests, m.within, m.rate)}
 		a.formula = fmt.Sprintf("n - r * within = %d - %s * %v, rounded up, at least 1", m.requests, m.rate, m.within)
 		if m.rate.Count == 0 {
 			a.endless, a.formula = "none helps", denies
@@ -183,7 +184,7 @@ func (m *mathFlags) answers() []answer {
 		found = append(found, a)
 	}
 	if m.given["threshold"] {
-		a := answer{key: "average_burst_s", name: "burst by average lasts", d: jatah.AverageBurst(m.threshold, m.burstRate, m.burstTime)}
+		a := answer{key: "average_burst_s", name: "burst by average lasts", d: bucket.AverageBurst(m.threshold, m.burstRate, m.burstTime)}
 		a.formula = fmt.Sprintf("T = threshold * burst_time / burst_rate = %s * %v / %s", m.threshold, m.burstTime, m.burstRate)
 		found = append(found, a)
 	}
@@ -191,8 +192,8 @@ func (m *mathFlags) answers() []answer {
 }
 
 func (m *mathFlags) burstAnswers() []answer {
-	lasts := answer{key: "burst_duration_s", name: "burst lasts", d: jatah.BurstDuration(m.burst, m.rate, m.arrivals)}
-	serves := answer{key: "burst_requests", name: "requests in it", count: true, n: jatah.BurstRequests(m.burst, m.rate, m.arrivals)}
+	lasts := answer{key: "burst_duration_s", name: "burst lasts", d: bucket.BurstDuration(m.burst, m.rate, m.arrivals)}
+	serves := answer{key: "burst_requests", name: "requests in it", count: true, n: bucket.BurstRequests(m.burst, m.rate, m.arrivals)}
 	switch {
 	case m.rate.Count == 0:
 		lasts.d, lasts.formula = 0, denies
@@ -210,7 +211,7 @@ func (m *mathFlags) burstAnswers() []answer {
 }
 
 func (m *mathFlags) retryAnswer() answer {
-	a := answer{key: "retry_after_s", name: "wait", d: jatah.RetryAfter(m.cost, m.held, m.rate)}
+	a := answer{key: "retry_after_s", name: "wait", d: bucket.RetryAfter(m.cost, m.held, m.rate)}
 	a.formula = fmt.Sprintf("(cost - held) / r = (%d - %s) / %s", m.cost, bracketed(m.held), m.rate)
 	switch {
 	case m.given["burst"] && m.cost > m.burst:

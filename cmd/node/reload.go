@@ -15,6 +15,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 	"github.com/jatah-io/jatah/cmd/node/internal/watch"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const (
@@ -218,12 +220,12 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	r.counters.note(time.Now(), err == nil)
 	if err != nil {
 		r.logRefusal(why, err)
-		r.node.Note(jatah.Event{Kind: "reload refused", Warn: true, Text: "the configuration was refused and nothing changed: " + err.Error()})
+		r.node.Inspect().Note(inspect.Event{Kind: "reload refused", Warn: true, Text: "the configuration was refused and nothing changed: " + err.Error()})
 		return
 	}
 	change := describeChange(before.Limits, r.current.Limits)
 	r.log.Info("configuration reloaded", append([]any{"why", why}, change...)...)
-	r.node.Note(jatah.Event{Kind: "reload", Text: "the configuration was reloaded (" + why + ")" + describeEvent(change)})
+	r.node.Inspect().Note(inspect.Event{Kind: "reload", Text: "the configuration was reloaded (" + why + ")" + describeEvent(change)})
 	if fields := config.NeedRestart(r.started, r.current); len(fields) > 0 {
 		r.log.Warn("restart the node for some settings to count: they differ from those it was started with", "settings", fields)
 	}
@@ -311,7 +313,7 @@ func compareLimits(before, after []jatah.Limit) (added, removed, changed []strin
 		switch delete(old, l.Name); {
 		case !known:
 			added = append(added, l.Name)
-		case !was.Equal(l):
+		case !inside.Equal(was, l):
 			changed = append(changed, l.Name)
 		}
 	}

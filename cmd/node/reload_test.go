@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // logBuffer is a log that can be read while it is written.
@@ -280,7 +280,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 				defined := g.node.Limits()
 				g.save("jatah.yaml", c.content)
 				g.reload("a test", g.read())
-				if got := g.node.Limits(); !slices.EqualFunc(got, defined, jatah.Limit.Equal) {
+				if got := g.node.Limits(); !slices.EqualFunc(got, defined, inside.Equal) {
 					t.Errorf("the limits are now %+v", got)
 				}
 				if g.counters.refused != 1 || g.counters.applied != 0 || g.counters.successful {
@@ -297,7 +297,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 				g.save("jatah.yaml", start+"  - {name: api, rate: 1/s}\n")
 				g.reload("a test", g.read())
 				var events []string
-				for _, e := range g.node.Events(0) {
+				for _, e := range g.node.Inspect().Events(0) {
 					if strings.HasPrefix(e.Kind, "reload") {
 						events = append(events, e.Kind+": "+e.Text)
 					}

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/httpapi/dashboard"
@@ -131,7 +132,7 @@ func runUntilTogether(ctx context.Context, sources *config.Sources, cfg config.C
 	var met []string
 	for {
 		err := runNode(ctx, sources, cfg, met, &last, log)
-		var apart *jatah.ApartError
+		var apart *cluster.ApartError
 		if !errors.As(err, &apart) || ctx.Err() != nil {
 			return err
 		}
@@ -226,14 +227,12 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 	defer reload.start(ctx, hangup)()
 	g.open(api)
 	log.Info("joined", "node", node.Name(), "cluster", cmp.Or(node.Addr(), "none"), "limits", len(cfg.Limits))
-	if err := waitReady(ctx, node); err != nil {
-		return errors.Join(err, node.Close())
-	} else if ctx.Err() == nil && node.Err() == nil {
+	if node.WaitReady(ctx) == nil { // otherwise the node or ctx has ended, see below
 		log.Info("ready", "node", node.Name(), "http", ln.Addr().String())
 	}
 
 	select {
-	case <-node.Down():
+	case <-node.Done():
 		return errors.Join(node.Err(), node.Close())
 	case err := <-failed:
 		return errors.Join(fmt.Errorf("serving HTTP on %s: %w", ln.Addr(), err), node.Close())
@@ -248,23 +247,6 @@ func serveOn(srv *http.Server, ln net.Listener) error {
 		return srv.ServeTLS(ln, "", "")
 	}
 	return srv.Serve(ln)
-}
-
-// waitReady returns when the node is ready, has gone down, or ctx has ended.
-func waitReady(ctx context.Context, node *jatah.Node) error {
-	wait, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		select {
-		case <-node.Down():
-			cancel()
-		case <-wait.Done():
-		}
-	}()
-	if err := node.Wait(wait); err != nil && wait.Err() == nil {
-		return err
-	}
-	return nil
 }
 
 // startNode joins the cluster with the limits defined. It does not wait until the node is ready.

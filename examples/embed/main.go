@@ -96,7 +96,7 @@ func serve(ctx context.Context, node *jatah.Node, addr string, handler http.Hand
 	select {
 	case <-ctx.Done():
 	case err = <-failed:
-	case <-node.Down():
+	case <-node.Done():
 		err = node.Err()
 	}
 	drain, cancel := context.WithTimeout(context.Background(), drainTime)

@@ -98,7 +98,7 @@ func run(cfg jatah.Config, addr, adminAddr string) (err error) {
 	log.Printf("try: curl -i http://%s/", addr)
 	select {
 	case <-ctx.Done():
-	case <-node.Down():
+	case <-node.Done():
 		stop()
 	}
 	return errors.Join(<-ended, <-ended, node.Err())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // calm is how much of a smoothed rate a new sample makes: digits that change wildly cannot be read. The history has the samples themselves.
@@ -18,7 +19,7 @@ type feed struct {
 	past  *history
 	last  map[string]*counted // by node
 	rates map[string]*use     // by limit, smoothed
-	nodes []jatah.NodeStats   // of the last sample
+	nodes []inspect.NodeStats // of the last sample
 	state totals
 	asks  []float64       // how many took how long, of about the last ten seconds
 	under []time.Duration // the bounds of asks
@@ -30,8 +31,8 @@ type feed struct {
 // counted is what a node had counted when it was last heard of.
 type counted struct {
 	at     time.Time
-	limits map[string]jatah.LimitStats
-	stats  jatah.Stats
+	limits map[string]inspect.LimitStats
+	stats  inspect.Stats
 	rate   rate // smoothed, for the table of members
 
 	again   bool // it was heard of before, so that it has a rate
@@ -78,7 +79,7 @@ func (f *feed) pastOf(limit string) past {
 }
 
 // take adds a sample: the counters of each node that answered.
-func (f *feed) take(now time.Time, nodes []jatah.NodeStats) {
+func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.state
@@ -93,7 +94,7 @@ func (f *feed) take(now time.Time, nodes []jatah.NodeStats) {
 		f.node(now, &nodes[i], fresh)
 	}
 	for name := range f.last {
-		if !slices.ContainsFunc(nodes, func(n jatah.NodeStats) bool { return n.Node == name }) && now.Sub(f.last[name].at) > time.Minute {
+		if !slices.ContainsFunc(nodes, func(n inspect.NodeStats) bool { return n.Node == name }) && now.Sub(f.last[name].at) > time.Minute {
 			delete(f.last, name) // it is gone, or so long away that the mean of the time says little
 		}
 	}
@@ -124,12 +125,12 @@ func (f *feed) take(now time.Time, nodes []jatah.NodeStats) {
 }
 
 // node adds what one node counted since it was last heard of.
-func (f *feed) node(now time.Time, n *jatah.NodeStats, fresh map[string]*use) {
+func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) {
 	s, t := &n.Stats, &f.state
 	t.keys += s.Ledgers + s.Buckets
 	t.overflow += s.Overflows
 	was := f.last[n.Node]
-	is := &counted{at: now, limits: make(map[string]jatah.LimitStats, len(s.Limits)), stats: *s, again: was != nil, partial: n.Omitted > 0}
+	is := &counted{at: now, limits: make(map[string]inspect.LimitStats, len(s.Limits)), stats: *s, again: was != nil, partial: n.Omitted > 0}
 	perSecond := func(uint64, uint64) float64 { return 0 }
 	if was != nil && now.After(was.at) {
 		span := now.Sub(was.at).Seconds()
@@ -150,7 +151,7 @@ func (f *feed) node(now time.Time, n *jatah.NodeStats, fresh map[string]*use) {
 			u = &use{sources: map[jatah.Source]*rate{}, mode: l.Mode}
 			fresh[l.Name] = u
 		}
-		var before jatah.LimitStats
+		var before inspect.LimitStats
 		known := false
 		if was != nil {
 			before, known = was.limits[l.Name]
@@ -167,11 +168,11 @@ func (f *feed) node(now time.Time, n *jatah.NodeStats, fresh map[string]*use) {
 }
 
 // add adds the decisions of one node since before. sum is all that the node did.
-func (u *use) add(l, before *jatah.LimitStats, known bool, perSecond func(now, before uint64) float64, sum *rate) {
+func (u *use) add(l, before *inspect.LimitStats, known bool, perSecond func(now, before uint64) float64, sum *rate) {
 	u.keys += l.Keys
 	u.permits += l.Permits
 	known = known && decisions(l) >= decisions(before) // else its node was started anew
-	count := func(ds []jatah.DecisionCount, d jatah.DecisionCount) uint64 {
+	count := func(ds []inspect.DecisionCount, d inspect.DecisionCount) uint64 {
 		for _, x := range ds {
 			if x.Allowed == d.Allowed && x.Source == d.Source {
 				return x.Count
@@ -216,7 +217,7 @@ func (u *use) add(l, before *jatah.LimitStats, known bool, perSecond func(now, b
 }
 
 // decisions is how many there were of a limit.
-func decisions(l *jatah.LimitStats) (n uint64) {
+func decisions(l *inspect.LimitStats) (n uint64) {
 	for _, d := range l.Decisions {
 		n += d.Count
 	}
@@ -246,7 +247,7 @@ func (u *use) blend(before *use) {
 }
 
 // latencies adds the asks that a node made since before. Nodes with other bounds than the first are left out.
-func (f *feed) latencies(now, before *jatah.Histogram) {
+func (f *feed) latencies(now, before *inspect.Histogram) {
 	if f.under == nil {
 		f.under, f.asks = now.Bounds, make([]float64, len(now.Counts))
 	}

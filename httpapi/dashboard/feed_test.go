@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // nodeStats are the counters of a node with one limit.
-func nodeStats(name string, limit string, allowed, refused uint64) jatah.NodeStats {
-	return jatah.NodeStats{Node: name, Stats: jatah.Stats{Limits: []jatah.LimitStats{{Name: limit, Decisions: []jatah.DecisionCount{
+func nodeStats(name string, limit string, allowed, refused uint64) inspect.NodeStats {
+	return inspect.NodeStats{Node: name, Stats: inspect.Stats{Limits: []inspect.LimitStats{{Name: limit, Decisions: []inspect.DecisionCount{
 		{Allowed: true, Source: jatah.SourceLocal, Count: allowed}, {Allowed: false, Source: jatah.SourceOwner, Count: refused}}}}}}
 }
 
@@ -22,16 +23,16 @@ func near(a, b float64) bool { return math.Abs(a-b) < 1e-9 }
 func TestRatesAreOfEachNode(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
 	for i, step := range []struct {
-		nodes []jatah.NodeStats
+		nodes []inspect.NodeStats
 		want  rate
 	}{
-		{[]jatah.NodeStats{nodeStats("n1", "api", 1000, 500), nodeStats("n2", "api", 5000, 0)}, rate{0, 0}},
-		{[]jatah.NodeStats{nodeStats("n1", "api", 1010, 503), nodeStats("n2", "api", 5100, 0)}, rate{110, 3}},
-		{[]jatah.NodeStats{nodeStats("n1", "api", 1020, 506)}, rate{10, 3}},
-		{[]jatah.NodeStats{nodeStats("n1", "api", 1030, 509), nodeStats("n2", "api", 5300, 0)}, rate{110, 3}},                                // 200 in two seconds
-		{[]jatah.NodeStats{nodeStats("n1", "api", 1040, 512), nodeStats("n2", "api", 7, 7)}, rate{10, 3}},                                    // n2 was started anew
-		{[]jatah.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7), nodeStats("n3", "api", 1e9, 0)}, rate{11, 3}},    // n3 joins
-		{[]jatah.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7), nodeStats("n3", "other", 2e9, 0)}, rate{2e9, 0}}, // with a limit it did not have
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1000, 500), nodeStats("n2", "api", 5000, 0)}, rate{0, 0}},
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1010, 503), nodeStats("n2", "api", 5100, 0)}, rate{110, 3}},
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1020, 506)}, rate{10, 3}},
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1030, 509), nodeStats("n2", "api", 5300, 0)}, rate{110, 3}},                                // 200 in two seconds
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1040, 512), nodeStats("n2", "api", 7, 7)}, rate{10, 3}},                                    // n2 was started anew
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7), nodeStats("n3", "api", 1e9, 0)}, rate{11, 3}},    // n3 joins
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7), nodeStats("n3", "other", 2e9, 0)}, rate{2e9, 0}}, // with a limit it did not have
 	} {
 		now = now.Add(time.Second)
 		next := f.wait()
@@ -61,7 +62,7 @@ func TestADryRunRefusesNobody(t *testing.T) {
 	for i := range uint64(2) {
 		s := nodeStats("n1", "api", 100+10*i, 50+7*i)
 		s.Stats.Limits[0].DryRun = 50 + 7*i
-		f.take(now.Add(time.Duration(i)*time.Second), []jatah.NodeStats{s, nodeStats("n2", "api", 3*i, 2*i)})
+		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{s, nodeStats("n2", "api", 3*i, 2*i)})
 	}
 	u := f.rates["api"]
 	if u.now != (rate{20, 2}) || u.dry != 7 || u.allowed != 170 || u.refused != 2 || f.state.now != (rate{20, 2}) || f.last["n1"].rate != (rate{17, 0}) {
@@ -75,7 +76,7 @@ func TestDigitsAreCalm(t *testing.T) {
 	step := func(per uint64) float64 {
 		n += per
 		now = now.Add(time.Second)
-		f.take(now, []jatah.NodeStats{nodeStats("n1", "api", n, 0)})
+		f.take(now, []inspect.NodeStats{nodeStats("n1", "api", n, 0)})
 		return f.rates["api"].smooth.allowed
 	}
 	step(5)
@@ -146,19 +147,19 @@ func TestHistoryIsInTheOrderOfTime(t *testing.T) {
 
 func TestQuantilesOfAsks(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
-	asks := func(node string, bounds []time.Duration, counts ...uint64) jatah.NodeStats {
+	asks := func(node string, bounds []time.Duration, counts ...uint64) inspect.NodeStats {
 		s := nodeStats(node, "api", 0, 0)
-		s.Stats.Ask.Latency = jatah.Histogram{Bounds: bounds, Counts: counts}
+		s.Stats.Ask.Latency = inspect.Histogram{Bounds: bounds, Counts: counts}
 		return s
 	}
 	ms := []time.Duration{time.Millisecond, 10 * time.Millisecond}
-	f.take(now, []jatah.NodeStats{asks("n1", ms, 50, 50, 50), asks("n2", ms, 0, 0, 0)})
-	f.take(now.Add(time.Second), []jatah.NodeStats{asks("n1", ms, 50, 50, 50), asks("n2", ms, 0, 0, 0)})
+	f.take(now, []inspect.NodeStats{asks("n1", ms, 50, 50, 50), asks("n2", ms, 0, 0, 0)})
+	f.take(now.Add(time.Second), []inspect.NodeStats{asks("n1", ms, 50, 50, 50), asks("n2", ms, 0, 0, 0)})
 	if d, ok := f.quantile(0.5); ok {
 		t.Errorf("nothing was asked, but it took %v", d)
 	}
-	f.take(now.Add(2*time.Second), []jatah.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1, 1)})
-	f.take(now.Add(3*time.Second), []jatah.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1000, 1000)})
+	f.take(now.Add(2*time.Second), []inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1, 1)})
+	f.take(now.Add(3*time.Second), []inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1000, 1000)})
 	for _, c := range []struct {
 		q    float64
 		want time.Duration
@@ -167,7 +168,7 @@ func TestQuantilesOfAsks(t *testing.T) {
 			t.Errorf("the part %v took at most %v, want %v", c.q, d, c.want)
 		}
 	}
-	f.take(now.Add(4*time.Second), []jatah.NodeStats{asks("n1", ms, 90, 60, 5000)})
+	f.take(now.Add(4*time.Second), []inspect.NodeStats{asks("n1", ms, 90, 60, 5000)})
 	if d, _ := f.quantile(0.9); d != 10*time.Millisecond {
 		t.Errorf("beyond all bounds: %v, want the last", d)
 	}
@@ -178,7 +179,7 @@ func TestFallbacksAreSummedAndRefusalsComeFirst(t *testing.T) {
 	for i := range uint64(2) {
 		cutOff := nodeStats("n1", "login", 10*i, 3*i)
 		cutOff.Stats.Limits[0].Decisions[0].Source = jatah.SourceShare
-		f.take(now.Add(time.Duration(i)*time.Second), []jatah.NodeStats{cutOff, nodeStats("n2", "api", 500*i, 0)})
+		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{cutOff, nodeStats("n2", "api", 500*i, 0)})
 	}
 	if got := f.byFallback(); got != 10 {
 		t.Errorf("%v decisions a second by fallback, want 10", got)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // mostLimits is how many limits a frame has; the page finds the others by name.
@@ -136,7 +137,7 @@ type view struct {
 
 // frame is the newest sample of a feed as one stream sees it, without events; ok is false before the first.
 func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
-	in := h.node.Info()
+	in := h.node.Inspect().Info()
 	fr = frame{
 		Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
 		Coordinator: in.Coordinator, LeaseMS: orNever(in.Lease),
@@ -172,7 +173,7 @@ func (f *feed) quantileMS(q float64) *float64 {
 	return &ms
 }
 
-func (h *Handler) member(f *feed, m *jatah.MemberInfo, v view, who *answers) member {
+func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) member {
 	x := member{Name: m.Name, State: m.State, Self: m.Self, Silent: m.Silent, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, Partitions: m.Partitions,
 		InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, HeardMS: millis(m.Heard)}
 	if !m.Since.IsZero() {
@@ -181,7 +182,7 @@ func (h *Handler) member(f *feed, m *jatah.MemberInfo, v view, who *answers) mem
 	if v.scope == scopeNode && !m.Self {
 		return x
 	}
-	if i := slices.IndexFunc(f.nodes, func(n jatah.NodeStats) bool { return n.Node == m.Name }); i >= 0 {
+	if i := slices.IndexFunc(f.nodes, func(n inspect.NodeStats) bool { return n.Node == m.Name }); i >= 0 {
 		r := f.last[m.Name].rate.body()
 		x.Rates, x.K = &r, f.nodes[i].K
 	}

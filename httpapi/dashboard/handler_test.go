@@ -17,6 +17,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -188,7 +189,7 @@ func TestStreamOfANode(t *testing.T) {
 		if len(f.Events) == 0 || f.Events[0].Kind != "started" {
 			t.Errorf("events: %+v", f.Events)
 		}
-		n.Note(jatah.Event{Kind: "reload", Text: "</script>"})
+		n.Inspect().Note(inspect.Event{Kind: "reload", Text: "</script>"})
 		r.next("frame", &f)
 		if len(f.Events) != 1 || f.Events[0].Text != "</script>" {
 			t.Errorf("events since: %+v", f.Events)
@@ -258,7 +259,7 @@ func TestStreamOfACluster(t *testing.T) {
 			nodes, seeds = append(nodes, n), append(seeds, addr)
 		}
 		for _, n := range nodes {
-			if err := n.Wait(t.Context()); err != nil {
+			if err := n.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

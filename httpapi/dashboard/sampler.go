@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 const (
@@ -70,8 +71,8 @@ func (s *sampler) pause(begun time.Time) bool {
 func (s *sampler) runOwn() {
 	for {
 		begun := time.Now()
-		n := s.node.NodeStats()
-		s.own.take(begun, []jatah.NodeStats{n})
+		n := s.node.Inspect().NodeStats()
+		s.own.take(begun, []inspect.NodeStats{n})
 		if !s.pause(begun) {
 			return
 		}
@@ -83,7 +84,7 @@ func (s *sampler) runWhole(f *feed) {
 	for s.wanted(f) {
 		begun := time.Now()
 		ctx, cancel := context.WithTimeout(s.ctx, answerTime)
-		c, err := s.node.ClusterStats(ctx)
+		c, err := s.node.Inspect().ClusterStats(ctx)
 		cancel()
 		if err == nil {
 			s.mu.Lock()

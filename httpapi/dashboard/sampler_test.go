@@ -34,7 +34,7 @@ func TestWaitingForAMemberIsNotTime(t *testing.T) {
 			nodes = append(nodes, n)
 		}
 		for _, n := range nodes {
-			if err := n.Wait(t.Context()); err != nil {
+			if err := n.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if err := n.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Mode: jatah.Split}); err != nil {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Ahead is nil if all rules are done with a request when they have decided it, as who does not see its end needs, forward auth for one. Else the
@@ -13,7 +15,7 @@ func (e *Edge) Ahead() error {
 		for _, u := range r.Uses {
 			l, ok := e.node.Lookup(u.Limit)
 			switch {
-			case ok && l.Limit().Queued():
+			case ok && inside.Queued(l.Limit()):
 				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: use a limit without", ErrConfig, r.Name, u.Limit)
 			case u.Counts != nil || len(u.After) > 0:
 				return fmt.Errorf("%w: rule %q charges for the limit %q when a request is over, which forward auth does not see: use the middleware", ErrConfig, r.Name, u.Limit)

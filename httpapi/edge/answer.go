@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/httpapi/internal/problems"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Answer is how a rule refuses, and which headers it sets.
@@ -104,7 +105,7 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 	return s.set.Values()
 }
 
-func fixedOf(t *jatah.Terms) *fields.Fixed {
+func fixedOf(t *inside.Terms) *fields.Fixed {
 	f := fields.FixedOf(&t.Limit)
 	return &f
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Part makes a part of a key. ok is false where the request has none: then the rule is not for it. An empty part with ok true is one like any
@@ -90,7 +91,7 @@ func keyOf(q *Request, parts []Part) (key string, ok bool) {
 		}
 		key = jatah.Key(all...)
 	}
-	if len(key) > jatah.MaxKey {
+	if len(key) > inside.MaxKey {
 		sum := sha256.Sum256([]byte(key))
 		key = jatah.Key("sha256", hex.EncodeToString(sum[:]))
 	}

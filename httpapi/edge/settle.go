@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // settleCosts brings what was taken to what the request has cost, now that it is over. gone says that the client has left: it owes all the
@@ -52,6 +54,6 @@ func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
 	case actual > t.Cost:
 		t.limiter.Charge(ctx, t.Key, actual-t.Cost)
 	case actual < t.Cost:
-		t.limiter.Undo(ctx, t.Key, t.Cost-actual, t.Decision, ago)
+		inside.Undo(ctx, t.limiter, t.Key, t.Cost-actual, t.Decision, ago)
 	}
 }

@@ -39,7 +39,7 @@ func cluster(t *testing.T, net *simnet.Network, limits ...jatah.Limit) (nodes []
 		nodes = append(nodes, node)
 	}
 	for _, n := range nodes {
-		if err := n.Wait(t.Context()); err != nil {
+		if err := n.WaitReady(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -111,14 +111,14 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 					if got := len(e.Penalties("", 0)) > 0; got != c.hit {
 						t.Errorf("a client has refusals on its account: %v, want %v", got, c.hit)
 					}
-					counted := node.Stats().Undecided
-					for _, d := range node.Stats().Limits[0].Decisions {
+					counted := node.Inspect().Stats().Undecided
+					for _, d := range node.Inspect().Stats().Limits[0].Decisions {
 						if d.Source == c.source {
 							counted += d.Count
 						}
 					}
 					if counted == 0 {
-						t.Errorf("the node counts no decision by %v: %+v", c.source, node.Stats().Limits[0].Decisions)
+						t.Errorf("the node counts no decision by %v: %+v", c.source, node.Inspect().Stats().Limits[0].Decisions)
 					}
 				}
 				if c.fallback == jatah.FallbackShare && passed > 2*34 { // each bucket holds ceil(100/3)

@@ -3,9 +3,11 @@ package edge
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Verdict is what a rule decided about a request. It belongs to the goroutine that serves the request.
@@ -56,19 +58,17 @@ type Taken struct {
 
 // Limit is the limit's definition as it holds for the key. It is the zero value where the limit was not found.
 func (t *Taken) Limit() jatah.Limit {
-	if t.limiter == nil {
-		return jatah.Limit{}
-	}
-	l, _ := t.limiter.For(t.Key)
+	l := t.terms().Limit
+	l.Rates = slices.Clone(l.Rates)
 	return l
 }
 
 // terms are those of Limit, to be read only.
-func (t *Taken) terms() *jatah.Terms {
+func (t *Taken) terms() *inside.Terms {
 	if t.limiter == nil {
-		return new(jatah.Terms)
+		return new(inside.Terms)
 	}
-	return t.limiter.Terms(t.Key)
+	return inside.TermsOf(t.limiter, t.Key)
 }
 
 // Undecided says that the request is refused, or would be, though no limit is known to be reached: Err says why, or the owners of the keys

@@ -7,10 +7,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
-// fineSchema is how jatah.Histogram.Fine grows, in Prometheus' words.
+// fineSchema is how inspect.Histogram.Fine grows, in Prometheus' words.
 const fineSchema = 3
 
 // both is a histogram in its two forms: classic buckets in text and for who knows no others, and native ones in protobuf, for who asks for them.
@@ -33,7 +33,7 @@ func (b both) Write(m *dto.Metric) error {
 }
 
 // histogram makes Prometheus' cumulative counts of plain ones.
-func histogram(desc *prometheus.Desc, h jatah.Histogram) prometheus.Metric {
+func histogram(desc *prometheus.Desc, h inspect.Histogram) prometheus.Metric {
 	cumulative, sum := make(map[float64]uint64, len(h.Bounds)), uint64(0)
 	for i, bound := range h.Bounds {
 		sum += h.Counts[i]

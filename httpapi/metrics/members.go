@@ -6,10 +6,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
-// memberDescs are the metrics of node.Info(): the members, their table, the coordinator and the lease.
+// memberDescs are the metrics of node.Inspect().Info(): the members, their table, the coordinator and the lease.
 type memberDescs struct {
 	ready, counted, outside, silent, left *prometheus.Desc
 	table, coordinator, known, leased     *prometheus.Desc
@@ -46,17 +46,17 @@ func (d *memberDescs) describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-func (d *memberDescs) collect(i jatah.Info, gauge func(desc *prometheus.Desc, v float64, labels ...string)) {
+func (d *memberDescs) collect(i inspect.Info, gauge func(desc *prometheus.Desc, v float64, labels ...string)) {
 	var outside, silent, left, owned float64
 	for _, m := range i.Members {
-		outside += oneIf(m.State == jatah.Alive && !m.InTable)
+		outside += oneIf(m.State == inspect.Alive && !m.InTable)
 		silent += oneIf(m.Silent)
 		switch {
 		case m.Self:
 			owned = float64(m.Partitions)
-		case m.State == jatah.Left:
+		case m.State == inspect.Left:
 			left++
-		case m.State == jatah.Alive:
+		case m.State == inspect.Alive:
 			gauge(d.age, m.Heard.Seconds(), labelOf(m.Name))
 		}
 	}

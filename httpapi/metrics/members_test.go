@@ -5,15 +5,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 func TestAMemberThatHasLostItsLease(t *testing.T) {
-	info := jatah.Info{Node: "n1", Ready: true, K: 2, Table: 7, Coordinator: "n2", Members: []jatah.MemberInfo{
-		{Name: "n1", State: jatah.Alive, Self: true, InTable: true},
-		{Name: "n2", State: jatah.Alive, InTable: true, Silent: true},
-		{Name: "n3", State: jatah.Alive},
-		{Name: "n4", State: jatah.Failed},
+	info := inspect.Info{Node: "n1", Ready: true, K: 2, Table: 7, Coordinator: "n2", Members: []inspect.MemberInfo{
+		{Name: "n1", State: inspect.Alive, Self: true, InTable: true},
+		{Name: "n2", State: inspect.Alive, InTable: true, Silent: true},
+		{Name: "n3", State: inspect.Alive},
+		{Name: "n4", State: inspect.Failed},
 	}}
 	d, got := newMemberDescs(), map[*prometheus.Desc]float64{}
 	d.collect(info, func(desc *prometheus.Desc, v float64, _ ...string) { got[desc] = v })

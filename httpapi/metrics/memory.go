@@ -3,7 +3,7 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // memoryDescs are the metrics of the memory for keys.
@@ -31,7 +31,7 @@ func (d *memoryDescs) describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-func (d *memoryDescs) collect(ch chan<- prometheus.Metric, m *jatah.MemoryStats) {
+func (d *memoryDescs) collect(ch chan<- prometheus.Metric, m *inspect.MemoryStats) {
 	gauge := func(desc *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, v, labels...)
 	}
@@ -47,6 +47,6 @@ func (d *memoryDescs) collect(ch chan<- prometheus.Metric, m *jatah.MemoryStats)
 	}
 	gauge(d.full, full)
 	for policy, n := range m.Overflowed {
-		ch <- prometheus.MustNewConstMetric(d.overflowed, prometheus.CounterValue, float64(n), jatah.Overflow(policy).String())
+		ch <- prometheus.MustNewConstMetric(d.overflowed, prometheus.CounterValue, float64(n), [...]string{"deny", "allow", "shared"}[policy])
 	}
 }

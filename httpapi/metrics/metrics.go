@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // Handler serves the metrics of a node, of the Go runtime and of the process, and
@@ -43,7 +44,7 @@ func Handler(node *jatah.Node, version string, more ...prometheus.Collector) htt
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
 
-// Collector reads node.Stats() and node.Info() at each scrape. Use [NewCollector]; it is
+// Collector reads node.Inspect().Stats() and node.Inspect().Info() at each scrape. Use [NewCollector]; it is
 // safe for concurrent use and holds no counters itself.
 type Collector struct {
 	node    *jatah.Node
@@ -122,7 +123,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
-	s, d := c.node.Stats(), &c.desc
+	s, d := c.node.Inspect().Stats(), &c.desc
 	count := func(desc *prometheus.Desc, n uint64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), labels...)
 	}
@@ -149,8 +150,8 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.failures, s.Ask.Canceled, "canceled")
 	gauge(d.inFlight, float64(s.Ask.InFlight))
 	ch <- histogram(d.wait, s.Ask.Latency)
-	gauge(d.members, float64(s.Members), jatah.Alive)
-	gauge(d.members, float64(s.MembersFailed), jatah.Failed)
+	gauge(d.members, float64(s.Members), inspect.Alive)
+	gauge(d.members, float64(s.MembersFailed), inspect.Failed)
 	gauge(d.entries, float64(s.Accounts), "account")
 	gauge(d.entries, float64(s.Active), "active")
 	gauge(d.entries, float64(s.Ledgers), "ledger")
@@ -178,7 +179,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.lookup, s.LookupErrors)
 	count(d.lapses, s.LeaseLapses)
 	count(d.undecided, s.Undecided)
-	c.members.collect(c.node.Info(), gauge)
+	c.members.collect(c.node.Inspect().Info(), gauge)
 	c.memory.collect(ch, &s.Memory)
 }
 
@@ -187,7 +188,7 @@ type results struct{ allowed, denied uint64 }
 
 // decisions lists the counts by source, also of those that never decided:
 // a series that appears with its first decision hides that one from rate().
-func decisions(l *jatah.LimitStats) (by [jatah.SourceAllow + 1]results) {
+func decisions(l *inspect.LimitStats) (by [jatah.SourceAllow + 1]results) {
 	for _, n := range l.Decisions {
 		switch {
 		case int(n.Source) >= len(by):

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 func newNode(t testing.TB, limits ...jatah.Limit) *jatah.Node {
@@ -166,7 +167,7 @@ func TestSeriesDoNotGrowWithKeys(t *testing.T) {
 }
 
 func TestHistogramIsCumulative(t *testing.T) {
-	m := histogram(NewCollector(newNode(t)).desc.wait, jatah.Histogram{
+	m := histogram(NewCollector(newNode(t)).desc.wait, inspect.Histogram{
 		Bounds: []time.Duration{time.Millisecond, 10 * time.Millisecond}, Counts: []uint64{3, 4, 5}, Sum: time.Second, Count: 12,
 	})
 	var got dto.Metric
@@ -214,7 +215,7 @@ func TestScrapesBesideDecisions(t *testing.T) {
 func TestHistogramHasBothForms(t *testing.T) {
 	fine := make([]uint64, 201)
 	fine[0], fine[160], fine[161], fine[200] = 2, 3, 4, 1 // up to 1 µs, 1 s, a little above it, above 32 s
-	m := histogram(NewCollector(newNode(t)).desc.wait, jatah.Histogram{
+	m := histogram(NewCollector(newNode(t)).desc.wait, inspect.Histogram{
 		Bounds: []time.Duration{time.Second}, Counts: []uint64{5, 5}, Sum: 40 * time.Second, Count: 10, Fine: fine, FineFirst: -160,
 	})
 	var got dto.Metric

@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // scope names this package to providers.
@@ -27,7 +28,7 @@ func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registrati
 		return nil, i.err
 	}
 	return i.meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		s, info := node.Stats(), node.Info()
+		s, info := node.Inspect().Stats(), node.Inspect().Info()
 		for _, f := range observe {
 			f(o, &s, &info)
 		}
@@ -36,7 +37,7 @@ func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registrati
 }
 
 // observer reports what it reads.
-type observer func(o metric.Observer, s *jatah.Stats, i *jatah.Info)
+type observer func(o metric.Observer, s *inspect.Stats, i *inspect.Info)
 
 type instruments struct {
 	meter metric.Meter
@@ -105,7 +106,7 @@ func (i *instruments) ofStats() []observer {
 	ticking := i.seconds("jatah.sync.duration", "Time that syncs took, in all: divide by jatah.syncs.")
 	writes := i.counter("jatah.state.writes", "{write}", "Times that the state file was written, or could not be.")
 
-	return []observer{func(o metric.Observer, s *jatah.Stats, _ *jatah.Info) {
+	return []observer{func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
 		count := func(c metric.Int64Observable, n uint64, pairs ...string) { o.ObserveInt64(c, int64(n), with(pairs...)) }
 		for _, l := range s.Limits {
 			for _, d := range decisionsOf(&l) {
@@ -150,9 +151,9 @@ func (i *instruments) ofStats() []observer {
 }
 
 // decisionsOf are the counts of all results and sources, also of those that never decided: a series that begins with its first decision hides that one.
-func decisionsOf(l *jatah.LimitStats) []jatah.DecisionCount {
+func decisionsOf(l *inspect.LimitStats) []inspect.DecisionCount {
 	const sources = int(jatah.SourceAllow) + 1
-	all := make([]jatah.DecisionCount, 2*sources)
+	all := make([]inspect.DecisionCount, 2*sources)
 	for n := range all {
 		all[n].Allowed, all[n].Source = n%2 == 0, jatah.Source(n/2)
 	}
@@ -187,18 +188,18 @@ func (i *instruments) ofInfo() []observer {
 	leased := i.gauge("jatah.leased", "1", "1: the node has a lease, so it decides for the keys that it owns.")
 	owned := i.sum("jatah.partitions.owned", "{partition}", "Partitions whose keys the node owns.")
 
-	return []observer{func(o metric.Observer, s *jatah.Stats, info *jatah.Info) {
+	return []observer{func(o metric.Observer, s *inspect.Stats, info *inspect.Info) {
 		var quiet, out float64
 		var own int
 		for _, m := range info.Members {
 			quiet += oneIf(m.Silent)
-			out += oneIf(m.State == jatah.Alive && !m.InTable)
+			out += oneIf(m.State == inspect.Alive && !m.InTable)
 			if m.Self {
 				own = m.Partitions
 			}
 		}
-		o.ObserveFloat64(members, float64(s.Members), with("state", jatah.Alive))
-		o.ObserveFloat64(members, float64(s.MembersFailed), with("state", jatah.Failed))
+		o.ObserveFloat64(members, float64(s.Members), with("state", inspect.Alive))
+		o.ObserveFloat64(members, float64(s.MembersFailed), with("state", inspect.Failed))
 		o.ObserveFloat64(counted, float64(info.K))
 		o.ObserveFloat64(silent, quiet)
 		o.ObserveFloat64(ready, oneIf(info.Ready))

@@ -275,7 +275,7 @@ func TestQuestionsToOwnersAreEvents(t *testing.T) {
 			nodes = append(nodes, node)
 		}
 		for _, node := range nodes {
-			if err := node.Wait(t.Context()); err != nil {
+			if err := node.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -46,9 +46,8 @@ var fields = []*Field{
 		return err
 	}},
 	{"ttl", Duration, "a duration, such as 30s; of algorithm concurrency", setSpan(time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.TTL })},
-	{"mode", Word, "hybrid, strict or split", func(l *jatah.Limit, v string) (err error) {
-		l.Mode, err = jatah.ParseMode(v)
-		return err
+	{"mode", Word, "hybrid, strict or split", func(l *jatah.Limit, v string) error {
+		return l.Mode.UnmarshalText([]byte(v))
 	}},
 	{"overshoot", Number, "a fraction of the burst, such as 0.1", func(l *jatah.Limit, v string) (err error) {
 		if l.Overshoot, err = strconv.ParseFloat(v, 64); err != nil {
@@ -56,9 +55,8 @@ var fields = []*Field{
 		}
 		return Probe(jatah.Limit{Overshoot: l.Overshoot})
 	}},
-	{"fallback", Word, "share, wait, deny or allow", func(l *jatah.Limit, v string) (err error) {
-		l.Fallback, err = jatah.ParseFallback(v)
-		return err
+	{"fallback", Word, "share, wait, deny or allow", func(l *jatah.Limit, v string) error {
+		return l.Fallback.UnmarshalText([]byte(v))
 	}},
 	{"dry_run", Boolean, "true or false", func(l *jatah.Limit, v string) (err error) {
 		l.DryRun, err = ParseBool(v)

@@ -19,7 +19,7 @@ import (
 // the reader of a configuration needs to see first.
 func Plain(err error) string {
 	s := err.Error()
-	for _, prefix := range []string{"jatah: ", "bucket: ", "hybrid: ", "cluster: ", "clientip: ", "edge: ", "bad configuration: "} {
+	for _, prefix := range []string{"jatah: ", "bucket: ", "clientip: ", "edge: ", "bad configuration: "} {
 		s = strings.TrimPrefix(s, prefix)
 	}
 	return s
@@ -75,7 +75,7 @@ func ParseWhole(s string, least int64) (int64, error) {
 func Probe(l jatah.Limit) error {
 	name := cmp.Or(l.Name, "probe")
 	// The fastest rate, unless there is one: whether a burst takes too long to fill is judged with the limit's own.
-	l.Name, l.Rate = name, cmp.Or(l.Rate, jatah.PerSecond(jatah.MaxPerSecond))
+	l.Name, l.Rate = name, cmp.Or(l.Rate, jatah.PerSecond(bucket.MaxPerSecond))
 	err := l.Validate()
 	if err == nil {
 		return nil
@@ -95,7 +95,7 @@ func Verdict(err error, name string) string {
 
 // checkAlgorithm judges the name alone: what else an algorithm needs may stand further down.
 func checkAlgorithm(name string) error {
-	known := jatah.Algorithms()
+	known := bucket.Algorithms()
 	if slices.Contains(known, name) {
 		return nil
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // one browser for all tests: it takes a second to start.
@@ -251,7 +252,7 @@ func TestEmpty(t *testing.T) {
 func TestUnderLoad(t *testing.T) {
 	s := newSite(t, nil, "n1", "n2", "n3")
 	s.busy()
-	s.nodes[0].Note(jatah.Event{Kind: "reload", Text: "configuration reloaded: 6 limits"})
+	s.nodes[0].Inspect().Note(inspect.Event{Kind: "reload", Text: "configuration reloaded: 6 limits"})
 	pose(6 * time.Second)
 	x := open(t, s, 1280, "dark")
 	x.says("#limits-rows .who", "api")
@@ -345,7 +346,7 @@ func TestTenNodesWithLongNamesAndMarkup(t *testing.T) {
 	evil := `<img src=x onerror="window.hurt=1"><script>window.hurt=1</script>` + strings.Repeat("x", 300)
 	limit := "tenant/" + strings.Repeat("w", 57)
 	s.define(jatah.Limit{Name: limit, Rate: jatah.PerSecond(5)}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(50)})
-	s.nodes[0].Note(jatah.Event{Kind: "<b>odd</b>", Text: evil, Warn: true})
+	s.nodes[0].Inspect().Note(inspect.Event{Kind: "<b>odd</b>", Text: evil, Warn: true})
 	for i := range s.nodes {
 		s.use(i, limit, evil, 12)
 		s.use(i, "api", jatah.Key("<b>org</b>", "u"), 3)
@@ -420,11 +421,11 @@ func TestANodeThatIsStartedAnew(t *testing.T) {
 	s.define(jatah.Limit{Name: "api", Rate: jatah.PerSecond(50)})
 	s.use(0, "api", "k", 10)
 	for i := range 40 {
-		old.nodes[0].Note(jatah.Event{Kind: "note", Text: fmt.Sprint("of the old process ", i)})
+		old.nodes[0].Inspect().Note(inspect.Event{Kind: "note", Text: fmt.Sprint("of the old process ", i)})
 	}
 	x := open(t, s, 1280, "light")
 	x.says("#events", "of the old process 39")
-	s.nodes[0].Note(jatah.Event{Kind: "note", Text: "of the new process"})
+	s.nodes[0].Inspect().Note(inspect.Event{Kind: "note", Text: "of the new process"})
 	kill()
 	x.says("#events", "of the new process")
 	x.until(`!document.querySelector("#events").textContent.includes("of the old process")`)

@@ -73,7 +73,7 @@ func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...strin
 	t.Cleanup(func() { srv.Close() })
 	s.url = "http://" + ln.Addr().String() + "/"
 	for _, n := range s.nodes {
-		if err := n.Wait(t.Context()); err != nil {
+		if err := n.WaitReady(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Fixed is what is told of a limit whatever was decided. Make it with FixedOf. It is not changed afterwards, and shared.
@@ -44,12 +45,12 @@ const mostKept = 4096
 
 // Kept remembers what was made of terms. The zero value is ready; safe for concurrent use.
 type Kept[T any] struct {
-	all sync.Map // of *jatah.Terms to *T
+	all sync.Map // of *inside.Terms to *T
 	n   atomic.Int64
 }
 
 // Of is what was made of these terms, made from them now if that was not done yet.
-func (k *Kept[T]) Of(t *jatah.Terms, from func(*jatah.Terms) *T) *T {
+func (k *Kept[T]) Of(t *inside.Terms, from func(*inside.Terms) *T) *T {
 	if x, ok := k.all.Load(t); ok {
 		return x.(*T)
 	}

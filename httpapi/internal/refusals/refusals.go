@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // Interval is between two lines of one limit, where New is given none.
@@ -91,7 +92,7 @@ func wait(d time.Duration) string {
 
 // show is a key for a reader: cut, and without characters that a terminal or a log would obey. The parts of a joined key are in brackets.
 func show(key string) string {
-	parts := jatah.SplitKey(key)
+	parts := inspect.SplitKey(key)
 	if len(parts) == 1 {
 		return escape(parts[0], longestKey)
 	}

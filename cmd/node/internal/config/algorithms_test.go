@@ -10,6 +10,8 @@ import (
 	_ "time/tzdata" // the program has it too
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // defined are limits in both forms, and what they are to be.
@@ -47,12 +49,12 @@ func TestEveryAlgorithmCanBeDefinedInEveryPlace(t *testing.T) {
 			"flag":        func() (Config, error) { return Merge(nil, nil, []Setting{{"--limit", "limits", "api=" + c.flag}}) },
 		} {
 			got, err := merge()
-			if err != nil || len(got.Limits) != 1 || !got.Limits[0].Equal(c.want) {
+			if err != nil || len(got.Limits) != 1 || !inside.Equal(got.Limits[0], c.want) {
 				t.Errorf("%s: %s\n got %+v, %v\nwant %+v", source, c.yaml, got.Limits, err, c.want)
 			}
 		}
 	}
-	for _, name := range jatah.Algorithms() {
+	for _, name := range bucket.Algorithms() {
 		if !seen[name] && name != jatah.TokenBucket {
 			t.Errorf("no limit of this test has the algorithm %s", name)
 		}
@@ -110,7 +112,7 @@ func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 // What the documentation shows can be used.
 func TestTheExamplesOfTheDocumentationAreRead(t *testing.T) {
 	block := regexp.MustCompile("(?s)```yaml\n(.*?)```")
-	for file, least := range map[string]int{"docs/reference/configuration.md": len(jatah.Algorithms()), "README.md": 1, "deploy/jatah.yaml": 1} {
+	for file, least := range map[string]int{"docs/reference/configuration.md": len(bucket.Algorithms()), "README.md": 1, "deploy/jatah.yaml": 1} {
 		text, err := os.ReadFile("../../../../" + file)
 		if err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const wholeFile = `
@@ -52,7 +53,7 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 	want := Config{
 		HTTP: "127.0.0.1:9090", LogRefusals: true,
 		Node: jatah.Config{
-			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: jatah.OverflowShared, Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
+			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "shared", Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
 			Join:    []string{"10.0.0.2:7946", "dns+srv://_jatah._tcp.example"},
 			Secrets: [][]byte{[]byte("0123456789abcdef")}, SyncInterval: 200 * time.Millisecond,
 			AskTimeout: 20 * time.Millisecond, Expect: 3, Grace: jatah.Never,
@@ -84,11 +85,11 @@ func TestABurstIsJudgedByTheRateOfItsLimit(t *testing.T) {
 	want := jatah.Limit{Name: "api", Rate: mustRate(t, "1000000/s"), Burst: 5_000_000_000}
 	file := "limits: [{name: api, rate: 1000000/s, burst: 5000000000}]\n"
 	fromFile, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-	if err != nil || !slices.EqualFunc(fromFile.Limits, []jatah.Limit{want}, jatah.Limit.Equal) {
+	if err != nil || !slices.EqualFunc(fromFile.Limits, []jatah.Limit{want}, inside.Equal) {
 		t.Errorf("from a file: %+v, %v; want %+v", fromFile.Limits, err, want)
 	}
 	fromFlag, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1000000/s,burst=5000000000"}})
-	if err != nil || !slices.EqualFunc(fromFlag.Limits, []jatah.Limit{want}, jatah.Limit.Equal) {
+	if err != nil || !slices.EqualFunc(fromFlag.Limits, []jatah.Limit{want}, inside.Equal) {
 		t.Errorf("from a flag: %+v, %v; want %+v", fromFlag.Limits, err, want)
 	}
 	if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1/s,burst=5000000000"}}); err == nil || !strings.Contains(err.Error(), "more than 100 years") {
@@ -268,8 +269,8 @@ func mustRate(t *testing.T, s string) jatah.Rate {
 
 func mustMode(t *testing.T, s string) jatah.Mode {
 	t.Helper()
-	m, err := jatah.ParseMode(s)
-	if err != nil {
+	var m jatah.Mode
+	if err := m.UnmarshalText([]byte(s)); err != nil {
 		t.Fatal(err)
 	}
 	return m
@@ -277,8 +278,8 @@ func mustMode(t *testing.T, s string) jatah.Mode {
 
 func mustFallback(t *testing.T, s string) jatah.Fallback {
 	t.Helper()
-	f, err := jatah.ParseFallback(s)
-	if err != nil {
+	var f jatah.Fallback
+	if err := f.UnmarshalText([]byte(s)); err != nil {
 		t.Fatal(err)
 	}
 	return f

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/clientip"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const (
@@ -203,7 +204,7 @@ func (l *loader) checkUse(u placedUse) {
 		l.problem(u.limit, u.path+".limit", "%q counts requests in flight, and who asks by forward auth does not tell when one is over: "+
 			"use a limit that has a rate, or the middleware in Go", u.Limit)
 		return
-	case limit.Queued():
+	case inside.Queued(limit):
 		l.problem(u.limit, u.path+".limit", "%q has a queue, and a proxy does not wait: use a limit without", u.Limit)
 		return
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/errs"
 )
 
 // readLimits reads a file of limits_dir.
@@ -45,7 +45,7 @@ func (s *Sources) Blame(err error) error {
 	}
 	var ps Problems
 	for _, one := range all {
-		var of *jatah.LimitError
+		var of *errs.LimitError
 		if !errors.As(one, &of) {
 			return err
 		}

@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func setMaxKeys(c *Config, v []string) error {
@@ -20,17 +21,18 @@ func setMaxKeys(c *Config, v []string) error {
 
 func setMaxMemory(c *Config, v []string) error {
 	n, err := parseBytes(v[0])
-	if err == nil && n < jatah.MinMemory {
-		err = fmt.Errorf("%s is too little: write at least %dMiB", v[0], jatah.MinMemory>>20)
+	if err == nil && n < inside.MinMemory {
+		err = fmt.Errorf("%s is too little: write at least %dMiB", v[0], inside.MinMemory>>20)
 	}
 	c.Node.MaxMemory = n
 	return err
 }
 
-func setOverflow(c *Config, v []string) (err error) {
-	if c.Node.Overflow, err = jatah.ParseOverflow(v[0]); err != nil {
+func setOverflow(c *Config, v []string) error {
+	if !slices.Contains([]string{"deny", "allow", "shared"}, v[0]) {
 		return fmt.Errorf("%q is none of deny, allow and shared", v[0])
 	}
+	c.Node.Overflow = v[0]
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/errs"
 )
 
 // checkParents reports each parent that a node would refuse, at the place of its child.
@@ -17,7 +18,7 @@ func (l *loader) checkParents() {
 		return
 	}
 	for _, err := range refused.Unwrap() {
-		bad, _ := errors.AsType[*jatah.LimitError](err)
+		bad, _ := errors.AsType[*errs.LimitError](err)
 		child := l.cfg.Limits[slices.IndexFunc(l.cfg.Limits, func(x jatah.Limit) bool { return x.Name == bad.Limit })]
 		text := verdict(err, child.Name)
 		if _, known := l.limitAt[child.Parent]; !known {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 )
 
 // refusals are sources with mistakes and the start of each message, in order.
@@ -167,7 +167,7 @@ func TestMistakesAreRefusedWithPlaceAndAdvice(t *testing.T) {
 
 func TestMessagesSayWhatExists(t *testing.T) {
 	for field, want := range map[string][]string{
-		"algorithm: magic": jatah.Algorithms(),
+		"algorithm: magic": bucket.Algorithms(),
 		"calendar: magic":  {"hour", "day", "week", "month", "year"},
 		"timezone: magic":  {"Europe/Berlin"},
 		"mode: magic":      {"hybrid", "strict", "split"},

@@ -1,6 +1,9 @@
 package config
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // NeedRestart names the fields in which next differs from what a node was started with and that it cannot change while it runs.
 func NeedRestart(started, next Config) (fields []string) {
@@ -18,7 +21,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"log_refusals", started.LogRefusals == next.LogRefusals},
 		{"max_keys", a.MaxKeys == b.MaxKeys},
 		{"max_memory", a.MaxMemory == b.MaxMemory},
-		{"overflow", a.Overflow == b.Overflow},
+		{"overflow", cmp.Or(a.Overflow, "deny") == cmp.Or(b.Overflow, "deny")},
 		{"cluster.name", a.Cluster == b.Cluster},
 		{"cluster.bind", a.Bind == b.Bind},
 		{"cluster.advertise", a.Advertise == b.Advertise},

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster"
 )
 
 func setSecret(c *Config, v []string) error {
@@ -59,8 +59,8 @@ func addSecret(secrets *[][]byte, text string) error {
 		return err
 	case slices.ContainsFunc(*secrets, func(o []byte) bool { return bytes.Equal(o, secret) }):
 		return errors.New("is the same secret as one before it: keep one of them")
-	case len(*secrets) == jatah.MaxSecrets:
-		return fmt.Errorf("is one secret too many: at most %d are accepted at once", jatah.MaxSecrets)
+	case len(*secrets) == cluster.MaxSecrets:
+		return fmt.Errorf("is one secret too many: at most %d are accepted at once", cluster.MaxSecrets)
 	}
 	*secrets = append(*secrets, secret)
 	return nil

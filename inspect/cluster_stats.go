@@ -1,0 +1,90 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// ClusterStats are the counters of all members.
+type ClusterStats struct {
+	Nodes   []NodeStats // the members that answered, sorted by name
+	Missing []string    // members that were silent, or failed within Config.Grace; sorted
+	Unknown []string    // members whose version does not know the question; sorted
+}
+
+// NodeStats are the counters of one member.
+type NodeStats struct {
+	Node    string
+	Ready   bool
+	K       int // the number of members in its member table
+	Omitted int // the number of little-used limits that did not fit into the answer
+	// In ClusterStats, Stats lacks Memory, Ticks, StateWrites, StateFailures, Dropped, LimitStats.Near and
+	// Histogram.Fine.
+	Stats Stats
+}
+
+// ClusterStats asks every member for its counters. It waits until all have answered or ctx ends. Without a deadline it
+// waits at most 2 s. The only error is jatah.ErrClosed.
+//
+// Counters restart at 0 with each process, so compute differences for each node before you add them. An answer has
+// room for about 3000 limits.
+func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
+	if n.core.Leaving.Load() {
+		return ClusterStats{}, hybrid.ErrClosed
+	}
+	var c ClusterStats
+	for _, r := range n.core.Topics.AskAll(ctx, statsTopic, nil) {
+		if r.Err == nil {
+			var s NodeStats
+			if s, r.Err = readStats(r.Node, r.Answer); r.Err == nil {
+				c.Nodes = append(c.Nodes, s)
+				continue
+			}
+		}
+		if errors.Is(r.Err, askall.ErrUnknownTopic) {
+			c.Unknown = append(c.Unknown, r.Node)
+		} else {
+			c.Missing = append(c.Missing, r.Node)
+		}
+	}
+	return c, nil
+}
+
+// NodeStats returns this node's entry of ClusterStats, with all fields.
+func (n *Node) NodeStats() NodeStats {
+	h := n.core.Engine.Info()
+	return NodeStats{Node: n.core.Name, Ready: n.core.Ready() == nil, K: h.K, Stats: n.Stats()}
+}
+
+// answerStats sends this node's counters. It ignores the question, which later versions may use.
+func (n *Node) answerStats(context.Context, string, []byte) ([]byte, error) {
+	s := n.NodeStats()
+	a := wireOf(&s)
+	busy := func(l *wireLimit) (all uint64) {
+		for _, c := range l.Counts {
+			all += c
+		}
+		return all
+	}
+	size := 0
+	for i := range a.Limits {
+		size += a.Limits[i].size()
+	}
+	if size > statsBytes {
+		slices.SortStableFunc(a.Limits, func(x, y wireLimit) int { return cmp.Compare(busy(&y), busy(&x)) })
+		size = 0
+		for i := range a.Limits {
+			if size += a.Limits[i].size(); size > statsBytes {
+				a.Omitted, a.Limits = len(a.Limits)-i, a.Limits[:i]
+				break
+			}
+		}
+	}
+	return wire.Marshal(&a), nil
+}

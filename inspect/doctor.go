@@ -1,0 +1,245 @@
+package inspect
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/askall"
+)
+
+// doctorTime bounds Doctor where its context has no deadline.
+const doctorTime = 5 * time.Second
+
+// Finding is one problem of a cluster, or a note about it.
+type Finding struct {
+	Check   string   // the name of the check, such as "lease" or "packets"
+	Note    bool     // worth knowing; nothing has to be done now
+	Nodes   []string // the affected members, sorted
+	Problem string   // a sentence
+	Advice  string   // what to do, a sentence
+}
+
+// Diagnosis is the result of [Node.Doctor].
+type Diagnosis struct {
+	Node     string    // the node that asked
+	Answered []string  // members that answered, sorted
+	Missing  []string  // members that did not, sorted
+	Findings []Finding // problems first, then notes; empty: all is well
+}
+
+// Doctor looks for problems in the whole cluster, such as closed ports or clocks that differ, and gives advice. Each
+// member probes each other member with small packets, full packets and a stream. A member does so at most once a
+// second.
+//
+// Doctor waits until all have answered or ctx ends. Without a deadline it waits at most 5 s. The only error is
+// jatah.ErrClosed.
+func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
+	if n.core.Leaving.Load() {
+		return Diagnosis{}, hybrid.ErrClosed
+	}
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, doctorTime)
+		defer cancel()
+	}
+	replies := n.core.Topics.Members()
+	checkups := make([]*checkup, len(replies))
+	var wg sync.WaitGroup
+	for i := range replies {
+		if r := &replies[i]; r.Err == nil {
+			wg.Go(func() { checkups[i], r.Err = n.askCheckup(ctx, r.Node) })
+		}
+	}
+	wg.Wait()
+	w := review{asker: n.core.Name, info: n.Info(), expect: n.core.Expect,
+		reports: map[string]*checkup{}, missing: map[string]error{}}
+	d := Diagnosis{Node: n.core.Name}
+	for i, r := range replies {
+		if r.Err != nil {
+			w.missing[r.Node] = r.Err
+			d.Missing = append(d.Missing, r.Node)
+			continue
+		}
+		w.reports[r.Node] = checkups[i]
+		d.Answered = append(d.Answered, r.Node)
+	}
+	d.Findings = w.findings()
+	return d, nil
+}
+
+// The question says whether the answer must come by packets or over a stream. Doctor asks in both ways, because one of
+// them may be blocked.
+const (
+	doctorTopic = "jatah.doctor"
+	byPacket    = 'p'
+	byStream    = 's'
+)
+
+// askCheckup asks one member, by packets and over a stream. The first answer counts.
+func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		c   *checkup
+		err error
+	}
+	questions := [][]byte{{byPacket}, n.beyondPacket([]byte{byStream})}
+	if node == n.core.Name {
+		questions = questions[:1]
+	}
+	got := make(chan result, len(questions))
+	for _, q := range questions {
+		go func() {
+			sent := time.Now()
+			b, err := n.core.Topics.Ask(ctx, node, doctorTopic, q)
+			if err != nil {
+				got <- result{err: err}
+				return
+			}
+			c, err := readCheckup(b)
+			if err == nil {
+				c.compareClock(sent, time.Now())
+			}
+			got <- result{c, err}
+		}()
+	}
+	var first error
+	for range questions {
+		r := <-got
+		if r.err == nil {
+			return r.c, nil
+		}
+		first = cmp.Or(first, r.err)
+	}
+	return nil, first
+}
+
+// beyondPacket pads b with spaces so that it fits no packet and goes over a stream.
+func (n *Node) beyondPacket(b []byte) []byte {
+	if n.core.Cluster == nil {
+		return b
+	}
+	return append(b, bytes.Repeat([]byte{' '}, max(0, n.core.Cluster.MaxMessage()+1-len(b)))...)
+}
+
+// answerDoctor sends this node's checkup.
+func (n *Node) answerDoctor(ctx context.Context, _ string, question []byte) ([]byte, error) {
+	begin := time.Now()
+	c, err := n.exams.recent(ctx, n.examine)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	c.Wall, c.Took = now.UnixNano(), now.Sub(begin)
+	b, err := json.Marshal(c)
+	if err != nil {
+		return nil, fmt.Errorf("jatah: doctor: %w", err)
+	}
+	if len(question) > 0 && question[0] == byStream {
+		b = n.beyondPacket(b)
+	}
+	return b, nil
+}
+
+// readCheckup decodes an answer of answerDoctor. It ignores the fields of later versions.
+func readCheckup(b []byte) (*checkup, error) {
+	var c checkup
+	if err := json.Unmarshal(b, &c); err != nil {
+		return nil, fmt.Errorf("%w: how it is cannot be read: %w", askall.ErrAnswer, err)
+	}
+	return &c, nil
+}
+
+// examEvery is the least time between two examinations of a node by itself.
+const examEvery = time.Second
+
+// exams lets callers at about the same time share one examination. The zero value is ready.
+type exams struct {
+	mu   sync.Mutex
+	last *exam
+}
+
+type exam struct {
+	begun time.Time
+	done  chan struct{}
+	of    checkup // set when done is closed
+}
+
+// recent returns the result of an examination that began less than examEvery ago. It starts one if needed.
+func (e *exams) recent(ctx context.Context, examine func(context.Context) checkup) (checkup, error) {
+	e.mu.Lock()
+	x := e.last
+	if x == nil || time.Since(x.begun) >= examEvery {
+		x = &exam{begun: time.Now(), done: make(chan struct{})}
+		e.last = x
+		go func() { // the examination is shared, so one caller's context must not end it
+			ctx, cancel := context.WithTimeout(context.Background(), doctorTime)
+			defer cancel()
+			x.of = examine(ctx)
+			close(x.done)
+		}()
+	}
+	e.mu.Unlock()
+	select {
+	case <-x.done:
+		return x.of, nil
+	case <-ctx.Done():
+		return checkup{}, ctx.Err()
+	}
+}
+
+// mostFindings is how many findings of one check are listed.
+const mostFindings = 10
+
+// ordered sorts problems before notes, and both by check. Findings beyond mostFindings are only counted.
+func ordered(all []Finding) []Finding {
+	slices.SortStableFunc(all, func(a, b Finding) int {
+		if a.Note != b.Note {
+			if b.Note {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Compare(a.Check, b.Check)
+	})
+	var out []Finding
+	for i := 0; i < len(all); {
+		j := i
+		for j < len(all) && all[j].Check == all[i].Check && all[j].Note == all[i].Note {
+			j++
+		}
+		some := all[i:min(j, i+mostFindings)]
+		out = append(out, some...)
+		if more := j - i - len(some); more > 0 {
+			f := Finding{Check: all[i].Check, Note: all[i].Note,
+				Problem: fmt.Sprintf("There are %d more findings of this kind.", more),
+				Advice:  "Mend these first, then ask again."}
+			out = append(out, f)
+		}
+		i = j
+	}
+	return out
+}
+
+// list joins names as in "n1, n2 and n3". It shortens a long list.
+func list(names []string) string {
+	const most = 8
+	switch n := len(names); {
+	case n == 0:
+		return ""
+	case n == 1:
+		return names[0]
+	case n > most:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), n-most)
+	default:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+}

@@ -1,0 +1,216 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"math"
+	"runtime/debug"
+	"runtime/metrics"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+)
+
+// checkup is a node's report about itself. It travels as JSON, because it is rare and may get new fields.
+type checkup struct {
+	Version  string
+	Addr     string
+	Protocol uint8
+	Members  []string          // the members that it sees alive, itself included; sorted
+	Limits   map[string]string // by name, a digest of the definition
+	Settings map[string]string // settings that should be the same on all nodes
+	Links    []link            // to each other member; sorted
+
+	Seat *seat // nil: it runs alone
+
+	Wall int64         // Unix time of the answer, ns
+	Took time.Duration // from the question to the answer
+	Step time.Duration // how far the wall clock has jumped since the start
+
+	PacketSize                int    // bytes
+	BufferWanted, BufferGiven int    // bytes; 0: not known
+	BufferDrops               uint64 // packets that the kernel dropped because the buffer was full
+	Files, FilesMax           uint64 // open, and the bound; 0: not known
+	MemoryUsed                uint64 // by Go, bytes
+	MemoryMax                 uint64 // of the container or service, bytes; 0: there is none, or it is not known
+	MemoryGo                  uint64 // GOMEMLIMIT, bytes; 0: there is none
+	Asks, AsksTimedOut        uint64
+	StateFailures             uint64
+
+	ahead, unsure time.Duration // how far its clock is ahead of the asker's, and the uncertainty
+}
+
+// link is one member as another member sees it.
+type link struct {
+	To     string
+	Addr   string
+	Reach  cluster.Reach
+	Heard  uint64        // packets that came from it during the examination
+	Silent time.Duration // how long it has not answered reports; 0: it answers
+}
+
+// compareClock estimates the offset of the member's clock. It assumes that both directions take equally long.
+func (c *checkup) compareClock(sent, got time.Time) {
+	c.unsure = max(0, got.Sub(sent)-c.Took) / 2
+	c.ahead = time.Unix(0, c.Wall).Sub(got.Round(0)) + c.unsure
+}
+
+// mostProbes is how many members are probed at a time.
+const mostProbes = 32
+
+// examine checks this node and its links to all other members.
+func (n *Node) examine(ctx context.Context) checkup {
+	c := checkup{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
+		Step: clockStep(n.began, time.Now())}
+	for name, l := range n.core.Limits() {
+		c.Limits[name] = digestLimit(l)
+	}
+	c.Files, c.FilesMax = openFiles()
+	c.MemoryUsed, c.MemoryMax = goMemory(), memoryBound()
+	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
+		c.MemoryGo = uint64(limit)
+	}
+	s := n.Stats()
+	c.Asks, c.AsksTimedOut, c.StateFailures = s.Ask.Sent, s.Ask.TimedOut, s.StateFailures
+	if n.core.Cluster == nil {
+		return c
+	}
+	c.Settings, c.Seat = n.shared(), n.seat()
+	c.Addr, c.PacketSize = n.core.Cluster.Addr().String(), n.core.Cluster.PacketSize()
+	if c.BufferWanted, c.BufferGiven = n.core.Cluster.ReceiveBuffer(); c.BufferWanted > 0 {
+		c.BufferDrops = droppedByKernel(n.core.Cluster.BoundPort())
+	}
+	v := n.core.Cluster.View()
+	c.Members = c.Members[:0]
+	for _, m := range v.Members {
+		if c.Members = append(c.Members, m.Name); m.Name == n.core.Name {
+			c.Protocol = m.Protocol
+		}
+	}
+	c.Links = n.examineLinks(ctx, v)
+	return c
+}
+
+func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
+	var links []link
+	for _, m := range v.Members {
+		if m.Name != n.core.Name {
+			links = append(links, link{To: m.Name, Addr: m.Addr, Heard: n.core.Cluster.Heard(m.Name)})
+		}
+	}
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, mostProbes)
+	for i := range links {
+		wg.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			l := &links[i]
+			l.Reach, _ = n.core.Cluster.Probe(ctx, l.To) // an error leaves Reach empty
+		})
+	}
+	wg.Wait()
+	silent := map[string]time.Duration{}
+	for _, m := range n.core.Engine.Info().Members {
+		if m.Silent {
+			silent[m.Name] = m.HeardAgo
+		}
+	}
+	for i := range links {
+		l := &links[i]
+		l.Heard, l.Silent = n.core.Cluster.Heard(l.To)-l.Heard, silent[l.To]
+	}
+	return links
+}
+
+// shared returns the settings that should be the same on all nodes, by their names in the configuration file.
+func (n *Node) shared() map[string]string {
+	yes := func(b bool) string {
+		if b {
+			return "set"
+		}
+		return "not set"
+	}
+	g := "never"
+	if n.core.Grace != bucket.Never {
+		g = cmp.Or(n.core.Grace, time.Minute).String()
+	}
+	return map[string]string{
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.core.Expect),
+		"settle":    cmp.Or(n.core.Settle, 2*time.Second).String(),
+		"state_dir": yes(n.core.State != nil),
+	}
+}
+
+// digestLimit returns a hash of a jatah.Limit. Fields that are zero do not change the hash.
+func digestLimit(l any) string {
+	b, err := json.Marshal(l)
+	if err != nil { // a number that JSON has no form for
+		b = fmt.Append(nil, l)
+	}
+	var fields map[string]any
+	if json.Unmarshal(b, &fields) == nil {
+		dropZero(fields)
+		if short, err := json.Marshal(fields); err == nil {
+			b = short
+		}
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:8])
+}
+
+// dropZero removes zero fields, so that versions with different fields get the same digest.
+func dropZero(fields map[string]any) {
+	for name, v := range fields {
+		switch v := v.(type) {
+		case map[string]any:
+			if dropZero(v); len(v) == 0 {
+				delete(fields, name)
+			}
+		case []any:
+			for _, one := range v {
+				if m, ok := one.(map[string]any); ok {
+					dropZero(m)
+				}
+			}
+			if len(v) == 0 {
+				delete(fields, name)
+			}
+		case nil:
+			delete(fields, name)
+		case bool:
+			if !v {
+				delete(fields, name)
+			}
+		case float64:
+			if v == 0 {
+				delete(fields, name)
+			}
+		case string:
+			if v == "" {
+				delete(fields, name)
+			}
+		}
+	}
+}
+
+// clockStep returns how much more the wall clock has moved than the monotonic clock.
+func clockStep(from, to time.Time) time.Duration {
+	return to.Round(0).Sub(from.Round(0)) - to.Sub(from)
+}
+
+// goMemory returns the memory that the Go runtime holds, in bytes.
+func goMemory() uint64 {
+	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(s)
+	if s[0].Value.Kind() != metrics.KindUint64 || s[1].Value.Kind() != metrics.KindUint64 {
+		return 0
+	}
+	return s[0].Value.Uint64() - s[1].Value.Uint64()
+}

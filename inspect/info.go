@@ -1,0 +1,109 @@
+package inspect
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errs"
+)
+
+// States of a member.
+const (
+	Alive  = "alive"
+	Failed = "failed"
+	Left   = "left"
+)
+
+// Info is a node's view of its cluster. The members agree on a table of members, and the table gives each key one
+// owner. One member, the coordinator, gives the others short leases. An owner decides only while it has a lease.
+// A node that runs alone is its own coordinator. It has no table, and its lease never ends.
+type Info struct {
+	Node        string
+	Ready       bool
+	Reason      string // why it is not ready
+	Members     []MemberInfo
+	Partitions  int
+	K           int           // members in the table
+	Coordinator string        // the member that gives the leases; "": this node knows of none
+	Table       uint64        // version of the member table; 0: this node has none
+	Lease       time.Duration // the rest of this node's lease; 0: none; jatah.Never: the node runs alone
+	Settle      time.Duration // how long a new owner waits for a stalled hand-off
+	Grace       time.Duration // see jatah.Config.Grace
+	Handing     int           // partitions that the node is handing over
+}
+
+// MemberInfo is one member as this node sees it.
+type MemberInfo struct {
+	Name, Addr           string
+	HTTP, Redis, Version string // as in the member's jatah.Config
+	State                string // Alive, Failed or Left
+	Incarnation          string // hexadecimal; a new one for each start of the process
+	Self                 bool
+	Since                time.Time     // when it failed or left; zero until gossip has noticed that
+	Partitions           int           // the number of partitions that it owns
+	InTable              bool          // it is in this node's member table
+	Voter                bool          // it votes on the table and the coordinator
+	Leaving              bool          // it hands over its keys before it leaves the table
+	Leased               bool          // it has a lease, as far as this node knows
+	Silent               bool          // it has not answered for three sync intervals, and at least 0.3 s
+	Heard                time.Duration // the time since its last answer
+	Protocol             int           // the newest common version; 0: it is gone, or this node is alone
+	Secrets              []string      // fingerprints of its secrets; it sends with the first
+}
+
+// Info describes the cluster as this node sees it.
+func (n *Node) Info() Info {
+	h := n.core.Engine.Info()
+	i := Info{Node: n.core.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
+		Lease: h.Lease, Settle: h.Settle, Grace: forever(h.Grace), Handing: h.Handing}
+	if err := n.core.Ready(); err != nil {
+		i.Reason = strings.TrimPrefix(err.Error(), errs.ErrNotReady.Error()+": ")
+	} else {
+		i.Ready = true
+	}
+	if n.core.Cluster == nil {
+		i.Members = []MemberInfo{{Name: n.core.Name, HTTP: n.core.HTTP, Redis: n.core.Redis, Version: n.core.Version,
+			State: Alive, Self: true,
+			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InTable: true, Leased: true}}
+		i.Coordinator, i.Table, i.Lease = n.core.Name, 0, bucket.Never
+		return i
+	}
+	v := n.core.Cluster.View()
+	for _, m := range h.Members {
+		i.Members = append(i.Members, n.member(v, m))
+	}
+	slices.SortStableFunc(i.Members, func(a, b MemberInfo) int { return strings.Compare(a.Name, b.Name) })
+	return i
+}
+
+func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
+	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.core.Name, Partitions: m.Partitions, Silent: m.Silent,
+		Heard: m.HeardAgo, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
+	if c, ok := v.Member(m.Name); ok {
+		x.Addr, x.HTTP, x.Version, x.Incarnation = c.Addr, c.HTTP, c.Version, fmt.Sprintf("%016x", c.Incarnation)
+		x.Redis, x.Protocol, x.Secrets = c.Redis, int(c.Protocol), c.Secrets()
+	}
+	if m.Lost {
+		x.State = Failed
+		if m.Left {
+			x.State = Left
+		}
+		if j := slices.IndexFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == m.Name }); j >= 0 {
+			x.Addr, x.Since, x.Incarnation = v.Lost[j].Addr, v.Lost[j].Since,
+				fmt.Sprintf("%016x", v.Lost[j].Incarnation)
+		}
+	}
+	return x
+}
+
+func forever(d time.Duration) time.Duration {
+	if d < 0 {
+		return bucket.Never
+	}
+	return d
+}

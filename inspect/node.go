@@ -1,0 +1,29 @@
+package inspect
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/internal/core"
+)
+
+// Node shows one node and its cluster. Get it from jatah.Node.Inspect. It is safe for concurrent use.
+type Node struct {
+	core   *core.Node
+	began  time.Time
+	exams  exams
+	events eventLog
+}
+
+// New is for package jatah only. Programs call jatah.Node.Inspect.
+func New(parts *core.Node) (*Node, core.Watcher) {
+	n := &Node{core: parts, began: time.Now()}
+	parts.Topics.Answer(topTopic, n.answerTop)
+	parts.Topics.Answer(doctorTopic, n.answerDoctor)
+	parts.Topics.Answer(statsTopic, n.answerStats)
+	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
+	w := newWatcher(&n.events)
+	return n, core.Watcher{View: w.view, Run: func() { w.run(n) }, Stop: w.stop}
+}
+
+// Published reports whether this node uses a published definition of the limit, and not one of its own program.
+func (n *Node) Published(limit string) bool { return n.core.Published(limit) }

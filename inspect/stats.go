@@ -1,0 +1,128 @@
+package inspect
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// Stats is a snapshot of a node's counters. Gauges go up and down. All other numbers only grow.
+type Stats struct {
+	Limits []LimitStats // sorted by name
+	Ask    AskStats
+
+	Members, MembersFailed int // gauges
+
+	Accounts int // gauge: keys that are busy at this node, or for which it owes something
+	Active   int // gauge: of these, the busy ones
+	Ledgers  int // gauge: records of keys that this node owns in a cluster
+	Buckets  int // gauge: records of a node alone, and of mode split
+
+	Evictions, Overflows uint64 // keys forgotten; requests refused because the table was full
+	Memory               MemoryStats
+	Debt                 uint64 // tokens that this node, as owner, counted after they were spent
+	Pauses               uint64 // times that this node noticed it had been paused
+	LeaseLapses          uint64 // times that this node's lease ran out
+	Undecided            uint64 // requests that ended with ErrUndecided
+	HandOffsIn           uint64
+	HandOffsOut          uint64
+	HandOffsLost         uint64
+
+	PacketsIn, PacketsOut uint64
+	BytesIn, BytesOut     uint64
+	StateWrites           uint64            // writes of the file in Config.StateDir
+	StateFailures         uint64            // attempts to write it that failed
+	Dropped               map[string]uint64 // packets dropped, by reason
+	Tick                  time.Duration     // gauge: the duration of the last sync
+	Ticks                 Histogram         // the durations of all syncs
+	Rejoins, RejoinErrors uint64            // attempts to reach seeds and lost members, and the failed ones
+	LookupErrors          uint64            // names in Config.Join that could not be looked up
+}
+
+// MemoryStats describes the memory of this node's keys. A bound of 0 means none. Parts has the bytes by purpose.
+// Overflowed counts the requests that found no room, for the policies deny, allow and shared. Full says that a key
+// found no room in the last seconds.
+type MemoryStats = hybrid.Memory
+
+// LimitStats counts the decisions of one limit.
+type LimitStats struct {
+	Name      string
+	Mode      hybrid.Mode
+	Decisions []DecisionCount // every combination that occurred
+	DryRun    uint64          // denials that dry run turned into admissions
+	Near      uint64          // allowed requests that left less than a fifth of the burst
+	Keys      int             // gauge: records that this node owns
+	Merged    uint64          // times that a full sliding log merged entries: see Limit.MaxLog
+	Permits   int             // gauge: held permits that this node has given
+}
+
+// DecisionCount is a number of decisions of one kind.
+type DecisionCount struct {
+	Allowed bool
+	Source  hybrid.Source
+	Count   uint64
+}
+
+// AskStats counts the requests that waited for an owner.
+type AskStats struct {
+	Sent, Resent, TimedOut uint64 // requests; times that one was asked again; requests given up
+	Silent                 uint64 // requests that did not ask, because the owner was silent
+	Canceled               uint64 // requests whose context ended before the owner answered
+	InFlight               int    // gauge
+	Latency                Histogram
+}
+
+// Histogram is a distribution of durations. Counts[i] counts those up to Bounds[i], and the last entry counts the
+// longer ones. The counts are not cumulative. [hybrid.Histogram] has all fields.
+type Histogram = hybrid.Histogram
+
+// Stats returns the counters.
+func (n *Node) Stats() Stats {
+	h := n.core.Engine.Stats()
+	s := Stats{Ask: AskStats{h.Asks, h.Resent, h.TimedOut, h.Silent, h.Canceled, h.InFlight, h.AskLatency}, Members: 1,
+		Accounts: h.Busy + h.Owing, Active: h.Busy, Ledgers: h.Owned, Buckets: h.Local, Evictions: h.Evictions,
+		Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
+		Debt: h.Debt, Pauses: h.Pauses, HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut,
+		HandOffsLost: h.HandOffsLost, Tick: h.Tick, Ticks: h.Ticks,
+		LeaseLapses: h.LeaseLapses, Undecided: h.Undecided,
+		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent}}
+	for _, l := range h.Limits {
+		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.Near, Keys: l.Keys, Merged: l.Merged,
+			Permits: l.Permits}
+		for src := range hybrid.Sources {
+			for _, d := range []DecisionCount{{true, hybrid.Source(src), l.Allowed[src]},
+				{false, hybrid.Source(src), l.Denied[src]}} {
+				if d.Count > 0 {
+					x.Decisions = append(x.Decisions, d)
+				}
+			}
+		}
+		s.Limits = append(s.Limits, x)
+	}
+	if n.core.State != nil {
+		s.StateWrites, s.StateFailures = n.core.State.Counts()
+	}
+	slices.SortFunc(s.Limits, func(a, b LimitStats) int { return strings.Compare(a.Name, b.Name) })
+	if n.core.Cluster == nil {
+		return s
+	}
+	c := n.core.Cluster.Stats()
+	s.Members = c.Members
+	for _, l := range n.core.Cluster.View().Lost {
+		if !l.Left {
+			s.MembersFailed++
+		}
+	}
+	s.PacketsIn, s.PacketsOut, s.BytesIn, s.BytesOut = uint64(c.PacketsIn), uint64(c.PacketsOut), uint64(c.BytesIn),
+		uint64(c.BytesOut)
+	s.Rejoins, s.RejoinErrors, s.LookupErrors = uint64(c.Rejoins), uint64(c.RejoinErrors), uint64(c.LookupErrors)
+	s.Dropped["unknown"] = uint64(c.DropUnknown)
+	s.Dropped["stale"] += uint64(c.DropStale)
+	s.Dropped["malformed"] += uint64(c.DropMalformed)
+	s.Dropped["foreign"] = uint64(c.DropForeign)
+	s.Dropped["busy"] = uint64(c.DropBusy)
+	s.Dropped["newer"] = uint64(c.DropNewer)
+	return s
+}

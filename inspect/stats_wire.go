@@ -1,0 +1,175 @@
+package inspect
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// This file encodes counters for other members. A reader skips fields that it does not know.
+
+const (
+	statsTopic = "jatah.stats"
+	// statsBytes is the room for limits in an answer.
+	statsBytes = askall.MaxAnswer * 3 / 4
+	// mostCounted bounds each counter, so that sums over many members do not overflow.
+	mostCounted = 1 << 54
+	// mostLists bounds the length of lists of counters.
+	mostLists = 64
+)
+
+type statsAnswer struct {
+	Ready   bool
+	K       int
+	Limits  []wireLimit
+	Omitted int
+	Ask     wireAsk
+	Gauges  []uint64 // in the order of gaugesOf; later versions have more
+}
+
+type wireLimit struct {
+	Name   string
+	Mode   int
+	Counts []uint64 // by source in its order: allowed, refused, allowed, ...
+	DryRun uint64
+	Keys   uint64
+	Merged uint64
+	Held   uint64
+}
+
+// size returns an upper bound of the encoded size, in bytes.
+func (l *wireLimit) size() int { return len(l.Name) + 2 + 9*(len(l.Counts)+6) }
+
+type wireAsk struct {
+	Sent, Resent, TimedOut, InFlight, Sum uint64
+	Bounds                                []uint64 // ns
+	Counts                                []uint64
+}
+
+// gaugesOf lists the plain counters in their order on the wire.
+func gaugesOf(s *Stats) []*uint64 {
+	return []*uint64{&s.Evictions, &s.Overflows, &s.Debt, &s.Pauses, &s.HandOffsIn, &s.HandOffsOut, &s.HandOffsLost,
+		&s.PacketsIn, &s.PacketsOut, &s.BytesIn, &s.BytesOut,
+		&s.Ask.Silent, &s.Ask.Canceled, &s.Rejoins, &s.RejoinErrors, &s.LookupErrors, &s.LeaseLapses, &s.Undecided}
+}
+
+// levelsOf lists the numbers that may fall. On the wire they come before those of gaugesOf.
+func levelsOf(s *Stats) []*int {
+	return []*int{&s.Members, &s.MembersFailed, &s.Accounts, &s.Active, &s.Ledgers, &s.Buckets}
+}
+
+func wireOf(n *NodeStats) statsAnswer {
+	s := &n.Stats
+	a := statsAnswer{Ready: n.Ready, K: n.K, Omitted: n.Omitted}
+	for _, v := range levelsOf(s) {
+		a.Gauges = append(a.Gauges, uint64(max(0, *v)))
+	}
+	a.Gauges = append(a.Gauges, uint64(max(0, s.Tick)))
+	for _, v := range gaugesOf(s) {
+		a.Gauges = append(a.Gauges, *v)
+	}
+	h := &s.Ask.Latency
+	a.Ask = wireAsk{Sent: s.Ask.Sent, Resent: s.Ask.Resent, TimedOut: s.Ask.TimedOut,
+		InFlight: uint64(max(0, s.Ask.InFlight)), Sum: uint64(max(0, h.Sum)), Counts: h.Counts}
+	for _, d := range h.Bounds {
+		a.Ask.Bounds = append(a.Ask.Bounds, uint64(d))
+	}
+	for _, l := range s.Limits {
+		w := wireLimit{Name: l.Name, Mode: int(l.Mode), Counts: make([]uint64, 2*hybrid.Sources), DryRun: l.DryRun,
+			Keys: uint64(max(0, l.Keys)), Merged: l.Merged, Held: uint64(max(0, l.Permits))}
+		for _, d := range l.Decisions {
+			i := 2 * int(d.Source)
+			if !d.Allowed {
+				i++
+			}
+			w.Counts[i] = d.Count
+		}
+		a.Limits = append(a.Limits, w)
+	}
+	return a
+}
+
+// valid reports whether all numbers are in range.
+func (a *statsAnswer) valid() bool {
+	for _, l := range a.Limits {
+		if !counted(l.Counts...) || !counted(uint64(l.Mode), l.DryRun, l.Keys, l.Merged, l.Held) {
+			return false
+		}
+	}
+	ask := &a.Ask
+	return counted(uint64(a.K), uint64(a.Omitted), ask.Sent, ask.Resent, ask.TimedOut, ask.InFlight) &&
+		counted(a.Gauges...) && counted(ask.Bounds...) && counted(ask.Counts...) &&
+		ask.Sum <= math.MaxInt64 && len(ask.Counts) == len(ask.Bounds)+1 && slices.IsSorted(ask.Bounds)
+}
+
+// counted says that sums of these numbers do not overflow.
+func counted(list ...uint64) bool {
+	return len(list) == 0 || len(list) <= mostLists && slices.Max(list) <= mostCounted
+}
+
+var errStats = errors.New("its counters cannot be read")
+
+// readStats decodes and checks an answer of answerStats.
+func readStats(node string, b []byte) (NodeStats, error) {
+	var a statsAnswer
+	if err := wire.Unmarshal(b, &a); err != nil {
+		return NodeStats{}, fmt.Errorf("%w: %w: %w", askall.ErrAnswer, errStats, err)
+	}
+	n := NodeStats{Node: node, Ready: a.Ready, K: a.K, Omitted: a.Omitted}
+	if !a.valid() {
+		return NodeStats{}, fmt.Errorf("%w: %w", askall.ErrAnswer, errStats)
+	}
+	s := &n.Stats
+	s.Ask = AskStats{Sent: a.Ask.Sent, Resent: a.Ask.Resent, TimedOut: a.Ask.TimedOut,
+		InFlight: int(min(a.Ask.InFlight, math.MaxInt32))}
+	s.Ask.Latency = Histogram{Counts: a.Ask.Counts, Sum: time.Duration(a.Ask.Sum)}
+	for _, d := range a.Ask.Bounds {
+		s.Ask.Latency.Bounds = append(s.Ask.Latency.Bounds, time.Duration(d))
+	}
+	for _, c := range a.Ask.Counts {
+		s.Ask.Latency.Count += c
+	}
+	// An older version sends fewer numbers. The rest stay zero.
+	at := 0
+	next := func() (v uint64) {
+		if at < len(a.Gauges) {
+			v = a.Gauges[at]
+		}
+		at++
+		return v
+	}
+	for _, v := range levelsOf(s) {
+		*v = int(min(next(), math.MaxInt))
+	}
+	s.Tick = time.Duration(next())
+	for _, v := range gaugesOf(s) {
+		*v = next()
+	}
+	return n, n.readLimits(a.Limits)
+}
+
+func (n *NodeStats) readLimits(limits []wireLimit) error {
+	slices.SortFunc(limits, func(x, y wireLimit) int { return cmp.Compare(x.Name, y.Name) })
+	for i, l := range limits {
+		if l.Name == "" || len(l.Name) > maxEventWord || i > 0 && l.Name == limits[i-1].Name {
+			return fmt.Errorf("%w: %w: limit %.80q", askall.ErrAnswer, errStats, l.Name)
+		}
+		x := LimitStats{Name: l.Name, Mode: hybrid.Mode(l.Mode), DryRun: l.DryRun,
+			Keys: int(min(l.Keys, math.MaxInt32)), Merged: l.Merged, Permits: int(min(l.Held, math.MaxInt32))}
+		for j, c := range l.Counts {
+			if c > 0 && j < 2*int(hybrid.Sources) { // skip the sources of later versions
+				x.Decisions = append(x.Decisions,
+					DecisionCount{Allowed: j%2 == 0, Source: hybrid.Source(j / 2), Count: c})
+			}
+		}
+		n.Stats.Limits = append(n.Stats.Limits, x)
+	}
+	return nil
+}

@@ -1,0 +1,193 @@
+package inspect
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/core"
+	"github.com/jatah-io/jatah/internal/keys"
+	"github.com/jatah-io/jatah/internal/topk"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// alone returns the Node of a running engine without a cluster.
+func alone(t *testing.T) *Node {
+	parts := &core.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler), Ready: func() error { return nil }}
+	parts.Topics = askall.New("n1", parts.Leaving.Load)
+	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
+	parts.Engine.Run()
+	t.Cleanup(parts.Engine.Close)
+	n, _ := New(parts)
+	return n
+}
+
+// FuzzTopAnswer: whatever a member says is refused or merged; it never makes a count negative.
+func FuzzTopAnswer(f *testing.F) {
+	for _, a := range []topAnswer{{}, {Limits: []topLimit{{Name: "api", Used: topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 1, 2}}}, Refused: topCounts{Span: 1e9, Sample: 1}}}}} {
+		b := wire.Marshal(&a)
+		f.Add(b)
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		a, err := readTop(b, "")
+		if err != nil {
+			if !errors.Is(err, askall.ErrAnswer) {
+				t.Errorf("%v", err)
+			}
+			return
+		}
+		for _, l := range a.Limits {
+			s := l.Used.summary()
+			top := mergeTop(l.Name, []topk.Summary{s, s}, []topk.Summary{l.Refused.summary()}, MaxTop)
+			for _, x := range append(top.Used, top.Refused...) {
+				if x.Used < 0 || x.UsedError < 0 || x.Refused < 0 || x.RefusedError < 0 || !(x.UsedRate >= 0) {
+					t.Errorf("%+v", x)
+				}
+			}
+		}
+	})
+}
+
+func TestTopAnswersThatCannotBe(t *testing.T) {
+	good := func() topAnswer {
+		c := topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 1, 2}}}
+		return topAnswer{Limits: []topLimit{{Name: "api", Used: c, Refused: topCounts{Span: 1e9, Sample: 1}}}}
+	}
+	for name, spoil := range map[string]func(a *topAnswer){
+		"twice":        func(a *topAnswer) { a.Limits = append(a.Limits, a.Limits[0]) },
+		"other":        func(a *topAnswer) { a.Limits[0].Name = "other" },
+		"no name":      func(a *topAnswer) { a.Limits[0].Name = "" },
+		"span":         func(a *topAnswer) { a.Limits[0].Used.Span = 0 },
+		"long span":    func(a *topAnswer) { a.Limits[0].Refused.Span = int64(topk.Window) + 1 },
+		"sample":       func(a *topAnswer) { a.Limits[0].Used.Sample = 0 },
+		"floor":        func(a *topAnswer) { a.Limits[0].Used.Floor = -1 },
+		"count":        func(a *topAnswer) { a.Limits[0].Used.Keys[0].Count = -1 },
+		"error":        func(a *topAnswer) { a.Limits[0].Used.Keys[0].Error = -1 },
+		"empty key":    func(a *topAnswer) { a.Limits[0].Used.Keys[0].Key = "" },
+		"long key":     func(a *topAnswer) { a.Limits[0].Used.Keys[0].Key = strings.Repeat("x", keys.Max+1) },
+		"key twice":    func(a *topAnswer) { a.Limits[0].Used.Keys = slices.Repeat(a.Limits[0].Used.Keys, 2) },
+		"many keys":    func(a *topAnswer) { a.Limits[0].Used.Keys = make([]topCount, 2*topk.Keys+1) },
+		"nothing done": nil,
+	} {
+		a := good()
+		if spoil != nil {
+			spoil(&a)
+		}
+		b := wire.Marshal(&a)
+		if _, err := readTop(b, "api"); (err == nil) != (spoil == nil) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestTopAnswersAreBounded: with thousands of limits, full of long keys, an answer still fits.
+func TestTopAnswersAreBounded(t *testing.T) {
+	n := alone(t)
+	ask := func(limit string) topAnswer {
+		t.Helper()
+		q := wire.Marshal(&topQuestion{limit})
+		b, err := n.answerTop(context.Background(), "n2", q)
+		if err != nil || len(b) > askall.MaxAnswer {
+			t.Fatalf("%d bytes, %v", len(b), err)
+		}
+		a, err := readTop(b, limit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a
+	}
+	fill := func(limit string) {
+		l, err := n.core.Engine.Define(hybrid.Spec{Name: limit, Rate: bucket.Per(5, time.Hour), Burst: 5})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range 300 {
+			l.Take(t.Context(), fmt.Sprintf("%0*d", keys.Max, i), 5)
+			l.Take(t.Context(), fmt.Sprintf("%0*d", keys.Max, i), 5)
+		}
+	}
+	fill("api")
+	if a := ask("api"); len(a.Limits[0].Used.Keys) < 200 || len(a.Limits[0].Refused.Keys) < 200 {
+		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Keys), len(a.Limits[0].Refused.Keys))
+	}
+	for i := range 5000 {
+		if _, err := n.core.Engine.Define(hybrid.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i), Rate: bucket.Per(5, time.Hour), Burst: 5}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	fill("also")
+	if a := ask(""); len(a.Limits) < 2000 {
+		t.Errorf("only %d limits", len(a.Limits))
+	}
+	if _, err := n.answerTop(context.Background(), "n2", []byte{0xc1}); err == nil {
+		t.Error("a question that cannot be read was answered")
+	}
+}
+
+// TestTopMessagesTakeNoMoreRoomThanTheyHave: what claims to have many elements is not believed, and what is nested takes no stack.
+func TestTopMessagesTakeNoMoreRoomThanTheyHave(t *testing.T) {
+	many := []byte{0xdd, 0x7f, 0xff, 0xff, 0xff} // the head of an array of 2^31-1 elements
+	counts := append([]byte{0x91, 0x91, 0x93, 0xa1, 'a', 0x94, 1, 1, 0}, many...)
+	deep := append([]byte{0x92, 0x90}, bytes.Repeat([]byte{0x91}, askall.MaxAnswer-3)...)
+	n := alone(t)
+	for name, b := range map[string][]byte{
+		"limits": append([]byte{0x91}, many...), "keys": counts, "fields": many, "no message": {}, "name": {0x91, 0x91, 0x93, 0xdb, 0x7f, 0xff, 0xff, 0xff}, "unknown": append([]byte{0x92, 0x90}, many...),
+		"pairs": {0x92, 0x90, 0xdf, 0x7f, 0xff, 0xff, 0xff}, "bytes": {0x92, 0x90, 0xc6, 0x7f, 0xff, 0xff, 0xff}, "deep": deep,
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := readTop(b, "")
+		_, asked := n.answerTop(t.Context(), "n2", b)
+		runtime.ReadMemStats(&after)
+		if !errors.Is(err, askall.ErrAnswer) || asked == nil {
+			t.Errorf("%s: %v, and as a question %v", name, err, asked)
+		}
+		if used := after.TotalAlloc - before.TotalAlloc; used > 8<<20 {
+			t.Errorf("%s: %d bytes took %d MiB to read", name, len(b), used>>20)
+		}
+		if used := int64(after.StackSys) - int64(before.StackSys); used > 8<<20 {
+			t.Errorf("%s: %d bytes took %d MiB of stack to read", name, len(b), used>>20)
+		}
+	}
+}
+
+// TestTopMessagesOfALaterVersion have fields behind those that are known.
+func TestTopMessagesOfALaterVersion(t *testing.T) {
+	type count struct {
+		Key                string
+		Count, Error, More int64
+	}
+	type counts struct {
+		Span, Sample, Floor int64
+		Keys                []count
+		More                map[string][]string
+	}
+	type limit struct {
+		Name          string
+		Used, Refused counts
+		More          []byte
+	}
+	type answer struct {
+		Limits []limit
+		More   []limit
+	}
+	c := counts{Span: 1e9, Sample: 1, Keys: []count{{"a", 3, 2, 1}, {"b", 2, 0, 1}}, More: map[string][]string{"x": {"y", "z"}, "y": nil}}
+	l := limit{Name: "api", Used: c, Refused: c, More: []byte("more")}
+	b := wire.Marshal(&answer{Limits: []limit{l}, More: []limit{l}})
+	known := topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 3, 2}, {"b", 2, 0}}}
+	want := topAnswer{Limits: []topLimit{{"api", known, known}}}
+	if a, err := readTop(b, "api"); err != nil || !reflect.DeepEqual(a, want) {
+		t.Errorf("%+v, %v", a, err)
+	}
+}

@@ -1,0 +1,35 @@
+package clustertest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// The formulas must hold for real limits. One token per hour is no refill that a test could see.
+func TestABurstIsWhatAFullKeyServes(t *testing.T) {
+	node, err := jatah.Start(t.Context(), jatah.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	rate := jatah.PerHour(1)
+	need := bucket.BurstNeeded(30, 0, rate)
+	limit, err := node.Limit(jatah.Limit{Name: "api", Rate: rate, Burst: need})
+	if err != nil {
+		t.Fatal(err)
+	}
+	served := int64(0)
+	for limit.Take(t.Context(), "k", 1).OK {
+		served++
+	}
+	if served != 30 {
+		t.Errorf("a burst of %d serves %d at once, want 30", need, served)
+	}
+	d := limit.Take(t.Context(), "k", 7)
+	if want := bucket.RetryAfter(7, 0, rate); d.RetryAfter > want || d.RetryAfter < want-time.Minute {
+		t.Errorf("a cost of 7 may come back in %v, the formula says %v", d.RetryAfter, want)
+	}
+}

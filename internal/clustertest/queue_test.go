@@ -1,0 +1,68 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+func oneEachSecond() jatah.Limit {
+	return jatah.Limit{Name: "out", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 9}
+}
+
+func TestAWaitForAPlaceEndsWithItsLimit(t *testing.T) {
+	for name, end := range map[string]func(*jatah.Node){
+		"closed":  func(n *jatah.Node) { n.Close() },
+		"removed": func(n *jatah.Node) { n.RemoveLimit("out") },
+	} {
+		limit := oneEachSecond()
+		limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(2)}}
+		for _, planName := range []string{"", "pro"} {
+			alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+				began := time.Now()
+				time.AfterFunc(ms(300), func() { end(n) })
+				d, err := plan(t, l, planName).Wait(t.Context(), "k", 5)
+				if d.OK || !errors.Is(err, jatah.ErrClosed) || time.Since(began) != ms(300) {
+					t.Errorf("%s, plan %q: %v after %v", name, planName, err, time.Since(began))
+				}
+			})
+		}
+	}
+}
+
+func TestAClosedNodeDefinesNothing(t *testing.T) {
+	inAlone(t, func(n *jatah.Node) {
+		n.Close()
+		if _, err := n.Limit(oneEachSecond()); !errors.Is(err, jatah.ErrClosed) || len(n.Limits()) > 0 {
+			t.Errorf("%v; the limits are %v", err, n.Limits())
+		}
+	})
+}
+
+// A waiter has the place at 1 s and gives up. Its place goes to the next request only if it was the last one.
+func TestNoTwoRequestsDepartTogether(t *testing.T) {
+	for _, under := range []bool{false, true} {
+		for behind, want := range map[int64]time.Duration{0: ms(800), 1: ms(2800)} {
+			alone(t, oneEachSecond(), func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+				if under {
+					l = mustLimit(t, n, jatah.Limit{Rate: jatah.PerDay(10), Parent: "out"})
+				}
+				l.Take(t.Context(), "k", 1)
+				ctx, giveUp := context.WithCancel(t.Context())
+				time.AfterFunc(ms(200), func() {
+					l.Take(t.Context(), "k", behind)
+					giveUp()
+				})
+				if _, err := l.Wait(ctx, "k", 1); !errors.Is(err, context.Canceled) {
+					t.Fatal(err)
+				}
+				if d := l.Take(t.Context(), "k", 1); d.Delay != want {
+					t.Errorf("parent %v, %d behind: the next departs in %v, want %v", under, behind, d.Delay, want)
+				}
+			})
+		}
+	}
+}

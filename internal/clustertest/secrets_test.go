@@ -1,0 +1,149 @@
+package clustertest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/inspect"
+)
+
+func secretOf(c byte) []byte { return bytes.Repeat([]byte{c}, 32) }
+
+// calm says that all decisions were made on credit or by the owner, and that none went beyond the limit.
+func (b *bubble) calm(what string) {
+	b.t.Helper()
+	if x := b.excess(); x > tolerance {
+		b.t.Errorf("seed %d: %s: %.3f tokens beyond the limit", b.seed, what, x)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for src, n := range b.bySource {
+		if src != jatah.SourceLocal && src != jatah.SourceOwner && n > 0 {
+			b.t.Errorf("seed %d: %s: %d of %d decisions by %v", b.seed, what, n, b.offered, src)
+		}
+	}
+}
+
+// Five nodes under load change their secret, one after the other, through all three steps: nothing is dropped as foreign, nobody falls back,
+// nothing is admitted beyond the limit, and what the limit allows is given.
+func TestSecretsChangeUnderLoad(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40}
+	inBubble(t, 1, limit, 20, func(b *bubble) {
+		old, next := secretOf('a'), secretOf('b')
+		b.tune = func(c *jatah.Config) { c.Secret = old }
+		b.start(5)
+		b.generate()
+		b.offer(2000)
+		time.Sleep(2 * time.Second)
+		for _, list := range [][][]byte{{old, next}, {next, old}, {next}} {
+			for _, h := range b.hosts {
+				if err := h.node().SetSecrets(list...); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(700 * time.Millisecond)
+			}
+		}
+		time.Sleep(2 * time.Second)
+		b.calm("changing secrets")
+		for _, h := range b.hosts {
+			if s := h.node().Inspect().Stats(); s.Dropped["foreign"] != 0 || s.Members != 5 || s.MembersFailed != 0 {
+				t.Errorf("%s: %+v, %d members", h.name, s.Dropped, s.Members)
+			}
+			// Gossip may miss a node. The next exchange of the whole state then tells it.
+			stale := func(m inspect.MemberInfo) bool { return !slices.Equal(m.Secrets, []string{cluster.Fingerprint(next)}) }
+			for waited := 0; slices.ContainsFunc(h.node().Inspect().Info().Members, stale); waited++ {
+				if time.Sleep(time.Second); waited == 120 {
+					t.Fatalf("%s has not heard of all new secrets: %+v", h.name, h.node().Inspect().Info().Members)
+				}
+			}
+		}
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		for key, m := range b.meters {
+			if least := 0.9 * 50 * 14; float64(m.admitted) < least {
+				t.Errorf("%s: %d admitted, want %.0f", key, m.admitted, least)
+			}
+		}
+	})
+}
+
+func TestSetSecretsRefusesWhatItCannotBecome(t *testing.T) {
+	inBubble(t, 1, slow(10, jatah.Hybrid, jatah.FallbackShare), 1, func(b *bubble) {
+		b.add(1)
+		n := b.hosts[0].open().node
+		if err := n.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
+			t.Errorf("of a node without any: %v", err)
+		}
+		alone, err := jatah.Open(context.Background(), jatah.Config{Node: "alone"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer alone.Close()
+		if err := alone.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
+			t.Errorf("of a node alone: %v", err)
+		}
+		if _, err := jatah.Open(context.Background(), jatah.Config{Node: "x", Secret: secretOf('a'), Secrets: [][]byte{secretOf('a')}}); !errors.Is(err, jatah.ErrConfig) {
+			t.Errorf("both fields: %v", err)
+		}
+	})
+}
+
+// Where a key belongs does not show from outside: with another secret others own it. Without one it is as it was.
+func TestPlacementDependsOnTheSecret(t *testing.T) {
+	owners := func(secret []byte) (list []string) {
+		inBubble(t, 3, slow(10, jatah.Strict, jatah.FallbackShare), 1, func(b *bubble) {
+			b.tune = func(c *jatah.Config) { c.Secret = secret }
+			b.start(3)
+			for i := range 60 {
+				st, err := b.hosts[0].life.Load().lim.Peek(context.Background(), fmt.Sprint(i))
+				if err != nil {
+					t.Fatal(err)
+				}
+				list = append(list, st.Owner)
+			}
+		})
+		return list
+	}
+	none, a, again, other := owners(nil), owners(secretOf('a')), owners(secretOf('a')), owners(secretOf('b'))
+	if slices.Equal(none, a) || slices.Equal(a, other) || !slices.Equal(a, again) {
+		t.Errorf("%v\n%v\n%v\n%v", none, a, again, other)
+	}
+}
+
+// What was kept under one seed counts under another: where a key belongs is worked out when it is read.
+func TestStateIsReadUnderAnotherSeed(t *testing.T) {
+	dirs := map[string]string{}
+	for i := range 3 {
+		dirs[fmt.Sprint("n", i+1)] = t.TempDir()
+	}
+	const keys, each = 12, 7
+	inBubble(t, 4, slow(50, jatah.Hybrid, jatah.FallbackShare), 1, func(b *bubble) {
+		b.add(3)
+		for round, secret := range [][]byte{secretOf('a'), secretOf('b'), nil} {
+			b.tune = func(c *jatah.Config) { c.Secret, c.StateDir = secret, dirs[c.Node] }
+			b.startAll(0)
+			for i := range keys {
+				lim := b.hosts[i%3].life.Load().lim
+				st, err := lim.Peek(context.Background(), fmt.Sprint(i))
+				if want := int64(50 - round*each); err != nil || st.Remaining != want {
+					t.Errorf("round %d, key %d: %+v, %v; want %d left", round+1, i, st, err, want)
+				}
+				for range each {
+					if d := lim.Take(context.Background(), fmt.Sprint(i), 1); !d.OK {
+						t.Errorf("round %d, key %d: %+v", round+1, i, d)
+					}
+				}
+			}
+			time.Sleep(9 * time.Second) // credit that is not used has been given back
+			b.stopAll(true)
+			time.Sleep(30 * time.Second)
+		}
+	})
+}

@@ -1,0 +1,100 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// nameServer gives the addresses of all hosts of a bubble, from a time on.
+type nameServer struct {
+	b    *bubble
+	from time.Duration
+}
+
+func (s nameServer) LookupNetIP(_ context.Context, _, name string) (addrs []netip.Addr, err error) {
+	if s.b.now() < s.from {
+		return nil, &net.DNSError{Err: "server misbehaving", Name: name, IsTemporary: true}
+	}
+	for _, h := range s.b.hosts {
+		addrs = append(addrs, netip.MustParseAddrPort(h.addr).Addr())
+	}
+	return addrs, nil
+}
+
+func (nameServer) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+	return "", nil, errors.ErrUnsupported
+}
+
+// undecided checks that a node neither admits nor refuses.
+func (h *host) undecided() {
+	if d := h.take("early", 1); d.OK || !errors.Is(d.Err, jatah.ErrUndecided) {
+		h.b.problem("%s answers %+v, want undecided", h.name, d)
+	}
+}
+
+// A new cluster is ready in two seconds. Until then requests are undecided. Then every key is full, once.
+func TestANewClusterIsReadyAndFull(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		silent   int
+		resolves time.Duration
+	}{
+		{name: "three nodes"},
+		{name: "one silent host", silent: 1},
+		{name: "late name server", resolves: 7 * time.Second},
+	} {
+		for _, fb := range fallbacks {
+			t.Run(fmt.Sprint(c.name, ", ", fb), func(t *testing.T) {
+				inBubble(t, 1, slow(10, jatah.Hybrid, fb), 12, func(b *bubble) {
+					b.tune = func(cfg *jatah.Config) {
+						cfg.Join, cfg.Resolver = []string{"jatah.test:7946"}, nameServer{b, c.resolves}
+					}
+					b.add(3)
+					atOnce(b.hosts[:c.silent], (*host).die)
+					atOnce(b.hosts[c.silent:], b.boot)
+					time.Sleep(c.resolves - b.now())
+					atOnce(b.up(), (*host).undecided)
+					b.leased(c.resolves+2*time.Second-b.now(), b.up()...)
+					b.use(10)
+					b.drain(10, 10)
+				})
+			})
+		}
+	}
+}
+
+// With Expect a minority founds no cluster, however long it waits: neither at the start nor behind a cut.
+func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
+	inBubble(t, 1, slow(10, jatah.Strict, jatah.FallbackWait), 12, func(b *bubble) {
+		b.tune = func(c *jatah.Config) { c.Expect, c.Grace = 3, 2*time.Second }
+		b.add(3)
+		first := b.hosts[0]
+		first.open()
+		time.Sleep(6 * time.Second)
+		first.undecided()
+		if err := first.node().Ready(); err == nil || !strings.Contains(err.Error(), "1 of the 3") {
+			t.Errorf("one of three says %v", err)
+		}
+		for _, h := range b.hosts[1:] {
+			h.open()
+			b.leased(2*time.Second, b.up()...)
+		}
+		b.use(4)
+		time.Sleep(time.Second)
+		b.partition(b.hosts[:1], b.hosts[1:])
+		time.Sleep(8 * time.Second)
+		first.undecided()
+		b.drain(10, 10)
+		b.heal()
+		b.leased(5*time.Second, b.hosts...)
+		b.drain(10, 10)
+	})
+}

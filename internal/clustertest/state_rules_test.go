@@ -1,0 +1,127 @@
+package clustertest
+
+import (
+	"log/slog"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// dailyRules are limits of each kind that gain next to nothing in a test but over a day, and how many tokens they have; the last one's
+// keys are in plan pro.
+func dailyRules(mode jatah.Mode) map[*jatah.Limit]int64 {
+	const day = 24 * time.Hour
+	return map[*jatah.Limit]int64{
+		{Name: "fixed", Algorithm: jatah.FixedWindow, Rate: jatah.Per(100, day), Mode: mode}:                                   100,
+		{Name: "log", Algorithm: jatah.SlidingLog, Rate: jatah.Per(50, day), Mode: mode}:                                       50,
+		{Name: "two", Rates: []jatah.Rate{jatah.Per(60, day), jatah.Per(100, 7*day)}, Mode: mode}:                              60,
+		{Name: "plan", Rate: jatah.Per(10, day), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, day)}}, Mode: mode}: 100,
+	}
+}
+
+// TestEveryRuleOutlivesTheCluster: what is half used is half used after an orderly stop of all nodes, and of one that is alone, whatever the
+// rule, and in the plan that it had. All limits are in one cluster, so that its start and stop are paid for once.
+func TestEveryRuleOutlivesTheCluster(t *testing.T) {
+	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
+		for _, together := range []bool{false, true} {
+			if together && mode == jatah.Split {
+				continue // nobody hands anything over
+			}
+			limit := daily
+			if together == (mode == jatah.Strict) {
+				limit.Fallback = jatah.FallbackWait
+			}
+			name := mode.String() + ", " + limit.Fallback.String()
+			if together {
+				name += ", all together"
+			}
+			t.Run(name, func(t *testing.T) {
+				stateful(t, limit, 1, func(b *bubble, dir string) {
+					b.start(3)
+					half(b.t, b, mode, true)
+					time.Sleep(9 * time.Second) // credit is back
+					b.stopAll(together)
+					b.startAll(0)
+					half(b.t, b, mode, false)
+				})
+			})
+		}
+	}
+}
+
+// half takes the first half of each limit, or what is left then, at all nodes in turn.
+func half(t *testing.T, b *bubble, mode jatah.Mode, first bool) {
+	t.Helper()
+	for limit, burst := range dailyRules(mode) {
+		var nodes []*jatah.Limiter
+		limit.Fallback = b.limit.Fallback
+		for _, h := range b.up() {
+			l, err := h.node().Limit(*limit)
+			if err == nil && limit.Plans != nil {
+				l, err = l.Plan("pro")
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			nodes = append(nodes, l)
+		}
+		time.Sleep(time.Second) // records are told
+		if first {
+			for i := range burst / 2 {
+				if d := nodes[i%3].Take(t.Context(), "k", 1); !d.OK {
+					t.Fatalf("%s: token %d: %+v", limit.Name, i, d)
+				}
+			}
+			continue
+		}
+		n := int64(0)
+		for range 3 {
+			for _, l := range nodes {
+				for l.Take(t.Context(), "k", 1).OK {
+					n++
+				}
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+		least, most := burst/2, burst/2
+		if mode == jatah.Split {
+			least -= 4 // each share loses its fraction
+		}
+		if n < least || n > most {
+			t.Errorf("%s: %d passed after the restart, want %d to %d", limit.Name, n, least, most)
+		}
+	}
+}
+
+// The same for one node that is alone, where it is exact.
+func TestEveryRuleOutlivesOneNode(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "state")
+	for _, first := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			node, err := jatah.Start(t.Context(), jatah.Config{Node: "n", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer node.Close()
+			for limit, burst := range dailyRules(jatah.Hybrid) {
+				l := mustLimit(t, node, *limit)
+				if limit.Plans != nil {
+					if l, err = l.Plan("pro"); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if d := l.Take(t.Context(), "k", burst/2); !d.OK {
+					t.Errorf("%s: first %v: %+v", limit.Name, first, d)
+				}
+				if d := l.Take(t.Context(), "k", 1); d.OK == !first {
+					t.Errorf("%s: one more, first %v: %+v", limit.Name, first, d)
+				} else if first {
+					l.Refund(t.Context(), "k", 1)
+				}
+			}
+		})
+	}
+}

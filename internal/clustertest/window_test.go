@@ -1,0 +1,49 @@
+package clustertest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// A partition outlasts grace and reaches into a window of a minute. No side lets more than the limit through.
+// When they are together again, all count what both have used, until the window ends.
+func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, time.Minute)}
+	inBubble(t, 1, limit, 1, func(b *bubble) {
+		key := b.keys[0]
+		begin := b.begin.Add(time.Minute)
+		at := func(s int) { time.Sleep(time.Until(begin.Add(time.Duration(s) * time.Second))) }
+		at(-30) // grace is over when the window begins
+		b.start(3)
+		left, right := b.hosts[:2], b.hosts[2]
+		b.net.Partition([]string{left[0].addr, left[1].addr}, []string{right.addr})
+		at(10)
+		a, c := left[0].takes(key, 12), right.takes(key, 12)
+		at(15)
+		a, c = a+left[1].takes(key, 12), c+right.takes(key, 12)
+		if a != 10 || c != 10 {
+			t.Errorf("%d and %d pass, want 10 on each side", a, c)
+		}
+		at(20)
+		b.net.Heal()
+		b.together(15*time.Second, 3)
+		at(40)
+		for _, h := range b.hosts {
+			d := h.take(key, 1)
+			if off := (d.RetryAfter - 20*time.Second).Abs(); d.OK || d.Remaining != 0 || off > 200*time.Millisecond {
+				t.Errorf("%s: %+v, want nothing left for 20 s more", h.name, d)
+			}
+		}
+		at(61)
+		n := int64(0)
+		for range 20 { // what one of them holds and does not use is called back within some ticks
+			n += left[0].takes(key, 1) + right.takes(key, 1)
+			time.Sleep(100 * time.Millisecond)
+		}
+		if n != 10 {
+			t.Errorf("%d pass in the next window, want 10", n)
+		}
+	})
+}

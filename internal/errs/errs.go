@@ -1,0 +1,59 @@
+// Package errs names the exact causes of errors.
+//
+// Users match a few classes, such as jatah.ErrInvalid. Our own layers need the cause, for example to name the bad
+// field of an HTTP request.
+package errs
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// The root package exports these classes. It has the other classes from hybrid and cluster.
+var (
+	ErrUnknownLimit = errors.New("jatah: unknown limit")
+	ErrDeadline     = errors.New("jatah: the context ends before the request can pass")
+	ErrImpossible   = errors.New("jatah: no wait lets the request pass")
+)
+
+// These causes wrap jatah.ErrInvalid.
+var (
+	ErrKeyEmpty       = fmt.Errorf("%w: the key is empty", hybrid.ErrInvalid)
+	ErrKeyTooLong     = fmt.Errorf("%w: the key is longer than 1024 bytes", hybrid.ErrInvalid)
+	ErrUnknownPlan    = fmt.Errorf("%w: unknown plan", hybrid.ErrInvalid)
+	ErrSettled        = fmt.Errorf("%w: the reservation is settled", hybrid.ErrInvalid)
+	ErrUnknownNode    = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)
+	ErrAlive          = fmt.Errorf("%w: the member is alive", hybrid.ErrInvalid)
+	ErrNegativeCost   = hybrid.ErrNegativeCost
+	ErrConcurrency    = hybrid.ErrConcurrency
+	ErrNotConcurrency = hybrid.ErrNotConcurrency
+	ErrTTL            = hybrid.ErrTTL
+)
+
+// These causes wrap jatah.ErrLimit.
+var (
+	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", hybrid.ErrSpec)
+	ErrFull    = fmt.Errorf("%w: no room to publish the limit", hybrid.ErrSpec)
+	ErrParent  = hybrid.ErrParent
+)
+
+// ErrStateLocked means that another process uses this node's state file. It wraps jatah.ErrConfig.
+var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
+
+// ErrNotReady is wrapped by every error of jatah.Node.Ready.
+var ErrNotReady = errors.New("jatah: not ready")
+
+// LimitError says which limit of a set was refused.
+type LimitError struct {
+	Limit string // the name as it was given, even if it is not valid
+	Err   error  // wraps jatah.ErrLimit
+}
+
+// Error returns the text of Err.
+func (e *LimitError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e *LimitError) Unwrap() error { return e.Err }

@@ -1,0 +1,43 @@
+// Package published encodes published limits for the network and the disk.
+package published
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// version numbers the format: the msgpack array [version, limit]. The limit is a map of its non-zero fields by name. A
+// limit with an unknown field is unreadable, because its meaning may depend on that field.
+const version = 1
+
+// ErrUnreadable means that a limit is damaged, or comes from another version.
+var ErrUnreadable = errors.New("jatah: a published limit that this version cannot read; it is passed on as it is. " +
+	"Use the version that published it, or publish it anew")
+
+// Encode returns the bytes of a jatah.Limit.
+func Encode[Limit any](l Limit) ([]byte, error) {
+	var w wire.Writer
+	w.Array(2)
+	w.Int(version)
+	if err := w.Named(&l); err != nil {
+		return nil, err
+	}
+	return w.Bytes(), nil
+}
+
+// Decode reads a jatah.Limit. The error wraps ErrUnreadable.
+func Decode[Limit any](value []byte) (l Limit, err error) {
+	var r wire.Reader
+	if r.Reset(value); r.Array() != 2 {
+		r.Fail(wire.ErrMalformed)
+	}
+	if format := r.Int(); format != version {
+		r.Fail(fmt.Errorf("its format is %d, this version reads %d", format, version))
+	}
+	if r.Named(&l); r.Err() != nil {
+		return *new(Limit), fmt.Errorf("%w: %w", ErrUnreadable, r.Err())
+	}
+	return l, nil
+}
