@@ -56,7 +56,7 @@ func hourly(name string, burst int64) Limit {
 	return Limit{Name: name, Rate: PerHour(burst), Burst: burst}
 }
 
-// One node without a network publishes too, and what was used stays used through all that can happen to a definition.
+// A node alone can publish too. Used tokens stay used through every change of the definition.
 func TestPublishAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, log := begin(t, "", "n1")
@@ -80,7 +80,7 @@ func TestPublishAlone(t *testing.T) {
 		if n.RemoveLimit("api") {
 			t.Error("RemoveLimit removed what was published")
 		}
-		// The program's own takes over and hands over again.
+		// The program's own definition takes over, and later gives way again.
 		if _, err := n.Limit(hourly("api", 7)); err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +88,10 @@ func TestPublishAlone(t *testing.T) {
 		if !strings.Contains(log.String(), "its own definition counts here") {
 			t.Errorf("nothing is said: %s", log)
 		}
-		for _, err := range []error{func() error { _, err := n.Publish(t.Context(), hourly("api", 9)); return err }(), n.Unpublish(t.Context(), "api")} {
+		for _, err := range []error{func() error {
+			_, err := n.Publish(t.Context(), hourly("api", 9))
+			return err
+		}(), n.Unpublish(t.Context(), "api")} {
 			if !errors.Is(err, errs.ErrDefined) {
 				t.Errorf("%v", err)
 			}
@@ -123,7 +126,7 @@ func TestPublishAlone(t *testing.T) {
 	})
 }
 
-// What is wrong with a limit is said before anything changes.
+// A bad definition changes nothing.
 func TestPublishChecksFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := begin(t, "", "n1")
@@ -148,7 +151,8 @@ func TestPublishChecksFirst(t *testing.T) {
 		if _, err := n.Publish(t.Context(), huge); !errors.Is(err, errs.ErrFull) {
 			t.Errorf("%v", err)
 		}
-		if y, ok := n.Lookup("api"); !ok || y != x || remaining(t, x, "k") != 6 || !n.Inspect().Published("api") || len(x.Limit().Costs) > 0 {
+		if y, ok := n.Lookup("api"); !ok || y != x || remaining(t, x, "k") != 6 || !n.Inspect().Published("api") ||
+			len(x.Limit().Costs) > 0 {
 			t.Errorf("it changed: %v %+v", ok, x.Limit())
 		}
 		if _, ok := n.Lookup("new"); ok {
@@ -163,7 +167,8 @@ func TestPublishAnotherKind(t *testing.T) {
 		n, _ := begin(t, "", "n1")
 		kinds := []Limit{hourly("x", 5), {Name: "x", Algorithm: Concurrency, Max: 3}, hourly("x", 6)}
 		for _, l := range kinds {
-			if x := mustPublish(t, n, l); x.Limit().Algorithm != map[bool]string{true: Concurrency, false: TokenBucket}[l.Max > 0] {
+			if x := mustPublish(t, n, l); x.Limit().Algorithm != map[bool]string{true: Concurrency,
+				false: TokenBucket}[l.Max > 0] {
 				t.Errorf("%+v", x.Limit())
 			}
 		}
@@ -179,7 +184,8 @@ func TestPublishAnotherKind(t *testing.T) {
 		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
-		if err := n.SetLimits(kinds[1], Limit{Name: "child", Rate: PerHour(1), Parent: "none"}); !errors.Is(err, ErrLimit) || !n.Inspect().Published("x") {
+		if err := n.SetLimits(kinds[1], Limit{Name: "child", Rate: PerHour(1), Parent: "none"}); !errors.Is(err,
+			ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 		if err := n.SetLimits(kinds[1]); err != nil || n.Inspect().Published("x") {
@@ -188,7 +194,7 @@ func TestPublishAnotherKind(t *testing.T) {
 	})
 }
 
-// What a program cannot define takes nothing from a published limit of the name: its permits stay held, and who has them can give them back.
+// A refused definition leaves the published limit of that name alone. Its permits stay held, and can be released.
 func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := begin(t, "", "n1")
@@ -200,7 +206,8 @@ func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 		orphan := Limit{Name: "x", Rate: PerHour(5), Parent: "none"}
 		_, alone := n.Limit(orphan)
 		for what, err := range map[string]error{
-			"itself": alone, "of a set": n.SetLimits(orphan), "for another of the set": n.SetLimits(hourly("x", 5), Limit{Name: "y", Rate: PerHour(5), Parent: "none"}),
+			"itself": alone, "of a set": n.SetLimits(orphan), "for another of the set": n.SetLimits(hourly("x", 5),
+				Limit{Name: "y", Rate: PerHour(5), Parent: "none"}),
 		} {
 			if !errors.Is(err, ErrLimit) {
 				t.Errorf("refused for %s: %v", what, err)
@@ -221,7 +228,7 @@ func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 	})
 }
 
-// arrive is what another node has said.
+// arrive applies a change of the register as if it came from another node.
 func arrive(t *testing.T, n *Node, change func(r *cluster.Register)) {
 	t.Helper()
 	r := cluster.NewRegister(nil)
@@ -250,7 +257,7 @@ func put(t *testing.T, r *cluster.Register, ls ...Limit) {
 	}
 }
 
-// Children that arrive before their parents are in use as soon as those are, however deep, and whoever defines them.
+// A child may arrive before its parents. It comes into use with them, at any depth, published or not.
 func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, log := begin(t, "", "n1")
@@ -284,7 +291,7 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 	})
 }
 
-// What cannot go together is in use nowhere, whatever arrived first, and what would make it so is refused where it is known.
+// Conflicting limits are not used, in whatever order they arrive. Publish refuses a conflict that it can see.
 func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		under := func(l Limit, parent string) Limit {
@@ -321,12 +328,14 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 			}
 		}
 		n := start()
-		for name, l := range map[string]Limit{"itself": under(hourly("a", 5), "c"), "permits": {Name: "a", Algorithm: Concurrency, Max: 1}} {
+		for name, l := range map[string]Limit{"itself": under(hourly("a", 5), "c"),
+			"permits": {Name: "a", Algorithm: Concurrency, Max: 1}} {
 			if _, err := n.Publish(t.Context(), l); !errors.Is(err, ErrLimit) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, errs.ErrParent) || !strings.Contains(err.Error(), `"c"`) {
+		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, errs.ErrParent) ||
+			!strings.Contains(err.Error(), `"c"`) {
 			t.Errorf("a parent: %v", err)
 		}
 		last := "c"
@@ -335,7 +344,8 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 			mustPublish(t, n, under(hourly(name, 5), last))
 			last = name
 		}
-		if _, err := n.Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), `"deep6"`) {
+		if _, err := n.Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, ErrLimit) ||
+			!strings.Contains(err.Error(), `"deep6"`) {
 			t.Errorf("one parent too many, for others: %v", err)
 		}
 		if x, ok := n.Lookup(last); !ok || x.Limit().Parent != "deep5" {
@@ -344,7 +354,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 	})
 }
 
-// What this version cannot read is kept for others, said once, and not used; what was in use stays.
+// An unreadable limit is kept for other nodes, logged once, and not used. The previous definition stays in use.
 func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	dir := t.TempDir()
 	n, log := begin(t, dir, "n1")
@@ -378,7 +388,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// A restart keeps what is published and what was removed; a file that cannot be used is set aside, with a line in the log.
+// A restart keeps published limits and removals. A damaged file is set aside and logged.
 func TestPublishedLimitsOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	n, _ := begin(t, dir, "n1")
@@ -410,20 +420,22 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 		t.Error("a removed limit is back")
 	}
 	n.Close()
-	for what, data := range map[string][]byte{"torn": crashed[:len(crashed)-9], "another file": []byte("text\n"), "empty": nil,
+	for what, data := range map[string][]byte{"torn": crashed[:len(crashed)-9], "another file": []byte("text\n"),
+		"empty":       nil,
 		"no register": withPayload(crashed, "\xc1")} {
 		if err := os.WriteFile(name, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		n, log := begin(t, dir, "n1")
-		if _, ok := n.Lookup("api"); ok || !strings.Contains(log.String(), "set_aside_as") || !strings.Contains(log.String(), "published limits are those that other members have") {
+		if _, ok := n.Lookup("api"); ok || !strings.Contains(log.String(), "set_aside_as") ||
+			!strings.Contains(log.String(), "published limits are those that other members have") {
 			t.Errorf("%s: %v, %s", what, ok, log)
 		}
 		n.Close()
 	}
 }
 
-// What could not be written, as on a full disk, is written as soon as it can be, without another change; at the latest when the node ends.
+// A failed write is repeated without another change, at the latest when the node closes.
 func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
 	const stateInterval = 5 * time.Second // the default
 	for _, ended := range []bool{false, true} {

@@ -19,10 +19,11 @@ func well() *checkup {
 	return &checkup{Version: "v1", Addr: "10.0.0.1:7946", Protocol: 2, Members: []string{"n1", "n2"}, PacketSize: 1400,
 		Seat: &seat{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true,
 			Uptime: time.Minute},
-		BufferWanted: 4 << 20, BufferGiven: 4 << 20, Files: 30, FilesMax: 1024, MemoryUsed: 100 << 20, MemoryMax: 500 << 20, MemoryGo: 450 << 20}
+		BufferWanted: 4 << 20, BufferGiven: 4 << 20, Files: 30, FilesMax: 1024, MemoryUsed: 100 << 20,
+		MemoryMax: 500 << 20, MemoryGo: 450 << 20}
 }
 
-// TestFindingsOfANode: each fact by itself, on n2 of n1 and n2.
+// Each case breaks one thing on n2, in a cluster of n1 and n2.
 func TestFindingsOfANode(t *testing.T) {
 	reach := cluster.Reach{Packet: true, Full: true, Stream: true}
 	for _, c := range []struct {
@@ -33,26 +34,52 @@ func TestFindingsOfANode(t *testing.T) {
 		want   string
 	}{
 		{"well", func(*review, *checkup) {}, "", false, ""},
-		{"clock", func(_ *review, c *checkup) { c.ahead, c.unsure = -3*time.Second, 100*time.Millisecond }, "clock", false, "The clock of n2 is 3s behind that of n1."},
-		{"clock, as far as can be told", func(_ *review, c *checkup) { c.ahead, c.unsure = 900*time.Millisecond, 450*time.Millisecond }, "", false, ""},
+		{"clock", func(_ *review, c *checkup) {
+			c.ahead, c.unsure = -3*time.Second, 100*time.Millisecond
+		}, "clock", false, "The clock of n2 is 3s behind that of n1."},
+		{"clock, as far as can be told", func(_ *review, c *checkup) {
+			c.ahead, c.unsure = 900*time.Millisecond, 450*time.Millisecond
+		}, "", false, ""},
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
-		{"small buffer", func(_ *review, c *checkup) { c.BufferGiven = 208 << 10 }, "buffer", true, "of 4096 KiB and got 208 KiB; no packet was dropped"},
-		{"too small buffer", func(_ *review, c *checkup) { c.BufferGiven, c.BufferDrops = 208<<10, 7 }, "buffer", false, "dropped 7 packets"},
+		{"small buffer", func(_ *review, c *checkup) {
+			c.BufferGiven = 208 << 10
+		}, "buffer", true, "of 4096 KiB and got 208 KiB; no packet was dropped"},
+		{"too small buffer", func(_ *review, c *checkup) {
+			c.BufferGiven, c.BufferDrops = 208<<10, 7
+		}, "buffer", false, "dropped 7 packets"},
 		{"late reader", func(_ *review, c *checkup) { c.BufferDrops = 7 }, "buffer", true, "dropped 7 packets"},
 		{"no buffer known", func(_ *review, c *checkup) { c.BufferGiven, c.BufferWanted = 0, 0 }, "", false, ""},
 		{"files", func(_ *review, c *checkup) { c.Files = 900 }, "files", false, "900 files"},
-		{"no GOMEMLIMIT", func(_ *review, c *checkup) { c.MemoryGo = 0 }, "memory", true, "nine tenths of that: 450MiB"},
-		{"no GOMEMLIMIT and half used", func(_ *review, c *checkup) { c.MemoryGo, c.MemoryUsed = 0, 300<<20 }, "memory", false, "GOMEMLIMIT is not set"},
-		{"GOMEMLIMIT above", func(_ *review, c *checkup) { c.MemoryGo = 600 << 20 }, "memory", false, "600 MiB, is above"},
-		{"full", func(_ *review, c *checkup) { c.MemoryUsed = 490 << 20 }, "memory", false, "uses 490 MiB of the 500 MiB"},
+		{"no GOMEMLIMIT", func(_ *review, c *checkup) {
+			c.MemoryGo = 0
+		}, "memory", true, "nine tenths of that: 450MiB"},
+		{"no GOMEMLIMIT and half used", func(_ *review, c *checkup) {
+			c.MemoryGo, c.MemoryUsed = 0, 300<<20
+		}, "memory", false, "GOMEMLIMIT is not set"},
+		{"GOMEMLIMIT above", func(_ *review, c *checkup) {
+			c.MemoryGo = 600 << 20
+		}, "memory", false, "600 MiB, is above"},
+		{"full", func(_ *review, c *checkup) {
+			c.MemoryUsed = 490 << 20
+		}, "memory", false, "uses 490 MiB of the 500 MiB"},
 		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 },
 			"asks", true, "too late for 300 of 2000"},
 		{"few asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 20, 15 }, "", false, ""},
-		{"state", func(_ *review, c *checkup) { c.StateFailures = 3 }, "state", false, "could not write its state 3 times"},
-		{"version", func(_ *review, c *checkup) { c.Version = "v2" }, "versions", true, "n1: v1, protocol 2; n2: v2, protocol 2"},
-		{"view", func(_ *review, c *checkup) { c.Members = []string{"n2"} }, "views", false, "n1 does not count as a member with n2"},
-		{"TCP", func(_ *review, c *checkup) { c.Links[0].Reach.Stream = false }, "streams", false, "TCP from n2 to n1 is closed"},
-		{"silent", func(_ *review, c *checkup) { c.Links[0].Silent = 4 * time.Second }, "silence", false, "n1 has answered no report of n2 for 4s"},
+		{"state", func(_ *review, c *checkup) {
+			c.StateFailures = 3
+		}, "state", false, "could not write its state 3 times"},
+		{"version", func(_ *review, c *checkup) {
+			c.Version = "v2"
+		}, "versions", true, "n1: v1, protocol 2; n2: v2, protocol 2"},
+		{"view", func(_ *review, c *checkup) {
+			c.Members = []string{"n2"}
+		}, "views", false, "n1 does not count as a member with n2"},
+		{"TCP", func(_ *review, c *checkup) {
+			c.Links[0].Reach.Stream = false
+		}, "streams", false, "TCP from n2 to n1 is closed"},
+		{"silent", func(_ *review, c *checkup) {
+			c.Links[0].Silent = 4 * time.Second
+		}, "silence", false, "n1 has answered no report of n2 for 4s"},
 		{"not ready", func(w *review, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false,
 			"not ready to decide: leaving"},
 		{"no coordinator", func(_ *review, c *checkup) { c.Seat.Coordinator, c.Seat.Leased = "", false },
@@ -71,8 +98,12 @@ func TestFindingsOfANode(t *testing.T) {
 			"addresses", false, "n1 and n2 announce the same address, a:1"},
 		{"failed", func(w *review, _ *checkup) { w.info.Members[1].State = Failed },
 			"members", false, "is still in the member table"},
-		{"missing", func(w *review, _ *checkup) { w.missing["n3"] = askall.ErrNoAnswer }, "members", false, "n3 counts as a member and has not answered n1"},
-		{"old", func(w *review, _ *checkup) { w.missing["n3"] = askall.ErrUnknownTopic }, "versions", true, "n3 is of a version"},
+		{"missing", func(w *review, _ *checkup) {
+			w.missing["n3"] = askall.ErrNoAnswer
+		}, "members", false, "n3 counts as a member and has not answered n1"},
+		{"old", func(w *review, _ *checkup) {
+			w.missing["n3"] = askall.ErrUnknownTopic
+		}, "versions", true, "n3 is of a version"},
 	} {
 		w := review{asker: "n1", info: Info{Ready: true, K: 2,
 			Members: []MemberInfo{{Name: "n1", State: Alive, InTable: true},
@@ -88,7 +119,8 @@ func TestFindingsOfANode(t *testing.T) {
 			}
 			continue
 		}
-		if len(got) != 1 || got[0].Check != c.check || got[0].Note != c.note || !strings.Contains(got[0].Problem+" "+got[0].Advice, c.want) || got[0].Advice == "" {
+		if len(got) != 1 || got[0].Check != c.check || got[0].Note != c.note ||
+			!strings.Contains(got[0].Problem+" "+got[0].Advice, c.want) || got[0].Advice == "" {
 			t.Errorf("%s: %+v; want %q", c.name, got, c.want)
 		}
 		if len(got) > 0 && !slices.IsSorted(got[0].Nodes) {
@@ -97,7 +129,7 @@ func TestFindingsOfANode(t *testing.T) {
 	}
 }
 
-// TestManyFindingsOfAKindAreCounted, and problems come before notes.
+// Problems come before notes, and findings beyond the bound are only counted.
 func TestManyFindingsOfAKindAreCounted(t *testing.T) {
 	all := []Finding{{Check: "clock", Note: true}}
 	for range mostFindings + 5 {
@@ -105,12 +137,13 @@ func TestManyFindingsOfAKindAreCounted(t *testing.T) {
 	}
 	all = append(all, Finding{Check: "limits"})
 	got := ordered(all)
-	if len(got) != 1+mostFindings+1+1 || got[0].Check != "limits" || !strings.Contains(got[1+mostFindings].Problem, "5 more") || !got[len(got)-1].Note {
+	if len(got) != 1+mostFindings+1+1 || got[0].Check != "limits" ||
+		!strings.Contains(got[1+mostFindings].Problem, "5 more") || !got[len(got)-1].Note {
 		t.Errorf("%+v", got)
 	}
 }
 
-// TestAnExaminationIsShared by all who ask within a second, also while it runs.
+// All callers within a second share one examination, even while it runs.
 func TestAnExaminationIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var e exams
@@ -152,7 +185,7 @@ func TestClocksAreComparedAtTheMiddle(t *testing.T) {
 	}
 }
 
-// TestACheckupOfALaterVersionIsRead, padded or not; what is none is an error.
+// Padding and unknown fields are ignored. Other bad input is an error.
 func TestACheckupOfALaterVersionIsRead(t *testing.T) {
 	b, err := json.Marshal(well())
 	if err != nil {

@@ -38,14 +38,16 @@ func TestEventsAreARing(t *testing.T) {
 
 func TestEventsAreCutToSize(t *testing.T) {
 	var l eventLog
-	l.note(Event{Kind: strings.Repeat("k", 1000), Node: strings.Repeat("n", 1000), Text: strings.Repeat("x", MaxEventText-1) + "äöü", Seq: 99})
+	l.note(Event{Kind: strings.Repeat("k", 1000), Node: strings.Repeat("n", 1000),
+		Text: strings.Repeat("x", MaxEventText-1) + "äöü", Seq: 99})
 	e := l.after(0)[0]
-	if e.Seq != 1 || len(e.Kind) != maxEventWord || len(e.Node) != maxEventWord || len(e.Text) != MaxEventText-1 || !utf8.ValidString(e.Text) {
+	if e.Seq != 1 || len(e.Kind) != maxEventWord || len(e.Node) != maxEventWord || len(e.Text) != MaxEventText-1 ||
+		!utf8.ValidString(e.Text) {
 		t.Errorf("%d, %d, %d, %d bytes: %+v", e.Seq, len(e.Kind), len(e.Node), len(e.Text), e)
 	}
 }
 
-// watched is a watcher with what it has noted since the last look.
+// watched is a watcher with its events.
 type watched struct {
 	t    *testing.T
 	log  eventLog
@@ -61,7 +63,7 @@ func newWatched(t *testing.T) *watched {
 	return x
 }
 
-// expect checks the kinds and members of what was noted since, such as "failed n2!" for a warning.
+// expect checks the kinds and members of the new events. A "!" marks a warning, as in "failed n2!".
 func (x *watched) expect(when string, want ...string) {
 	x.t.Helper()
 	var got []string
@@ -78,7 +80,7 @@ func (x *watched) expect(when string, want ...string) {
 	}
 }
 
-// view shows it a view: names of members, "-n" for one that failed, "~n" for one that left, "n'" for another process of the name.
+// view passes a view to the watcher. "-n" has failed, "~n" has left, and "n'" is a new process of that name.
 func (x *watched) view(names ...string) {
 	x.seq++
 	v := &cluster.View{Seq: x.seq, Self: "n1"}

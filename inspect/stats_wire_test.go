@@ -21,13 +21,19 @@ func someStats() NodeStats {
 	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: Stats{
 		LeaseLapses: 41, Undecided: 42,
 		Limits: []LimitStats{
-			{Name: "api", Mode: hybrid.Strict, Decisions: []DecisionCount{{true, hybrid.SourceLocal, 7}, {false, hybrid.SourceLocal, 8}, {true, hybrid.SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4},
+			{Name: "api", Mode: hybrid.Strict,
+				Decisions: []DecisionCount{{true, hybrid.SourceLocal, 7}, {false, hybrid.SourceLocal, 8},
+					{true, hybrid.SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4},
 			{Name: "idle"},
 		},
 		Ask: AskStats{Sent: 1, Resent: 2, TimedOut: 3, Silent: 27, Canceled: 28, InFlight: 4,
-			Latency: Histogram{Bounds: []time.Duration{10, 20}, Counts: []uint64{5, 6, 7}, Sum: 2000 * 24 * time.Hour, Count: 18}}, // of many that wait at once
-		Members: 3, MembersFailed: 1, Accounts: 11, Active: 12, Ledgers: 13, Buckets: 14, Evictions: 15, Overflows: 16, Debt: 17, Pauses: 18,
-		HandOffsIn: 19, HandOffsOut: 20, HandOffsLost: 21, PacketsIn: 22, PacketsOut: 23, BytesIn: 24, BytesOut: 25, Tick: 26,
+			// concurrent waits add up
+			Latency: Histogram{Bounds: []time.Duration{10, 20}, Counts: []uint64{5, 6, 7}, Sum: 2000 * 24 * time.Hour,
+				Count: 18}},
+		Members: 3, MembersFailed: 1, Accounts: 11, Active: 12, Ledgers: 13, Buckets: 14, Evictions: 15, Overflows: 16,
+		Debt: 17, Pauses: 18,
+		HandOffsIn: 19, HandOffsOut: 20, HandOffsLost: 21, PacketsIn: 22, PacketsOut: 23, BytesIn: 24,
+		BytesOut: 25, Tick: 26,
 		Rejoins: 29, RejoinErrors: 30, LookupErrors: 31,
 	}}
 }
@@ -41,7 +47,7 @@ func TestStatsAreReadAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-// TestStatsOfOtherVersions: a later one has more fields, sources and counters, an earlier one fewer counters.
+// A later version has more fields, sources and counters. An earlier version has fewer counters.
 func TestStatsOfOtherVersions(t *testing.T) {
 	want := someStats()
 	a := wireOf(&want)
@@ -88,11 +94,12 @@ func TestStatsThatCannotBe(t *testing.T) {
 	}
 }
 
-// TestStatsOfAMemberThatCannotTell: one of an earlier version knows no such question, and another answers what cannot be read.
+// One member does not know the topic, and another sends an unreadable answer.
 func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 	n := alone(t)
 	n.core.Topics.Answer(statsTopic, nil)
-	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || c.Missing != nil || len(c.Unknown) != 1 || c.Unknown[0] != "n1" {
+	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || c.Missing != nil || len(c.Unknown) != 1 ||
+		c.Unknown[0] != "n1" {
 		t.Errorf("an earlier version: %+v, %v", c, err)
 	}
 	n.core.Topics.Answer(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
@@ -116,18 +123,20 @@ func FuzzStatsAnswer(f *testing.F) {
 		}
 		a := wireOf(&got)
 		again, err := readStats("n2", wire.Marshal(&a))
-		if err != nil || len(again.Stats.Limits) != len(got.Stats.Limits) || again.Stats.Ask.Latency.Count != got.Stats.Ask.Latency.Count {
+		if err != nil || len(again.Stats.Limits) != len(got.Stats.Limits) ||
+			again.Stats.Ask.Latency.Count != got.Stats.Ask.Latency.Count {
 			t.Errorf("%+v was read again as %+v, %v", got, again, err)
 		}
 	})
 }
 
-// TestStatsTakeNoMoreRoomThanTheyHave: what claims to have many elements is not believed.
+// A false length in a message must not cause a large allocation.
 func TestStatsTakeNoMoreRoomThanTheyHave(t *testing.T) {
 	many := []byte{0xdd, 0x7f, 0xff, 0xff, 0xff}
 	for name, b := range map[string][]byte{
 		"fields": many, "limits": append([]byte{0x97, 0xc3, 1, 0xcb, 0, 0, 0, 0, 0, 0, 0, 0}, many...), "nothing": {},
-		"zeros": append(append([]byte{0x97, 0xc3, 1, 0xcb, 0, 0, 0, 0, 0, 0, 0, 0, 0x91, 0x97, 0xa1, 'a', 0}, many...), make([]byte, askall.MaxAnswer/2)...),
+		"zeros": append(append([]byte{0x97, 0xc3, 1, 0xcb, 0, 0, 0, 0, 0, 0, 0, 0, 0x91, 0x97, 0xa1, 'a', 0}, many...),
+			make([]byte, askall.MaxAnswer/2)...),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -142,11 +151,12 @@ func TestStatsTakeNoMoreRoomThanTheyHave(t *testing.T) {
 	}
 }
 
-// TestStatsAreBounded: with thousands of limits an answer still fits, and has those that are used.
+// An answer fits even with thousands of limits, and includes the limits in use.
 func TestStatsAreBounded(t *testing.T) {
 	n := alone(t)
 	for i := range 6000 {
-		l, err := n.core.Engine.Define(hybrid.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i), Rate: bucket.Per(5, time.Hour), Burst: 5})
+		l, err := n.core.Engine.Define(hybrid.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i),
+			Rate: bucket.Per(5, time.Hour), Burst: 5})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -162,7 +172,8 @@ func TestStatsAreBounded(t *testing.T) {
 	if err != nil || len(s.Stats.Limits) < 2000 || s.Omitted != 6000-len(s.Stats.Limits) {
 		t.Fatalf("%d limits, %d omitted, %v", len(s.Stats.Limits), s.Omitted, err)
 	}
-	if last := s.Stats.Limits[len(s.Stats.Limits)-1]; !strings.HasSuffix(last.Name, "05999") || len(last.Decisions) != 1 {
+	if last := s.Stats.Limits[len(s.Stats.Limits)-1]; !strings.HasSuffix(last.Name, "05999") ||
+		len(last.Decisions) != 1 {
 		t.Errorf("the one that is used is not among them: the last is %+v", last)
 	}
 }

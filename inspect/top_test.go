@@ -33,9 +33,11 @@ func alone(t *testing.T) *Node {
 	return n
 }
 
-// FuzzTopAnswer: whatever a member says is refused or merged; it never makes a count negative.
+// Any answer is refused or merged, and never makes a count negative.
 func FuzzTopAnswer(f *testing.F) {
-	for _, a := range []topAnswer{{}, {Limits: []topLimit{{Name: "api", Used: topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 1, 2}}}, Refused: topCounts{Span: 1e9, Sample: 1}}}}} {
+	for _, a := range []topAnswer{{},
+		{Limits: []topLimit{{Name: "api", Used: topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 1, 2}}},
+			Refused: topCounts{Span: 1e9, Sample: 1}}}}} {
 		b := wire.Marshal(&a)
 		f.Add(b)
 	}
@@ -91,7 +93,7 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 	}
 }
 
-// TestTopAnswersAreBounded: with thousands of limits, full of long keys, an answer still fits.
+// An answer fits even with thousands of limits and long keys.
 func TestTopAnswersAreBounded(t *testing.T) {
 	n := alone(t)
 	ask := func(limit string) topAnswer {
@@ -122,7 +124,8 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Keys), len(a.Limits[0].Refused.Keys))
 	}
 	for i := range 5000 {
-		if _, err := n.core.Engine.Define(hybrid.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i), Rate: bucket.Per(5, time.Hour), Burst: 5}); err != nil {
+		if _, err := n.core.Engine.Define(hybrid.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i),
+			Rate: bucket.Per(5, time.Hour), Burst: 5}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -135,15 +138,17 @@ func TestTopAnswersAreBounded(t *testing.T) {
 	}
 }
 
-// TestTopMessagesTakeNoMoreRoomThanTheyHave: what claims to have many elements is not believed, and what is nested takes no stack.
+// False lengths and deep nesting must not take much heap or stack.
 func TestTopMessagesTakeNoMoreRoomThanTheyHave(t *testing.T) {
 	many := []byte{0xdd, 0x7f, 0xff, 0xff, 0xff} // the head of an array of 2^31-1 elements
 	counts := append([]byte{0x91, 0x91, 0x93, 0xa1, 'a', 0x94, 1, 1, 0}, many...)
 	deep := append([]byte{0x92, 0x90}, bytes.Repeat([]byte{0x91}, askall.MaxAnswer-3)...)
 	n := alone(t)
 	for name, b := range map[string][]byte{
-		"limits": append([]byte{0x91}, many...), "keys": counts, "fields": many, "no message": {}, "name": {0x91, 0x91, 0x93, 0xdb, 0x7f, 0xff, 0xff, 0xff}, "unknown": append([]byte{0x92, 0x90}, many...),
-		"pairs": {0x92, 0x90, 0xdf, 0x7f, 0xff, 0xff, 0xff}, "bytes": {0x92, 0x90, 0xc6, 0x7f, 0xff, 0xff, 0xff}, "deep": deep,
+		"limits": append([]byte{0x91}, many...), "keys": counts, "fields": many, "no message": {},
+		"name": {0x91, 0x91, 0x93, 0xdb, 0x7f, 0xff, 0xff, 0xff}, "unknown": append([]byte{0x92, 0x90}, many...),
+		"pairs": {0x92, 0x90, 0xdf, 0x7f, 0xff, 0xff, 0xff}, "bytes": {0x92, 0x90, 0xc6, 0x7f, 0xff, 0xff, 0xff},
+		"deep": deep,
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -162,7 +167,7 @@ func TestTopMessagesTakeNoMoreRoomThanTheyHave(t *testing.T) {
 	}
 }
 
-// TestTopMessagesOfALaterVersion have fields behind those that are known.
+// A later version may add fields after the known ones.
 func TestTopMessagesOfALaterVersion(t *testing.T) {
 	type count struct {
 		Key                string
@@ -182,7 +187,8 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 		Limits []limit
 		More   []limit
 	}
-	c := counts{Span: 1e9, Sample: 1, Keys: []count{{"a", 3, 2, 1}, {"b", 2, 0, 1}}, More: map[string][]string{"x": {"y", "z"}, "y": nil}}
+	c := counts{Span: 1e9, Sample: 1, Keys: []count{{"a", 3, 2, 1}, {"b", 2, 0, 1}},
+		More: map[string][]string{"x": {"y", "z"}, "y": nil}}
 	l := limit{Name: "api", Used: c, Refused: c, More: []byte("more")}
 	b := wire.Marshal(&answer{Limits: []limit{l}, More: []limit{l}})
 	known := topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 3, 2}, {"b", 2, 0}}}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// FuzzQuestion: bytes of others are a question as it was written, or none.
+// Any bytes are refused, or decode to a question with the same encoding.
 func FuzzQuestion(f *testing.F) {
 	f.Add(encodeQuestion("hello", []byte("x")))
 	f.Add([]byte{1, 200, 'x'})
@@ -13,7 +13,8 @@ func FuzzQuestion(f *testing.F) {
 		if topic, q, ok := decodeQuestion(b); ok && !bytes.Equal(encodeQuestion(topic, q), b) {
 			t.Errorf("%v became %q, %q", b, topic, q)
 		}
-		if body, err := decodeAnswer("hello", b); (err == nil) != (len(b) > 0 && len(b) <= 1+MaxAnswer && b[0] == 0) || err == nil && len(body) != len(b)-1 {
+		if body, err := decodeAnswer("hello", b); (err == nil) != (len(b) > 0 && len(b) <= 1+MaxAnswer && b[0] == 0) ||
+			err == nil && len(body) != len(b)-1 {
 			t.Errorf("%v became %v, %v", b, body, err)
 		}
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// These tests ask one node that is alone. The clock of a bubble begins at 2000-01-01T00:00:00Z, with which a minute, an hour, a day, a month
-// and a year begin.
+// These tests use one node without a network. A bubble's clock begins at 2000-01-01T00:00:00Z, which is the start of
+// every calendar window but the week.
 
 // inAlone runs f in virtual time, with a node that is alone.
 func inAlone(t *testing.T, f func(node *jatah.Node)) {
@@ -27,7 +27,8 @@ func inAlone(t *testing.T, f func(node *jatah.Node)) {
 func inAloneFor(t *testing.T, tick time.Duration, f func(node *jatah.Node)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		node, err := jatah.Start(t.Context(), jatah.Config{SyncInterval: tick, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+		node, err := jatah.Start(t.Context(),
+			jatah.Config{SyncInterval: tick, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +49,7 @@ func mustLimit(t *testing.T, node *jatah.Node, l jatah.Limit) *jatah.Limiter {
 	return api
 }
 
-// sleepUntil moves the clock of the bubble to a time after its begin.
+// sleepUntil sleeps until the given time after the start of the bubble.
 func sleepUntil(after time.Duration) {
 	time.Sleep(time.Until(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Add(after)))
 }
@@ -67,12 +68,13 @@ func passes(t *testing.T, api *jatah.Limiter, n int) (ok int, last jatah.Decisio
 	return ok, last
 }
 
-// Requests that come at the end of a window and at the begin of the next: twice the limit within a tenth of a second.
+// Requests at the end of one window and the start of the next can reach twice the limit within 0.1 s.
 func TestAWindowBeginsAnewWithTheMinute(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100)})
 		sleepUntil(59*time.Second + 900*time.Millisecond)
-		if ok, d := passes(t, api, 101); ok != 100 || d.Remaining != 0 || d.RetryAfter != 100*time.Millisecond || d.ResetAfter != 100*time.Millisecond {
+		if ok, d := passes(t, api, 101); ok != 100 || d.Remaining != 0 || d.RetryAfter != 100*time.Millisecond ||
+			d.ResetAfter != 100*time.Millisecond {
 			t.Errorf("at 59.9 s %d pass, then %+v", ok, d)
 		}
 		sleepUntil(time.Minute)
@@ -93,14 +95,14 @@ func TestASlidingWindowHasNoSeam(t *testing.T) {
 		if ok, d := passes(t, api, 100); ok != 0 || d.RetryAfter != 600*time.Millisecond {
 			t.Errorf("at 60 s %d pass, then %+v", ok, d)
 		}
-		sleepUntil(90 * time.Second) // half of the window before is in sight
+		sleepUntil(90 * time.Second) // half of the previous window still counts
 		if ok, _ := passes(t, api, 100); ok != 50 {
 			t.Errorf("at 90 s %d pass, want 50", ok)
 		}
 	})
 }
 
-// Who goes on asking while refused is not kept out for longer.
+// Denied requests do not lengthen the wait.
 func TestRefusedRequestsLeaveNoTrace(t *testing.T) {
 	for _, algorithm := range bucket.Algorithms() {
 		if algorithm == jatah.Concurrency { // nothing passes by waiting
@@ -108,7 +110,8 @@ func TestRefusedRequestsLeaveNoTrace(t *testing.T) {
 		}
 		l := jatah.Limit{Algorithm: algorithm, Rate: jatah.PerMinute(10)}
 		if algorithm == jatah.BurstAverage {
-			l.Burst, l.BurstRate, l.BurstThreshold, l.BurstTime = 10, jatah.PerMinute(15), jatah.PerMinute(5), 4*time.Minute
+			l.Burst, l.BurstRate, l.BurstThreshold, l.BurstTime = 10, jatah.PerMinute(15), jatah.PerMinute(5),
+				4*time.Minute
 		}
 		inAlone(t, func(node *jatah.Node) {
 			api := mustLimit(t, node, l)
@@ -132,8 +135,11 @@ func TestRefusedRequestsLeaveNoTrace(t *testing.T) {
 
 func TestADayIsThatOfItsTimeZone(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
-		for zone, turn := range map[string]time.Duration{"": 24 * time.Hour, "UTC": 24 * time.Hour, "Europe/Berlin": 23 * time.Hour, "Asia/Kolkata": 18*time.Hour + 30*time.Minute, "America/New_York": 5 * time.Hour} {
-			api := mustLimit(t, node, jatah.Limit{Name: "in/" + zone, Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(5), Calendar: "day", Timezone: zone})
+		for zone, turn := range map[string]time.Duration{"": 24 * time.Hour, "UTC": 24 * time.Hour,
+			"Europe/Berlin": 23 * time.Hour, "Asia/Kolkata": 18*time.Hour + 30*time.Minute,
+			"America/New_York": 5 * time.Hour} {
+			api := mustLimit(t, node, jatah.Limit{Name: "in/" + zone, Algorithm: jatah.FixedWindow,
+				Rate: jatah.PerDay(5), Calendar: "day", Timezone: zone})
 			if ok, d := passes(t, api, 6); ok != 5 || d.RetryAfter != turn || d.ResetAfter != turn {
 				t.Errorf("%q: %d pass, then %+v; want the day to end after %v", zone, ok, d, turn)
 			}
@@ -148,12 +154,14 @@ func TestDaysWithAChangeOfTheClocksAreShorterAndLonger(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(5), Calendar: "day", Timezone: "Europe/Berlin"})
+		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(5), Calendar: "day",
+			Timezone: "Europe/Berlin"})
 		for _, day := range []struct {
 			month  time.Month
 			day    int
 			length time.Duration
-		}{{3, 25, 24 * time.Hour}, {3, 26, 23 * time.Hour}, {3, 27, 24 * time.Hour}, {10, 28, 24 * time.Hour}, {10, 29, 25 * time.Hour}, {10, 30, 24 * time.Hour}} {
+		}{{3, 25, 24 * time.Hour}, {3, 26, 23 * time.Hour}, {3, 27, 24 * time.Hour}, {10, 28, 24 * time.Hour},
+			{10, 29, 25 * time.Hour}, {10, 30, 24 * time.Hour}} {
 			midnight := time.Date(2000, day.month, day.day, 0, 0, 0, 0, berlin)
 			time.Sleep(time.Until(midnight.Add(-time.Second)))
 			passes(t, api, 5) // the rest of the day before
@@ -172,7 +180,7 @@ func TestDaysWithAChangeOfTheClocksAreShorterAndLonger(t *testing.T) {
 	})
 }
 
-// 5 a minute with five places: one starts each 12 seconds, whoever would be the seventh is refused at once.
+// The queue has five places at 5 a minute. One request starts every 12 seconds, and the seventh is denied at once.
 func TestAQueueTellsEachWhenToStart(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5), Queue: 5})
@@ -184,7 +192,8 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 			}
 		}
 		for range 3 {
-			if d := api.Take(t.Context(), "u", 1); d.OK || d.Delay != 0 || d.RetryAfter != 12*time.Second || d.Remaining != 0 {
+			if d := api.Take(t.Context(), "u", 1); d.OK || d.Delay != 0 || d.RetryAfter != 12*time.Second ||
+				d.Remaining != 0 {
 				t.Errorf("the seventh: %+v", d)
 			}
 		}
@@ -201,10 +210,11 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 	})
 }
 
-// Places for ten, but nobody waits for more than 4 s. Who would have to takes no place from those behind.
+// The queue has ten places, but a longest wait of 4 s. A request that would wait longer takes no place.
 func TestAQueueTurnsAwayWhoWouldWaitTooLong(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
-		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10, MaxWait: 4 * time.Second})
+		api := mustLimit(t, node,
+			jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10, MaxWait: 4 * time.Second})
 		for i := range 5 {
 			if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Duration(i)*time.Second {
 				t.Errorf("request %d: %+v", i, d)
@@ -220,10 +230,11 @@ func TestAQueueTurnsAwayWhoWouldWaitTooLong(t *testing.T) {
 	})
 }
 
-// Two rates: ten at once, and not more than twelve within the hour. What the second refuses does not count for the first.
+// The limit allows ten at once, and twelve an hour. A denial by the second rate costs nothing at the first.
 func TestSeveralRatesHoldTogether(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
-		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.FixedWindow, Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(12)}})
+		api := mustLimit(t, node,
+			jatah.Limit{Algorithm: jatah.FixedWindow, Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(12)}})
 		if ok, d := passes(t, api, 11); ok != 10 || d.RetryAfter != time.Second || d.Remaining != 0 {
 			t.Errorf("at once %d pass, then %+v", ok, d)
 		}
@@ -238,7 +249,8 @@ func TestSeveralRatesHoldTogether(t *testing.T) {
 	})
 }
 
-// From idle 8/s for 2 s, then 2/s: what routers promise with max-limit 2, burst-limit 8, burst-threshold 1, burst-time 16 s.
+// An idle key gets 8/s for 2 s, then 2/s. Routers call this max-limit 2, burst-limit 8, burst-threshold 1 and
+// burst-time 16 s.
 func TestABurstLastsUntilItsAverageIsReached(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2),
@@ -251,7 +263,8 @@ func TestABurstLastsUntilItsAverageIsReached(t *testing.T) {
 				per[s] += ok
 			}
 		}
-		if got, want := fmt.Sprint(per), "[8 8 2 2 2 2]"; got != want && got != "[8 9 2 2 2 2]" && got != "[9 8 2 2 2 2]" {
+		if got, want := fmt.Sprint(per),
+			"[8 8 2 2 2 2]"; got != want && got != "[8 9 2 2 2 2]" && got != "[9 8 2 2 2 2]" {
 			t.Errorf("%v pass in each second, want about %s", got, want)
 		}
 	})

@@ -22,7 +22,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// ownerSeed is set in a process that a benchmark starts to be the other node: the address to join.
+// ownerSeed names the variable that tells the benchmark's second process which address to join.
 const ownerSeed = "JATAH_BENCH_OWNER_JOINS"
 
 func askConfig(name string, secret []byte, join ...string) jatah.Config {
@@ -57,7 +57,7 @@ func TestAskOwner(t *testing.T) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// asker is a node with another one beside it that owns the keys.
+// asker starts a node, and a second node that owns the keys.
 func asker(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys []string) {
 	b.Helper()
 	node, l := askNode(b, askConfig("asker", secret))
@@ -105,8 +105,8 @@ func asker(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys []st
 	return l, keys
 }
 
-// BenchmarkAsk is a strict decision at a node that does not own the key: the way to the owner and back over loopback. "same" has both nodes in
-// one process, "apart" in two. callers=1 is the latency, with its distribution; callers=64 the throughput.
+// BenchmarkAsk measures a strict decision with a round trip to the owner over loopback. "same" has both nodes in one
+// process, and "apart" in two. callers=1 shows the latency, and callers=64 the throughput.
 func BenchmarkAsk(b *testing.B) {
 	for _, where := range []string{"same", "apart"} {
 		for _, secret := range []string{"", "0123456789abcdef"} {

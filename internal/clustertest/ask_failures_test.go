@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// A request that its owner does not answer is counted once, by why it was not.
+// A request without an answer is counted once, under its reason.
 func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(2 * time.Minute) // memberlist's probes outlast their owner
@@ -23,12 +23,14 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr, Join: []string{"10.0.0.1:7946", "10.0.0.2:7946"}, AskTimeout: 50 * time.Millisecond})
+			node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr,
+				Join: []string{"10.0.0.1:7946", "10.0.0.2:7946"}, AskTimeout: 50 * time.Millisecond})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Strict}); err != nil {
+			if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(1000),
+				Mode: jatah.Strict}); err != nil {
 				t.Fatal(err)
 			}
 			nodes = append(nodes, node)
@@ -52,7 +54,8 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 			t.Helper()
 			a := nodes[0].Inspect().Stats().Ask
 			if a.TimedOut != timedOut || a.Silent != silent || a.Canceled != canceled {
-				t.Errorf("%s: %d timed out, %d of silent owners, %d canceled; want %d, %d, %d", when, a.TimedOut, a.Silent, a.Canceled, timedOut, silent, canceled)
+				t.Errorf("%s: %d timed out, %d of silent owners, %d canceled; want %d, %d, %d",
+					when, a.TimedOut, a.Silent, a.Canceled, timedOut, silent, canceled)
 			}
 		}
 		if d := l.Take(t.Context(), key, 1); d.Source != jatah.SourceOwner {
@@ -65,7 +68,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		l.Take(ctx, key, 1)
 		cancel()
 		expect("when the context has ended", 0, 0, 1)
-		time.Sleep(100 * time.Millisecond) // the question of before goes on without who asked it
+		time.Sleep(100 * time.Millisecond) // the previous ask goes on without its caller
 		asked := nodes[0].Inspect().Stats().Ask.TimedOut
 		time.Sleep(time.Second)
 		for range 3 {

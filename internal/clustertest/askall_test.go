@@ -20,7 +20,7 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// said is what the replies are, in short.
+// said returns a short text for the replies.
 func said(rs []askall.Reply) string {
 	var parts []string
 	for _, r := range rs {
@@ -47,7 +47,7 @@ func expectReplies(t *testing.T, rs []askall.Reply, want string) {
 	}
 }
 
-// greet answers with the node's name, who asks and what is asked.
+// greet answers with the node's name, the asker and the question.
 func greet(n *jatah.Node) askall.Answerer {
 	return func(_ context.Context, from string, question []byte) ([]byte, error) {
 		return fmt.Appendf(nil, "%s hears %s of %s", n.Name(), question, from), nil
@@ -65,7 +65,8 @@ func TestAskAllAlone(t *testing.T) {
 	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "other", nil), "n1: unknown topic")
 	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "", nil), "n1: unknown topic")
 	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", make([]byte, askall.MaxQuestion+1)), "n1: the answer is an error")
+	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", make([]byte, askall.MaxQuestion+1)),
+		"n1: the answer is an error")
 	inside.Topics(n).Answer("hello", nil)
 	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", nil), "n1: unknown topic")
 	inside.Topics(n).Answer("fails", func(context.Context, string, []byte) ([]byte, error) {
@@ -76,14 +77,16 @@ func TestAskAllAlone(t *testing.T) {
 	if text := rs[0].Err.Error(); !strings.Contains(text, "no such file") || len(text) > 1200 {
 		t.Errorf("the error has %d bytes: %.100s", len(text), text)
 	}
-	inside.Topics(n).Answer("long", func(context.Context, string, []byte) ([]byte, error) { return make([]byte, askall.MaxAnswer+1), nil })
+	inside.Topics(n).Answer("long", func(context.Context, string, []byte) ([]byte, error) {
+		return make([]byte, askall.MaxAnswer+1), nil
+	})
 	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "long", nil), "n1: the answer is an error")
 	n.Close()
 	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "long", nil), "n1: no answer")
 }
 
-// TestAskAllMembers: all answer, with questions and answers that fit into packets and those that do not; then one does not know, one is slow,
-// one is dead; nobody waits longer than asked to.
+// All members answer small and large questions. Then one lacks the topic, one is slow and one is dead. AskAll still
+// keeps its deadline.
 func TestAskAllMembers(t *testing.T) {
 	inBubble(t, 31, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
 		b.start(4)
@@ -91,7 +94,9 @@ func TestAskAllMembers(t *testing.T) {
 		for _, h := range b.hosts {
 			n := h.node()
 			inside.Topics(n).Answer("hello", greet(n))
-			inside.Topics(n).Answer("double", func(_ context.Context, _ string, q []byte) ([]byte, error) { return slices.Concat(q, q), nil })
+			inside.Topics(n).Answer("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
+				return slices.Concat(q, q), nil
+			})
 		}
 		expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "hello", []byte("x")),
 			"n1: n1 hears x of n2, n2: n2 hears x of n2, n3: n3 hears x of n2, n4: n4 hears x of n2")
@@ -109,7 +114,8 @@ func TestAskAllMembers(t *testing.T) {
 		})
 		b.hosts[3].crash()
 		begin := b.now()
-		expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "hello", []byte("x")), "n1: unknown topic, n2: n2 hears x of n2, n3: no answer, n4: no answer")
+		expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "hello", []byte("x")),
+			"n1: unknown topic, n2: n2 hears x of n2, n3: no answer, n4: no answer")
 		if took := b.now() - begin; took > 2100*time.Millisecond {
 			b.t.Errorf("it took %v without a deadline", took)
 		}
@@ -121,10 +127,13 @@ func TestAskAllMembers(t *testing.T) {
 			b.t.Errorf("it took %v with a deadline of 100ms", took)
 		}
 
-		b.within(time.Minute, "the dead one is found dead", func() bool { return b.hosts[0].alive() == 3 && b.hosts[1].alive() == 3 })
-		// It is named still.
+		b.within(time.Minute, "the dead one is found dead", func() bool {
+			return b.hosts[0].alive() == 3 && b.hosts[1].alive() == 3
+		})
+		// The dead member still has a Reply.
 		begin = b.now()
-		expectReplies(b.t, inside.Topics(b.hosts[0].node()).AskAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx, n3: xx, n4: no answer")
+		expectReplies(b.t, inside.Topics(b.hosts[0].node()).AskAll(b.t.Context(), "double", []byte("x")),
+			"n1: xx, n2: xx, n3: xx, n4: no answer")
 		if took := b.now() - begin; took > time.Second {
 			b.t.Errorf("%v were waited for a member known to have failed", took)
 		}
@@ -134,7 +143,7 @@ func TestAskAllMembers(t *testing.T) {
 	})
 }
 
-// TestAskAllIsBounded: a node answers so many questions of a topic at once, and runs each once though messages are lost and doubled.
+// A node answers at most 16 questions of a topic at once. It runs each once, even if packets are lost or doubled.
 func TestAskAllIsBounded(t *testing.T) {
 	inBubble(t, 32, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
 		b.start(2)
@@ -173,7 +182,8 @@ func TestAskAllIsBounded(t *testing.T) {
 		if most.Load() != 16 || ok.Load() != 16 || busy.Load() != 24 {
 			b.t.Errorf("%d ran at once, %d were answered, %d found it busy", most.Load(), ok.Load(), busy.Load())
 		}
-		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2, Duplicate: 0.2})
+		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
+			Duplicate: 0.2})
 		for range 50 {
 			expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
 		}
@@ -183,7 +193,7 @@ func TestAskAllIsBounded(t *testing.T) {
 	})
 }
 
-// TestAskAllOlderVersions: a member that answers no calls is named at once.
+// A member that answers no calls is reported at once.
 func TestAskAllOlderVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(33)
@@ -194,22 +204,26 @@ func TestAskAllOlderVersions(t *testing.T) {
 			}
 			return tr
 		}
-		old, err := cluster.Start(t.Context(), cluster.Config{Name: "old", Transport: transport("10.0.0.1:7946")}, cluster.Events{})
+		old, err := cluster.Start(t.Context(), cluster.Config{Name: "old", Transport: transport("10.0.0.1:7946")},
+			cluster.Events{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := jatah.Start(t.Context(), jatah.Config{Node: "new", Transport: transport("10.0.0.2:7946"), Join: []string{"10.0.0.1:7946"}})
+		n, err := jatah.Start(t.Context(),
+			jatah.Config{Node: "new", Transport: transport("10.0.0.2:7946"), Join: []string{"10.0.0.1:7946"}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		inside.Topics(n).Answer("hello", greet(n))
 		begin := time.Now()
-		expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", []byte("x")), "new: new hears x of new, old: unknown topic")
+		expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", []byte("x")),
+			"new: new hears x of new, old: unknown topic")
 		if took := time.Since(begin); took > 500*time.Millisecond {
 			t.Errorf("it took %v", took)
 		}
 		// Bytes that are no question change nothing.
-		for _, q := range [][]byte{nil, {}, {1}, {1, 9, 'h'}, {2, 5, 'h', 'e', 'l', 'l', 'o'}, bytes.Repeat([]byte{255}, 1000)} {
+		for _, q := range [][]byte{nil, {}, {1}, {1, 9, 'h'}, {2, 5, 'h', 'e', 'l', 'l', 'o'},
+			bytes.Repeat([]byte{255}, 1000)} {
 			if b, err := old.Call(t.Context(), "new", q); err != nil || len(b) != 1 || b[0] != 1 {
 				t.Errorf("question %v: %v, %v", q, b, err)
 			}

@@ -35,7 +35,7 @@ const tolerance = 1e-6
 type bubble struct {
 	t     *testing.T
 	net   *simnet.Network
-	rng   *rand.Rand // of the test's goroutine
+	rng   *rand.Rand // only for the test's goroutine
 	seed  uint64
 	begin time.Time
 	limit jatah.Limit
@@ -44,7 +44,7 @@ type bubble struct {
 	hosts []*host
 	tune  func(*jatah.Config) // nil: nothing to change
 
-	on   atomic.Uint64 // requests per second and node offered now, as float bits, times each host's weight
+	on   atomic.Uint64 // offered requests per second, as float bits
 	done atomic.Bool
 
 	mu       sync.Mutex // guards what follows; never held while time passes
@@ -56,9 +56,9 @@ type bubble struct {
 	spells   map[spell]shared
 	calmAt   time.Duration                               // the last fail-over has ended by then
 	lossy    bool                                        // the weather loses packets
-	cuts     map[[2]string]bool                          // pairs of names of which one does not hear the other
+	cuts     map[[2]string]bool                          // pairs of hosts with a cut in either direction
 	paused   map[string]bool                             // names
-	notable  func(h *host, key string, d jatah.Decision) // nil: nobody looks
+	notable  func(h *host, key string, d jatah.Decision) // sees decisions; may be nil
 }
 
 // host is a place for one node at a time.
@@ -68,7 +68,7 @@ type host struct {
 	addr   string
 	life   atomic.Pointer[life]
 	paused atomic.Bool
-	weight float64 // of its load; 1: the same as others
+	weight float64 // its part of the load; 1 is normal
 }
 
 // life is one process.
@@ -81,10 +81,11 @@ type life struct {
 func inBubble(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(b *bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bubble{t: t, net: simnet.New(seed), rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, begin: time.Now(), limit: limit,
+		b := &bubble{t: t, net: simnet.New(seed), rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, begin: time.Now(),
+			limit:  limit,
 			meters: map[string]*meter{}, bySource: map[jatah.Source]int{},
 			spells: map[spell]shared{}, cuts: map[[2]string]bool{}, paused: map[string]bool{}}
-		if limit.Algorithm != jatah.Concurrency { // whose twin counts permits
+		if limit.Algorithm != jatah.Concurrency { // permits have their own oracle
 			b.alg = ruleOf(t, limit)
 		}
 		if b.alg == nil && b.limit.Burst == 0 {
@@ -111,7 +112,7 @@ func inBubble(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(b *
 	})
 }
 
-// fine is a local network at rest.
+// fine is a healthy local network.
 var fine = simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond}
 
 func (b *bubble) weather(c simnet.Conditions) {
@@ -144,7 +145,8 @@ func (b *bubble) add(n int) {
 	defer b.mu.Unlock()
 	for range n {
 		i := len(b.hosts)
-		b.hosts = append(b.hosts, &host{b: b, name: fmt.Sprintf("n%d", i+1), addr: fmt.Sprintf("10.0.%d.%d:7946", i/250, i%250+1), weight: 1})
+		b.hosts = append(b.hosts, &host{b: b, name: fmt.Sprintf("n%d", i+1), addr: fmt.Sprintf("10.0.%d.%d:7946",
+			i/250, i%250+1), weight: 1})
 	}
 }
 
@@ -220,7 +222,7 @@ func (h *host) leave() {
 	if l == nil {
 		return
 	}
-	_ = l.node.Close() // an error says that somebody may not have heard of it, as is to be expected under faults
+	_ = l.node.Close() // under faults, some members may not hear the goodbye
 	h.life.CompareAndSwap(l, nil)
 }
 
@@ -291,7 +293,7 @@ func (h *host) alive() (n int) {
 	return n
 }
 
-// within waits in virtual time until ok, and gives how long it took.
+// within waits in virtual time until ok returns true, and returns how long that took.
 func (b *bubble) within(limit time.Duration, what string, ok func() bool) time.Duration {
 	b.t.Helper()
 	begin := b.now()
@@ -330,12 +332,14 @@ func (b *bubble) owner(key string) *host {
 	return nil
 }
 
-// find is the host that owns the key, as far as the first host that can tell knows. Nil: its node is gone and
-// not yet found dead.
+// find returns the host that owns the key, by the first host that knows. It returns nil if the owner is gone and not
+// yet replaced.
 func (b *bubble) find(key string) *host {
 	for _, h := range b.up() {
-		st, _ := h.life.Load().lim.Peek(b.t.Context(), key) // an owner that does not answer has a name all the same
-		if i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == st.Owner && h.life.Load() != nil }); i >= 0 {
+		st, _ := h.life.Load().lim.Peek(b.t.Context(), key) // the State names the owner even with an error
+		if i := slices.IndexFunc(b.hosts, func(h *host) bool {
+			return h.name == st.Owner && h.life.Load() != nil
+		}); i >= 0 {
 			return b.hosts[i]
 		}
 	}
@@ -367,7 +371,7 @@ func (b *bubble) others(not *host) []*host {
 	return slices.DeleteFunc(b.up(), func(h *host) bool { return h == not })
 }
 
-// offer makes the load generators offer so many requests per second in all; 0: quiet.
+// offer sets the total load, in requests per second.
 func (b *bubble) offer(perSecond float64) { b.on.Store(math.Float64bits(perSecond)) }
 
 // generate begins a load generator for each host: at random moments, at any key.
@@ -394,9 +398,8 @@ func (b *bubble) generate() {
 	}
 }
 
-// rest checks that a cluster that was left alone for a few seconds has forgotten its troubles: its keys are full, or where
-// debts may have to be repaid not empty, on every node's word, and what the limit allows passes. The weather is fine: that a packet which is
-// 400 ms late costs a refusal is not what is asked here.
+// rest stops the load and the faults, and checks a few seconds later that the cluster has recovered. Every node must
+// report each key as full, or as not empty if debts are possible. A request for each key must pass.
 func (b *bubble) rest() {
 	b.t.Helper()
 	b.offer(0)

@@ -20,26 +20,31 @@ func onePerAlgorithm() map[string]struct {
 		capacity int64
 	}
 	second := time.Second
-	average := jatah.Limit{Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8), BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * second}
+	average := jatah.Limit{Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8),
+		BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * second}
 	wide := average
 	wide.Burst = 5
 	return map[string]row{
-		"bucket":             {jatah.Limit{Rate: jatah.PerMinute(100)}, 100},
-		"bucket with burst":  {jatah.Limit{Rate: jatah.PerMinute(100), Burst: 20}, 20},
-		"one of rates":       {jatah.Limit{Rates: []jatah.Rate{jatah.PerMinute(100)}, Burst: 20}, 20},
-		"two rates":          {jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Burst: 30}, 30},
+		"bucket":            {jatah.Limit{Rate: jatah.PerMinute(100)}, 100},
+		"bucket with burst": {jatah.Limit{Rate: jatah.PerMinute(100), Burst: 20}, 20},
+		"one of rates":      {jatah.Limit{Rates: []jatah.Rate{jatah.PerMinute(100)}, Burst: 20}, 20},
+		"two rates": {jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Burst: 30},
+			30},
 		"the second is less": {jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(7)}, Burst: 30}, 7},
 		"nothing":            {jatah.Limit{Rate: jatah.PerSecond(0)}, 0},
 		"nothing of two":     {jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(0)}}, 0},
 		"fixed":              {jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100)}, 100},
-		"fixed, two":         {jatah.Limit{Algorithm: jatah.FixedWindow, Rates: []jatah.Rate{jatah.PerMinute(100), jatah.PerHour(60)}}, 60},
-		"calendar":           {jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(9), Calendar: "day"}, 9},
-		"sliding":            {jatah.Limit{Algorithm: jatah.SlidingWindow, Rate: jatah.PerMinute(100)}, 100},
-		"log":                {jatah.Limit{Algorithm: jatah.SlidingLog, Rate: jatah.PerMinute(100), MaxLog: 50}, 100},
-		"leaky meter":        {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(100), Burst: 4}, 4},
-		"queue":              {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5), Queue: 5}, 6},
-		"queue by time":      {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(3), MaxWait: 2500 * time.Millisecond}, 8},
-		"queue by both":      {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10, MaxWait: 4 * second}, 5},
+		"fixed, two": {jatah.Limit{Algorithm: jatah.FixedWindow,
+			Rates: []jatah.Rate{jatah.PerMinute(100), jatah.PerHour(60)}}, 60},
+		"calendar":    {jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(9), Calendar: "day"}, 9},
+		"sliding":     {jatah.Limit{Algorithm: jatah.SlidingWindow, Rate: jatah.PerMinute(100)}, 100},
+		"log":         {jatah.Limit{Algorithm: jatah.SlidingLog, Rate: jatah.PerMinute(100), MaxLog: 50}, 100},
+		"leaky meter": {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(100), Burst: 4}, 4},
+		"queue":       {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(5), Queue: 5}, 6},
+		"queue by time": {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(3),
+			MaxWait: 2500 * time.Millisecond}, 8},
+		"queue by both": {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10,
+			MaxWait: 4 * second}, 5},
 		"queue of nothing":   {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(0), Queue: 10}, 0},
 		"average":            {average, 1},
 		"average with burst": {wide, 5},
@@ -56,12 +61,14 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 			}
 			now := api.Limit()
 			if row.limit.Capacity() != row.capacity || now.Capacity() != row.capacity {
-				t.Errorf("%s: capacity %d, in use %d; want %d", name, row.limit.Capacity(), now.Capacity(), row.capacity)
+				t.Errorf("%s: capacity %d, in use %d; want %d",
+					name, row.limit.Capacity(), now.Capacity(), row.capacity)
 			}
 			if d := api.Take(t.Context(), name, row.capacity+1); d.OK || d.RetryAfter != jatah.Never {
 				t.Errorf("%s: one more than its capacity: %+v", name, d)
 			}
-			if d := api.Take(t.Context(), name, row.capacity); row.capacity > 0 && (!d.OK || (d.Delay > 0) != (inside.Queued(row.limit))) {
+			if d := api.Take(t.Context(), name, row.capacity); row.capacity > 0 &&
+				(!d.OK || (d.Delay > 0) != (inside.Queued(row.limit))) {
 				t.Errorf("%s: its capacity: %+v", name, d)
 			}
 			if again := api.Limit(); !inside.Equal(again, now) || again.Validate() != nil {
@@ -70,7 +77,8 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 			node.RemoveLimit("x")
 		}
 	})
-	endless := jatah.Limit{Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(bucket.MaxPerSecond), MaxWait: math.MaxInt64}
+	endless := jatah.Limit{Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(bucket.MaxPerSecond),
+		MaxWait: math.MaxInt64}
 	if n := endless.Capacity(); n < 1<<50 {
 		t.Errorf("capacity %d of a queue that is all but endless", n)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// Where a case is about using up a number of tokens, the rate is so slow that what refills in the test is far below one.
+// Tests that use up tokens have so slow a rate that less than one token refills.
 
 // slow is a limit of n tokens of which none comes back during a test.
 func slow(n int64, mode jatah.Mode, fb jatah.Fallback) jatah.Limit {
@@ -31,7 +31,7 @@ func (h *host) takes(key string, n int) (ok int64) {
 	return ok
 }
 
-// fallbacks are the two that make promises.
+// fallbacks are the two fallbacks with a bounded excess.
 var fallbacks = []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait}
 
 // modes runs a test in a bubble for each mode that asks owners.
@@ -41,8 +41,7 @@ func modes(t *testing.T, f func(t *testing.T, mode jatah.Mode)) {
 	}
 }
 
-// One token per 30 s, asked for at two nodes in turn: the node that does not own the key must not answer from what it
-// knew before.
+// Two nodes take turns at one token per 30 s. The node that is not the owner must not answer from old knowledge.
 func TestOneTokenIsSpentOnceWhicheverNodeIsAsked(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.Per(1, 30*time.Second), Burst: 1, Mode: mode}
@@ -52,7 +51,8 @@ func TestOneTokenIsSpentOnceWhicheverNodeIsAsked(t *testing.T) {
 				key := fmt.Sprint("k", i%4) // several, so that both nodes own some
 				for j := range 8 {
 					h := b.hosts[(i+j)%2]
-					if d := h.take(key, 1); d.OK && d.Remaining != 0 || !d.OK && (d.Remaining != 0 || d.RetryAfter > 30*time.Second) {
+					if d := h.take(key, 1); d.OK && d.Remaining != 0 ||
+						!d.OK && (d.Remaining != 0 || d.RetryAfter > 30*time.Second) {
 						t.Errorf("%s %s: %+v", h.name, key, d)
 					}
 				}
@@ -67,7 +67,7 @@ func TestOneTokenIsSpentOnceWhicheverNodeIsAsked(t *testing.T) {
 	})
 }
 
-// The owner of a key is killed after 8 of 10 tokens were used: exactly 2 are left, whoever is asked.
+// The owner of a key is killed after 8 of 10 tokens were used. Every node then finds exactly 2.
 func TestCrashedOwnerLeavesWhatIsLeft(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		for _, fb := range fallbacks {
@@ -101,10 +101,11 @@ func TestCrashedOwnerLeavesWhatIsLeft(t *testing.T) {
 	})
 }
 
-// An owner hangs, for less than its lease, while the other two nodes are asked 200 times each: they spend
-// their shares of 100 tokens and say so, and what they spent is known to the owner when it is back.
+// An owner hangs for less than its lease, while the other two nodes get 200 requests each. They spend their shares of
+// 100 tokens and report that source. The owner charges these tokens when it is back.
 func TestSilentOwnerIsReplacedByShares(t *testing.T) {
-	for fb, max := range map[jatah.Fallback]int64{jatah.FallbackShare: 34, jatah.FallbackWait: 0, jatah.FallbackDeny: 0, jatah.FallbackAllow: 200} {
+	for fb, max := range map[jatah.Fallback]int64{jatah.FallbackShare: 34, jatah.FallbackWait: 0, jatah.FallbackDeny: 0,
+		jatah.FallbackAllow: 200} {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
 			t.Run(fb.String(), func(t *testing.T) {
 				inBubble(t, 1, slow(100, mode, fb), 1, func(b *bubble) {
@@ -112,7 +113,7 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 					key := b.keys[0]
 					o := b.owner(key)
 					others := b.others(o)
-					for _, h := range others { // they know the key, and hold what mode hybrid grants
+					for _, h := range others { // the nodes know the key, and hold credit in mode hybrid
 						h.take(key, 1)
 					}
 					time.Sleep(4 * time.Second)
@@ -136,7 +137,9 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 							t.Errorf("%s counts %d decisions by fallback, want 200", h.name, counted)
 						}
 					}
-					if i := slices.IndexFunc(sources, func(s jatah.Source) bool { return s == jatah.SourceLocal || s == jatah.SourceOwner }); i >= 0 {
+					if i := slices.IndexFunc(sources, func(s jatah.Source) bool {
+						return s == jatah.SourceLocal || s == jatah.SourceOwner
+					}); i >= 0 {
 						t.Errorf("decision %d says %v", i, sources[i])
 					}
 					if b.slowest > 60*time.Millisecond {
@@ -146,7 +149,8 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 					b.together(30*time.Second, 3)
 					time.Sleep(2 * time.Second)
 					st, err := others[0].life.Load().lim.Peek(b.t.Context(), key)
-					if spent := b.admitted(key); err != nil || fb != jatah.FallbackAllow && float64(100-spent) < st.Balance+float64(st.Outstanding)-0.01 {
+					if spent := b.admitted(key); err != nil ||
+						fb != jatah.FallbackAllow && float64(100-spent) < st.Balance+float64(st.Outstanding)-0.01 {
 						t.Errorf("%d of 100 were spent, but the owner's books say %+v, %v", spent, st, err)
 					}
 				})
@@ -243,7 +247,8 @@ func TestSecondProcessOfANameIsRefused(t *testing.T) {
 		second := &host{b: b, name: "n2", addr: "10.9.9.9:7946"}
 		begin := b.now()
 		_, err := second.try()
-		if took := b.now() - begin; err == nil || !strings.Contains(err.Error(), `n2`) || !strings.Contains(err.Error(), b.hosts[1].addr) || took > 10*time.Second {
+		if took := b.now() - begin; err == nil || !strings.Contains(err.Error(), `n2`) ||
+			!strings.Contains(err.Error(), b.hosts[1].addr) || took > 10*time.Second {
 			t.Errorf("after %v: %v; want within 10 s an error with the name and the address that holds it", took, err)
 		}
 		for range 20 {
@@ -255,7 +260,7 @@ func TestSecondProcessOfANameIsRefused(t *testing.T) {
 	})
 }
 
-// A partition that is longer than grace: each side enforces the whole limit, and what both spent counts afterwards.
+// A partition outlasts grace, so each side allows the whole limit. The use of both sides counts afterwards.
 func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := slow(10, mode, jatah.FallbackShare)
@@ -293,7 +298,7 @@ func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
 	})
 }
 
-// No absolute time travels between nodes: what they say of a key is the same, whenever they were started.
+// Nodes agree on the state of a key, even if they were started at different times.
 func TestNodesAgreeOnWaitsWithoutAgreeingOnTime(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}
@@ -317,7 +322,8 @@ func TestNodesAgreeOnWaitsWithoutAgreeingOnTime(t *testing.T) {
 					t.Errorf("%s: %+v, want a wait of %v", h.name, d, left)
 				}
 				st, err := h.life.Load().lim.Peek(b.t.Context(), key)
-				if left := 10*time.Minute - (b.now() - begin); err != nil || st.Remaining != 0 || (st.ResetAfter-left).Abs() > 200*time.Millisecond {
+				if left := 10*time.Minute - (b.now() - begin); err != nil || st.Remaining != 0 ||
+					(st.ResetAfter-left).Abs() > 200*time.Millisecond {
 					t.Errorf("%s: %+v, %v, want full in %v", h.name, st, err, left)
 				}
 			}

@@ -15,8 +15,8 @@ import (
 	"github.com/jatah-io/jatah/internal/errs"
 )
 
-// Limits of every kind are published, removed and defined on all nodes at once, also as sets, while they are in use, under loss and partitions and with
-// restarts. Nothing panics or stays behind, whoever waits is told, and in the end all nodes have the same.
+// All nodes publish, remove and define limits at once, under load, loss, partitions and restarts. Nothing panics or
+// leaks, every waiter gets an answer, and in the end all nodes have the same limits.
 func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
 	for i := range max(1, *schedules/8) {
 		seed := *firstSeed + uint64(i)
@@ -48,7 +48,8 @@ func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
 				case 0:
 					b.net.Partition([]string{b.hosts[0].addr}, []string{b.hosts[1].addr, b.hosts[2].addr})
 				case 1:
-					b.weather(simnet.Conditions{Loss: 0.3, Duplicate: 0.2, DelayMin: time.Millisecond, DelayMax: 30 * time.Millisecond})
+					b.weather(simnet.Conditions{Loss: 0.3, Duplicate: 0.2, DelayMin: time.Millisecond,
+						DelayMax: 30 * time.Millisecond})
 				case 2:
 					b.hosts[rng.IntN(3)].crash()
 				}
@@ -84,7 +85,8 @@ func anyLimit(rng *rand.Rand) jatah.Limit {
 		{Algorithm: jatah.SlidingLog, Rate: jatah.PerMinute(n)},
 		{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(n), Queue: 5, MaxWait: time.Second},
 		{Rates: []jatah.Rate{jatah.PerSecond(n), jatah.PerHour(10 * n)}},
-		{Rate: jatah.PerSecond(n), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(2 * n)}}, Overrides: []jatah.Override{{Key: "k1", Plan: "pro"}}},
+		{Rate: jatah.PerSecond(n), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(2 * n)}},
+			Overrides: []jatah.Override{{Key: "k1", Plan: "pro"}}},
 	}
 	l := kinds[rng.IntN(len(kinds))]
 	l.Name = anyName(rng)
@@ -116,7 +118,8 @@ func (b *bubble) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 	default:
 		_, err = n.Publish(ctx, anyLimit(rng))
 	}
-	for _, known := range []error{jatah.ErrLimit, jatah.ErrUnknownLimit, errs.ErrParent, errs.ErrDefined, jatah.ErrClosed} {
+	for _, known := range []error{jatah.ErrLimit, jatah.ErrUnknownLimit, errs.ErrParent, errs.ErrDefined,
+		jatah.ErrClosed} {
 		if errors.Is(err, known) {
 			return
 		}
@@ -151,8 +154,7 @@ func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 	}
 }
 
-// A limit is used on the node where it was published at once, while the others, one of which owns the key, may not have heard of it. Nobody
-// is given more than there is.
+// A node uses a limit right after publishing it, when the key's owner may not know it yet. The limit must hold.
 func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 	for i := range max(1, *schedules/4) {
 		seed := *firstSeed + uint64(i)

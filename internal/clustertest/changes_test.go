@@ -18,8 +18,7 @@ func (h *host) eventually(key string, limit time.Duration) (took time.Duration, 
 	}
 }
 
-// A node that refuses a key from memory hears within a tick that tokens are back, however long ago it was refused and
-// whoever gives them back.
+// A node that denies a key from memory learns within a tick that tokens are back, whichever node gave them back.
 func TestRefusedNodesHearOfTokensWithinATick(t *testing.T) {
 	const limit = 100*time.Millisecond + 10*time.Millisecond
 	for _, since := range []time.Duration{10 * time.Millisecond, 500 * time.Millisecond, 5 * time.Second} {
@@ -52,7 +51,7 @@ func TestRefusedNodesHearOfTokensWithinATick(t *testing.T) {
 	}
 }
 
-// What a charge takes, a refund and a reset give counts at every node, through whichever it is told.
+// A charge, a refund or a reset at any node counts at all nodes.
 func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, slow(100, mode, jatah.FallbackShare), 1, func(b *bubble) {
@@ -82,7 +81,7 @@ func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
 				}
 				expect("in debt", -50)
 				for _, o := range b.hosts {
-					// Credit that is out is spent first; it is part of what the key has.
+					// Credit belongs to the key's tokens, and is spent first.
 					time.Sleep(6 * time.Second)
 					if d := o.take(key, 1); d.OK || d.RetryAfter < 50*24*time.Hour-time.Minute {
 						t.Errorf("%s admits a key in debt: %+v", o.name, d)
@@ -101,8 +100,8 @@ func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
 	})
 }
 
-// A definition that changes on all nodes keeps what was used: a lower burst cuts what is there, a higher one gives nothing, and a
-// new rate counts from then on.
+// Used tokens stay used when a definition changes. A lower burst cuts the balance, and a higher one adds nothing. A
+// new rate applies from the change on.
 func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, slow(100, mode, jatah.FallbackShare), 3, func(b *bubble) {
@@ -134,7 +133,7 @@ func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 					t.Errorf("%s: refused", key)
 				}
 			}
-			time.Sleep(time.Second) // what was used is known
+			time.Sleep(time.Second) // the owner knows all use
 			change(jatah.PerDay(1), 10)
 			spend(10) // 99 were there, 10 remain
 			change(jatah.PerDay(1), 1000)
@@ -191,7 +190,7 @@ func TestRollingRestartForgetsNothing(t *testing.T) {
 	}
 }
 
-// Credit that the owner of a key grants itself is in its books for as long as it can be spent.
+// An owner counts its own credit for as long as that credit can be spent.
 func TestOwnersOwnIdleCreditIsCounted(t *testing.T) {
 	for _, idle := range []time.Duration{100 * time.Millisecond, time.Second, 4 * time.Second, 20 * time.Second} {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000, Fallback: jatah.FallbackWait}
@@ -210,7 +209,7 @@ func TestOwnersOwnIdleCreditIsCounted(t *testing.T) {
 	}
 }
 
-// Credit that is not used comes back and is not handed out again: a cluster that is left alone holds nothing.
+// Unused credit returns to the owner, so an idle cluster holds none.
 func TestQuietClusterHoldsNothing(t *testing.T) {
 	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 50}, 20, func(b *bubble) {
 		b.start(5)
@@ -227,7 +226,7 @@ func TestQuietClusterHoldsNothing(t *testing.T) {
 	})
 }
 
-// A look takes nothing, not even credit.
+// A cost of 0 takes nothing, not even credit.
 func TestPeekLeavesNoCreditBehind(t *testing.T) {
 	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 50}, 1, func(b *bubble) {
 		b.start(3)

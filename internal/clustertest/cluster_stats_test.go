@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// kinds are the kinds of a node's events, and whom they are about.
+// kinds returns the kind and the member of each event of a node.
 func kinds(n *jatah.Node) (all []string) {
 	for _, e := range n.Inspect().Events(0) {
 		all = append(all, e.Kind+" "+e.Node)
@@ -27,14 +27,19 @@ func TestClusterStatsAlone(t *testing.T) {
 		api.Take(t.Context(), "a", 1)
 	}
 	n.Inspect().Note(inspect.Event{Kind: "reload", Text: "applied", Seq: 77})
-	if es := n.Inspect().Events(0); len(es) < 2 || es[len(es)-1].Kind == "" || !slices.ContainsFunc(es, func(e inspect.Event) bool { return e.Kind == "reload" && e.Text == "applied" && e.Seq < 77 }) {
+	if es := n.Inspect().Events(0); len(es) < 2 || es[len(es)-1].Kind == "" ||
+		!slices.ContainsFunc(es, func(e inspect.Event) bool {
+			return e.Kind == "reload" && e.Text == "applied" && e.Seq < 77
+		}) {
 		t.Errorf("events: %+v", es)
 	}
 	c, err := n.Inspect().ClusterStats(t.Context())
 	if err != nil || len(c.Nodes) != 1 || c.Missing != nil || c.Unknown != nil {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	want := []inspect.LimitStats{{Name: "api", Decisions: []inspect.DecisionCount{{Allowed: true, Source: jatah.SourceLocal, Count: 2}, {Allowed: false, Source: jatah.SourceLocal, Count: 1}}, Keys: 1}}
+	want := []inspect.LimitStats{{Name: "api",
+		Decisions: []inspect.DecisionCount{{Allowed: true, Source: jatah.SourceLocal, Count: 2},
+			{Allowed: false, Source: jatah.SourceLocal, Count: 1}}, Keys: 1}}
 	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Omitted != 0 ||
 		!reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {
 		t.Errorf("%+v", x)
@@ -45,7 +50,7 @@ func TestClusterStatsAlone(t *testing.T) {
 	}
 }
 
-// TestClusterStatsOfACluster: every node hears what all have counted, and who does not answer; and each has noted who came and went.
+// Every node gets the counters of all members, names the silent ones, and has events for joins and departures.
 func TestClusterStatsOfACluster(t *testing.T) {
 	inBubble(t, 71, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 20}, 0, func(b *bubble) {
 		b.start(4)
@@ -82,7 +87,8 @@ func TestClusterStatsOfACluster(t *testing.T) {
 				}
 			}
 			if yes != allowed || no != refused || asks == 0 {
-				b.t.Errorf("%s: %d allowed, %d refused, %d asks; %d and %d were", h.name, yes, no, asks, allowed, refused)
+				b.t.Errorf("%s: %d allowed, %d refused, %d asks; %d and %d were",
+					h.name, yes, no, asks, allowed, refused)
 			}
 		}
 		b.hosts[2].crash()

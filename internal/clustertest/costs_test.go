@@ -38,11 +38,12 @@ func TestCostOfARoute(t *testing.T) {
 		{withDefault, "", 7},
 		{withDefault, "/health", 0},
 	} {
-		alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 100, Costs: c.costs}, func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-			if got := l.Cost(c.route); got != c.want {
-				t.Errorf("%v: %q costs %d, want %d", c.costs, c.route, got, c.want)
-			}
-		})
+		alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 100, Costs: c.costs},
+			func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
+				if got := l.Cost(c.route); got != c.want {
+					t.Errorf("%v: %q costs %d, want %d", c.costs, c.route, got, c.want)
+				}
+			})
 	}
 }
 
@@ -55,7 +56,8 @@ func TestCostsAreChecked(t *testing.T) {
 	}{
 		{"/a", 10, ""}, {"/a", 0, ""}, {"*", 1, ""}, {"GET /a/{id}", 3, ""}, {"/ä*", 3, ""},
 		{"/a", -1, `the cost of route "/a" is -1; it must be 0 or more`},
-		{"/a", 11, `the cost of route "/a" is 11, above the burst 10: it could never pass`}, // the burst is that of the rate
+		// the burst is that of the rate
+		{"/a", 11, `the cost of route "/a" is 11, above the burst 10: it could never pass`},
 		{"", 1, `use "*" for all routes`},
 		{"/a/*/b", 1, "has a star before its end"},
 		{"/a/**", 1, "has a star before its end"},
@@ -63,7 +65,8 @@ func TestCostsAreChecked(t *testing.T) {
 	} {
 		limit.Costs = map[string]int64{c.route: c.cost, "/fine": 1}
 		err := limit.Validate()
-		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), c.want)) {
+		if c.want == "" && err != nil ||
+			c.want != "" && (!errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%.20q: %d: %v; want %q", c.route, c.cost, err, c.want)
 		}
 	}
@@ -73,7 +76,7 @@ func TestCostsAreChecked(t *testing.T) {
 	}
 }
 
-// The costs of a limit are the definition's: later changes of the caller's map are not seen, a new definition is.
+// A limit copies its costs. It ignores later changes of the caller's map, and follows a new definition.
 func TestCostsBelongToTheDefinition(t *testing.T) {
 	costs := map[string]int64{"/a": 5}
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Costs: costs}

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// packetSieve is a transport that loses the packets that drop says, and no stream: a firewall between two nodes.
+// packetSieve is a firewall between two nodes. It drops the packets that drop selects, and lets streams pass.
 type packetSieve struct {
 	*simnet.Transport
 	drop atomic.Pointer[func(to string, size int) bool] // nil: none
@@ -31,7 +31,7 @@ func (s *packetSieve) WriteToAddress(b []byte, to memberlist.Address) (time.Time
 	return s.WriteTo(b, to.Addr)
 }
 
-// sieves puts one between each node and its network.
+// sieves puts a packetSieve between each node and the network.
 func (b *bubble) sieves() map[string]*packetSieve {
 	all := map[string]*packetSieve{}
 	b.tune = func(c *jatah.Config) {
@@ -41,22 +41,25 @@ func (b *bubble) sieves() map[string]*packetSieve {
 	return all
 }
 
-// doctor is what a host's node finds, without what depends on the machine that the test runs on.
+// doctor returns a node's findings, except those about the machine that runs the test.
 func (h *host) doctor() inspect.Diagnosis {
 	h.b.t.Helper()
 	d, err := h.node().Inspect().Doctor(h.b.t.Context())
 	if err != nil {
 		h.b.t.Fatal(err)
 	}
-	d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool { return f.Check == "memory" || f.Check == "files" })
+	d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
+		return f.Check == "memory" || f.Check == "files"
+	})
 	return d
 }
 
-// found fails the test unless the findings are of these checks, in this order, and each says its words.
+// found checks that the findings have these checks and texts, in this order.
 func (b *bubble) found(d inspect.Diagnosis, want ...[2]string) {
 	b.t.Helper()
 	if len(d.Findings) != len(want) {
-		b.t.Errorf("asked by %s, answered by %v: %d findings, want %d:\n%+v", d.Node, d.Answered, len(d.Findings), len(want), d.Findings)
+		b.t.Errorf("asked by %s, answered by %v: %d findings, want %d:\n%+v",
+			d.Node, d.Answered, len(d.Findings), len(want), d.Findings)
 		return
 	}
 	for i, f := range d.Findings {
@@ -77,7 +80,8 @@ func TestDoctorOfAWholeCluster(t *testing.T) {
 			t.Errorf("it took %v where all is well", took)
 		}
 		b.found(d)
-		if want := []string{"n1", "n2", "n3", "n4"}; d.Node != "n3" || !slices.Equal(d.Answered, want) || d.Missing != nil {
+		if want := []string{"n1", "n2", "n3", "n4"}; d.Node != "n3" || !slices.Equal(d.Answered, want) ||
+			d.Missing != nil {
 			t.Errorf("%+v", d)
 		}
 	})
@@ -86,7 +90,9 @@ func TestDoctorOfAWholeCluster(t *testing.T) {
 func TestDoctorAlone(t *testing.T) {
 	n, _ := lone(t, doctorLimit)
 	d, err := n.Inspect().Doctor(t.Context())
-	if err != nil || len(d.Answered) != 1 || slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool { return !f.Note }) {
+	if err != nil || len(d.Answered) != 1 || slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
+		return !f.Note
+	}) {
 		t.Errorf("%+v, %v", d, err)
 	}
 	if err := n.Close(); err != nil {
@@ -97,7 +103,7 @@ func TestDoctorAlone(t *testing.T) {
 	}
 }
 
-// TestDoctorNamesTheWayThatIsClosed, whoever is asked: one of the two, or another.
+// Every node can name the blocked direction, even a node at neither end.
 func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -107,13 +113,20 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 		{"UDP from n1 to n2", func(b *bubble, s map[string]*packetSieve) {
 			drop := func(to string, _ int) bool { return to == b.hosts[1].addr }
 			s["n1"].drop.Store(&drop)
-		}, [2]string{"packets", "UDP packets from n1 do not arrive at n2; TCP does. Open UDP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
+		}, [2]string{"packets",
+			"UDP packets from n1 do not arrive at n2; TCP does. Open UDP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 		{"large packets from n2 to n1", func(b *bubble, s map[string]*packetSieve) {
 			drop := func(to string, size int) bool { return to == b.hosts[0].addr && size > 1372 }
 			s["n2"].drop.Store(&drop)
-		}, [2]string{"full_packets", "UDP packets of 1400 bytes from n2 do not arrive at n1; small ones do. The way has a smaller MTU and does not say so: give its tunnel or interface an MTU of 1448"}},
-		{"all from n1 to n2", func(b *bubble, _ map[string]*packetSieve) { b.net.Cut(b.hosts[0].addr, b.hosts[1].addr) },
-			[2]string{"packets", "Nothing from n1 arrives at n2; the other way it does. Open UDP and TCP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
+		}, [2]string{"full_packets",
+			"UDP packets of 1400 bytes from n2 do not arrive at n1; small ones do. " +
+				"The way has a smaller MTU and does not say so: give its tunnel or interface an MTU of 1448"}},
+		{"all from n1 to n2", func(b *bubble, _ map[string]*packetSieve) {
+			b.net.Cut(b.hosts[0].addr, b.hosts[1].addr)
+		},
+			[2]string{"packets",
+				"Nothing from n1 arrives at n2; the other way it does. " +
+					"Open UDP and TCP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inBubble(t, 2, doctorLimit, 1, func(b *bubble) {
@@ -121,16 +134,19 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 				b.start(3)
 				c.fault(b, sieves)
 				for _, h := range []*host{b.hosts[2], b.hosts[1], b.hosts[0]} {
-					time.Sleep(1100 * time.Millisecond) // an examination of its own for each
+					time.Sleep(1100 * time.Millisecond) // each call gets a new examination
 					d := h.doctor()
 					// A closed way to or from the coordinator also costs a lease; see the next test.
 					d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
 						return c.want[0] == "packets" &&
 							slices.Contains([]string{"coordinator", "lease", "table"}, f.Check)
 					})
-					if len(d.Missing) > 0 { // who cannot be asked by this one
-						d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool { return f.Check == "members" })
-						if len(d.Findings) != 1 || d.Findings[0].Check != c.want[0] || !slices.Equal(d.Findings[0].Nodes, []string{"n1", "n2"}) {
+					if len(d.Missing) > 0 { // the member that this node cannot ask
+						d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
+							return f.Check == "members"
+						})
+						if len(d.Findings) != 1 || d.Findings[0].Check != c.want[0] ||
+							!slices.Equal(d.Findings[0].Nodes, []string{"n1", "n2"}) {
 							t.Errorf("asked %s: %+v", h.name, d)
 						}
 						continue
@@ -159,7 +175,7 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 	})
 }
 
-// TestDoctorNamesWhoIsGoneOrDiffers: a crashed member, a limit that two files define differently, one that is not everywhere, settings.
+// The doctor finds a crashed member, a limit with two definitions, a missing limit, and settings that differ.
 func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 	inBubble(t, 3, doctorLimit, 1, func(b *bubble) {
 		b.tune = func(c *jatah.Config) {
@@ -185,7 +201,8 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 		b.within(20*time.Second, "n4 failed", func() bool { return b.hosts[0].alive() == 3 })
 		time.Sleep(2 * time.Second)
 		b.found(b.hosts[1].doctor(),
-			[2]string{"limits", "The limit api is not defined the same on all nodes: one way on n1, another on n2 and n3."},
+			[2]string{"limits",
+				"The limit api is not defined the same on all nodes: one way on n1, another on n2 and n3."},
 			[2]string{"limits", "The limit login is defined on n2 and not on n1 and n3."},
 			[2]string{"settings", "cluster.expect is not the same on all nodes: n1 and n3: 4; n2: 0."},
 			[2]string{"members", "the others have taken over its keys"})

@@ -8,9 +8,9 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// underLoad runs a story of faults on n nodes and three spare hosts, and judges both promises. Steady users stay within
-// limits with fallback share and wait. Three greedy ones ask for thrice the limit. A quota is half used before.
-// lost is the number of times that the story takes keys from an owner by force.
+// underLoad plays faults on n nodes and three spare hosts, and checks both promises. Steady users stay within limits
+// with fallback share and wait. Three greedy users ask for three times the limit. A quota starts half used. lost is
+// how often an owner loses its keys without a hand-off.
 func underLoad(t *testing.T, n, lost int, story func(b *bubble)) {
 	t.Helper()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20)}
@@ -96,7 +96,8 @@ func TestOneOfTwoIsKilledAndComesBack(t *testing.T) {
 	})
 }
 
-// The survivor cannot tell a dead host from a cut. It serves half, after three seconds all, and Forget ends its doubt.
+// The survivor cannot tell a dead host from a cut. It serves half the limit, and all of it after three seconds. Forget
+// makes it the owner.
 func TestTheHostOfOneOfTwoDies(t *testing.T) {
 	eitherRole(t, 2, func(b *bubble, victim *host) {
 		left, coordinates := b.others(victim)[0], victim == b.coordinator()

@@ -29,7 +29,8 @@ const memberFaults = "patscrljR"
 
 // rough is the worst weather that the guarantees are checked in.
 func rough(loss float64) simnet.Conditions {
-	return simnet.Conditions{Loss: loss, Duplicate: 0.05, DelayMin: 200 * time.Microsecond, DelayMax: 1200 * time.Microsecond,
+	return simnet.Conditions{Loss: loss, Duplicate: 0.05, DelayMin: 200 * time.Microsecond,
+		DelayMax: 1200 * time.Microsecond,
 		Straggle: 0.02, StraggleMax: 400 * time.Millisecond}
 }
 
@@ -119,13 +120,13 @@ func (b *bubble) boot(h *host) {
 	}
 }
 
-// schedule is one random run, named by all it follows from.
+// schedule has all parameters of one random run.
 type schedule struct {
 	seed   uint64
 	limit  jatah.Limit
 	loss   float64
 	faults string // kinds to draw from; none: only the weather
-	flash  bool   // quiet with full buckets, and a flash within 50 ms of each fault; else saturating load
+	flash  bool   // idle, with a spike within 50 ms of each fault; false: constant overload
 	skew   bool   // 90 % of the load on one node
 }
 
@@ -141,7 +142,8 @@ func (s schedule) String() string {
 	if s.limit.Algorithm != "" {
 		rate = fmt.Sprint(s.limit.Algorithm, s.limit.Rate, s.limit.Rates)
 	}
-	return fmt.Sprintf("seed %d: %v %v %v phi %v, loss %v, faults %q, %s", s.seed, s.limit.Mode, s.limit.Fallback, rate, s.limit.Overshoot, s.loss, s.faults, load)
+	return fmt.Sprintf("seed %d: %v %v %v phi %v, loss %v, faults %q, %s",
+		s.seed, s.limit.Mode, s.limit.Fallback, rate, s.limit.Overshoot, s.loss, s.faults, load)
 }
 
 // run plays three faults, some seconds apart, and checks both promises and that all is well afterwards.
@@ -188,8 +190,8 @@ func (s schedule) run(t *testing.T) {
 	})
 }
 
-// event waits, strikes and waits; a flash comes within 50 ms of the strike.
-// It returns what the fault may let through beyond the limit, apart from the fallback.
+// event plays one fault with a pause before and after it. It returns the excess that the fault may cause, not counting
+// the fallback.
 func (s schedule) event(b *bubble, load float64) (forgotten float64) {
 	time.Sleep(time.Duration(1+b.rng.IntN(4000)) * time.Millisecond)
 	if s.flash {
@@ -212,8 +214,8 @@ func (s schedule) event(b *bubble, load float64) (forgotten float64) {
 	return forgotten
 }
 
-// longestDecision is the ask timeout, the 5 ms after which asks are looked at, and a round trip.
-// With fallback wait a request may sit out a hand-off for up to 20 timeouts.
+// longestDecision is the ask timeout, plus 5 ms for the timer's resolution and a round trip. With fallback wait, a
+// request may wait for a hand-off for up to 20 timeouts.
 func (b *bubble) longestDecision() time.Duration {
 	wait := 50 * time.Millisecond
 	if b.limit.Fallback == jatah.FallbackWait {
@@ -229,15 +231,16 @@ func (s schedule) check(t *testing.T) {
 	})
 }
 
-// draw makes the schedule that follows from a seed. The seed's low digits go through the modes and fallbacks, so that a few
-// schedules in a row meet all.
+// draw makes the schedule of a seed. Consecutive seeds go through all modes and fallbacks.
 func draw(seed uint64, faults string) schedule {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	sizes := []struct{ rate, burst int64 }{{200, 10}, {30, 100}, {200, 50}}
 	size := sizes[rng.IntN(len(sizes))]
-	s := schedule{seed: seed, faults: faults, loss: []float64{0, 0.02, 0.1, 0.2}[rng.IntN(4)], flash: seed/4%2 == 1, skew: rng.IntN(3) == 0,
+	s := schedule{seed: seed, faults: faults, loss: []float64{0, 0.02, 0.1, 0.2}[rng.IntN(4)], flash: seed/4%2 == 1,
+		skew: rng.IntN(3) == 0,
 		limit: jatah.Limit{Name: "api", Rate: jatah.PerSecond(size.rate), Burst: size.burst,
-			Mode: []jatah.Mode{jatah.Hybrid, jatah.Strict}[seed%2], Fallback: []jatah.Fallback{jatah.FallbackWait, jatah.FallbackShare}[seed/2%2]}}
+			Mode:     []jatah.Mode{jatah.Hybrid, jatah.Strict}[seed%2],
+			Fallback: []jatah.Fallback{jatah.FallbackWait, jatah.FallbackShare}[seed/2%2]}}
 	if seed%5 == 0 {
 		s.limit.Overshoot = 0.1
 	}

@@ -35,7 +35,7 @@ func inService(t *testing.T, seed uint64, way string, limits []jatah.Limit, f fu
 			if way == inConfig {
 				s.configure(c)
 			}
-			if up := b.up(); len(up) > 0 { // as a name in DNS leads to instances that run
+			if up := b.up(); len(up) > 0 { // like a DNS name that lists the running instances
 				c.Join = []string{up[0].addr}
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// nodesForKeys are a node alone and one in a cluster, each with limits of all kinds that keep keys.
+// nodesForKeys returns limiters of several kinds, on a node alone and on a cluster of one.
 func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 	t.Helper()
 	tr, err := simnet.New(1).Transport("10.0.0.1:7946")
@@ -19,7 +19,8 @@ func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 		t.Fatal(err)
 	}
 	limiters := map[string]*jatah.Limiter{}
-	for name, cfg := range map[string]jatah.Config{"alone": {}, "cluster": {Node: "n1", Transport: tr, Settle: 100 * time.Millisecond}} {
+	for name, cfg := range map[string]jatah.Config{"alone": {},
+		"cluster": {Node: "n1", Transport: tr, Settle: 100 * time.Millisecond}} {
 		node, err := jatah.Start(context.Background(), cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -41,7 +42,7 @@ func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 	return limiters
 }
 
-// TestTakeDoesNotKeepTheKey: a buffer that is used again for another key changes nothing of the first.
+// httpapi passes keys that point into a reused buffer. So Take must copy each key that it keeps.
 func TestTakeDoesNotKeepTheKey(t *testing.T) {
 	ctx := context.Background()
 	for name, l := range nodesForKeys(t) {
@@ -62,7 +63,7 @@ func TestTakeDoesNotKeepTheKey(t *testing.T) {
 	}
 }
 
-// TestTakeAllocatesNothing, neither when it admits nor when it refuses.
+// Take allocates nothing, whether it allows or denies.
 func TestTakeAllocatesNothing(t *testing.T) {
 	ctx := context.Background()
 	limiters := nodesForKeys(t)

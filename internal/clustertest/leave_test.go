@@ -16,10 +16,10 @@ func (h *host) leaveWithin(limit time.Duration) {
 	}
 }
 
-// goodbye is what Close may take: the hand-off, and four rounds of gossip.
+// goodbye is the time that Close may take: the hand-off, and four rounds of gossip.
 const goodbye = 1500 * time.Millisecond
 
-// No owner answers a node that tells the others of its end. It must not decide by fallback then.
+// No owner answers a node that is saying goodbye. That node must not decide by fallback.
 func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 10, Mode: mode}, 2, func(b *bubble) {
@@ -38,7 +38,7 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 	})
 }
 
-// Nodes close at the same moment, while they hold credit. Those that stay, or the state files, have every token.
+// Several nodes close at once while they hold credit. The remaining nodes, or the state files, have every token.
 func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 	for _, c := range []struct{ leave, of int }{{1, 2}, {2, 2}, {2, 3}, {3, 3}, {4, 5}, {5, 5}} {
 		t.Run(fmt.Sprint(c.leave, " of ", c.of), func(t *testing.T) {

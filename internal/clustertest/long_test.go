@@ -23,20 +23,23 @@ func TestLongestNamesAndKeys(t *testing.T) {
 				for range 10 {
 					for _, h := range b.hosts {
 						for _, key := range b.keys {
-							if d := h.take(key, 1); !d.OK || d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner {
+							if d := h.take(key, 1); !d.OK ||
+								d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner {
 								t.Errorf("%s, %.3s: %+v", h.name, key, d)
 							}
 						}
 					}
 					time.Sleep(150 * time.Millisecond)
 				}
-				time.Sleep(10 * time.Second) // what is not used goes back
+				time.Sleep(10 * time.Second) // unused credit goes back
 				left := func(least, most int64) {
 					t.Helper()
 					for _, h := range b.up() {
 						for _, key := range b.keys {
-							if st, err := h.life.Load().lim.Peek(b.t.Context(), key); err != nil || st.Remaining < least || st.Remaining > most {
-								t.Errorf("%s, %.3s: %d are left, want %d to %d; %v", h.name, key, st.Remaining, least, most, err)
+							if st, err := h.life.Load().lim.Peek(b.t.Context(), key); err != nil ||
+								st.Remaining < least || st.Remaining > most {
+								t.Errorf("%s, %.3s: %d are left, want %d to %d; %v",
+									h.name, key, st.Remaining, least, most, err)
 							}
 						}
 					}

@@ -16,10 +16,10 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// BenchmarkMemoryPerKey is what a key takes beside its 13 bytes: as the node counts it, as the heap grew, and as the
-// process grew. The cluster is three nodes in one process, and the numbers are those of all three together.
+// BenchmarkMemoryPerKey measures the memory of a key beyond its own 13 bytes: by the node's count, by the heap, and
+// by the process. The numbers of the cluster are the sum of its three nodes.
 //
-//	go test -run '^$' -bench BenchmarkMemoryPerKey -benchtime 1x .
+//	go test -run '^$' -bench BenchmarkMemoryPerKey -benchtime 1x ./internal/clustertest
 func BenchmarkMemoryPerKey(b *testing.B) {
 	window := jatah.Limit{Name: "api", Algorithm: jatah.SlidingWindow, Rate: jatah.PerDay(100)}
 	bucket := jatah.Limit{Name: "api", Rate: jatah.PerDay(100), Burst: 100}
@@ -54,7 +54,8 @@ func keyMemory(b *testing.B, nodes int, limit jatah.Limit, n int) {
 	var limiters []*jatah.Limiter
 	net := simnet.New(1)
 	for i := range max(nodes, 1) {
-		cfg := jatah.Config{Node: fmt.Sprint("n", i), MaxKeys: 2 * n, AskTimeout: time.Second, Insecure: true, Logger: slog.New(slog.DiscardHandler)}
+		cfg := jatah.Config{Node: fmt.Sprint("n", i), MaxKeys: 2 * n, AskTimeout: time.Second, Insecure: true,
+			Logger: slog.New(slog.DiscardHandler)}
 		if nodes > 0 {
 			cfg.SyncInterval, cfg.Settle = memoryTick, 2*memoryTick
 			tr, err := net.Transport(fmt.Sprintf("10.0.0.%d:7946", i+1))
@@ -96,13 +97,14 @@ func keyMemory(b *testing.B, nodes int, limit jatah.Limit, n int) {
 // memoryTick is so long that a busy machine is not taken for a paused one.
 const memoryTick = 2 * time.Second
 
-// BenchmarkFlood is what a request of a new key costs while there is no room for it, which is all that a flood of them is.
+// BenchmarkFlood measures a request for a new key when the table of keys is full.
 func BenchmarkFlood(b *testing.B) {
 	keys := benchKeys(1 << 20)
 	for _, clustered := range []bool{false, true} {
 		for _, policy := range []string{"deny", "allow", "shared"} {
 			name := "alone"
-			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, Settle: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)}
+			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, Settle: 100 * time.Millisecond,
+				Logger: slog.New(slog.DiscardHandler)}
 			if clustered {
 				tr, err := simnet.New(1).Transport("10.0.0.1:7946")
 				if err != nil {
@@ -133,7 +135,7 @@ func BenchmarkFlood(b *testing.B) {
 	}
 }
 
-// memoryNow is what the heap holds after a collection, and what the process has of the system's memory; 0 where that is not Linux.
+// memoryNow returns the live heap and the resident memory, in bytes. The second is 0 except on Linux.
 func memoryNow() (heap, resident int64) {
 	runtime.GC()
 	debug.FreeOSMemory()

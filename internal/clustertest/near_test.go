@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// What is counted as near is what the decisions said themselves: less than a fifth of the burst left, whoever decided.
+// Near counts exactly the allowed decisions that reported less than a fifth of the burst.
 func TestNearIsWhatDecisionsSaid(t *testing.T) {
 	for _, alone := range []bool{true, false} {
 		t.Run(fmt.Sprint("alone ", alone), func(t *testing.T) {
@@ -34,7 +34,8 @@ func TestNearIsWhatDecisionsSaid(t *testing.T) {
 					{Name: "api", Rate: jatah.PerHour(20), Burst: 20},
 					{Name: "dry", Rate: jatah.PerHour(20), Burst: 20, DryRun: true},
 					{Name: "one", Rate: jatah.PerHour(1), Burst: 1},
-					{Name: "plans", Rate: jatah.PerHour(20), Burst: 20, Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(50), Burst: 50}}},
+					{Name: "plans", Rate: jatah.PerHour(20), Burst: 20,
+						Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(50), Burst: 50}}},
 					{Name: "split", Rate: jatah.PerHour(20), Burst: 20, Mode: jatah.Split},
 					{Name: "strict", Rate: jatah.PerHour(20), Burst: 20, Mode: jatah.Strict},
 					{Name: "window", Rate: jatah.PerHour(20), Algorithm: jatah.FixedWindow},
@@ -66,8 +67,8 @@ func TestNearIsWhatDecisionsSaid(t *testing.T) {
 	}
 }
 
-// Stats never tells of more that were near than were admitted, whenever it is read. On one processor a read waits for both takers' slices of time: the end
-// comes by takes, too.
+// Near never exceeds the number of allowed requests, even while takes run. Reads are slow on one processor, so the
+// test also ends after a number of takes.
 func TestNearIsNeverMoreThanAdmitted(t *testing.T) {
 	node, err := jatah.Start(t.Context(), jatah.Config{})
 	if err != nil {

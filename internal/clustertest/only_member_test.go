@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// decisions sums what a node counted of a limit.
+// decisions adds up a node's counters of a limit.
 func decisions(n *jatah.Node, limit string) (allowed, denied, dry uint64) {
 	for _, l := range n.Inspect().Stats().Limits {
 		if l.Name == limit {
@@ -33,8 +33,8 @@ func loneSeed(b *bubble) {
 	b.tune = func(c *jatah.Config) { c.Join = []string{b.hosts[0].addr} }
 }
 
-// A node that was alone gets company and is left alone again, while requests go on: nothing is admitted beyond the limit, what was used stays used, and what
-// is there is given. Every decision is counted once, whichever way it was made.
+// Other nodes join and leave a single member under load. The limit holds, used tokens stay used, and free tokens are
+// given. Every decision is counted once.
 func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 	for _, fb := range []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait} {
 		t.Run(fb.String(), func(t *testing.T) {
@@ -69,7 +69,8 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				second := b.hosts[1]
 				second.open()
-				far, err := second.node().Limit(jatah.Limit{Name: "slow", Rate: jatah.PerHour(1), Burst: 100, Fallback: fb})
+				far, err := second.node().Limit(jatah.Limit{Name: "slow", Rate: jatah.PerHour(1), Burst: 100,
+					Fallback: fb})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -88,7 +89,8 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				mu.Unlock()
 				for _, h := range b.hosts {
 					if allowed, denied, _ := decisions(h.node(), "api"); allowed+denied != want[h.name] {
-						t.Errorf("%s: %d were allowed and %d denied, it made %d decisions", h.name, allowed, denied, want[h.name])
+						t.Errorf("%s: %d were allowed and %d denied, it made %d decisions",
+							h.name, allowed, denied, want[h.name])
 					}
 				}
 				b.offer(4000)
@@ -134,7 +136,7 @@ func (b *bubble) admittedOfAll() (n int64) {
 	return n
 }
 
-// A dry run of the only member refuses nobody, and counts whom it would have refused.
+// A dry run on a single member denies nothing, and counts the requests that it would deny.
 func TestDryRunOfTheOnlyMember(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1), Burst: 10, DryRun: true}
 	inBubble(t, 1, limit, 1, func(b *bubble) {
@@ -147,7 +149,7 @@ func TestDryRunOfTheOnlyMember(t *testing.T) {
 				t.Errorf("the %d-th: %+v", i+1, d)
 			}
 		}
-		for range 5 { // none of it is a decision that a dry run could turn
+		for range 5 { // a dry run changes none of these decisions
 			l.lim.Take(context.Background(), "k", 0)
 		}
 		if d := l.lim.Take(context.Background(), "k", 11); !d.OK || !d.DryRun || d.RetryAfter != jatah.Never {
@@ -166,7 +168,7 @@ func TestDryRunOfTheOnlyMember(t *testing.T) {
 	})
 }
 
-// Close while takes go on: each is decided or told that the node is closed, and a new process of the name knows all that was used.
+// During Close, each take is decided or gets ErrClosed. The next process of that name knows all use.
 func TestTheOnlyMemberIsClosedWhileTakesGoOn(t *testing.T) {
 	const burst, keys = 100_000, 8
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1), Burst: burst}

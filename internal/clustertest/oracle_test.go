@@ -15,14 +15,14 @@ import (
 
 // The oracle of a bubble judges the first promise: never more than the limit. For the second one see users.
 
-// meter notes what the whole cluster has admitted of one key.
+// meter records the tokens that the whole cluster has allowed for one key.
 type meter struct {
 	rule       *bucket.Rule
 	admissions []judge.Admission
 	admitted   int64
 
-	owners *meter  // the same without what fallback share let in
-	shares float64 // what that fallback may add to the excess, see allowShare
+	owners *meter  // the same without the tokens of fallback share
+	shares float64 // the excess that fallback share may add: see allowShare
 }
 
 func (m *meter) admit(took time.Duration, cost int64) {
@@ -109,7 +109,7 @@ func (b *bubble) most() int64 {
 	return b.limit.Burst
 }
 
-// admitted is what was let through for a key so far.
+// admitted returns the tokens that were allowed for a key so far.
 func (b *bubble) admitted(key string) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -170,8 +170,8 @@ type shared struct {
 	k  float64
 }
 
-// checkExcess holds all keys against the first promise. forgotten is what lost owners may have allowed since their
-// last copies. Owners let no more than that through beyond the limit, and fallbacks add no more than their shares.
+// checkExcess checks the first promise for all keys. forgotten is the number of tokens that lost owners may have
+// allowed after their last backup. The excess must not be more than that plus the shares of the fallback.
 func (b *bubble) checkExcess(forgotten float64) {
 	b.t.Helper()
 	b.mu.Lock()

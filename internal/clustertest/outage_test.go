@@ -7,8 +7,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// The owner cannot be reached for a minute, in which a node is asked 200 times for each of its keys. What waits to be reported is
-// a number for each key and not something for each request, and nothing of it is lost.
+// The owner is unreachable for a minute, while a node gets 200 requests for each key. The node keeps one debt for each
+// key, not for each request, and loses none of it.
 func TestOutageIsReportedByKeyAndInFull(t *testing.T) {
 	const keys, each = 1000, 200
 	modes(t, func(t *testing.T, mode jatah.Mode) {
@@ -48,7 +48,8 @@ func TestOutageIsReportedByKeyAndInFull(t *testing.T) {
 			if want := int64(len(theirs) * each); passed != want || len(theirs) != keys {
 				b.t.Errorf("%d of %d requests for %d keys passed", passed, want, len(theirs))
 			}
-			if s := node.node().Inspect().Stats(); s.Accounts > keys || s.Active > keys || s.Ledgers > keys || s.Overflows+s.Evictions > 0 {
+			if s := node.node().Inspect().Stats(); s.Accounts > keys || s.Active > keys || s.Ledgers > keys ||
+				s.Overflows+s.Evictions > 0 {
 				b.t.Errorf("%d keys: %+v", keys, s)
 			}
 			b.net.Heal()

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// A limit that queues holds back what is under it, too: who asks the child is told when to start, alone, in a batch and together with others.
+// A parent with a queue delays its children too, in Take, Batch and TakeAll.
 func TestAQueueAboveTellsEachWhenToStart(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		mustLimit(t, node, jatah.Limit{Name: "out", Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(1), Queue: 9})

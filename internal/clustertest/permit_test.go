@@ -35,8 +35,8 @@ func lone(t *testing.T, l jatah.Limit) (*jatah.Node, *jatah.Limiter) {
 	return n, lim
 }
 
-// A slot lives exactly as long as its handler: not longer when it panics or a later check refuses, and not shorter when the
-// client has gone.
+// A permit lives exactly as long as its handler, even if the handler panics, a later check denies, or the client goes
+// away.
 func TestAPermitLivesAsLongAsItsHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, jobs := lone(t, permits(1, time.Minute))
@@ -97,7 +97,8 @@ func TestPermitsExpireAndAreRenewed(t *testing.T) {
 		if !d.OK || d.Remaining != 0 || a.ID == b.ID || !strings.HasSuffix(b.ID, "@"+n.Name()) {
 			t.Fatalf("%s %s %+v", a.ID, b.ID, d)
 		}
-		if c, d := jobs.Acquire(ctx, "k", 0); c != nil || d.OK || d.Err != nil || d.RetryAfter == jatah.Never || d.RetryAfter <= 0 {
+		if c, d := jobs.Acquire(ctx, "k", 0); c != nil || d.OK || d.Err != nil || d.RetryAfter == jatah.Never ||
+			d.RetryAfter <= 0 {
 			t.Errorf("a third of two: %+v", d)
 		}
 		time.Sleep(1100 * time.Millisecond)
@@ -133,8 +134,10 @@ func TestPermitsExpireAndAreRenewed(t *testing.T) {
 func TestPermitsAreNotTokens(t *testing.T) {
 	n, jobs := lone(t, permits(2, time.Minute))
 	ctx := t.Context()
-	for what, err := range map[string]error{"take": jobs.Take(ctx, "k", 1).Err, "look": jobs.Take(ctx, "k", 0).Err, "refund": jobs.Refund(ctx, "k", 1).Err,
-		"charge": jobs.Charge(ctx, "k", 1).Err, "reset": jobs.Reset(ctx, "k"), "batch": n.Batch(ctx, []jatah.Request{{Limit: "jobs", Key: "k", Cost: 1}})[0].Err} {
+	for what, err := range map[string]error{"take": jobs.Take(ctx, "k", 1).Err, "look": jobs.Take(ctx, "k", 0).Err,
+		"refund": jobs.Refund(ctx, "k", 1).Err,
+		"charge": jobs.Charge(ctx, "k", 1).Err, "reset": jobs.Reset(ctx, "k"),
+		"batch": n.Batch(ctx, []jatah.Request{{Limit: "jobs", Key: "k", Cost: 1}})[0].Err} {
 		if !errors.Is(err, errs.ErrConcurrency) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -159,9 +162,12 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		t.Errorf("a nil permit: %v", err)
 	}
 	for says, l := range map[string]jatah.Limit{
-		"max": {Name: "x", Algorithm: jatah.Concurrency}, "rate": {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Rate: jatah.PerSecond(1)},
-		"ttl": {Name: "x", Algorithm: jatah.Concurrency, Max: 1, TTL: -1}, "overshoot": {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Overshoot: 0.1},
-		"ttl is": {Name: "x", Rate: jatah.PerSecond(1), TTL: time.Second}, "max has": {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
+		"max":             {Name: "x", Algorithm: jatah.Concurrency},
+		"rate":            {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Rate: jatah.PerSecond(1)},
+		"ttl":             {Name: "x", Algorithm: jatah.Concurrency, Max: 1, TTL: -1},
+		"overshoot":       {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Overshoot: 0.1},
+		"ttl is":          {Name: "x", Rate: jatah.PerSecond(1), TTL: time.Second},
+		"max has":         {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
 		"remove it first": {Name: "api", Algorithm: jatah.Concurrency, Max: 1},
 	} {
 		if _, err := n.Limit(l); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), says) {
@@ -178,7 +184,8 @@ func TestPermitsAreNotTokens(t *testing.T) {
 	}
 }
 
-// In split mode each node gives its whole permits; in dry run everybody gets one, and it holds nothing beyond the limit.
+// In mode split, each node gives its share in whole permits. A dry run always gives a permit, but does not count those
+// beyond the limit.
 func TestPermitsInSplitAndDryRun(t *testing.T) {
 	l := permits(4, time.Minute)
 	l.Mode = jatah.Split
@@ -278,7 +285,7 @@ func TestPermitsOfACrashedNode(t *testing.T) {
 	}
 }
 
-// A release and a renewal that arrive at another node than the holder are done there, once, also on a bad network.
+// Any node can release or renew a permit. Each call takes effect once, even on a bad network.
 func TestPermitsReleasedElsewhere(t *testing.T) {
 	inBubble(t, 7, permits(3, 30*time.Second), 1, func(b *bubble) {
 		b.start(3)
@@ -294,7 +301,8 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 				}
 				return d.OK
 			})
-			if left, err := inside.Renew(ctx, o.life.Load().lim, "k", p.ID, 20*time.Second); err != nil || left < 19*time.Second {
+			if left, err := inside.Renew(ctx, o.life.Load().lim, "k", p.ID, 20*time.Second); err != nil ||
+				left < 19*time.Second {
 				b.t.Errorf("renewed elsewhere: %v, %v", left, err)
 			}
 			if err := inside.Release(ctx, o.life.Load().lim, "other", p.ID); !errors.Is(err, jatah.ErrPermit) {

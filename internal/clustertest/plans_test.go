@@ -14,9 +14,12 @@ import (
 
 // planned is a limit of 10 at once and 10 a second, twice that in plan pro, and 4 at once in plan free.
 func planned() jatah.Limit {
-	return jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10, Algorithm: jatah.TokenBucket, Costs: map[string]int64{"/export": 15},
-		Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(20), Burst: 20}, "free": {Rate: jatah.PerSecond(1), Burst: 4}},
-		Overrides: []jatah.Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerSecond(100), Burst: 50}, {Key: "in:x"}}}
+	return jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10, Algorithm: jatah.TokenBucket,
+		Costs: map[string]int64{"/export": 15},
+		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(20), Burst: 20},
+			"free": {Rate: jatah.PerSecond(1), Burst: 4}},
+		Overrides: []jatah.Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerSecond(100), Burst: 50},
+			{Key: "in:x"}}}
 }
 
 func plan(t *testing.T, l *jatah.Limiter, name string) *jatah.Limiter {
@@ -39,10 +42,12 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 		} {
 			l := plan(t, api, c.named)
 			got := inside.TermsOf(l, c.key)
-			if got.Plan != c.plan || got.Burst != c.burst || got.Plans != nil || got.Overrides != nil || got.Name != "api" || got.Costs["/export"] != 15 {
+			if got.Plan != c.plan || got.Burst != c.burst || got.Plans != nil || got.Overrides != nil ||
+				got.Name != "api" || got.Costs["/export"] != 15 {
 				t.Errorf("%+v: %q, %+v", c, got.Plan, got)
 			}
-			if d := l.Take(t.Context(), c.key, c.burst+1); d.OK || d.RetryAfter != jatah.Never || d.Remaining != c.burst {
+			if d := l.Take(t.Context(), c.key, c.burst+1); d.OK || d.RetryAfter != jatah.Never ||
+				d.Remaining != c.burst {
 				t.Errorf("%+v: one more than the burst: %+v", c, d)
 			}
 			if st, err := l.Peek(t.Context(), c.key); err != nil || st.Plan != c.plan || st.Burst != c.burst {
@@ -64,7 +69,9 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 		if _, err := api.Plan("free"); !errors.Is(err, errs.ErrUnknownPlan) {
 			t.Errorf("a plan that was removed: %v", err)
 		}
-		if ds := n.Batch(t.Context(), []jatah.Request{{Limit: "api", Key: "z", Cost: 1, Plan: "free"}}); !errors.Is(ds[0].Err, errs.ErrUnknownPlan) {
+		if ds := n.Batch(t.Context(),
+			[]jatah.Request{{Limit: "api", Key: "z", Cost: 1, Plan: "free"}}); !errors.Is(ds[0].Err,
+			errs.ErrUnknownPlan) {
 			t.Errorf("a batch under a plan that was removed: %+v", ds)
 		}
 		if d := free.Take(t.Context(), "z", 10); !d.OK {
@@ -98,13 +105,14 @@ func TestCostsHoldForPlans(t *testing.T) {
 			t.Errorf("a cost that no plan lets pass: %v", err)
 		}
 	})
-	several := jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(5), jatah.PerHour(90)}, Costs: map[string]int64{"/a": 6}}
+	several := jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(5), jatah.PerHour(90)},
+		Costs: map[string]int64{"/a": 6}}
 	if err := several.Validate(); !errors.Is(err, jatah.ErrLimit) {
 		t.Errorf("a cost above the least of several rates: %v", err)
 	}
 }
 
-// Waiters of a plan pass at its rate, in their order, and those without it at the limit's; a deadline is judged by the plan.
+// Waiters pass in order at the rate of their plan, or of the limit if they have none. Deadlines use the same rate.
 func TestWaitsUnderAPlan(t *testing.T) {
 	alone(t, planned(), func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
 		pro, free := plan(t, api, "pro"), plan(t, api, "free")
@@ -117,7 +125,7 @@ func TestWaitsUnderAPlan(t *testing.T) {
 		if took := time.Since(begin).Round(ms(1)); took != 2*time.Second {
 			t.Errorf("60 of 20 and 20 a second took %v, want 2 s", took)
 		}
-		// The plan of the last request holds: of the 4 of free more is used.
+		// The plan of the last request applies, and the key has used more than the 4 tokens of plan free.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := free.Wait(ctx, "u", 1); !errors.Is(err, jatah.ErrDeadline) {
@@ -136,7 +144,7 @@ func TestWaitsUnderAPlan(t *testing.T) {
 	})
 }
 
-// What is given back by a handle on the limit wakes who waits under a plan, and closing the limit ends their waits.
+// A refund on the limit wakes the waiters of its plans. Closing the limit ends their waits.
 func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 	l := planned()
 	l.Plans["pro"] = jatah.Plan{Rate: jatah.PerDay(1), Burst: 20}
@@ -190,47 +198,51 @@ func TestReservationsUnderAPlan(t *testing.T) {
 
 // A take under a plan of a limit with a parent is charged to both, and refused by either.
 func TestPlansUnderAParent(t *testing.T) {
-	alone(t, jatah.Limit{Name: "total", Rate: jatah.PerDay(1), Burst: 30}, func(t *testing.T, n *jatah.Node, total *jatah.Limiter) {
-		l := planned()
-		l.Parent = "total"
-		api, err := n.Limit(l)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, pro := t.Context(), plan(t, api, "pro")
-		if d := api.Take(ctx, "u", 10); !d.OK || d.Remaining != 0 {
-			t.Errorf("10 of 10: %+v", d)
-		}
-		if d := pro.Take(ctx, "u", 10); !d.OK || d.Remaining != 0 {
-			t.Errorf("10 more of 20: %+v", d)
-		}
-		if d := pro.Take(ctx, "v", 11); d.OK || d.Remaining != 10 {
-			t.Errorf("11 of 20 under 10 of 30: %+v", d)
-		}
-		if r := n.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: "w", Cost: 5, Plan: "free"}, {Limit: "api", Key: "v", Cost: 1, Plan: "pro"}}); r.OK || len(r.Violated) != 1 || r.Violated[0] != "api" {
-			t.Errorf("5 of 4 in a take-all: %+v", r)
-		}
-		if r := n.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: "w", Cost: 4, Plan: "free"}, {Limit: "api", Key: "v", Cost: 6, Plan: "pro"}}); !r.OK {
-			t.Errorf("4 of 4 and 6 of 20 under 10: %+v", r)
-		}
-		if d := pro.Refund(ctx, "v", 6); !d.OK || d.Remaining != 6 {
-			t.Errorf("a refund goes to both: %+v", d)
-		}
-		short, cancel := context.WithTimeout(ctx, time.Minute)
-		defer cancel()
-		if _, err := pro.Wait(short, "v", 7); err == nil {
-			t.Error("waited for 7 of the 6 that the parent has left today")
-		}
-		if d, err := pro.Wait(short, "v", 6); err != nil || d.Remaining != 0 {
-			t.Errorf("6 of 6: %+v, %v", d, err)
-		}
-		if st, err := total.Peek(ctx, "total"); err != nil || st.Remaining != 0 {
-			t.Errorf("%+v, %v", st, err)
-		}
-	})
+	alone(t, jatah.Limit{Name: "total", Rate: jatah.PerDay(1), Burst: 30},
+		func(t *testing.T, n *jatah.Node, total *jatah.Limiter) {
+			l := planned()
+			l.Parent = "total"
+			api, err := n.Limit(l)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, pro := t.Context(), plan(t, api, "pro")
+			if d := api.Take(ctx, "u", 10); !d.OK || d.Remaining != 0 {
+				t.Errorf("10 of 10: %+v", d)
+			}
+			if d := pro.Take(ctx, "u", 10); !d.OK || d.Remaining != 0 {
+				t.Errorf("10 more of 20: %+v", d)
+			}
+			if d := pro.Take(ctx, "v", 11); d.OK || d.Remaining != 10 {
+				t.Errorf("11 of 20 under 10 of 30: %+v", d)
+			}
+			if r := n.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: "w", Cost: 5, Plan: "free"},
+				{Limit: "api", Key: "v", Cost: 1, Plan: "pro"}}); r.OK || len(r.Violated) != 1 ||
+				r.Violated[0] != "api" {
+				t.Errorf("5 of 4 in a take-all: %+v", r)
+			}
+			if r := n.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: "w", Cost: 4, Plan: "free"},
+				{Limit: "api", Key: "v", Cost: 6, Plan: "pro"}}); !r.OK {
+				t.Errorf("4 of 4 and 6 of 20 under 10: %+v", r)
+			}
+			if d := pro.Refund(ctx, "v", 6); !d.OK || d.Remaining != 6 {
+				t.Errorf("a refund goes to both: %+v", d)
+			}
+			short, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			if _, err := pro.Wait(short, "v", 7); err == nil {
+				t.Error("waited for 7 of the 6 that the parent has left today")
+			}
+			if d, err := pro.Wait(short, "v", 6); err != nil || d.Remaining != 0 {
+				t.Errorf("6 of 6: %+v, %v", d, err)
+			}
+			if st, err := total.Peek(ctx, "total"); err != nil || st.Remaining != 0 {
+				t.Errorf("%+v, %v", st, err)
+			}
+		})
 }
 
-// In a cluster a look at any node tells of the plan that the key has by its last request at any other, and a reset fills it by that plan.
+// Peek at any node shows the plan of the key's last request. Reset fills the key by that plan.
 func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
 	for _, rule := range []string{jatah.TokenBucket, jatah.FixedWindow} {
 		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
@@ -247,8 +259,10 @@ func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
 						t.Helper()
 						time.Sleep(time.Second)
 						for i := range b.hosts {
-							if st, err := at(i).Peek(ctx, key); err != nil || st.Plan != plan || st.Burst != burst || st.Remaining != remaining {
-								b.problem("%s: %+v, %v; want plan %q, %d of %d", b.hosts[i].name, st, err, plan, remaining, burst)
+							if st, err := at(i).Peek(ctx, key); err != nil || st.Plan != plan || st.Burst != burst ||
+								st.Remaining != remaining {
+								b.problem("%s: %+v, %v; want plan %q, %d of %d",
+									b.hosts[i].name, st, err, plan, remaining, burst)
 							}
 						}
 					}
@@ -283,10 +297,11 @@ func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
 	}
 }
 
-// The numbers of docs/reference/configuration.md: one rate for some, several for others, on the same usage, to and fro.
+// A key moves back and forth between a plan with one rate and a plan with several, and keeps its use.
 func TestPlansOfOneRateAndOfSeveral(t *testing.T) {
 	l := jatah.Limit{Name: "api", Rate: jatah.PerMinute(10), Plans: map[string]jatah.Plan{
-		"free": {Rate: jatah.PerDay(100), Burst: 20}, "pro": {Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(100000)}, Burst: 50}}}
+		"free": {Rate: jatah.PerDay(100), Burst: 20},
+		"pro":  {Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(100000)}, Burst: 50}}}
 	alone(t, l, func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
 		ctx, free, pro := t.Context(), plan(t, api, "free"), plan(t, api, "pro")
 		if d := free.Take(ctx, "up", 20); !d.OK || d.Remaining != 0 {

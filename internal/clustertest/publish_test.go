@@ -30,7 +30,7 @@ func (h *host) publish(l jatah.Limit) {
 	}
 }
 
-// published is what a node has of published limits, to compare.
+// published returns a node's published limits in a form that can be compared.
 func (h *host) published() string {
 	var s []string
 	for _, l := range h.node().Limits() {
@@ -60,8 +60,7 @@ func hourlyLimit(name string, burst int64) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: jatah.PerHour(burst), Burst: burst}
 }
 
-// What is published on one node is in use on all when Publish returns, and shared like any other limit; what was used stays used when it is
-// changed on another node.
+// All nodes use a limit when Publish returns, and share it. Used tokens stay used when another node changes it.
 func TestPublishReachesAllNodes(t *testing.T) {
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
@@ -110,7 +109,7 @@ func TestPublishReachesAllNodes(t *testing.T) {
 	})
 }
 
-// A parent and its child that are published on different nodes; a node that defines the name itself.
+// Different nodes publish a parent and its child. One node defines the name itself.
 func TestPublishParentsAndOwnDefinitions(t *testing.T) {
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
@@ -124,7 +123,8 @@ func TestPublishParentsAndOwnDefinitions(t *testing.T) {
 		b.hosts[1].publish(child)
 		b.mustAgree(time.Second, "child=10/h/10/total total=100/h/100/")
 		b.hosts[0].publish(hourlyLimit("own", 7))
-		if l, _ := b.hosts[2].node().Lookup("own"); l.Limit().Burst != 3 || b.hosts[2].node().Inspect().Published("own") {
+		if l, _ := b.hosts[2].node().Lookup("own"); l.Limit().Burst != 3 ||
+			b.hosts[2].node().Inspect().Published("own") {
 			t.Errorf("the program's own definition lost: %+v", l.Limit())
 		}
 		if _, err := b.hosts[2].node().Publish(t.Context(), hourlyLimit("own", 8)); !errors.Is(err, errs.ErrDefined) {
@@ -135,11 +135,12 @@ func TestPublishParentsAndOwnDefinitions(t *testing.T) {
 	})
 }
 
-// Two nodes that publish at the same moment, some hundred times: all nodes come to the same, without a word more.
+// Two nodes publish at the same moment, many times. All nodes end with the same definition.
 func TestPublishAtTheSameMoment(t *testing.T) {
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
-		if err := b.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 5 * time.Millisecond}); err != nil {
+		if err := b.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond,
+			DelayMax: 5 * time.Millisecond}); err != nil {
 			t.Fatal(err)
 		}
 		differed := 0
@@ -191,7 +192,7 @@ func TestPublishDuringAPartition(t *testing.T) {
 	})
 }
 
-// A node that joins later has what was published, and its old state does not bring back what was removed meanwhile; a stop of all nodes
+// A node that joins later gets the published limits. Its old state brings no removed limit back. A stop of all nodes
 // loses nothing.
 func TestPublishedLimitsAndLateJoiners(t *testing.T) {
 	dir := t.TempDir()
@@ -209,7 +210,7 @@ func TestPublishedLimitsAndLateJoiners(t *testing.T) {
 			}
 		}
 		b.hosts[0].publish(hourlyLimit("new", 5))
-		b.add(1) // one that never was there
+		b.add(1) // a new node
 		for _, h := range b.hosts[2:] {
 			h.open()
 		}
@@ -226,8 +227,8 @@ func TestPublishedLimitsAndLateJoiners(t *testing.T) {
 	})
 }
 
-// A node that comes back before the others have given up the one of its name is in no view of theirs for a while. When it is ready it has the limits, so that
-// no request finds one missing, and what is published there comes after what was published before.
+// A node restarts before the others have noticed its crash. It must have all published limits when it is ready. Its
+// own changes must then win over the earlier ones.
 func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
 	for seed := range uint64(5) {
 		publishing(t, seed+1, 3, func(b *bubble) {
@@ -251,7 +252,7 @@ func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
 	}
 }
 
-// With a fifth of all packets lost a change reaches all within a second, nearly always, and always at last.
+// With 20 % packet loss, a change reaches all nodes in the end, and nearly always within a second.
 func TestPublishUnderLoss(t *testing.T) {
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
@@ -291,11 +292,13 @@ func TestPublishRandomSchedules(t *testing.T) {
 						}
 					}
 				case what == 2:
-					b.net.Partition([]string{b.hosts[0].addr, b.hosts[1].addr}, []string{b.hosts[2].addr, b.hosts[3].addr})
+					b.net.Partition([]string{b.hosts[0].addr, b.hosts[1].addr},
+						[]string{b.hosts[2].addr, b.hosts[3].addr})
 				case what == 3:
 					b.net.Heal()
 				case what == 4:
-					b.weather(simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: time.Millisecond, DelayMax: 20 * time.Millisecond})
+					b.weather(simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: time.Millisecond,
+						DelayMax: 20 * time.Millisecond})
 				default:
 					b.changeOne(rng, h)
 				}
@@ -327,7 +330,8 @@ func (b *bubble) changeOne(rng *rand.Rand, h *host) {
 	default:
 		_, err = h.node().Publish(ctx, l)
 	}
-	if err != nil && !errors.Is(err, jatah.ErrLimit) && !errors.Is(err, jatah.ErrUnknownLimit) && !errors.Is(err, errs.ErrParent) {
+	if err != nil && !errors.Is(err, jatah.ErrLimit) && !errors.Is(err, jatah.ErrUnknownLimit) &&
+		!errors.Is(err, errs.ErrParent) {
 		b.problem("%v", err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// The oracle of another rule than one token bucket is one bucket.State of the whole limit, which is told of everything
-// that any node admits. That its arithmetic is right is proved in package bucket, against twins of its own.
+// For rules other than a token bucket, the oracle is one bucket.State that is charged with all allowed requests.
+// Package bucket tests the arithmetic of that state.
 
 // ruleOf is a limit's rule for the oracle; nil: one token bucket.
 func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {
@@ -24,15 +24,17 @@ func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {
 	if len(rates) == 0 {
 		rates = []jatah.Rate{l.Rate}
 	}
-	a, err := bucket.Compile(bucket.Spec{Algorithm: l.Algorithm, Rates: rates, Burst: l.Burst, Calendar: l.Calendar, Timezone: l.Timezone, Queue: l.Queue,
-		MaxWait: l.MaxWait, BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime, MaxLog: l.MaxLog})
+	a, err := bucket.Compile(bucket.Spec{Algorithm: l.Algorithm, Rates: rates, Burst: l.Burst, Calendar: l.Calendar,
+		Timezone: l.Timezone, Queue: l.Queue,
+		MaxWait: l.MaxWait, BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
+		MaxLog: l.MaxLog})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-// perSecond is what a limit lets through in the long run.
+// perSecond returns the long-run rate of a limit.
 func perSecond(l jatah.Limit) float64 {
 	rates := l.Rates
 	if len(rates) == 0 {
@@ -54,7 +56,8 @@ func rules() []jatah.Limit {
 		{Algorithm: jatah.SlidingLog, Rate: per(80, 2*time.Second)},
 		{Algorithm: jatah.LeakyBucket, Rate: per(100, time.Second), Burst: 20},
 		{Algorithm: jatah.LeakyBucket, Rate: per(50, time.Second), Queue: 25},
-		{Algorithm: jatah.BurstAverage, Rate: per(50, time.Second), Burst: 50, BurstRate: per(200, time.Second), BurstThreshold: per(25, time.Second), BurstTime: 4 * time.Second},
+		{Algorithm: jatah.BurstAverage, Rate: per(50, time.Second), Burst: 50, BurstRate: per(200, time.Second),
+			BurstThreshold: per(25, time.Second), BurstTime: 4 * time.Second},
 		{Algorithm: jatah.TokenBucket, Rates: []jatah.Rate{per(100, time.Second), per(500, 10*time.Second)}},
 		{Algorithm: jatah.FixedWindow, Rates: []jatah.Rate{per(60, time.Second), per(400, 10*time.Second)}},
 	}
@@ -74,7 +77,7 @@ func ruleName(l jatah.Limit) string {
 	return name
 }
 
-// alone counts what one exact meter admits that is asked for a token at the load, evenly, from one time of the bubble until another.
+// alone counts the requests that one exact limiter allows under an even load, between two times of the bubble.
 func (b *bubble) alone(from, to time.Duration, load float64) (n int64) {
 	var s bucket.State
 	for at := from; at < to; at += time.Duration(float64(time.Second) / load) {
@@ -86,10 +89,11 @@ func (b *bubble) alone(from, to time.Duration, load float64) (n int64) {
 	return n
 }
 
-// Every rule lets nothing more through on three nodes than on one, and under an overload nearly as much, wherever the load is. In
-// split mode too, as long as the load is everywhere.
+// With every rule, three nodes allow no more than one node would. Under overload they allow nearly as much, wherever
+// the load is. Mode split needs an even load for that.
 func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
-	for _, limit := range append(rules(), jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.Per(300, time.Hour), Calendar: "hour"}) {
+	for _, limit := range append(rules(),
+		jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.Per(300, time.Hour), Calendar: "hour"}) {
 		for i, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
 			limit.Name, limit.Mode = "api", mode
 			t.Run(ruleName(limit)+"/"+mode.String(), func(t *testing.T) {
@@ -99,7 +103,8 @@ func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
 					}
 					b.start(3)
 					if limit.Algorithm == jatah.FixedWindow && limit.Calendar == "" && len(limit.Rates) == 0 {
-						time.Sleep(limit.Rate.Per - time.Duration(time.Now().UnixNano())%limit.Rate.Per) // whole windows
+						// whole windows
+						time.Sleep(limit.Rate.Per - time.Duration(time.Now().UnixNano())%limit.Rate.Per)
 					}
 					if i == 1 { // nearly all of the load is on one node
 						b.hosts[1].weight, b.hosts[2].weight = 0.1, 0.1
@@ -112,8 +117,8 @@ func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
 					b.offer(0)
 					end := b.now()
 					time.Sleep(time.Second)
-					// An overload is refused in memory for some milliseconds at a time. What depends on when it was used, as averages
-					// and weighted windows do, loses by that.
+					// Nodes repeat a denial for some milliseconds. Averages and weighted windows lose a few tokens by
+					// that delay.
 					least := map[string]float64{jatah.SlidingWindow: 0.93, jatah.BurstAverage: 0.88}[limit.Algorithm]
 					if least == 0 {
 						least = 0.97
@@ -163,8 +168,7 @@ func (d *departures) add(at time.Duration) {
 	d.at = append(d.at, at)
 }
 
-// A queue that is asked through three nodes spaces departures over all of them, never two in the same slot, and refuses what would
-// wait for longer than it may.
+// Three nodes share one queue. No two requests depart in the same slot, and none waits longer than the maximum.
 func TestQueueSpacesDeparturesOverAllNodes(t *testing.T) {
 	const interval, places = 20 * time.Millisecond, 25
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(50), Queue: places}
@@ -188,7 +192,7 @@ func TestQueueSpacesDeparturesOverAllNodes(t *testing.T) {
 		if n := len(out.at); n < 490 {
 			t.Errorf("only %d departed in 10 s", n)
 		}
-		// The owner says how long after its answer; the answer is under way for up to 0.7 ms.
+		// The delay counts from the owner's answer, which travels for up to 0.7 ms.
 		const jitter = 800 * time.Microsecond
 		for i, at := range out.at[1:] {
 			if gap := at - out.at[i]; gap < interval-jitter {

@@ -31,8 +31,8 @@ func (b *bubble) calm(what string) {
 	}
 }
 
-// Five nodes under load change their secret, one after the other, through all three steps: nothing is dropped as foreign, nobody falls back,
-// nothing is admitted beyond the limit, and what the limit allows is given.
+// Five nodes under load change their secret in three steps. No packet is dropped, no fallback decides, and both
+// promises hold.
 func TestSecretsChangeUnderLoad(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40}
 	inBubble(t, 1, limit, 20, func(b *bubble) {
@@ -57,7 +57,9 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 				t.Errorf("%s: %+v, %d members", h.name, s.Dropped, s.Members)
 			}
 			// Gossip may miss a node. The next exchange of the whole state then tells it.
-			stale := func(m inspect.MemberInfo) bool { return !slices.Equal(m.Secrets, []string{cluster.Fingerprint(next)}) }
+			stale := func(m inspect.MemberInfo) bool {
+				return !slices.Equal(m.Secrets, []string{cluster.Fingerprint(next)})
+			}
 			for waited := 0; slices.ContainsFunc(h.node().Inspect().Info().Members, stale); waited++ {
 				if time.Sleep(time.Second); waited == 120 {
 					t.Fatalf("%s has not heard of all new secrets: %+v", h.name, h.node().Inspect().Info().Members)
@@ -89,13 +91,14 @@ func TestSetSecretsRefusesWhatItCannotBecome(t *testing.T) {
 		if err := alone.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
 			t.Errorf("of a node alone: %v", err)
 		}
-		if _, err := jatah.Open(context.Background(), jatah.Config{Node: "x", Secret: secretOf('a'), Secrets: [][]byte{secretOf('a')}}); !errors.Is(err, jatah.ErrConfig) {
+		if _, err := jatah.Open(context.Background(), jatah.Config{Node: "x", Secret: secretOf('a'),
+			Secrets: [][]byte{secretOf('a')}}); !errors.Is(err, jatah.ErrConfig) {
 			t.Errorf("both fields: %v", err)
 		}
 	})
 }
 
-// Where a key belongs does not show from outside: with another secret others own it. Without one it is as it was.
+// The secret decides which node owns a key. Without a secret, the owners are always the same.
 func TestPlacementDependsOnTheSecret(t *testing.T) {
 	owners := func(secret []byte) (list []string) {
 		inBubble(t, 3, slow(10, jatah.Strict, jatah.FallbackShare), 1, func(b *bubble) {
@@ -117,7 +120,7 @@ func TestPlacementDependsOnTheSecret(t *testing.T) {
 	}
 }
 
-// What was kept under one seed counts under another: where a key belongs is worked out when it is read.
+// A state file stays valid under another hash seed, because keys are placed when the file is read.
 func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 	dirs := map[string]string{}
 	for i := range 3 {

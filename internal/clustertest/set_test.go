@@ -113,18 +113,27 @@ func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
 		for _, c := range []struct {
 			name string
 			set  []jatah.Limit
-			want map[string]string // what is said of which limits
+			want map[string]string // the expected error of each limit
 		}{
-			{"bad definitions", []jatah.Limit{perHour("api", 50), {Name: "x", Rate: jatah.PerHour(1), Burst: -1}, {Name: "a b", Rate: jatah.PerHour(1)}},
+			{"bad definitions", []jatah.Limit{perHour("api", 50), {Name: "x", Rate: jatah.PerHour(1), Burst: -1},
+				{Name: "a b", Rate: jatah.PerHour(1)}},
 				map[string]string{"x": "burst", "a b": "without spaces"}},
-			{"one name twice", []jatah.Limit{perHour("api", 50), perHour("api", 60)}, map[string]string{"api": "given twice"}},
-			{"tokens that become permits", []jatah.Limit{{Name: "api", Algorithm: jatah.Concurrency, Max: 1}, perHour("x", 1)}, map[string]string{"api": "cannot become concurrency"}},
-			{"permits that become tokens", []jatah.Limit{perHour("jobs", 50), perHour("api", 50)}, map[string]string{"jobs": "stop being it"}},
-			{"a parent that goes", []jatah.Limit{under("child", "api"), perHour("x", 1)}, map[string]string{"child": `parent "api"`}},
-			{"a parent of permits", []jatah.Limit{under("child", "jobs"), jobs}, map[string]string{"child": "counts permits"}},
-			{"a circle", []jatah.Limit{under("api", "child"), under("child", "api")}, map[string]string{"api": "lead back to itself", "child": "lead back to itself"}},
+			{"one name twice", []jatah.Limit{perHour("api", 50), perHour("api", 60)},
+				map[string]string{"api": "given twice"}},
+			{"tokens that become permits", []jatah.Limit{{Name: "api", Algorithm: jatah.Concurrency, Max: 1},
+				perHour("x", 1)}, map[string]string{"api": "cannot become concurrency"}},
+			{"permits that become tokens", []jatah.Limit{perHour("jobs", 50), perHour("api", 50)},
+				map[string]string{"jobs": "stop being it"}},
+			{"a parent that goes", []jatah.Limit{under("child", "api"), perHour("x", 1)},
+				map[string]string{"child": `parent "api"`}},
+			{"a parent of permits", []jatah.Limit{under("child", "jobs"), jobs},
+				map[string]string{"child": "counts permits"}},
+			{"a circle", []jatah.Limit{under("api", "child"), under("child", "api")},
+				map[string]string{"api": "lead back to itself", "child": "lead back to itself"}},
 			{"a chain that is too long", chain, map[string]string{"c9": "more than 8 parents"}},
-			{"a cost that can never pass", []jatah.Limit{perHour("api", 50), {Name: "x", Rate: jatah.PerHour(1), Costs: map[string]int64{"/x": 2}}}, map[string]string{"x": "above the burst"}},
+			{"a cost that can never pass",
+				[]jatah.Limit{perHour("api", 50), {Name: "x", Rate: jatah.PerHour(1),
+					Costs: map[string]int64{"/x": 2}}}, map[string]string{"x": "above the burst"}},
 		} {
 			err := node.SetLimits(c.set...)
 			if !errors.Is(err, jatah.ErrLimit) {
@@ -154,7 +163,7 @@ func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
 	})
 }
 
-// Parents and children may stand in any order, change places, and go together.
+// Parents and children may come in any order, swap their roles, and be removed together.
 func TestSetLimitsTakesParentsInAnyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const seed = 7
@@ -191,7 +200,7 @@ func TestSetLimitsTakesParentsInAnyOrder(t *testing.T) {
 	})
 }
 
-// What was used counts against the new definition from the next request on; it neither gets lost nor below zero.
+// Used tokens count against a new definition from the next request on. They are not lost, and cause no debt.
 func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 	type step struct {
 		at        time.Duration
@@ -210,7 +219,8 @@ func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 		limit func(n int64) jatah.Limit
 		steps []step
 	}{
-		{"fixed window", window, []step{{10 * time.Second, 100, 40, true, 60, 0}, {20 * time.Second, 10, 1, false, 0, 40 * time.Second}, {30 * time.Second, 50, 1, true, 9, 0}}},
+		{"fixed window", window, []step{{10 * time.Second, 100, 40, true, 60, 0},
+			{20 * time.Second, 10, 1, false, 0, 40 * time.Second}, {30 * time.Second, 50, 1, true, 9, 0}}},
 		{"token bucket", bucket, []step{{0, 100, 1, true, 99, 0}, {0, 10, 1, true, 9, 0}, {0, 1000, 1, true, 8, 0}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -239,17 +249,20 @@ func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 	}
 }
 
-// While the set changes a hundred times, no request on a limit that stays finds it missing, whichever way it comes.
+// The set changes a hundred times. No kind of request ever misses a limit that stays in the set.
 func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 	node, ctx := startAlone(t), t.Context()
 	set := func(i int) []jatah.Limit {
 		n := int64(1_000_000 + i%2) // the limit "changed" is another one each time
-		child := jatah.Limit{Name: "child", Rate: jatah.PerHour(1_000_000), Parent: fmt.Sprintf("comes-%d", i%3), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(2 * n)}}}
-		comes := perHour(fmt.Sprintf("comes-%d", i%3), 1_000_000) // and goes with the next set, when the child is under another
+		child := jatah.Limit{Name: "child", Rate: jatah.PerHour(1_000_000), Parent: fmt.Sprintf("comes-%d", i%3),
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(2 * n)}}}
+		// the next set removes it, and gives the child another parent
+		comes := perHour(fmt.Sprintf("comes-%d", i%3), 1_000_000)
 		if i%4 == 3 {
 			child.Parent = ""
 		}
-		return []jatah.Limit{child, comes, perHour("same", 1_000_000), perHour("changed", n), {Name: "jobs", Algorithm: jatah.Concurrency, Max: 100 + int64(i%2)}}
+		return []jatah.Limit{child, comes, perHour("same", 1_000_000), perHour("changed", n),
+			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 100 + int64(i%2)}}
 	}
 	if err := node.SetLimits(set(0)...); err != nil {
 		t.Fatal(err)
@@ -272,7 +285,8 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 			return node.Batch(ctx, []jatah.Request{{Limit: name, Key: "u", Cost: 1}})[0].Err
 		},
 		func(name string) error {
-			return node.TakeAll(ctx, []jatah.Request{{Limit: name, Key: "u", Cost: 1}, {Limit: "child", Key: "v", Cost: 1, Plan: "pro"}}).Err
+			return node.TakeAll(ctx, []jatah.Request{{Limit: name, Key: "u", Cost: 1},
+				{Limit: "child", Key: "v", Cost: 1, Plan: "pro"}}).Err
 		},
 	} {
 		all.Go(func() {
@@ -288,7 +302,7 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 		})
 	}
 	steps := make(chan bool)
-	all.Go(func() { // others that define and remove, at the same time as each change
+	all.Go(func() { // other callers define and remove limits during each change
 		for range steps {
 			if _, err := node.Limit(perHour("mine", 1)); err != nil {
 				t.Error(err)
@@ -302,7 +316,8 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 		if err := node.SetLimits(set(i)...); err != nil {
 			t.Error(err)
 		}
-		for before := requests.Load(); requests.Load() < before+20 && !t.Failed(); { // so that requests fall between any two changes
+		// so that requests fall between any two changes
+		for before := requests.Load(); requests.Load() < before+20 && !t.Failed(); {
 			_ = handles["same"].Take(ctx, "w", 1)
 		}
 	}
@@ -311,15 +326,18 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 	all.Wait()
 }
 
-// The same on three nodes, of which each changes at a time of its own; and what was used is used by all definitions.
+// Three nodes change their sets at different times. Used tokens count under every definition.
 func TestSetLimitsOnAllNodesUnderLoad(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 3, slow(100, mode, jatah.FallbackShare), 2, func(b *bubble) {
 			b.start(3)
 			set := func(i int) []jatah.Limit {
-				same, up := b.limit, jatah.Limit{Name: fmt.Sprintf("up-%d", i%2), Rate: jatah.PerSecond(1000), Mode: mode} // goes when the child is under the other
+				// removed when the child has the other parent
+				same, up := b.limit,
+					jatah.Limit{Name: fmt.Sprintf("up-%d", i%2), Rate: jatah.PerSecond(1000), Mode: mode}
 				same.Burst = 100 - int64(i%2)
-				return []jatah.Limit{same, up, {Name: "child", Rate: jatah.PerSecond(1000 + int64(i%2)), Mode: mode, Parent: up.Name}}
+				return []jatah.Limit{same, up,
+					{Name: "child", Rate: jatah.PerSecond(1000 + int64(i%2)), Mode: mode, Parent: up.Name}}
 			}
 			for _, h := range b.hosts {
 				if err := h.node().SetLimits(set(0)...); err != nil {
@@ -332,7 +350,9 @@ func TestSetLimitsOnAllNodesUnderLoad(t *testing.T) {
 			for _, h := range b.hosts {
 				all.Go(func() {
 					for i := 0; !done.Load(); i++ {
-						for _, d := range h.node().Batch(context.Background(), []jatah.Request{{Limit: b.limit.Name, Key: b.keys[0], Cost: 2}, {Limit: "child", Key: fmt.Sprint(i), Cost: 1}}) {
+						for _, d := range h.node().Batch(context.Background(),
+							[]jatah.Request{{Limit: b.limit.Name, Key: b.keys[0], Cost: 2},
+								{Limit: "child", Key: fmt.Sprint(i), Cost: 1}}) {
 							if d.Err != nil {
 								t.Errorf("%s after %v: %v", h.name, b.now(), d.Err)
 							}
@@ -342,7 +362,8 @@ func TestSetLimitsOnAllNodesUnderLoad(t *testing.T) {
 				})
 				all.Go(func() {
 					for !done.Load() {
-						d := h.node().Batch(context.Background(), []jatah.Request{{Limit: b.limit.Name, Key: b.keys[1], Cost: 2}})[0]
+						d := h.node().Batch(context.Background(),
+							[]jatah.Request{{Limit: b.limit.Name, Key: b.keys[1], Cost: 2}})[0]
 						if d.OK {
 							admitted.Add(2)
 						}

@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// localShare is how many of the decisions of a virtual minute were made in local memory. Each node asks once for each key at first,
-// so that a little traffic shows nothing in less time.
+// localShare returns the part of a virtual minute's decisions that were made in local memory. A shorter time would
+// mostly show each node's first ask for each key.
 func (b *bubble) localShare(perSecond float64) float64 {
 	b.generate()
 	b.offer(perSecond)
@@ -24,7 +24,7 @@ func (b *bubble) localShare(perSecond float64) float64 {
 	return float64(b.bySource[jatah.SourceLocal]) / float64(b.offered)
 }
 
-// Steady traffic within the limit is decided locally but for a few requests that ask for the first credit, or more of it.
+// Steady traffic within the limit is decided locally. Only a few requests ask for credit.
 func TestSteadyTrafficIsDecidedLocally(t *testing.T) {
 	for _, x := range []struct {
 		name    string
@@ -32,7 +32,8 @@ func TestSteadyTrafficIsDecidedLocally(t *testing.T) {
 		offered float64
 		want    float64
 	}{
-		{"1000 per second at 70 percent", jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000}, 700, 0.99},
+		{"1000 per second at 70 percent", jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000},
+			700, 0.99},
 		// Credit begins when a node uses a key twice within a second.
 		{"40 per second at half", jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 50}, 20, 0.90},
 	} {
@@ -40,7 +41,8 @@ func TestSteadyTrafficIsDecidedLocally(t *testing.T) {
 			inBubble(t, 1, x.limit, 1, func(b *bubble) {
 				b.start(10)
 				got := b.localShare(x.offered)
-				t.Logf("%.4f of %d decisions were local; admitted %d; slowest %v; %v", got, b.offered, b.admitted("key-0"), b.slowest, b.bySource)
+				t.Logf("%.4f of %d decisions were local; admitted %d; slowest %v; %v",
+					got, b.offered, b.admitted("key-0"), b.slowest, b.bySource)
 				if got < x.want {
 					t.Errorf("%.4f of the decisions were local, want %v", got, x.want)
 				}
@@ -61,8 +63,7 @@ func (b *bubble) traffic(d time.Duration) (packets, bytes float64) {
 	return float64(after.Packets-before.Packets) / per, float64(after.Bytes-before.Bytes) / per
 }
 
-// What the nodes say to each other at rest is one packet each way per pair and tick, and the leases.
-// Load does not multiply it.
+// Idle nodes exchange one packet each way per pair and tick, and the leases. Load does not multiply this traffic.
 func TestTrafficBetweenNodes(t *testing.T) {
 	for _, n := range []int{3, 10} {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000}, 10, func(b *bubble) {
@@ -72,7 +73,7 @@ func TestTrafficBetweenNodes(t *testing.T) {
 	}
 }
 
-// checkTraffic measures at rest and under load, and holds it against what a tick may cost.
+// checkTraffic measures idle and loaded traffic, and compares both with the budget of a tick.
 func (b *bubble) checkTraffic(d time.Duration, load float64) {
 	b.t.Helper()
 	n := len(b.up())
@@ -88,11 +89,12 @@ func (b *bubble) checkTraffic(d time.Duration, load float64) {
 	b.offer(load)
 	time.Sleep(2 * time.Second)
 	packets, bytes = b.traffic(d)
-	b.t.Logf("%d nodes with %v requests per second: each sends %.1f packets and %.0f bytes per second", n, load, packets, bytes)
+	b.t.Logf("%d nodes with %v requests per second: each sends %.1f packets and %.0f bytes per second",
+		n, load, packets, bytes)
 	b.offer(0)
 }
 
-// TestHundredNodes runs a cluster of a hundred: they join, are loaded, fall apart 60 to 40 for less than grace, and come together.
+// A hundred nodes join, take load, split 60 to 40 for less than grace, and come together again.
 func TestHundredNodes(t *testing.T) {
 	if testing.Short() || os.Getenv("JATAH_LONG") != "1" {
 		t.Skip("takes minutes; set JATAH_LONG=1")

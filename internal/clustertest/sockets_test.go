@@ -14,7 +14,8 @@ func TestThreeNodes(t *testing.T) {
 	var nodes []*jatah.Node
 	var join []string
 	for i := range 3 {
-		n, err := jatah.Open(ctx, jatah.Config{Node: fmt.Sprintf("n%d", i), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler)})
+		n, err := jatah.Open(ctx, jatah.Config{Node: fmt.Sprintf("n%d", i), Bind: "127.0.0.1:0",
+			Join: join, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,9 +47,8 @@ func TestThreeNodes(t *testing.T) {
 			owed++
 		}
 	}
-	// A machine that is busy with something else may not run a node for a while. That is a fault: an owner that does not answer
-	// in time lets others spend from their small buckets, and a node that was paused may let through the burst once
-	// more.
+	// A busy machine may stall a node, and that is a fault. The others then spend their fallback shares, and the
+	// paused node may allow one more burst.
 	most := 30 + owed
 	for _, n := range nodes {
 		most += 30 * int(n.Inspect().Stats().Pauses)

@@ -17,7 +17,8 @@ func TestLimitLeavesSplitWithAnotherAlgorithm(t *testing.T) {
 		if n := b.hosts[0].takes(b.keys[0], 5); n != 5 {
 			b.t.Fatalf("%d of 5 pass", n)
 		}
-		for _, next := range []jatah.Limit{slow(30, jatah.Hybrid, jatah.FallbackShare), first, slow(30, jatah.Strict, jatah.FallbackShare)} {
+		for _, next := range []jatah.Limit{slow(30, jatah.Hybrid, jatah.FallbackShare), first,
+			slow(30, jatah.Strict, jatah.FallbackShare)} {
 			if _, err := l.node.Limit(next); err != nil {
 				b.t.Fatal(err)
 			}

@@ -10,20 +10,23 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// dailyRules are limits of each kind that gain next to nothing in a test but over a day, and how many tokens they have; the last one's
-// keys are in plan pro.
+// dailyRules has a daily limit of each kind, with its number of tokens. The last one uses plan pro.
 func dailyRules(mode jatah.Mode) map[*jatah.Limit]int64 {
 	const day = 24 * time.Hour
 	return map[*jatah.Limit]int64{
-		{Name: "fixed", Algorithm: jatah.FixedWindow, Rate: jatah.Per(100, day), Mode: mode}:                                   100,
-		{Name: "log", Algorithm: jatah.SlidingLog, Rate: jatah.Per(50, day), Mode: mode}:                                       50,
-		{Name: "two", Rates: []jatah.Rate{jatah.Per(60, day), jatah.Per(100, 7*day)}, Mode: mode}:                              60,
-		{Name: "plan", Rate: jatah.Per(10, day), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, day)}}, Mode: mode}: 100,
+		{Name: "fixed", Algorithm: jatah.FixedWindow, Rate: jatah.Per(100, day),
+			Mode: mode}: 100,
+		{Name: "log", Algorithm: jatah.SlidingLog, Rate: jatah.Per(50, day),
+			Mode: mode}: 50,
+		{Name: "two", Rates: []jatah.Rate{jatah.Per(60, day), jatah.Per(100, 7*day)},
+			Mode: mode}: 60,
+		{Name: "plan", Rate: jatah.Per(10, day), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, day)}},
+			Mode: mode}: 100,
 	}
 }
 
-// TestEveryRuleOutlivesTheCluster: what is half used is half used after an orderly stop of all nodes, and of one that is alone, whatever the
-// rule, and in the plan that it had. All limits are in one cluster, so that its start and stop are paid for once.
+// A half-used key stays half used, and keeps its plan, after an orderly stop of all nodes. All rules share one cluster
+// to save time.
 func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
 		for _, together := range []bool{false, true} {
@@ -52,7 +55,7 @@ func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 	}
 }
 
-// half takes the first half of each limit, or what is left then, at all nodes in turn.
+// half takes the first half of each limit, or the rest, at all nodes in turn.
 func half(t *testing.T, b *bubble, mode jatah.Mode, first bool) {
 	t.Helper()
 	for limit, burst := range dailyRules(mode) {
@@ -68,7 +71,7 @@ func half(t *testing.T, b *bubble, mode jatah.Mode, first bool) {
 			}
 			nodes = append(nodes, l)
 		}
-		time.Sleep(time.Second) // records are told
+		time.Sleep(time.Second) // the records reach their owners
 		if first {
 			for i := range burst / 2 {
 				if d := nodes[i%3].Take(t.Context(), "k", 1); !d.OK {
@@ -96,12 +99,13 @@ func half(t *testing.T, b *bubble, mode jatah.Mode, first bool) {
 	}
 }
 
-// The same for one node that is alone, where it is exact.
+// A node alone restores every rule exactly.
 func TestEveryRuleOutlivesOneNode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	for _, first := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			node, err := jatah.Start(t.Context(), jatah.Config{Node: "n", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
+			node, err := jatah.Start(t.Context(),
+				jatah.Config{Node: "n", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -22,7 +22,7 @@ func stateful(t *testing.T, limit jatah.Limit, keys int, f func(b *bubble, dir s
 
 func (h *host) stateFile(dir string) string { return filepath.Join(dir, h.name, h.name+".state") }
 
-// crashAll ends all processes at once as a power cut does: what is on disk stays as it is.
+// crashAll ends all processes at once, like a power cut. The files stay as they are.
 func (b *bubble) crashAll(dir string) {
 	b.t.Helper()
 	files := map[string][]byte{}
@@ -115,7 +115,7 @@ func allModes(t *testing.T, f func(t *testing.T, limit jatah.Limit)) {
 	}
 }
 
-// A daily quota that is half used is half used after the whole cluster was stopped, however it was stopped and is started.
+// A half-used daily quota survives every way of stopping and starting the whole cluster.
 func TestQuotaOutlivesTheCluster(t *testing.T) {
 	for _, how := range []struct {
 		name     string
@@ -198,7 +198,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 	}
 }
 
-// What was not yet on disk is all that a power cut forgets.
+// A power cut forgets only the use since the last write.
 func TestPowerCutForgetsOneInterval(t *testing.T) {
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
 		if limit.Mode == jatah.Strict {
@@ -222,7 +222,7 @@ func TestPowerCutForgetsOneInterval(t *testing.T) {
 	})
 }
 
-// Time that passes while nobody runs refills the quota, as it would have.
+// A quota refills while no node runs.
 func TestStoppedClusterRefills(t *testing.T) {
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
 		stateful(t, limit, 2, func(b *bubble, dir string) {
@@ -241,7 +241,7 @@ func TestStoppedClusterRefills(t *testing.T) {
 	})
 }
 
-// Files of before are used up: a rolling restart, and a node that comes back late, do not bring an old balance back, nor charge it twice.
+// A state file counts only once. A rolling restart or a late node neither restores an old balance nor charges twice.
 func TestOldStateStaysInThePast(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := daily
@@ -282,7 +282,7 @@ func TestOldStateStaysInThePast(t *testing.T) {
 	})
 }
 
-// Who leaves while others stay keeps nothing: its file would be out of date in a moment.
+// A node that leaves a running cluster saves no keys, because they would soon be out of date.
 func TestLeaverEmptiesItsFile(t *testing.T) {
 	stateful(t, daily, 20, func(b *bubble, dir string) {
 		b.start(3)

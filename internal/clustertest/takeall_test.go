@@ -64,7 +64,7 @@ func (b *bubble) contend(n int, every time.Duration) {
 	all.Wait()
 }
 
-// left is what the owner of a key has for it, with the credit that is out.
+// left returns a key's tokens at its owner, plus all credit.
 func (b *bubble) left(key string) int64 {
 	b.t.Helper()
 	st, err := b.up()[0].life.Load().lim.Peek(b.t.Context(), key)
@@ -74,8 +74,8 @@ func (b *bubble) left(key string) int64 {
 	return st.Remaining
 }
 
-// Three nodes, many take-alls at once over keys that overlap and have different owners: each key is charged what the
-// admitted ones wanted of it, to the token. What is left can be had.
+// Three nodes run many take-alls on overlapping keys with different owners. Each key is charged exactly for the
+// allowed requests, and its remaining tokens can be taken.
 func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		for i := range count(1)/4 + 1 {
@@ -93,7 +93,7 @@ func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 					if got := b.left(k); got != 300-used || used > 300 {
 						t.Errorf("seed %d: %s has %d left of 300, %d were admitted", seed, k, got, used)
 					}
-					time.Sleep(time.Second) // a look tells of demand that was refused long ago, which may bring a token of credit: it is idle by now
+					time.Sleep(time.Second) // a cost of 0 may have fetched a token of credit, which goes back meanwhile
 					if got := b.left(k); got > 0 {
 						time.Sleep(time.Second)
 						if d := b.hosts[i%3].take(k, got); !d.OK {
@@ -109,8 +109,8 @@ func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 	})
 }
 
-// The owner of one of the keys is killed half-way. Nothing is let through beyond the promise, and nothing leaks: the keys whose
-// owner lives are charged what was admitted, and when the owner is back and had a while to itself all are full.
+// The owner of one key is killed half-way. The promised bound holds. The other keys are charged only for allowed
+// requests. All keys refill after the owner is back.
 func TestTakeAllsOutliveAnOwner(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		for _, fb := range []jatah.Fallback{jatah.FallbackWait, jatah.FallbackShare} {
@@ -143,7 +143,7 @@ func TestTakeAllsOutliveAnOwner(t *testing.T) {
 	})
 }
 
-// A tenant's key stands under a total that all tenants share, wherever they are asked, and whoever owns the keys.
+// All tenants share one parent limit, at every node and with any owners.
 func TestTenantsShareTheirParent(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, *firstSeed, slow(40, mode, jatah.FallbackShare), 1, func(b *bubble) { // of each tenant
@@ -199,16 +199,21 @@ func TestTenantsShareTheirParent(t *testing.T) {
 					t.Errorf("%s has %d left of 40, %d passed", tenant, got, n)
 				}
 			}
-			// What is refused by the total costs the tenant nothing, and its wait is told.
+			// A denial by the parent costs the tenant nothing, and reports the parent's wait.
 			rest := 100 - passed
-			if d := b.hosts[1].life.Load().lim.Take(b.t.Context(), "tenant-new", rest+1); d.OK || d.Remaining != rest || d.RetryAfter <= 0 {
+			if d := b.hosts[1].life.Load().lim.Take(b.t.Context(), "tenant-new", rest+1); d.OK || d.Remaining != rest ||
+				d.RetryAfter <= 0 {
 				t.Errorf("%+v", d)
 			}
-			ds := b.hosts[1].node().Batch(b.t.Context(), []jatah.Request{{Limit: "api", Key: "tenant-new", Cost: rest + 1}, {Limit: "api", Key: "tenant-new", Cost: rest}})
+			ds := b.hosts[1].node().Batch(b.t.Context(),
+				[]jatah.Request{{Limit: "api", Key: "tenant-new", Cost: rest + 1},
+					{Limit: "api", Key: "tenant-new", Cost: rest}})
 			if ds[0].OK || !ds[1].OK {
 				t.Errorf("%+v", ds)
 			}
-			if r := b.hosts[2].node().TakeAll(b.t.Context(), []jatah.Request{{Limit: "api", Key: "tenant-new", Cost: 40}}); r.OK || !slices.Contains(r.Violated, "total") {
+			if r := b.hosts[2].node().TakeAll(b.t.Context(),
+				[]jatah.Request{{Limit: "api", Key: "tenant-new", Cost: 40}}); r.OK ||
+				!slices.Contains(r.Violated, "total") {
 				t.Errorf("%+v", r)
 			}
 			time.Sleep(time.Second)

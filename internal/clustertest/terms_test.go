@@ -29,7 +29,8 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 				t.Errorf("%s: other terms at the second time", asks[i].key)
 			}
 		}
-		if first[0] != inside.TermsOf(api, "w") || first[1] != inside.TermsOf(api, "vip") || first[0] == first[1] || first[2] == first[3] {
+		if first[0] != inside.TermsOf(api, "w") || first[1] != inside.TermsOf(api, "vip") || first[0] == first[1] ||
+			first[2] == first[3] {
 			t.Error("keys with the same amounts have the same terms, and others have others")
 		}
 		changed := func(what string, l jatah.Limit) {
@@ -70,8 +71,10 @@ func TestABatchByHandlesIsThatByNames(t *testing.T) {
 			t.Fatal(err)
 		}
 		pro := plan(t, api, "pro")
-		asks := []inside.Ask{{api, "a", 7}, {api, "a", 4}, {pro, "a", 8}, {child, "x", 2}, {child, "y", 1}, {top, "top", 1}, {api, "", 1}, {api, "b", -1}, {api, "vip", 20}, {api, "a", 0}}
-		reqs := []jatah.Request{{"api", "a", 7, ""}, {"api", "a", 4, ""}, {"api", "a", 8, "pro"}, {"child", "x", 2, ""}, {"child", "y", 1, ""}, {"top", "top", 1, ""},
+		asks := []inside.Ask{{api, "a", 7}, {api, "a", 4}, {pro, "a", 8}, {child, "x", 2}, {child, "y", 1},
+			{top, "top", 1}, {api, "", 1}, {api, "b", -1}, {api, "vip", 20}, {api, "a", 0}}
+		reqs := []jatah.Request{{"api", "a", 7, ""}, {"api", "a", 4, ""}, {"api", "a", 8, "pro"}, {"child", "x", 2, ""},
+			{"child", "y", 1, ""}, {"top", "top", 1, ""},
 			{"api", "", 1, ""}, {"api", "b", -1, ""}, {"api", "vip", 20, ""}, {"api", "a", 0, ""}}
 		kept := jatah.Decision{Remaining: 4711}
 		ds := inside.AppendBatch(t.Context(), append(make([]jatah.Decision, 0, 64), kept), asks)
@@ -110,7 +113,9 @@ func TestABatchByHandlesAllocatesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	asks, ds := []inside.Ask{{l, "a", 1}, {l, "b", 1}, {l, "c", 1}}, []jatah.Decision(nil)
-	if allocs := testing.AllocsPerRun(1000, func() { ds = inside.AppendBatch(t.Context(), ds[:0], asks) }); allocs != 0 {
+	if allocs := testing.AllocsPerRun(1000, func() {
+		ds = inside.AppendBatch(t.Context(), ds[:0], asks)
+	}); allocs != 0 {
 		t.Errorf("%v allocations", allocs)
 	}
 }

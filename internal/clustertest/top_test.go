@@ -22,7 +22,7 @@ func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
 	return top
 }
 
-// TestTopAlone: what a node alone has counted, for one limit and for all; and what cannot be asked.
+// A node alone lists its top keys for one limit and for all, and refuses bad arguments.
 func TestTopAlone(t *testing.T) {
 	n, api := lone(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10), Burst: 10})
 	for _, name := range []string{"zero", "idle"} {
@@ -47,7 +47,8 @@ func TestTopAlone(t *testing.T) {
 		t.Fatalf("%+v", l)
 	}
 	for i, want := range []inspect.TopKey{{Key: "c", Used: 28, Refused: 1}, {Key: jatah.Key("a", "b"), Used: 3}} {
-		if x := l.Used[i]; x.Key != want.Key || x.Used != want.Used || x.Refused != want.Refused || x.UsedError != 0 || x.UsedRate != float64(x.Used)/l.Span.Seconds() {
+		if x := l.Used[i]; x.Key != want.Key || x.Used != want.Used || x.Refused != want.Refused || x.UsedError != 0 ||
+			x.UsedRate != float64(x.Used)/l.Span.Seconds() {
 			t.Errorf("place %d: %+v, want %+v", i, x, want)
 		}
 	}
@@ -55,7 +56,8 @@ func TestTopAlone(t *testing.T) {
 		t.Errorf("%+v", l.Refused[0])
 	}
 	all := topOf(t, n, "", 1)
-	if len(all.Limits) != 3 || all.Limits[0].Limit != "api" || len(all.Limits[0].Used) != 1 || len(all.Limits[1].Used) != 0 || all.Limits[2].Refused[0].Key != "x" {
+	if len(all.Limits) != 3 || all.Limits[0].Limit != "api" || len(all.Limits[0].Used) != 1 ||
+		len(all.Limits[1].Used) != 0 || all.Limits[2].Refused[0].Key != "x" {
 		t.Errorf("%+v", all)
 	}
 	for _, keys := range []int{-1, 0, inspect.MaxTop + 1} {
@@ -72,8 +74,8 @@ func TestTopAlone(t *testing.T) {
 	}
 }
 
-// TestTopOfACluster: keys are used at different nodes with different weights; every node says the same of them, within the bounds it
-// states, and who is missing when one is dead.
+// Keys are used unevenly at several nodes. Every node reports the same counts within the stated errors, and names a
+// dead member as missing.
 func TestTopOfACluster(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -119,11 +121,14 @@ func TestTopOfACluster(t *testing.T) {
 				b.t.Fatalf("%v answered, %v are missing", top.Answered, top.Missing)
 			}
 			l := top.Limits[0]
-			if len(l.Used) != 30 || len(l.Refused) == 0 || l.Used[0].Used != most(used) || l.Refused[0].Refused != most(refused) {
-				b.t.Errorf("%d and %d keys, the first with %d of %d and %d of %d", len(l.Used), len(l.Refused), l.Used[0].Used, most(used), l.Refused[0].Refused, most(refused))
+			if len(l.Used) != 30 || len(l.Refused) == 0 || l.Used[0].Used != most(used) ||
+				l.Refused[0].Refused != most(refused) {
+				b.t.Errorf("%d and %d keys, the first with %d of %d and %d of %d",
+					len(l.Used), len(l.Refused), l.Used[0].Used, most(used), l.Refused[0].Refused, most(refused))
 			}
 			for i, x := range l.Used {
-				if x.Used != used[x.Key] || x.Refused != refused[x.Key] || x.UsedError != 0 || x.RefusedError != 0 || i > 0 && x.Used > l.Used[i-1].Used {
+				if x.Used != used[x.Key] || x.Refused != refused[x.Key] || x.UsedError != 0 || x.RefusedError != 0 ||
+					i > 0 && x.Used > l.Used[i-1].Used {
 					b.t.Errorf("%s: %+v; %d were used, %d refused", h.name, x, used[x.Key], refused[x.Key])
 				}
 			}
@@ -144,13 +149,14 @@ func TestTopOfACluster(t *testing.T) {
 			}
 		}
 		time.Sleep(70 * time.Second)
-		if top := topOf(b.t, b.hosts[0].node(), "api", 10); top.Missing != nil || top.Limits[0].Used != nil && top.Limits[0].Used[0].Used >= most(used) {
+		if top := topOf(b.t, b.hosts[0].node(), "api", 10); top.Missing != nil ||
+			top.Limits[0].Used != nil && top.Limits[0].Used[0].Used >= most(used) {
 			b.t.Errorf("a minute later: %+v", top)
 		}
 	})
 }
 
-// TestTopUnderAFlood: a flood of new keys at all nodes hides nobody who counts, and what is said of each key stays within the stated bounds.
+// A flood of new keys hides no heavy key, and all counts stay within the stated errors.
 func TestTopUnderAFlood(t *testing.T) {
 	inBubble(t, 35, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000}, 0, func(b *bubble) {
 		b.start(3)

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// BenchmarkWait is what a request that need not wait costs, beside Take: with no queue anywhere, and while other keys have some.
+// BenchmarkWait compares Take with a Wait that passes at once, with and without queues for other keys.
 func BenchmarkWait(b *testing.B) {
 	keys := benchKeys(1)
 	end, cancel := context.WithTimeout(context.Background(), time.Hour)
@@ -46,7 +46,7 @@ func BenchmarkWait(b *testing.B) {
 	}
 }
 
-// BenchmarkWaitRefused is a flood of requests behind a waiter, that are told at once that they cannot make their deadline.
+// BenchmarkWaitRefused measures requests behind a waiter that fail at once with ErrDeadline.
 func BenchmarkWaitRefused(b *testing.B) {
 	node, err := jatah.Start(context.Background(), jatah.Config{})
 	if err != nil {

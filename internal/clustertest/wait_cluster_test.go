@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Waiters on all nodes of a cluster pass in the order of their arrival at their node, together at the rate of the limit and never beyond it.
+// Waiters pass in the order of their arrival at each node. Together they reach the rate and never exceed it.
 func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -30,7 +30,8 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 					}
 					for i := range each {
 						all.Go(func() {
-							// Asks of other nodes take up to a millisecond; arrivals are further apart than that, so their order is known.
+							// Asks of other nodes take up to a millisecond; arrivals are further apart than that, so
+							// their order is known.
 							time.Sleep(ms(2 * i))
 							d, err := h.life.Load().lim.Wait(context.Background(), b.keys[0], 1)
 							if err != nil {
@@ -65,9 +66,8 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 	}
 }
 
-// In a cluster too, a deadline that cannot be met is told on arrival or with the first answer of the owner, but for those
-// who are too late by less than a denial may be old. It costs nothing; and those who
-// are told so could not have made it: everybody else passes.
+// In a cluster, an impossible deadline fails on arrival or with the owner's first answer. A narrow miss may fail
+// later, because denials can be a little old. A failed wait costs nothing, and all other waiters pass.
 func TestDeadlinesInACluster(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
 	inBubble(t, *firstSeed, limit, 1, func(b *bubble) {
@@ -96,7 +96,8 @@ func TestDeadlinesInACluster(t *testing.T) {
 						lost++
 					}
 					if left := 2*time.Second - took; d.RetryAfter <= left-ms(1) {
-						b.problem("number %d was refused and told to come back in %v, with %v to wait", i, d.RetryAfter, left)
+						b.problem("number %d was refused and told to come back in %v, with %v to wait",
+							i, d.RetryAfter, left)
 					}
 				case !errors.Is(err, context.DeadlineExceeded):
 					b.problem("number %d: %v", i, err)
@@ -108,14 +109,13 @@ func TestDeadlinesInACluster(t *testing.T) {
 		if passed < 28 || passed > 31 || late < 20 {
 			b.problem("%d passed and %d were told that they are too late, in %v", passed, late, b.now()-begin)
 		}
-		if lost > 3 { // what is known of a key in a cluster is up to 0.2 s old, in which two tokens come
+		if lost > 3 { // a balance may be 0.2 s old, which is two tokens
 			b.problem("%d were told late that they are too late", lost)
 		}
 	})
 }
 
-// While the owner of a key is silent and a fallback denies, nothing is known of the key: nobody is refused because of it, and all who still
-// wait when the owner answers again pass.
+// A denial by fallback ends no wait. The waiters pass when the owner answers again.
 func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 10, Fallback: jatah.FallbackDeny}
 	inBubble(t, *firstSeed, limit, 1, func(b *bubble) {

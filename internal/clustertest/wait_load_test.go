@@ -14,60 +14,63 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Ten thousand waiters, some of whom give up, leave nothing behind, and together take what the limit allows.
+// Ten thousand waiters take as much as the limit allows. Some give up, and none leaks.
 func TestTenThousandWaitersLeaveNothingBehind(t *testing.T) {
 	seed := *firstSeed
 	rng := rand.New(rand.NewPCG(seed, 7))
 	const keys, burst = 8, 50
-	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: burst}, func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-		begin := time.Now()
-		var mu sync.Mutex
-		passed := map[string][]time.Duration{}
-		fates := map[string]int{}
-		var all sync.WaitGroup
-		for range 10_000 {
-			key, stay, kind := fmt.Sprint("key-", rng.IntN(keys)), ms(rng.IntN(20_000))+500*time.Microsecond, rng.IntN(3) // never at the moment of a grant
-			all.Go(func() {
-				ctx, cancel := context.WithCancel(t.Context())
-				switch kind {
-				case 1:
-					ctx, cancel = context.WithTimeout(t.Context(), stay)
-				case 2:
-					time.AfterFunc(stay, cancel)
-				}
-				defer cancel()
-				_, err := l.Wait(ctx, key, 1)
-				mu.Lock()
-				defer mu.Unlock()
-				switch {
-				case err == nil:
-					fates["passed"]++
-					passed[key] = append(passed[key], time.Since(begin))
-				case errors.Is(err, jatah.ErrDeadline):
-					fates["too late"]++
-				case kind > 0 && errors.Is(err, ctx.Err()):
-					fates["gave up"]++
-				default:
-					t.Errorf("seed %d: %v", seed, err)
-				}
-			})
-		}
-		all.Wait()
-		for key, at := range passed {
-			slices.Sort(at)
-			for i, x := range at {
-				if want := ms(50 * max(0, i+1-burst)); x != want {
-					t.Fatalf("seed %d: %s: number %d passed at %v, want %v", seed, key, i, x, want)
+	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: burst},
+		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
+			begin := time.Now()
+			var mu sync.Mutex
+			passed := map[string][]time.Duration{}
+			fates := map[string]int{}
+			var all sync.WaitGroup
+			for range 10_000 {
+				// never at the moment of a grant
+				key, stay, kind := fmt.Sprint("key-", rng.IntN(keys)), ms(rng.IntN(20_000))+500*time.Microsecond,
+					rng.IntN(3)
+				all.Go(func() {
+					ctx, cancel := context.WithCancel(t.Context())
+					switch kind {
+					case 1:
+						ctx, cancel = context.WithTimeout(t.Context(), stay)
+					case 2:
+						time.AfterFunc(stay, cancel)
+					}
+					defer cancel()
+					_, err := l.Wait(ctx, key, 1)
+					mu.Lock()
+					defer mu.Unlock()
+					switch {
+					case err == nil:
+						fates["passed"]++
+						passed[key] = append(passed[key], time.Since(begin))
+					case errors.Is(err, jatah.ErrDeadline):
+						fates["too late"]++
+					case kind > 0 && errors.Is(err, ctx.Err()):
+						fates["gave up"]++
+					default:
+						t.Errorf("seed %d: %v", seed, err)
+					}
+				})
+			}
+			all.Wait()
+			for key, at := range passed {
+				slices.Sort(at)
+				for i, x := range at {
+					if want := ms(50 * max(0, i+1-burst)); x != want {
+						t.Fatalf("seed %d: %s: number %d passed at %v, want %v", seed, key, i, x, want)
+					}
 				}
 			}
-		}
-		if len(passed) != keys || fates["too late"] < 1000 || fates["gave up"] < 1000 || fates["passed"] < 3000 {
-			t.Errorf("seed %d: %v over %d keys: the test shows nothing", seed, fates, len(passed))
-		}
-	})
+			if len(passed) != keys || fates["too late"] < 1000 || fates["gave up"] < 1000 || fates["passed"] < 3000 {
+				t.Errorf("seed %d: %v over %d keys: the test shows nothing", seed, fates, len(passed))
+			}
+		})
 }
 
-// Whatever happens at once to keys that many wait for, everybody gets an answer and nothing is left.
+// Many things happen at once to keys with waiters. Every waiter gets an answer, and no queue is left.
 func TestWaitersInAStorm(t *testing.T) {
 	seed := *firstSeed
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 20}
@@ -104,7 +107,8 @@ func TestWaitersInAStorm(t *testing.T) {
 						switch {
 						case err == nil:
 							passed.Add(1)
-						case errors.Is(err, jatah.ErrDeadline), errors.Is(err, jatah.ErrImpossible), errors.Is(err, ctx.Err()):
+						case errors.Is(err, jatah.ErrDeadline), errors.Is(err, jatah.ErrImpossible),
+							errors.Is(err, ctx.Err()):
 							refused.Add(1)
 						default:
 							t.Errorf("seed %d: %v", seed, err)

@@ -15,7 +15,8 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// alone runs f in virtual time with a node without a network and one limit, and checks that no waiter and no queue is left.
+// alone runs f in virtual time with a node without a network and one limit, and checks that no waiter and no queue is
+// left.
 func alone(t *testing.T, limit jatah.Limit, f func(t *testing.T, n *jatah.Node, l *jatah.Limiter)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -43,7 +44,7 @@ func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
 // visit is one call of Wait.
 type visit struct {
-	arrive time.Duration // since the begin of the test
+	arrive time.Duration // since the start of the test
 	cost   int64
 	end    time.Duration // deadline of its context; 0: none
 	quit   time.Duration // when its context is cancelled; 0: never
@@ -84,8 +85,8 @@ func play(t *testing.T, l *jatah.Limiter, key string, visits []visit) {
 	all.Wait()
 }
 
-// twin says when each visit passes: the exact and dumb one. A full bucket of burst tokens gains one each step, visits are served in
-// their order, and one that cannot pass before it ends takes nothing. -1: it does not pass.
+// twin computes in a simple way when each visit passes, or -1 if it does not. A full bucket gains one token each step.
+// Visits are served in order. A visit that ends before its turn takes nothing.
 func twin(visits []visit, step time.Duration, burst int64) []time.Duration {
 	out := make([]time.Duration, len(visits))
 	full := time.Duration(0) // when the bucket would be full
@@ -107,7 +108,8 @@ func twin(visits []visit, step time.Duration, burst int64) []time.Duration {
 	return out
 }
 
-// A hundred waiters of mixed costs pass in their order, each at the very nanosecond that an exact bucket says; who cannot make it is told at once.
+// A hundred waiters with mixed costs pass in order, at the same nanosecond as in an exact bucket. An impossible
+// deadline fails at once.
 func TestWaitersPassAsAnExactTwinSays(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+6; seed++ {
 		for _, kind := range []string{"patient", "deadlines", "cancels"} {
@@ -121,7 +123,8 @@ func TestWaitersPassAsAnExactTwinSays(t *testing.T) {
 					v := visit{arrive: at, cost: 1 + rng.Int64N(12)}
 					switch {
 					case kind == "deadlines" && rng.IntN(3) > 0:
-						v.end = at + ms(rng.IntN(3000)) + 500*time.Microsecond // never the moment of a grant: that would be a race
+						// never the moment of a grant: that would be a race
+						v.end = at + ms(rng.IntN(3000)) + 500*time.Microsecond
 					case kind == "cancels" && rng.IntN(3) == 0:
 						v.quit = at + ms(1+rng.IntN(2500)) + 500*time.Microsecond
 					}
@@ -129,9 +132,10 @@ func TestWaitersPassAsAnExactTwinSays(t *testing.T) {
 				}
 				const step, burst = 10 * time.Millisecond, 20
 				want := twin(visits, step, burst)
-				alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: burst}, func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-					play(t, l, "k", visits)
-				})
+				alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: burst},
+					func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
+						play(t, l, "k", visits)
+					})
 				passed, last := 0, time.Duration(0)
 				for i, v := range visits {
 					if v.passed != want[i] {
@@ -159,7 +163,7 @@ func TestWaitersPassAsAnExactTwinSays(t *testing.T) {
 	}
 }
 
-// A waiter that leaves makes room: whoever arrives after that counts only those who are left.
+// A waiter that has left does not count for later arrivals.
 func TestALeavingWaiterShiftsTheOthers(t *testing.T) {
 	visits := []visit{
 		{cost: 1},                                // takes all
@@ -169,9 +173,10 @@ func TestALeavingWaiterShiftsTheOthers(t *testing.T) {
 		{arrive: ms(20), cost: 1, end: ms(2900)}, // passes at 2 s
 		{arrive: ms(30), cost: 1, end: ms(2900)},
 	}
-	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 1}, func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-		play(t, l, "k", visits)
-	})
+	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 1},
+		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
+			play(t, l, "k", visits)
+		})
 	for i, want := range []time.Duration{0, ms(1000), -1, -1, ms(2000), -1} {
 		if visits[i].passed != want {
 			t.Errorf("visit %d: passed at %v, %v; want %v", i, visits[i].passed, visits[i].err, want)
@@ -184,36 +189,39 @@ func TestALeavingWaiterShiftsTheOthers(t *testing.T) {
 	}
 }
 
-// When somebody else takes the tokens that waiters counted on, those who cannot make it any more are told then, and not when they end.
+// Another caller takes the tokens that waiters expected. Waiters that will now miss their deadline fail early.
 func TestWaitersAreToldWhenTheirDeadlineIsLost(t *testing.T) {
-	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 1}, func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-		time.AfterFunc(ms(50), func() { l.Charge(context.Background(), "k", 5) })
-		visits := []visit{{cost: 1}, {arrive: ms(1), cost: 1}, {arrive: ms(2), cost: 1, end: ms(250)}, {arrive: ms(3), cost: 1, end: ms(750)}}
-		play(t, l, "k", visits)
-		for i, want := range []time.Duration{0, ms(600), -1, ms(700)} {
-			if visits[i].passed != want {
-				t.Errorf("visit %d: passed at %v, %v; want %v", i, visits[i].passed, visits[i].err, want)
+	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 1},
+		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
+			time.AfterFunc(ms(50), func() { l.Charge(context.Background(), "k", 5) })
+			visits := []visit{{cost: 1}, {arrive: ms(1), cost: 1}, {arrive: ms(2), cost: 1, end: ms(250)},
+				{arrive: ms(3), cost: 1, end: ms(750)}}
+			play(t, l, "k", visits)
+			for i, want := range []time.Duration{0, ms(600), -1, ms(700)} {
+				if visits[i].passed != want {
+					t.Errorf("visit %d: passed at %v, %v; want %v", i, visits[i].passed, visits[i].err, want)
+				}
 			}
-		}
-		if v := visits[2]; !errors.Is(v.err, jatah.ErrDeadline) || v.ended != ms(100) {
-			t.Errorf("%v at %v; want ErrDeadline at 100 ms, when the first was denied again", v.err, v.ended)
-		}
-	})
+			if v := visits[2]; !errors.Is(v.err, jatah.ErrDeadline) || v.ended != ms(100) {
+				t.Errorf("%v at %v; want ErrDeadline at 100 ms, when the first was denied again", v.err, v.ended)
+			}
+		})
 }
 
-// So is the first of the queue, when its own next denial shows it.
+// The head of the queue also fails early, at its next denial.
 func TestTheFirstIsToldWhenItsDeadlineIsLost(t *testing.T) {
-	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 1}, func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-		time.AfterFunc(ms(50), func() { l.Charge(context.Background(), "k", 5) })
-		visits := []visit{{cost: 1}, {arrive: ms(1), cost: 1, end: ms(250)}}
-		play(t, l, "k", visits)
-		if v := visits[1]; !errors.Is(v.err, jatah.ErrDeadline) || v.ended != ms(100) {
-			t.Errorf("%v at %v; want ErrDeadline at 100 ms", v.err, v.ended)
-		}
-	})
+	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 1},
+		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
+			time.AfterFunc(ms(50), func() { l.Charge(context.Background(), "k", 5) })
+			visits := []visit{{cost: 1}, {arrive: ms(1), cost: 1, end: ms(250)}}
+			play(t, l, "k", visits)
+			if v := visits[1]; !errors.Is(v.err, jatah.ErrDeadline) || v.ended != ms(100) {
+				t.Errorf("%v at %v; want ErrDeadline at 100 ms", v.err, v.ended)
+			}
+		})
 }
 
-// What cannot pass, ever or in time, is refused at once, spends nothing and takes no place.
+// A request that cannot pass in time fails at once. It takes no tokens and no place.
 func TestWaitRefusesAtOnce(t *testing.T) {
 	cancelled, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -281,34 +289,36 @@ func TestWaitersEndWithTheLimit(t *testing.T) {
 		"closed":  func(n *jatah.Node) { _ = n.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			alone(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1}, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
-				other, _ := n.Lookup("api")
-				begin := time.Now()
-				var all sync.WaitGroup
-				for i := range 30 {
-					key := fmt.Sprint(i % 3)
-					l.Take(t.Context(), key, 1)
-					all.Go(func() {
-						if d, err := []*jatah.Limiter{l, other}[i%2].Wait(t.Context(), key, 1); !errors.Is(err, jatah.ErrClosed) {
-							t.Errorf("%+v, %v; want ErrClosed", d, err)
-						}
-					})
-				}
-				time.Sleep(time.Minute)
-				end(n)
-				all.Wait()
-				if took := time.Since(begin); took != time.Minute {
-					t.Errorf("they were told after %v, want at the end", took)
-				}
-				if _, err := l.Wait(t.Context(), "0", 1); !errors.Is(err, jatah.ErrClosed) {
-					t.Errorf("a wait after the end: %v; want ErrClosed", err)
-				}
-			})
+			alone(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1},
+				func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+					other, _ := n.Lookup("api")
+					begin := time.Now()
+					var all sync.WaitGroup
+					for i := range 30 {
+						key := fmt.Sprint(i % 3)
+						l.Take(t.Context(), key, 1)
+						all.Go(func() {
+							if d, err := []*jatah.Limiter{l, other}[i%2].Wait(t.Context(), key, 1); !errors.Is(err,
+								jatah.ErrClosed) {
+								t.Errorf("%+v, %v; want ErrClosed", d, err)
+							}
+						})
+					}
+					time.Sleep(time.Minute)
+					end(n)
+					all.Wait()
+					if took := time.Since(begin); took != time.Minute {
+						t.Errorf("they were told after %v, want at the end", took)
+					}
+					if _, err := l.Wait(t.Context(), "0", 1); !errors.Is(err, jatah.ErrClosed) {
+						t.Errorf("a wait after the end: %v; want ErrClosed", err)
+					}
+				})
 		})
 	}
 }
 
-// A limit that is removed and defined again is another one: nobody waits for the old one's tokens.
+// A limit that is removed and defined again has none of the old waiters.
 func TestALimitDefinedAnewHasItsOwnQueues(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1}
 	alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
@@ -326,7 +336,7 @@ func TestALimitDefinedAnewHasItsOwnQueues(t *testing.T) {
 	})
 }
 
-// Tokens that come early are used early: a refund, a reset, a higher rate, and what no one told the first waiter of.
+// Waiters use tokens that come early: by a refund, a reset, a higher rate, or without any signal.
 func TestWaitersUseTokensThatComeEarly(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1), Burst: 10}
 	for name, c := range map[string]struct {

@@ -7,8 +7,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// A partition outlasts grace and reaches into a window of a minute. No side lets more than the limit through.
-// When they are together again, all count what both have used, until the window ends.
+// A partition outlasts grace and reaches into a one-minute window. Neither side exceeds the limit. After the heal, the
+// use of both sides counts until the window ends.
 func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, time.Minute)}
 	inBubble(t, 1, limit, 1, func(b *bubble) {
@@ -38,7 +38,7 @@ func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 		}
 		at(61)
 		n := int64(0)
-		for range 20 { // what one of them holds and does not use is called back within some ticks
+		for range 20 { // unused credit is called back within a few ticks
 			n += left[0].takes(key, 1) + right.takes(key, 1)
 			time.Sleep(100 * time.Millisecond)
 		}

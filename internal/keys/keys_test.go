@@ -7,12 +7,14 @@ import (
 )
 
 func TestSplitKey(t *testing.T) {
-	for _, parts := range [][]string{{"a"}, {"a", "b"}, {"", ""}, {"\x00"}, {"\x00\x01a"}, {"a", "\x00", strings.Repeat("x", 300)}} {
+	for _, parts := range [][]string{{"a"}, {"a", "b"}, {"", ""}, {"\x00"}, {"\x00\x01a"},
+		{"a", "\x00", strings.Repeat("x", 300)}} {
 		if got := Split(Join(parts...)); !slices.Equal(got, parts) {
 			t.Errorf("%q became %q", parts, got)
 		}
 	}
-	for _, key := range []string{"a", "\x00\x05ab", "\x00\x81\x00a", "\x00a", "\x00\x01ab", "\x00\xff\xff\xff\xff\xff\xff"} {
+	for _, key := range []string{"a", "\x00\x05ab", "\x00\x81\x00a", "\x00a", "\x00\x01ab",
+		"\x00\xff\xff\xff\xff\xff\xff"} {
 		if got := Split(key); !slices.Equal(got, []string{key}) {
 			t.Errorf("%q, which was not joined, became %q", key, got)
 		}

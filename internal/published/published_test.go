@@ -19,7 +19,7 @@ import (
 	"github.com/jatah-io/jatah/internal/published"
 )
 
-// filled gives a value that is not zero to whatever it is, and fails for what it does not know: a new kind of field has to be thought of.
+// filled sets v to a random value that is not zero. It fails for a new kind of field, so that somebody checks it.
 func filled(t *testing.T, rng *rand.Rand, v reflect.Value) {
 	switch p := v.Addr().Interface().(type) {
 	case *jatah.Rate:
@@ -67,7 +67,7 @@ func filled(t *testing.T, rng *rand.Rand, v reflect.Value) {
 	}
 }
 
-// sameLimit says whether two values define the same: their bytes differ with the order of maps.
+// sameLimit reports whether two encodings mean the same limit. Their bytes may differ in the order of maps.
 func sameLimit(a, b []byte) bool {
 	x, err1 := published.Decode[jatah.Limit](a)
 	y, err2 := published.Decode[jatah.Limit](b)
@@ -104,7 +104,8 @@ func TestPublishedLimitsKeepAllFields(t *testing.T) {
 	roundTrip(t, seed, jatah.Limit{})
 }
 
-// Nodes of different versions know the fields by these names. One that is renamed needs a new format; one that is added is added here too.
+// Nodes of different versions know the fields by these names. Renaming a field needs a new format. Add new fields to
+// this list.
 func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 	names := func(v any) (ns []string) {
 		for f := range reflect.TypeOf(v).Fields() {
@@ -116,7 +117,8 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 		of   any
 		want string
 	}{
-		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone Queue MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent Costs Max TTL"},
+		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone Queue " +
+			"MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent Costs Max TTL"},
 		{jatah.Plan{}, "Rate Rates Burst"},
 		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst"},
 	} {
@@ -125,7 +127,8 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 		}
 	}
 	b, err := published.Encode(jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Mode: jatah.Strict})
-	if want := "\x92\x01\x83\xa4Name\xa3api\xa4Rate\xc4\x055/min\xa4Mode\xc4\x06strict"; err != nil || string(b) != want {
+	if want := "\x92\x01\x83\xa4Name\xa3api\xa4Rate\xc4\x055/min\xa4Mode\xc4\x06strict"; err != nil ||
+		string(b) != want {
 		t.Errorf("%v: %q, want %q", err, b, want)
 	}
 }
@@ -150,14 +153,17 @@ func TestPublishedLimitsOfOtherVersions(t *testing.T) {
 		{[]byte{0x92, 1, 0x81, 0xa5, 'R', 'a', 't', 'e', 's', 0xdd, 0xff, 0xff, 0xff, 0xff}, "malformed"},
 		{nil, "malformed"},
 	} {
-		if l, err := published.Decode[jatah.Limit](c.value); !errors.Is(err, published.ErrUnreadable) || !strings.Contains(fmt.Sprint(err), c.want) || l.Name != "" {
+		if l, err := published.Decode[jatah.Limit](c.value); !errors.Is(err, published.ErrUnreadable) ||
+			!strings.Contains(fmt.Sprint(err), c.want) || l.Name != "" {
 			t.Errorf("%x: %v, %+v, want %s", c.value, err, l, c.want)
 		}
 	}
 }
 
 func FuzzDecodePublishedLimit(f *testing.F) {
-	b, _ := published.Encode(jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(1)}, Plans: map[string]jatah.Plan{"p": {Burst: 1}}, Costs: map[string]int64{"/": 2}, Overrides: []jatah.Override{{Key: "k"}}})
+	b, _ := published.Encode(jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(1)},
+		Plans: map[string]jatah.Plan{"p": {Burst: 1}}, Costs: map[string]int64{"/": 2},
+		Overrides: []jatah.Override{{Key: "k"}}})
 	f.Add(b)
 	f.Add(slices.Repeat([]byte{0x91}, 60000))
 	f.Fuzz(func(t *testing.T, b []byte) {

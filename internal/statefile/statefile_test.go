@@ -24,7 +24,8 @@ var perDay = jatah.Limit{Name: "day", Rate: jatah.Per(100, 24*time.Hour), Burst:
 func begin(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *bytes.Buffer) {
 	t.Helper()
 	log := &bytes.Buffer{}
-	n, err := jatah.Open(t.Context(), jatah.Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	n, err := jatah.Open(t.Context(),
+		jatah.Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +84,8 @@ func TestStateOfOneNode(t *testing.T) {
 			t.Errorf("%d writes, %d failures", s.StateWrites, s.StateFailures)
 		}
 	}
-	for path, mode := range map[string]os.FileMode{dir: 0o700 | os.ModeDir, dir + "/n1.state": 0o600, dir + "/n1.lock": 0o600, dir + "/n%2F2.state": 0o600} {
+	for path, mode := range map[string]os.FileMode{dir: 0o700 | os.ModeDir, dir + "/n1.state": 0o600,
+		dir + "/n1.lock": 0o600, dir + "/n%2F2.state": 0o600} {
 		if st, err := os.Stat(path); err != nil || st.Mode() != mode {
 			t.Errorf("%s: %v, %v", path, st, err)
 		}
@@ -144,15 +146,17 @@ func TestStateDirThatCannotBe(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) || !strings.Contains(err.Error(), "StateDir") {
+	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) ||
+		!strings.Contains(err.Error(), "StateDir") {
 		t.Errorf("%v", err)
 	}
-	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: t.TempDir(), StateInterval: time.Millisecond}); !errors.Is(err, jatah.ErrConfig) {
+	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: t.TempDir(),
+		StateInterval: time.Millisecond}); !errors.Is(err, jatah.ErrConfig) {
 		t.Errorf("%v", err)
 	}
 }
 
-// A file that is not whole, not this node's or not of this program is never half-read: it is set aside, and the log says why.
+// A damaged or foreign file is never read in part. It is set aside, and the log says why.
 func TestBadStateIsSetAside(t *testing.T) {
 	good := written(t, "n1")
 	later := bytes.Replace(good, []byte(`"version":2`), []byte(`"version":3`), 1)
@@ -225,7 +229,7 @@ func FuzzReadState(f *testing.F) {
 	})
 }
 
-// A disk that takes nothing more is counted and logged once a minute, and decisions go on.
+// Failed writes are counted, and logged once a minute. Decisions go on.
 func TestStateThatCannotBeWritten(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -251,7 +255,8 @@ func TestStateThatCannotBeWritten(t *testing.T) {
 
 func TestStateName(t *testing.T) {
 	seen := map[string]string{}
-	for name, want := range map[string]string{"n1": "n1", "host.example": "host.example", "..": "%2E.", "a/b": "a%2Fb", "a%2Fb": "a%252Fb", "é": "%C3%A9",
+	for name, want := range map[string]string{"n1": "n1", "host.example": "host.example", "..": "%2E.", "a/b": "a%2Fb",
+		"a%2Fb": "a%252Fb", "é": "%C3%A9",
 		strings.Repeat("/", 128): "", strings.Repeat("/", 127) + "a": ""} {
 		got := statefile.Name(name)
 		if want != "" && got != want || len(got) > 160 || strings.ContainsAny(got, `/\:`) || seen[got] != "" {

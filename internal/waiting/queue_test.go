@@ -12,8 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/errs"
 )
 
-// What waiters are told is a lower bound under every algorithm: nobody behind a waiting head passes before it, however the
-// key was used until then.
+// The estimate is a lower bound with every algorithm and any earlier use: no waiter passes before it.
 func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 	rate := bucket.Per(20, time.Second)
 	for _, spec := range []bucket.Spec{
@@ -48,7 +47,7 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 					return true
 				}
 				cost := func() int64 { return int64(1 + rng.IntN(int(min(p.burst, 12)))) }
-				for range rng.IntN(40) { // a past
+				for range rng.IntN(40) { // earlier use
 					now += rng.Int64N(2 * unit)
 					pass(cost())
 				}
@@ -71,7 +70,8 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 					}
 					at := p.soonest(since, uint64(head), behind)
 					if at > now {
-						t.Fatalf("seed %d: %d tokens behind a head of %v at %d passed %v later; told not before %v", seed, behind, head, since, time.Duration(now-since), time.Duration(at-since))
+						t.Fatalf("seed %d: %d tokens behind a head of %v at %d passed %v later; told not before %v",
+							seed, behind, head, since, time.Duration(now-since), time.Duration(at-since))
 					}
 					if at > since {
 						told++
@@ -88,7 +88,7 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 	}
 }
 
-// Ends at the edges of int64 neither wrap nor refuse who may pass.
+// Estimates near the end of int64 do not wrap around.
 func TestSoonestSaturates(t *testing.T) {
 	const far = 1<<63 - 1
 	slow := pace{1, uint64(1 << 62), 1 << 50, tokenBucket}
@@ -113,10 +113,11 @@ func TestSoonestSaturates(t *testing.T) {
 	}
 }
 
-// A deadline lost says how much time was missing, and matches ErrDeadline.
+// The error matches ErrDeadline, and says how much time was needed.
 func TestTooLateIsErrDeadline(t *testing.T) {
 	err := tooLate(hybrid.Decision{RetryAfter: time.Second}, int64(time.Millisecond))
-	if !errors.Is(err, errs.ErrDeadline) || fmt.Sprint(err) != errs.ErrDeadline.Error()+": it needs at least 1s, there are 1ms" {
+	if !errors.Is(err, errs.ErrDeadline) ||
+		fmt.Sprint(err) != errs.ErrDeadline.Error()+": it needs at least 1s, there are 1ms" {
 		t.Error(err)
 	}
 }
