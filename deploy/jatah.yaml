@@ -3,6 +3,7 @@
 # Limits count as soon as this file is saved, or after SIGHUP; the rest after a restart.
 
 http: 10.0.0.1:8080           # for services and the proxy; keep it on a private network. 127.0.0.1:8080: for this host only
+# redis: 10.0.0.1:6379        # for limiters that speak to Redis; beyond loopback it needs tokens_file
 node: n1                      # default: the host's name
 state_dir: /var/lib/jatah     # on every node: what was used survives a stop of all of them; without it keys then start full
 max_memory: 512MiB            # for keys; the process takes more, see docs/how-to/bound-memory.md

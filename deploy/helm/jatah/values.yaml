@@ -42,6 +42,11 @@ tokens:
   secretName: ""
   key: tokens.yaml
 
+# The Redis port, 6379 of the service: docs/reference/redis.md. It needs tokens; a token is the password.
+redis:
+  enabled: false
+  mode: hybrid # or strict
+
 persistence:
   enabled: true # Counts survive a stop of all pods.
   size: 1Gi

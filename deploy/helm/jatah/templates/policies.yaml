@@ -33,7 +33,11 @@ spec:
     {{- with .Values.networkPolicy.from }}
     - from:
         {{- toYaml . | nindent 8 }}
-      ports: [{port: 8080, protocol: TCP}]
+      ports:
+        - {port: 8080, protocol: TCP}
+        {{- if $.Values.redis.enabled }}
+        - {port: 6379, protocol: TCP}
+        {{- end }}
     {{- end }}
   egress:
     - to:

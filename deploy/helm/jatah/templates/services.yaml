@@ -31,3 +31,6 @@ spec:
     {{- include "jatah.selector" . | nindent 4 }}
   ports:
     - {name: http, port: {{ .Values.service.port }}, targetPort: http, protocol: TCP}
+    {{- if .Values.redis.enabled }}
+    - {name: redis, port: 6379, targetPort: redis, protocol: TCP}
+    {{- end }}

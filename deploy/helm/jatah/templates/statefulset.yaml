@@ -97,6 +97,11 @@ spec:
             {{- if .Values.tokens.secretName }}
             - {name: JATAH_TOKENS_FILE, value: "/etc/jatah-tokens/{{ .Values.tokens.key }}"}
             {{- end }}
+            {{- if .Values.redis.enabled }}
+            {{- $_ := required "the Redis port needs tokens: set tokens.secretName" .Values.tokens.secretName }}
+            - {name: JATAH_REDIS, value: "0.0.0.0:6379"}
+            - {name: JATAH_REDIS_MODE, value: {{ .Values.redis.mode }}}
+            {{- end }}
             {{- with .Values.maxMemory }}
             - {name: JATAH_MAX_MEMORY, value: {{ . | quote }}}
             {{- end }}
@@ -108,6 +113,9 @@ spec:
             {{- end }}
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}
+            {{- if .Values.redis.enabled }}
+            - {name: redis, containerPort: 6379, protocol: TCP}
+            {{- end }}
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}
             - {name: cluster-udp, containerPort: 7946, protocol: UDP}
           startupProbe:
