@@ -53,6 +53,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/wire", ""},
 	{"internal/keytable", "internal/budget"},
 	{"internal/judge", "bucket"},
+	{"redisapi/internal/socket", ""},
 	{"redisapi/internal/resp", "internal/keyspace"},
 	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
 	{"redisapi/internal/script", "internal/keyspace redisapi/internal/command redisapi/internal/resp"},
@@ -89,7 +90,8 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/metrics", node + " httpapi/edge"},
 	{"httpapi/dashboard", node + " httpapi/internal/problems"},
 	{"httpapi", node + " httpapi/edge httpapi/internal/... internal/definition internal/openfiles"},
-	{"cmd/node/...", node + " bucket cluster httpapi/... internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
+	{"redisapi", node + " bucket hybrid internal/keyspace redisapi/internal/..."},
+	{"cmd/node/...", node + " bucket cluster httpapi/... redisapi internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
 	{"examples/choosing", "bucket"},
 	{"examples/...", ". inspect cluster/simnet httpapi/..."},
 }

@@ -1,0 +1,261 @@
+package redisapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+)
+
+func passwords(good ...string) Auth {
+	return func(password string) error {
+		if !slices.Contains(good, password) {
+			return errors.New("unknown")
+		}
+		return nil
+	}
+}
+
+func TestPasswords(t *testing.T) {
+	inCluster(t, 1, Config{Auth: passwords("old", "kept")}, func(r *rig) {
+		old, kept := r.dial(0), r.dial(0)
+		old.expect(`
+			INCR n -> NOAUTH...
+			MULTI -> NOAUTH...
+			HELLO 3 -> NOAUTH...
+			AUTH wrong -> WRONGPASS...
+			HELLO 3 AUTH default wrong -> WRONGPASS...
+			INCR n -> NOAUTH...
+			AUTH old -> OK
+			GET n -> nil
+			RESET -> RESET
+			INCR n -> NOAUTH...
+			AUTH anybody old -> OK`)
+		kept.expect("HELLO 3 AUTH default kept -> [server...")
+		time.Sleep(time.Hour)
+		r.server(0).SetAuth(passwords("kept"))
+		old.expect("INCR n -> NOAUTH...\nPING -> (closed)")
+		kept.expect("INCR n -> 1")
+	})
+}
+
+func TestBoundsBeforeAuth(t *testing.T) {
+	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *rig) {
+		large := r.dial(0)
+		go fmt.Fprintf(large, "*2\r\n$4\r\nAUTH\r\n$100000\r\n%s", make([]byte, firstBuffer))
+		if got := large.read() + large.read(); got != errNoAuth+closed {
+			t.Errorf("a large command gets %q", got)
+		}
+		if n, _ := io.WriteString(r.dial(0), strings.Repeat("x\n", 100_000)); n > firstBuffer {
+			t.Errorf("the port took %d bytes from a stranger who reads no replies", n)
+		}
+		idle := r.dial(0)
+		time.Sleep(authTime + time.Second)
+		idle.expect("AUTH good -> (closed)")
+	})
+}
+
+type fromElsewhere struct{ net.Conn }
+
+func (fromElsewhere) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
+
+func TestOtherMachinesNeedAPassword(t *testing.T) {
+	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *rig) {
+		near, far := net.Pipe()
+		r.server(0).open(fromElsewhere{far})
+		c := &client{t: t, Conn: near}
+		c.expect("AUTH good -> OK\nINCR n -> 1")
+		r.server(0).SetAuth(nil)
+		c.expect("INCR n -> DENIED...\nPING -> (closed)")
+	})
+}
+
+func TestInputThatEndsTheConnection(t *testing.T) {
+	inCluster(t, 1, Config{}, func(r *rig) {
+		for input, want := range map[string]string{
+			"POST / HTTP/1.1\r\nHost: x\r\n\r\n": "",
+			"PUT / HTTP/1.0\r\n\r\n":             "",
+			"GET / HTTP/1.1\r\nHost: x\r\n\r\n":  "-" + errArity("get") + "\r\n",
+			"GET n\r\n*1\r\n$999999999\r\n":      "$-1\r\n-ERR Protocol error: invalid bulk length\r\n",
+		} {
+			c := r.dial(0)
+			io.WriteString(c, input+"INCR n\r\n")
+			if got, _ := io.ReadAll(c); string(got) != want {
+				t.Errorf("%q gets %q, want %q", input, got, want)
+			}
+		}
+		r.dial(0).expect("GET n -> nil")
+	})
+}
+
+func TestClientThatDoesNotReadIsDropped(t *testing.T) {
+	inCluster(t, 1, Config{}, func(r *rig) {
+		slow, other := r.dial(0), r.dial(0)
+		slow.expect("SET large " + strings.Repeat("x", 500<<10) + " -> OK")
+		go io.WriteString(slow, strings.Repeat("GET large\r\n", 200)+"INCR n\r\n")
+		synctest.Wait()
+		other.expect("GET n -> nil")
+		time.Sleep(time.Minute)
+		if open := r.server(0).snapshot().Connections; open != 1 {
+			t.Errorf("%d connections are open, want 1", open)
+		}
+	})
+}
+
+func TestUnfinishedCommandsShareOneBound(t *testing.T) {
+	inCluster(t, 1, Config{}, func(r *rig) {
+		start := fmt.Appendf(nil, "*2\r\n$4\r\nECHO\r\n$2000000\r\n%s", make([]byte, 1500_000))
+		for range 40 {
+			r.dial(0).Write(start)
+		}
+		synctest.Wait()
+		if held := r.server(0).buffered.Load(); held > maxBuffered || r.server(0).snapshot().Errors["OOM"] == 0 {
+			t.Errorf("the connections hold %d bytes: %+v", held, r.server(0).snapshot())
+		}
+		r.dial(0).expect("INCR n -> 1")
+	})
+}
+
+func TestShutdownAnswersWhatItHasRead(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		c, stuck := r.dial(0), r.dial(0)
+		io.WriteString(stuck, "PING\r\n")
+		io.WriteString(c, "INCR a\r\nINCR b\r\nINCR c\r\nINCR d\r\n")
+		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
+		defer cancel()
+		result := make(chan error)
+		go func() { result <- r.server(0).Shutdown(ctx) }()
+		if got, _ := io.ReadAll(c); string(got) != strings.Repeat(":1\r\n", 4) {
+			t.Errorf("the client got %q", got)
+		}
+		if err := <-result; !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Shutdown with a client that does not read: %v", err)
+		}
+		r.dial(1).expect("MGET a b c d -> [1 1 1 1]")
+	})
+}
+
+// alone returns the server of a node without a cluster, in real time.
+func alone(t testing.TB) *Server {
+	node, err := jatah.Start(t.Context(), jatah.Config{Logger: silent})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := New(node, Config{Logger: silent})
+	t.Cleanup(func() {
+		s.Shutdown(t.Context())
+		node.Close()
+	})
+	return s
+}
+
+func TestOverTCP(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go alone(t).Serve(ln)
+	nc, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	nc.SetDeadline(time.Now().Add(2 * time.Minute))
+	c := &client{t: t, Conn: nc}
+	word := strings.Repeat("x", 10_000) // the pipeline and its replies overflow the buffers of the kernel
+	c.expect(strings.Repeat("ECHO "+word+" -> "+word+"\n", 1500))
+	for n := 1; n < 100; n++ {
+		c.expect(fmt.Sprint("INCR n -> ", n))
+	}
+	io.WriteString(c, "INCR n\r\n")
+	nc.(*net.TCPConn).CloseWrite()
+	if got, err := io.ReadAll(c); string(got) != ":100\r\n" || err != nil {
+		t.Errorf("after the client closed its side: %q, %v", got, err)
+	}
+}
+
+// recorder takes the place of a connection's stream.
+type recorder struct {
+	io.Reader
+	written []byte
+}
+
+func (r *recorder) Write(b []byte) (int, error) {
+	r.written = append(r.written, b...)
+	return len(b), nil
+}
+
+// feeder returns a function that gives input to one connection in pieces, and returns the output.
+func feeder(s *Server) func(input []byte, piece int) []byte {
+	_, far := net.Pipe()
+	c, out := newConn(s, far, 1), new(recorder)
+	c.stream = out
+	return func(input []byte, piece int) []byte {
+		out.written = out.written[:0]
+		for len(input) > 0 && !c.closing {
+			n := copy(c.room(), input[:min(piece, len(input))])
+			input = input[n:]
+			c.received(n)
+		}
+		return out.written
+	}
+}
+
+func FuzzConnection(f *testing.F) {
+	for _, transcript := range transcripts {
+		var input []byte
+		for line := range strings.Lines(transcript) {
+			command, _, _ := strings.Cut(line, " -> ")
+			input = append(input, command+"\r\n"...)
+		}
+		f.Add(input, uint8(0))
+		f.Add(input, uint8(200))
+	}
+	s := alone(f)
+	f.Fuzz(func(t *testing.T, input []byte, piece uint8) {
+		for out := feeder(s)(input, int(piece)+1); len(out) > 0; out = out[resp.ReplyLen(out):] {
+			if resp.ReplyLen(out) <= 0 {
+				t.Fatalf("the output ends with %q", out)
+			}
+		}
+	})
+}
+
+var busyCommands = []string{"INCR a", "INCREX b UBOUND 1000000000 EX 1 ENX", "CL.THROTTLE c 99999999 100000000 1"}
+
+func pipelineOf(command string, n int) []byte {
+	args, _, _ := resp.Parse([]byte(command+"\n"), nil)
+	return slices.Repeat(resp.AppendCommand(nil, args...), n)
+}
+
+func TestBusyCommandsDoNotAllocate(t *testing.T) {
+	feed := feeder(alone(t))
+	for _, command := range busyCommands {
+		// The bound is "less than one a command", because pools drop objects under the race detector.
+		input := pipelineOf(command, 50)
+		if n := testing.AllocsPerRun(200, func() { feed(input, len(input)) }); n >= 50 {
+			t.Errorf("50 times %s: %v allocations", command, n)
+		}
+	}
+}
+
+func BenchmarkPipelineOf16(b *testing.B) {
+	for _, command := range busyCommands {
+		b.Run(strings.Fields(command)[0], func(b *testing.B) {
+			feed, input := feeder(alone(b)), pipelineOf(command, 16)
+			b.ReportAllocs()
+			for b.Loop() {
+				feed(input, len(input))
+			}
+		})
+	}
+}

@@ -1,0 +1,41 @@
+package redisapi
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// The texts of error replies. Clients match the words of Redis, so those come first.
+const (
+	errNoAuth       = "NOAUTH Authentication required."
+	errSyntax       = "ERR syntax error"
+	errInteger      = "ERR value is not an integer or out of range"
+	errCrossSlot    = "CROSSSLOT Keys in request don't hash to the same slot"
+	errLargeRequest = "ERR the command or transaction is larger than 2 MiB; send it in parts"
+	errLargeReply   = "ERR the reply would be larger than 2 MiB; ask for less at once"
+
+	purpose = "This port of Jatah is for rate limiters and is no general database. COMMAND LIST names its commands."
+)
+
+func errArity(name string) string { return "ERR wrong number of arguments for '" + name + "' command" }
+
+func errUnknown(name []byte) string {
+	return fmt.Sprintf("ERR unknown command '%.64s'. %s", name, purpose)
+}
+
+// errEngine words an error of the engine. TRYAGAIN promises that the command has had no effect.
+func errEngine(err error) string {
+	switch {
+	case errors.Is(err, hybrid.ErrUndecided):
+		return "TRYAGAIN No owner of the key can decide now. The command was not carried out."
+	case errors.Is(err, hybrid.ErrNoProgram):
+		return "TRYAGAIN The owner of the key runs no Redis commands. An embedded node must call redisapi.New."
+	case errors.Is(err, hybrid.ErrUnreachable), errors.Is(err, hybrid.ErrClosed):
+		return "CLUSTERDOWN The owner of the key did not answer. The command may have been carried out."
+	case errors.Is(err, hybrid.ErrOverflow):
+		return "OOM command not allowed when used memory > 'maxmemory'."
+	}
+	return "ERR " + err.Error()
+}

@@ -1,0 +1,231 @@
+package redisapi
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+)
+
+const (
+	// redisVersion is what clients are told. They choose their commands by it, and INCREX came with this version.
+	redisVersion = "8.8.0"
+	// maxName is the longest name of a client, in bytes.
+	maxName = 1024
+)
+
+// checkAccess judges a new connection, and judges it again after Server.SetAuth.
+func (c *conn) checkAccess() {
+	auth := c.server.auth.Load()
+	if auth == c.auth {
+		return
+	}
+	c.auth = auth
+	switch {
+	case *auth == nil && !c.isLocal():
+		c.drop("DENIED This port has no tokens, so it serves only clients on its own machine. Set tokens_file.")
+	case *auth == nil:
+		c.authorize()
+	case c.authorized && (*auth)(c.password) != nil:
+		c.drop(errNoAuth) // clients send their password only when they connect
+	}
+}
+
+func (c *conn) isLocal() bool {
+	tcp, ok := c.socket.RemoteAddr().(*net.TCPAddr)
+	return !ok || tcp.IP.IsLoopback()
+}
+
+func (c *conn) authorize() {
+	if !c.authorized {
+		c.authorized = true
+		c.readUntil(time.Time{})
+	}
+}
+
+// login checks a password, and answers a wrong one. Tokens have no user names, so any name will do.
+func (c *conn) login(password []byte) bool {
+	if auth := *c.auth; auth != nil {
+		if err := auth(string(password)); err != nil {
+			c.warn("the Redis port refused a password", "reason", err)
+			c.fail("WRONGPASS invalid username-password pair or user is disabled. Reason: " + err.Error())
+			return false
+		}
+	}
+	c.password = string(password[:min(len(password), firstBuffer)])
+	c.authorize()
+	return true
+}
+
+func (c *conn) authCommand(args [][]byte) {
+	switch {
+	case len(args) > 3:
+		c.fail(errSyntax)
+	case len(args) == 2 && *c.auth == nil:
+		c.fail("ERR AUTH <password> called without any password configured for the default user. " +
+			"Are you sure your configuration is correct?")
+	case c.login(args[len(args)-1]):
+		c.ok(nil)
+	}
+}
+
+// greeting is the arguments of HELLO [version [AUTH user password] [SETNAME name]]. Missing ones are zero.
+type greeting struct {
+	version        int64
+	password, name []byte
+}
+
+func parseHello(args [][]byte) (g greeting, errorText string) {
+	if len(args) == 1 {
+		return g, ""
+	}
+	var ok bool
+	if g.version, ok = resp.ParseInt(args[1]); !ok {
+		return g, "ERR Protocol version is not an integer or out of range"
+	}
+	if g.version != 2 && g.version != 3 {
+		return g, "NOPROTO unsupported protocol version"
+	}
+	for rest := args[2:]; len(rest) > 0; {
+		switch {
+		case is(rest[0], "auth") && len(rest) >= 3:
+			g.password, rest = rest[2], rest[3:]
+		case is(rest[0], "setname") && len(rest) >= 2:
+			g.name, rest = rest[1], rest[2:]
+		default:
+			return g, fmt.Sprintf("ERR Syntax error in HELLO option '%.64s'", rest[0])
+		}
+	}
+	return g, checkName(g.name)
+}
+
+func (c *conn) hello(args [][]byte) {
+	g, text := parseHello(args)
+	switch {
+	case text != "":
+		c.fail(text)
+		return
+	case g.password != nil && !c.login(g.password):
+		return
+	case !c.authorized:
+		c.fail("NOAUTH HELLO must be called with the client already authenticated. Send HELLO 3 AUTH default TOKEN.")
+		return
+	}
+	if g.name != nil {
+		c.name = string(g.name)
+	}
+	if g.version != 0 {
+		c.setRESP3(g.version == 3)
+	}
+	c.reply(pairs{
+		"server", "redis", "version", redisVersion, "proto", c.protocol(), "id", c.id,
+		"mode", "standalone", "role", "master", "modules", list{},
+	})
+}
+
+func (c *conn) protocol() int {
+	if c.out.RESP3 {
+		return 3
+	}
+	return 2
+}
+
+func (c *conn) setRESP3(on bool) {
+	c.settle() // earlier commands are answered in the old protocol
+	c.out.RESP3 = on
+}
+
+func (c *conn) reset([][]byte) {
+	c.setRESP3(false)
+	c.multi.end()
+	c.name, c.password, c.authorized = "", "", *c.auth == nil
+	c.out.Status("RESET")
+}
+
+func (c *conn) quit([][]byte) {
+	c.ok(nil)
+	c.closing = true
+}
+
+func (c *conn) ok([][]byte) { c.out.Status("OK") }
+
+func (c *conn) ping(args [][]byte) {
+	switch len(args) {
+	case 1:
+		c.out.Status("PONG")
+	case 2:
+		c.out.Bulk(args[1])
+	default:
+		c.fail(errArity("ping"))
+	}
+}
+
+func (c *conn) selectCommand(args [][]byte) {
+	switch index, ok := resp.ParseInt(args[1]); {
+	case !ok:
+		c.fail(errInteger)
+	case index != 0:
+		c.fail("ERR DB index is out of range. This port has only database 0: remove the number from the URL.")
+	default:
+		c.ok(nil)
+	}
+}
+
+func (c *conn) time([][]byte) {
+	now := time.Now()
+	c.reply(list{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / 1000)})
+}
+
+var clientCommands = subcommands{
+	"id":                  {2, func(c *conn, _ [][]byte) { c.out.Int(c.id) }},
+	"info":                {2, (*conn).clientInfo},
+	"getname":             {2, (*conn).getName},
+	"setname":             {3, (*conn).setName},
+	"setinfo":             {4, (*conn).setInfo},
+	"maint_notifications": {-3, (*conn).ok}, // the port never sends any
+	"no-evict":            {3, (*conn).ok},
+	"no-touch":            {3, (*conn).ok},
+}
+
+func (c *conn) clientInfo([][]byte) {
+	c.out.Verbatim(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=0 resp=%d\n",
+		c.id, c.socket.RemoteAddr(), c.socket.LocalAddr(), c.name, c.protocol()))
+}
+
+func (c *conn) getName([][]byte) {
+	if c.name == "" {
+		c.out.Null()
+		return
+	}
+	c.out.String(c.name)
+}
+
+func (c *conn) setName(args [][]byte) {
+	if text := checkName(args[2]); text != "" {
+		c.fail(text)
+		return
+	}
+	c.name = string(args[2])
+	c.ok(nil)
+}
+
+func checkName(name []byte) (errorText string) {
+	switch {
+	case len(name) > maxName:
+		return fmt.Sprintf("ERR Client names cannot be longer than %d bytes.", maxName)
+	case slices.ContainsFunc(name, func(b byte) bool { return b < '!' || b > '~' }):
+		return "ERR Client names cannot contain spaces, newlines or special characters."
+	}
+	return ""
+}
+
+func (c *conn) setInfo(args [][]byte) {
+	if !is(args[2], "lib-name") && !is(args[2], "lib-ver") {
+		c.fail(fmt.Sprintf("ERR Unrecognized option '%.64s'", args[2]))
+		return
+	}
+	c.ok(nil)
+}

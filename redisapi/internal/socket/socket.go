@@ -1,0 +1,141 @@
+// Package socket reads and writes the connection of a client that sends pipelines.
+//
+// Many clients write a whole pipeline before they read the first reply. A server that blocks in Write stops reading,
+// and then both sides wait for ever. So Write here keeps a bounded backlog, which a second goroutine sends.
+package socket
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Write waits while its connection has a backlog of maxBacklog bytes, or all together have maxBacklogs.
+	maxBacklog  = 32 << 20
+	maxBacklogs = 64 << 20
+	// chunk is the size up to which small writes are joined in the backlog, in bytes.
+	chunk = 16 << 10
+	// writeTime is how long a client may take to read one chunk.
+	writeTime = 30 * time.Second
+	// lingerTime is how long Finish waits for the client to close its side.
+	lingerTime = 250 * time.Millisecond
+)
+
+// backlogs is the sum of all backlogs of the process, in bytes.
+var backlogs atomic.Int64
+
+// Conn is a connection with a backlog. Only one goroutine may call Write, Pump and Finish.
+type Conn struct {
+	net.Conn
+	direct direct
+
+	mu      sync.Mutex
+	sent    sync.Cond // signals that backlog has shrunk
+	queue   [][]byte
+	backlog int // bytes in queue, and in the chunk that is being sent
+	err     error
+}
+
+// New wraps a connection.
+func New(nc net.Conn) *Conn {
+	c := &Conn{Conn: nc}
+	c.sent.L = &c.mu
+	c.direct.init(unwrap(nc))
+	return c
+}
+
+// unwrap returns the connection beneath a wrapper that leaves the bytes alone, such as that of httpapi.Listener.
+func unwrap(nc net.Conn) net.Conn {
+	if wrapper, ok := nc.(interface{ Unwrap() net.Conn }); ok {
+		return wrapper.Unwrap()
+	}
+	return nc
+}
+
+// Write sends b, or adds it to the backlog. An error may be that of an earlier Write.
+func (c *Conn) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	rest := b
+	if c.backlog == 0 && c.err == nil {
+		rest = b[c.direct.tryWrite(b):]
+	}
+	if len(rest) > 0 {
+		c.enqueue(rest)
+	}
+	for c.backlog > maxBacklog || c.backlog > 0 && backlogs.Load() > maxBacklogs {
+		c.sent.Wait()
+	}
+	return len(b), c.err
+}
+
+func (c *Conn) enqueue(b []byte) {
+	if c.backlog == 0 {
+		go c.send()
+	}
+	if last := len(c.queue) - 1; last >= 0 && len(c.queue[last]) < chunk {
+		c.queue[last] = append(c.queue[last], b...)
+	} else {
+		c.queue = append(c.queue, bytes.Clone(b))
+	}
+	c.backlog += len(b)
+	backlogs.Add(int64(len(b)))
+}
+
+// send empties the backlog. After an error it discards the rest.
+func (c *Conn) send() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.queue) > 0 {
+		b := c.queue[0]
+		c.queue[0], c.queue = nil, c.queue[1:]
+		if c.err == nil {
+			c.mu.Unlock()
+			err := c.writeInTime(b)
+			c.mu.Lock()
+			c.err = err
+		}
+		c.backlog -= len(b)
+		backlogs.Add(-int64(len(b)))
+		c.sent.Signal()
+	}
+}
+
+func (c *Conn) writeInTime(b []byte) error {
+	c.Conn.SetWriteDeadline(time.Now().Add(writeTime))
+	_, err := c.Conn.Write(b)
+	c.Conn.SetWriteDeadline(time.Time{})
+	if err != nil {
+		go c.Close() // Close waits for Pump, which may be waiting in Write for this goroutine
+	}
+	return err
+}
+
+// SetWriteDeadline does nothing. Package tls sets a deadline when it closes, and that would cut off the backlog.
+func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
+
+// Backlog returns the number of bytes that wait to be sent.
+func (c *Conn) Backlog() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.backlog
+}
+
+// Finish sends the backlog and closes the connection.
+func (c *Conn) Finish() {
+	defer c.Close()
+	c.mu.Lock()
+	for c.backlog > 0 {
+		c.sent.Wait()
+	}
+	c.mu.Unlock()
+	// Closing with unread input resets the connection, and the client would lose the last replies.
+	if tcp, ok := unwrap(c.Conn).(*net.TCPConn); ok && tcp.CloseWrite() == nil {
+		c.SetReadDeadline(time.Now().Add(lingerTime))
+		io.Copy(io.Discard, c.Conn)
+	}
+}

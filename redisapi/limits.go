@@ -1,0 +1,144 @@
+package redisapi
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/command"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+)
+
+// increx decides INCREX from credit if it can, and otherwise asks the owner.
+func (c *conn) increx(args [][]byte) {
+	inc, lendable := command.Increment(args)
+	if !lendable || c.server.cfg.Strict {
+		inc = keyspace.Increment{}
+	} else if !c.pipeline.waitsFor(inc.Key) && c.incrementOnCredit(inc) {
+		return
+	}
+	c.forward(keyspace.Slot(view(args[1])), resp.AppendCommand(c.pipeline.scratch, args...), inc)
+}
+
+func (c *conn) incrementOnCredit(inc keyspace.Increment) bool {
+	value, added, ok := c.server.values.OnCredit(inc)
+	if !ok {
+		return false
+	}
+	if !added {
+		inc.N = 0
+	}
+	c.out.Array(2)
+	c.out.Int(value)
+	c.out.Int(inc.N)
+	return true
+}
+
+func throttleKeys(args [][]byte) ([][]byte, string) {
+	switch {
+	case len(args) > 6:
+		return nil, errArity("cl.throttle")
+	case len(args[1]) > keyspace.MaxKey:
+		return nil, fmt.Sprintf("ERR the key is longer than %d bytes", keyspace.MaxKey)
+	}
+	return args[1:2], ""
+}
+
+// throttleArgs are the numbers of CL.THROTTLE key max_burst count period [quantity].
+type throttleArgs struct {
+	burst    int64 // max_burst + 1
+	count    int64
+	period   time.Duration
+	quantity int64
+}
+
+func parseThrottle(args [][]byte) (t throttleArgs, errorText string) {
+	numbers := [4]int64{3: 1}
+	for i, arg := range args[2:] {
+		n, ok := resp.ParseInt(arg)
+		if !ok || n < 0 {
+			return t, errInteger
+		}
+		numbers[i] = n
+	}
+	maxBurst, count, seconds, quantity := numbers[0], numbers[1], numbers[2], numbers[3]
+	switch {
+	case maxBurst == math.MaxInt64 || count == 0 || seconds > int64(math.MaxInt64/time.Second):
+		return t, errInteger
+	case seconds == 0:
+		return t, "ERR zero rates are not supported"
+	}
+	return throttleArgs{maxBurst + 1, count, time.Duration(seconds) * time.Second, quantity}, ""
+}
+
+// throttle decides CL.THROTTLE as a take of a token bucket.
+func (c *conn) throttle(args [][]byte) {
+	t, text := parseThrottle(args)
+	if text != "" {
+		c.fail(text)
+		return
+	}
+	limit, err := c.server.values.Throttle(t.burst, t.count, t.period, c.server.cfg.Strict)
+	if err != nil {
+		c.fail(errEngine(err))
+		return
+	}
+	// Two takes that are under way could overtake each other when a packet is lost. And the first may bring credit.
+	key, p := view(args[1]), &c.pipeline
+	if p.waitsFor(key) || len(p.gaps) == maxGaps {
+		c.settle()
+	}
+	var d hybrid.Decision
+	if t.quantity > t.burst { // it never passes, but the reply describes the key
+		d = limit.Take(context.Background(), key, 0)
+		d.OK, d.RetryAfter = false, bucket.Never
+	} else if !limit.OnCredit(&d, key, t.quantity) {
+		if pending := limit.Ask(&d, key, t.quantity); pending != nil {
+			g := gap{at: len(c.out.Buf), slot: keyspace.Slot(key), limit: limit, pending: pending, burst: t.burst}
+			p.gaps = append(p.gaps, g)
+			return
+		}
+	}
+	c.throttleReply(t.burst, &d)
+}
+
+func (c *conn) throttleReply(burst int64, d *hybrid.Decision) {
+	if d.Err != nil {
+		c.fail(errEngine(d.Err))
+		return
+	}
+	limited, retryAfter := int64(0), int64(-1)
+	if !d.OK {
+		limited = 1
+		if d.RetryAfter != bucket.Never {
+			retryAfter = max(1, wholeSeconds(d.RetryAfter))
+		}
+	}
+	c.out.Array(5)
+	for _, n := range [...]int64{limited, burst, d.Remaining, retryAfter, wholeSeconds(d.ResetAfter)} {
+		c.out.Int(n)
+	}
+}
+
+// wholeSeconds rounds as redis-cell does: up, but a rest below one millisecond does not count.
+func wholeSeconds(d time.Duration) int64 { return (d.Milliseconds() + 999) / 1000 }
+
+// noteDeleted makes this node forget the refusals of CL.THROTTLE for the keys that a request has deleted.
+func (s *Server) noteDeleted(units []byte) {
+	for len(units) > 0 {
+		if units[0] == transactionMark {
+			units = units[transactionHeader:]
+		}
+		args, n, _ := resp.Parse(units, nil)
+		if lookup(args[0]).flags&deletes != 0 {
+			for _, key := range args[1:] {
+				s.values.Deleted(view(key))
+			}
+		}
+		units = units[n:]
+	}
+}

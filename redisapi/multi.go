@@ -1,0 +1,129 @@
+package redisapi
+
+import (
+	"bytes"
+
+	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+)
+
+// transaction is the state between MULTI and EXEC.
+type transaction struct {
+	open      bool
+	queue     []byte // the commands, encoded for the owner
+	count     int
+	slot      int
+	hasKeys   bool
+	crossSlot bool // the keys are in several slots
+	rejected  bool // a command could not be queued
+	mixed     bool // a command does not run at the owner
+}
+
+func (t *transaction) end() { *t = transaction{queue: reuse(t.queue, keptBuffer)} }
+
+func (c *conn) multiCommand([][]byte) {
+	if c.multi.open {
+		c.fail("ERR MULTI calls can not be nested")
+		return
+	}
+	c.multi.open = true
+	c.ok(nil)
+}
+
+func (c *conn) discard([][]byte) {
+	if !c.multi.open {
+		c.fail("ERR DISCARD without MULTI")
+		return
+	}
+	c.multi.end()
+	c.ok(nil)
+}
+
+// reject answers a command that cannot run. An open transaction then fails as a whole.
+func (c *conn) reject(text string) {
+	c.multi.rejected = c.multi.open
+	c.fail(text)
+}
+
+func (c *conn) enqueue(cmd *spec, keys, args [][]byte) {
+	t := &c.multi
+	if len(keys) > 0 && !t.hasKeys {
+		t.slot, t.hasKeys = keyspace.Slot(view(keys[0])), true
+	}
+	t.crossSlot = t.crossSlot || !allIn(t.slot, keys)
+	t.mixed = t.mixed || cmd.atOwner == nil
+	t.count++
+	if t.queue = c.encode(t.queue, cmd, args); transactionHeader+len(t.queue) >= keyspace.MaxMessage {
+		t.queue = nil
+		c.reject(errLargeRequest)
+		return
+	}
+	c.out.Status("QUEUED")
+}
+
+func (c *conn) exec([][]byte) {
+	switch t := &c.multi; {
+	case !t.open:
+		c.fail("ERR EXEC without MULTI")
+	case t.rejected:
+		c.fail("EXECABORT Transaction discarded because of previous errors.")
+	case t.crossSlot:
+		c.fail(errCrossSlot)
+	case t.mixed || t.count == 0:
+		c.execMixed()
+	default:
+		c.forward(t.slot, appendTransaction(c.pipeline.scratch, t.count, t.queue), keyspace.Increment{})
+	}
+	c.multi.end()
+}
+
+// execMixed runs a transaction that has commands such as PING or CL.THROTTLE, which this node answers.
+// The other commands still run together at the owner, when the first of them has its turn.
+func (c *conn) execMixed() {
+	c.out.Array(c.multi.count)
+	var replies []byte // from the owner, for commands that have not had their turn yet
+	for rest := c.multi.queue; len(rest) > 0 && !c.closing; {
+		args, n, _ := resp.Parse(rest, nil)
+		if cmd := lookup(args[0]); cmd.atOwner == nil {
+			cmd.here(c, args)
+		} else {
+			if len(replies) == 0 {
+				replies = c.execAtOwner(rest)
+			}
+			size := resp.ReplyLen(replies)
+			c.relay(replies[:size])
+			replies = replies[size:]
+		}
+		rest = rest[n:]
+		c.flushIfLong()
+	}
+}
+
+// execAtOwner runs the owner's commands of a queue as one transaction, and returns their replies.
+// It stops before a DEL or UNLINK that follows CL.THROTTLE, because that pair must keep its order.
+func (c *conn) execAtOwner(queue []byte) (replies []byte) {
+	var commands []byte
+	count, throttled := 0, false
+	for len(queue) > 0 {
+		args, n, _ := resp.Parse(queue, nil)
+		cmd := lookup(args[0])
+		if throttled && cmd.flags&deletes != 0 {
+			break
+		}
+		if cmd.atOwner != nil {
+			commands = append(commands, queue[:n]...)
+			count++
+		}
+		throttled = throttled || cmd.name == "cl.throttle"
+		queue = queue[n:]
+	}
+	send := func() { c.forward(c.multi.slot, appendTransaction(nil, count, commands), keyspace.Increment{}) }
+	c.gather(send, func(reply []byte) {
+		if isError(reply) {
+			replies = bytes.Repeat(reply, count)
+		} else {
+			replies = bytes.Clone(elements(reply))
+		}
+	})
+	return replies
+}

@@ -1,0 +1,99 @@
+package redisapi
+
+import (
+	"encoding/binary"
+	"sync"
+
+	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+)
+
+// A request to an owner is one byte of options, and then units. A unit is a command in RESP, or a transaction:
+// transactionMark, the number of commands in four bytes, and the commands. The owner sends one reply for each unit.
+// It may stop between units. The client's node then sends the rest again, with optionLongReply.
+const (
+	optionRESP3     = 1 << 0
+	optionLongReply = 1 << 1 // the reply may have keyspace.MaxMessage bytes, and answers at least one unit
+
+	transactionMark   = 'T'
+	transactionHeader = 5
+
+	// shortReply bounds a reply without optionLongReply, so that all calls of a pipeline fit in one long reply.
+	shortReply = keyspace.MaxMessage / maxGaps
+)
+
+// runner is the memory of one run of the program.
+type runner struct {
+	server *Server
+	tx     keyspace.Tx
+	rest   []byte // of the request
+	args   [][]byte
+	out    resp.Writer
+}
+
+var idleRunners = sync.Pool{New: func() any { return new(runner) }}
+
+// program is the keyspace.Program of the port. It runs at the owner of a slot.
+func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
+	if len(request) == 0 {
+		return reply
+	}
+	options, start := request[0], len(reply)
+	room := shortReply
+	if options&optionLongReply != 0 {
+		room = keyspace.MaxMessage
+	}
+	r := idleRunners.Get().(*runner)
+	r.server, r.tx, r.rest, r.out = s, tx, request[1:], resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
+	for len(r.rest) > 0 && len(r.out.Buf)-start < room/2 {
+		savepoint, before := tx.Savepoint(), len(r.out.Buf)
+		if r.unit(start + room); len(r.out.Buf) > start+room {
+			tx.Rollback(savepoint)
+			r.out.Buf = r.out.Buf[:before]
+			if before == start && options&optionLongReply != 0 {
+				r.out.Error(errLargeReply)
+			}
+			break
+		}
+	}
+	reply = r.out.Buf
+	*r = runner{args: reuse(r.args, keptArgs)}
+	idleRunners.Put(r)
+	return reply
+}
+
+// unit runs a command or a transaction. It gives up when the output is longer than most bytes.
+func (r *runner) unit(most int) {
+	count := 1
+	if r.rest[0] == transactionMark && len(r.rest) >= transactionHeader {
+		count, r.rest = int(binary.BigEndian.Uint32(r.rest[1:])), r.rest[transactionHeader:]
+		r.out.Array(count)
+	}
+	for ; count > 0 && len(r.out.Buf) <= most; count-- {
+		r.command()
+	}
+}
+
+// command runs the next command. It checks the command again, because the sender may be of another version.
+func (r *runner) command() {
+	args, n, err := resp.Parse(r.rest, r.args)
+	if err != nil || len(args) == 0 {
+		r.out.Error("ERR the owner of the key cannot read the request")
+		r.rest = nil
+		return
+	}
+	r.args, r.rest = args, r.rest[n:]
+	cmd := lookup(args[0])
+	if cmd == nil || cmd.atOwner == nil {
+		r.out.Error(errUnknown(args[0]))
+	} else if _, text := cmd.check(args); text != "" {
+		r.out.Error(text)
+	} else {
+		cmd.atOwner(r.server, r.tx, args, &r.out)
+	}
+}
+
+func appendTransaction(request []byte, count int, commands []byte) []byte {
+	request = binary.BigEndian.AppendUint32(append(request, transactionMark), uint32(count))
+	return append(request, commands...)
+}

@@ -1,0 +1,190 @@
+package redisapi
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+)
+
+var silent = slog.New(slog.DiscardHandler)
+
+// rig is a cluster in virtual time. Clients reach its ports through net.Pipe.
+type rig struct {
+	t       *testing.T
+	net     *simnet.Network
+	cfg     Config
+	servers []atomic.Pointer[Server]
+}
+
+func inCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg.Logger = silent
+		r := &rig{t: t, net: simnet.New(1), cfg: cfg, servers: make([]atomic.Pointer[Server], nodes)}
+		r.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
+		t.Cleanup(func() {
+			for i := range nodes {
+				r.kill(i)
+			}
+			time.Sleep(2 * time.Minute) // the probes of memberlist outlast their node
+		})
+		for i := range nodes {
+			r.start(i)
+		}
+		r.waitForAll()
+		test(r)
+	})
+}
+
+func gossipAddress(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i+1) }
+
+func (r *rig) server(i int) *Server { return r.servers[i].Load() }
+
+func (r *rig) start(i int) {
+	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", Logger: silent}
+	if len(r.servers) > 1 {
+		transport, err := r.net.Transport(gossipAddress(i))
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		cfg.Transport, cfg.Expect, cfg.Join = transport, len(r.servers), []string{gossipAddress(0), gossipAddress(1)}
+	}
+	node, err := jatah.Open(r.t.Context(), cfg)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.servers[i].Store(New(node, r.cfg))
+}
+
+// waitForAll returns when every node is ready and knows that every node owns slots.
+func (r *rig) waitForAll() {
+	deadline := time.Now().Add(2 * time.Minute)
+	for i := 0; i < len(r.servers); time.Sleep(100 * time.Millisecond) {
+		owners := map[string]bool{}
+		for _, slots := range r.server(i).values.Owners() {
+			owners[slots.Node] = true
+		}
+		if len(owners) == len(r.servers) && r.server(i).node.Ready() == nil {
+			i++
+		} else if time.Now().After(deadline) {
+			r.t.Fatalf("node %d knows the owners %v", i, owners)
+		}
+	}
+	time.Sleep(2 * time.Second) // for voters and backups
+}
+
+func (r *rig) kill(i int) {
+	r.net.Crash(gossipAddress(i))
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	var both sync.WaitGroup
+	both.Go(func() { r.server(i).Shutdown(ended) })
+	both.Go(func() { r.server(i).node.Shutdown(ended) })
+	both.Wait()
+}
+
+func (r *rig) restart(i int) {
+	if err := r.server(i).Shutdown(r.t.Context()); err != nil {
+		r.t.Error(err)
+	}
+	if err := r.server(i).node.Shutdown(r.t.Context()); err != nil {
+		r.t.Error(err)
+	}
+	r.start(i)
+	r.waitForAll()
+}
+
+func (r *rig) dial(i int) *client {
+	near, far := net.Pipe()
+	r.server(i).open(far)
+	return &client{t: r.t, Conn: near}
+}
+
+// client sends commands as lines, and shows replies as text.
+type client struct {
+	net.Conn
+	t      testing.TB
+	unread []byte
+}
+
+// closed stands for the replies that a connection did not give.
+const closed = "(closed)"
+
+// send writes all commands at once, and then reads their replies.
+func (c *client) send(commands ...string) (replies []string) {
+	var request []byte
+	for _, command := range commands {
+		var args [][]byte
+		for arg := range strings.FieldsSeq(command) {
+			args = append(args, []byte(arg))
+		}
+		request = resp.AppendCommand(request, args...)
+	}
+	c.Write(request) // an error shows as closed
+	for range commands {
+		replies = append(replies, c.read())
+	}
+	return replies
+}
+
+func (c *client) do(command string) string { return c.send(command)[0] }
+
+func (c *client) read() string {
+	for {
+		reply, n, err := resp.ParseReply(c.unread)
+		if err != nil {
+			return err.Error()
+		}
+		if c.unread = c.unread[n:]; n > 0 {
+			return show(reply)
+		}
+		more := make([]byte, 512+len(c.unread))
+		if n, _ = c.Read(more); n == 0 {
+			return closed
+		}
+		c.unread = append(c.unread, more[:n]...)
+	}
+}
+
+func show(r resp.Reply) string {
+	switch {
+	case r.Type == '_':
+		return "null"
+	case r.Null:
+		return "nil"
+	case r.Type == ':':
+		return fmt.Sprint(r.Int)
+	case r.Type == '*' || r.Type == '%':
+		var items []string
+		for _, item := range r.Items {
+			items = append(items, show(item))
+		}
+		return fmt.Sprint(items)
+	}
+	return string(r.Text)
+}
+
+// expect sends lines of the form "command -> reply" as one pipeline. A reply may end with "...".
+func (c *client) expect(transcript string) {
+	c.t.Helper()
+	var commands, want []string
+	for line := range strings.Lines(strings.TrimSpace(transcript)) {
+		command, reply, _ := strings.Cut(strings.TrimSpace(line), " -> ")
+		commands, want = append(commands, command), append(want, reply)
+	}
+	for i, got := range c.send(commands...) {
+		if start, cut := strings.CutSuffix(want[i], "..."); got != want[i] && !(cut && strings.HasPrefix(got, start)) {
+			c.t.Fatalf("line %d, %.80s: got %.200q, want %.200q", i+1, commands[i], got, want[i])
+		}
+	}
+}

@@ -1,0 +1,178 @@
+package redisapi
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/command"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+)
+
+// spec describes one command of the port.
+type spec struct {
+	name                    string // in lower case
+	arity                   int    // arguments with the name; -n means at least n
+	firstKey, lastKey, step int    // as COMMAND INFO tells them
+	flags                   flags
+
+	// keys returns the keys of the command, or the text of an error. nil: the command has no keys.
+	keys func(args [][]byte) (keys [][]byte, errorText string)
+	// here answers at the client's node. nil: the command is forwarded. If atOwner is set too, MULTI uses atOwner.
+	here func(c *conn, args [][]byte)
+	// encode appends the command as the owner shall get it. nil: the owner gets the command as it is.
+	encode func(s *Server, request []byte, args [][]byte) []byte
+	// atOwner runs the command at the owner of its slot, and writes one reply.
+	atOwner func(s *Server, tx keyspace.Tx, args [][]byte, w *resp.Writer)
+}
+
+type flags uint8
+
+const (
+	writes     flags = 1 << iota // may change its keys
+	beforeAuth                   // needs no AUTH
+	notQueued                    // runs at once, also after MULTI
+	splits                       // may name keys of several slots, outside MULTI
+	deletes                      // resets the CL.THROTTLE of its keys
+)
+
+// table has all commands by name. init fills it, because COMMAND and EXEC refer to it.
+var table = map[string]*spec{}
+
+func init() {
+	for _, cmd := range command.All() {
+		table[cmd.Name] = storedSpec(cmd)
+	}
+	table["increx"].here = (*conn).increx
+	table["mget"].flags |= splits
+	table["exists"].flags |= splits
+	table["del"].flags |= splits | deletes
+	table["unlink"].flags |= splits | deletes
+	for _, cmd := range []*spec{
+		{name: "auth", arity: -2, flags: beforeAuth, here: (*conn).authCommand},
+		{name: "hello", arity: -1, flags: beforeAuth, here: (*conn).hello},
+		{name: "quit", arity: -1, flags: beforeAuth | notQueued, here: (*conn).quit},
+		{name: "reset", arity: 1, flags: beforeAuth | notQueued, here: (*conn).reset},
+		{name: "client", arity: -2, here: clientCommands.run},
+		{name: "ping", arity: -1, here: (*conn).ping},
+		{name: "echo", arity: 2, here: (*conn).ping},
+		{name: "select", arity: 2, here: (*conn).selectCommand},
+		{name: "time", arity: 1, here: (*conn).time},
+		{name: "info", arity: -1, here: (*conn).info},
+		{name: "config", arity: -2, here: configCommands.run},
+		{name: "command", arity: -1, here: (*conn).command},
+		{name: "cluster", arity: -2, here: clusterCommands.run},
+		{name: "readonly", arity: 1, here: (*conn).ok},
+		{name: "readwrite", arity: 1, here: (*conn).ok},
+		{name: "asking", arity: 1, here: (*conn).ok},
+		{name: "multi", arity: 1, flags: notQueued, here: (*conn).multiCommand},
+		{name: "exec", arity: 1, flags: notQueued, here: (*conn).exec},
+		{name: "discard", arity: 1, flags: notQueued, here: (*conn).discard},
+		{name: "cl.throttle", arity: -5, firstKey: 1, lastKey: 1, step: 1, flags: writes,
+			keys: throttleKeys, here: (*conn).throttle},
+	} {
+		table[cmd.name] = cmd
+	}
+}
+
+func storedSpec(cmd *command.Command) *spec {
+	s := &spec{name: cmd.Name, arity: cmd.Arity}
+	s.firstKey, s.lastKey, s.step = cmd.FirstKey, cmd.LastKey, cmd.Step
+	if cmd.Writes {
+		s.flags = writes
+	}
+	s.keys = func(args [][]byte) ([][]byte, string) {
+		if text := cmd.Check(args); text != "" {
+			return nil, text
+		}
+		return cmd.Keys(args), ""
+	}
+	s.atOwner = func(_ *Server, tx keyspace.Tx, args [][]byte, w *resp.Writer) { cmd.Run(tx, args, w) }
+	return s
+}
+
+// lookup finds a command by its name in any case. It returns nil for an unknown name.
+func lookup(name []byte) *spec {
+	var lower [24]byte
+	if len(name) > len(lower) {
+		return nil
+	}
+	for i, b := range name {
+		if 'A' <= b && b <= 'Z' {
+			b += 'a' - 'A'
+		}
+		lower[i] = b
+	}
+	return table[string(lower[:len(name)])]
+}
+
+// check returns the keys of a command, or the text of an error.
+func (cmd *spec) check(args [][]byte) (keys [][]byte, errorText string) {
+	switch {
+	case !fits(cmd.arity, args):
+		return nil, errArity(cmd.name)
+	case cmd.keys == nil:
+		return nil, ""
+	}
+	return cmd.keys(args)
+}
+
+func fits(arity int, args [][]byte) bool {
+	return len(args) == arity || arity < 0 && len(args) >= -arity
+}
+
+// dispatch takes one command of a client.
+func (c *conn) dispatch(args [][]byte) {
+	cmd := lookup(args[0])
+	if cmd == nil && isHTTP(args) {
+		c.warn("the Redis port dropped an HTTP request")
+		c.closing = true
+		return
+	}
+	if !c.authorized && (cmd == nil || cmd.flags&beforeAuth == 0) {
+		c.fail(errNoAuth)
+		return
+	}
+	if cmd == nil {
+		c.server.noteUnknown(fmt.Sprintf("%.32s", args[0]))
+		c.reject(errUnknown(args[0]))
+		return
+	}
+	c.pipeline.deletes = c.pipeline.deletes || cmd.flags&deletes != 0
+	switch keys, text := cmd.check(args); {
+	case text != "":
+		c.reject(text)
+	case c.multi.open && cmd.flags&notQueued == 0:
+		c.enqueue(cmd, keys, args)
+	case cmd.here != nil:
+		cmd.here(c, args)
+	default:
+		c.route(cmd, keys, args)
+	}
+}
+
+// isHTTP recognises the lines of an HTTP request that come before its body.
+// Any web page can make a browser post to this port, and the lines of the body would run as commands.
+func isHTTP(args [][]byte) bool {
+	return is(args[0], "post") || is(args[0], "host:") || len(args) == 3 && strings.HasPrefix(view(args[2]), "HTTP/")
+}
+
+func is(arg []byte, word string) bool { return strings.EqualFold(view(arg), word) }
+
+// subcommands are the second words of a command such as CLIENT, in lower case.
+type subcommands map[string]struct {
+	arity int
+	run   func(c *conn, args [][]byte)
+}
+
+func (all subcommands) run(c *conn, args [][]byte) {
+	name := strings.ToLower(view(args[1]))
+	switch sub, known := all[name]; {
+	case !known:
+		c.fail(fmt.Sprintf("ERR unknown subcommand '%.64s'. %s", args[1], purpose))
+	case !fits(sub.arity, args):
+		c.fail(errArity(strings.ToLower(view(args[0])) + "|" + name))
+	default:
+		sub.run(c, args)
+	}
+}
