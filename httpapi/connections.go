@@ -139,6 +139,9 @@ type boundConn struct {
 	once sync.Once
 }
 
+// Unwrap lets the Redis port make its own system calls.
+func (c *boundConn) Unwrap() net.Conn { return c.Conn }
+
 func (c *boundConn) Close() error {
 	err := c.Conn.Close()
 	c.once.Do(func() {

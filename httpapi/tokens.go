@@ -162,3 +162,17 @@ func (t *Token) covers(limit string) bool {
 		return limit == pattern
 	})
 }
+
+// MayTakeAny returns nil if a token may take from every limit. The Redis port checks passwords with it, because its
+// commands name no limit. The error says what is wrong, and does not contain the token.
+func (t *Tokens) MayTakeAny(presented string) error {
+	switch token := t.find(presented); {
+	case token == nil:
+		return errors.New("the password must be a token of this node's tokens_file")
+	case !token.Roles.may(RoleTake):
+		return fmt.Errorf("the token %q lacks the role take", token.Name)
+	case len(token.Limits) > 0:
+		return fmt.Errorf("the token %q is for some limits only; use a token without limits", token.Name)
+	}
+	return nil
+}

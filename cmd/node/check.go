@@ -104,11 +104,12 @@ func existingPart(path string) string {
 // describeConfig prints the settings. It fails if the rules of the edge cannot be built.
 func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) error {
 	fmt.Fprintf(w, "node %s, HTTP on %s, %s\n", cfg.Node.Node, cfg.HTTP, describeCluster(cfg))
+	describeRedis(w, cfg.Redis)
 	describeAccess(w, cfg)
 	if files := sources.LimitFiles(); cfg.LimitsDir != "" {
 		fmt.Fprintf(w, "limits also from %s: %s\n", cfg.LimitsDir, cmp.Or(strings.Join(files, ", "), "no files yet"))
 	}
-	if len(cfg.Limits) == 0 {
+	if len(cfg.Limits) == 0 && cfg.Redis.Address == "" {
 		fmt.Fprintln(w, "no limits: every take will be answered with 404 until one is defined")
 	}
 	for _, l := range cfg.Limits {

@@ -35,7 +35,7 @@ func configFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 	for _, l := range cfg.Limits {
 		all = append(all, limitFindings(cfg, l)...)
 	}
-	if len(cfg.Limits) == 0 {
+	if len(cfg.Limits) == 0 && cfg.Redis.Address == "" {
 		all = append(all, noteOf("limits", "Define limits in the file, in limits_dir, or over the API.", "There are no limits: every take is answered with 404."))
 	}
 	return all

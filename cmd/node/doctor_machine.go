@@ -18,6 +18,9 @@ const dialTime = 2 * time.Second
 // machineFindings looks at what a node that does not run yet would meet: its ports, its seeds, its socket's buffer.
 func machineFindings(ctx context.Context, cfg *config.Config) (all []finding) {
 	all = append(all, portFindings("tcp", cfg.HTTP, "http")...)
+	if cfg.Redis.Address != "" {
+		all = append(all, portFindings("tcp", cfg.Redis.Address, "redis")...)
+	}
 	if cfg.Node.Bind == "" {
 		return all
 	}

@@ -189,6 +189,11 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 	defer srv.Close()
 	log.Info("answering HTTP", "http", ln.Addr().String(), "tls", cfg.TLS != nil)
 	advise(cfg, log)
+	redis, err := listenRedis(&cfg, ln)
+	if err != nil {
+		return err
+	}
+	defer redis.close()
 
 	cfg.Node.HTTP, cfg.Node.Version, cfg.Node.Logger = ln.Addr().String(), readVersion().short(), log
 	node, err := startNode(ctx, cfg)
@@ -199,6 +204,7 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 	case err != nil:
 		return err
 	}
+	redis.start(node, cfg, certs, log)
 	limitMemory(cfg.Node.MaxMemory, log)
 	go paceCollector(ctx)
 	reload := newReloader(node, sources, started, log)
@@ -223,7 +229,7 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 		return errors.Join(err, node.Close())
 	}
 	access := accessPart{api: api, log: log}
-	reload.parts = append(reload.parts, rules.prepare, access.prepare, changeSecrets(node, log))
+	reload.parts = append(reload.parts, rules.prepare, access.prepare, redis.prepare, changeSecrets(node, log))
 	defer reload.start(ctx, hangup)()
 	g.open(api)
 	log.Info("joined", "node", node.Name(), "cluster", cmp.Or(node.Addr(), "none"), "limits", len(cfg.Limits))
@@ -237,7 +243,7 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 	case err := <-failed:
 		return errors.Join(fmt.Errorf("serving HTTP on %s: %w", ln.Addr(), err), node.Close())
 	case <-ctx.Done():
-		return stop(node, g, srv, log)
+		return stop(node, g, srv, redis, log)
 	}
 }
 
@@ -277,7 +283,7 @@ func bindError(err error, address, setting string) error {
 }
 
 // stop tells the balancers, lets running requests finish, and leaves.
-func stop(node *jatah.Node, g *gate, srv *http.Server, log *slog.Logger) error {
+func stop(node *jatah.Node, g *gate, srv *http.Server, redis *redisPort, log *slog.Logger) error {
 	log.Info("stopping: /readyz says 503")
 	g.leave()
 	srv.SetKeepAlivesEnabled(false)
@@ -285,7 +291,9 @@ func stop(node *jatah.Node, g *gate, srv *http.Server, log *slog.Logger) error {
 
 	drain, cancel := context.WithTimeout(context.Background(), drainTime)
 	defer cancel()
-	if err := srv.Shutdown(drain); err != nil {
+	drained := make(chan error)
+	go func() { drained <- redis.server.Shutdown(drain) }()
+	if err := errors.Join(srv.Shutdown(drain), <-drained); err != nil {
 		log.Warn("requests were cut off", "after", drainTime, "error", err)
 		srv.Close()
 	}

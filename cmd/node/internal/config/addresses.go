@@ -16,7 +16,7 @@ type Listener struct{ Field, Address string }
 
 // Listeners returns the addresses that the node listens on.
 func (c *Config) Listeners() (listeners []Listener) {
-	for _, l := range []Listener{{"http", c.HTTP}, {"cluster.bind", c.Node.Bind}} {
+	for _, l := range []Listener{{"http", c.HTTP}, {"cluster.bind", c.Node.Bind}, {redisPath, c.Redis.Address}} {
 		if l.Address != "" {
 			listeners = append(listeners, l)
 		}

@@ -28,6 +28,8 @@ const (
 type Config struct {
 	// HTTP is where the API listens, host:port; port 0 takes a free one.
 	HTTP string
+	// Redis describes the Redis port.
+	Redis Redis
 	// Node is the configuration of the embedded node. Bind is empty, and the
 	// node alone without a cluster port, as long as no field of cluster is set.
 	Node jatah.Config
@@ -206,6 +208,7 @@ func (l *loader) finish() (Config, error) {
 	l.checkAddresses()
 	l.checkSecret()
 	l.checkTLS()
+	l.checkRedis()
 	l.checkTokenNames()
 	l.checkParents()
 	l.checkEdge()

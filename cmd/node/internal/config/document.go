@@ -167,7 +167,7 @@ func (w *walker) section(n ast.Node, path string) {
 	for _, e := range w.entries(n, path) {
 		full := under(path, e.key)
 		switch {
-		case full == "cluster", full == tlsPath:
+		case full == "cluster", full == tlsPath, full == redisPath && isSection(e.value):
 			w.section(e.value, full)
 		case full == edgePath:
 			w.section(e.value, full)
@@ -179,6 +179,9 @@ func (w *walker) section(n ast.Node, path string) {
 			w.limits(e.value)
 		default:
 			f := fieldOf(nodeFields, full)
+			if full == redisAddressPath {
+				f = fieldOf(nodeFields, redisPath)
+			}
 			if f == nil || strings.Contains(e.key, ".") {
 				where, others := "a top-level field", map[string]string{}
 				if path != "" {
@@ -216,6 +219,9 @@ func sectionNames(path string) []string {
 	}
 	if path == "" {
 		names = append(names, "cluster", tlsPath, limitsPath, edgePath)
+	}
+	if path == redisPath {
+		names = append(names, "address")
 	}
 	if path == edgePath {
 		names = append(names, "answer", "rules")

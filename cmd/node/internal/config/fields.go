@@ -70,7 +70,7 @@ var nodeFields = slices.Concat([]*field{
 	{"cluster.ask_timeout", "ask-timeout", duration, "a duration such as 50ms", setDuration(time.Millisecond, func(c *Config) *time.Duration { return &c.Node.AskTimeout })},
 	{"cluster.expect", "expect", integer, "the number of nodes the cluster is meant to have, such as 3", setExpect},
 	{"cluster.grace", "grace", duration, "a duration such as 60s, or never", setGrace},
-}, securityFields, edgeFields)
+}, redisFields, securityFields, edgeFields)
 
 func fieldOf(fields []*field, path string) *field {
 	for _, f := range fields {

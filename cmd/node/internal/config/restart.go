@@ -13,6 +13,9 @@ func NeedRestart(started, next Config) (fields []string) {
 		same bool
 	}{
 		{"http", started.HTTP == next.HTTP},
+		{redisPath, started.Redis.Address == next.Redis.Address},
+		{redisModePath, started.Redis.Strict == next.Redis.Strict},
+		{redisAdvertisePath, started.Redis.Advertise == next.Redis.Advertise},
 		{"node", a.Node == b.Node},
 		{"state_dir", a.StateDir == b.StateDir},
 		{"max_connections", started.MaxConnections == next.MaxConnections},
