@@ -158,7 +158,7 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		t.Error(err)
 	}
 	var none *jatah.Permit
-	if err := none.Release(ctx); err != nil || none.ID != "" {
+	if err := none.Release(ctx); err != nil {
 		t.Errorf("a nil permit: %v", err)
 	}
 	for says, l := range map[string]jatah.Limit{

@@ -61,7 +61,7 @@ func TestTopAlone(t *testing.T) {
 		t.Errorf("%+v", all)
 	}
 	for _, keys := range []int{-1, 0, inspect.MaxTop + 1} {
-		if _, err := n.Inspect().Top(ctx, "api", keys); !errors.Is(err, jatah.ErrConfig) {
+		if _, err := n.Inspect().Top(ctx, "api", keys); !errors.Is(err, jatah.ErrInvalid) {
 			t.Errorf("%d keys: %v", keys, err)
 		}
 	}
