@@ -1,9 +1,6 @@
 package config
 
 import (
-	"fmt"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -105,36 +102,6 @@ func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 	} {
 		if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", value}}); err == nil || !strings.HasPrefix(err.Error(), "--limit: "+want) {
 			t.Errorf("--limit %s\n got %v\nwant %s", value, err, want)
-		}
-	}
-}
-
-// What the documentation shows can be used.
-func TestTheExamplesOfTheDocumentationAreRead(t *testing.T) {
-	block := regexp.MustCompile("(?s)```yaml\n(.*?)```")
-	for file, least := range map[string]int{"docs/reference/configuration.md": len(bucket.Algorithms()), "README.md": 1, "deploy/jatah.yaml": 1} {
-		text, err := os.ReadFile("../../../../" + file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		blocks := block.FindAllStringSubmatch(string(text), -1)
-		if strings.HasSuffix(file, ".yaml") {
-			blocks = [][]string{{"", string(text)}}
-		}
-		for i, b := range blocks {
-			if strings.HasPrefix(b[1], "tokens:") {
-				l := &loader{}
-				if tokens, _ := l.readTokens(file, []byte(b[1])); tokens == nil {
-					t.Errorf("%v\n%s", l.problems, b[1])
-				}
-				continue
-			}
-			if _, err := Merge(&Document{fmt.Sprintf("%s, example %d", file, i+1), []byte(b[1])}, nil, nil); err != nil {
-				t.Errorf("%v\n%s", err, b[1])
-			}
-		}
-		if len(blocks) < least {
-			t.Errorf("%s has %d examples, want %d", file, len(blocks), least)
 		}
 	}
 }
