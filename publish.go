@@ -3,6 +3,7 @@ package jatah
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -62,8 +63,8 @@ func newCatalog(n *Node) *catalog {
 // the Parent is there. If two nodes publish a name at the same time, the same definition wins everywhere. Limits that
 // conflict, such as two that are each other's parent, are logged and not used.
 //
-// The error is ErrClosed or ErrLimit, and then nothing has changed. ErrLimit also means that this node defines the
-// name itself, or that the published limits are too many or too large.
+// After an error, nothing has changed. The error is ErrClosed, ErrLimit, or that of writing to Config.StateDir.
+// ErrLimit also means that this node defines the name itself, or that the published limits are too many or too large.
 func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
 	s, err := l.spec()
 	if err != nil {
@@ -96,10 +97,9 @@ func (n *Node) publish(s hybrid.Spec, l Limit, value []byte) (*Limiter, error) {
 		return nil, err
 	}
 	if was == nil || was.err != nil || !was.limit.equal(l) {
-		if err := n.pub.reg.Put(name, value); err != nil {
-			return nil, fmt.Errorf("%w: %s", errs.ErrFull, strings.TrimPrefix(err.Error(), "jatah: "))
+		if err := n.change(name, value); err != nil {
+			return nil, err
 		}
-		n.adopt(name)
 	}
 	x, ok := n.limiters.Load(name)
 	if !ok { // another node has removed it, or its parent, at this moment
@@ -141,7 +141,7 @@ func (n *Node) allowed(name string, next *definition) error {
 // the limit back.
 //
 // The error is ErrUnknownLimit or ErrClosed. It is ErrLimit if this node defines the name itself, or if the limit is
-// the Parent of a published limit.
+// the Parent of a published limit. If writing to Config.StateDir fails, that is the error, and the limit stays.
 func (n *Node) Unpublish(ctx context.Context, name string) error {
 	if err := n.unpublish(name); err != nil {
 		return err
@@ -164,11 +164,33 @@ func (n *Node) unpublish(name string) error {
 			return fmt.Errorf("%w: %q is that of %q; remove or change that first", errs.ErrParent, name, child)
 		}
 	}
-	if !n.pub.reg.Delete(name) {
+	if _, ok := n.pub.reg.Get(name); !ok {
 		return fmt.Errorf("%w: %q", ErrUnknownLimit, name)
 	}
-	n.adopt(name)
-	return nil
+	return n.change(name, nil)
+}
+
+// change saves a definition and then puts it into use. A nil value removes the limit. The caller holds n.defining.
+func (n *Node) change(name string, value []byte) (err error) {
+	apply := func() error {
+		if value == nil {
+			n.pub.reg.Delete(name)
+			return nil
+		}
+		return n.pub.reg.Put(name, value)
+	}
+	if n.core.State == nil {
+		err = apply()
+	} else {
+		err = n.core.State.ChangeLimit(name, value, apply)
+	}
+	if errors.Is(err, cluster.ErrFull) {
+		return fmt.Errorf("%w: %s", errs.ErrFull, strings.TrimPrefix(err.Error(), "jatah: "))
+	}
+	if err == nil {
+		n.adopt(name)
+	}
+	return err
 }
 
 // isPublished reports whether this node uses a published definition of the name.
@@ -178,11 +200,8 @@ func (n *Node) isPublished(name string) bool {
 	return n.pub.used[name] != nil
 }
 
-// announce saves a change, and tells the other members.
+// announce tells the other members of a change.
 func (n *Node) announce(ctx context.Context, name string) {
-	if n.core.State != nil {
-		_ = n.core.State.WriteLimits() // WriteLimits logs the error
-	}
 	if n.core.Cluster == nil {
 		return
 	}

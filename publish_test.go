@@ -442,11 +442,11 @@ func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			dir := t.TempDir()
 			n, log := begin(t, dir, "n1")
+			mustPublish(t, n, hourly("api", 10))
 			inTheWay := filepath.Join(dir, "n1.limits.tmp")
 			if err := os.Mkdir(inTheWay, 0o700); err != nil {
 				t.Fatal(err)
 			}
-			mustPublish(t, n, hourly("api", 10))
 			arrive(t, n, func(r *cluster.Register) { put(t, r, hourly("other", 10)) })
 			n.pub.changed()
 			time.Sleep(2*stateInterval + time.Second)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -77,12 +78,6 @@ func NewRegister(changed func(names []string)) *Register {
 // Put gives a value to a name of 1 to 128 bytes. The same value again is no write.
 // The error is ErrFull, or says what is wrong with the name.
 func (r *Register) Put(name string, value []byte) error {
-	if name == "" || len(name) > maxName {
-		return fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(name))
-	}
-	if len(value) > MaxValue {
-		return fmt.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(value), MaxValue)
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if was := r.records[name]; was.live() && bytes.Equal(was.Value, value) {
@@ -100,17 +95,31 @@ func (r *Register) Delete(name string) bool {
 
 // write stores a record of this node. Called with mu held.
 func (r *Register) write(w *record) error {
+	if err := r.prepare(w); err != nil {
+		return err
+	}
+	return r.store(w, MaxNames, maxValues)
+}
+
+// prepare checks a new record of this node, and gives it a version. Called with mu held.
+func (r *Register) prepare(w *record) error {
+	if w.Name == "" || len(w.Name) > maxName {
+		return fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(w.Name))
+	}
+	if len(w.Value) > MaxValue {
+		return fmt.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(w.Value), MaxValue)
+	}
 	w.Version, w.Origin = r.clock+1, r.origin
 	if was := r.records[w.Name]; was != nil {
 		if w.Version = max(r.clock, was.Version) + 1; w.Version == 0 {
 			return fmt.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
 		}
 	}
-	return r.store(w, MaxNames, maxValues)
+	return nil
 }
 
-// store replaces the record of a name, unless the register would grow beyond the bounds. Called with mu held.
-func (r *Register) store(w *record, names, size int) error {
+// room returns ErrFull if a record would make the register exceed the bounds. Called with mu held.
+func (r *Register) room(w *record, names, size int) error {
 	was, growth := r.records[w.Name], len(w.Value)
 	if was != nil {
 		growth -= len(was.Value)
@@ -120,7 +129,16 @@ func (r *Register) store(w *record, names, size int) error {
 		return fmt.Errorf("%w: %d names; remove some", ErrFull, names)
 	case growth > 0 && r.bytes+growth > size:
 		return fmt.Errorf("%w: %d bytes in all; remove some", ErrFull, size)
-	case was != nil:
+	}
+	return nil
+}
+
+// store replaces the record of a name, unless the register would grow beyond the bounds. Called with mu held.
+func (r *Register) store(w *record, names, size int) error {
+	if err := r.room(w, names, size); err != nil {
+		return err
+	}
+	if was := r.records[w.Name]; was != nil {
 		r.drop(was)
 	}
 	r.records[w.Name] = w
@@ -222,10 +240,28 @@ func (r *Register) merge(b []byte) (names []string, err error) {
 func (r *Register) Encode() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	return r.encode()
+}
+
+// Preview encodes the register as if Put had been called, or returns its error. A nil value stands for Delete.
+// It changes nothing, so a node can save a change before other nodes hear of it.
+func (r *Register) Preview(name string, value []byte) ([]byte, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	w := &record{Name: name, Value: value, Gone: value == nil}
+	if err := cmp.Or(r.prepare(w), r.room(w, MaxNames, maxValues)); err != nil {
+		return nil, err
+	}
+	return r.encode(w), nil // Restore keeps the newer one of two records
+}
+
+// encode writes all records, and the extra ones. Called with mu held.
+func (r *Register) encode(extra ...*record) []byte {
+	all := slices.AppendSeq(slices.Grow(extra, len(r.records)), maps.Values(r.records))
 	var out wire.Writer
 	out.Grow(r.bytes + 48*len(r.records))
-	out.Array(len(r.records))
-	for _, w := range r.records {
+	out.Array(len(all))
+	for _, w := range all {
 		out.Array(5)
 		out.String(w.Name)
 		out.Uint(w.Version)

@@ -178,6 +178,10 @@ func publishProblem(err error, name string) *problem {
 		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.", quote(name), strings.TrimPrefix(err.Error(), errs.ErrParent.Error()+": "))
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return conflict("changed-meanwhile", "The limit %s was removed at another node at this moment; look at it and send it again.", quote(name))
+	case errors.Is(err, errs.ErrNotSaved):
+		return &problem{slug: "not-saved", status: http.StatusInsufficientStorage,
+			detail: "Nothing was changed, because this node could not save the change (" + definition.Plain(err) +
+				"). Make room in its state_dir, or ask another node."}
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
 			detail: "There is no room for it: " + strings.TrimPrefix(err.Error(), errs.ErrFull.Error()+": ") + "."}

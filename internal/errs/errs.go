@@ -43,6 +43,9 @@ var (
 // ErrStateLocked means that another process uses this node's state file. It wraps jatah.ErrConfig.
 var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
 
+// ErrNotSaved means that the file of published limits could not be written.
+var ErrNotSaved = errors.New("jatah: published limits not written")
+
 // ErrNotReady is wrapped by every error of jatah.Node.Ready.
 var ErrNotReady = errors.New("jatah: not ready")
 

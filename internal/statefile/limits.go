@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errs"
 )
 
 // The published limits have a file of their own, which is written whenever they change.
@@ -27,15 +30,37 @@ func (d *Dir) loadLimits() error {
 		d.cfg.Register.Restore)
 }
 
-// WriteLimits saves the published limits now. A failed write is counted, logged, and repeated later.
-func (d *Dir) WriteLimits() error {
-	d.limits.Lock()
+// ChangeLimit saves the register with a new value for a name, and then calls apply to make that change.
+// A nil value removes the name. If it cannot save, it does not call apply, and the error wraps errs.ErrNotSaved.
+func (d *Dir) ChangeLimit(name string, value []byte, apply func() error) error {
+	d.limits.Lock() // held until apply returns, or another write would drop the change from the file
 	defer d.limits.Unlock()
 	if d.limits.ended {
-		return nil
+		return hybrid.ErrClosed
 	}
+	data, err := d.cfg.Register.Preview(name, value)
+	if err != nil {
+		return err
+	}
+	if err := d.replaceLimits(data); err != nil {
+		return err
+	}
+	err = apply()
+	d.limits.due = err != nil
+	return err
+}
+
+// writeLimits saves the register as it is.
+func (d *Dir) writeLimits() error {
+	d.limits.Lock()
+	defer d.limits.Unlock()
+	return d.replaceLimits(d.cfg.Register.Encode())
+}
+
+// replaceLimits writes the file. A failure is counted and logged, and makes the file due. The caller holds d.limits.
+func (d *Dir) replaceLimits(data []byte) error {
 	now := time.Now()
-	err := replaceSealed(d.limitsPath(), d.limitsHeader(), now, d.cfg.Register.Encode())
+	err := replaceSealed(d.limitsPath(), d.limitsHeader(), now, data)
 	if err == nil {
 		d.limits.due = false
 		return nil
@@ -47,7 +72,7 @@ func (d *Dir) WriteLimits() error {
 		d.cfg.Logger.Error("published limits not written; a stop of the whole cluster would forget what changed",
 			"file", d.limitsPath(), "err", err)
 	}
-	return fmt.Errorf("jatah: published limits not written: %w", err)
+	return fmt.Errorf("%w: %w", errs.ErrNotSaved, err)
 }
 
 // limitsDue says whether the last attempt to write the file has failed.
@@ -71,7 +96,7 @@ func (d *Dir) runLimits(every time.Duration) {
 				continue
 			}
 		}
-		_ = d.WriteLimits() // WriteLimits logs the error
+		_ = d.writeLimits() // writeLimits logs the error
 	}
 }
 
@@ -84,7 +109,7 @@ func (d *Dir) endLimits() (err error) {
 	default:
 	}
 	if due {
-		err = d.WriteLimits()
+		err = d.writeLimits()
 	}
 	d.limits.Lock()
 	d.limits.ended = true

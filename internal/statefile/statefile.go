@@ -38,7 +38,7 @@ type Config struct {
 	Logger        *slog.Logger
 }
 
-// Dir has the locked files of one node. WriteLimits and Counts are safe for concurrent use.
+// Dir has the locked files of one node. ChangeLimit and Counts are safe for concurrent use.
 type Dir struct {
 	cfg  Config
 	path string

@@ -1,0 +1,110 @@
+package httpapi
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+func apiOfNode(t *testing.T, cfg jatah.Config) *api {
+	t.Helper()
+	cfg.Node, cfg.Logger = "n1", slog.New(slog.DiscardHandler)
+	node, err := jatah.Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { node.Close() })
+	return &api{t: t, node: node, h: New(node, Config{Logger: cfg.Logger, Access: Access{InsecureAdmin: true}})}
+}
+
+// must sends a request and checks its status.
+func (a *api) must(status int, method, target, body string) {
+	a.t.Helper()
+	if w := a.call(method, target, body); w.Code != status {
+		a.t.Fatalf("%s %s: %d %s; want %d", method, target, w.Code, w.Body, status)
+	}
+}
+
+func TestAChangeThatCannotBeSavedIsNotMade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		a := apiOfNode(t, jatah.Config{StateDir: dir})
+		limits := func(a *api) string { return a.call("GET", "/v1/limits", "").Body.String() }
+		for _, c := range []struct {
+			method, body string
+			status       int
+		}{{"PUT", `{"rate":"1.5/1d"}`, 201}, {"PUT", `{"rate":"1e6/day"}`, 200}, {"DELETE", "", 204}} {
+			before, obstacle := limits(a), filepath.Join(dir, "n1.limits.tmp")
+			if err := os.Mkdir(obstacle, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			for range 2 { // a retry is no success either
+				wantProblem(t, a.call(c.method, "/v1/limits/a", c.body), 507, "not-saved", "", "Nothing was changed")
+			}
+			if after := limits(a); after != before {
+				t.Errorf("%v has changed %s to %s", c, before, after)
+			}
+			os.Remove(obstacle)
+			a.must(c.status, c.method, "/v1/limits/a", c.body)
+			crashed := t.TempDir()
+			if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
+				t.Fatal(err)
+			}
+			if saved := limits(apiOfNode(t, jatah.Config{StateDir: crashed})); saved != limits(a) {
+				t.Errorf("%v: a crash leaves %s", c, saved)
+			}
+		}
+	})
+}
+
+func TestHugeChargesDoNotFillTheMemoryForEver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := apiOfNode(t, jatah.Config{MaxKeys: 20, Limits: []jatah.Limit{perSecond("api", 10, 10)}})
+		for i := range 100 {
+			a.must(200, "POST", "/v1/charge", fmt.Sprintf(`{"limit":"api","key":"%d","cost":9223372036854775807}`, i/5))
+		}
+		a.must(429, "POST", "/v1/take", `{"limit":"api","key":"0"}`)
+		a.must(503, "POST", "/v1/take", `{"limit":"api","key":"new"}`)
+		time.Sleep(time.Minute)
+		a.must(200, "POST", "/v1/take", `{"limit":"api","key":"new"}`)
+	})
+}
+
+func TestManyLimitsStayCheap(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		for range 3 {
+			runtime.GC()
+		}
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		const limits = 1000
+		a := apiOfNode(t, jatah.Config{})
+		before := heap()
+		for i := range limits {
+			a.must(201, "PUT", fmt.Sprint("/v1/limits/l", i), `{"rate":"1/h"}`)
+			a.must(200, "POST", "/v1/take", fmt.Sprintf(`{"limit":"l%d","key":"u"}`, i))
+		}
+		if each := (heap() - before) / limits; each > 8<<10 {
+			t.Errorf("a limit takes %d bytes; see docs/how-to/bound-memory.md", each)
+		}
+		const unknown = `{"limit":"none","key":"u"}`
+		var start, end runtime.MemStats
+		runtime.ReadMemStats(&start)
+		a.must(200, "POST", "/v1/batch", `{"takes":[`+strings.Repeat(unknown+",", 999)+unknown+`]}`)
+		runtime.ReadMemStats(&end)
+		if spent := end.TotalAlloc - start.TotalAlloc; spent > 20<<20 {
+			t.Errorf("a batch of unknown limits allocates %d MiB", spent>>20)
+		}
+	})
+}
