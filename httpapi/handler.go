@@ -80,6 +80,7 @@ type Handler struct {
 	strange occasion // of peers that ask by forward auth and are not trusted
 	gate    gatekeeper
 	visits  visits
+	names   atomic.Pointer[nameCache]
 }
 
 // scratch is the memory of one request, reused by others once it was answered.

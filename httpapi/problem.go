@@ -96,7 +96,7 @@ func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 	if token == nil {
 		return h.unknownLimit(name)
 	}
-	limits := slices.DeleteFunc(h.node.Limits(), func(l jatah.Limit) bool { return !token.covers(l.Name) })
+	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.covers(l) })
 	p := unknownAmong(name, limits)
 	if len(limits) == 0 {
 		p.detail = fmt.Sprintf("No limit is named %s, nor is there another one that this token is for.", quote(name))
@@ -104,9 +104,9 @@ func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 	return p
 }
 
-func (h *Handler) unknownLimit(name string) *problem { return unknownAmong(name, h.node.Limits()) }
+func (h *Handler) unknownLimit(name string) *problem { return unknownAmong(name, h.limitNames()) }
 
-func unknownAmong(name string, limits []jatah.Limit) *problem {
+func unknownAmong(name string, limits []string) *problem {
 	var known strings.Builder
 	for i, l := range limits {
 		if i == knownLimits {
@@ -116,7 +116,7 @@ func unknownAmong(name string, limits []jatah.Limit) *problem {
 		if i > 0 {
 			known.WriteString(", ")
 		}
-		known.WriteString(l.Name)
+		known.WriteString(l)
 	}
 	p := &problem{slug: "unknown-limit", status: http.StatusNotFound, field: "limit"}
 	if len(limits) == 0 {
@@ -125,6 +125,27 @@ func unknownAmong(name string, limits []jatah.Limit) *problem {
 		p.detail = fmt.Sprintf("No limit is named %s; this node knows %s.", quote(name), known.String())
 	}
 	return p
+}
+
+// nameCache holds the names of all limits until a moment.
+type nameCache struct {
+	names []string
+	until time.Time
+}
+
+// limitNames returns the sorted names of the limits, for a hint. Do not change them.
+// Any caller can ask for a thousand unknown limits in one batch, so a long list is reused for a second.
+func (h *Handler) limitNames() (names []string) {
+	if c := h.names.Load(); c != nil && time.Now().Before(c.until) {
+		return c.names
+	}
+	for _, l := range h.node.Limits() {
+		names = append(names, l.Name)
+	}
+	if len(names) > knownLimits {
+		h.names.Store(&nameCache{names, time.Now().Add(time.Second)})
+	}
+	return names
 }
 
 // quote shows a piece of the request in a detail, cut to a bounded length.
