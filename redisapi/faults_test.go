@@ -28,6 +28,10 @@ var limiters = map[string]limiter{
 		_, err := fmt.Sscanf(c.send("MULTI", "INCR "+key, "EXPIRE "+key+" 86400", "EXEC")[3], "[%d 1]", &n)
 		return n <= limit, err == nil
 	},
+	"EVAL": func(c *client, key string, limit int) (bool, bool) {
+		n, err := strconv.Atoi(c.do("EVAL " + incr + " 1 " + key))
+		return n <= limit, err == nil
+	},
 	"INCREX": func(c *client, key string, limit int) (bool, bool) {
 		reply := c.do(fmt.Sprintf("INCREX %s UBOUND %d EX 86400 ENX", key, limit))
 		return strings.HasSuffix(reply, " 1]"), reply[0] == '['

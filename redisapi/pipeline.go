@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
 // maxGaps is how many replies one connection waits for at once.
@@ -32,8 +33,9 @@ type gap struct {
 	at   int // in conn.out
 	slot int
 
-	call *call // nil: the gap is for CL.THROTTLE
-	from int   // where the command starts in call.units
+	call   *call          // nil: the gap is for CL.THROTTLE
+	from   int            // where the command starts in call.units
+	script *script.Script // if the command names one
 
 	limit   *hybrid.Limit
 	pending *hybrid.Pending
@@ -71,7 +73,7 @@ func (c *conn) route(cmd *spec, keys, args [][]byte) {
 	}
 	switch {
 	case len(keys) < 2 || allIn(slot, keys[1:]):
-		c.forward(slot, c.encode(c.pipeline.scratch, cmd, args), keyspace.Increment{})
+		c.forward(slot, resp.AppendCommand(c.pipeline.scratch, args...), keyspace.Increment{})
 	case cmd.flags&splits != 0:
 		c.split(cmd, args)
 	default:
@@ -120,16 +122,12 @@ func (c *conn) forward(slot int, encoded []byte, busy keyspace.Increment) {
 	p.bytes += len(encoded)
 }
 
-// start sends the commands of a call from an offset on.
-func (c *conn) start(to *call, from int, alone bool) {
-	var options byte
+// start sends units of a call to the owner.
+func (c *conn) start(to *call, units []byte, options byte) {
 	if c.out.RESP3 {
 		options |= optionRESP3
 	}
-	if alone {
-		options |= optionLongReply
-	}
-	to.Request = append(append(to.Request[:0], options), to.units[from:]...)
+	to.Request = append(append(to.Request[:0], options), units...)
 	if to.waiting = !c.server.values.Start(&to.Call); !to.waiting {
 		to.unread = to.Reply
 	}
@@ -141,8 +139,12 @@ func (c *conn) settle() {
 	if len(p.gaps) == 0 {
 		return
 	}
+	var options byte
+	if len(p.calls) == 1 {
+		options = optionLongReply
+	}
 	for _, to := range p.calls {
-		c.start(to, 0, len(p.calls) == 1)
+		c.start(to, to.units, options)
 	}
 	at := p.gaps[0].at
 	p.between = append(p.between, c.out.Buf[at:]...)
@@ -187,8 +189,11 @@ func (c *conn) fill(g *gap) {
 func (c *conn) await(g *gap) []byte {
 	to := g.call
 	if to.wait(); to.Err == nil && len(to.unread) == 0 {
-		c.start(to, g.from, true)
+		c.start(to, to.units[g.from:], optionLongReply)
 		to.wait()
+	}
+	if to.Err == nil && len(to.unread) == 0 {
+		c.runLong(g)
 	}
 	if to.Err != nil {
 		return errorReply(errEngine(to.Err))

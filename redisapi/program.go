@@ -6,14 +6,17 @@ import (
 
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
 // A request to an owner is one byte of options, and then units. A unit is a command in RESP, or a transaction:
 // transactionMark, the number of commands in four bytes, and the commands. The owner sends one reply for each unit.
 // It may stop between units. The client's node then sends the rest again, with optionLongReply.
+// If the owner stops before the first unit of that request, the node adds optionLongRun.
 const (
 	optionRESP3     = 1 << 0
-	optionLongReply = 1 << 1 // the reply may have keyspace.MaxMessage bytes, and answers at least one unit
+	optionLongReply = 1 << 1 // the reply may have keyspace.MaxMessage bytes
+	optionLongRun   = 1 << 2 // the owner answers exactly one unit, whose scripts get all steps: see eval.go
 
 	transactionMark   = 'T'
 	transactionHeader = 5
@@ -29,37 +32,58 @@ type runner struct {
 	rest   []byte // of the request
 	args   [][]byte
 	out    resp.Writer
+
+	steps       int // that scripts may still take; negative if a script needed more
+	lacksScript bool
 }
 
 var idleRunners = sync.Pool{New: func() any { return new(runner) }}
 
 // program is the keyspace.Program of the port. It runs at the owner of a slot.
 func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
-	if len(request) == 0 {
+	if len(request) < 2 {
 		return reply
 	}
-	options, start := request[0], len(reply)
+	options := request[0]
 	room := shortReply
 	if options&optionLongReply != 0 {
 		room = keyspace.MaxMessage
 	}
 	r := idleRunners.Get().(*runner)
 	r.server, r.tx, r.rest, r.out = s, tx, request[1:], resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
-	for len(r.rest) > 0 && len(r.out.Buf)-start < room/2 {
-		savepoint, before := tx.Savepoint(), len(r.out.Buf)
-		if r.unit(start + room); len(r.out.Buf) > start+room {
-			tx.Rollback(savepoint)
-			r.out.Buf = r.out.Buf[:before]
-			if before == start && options&optionLongReply != 0 {
-				r.out.Error(errLargeReply)
-			}
-			break
-		}
+	if options&optionLongRun != 0 {
+		r.oneUnit(room)
+	} else {
+		r.shortUnits(room)
 	}
 	reply = r.out.Buf
 	*r = runner{args: reuse(r.args, keptArgs)}
 	idleRunners.Put(r)
 	return reply
+}
+
+// shortUnits runs units until one needs more room, more steps or the body of a script. That unit is undone.
+func (r *runner) shortUnits(room int) {
+	r.steps = shortRun
+	for start := len(r.out.Buf); len(r.rest) > 0 && len(r.out.Buf)-start < room/2; {
+		savepoint, before := r.tx.Savepoint(), len(r.out.Buf)
+		if r.unit(start + room); len(r.out.Buf) > start+room || r.steps < 0 || r.lacksScript {
+			r.tx.Rollback(savepoint)
+			r.out.Buf = r.out.Buf[:before]
+			return
+		}
+	}
+}
+
+// oneUnit runs the first unit, and always answers it.
+func (r *runner) oneUnit(room int) {
+	r.steps = script.MaxSteps
+	savepoint, start := r.tx.Savepoint(), len(r.out.Buf)
+	if r.unit(start + room); len(r.out.Buf) > start+room {
+		r.tx.Rollback(savepoint)
+		r.out.Buf = r.out.Buf[:start]
+		r.out.Error(errLargeReply)
+	}
 }
 
 // unit runs a command or a transaction. It gives up when the output is longer than most bytes.
@@ -89,7 +113,7 @@ func (r *runner) command() {
 	} else if _, text := cmd.check(args); text != "" {
 		r.out.Error(text)
 	} else {
-		cmd.atOwner(r.server, r.tx, args, &r.out)
+		cmd.atOwner(r, args)
 	}
 }
 

@@ -14,8 +14,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/askall"
 	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
 // Config configures a Server. The zero value serves clients on this machine, without TLS.
@@ -26,7 +28,7 @@ type Config struct {
 	Auth Auth
 	// TLS, if not nil, is required of all clients.
 	TLS *tls.Config
-	// Logger gets warnings. nil means slog.Default.
+	// Logger gets warnings, and the lines of redis.log. nil means slog.Default.
 	Logger *slog.Logger
 }
 
@@ -42,10 +44,15 @@ type Server struct {
 	started time.Time
 	auth    atomic.Pointer[Auth]
 
+	scripts *script.Cache
+	topics  *askall.Topics
+	asking  chan struct{} // has an element for each question to all nodes that is under way
+	longRun chan struct{} // has an element while a long run is under way
+
 	idleCalls sync.Pool       // of *call
 	stopping  context.Context // ends when Shutdown begins
 	stop      context.CancelFunc
-	running   sync.WaitGroup // the goroutines of the connections
+	running   sync.WaitGroup // the goroutines of the connections, and of shareScripts
 	buffered  atomic.Int64   // bytes in the large buffers of all connections
 	warned    atomic.Int64   // when the last warning was logged, in Unix seconds
 
@@ -64,6 +71,9 @@ func New(node *jatah.Node, cfg Config) *Server {
 	s.stats.Errors = noErrors()
 	s.idleCalls.New = func() any { return new(call) }
 	s.SetAuth(cfg.Auth)
+	s.scripts, s.topics = script.New(cfg.Logger), inside.Topics(node)
+	s.asking, s.longRun = make(chan struct{}, maxAsking), make(chan struct{}, 1)
+	s.shareScripts()
 	s.values.Serve(s.program)
 	return s
 }

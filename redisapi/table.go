@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/command"
-	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
 // spec describes one command of the port.
@@ -20,10 +18,10 @@ type spec struct {
 	keys func(args [][]byte) (keys [][]byte, errorText string)
 	// here answers at the client's node. nil: the command is forwarded. If atOwner is set too, MULTI uses atOwner.
 	here func(c *conn, args [][]byte)
-	// encode appends the command as the owner shall get it. nil: the owner gets the command as it is.
+	// encode appends the command to a transaction. nil: the owner gets the command as it is.
 	encode func(s *Server, request []byte, args [][]byte) []byte
 	// atOwner runs the command at the owner of its slot, and writes one reply.
-	atOwner func(s *Server, tx keyspace.Tx, args [][]byte, w *resp.Writer)
+	atOwner func(r *runner, args [][]byte)
 }
 
 type flags uint8
@@ -68,6 +66,11 @@ func init() {
 		{name: "multi", arity: 1, flags: notQueued, here: (*conn).multiCommand},
 		{name: "exec", arity: 1, flags: notQueued, here: (*conn).exec},
 		{name: "discard", arity: 1, flags: notQueued, here: (*conn).discard},
+		{name: "script", arity: -2, here: scriptCommands.run},
+		evalSpec("eval", writes),
+		evalSpec("evalsha", writes),
+		evalSpec("eval_ro", 0),
+		evalSpec("evalsha_ro", 0),
 		{name: "cl.throttle", arity: -5, firstKey: 1, lastKey: 1, step: 1, flags: writes,
 			keys: throttleKeys, here: (*conn).throttle},
 	} {
@@ -87,7 +90,7 @@ func storedSpec(cmd *command.Command) *spec {
 		}
 		return cmd.Keys(args), ""
 	}
-	s.atOwner = func(_ *Server, tx keyspace.Tx, args [][]byte, w *resp.Writer) { cmd.Run(tx, args, w) }
+	s.atOwner = func(r *runner, args [][]byte) { cmd.Run(r.tx, args, &r.out) }
 	return s
 }
 

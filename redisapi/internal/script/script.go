@@ -98,10 +98,6 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 		w.Error("ERR Can not execute a script with write flag using *_ro command.")
 		return c.Steps
 	}
-	if c.Steps < 0 {
-		w.Error("ERR the script did not run: the scripts before it have used all steps of the transaction")
-		return c.Steps
-	}
 	m := machines.Get().(*machine)
 	m.run = run{script: s, tx: meteredTx{tx, &m.budget}, hasKeys: len(c.Keys) > 0, readOnly: c.ReadOnly || s.noWrites}
 	m.allowed = c.Steps

@@ -1,0 +1,165 @@
+package redisapi
+
+import (
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/redisapi/internal/script"
+)
+
+// A script runs at the owner of its keys, in up to two stages.
+//
+// First the owner gets the script's name, in a packet with the commands of other clients, and allows shortRun steps.
+// If the owner lacks the script or the steps are too few, the owner undoes the run and gives no reply.
+// The client's node then asks for a long run: with the script's body, and with all steps.
+// A node asks for one long run at a time, so endless loops wait for each other and leave the processors to others.
+const (
+	shortRun = script.MaxSteps / 20
+	// stepsToCompile is the price of one byte of a script that the owner must compile.
+	stepsToCompile = 8
+
+	errNoScript = "NOSCRIPT No matching script. Please use EVAL."
+)
+
+func evalSpec(name string, f flags) *spec {
+	return &spec{name: name, arity: -3, flags: f, keys: evalKeys,
+		here: (*conn).eval, encode: encodeWithBody, atOwner: (*runner).eval}
+}
+
+func evalKeys(args [][]byte) (keys [][]byte, errorText string) {
+	n, ok := resp.ParseInt(args[2])
+	switch {
+	case !ok:
+		return nil, errInteger
+	case n < 0:
+		return nil, "ERR Number of keys can't be negative"
+	case n > int64(len(args)-3):
+		return nil, "ERR Number of keys can't be greater than number of args"
+	}
+	return args[3 : 3+n], ""
+}
+
+// hasBody tells EVAL and EVAL_RO from EVALSHA and EVALSHA_RO.
+func hasBody(args [][]byte) bool { return is(args[0], "eval") || is(args[0], "eval_ro") }
+
+func isReadOnly(args [][]byte) bool { return strings.Contains(view(args[0]), "_") }
+
+// appendEval encodes a command like args, but with another name and another first argument.
+func appendEval(request []byte, args [][]byte, name, first string) []byte {
+	if isReadOnly(args) {
+		name += "_ro"
+	}
+	w := resp.Writer{Buf: request}
+	w.Array(len(args))
+	w.String(name)
+	w.String(first)
+	for _, arg := range args[2:] {
+		w.Bulk(arg)
+	}
+	return w.Buf
+}
+
+// scriptOf returns the script that a client's command names or brings.
+func (s *Server) scriptOf(args [][]byte) (sc *script.Script, errorText string) {
+	if !hasBody(args) {
+		if sc = s.findScript(args[1]); sc == nil {
+			return nil, errNoScript
+		}
+		sc.Keep()
+		return sc, ""
+	}
+	sc, isNew, err := s.scripts.Load(args[1])
+	if err != nil {
+		return nil, err.Error()
+	}
+	if isNew {
+		s.askAll(topicAdd, args[1])
+	}
+	return sc, ""
+}
+
+// eval sends a script's name to the owner of its keys. A script without keys runs in slot 0.
+func (c *conn) eval(args [][]byte) {
+	keys, _ := evalKeys(args)
+	slot := 0
+	if len(keys) > 0 {
+		slot = keyspace.Slot(view(keys[0]))
+	}
+	if len(keys) > 1 && !allIn(slot, keys[1:]) {
+		c.fail(errCrossSlot)
+		return
+	}
+	sc, text := c.server.scriptOf(args)
+	if sc == nil {
+		c.fail(text)
+		return
+	}
+	p := &c.pipeline
+	encoded := appendEval(p.scratch, args, "evalsha", sc.SHA)
+	if len(encoded)+len(sc.Body) >= keyspace.MaxMessage {
+		c.fail(errLargeRequest)
+		return
+	}
+	c.forward(slot, encoded, keyspace.Increment{})
+	p.gaps[len(p.gaps)-1].script = sc
+}
+
+// encodeWithBody is for MULTI, because the script may leave the cache before EXEC.
+func encodeWithBody(s *Server, request []byte, args [][]byte) []byte {
+	if sc, _ := s.scriptOf(args); sc != nil {
+		return appendEval(request, args, "eval", sc.Body)
+	}
+	return resp.AppendCommand(request, args...) // the owner gives the error
+}
+
+// runLong asks for a long run of the script or the transaction of a gap, and waits for the reply.
+func (c *conn) runLong(g *gap) {
+	units := g.call.units[g.from:]
+	if g.script != nil {
+		args, _, _ := resp.Parse(units, nil)
+		units = appendEval(nil, args, "eval", g.script.Body)
+	}
+	select {
+	case c.server.longRun <- struct{}{}:
+		c.start(g.call, units, optionLongReply|optionLongRun)
+		g.call.wait()
+		<-c.server.longRun
+	case <-c.server.stopping.Done():
+		g.call.Err = hybrid.ErrUndecided
+	}
+}
+
+// eval runs a script at the owner.
+func (r *runner) eval(args [][]byte) {
+	if r.steps < 0 {
+		r.out.Error("ERR the script did not run: the scripts before it have used all steps of the transaction")
+		return
+	}
+	if sc := r.script(args); sc != nil {
+		keys, _ := evalKeys(args)
+		call := script.Call{Keys: keys, Args: args[3+len(keys):], ReadOnly: isReadOnly(args), Steps: r.steps}
+		r.steps = sc.Run(r.tx, call, &r.out)
+	}
+}
+
+// script returns the script of a command, or writes an error.
+func (r *runner) script(args [][]byte) *script.Script {
+	if !hasBody(args) {
+		sc := r.server.scripts.Find(args[1])
+		if sc == nil {
+			r.lacksScript = true
+			r.out.Error(errNoScript)
+		}
+		return sc
+	}
+	sc, isNew, err := r.server.scripts.Load(args[1])
+	if isNew || err != nil {
+		r.steps -= stepsToCompile * len(args[1])
+	}
+	if err != nil {
+		r.out.Error(err.Error())
+	}
+	return sc
+}

@@ -1,0 +1,127 @@
+package redisapi
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/redisapi/internal/script"
+)
+
+// Every node keeps all scripts. A node sends a new script to the others, and a node that starts fetches theirs.
+// A node that has missed a script all the same asks the others before it answers NOSCRIPT.
+const (
+	topicAdd   = "redis.script.add"   // the question is a body from EVAL
+	topicKeep  = "redis.script.keep"  // the question is a body from SCRIPT LOAD
+	topicBody  = "redis.script.body"  // the question is a name; the answer is the body, or empty
+	topicNames = "redis.script.names" // the answer is script.Cache.Names
+	topicFlush = "redis.script.flush"
+
+	// askTime is the longest wait for the other nodes. Only a node that has just failed takes so long.
+	askTime = 500 * time.Millisecond
+	// maxAsking bounds the questions that a node asks at once, because the others refuse too many.
+	maxAsking = 4
+)
+
+// shareScripts answers the questions of other nodes, and starts to fetch their scripts.
+func (s *Server) shareScripts() {
+	for _, topic := range []string{topicAdd, topicKeep, topicBody, topicNames, topicFlush} {
+		s.topics.Answer(topic, func(_ context.Context, _ string, question []byte) ([]byte, error) {
+			return s.answer(topic, question), nil
+		})
+	}
+	s.running.Go(func() {
+		_ = s.node.WaitReady(s.stopping) // a node that has stopped gets no answers
+		for _, reply := range s.askAll(topicNames, nil) {
+			for name := range slices.Chunk(reply.Answer, script.SHALen) {
+				s.findScript(name)
+			}
+		}
+	})
+}
+
+func (s *Server) answer(topic string, question []byte) []byte {
+	switch topic {
+	case topicAdd, topicKeep:
+		if sc, _, err := s.scripts.Load(question); err == nil && topic == topicKeep {
+			sc.Keep()
+		}
+	case topicBody:
+		if sc := s.scripts.Find(question); sc != nil {
+			return []byte(sc.Body)
+		}
+	case topicNames:
+		return s.scripts.Names()
+	case topicFlush:
+		s.scripts.Flush()
+	}
+	return nil
+}
+
+// askAll returns the replies of all nodes. A node that did not answer in time has an empty answer.
+func (s *Server) askAll(topic string, question []byte) []askall.Reply {
+	ctx, cancel := context.WithTimeout(s.stopping, askTime)
+	defer cancel()
+	select {
+	case s.asking <- struct{}{}:
+		defer func() { <-s.asking }()
+		return s.topics.AskAll(ctx, topic, slices.Clone(question))
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// findScript returns the script with this name if any node has it, else nil.
+func (s *Server) findScript(name []byte) *script.Script {
+	if sc := s.scripts.Find(name); sc != nil || len(name) != script.SHALen {
+		return sc
+	}
+	for _, reply := range s.askAll(topicBody, name) {
+		if len(reply.Answer) > 0 {
+			s.answer(topicAdd, reply.Answer)
+		}
+	}
+	return s.scripts.Find(name)
+}
+
+var scriptCommands = subcommands{
+	"load":   {3, (*conn).scriptLoad},
+	"exists": {-3, (*conn).scriptExists},
+	"flush":  {-2, (*conn).scriptFlush},
+	"kill":   {2, func(c *conn, _ [][]byte) { c.fail("NOTBUSY No scripts in execution right now.") }},
+}
+
+func (c *conn) scriptLoad(args [][]byte) {
+	sc, isNew, err := c.server.scripts.Load(args[2])
+	if err != nil {
+		c.fail(err.Error())
+		return
+	}
+	if sc.Keep(); isNew {
+		c.server.askAll(topicKeep, args[2])
+	}
+	c.out.String(sc.SHA)
+}
+
+func (c *conn) scriptExists(args [][]byte) {
+	c.out.Array(len(args) - 2)
+	for _, name := range args[2:] {
+		if c.server.findScript(name) != nil {
+			c.out.Int(1)
+		} else {
+			c.out.Int(0)
+		}
+	}
+}
+
+func (c *conn) scriptFlush(args [][]byte) {
+	if len(args) > 3 || len(args) == 3 && !is(args[2], "sync") && !is(args[2], "async") {
+		c.fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+		return
+	}
+	c.settle() // an earlier EVAL would bring its script back
+	c.server.scripts.Flush()
+	c.server.askAll(topicFlush, nil)
+	c.ok(nil)
+}
