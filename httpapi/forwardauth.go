@@ -29,10 +29,11 @@ func forwardAuthPrefix(r *http.Request) string {
 	return ""
 }
 
-// SetEdge lets proxies ask by forward auth, from now on by the rules of e; nil: no more. It is refused (edge.ErrConfig) if a rule has something
-// left to do when a request is over, which forward auth does not see. It may be called while requests are answered, each of which
-// is decided by one edge. What an edge counts of its own begins anew with another one, but pauses where that has this one as its
-// edge.Config.Before; what was used of limits is the node's, and stays.
+// SetEdge makes e decide forward auth from now on. nil turns forward auth off. The error wraps edge.ErrConfig if a rule
+// needs to see the end of a request.
+//
+// SetEdge is safe to call while requests are served. The usage of limits belongs to the node and stays. Set
+// edge.Config.Before to keep pauses and counters too.
 func (h *Handler) SetEdge(e *edge.Edge) error {
 	if e != nil {
 		if err := e.Ahead(); err != nil {
@@ -43,18 +44,18 @@ func (h *Handler) SetEdge(e *edge.Edge) error {
 	return nil
 }
 
-// Edge is the present one, nil if there is none.
+// Edge returns the current edge, or nil.
 func (h *Handler) Edge() *edge.Edge { return h.edge.Load() }
 
-// What a proxy says of the request that it asks about, in all the names that are in use. X-Forwarded-*: Caddy, Traefik, and what deploy/ has
-// for the others; X-Original-*: usual for nginx.
+// Proxies describe the client's request in these headers. Caddy and Traefik use X-Forwarded-*. nginx setups often use
+// X-Original-*.
 var (
 	askedMethod = []string{"X-Forwarded-Method", "X-Original-Method"}
 	askedTarget = []string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
 	askedHost   = []string{"X-Forwarded-Host"}
 )
 
-// forwardAuth answers a proxy that asks whether a request may pass: 200, or the refusal that its client is to get.
+// forwardAuth tells a proxy whether a request may pass. It answers 200, or the refusal for the client.
 func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	e := h.edge.Load()
@@ -91,13 +92,13 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	v.Refuse(&denying{ResponseWriter: w, status: asked.deny}, r)
 }
 
-// untrusted answers who is not believed. If it were the client itself that asks, as far as anybody can tell, then all requests of a proxy
-// would be counted for that proxy: nothing is decided, so that this is noticed.
+// untrusted answers an untrusted peer with an error that the operator will notice. Treating the peer as the client
+// would silently give all its visitors one key.
 func (h *Handler) untrusted(w http.ResponseWriter, r *http.Request) {
 	if h.strange.comes(time.Now()) {
 		h.cfg.Logger.Warn("forward auth asked by a peer that is not trusted: if it is a proxy of yours, add it to trusted_proxies", "peer", r.RemoteAddr)
 	}
-	// Neither 401 nor 403: proxies take those for the answer.
+	// Proxies would take 401 or 403 for a denial.
 	writeProblem(w, &problem{
 		slug: "untrusted-proxy", status: http.StatusBadRequest,
 		detail: "Nobody but a trusted proxy may ask by forward auth: add the address of the proxy, which is in the log of this node, to trusted_proxies.",
@@ -217,9 +218,8 @@ func normalTarget(s string) string {
 	return strings.Join(elements, "/") + "?" + query
 }
 
-// askedDeny reads deny_status, 0 if there is none. Other parameters are not for us: some proxies leave the query of the client's request
-// in their question. For that reason nothing that matters stands in the query; a client that changes the status of its own denial
-// has gained nothing.
+// askedDeny returns deny_status, or 0. It ignores other parameters, because some proxies pass on the client's query. A
+// client gains nothing by changing the status of its own denial.
 func askedDeny(r *http.Request) (int, *problem) {
 	if r.URL.RawQuery == "" {
 		return 0, nil
@@ -235,7 +235,7 @@ func askedDeny(r *http.Request) (int, *problem) {
 	return code, nil
 }
 
-// askedRules are the rules that the path names, none for all. Unlike the query the path is the proxy's own.
+// askedRules parses the rule names in the path. nil means all rules. Unlike the query, this path comes from the proxy.
 func askedRules(e *edge.Edge, given string) ([]string, *problem) {
 	if given == "" {
 		return nil, nil
@@ -250,21 +250,22 @@ func askedRules(e *edge.Edge, given string) ([]string, *problem) {
 	return rules, nil
 }
 
-// denying writes refusals with another status, for proxies that know one only.
+// denying replaces the status of refusals, for proxies that do not understand 429.
 type denying struct {
 	http.ResponseWriter
-	status int // 0: as it is
+	status int // 0 keeps the status
 }
 
 func (d *denying) WriteHeader(status int) {
-	// 5xx is not a denial: nothing was decided. 400 is one: what a client sends must not look undecided to a proxy that lets pass what is.
+	// 5xx means undecided and stays. 400 becomes a denial, or a client could provoke it to pass a proxy that fails
+	// open.
 	if d.status != 0 && status/100 == 4 {
 		status = d.status
 	}
 	d.ResponseWriter.WriteHeader(status)
 }
 
-// occasion comes at most once a minute. The zero value is ready; safe for any number of goroutines.
+// occasion fires at most once a minute. The zero value is ready and safe for concurrent use.
 type occasion struct{ last atomic.Int64 } // in Unix seconds
 
 func (o *occasion) comes(now time.Time) bool {

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// A proxy that lets pass what is undecided, as nginx does of all but 2xx, 401 and 403 if it is told to, must not be led to it by what a client sends.
+// nginx can be set to fail open on any status but 2xx, 401 and 403. A client must not be able to provoke such a status.
 func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
 	costly := edge.Rule{Name: "costly", When: []edge.Condition{edge.Path("/search/*")}, Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()},
 		Cost: edge.Query("rows").Per(500, edge.Bounds{})}}}

@@ -16,18 +16,18 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// perHour gives next to nothing back while a test runs.
+// perHour returns a limit that hardly refills during a test.
 func perHour(name string, burst int64) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: jatah.Per(1, time.Hour), Burst: burst}
 }
 
-// waits says whether an answer tells to wait, for a while that is true of perHour.
+// waits reports whether Retry-After fits a perHour limit.
 func waits(w *httptest.ResponseRecorder) bool {
 	seconds, err := strconv.Atoi(w.Header().Get("Retry-After"))
 	return err == nil && seconds > 0 && seconds <= 3600
 }
 
-// gateAPI answers forward auth of the proxy that httptest's requests come from, by rules for known and other visitors.
+// gateAPI serves forward auth with the given rules. It trusts the peer address of httptest.
 func gateAPI(t *testing.T, cfg Config, rules ...edge.Rule) *api {
 	t.Helper()
 	a := newAPI(t, cfg, perHour("api", 2), perHour("address", 3),
@@ -93,7 +93,7 @@ func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 			t.Errorf("%s: %d %v %s", client, w.Code, head, w.Body)
 		}
 	}
-	// Somebody in the network of an IPv6 client shares its key. What a client has put before its own address changes nothing.
+	// Clients in one IPv6 network share a key. A forged entry before the client's address changes nothing.
 	for _, client := range []string{"2001:db8::2", "198.51.100.7, 203.0.113.1"} {
 		if w := a.ask("/x", client); w.Code != 429 {
 			t.Errorf("%s: %d", client, w.Code)
@@ -108,7 +108,8 @@ func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 
 func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 	one := func(c ...edge.Condition) edge.Rule {
-		return edge.Rule{Name: "one", When: c, Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("all")}, Cost: edge.Fixed(3)}}} // never passes
+		// This cost never passes.
+		return edge.Rule{Name: "one", When: c, Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("all")}, Cost: edge.Fixed(3)}}}
 	}
 	for _, test := range []struct {
 		name string

@@ -18,13 +18,13 @@ import (
 	"time"
 )
 
-// The tests below put real proxies, with the files of deploy/, between clients and an application, and ask three nodes.
+// These tests run real proxies with the files of deploy/. Each proxy asks three nodes.
 
 // proxy is a program that asks by forward auth.
 type proxy struct {
 	name  string
 	files []string // of deploy/; the first is what it is started with
-	// local is what has to be replaced in the files to run them here: PORT, DIR and QUESTIONS stand for what belongs there.
+	// local lists pairs of text to replace in the files. The test fills in PORT, DIR and QUESTIONS.
 	local  []string
 	args   []string
 	gone   []int // what a client gets when no node is left
@@ -61,14 +61,14 @@ type front struct {
 	addr string
 }
 
-// freePort is a port that was free a moment ago: these proxies cannot tell which one they got.
+// freePort returns a port that was free a moment ago. These proxies cannot report a port that they chose.
 func freePort(t *testing.T) string {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(lastingPorts(t, 1)[0])
 	return port
 }
 
-// start runs the proxy before an application and waits until it listens. more are further replacements.
+// start runs the proxy in front of an application and waits until it serves. more lists further replacements.
 func (p proxy) start(t *testing.T, nodes []*server, app string, more ...string) *front {
 	t.Helper()
 	path, err := exec.LookPath(p.name)
@@ -180,7 +180,7 @@ func (f *front) send(from, method, target, body string, head ...string) reply {
 	return reply{resp.StatusCode, resp.Header, string(content)}
 }
 
-// startApp runs an application that tells what reached it. /status/N is answered with N.
+// startApp runs an application that echoes the request. It answers /status/N with the status N.
 func startApp(t *testing.T) string {
 	t.Helper()
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -194,8 +194,8 @@ func startApp(t *testing.T) string {
 	return app.Listener.Addr().String()
 }
 
-// behindProxies are the rules of the nodes: six requests of an address, or 500 of an account, and next to nothing comes back meanwhile. The owner
-// of a key decides each request, however long that takes, so that it is exactly six.
+// behindProxies allows 6 requests for an address and 500 for an account. The limits are strict and refill slowly, so
+// the counts are exact.
 const behindProxies = `
 limits:
   - {name: address, rate: 1/d, burst: 6, mode: strict}
@@ -235,7 +235,7 @@ func TestProxiesRefuseAtTheEdge(t *testing.T) {
 	}
 }
 
-// refusesExactly: two clients have their own keys, in each of which there are six requests, whatever they say about themselves.
+// refusesExactly checks that two clients get six requests each, whatever headers they forge.
 func refusesExactly(t *testing.T, p proxy, f *front) {
 	t.Helper()
 	for _, from := range []string{"127.0.0.2", "127.0.0.3"} {
@@ -261,14 +261,16 @@ func refusesExactly(t *testing.T, p proxy, f *front) {
 				!strings.HasPrefix(a.body, `{"type":"urn:jatah:problem:rate-limited","title":"Too Many Requests","status":429`) {
 				t.Errorf("%s, request %d: %+v", from, i, a)
 			}
-			if strings.Contains(a.body, `"violated"`) && a.head.Get("X-RateLimit-Limit") != "6" { // where the node's answer is passed on, so are all its headers
+			// A proxy that passes the node's body on must pass its headers too.
+			if strings.Contains(a.body, `"violated"`) && a.head.Get("X-RateLimit-Limit") != "6" {
 				t.Errorf("%s, request %d: %+v", from, i, a)
 			}
 		}
 	}
 }
 
-// leavesTheRestAlone: what is exempt passes without headers of limits, and answers of the application are its own, whatever their status.
+// leavesTheRestAlone checks that exempt requests get no rate limit headers, and that the application's responses stay
+// unchanged.
 func leavesTheRestAlone(t *testing.T, f *front) {
 	t.Helper()
 	if a := f.send("127.0.0.2", "GET", "/health", ""); a.status != 200 || a.head.Get("RateLimit") != "" || a.head.Get("RateLimit-Policy") != "" {
@@ -285,7 +287,7 @@ func leavesTheRestAlone(t *testing.T, f *front) {
 	}
 }
 
-// survivesNodes: while one node is left, all requests are decided; then clients get what the proxy's file says.
+// survivesNodes checks that requests are decided while one node is left, and what clients get after that.
 func survivesNodes(t *testing.T, p proxy, f *front, nodes []*server) {
 	t.Helper()
 	for i, dies := range nodes[:2] {
@@ -307,8 +309,8 @@ func survivesNodes(t *testing.T, p proxy, f *front, nodes []*server) {
 	t.Errorf("all nodes killed: %+v, want one of %v", a, p.gone)
 }
 
-// An office of 35 people is behind one address. The allowance of the address is used up by visitors whom nobody knows; the account of the
-// office, which the proxy has checked, is at 8 % of its own.
+// An office of 35 people shares one address. Anonymous visitors have used up the limit of that address. The office's
+// account is at 8 % of its own limit.
 func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 	besideOthers(t)
 	nginx := proxies[0]
@@ -322,7 +324,7 @@ func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 	f := nginx.start(t, startNodesBehindProxy(t), startApp(t),
 		"auth_request /_jatah;", `set $realm off; if ($http_authorization) { set $realm office; } auth_basic $realm; auth_basic_user_file `+passwords+`; auth_request /_jatah;`,
 		`proxy_set_header X-User "";`, `proxy_set_header X-User $checked_user;`,
-		"events {}", "user root; events {}", // who may read the passwords here; without effect where the test is not root
+		"events {}", "user root; events {}", // lets the workers read the passwords if the test runs as root
 		"upstream jatah {", `map $http_authorization $checked_user { default $remote_user; "" ""; } upstream jatah {`)
 	for i := range 7 {
 		if a := f.send("127.0.0.2", "GET", "/", ""); (a.status == 200) != (i < 6) {
@@ -341,7 +343,7 @@ func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 			t.Errorf("desk %d: %+v, want RateLimit %s", i, a, want)
 		}
 	}
-	// Who only says to be the office is nobody, at the same address.
+	// A client that only claims to be the office stays anonymous.
 	if a := f.send("127.0.0.2", "GET", "/", "", "X-User", "office"); a.status != 429 {
 		t.Errorf("somebody who says to be the office: %+v", a)
 	}

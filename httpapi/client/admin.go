@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Limit is a definition with the names and forms of the configuration file, where rates are such as 100/min and times such as 30s. What is empty
-// is left out: the default holds, or the algorithm does not use it.
+// Limit is a limit's definition, written as in the configuration file: rates like 100/min, durations like 30s. Empty
+// fields take their defaults.
 type Limit struct {
 	Name      string   `json:"name"`
 	Rate      string   `json:"rate,omitempty"`
@@ -32,22 +32,23 @@ type Limit struct {
 	BurstTime      string `json:"burst_time,omitempty"`
 	MaxLog         int    `json:"max_log,omitempty"`
 
-	Max int64  `json:"max,omitempty"` // permits, of the algorithm concurrency
-	TTL string `json:"ttl,omitempty"` // of a permit
+	Max int64  `json:"max,omitempty"` // permits of a concurrency limit
+	TTL string `json:"ttl,omitempty"` // lifetime of a permit
 
-	Costs     map[string]int64 `json:"costs,omitempty"` // of routes
+	Costs     map[string]int64 `json:"costs,omitempty"` // tokens by route
 	Plans     map[string]Plan  `json:"plans,omitempty"`
 	Overrides []Override       `json:"overrides,omitempty"`
 }
 
-// Plan is one of the amounts that keys of a limit can have.
+// Plan is a named set of amounts that a key can have instead of the limit's own.
 type Plan struct {
 	Rate  string   `json:"rate,omitempty"`
 	Rates []string `json:"rates,omitempty"` // instead of Rate
 	Burst *int64   `json:"burst,omitempty"`
 }
 
-// Override is for a key or all keys with a prefix: the name of a plan, or amounts of their own or, with neither, the limit's own.
+// Override gives a plan or own amounts to one key, or to all keys with a prefix. With neither, the limit's amounts
+// apply.
 type Override struct {
 	Key      string `json:"key,omitempty"`
 	Prefix   string `json:"prefix,omitempty"`
@@ -55,21 +56,21 @@ type Override struct {
 	Plan
 }
 
-// Limits are the definitions that a node knows.
+// Limits returns the definitions that a node knows.
 func (c *Client) Limits(ctx context.Context) ([]Limit, error) {
 	var b struct{ Limits []Limit }
 	err := c.get(ctx, "/v1/limits", "a list of limits", &b)
 	return b.Limits, err
 }
 
-// Limit is one definition; ErrUnknownLimit if there is none of this name.
+// Limit returns one definition, or ErrUnknownLimit.
 func (c *Client) Limit(ctx context.Context, name string) (l Limit, err error) {
 	err = c.get(ctx, limitPath(name), "the definition of a limit", &l)
 	return l, err
 }
 
-// PutLimit defines a limit for the whole cluster, anew or instead of what the API defined under its name. created says that there was
-// none. ErrConflict: a file defines it.
+// PutLimit creates or replaces a limit in the whole cluster. created reports that the limit is new. The error is
+// ErrConflict if a file defines the limit.
 func (c *Client) PutLimit(ctx context.Context, l Limit) (created bool, err error) {
 	body, err := json.Marshal(l)
 	if err != nil {
@@ -79,7 +80,7 @@ func (c *Client) PutLimit(ctx context.Context, l Limit) (created bool, err error
 	return a.status == http.StatusCreated && err == nil, err
 }
 
-// DeleteLimit removes a limit that the API defined. ErrConflict: a file defines it.
+// DeleteLimit removes a limit that the API defined. The error is ErrConflict if a file defines the limit.
 func (c *Client) DeleteLimit(ctx context.Context, name string) error {
 	_, err := c.do(ctx, &call{method: http.MethodDelete, path: limitPath(name), safe: true, already: ErrUnknownLimit})
 	return err
@@ -89,18 +90,18 @@ func limitPath(name string) string { return "/v1/limits/" + url.PathEscape(name)
 
 // Cluster is how one node sees the cluster.
 type Cluster struct {
-	Node        string // that answered
+	Node        string // the node that answered
 	Ready       bool
-	Reason      string // why it is not ready
+	Reason      string // why the node is not ready
 	K           int    // members in the table
 	Partitions  int
-	Coordinator string        // the member that gives the leases; "": the node knows of none
+	Coordinator string        // the member that gives the leases; "" if unknown
 	Table       uint64        // version of the member table; 0: the node has none
-	Lease       time.Duration // what is left of the node's lease; 0: it has none; Never: it runs alone
+	Lease       time.Duration // rest of the node's lease; 0 without a lease, Never if the node runs alone
 	Settle      time.Duration // how long a new owner waits for a stalled hand-off
-	Grace       time.Duration // until nodes without a majority found a cluster of their own; may be Never
+	Grace       time.Duration // time until nodes without a majority form their own cluster; may be Never
 	Handing     int           // partitions that the node is handing over
-	Members     []Member      // by name
+	Members     []Member      // sorted by name
 }
 
 // Member is one node in a [Cluster].
@@ -110,15 +111,15 @@ type Member struct {
 	Incarnation               string
 	Self                      bool          // the node that answered
 	Since                     time.Time     // when it failed or left; zero if it did not
-	Partitions                int           // that it owns
+	Partitions                int           // number of partitions that it owns
 	InTable                   bool          // it is in the member table
 	Voter                     bool          // it votes on the table and the coordinator
 	Leaving                   bool          // it hands over its keys before it leaves the table
 	Leased                    bool          // it has a lease, as far as the node that answered knows
 	Silent                    bool          // it does not answer
-	Heard                     time.Duration // since it last answered
-	Protocol                  int           // the newest that it and the node that answered speak; 0 for one that is gone, and from older nodes
-	Secrets                   []string      // fingerprints of the secrets it accepts, the one it uses first; none: it has none, or does not tell
+	Heard                     time.Duration // time since its last answer
+	Protocol                  int           // newest version shared with the answering node; 0 if unknown
+	Secrets                   []string      // fingerprints of the accepted secrets, the active one first; may be empty
 }
 
 type memberBody struct {
@@ -185,7 +186,8 @@ func (c *Client) Cluster(ctx context.Context) (v Cluster, err error) {
 	return v, err
 }
 
-// Forget tells the cluster that a failed member will not come back. ErrUnknownNode: there is none of that name. ErrConflict: it is alive.
+// Forget tells the cluster that a failed member will not come back. The error is ErrUnknownNode for an unknown name,
+// and ErrConflict if the member is alive.
 func (c *Client) Forget(ctx context.Context, node string) error {
 	_, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/forget?node=" + url.QueryEscape(node), safe: true, already: ErrUnknownNode})
 	return err

@@ -10,23 +10,23 @@ import (
 )
 
 const (
-	// maxItems is what a node takes in one batch or take-all unless it was told otherwise.
+	// maxItems is a node's default bound for a batch or take-all.
 	maxItems = 1000
 	// maxBody keeps a batch below the 1 MiB that a node reads.
 	maxBody = 1 << 20
 )
 
-// Batch says whether concurrent takes share requests. The zero value: no.
+// Batch lets concurrent takes share HTTP requests. The zero value turns sharing off.
 //
-// A take that comes while fewer than Calls requests are under way is sent at once and alone, so that nobody waits for company. Those
-// that come while all are under way go together in the next. A node decides them in order, each on its own.
+// While fewer than Calls requests are under way, a take is sent at once and alone. Otherwise it joins the next request.
+// The node decides the takes in order and independently.
 //
-// It is for many takes at a time: it saves requests and their headers. One take that is slow, because the owner of its key does not answer,
-// holds up those that share its request, and with Calls 1 all. A shared take is not repeated when its answer is lost.
+// Sharing saves requests under high load. A slow take delays the others in its request, and all takes if Calls is 1. A
+// shared take is not repeated if its answer is lost.
 type Batch struct {
-	// Max is the most takes in one request, up to 1000. 0: takes are not shared.
+	// Max is the most takes in one request, up to 1000. 0 turns sharing off.
 	Max int
-	// Calls is how many requests may be under way at a time. 0: 1.
+	// Calls is how many requests may be under way at a time. The default is 1.
 	Calls int
 }
 
@@ -37,22 +37,22 @@ type batcher struct {
 
 	mu      sync.Mutex
 	flying  int     // requests under way
-	waiting []*item // in order of arrival; some may have gone
+	waiting []*item // in order of arrival; includes takes whose callers have left
 }
 
 // item is one take that waits to be sent with others.
 type item struct {
 	ctx    context.Context
 	k      *call
-	result chan try // with room for it, so that nobody waits for who has gone
+	result chan try // buffered, so that the sender never waits for a caller that has left
 
-	// The following are under the batcher's lock.
+	// The batcher's lock guards the following fields.
 
 	gone   bool    // its caller no longer waits
-	flight *flight // that it is in; nil: none yet
+	flight *flight // the request that carries the take; nil until it is sent
 }
 
-// flight is a shared request. It goes on as long as anybody waits for it.
+// flight is a shared request. It is cancelled when its last caller leaves.
 type flight struct {
 	cancel context.CancelFunc
 	left   int // callers that wait
@@ -93,7 +93,7 @@ func (b *batcher) take(ctx context.Context, r Request) (Decision, error) {
 	return d.decision(r.Key), nil
 }
 
-// round sends a take at once, or with those that come before a request is back.
+// round sends a take at once, or queues it for the next shared request.
 func (b *batcher) round(ctx context.Context, k *call, at int) try {
 	b.mu.Lock()
 	if b.flying < b.calls {
@@ -113,12 +113,12 @@ func (b *batcher) round(ctx context.Context, k *call, at int) try {
 	}
 }
 
-// leave takes out a caller whose context has ended. The others in its request are not concerned.
+// leave removes a caller whose context has ended. The other takes in its request go on.
 func (b *batcher) leave(it *item, at int) try {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case t := <-it.result: // in the same moment
+	case t := <-it.result: // the answer came at the same moment
 		return t
 	default:
 	}
@@ -133,7 +133,7 @@ func (b *batcher) leave(it *item, at int) try {
 	return t
 }
 
-// landed says that a request is back; the next goes, if anybody waits.
+// landed records that a request has returned. It sends the next request if takes are waiting.
 func (b *batcher) landed() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -148,7 +148,7 @@ func (b *batcher) landed() {
 		go b.flyAlone(group[0])
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background()) // of nobody's own
+	ctx, cancel := context.WithCancel(context.Background()) // no single caller may cancel the request
 	f := &flight{cancel, len(group)}
 	for _, it := range group {
 		it.flight = f
@@ -156,7 +156,7 @@ func (b *batcher) landed() {
 	go b.fly(ctx, f, group)
 }
 
-// group takes the next that go together out of the queue.
+// group removes the takes for the next request from the queue.
 func (b *batcher) group() (group []*item) {
 	size, i := len(`{"takes":[]}`), 0
 	for ; i < len(b.waiting) && len(group) < b.max; i++ {
@@ -264,14 +264,14 @@ func readResults(a answer, n int) ([]json.RawMessage, error) {
 	return b.Results, nil
 }
 
-// Result is the answer to one request of a batch: a decision, or why there is none.
+// Result is the answer to one request of a batch: a decision or an error.
 type Result struct {
 	Decision
 	Err error
 }
 
-// Batch decides many requests, in their order and each on its own, in as few calls as they need. The results are in the order of the
-// requests. What befalls a whole call is the error of all requests in it, and the calls after it are not made.
+// Batch decides many requests in order and independently, in as few calls as possible. The results have the order of
+// the requests. If a call fails, all its requests get that error and no further calls are made.
 func (c *Client) Batch(ctx context.Context, rs []Request) []Result {
 	results := make([]Result, len(rs))
 	for from := 0; from < len(rs); {

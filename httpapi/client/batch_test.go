@@ -18,7 +18,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
-// slow passes requests on after a while, and counts them by path and by takes.
+// slow delays requests, and counts them by path and by takes.
 type slow struct {
 	next  http.Handler
 	delay func() time.Duration
@@ -41,7 +41,7 @@ func (s *slow) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.next.ServeHTTP(w, r)
 }
 
-// Every caller gets the decision about its own key and cost, or its own error, under any load; and who goes away takes nobody along.
+// Under any load, every caller gets its own decision or error. A caller that leaves does not affect the others.
 func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -112,7 +112,7 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 	}
 }
 
-// The first goes at once and alone; those that come while it is away go together when it is back.
+// The first take is sent at once. The takes that come meanwhile share the next request.
 func TestNobodyWaitsForCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -146,7 +146,7 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 	})
 }
 
-// group starts one take that holds up the others, and n others, whose contexts are given; the errors are those of the n.
+// group starts one blocking take and then one take for each context. It returns the errors of the latter.
 func group(t *testing.T, c *client.Client, ctxs ...context.Context) []error {
 	errs := make([]error, len(ctxs))
 	var wg sync.WaitGroup
@@ -264,7 +264,7 @@ func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 	})
 }
 
-// Bodies of shared requests are below what a node reads.
+// The body of a shared request stays within the node's size limit.
 func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
-// benchmarkTake has so many callers of one client, against a real node over loopback.
+// benchmarkTake runs several callers of one client against a real node over loopback.
 func benchmarkTake(b *testing.B, callers int, cfg client.Config) {
 	srv := httptest.NewServer(api(node(b, perSecond("api", 1_000_000_000, 1_000_000_000))))
 	defer srv.Close()

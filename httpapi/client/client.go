@@ -17,21 +17,23 @@ import (
 
 // Config says which nodes to ask, and how. Only Addrs is needed.
 type Config struct {
-	// Addrs are the addresses of the HTTP API of one or several nodes of a cluster, such as http://127.0.0.1:8080 or
-	// https://n1.example:8443; http:// may be left out.
+	// Addrs lists the HTTP addresses of one or more nodes, such as http://127.0.0.1:8080 or https://n1.example:8443.
+	// The default scheme is http.
 	Addrs []string
-	// Token is sent with every request. TokenFile is a file that has it, and nothing else, instead: it is read again each minute and when a node
-	// refuses what was in it, so that tokens can be replaced while the program runs. No redirect takes a token to another host.
+	// Token is sent with every request. TokenFile names a file that holds the token instead. The client reads the file
+	// again every minute and after a node rejects the token, so you can rotate tokens without a restart. Redirects
+	// never carry the token to another host.
 	Token, TokenFile string
-	// CAFile has the authorities, in PEM, of the nodes' certificates; "": those of the system. CertFile and KeyFile are the certificate that is
-	// shown to nodes which want one; each new connection reads them again. With HTTP, set its TLSClientConfig instead.
+	// CAFile holds the PEM authorities for the nodes' certificates. The default is the system's pool. CertFile and
+	// KeyFile hold the client certificate, which each new connection reads again. If you set HTTP, use its
+	// TLSClientConfig instead.
 	CAFile, CertFile, KeyFile string
-	// HTTP sends the requests. Its Timeout should be 0. Nil: a client with a pool of its own and all else as
-	// http.DefaultTransport, but it gives up dialling after 1 s.
+	// HTTP sends the requests. Its Timeout should be 0. The default is like http.DefaultTransport, with its own
+	// connection pool and a dial timeout of 1 s.
 	HTTP *http.Client
-	// Header is sent with every request, for example for a proxy before the nodes. Authorization is the token's where there is one.
+	// Header is sent with every request, for example for a proxy. A token replaces Authorization.
 	Header http.Header
-	// Timeout bounds one try; a node decides in milliseconds. 0: 5 s.
+	// Timeout bounds one try. The default is 5 s.
 	Timeout time.Duration
 	Retry   Retry
 	Batch   Batch
@@ -40,7 +42,7 @@ type Config struct {
 // Client asks the nodes of one cluster. Use [New]. It is safe for concurrent use.
 type Client struct {
 	addrs   []string
-	shown   []string // the same for errors, which end in logs: without passwords
+	shown   []string // the addresses without passwords, for errors
 	http    *http.Client
 	header  http.Header
 	timeout time.Duration
@@ -50,7 +52,7 @@ type Client struct {
 	batcher *batcher     // nil: takes are not shared
 }
 
-// New makes a client; it asks nobody yet. The error is ErrConfig.
+// New returns a client without contacting a node. Errors wrap ErrConfig.
 func New(cfg Config) (*Client, error) {
 	c := &Client{http: cfg.HTTP, header: cfg.Header.Clone(), timeout: cfg.Timeout}
 	if len(cfg.Addrs) == 0 {
@@ -91,11 +93,11 @@ func New(cfg Config) (*Client, error) {
 	if c.batcher, err = newBatcher(c, cfg.Batch); err != nil {
 		return nil, err
 	}
-	c.at.Store(rand.Int32N(int32(len(c.addrs)))) // or all clients would ask the first
+	c.at.Store(rand.Int32N(int32(len(c.addrs)))) // spreads clients over the nodes
 	return c, nil
 }
 
-// baseOf is an address without a slash at its end and with a scheme, and what may be shown of it.
+// baseOf adds a scheme to an address and removes a trailing slash. shown is the same without a password.
 func baseOf(addr string) (base, shown string, err error) {
 	base = addr
 	if !strings.Contains(base, "://") {
@@ -108,21 +110,21 @@ func baseOf(addr string) (base, shown string, err error) {
 	return strings.TrimRight(base, "/"), strings.TrimRight(u.Redacted(), "/"), nil
 }
 
-// newPool is http.DefaultTransport for few hosts and many callers. secure is nil for the system's authorities and no certificate.
+// newPool tunes http.DefaultTransport for few hosts and many callers. secure may be nil.
 func newPool(secure *tls.Config) http.RoundTripper {
 	t, ok := http.DefaultTransport.(*http.Transport)
 	switch {
 	case ok:
 		t = t.Clone()
-	case secure == nil: // replaced by the program, which has its reasons
+	case secure == nil: // the program has replaced the default transport
 		return http.DefaultTransport
-	default: // it has said more precisely what it wants
+	default: // explicit TLS settings win
 		t = &http.Transport{Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second}
 	}
 	if secure != nil {
 		t.TLSClientConfig = secure
 	}
-	// A host that does not answer at all must be told from one that was asked, within the time of a try.
+	// Dialling must time out before the try does. Only then does the client know that nothing was sent.
 	t.DialContext = (&net.Dialer{Timeout: time.Second, KeepAlive: 15 * time.Second}).DialContext
 	t.MaxIdleConnsPerHost = 64
 	t.IdleConnTimeout = 30 * time.Second // sooner than the nodes, which wait 2 minutes
@@ -137,12 +139,12 @@ func (c *Client) Take(ctx context.Context, r Request) (Decision, error) {
 	return c.decide(ctx, "/v1/take", r)
 }
 
-// Refund gives back, never above the burst. Allowed is true.
+// Refund returns tokens to a key, never above the burst. The decision is always Allowed.
 func (c *Client) Refund(ctx context.Context, r Request) (Decision, error) {
 	return c.decide(ctx, "/v1/refund", r)
 }
 
-// Charge takes what was used already, also below zero. Allowed is true.
+// Charge takes tokens for work that is already done, even below zero. The decision is always Allowed.
 func (c *Client) Charge(ctx context.Context, r Request) (Decision, error) {
 	return c.decide(ctx, "/v1/charge", r)
 }
@@ -163,11 +165,11 @@ func (c *Client) decide(ctx context.Context, path string, r Request) (Decision, 
 	return b.decision(r.Key), nil
 }
 
-// All is the answer to several requests together.
+// All is the result of [Client.TakeAll].
 type All struct {
 	Allowed   bool       // all are allowed and charged; otherwise none is charged
 	Violated  []string   // names of the limits known to refuse, each once
-	Decisions []Decision // of each request, in order. One that would have passed alone is Allowed.
+	Decisions []Decision // one for each request; Allowed if that request alone would have passed
 }
 
 // TakeAll decides several requests together: all are charged, or none.
@@ -202,7 +204,7 @@ func (c *Client) TakeAll(ctx context.Context, rs []Request) (All, error) {
 	return all, nil
 }
 
-// onceKey is an Idempotency-Key for one call, if that may be tried more than once.
+// onceKey returns an Idempotency-Key for one call, or "" if retries are off.
 func (c *Client) onceKey() string {
 	if c.retry.Attempts == 1 {
 		return ""
@@ -210,18 +212,18 @@ func (c *Client) onceKey() string {
 	return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 }
 
-// Response is an answer as it came: a result, which may be a denial.
+// Response is a node's raw answer. It may be a denial.
 type Response struct {
-	Addr   string // of the node
+	Addr   string // the node that answered
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Do is any call of the API, also one that has no method here. path begins with a slash and may have a query. body is nil, or the JSON itself as
-// []byte, or is made to JSON. What is not a result is an error, as of the other methods.
+// Do makes any call of the API. path starts with a slash and may have a query. body is nil, JSON as []byte, or a value
+// to marshal. Errors are as for the other methods.
 //
-// GET, HEAD, PUT and DELETE are tried again whatever happened to the last try; others only if nothing was done.
+// GET, HEAD, PUT and DELETE are always retried. Other methods are retried only if the last try changed nothing.
 func (c *Client) Do(ctx context.Context, method, path string, body any) (Response, error) {
 	k := &call{method: method, path: path, denies: true}
 	switch method {
@@ -245,7 +247,7 @@ func (c *Client) Do(ctx context.Context, method, path string, body any) (Respons
 	return Response{Addr: a.addr, Status: a.status, Header: a.head, Body: a.body}, nil
 }
 
-// get reads a result that is no decision.
+// get makes a GET call and decodes its result.
 func (c *Client) get(ctx context.Context, path, what string, into any) error {
 	a, err := c.do(ctx, &call{method: http.MethodGet, path: path, safe: true})
 	if err != nil {
@@ -254,7 +256,7 @@ func (c *Client) get(ctx context.Context, path, what string, into any) error {
 	return a.read(what, into)
 }
 
-// Ready is nil if a node may get requests: the current one, or else another of the addresses. It does not wait.
+// Ready returns nil if any of the nodes is ready for requests. It does not wait.
 func (c *Client) Ready(ctx context.Context) error {
 	k := &call{method: http.MethodGet, path: "/readyz", safe: true}
 	var all []error

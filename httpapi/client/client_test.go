@@ -54,7 +54,7 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 	})
 }
 
-// The same list of parts is the same key in every call, and no two lists are the same, as strings or as bytes.
+// Equal lists of parts are the same key in every call. Different lists are different keys.
 func TestKeysAreCountedApart(t *testing.T) {
 	c := cluster(t, client.Config{}, perMinute("api", 1, 1000))
 	keys := []client.Key{
@@ -88,7 +88,7 @@ func TestKeysAreCountedApart(t *testing.T) {
 	}
 }
 
-// A request is JSON whatever is in it, and what is UTF-8 is read back by any reader of JSON. What is not stays as it is.
+// Every request is valid JSON. Valid UTF-8 reads back unchanged, and other bytes are sent as they are.
 func FuzzRequestsAreJSON(f *testing.F) {
 	f.Add("api", "a", "b", "/x", int64(0))
 	f.Add("\x00\"\\", "\xff", "\u2028<>", "", int64(-1))

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Never is the wait that says: no wait helps.
+// Never as a wait means that waiting does not help.
 const Never time.Duration = math.MaxInt64
 
 // Decision is the answer to a take, refund or charge.
@@ -15,24 +15,24 @@ type Decision struct {
 	Allowed bool
 	Limit   string
 	Key     Key
-	Plan    string // whose amounts the decision is about; "": the limit's own, or an override's
-	Cost    int64  // tokens, also where a route was asked for
+	Plan    string // the plan that applied; "" for the amounts of the limit or an override
+	Cost    int64  // tokens, even if the request named a route
 
 	Remaining int64 // whole tokens left
-	// RetryAfter: after this the same request passes, if nothing else comes. 0 if allowed; Never when no wait helps.
+	// RetryAfter is the time until the same request would pass. It is 0 if allowed, and Never if waiting does not help.
 	RetryAfter time.Duration
-	// ResetAfter is until the key is full again, if nothing else comes; Never if that is not known or never.
+	// ResetAfter is the time until the key is full again, or Never.
 	ResetAfter time.Duration
-	// Delay is what an allowed request must wait before it goes on: it has a place in the queue of a leaky bucket.
+	// Delay is how long an allowed request must wait for its turn in the queue of a leaky bucket.
 	Delay time.Duration
 
 	Mode   string // of the limit: hybrid, strict, split
 	Source string // how it was decided: local, owner, or by a fallback: share, deny, allow
-	DryRun bool   // it would have been denied, were the limit not in dry run
-	Reason string // why no wait helps; "": one does
+	DryRun bool   // the request passed only because the limit is in dry run
+	Reason string // why waiting does not help; otherwise ""
 }
 
-// final says that a denial is for ever. One of a fallback is not: it ends when the owner answers again.
+// final reports whether a denial is permanent. A fallback's denial ends when the owner answers again.
 func (d *Decision) final() bool {
 	return d.RetryAfter == Never && (d.Source == "local" || d.Source == "owner")
 }
@@ -55,7 +55,7 @@ type decisionBody struct {
 	ExpiresInMS  int64  `json:"expires_in_ms"`
 }
 
-// decision is what a body says; the key is what was asked for, byte for byte.
+// decision converts a body. It keeps the caller's key, because JSON may change its bytes.
 func (b *decisionBody) decision(key Key) Decision {
 	return Decision{
 		Allowed: *b.Allowed, Limit: b.Limit, Key: key, Plan: b.Plan, Cost: b.Cost, Remaining: b.Remaining,
@@ -64,7 +64,7 @@ func (b *decisionBody) decision(key Key) Decision {
 	}
 }
 
-// wait is a wait in milliseconds; nil: Never.
+// wait converts milliseconds. nil becomes Never.
 func wait(ms *int64) time.Duration {
 	if ms == nil || *ms > math.MaxInt64/int64(time.Millisecond) {
 		return Never
@@ -72,7 +72,7 @@ func wait(ms *int64) time.Duration {
 	return time.Duration(*ms) * time.Millisecond
 }
 
-// readDecision reads the answer to a call that makes one.
+// readDecision decodes an answer that must be a decision.
 func readDecision(a answer) (b decisionBody, err error) {
 	if err = a.read("a decision", &b); err == nil && b.Allowed == nil {
 		err = notAn(a.addr, "a decision", nil)
@@ -80,7 +80,7 @@ func readDecision(a answer) (b decisionBody, err error) {
 	return b, err
 }
 
-// read decodes an answer that should be what.
+// read decodes an answer. what names the expected content in errors.
 func (a *answer) read(what string, into any) error {
 	if err := json.Unmarshal(a.body, into); err != nil {
 		return notAn(a.addr, what, err)

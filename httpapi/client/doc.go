@@ -1,31 +1,26 @@
-// Package client asks nodes of Jatah over their HTTP API, for services that do not embed a node. It needs the standard library only.
+// Package client calls Jatah nodes over HTTP, for services that do not embed a node. It also has a [Transport] that
+// paces calls to other APIs. It imports only the standard library.
 //
 // # Words
 //
-// A [Decision] is the answer to a take, refund or charge. A denial is a decision with Allowed false and a nil error. An error is a [*Problem],
-// which a node or a proxy before it answered, or says that no answer came. A try is one HTTP request; a call is all tries
-// until there is an answer. What a call may have done without saying so is told by [ErrUncertain].
+// A [Decision] is the answer to a take, refund or charge. A denial has Allowed false and a nil error. An error response
+// of a node or proxy is a [*Problem]. A try is one HTTP request. A call is all tries until there is an answer.
+// [ErrUncertain] means that a failed call may have been carried out.
 //
 // # Guarantees
 //
-//   - Two keys that differ, as strings or lists of strings, are counted apart, whatever bytes they hold.
-//   - A take, take-all, refund or charge is carried out at most once however often it is tried: all its tries carry one
-//     Idempotency-Key, and after a try that may have been carried out it stays with that node, and is not tried again
-//     when that may have forgotten it.
-//     (Behind one address that stands for several nodes this holds only if the balancer keeps to one of them.)
-//   - A call that cannot end before the deadline of its context fails as soon as this is known, with [ErrDeadline], and a context that
-//     ends ends the call at once.
-//   - A caller of a shared call (see [Batch]) gets its own decision or error, whatever becomes of the others in it.
-//   - A [Transport] sends nothing for a key that is paused.
+//   - Different keys are counted separately, whatever bytes they hold.
+//   - A take, take-all, refund or charge is carried out at most once. All its tries carry one Idempotency-Key. After an
+//     uncertain try, the call stays with that node and stops before the node forgets the key. Behind a load balancer
+//     this needs sticky routing.
+//   - A call fails with [ErrDeadline] as soon as it cannot meet its deadline. It ends at once when its context ends.
+//   - Each caller in a shared request (see [Batch]) gets its own decision or error.
+//   - A [Transport] sends nothing for a paused key.
 //
-// # No guarantees
+// # Not guaranteed
 //
-//   - A lost answer to an Acquire costs one permit until its time to live is over: there is nothing that could tell the repeat.
-//     It is not repeated then.
-//   - A take in a shared call whose answer is lost is not repeated either; it may have been charged, and errors.Is(err, ErrUncertain) says so.
-//   - Nodes are not balanced: a client stays with one address while it answers. Clients begin with a random one.
-//   - Nothing is decided here while no node answers. What passes then is for the caller to say.
-//
-// Transport is an [http.RoundTripper] that paces outgoing requests by a limit, of this package or of an embedded node, and
-// honours 429 and 503 of the remote.
+//   - An Acquire whose answer is lost is not repeated. It may hold a permit until the permit expires.
+//   - A shared take whose answer is lost is not repeated. It fails with ErrUncertain.
+//   - The client does not balance load. It starts with a random node and stays there while that node answers.
+//   - The client has no fallback. The caller decides what passes while no node answers.
 package client

@@ -96,7 +96,7 @@ func ExampleClient_Acquire() {
 	// working, 0 left
 }
 
-// A crawler stays within the limit of its own, and away from who says 429.
+// A crawler keeps to its own limit and pauses a host that answers 429.
 func ExampleTransport() {
 	addr, stop := standalone()
 	defer stop()

@@ -57,8 +57,8 @@ func newLab(t testing.TB) *lab {
 	return l
 }
 
-// serve lets a host answer until the test ends or stop is called, which cuts its connections off. The end of the test waits for handlers that still run, as
-// those do whose clients have gone: in a bubble nothing may be left asleep.
+// serve lets a host answer until the test ends or stop is called. stop cuts the connections. The cleanup waits for
+// running handlers, because a bubble must not leave goroutines asleep.
 func (l *lab) serve(host string, h http.Handler) (stop func()) {
 	ln := &listener{addr: host, conns: make(chan net.Conn), done: make(chan struct{})}
 	l.mu.Lock()
@@ -104,7 +104,7 @@ func (l *lab) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	}
 }
 
-// client asks hosts of the lab. With several it begins with the first, however often that takes.
+// client returns a client for hosts of the lab. It always starts with the first host.
 func (l *lab) client(cfg client.Config, hosts ...string) *client.Client {
 	l.t.Helper()
 	cfg.HTTP, cfg.Addrs = l.http, hosts
@@ -145,7 +145,7 @@ func cluster(t testing.TB, cfg client.Config, limits ...jatah.Limit) *client.Cli
 	return l.client(cfg, "n1")
 }
 
-// script answers the n-th request, from 0, as its n-th step says, and those after the last as the last. It remembers them.
+// script answers each request with its next step, and repeats the last step. It records the requests.
 type script struct {
 	steps []http.HandlerFunc
 	mu    sync.Mutex
@@ -173,7 +173,7 @@ func (s *script) requests() []seen {
 	return s.seen
 }
 
-// says answers with a status, a body, and headers in turn.
+// says answers with a status, a body and pairs of header name and value.
 func says(status int, body string, head ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		for i := 0; i < len(head); i += 2 {

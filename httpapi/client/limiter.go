@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// Limiter is one limit of the cluster, perhaps under a plan. It is a value, may be copied, and is safe for concurrent use. Use [Client.Limiter].
-// Its methods are those of the client with the limit filled in.
+// Limiter calls the client's methods for one limit and, optionally, one plan. Get it from [Client.Limiter]. It may be
+// copied and is safe for concurrent use.
 type Limiter struct {
 	c           *Client
 	limit, plan string
 }
 
-// Limiter names a limit. It asks nobody: if there is no such limit, the calls say so.
+// Limiter returns a handle for a limit without contacting a node. Its calls fail if the limit does not exist.
 func (c *Client) Limiter(limit string) Limiter { return Limiter{c: c, limit: limit} }
 
-// Plan is the limit for keys that have this plan of it.
+// Plan returns a Limiter that uses the named plan.
 func (l Limiter) Plan(name string) Limiter {
 	l.plan = name
 	return l
@@ -39,12 +39,12 @@ func (l Limiter) TakeRoute(ctx context.Context, key Key, route string) (Decision
 	return l.c.Take(ctx, Request{Limit: l.limit, Key: key, Route: route, Plan: l.plan})
 }
 
-// Refund gives back; see [Client.Refund].
+// Refund returns tokens; see [Client.Refund].
 func (l Limiter) Refund(ctx context.Context, key Key, cost int64) (Decision, error) {
 	return l.c.Refund(ctx, l.request(key, cost))
 }
 
-// Charge takes what was used already; see [Client.Charge].
+// Charge takes tokens for finished work; see [Client.Charge].
 func (l Limiter) Charge(ctx context.Context, key Key, cost int64) (Decision, error) {
 	return l.c.Charge(ctx, l.request(key, cost))
 }
@@ -67,7 +67,7 @@ func (l Limiter) Acquire(ctx context.Context, key Key, ttl time.Duration) (*Perm
 	return l.c.Acquire(ctx, l.limit, key, ttl)
 }
 
-// Waiter is the limit as a [Transport] wants it.
+// Waiter adapts the limit for a [Transport].
 func (l Limiter) Waiter() Waiter {
 	return WaitFunc(func(ctx context.Context, key string, cost int64) error {
 		_, err := l.Wait(ctx, Key{key}, cost)
@@ -75,12 +75,13 @@ func (l Limiter) Waiter() Waiter {
 	})
 }
 
-// Wait takes like Take, and where that is denied again and again until the request passes: as late as each denial says, and a backoff as
-// after failures on top, so that those who wait for the same tokens come apart. It waits out a Delay too. The error is nil exactly if the request
-// passed. There is no queue: who waits longer has no precedence. Wait goes on while no owner of the key answers.
+// Wait repeats Take until the request passes, and then waits for its Delay. After a denial it sleeps for RetryAfter
+// plus a random backoff. It keeps trying while no owner of the key answers. Waiters are not served in order. The error
+// is nil only if the request passed.
 //
-// When the next try would be after the deadline of ctx, Wait fails at once with ErrDeadline; the Decision is the last denial. ErrImpossible: no
-// wait helps. With these two nothing was taken, nor where ctx ends between two tries; if it ends within one, the error is ErrUncertain too.
+// Wait fails at once with ErrDeadline and the last denial if the next try would miss the deadline. It fails with
+// ErrImpossible if waiting cannot help. Nothing was taken in these cases, or if ctx ends between two tries. If ctx ends
+// during a try, the error also wraps ErrUncertain.
 func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
 	for n := 0; ; n++ {
 		d, err := c.Take(ctx, r)
@@ -100,7 +101,7 @@ func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
 			return d, fmt.Errorf("%w: %s", ErrImpossible, d.Reason)
 		}
 		after := d.RetryAfter
-		if after == Never { // of a fallback: until the owner answers
+		if after == Never { // a fallback denies until the owner answers
 			after = 0
 		}
 		if err := c.retry.pause(ctx, after, n, errDenied); err != nil {
@@ -111,7 +112,7 @@ func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
 
 var errDenied = errors.New("client: denied")
 
-// delayed waits until a request that has its place in a queue may go on. One that cannot gives the place back.
+// delayed waits for the request's turn in a queue. If it cannot wait that long, it gives the place back.
 func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, error) {
 	began, err := time.Now(), error(nil)
 	if end, ends := ctx.Deadline(); ends && time.Until(end) < d.Delay {
@@ -134,27 +135,27 @@ func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, 
 
 var errQueue = errors.New("client: its place in the queue is so far back")
 
-// State is what the owner of a key knows of it.
+// State is the owner's view of a key.
 type State struct {
 	Limit string
 	Key   Key
-	Plan  string // whose amounts these are; "": the limit's own, or an override's
+	Plan  string // the plan that applies; "" for the amounts of the limit or an override
 	Owner string // the node that answered for the key
 	Mode  string
 
 	Burst       int64
-	Remaining   int64   // what all nodes together may still admit at once
+	Remaining   int64   // tokens that all nodes together may still admit at once
 	Balance     float64 // tokens at the owner; negative when in debt
 	Outstanding int64   // credit, which nodes spend without asking
-	Credit      int64   // of these, with the node that was asked
-	Held        int64   // permits, of a limit that counts them
+	Credit      int64   // the part of Outstanding at the node that was asked
+	Held        int64   // permits in use, for a concurrency limit
 
 	RetryAfter time.Duration // for a cost of 1; Never: no wait helps
 	ResetAfter time.Duration // until the key is full; Never if that is not known
-	Age        time.Duration // since the node that was asked heard this
+	Age        time.Duration // time since the owner sent this state
 }
 
-// Peek looks at a key, exactly, and changes nothing. Only Limit, Key and Plan of the request matter.
+// Peek returns the exact state of a key and changes nothing. It uses only Limit, Key and Plan of the request.
 func (c *Client) Peek(ctx context.Context, r Request) (State, error) {
 	var b struct {
 		Limit, Plan, Owner, Mode              string

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
-// A node remembers an Idempotency-Key for a minute. What may have been carried out is not tried after that.
+// A node remembers an Idempotency-Key for a minute. The client does not repeat an uncertain call after that.
 func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 	for name, second := range map[string]http.HandlerFunc{
 		"told to wait": func(w http.ResponseWriter, _ *http.Request) {
@@ -67,7 +67,7 @@ func (discarded) Header() http.Header         { return http.Header{} }
 func (discarded) Write(b []byte) (int, error) { return len(b), nil }
 func (discarded) WriteHeader(int)             {}
 
-// A remote whose refusals have bodies without end does not hold those up who would try again.
+// A refusal with an endless body does not block the retry.
 func TestARefusalWithoutEndIsNotReadToItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -118,7 +118,7 @@ func TestIdleConnectionsOfTheBaseAreClosed(t *testing.T) {
 	tr.CloseIdleConnections() // the base cannot: nothing happens
 }
 
-// One take that a node does not accept spoils no other that shares its request.
+// An invalid take does not affect the others in its request.
 func TestAnOddTakeSpoilsNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)

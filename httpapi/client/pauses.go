@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// maxPause is after what time a remote is asked again whatever it said: a mistake of it should not outlast this process.
+// maxPause bounds a pause, so that a remote's mistake does not block a key for ever.
 const maxPause = 24 * time.Hour
 
-// pauses remembers which keys are told to stay away, and until when.
+// pauses remembers which keys are paused, and until when.
 type pauses struct {
 	retry *Retry
 	max   int
@@ -19,21 +19,21 @@ type pauses struct {
 	keys map[string]*pause
 }
 
-// pause is what is known of a key that was refused. It is kept after its end, until a request passes or others need the room, for the refusals in a row.
+// pause is the state of a refused key. To count refusals in a row, it stays until a request passes or it is evicted.
 type pause struct {
 	begin, until time.Time
-	strikes      int // refusals in a row, those of requests that were under way together as one
+	strikes      int // refusals in a row; concurrent requests count as one
 }
 
 func newPauses(retry *Retry, most int) *pauses {
 	return &pauses{retry: retry, max: most, keys: make(map[string]*pause)}
 }
 
-// longest is the longest pause that is waited for: the backoff on top of Retry-After may not make it too long.
+// longest returns the longest pause that a request waits for, including the backoff.
 func (p *pauses) longest() time.Duration { return saturate(p.retry.MaxRetryAfter, p.retry.Max) }
 
-// refused pauses a key, and returns for how long. A request that was sent before the pause began says nothing new of how bad it is, but it may
-// know better how long it lasts.
+// refused pauses a key and returns the length of the pause. A request that was sent before the pause began does not
+// raise the backoff, but its Retry-After can extend the pause.
 func (p *pauses) refused(key string, sent, now time.Time, after time.Duration) time.Duration {
 	after = min(after, maxPause)
 	p.mu.Lock()
@@ -55,7 +55,7 @@ func (p *pauses) refused(key string, sent, now time.Time, after time.Duration) t
 	return e.until.Sub(now)
 }
 
-// passed says that the remote took a request. One that was sent before the last refusal proves nothing.
+// passed records that the remote accepted a request. It ignores requests sent before the pause ended.
 func (p *pauses) passed(key string, sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +94,7 @@ func (p *pauses) left(key string) time.Duration {
 	return time.Until(e.until)
 }
 
-// wait waits until a key is not paused, or fails at once if that would take too long. Those who wait together come apart a little.
+// wait blocks until the key's pause is over, plus some jitter. It fails at once if that would take too long.
 func (p *pauses) wait(ctx context.Context, key string) error {
 	for {
 		left := p.left(key)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Permit is one of the permits of a limit of the algorithm concurrency. It is given back by Release or when it expires. A nil Permit
-// holds nothing, and its Release does nothing. Safe for concurrent use.
+// Permit is one place in a concurrency limit. It is held until Release or until it expires. Release of a nil Permit
+// does nothing. It is safe for concurrent use.
 type Permit struct {
 	c        *Client
 	limit    string
@@ -20,18 +20,19 @@ type Permit struct {
 	released atomic.Bool
 }
 
-// Acquire takes a permit, if one is free for the key in the whole cluster; it does not wait for one. It lives for ttl, in whole
-// milliseconds, 0 for the limit's ttl, unless it is renewed. The Permit is nil unless the Decision is Allowed.
+// Acquire takes a permit if the key has a free one in the cluster. It does not wait. The permit expires after ttl, in
+// whole milliseconds, unless it is renewed. A ttl of 0 means the limit's ttl. The Permit is nil unless the Decision is
+// Allowed.
 //
 //	p, d, err := uploads.Acquire(ctx, client.Key{user}, 0)
 //	if err != nil || !d.Allowed {
 //		...
 //	}
-//	defer p.Release(ctx) // also when what follows panics, or ctx ends
+//	defer p.Release(ctx) // works even after ctx has ended
 //
-// With ErrUncertain a permit may be held that nobody knows of, until its time to live is over.
+// After ErrUncertain, a lost permit may stay held until it expires.
 func (c *Client) Acquire(ctx context.Context, limit string, key Key, ttl time.Duration) (*Permit, Decision, error) {
-	// Read before it is sent, so that the permit is not thought to live longer than it does.
+	// Read the clock before sending, so that the expiry is never too late.
 	sent := time.Now()
 	a, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, key, "", ttl), denies: true})
 	if err != nil {
@@ -53,7 +54,7 @@ func (c *Client) Acquire(ctx context.Context, limit string, key Key, ttl time.Du
 	return p, d, nil
 }
 
-// permitBody is the body of the calls about permits. ttl is rounded up to what the API can say; a negative one is refused by the node.
+// permitBody builds the body of a permit call. It rounds ttl up to milliseconds. The node rejects a negative ttl.
 func permitBody(limit string, key Key, id string, ttl time.Duration) []byte {
 	b := appendLimitKey(nil, limit, key)
 	if id != "" {
@@ -74,11 +75,11 @@ func permitBody(limit string, key Key, id string, ttl time.Duration) []byte {
 // ID names the permit at every node of the cluster.
 func (p *Permit) ID() string { return p.id }
 
-// Expires is when the permit is given back if it is not renewed before; by this machine's clock, and not too late.
+// Expires returns the earliest time, by the local clock, at which the permit expires unless it is renewed.
 func (p *Permit) Expires() time.Time { return time.Unix(0, p.expires.Load()) }
 
-// Renew lets the permit live for ttl from now, 0 for the limit's ttl. It returns for how long it lives at least: less than asked where the owner of
-// the key does not answer. ErrUnknownPermit: it is not held any more.
+// Renew extends the permit to ttl from now. A ttl of 0 means the limit's ttl. It returns the guaranteed lifetime, which
+// is shorter if the key's owner does not answer. The error is ErrUnknownPermit if the permit is no longer held.
 func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, error) {
 	sent := time.Now()
 	left, err := p.c.Renew(ctx, p.limit, p.key, p.id, ttl)
@@ -88,8 +89,8 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, e
 	return left, err
 }
 
-// Release gives the permit back, once. It does so also if ctx has ended, and then takes as long as the tries take.
-// ErrUnknownPermit: it had expired. After an error it may be called again.
+// Release gives the permit back, even if ctx has ended. The error is ErrUnknownPermit if the permit had expired. You
+// may call Release again after an error.
 func (p *Permit) Release(ctx context.Context) error {
 	if p == nil || p.released.Swap(true) {
 		return nil
@@ -117,8 +118,8 @@ func (c *Client) Renew(ctx context.Context, limit string, key Key, id string, tt
 	return wait(&b.ExpiresInMS), err
 }
 
-// Release gives back a permit by its id, through any node. ErrUnknownPermit: it is not held (any more). If an earlier try may have released it, that
-// is no error.
+// Release gives back a permit by its id, through any node. The error is ErrUnknownPermit if the permit is not held,
+// unless an earlier try of this call may have released it.
 func (c *Client) Release(ctx context.Context, limit string, key Key, id string) error {
 	_, err := c.do(ctx, &call{
 		method: http.MethodPost, path: "/v1/release", body: permitBody(limit, key, id, 0), safe: true, already: ErrUnknownPermit,

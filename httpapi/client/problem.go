@@ -12,35 +12,37 @@ import (
 
 // Errors of this package; match them with errors.Is.
 var (
-	// ErrConfig: a setting is wrong; the text names it and says what to write.
+	// ErrConfig means that a setting is wrong. The text says how to fix it.
 	ErrConfig = errors.New("client: bad setting")
-	// ErrUncertain: the request was sent, but no answer says whether it was carried out. Only for what changes something when repeated.
+	// ErrUncertain means that a call got no answer and may have been carried out. Calls that are safe to repeat never
+	// return it.
 	ErrUncertain = errors.New("client: the request may have been carried out")
-	// ErrDeadline: the context ends before the next try could be made, or before the request could pass.
+	// ErrDeadline means that the context would end before the next try or before the request could pass.
 	ErrDeadline = errors.New("client: the context ends before the request can pass")
-	// ErrImpossible: no wait lets the request pass: its cost is above what can ever pass at once, or the rate is 0.
+	// ErrImpossible means that waiting cannot help. The cost is above the limit's capacity, or the rate is 0.
 	ErrImpossible = errors.New("client: no wait lets the request pass")
-	// ErrPaused: the remote told to stay away for longer than Retry.MaxRetryAfter, and that is not over.
+	// ErrPaused means that the remote has paused the key for longer than Retry.MaxRetryAfter.
 	ErrPaused = errors.New("client: paused by the remote")
-	// ErrAnswer: what came back is no answer of this API.
+	// ErrAnswer means that the response does not come from this API.
 	ErrAnswer = errors.New("client: not an answer of the HTTP API")
 
-	// ErrUnauthenticated: any 401; the token is missing, or no token of the nodes. ErrForbidden: any 403; it has not the role, or not the limit.
+	// ErrUnauthenticated matches any 401: the token is missing or unknown. ErrForbidden matches any 403: the token
+	// lacks the role or the limit.
 	ErrUnauthenticated = errors.New("client: unauthenticated")
 	ErrForbidden       = errors.New("client: forbidden")
 
-	// The following are types of problems: errors.Is of a *Problem.
+	// The following errors match a *Problem of their type.
 
 	ErrUnknownLimit  = errors.New("client: unknown limit")
 	ErrUnknownPlan   = errors.New("client: unknown plan")
 	ErrUnknownPermit = errors.New("client: unknown permit") // released, expired, or its node is gone
 	ErrUnknownNode   = errors.New("client: unknown node")
-	ErrUndecided     = errors.New("client: undecided") // the node could not tell
+	ErrUndecided     = errors.New("client: undecided") // the node could not decide
 	ErrNotReady      = errors.New("client: not ready")
-	ErrConflict      = errors.New("client: conflict") // any 409: the limit is defined in a file, the member is alive
+	ErrConflict      = errors.New("client: conflict") // any 409, as for a limit from a file
 )
 
-// slugs are the fixed ends of the types of problems that have an error.
+// slugs maps the last part of a problem's type to its error.
 var slugs = map[string]error{
 	"unknown-limit": ErrUnknownLimit, "unknown-plan": ErrUnknownPlan, "unknown-permit": ErrUnknownPermit,
 	"unknown-node": ErrUnknownNode, "undecided": ErrUndecided, "not-ready": ErrNotReady,
@@ -48,21 +50,21 @@ var slugs = map[string]error{
 
 const problemType = "urn:jatah:problem:"
 
-// Problem is an answer that is no result: one of a node (application/problem+json), or the error page of a proxy, of which the
-// status is known. Get it from an error with errors.As. It must not be changed.
+// Problem is an error response of a node (application/problem+json) or of a proxy. Get it with errors.As, and do not
+// change it.
 type Problem struct {
-	Addr   string // who answered
+	Addr   string // the address that answered
 	Status int
-	Type   string // such as urn:jatah:problem:unknown-limit; may be compared. "": not of a node.
+	Type   string // stable, such as urn:jatah:problem:unknown-limit; "" from a proxy
 	Title  string
-	Detail string // for people
-	Field  string // of the request that is to blame; "": none
-	Reason string // narrows Type, and may be compared; "no-owner": the request is undecided and did not pass
-	// RetryAfter is the header of that name. 0: there was none.
+	Detail string // an explanation for people
+	Field  string // the wrong field of the request, if any
+	Reason string // stable, narrows Type; "no-owner" means undecided and not admitted
+	// RetryAfter is the wait from the Retry-After header, or 0.
 	RetryAfter time.Duration
 }
 
-// Error is one line.
+// Error describes the problem in one line.
 func (p *Problem) Error() string {
 	var b strings.Builder
 	b.WriteString("client: ")
@@ -99,7 +101,7 @@ func (p *Problem) Is(target error) bool {
 // noOwner says that the node refused because it reaches no owner of the key. Another node may reach one.
 func (p *Problem) noOwner() bool { return p.Is(ErrUndecided) && p.Reason == "no-owner" }
 
-// problemOf reads an answer that is no result.
+// problemOf decodes an error response.
 func problemOf(addr string, status int, head http.Header, body []byte) *Problem {
 	p := parseProblem(body)
 	p.Addr, p.Status = addr, status // the status of the body is advisory
@@ -118,7 +120,7 @@ func parseProblem(body []byte) *Problem {
 	return &Problem{Status: b.Status, Type: b.Type, Title: b.Title, Detail: b.Detail, Field: b.Field, Reason: b.Reason}
 }
 
-// excerpt is the beginning of a text, on one line; "" if it is no text.
+// excerpt returns the start of a body on one line, or "" if the body is not text.
 func excerpt(body []byte) string {
 	const most = 120
 	if len(body) > most {

@@ -6,17 +6,17 @@ import (
 	"strconv"
 )
 
-// Key says whose usage is counted: one string, or several that are joined so that no two lists collide, such as Key{"tenant-7", "alice"}.
-// Key{"a"} is the key "a". Any bytes are allowed, at most 1024 in all.
+// Key names whose usage is counted. It has one or more parts, such as Key{"tenant-7", "alice"}. Different lists never
+// collide, and Key{"a"} is the key "a". It may hold any bytes, at most 1024 in all.
 type Key []string
 
 // Request is one take, refund or charge.
 type Request struct {
 	Limit string
 	Key   Key
-	Cost  int64  // tokens. 0: a look, which takes nothing
-	Route string // instead of Cost, which must be 0: what the definition of the limit says that the route costs. "": Cost
-	Plan  string // of the limit, that the key has. "": none is named
+	Cost  int64  // tokens; 0 only checks the key
+	Route string // takes the cost from the limit's definition; Cost must be 0 then
+	Plan  string // the key's plan; optional
 
 	take string // more JSON fields, which describe the take that a refund undoes
 }
@@ -59,8 +59,8 @@ func appendLimitKey(b []byte, limit string, key Key) []byte {
 	return append(b, ']')
 }
 
-// appendString writes a string as JSON. Bytes that are no UTF-8 stay as they are: the API takes them, and so different bytes stay
-// different keys. encoding/json would replace them.
+// appendString writes a JSON string. Unlike encoding/json it keeps invalid UTF-8, so that different bytes stay
+// different keys.
 func appendString(b []byte, s string) []byte {
 	const hex = "0123456789abcdef"
 	b = append(b, '"')
@@ -81,7 +81,7 @@ func appendString(b []byte, s string) []byte {
 	return append(append(b, s[from:]...), '"')
 }
 
-// UnmarshalJSON reads a key as the API shows it, a string or an array. What was no UTF-8 comes back as U+FFFD.
+// UnmarshalJSON reads a key from a string or an array. Invalid UTF-8 comes back as U+FFFD.
 func (k *Key) UnmarshalJSON(b []byte) error {
 	if len(b) > 0 && b[0] == '"' {
 		*k = Key{""}
@@ -101,7 +101,7 @@ func (k Key) MarshalJSON() ([]byte, error) {
 	return json.Marshal([]string(k))
 }
 
-// String is for people: the parts, quoted.
+// String returns the quoted parts, for display.
 func (k Key) String() string {
 	if len(k) == 1 {
 		return strconv.Quote(k[0])

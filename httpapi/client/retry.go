@@ -8,27 +8,27 @@ import (
 	"time"
 )
 
-// Jitter says which part of a pause is random, so that clients that failed together do not come back together.
+// Jitter selects the random part of a pause. It keeps clients that failed together from retrying together.
 type Jitter uint8
 
 const (
-	FullJitter  Jitter = iota // all of it: from 0 to the whole pause
-	EqualJitter               // half of it: from one half of the pause to the whole
+	FullJitter  Jitter = iota // from 0 to the whole pause
+	EqualJitter               // from half of the pause to the whole
 )
 
-// Retry says how often and when something that failed is tried again. The pause before try n+1 is random, up to min(Max, Base*2^(n-1));
-// where the other side sent Retry-After it comes on top of that, so that nobody is early. Zero values mean the defaults.
+// Retry configures retries. The pause before try n+1 is random, up to min(Max, Base*2^(n-1)). A Retry-After is added to
+// that pause. Zero values mean the defaults.
 type Retry struct {
-	// Attempts is the most tries, the first included. 0: 4. 1: nothing is tried again, and calls carry no Idempotency-Key, which
-	// spares nodes remembering their answers.
+	// Attempts is the most tries, including the first. The default is 4. With 1, calls carry no Idempotency-Key, so
+	// nodes need not remember their answers.
 	Attempts int
-	// Base is the longest pause after the first failure. 0: 50 ms.
+	// Base is the longest pause after the first failure. The default is 50 ms.
 	Base time.Duration
-	// Max bounds the pauses that Base grows to. 0: 5 s.
+	// Max bounds the growing pause. The default is 5 s.
 	Max    time.Duration
 	Jitter Jitter
-	// MaxRetryAfter is the longest Retry-After that is waited for; who is told to wait longer fails at once.
-	// 0: a minute in a Config, an hour in a TransportConfig.
+	// MaxRetryAfter is the longest Retry-After that a call waits for. A longer one fails the call at once. The default
+	// is a minute in a Config, and an hour in a TransportConfig.
 	MaxRetryAfter time.Duration
 }
 
@@ -73,7 +73,7 @@ func random(d time.Duration) time.Duration {
 	return rand.N(d)
 }
 
-// pause waits for what the other side asked for, after, and a backoff. cause is why; it is part of the error.
+// pause sleeps for after plus a backoff. Its error wraps cause, the failure of the last try.
 func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause error) error {
 	backoff := r.backoff(n)
 	if end, ends := ctx.Deadline(); ends {
@@ -81,7 +81,7 @@ func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause err
 		if left <= after {
 			return tooLate(after, left, cause)
 		}
-		backoff = min(backoff, (left-after)/2) // the next try wants some time too
+		backoff = min(backoff, (left-after)/2) // leaves time for the next try
 	}
 	if err := sleep(ctx, saturate(after, backoff)); err != nil {
 		return fmt.Errorf("client: waiting for the next try: %w; the last one: %w", err, cause)

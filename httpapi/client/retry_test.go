@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
-// pausesOf checks the times between tries. Each is from at least lo on, and below hi.
+// pausesOf checks that each gap between two tries is within its range [low, high).
 func pausesOf(t *testing.T, got []seen, want ...[2]time.Duration) {
 	t.Helper()
 	if len(got) != len(want)+1 {
@@ -191,7 +191,7 @@ func TestAnotherNodeIsAskedOnlyIfNothingWasSent(t *testing.T) {
 	}
 }
 
-// The next call does not wait for a node that hangs, though the call that found it out had no time for another.
+// The next call avoids a hanging node, even if the call that noticed had no time to try another.
 func TestANodeThatHangsIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -269,7 +269,7 @@ func TestNothingIsSentWhenTheContextHasEnded(t *testing.T) {
 	})
 }
 
-// What an earlier try did is no mistake of the next.
+// A retry does not fail because an earlier try has done the work.
 func TestARepeatThatFindsItDoneIsNoError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, c := range map[string]struct {
@@ -347,7 +347,8 @@ func TestRetryAfter(t *testing.T) {
 		{"0", "", 0, true}, {" 7 ", "", 7 * time.Second, true}, {"9223372036854775808", "", math.MaxInt64, true}, {"9223372037", "", math.MaxInt64, true},
 		{now.Add(90 * time.Second).Format(http.TimeFormat), "", 90 * time.Second, true},
 		{now.Add(-time.Second).Format(http.TimeFormat), "", 0, true},
-		{now.Add(time.Hour + 5*time.Second).Format(http.TimeFormat), now.Add(time.Hour).Format(http.TimeFormat), 5 * time.Second, true}, // its clock is fast
+		// The remote's clock is fast.
+		{now.Add(time.Hour + 5*time.Second).Format(http.TimeFormat), now.Add(time.Hour).Format(http.TimeFormat), 5 * time.Second, true},
 		{now.Add(5 * time.Second).Format(http.TimeFormat), "yesterday", 5 * time.Second, true},
 	} {
 		d, ok := client.RetryAfter(http.Header{"Retry-After": {c.value}, "Date": {c.date}}, now)
@@ -367,7 +368,7 @@ func FuzzRetryAfter(f *testing.F) {
 	})
 }
 
-// What a key is must not be in errors: they are logged.
+// Errors get logged, so they must not contain the key.
 func TestErrorsDoNotNameTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLab(t).client(client.Config{}, "n1")

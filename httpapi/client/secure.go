@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// tokenAge is how old a token from a file gets before that is read again.
+	// tokenAge is the interval at which a token file is read again.
 	tokenAge = time.Minute
-	// maxTokenFile bounds what is read as a token, in bytes.
+	// maxTokenFile bounds the size of a token file, in bytes.
 	maxTokenFile = 4096
-	// mostRedirects is what net/http follows.
+	// mostRedirects is the same bound as in net/http.
 	mostRedirects = 10
 )
 
@@ -52,7 +52,7 @@ func newCredential(cfg *Config) (*credential, error) {
 	return &credential{file: cfg.TokenFile, head: head, read: time.Now()}, nil
 }
 
-// bearer is a header's value. The error does not show the token.
+// bearer builds the value of Authorization. The error does not show the token.
 func bearer(token string) ([]string, error) {
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
 		return nil, errors.New("is no token: it must be one word of ASCII, as it stands in the tokens_file of the nodes")
@@ -75,7 +75,7 @@ func readToken(file string) ([]string, error) {
 	return head, nil
 }
 
-// header is what to send now.
+// header returns the current value of Authorization.
 func (c *credential) header() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,7 +85,7 @@ func (c *credential) header() []string {
 	return c.head
 }
 
-// renewed says whether the file has another token than the one that was refused, which it has when tokens are being replaced.
+// renewed reports whether the file now holds a token other than the rejected one.
 func (c *credential) renewed(refused []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,7 +95,7 @@ func (c *credential) renewed(refused []string) bool {
 	return c.head[0] != refused[0]
 }
 
-// again reads the file. One that cannot be read now changes nothing.
+// again reads the file again. If that fails, the old token stays.
 func (c *credential) again(now time.Time) {
 	c.read = now
 	if head, err := readToken(c.file); err == nil && head[0] != c.head[0] {
@@ -129,13 +129,13 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 		if _, err := read(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 		}
-		// Each connection reads them, so that they can be replaced.
+		// Each connection reads the files, so that certificates can be rotated.
 		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return read() }
 	}
 	return newPool(t), nil
 }
 
-// withoutLeaks is a client that follows no redirect which would carry a token to another host, or out of TLS.
+// withoutLeaks returns a client that follows no redirect to another host or out of TLS. That protects the token.
 func withoutLeaks(c *http.Client) *http.Client {
 	own, then := *c, c.CheckRedirect
 	own.CheckRedirect = func(r *http.Request, via []*http.Request) error {

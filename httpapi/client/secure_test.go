@@ -22,7 +22,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
-// door lets those in who send one of its tokens, and writes down what was sent.
+// door accepts its tokens and records every token that it sees.
 type door struct {
 	mu    sync.Mutex
 	good  map[string]bool
@@ -82,7 +82,7 @@ func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 		if err := take(); err != nil {
 			t.Fatal(err)
 		}
-		// The node forgets the old one, and only then is it noticed that there is another.
+		// The client notices the new token when the node rejects the old one.
 		replace(t, path, "second")
 		d.change("second")
 		if err := take(); err != nil || len(d.heard) != 2 {
@@ -100,7 +100,7 @@ func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 				t.Errorf("%v later: %v, heard %q", step.after, err, d.heard)
 			}
 		}
-		// A file that is gone, or nonsense, changes nothing; one refusal is not tried again for ever.
+		// A missing or invalid file changes nothing, and the client does not retry for ever.
 		replace(t, path, "two words")
 		time.Sleep(2 * time.Minute)
 		if err := take(); err != nil {
@@ -192,7 +192,8 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// TestWhoIsNotLetInHasDoneNothing: in TLS 1.3 a client learns that its certificate is not wanted when it has written its request, which nobody has read then.
+// In TLS 1.3, a client learns of a rejected certificate after it has written its request. The server has not read that
+// request.
 func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
 	for text, uncertain := range map[string]bool{
 		"tls: certificate required": false, "tls: bad certificate": false, "tls: unknown certificate authority": false,

@@ -16,11 +16,11 @@ import (
 	"time"
 )
 
-// maxAnswer bounds an answer, in bytes. Those to batches of long keys are the largest.
+// maxAnswer bounds an answer, in bytes. Batches of long keys have the largest answers.
 const maxAnswer = 16 << 20
 
-// onceFor is for how long an Idempotency-Key is relied upon: nodes keep answers for a minute, and the last try needs some time. What may have been carried
-// out is not tried again after it, or it could be carried out twice.
+// onceFor is how long the client relies on an Idempotency-Key. Nodes keep answers for a minute, and the last try needs
+// some time. A later retry could be carried out twice.
 const onceFor = 50 * time.Second
 
 // call is one call of the API, however many tries it takes.
@@ -28,12 +28,12 @@ type call struct {
 	method, path string // path with the query
 	body         []byte // nil: none
 	once         string // Idempotency-Key; "": none
-	safe         bool   // carried out twice is the same as once, at whichever node
+	safe         bool   // the call may be repeated at any node
 	denies       bool   // 429 or 503 may be a decision
-	already      error  // what a node says of a repeat of what was carried out; nil: the same again
+	already      error  // the error that a repeat of a successful try gets, if any
 }
 
-// answer is a result.
+// answer is a response that was read.
 type answer struct {
 	addr   string
 	status int
@@ -41,24 +41,24 @@ type answer struct {
 	body   []byte
 }
 
-// fate is what is known of a try.
+// fate classifies the outcome of a try.
 type fate uint8
 
 const (
-	done    fate = iota // answered for good: a result or an error
-	unsent              // it did not reach a node that decides; another may be asked at once
-	refused             // it was answered that nothing was done; later may be better
+	done    fate = iota // a final result or error
+	unsent              // no node got the request; another may be asked at once
+	refused             // the node did nothing; a later try may succeed
 	unknown             // it may have been carried out
 )
 
-// try is one request and what became of it.
+// try is one request and its outcome.
 type try struct {
 	fate   fate
 	at     int // index of the address
 	answer answer
 	err    error         // nil if there is a result
-	after  time.Duration // that the other side asked to wait; 0: it did not
-	shared bool          // in a request with other calls, which cannot be repeated
+	after  time.Duration // the response's Retry-After, or 0
+	shared bool          // sent with other calls, so it cannot be repeated
 }
 
 // do makes a call.
@@ -67,10 +67,11 @@ func (c *Client) do(ctx context.Context, k *call) (answer, error) {
 	return t.answer, t.err
 }
 
-// persist tries until there is an answer or nothing more can be done. round makes one try at the address at, or if it may and need be, at others.
+// persist calls round until there is an answer or no try is left. round starts at the address at and may move on to
+// others.
 func (c *Client) persist(ctx context.Context, k *call, round func(at int, stay bool) try) try {
 	at, begin := int(c.at.Load()), time.Now()
-	lost, unsure := false, false // the answer to a try; and what that means
+	lost, unsure := false, false // an answer was lost; the call may have been carried out
 	fail := func(t try, err error) try {
 		if t.err = err; unsure {
 			t.err = fmt.Errorf("%w: %w", ErrUncertain, err)
@@ -116,7 +117,8 @@ func (c *Client) persist(ctx context.Context, k *call, round func(at int, stay b
 	}
 }
 
-// round tries one address after the other until one can be reached. stay: only the first, since it may have carried out the call.
+// round tries the addresses in turn until one is reached. With stay it tries only the first, which may have carried out
+// the call.
 func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) {
 	for range c.addrs {
 		if err := ctx.Err(); err != nil { // net/http would not say that nothing was sent
@@ -128,7 +130,7 @@ func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) 
 		}
 		next := at
 		if silent := t.answer.status == 0; silent || t.fate == unsent || k.safe {
-			next = c.leave(at) // for all calls to come, also when this one has no time left
+			next = c.leave(at) // later calls benefit, even if this one has no time left
 		}
 		if stay || t.fate == unknown || ctx.Err() != nil {
 			return t
@@ -138,14 +140,14 @@ func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) 
 	return t
 }
 
-// leave says that an address does not answer, and which is the next.
+// leave moves on from an address that does not answer, and returns the next one.
 func (c *Client) leave(at int) (next int) {
 	next = (at + 1) % len(c.addrs)
-	c.at.CompareAndSwap(int32(at), int32(next)) // or another call has done it
+	c.at.CompareAndSwap(int32(at), int32(next)) // fails if another call has moved on already
 	return next
 }
 
-// try sends one request, and again if it was refused for a token that has been replaced: nothing was done then.
+// try sends one request. It sends it again if the node rejected a token that has since been replaced.
 func (c *Client) try(ctx context.Context, k *call, at int) try {
 	if c.token == nil {
 		return c.send(ctx, k, at, nil)
@@ -186,7 +188,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	resp, err := c.http.Do(req)
 	if err != nil {
 		t.fate = w.fateOf(err)
-		if limited.Err() != nil && ctx.Err() == nil { // not the deadline that the caller knows of
+		if limited.Err() != nil && ctx.Err() == nil { // the try's timeout, not the caller's deadline
 			t.err = fmt.Errorf("client: no answer from %s within %v", t.answer.addr, c.timeout)
 		} else {
 			t.err = noAnswer(t.answer.addr, err)
@@ -212,14 +214,15 @@ var jsonType = []string{"application/json"}
 // judge says what an answer means.
 func (t *try) judge(k *call) {
 	a := &t.answer
-	denial := a.status == http.StatusTooManyRequests || a.status == http.StatusServiceUnavailable // the owner is silent: fallback deny
+	// Fallback deny answers 503 while the owner is silent.
+	denial := a.status == http.StatusTooManyRequests || a.status == http.StatusServiceUnavailable
 	if a.status/100 == 2 || denial && k.denies && isDecision(a.body) {
 		return
 	}
 	p := problemOf(a.addr, a.status, a.head, a.body)
 	t.err, t.after = p, p.RetryAfter
 	switch a.status {
-	case http.StatusTooManyRequests: // of a proxy
+	case http.StatusTooManyRequests: // from a proxy
 		t.fate = refused
 	case http.StatusServiceUnavailable:
 		switch {
@@ -227,7 +230,7 @@ func (t *try) judge(k *call) {
 			t.fate = unsent
 		case p.Is(ErrUndecided):
 			t.fate = unknown
-		default: // of a proxy that has nobody to ask
+		default: // from a proxy that reaches no node
 			t.fate = refused
 		}
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
@@ -250,7 +253,7 @@ func (w *wire) trace() *httptrace.ClientTrace {
 	}
 }
 
-// fateOf says what an error of net/http means. Transports of others may not tell of connections; then only an error of dialling shows
+// fateOf classifies an error of net/http. A custom transport may not report connections. Then only a dial error proves
 // that nothing was sent.
 func (w *wire) fateOf(err error) fate {
 	if w.asked.Load() && !w.got.Load() {
@@ -261,15 +264,15 @@ func (w *wire) fateOf(err error) fate {
 	if !w.got.Load() && (errors.As(err, &dns) || errors.As(err, &op) && (op.Op == "dial" || op.Op == "proxyconnect")) {
 		return unsent
 	}
-	// In TLS 1.3 a client learns only with its first read that the other side does not like its certificate, or the lack of one. Nobody has looked
-	// at the request then: it would have been read after the handshake.
+	// In TLS 1.3, a client learns of a rejected certificate at its first read. The server has not read the request
+	// then.
 	if errors.As(err, &op) && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate") {
 		return unsent
 	}
 	return unknown
 }
 
-// noAnswer describes an error of net/http without the address, which it would repeat with the query, and so the key.
+// noAnswer removes the URL from an error of net/http, because the query may contain the key.
 func noAnswer(addr string, err error) error {
 	var u *url.Error
 	if errors.As(err, &u) {

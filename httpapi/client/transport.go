@@ -11,21 +11,21 @@ import (
 
 // Waiter lets requests pass as fast as a limit allows.
 type Waiter interface {
-	// Wait returns nil when the request may go, and an error when it may not, at the latest when ctx ends.
+	// Wait returns nil when the request may be sent. Otherwise it returns an error, at the latest when ctx ends.
 	Wait(ctx context.Context, key string, cost int64) error
 }
 
-// WaitFunc is a function as a [Waiter].
+// WaitFunc adapts a function to a [Waiter].
 type WaitFunc func(ctx context.Context, key string, cost int64) error
 
 // Wait calls the function.
 func (f WaitFunc) Wait(ctx context.Context, key string, cost int64) error { return f(ctx, key, cost) }
 
-// Waiting makes a [Waiter] of a method that returns a decision too, such as that of an embedded limit:
+// Waiting adapts a Wait method that also returns a decision:
 //
 //	client.Waiting(limiter.Wait) // limiter is a *jatah.Limiter
 //
-// For a limit of a cluster that is asked over HTTP: [Limiter.Waiter].
+// For a limit that is asked over HTTP, use [Limiter.Waiter].
 func Waiting[D any](wait func(ctx context.Context, key string, cost int64) (D, error)) Waiter {
 	return WaitFunc(func(ctx context.Context, key string, cost int64) error {
 		_, err := wait(ctx, key, cost)
@@ -33,37 +33,42 @@ func Waiting[D any](wait func(ctx context.Context, key string, cost int64) (D, e
 	})
 }
 
-// TransportConfig says how a [Transport] paces. The zero value only honours what remotes say.
+// TransportConfig configures a [Transport]. With the zero value, only the remote's refusals slow requests down.
 type TransportConfig struct {
-	// Limit paces the requests, also those that are tried again. Nil: nothing does.
+	// Limit paces all requests, including retries. It is optional.
 	Limit Waiter
-	// Key says of a request what is paced and paused together. Nil: its host, with the port if there is one.
+	// Key groups the requests that are paced and paused together. The default is the URL's host and port.
 	Key func(*http.Request) string
-	// Cost is what a request costs at the limit. Nil: 1.
+	// Cost returns a request's cost in tokens. The default is 1.
 	Cost func(*http.Request) int64
 	// Retry bounds tries and pauses.
 	Retry Retry
-	// MaxKeys bounds how many keys are remembered as paused. 0: 4096. Beyond that the one whose pause ends first is forgotten.
+	// MaxKeys bounds the number of paused keys. The default is 4096. Beyond that, the pause that ends first is
+	// forgotten.
 	MaxKeys int
 }
 
-// Transport is an http.RoundTripper that paces outgoing requests by a limit and honours 429 and 503 of the remote: these pause the key for as
-// long as Retry-After says (seconds or a date) and a backoff; without the header, for 429 only, for a backoff that grows with each
-// refusal in a row. While a key is paused all its requests wait.
+// Transport is an http.RoundTripper that paces outgoing requests by a limit and obeys the remote's refusals. Use
+// [NewTransport]. It is safe for concurrent use.
 //
-// A request that was refused is sent again if it can be (it has no body or a GetBody, and its method is idempotent or it has an
-// Idempotency-Key), up to Retry.Attempts; else, or if the pause is longer than its deadline allows or Retry.MaxRetryAfter, the response is
-// returned as it came. Errors of the base are returned as they are.
+// A refusal is a 429, or a 403, 418, 420, 503 or 529 that names a wait. The wait comes from Retry-After: seconds with
+// or without a fraction, a duration, a date or a Unix time. Without that header, it is the reset of a used-up quota in
+// the rate limit headers. A refusal pauses all requests of the key for that wait plus a backoff, which grows with each
+// refusal in a row.
 //
-// A request that would have to wait until after its deadline fails at once with ErrDeadline; one that would wait for longer than
-// Retry.MaxRetryAfter with ErrPaused. An http.Client wraps them in a *url.Error. Use [NewTransport]. Safe for concurrent use.
+// A refused request is sent again, up to Retry.Attempts times in all. It needs an idempotent method or an
+// Idempotency-Key, and a GetBody if it has a body. Otherwise the caller gets the refusal. The same happens if the pause
+// exceeds the deadline or Retry.MaxRetryAfter. Errors of the base transport are returned unchanged.
+//
+// A new request fails at once with ErrDeadline if the pause outlasts its deadline, and with ErrPaused if the pause
+// exceeds Retry.MaxRetryAfter.
 type Transport struct {
 	base   http.RoundTripper
 	cfg    TransportConfig
 	pauses *pauses
 }
 
-// NewTransport makes a transport over another one; nil is http.DefaultTransport. The error is ErrConfig.
+// NewTransport wraps base, or http.DefaultTransport if base is nil. Errors wrap ErrConfig.
 func NewTransport(base http.RoundTripper, cfg TransportConfig) (*Transport, error) {
 	if base == nil {
 		base = http.DefaultTransport
@@ -89,7 +94,7 @@ func NewTransport(base http.RoundTripper, cfg TransportConfig) (*Transport, erro
 
 func hostOf(r *http.Request) string { return strings.ToLower(r.URL.Host) }
 
-// RoundTrip sends one request when it may go, and again if it was refused and may be sent again.
+// RoundTrip waits for the request's turn, sends it, and retries after a refusal if it can.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	key, cost := t.cfg.Key(r), t.cfg.Cost(r)
 	for n := 1; ; n++ {
@@ -115,7 +120,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// note pauses the key of a request that was refused; for how long about.
+// note pauses the key if the response is a refusal, and returns the length of the pause.
 func (t *Transport) note(key string, sent time.Time, resp *http.Response) (pause time.Duration, refused bool) {
 	now := time.Now()
 	after, refused := refusal(resp, now)
@@ -132,7 +137,7 @@ func (t *Transport) worthWaiting(ctx context.Context, pause time.Duration) bool 
 	return pause <= t.pauses.longest() && (!ends || time.Until(end) > pause) && ctx.Err() == nil
 }
 
-// admit waits until nothing speaks against a request of the key.
+// admit waits for the key's pause and for the limit.
 func (t *Transport) admit(ctx context.Context, key string, cost int64) error {
 	if err := t.pauses.wait(ctx, key); err != nil {
 		return err
@@ -146,7 +151,7 @@ func (t *Transport) admit(ctx context.Context, key string, cost int64) error {
 	return t.pauses.wait(ctx, key) // another request may have been refused meanwhile
 }
 
-// replay is a request to be sent again; nil if it cannot be.
+// replay returns the request for a retry, or nil if the request cannot be repeated.
 func replay(r *http.Request) *http.Request {
 	switch r.Method {
 	case "", http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodPut, http.MethodDelete:
@@ -170,14 +175,14 @@ func replay(r *http.Request) *http.Request {
 	return &again
 }
 
-// CloseIdleConnections closes those of the base, if it can: http.Client.CloseIdleConnections asks for it.
+// CloseIdleConnections closes the idle connections of the base transport, if the base supports that.
 func (t *Transport) CloseIdleConnections() {
 	if c, ok := t.base.(interface{ CloseIdleConnections() }); ok {
 		c.CloseIdleConnections()
 	}
 }
 
-// discard reads the rest of a response, if it is short and comes at once, so that the connection can be used again.
+// discard drains a short response, so that its connection can be reused.
 func discard(resp *http.Response) {
 	const most = 64 << 10
 	if resp.ContentLength <= most {

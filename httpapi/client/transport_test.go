@@ -109,7 +109,7 @@ func TestCostAndKeyAreToChoose(t *testing.T) {
 	}
 }
 
-// A refusal of one request holds back all of its host, and nobody else.
+// A refusal pauses all requests to its host, and no others.
 func TestARefusalPausesTheHost(t *testing.T) {
 	date := func(d time.Duration) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -247,7 +247,7 @@ func TestALongPauseFailsAtOnce(t *testing.T) {
 	})
 }
 
-// Without Retry-After pauses grow with each refusal in a row, and begin anew when the remote has taken a request.
+// Without Retry-After, pauses grow with each refusal in a row. An accepted request resets them.
 func TestPausesGrow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -260,14 +260,14 @@ func TestPausesGrow(t *testing.T) {
 				t.Error(status, err)
 			}
 		}
-		// Those who wait for the end of a pause come up to Base later.
+		// Waiters continue up to Base after the end of a pause.
 		pausesOf(t, s.requests(), [2]time.Duration{500 * ms, 2 * time.Second}, [2]time.Duration{time.Second, 3 * time.Second},
 			[2]time.Duration{2 * time.Second, 5 * time.Second}, [2]time.Duration{3 * time.Second, 7 * time.Second},
 			[2]time.Duration{3 * time.Second, 7 * time.Second}, [2]time.Duration{0, 0}, [2]time.Duration{500 * ms, 2 * time.Second})
 	})
 }
 
-// Requests that were under way together and are refused together are one refusal in the row.
+// Concurrent refusals raise the backoff only once.
 func TestRefusalsTogetherAreOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)

@@ -55,7 +55,7 @@ func TestWaitFailsAtOnceWhenItCannotSucceed(t *testing.T) {
 	})
 }
 
-// A denial of a fallback has no end that is known, but ends when the owner answers.
+// A fallback's denial names no wait. It ends when the owner answers.
 func TestWaitOutlastsAFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -73,7 +73,7 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 	})
 }
 
-// All who wait for one key pass in the end, no faster than the limit lets them.
+// All waiters of a key pass in the end, and no faster than the limit allows.
 func TestManyWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := cluster(t, client.Config{Batch: client.Batch{Max: 20}}, perSecond("api", 10, 1)).Limiter("api")
@@ -107,7 +107,7 @@ func TestWaitWaitsOutADelay(t *testing.T) {
 		if d, err := calls.Wait(ctx, key("u"), 1); !errors.Is(err, client.ErrDeadline) || d.Allowed || d.RetryAfter != 2*time.Second || time.Since(begin) != 0 {
 			t.Errorf("%+v, %v after %v", d, err, time.Since(begin))
 		}
-		// It gave its place back, so this one has it.
+		// The failed waiter gave its place back, so this waiter gets it.
 		if d, err := calls.Wait(t.Context(), key("u"), 1); err != nil || !d.Allowed || time.Since(begin) != 2*time.Second {
 			t.Errorf("%+v, %v after %v", d, err, time.Since(begin))
 		}

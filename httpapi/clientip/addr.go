@@ -5,9 +5,8 @@ import (
 	"strings"
 )
 
-// readAddr reads an address as proxies write it: 192.0.2.1, 192.0.2.1:80, 2001:db8::1, [2001:db8::1],
-// [2001:db8::1]:80, each IPv6 also with a zone. IPv6 with a port but without brackets cannot be told from a longer address and is
-// read as that.
+// readAddr reads 192.0.2.1, 192.0.2.1:80, 2001:db8::1, [2001:db8::1] and [2001:db8::1]:80. IPv6 may have a zone.
+// Without brackets, an IPv6 port is read as part of the address.
 func readAddr(s string) (netip.Addr, bool) {
 	host, port := splitPort(s)
 	if port != "" && !isPort(port) {
@@ -16,8 +15,7 @@ func readAddr(s string) (netip.Addr, bool) {
 	return readHost(host)
 }
 
-// splitPort leaves the brackets to the host and the colon to the port. It splits what has a port; whether host and port
-// are valid is for the caller to see.
+// splitPort splits off a port and validates nothing. The host keeps its brackets, and the port keeps its colon.
 func splitPort(s string) (host, port string) {
 	if strings.HasPrefix(s, "[") {
 		if i := strings.IndexByte(s, ']'); i >= 0 {
@@ -38,7 +36,7 @@ func readHost(host string) (netip.Addr, bool) {
 		}
 		host = host[1 : len(host)-1]
 	}
-	// The zone goes before parsing: netip keeps every zone that it sees in a table of its own, and clients could fill it.
+	// Remove the zone before parsing. netip interns every zone, and clients could fill that table.
 	if i := strings.IndexByte(host, '%'); i >= 0 && i < len(host)-1 && strings.IndexByte(host[:i], ':') >= 0 {
 		host = host[:i]
 	}
@@ -49,7 +47,7 @@ func readHost(host string) (netip.Addr, bool) {
 // plain is the one form in which addresses are compared.
 func plain(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }
 
-// isPort: a colon and a number from 0 to 65535.
+// isPort reports whether s is a colon and a number from 0 to 65535.
 func isPort(s string) bool {
 	if len(s) < 2 || len(s) > 6 || s[0] != ':' {
 		return false
@@ -64,8 +62,7 @@ func isPort(s string) bool {
 	return n <= 65535
 }
 
-// isUnix says whether the peer's address is that of a unix socket: without a name (Go says "@" or nothing), with an
-// abstract name, or a path.
+// isUnix reports whether the peer is a unix socket: unnamed ("@" or ""), abstract, or a path.
 func isUnix(peer string) bool { return peer == "" || peer[0] == '@' || peer[0] == '/' }
 
 // trim removes the white space that HTTP allows around the entries of a list.

@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// ErrConfig: a setting is wrong; the text names it and says what to write. Match it with errors.Is.
+// ErrConfig means that a setting is wrong. The text says how to fix it.
 var ErrConfig = errors.New("clientip: bad configuration")
 
 // Unknown is the key of requests whose peer has no readable address, such as those over a unix socket. No address
 // has this key.
 const Unknown = "unknown"
 
-// Headers that are lists, as net/http spells them. All others hold one address.
+// These headers are lists. All others hold one address.
 const (
 	forwardedFor = "X-Forwarded-For"
 	forwarded    = "Forwarded"
@@ -25,25 +25,23 @@ const (
 // cloudFront is a header that always ends in a port, and has no brackets around an IPv6 address.
 const cloudFront = "Cloudfront-Viewer-Address"
 
-// maxHops ends the walk. Nobody has so many proxies one behind the other.
+// maxHops bounds the walk. No real chain of proxies is this long.
 const maxHops = 64
 
-// Config says whom to believe. The zero value believes nobody: the peer is the client.
+// Config names the trusted proxies. The zero value trusts nobody, so the peer is the client.
 type Config struct {
-	// TrustedProxies are the addresses of your proxies; ParseProxies reads them. IPv4 and IPv6 are named apart.
-	// Nil or empty: nobody.
+	// TrustedProxies lists the networks of your proxies; see [ParseProxies]. List IPv4 and IPv6 separately.
 	TrustedProxies []netip.Prefix
 
-	// TrustUnix trusts peers that have no IP address because they came over a unix socket: who can open that
-	// socket is settled by the rights of its file.
+	// TrustUnix trusts peers on a unix socket. The socket file's permissions then control access.
 	TrustUnix bool
 
-	// Header is where proxies say whom they got a request from: "X-Forwarded-For" (the default), "Forwarded", or any
-	// header with one address, such as "CF-Connecting-IP" or "X-Real-IP". Case does not matter. To set it while nobody is
-	// trusted is an error.
+	// Header names the header with the client's address: "X-Forwarded-For" (the default), "Forwarded", or any header
+	// with one address, such as "CF-Connecting-IP" or "CloudFront-Viewer-Address". Case does not matter. Setting it
+	// without a trusted proxy is an error.
 	Header string
 
-	// IPv6Prefix is how many bits of an IPv6 address make its key, 1 to 128. Default (0): 64.
+	// IPv6Prefix is the number of bits of an IPv6 address in its key, from 1 to 128. The default is 64.
 	IPv6Prefix int
 
 	// Logger gets the warnings. Default: slog.Default().
@@ -59,7 +57,7 @@ type Resolver struct {
 	warn    warnings
 }
 
-// New checks the configuration. Its errors are ErrConfig.
+// New returns a Resolver. Errors wrap ErrConfig.
 func New(c Config) (*Resolver, error) {
 	proxies, err := newProxySet(c.TrustedProxies)
 	if err != nil {
@@ -89,12 +87,11 @@ func New(c Config) (*Resolver, error) {
 	return r, nil
 }
 
-// Addr is the address of the client that sent the request, without zone and never IPv4 in IPv6 form. It is not valid
-// if the client is the peer and has no readable address, as with a unix socket: such requests share the key Unknown.
+// Addr returns the client's address, unmapped and without a zone. The result is invalid if the client has no IP
+// address, as on a unix socket. Such requests share the key Unknown.
 func (r *Resolver) Addr(req *http.Request) netip.Addr { return r.AddrOf(req.RemoteAddr, req.Header) }
 
-// AddrOf is Addr without a request. The peer is an address with or without a port. The names in h are spelled as
-// http.CanonicalHeaderKey does, so that metadata of other protocols has to be put in with h.Add.
+// AddrOf is Addr for other protocols. peer may have a port. The names in h must be canonical, so fill h with h.Add.
 func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 	addr, _ := readAddr(peer)
 	if !r.trusts(peer, addr) {
@@ -135,8 +132,8 @@ func (r *Resolver) lastOf(lines []string) string {
 // nat64 holds IPv4 clients behind a translator (RFC 6052). Counted by their /64, they would all share one key.
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// Key is what to count the address by: "192.0.2.1", or the network of an IPv6 address, "2001:db8:1:2::/64"
-// (with IPv6Prefix 128 the address as it is), or Unknown.
+// Key returns the key for an address: "192.0.2.1", an IPv6 network such as "2001:db8:1:2::/64", or Unknown. With
+// IPv6Prefix 128 the key is the plain address. A NAT64 address (64:ff9b::/96) has the key of its IPv4 address.
 func (r *Resolver) Key(a netip.Addr) string {
 	a = plain(a)
 	if !a.IsValid() {
@@ -153,8 +150,7 @@ func (r *Resolver) Key(a netip.Addr) string {
 	return string(netip.PrefixFrom(a, r.bits).Masked().AppendTo(buf[:0]))
 }
 
-// Trusted says whether the peer is a trusted proxy, so that its other headers may be believed too, such as
-// X-Forwarded-Uri. It says nothing about whether the proxy overwrites them.
+// Trusted reports whether the peer is a trusted proxy. It cannot tell whether that proxy overwrites a client's headers.
 func (r *Resolver) Trusted(req *http.Request) bool { return r.TrustedPeer(req.RemoteAddr) }
 
 // TrustedPeer is Trusted without a request. The peer is an address with or without a port.
@@ -169,7 +165,7 @@ func (r *Resolver) trusts(peer string, addr netip.Addr) bool {
 	return addr.IsValid() && r.proxies.has(addr) || r.unix && isUnix(peer)
 }
 
-// walk goes through the entries of a list from the right, for as long as who wrote them is trusted.
+// walk reads a list from the right up to the first untrusted address. unread is the text to the left of that address.
 func (r *Resolver) walk(peer netip.Addr, lines []string) (client netip.Addr, unread string) {
 	last, hops := peer, 0
 	for i := len(lines) - 1; i >= 0; i-- {

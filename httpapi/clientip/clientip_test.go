@@ -24,7 +24,7 @@ func resolver(t testing.TB, header string, proxies ...string) *Resolver {
 	return r
 }
 
-// request is one as the server sees it; lines are those of the header, in order.
+// request builds a server request with the given lines of one header.
 func request(peer, header string, lines ...string) *http.Request {
 	req := httptest.NewRequest(http.MethodGet, "/", nil)
 	req.RemoteAddr = peer
@@ -42,7 +42,7 @@ func spoofed(n int) string {
 	return b.String()
 }
 
-// A proxy at 10.0.0.5 hands over; 10.1.1.1 is another one before it; 203.0.113.9 is the client.
+// The client 203.0.113.9 reaches the server through the proxies 10.1.1.1 and 10.0.0.5.
 func TestForwardedFor(t *testing.T) {
 	r := resolver(t, "", "10.0.0.0/8", "2001:db8:ffff::/48")
 	for _, c := range []struct {

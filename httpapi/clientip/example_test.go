@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/clientip"
 )
 
-// A service behind a load balancer in 10.0.0.0/8. The visitor wrote a line of its own; the balancer appended to it.
+// The service is behind a load balancer in 10.0.0.0/8. The visitor forged a header, and the balancer appended to it.
 func Example() {
 	proxies, err := clientip.ParseProxies([]string{"10.0.0.0/8", "loopback"})
 	if err != nil {
@@ -26,7 +26,7 @@ func Example() {
 	fmt.Println(addr)
 	fmt.Println(clients.Key(addr))
 
-	// The same visitor, had it come straight to the service.
+	// Now the same visitor connects directly.
 	r.RemoteAddr = "[2001:db8:1:2::7]:50000"
 	fmt.Println(clients.Addr(r), clients.Trusted(r))
 	// Output:
@@ -35,7 +35,7 @@ func Example() {
 	// 2001:db8:1:2::7 false
 }
 
-// Behind a CDN's tunnel, which runs on the same machine and writes the visitor's address into a header of its own.
+// A CDN's tunnel runs on the same machine and writes the visitor's address into its own header.
 func ExampleConfig() {
 	clients, err := clientip.New(clientip.Config{
 		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")},

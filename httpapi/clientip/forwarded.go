@@ -7,11 +7,9 @@ import (
 
 // cutElement takes the right-most element off a line of Forwarded.
 //
-// It reads from the right, because only there the text is surely a proxy's: what a client leaves on the left may have an open
-// quote, and reading from the left would then take the proxy's element for the inside of a string. From the right
-// there is no doubt about a well-formed element. Its quotes are those that open a string, which
-// follow an equals sign; those inside one, which follow a backslash; and those that close one, which are the only
-// ones outside. Malformed ones are cut somewhere, and readElement finds them out.
+// It reads from the right, because a client may leave an open quote on the left. That quote would swallow the proxy's
+// element. From the right, a well-formed element is unambiguous: an opening quote follows "=", and an inner quote
+// follows a backslash. readElement rejects malformed elements.
 func cutElement(list string) (rest, element string, more bool) {
 	quoted := false
 	for i := len(list) - 1; i >= 0; i-- {
@@ -27,8 +25,8 @@ func cutElement(list string) (rest, element string, more bool) {
 	return "", list, false
 }
 
-// readElement gives the address of for= in an element of RFC 7239, which has pairs name=value with semicolons in between. Not ok:
-// it has none, or the element is malformed. White space beside the semicolons is let pass, since proxies write it.
+// readElement returns the for= address of an RFC 7239 element. ok is false if the element has none or is malformed.
+// Spaces around semicolons are accepted, because proxies write them.
 func readElement(s string) (addr netip.Addr, ok bool) {
 	for {
 		s = trimLeft(s)
@@ -43,7 +41,7 @@ func readElement(s string) (addr netip.Addr, ok bool) {
 				return netip.Addr{}, false
 			}
 			if strings.EqualFold(name, "for") {
-				if ok { // a name twice is malformed, and no one says which of the two counts
+				if ok { // a repeated name is malformed
 					return netip.Addr{}, false
 				}
 				if addr, ok = readNode(value); !ok {
@@ -83,8 +81,7 @@ func cutValue(s string) (value, rest string, ok bool) {
 	return "", "", false
 }
 
-// readNode reads the value of for=: an IPv4 address or an IPv6 address in brackets, either with a port, which may be hidden
-// behind a name (_p).
+// readNode reads the value of for=, which is IPv4 or IPv6 in brackets. A port or an obfuscated port (_p) may follow.
 func readNode(value string) (netip.Addr, bool) {
 	var buf [64]byte
 	if value[0] == '"' {
@@ -107,7 +104,7 @@ func readNode(value string) (netip.Addr, bool) {
 	return readHost(host)
 }
 
-// unescape appends the text of a quoted string to buf, as far as there is room: no address needs more.
+// unescape appends the text of a quoted string to buf. It fails if buf is full, because no address is that long.
 func unescape(buf []byte, s string) ([]byte, bool) {
 	for i := 0; i < len(s); i++ {
 		if s[i] == '\\' {
@@ -121,7 +118,7 @@ func unescape(buf []byte, s string) ([]byte, bool) {
 	return buf, true
 }
 
-// isHiddenPort: a colon and the obfport of RFC 7239.
+// isHiddenPort reports whether s is a colon and an obfport of RFC 7239.
 func isHiddenPort(s string) bool {
 	if len(s) < 3 || s[0] != ':' || s[1] != '_' {
 		return false
@@ -134,7 +131,7 @@ func isHiddenPort(s string) bool {
 	return true
 }
 
-// tokenLen is how many bytes from the left on make a token of HTTP.
+// tokenLen returns the length of the HTTP token at the start of s.
 func tokenLen(s string) int {
 	for i := range len(s) {
 		if c := s[i]; !isAlphanumeric(c) && strings.IndexByte("!#$%&'*+-.^_`|~", c) < 0 {

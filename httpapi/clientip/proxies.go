@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Words that ParseProxies knows, and what they stand for. Loopback and private are what netip calls so.
+// These are the networks behind the words "loopback" and "private". They match netip's definitions.
 var (
 	loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 	private  = []netip.Prefix{
@@ -16,9 +16,9 @@ var (
 	}
 )
 
-// ParseProxies reads what Config.TrustedProxies needs: networks (10.0.0.0/8), single addresses, and the words loopback
-// (127.0.0.0/8, ::1) and private (10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, fc00::/7). IPv4 written as IPv6 becomes IPv4. Its
-// errors are ErrConfig and name the entry.
+// ParseProxies parses entries for Config.TrustedProxies: networks, single addresses, "loopback" (127.0.0.0/8, ::1) and
+// "private" (10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, fc00::/7). IPv4-mapped addresses become IPv4. Errors wrap
+// ErrConfig and name the entry.
 func ParseProxies(list []string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, s := range list {
@@ -66,7 +66,7 @@ func checkProxy(p netip.Prefix) (netip.Prefix, error) {
 		}
 		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
 	}
-	if p != p.Masked() { // meant is one address, or a network, and only the writer knows which
+	if p != p.Masked() { // the user may mean the address or the network
 		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v: write %v for the network or %v for the address",
 			ErrConfig, p, p.Masked(), p.Addr())
 	}
@@ -101,7 +101,7 @@ func newProxySet(list []netip.Prefix) (proxySet, error) {
 	return set, nil
 }
 
-// has looks for the last network that does not begin above the address. Lists of CDNs have hundreds.
+// has uses a binary search, because a CDN has hundreds of networks.
 func (s proxySet) has(a netip.Addr) bool {
 	low, high := 0, len(s)
 	for low < high {

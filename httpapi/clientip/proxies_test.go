@@ -55,7 +55,7 @@ func TestParseProxiesSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// The set finds what a look at each network finds, with networks inside others, doubled ones and neighbours.
+// The set agrees with a linear search, also for nested, repeated and adjacent networks.
 func TestProxySetHoldsWhatItsNetworksHold(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A twin of the walks that is slow and made of other parts: it splits and tries, where the real ones read.
+// This file has a slow, independent twin of the walk.
 
 var (
 	twinToken   = "[!#$%&'*+.^_`|~0-9A-Za-z-]+"
@@ -47,7 +47,7 @@ func twinPortInRange(s string) bool {
 	return err == nil
 }
 
-// twinForwardedFor: an entry is an address alone, or what twinEntry matches.
+// twinForwardedFor accepts a plain address or a match of twinEntry.
 func twinForwardedFor(e string) (netip.Addr, bool) {
 	if a, ok := twinAddr(e); ok && !strings.HasPrefix(e, "[") {
 		return a, true
@@ -83,8 +83,8 @@ func twinForwarded(e string) (netip.Addr, bool) {
 	return twinAddr(m[1])
 }
 
-// twinElements takes apart a line of Forwarded: the shortest end of it that is an element comes first, and so on.
-// What has no such end is one entry.
+// twinElements splits a line of Forwarded by cutting off the shortest valid suffix again and again. An invalid rest is
+// one entry.
 func twinElements(line string) []string {
 	for i := len(line); i >= 0; i-- {
 		if i > 0 && line[i-1] != ',' || !twinElement.MatchString(line[i:]) {
@@ -146,8 +146,8 @@ func compareForwarded(t *testing.T, r *Resolver, lines ...string) {
 	}
 }
 
-// plant puts what a client wrote, a and b, before what proxies appended to it, in each way that a proxy may, and wants
-// the address that the proxy saw.
+// plant puts a client's texts a and b before the proxy's entry, in every way that a proxy may append. The result must
+// be the address that the proxy saw.
 func plant(t *testing.T, r *Resolver, header, want, a, b string, appended ...string) {
 	t.Helper()
 	for _, own := range appended {
@@ -168,7 +168,7 @@ func plantForwarded(t *testing.T, r *Resolver, a, b string) {
 	t.Helper()
 	plant(t, r, "Forwarded", "203.0.113.9", a, b,
 		"for=203.0.113.9", `by="_p";for="203.0.113.9:80"`, "proto=http;for=203.0.113.9, for=10.1.1.1",
-		// A proxy that passes on the name of the host which the client asked for, quoted as it must be.
+		// This proxy also passes on the client's Host, correctly quoted.
 		"for=203.0.113.9;host="+quote(b), "host="+quote(b)+";for=203.0.113.9;x="+quote(a))
 	plant(t, r, "Forwarded", "2001:db8::9", a, b, `for="[2001:db8::9]"`, `for="[2001:db8::9]:_x", for="[fd00::1]"`)
 }
@@ -215,7 +215,7 @@ func FuzzForwarded(f *testing.F) {
 	})
 }
 
-// Random lines made of what lines are made of, which meet rare corners sooner than random bytes.
+// Lines made of realistic pieces reach rare cases sooner than random bytes.
 func TestTheWalksAgreeWithTheirTwin(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

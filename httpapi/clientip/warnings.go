@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// warnings are logged once each: what is wrong is wrong with every request.
+// warnings logs each kind of warning once, because a wrong setup affects every request.
 type warnings struct {
 	to            *slog.Logger
 	untrustedOnce atomic.Bool
@@ -23,12 +23,11 @@ func (w *warnings) log(text string, args ...any) {
 	to.Warn(text, args...)
 }
 
-// Shared address space (RFC 6598): carriers use it, and so do clouds and overlay networks for what is inside.
+// carrier is the shared address space of RFC 6598. Clouds and overlay networks use it internally.
 var carrier = netip.MustParsePrefix("100.64.0.0/10")
 
-// untrusted: a request came from a peer that is not trusted. Visitors from the Internet do not have the addresses that it
-// looks for, so that most likely a proxy or tunnel is in front, and all visitors have its address. While others
-// are trusted, such a peer may well be a client from inside, unless it says itself that it speaks for somebody.
+// untrusted warns about an untrusted peer with an internal address, which is most likely a proxy or tunnel. If other
+// proxies are trusted, the peer may be an internal client. Then only a forwarding header triggers the warning.
 func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 	if w.untrustedOnce.Load() {
 		return
@@ -54,8 +53,8 @@ func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 	}
 }
 
-// missing: a trusted proxy did not send the header. Alone that may be a health check; if it sent another one, the wrong
-// one is configured.
+// missing warns if a trusted proxy sends a forwarding header other than the configured one. A request without any such
+// header may be a health check.
 func (w *warnings) missing(peer netip.Addr, header string, h http.Header) {
 	if w.missingOnce.Load() {
 		return

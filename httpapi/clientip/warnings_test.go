@@ -14,7 +14,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// logged gives a logger and what it was told, a line each.
+// logged returns a logger and a function that returns its lines.
 func logged() (*slog.Logger, func() []string) {
 	var buf bytes.Buffer
 	return slog.New(slog.NewTextHandler(&buf, nil)), func() []string {
@@ -128,8 +128,7 @@ func TestOneWarningWhoeverComesFirst(t *testing.T) {
 	}
 }
 
-// TestTunnel is the story of a site behind a tunnel: a process on the same machine brings all visitors, from 127.0.0.1.
-// The tunnel is a real proxy here, and the site a real server.
+// A tunnel on the same machine brings all visitors from 127.0.0.1. The test uses a real proxy and a real server.
 func TestTunnel(t *testing.T) {
 	visitors := []string{"203.0.113.9", "203.0.113.10", "2001:db8:1:2::7", "2001:db8:1:3::7"}
 	for _, c := range []struct {
@@ -165,7 +164,8 @@ func TestTunnel(t *testing.T) {
 			}
 			tunnel := &httputil.ReverseProxy{Rewrite: func(p *httputil.ProxyRequest) {
 				p.SetURL(to)
-				p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"] // what came is kept, and the visitor appended
+				// Keep the incoming list and append the visitor.
+				p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
 				p.SetXForwarded()
 				p.Out.Header.Set("CF-Connecting-IP", readVisitor(p.In))
 			}}

@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// Ahead is nil if all rules are done with a request when they have decided it, as who does not see its end needs, forward auth for one. Else the
-// error (ErrConfig) names a rule that holds permits, or charges, returns or waits afterwards.
+// Ahead returns nil if no rule needs to see the end of a request. Forward auth requires that. Otherwise the error wraps
+// ErrConfig and names a rule that holds permits, has a queue, or charges or refunds afterwards.
 func (e *Edge) Ahead() error {
 	for _, r := range e.rules {
 		for _, u := range r.Uses {
@@ -29,10 +29,10 @@ func (e *Edge) Ahead() error {
 	return nil
 }
 
-// FromProxy says whether a request comes directly from a trusted proxy, so that what it says about others may be believed.
+// FromProxy reports whether a request comes directly from a trusted proxy.
 func (e *Edge) FromProxy(r *http.Request) bool { return e.client.Trusted(r) }
 
-// Rules are the names of the rules, in their order.
+// Rules returns the names of the rules, in order.
 func (e *Edge) Rules() []string {
 	names := make([]string, len(e.rules))
 	for i, r := range e.rules {
@@ -41,7 +41,7 @@ func (e *Edge) Rules() []string {
 	return names
 }
 
-// Only leaves rules of these names to decide a request, in the order in which the edge has them. None: all.
+// Only restricts the request to the named rules. They keep their order. Without names, all rules apply.
 func (q *Request) Only(names ...string) { q.only = names }
 
 func (q *Request) asks(r *rule) bool { return len(q.only) == 0 || slices.Contains(q.only, r.Name) }

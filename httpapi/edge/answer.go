@@ -15,29 +15,30 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// Answer is how a rule refuses, and which headers it sets.
+// Answer configures a rule's refusals and headers.
 type Answer struct {
-	// Status of a refusal by tokens, 400 to 599; 0: 429.
+	// Status is the status of a refusal by a rate limit, from 400 to 599. The default is 429.
 	Status int
-	// PermitStatus is the status of a refusal by a concurrency limit, 400 to 599; 0: 429. Another usual choice is 503.
+	// PermitStatus is the status of a refusal by a concurrency limit, from 400 to 599. The default is 429.
 	PermitStatus int
-	// OmitRateLimit leaves out RateLimit and RateLimit-Policy, OmitXRateLimit the X-RateLimit-* headers. Legacy adds the older
-	// RateLimit-Limit, -Remaining and -Reset. ResetEpoch makes resets Unix times in seconds instead of seconds from now.
+	// OmitRateLimit leaves out RateLimit and RateLimit-Policy, OmitXRateLimit the X-RateLimit-* headers. Legacy adds
+	// the older RateLimit-Limit, -Remaining and -Reset. ResetEpoch makes resets Unix times in seconds instead of
+	// seconds from now.
 	OmitRateLimit, OmitXRateLimit, Legacy, ResetEpoch bool
-	// Jitter is added to Retry-After: up to so much, at random, so that the refused do not come back all at once. 0: none.
+	// Jitter is the longest random time added to Retry-After. It keeps refused clients from returning together.
 	Jitter time.Duration
-	// Page is the body of refusals, of the type ContentType ("": text/html; charset=utf-8). Nil: problem+json. What could not be
-	// decided, and what is a bad request, is always answered with problem+json.
+	// Page is the body of refusals. The default is problem+json, which undecided and bad requests always get.
+	// ContentType is the page's type, by default text/html; charset=utf-8.
 	Page        []byte
 	ContentType string
-	// Handler writes refusals itself, all of them, after the headers were set; it finds the verdict with FromContext. If it names no status it is
-	// that which it would be without it. Nil: Page or problem+json.
+	// Handler writes all refusals if it is set. It runs after the rate limit headers are set, and gets the verdict from
+	// [FromContext]. If it sets no status, the rule's status applies. It must set Access-Control-Allow-Origin itself.
 	Handler http.Handler
-	// Drop ends the connection without an answer while a key is refused far too often. Nil: every refusal is answered.
+	// Drop closes connections without a response while a key is refused far too often. It is optional.
 	Drop *Drop
 }
 
-// Problems of refusals; what clients may compare.
+// These problem types are stable, so clients may compare them.
 const (
 	slugLimited   = "rate-limited"
 	slugInFlight  = "too-many-in-flight"
@@ -76,17 +77,17 @@ func (e *Edge) compileAnswer(c *rule) error {
 	return e.compileSoft(c)
 }
 
-// scratch is memory to render an answer in, reused by others once it was written.
+// scratch is pooled memory for rendering an answer.
 type scratch struct {
 	set   fields.Set
 	items [4]fields.Item
 	body  []byte
 }
 
-// decided says whether a decision was made: a rule stops asking at the first permit that it is refused.
+// decided reports whether the limit was asked and answered. A rule stops at the first refused permit.
 func decided(d *jatah.Decision) bool { return d.Err == nil && (d.OK || d.RetryAfter > 0) }
 
-// render makes the values of all headers that are about limits. A rule in dry run tells nobody of its limits.
+// render builds the values of the rate limit headers. A rule in dry run does not reveal its limits.
 func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Values {
 	s.set.Begin(length, wait)
 	o, items := v.rule.answer.fields(), s.items[:0]
@@ -110,9 +111,9 @@ func fixedOf(t *inside.Terms) *fields.Fixed {
 	return &f
 }
 
-// SetHeaders sets the headers of a response that the verdict is about: RateLimit, RateLimit-Policy, X-RateLimit-* and so on, as the rule's Answer
-// says, that of a softer step, and for a refusal Retry-After. What other limiters have set is kept: lists are appended to, and in the other fields
-// there is what is tightest. It must be called before the response is written. Refuse does it too.
+// SetHeaders sets the rate limit headers, the soft header and, for a refusal, Retry-After. It exposes the rate limit
+// headers to pages of other origins. It appends to the lists of other limiters, and the tightest limit wins in the
+// other fields. Call it before the response is written. Refuse sets these headers itself.
 func (v *Verdict) SetHeaders(head http.Header) {
 	if v.rule == nil {
 		return
@@ -133,11 +134,11 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	v.edge.giveBack(s)
 }
 
-// Refuse answers a request that is refused: with the rule's status, Retry-After and what else its Answer says. It does not read the request's body.
-// The verdict must be a refusal (OK is false).
+// Refuse writes the refusal as the rule's Answer says. The verdict must not be OK. Refuse does not read the request's
+// body. For a request with an Origin it adds "Access-Control-Allow-Origin: *", unless a CORS handler has already run.
 //
-// A problem has the type urn:jatah:problem: with rate-limited, too-many-in-flight, undecided or bad-request, the names of the limits in
-// violated, and in retry_after_ms what Retry-After says in seconds; null: no wait helps.
+// The problem's type ends in rate-limited, too-many-in-flight, undecided or bad-request. "violated" names the limits.
+// "retry_after_ms" is the wait, or null if waiting does not help.
 func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 	a, s := v.rule.answer, v.edge.borrow()
 	defer v.edge.giveBack(s)
@@ -169,14 +170,14 @@ func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 	v.render(s, len(body), wait).Merge(head, a.fields())
 	w.WriteHeader(status)
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(body) // an error says that nobody is there to read it
+		_, _ = w.Write(body) // an error means that the client has left
 	}
 }
 
-// ofAnotherBody are headers that a handler around this one may have set for what would have been served.
+// ofAnotherBody lists headers that an outer handler may have set for the normal response.
 var ofAnotherBody = [...]string{"Content-Encoding", "Etag", "Last-Modified"}
 
-// status is that of a refusal.
+// status returns the status of a refusal.
 func (v *Verdict) status() int {
 	switch {
 	case errors.Is(v.Err, ErrRequest):
@@ -199,7 +200,7 @@ func (v *Verdict) inFlight() bool {
 	return false
 }
 
-// wait is what Retry-After says: never less than is true; 0: nothing.
+// wait returns the value for Retry-After, which is never too short. 0 means no header.
 func (v *Verdict) wait() time.Duration {
 	switch {
 	case errors.Is(v.Err, ErrRequest):
@@ -214,8 +215,7 @@ func (v *Verdict) wait() time.Duration {
 	return wait
 }
 
-// appendProblem writes the body of a refusal. Who asked is not in it, nor whether there is such an account: it is the same for all that are refused
-// by the same limits for as long.
+// appendProblem writes the body of a refusal. The body reveals neither the client nor whether an account exists.
 func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte {
 	switch {
 	case errors.Is(v.Err, ErrRequest):

@@ -67,7 +67,8 @@ func TestHeadersOfSeveralLimits(t *testing.T) {
 			if nested {
 				h = limiting(t, node, on, "daily")(limiting(t, node, on, "burst")(hello))
 				policies = `"daily";q=1000;w=86400, "burst";q=100;w=60`
-				first, refused = `"daily";r=999;t=86390, "burst";r=99;t=50`, `"daily";r=899;t=86390, "burst";r=0;t=50` // 101 came by the outer one
+				// The outer middleware has seen 101 requests.
+				first, refused = `"daily";r=999;t=86390, "burst";r=99;t=50`, `"daily";r=899;t=86390, "burst";r=0;t=50`
 			}
 			s := serveHTTP(t, h)
 			time.Sleep(10 * time.Second) // the bubble begins at midnight
@@ -126,7 +127,7 @@ func TestHeadersCanBeChosen(t *testing.T) {
 	})
 }
 
-// Who has nothing to do with a limit is told nothing of it, and a handler has the last word.
+// A request that no limit applies to gets no headers. A handler can overwrite the headers.
 func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(5)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {

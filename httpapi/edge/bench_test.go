@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// reply is a ResponseWriter that keeps nothing but its header map, as net/http does between two requests of a connection.
+// reply is a ResponseWriter that keeps only its header map.
 type reply struct {
 	head   http.Header
 	status int
@@ -73,7 +73,7 @@ func newGet() (*reply, *http.Request) {
 	return &reply{head: http.Header{}}, r
 }
 
-// BenchmarkMiddleware is what limiting costs beside a handler that does nothing.
+// BenchmarkMiddleware compares the middleware with an empty handler.
 func BenchmarkMiddleware(b *testing.B) {
 	for _, m := range measured(b) {
 		b.Run(m.name, func(b *testing.B) {

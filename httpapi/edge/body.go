@@ -6,16 +6,15 @@ import (
 	"sync/atomic"
 )
 
-// bodyPeek is what was read of a body to find its cost.
+// bodyPeek holds the part of a body that was read to find the cost.
 type bodyPeek struct {
 	data []byte
-	rest io.ReadCloser // what follows
-	err  error         // with which rest ended, io.EOF too; nil: there may be more
+	rest io.ReadCloser // the unread part
+	err  error         // the error that ended rest, including io.EOF; nil if there may be more
 }
 
-// peek reads the beginning of the body; whole says that this is all of it, and that it is at most bound bytes. The request gets a body
-// that begins with what was read. A server sends "100 Continue" if the client waits for that; a body whose announced length is above
-// the bound is not begun.
+// peek reads the start of the body and puts it back for the handler. whole reports that data is the entire body, at
+// most bound bytes. Reading triggers "100 Continue". A body with a Content-Length above bound is not read.
 func (q *Request) peek(bound int64) (data []byte, whole bool) {
 	r := q.HTTP
 	switch {
@@ -39,7 +38,7 @@ func (q *Request) peek(bound int64) (data []byte, whole bool) {
 	return b.data, b.err == io.EOF && int64(len(b.data)) <= bound
 }
 
-// replay is a body of which the beginning was read before. It is read by one goroutine, and may be closed by another meanwhile, as those of net/http are.
+// replay returns the peeked bytes and then the rest of the body. As in net/http, Close may run concurrently with Read.
 type replay struct {
 	peek   *bodyPeek
 	off    int
@@ -53,7 +52,7 @@ func (r *replay) Read(p []byte) (int, error) {
 	if r.off < len(r.peek.data) {
 		n := copy(p, r.peek.data[r.off:])
 		if r.off += n; r.off == len(r.peek.data) {
-			r.peek.data, r.off = nil, 0 // it may be large, and the request go on for long
+			r.peek.data, r.off = nil, 0 // frees the buffer during a long request
 		}
 		return n, nil
 	}

@@ -10,27 +10,27 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// maxMeasuring is how many candidates may be asked at the same time. What comes while so many are under way is counted as missed: a silent
-// owner of keys must cost neither the requests nor the memory anything.
+// maxMeasuring bounds the concurrent calls to candidates. Further requests count as missed, so a silent owner costs
+// neither time nor memory.
 const maxMeasuring = 256
 
-// candidate is a limit that is measured beside one that decides.
+// candidate is a limit that is measured beside the live limit.
 type candidate struct {
 	limit                           string
 	requests, refused, live, missed atomic.Uint64
 }
 
-// CandidateReport says what a candidate would have done: see Use.Candidates. It counts since the edge was made.
+// CandidateReport counts a candidate's decisions since the edge was made. See Use.Candidates.
 type CandidateReport struct {
-	Rule, Limit string // the limit that decides
+	Rule, Limit string // the rule and its live limit
 	Candidate   string // the limit that is measured
-	Requests    uint64 // of the rule that were measured
-	Refused     uint64 // of these, those the candidate would have refused
-	RefusedLive uint64 // of these, those that the limit that decides, or its pause, refused or in a dry run would have
-	Missed      uint64 // requests that are in none of these counts: the candidate could not be asked, or too many were being asked
+	Requests    uint64 // requests that were measured
+	Refused     uint64 // measured requests that the candidate would have refused
+	RefusedLive uint64 // measured requests that the live limit or its pause refused, also in dry run
+	Missed      uint64 // requests not measured, because the candidate failed or was too busy
 }
 
-// Percent is the part of the requests that the candidate would have refused, and the part that the limit that decides refused.
+// Percent returns the percentages of requests refused by the candidate and by the live limit.
 func (r CandidateReport) Percent() (candidate, live float64) {
 	if r.Requests == 0 {
 		return 0, 0
@@ -38,7 +38,7 @@ func (r CandidateReport) Percent() (candidate, live float64) {
 	return 100 * float64(r.Refused) / float64(r.Requests), 100 * float64(r.RefusedLive) / float64(r.Requests)
 }
 
-// String is such as "rule api: with api-50 3.1 % of 20000 requests would have been refused; with api it is 0.4 %".
+// String compares the two percentages in one sentence.
 func (r CandidateReport) String() string {
 	candidate, live := r.Percent()
 	var b strings.Builder
@@ -49,7 +49,7 @@ func (r CandidateReport) String() string {
 	return b.String()
 }
 
-// Candidates are the reports on all candidates, in the order of the rules.
+// Candidates returns a report for each candidate, in the order of the rules.
 func (e *Edge) Candidates() (all []CandidateReport) {
 	for _, r := range e.rules {
 		for i, cs := range r.candidates {
@@ -104,11 +104,10 @@ func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
 	return all, nil
 }
 
-// late says that what a request costs by a use is known only when it is over.
+// late reports whether the final cost is known only when the request is over.
 func (u *Use) late() bool { return u.Counts != nil || len(u.After) > 0 }
 
-// measureNow asks the candidates about a request whose cost is known when it is decided: all but those that pass and may cost something else
-// in the end, which settleCosts measures.
+// measureNow asks the candidates if the request's cost is already final. Otherwise settleCosts asks them later.
 func (v *Verdict) measureNow(passed bool) {
 	if v.rule.candidates == nil || v.Err != nil {
 		return
@@ -126,7 +125,7 @@ func (v *Verdict) measureNow(passed bool) {
 	}
 }
 
-// measure asks the candidates of a use, beside the request, which does not wait for the answer.
+// measure asks the candidates of a use in the background.
 func (v *Verdict) measure(i int, actual int64) {
 	t, e := &v.Takes[i], v.edge
 	live := t.refused || t.Decision.DryRun
@@ -143,7 +142,7 @@ func (v *Verdict) measure(i int, actual int64) {
 	}
 }
 
-// ask takes from the candidate what the request took, and settles that at what it has cost.
+// ask takes the request's estimate from the candidate, and then settles at the actual cost.
 func (c *candidate) ask(node *jatah.Node, key, plan string, cost, actual int64, live bool) {
 	l, ok := node.Lookup(c.limit)
 	if !ok {

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// report is the only one, once all is measured.
+// report waits for all measurements and returns the only report.
 func report(t *testing.T, e *edge.Edge) edge.CandidateReport {
 	t.Helper()
 	synctest.Wait()
@@ -44,7 +44,7 @@ func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 	}
 }
 
-// A looser candidate says how many of those that are refused now would pass.
+// A looser candidate shows how many refused requests would pass.
 func TestALooserCandidate(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}, {Name: "api-9", Rate: jatah.PerHour(9)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
@@ -62,7 +62,7 @@ func TestALooserCandidate(t *testing.T) {
 	})
 }
 
-// What a request costs in the end, it costs the candidate too.
+// The candidate is charged the request's final cost.
 func TestACandidateIsSettled(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(20)}, {Name: "other", Rate: jatah.PerDay(10)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {

@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// Cost is what a request costs in tokens, before it is served. An error that wraps ErrRequest refuses the request with 400. It is called by many
-// goroutines at once.
+// Cost returns a request's cost in tokens, before the request is served. An error that wraps ErrRequest refuses the
+// request with 400. It is called concurrently.
 type Cost func(*Request) (int64, error)
 
-// Fixed is always the same cost; one below 0 counts as 0.
+// Fixed returns a constant cost. A negative cost counts as 0.
 func Fixed(tokens int64) Cost {
 	tokens = max(0, tokens)
 	return func(*Request) (int64, error) { return tokens, nil }
 }
 
-// Sum adds costs up. It is at most math.MaxInt64, which no limit lets pass.
+// Sum adds costs. The result saturates at math.MaxInt64, which no limit admits.
 func Sum(costs ...Cost) Cost {
 	return join(costs, saturating)
 }
@@ -28,7 +28,7 @@ func Max(costs ...Cost) Cost {
 	return join(costs, func(a, b int64) int64 { return max(a, b) })
 }
 
-// join folds costs. One below 0 would make the others cheaper, so it counts as 0.
+// join combines costs. A negative cost counts as 0, so it cannot make the others cheaper.
 func join(costs []Cost, with func(a, b int64) int64) Cost {
 	costs = slices.Clone(costs)
 	return func(q *Request) (total int64, err error) {
@@ -43,7 +43,7 @@ func join(costs []Cost, with func(a, b int64) int64) Cost {
 	}
 }
 
-// saturating adds what is not below 0.
+// saturating adds two non-negative numbers without overflow.
 func saturating(a, b int64) int64 {
 	if a > math.MaxInt64-b {
 		return math.MaxInt64
@@ -51,8 +51,8 @@ func saturating(a, b int64) int64 {
 	return a + b
 }
 
-// ByPath is a cost by path. The patterns are those of [Path]: one without a star counts before one with a star, then the longer one. A path that
-// none names costs 1; give "/*" a cost to change that.
+// ByPath looks up the cost by the patterns of [Path]. A pattern without a star wins, and then the longer pattern. Other
+// paths cost 1, unless "/*" has a cost.
 func ByPath(costs map[string]int64) Cost {
 	patterns := slices.SortedFunc(maps.Keys(costs), func(a, b string) int {
 		if starA, starB := strings.Contains(a, "*"), strings.Contains(b, "*"); starA != starB {
@@ -78,22 +78,22 @@ func ByPath(costs map[string]int64) Cost {
 	return func(q *Request) (int64, error) { return q.dearest(of), nil }
 }
 
-// Bounds are for costs by a number. All are in tokens.
+// Bounds limit the cost of [Field.Per]. All fields are in tokens.
 type Bounds struct {
-	// Min is the least that a request costs. 0: 1.
+	// Min is the lowest cost. The default is 1.
 	Min int64
-	// Max is the most that it costs, and what it costs where the number is in a body that is longer than is read, or that cannot be seen. 0:
-	// there is no most, and a request with such a body is refused with 400.
+	// Max is the highest cost. It also applies if the body is too long or unavailable. With 0 there is no maximum, and
+	// such a request gets 400. Your handler should reject numbers above the maximum.
 	Max int64
-	// Missing is the cost where the number is not there or 0, which many programs take for their default. 0: Min.
+	// Missing is the cost if the number is absent or 0, where many programs use a default. The default is Min.
 	Missing int64
 }
 
-// Per is one token for each so many units, rounded up: Query("rows").Per(500, Bounds{Max: 100}) costs 3 with ?rows=1001. Less than one unit counts as one.
+// Per charges one token for every started group of units. Query("rows").Per(500, Bounds{Max: 100}) costs 3 for
+// ?rows=1001. A units below 1 counts as 1.
 //
-// A number that is odd does not make a request cheap. One that is there twice counts with the larger. One with a fraction or an exponent, one below
-// 0, and what is no number refuse the request with 400. One that is too large to be counted costs Max, or else more than any limit lets
-// pass.
+// Odd input never makes a request cheap. If the field is repeated, the larger number counts. Anything but a whole,
+// non-negative number gets 400. A number that overflows costs Max, or more than any limit admits.
 func (f Field) Per(units int64, b Bounds) Cost {
 	units, b.Min = max(1, units), max(0, b.Min)
 	if b.Min == 0 {
@@ -130,9 +130,9 @@ func (f Field) Per(units int64, b Bounds) Cost {
 	}
 }
 
-// Table is a cost by value: Query("deep_scan").Table(map[string]int64{"true": 5}). Values are compared without regard to case and to spaces
-// around them. "" is for a request without the field; without "" in the table that costs 1. A value that the table does not name costs as much
-// as the dearest: programs read 1, on and yes as they read true. So does a field in a body that is longer than is read, or cannot be seen.
+// Table looks up the cost by value, as in Query("deep_scan").Table(map[string]int64{"true": 5}). It ignores case and
+// surrounding spaces. The entry "" is the cost without the field, by default 1. An unknown value has the table's
+// highest cost, because programs also read 1, on and yes as true. So does a body that is too long or unavailable.
 func (f Field) Table(costs map[string]int64) Cost {
 	table, most := make(map[string]int64, len(costs)), int64(1)
 	for value, cost := range costs {
@@ -165,7 +165,7 @@ func (f Field) Table(costs map[string]int64) Cost {
 
 func folded(value string) string { return strings.ToLower(strings.TrimSpace(value)) }
 
-// number reads a whole number, 0 or more. Without text it is 0. One that is too large is as large as can be.
+// number reads a non-negative whole number. An empty text is 0, and an overflow saturates.
 func number(text string) (n int64, ok bool) {
 	text = strings.TrimPrefix(strings.TrimSpace(text), "+")
 	for _, c := range []byte(text) {
@@ -181,7 +181,7 @@ func number(text string) (n int64, ok bool) {
 	return n, true
 }
 
-// unreadable is the error where a cost cannot be found.
+// unreadable returns the error for a cost that cannot be read.
 func (f Field) unreadable(v reading, want string) error {
 	where := "the query field"
 	if f.body {

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// priced is what a request costs; refused stands for a refusal with 400.
+// priced returns a request's cost, or the constant refused for a 400.
 func priced(t *testing.T, e *edge.Edge, cost edge.Cost, r *http.Request) int64 {
 	t.Helper()
 	c, err := cost(e.RequestOf(r))
@@ -34,7 +34,7 @@ func priced(t *testing.T, e *edge.Edge, cost edge.Cost, r *http.Request) int64 {
 
 const refused = -1
 
-// anEdge is one without rules, for what needs no decision.
+// anEdge returns an edge without rules.
 func anEdge(t *testing.T) *edge.Edge {
 	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
 	if err != nil {
@@ -66,11 +66,11 @@ func TestACostByANumberInTheQuery(t *testing.T) {
 		{"rows=9223372036854775808", math.MaxInt64/500 + 1, 100},
 		{"rows=" + strings.Repeat("9", 400), math.MaxInt64/500 + 1, 100},
 		{"rows=18446744073709551617", math.MaxInt64/500 + 1, 100}, // 1, where it wraps
-		// What a program takes for its default costs what that does.
+		// Values that select the program's default cost Missing.
 		{"rows=", 1, 10},
 		{"rows", 1, 10},
 		{"rows=0", 1, 10},
-		// Said twice, it counts with the larger, whichever the program takes.
+		// The larger of two values counts, whichever the program uses.
 		{"rows=1&rows=5000", 10, 10},
 		{"rows=5000&rows=1", 10, 10},
 		{"rows=&rows=5000", 10, 10},
@@ -78,7 +78,7 @@ func TestACostByANumberInTheQuery(t *testing.T) {
 		{"rows=1&r%6Fws=5000", 10, 10},
 		{"rows=1;rows=5000", 10, 10},
 		{"a=%zz&rows=5000", 10, 10},
-		// No program should read these, and some do.
+		// These values are invalid, but some programs accept them.
 		{"rows=-1", refused, refused},
 		{"rows=-0", refused, refused},
 		{"rows=5e3", refused, refused},
@@ -151,7 +151,8 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 		{"digits in quotes", jsonType, `{"options":{"rows":"5000"}}`, 10, 10},
 		{"escaped names", jsonType, `{"opt\u0069ons":{"r\u006fws":5000}}`, 10, 10},
 		{"other letters", jsonType, `{"Options":{"ROWS":5000}}`, 10, 10},
-		{"letters that fold", jsonType, "{\"option\u017f\":{\"row\u017f\":5000}}", 10, 10}, // encoding/json takes the long s for an s
+		// encoding/json takes the long s for an s
+		{"letters that fold", jsonType, "{\"option\u017f\":{\"row\u017f\":5000}}", 10, 10},
 		{"twice", jsonType, `{"options":{"rows":1,"rows":5000}}`, 10, 10},
 		{"twice, the larger first", jsonType, `{"options":{"rows":5000,"Rows":1}}`, 10, 10},
 		{"twice above", jsonType, `{"options":{"rows":1},"options":{"rows":5000}}`, 10, 10},
@@ -296,7 +297,7 @@ func TestACostByPath(t *testing.T) {
 	}
 }
 
-// What a limit's own table says of a path holds for its other spellings.
+// A limit's cost for a path also applies to other spellings of that path.
 func TestTheCostsOfALimitHoldForCleanedPaths(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100), Costs: map[string]int64{"/export": 60}}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}}}}})
@@ -344,7 +345,7 @@ func TestABadCostRefusesWith400AndTakesNothing(t *testing.T) {
 	})
 }
 
-// What a program finds must not be more than what was paid for.
+// A program must never read a larger number than the request paid for.
 func FuzzFieldsOfQueries(f *testing.F) {
 	for _, s := range []string{"rows=5", "rows=5&rows=6", "a=%zz;rows=5", "ROWS=5", "rows=+5", "r%6fws=5&&=", "rows=99999999999999999999"} {
 		f.Add(s)

@@ -1,19 +1,25 @@
-// Package edge limits HTTP requests where they come in: who is asking, what it costs, and how to refuse well.
+// Package edge limits incoming HTTP requests by rules.
 //
-// It is middleware for net/http, and the same decisions for what is not a net/http handler: a proxy that asks by forward
-// auth, a gRPC server, another framework.
+// It offers middleware for net/http. Forward auth, gRPC and other frameworks use the same decisions through
+// [Edge.Decide].
 //
 // # Words
 //
-// A rule says for whom it is (conditions), what is counted (uses: a limit, a key, a cost) and how it refuses. Rules have an
-// order; the first whose conditions hold and whose keys can all be made decides, and the others are not asked. A rule without
-// uses exempts. A verdict is what a rule decided about one request; it is settled when the request is over.
+// A rule has conditions, uses and an answer. A use names a limit, a key and a cost. The first rule whose conditions
+// hold and whose key parts all exist decides. A rule without Uses exempts the request. Requests that match no rule are
+// allowed. A verdict is the decision on one request. It is settled when the request is over.
+//
+// # CORS preflights
+//
+// Rules skip a browser's preflight unless they ask for it with Method("OPTIONS") or with a condition on the header
+// Access-Control-Request-Method. A preflight with credentials or a body is forged, and counts like any request.
 //
 // # Guarantees
 //
 //   - All uses of a rule are charged, or none.
-//   - A permit of a concurrency limit lives exactly as long as the handler, also when that panics or the client is gone.
-//   - Nothing that a client sends says who it is, unless the application says so with [Config].Account or the proxy is trusted.
-//   - A value of a request is never a metric's label. In keys it is bounded: a longer key is replaced by its hash.
-//   - What the node cannot decide is refused with 503, unless [Config].FailOpen. jatah.ErrUndecided is always refused.
+//   - A permit is held exactly as long as the handler runs, even if the handler panics or the client leaves.
+//   - A client cannot claim an identity. Only [Config].Account and trusted proxies identify clients.
+//   - Values from a request never become metric labels. A key that is too long is replaced by its hash.
+//   - A request that the node cannot decide gets 503, unless [Config].FailOpen is set. jatah.ErrUndecided always gets
+//     503.
 package edge

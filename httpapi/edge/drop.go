@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Drop ends connections without an answer while a key stays far above its limit: a client that does not care for refusals is not worth writing
-// them. It is done by [Edge.Middleware] only, with http.ErrAbortHandler: a connection of HTTP/1 is closed, of HTTP/2 the stream is reset.
+// Drop stops answering a key that ignores its refusals. Only [Edge.Middleware] drops, by a panic with
+// http.ErrAbortHandler. That closes an HTTP/1 connection or resets an HTTP/2 stream.
 type Drop struct {
-	// After is how many refusals of a key within Within are answered; those beyond are dropped, until the key was refused less often than
-	// that again. More than 0.
+	// After is how many refusals of a key are answered in the period Within. Further ones are dropped. It must be
+	// positive.
 	After int
-	// Within is more than 0.
+	// Within is the period for After. It must be positive.
 	Within time.Duration
 }
 
@@ -30,7 +30,7 @@ const (
 	dropWays = 4
 )
 
-// drops says whether a refusal is one too many to be answered.
+// drops reports whether this refusal gets no response.
 func (v *Verdict) drops() bool {
 	d := v.rule.answer.Drop
 	if d == nil || v.Err != nil {
@@ -48,9 +48,9 @@ func (v *Verdict) drops() bool {
 	return tooMany
 }
 
-// drops remembers which keys are refused often, in memory that does not grow. Keys are known by a hash whose seed is the edge's own, so nobody can make two
-// alike. A key that finds its places taken by others takes that of the one that was refused least: more keys at once than there are
-// places lead to more answers, never to a drop of a key that was not refused. Only who is refused is looked up at all.
+// drops tracks often refused keys in fixed memory. The hash has a secret seed, so clients cannot force collisions. A
+// new key evicts the least refused key of its set. Too many keys therefore cause more responses, and never a drop of an
+// innocent key.
 type drops struct {
 	seed  maphash.Seed
 	epoch time.Time
@@ -60,17 +60,17 @@ type drops struct {
 type dropSet struct {
 	mu    sync.Mutex
 	hash  [dropWays]uint64
-	until [dropWays]time.Duration // since the epoch, when the refusals will be forgotten; each adds Within/After
+	until [dropWays]time.Duration // when the refusals expire, since the epoch; each adds Within/After
 }
 
 func newDrops() *drops { return &drops{seed: maphash.MakeSeed(), epoch: time.Now()} }
 
-// refused counts a refusal, and says whether it is one too many.
+// refused counts a refusal and reports whether to drop it.
 func (s *drops) refused(limit, key string, d *Drop, at time.Time) bool {
 	var h maphash.Hash
 	h.SetSeed(s.seed)
 	h.WriteString(limit)
-	h.WriteByte(0) // not in the name of a limit
+	h.WriteByte(0) // a separator that no limit's name contains
 	h.WriteString(key)
 	sum := h.Sum64()
 	return s.sets[sum%dropSets].refused(sum, d, at.Sub(s.epoch))
@@ -93,8 +93,8 @@ func (s *dropSet) refused(sum uint64, d *Drop, now time.Duration) bool {
 		s.hash[at], s.until[at] = sum, 0
 	}
 	each := d.Within / time.Duration(d.After)
-	most := each * time.Duration(d.After) // Within, but for what the division has left
+	most := each * time.Duration(d.After) // Within, rounded down by the division
 	until := max(now, s.until[at]) + each
-	s.until[at] = min(until, now+most) // who stops is answered again after Within/After
+	s.until[at] = min(until, now+most) // a client that stops is answered again after Within/After
 	return until > now+most
 }

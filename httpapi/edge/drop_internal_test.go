@@ -24,8 +24,7 @@ func TestDropsAreExact(t *testing.T) {
 	}
 }
 
-// More keys than there are places, at random: nobody is dropped who was refused at most as often as is answered, and one who is refused much
-// more often than all others is dropped though places are short.
+// The table is too small for the keys. A key within its allowance is still never dropped, and the heaviest key is.
 func TestDropsWithMoreKeysThanPlaces(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

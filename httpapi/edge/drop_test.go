@@ -20,7 +20,7 @@ func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 		use := edge.Use{Limit: "api", Key: []edge.Part{edge.Header("Key")}}
 		e := mustNew(t, node, edge.Config{Answer: edge.Answer{Drop: &edge.Drop{After: 10, Within: time.Minute}}, Rules: []edge.Rule{{Uses: []edge.Use{use}}}})
 		s := serveHTTP(t, e.Middleware(hello))
-		// status of an answer, 0 for a connection that ends without one. POST, as clients do not repeat those by themselves.
+		// status returns 0 for a dropped connection. It uses POST, which net/http does not retry.
 		status := func(key string) int {
 			a, err := s.try("POST", "/", nil, "Key", key)
 			if err != nil {
@@ -52,7 +52,7 @@ func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 		if got := status("flood"); got == 0 {
 			t.Error("after a pause: dropped, want an answer")
 		}
-		// Who comes at most as often as is answered never is dropped, however long that goes on.
+		// A client within the allowance is never dropped.
 		if got := count("patient", 200, 6*time.Second); got[0] != 0 || got[429] < 100 {
 			t.Errorf("a patient client: %v", got)
 		}
@@ -62,7 +62,7 @@ func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 	})
 }
 
-// Of a connection of HTTP/2 only the stream ends.
+// In HTTP/2, a drop ends only the stream.
 func TestADropOverHTTP2(t *testing.T) {
 	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
 	if err != nil {

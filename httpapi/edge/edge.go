@@ -16,40 +16,43 @@ import (
 	"github.com/jatah-io/jatah/httpapi/internal/refusals"
 )
 
-// ErrConfig: the edge is configured wrongly; the text says what to write.
+// ErrConfig means that the configuration is wrong. The text says how to fix it.
 var ErrConfig = errors.New("edge: bad configuration")
 
 // Config says what an [Edge] does. The zero value limits nothing.
 type Config struct {
-	// Rules in their order: the first that is for a request decides. A request that none is for passes.
+	// Rules are tried in order, and the first match decides. Requests that match no rule are allowed.
 	Rules []Rule
-	// Account says who is asking, once that was checked: "" for nobody known. It is asked once per request, before the rules, by many
-	// goroutines at once. Nil: everybody is anonymous. See [AccountFromContext] and [AccountFromHeader].
+	// Account returns the authenticated account, or "" for an anonymous request. It is called concurrently, once for
+	// each request. If it is nil, everybody is anonymous. See [AccountFromContext] and [AccountFromHeader].
 	Account func(*Request) string
-	// Client finds the address of clients. Nil: no proxy is trusted, and the address is that of the connection.
+	// Client finds the client's address. The default trusts no proxy and uses the connection's address.
 	Client *clientip.Resolver
-	// Answer is how rules refuse that say nothing else.
+	// Answer is the default for rules without their own Answer.
 	Answer Answer
-	// FailOpen lets a request pass that the node cannot decide: it is closing, its memory for keys is full, a limit was removed. Else it is refused with 503.
-	// While no owner of a key answers, the limit's Fallback decides. FailOpen changes nothing then: jatah.FallbackWait,
-	// jatah.FallbackDeny and a node that is not ready yet refuse with 503.
+	// FailOpen admits a request that the node cannot decide, instead of answering 503. That happens if the node is
+	// closing, its memory for keys is full, or a limit was removed.
+	//
+	// While no owner of a key answers, only the limit's Fallback decides. jatah.FallbackWait, jatah.FallbackDeny and a
+	// node that is not ready always answer 503.
 	FailOpen bool
-	// MaxPenalties bounds how many keys are known that were refused, where rules have a Pause: when there are more those that matter least are
-	// forgotten. 0: DefaultPenalties; the least is 64. Each takes a few hundred bytes and its key.
+	// MaxPenalties bounds the keys that are tracked for a [Pause]. Beyond that, the least important keys are forgotten.
+	// The default is DefaultPenalties, and the minimum is 64. Each key needs a few hundred bytes plus its length.
 	MaxPenalties int
-	// Before is the edge that this one follows, as after a reload: pauses and refusals of rules with the same name go on, so that nobody gets out by a
-	// new configuration; MaxPenalties stays as it was. Nil: none.
+	// Before is the edge that this one replaces, as in a reload. Rules with the same name keep their pauses and
+	// counters. MaxPenalties keeps its old value. It is optional.
 	Before *Edge
-	// Decided is called with each verdict of a rule, also of refusals, before it is acted upon: for traces. began is when the decision was. It gets the
-	// request's context, runs on its goroutine and delays it; many goroutines call it at once. It must not keep or change the verdict. Nil: nobody is told.
+	// Decided is an optional hook for tracing. It gets every verdict of a rule before the verdict takes effect. began
+	// is the start of the decision. The hook runs concurrently, on each request's goroutine. It must not keep or change
+	// the verdict.
 	Decided func(ctx context.Context, began time.Time, v *Verdict)
-	// LogRefusals logs who is refused, for each limit at most one line a second, keys quoted and cut.
+	// LogRefusals logs refused keys, escaped and shortened. It writes at most one line a second for each limit.
 	LogRefusals bool
-	// Logger gets warnings. Nil: slog.Default.
+	// Logger gets warnings. The default is slog.Default.
 	Logger *slog.Logger
 }
 
-// Edge decides HTTP requests by rules. Make it with [New]. Safe for any number of goroutines.
+// Edge decides HTTP requests by rules. Use [New]. It is safe for concurrent use.
 type Edge struct {
 	node     *jatah.Node
 	cfg      Config
@@ -57,21 +60,21 @@ type Edge struct {
 	rules    []*rule
 	log      *slog.Logger
 	refusals *refusals.Log // nil: refusals are not logged
-	start    time.Time     // of the time of penalties
+	start    time.Time     // the epoch for times of penalties
 
 	penalties *penalties
-	measuring chan struct{} // one for each candidate that is being asked
+	measuring chan struct{} // semaphore for calls to candidates
 
-	softHeaders []string // of all rules, canonical
+	softHeaders []string // canonical names of all rules' soft headers
 	drops       *drops   // nil: no rule drops
 	flights     sync.Pool
 	scratch     sync.Pool
-	told        fields.Kept[fields.Fixed] // of limits
+	told        fields.Kept[fields.Fixed] // cached header values of limits
 	noStore     []string                  // values of headers that all refusals share
 	problem     []string
 }
 
-// New makes an edge. The limits that the rules use must be defined on the node, which must outlive the edge. Errors: ErrConfig.
+// New returns an edge. The node must have the rules' limits and must outlive the edge. Errors wrap ErrConfig.
 func New(node *jatah.Node, cfg Config) (*Edge, error) {
 	e := &Edge{node: node, cfg: cfg, client: cfg.Client, log: cfg.Logger, start: time.Now()}
 	e.penalties, e.measuring = newPenalties(cfg.MaxPenalties), make(chan struct{}, maxMeasuring)
@@ -116,16 +119,16 @@ func New(node *jatah.Node, cfg Config) (*Edge, error) {
 	return e, nil
 }
 
-// Decide finds the rule for a request and takes what it costs. It waits like [jatah.Limiter.Take]: once for all
-// tokens, and once for each permit. Unless the verdict is a refusal, call its Settle exactly once, when the request is
-// over; [Edge.Middleware] does all that. Under a limit with a queue, Decide also waits for the request's turn.
+// Decide finds the request's rule and takes its cost. It may wait like [jatah.Limiter.Take], once for all tokens and
+// once for each permit. If a limit has a queue, Decide also waits for the request's turn. If the verdict is OK, call
+// its Settle when the request is over. [Edge.Middleware] does all of this.
 func (e *Edge) Decide(ctx context.Context, q *Request) *Verdict {
 	v := new(Verdict)
 	e.decide(ctx, v, q)
 	return v
 }
 
-// decide is Decide in memory that the caller has.
+// decide is Decide with a verdict that the caller has allocated.
 func (e *Edge) decide(ctx context.Context, v *Verdict, q *Request) {
 	*v = Verdict{OK: true, edge: e, request: q}
 	v.Violated = v.names[:0]
@@ -153,7 +156,7 @@ func (e *Edge) decide(ctx context.Context, v *Verdict, q *Request) {
 	}
 }
 
-// decide takes permits first: they can be given back without a trace, tokens of a window that has ended cannot.
+// decide takes permits first. A permit can always be returned, but tokens of an ended window cannot.
 func (v *Verdict) decide(ctx context.Context) {
 	ok := v.Err == nil && !v.paused() && v.price()
 	for _, i := range v.rule.permits {
@@ -176,7 +179,7 @@ func (v *Verdict) decide(ctx context.Context) {
 	}
 }
 
-// price finds the limits, and what the request costs before it is served.
+// price looks up the limits and computes the request's costs.
 func (v *Verdict) price() bool {
 	v.priced = true
 	for i := range v.Takes {
@@ -200,7 +203,7 @@ func (v *Verdict) price() bool {
 	return true
 }
 
-// log tells of a refusal.
+// log records a refusal.
 func (v *Verdict) log(to *refusals.Log) {
 	for i := range v.Takes {
 		if t := &v.Takes[i]; t.refused {
@@ -209,7 +212,7 @@ func (v *Verdict) log(to *refusals.Log) {
 	}
 }
 
-// ofPlan counts for a plan, if the limit has it.
+// ofPlan selects a plan, if the limit has it.
 func (t *Taken) ofPlan(plan string) {
 	if plan == "" {
 		return
@@ -281,7 +284,7 @@ func (v *Verdict) awaitTurn(ctx context.Context) bool {
 	return v.passed(slowest)
 }
 
-// passed notes where a take refuses, or could not be decided.
+// passed reports whether a take was allowed. It records a refusal or an error in the verdict.
 func (v *Verdict) passed(t *Taken) bool {
 	switch d := &t.Decision; {
 	case d.Err != nil:
@@ -297,8 +300,9 @@ func (v *Verdict) passed(t *Taken) bool {
 	return t.Decision.OK
 }
 
-// AccountFromHeader believes a header that names the account if a trusted proxy sends it, and nobody else: see Config.Client. The
-// proxy must set or remove it on every request. Where it is there twice the proxy has added to what a client sent: then nobody is known.
+// AccountFromHeader reads the account from a header, but only from a trusted proxy; see Config.Client. The proxy must
+// set or remove the header in every request. A request with two such headers is anonymous, because the client wrote one
+// of them.
 func AccountFromHeader(name string) func(*Request) string {
 	return func(q *Request) string {
 		lines := q.Header.Values(name)
@@ -309,7 +313,8 @@ func AccountFromHeader(name string) func(*Request) string {
 	}
 }
 
-// AccountFromContext has the account that an authenticating handler before the edge has put into the request's context under the key.
+// AccountFromContext reads the account from the request's context. Your authentication must store it there as a string,
+// before the edge runs.
 func AccountFromContext(key any) func(*Request) string {
 	return func(q *Request) string {
 		account, _ := q.Context().Value(key).(string)

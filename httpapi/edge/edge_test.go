@@ -84,7 +84,8 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 		e := mustNew(t, node, edge.Config{Account: byHeader, Rules: []edge.Rule{
 			{Name: "health", When: []edge.Condition{edge.Path("/healthz")}},
 			{Name: "login", When: []edge.Condition{edge.Method("POST"), edge.Path("/login")}, Uses: []edge.Use{{Limit: "login", Key: []edge.Part{edge.Address()}}}},
-			{Name: "key", Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Header("X-Api-Key")}}}}, // for who has one
+			// This rule applies only to requests with the header.
+			{Name: "key", Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Header("X-Api-Key")}}}},
 			{Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Account()}}}},
 			{Uses: []edge.Use{{Limit: "anonymous", Key: []edge.Part{edge.Address()}}}, When: []edge.Condition{edge.Anonymous(), edge.Not(edge.Path("/open/*"))}},
 		}})
@@ -115,7 +116,8 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 	})
 }
 
-// An office of 35 people has one address and one paid account at 8 % of its quota. Whoever is known does not count against the address.
+// An office of 35 people has one address and one account at 8 % of its quota. Requests of the account do not count
+// against the address.
 func TestAnOfficeBehindOneAddressIsCountedByItsAccount(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "address", Rate: jatah.PerMinute(60), Burst: 20},
@@ -298,7 +300,7 @@ func TestWrongRulesAreRefused(t *testing.T) {
 	})
 }
 
-// The account of a header is believed of nobody while no proxy is trusted.
+// The account header is ignored while no proxy is trusted.
 func TestAnAccountInAHeaderIsBelievedOfATrustedProxyOnly(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
@@ -365,7 +367,7 @@ func TestRefusalsAreLoggedAtMostOnceASecond(t *testing.T) {
 	})
 }
 
-// A part that says it is there, and is empty, must not be a way around its rule.
+// An empty key part must not bypass its rule.
 func TestAnEmptyPartIsAKey(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1)}}
 	empty := func(*edge.Request) (string, bool) { return "", true }

@@ -23,7 +23,7 @@ func start(limits ...jatah.Limit) *jatah.Node {
 	return node
 }
 
-// A report costs a token for each 500 rows that are asked for, and one for each MiB that it turns out to have.
+// A report costs one token for every 500 requested rows, and one for every MiB of the response.
 func Example_export() {
 	node := start(jatah.Limit{Name: "reports", Rate: jatah.PerHour(100)})
 	defer node.Close()
@@ -53,7 +53,7 @@ func Example_export() {
 	// 400
 }
 
-// Only passwords that are wrong count, for an account from an address; whoever goes on is paused.
+// Only wrong passwords count, by account and address. A client that keeps guessing is paused.
 func Example_login() {
 	node := start(
 		jatah.Limit{Name: "login", Rate: jatah.PerHour(5)},

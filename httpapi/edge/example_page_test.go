@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// account is where signedIn leaves who is asking.
+// account is the context key under which signedIn stores the user.
 type account struct{}
 
 // signedIn stands for the authentication of a service.
@@ -52,7 +52,7 @@ func asShown(ctx context.Context, addr string, mux http.Handler) error {
 	return http.ListenAndServe(addr, signedIn(e.Middleware(mux))) // your authentication, then the edge
 }
 
-// shownAddr is the variable that makes this program the server that the pages show: it listens until it is killed.
+// shownAddr is the environment variable that makes the test binary run the page's server.
 const shownAddr = "JATAH_TEST_SHOWN_ADDR"
 
 func TestThePagesShowWhatWorks(t *testing.T) {

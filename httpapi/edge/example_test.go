@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// Three requests per day and address, for whoever is not signed in.
+// Anonymous visitors get three requests a day for each address.
 func ExampleEdge_Middleware() {
 	node, err := jatah.Start(context.Background(), jatah.Config{
 		Limits: []jatah.Limit{{Name: "visitors", Rate: jatah.PerDay(3)}},

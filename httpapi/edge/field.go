@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// Field is where in a request its cost is told: make it with [Query] or [Body] and a cost of it with Per or Table.
+// Field locates a value in a request. Make it with [Query] or [Body], and turn it into a cost with Per or Table.
 //
-// Names are compared without regard to case, as encoding/json and many frameworks do, so that Rows=5000 does not cost what a request without
-// rows does.
+// Names are matched without regard to case, as in encoding/json and many frameworks. If your handler reads both the
+// query and the form, combine both fields with [Max].
 type Field struct {
 	name  string
 	path  []string
@@ -28,12 +28,12 @@ func Query(name string) Field { return Field{name: name} }
 // BodyBytes is how much of a body is read to find a field, unless Field.Within says otherwise.
 const BodyBytes = 64 << 10
 
-// Body is a field of a JSON body, such as "options.rows", or of a form: there the whole name is one field's. What the elements of an array have
-// is added up, so that "queries.rows" is the sum over all queries. A body that is neither refuses the request with 400.
+// Body is a field of a JSON body, such as "options.rows", or the form field with that whole name. Array elements are
+// added up, so "queries.rows" is the sum over all queries. Any other kind of body gets 400.
 //
-// The body is read before the request is admitted, up to [BodyBytes]; the handler gets it again unchanged. A longer one is not searched, for
-// what was found in its beginning might be said again, and otherwise, in its end; nor is a compressed one, or one that the edge does not
-// have: of a request that a proxy asks about, or of another protocol.
+// The edge reads up to [BodyBytes] before it decides. The handler gets the body unchanged. A longer body is not
+// searched, because its unread part could repeat the field. A compressed body is not searched either. Forward auth and
+// gRPC have no body.
 func Body(path string) Field {
 	f := Field{name: path, body: true, bound: BodyBytes}
 	if path != "" {
@@ -42,7 +42,7 @@ func Body(path string) Field {
 	return f
 }
 
-// Within sets how many bytes of a body are read at most. Less than 1 leaves it as it is.
+// Within sets the most bytes to read from a body. It ignores a value below 1.
 func (f Field) Within(n int64) Field {
 	if n > 0 {
 		f.bound = n
@@ -50,15 +50,15 @@ func (f Field) Within(n int64) Field {
 	return f
 }
 
-// reading is what was found of a field.
+// reading is the result of looking for a field.
 type reading struct {
 	cost   int64
 	found  bool
-	odd    bool // it is there, and cannot be read
-	unseen bool // what it would be in cannot be read
+	odd    bool // the field is present but unreadable
+	unseen bool // the body cannot be searched
 }
 
-// larger keeps the dearer of two readings of what should be there once.
+// larger keeps the more expensive reading of a repeated field.
 func (r *reading) larger(o reading) {
 	r.cost, r.found, r.odd, r.unseen = max(r.cost, o.cost), r.found || o.found, r.odd || o.odd, r.unseen || o.unseen
 }
@@ -68,7 +68,7 @@ func (r *reading) plus(o reading) {
 	r.cost, r.found, r.odd = saturating(r.cost, o.cost), r.found || o.found, r.odd || o.odd
 }
 
-// leaf is the cost of a value; ok is false where it cannot be read.
+// leaf returns the cost of a value. ok is false if the value is unreadable.
 type leaf func(text string) (cost int64, ok bool)
 
 func (l leaf) of(text string) reading {
@@ -83,7 +83,7 @@ func (f Field) read(q *Request, l leaf) reading {
 	return f.ofBody(q, l)
 }
 
-// ofPairs reads a query or a form. It splits at semicolons too, as some servers do, and reads on where net/url leaves pairs out.
+// ofPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url skips.
 func (f Field) ofPairs(raw string, l leaf) (r reading) {
 	for raw != "" {
 		pair, rest := raw, ""
@@ -110,7 +110,7 @@ func (f Field) ofPairs(raw string, l leaf) (r reading) {
 	return r
 }
 
-// isNamed says whether a name is the field's, also rows[] and rows[0], which are rows to those who make arrays of them.
+// isNamed reports whether name means the field. rows[] and rows[0] mean rows in some frameworks.
 func (f Field) isNamed(name string) bool {
 	name = strings.TrimSpace(name)
 	if i := strings.IndexByte(name, '['); i > 0 && strings.EqualFold(name[:i], f.name) {
@@ -151,7 +151,7 @@ func (f Field) ofBody(q *Request, l leaf) (r reading) {
 	default:
 		return f.ofJSON(data, json.Valid(data), l)
 	}
-	// Many handlers read JSON whatever the type says, the first value and not what follows it. So it is looked for in what is sent as a form too.
+	// Many handlers decode the first JSON value, whatever the Content-Type says. So look for JSON in a form too.
 	if data = bytes.TrimLeft(bytes.TrimPrefix(data, bom), " \t\r\n"); len(data) > 0 && (data[0] == '{' || data[0] == '[') {
 		var first json.RawMessage
 		err := json.NewDecoder(bytes.NewReader(data)).Decode(&first)
@@ -170,7 +170,7 @@ func (f Field) ofJSON(data []byte, valid bool, l leaf) reading {
 	return w.value(f.path, l)
 }
 
-// ofParts reads a form whose fields are parts.
+// ofParts reads a multipart form.
 func (f Field) ofParts(data []byte, boundary string, l leaf) (r reading) {
 	parts := multipart.NewReader(bytes.NewReader(data), boundary)
 	for {
@@ -191,9 +191,9 @@ func (f Field) ofParts(data []byte, boundary string, l leaf) (r reading) {
 	}
 }
 
-// Part is a part of a key from the field, such as the name that somebody tries to log in with; case and spaces around it do not keep keys apart.
-// A request says what it likes there, so a rule needs the address in another part or another use. Where the field is not there, is
-// there twice or cannot be read, which must not be a way around the rule, all share one key.
+// Part uses the field as a key part, such as the user name of a login. It ignores case and surrounding spaces. The
+// client chooses the value, so the rule should count the address too. Requests with a missing, repeated or unreadable
+// field share one key.
 func (f Field) Part() Part {
 	return func(q *Request) (string, bool) {
 		var values []string

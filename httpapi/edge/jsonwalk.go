@@ -5,14 +5,13 @@ import (
 	"strings"
 )
 
-// walk finds fields in what is known to be valid JSON. encoding/json has no way to see a name that is there twice without
-// making values of everything.
+// walk finds fields in valid JSON. encoding/json cannot report a repeated name without decoding every value.
 type walk struct {
 	b []byte
 	i int
 }
 
-// value reads the value that comes next, and in it the field at the path.
+// value reads the next value and looks for the path in it.
 func (w *walk) value(path []string, l leaf) (r reading) {
 	switch c := w.peek(); {
 	case c == '{':
@@ -60,13 +59,13 @@ func (w *walk) more(end byte) bool {
 		return false
 	}
 	if !w.accept(',') {
-		w.i++ // the beginning, with the first behind it
+		w.i++ // skips the opening bracket
 		return !w.accept(end)
 	}
 	return true
 }
 
-// text reads a scalar: what a string says, nothing for null, else what is written.
+// text reads a scalar. It unquotes a string and returns "" for null.
 func (w *walk) text() string {
 	w.peek()
 	start := w.i

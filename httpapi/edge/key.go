@@ -9,11 +9,11 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// Part makes a part of a key. ok is false where the request has none: then the rule is not for it. An empty part with ok true is one like any
-// other: all that have it share a key. It is called by many goroutines at once.
+// Part returns one part of a key. If ok is false, the rule does not match the request. An empty part with ok true is a
+// normal value. It is called concurrently.
 type Part func(*Request) (part string, ok bool)
 
-// Account is who is asking, where known.
+// Account is the authenticated account. Anonymous requests do not have this part.
 func Account() Part {
 	return func(q *Request) (string, bool) {
 		q.named = true
@@ -21,8 +21,8 @@ func Account() Part {
 	}
 }
 
-// Address is the address of the client, an IPv6 address with those of its network: see Config.Client. All whose address cannot be told
-// share one key.
+// Address is the client's address, or its network for IPv6; see Config.Client. Clients without an address share one
+// key.
 func Address() Part {
 	return func(q *Request) (string, bool) {
 		q.located = true
@@ -30,8 +30,8 @@ func Address() Part {
 	}
 }
 
-// Header is the value of a header, such as an API key. A client can send any value, each with a key of its own: limit the address in the same
-// rule, unless the value was checked before.
+// Header is the value of a header, such as an API key. A client can invent values to get new keys. Limit the address in
+// the same rule, unless the value was verified before.
 func Header(name string) Part {
 	return func(q *Request) (string, bool) {
 		v := q.header(name)
@@ -40,13 +40,13 @@ func Header(name string) Part {
 	}
 }
 
-// Cookie is the value of a cookie, such as a session. What is said of Header holds here too.
+// Cookie is the value of a cookie, such as a session. The warning at [Header] applies here too.
 func Cookie(name string) Part {
 	return func(q *Request) (string, bool) { v := cookie(q, name); return v, v != "" }
 }
 
-// Route is the method and the pattern of http.ServeMux that was matched, where the middleware is behind one; else the method and the path.
-// Where paths have names in them, which are without end, group them with conditions and Text instead.
+// Route is the matched pattern if the middleware runs inside an http.ServeMux. Otherwise it is the method and the path.
+// If paths contain ids, group them with conditions and [Text] instead.
 func Route() Part {
 	return func(q *Request) (string, bool) {
 		if q.HTTP != nil && q.HTTP.Pattern != "" {
@@ -56,7 +56,7 @@ func Route() Part {
 	}
 }
 
-// Text is always the same, to keep keys apart or to let all share one.
+// Text is a constant part. It separates keys, or lets all requests share one key.
 func Text(s string) Part { return func(*Request) (string, bool) { return s, true } }
 
 func cookie(q *Request, name string) string {
@@ -71,15 +71,15 @@ func cookie(q *Request, name string) string {
 	return c.Value
 }
 
-// keyOf joins the parts. A key that is longer than a node takes is replaced by its hash, so that nobody evades a limit with a long one.
+// keyOf joins the parts. It hashes a key that is too long for the node, so a long key cannot evade the limit.
 func keyOf(q *Request, parts []Part) (key string, ok bool) {
 	if len(parts) == 1 {
 		key, ok = parts[0](q)
 		if !ok {
 			return "", false
 		}
-		if key == "" { // a node takes no empty key
-			return jatah.Key(), true // of no parts: no others make it
+		if key == "" { // the node rejects an empty key
+			return jatah.Key(), true // the key of no parts collides with no other key
 		}
 		key = jatah.Key(key)
 	} else {

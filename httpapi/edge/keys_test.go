@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// Names of limits and parts of keys that look alike when they are glued together.
+// These limit names and key parts would collide if they were simply concatenated.
 func TestStrangersShareNoKey(t *testing.T) {
 	type counted struct {
 		limit string
@@ -45,7 +45,7 @@ func TestStrangersShareNoKey(t *testing.T) {
 	})
 }
 
-// A client that plants other addresses each time is one client.
+// A client that forges a new address each time keeps its key.
 func TestPlantedAddressesMakeNoKeys(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "address", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		for header, form := range map[string]string{"X-Forwarded-For": "%s", "Forwarded": "for=%s"} {

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// No goroutine of this package is left when its tests are done: whatever was started was closed, and Close ended all of it.
+// TestMain fails if the tests leave a goroutine running.
 func TestMain(m *testing.M) {
 	if addr := os.Getenv(shownAddr); addr != "" {
 		fmt.Fprintln(os.Stderr, asShown(context.Background(), addr, hello))

@@ -6,8 +6,8 @@ import (
 	"net/http"
 )
 
-// flight is what one request needs of the middleware. Those of refused requests are used again; what a handler has seen belongs to it for good, as it
-// may have left goroutines behind.
+// flight is the middleware's memory for one request. It is reused only if no handler has seen it, because a handler may
+// leave goroutines behind.
 type flight struct {
 	request Request
 	verdict Verdict
@@ -15,7 +15,7 @@ type flight struct {
 	ctx     carrier
 }
 
-// carrier is the context of the handler: a request's, with the verdict.
+// carrier is the request's context plus the verdict.
 type carrier struct {
 	context.Context
 	verdict *Verdict
@@ -28,12 +28,16 @@ func (c *carrier) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// Middleware limits what next serves. Headers are set before next is called, which may change or remove them; next finds the verdict with
-// [FromContext]. The ResponseWriter is wrapped only where a rule needs to know how the request ended, and then still can what it could: Flush,
-// Hijack, ReadFrom, Push, and what http.ResponseController does. A panic of next goes on when what the request held was given back. Where
-// the rule says so (see [Drop]) the middleware panics with http.ErrAbortHandler itself.
+// Middleware limits the requests to next. It sets the headers before it calls next, so next may change them. next gets
+// the verdict from [FromContext].
 //
-// Middleware of several edges can be nested: each adds its limits to the headers.
+// If a rule needs the response, the ResponseWriter is wrapped. It still supports Flush, Hijack, ReadFrom, Push and
+// http.ResponseController. The response to a free CORS preflight loses its body.
+//
+// If next panics, the middleware releases the permits and lets the panic continue. Put your recovery outside, so that
+// the middleware sees the panic. For a [Drop], the middleware itself panics with http.ErrAbortHandler.
+//
+// You can nest the middleware of several edges. Each adds its limits to the headers.
 func (e *Edge) Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if clean := e.withoutSoft(r); clean != r {
@@ -89,7 +93,7 @@ func (f *flight) serve(next http.Handler, w http.ResponseWriter, r *http.Request
 			o.Status, o.Bytes = f.writer.status, f.writer.bytes
 		}
 		if r.Method == http.MethodHead {
-			o.Bytes = 0 // the server sends none of them
+			o.Bytes = 0 // the server sends no body
 		}
 		o.Failed = !done
 		if o.Failed && v.rule.observed && o.Status == 0 {
@@ -101,14 +105,14 @@ func (f *flight) serve(next http.Handler, w http.ResponseWriter, r *http.Request
 	done = true
 }
 
-// Answered tells the middleware how the request was answered, where it cannot see it: in frameworks whose handlers do not write to the
-// ResponseWriter that they are given, such as gin. It is called before next returns.
+// Answered reports the response to the middleware. Frameworks such as gin need it, because they bypass the given
+// ResponseWriter. Call it before next returns.
 func (v *Verdict) Answered(status int, bytes int64) {
 	v.answered = Outcome{Status: status, Bytes: max(0, bytes)}
 }
 
-// handBack tells a request what its copy has learned: a handler around this one looks for the pattern at its own request, and the server
-// for files that it has to remove.
+// handBack copies results from the handler's request to the original. Outer handlers read the pattern there, and the
+// server removes the form's temporary files.
 func handBack(r, from *http.Request) {
 	r.Pattern = from.Pattern
 	if r.MultipartForm == nil {

@@ -98,7 +98,7 @@ func TestTheBodyOfARefusedRequestIsNotRead(t *testing.T) {
 		if got := serve(h, r); got != 429 {
 			t.Errorf("status %d", got)
 		}
-		// Over HTTP the client that asks first never sends it.
+		// A client that waits for "100 Continue" never sends the body.
 		s := serveHTTP(t, h)
 		conn, err := s.pipes.dial(t.Context(), "", "")
 		if err != nil {
@@ -190,7 +190,7 @@ func TestAVerdictStaysWithItsRequest(t *testing.T) {
 	left.Wait()
 }
 
-// What a handler learns of a request reaches those around the middleware: the pattern, and the files that the server removes.
+// The pattern and the form's temporary files reach the handlers around the middleware.
 func TestWhatTheServerNeedsOfARequestIsHandedBack(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(5)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
@@ -259,7 +259,7 @@ func TestEventsAreStreamed(t *testing.T) {
 	})
 }
 
-// What a request costs in the end is told by how the handler has answered it.
+// The final cost depends on the handler's response.
 func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(1000)}}, func(t *testing.T, node *jatah.Node) {
 		var got edge.Outcome
@@ -324,7 +324,8 @@ func TestRefusingAllocatesNoMoreThanAdmitting(t *testing.T) {
 			t.Fatalf("%s: status %d", m.name, w.status)
 		}
 	}
-	// The key, one string and one array for all header values; who is admitted has besides the memory of its verdict and its copy of the request.
+	// A refusal allocates the key and the header values. An admission also allocates the verdict and a copy of the
+	// request.
 	if allocs["refuse"] > 3 || allocs["admit"] > 5 || allocs["observed"] > allocs["admit"] || allocs["two-limits-refuse"] > allocs["two-limits"] {
 		t.Errorf("allocations: %v", allocs)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// A handler that decodes JSON reads the first value whatever the type says, and does not look at what follows.
+// A handler may decode the first JSON value, whatever the Content-Type says and whatever follows.
 func TestJSONThatIsSentAsSomethingElseIsNotCheap(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, aUse(func(u *edge.Use) { u.Cost = edge.Body("rows").Per(1, edge.Bounds{}) }))

@@ -27,7 +27,7 @@ func TestAHEADRequestIsNotChargedForBytesThatAreNotSent(t *testing.T) {
 	})
 }
 
-// What a handler did until its client hung up is not for nothing, whatever it makes of that.
+// A request counts if its client hangs up, however the handler reports that.
 func TestAHandlerThatSaysNothingWhenTheClientHangsUpCounts(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, aUse(func(u *edge.Use) { u.Counts = edge.Failures() }))
@@ -41,7 +41,7 @@ func TestAHandlerThatSaysNothingWhenTheClientHangsUpCounts(t *testing.T) {
 	})
 }
 
-// gin's Stream asks for it, and panics where it is missing.
+// gin's Stream panics without CloseNotify.
 func TestAHandlerMayAskForCloseNotify(t *testing.T) {
 	node := start(jatah.Limit{Name: "api", Rate: jatah.PerDay(50)})
 	defer node.Close()
@@ -123,7 +123,7 @@ func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {
 	})
 }
 
-// Servers take Host out of the headers: a rule that names it must not be for nobody.
+// net/http removes Host from the headers. A rule that names Host must still match.
 func TestHostIsAHeader(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// way is one of the ways in which programs read a path; 0: as it is cleaned.
+// way is one interpretation of a path. 0 is the cleaned path.
 type way uint8
 
 const (
-	asSent  way = 1 << iota // .. is an element like any other, as to routers that do not clean paths
-	encoded                 // %2F is part of an element, as to http.ServeMux, and not a slash, as to those who look at url.URL.Path
+	asSent  way = 1 << iota // ".." is a normal element, as in routers that do not clean paths
+	encoded                 // %2F is part of an element, as in http.ServeMux, and not a slash
 )
 
-// ways says which of the ways make a difference.
+// ways returns the interpretations that change this path.
 func (q *Request) ways() (all way) {
 	if strings.Contains(q.Path, "/../") || strings.HasSuffix(q.Path, "/..") {
 		all |= asSent
@@ -26,11 +26,11 @@ func (q *Request) ways() (all way) {
 	return all
 }
 
-// path is the path in the present way.
+// path returns the path in the current interpretation.
 func (q *Request) path() string {
 	p := q.Path
 	if q.way&encoded != 0 {
-		// Escaped once more it is left when the rest is unescaped.
+		// Escape the slash twice, so that it survives unescaping.
 		if s, err := url.PathUnescape(strings.NewReplacer("%2F", "%252F", "%2f", "%252F").Replace(q.rawPath)); err == nil {
 			p = s
 		}
@@ -47,7 +47,7 @@ func (q *Request) path() string {
 	return b.String()
 }
 
-// dearest is the most that a path costs in any of the ways, and without a slash at its end: to many programs it is the same then.
+// dearest returns the path's highest cost over all interpretations, with and without a trailing slash.
 func (q *Request) dearest(cost func(path string) int64) (most int64) {
 	all := q.ways()
 	for w := way(0); w <= all; w++ {
@@ -65,8 +65,8 @@ func (q *Request) dearest(cost func(path string) int64) (most int64) {
 	return most
 }
 
-// match finds the rule for a request. Which one that is must not depend on how the program behind reads the path, or a client could choose a
-// rule for what is served to it under another: where it does, the request is refused, unless none of the rules limits.
+// match finds the request's rule. If the rule depends on how the path is interpreted, a client could choose its rule.
+// Such a request is refused, unless none of those rules limits.
 func (v *Verdict) match(rules []*rule) {
 	first := v.find(rules)
 	all, strictest, differ := v.request.ways(), first, false
@@ -92,7 +92,7 @@ func (v *Verdict) match(rules []*rule) {
 		return
 	}
 	if all != 0 {
-		first = v.find(rules) // for its keys
+		first = v.find(rules) // rebuilds the keys
 	}
 	if v.rule = first; first == nil {
 		v.Takes = nil
@@ -104,7 +104,7 @@ func (v *Verdict) match(rules []*rule) {
 	}
 }
 
-// strictness is 0 of a rule that does not limit, and of none.
+// strictness ranks a rule: 0 for none or exempt, 1 for dry run, 2 for enforcing.
 func (r *rule) strictness() int {
 	switch {
 	case r == nil || len(r.Uses) == 0:
@@ -115,7 +115,7 @@ func (r *rule) strictness() int {
 	return 2
 }
 
-// cleaned is a path without empty, . and .. elements. A slash at its end stays, as of /a/. and /a/..
+// cleaned removes empty, "." and ".." elements. The result ends in a slash if the path ends in one of them.
 func cleaned(p string) string {
 	if p == "" {
 		return "/"

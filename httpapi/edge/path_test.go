@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// Programs read .. and %2F in different ways. No client chooses its rule, or its cost, by that.
+// Programs read ".." and %2F in different ways. A client cannot use that to choose its rule or cost.
 func TestAPathThatIsReadInTwoWays(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "search", Rate: jatah.PerDay(1000), Costs: map[string]int64{"/search/slow": 50}},

@@ -8,24 +8,23 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Pause is a penalty that grows for a key that goes on when it is refused. After so many refusals by the limit the key is paused: whatever it
-// sends is refused at once, from this instance's memory, without a look at the limit. The first pause takes Base, each further one Factor
-// times as long, up to Max. A pause ends by itself; what comes meanwhile is not counted and does not lengthen it, so that a program which
-// repeats what it sends gets out again, and nobody can keep a key of others in for less than it takes to be refused again and again.
+// Pause is a growing penalty for a key that keeps sending after refusals. A paused key is refused from local memory,
+// without asking the limit. The first pause lasts Base. Each further pause is Factor times longer, up to Max. Requests
+// during a pause do not extend it, so a client that blindly retries gets out again.
 //
-// Every instance keeps its own pauses. Limits hold for the whole cluster with or without them.
+// Each instance keeps its own pauses. The limits hold for the whole cluster regardless.
 type Pause struct {
-	// Limit names the use of the rule whose refusals count and whose key is paused. "": the first. It should be one whose key others cannot
-	// use: with the address in it, or an account that was proved.
+	// Limit names the use whose refusals count and whose key is paused. The default is the first use. Its key should
+	// contain the address or a verified account, so that attackers cannot pause other people.
 	Limit string
-	// After is how many refusals make a pause, for the first and for each further one. 0: 10.
+	// After is the number of refusals before each pause. The default is 10.
 	After int
-	// Base is the first pause, Max the longest. 0: a second, and 15 minutes.
+	// Base is the first pause, by default a second. Max is the longest, by default 15 minutes.
 	Base, Max time.Duration
-	// Factor is how much longer each pause is than the one before, 1 or more. 0: 2.
+	// Factor multiplies the pause at each step. It is at least 1, and the default is 2.
 	Factor float64
-	// Forget is for how long a key must be quiet, that is neither refused by the limit nor paused, until the next pause is one step shorter and
-	// the refusals so far are forgotten. 0: Max.
+	// Forget is the quiet time after which the refusals are forgotten and the next pause is one step shorter. A key is
+	// quiet while it is neither refused nor paused. The default is Max.
 	Forget time.Duration
 }
 
@@ -33,11 +32,11 @@ type Pause struct {
 type pause struct {
 	use     int
 	after   int32
-	lengths []int64 // ns, of the first pause, the second, ...; the last is for all that follow
+	lengths []int64 // ns for each step; the last one repeats
 	forget  int64   // ns
 }
 
-// maxLevels is how many steps a pause may have. With fewer the last one would have to jump where Factor is just above 1.
+// maxLevels bounds the steps of a pause. A Factor just above 1 needs many steps to reach Max.
 const maxLevels = 1000
 
 // addPause checks the pause of a rule, if it has one.
@@ -94,28 +93,28 @@ func (r *rule) addPause() error {
 	return nil
 }
 
-// penalty is what is known of one key.
+// penalty is the pause state of one key.
 type penalty struct {
 	p        *pause
 	until    int64 // end of the last pause
-	opens    int64 // when the limit lets pass what it refused last
-	quiet    int64 // since when: the last refusal, or the end of the pause
+	opens    int64 // when the limit would admit the last refused request
+	quiet    int64 // start of the quiet time: the last refusal or the end of the pause
 	level    int32 // how many steps it has climbed
 	refusals int32 // since the last pause
 }
 
-// age forgets what quiet time is to forget.
+// age lowers the penalty by the quiet time that has passed.
 func (y *penalty) age(now int64) {
 	steps := (now - y.quiet) / y.p.forget
 	if steps < 1 {
-		return // also during the pause, when quiet is still to come
+		return // also during a pause, when quiet is in the future
 	}
 	y.refusals = 0
 	y.level -= int32(min(steps, int64(y.level)))
 	y.quiet += steps * y.p.forget
 }
 
-// over says that nothing is known of the key that matters.
+// over reports whether the entry can be deleted.
 func (y *penalty) over(now int64) bool { return y.level == 0 && y.refusals == 0 && y.until <= now }
 
 // refuse notes a refusal by the limit, and returns the rest of the pause, 0 if there is none.
@@ -136,8 +135,8 @@ func (y *penalty) refuse(now int64) int64 {
 	return rest
 }
 
-// less says that y may rather be forgotten than o: one that is not paused before one that is, then the one that climbed fewer steps, has fewer
-// refusals, and was refused longer ago; of two that are paused the one that is so for less long.
+// less reports whether y should be evicted before o. Keys that are not paused go first, ordered by steps, refusals and
+// age. Among paused keys, the shorter pause goes first.
 func (y *penalty) less(o *penalty, now int64) bool {
 	if a, b := max(0, y.until-now), max(0, o.until-now); a != b {
 		return a < b
@@ -162,7 +161,7 @@ func (v *Verdict) paused() bool {
 	if rest == 0 {
 		return false
 	}
-	wait := time.Duration(max(rest, opens)) // or it would be told to come back for the next refusal
+	wait := time.Duration(max(rest, opens)) // the client must not return before the limit admits it
 	v.Paused, v.RetryAfter = true, wait
 	v.Violated, t.refused = append(v.Violated, t.Name), true
 	t.Decision = jatah.Decision{RetryAfter: wait, ResetAfter: wait}
@@ -180,16 +179,16 @@ func (v *Verdict) punish() {
 	}
 	t, e := &v.Takes[p.use], v.edge
 	if !t.refused || t.unasked() {
-		return // it was another, or nobody knows whether the limit is reached
+		return // another limit refused, or the request is undecided
 	}
 	wait := t.Decision.RetryAfter
 	if wait == jatah.Never {
-		wait = 0 // what costs less may pass
+		wait = 0 // a cheaper request may pass
 	}
 	if rest := e.penalties.refuse(e.since(), v.Rule, t.Key, int64(wait), p); rest > 0 {
 		v.Paused, v.RetryAfter = true, max(v.RetryAfter, time.Duration(rest))
 	}
 }
 
-// since is the time of penalties, in nanoseconds.
+// since returns the clock for penalties, in nanoseconds.
 func (e *Edge) since() int64 { return int64(time.Since(e.start)) }

@@ -81,7 +81,7 @@ func TestTheStepsOfAPause(t *testing.T) {
 	}
 }
 
-// twin is what Pause says, moment by moment and without arithmetic. Time is counted in single nanoseconds.
+// twin simulates a Pause one nanosecond at a time.
 type twin struct {
 	after, base, most, forget int64
 	now                       int64
@@ -194,7 +194,7 @@ func TestPausesAreWhatATwinSays(t *testing.T) {
 	}
 }
 
-// A flood of new keys must neither fill the memory nor make the edge forget who is paused.
+// A flood of new keys must neither fill the memory nor evict paused keys.
 func TestAFloodOfKeysForgetsNoneThatIsPaused(t *testing.T) {
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -228,7 +228,7 @@ func TestAFloodOfKeysForgetsNoneThatIsPaused(t *testing.T) {
 			t.Fatalf("seed %d: %s is not paused any more", seed, key)
 		}
 	}
-	// In an hour and a half all is over, and room is made of that.
+	// Later all penalties have expired, and new keys take their room.
 	later := now + int64(150*time.Minute)
 	for i := range 2000 {
 		all.refuse(later, "r", fmt.Sprint("later", i), 0, p)

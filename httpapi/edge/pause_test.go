@@ -79,7 +79,7 @@ func TestTheLongerWaitIsTold(t *testing.T) {
 				t.Errorf("%s: %+v", limit, v)
 			}
 			time.Sleep(20 * time.Second)
-			// While it is paused nobody asks the limit: what it said holds, but that no wait helps holds for that request only.
+			// During a pause the limit's last wait still applies. A wait of Never applied only to that one request.
 			if want -= 20 * time.Second; limit == "never" {
 				want = 40 * time.Second
 			}
@@ -90,7 +90,7 @@ func TestTheLongerWaitIsTold(t *testing.T) {
 	})
 }
 
-// Only refusals by the limit that the pause names count, and a request that nothing could decide is none.
+// Only refusals by the pause's limit count. Undecided requests do not.
 func TestWhatMakesAPause(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "mine", Rate: jatah.PerHour(2)}, {Name: "all", Rate: jatah.PerHour(1)}, {Name: "open", Algorithm: jatah.Concurrency, Max: 1},
@@ -148,7 +148,7 @@ func TestWhatMakesAPause(t *testing.T) {
 	})
 }
 
-// What a paused client sees is a refusal like others.
+// A paused client gets a normal refusal.
 func TestAPauseOverHTTP(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{
@@ -191,7 +191,7 @@ func TestWrongPausesAreRefused(t *testing.T) {
 	})
 }
 
-// Nobody gets out by a reload.
+// A reload does not end a pause.
 func TestPausesGoOnInTheNextEdge(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
 		cfg := aUse(func(*edge.Use) {})

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Penalty is what an edge knows of a key that was refused more than once or is paused: see [Pause].
+// Penalty is the state of a key that was refused or is paused. See [Pause].
 type Penalty struct {
 	Rule, Key string
 	Until     time.Time // the end of the pause; zero: it is not paused now
@@ -18,7 +18,7 @@ type Penalty struct {
 	Refusals  int       // since its last pause
 }
 
-// DefaultPenalties is Config.MaxPenalties where that is 0.
+// DefaultPenalties is the default of Config.MaxPenalties.
 const DefaultPenalties = 16384
 
 const penaltyShards = 64 // a power of two
@@ -26,8 +26,8 @@ const penaltyShards = 64 // a power of two
 // penalties are the keys that were refused, in bounded memory.
 type penalties struct {
 	seed   maphash.Seed
-	most   int          // in each shard
-	kept   atomic.Int64 // in all: where there are none, as on a quiet day, no request waits for a lock
+	most   int          // capacity of each shard
+	kept   atomic.Int64 // total entries; while it is 0, no request takes a lock
 	shards [penaltyShards]penaltyShard
 }
 
@@ -50,12 +50,12 @@ func newPenalties(most int) *penalties {
 	return t
 }
 
-// shard is chosen by a hash that nobody outside can compute, so that nobody can fill one shard to have its keys forgotten.
+// shard uses a secret hash, so a client cannot flood one shard to evict its own keys.
 func (t *penalties) shard(k penaltyKey) *penaltyShard {
 	return &t.shards[maphash.Comparable(t.seed, k)%penaltyShards]
 }
 
-// rest is how long a key is still paused, and until its limit lets pass what it refused last.
+// rest returns the rest of the key's pause, and the time until the limit would admit the last refused request.
 func (t *penalties) rest(now int64, rule, key string) (rest, opens int64) {
 	if t.kept.Load() == 0 {
 		return 0, 0
@@ -71,7 +71,7 @@ func (t *penalties) rest(now int64, rule, key string) (rest, opens int64) {
 	return max(0, y.until-now), max(0, y.opens-now)
 }
 
-// refuse notes that the limit refused a key for so long, and returns the rest of the pause that this begins or was in already, else 0.
+// refuse records a refusal by the limit. It returns the rest of the key's pause, or 0.
 func (t *penalties) refuse(now int64, rule, key string, wait int64, p *pause) int64 {
 	k := penaltyKey{rule, key}
 	s := t.shard(k)
@@ -86,11 +86,11 @@ func (t *penalties) refuse(now int64, rule, key string, wait int64, p *pause) in
 		t.kept.Add(1)
 	}
 	y.opens = saturating(now, wait)
-	y.p = p // it may be of a newer edge
+	y.p = p // a reload may have changed the settings
 	return y.refuse(now)
 }
 
-// makeRoom forgets what is over, or the key that matters least.
+// makeRoom deletes expired entries, or else the least important one.
 func (t *penalties) makeRoom(s *penaltyShard, now int64) {
 	if len(s.keys) < t.most {
 		return
@@ -129,7 +129,7 @@ func (t *penalties) lift(now int64, rule, key string) bool {
 	return !y.over(now)
 }
 
-// list is what is known, the longest pauses first; "" stands for all rules.
+// list returns the penalties of a rule, the longest pauses first. "" means all rules.
 func (t *penalties) list(now int64, rule string, at func(int64) time.Time) (all []Penalty) {
 	for i := range t.shards {
 		s := &t.shards[i]
@@ -156,8 +156,8 @@ func (t *penalties) list(now int64, rule string, at func(int64) time.Time) (all 
 	return all
 }
 
-// Penalties are the keys of a rule, or of all rules with "", that are paused or were refused, as this edge knows them: those paused for longest first, at most n;
-// 0 or less: all, which Config.MaxPenalties bounds.
+// Penalties returns up to n keys that this edge has paused or refused, the longest pauses first. The rule "" means all
+// rules. An n of 0 or less means all keys.
 func (e *Edge) Penalties(rule string, n int) []Penalty {
 	all := e.penalties.list(e.since(), rule, func(ns int64) time.Time { return e.start.Add(time.Duration(ns)).Round(0) })
 	if n > 0 && len(all) > n {
@@ -166,6 +166,6 @@ func (e *Edge) Penalties(rule string, n int) []Penalty {
 	return all
 }
 
-// Lift ends the pause of a key of a rule at this edge and forgets its refusals; it says whether there were any. What the key has used of its
-// limits stays used: see jatah.Limiter.Reset.
+// Lift ends a key's pause at this edge and forgets its refusals. It reports whether there were any. It returns no
+// tokens; use jatah.Limiter.Reset for that.
 func (e *Edge) Lift(rule, key string) bool { return e.penalties.lift(e.since(), rule, key) }

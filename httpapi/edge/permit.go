@@ -27,13 +27,13 @@ func hold(p *jatah.Permit, l *jatah.Limiter) *held {
 	return h
 }
 
-// pause is the time to the next renewal, by what the limit gives now: it may be defined anew while the handler runs. Two more tries are left
-// where one fails.
+// pause returns the time to the next renewal, which leaves room for two more tries. It reads the current TTL, because
+// the limit may change while the handler runs.
 func (h *held) pause() time.Duration {
 	if ttl := h.limiter.Limit().TTL; ttl > 0 {
 		return max(ttl/3, time.Millisecond)
 	}
-	return time.Second // it counts tokens at present, and may count permits again
+	return time.Second // the limit counts tokens now, but may count permits again
 }
 
 func (h *held) renew() {
@@ -43,9 +43,9 @@ func (h *held) renew() {
 	if p == nil {
 		return
 	}
-	// A permit that is given back meanwhile is not held again by this.
+	// Renew does not revive a permit that was released meanwhile.
 	if _, err := p.Renew(context.Background(), 0); errors.Is(err, jatah.ErrPermit) {
-		return // nothing brings it back
+		return // the permit is lost for good
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,7 +63,7 @@ func (h *held) release(ctx context.Context) {
 	_ = p.Release(ctx) // an error says that it has expired; a nil permit holds nothing
 }
 
-// acquire takes the permit of a use. A limit that lets pass without one, in dry run, gives none.
+// acquire takes the permit of a use. A limit in dry run may admit without a permit.
 func (v *Verdict) acquire(ctx context.Context, i int) bool {
 	t := &v.Takes[i]
 	p, d := t.limiter.Acquire(ctx, t.Key, 0)
@@ -74,7 +74,8 @@ func (v *Verdict) acquire(ctx context.Context, i int) bool {
 	return v.passed(t)
 }
 
-// giveBack releases the permits that are held. It leaves Takes as they are, which a handler that http.TimeoutHandler did not wait for may be reading.
+// giveBack releases the permits. It does not change Takes, which a handler abandoned by http.TimeoutHandler may still
+// read.
 func (v *Verdict) giveBack(ctx context.Context) {
 	for _, i := range v.rule.permits {
 		if t := &v.Takes[i]; t.permit != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// A limit that is defined anew while a handler runs does not lose its permit: neither a shorter nor a longer time to live does that.
+// A running handler keeps its permit when the limit's TTL gets shorter or longer.
 func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
 	for _, ttl := range []time.Duration{2 * time.Second, time.Minute} {
 		inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 30 * time.Second}}, func(t *testing.T, node *jatah.Node) {
@@ -37,7 +37,7 @@ func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
 	}
 }
 
-// A limit that is removed, or counts tokens from now on, leaves handlers to end as they like, and nothing spins.
+// Handlers end normally if their limit is removed or starts to count tokens. The renewal does not spin.
 func TestAPermitWhoseLimitIsGone(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 3 * time.Second}}, func(t *testing.T, node *jatah.Node) {
 		all := []edge.Part{edge.Text("all")}

@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// One request at a time, over HTTP. Its place is free again when its handler has ended, whether that panics or its client is long gone, and not before;
-// and whoever another limit refuses has held no place, wherever that limit stands.
+// A permit is free exactly when the handler has ended, also after a panic or a hang-up. A request that another limit
+// refuses holds no permit.
 func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1}, {Name: "none", Rate: jatah.PerSecond(0)}}
 	for _, nested := range []bool{false, true} { // the other limit stands in the same rule, or in a middleware inside

@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// Limits that come, go and change from tokens to permits, and edges that follow one another, while requests run: nothing panics, and nothing stays held.
+// Limits and edges change while requests run. Nothing panics, and no permit stays held.
 func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

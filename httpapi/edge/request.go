@@ -9,32 +9,32 @@ import (
 	"strings"
 )
 
-// Request is a request as rules see it: that of a net/http server, or what a proxy or another protocol says of one. Rules and their functions
-// must not change it, nor keep it beyond their return. It is used by one goroutine.
+// Request is the view that rules have of a request from net/http, a proxy or another protocol. Rule functions must not
+// change or keep it. It is not safe for concurrent use.
 type Request struct {
 	Method string
 	Path   string // unescaped, as url.URL.Path
 	Host   string
 	Header http.Header
 
-	// HTTP is the request of a net/http server; nil for others, also behind forward auth: the proxy's question is not the request it asks about.
+	// HTTP is the original net/http request. It is nil in forward auth and for other protocols.
 	HTTP *http.Request
 
-	// Account is who is asking, as Config.Account says; "" is nobody known.
+	// Account is the result of Config.Account. It is "" for an anonymous request.
 	Account string
 
 	ctx      context.Context
 	edge     *Edge
 	only     []string // names of rules; empty: all
-	rawPath  string   // as it was sent, where unescaping it loses something; else ""
-	way      way      // in which it is read at present
+	rawPath  string   // the escaped path if unescaping loses information, or ""
+	way      way      // the current interpretation of the path
 	rawQuery string
 	query    url.Values // parsed from rawQuery when first asked for
 	peer     string
 	client   netip.Addr
 	resolved bool
-	named    bool // the keys of the rule that is being tried name the account
-	located  bool // they name the address
+	named    bool // the current rule's keys contain the account
+	located  bool // they contain the address
 	served   bool // HTTP is the request itself, so that its body may be read
 	free     bool // the request is a preflight, and the rule being tried does not count it
 	spared   bool // a rule was skipped for that reason
@@ -57,15 +57,15 @@ func (e *Edge) describe(q *Request, r *http.Request) {
 	q.identify()
 }
 
-// Describe describes a request that no net/http server has: of a proxy that asks about it, or of another protocol. target is its path and query,
-// peer the address it comes from (host:port), header what came with it. The error says that target is not one.
+// Describe builds a Request for forward auth or another protocol. target is the path and query. peer is the
+// connection's host:port. The error means that target is invalid.
 func (e *Edge) Describe(ctx context.Context, method, host, target, peer string, header http.Header) (*Request, error) {
 	u, err := url.ParseRequestURI(target)
 	if err != nil {
 		return nil, err
 	}
 	if strings.Contains(target, "#") {
-		// Some servers end the path there and some do not; no client that means well sends it.
+		// Servers disagree on whether "#" ends the path. Honest clients never send it.
 		return nil, errors.New("it has a fragment")
 	}
 	if header == nil {
@@ -81,7 +81,7 @@ func rawPath(u *url.URL) string {
 	if u.RawPath == "" {
 		return ""
 	}
-	return u.EscapedPath() // which does not believe RawPath if Path was changed since
+	return u.EscapedPath() // ignores RawPath if Path was changed
 }
 
 func (q *Request) identify() {
@@ -90,7 +90,7 @@ func (q *Request) identify() {
 	}
 }
 
-// headers are the lines of a header. Servers keep Host apart from the others.
+// headers returns the lines of a header, including Host, which net/http stores separately.
 func (q *Request) headers(name string) []string {
 	if strings.EqualFold(name, "Host") {
 		return []string{q.Host}
@@ -108,7 +108,7 @@ func (q *Request) header(name string) string {
 // Context is the request's context.
 func (q *Request) Context() context.Context { return q.ctx }
 
-// Client is the address of who sent the request, as Config.Client resolves it. It is not valid if that cannot be told.
+// Client returns the client's address as Config.Client resolves it. The result is invalid if the address is unknown.
 func (q *Request) Client() netip.Addr {
 	if !q.resolved {
 		q.client, q.resolved = q.edge.client.AddrOf(q.peer, q.Header), true
@@ -116,10 +116,10 @@ func (q *Request) Client() netip.Addr {
 	return q.client
 }
 
-// FromProxy says whether the direct peer is a proxy that is trusted, so that headers which it sets may be believed.
+// FromProxy reports whether the direct peer is a trusted proxy.
 func (q *Request) FromProxy() bool { return q.edge.client.TrustedPeer(q.peer) }
 
-// Query is the query. Pairs that cannot be read are left out.
+// Query returns the parsed query, without malformed pairs.
 func (q *Request) Query() url.Values {
 	if q.query == nil {
 		q.query, _ = url.ParseQuery(q.rawQuery)

@@ -8,42 +8,43 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Rule says for whom it is, what is counted, and how it refuses.
+// Rule selects requests, names their limits and configures their refusals.
 type Rule struct {
-	// Name is the rule's name in metrics, logs and reports. "": its place, "rule-1".
+	// Name appears in metrics, logs and reports. The default is the position, such as "rule-1".
 	Name string
-	// When are the conditions, all of which must hold. None: always.
+	// When lists conditions that must all hold. An empty list always holds.
 	When []Condition
-	// Uses are what a request takes, all or none. None: whoever the rule is for is exempt.
+	// Uses lists the limits to charge, all or none. A rule without Uses exempts the request.
 	Uses []Use
-	// DryRun counts and reports what would be refused, and refuses nothing.
+	// DryRun counts refusals but admits every request.
 	DryRun bool
-	// Pause makes refusals by one of the limits last longer for a key that goes on. Nil: none.
+	// Pause is an optional, growing penalty for a key that keeps sending after refusals.
 	Pause *Pause
-	// Soft is a softer step before refusal. Nil: none.
+	// Soft optionally warns the application before a limit is reached.
 	Soft *Soft
-	// Answer says how the rule refuses; nil: Config.Answer.
+	// Answer configures refusals. The default is Config.Answer.
 	Answer *Answer
 }
 
-// Use is what a request takes of one limit.
+// Use describes how a request is charged to one limit.
 type Use struct {
 	// Limit is the limit's name. It must be defined on the node before the edge is made.
 	Limit string
-	// Plan names the plan of who asks, "" for none; nil: none. A plan that the limit does not have counts as none.
+	// Plan optionally returns the client's plan. For "" or an unknown plan, the limit's own amounts apply.
 	Plan func(*Request) string
-	// Key are the parts of the key, at least one. Where one cannot be made the rule is not for the request.
+	// Key lists the parts of the key, at least one. If a request lacks a part, the rule does not match.
 	Key []Part
-	// Cost is what the request costs in tokens, before it is served; nil: the cost of its path in Limit.Costs, which is 1 for what is
-	// not named there. A concurrency limit has none.
+	// Cost is taken before the request is served. The default is the path's entry in Limit.Costs, or 1. A concurrency
+	// limit has no cost.
 	Cost Cost
-	// Counts says by the status of the response whether the request counts: if not, what was taken comes back. So who fails is charged, and one
-	// who is blocked is refused before any work is done. Nil: every request counts.
+	// Counts reports whether a response with this status counts. If not, the tokens are refunded. A panic always
+	// counts, and so does a client that hangs up before the result. If Counts is nil, every request counts.
 	Counts func(status int) bool
-	// After is what the request costs besides, known only when it is over: charged then, as debt.
+	// After lists extra costs that are charged as debt when the request is over.
 	After []After
-	// Candidates are names of limits that are measured beside Limit: each gets what this one does, under the same key, and what it says changes
-	// nothing; see [Edge.Candidates]. They must be defined on the node, take tokens, have no parent and be used for nothing else.
+	// Candidates names limits to measure beside Limit; see [Edge.Candidates]. They get the same keys and costs, and
+	// their decisions have no effect. They must be defined on the node, count tokens, have no parent and have no other
+	// use.
 	Candidates []string
 }
 
@@ -53,19 +54,18 @@ type rule struct {
 	tokens  []int // the uses that take tokens
 	permits []int // the uses that hold permits
 	timed   bool  // something depends on how long the handler took
-	// observed says that something depends on what the handler answers.
+	// observed is true if a cost depends on the response.
 	observed bool
 	answer   *Answer
-	pageType []string // of Answer.Page, as a header has it
+	pageType []string // the Content-Type of Answer.Page
 	counts   *counters
 	pause    *pause
-	// candidates are those of each use; nil: none has any.
+	// candidates has a list for each use. It is nil if no use has candidates.
 	candidates [][]*candidate
-	warned     atomic.Bool // that it counts those who are known by their address
+	warned     atomic.Bool // warnAddress has logged
 }
 
-// warnAddress says once that a rule counts somebody who is known by the address: an office behind one address would share what is
-// meant for one visitor.
+// warnAddress warns once that a rule counts accounts by address. A whole office would then share one visitor's limit.
 func (e *Edge) warnAddress(r *rule) {
 	if r.warned.Swap(true) {
 		return
@@ -112,7 +112,7 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 	return c, c.addPause()
 }
 
-// find finds the rule for a request, as the path is read at present, and makes its keys; nil: there is none.
+// find returns the first matching rule for the current interpretation of the path, or nil. It builds the rule's keys.
 func (v *Verdict) find(rules []*rule) *rule {
 	preflight := v.request.preflight()
 next:

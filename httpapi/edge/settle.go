@@ -8,11 +8,11 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// settleCosts brings what was taken to what the request has cost, now that it is over. gone says that the client has left: it owes all the
-// same. ctx does not end with it.
+// settleCosts corrects the takes to the request's final cost. gone means that the client has left. The client still
+// pays, so ctx must outlive the request.
 func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 	if !v.OK || v.WouldRefuse || v.Err != nil {
-		return // nothing was taken, and but for a dry run or FailOpen it would not have run
+		return // nothing was taken
 	}
 	unsure := unproved(o, gone)
 	if o.Status == 0 {
@@ -40,14 +40,13 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 	}
 }
 
-// unproved says that the status does not tell how the request went: the handler panicked, or the client left and the handler said nothing, or what
-// programs and proxies say of that: 408, 499 or an error of theirs. Such a request counts, or hanging up at the right moment would be a try, and
-// the work of it, for nothing.
+// unproved reports whether the status hides the real result. That is so after a panic, or if the client left and the
+// status is missing, 408, 499 or 5xx. Such a request counts. Otherwise a well-timed hang-up would give a free try.
 func unproved(o Outcome, gone bool) bool {
 	return o.Failed || gone && (o.Status == 0 || o.Status == http.StatusRequestTimeout || o.Status >= 499)
 }
 
-// commit settles a take at what the request really cost: see jatah.Reservation.Commit, which this does for takes of several limits too.
+// commit settles a take at the actual cost, like jatah.Reservation.Commit. It also works for a take-all.
 func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
 	switch {
 	case t.Decision.DryRun:

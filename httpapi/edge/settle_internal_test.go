@@ -23,7 +23,7 @@ func lone(t *testing.T) (*jatah.Node, *jatah.Limiter) {
 	return node, l
 }
 
-// What fallback allow let pass took nothing, so only what it cost beyond that is charged.
+// A request that fallback allow admitted took no tokens. Only its extra cost is charged.
 func TestWhatWasOnlyAllowedGivesNothingBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, l := lone(t)

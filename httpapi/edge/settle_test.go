@@ -17,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// left is what a key has left of a limit.
+// left returns a key's remaining tokens.
 func left(t *testing.T, node *jatah.Node, limit, key string) float64 {
 	t.Helper()
 	l, ok := node.Lookup(limit)
@@ -31,7 +31,7 @@ func left(t *testing.T, node *jatah.Node, limit, key string) float64 {
 	return s.Balance
 }
 
-// aUse is one of the limit api, by address. Of api nothing comes back while time stands still.
+// aUse returns a use of the limit api by address.
 func aUse(change func(*edge.Use)) edge.Config {
 	u := edge.Use{Limit: "api", Key: []edge.Part{edge.Address()}}
 	change(&u)
@@ -103,7 +103,7 @@ func TestTheTimeOfAHandlerIsMeasured(t *testing.T) {
 	})
 }
 
-// Nothing comes back of what was not taken.
+// Tokens that were not taken are not refunded.
 func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 	everything := func(u *edge.Use) {
 		u.Counts, u.Cost, u.After = edge.Statuses(), edge.Fixed(5), []edge.After{edge.ResponseBytes(1000)}
@@ -175,7 +175,7 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 	})
 }
 
-// A hundred heavy exports passed as a hundred requests. What they send is charged as debt, so they soon pass one by one.
+// The bytes of an export are charged as debt, so a hundred heavy exports do not pass like a hundred light requests.
 func TestHeavyExportsDoNotPassAsRequests(t *testing.T) {
 	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
 	if err != nil {
@@ -228,7 +228,7 @@ func TestHeavyExportsDoNotPassAsRequests(t *testing.T) {
 	}
 }
 
-// login is a site where one logs in: only failures count, finely by account and address, coarsely by address and by account.
+// login is a site that counts failed logins by account and address, by address, and by account.
 type login struct {
 	t      *testing.T
 	node   *jatah.Node
@@ -315,7 +315,7 @@ func TestLoginsThatFailAreRefusedAndThoseThatWorkCostNothing(t *testing.T) {
 	})
 }
 
-// The takes come before the answers, so tries at the same time do not all pass one look.
+// Tokens are taken before the handler runs, so parallel tries cannot all pass.
 func TestLoginsAtTheSameTimeDoNotAllPass(t *testing.T) {
 	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
 		l := newLogin(t, node, nil)
@@ -330,7 +330,7 @@ func TestLoginsAtTheSameTimeDoNotAllPass(t *testing.T) {
 	})
 }
 
-// Many who guess the same account slow its owner down, and cannot keep it out: what is refused to all of them comes back with time.
+// Many attackers can slow an account's owner down. They cannot lock the account, because its tokens refill.
 func TestAnAccountIsSlowedAndNotLocked(t *testing.T) {
 	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
 		l := newLogin(t, node, nil)
@@ -353,7 +353,7 @@ func TestAnAccountIsSlowedAndNotLocked(t *testing.T) {
 	})
 }
 
-// Nothing tells an account that exists from one that does not: not the answers, not when they change, not the time they take.
+// Neither the responses nor their timing reveal whether an account exists.
 func TestAnAccountThatDoesNotExistIsAnsweredTheSame(t *testing.T) {
 	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
 		l := newLogin(t, node, &edge.Pause{After: 3})
@@ -386,7 +386,7 @@ func TestAnAccountThatDoesNotExistIsAnsweredTheSame(t *testing.T) {
 	})
 }
 
-// A client that has gone owes like all others, over a real connection.
+// A client that closes its connection is still charged.
 func TestAClientThatHangsUpIsCharged(t *testing.T) {
 	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
 	if err != nil {

@@ -10,23 +10,23 @@ import (
 	"strings"
 )
 
-// SoftHeader is the header of a softer step, unless Soft.Header says another.
+// SoftHeader is the default of Soft.Header.
 const SoftHeader = "Jatah-Soft"
 
-// Soft is a softer step before refusal: from a part of a limit on, requests still pass, but the application is told, so that it can ask
-// for a second factor, serve what is cached, or answer later.
+// Soft warns the application that a limit is nearly used up. The request still passes. The application can then ask for
+// a second factor, or serve from a cache.
 type Soft struct {
-	// From is the part of a limit, used up by the request or before it, from which on this is done: more than 0, less than 1. One limit of the
-	// rule is enough.
+	// From is the used fraction of a limit at which the warning starts, above 0 and below 1. It includes the current
+	// request. Any limit of the rule can trigger the warning.
 	From float64
-	// Header is the name of a header of the response, and of the request as the handler sees it, whose value are the names of those
-	// limits. What a client sends by this name is removed from all requests. "": SoftHeader.
+	// Header is set on the response and on the handler's request. Its value names the limits. The middleware removes a
+	// client's header of this name. The default is SoftHeader.
 	Header string
-	// Hook is called before the handler, by many goroutines at once; nil: none. It must not keep the verdict.
+	// Hook is optional. It is called concurrently, before the handler. It must not keep the verdict.
 	Hook func(*Request, *Verdict)
 }
 
-// compileSoft checks the softer step of a rule, and notes its header.
+// compileSoft validates a rule's Soft and records its header.
 func (e *Edge) compileSoft(c *rule) error {
 	if c.Soft == nil {
 		return nil
@@ -56,7 +56,7 @@ func token(s string) bool {
 	})
 }
 
-// withoutSoft removes what a client has made up. The request is of whoever called the middleware, and is left as it is.
+// withoutSoft returns the request without forged soft headers. It does not change the caller's request.
 func (e *Edge) withoutSoft(r *http.Request) *http.Request {
 	for _, name := range e.softHeaders {
 		if _, ok := r.Header[name]; !ok {
@@ -72,7 +72,7 @@ func (e *Edge) withoutSoft(r *http.Request) *http.Request {
 	return r
 }
 
-// soften takes the softer step, if it is time for it. A rule in dry run only counts it.
+// soften warns if a limit is nearly used up. A rule in dry run only counts the warning.
 func (v *Verdict) soften(ctx context.Context) {
 	soft := v.rule.Soft
 	if soft == nil {
@@ -100,7 +100,7 @@ func (v *Verdict) soften(ctx context.Context) {
 	}
 	done := false
 	defer func() {
-		if !done { // it panics: nobody will serve the request
+		if !done { // the hook panicked, so the request will not be served
 			v.Settle(ctx, Outcome{Failed: true})
 		}
 	}()

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// seen answers with what the handler sees under a name.
+// seen responds with the value of a request header.
 func seen(name string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Seen", strings.Join(r.Header.Values(name), "+"))

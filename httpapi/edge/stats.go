@@ -5,17 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// RuleStats are the counters of one rule, since the first edge was made that had a rule of this name and was followed by this one: see
-// Config.Before.
+// RuleStats holds the counters of one rule. They continue across edges that are linked by Config.Before.
 type RuleStats struct {
 	Rule        string
-	Admitted    uint64 // also those that pass only because of a dry run or because nothing could be decided
+	Admitted    uint64 // includes requests admitted by a dry run or FailOpen
 	Refused     uint64
 	WouldRefuse uint64 // admitted in dry run only
 	Undecided   uint64 // the node could not decide: refused, or admitted with Config.FailOpen
 	BadRequests uint64 // refused with 400
-	Soft        uint64 // admitted with the softer step, also in dry run
-	Paused      uint64 // refused by a growing pause, without asking the limit; in dry run those that would have been
+	Soft        uint64 // admitted with a Soft warning, also in dry run
+	Paused      uint64 // refused by a Pause, also in dry run
 	Dropped     uint64 // refused, and the connection ended without an answer
 }
 
@@ -45,7 +44,7 @@ func (c *counters) note(v *Verdict) {
 	}
 }
 
-// Stats are the counters of the rules, in their order.
+// Stats returns the counters of the rules, in order.
 func (e *Edge) Stats() []RuleStats {
 	all := make([]RuleStats, len(e.rules))
 	for i, r := range e.rules {

@@ -17,8 +17,8 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// http.TimeoutHandler leaves handlers behind, which go on to read their request and their verdict, inside of the edge and around it. Nothing of it is
-// used again, and what was held comes back once.
+// http.TimeoutHandler abandons handlers that still read their request and verdict. Their memory is not reused, and
+// their permits are released once.
 func TestHandlersThatAreLeftBehind(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1000, TTL: time.Minute}, {Name: "api", Rate: jatah.PerDay(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {

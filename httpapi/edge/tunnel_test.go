@@ -18,8 +18,8 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// behindTunnel serves an application that limits each address to three requests, with a tunnel's daemon before it on the same
-// host: whoever visits comes from 127.0.0.1, and is named in CF-Connecting-IP. It returns the tunnel's address.
+// behindTunnel serves an application with three requests for each address, behind a local tunnel. The tunnel names the
+// visitor in CF-Connecting-IP. It returns the tunnel's address.
 func behindTunnel(t *testing.T, client *clientip.Resolver, log *slog.Logger) string {
 	t.Helper()
 	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})

@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// Condition says whether a rule is for a request. It is called by many goroutines at once.
+// Condition reports whether a rule matches a request. It is called concurrently.
 type Condition func(*Request) bool
 
-// Anonymous holds for who is not known.
+// Anonymous matches requests without an account.
 func Anonymous() Condition { return func(q *Request) bool { return q.Account == "" } }
 
-// Authenticated holds for who is known.
+// Authenticated matches requests with an account.
 func Authenticated() Condition { return func(q *Request) bool { return q.Account != "" } }
 
-// HasHeader holds where the header is there and not empty.
+// HasHeader matches if the header is present and not empty.
 func HasHeader(name string) Condition {
 	return func(q *Request) bool {
 		q.free = q.free && !strings.EqualFold(name, preflightHeader)
@@ -22,7 +22,7 @@ func HasHeader(name string) Condition {
 	}
 }
 
-// HeaderIs holds where one line of the header is this value.
+// HeaderIs matches if any line of the header equals value.
 func HeaderIs(name, value string) Condition {
 	return func(q *Request) bool {
 		holds := slices.Contains(q.headers(name), value)
@@ -31,12 +31,12 @@ func HeaderIs(name, value string) Condition {
 	}
 }
 
-// HasCookie holds where the cookie is there and not empty.
+// HasCookie matches if the cookie is present and not empty.
 func HasCookie(name string) Condition {
 	return func(q *Request) bool { return cookie(q, name) != "" }
 }
 
-// Method holds for these methods; GET stands for HEAD too.
+// Method matches the given methods. GET includes HEAD. With OPTIONS, the rule also counts CORS preflights.
 func Method(methods ...string) Condition {
 	return func(q *Request) bool {
 		q.free = q.free && !slices.Contains(methods, "OPTIONS")
@@ -44,9 +44,11 @@ func Method(methods ...string) Condition {
 	}
 }
 
-// Path holds for these paths. A pattern that ends in /* stands for all below, /api/* also for /api itself; another * stands for one element. Paths
-// are cleaned first, so that /api//x and /api/./x are /api/x, as most servers see them. Programs do not agree on what .. and an encoded slash
-// (%2F) in a path mean: a request for which another rule would decide if they are read in another way is refused with 400.
+// Path matches the given patterns. /api/* matches /api and everything below it. Any other * matches one element. Case
+// matters. Paths are cleaned first, so /api//x and /api/./x match /api/x.
+//
+// Servers disagree about ".." and the encoded slash %2F. If the choice of rule depends on how these are read, the
+// request gets 400. To allow encoded slashes, list both forms: Path("/projects/*/export", "/projects/*/*/export").
 func Path(patterns ...string) Condition {
 	return func(q *Request) bool {
 		p := q.path()
@@ -84,10 +86,10 @@ func cut(p string) (element, rest string, more bool) {
 	return p[:i], p[i:], true
 }
 
-// Not holds where the condition does not.
+// Not matches if the condition does not.
 func Not(c Condition) Condition { return func(q *Request) bool { return !c(q) } }
 
-// Any holds where one of the conditions does.
+// Any matches if at least one condition does.
 func Any(cs ...Condition) Condition {
 	return func(q *Request) bool {
 		return slices.ContainsFunc(cs, func(c Condition) bool { return c(q) })

@@ -7,17 +7,17 @@ import (
 	"net/http"
 )
 
-// writer notes what a handler answers. It can do what the writer below it can: see wrap.
+// writer records a handler's status and bytes. wrap keeps the abilities of the underlying writer.
 type writer struct {
 	http.ResponseWriter
-	status  int // the final one; 0: none yet
-	unnamed int // the status of a handler that names none; 0: 200, as ever
+	status  int // the final status; 0 until it is written
+	unnamed int // the status if the handler sets none; 0 means 200
 	bytes   int64
 }
 
-// What a writer is wrapped in. Handlers ask by type assertion whether they may flush or hijack, and must not be told what does not hold; a
-// struct of one pointer is an interface without an allocation. ReadFrom, WriteString, Push and CloseNotify need no such care: the first two
-// can always be done, the third may say that it is not supported, and the last may keep silent.
+// Handlers test for Flush and Hijack by type assertion, so each combination has its own type. A struct of one pointer
+// becomes an interface without an allocation. ReadFrom, WriteString, Push and CloseNotify have harmless fallbacks and
+// are always offered.
 type (
 	flushing         struct{ *writer }
 	hijacking        struct{ *writer }
@@ -33,7 +33,7 @@ func (w flushingHijacker) Flush()                                       { _ = w.
 func (w flushingHijacker) FlushError() error                            { return w.flush() }
 func (w flushingHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) { return w.hijack() }
 
-// wrap begins anew with the writer below. What it returns is good as long as w is.
+// wrap resets w to write to below. The result is valid as long as w is.
 func (w *writer) wrap(below http.ResponseWriter, unnamed int) http.ResponseWriter {
 	*w = writer{ResponseWriter: below, unnamed: unnamed}
 	flusher, hijacker := is[http.Flusher](below), is[http.Hijacker](below)
@@ -75,7 +75,7 @@ func (w *writer) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// begin is before the first byte.
+// begin runs before the first byte is written.
 func (w *writer) begin() {
 	switch {
 	case w.status != 0:
@@ -101,7 +101,7 @@ func (w *writer) WriteString(s string) (int, error) {
 	return n, err
 }
 
-// ReadFrom lets a file go to the connection without passing through here.
+// ReadFrom keeps sendfile working.
 func (w *writer) ReadFrom(r io.Reader) (n int64, err error) {
 	w.begin()
 	if from, ok := w.ResponseWriter.(io.ReaderFrom); ok {
@@ -113,7 +113,7 @@ func (w *writer) ReadFrom(r io.Reader) (n int64, err error) {
 	return n, err
 }
 
-// Push is of HTTP/2.
+// Push forwards an HTTP/2 push.
 func (w *writer) Push(target string, opts *http.PushOptions) error {
 	if p, ok := as[http.Pusher](w.ResponseWriter); ok {
 		return p.Push(target, opts)
@@ -121,7 +121,7 @@ func (w *writer) Push(target string, opts *http.PushOptions) error {
 	return http.ErrNotSupported
 }
 
-// CloseNotify is what handlers used before requests had contexts; gin still insists on it. A writer that has none never tells.
+// CloseNotify is obsolete, but gin requires it. The channel never fires if the underlying writer lacks the method.
 func (w *writer) CloseNotify() <-chan bool {
 	if n, ok := as[interface{ CloseNotify() <-chan bool }](w.ResponseWriter); ok {
 		return n.CloseNotify()
@@ -134,7 +134,7 @@ func (w *writer) flush() error {
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
-// hijack ends what HTTP has to do with the connection: another protocol is spoken from here on.
+// hijack hands the connection over to another protocol.
 func (w *writer) hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, rw, err := http.NewResponseController(w.ResponseWriter).Hijack()
 	if err == nil && w.status == 0 {

@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// through serves one request over HTTP by a handler whose writer is wrapped, and returns what came back and what was noted.
+// through serves one request with a wrapped writer. It returns the response and the writer's record.
 func through(t *testing.T, unnamed int, h http.HandlerFunc) (res *http.Response, body string, noted writer) {
 	t.Helper()
 	done := make(chan struct{})
@@ -130,7 +130,7 @@ func TestReadFromReachesTheWriterBelow(t *testing.T) {
 	}
 }
 
-// The kinds of writers that there are below, by what they can do.
+// These underlying writers have different abilities.
 type (
 	plainW struct{ http.ResponseWriter }
 	flushW struct {
@@ -163,7 +163,7 @@ var errHijack = errors.New("no connection here")
 
 func (noHijack) Hijack() (net.Conn, *bufio.ReadWriter, error) { return nil, nil, errHijack }
 
-// A handler that asks by type assertion is told what holds.
+// A type assertion succeeds only if the underlying writer has the ability.
 func TestNoMoreIsPromisedThanTheWriterBelowCanDo(t *testing.T) {
 	rec := httptest.NewRecorder()
 	plain := plainW{rec}

@@ -11,9 +11,11 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// UnaryClient makes calls of a client wait until the limit lets them pass, first come first served per key. key says whose usage counts,
-// by the full name of the method; nil: all calls to one target share a key. A call that cannot pass before its context ends fails at once
-// with RESOURCE_EXHAUSTED and is not sent. If no owner of the key answers until then, the call fails with UNAVAILABLE.
+// UnaryClient delays outgoing calls until the limit admits them, in order for each key. key maps the full method name
+// and the target to a key. If key is nil, the target is the key.
+//
+// A call that cannot pass before its deadline fails at once with RESOURCE_EXHAUSTED and is not sent. If no owner of the
+// key answers in time, the call fails with UNAVAILABLE.
 func UnaryClient(limit *jatah.Limiter, key func(method, target string) string) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if err := pace(ctx, limit, key, method, cc.Target()); err != nil {

@@ -1,20 +1,19 @@
-// Package grpcedge limits gRPC calls by the rules of [edge]: interceptors for servers, and for clients that pace what they call.
+// Package grpcedge has gRPC interceptors that limit servers by the rules of [edge] and that pace clients.
 //
 // # A call as a request
 //
-// Rules see a call as a request with the method POST, the path "/package.Service/Method", the metadata as headers, the address of the
-// peer and the context of the call. So edge.Path("/shop.Orders/*") is for all calls of a service, and edge.AccountFromContext reads what
-// an authenticating interceptor before this one has put into the context. There is no body: costs of body fields do not work here.
+// Rules see a call as POST /package.Service/Method, with the metadata as headers. So edge.Path("/shop.Orders/*")
+// matches a whole service. edge.AccountFromContext reads the account that an earlier interceptor has stored. Costs from
+// body fields do not work. A limit with a queue delays the call until its turn.
 //
 // # Answers
 //
-// A refusal is the status RESOURCE_EXHAUSTED with a RetryInfo detail that says how long to wait, where that helps, and the fields
-// retry-after, ratelimit and ratelimit-policy in the header metadata; what the node cannot decide is UNAVAILABLE, a bad request
-// INVALID_ARGUMENT. Nothing in it depends on whether an account exists.
+// A refusal is RESOURCE_EXHAUSTED. It has a RetryInfo detail if waiting helps. The header metadata has retry-after,
+// ratelimit and ratelimit-policy. An undecided call is UNAVAILABLE, and a bad request is INVALID_ARGUMENT. No answer
+// reveals whether an account exists.
 //
 // # The end of a call
 //
-// A permit is held until the handler has returned, for a stream until the stream's handler has. Rules that count failures, or charge
-// afterwards, see the status code as the HTTP status that it is commonly mapped to (UNAUTHENTICATED is 401), and the size of the
-// messages sent as bytes.
+// A permit is held until the handler returns. Use.Counts and Use.After see the usual HTTP status for the code, such as
+// 401 for UNAUTHENTICATED. They see the size of the sent messages as bytes.
 package grpcedge

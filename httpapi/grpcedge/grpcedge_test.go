@@ -90,7 +90,7 @@ func serve(t *testing.T, node *jatah.Node, s *service, rules []edge.Rule, opts .
 	return healthpb.NewHealthClient(conn)
 }
 
-// as is a context of a caller who is known.
+// as returns a context that calls as the account.
 func as(ctx context.Context, account string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "test-account", account)
 }
@@ -136,7 +136,8 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 	if err := check(as(t.Context(), "bob"), c); err != nil {
 		t.Errorf("another account: %v", err)
 	}
-	if err := check(t.Context(), c); status.Code(err) != codes.Unknown { // the rule is for accounts: there is no verdict by it
+	// The rule matches only accounts, so it does not decide this call.
+	if err := check(t.Context(), c); status.Code(err) != codes.Unknown {
 		t.Errorf("nobody known: %v", err)
 	}
 	if seen.Load() != 5 {

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/grpcedge"
 )
 
-// The name of a method is what it is: a server that serves unknown methods does not unescape it either.
+// The edge does not unescape a method name, because gRPC servers do not.
 func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
 	node := startNode(t, jatah.Limit{Name: "calls", Rate: jatah.PerDay(100)})
 	var path string
@@ -32,7 +32,7 @@ func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
 	}
 }
 
-// A caller that hangs up does not get the work of the handler for nothing.
+// A caller that hangs up still pays for the handler's work.
 func TestACallThatIsCancelledCountsAsAFailure(t *testing.T) {
 	node := startNode(t, jatah.Limit{Name: "tries", Rate: jatah.PerDay(10)})
 	use := edge.Use{Limit: "tries", Key: []edge.Part{edge.Text("k")}, Counts: edge.Failures()}

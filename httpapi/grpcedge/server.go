@@ -75,14 +75,14 @@ func (s *stream) SendMsg(m any) error {
 	return err
 }
 
-// begin decides about a call. The error is the answer to one that is refused.
+// begin decides a call. The error is the status of a refusal.
 func begin(ctx context.Context, e *edge.Edge, method string, setHeader func(metadata.MD)) (*edge.Verdict, error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		from = p.Addr.String()
 	}
 	header, host := headerOf(ctx)
-	// Escaped, since nothing in it is to be unescaped: that of a method that only a handler for unknown ones knows is as the client likes.
+	// Escape the name, because Describe unescapes it. A client can send any name to a handler for unknown methods.
 	target := (&url.URL{Path: method}).EscapedPath()
 	q, err := e.Describe(ctx, http.MethodPost, host, target, from, header)
 	if err != nil {
@@ -96,7 +96,7 @@ func begin(ctx context.Context, e *edge.Edge, method string, setHeader func(meta
 	return v, refusal(v)
 }
 
-// headerOf is the metadata as headers. Names of pseudo-headers and binary values are left out.
+// headerOf converts the metadata to headers, without pseudo-headers and binary values.
 func headerOf(ctx context.Context) (h http.Header, host string) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	h = make(http.Header, len(md))
@@ -112,7 +112,7 @@ func headerOf(ctx context.Context) (h http.Header, host string) {
 	return h, host
 }
 
-// fieldsOf are the fields that HTTP answers have, as metadata.
+// fieldsOf returns the rate limit headers as metadata.
 func fieldsOf(v *edge.Verdict) metadata.MD {
 	h := http.Header{}
 	v.SetHeaders(h)
@@ -140,7 +140,7 @@ func refusal(v *edge.Verdict) error {
 	return st.Err()
 }
 
-// roundUp makes whole milliseconds of a wait: who comes back then is not too early.
+// roundUp rounds a wait up to milliseconds, so that the client does not retry too early.
 func roundUp(d time.Duration) time.Duration {
 	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
 }

@@ -12,7 +12,7 @@ import (
 // CeilSeconds rounds a wait up to whole seconds.
 func CeilSeconds(d time.Duration) int64 { return CeilDiv(d, time.Second) }
 
-// CeilDiv is how many whole units a wait has, rounded up; 0 for none.
+// CeilDiv returns d in whole units, rounded up. It is 0 if d is not positive.
 func CeilDiv(d, unit time.Duration) int64 {
 	if d <= 0 {
 		return 0
@@ -20,7 +20,7 @@ func CeilDiv(d, unit time.Duration) int64 {
 	return int64((d-1)/unit) + 1
 }
 
-// AppendMillis writes a wait in whole milliseconds as JSON, rounded up; null: never.
+// AppendMillis writes a wait as JSON, in milliseconds rounded up. jatah.Never becomes null.
 func AppendMillis(b []byte, d time.Duration) []byte {
 	if d == jatah.Never {
 		return append(b, "null"...)
@@ -53,8 +53,8 @@ func resets(d *jatah.Decision) bool {
 	return d.ResetAfter > 0 || d.OK && d.Remaining > 0 && d.RetryAfter != jatah.Never
 }
 
-// AppendPolicy writes the RateLimit-Policy list of a limit: one member, or one for each of several rates. The first has the name of the limit,
-// the others that with -2, -3 and so on.
+// AppendPolicy writes a limit's RateLimit-Policy list, with one member for each rate. The first member has the limit's
+// name. The others add -2, -3 and so on.
 func AppendPolicy(b []byte, l *jatah.Limit) []byte {
 	if l.Algorithm == jatah.Concurrency {
 		return append(appendPolicyItem(b, l.Name, jatah.Rate{}, l.Max), `;qu="concurrent-requests"`...)
@@ -107,8 +107,7 @@ func fillSeconds(r jatah.Rate, burst int64) int64 {
 	return int64(seconds)
 }
 
-// appendSFString writes a String of RFC 9651. It can hold printable ASCII only;
-// anything else becomes a question mark (the names of limits are ASCII).
+// appendSFString writes a String of RFC 9651. Bytes outside printable ASCII become question marks.
 func appendSFString(b []byte, s string) []byte {
 	b = append(b, '"')
 	for i := 0; i < len(s); i++ {

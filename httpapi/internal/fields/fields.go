@@ -1,8 +1,7 @@
-// Package fields writes the header fields that tell a client of its limits: Retry-After, RateLimit and RateLimit-Policy
-// (draft-ietf-httpapi-ratelimit-headers-10), X-RateLimit-Limit, -Remaining, -Reset, and these three without the X.
+// Package fields writes the rate limit headers: Retry-After, RateLimit and RateLimit-Policy
+// (draft-ietf-httpapi-ratelimit-headers-10), and X-RateLimit-Limit, -Remaining and -Reset with or without the X.
 //
-// Waits are rounded up, so that a client that waits as long as it was told is not too early. Nothing is kept but the
-// buffer of a [Set], which its owner reuses.
+// Waits are rounded up, so that a client never retries too early.
 package fields
 
 import (
@@ -14,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Options says which fields there are. The zero value is all but the older ones.
+// Options selects the fields. The zero value selects all but the legacy fields.
 type Options struct {
 	OmitRateLimit  bool // RateLimit and RateLimit-Policy
 	OmitXRateLimit bool // X-RateLimit-Limit, -Remaining, -Reset
@@ -22,13 +21,13 @@ type Options struct {
 	ResetEpoch     bool // resets are Unix times in seconds, not seconds from now
 }
 
-// Item is what is told of one limit: its definition as it holds for the key, and what was decided.
+// Item is one limit's definition for a key, with its decision.
 type Item struct {
 	Limit    *jatah.Limit
 	Decision *jatah.Decision
 }
 
-// The values of an answer, as indexes of Values.
+// These are the indexes of Values.
 const (
 	Length     = iota // Content-Length
 	RetryAfter        // Retry-After
@@ -40,8 +39,7 @@ const (
 	Num
 )
 
-// Names are canonical in the sense of net/http, so that they can be set in a header map as they are. Those of Limit and what follows are in
-// XNames and LegacyNames.
+// Names holds canonical header names, ready for use as map keys. XNames and LegacyNames hold the rest.
 var Names = [Limit]string{Length: "Content-Length", RetryAfter: "Retry-After", RateLimit: "Ratelimit", Policy: "Ratelimit-Policy"}
 
 // XNames and LegacyNames are the names of Limit, Remaining and Reset, which have the same values in both families.
@@ -50,20 +48,20 @@ var (
 	LegacyNames = [Num - Limit]string{"Ratelimit-Limit", "Ratelimit-Remaining", "Ratelimit-Reset"}
 )
 
-// Values are the values of an answer; an empty one is left out. They are parts of one string, but for those of a Fixed.
+// Values holds the header values of one response. Empty values are not sent.
 type Values [Num]string
 
-// block is values with room for what most answers say, so that they take one allocation.
+// block holds Values and their usual text in one allocation.
 type block struct {
 	vals Values
 	text [64]byte
 }
 
-// Set collects values in one buffer, to make them one string at the end. The zero value is ready; it is for one goroutine.
+// Set collects header values in a reusable buffer. The zero value is ready. It is not safe for concurrent use.
 type Set struct {
 	b             []byte
 	end           [Num]int
-	policy, limit string // those that are made already; "": see end
+	policy, limit string // precomputed values; if "", the value is in b
 }
 
 func (s *Set) done(i int) { s.end[i] = len(s.b) }
@@ -86,7 +84,7 @@ func (s *Set) Values() *Values {
 	return vals
 }
 
-// cut copies what was collected.
+// cut copies the buffer into a string.
 func (s *Set) cut() (all string, vals *Values) {
 	if len(s.b) == 0 || len(s.b) > len(block{}.text) {
 		return string(s.b), new(Values)
@@ -96,8 +94,8 @@ func (s *Set) cut() (all string, vals *Values) {
 	return unsafe.String(&to.text[0], len(s.b)), &to.vals // nobody writes into the text any more
 }
 
-// Begin forgets what was collected, and takes what is not about limits: length, that of the body (-1: not told), and retry, how long to wait
-// (0 or jatah.Never: not told).
+// Begin resets the Set. length is the Content-Length, or -1 for none. retry is the Retry-After, or 0 or jatah.Never for
+// none.
 func (s *Set) Begin(length int, retry time.Duration) {
 	*s = Set{b: s.b[:0]}
 	if length >= 0 {
@@ -110,8 +108,8 @@ func (s *Set) Begin(length int, retry time.Duration) {
 	}
 }
 
-// Add takes what is told of the limits: in the lists of all of them, in the other fields of the one that is tightest. It is called once after
-// Begin. Of several items with one name the tightest is told. wall is when they were decided.
+// Add renders the limits. Call it once after Begin. The lists get the tightest item of each name. The other fields get
+// the tightest item of all. wall returns the time of the decision.
 func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 	if len(items) == 0 {
 		return
@@ -133,7 +131,7 @@ func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 	s.left(o, wall, one.Decision)
 }
 
-// left takes what was decided of the one limit that the fields besides the lists tell of.
+// left renders the Remaining and Reset fields.
 func (s *Set) left(o Options, wall func() time.Time, d *jatah.Decision) {
 	s.b = strconv.AppendInt(s.b, d.Remaining, 10)
 	s.done(Remaining)
@@ -171,7 +169,7 @@ func (s *Set) lists(items []Item) {
 	}
 }
 
-// hidden says that a tighter item of the same limit stands for this one: for a client that has used a limit by two keys it is one policy.
+// hidden reports whether a tighter item of the same limit replaces item i. A limit used with two keys is listed once.
 func hidden(items []Item, i int) bool {
 	for j := range items {
 		if j == i || items[j].Limit.Name != items[i].Limit.Name {
@@ -184,8 +182,8 @@ func hidden(items []Item, i int) bool {
 	return false
 }
 
-// Tighter says that a client must heed d more than the other: of two refusals the longer one, of a refusal and an admission the refusal, of two
-// admissions the one with less left.
+// Tighter reports whether d restricts the client more than the other decision. A refusal beats an admission. Among
+// refusals the longer wait wins. Among admissions the smaller Remaining wins.
 func Tighter(d, than *jatah.Decision) bool {
 	switch {
 	case d.OK != than.OK:
@@ -196,7 +194,7 @@ func Tighter(d, than *jatah.Decision) bool {
 	return d.RetryAfter > than.RetryAfter
 }
 
-// Put sets the fields, in place of those with the same names. The header map shares the values, which nobody changes in place.
+// Put sets the fields and replaces existing ones. The header map shares the values, so do not change them in place.
 func (v *Values) Put(head http.Header, o Options) {
 	for i, name := range Names {
 		if v[i] != "" {

@@ -21,7 +21,7 @@ func refused(wait time.Duration) *jatah.Decision {
 	return &jatah.Decision{RetryAfter: wait, ResetAfter: wait}
 }
 
-// rendered is what a header map holds after the items, in the order of names.
+// rendered returns the header values for the items, ordered by name.
 func rendered(o Options, retry time.Duration, items ...Item) *Values {
 	var s Set
 	s.Begin(-1, retry)
@@ -113,7 +113,7 @@ func TestMergeKeepsWhatIsThere(t *testing.T) {
 	}
 }
 
-// A refusal with nothing left speaks for the whole, also where another limit has nothing left either.
+// A refusal wins over another limit that also has nothing left.
 func TestMergeTellsOfTheRefusal(t *testing.T) {
 	head := http.Header{"X-Ratelimit-Limit": {"7"}, "X-Ratelimit-Remaining": {"0"}, "X-Ratelimit-Reset": {"9"}}
 	o := Options{Legacy: true}

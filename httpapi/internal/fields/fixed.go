@@ -10,11 +10,11 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// Fixed is what is told of a limit whatever was decided. Make it with FixedOf. It is not changed afterwards, and shared.
+// Fixed holds the header values that depend only on a limit's definition. Use FixedOf. It is immutable.
 type Fixed struct {
-	item   string // the member of the RateLimit list, up to what is left
+	item   string // the RateLimit member up to "r="
 	policy string // the RateLimit-Policy list
-	limit  string // of X-RateLimit-Limit
+	limit  string // X-RateLimit-Limit
 }
 
 // FixedOf renders a definition as it holds for a key.
@@ -40,21 +40,21 @@ func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *jatah.Decision)
 	s.left(o, wall, d)
 }
 
-// mostKept is far above the plans of all limits of a node.
+// mostKept bounds the cache. It is far above a node's usual number of plans.
 const mostKept = 4096
 
-// Kept remembers what was made of terms. The zero value is ready; safe for concurrent use.
+// Kept caches a value for each set of terms. The zero value is ready and safe for concurrent use.
 type Kept[T any] struct {
 	all sync.Map // of *inside.Terms to *T
 	n   atomic.Int64
 }
 
-// Of is what was made of these terms, made from them now if that was not done yet.
+// Of returns the cached value for t. It calls from on a miss.
 func (k *Kept[T]) Of(t *inside.Terms, from func(*inside.Terms) *T) *T {
 	if x, ok := k.all.Load(t); ok {
 		return x.(*T)
 	}
-	// Terms that were defined anew are never asked for again. Nobody tells of them, so all go when there are many.
+	// The cache never learns that terms were replaced, so it drops everything when it is full.
 	if k.n.Add(1) > mostKept {
 		k.all.Clear()
 		k.n.Store(1)

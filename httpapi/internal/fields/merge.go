@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// Merge sets the fields of a response that may have some already, of a limiter around this one. RateLimit and RateLimit-Policy are lists: ours are
-// appended, as lines of their own. What is there by the same name is kept, unless ours has less left. In the other families there is room for one
-// limit: the one with the least left. A Retry-After that is there is replaced, since who refuses last refuses alone.
+// Merge adds the fields to a response that an outer limiter may have filled. It appends to the lists RateLimit and
+// RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
+// Retry-After, because only the last limiter refuses.
 func (v *Values) Merge(head http.Header, o Options) {
 	if head[Names[RateLimit]] == nil && head[Names[Policy]] == nil && head[XNames[1]] == nil && head[LegacyNames[1]] == nil {
 		v.Put(head, o)
@@ -31,7 +31,7 @@ func (v *Values) Merge(head http.Header, o Options) {
 	mergeList(head, Names[Policy], v[Policy], func(name, _, _ string) bool { return replaced[name] })
 }
 
-// leastLeft says whether ours has less left than what the header says, or as little and refuses. Then it makes room.
+// leastLeft reports whether v has less left than the header, or the same and refuses. If so, it deletes the old fields.
 func (v *Values) leastLeft(head http.Header, names *[Num - Limit]string) bool {
 	if there := head[names[Remaining-Limit]]; len(there) > 0 {
 		ours, theirs := number(v[Remaining]), number(there[0])
@@ -45,7 +45,7 @@ func (v *Values) leastLeft(head http.Header, names *[Num - Limit]string) bool {
 	return true
 }
 
-// mergeList appends our members to a list. better says whether our member takes the place of theirs with the same name.
+// mergeList appends our members to a list. better decides between two members with the same name.
 func mergeList(head http.Header, field, list string, better func(name, ours, theirs string) bool) {
 	if list == "" {
 		return
@@ -62,7 +62,7 @@ func mergeList(head http.Header, field, list string, better func(name, ours, the
 		fresh = append(fresh, ours)
 	}
 	if len(fresh) > 0 {
-		lines = append(lines[:len(lines):len(lines)], strings.Join(fresh, ", ")) // the lines may be shared with whoever set them
+		lines = append(lines[:len(lines):len(lines)], strings.Join(fresh, ", ")) // copies shared lines
 	}
 	head[field] = lines
 }
@@ -94,13 +94,13 @@ func without(lines []string, name string) []string {
 	return left
 }
 
-// lessLeft compares two members of RateLimit: fewer units, or as few and longer to wait.
+// lessLeft reports whether our member has fewer units left, or as many and a longer wait.
 func lessLeft(ours, theirs string) bool {
 	r, than := param(ours, ";r="), param(theirs, ";r=")
 	return r < than || r == than && param(ours, ";t=") > param(theirs, ";t=")
 }
 
-// param is a parameter of a member, after its name; the most there can be if it has none.
+// param returns a member's parameter, or math.MaxInt64 if it is missing.
 func param(member, key string) int64 {
 	_, params, ok := strings.Cut(member[len(quoted(member)):], key)
 	if !ok {
@@ -120,7 +120,7 @@ func number(s string) int64 {
 	return n
 }
 
-// members are those of a line of a list, each with its name as it is written, quotes and all. What does not begin with a string has no name.
+// members yields each member of a list with its quoted name. The name is "" if the member does not start with a string.
 func members(line string) iter.Seq2[string, string] {
 	return func(yield func(name, member string) bool) {
 		for line != "" {
@@ -138,7 +138,7 @@ func members(line string) iter.Seq2[string, string] {
 	}
 }
 
-// quoted is the string with which s begins, with its quotes; "": s begins otherwise. A string that does not end ends with s.
+// quoted returns the quoted string at the start of s, with its quotes, or "". An unclosed string runs to the end of s.
 func quoted(s string) string {
 	if s == "" || s[0] != '"' {
 		return ""

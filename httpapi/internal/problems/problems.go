@@ -1,4 +1,4 @@
-// Package problems writes errors in the form of RFC 9457, application/problem+json: type, title, status, detail and what else an error has.
+// Package problems writes errors as application/problem+json (RFC 9457).
 package problems
 
 import (
@@ -7,14 +7,14 @@ import (
 	"unicode/utf8"
 )
 
-// Type is the prefix of the type member. What follows it (the slug) is fixed and may be compared by clients; titles and details may change.
+// Type is the prefix of a problem's type. The slug after it is stable, but titles and details may change.
 const Type = "urn:jatah:problem:"
 
-// ContentType is that of a problem.
+// ContentType is the media type of a problem.
 const ContentType = "application/problem+json"
 
-// Append writes the members that every problem has, without the closing brace, so that more can follow: each with a comma before it.
-// detail is a sentence that says what to do.
+// Append writes the common members of a problem. It omits the closing brace, so that the caller can add members. detail
+// is a sentence that says what to do.
 func Append(b []byte, slug string, status int, detail string) []byte {
 	b = append(b, `{"type":"`...)
 	b = append(b, Type...)
@@ -27,7 +27,7 @@ func Append(b []byte, slug string, status int, detail string) []byte {
 	return AppendString(b, detail)
 }
 
-// AppendString writes a string as JSON. Bytes that are no UTF-8 become U+FFFD.
+// AppendString writes a JSON string. Invalid UTF-8 becomes U+FFFD.
 func AppendString(b []byte, s string) []byte {
 	const hex = "0123456789abcdef"
 	b = append(b, '"')

@@ -1,7 +1,7 @@
-// Package refusals logs who is refused, at a rate that no flood can raise: at most one line for each limit in a while.
+// Package refusals logs refused keys, with at most one line for each limit and interval.
 //
-// The first refusal of a limit is logged at once. Those that come within the interval after a line are counted, and told of in one
-// line at its end, with the first of their keys as an example. Keys are escaped and cut: who is refused chooses them.
+// The first refusal is logged at once. Further refusals are summed up in one line at the end of the interval, with one
+// key as an example. Keys are escaped and shortened, because clients choose them.
 package refusals
 
 import (
@@ -15,29 +15,29 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// Interval is between two lines of one limit, where New is given none.
+// Interval is the default time between two lines of one limit.
 const Interval = time.Second
 
 // longestKey is how much of a key is shown, in bytes before they are escaped.
 const longestKey = 80
 
-// Log writes the lines. A nil Log writes nothing, and costs nothing. Safe for any number of goroutines; it has nothing to close.
+// Log writes the lines. A nil Log does nothing. It is safe for concurrent use and needs no Close.
 type Log struct {
 	logger *slog.Logger
 	every  time.Duration
 
 	mu     sync.Mutex
-	recent map[string]*recent // by limit: those that had a line within the interval
+	recent map[string]*recent // the limits that logged within the interval
 }
 
-// recent is what came since the last line of a limit.
+// recent counts the refusals since a limit's last line.
 type recent struct {
 	n     int
-	key   string // of the first
+	key   string // the first refused key
 	retry time.Duration
 }
 
-// New returns a Log that writes to logger, one line for each limit in every, 0: Interval.
+// New returns a Log that writes to logger. every is the interval, and 0 means Interval.
 func New(logger *slog.Logger, every time.Duration) *Log {
 	if every <= 0 {
 		every = Interval
@@ -45,7 +45,7 @@ func New(logger *slog.Logger, every time.Duration) *Log {
 	return &Log{logger: logger, every: every, recent: map[string]*recent{}}
 }
 
-// Note tells of a refusal. limit must be a name of the configuration, not one of a request: each takes memory for an interval. retry is
+// Note records a refusal. Each limit name takes memory for an interval, so limit must name an existing limit. retry is
 // Decision.RetryAfter.
 func (l *Log) Note(limit, key string, retry time.Duration) {
 	if l == nil {
@@ -65,7 +65,7 @@ func (l *Log) Note(limit, key string, retry time.Duration) {
 	l.logger.Info("refused", "limit", limit, "key", show(key), "retry_after", wait(retry))
 }
 
-// later tells of what comes in the interval that begins, when it ends.
+// later schedules the summary for the end of the interval.
 func (l *Log) later(limit string) {
 	time.AfterFunc(l.every, func() {
 		l.mu.Lock()
@@ -90,7 +90,7 @@ func wait(d time.Duration) string {
 	return d.Round(time.Millisecond).String()
 }
 
-// show is a key for a reader: cut, and without characters that a terminal or a log would obey. The parts of a joined key are in brackets.
+// show shortens a key and escapes its control characters. It puts the parts of a joined key in brackets.
 func show(key string) string {
 	parts := inspect.SplitKey(key)
 	if len(parts) == 1 {
@@ -112,7 +112,7 @@ func show(key string) string {
 	return b.String()
 }
 
-// escape is quoting without the quotes: handlers of logs add those that they need.
+// escape quotes s without the outer quotes, which log handlers add themselves.
 func escape(s string, most int) string {
 	end := ""
 	if len(s) > most {

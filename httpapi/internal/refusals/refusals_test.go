@@ -52,7 +52,7 @@ func expect(t *testing.T, lines []string, want ...string) {
 	}
 }
 
-// TestOneLineASecond: the first at once, the others in sum, and nothing is lost when they end.
+// The first refusal is logged at once and the others as a sum. No count is lost.
 func TestOneLineASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, logger := newPage()
@@ -113,7 +113,7 @@ func TestFloodsOfRefusals(t *testing.T) {
 	})
 }
 
-// TestKeysAreHarmless: whatever a key contains, the log has one line for it, without control characters.
+// Any key is logged on one line, without control characters.
 func TestKeysAreHarmless(t *testing.T) {
 	for _, c := range []struct{ key, want string }{
 		{"user:42", "user:42"},
