@@ -96,12 +96,14 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 // would silently give all its visitors one key.
 func (h *Handler) untrusted(w http.ResponseWriter, r *http.Request) {
 	if h.strange.comes(time.Now()) {
-		h.cfg.Logger.Warn("forward auth asked by a peer that is not trusted: if it is a proxy of yours, add it to trusted_proxies", "peer", r.RemoteAddr)
+		h.cfg.Logger.Warn("forward auth asked by a peer that is not trusted: if it is a proxy of yours, "+
+			"add it to trusted_proxies", "peer", r.RemoteAddr)
 	}
 	// Proxies would take 401 or 403 for a denial.
 	writeProblem(w, &problem{
 		slug: "untrusted-proxy", status: http.StatusBadRequest,
-		detail: "Nobody but a trusted proxy may ask by forward auth: add the address of the proxy, which is in the log of this node, to trusted_proxies.",
+		detail: "Nobody but a trusted proxy may ask by forward auth: add the address of the proxy, " +
+			"which is in the log of this node, to trusted_proxies.",
 	})
 }
 

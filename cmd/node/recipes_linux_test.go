@@ -89,7 +89,8 @@ func TestCORSRecipesForPagesWithCookies(t *testing.T) {
 	for _, p := range proxies {
 		t.Run(p.name, func(t *testing.T) {
 			f := p.start(t, startRecipeNode(t, behindProxies), startApp(t), changes[p.name]...)
-			if a := servesAPage(t, f, "127.0.0.2", shopOrigin); a.head.Get("Access-Control-Allow-Credentials") != "true" {
+			a := servesAPage(t, f, "127.0.0.2", shopOrigin)
+			if a.head.Get("Access-Control-Allow-Credentials") != "true" {
 				t.Errorf("no credentials are allowed: %+v", a)
 			}
 		})

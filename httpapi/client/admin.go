@@ -158,7 +158,8 @@ func (v *Cluster) UnmarshalJSON(data []byte) error {
 	}
 	for i, m := range b.Members {
 		v.Members[i] = Member{
-			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, State: m.State, Incarnation: m.Incarnation, Self: m.Self,
+			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, State: m.State, Incarnation: m.Incarnation,
+			Self:  m.Self,
 			Since: m.Since, Partitions: m.Partitions, Silent: m.Silent,
 			InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
 			Heard: wait(&m.HeardMS), Protocol: m.Protocol, Secrets: m.Secrets,
@@ -189,6 +190,8 @@ func (c *Client) Cluster(ctx context.Context) (v Cluster, err error) {
 // Forget tells the cluster that a failed member will not come back. The error is ErrUnknownNode for an unknown name,
 // and ErrConflict if the member is alive.
 func (c *Client) Forget(ctx context.Context, node string) error {
-	_, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/forget?node=" + url.QueryEscape(node), safe: true, already: ErrUnknownNode})
+	_, err := c.do(ctx, &call{
+		method: http.MethodPost, path: "/v1/forget?node=" + url.QueryEscape(node), safe: true, already: ErrUnknownNode,
+	})
 	return err
 }

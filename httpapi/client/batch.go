@@ -63,7 +63,8 @@ func newBatcher(c *Client, cfg Batch) (*batcher, error) {
 	case cfg.Max < 0 || cfg.Max > maxItems:
 		return nil, fmt.Errorf("%w: Batch.Max: %d is not from 0 to %d", ErrConfig, cfg.Max, maxItems)
 	case cfg.Calls < 0 || cfg.Calls > 0 && cfg.Max == 0:
-		return nil, fmt.Errorf("%w: Batch.Calls: %d; it must not be negative, and needs Batch.Max", ErrConfig, cfg.Calls)
+		return nil, fmt.Errorf("%w: Batch.Calls: %d; it must not be negative, and needs Batch.Max",
+			ErrConfig, cfg.Calls)
 	case cfg.Max == 0:
 		return nil, nil
 	}

@@ -82,7 +82,8 @@ func New(cfg Config) (*Client, error) {
 		}
 		c.http = &http.Client{Transport: pool}
 	} else if cfg.CAFile != "" || cfg.CertFile != "" || cfg.KeyFile != "" {
-		return nil, fmt.Errorf("%w: CAFile, CertFile and KeyFile are for the client's own pool; with HTTP set the TLSClientConfig of its transport", ErrConfig)
+		return nil, fmt.Errorf("%w: CAFile, CertFile and KeyFile are for the client's own pool; "+
+			"with HTTP set the TLSClientConfig of its transport", ErrConfig)
 	}
 	if c.token != nil {
 		c.http = withoutLeaks(c.http)
@@ -105,7 +106,8 @@ func baseOf(addr string) (base, shown string, err error) {
 	}
 	u, err := url.Parse(base)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" || u.Fragment != "" {
-		return "", "", fmt.Errorf("%w: Addrs: %q is no address of a node; write it as http://127.0.0.1:8080", ErrConfig, addr)
+		return "", "", fmt.Errorf("%w: Addrs: %q is no address of a node; write it as http://127.0.0.1:8080",
+			ErrConfig, addr)
 	}
 	return strings.TrimRight(base, "/"), strings.TrimRight(u.Redacted(), "/"), nil
 }
@@ -119,7 +121,9 @@ func newPool(secure *tls.Config) http.RoundTripper {
 	case secure == nil: // the program has replaced the default transport
 		return http.DefaultTransport
 	default: // explicit TLS settings win
-		t = &http.Transport{Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second}
+		t = &http.Transport{
+			Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
+		}
 	}
 	if secure != nil {
 		t.TLSClientConfig = secure
@@ -178,7 +182,9 @@ func (c *Client) TakeAll(ctx context.Context, rs []Request) (All, error) {
 	if err != nil {
 		return All{}, err
 	}
-	a, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/take-all", body: body, once: c.onceKey(), denies: true})
+	a, err := c.do(ctx, &call{
+		method: http.MethodPost, path: "/v1/take-all", body: body, once: c.onceKey(), denies: true,
+	})
 	if err != nil {
 		return All{}, err
 	}

@@ -171,7 +171,8 @@ func (c *Client) Peek(ctx context.Context, r Request) (State, error) {
 	}
 	return State{
 		Limit: b.Limit, Key: r.Key, Plan: b.Plan, Owner: b.Owner, Mode: b.Mode,
-		Burst: b.Burst, Remaining: b.Remaining, Balance: b.Balance, Outstanding: b.Outstanding, Credit: b.Credit, Held: b.Held,
+		Burst: b.Burst, Remaining: b.Remaining, Balance: b.Balance, Outstanding: b.Outstanding, Credit: b.Credit,
+		Held:       b.Held,
 		RetryAfter: wait(b.RetryAfterMS), ResetAfter: wait(b.ResetAfterMS), Age: wait(&b.AgeMS),
 	}, nil
 }

@@ -105,7 +105,8 @@ func (p *pauses) wait(ctx context.Context, key string) error {
 			return fmt.Errorf("%w: %q for %v, which is more than is waited for", ErrPaused, key, left)
 		}
 		if end, ends := ctx.Deadline(); ends && time.Until(end) <= left {
-			return fmt.Errorf("%w: the remote paused %q for %v, there are %v", ErrDeadline, key, left, max(0, time.Until(end)))
+			return fmt.Errorf("%w: the remote paused %q for %v, there are %v",
+				ErrDeadline, key, left, max(0, time.Until(end)))
 		} else if ends {
 			left += min(random(p.retry.Base), (time.Until(end)-left)/2)
 		} else {

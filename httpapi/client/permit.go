@@ -34,7 +34,9 @@ type Permit struct {
 func (c *Client) Acquire(ctx context.Context, limit string, key Key, ttl time.Duration) (*Permit, Decision, error) {
 	// Read the clock before sending, so that the expiry is never too late.
 	sent := time.Now()
-	a, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, key, "", ttl), denies: true})
+	a, err := c.do(ctx, &call{
+		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, key, "", ttl), denies: true,
+	})
 	if err != nil {
 		return nil, Decision{}, err
 	}
@@ -106,8 +108,12 @@ func (p *Permit) Release(ctx context.Context) error {
 }
 
 // Renew is Permit.Renew for a permit of which only the id is known.
-func (c *Client) Renew(ctx context.Context, limit string, key Key, id string, ttl time.Duration) (time.Duration, error) {
-	a, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, key, id, ttl), safe: true})
+func (c *Client) Renew(
+	ctx context.Context, limit string, key Key, id string, ttl time.Duration,
+) (time.Duration, error) {
+	a, err := c.do(ctx, &call{
+		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, key, id, ttl), safe: true,
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -122,7 +128,8 @@ func (c *Client) Renew(ctx context.Context, limit string, key Key, id string, tt
 // unless an earlier try of this call may have released it.
 func (c *Client) Release(ctx context.Context, limit string, key Key, id string) error {
 	_, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/release", body: permitBody(limit, key, id, 0), safe: true, already: ErrUnknownPermit,
+		method: http.MethodPost, path: "/v1/release", body: permitBody(limit, key, id, 0), safe: true,
+		already: ErrUnknownPermit,
 	})
 	return err
 }

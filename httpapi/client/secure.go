@@ -55,7 +55,8 @@ func newCredential(cfg *Config) (*credential, error) {
 // bearer builds the value of Authorization. The error does not show the token.
 func bearer(token string) ([]string, error) {
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
-		return nil, errors.New("is no token: it must be one word of ASCII, as it stands in the tokens_file of the nodes")
+		return nil, errors.New("is no token: it must be one word of ASCII, " +
+			"as it stands in the tokens_file of the nodes")
 	}
 	return []string{"Bearer " + token}, nil
 }

@@ -170,7 +170,8 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	if k.body != nil {
 		body = bytes.NewReader(k.body)
 	}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(limited, w.trace()), k.method, c.addrs[at]+k.path, body)
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(limited, w.trace()), k.method, c.addrs[at]+k.path,
+		body)
 	if err != nil {
 		t.err = fmt.Errorf("client: %w", err)
 		return t

@@ -66,7 +66,8 @@ func New(c Config) (*Resolver, error) {
 	r := &Resolver{proxies: proxies, unix: c.TrustUnix, header: forwardedFor, bits: 64, warn: warnings{to: c.Logger}}
 	if c.Header != "" {
 		if !isToken(c.Header) {
-			return nil, fmt.Errorf("%w: Header %q is not the name of a header: want one such as X-Forwarded-For or CF-Connecting-IP",
+			return nil, fmt.Errorf("%w: Header %q is not the name of a header: "+
+				"want one such as X-Forwarded-For or CF-Connecting-IP",
 				ErrConfig, c.Header)
 		}
 		if !r.trustsAnybody() {
@@ -77,7 +78,8 @@ func New(c Config) (*Resolver, error) {
 	}
 	if c.IPv6Prefix != 0 {
 		if c.IPv6Prefix < 1 || c.IPv6Prefix > 128 {
-			return nil, fmt.Errorf("%w: IPv6Prefix %d: want 1 to 128 bits; networks have 64, customers often 56 or 48", ErrConfig, c.IPv6Prefix)
+			return nil, fmt.Errorf("%w: IPv6Prefix %d: want 1 to 128 bits; networks have 64, customers often 56 or 48",
+				ErrConfig, c.IPv6Prefix)
 		}
 		r.bits = c.IPv6Prefix
 	}

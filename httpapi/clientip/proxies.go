@@ -41,7 +41,8 @@ func ParseProxies(list []string) ([]netip.Prefix, error) {
 
 func parseProxy(s string) (netip.Prefix, error) {
 	if strings.ContainsRune(s, '%') {
-		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %q: leave out the zone, addresses are compared without", ErrConfig, s)
+		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %q: leave out the zone, addresses are compared without",
+			ErrConfig, s)
 	}
 	if a, err := netip.ParseAddr(s); err == nil {
 		a = a.Unmap()
@@ -58,11 +59,13 @@ func parseProxy(s string) (netip.Prefix, error) {
 // checkProxy brings a network to the form in which addresses are compared.
 func checkProxy(p netip.Prefix) (netip.Prefix, error) {
 	if !p.IsValid() {
-		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v: the prefix is not valid; ParseProxies makes valid ones", ErrConfig, p)
+		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v: the prefix is not valid; "+
+			"ParseProxies makes valid ones", ErrConfig, p)
 	}
 	if p.Addr().Is4In6() {
 		if p.Bits() < 96 {
-			return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v is neither IPv4 nor IPv6: name the networks of each apart", ErrConfig, p)
+			return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v is neither IPv4 nor IPv6: "+
+				"name the networks of each apart", ErrConfig, p)
 		}
 		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
 	}

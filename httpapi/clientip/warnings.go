@@ -32,7 +32,8 @@ func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 	if w.untrustedOnce.Load() {
 		return
 	}
-	inside := !peer.IsValid() || peer.IsLoopback() || peer.IsPrivate() || peer.IsLinkLocalUnicast() || carrier.Contains(peer)
+	inside := !peer.IsValid() || peer.IsLoopback() || peer.IsPrivate() || peer.IsLinkLocalUnicast() ||
+		carrier.Contains(peer)
 	if !inside {
 		return
 	}
@@ -45,11 +46,13 @@ func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 		w.log("requests come without an IP address, as over a unix socket, and such peers are not trusted: "+
 			"if a proxy is in front, all visitors share one key; set TrustUnix", "header", header)
 	case others:
-		w.log("requests come from a loopback or private address that is not in trusted_proxies but forwards for others: "+
-			"if it is your proxy, all visitors share one key; name it in trusted_proxies", "peer", peer.String(), "header", header)
+		w.log("requests come from a loopback or private address that is not in trusted_proxies but forwards "+
+			"for others: if it is your proxy, all visitors share one key; name it in trusted_proxies",
+			"peer", peer.String(), "header", header)
 	default:
 		w.log("requests come from a loopback or private address and no proxy is trusted: "+
-			"if a proxy or tunnel is in front, all visitors share one key; name it in trusted_proxies", "peer", peer.String(), "header", header)
+			"if a proxy or tunnel is in front, all visitors share one key; name it in trusted_proxies",
+			"peer", peer.String(), "header", header)
 	}
 }
 
@@ -75,7 +78,9 @@ func (w *warnings) everybody(header string) {
 
 // forwardingHeader is the name of a header that proxies add, or "".
 func forwardingHeader(h http.Header) string {
-	for _, name := range [...]string{forwardedFor, forwarded, "Cf-Connecting-Ip", "X-Real-Ip", "True-Client-Ip", "X-Client-Ip"} {
+	for _, name := range [...]string{
+		forwardedFor, forwarded, "Cf-Connecting-Ip", "X-Real-Ip", "True-Client-Ip", "X-Client-Ip",
+	} {
 		if len(h[name]) > 0 {
 			return name
 		}

@@ -16,13 +16,16 @@ func (e *Edge) Ahead() error {
 			l, ok := e.node.Lookup(u.Limit)
 			switch {
 			case ok && inside.Queued(l.Limit()):
-				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: use a limit without", ErrConfig, r.Name, u.Limit)
+				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: "+
+					"use a limit without", ErrConfig, r.Name, u.Limit)
 			case u.Counts != nil || len(u.After) > 0:
-				return fmt.Errorf("%w: rule %q charges for the limit %q when a request is over, which forward auth does not see: use the middleware", ErrConfig, r.Name, u.Limit)
+				return fmt.Errorf("%w: rule %q charges for the limit %q when a request is over, "+
+					"which forward auth does not see: use the middleware", ErrConfig, r.Name, u.Limit)
 			}
 		}
 		if len(r.permits) > 0 {
-			return fmt.Errorf("%w: rule %q uses the limit %q, which counts requests in flight, and forward auth does not see when one is over: "+
+			return fmt.Errorf("%w: rule %q uses the limit %q, which counts requests in flight, "+
+				"and forward auth does not see when one is over: "+
 				"use a limit that has a rate, or the middleware", ErrConfig, r.Name, r.Uses[r.permits[0]].Limit)
 		}
 	}

@@ -49,7 +49,8 @@ const (
 func (a *Answer) check(where string) error {
 	for _, status := range []int{a.Status, a.PermitStatus} {
 		if status != 0 && (status < 400 || status > 599) {
-			return fmt.Errorf("%w: %s refuses with the status %d: give one from 400 to 599, or 0 for 429", ErrConfig, where, status)
+			return fmt.Errorf("%w: %s refuses with the status %d: give one from 400 to 599, or 0 for 429",
+				ErrConfig, where, status)
 		}
 	}
 	if a.Jitter < 0 {
@@ -59,7 +60,9 @@ func (a *Answer) check(where string) error {
 }
 
 func (a *Answer) fields() fields.Options {
-	return fields.Options{OmitRateLimit: a.OmitRateLimit, OmitXRateLimit: a.OmitXRateLimit, Legacy: a.Legacy, ResetEpoch: a.ResetEpoch}
+	return fields.Options{
+		OmitRateLimit: a.OmitRateLimit, OmitXRateLimit: a.OmitXRateLimit, Legacy: a.Legacy, ResetEpoch: a.ResetEpoch,
+	}
 }
 
 // compileAnswer checks how a rule answers.
@@ -224,7 +227,8 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 		b = problems.Append(b, slugUndecided, status, "The request could not be decided; try again.")
 		return append(fields.AppendMillis(append(b, `,"retry_after_ms":`...), wait), "}\n"...)
 	case v.inFlight():
-		b = problems.Append(b, slugInFlight, status, "Too many requests are being served at once; try again when one of them has ended.")
+		b = problems.Append(b, slugInFlight, status, "Too many requests are being served at once; "+
+			"try again when one of them has ended.")
 	case wait == jatah.Never:
 		b = problems.Append(b, slugLimited, status, "The limit does not allow this request, and no wait helps.")
 	default:

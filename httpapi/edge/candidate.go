@@ -42,7 +42,8 @@ func (r CandidateReport) Percent() (candidate, live float64) {
 func (r CandidateReport) String() string {
 	candidate, live := r.Percent()
 	var b strings.Builder
-	fmt.Fprintf(&b, "rule %s: with %s %.1f %% of %d requests would have been refused; with %s it is %.1f %%", r.Rule, r.Candidate, candidate, r.Requests, r.Limit, live)
+	fmt.Fprintf(&b, "rule %s: with %s %.1f %% of %d requests would have been refused; with %s it is %.1f %%",
+		r.Rule, r.Candidate, candidate, r.Requests, r.Limit, live)
 	if r.Missed > 0 {
 		fmt.Fprintf(&b, " (%d were not measured)", r.Missed)
 	}
@@ -55,7 +56,8 @@ func (e *Edge) Candidates() (all []CandidateReport) {
 		for i, cs := range r.candidates {
 			for _, c := range cs {
 				all = append(all, CandidateReport{
-					Rule: r.Name, Limit: r.Uses[i].Limit, Candidate: c.limit, Requests: c.requests.Load(), Refused: c.refused.Load(),
+					Rule: r.Name, Limit: r.Uses[i].Limit, Candidate: c.limit, Requests: c.requests.Load(),
+					Refused:     c.refused.Load(),
 					RefusedLive: c.live.Load(), Missed: c.missed.Load(),
 				})
 			}
@@ -83,7 +85,8 @@ func (e *Edge) addCandidates(r *rule) error {
 
 func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
 	bad := func(name, format string, args ...any) error {
-		return fmt.Errorf("%w: rule %q cannot measure %q beside the limit %q: %s", ErrConfig, rule, name, u.Limit, fmt.Sprintf(format, args...))
+		return fmt.Errorf("%w: rule %q cannot measure %q beside the limit %q: %s",
+			ErrConfig, rule, name, u.Limit, fmt.Sprintf(format, args...))
 	}
 	for i, name := range u.Candidates {
 		l, ok := e.node.Lookup(name)

@@ -188,7 +188,9 @@ func (f Field) unreadable(v reading, want string) error {
 		where = "the field of the body"
 	}
 	if v.unseen {
-		return fmt.Errorf("%w: %s %q, which says what the request costs, cannot be found in the first %d bytes of a body that is not compressed", ErrRequest, where, f.name, f.bound)
+		return fmt.Errorf("%w: %s %q, which says what the request costs, "+
+			"cannot be found in the first %d bytes of a body that is not compressed",
+			ErrRequest, where, f.name, f.bound)
 	}
 	return fmt.Errorf("%w: %s %q says what the request costs and must be %s", ErrRequest, where, f.name, want)
 }

@@ -19,7 +19,8 @@ type Drop struct {
 
 func (d *Drop) check(where string) error {
 	if d != nil && (d.After < 1 || d.Within <= 0 || int64(d.Within) < int64(d.After)) {
-		return fmt.Errorf("%w: %s drops connections after %d refusals within %v: give a number and a time above 0, such as 100 within a minute",
+		return fmt.Errorf("%w: %s drops connections after %d refusals within %v: give a number and a time above 0, "+
+			"such as 100 within a minute",
 			ErrConfig, where, d.After, d.Within)
 	}
 	return nil

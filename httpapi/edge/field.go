@@ -135,7 +135,9 @@ func (f Field) ofBody(q *Request, l leaf) (r reading) {
 		return r
 	}
 	data, whole := q.peek(f.bound)
-	encoded := slices.ContainsFunc(q.Header.Values("Content-Encoding"), func(s string) bool { return !strings.EqualFold(strings.TrimSpace(s), "identity") })
+	encoded := slices.ContainsFunc(q.Header.Values("Content-Encoding"), func(s string) bool {
+		return !strings.EqualFold(strings.TrimSpace(s), "identity")
+	})
 	switch {
 	case !whole || encoded && len(data) > 0:
 		return reading{unseen: true}
@@ -152,7 +154,8 @@ func (f Field) ofBody(q *Request, l leaf) (r reading) {
 		return f.ofJSON(data, json.Valid(data), l)
 	}
 	// Many handlers decode the first JSON value, whatever the Content-Type says. So look for JSON in a form too.
-	if data = bytes.TrimLeft(bytes.TrimPrefix(data, bom), " \t\r\n"); len(data) > 0 && (data[0] == '{' || data[0] == '[') {
+	data = bytes.TrimLeft(bytes.TrimPrefix(data, bom), " \t\r\n")
+	if len(data) > 0 && (data[0] == '{' || data[0] == '[') {
 		var first json.RawMessage
 		err := json.NewDecoder(bytes.NewReader(data)).Decode(&first)
 		r.larger(f.ofJSON(first, err == nil, l))

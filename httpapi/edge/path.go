@@ -31,7 +31,8 @@ func (q *Request) path() string {
 	p := q.Path
 	if q.way&encoded != 0 {
 		// Escape the slash twice, so that it survives unescaping.
-		if s, err := url.PathUnescape(strings.NewReplacer("%2F", "%252F", "%2f", "%252F").Replace(q.rawPath)); err == nil {
+		twice := strings.NewReplacer("%2F", "%252F", "%2f", "%252F").Replace(q.rawPath)
+		if s, err := url.PathUnescape(twice); err == nil {
 			p = s
 		}
 	}
@@ -88,7 +89,8 @@ func (v *Verdict) match(rules []*rule) {
 			v.Takes = append(v.Takes, Taken{Name: u.Limit})
 		}
 		v.rule, v.Rule = strictest, strictest.Name
-		v.Err = fmt.Errorf("%w: its path has an element .. or an encoded slash, and it is limited in one way or another depending on how that is read", ErrRequest)
+		v.Err = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
+			"and it is limited in one way or another depending on how that is read", ErrRequest)
 		return
 	}
 	if all != 0 {

@@ -151,7 +151,8 @@ func (t *penalties) list(now int64, rule string, at func(int64) time.Time) (all 
 		s.mu.Unlock()
 	}
 	slices.SortFunc(all, func(a, b Penalty) int {
-		return cmp.Or(b.Until.Compare(a.Until), cmp.Compare(b.Level, a.Level), cmp.Compare(b.Refusals, a.Refusals), cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Key, b.Key))
+		return cmp.Or(b.Until.Compare(a.Until), cmp.Compare(b.Level, a.Level), cmp.Compare(b.Refusals, a.Refusals),
+			cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Key, b.Key))
 	})
 	return all
 }
@@ -159,7 +160,9 @@ func (t *penalties) list(now int64, rule string, at func(int64) time.Time) (all 
 // Penalties returns up to n keys that this edge has paused or refused, the longest pauses first. The rule "" means all
 // rules. An n of 0 or less means all keys.
 func (e *Edge) Penalties(rule string, n int) []Penalty {
-	all := e.penalties.list(e.since(), rule, func(ns int64) time.Time { return e.start.Add(time.Duration(ns)).Round(0) })
+	all := e.penalties.list(e.since(), rule, func(ns int64) time.Time {
+		return e.start.Add(time.Duration(ns)).Round(0)
+	})
 	if n > 0 && len(all) > n {
 		all = slices.Clone(all[:n])
 	}

@@ -50,9 +50,10 @@ func (e *Edge) RequestOf(r *http.Request) *Request {
 
 func (e *Edge) describe(q *Request, r *http.Request) {
 	*q = Request{
-		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), edge: e, rawQuery: r.URL.RawQuery,
-		rawPath: rawPath(r.URL),
-		peer:    r.RemoteAddr, served: true,
+		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), edge: e,
+		rawQuery: r.URL.RawQuery,
+		rawPath:  rawPath(r.URL),
+		peer:     r.RemoteAddr, served: true,
 	}
 	q.identify()
 }
@@ -71,7 +72,10 @@ func (e *Edge) Describe(ctx context.Context, method, host, target, peer string, 
 	if header == nil {
 		header = http.Header{}
 	}
-	q := &Request{Method: method, Path: u.Path, Host: host, Header: header, ctx: ctx, edge: e, rawQuery: u.RawQuery, peer: peer, rawPath: rawPath(u)}
+	q := &Request{
+		Method: method, Path: u.Path, Host: host, Header: header, ctx: ctx, edge: e, rawQuery: u.RawQuery, peer: peer,
+		rawPath: rawPath(u),
+	}
 	q.identify()
 	return q, nil
 }

@@ -71,7 +71,8 @@ func (e *Edge) warnAddress(r *rule) {
 		return
 	}
 	e.log.Warn("a rule counts accounts that are known by their address, so that all behind one address share one key: "+
-		"put a rule for the known before it, or give it the condition Anonymous (for: anonymous); all is well if that is meant", "rule", r.Name)
+		"put a rule for the known before it, or give it the condition Anonymous (for: anonymous); "+
+		"all is well if that is meant", "rule", r.Name)
 }
 
 func (e *Edge) compile(i int, r Rule) (*rule, error) {
@@ -85,13 +86,18 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 	for i, u := range r.Uses {
 		l, ok := e.node.Lookup(u.Limit)
 		if !ok {
-			return nil, fmt.Errorf("%w: rule %q uses the limit %q, which is not defined: define it on the node first", ErrConfig, c.Name, u.Limit)
+			return nil, fmt.Errorf("%w: rule %q uses the limit %q, which is not defined: define it on the node first",
+				ErrConfig, c.Name, u.Limit)
 		}
 		if len(u.Key) == 0 {
-			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: say whose usage counts, for example Address()", ErrConfig, c.Name, u.Limit)
+			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: say whose usage counts, "+
+				"for example Address()", ErrConfig, c.Name, u.Limit)
 		}
-		if slices.ContainsFunc(r.Uses[:i], func(other Use) bool { return other.Limit == u.Limit && l.Limit().Algorithm == jatah.Concurrency }) {
-			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request is in flight once", ErrConfig, c.Name, u.Limit)
+		if slices.ContainsFunc(r.Uses[:i], func(other Use) bool {
+			return other.Limit == u.Limit && l.Limit().Algorithm == jatah.Concurrency
+		}) {
+			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request is in flight once",
+				ErrConfig, c.Name, u.Limit)
 		}
 		if l.Limit().Algorithm != jatah.Concurrency {
 			c.tokens = append(c.tokens, i)
@@ -99,7 +105,8 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 			continue
 		}
 		if u.Cost != nil || u.Counts != nil || u.After != nil || u.Plan != nil || u.Candidates != nil {
-			return nil, fmt.Errorf("%w: rule %q has a cost, plan or candidate for the limit %q, which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
+			return nil, fmt.Errorf("%w: rule %q has a cost, plan or candidate for the limit %q, "+
+				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
 		}
 		c.permits = append(c.permits, i)
 	}

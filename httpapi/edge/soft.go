@@ -34,13 +34,15 @@ func (e *Edge) compileSoft(c *rule) error {
 	soft := *c.Soft
 	c.Soft = &soft
 	if !(soft.From > 0 && soft.From < 1) {
-		return fmt.Errorf("%w: rule %q has a softer step from the part %v of a limit on: give a number between 0 and 1, such as 0.8", ErrConfig, c.Name, soft.From)
+		return fmt.Errorf("%w: rule %q has a softer step from the part %v of a limit on: "+
+			"give a number between 0 and 1, such as 0.8", ErrConfig, c.Name, soft.From)
 	}
 	if soft.Header == "" {
 		soft.Header = SoftHeader
 	}
 	if !token(soft.Header) {
-		return fmt.Errorf("%w: rule %q has a softer step with the header %q: give a name of letters, digits and dashes", ErrConfig, c.Name, soft.Header)
+		return fmt.Errorf("%w: rule %q has a softer step with the header %q: give a name of letters, digits and dashes",
+			ErrConfig, c.Name, soft.Header)
 	}
 	soft.Header = textproto.CanonicalMIMEHeaderKey(soft.Header)
 	if !slices.Contains(e.softHeaders, soft.Header) {
@@ -82,7 +84,8 @@ func (v *Verdict) soften(ctx context.Context) {
 	for i := range v.Takes {
 		t := &v.Takes[i]
 		most := t.terms().Capacity()
-		if decided(&t.Decision) && most > 0 && float64(most-t.Decision.Remaining) >= soft.From*float64(most) && !slices.Contains(near, t.Name) {
+		if decided(&t.Decision) && most > 0 && float64(most-t.Decision.Remaining) >= soft.From*float64(most) &&
+			!slices.Contains(near, t.Name) {
 			near = append(near, t.Name)
 		}
 	}

@@ -51,7 +51,8 @@ func (e *Edge) Stats() []RuleStats {
 		c := r.counts
 		all[i] = RuleStats{
 			Rule: r.Name, Admitted: c.admitted.Load(), Refused: c.refused.Load(), WouldRefuse: c.wouldRefuse.Load(),
-			Undecided: c.undecided.Load(), BadRequests: c.bad.Load(), Soft: c.soft.Load(), Paused: c.paused.Load(), Dropped: c.dropped.Load(),
+			Undecided: c.undecided.Load(), BadRequests: c.bad.Load(), Soft: c.soft.Load(), Paused: c.paused.Load(),
+			Dropped: c.dropped.Load(),
 		}
 	}
 	return all

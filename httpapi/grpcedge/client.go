@@ -17,7 +17,10 @@ import (
 // A call that cannot pass before its deadline fails at once with RESOURCE_EXHAUSTED and is not sent. If no owner of the
 // key answers in time, the call fails with UNAVAILABLE.
 func UnaryClient(limit *jatah.Limiter, key func(method, target string) string) grpc.UnaryClientInterceptor {
-	return func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	return func(
+		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
+		opts ...grpc.CallOption,
+	) error {
 		if err := pace(ctx, limit, key, method, cc.Target()); err != nil {
 			return err
 		}
@@ -27,7 +30,10 @@ func UnaryClient(limit *jatah.Limiter, key func(method, target string) string) g
 
 // StreamClient is UnaryClient for streams: a stream counts once, when it begins.
 func StreamClient(limit *jatah.Limiter, key func(method, target string) string) grpc.StreamClientInterceptor {
-	return func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	return func(
+		ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer,
+		opts ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
 		if err := pace(ctx, limit, key, method, cc.Target()); err != nil {
 			return nil, err
 		}
@@ -35,7 +41,9 @@ func StreamClient(limit *jatah.Limiter, key func(method, target string) string) 
 	}
 }
 
-func pace(ctx context.Context, limit *jatah.Limiter, key func(method, target string) string, method, target string) error {
+func pace(
+	ctx context.Context, limit *jatah.Limiter, key func(method, target string) string, method, target string,
+) error {
 	k := target
 	if key != nil {
 		k = key(method, target)
@@ -48,7 +56,8 @@ func pace(ctx context.Context, limit *jatah.Limiter, key func(method, target str
 		return status.FromContextError(context.Canceled).Err()
 	case d.Source == jatah.SourceDeny: // no owner answered, so no limit is known to be reached
 		return status.Error(codes.Unavailable, "not sent, undecided: "+err.Error())
-	case errors.Is(err, jatah.ErrDeadline), errors.Is(err, jatah.ErrImpossible), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, jatah.ErrDeadline), errors.Is(err, jatah.ErrImpossible),
+		errors.Is(err, context.DeadlineExceeded):
 		return status.Error(codes.ResourceExhausted, "not sent: "+err.Error())
 	}
 	return status.Error(codes.Unavailable, "not sent: "+err.Error())

@@ -22,7 +22,9 @@ import (
 
 // UnaryServer limits the unary calls of a server.
 func UnaryServer(e *edge.Edge) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+	return func(
+		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+	) (resp any, err error) {
 		v, err := begin(ctx, e, info.FullMethod, func(md metadata.MD) { _ = grpc.SetHeader(ctx, md) })
 		if err != nil {
 			return nil, err
@@ -134,7 +136,8 @@ func refusal(v *edge.Verdict) error {
 	if v.RetryAfter == jatah.Never {
 		return st.Err()
 	}
-	if with, err := st.WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(roundUp(v.RetryAfter))}); err == nil {
+	retry := &errdetails.RetryInfo{RetryDelay: durationpb.New(roundUp(v.RetryAfter))}
+	if with, err := st.WithDetails(retry); err == nil {
 		st = with
 	}
 	return st.Err()

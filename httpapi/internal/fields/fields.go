@@ -40,7 +40,9 @@ const (
 )
 
 // Names holds canonical header names, ready for use as map keys. XNames and LegacyNames hold the rest.
-var Names = [Limit]string{Length: "Content-Length", RetryAfter: "Retry-After", RateLimit: "Ratelimit", Policy: "Ratelimit-Policy"}
+var Names = [Limit]string{
+	Length: "Content-Length", RetryAfter: "Retry-After", RateLimit: "Ratelimit", Policy: "Ratelimit-Policy",
+}
 
 // XNames and LegacyNames are the names of Limit, Remaining and Reset, which have the same values in both families.
 var (

@@ -12,7 +12,8 @@ import (
 // RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
 // Retry-After, because only the last limiter refuses.
 func (v *Values) Merge(head http.Header, o Options) {
-	if head[Names[RateLimit]] == nil && head[Names[Policy]] == nil && head[XNames[1]] == nil && head[LegacyNames[1]] == nil {
+	if head[Names[RateLimit]] == nil && head[Names[Policy]] == nil && head[XNames[1]] == nil &&
+		head[LegacyNames[1]] == nil {
 		v.Put(head, o)
 		return
 	}
