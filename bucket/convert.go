@@ -48,6 +48,10 @@ func convert(s State, at int64, from, to algorithm, keepUsed bool) []byte {
 		if old, same := from.(*fixedWindow); same {
 			return to.adopt(s, at, old)
 		}
+	case *anchoredWindow:
+		if old, same := from.(*anchoredWindow); same {
+			return to.adopt(s, at, old)
+		}
 	case *slidingWindow:
 		if old, same := from.(*slidingWindow); same && old.windows == to.windows {
 			return to.write(s.Data, old.read(s, at))

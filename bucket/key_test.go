@@ -15,6 +15,7 @@ const (
 // The ends of the texts of rules.
 const (
 	fixed    = ",algorithm=fixed_window"
+	anchored = ",algorithm=anchored_window"
 	sliding  = ",algorithm=sliding_window"
 	logged   = ",algorithm=sliding_log"
 	queued   = ",algorithm=leaky_bucket,queue=9"
@@ -26,6 +27,7 @@ func tens() []string {
 	return []string{
 		"10/min", "10/min" + fixed, "10/min" + sliding, "10/min" + logged, "10/min" + queued, "10/min" + averaged,
 		"10/min+20/s", "10/min+20/s" + logged, "10/h" + fixed + ",calendar=hour,timezone=Europe/Berlin",
+		"10/min" + anchored,
 	}
 }
 

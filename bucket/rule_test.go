@@ -43,7 +43,7 @@ func TestADebtHasABound(t *testing.T) {
 }
 
 func TestRateZeroDeniesAllAndCountsNothing(t *testing.T) {
-	for _, kind := range []string{"", ",burst=5", fixed, sliding, logged, queued} {
+	for _, kind := range []string{"", ",burst=5", fixed, anchored, sliding, logged, queued} {
 		k := newKey(t, "0/s"+kind)
 		if k.charge(3); k.tokens() != 0 || k.remaining() != 0 || k.wait(0) != Never || k.reset() != 0 {
 			t.Errorf("%s: %v tokens, wait %v, new in %v", k.rule, k.tokens(), k.wait(0), k.reset())
@@ -172,6 +172,7 @@ func TestConvert(t *testing.T) {
 		{"10/min+5/h", "20/min", 4, 6, 16},
 		{"10/min", "3/min" + fixed, 4, 0, 0},
 		{"10/min" + fixed, "3/h" + fixed, 4, -1, -1},
+		{"10/min" + anchored, "3/h" + anchored, 4, -1, -1},
 		{"10/min" + sliding, "3/min" + sliding, 4, -1, -1},
 		{"10/min" + sliding, "20/h" + sliding, 4, 16, 16},
 		{"10/min" + logged, "3/h" + logged, 4, -1, -1},

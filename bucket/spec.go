@@ -55,6 +55,7 @@ func families() []family {
 	return []family{
 		{"token_bucket", "burst", compileTokenBucket},
 		{"fixed_window", "calendar timezone", compileFixed},
+		{"anchored_window", "", compileAnchored},
 		{"sliding_window", "", compileSliding},
 		{"sliding_log", "max_log", compileLog},
 		{"leaky_bucket", "burst queue max_wait", compileLeaky},

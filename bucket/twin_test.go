@@ -40,6 +40,17 @@ func (h history) used(s Spec, r Rate, now int64) *big.Rat {
 	switch s.Algorithm {
 	case "fixed_window":
 		return h.between(start, now+1)
+	case "anchored_window":
+		end := int64(0)
+		for _, use := range h {
+			if use.at >= end && use.n > 0 {
+				start, end = use.at, use.at+period
+			}
+		}
+		if now >= end {
+			return rat(0)
+		}
+		return h.between(start, now+1)
 	case "sliding_window":
 		weight := big.NewRat(start+period-now, period)
 		return sum(h.between(start, now+1), times(h.between(start-period, start), weight))
@@ -94,7 +105,7 @@ func TestRulesAgreeWithTheirTwins(t *testing.T) {
 		if round%3 == 0 {
 			text += "+" + rate().String()
 		}
-		text += []string{"", ",burst=7", fixed, sliding, logged}[round%5]
+		text += []string{"", ",burst=7", fixed, anchored, sliding, logged}[round/3%6]
 		if round%29 == 0 {
 			text = fmt.Sprint(1+rnd.IntN(20), "/3s", averaged)
 		}

@@ -220,3 +220,17 @@ func TestFixedWindowPassesTwiceTheLimitAroundItsEnd(t *testing.T) {
 		t.Errorf("wait %v", w)
 	}
 }
+
+func TestAnAnchoredWindowTakesBackOnlyItsOwnTokens(t *testing.T) {
+	k := newKey(t, "10/min"+anchored)
+	k.now += 50 * second
+	first, late := k.reserve(3), k.reserve(7)
+	k.now += 59 * second
+	if first(); k.remaining() != 3 || k.reset() != time.Second {
+		t.Errorf("%d tokens and new in %v, want 3 and 1s", k.remaining(), k.reset())
+	}
+	spend(k, k.now+second, 10)
+	if late(); k.remaining() != 0 || k.reset() != time.Minute {
+		t.Errorf("%d tokens and new in %v, want 0 and 1m", k.remaining(), k.reset())
+	}
+}
