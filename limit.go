@@ -68,13 +68,14 @@ const (
 
 // The values of Limit.Algorithm. If you are not sure, use TokenBucket.
 const (
-	TokenBucket   = "token_bucket"   // Burst at once, and Rate over time; the default
-	FixedWindow   = "fixed_window"   // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
-	SlidingWindow = "sliding_window" // like FixedWindow, but the previous window counts in part
-	SlidingLog    = "sliding_log"    // exactly Rate.Count in any Rate.Per; remembers each request
-	LeakyBucket   = "leaky_bucket"   // like TokenBucket; with Queue or MaxWait it spaces requests out
-	Concurrency   = "concurrency"    // Max permits held at once; no rate. See Limiter.Acquire
-	BurstAverage  = "burst_average"  // BurstRate while the average is below BurstThreshold, then Rate
+	TokenBucket    = "token_bucket"    // Burst at once, and Rate over time; the default
+	FixedWindow    = "fixed_window"    // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
+	AnchoredWindow = "anchored_window" // like FixedWindow, but a window begins with the key's first use
+	SlidingWindow  = "sliding_window"  // like FixedWindow, but the previous window counts in part
+	SlidingLog     = "sliding_log"     // exactly Rate.Count in any Rate.Per; remembers each request
+	LeakyBucket    = "leaky_bucket"    // like TokenBucket; with Queue or MaxWait it spaces requests out
+	Concurrency    = "concurrency"     // Max permits held at once; no rate. See Limiter.Acquire
+	BurstAverage   = "burst_average"   // BurstRate while the average is below BurstThreshold, then Rate
 )
 
 // Limit defines one limit. Most limits need only Name, Rate and Burst. Fields of other algorithms must be zero. Do not

@@ -65,7 +65,8 @@ func bodyOf(l jatah.Limit) limitBody {
 func burstOf(l jatah.Limit) *int64 {
 	burst := l.Burst
 	switch {
-	case inside.Queued(l) || l.Algorithm == jatah.Concurrency || l.Algorithm == jatah.FixedWindow || l.Algorithm == jatah.SlidingWindow || l.Algorithm == jatah.SlidingLog:
+	case inside.Queued(l) || l.Algorithm == jatah.Concurrency || l.Algorithm == jatah.FixedWindow ||
+		l.Algorithm == jatah.AnchoredWindow || l.Algorithm == jatah.SlidingWindow || l.Algorithm == jatah.SlidingLog:
 		return nil
 	case burst == 0 && len(l.Rates) > 0:
 		burst = l.Rates[0].Count

@@ -23,6 +23,7 @@ limits:
   - {name: rates, rates: [5/d, 3/week]}
   - {name: fixed, rate: 3/year, algorithm: fixed_window}
   - {name: calendar, rate: 3/year, algorithm: fixed_window, calendar: year, timezone: Europe/Berlin}
+  - {name: anchored, rate: 3/d, algorithm: anchored_window}
   - {name: sliding, rate: 3/year, algorithm: sliding_window}
   - {name: log, rate: 3/week, algorithm: sliding_log, max_log: 8}
   - {name: leaky, rate: 1/d, algorithm: leaky_bucket, burst: 3}
@@ -41,6 +42,7 @@ var expected = map[string]struct{ definition, policy string }{
 	"rates":    {"5/d and 3/week, burst 5, token_bucket, hybrid, fallback share", `"rates";q=5;w=86400, "rates-2";q=3;w=604800`},
 	"fixed":    {"3/year, fixed_window, hybrid, fallback share", `"fixed";q=3;w=31536000`},
 	"calendar": {"3/year, fixed_window, calendar year in Europe/Berlin, hybrid, fallback share", `"calendar";q=3;w=31536000`},
+	"anchored": {"3/d, anchored_window, hybrid, fallback share", `"anchored";q=3;w=86400`},
 	"sliding":  {"3/year, sliding_window, hybrid, fallback share", `"sliding";q=3;w=31536000`},
 	"log":      {"3/week, sliding_log, log 8, hybrid, fallback share", `"log";q=3;w=604800`},
 	"leaky":    {"1/d, burst 3, leaky_bucket, hybrid, fallback share", `"leaky";q=3;w=259200`},

@@ -50,6 +50,7 @@ func contenders() []contender {
 	return []contender{
 		{"token_bucket", "10/s, burst 50", bucket.Spec{Algorithm: "token_bucket", Rates: one, Burst: 50}},
 		{"fixed_window", "50/5s", bucket.Spec{Algorithm: "fixed_window", Rates: five}},
+		{"anchored_window", "50/5s", bucket.Spec{Algorithm: "anchored_window", Rates: five}},
 		{"sliding_window", "50/5s", bucket.Spec{Algorithm: "sliding_window", Rates: five}},
 		{"sliding_log", "50/5s", bucket.Spec{Algorithm: "sliding_log", Rates: five}},
 		{"leaky_bucket (meter)", "10/s, burst 10", bucket.Spec{Algorithm: "leaky_bucket", Rates: one, Burst: 10}},

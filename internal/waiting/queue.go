@@ -84,7 +84,7 @@ func (p pace) soonest(since int64, head, behind uint64) int64 {
 	var part uint64 = 10 // how many tenths of the computed time are certain
 	switch p.algorithm {
 	case tokenBucket: // the bucket is empty when the head has passed, and refills at its rate
-	case "sliding_window", "sliding_log", "fixed_window": // a new window may let a whole burst pass
+	case "sliding_window", "sliding_log", "fixed_window", "anchored_window": // a new window may let a burst pass
 		if p.algorithm == "fixed_window" {
 			part = 9 // calendar months are shorter than thirty days, and some days have 23 hours
 		}

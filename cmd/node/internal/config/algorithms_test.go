@@ -23,6 +23,8 @@ var defined = []struct {
 	{"rate: 9/d, algorithm: fixed_window, calendar: day, timezone: Europe/Berlin", "9/d,algorithm=fixed_window,calendar=day,timezone=Europe/Berlin",
 		jatah.Limit{Rate: jatah.PerDay(9), Algorithm: jatah.FixedWindow, Calendar: "day", Timezone: "Europe/Berlin"}},
 	{"calendar: hour, rate: 9/h, algorithm: fixed_window", "9/h,calendar=hour,algorithm=fixed_window", jatah.Limit{Rate: jatah.PerHour(9), Algorithm: jatah.FixedWindow, Calendar: "hour"}},
+	{"rate: 9/h, algorithm: anchored_window", "9/h,algorithm=anchored_window",
+		jatah.Limit{Rate: jatah.PerHour(9), Algorithm: jatah.AnchoredWindow}},
 	{"rate: 100/min, algorithm: sliding_window", "100/min,algorithm=sliding_window", jatah.Limit{Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingWindow}},
 	{"rate: 100/min, algorithm: sliding_log, max_log: 50", "100/min,algorithm=sliding_log,max_log=50", jatah.Limit{Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingLog, MaxLog: 50}},
 	{"rate: 5/min, algorithm: leaky_bucket, burst: 7", "5/min,algorithm=leaky_bucket,burst=7", jatah.Limit{Rate: jatah.PerMinute(5), Algorithm: jatah.LeakyBucket, Burst: 7}},
