@@ -11,7 +11,7 @@ import (
 
 // Request is one take of [Node.Batch] or [Node.TakeAll].
 type Request struct {
-	Limit string // the name of the limit
+	Limit string // the name of the limit, or its definition: see Node.Resolve
 	Key   string // as in Limiter.Take
 	Cost  int64  // in tokens; 0 only checks the key
 	Plan  string // a name in Limit.Plans; "": the limit's own amounts
@@ -25,17 +25,17 @@ type ask = struct {
 }
 
 // Batch decides independent requests in their order, and returns one Decision for each. It waits for all owners at the
-// same time. Decision.Err may be ErrUnknownLimit, or an error of [Limiter.Take].
+// same time. Decision.Err may be an error of [Node.Resolve] or of [Limiter.Take].
 func (n *Node) Batch(ctx context.Context, reqs []Request) []Decision {
 	ds := make([]Decision, 0, len(reqs))
 	var waits []begun
 	for _, r := range reqs {
-		l, ok := n.core.Engine.Lookup(r.Limit)
-		if !ok {
-			ds = append(ds, Decision{Err: ErrUnknownLimit})
+		x, err := n.Resolve(r.Limit)
+		if err != nil {
+			ds = append(ds, Decision{Err: err})
 			continue
 		}
-		l, err := planOf(l, r.Plan)
+		l, err := planOf(x.limit, r.Plan)
 		if err != nil {
 			ds = append(ds, badDecision(l, err))
 			continue
@@ -105,20 +105,20 @@ func finish(ctx context.Context, ds []Decision, waits []begun) {
 // TakeAll takes from all keys, and gives back if one denies. So two calls that want the same last tokens may both be
 // denied.
 //
-// Result.Err may be ErrUnknownLimit, or an error of Take.
+// Result.Err may be an error of [Node.Resolve] or of Take.
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 	takes := make([]hybrid.Take, len(reqs))
 	var bad *Result
 	for i, r := range reqs {
 		d := Decision{}
-		l, ok := n.core.Engine.Lookup(r.Limit)
-		var unknown error
-		if ok {
-			l, unknown = planOf(l, r.Plan)
+		var l *hybrid.Limit
+		x, unknown := n.Resolve(r.Limit)
+		if unknown == nil {
+			l, unknown = planOf(x.limit, r.Plan)
 		}
 		switch err := keys.Check(r.Key); {
-		case !ok:
-			d.Err = fmt.Errorf("%w: %q", ErrUnknownLimit, r.Limit)
+		case x == nil:
+			d.Err = unknown
 		case unknown != nil:
 			d = badDecision(l, unknown)
 		case err != nil:

@@ -24,10 +24,10 @@ const module = "github.com/jatah-io/jatah"
 const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/safeguard"
 
 // parts are the packages that a node is made of.
-const parts = "bucket ring cluster hybrid internal/askall internal/core internal/errs internal/keys"
+const parts = "bucket ring cluster hybrid internal/askall internal/core internal/errs internal/keys internal/words"
 
 // node is the root with the packages that give our own layers more than its API.
-const node = ". inspect internal/askall internal/errs internal/inside"
+const node = ". inspect internal/askall internal/errs internal/inside internal/words"
 
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
@@ -51,6 +51,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/proc", ""},
 	{"internal/topk", ""},
 	{"internal/wire", ""},
+	{"internal/words", ""},
 	{"internal/keytable", "internal/budget"},
 	{"internal/judge", "bucket"},
 	{"redisapi/internal/socket", ""},
@@ -69,7 +70,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/credit", plumbing + " hybrid/internal/owner"},
 	{"hybrid/internal/fallback", plumbing + " bucket hybrid/internal/owner"},
 	{"hybrid/internal/ask", plumbing + " hybrid/internal/members hybrid/internal/owner"},
-	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk"},
+	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk internal/words"},
 
 	// The root and its parts.
 	{"internal/askall", "cluster"},

@@ -19,6 +19,7 @@ func init() {
 	core.Root.Undo = undo
 	core.Root.AcquireFor = acquireFor
 	core.Root.Queued = func(l Limit) bool { return l.queued() }
+	core.Root.ParseLimit = parseLimit
 	core.Root.Equal = Limit.equal
 }
 

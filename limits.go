@@ -64,8 +64,10 @@ func (n *Node) define(s hybrid.Spec, routes map[string]int64) (*Limiter, error) 
 }
 
 // Lookup returns the Limiter of a limit, or false if the node has no limit of this name.
+// A definition may stand in place of the name. [Node.Resolve] also says why there is no Limiter.
 func (n *Node) Lookup(name string) (*Limiter, bool) {
-	return n.limiters.Load(name)
+	l, err := n.Resolve(name)
+	return l, err == nil
 }
 
 // Limits returns the definitions of all limits, sorted by name.

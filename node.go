@@ -355,6 +355,9 @@ func (n *Node) endWaits() {
 		l.endWaits()
 		return true
 	})
+	for _, l := range n.core.Engine.InlineHandles() {
+		l.(*Limiter).endWaits()
+	}
 }
 
 // leave hands the keys over, and tells the other members.

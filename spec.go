@@ -20,6 +20,15 @@ func (l Limit) spec() (hybrid.Spec, error) {
 		return hybrid.Spec{}, fmt.Errorf("%w: the name %.80q must be 1 to 64 characters out of letters, "+
 			"digits and _.-/: without spaces", ErrLimit, l.Name)
 	}
+	if _, err := ParseRate(l.Name); err == nil {
+		return hybrid.Spec{}, fmt.Errorf("%w: the name %q reads as a rate; choose another name, "+
+			"or use this text in requests without defining it", ErrLimit, l.Name)
+	}
+	return l.compile()
+}
+
+// compile is spec without the check of the name.
+func (l Limit) compile() (hybrid.Spec, error) {
 	if len(l.Rates) == 1 && l.Rate == (Rate{}) {
 		l.Rate, l.Rates = l.Rates[0], nil
 	}

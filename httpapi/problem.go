@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/httpapi/internal/problems"
+	"github.com/jatah-io/jatah/internal/definition"
 	"github.com/jatah-io/jatah/internal/errs"
 	"github.com/jatah-io/jatah/internal/inside"
 )
@@ -93,7 +94,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 // unknownTo is unknownLimit for who may know of the limits of its token only.
 func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 	token := scopeOf(ctx)
-	if token == nil {
+	if _, err := h.node.Resolve(name); token == nil || err != nil && !errors.Is(err, jatah.ErrUnknownLimit) {
 		return h.unknownLimit(name)
 	}
 	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.covers(l) })
@@ -104,7 +105,16 @@ func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 	return p
 }
 
-func (h *Handler) unknownLimit(name string) *problem { return unknownAmong(name, h.limitNames()) }
+// unknownLimit says why a name or a definition leads to no limit.
+func (h *Handler) unknownLimit(name string) *problem {
+	switch _, err := h.node.Resolve(name); {
+	case errors.Is(err, jatah.ErrLimit):
+		return badField("limit", "%s is no valid limit: %s.", quote(name), definition.Verdict(err, name))
+	case errors.Is(err, errs.ErrTooManyInline):
+		return undecided("There is no room for the limit %s: %s.", quote(name), definition.Plain(err))
+	}
+	return unknownAmong(name, h.limitNames())
+}
 
 func unknownAmong(name string, limits []string) *problem {
 	var known strings.Builder

@@ -157,7 +157,8 @@ func (t *Tokens) find(presented string) *Token {
 func (t *Token) covers(limit string) bool {
 	return len(t.Limits) == 0 || slices.ContainsFunc(t.Limits, func(pattern string) bool {
 		if head, ok := strings.CutSuffix(pattern, "*"); ok {
-			return strings.HasPrefix(limit, head)
+			// A prefix covers no options, because a definition could name any limit as its parent.
+			return head == "" || strings.HasPrefix(limit, head) && !strings.Contains(limit, "=")
 		}
 		return limit == pattern
 	})

@@ -86,6 +86,7 @@ type Engine struct {
 	values   Values
 
 	limits   *xsync.Map[string, *Limit]
+	inline   inlineLimits
 	defining sync.Mutex
 	removed  []removal // under defining
 	permits  heldPermits
@@ -106,6 +107,7 @@ func New(cfg Config) *Engine {
 		budget: budget.New(int64(cfg.MaxKeys), cfg.MaxMemory)}
 	e.loops.init()
 	e.stats.init()
+	e.inline.init()
 	e.Fit(cmp.Or(cfg.MaxMessage, 1200))
 	if cfg.spawn == nil {
 		e.cfg.spawn = e.loops.spawn

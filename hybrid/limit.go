@@ -28,13 +28,15 @@ type family struct {
 	plans  atomic.Pointer[planTable] // nil: neither plans nor overrides
 	credit credit.Table
 	gone   atomic.Bool
-	stats  limitCounts
+	stats  *limitCounts
+	handle any // see DefineInline
 }
 
 // definition is the compiled Spec of one plan. A change makes a new one, which ends all credit of the old one.
 type definition struct {
 	owner.Terms
 	spec        Spec
+	family      *family // keeps an inline limit alive while a debt points to these terms
 	parent      *Limit
 	maxExcess   int64
 	ownCredit   int64 // the most that this node gets for a key that it owns
@@ -58,8 +60,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	}
 	l, ok := e.Lookup(s.Name)
 	if !ok {
-		l = &Limit{family: &family{e: e}}
-		l.root, l.credit.Count = l, l.stats.countLocal
+		l = e.newLimit(new(limitCounts))
 		l.stats.init(e.Now())
 	} else if d := l.def.Load(); reflect.DeepEqual(d.spec, s) && d.parent == l.Parent() {
 		return l, nil
@@ -72,13 +73,19 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	return l, nil
 }
 
+func (e *Engine) newLimit(stats *limitCounts) *Limit {
+	l := &Limit{family: &family{e: e, stats: stats}}
+	l.root, l.credit.Count = l, stats.countLocal
+	return l
+}
+
 func (l *Limit) define(plan string, s Spec) {
 	queues := s.Rule != nil && (s.Rule.Queue > 0 || s.Rule.MaxWait > 0)
 	if queues && s.Mode == Hybrid {
 		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
 	}
-	rule, _ := s.compile() // the definition has been checked
-	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s}
+	rule, _ := s.Compile() // the definition has been checked
+	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s, family: l.family}
 	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
 	averages := s.Rule != nil && s.Rule.BurstTime > 0
 	if d.givesCredit = s.Mode != Strict && !queues && !averages; d.givesCredit {
@@ -124,12 +131,26 @@ func (l *Limit) definePlans(s Spec) {
 }
 
 // Lookup finds a limit that was defined on this node.
-func (e *Engine) Lookup(name string) (*Limit, bool) { return e.limits.Load(name) }
+func (e *Engine) Lookup(name string) (*Limit, bool) {
+	if l, ok := e.limits.Load(name); ok {
+		return l, true
+	}
+	l := e.inline.find(name)
+	return l, l != nil
+}
 
-// Specs lists the definitions of all limits, in no order.
+// Names lists the names under which statistics count, in no order.
+func (e *Engine) Names() (names []string) {
+	for name := range e.limits.Range {
+		names = append(names, name)
+	}
+	return names
+}
+
+// Specs lists the definitions of all named limits, in no order.
 func (e *Engine) Specs() (specs []Spec) {
 	for name, l := range e.limits.Range {
-		if name != ThrottleLimit {
+		if name != ThrottleLimit && name != InlineLimits {
 			specs = append(specs, l.Spec())
 		}
 	}
@@ -254,6 +275,7 @@ func (e *Engine) Remove(name string) bool {
 }
 
 func (e *Engine) tickLimits(now int64) {
+	e.inline.tick(now)
 	for _, l := range e.limits.Range {
 		l.tickStats(now)
 	}

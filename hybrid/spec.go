@@ -56,7 +56,8 @@ func (s Spec) with(a Amounts) Spec {
 // permits says that the limit counts what is held at once.
 func (s *Spec) permits() bool { return s.Rule != nil && s.Rule.Algorithm == "concurrency" }
 
-func (s *Spec) compile() (*bucket.Rule, error) {
+// Compile returns the arithmetic of the limit's own amounts.
+func (s *Spec) Compile() (*bucket.Rule, error) {
 	if s.Rule != nil {
 		return bucket.Compile(*s.Rule)
 	}
@@ -88,7 +89,7 @@ func (s Spec) Validate() error {
 	case s.TTL != 0 && !s.permits():
 		return bad("ttl is %v; only permits of concurrency have one, leave it out", s.TTL)
 	}
-	switch rule, err := s.compile(); {
+	switch rule, err := s.Compile(); {
 	case err != nil:
 		return bad("%v", err)
 	case s.permits() && s.TTL < time.Millisecond:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/topk"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // counts are the engine's counters. See Stats.
@@ -55,7 +56,7 @@ func (def *definition) near(remaining int64) bool { return remaining*5 < def.spe
 
 // count counts the result of a take or an acquire, and applies dry run.
 func (r *request) count() {
-	c, d := &r.limit.stats, &r.result
+	c, d := r.limit.stats, &r.result
 	if d.Err == ErrUndecided {
 		r.limit.e.stats.undecided.Add(1)
 		if r.def.spec.DryRun {
@@ -165,6 +166,11 @@ func (e *Engine) Stats() Stats {
 	for _, entry := range e.credit.Entries() {
 		entry.Count()
 		s.Busy++
+	}
+	for name, n := range keys {
+		if _, named := e.limits.Load(name); !named && words.MeantAsDefinition(name) {
+			keys[InlineLimits] += n
+		}
 	}
 	for name, l := range e.limits.Range {
 		def, allowed := l.def.Load(), uint64(0)

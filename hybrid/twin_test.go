@@ -28,7 +28,7 @@ type twin struct {
 }
 
 func (w *world) rule(s Spec) *bucket.Rule {
-	rule, err := s.compile()
+	rule, err := s.Compile()
 	if err != nil {
 		w.t.Fatal(err)
 	}

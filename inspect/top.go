@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/keys"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // MaxTop is the most keys that Node.Top lists.
@@ -65,10 +66,13 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	if n.core.Leaving.Load() {
 		return Top{}, hybrid.ErrClosed
 	}
-	if limit != "" {
-		if _, ok := n.core.Engine.Lookup(limit); !ok {
-			return Top{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, limit)
-		}
+	switch {
+	case limit == "" || limit == hybrid.InlineLimits || limit == hybrid.ThrottleLimit:
+	case slices.Contains(n.core.Engine.Names(), limit):
+	case words.MeantAsDefinition(limit):
+		limit = hybrid.InlineLimits
+	default:
+		return Top{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, limit)
 	}
 	q := wire.Marshal(&topQuestion{Limit: limit})
 	var t Top
@@ -119,9 +123,9 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 		return nil, fmt.Errorf("the question cannot be read: %w", err)
 	}
 	var names []string
-	for _, s := range n.core.Engine.Specs() {
-		if q.Limit == "" || s.Name == q.Limit {
-			names = append(names, s.Name)
+	for _, name := range n.core.Engine.Names() {
+		if q.Limit == "" || name == q.Limit {
+			names = append(names, name)
 		}
 	}
 	slices.Sort(names)

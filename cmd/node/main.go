@@ -16,6 +16,7 @@ import (
 	_ "time/tzdata" // calendars need zones, also in a container without any files
 
 	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 const (
@@ -121,7 +122,7 @@ func commandNames() (names []string) {
 
 // meant asks about the known word that is nearly the given one; "" if none is.
 func meant(word string, known []string) string {
-	if near := definition.Nearest(word, known); near != "" {
+	if near := words.Nearest(word, known); near != "" {
 		return ": did you mean " + near + "?"
 	}
 	return ""

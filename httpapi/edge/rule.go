@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -51,9 +52,10 @@ type Use struct {
 // rule is a Rule that has been checked.
 type rule struct {
 	Rule
-	tokens  []int // the uses that take tokens
-	permits []int // the uses that hold permits
-	timed   bool  // something depends on how long the handler took
+	kept    []*jatah.Limiter // so that a flood of other definitions cannot take the room of the rule's own
+	tokens  []int            // the uses that take tokens
+	permits []int            // the uses that hold permits
+	timed   bool             // something depends on how long the handler took
 	// observed is true if a cost depends on the response.
 	observed bool
 	answer   *Answer
@@ -84,11 +86,15 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 		c.answer = &e.cfg.Answer
 	}
 	for i, u := range r.Uses {
-		l, ok := e.node.Lookup(u.Limit)
-		if !ok {
+		l, err := e.node.Resolve(u.Limit)
+		if errors.Is(err, jatah.ErrUnknownLimit) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q, which is not defined: define it on the node first",
 				ErrConfig, c.Name, u.Limit)
 		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
+		}
+		c.kept = append(c.kept, l)
 		if len(u.Key) == 0 {
 			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: say whose usage counts, "+
 				"for example Address()", ErrConfig, c.Name, u.Limit)

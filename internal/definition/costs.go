@@ -5,11 +5,12 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // SetCost adds one route. Whether the cost fits the burst is judged with the whole limit.
 func SetCost(l *jatah.Limit, route, value string) error {
-	cost, err := ParseWhole(value, 0)
+	cost, err := words.ParseWhole(value, 0)
 	if err != nil {
 		return fmt.Errorf("the cost of route %q: %w", route, err)
 	}

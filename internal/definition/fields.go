@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Fields that are tables.
@@ -32,7 +33,7 @@ var fields = []*Field{
 	}},
 	{"rate", Word, "a rate such as 100/min", setRate(func(l *jatah.Limit) *jatah.Rate { return &l.Rate })},
 	{"burst", Integer, "a whole number of at least 1, such as 20", func(l *jatah.Limit, v string) (err error) {
-		if l.Burst, err = ParseWhole(v, 1); err != nil {
+		if l.Burst, err = words.ParseWhole(v, 1); err != nil {
 			return err
 		}
 		return Probe(jatah.Limit{Burst: l.Burst})
@@ -42,7 +43,7 @@ var fields = []*Field{
 		return checkAlgorithm(v)
 	}},
 	{"max", Integer, "a whole number of at least 1, such as 10; of algorithm concurrency", func(l *jatah.Limit, v string) (err error) {
-		l.Max, err = ParseWhole(v, 1)
+		l.Max, err = words.ParseWhole(v, 1)
 		return err
 	}},
 	{"ttl", Duration, "a duration, such as 30s; of algorithm concurrency", setSpan(time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.TTL })},
@@ -59,7 +60,7 @@ var fields = []*Field{
 		return l.Fallback.UnmarshalText([]byte(v))
 	}},
 	{"dry_run", Boolean, "true or false", func(l *jatah.Limit, v string) (err error) {
-		l.DryRun, err = ParseBool(v)
+		l.DryRun, err = words.ParseBool(v)
 		return err
 	}},
 	{"rates", List, "rates such as 10/s", func(l *jatah.Limit, v string) error {
@@ -76,7 +77,7 @@ var fields = []*Field{
 		return Probe(jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(0), Calendar: "day", Timezone: v})
 	}},
 	{"queue", Integer, "how many may wait, a whole number of at least 1, such as 20", func(l *jatah.Limit, v string) (err error) {
-		l.Queue, err = ParseWhole(v, 1)
+		l.Queue, err = words.ParseWhole(v, 1)
 		return err
 	}},
 	{"max_wait", Duration, "a duration such as 2s", setSpan(time.Microsecond, func(l *jatah.Limit) *time.Duration { return &l.MaxWait })},
@@ -84,7 +85,7 @@ var fields = []*Field{
 	{"burst_threshold", Word, "a rate such as 1/s", setRate(func(l *jatah.Limit) *jatah.Rate { return &l.BurstThreshold })},
 	{"burst_time", Duration, "a duration such as 16s", setSpan(16*time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.BurstTime })},
 	{"max_log", Integer, "how many requests to remember for each key, a whole number of at least 2, such as 1024", func(l *jatah.Limit, v string) error {
-		n, err := ParseWhole(v, 2)
+		n, err := words.ParseWhole(v, 2)
 		l.MaxLog = int(n)
 		return err
 	}},

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // fit is a plan or override that is well formed, to be judged when the limit's own fields are known.
@@ -33,7 +34,7 @@ func (r Reader) plans(v Value, limitPath string, limit *jatah.Limit) (good []fit
 		for _, f := range r.plan(e.Value, at) {
 			given[f.Name] = true
 			if !slices.Contains(amountFields, f.Name) {
-				r.problem(f.At, Under(at, f.Name), "%s", UnknownField(f.Name, "a field of a plan", amountFields, ofLimits(limitPath)))
+				r.problem(f.At, Under(at, f.Name), "%s", words.UnknownField(f.Name, "a field of a plan", amountFields, ofLimits(limitPath)))
 				continue
 			}
 			r.set(&amounts, f.Value, Under(at, f.Name), FieldOf(f.Name))
@@ -105,7 +106,7 @@ func (r Reader) overrides(v Value, limitPath string, limit *jatah.Limit, named [
 			}
 			id := field + ":" + o.Key + o.Prefix
 			if before, twice := first[id]; twice {
-				r.problem(here, Under(at, field), "%q is overridden twice, here and at %s: keep one", Shorten(o.Key+o.Prefix), r.Place(before))
+				r.problem(here, Under(at, field), "%q is overridden twice, here and at %s: keep one", words.Shorten(o.Key+o.Prefix), r.Place(before))
 				continue
 			}
 			first[id] = here
@@ -146,7 +147,7 @@ func (r Reader) override(v Value, path, limitPath string, named []string) (o jat
 		case "rate", "rates", "burst":
 			r.set(&amounts, e.Value, at, FieldOf(e.Name))
 		default:
-			r.problem(e.At, at, "%s", UnknownField(e.Name, "a field of an override", overrideFields, ofLimits(limitPath)))
+			r.problem(e.At, at, "%s", words.UnknownField(e.Name, "a field of an override", overrideFields, ofLimits(limitPath)))
 		}
 	}
 	o.Rate, o.Rates, o.Burst = amounts.Rate, amounts.Rates, amounts.Burst
@@ -179,13 +180,13 @@ func (r Reader) Filled(v Value, path, want string, to *string) {
 }
 
 func noPlan(name string, named []string) string {
-	switch near := Nearest(name, named); {
+	switch near := words.Nearest(name, named); {
 	case near != "":
-		return fmt.Sprintf("there is no plan %q: did you mean %q?", Shorten(name), near)
+		return fmt.Sprintf("there is no plan %q: did you mean %q?", words.Shorten(name), near)
 	case len(named) == 0:
-		return fmt.Sprintf("there is no plan %q: define it under plans, or write the amounts here", Shorten(name))
+		return fmt.Sprintf("there is no plan %q: define it under plans, or write the amounts here", words.Shorten(name))
 	}
-	return fmt.Sprintf("there is no plan %q; there are %s", Shorten(name), strings.Join(named, ", "))
+	return fmt.Sprintf("there is no plan %q; there are %s", words.Shorten(name), strings.Join(named, ", "))
 }
 
 // fitAmounts says at their own place which amounts cannot be under the limit's algorithm.

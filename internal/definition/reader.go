@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Reader reads limits from values. It has no state.
@@ -119,7 +120,7 @@ func (r Reader) Limit(v Value, path string) (limit jatah.Limit, ok bool) {
 		at := Under(path, e.Name)
 		switch {
 		case f == nil:
-			r.problem(e.At, at, "%s", UnknownField(e.Name, "a field of a limit", FieldNames(), nil))
+			r.problem(e.At, at, "%s", words.UnknownField(e.Name, "a field of a limit", FieldNames(), nil))
 		case e.Name == Costs:
 			costs = r.costs(e.Value, at, &limit)
 		case e.Name == Plans:

@@ -2,7 +2,8 @@ package definition
 
 import (
 	"fmt"
-	"strings"
+
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Kind is what the value of a field must be.
@@ -55,7 +56,7 @@ type Member struct {
 
 // Scalar is the value as it is written, if it is of the kind.
 func (v Value) Scalar(k Kind) (string, bool) {
-	if k == Integer && withExponent.MatchString(v.Text) { // YAML takes 1e6 for a text, JSON for a fraction
+	if k == Integer && words.WithExponent.MatchString(v.Text) { // YAML takes 1e6 for a text, JSON for a fraction
 		return v.Text, true
 	}
 	switch v.Shape {
@@ -87,11 +88,11 @@ func (v Value) Describe() string {
 	case Null:
 		return "empty"
 	case String:
-		return fmt.Sprintf("the text %q", Shorten(v.Text))
+		return fmt.Sprintf("the text %q", words.Shorten(v.Text))
 	case Lines:
 		return "a text of several lines"
 	case Whole, Fraction, NotNumber:
-		return "the number " + Shorten(v.Text)
+		return "the number " + words.Shorten(v.Text)
 	case Bool:
 		return v.Text
 	case Sequence:
@@ -100,14 +101,6 @@ func (v Value) Describe() string {
 		return "a group of fields"
 	}
 	return v.Text
-}
-
-// Shorten cuts what was taken for a word and may be a screenful.
-func Shorten(s string) string {
-	if len(s) > 40 {
-		return strings.ToValidUTF8(s[:40], "") + "..."
-	}
-	return s
 }
 
 // Under is the path of a field under another; "" is the whole.

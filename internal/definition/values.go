@@ -4,15 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math/big"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Plain is an error's text without the package prefixes: the place is what
@@ -35,39 +33,6 @@ func ParseDuration(s string, least time.Duration) (time.Duration, error) {
 		return 0, fmt.Errorf("%s is too short: write %v or more", s, least)
 	}
 	return d, nil
-}
-
-// ParseBool reads true or false.
-func ParseBool(s string) (bool, error) {
-	switch s {
-	case "true":
-		return true, nil
-	case "false":
-		return false, nil
-	}
-	return false, fmt.Errorf("%q is neither true nor false", s)
-}
-
-// withExponent matches numbers such as 1e6. Helm writes every number from a million up in this way.
-var withExponent = regexp.MustCompile(`^\d{1,20}(\.\d{1,20})?[eE]\+?\d{1,2}$`)
-
-// ParseWhole reads a whole number, such as 20 or 1e6. It refuses one that is smaller than least.
-func ParseWhole(s string, least int64) (int64, error) {
-	digits := s
-	if withExponent.MatchString(s) {
-		exact, _ := new(big.Rat).SetString(s) // the pattern has checked it
-		digits = exact.RatString()
-	}
-	n, err := strconv.ParseInt(digits, 10, 64)
-	switch {
-	case errors.Is(err, strconv.ErrRange):
-		return 0, fmt.Errorf("%s is too large", s)
-	case err != nil:
-		return 0, fmt.Errorf("%q is not a whole number: write digits only, such as 20", s)
-	case n < least:
-		return 0, fmt.Errorf("%d is too small: write %d or more, or leave it out for the default", n, least)
-	}
-	return n, nil
 }
 
 // Probe asks the package that knows limits about one field alone, so that
@@ -99,10 +64,10 @@ func checkAlgorithm(name string) error {
 	if slices.Contains(known, name) {
 		return nil
 	}
-	if near := Nearest(name, known); near != "" {
-		return fmt.Errorf("%q is no algorithm: did you mean %q?", Shorten(name), near)
+	if near := words.Nearest(name, known); near != "" {
+		return fmt.Errorf("%q is no algorithm: did you mean %q?", words.Shorten(name), near)
 	}
-	return fmt.Errorf("%q is no algorithm; there are %s", Shorten(name), strings.Join(known, ", "))
+	return fmt.Errorf("%q is no algorithm; there are %s", words.Shorten(name), strings.Join(known, ", "))
 }
 
 func setRate(at func(*jatah.Limit) *jatah.Rate) func(*jatah.Limit, string) error {

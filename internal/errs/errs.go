@@ -46,6 +46,9 @@ var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
 // ErrNotSaved means that the file of published limits could not be written.
 var ErrNotSaved = errors.New("jatah: published limits not written")
 
+// ErrTooManyInline means that a definition in a request has found no room. It wraps jatah.ErrOverflow.
+var ErrTooManyInline = hybrid.ErrTooManyInline
+
 // ErrNotReady is wrapped by every error of jatah.Node.Ready.
 var ErrNotReady = errors.New("jatah: not ready")
 

@@ -41,6 +41,9 @@ var (
 	// Limiter returns the parts of a limiter.
 	Limiter = core.Root.Limiter.(func(*jatah.Limiter) (*hybrid.Limit, *waiting.Room))
 
+	// ParseLimit reads a definition as jatah.Node.Resolve does, without a node.
+	ParseLimit = core.Root.ParseLimit.(func(text string) (jatah.Limit, hybrid.Spec, error))
+
 	// TermsOf returns the terms of a key. One Limiter returns the same pointer for all keys of a plan until the
 	// definition changes, so the pointer can be the key of a cache.
 	TermsOf = core.Root.Terms.(func(l *jatah.Limiter, key string) *Terms)

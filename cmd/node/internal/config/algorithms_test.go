@@ -94,8 +94,8 @@ func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 		}
 	}
 	for value, want := range map[string]string{
-		"a=5/s+6/h,rates=3/s":        "limits.a.rates: stand first, with + between them: write a=10/s+500/h",
-		"a=5/s,rates=3/s+4/h":        "limits.a.rates: stand first, with + between them: write a=10/s+500/h",
+		"a=5/s+6/h,rates=3/s":        "limits.a.rates: stand first, with + between them: write 10/s+500/h",
+		"a=5/s,rates=3/s+4/h":        "limits.a.rates: stand first, with + between them: write 10/s+500/h",
 		"a=5/s+x+7/h":                "limits.a.rates: malformed rate \"x\"",
 		"a=5/s+":                     "limits.a.rate: malformed rate \"5/s+\"",
 		"a=5/s,algorithm=fxd_window": `limits.a.algorithm: "fxd_window" is no algorithm: did you mean "fixed_window"?`,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 const (
@@ -177,21 +178,9 @@ func (l *loader) setText(at place, path, value string) {
 	}
 	values := []string{value}
 	if f.kind == list {
-		values = splitList(value, ",")
+		values = words.List(value, ",")
 	}
 	l.set(at, f, values)
-}
-
-// splitList cuts a list at a separator; spaces around an element and empty
-// elements are dropped.
-func splitList(s, separator string) []string {
-	var out []string
-	for part := range strings.SplitSeq(s, separator) {
-		if part = strings.TrimSpace(part); part != "" {
-			out = append(out, part)
-		}
-	}
-	return out
 }
 
 // finish applies the rules that concern more than one field.

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/clientip"
 	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 const (
@@ -187,6 +188,17 @@ func (l *loader) limitOf(name string, at place, path string) (jatah.Limit, bool)
 			return x, true
 		}
 		names = append(names, x.Name)
+	}
+	if words.MeantAsDefinition(name) {
+		limit, _, err := inside.ParseLimit(name)
+		if err != nil {
+			l.problem(at, path, "%s", verdict(err, name))
+			return limit, false
+		}
+		if limit.Parent == "" || slices.Contains(names, limit.Parent) {
+			return limit, true
+		}
+		name = limit.Parent
 	}
 	l.problem(at, path, "no limit is named %q: %s", shorten(name), among(name, names, "define it under limits"))
 	return jatah.Limit{}, false

@@ -1,4 +1,4 @@
-package definition
+package words
 
 import (
 	"fmt"

@@ -1,0 +1,36 @@
+package httpapi
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestADefinitionStandsForAName(t *testing.T) {
+	a := newAPI(t, Config{})
+	for _, step := range []struct {
+		call, body string
+		status     int
+		has        string
+	}{
+		{"POST /v1/take", `{"limit":"1/h,burst=2","key":"u"}`, 200, `"remaining":1`},
+		{"POST /v1/take-all", `{"takes":[{"limit":"1/60m, burst=2","key":"u"}]}`, 200, `"remaining":0`},
+		{"POST /v1/take", `{"limit":"1/h,burst=2","key":"u"}`, 429, `1/h,burst=2`},
+		{"POST /v1/take-all", `{"takes":[{"limit":"1/60m, burst=2","key":"u"}]}`, 429, `1/h,burst=2`},
+		{"POST /v1/refund", `{"limit":"1/h,burst=2","key":"u","cost":1}`, 200, `"remaining":1`},
+		{"GET /v1/peek?limit=1/h,burst=2&key=u", "", 200, `"remaining":1`},
+		{"POST /v1/acquire", `{"limit":"algorithm=concurrency,max=1","key":"u"}`, 200, `"permit"`},
+		{"POST /v1/acquire", `{"limit":"max=1,algorithm=concurrency","key":"u"}`, 429, ""},
+		{"POST /v1/take", `{"limit":"1/h,brust=2","key":"u"}`, 400, `did you mean`},
+		{"POST /v1/take", `{"limit":"1/h,parent=none","key":"u"}`, 400, `define it first`},
+		{"PUT /v1/limits/1%2Fh", `{"rate":"5/s"}`, 400, `reads as a rate`},
+	} {
+		method, path, _ := strings.Cut(step.call, " ")
+		if w := a.call(method, path, step.body); w.Code != step.status || !strings.Contains(w.Body.String(), step.has) {
+			t.Errorf("%s %s: %d %s", step.call, step.body, w.Code, w.Body)
+		}
+	}
+	token := Token{Limits: []string{"1*", "5/s,burst=2"}}
+	if token.covers("1/s,parent=other") || !token.covers("5/s,burst=2") || !token.covers("1/users") {
+		t.Error("a prefix must not cover options")
+	}
+}

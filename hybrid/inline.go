@@ -1,0 +1,136 @@
+package hybrid
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+	"weak"
+
+	"github.com/puzpuzpuz/xsync/v4"
+)
+
+// InlineLimits is the name under which statistics count all limits of DefineInline. No other limit can have it.
+const InlineLimits = "(inline)"
+
+const (
+	// maxInline bounds the definitions that a node keeps for their next request.
+	maxInline = 10_000
+	// inlineSweep is the time between two sweeps. A sweep forgets the definitions that were idle since the last one.
+	inlineSweep = int64(30 * time.Second)
+)
+
+// ErrTooManyInline says that a definition in a request has found no room. It wraps ErrOverflow.
+var ErrTooManyInline error = tooManyInline{}
+
+type tooManyInline struct{}
+
+func (tooManyInline) Unwrap() error { return ErrOverflow }
+
+func (tooManyInline) Error() string {
+	return fmt.Sprintf("jatah: requests have brought %d different limits in the last minute; "+
+		"use fewer different amounts, or define limits under names", maxInline)
+}
+
+// inlineLimits are the limits that requests bring along. The name of such a limit is its definition.
+// Forgetting one loses nothing, because each record names its own rule.
+type inlineLimits struct {
+	recent *xsync.Map[string, *spelling]
+	// A forgotten limit lives on while a caller, credit, a debt or a permit still points to it.
+	alive   *xsync.Map[string, weak.Pointer[Limit]]
+	mu      sync.Mutex // one change of the maps at a time
+	sweptAt int64
+}
+
+// spelling is one text that stands for an inline limit.
+type spelling struct {
+	limit *Limit
+	idle  atomic.Bool
+}
+
+func (i *inlineLimits) init() {
+	i.recent, i.alive = xsync.NewMap[string, *spelling](), xsync.NewMap[string, weak.Pointer[Limit]]()
+}
+
+func (i *inlineLimits) find(name string) *Limit {
+	p, _ := i.alive.Load(name)
+	return p.Value()
+}
+
+// FindInline returns the handle that DefineInline has lately returned for a text, or nil.
+func (e *Engine) FindInline(text string) (handle any) {
+	s, ok := e.inline.recent.Load(text)
+	if !ok {
+		return nil
+	}
+	if s.idle.Load() {
+		s.idle.Store(false)
+	}
+	return s.limit.handle
+}
+
+// DefineInline returns the handle on a limit whose name is its definition. text is one spelling of that definition.
+// wrap makes the handle if the limit is new. The error wraps ErrSpec, or is ErrTooManyInline.
+func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handle any, err error) {
+	e.inline.mu.Lock()
+	defer e.inline.mu.Unlock()
+	l, full := e.inline.find(s.Name), e.inline.recent.Size() >= maxInline
+	if l == nil {
+		if full {
+			return nil, ErrTooManyInline
+		}
+		if l, err = e.newInline(s); err != nil {
+			return nil, err
+		}
+		l.handle = wrap(l)
+		e.inline.alive.Store(s.Name, weak.Make(l))
+	}
+	if !full {
+		e.inline.recent.Store(text, &spelling{limit: l})
+	}
+	return l.handle, nil
+}
+
+func (e *Engine) newInline(s Spec) (*Limit, error) {
+	// All count together, or each definition would add series to the metrics.
+	all, _ := e.Define(Spec{Name: InlineLimits}) // a limit without a rate is valid
+	e.defining.Lock()
+	defer e.defining.Unlock()
+	if err := check(&s, nil, e.specOf); err != nil {
+		return nil, err
+	}
+	l := e.newLimit(all.stats)
+	l.define("", s)
+	return l, nil
+}
+
+// InlineHandles returns the handles on all inline limits that may still be in use.
+func (e *Engine) InlineHandles() (handles []any) {
+	e.inline.mu.Lock()
+	defer e.inline.mu.Unlock()
+	for _, p := range e.inline.alive.Range {
+		if l := p.Value(); l != nil {
+			handles = append(handles, l.handle)
+		}
+	}
+	return handles
+}
+
+func (i *inlineLimits) tick(now int64) {
+	if now < i.sweptAt+inlineSweep {
+		return
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.sweptAt = now
+	for text, s := range i.recent.Range {
+		if s.idle.Swap(true) {
+			i.recent.Delete(text)
+		}
+	}
+	for name, p := range i.alive.Range {
+		if p.Value() == nil {
+			i.alive.Delete(name)
+		}
+	}
+}

@@ -1,0 +1,141 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+var spellings = map[string][]string{
+	"100/min":                         {"100/60s", " 1e2/1m ", "rate=100/min", "100/min,burst=100,mode=hybrid"},
+	"1/2s,burst=5,mode=strict":        {"0.5/s, mode=strict, burst=5, algorithm=token_bucket, dry_run=false"},
+	"10/s+500/h":                      {"500/h+10/s", "rates=10/s + 5e+2/hour"},
+	"500/h+10/s,burst=7":              {"500/60m+10/s,burst=7"},
+	"algorithm=concurrency,max=3":     {"max=3,ttl=60s,algorithm=concurrency"},
+	"9/s,parent=all,costs=/a:2|/b*:3": {"9/s,costs=/b*:3|/a:2,parent=all"},
+	"0/s":                             {"0/1s"},
+
+	"9/d,algorithm=fixed_window,calendar=day": {"9/24h,timezone=UTC,calendar=day,algorithm=fixed_window"},
+	"9/month,algorithm=sliding_window":        {"9/month, algorithm=sliding_window"},
+}
+
+func TestSpellingsOfADefinitionAreOneLimit(t *testing.T) {
+	for want, texts := range spellings {
+		for _, text := range texts {
+			if l, _, err := inside.ParseLimit(text); err != nil || l.Name != want {
+				t.Errorf("%q is %q, %v; want %q", text, l.Name, err, want)
+			}
+		}
+	}
+}
+
+// Answers name a limit by its canonical spelling, so that spelling must lead to the same limit.
+func FuzzDefinition(f *testing.F) {
+	for _, texts := range spellings {
+		f.Add(texts[0])
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		l, _, err := inside.ParseLimit(text)
+		if err != nil || len(l.Name) > 256 {
+			return
+		}
+		if again, _, err := inside.ParseLimit(l.Name); err != nil || again.Name != l.Name {
+			t.Errorf("%q is %q, and that is %q, %v", text, l.Name, again.Name, err)
+		}
+	})
+}
+
+func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
+	wrong := map[string]string{
+		"100/fortnight": "fortnight", "5/s,brust=2": `did you mean "burst"`, "5/s,burst=0": "1 or more",
+		"5/s,burst=1,burst=2": "twice", "burst=2": "rate is missing", "5/s,mode=fast": "strict", "1/year": "70 days",
+		"5/s,queue=3": "no meaning", "5/s\r\n,": "ASCII", "5/s,algorithm=sliding_log,max_log=1e6": "under a name",
+	}
+	for _, name := range definition.FieldNames() { // each field of the file is an option too
+		if !strings.Contains("name rates plans overrides", name) {
+			wrong["5/s,"+name+"="] = "the value is missing"
+		}
+	}
+	for text, want := range wrong {
+		if _, _, err := inside.ParseLimit(text); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v; want %q in the error", text, err, want)
+		}
+	}
+	for name, valid := range map[string]bool{"100/min": false, "0.5/s": false, "1/users": true, "v1/s": true} {
+		if err := (jatah.Limit{Name: name}).Validate(); (err == nil) != valid {
+			t.Errorf("the name %q: %v", name, err)
+		}
+	}
+}
+
+func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
+	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(b *bubble) {
+		b.start(3)
+		texts := []string{"6/d", "6/24h,burst=6", "rate=6/day"}
+		round := func(want bool) {
+			for key := range 30 {
+				for i, h := range b.up() {
+					r := []jatah.Request{{Limit: texts[i], Key: fmt.Sprint(key), Cost: 1}}
+					if d := h.node().Batch(b.t.Context(), r)[0]; d.OK != want || d.Err != nil {
+						b.t.Fatalf("key %d at %s: %v", key, h.name, d)
+					}
+				}
+			}
+		}
+		round(true)
+		time.Sleep(70 * time.Second)
+		runtime.GC()
+		round(true)
+		time.Sleep(time.Second)
+		b.hosts[0].crash()
+		time.Sleep(5 * time.Second)
+		round(false)
+	})
+}
+
+func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, err := jatah.Start(t.Context(), jatah.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		kept, _ := node.Resolve("2/d")
+		kept.Take(t.Context(), "k", 2)
+		for i := 1; i <= 10_000; i++ {
+			if _, err := node.Resolve(fmt.Sprint(i, "/s")); errors.Is(err, jatah.ErrOverflow) != (i == 10_000) {
+				t.Fatalf("definition %d: %v", i+1, err)
+			}
+		}
+		time.Sleep(61 * time.Second)
+		runtime.GC()
+		if n := len(inside.Engine(node).InlineHandles()); n > 10 {
+			t.Errorf("%d idle definitions are still in memory", n)
+		}
+		if _, err := node.Resolve("10000/s"); err != nil {
+			t.Error(err)
+		}
+		if again, _ := node.Resolve("2/24h"); again != kept || kept.Take(t.Context(), "k", 1).OK {
+			t.Error("a Limiter that was kept has lost its place or its keys")
+		}
+		if top, err := node.Inspect().Top(t.Context(), "2/d", 1); err != nil || len(top.Limits[0].Refused) != 1 {
+			t.Errorf("top keys: %+v, %v", top, err)
+		}
+		if len(node.Limits()) != 0 {
+			t.Errorf("the list of limits has %v", node.Limits())
+		}
+		time.AfterFunc(time.Second, func() { _ = node.Close() })
+		began := time.Now()
+		if _, err := kept.Wait(t.Context(), "k", 1); !errors.Is(err, jatah.ErrClosed) || time.Since(began) > time.Second {
+			t.Errorf("a wait ends after %v with %v", time.Since(began), err)
+		}
+	})
+}

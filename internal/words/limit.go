@@ -1,0 +1,95 @@
+// Package words reads what people write: numbers, and a limit in one line, such as "100/min,burst=20".
+// Files, flags and requests all use it, so they have one grammar. Errors say what to write instead.
+package words
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// MeantAsDefinition says that a text looks more like the definition of a limit than like a name. It may be wrong.
+func MeantAsDefinition(text string) bool {
+	count, _, rate := strings.Cut(text, "/")
+	return strings.ContainsAny(text, ",=") ||
+		rate && strings.ContainsAny(count, "0123456789") && strings.Trim(count, "0123456789.eEr+-_ ") == ""
+}
+
+// Option is one field of a limit in one line. The field "rates" has an Option for each rate.
+type Option struct{ Name, Value string }
+
+// Options splits a limit in one line. The rates come first, with + between them. known are the names of the fields.
+// A mistake is reported to problem, with the name of its field or "", and is left out of the result.
+func Options(text string, known []string, problem func(field, text string)) (options []Option) {
+	parts, seen := List(text, ","), map[string]bool{"name": true}
+	if len(parts) > 0 && !strings.Contains(parts[0], "=") {
+		options, parts = rates(parts[0]), parts[1:]
+		seen["rate"], seen["rates"] = true, true
+	}
+	for _, part := range parts {
+		name, value, ok := strings.Cut(part, "=")
+		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
+		switch {
+		case !ok:
+			problem("", fmt.Sprintf("%q is no option: write option=value, such as burst=20", part))
+		case !slices.Contains(known, name):
+			problem("", UnknownField(name, "an option of a limit", known, nil))
+		case name == "rates" && seen[name]:
+			problem(name, "stand first, with + between them: write 10/s+500/h")
+		case seen[name]:
+			problem(name, fmt.Sprintf("is given twice in %q: keep one", text))
+		case name == "rates":
+			options = append(options, rates(value)...)
+		default:
+			options = append(options, Option{name, value})
+		}
+		seen[name] = true
+	}
+	return options
+}
+
+// signedExponent matches the middle of 1e+06, where the plus separates nothing.
+var signedExponent = regexp.MustCompile(`(\d[eE])\+`)
+
+func rates(text string) (options []Option) {
+	all := List(signedExponent.ReplaceAllString(text, "$1"), "+")
+	if len(all) < 2 {
+		return []Option{{"rate", text}}
+	}
+	for _, rate := range all {
+		options = append(options, Option{"rates", rate})
+	}
+	return options
+}
+
+// Costs reads the costs of routes, such as "/export:100|/search/*:5". A cost comes after the last colon.
+func Costs(text string) (map[string]int64, error) {
+	costs := map[string]int64{}
+	for _, one := range List(text, "|") {
+		colon := strings.LastIndexByte(one, ':')
+		if colon < 0 {
+			return nil, fmt.Errorf("%q is no cost: write ROUTE:COST, such as /export:100, separated by |", one)
+		}
+		route := strings.TrimSpace(one[:colon])
+		if _, twice := costs[route]; twice {
+			return nil, fmt.Errorf("the route %q is given twice: keep one", route)
+		}
+		cost, err := ParseWhole(strings.TrimSpace(one[colon+1:]), 0)
+		if err != nil {
+			return nil, fmt.Errorf("the cost of route %q: %w", route, err)
+		}
+		costs[route] = cost
+	}
+	return costs, nil
+}
+
+// List splits a text at a separator. It drops empty elements, and the spaces around the others.
+func List(text, separator string) (elements []string) {
+	for part := range strings.SplitSeq(text, separator) {
+		if part = strings.TrimSpace(part); part != "" {
+			elements = append(elements, part)
+		}
+	}
+	return elements
+}

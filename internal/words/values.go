@@ -1,0 +1,51 @@
+package words
+
+import (
+	"errors"
+	"fmt"
+	"math/big"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// ParseBool reads true or false.
+func ParseBool(s string) (bool, error) {
+	switch s {
+	case "true":
+		return true, nil
+	case "false":
+		return false, nil
+	}
+	return false, fmt.Errorf("%q is neither true nor false", s)
+}
+
+// WithExponent matches numbers such as 1e6. Helm writes every number from a million up in this way.
+var WithExponent = regexp.MustCompile(`^\d{1,20}(\.\d{1,20})?[eE]\+?\d{1,2}$`)
+
+// ParseWhole reads a whole number, such as 20 or 1e6. It refuses one that is smaller than least.
+func ParseWhole(s string, least int64) (int64, error) {
+	digits := s
+	if WithExponent.MatchString(s) {
+		exact, _ := new(big.Rat).SetString(s) // the pattern has checked it
+		digits = exact.RatString()
+	}
+	n, err := strconv.ParseInt(digits, 10, 64)
+	switch {
+	case errors.Is(err, strconv.ErrRange):
+		return 0, fmt.Errorf("%s is too large", s)
+	case err != nil:
+		return 0, fmt.Errorf("%q is not a whole number: write digits only, such as 20", s)
+	case n < least:
+		return 0, fmt.Errorf("%d is too small: write %d or more, or leave it out for the default", n, least)
+	}
+	return n, nil
+}
+
+// Shorten cuts what was taken for a word and may be a screenful.
+func Shorten(s string) string {
+	if len(s) > 40 {
+		return strings.ToValidUTF8(s[:40], "") + "..."
+	}
+	return s
+}
