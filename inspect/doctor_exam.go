@@ -43,6 +43,7 @@ type checkup struct {
 	MemoryGo                  uint64 // GOMEMLIMIT, bytes; 0: there is none
 	Asks, AsksTimedOut        uint64
 	StateFailures             uint64
+	Redis                     RedisStats
 
 	ahead, unsure time.Duration // how far its clock is ahead of the asker's, and the uncertainty
 }
@@ -79,6 +80,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 	}
 	s := n.Stats()
 	c.Asks, c.AsksTimedOut, c.StateFailures = s.Ask.Sent, s.Ask.TimedOut, s.StateFailures
+	c.Redis = s.Redis
 	if n.core.Cluster == nil {
 		return c
 	}

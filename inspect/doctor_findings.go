@@ -50,6 +50,7 @@ func (w *review) findings() []Finding {
 	w.checkLimits()
 	w.checkSettings()
 	w.checkVersions()
+	w.checkRedis()
 	for _, name := range w.names() {
 		w.checkClock(name, w.reports[name])
 		w.checkResources(name, w.reports[name])

@@ -12,6 +12,7 @@ import (
 type Stats struct {
 	Limits []LimitStats // sorted by name
 	Ask    AskStats
+	Redis  RedisStats
 
 	Members, MembersFailed int // gauges
 
@@ -101,6 +102,7 @@ func (n *Node) Stats() Stats {
 		}
 		s.Limits = append(s.Limits, x)
 	}
+	s.Redis = n.redisStats()
 	if n.core.State != nil {
 		s.StateWrites, s.StateFailures = n.core.State.Counts()
 	}

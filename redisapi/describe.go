@@ -53,10 +53,7 @@ func (p pairs) lines() string {
 // info must please two kinds of clients. Plain clients read redis_mode, and refuse a cluster or change their ways.
 // Cluster clients read cluster_enabled.
 func (c *conn) info(args [][]byte) {
-	stats, failed := c.server.snapshot(), uint64(0)
-	for _, n := range stats.Errors {
-		failed += n
-	}
+	stats := c.server.snapshot()
 	asked := func(name string) bool {
 		return slices.ContainsFunc(args[1:], func(arg []byte) bool { return is(arg, name) })
 	}
@@ -73,7 +70,7 @@ func (c *conn) info(args [][]byte) {
 	add("Memory", "maxmemory_policy", settings["maxmemory-policy"])
 	add("Persistence", "loading", 0)
 	add("Stats", "total_connections_received", stats.Accepted, "total_commands_processed", stats.Commands,
-		"total_error_replies", failed)
+		"total_error_replies", stats.Failed)
 	add("Replication", "role", "master", "connected_slaves", 0)
 	add("Cluster", "cluster_enabled", 1)
 	add("Keyspace", "db0", fmt.Sprintf("keys=%d,expires=%[1]d,avg_ttl=0", stats.Keys))

@@ -14,9 +14,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/askall"
 	"github.com/jatah-io/jatah/internal/inside"
-	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
@@ -58,7 +58,7 @@ type Server struct {
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
-	stats keyspace.PortStats // without the commands of open connections
+	stats inspect.RedisStats // without the commands of open connections
 }
 
 // New makes the server of a node. From then on the node runs commands for the keys that it owns.
@@ -68,13 +68,14 @@ func New(node *jatah.Node, cfg Config) *Server {
 	s := &Server{node: node, cfg: cfg, started: time.Now(), conns: map[*conn]struct{}{}}
 	s.values = inside.Engine(node).Values()
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.stats.Errors = noErrors()
+	s.stats = inspect.RedisStats{Serving: true, Errors: noErrors()}
 	s.idleCalls.New = func() any { return new(call) }
 	s.SetAuth(cfg.Auth)
 	s.scripts, s.topics = script.New(cfg.Logger), inside.Topics(node)
 	s.asking, s.longRun = make(chan struct{}, maxAsking), make(chan struct{}, 1)
 	s.shareScripts()
 	s.values.Serve(s.program)
+	inside.Node(node).RedisStats.Store(s.snapshot)
 	return s
 }
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/inspect"
 )
 
 // errorCodes are counted apart. A script can invent more codes, and those count as ERR.
@@ -31,6 +31,7 @@ func (s *Server) countError(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stats.Errors[code]++
+	s.stats.Failed++
 }
 
 func (s *Server) noteUnknown(name string) {
@@ -40,12 +41,12 @@ func (s *Server) noteUnknown(name string) {
 }
 
 // snapshot adds up the counters. Each connection counts its own commands, so that cores share no counter.
-func (s *Server) snapshot() keyspace.PortStats {
+func (s *Server) snapshot() inspect.RedisStats {
 	keys := s.values.Len()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stats := s.stats
-	stats.Connections, stats.Keys, stats.Errors = len(s.conns), keys, maps.Clone(stats.Errors)
+	stats.Connections, stats.Keys, stats.Errors = uint64(len(s.conns)), keys, maps.Clone(stats.Errors)
 	for c := range s.conns {
 		stats.Commands += c.commands.Load()
 	}

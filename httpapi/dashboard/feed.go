@@ -58,6 +58,7 @@ type totals struct {
 	timedOut float64 // asks per second, smoothed
 	keys     int
 	overflow uint64
+	redis    redisBody
 }
 
 func newFeed() *feed {
@@ -129,6 +130,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) 
 	s, t := &n.Stats, &f.state
 	t.keys += s.Ledgers + s.Buckets
 	t.overflow += s.Overflows
+	t.redis.Connections += s.Redis.Connections
 	was := f.last[n.Node]
 	is := &counted{at: now, limits: make(map[string]inspect.LimitStats, len(s.Limits)), stats: *s, again: was != nil, partial: n.Omitted > 0}
 	perSecond := func(uint64, uint64) float64 { return 0 }
@@ -141,6 +143,8 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) 
 			return float64(now-before) / span
 		}
 		t.timedOut += perSecond(s.Ask.TimedOut, was.stats.Ask.TimedOut)
+		t.redis.Commands += perSecond(s.Redis.Commands, was.stats.Redis.Commands)
+		t.redis.Errors += perSecond(s.Redis.Failed, was.stats.Redis.Failed)
 		f.latencies(&s.Ask.Latency, &was.stats.Ask.Latency)
 	}
 	var sum rate

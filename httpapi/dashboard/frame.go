@@ -40,6 +40,8 @@ type frame struct {
 	LimitsTotal int      `json:"limits_total"` // that there are, also those that do not match
 	Matching    int      `json:"limits_matching"`
 
+	Redis *redisBody `json:"redis"` // null: no member has a Redis port
+
 	Events []event `json:"events"` // since the frame before of this stream
 }
 
@@ -49,6 +51,12 @@ type rateBody struct {
 }
 
 func (r rate) body() rateBody { return rateBody{tidy(r.allowed), tidy(r.refused)} }
+
+type redisBody struct {
+	Connections uint64  `json:"connections"`
+	Commands    float64 `json:"commands"`
+	Errors      float64 `json:"errors"`
+}
 
 type askBody struct {
 	TimedOut float64  `json:"timed_out"`
@@ -160,6 +168,9 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	fr.Now, fr.Fallback = s.now.body(), tidy(f.byFallback())
 	fr.Ask = askBody{TimedOut: tidy(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
 	fr.Keys, fr.Overflows = s.keys, s.overflow
+	if slices.ContainsFunc(in.Members, func(m inspect.MemberInfo) bool { return m.Redis != "" }) {
+		fr.Redis = &redisBody{s.redis.Connections, tidy(s.redis.Commands), tidy(s.redis.Errors)}
+	}
 	h.addLimits(&fr, f, v)
 	return fr, true
 }

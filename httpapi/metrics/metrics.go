@@ -50,6 +50,7 @@ type Collector struct {
 	node    *jatah.Node
 	desc    descs
 	memory  memoryDescs
+	redis   redisDescs
 	members memberDescs
 }
 
@@ -71,7 +72,7 @@ func NewCollector(node *jatah.Node) *Collector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_"+name, help, labels, nil)
 	}
-	return &Collector{node: node, members: newMemberDescs(), memory: newMemoryDescs(), desc: descs{
+	return &Collector{node: node, members: newMemberDescs(), memory: newMemoryDescs(), redis: newRedisDescs(), desc: descs{
 		decisions: def("decisions_total", "Decisions, by what was decided and how.", "limit", "result", "source"),
 		dryRun:    def("dry_run_denied_total", "Requests that passed only because the limit is in dry run.", "limit"),
 		keys:      def("limit_keys", "Keys whose records this node owns.", "limit"),
@@ -119,6 +120,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 	c.members.describe(ch)
 	c.memory.describe(ch)
+	c.redis.describe(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -181,6 +183,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.undecided, s.Undecided)
 	c.members.collect(c.node.Inspect().Info(), gauge)
 	c.memory.collect(ch, &s.Memory)
+	c.redis.collect(ch, &s.Redis)
 }
 
 // results are the decisions of one source.

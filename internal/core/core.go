@@ -28,6 +28,8 @@ type Node struct {
 	Topics  *askall.Topics
 	Leaving atomic.Bool // set when the node begins to close
 
+	RedisStats atomic.Value // a func() inspect.RedisStats, which redisapi.New stores
+
 	Ready     func() error            // jatah.Node.Ready
 	Limits    func() map[string]any   // each jatah.Limit by name
 	Published func(limit string) bool // whether the definition in use was published

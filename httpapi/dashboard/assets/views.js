@@ -23,6 +23,17 @@ function nodesTile(f) {
 	};
 }
 
+function redisTile({ connections, commands, errors }) {
+	const open = `${count(connections)} ${connections === 1 ? "connection" : "connections"}`;
+	return {
+		name: "Redis commands",
+		value: rate(commands),
+		unit: "/s",
+		more: `${open}, no errors`,
+		warn: errors > 0 && `${open}, ${rate(errors)} errors/s`,
+	};
+}
+
 // tiles draws the numbers at the top. A tile's warning replaces its second line.
 export function tiles(f) {
 	const requests = f.now.refused + f.now.allowed;
@@ -63,6 +74,7 @@ export function tiles(f) {
 			warn: f.fallback > 0 && "the exact count is unknown",
 		},
 	];
+	if (f.redis) list.push(redisTile(f.redis));
 	rows(
 		$("tiles"),
 		list,
