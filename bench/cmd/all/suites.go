@@ -6,6 +6,7 @@ import (
 	"github.com/jatah-io/jatah/bench/distributed"
 	"github.com/jatah-io/jatah/bench/local"
 	"github.com/jatah-io/jatah/bench/overhttp"
+	"github.com/jatah-io/jatah/bench/redisport"
 	"github.com/jatah-io/jatah/bench/report"
 )
 
@@ -13,6 +14,6 @@ import (
 func suites() []report.Suite {
 	return slices.Concat(
 		local.Suites(),
-		[]report.Suite{distributed.Speed(), distributed.Flood(), distributed.Once(), overhttp.Suite()},
+		[]report.Suite{distributed.Speed(), distributed.Flood(), distributed.Once(), overhttp.Suite(), redisport.Suite()},
 	)
 }

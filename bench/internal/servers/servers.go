@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"strings"
 
@@ -22,6 +23,7 @@ type Group struct {
 	Procs []*proc.Process
 	HTTP  []string // "host:port" of each, if it speaks HTTP
 	GRPC  []string // of each, if it speaks gRPC
+	Redis []string // of each node
 	Bind  []string // of each, for traffic among them
 	Addr  string   // of a server that is alone
 	Note  string   // how it was started, for reports
@@ -74,13 +76,19 @@ func Redis(ctx context.Context, dir string) (*Group, error) {
 // Nodes starts n nodes "s1", "s2"... and waits until all have a lease. The limits have the form of the flag --limit. A
 // single node runs without a cluster.
 func Nodes(ctx context.Context, dir, program string, n int, limits ...string) (*Group, error) {
-	addrs, err := proc.Addresses(2 * n)
+	return NodesWith(ctx, dir, program, n, nil, limits...)
+}
+
+// NodesWith is Nodes with more environment variables, each "NAME=value".
+func NodesWith(ctx context.Context, dir, program string, n int, env []string, limits ...string) (*Group, error) {
+	addrs, err := proc.Addresses(3 * n)
 	if err != nil {
 		return nil, err
 	}
-	g := &Group{HTTP: addrs[:n], Bind: addrs[n:], Note: "jatah serve"}
+	g := &Group{HTTP: addrs[:n], Bind: addrs[n : 2*n], Redis: addrs[2*n:], Note: "jatah serve"}
 	for i := range n {
 		args := []string{"serve", "--http", g.HTTP[i], "--node", fmt.Sprintf("s%d", i+1), "--log-level", "warn"}
+		args = append(args, "--redis", g.Redis[i])
 		if n > 1 {
 			args = append(args, "--bind", g.Bind[i])
 			for _, to := range g.Bind[:i] {
@@ -91,7 +99,7 @@ func Nodes(ctx context.Context, dir, program string, n int, limits ...string) (*
 			args = append(args, "--limit", l)
 		}
 		p, err := proc.Start(ctx, proc.Spec{
-			Name: fmt.Sprintf("node s%d", i+1), Program: program, Args: args, Dir: dir,
+			Name: fmt.Sprintf("node s%d", i+1), Program: program, Args: args, Dir: dir, Env: append(os.Environ(), env...),
 		})
 		if err != nil {
 			return nil, errors.Join(err, g.Stop())

@@ -1,0 +1,71 @@
+package redisport
+
+import (
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"net"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const client = "redis-benchmark"
+
+// measurement is the result of one turn.
+type measurement struct {
+	rate     float64 // calls a second
+	p99, cpu float64 // µs
+}
+
+// measure runs one client for each port of a row's target, all at once.
+func measure(ctx context.Context, r *row, calls int) (measurement, error) {
+	ports := r.target.ports
+	each := (calls/len(ports)/r.pipeline + 1) * r.pipeline
+	rates, tails, errs := make([]float64, len(ports)), make([]float64, len(ports)), make([]error, len(ports))
+	before, errBefore := r.target.cpu()
+	var clients sync.WaitGroup
+	for i, p := range ports {
+		host, number, _ := net.SplitHostPort(p.addr)
+		args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d -r 100000 --csv %s", host, number,
+			(r.connections+i)/len(ports), r.pipeline, each, strings.ReplaceAll(r.command, "TAG", p.tag))
+		clients.Go(func() { rates[i], tails[i], errs[i] = runClient(ctx, strings.Fields(args)) })
+	}
+	clients.Wait()
+	after, errAfter := r.target.cpu()
+	return measurement{
+		rate: slices.Min(rates) * float64(len(ports)), // the turn lasts until the slowest client is done
+		p99:  slices.Max(tails),
+		cpu:  float64((after - before).Microseconds()) / float64(each*len(ports)),
+	}, errors.Join(append(errs, errBefore, errAfter)...)
+}
+
+// runClient returns calls a second, and the p99 in µs. The client fails if the server answers with an error.
+func runClient(ctx context.Context, args []string) (rate, p99 float64, err error) {
+	out, err := exec.CommandContext(ctx, client, args...).CombinedOutput()
+	if err != nil {
+		return 0, 0, fmt.Errorf("%s: %w: %s", client, err, out)
+	}
+	table, err := csv.NewReader(strings.NewReader(string(out))).ReadAll()
+	if err != nil || len(table) != 2 || len(table[0]) < 7 || table[0][1] != "rps" || table[0][6] != "p99_latency_ms" {
+		return 0, 0, fmt.Errorf("%s printed an unknown table: %s", client, out)
+	}
+	rate, errRate := strconv.ParseFloat(table[1][1], 64)
+	millis, errTail := strconv.ParseFloat(table[1][6], 64)
+	return rate, millis * 1000, errors.Join(errRate, errTail)
+}
+
+func (t *target) cpu() (sum time.Duration, err error) {
+	for _, p := range t.group.Procs {
+		used, err := p.CPU()
+		if err != nil {
+			return 0, err
+		}
+		sum += used
+	}
+	return sum, nil
+}
