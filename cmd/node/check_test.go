@@ -32,6 +32,7 @@ func TestCheckRefusesWhatServeCannotDo(t *testing.T) {
 		"--advertise n1:99999":           "is no address",
 		"--bind :7946 --advertise [::1]": "loopback",
 		"--join http://n1:7946":          "is no address",
+		"--sync-interval 1d":             "too long",
 		"--join n1:0":                    "is no address",
 		"--join fd00::1:7946":            "is no address",
 		"--join dns+srv://":              "is no address",

@@ -66,7 +66,7 @@ var nodeFields = slices.Concat([]*field{
 	{secretsPath, "", list, "a list of secrets, each 16, 24 or 32 bytes in base64: the first is used, all are accepted", setSecrets},
 	{secretFilePath, "secret-file", text, "the name of a file with a secret in base64 on each line: the first is used, all are accepted", setText(func(c *Config) *string { return &c.SecretFile })},
 	{"cluster.insecure", "insecure", boolean, "true or false", setBool(func(c *Config) *bool { return &c.Node.Insecure })},
-	{"cluster.sync_interval", "sync-interval", duration, "a duration such as 100ms", setDuration(10*time.Millisecond, func(c *Config) *time.Duration { return &c.Node.SyncInterval })},
+	{"cluster.sync_interval", "sync-interval", duration, "a duration such as 100ms", setSyncInterval},
 	{"cluster.ask_timeout", "ask-timeout", duration, "a duration such as 50ms", setDuration(time.Millisecond, func(c *Config) *time.Duration { return &c.Node.AskTimeout })},
 	{"cluster.expect", "expect", integer, "the number of nodes the cluster is meant to have, such as 3", setExpect},
 	{"cluster.grace", "grace", duration, "a duration such as 60s, or never", setGrace},
@@ -106,6 +106,15 @@ func setExpect(c *Config, v []string) error {
 		err = fmt.Errorf("%d nodes are more than any cluster has", n)
 	}
 	c.Node.Expect = int(n)
+	return err
+}
+
+func setSyncInterval(c *Config, v []string) (err error) {
+	c.Node.SyncInterval, err = parseDuration(v[0], 10*time.Millisecond)
+	if c.Node.SyncInterval > time.Minute {
+		return fmt.Errorf("%s is too long, because a start or a fail-over takes several intervals: write 1m or less",
+			v[0])
+	}
 	return err
 }
 
