@@ -1,17 +1,17 @@
-# One node of three on 10.0.0.1 to 10.0.0.3. Make the file of secret_file first, the same on all nodes; then check with: jatah check jatah.yaml
+# One of three nodes on 10.0.0.1 to 10.0.0.3. First make the secret file, the same on all nodes.
+# Then run: jatah check jatah.yaml
 # Every field is also an environment variable, such as JATAH_CLUSTER_BIND, which beats the file.
 # Limits count as soon as this file is saved, or after SIGHUP; the rest after a restart.
 
-http: 10.0.0.1:8080           # for services and the proxy; keep it on a private network. 127.0.0.1:8080: for this host only
+http: 10.0.0.1:8080           # for services and the proxy; keep it on a private network
 # redis: 10.0.0.1:6379        # for limiters that speak to Redis; beyond loopback it needs tokens_file
 node: n1                      # default: the host's name
-state_dir: /var/lib/jatah     # on every node: what was used survives a stop of all of them; without it keys then start full
+state_dir: /var/lib/jatah     # keeps the usage over a stop of all nodes; set it on every node
 max_memory: 512MiB            # for keys; the process takes more, see docs/how-to/bound-memory.md
 overflow: deny                # what a new key gets when that is full: deny, allow or shared
 # limits_dir: limits.d        # more files with limits, beside this one or as a config map is mounted
 
-# Who may call, and how: docs/how-to/secure-cluster.md makes these files. Without tokens everybody who reaches the address may take and read, and
-# admin calls are answered on this host only.
+# docs/how-to/secure-cluster.md makes these files. Without tokens, everybody may take and read.
 # tokens_file: tokens.yaml
 # tls: {cert_file: n1.pem, key_file: n1-key.pem} # for callers with certificates: client_ca_file: ca.pem
 # max_connections: 10000
@@ -67,6 +67,6 @@ edge:                         # for a proxy that asks about each request: docs/s
     - name: export
       for: authenticated
       path: /export/*
-      use: [{limit: export, key: account}, {limit: api, key: account}] # both, or none; the costs are those of the limit
+      use: [{limit: export, key: account}, {limit: api, key: account}] # charges both or none
     - {name: known, for: authenticated, use: [{limit: api, key: account}]}
     - {name: visitors, use: [{limit: address, key: address}]}

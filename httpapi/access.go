@@ -12,30 +12,29 @@ import (
 	"time"
 )
 
-// TokenHeader carries a token where Authorization is not free, without "Bearer" before it: that of forward auth is the client's, which the proxy
-// passes on. It beats Authorization.
+// TokenHeader carries a token without the word "Bearer". It wins over Authorization. Forward auth needs it, because
+// there Authorization belongs to the proxy's client.
 const TokenHeader = "Jatah-Token"
 
-// Access says who may call what. The zero value lets everybody who reaches the address take and read, and nobody but this machine do what needs
-// [RoleAdmin]. It is not to be changed once it is in use.
+// Access holds the access rules. With the zero value, everybody may take and read, and only local callers have
+// [RoleAdmin]. On Linux, these must run as root or as the user of this process. Do not change an Access that is in use.
 type Access struct {
-	// Tokens are those of which each call needs one with the right role. Nil: there are none.
+	// Tokens makes each call need a token with the right role. Nil means that no tokens are needed.
 	Tokens *Tokens
-	// InsecureAdmin lets everybody who reaches the address do everything where there are no tokens, for a handler that has its
-	// own authentication before it.
+	// InsecureAdmin allows all calls if Tokens is nil. Use it behind your own authentication.
 	InsecureAdmin bool
 }
 
 // AccessStats counts calls that were refused, since the start.
 type AccessStats struct {
 	Missing   uint64 // no token
-	Unknown   uint64 // a token that is none, or no longer
+	Unknown   uint64 // an unknown token
 	Forbidden uint64 // a token without the role, or for other limits
-	NotLocal  uint64 // an admin call from elsewhere, where there are no tokens
+	NotLocal  uint64 // an admin call without tokens that was not local
 	CrossSite uint64 // sent by a page of another site in somebody's browser
 }
 
-// gatekeeper keeps who may call what. Safe for concurrent use.
+// gatekeeper enforces the access rules. It is safe for concurrent use.
 type gatekeeper struct {
 	access atomic.Pointer[Access]
 	log    *slog.Logger
@@ -50,10 +49,10 @@ type gatekeeper struct {
 	unsaid                                           atomic.Int64 // refusals since
 }
 
-// SetAccess changes who may call what, from now on. Streams of the dashboard end if whoever opened them may not any more.
+// SetAccess replaces the access rules. It ends the dashboard streams of callers that have lost their access.
 func (h *Handler) SetAccess(a Access) { h.gate.set(a) }
 
-// AccessStats are the refusals so far.
+// AccessStats returns the counts of refused calls.
 func (h *Handler) AccessStats() AccessStats {
 	g := &h.gate
 	return AccessStats{
@@ -62,7 +61,7 @@ func (h *Handler) AccessStats() AccessStats {
 	}
 }
 
-// guard puts the gatekeeper before a route. Need 0: it is open to everybody.
+// guard wraps a handler with the check for a role. The role 0 needs no check.
 func (h *Handler) guard(need Role, serve http.HandlerFunc) http.HandlerFunc {
 	if need == 0 {
 		return serve
@@ -74,7 +73,8 @@ func (h *Handler) guard(need Role, serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// admit lets a request in, or has answered it. It is to be served as it comes back: it knows then for which limits it is.
+// admit checks a request, and answers it if it is refused. Serve the returned request, whose context may carry the
+// token.
 func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*http.Request, bool) {
 	token, p := h.gate.check(r, need)
 	if p != nil {
@@ -93,10 +93,10 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 	return r, true
 }
 
-// check finds out who sends a request and whether that may. The token is nil where there are none.
+// check identifies the caller and checks the role. The token is nil at a node without tokens.
 func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
-	// Where a page of another site can make a browser send a request, being on the right machine means nothing. Forward auth has
-	// the headers of somebody else's request.
+	// Another site can make a local browser send requests. Forward auth is exempt, because its headers belong to the
+	// proxy's client.
 	asked := forwardAuthPrefix(r) != ""
 	if !asked {
 		if err := g.sites.Check(r); err != nil {
@@ -143,7 +143,8 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 
 const challenge = `Bearer realm="jatah"`
 
-// presented is the token that came with a request. A request with a header of them twice is refused: whoever is between may have read the other one.
+// presented returns the token of a request. It refuses a repeated header, because a proxy may have checked the other
+// value.
 func presented(r *http.Request, asked bool) (string, *problem) {
 	own := r.Header[TokenHeader]
 	if len(own) == 1 && own[0] != "" {
@@ -165,7 +166,7 @@ func presented(r *http.Request, asked bool) (string, *problem) {
 		detail: "This node wants a token: send one header Authorization: Bearer ... with one that is in its tokens_file."}
 }
 
-// forProxy makes a problem one that proxies do not take for the answer to their question, as they do 401 and 403.
+// forProxy changes the status to 400 for forward auth. A proxy would read 401 or 403 as a denial of its client.
 func (p *problem) forProxy(asked bool) *problem {
 	if asked {
 		p.status, p.challenge = http.StatusBadRequest, ""
@@ -173,14 +174,14 @@ func (p *problem) forProxy(asked bool) *problem {
 	return p
 }
 
-// passedOn are headers of which a request has one if it came through a proxy that says so.
+// passedOn lists the headers that reveal a proxy.
 var passedOn = []string{
 	"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via",
 	"True-Client-Ip", "Cf-Connecting-Ip",
 }
 
-// notLocal refuses an admin call that was not sent on this machine, or that a browser may have been tricked into: a page whose name was made to
-// mean 127.0.0.1 comes from the right address and from its own site, but it asks for that name.
+// notLocal refuses an admin call that may come from elsewhere. The check of Host stops DNS rebinding, where an
+// attacker's name resolves to 127.0.0.1.
 func notLocal(r *http.Request) *problem {
 	why := ""
 	switch name, _, _ := strings.Cut(strings.ToLower(hostOf(r.Host)), "%"); {
@@ -257,7 +258,7 @@ func (h *Handler) outOfScope(ctx context.Context, limit []byte) *problem {
 		detail: "The token of " + quote(token.Name) + " is not for the limit " + quote(string(limit)) + "; it is for " + strings.Join(token.Limits, ", ") + "."}
 }
 
-// note logs who was refused, at most one line a second: whoever tries tokens is not to fill the disk.
+// note logs a refused call. It writes at most one line a second, so that an attacker cannot fill the disk.
 func (g *gatekeeper) note(r *http.Request, p *problem) {
 	now, last := time.Now().Unix(), g.said.Load()
 	if now == last || !g.said.CompareAndSwap(last, now) {

@@ -118,7 +118,7 @@ func TestWhatIsNoTokenIsRefused(t *testing.T) {
 		{[]string{"Authorization", "Bearer " + takeToken[1:]}, "unauthenticated"},
 		{[]string{"Authorization", "Bearer " + takeToken + "0"}, "unauthenticated"},
 		{[]string{"Authorization", "Bearer " + strings.Repeat("x", 100_000)}, "unauthenticated"},
-		{[]string{TokenHeader, "x", "Authorization", "Bearer " + takeToken}, "unauthenticated"}, // the one that is for us counts
+		{[]string{TokenHeader, "x", "Authorization", "Bearer " + takeToken}, "unauthenticated"}, // Jatah-Token wins.
 	} {
 		w := a.take(body, c.head...)
 		wantProblem(t, w, 401, c.slug, "", "token")
@@ -194,7 +194,7 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 		{"[2001:db8::1]:9", "localhost", "comes from another machine"},
 		{"", "localhost", "comes from another machine"},
 		{"@", "localhost", "comes from another machine"},
-		{"127.0.0.1:9", "evil.example:8080", `asks for the name "evil.example"`}, // a name that was made to mean 127.0.0.1
+		{"127.0.0.1:9", "evil.example:8080", `asks for the name "evil.example"`}, // DNS rebinding
 		{"127.0.0.1:9", "notlocalhost", "asks for the name"},
 		{"127.0.0.1:9", "127.0.0.1.evil.example", "asks for the name"},
 	} {
@@ -228,7 +228,8 @@ func TestAPageOfAnotherSiteChangesNothing(t *testing.T) {
 		wantProblem(t, a.take(body, head...), 403, "cross-site", "", "another site")
 		wantProblem(t, a.call("DELETE", "/v1/keys?limit=api&key=u", "", head...), 403, "cross-site", "", "another site")
 		wantProblem(t, a.call("POST", "/v1/batch", "{}", head...), 403, "cross-site", "", "another site")
-		if w := a.call("GET", "/v1/limits", "", head...); w.Code != 200 { // it changes nothing, and the browser does not show it to the page
+		// A GET changes nothing, and the browser hides the answer from the page.
+		if w := a.call("GET", "/v1/limits", "", head...); w.Code != 200 {
 			t.Errorf("GET: %d", w.Code)
 		}
 	}

@@ -54,7 +54,7 @@ func (h *Handler) limiterAndKey(r *http.Request) (l *jatah.Limiter, parts []stri
 type peekBody struct {
 	Limit        string  `json:"limit"`
 	Key          any     `json:"key"`
-	Plan         string  `json:"plan,omitempty"` // that the amounts are of; "": the limit's own, or an override's
+	Plan         string  `json:"plan,omitempty"` // "": the amounts of the limit or of an override
 	Owner        string  `json:"owner"`
 	Mode         string  `json:"mode"`
 	Burst        int64   `json:"burst"`
@@ -96,7 +96,7 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// ownerSilent is the problem of a look that the key's owner did not answer.
+// ownerSilent is the problem for a peek that the key's owner did not answer.
 func ownerSilent(st jatah.State) *problem {
 	p := undecided("The owner of the key did not answer; look again.")
 	if st.Age > 0 {
@@ -191,7 +191,7 @@ func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, map[string]string{"status": "ready"})
 }
 
-// writeJSON answers 200 with something that changes from moment to moment.
+// writeJSON answers 200 and forbids caching.
 func writeJSON(w http.ResponseWriter, v any) { writeJSONAs(w, http.StatusOK, v) }
 
 func writeJSONAs(w http.ResponseWriter, status int, v any) {
@@ -203,7 +203,7 @@ func writeJSONAs(w http.ResponseWriter, status int, v any) {
 	enc.Encode(v) // fails only if the client is gone
 }
 
-// finite keeps what JSON cannot say out of a body.
+// finite replaces NaN and infinity by 0, because JSON has neither.
 func finite(f float64) float64 {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return 0

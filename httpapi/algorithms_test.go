@@ -13,11 +13,12 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// These tests tell the time of a bubble, which begins at 2000-01-01T00:00:00Z: a minute, an hour, a day, a month and a year begin with it.
+// These tests run in a bubble. Its clock starts at 2000-01-01T00:00:00Z, the start of every calendar window.
 
 const takeX = `{"limit":"x","key":"u"}`
 
-// allHeads are the headers of a decision: RateLimit | RateLimit-Policy | X-RateLimit-Limit, -Remaining, -Reset | Retry-After.
+// allHeads are the headers of a decision: RateLimit | RateLimit-Policy | X-RateLimit-Limit, -Remaining, -Reset |
+// Retry-After.
 func allHeads(w *httptest.ResponseRecorder) string {
 	h := w.Header()
 	return fmt.Sprintf("%s | %s | %s %s %s | %s", h.Get("RateLimit"), h.Get("RateLimit-Policy"),

@@ -53,7 +53,7 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	return nil
 }
 
-// appendResults writes what was decided.
+// appendResults appends the decisions as JSON.
 func (h *Handler) appendResults(s *scratch) {
 	s.out = append(s.out[:0], `{"results":[`...)
 	decisions := s.decisions
@@ -88,7 +88,8 @@ type item struct {
 	bad     *problem
 }
 
-// readTakes reads {"takes":[...]} from s.in into s.items, with the limit of each. The problem is that of the whole body.
+// readTakes reads {"takes":[...]} from s.in into s.items, with the limit of each. The problem is that of the whole
+// body.
 func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
 	items, p := decodeBatch(s.in, s.items[:0], h.cfg.MaxBatch)
 	if p != nil {
@@ -117,7 +118,7 @@ func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
 	return nil
 }
 
-// likely says that a take is of the same limit as the one before, as most are in most batches, and needs nothing else of it.
+// likely reports whether a take can reuse the limit of the take before it. Most takes of a batch can.
 func (it *item) likely(last *item) bool {
 	return len(it.plan) == 0 && len(last.plan) == 0 && it.route == nil && bytes.Equal(it.limit, last.limit)
 }

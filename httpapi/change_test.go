@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// A limit that is changed while its keys are in use: what was used stays used, a lower burst cuts what is there, a higher one
-// gives nothing, and every answer speaks of the limit as it is now.
+// Keys keep their usage when their limit changes. A lower burst cuts the tokens, and a higher one adds none. Every
+// answer describes the current limit.
 func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
 		synctest.Test(t, func(t *testing.T) {

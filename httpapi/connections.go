@@ -13,19 +13,19 @@ import (
 	"github.com/jatah-io/jatah/internal/openfiles"
 )
 
-// DefaultConnections is the most connections that a [Listener] has at once if it is not told. Each takes about 10 kB and a file descriptor.
+// DefaultConnections is the default bound of a [Listener]. A connection takes about 10 kB and a file descriptor.
 const DefaultConnections = 10_000
 
-// ConnectionStats are the connections of a [Listener].
+// ConnectionStats counts the connections of a [Listener].
 type ConnectionStats struct {
 	Open             int    // now
 	Accepted         uint64 // since the start
-	RefusedTotal     uint64 // closed at once, since there were as many as may be
-	RefusedByAddress uint64 // closed at once, since there were as many of that address
+	RefusedTotal     uint64 // closed at once because of the total bound
+	RefusedByAddress uint64 // closed at once because of the bound for one address
 }
 
-// Listener bounds how many connections there are. One more is accepted and closed at once, so that its client goes elsewhere instead of
-// waiting. Use [NewListener]. Safe for concurrent use.
+// Listener bounds the number of connections. It closes any further connection at once, so that the client tries another
+// node. Make it with [NewListener]. It is safe for concurrent use.
 type Listener struct {
 	net.Listener
 	*connections
@@ -65,12 +65,12 @@ func NewListener(ln net.Listener, max, perAddress int, log *slog.Logger) *Listen
 // Share bounds another port together with l. Both have the same bounds and Stats. Close each of them separately.
 func (l *Listener) Share(other net.Listener) *Listener { return &Listener{other, l.connections} }
 
-// Stats are the connections so far.
+// Stats returns the current counts.
 func (l *Listener) Stats() ConnectionStats {
 	return ConnectionStats{Open: int(l.open.Load()), Accepted: l.accepted.Load(), RefusedTotal: l.refused.Load(), RefusedByAddress: l.refusedByPeer.Load()}
 }
 
-// Accept waits for a connection that there is room for.
+// Accept returns the next connection that is within the bounds.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -84,7 +84,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// admit counts a connection, or says that there is no room for it.
+// admit counts a connection. It returns nil if a bound is reached.
 func (l *Listener) admit(c net.Conn) net.Conn {
 	if l.open.Add(1) > int64(l.max) {
 		l.open.Add(-1)
@@ -118,7 +118,7 @@ func (l *Listener) warn(of string, most int, c net.Conn) {
 	}
 }
 
-// network is an address as far as it says who is there: whoever has one of IPv6 has 64 bits of them.
+// network returns the part of an address that identifies a client. An IPv6 client has a whole /64.
 func network(a net.Addr) netip.Addr {
 	ap, err := netip.ParseAddrPort(a.String())
 	if err != nil {
@@ -162,7 +162,7 @@ func (c *boundConn) Close() error {
 // mostErrors is how many lines a second net/http may log: anybody who can connect can cause them.
 const mostErrors = 10
 
-// errorLog makes the lines of net/http warnings.
+// errorLog logs the lines of net/http as warnings.
 type errorLog struct {
 	log *slog.Logger
 

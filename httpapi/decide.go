@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// decider decides what the body in s.in asks for. Denials have the status deny; the answer's body is s.out.
+// decider decides the request in s.in, and writes the answer's body to s.out. A denial has the status deny.
 type decider func(ctx context.Context, s *scratch, deny int) (answer, *problem)
 
 // decision serves take, refund and charge, which differ in the operation only.
@@ -99,8 +99,8 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	return a, nil
 }
 
-// deniedAs is the status of denials, deny unless all of them are by fallback deny: then nobody has used too much, the owner is silent. A status
-// that was asked for holds for those too.
+// deniedAs returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody has
+// used too much. Another deny_status stays as it is.
 func deniedAs(deny int, ds ...*jatah.Decision) int {
 	silent := false
 	for _, d := range ds {
@@ -115,9 +115,8 @@ func deniedAs(deny int, ds ...*jatah.Decision) int {
 	return deny
 }
 
-// decideOnce is decide for a request with an Idempotency-Key: the first decides,
-// the others get its answer. Problems are not remembered, they charged nothing; so the
-// next request with the key decides anew.
+// decideOnce decides the first request with an Idempotency-Key, and gives the same answer to its repeats. It does not
+// remember problems, so a repeat after a problem is decided again.
 func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scratch, deny int) (answer, *problem) {
 	id := repeatID{path: strings.Clone(r.URL.Path), key: key} // the path is a view of a request line of any length
 	if token := tokenOf(r.Context()); token != nil {
@@ -152,15 +151,14 @@ func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scr
 // lead decides for all requests with the same key.
 func (h *Handler) lead(r *http.Request, e *repeat, decide decider, s *scratch, deny int) (a answer, p *problem) {
 	var kept *answer
-	defer func() { // also when decide panics: nobody may wait for ever
+	defer func() { // runs after a panic too, or the repeats would wait for ever
 		now := time.Since(h.start)
 		h.repeats.finish(now, e, kept)
 		if n := h.repeats.droppedEarly(now); n > 0 {
 			h.cfg.Logger.Warn("answers for repeats were forgotten before their minute was over; raise the bounds for idempotency keys", "answers", n)
 		}
 	}()
-	// A client that hangs up is the very one that repeats. So the decision is made
-	// without it and remembered; the limiter bounds how long that takes.
+	// A client that hangs up is likely to repeat. So finish the decision and remember it. The limiter bounds the time.
 	a, p = decide(context.WithoutCancel(r.Context()), s, deny)
 	if p == nil {
 		kept = &answer{status: a.status, head: a.head, body: bytes.Clone(a.body)}
@@ -185,7 +183,7 @@ func (h *Handler) write(w http.ResponseWriter, a answer) {
 	head["Content-Type"] = h.json
 	a.head.Put(head, h.cfg.fields())
 	if a.status == http.StatusNoContent || a.status == http.StatusResetContent {
-		// As deny_status only: these have no body, the headers must do.
+		// These values of deny_status allow no body.
 		delete(head, "Content-Type")
 		delete(head, "Content-Length")
 		w.WriteHeader(a.status)
@@ -195,8 +193,7 @@ func (h *Handler) write(w http.ResponseWriter, a answer) {
 	w.Write(a.body)
 }
 
-// refuse writes a problem about the body of a request. What was not read of
-// a body that is too large is not worth reading, so the connection ends.
+// refuse writes a problem. After a body that is too large, it closes the connection instead of reading the rest.
 func refuse(w http.ResponseWriter, r *http.Request, p *problem) {
 	if p.status == http.StatusRequestEntityTooLarge && r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close")

@@ -158,7 +158,8 @@ func TestRateLimitFieldsCountDownAsStructuredFields(t *testing.T) {
 		w := a.take(body)
 		policy := map[string]int64{"q": 100, "w": 60}
 		wantSF(t, w.Header().Get("RateLimit-Policy"), "burst", policy)
-		wantSF(t, w.Header().Get("RateLimit"), "burst", map[string]int64{"r": 99, "t": 1}) // a bucket is full again when the token is back
+		// A bucket is full again when the token is back.
+		wantSF(t, w.Header().Get("RateLimit"), "burst", map[string]int64{"r": 99, "t": 1})
 		for range 99 {
 			w = a.take(body)
 		}
@@ -180,8 +181,9 @@ func TestRateLimitFieldsCountDownAsStructuredFields(t *testing.T) {
 func TestHeadersCanBeLeftOutOrGiveTheEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, row := range []struct {
-			cfg  Config
-			want string // RateLimit, RateLimit-Policy, X-RateLimit-Limit, -Remaining, -Reset; RateLimit-Limit, -Remaining, -Reset
+			cfg Config
+			// RateLimit, RateLimit-Policy, X-RateLimit-Limit, -Remaining, -Reset; RateLimit-Limit, -Remaining, -Reset.
+			want string
 		}{
 			{Config{}, `"api";r=1;t=1|"api";q=2;w=1|2|1|1|||`},
 			{Config{OmitRateLimit: true}, `||2|1|1|||`},

@@ -7,11 +7,11 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Decided is a call that was decided, for [Config.Decided]: what a trace or an audit wants to know of it. It is the callee's only until that returns.
+// Decided describes a decided call, for a trace or an audit. It is valid only until [Config.Decided] returns.
 type Decided struct {
 	Call  string // take, take-all, batch, acquire, refund or charge
 	Began time.Time
-	Takes []DecidedTake // without those of a batch that are bad
+	Takes []DecidedTake // without the bad takes of a batch
 }
 
 // DecidedTake is one of the decisions of a call.
@@ -26,7 +26,7 @@ func (h *Handler) tell(ctx context.Context, call string, began time.Time, takes 
 	h.cfg.Decided(ctx, &Decided{Call: call, Began: began, Takes: takes})
 }
 
-// now is the time where somebody wants to know it.
+// now reads the clock only if Config.Decided is set.
 func (h *Handler) now() (t time.Time) {
 	if h.cfg.Decided != nil {
 		t = time.Now()
@@ -34,7 +34,7 @@ func (h *Handler) now() (t time.Time) {
 	return t
 }
 
-// tellOfItems tells of a batch or take-all; ds are the decisions about the items that are not bad.
+// tellOfItems reports a batch or take-all to Config.Decided. ds are the decisions of the valid items.
 func (h *Handler) tellOfItems(ctx context.Context, call string, began time.Time, items []item, ds []jatah.Decision) {
 	if h.cfg.Decided == nil {
 		return

@@ -1,37 +1,25 @@
 // Package httpapi serves the decisions of a [jatah.Node] over HTTP as JSON.
+// docs/reference/http-api.md lists the calls.
 //
-// # Words
-//
-// A decision is the answer to a take, refund or charge; a denial is a decision
-// (status 429; 503 by fallback deny) and not an error. A problem is an error in the form of RFC 9457
-// (application/problem+json): type, title, status, detail and, where one field
-// of the request is to blame, field. The endpoints are listed in docs/reference/http-api.md.
-//
-// Proxies ask by forward auth once the handler has rules: see [Handler.SetEdge]. The same rules as middleware are package httpapi/edge.
+// A denial is a decision, not an error. Its status is 429, or 503 by fallback deny. Errors are called problems, and
+// have the format of RFC 9457. [Handler.SetEdge] turns on forward auth for proxies. Package httpapi/edge has the same
+// rules as middleware, and httpapi/metrics has the handler for Config.Metrics.
 //
 // # Guarantees
 //
-//   - A request that is answered with a problem has charged nothing, except 503 with the
-//     type "undecided": then the node could not tell.
-//   - Any two keys that differ, as strings or as arrays of strings, are counted
-//     apart, whatever bytes they hold. A key is never a header or a label, and in a log line only
-//     with Config.LogRefusals.
-//   - Waits in headers and bodies are rounded up, so a client that waits as long as it was
-//     told is not too early. A denial never says Retry-After: 0.
-//   - A repeat with the same Idempotency-Key within a minute at this node has the same
-//     status, headers and body and charges nothing, while fewer answers than
-//     Config.RepeatEntries and Config.RepeatBytes allow are remembered.
-//   - Memory is bounded: a body by [MaxBody], a batch by Config.MaxBatch, connections by [Listener].
-//   - A request that is refused for who sent it has been neither read nor decided. All tokens are compared with the one that came, in the
-//     same time whichever it is, and none is ever logged.
+//   - A request that ends in a problem was not charged. Only after "undecided" is that unknown.
+//   - Different keys are counted separately, whatever bytes they hold. A key never appears in a header or a label.
+//     It appears in the log only with Config.LogRefusals.
+//   - Waits are rounded up, so a client that obeys them is never early. A denial never has Retry-After: 0.
+//   - A repeat with the same token and Idempotency-Key gets the first answer for a minute, and is not charged.
+//     Config.RepeatEntries and Config.RepeatBytes bound the remembered answers.
+//   - [MaxBody] bounds a body, Config.MaxBatch a batch, and [Listener] the connections.
+//   - The handler does not read the body of a caller without the needed role. It compares tokens in constant time,
+//     and never logs them.
 //
 // # No guarantees
 //
-//   - Without tokens ([Access]) whoever reaches the address may take, and see who uses what; only what needs [RoleAdmin] has to come from the
-//     same machine then. Forward auth asks more: it believes trusted proxies alone.
-//   - Repeats are known to one node only: behind a balancer send them to the same node.
-//   - A batch is not atomic; its items are decided in order, each on its own.
-//
-// The package knows nothing of Prometheus; httpapi/metrics makes the handler for
-// Config.Metrics.
+//   - Without tokens, everybody who reaches the address may take and read. See [Access].
+//   - Only the node that answered a request recognizes its repeats.
+//   - A batch is not atomic. Its items are decided in order.
 package httpapi

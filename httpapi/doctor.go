@@ -9,20 +9,20 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// doctorTime is how long members are waited for: they probe each other for a second, and a stream may take another.
+// doctorTime bounds the wait for the members. They probe each other for a second, and a stream may take another.
 const doctorTime = 4 * time.Second
 
 type doctorBody struct {
 	Node     string        `json:"node"`
 	Answered []string      `json:"answered"`
-	Missing  []string      `json:"missing"` // members that did not say how they are
+	Missing  []string      `json:"missing"` // members that did not answer
 	Findings []findingBody `json:"findings"`
 }
 
 type findingBody struct {
 	Check   string   `json:"check"`
 	Level   string   `json:"level"` // problem or note
-	Nodes   []string `json:"nodes"` // whom it is about
+	Nodes   []string `json:"nodes"` // the members concerned
 	Problem string   `json:"problem"`
 	Advice  string   `json:"advice"`
 }
@@ -44,8 +44,8 @@ func (h *Handler) doctor(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, doctorOf(&e.found))
 }
 
-// visits shares a round of all members among those who ask for one while it is under way: however many ask, each member is asked by one at a time,
-// and does not refuse the others for it. The zero value is ready.
+// visits lets concurrent callers share one round of doctor. Members would refuse many rounds at once. The zero value is
+// ready.
 type visits struct {
 	mu  sync.Mutex
 	now *visit // nil: none is under way
@@ -57,14 +57,14 @@ type visit struct {
 	err   error
 }
 
-// join waits for the round that is under way, or makes one. Nil: ctx has ended before.
+// join waits for the running round, or starts one. It returns nil if ctx ends first.
 func (v *visits) join(ctx context.Context, look func(context.Context) (inspect.Diagnosis, error)) *visit {
 	v.mu.Lock()
 	e := v.now
 	if e == nil {
 		e = &visit{done: make(chan struct{})}
 		v.now = e
-		go func() { // for all who ask, so it does not end with one of them
+		go func() { // the round must outlive its first caller
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), doctorTime)
 			defer cancel()
 			e.found, e.err = look(ctx)

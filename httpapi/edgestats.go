@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// edges are all that this node tells of: that of forward auth, and those of the program's own middleware.
+// edges returns the edge of forward auth and the edges of the program's middleware.
 func (h *Handler) edges() []*edge.Edge {
 	all := []*edge.Edge{h.edge.Load()}
 	if h.cfg.Edges != nil {
@@ -50,7 +50,7 @@ type candidateBody struct {
 	Missed         uint64  `json:"missed"`
 }
 
-// edgeStats tells what the rules of this node did since its edges were first loaded, and what candidates would have done.
+// edgeStats serves the counters of this node's rules and candidates.
 func (h *Handler) edgeStats(w http.ResponseWriter, r *http.Request) {
 	if _, p := readQuery(r); p != nil {
 		writeProblem(w, p)

@@ -23,7 +23,7 @@ import (
 type Config struct {
 	// Metrics serves GET /metrics; see httpapi/metrics. Nil: there is no such path.
 	Metrics http.Handler
-	// Dashboard serves the page at / and what it needs; see httpapi/dashboard. Nil: there is no page.
+	// Dashboard serves the page at / and its data; see httpapi/dashboard. Nil means no page.
 	Dashboard http.Handler
 
 	// OmitRateLimit leaves out the headers RateLimit and RateLimit-Policy.
@@ -36,30 +36,29 @@ type Config struct {
 	// instead of the seconds from now.
 	ResetEpoch bool
 
-	// MaxBatch bounds the items of a batch and of a take-all. 0: 1000.
+	// MaxBatch bounds the items of a batch or take-all. The default is 1000.
 	MaxBatch int
 
-	// RepeatEntries and RepeatBytes bound the memory for answers that were
-	// given with an Idempotency-Key. 0: 65536 entries, 32 MiB. When they do not suffice, the
-	// oldest answers are forgotten before their minute is over, and the log says so at most once a minute.
+	// RepeatEntries and RepeatBytes bound the answers that are kept for an Idempotency-Key. The defaults are 65536 and
+	// 32 MiB. Beyond them, the token that holds the most loses its oldest answers, and the log says so.
 	RepeatEntries int
 	RepeatBytes   int
 
-	// Edges are those of the program's own middleware, as they are now: GET /v1/edge and /v1/penalties tell of them too, and DELETE /v1/penalties
-	// lifts what they paused. Forward auth does not ask them; its edge is set with [Handler.SetEdge]. Many goroutines call it at once. Nil: none.
+	// Edges returns the current edges of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
+	// [Handler.SetEdge] instead. The function must be safe for concurrent use. It may be nil.
 	Edges func() []*edge.Edge
 
-	// Access says who may call what; see [Handler.SetAccess]. Without tokens admin calls are answered on this machine only.
+	// Access holds the first access rules. [Handler.SetAccess] changes them.
 	Access Access
 
-	// Decided is called with each call that was decided, also of refusals and of what could not be decided, before it is answered: for traces. Not with those of
-	// forward auth: edge.Config has the same for them. It gets the
-	// request's context, runs on the request's goroutine and delays the answer; many goroutines call it at once. Nil: nobody is told.
+	// Decided is a hook for traces. It gets each decision, denial and undecided call before the answer is sent, so it
+	// delays the answer. It must be safe for concurrent use, and may be nil. Forward auth uses the hook of edge.Config
+	// instead.
 	Decided func(ctx context.Context, d *Decided)
 
-	// Logger gets the few things worth a line; requests are not logged. Nil: slog.Default.
+	// Logger gets warnings and admin calls, but not ordinary requests. Nil means slog.Default.
 	Logger *slog.Logger
-	// LogRefusals logs who is refused: for each limit at most one line a second, which says how many more there were.
+	// LogRefusals logs refused keys, at most one line a second for each limit.
 	LogRefusals bool
 }
 
@@ -77,7 +76,7 @@ type Handler struct {
 	edge    atomic.Pointer[edge.Edge]
 	faces   fields.Kept[face]
 	take    http.HandlerFunc
-	strange occasion // of peers that ask by forward auth and are not trusted
+	strange occasion // paces the warning about untrusted proxies
 	gate    gatekeeper
 	visits  visits
 	names   atomic.Pointer[nameCache]
@@ -88,13 +87,13 @@ type scratch struct {
 	in, out []byte
 	heads   fields.Set
 
-	// Of several takes.
+	// For a batch or take-all.
 	items     []item
 	asks      []inside.Ask
 	decisions []jatah.Decision
 }
 
-// forget drops what belongs to one request. Only what was used since is to be cleared: the rest was before.
+// forget clears the entries of the last request. The rest of each slice is already clear.
 func (s *scratch) forget() {
 	clear(s.items)
 	clear(s.asks)
@@ -102,11 +101,10 @@ func (s *scratch) forget() {
 	s.items, s.asks, s.decisions = s.items[:0], s.asks[:0], s.decisions[:0]
 }
 
-// keepScratch is the largest buffer that goes back to the pool, so that one
-// large batch is not kept for ever: one of 1000 takes fits.
+// keepScratch is the largest buffer that returns to the pool. A batch of 1000 takes fits.
 const keepScratch = 256 << 10
 
-// keepItems is the same in takes. They take about 300 bytes each, and 150 in the answer.
+// keepItems is the same bound for takes. A take needs about 300 bytes, and 150 in the answer.
 const keepItems = 2048
 
 // New makes the handler for a node. The node must outlive it.
@@ -142,9 +140,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	return h
 }
 
-// ServeHTTP answers one request.
-//
-// The two calls that are made most need no search, and get what it would tell of them.
+// ServeHTTP answers one request. Take and batch bypass the mux for speed, and get their Pattern here.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost && r.URL.RawPath == "" {
 		switch r.URL.Path {
@@ -179,7 +175,7 @@ type route struct {
 	serve        http.HandlerFunc
 }
 
-// open is what needs no token: it tells no more than that the node is there and may get requests.
+// open marks a route that needs no token, because it shows no data.
 const open Role = 0
 
 // routes are all calls but forward auth, which has any method and needs RoleTake.
@@ -214,14 +210,13 @@ func (h *Handler) routes() []route {
 	if page := h.cfg.Dashboard; page != nil {
 		all = append(all,
 			route{"GET", "/{$}", open, page.ServeHTTP},
-			route{"GET", "/dashboard/{file...}", open, page.ServeHTTP}, // what the page is made of
+			route{"GET", "/dashboard/{file...}", open, page.ServeHTTP}, // the page's files
 			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.watched(RoleRead, page.ServeHTTP)})
 	}
 	return all
 }
 
-// register adds the routes and, for what they leave, the 405 of each path and the 404 of the rest:
-// those of http.ServeMux itself are plain text.
+// register adds the routes, and handlers for 404 and 405. Those of http.ServeMux would answer in plain text.
 func (h *Handler) register() {
 	methods := make(map[string][]string)
 	for _, r := range h.routes() {

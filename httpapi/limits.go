@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// limitBody is a definition with the names and forms of the configuration file. What an algorithm does not use is left out.
+// limitBody is a definition in the terms of the configuration file. It omits fields that the algorithm does not use.
 type limitBody struct {
 	Name      string   `json:"name"`
 	Rate      string   `json:"rate,omitempty"`
@@ -61,7 +61,7 @@ func bodyOf(l jatah.Limit) limitBody {
 	return b
 }
 
-// burstOf is the burst that a definition has or means; nil: the algorithm has none.
+// burstOf returns the given or default burst, or nil if the algorithm has none.
 func burstOf(l jatah.Limit) *int64 {
 	burst := l.Burst
 	switch {

@@ -19,12 +19,12 @@ import (
 
 const (
 	penaltiesTopic = "httpapi.penalties" // of the questions to other nodes
-	penaltiesTime  = time.Second         // how long they are waited for
-	penaltiesN     = 100                 // that are listed if n does not say how many
+	penaltiesTime  = time.Second         // the wait for their answers
+	penaltiesN     = 100                 // the default of n
 	maxPenalties   = 500                 // what a node answers fits into askall.MaxAnswer then
 )
 
-// penaltyQuestion is what a node asks all others: what they know, or to lift a key.
+// penaltyQuestion asks all nodes to list their penalties, or to lift one.
 type penaltyQuestion struct {
 	Lift bool   `json:"lift,omitempty"`
 	Rule string `json:"rule"`
@@ -45,7 +45,7 @@ type penaltyItem struct {
 	Refusals int           `json:"refusals"`
 }
 
-// answerPenalties answers other nodes, and this one, for the edges that there are.
+// answerPenalties answers a penaltyQuestion for the edges of this node.
 func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) ([]byte, error) {
 	var q penaltyQuestion
 	if err := json.Unmarshal(question, &q); err != nil {
@@ -77,7 +77,7 @@ func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) 
 func (h *Handler) askPenalties(ctx context.Context, q penaltyQuestion, each func(node string, a penaltyAnswer)) (answered, missing []string) {
 	question, err := json.Marshal(q)
 	if err != nil {
-		return nil, nil // not with these fields
+		return nil, nil // cannot happen with these fields
 	}
 	ctx, cancel := context.WithTimeout(ctx, penaltiesTime)
 	defer cancel()
@@ -107,7 +107,7 @@ type penaltyBody struct {
 	Refusals int    `json:"refusals"` // since the last pause
 }
 
-// listPenalties shows the keys that the edges of all nodes have paused or counted refusals of, those paused for longest first.
+// listPenalties lists the keys with a pause or with counted refusals on all nodes, the longest pause first.
 func (h *Handler) listPenalties(w http.ResponseWriter, r *http.Request) {
 	q, p := readPenalties(r)
 	if p != nil {

@@ -159,7 +159,7 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 	})
 }
 
-// The rules of a login count failures, which forward auth cannot see: their edge is the program's own, and is told of all the same.
+// Login rules count failures, so they run in the program's middleware. The API must show their penalties too.
 func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var own *edge.Edge

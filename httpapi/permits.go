@@ -57,7 +57,7 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, h.problemOf(d.Err, string(b.limit)))
 		return
 	}
-	if r.Context().Err() != nil { // nobody is there to take it
+	if r.Context().Err() != nil { // the client is gone
 		_ = permit.Release(r.Context())
 		writeProblem(w, undecided("The request ended before it was answered."))
 		return
@@ -84,7 +84,7 @@ func life(asked, most time.Duration) time.Duration {
 	return asked
 }
 
-// appendPermit closes an object with a permit in it. The time that is left is rounded down: until then it lives.
+// appendPermit appends a permit and closes the object. It rounds the time down, so the permit lives at least that long.
 func appendPermit(b []byte, id string, left time.Duration) []byte {
 	b = append(b, `,"permit":`...)
 	b = appendJSON(b, id)

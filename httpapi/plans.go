@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/errs"
 )
 
-// underPlan is a limit under one of its plans.
+// underPlan returns the limiter of a plan.
 func underPlan(l *jatah.Limiter, name string) (*jatah.Limiter, *problem) {
 	under, err := l.Plan(name)
 	if err == nil {
@@ -43,7 +43,7 @@ type amountsBody struct {
 	Burst *int64   `json:"burst,omitempty"`
 }
 
-// overrideBody is an override: for a key or for a prefix, with a plan or amounts or, with neither, the limit's own.
+// overrideBody is an override in a definition, as in the configuration file.
 type overrideBody struct {
 	Key    string `json:"key,omitempty"`
 	Prefix string `json:"prefix,omitempty"`

@@ -9,7 +9,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// planned is 4 a minute, 8 in plan big, and 40 an hour with 2 at once in plan slow. The key vip is big, those that begin with in: have 16, x none.
+// planned allows 4 a minute. The plan big allows 8, and slow allows 40 an hour with a burst of 2. The key vip has the
+// plan big, keys with the prefix in: have 16, and x has none.
 func planned() jatah.Limit {
 	l := perMinute("api", 4, 4)
 	l.Plans = map[string]jatah.Plan{"big": {Rate: jatah.PerMinute(8)}, "slow": {Rate: jatah.PerHour(40), Burst: 2}}
@@ -39,7 +40,8 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 				`{"allowed":false,"limit":"api","key":"v","cost":5,"remaining":4,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 5 exceeds the burst 4; it is never possible"}`, `"api";q=4;w=60`, `"api";r=4`, "4"},
 			{"take", `{"limit":"api","key":"v","cost":3,"plan":"slow"}`, 429,
 				`{"allowed":false,"limit":"api","key":"v","plan":"slow","cost":3,"remaining":2,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 3 exceeds the burst 2; it is never possible"}`, `"api";q=2;w=180`, `"api";r=2`, "2"},
-			{"take", `{"limit":"api","key":"v","route":"/export"}`, 429, // costs are of the limit, also where only a plan lets them pass
+			// Costs belong to the limit, even if only a plan lets them pass.
+			{"take", `{"limit":"api","key":"v","route":"/export"}`, 429,
 				`{"allowed":false,"limit":"api","key":"v","cost":6,"remaining":4,"retry_after_ms":null,"reset_after_ms":0,` + local + `,"reason":"the cost 6 exceeds the burst 4; it is never possible"}`, `"api";q=4;w=60`, `"api";r=4`, "4"},
 			{"take", `{"limit":"api","key":"v","route":"/export","plan":"big"}`, 200,
 				`{"allowed":true,"limit":"api","key":"v","plan":"big","cost":6,"remaining":2,"retry_after_ms":0,"reset_after_ms":45000,` + local + `}`, `"api";q=8;w=60`, `"api";r=2;t=45`, "8"},
@@ -47,7 +49,8 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 				`{"allowed":true,"limit":"api","key":"v","plan":"big","cost":6,"remaining":8,"retry_after_ms":0,"reset_after_ms":0,` + local + `}`, `"api";q=8;w=60`, `"api";r=8;t=0`, "8"},
 			{"charge", `{"limit":"api","key":"v","cost":4,"plan":"big"}`, 200,
 				`{"allowed":true,"limit":"api","key":"v","plan":"big","cost":4,"remaining":4,"retry_after_ms":0,"reset_after_ms":30000,` + local + `}`, `"api";q=8;w=60`, `"api";r=4;t=30`, "8"},
-			{"take", `{"limit":"api","key":"vip","cost":7,"plan":"slow"}`, 200, // an override beats what the caller names
+			// An override wins over the caller's plan.
+			{"take", `{"limit":"api","key":"vip","cost":7,"plan":"slow"}`, 200,
 				`{"allowed":true,"limit":"api","key":"vip","plan":"big","cost":7,"remaining":1,"retry_after_ms":0,"reset_after_ms":52500,` + local + `}`, `"api";q=8;w=60`, `"api";r=1;t=53`, "8"},
 			{"take", `{"limit":"api","key":"in:7","cost":15}`, 200, // amounts of its own have no name
 				`{"allowed":true,"limit":"api","key":"in:7","cost":15,"remaining":1,"retry_after_ms":0,"reset_after_ms":56250,` + local + `}`, `"api";q=16;w=60`, `"api";r=1;t=57`, "16"},

@@ -52,7 +52,7 @@ func undecided(format string, args ...any) *problem {
 	return &problem{slug: "undecided", status: http.StatusServiceUnavailable, detail: fmt.Sprintf(format, args...), retry: time.Second}
 }
 
-// problemOf translates what the node says instead of deciding.
+// problemOf turns an error of the node into a problem.
 func (h *Handler) problemOf(err error, limit string) *problem {
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
@@ -91,7 +91,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	return undecided("The request could not be decided: %v.", err)
 }
 
-// unknownTo is unknownLimit for who may know of the limits of its token only.
+// unknownTo is like unknownLimit, but lists only the limits of the caller's token.
 func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 	token := scopeOf(ctx)
 	if _, err := h.node.Resolve(name); token == nil || err != nil && !errors.Is(err, jatah.ErrUnknownLimit) {

@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/errs"
 )
 
-// Where a limit comes from, as GET says.
+// The values of the field origin.
 const (
 	originLocal = "local" // this node's file or program
 	originAPI   = "api"   // PUT, here or at another node
@@ -73,7 +73,7 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	if v, p = withoutAddress(v, name); p != nil {
 		return limit, p
 	}
-	var mistakes []*problem // the first of them
+	var mistakes []*problem // at most mostMistakes
 	found := 0
 	reader := definition.Reader{Place: definition.PlaceIn(body), Problem: func(_ definition.Value, path, text string) {
 		if found++; found > mostMistakes {
@@ -92,7 +92,7 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	return limit, joined(mistakes, found)
 }
 
-// withoutAddress makes the name that of the path, and takes away what GET says besides the fields.
+// withoutAddress sets the name from the path, and removes the field origin that GET adds.
 func withoutAddress(v definition.Value, name string) (definition.Value, *problem) {
 	named := false
 	members := make([]definition.Member, 0, len(v.Members)+1)
@@ -111,7 +111,7 @@ func withoutAddress(v definition.Value, name string) (definition.Value, *problem
 		members = append(members, m)
 	}
 	if !named {
-		at := v.At // the end of the body, for messages about two places; there is no other name that could be the second
+		at := v.At // the added name has no place of its own
 		text := func(s string) definition.Value {
 			return definition.Value{Shape: definition.String, Text: s, At: at}
 		}
@@ -122,9 +122,9 @@ func withoutAddress(v definition.Value, name string) (definition.Value, *problem
 }
 
 const (
-	mostMistakes = 5   // of a body that one problem tells
-	longestPath  = 200 // bytes of the field of a mistake, whose name the body chooses
-	longestText  = 600 // bytes of what is said about it, which may tell a value
+	mostMistakes = 5   // in one problem
+	longestPath  = 200 // bytes of a field's path, which the client chooses
+	longestText  = 600 // bytes of a message, which may quote a value
 )
 
 func cut(s string, most int) string {
@@ -134,7 +134,7 @@ func cut(s string, most int) string {
 	return strings.ToValidUTF8(s[:most], "") + "..."
 }
 
-// joined is the first problem with what the others say, of so many that were found.
+// joined merges the reported mistakes into one problem. found is the number of all mistakes.
 func joined(told []*problem, found int) *problem {
 	p := *told[0]
 	texts := make([]string, 0, mostMistakes+1)
@@ -185,7 +185,7 @@ func publishProblem(err error, name string) *problem {
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
 			detail: "There is no room for it: " + strings.TrimPrefix(err.Error(), errs.ErrFull.Error()+": ") + "."}
-	case errors.Is(err, jatah.ErrLimit): // by itself it is good
+	case errors.Is(err, jatah.ErrLimit): // the limit alone is valid
 		return badField("parent", "The limit does not go with the others: %s.", text)
 	case errors.Is(err, jatah.ErrClosed):
 		return undecided("This node is shutting down; ask another one.")

@@ -13,11 +13,11 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// face is what answers say of a limit whatever was decided. It is not changed once made.
+// face holds the parts of an answer that depend only on the limit. It never changes.
 type face struct {
 	*inside.Terms
 	heads           fields.Fixed
-	beforeKey, cost string // JSON, between what changes
+	beforeKey, cost string // constant pieces of JSON
 }
 
 func newFace(t *inside.Terms) *face {
@@ -29,13 +29,13 @@ func newFace(t *inside.Terms) *face {
 	return f
 }
 
-// faceOf is the face of a limit as it holds for a key.
+// faceOf returns the face for a key's plan.
 func (h *Handler) faceOf(l *jatah.Limiter, key string) *face {
 	return h.faces.Of(inside.TermsOf(l, key), newFace)
 }
 
-// appendDecision writes a decision as JSON. echo is the key as JSON. Who is allowed
-// has nothing to wait for, also after a charge that left the key in debt.
+// appendDecision appends a decision as JSON. echo is the key as JSON. An allowed request has no wait, even after a
+// charge into debt.
 func appendDecision(b []byte, f *face, d *jatah.Decision, echo []byte, cost int64) []byte {
 	retry := d.RetryAfter
 	if d.OK {

@@ -15,13 +15,11 @@ const (
 	// repeatKeyMax bounds an Idempotency-Key, in bytes.
 	repeatKeyMax = 255
 
-	// repeatOverhead is about what an entry costs beside its key, headers
-	// and body: the entry, its channel and its place in the map.
+	// repeatOverhead estimates the bytes of an entry, its channel and its place in the map.
 	repeatOverhead = 300
 )
 
-// answer is a whole response to a decision. head and body are not changed
-// after it was made; body may be lent from a pool, see keep.
+// answer is a whole response to a decision. It never changes. body may belong to a pool, so copy it to keep it.
 type answer struct {
 	status int
 	head   *fields.Values
@@ -112,8 +110,7 @@ func (m *repeats) begin(now time.Duration, id repeatID, print uint64) (*repeat, 
 	return e, lead
 }
 
-// finish answers an entry, for those who follow now and for a minute from now
-// on. a nil: there is no answer, whoever follows begins again.
+// finish stores the answer of an entry for a minute, and wakes the waiting repeats. If a is nil, they begin again.
 func (m *repeats) finish(now time.Duration, e *repeat, a *answer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -170,8 +167,7 @@ func (m *repeats) dropFirst(l *answerList) {
 	delete(m.entries, e.id)
 }
 
-// droppedEarly returns how many answers had to go before their minute was over since
-// the last time it returned some, at most once a minute, for the log.
+// droppedEarly returns and resets the number of evicted answers, at most once a minute.
 func (m *repeats) droppedEarly(now time.Duration) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -13,12 +13,11 @@ import (
 // MaxBody is the largest request body that is read, in bytes.
 const MaxBody = 1 << 20
 
-// firstRead is the room a body gets at first: all usual bodies fit. More is
-// given as it arrives, so that a large Content-Length alone takes no memory.
+// firstRead is the first buffer size for a body. The buffer grows as bytes arrive, so a large Content-Length alone
+// takes no memory.
 const firstRead = 1 << 10
 
-// readBody appends the body of a request to buf[:0], whatever its length is
-// said to be.
+// readBody reads the body into buf[:0]. It does not rely on Content-Length.
 func readBody(r *http.Request, buf []byte) ([]byte, *problem) {
 	buf = buf[:0]
 	if r.ContentLength > MaxBody {
@@ -82,7 +81,7 @@ func denyStatus(r *http.Request) (int, *problem) {
 	return code, nil
 }
 
-// readQuery parses the query and refuses what is not known.
+// readQuery parses the query and refuses unknown parameters.
 func readQuery(r *http.Request, known ...string) (url.Values, *problem) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// NewServer makes a server with bounds for slow or endless clients. Close it with
-// its own Shutdown, or use [Serve]. A nil log is slog.Default.
+// NewServer returns a server with timeouts and size bounds. Run it with [Serve], or stop it with Shutdown. For HTTPS,
+// set its TLSConfig.
 //
-// What net/http reports (broken connections, panics) goes to log as warnings, at most ten a second. For HTTPS set its TLSConfig.
+// Errors of net/http go to log as warnings, at most ten a second. A nil log means slog.Default.
 func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 	if log == nil {
 		log = slog.Default()
@@ -25,19 +25,18 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 		ReadTimeout:       15 * time.Second, // 1 MiB at 70 kB/s
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       2 * time.Minute, // longer than the usual 60 s of proxies, so that they close first
-		MaxHeaderBytes:    64 << 10,        // of forward auth they are the client's, of which proxies let through 32 KiB and more
+		MaxHeaderBytes:    64 << 10,        // proxies pass on 32 KiB and more of a client's headers
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		ErrorLog:          stdlog.New(&errorLog{log: log}, "", 0),
 	}
 }
 
-// maxStreams are the requests that one connection may have at once. Those that it breaks off count until their handler is done, and when four times
-// as many wait net/http ends the connection.
+// maxStreams bounds the concurrent requests of an HTTP/2 connection. A canceled request counts until its handler
+// returns. net/http closes the connection when four times as many wait.
 const maxStreams = 128
 
-// Serve answers on ln, by TLS if srv has a TLSConfig, until ctx ends, then takes no new connections and lets
-// running requests finish for at most drain. It closes ln. It returns nil after an orderly
-// end, and an error if the server failed or requests were cut off.
+// Serve serves on ln until ctx ends, with TLS if srv has a TLSConfig. Then it closes ln and waits up to drain for
+// running requests. It returns an error if the server failed or requests were cut off.
 func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Duration) error {
 	failed := make(chan error, 1)
 	go func() {
@@ -52,7 +51,7 @@ func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Du
 		return fmt.Errorf("httpapi: serving on %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	// ctx has ended, but what is told to finish in it may not have.
+	// ctx has ended, so draining needs its own deadline.
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
 	defer cancel()
 	err := srv.Shutdown(end)

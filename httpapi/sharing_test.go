@@ -80,8 +80,8 @@ func (c *client) take() {
 	}
 }
 
-// several is a batch or a take-all. With bad items a batch has errors in their places; a body that is cut short is refused, and whatever was read of it
-// is nobody else's.
+// several sends a batch or a take-all. Bad items of a batch get errors in their places. A truncated body is refused,
+// and must not leak into another request.
 func (c *client) several(path string, bad bool) {
 	var bodies []string
 	var wants []told

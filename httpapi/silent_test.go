@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// With fallback deny a silent owner means that nothing passes. That is no limit that was reached, so it is 503, with the decision.
+// With fallback deny, nothing passes while the owner is silent. No limit was reached, so the status is 503.
 func TestADenialByFallbackIsNot429(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(5)

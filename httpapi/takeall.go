@@ -72,7 +72,7 @@ func appendAll(b []byte, r *jatah.Result, items []item) []byte {
 	return append(b, "]}\n"...)
 }
 
-// tightest is the decision that the headers tell of: the refusal that lasts longest, or else where the least is left.
+// tightest picks the decision for the headers: the longest refusal, or else the fewest tokens left.
 func tightest(r *jatah.Result) (at int) {
 	for i := range r.Decisions {
 		if fields.Tighter(&r.Decisions[i], &r.Decisions[at]) {
@@ -82,7 +82,7 @@ func tightest(r *jatah.Result) (at int) {
 	return at
 }
 
-// problemOfAll is the problem of the take that could not be decided, because of which none was.
+// problemOfAll returns the problem of the take that made the whole call fail.
 func (h *Handler) problemOfAll(r jatah.Result, items []item) *problem {
 	for i, d := range r.Decisions {
 		if d.Err != nil {
@@ -92,12 +92,12 @@ func (h *Handler) problemOfAll(r jatah.Result, items []item) *problem {
 	return h.problemOf(r.Err, "")
 }
 
-// inItem says of a problem in which take it is; nothing was taken for the others either.
+// inItem adds the position of a take to its problem.
 func inItem(i int, p *problem) *problem {
 	q, where := *p, fmt.Sprintf("takes[%d]", i)
 	switch {
 	case q.status == http.StatusServiceUnavailable:
-		return p // of the node, not of the take
+		return p // the problem concerns the node
 	case q.field == "":
 		q.field = where
 	default:

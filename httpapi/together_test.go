@@ -84,8 +84,8 @@ func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits 
 	}
 }
 
-// Two limits that must both agree, asked for over HTTP and at the edge: what one refuses costs the other nothing, in either order, one after the
-// other and from 64 goroutines at once.
+// If one of two limits refuses, the other is not charged. This holds over HTTP and at the edge, in either order, and
+// for 64 goroutines.
 func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 	minute := jatah.Limit{Name: "minute", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(10)}
 	half := jatah.Limit{Name: "half-hour", Algorithm: jatah.FixedWindow, Rate: jatah.Per(30, 30*time.Minute)}
@@ -164,7 +164,7 @@ func TestACostThatIsNeverPossibleTakesNothingElsewhere(t *testing.T) {
 	}
 }
 
-// Waits of less than a millisecond are a second in the header, and what no wait helps has none: over HTTP and at the edge.
+// A wait below a millisecond is one second in the header. If no wait helps, the header is absent.
 func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{Name: "fast", Rate: jatah.PerSecond(2000), Burst: 1}, jatah.Limit{Name: "slow", Rate: jatah.Per(5, 300*time.Second)},

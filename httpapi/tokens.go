@@ -10,25 +10,25 @@ import (
 )
 
 const (
-	// MinToken and MaxToken bound the length of a token, in bytes: 24 characters of base64 are 18 random bytes, which nobody guesses.
+	// MinToken and MaxToken bound the length of a token, in bytes. 24 characters of base64 hold 18 random bytes.
 	MinToken = 24
 	MaxToken = 256
-	// MaxTokens is how many tokens there may be: all are compared with each that is presented.
+	// MaxTokens bounds the number of tokens, because each request is compared with all of them.
 	MaxTokens = 256
 )
 
-// ErrToken is what every token that cannot be used is (errors.Is). The text never has the token.
+// ErrToken matches every error about an invalid token. The text never contains the token.
 var ErrToken = errors.New("httpapi: bad token")
 
-// Role is what a caller may do: a set of bits, 0 for nothing that needs a token.
+// Role is a set of permissions, as bits. The zero value allows only the calls that need no token.
 type Role uint8
 
 const (
-	// RoleTake may ask for decisions and change what keys have used: take, take-all, batch, refund, charge, acquire, release, forward auth.
+	// RoleTake allows take, take-all, batch, refund, charge, acquire, release and forward auth.
 	RoleTake Role = 1 << iota
 	// RoleRead may look at everything.
 	RoleRead
-	// RoleAdmin may change definitions and members, and reset keys; and all that the others may.
+	// RoleAdmin includes the other roles. It may also change limits, forget members and reset keys.
 	RoleAdmin
 )
 
@@ -37,7 +37,7 @@ var roleNames = []struct {
 	name string
 }{{RoleTake, "take"}, {RoleRead, "read"}, {RoleAdmin, "admin"}}
 
-// RoleOf is the role of that name: take, read or admin.
+// RoleOf returns the role named take, read or admin.
 func RoleOf(name string) (Role, bool) {
 	for _, r := range roleNames {
 		if r.name == name {
@@ -58,23 +58,21 @@ func (r Role) String() string {
 	return strings.Join(names, ",")
 }
 
-// may says whether who has the roles r may do what needs one.
+// may reports whether r includes the needed role.
 func (r Role) may(need Role) bool { return r&(need|RoleAdmin) != 0 }
 
-// Token is a secret that callers send, as it is known to the node: by its digest only. A plain value.
+// Token describes one caller. The node keeps only the digest of the caller's secret.
 type Token struct {
-	Name  string // for logs; no other token has it
+	Name  string // unique; appears in logs
 	Roles Role
-	// Limits are the only ones that it may ask about, by name, or by the beginning of names with * after it. Empty: all. For tokens with
-	// no role but RoleTake.
+	// Limits restricts the token to these limits. A name that ends in * is a prefix. Empty means all limits. Only a
+	// token with RoleTake alone may have Limits.
 	Limits []string
 	Digest [sha256.Size]byte // see DigestToken
 }
 
-// DigestToken is what a node keeps of a token, its SHA-256. The error is ErrToken: the token is too short or too long, or has bytes that do not
-// go into a header.
-//
-// There is no salt: a token is random, unlike a password, so that there is no table to look it up in.
+// DigestToken returns the SHA-256 of a token. It returns ErrToken for a bad length or a character that a header cannot
+// carry. A token is random, so it needs no salt.
 func DigestToken(token string) ([sha256.Size]byte, error) {
 	switch {
 	case len(token) < MinToken:
@@ -87,20 +85,20 @@ func DigestToken(token string) ([sha256.Size]byte, error) {
 	return sha256.Sum256([]byte(token)), nil
 }
 
-// tokenRune is what RFC 6750 lets a bearer token have.
+// tokenRune reports whether RFC 6750 allows r in a bearer token.
 func tokenRune(r rune) bool {
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-._~+/=", r)
 }
 
-// Tokens are all that a node knows. They never change, so any number of goroutines may use them. Use [NewTokens].
+// Tokens is an immutable set of tokens, safe for concurrent use. Make it with [NewTokens].
 type Tokens struct {
 	all     []Token
 	digests [][sha256.Size]byte // side by side, as each look-up reads all of them
 	scoped  bool                // one of them is for some limits only
 }
 
-// NewTokens makes a set. The error is ErrToken: there is none, or there are too many, or two have the same name or secret, or one has no name, no
-// roles or limits that are not for its roles.
+// NewTokens makes a set of 1 to MaxTokens tokens. Each needs a unique name, a unique secret and a role. Errors match
+// ErrToken.
 func NewTokens(all ...Token) (*Tokens, error) {
 	switch {
 	case len(all) == 0:
@@ -131,18 +129,17 @@ func NewTokens(all ...Token) (*Tokens, error) {
 	return t, nil
 }
 
-// Len is how many there are.
+// Len returns the number of tokens.
 func (t *Tokens) Len() int { return len(t.all) }
 
-// find is the token that was presented, nil if there is none such. All are compared, and by their digests, so that the time it takes
-// says nothing about any of them.
+// find returns the matching token, or nil. It compares all digests, so its timing reveals nothing.
 func (t *Tokens) find(presented string) *Token {
 	if len(presented) > MaxToken {
 		return nil
 	}
 	var buf [MaxToken]byte
 	sum := sha256.Sum256(buf[:copy(buf[:], presented)])
-	found := 0 // index and 1
+	found := 0 // the index plus 1
 	for i := range t.digests {
 		same := subtle.ConstantTimeCompare(sum[:], t.digests[i][:])
 		found = subtle.ConstantTimeSelect(same, i+1, found)

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	topKeys = 10 // that are listed if n does not say how many
-	// topTime is how long members are waited for.
+	topKeys = 10 // the default of n
+	// topTime bounds the wait for the members.
 	topTime = time.Second
 )
 
@@ -27,14 +27,14 @@ type topBody struct {
 
 type topLimitBody struct {
 	Limit  string `json:"limit"`
-	SpanMS int64  `json:"span_ms"` // what counts are of
+	SpanMS int64  `json:"span_ms"` // the time that the counts cover
 	Sample int64  `json:"sample"`  // 1: everything was counted; n: one in n, n times
 
 	Used    []topKeyBody `json:"used"`
 	Refused []topKeyBody `json:"refused"`
 }
 
-// topKeyBody is one key. Counts are at least what is said, and at most the error more.
+// topKeyBody is one key. A true count may be higher by at most its error.
 type topKeyBody struct {
 	Key          any     `json:"key"`
 	Used         int64   `json:"used"`

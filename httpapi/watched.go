@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// watched serves what may go on for long: its context ends when who sent the request may no longer call it.
+// watched wraps a long-running handler. Its context ends when the caller loses access.
 func (h *Handler) watched(need Role, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithCancel(r.Context())
@@ -16,12 +16,12 @@ func (h *Handler) watched(need Role, serve http.HandlerFunc) http.HandlerFunc {
 			}
 		}
 		defer h.gate.watch(&look)()
-		look() // at what has changed since it was let in
+		look() // access may have changed since the request was admitted
 		serve(w, r.WithContext(ctx))
 	}
 }
 
-// watch has look called with each change of who may call, until stop is.
+// watch calls look after each change of the access rules, until stop is called.
 func (g *gatekeeper) watch(look *func()) (stop func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -36,10 +36,10 @@ func (g *gatekeeper) watch(look *func()) (stop func()) {
 	}
 }
 
-// set changes who may call what.
+// set replaces the access rules.
 func (g *gatekeeper) set(a Access) {
 	if a.Tokens != nil && a.Tokens.scoped {
-		g.scoped.Store(true) // before any request is let in by one
+		g.scoped.Store(true) // before such a token can admit a request
 	}
 	g.access.Store(&a)
 	g.mu.Lock()

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 )
 
-// accessPart keeps who may call as the configuration has it. It is used by one goroutine.
+// accessPart applies new tokens in a reload. Only one goroutine uses it.
 type accessPart struct {
 	api *httpapi.Handler
 	log *slog.Logger
@@ -29,7 +29,7 @@ func (p *accessPart) prepare(next config.Config) (change func(), err error) {
 	}, nil
 }
 
-// advise logs what is allowed and not wise.
+// advise logs the warnings about a valid configuration.
 func advise(cfg config.Config, log *slog.Logger) {
 	for _, text := range advice(cfg) {
 		log.Warn(text)
@@ -60,7 +60,7 @@ func beyondLoopback(addr string) bool {
 	return err != nil || !ip.Unmap().IsLoopback()
 }
 
-// describeAccess is what check says of who may call.
+// describeAccess prints the TLS settings, the number of tokens and the warnings.
 func describeAccess(w io.Writer, cfg config.Config) {
 	if t := cfg.TLS; t != nil {
 		clients := ""

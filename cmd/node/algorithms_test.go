@@ -14,8 +14,8 @@ import (
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
-// everyAlgorithm is one file with a limit of each kind, so slow that nothing comes back during a test. A year's windows do not end in one either,
-// except on New Year's Eve.
+// everyAlgorithm defines one limit of each kind. The rates are so slow that nothing refills during a test. The windows
+// last a year, so they end only on New Year's Eve.
 const everyAlgorithm = `
 node: n1
 limits:

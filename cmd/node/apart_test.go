@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A node that has no seeds starts while the others are there, with another secret first, so that it begins a cluster of its own. When they
-// find it, it starts again within its process and joins them.
+// A node without seeds and with another first secret starts its own cluster. When the older cluster finds it, the node
+// restarts within its process and joins.
 func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 	besideOthers(t)
 	dir := t.TempDir()
@@ -31,7 +31,7 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 	terminate(t, old)
 }
 
-// A node that starts again within its process has the secrets that it was given since, and not those of its start, with which nobody would let it in.
+// A node that restarts within its process uses the reloaded secrets. The others would refuse its original ones.
 func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 	besideOthers(t)
 	dir := t.TempDir()

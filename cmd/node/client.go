@@ -24,10 +24,10 @@ import (
 // askTime bounds one question to a node; a decision takes milliseconds.
 const askTime = 10 * time.Second
 
-// api is a running node's HTTP API, and what it wants of those who ask it.
+// api holds the address of a running node and the credentials for it.
 type api struct {
 	base                     string
-	given                    bool // base was said, by flag or environment
+	given                    bool // a flag or variable has set base
 	tokenFile, ca, cert, key string
 	token                    string // has no flag: flags can be read by every user of the machine
 
@@ -36,17 +36,17 @@ type api struct {
 
 const defaultAddr = "http://127.0.0.1:8080"
 
-// register adds the flags. What they do not say the environment does, when they are parsed.
+// register adds the flags. After parsing, variables fill in the flags that were not given.
 func (a *api) register(flags *flagSet) {
 	flags.StringVar(&a.base, "addr", "", "`address` of a node's HTTP API, such as https://n1:8443; or JATAH_ADDR (default "+defaultAddr+")")
 	flags.StringVar(&a.tokenFile, "token-file", "", "a `file` with the token to send; or JATAH_TOKEN_FILE, or the token itself in JATAH_TOKEN")
 	flags.StringVar(&a.ca, "ca", "", "a `file` with the authorities of the node's certificate, in PEM; or JATAH_CA (default those of the system)")
-	flags.StringVar(&a.cert, "cert", "", "a `file` with the certificate to show, in PEM; or JATAH_CERT")
-	flags.StringVar(&a.key, "key", "", "a `file` with its key; or JATAH_KEY")
+	flags.StringVar(&a.cert, "cert", "", "a `file` with a client certificate, in PEM; or JATAH_CERT")
+	flags.StringVar(&a.key, "key", "", "a `file` with the client certificate's key; or JATAH_KEY")
 	flags.parsed = append(flags.parsed, a.complete)
 }
 
-// complete takes from the environment what no flag says.
+// complete reads the variables for all flags that were not given.
 func (a *api) complete(environ []string) {
 	flagged := a.tokenFile != ""
 	for _, one := range []struct {
@@ -95,8 +95,7 @@ func (a *api) dial() (err error) {
 	return errors.New(text)
 }
 
-// call sends a request, once, with a body if there is one, and returns the answer's
-// body if its status is among those wanted.
+// call sends a request once. It returns the answer's body if the status is one of the wanted ones.
 func (a *api) call(ctx context.Context, method, path string, body any, want ...int) (int, []byte, error) {
 	if err := a.dial(); err != nil {
 		return 0, nil, err
@@ -114,7 +113,7 @@ func (a *api) call(ctx context.Context, method, path string, body any, want ...i
 	return r.Status, r.Body, nil
 }
 
-// advise says which flag helps where the node did not let somebody in.
+// advise names the flag that helps if the node has refused the caller.
 func (a *api) advise(p *client.Problem) error {
 	err := plain(p)
 	switch {
@@ -126,10 +125,10 @@ func (a *api) advise(p *client.Problem) error {
 	return err
 }
 
-// answered is an error of somebody who is there, and whom only something that is missing or wrong here kept from an answer.
+// answered marks an error from a node that is running. The caller's settings are missing or wrong.
 type answered struct{ error }
 
-// unanswered says what may be the reason why there was no answer.
+// unanswered suggests why the node did not answer.
 func (a *api) unanswered(err error) error {
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
@@ -141,8 +140,9 @@ func (a *api) unanswered(err error) error {
 		return answered{fmt.Errorf("%w; ask by a name that the certificate has", plain(err))}
 	case errors.As(err, &record), strings.Contains(text, "server gave HTTP response to HTTPS client"):
 		return answered{fmt.Errorf("%s does not answer by TLS: write http:// in --addr", a.base)}
-	case strings.Contains(text, "client conn could not be established"), // what net/http makes of it where the node has closed before it was asked,
-		strings.HasPrefix(a.base, "https://") && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)): // or while it was
+	case strings.Contains(text, "client conn could not be established"), // the node closed before the request
+		// Or during it.
+		strings.HasPrefix(a.base, "https://") && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)):
 		return answered{fmt.Errorf("%w; if the node wants a certificate of those who ask (client_ca_file), name one by --cert and --key", plain(err))}
 	case strings.Contains(text, "certificate required"), strings.Contains(text, "bad certificate"), strings.Contains(text, "unknown certificate authority"):
 		return answered{fmt.Errorf("%w; the node wants a certificate that its client_ca_file has signed: name it by --cert and --key", plain(err))}
@@ -150,16 +150,17 @@ func (a *api) unanswered(err error) error {
 	return fmt.Errorf("%w; is the node running, and is --addr right?", plain(err))
 }
 
-// plain is an error of the client for who has not called a package.
+// plain rewords an error of package client for the command line.
 func plain(err error) error { return errors.New(strings.ReplaceAll(err.Error(), "client: ", "")) }
 
 func take(ctx context.Context, c console, args []string) error {
-	flags := newFlags("take", "Asks a node whether KEY may have COST tokens of LIMIT, and takes them if so.\nEnds with 0 if allowed, 3 if denied.")
+	flags := newFlags("take", "Asks a node whether KEY may have COST tokens of LIMIT, and takes them if so.\n"+
+		"The exit code is 0 if allowed, and 3 if denied.")
 	var node api
 	node.register(flags)
-	cost := flags.Int64("cost", 1, "tokens to take, 0 to look; `count`")
-	plan := flags.String("plan", "", "the plan of the limit that the key has, such as pro; `name`")
-	raw := flags.Bool("json", false, "print the answer as it came")
+	cost := flags.Int64("cost", 1, "tokens to take; 0 only shows the state; `count`")
+	plan := flags.String("plan", "", "the key's plan, such as pro; `name`")
+	raw := flags.Bool("json", false, "print the node's answer as JSON")
 	if err := flags.parse(c, args, 2); err != nil {
 		return err
 	}
@@ -220,11 +221,11 @@ func sentence(d client.Decision) string {
 }
 
 func showCluster(ctx context.Context, c console, args []string) error {
-	flags := newFlags("cluster",
-		"Shows the members, what they own, the coordinator and the leases, as one node sees it.")
+	flags := newFlags("cluster", "Shows the members, their partitions and leases, and the coordinator.\n"+
+		"This is the view of one node.")
 	var node api
 	node.register(flags)
-	raw := flags.Bool("json", false, "print the answer as it came")
+	raw := flags.Bool("json", false, "print the node's answer as JSON")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}
@@ -304,8 +305,8 @@ func roleOf(m client.Member, coordinator string) string {
 }
 
 func forget(ctx context.Context, c console, args []string) error {
-	flags := newFlags("forget", "Tells the cluster that a failed member is dead, and drops it from the lists. Nodes\n"+
-		"that have lost their majority then need not wait for grace. Only do so when the member is gone.")
+	flags := newFlags("forget", "Tells the cluster that a failed member is dead.\n"+
+		"Nodes without a majority then need not wait for grace. Use it only if the process is really gone.")
 	var node api
 	node.register(flags)
 	if err := flags.parse(c, args, 1); err != nil {

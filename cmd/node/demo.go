@@ -16,13 +16,13 @@ import (
 )
 
 func runDemo(ctx context.Context, c console, args []string) error {
-	flags := newFlags("demo", "Starts three nodes on this machine, each with a small HTTP service before it, sends\n"+
-		"far more than the limit lets through, kills one node with SIGKILL and brings it back,\n"+
-		"and says what was measured. Ends with 0 if both promises were kept, 1 if not.")
+	flags := newFlags("demo", "Starts three nodes on this machine, and sends far more than the limit allows.\n"+
+		"It kills one node, restarts it, and prints its measurements.\n"+
+		"The exit code is 1 if too much was admitted, or if a user within the limit was wrongly refused.")
 	limitText := flags.String("limit", "api=200/s,burst=200", "the `limit`, for each user")
 	mode := flags.String("mode", "hybrid", "hybrid, strict or split; `mode`")
 	length := flags.Duration("duration", 20*time.Second, "`time` of the load, at least 5s")
-	plain := flags.Bool("plain", false, "print lines instead of a picture that moves")
+	plain := flags.Bool("plain", false, "print plain lines instead of an animation")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}
@@ -71,8 +71,7 @@ func demoLimit(text, mode string) (jatah.Limit, error) {
 	return cfg.Limits[0], nil
 }
 
-// withoutSettings keeps what this shell has set for its own node from the
-// nodes of the demo.
+// withoutSettings removes the shell's JATAH_ variables, so that the nodes of the demo do not read them.
 func withoutSettings(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool { return strings.HasPrefix(e, "JATAH_") })
 }

@@ -69,7 +69,7 @@ func accepted(t *testing.T, path, text string, environ []string) {
 	}
 }
 
-// TestNodesStartInKubernetes: the configurations of the manifests are some, and what makes a cluster fail that looks well is not in them.
+// The manifests must hold valid configurations, without settings that silently break a cluster.
 func TestNodesStartInKubernetes(t *testing.T) {
 	files, err := filepath.Glob("../../deploy/kubernetes/*.yaml")
 	if err != nil || len(files) < 5 {
@@ -155,7 +155,7 @@ func TestNodesStartInCompose(t *testing.T) {
 	}
 }
 
-// TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys, by the sum of docs/how-to/bound-memory.md, wherever a container has one.
+// Each container's memory must follow the formula of docs/how-to/bound-memory.md.
 func TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys(t *testing.T) {
 	number := func(text, form string) (mib int) {
 		t.Helper()

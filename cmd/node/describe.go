@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// describeLimit is what a definition amounts to, with what it leaves to defaults.
+// describeLimit describes a limit in one line, including its defaults.
 func describeLimit(l jatah.Limit) string {
 	parts := []string{describeRates(l)}
 	if l.Algorithm == jatah.Concurrency {
@@ -35,7 +35,7 @@ func describeLimit(l jatah.Limit) string {
 	add(l.MaxLog > 0, "log %d", l.MaxLog)
 	mode := l.Mode
 	if inside.Queued(l) && mode == jatah.Hybrid {
-		mode = jatah.Strict // as the node will have it
+		mode = jatah.Strict // the node does the same
 	}
 	add(true, "%s", mode)
 	add(true, "fallback %s", l.Fallback)
@@ -45,7 +45,7 @@ func describeLimit(l jatah.Limit) string {
 	return strings.Join(parts, ", ")
 }
 
-// burstOf is the burst that a definition has or means, if its algorithm has one.
+// burstOf returns the given or default burst, if the algorithm has one.
 func burstOf(l jatah.Limit) (burst int64, ok bool) {
 	switch l.Algorithm {
 	case "", jatah.TokenBucket, jatah.LeakyBucket:
@@ -56,7 +56,7 @@ func burstOf(l jatah.Limit) (burst int64, ok bool) {
 	return 0, false
 }
 
-// describeParts are the plans, overrides and costs of a limit, a line each.
+// describeParts returns one line for each plan, override and cost.
 func describeParts(l jatah.Limit) (lines []string) {
 	amounts := func(p jatah.Plan) string {
 		one := l

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// describeEdge is the section edge in words: who is believed, and a line for each rule.
+// describeEdge returns one line for the trusted proxies and one for each rule.
 func describeEdge(cfg config.Config) []string {
 	e := cfg.Edge
 	lines := []string{"edge: " + describeTrust(e)}
@@ -128,7 +128,7 @@ func describeCost(c *config.EdgeCost) string {
 	return "(" + text + ")"
 }
 
-// checkEdge prints the edge, and what making it warns of.
+// checkEdge prints the rules, builds them, and prints their warnings.
 func checkEdge(w io.Writer, cfg config.Config) error {
 	if cfg.Edge == nil {
 		return nil

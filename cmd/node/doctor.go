@@ -16,15 +16,15 @@ import (
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 )
 
-// errFindings makes doctor end with exitFailed; what there is to say has been said.
+// errFindings makes doctor exit with exitFailed. The findings are already printed.
 var errFindings = errors.New("problems were found")
 
-// cannotRun makes doctor end with exitUsage: nothing is known.
+// cannotRun makes doctor exit with exitUsage, because it could not check anything.
 type cannotRun struct{ error }
 
 func (c cannotRun) Unwrap() error { return c.error }
 
-// finding is one as the API has it. Level is problem or note.
+// finding has the format of the HTTP API. Level is "problem" or "note".
 type finding struct {
 	Check   string   `json:"check"`
 	Level   string   `json:"level"`
@@ -41,7 +41,7 @@ func noteOf(check, advice, format string, args ...any) finding {
 	return finding{check, "note", []string{}, fmt.Sprintf(format, args...), advice}
 }
 
-// visit is all that doctor has found.
+// visit is the result of one run of doctor.
 type visit struct {
 	Config   string    `json:"config,omitempty"` // the file that was looked at
 	Addr     string    `json:"addr"`             // of the node that was asked
@@ -52,12 +52,13 @@ type visit struct {
 }
 
 func doctor(ctx context.Context, c console, args []string) error {
-	flags := newFlags("doctor", "Looks for what is wrong with a running cluster, and with --config at a file and this machine too, and says what to do.\n"+
-		"Each member is asked whom its packets reach. Ends with 0 if there is no problem, 1 if there is one, 2 if it could not look.")
+	flags := newFlags("doctor", "Finds problems in a cluster, and says how to fix them.\n"+
+		"With --config it also checks a file and this machine.\n"+
+		"The exit code is 0 without problems, 1 with problems, and 2 if nothing could be checked.")
 	var node api
 	node.register(flags)
-	path := flags.String("config", "", "also look at this configuration `file`, the environment and this machine, as before a start")
-	raw := flags.Bool("json", false, "print what was found as JSON")
+	path := flags.String("config", "", "also check this configuration `file`, the variables and this machine")
+	raw := flags.Bool("json", false, "print the findings as JSON")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}
@@ -97,7 +98,7 @@ func doctor(ctx context.Context, c console, args []string) error {
 	return v.tell(c.out, *raw)
 }
 
-// readConfig looks at the file. It returns nil for one that has mistakes, which are findings.
+// readConfig checks the file. If it has mistakes, readConfig adds them as findings and returns nil.
 func (v *visit) readConfig(path string, environ []string) (*config.Config, error) {
 	sources := config.Read(path, environ, nil)
 	cfg, err := sources.Config()
@@ -117,7 +118,7 @@ func (v *visit) readConfig(path string, environ []string) (*config.Config, error
 	return &cfg, nil
 }
 
-// ask adds what the cluster says.
+// ask adds the findings of the cluster.
 func (v *visit) ask(ctx context.Context, node *api) error {
 	status, answer, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
 	switch {
@@ -200,8 +201,8 @@ func count(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// printable keeps what other nodes say, such as their names, from commanding the terminal, which some do by control characters above ASCII too, and from
-// turning a line around.
+// printable makes text from other nodes safe for a terminal. Unicode also has control characters above ASCII, and some
+// reverse the direction of a line.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) {
@@ -211,7 +212,7 @@ func printable(s string) string {
 	}, s)
 }
 
-// localAddress is where this machine reaches what listens on an address; "" if the port is not known.
+// localAddress turns a listening address into one that this machine can dial. It returns "" for an unknown port.
 func localAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil || port == "0" || port == "" {
@@ -224,10 +225,11 @@ func localAddress(listen string) string {
 }
 
 func health(ctx context.Context, c console, args []string) error {
-	flags := newFlags("health", "Asks a node whether it is ready to decide. Ends with 0 if it is, 1 if not: for containers, which have no other program to ask with.")
+	flags := newFlags("health", "Asks a node whether it is ready. Use it as the health check of a container.\n"+
+		"The exit code is 0 if the node is ready, and 1 if not.")
 	var node api
 	node.register(flags)
-	live := flags.Bool("live", false, "ask only whether it runs")
+	live := flags.Bool("live", false, "ask only whether the process runs")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// shortGrace is too short for a process to be started again: a crash is noticed after up to eight seconds.
+	// shortGrace is too short for a restart. Noticing a crash alone takes up to eight seconds.
 	shortGrace = 15 * time.Second
 	// longAsk is longer than callers of a limiter are willing to wait.
 	longAsk = time.Second
-	// longLimit is how long a limit counts for which it matters that a stop of all nodes is survived.
+	// longLimit is the period from which a limit's usage should survive a stop of all nodes.
 	longLimit = time.Hour
-	// leastSpace is what a state file and its successor take, and more.
+	// leastSpace leaves room for a state file and its replacement.
 	leastSpace = 64 << 20
 )
 
-// configFindings are what a configuration without mistakes may still do wrong.
+// configFindings returns the risks of a valid configuration.
 func configFindings(sources *config.Sources, cfg *config.Config) (all []finding) {
 	all = append(all, secretFindings(sources, cfg)...)
 	all = append(all, stateFindings(sources, cfg)...)
@@ -86,7 +86,7 @@ func stateFindings(sources *config.Sources, cfg *config.Config) (all []finding) 
 	return append(all, directoryFindings(dir)...)
 }
 
-// longest is over how long the limit counts.
+// longest returns the longest period among the limit's rates.
 func longest(l jatah.Limit) (per time.Duration) {
 	if l.Algorithm == jatah.Concurrency {
 		return 0
@@ -99,7 +99,7 @@ func longest(l jatah.Limit) (per time.Duration) {
 	return per
 }
 
-// directoryFindings tries what a node does in state_dir: to write a file and rename it.
+// directoryFindings writes and renames a file in state_dir, as a node does.
 func directoryFindings(dir string) (all []finding) {
 	in := existingPart(dir)
 	advice := "Give the user of the service the directory: in a unit of systemd StateDirectory=, in Kubernetes fsGroup, else chown."
@@ -128,7 +128,7 @@ func directoryFindings(dir string) (all []finding) {
 	return all
 }
 
-// reason is an error without the name of a temporary file.
+// reason removes the name of the temporary file from an error.
 func reason(err error) error {
 	if p := (*fs.PathError)(nil); errors.As(err, &p) {
 		return p.Err
@@ -178,7 +178,7 @@ func limitFindings(cfg *config.Config, l jatah.Limit) (all []finding) {
 	return all
 }
 
-// seedHost is the host that an entry of join names; "": it is another form, or an address.
+// seedHost returns the host name of a seed. It returns "" for an IP address or an SRV name.
 func seedHost(seed string) string {
 	if strings.Contains(seed, "://") {
 		return ""

@@ -20,7 +20,7 @@ func receiveBufferMax() (int64, bool) {
 	return n, err == nil
 }
 
-// freeSpace is what this user may still write, in bytes.
+// freeSpace returns how many bytes this user may still write.
 func freeSpace(dir string) (uint64, bool) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
@@ -29,7 +29,8 @@ func freeSpace(dir string) (uint64, bool) {
 	return s.Bavail * uint64(s.Bsize), true
 }
 
-// whoListens is the process that has the port, such as "nginx (process 12)"; "" if that cannot be seen, as of other users' processes.
+// whoListens names the process that has the port, such as "nginx (process 12)". It returns "" if the process is not
+// visible, for example because another user owns it.
 func whoListens(network, address string) string {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // dialTime is how long a seed may take to answer a connection.
 const dialTime = 2 * time.Second
 
-// machineFindings looks at what a node that does not run yet would meet: its ports, its seeds, its socket's buffer.
+// machineFindings checks the ports, seeds and socket buffer of a node that does not run yet.
 func machineFindings(ctx context.Context, cfg *config.Config) (all []finding) {
 	all = append(all, portFindings("tcp", cfg.HTTP, "http")...)
 	if cfg.Redis.Address != "" {
@@ -34,7 +34,7 @@ func machineFindings(ctx context.Context, cfg *config.Config) (all []finding) {
 	return all
 }
 
-// wantedBuffer is what package cluster asks for.
+// wantedBuffer is the size of the receive buffer that package cluster asks for.
 const wantedBuffer = 4 << 20
 
 // portFindings tries to listen where a node would.

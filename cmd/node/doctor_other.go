@@ -2,7 +2,7 @@
 
 package main
 
-// What the system says of itself is known on Linux only.
+// Only Linux provides these facts.
 
 func receiveBufferMax() (int64, bool)  { return 0, false }
 func freeSpace(string) (uint64, bool)  { return 0, false }

@@ -129,7 +129,8 @@ func TestDoctorLooksAtAFile(t *testing.T) {
 		if c.name == "mistakes" {
 			most = 4
 		}
-		if code != c.code || !strings.Contains(out, c.want) || findings > most || err != "" || c.name != "mistakes" && !strings.Contains(out, "No node answers") { // with mistakes the usual address is asked, where anybody may be
+		// After a mistake, doctor asks the default address, where any program may listen.
+		if code != c.code || !strings.Contains(out, c.want) || findings > most || err != "" || c.name != "mistakes" && !strings.Contains(out, "No node answers") {
 			t.Errorf("%s: code %d, want %d and %q:\n%s%s", c.name, code, c.code, c.want, out, err)
 		}
 	}
@@ -141,7 +142,7 @@ func TestDoctorLooksAtAFile(t *testing.T) {
 	}
 }
 
-// A node that is there and does not say how the cluster is, for want of a token or a certificate, is not said to be down.
+// A node that refuses a missing token or certificate must not be reported as down.
 func TestDoctorIsToldNothing(t *testing.T) {
 	dir := t.TempDir()
 	node := httptest.NewServer(&answering{status: 401, body: `{"type":"urn:jatah:problem:unauthorized","title":"x","status":401,"detail":"A token is needed."}`})

@@ -36,8 +36,8 @@ const patience = 30 * time.Second
 // binary is the program under test, built once; empty with -short.
 var binary string
 
-// sideBySide is how many of the tests with processes run at once, unless -parallel says it. They wait most of the time, each for a
-// cluster of its own; more than these, and two cores would be late so often that nothing could be judged.
+// sideBySide is the default of -parallel for the tests with processes. They mostly wait. With more of them, two cores
+// would delay the nodes too often.
 const sideBySide = "3"
 
 func TestMain(m *testing.M) {
@@ -94,8 +94,8 @@ func needProcesses(t *testing.T) {
 	}
 }
 
-// lastingPorts are addresses on loopback whose ports stay free while nobody listens there, for servers that are stopped and come back:
-// they are not among those that systems give to whoever asks for any port, or dials.
+// lastingPorts returns loopback addresses for servers that stop and come back. The ports are outside the ephemeral
+// range, so they stay free meanwhile.
 func lastingPorts(t *testing.T, n int) (all []string) {
 	t.Helper()
 	all, err := proc.Addresses(n)

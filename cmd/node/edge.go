@@ -11,17 +11,17 @@ import (
 	"github.com/jatah-io/jatah/httpapi"
 )
 
-// edgePart keeps the rules of forward auth as the configuration has them. It is used by one goroutine.
+// edgePart applies new rules of forward auth in a reload. Only one goroutine uses it.
 type edgePart struct {
 	api  *httpapi.Handler
 	node *jatah.Node
 	log  *slog.Logger
 
 	logRefusals bool
-	now         *config.Edge // by which the API decides; nil: by none
+	now         *config.Edge // the rules in use, or nil
 }
 
-// set makes an edge that decides from now on. With an error all stays as it was.
+// set builds the rules and puts them to use. After an error, nothing has changed.
 func (p *edgePart) set(e *config.Edge) error {
 	if e == nil {
 		p.now = nil
@@ -37,9 +37,8 @@ func (p *edgePart) set(e *config.Edge) error {
 	return err
 }
 
-// prepare refuses a configuration whose edge cannot be made, and changes nothing; else it returns what makes the change, to be
-// called when the node has the limits of that configuration. Growing pauses and counters go on in rules that keep their name;
-// those of candidates begin anew. What was used of limits is not the edge's, and stays.
+// prepare checks the new rules and returns a function that applies them. Call that function once the node has the new
+// limits. A rule that keeps its name keeps its pauses and counters. Candidates start again.
 func (p *edgePart) prepare(next config.Config) (change func(), err error) {
 	if err := tryEdge(next, slog.New(slog.DiscardHandler)); err != nil {
 		return nil, err
@@ -48,7 +47,7 @@ func (p *edgePart) prepare(next config.Config) (change func(), err error) {
 		if reflect.DeepEqual(p.now, next.Edge) {
 			return
 		}
-		if err := p.set(next.Edge); err != nil { // it could be made a moment ago, of the same limits
+		if err := p.set(next.Edge); err != nil { // unlikely, because tryEdge has succeeded
 			p.log.Error("the rules of the edge stay as they were", "error", err)
 			return
 		}
@@ -56,8 +55,7 @@ func (p *edgePart) prepare(next config.Config) (change func(), err error) {
 	}, nil
 }
 
-// tryEdge makes the edge of a configuration on a node of its own without a network, which has all limits of that configuration, and
-// throws both away. log gets what making it warns of.
+// tryEdge builds the rules on a temporary node without a network. Warnings go to log.
 func tryEdge(cfg config.Config, log *slog.Logger) error {
 	if cfg.Edge == nil {
 		return nil

@@ -6,10 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// gate stands before the API while the node joins and while it leaves: the
-// port answers from the first moment, so that /healthz is true as soon as the
-// process lives, and /readyz says 503 until the node may get requests and
-// again when it should get no more. The zero value is joining.
+// gate answers for the API while the node joins or leaves. /healthz returns 200 from the start. /readyz returns 503
+// while the node should get no requests. The zero value is a joining node.
 type gate struct {
 	api     atomic.Pointer[http.Handler]
 	leaving atomic.Bool

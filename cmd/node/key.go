@@ -21,15 +21,17 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-const keyHelp = "Makes and changes the secrets that nodes encrypt their traffic with.\n\n" +
-	"  jatah key new                       prints a new one\n" +
-	"  jatah key list [--file F] [--addr A]    which secrets a file has, and which node uses which, by fingerprints\n" +
-	"  jatah key rotate --file F [--addr A]    the next step of changing the secret in a file\n\n" +
-	"A change takes three steps, each on the file of every node before the next one: the new secret is added behind\n" +
-	"the old one, then comes first, then the old one goes. Nodes that run notice that their file has changed. With --addr\n" +
-	"(or JATAH_ADDR) nothing is done while some member would be cut off. Make each step on one machine, and copy the file to the others."
+const keyHelp = `Makes and changes the secrets that encrypt the traffic between nodes.
 
-// keyFlags are those of all three.
+  jatah key new                           prints a new secret
+  jatah key list [--file F] [--addr A]    prints the fingerprints of the secrets of a file, or of all nodes
+  jatah key rotate --file F [--addr A]    makes the next step of a rotation
+
+A rotation has three steps: add a new secret, move it to the front, and remove the old one.
+Make each step on one machine, and copy the file to all nodes before the next step. Running nodes reload it.
+With --addr or JATAH_ADDR, the command refuses a step that would cut a member off.`
+
+// keyFlags are the flags of new, list and rotate.
 type keyFlags struct {
 	node api
 	file string
@@ -70,7 +72,7 @@ func newSecret() string {
 	return base64.StdEncoding.EncodeToString(b)
 }
 
-// members are those that are alive, as a node sees them.
+// members returns the members that the node sees alive.
 func (f *keyFlags) members(ctx context.Context) (alive []client.Member, err error) {
 	_, answer, err := f.node.call(ctx, http.MethodGet, "/v1/cluster", nil, http.StatusOK)
 	if err != nil {
@@ -85,7 +87,7 @@ func (f *keyFlags) members(ctx context.Context) (alive []client.Member, err erro
 		case inspect.Alive:
 			alive = append(alive, m)
 		case inspect.Failed:
-			// It may come back with what it had.
+			// A failed member may come back with its old secrets.
 			return nil, fmt.Errorf("%s has failed: bring it back, or say `jatah forget %s` if it is gone for good", m.Name, m.Name)
 		}
 	}
@@ -135,8 +137,8 @@ func listKeys(ctx context.Context, w io.Writer, f keyFlags) error {
 type secretsFile struct {
 	path    string
 	secrets [][]byte
-	lines   []string // with their ends
-	at      []int    // of these, those with a secret
+	lines   []string // with their line ends
+	at      []int    // the indexes of the lines that hold a secret
 }
 
 func readSecrets(path string) (*secretsFile, error) {
@@ -168,9 +170,9 @@ func (s *secretsFile) fingerprints() (list []string) {
 	return list
 }
 
-// write replaces the file, whole or not at all, for nobody but its owner to read.
+// write replaces the file atomically. Only its owner can read it.
 func (s *secretsFile) write(lines []string) error {
-	// A link is kept, and what it leads to replaced.
+	// Keep a link, and replace its target.
 	path, err := filepath.EvalSymlinks(s.path)
 	if err != nil {
 		return err
@@ -189,8 +191,8 @@ func (s *secretsFile) write(lines []string) error {
 	return nil
 }
 
-// rotateKey makes the step that follows from what the file has: one secret: another is added. Two, the members use the first and the second was
-// added last: it comes first. And so on. Which of two is the new one only the order of the steps tells, so the lines are marked.
+// rotateKey makes the next of three steps: add a new secret, move it to the front, remove the old one. Marks in the
+// file say which secret is new.
 func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 	if f.file == "" {
 		return usageError{"key", errors.New("rotate needs --file: that of secret_file")}
@@ -213,7 +215,7 @@ func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 	}
 	lines := slices.Clone(s.lines)
 	fps := s.fingerprints()
-	var step string // told when it is done
+	var step string // printed after the step
 	switch {
 	case len(s.secrets) == 1:
 		added := newSecret()
@@ -247,7 +249,7 @@ const (
 	markOld = "# old: goes with the next step"
 )
 
-// everywhere is an error if the last step has not reached some member, which the next one would cut off.
+// everywhere returns an error if a member lacks the last step. The next step would cut that member off.
 func (s *secretsFile) everywhere(ms []client.Member) error {
 	want := s.fingerprints()
 	var late []string

@@ -20,12 +20,13 @@ import (
 const maxDefinition = 1 << 20
 
 func limits(ctx context.Context, c console, args []string) error {
-	flags := newFlags("limits", "Shows the limits of a node, or changes one on all nodes of its cluster.\nA limit that a node's own file defines is changed there.")
+	flags := newFlags("limits", "Shows the limits of a node, or changes a limit on all nodes.\n"+
+		"If a configuration file defines the limit, edit that file instead.")
 	var node api
 	node.register(flags)
-	file := flags.String("put", "", "define or change the limit in this `file`, with the fields that it has under limits: in a configuration, as YAML or JSON; - for standard input")
+	file := flags.String("put", "", "define or change the limit in this YAML or JSON `file`; - is standard input")
 	name := flags.String("delete", "", "remove the limit of this `name`")
-	raw := flags.Bool("json", false, "print the answer as it came")
+	raw := flags.Bool("json", false, "print the node's answer as JSON")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}
@@ -59,7 +60,7 @@ func limits(ctx context.Context, c console, args []string) error {
 
 func limitPath(name string) string { return "/v1/limits/" + url.PathEscape(name) }
 
-// putLimit sends the limit in a file. What is wrong with it the node says, in the words of the configuration.
+// putLimit sends the limit in a file. The node reports any mistakes.
 func (a *api) putLimit(ctx context.Context, c console, file string, raw bool) error {
 	body, name, err := readDefinition(file)
 	if err != nil {
@@ -95,7 +96,8 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	case len(data) > maxDefinition:
 		return nil, "", fmt.Errorf("%s is larger than 1 MiB: it is to hold one limit", file)
 	}
-	if body = bytes.TrimSpace(data); !json.Valid(body) { // as it is, so that what is wrong with it is told as it stands
+	// JSON is sent unchanged, so that the places in errors are right.
+	if body = bytes.TrimSpace(data); !json.Valid(body) {
 		if body, err = yaml.YAMLToJSON(data); err != nil {
 			return nil, "", fmt.Errorf("%s is neither YAML nor JSON: %w", file, err)
 		}
@@ -113,7 +115,7 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	return body, named.Name, nil
 }
 
-// limitView is what is shown of a limit.
+// limitView holds the fields of a limit that the command prints.
 type limitView struct {
 	Name, Rate, Algorithm, Origin, Parent string
 	Rates                                 []string

@@ -28,8 +28,8 @@ func (s *server) send(t *testing.T, method, path, body string) (status int, answ
 	return resp.StatusCode, string(data)
 }
 
-// Three real nodes: a limit that is sent to one is in use on all and outlasts a stop of all of them; what a file defines is not
-// changed.
+// A limit that is sent to one of three nodes works on all, and survives a stop of all. A limit from a file stays
+// unchanged.
 func TestLimitsOverTheAPI(t *testing.T) {
 	besideOthers(t)
 	dir := t.TempDir()

@@ -25,7 +25,7 @@ const (
 	exitDenied = 3
 )
 
-// errDenied makes take end with exitDenied; what there is to say has been said.
+// errDenied makes take exit with exitDenied. The decision is already printed.
 var errDenied = errors.New("denied")
 
 // usageError is a command line that cannot be understood.
@@ -37,7 +37,7 @@ type usageError struct {
 func (e usageError) Error() string { return e.err.Error() }
 func (e usageError) Unwrap() error { return e.err }
 
-// console is what a command talks to.
+// console holds the output streams and the environment of a command.
 type console struct {
 	out, err io.Writer
 	environ  []string
@@ -57,14 +57,14 @@ func commands() []command {
 		{"check", "[FILE]", "check a configuration: file, variables and flags", check},
 		{"take", "LIMIT KEY", "ask a node for a decision", take},
 		{"cluster", "", "show the members as a node sees them", showCluster},
-		{"top", "", "show which keys use most and which are refused most", top},
+		{"top", "", "show the busiest and the most refused keys", top},
 		{"limits", "", "show the limits of a node, or change one on all nodes", limits},
-		{"doctor", "", "look for what is wrong with a cluster, a configuration or this machine", doctor},
+		{"doctor", "", "find problems in a cluster, a configuration or this machine", doctor},
 		{"health", "", "ask whether a node is ready: for containers", health},
 		{"forget", "NODE", "stop waiting for a member that will not come back", forget},
 		{"key", "new | list | rotate", "make and change the secrets that nodes encrypt with", key},
-		{"math", "", "work out bursts, waits and what to ask of a limit", work},
-		{"demo", "", "three nodes under load on this machine, one of them killed", runDemo},
+		{"math", "", "compute bursts and waits", work},
+		{"demo", "", "run three nodes under load, and kill one", runDemo},
 		{"version", "", "print the version", version},
 	}
 }
@@ -73,8 +73,7 @@ func main() {
 	os.Exit(run(signals(), console{os.Stdout, os.Stderr, os.Environ()}, os.Args[1:]))
 }
 
-// signals is a context that ends with the first SIGINT or SIGTERM. A second
-// one ends the process at once: whoever sends it is done waiting.
+// signals returns a context that ends with the first SIGINT or SIGTERM. A second signal ends the process at once.
 func signals() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	received := make(chan os.Signal, 2)
@@ -120,7 +119,7 @@ func commandNames() (names []string) {
 	return names
 }
 
-// meant asks about the known word that is nearly the given one; "" if none is.
+// meant suggests the nearest known word, or returns "".
 func meant(word string, known []string) string {
 	if near := words.Nearest(word, known); near != "" {
 		return ": did you mean " + near + "?"
@@ -146,8 +145,7 @@ func report(w io.Writer, err error) int {
 		fmt.Fprintf(w, "jatah %s: %v\nsee: jatah %s -h\n", usage.command, err, usage.command)
 		return exitUsage
 	}
-	// A configuration error has a line for each mistake, which stands alone so
-	// that editors find the place in it.
+	// A configuration error has one line for each mistake. Without a prefix, editors can jump to the places.
 	if text := err.Error(); strings.Contains(text, "\n") {
 		fmt.Fprintln(w, text)
 	} else {
@@ -248,7 +246,7 @@ func (f *flagSet) parse(c console, args []string, arguments int) error {
 	return usageError{f.cmd.name, fmt.Errorf("needs exactly: %s", f.cmd.args)}
 }
 
-// plain says in the words of this program what package flag found.
+// plain rewords an error of package flag.
 func (f *flagSet) plain(err error) error {
 	text := err.Error()
 	if name, ok := strings.CutPrefix(text, "flag provided but not defined: -"); ok {
@@ -300,7 +298,7 @@ func (f *flagSet) help(w io.Writer) {
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	f.VisitAll(func(one *flag.Flag) {
 		name, usage := flag.UnquoteUsage(one)
-		// Where the sentence has no place for the name of its value, that stands behind it.
+		// A usage text may end with the name of its value. That name is printed with the flag instead.
 		usage = strings.TrimSuffix(usage, "; "+name)
 		if name != "" {
 			name = " " + strings.ToUpper(name)

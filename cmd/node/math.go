@@ -17,8 +17,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-const mathHelp = `Works out what a limit does and what to ask of it, from the flags that are given. b is the
-burst, r the rate, R the rate of arrivals, which come evenly. Needs no node.
+const mathHelp = `Computes bursts and waits. It needs no node.
+b is the burst, r is the rate, and R is the rate of evenly arriving requests.
 
   --burst --rate --arrivals                   how long a full bucket serves them, T = b / (R - r),
                                               how many that are, n = b * R / (R - r)
@@ -60,7 +60,7 @@ func (m *mathFlags) register(f *flagSet) {
 func (f *flagSet) rate(at *jatah.Rate, name, usage string) {
 	f.Func(name, usage, func(s string) (err error) {
 		*at, err = bucket.ParseRate(s)
-		if err != nil { // the flag's name says where, so the package need not
+		if err != nil { // drop the package's prefix
 			return errors.New(strings.TrimPrefix(err.Error(), "bucket: "))
 		}
 		return nil
@@ -92,7 +92,7 @@ func work(_ context.Context, c console, args []string) error {
 
 type companions struct{ flag, needs string }
 
-// company lists what each flag means nothing without.
+// company lists the other flags that each flag needs.
 func company() []companions {
 	return []companions{
 		{"burst", "rate"}, {"arrivals", "burst rate"},
@@ -102,7 +102,7 @@ func company() []companions {
 	}
 }
 
-// check refuses what cannot be answered, and flags that would be ignored.
+// check refuses impossible numbers, and flags that would be ignored.
 func (m *mathFlags) check() error {
 	for _, x := range company() {
 		if !m.given[x.flag] {
@@ -146,7 +146,7 @@ func faster(a, b jatah.Rate) bool {
 	return speed(a).Cmp(speed(b)) > 0
 }
 
-// denies is said instead of a formula: in a bucket without refill a burst would be there once, but not in a limit.
+// denies replaces a formula for the rate 0. Such a limit denies everything, even the first burst.
 const denies = "a limit with a rate of 0 denies everything, whatever its burst"
 
 // answer is one result: a duration or a count.
@@ -156,7 +156,7 @@ type answer struct {
 	count   bool
 	n       int64         // of a count
 	d       time.Duration // of a duration
-	endless string        // not "": there is no number, and what to say instead
+	endless string        // if set, the text to print instead of a number
 }
 
 func (m *mathFlags) answers() []answer {
@@ -224,7 +224,7 @@ func (m *mathFlags) retryAnswer() answer {
 	return a
 }
 
-// bracketed is a number that can follow a minus.
+// bracketed puts a negative number in brackets.
 func bracketed(n int64) string {
 	if n < 0 {
 		return fmt.Sprintf("(%d)", n)

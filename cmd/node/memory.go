@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// limitMemory tells the collector what is meant by max_memory, unless GOMEMLIMIT does: it collects more often, rather than let the process grow far beyond
-// it. A quarter is for garbage, the rest for all that is not keys.
+// limitMemory derives Go's soft memory limit from max_memory, unless GOMEMLIMIT is set. It adds a quarter for garbage,
+// and a fixed amount for everything but keys.
 func limitMemory(keys int64, log *slog.Logger) {
 	if keys == 0 || os.Getenv("GOMEMLIMIT") != "" {
 		return
@@ -20,8 +20,8 @@ func limitMemory(keys int64, log *slog.Logger) {
 	log.Info("the collector keeps memory below a soft limit, made from max_memory; GOMEMLIMIT sets another one", "max_memory", keys, "soft_limit", limit)
 }
 
-// paceCollector keeps garbage small beside many keys, until ctx ends. It leaves a GOGC of the environment alone.
-// Go lets the heap double between two collections. But records have no pointers, so they make no collection dearer.
+// paceCollector lowers GOGC while the node holds many keys, until ctx ends. It does nothing if the environment sets
+// GOGC. By default the heap doubles between collections. Records have no pointers, so more collections cost little.
 func paceCollector(ctx context.Context) {
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
 	for last := 100; os.Getenv("GOGC") == ""; {

@@ -38,8 +38,8 @@ func (s *server) metric(t *testing.T, series string) (sum float64) {
 	return sum
 }
 
-// A flood of requests for one key that is refused stays on the node that it hits: a denial stands for at least one sync interval, or a
-// quarter of the time in which the key fills where that is less. So the owner is asked so often and not more, however hard the flood is.
+// A flood for a refused key does not reach the owner. A node repeats a denial for one sync interval, or for a quarter
+// of the refill time if that is shorter.
 func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 	needProcesses(t) // alone: the flood takes all that the machine has
 	const flooders, length = 16, time.Second
@@ -85,9 +85,8 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 				allowed.Load(), denied.Load(), took, late.Load(), asked, sent)
 
 			ticks := took.Seconds()/0.1 + 2
-			// A request that passes may have asked, as may one for each denial that has run out; the burst adds its own. What is
-			// decided without the owner, because this machine let it answer late, is asked again.
-			// All clients ask until the first denial is there.
+			// Each admission and each expired denial may cause an ask, and so may the burst. A decision by fallback
+			// after a late answer causes another. All clients ask until the first denial arrives.
 			if most := ticks + float64(allowed.Load()+late.Load()) + 20 + flooders; asked > most {
 				t.Errorf("%v asks for %d allowed in %v, want at most %.0f", asked, allowed.Load(), took, most)
 			}

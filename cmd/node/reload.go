@@ -20,35 +20,33 @@ import (
 )
 
 const (
-	// quietTime is how long the files must stay the same before they are taken: an editor saves in several steps, and of none but the last
-	// should anybody hear.
+	// quietTime is how long the files must stay unchanged before a reload. Editors save in several steps.
 	quietTime = 200 * time.Millisecond
-	// restlessness bounds how often files that never stay the same are looked at before they are taken as they are.
+	// restlessness bounds the waits for files that keep changing. After that many, they are used as they are.
 	restlessness = 50
-	// pollTime is for file systems that do not tell of changes. All that is done is to read the files.
+	// pollTime is the interval for reading the files, because some file systems report no changes.
 	pollTime = 5 * time.Second
 )
 
-// part is something beside the limits that a configuration changes while the node runs. It refuses what it cannot become, and changes nothing; or
-// it returns what makes the change, which cannot fail. That is called when all else is agreed, at a moment when the limits of both
-// configurations are there.
+// part prepares the reload of something other than limits. It changes nothing itself, but returns an error or a
+// function that cannot fail. The reloader calls that function while both the old and the new limits exist.
 type part func(next config.Config) (change func(), err error)
 
-// reloader brings a running node to what its files say. Everything is loaded and checked before anything is changed; after a mistake all stays as
-// it was. Only run and what it calls use it, apart from the counters.
+// reloader applies changed files to a running node. It checks everything first, so a mistake changes nothing. Apart
+// from the counters, only the goroutine of run uses it.
 type reloader struct {
 	node     *jatah.Node
 	log      *slog.Logger
 	parts    []part
-	watch    *watch.Watcher // nil: the system tells of nothing
-	unwarned bool           // nobody was told yet that a directory cannot be watched
+	watch    *watch.Watcher // nil if the system cannot watch files
+	unwarned bool           // no failure to watch has been logged yet
 	hangup   <-chan os.Signal
-	last     *config.Sources     // read last, whether taken or refused
-	blind    bool                // the files could not be read when they were last looked at, for want of file descriptors or the like
-	owed     bool                // a hangup was not obeyed for that
-	started  config.Config       // as the node was started: some fields of it count until it ends
-	current  config.Config       // taken last
-	taken    func(config.Config) // is told of each that is taken; nil: nobody is
+	last     *config.Sources     // the last snapshot, applied or refused
+	blind    bool                // the last read failed for lack of resources
+	owed     bool                // a SIGHUP waits until the files can be read
+	started  config.Config       // the first configuration; some fields need a restart
+	current  config.Config       // the last applied configuration
+	taken    func(config.Config) // is called with each applied configuration; may be nil
 	counters *reloadCounters
 }
 
@@ -56,7 +54,7 @@ func newReloader(node *jatah.Node, sources *config.Sources, cfg config.Config, l
 	return &reloader{node: node, log: log, unwarned: true, last: sources, started: cfg, current: cfg, counters: newReloadCounters(time.Now())}
 }
 
-// hangups are the SIGHUPs of this process, if there is something to read again; else they end it, as they end others.
+// hangups returns a channel for SIGHUP. A node without files does not catch the signal, so SIGHUP ends it.
 func hangups(sources *config.Sources) chan os.Signal {
 	c := make(chan os.Signal, 1)
 	if len(sources.Paths()) > 0 {
@@ -65,10 +63,11 @@ func hangups(sources *config.Sources) chan os.Signal {
 	return c
 }
 
-// stopTime bounds how long the end of the process waits for a reload: files over a network may keep whoever reads them for ever.
+// stopTime bounds the wait for a reload at the end of the process. A network file system may block for ever.
 const stopTime = time.Second
 
-// start runs the reloader, if there is something to read again, until ctx ends or stop is called, which waits for it, but for no more than stopTime.
+// start runs the reloader until ctx ends or stop is called. stop waits for at most stopTime. Without files, start does
+// nothing.
 func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop func()) {
 	if len(r.last.Paths()) == 0 {
 		return func() {}
@@ -87,7 +86,7 @@ func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 		defer close(done)
 		r.run(ctx, changed, pollTime)
 		if w != nil {
-			_ = w.Close() // nothing more is to be told
+			_ = w.Close() // an error no longer matters
 		}
 	}()
 	return func() {
@@ -100,7 +99,7 @@ func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 	}
 }
 
-// run reloads until ctx ends: with each hangup, and when the files have changed, which changed says and which is looked for from time to time.
+// run reloads after each SIGHUP and after each change of the files, until ctx ends.
 func (r *reloader) run(ctx context.Context, changed <-chan struct{}, poll time.Duration) {
 	ticker := time.NewTicker(poll)
 	defer ticker.Stop()
@@ -122,7 +121,7 @@ func (r *reloader) run(ctx context.Context, changed <-chan struct{}, poll time.D
 	}
 }
 
-// settle waits until the files stay the same, and takes them if they are others than before.
+// settle waits until the files stop changing, and reloads them if they differ from the last snapshot.
 func (r *reloader) settle(ctx context.Context) {
 	s := r.read()
 	if r.sees(s) && r.owed {
@@ -134,7 +133,7 @@ func (r *reloader) settle(ctx context.Context) {
 			return
 		}
 		again := r.read()
-		if (same(again, s) || i >= restlessness) && !same(again, r.last) { // a hangup may have taken them
+		if (same(again, s) || i >= restlessness) && !same(again, r.last) { // a SIGHUP may have applied them
 			if r.sees(again) {
 				r.reload("the files changed", again)
 			}
@@ -144,7 +143,7 @@ func (r *reloader) settle(ctx context.Context) {
 	}
 }
 
-// pause waits for quietTime, or until a hangup has been obeyed: who sends one knows that the files are complete. False: ctx has ended.
+// pause waits for quietTime. A SIGHUP reloads at once and ends the wait. The result is false if ctx has ended.
 func (r *reloader) pause(ctx context.Context) bool {
 	t := time.NewTimer(quietTime)
 	defer t.Stop()
@@ -158,7 +157,7 @@ func (r *reloader) pause(ctx context.Context) bool {
 	return true
 }
 
-// obey makes the files count that a hangup is about, as soon as they can be read.
+// obey reloads for a SIGHUP, as soon as the files can be read.
 func (r *reloader) obey() {
 	s := r.readAtOnce()
 	if r.owed = !r.sees(s); !r.owed {
@@ -166,7 +165,7 @@ func (r *reloader) obey() {
 	}
 }
 
-// sees says whether a reading shows the files as they are. One that failed for want of something else is no reason to refuse them.
+// sees reports whether a snapshot is usable. A lack of resources is no reason to refuse the files.
 func (r *reloader) sees(s *config.Sources) bool {
 	err := s.Starved()
 	switch was := r.blind; {
@@ -181,7 +180,7 @@ func (r *reloader) sees(s *config.Sources) bool {
 
 func same(a, b *config.Sources) bool { return a.Fingerprint() == b.Fingerprint() }
 
-// read reads the files anew. They are watched before, so that no change after it is missed, and what they lead to afterwards.
+// read takes a new snapshot. It watches the known paths first, so that it misses no change, and new paths afterwards.
 func (r *reloader) read() *config.Sources {
 	r.arm(r.last)
 	s := r.last.Again()
@@ -189,7 +188,7 @@ func (r *reloader) read() *config.Sources {
 	return s
 }
 
-// readAtOnce reads files that go together, without waiting for those who write them.
+// readAtOnce takes a consistent snapshot without waiting for quietTime.
 func (r *reloader) readAtOnce() *config.Sources {
 	s := r.read()
 	for range restlessness {
@@ -212,7 +211,7 @@ func (r *reloader) arm(s *config.Sources) {
 	}
 }
 
-// reload makes the files count, or says why not.
+// reload applies a snapshot, or logs why it cannot.
 func (r *reloader) reload(why string, s *config.Sources) {
 	r.last = s
 	before := r.current
@@ -231,7 +230,7 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	}
 }
 
-// logRefusal has a line for each mistake, so that every place can be found.
+// logRefusal logs one line for each mistake.
 func (r *reloader) logRefusal(why string, err error) {
 	lines := []string{err.Error()}
 	var all config.Problems
@@ -275,8 +274,8 @@ func (r *reloader) apply(s *config.Sources) error {
 	return nil
 }
 
-// setLimits changes the limits, and the parts while those of both configurations are there: a part may use a limit that goes until it has
-// changed, and one that comes as soon as it has. An error means that nothing was changed.
+// setLimits adds the new limits, changes the parts, and then removes the old limits. So a part always finds the limits
+// that it uses. After an error, nothing has changed.
 func (r *reloader) setLimits(next []jatah.Limit, changes []func()) error {
 	_, gone, _ := compareLimits(r.current.Limits, next)
 	both := slices.Clone(next)
@@ -287,7 +286,7 @@ func (r *reloader) setLimits(next []jatah.Limit, changes []func()) error {
 	}
 	err := r.node.SetLimits(both...)
 	if err != nil && len(gone) > 0 {
-		// It may be that those which go do not fit under what their parents become, and that is no reason to refuse the others.
+		// A removed limit may not fit under its changed parent. That is no reason to refuse the new limits.
 		err = r.node.SetLimits(next...)
 	}
 	if err != nil {
@@ -302,7 +301,7 @@ func (r *reloader) setLimits(next []jatah.Limit, changes []func()) error {
 	return r.node.SetLimits(next...)
 }
 
-// compareLimits names the limits by what becomes of them, in the order of their names.
+// compareLimits returns the sorted names of the added, changed and removed limits.
 func compareLimits(before, after []jatah.Limit) (added, removed, changed []string) {
 	old := make(map[string]jatah.Limit, len(before))
 	for _, l := range before {
@@ -326,7 +325,7 @@ func compareLimits(before, after []jatah.Limit) (added, removed, changed []strin
 	return added, removed, changed
 }
 
-// describeChange is what a log line says of a change of limits.
+// describeChange describes a change of limits for the log.
 func describeChange(before, after []jatah.Limit) (attrs []any) {
 	added, removed, changed := compareLimits(before, after)
 	for _, kind := range []struct {
@@ -343,7 +342,7 @@ func describeChange(before, after []jatah.Limit) (attrs []any) {
 	return append(attrs, "limits", len(after))
 }
 
-// describeEvent says it in words.
+// describeEvent describes a change of limits in words.
 func describeEvent(change []any) string {
 	var b strings.Builder
 	for i := 0; i+1 < len(change); i += 2 {
@@ -357,5 +356,5 @@ func describeEvent(change []any) string {
 	return b.String()
 }
 
-// mostNames is how many names a log line has of each kind, and how many mistakes are logged of one file.
+// mostNames bounds the names of each kind in a log line, and the logged mistakes of a file.
 const mostNames = 20

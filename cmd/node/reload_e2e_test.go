@@ -39,8 +39,8 @@ const (
 	secondVersion = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n  - {name: other, algorithm: fixed_window, rate: 7/year}\n"
 )
 
-// A bad file changes nothing and is told with its place; a good one counts without a restart, whether it is written over, renamed over or switched as
-// a mounted config map is; and what was used stays used.
+// A bad file changes nothing, and the log names the place. A good file applies without a restart, however it is
+// replaced. Keys keep their usage.
 func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 	besideOthers(t)
 	for _, way := range []struct {
@@ -49,7 +49,8 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 		place func(t *testing.T, dir, content string)
 	}{
 		{"written over", "jatah.yaml", func(t *testing.T, dir, content string) {
-			// Not cut to nothing first: however slow this machine is, the node is to find no such file. Each is longer than the one before.
+			// Do not truncate the file: on a slow machine the node would see it empty. Each version is longer than the
+			// last.
 			f, err := os.OpenFile(filepath.Join(dir, "jatah.yaml"), os.O_WRONLY|os.O_CREATE, 0o644)
 			if err != nil {
 				t.Fatal(err)
@@ -142,7 +143,7 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 	}
 }
 
-// placeConfigMap makes what is mounted for a config map with jatah.yaml, or replaces it as that is done: by one rename of a link.
+// placeConfigMap creates or updates a mounted config map as Kubernetes does, by renaming a link.
 func placeConfigMap(t *testing.T, dir, content string) {
 	t.Helper()
 	folder, err := os.MkdirTemp(dir, "..2026_01_01_")

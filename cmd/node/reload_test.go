@@ -425,7 +425,7 @@ func TestEditorsSaveOnceForOneReload(t *testing.T) {
 			before, _ := g.outcomes()
 			g.signals <- os.Interrupt // whatever came before it is done
 			wait(t, "the reload", func() bool { n, _ := g.outcomes(); return n > before })
-			if took >= quietTime { // this machine was busy with something else, so the steps may have been seen one by one
+			if took >= quietTime { // On a busy machine the node may have seen each step.
 				continue
 			}
 			if n, no := g.outcomes(); n != applied+2 || no != refused {

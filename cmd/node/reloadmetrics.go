@@ -7,13 +7,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// reloadCounters are the metrics of reloads. The configuration that the node was started with counts as successful, and not as a reload. Safe for
-// any number of goroutines.
+// reloadCounters are the metrics of reloads. The first configuration counts as successful, but not as a reload. They
+// are safe for concurrent use.
 type reloadCounters struct {
 	mu               sync.Mutex
 	applied, refused uint64
-	successful       bool      // the last one
-	at               time.Time // of the last one that was
+	successful       bool      // the result of the last reload
+	at               time.Time // the time of the last success
 
 	reloads, last, when *prometheus.Desc
 }

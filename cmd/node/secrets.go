@@ -9,9 +9,9 @@ import (
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 )
 
-// changeSecrets is the part of a reload that gives a node other secrets. Beginning or ceasing to encrypt takes a restart.
+// changeSecrets applies new secrets in a reload. Turning encryption on or off needs a restart.
 func changeSecrets(node *jatah.Node, log *slog.Logger) part {
-	var now [][]byte // taken last; nil: what the node was started with
+	var now [][]byte // nil until the first change
 	return func(next config.Config) (func(), error) {
 		secrets := next.Node.Secrets
 		if len(secrets) == 0 || next.Node.Bind == "" || slices.EqualFunc(now, secrets, bytes.Equal) {

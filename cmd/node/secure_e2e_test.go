@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// A pair that does not fit together and tokens that cannot be read change nothing, not even what is right beside them; the next good ones count, while
-// a connection that was open all the time goes on.
+// A mismatched certificate or a bad tokens file stops the whole reload. The next good files apply, and an open
+// connection keeps working.
 func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	needProcesses(t)
 	a := newAuthority(t, t.TempDir(), "ca.pem")

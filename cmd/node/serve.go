@@ -27,36 +27,35 @@ import (
 	"github.com/jatah-io/jatah/httpapi/metrics"
 )
 
-// How the 10 seconds that a stop may take are spent; the sum leaves one over.
+// A stop may take 10 seconds. These steps leave one second to spare.
 const (
-	// noticeTime is how long the node still decides after /readyz has turned to
-	// 503 and connections are no longer kept: a balancer that looks meanwhile
-	// sends nothing more here, so that nobody is refused a connection.
+	// noticeTime is how long the node keeps accepting connections after /readyz has turned to 503. Balancers need that
+	// time to move their traffic.
 	noticeTime = 500 * time.Millisecond
 	// drainTime is for requests that are running.
 	drainTime = 3 * time.Second
-	// leaveTime is for handing off what the node owns, and for leaving.
+	// leaveTime is for handing off the node's keys and leaving the cluster.
 	leaveTime = 5500 * time.Millisecond
 )
 
-// switches says what the flags do that are given without a value.
+// switches has the help texts of the flags without a value.
 var switches = map[string]string{
-	"cluster.insecure": "do without a secret on a port that is open to the network",
-	"insecure_admin":   "without tokens_file: let whoever reaches the address do everything",
-	"log_refusals":     "log who is refused, for each limit at most one line a second",
+	"cluster.insecure": "allow a cluster port beyond loopback without a secret",
+	"insecure_admin":   "without tokens_file, open admin calls to everybody",
+	"log_refusals":     "log refused keys, at most one line a second for each limit",
 }
 
-// purposes says what the flags are for of which the configuration says only how their value is written, and what counts without them.
+// purposes has the help texts of the flags whose field describes only the form of a value.
 var purposes = map[string]string{
-	"http":                  "where the HTTP API and the dashboard are, such as " + config.DefaultHTTP + ", which is the default",
-	"node":                  "a name that no other node of the cluster has, such as n1 (default the host name)",
-	"cluster.name":          "the cluster's name: a node joins no other (default jatah)",
-	"cluster.bind":          "where the other nodes reach this one, by UDP and TCP, such as " + config.DefaultBind + ", which is the default where any flag says something of a cluster",
-	"cluster.sync_interval": "how often nodes tell each other what they used; the same on all (default 100ms)",
+	"http":                  "the address of the HTTP API and the dashboard (default " + config.DefaultHTTP + ")",
+	"node":                  "a name that is unique in the cluster (default the host name)",
+	"cluster.name":          "the cluster's name; other clusters are ignored (default jatah)",
+	"cluster.bind":          "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind + ")",
+	"cluster.sync_interval": "the time between reports to owners; equal on all nodes (default 100ms)",
 	"cluster.ask_timeout":   "how long a decision waits for the owner of its key (default 50ms)",
 	"cluster.grace":         "how long nodes without a majority wait to found a cluster, or never (default 60s)",
-	"tls.client_auth":       "what clients must show if there is --tls-client-ca: a certificate (require), or a good one or none (request)",
-	"tls.min_version":       "the least version of TLS: 1.2 or 1.3",
+	"tls.client_auth":       "with --tls-client-ca: require a certificate, or only request one",
+	"tls.min_version":       "the oldest allowed version of TLS: 1.2 or 1.3",
 }
 
 // settings collects the flags of serve that are fields of the configuration.
@@ -92,14 +91,14 @@ func (s *settings) register(flags *flagSet) {
 }
 
 func serve(ctx context.Context, c console, args []string) error {
-	flags := newFlags("serve", "Runs one node. Flags beat the environment (JATAH_HTTP, JATAH_CLUSTER_BIND, ...), which\n"+
-		"beats the file. A node that is told nothing about a cluster is alone. Limits that change in the file\n"+
-		"or in limits_dir count at once, and after SIGHUP.")
+	flags := newFlags("serve", "Runs one node. Without cluster settings, the node runs alone.\n"+
+		"Flags override variables (JATAH_HTTP, JATAH_CLUSTER_BIND, ...), and variables override the file.\n"+
+		"The node reloads its files when they change, and on SIGHUP.")
 	var given settings
 	given.register(flags)
 	path := flags.String("config", "", "configuration `file`")
 	level := slog.LevelInfo
-	flags.TextVar(&level, "log-level", level, "least `level` that is logged: debug, info, warn or error")
+	flags.TextVar(&level, "log-level", level, "lowest `level` to log: debug, info, warn or error")
 	format := flags.String("log-format", "text", "text or json")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
@@ -125,8 +124,8 @@ func serve(ctx context.Context, c console, args []string) error {
 	return runUntilTogether(ctx, sources, cfg, log)
 }
 
-// runUntilTogether is runNode, again when the node began apart from an older cluster that it has met: now it knows where to find it. It goes on with the
-// configuration that counted last: that of the start may have tokens, secrets and certificates that were replaced since.
+// runUntilTogether calls runNode, and calls it again if the node meets an older cluster that it must join. The new run
+// uses the last applied configuration, because tokens, secrets and certificates may have changed.
 func runUntilTogether(ctx context.Context, sources *config.Sources, cfg config.Config, log *slog.Logger) error {
 	var last atomic.Pointer[config.Config]
 	var met []string
@@ -151,7 +150,7 @@ func runUntilTogether(ctx context.Context, sources *config.Sources, cfg config.C
 	}
 }
 
-// againTime is for who asks to find this node gone, and for the address to be free.
+// againTime lets other nodes notice that this one is gone, and lets its address become free.
 const againTime = 200 * time.Millisecond
 
 func newLogger(w io.Writer, format string, level slog.Level) (*slog.Logger, error) {
@@ -165,8 +164,8 @@ func newLogger(w io.Writer, format string, level slog.Level) (*slog.Logger, erro
 	return nil, fmt.Errorf("--log-format %q is neither text nor json", format)
 }
 
-// runNode serves until ctx ends or serving fails. met are seeds beside those of cfg: the node joins those that it has met before, too; they are no part of
-// what it was told, with which a reload compares. What it takes over from changed files is left in last.
+// runNode serves until ctx ends or serving fails. It stores each reloaded configuration in last. met are extra seeds
+// from earlier runs. They stay out of cfg, or a reload would see a change of cluster.join.
 func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, met []string, last *atomic.Pointer[config.Config], log *slog.Logger) error {
 	hangup := hangups(sources)
 	defer signal.Stop(hangup)
@@ -221,7 +220,7 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 	}
 	page := dashboard.New(node)
 	defer page.Close()
-	srv.RegisterOnShutdown(page.Close) // its streams would keep the server
+	srv.RegisterOnShutdown(page.Close) // open streams would delay the shutdown
 	api = httpapi.New(node, httpapi.Config{Dashboard: page, Metrics: metrics.Handler(node, cfg.Node.Version, collectors...), Logger: log,
 		LogRefusals: cfg.LogRefusals, Access: cfg.Access()})
 	rules := edgePart{api: api, node: node, log: log, logRefusals: cfg.LogRefusals}
@@ -265,7 +264,7 @@ func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 	return node, nil
 }
 
-// bindError says of an address that cannot be had which setting to change.
+// bindError explains why the node cannot listen, and names the setting to change.
 func bindError(err error, address, setting string) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
@@ -300,8 +299,7 @@ func stop(node *jatah.Node, g *gate, srv *http.Server, redis *redisPort, log *sl
 	leave, cancel := context.WithTimeout(context.Background(), leaveTime)
 	defer cancel()
 	if err := node.Shutdown(leave); err != nil {
-		// The members will notice that it is gone, and nothing is admitted
-		// twice for it; the service manager asked for an orderly end and got one.
+		// The members will notice that the node is gone. The service manager asked for this stop, so it is no failure.
 		log.Warn("stopped without all that was used being handed over or written down", "error", err)
 	}
 	log.Info("stopped")

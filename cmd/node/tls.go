@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// soon is how long before its end a certificate is warned of.
+	// soon is how long before a certificate's expiry the warnings begin.
 	soon = 14 * 24 * time.Hour
-	// reminder is how often.
+	// reminder is the time between two warnings.
 	reminder = 24 * time.Hour
 )
 
-// certificates are what the API shows to its clients and wants from them. Safe for concurrent use.
+// certificates holds the current TLS settings of the API. It is safe for concurrent use.
 type certificates struct {
 	log *slog.Logger
 	now atomic.Pointer[served]
@@ -27,7 +27,7 @@ type certificates struct {
 	expiry *prometheus.Desc
 }
 
-// served is one state of them, which does not change.
+// served is one version of the settings. It never changes.
 type served struct {
 	of     *config.TLS
 	config *tls.Config
@@ -46,13 +46,13 @@ func (c *certificates) set(t *config.TLS) {
 		MinVersion:   max(t.MinVersion, tls.VersionTLS12),
 		ClientAuth:   t.ClientAuth, ClientCAs: t.ClientCAs,
 		NextProtos: []string{"h2", "http/1.1"},
-		// Who resumes a session shows no certificate: one that was good for an authority that is gone would still be.
+		// A resumed session shows no certificate, so it would outlive the removal of its authority.
 		SessionTicketsDisabled: t.ClientCAs != nil,
 	}})
 	c.remind(time.Now())
 }
 
-// config is that of the server: each new connection gets what counts then; those that are there go on.
+// config returns the server's configuration. Each new connection gets the current settings.
 func (c *certificates) config() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
@@ -72,7 +72,7 @@ func (c *certificates) prepare(next config.Config) (change func(), err error) {
 	}, nil
 }
 
-// expiries are when what is served ends, by what it is.
+// expiries returns the expiry times of the server's certificate and of the client authorities.
 func (c *certificates) expiries() map[string]time.Time {
 	t := c.now.Load().of
 	all := map[string]time.Time{"server": t.Certificate.Leaf.NotAfter}
@@ -82,7 +82,7 @@ func (c *certificates) expiries() map[string]time.Time {
 	return all
 }
 
-// remind logs what expires soon.
+// remind logs the certificates that expire soon.
 func (c *certificates) remind(now time.Time) {
 	for what, until := range c.expiries() {
 		switch left := until.Sub(now); {

@@ -204,7 +204,8 @@ func TestCertificatesOfClients(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil } // also to who does not know its authority
+					// Send the certificate even if the server does not list its authority.
+					cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 				}
 				for range 2 {
 					tr := &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// leastWatch keeps a watch from being a load on all nodes.
+// leastWatch is the shortest interval of --watch. Each refresh asks all nodes.
 const leastWatch = 500 * time.Millisecond
 
 type topView struct {
@@ -39,13 +39,14 @@ type topKey struct {
 }
 
 func top(ctx context.Context, c console, args []string) error {
-	flags := newFlags("top", "Shows which keys used most in the last minute, and which were refused most, in the whole cluster.\nCounts of 7+3 are at least 7 and at most 10.")
+	flags := newFlags("top", "Shows the busiest and the most refused keys of the last minute, in the whole cluster.\n"+
+		"A count of 7+3 means at least 7 and at most 10.")
 	var node api
 	node.register(flags)
-	limit := flags.String("limit", "", "only of this limit; `name`")
+	limit := flags.String("limit", "", "show only this limit; `name`")
 	n := flags.Int("n", 10, "keys to show, at most 100; `count`")
-	raw := flags.Bool("json", false, "print the answer as it came")
-	every := flags.Duration("watch", 0, "show it again each `time`, such as 2s, until interrupted")
+	raw := flags.Bool("json", false, "print the node's answer as JSON")
+	every := flags.Duration("watch", 0, "refresh after this `time`, such as 2s, until interrupted")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func printTop(w io.Writer, title string, keys []topKey) {
 	}
 }
 
-// counted is a count and how much more it may be.
+// counted formats a count with its possible error.
 func counted(n, more int64) string {
 	if more == 0 {
 		return strconv.FormatInt(n, 10)
@@ -142,7 +143,7 @@ func perSecond(rate float64) string { return strconv.FormatFloat(rate, 'f', 1, 6
 // longestKey is how much of a key is shown, in bytes.
 const longestKey = 60
 
-// showKey quotes a key: whoever is refused chooses it, and the terminal must not obey it.
+// showKey quotes a key. Clients choose keys, so a key may contain terminal commands.
 func showKey(raw json.RawMessage) string {
 	var one string
 	if json.Unmarshal(raw, &one) == nil {

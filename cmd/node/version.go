@@ -10,13 +10,13 @@ import (
 
 //go:generate go test ./internal/licenses -update
 
-// build is what the binary knows about how it was made.
+// build describes how this binary was built.
 type build struct {
 	version, revision, time, goVersion string
 	modified                           bool
 }
 
-// stamped is the version where the sources have no history to read it from, as in a container:
+// stamped sets the version for a build without Git history, as in a container:
 //
 //	go build -ldflags "-X main.stamped=v0.1.0" ...
 var stamped string
@@ -49,7 +49,7 @@ func readVersion() build {
 	return b
 }
 
-// short is what is told to the other members, who accept 64 bytes.
+// short cuts the version to the 64 bytes that other members accept.
 func (b build) short() string { return b.version[:min(len(b.version), 64)] }
 
 func version(_ context.Context, c console, args []string) error {

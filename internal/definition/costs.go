@@ -47,7 +47,7 @@ func (r Reader) costs(v Value, path string, limit *jatah.Limit) []Entry {
 	return good
 }
 
-// fitCosts says at its own place which cost a limit can never let pass.
+// fitCosts reports each cost that can never pass, at the place of that cost.
 func (r Reader) fitCosts(entries []Entry, path string, limit jatah.Limit) {
 	for _, e := range entries {
 		one := limit

@@ -1,10 +1,8 @@
-// Package definition reads the definition of a limit from a document, whatever its syntax: the YAML of the standalone node and the
-// JSON of its API have the same fields, values and messages, because both are read here.
+// Package definition reads limits from YAML files and JSON bodies. So both have the same fields, values and messages.
 //
-// Words. A [Value] is a piece of a document after its syntax was dealt with. A field is one thing of a limit that can be set; all are in
-// one table. A path names a field in a message: "limits[0].plans.pro.rate", "burst".
+// A [Value] is a parsed piece of a document. A field is one setting of a limit. A path names a field in a message, such
+// as "limits[0].plans.pro.rate".
 //
-// Guarantees. Nothing is guessed: unknown fields, fields given twice and values of another kind are refused. Every mistake is told,
-// not only the first, each with its value and what to do. Definitions that come out are valid by themselves; whether the parent exists
-// is for others to know.
+// The package refuses unknown fields, repeated fields and wrong types. It reports every mistake, with advice. A
+// returned limit is valid by itself, but its parent may not exist.
 package definition

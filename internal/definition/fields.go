@@ -16,16 +16,16 @@ const (
 	Overrides = "overrides"
 )
 
-// Field is one thing of a limit that can be set. Set takes the value as it is written; for a List it is called once for each element, and for a Table
-// it is nil.
+// Field is one setting of a limit. Set parses the written value. It is called for each element of a List, and is nil
+// for a Table.
 type Field struct {
 	Name string
 	Kind Kind
-	Want string // what belongs here, for messages
+	Want string // describes a valid value, for messages
 	Set  func(l *jatah.Limit, value string) error
 }
 
-// fields are all of a limit. Never changed.
+// fields lists all fields of a limit. It never changes.
 var fields = []*Field{
 	{"name", Text, "a name such as api", func(l *jatah.Limit, v string) error {
 		l.Name = v

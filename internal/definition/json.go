@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// FromJSON is a JSON text as a value. At is where it ends, as an int in bytes from the beginning; see [PlaceIn]. Names that are given twice are
-// there twice. The error is a sentence without full stop.
+// FromJSON parses JSON and keeps repeated names. At of each value is a byte offset, for [PlaceIn]. The error is a
+// sentence without a full stop.
 func FromJSON(b []byte) (Value, error) {
 	if !utf8.Valid(b) {
 		return Value{}, errors.New("it is not UTF-8 text")
@@ -28,7 +28,7 @@ func FromJSON(b []byte) (Value, error) {
 	return fromTokens(d), nil
 }
 
-// PlaceIn says where values of a JSON text stand.
+// PlaceIn returns a function that gives the line and column of a value in b.
 func PlaceIn(b []byte) func(Value) string {
 	return func(v Value) string { return placeOf(b, v.At.(int)) }
 }

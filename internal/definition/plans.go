@@ -9,14 +9,14 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// fit is a plan or override that is well formed, to be judged when the limit's own fields are known.
+// fit is a well-formed plan or override. It is checked once the limit's own fields are known.
 type fit struct {
 	at    Value
 	path  string
 	addTo func(*jatah.Limit)
 }
 
-// amountFields are what a plan or an override may have of a limit's fields.
+// amountFields are the fields of a limit that a plan or override may also have.
 var amountFields = []string{"rate", "rates", "burst"}
 
 // plans reads the plans of a limit.
@@ -56,7 +56,7 @@ func (r Reader) plans(v Value, limitPath string, limit *jatah.Limit) (good []fit
 	return good
 }
 
-// plan is Entries for what must not be empty.
+// plan is like Entries, but refuses an empty group.
 func (r Reader) plan(v Value, path string) []Entry {
 	if v.Shape == Null {
 		r.problem(v, path, "is empty: give it a rate, or remove the line")
@@ -80,7 +80,7 @@ func ofLimits(limitPath string) map[string]string {
 	return others
 }
 
-// overrides reads the overrides of a limit. named are its plans as they are written, right or wrong.
+// overrides reads the overrides of a limit. named lists all written plans, even invalid ones.
 func (r Reader) overrides(v Value, limitPath string, limit *jatah.Limit, named []string) (good []fit) {
 	path := Under(limitPath, Overrides)
 	switch v.Shape {
@@ -124,7 +124,7 @@ func (r Reader) overrides(v Value, limitPath string, limit *jatah.Limit, named [
 
 var overrideFields = append([]string{"key", "prefix", "plan"}, amountFields...)
 
-// override reads one, and returns where its fields stand.
+// override reads an override, and returns the places of its fields.
 func (r Reader) override(v Value, path, limitPath string, named []string) (o jatah.Override, given map[string]Value) {
 	given = map[string]Value{}
 	if v.Shape == Null {
@@ -189,7 +189,7 @@ func noPlan(name string, named []string) string {
 	return fmt.Sprintf("there is no plan %q; there are %s", words.Shorten(name), strings.Join(named, ", "))
 }
 
-// fitAmounts says at their own place which amounts cannot be under the limit's algorithm.
+// fitAmounts reports each plan or override that the limit's algorithm does not allow.
 func (r Reader) fitAmounts(fits []fit, limit jatah.Limit) {
 	limit.Costs, limit.Plans, limit.Overrides = nil, nil, nil
 	if limit.Validate() != nil {
@@ -204,7 +204,7 @@ func (r Reader) fitAmounts(fits []fit, limit jatah.Limit) {
 	}
 }
 
-// planNames are the plans that are written, among the fields of a limit.
+// planNames returns the names under the field plans.
 func planNames(limit []Entry) (names []string) {
 	i := slices.IndexFunc(limit, func(e Entry) bool { return e.Name == Plans })
 	if i < 0 {

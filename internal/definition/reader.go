@@ -13,7 +13,7 @@ import (
 type Reader struct {
 	// Problem gets each mistake: its value, the path of its field and a sentence without full stop.
 	Problem func(at Value, path, text string)
-	// Place says in words where a value stands, for sentences about two of them.
+	// Place describes the position of a value, for messages about two places.
 	Place func(Value) string
 }
 
@@ -21,7 +21,7 @@ func (r Reader) problem(at Value, path, format string, args ...any) {
 	r.Problem(at, path, fmt.Sprintf(format, args...))
 }
 
-// counting is a reader that knows whether it has found something.
+// counting returns a copy of r that counts its mistakes.
 func (r Reader) counting() (Reader, *int) {
 	n, tell := new(int), r.Problem
 	r.Problem = func(at Value, path, text string) {
@@ -38,8 +38,8 @@ type Entry struct {
 	Value Value
 }
 
-// Entries are the members of a group, without those that are not names or are given twice, which are told. An empty value is an empty
-// group: that is what remains when all lines under a heading are commented out.
+// Entries returns the members of a group. It reports and skips invalid or repeated names. Null counts as an empty
+// group, because all lines of a section may be commented out.
 func (r Reader) Entries(v Value, path string) (out []Entry) {
 	switch v.Shape {
 	case Null:
@@ -65,7 +65,7 @@ func (r Reader) Entries(v Value, path string) (out []Entry) {
 	return out
 }
 
-// Values reads the value of a field, which must be of its kind: one unless that is List.
+// Values reads a value of the given kind. Only a List has several results.
 func (r Reader) Values(v Value, path string, k Kind, want string) ([]string, bool) {
 	if k == List {
 		return r.list(v, path, want)
@@ -103,7 +103,7 @@ func (r Reader) list(v Value, path, want string) ([]string, bool) {
 	return out, ok
 }
 
-// Limit reads a limit; it is false if there was a problem.
+// Limit reads a limit. ok is false if it has reported a mistake.
 func (r Reader) Limit(v Value, path string) (limit jatah.Limit, ok bool) {
 	r, problems := r.counting()
 	if v.Shape == Null {
@@ -136,7 +136,7 @@ func (r Reader) Limit(v Value, path string) (limit jatah.Limit, ok bool) {
 	}
 	given["rate"] = given["rate"] || given["rates"]
 	for _, name := range []string{"name", "rate"} {
-		if !given[name] && (name == "name" || limit.Algorithm != jatah.Concurrency) { // of permits there is no rate
+		if !given[name] && (name == "name" || limit.Algorithm != jatah.Concurrency) { // concurrency has no rate
 			r.problem(v, path, "has no %s: add `%s: ` with %s", name, name, FieldOf(name).Want)
 			return limit, false
 		}
@@ -153,7 +153,7 @@ func (r Reader) Limit(v Value, path string) (limit jatah.Limit, ok bool) {
 	return limit, *problems == 0
 }
 
-// blame tells a mistake of a whole limit at the field that it begins with, or else at the limit.
+// blame reports an error of Validate at the field that its text begins with, or else at the limit.
 func (r Reader) blame(err error, v Value, path string, limit jatah.Limit, entries []Entry) {
 	text := Verdict(err, limit.Name)
 	if i := slices.IndexFunc(entries, func(e Entry) bool { return strings.HasPrefix(strings.TrimPrefix(text, "the "), e.Name+" ") }); i >= 0 {
@@ -163,7 +163,7 @@ func (r Reader) blame(err error, v Value, path string, limit jatah.Limit, entrie
 	r.problem(v, WholePath(path, limit.Name), "%s", text)
 }
 
-// WholePath is what a mistake of a limit as a whole is told under: its name, where it is one of a list.
+// WholePath returns the path for a mistake of a whole limit. In a list, the name replaces the index.
 func WholePath(path, name string) string {
 	if list, _, ok := strings.Cut(path, "["); ok {
 		return Under(list, name)

@@ -6,31 +6,31 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// Kind is what the value of a field must be.
+// Kind is the type that a field requires.
 type Kind int
 
 const (
-	Text     Kind = iota // a string in which anything may stand
+	Text     Kind = iota // any string
 	Word                 // a string with a form of its own, such as a rate
 	Integer              // a whole number
 	Number               // a whole number or a fraction
 	Boolean              // true or false
 	Duration             // a string such as 100ms
 	List                 // a list of strings
-	Table                // names with what belongs to them
+	Table                // names with values
 )
 
-// Shape is what a value is.
+// Shape is the type that a value has.
 type Shape int
 
 const (
-	Odd       Shape = iota // nothing that a field can have; Text says what, in words
+	Odd       Shape = iota // unsupported; Text describes it
 	Null                   // nothing
 	String                 // Text
 	Lines                  // Text, written over several lines
 	Whole                  // the digits of a whole number are in Text
-	Fraction               // those of another number
-	NotNumber              // infinite, or none; Text is how it is written
+	Fraction               // the digits of any other number are in Text
+	NotNumber              // infinity or NaN, as written in Text
 	Bool                   // Text is true or false
 	Sequence               // Items
 	Group                  // Members
@@ -42,19 +42,19 @@ type Value struct {
 	Text    string
 	Items   []Value
 	Members []Member
-	// Joined is the text that was meant by a group in a list, where the syntax takes a colon in it for that of a name; "": none.
+	// Joined is the original text of a list item such as host:port, if the parser has misread it as a group.
 	Joined string
-	// At is where it stands, for whoever made it.
+	// At is the value's position. Its type depends on the parser.
 	At any
 }
 
-// Member is a name in a group and what belongs to it.
+// Member is a name in a group, with its value.
 type Member struct {
-	Name  Value // whose shape is String, or it is reported
+	Name  Value // must be a String
 	Value Value
 }
 
-// Scalar is the value as it is written, if it is of the kind.
+// Scalar returns the written value, and whether it has the kind k.
 func (v Value) Scalar(k Kind) (string, bool) {
 	if k == Integer && words.WithExponent.MatchString(v.Text) { // YAML takes 1e6 for a text, JSON for a fraction
 		return v.Text, true
@@ -74,7 +74,7 @@ func (v Value) Scalar(k Kind) (string, bool) {
 	return "", false
 }
 
-// Hint says how to write as text what was taken for something else; "": nothing to say.
+// Hint suggests quotes if a number or boolean stands where text is needed. Otherwise it returns "".
 func (v Value) Hint(k Kind) string {
 	if k == Text && (v.Shape == Whole || v.Shape == Fraction || v.Shape == Bool) {
 		return fmt.Sprintf(" (in quotes it is text: %q)", v.Text)
@@ -103,7 +103,7 @@ func (v Value) Describe() string {
 	return v.Text
 }
 
-// Under is the path of a field under another; "" is the whole.
+// Under appends a name to a path, which may be empty.
 func Under(path, name string) string {
 	if path == "" {
 		return name

@@ -13,8 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// Plain is an error's text without the package prefixes: the place is what
-// the reader of a configuration needs to see first.
+// Plain returns an error's text without the package prefixes.
 func Plain(err error) string {
 	s := err.Error()
 	for _, prefix := range []string{"jatah: ", "bucket: ", "clientip: ", "edge: ", "bad configuration: "} {
@@ -35,11 +34,10 @@ func ParseDuration(s string, least time.Duration) (time.Duration, error) {
 	return d, nil
 }
 
-// Probe asks the package that knows limits about one field alone, so that
-// its verdict can be shown at that field's place.
+// Probe validates a limit with only one field set, so that the error belongs to that field.
 func Probe(l jatah.Limit) error {
 	name := cmp.Or(l.Name, "probe")
-	// The fastest rate, unless there is one: whether a burst takes too long to fill is judged with the limit's own.
+	// Use the fastest rate by default. The refill time of a burst is checked later, with the real rate.
 	l.Name, l.Rate = name, cmp.Or(l.Rate, jatah.PerSecond(bucket.MaxPerSecond))
 	err := l.Validate()
 	if err == nil {
@@ -48,8 +46,7 @@ func Probe(l jatah.Limit) error {
 	return errors.New(Verdict(err, name))
 }
 
-// Verdict is what Validate says of a limit, without the limit's name and the words before it: the place says which limit it is, and
-// the name may be a stand-in.
+// Verdict returns an error of Validate without its prefix and the limit's name, which may be a placeholder.
 func Verdict(err error, name string) string {
 	text := Plain(err)
 	if _, after, ok := strings.Cut(text, fmt.Sprintf("%q: ", name)); ok {
@@ -58,7 +55,7 @@ func Verdict(err error, name string) string {
 	return strings.TrimPrefix(text, "bad definition: ")
 }
 
-// checkAlgorithm judges the name alone: what else an algorithm needs may stand further down.
+// checkAlgorithm checks only the name. The algorithm's other fields may follow later.
 func checkAlgorithm(name string) error {
 	known := bucket.Algorithms()
 	if slices.Contains(known, name) {
@@ -77,7 +74,7 @@ func setRate(at func(*jatah.Limit) *jatah.Rate) func(*jatah.Limit, string) error
 	}
 }
 
-// setSpan takes a duration of at least so much.
+// setSpan returns a setter for a duration with a lower bound.
 func setSpan(least time.Duration, at func(*jatah.Limit) *time.Duration) func(*jatah.Limit, string) error {
 	return func(l *jatah.Limit, v string) (err error) {
 		*at(l), err = ParseDuration(v, least)

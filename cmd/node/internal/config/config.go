@@ -16,43 +16,42 @@ import (
 )
 
 const (
-	// DefaultHTTP and DefaultBind are loopback: a node that was told nothing
-	// is not open to the network.
+	// DefaultHTTP and DefaultBind are on loopback, so a node without settings is closed to the network.
 	DefaultHTTP = "127.0.0.1:8080"
 	DefaultBind = "127.0.0.1:7946"
 
-	// maxFile bounds what is read as a configuration: ten thousand limits fit.
+	// maxFile bounds the size of a configuration file. Ten thousand limits fit.
 	maxFile = 4 << 20
 )
 
-// Config is what a node is to be. It may be copied; slices are shared.
+// Config holds all settings of a node. Copies share their slices.
 type Config struct {
 	// HTTP is where the API listens, host:port; port 0 takes a free one.
 	HTTP string
 	// Redis describes the Redis port.
 	Redis Redis
-	// Node is the configuration of the embedded node. Bind is empty, and the
-	// node alone without a cluster port, as long as no field of cluster is set.
+	// Node configures the embedded node. If no field of the section cluster is set, Bind is empty and the node runs
+	// alone.
 	Node jatah.Config
 	// SecretFile is the file that holds the secrets, "" when they are given
 	// directly or not at all. [Read] has read it into Node.Secrets.
 	SecretFile string
 	// LimitsDir is a directory with files of limits, "" if there is none. Their limits are in Limits.
 	LimitsDir string
-	// LogRefusals: a line for each limit that refuses, at most one a second.
+	// LogRefusals logs refusals, at most one line a second for each limit.
 	LogRefusals bool
-	// TLS is how the API answers; nil: in plain HTTP.
+	// TLS is nil for plain HTTP.
 	TLS *TLS
 	// TokensFile has the tokens of callers, "" if they need none. [Read] has read it into Tokens.
 	TokensFile string
 	Tokens     *httpapi.Tokens
 	// InsecureAdmin lets everybody do everything where there are no tokens.
 	InsecureAdmin bool
-	// MaxConnections and MaxConnectionsPerAddress bound the connections of the API. 0: the default of package httpapi, and any number.
+	// MaxConnections and MaxConnectionsPerAddress are the arguments of httpapi.NewListener.
 	MaxConnections, MaxConnectionsPerAddress int
-	// Warnings are what is allowed and not wise.
+	// Warnings describe settings that are valid but risky.
 	Warnings []string
-	// Limits are sorted as they were first named.
+	// Limits are in the order of their first definition.
 	Limits []jatah.Limit
 	// Edge is nil if no field of it is set.
 	Edge *Edge
@@ -71,15 +70,16 @@ type Setting struct {
 	Value string // lists: separated by commas
 }
 
-// Merge is [Read] without any input or output: doc may be nil, neither a secret
-// file nor limits_dir is read, and the node's name stays empty when it is not given.
+// Merge is [Read] without I/O. It reads neither the secret file nor limits_dir, and gives the node no default name. doc
+// may be nil.
 func Merge(doc *Document, environ []string, flags []Setting) (Config, error) {
 	return merge(doc, environ, flags).finish()
 }
 
-// readFile reads a regular file. Anything else is an error: a pipe may never have an end, and not even a beginning.
+// readFile reads a regular file. It refuses other files, because a pipe may block for ever.
 func readFile(path string) ([]byte, error) {
-	// A pipe that nobody writes to blocks who opens it otherwise. It may have taken the place of a file at any moment, so look at what was opened.
+	// Without O_NONBLOCK, opening a pipe blocks until it has a writer. A pipe may replace the file at any time, so
+	// check the type after opening.
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func readFile(path string) ([]byte, error) {
 	return readOpen(f, path)
 }
 
-var errIrregular = errors.New("it is no regular file; others than the configuration file and that of the secret must be, and these too once the node runs")
+var errIrregular = errors.New("it is no regular file; only the configuration and the secret may be pipes, and only at the start")
 
 // readStream reads a file of any kind, once.
 func readStream(path string) ([]byte, error) {
@@ -126,10 +126,10 @@ type loader struct {
 	problems Problems
 
 	mistakable bool // ClientTokenFile is set
-	secretRead bool // cfg.Node.Secrets is what the file of secrets has
+	secretRead bool // cfg.Node.Secrets came from the secret file
 }
 
-// merge reads the layers; limits are the files of limits_dir, which are of the layer of the file.
+// merge reads all layers. limits are the files of limits_dir, which belong to the file's layer.
 func merge(doc *Document, environ []string, flags []Setting, limits ...Document) *loader {
 	l := &loader{
 		cfg:     Config{HTTP: DefaultHTTP},
@@ -207,7 +207,7 @@ func (l *loader) finish() (Config, error) {
 	return l.cfg, nil
 }
 
-// placePaths makes relative paths of a configuration file relative to that file, as that of the secret.
+// placePaths resolves the relative paths of a configuration file against that file's directory.
 func (l *loader) placePaths() {
 	for field, path := range map[string]*string{"state_dir": &l.cfg.Node.StateDir, limitsDirPath: &l.cfg.LimitsDir} {
 		l.placePath(field, path)

@@ -1,20 +1,13 @@
-// Package config reads what a standalone node is told: a YAML file with the
-// files of limits_dir, the environment and flags, in that order, the later beating the earlier.
+// Package config reads the settings of a standalone node.
 //
-// Words. A field is one thing that can be set; it has one path
-// ("cluster.sync_interval"), one variable (JATAH_CLUSTER_SYNC_INTERVAL) and,
-// mostly, one flag, all in one table. A layer is one of the three sources. A
-// place is where a value was written: file, line and column, or the name of a
-// variable or flag.
+// There are three layers: the YAML file with the files of limits_dir, the environment, and the flags. A later layer
+// wins. It replaces a list, or a limit of the same name, as a whole. A field is one setting. It has a path
+// (cluster.sync_interval), a variable (JATAH_CLUSTER_SYNC_INTERVAL) and usually a flag. A place says where a value was
+// written.
 //
-// Guarantees. It is all or nothing: a source with one mistake yields no
-// configuration. Every mistake is reported, not only the first, each with its
-// place and what to do. Nothing is guessed: unknown fields and variables,
-// keys given twice, values of another type, aliases and a second document are
-// refused. A limit of a later layer replaces the limit of that name as a
-// whole; other limits stay. A list (join) is replaced as a whole. A secret
-// never appears in a message. [Merge] does no input or output.
+// One mistake makes the whole configuration invalid. The package reports every mistake with its place and with advice.
+// It refuses unknown fields and variables, repeated keys, wrong types, aliases and a second document. A secret never
+// appears in a message.
 //
-// Not guaranteed: that the addresses can be bound or reached; only starting a
-// node shows that.
+// The package does not test whether this machine can bind or reach an address.
 package config

@@ -14,9 +14,8 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// The document is walked node by node instead of being decoded into a struct:
-// only so does every mistake, including one that needs two places to explain,
-// have its line and column, and only so are all of them found at once.
+// This file walks the syntax tree instead of decoding it into a struct. So it finds all mistakes at once, and each has
+// a line and a column.
 
 // readDocument reads the YAML file.
 func (l *loader) readDocument(name string, data []byte) {
@@ -57,12 +56,12 @@ func (l *loader) readYAML(name string, data []byte, read func(w *walker, body as
 	}
 }
 
-// mostNested bounds how deep lists and groups may be within each other: what the parser takes grows with the square of it, so that a file of a few
+// mostNested bounds the depth of lists and groups. The parser's time grows with the square of the depth. A few
 // megabytes of opening brackets would keep it busy for hours.
 const mostNested = 1000
 
-// tooDeep is the line in which too much is open, 0 if there is none. It counts brackets wherever they stand, also in texts and comments, and
-// the marks of lists and keys with which a line begins.
+// tooDeep returns the line that exceeds mostNested, or 0. It counts all brackets, even in strings and comments. It also
+// counts the list and key markers at the start of a line.
 func tooDeep(data []byte) int {
 	open, line := 0, 1
 	for text := range bytes.Lines(data) {
@@ -251,7 +250,7 @@ func (w *walker) limit(n ast.Node, index int) {
 
 // values reads the value of a field, which must be of its kind.
 func (w *walker) values(e entry, path string, k kind, want string) ([]string, bool) {
-	if hidden(path) && !texts(e.value) { // the value is nobody's business
+	if hidden(path) && !texts(e.value) { // do not print a secret
 		w.problem(e.value, path, "needs %s; this is not a text: put it in quotes", want)
 		return nil, false
 	}

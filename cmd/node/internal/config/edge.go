@@ -20,8 +20,7 @@ const (
 	edgeAnswerPath = "edge.answer"
 )
 
-// Edge is the section of that name: who is asking, and the rules by which forward auth decides. It is plain data; [Edge.Open]
-// makes it work. It may be copied; slices are shared.
+// Edge holds the trusted proxies and the rules of forward auth. [Edge.Open] builds them. Copies share their slices.
 type Edge struct {
 	TrustedProxies []netip.Prefix // nobody else is believed
 	ClientHeader   string         // "": X-Forwarded-For
@@ -46,7 +45,7 @@ type EdgeRule struct {
 	Answer *EdgeAnswer // nil: that of the edge
 }
 
-// EdgeMatch are lists of which one element must match.
+// EdgeMatch holds conditions. A list matches if one of its elements does.
 type EdgeMatch struct {
 	Path   []string // patterns of edge.Path
 	Method []string // GET stands for HEAD too
@@ -54,7 +53,7 @@ type EdgeMatch struct {
 	Cookie []string // NAME
 }
 
-// EdgeUse is what a request takes of one limit.
+// EdgeUse describes how a request is charged to one limit.
 type EdgeUse struct {
 	Limit string
 	Key   []string  // account, address, route, method, header:NAME, cookie:NAME, text:WORD
@@ -64,17 +63,17 @@ type EdgeUse struct {
 	Candidates []string
 }
 
-// EdgeCost is what a request costs: Tokens; or, with Query, what a parameter of the query says.
+// EdgeCost is the cost of a request. It is Tokens, unless Query names a parameter to compute it from.
 type EdgeCost struct {
 	Tokens int64
 	Query  string
-	// One token for each Per; 0: by Values.
+	// Each Per units cost one token. If Per is 0, Values gives the cost.
 	Per               int64
 	Min, Max, Missing int64 // as in edge.Bounds
 	Values            map[string]int64
 }
 
-// most is the most that is certain to be asked for; 0: that depends on the request.
+// most returns the highest configured cost, or 0 if only the request decides.
 func (c *EdgeCost) most() (most int64) {
 	switch {
 	case c.Query == "":
@@ -88,13 +87,13 @@ func (c *EdgeCost) most() (most int64) {
 	return most
 }
 
-// EdgeSoft is a softer step before refusal, from a part of a limit on.
+// EdgeSoft warns the application once a key has used the fraction From of its limit.
 type EdgeSoft struct {
 	From   float64
 	Header string // "": edge.SoftHeader
 }
 
-// EdgePause is a pause that grows; all zero values are the defaults of edge.Pause.
+// EdgePause is a growing pause. A zero field has the default of edge.Pause.
 type EdgePause struct {
 	Limit             string
 	After             int64
@@ -114,7 +113,7 @@ type EdgeAnswer struct {
 	PageType     string // "": HTML
 }
 
-// edge is the section, made when its first field is set.
+// edge returns the section, and creates it on first use.
 func (c *Config) edge() *Edge {
 	if c.Edge == nil {
 		c.Edge = &Edge{}
@@ -157,14 +156,14 @@ func setPrefix(c *Config, v []string) error {
 	return err
 }
 
-// placedUse is a use with where it was written, to be judged when all limits are known.
+// placedUse is a use and its place. It is checked once all limits are known.
 type placedUse struct {
 	EdgeUse
 	path                          string
 	limit, plan, cost, candidates place
 }
 
-// checkEdge judges what concerns more than one field.
+// checkEdge checks the conditions that involve several fields.
 func (l *loader) checkEdge() {
 	e := l.cfg.Edge
 	if e == nil {
@@ -180,7 +179,7 @@ func (l *loader) checkEdge() {
 	}
 }
 
-// limitOf finds the limit that something at a place names.
+// limitOf finds a limit by name, or reports a mistake at the given place.
 func (l *loader) limitOf(name string, at place, path string) (jatah.Limit, bool) {
 	var names []string
 	for _, x := range l.cfg.Limits {
@@ -229,7 +228,7 @@ func (l *loader) checkUse(u placedUse) {
 	}
 }
 
-// mostOf is the most that passes at once, of any key under any plan.
+// mostOf returns the largest cost that can pass under any plan or override.
 func mostOf(l jatah.Limit) int64 {
 	most := l.Capacity()
 	amounts := slices.Collect(maps.Values(l.Plans))
@@ -246,7 +245,7 @@ func mostOf(l jatah.Limit) int64 {
 	return most
 }
 
-// among offers what a name was meant to be.
+// among suggests known names for an unknown one.
 func among(name string, known []string, none string) string {
 	switch near := nearest(name, known); {
 	case near != "":

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// checkPath takes what edge.Path understands as it is meant.
+// checkPath refuses a pattern that edge.Path would misread.
 func checkPath(s string) error {
 	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
 		return fmt.Errorf("%q is no path: it begins with / and has no query", shorten(s))

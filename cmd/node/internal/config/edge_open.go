@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// Open makes the edge that the section describes. The node must have the limits, and must outlive it. before is the edge that it
-// follows, nil for none. A nil logger is slog.Default; logRefusals is for [Config.LogRefusals].
+// Open builds the edge. The node must have the limits, and must outlive the edge. before is the edge that is replaced,
+// or nil. A nil logger means slog.Default. logRefusals is [Config.LogRefusals].
 func (e *Edge) Open(node *jatah.Node, before *edge.Edge, log *slog.Logger, logRefusals bool) (*edge.Edge, error) {
 	client, err := clientip.New(clientip.Config{
 		TrustedProxies: e.TrustedProxies, Header: e.ClientHeader, IPv6Prefix: e.IPv6Prefix, Logger: log,
@@ -60,7 +60,7 @@ func (r *EdgeRule) rule() edge.Rule {
 	return out
 }
 
-// conditions are one for each list that is not empty.
+// conditions returns one condition for each list that is not empty.
 func (m *EdgeMatch) conditions() (all []edge.Condition) {
 	if len(m.Path) > 0 {
 		all = append(all, edge.Path(m.Path...))
@@ -94,7 +94,7 @@ func (u *EdgeUse) plan() func(*edge.Request) string {
 		return nil
 	}
 	if name, ok := strings.CutPrefix(u.Plan, "header:"); ok {
-		return edge.AccountFromHeader(name) // a plan is believed as an account is: from a trusted proxy
+		return edge.AccountFromHeader(name) // only a trusted proxy may name a plan
 	}
 	return func(*edge.Request) string { return u.Plan }
 }

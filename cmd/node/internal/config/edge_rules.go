@@ -22,7 +22,7 @@ var (
 	answerFields = []string{"status", "ratelimit", "x_ratelimit", "legacy", "reset", "jitter", "page", "content_type"}
 )
 
-// elsewhere are fields that a rule in Go has and one in a file cannot, with the reason.
+// elsewhere lists the fields that only a rule in Go can have, with the reason.
 var elsewhere = map[string]string{
 	"after":  "what a request costs when it is over cannot be charged here: who asks by forward auth does not tell when that is; use the middleware in Go, or POST /v1/charge",
 	"counts": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; use the middleware in Go, or POST /v1/refund",
@@ -30,7 +30,7 @@ var elsewhere = map[string]string{
 	"status": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; use the middleware in Go, or POST /v1/refund",
 }
 
-// items are the elements of a list that must have some.
+// items returns the elements of a list that must not be empty.
 func (w *walker) items(n ast.Node, path, want string) []ast.Node {
 	seq, ok := n.(*ast.SequenceNode)
 	if _, null := n.(*ast.NullNode); null || ok && len(seq.Values) == 0 {
@@ -69,7 +69,7 @@ func (w *walker) rules(n ast.Node) {
 	}
 }
 
-// rule reads one, and returns where its fields stand.
+// rule reads a rule, and returns the places of its fields.
 func (w *walker) rule(n ast.Node, path string) (r EdgeRule, given map[string]ast.Node) {
 	given = map[string]ast.Node{}
 	if _, empty := n.(*ast.NullNode); empty {
@@ -83,7 +83,7 @@ func (w *walker) rule(n ast.Node, path string) (r EdgeRule, given map[string]ast
 		switch e.key {
 		case "name":
 			if w.filled(e, at, "a name such as api", &r.Name); r.Name != "" {
-				w.judge(e, at, probe(jatah.Limit{Name: r.Name})) // what is good for a limit is good for a metric
+				w.judge(e, at, probe(jatah.Limit{Name: r.Name})) // a valid name of a limit is a valid label
 			}
 		case "for":
 			if w.oneOf(e, at, &r.For, "anonymous", "authenticated", "everyone"); r.For == "everyone" {
@@ -135,7 +135,7 @@ func (w *walker) noField(e entry, path, what string, known []string) {
 	w.problem(e.node, path, "%s", unknownField(e.key, "a field of "+what, known, nil))
 }
 
-// judge reports what is wrong with a value that could be read.
+// judge reports the error of a well-formed value, if there is one.
 func (w *walker) judge(e entry, path string, err error) {
 	if err != nil {
 		w.problem(e.value, path, "%s", plain(err))
@@ -257,7 +257,7 @@ func (w *walker) answer(n ast.Node, path string) *EdgeAnswer {
 	return a
 }
 
-// omit reads what is on unless it is turned off.
+// omit reads a switch that is on by default.
 func (w *walker) omit(e entry, path string, off *bool) {
 	on := true
 	w.truth(e, path, &on)

@@ -13,12 +13,11 @@ func Variable(path string) string {
 	return variablePrefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
-// serviceLink matches what Kubernetes and Docker links put into the
-// environment of a container for a service that is itself called jatah or
-// jatah-something; refusing those would keep the node from starting there.
+// serviceLink matches the variables that Kubernetes and Docker set for a service named jatah or jatah-something. A node
+// must ignore them, or it could not start there.
 var serviceLink = regexp.MustCompile(`^JATAH_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
-// ClientVariables are those of commands that ask a node, which serve leaves alone. The names of files are taken as they are.
+// These variables are for commands that call a node. serve ignores them.
 const (
 	ClientAddr      = variablePrefix + "ADDR"
 	ClientToken     = variablePrefix + "TOKEN"
@@ -30,9 +29,8 @@ const (
 
 var ofClients = []string{ClientAddr, ClientToken, ClientTokenFile, ClientCA, ClientCert, ClientKey}
 
-// readEnvironment reads the variables that begin with JATAH_, in the order of
-// their names. An empty variable counts as not set: that is how a template
-// leaves one out.
+// readEnvironment reads the JATAH_ variables in alphabetical order. An empty variable counts as not set, because
+// templates omit values that way.
 func (l *loader) readEnvironment(environ []string) {
 	paths := map[string]string{Variable(limitsPath): limitsPath}
 	names := []string{Variable(limitsPath)}
@@ -60,7 +58,8 @@ func (l *loader) readEnvironment(environ []string) {
 	}
 }
 
-// checkTokenNames refuses a variable whose name is so like another that it may have been meant for it: the node would be open.
+// checkTokenNames refuses JATAH_TOKEN_FILE without tokens_file. The user may have meant JATAH_TOKENS_FILE, and the node
+// would be open.
 func (l *loader) checkTokenNames() {
 	if l.mistakable && l.cfg.TokensFile == "" {
 		l.problem(place{layer: inEnvironment, source: ClientTokenFile}, "", "is the token that commands such as `jatah take` send; for the tokens that a node takes set %s, else unset it here", Variable(tokensFilePath))

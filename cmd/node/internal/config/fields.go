@@ -10,24 +10,23 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// field is one thing of the node that can be set.
+// field is one setting of the node.
 type field struct {
 	path string // under its section, "cluster.join"
 	flag string // "" when there is no flag of its own
 	kind kind
-	want string // what belongs here, for messages and for the help of flags
+	want string // describes a valid value, for messages and help
 	set  func(c *Config, values []string) error
 }
 
-// Flag is a field as the command line sees it. Path is the field's path in the file, Flag its flag without dashes (or
-// ""), Want what belongs there, Bool and List how the flag is given.
+// Flag describes the flag of a field. Path is the field's path, and Name is the flag without dashes. Want describes a
+// valid value. A Bool flag needs no value, and a List flag may be repeated.
 type Flag struct {
 	Path, Name, Want string
 	Bool, List       bool
 }
 
-// Flags lists the fields that have a flag of their own, in the order of the
-// file; limits are "limits", repeatable.
+// Flags lists the fields that have a flag, and then --limit.
 func Flags() []Flag {
 	var out []Flag
 	for _, f := range nodeFields {
@@ -42,7 +41,7 @@ func Flags() []Flag {
 const (
 	limitsPath = "limits"
 	secretPath = "cluster.secret"
-	// secretsPath and secretFilePath are two more ways to say it.
+	// secretsPath and secretFilePath are alternatives to secretPath.
 	secretsPath    = "cluster.secrets"
 	secretFilePath = "cluster.secret_file"
 )
@@ -52,12 +51,12 @@ const (
 var nodeFields = slices.Concat([]*field{
 	{"http", "http", word, "an address such as " + DefaultHTTP, setAddress(func(c *Config) *string { return &c.HTTP })},
 	{"node", "node", text, "a name that no other node of the cluster has, such as n1", setName(128, func(c *Config) *string { return &c.Node.Node })},
-	{"state_dir", "state-dir", text, "a directory for what was used, which then survives a stop of all nodes, such as /var/lib/jatah", setText(func(c *Config) *string { return &c.Node.StateDir })},
+	{"state_dir", "state-dir", text, "a directory that keeps usage over restarts, such as /var/lib/jatah", setText(func(c *Config) *string { return &c.Node.StateDir })},
 	{limitsDirPath, "limits-dir", text, "a directory with files of limits, such as /etc/jatah/limits.d", setText(func(c *Config) *string { return &c.LimitsDir })},
 	{"log_refusals", "log-refusals", boolean, "true or false", setBool(func(c *Config) *bool { return &c.LogRefusals })},
 	{"max_keys", "max-keys", integer, "the most keys that this node owns, such as 1000000", setMaxKeys},
 	{"max_memory", "max-memory", text, "the most memory for keys, such as 512MiB", setMaxMemory},
-	{"overflow", "overflow", word, "what a new key gets when there is no room: deny, allow or shared", setOverflow},
+	{"overflow", "overflow", word, "the answer to a new key when memory is full: deny, allow or shared", setOverflow},
 	{"cluster.name", "cluster", text, "the cluster's name, such as jatah", setName(64, func(c *Config) *string { return &c.Node.Cluster })},
 	{"cluster.bind", "bind", word, "an address such as " + DefaultBind, setAddress(func(c *Config) *string { return &c.Node.Bind })},
 	{"cluster.advertise", "advertise", word, "the address at which the others reach this node, such as 10.0.0.5:7946", setAdvertise},
@@ -88,7 +87,7 @@ func setText(at func(*Config) *string) func(*Config, []string) error {
 	}
 }
 
-// setName takes what the protocol accepts as the name of a node or cluster.
+// setName accepts only the names of nodes and clusters that the protocol allows.
 func setName(most int, at func(*Config) *string) func(*Config, []string) error {
 	return func(c *Config, v []string) error {
 		odd := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }

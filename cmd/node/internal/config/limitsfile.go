@@ -17,8 +17,8 @@ func (l *loader) readLimits(name string, data []byte) {
 	}
 }
 
-// limitsFile reads what a file of limits_dir may have: a list of limits. It says whether that was there, which it is not where a file is being
-// written: half of a file must not be taken for one that has no limits any more.
+// limitsFile reads a file of limits_dir, and reports whether it has the field limits. A half-written file may lack that
+// field, and must not remove its limits.
 func (w *walker) limitsFile(body ast.Node) (found bool) {
 	for _, e := range w.entries(body, "") {
 		_, empty := e.value.(*ast.NullNode)
@@ -36,8 +36,8 @@ func (w *walker) limitsFile(body ast.Node) (found bool) {
 	return found
 }
 
-// Blame says where the limits were written that [jatah.Node.SetLimits] refused: what it returned becomes [Problems]. Other errors stay
-// as they are. Call Config before.
+// Blame turns the errors of [jatah.Node.SetLimits] into [Problems] with the places of the limits. It returns other
+// errors unchanged. Call Config first.
 func (s *Sources) Blame(err error) error {
 	all := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// ErrInvalid is what every refused configuration is (errors.Is).
+// ErrInvalid matches every refused configuration, with errors.Is.
 var ErrInvalid = errors.New("config: invalid")
 
 // Problem is one mistake and what to do about it. A plain value.

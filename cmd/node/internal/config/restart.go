@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// NeedRestart names the fields in which next differs from what a node was started with and that it cannot change while it runs.
+// NeedRestart returns the changed fields that a running node cannot apply.
 func NeedRestart(started, next Config) (fields []string) {
 	a, b := started.Node, next.Node
 	for _, f := range []struct {
@@ -20,7 +20,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"state_dir", a.StateDir == b.StateDir},
 		{"max_connections", started.MaxConnections == next.MaxConnections},
 		{"max_connections_per_address", started.MaxConnectionsPerAddress == next.MaxConnectionsPerAddress},
-		{tlsPath, (started.TLS == nil) == (next.TLS == nil)}, // what it is may change, but not whether it is
+		{tlsPath, (started.TLS == nil) == (next.TLS == nil)}, // only turning TLS on or off needs a restart
 		{"log_refusals", started.LogRefusals == next.LogRefusals},
 		{"max_keys", a.MaxKeys == b.MaxKeys},
 		{"max_memory", a.MaxMemory == b.MaxMemory},
@@ -29,7 +29,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"cluster.bind", a.Bind == b.Bind},
 		{"cluster.advertise", a.Advertise == b.Advertise},
 		{"cluster.join", slices.Equal(a.Join, b.Join)},
-		{secretPath, (len(a.Secrets) == 0) == (len(b.Secrets) == 0)}, // others take effect at once
+		{secretPath, (len(a.Secrets) == 0) == (len(b.Secrets) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},
 		{"cluster.sync_interval", a.SyncInterval == b.SyncInterval},
 		{"cluster.ask_timeout", a.AskTimeout == b.AskTimeout},

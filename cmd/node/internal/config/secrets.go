@@ -32,8 +32,8 @@ func setSecrets(c *Config, v []string) error {
 	return nil
 }
 
-// ParseSecrets reads the content of a file of secrets: one in base64 on each line; empty lines, and what follows a #, do not count. The
-// first is used, all are accepted. An error names the line and never what is on it.
+// ParseSecrets reads a secret file, which has one secret in base64 on each line. It skips empty lines and # comments.
+// An error names the line, but never shows its content.
 func ParseSecrets(data []byte) (secrets [][]byte, err error) {
 	line := 0
 	for text := range bytes.Lines(data) {
@@ -80,7 +80,8 @@ func decodeSecret(s string) ([]byte, error) {
 	return nil, fmt.Errorf("has %d bytes: it must be %s", len(secret), want)
 }
 
-// secretFrom is which of the three fields counts: that of the last layer that has one; "" if none has. A second one of the same layer is a mistake.
+// secretFrom returns the secret field of the highest layer, or "". second is another secret field in that layer, which
+// is a mistake.
 func (l *loader) secretFrom() (path, second string) {
 	for _, p := range []string{secretPath, secretsPath, secretFilePath} {
 		at, ok := l.at[p]
@@ -95,7 +96,7 @@ func (l *loader) secretFrom() (path, second string) {
 	return path, second
 }
 
-// checkSecret settles which of the fields counts, and refuses a port that is open to the network without any.
+// checkSecret chooses the source of the secrets. It refuses a cluster port beyond loopback without a secret.
 func (l *loader) checkSecret() {
 	path, second := l.secretFrom()
 	if second != "" {
@@ -118,13 +119,12 @@ func (l *loader) checkSecret() {
 		l.problem(at, field, "%s can be reached from the network, where anyone could join: "+
 			"set cluster.secret (make one with: jatah key new) or cluster.secret_file, "+
 			"use 127.0.0.1, or say insecure: true under cluster", address)
-		return // one of the two is enough to say it
+		return // one message is enough
 	}
 }
 
-// secretFile is the file of secrets that counts, "" if there is none. A relative path in a configuration file
-// is relative to that file, so that `check` and `serve` agree wherever they
-// are started.
+// secretFile returns the path of the secret file in use, or "". A relative path starts at the configuration file, so
+// the working directory does not matter.
 func (l *loader) secretFile() string {
 	if path, second := l.secretFrom(); path != secretFilePath || second != "" {
 		return ""
@@ -157,7 +157,7 @@ func (l *loader) readSecret(read func(path string) ([]byte, error)) {
 	l.cfg.Node.Secrets, l.secretRead = secrets, true
 }
 
-// readSecretFile reads the file of secrets that counts, unless it is one that can be read once only.
+// readSecretFile reads the secret file, unless it is a stream such as a pipe.
 func (s *Sources) readSecretFile() {
 	s.secret, s.secretErr = nil, nil
 	if s.secretFile == "" || s.secretFile == s.streams.secret || !s.streams.ended && isStream(s.secretFile) {
@@ -171,5 +171,5 @@ func (s *Sources) secretWatched() bool {
 	return s.secretFile != "" && s.secretFile != s.streams.secret && !isStream(s.secretFile)
 }
 
-// hidden says whether what is given for a field must not be seen in messages.
+// hidden reports whether messages must not show the field's value.
 func hidden(path string) bool { return strings.HasPrefix(path, secretPath) && path != secretFilePath }

@@ -29,13 +29,13 @@ const (
 // RequireCertificate is the ClientAuth of `require`.
 const RequireCertificate = tls.RequireAndVerifyClientCert
 
-// TLS is the section of that name. It may be copied; slices and pools are shared.
+// TLS holds the section tls. Copies share their slices and pools.
 type TLS struct {
 	CertFile, KeyFile, ClientCAFile string
-	ClientAuth                      tls.ClientAuthType // of a certificate of the client; without ClientCAFile none is asked for
+	ClientAuth                      tls.ClientAuthType // applies only with ClientCAFile
 	MinVersion                      uint16             // 0: TLS 1.2
 
-	// What the files have. [Read] reads them.
+	// [Read] loads the following fields from the files.
 	Certificate tls.Certificate // with its Leaf
 	ClientCAs   *x509.CertPool  // nil: there is no ClientCAFile
 	// ClientCAsUntil is when the first of ClientCAs expires.
@@ -49,12 +49,12 @@ func (c *Config) tls() *TLS {
 	return c.TLS
 }
 
-// securityFields are those of who may call, and how.
+// securityFields are the settings of tokens, connections and TLS.
 var securityFields = []*field{
 	{tokensFilePath, "tokens-file", text, "the name of a file with the tokens of callers", setText(func(c *Config) *string { return &c.TokensFile })},
 	{"insecure_admin", "insecure-admin", boolean, "true or false", setBool(func(c *Config) *bool { return &c.InsecureAdmin })},
-	{"max_connections", "max-connections", integer, "how many connections the HTTP API has at once, such as 10000", setConnections(func(c *Config) *int { return &c.MaxConnections })},
-	{"max_connections_per_address", "max-connections-per-address", integer, "how many of them come from one address, such as 100; 0 for any number", setConnections(func(c *Config) *int { return &c.MaxConnectionsPerAddress })},
+	{"max_connections", "max-connections", integer, "the most connections of clients, such as 10000", setConnections(func(c *Config) *int { return &c.MaxConnections })},
+	{"max_connections_per_address", "max-connections-per-address", integer, "the most connections from one address, such as 100; 0 for any number", setConnections(func(c *Config) *int { return &c.MaxConnectionsPerAddress })},
 	{certPath, "tls-cert", text, "the name of a file with the certificate of the HTTP API, in PEM", setText(func(c *Config) *string { return &c.tls().CertFile })},
 	{keyPath, "tls-key", text, "the name of a file with the key of that certificate, in PEM", setText(func(c *Config) *string { return &c.tls().KeyFile })},
 	{clientCAPath, "tls-client-ca", text, "the name of a file with the authorities that sign certificates of clients, in PEM", setText(func(c *Config) *string { return &c.tls().ClientCAFile })},
@@ -97,7 +97,7 @@ func setMinVersion(c *Config, v []string) error {
 	return nil
 }
 
-// files are the names of the files whose content is part of the configuration, by their fields.
+// files returns the paths of the token and TLS files, by field.
 func (c *Config) files() map[string]*string {
 	all := map[string]*string{tokensFilePath: &c.TokensFile}
 	if t := c.TLS; t != nil {
@@ -111,7 +111,7 @@ func (c *Config) files() map[string]*string {
 	return all
 }
 
-// checkTLS says what is missing in the section.
+// checkTLS reports missing fields of the section tls.
 func (l *loader) checkTLS() {
 	t := l.cfg.TLS
 	if t == nil {
@@ -147,7 +147,7 @@ type extra struct {
 	world bool // every user of the machine can read it
 }
 
-// readSecurity makes certificates and tokens of the files that read has.
+// readSecurity parses the certificates and tokens. read returns the content of a file.
 func (l *loader) readSecurity(read func(name string) extra) {
 	if t := l.cfg.TLS; t != nil {
 		l.readTLS(t, read)
@@ -174,7 +174,7 @@ func (l *loader) warn(format string, args ...any) {
 func (l *loader) readTLS(t *TLS, read func(name string) extra) {
 	content := func(field, name string) (extra, bool) {
 		if name == "" {
-			return extra{}, false // told by checkTLS if it is needed
+			return extra{}, false // checkTLS reports a missing name
 		}
 		file := read(name)
 		if file.err != nil {
@@ -202,7 +202,7 @@ func (l *loader) readTLS(t *TLS, read func(name string) extra) {
 	}
 }
 
-// readCAs reads certificates, all of which must be good: x509.CertPool would leave out those that are not, and with them some clients.
+// readCAs parses certificates and fails on a bad one. x509.CertPool would skip it silently, and lock clients out.
 func readCAs(data []byte) (pool *x509.CertPool, until time.Time, err error) {
 	pool = x509.NewCertPool()
 	for n := 1; ; n++ {
@@ -226,12 +226,12 @@ func readCAs(data []byte) (pool *x509.CertPool, until time.Time, err error) {
 	}
 }
 
-// Access is who may call what.
+// Access returns the access rules of the HTTP API.
 func (c *Config) Access() httpapi.Access {
 	return httpapi.Access{Tokens: c.Tokens, InsecureAdmin: c.InsecureAdmin}
 }
 
-// Same says that both show the same certificate and take the same ones.
+// Same reports whether both serve the same certificate and accept the same clients.
 func (t *TLS) Same(o *TLS) bool {
 	return t.ClientAuth == o.ClientAuth && t.MinVersion == o.MinVersion &&
 		slices.EqualFunc(t.Certificate.Certificate, o.Certificate.Certificate, bytes.Equal) &&

@@ -18,8 +18,8 @@ import (
 
 const limitsDirPath = "limits_dir"
 
-// Sources are the files of a configuration as they were at one moment, with the environment and flags that go with them. Made by [Read]; not
-// for use by several goroutines.
+// Sources is a snapshot of the configuration files, with the environment and the flags. [Read] makes it. It is not safe
+// for concurrent use.
 type Sources struct {
 	environ []string
 	flags   []Setting
@@ -31,34 +31,33 @@ type Sources struct {
 	fixed   bool
 	streams *streams
 
-	secretFile string // that counts; "": none
+	secretFile string // "": none
 	secret     []byte // its content, unless it can be read once only
 	secretErr  error
 
 	dir     string // "": no limits_dir
 	dirAt   place
 	limits  []Document // of the directory, in the order of their names
-	entries []string   // what else there is to watch: the names of all files in it that count
+	entries []string   // the paths of the directory's YAML files, for the watcher
 	// extras are the files with certificates and tokens, by their names.
 	extras map[string]extra
 	// unread are the mistakes of the directory itself.
 	unread  Problems
-	lacking error // what kept some of it from being read is not about the files; nil: nothing did
+	lacking error // a lack of resources that kept a file from being read
 
 	limitAt map[string]place // as Config found them
-	fieldAt map[string]place // the same of fields
+	fieldAt map[string]place // likewise
 }
 
-// streams are what the readings of one configuration know of files that can be read once only.
+// streams remembers files that can be read only once, such as pipes. All snapshots share it.
 type streams struct {
-	secret string // the name of the secret's file, if it is one
-	has    []byte // what was in it
-	ended  bool   // the node was started: no more of them are read
+	secret string // the path of the secret file, if that is a stream
+	has    []byte // its content
+	ended  bool   // the node has started, and reads no more streams
 }
 
-// Read reads the file (none if path is ""), and the files of limits_dir, if that is set in it, in the environment or by a flag. What cannot be
-// read is told by Config. Where there is a directory all files are read until two readings in a row are the same, so that they go together
-// also when they are replaced meanwhile.
+// Read reads the file at path, if any, and the files that the settings name. Config reports read errors. Read repeats
+// until two snapshots are equal, so that it does not mix old and new files.
 func Read(path string, environ []string, flags []Setting) *Sources {
 	s := &Sources{path: path, environ: environ, flags: flags, streams: &streams{}}
 	if path != "" {
@@ -82,10 +81,10 @@ func Read(path string, environ []string, flags []Setting) *Sources {
 	return s
 }
 
-// mostReadings bounds the attempts: whoever changes files without end gets what is there.
+// mostReadings bounds the attempts, in case the files never stop changing.
 const mostReadings = 10
 
-// Again reads the same files once more, where they are now.
+// Again takes a new snapshot of the same configuration.
 func (s *Sources) Again() *Sources {
 	n := &Sources{path: s.path, environ: s.environ, flags: s.flags, fixed: s.fixed, streams: s.streams, main: s.main, mainErr: s.mainErr,
 		secretFile: s.secretFile, dir: s.dir, dirAt: s.dirAt, extras: s.extras}
@@ -124,7 +123,7 @@ func (s *Sources) readMain(read func(path string) ([]byte, error)) {
 	s.main = &Document{Name: s.path, Data: data}
 }
 
-// ifAbsent is what to do about a file that is not there; "" if something else is wrong with it.
+// ifAbsent returns the remedy if the file does not exist, and "" for other errors.
 func ifAbsent(err error, remedy string) string {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "; " + remedy
@@ -132,7 +131,7 @@ func ifAbsent(err error, remedy string) string {
 	return ""
 }
 
-// findFiles finds out which directory and other files count, from all that is said about them.
+// findFiles collects the paths that the settings name.
 func (s *Sources) findFiles() {
 	l := merge(s.main, s.environ, s.flags)
 	l.placePaths()
@@ -158,8 +157,8 @@ func (s *Sources) readExtras() {
 	}
 }
 
-// readDir reads the directory as a config map is mounted: limits.yaml is a link to ..data/limits.yaml, and ..data to a hidden folder that has a
-// new name each time. So links are followed, hidden names are not read, and a file that has two names is read once.
+// readDir reads limits_dir. It follows links, skips hidden names, and reads a file with two names once. A mounted
+// config map needs that: limits.yaml links to ..data/limits.yaml, and ..data links to a hidden directory.
 func (s *Sources) readDir() {
 	s.limits, s.entries, s.unread, s.lacking = nil, nil, nil, nil
 	if s.dir == "" {
@@ -198,8 +197,8 @@ func (s *Sources) readDir() {
 	}
 }
 
-// readSecret reads the secret's file. What came out of a stream when the node was started is what it has; one that comes later is refused like
-// every file that is no regular one, since nobody may ever write to it.
+// readSecret returns the content of the secret file. A stream is read once, at the start. A stream that appears later
+// is refused, because it may never get a writer.
 func (s *Sources) readSecret(path string) ([]byte, error) {
 	switch {
 	case path == s.streams.secret:
@@ -216,7 +215,7 @@ func (s *Sources) readSecret(path string) ([]byte, error) {
 	return data, err
 }
 
-// counts says whether a file of this name in limits_dir is read. What editors leave beside a file has other endings, or a dot before it.
+// counts reports whether a file of limits_dir is read. This excludes the backup and swap files of editors.
 func counts(name string) bool {
 	ext := filepath.Ext(name)
 	return (ext == ".yaml" || ext == ".yml") && !strings.HasPrefix(name, ".")
@@ -246,8 +245,8 @@ func (s *Sources) cannotRead(source string, at place, field string, err error, r
 	s.unread = append(s.unread, Problem{Source: source, Line: at.line, Column: at.column, Field: field, Text: text + "; " + remedy})
 }
 
-// Config is what the sources amount to. The node's name defaults to the host's. Errors are [Problems] or
-// say that the file could not be read.
+// Config merges and checks the sources. The node's name defaults to the host name. The error is [Problems], or a read
+// error.
 func (s *Sources) Config() (Config, error) {
 	if s.mainErr != nil {
 		return Config{}, s.mainErr
@@ -282,20 +281,20 @@ func (s *Sources) Given(path string) bool {
 	return ok
 }
 
-// InFile says whether the value of a field that counts is the configuration file's. Call it after Config.
+// InFile reports whether a field's final value comes from the configuration file. Call it after Config.
 func (s *Sources) InFile(path string) bool {
 	at, ok := s.fieldAt[path]
 	return ok && at.layer == inFile
 }
 
-// Path is that of the configuration file; "" if there is none.
+// Path returns the path of the configuration file, or "".
 func (s *Sources) Path() string { return s.path }
 
-// Fingerprint is the same as long as names and content of all files are, and what kept some from being read.
+// Fingerprint hashes the names, contents and read errors of all files.
 func (s *Sources) Fingerprint() [sha256.Size]byte {
 	h := sha256.New()
 	add := func(b []byte) {
-		_ = binary.Write(h, binary.BigEndian, uint64(len(b))) // a hash takes everything
+		_ = binary.Write(h, binary.BigEndian, uint64(len(b))) // writing to a hash never fails
 		h.Write(b)
 	}
 	if s.mainErr != nil {
@@ -325,8 +324,8 @@ func (s *Sources) Fingerprint() [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// Starved says that files could not be read for want of something that this process or its machine has no more of, such as file descriptors. Nothing is
-// known of the files then, neither that they have changed nor that they are wrong. Nil: what is there was read.
+// Starved returns an error if a file could not be read for lack of file descriptors or memory. Such a snapshot says
+// nothing about the files.
 func (s *Sources) Starved() error {
 	errs := []error{s.mainErr, s.secretErr, s.lacking}
 	for _, name := range slices.Sorted(maps.Keys(s.extras)) {
@@ -342,7 +341,7 @@ func lacks(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
-// Paths are the files and the directory whose content counts, also where they do not exist now. None: nothing can change.
+// Paths returns the files and the directory to watch. They need not exist.
 func (s *Sources) Paths() (paths []string) {
 	if s.path != "" && !s.fixed {
 		paths = append(paths, s.path)
@@ -365,7 +364,8 @@ func (s *Sources) LimitFiles() (names []string) {
 	return names
 }
 
-// Emptied says that the configuration file is there and has nothing in it but comments, which is what a full disk and an interrupted save leave behind.
+// Emptied returns an error if the configuration file exists but sets nothing. A full disk or an interrupted save leaves
+// such a file.
 func (s *Sources) Emptied() error {
 	if s.main == nil {
 		return nil

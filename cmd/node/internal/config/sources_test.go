@@ -125,7 +125,7 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 	}
 }
 
-// The files of the directory are of the layer of the file, wherever the directory is named: variables and flags beat both.
+// The files of limits_dir belong to the file's layer, so variables and flags override them.
 func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", apiFile, "d/b.yaml", loginFile, "e/c.yaml", loginFile, "jatah.yaml", "limits_dir: e\n")
 	cfg, err := Read(filepath.Join(dir, "jatah.yaml"),
@@ -231,10 +231,12 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==", "cluster.insecure": "true", "cluster.expect": "7", "log_refusals": "true",
 		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "shared", "redis.mode": "strict"}
 	for _, f := range nodeFields {
-		if strings.HasPrefix(f.path, edgePath+".") || strings.HasPrefix(f.path, tlsPath+".") || f.path == tokensFilePath || f.path == "insecure_admin" { // changes while the node runs
+		// These fields change while the node runs.
+		if strings.HasPrefix(f.path, edgePath+".") || strings.HasPrefix(f.path, tlsPath+".") || f.path == tokensFilePath || f.path == "insecure_admin" {
 			continue
 		}
-		if f.path == limitsDirPath || f.path == secretFilePath || f.path == secretsPath { // may change; shows in the secret
+		// These fields need no restart of their own.
+		if f.path == limitsDirPath || f.path == secretFilePath || f.path == secretsPath {
 			continue
 		}
 		value := values[f.path]

@@ -64,7 +64,7 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 	if cfg, err := s.Config(); err != nil || !slices.Equal(limitNames(cfg), []string{"a"}) {
 		t.Fatalf("%v, %v", limitNames(cfg), err)
 	}
-	if _, err := readFile(filepath.Join(limits, "pipe.yaml")); err == nil { // as if it had just taken the place of a file
+	if _, err := readFile(filepath.Join(limits, "pipe.yaml")); err == nil { // A pipe may replace a file at any moment.
 		t.Error("a pipe is read")
 	}
 	pipe(t, main, "")

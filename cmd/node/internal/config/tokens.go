@@ -13,8 +13,8 @@ import (
 
 var tokenFields = []string{"name", "role", "token", "sha256", "limits"}
 
-// readTokens reads a tokens file. plain says that a token itself stands in it. What is in the file is never shown, wherever it stands: a token that was
-// written in the wrong place is one nevertheless.
+// readTokens reads a tokens file. plain reports a token in clear text. Messages never quote the file, because a token
+// may stand in the wrong field.
 func (l *loader) readTokens(name string, data []byte) (tokens *httpapi.Tokens, plain bool) {
 	var all []httpapi.Token
 	var at ast.Node
@@ -60,7 +60,7 @@ func (w *walker) tokensFile(body ast.Node) (all []httpapi.Token, at ast.Node, pl
 	return all, at, plain
 }
 
-// token reads one; secret says that it stands there itself.
+// token reads one entry. secret reports a token in clear text.
 func (w *walker) token(n ast.Node, path string) (t httpapi.Token, secret bool) {
 	if !isMapping(n) {
 		w.problem(n, path, "needs fields, as in %s", tokenForm)
@@ -140,7 +140,7 @@ func (w *walker) roles(e entry, path string, to *httpapi.Role) {
 	}
 }
 
-// texts reads a list of texts that must have some.
+// texts reads a list of strings that must not be empty.
 func (w *walker) texts(e entry, path string) (out []string) {
 	seq, ok := e.value.(*ast.SequenceNode)
 	if !ok || len(seq.Values) == 0 {
@@ -158,7 +158,7 @@ func (w *walker) texts(e entry, path string) (out []string) {
 	return out
 }
 
-// plainToken is an error for who writes the file.
+// plainToken removes the package's prefix from an error.
 func plainToken(err error) string {
 	return strings.TrimPrefix(err.Error(), httpapi.ErrToken.Error()+": ")
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// The words that this package has in common with definition, in which limits are read.
+// These are short names for functions of package definition.
 
 func under(path, name string) string { return definition.Under(path, name) }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/jatah-io/jatah/internal/definition"
 )
 
-// What is read of limits is read in package definition; here is what YAML makes of it.
+// Package definition reads limits. This file converts YAML nodes into its values.
 
 type kind = definition.Kind
 
@@ -21,7 +21,7 @@ const (
 	list     = definition.List
 )
 
-// reader tells its problems to the loader.
+// reader returns a Reader that reports mistakes to the loader.
 func (w *walker) reader() definition.Reader {
 	return definition.Reader{
 		Problem: func(at definition.Value, path, text string) { w.problem(nodeOf(at), path, "%s", text) },
@@ -31,7 +31,7 @@ func (w *walker) reader() definition.Reader {
 
 func nodeOf(v definition.Value) ast.Node { return v.At.(ast.Node) }
 
-// valueOf is a node and all below it.
+// valueOf converts a node with its children.
 func valueOf(n ast.Node) definition.Value {
 	v := shallow(n)
 	switch n := n.(type) {
@@ -49,7 +49,7 @@ func valueOf(n ast.Node) definition.Value {
 	return v
 }
 
-// shallow is a node without what is below it.
+// shallow converts a node without its children.
 func shallow(n ast.Node) definition.Value {
 	v := definition.Value{At: n, Text: "something else"}
 	switch n := n.(type) {
@@ -80,9 +80,8 @@ func shallow(n ast.Node) definition.Value {
 	return v
 }
 
-// unsplit undoes what the parser does to host:port in a list inside braces,
-// {join: [10.0.0.1:7946]}: it takes the colon for that of a key, which by the
-// YAML specification it is only when white space follows.
+// unsplit repairs host:port in {join: [10.0.0.1:7946]}. The parser reads it as a key and a value, although YAML
+// requires white space after a key's colon.
 func unsplit(n ast.Node) (string, bool) {
 	m, ok := n.(*ast.MappingNode)
 	if !ok || m.IsFlowStyle || len(m.Values) != 1 {

@@ -13,31 +13,30 @@ import (
 	"github.com/jatah-io/jatah/internal/proc"
 )
 
-// nodes is how many nodes the demo has: the fewest of which a majority stays.
+// nodes is the size of the smallest cluster that keeps a majority after one crash.
 const nodes = 3
 
 // Options says what to show. Every field is needed.
 type Options struct {
 	Limit      jatah.Limit
-	Duration   time.Duration // of the load, or longer until the killed node is back; starting takes some seconds more
+	Duration   time.Duration // the least time of the load; it lasts until the killed node is back
 	Executable string        // is run with `serve` and its flags
 	Environ    []string      // of the nodes
 	Out        io.Writer
 	Terminal   bool // Out can move its cursor
 }
 
-// The fault: one node is killed after this part of the time, and started again
-// after that part.
+// The node is killed and restarted after these fractions of the duration.
 const (
 	killAfter    = 0.40
 	restartAfter = 0.60
-	afterReturn  = 0.10 // of the time is left at least when the node is back
+	afterReturn  = 0.10 // the least fraction that remains after the node's return
 )
 
 // show is one run of the demo.
 type show struct {
 	Options
-	logs      string // a directory for what the nodes print
+	logs      string // a directory for the logs of the nodes
 	processes []*process
 	services  []*service
 	journal   *journal
@@ -46,14 +45,14 @@ type show struct {
 	busy      int // gets most of the requests
 	victim    int // owner of the hot key, which is killed
 
-	length time.Duration // of the load, as it came
+	length time.Duration // the measured time of the load
 
 	mu     sync.Mutex
 	states [nodes]string
 	fault  fault
 }
 
-// fault is when things happened to the victim, and how often a node was paused because the machine was busy with something else.
+// fault records the times of the victim's events, and how often a busy machine paused a node.
 type fault struct {
 	killed, back         time.Duration
 	pausesBefore, pauses int
@@ -74,14 +73,13 @@ var users = []string{"ada", "ben", "cleo", "dan", "eva", "finn"}
 
 const hotShare = 0.7 // of all requests
 
-// offeredPerSecond is five times the limit: with hotShare 3.5 times for the hot
-// key. It is bounded below, so that there is something to see with a limit of
-// 100 a minute, and above by what two cores can send and answer.
+// offeredPerSecond returns five times the limit, so the hot key gets 3.5 times. A lower bound keeps slow limits
+// interesting. An upper bound fits two cores.
 func offeredPerSecond(rate float64) float64 { return min(max(5*rate, 200), 2000) }
 
 func perSecond(r jatah.Rate) float64 { return float64(r.Count) / r.Per.Seconds() }
 
-// burst of a limit whose definition may leave it out.
+// burst returns the given or default burst.
 func burst(l jatah.Limit) int64 {
 	if l.Burst == 0 {
 		return l.Rate.Count
@@ -120,7 +118,7 @@ func Run(ctx context.Context, o Options) (kept bool, err error) {
 // startAll starts a service for each node, and the nodes.
 func (s *show) startAll(ctx context.Context) error {
 	s.journal = newJournal(users)
-	// Services choose their ports first: the addresses that are found free after that must stay so.
+	// The services take their ports first, so that they cannot take a port that was chosen for a node.
 	for i := range nodes {
 		service, err := startService(i, s.Limit.Name, s.journal)
 		if err != nil {
@@ -162,8 +160,7 @@ func compact(l jatah.Limit) string {
 	return fmt.Sprintf("%s=%s,burst=%d,mode=%s,fallback=%s,overshoot=%g", l.Name, l.Rate, burst(l), l.Mode, l.Fallback, l.Overshoot)
 }
 
-// choose makes the owner of the hot key the victim, the fault that hurts most,
-// and another node the busy one.
+// choose picks the victim and the busy node. The victim owns the hot key, because that crash hurts most.
 func (s *show) choose(ctx context.Context) error {
 	owner, err := s.services[0].owner(ctx, users[0])
 	if err != nil {
@@ -229,7 +226,7 @@ func (s *show) stage(ctx context.Context) error {
 		return fmt.Errorf("demo: %w", err)
 	}
 	s.mu.Lock()
-	// What the victim counted dies with it, so it is kept apart.
+	// The victim's counters die with it, so save them.
 	s.fault.killed, s.fault.pausesBefore, s.fault.pauses = killed, before, ofVictim
 	s.mu.Unlock()
 	s.setState(s.victim, "killed")
@@ -276,7 +273,7 @@ func (s *show) setState(node int, state string) {
 	s.states[node] = state
 }
 
-// cleanUp ends everything that was started, the processes together.
+// cleanUp stops all services and processes.
 func (s *show) cleanUp() {
 	for _, service := range s.services {
 		service.close()

@@ -1,20 +1,12 @@
-// Package demo shows a cluster at work on one machine: three nodes as real
-// processes with real sockets, a small HTTP service before each, heavy and
-// skewed load, one node killed without warning and brought back, and a verdict
-// from what was measured.
+// Package demo shows a cluster of three real processes on one machine. It sends a heavy, skewed load, kills one node,
+// restarts it, and judges the result.
 //
-// Words. A service is a small web application as users would write it; before
-// it answers a request it asks its node for a decision (POST /v1/take), and so
-// the demo shows the way that works from every language. The hot key is the
-// user who sends far more than the limit lets through; the busy node is the one
-// that gets most of the requests.
+// A service is a small web application in front of a node. It calls POST /v1/take for each request. The hot key is a
+// user far above the limit. The busy node gets most of the requests.
 //
-// Guarantees. The verdict is computed from the moments at which the services
-// sent each question and had its answer, by the packages envelope and judge. It
-// is "broken" if more was admitted than the limit promises, or if anything but a
-// fallback refused a user within the limit. No process outlives the demo, on
-// Linux not even when the demo itself is killed.
+// The packages envelope and judge compute the verdict from the times of all requests and answers. A promise is broken
+// if too much was admitted, or if anything but a fallback refused a user within the limit. No process outlives the
+// demo. On Linux that holds even if the demo is killed.
 //
-// Not guaranteed: the latencies of another day. All processes and the load
-// share the cores of one machine.
+// Latencies vary between runs, because all processes share one machine.
 package demo

@@ -19,8 +19,7 @@ func newJournal(keys []string) *journal { return &journal{start: time.Now(), key
 
 func (j *journal) now() time.Duration { return time.Since(j.start) }
 
-// keyIndex is -1 for a user who is not of the load, such as one who tries a
-// service by hand.
+// keyIndex returns -1 for a user outside the load, such as a person with curl.
 func (j *journal) keyIndex(key string) int { return slices.Index(j.keys, key) }
 
 func (j *journal) add(r record) {
@@ -29,7 +28,7 @@ func (j *journal) add(r record) {
 	j.records = append(j.records, r)
 }
 
-// since are the decisions that were there after a moment.
+// since returns the decisions that were answered after a moment.
 func (j *journal) since(from time.Duration) []record {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -11,12 +11,10 @@ import (
 	"time"
 )
 
-// workers bounds the requests that run at once: more than a second's worth of
-// an owner's silence asks for at the default load, few enough for any machine.
+// workers bounds the concurrent requests. At the default load, that covers an owner that is silent for a second.
 const workers = 192
 
-// load offers requests at a steady pace, whether or not answers come: an open
-// loop, as users are. A balancer sends what a dead service would get to others.
+// load sends requests at a steady pace and does not wait for answers. Like a balancer, it avoids a dead service.
 type load struct {
 	services []*service
 	perSec   float64
@@ -88,7 +86,7 @@ func draw(rng *rand.Rand, probabilities []float64) int {
 func (l *load) send(client *http.Client, j job) {
 	resp, err := client.Get("http://" + l.services[j.node].addr + "/hello?user=" + url.QueryEscape(l.names[j.key]))
 	if err != nil {
-		return // the service counts what it could not answer
+		return // the service counts its own failures
 	}
 	io.Copy(io.Discard, resp.Body)
 	resp.Body.Close()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// draw shows the state until ctx ends; a picture is then brought up to date.
+// draw shows the state until ctx ends, and then updates the picture once more.
 func (s *show) draw(ctx context.Context) {
 	interval := time.Second // a line each time
 	if s.Terminal {
@@ -29,7 +29,7 @@ func (s *show) draw(ctx context.Context) {
 	}
 }
 
-// picture is what can be seen at one moment.
+// picture is the state that the screen shows at one moment.
 type picture struct {
 	elapsed, total time.Duration
 	rows           []row
@@ -45,7 +45,7 @@ type row struct {
 	last        summary
 }
 
-// gauge is what the hot key was admitted against the most that it may be.
+// gauge compares the hot key's admissions with their bound.
 type gauge struct {
 	user       string
 	admitted   int
@@ -100,7 +100,7 @@ func bar(part float64, width int) string {
 	return strings.Repeat("█", full) + strings.Repeat("░", width-full)
 }
 
-// short prints a latency in milliseconds, which is what there is room for.
+// short formats a latency in milliseconds.
 func short(d time.Duration) string {
 	if d == 0 {
 		return "-"

@@ -29,8 +29,7 @@ func (p *process) ready(ctx context.Context) error {
 	return p.WaitReady(ctx, proc.HTTPReady("http://"+p.http+"/readyz"))
 }
 
-// pauses is how often the running process found that it had not run for so
-// long that it was sure of nothing, as its metrics tell; 0 if it does not answer.
+// pauses reads from the node's metrics how often the process stood still. It returns 0 if the node does not answer.
 func (p *process) pauses() int {
 	client := &http.Client{Timeout: 2 * time.Second}
 	resp, err := client.Get("http://" + p.http + "/metrics")

@@ -73,7 +73,7 @@ func (v *verdict) broken(format string, args ...any) {
 	v.say("  BROKEN: "+format, args...)
 }
 
-// whole drops the fraction of a token that comes from where an interval was cut.
+// whole drops the fraction of a token that the edge of an interval causes.
 func whole(e envelope.Excess) int { return int(max(e.Tokens, 0) + 1e-6) }
 
 // addExcess adds by how much one user's worst excess over b + r*t grew in each phase.

@@ -15,7 +15,7 @@ type screen interface {
 	note(string)
 	// settle leaves the last picture as it is; notes go below it.
 	settle()
-	// close makes the terminal as it was.
+	// close restores the terminal.
 	close()
 }
 

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// outcome is what became of a request.
+// outcome is the result of a request.
 type outcome uint8
 
 const (
@@ -43,7 +43,7 @@ type service struct {
 	addr   string
 }
 
-// startService begins to answer requests; before the first one, say the address of its node.
+// startService starts serving. Set the node's address before the first request.
 func startService(node int, limit string, log *journal) (*service, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -51,8 +51,7 @@ func startService(node int, limit string, log *journal) (*service, error) {
 	}
 	s := &service{
 		node: node, limit: limit, log: log, addr: ln.Addr().String(),
-		// No time limit of its own: how long a decision takes while a node is
-		// down is what the demo shows.
+		// There is no timeout, because the demo measures how long decisions take while a node is down.
 		client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers}},
 	}
 	s.server = &http.Server{Handler: s, ReadHeaderTimeout: 5 * time.Second}
@@ -142,7 +141,7 @@ func (s *service) ask(req *http.Request, answer any) (int, error) {
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(answer); err != nil {
 		return 0, err
 	}
-	// Reads what is left, a line feed, so that the connection is used again.
+	// Read the final line feed, so that the connection can be reused.
 	io.Copy(io.Discard, resp.Body)
 	return resp.StatusCode, nil
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// verdict is what the run showed.
+// verdict is the result of the run.
 type verdict struct {
 	kept  bool
 	lines []string
@@ -32,7 +32,7 @@ func hotIn(from, to time.Duration) func(record) bool {
 	return func(r record) bool { return r.key == 0 && r.done >= from && r.done < to }
 }
 
-// judgeHotKey compares what the hot key was admitted with b + r*t.
+// judgeHotKey compares the hot key's admissions with b + r*t.
 func (v *verdict) judgeHotKey(s *show, records []record, f fault, end time.Duration) {
 	r, b := perSecond(s.Limit.Rate), float64(burst(s.Limit))
 	last := end
@@ -54,8 +54,8 @@ func (v *verdict) judgeHotKey(s *show, records []record, f fault, end time.Durat
 		used(0, f.killed, b), used(f.killed, min(f.back, end), 0), s.name(s.victim), used(f.back, end, 0))
 }
 
-// usedOf is what the hot key was admitted in a part of the run over r*t and
-// what is allowed besides; not ok if nothing was asked then.
+// usedOf divides the hot key's admissions in a part of the run by r*t plus an allowance. ok is false if there were no
+// requests.
 func (s *show) usedOf(records []record, from, to time.Duration, extra float64) (part float64, ok bool) {
 	hot := summarize(records, hotIn(from, to))
 	allowed := extra + perSecond(s.Limit.Rate)*(to-from).Seconds()
@@ -65,7 +65,7 @@ func (s *show) usedOf(records []record, from, to time.Duration, extra float64) (
 	return float64(hot.admitted) / allowed, true
 }
 
-// count is a number of things that have a regular plural.
+// count formats a number with a noun in singular or plural.
 func count(n int, thing string) string {
 	if n != 1 {
 		thing += "s"
@@ -73,7 +73,7 @@ func count(n int, thing string) string {
 	return fmt.Sprintf("%d %s", n, thing)
 }
 
-// describeFault says how the fault felt to those who sent requests.
+// describeFault describes the effect of the crash on the callers.
 func (v *verdict) describeFault(s *show, records []record, f fault, end time.Duration) {
 	calm := summarize(records, func(r record) bool { return r.done < f.killed })
 	v.say("  decision time in calm: p50 %s, p99 %s", short(calm.p50), short(calm.p99))

@@ -1,11 +1,9 @@
-// Package watch tells that files may have changed, in whichever way they are replaced.
+// Package watch reports that files may have changed.
 //
-// Words. A file is watched by the directories that its name leads through: the one it is in, and where there are links on the way, the one
-// that each of them is in. So a file that is written over, renamed over, deleted and made anew is noticed, and so is a link that
-// is switched: that of a mounted config map is a directory further up, not the file.
+// It watches the directory of a file, and the directory of each link on the way to it. So it notices a file that is
+// overwritten, renamed or recreated. It also notices a switched link, as in a mounted config map.
 //
-// Not guaranteed: that anything has changed when something is told, nor that all changes are told: some file systems, such as those over a network,
-// tell nothing. So compare what is read, and look from time to time without being told.
+// A report may be false, and network file systems report nothing. So compare the content, and also poll.
 package watch
 
 import (
@@ -24,7 +22,7 @@ type Watcher struct {
 	done    chan struct{}
 }
 
-// New makes a watcher that watches nothing yet. The error is the system's, which may have no more watches to give.
+// New returns a watcher without any paths. It fails if the system has no watches left.
 func New() (*Watcher, error) {
 	fs, err := fsnotify.NewWatcher()
 	if err != nil {
@@ -35,7 +33,7 @@ func New() (*Watcher, error) {
 	return w, nil
 }
 
-// Changed has an element when something has changed since it was last read. It is never closed.
+// Changed returns a channel that receives a value after a change. The channel is never closed.
 func (w *Watcher) Changed() <-chan struct{} { return w.changed }
 
 // Close ends the watch.
@@ -65,9 +63,9 @@ func (w *Watcher) run() {
 	}
 }
 
-// Watch watches these files and directories, which need not exist, and no others. Call it again after a change: directories may have been replaced and
-// links may lead elsewhere now. What changes while it runs may be missed, so read the files afterwards. The error is the first of a
-// directory that cannot be watched; the others are.
+// Watch replaces the set of watched files and directories. They need not exist. Call it again after each change,
+// because links may lead elsewhere. Read the files afterwards, because a change during the call may be missed. Watch
+// returns the first error, and still watches the other directories.
 func (w *Watcher) Watch(paths []string) error {
 	want := map[string]bool{}
 	for _, path := range paths {
@@ -88,7 +86,7 @@ func (w *Watcher) Watch(paths []string) error {
 			if watched[dir] && os.SameFile(info, w.armed[dir]) {
 				continue
 			}
-			if watched[dir] { // what was watched has another name now
+			if watched[dir] { // the watched directory was renamed
 				w.drop(dir)
 			}
 			w.armed[dir] = info
@@ -106,11 +104,10 @@ func (w *Watcher) drop(dir string) {
 	delete(w.armed, dir)
 }
 
-// mostLinks is how many links may lead to a file, so that a circle of them ends.
+// mostLinks bounds the links on the way to a file, so that a cycle ends.
 const mostLinks = 40
 
-// directories are those in which a change can make another file of the path, or give it another content; of what does not exist, those on the way
-// to it as far as they do.
+// directories returns the existing directories in which a change can affect the path.
 func directories(path string) (dirs []string) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -136,7 +133,7 @@ func directories(path string) (dirs []string) {
 				at, target = volume+string(filepath.Separator), target[len(volume):]
 			}
 			rest = append(split(target), rest[1:]...)
-		case len(rest) == 1 && info.IsDir(): // it may be replaced, and files in it
+		case len(rest) == 1 && info.IsDir(): // the directory or its files may be replaced
 			return append(dirs, at, next)
 		case len(rest) == 1:
 			return append(dirs, at)
@@ -147,7 +144,7 @@ func directories(path string) (dirs []string) {
 	return append(dirs, at)
 }
 
-// split are the elements of a path without those that mean nothing. ".." stays, as it is to be followed from where a link has led.
+// split returns the elements of a path. It keeps "..", whose meaning depends on the links before it.
 func split(path string) []string {
 	return strings.FieldsFunc(path, func(r rune) bool { return os.IsPathSeparator(uint8(r)) && r < 128 })
 }
