@@ -102,7 +102,8 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 		if err := g.sites.Check(r); err != nil {
 			g.crossSite.Add(1)
 			return nil, &problem{slug: "cross-site", status: http.StatusForbidden,
-				detail: "A page of another site sent this by a browser; calls that change something come from no browser, or from a page of this address."}
+				detail: "A page of another site sent this by a browser; " +
+					"calls that change something come from no browser, or from a page of this address."}
 		}
 	}
 	a := g.access.Load()
@@ -125,18 +126,22 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 	switch {
 	case token == nil:
 		g.unknown.Add(1)
-		p := &problem{slug: "unauthenticated", status: http.StatusUnauthorized, challenge: challenge + `, error="invalid_token"`,
-			detail: "This node knows no such token; it may have been replaced. Send one that is in its tokens_file."}
+		p := &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
+			challenge: challenge + `, error="invalid_token"`,
+			detail:    "This node knows no such token; it may have been replaced. Send one that is in its tokens_file."}
 		return nil, p.forProxy(asked)
 	case !token.Roles.may(need):
 		g.forbidden.Add(1)
-		p := &problem{slug: "forbidden", status: http.StatusForbidden, challenge: challenge + `, error="insufficient_scope", scope="` + need.String() + `"`,
-			detail: "This call needs a token with the role " + need.String() + "; that of " + quote(token.Name) + " has " + token.Roles.String() + "."}
+		p := &problem{slug: "forbidden", status: http.StatusForbidden,
+			challenge: challenge + `, error="insufficient_scope", scope="` + need.String() + `"`,
+			detail: "This call needs a token with the role " + need.String() + "; that of " + quote(token.Name) +
+				" has " + token.Roles.String() + "."}
 		return nil, p.forProxy(asked)
 	case asked && len(token.Limits) > 0:
 		g.forbidden.Add(1)
 		return nil, (&problem{slug: "forbidden", status: http.StatusForbidden,
-			detail: "Forward auth decides by rules, which may use any limit; a token for some limits only cannot ask by it."}).forProxy(asked)
+			detail: "Forward auth decides by rules, which may use any limit; " +
+				"a token for some limits only cannot ask by it."}).forProxy(asked)
 	}
 	return token, nil
 }
@@ -152,18 +157,21 @@ func presented(r *http.Request, asked bool) (string, *problem) {
 	}
 	if asked {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
-			detail: "This node wants a token with the role take: let the proxy set it in the header " + TokenHeader + "."}
+			detail: "This node wants a token with the role take: let the proxy set it in the header " + TokenHeader +
+				"."}
 	}
 	if len(own) > 1 {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized, challenge: challenge,
 			detail: "There are several headers " + TokenHeader + ": send one, with one token."}
 	}
 	const scheme = "Bearer "
-	if given := r.Header["Authorization"]; len(given) == 1 && len(given[0]) > len(scheme) && strings.EqualFold(given[0][:len(scheme)], scheme) {
+	if given := r.Header["Authorization"]; len(given) == 1 && len(given[0]) > len(scheme) &&
+		strings.EqualFold(given[0][:len(scheme)], scheme) {
 		return strings.TrimLeft(given[0][len(scheme):], " "), nil
 	}
 	return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized, challenge: challenge,
-		detail: "This node wants a token: send one header Authorization: Bearer ... with one that is in its tokens_file."}
+		detail: "This node wants a token: send one header Authorization: Bearer ... " +
+			"with one that is in its tokens_file."}
 }
 
 // forProxy changes the status to 400 for forward auth. A proxy would read 401 or 403 as a denial of its client.
@@ -204,7 +212,8 @@ func notLocal(r *http.Request) *problem {
 	}
 	return &problem{slug: "admin-is-local", status: http.StatusForbidden,
 		detail: "Without tokens an admin call is answered on the node's own machine only, and " + why +
-			": call it there by http://127.0.0.1, or give the node a tokens_file and send a token with the role admin. " +
+			": call it there by http://127.0.0.1, " +
+			"or give the node a tokens_file and send a token with the role admin. " +
 			"Where all who reach the address may do everything, the node's setting insecure_admin says so."}
 }
 
@@ -255,7 +264,8 @@ func (h *Handler) outOfScope(ctx context.Context, limit []byte) *problem {
 	}
 	h.gate.forbidden.Add(1)
 	return &problem{slug: "forbidden", status: http.StatusForbidden, field: "limit",
-		detail: "The token of " + quote(token.Name) + " is not for the limit " + quote(string(limit)) + "; it is for " + strings.Join(token.Limits, ", ") + "."}
+		detail: "The token of " + quote(token.Name) + " is not for the limit " + quote(string(limit)) + "; it is for " +
+			strings.Join(token.Limits, ", ") + "."}
 }
 
 // note logs a refused call. It writes at most one line a second, so that an attacker cannot fill the disk.
@@ -265,5 +275,6 @@ func (g *gatekeeper) note(r *http.Request, p *problem) {
 		g.unsaid.Add(1)
 		return
 	}
-	g.log.Warn("call refused", "reason", p.slug, "call", r.Method+" "+quote(r.URL.Path), "peer", r.RemoteAddr, "others", g.unsaid.Swap(0))
+	g.log.Warn("call refused", "reason", p.slug, "call", r.Method+" "+quote(r.URL.Path), "peer", r.RemoteAddr, "others",
+		g.unsaid.Swap(0))
 }

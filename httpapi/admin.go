@@ -91,8 +91,10 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, peekBody{
 		Held:  held,
 		Limit: l.Limit().Name, Key: keyBody(parts), Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
-		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding, Credit: st.Credit,
-		RetryAfterMS: millis(st.RetryAfter), ResetAfterMS: millis(st.ResetAfter), AgeMS: ceilDiv(st.Age, time.Millisecond),
+		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
+		Credit:       st.Credit,
+		RetryAfterMS: millis(st.RetryAfter), ResetAfterMS: millis(st.ResetAfter),
+		AgeMS: ceilDiv(st.Age, time.Millisecond),
 	})
 }
 
@@ -100,7 +102,8 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 func ownerSilent(st jatah.State) *problem {
 	p := undecided("The owner of the key did not answer; look again.")
 	if st.Age > 0 {
-		p.detail += fmt.Sprintf(" What this node knew %v ago: %d tokens left.", st.Age.Round(time.Millisecond), st.Remaining)
+		p.detail += fmt.Sprintf(" What this node knew %v ago: %d tokens left.", st.Age.Round(time.Millisecond),
+			st.Remaining)
 	}
 	return p
 }

@@ -67,7 +67,8 @@ func (l *Listener) Share(other net.Listener) *Listener { return &Listener{other,
 
 // Stats returns the current counts.
 func (l *Listener) Stats() ConnectionStats {
-	return ConnectionStats{Open: int(l.open.Load()), Accepted: l.accepted.Load(), RefusedTotal: l.refused.Load(), RefusedByAddress: l.refusedByPeer.Load()}
+	return ConnectionStats{Open: int(l.open.Load()), Accepted: l.accepted.Load(), RefusedTotal: l.refused.Load(),
+		RefusedByAddress: l.refusedByPeer.Load()}
 }
 
 // Accept returns the next connection that is within the bounds.
@@ -114,7 +115,8 @@ func (l *Listener) admit(c net.Conn) net.Conn {
 
 func (l *Listener) warn(of string, most int, c net.Conn) {
 	if l.full.comes(time.Now()) {
-		l.log.Warn("connections are refused, as there are as many as may be", "of", of, "most", most, "peer", c.RemoteAddr().String())
+		l.log.Warn("connections are refused, as there are as many as may be", "of", of, "most", most, "peer",
+			c.RemoteAddr().String())
 	}
 }
 

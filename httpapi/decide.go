@@ -131,7 +131,8 @@ func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scr
 		case conflict:
 			return answer{}, &problem{
 				slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity, field: "Idempotency-Key",
-				detail: "This Idempotency-Key was used within the last minute with another body or query; use a new key for a new request.",
+				detail: "This Idempotency-Key was used within the last minute with another body or query; " +
+					"use a new key for a new request.",
 			}
 		case crowded:
 			p := undecided("Too many requests with an Idempotency-Key are in flight; try again, or send it without.")
@@ -155,7 +156,8 @@ func (h *Handler) lead(r *http.Request, e *repeat, decide decider, s *scratch, d
 		now := time.Since(h.start)
 		h.repeats.finish(now, e, kept)
 		if n := h.repeats.droppedEarly(now); n > 0 {
-			h.cfg.Logger.Warn("answers for repeats were forgotten before their minute was over; raise the bounds for idempotency keys", "answers", n)
+			h.cfg.Logger.Warn("answers for repeats were forgotten before their minute was over; "+
+				"raise the bounds for idempotency keys", "answers", n)
 		}
 	}()
 	// A client that hangs up is likely to repeat. So finish the decision and remember it. The limiter bounds the time.

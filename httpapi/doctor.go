@@ -84,9 +84,11 @@ func (v *visits) join(ctx context.Context, look func(context.Context) (inspect.D
 }
 
 func doctorOf(d *inspect.Diagnosis) doctorBody {
-	b := doctorBody{Node: d.Node, Answered: append([]string{}, d.Answered...), Missing: append([]string{}, d.Missing...), Findings: make([]findingBody, len(d.Findings))}
+	b := doctorBody{Node: d.Node, Answered: append([]string{}, d.Answered...),
+		Missing: append([]string{}, d.Missing...), Findings: make([]findingBody, len(d.Findings))}
 	for i, f := range d.Findings {
-		b.Findings[i] = findingBody{Check: f.Check, Level: "problem", Nodes: append([]string{}, f.Nodes...), Problem: f.Problem, Advice: f.Advice}
+		b.Findings[i] = findingBody{Check: f.Check, Level: "problem", Nodes: append([]string{}, f.Nodes...),
+			Problem: f.Problem, Advice: f.Advice}
 		if f.Note {
 			b.Findings[i].Level = "note"
 		}

@@ -60,13 +60,15 @@ func (h *Handler) edgeStats(w http.ResponseWriter, r *http.Request) {
 	for _, e := range h.edges() {
 		for _, s := range e.Stats() {
 			b.Rules = append(b.Rules, ruleBody{
-				Rule: s.Rule, Admitted: s.Admitted, Refused: s.Refused, WouldRefuse: s.WouldRefuse, Undecided: s.Undecided,
+				Rule: s.Rule, Admitted: s.Admitted, Refused: s.Refused, WouldRefuse: s.WouldRefuse,
+				Undecided:   s.Undecided,
 				BadRequests: s.BadRequests, Soft: s.Soft, Paused: s.Paused, Dropped: s.Dropped,
 			})
 		}
 		for _, c := range e.Candidates() {
 			one := candidateBody{
-				Rule: c.Rule, Limit: c.Limit, Candidate: c.Candidate, Requests: c.Requests, Refused: c.Refused, Live: c.RefusedLive, Missed: c.Missed,
+				Rule: c.Rule, Limit: c.Limit, Candidate: c.Candidate, Requests: c.Requests, Refused: c.Refused,
+				Live: c.RefusedLive, Missed: c.Missed,
 			}
 			refused, live := c.Percent()
 			one.RefusedPercent, one.LivePercent = math.Round(refused*100)/100, math.Round(live*100)/100

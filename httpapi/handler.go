@@ -239,7 +239,8 @@ func (h *Handler) register() {
 	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, &problem{
 			slug: "unknown-path", status: http.StatusNotFound,
-			detail: "There is nothing at " + quote(r.URL.EscapedPath()) + "; the calls are below /v1/, for example POST /v1/take.",
+			detail: "There is nothing at " + quote(r.URL.EscapedPath()) +
+				"; the calls are below /v1/, for example POST /v1/take.",
 		})
 	})
 }

@@ -43,10 +43,12 @@ type limitBody struct {
 func bodyOf(l jatah.Limit) limitBody {
 	b := limitBody{
 		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
-		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun, Parent: l.Parent,
+		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun,
+		Parent:   l.Parent,
 		Calendar: l.Calendar, Timezone: l.Timezone, Queue: l.Queue, MaxWait: spanOf(l.MaxWait),
-		BurstRate: rateOf(l.BurstRate), BurstThreshold: rateOf(l.BurstThreshold), BurstTime: spanOf(l.BurstTime), MaxLog: l.MaxLog,
-		Costs: l.Costs,
+		BurstRate: rateOf(l.BurstRate), BurstThreshold: rateOf(l.BurstThreshold), BurstTime: spanOf(l.BurstTime),
+		MaxLog: l.MaxLog,
+		Costs:  l.Costs,
 	}
 	switch {
 	case b.Algorithm == jatah.Concurrency:

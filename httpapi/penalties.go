@@ -74,7 +74,9 @@ func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) 
 }
 
 // askPenalties asks all nodes. A node without an API has no edge, and so nothing to say.
-func (h *Handler) askPenalties(ctx context.Context, q penaltyQuestion, each func(node string, a penaltyAnswer)) (answered, missing []string) {
+func (h *Handler) askPenalties(
+	ctx context.Context, q penaltyQuestion, each func(node string, a penaltyAnswer),
+) (answered, missing []string) {
 	question, err := json.Marshal(q)
 	if err != nil {
 		return nil, nil // cannot happen with these fields
@@ -122,7 +124,8 @@ func (h *Handler) listPenalties(w http.ResponseWriter, r *http.Request) {
 		}
 	})
 	slices.SortStableFunc(all, func(a, b penaltyBody) int {
-		return cmp.Or(cmp.Compare(b.LeftMS, a.LeftMS), cmp.Compare(b.Level, a.Level), cmp.Compare(b.Refusals, a.Refusals))
+		return cmp.Or(cmp.Compare(b.LeftMS, a.LeftMS), cmp.Compare(b.Level, a.Level),
+			cmp.Compare(b.Refusals, a.Refusals))
 	})
 	writeJSON(w, map[string]any{"penalties": all[:min(len(all), q.N)], "answered": answered, "missing": missing})
 }
@@ -170,20 +173,24 @@ func (h *Handler) liftPenalty(w http.ResponseWriter, r *http.Request) {
 	}
 	lifted := []string{}
 	key := []byte(jatah.Key(query["key"]...))
-	_, missing := h.askPenalties(r.Context(), penaltyQuestion{Lift: true, Rule: rule, Key: key}, func(node string, a penaltyAnswer) {
-		if a.Lifted {
-			lifted = append(lifted, node)
-		}
-	})
+	_, missing := h.askPenalties(r.Context(), penaltyQuestion{Lift: true, Rule: rule, Key: key},
+		func(node string, a penaltyAnswer) {
+			if a.Lifted {
+				lifted = append(lifted, node)
+			}
+		})
 	switch {
 	case len(lifted) > 0:
 		writeJSON(w, map[string]any{"lifted": lifted, "missing": missing})
 	case len(missing) > 0:
-		writeProblem(w, undecided("No node that answered has paused this key by the rule %s, but %s did not answer; try again.", quote(rule), strings.Join(missing, ", ")))
+		writeProblem(w,
+			undecided("No node that answered has paused this key by the rule %s, but %s did not answer; try again.",
+				quote(rule), strings.Join(missing, ", ")))
 	default:
 		writeProblem(w, &problem{
 			slug: "unknown-penalty", status: http.StatusNotFound, field: "key",
-			detail: "No node has paused this key by the rule " + quote(rule) + ", nor counted refusals of it; GET /v1/penalties lists them.",
+			detail: "No node has paused this key by the rule " + quote(rule) +
+				", nor counted refusals of it; GET /v1/penalties lists them.",
 		})
 	}
 }

@@ -25,15 +25,18 @@ func underPlan(l *jatah.Limiter, name string) (*jatah.Limiter, *problem) {
 	names := slices.Sorted(maps.Keys(d.Plans))
 	switch {
 	case len(names) == 0:
-		return nil, unknownPlan("The limit %s has no plan %s, and no other; leave plan out, or define it.", quote(d.Name), quote(name))
+		return nil, unknownPlan("The limit %s has no plan %s, and no other; leave plan out, or define it.",
+			quote(d.Name), quote(name))
 	case len(names) > knownLimits:
 		names = append(names[:knownLimits], fmt.Sprintf("and %d more", len(names)-knownLimits))
 	}
-	return nil, unknownPlan("The limit %s has no plan %s; it has %s.", quote(d.Name), quote(name), strings.Join(names, ", "))
+	return nil, unknownPlan("The limit %s has no plan %s; it has %s.", quote(d.Name), quote(name),
+		strings.Join(names, ", "))
 }
 
 func unknownPlan(format string, args ...any) *problem {
-	return &problem{slug: "unknown-plan", status: http.StatusBadRequest, field: "plan", detail: fmt.Sprintf(format, args...)}
+	return &problem{slug: "unknown-plan", status: http.StatusBadRequest, field: "plan",
+		detail: fmt.Sprintf(format, args...)}
 }
 
 // amountsBody is a plan in a definition, as in the configuration file.

@@ -36,7 +36,8 @@ type problem struct {
 }
 
 func badField(field, format string, args ...any) *problem {
-	return &problem{slug: "bad-field", status: http.StatusBadRequest, field: field, detail: fmt.Sprintf(format, args...)}
+	return &problem{slug: "bad-field", status: http.StatusBadRequest, field: field,
+		detail: fmt.Sprintf(format, args...)}
 }
 
 func badBody(format string, args ...any) *problem {
@@ -44,12 +45,14 @@ func badBody(format string, args ...any) *problem {
 }
 
 func badQuery(field, format string, args ...any) *problem {
-	return &problem{slug: "bad-query", status: http.StatusBadRequest, field: field, detail: fmt.Sprintf(format, args...)}
+	return &problem{slug: "bad-query", status: http.StatusBadRequest, field: field,
+		detail: fmt.Sprintf(format, args...)}
 }
 
 // undecided is the problem of a request that the node could not decide.
 func undecided(format string, args ...any) *problem {
-	return &problem{slug: "undecided", status: http.StatusServiceUnavailable, detail: fmt.Sprintf(format, args...), retry: time.Second}
+	return &problem{slug: "undecided", status: http.StatusServiceUnavailable, detail: fmt.Sprintf(format, args...),
+		retry: time.Second}
 }
 
 // problemOf turns an error of the node into a problem.
@@ -68,12 +71,15 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, errs.ErrConcurrency):
 		return badField("limit", "The limit %s counts permits; use /v1/acquire and /v1/release.", quote(limit))
 	case errors.Is(err, errs.ErrNotConcurrency):
-		return badField("limit", "The limit %s gives no permits, since its algorithm is not concurrency; use /v1/take.", quote(limit))
+		return badField("limit", "The limit %s gives no permits, since its algorithm is not concurrency; use /v1/take.",
+			quote(limit))
 	case errors.Is(err, errs.ErrTTL):
-		return badField("ttl_ms", "ttl_ms must be more than 0 and at most the ttl of the limit; leave it out for that, and renew.")
+		return badField("ttl_ms",
+			"ttl_ms must be more than 0 and at most the ttl of the limit; leave it out for that, and renew.")
 	case errors.Is(err, jatah.ErrPermit):
 		return &problem{slug: "unknown-permit", status: http.StatusNotFound, field: "permit",
-			detail: "There is no such permit for this limit and key: it was released, or has expired, or the node that gave it is gone."}
+			detail: "There is no such permit for this limit and key: it was released, or has expired, " +
+				"or the node that gave it is gone."}
 	case errors.Is(err, jatah.ErrClosed):
 		if _, ok := h.node.Lookup(limit); !ok && h.node.Ready() == nil {
 			return h.unknownLimit(limit) // removed since it was looked up
@@ -84,7 +90,8 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		p.reason = "no-owner"
 		return p
 	case errors.Is(err, jatah.ErrOverflow):
-		return undecided("The memory for keys is full and no key can be forgotten yet; raise the bound on keys, or the rate so that they fill sooner.")
+		return undecided("The memory for keys is full and no key can be forgotten yet; raise the bound on keys, " +
+			"or the rate so that they fill sooner.")
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return undecided("The request ended before it was decided.")
 	}

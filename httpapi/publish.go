@@ -68,7 +68,9 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	case err != nil:
 		return limit, badBody("The body cannot be read: %v.", err)
 	case v.Shape != definition.Group:
-		return limit, badBody(`The body is %s; send the fields of the limit, for example {"rate":"100/min","burst":20}.`, v.Describe())
+		return limit,
+			badBody(`The body is %s; send the fields of the limit, for example {"rate":"100/min","burst":20}.`,
+				v.Describe())
 	}
 	if v, p = withoutAddress(v, name); p != nil {
 		return limit, p
@@ -100,7 +102,9 @@ func withoutAddress(v definition.Value, name string) (definition.Value, *problem
 		switch m.Name.Text {
 		case "name":
 			if named = true; m.Value.Shape != definition.String || m.Value.Text != name {
-				return v, badField("name", "name is %s, and the address names %s; make them the same, or leave name out.", m.Value.Describe(), quote(name))
+				return v, badField("name",
+					"name is %s, and the address names %s; make them the same, or leave name out.", m.Value.Describe(),
+					quote(name))
 			}
 		case "origin":
 			if m.Value.Shape != definition.String || m.Value.Text != originAPI && m.Value.Text != originLocal {
@@ -173,11 +177,14 @@ func publishProblem(err error, name string) *problem {
 	text := strings.TrimPrefix(err.Error(), jatah.ErrLimit.Error()+" ")
 	switch {
 	case errors.Is(err, errs.ErrDefined):
-		return conflict("defined-here", "The limit %s is defined by the file or the program of this node; change it there.", quote(name))
+		return conflict("defined-here",
+			"The limit %s is defined by the file or the program of this node; change it there.", quote(name))
 	case errors.Is(err, errs.ErrParent):
-		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.", quote(name), strings.TrimPrefix(err.Error(), errs.ErrParent.Error()+": "))
+		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.",
+			quote(name), strings.TrimPrefix(err.Error(), errs.ErrParent.Error()+": "))
 	case errors.Is(err, jatah.ErrUnknownLimit):
-		return conflict("changed-meanwhile", "The limit %s was removed at another node at this moment; look at it and send it again.", quote(name))
+		return conflict("changed-meanwhile",
+			"The limit %s was removed at another node at this moment; look at it and send it again.", quote(name))
 	case errors.Is(err, errs.ErrNotSaved):
 		return &problem{slug: "not-saved", status: http.StatusInsufficientStorage,
 			detail: "Nothing was changed, because this node could not save the change (" + definition.Plain(err) +

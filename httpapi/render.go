@@ -22,7 +22,8 @@ type face struct {
 
 func newFace(t *inside.Terms) *face {
 	name := appendJSON([]byte(`,"limit":`), t.Name)
-	f := &face{Terms: t, heads: fields.FixedOf(&t.Limit), beforeKey: string(append(name, `,"key":`...)), cost: `,"cost":`}
+	f := &face{Terms: t, heads: fields.FixedOf(&t.Limit), beforeKey: string(append(name, `,"key":`...)),
+		cost: `,"cost":`}
 	if t.Plan != "" {
 		f.cost = string(appendJSON([]byte(`,"plan":`), t.Plan)) + f.cost
 	}
@@ -83,7 +84,8 @@ func neverReason(l *jatah.Limit, cost int64) string {
 		if len(l.Rates) > 0 || burstOf(*l) == nil {
 			word = "most that can pass at once,"
 		}
-		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the " + word + " " + strconv.FormatInt(most, 10) + "; it is never possible"
+		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the " + word + " " + strconv.FormatInt(most,
+			10) + "; it is never possible"
 	}
 	return "no wait helps"
 }
@@ -122,5 +124,6 @@ func (c *Config) decisionHeads(v *fields.Set, f *face, d *jatah.Decision, length
 
 // fields are the headers that decisions have.
 func (c *Config) fields() fields.Options {
-	return fields.Options{OmitRateLimit: c.OmitRateLimit, OmitXRateLimit: c.OmitXRateLimit, Legacy: c.Legacy, ResetEpoch: c.ResetEpoch}
+	return fields.Options{OmitRateLimit: c.OmitRateLimit, OmitXRateLimit: c.OmitXRateLimit, Legacy: c.Legacy,
+		ResetEpoch: c.ResetEpoch}
 }

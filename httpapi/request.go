@@ -41,7 +41,8 @@ func readBody(r *http.Request, buf []byte) ([]byte, *problem) {
 }
 
 func tooLarge() *problem {
-	return &problem{slug: "body-too-large", status: http.StatusRequestEntityTooLarge, detail: "The body is larger than 1 MiB (1048576 bytes); send smaller batches."}
+	return &problem{slug: "body-too-large", status: http.StatusRequestEntityTooLarge,
+		detail: "The body is larger than 1 MiB (1048576 bytes); send smaller batches."}
 }
 
 // checkType refuses a body that is declared to be something else than JSON.
@@ -51,12 +52,14 @@ func checkType(head http.Header) *problem {
 		return nil
 	}
 	media, _, err := mime.ParseMediaType(types[0])
-	if err == nil && (media == "application/json" || strings.HasPrefix(media, "application/") && strings.HasSuffix(media, "+json")) {
+	if err == nil && (media == "application/json" || strings.HasPrefix(media, "application/") &&
+		strings.HasSuffix(media, "+json")) {
 		return nil
 	}
 	return &problem{
 		slug: "not-json", status: http.StatusUnsupportedMediaType,
-		detail: "The Content-Type is " + quote(types[0]) + "; send application/json, or none (with curl: --json instead of -d).",
+		detail: "The Content-Type is " + quote(types[0]) +
+			"; send application/json, or none (with curl: --json instead of -d).",
 	}
 }
 
@@ -76,7 +79,8 @@ func denyStatus(r *http.Request) (int, *problem) {
 	}
 	code, err := strconv.Atoi(given[0])
 	if len(given) != 1 || err != nil || len(given[0]) != 3 || code/100 != 2 && code/100 != 4 {
-		return 0, badQuery(name, "deny_status must be one status from 200 to 299 or from 400 to 499, for example 200 or 403.")
+		return 0, badQuery(name,
+			"deny_status must be one status from 200 to 299 or from 400 to 499, for example 200 or 403.")
 	}
 	return code, nil
 }
@@ -92,7 +96,8 @@ func readQuery(r *http.Request, known ...string) (url.Values, *problem) {
 			if len(known) == 0 {
 				return nil, badQuery(name, "There is no parameter %s; this call takes none.", quote(name))
 			}
-			return nil, badQuery(name, "There is no parameter %s; this call knows %s.", quote(name), strings.Join(known, ", "))
+			return nil, badQuery(name, "There is no parameter %s; this call knows %s.", quote(name),
+				strings.Join(known, ", "))
 		}
 	}
 	return query, nil

@@ -63,7 +63,9 @@ func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Du
 }
 
 // ListenAndServe is [NewListener], [NewServer] and [Serve] on a TCP address such as 127.0.0.1:8080.
-func ListenAndServe(ctx context.Context, addr string, handler http.Handler, log *slog.Logger, drain time.Duration) error {
+func ListenAndServe(
+	ctx context.Context, addr string, handler http.Handler, log *slog.Logger, drain time.Duration,
+) error {
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
 	if err != nil {
 		return fmt.Errorf("httpapi: %w", err)

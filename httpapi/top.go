@@ -80,7 +80,8 @@ func readTop(r *http.Request) (limit string, n int, p *problem) {
 	}
 	n, err := strconv.Atoi(given)
 	if err != nil || n < 1 || n > inspect.MaxTop {
-		return "", 0, badQuery("n", "n must be a whole number from 1 to %d, how many keys to list of each limit.", inspect.MaxTop)
+		return "", 0, badQuery("n", "n must be a whole number from 1 to %d, how many keys to list of each limit.",
+			inspect.MaxTop)
 	}
 	return limit, n, nil
 }
@@ -94,9 +95,11 @@ func atMostOne(query url.Values, name string) (string, *problem) {
 }
 
 func topOf(t *inspect.Top) topBody {
-	b := topBody{Limits: make([]topLimitBody, len(t.Limits)), Answered: append([]string{}, t.Answered...), Missing: append([]string{}, t.Missing...)}
+	b := topBody{Limits: make([]topLimitBody, len(t.Limits)), Answered: append([]string{}, t.Answered...),
+		Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
-		b.Limits[i] = topLimitBody{Limit: l.Limit, SpanMS: ceilDiv(l.Span, time.Millisecond), Sample: l.Sample, Used: topKeysOf(l.Used), Refused: topKeysOf(l.Refused)}
+		b.Limits[i] = topLimitBody{Limit: l.Limit, SpanMS: ceilDiv(l.Span, time.Millisecond), Sample: l.Sample,
+			Used: topKeysOf(l.Used), Refused: topKeysOf(l.Refused)}
 	}
 	return b
 }
@@ -104,7 +107,8 @@ func topOf(t *inspect.Top) topBody {
 func topKeysOf(ks []inspect.TopKey) []topKeyBody {
 	bs := make([]topKeyBody, len(ks)) // not nil: an empty list is [], not null
 	for i, k := range ks {
-		bs[i] = topKeyBody{keyBody(inspect.SplitKey(k.Key)), k.Used, thousandths(k.UsedRate), k.UsedError, k.Refused, thousandths(k.RefusedRate), k.RefusedError}
+		bs[i] = topKeyBody{keyBody(inspect.SplitKey(k.Key)), k.Used, thousandths(k.UsedRate), k.UsedError, k.Refused,
+			thousandths(k.RefusedRate), k.RefusedError}
 	}
 	return bs
 }

@@ -41,9 +41,11 @@ func advice(cfg config.Config) []string {
 	switch {
 	case !beyondLoopback(cfg.HTTP):
 	case cfg.Tokens == nil && cfg.InsecureAdmin:
-		all = append(all, "insecure_admin: whoever reaches "+cfg.HTTP+" may change limits, reset keys and forget members")
+		all = append(all,
+			"insecure_admin: whoever reaches "+cfg.HTTP+" may change limits, reset keys and forget members")
 	case cfg.Tokens == nil && (cfg.TLS == nil || cfg.TLS.ClientAuth != config.RequireCertificate):
-		all = append(all, "no tokens_file: whoever reaches "+cfg.HTTP+" may take and read; admin calls are answered on this machine only")
+		all = append(all, "no tokens_file: whoever reaches "+cfg.HTTP+
+			" may take and read; admin calls are answered on this machine only")
 	case cfg.Tokens != nil && cfg.TLS == nil:
 		all = append(all, "tokens without tls: they cross the network of "+cfg.HTTP+" in the clear")
 	}
@@ -70,7 +72,8 @@ func describeAccess(w io.Writer, cfg config.Config) {
 				clients = ", clients need a certificate"
 			}
 		}
-		fmt.Fprintf(w, "TLS with a certificate until %s%s\n", t.Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339), clients)
+		fmt.Fprintf(w, "TLS with a certificate until %s%s\n", t.Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339),
+			clients)
 	}
 	if cfg.Tokens != nil {
 		fmt.Fprintf(w, "callers need one of %d tokens\n", cfg.Tokens.Len())
@@ -95,9 +98,13 @@ func newAccessMetrics(ln *httpapi.Listener, api func() *httpapi.Handler) *access
 	return &accessMetrics{ln: ln, api: api,
 		open:     def("connections", "Connections of the HTTP API that are open now."),
 		accepted: def("connections_accepted_total", "Connections that were let in."),
-		refused:  def("connections_refused_total", "Connections that were closed at once, because of all that are open or of those from one address.", "bound"),
-		denied: def("calls_refused_total", "Calls that were refused: without a token (missing), with one that is none (unknown), without the role or for other limits (forbidden), "+
-			"admin calls from elsewhere where there are no tokens (not_local), calls that a page of another site sent (cross_site).", "reason"),
+		refused: def("connections_refused_total",
+			"Connections that were closed at once, because of all that are open or of those from one address.",
+			"bound"),
+		denied: def("calls_refused_total", "Calls that were refused: without a token (missing), "+
+			"with one that is none (unknown), without the role or for other limits (forbidden), "+
+			"admin calls from elsewhere where there are no tokens (not_local), "+
+			"calls that a page of another site sent (cross_site).", "reason"),
 	}
 }
 
@@ -119,7 +126,8 @@ func (m *accessMetrics) Collect(ch chan<- prometheus.Metric) {
 	count(m.refused, c.RefusedTotal, "all")
 	count(m.refused, c.RefusedByAddress, "address")
 	for reason, n := range map[string]uint64{
-		"missing": a.Missing, "unknown": a.Unknown, "forbidden": a.Forbidden, "not_local": a.NotLocal, "cross_site": a.CrossSite,
+		"missing": a.Missing, "unknown": a.Unknown, "forbidden": a.Forbidden, "not_local": a.NotLocal,
+		"cross_site": a.CrossSite,
 	} {
 		count(m.denied, n, reason)
 	}

@@ -38,9 +38,12 @@ const defaultAddr = "http://127.0.0.1:8080"
 
 // register adds the flags. After parsing, variables fill in the flags that were not given.
 func (a *api) register(flags *flagSet) {
-	flags.StringVar(&a.base, "addr", "", "`address` of a node's HTTP API, such as https://n1:8443; or JATAH_ADDR (default "+defaultAddr+")")
-	flags.StringVar(&a.tokenFile, "token-file", "", "a `file` with the token to send; or JATAH_TOKEN_FILE, or the token itself in JATAH_TOKEN")
-	flags.StringVar(&a.ca, "ca", "", "a `file` with the authorities of the node's certificate, in PEM; or JATAH_CA (default those of the system)")
+	flags.StringVar(&a.base, "addr", "",
+		"`address` of a node's HTTP API, such as https://n1:8443; or JATAH_ADDR (default "+defaultAddr+")")
+	flags.StringVar(&a.tokenFile, "token-file", "",
+		"a `file` with the token to send; or JATAH_TOKEN_FILE, or the token itself in JATAH_TOKEN")
+	flags.StringVar(&a.ca, "ca", "",
+		"a `file` with the authorities of the node's certificate, in PEM; or JATAH_CA (default those of the system)")
 	flags.StringVar(&a.cert, "cert", "", "a `file` with a client certificate, in PEM; or JATAH_CERT")
 	flags.StringVar(&a.key, "key", "", "a `file` with the client certificate's key; or JATAH_KEY")
 	flags.parsed = append(flags.parsed, a.complete)
@@ -84,7 +87,8 @@ func (a *api) dial() (err error) {
 	}
 	text := strings.TrimPrefix(err.Error(), client.ErrConfig.Error()+": ")
 	for _, words := range [][2]string{
-		{"Token and TokenFile are both there", "JATAH_TOKEN and JATAH_TOKEN_FILE are both there"}, {"Addrs: ", "--addr: "}, {"TokenFile: ", "--token-file: "}, {"Token ", "JATAH_TOKEN "},
+		{"Token and TokenFile are both there", "JATAH_TOKEN and JATAH_TOKEN_FILE are both there"},
+		{"Addrs: ", "--addr: "}, {"TokenFile: ", "--token-file: "}, {"Token ", "JATAH_TOKEN "},
 		{"CAFile: ", "--ca: "}, {"CertFile and KeyFile: ", "--cert and --key: "},
 	} {
 		if rest, ok := strings.CutPrefix(text, words[0]); ok {
@@ -119,7 +123,8 @@ func (a *api) advise(p *client.Problem) error {
 	switch {
 	case p.Status == http.StatusUnauthorized && a.token == "" && a.tokenFile == "":
 		return fmt.Errorf("%w; name a file with a token by --token-file or JATAH_TOKEN_FILE", err)
-	case p.Status == http.StatusBadRequest && strings.HasPrefix(p.Detail, "Client sent an HTTP request to an HTTPS server"):
+	case p.Status == http.StatusBadRequest &&
+		strings.HasPrefix(p.Detail, "Client sent an HTTP request to an HTTPS server"):
 		return fmt.Errorf("%s answers by TLS only: write https:// in --addr", a.base)
 	}
 	return err
@@ -143,9 +148,12 @@ func (a *api) unanswered(err error) error {
 	case strings.Contains(text, "client conn could not be established"), // the node closed before the request
 		// Or during it.
 		strings.HasPrefix(a.base, "https://") && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)):
-		return answered{fmt.Errorf("%w; if the node wants a certificate of those who ask (client_ca_file), name one by --cert and --key", plain(err))}
-	case strings.Contains(text, "certificate required"), strings.Contains(text, "bad certificate"), strings.Contains(text, "unknown certificate authority"):
-		return answered{fmt.Errorf("%w; the node wants a certificate that its client_ca_file has signed: name it by --cert and --key", plain(err))}
+		return answered{fmt.Errorf("%w; if the node wants a certificate of those who ask (client_ca_file), "+
+			"name one by --cert and --key", plain(err))}
+	case strings.Contains(text, "certificate required"), strings.Contains(text, "bad certificate"),
+		strings.Contains(text, "unknown certificate authority"):
+		return answered{fmt.Errorf("%w; the node wants a certificate that its client_ca_file has signed: "+
+			"name it by --cert and --key", plain(err))}
 	}
 	return fmt.Errorf("%w; is the node running, and is --addr right?", plain(err))
 }
@@ -169,7 +177,8 @@ func take(ctx context.Context, c console, args []string) error {
 		body["plan"] = *plan
 	}
 	// 503 with a decision is a denial by fallback; one without is an error of the call.
-	_, answer, err := node.call(ctx, http.MethodPost, "/v1/take", body, http.StatusOK, http.StatusTooManyRequests, http.StatusServiceUnavailable)
+	_, answer, err := node.call(ctx, http.MethodPost, "/v1/take", body, http.StatusOK, http.StatusTooManyRequests,
+		http.StatusServiceUnavailable)
 	if err != nil {
 		return err
 	}
@@ -313,7 +322,8 @@ func forget(ctx context.Context, c console, args []string) error {
 		return err
 	}
 	name := flags.Arg(0)
-	_, _, err := node.call(ctx, http.MethodPost, "/v1/forget?node="+url.QueryEscape(name), nil, http.StatusOK, http.StatusNoContent)
+	_, _, err := node.call(ctx, http.MethodPost, "/v1/forget?node="+url.QueryEscape(name), nil, http.StatusOK,
+		http.StatusNoContent)
 	if err != nil {
 		return err
 	}

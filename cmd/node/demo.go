@@ -31,7 +31,8 @@ func runDemo(ctx context.Context, c console, args []string) error {
 		return usageError{"demo", err}
 	}
 	if *length < 5*time.Second {
-		return usageError{"demo", fmt.Errorf("--duration %v is too short to kill a node and bring it back: use 5s or more", *length)}
+		return usageError{"demo",
+			fmt.Errorf("--duration %v is too short to kill a node and bring it back: use 5s or more", *length)}
 	}
 	executable, err := os.Executable()
 	if err != nil {
@@ -63,7 +64,8 @@ func demoLimit(text, mode string) (jatah.Limit, error) {
 		return jatah.Limit{}, fmt.Errorf("--limit has %d limits: the demo shows one", len(cfg.Limits))
 	}
 	if l := cfg.Limits[0]; l.Algorithm != "" && l.Algorithm != jatah.TokenBucket || len(l.Rates) > 0 {
-		return l, errors.New("--limit is no plain token_bucket: the demo's verdict is about one rate and a burst; try others with `jatah serve --limit ...`")
+		return l, errors.New("--limit is no plain token_bucket: the demo's verdict is about one rate and a burst; " +
+			"try others with `jatah serve --limit ...`")
 	}
 	if cfg.Limits[0].Rate.Count == 0 {
 		return jatah.Limit{}, errors.New("--limit has the rate 0, which admits nothing: there would be nothing to see")
@@ -79,7 +81,8 @@ func withoutSettings(environ []string) []string {
 // isTerminal says whether escape codes are welcome; see https://no-color.org.
 func isTerminal(out io.Writer, environ []string) bool {
 	for _, e := range environ {
-		if name, value, _ := strings.Cut(e, "="); name == "NO_COLOR" && value != "" || name == "TERM" && value == "dumb" {
+		if name, value, _ := strings.Cut(e, "="); name == "NO_COLOR" && value != "" ||
+			name == "TERM" && value == "dumb" {
 			return false
 		}
 	}

@@ -30,7 +30,8 @@ func describeLimit(l jatah.Limit) string {
 	add(l.Calendar != "", "calendar %s in %s", l.Calendar, cmp.Or(l.Timezone, "UTC"))
 	add(l.Queue > 0, "queue %d", l.Queue)
 	add(l.MaxWait > 0, "longest wait %v", l.MaxWait)
-	add(l.Algorithm == jatah.BurstAverage, "%s while the average of %v is below %s", l.BurstRate, l.BurstTime, l.BurstThreshold)
+	add(l.Algorithm == jatah.BurstAverage, "%s while the average of %v is below %s", l.BurstRate, l.BurstTime,
+		l.BurstThreshold)
 	add(l.Algorithm == jatah.Concurrency, "each for at most %v unless renewed", cmp.Or(l.TTL, time.Minute))
 	add(l.MaxLog > 0, "log %d", l.MaxLog)
 	mode := l.Mode

@@ -94,7 +94,8 @@ func describeUses(r *config.EdgeRule, limits []jatah.Limit) string {
 		text += "; all or none"
 	}
 	if r.Soft != nil {
-		text += fmt.Sprintf("; from %g of a limit on with the header %s", r.Soft.From, cmp.Or(r.Soft.Header, edge.SoftHeader))
+		text += fmt.Sprintf("; from %g of a limit on with the header %s", r.Soft.From,
+			cmp.Or(r.Soft.Header, edge.SoftHeader))
 	}
 	if r.Pause != nil {
 		text += "; who goes on when refused is paused, longer each time"

@@ -88,9 +88,12 @@ func doctor(ctx context.Context, c console, args []string) error {
 	case *path == "" || given:
 		return cannotRun{err}
 	case errors.As(err, &there): // so its ports are in use, as they should be
-		v.Findings = append(v.Findings, problemOf("members", "Say it by --token-file, --ca, --cert and --key, or --addr, and ask again.", "The node at %s is there and did not say how it is: %v.", node.base, err))
+		v.Findings = append(v.Findings, problemOf("members",
+			"Say it by --token-file, --ca, --cert and --key, or --addr, and ask again.",
+			"The node at %s is there and did not say how it is: %v.", node.base, err))
 	default:
-		v.Findings = append(v.Findings, noteOf("members", "Start it, and ask again.", "No node answers at %s, so only the file and this machine were looked at.", node.base))
+		v.Findings = append(v.Findings, noteOf("members", "Start it, and ask again.",
+			"No node answers at %s, so only the file and this machine were looked at.", node.base))
 		if cfg != nil {
 			v.Findings = append(v.Findings, machineFindings(ctx, cfg)...)
 		}
@@ -109,7 +112,8 @@ func (v *visit) readConfig(path string, environ []string) (*config.Config, error
 	case err != nil:
 		for line := range strings.Lines(err.Error()) {
 			if line = strings.TrimSpace(line); line != "" {
-				v.Findings = append(v.Findings, problemOf("config", "Correct it; jatah check says the same.", "%s", line))
+				v.Findings = append(v.Findings,
+					problemOf("config", "Correct it; jatah check says the same.", "%s", line))
 			}
 		}
 		return nil, nil
@@ -123,10 +127,12 @@ func (v *visit) ask(ctx context.Context, node *api) error {
 	status, answer, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
 	switch {
 	case status == http.StatusServiceUnavailable:
-		v.Findings = append(v.Findings, problemOf("members", "Wait until /readyz says 200, and ask again.", "The node at %s cannot be asked yet, or no more: %v.", node.base, err))
+		v.Findings = append(v.Findings, problemOf("members", "Wait until /readyz says 200, and ask again.",
+			"The node at %s cannot be asked yet, or no more: %v.", node.base, err))
 		return nil
 	case status == http.StatusNotFound:
-		return answered{fmt.Errorf("the node at %s is of a version without a doctor: update it; or what answers there is no node", node.base)}
+		return answered{fmt.Errorf("the node at %s is of a version without a doctor: update it; "+
+			"or what answers there is no node", node.base)}
 	case err != nil && status != 0:
 		return answered{err}
 	case err != nil:
@@ -168,7 +174,8 @@ func (v *visit) print(w io.Writer, problems int) {
 		fmt.Fprintf(w, "looked at %s and this machine\n", v.Config)
 	}
 	if v.Node != "" {
-		fmt.Fprintf(w, "asked %s at %s; %d of %d nodes answered", printable(v.Node), v.Addr, len(v.Answered), len(v.Answered)+len(v.Missing))
+		fmt.Fprintf(w, "asked %s at %s; %d of %d nodes answered", printable(v.Node), v.Addr, len(v.Answered),
+			len(v.Answered)+len(v.Missing))
 		if len(v.Missing) > 0 {
 			fmt.Fprintf(w, ", not %s", printable(strings.Join(v.Missing, ", ")))
 		}

@@ -36,7 +36,8 @@ func configFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 		all = append(all, limitFindings(cfg, l)...)
 	}
 	if len(cfg.Limits) == 0 && cfg.Redis.Address == "" {
-		all = append(all, noteOf("limits", "Define limits in the file, in limits_dir, or over the API.", "There are no limits: every take is answered with 404."))
+		all = append(all, noteOf("limits", "Define limits in the file, in limits_dir, or over the API.",
+			"There are no limits: every take is answered with 404."))
 	}
 	return all
 }
@@ -46,8 +47,10 @@ func secretFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 		return nil
 	}
 	if cfg.Node.Insecure && len(cfg.Node.Secrets) == 0 {
-		all = append(all, problemOf("secret", "Set cluster.secret_file (make the secret with: openssl rand -base64 32) and remove insecure.",
-			"cluster.insecure is set: who can send packets to %s can join, and read and change what is counted.", cfg.Node.Bind))
+		all = append(all, problemOf("secret",
+			"Set cluster.secret_file (make the secret with: openssl rand -base64 32) and remove insecure.",
+			"cluster.insecure is set: who can send packets to %s can join, and read and change what is counted.",
+			cfg.Node.Bind))
 	}
 	path, field := cfg.SecretFile, "cluster.secret_file"
 	for _, f := range []string{"cluster.secret", "cluster.secrets"} {
@@ -59,8 +62,11 @@ func secretFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 		return all
 	}
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && othersRead(info.Mode()) {
-		all = append(all, problemOf("secret", fmt.Sprintf("Run: chmod o-rwx %s. Who may have read it before should not know the secret that counts: make another.", path),
-			"Every user of this machine can read %s, with the value of %s (its mode is %04o).", path, field, info.Mode().Perm()))
+		all = append(all, problemOf("secret",
+			fmt.Sprintf("Run: chmod o-rwx %s. Who may have read it before should not know the secret that counts: "+
+				"make another.", path),
+			"Every user of this machine can read %s, with the value of %s (its mode is %04o).", path, field,
+			info.Mode().Perm()))
 	}
 	return all
 }
@@ -74,14 +80,17 @@ func stateFindings(sources *config.Sources, cfg *config.Config) (all []finding) 
 		for _, l := range cfg.Limits {
 			if per := longest(l); per >= longLimit {
 				return []finding{noteOf("state", "Set state_dir on every node, to a directory that survives a restart.",
-					"The limit %s counts over %v and state_dir is not set: after a stop of all nodes its keys start full.", l.Name, per)}
+					"The limit %s counts over %v and state_dir is not set: "+
+						"after a stop of all nodes its keys start full.", l.Name, per)}
 			}
 		}
 		return nil
 	}
 	if !sources.Given("node") {
-		all = append(all, problemOf("state", "Set node (JATAH_NODE, --node) to a name that stays: in Kubernetes that of a pod of a StatefulSet.",
-			"state_dir is set and node is not: the files are named after the host, %s, and found again only where that stays the same.", cfg.Node.Node))
+		all = append(all, problemOf("state",
+			"Set node (JATAH_NODE, --node) to a name that stays: in Kubernetes that of a pod of a StatefulSet.",
+			"state_dir is set and node is not: the files are named after the host, %s, "+
+				"and found again only where that stays the same.", cfg.Node.Node))
 	}
 	return append(all, directoryFindings(dir)...)
 }
@@ -102,10 +111,12 @@ func longest(l jatah.Limit) (per time.Duration) {
 // directoryFindings writes and renames a file in state_dir, as a node does.
 func directoryFindings(dir string) (all []finding) {
 	in := existingPart(dir)
-	advice := "Give the user of the service the directory: in a unit of systemd StateDirectory=, in Kubernetes fsGroup, else chown."
+	advice := "Give the user of the service the directory: in a unit of systemd StateDirectory=, " +
+		"in Kubernetes fsGroup, else chown."
 	f, err := os.CreateTemp(in, ".jatah-doctor-*")
 	if err != nil {
-		return []finding{problemOf("state", advice, "This user cannot write to %s, where state_dir is: %v.", in, reason(err))}
+		return []finding{problemOf("state", advice, "This user cannot write to %s, where state_dir is: %v.", in,
+			reason(err))}
 	}
 	name := f.Name()
 	defer os.Remove(name)
@@ -120,10 +131,12 @@ func directoryFindings(dir string) (all []finding) {
 		}
 	}
 	if err != nil {
-		all = append(all, problemOf("state", "Use a directory of an ordinary local file system.", "A file in %s cannot be written and renamed: %v.", in, reason(err)))
+		all = append(all, problemOf("state", "Use a directory of an ordinary local file system.",
+			"A file in %s cannot be written and renamed: %v.", in, reason(err)))
 	}
 	if free, ok := freeSpace(in); ok && free < leastSpace {
-		all = append(all, problemOf("state", "Make room, or use another directory.", "%s has %d MiB left.", in, free>>20))
+		all = append(all,
+			problemOf("state", "Make room, or use another directory.", "%s has %d MiB left.", in, free>>20))
 	}
 	return all
 }
@@ -143,13 +156,16 @@ func clusterFindings(cfg *config.Config) (all []finding) {
 			"grace is %v: after a cut of that length each side may enforce the whole limit by itself.", n.Grace))
 	}
 	if n.AskTimeout > longAsk {
-		all = append(all, problemOf("ask_timeout", "Leave ask_timeout at 50ms, or set it to some round trips.", "ask_timeout is %v: so long requests wait when an owner is silent.", n.AskTimeout))
+		all = append(all, problemOf("ask_timeout", "Leave ask_timeout at 50ms, or set it to some round trips.",
+			"ask_timeout is %v: so long requests wait when an owner is silent.", n.AskTimeout))
 	}
 	if n.Expect > 0 && len(n.Join) > n.Expect {
-		all = append(all, problemOf("expect", "Set expect to the number of nodes, or remove from join who is none.", "join lists %d addresses and expect is %d.", len(n.Join), n.Expect))
+		all = append(all, problemOf("expect", "Set expect to the number of nodes, or remove from join who is none.",
+			"join lists %d addresses and expect is %d.", len(n.Join), n.Expect))
 	}
 	if len(n.Join) == 0 {
-		all = append(all, noteOf("join", "Name the other nodes in join, on all of them.", "join is empty: this node finds the others only if they name it, and after a cut not by itself."))
+		all = append(all, noteOf("join", "Name the other nodes in join, on all of them.",
+			"join is empty: this node finds the others only if they name it, and after a cut not by itself."))
 	}
 	// Not for two nodes: with expect, neither could start without the other.
 	if len(n.Join) > 0 && len(n.Join) != 2 && n.Expect == 0 && n.Grace != jatah.Never {
@@ -162,18 +178,22 @@ func clusterFindings(cfg *config.Config) (all []finding) {
 
 func limitFindings(cfg *config.Config, l jatah.Limit) (all []finding) {
 	if l.DryRun {
-		all = append(all, noteOf("limits", "Remove dry_run when its numbers are as they should be.", "The limit %s counts and refuses nothing.", l.Name))
+		all = append(all, noteOf("limits", "Remove dry_run when its numbers are as they should be.",
+			"The limit %s counts and refuses nothing.", l.Name))
 	}
 	if l.Fallback == jatah.FallbackAllow {
-		all = append(all, problemOf("limits", "Use fallback: share, or wait, unless passing everything is meant.", "The limit %s has fallback: allow: while the owner of a key is silent everything passes.", l.Name))
+		all = append(all, problemOf("limits", "Use fallback: share, or wait, unless passing everything is meant.",
+			"The limit %s has fallback: allow: while the owner of a key is silent everything passes.", l.Name))
 	}
 	most := l.Capacity()
 	if most == 0 && l.Algorithm != jatah.Concurrency {
-		all = append(all, noteOf("limits", "Set another rate if that is not meant.", "The limit %s has rate 0: it refuses everything.", l.Name))
+		all = append(all, noteOf("limits", "Set another rate if that is not meant.",
+			"The limit %s has rate 0: it refuses everything.", l.Name))
 	}
 	nodes := int64(max(cfg.Node.Expect, len(cfg.Node.Join)))
 	if l.Mode == jatah.Split && cfg.Node.Bind != "" && most > 0 && most < nodes {
-		all = append(all, problemOf("limits", "Use mode: hybrid, or a burst of at least the number of nodes.", "The limit %s is split and lets %d through at once: of %d nodes some have nothing.", l.Name, most, nodes))
+		all = append(all, problemOf("limits", "Use mode: hybrid, or a burst of at least the number of nodes.",
+			"The limit %s is split and lets %d through at once: of %d nodes some have nothing.", l.Name, most, nodes))
 	}
 	return all
 }

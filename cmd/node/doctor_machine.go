@@ -28,8 +28,10 @@ func machineFindings(ctx context.Context, cfg *config.Config) (all []finding) {
 	all = append(all, portFindings("udp", cfg.Node.Bind, "bind under cluster")...)
 	all = append(all, seedFindings(ctx, cfg)...)
 	if most, ok := receiveBufferMax(); ok && most < wantedBuffer {
-		all = append(all, noteOf("buffer", "Set it to 4194304 (deploy/sysctl-jatah.conf). Clusters of some nodes do without.",
-			"The sysctl net.core.rmem_max is %d: nodes ask for a UDP receive buffer of %d bytes.", most, wantedBuffer))
+		all = append(all,
+			noteOf("buffer", "Set it to 4194304 (deploy/sysctl-jatah.conf). Clusters of some nodes do without.",
+				"The sysctl net.core.rmem_max is %d: nodes ask for a UDP receive buffer of %d bytes.", most,
+				wantedBuffer))
 	}
 	return all
 }
@@ -59,7 +61,8 @@ func portFindings(network, address, setting string) []finding {
 		if name := whoListens(network, address); name != "" {
 			who = name
 		}
-		return []finding{problemOf("ports", "Stop it, or choose another address with "+setting+".", "%s listens on %s (%s), and it is no node that answers.", who, address, network)}
+		return []finding{problemOf("ports", "Stop it, or choose another address with "+setting+".",
+			"%s listens on %s (%s), and it is no node that answers.", who, address, network)}
 	}
 	// The error has its own advice.
 	what, advice, ok := strings.Cut(bindError(err, address, setting).Error(), "; choose ")
@@ -91,7 +94,9 @@ func seedFindings(ctx context.Context, cfg *config.Config) []finding {
 func seedFinding(ctx context.Context, seed string) []finding {
 	if host := seedHost(seed); host != "" {
 		if _, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host); err != nil {
-			return []finding{problemOf("join", "Correct the name, or the DNS; a headless service of Kubernetes needs publishNotReadyAddresses.", "%s in join cannot be looked up: %v.", host, err)}
+			return []finding{problemOf("join",
+				"Correct the name, or the DNS; a headless service of Kubernetes needs publishNotReadyAddresses.",
+				"%s in join cannot be looked up: %v.", host, err)}
 		}
 	}
 	if _, _, err := net.SplitHostPort(seed); err != nil {
@@ -105,5 +110,7 @@ func seedFinding(ctx context.Context, seed string) []finding {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return nil // it does not run yet, or is this node itself
 	}
-	return []finding{problemOf("join", "Open TCP and UDP to it in firewalls and network policies, or remove it from join if it is gone for good.", "%s in join does not answer: %v.", seed, err)}
+	return []finding{problemOf("join",
+		"Open TCP and UDP to it in firewalls and network policies, or remove it from join if it is gone for good.",
+		"%s in join does not answer: %v.", seed, err)}
 }

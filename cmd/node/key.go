@@ -88,7 +88,8 @@ func (f *keyFlags) members(ctx context.Context) (alive []client.Member, err erro
 			alive = append(alive, m)
 		case inspect.Failed:
 			// A failed member may come back with its old secrets.
-			return nil, fmt.Errorf("%s has failed: bring it back, or say `jatah forget %s` if it is gone for good", m.Name, m.Name)
+			return nil, fmt.Errorf("%s has failed: bring it back, or say `jatah forget %s` if it is gone for good",
+				m.Name, m.Name)
 		}
 	}
 	return alive, nil
@@ -202,7 +203,8 @@ func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 		return err
 	}
 	if len(s.secrets) > 2 {
-		return fmt.Errorf("%s has %d secrets: this changes one for another; remove those by hand that no node uses (`jatah key list --addr` tells)", f.file, len(s.secrets))
+		return fmt.Errorf("%s has %d secrets: this changes one for another; "+
+			"remove those by hand that no node uses (`jatah key list --addr` tells)", f.file, len(s.secrets))
 	}
 	var ms []client.Member
 	if f.node.given {
@@ -224,13 +226,15 @@ func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 		step = fmt.Sprintf("step 1 of 3: %s is accepted besides %s.\n", cluster.Fingerprint(secret), fps[0])
 	case strings.Contains(s.lines[s.at[1]], markNew):
 		first, second := s.at[0], s.at[1]
-		lines[first], lines[second] = strings.Replace(lines[second], " "+markNew, "", 1), strings.TrimRight(lines[first], "\r\n")+" "+markOld+"\n"
+		lines[first], lines[second] = strings.Replace(lines[second], " "+markNew, "", 1),
+			strings.TrimRight(lines[first], "\r\n")+" "+markOld+"\n"
 		step = fmt.Sprintf("step 2 of 3: %s is used, %s still accepted.\n", fps[1], fps[0])
 	case strings.Contains(s.lines[s.at[1]], markOld):
 		lines = slices.Delete(lines, s.at[1], s.at[1]+1)
 		step = fmt.Sprintf("step 3 of 3: %s is gone, %s alone is used and accepted.\n", fps[1], fps[0])
 	default:
-		return fmt.Errorf("%s has two secrets and no mark which of them is new: write %q behind the second one if it is to come first, or %q if it is to go", f.file, markNew, markOld)
+		return fmt.Errorf("%s has two secrets and no mark which of them is new: "+
+			"write %q behind the second one if it is to come first, or %q if it is to go", f.file, markNew, markOld)
 	}
 	if err := s.write(lines); err != nil {
 		return err
@@ -240,7 +244,9 @@ func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 	if len(s.secrets) == 2 && strings.Contains(s.lines[s.at[1]], markOld) {
 		next = "the change is complete"
 	}
-	fmt.Fprintf(w, "Now copy %s to every other node, wait until `jatah key list --addr` shows it on all of them, and %s.\n", f.file, next)
+	fmt.Fprintf(w,
+		"Now copy %s to every other node, wait until `jatah key list --addr` shows it on all of them, and %s.\n",
+		f.file, next)
 	return nil
 }
 
@@ -256,13 +262,15 @@ func (s *secretsFile) everywhere(ms []client.Member) error {
 	for _, m := range ms {
 		switch {
 		case len(m.Secrets) == 0:
-			return fmt.Errorf("%s does not tell which secrets it has: it runs without one: check its file, and leave out --addr", m.Name)
+			return fmt.Errorf("%s does not tell which secrets it has: it runs without one: check its file, "+
+				"and leave out --addr", m.Name)
 		case !slices.Equal(m.Secrets, want):
 			late = append(late, fmt.Sprintf("%s %s", m.Name, whatIsMissing(m.Secrets, want)))
 		}
 	}
 	if len(late) > 0 {
-		return fmt.Errorf("%s; nothing was changed. Copy %s there first, and see that the node reads it (kill -HUP; a restart where systemd hands it over)", strings.Join(late, ", "), s.path)
+		return fmt.Errorf("%s; nothing was changed. Copy %s there first, and see that the node reads it (kill -HUP; "+
+			"a restart where systemd hands it over)", strings.Join(late, ", "), s.path)
 	}
 	return nil
 }

@@ -39,7 +39,8 @@ func limits(ctx context.Context, c console, args []string) error {
 		if _, _, err := node.call(ctx, http.MethodDelete, limitPath(*name), nil, http.StatusNoContent); err != nil {
 			return err
 		}
-		fmt.Fprintf(c.out, "removed %s on all nodes that can be reached; the others hear of it when they can be\n", *name)
+		fmt.Fprintf(c.out, "removed %s on all nodes that can be reached; the others hear of it when they can be\n",
+			*name)
 		return nil
 	}
 	_, answer, err := node.call(ctx, http.MethodGet, "/v1/limits", nil, http.StatusOK)
@@ -66,16 +67,19 @@ func (a *api) putLimit(ctx context.Context, c console, file string, raw bool) er
 	if err != nil {
 		return err
 	}
-	status, answer, err := a.call(ctx, http.MethodPut, limitPath(name), json.RawMessage(body), http.StatusOK, http.StatusCreated)
+	status, answer, err := a.call(ctx, http.MethodPut, limitPath(name), json.RawMessage(body), http.StatusOK,
+		http.StatusCreated)
 	switch {
 	case err != nil:
 		return err
 	case raw:
 		fmt.Fprintln(c.out, strings.TrimSpace(string(answer)))
 	case status == http.StatusCreated:
-		fmt.Fprintf(c.out, "defined %s on all nodes that can be reached; the others hear of it when they can be\n", name)
+		fmt.Fprintf(c.out, "defined %s on all nodes that can be reached; the others hear of it when they can be\n",
+			name)
 	default:
-		fmt.Fprintf(c.out, "changed %s on all nodes that can be reached; the others hear of it when they can be\n", name)
+		fmt.Fprintf(c.out, "changed %s on all nodes that can be reached; the others hear of it when they can be\n",
+			name)
 	}
 	return nil
 }
@@ -108,7 +112,9 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	}
 	switch err := json.Unmarshal(body, &named); {
 	case named.Limits != nil:
-		return nil, "", fmt.Errorf("%s is a configuration; give a file with the fields of one limit, without `limits:` and the dash", file)
+		return nil, "",
+			fmt.Errorf("%s is a configuration; give a file with the fields of one limit, "+
+				"without `limits:` and the dash", file)
 	case err != nil || named.Name == "":
 		return nil, "", fmt.Errorf("%s has no name: add `name: ` with that of the limit", file)
 	}

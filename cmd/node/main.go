@@ -108,7 +108,8 @@ func run(ctx context.Context, c console, args []string) int {
 			return report(c.err, cmd.run(ctx, c, args[1:]))
 		}
 	}
-	fmt.Fprintf(c.err, "jatah: there is no command %q%s\n", args[0], cmp.Or(meant(args[0], commandNames()), "; `jatah help` lists them"))
+	fmt.Fprintf(c.err, "jatah: there is no command %q%s\n", args[0],
+		cmp.Or(meant(args[0], commandNames()), "; `jatah help` lists them"))
 	return exitUsage
 }
 
@@ -162,7 +163,8 @@ func help(w io.Writer) {
 	}
 	fmt.Fprint(tab, "  help [COMMAND]\twhat a command does and its flags\n")
 	tab.Flush()
-	fmt.Fprint(w, "\nnew here? see it work:  jatah demo\nthen run one node:      jatah serve --limit api=100/min,burst=20\n")
+	fmt.Fprint(w,
+		"\nnew here? see it work:  jatah demo\nthen run one node:      jatah serve --limit api=100/min,burst=20\n")
 }
 
 // flagSet is a set of flags whose help, with -h, says what the command does.

@@ -98,7 +98,8 @@ func company() []companions {
 		{"burst", "rate"}, {"arrivals", "burst rate"},
 		{"cost", "rate"}, {"held", "cost rate"},
 		{"requests", "rate"}, {"within", "requests rate"},
-		{"threshold", "burst-rate burst-time"}, {"burst-rate", "threshold burst-time"}, {"burst-time", "threshold burst-rate"},
+		{"threshold", "burst-rate burst-time"}, {"burst-rate", "threshold burst-time"},
+		{"burst-time", "threshold burst-rate"},
 	}
 }
 
@@ -133,9 +134,11 @@ func (m *mathFlags) check() error {
 	case m.burstTime <= 0:
 		return fmt.Errorf("--burst-time %v: an average is taken over more than no time", m.burstTime)
 	case !faster(m.burstRate, m.threshold):
-		return fmt.Errorf("--threshold %s is not slower than --burst-rate %s: the burst would never end, and a limit refuses it", m.threshold, m.burstRate)
+		return fmt.Errorf("--threshold %s is not slower than --burst-rate %s: the burst would never end, "+
+			"and a limit refuses it", m.threshold, m.burstRate)
 	case m.given["rate"] && !faster(m.burstRate, m.rate):
-		return fmt.Errorf("--burst-rate %s is not faster than --rate %s: there would be no burst, and a limit refuses it", m.burstRate, m.rate)
+		return fmt.Errorf("--burst-rate %s is not faster than --rate %s: there would be no burst, "+
+			"and a limit refuses it", m.burstRate, m.rate)
 	}
 	return nil
 }
@@ -176,7 +179,8 @@ func (m *mathFlags) answers() []answer {
 		found = append(found, m.retryAnswer())
 	}
 	if m.given["requests"] {
-		a := answer{key: "burst_needed", name: "burst needed", count: true, n: bucket.BurstNeeded(m.requests, m.within, m.rate)}
+		a := answer{key: "burst_needed", name: "burst needed", count: true,
+			n: bucket.BurstNeeded(m.requests, m.within, m.rate)}
 		a.formula = fmt.Sprintf("n - r * within = %d - %s * %v, rounded up, at least 1", m.requests, m.rate, m.within)
 		if m.rate.Count == 0 {
 			a.endless, a.formula = "none helps", denies
@@ -184,8 +188,10 @@ func (m *mathFlags) answers() []answer {
 		found = append(found, a)
 	}
 	if m.given["threshold"] {
-		a := answer{key: "average_burst_s", name: "burst by average lasts", d: bucket.AverageBurst(m.threshold, m.burstRate, m.burstTime)}
-		a.formula = fmt.Sprintf("T = threshold * burst_time / burst_rate = %s * %v / %s", m.threshold, m.burstTime, m.burstRate)
+		a := answer{key: "average_burst_s", name: "burst by average lasts",
+			d: bucket.AverageBurst(m.threshold, m.burstRate, m.burstTime)}
+		a.formula = fmt.Sprintf("T = threshold * burst_time / burst_rate = %s * %v / %s", m.threshold, m.burstTime,
+			m.burstRate)
 		found = append(found, a)
 	}
 	return found
@@ -193,7 +199,8 @@ func (m *mathFlags) answers() []answer {
 
 func (m *mathFlags) burstAnswers() []answer {
 	lasts := answer{key: "burst_duration_s", name: "burst lasts", d: bucket.BurstDuration(m.burst, m.rate, m.arrivals)}
-	serves := answer{key: "burst_requests", name: "requests in it", count: true, n: bucket.BurstRequests(m.burst, m.rate, m.arrivals)}
+	serves := answer{key: "burst_requests", name: "requests in it", count: true,
+		n: bucket.BurstRequests(m.burst, m.rate, m.arrivals)}
 	switch {
 	case m.rate.Count == 0:
 		lasts.d, lasts.formula = 0, denies

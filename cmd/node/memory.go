@@ -17,7 +17,8 @@ func limitMemory(keys int64, log *slog.Logger) {
 	}
 	limit := keys + keys/4 + 128<<20
 	debug.SetMemoryLimit(limit)
-	log.Info("the collector keeps memory below a soft limit, made from max_memory; GOMEMLIMIT sets another one", "max_memory", keys, "soft_limit", limit)
+	log.Info("the collector keeps memory below a soft limit, made from max_memory; GOMEMLIMIT sets another one",
+		"max_memory", keys, "soft_limit", limit)
 }
 
 // paceCollector lowers GOGC while the node holds many keys, until ctx ends. It does nothing if the environment sets

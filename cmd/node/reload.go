@@ -51,7 +51,8 @@ type reloader struct {
 }
 
 func newReloader(node *jatah.Node, sources *config.Sources, cfg config.Config, log *slog.Logger) *reloader {
-	return &reloader{node: node, log: log, unwarned: true, last: sources, started: cfg, current: cfg, counters: newReloadCounters(time.Now())}
+	return &reloader{node: node, log: log, unwarned: true, last: sources, started: cfg, current: cfg,
+		counters: newReloadCounters(time.Now())}
 }
 
 // hangups returns a channel for SIGHUP. A node without files does not catch the signal, so SIGHUP ends it.
@@ -76,7 +77,8 @@ func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 	var changed <-chan struct{}
 	w, err := watch.New()
 	if err != nil {
-		r.log.Warn("the system does not tell of changed files: they are read from time to time instead", "every", pollTime, "error", err)
+		r.log.Warn("the system does not tell of changed files: they are read from time to time instead", "every",
+			pollTime, "error", err)
 	} else {
 		r.watch, changed = w, w.Changed()
 	}
@@ -170,7 +172,8 @@ func (r *reloader) sees(s *config.Sources) bool {
 	err := s.Starved()
 	switch was := r.blind; {
 	case err != nil && !was:
-		r.log.Warn("the configuration cannot be looked at for now: what counts stays, and it is tried again", "every", pollTime, "error", err)
+		r.log.Warn("the configuration cannot be looked at for now: what counts stays, and it is tried again", "every",
+			pollTime, "error", err)
 	case err == nil && was:
 		r.log.Info("the configuration can be looked at again")
 	}
@@ -207,7 +210,8 @@ func (r *reloader) arm(s *config.Sources) {
 	}
 	if err := r.watch.Watch(s.Paths()); err != nil && r.unwarned {
 		r.unwarned = false
-		r.log.Warn("a directory of the configuration cannot be watched: its files are read from time to time instead", "every", pollTime, "error", err)
+		r.log.Warn("a directory of the configuration cannot be watched: its files are read from time to time instead",
+			"every", pollTime, "error", err)
 	}
 }
 
@@ -219,14 +223,17 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	r.counters.note(time.Now(), err == nil)
 	if err != nil {
 		r.logRefusal(why, err)
-		r.node.Inspect().Note(inspect.Event{Kind: "reload refused", Warn: true, Text: "the configuration was refused and nothing changed: " + err.Error()})
+		r.node.Inspect().Note(inspect.Event{Kind: "reload refused", Warn: true,
+			Text: "the configuration was refused and nothing changed: " + err.Error()})
 		return
 	}
 	change := describeChange(before.Limits, r.current.Limits)
 	r.log.Info("configuration reloaded", append([]any{"why", why}, change...)...)
-	r.node.Inspect().Note(inspect.Event{Kind: "reload", Text: "the configuration was reloaded (" + why + ")" + describeEvent(change)})
+	r.node.Inspect().Note(inspect.Event{Kind: "reload",
+		Text: "the configuration was reloaded (" + why + ")" + describeEvent(change)})
 	if fields := config.NeedRestart(r.started, r.current); len(fields) > 0 {
-		r.log.Warn("restart the node for some settings to count: they differ from those it was started with", "settings", fields)
+		r.log.Warn("restart the node for some settings to count: they differ from those it was started with",
+			"settings", fields)
 	}
 }
 

@@ -47,10 +47,11 @@ var switches = map[string]string{
 
 // purposes has the help texts of the flags whose field describes only the form of a value.
 var purposes = map[string]string{
-	"http":                  "the address of the HTTP API and the dashboard (default " + config.DefaultHTTP + ")",
-	"node":                  "a name that is unique in the cluster (default the host name)",
-	"cluster.name":          "the cluster's name; other clusters are ignored (default jatah)",
-	"cluster.bind":          "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind + ")",
+	"http":         "the address of the HTTP API and the dashboard (default " + config.DefaultHTTP + ")",
+	"node":         "a name that is unique in the cluster (default the host name)",
+	"cluster.name": "the cluster's name; other clusters are ignored (default jatah)",
+	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
+		")",
 	"cluster.sync_interval": "the time between reports to owners; equal on all nodes (default 100ms)",
 	"cluster.ask_timeout":   "how long a decision waits for the owner of its key (default 50ms)",
 	"cluster.grace":         "how long nodes without a majority wait to found a cluster, or never (default 60s)",
@@ -135,7 +136,8 @@ func runUntilTogether(ctx context.Context, sources *config.Sources, cfg config.C
 		if !errors.As(err, &apart) || ctx.Err() != nil {
 			return err
 		}
-		log.Warn("starting again, to join the cluster that was there before", "member", apart.Node, "address", apart.Addr)
+		log.Warn("starting again, to join the cluster that was there before", "member", apart.Node, "address",
+			apart.Addr)
 		if taken := last.Load(); taken != nil {
 			cfg = *taken
 		}
@@ -166,7 +168,10 @@ func newLogger(w io.Writer, format string, level slog.Level) (*slog.Logger, erro
 
 // runNode serves until ctx ends or serving fails. It stores each reloaded configuration in last. met are extra seeds
 // from earlier runs. They stay out of cfg, or a reload would see a change of cluster.join.
-func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, met []string, last *atomic.Pointer[config.Config], log *slog.Logger) error {
+func runNode(
+	ctx context.Context, sources *config.Sources, cfg config.Config, met []string, last *atomic.Pointer[config.Config],
+	log *slog.Logger,
+) error {
 	hangup := hangups(sources)
 	defer signal.Stop(hangup)
 	started := cfg
@@ -210,7 +215,8 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 	reload.taken = func(next config.Config) { last.Store(&next) }
 	var api *httpapi.Handler
 	ofEdge := metrics.NewEdgeCollector(func() *edge.Edge { return api.Edge() }) // scraped through api only
-	collectors := []prometheus.Collector{reload.counters, ofEdge, newAccessMetrics(ln, func() *httpapi.Handler { return api })}
+	collectors := []prometheus.Collector{reload.counters, ofEdge,
+		newAccessMetrics(ln, func() *httpapi.Handler { return api })}
 	if certs != nil {
 		collectors = append(collectors, certs)
 		reload.parts = append(reload.parts, certs.prepare)
@@ -221,8 +227,9 @@ func runNode(ctx context.Context, sources *config.Sources, cfg config.Config, me
 	page := dashboard.New(node)
 	defer page.Close()
 	srv.RegisterOnShutdown(page.Close) // open streams would delay the shutdown
-	api = httpapi.New(node, httpapi.Config{Dashboard: page, Metrics: metrics.Handler(node, cfg.Node.Version, collectors...), Logger: log,
-		LogRefusals: cfg.LogRefusals, Access: cfg.Access()})
+	api = httpapi.New(node,
+		httpapi.Config{Dashboard: page, Metrics: metrics.Handler(node, cfg.Node.Version, collectors...), Logger: log,
+			LogRefusals: cfg.LogRefusals, Access: cfg.Access()})
 	rules := edgePart{api: api, node: node, log: log, logRefusals: cfg.LogRefusals}
 	if err := rules.set(cfg.Edge); err != nil {
 		return errors.Join(err, node.Close())
@@ -268,9 +275,11 @@ func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 func bindError(err error, address, setting string) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("cannot listen on %s: another process does; stop it or choose another address with %s", address, setting)
+		return fmt.Errorf("cannot listen on %s: another process does; stop it or choose another address with %s",
+			address, setting)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("cannot listen on %s: this machine has no such address; choose another with %s", address, setting)
+		return fmt.Errorf("cannot listen on %s: this machine has no such address; choose another with %s", address,
+			setting)
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("cannot listen on %s: not permitted; choose a port from 1024 up with %s", address, setting)
 	}

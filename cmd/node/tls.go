@@ -35,7 +35,8 @@ type served struct {
 
 func newCertificates(t *config.TLS, log *slog.Logger) *certificates {
 	c := &certificates{log: log, expiry: prometheus.NewDesc("jatah_tls_certificate_expiry_timestamp_seconds",
-		"When the certificate of the HTTP API expires, and the first of the authorities for those of clients, in Unix time.", []string{"certificate"}, nil)}
+		"When the certificate of the HTTP API expires, and the first of the authorities for those of clients, "+
+			"in Unix time.", []string{"certificate"}, nil)}
 	c.set(t)
 	return c
 }
@@ -68,7 +69,8 @@ func (c *certificates) prepare(next config.Config) (change func(), err error) {
 	}
 	return func() {
 		c.set(next.TLS)
-		c.log.Info("the certificate of the HTTP API was replaced", "until", next.TLS.Certificate.Leaf.NotAfter, "serial", next.TLS.Certificate.Leaf.SerialNumber)
+		c.log.Info("the certificate of the HTTP API was replaced", "until", next.TLS.Certificate.Leaf.NotAfter,
+			"serial", next.TLS.Certificate.Leaf.SerialNumber)
 	}, nil
 }
 
@@ -87,9 +89,11 @@ func (c *certificates) remind(now time.Time) {
 	for what, until := range c.expiries() {
 		switch left := until.Sub(now); {
 		case left <= 0:
-			c.log.Error("a certificate has expired, clients refuse it: replace the file, it is read again", "certificate", what, "expired", until)
+			c.log.Error("a certificate has expired, clients refuse it: replace the file, it is read again",
+				"certificate", what, "expired", until)
 		case left < soon:
-			c.log.Warn("a certificate expires soon: replace the file, it is read again", "certificate", what, "expires", until, "left", left.Round(time.Hour).String())
+			c.log.Warn("a certificate expires soon: replace the file, it is read again", "certificate", what, "expires",
+				until, "left", left.Round(time.Hour).String())
 		}
 	}
 }

@@ -126,7 +126,8 @@ func printTop(w io.Writer, title string, keys []topKey) {
 	}
 	fmt.Fprintf(w, "%s\tUSED\tPER SECOND\tREFUSED\tPER SECOND\n", title)
 	for _, k := range keys {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", showKey(k.Key), counted(k.Used, k.UsedError), perSecond(k.UsedRate), counted(k.Refused, k.RefusedError), perSecond(k.RefusedRate))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", showKey(k.Key), counted(k.Used, k.UsedError), perSecond(k.UsedRate),
+			counted(k.Refused, k.RefusedError), perSecond(k.RefusedRate))
 	}
 }
 

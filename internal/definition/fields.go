@@ -42,11 +42,13 @@ var fields = []*Field{
 		l.Algorithm = v
 		return checkAlgorithm(v)
 	}},
-	{"max", Integer, "a whole number of at least 1, such as 10; of algorithm concurrency", func(l *jatah.Limit, v string) (err error) {
-		l.Max, err = words.ParseWhole(v, 1)
-		return err
-	}},
-	{"ttl", Duration, "a duration, such as 30s; of algorithm concurrency", setSpan(time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.TTL })},
+	{"max", Integer, "a whole number of at least 1, such as 10; of algorithm concurrency",
+		func(l *jatah.Limit, v string) (err error) {
+			l.Max, err = words.ParseWhole(v, 1)
+			return err
+		}},
+	{"ttl", Duration, "a duration, such as 30s; of algorithm concurrency",
+		setSpan(time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.TTL })},
 	{"mode", Word, "hybrid, strict or split", func(l *jatah.Limit, v string) error {
 		return l.Mode.UnmarshalText([]byte(v))
 	}},
@@ -76,19 +78,24 @@ var fields = []*Field{
 		l.Timezone = v
 		return Probe(jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(0), Calendar: "day", Timezone: v})
 	}},
-	{"queue", Integer, "how many may wait, a whole number of at least 1, such as 20", func(l *jatah.Limit, v string) (err error) {
-		l.Queue, err = words.ParseWhole(v, 1)
-		return err
-	}},
-	{"max_wait", Duration, "a duration such as 2s", setSpan(time.Microsecond, func(l *jatah.Limit) *time.Duration { return &l.MaxWait })},
+	{"queue", Integer, "how many may wait, a whole number of at least 1, such as 20",
+		func(l *jatah.Limit, v string) (err error) {
+			l.Queue, err = words.ParseWhole(v, 1)
+			return err
+		}},
+	{"max_wait", Duration, "a duration such as 2s",
+		setSpan(time.Microsecond, func(l *jatah.Limit) *time.Duration { return &l.MaxWait })},
 	{"burst_rate", Word, "a rate such as 8/s", setRate(func(l *jatah.Limit) *jatah.Rate { return &l.BurstRate })},
-	{"burst_threshold", Word, "a rate such as 1/s", setRate(func(l *jatah.Limit) *jatah.Rate { return &l.BurstThreshold })},
-	{"burst_time", Duration, "a duration such as 16s", setSpan(16*time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.BurstTime })},
-	{"max_log", Integer, "how many requests to remember for each key, a whole number of at least 2, such as 1024", func(l *jatah.Limit, v string) error {
-		n, err := words.ParseWhole(v, 2)
-		l.MaxLog = int(n)
-		return err
-	}},
+	{"burst_threshold", Word, "a rate such as 1/s",
+		setRate(func(l *jatah.Limit) *jatah.Rate { return &l.BurstThreshold })},
+	{"burst_time", Duration, "a duration such as 16s",
+		setSpan(16*time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.BurstTime })},
+	{"max_log", Integer, "how many requests to remember for each key, a whole number of at least 2, such as 1024",
+		func(l *jatah.Limit, v string) error {
+			n, err := words.ParseWhole(v, 2)
+			l.MaxLog = int(n)
+			return err
+		}},
 	{"parent", Text, "the name of another limit, such as total", func(l *jatah.Limit, v string) error {
 		l.Parent = v
 		return Probe(jatah.Limit{Name: v})

@@ -35,7 +35,8 @@ func PlaceIn(b []byte) func(Value) string {
 
 func placeOf(b []byte, end int) string {
 	before := b[:min(end, len(b))]
-	return fmt.Sprintf("line %d, column %d", 1+bytes.Count(before, []byte("\n")), max(1, utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])))
+	return fmt.Sprintf("line %d, column %d", 1+bytes.Count(before, []byte("\n")),
+		max(1, utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])))
 }
 
 // fromTokens reads one value of a text that is known to be well formed.

@@ -34,7 +34,8 @@ func (r Reader) plans(v Value, limitPath string, limit *jatah.Limit) (good []fit
 		for _, f := range r.plan(e.Value, at) {
 			given[f.Name] = true
 			if !slices.Contains(amountFields, f.Name) {
-				r.problem(f.At, Under(at, f.Name), "%s", words.UnknownField(f.Name, "a field of a plan", amountFields, ofLimits(limitPath)))
+				r.problem(f.At, Under(at, f.Name), "%s",
+					words.UnknownField(f.Name, "a field of a plan", amountFields, ofLimits(limitPath)))
 				continue
 			}
 			r.set(&amounts, f.Value, Under(at, f.Name), FieldOf(f.Name))
@@ -106,7 +107,8 @@ func (r Reader) overrides(v Value, limitPath string, limit *jatah.Limit, named [
 			}
 			id := field + ":" + o.Key + o.Prefix
 			if before, twice := first[id]; twice {
-				r.problem(here, Under(at, field), "%q is overridden twice, here and at %s: keep one", words.Shorten(o.Key+o.Prefix), r.Place(before))
+				r.problem(here, Under(at, field), "%q is overridden twice, here and at %s: keep one",
+					words.Shorten(o.Key+o.Prefix), r.Place(before))
 				continue
 			}
 			first[id] = here
@@ -141,13 +143,15 @@ func (r Reader) override(v Value, path, limitPath string, named []string) (o jat
 		case "prefix":
 			r.Filled(e.Value, at, "the beginning of keys, such as internal:", &o.Prefix)
 		case "plan":
-			if r.Filled(e.Value, at, "the name of one of the plans", &o.Plan); o.Plan != "" && !slices.Contains(named, o.Plan) {
+			if r.Filled(e.Value, at, "the name of one of the plans", &o.Plan); o.Plan != "" &&
+				!slices.Contains(named, o.Plan) {
 				r.problem(e.Value, at, "%s", noPlan(o.Plan, named))
 			}
 		case "rate", "rates", "burst":
 			r.set(&amounts, e.Value, at, FieldOf(e.Name))
 		default:
-			r.problem(e.At, at, "%s", words.UnknownField(e.Name, "a field of an override", overrideFields, ofLimits(limitPath)))
+			r.problem(e.At, at, "%s",
+				words.UnknownField(e.Name, "a field of an override", overrideFields, ofLimits(limitPath)))
 		}
 	}
 	o.Rate, o.Rates, o.Burst = amounts.Rate, amounts.Rates, amounts.Burst
@@ -160,11 +164,13 @@ func (r Reader) override(v Value, path, limitPath string, named []string) (o jat
 	case !has("key") && !has("prefix"):
 		r.problem(v, path, "has neither key nor prefix: say for whom it is, as in {key: vip, plan: pro}")
 	case has("key") && has("prefix"):
-		r.problem(given["prefix"], Under(path, "prefix"), "there is a key too: keep one of the two, or write two overrides")
+		r.problem(given["prefix"], Under(path, "prefix"),
+			"there is a key too: keep one of the two, or write two overrides")
 	case has("plan") && (rated || has("burst")):
 		r.problem(given["plan"], Under(path, "plan"), "there are amounts too: keep the plan, or the amounts")
 	case has("burst") && !rated:
-		r.problem(given["burst"], Under(path, "burst"), "needs a rate beside it: add `rate: ` with %s", FieldOf("rate").Want)
+		r.problem(given["burst"], Under(path, "burst"), "needs a rate beside it: add `rate: ` with %s",
+			FieldOf("rate").Want)
 	}
 	return o, given
 }

@@ -156,7 +156,8 @@ func (r Reader) Limit(v Value, path string) (limit jatah.Limit, ok bool) {
 // blame reports an error of Validate at the field that its text begins with, or else at the limit.
 func (r Reader) blame(err error, v Value, path string, limit jatah.Limit, entries []Entry) {
 	text := Verdict(err, limit.Name)
-	if i := slices.IndexFunc(entries, func(e Entry) bool { return strings.HasPrefix(strings.TrimPrefix(text, "the "), e.Name+" ") }); i >= 0 {
+	if i := slices.IndexFunc(entries,
+		func(e Entry) bool { return strings.HasPrefix(strings.TrimPrefix(text, "the "), e.Name+" ") }); i >= 0 {
 		r.problem(entries[i].At, Under(path, entries[i].Name), "%s", text)
 		return
 	}

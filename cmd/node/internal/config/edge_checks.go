@@ -13,7 +13,8 @@ func checkPath(s string) error {
 	}
 	for element := range strings.SplitSeq(s[1:], "/") {
 		if element != "*" && strings.Contains(element, "*") {
-			return fmt.Errorf("%q has a * within an element: a * stands for a whole one, and at the end for all below", shorten(s))
+			return fmt.Errorf("%q has a * within an element: a * stands for a whole one, and at the end for all below",
+				shorten(s))
 		}
 	}
 	return nil

@@ -38,7 +38,8 @@ func (r *EdgeRule) rule() edge.Rule {
 		out.Soft = &edge.Soft{From: s.From, Header: s.Header}
 	}
 	if p := r.Pause; p != nil {
-		out.Pause = &edge.Pause{Limit: p.Limit, After: int(min(p.After, math.MaxInt32)), Base: p.Base, Max: p.Max, Factor: p.Factor, Forget: p.Forget}
+		out.Pause = &edge.Pause{Limit: p.Limit, After: int(min(p.After, math.MaxInt32)), Base: p.Base, Max: p.Max,
+			Factor: p.Factor, Forget: p.Forget}
 	}
 	switch r.For {
 	case "anonymous":
@@ -140,6 +141,7 @@ func (a *EdgeAnswer) answer() *edge.Answer {
 	}
 	return &edge.Answer{
 		Page: page, ContentType: a.PageType,
-		Status: a.Status, OmitRateLimit: a.NoRateLimit, OmitXRateLimit: a.NoXRateLimit, Legacy: a.Legacy, ResetEpoch: a.Epoch, Jitter: a.Jitter,
+		Status: a.Status, OmitRateLimit: a.NoRateLimit, OmitXRateLimit: a.NoXRateLimit, Legacy: a.Legacy,
+		ResetEpoch: a.Epoch, Jitter: a.Jitter,
 	}
 }

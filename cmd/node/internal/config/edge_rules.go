@@ -13,7 +13,8 @@ import (
 )
 
 var (
-	ruleFields   = []string{"name", "for", "path", "method", "header", "cookie", "not", "use", "exempt", "dry_run", "soft", "pause", "answer"}
+	ruleFields = []string{"name", "for", "path", "method", "header", "cookie", "not", "use", "exempt", "dry_run",
+		"soft", "pause", "answer"}
 	matchFields  = []string{"path", "method", "header", "cookie"}
 	useFields    = []string{"limit", "key", "plan", "cost", "candidates"}
 	costFields   = []string{"query", "per", "min", "max", "missing", "values"}
@@ -24,10 +25,14 @@ var (
 
 // elsewhere lists the fields that only a rule in Go can have, with the reason.
 var elsewhere = map[string]string{
-	"after":  "what a request costs when it is over cannot be charged here: who asks by forward auth does not tell when that is; use the middleware in Go, or POST /v1/charge",
-	"counts": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; use the middleware in Go, or POST /v1/refund",
-	"body":   "a body cannot be read here, as proxies do not send it: take a parameter of the query, or use the middleware in Go",
-	"status": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; use the middleware in Go, or POST /v1/refund",
+	"after": "what a request costs when it is over cannot be charged here: " +
+		"who asks by forward auth does not tell when that is; use the middleware in Go, or POST /v1/charge",
+	"counts": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; " +
+		"use the middleware in Go, or POST /v1/refund",
+	"body": "a body cannot be read here, as proxies do not send it: take a parameter of the query, " +
+		"or use the middleware in Go",
+	"status": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; " +
+		"use the middleware in Go, or POST /v1/refund",
 }
 
 // items returns the elements of a list that must not be empty.
@@ -61,7 +66,8 @@ func (w *walker) rules(n ast.Node) {
 			continue
 		}
 		if at := first[r.Name]; at != nil {
-			w.problem(given["name"], under(path, "name"), "two rules are named %q, here and at %s: rename one", r.Name, w.place(at))
+			w.problem(given["name"], under(path, "name"), "two rules are named %q, here and at %s: rename one", r.Name,
+				w.place(at))
 			continue
 		}
 		first[r.Name] = item
@@ -118,11 +124,14 @@ func (w *walker) rule(n ast.Node, path string) (r EdgeRule, given map[string]ast
 	case exempt && given["use"] != nil:
 		w.problem(given["exempt"], under(path, "exempt"), "the rule uses limits too: keep one of the two")
 	case !exempt && given["use"] == nil:
-		w.problem(n, path, "uses no limit: add `use: [{limit: ..., key: [address]}]`, or `exempt: true` if nothing is to be counted")
+		w.problem(n, path,
+			"uses no limit: add `use: [{limit: ..., key: [address]}]`, or `exempt: true` if nothing is to be counted")
 	case exempt && (given["dry_run"] != nil || given["soft"] != nil || given["pause"] != nil || given["answer"] != nil):
 		w.problem(n, path, "refuses nobody, as exempt: remove dry_run, soft, pause and answer")
-	case r.Pause != nil && r.Pause.Limit != "" && !slices.ContainsFunc(r.Use, func(u EdgeUse) bool { return u.Limit == r.Pause.Limit }):
-		w.problem(given["pause"], under(path, "pause"), "counts refusals by %q, which the rule does not use: name one of its limits", shorten(r.Pause.Limit))
+	case r.Pause != nil && r.Pause.Limit != "" &&
+		!slices.ContainsFunc(r.Use, func(u EdgeUse) bool { return u.Limit == r.Pause.Limit }):
+		w.problem(given["pause"], under(path, "pause"),
+			"counts refusals by %q, which the rule does not use: name one of its limits", shorten(r.Pause.Limit))
 	}
 	return r, given
 }
@@ -245,7 +254,8 @@ func (w *walker) answer(n ast.Node, path string) *EdgeAnswer {
 		case "content_type":
 			w.filled(e, at, "the type of the page, such as text/plain; charset=utf-8", &a.PageType)
 			if _, _, err := mime.ParseMediaType(a.PageType); a.PageType != "" && err != nil {
-				w.problem(e.value, at, "%q is no type: write one such as text/plain; charset=utf-8", shorten(a.PageType))
+				w.problem(e.value, at, "%q is no type: write one such as text/plain; charset=utf-8",
+					shorten(a.PageType))
 			}
 		default:
 			w.noField(e, at, "answer", answerFields)

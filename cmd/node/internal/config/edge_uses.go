@@ -37,7 +37,8 @@ func (w *walker) use(n ast.Node, path string) EdgeUse {
 			u.Cost = w.cost(e, at)
 		case "candidates":
 			u.candidates = w.place(e.value)
-			u.Candidates = w.words(e.value, at, "names of limits", func(s string) error { return probe(jatah.Limit{Name: s}) })
+			u.Candidates = w.words(e.value, at, "names of limits",
+				func(s string) error { return probe(jatah.Limit{Name: s}) })
 		default:
 			w.noField(e, at, "a use", useFields)
 		}
@@ -85,11 +86,14 @@ func (w *walker) cost(e entry, path string) *EdgeCost {
 	switch bounded := c.Min > 0 || c.Max > 0 || c.Missing > 0; {
 	case len(w.loader.problems) > before:
 	case c.Query == "":
-		w.problem(e.value, path, "has no query: add `query: ` with the name of a parameter; a body cannot be read here, as proxies do not send it")
+		w.problem(e.value, path, "has no query: add `query: ` with the name of a parameter; "+
+			"a body cannot be read here, as proxies do not send it")
 	case c.Per > 0 == (c.Values != nil):
-		w.problem(e.value, path, "needs either per, as in {query: rows, per: 500}, or values, as in {query: deep_scan, values: {\"true\": 5}}")
+		w.problem(e.value, path, "needs either per, as in {query: rows, per: 500}, or values, as in {query: "+
+			"deep_scan, values: {\"true\": 5}}")
 	case c.Values != nil && bounded:
-		w.problem(e.value, path, "has values, with which min, max and missing mean nothing: remove them; the cost without the parameter is the value \"\"")
+		w.problem(e.value, path, "has values, with which min, max and missing mean nothing: remove them; "+
+			"the cost without the parameter is the value \"\"")
 	case c.Max > 0 && c.Max < max(c.Min, c.Missing):
 		w.problem(e.value, path, "has a max below its min or missing: raise it")
 	}
@@ -125,7 +129,8 @@ func (w *walker) soft(n ast.Node, path string) *EdgeSoft {
 			if values, ok := w.values(e, at, number, "a part of the limit, such as 0.8"); ok {
 				var err error
 				if s.From, err = strconv.ParseFloat(values[0], 64); err == nil && !(s.From > 0 && s.From < 1) {
-					err = fmt.Errorf("%s is no part of a limit: write more than 0 and less than 1, such as 0.8", values[0])
+					err = fmt.Errorf("%s is no part of a limit: write more than 0 and less than 1, such as 0.8",
+						values[0])
 				}
 				w.judge(e, at, err)
 			}
@@ -137,7 +142,8 @@ func (w *walker) soft(n ast.Node, path string) *EdgeSoft {
 		}
 	}
 	if !given {
-		w.problem(n, path, "has no from: add `from: ` with the part of the limit from which on the application is told, such as 0.8")
+		w.problem(n, path,
+			"has no from: add `from: ` with the part of the limit from which on the application is told, such as 0.8")
 	}
 	return s
 }

@@ -15,7 +15,8 @@ func Variable(path string) string {
 
 // serviceLink matches the variables that Kubernetes and Docker set for a service named jatah or jatah-something. A node
 // must ignore them, or it could not start there.
-var serviceLink = regexp.MustCompile(`^JATAH_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
+var serviceLink = regexp.MustCompile(
+	`^JATAH_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
 // These variables are for commands that call a node. serve ignores them.
 const (
@@ -62,7 +63,8 @@ func (l *loader) readEnvironment(environ []string) {
 // would be open.
 func (l *loader) checkTokenNames() {
 	if l.mistakable && l.cfg.TokensFile == "" {
-		l.problem(place{layer: inEnvironment, source: ClientTokenFile}, "", "is the token that commands such as `jatah take` send; for the tokens that a node takes set %s, else unset it here", Variable(tokensFilePath))
+		l.problem(place{layer: inEnvironment, source: ClientTokenFile}, "", "is the token that commands such as "+
+			"`jatah take` send; for the tokens that a node takes set %s, else unset it here", Variable(tokensFilePath))
 	}
 }
 

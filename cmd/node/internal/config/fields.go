@@ -31,11 +31,13 @@ func Flags() []Flag {
 	var out []Flag
 	for _, f := range nodeFields {
 		if f.flag != "" {
-			out = append(out, Flag{Path: f.path, Name: f.flag, Want: f.want, Bool: f.kind == boolean, List: f.kind == list})
+			out = append(out,
+				Flag{Path: f.path, Name: f.flag, Want: f.want, Bool: f.kind == boolean, List: f.kind == list})
 		}
 	}
 	return append(out, Flag{Path: limitsPath, Name: "limit",
-		Want: "a limit such as api=100/min,burst=20,mode=strict,fallback=deny or sms=2/min+20/d,algorithm=sliding_log; an option is any field of a limit", List: true})
+		Want: "a limit such as api=100/min,burst=20,mode=strict,fallback=deny or " +
+			"sms=2/min+20/d,algorithm=sliding_log; an option is any field of a limit", List: true})
 }
 
 const (
@@ -50,23 +52,35 @@ const (
 // can be read by every user of the machine.
 var nodeFields = slices.Concat([]*field{
 	{"http", "http", word, "an address such as " + DefaultHTTP, setAddress(func(c *Config) *string { return &c.HTTP })},
-	{"node", "node", text, "a name that no other node of the cluster has, such as n1", setName(128, func(c *Config) *string { return &c.Node.Node })},
-	{"state_dir", "state-dir", text, "a directory that keeps usage over restarts, such as /var/lib/jatah", setText(func(c *Config) *string { return &c.Node.StateDir })},
-	{limitsDirPath, "limits-dir", text, "a directory with files of limits, such as /etc/jatah/limits.d", setText(func(c *Config) *string { return &c.LimitsDir })},
-	{"log_refusals", "log-refusals", boolean, "true or false", setBool(func(c *Config) *bool { return &c.LogRefusals })},
+	{"node", "node", text, "a name that no other node of the cluster has, such as n1",
+		setName(128, func(c *Config) *string { return &c.Node.Node })},
+	{"state_dir", "state-dir", text, "a directory that keeps usage over restarts, such as /var/lib/jatah",
+		setText(func(c *Config) *string { return &c.Node.StateDir })},
+	{limitsDirPath, "limits-dir", text, "a directory with files of limits, such as /etc/jatah/limits.d",
+		setText(func(c *Config) *string { return &c.LimitsDir })},
+	{"log_refusals", "log-refusals", boolean, "true or false",
+		setBool(func(c *Config) *bool { return &c.LogRefusals })},
 	{"max_keys", "max-keys", integer, "the most keys that this node owns, such as 1000000", setMaxKeys},
 	{"max_memory", "max-memory", text, "the most memory for keys, such as 512MiB", setMaxMemory},
 	{"overflow", "overflow", word, "the answer to a new key when memory is full: deny, allow or shared", setOverflow},
-	{"cluster.name", "cluster", text, "the cluster's name, such as jatah", setName(64, func(c *Config) *string { return &c.Node.Cluster })},
-	{"cluster.bind", "bind", word, "an address such as " + DefaultBind, setAddress(func(c *Config) *string { return &c.Node.Bind })},
-	{"cluster.advertise", "advertise", word, "the address at which the others reach this node, such as 10.0.0.5:7946", setAdvertise},
+	{"cluster.name", "cluster", text, "the cluster's name, such as jatah",
+		setName(64, func(c *Config) *string { return &c.Node.Cluster })},
+	{"cluster.bind", "bind", word, "an address such as " + DefaultBind,
+		setAddress(func(c *Config) *string { return &c.Node.Bind })},
+	{"cluster.advertise", "advertise", word, "the address at which the others reach this node, such as 10.0.0.5:7946",
+		setAdvertise},
 	{"cluster.join", "join", list, "addresses of other nodes, such as 10.0.0.6:7946", setJoin},
 	{secretPath, "", text, "16, 24 or 32 bytes in base64", setSecret},
-	{secretsPath, "", list, "a list of secrets, each 16, 24 or 32 bytes in base64: the first is used, all are accepted", setSecrets},
-	{secretFilePath, "secret-file", text, "the name of a file with a secret in base64 on each line: the first is used, all are accepted", setText(func(c *Config) *string { return &c.SecretFile })},
-	{"cluster.insecure", "insecure", boolean, "true or false", setBool(func(c *Config) *bool { return &c.Node.Insecure })},
+	{secretsPath, "", list, "a list of secrets, each 16, 24 or 32 bytes in base64: the first is used, all are accepted",
+		setSecrets},
+	{secretFilePath, "secret-file", text,
+		"the name of a file with a secret in base64 on each line: the first is used, all are accepted",
+		setText(func(c *Config) *string { return &c.SecretFile })},
+	{"cluster.insecure", "insecure", boolean, "true or false",
+		setBool(func(c *Config) *bool { return &c.Node.Insecure })},
 	{"cluster.sync_interval", "sync-interval", duration, "a duration such as 100ms", setSyncInterval},
-	{"cluster.ask_timeout", "ask-timeout", duration, "a duration such as 50ms", setDuration(time.Millisecond, func(c *Config) *time.Duration { return &c.Node.AskTimeout })},
+	{"cluster.ask_timeout", "ask-timeout", duration, "a duration such as 50ms",
+		setDuration(time.Millisecond, func(c *Config) *time.Duration { return &c.Node.AskTimeout })},
 	{"cluster.expect", "expect", integer, "the number of nodes the cluster is meant to have, such as 3", setExpect},
 	{"cluster.grace", "grace", duration, "a duration such as 60s, or never", setGrace},
 }, redisFields, securityFields, edgeFields)

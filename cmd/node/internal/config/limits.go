@@ -81,7 +81,8 @@ func inText(limit *jatah.Limit, f *definition.Field, value string) (err error) {
 		return err
 	}
 	example := map[string]string{
-		definition.Plans: "plans: {pro: {rate: 10/s, burst: 50}}", definition.Overrides: "overrides: [{key: vip, plan: pro}]",
+		definition.Plans:     "plans: {pro: {rate: 10/s, burst: 50}}",
+		definition.Overrides: "overrides: [{key: vip, plan: pro}]",
 	}[f.Name]
 	return fmt.Errorf("cannot be written here: define the limit in a file, with %s, and give it with --config", example)
 }

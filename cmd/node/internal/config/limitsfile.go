@@ -13,7 +13,8 @@ func (l *loader) readLimits(name string, data []byte) {
 	before, found := len(l.problems), false
 	l.readYAML(name, data, func(w *walker, body ast.Node) { found = w.limitsFile(body) })
 	if !found && len(l.problems) == before {
-		l.problem(place{inFile, name, 1, 1}, limitsPath, "is missing: write a list of limits under `limits:`, `limits: []` if there are to be none, or remove the file")
+		l.problem(place{inFile, name, 1, 1}, limitsPath, "is missing: write a list of limits under `limits:`, "+
+			"`limits: []` if there are to be none, or remove the file")
 	}
 }
 
@@ -24,7 +25,8 @@ func (w *walker) limitsFile(body ast.Node) (found bool) {
 		_, empty := e.value.(*ast.NullNode)
 		switch {
 		case e.key != limitsPath:
-			w.problem(e.node, e.key, "does not belong here: a file of limits_dir has limits only, under `limits:`; what is about the node stands in the configuration file")
+			w.problem(e.node, e.key, "does not belong here: a file of limits_dir has limits only, under `limits:`; "+
+				"what is about the node stands in the configuration file")
 		case empty:
 			found = true
 			w.problem(e.node, limitsPath, "is empty: write a list, or `limits: []` if there are to be none")
@@ -50,7 +52,8 @@ func (s *Sources) Blame(err error) error {
 			return err
 		}
 		at := s.limitAt[of.Limit]
-		ps = append(ps, Problem{Source: at.source, Line: at.line, Column: at.column, Field: limitsPath + "." + of.Limit, Text: verdict(of.Err, of.Limit)})
+		ps = append(ps, Problem{Source: at.source, Line: at.line, Column: at.column, Field: limitsPath + "." + of.Limit,
+			Text: verdict(of.Err, of.Limit)})
 	}
 	return ps
 }

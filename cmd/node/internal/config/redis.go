@@ -24,8 +24,10 @@ type Redis struct {
 var redisFields = []*field{
 	{redisPath, "redis", word, "an address for clients of Redis, such as 127.0.0.1:6379",
 		setAddress(func(c *Config) *string { return &c.Redis.Address })},
-	{redisModePath, "redis-mode", word, "hybrid, or strict for exact numbers from INCREX and CL.THROTTLE", setRedisMode},
-	{redisAdvertisePath, "redis-advertise", word, "the address that Redis cluster clients dial, such as n1.example:6379",
+	{redisModePath, "redis-mode", word, "hybrid, or strict for exact numbers from INCREX and CL.THROTTLE",
+		setRedisMode},
+	{redisAdvertisePath, "redis-advertise", word,
+		"the address that Redis cluster clients dial, such as n1.example:6379",
 		setRedisAdvertise},
 }
 

@@ -51,13 +51,22 @@ func (c *Config) tls() *TLS {
 
 // securityFields are the settings of tokens, connections and TLS.
 var securityFields = []*field{
-	{tokensFilePath, "tokens-file", text, "the name of a file with the tokens of callers", setText(func(c *Config) *string { return &c.TokensFile })},
-	{"insecure_admin", "insecure-admin", boolean, "true or false", setBool(func(c *Config) *bool { return &c.InsecureAdmin })},
-	{"max_connections", "max-connections", integer, "the most connections of clients, such as 10000", setConnections(func(c *Config) *int { return &c.MaxConnections })},
-	{"max_connections_per_address", "max-connections-per-address", integer, "the most connections from one address, such as 100; 0 for any number", setConnections(func(c *Config) *int { return &c.MaxConnectionsPerAddress })},
-	{certPath, "tls-cert", text, "the name of a file with the certificate of the HTTP API, in PEM", setText(func(c *Config) *string { return &c.tls().CertFile })},
-	{keyPath, "tls-key", text, "the name of a file with the key of that certificate, in PEM", setText(func(c *Config) *string { return &c.tls().KeyFile })},
-	{clientCAPath, "tls-client-ca", text, "the name of a file with the authorities that sign certificates of clients, in PEM", setText(func(c *Config) *string { return &c.tls().ClientCAFile })},
+	{tokensFilePath, "tokens-file", text, "the name of a file with the tokens of callers",
+		setText(func(c *Config) *string { return &c.TokensFile })},
+	{"insecure_admin", "insecure-admin", boolean, "true or false",
+		setBool(func(c *Config) *bool { return &c.InsecureAdmin })},
+	{"max_connections", "max-connections", integer, "the most connections of clients, such as 10000",
+		setConnections(func(c *Config) *int { return &c.MaxConnections })},
+	{"max_connections_per_address", "max-connections-per-address", integer,
+		"the most connections from one address, such as 100; 0 for any number",
+		setConnections(func(c *Config) *int { return &c.MaxConnectionsPerAddress })},
+	{certPath, "tls-cert", text, "the name of a file with the certificate of the HTTP API, in PEM",
+		setText(func(c *Config) *string { return &c.tls().CertFile })},
+	{keyPath, "tls-key", text, "the name of a file with the key of that certificate, in PEM",
+		setText(func(c *Config) *string { return &c.tls().KeyFile })},
+	{clientCAPath, "tls-client-ca", text,
+		"the name of a file with the authorities that sign certificates of clients, in PEM",
+		setText(func(c *Config) *string { return &c.tls().ClientCAFile })},
 	{clientAuthPath, "tls-client-auth", word, "require or request", setClientAuth},
 	{minVersionPath, "tls-min-version", number, "1.2 or 1.3", setMinVersion},
 }
@@ -80,7 +89,8 @@ func setClientAuth(c *Config, v []string) error {
 	case "request":
 		c.tls().ClientAuth = tls.VerifyClientCertIfGiven
 	default:
-		return fmt.Errorf("%.40q is neither require (no client without a certificate) nor request (a certificate that is given must be good)", v[0])
+		return fmt.Errorf("%.40q is neither require (no client without a certificate) nor request (a certificate "+
+			"that is given must be good)", v[0])
 	}
 	return nil
 }
@@ -127,14 +137,16 @@ func (l *loader) checkTLS() {
 			somewhere = at
 		}
 	}
-	for _, one := range []struct{ field, name, what string }{{certPath, t.CertFile, "the certificate"}, {keyPath, t.KeyFile, "the key of the certificate"}} {
+	for _, one := range []struct{ field, name, what string }{{certPath, t.CertFile, "the certificate"},
+		{keyPath, t.KeyFile, "the key of the certificate"}} {
 		if one.name == "" {
 			l.problem(somewhere, one.field, "is missing: TLS needs the file with %s, in PEM", one.what)
 		}
 	}
 	switch {
 	case t.ClientAuth != 0 && t.ClientCAFile == "":
-		l.problem(l.at[clientAuthPath], clientAuthPath, "needs %s, the authorities that sign certificates of clients", clientCAPath)
+		l.problem(l.at[clientAuthPath], clientAuthPath, "needs %s, the authorities that sign certificates of clients",
+			clientCAPath)
 	case t.ClientCAFile != "" && t.ClientAuth == 0:
 		t.ClientAuth = RequireCertificate
 	}
@@ -157,13 +169,15 @@ func (l *loader) readSecurity(read func(name string) extra) {
 	}
 	file, at := read(l.cfg.TokensFile), l.at[tokensFilePath]
 	if file.err != nil {
-		l.problem(at, tokensFilePath, "%v%s", file.err, ifAbsent(file.err, "its form is tokens: ["+strings.TrimPrefix(tokenForm, "- ")+"]"))
+		l.problem(at, tokensFilePath, "%v%s", file.err,
+			ifAbsent(file.err, "its form is tokens: ["+strings.TrimPrefix(tokenForm, "- ")+"]"))
 		return
 	}
 	plain := false
 	l.cfg.Tokens, plain = l.readTokens(l.cfg.TokensFile, file.data)
 	if plain && file.world {
-		l.warn("%s: every user of this machine can read the tokens in it: chmod o-r, or write their sha256", l.cfg.TokensFile)
+		l.warn("%s: every user of this machine can read the tokens in it: chmod o-r, or write their sha256",
+			l.cfg.TokensFile)
 	}
 }
 
@@ -190,7 +204,8 @@ func (l *loader) readTLS(t *TLS, read func(name string) extra) {
 		}
 		pair, err := tls.X509KeyPair(cert.data, key.data)
 		if err != nil {
-			l.problem(l.at[certPath], certPath, "%s and %s are no certificate with its key: %v", t.CertFile, t.KeyFile, err)
+			l.problem(l.at[certPath], certPath, "%s and %s are no certificate with its key: %v", t.CertFile, t.KeyFile,
+				err)
 		}
 		t.Certificate = pair
 	}

@@ -86,8 +86,8 @@ const mostReadings = 10
 
 // Again takes a new snapshot of the same configuration.
 func (s *Sources) Again() *Sources {
-	n := &Sources{path: s.path, environ: s.environ, flags: s.flags, fixed: s.fixed, streams: s.streams, main: s.main, mainErr: s.mainErr,
-		secretFile: s.secretFile, dir: s.dir, dirAt: s.dirAt, extras: s.extras}
+	n := &Sources{path: s.path, environ: s.environ, flags: s.flags, fixed: s.fixed, streams: s.streams, main: s.main,
+		mainErr: s.mainErr, secretFile: s.secretFile, dir: s.dir, dirAt: s.dirAt, extras: s.extras}
 	if s.path != "" && !s.fixed {
 		n.readMain(readFile)
 	}
@@ -117,7 +117,8 @@ func (s *Sources) readMain(read func(path string) ([]byte, error)) {
 	s.main, s.mainErr = nil, nil
 	data, err := read(s.path)
 	if err != nil {
-		s.mainErr = fmt.Errorf("config: %w%s", err, ifAbsent(err, "name one that is there, or leave it out and say all by flags and variables"))
+		s.mainErr = fmt.Errorf("config: %w%s", err,
+			ifAbsent(err, "name one that is there, or leave it out and say all by flags and variables"))
 		return
 	}
 	s.main = &Document{Name: s.path, Data: data}
@@ -242,7 +243,8 @@ func (s *Sources) cannotRead(source string, at place, field string, err error, r
 			text = p.Path + " " + text
 		}
 	}
-	s.unread = append(s.unread, Problem{Source: source, Line: at.line, Column: at.column, Field: field, Text: text + "; " + remedy})
+	s.unread = append(s.unread,
+		Problem{Source: source, Line: at.line, Column: at.column, Field: field, Text: text + "; " + remedy})
 }
 
 // Config merges and checks the sources. The node's name defaults to the host name. The error is [Problems], or a read
@@ -268,7 +270,8 @@ func (s *Sources) Config() (Config, error) {
 	if cfg.Node.Node == "" {
 		host, err := os.Hostname()
 		if err != nil || host == "" {
-			return Config{}, errors.New("config: this machine has no host name: give the node a name with --node or JATAH_NODE")
+			return Config{},
+				errors.New("config: this machine has no host name: give the node a name with --node or JATAH_NODE")
 		}
 		cfg.Node.Node = host
 	}
@@ -376,5 +379,6 @@ func (s *Sources) Emptied() error {
 			return nil
 		}
 	}
-	return Problems{{Source: s.path, Line: 1, Column: 1, Text: "the file is empty: if there are to be no settings any more, say so with `limits: []`"}}
+	return Problems{{Source: s.path, Line: 1, Column: 1,
+		Text: "the file is empty: if there are to be no settings any more, say so with `limits: []`"}}
 }

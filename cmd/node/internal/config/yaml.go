@@ -89,7 +89,8 @@ func unsplit(n ast.Node) (string, bool) {
 	}
 	key, colon, value := m.Values[0].Key.GetToken(), m.Values[0].Start, m.Values[0].Value.GetToken()
 	if key.Position.Line != value.Position.Line || key.Type != token.StringType ||
-		colon.Position.Column != key.Position.Column+len(key.Value) || value.Position.Column != colon.Position.Column+1 {
+		colon.Position.Column != key.Position.Column+len(key.Value) ||
+		value.Position.Column != colon.Position.Column+1 {
 		return "", false
 	}
 	switch m.Values[0].Value.(type) {

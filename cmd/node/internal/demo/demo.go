@@ -157,7 +157,8 @@ func (s *show) startAll(ctx context.Context) error {
 
 // compact is a limit in the form of the flag --limit.
 func compact(l jatah.Limit) string {
-	return fmt.Sprintf("%s=%s,burst=%d,mode=%s,fallback=%s,overshoot=%g", l.Name, l.Rate, burst(l), l.Mode, l.Fallback, l.Overshoot)
+	return fmt.Sprintf("%s=%s,burst=%d,mode=%s,fallback=%s,overshoot=%g", l.Name, l.Rate, burst(l), l.Mode, l.Fallback,
+		l.Overshoot)
 }
 
 // choose picks the victim and the busy node. The victim owns the hot key, because that crash hurts most.

@@ -43,9 +43,11 @@ func (s *plainScreen) note(line string) {
 
 func (s *plainScreen) show(p picture) {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%5.1f s  %s admitted %d, limit allows %.0f, last second %d", p.elapsed.Seconds(), p.hot.user, p.hot.admitted, p.hot.allowed, p.hot.lastSecond)
+	fmt.Fprintf(&b, "%5.1f s  %s admitted %d, limit allows %.0f, last second %d", p.elapsed.Seconds(), p.hot.user,
+		p.hot.admitted, p.hot.allowed, p.hot.lastSecond)
 	for _, r := range p.rows {
-		fmt.Fprintf(&b, " | %s %s: %d in, %d ok, %d no, p99 %s", r.name, r.state, r.last.offered(), r.last.admitted, r.last.refused, short(r.last.p99))
+		fmt.Fprintf(&b, " | %s %s: %d in, %d ok, %d no, p99 %s", r.name, r.state, r.last.offered(), r.last.admitted,
+			r.last.refused, short(r.last.p99))
 	}
 	s.note(b.String())
 }
@@ -114,7 +116,8 @@ func (s *terminalScreen) up() string {
 func drawPicture(p picture) []string {
 	lines := []string{
 		"",
-		fmt.Sprintf("%s%-4s %-8s %8s %8s %8s %9s %9s%s  in the last second", bold, "node", "", "requests", "admitted", "refused", "p50", "p99", normal),
+		fmt.Sprintf("%s%-4s %-8s %8s %8s %8s %9s %9s%s  in the last second", bold, "node", "", "requests", "admitted",
+			"refused", "p50", "p99", normal),
 	}
 	for _, r := range p.rows {
 		color := yellow
@@ -125,7 +128,8 @@ func drawPicture(p picture) []string {
 			color = red
 		}
 		lines = append(lines, fmt.Sprintf("%-4s %s%-8s%s %8d %8d %8d %9s %9s  %s%s%s", r.name, color, r.state, normal,
-			r.last.offered(), r.last.admitted, r.last.refused, short(r.last.p50), short(r.last.p99), faint, r.note, normal))
+			r.last.offered(), r.last.admitted, r.last.refused, short(r.last.p50), short(r.last.p99), faint, r.note,
+			normal))
 	}
 	h := p.hot
 	lines = append(lines, "",
@@ -133,11 +137,13 @@ func drawPicture(p picture) []string {
 			bold, h.user, normal, bold, h.admitted, normal, h.allowed, h.lastSecond, h.rate),
 		fmt.Sprintf("%s %5.1f %%", bar(float64(h.admitted)/h.allowed, 60), 100*float64(h.admitted)/h.allowed),
 		"",
-		fmt.Sprintf("%stime%s %s %.0f of %.0f s%s", faint, normal+faint, bar(p.elapsed.Seconds()/p.total.Seconds(), 40), p.elapsed.Seconds(), p.total.Seconds(), normal),
+		fmt.Sprintf("%stime%s %s %.0f of %.0f s%s", faint, normal+faint, bar(p.elapsed.Seconds()/p.total.Seconds(), 40),
+			p.elapsed.Seconds(), p.total.Seconds(), normal),
 	)
 	fallback, lost := "", "" // always there, so that the picture keeps its height
 	if p.fallbacks > 0 {
-		fallback = fmt.Sprintf("%s%d decisions of the last second without the owner (fallback)%s", yellow, p.fallbacks, normal)
+		fallback = fmt.Sprintf("%s%d decisions of the last second without the owner (fallback)%s", yellow, p.fallbacks,
+			normal)
 	}
 	if p.lost > 0 {
 		lost = fmt.Sprintf("%d requests not sent: this machine is too busy", p.lost)

@@ -84,10 +84,12 @@ func (v *verdict) describeFault(s *show, records []record, f fault, end time.Dur
 		}
 	}
 	down := summarize(records, func(r record) bool { return r.sent >= f.killed-time.Second/10 && r.sent < until })
-	v.say("  while %s was gone: p50 %s, p99 %s, slowest decision %s", s.name(s.victim), short(down.p50), short(down.p99), short(down.slowest))
+	v.say("  while %s was gone: p50 %s, p99 %s, slowest decision %s", s.name(s.victim), short(down.p50),
+		short(down.p99), short(down.slowest))
 	v.say("  requests without a decision: %d, at %s when it died", lost, s.name(s.victim))
 	v.say("  decided by fallback: %d before, %d while %s was gone, %d after",
-		fallbacks(records, 0, f.killed), fallbacks(records, f.killed, until), s.name(s.victim), fallbacks(records, until, end+time.Hour))
+		fallbacks(records, 0, f.killed), fallbacks(records, f.killed, until), s.name(s.victim),
+		fallbacks(records, until, end+time.Hour))
 	if n := s.load.lost.Load(); n > 0 {
 		v.say("  %d more requests were meant to be sent, but this machine was too busy", n)
 	}
