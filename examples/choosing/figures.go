@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// sameLoad has a panel for each algorithm: what was asked, and what passed.
+// sameLoad draws one panel for each algorithm, with the sent and the admitted requests.
 func sameLoad(results []result, phases []phase) []byte {
 	const (
 		columns, width           = 2, 900
@@ -15,9 +15,12 @@ func sameLoad(results []result, phases []phase) []byte {
 	)
 	rows := (len(results) + columns - 1) / columns
 	d := newDrawing(width, top+rows*cell+bottom, "The same requests, eight algorithms",
-		fmt.Sprintf("For each algorithm the requests per second that came and that passed; of %d requests in all.", results[0].asked))
-	d.text("head", "start", left-30, 28, "The same %d requests, eight algorithms of 10/s in the long run", results[0].asked)
-	d.text("", "start", left-30, 48, "Requests per second over time. 8/s for 3 s, 60/s for 1 s, a pause, then 40/s from 8.5 s to 20 s; windows end at 5, 10, 15 s.")
+		fmt.Sprintf("For each algorithm the requests per second that came and that passed; of %d requests in all.",
+			results[0].asked))
+	d.text("head", "start", left-30, 28, "The same %d requests, eight algorithms of 10/s in the long run",
+		results[0].asked)
+	d.text("", "start", left-30, 48, "Requests per second over time. "+
+		"8/s for 3 s, 60/s for 1 s, a pause, then 40/s from 8.5 s to 20 s; windows end at 5, 10, 15 s.")
 	legend(d, left-30, 64)
 	asked := arrivals(phases)
 	panel := float64(width-left-right-gap) / columns
@@ -52,12 +55,14 @@ func legend(d *drawing, x, y float64) {
 	d.text("", "start", x+170, y+10, "10/s")
 }
 
-// boundary adds up what four of them let through while the overload crosses the end of a window.
+// boundary draws the running totals of four algorithms while an overload crosses the end of a window.
 func boundary(results []result) []byte {
 	const width, height = 900, 420
 	const from, to = 8.0, 16.0
-	d := newDrawing(width, height, "What a window's end does", "Requests passed since 8 s, added up, under 40/s from 8.5 s on, for four algorithms.")
-	d.text("head", "start", 14, 28, "Passed since 8 s: 40/s come from 8.5 s on, and windows of 50/5s end at 10 s and 15 s")
+	d := newDrawing(width, height, "What a window's end does",
+		"Requests passed since 8 s, added up, under 40/s from 8.5 s on, for four algorithms.")
+	d.text("head", "start", 14, 28,
+		"Passed since 8 s: 40/s come from 8.5 s on, and windows of 50/5s end at 10 s and 15 s")
 	f := frame{x: 44, y: 52, w: 700, h: 320, x0: from, x1: to, top: 150}
 	d.axes(f, 1, 50, " s")
 	for _, x := range []float64{10, 15} {
@@ -87,12 +92,14 @@ func boundary(results []result) []byte {
 	return d.bytes()
 }
 
-// burstAverage shows the formula at work: the bars, and the average that decides.
+// burstAverage draws the admitted requests and the average that limits them.
 func burstAverage(r result, phases []phase) []byte {
 	const width, height, end = 900, 330, 56
-	d := newDrawing(width, height, "burst_average", "Requests per second that came and passed, and the average of the last 16 s with its threshold.")
+	d := newDrawing(width, height, "burst_average",
+		"Requests per second that came and passed, and the average of the last 16 s with its threshold.")
 	d.text("head", "start", 14, 28, "burst_average: %s", r.text)
-	d.text("", "start", 14, 48, "From idle a full load passes at 8/s for T = threshold * time / burst_rate = 1/s * 16 s / 8/s = 2 s, then at 2/s.")
+	d.text("", "start", 14, 48, "From idle a full load passes at 8/s for T = threshold * time / burst_rate = 1/s * "+
+		"16 s / 8/s = 2 s, then at 2/s.")
 	d.rect("asked", 14, 62, 12, 12)
 	d.text("", "start", 32, 72, "asked")
 	d.rect("passed", 80, 62, 12, 12)

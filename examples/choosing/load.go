@@ -13,7 +13,7 @@ type phase struct {
 	perSecond int
 }
 
-// load is what every algorithm gets: 20 seconds of one key.
+// load returns the traffic for every algorithm: 20 seconds on one key.
 func load() []phase {
 	return []phase{
 		{"steady", 0, 3 * time.Second, 8},
@@ -35,7 +35,7 @@ func arrivals(phases []phase) []int64 {
 	return at
 }
 
-// contender is an algorithm with settings; all of the same load have the speed of 10/s in the long run.
+// contender is an algorithm with its settings. All contenders allow 10/s in the long run.
 type contender struct {
 	name string
 	text string // the settings, as in a configuration
@@ -55,13 +55,15 @@ func contenders() []contender {
 		{"sliding_log", "50/5s", bucket.Spec{Algorithm: "sliding_log", Rates: five}},
 		{"leaky_bucket (meter)", "10/s, burst 10", bucket.Spec{Algorithm: "leaky_bucket", Rates: one, Burst: 10}},
 		{"leaky_bucket (queue)", "10/s, queue 50", bucket.Spec{Algorithm: "leaky_bucket", Rates: one, Queue: 50}},
-		{"burst_average", "10/s, burst 5, to 30/s below 7/s in 8s", bucket.Spec{Algorithm: "burst_average", Rates: one, Burst: 5,
-			BurstRate: per(30, 1), BurstThreshold: per(7, 1), BurstTime: 8 * time.Second}},
-		{"several rates", "20/s and 50/5s", bucket.Spec{Algorithm: "token_bucket", Rates: []bucket.Rate{per(20, 1), per(50, 5)}}},
+		{"burst_average", "10/s, burst 5, to 30/s below 7/s in 8s",
+			bucket.Spec{Algorithm: "burst_average", Rates: one, Burst: 5,
+				BurstRate: per(30, 1), BurstThreshold: per(7, 1), BurstTime: 8 * time.Second}},
+		{"several rates", "20/s and 50/5s",
+			bucket.Spec{Algorithm: "token_bucket", Rates: []bucket.Rate{per(20, 1), per(50, 5)}}},
 	}
 }
 
-// averageExample is the one of the formula T = threshold * time / burst_rate: 2 s.
+// averageExample shows the formula T = threshold * time / burst_rate, with T = 2 s.
 func averageExample() contender {
 	return contender{"burst_average", "2/s, to 8/s while the average of 16 s is below 1/s", bucket.Spec{
 		Algorithm: "burst_average", Rates: []bucket.Rate{bucket.Per(2, time.Second)},
@@ -69,8 +71,8 @@ func averageExample() contender {
 	}}
 }
 
-// averageLoad is more than passes, three times: the second time some of the first is still in the average, the third
-// time nothing.
+// averageLoad has three overloads. The first still counts in the average during the second. The third starts from an
+// empty average.
 func averageLoad() []phase {
 	return []phase{
 		{"full load", 0, 12 * time.Second, 16},

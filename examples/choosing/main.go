@@ -1,9 +1,9 @@
-// Command choosing sends the same requests to every algorithm of package bucket and draws what passes: the pictures
-// and the table of docs/why/choosing.md. Time is made up, so that the result is the same on every run and machine.
+// Command choosing sends the same requests to every algorithm of package bucket. It makes the pictures and the table of
+// docs/why/choosing.md. Time is simulated, so every run gives the same result.
 //
 //	go run ./examples/choosing
 //
-// Run it from the root of the repository after a change of an algorithm, or of load.go to see your own traffic.
+// Run it from the root of the repository after you change an algorithm. Edit load.go to see your own traffic.
 package main
 
 import (
@@ -46,7 +46,7 @@ func run(docs string) error {
 	return nil
 }
 
-// files returns everything that the program makes, by its path below docs. The page keeps its words.
+// files returns the generated files by their paths. Only the table of the page changes.
 func files(page []byte) (map[string][]byte, error) {
 	results, err := playAll(contenders(), load())
 	if err != nil {
@@ -75,7 +75,8 @@ func replaceTable(page []byte, text string) ([]byte, error) {
 	head, rest, begins := bytes.Cut(page, []byte(tableBegins))
 	_, tail, ends := bytes.Cut(rest, []byte(tableEnds))
 	if !begins || !ends {
-		return nil, fmt.Errorf("choosing.md lacks the marks around its table: the lines %q and %q", tableBegins, tableEnds)
+		return nil, fmt.Errorf("choosing.md lacks the marks around its table: the lines %q and %q",
+			tableBegins, tableEnds)
 	}
 	return bytes.Join([][]byte{head, []byte(tableBegins), []byte(text), []byte(tableEnds), tail}, nil), nil
 }

@@ -54,7 +54,8 @@ func TestThePageAndItsPicturesAreWhatTheProgramMakes(t *testing.T) {
 			continue
 		}
 		if have = bytes.ReplaceAll(have, []byte("\r\n"), []byte("\n")); !bytes.Equal(have, want) {
-			t.Errorf("docs/why/%s is not what the program makes: go run ./examples/choosing, look at it, and commit it", name)
+			t.Errorf("docs/why/%s is not what the program makes: go run ./examples/choosing, look at it, and commit it",
+				name)
 		}
 		if !strings.Contains(readPage(t), "("+name+")") && name != "choosing.md" {
 			t.Errorf("the page does not show %s", name)
@@ -100,7 +101,8 @@ func TestPicturesAreXMLAndStayInside(t *testing.T) {
 			}
 			if e.Name.Local == "svg" {
 				width, height = at["width"], at["height"]
-			} else if at["x"] < 0 || at["y"] < 0 || at["width"] < 0 || at["height"] < 0 || at["x"]+at["width"] > width || at["y"]+at["height"] > height {
+			} else if at["x"] < 0 || at["y"] < 0 || at["width"] < 0 || at["height"] < 0 ||
+				at["x"]+at["width"] > width || at["y"]+at["height"] > height {
 				t.Errorf("%s: %v is outside of %g x %g", name, e, width, height)
 			}
 		}
@@ -136,7 +138,8 @@ func TestTheWordsOfThePageAreTrue(t *testing.T) {
 	}
 	quote("never passes more than %d in 5 s", r["sliding_log"].most(busiest))
 	for from := 8.5; from < 18; from += 5 {
-		if on, off := count("sliding_log", from, from+1.25), count("sliding_log", from+1.25, from+5); on != 50 || off != 0 {
+		if on, off := count("sliding_log", from, from+1.25), count("sliding_log", from+1.25, from+5); on != 50 ||
+			off != 0 {
 			t.Errorf("sliding_log from %g s: %d in 1.25 s, then %d in 3.75 s", from, on, off)
 		}
 	}
@@ -147,7 +150,8 @@ func TestTheWordsOfThePageAreTrue(t *testing.T) {
 	if last := queue.passed[len(queue.passed)-1]; last <= at(20) || last > at(25) {
 		t.Errorf("the last departure of the queue is at %d", last)
 	}
-	if before, then, after := count("burst_average", 11.5, 12), count("burst_average", 12, 12.5), count("burst_average", 12.5, 13); before != 5 || then != 15 || after != 5 {
+	if before, then, after := count("burst_average", 11.5, 12), count("burst_average", 12, 12.5),
+		count("burst_average", 12.5, 13); before != 5 || then != 15 || after != 5 {
 		t.Errorf("burst_average around 12 s: %d, %d, %d in half a second each", before, then, after)
 	}
 }
@@ -161,7 +165,8 @@ func TestTheLimitsHold(t *testing.T) {
 		gap   time.Duration // between tokens in the long run
 	}{
 		{"token_bucket", 50, 100 * time.Millisecond}, {"leaky_bucket (meter)", 10, 100 * time.Millisecond},
-		{"leaky_bucket (queue)", 1, 100 * time.Millisecond}, {"several rates", 20, 50 * time.Millisecond}, {"several rates", 50, 100 * time.Millisecond},
+		{"leaky_bucket (queue)", 1, 100 * time.Millisecond}, {"several rates", 20, 50 * time.Millisecond},
+		{"several rates", 50, 100 * time.Millisecond},
 	} {
 		passed := r[c.name].passed
 		for i := range passed {
@@ -205,7 +210,8 @@ func TestTheAverageBurstsAsThePageSays(t *testing.T) {
 	page := strings.Join(strings.Fields(readPage(t)), " ")
 	for _, want := range []string{
 		"T = threshold * time / burst_rate",
-		fmt.Sprintf("a full load passes at %s for %.0f s, then at %s", s.BurstRate, bucket.AverageBurst(s.BurstThreshold, s.BurstRate, s.BurstTime).Seconds(), s.Rates[0]),
+		fmt.Sprintf("a full load passes at %s for %.0f s, then at %s",
+			s.BurstRate, bucket.AverageBurst(s.BurstThreshold, s.BurstRate, s.BurstTime).Seconds(), s.Rates[0]),
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page should say: %s", want)

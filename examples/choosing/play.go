@@ -9,12 +9,12 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// result is what an algorithm made of a load.
+// result records how an algorithm handled a load.
 type result struct {
 	contender
 	asked    int
 	admitted []int64 // when each admitted request came, in nanoseconds, in order
-	passed   []int64 // when it went on, which is later in a queue; in order
+	passed   []int64 // when each one went on, in order; a queue delays it
 	longest  time.Duration
 }
 
@@ -52,7 +52,7 @@ func playAll(cs []contender, phases []phase) ([]result, error) {
 	return all, nil
 }
 
-// most is how many passed in the busiest interval of this length.
+// most returns how many requests passed in the busiest interval of this length.
 func (r result) most(length time.Duration) int {
 	most, first := 0, 0
 	for i, t := range r.passed {
@@ -76,10 +76,11 @@ func between(times []int64, from, to int64) int {
 
 const busiest = 5 * time.Second // the length of the windows
 
-// table is the one of the page.
+// table returns the page's table in Markdown.
 func table(results []result) string {
 	var b strings.Builder
-	b.WriteString("| algorithm | settings | of the burst | of the overload | in all | most in any 5 s | longest wait |\n|---|---|---|---|---|---|---|\n")
+	b.WriteString("| algorithm | settings | of the burst | of the overload | in all | most in any 5 s | longest " +
+		"wait |\n|---|---|---|---|---|---|---|\n")
 	burst, overload := load()[1], load()[3]
 	of := func(p phase) int { return len(arrivals([]phase{p})) }
 	for _, r := range results {
@@ -90,7 +91,7 @@ func table(results []result) string {
 	return b.String()
 }
 
-// code is the name with what a configuration would say set as code.
+// code returns the name, with its configuration words formatted as code.
 func (c contender) code() string {
 	if rest, ok := strings.CutPrefix(c.name, c.spec.Algorithm); ok {
 		return "`" + c.spec.Algorithm + "`" + rest

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// style is that of all pictures. They bring their own background, so that a page's colours do not matter, and follow the
-// reader's wish for dark ones where the viewer passes it on.
+// style is the CSS of all pictures. They have their own background, and turn dark if the reader prefers that.
 const style = `
 text{font-family:system-ui,-apple-system,"Segoe UI",Helvetica,Arial,sans-serif;font-size:12px;fill:#52514e}
 .head{font-size:14px;font-weight:600;fill:#0b0b0b}
@@ -38,12 +37,14 @@ text{fill:#c3c2b7}
 // drawing is an SVG being written. Lengths are in pixels, y grows downwards.
 type drawing struct{ b strings.Builder }
 
-// newDrawing begins a picture; title and description are for who cannot see it.
+// newDrawing begins a picture. The title and the description are for screen readers.
 func newDrawing(width, height int, title, description string) *drawing {
 	d := &drawing{}
-	fmt.Fprintf(&d.b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-labelledby="t d">`+"\n",
+	fmt.Fprintf(&d.b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" `+
+		`role="img" aria-labelledby="t d">`+"\n",
 		width, height, width, height)
-	fmt.Fprintf(&d.b, "<title id=\"t\">%s</title>\n<desc id=\"d\">%s</desc>\n<style>%s</style>\n", escape(title), escape(description), style)
+	fmt.Fprintf(&d.b, "<title id=\"t\">%s</title>\n<desc id=\"d\">%s</desc>\n<style>%s</style>\n", escape(title),
+		escape(description), style)
 	d.rect("back", 0, 0, float64(width), float64(height))
 	return d
 }
@@ -73,10 +74,11 @@ func (d *drawing) polyline(class string, points []point) {
 
 // text writes a line; anchor is start, middle or end.
 func (d *drawing) text(class, anchor string, x, y float64, format string, args ...any) {
-	fmt.Fprintf(&d.b, `<text class="%s" text-anchor="%s" x="%s" y="%s">%s</text>`+"\n", class, anchor, px(x), px(y), escape(fmt.Sprintf(format, args...)))
+	fmt.Fprintf(&d.b, `<text class="%s" text-anchor="%s" x="%s" y="%s">%s</text>`+"\n", class, anchor, px(x), px(y),
+		escape(fmt.Sprintf(format, args...)))
 }
 
-// px writes a length to a tenth, as short as can be.
+// px formats a length with at most one decimal.
 func px(x float64) string {
 	s := strconv.FormatFloat(x, 'f', 1, 64)
 	return strings.TrimSuffix(s, ".0")
@@ -84,15 +86,15 @@ func px(x float64) string {
 
 func escape(s string) string {
 	var b bytes.Buffer
-	_ = xml.EscapeText(&b, []byte(s)) // a buffer takes everything
+	_ = xml.EscapeText(&b, []byte(s)) // Writes to a buffer cannot fail.
 	return b.String()
 }
 
 // frame is a rectangle with a scale on both axes.
 type frame struct {
 	x, y, w, h float64
-	x0, x1     float64 // what the edges stand for
-	top        float64 // of y, which begins at 0
+	x0, x1     float64 // the values at the left and right edges
+	top        float64 // the value at the top edge; the bottom is 0
 }
 
 func (f frame) at(x, y float64) point {
@@ -122,7 +124,7 @@ func (d *drawing) axes(f frame, xStep, yStep float64, xUnit string) {
 	}
 }
 
-// bars draws what passed over what was asked: requests per second in bins of this many seconds.
+// bars draws the admitted requests over the sent ones, as requests per second.
 func (d *drawing) bars(f frame, bin float64, asked, passed []int64) {
 	for x := f.x0; x < f.x1; x += bin {
 		from, to := int64(x*1e9), int64((x+bin)*1e9)

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// A request that is dropped has no answer, least of all one that says it was served; with HTTP/2 at most a refusal.
+// A dropped request gets no answer. With HTTP/2 it may get a refusal, but never a success.
 func TestADroppedRequestIsNotServed(t *testing.T) {
 	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
 		for _, http2 := range []bool{false, true} {
@@ -30,7 +30,8 @@ func TestADroppedRequestIsNotServed(t *testing.T) {
 			defer node.Close()
 			e, err := edge.New(node, edge.Config{
 				Answer: edge.Answer{Drop: &edge.Drop{After: 1, Within: time.Hour}},
-				Rules:  []edge.Rule{{Name: "login", Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}}}},
+				Rules: []edge.Rule{{Name: "login",
+					Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}}}},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -55,7 +56,7 @@ func TestADroppedRequestIsNotServed(t *testing.T) {
 	}
 }
 
-// failing takes a line of a server's log for an error.
+// failing fails the test when a server logs a line.
 type failing struct{ t *testing.T }
 
 func (f failing) Write(b []byte) (int, error) {
@@ -63,7 +64,7 @@ func (f failing) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// All of gin is a handler that wants CloseNotify of the writer below, also where that is the edge's.
+// gin needs CloseNotify from its ResponseWriter, so the edge's writer must have it.
 func TestGinStreamsBehindTheEdge(t *testing.T) {
 	node, err := jatah.Start(t.Context(), jatah.Config{
 		Logger: slog.New(slog.DiscardHandler),

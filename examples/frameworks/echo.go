@@ -8,10 +8,10 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// Echo is the edge as middleware of echo: r.Use(frameworks.Echo(e)), for an instance or a group. Put it behind middleware.Recover.
+// Echo returns echo middleware for an instance or a group: r.Use(frameworks.Echo(e)). Add it after middleware.Recover.
 //
-// echo.WrapMiddleware(e.Middleware) does as well where no rule has Counts or After. But in echo a handler may return an error, of which
-// the response is made only when all middleware has returned: then the status would not be known when the request is settled.
+// echo.WrapMiddleware(e.Middleware) is enough if no rule has Counts or After. Those rules need the status. But echo
+// turns a handler's error into a response only after all middleware has returned.
 func Echo(e *edge.Edge) echo.MiddlewareFunc {
 	return func(next echo.HandlerFunc) echo.HandlerFunc {
 		return func(c *echo.Context) (err error) {
@@ -23,7 +23,7 @@ func Echo(e *edge.Edge) echo.MiddlewareFunc {
 					c.Echo().HTTPErrorHandler(c, err)
 				}
 			})).ServeHTTP(outer, c.Request())
-			return err // it has its response, which echo does not write twice
+			return err // The response is written, and echo does not write it twice.
 		}
 	}
 }

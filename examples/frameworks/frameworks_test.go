@@ -21,13 +21,16 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// site is the same for all frameworks: POST /login?ok=1 answers 200, POST /login 401, GET /panic panics; /open is not limited.
+// site has the same routes in all frameworks. POST /login answers 401, or 200 with ?ok=1. GET /panic panics. /open has
+// no limit.
 type site func(e *edge.Edge, called func(r *http.Request)) http.Handler
 
 func ginSite(e *edge.Edge, called func(*http.Request)) http.Handler {
 	gin.SetMode(gin.ReleaseMode)
 	r := gin.New()
-	r.Use(gin.CustomRecoveryWithWriter(io.Discard, func(c *gin.Context, _ any) { c.AbortWithStatus(http.StatusInternalServerError) }))
+	r.Use(gin.CustomRecoveryWithWriter(io.Discard, func(c *gin.Context, _ any) {
+		c.AbortWithStatus(http.StatusInternalServerError)
+	}))
 	r.GET("/open", func(c *gin.Context) { c.String(http.StatusOK, "open") })
 	limited := r.Group("/", frameworks.Gin(e))
 	limited.POST("/login", func(c *gin.Context) {
@@ -51,7 +54,7 @@ func echoSite(e *edge.Edge, called func(*http.Request)) http.Handler {
 	limited.POST("/login", func(c *echo.Context) error {
 		called(c.Request())
 		if c.QueryParam("ok") == "" {
-			return echo.NewHTTPError(http.StatusUnauthorized, "wrong") // the response is made of this later
+			return echo.NewHTTPError(http.StatusUnauthorized, "wrong") // echo writes the response later.
 		}
 		return c.String(http.StatusOK, "welcome")
 	})
@@ -78,7 +81,8 @@ func chiSite(e *edge.Edge, called func(*http.Request)) http.Handler {
 	return r
 }
 
-// Logins that fail cost one of three tries, those that work none; who has no try left is refused before the handler is asked.
+// A failed login costs one of three tries, and a successful one costs none. Without tries, a request never reaches the
+// handler.
 func TestLoginsThatFailAreCounted(t *testing.T) {
 	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
 		t.Run(name, func(t *testing.T) {
@@ -98,7 +102,8 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 				{Name: "login", When: []edge.Condition{edge.Path("/login")}, Uses: []edge.Use{
 					{Limit: "login", Key: key, Counts: edge.Failures()}, {Limit: "flight", Key: key},
 				}},
-				{Name: "panic", When: []edge.Condition{edge.Path("/panic")}, Uses: []edge.Use{{Limit: "flight", Key: key}}},
+				{Name: "panic", When: []edge.Condition{edge.Path("/panic")},
+					Uses: []edge.Use{{Limit: "flight", Key: key}}},
 			}})
 			if err != nil {
 				t.Fatal(err)
@@ -115,7 +120,8 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 				w := httptest.NewRecorder()
 				h.ServeHTTP(w, httptest.NewRequest(method, target, nil))
 				if got := w.Header().Get("X-RateLimit-Remaining"); w.Code != status || got != remaining {
-					t.Errorf("%s %s: %d with %q left, want %d with %q: %s", method, target, w.Code, got, status, remaining, w.Body)
+					t.Errorf("%s %s: %d with %q left, want %d with %q: %s",
+						method, target, w.Code, got, status, remaining, w.Body)
 				}
 			}
 			for range 5 {
@@ -153,7 +159,8 @@ func TestAllOfARouterIsLimited(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text(name)}}}}}})
+		e, err := edge.New(node,
+			edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text(name)}}}}}})
 		if err != nil {
 			t.Fatal(err)
 		}

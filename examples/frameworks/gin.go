@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// Gin is the edge as middleware of gin: r.Use(frameworks.Gin(e)), for an engine or a group. Put it behind gin.Recovery.
+// Gin returns gin middleware for an engine or a group: r.Use(frameworks.Gin(e)). Add it after gin.Recovery.
 func Gin(e *edge.Edge) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		served := false
@@ -17,7 +17,7 @@ func Gin(e *edge.Edge) gin.HandlerFunc {
 				return
 			}
 			c.Abort()
-			// gin.Recovery would make an empty answer with the status 200 of a request that is dropped.
+			// gin.Recovery would answer a dropped request with an empty 200.
 			if p := recover(); p == http.ErrAbortHandler {
 				drop(c)
 			} else if p != nil {
@@ -28,7 +28,7 @@ func Gin(e *edge.Edge) gin.HandlerFunc {
 			served = true
 			c.Request = r
 			c.Next()
-			// Handlers write to c.Writer, which knows the status better than what is below it: it sends it late.
+			// c.Writer sends the status late, so the edge's writer may not have seen it yet.
 			if v := edge.FromContext(r.Context()); v != nil {
 				v.Answered(c.Writer.Status(), int64(c.Writer.Size()))
 			}
@@ -36,7 +36,7 @@ func Gin(e *edge.Edge) gin.HandlerFunc {
 	}
 }
 
-// drop closes the connection, or where it cannot, as with HTTP/2, answers as shortly as it can.
+// drop closes the connection. If that is not possible, as with HTTP/2, it sends a minimal answer.
 func drop(c *gin.Context) {
 	if w, ok := c.Writer.(interface{ Unwrap() http.ResponseWriter }); ok {
 		if _, ok := w.Unwrap().(http.Hijacker); ok {

@@ -43,7 +43,8 @@ func TestWhoIsCountedByWhat(t *testing.T) {
 		{"GET", "/export?rows=1001", "", "5e55", 200, "97"},
 		{"GET", "/export?rows=many", "", "5e55", 400, ""},
 	} {
-		if w := send(c.method, c.target, c.form, c.session); w.Code != c.status || w.Header().Get("X-RateLimit-Remaining") != c.left {
+		if w := send(c.method, c.target, c.form, c.session); w.Code != c.status ||
+			w.Header().Get("X-RateLimit-Remaining") != c.left {
 			t.Errorf("%+v: %d %v", c, w.Code, w.Header())
 		}
 	}

@@ -1,21 +1,22 @@
-// Package dashboard serves a page that shows a [jatah.Node] and its cluster live: members and leases, what each limit
-// allows and refuses, who uses most, and what happened. All of it is in the program: the page loads nothing from
-// elsewhere, and works without a connection to the world.
+// Package dashboard serves a live page about a [jatah.Node] and its cluster. The page shows who is refused, the traffic
+// of each limit, the members and recent events. It loads nothing from other servers.
 //
 // # Words
 //
-// The page and its assets are the same for everybody and hold no data. The data are below /v1/: a stream of frames, one a second, and the history
-// of one limit. A frame has the scope node or cluster. History are the last five minutes.
+// The page and its assets hold no data. All data is served under /v1/. A frame has the numbers of one second, and its
+// scope is the node or the cluster. A history has the rates of the last five minutes.
 //
 // # Guarantees
 //
-//   - Counters are read once a second, however many watch, and those of this node less often where reading them takes more than a twentieth of the time.
-//   - Memory is bounded: five minutes of at most 1000 limits, those that were used; 32 streams at once.
+//   - Counters are read once a second for all open pages together. This node's counters are read less often if reading
+//     takes more than 50 ms.
+//   - Memory is bounded: there are at most 1000 histories and 32 streams.
 //   - Other members are asked only while somebody watches the cluster, and a minute longer.
-//   - What is shown of keys, limits and members is text, whatever it holds.
+//   - Names of keys, limits and members are shown as text, even if they contain markup.
 //
 // # No guarantees
 //
-//   - There is no authentication: put the paths below /v1/ behind your own, as all of the API. The page sends a bearer token once it is told one.
-//   - History of the cluster begins when somebody first watches it, that of the node with [New].
+//   - This package has no authentication. Protect the paths under /v1/ like the rest of the API. After a 401, the page
+//     asks the user for a bearer token.
+//   - The cluster's history begins when a page is opened. The node's history begins with [New].
 package dashboard

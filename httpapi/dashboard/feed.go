@@ -10,7 +10,8 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// calm is how much of a smoothed rate a new sample makes: digits that change wildly cannot be read. The history has the samples themselves.
+// calm is the weight of a new sample in a smoothed rate. Smoothing keeps the digits readable. The history is not
+// smoothed.
 const calm = 0.4
 
 // feed turns counters into rates, for one scope. Its lock is held for moments only.
@@ -21,29 +22,29 @@ type feed struct {
 	rates map[string]*use     // by limit, smoothed
 	nodes []inspect.NodeStats // of the last sample
 	state totals
-	asks  []float64       // how many took how long, of about the last ten seconds
+	asks  []float64       // a histogram of the latencies of about the last ten seconds
 	under []time.Duration // the bounds of asks
 	at    time.Time       // of the last sample; zero: none yet
 	next  chan struct{}   // closed by the next sample
 	n     int             // samples so far
 }
 
-// counted is what a node had counted when it was last heard of.
+// counted holds the counters from a node's last answer.
 type counted struct {
 	at     time.Time
 	limits map[string]inspect.LimitStats
 	stats  inspect.Stats
 	rate   rate // smoothed, for the table of members
 
-	again   bool // it was heard of before, so that it has a rate
-	partial bool // it has more limits
+	again   bool // the node has answered twice, so it has a rate
+	partial bool // the answer left out some limits
 }
 
-// use is what becomes of one limit.
+// use is the traffic of one limit.
 type use struct {
 	now     rate // in the last sample
 	smooth  rate
-	dry     float64 // of what was allowed, what would be refused were it no dry run
+	dry     float64 // requests per second that only a dry run allowed
 	sources map[jatah.Source]*rate
 	allowed uint64 // since the nodes started
 	refused uint64
@@ -85,7 +86,7 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	defer f.mu.Unlock()
 	before := f.state
 	f.state = totals{}
-	first, second := f.n == 0, f.n == 1 // rates begin with the second, and are smoothed with those before from the third on
+	first, second := f.n == 0, f.n == 1 // Rates begin with the second sample, and smoothing with the third.
 	f.n++
 	for i := range f.asks {
 		f.asks[i] *= 0.9
@@ -95,8 +96,9 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 		f.node(now, &nodes[i], fresh)
 	}
 	for name := range f.last {
-		if !slices.ContainsFunc(nodes, func(n inspect.NodeStats) bool { return n.Node == name }) && now.Sub(f.last[name].at) > time.Minute {
-			delete(f.last, name) // it is gone, or so long away that the mean of the time says little
+		if !slices.ContainsFunc(nodes, func(n inspect.NodeStats) bool { return n.Node == name }) &&
+			now.Sub(f.last[name].at) > time.Minute {
+			delete(f.last, name) // An average over so long a gap would say little.
 		}
 	}
 	active := map[string]rate{}
@@ -125,20 +127,21 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	f.next = make(chan struct{})
 }
 
-// node adds what one node counted since it was last heard of.
+// node adds a node's counts since its last answer.
 func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) {
 	s, t := &n.Stats, &f.state
 	t.keys += s.Ledgers + s.Buckets
 	t.overflow += s.Overflows
 	t.redis.Connections += s.Redis.Connections
 	was := f.last[n.Node]
-	is := &counted{at: now, limits: make(map[string]inspect.LimitStats, len(s.Limits)), stats: *s, again: was != nil, partial: n.Omitted > 0}
+	is := &counted{at: now, limits: make(map[string]inspect.LimitStats, len(s.Limits)), stats: *s, again: was != nil,
+		partial: n.Omitted > 0}
 	perSecond := func(uint64, uint64) float64 { return 0 }
 	if was != nil && now.After(was.at) {
 		span := now.Sub(was.at).Seconds()
 		perSecond = func(now, before uint64) float64 {
 			if now < before {
-				return 0 // it was started anew
+				return 0 // The node has restarted.
 			}
 			return float64(now-before) / span
 		}
@@ -160,7 +163,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) 
 		if was != nil {
 			before, known = was.limits[l.Name]
 		}
-		// One that is new was counted from its start, unless it did not fit into what the node said before.
+		// A new limit began at 0, unless the node's last answer may have left it out.
 		u.add(&l, &before, known || was != nil && !was.partial, perSecond, &sum)
 	}
 	is.rate = sum
@@ -171,11 +174,11 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) 
 	f.last[n.Node] = is
 }
 
-// add adds the decisions of one node since before. sum is all that the node did.
+// add adds one node's decisions since before, both to u and to the node's sum.
 func (u *use) add(l, before *inspect.LimitStats, known bool, perSecond func(now, before uint64) float64, sum *rate) {
 	u.keys += l.Keys
 	u.permits += l.Permits
-	known = known && decisions(l) >= decisions(before) // else its node was started anew
+	known = known && decisions(l) >= decisions(before) // Lower counts mean a restart.
 	count := func(ds []inspect.DecisionCount, d inspect.DecisionCount) uint64 {
 		for _, x := range ds {
 			if x.Allowed == d.Allowed && x.Source == d.Source {
@@ -206,7 +209,7 @@ func (u *use) add(l, before *inspect.LimitStats, known bool, perSecond func(now,
 			sum.refused += r
 		}
 	}
-	// What a dry run let pass is counted as refused, since it tells what would be: it was not.
+	// The counters list a dry run's denials as refused, but these requests passed.
 	let := min(l.DryRun, u.refused)
 	u.allowed += let
 	u.refused -= let
@@ -220,7 +223,7 @@ func (u *use) add(l, before *inspect.LimitStats, known bool, perSecond func(now,
 	}
 }
 
-// decisions is how many there were of a limit.
+// decisions returns the total of a limit's decisions.
 func decisions(l *inspect.LimitStats) (n uint64) {
 	for _, d := range l.Decisions {
 		n += d.Count
@@ -235,7 +238,7 @@ func smooth(before, now float64) float64 {
 	return 0
 }
 
-// blend smooths what was just sampled with what was there before; nil: nothing was.
+// blend smooths the new sample with the previous one, which may be nil.
 func (u *use) blend(before *use) {
 	u.smooth = u.now
 	if before == nil {
@@ -265,7 +268,8 @@ func (f *feed) latencies(now, before *inspect.Histogram) {
 	}
 }
 
-// quantile is how long the part q of the recent asks took at most, taken as even within the bounds; false: there were none.
+// quantile estimates the q-quantile of the recent latencies by linear interpolation. It returns false if there were no
+// asks.
 func (f *feed) quantile(q float64) (time.Duration, bool) {
 	var all float64
 	for _, n := range f.asks {

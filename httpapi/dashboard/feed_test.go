@@ -13,13 +13,15 @@ import (
 
 // nodeStats are the counters of a node with one limit.
 func nodeStats(name string, limit string, allowed, refused uint64) inspect.NodeStats {
-	return inspect.NodeStats{Node: name, Stats: inspect.Stats{Limits: []inspect.LimitStats{{Name: limit, Decisions: []inspect.DecisionCount{
-		{Allowed: true, Source: jatah.SourceLocal, Count: allowed}, {Allowed: false, Source: jatah.SourceOwner, Count: refused}}}}}}
+	return inspect.NodeStats{Node: name,
+		Stats: inspect.Stats{Limits: []inspect.LimitStats{{Name: limit, Decisions: []inspect.DecisionCount{
+			{Allowed: true, Source: jatah.SourceLocal, Count: allowed},
+			{Allowed: false, Source: jatah.SourceOwner, Count: refused}}}}}}
 }
 
 func near(a, b float64) bool { return math.Abs(a-b) < 1e-9 }
 
-// TestRatesAreOfEachNode: a member that is missed once, one that starts anew and one that joins are no bursts and no negative numbers.
+// A member misses a sample, restarts or joins. None of these causes a spike or a negative rate.
 func TestRatesAreOfEachNode(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
 	for i, step := range []struct {
@@ -29,10 +31,16 @@ func TestRatesAreOfEachNode(t *testing.T) {
 		{[]inspect.NodeStats{nodeStats("n1", "api", 1000, 500), nodeStats("n2", "api", 5000, 0)}, rate{0, 0}},
 		{[]inspect.NodeStats{nodeStats("n1", "api", 1010, 503), nodeStats("n2", "api", 5100, 0)}, rate{110, 3}},
 		{[]inspect.NodeStats{nodeStats("n1", "api", 1020, 506)}, rate{10, 3}},
-		{[]inspect.NodeStats{nodeStats("n1", "api", 1030, 509), nodeStats("n2", "api", 5300, 0)}, rate{110, 3}},                                // 200 in two seconds
-		{[]inspect.NodeStats{nodeStats("n1", "api", 1040, 512), nodeStats("n2", "api", 7, 7)}, rate{10, 3}},                                    // n2 was started anew
-		{[]inspect.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7), nodeStats("n3", "api", 1e9, 0)}, rate{11, 3}},    // n3 joins
-		{[]inspect.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7), nodeStats("n3", "other", 2e9, 0)}, rate{2e9, 0}}, // with a limit it did not have
+		// 200 in two seconds
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1030, 509), nodeStats("n2", "api", 5300, 0)}, rate{110, 3}},
+		// n2 was started anew
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1040, 512), nodeStats("n2", "api", 7, 7)}, rate{10, 3}},
+		// n3 joins
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7),
+			nodeStats("n3", "api", 1e9, 0)}, rate{11, 3}},
+		// with a limit it did not have
+		{[]inspect.NodeStats{nodeStats("n1", "api", 1050, 515), nodeStats("n2", "api", 8, 7),
+			nodeStats("n3", "other", 2e9, 0)}, rate{2e9, 0}},
 	} {
 		now = now.Add(time.Second)
 		next := f.wait()
@@ -56,7 +64,7 @@ func TestRatesAreOfEachNode(t *testing.T) {
 	}
 }
 
-// TestADryRunRefusesNobody, whatever the counters say would be.
+// A dry run's denials are shown as allowed.
 func TestADryRunRefusesNobody(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
 	for i := range uint64(2) {
@@ -65,12 +73,13 @@ func TestADryRunRefusesNobody(t *testing.T) {
 		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{s, nodeStats("n2", "api", 3*i, 2*i)})
 	}
 	u := f.rates["api"]
-	if u.now != (rate{20, 2}) || u.dry != 7 || u.allowed != 170 || u.refused != 2 || f.state.now != (rate{20, 2}) || f.last["n1"].rate != (rate{17, 0}) {
+	if u.now != (rate{20, 2}) || u.dry != 7 || u.allowed != 170 || u.refused != 2 || f.state.now != (rate{20, 2}) ||
+		f.last["n1"].rate != (rate{17, 0}) {
 		t.Errorf("%+v, all together %+v, n1 %+v", u, f.state.now, f.last["n1"].rate)
 	}
 }
 
-// TestDigitsAreCalm: a rate that jumps is followed in a few seconds, and one that ends becomes nothing.
+// A smoothed rate follows a jump within a few seconds, and falls to 0 when traffic ends.
 func TestDigitsAreCalm(t *testing.T) {
 	f, now, n := newFeed(), time.Unix(1e9, 0), uint64(0)
 	step := func(per uint64) float64 {
@@ -107,7 +116,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	if p := h.of("another"); p.Recorded || len(p.Times) != 1 || p.Allowed[0] != 0 {
 		t.Errorf("one there was no room for: %+v", p)
 	}
-	var used string // one of those that there was room for
+	var used string // a limit that has a history
 	for used = range h.limits {
 		break
 	}
@@ -118,7 +127,8 @@ func TestHistoryIsBounded(t *testing.T) {
 		t.Errorf("%d limits are recorded, of which one was used in the last minutes", len(h.limits))
 	}
 	p := h.of("")
-	if len(p.Times) != samples || p.Allowed[samples-1] != samples+9 || p.Allowed[0] != 10 || p.Times[samples-1]-p.Times[0] != 1000*(samples-1) {
+	if len(p.Times) != samples || p.Allowed[samples-1] != samples+9 || p.Allowed[0] != 10 ||
+		p.Times[samples-1]-p.Times[0] != 1000*(samples-1) {
 		t.Errorf("%d samples from %v to %v", len(p.Times), p.Allowed[0], p.Allowed[samples-1])
 	}
 	if p := h.of(used); p.Allowed[0] != 10 || p.Allowed[samples-1] != samples+9 {
@@ -133,14 +143,15 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// A clock that is set back leaves no chart that goes back in time.
+// The chart never runs backwards, even if the clock is set back.
 func TestHistoryIsInTheOrderOfTime(t *testing.T) {
 	h, begin := newHistory(), time.Unix(1000, 0)
 	for i, at := range []int{0, 1, 2, -60, -59, -59, -58} {
 		h.add(begin.Add(time.Duration(at)*time.Second), rate{allowed: float64(i)}, nil)
 	}
 	p := h.of("")
-	if want := []int64{941_000, 942_000}; !slices.Equal(p.Times, want) || !slices.Equal(p.Allowed, []float32{5, 6}) || len(p.Refused) != 2 {
+	if want := []int64{941_000, 942_000}; !slices.Equal(p.Times, want) || !slices.Equal(p.Allowed, []float32{5, 6}) ||
+		len(p.Refused) != 2 {
 		t.Errorf("the history is %+v, want the times %v", p, want)
 	}
 }
@@ -158,12 +169,15 @@ func TestQuantilesOfAsks(t *testing.T) {
 	if d, ok := f.quantile(0.5); ok {
 		t.Errorf("nothing was asked, but it took %v", d)
 	}
-	f.take(now.Add(2*time.Second), []inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1, 1)})
-	f.take(now.Add(3*time.Second), []inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1000, 1000)})
+	f.take(now.Add(2*time.Second),
+		[]inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1, 1)})
+	f.take(now.Add(3*time.Second),
+		[]inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1000, 1000)})
 	for _, c := range []struct {
 		q    float64
 		want time.Duration
-	}{{0.4, 500 * time.Microsecond}, {0.8, time.Millisecond}, {0.9, 5500 * time.Microsecond}, {1, 10 * time.Millisecond}} {
+	}{{0.4, 500 * time.Microsecond}, {0.8, time.Millisecond}, {0.9, 5500 * time.Microsecond},
+		{1, 10 * time.Millisecond}} {
 		if d, ok := f.quantile(c.q); !ok || (d-c.want).Abs() > time.Microsecond {
 			t.Errorf("the part %v took at most %v, want %v", c.q, d, c.want)
 		}

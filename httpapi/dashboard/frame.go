@@ -14,22 +14,22 @@ import (
 // mostLimits is how many limits a frame has; the page finds the others by name.
 const mostLimits = 200
 
-// frame is what the page shows, a second's worth. Rates are per second, times Unix milliseconds.
+// frame holds the page's data for one second. Rates are per second, and times are Unix milliseconds.
 type frame struct {
 	Time        int64    `json:"time"`
 	Scope       string   `json:"scope"`
-	First       bool     `json:"first"` // there is no sample to compare it with yet: its rates say nothing
+	First       bool     `json:"first"` // the first sample, which has no rates yet
 	Node        string   `json:"node"`
 	Version     string   `json:"version"`
 	Ready       bool     `json:"ready"`
 	Reason      string   `json:"reason,omitempty"`
 	K           int      `json:"k"`
 	Coordinator string   `json:"coordinator"` // empty: the node knows of none
-	LeaseMS     *int64   `json:"lease_ms"`    // left of the node's lease; 0: none; null: it runs alone
+	LeaseMS     *int64   `json:"lease_ms"`    // time left; 0: no lease; null: the node runs alone
 	Partitions  int      `json:"partitions"`
 	Members     []member `json:"members"`
 	Missing     []string `json:"missing"` // cluster: members that did not answer
-	Unknown     []string `json:"unknown"` // cluster: members of a version that cannot tell
+	Unknown     []string `json:"unknown"` // cluster: members whose version is too old
 
 	Now         rateBody `json:"now"`
 	Ask         askBody  `json:"ask"`
@@ -37,12 +37,12 @@ type frame struct {
 	Keys        int      `json:"keys"`
 	Overflows   uint64   `json:"overflows"`
 	Limits      []limit  `json:"limits"`
-	LimitsTotal int      `json:"limits_total"` // that there are, also those that do not match
+	LimitsTotal int      `json:"limits_total"` // including those that do not match
 	Matching    int      `json:"limits_matching"`
 
 	Redis *redisBody `json:"redis"` // null: no member has a Redis port
 
-	Events []event `json:"events"` // since the frame before of this stream
+	Events []event `json:"events"` // since this stream's last frame
 }
 
 type rateBody struct {
@@ -117,7 +117,7 @@ type event struct {
 	Warn bool   `json:"warn"`
 }
 
-// tidy is a rate that JSON can say, in thousandths.
+// tidy rounds a rate to thousandths. NaN and infinity become 0, because JSON lacks them.
 func tidy(f float64) float64 {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return 0
@@ -127,7 +127,7 @@ func tidy(f float64) float64 {
 
 func millis(d time.Duration) int64 { return int64((d + time.Millisecond - 1) / time.Millisecond) }
 
-// orNever is null where a time never comes.
+// orNever returns milliseconds, or nil for jatah.Never.
 func orNever(d time.Duration) *int64 {
 	if d == jatah.Never {
 		return nil
@@ -136,14 +136,14 @@ func orNever(d time.Duration) *int64 {
 	return &ms
 }
 
-// view is what one stream wants to see.
+// view is the query of one stream.
 type view struct {
 	scope string // node or cluster
 	find  string // part of the names of limits, in lower case; "": all
-	limit string // that is there in any case; "": none
+	limit string // a limit that every frame must include; "": none
 }
 
-// frame is the newest sample of a feed as one stream sees it, without events; ok is false before the first.
+// frame returns a feed's newest sample for one view, without events. ok is false before the first sample.
 func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	in := h.node.Inspect().Info()
 	fr = frame{
@@ -185,7 +185,8 @@ func (f *feed) quantileMS(q float64) *float64 {
 }
 
 func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) member {
-	x := member{Name: m.Name, State: m.State, Self: m.Self, Silent: m.Silent, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, Partitions: m.Partitions,
+	x := member{Name: m.Name, State: m.State, Self: m.Self, Silent: m.Silent, Addr: m.Addr, HTTP: m.HTTP,
+		Version: m.Version, Partitions: m.Partitions,
 		InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, HeardMS: millis(m.Heard)}
 	if !m.Since.IsZero() {
 		x.Since = m.Since.UnixMilli()
@@ -210,7 +211,7 @@ func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) m
 	return x
 }
 
-// addLimits adds those that were used most, of those that the stream wants to see.
+// addLimits adds the busiest limits that match the view.
 func (h *Handler) addLimits(fr *frame, f *feed, v view) {
 	fr.LimitsTotal = len(f.rates)
 	var names []string
@@ -232,11 +233,12 @@ func (h *Handler) addLimits(fr *frame, f *feed, v view) {
 }
 
 func (h *Handler) limit(name string, u *use) limit {
-	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: tidy(u.dry), Allowed: u.allowed, Refused: u.refused,
-		Keys: u.keys, Permits: u.permits, Sources: []source{}}
+	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: tidy(u.dry),
+		Allowed: u.allowed, Refused: u.refused, Keys: u.keys, Permits: u.permits, Sources: []source{}}
 	if x, ok := h.node.Lookup(name); ok {
 		d := x.Limit()
-		l.Known, l.Algorithm, l.Mode, l.Fallback, l.DryRun, l.Burst = true, cmp.Or(d.Algorithm, jatah.TokenBucket), d.Mode.String(), d.Fallback.String(), d.DryRun, d.Burst
+		l.Known, l.DryRun, l.Burst = true, d.DryRun, d.Burst
+		l.Algorithm, l.Mode, l.Fallback = cmp.Or(d.Algorithm, jatah.TokenBucket), d.Mode.String(), d.Fallback.String()
 		switch {
 		case d.Algorithm == jatah.Concurrency:
 			l.Burst = d.Max

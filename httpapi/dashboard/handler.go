@@ -20,14 +20,15 @@ var embedded embed.FS
 // The paths that a Handler answers, as patterns of http.ServeMux.
 const (
 	Page    = "/{$}"                  // the page: no data
-	Assets  = "/dashboard/{file}"     // what it is made of: no data
+	Assets  = "/dashboard/{file}"     // scripts and styles: no data
 	Stream  = "/v1/dashboard/stream"  // frames as server-sent events: ?scope=node|cluster &find= &limit=
 	History = "/v1/dashboard/history" // of one limit, or of all: ?scope= &limit=
 )
 
-// policy lets the page do nothing but show what this server sends.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
-	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+// policy is the Content-Security-Policy. It lets the page load only from this server.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
 
 // asset is one file of the page.
 type asset struct {
@@ -48,10 +49,11 @@ type Handler struct {
 
 // New makes the handler for a node and begins to sample its counters. Close it before the node.
 //
-// It answers GET and HEAD of the paths [Page], [Assets], [Stream] and [History]. The page also asks for /v1/top of package httpapi, from the same address; without
-// that it shows no keys.
+// The handler answers GET and HEAD for [Page], [Assets], [Stream] and [History]. To show keys, the page also needs
+// /v1/top of package httpapi at the same address.
 func New(node *jatah.Node) *Handler {
-	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), assets: readAssets(), slots: make(chan struct{}, mostStreams), closed: make(chan struct{})}
+	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), assets: readAssets(),
+		slots: make(chan struct{}, mostStreams), closed: make(chan struct{})}
 	h.mux.HandleFunc("GET "+Page, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, "index.html") })
 	h.mux.HandleFunc("GET "+Assets, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, r.PathValue("file")) })
 	h.mux.HandleFunc("GET "+Stream, data(h.stream))
@@ -60,8 +62,8 @@ func New(node *jatah.Node) *Handler {
 	return h
 }
 
-// Close ends all streams and the sampling. A server waits for its requests when it shuts down, so do it then: srv.RegisterOnShutdown(h.Close).
-// Safe to call twice.
+// Close ends all streams and the sampling. Open streams would delay a server's shutdown, so register it with
+// srv.RegisterOnShutdown(h.Close). It is safe to call twice.
 func (h *Handler) Close() {
 	h.close.Do(func() { close(h.closed) })
 	h.sampler.stop()
@@ -70,10 +72,10 @@ func (h *Handler) Close() {
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
-// readAssets reads the files once, with what tells a browser that it has them already.
+// readAssets reads the embedded files and computes their ETags.
 func readAssets() map[string]asset {
-	kinds := map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8",
-		".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8"}
+	kinds := map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
+		".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8"}
 	all := map[string]asset{}
 	files, err := fs.ReadDir(embedded, "assets")
 	for _, f := range files {
@@ -85,12 +87,12 @@ func readAssets() map[string]asset {
 		all[f.Name()] = asset{kinds[path.Ext(f.Name())], `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`, b}
 	}
 	if err != nil {
-		panic(err) // they are in the program
+		panic(err) // Embedded files are always readable.
 	}
 	return all
 }
 
-// asset answers with one file. It is asked for again each time, so that a new version of the program is a new page.
+// asset serves one file. Browsers must revalidate it, so they get the new page after an upgrade.
 func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
 	a, ok := h.assets[name]
 	if !ok || name == "index.html" && r.URL.Path != "/" {
@@ -110,7 +112,7 @@ func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
 			return
 		}
 	}
-	_, _ = w.Write(a.body) // nobody is there to hear of an error
+	_, _ = w.Write(a.body) // An error means that the client is gone.
 }
 
 func secure(head http.Header) {
@@ -119,7 +121,7 @@ func secure(head http.Header) {
 	head.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
 
-// data is for answers that are nobody's to keep.
+// data wraps a handler whose answers must not be cached.
 func data(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		secure(w.Header())
@@ -136,5 +138,6 @@ func refuse(w http.ResponseWriter, slug string, status int, detail string) {
 	w.Header().Set("Content-Type", problems.ContentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
-	_, _ = w.Write(append(problems.Append(nil, slug, status, detail), "}\n"...)) // nobody is there to hear of an error
+	// An error means that the client is gone.
+	_, _ = w.Write(append(problems.Append(nil, slug, status, detail), "}\n"...))
 }

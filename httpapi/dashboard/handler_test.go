@@ -47,15 +47,17 @@ func call(h http.Handler, method, target string, head ...string) *httptest.Respo
 	return w
 }
 
-// TestAssets: the page names nothing that is not there, nothing of others, and no code within it.
+// The page refers only to existing files of this server, and has no inline code.
 func TestAssets(t *testing.T) {
 	_, h := lone(t)
 	w := call(h, "GET", "/")
 	page := w.Body.String()
-	if w.Code != 200 || w.Header().Get("Content-Type") != "text/html; charset=utf-8" || !strings.Contains(page, "<title>Jatah</title>") {
+	if w.Code != 200 || w.Header().Get("Content-Type") != "text/html; charset=utf-8" ||
+		!strings.Contains(page, "<title>Jatah</title>") {
 		t.Fatalf("%d %v", w.Code, w.Header())
 	}
-	for _, part := range []string{"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"} {
+	for _, part := range []string{"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'",
+		"require-trusted-types-for 'script'"} {
 		if !strings.Contains(w.Header().Get("Content-Security-Policy"), part) {
 			t.Errorf("the policy lacks %s", part)
 		}
@@ -70,14 +72,17 @@ func TestAssets(t *testing.T) {
 			continue
 		}
 		w := call(h, "GET", "/dashboard/"+name)
-		if w.Code != 200 || w.Header().Get("Content-Type") != a.kind || a.kind == "" || w.Header().Get("X-Content-Type-Options") != "nosniff" || w.Body.Len() == 0 {
+		if w.Code != 200 || w.Header().Get("Content-Type") != a.kind || a.kind == "" ||
+			w.Header().Get("X-Content-Type-Options") != "nosniff" || w.Body.Len() == 0 {
 			t.Errorf("%s: %d %v", name, w.Code, w.Header())
 		}
-		if w := call(h, "GET", "/dashboard/"+name, "If-None-Match", `"x", W/`+a.tag); w.Code != http.StatusNotModified || w.Body.Len() != 0 {
+		if w := call(h, "GET", "/dashboard/"+name, "If-None-Match",
+			`"x", W/`+a.tag); w.Code != http.StatusNotModified || w.Body.Len() != 0 {
 			t.Errorf("%s again: %d", name, w.Code)
 		}
 		if strings.HasSuffix(name, ".js") && name != "uplot.js" {
-			for _, bad := range []string{"innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "http://", "https://"} {
+			for _, bad := range []string{"innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(",
+				"http://", "https://"} {
 				if strings.Contains(string(a.body), bad) {
 					t.Errorf("%s has %q", name, bad)
 				}
@@ -90,7 +95,8 @@ func TestAssets(t *testing.T) {
 			t.Errorf("the page wants %q, which is not there", name)
 		}
 	}
-	for _, c := range []string{"/dashboard/none.js", "/dashboard/index.html", "/dashboard/", "/dashboard/../handler.go", "/v1/dashboard/none", "/other"} {
+	for _, c := range []string{"/dashboard/none.js", "/dashboard/index.html", "/dashboard/", "/dashboard/../handler.go",
+		"/v1/dashboard/none", "/other"} {
 		if w := call(h, "GET", c); w.Code != 404 && w.Code != 307 && w.Code != 301 {
 			t.Errorf("%s: %d", c, w.Code)
 		} else if w.Code == 404 && w.Header().Get("Content-Type") != "application/problem+json" {
@@ -101,10 +107,12 @@ func TestAssets(t *testing.T) {
 
 func TestBadQueries(t *testing.T) {
 	_, h := lone(t)
-	for _, q := range []string{"?scope=all", "?scope=node&scope=node", "?other=1", "?limit=" + strings.Repeat("x", mostName+1)} {
+	for _, q := range []string{"?scope=all", "?scope=node&scope=node", "?other=1", "?limit=" +
+		strings.Repeat("x", mostName+1)} {
 		for _, path := range []string{Stream, History} {
 			w := call(h, "GET", path+q)
-			if w.Code != 400 || w.Header().Get("Content-Type") != "application/problem+json" || !json.Valid(w.Body.Bytes()) {
+			if w.Code != 400 || w.Header().Get("Content-Type") != "application/problem+json" ||
+				!json.Valid(w.Body.Bytes()) {
 				t.Errorf("%s%s: %d %s", path, q, w.Code, w.Body)
 			}
 		}
@@ -162,7 +170,8 @@ func (w *pipeWriter) Flush()              {}
 
 func TestStreamOfANode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, h := lone(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10)}, jatah.Limit{Name: "Other", Rate: jatah.PerHour(10), DryRun: true},
+		n, h := lone(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10)},
+			jatah.Limit{Name: "Other", Rate: jatah.PerHour(10), DryRun: true},
 			jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 3})
 		api, _ := n.Lookup("api")
 		time.Sleep(1500 * time.Millisecond)
@@ -183,7 +192,8 @@ func TestStreamOfANode(t *testing.T) {
 			f.First || len(f.Members) != 1 || f.Members[0].Rates == nil {
 			t.Errorf("%+v", f)
 		}
-		if len(f.Limits) != 1 || f.Limits[0].Name != "api" || f.Limits[0].Allowed != 10 || f.Limits[0].Refused != 5 || f.Limits[0].Rate != "10/h" || f.LimitsTotal != 3 || f.Matching != 1 {
+		if len(f.Limits) != 1 || f.Limits[0].Name != "api" || f.Limits[0].Allowed != 10 || f.Limits[0].Refused != 5 ||
+			f.Limits[0].Rate != "10/h" || f.LimitsTotal != 3 || f.Matching != 1 {
 			t.Errorf("%d of %d limits: %+v", f.Matching, f.LimitsTotal, f.Limits)
 		}
 		if len(f.Events) == 0 || f.Events[0].Kind != "started" {
@@ -203,7 +213,8 @@ func TestStreamOfANode(t *testing.T) {
 		}
 		var of past
 		w := call(h, "GET", History+"?limit=api")
-		if err := json.Unmarshal(w.Body.Bytes(), &of); err != nil || of.Limit != "api" || of.Allowed[1] != 10 || w.Header().Get("Cache-Control") != "no-store" {
+		if err := json.Unmarshal(w.Body.Bytes(), &of); err != nil || of.Limit != "api" || of.Allowed[1] != 10 ||
+			w.Header().Get("Cache-Control") != "no-store" {
 			t.Errorf("%v %s", err, w.Body)
 		}
 		h.Close()
@@ -221,7 +232,8 @@ func TestStreamsAreBounded(t *testing.T) {
 			r.next("history", &past{})
 			ends = append(ends, end)
 		}
-		if w := call(h, "GET", Stream); w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "too-many-streams") {
+		if w := call(h, "GET", Stream); w.Code != 503 || w.Header().Get("Retry-After") == "" ||
+			!strings.Contains(w.Body.String(), "too-many-streams") {
 			t.Errorf("one more: %d %s", w.Code, w.Body)
 		}
 		ends[0]()
@@ -235,11 +247,11 @@ func TestStreamsAreBounded(t *testing.T) {
 	})
 }
 
-// TestStreamOfACluster: the numbers of all, who is missing, and that nobody is asked for those who have gone.
+// The stream sums all members and names the missing ones. The node stops asking after the last page is closed.
 func TestStreamOfACluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sim := simnet.New(7)
-		defer time.Sleep(10 * time.Second) // what a probe of a node that is gone waits for
+		defer time.Sleep(10 * time.Second) // Probes of the dead node must time out.
 		var nodes []*jatah.Node
 		var seeds []string
 		for i := range 3 {
@@ -248,7 +260,8 @@ func TestStreamOfACluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			n, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr, Join: seeds, Expect: 3, Logger: quiet})
+			n, err := jatah.Open(t.Context(),
+				jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr, Join: seeds, Expect: 3, Logger: quiet})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -279,7 +292,8 @@ func TestStreamOfACluster(t *testing.T) {
 			}
 		}
 		r.next("frame", &f)
-		if f.First || f.Now.Allowed < 10 || len(f.Missing)+len(f.Unknown) != 0 || len(f.Limits) != 1 || f.Limits[0].Allowed != 15 {
+		if f.First || f.Now.Allowed < 10 || len(f.Missing)+len(f.Unknown) != 0 || len(f.Limits) != 1 ||
+			f.Limits[0].Allowed != 15 {
 			t.Errorf("%+v", f)
 		}
 		for _, m := range f.Members {
@@ -304,7 +318,7 @@ func TestStreamOfACluster(t *testing.T) {
 	})
 }
 
-// TestStreamOutlivesTheServersBounds: the times that a server gives to requests are not for streams, and its shutdown does not wait for them.
+// The server's request timeouts do not end a stream, and a stream does not delay the server's shutdown.
 func TestStreamOutlivesTheServersBounds(t *testing.T) {
 	_, h := lone(t)
 	srv := &http.Server{Handler: h, ReadTimeout: time.Second, WriteTimeout: time.Second}

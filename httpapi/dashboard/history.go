@@ -3,30 +3,30 @@ package dashboard
 import "time"
 
 const (
-	// samples is how many are kept: five minutes.
+	// samples is the length of a history: five minutes.
 	samples = 300
-	// mostSeries is for how many limits.
+	// mostSeries is how many limits can have a history.
 	mostSeries = 1000
 )
 
 // series is the rate of admissions and refusals, per second, in a ring.
 type series struct {
 	allowed, refused [samples]float32
-	used             int // the sample in which it last was not zero
+	used             int // the last sample with traffic
 }
 
-// history keeps what was counted in the last samples. It is not safe for concurrent use.
+// history keeps the rates of the last samples. It is not safe for concurrent use.
 type history struct {
 	n      int // samples so far: the next is at n mod samples
 	times  [samples]time.Time
 	total  series
 	limits map[string]*series
-	full   bool // a limit was used that there was no room for
+	full   bool // a limit in use has found no room
 }
 
 func newHistory() *history { return &history{limits: map[string]*series{}} }
 
-// rate is how many a second.
+// rate holds decisions per second.
 type rate struct{ allowed, refused float64 }
 
 // add takes one sample. Limits that are not in it were not used.
@@ -80,7 +80,7 @@ func (h *history) of(limit string) past {
 	}
 	for i := max(0, h.n-samples); i < h.n; i++ {
 		at := h.times[i%samples].UnixMilli()
-		if n := len(p.Times); n > 0 && at <= p.Times[n-1] { // the clock was set back: what came before has no place in a chart
+		if n := len(p.Times); n > 0 && at <= p.Times[n-1] { // The clock was set back, so drop the older samples.
 			p.Times, p.Allowed, p.Refused = p.Times[:0], p.Allowed[:0], p.Refused[:0]
 		}
 		p.Times = append(p.Times, at)

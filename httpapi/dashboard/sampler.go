@@ -13,19 +13,19 @@ const (
 	scopeNode    = "node"
 	scopeCluster = "cluster"
 
-	// sampleTime is between two samples, answerTime how long members are waited for.
+	// sampleTime is the time between two samples. answerTime is the longest wait for a member.
 	sampleTime = time.Second
 	answerTime = 800 * time.Millisecond
-	// costly bounds the part of the time that reading counters may take: one in so many.
+	// costly bounds the cost of sampling: reading counters takes at most 1/costly of the time.
 	costly = 20
-	// lingers is how long the members are asked after nobody watches any more: who reloads the page finds its history.
+	// lingers is how long sampling goes on after the last page is closed, so a reloaded page keeps its history.
 	lingers = time.Minute
 )
 
-// answers says who did not tell what it counted.
+// answers lists the members whose counters are missing from a sample.
 type answers struct{ missing, unknown []string }
 
-// sampler reads counters once a second: of the node always, of the cluster while somebody watches.
+// sampler reads the node's counters once a second. It also reads the cluster's while a page shows them.
 type sampler struct {
 	node    *jatah.Node
 	own     *feed
@@ -47,15 +47,15 @@ func newSampler(node *jatah.Node) *sampler {
 	return s
 }
 
-// stop ends it, and waits for what runs.
+// stop ends the sampling and waits for its goroutines.
 func (s *sampler) stop() {
 	s.mu.Lock()
-	s.cancel() // with the lock held nobody starts to ask
+	s.cancel() // The lock keeps watch from starting a goroutine now.
 	s.mu.Unlock()
 	s.running.Wait()
 }
 
-// pause waits until the next sample; false: it is over. A sample that took long is followed by a longer pause.
+// pause waits for the next sample, and waits longer after a slow one. It returns false after stop.
 func (s *sampler) pause(begun time.Time) bool {
 	took := time.Since(begun)
 	t := time.NewTimer(max(sampleTime-took, costly*took-took))
@@ -90,7 +90,7 @@ func (s *sampler) runWhole(f *feed) {
 			s.mu.Lock()
 			s.who = answers{c.Missing, c.Unknown}
 			s.mu.Unlock()
-			f.take(begun, c.Nodes) // and not when the last of them was given up: those that answered had counted long before
+			f.take(begun, c.Nodes) // Members answer at once, so the wait for a silent one must not count.
 		}
 		t := time.NewTimer(max(sampleTime-time.Since(begun), sampleTime/10))
 		select {
@@ -102,7 +102,7 @@ func (s *sampler) runWhole(f *feed) {
 	}
 }
 
-// wanted says whether somebody watches the cluster, or did not long ago; else it ends the feed.
+// wanted reports whether a page has shown the cluster recently. If not, it drops the feed.
 func (s *sampler) wanted(f *feed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,7 +115,7 @@ func (s *sampler) wanted(f *feed) bool {
 	return false
 }
 
-// watch returns the feed of a scope, and what to call when nobody looks at it any more.
+// watch returns the feed of a scope. Call done when the feed is no longer needed.
 func (s *sampler) watch(scope string) (f *feed, done func()) {
 	if scope == scopeNode {
 		return s.own, func() {}
@@ -138,7 +138,7 @@ func (s *sampler) watch(scope string) (f *feed, done func()) {
 	}
 }
 
-// answered says who did not, when the members were asked last.
+// answered returns the members that are missing from the last sample.
 func (s *sampler) answered(scope string) answers {
 	if scope == scopeNode {
 		return answers{}

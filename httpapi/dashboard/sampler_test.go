@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// TestWaitingForAMemberIsNotTime: while a member that has died is waited for, and when it is given up, the rates of the others stay what they are.
+// Waiting for a dead member does not distort the rates of the other members.
 func TestWaitingForAMemberIsNotTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // memberlist's probes outlast their node
@@ -22,7 +22,8 @@ func TestWaitingForAMemberIsNotTime(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			n, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr, Join: []string{"10.0.0.1:7946"}, Expect: 3, Logger: quiet})
+			n, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr,
+				Join: []string{"10.0.0.1:7946"}, Expect: 3, Logger: quiet})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -37,7 +38,8 @@ func TestWaitingForAMemberIsNotTime(t *testing.T) {
 			if err := n.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if err := n.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Mode: jatah.Split}); err != nil {
+			if err := n.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000),
+				Mode: jatah.Split}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -13,15 +13,15 @@ import (
 const (
 	// mostStreams is how many pages can watch at once.
 	mostStreams = 32
-	// writeTime is how long one event may take to be written: a page that reads no more is let go.
+	// writeTime bounds the write of one event. A page that stops reading loses its stream.
 	writeTime = 10 * time.Second
-	// heartbeat is for whatever stands between, and closes connections that are quiet.
+	// heartbeat keeps proxies from closing a quiet stream.
 	heartbeat = 5 * time.Second
-	// mostName bounds what is asked for by name.
+	// mostName bounds the length of a query value, in bytes.
 	mostName = 128
 )
 
-// stream sends frames as server-sent events: first "history", then a "frame" each second, and "end" when the node stops.
+// stream sends server-sent events: "history" first, then a "frame" each second, and "end" when the node stops.
 func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	v, wrong := readView(r, "scope", "find", "limit")
 	if wrong != "" {
@@ -33,11 +33,12 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-h.slots }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		refuse(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(mostStreams)+" dashboards open at this node; close some, or open one of another node.")
+		refuse(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(mostStreams)+
+			" dashboards open at this node; close some, or open one of another node.")
 		return
 	}
 	out := http.NewResponseController(w)
-	// The server's bounds are for requests that end.
+	// The server's read timeout must not end a stream.
 	if err := out.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return
 	}
@@ -55,7 +56,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// follow sends what is new until the page or the node goes.
+// follow sends new frames until the page or the handler is closed.
 func (h *Handler) follow(out *http.ResponseController, w http.ResponseWriter, r *http.Request, f *feed, v view) {
 	quiet := time.NewTicker(heartbeat)
 	defer quiet.Stop()
@@ -119,10 +120,10 @@ func (h *Handler) history(w http.ResponseWriter, r *http.Request) {
 	f, done := h.sampler.watch(v.scope)
 	defer done()
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(f.pastOf(v.limit)) // nobody is there to hear of an error
+	_ = json.NewEncoder(w).Encode(f.pastOf(v.limit)) // An error means that the client is gone.
 }
 
-// readView reads the query; wrong says what is wrong with it.
+// readView parses the query. wrong describes a mistake, or is empty.
 func readView(r *http.Request, may ...string) (v view, wrong string) {
 	v.scope = scopeNode
 	query := r.URL.Query()

@@ -6,14 +6,15 @@ import (
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
-// EdgeCollector shows the counters of an [edge.Edge]. Use [NewEdgeCollector]; it is safe for concurrent use and holds no counters itself.
+// EdgeCollector exports the counters of an [edge.Edge]. Make it with [NewEdgeCollector]. It is safe for concurrent use.
 type EdgeCollector struct {
 	current                              func() *edge.Edge
 	requests, events, candidates, missed *prometheus.Desc
 }
 
-// NewEdgeCollector makes a collector for the edge that current returns at each scrape; nil: there is none, and so no series. The labels are the names
-// of rules and limits. The counters of a rule go on in an edge that follows another one, those of candidates begin anew.
+// NewEdgeCollector makes a collector that calls current at each scrape. If current returns nil, there are no series.
+// The labels are names of rules and limits. When an edge replaces another, the counters of rules continue, and the
+// counters of candidates restart.
 func NewEdgeCollector(current func() *edge.Edge) *EdgeCollector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_edge_"+name, help, labels, nil)
@@ -21,10 +22,11 @@ func NewEdgeCollector(current func() *edge.Edge) *EdgeCollector {
 	return &EdgeCollector{
 		current:  current,
 		requests: def("requests_total", "Requests that a rule of the edge decided.", "rule", "result"),
-		events: def("events_total", "Of these, those that a dry run let pass (would_refuse), that the node could not decide (undecided), whose cost could not be "+
-			"read (bad_request), that took the softer step (soft), that a growing pause refused (paused), that got no answer (dropped).", "rule", "event"),
-		candidates: def("candidate_requests_total", "Requests that were measured against a candidate, by what that would have done.", "rule", "candidate", "result"),
-		missed:     def("candidate_missed_total", "Requests that were not measured.", "rule", "candidate"),
+		events: def("events_total",
+			"Special outcomes of these requests, such as would_refuse in a dry run.", "rule", "event"),
+		candidates: def("candidate_requests_total",
+			"What a candidate limit would have decided.", "rule", "candidate", "result"),
+		missed: def("candidate_missed_total", "Requests that were not measured.", "rule", "candidate"),
 	}
 }
 

@@ -15,9 +15,12 @@ import (
 )
 
 func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
-	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)}, jatah.Limit{Name: "api-1", Rate: jatah.PerHour(1)})
+	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
+		jatah.Limit{Name: "api-1", Rate: jatah.PerHour(1)})
 	var current *edge.Edge
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *edge.Edge { return current }))})
+	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *edge.Edge {
+		return current
+	}))})
 	ofEdge := func() map[string]float64 {
 		all := scrape(t, h)
 		maps.DeleteFunc(all, func(name string, _ float64) bool { return !strings.HasPrefix(name, "jatah_edge_") })
@@ -28,7 +31,8 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	}
 	open := func(before *edge.Edge) *edge.Edge {
 		e, err := edge.New(node, edge.Config{Before: before, Rules: []edge.Rule{
-			{Name: "first", Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")}, Candidates: []string{"api-1"}}}},
+			{Name: "first", Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")},
+				Candidates: []string{"api-1"}}}},
 			{Name: "rest", DryRun: true, Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("all")}}}},
 		}})
 		if err != nil {
@@ -79,16 +83,21 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	}
 }
 
-// A hundred thousand keys, addresses and paths through the middleware leave as many series as ten did, and none of them in a label.
+// Many different keys, addresses and paths add no series, and never appear in a label.
 func TestRequestsMakeNoSeries(t *testing.T) {
-	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)}, jatah.Limit{Name: "address", Rate: jatah.PerSecond(1000)})
-	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Name: "known", Pause: &edge.Pause{}, Soft: &edge.Soft{From: 0.5}, Uses: []edge.Use{
-		{Limit: "api", Key: []edge.Part{edge.Header("Key"), edge.Route()}}, {Limit: "address", Key: []edge.Part{edge.Address()}},
-	}}}})
+	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
+		jatah.Limit{Name: "address", Rate: jatah.PerSecond(1000)})
+	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Name: "known", Pause: &edge.Pause{},
+		Soft: &edge.Soft{From: 0.5}, Uses: []edge.Use{
+			{Limit: "api", Key: []edge.Part{edge.Header("Key"), edge.Route()}},
+			{Limit: "address", Key: []edge.Part{edge.Address()}},
+		}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *edge.Edge { return e }))})
+	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *edge.Edge {
+		return e
+	}))})
 	site := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	ask := func(key, path, from string) {
 		t.Helper()
@@ -123,7 +132,8 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 			}
 		}
 	}
-	if n := after["jatah_edge_requests_total{result=admitted,rule=known}"] + after["jatah_edge_requests_total{result=refused,rule=known}"]; n != float64(many()+30) {
+	if n := after["jatah_edge_requests_total{result=admitted,rule=known}"] +
+		after["jatah_edge_requests_total{result=refused,rule=known}"]; n != float64(many()+30) {
 		t.Errorf("%v requests were decided, want %d", n, many()+30)
 	}
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// fineSchema is how inspect.Histogram.Fine grows, in Prometheus' words.
+// fineSchema is the schema of native histograms that matches the buckets of inspect.Histogram.Fine.
 const fineSchema = 3
 
-// both is a histogram in its two forms: classic buckets in text and for who knows no others, and native ones in protobuf, for who asks for them.
+// both is a histogram with classic and native buckets. Only scrapers that ask for protobuf get the native ones.
 type both struct{ classic, native prometheus.Metric }
 
 func (b both) Desc() *prometheus.Desc { return b.classic.Desc() }
 
-// Write writes both forms into one message, as client_golang does where it counts itself.
+// Write puts both forms into one message, as client_golang's own histograms do.
 func (b both) Write(m *dto.Metric) error {
 	var classic dto.Metric
 	if err := b.classic.Write(&classic); err != nil {
@@ -28,11 +28,11 @@ func (b both) Write(m *dto.Metric) error {
 		return err
 	}
 	m.Histogram.Bucket = classic.Histogram.Bucket
-	m.Histogram.CreatedTimestamp = nil // it would be said of this one kind of metric only
+	m.Histogram.CreatedTimestamp = nil // No other metric of ours has this field.
 	return nil
 }
 
-// histogram makes Prometheus' cumulative counts of plain ones.
+// histogram converts plain counts into Prometheus' cumulative counts.
 func histogram(desc *prometheus.Desc, h inspect.Histogram) prometheus.Metric {
 	cumulative, sum := make(map[float64]uint64, len(h.Bounds)), uint64(0)
 	for i, bound := range h.Bounds {
@@ -51,5 +51,6 @@ func histogram(desc *prometheus.Desc, h inspect.Histogram) prometheus.Metric {
 		}
 	}
 	zero := math.Exp2(float64(h.FineFirst) / (1 << fineSchema))
-	return both{classic, prometheus.MustNewConstNativeHistogram(desc, count, h.Sum.Seconds(), fine, nil, h.Fine[0], fineSchema, zero, time.Time{})}
+	return both{classic, prometheus.MustNewConstNativeHistogram(desc, count, h.Sum.Seconds(), fine, nil, h.Fine[0],
+		fineSchema, zero, time.Time{})}
 }

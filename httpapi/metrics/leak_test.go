@@ -6,5 +6,5 @@ import (
 	"go.uber.org/goleak"
 )
 
-// No goroutine of this package is left when its tests are done: whatever was started was closed, and Close ended all of it.
+// TestMain fails if the tests leave a goroutine behind.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -81,7 +81,7 @@ func oneIf(b bool) float64 {
 	return 0
 }
 
-// labelOf is a member's name as the value of a label, which must be UTF-8; a name need not be.
+// labelOf turns a member's name into a label value. Labels must be valid UTF-8, but names need not be.
 func labelOf(name string) string {
 	if utf8.ValidString(name) {
 		return name

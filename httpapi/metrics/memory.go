@@ -20,7 +20,7 @@ func newMemoryDescs() memoryDescs {
 		limit:      def("memory_limit_bytes", "Bound on the memory of keys, max_memory; 0: none."),
 		keys:       def("keys", "Keys whose records this node owns. Backups are not counted."),
 		keyLimit:   def("keys_limit", "Bound on these, max_keys; 0: none."),
-		overflowed: def("overflow_decisions_total", "Requests of new keys that found no room, by the policy that decided them.", "policy"),
+		overflowed: def("overflow_decisions_total", "Requests whose key found no room.", "policy"),
 		full:       def("memory_full", "1: a new key found no room in the last seconds."),
 	}
 }
@@ -35,7 +35,7 @@ func (d *memoryDescs) collect(ch chan<- prometheus.Metric, m *inspect.MemoryStat
 	gauge := func(desc *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, v, labels...)
 	}
-	for part, n := range m.Parts { // the parts are the node's own words
+	for part, n := range m.Parts { // The names of the parts are fixed.
 		gauge(d.used, float64(n), part)
 	}
 	gauge(d.limit, float64(m.Limit))
@@ -47,6 +47,7 @@ func (d *memoryDescs) collect(ch chan<- prometheus.Metric, m *inspect.MemoryStat
 	}
 	gauge(d.full, full)
 	for policy, n := range m.Overflowed {
-		ch <- prometheus.MustNewConstMetric(d.overflowed, prometheus.CounterValue, float64(n), [...]string{"deny", "allow", "shared"}[policy])
+		ch <- prometheus.MustNewConstMetric(d.overflowed, prometheus.CounterValue, float64(n),
+			[...]string{"deny", "allow", "shared"}[policy])
 	}
 }

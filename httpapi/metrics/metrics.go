@@ -2,14 +2,13 @@
 //
 // # Guarantees
 //
-//   - Labels are names of limits and members and words of this package, never anything from a
-//     request. So the number of series depends on the configuration and the members only: it is the same
-//     after one request as after requests for a million keys.
+//   - Labels are fixed words or names of limits and members. They never come from a request, so the number of series
+//     does not grow with the number of keys.
 //   - Every series is there from the first scrape on, with 0, so that rates are right from the start.
 //   - A scrape reads counters; it stops no decision. Counters count since the start of the node.
 //   - Histograms are classic ones, and native ones too for scrapers that ask for them.
 //
-// docs/reference/metrics.md has all metrics in a table, and what to do about them.
+// docs/reference/metrics.md lists all metrics.
 //
 // # No guarantees
 //
@@ -28,9 +27,9 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// Handler serves the metrics of a node, of the Go runtime and of the process, and
-// jatah_build_info with the version, from a registry of its own, which has what else there is to show too. It goes into httpapi.Config.Metrics.
-// It panics if two collectors have the same metric.
+// Handler serves the metrics of a node, the Go runtime, the process and any further collectors. version goes into
+// jatah_build_info. The handler has its own registry. Put it into httpapi.Config.Metrics or your own mux. Handler
+// panics if two collectors have the same metric.
 func Handler(node *jatah.Node, version string, more ...prometheus.Collector) http.Handler {
 	reg := prometheus.NewRegistry()
 	build := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -40,7 +39,7 @@ func Handler(node *jatah.Node, version string, more ...prometheus.Collector) htt
 	reg.MustRegister(NewCollector(node), build,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	reg.MustRegister(more...)
-	// Scrapes are few; more than these at once are somebody's mistake.
+	// More concurrent scrapes than these point to a faulty scraper.
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
 
@@ -66,8 +65,7 @@ type descs struct {
 	near, failures, ticks, rejoins, lookup *prometheus.Desc
 }
 
-// NewCollector makes a collector, for those who have a registry already.
-// One registry takes the collector of one node only.
+// NewCollector makes a collector for your own registry. A registry can hold the collector of only one node.
 func NewCollector(node *jatah.Node) *Collector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_"+name, help, labels, nil)
@@ -87,7 +85,7 @@ func NewCollector(node *jatah.Node) *Collector {
 		entries: def("table_entries", "Keys in memory: account (busy or in debt here), "+
 			"active (busy here), ledger (records owned for the cluster), bucket (records of this node alone).", "kind"),
 		evictions: def("evictions_total", "Records and backups that were dropped because their keys were full."),
-		overflows: def("overflows_total", "Requests for new keys that were refused because the memory for keys is at its bound."),
+		overflows: def("overflows_total", "Requests that were refused because their key found no room."),
 		debt:      def("debt_tokens_total", "Tokens that this node, as owner, counted after they were spent."),
 		pauses:    def("pauses_total", "Times that this node noticed that it had been paused."),
 		lapses:    def("lease_lapses_total", "Times that this node's lease ran out."),
@@ -98,13 +96,11 @@ func NewCollector(node *jatah.Node) *Collector {
 		dropped:   def("packets_dropped_total", "Packets that were not used.", "reason"),
 		state:     def("state_writes_total", "Times that the state file was written, or could not be.", "result"),
 		tick:      def("tick_seconds", "How long the last sync took."),
-		near: def("near_limit_total", "Decisions that admitted and left less than 20 % of the burst, as far as this node knew: what the answers said was remaining. "+
-			"They are among jatah_decisions_total with the result allowed.", "limit"),
-		failures: def("ask_failures_total", "Requests that got no answer of the owner: in time (timeout), because it was silent anyway (silent), because their context ended (canceled). "+
-			"Fallback decided but for the last.", "reason"),
-		ticks:   def("tick_duration_seconds", "How long syncs took."),
-		rejoins: def("rejoins_total", "Attempts to reach seeds and lost members after the start, by what came of them.", "result"),
-		lookup:  def("join_lookup_errors_total", "Names of seeds that could not be looked up."),
+		near:      def("near_limit_total", "Allowed requests that left less than 20 % of the burst.", "limit"),
+		failures:  def("ask_failures_total", "Requests that got no answer from the key's owner.", "reason"),
+		ticks:     def("tick_duration_seconds", "How long syncs took."),
+		rejoins:   def("rejoins_total", "Attempts to reach seeds and lost members.", "result"),
+		lookup:    def("join_lookup_errors_total", "Names of seeds that could not be looked up."),
 	}}
 }
 
@@ -112,7 +108,8 @@ func NewCollector(node *jatah.Node) *Collector {
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	d := &c.desc
 	for _, desc := range []*prometheus.Desc{
-		d.decisions, d.dryRun, d.keys, d.merged, d.permits, d.asks, d.resent, d.timedOut, d.inFlight, d.wait, d.members, d.entries,
+		d.decisions, d.dryRun, d.keys, d.merged, d.permits, d.asks, d.resent, d.timedOut, d.inFlight, d.wait,
+		d.members, d.entries,
 		d.evictions, d.overflows, d.debt, d.pauses, d.handOffs, d.packets, d.bytes, d.dropped, d.state, d.tick,
 		d.near, d.failures, d.ticks, d.rejoins, d.lookup, d.lapses, d.undecided,
 	} {
@@ -169,7 +166,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.packets, s.PacketsOut, "out")
 	count(d.bytes, s.BytesIn, "in")
 	count(d.bytes, s.BytesOut, "out")
-	for reason, n := range s.Dropped { // the reasons are the node's own words
+	for reason, n := range s.Dropped { // The names of the reasons are fixed.
 		count(d.dropped, n, reason)
 	}
 	count(d.state, s.StateWrites, "ok")
@@ -189,8 +186,8 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 // results are the decisions of one source.
 type results struct{ allowed, denied uint64 }
 
-// decisions lists the counts by source, also of those that never decided:
-// a series that appears with its first decision hides that one from rate().
+// decisions returns the counts of all sources, including zeros. rate() would miss the first decision of a series that
+// appears only then.
 func decisions(l *inspect.LimitStats) (by [jatah.SourceAllow + 1]results) {
 	for _, n := range l.Decisions {
 		switch {

@@ -34,7 +34,7 @@ func newNode(t testing.TB, limits ...jatah.Limit) *jatah.Node {
 	return node
 }
 
-// many is so many keys that a series for each would be noticed; fewer with -short, for the race detector.
+// many is the number of keys in a flood. It is smaller with -short, for the race detector.
 func many() int {
 	if testing.Short() {
 		return 10_000
@@ -89,10 +89,12 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 		jatah.Limit{Name: "dry", Rate: jatah.PerDay(1), Burst: 1, DryRun: true})
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v1.2.3")})
 	for range 13 {
-		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"api","key":"u"}`)))
+		h.ServeHTTP(httptest.NewRecorder(),
+			httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"api","key":"u"}`)))
 	}
 	for range 3 {
-		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"dry","key":"u"}`)))
+		h.ServeHTTP(httptest.NewRecorder(),
+			httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"dry","key":"u"}`)))
 	}
 	got := scrape(t, h)
 	for series, want := range map[string]float64{
@@ -118,14 +120,16 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 		}
 	}
 	for _, prefix := range []string{"jatah_build_info{goversion=go", "go_goroutines{", "process_cpu_seconds_total{"} {
-		if !slices.ContainsFunc(slices.Collect(maps.Keys(got)), func(s string) bool { return strings.HasPrefix(s, prefix) }) {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(got)),
+			func(s string) bool { return strings.HasPrefix(s, prefix) }) {
 			t.Errorf("there is no %s", prefix)
 		}
 	}
 }
 
 func TestSeriesDoNotGrowWithKeys(t *testing.T) {
-	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Burst: 5}, jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(1)})
+	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Burst: 5},
+		jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(1)})
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v0")})
 	take := func(key string) int {
 		w := httptest.NewRecorder()
@@ -168,7 +172,8 @@ func TestSeriesDoNotGrowWithKeys(t *testing.T) {
 
 func TestHistogramIsCumulative(t *testing.T) {
 	m := histogram(NewCollector(newNode(t)).desc.wait, inspect.Histogram{
-		Bounds: []time.Duration{time.Millisecond, 10 * time.Millisecond}, Counts: []uint64{3, 4, 5}, Sum: time.Second, Count: 12,
+		Bounds: []time.Duration{time.Millisecond, 10 * time.Millisecond}, Counts: []uint64{3, 4, 5}, Sum: time.Second,
+		Count: 12,
 	})
 	var got dto.Metric
 	if err := m.Write(&got); err != nil {
@@ -211,19 +216,21 @@ func TestScrapesBesideDecisions(t *testing.T) {
 	<-done
 }
 
-// A histogram is written in both forms: text has the classic buckets, protobuf the native ones too, and they count the same.
+// The text format has the classic buckets. Protobuf also has the native ones, with the same total.
 func TestHistogramHasBothForms(t *testing.T) {
 	fine := make([]uint64, 201)
 	fine[0], fine[160], fine[161], fine[200] = 2, 3, 4, 1 // up to 1 µs, 1 s, a little above it, above 32 s
 	m := histogram(NewCollector(newNode(t)).desc.wait, inspect.Histogram{
-		Bounds: []time.Duration{time.Second}, Counts: []uint64{5, 5}, Sum: 40 * time.Second, Count: 10, Fine: fine, FineFirst: -160,
+		Bounds: []time.Duration{time.Second}, Counts: []uint64{5, 5}, Sum: 40 * time.Second, Count: 10, Fine: fine,
+		FineFirst: -160,
 	})
 	var got dto.Metric
 	if err := m.Write(&got); err != nil {
 		t.Fatal(err)
 	}
 	h := got.Histogram
-	if h.GetSampleCount() != 10 || h.GetSampleSum() != 40 || h.GetSchema() != 3 || h.GetZeroCount() != 2 || h.GetZeroThreshold() != 1.0/(1<<20) {
+	if h.GetSampleCount() != 10 || h.GetSampleSum() != 40 || h.GetSchema() != 3 || h.GetZeroCount() != 2 ||
+		h.GetZeroThreshold() != 1.0/(1<<20) {
 		t.Errorf("got %v", h)
 	}
 	if len(h.Bucket) != 1 || h.Bucket[0].GetCumulativeCount() != 5 || h.Bucket[0].GetUpperBound() != 1 {

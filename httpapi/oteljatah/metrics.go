@@ -15,9 +15,9 @@ import (
 // scope names this package to providers.
 const scope = "github.com/jatah-io/jatah/httpapi/oteljatah"
 
-// Metrics registers instruments that read node.Stats and node.Info whenever the provider's readers collect. provider nil: the global one. End it with Unregister
-// before the node is closed, or soon after: a closed node's counters stand still. One provider takes one node, since nothing in the
-// attributes tells two apart; that is for the resource to do.
+// Metrics registers instruments that read the node's counters whenever the provider collects. A nil provider means the
+// global one. Call Unregister when you close the node. Use one provider for each node, because only the provider's
+// resource tells nodes apart.
 func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registration, error) {
 	if provider == nil {
 		provider = otel.GetMeterProvider()
@@ -36,7 +36,7 @@ func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registrati
 	}, i.all...)
 }
 
-// observer reports what it reads.
+// observer reports the value of one instrument.
 type observer func(o metric.Observer, s *inspect.Stats, i *inspect.Info)
 
 type instruments struct {
@@ -57,21 +57,21 @@ func (i *instruments) seconds(name, help string) metric.Float64ObservableCounter
 	return c
 }
 
-// sum is a number that goes up and down, and makes sense added up over the nodes.
+// sum makes an instrument whose value goes up and down, and can be added over nodes.
 func (i *instruments) sum(name, unit, help string) metric.Int64ObservableUpDownCounter {
 	c, err := i.meter.Int64ObservableUpDownCounter(name, metric.WithUnit(unit), metric.WithDescription(help))
 	i.all, i.err = append(i.all, c), errors.Join(i.err, err)
 	return c
 }
 
-// gauge is one that does not.
+// gauge makes an instrument whose value cannot be added over nodes.
 func (i *instruments) gauge(name, unit, help string) metric.Float64ObservableGauge {
 	c, err := i.meter.Float64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(help))
 	i.all, i.err = append(i.all, c), errors.Join(i.err, err)
 	return c
 }
 
-// with is attributes, given as names without their prefix and values in turn.
+// with makes attributes from pairs of name and value. It adds the prefix to each name.
 func with(pairs ...string) metric.MeasurementOption {
 	var all []attribute.KeyValue
 	for n := 0; n+1 < len(pairs); n += 2 {
@@ -82,8 +82,10 @@ func with(pairs ...string) metric.MeasurementOption {
 
 func (i *instruments) ofStats() []observer {
 	decisions := i.counter("jatah.decisions", "{decision}", "Decisions, by what was decided and how.")
-	near := i.counter("jatah.decisions.near_limit", "{decision}", "Decisions that admitted and left less than 20 % of the burst.")
-	dryRun := i.counter("jatah.decisions.dry_run_denied", "{decision}", "Requests that passed only because the limit is in dry run.")
+	near := i.counter("jatah.decisions.near_limit", "{decision}",
+		"Decisions that admitted and left less than 20 % of the burst.")
+	dryRun := i.counter("jatah.decisions.dry_run_denied", "{decision}",
+		"Requests that passed only because the limit is in dry run.")
 	keys := i.sum("jatah.limit.keys", "{key}", "Keys whose records the node owns.")
 	permits := i.sum("jatah.limit.permits", "{permit}", "Held permits that the node has given.")
 	asks := i.counter("jatah.asks", "{request}", "Requests that waited for the owner of a key.")
@@ -93,7 +95,8 @@ func (i *instruments) ofStats() []observer {
 	waited := i.seconds("jatah.ask.duration", "Time that these waited, in all: divide by jatah.ask.answers.")
 	entries := i.sum("jatah.table.entries", "{key}", "Keys in memory.")
 	evictions := i.counter("jatah.table.evictions", "{key}", "Records and backups of full keys that were dropped.")
-	overflows := i.counter("jatah.table.overflows", "{request}", "Requests of new keys that were refused for lack of room.")
+	overflows := i.counter("jatah.table.overflows", "{request}",
+		"Requests of new keys that were refused for lack of room.")
 	debt := i.counter("jatah.debt", "{token}", "Tokens that the node, as owner, counted after they were spent.")
 	pauses := i.counter("jatah.pauses", "{pause}", "Times that the node noticed that it had stood still.")
 	lapses := i.counter("jatah.lease.lapses", "{lapse}", "Times that the node's lease ran out.")
@@ -107,7 +110,9 @@ func (i *instruments) ofStats() []observer {
 	writes := i.counter("jatah.state.writes", "{write}", "Times that the state file was written, or could not be.")
 
 	return []observer{func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
-		count := func(c metric.Int64Observable, n uint64, pairs ...string) { o.ObserveInt64(c, int64(n), with(pairs...)) }
+		count := func(c metric.Int64Observable, n uint64, pairs ...string) {
+			o.ObserveInt64(c, int64(n), with(pairs...))
+		}
 		for _, l := range s.Limits {
 			for _, d := range decisionsOf(&l) {
 				count(decisions, d.Count, "limit", l.Name, "result", result(d.Allowed), "source", d.Source.String())
@@ -124,7 +129,8 @@ func (i *instruments) ofStats() []observer {
 		count(failures, s.Ask.Canceled, "reason", "canceled")
 		count(answers, s.Ask.Latency.Count)
 		o.ObserveFloat64(waited, s.Ask.Latency.Sum.Seconds())
-		for kind, n := range map[string]int{"account": s.Accounts, "active": s.Active, "ledger": s.Ledgers, "bucket": s.Buckets} {
+		for kind, n := range map[string]int{"account": s.Accounts, "active": s.Active, "ledger": s.Ledgers,
+			"bucket": s.Buckets} {
 			count(entries, uint64(n), "kind", kind)
 		}
 		count(evictions, s.Evictions)
@@ -133,7 +139,8 @@ func (i *instruments) ofStats() []observer {
 		count(pauses, s.Pauses)
 		count(lapses, s.LeaseLapses)
 		count(undecided, s.Undecided)
-		for result, n := range map[string]uint64{"received": s.HandOffsIn, "sent": s.HandOffsOut, "lost": s.HandOffsLost} {
+		for result, n := range map[string]uint64{"received": s.HandOffsIn, "sent": s.HandOffsOut,
+			"lost": s.HandOffsLost} {
 			count(handOffs, n, "result", result)
 		}
 		count(packets, s.PacketsIn, "direction", "in")
@@ -150,7 +157,8 @@ func (i *instruments) ofStats() []observer {
 	}}
 }
 
-// decisionsOf are the counts of all results and sources, also of those that never decided: a series that begins with its first decision hides that one.
+// decisionsOf returns the counts of all results and sources, including zeros. A rate would miss the first decision of a
+// series that appears only then.
 func decisionsOf(l *inspect.LimitStats) []inspect.DecisionCount {
 	const sources = int(jatah.SourceAllow) + 1
 	all := make([]inspect.DecisionCount, 2*sources)

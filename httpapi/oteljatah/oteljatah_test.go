@@ -47,7 +47,8 @@ func alone(t *testing.T, limits ...jatah.Limit) *jatah.Node {
 }
 
 // recording is a tracer whose spans are kept in memory.
-func recording(t *testing.T, cfg oteljatah.Config) (*oteljatah.Tracer, *sdktrace.TracerProvider, *tracetest.InMemoryExporter) {
+func recording(t *testing.T, cfg oteljatah.Config) (
+	*oteljatah.Tracer, *sdktrace.TracerProvider, *tracetest.InMemoryExporter) {
 	t.Helper()
 	spans := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(spans))
@@ -56,7 +57,7 @@ func recording(t *testing.T, cfg oteljatah.Config) (*oteljatah.Tracer, *sdktrace
 	return oteljatah.NewTracer(cfg), provider, spans
 }
 
-// only is the one span that was made since the last time, as text: name, attributes that matter, events, status.
+// only returns the single span since the last call, as text: name, main attributes, events and status.
 func only(t *testing.T, spans *tracetest.InMemoryExporter) (tracetest.SpanStub, string) {
 	t.Helper()
 	all := spans.GetSpans()
@@ -119,11 +120,20 @@ func TestADecisionIsASpan(t *testing.T) {
 		{take("api", "secret", 1), "jatah take limit=api allowed=false source=local mode=hybrid cost=1"},
 		{take("dry", "secret", 1), "jatah take limit=dry allowed=true source=local mode=hybrid cost=1"},
 		{take("dry", "secret", 1), "jatah take limit=dry allowed=true source=local mode=hybrid cost=1 dry_run=true"},
-		{take("api", "secret", -1), "jatah take limit=api allowed=false source=local mode=hybrid cost=-1; exception; error"},
-		{func(ctx context.Context) { _, _ = tracer.Wait(ctx, limiter("api"), "secret-w", 1) }, "jatah wait limit=api allowed=true source=local mode=hybrid cost=1"},
-		{func(ctx context.Context) { tracer.Acquire(ctx, limiter("jobs"), "secret", 0) }, "jatah acquire limit=jobs allowed=true source=local mode=hybrid cost=1"},
-		{func(ctx context.Context) { tracer.Acquire(ctx, limiter("jobs"), "secret", 0) }, "jatah acquire limit=jobs allowed=false source=local mode=hybrid cost=1"},
-		{all("api", "dry"), "jatah take-all takes=2 takes.allowed=2 allowed=true; jatah.take limit=api allowed=true source=local mode=hybrid cost=1; jatah.take limit=dry allowed=true source=local mode=hybrid cost=1"},
+		{take("api", "secret", -1),
+			"jatah take limit=api allowed=false source=local mode=hybrid cost=-1; exception; error"},
+		{func(ctx context.Context) {
+			_, _ = tracer.Wait(ctx, limiter("api"), "secret-w", 1)
+		}, "jatah wait limit=api allowed=true source=local mode=hybrid cost=1"},
+		{func(ctx context.Context) {
+			tracer.Acquire(ctx, limiter("jobs"), "secret", 0)
+		}, "jatah acquire limit=jobs allowed=true source=local mode=hybrid cost=1"},
+		{func(ctx context.Context) {
+			tracer.Acquire(ctx, limiter("jobs"), "secret", 0)
+		}, "jatah acquire limit=jobs allowed=false source=local mode=hybrid cost=1"},
+		{all("api", "dry"), "jatah take-all takes=2 takes.allowed=2 allowed=true; " +
+			"jatah.take limit=api allowed=true source=local mode=hybrid cost=1; " +
+			"jatah.take limit=dry allowed=true source=local mode=hybrid cost=1"},
 	} {
 		ctx, parent := provider.Tracer("test").Start(t.Context(), "parent")
 		c.do(ctx)
@@ -147,7 +157,8 @@ func TestKeysAreInSpansOnlyIfAskedFor(t *testing.T) {
 			func() { tracer.Take(t.Context(), l, "secret", 1) },
 			func() { tracer.Take(t.Context(), l, strings.Repeat("secret", 1000), 1) },
 			func() {
-				tracer.TakeAll(t.Context(), node, []jatah.Request{{Limit: "api", Key: "secret"}, {Limit: "api", Key: "secret"}})
+				tracer.TakeAll(t.Context(), node,
+					[]jatah.Request{{Limit: "api", Key: "secret"}, {Limit: "api", Key: "secret"}})
 			},
 			func() { post(t, h, "/v1/take", `{"limit":"api","key":"secret"}`) },
 		} {
@@ -159,7 +170,7 @@ func TestKeysAreInSpansOnlyIfAskedFor(t *testing.T) {
 	}
 }
 
-// Callers choose keys; a span with a string that is not UTF-8 would keep an exporter of OTLP from sending all that it has.
+// Callers choose keys. One string that is not UTF-8 would make an OTLP exporter drop its whole batch.
 func TestSpansAreTextWhateverTheKeyIs(t *testing.T) {
 	node := alone(t, api)
 	tracer, _, spans := recording(t, oteljatah.Config{Key: true})
@@ -218,8 +229,10 @@ func TestCallsOverHTTPAreSpans(t *testing.T) {
 		both[0].StartTime.Before(both[1].StartTime) || both[0].EndTime.After(both[1].EndTime) {
 		t.Errorf("a take within a request is %+v", both)
 	}
-	post(t, h, "/v1/batch", `{"takes":[{"limit":"api","key":"u","cost":2},{"limit":"nope","key":"u"},{"limit":"dry","key":"u"}]}`)
-	if _, got := only(t, spans); got != "jatah batch takes=2 takes.allowed=1; jatah.take limit=api allowed=false source=local mode=hybrid cost=2; "+
+	post(t, h, "/v1/batch",
+		`{"takes":[{"limit":"api","key":"u","cost":2},{"limit":"nope","key":"u"},{"limit":"dry","key":"u"}]}`)
+	if _, got := only(t, spans); got != "jatah batch takes=2 takes.allowed=1; "+
+		"jatah.take limit=api allowed=false source=local mode=hybrid cost=2; "+
 		"jatah.take limit=dry allowed=true source=local mode=hybrid cost=1" {
 		t.Errorf("a batch is %s", got)
 	}
@@ -253,7 +266,7 @@ func TestVerdictsAreSpans(t *testing.T) {
 	}
 }
 
-// An owner that was asked, and one that is silent, are events.
+// A span has an event for an ask, whether the owner answers or not.
 func TestQuestionsToOwnersAreEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(2 * time.Minute) // memberlist's probes outlast their owner
@@ -264,12 +277,14 @@ func TestQuestionsToOwnersAreEvents(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr, Join: []string{"10.0.0.1:7946", "10.0.0.2:7946"}, Logger: quiet})
+			node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr,
+				Join: []string{"10.0.0.1:7946", "10.0.0.2:7946"}, Logger: quiet})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Mode: jatah.Strict, Fallback: jatah.FallbackDeny}); err != nil {
+			if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Mode: jatah.Strict,
+				Fallback: jatah.FallbackDeny}); err != nil {
 				t.Fatal(err)
 			}
 			nodes = append(nodes, node)
@@ -290,16 +305,19 @@ func TestQuestionsToOwnersAreEvents(t *testing.T) {
 			}
 		}
 		tracer.Take(t.Context(), l, remote, 1)
-		if _, got := only(t, spans); got != "jatah take limit=api allowed=true source=owner mode=strict cost=1; jatah.ask ask.outcome=answered" {
+		if _, got := only(t, spans); got != "jatah take limit=api allowed=true source=owner mode=strict cost=1; "+
+			"jatah.ask ask.outcome=answered" {
 			t.Errorf("asked, it is %s", got)
 		}
 		network.Isolate("10.0.0.2:7946")
 		tracer.Take(t.Context(), l, remote, 1)
-		if _, got := only(t, spans); got != "jatah take limit=api allowed=false source=deny mode=strict cost=1; jatah.ask ask.outcome=unanswered" {
+		if _, got := only(t, spans); got != "jatah take limit=api allowed=false source=deny mode=strict cost=1; "+
+			"jatah.ask ask.outcome=unanswered" {
 			t.Errorf("without an owner it is %s", got)
 		}
 		got := collect(t, nodes[0])
-		if got["jatah.ask.failures{reason=timeout}"] != 1 || got["jatah.decisions{limit=api,result=denied,source=deny}"] != 1 || got["jatah.ask.answers{}"] < 1 {
+		if got["jatah.ask.failures{reason=timeout}"] != 1 ||
+			got["jatah.decisions{limit=api,result=denied,source=deny}"] != 1 || got["jatah.ask.answers{}"] < 1 {
 			t.Errorf("the metrics are %v", got)
 		}
 	})
@@ -399,13 +417,14 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 	}
 }
 
-// Who imports the package gets the API of OpenTelemetry, and chooses an SDK.
+// The package imports only the API of OpenTelemetry, not the SDK.
 func TestOnlyTheAPIIsNeeded(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if deps := string(out); strings.Contains(deps, "opentelemetry.io/otel/sdk") || !strings.Contains(deps, "opentelemetry.io/otel/metric") {
+	if deps := string(out); strings.Contains(deps, "opentelemetry.io/otel/sdk") ||
+		!strings.Contains(deps, "opentelemetry.io/otel/metric") {
 		t.Errorf("the package needs\n%s", deps)
 	}
 }

@@ -22,7 +22,7 @@ import (
 type Config struct {
 	// Provider makes the spans. Nil: the global one.
 	Provider trace.TracerProvider
-	// Key puts keys into spans, as the attribute jatah.key: as they are if they are UTF-8, else quoted as in Go.
+	// Key adds the attribute jatah.key to spans. A key that is not UTF-8 is quoted as in Go.
 	Key bool
 }
 
@@ -49,7 +49,8 @@ func (t *Tracer) Take(ctx context.Context, l *jatah.Limiter, key string, cost in
 	return d
 }
 
-// Wait is l.Wait with a span "jatah wait", which lasts until the request may go or is refused. The event jatah.ask is left out: many may have been asked.
+// Wait is l.Wait with a span "jatah wait", which lasts until the request is allowed or refused. The span has no event
+// jatah.ask, because a wait may ask many times.
 func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost int64) (jatah.Decision, error) {
 	ctx, span := t.tracer.Start(ctx, "jatah wait")
 	defer span.End()
@@ -62,7 +63,8 @@ func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost in
 }
 
 // Acquire is l.Acquire with a span "jatah acquire".
-func (t *Tracer) Acquire(ctx context.Context, l *jatah.Limiter, key string, ttl time.Duration) (*jatah.Permit, jatah.Decision) {
+func (t *Tracer) Acquire(ctx context.Context, l *jatah.Limiter, key string,
+	ttl time.Duration) (*jatah.Permit, jatah.Decision) {
 	ctx, span := t.tracer.Start(ctx, "jatah acquire")
 	defer span.End()
 	p, d := l.Acquire(ctx, key, ttl)
@@ -87,8 +89,8 @@ func (t *Tracer) TakeAll(ctx context.Context, node *jatah.Node, reqs []jatah.Req
 	return r
 }
 
-// Decided makes a span "jatah CALL" of each call of the HTTP API: it goes into httpapi.Config.Decided. The span is a child of what the
-// request's context has.
+// Decided makes a span "jatah CALL" for each call of the HTTP API. Put it into httpapi.Config.Decided. The span is a
+// child of the span in the request's context.
 func (t *Tracer) Decided(ctx context.Context, d *httpapi.Decided) {
 	_, span := t.tracer.Start(ctx, "jatah "+d.Call, trace.WithTimestamp(d.Began))
 	defer span.End()
@@ -98,7 +100,8 @@ func (t *Tracer) Decided(ctx context.Context, d *httpapi.Decided) {
 	t.describeAll(span, d.Takes)
 }
 
-// Verdict makes a span "jatah edge" of each decision of an edge: it goes into edge.Config.Decided, and so is for middleware, forward auth and gRPC.
+// Verdict makes a span "jatah edge" for each decision of middleware, forward auth or gRPC. Put it into
+// edge.Config.Decided.
 func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *edge.Verdict) {
 	_, span := t.tracer.Start(ctx, "jatah edge", trace.WithTimestamp(began))
 	defer span.End()
@@ -119,14 +122,15 @@ func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *edge.Verdict) 
 
 func (t *Tracer) describe(span trace.Span, l *jatah.Limiter, key string, cost int64, d *jatah.Decision) {
 	if span.IsRecording() {
-		t.describeAll(span, []httpapi.DecidedTake{{Limit: inside.TermsOf(l, key).Name, Key: key, Cost: cost, Decision: *d}})
+		t.describeAll(span, []httpapi.DecidedTake{{Limit: inside.TermsOf(l, key).Name, Key: key, Cost: cost,
+			Decision: *d}})
 	}
 }
 
 // maxEvents bounds the events of a span: a batch may have a thousand takes.
 const maxEvents = 32
 
-// describeAll puts one take into attributes, and of several each into an event.
+// describeAll records a single take as attributes, and several takes as one event each.
 func (t *Tracer) describeAll(span trace.Span, takes []httpapi.DecidedTake) {
 	if len(takes) == 1 {
 		k := &takes[0]
@@ -150,8 +154,12 @@ func (t *Tracer) describeAll(span trace.Span, takes []httpapi.DecidedTake) {
 
 func (t *Tracer) attributes(limit, key string, cost int64, d *jatah.Decision) []attribute.KeyValue {
 	all := []attribute.KeyValue{
-		attribute.String("jatah.limit", readable(limit)), attribute.Bool("jatah.allowed", d.OK), attribute.String("jatah.source", d.Source.String()),
-		attribute.String("jatah.mode", d.Mode.String()), attribute.Int64("jatah.cost", cost), attribute.Int64("jatah.remaining", d.Remaining),
+		attribute.String("jatah.limit", readable(limit)),
+		attribute.Bool("jatah.allowed", d.OK),
+		attribute.String("jatah.source", d.Source.String()),
+		attribute.String("jatah.mode", d.Mode.String()),
+		attribute.Int64("jatah.cost", cost),
+		attribute.Int64("jatah.remaining", d.Remaining),
 	}
 	if d.DryRun {
 		all = append(all, attribute.Bool("jatah.dry_run", true))
@@ -165,8 +173,8 @@ func (t *Tracer) attributes(limit, key string, cost int64, d *jatah.Decision) []
 	return all
 }
 
-// readable is text that exporters take. Callers choose keys, and a span with one string that is not UTF-8 cannot be sent by OTLP, nor can the others that were
-// to go with it. What is not is quoted, also some of the keys that jatah.Key joined.
+// readable quotes a string that is not UTF-8, such as some results of jatah.Key. One such string would make an OTLP
+// exporter drop its whole batch.
 func readable(text string) string {
 	if utf8.ValidString(text) {
 		return text
@@ -174,12 +182,12 @@ func readable(text string) string {
 	return strconv.QuoteToASCII(text)
 }
 
-// asked tells of the question to the owner, as far as the decision does.
+// asked adds the event jatah.ask if the decision needed the key's owner.
 func asked(span trace.Span, d *jatah.Decision) {
 	if d.Err != nil || d.Source == jatah.SourceLocal {
 		return
 	}
-	outcome := "unanswered" // or not even asked, as it was silent before
+	outcome := "unanswered" // This includes an owner that was already silent and so was not asked.
 	if d.Source == jatah.SourceOwner {
 		outcome = "answered"
 	}

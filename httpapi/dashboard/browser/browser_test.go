@@ -26,7 +26,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// one browser for all tests: it takes a second to start.
+// All tests share one browser, because it takes a second to start.
 var browser = sync.OnceValues(func() (context.Context, error) {
 	path, err := exec.LookPath("chromium")
 	if err != nil {
@@ -36,8 +36,10 @@ var browser = sync.OnceValues(func() (context.Context, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.UserDataDir(dir),
-		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-dev-shm-usage", true))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox,
+		chromedp.DisableGPU, chromedp.UserDataDir(dir),
+		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("disable-dev-shm-usage", true))
 	alloc, stop := chromedp.NewExecAllocator(context.Background(), options...)
 	ctx, cancel := chromedp.NewContext(alloc)
 	closeBrowser = func() {
@@ -56,7 +58,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// tab is one page, and what its console said.
+// tab is one page with the errors from its console.
 type tab struct {
 	*testing.T
 	ctx context.Context
@@ -92,15 +94,17 @@ func open(t *testing.T, s *site, width int64, scheme string) *tab {
 		return fmt.Sprint("console.", ev.Type)
 	})
 	x.size(width, 900)
-	media := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}, {Name: "prefers-reduced-motion", Value: "reduce"}}
-	if _, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: media}); err != nil {
+	media := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme},
+		{Name: "prefers-reduced-motion", Value: "reduce"}}
+	if _, err := chromedp.Call(ctx, emulation.SetEmulatedMedia,
+		emulation.SetEmulatedMediaParams{Features: media}); err != nil {
 		t.Fatal(err)
 	}
 	x.run(chromedp.Navigate(s.url))
 	return x
 }
 
-// hear notes what is wrong of one kind of event, until the tab is closed.
+// hear collects the problems from one kind of event, until the tab is closed.
 func hear[E any](x *tab, kind cdp.Event[E], wrong func(E) string) {
 	events := chromedp.Events(x.ctx, kind)
 	go func() {
@@ -119,7 +123,9 @@ func hear[E any](x *tab, kind cdp.Event[E], wrong func(E) string) {
 
 func (x *tab) size(width, height int64) {
 	x.Helper()
-	if _, err := chromedp.Call(x.ctx, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1, Mobile: width < 600}); err != nil {
+	if _, err := chromedp.Call(x.ctx, emulation.SetDeviceMetricsOverride,
+		emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1,
+			Mobile: width < 600}); err != nil {
 		x.Fatal(err)
 	}
 }
@@ -167,28 +173,30 @@ func (x *tab) until(expr string) {
 
 // quoted is a string for JavaScript.
 func quoted(s string) string {
-	b, _ := json.Marshal(s) // a string can be written
+	b, _ := json.Marshal(s) // Marshal cannot fail for a string.
 	return string(b)
 }
 
 // says waits until an element has a text.
 func (x *tab) says(selector, text string) {
 	x.Helper()
-	x.until("[...document.querySelectorAll(" + quoted(selector) + ")].some(e => e.textContent.includes(" + quoted(text) + "))")
+	x.until("[...document.querySelectorAll(" + quoted(selector) + ")].some(e => e.textContent.includes(" +
+		quoted(text) + "))")
 }
 
-// fits checks that nothing is wider than the page, at the width it has and on a phone.
+// fits checks that no element is wider than the page.
 func (x *tab) fits() {
 	x.Helper()
 	const wide = `(() => { const w = document.documentElement.clientWidth;
 		if (document.documentElement.scrollWidth <= w) return "";
-		return [...document.querySelectorAll("body *")].filter(e => e.getBoundingClientRect().right > w + 1).slice(0, 5).map(e => e.tagName + "." + e.className + "#" + e.id).join(", ") || "something"; })()`
+		return [...document.querySelectorAll("body *")].filter(e => e.getBoundingClientRect().right > w + 1)
+			.slice(0, 5).map(e => e.tagName + "." + e.className + "#" + e.id).join(", ") || "something"; })()`
 	if what := js[string](x, wide); what != "" {
 		x.Errorf("the page scrolls sideways at %d px: %s", js[int](x, "innerWidth"), what)
 	}
 }
 
-// clean checks that the console said nothing; may are parts of what it may say.
+// clean checks that the console has no errors, except those that contain a text of may.
 func (x *tab) clean(may ...string) {
 	x.Helper()
 	x.mu.Lock()
@@ -204,7 +212,7 @@ next:
 	}
 }
 
-// pose waits until there is something to see in a picture, if they are wanted.
+// pose lets the charts fill, if screenshots are wanted.
 func pose(d time.Duration) {
 	if os.Getenv("JATAH_SCREENSHOTS") != "" {
 		time.Sleep(d)
@@ -217,7 +225,8 @@ func (x *tab) picture(name string) {
 	if os.Getenv("JATAH_SCREENSHOTS") == "" {
 		return
 	}
-	height, width := js[int64](x, "Math.ceil(document.documentElement.getBoundingClientRect().height)"), js[int64](x, "innerWidth")
+	height, width := js[int64](x, "Math.ceil(document.documentElement.getBoundingClientRect().height)"),
+		js[int64](x, "innerWidth")
 	js[bool](x, "(document.activeElement.blur(), true)")
 	x.size(width, height)
 	time.Sleep(150 * time.Millisecond) // until it is drawn
@@ -256,7 +265,8 @@ func TestUnderLoad(t *testing.T) {
 	pose(6 * time.Second)
 	x := open(t, s, 1280, "dark")
 	x.says("#limits-rows .who", "api")
-	x.until(`document.querySelectorAll("#limits-rows tr").length === 6 && document.querySelectorAll("#members tr").length === 3`)
+	x.until(`document.querySelectorAll("#limits-rows tr").length === 6 &&
+			document.querySelectorAll("#members tr").length === 3`)
 	x.says("#events", "configuration reloaded")
 	x.says("#limits-rows .tag", "dry run")
 	x.until(`parseFloat(document.querySelector("#tiles .allowed .value").textContent) > 50`)
@@ -293,7 +303,9 @@ func (x *tab) keyboard() {
 	seen := map[string]bool{}
 	for range 60 {
 		x.run(chromedp.KeyEvent(kb.Tab))
-		at := js[string](x, `(() => { const e = document.activeElement; if (e === document.body) return "body"; return (e.id || e.name || e.className) + (e.matches(":focus-visible") ? "" : " without a ring") + (e.getBoundingClientRect().width ? "" : " without size"); })()`)
+		at := js[string](x, `(() => { const e = document.activeElement; if (e === document.body) return "body";
+			return (e.id || e.name || e.className) + (e.matches(":focus-visible") ? "" : " without a ring") +
+			(e.getBoundingClientRect().width ? "" : " without size"); })()`)
 		if strings.Contains(at, "without") {
 			x.Errorf("the keyboard came to %s", at)
 		}
@@ -306,13 +318,15 @@ func (x *tab) keyboard() {
 	}
 	x.focus("#tab-refused")
 	x.run(chromedp.KeyEvent(kb.ArrowRight))
-	x.until(`document.activeElement.id === "tab-used" && document.activeElement.getAttribute("aria-selected") === "true"`)
+	x.until(`document.activeElement.id === "tab-used" &&
+			document.activeElement.getAttribute("aria-selected") === "true"`)
 	x.focus(`#limits-head button`)
 	x.run(chromedp.KeyEvent(kb.Enter))
 	x.until(`document.querySelector("#limits-head th").getAttribute("aria-sort") === "ascending"`)
 	x.focus(`#limits-rows tr:last-child button`)
 	x.run(chromedp.KeyEvent(kb.Enter))
-	x.until(`document.querySelector("#detail-h").textContent === document.querySelector("#limits-rows tr:last-child .name").textContent`)
+	x.until(`document.querySelector("#detail-h").textContent ===
+			document.querySelector("#limits-rows tr:last-child .name").textContent`)
 	time.Sleep(1200 * time.Millisecond) // a frame
 	x.until(`document.activeElement.className === "pick"`)
 }
@@ -394,7 +408,7 @@ func TestToken(t *testing.T) {
 	x.clean("401")
 }
 
-// The node is started anew while the page is open: what the new process tells has the numbers of what the old one told, and is shown all the same.
+// The node restarts while the page is open. The page shows the new events, although their numbers repeat the old ones.
 func TestANodeThatIsStartedAnew(t *testing.T) {
 	old := newSite(t, nil, "n1")
 	old.define(jatah.Limit{Name: "api", Rate: jatah.PerSecond(50)})
@@ -403,7 +417,9 @@ func TestANodeThatIsStartedAnew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(before) }, FlushInterval: -1, ErrorHandler: func(http.ResponseWriter, *http.Request, error) {}}
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(before)
+	}, FlushInterval: -1, ErrorHandler: func(http.ResponseWriter, *http.Request, error) {}}
 	running, kill := context.WithCancel(t.Context())
 	defer kill()
 	s := newSite(t, func(next http.Handler) http.Handler {
@@ -411,7 +427,7 @@ func TestANodeThatIsStartedAnew(t *testing.T) {
 			if running.Err() == nil {
 				ctx, cancel := context.WithCancel(r.Context())
 				defer context.AfterFunc(running, cancel)()
-				defer func() { _ = recover() }() // ReverseProxy ends what was cut off so
+				defer func() { _ = recover() }() // ReverseProxy panics to abort a response.
 				proxy.ServeHTTP(w, r.WithContext(ctx))
 				return
 			}
@@ -449,7 +465,7 @@ func TestAChosenLimitStaysChosen(t *testing.T) {
 	for _, l := range all[1:] {
 		s.use(0, l.Name, "k", 1)
 	}
-	x.until(`document.querySelectorAll("#limits-rows tr").length === 201`) // those that are busiest, and the chosen one
+	x.until(`document.querySelectorAll("#limits-rows tr").length === 201`) // the 200 busiest and the chosen one
 	for range 3 {
 		time.Sleep(time.Second) // a frame
 		if got := js[string](x, `document.querySelector("#detail-h").textContent`); got != "zz-quiet" {

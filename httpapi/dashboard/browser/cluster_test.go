@@ -17,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/dashboard"
 )
 
-// site is a cluster in this process, on a network in memory, of which the first node is served.
+// site is a cluster on a network in memory. Its first node serves HTTP.
 type site struct {
 	t     testing.TB
 	net   *simnet.Network
@@ -29,12 +29,13 @@ type site struct {
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// newSite starts nodes with these names, all at once; guard may stand before the API.
+// newSite starts nodes with these names at the same time. guard wraps the API unless it is nil.
 func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...string) *site {
 	t.Helper()
 	s := &site{t: t, net: simnet.New(1)}
 	for i, name := range names {
-		cfg := jatah.Config{Node: name, Version: "v0.9.0", HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1), Logger: quiet, Settle: time.Second, Profile: "local"}
+		cfg := jatah.Config{Node: name, Version: "v0.9.0", HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1), Logger: quiet,
+			Settle: time.Second, Profile: "local"}
 		if len(names) > 1 {
 			addr := fmt.Sprintf("10.0.0.%d:7946", i+1)
 			tr, err := s.net.Transport(addr)
@@ -89,7 +90,7 @@ func (s *site) define(limits ...jatah.Limit) {
 	}
 }
 
-// use takes for one key at one node, so many times a second until the test ends.
+// use sends requests for one key to one node until the test ends.
 func (s *site) use(node int, limit, key string, perSecond float64) {
 	l, ok := s.nodes[node].Lookup(limit)
 	if !ok {
@@ -108,11 +109,12 @@ func (s *site) use(node int, limit, key string, perSecond float64) {
 	s.t.Cleanup(s.load.Wait)
 }
 
-// busy is a load as a service has it.
+// busy defines the limits of a typical service and sends traffic to them.
 func (s *site) busy() {
 	s.define(
 		jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 200},
-		jatah.Limit{Name: "login", Rate: jatah.PerMinute(20), Burst: 5, Mode: jatah.Strict, Fallback: jatah.FallbackDeny},
+		jatah.Limit{Name: "login", Rate: jatah.PerMinute(20), Burst: 5, Mode: jatah.Strict,
+			Fallback: jatah.FallbackDeny},
 		jatah.Limit{Name: "search", Rate: jatah.PerSecond(30), Mode: jatah.Split},
 		jatah.Limit{Name: "export", Rate: jatah.PerHour(10)},
 		jatah.Limit{Name: "mail/out", Rate: jatah.PerMinute(300), Algorithm: jatah.SlidingWindow, DryRun: true},

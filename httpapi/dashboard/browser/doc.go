@@ -1,5 +1,5 @@
-// Package browser has no code: its tests look at the dashboard in a real Chromium. It is a module of its own, so that nobody who uses a node
-// downloads what drives a browser.
+// Package browser tests the dashboard in a real Chromium. It is a separate module, so users of Jatah do not download
+// the browser driver.
 //
-// JATAH_SCREENSHOTS=1 go test writes the pictures of docs/how-to/dashboard.md anew.
+// Run the tests with JATAH_SCREENSHOTS=1 to renew the pictures of docs/how-to/dashboard.md.
 package browser

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// fewer makes a picture a third of its size: with 256 colours, those that it has most of, which the eye cannot tell from all of them.
+// fewer reduces a picture to its 256 most common colours, which makes the file much smaller.
 func fewer(x *tab, b []byte) []byte {
 	x.Helper()
 	img, err := png.Decode(bytes.NewReader(b))
@@ -32,7 +32,9 @@ func fewer(x *tab, b []byte) []byte {
 	for c := range counts {
 		all = append(all, c)
 	}
-	slices.SortFunc(all, func(a, b rgb) int { return cmp.Or(cmp.Compare(counts[b], counts[a]), slices.Compare(a[:], b[:])) })
+	slices.SortFunc(all, func(a, b rgb) int {
+		return cmp.Or(cmp.Compare(counts[b], counts[a]), slices.Compare(a[:], b[:]))
+	})
 	var colours color.Palette
 	for _, c := range all[:min(256, len(all))] {
 		colours = append(colours, color.RGBA{c[0], c[1], c[2], 255})
