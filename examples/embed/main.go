@@ -109,7 +109,7 @@ func limited(api *jatah.Limiter) http.Handler {
 		user := r.FormValue("user") // A real service takes the user from its authentication.
 		d := api.Take(r.Context(), user, 1)
 		switch {
-		case user == "" || len(user) > 1024:
+		case errors.Is(d.Err, jatah.ErrInvalid): // The name is empty or too long.
 			http.Error(w, d.Err.Error(), http.StatusBadRequest)
 		case d.Err != nil: // The caller has done nothing wrong.
 			w.Header().Set("Retry-After", "1")
