@@ -16,10 +16,10 @@ type Stats struct {
 
 	Members, MembersFailed int // gauges
 
-	Accounts int // gauge: keys that are busy at this node, or for which it owes something
-	Active   int // gauge: of these, the busy ones
-	Ledgers  int // gauge: records of keys that this node owns in a cluster
-	Buckets  int // gauge: records of a node alone, and of mode split
+	TrackedKeys int // gauge: keys that are busy at this node, or for which it owes something
+	BusyKeys    int // gauge: of these, the busy ones
+	OwnedKeys   int // gauge: records of keys that this node owns in a cluster
+	LocalKeys   int // gauge: records of a node alone, and of mode split
 
 	Evictions, Overflows uint64 // keys forgotten; requests refused because the table was full
 	Memory               MemoryStats
@@ -83,7 +83,7 @@ type Histogram = hybrid.Histogram
 func (n *Node) Stats() Stats {
 	h := n.core.Engine.Stats()
 	s := Stats{Ask: AskStats{h.Asks, h.Resent, h.TimedOut, h.Silent, h.Canceled, h.InFlight, h.AskLatency}, Members: 1,
-		Accounts: h.Busy + h.Owing, Active: h.Busy, Ledgers: h.Owned, Buckets: h.Local, Evictions: h.Evictions,
+		TrackedKeys: h.Busy + h.Owing, BusyKeys: h.Busy, OwnedKeys: h.Owned, LocalKeys: h.Local, Evictions: h.Evictions,
 		Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
 		Debt: h.Debt, Pauses: h.Pauses, HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut,
 		HandOffsLost: h.HandOffsLost, Tick: h.Tick, Ticks: h.Ticks,

@@ -63,7 +63,7 @@ func gaugesOf(s *Stats) []*uint64 {
 
 // levelsOf lists the numbers that may fall. On the wire they come before those of gaugesOf.
 func levelsOf(s *Stats) []*int {
-	return []*int{&s.Members, &s.MembersFailed, &s.Accounts, &s.Active, &s.Ledgers, &s.Buckets}
+	return []*int{&s.Members, &s.MembersFailed, &s.TrackedKeys, &s.BusyKeys, &s.OwnedKeys, &s.LocalKeys}
 }
 
 func wireOf(n *NodeStats) statsAnswer {

@@ -30,8 +30,9 @@ func someStats() NodeStats {
 			// concurrent waits add up
 			Latency: Histogram{Bounds: []time.Duration{10, 20}, Counts: []uint64{5, 6, 7}, Sum: 2000 * 24 * time.Hour,
 				Count: 18}},
-		Members: 3, MembersFailed: 1, Accounts: 11, Active: 12, Ledgers: 13, Buckets: 14, Evictions: 15, Overflows: 16,
-		Debt: 17, Pauses: 18,
+		Members: 3, MembersFailed: 1, TrackedKeys: 11, BusyKeys: 12, OwnedKeys: 13, LocalKeys: 14, Evictions: 15,
+		Overflows: 16,
+		Debt:      17, Pauses: 18,
 		HandOffsIn: 19, HandOffsOut: 20, HandOffsLost: 21, PacketsIn: 22, PacketsOut: 23, BytesIn: 24,
 		BytesOut: 25, Tick: 26,
 		Rejoins: 29, RejoinErrors: 30, LookupErrors: 31,
@@ -69,7 +70,7 @@ func TestStatsOfOtherVersions(t *testing.T) {
 	a = wireOf(&want)
 	a.Gauges = a.Gauges[:3]
 	got, err := readStats("n2", wire.Marshal(&a))
-	if err != nil || got.Stats.Accounts != 11 || got.Stats.Active != 0 || got.Stats.BytesOut != 0 {
+	if err != nil || got.Stats.TrackedKeys != 11 || got.Stats.BusyKeys != 0 || got.Stats.BytesOut != 0 {
 		t.Errorf("earlier: %+v, %v", got, err)
 	}
 }

@@ -130,7 +130,7 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 // node adds a node's counts since its last answer.
 func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) {
 	s, t := &n.Stats, &f.state
-	t.keys += s.Ledgers + s.Buckets
+	t.keys += s.OwnedKeys + s.LocalKeys
 	t.overflow += s.Overflows
 	t.redis.Connections += s.Redis.Connections
 	was := f.last[n.Node]

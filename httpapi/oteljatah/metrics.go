@@ -129,8 +129,8 @@ func (i *instruments) ofStats() []observer {
 		count(failures, s.Ask.Canceled, "reason", "canceled")
 		count(answers, s.Ask.Latency.Count)
 		o.ObserveFloat64(waited, s.Ask.Latency.Sum.Seconds())
-		for kind, n := range map[string]int{"account": s.Accounts, "active": s.Active, "ledger": s.Ledgers,
-			"bucket": s.Buckets} {
+		for kind, n := range map[string]int{"account": s.TrackedKeys, "active": s.BusyKeys, "ledger": s.OwnedKeys,
+			"bucket": s.LocalKeys} {
 			count(entries, uint64(n), "kind", kind)
 		}
 		count(evictions, s.Evictions)

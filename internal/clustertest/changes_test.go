@@ -219,8 +219,8 @@ func TestQuietClusterHoldsNothing(t *testing.T) {
 		b.offer(0)
 		time.Sleep(15 * time.Second)
 		for _, h := range b.hosts {
-			if s := h.node().Inspect().Stats(); s.Active != 0 || s.Ledgers != 0 {
-				t.Errorf("%s: %d keys are busy, and %d keys are not full", h.name, s.Active, s.Ledgers)
+			if s := h.node().Inspect().Stats(); s.BusyKeys != 0 || s.OwnedKeys != 0 {
+				t.Errorf("%s: %d keys are busy, and %d keys are not full", h.name, s.BusyKeys, s.OwnedKeys)
 			}
 		}
 	})
