@@ -49,6 +49,9 @@ func (r *request) fallBack(now int64) {
 // takeWithoutOwner applies the limit's Fallback.
 func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
 	e, d, f := r.limit.e, &r.result, r.def.spec.Fallback
+	if e.members.Started() {
+		e.stats.fallbacks.Add(1)
+	}
 	switch {
 	case f == FallbackAllow:
 		d.OK, d.Source, d.MaxExcess = true, SourceAllow, math.MaxInt64

@@ -12,7 +12,7 @@ import (
 // counts are the engine's counters. See Stats.
 type counts struct {
 	asks, timedOut, silent, canceled, undecided atomic.Uint64
-	unsent, malformed, stale, pauses            atomic.Uint64
+	unsent, malformed, stale, pauses, fallbacks atomic.Uint64
 	overflowed                                  [Overflows]atomic.Uint64
 	tick                                        atomic.Int64
 	asking, ticking                             durations
@@ -201,12 +201,14 @@ type Health struct {
 	Table       uint64   // version of the member table; 0: none
 	Members     []string // of that table
 	Leased      bool
+	Fallbacks   uint64 // takes and acquires that went to their fallback since the node became ready
 }
 
 // Health returns the node's present health.
 func (e *Engine) Health() Health {
 	info := e.Info()
-	h := Health{Counters: e.counters(), Coordinator: info.Coordinator, Table: info.Table, Leased: info.Lease > 0}
+	h := Health{Counters: e.counters(), Coordinator: info.Coordinator, Table: info.Table, Leased: info.Lease > 0,
+		Fallbacks: e.stats.fallbacks.Load()}
 	for _, m := range info.Members {
 		if m.InTable {
 			h.Members = append(h.Members, m.Name)

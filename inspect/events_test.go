@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -59,7 +60,7 @@ type watched struct {
 
 func newWatched(t *testing.T) *watched {
 	x := &watched{t: t, now: time.Unix(1e9, 0)}
-	x.w = newWatcher(&x.log)
+	x.w = newWatcher(&x.log, slog.New(slog.DiscardHandler))
 	return x
 }
 
@@ -120,6 +121,12 @@ func TestMembersComeAndGo(t *testing.T) {
 	x.view("n1", "-n2", "~n3")
 	x.view("n1", "~n3")
 	x.expect("it fails again and is forgotten", "failed n2!", "forgotten n2")
+	x.view("n1", "n4", "n5")
+	x.view("n1", "-n4", "n5")
+	x.view("n1", "~n4", "n5")
+	x.expect("a goodbye comes late", "joined n4", "joined n5", "failed n4!", "left n4")
+	x.view("n1")
+	x.expect("one is forgotten before this node saw it fail", "forgotten n5")
 	x.seq--
 	x.view("n1", "n9")
 	x.expect("a view that was overtaken")
@@ -133,7 +140,7 @@ func TestAPartitionIsSuspected(t *testing.T) {
 	x := newWatched(t)
 	x.view("n1", "n2", "n3", "n4")
 	x.look(0)
-	x.expect("the first look", "ready")
+	x.expect("the first look", "joined n2", "joined n3", "joined n4", "ready")
 	x.look(0, "n2", "n3")
 	x.expect("a packet may have been lost")
 	x.look(0, "n2", "n3")

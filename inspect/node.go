@@ -21,7 +21,7 @@ func New(parts *core.Node) (*Node, core.Watcher) {
 	parts.Topics.Answer(doctorTopic, n.answerDoctor)
 	parts.Topics.Answer(statsTopic, n.answerStats)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
-	w := newWatcher(&n.events)
+	w := newWatcher(&n.events, parts.Logger)
 	return n, core.Watcher{View: w.view, Run: func() { w.run(n) }, Stop: w.stop}
 }
 

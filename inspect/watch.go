@@ -1,7 +1,9 @@
 package inspect
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -19,12 +21,13 @@ const (
 	togetherTime = 10 * time.Second
 )
 
-// watcher turns changes into events. It compares each view with the previous one. It polls the engine, so that no
-// decision waits for the watcher.
+// watcher turns changes into events and log lines. It compares each view with the previous one. It polls the engine,
+// so that no decision waits for the watcher.
 type watcher struct {
-	log  *eventLog
-	done chan struct{}
-	end  sync.Once
+	events *eventLog
+	logger *slog.Logger
+	done   chan struct{}
+	end    sync.Once
 
 	mu      sync.Mutex
 	seq     uint64 // of the view seen last
@@ -32,6 +35,7 @@ type watcher struct {
 	lost    map[string]bool      // by name; true: the member has left in good order
 	trouble map[string]time.Time // since when each member has been failed or silent
 	cut     bool                 // a partition was suspected, and is not over
+	outages *outageLog
 
 	// Only the loop uses these.
 	health   hybrid.Health
@@ -40,9 +44,9 @@ type watcher struct {
 	silent   map[string]bool
 }
 
-func newWatcher(log *eventLog) *watcher {
-	return &watcher{log: log, done: make(chan struct{}), trouble: map[string]time.Time{}, doubtful: map[string]bool{},
-		silent: map[string]bool{}}
+func newWatcher(events *eventLog, logger *slog.Logger) *watcher {
+	return &watcher{events: events, logger: logger, outages: newOutageLog(logger), done: make(chan struct{}),
+		trouble: map[string]time.Time{}, doubtful: map[string]bool{}, silent: map[string]bool{}}
 }
 
 func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
@@ -68,7 +72,6 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 	if v.Seq <= w.seq {
 		return // views may arrive out of order
 	}
-	first := w.seq == 0
 	alive, lost := make(map[string]cluster.Incarnation, len(v.Members)), make(map[string]bool, len(v.Lost))
 	for _, m := range v.Members {
 		alive[m.Name] = m.Incarnation
@@ -76,69 +79,85 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 	for _, l := range v.Lost {
 		lost[l.Name] = l.Left
 	}
-	if !first {
-		w.compare(v.Self, alive, lost, now)
-	}
+	w.compare(v.Self, alive, lost, now)
 	w.seq, w.alive, w.lost = v.Seq, alive, lost
 	w.judge(now)
 }
 
-// compare notes the members that came and went. The caller holds w.mu.
-func (w *watcher) compare(self string, alive map[string]cluster.Incarnation, lost map[string]bool, now time.Time) {
-	var joined, back, left, failed, forgotten []string
-	for name, inc := range alive {
-		before, was := w.alive[name]
-		gone, known := w.lost[name]
+// change is something that happens to a member, with its event and its log line.
+type change struct {
+	kind, text string // of the event
+	line       string
+	level      slog.Level
+}
+
+var (
+	joined    = change{EventJoined, "joined the cluster", "member joined", slog.LevelInfo}
+	cameBack  = change{EventJoined, "is back", "member is back", slog.LevelInfo}
+	left      = change{EventLeft, "left in good order", "member left", slog.LevelInfo}
+	failed    = change{EventFailed, "does not answer any more", "member failed", slog.LevelWarn}
+	forgotten = change{EventForgotten, "was forgotten", "member forgotten", slog.LevelInfo}
+)
+
+// changes lists the members that differ between the previous view and a new one. The caller holds w.mu.
+func (w *watcher) changes(self string, alive map[string]cluster.Incarnation, lost map[string]bool) map[change][]string {
+	all := map[change][]string{}
+	for name, incarnation := range alive {
+		before, wasAlive := w.alive[name]
+		_, wasLost := w.lost[name]
 		switch {
-		case name == self:
-		case !was && known && !gone, was && before != inc:
-			back = append(back, name)
-		case !was:
-			joined = append(joined, name)
-		}
-		if !was || before != inc {
-			delete(w.trouble, name)
+		case name == self, before == incarnation:
+		case wasAlive, wasLost:
+			all[cameBack] = append(all[cameBack], name)
+		default:
+			all[joined] = append(all[joined], name)
 		}
 	}
-	for name := range w.alive {
-		hasLeft, known := lost[name]
-		if _, is := alive[name]; is {
-			continue
-		}
-		if !known || hasLeft {
-			left = append(left, name)
-			delete(w.trouble, name)
-			continue
-		}
-		failed = append(failed, name)
-		if _, already := w.trouble[name]; !already {
-			w.trouble[name] = now
-		}
-	}
-	for name, hadLeft := range w.lost {
-		hasLeft, known := lost[name]
-		if _, is := alive[name]; !is && !hadLeft && (!known || hasLeft) {
-			forgotten = append(forgotten, name)
-			delete(w.trouble, name)
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(w.alive)), maps.Keys(w.lost)) {
+		_, isAlive := alive[name]
+		hasLeft, isLost := lost[name]
+		hadLeft, wasLost := w.lost[name]
+		switch {
+		case isAlive, hadLeft:
+		case !isLost:
+			all[forgotten] = append(all[forgotten], name)
+		case hasLeft:
+			all[left] = append(all[left], name)
+		case !wasLost:
+			all[failed] = append(all[failed], name)
 		}
 	}
-	w.members(EventJoined, joined, "joined the cluster", false)
-	w.members(EventJoined, back, "is back, and takes part again", false)
-	w.members(EventLeft, left, "left in good order", false)
-	w.members(EventFailed, failed, "does not answer any more", true)
-	w.members(EventForgotten, forgotten, "was forgotten", false)
+	return all
+}
+
+// compare notes and logs the members that came and went. The caller holds w.mu.
+func (w *watcher) compare(self string, alive map[string]cluster.Incarnation, lost map[string]bool, now time.Time) {
+	all := w.changes(self, alive, lost)
+	for _, c := range []change{joined, cameBack, left, failed, forgotten} {
+		w.members(c.kind, all[c], c.text, c.level == slog.LevelWarn)
+		for _, name := range all[c] {
+			w.logger.Log(context.Background(), c.level, c.line, "member", name, "alive", len(alive))
+			w.outages.drop(name)
+			if c != failed {
+				delete(w.trouble, name)
+			} else if _, already := w.trouble[name]; !already {
+				w.trouble[name] = now
+			}
+		}
+	}
 }
 
 // members notes one event for each of a few members, or one for all.
 func (w *watcher) members(kind string, names []string, what string, warn bool) {
 	slices.Sort(names)
 	if len(names) > 3 {
-		w.log.note(Event{Kind: kind, Text: fmt.Sprintf("%d members: %s; each %s", len(names), someNames(names), what),
+		w.events.note(Event{Kind: kind,
+			Text: fmt.Sprintf("%d members: %s; each %s", len(names), someNames(names), what),
 			Warn: warn})
 		return
 	}
 	for _, name := range names {
-		w.log.note(Event{Kind: kind, Node: name, Text: name + " " + what, Warn: warn})
+		w.events.note(Event{Kind: kind, Node: name, Text: name + " " + what, Warn: warn})
 	}
 }
 
@@ -158,12 +177,12 @@ func (w *watcher) judge(now time.Time) {
 	switch {
 	case !w.cut && len(fresh) >= 2:
 		w.cut = true
-		w.log.note(Event{Kind: EventPartition, Warn: true,
+		w.events.note(Event{Kind: EventPartition, Warn: true,
 			Text: fmt.Sprintf("%d of %d members are out of reach since about the same time (%s): "+
 				"the network may be cut", len(fresh), members, someNames(fresh))})
 	case w.cut && len(w.trouble) == 0:
 		w.cut = false
-		w.log.note(Event{Kind: EventHealed, Text: "no member is out of reach any more"})
+		w.events.note(Event{Kind: EventHealed, Text: "no member is out of reach any more"})
 	}
 }
 
@@ -173,24 +192,38 @@ func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
 	w.health = s
 	paused := s.Pauses > before.Pauses
 	if paused {
-		w.log.note(Event{Kind: EventPaused, Text: "this process stood still, so that its credit ran out", Warn: true})
+		w.events.note(Event{Kind: EventPaused, Text: "this process stood still, so that its credit ran out",
+			Warn: true})
 	}
 	w.noteTable(&before, &s)
 	w.noteLease(&before, &s)
 	if ready && !w.ready {
 		w.ready = true
-		w.log.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
+		w.events.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
 	}
 	if in := s.HandOffsIn - before.HandOffsIn; in > 0 {
-		w.log.note(Event{Kind: EventHandOff, Text: "took over the records of " + parts(in)})
+		w.events.note(Event{Kind: EventHandOff, Text: "took over the records of " + parts(in)})
 	}
 	if out := s.HandOffsOut - before.HandOffsOut; out > 0 {
-		w.log.note(Event{Kind: EventHandOff, Text: "handed over the records of " + parts(out)})
+		w.events.note(Event{Kind: EventHandOff, Text: "handed over the records of " + parts(out)})
 	}
 	if lost := s.HandOffsLost - before.HandOffsLost; lost > 0 {
-		w.log.note(Event{Kind: EventHandOff, Text: "the hand-off of " + parts(lost) + " is a minute late", Warn: true})
+		w.events.note(Event{Kind: EventHandOff, Text: "the hand-off of " + parts(lost) + " is a minute late",
+			Warn: true})
 	}
 	w.listen(s.Silent, paused, now)
+	w.logOutages(&s, paused, now)
+}
+
+// logOutages logs silent owners and the use of the fallback.
+func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !paused { // A paused node could not hear anybody.
+		gone := func(name string) bool { return w.alive[name] == 0 }
+		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Silent), gone), now)
+	}
+	w.outages.fallback(s.Fallbacks, now)
 }
 
 // noteTable notes a new coordinator and a new member table.
@@ -198,13 +231,14 @@ func (w *watcher) noteTable(before, s *hybrid.Health) {
 	switch s.Coordinator {
 	case before.Coordinator:
 	case "":
-		w.log.note(Event{Kind: EventCoordinator, Text: "this node knows of no coordinator", Warn: true})
+		w.events.note(Event{Kind: EventCoordinator, Text: "this node knows of no coordinator", Warn: true})
 	default:
-		w.log.note(Event{Kind: EventCoordinator, Node: s.Coordinator, Text: s.Coordinator + " gives the leases now"})
+		w.events.note(Event{Kind: EventCoordinator, Node: s.Coordinator, Text: s.Coordinator +
+			" is the coordinator now"})
 	}
 	if s.Table != 0 && (s.Table != before.Table || !slices.Equal(s.Members, before.Members)) {
 		names := someNames(slices.Clone(s.Members))
-		w.log.note(Event{Kind: EventTable, Text: fmt.Sprintf("member table %d has %s", s.Table, names)})
+		w.events.note(Event{Kind: EventTable, Text: "the keys are spread over " + names})
 	}
 }
 
@@ -212,11 +246,11 @@ func (w *watcher) noteTable(before, s *hybrid.Health) {
 func (w *watcher) noteLease(before, s *hybrid.Health) {
 	switch {
 	case before.Leased && !s.Leased:
-		w.log.note(Event{Kind: EventLease, Text: "this node has no lease, so it decides for no key", Warn: true})
+		w.events.note(Event{Kind: EventLease, Text: "this node has no lease, so it decides for no key", Warn: true})
 	case !before.Leased && s.Leased && s.LeaseLapses > 0:
-		w.log.note(Event{Kind: EventLease, Text: "this node has a lease again"})
+		w.events.note(Event{Kind: EventLease, Text: "this node has a lease again"})
 	case s.Leased && s.LeaseLapses > before.LeaseLapses:
-		w.log.note(Event{Kind: EventLease, Text: "this node was without a lease for a moment", Warn: true})
+		w.events.note(Event{Kind: EventLease, Text: "this node was without a lease for a moment", Warn: true})
 	}
 }
 
@@ -254,7 +288,7 @@ func (w *watcher) listen(silent []string, paused bool, now time.Time) {
 		}
 	}
 	w.doubtful = doubtful
-	w.members(EventSilent, fell, "does not answer this node; the keys that it owns are decided by their fallback", true)
+	w.members(EventSilent, fell, "does not answer this node", true)
 	w.members(EventAnswers, answer, "answers again", false)
 	w.judge(now)
 }

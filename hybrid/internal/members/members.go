@@ -207,7 +207,7 @@ func (m *Members) follow(now int64) (ack bool) {
 	}
 	m.status = s
 	if s.Coordinator != old.Coordinator && s.Coordinator != "" {
-		m.cfg.Log.Info("the cluster has a new coordinator", "coordinator", s.Coordinator)
+		m.cfg.Log.Debug("the cluster has a new coordinator", "coordinator", s.Coordinator)
 	}
 	if s.Table != old.Table {
 		m.Store.SetLease(min(s.Until, old.Until)) // a lease holds for one table only

@@ -65,7 +65,7 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 			m.Peer(e.Name).welcome(now)
 		}
 	}
-	m.cfg.Log.Info("new member table", "version", t.Version, "members", len(t.Members), "owners", m.ring.Members(),
+	m.cfg.Log.Debug("new member table", "version", t.Version, "members", len(t.Members), "owners", m.ring.Members(),
 		"removed_for_silence", t.Lapsed)
 	m.cfg.Wake()
 }
