@@ -37,23 +37,25 @@ const (
 	maxList    = 1 << 17 // items
 	maxResults = 8000    // of a function such as unpack
 	maxCalls   = 1024    // nested calls
-	maxPcalls  = 32      // nested calls of pcall
+	maxPcalls  = 32      // nested calls of pcall, with the run itself
 )
 
-// The clock ends a run whose steps are unusually slow, such as comparisons of long strings.
+// The clock ends a run whose steps are unusually slow, such as #t of a large list that was emptied.
 const (
 	// timePerStep makes MaxSteps last 100 ms at most.
 	timePerStep = 100 * time.Nanosecond
 	// maxLap is the most that one lap adds to the time. A busy machine that pauses a run for long does not end it.
-	maxLap      = 3 * time.Millisecond
-	stepsPerLap = 64
+	maxLap = 3 * time.Millisecond
+	// Laps get shorter after a lap that took maxLap. Otherwise slow steps would pass for pauses.
+	stepsPerLap      = 64
+	stepsPerShortLap = 8
 	// freeSteps run before the first lap. The script of a limiter ends earlier, and never reads the clock.
 	freeSteps = 2000
 )
 
 // Estimates of the memory that gopher-lua allocates, in bytes.
 const (
-	itemBytes     = 32  // an item of a list
+	itemBytes     = 64  // an item of a list, with its copies as the list grows
 	fieldBytes    = 256 // any other entry of a table
 	tableBytes    = 768
 	fieldMapBytes = 2560 // the maps that come with the first field of a table
@@ -65,6 +67,7 @@ type budget struct {
 	allowed  int // steps
 	steps    int
 	lapEnd   int // in steps after freeSteps
+	lapSteps int
 	lapStart time.Time
 	elapsed  time.Duration
 }
@@ -79,10 +82,15 @@ func (b *budget) spend(steps int) {
 
 func (b *budget) endLap() {
 	now := time.Now()
-	if b.lapEnd > 0 {
-		b.elapsed += min(now.Sub(b.lapStart), maxLap)
+	switch lap := now.Sub(b.lapStart); {
+	case b.lapEnd == 0:
+		b.lapSteps = stepsPerLap
+	case lap < maxLap:
+		b.elapsed += lap
+	default:
+		b.elapsed, b.lapSteps = b.elapsed+maxLap, stepsPerShortLap
 	}
-	b.lapStart, b.lapEnd = now, b.steps-freeSteps+stepsPerLap
+	b.lapStart, b.lapEnd = now, b.steps-freeSteps+b.lapSteps
 	b.check()
 }
 

@@ -171,7 +171,7 @@ func (m *machine) errorf(format string, args ...any) *failure {
 // also the closures outside the call. Here a thread that failed is dropped.
 func (m *machine) protect(f func()) (failed *failure) {
 	if m.depth == maxPcalls {
-		exceeded("%d nested calls of pcall", maxPcalls)
+		exceeded("%d nested calls of pcall", maxPcalls-1)
 	}
 	if m.threads[m.depth] == nil {
 		thread, _ := m.root.NewThread()

@@ -12,6 +12,7 @@ var operators = map[string]builtin{
 	"(set)":      assign,
 	"(..)":       concatenate,
 	"(%)":        arithmetic("__mod", modulo),
+	"(compared)": func(m *machine) int { return m.results(m.compared(m.Get(1))) },
 	"(for)":      loopBound,
 	"(key)":      payForKey,
 	"(table)":    finishTable,
@@ -84,6 +85,13 @@ func loopBound(m *machine) int {
 		panic(m.errorf("'for' needs a number, not a %s value", m.Get(1).Type()))
 	}
 	return m.results(lua.LNumber(x))
+}
+
+// compared pays for the left side of < or >. gopher-lua compares strings byte by byte.
+func (m *machine) compared(v lua.LValue) lua.LValue {
+	s, _ := v.(lua.LString)
+	m.spend(len(s) / 8)
+	return v
 }
 
 func payForFunction(m *machine) int {

@@ -40,11 +40,14 @@ var grammar = map[string][]string{
 		"math.floor(<number>)", "math.ceil(<number>)", "math.max(<number>, <number>)", "math.fmod(<number>, <literal>)",
 		"bit.bxor(<number>, <number>)", "bit.rshift(<number>, <small>)", "tonumber(show(<number>))",
 	},
-	"literal": {"1", "3", "60", "0.1", "2.5", "1e3", "1e-7", "1e15", "0x10", "010", "1700000000.123456", "1700000000123"},
-	"small":   {"1", "0", "2", "3", "(-1)", "(-4)", "5"},
-	"digits":  {"1", "0", " ", ".", "e", "-", "+", "0x", "f", "_", "p", "25", "<digits><digits>", "<digits><digits>"},
+	"literal": {
+		"1", "3", "60", "0.1", "2.5", "1e3", "1e-7", "1e15", "0x10", "010", "1700000000.123456", "1700000000123",
+	},
+	"small":  {"1", "0", "2", "3", "(-1)", "(-4)", "5"},
+	"digits": {"1", "0", " ", ".", "e", "-", "+", "0x", "f", "_", "p", "25", "<digits><digits>", "<digits><digits>"},
 	"string": {
-		"'ab 12:(a)b'", "''", "'aaB-.5'", "ARGV[2]", "show(<number>)", "(<string> .. <literal> / <literal> .. <string>)",
+		"'ab 12:(a)b'", "''", "'aaB-.5'", "ARGV[2]", "show(<number>)",
+		"(<string> .. <literal> / <literal> .. <string>)",
 		"string.sub(<string>, <small>, <small>)", "string.rep(<string>, <small>)", "string.upper(<string>)",
 		"string.format('%<flags><verb>', <literal> / 7 - <literal>)", "string.format('%-5.3s%q', <string>, <string>)",
 		"(string.gsub(<string>, '<pattern><pattern>', '[%1]'))", "show((string.match(<string>, '<pattern>')))",

@@ -263,6 +263,9 @@ func (r *rewriter) expression(e ast.Expr) ast.Expr {
 		e.Lhs, e.Rhs = r.expression(e.Lhs), r.expression(e.Rhs)
 	case *ast.RelationalOpExpr:
 		e.Lhs, e.Rhs = r.expression(e.Lhs), r.expression(e.Rhs)
+		if _, withNumber := e.Rhs.(*ast.NumberExpr); !withNumber && strings.ContainsAny(e.Operator, "<>") {
+			e.Lhs = operator(e, "(compared)", e.Lhs)
+		}
 	case *ast.StringConcatOpExpr:
 		return operator(e, "(..)", r.expressions(concatenated(e))...)
 	case *ast.ArithmeticOpExpr:

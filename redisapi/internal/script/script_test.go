@@ -61,6 +61,7 @@ var hostile = []struct{ body, want string }{
 	{long + "return ('%s%s%s'):format(s, s, s)", "bytes in a string"},
 	{long + "return s:gsub('', s)", "bytes in a string"},
 	{long + "return table.concat({1, 2, 3, 4}, s)", "bytes in a string"},
+	{long + "while s <= s do end", "steps"},
 	{long + "return {s, s, s}", "bytes in a reply"},
 	{long + "return s:find('a*a*a*a*b')", "steps"},
 	{long + "return s:find(('a?'):rep(1e5))", "too complex"},

@@ -60,7 +60,7 @@ func (m *machine) rawSet(t *lua.LTable, key, value lua.LValue) {
 		checkItems(i)
 		m.spendBytes(itemBytes)
 	case i > 0:
-		m.spendBytes(max(0, i-t.Len()) * 2 * itemBytes) // gopher-lua fills the gap, and copies as it grows
+		m.spendBytes(max(0, i-t.Len()) * itemBytes) // gopher-lua fills the gap
 	case t != m.lastGrown:
 		m.lastGrown = t
 		m.spendBytes(fieldMapBytes)
@@ -183,7 +183,7 @@ func tableSort(m *machine) int {
 	sort.Slice(items, func(i, j int) bool {
 		m.spend(2)
 		if less == nil {
-			return m.LessThan(items[i], items[j])
+			return m.LessThan(m.compared(items[i]), items[j])
 		}
 		return lua.LVAsBool(m.call(less, items[i], items[j]))
 	})
