@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// MinToken and MaxToken bound the length of a token, in bytes. 24 characters of base64 hold 18 random bytes.
+	// MinToken is the least length of a token, in bytes. 24 characters of base64 hold 18 random bytes.
 	MinToken = 24
+	// MaxToken is the greatest length of a token, in bytes.
 	MaxToken = 256
 	// MaxTokens bounds the number of tokens, because each request is compared with all of them.
 	MaxTokens = 256

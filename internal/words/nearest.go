@@ -49,7 +49,8 @@ func distance(a, b string) int {
 	return current[len(b)]
 }
 
-// UnknownField says what a name that is no field was meant to be. Others maps the fields of other sections to their section.
+// UnknownField returns the message for an unknown field, with a suggestion.
+// others maps the fields of other sections to those sections.
 func UnknownField(name, where string, known []string, others map[string]string) string {
 	text := fmt.Sprintf("%q is not %s", Shorten(name), where)
 	if section, ok := others[name]; ok {

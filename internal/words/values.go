@@ -42,7 +42,7 @@ func ParseWhole(s string, least int64) (int64, error) {
 	return n, nil
 }
 
-// Shorten cuts what was taken for a word and may be a screenful.
+// Shorten cuts a long text for a message.
 func Shorten(s string) string {
 	if len(s) > 40 {
 		return strings.ToValidUTF8(s[:40], "") + "..."

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// DefaultHTTP and DefaultBind are on loopback, so a node without settings is closed to the network.
+	// DefaultHTTP is on loopback, so a node without settings is closed to the network.
 	DefaultHTTP = "127.0.0.1:8080"
+	// DefaultBind is the address of the cluster if any field of that section is set.
 	DefaultBind = "127.0.0.1:7946"
 
 	// maxFile bounds the size of a configuration file. Ten thousand limits fit.

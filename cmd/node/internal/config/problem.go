@@ -38,6 +38,7 @@ func (p Problem) Error() string {
 // layers, then of the lines. It is an error, one line for each mistake.
 type Problems []Problem
 
+// Error returns one line for each mistake.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {
