@@ -59,7 +59,10 @@ func Parse(buf []byte, args [][]byte) (cmd [][]byte, n int, err error) {
 		if buf[n] != '$' {
 			return cmd[:0], 0, protocolError("expected '$', got '" + string(buf[n:n+1]) + "'")
 		}
-		size, used, ok := header(buf[n:])
+		size, used, ok := shortHeader(buf[n:])
+		if !ok {
+			size, used, ok = header(buf[n:])
+		}
 		if !ok || size < 0 || size > int64(MaxCommand-n-used-2) {
 			return cmd[:0], 0, errLength
 		}
@@ -76,8 +79,19 @@ func Parse(buf []byte, args [][]byte) (cmd [][]byte, n int, err error) {
 	return cmd, n, nil
 }
 
+// shortHeader is a fast header for a number of one digit, which most arguments have as their length.
+func shortHeader(buf []byte) (number int64, n int, ok bool) {
+	if len(buf) < 4 || buf[1]-'0' > 9 || buf[2] != '\r' || buf[3] != '\n' {
+		return 0, 0, false
+	}
+	return int64(buf[1] - '0'), 4, true
+}
+
 // header reads a line such as "$12\r\n". An incomplete line gives 0, 0, true.
 func header(buf []byte) (number int64, n int, ok bool) {
+	if number, n, ok = shortHeader(buf); ok {
+		return number, n, true
+	}
 	for i := 2; i < min(len(buf), maxHeader); i++ {
 		if buf[i] == '\n' {
 			number, ok = ParseInt(buf[1 : i-1])

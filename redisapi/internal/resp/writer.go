@@ -103,6 +103,10 @@ func (w *Writer) either(resp2, resp3 string) {
 }
 
 func (w *Writer) header(kind byte, n int64) {
+	if 0 <= n && n <= 9 { // most lengths are so short
+		w.Buf = append(w.Buf, kind, '0'+byte(n), '\r', '\n')
+		return
+	}
 	b := strconv.AppendInt(append(w.Buf, kind), n, 10)
 	w.Buf = append(b, "\r\n"...)
 }
