@@ -28,7 +28,13 @@ type rig struct {
 }
 
 func inCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	inClusterAt(t, time.Time{}, nodes, cfg, test)
+}
+
+// inClusterAt moves the virtual clock forward to start, before the nodes begin.
+func inClusterAt(t *testing.T, start time.Time, nodes int, cfg Config, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(start))
 		cfg.Logger = silent
 		r := &rig{t: t, net: simnet.New(1), cfg: cfg, servers: make([]atomic.Pointer[Server], nodes)}
 		r.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
