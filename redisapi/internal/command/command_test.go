@@ -124,7 +124,7 @@ func (*frozen) Set(string, keyspace.Value) bool { return true }
 func TestCountersDoNotAllocate(t *testing.T) {
 	tx := new(frozen)
 	expect(t, &tx.Tx, "SET k 1000", "+OK")
-	for _, line := range []string{"INCR k", "GET k", "INCREX k UBOUND 9999 EX 1 ENX", "PEXPIRE k 1 NX", "SET k 1 EX 1"} {
+	for _, line := range []string{"INCR k", "GET k", "INCREX k UBOUND 9999 EX 1 ENX", "EXPIRE k 1", "SET k 1 EX 1"} {
 		args, buf := words(line), make([]byte, 0, 64)
 		if n := testing.AllocsPerRun(1000, func() {
 			Increment(args)

@@ -88,7 +88,8 @@ func TestParseReply(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	for _, bad := range []string{"?\r\n", ":x\r\n", "$1\r\nab\r\n", "*-2\r\n", strings.Repeat("*1\r\n", 2000) + "_\r\n"} {
+	tooDeep := strings.Repeat("*1\r\n", 2000) + "_\r\n"
+	for _, bad := range []string{"?\r\n", ":x\r\n", "$1\r\nab\r\n", "*-2\r\n", tooDeep} {
 		if _, _, err := ParseReply([]byte(bad)); err == nil {
 			t.Errorf("%.20q was accepted", bad)
 		}
@@ -96,7 +97,8 @@ func TestParseReply(t *testing.T) {
 }
 
 func TestAppendFloat(t *testing.T) {
-	for _, want := range strings.Fields("0 -0 -3 0.1 0.000001 1e-7 1.7000000001234567e+9 1700000000.25 1e+19 inf -inf") {
+	const numbers = "0 -0 -3 0.1 0.000001 1e-7 1.7000000001234567e+9 1700000000.25 1e+19 inf -inf"
+	for want := range strings.FieldsSeq(numbers) {
 		f, _ := strconv.ParseFloat(want, 64)
 		if got := AppendFloat(nil, f); string(got) != want {
 			t.Errorf("got %s, want %s", got, want)
