@@ -257,7 +257,7 @@ func TestNoPackageIsNamedForNothing(t *testing.T) {
 			return err
 		case !d.IsDir():
 			return nil
-		case d.Name() == ".git":
+		case d.Name() == ".git", d.Name() == "node_modules":
 			return fs.SkipDir
 		}
 		switch d.Name() {
