@@ -232,7 +232,7 @@ func TestAQueueTurnsAwayWhoWouldWaitTooLong(t *testing.T) {
 
 // The limit allows ten at once, and twelve an hour. A denial by the second rate costs nothing at the first.
 func TestSeveralRatesHoldTogether(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
+	inAloneFor(t, time.Second, func(node *jatah.Node) {
 		api := mustLimit(t, node,
 			jatah.Limit{Algorithm: jatah.FixedWindow, Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(12)}})
 		if ok, d := passes(t, api, 11); ok != 10 || d.RetryAfter != time.Second || d.Remaining != 0 {

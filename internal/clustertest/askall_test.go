@@ -137,7 +137,7 @@ func TestAskAllMembers(t *testing.T) {
 		if took := b.now() - begin; took > time.Second {
 			b.t.Errorf("%v were waited for a member known to have failed", took)
 		}
-		time.Sleep(25 * time.Second) // its grace is over
+		b.within(gossipTime, "its grace is over", func() bool { return len(inside.Topics(asker).Members()) == 3 })
 		b.hosts[2].leave()
 		expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
 	})

@@ -293,6 +293,9 @@ func (h *host) alive() (n int) {
 	return n
 }
 
+// gossipTime is a safe deadline for news by gossip. Gossip may miss a node until the next exchange of the whole state.
+const gossipTime = 3 * time.Minute
+
 // within waits in virtual time until ok returns true, and returns how long that took.
 func (b *bubble) within(limit time.Duration, what string, ok func() bool) time.Duration {
 	b.t.Helper()

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,12 +65,11 @@ func TestBucketsOnEveryKindOfNode(t *testing.T) {
 								loneSeed(b)
 							}
 							b.start(nodes)
-							for i, h := range b.hosts { // every node, each with a key of its own
-								if i > 0 {
-									time.Sleep(time.Second)
-								}
-								walk(t, h.life.Load().lim, c.steps, i)
+							var all sync.WaitGroup
+							for i, h := range b.hosts { // all at once, each with a key of its own
+								all.Go(func() { walk(t, h.life.Load().lim, c.steps, i) })
 							}
+							all.Wait()
 						})
 					})
 				}
@@ -87,7 +87,8 @@ func walk(t *testing.T, l *jatah.Limiter, steps []step, number int) {
 		var d jatah.Decision
 		for range max(1, s.n) {
 			if d = l.Take(context.Background(), key, s.cost); d.Err != nil {
-				t.Fatal(d.Err)
+				t.Error(d.Err)
+				return
 			} else if d.OK {
 				ok++
 			}

@@ -97,19 +97,15 @@ func TestClusterStatsOfACluster(t *testing.T) {
 		if err != nil || len(c.Nodes) != 2 || !slices.Equal(c.Missing, []string{"n3"}) {
 			b.t.Errorf("without two: %+v, %v", c, err)
 		}
-		time.Sleep(20 * time.Second)
-		got := kinds(b.hosts[0].node())
+		noted := func(event string) {
+			b.within(gossipTime, event, func() bool { return slices.Contains(kinds(b.hosts[0].node()), event) })
+		}
 		for _, want := range []string{"started n1", "ready ", "joined n2", "joined n3", "failed n3", "left n4"} {
-			if !slices.Contains(got, want) {
-				b.t.Errorf("n1 never noted %q, but %q", want, got)
-			}
+			noted(want)
 		}
 		if err := b.hosts[0].node().Forget(ctx, "n3"); err != nil {
 			b.t.Error(err)
 		}
-		time.Sleep(2 * time.Second)
-		if got := kinds(b.hosts[0].node()); !slices.Contains(got, "forgotten n3") {
-			b.t.Errorf("n3 was forgotten, but n1 noted %q", got)
-		}
+		noted("forgotten n3")
 	})
 }

@@ -198,7 +198,7 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 			}
 		}
 		b.hosts[3].crash()
-		b.within(20*time.Second, "n4 failed", func() bool { return b.hosts[0].alive() == 3 })
+		b.together(gossipTime, 3)
 		time.Sleep(2 * time.Second)
 		b.found(b.hosts[1].doctor(),
 			[2]string{"limits",

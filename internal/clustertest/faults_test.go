@@ -226,6 +226,7 @@ func (b *bubble) longestDecision() time.Duration {
 
 func (s schedule) check(t *testing.T) {
 	t.Run(fmt.Sprintf("seed %d", s.seed), func(t *testing.T) {
+		t.Parallel()
 		t.Log(s)
 		s.run(t)
 	})

@@ -8,13 +8,13 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// localShare returns the part of a virtual minute's decisions that were made in local memory. A shorter time would
-// mostly show each node's first ask for each key.
+// localShare returns the part of the decisions that were made in local memory. A light load runs longer, because
+// it would otherwise mostly show each node's first ask for each key.
 func (b *bubble) localShare(perSecond float64) float64 {
 	b.generate()
 	b.offer(perSecond)
-	if testing.Short() && perSecond > 100 {
-		time.Sleep(10 * time.Second)
+	if perSecond > 100 {
+		time.Sleep(20 * time.Second)
 	} else {
 		time.Sleep(time.Minute)
 	}

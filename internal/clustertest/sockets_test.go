@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah"
 )
@@ -57,8 +58,11 @@ func TestThreeNodes(t *testing.T) {
 		t.Errorf("three nodes admitted %d, at most %d of 30, with %d by fallback", admitted, most, owed)
 	}
 	for _, n := range nodes {
-		if i := n.Inspect().Info(); len(i.Members) != 3 || !i.Ready {
-			t.Errorf("%s: %+v", n.Name(), i)
+		for start := time.Now(); len(n.Inspect().Info().Members) != 3 || n.Ready() != nil; {
+			if time.Since(start) > gossipTime {
+				t.Fatalf("%s: %+v", n.Name(), n.Inspect().Info())
+			}
+			time.Sleep(10 * time.Millisecond)
 		}
 	}
 }

@@ -131,6 +131,7 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 		{name: "power cut, started apart", crash: true, apart: 3 * time.Second},
 	} {
 		t.Run(how.name, func(t *testing.T) {
+			t.Parallel()
 			allModes(t, func(t *testing.T, limit jatah.Limit) {
 				if limit.Mode == jatah.Strict {
 					limit.Fallback = jatah.FallbackWait

@@ -73,9 +73,18 @@ func TestABatchByHandlesIsThatByNames(t *testing.T) {
 		pro := plan(t, api, "pro")
 		asks := []inside.Ask{{api, "a", 7}, {api, "a", 4}, {pro, "a", 8}, {child, "x", 2}, {child, "y", 1},
 			{top, "top", 1}, {api, "", 1}, {api, "b", -1}, {api, "vip", 20}, {api, "a", 0}}
-		reqs := []jatah.Request{{"api", "a", 7, ""}, {"api", "a", 4, ""}, {"api", "a", 8, "pro"}, {"child", "x", 2, ""},
-			{"child", "y", 1, ""}, {"top", "top", 1, ""},
-			{"api", "", 1, ""}, {"api", "b", -1, ""}, {"api", "vip", 20, ""}, {"api", "a", 0, ""}}
+		reqs := []jatah.Request{
+			{Limit: "api", Key: "a", Cost: 7},
+			{Limit: "api", Key: "a", Cost: 4},
+			{Limit: "api", Key: "a", Cost: 8, Plan: "pro"},
+			{Limit: "child", Key: "x", Cost: 2},
+			{Limit: "child", Key: "y", Cost: 1},
+			{Limit: "top", Key: "top", Cost: 1},
+			{Limit: "api", Key: "", Cost: 1},
+			{Limit: "api", Key: "b", Cost: -1},
+			{Limit: "api", Key: "vip", Cost: 20},
+			{Limit: "api", Key: "a", Cost: 0},
+		}
 		kept := jatah.Decision{Remaining: 4711}
 		ds := inside.AppendBatch(t.Context(), append(make([]jatah.Decision, 0, 64), kept), asks)
 		if len(ds) != 1+len(asks) || !reflect.DeepEqual(ds[0], kept) {
