@@ -58,12 +58,14 @@ type ApartError struct {
 	Node, Addr string // a member of the older cluster
 }
 
+// Error names the older cluster and says how to join it.
 func (e *ApartError) Error() string {
 	return fmt.Sprintf("%v: this node began apart from the older cluster of %q at %s, so its hash seed is another; "+
 		"start it again with that address among its seeds to join it",
 		ErrMismatch, e.Node, e.Addr)
 }
 
+// Unwrap returns ErrMismatch.
 func (e *ApartError) Unwrap() error { return ErrMismatch }
 
 // sameSeed returns an error for a process with another seed. If this node must yield, it stops, but only after the
