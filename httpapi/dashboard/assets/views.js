@@ -71,7 +71,7 @@ export function tiles(f) {
 			value: rate(f.fallback),
 			unit: "/s",
 			more: "not needed now",
-			warn: f.fallback > 0 && "the exact count is unknown",
+			warn: f.fallback > 0 && "a node is slow or gone",
 		},
 	];
 	if (f.redis) list.push(redisTile(f.redis));
