@@ -1,6 +1,7 @@
 package redisport
 
 import (
+	"bytes"
 	"context"
 	"encoding/csv"
 	"errors"
@@ -24,15 +25,19 @@ type measurement struct {
 
 // measure runs one client for each port of a row's target, all at once.
 func measure(ctx context.Context, r *row, calls int) (measurement, error) {
-	ports := r.target.ports
+	ports := r.target.addrs
 	each := (calls/len(ports)/r.pipeline + 1) * r.pipeline
 	rates, tails, errs := make([]float64, len(ports)), make([]float64, len(ports)), make([]error, len(ports))
 	before, errBefore := r.target.cpu()
 	var clients sync.WaitGroup
-	for i, p := range ports {
-		host, number, _ := net.SplitHostPort(p.addr)
+	command := strings.ReplaceAll(r.command, "{tag}", "")
+	if r.target.cluster {
+		command = "--cluster " + r.command
+	}
+	for i, addr := range ports {
+		host, number, _ := net.SplitHostPort(addr)
 		args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d -r 100000 --csv %s", host, number,
-			(r.connections+i)/len(ports), r.pipeline, each, strings.ReplaceAll(r.command, "TAG", p.tag))
+			(r.connections+i)/len(ports), r.pipeline, each, command)
 		clients.Go(func() { rates[i], tails[i], errs[i] = runClient(ctx, strings.Fields(args)) })
 	}
 	clients.Wait()
@@ -50,7 +55,8 @@ func runClient(ctx context.Context, args []string) (rate, p99 float64, err error
 	if err != nil {
 		return 0, 0, fmt.Errorf("%s: %w: %s", client, err, out)
 	}
-	table, err := csv.NewReader(strings.NewReader(string(out))).ReadAll()
+	start := max(0, bytes.Index(out, []byte(`"test"`))) // a cluster client lists the nodes first
+	table, err := csv.NewReader(bytes.NewReader(out[start:])).ReadAll()
 	if err != nil || len(table) != 2 || len(table[0]) < 7 || table[0][1] != "rps" || table[0][6] != "p99_latency_ms" {
 		return 0, 0, fmt.Errorf("%s printed an unknown table: %s", client, out)
 	}

@@ -2,11 +2,9 @@
 package redisport
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -26,7 +24,9 @@ Redis has no CL.THROTTLE, so its rows show INCREX. The peers of Jatah are:
 
 - *alone*: a node without a cluster.
 - *one of three*: all calls go to one node of three. That node does not own the busy key.
-- *at the owner*: one node of three gets only keys that it owns, as from a cluster client. A {tag} places the keys.
+- *cluster client*: redis-benchmark --cluster sends each key to its owner among three nodes. It runs three threads,
+  and rounds its time up to 0.25 s, so these rates are up to a seventh too low. *Redis Cluster* is three servers without
+  replicas under the same client.
 - *all three*: three clients, one for each node, share the connections. The p99 is the worst of the three.
 - *1 core*: each node runs with GOMAXPROCS=1.`
 
@@ -49,7 +49,7 @@ func Suite() report.Suite {
 type row struct {
 	name, peer            string
 	target                target
-	command               string // TAG stands for the target's tag
+	command               string // a cluster client replaces {tag}; other clients get the keys without it
 	connections, pipeline int
 	rate                  float64 // calls a second in the last turn; it sizes the next turn
 }
@@ -58,7 +58,7 @@ func rows(t *targets) (all []*row) {
 	add := func(name, variant, command string, peers ...target) {
 		for _, load := range [][2]int{{1, 1}, {1, 16}, {50, 1}, {50, 16}} {
 			for _, peer := range peers {
-				if load[0] == 1 && (len(peer.ports) > 1 || name == "script") {
+				if load[0] == 1 && (len(peer.addrs) > 1 || peer.cluster || name == "script") {
 					continue
 				}
 				all = append(all, &row{name: name, peer: peer.name + variant, target: peer, command: command,
@@ -68,13 +68,14 @@ func rows(t *targets) (all []*row) {
 	}
 	const throttle = ", CL.THROTTLE"
 	busy := []target{t.alone, t.oneOfThree, t.allThree}
-	many := []target{t.oneOfThree, t.owner, t.allOwners}
+	many := []target{t.alone, t.oneOfThree, t.cluster}
 	add("busy key", "", "INCREX "+t.elsewhere+"i UBOUND 1000000 EX 1 ENX", slices.Insert(busy, 0, t.redis)...)
 	add("busy key", throttle, "CL.THROTTLE "+t.elsewhere+"t 999999 1000000 1", busy...)
-	add("100 000 keys", "", "INCREX TAGi:__rand_int__ UBOUND 100 EX 60 ENX", slices.Insert(many, 0, t.redis)...)
-	add("100 000 keys", throttle, "CL.THROTTLE TAGt:__rand_int__ 99 100 60", many...)
-	add("script", "", "EVALSHA "+t.sha+" 1 TAGs:__rand_int__ 1 60",
-		t.redis, t.aloneOnOneCore, t.alone, t.oneOfThree, t.allOwnersOnOneCore, t.allOwners)
+	add("100 000 keys", "", "INCREX {tag}i:__rand_int__ UBOUND 100 EX 60 ENX",
+		slices.Insert(many, 0, t.redis, t.redisCluster)...)
+	add("100 000 keys", throttle, "CL.THROTTLE {tag}t:__rand_int__ 99 100 60", many...)
+	add("script", "", "EVALSHA "+t.sha+" 1 {tag}s:__rand_int__ 1 60",
+		t.redis, t.aloneOnOneCore, t.alone, t.oneOfThree, t.clusterOnOneCore, t.cluster)
 	return all
 }
 
@@ -90,15 +91,15 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 	if err := t.startNodes(ctx, o.Dir); err != nil {
 		return err
 	}
-	all, turn := rows(&t), 650*time.Millisecond
+	all, turn, first := rows(&t), 500*time.Millisecond, -1
 	if o.Short {
-		turn, o.Rounds = 20*time.Millisecond, 1
+		turn, first, o.Rounds = 0, 1, 1
+		all = slices.DeleteFunc(all, func(r *row) bool { return r.connections == 1 || r.pipeline > 1 })
 	}
-	for round := range o.Rounds + 1 { // round 0 warms up, and finds the rates
+	for round := first; round <= o.Rounds; round++ { // the rounds before 1 warm up, and find the rates
 		o.Log("round %d of %d", round, o.Rounds)
 		for _, r := range all {
-			calls := max(500*r.pipeline, int(cmp.Or(r.rate, 10_000*math.Sqrt(float64(r.pipeline)))*turn.Seconds()))
-			m, err := measure(ctx, r, calls)
+			m, err := measure(ctx, r, r.calls(turn))
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", r.name, r.peer, err)
 			}
@@ -110,6 +111,14 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 		}
 	}
 	return nil
+}
+
+// calls returns how many calls fill a turn.
+func (r *row) calls(turn time.Duration) int {
+	if r.target.cluster {
+		turn = turn * 7 / 2
+	}
+	return max(1000*r.pipeline, int(r.rate*turn.Seconds()))
 }
 
 func (r *row) sample(unit string, value float64) report.Sample {

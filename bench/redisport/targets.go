@@ -4,30 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os/exec"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/internal/proc"
 )
 
 // target is a group of servers, and the way in which clients ask it.
 type target struct {
 	name, note string
 	group      *servers.Group
-	ports      []port
-}
-
-// port is where one client sends its calls.
-type port struct {
-	addr string
-	tag  string // begins the client's keys; "": the keys are spread over all slots
+	addrs      []string // one for each client
+	cluster    bool     // the client finds the owners
 }
 
 type targets struct {
-	redis, alone, aloneOnOneCore                               target
-	oneOfThree, allThree, owner, allOwners, allOwnersOnOneCore target
+	redis, redisCluster       target
+	alone, aloneOnOneCore     target
+	oneOfThree, allThree      target
+	cluster, clusterOnOneCore target
 
 	elsewhere string // a tag that the node of oneOfThree does not own
 	sha       string // of the script
@@ -50,13 +50,40 @@ func (t *targets) startRedis(ctx context.Context, dir string) error {
 		return err
 	}
 	t.groups = append(t.groups, g)
-	t.redis = target{name: baseline, note: g.Note, group: g, ports: []port{{addr: g.Addr}}}
+	t.redis = target{name: baseline, note: g.Note, group: g, addrs: []string{g.Addr}}
 	db := redis.NewClient(&redis.Options{Addr: g.Addr})
 	defer db.Close()
 	if err := db.Do(ctx, "INCREX", "probe").Err(); err != nil {
 		return fmt.Errorf("put redis-server 8.8 or newer first in PATH: %w", err)
 	}
-	t.sha, err = db.ScriptLoad(ctx, script).Result()
+	if t.sha, err = db.ScriptLoad(ctx, script).Result(); err != nil {
+		return err
+	}
+	return t.startRedisCluster(ctx, dir)
+}
+
+func (t *targets) startRedisCluster(ctx context.Context, dir string) error {
+	buses, err := proc.Addresses(3)
+	if err != nil {
+		return err
+	}
+	all := new(servers.Group)
+	t.groups = append(t.groups, all)
+	for _, bus := range buses {
+		_, port, _ := net.SplitHostPort(bus)
+		g, err := servers.Redis(ctx, dir,
+			"--cluster-enabled", "yes", "--cluster-port", port, "--cluster-config-file", port+".conf")
+		if err != nil {
+			return err
+		}
+		all.Procs, all.Redis = append(all.Procs, g.Procs...), append(all.Redis, g.Addr)
+	}
+	args := append([]string{"--cluster-yes", "--cluster", "create"}, all.Redis...)
+	if out, err := exec.CommandContext(ctx, "redis-cli", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("creating a Redis Cluster: %w: %s", err, out)
+	}
+	t.redisCluster = target{name: "Redis Cluster", group: all, addrs: all.Redis[:1], cluster: true}
+	_, err = prepare(ctx, all)
 	return err
 }
 
@@ -65,6 +92,7 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+	var slots map[string]int // of the last group
 	oneCore := []string{"GOMAXPROCS=1"}
 	for _, c := range []struct {
 		target *target
@@ -74,53 +102,43 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 	}{
 		{&t.alone, "alone", 1, nil},
 		{&t.aloneOnOneCore, "alone, 1 core", 1, oneCore},
-		{&t.allOwners, "all three at the owners", 3, nil},
-		{&t.allOwnersOnOneCore, "all three at the owners, 1 core", 3, oneCore},
+		{&t.clusterOnOneCore, "cluster client, 1 core", 3, oneCore},
+		{&t.cluster, "cluster client", 3, nil},
 	} {
 		g, err := servers.NodesWith(ctx, dir, program, c.nodes, c.env)
 		if err != nil {
 			return err
 		}
 		t.groups = append(t.groups, g)
-		*c.target = target{name: c.name, group: g, ports: make([]port, c.nodes)}
-		for i, addr := range g.Redis {
-			p := &c.target.ports[i]
-			p.addr = addr
-			prepared := func(ctx context.Context) error { return p.prepare(ctx, c.nodes) }
-			if err := g.Procs[i].WaitReady(ctx, prepared); err != nil {
-				return err
-			}
+		*c.target = target{name: c.name, group: g, addrs: g.Redis[:1], cluster: c.nodes > 1}
+		if slots, err = prepare(ctx, g); err != nil {
+			return err
 		}
 	}
-	three, owners := t.allOwners.group, t.allOwners.ports
-	untagged := []port{{addr: owners[0].addr}, {addr: owners[1].addr}, {addr: owners[2].addr}}
-	t.owner = target{name: "at the owner", group: three, ports: owners[:1]}
-	t.oneOfThree = target{name: "one of three", group: three, ports: untagged[:1]}
-	t.allThree = target{name: "all three", group: three, ports: untagged}
-	t.elsewhere = owners[1].tag
+	three := t.cluster.group
+	t.oneOfThree = target{name: "one of three", group: three, addrs: three.Redis[:1]}
+	t.allThree = target{name: "all three", group: three, addrs: three.Redis}
+	for i := 0; i == 0 || keyspace.Slot(t.elsewhere) != slots[three.Redis[1]]; i++ {
+		t.elsewhere = fmt.Sprintf("{%d}", i)
+	}
 	return nil
 }
 
-// prepare loads the script, and finds a tag that the node owns. It fails until all nodes own slots.
-func (p *port) prepare(ctx context.Context, nodes int) error {
-	db := redis.NewClient(&redis.Options{Addr: p.addr})
-	defer db.Close()
-	if err := db.ScriptLoad(ctx, script).Err(); err != nil || nodes == 1 {
-		return err
+// prepare loads the script, and waits until all servers own slots. It returns one slot for each address.
+func prepare(ctx context.Context, g *servers.Group) (slots map[string]int, err error) {
+	for i, addr := range g.Redis {
+		db := redis.NewClient(&redis.Options{Addr: addr})
+		defer db.Close()
+		err = errors.Join(err, g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
+			slots = map[string]int{}
+			for _, r := range db.ClusterSlots(ctx).Val() {
+				slots[r.Nodes[0].Addr] = r.Start
+			}
+			if len(slots) != len(g.Redis) || !strings.Contains(db.ClusterInfo(ctx).Val(), "cluster_state:ok") {
+				return fmt.Errorf("the cluster is not ready: %d of %d servers own slots", len(slots), len(g.Redis))
+			}
+			return db.ScriptLoad(ctx, script).Err()
+		}))
 	}
-	ranges, err := db.ClusterSlots(ctx).Result()
-	if err != nil {
-		return err
-	}
-	owned := map[string]int{} // a slot of each owner
-	for _, r := range ranges {
-		owned[r.Nodes[0].Addr] = r.Start
-	}
-	if len(owned) != nodes {
-		return fmt.Errorf("%d of %d nodes own slots", len(owned), nodes)
-	}
-	for i := 0; p.tag == "" || keyspace.Slot(p.tag) != owned[p.addr]; i++ {
-		p.tag = fmt.Sprintf("{%d}", i)
-	}
-	return nil
+	return slots, err
 }

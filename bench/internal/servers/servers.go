@@ -36,7 +36,7 @@ func (g *Group) Stop() error { return proc.StopAll(g.Procs) }
 const RedisProgram = "redis-server"
 
 // Redis starts a redis-server that keeps nothing on disk.
-func Redis(ctx context.Context, dir string) (*Group, error) {
+func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 	program, err := exec.LookPath(RedisProgram)
 	if err != nil {
 		return nil, fmt.Errorf("servers: %w; install it, on Debian with apt-get install redis-server", err)
@@ -50,7 +50,7 @@ func Redis(ctx context.Context, dir string) (*Group, error) {
 	defer db.Close()
 	p, err := proc.Start(ctx, proc.Spec{
 		Program: program,
-		Args:    []string{"--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no", "--dir", dir},
+		Args:    append(flags, "--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no", "--dir", dir),
 		Dir:     dir,
 		Ready: func(ctx context.Context) error {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addrs[0]) // the client would log each refusal
