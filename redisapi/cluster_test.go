@@ -26,7 +26,8 @@ func TestClusterSlotsLeadToTheOwners(t *testing.T) {
 				owners = append(owners, clients[host])
 			}
 			clients[host].expect("CLUSTER MYID -> " + id)
-			if line := id + " " + host + ":6379@.* " + first + "-" + last; !regexp.MustCompile(line).MatchString(nodes) {
+			line := id + " " + host + ":6379@.* " + first + "-" + last
+			if !regexp.MustCompile(line).MatchString(nodes) {
 				t.Fatalf("CLUSTER NODES lacks %s", line)
 			}
 		}
@@ -48,8 +49,8 @@ func TestAddressesThatClientsCanReach(t *testing.T) {
 		{"all interfaces", "10.0.0.1:1", "10.0.0.1:9, [::]:1", "10.0.0.2:9, 0.0.0.0:2", "10.0.0.1:1 10.0.0.2:2"},
 		{"no port", "10.0.0.1:1", "10.0.0.1:9, 10.0.0.1:1", "10.0.0.2:9, ", "10.0.0.1:1"},
 		{"sidecars", "127.0.0.1:1", "10.0.0.1:9, 127.0.0.1:1", "10.0.0.2:9, 127.0.0.1:1", "127.0.0.1:1"},
-		{"one machine", "127.0.0.1:1", "127.0.0.1:8, 127.0.0.1:1", "127.0.0.1:9, 127.0.0.1:2", "127.0.0.1:1 127.0.0.1:2"},
-		{"one machine from afar", "10.0.0.1:1", "127.0.0.1:8, [::]:1", "127.0.0.1:9, [::]:2", "10.0.0.1:1 10.0.0.1:2"},
+		{"one host", "127.0.0.1:1", "127.0.0.1:8, 127.0.0.1:1", "127.0.0.1:9, 127.0.0.1:2", "127.0.0.1:1 127.0.0.1:2"},
+		{"one host from afar", "10.0.0.1:1", "127.0.0.1:8, [::]:1", "127.0.0.1:9, [::]:2", "10.0.0.1:1 10.0.0.1:2"},
 		{"loopback from afar", "10.0.0.1:1", "10.0.0.1:8, [::]:1", "10.0.0.1:9, 127.0.0.1:2", "10.0.0.1:1"},
 		{"forwarded", "10.0.0.1:6", "10.0.0.1:9, 127.0.0.1:1", "10.0.0.2:9, 127.0.0.1:2", "127.0.0.1:1 127.0.0.1:2"},
 		{"names", "10.0.0.1:6", "10.0.0.1:9, a.example:1", "10.0.0.2:9, b.example:2", "a.example:1 b.example:2"},

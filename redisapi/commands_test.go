@@ -180,7 +180,8 @@ func TestLargeRequestsAndReplies(t *testing.T) {
 		}
 		c.expect(transcript.String())
 		c.expect("MGET b a a a a a -> " + errLargeReply)
-		c.expect("MULTI -> OK\nINCR {a}n -> QUEUED\n" + strings.Repeat("GET a -> QUEUED\n", 5) + "EXEC -> " + errLargeReply)
+		c.expect("MULTI -> OK\nINCR {a}n -> QUEUED\n" + strings.Repeat("GET a -> QUEUED\n", 5))
+		c.expect("EXEC -> " + errLargeReply)
 		set := "SET {a}n " + large
 		c.expect("MULTI -> OK\n" + strings.Repeat(set+" -> QUEUED\n", 4) + set + " -> " + errLargeRequest)
 		c.expect("EXEC -> EXECABORT...\nGET {a}n -> 6")

@@ -63,7 +63,8 @@ func TestRedisPortOfARunningNode(t *testing.T) {
 	expect("INCR n", ":1")
 	expect("SUBSCRIBE news", "-ERR unknown command")
 
-	web := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}, Timeout: time.Minute}
+	transport := &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}
+	web := http.Client{Transport: transport, Timeout: time.Minute}
 	for path, want := range map[string]string{
 		"/metrics":       `(?s)redis_commands_total 7\n.*redis_connections 1\n.*"WRONGPASS"} 3\n.*redis_keys 1\n`,
 		"/v1/doctor":     `Connections: 1. Commands since the start: 7. Errors: 5.*SUBSCRIBE.*WRONGPASS`,
