@@ -127,9 +127,7 @@ func selectArgs(m *machine) int {
 func setmetatable(m *machine) int {
 	t := m.CheckTable(1)
 	m.CheckTypes(2, lua.LTNil, lua.LTTable)
-	if m.frozen[t] {
-		refuseChange(m)
-	}
+	m.changing(t)
 	if m.GetMetaField(t, "__metatable") != lua.LNil {
 		panic(m.errorf("cannot change a protected metatable"))
 	}

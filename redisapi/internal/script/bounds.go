@@ -46,7 +46,7 @@ const (
 	timePerStep = 100 * time.Nanosecond
 	// maxLap is the most that one lap adds to the time. A busy machine that pauses a run for long does not end it.
 	maxLap = 3 * time.Millisecond
-	// Laps get shorter after a lap that took maxLap. Otherwise slow steps would pass for pauses.
+	// Laps get shorter for a while after a lap that took maxLap. Otherwise slow steps would pass for pauses.
 	stepsPerLap      = 64
 	stepsPerShortLap = 8
 	// freeSteps run before the first lap. The script of a limiter ends earlier, and never reads the clock.
@@ -86,7 +86,7 @@ func (b *budget) endLap() {
 	case b.lapEnd == 0:
 		b.lapSteps = stepsPerLap
 	case lap < maxLap:
-		b.elapsed += lap
+		b.elapsed, b.lapSteps = b.elapsed+lap, min(b.lapSteps+1, stepsPerLap)
 	default:
 		b.elapsed, b.lapSteps = b.elapsed+maxLap, stepsPerShortLap
 	}

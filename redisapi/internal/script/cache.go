@@ -48,6 +48,7 @@ func (c *Cache) Load(body []byte) (s *Script, isNew bool, err error) {
 	if s.code, err = compile(source); err != nil {
 		return nil, false, fmt.Errorf("ERR Error compiling script (new function): %.300s", err)
 	}
+	s.setsGlobal = setsGlobal(s.code)
 	for len(c.byAge) == maxScripts || c.total+len(body) > maxTotal {
 		c.dropOne()
 	}

@@ -8,18 +8,21 @@ import (
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
-// stringList makes KEYS or ARGV. The strings share one allocation.
-func (m *machine) stringList(list [][]byte) *lua.LTable {
-	t := m.newTable(len(list), 0)
-	m.text = m.text[:0]
-	for _, item := range list {
-		m.text = append(m.text, item...)
+// setList fills the global KEYS or ARGV. It uses the table of the last run again, unless that run changed the table.
+// Most calls of a limiter differ only in their key, so most strings stay too.
+func (m *machine) setList(name string, last *lua.LTable, list [][]byte) *lua.LTable {
+	checkItems(len(list))
+	t := last
+	if t == nil || t.Len() != len(list) {
+		t = m.CreateTable(len(list), 0)
+		m.globals.RawSetString(name, t)
+		m.openEnv.RawSetString(name, t)
 	}
-	m.spendBytes(len(m.text))
-	all := lua.LString(m.text)
-	for _, item := range list {
-		t.Append(all[:len(item)])
-		all = all[len(item):]
+	for i, item := range list {
+		m.steps += (itemBytes + len(item)) / bytesPerStep // spend could end the run before the caller has noted t
+		if s, ok := t.RawGetInt(i + 1).(lua.LString); !ok || string(s) != string(item) {
+			t.RawSetInt(i+1, lua.LString(item))
+		}
 	}
 	return t
 }

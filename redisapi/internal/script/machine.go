@@ -22,9 +22,14 @@ type machine struct {
 	threads  [maxPcalls]*lua.LState // by depth of protect
 	main     lua.LFunction
 	globals  *lua.LTable
-	frozen   map[*lua.LTable]bool // all tables that outlive a run
+	frozen   map[*lua.LTable]bool // the globals, the libraries and their metatables
 	null     *lua.LUserData       // cjson.null
 	nextItem *lua.LFunction       // the iterator of ipairs
+
+	// guardedEnv holds only the operators, so each assignment to a global reaches __newindex and fails.
+	// openEnv also holds the globals, which is faster. It is for scripts without such an assignment.
+	guardedEnv, openEnv *lua.LTable
+	keys, argv          *lua.LTable // nil if a script has changed them
 
 	// Buffers for work during which no Lua code runs.
 	text, reply []byte
@@ -86,11 +91,11 @@ func newMachine() *machine {
 	ofStrings.RawSetString("__index", open("string", stringLibrary))
 	m.SetMetatable(lua.LString(""), ofStrings)
 
-	// The environment itself holds only the operators. So each assignment to a global reaches __newindex.
 	guard := m.library(map[string]builtin{"__newindex": refuseChange})
 	guard.RawSetString("__index", m.globals)
-	m.main.Env = m.library(operators)
-	m.main.Env.Metatable = guard
+	m.guardedEnv, m.openEnv = m.library(operators), m.library(operators)
+	m.guardedEnv.Metatable, m.openEnv.Metatable = guard, guard
+	m.globals.ForEach(m.openEnv.RawSet)
 	return m
 }
 
@@ -113,6 +118,17 @@ func (m *machine) function(f builtin) *lua.LFunction {
 
 func unknownGlobal(m *machine) int {
 	panic(m.errorf("Script attempted to access nonexistent global variable '%s'", m.stringArg(2)))
+}
+
+// changing must be called before any change that a script makes to a table.
+func (m *machine) changing(t *lua.LTable) *lua.LTable {
+	if m.frozen[t] {
+		refuseChange(m)
+	}
+	if t == m.keys || t == m.argv {
+		m.keys, m.argv = nil, nil
+	}
+	return t
 }
 
 func refuseChange(m *machine) int { panic(m.errorf("Attempt to modify a readonly table")) }

@@ -47,6 +47,13 @@ func dropArgTables(code *lua.FunctionProto) {
 	}
 }
 
+// setsGlobal says whether the code has an assignment to a global variable.
+func setsGlobal(code *lua.FunctionProto) bool {
+	const opcodeShift = 26
+	return slices.ContainsFunc(code.FunctionPrototypes, setsGlobal) ||
+		slices.ContainsFunc(code.Code, func(word uint32) bool { return int(word>>opcodeShift) == lua.OP_SETGLOBAL })
+}
+
 // rewriter changes a syntax tree so that it calls the operators. It panics if it refuses the tree.
 // The names that it adds are in parentheses, so a script can neither use nor hide them.
 type rewriter struct {

@@ -34,6 +34,7 @@ type Script struct {
 	Body string
 
 	code       *lua.FunctionProto
+	setsGlobal bool
 	hasShebang bool
 	noWrites   bool
 	log        *scriptLog
@@ -104,9 +105,12 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 	savepoint, start := tx.Savepoint(), len(w.Buf)
 
 	failed := m.protect(func() {
-		m.globals.RawSetString("KEYS", m.stringList(c.Keys))
-		m.globals.RawSetString("ARGV", m.stringList(c.Args))
-		m.main.Proto = s.code
+		m.keys = m.setList("KEYS", m.keys, c.Keys)
+		m.argv = m.setList("ARGV", m.argv, c.Args)
+		m.main.Proto, m.main.Env = s.code, m.openEnv
+		if s.setsGlobal {
+			m.main.Env = m.guardedEnv
+		}
 		m.writeReply(w, m.call(&m.main), start+maxReply, 0)
 	})
 	if failed != nil {

@@ -171,6 +171,20 @@ func TestTheClockEndsSlowStepsButBearsPauses(t *testing.T) {
 	})
 }
 
+func TestChangedArgumentsDoNotReachTheNextScript(t *testing.T) {
+	const show = "return cjson.encode({KEYS, _G.ARGV, getmetatable(ARGV)})"
+	want := eval(newTx(), show)
+	for _, change := range []string{
+		"KEYS.x = 1", "rawset(ARGV, 0, 1)", "setmetatable(ARGV, {})", "table.remove(ARGV, 1)", "ARGV[1] = 10 error()",
+		"pcall(function() cjson = nil end)",
+	} {
+		eval(newTx(), change)
+		if got := eval(newTx(), show); got != want {
+			t.Errorf("after %s: %q, want %q", change, got, want)
+		}
+	}
+}
+
 func TestNoWayOut(t *testing.T) {
 	for name := range strings.FieldsSeq("io os require package debug dofile loadfile load loadstring getfenv print") {
 		if got := eval(newTx(), "return "+name); !strings.Contains(got, "nonexistent global") {

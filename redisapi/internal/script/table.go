@@ -46,11 +46,9 @@ func checkItems(n int) {
 
 func (m *machine) rawGet(t *lua.LTable, key lua.LValue) lua.LValue { return t.RawGet(m.storedKey(key)) }
 
-// rawSet is the only way for a script to store a value in a table that exists.
+// rawSet stores a value without metamethods, and pays for the growth of the table.
 func (m *machine) rawSet(t *lua.LTable, key, value lua.LValue) {
-	if m.frozen[t] {
-		refuseChange(m)
-	}
+	m.changing(t)
 	key = m.storedKey(key)
 	switch i := listIndex(key); {
 	case t.RawGet(key) != lua.LNil:
@@ -132,7 +130,7 @@ func tableConcat(m *machine) int {
 }
 
 func tableInsert(m *machine) int {
-	t := m.CheckTable(1)
+	t := m.changing(m.CheckTable(1))
 	end := t.Len() + 1
 	position := end
 	switch m.GetTop() {
@@ -142,7 +140,7 @@ func tableInsert(m *machine) int {
 	default:
 		panic(m.errorf("wrong number of arguments to 'insert'"))
 	}
-	if 1 <= position && position < end { // never true for a frozen table, which has no items
+	if 1 <= position && position < end {
 		checkItems(end)
 		m.spendBytes(end - position)
 		t.Insert(position, m.Get(-1))
@@ -153,7 +151,7 @@ func tableInsert(m *machine) int {
 }
 
 func tableRemove(m *machine) int {
-	t := m.CheckTable(1)
+	t := m.changing(m.CheckTable(1))
 	last := t.Len()
 	position := m.intArgOr(2, last)
 	if position < 1 || position > last {
@@ -174,7 +172,7 @@ func tableMaxn(m *machine) int {
 }
 
 func tableSort(m *machine) int {
-	t, less := m.CheckTable(1), m.OptFunction(2, nil)
+	t, less := m.changing(m.CheckTable(1)), m.OptFunction(2, nil)
 	items := make([]lua.LValue, t.Len())
 	for i := range items {
 		items[i] = t.RawGetInt(i + 1)
