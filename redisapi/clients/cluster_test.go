@@ -99,11 +99,13 @@ func (c *cluster) waitForAll(t *testing.T) {
 func countOwners(ctx context.Context, address string) int {
 	client := redis.NewClient(&redis.Options{Addr: address})
 	defer client.Close()
-	owners := map[string]bool{}
-	for _, slots := range client.ClusterSlots(ctx).Val() {
-		owners[slots.Nodes[0].Addr] = true
+	owners := 0
+	for _, shard := range client.ClusterShards(ctx).Val() {
+		if len(shard.Slots) > 0 {
+			owners++
+		}
 	}
-	return len(owners)
+	return owners
 }
 
 func eventually(t *testing.T, what string, holds func() bool) {
