@@ -92,7 +92,8 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/dashboard", node + " httpapi/internal/problems"},
 	{"httpapi", node + " httpapi/edge httpapi/internal/... internal/definition internal/openfiles"},
 	{"redisapi", node + " bucket hybrid internal/keyspace redisapi/internal/..."},
-	{"cmd/node/...", node + " bucket cluster httpapi/... redisapi internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
+	{"cmd/node/...", node + " bucket cluster httpapi/... " +
+		"redisapi internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
 	{"examples/choosing", "bucket"},
 	{"examples/...", ". inspect cluster/simnet httpapi/..."},
 }
@@ -130,7 +131,8 @@ type goPackage struct {
 // The list is made for Linux wherever the test runs: boot_linux.go is the only user of its dependency.
 func listPackages(t *testing.T) (mine []goPackage, all map[string]goPackage) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-test", "-json=ImportPath,Dir,ForTest,DepOnly,Imports,Deps,TestImports,XTestImports,Module", "./...")
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-test",
+		"-json=ImportPath,Dir,ForTest,DepOnly,Imports,Deps,TestImports,XTestImports,Module", "./...")
 	cmd.Env = append(os.Environ(), "GOOS=linux", "CGO_ENABLED=0", "GOWORK=off")
 	var problems strings.Builder
 	cmd.Stderr = &problems
@@ -236,14 +238,17 @@ func TestEveryDependencyIsExplained(t *testing.T) {
 		explained[path] = true
 		switch have, ok := direct[path]; {
 		case !ok:
-			t.Errorf("%s explains %s, which nothing here imports: drop the line, and the requirement from go.mod", page, path)
+			t.Errorf("%s explains %s, which nothing here imports: drop the line, and the requirement from go.mod",
+				page, path)
 		case have != version:
-			t.Errorf("%s explains %s %s, but go.mod selects %s: read what changed, then change the line", page, path, version, have)
+			t.Errorf("%s explains %s %s, but go.mod selects %s: read what changed, then change the line",
+				page, path, version, have)
 		}
 	}
 	for path, version := range direct {
 		if !explained[path] {
-			t.Errorf("%s has no line for %s %s: every dependency is a risk that all users share, so say what it does for them and what was the alternative", page, path, version)
+			t.Errorf("%s has no line for %s %s: every dependency is a risk that all users share, "+
+				"so say what it does for them and what was the alternative", page, path, version)
 		}
 	}
 }
@@ -262,7 +267,8 @@ func TestNoPackageIsNamedForNothing(t *testing.T) {
 		}
 		switch d.Name() {
 		case "util", "utils", "common", "misc", "helper", "helpers", "shared", "lib", "pkg", "base", "types":
-			t.Errorf("%s: such a name says nothing, so it will collect everything; name the package after what it provides, or put its functions where they are used", path)
+			t.Errorf("%s: such a name says nothing, so it will collect everything; "+
+				"name the package after what it provides, or put its functions where they are used", path)
 		}
 		return nil
 	})

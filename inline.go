@@ -184,5 +184,7 @@ func (l *Limit) normalize() {
 	} else if len(rates) > 1 {
 		l.Burst = 0
 	}
-	slices.SortFunc(rates, func(a, b Rate) int { return cmp.Or(cmp.Compare(a.Per, b.Per), cmp.Compare(a.Count, b.Count)) })
+	slices.SortFunc(rates, func(a, b Rate) int {
+		return cmp.Or(cmp.Compare(a.Per, b.Per), cmp.Compare(a.Count, b.Count))
+	})
 }

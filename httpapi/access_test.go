@@ -46,18 +46,24 @@ func tokensFor(t testing.TB) *Tokens {
 
 // needs is the table of the documentation, by hand.
 var needs = map[string]Role{
-	"POST /v1/take": RoleTake, "POST /v1/take-all": RoleTake, "POST /v1/batch": RoleTake, "POST /v1/refund": RoleTake, "POST /v1/charge": RoleTake,
+	"POST /v1/take": RoleTake, "POST /v1/take-all": RoleTake, "POST /v1/batch": RoleTake, "POST /v1/refund": RoleTake,
+	"POST /v1/charge":  RoleTake,
 	"POST /v1/acquire": RoleTake, "POST /v1/release": RoleTake,
-	"GET /v1/peek": RoleRead, "GET /v1/limits": RoleRead, "GET /v1/limits/{name...}": RoleRead, "GET /v1/cluster": RoleRead, "GET /v1/top": RoleRead, "GET /v1/doctor": RoleRead,
+	"GET /v1/peek": RoleRead, "GET /v1/limits": RoleRead, "GET /v1/limits/{name...}": RoleRead,
+	"GET /v1/cluster": RoleRead, "GET /v1/top": RoleRead, "GET /v1/doctor": RoleRead,
 	"GET /v1/edge": RoleRead, "GET /v1/penalties": RoleRead, "GET /metrics": RoleRead,
-	"DELETE /v1/keys": RoleAdmin, "PUT /v1/limits/{name...}": RoleAdmin, "DELETE /v1/limits/{name...}": RoleAdmin, "POST /v1/forget": RoleAdmin,
+	"DELETE /v1/keys": RoleAdmin, "PUT /v1/limits/{name...}": RoleAdmin, "DELETE /v1/limits/{name...}": RoleAdmin,
+	"POST /v1/forget":      RoleAdmin,
 	"DELETE /v1/penalties": RoleAdmin,
 	"GET /healthz":         0, "GET /readyz": 0,
 }
 
 func TestEachCallNeedsItsRoleAndNothingElse(t *testing.T) {
 	served := false
-	a := newAPI(t, Config{Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }), Access: Access{Tokens: tokensFor(t)}})
+	a := newAPI(t, Config{
+		Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }),
+		Access:  Access{Tokens: tokensFor(t)},
+	})
 	callers := map[string]Role{"": 0, takeToken: RoleTake, readToken: RoleRead, adminToken: RoleAdmin}
 	seen := map[string]bool{}
 	for _, r := range a.h.routes() {
@@ -83,7 +89,8 @@ func TestEachCallNeedsItsRoleAndNothingElse(t *testing.T) {
 				}
 			case !may:
 				wantProblem(t, w, 403, "forbidden", "", "needs a token with the role "+need.String()+"; that of")
-				if got := w.Header().Get("WWW-Authenticate"); !strings.Contains(got, `error="insufficient_scope", scope="`+need.String()+`"`) {
+				got := w.Header().Get("WWW-Authenticate")
+				if !strings.Contains(got, `error="insufficient_scope", scope="`+need.String()+`"`) {
 					t.Errorf("%s: WWW-Authenticate %q", call, got)
 				}
 			}
@@ -126,7 +133,9 @@ func TestWhatIsNoTokenIsRefused(t *testing.T) {
 			t.Errorf("%.60q: %s %v", c.head, w.Body, w.Header())
 		}
 	}
-	for _, head := range [][]string{{"Authorization", "Bearer  " + takeToken}, {TokenHeader, takeToken}, {TokenHeader, takeToken, "Authorization", "Basic x"}} {
+	for _, head := range [][]string{{"Authorization", "Bearer  " + takeToken}, {TokenHeader, takeToken}, {
+		TokenHeader, takeToken, "Authorization", "Basic x",
+	}} {
 		if w := a.take(body, head...); w.Code != 200 {
 			t.Errorf("%q: %d %s", head, w.Code, w.Body)
 		}
@@ -137,7 +146,8 @@ func TestWhatIsNoTokenIsRefused(t *testing.T) {
 }
 
 func TestATokenForSomeLimitsAsksAboutNoOther(t *testing.T) {
-	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, perMinute("api", 100, 100), perMinute("login/web", 9, 9), perMinute("other", 9, 9),
+	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, perMinute("api", 100, 100),
+		perMinute("login/web", 9, 9), perMinute("other", 9, 9),
 		jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2})
 	as := []string{"Authorization", "Bearer " + someToken}
 	for limit, want := range map[string]int{"api": 200, "login/web": 200, "other": 403, "apis": 403, "nothing": 403} {
@@ -148,10 +158,13 @@ func TestATokenForSomeLimitsAsksAboutNoOther(t *testing.T) {
 		}
 	}
 	wantProblem(t, a.take(`{"limit":"other","key":"u"}`, as...), 403, "forbidden", "limit", "for api, login*")
-	wantProblem(t, a.call("POST", "/v1/acquire", `{"limit":"jobs","key":"u"}`, as...), 403, "forbidden", "limit", "not for the limit")
-	wantProblem(t, a.call("POST", "/v1/take-all", `{"takes":[{"limit":"api","key":"u"},{"limit":"other","key":"u"}]}`, as...), 403, "forbidden", "takes[1].limit", "")
+	wantProblem(t, a.call("POST", "/v1/acquire", `{"limit":"jobs","key":"u"}`, as...), 403, "forbidden", "limit",
+		"not for the limit")
+	wantProblem(t, a.call("POST", "/v1/take-all", `{"takes":[{"limit":"api","key":"u"},{"limit":"other","key":"u"}]}`,
+		as...), 403, "forbidden", "takes[1].limit", "")
 	w := a.call("POST", "/v1/batch", `{"takes":[{"limit":"api","key":"b"},{"limit":"other","key":"b"}]}`, as...)
-	if w.Code != 200 || !strings.Contains(w.Body.String(), `"remaining":99`) || !strings.Contains(w.Body.String(), `urn:jatah:problem:forbidden`) {
+	if w.Code != 200 || !strings.Contains(w.Body.String(), `"remaining":99`) ||
+		!strings.Contains(w.Body.String(), `urn:jatah:problem:forbidden`) {
 		t.Errorf("batch: %d %s", w.Code, w.Body)
 	}
 	// Nor does it get the answer that somebody else's request got.
@@ -163,7 +176,8 @@ func TestATokenForSomeLimitsAsksAboutNoOther(t *testing.T) {
 	if w := a.take(`{"limit":"other","key":"r"}`, some...); w.Code != 403 {
 		t.Errorf("a repeat under another token: %d %s", w.Code, w.Body)
 	}
-	if got := a.call("GET", "/v1/peek?limit=other&key=u", "", "Authorization", "Bearer "+readToken); !strings.Contains(got.Body.String(), `"remaining":9,`) {
+	got := a.call("GET", "/v1/peek?limit=other&key=u", "", "Authorization", "Bearer "+readToken)
+	if !strings.Contains(got.Body.String(), `"remaining":9,`) {
 		t.Errorf("something was taken: %s", got.Body)
 	}
 }
@@ -182,7 +196,8 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 		return w
 	}
 	for _, c := range [][2]string{
-		{"127.0.0.1:9", "127.0.0.1:8080"}, {"127.8.8.8:9", "localhost:8080"}, {"[::1]:9", "[::1]:8080"}, {"[::1]:9", "[::1]"},
+		{"127.0.0.1:9", "127.0.0.1:8080"}, {"127.8.8.8:9", "localhost:8080"}, {"[::1]:9", "[::1]:8080"},
+		{"[::1]:9", "[::1]"},
 		{"[::ffff:127.0.0.1]:9", "LOCALHOST"}, {"127.0.0.1:9", "jatah.localhost:80"}, {"127.0.0.1:9", "10.0.0.1:8080"},
 	} {
 		if w := send(c[0], c[1]); w.Code != 204 {
@@ -201,7 +216,8 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 		wantProblem(t, send(c.peer, c.host), 403, "admin-is-local", "", c.why)
 	}
 	for _, name := range passedOn {
-		wantProblem(t, send("127.0.0.1:9", "localhost", name, "127.0.0.1"), 403, "admin-is-local", "", "a proxy has passed it on ("+name+")")
+		wantProblem(t, send("127.0.0.1:9", "localhost", name, "127.0.0.1"), 403, "admin-is-local", "",
+			"a proxy has passed it on ("+name+")")
 	}
 	if n := a.h.AccessStats().NotLocal; n != 7+uint64(len(passedOn)) {
 		t.Errorf("%d counted", n)
@@ -223,7 +239,8 @@ func TestAPageOfAnotherSiteChangesNothing(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
 	const body = `{"limit":"api","key":"u"}`
 	for _, head := range [][]string{
-		{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site", "Origin", "http://a.example.com"},
+		{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"},
+		{"Sec-Fetch-Site", "same-site", "Origin", "http://a.example.com"},
 	} {
 		wantProblem(t, a.take(body, head...), 403, "cross-site", "", "another site")
 		wantProblem(t, a.call("DELETE", "/v1/keys?limit=api&key=u", "", head...), 403, "cross-site", "", "another site")
@@ -233,7 +250,9 @@ func TestAPageOfAnotherSiteChangesNothing(t *testing.T) {
 			t.Errorf("GET: %d", w.Code)
 		}
 	}
-	for _, head := range [][]string{{"Origin", "http://example.com"}, {"Sec-Fetch-Site", "same-origin"}, {"Sec-Fetch-Site", "none"}} {
+	for _, head := range [][]string{
+		{"Origin", "http://example.com"}, {"Sec-Fetch-Site", "same-origin"}, {"Sec-Fetch-Site", "none"},
+	} {
 		if w := a.take(body, head...); w.Code != 200 {
 			t.Errorf("%q: %d %s", head, w.Code, w.Body)
 		}
@@ -244,7 +263,8 @@ func TestForwardAuthTakesItsTokenFromTheProxyOnly(t *testing.T) {
 	a := gateAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, byAddress)
 	ask := func(head ...string) *httptest.ResponseRecorder {
 		// What the client sent comes along: its token is for the service, its page of whatever site.
-		head = append([]string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/", "X-Forwarded-For", "192.0.2.7", "Origin", "https://a.example"}, head...)
+		head = append([]string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/", "X-Forwarded-For", "192.0.2.7",
+			"Origin", "https://a.example"}, head...)
 		return a.call("POST", forwardAuthPath, "", head...)
 	}
 	wantProblem(t, ask(), 400, "unauthenticated", "", TokenHeader)
@@ -274,7 +294,8 @@ func TestTokensThatAreRefused(t *testing.T) {
 		{[]Token{other(func(o *Token) { o.Name = "" })}, "no name"},
 		{[]Token{other(func(o *Token) { o.Roles = 0 })}, "no role"},
 		{[]Token{other(func(o *Token) { o.Roles = 64 })}, "no role"},
-		{[]Token{other(func(o *Token) { o.Roles, o.Limits = RoleTake|RoleRead, []string{"x"} })}, "whose only role is take"},
+		{[]Token{other(func(o *Token) { o.Roles, o.Limits = RoleTake|RoleRead, []string{"x"} })},
+			"whose only role is take"},
 		{[]Token{other(func(o *Token) { o.Limits = []string{""} })}, "without a name"},
 		{[]Token{one, other(func(o *Token) { o.Digest[0]++ })}, `two are named "a"`},
 		{[]Token{one, other(func(o *Token) { o.Name = "b" })}, `"a" and "b" are the same secret`},
@@ -283,7 +304,10 @@ func TestTokensThatAreRefused(t *testing.T) {
 			t.Errorf("%v, want %q", err, c.want)
 		}
 	}
-	for _, s := range []string{"", "short", strings.Repeat("x", MinToken-1), strings.Repeat("x", MaxToken+1), takeToken + " ", takeToken + "é", takeToken + "\n"} {
+	for _, s := range []string{
+		"", "short", strings.Repeat("x", MinToken-1), strings.Repeat("x", MaxToken+1), takeToken + " ", takeToken + "é",
+		takeToken + "\n",
+	} {
 		if _, err := DigestToken(s); !errors.Is(err, ErrToken) || s != "" && strings.Contains(err.Error(), s) {
 			t.Errorf("%q: %v", s, err)
 		}
@@ -293,13 +317,15 @@ func TestTokensThatAreRefused(t *testing.T) {
 func TestRefusalsAreLoggedOncePerSecondAndAdminCallsByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		a := newAPI(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil)), Access: Access{Tokens: tokensFor(t)}}, perMinute("api", 10, 10))
+		a := newAPI(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil)), Access: Access{Tokens: tokensFor(t)}},
+			perMinute("api", 10, 10))
 		for i, want := range []string{"others=0", "others=1999", "others=0"} {
 			log.Reset()
 			for range []int{2000, 1, 1}[i] {
 				a.call("DELETE", "/v1/keys?limit=api&key=u", "", "Authorization", "Bearer "+adminToken[1:])
 			}
-			if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, want) || strings.Contains(got, adminToken[1:]) {
+			if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, want) ||
+				strings.Contains(got, adminToken[1:]) {
 				t.Errorf("in second %d the log has %s, want one line with %s", i+1, got, want)
 			}
 			time.Sleep(time.Second)
@@ -309,7 +335,8 @@ func TestRefusalsAreLoggedOncePerSecondAndAdminCallsByName(t *testing.T) {
 		}
 		log.Reset()
 		a.call("DELETE", "/v1/keys?limit=api&key=u", "", "Authorization", "Bearer "+adminToken)
-		if !strings.Contains(log.String(), `call="DELETE /v1/keys" token=ops`) || strings.Contains(log.String(), adminToken) {
+		if !strings.Contains(log.String(), `call="DELETE /v1/keys" token=ops`) ||
+			strings.Contains(log.String(), adminToken) {
 			t.Error(log.String())
 		}
 	})
@@ -463,7 +490,8 @@ func TestAScopedTokenHearsOfItsLimitsOnly(t *testing.T) {
 		}
 		for token, others := range map[string]bool{someToken: false, takeToken: true} {
 			w := a.call("POST", path, body, "Authorization", "Bearer "+token)
-			if got := w.Body.String(); !strings.Contains(got, "unknown-limit") || !strings.Contains(got, "knows api") || strings.Contains(got, "secret") != others {
+			if got := w.Body.String(); !strings.Contains(got, "unknown-limit") || !strings.Contains(got, "knows api") ||
+				strings.Contains(got, "secret") != others {
 				t.Errorf("%s: %d %s", path, w.Code, got)
 			}
 		}

@@ -30,11 +30,13 @@ func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
 					t.Fatal(err)
 				}
 				h := a.take(`{"limit":"api","key":"u"}`).Header()
-				if h.Get("RateLimit-Policy") != step.policy || h.Get("X-RateLimit-Limit") != step.limit || h.Get("X-RateLimit-Remaining") != step.remaining {
+				if h.Get("RateLimit-Policy") != step.policy || h.Get("X-RateLimit-Limit") != step.limit ||
+					h.Get("X-RateLimit-Remaining") != step.remaining {
 					t.Errorf("%v, burst %d: %v, want %+v", mode, step.burst, h, step)
 				}
 				w := a.call("GET", "/v1/peek?limit=api&key=u", "")
-				if want := `"burst":` + step.limit + `,"remaining":` + step.remaining + `,`; !strings.Contains(w.Body.String(), want) {
+				want := `"burst":` + step.limit + `,"remaining":` + step.remaining + `,`
+				if !strings.Contains(w.Body.String(), want) {
 					t.Errorf("%v, burst %d: peek says %s, want %s", mode, step.burst, w.Body, want)
 				}
 			}

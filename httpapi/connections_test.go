@@ -101,7 +101,8 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 			{"endless headers", "POST /v1/take HTTP/1.1\r\nHost: x\r\n", "X-A: b\r\n", 5 * time.Second},
 			{"a slow first line", "POST /v1/t", "a", 5 * time.Second},
 			{"a slow body", "POST /v1/take HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n", " ", 15 * time.Second},
-			{"slow chunks", "POST /v1/take HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n", "1\r\n \r\n", 15 * time.Second},
+			{"slow chunks", "POST /v1/take HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n", "1\r\n \r\n",
+				15 * time.Second},
 		} {
 			if took := slow(s.text, s.more, time.Second); took < s.most-time.Second || took > s.most+2*time.Second {
 				t.Errorf("%s: cut off after %v, want %v", s.what, took, s.most)
@@ -177,7 +178,8 @@ func TestConnectionsAreBounded(t *testing.T) {
 			peer string
 			want bool
 		}{
-			{"[2001:db8::1]:1", true}, {"[2001:db8::2]:1", true}, {"[2001:db8::3]:1", false}, {"[2001:db8:0:1::1]:1", true},
+			{"[2001:db8::1]:1", true}, {"[2001:db8::2]:1", true}, {"[2001:db8::3]:1", false},
+			{"[2001:db8:0:1::1]:1", true},
 			{"[::ffff:192.0.2.1]:5", true}, {"192.0.2.1:6", false}, {"198.51.100.1:1", false},
 		} {
 			c := p.dial(d.peer)
@@ -266,7 +268,10 @@ func selfSigned(t *testing.T) tls.Certificate {
 	if err != nil {
 		t.Fatal(err)
 	}
-	form := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+	form := &x509.Certificate{
+		SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(time.Hour),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
 	der, err := x509.CreateCertificate(rand.Reader, form, form, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)

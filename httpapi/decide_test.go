@@ -32,41 +32,57 @@ func TestDecisionsByteForByte(t *testing.T) {
 			head         [6]string // Retry-After, RateLimit, RateLimit-Policy, X-RateLimit-Limit, -Remaining, -Reset
 		}{
 			{"/v1/take", `{"limit":"api","key":"u1","cost":1}`, 200,
-				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,"reset_after_ms":600,"mode":"hybrid","source":"local"}`,
+				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,` +
+					`"reset_after_ms":600,"mode":"hybrid","source":"local"}`,
 				[6]string{"", `"api";r=19;t=1`, `"api";q=20;w=12`, "20", "19", "1"}},
 			{"/v1/take", `{"key":"u1","limit":"api"}`, 200,
-				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":18,"retry_after_ms":0,"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":18,"retry_after_ms":0,` +
+					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
 				[6]string{"", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take", `{"limit":"api","key":"u1","cost":0}`, 200,
-				`{"allowed":true,"limit":"api","key":"u1","cost":0,"remaining":18,"retry_after_ms":0,"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+				`{"allowed":true,"limit":"api","key":"u1","cost":0,"remaining":18,"retry_after_ms":0,` +
+					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
 				[6]string{"", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take", `{"limit":"api","key":"u1","cost":20}`, 429,
-				`{"allowed":false,"limit":"api","key":"u1","cost":20,"remaining":18,"retry_after_ms":1200,"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+				`{"allowed":false,"limit":"api","key":"u1","cost":20,"remaining":18,"retry_after_ms":1200,` +
+					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
 				[6]string{"2", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take?deny_status=200", `{"limit":"api","key":"u1","cost":20}`, 200,
-				`{"allowed":false,"limit":"api","key":"u1","cost":20,"remaining":18,"retry_after_ms":1200,"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+				`{"allowed":false,"limit":"api","key":"u1","cost":20,"remaining":18,"retry_after_ms":1200,` +
+					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
 				[6]string{"2", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take?deny_status=403", `{"limit":"api","key":"u1","cost":21}`, 403,
-				`{"allowed":false,"limit":"api","key":"u1","cost":21,"remaining":18,"retry_after_ms":null,"reset_after_ms":1200,"mode":"hybrid","source":"local","reason":"the cost 21 exceeds the burst 20; it is never possible"}`,
+				`{"allowed":false,"limit":"api","key":"u1","cost":21,"remaining":18,"retry_after_ms":null,` +
+					`"reset_after_ms":1200,"mode":"hybrid","source":"local","reason":"the cost 21 exceeds the burst ` +
+					`20; it is never possible"}`,
 				[6]string{"", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/refund", `{"limit":"api","key":"u1","cost":1}`, 200,
-				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,"reset_after_ms":600,"mode":"hybrid","source":"local"}`,
+				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,` +
+					`"reset_after_ms":600,"mode":"hybrid","source":"local"}`,
 				[6]string{"", `"api";r=19;t=1`, `"api";q=20;w=12`, "20", "19", "1"}},
 			{"/v1/refund", `{"limit":"api","key":"u1","cost":1000}`, 200,
-				`{"allowed":true,"limit":"api","key":"u1","cost":1000,"remaining":20,"retry_after_ms":0,"reset_after_ms":0,"mode":"hybrid","source":"local"}`,
+				`{"allowed":true,"limit":"api","key":"u1","cost":1000,"remaining":20,"retry_after_ms":0,` +
+					`"reset_after_ms":0,"mode":"hybrid","source":"local"}`,
 				[6]string{"", `"api";r=20;t=0`, `"api";q=20;w=12`, "20", "20", "0"}},
 			{"/v1/take", `{"limit":"slow","key":["a", "b"]}`, 200,
-				`{"allowed":true,"limit":"slow","key":["a","b"],"cost":1,"remaining":0,"retry_after_ms":0,"reset_after_ms":60000,"mode":"hybrid","source":"local"}`,
+				`{"allowed":true,"limit":"slow","key":["a","b"],"cost":1,"remaining":0,"retry_after_ms":0,` +
+					`"reset_after_ms":60000,"mode":"hybrid","source":"local"}`,
 				[6]string{"", `"slow";r=0;t=60`, `"slow";q=1;w=60`, "1", "0", "60"}},
 			{"/v1/take", `{"limit":"none","key":"\u00e9\n<&>"}`, 429,
-				`{"allowed":false,"limit":"none","key":"\u00e9\n<&>","cost":1,"remaining":0,"retry_after_ms":null,"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"the rate of the limit is 0, which denies everything"}`,
+				`{"allowed":false,"limit":"none","key":"\u00e9\n<&>","cost":1,"remaining":0,"retry_after_ms":null,` +
+					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"the rate of the limit is 0, ` +
+					`which denies everything"}`,
 				[6]string{"", `"none";r=0`, `"none";q=0`, "0", "0", ""}},
 		} {
 			w := a.call("POST", step.target, step.body)
 			if w.Code != step.status || w.Body.String() != step.want+"\n" {
-				t.Errorf("%s %s\n got %d %s\nwant %d %s", step.target, step.body, w.Code, w.Body, step.status, step.want)
+				t.Errorf("%s %s\n got %d %s\nwant %d %s",
+					step.target, step.body, w.Code, w.Body, step.status, step.want)
 			}
-			for i, name := range []string{"Retry-After", "RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset"} {
+			for i, name := range []string{
+				"Retry-After", "RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Remaining",
+				"X-RateLimit-Reset",
+			} {
 				if got := w.Header().Get(name); got != step.head[i] {
 					t.Errorf("%s %s: %s is %q, want %q", step.target, step.body, name, got, step.head[i])
 				}
@@ -85,7 +101,8 @@ func TestChargeMayGoBelowZeroAndIsRepaid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perSecond("api", 1, 10))
 		w := a.call("POST", "/v1/charge", `{"limit":"api","key":"u","cost":15}`)
-		want := `{"allowed":true,"limit":"api","key":"u","cost":15,"remaining":0,"retry_after_ms":0,"reset_after_ms":15000,"mode":"hybrid","source":"local"}` + "\n"
+		want := `{"allowed":true,"limit":"api","key":"u","cost":15,"remaining":0,"retry_after_ms":0,` +
+			`"reset_after_ms":15000,"mode":"hybrid","source":"local"}` + "\n"
 		if w.Code != 200 || w.Body.String() != want {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
@@ -104,7 +121,8 @@ func TestDenyStatusWithoutBody(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 1))
 	a.take(`{"limit":"api","key":"u"}`)
 	w := a.call("POST", "/v1/take?deny_status=204", `{"limit":"api","key":"u"}`)
-	if w.Code != 204 || w.Body.Len() != 0 || w.Header().Get("Content-Length") != "" || w.Header().Get("Retry-After") == "" {
+	if w.Code != 204 || w.Body.Len() != 0 || w.Header().Get("Content-Length") != "" ||
+		w.Header().Get("Retry-After") == "" {
 		t.Errorf("%d %q %v", w.Code, w.Body, w.Header())
 	}
 }
@@ -138,7 +156,8 @@ func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
 			if w.Code != 429 || got != row.header || !digits.MatchString(got) {
 				t.Fatalf("%v: %d, Retry-After %q, want 429 and %q", row.rate, w.Code, got, row.header)
 			}
-			if ms := regexp.MustCompile(`"retry_after_ms":(\d+)`).FindStringSubmatch(w.Body.String()); ms == nil || ms[1] != row.exact {
+			if ms := regexp.MustCompile(`"retry_after_ms":(\d+)`).FindStringSubmatch(w.Body.String()); ms == nil ||
+				ms[1] != row.exact {
 				t.Errorf("%v: retry_after_ms %v, want %s", row.rate, ms, row.exact)
 			}
 			wait, _ := strconv.Atoi(got)
@@ -192,7 +211,8 @@ func TestHeadersCanBeLeftOutOrGiveTheEpoch(t *testing.T) {
 			{Config{Legacy: true}, `"api";r=1;t=1|"api";q=2;w=1|2|1|1|2|1|1`},
 			{Config{OmitRateLimit: true, OmitXRateLimit: true, Legacy: true}, `|||||2|1|1`},
 			// The bubble begins on a whole second: half a second later, rounded up, is the next.
-			{Config{ResetEpoch: true}, `"api";r=1;t=1|"api";q=2;w=1|2|1|` + strconv.FormatInt(time.Now().Unix()+1, 10) + `|||`},
+			{Config{ResetEpoch: true},
+				`"api";r=1;t=1|"api";q=2;w=1|2|1|` + strconv.FormatInt(time.Now().Unix()+1, 10) + `|||`},
 		} {
 			h := newAPI(t, row.cfg, perSecond("api", 2, 2)).take(`{"limit":"api","key":"u"}`).Header()
 			got := h.Get("RateLimit") + "|" + h.Get("RateLimit-Policy")
@@ -213,7 +233,8 @@ func TestWaitsAreRoundedUp(t *testing.T) {
 		millis  string
 	}{
 		{-time.Second, 0, "0"}, {0, 0, "0"}, {1, 1, "1"}, {time.Millisecond, 1, "1"}, {time.Millisecond + 1, 1, "2"},
-		{time.Second, 1, "1000"}, {time.Second + 1, 2, "1001"}, {math.MaxInt64 - 1, 9223372037, "9223372036855"}, {jatah.Never, 9223372037, "null"},
+		{time.Second, 1, "1000"}, {time.Second + 1, 2, "1001"}, {math.MaxInt64 - 1, 9223372037, "9223372036855"},
+		{jatah.Never, 9223372037, "null"},
 	} {
 		if s, ms := fields.CeilSeconds(row.d), string(appendMillis(nil, row.d)); s != row.seconds || ms != row.millis {
 			t.Errorf("%d ns: %d s, %s ms, want %d, %s", row.d, s, ms, row.seconds, row.millis)
@@ -281,7 +302,9 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 		a.take(`{"limit":"api","key":["a","b c"],"cost":4}`)
 		const key = "limit=api&key=a&key=b+c"
 		w := a.call("GET", "/v1/peek?"+key, "")
-		want := `{"limit":"api","key":["a","b c"],"owner":"` + a.node.Name() + `","mode":"hybrid","burst":10,"remaining":6,"balance":6,"outstanding":0,"credit":0,"retry_after_ms":0,"reset_after_ms":4000,"age_ms":0}` + "\n"
+		want := `{"limit":"api","key":["a","b c"],"owner":"` + a.node.Name() +
+			`","mode":"hybrid","burst":10,"remaining":6,"balance":6,"outstanding":0,"credit":0,"retry_after_ms":0,` +
+			`"reset_after_ms":4000,"age_ms":0}` + "\n"
 		if w.Code != 200 || w.Body.String() != want {
 			t.Errorf("got  %d %s\nwant %s", w.Code, w.Body, want)
 		}
@@ -297,11 +320,16 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 func TestDefinitionsClusterAndHealth(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 100, 20), jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(5)})
 	for target, want := range map[string]string{
-		"/v1/limits/api":          `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
-		"/v1/limits/team/x:y":     `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
-		"/v1/limits/team%2Fx%3Ay": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
-		"/v1/limits": `{"limits":[{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"},` +
-			`{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}]}`,
+		"/v1/limits/api": `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"hybrid",` +
+			`"overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
+		"/v1/limits/team/x:y": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"hybrid",` +
+			`"overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
+		"/v1/limits/team%2Fx%3Ay": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket",` +
+			`"mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
+		"/v1/limits": `{"limits":[{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket",` +
+			`"mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"},` +
+			`{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,` +
+			`"fallback":"share","dry_run":false,"origin":"local"}]}`,
 		"/healthz": `{"status":"ok"}`,
 		"/readyz":  `{"status":"ready"}`,
 	} {
@@ -341,7 +369,8 @@ func TestClusterOfLostMembers(t *testing.T) {
 	}))
 	want := `{"node":"n1","ready":false,"reason":"leaving","k":2,"coordinator":"n1","table":7,"lease_ms":2,` +
 		`"partitions":271,"settle_ms":2000,"grace_ms":null,"handing":0,"members":[` +
-		`{"name":"n2","addr":"10.0.0.2:7946","http":"","version":"","state":"failed","incarnation":"0a","self":false,"since":"2026-01-02T03:04:05Z","partitions":3,` +
+		`{"name":"n2","addr":"10.0.0.2:7946","http":"","version":"","state":"failed","incarnation":"0a","self":false,` +
+		`"since":"2026-01-02T03:04:05Z","partitions":3,` +
 		`"in_table":true,"voter":true,"leaving":false,"leased":false,"silent":true,"heard_ms":1000}]}`
 	if err != nil || string(got) != want {
 		t.Errorf("%v\n got %s\nwant %s", err, got, want)
@@ -363,7 +392,8 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 		{a.h.problemOf(errors.New("odd"), "api"), 503, "undecided", "odd"},
 		{a.h.problemOf(errs.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
 		{ownerSilent(jatah.State{}), 503, "undecided", "look again."},
-		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "undecided", "1.235s ago: 7 tokens left"},
+		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "undecided",
+			"1.235s ago: 7 tokens left"},
 		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
 		{forgetProblem(context.Canceled, "n2"), 503, "undecided", "was not forgotten"},
 	} {
@@ -391,7 +421,8 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
 	l, d := perMinute("api", 10, 10), jatah.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
 	got := string(appendDecision(nil, newFace(&inside.Terms{Limit: l}), &d, []byte(`"u"`), 1))
-	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,"reset_after_ms":60000,"mode":"hybrid","source":"local","dry_run":true}`
+	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,` +
+		`"reset_after_ms":60000,"mode":"hybrid","source":"local","dry_run":true}`
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -24,7 +24,9 @@ func TestTheProgramIsToldOfEachCallThatWasDecided(t *testing.T) {
 			t.Errorf("%s: began %v", d.Call, d.Began)
 		}
 		told = append(told, line)
-	}}, perMinute("api", 1, 2), perMinute("other", 1, 1), jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
+	}}, perMinute("api", 1, 2), perMinute("other", 1, 1), jatah.Limit{
+		Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
+	})
 	for _, c := range []struct {
 		path, body string
 		want       string // "": nothing was decided
@@ -35,8 +37,10 @@ func TestTheProgramIsToldOfEachCallThatWasDecided(t *testing.T) {
 		{"/v1/take", `{"limit":"jobs","key":"u"}`, "take jobs/u/1=false!"},
 		{"/v1/charge", `{"limit":"api","key":"v","cost":1}`, "charge api/v/1=true"},
 		{"/v1/refund", `{"limit":"api","key":"v","cost":1}`, "refund api/v/1=true"},
-		{"/v1/batch", `{"takes":[{"limit":"api","key":"a"},{"limit":"nope","key":"b"},{"limit":"other","key":"c"}]}`, "batch api/a/1=true other/c/1=true"},
-		{"/v1/take-all", `{"takes":[{"limit":"api","key":"u"},{"limit":"other","key":"c"}]}`, "take-all api/u/1=true other/c/1=false"},
+		{"/v1/batch", `{"takes":[{"limit":"api","key":"a"},{"limit":"nope","key":"b"},{"limit":"other","key":"c"}]}`,
+			"batch api/a/1=true other/c/1=true"},
+		{"/v1/take-all", `{"takes":[{"limit":"api","key":"u"},{"limit":"other","key":"c"}]}`,
+			"take-all api/u/1=true other/c/1=false"},
 		{"/v1/acquire", `{"limit":"jobs","key":"j"}`, "acquire jobs/j/1=true"},
 		{"/v1/acquire", `{"limit":"jobs","key":"j"}`, "acquire jobs/j/1=false"},
 	} {

@@ -99,8 +99,10 @@ func FuzzTakeBodiesReadAsEncodingJSONReadsThem(f *testing.F) {
 		`{"limit":"api","key":"u1","cost":1}`, " {\n\t\"key\" : [ \"a\" , \"\" ] , \"limit\":\"x\"\r} ",
 		`{"limit":"a\u0070i","key":"\ud83d\ude00\"\\\/\b\f\n\r\t","cost":0}`, `{"limit":"","key":"\u0000x","cost":-0}`,
 		`{"limit":"api","key":"\ud800","cost":9223372036854775807}`, `{"limit":"api","key":"\ud800\ud800\udc00"}`,
-		"{\"limit\":\"api\",\"key\":\"\xff\xfe\"}", "{\"limit\":\"api\",\"key\":\"\u2028\x7f\"}", `{"limit":"a","key":["\udc00\ud800"]}`,
-		`{"limit":"api","key":"u","cost":1E+2}`, `{"limit":"api","key":"u","cost":0.0e-1}`, `{"limit":"api","key":"u","cost":-00}`,
+		"{\"limit\":\"api\",\"key\":\"\xff\xfe\"}", "{\"limit\":\"api\",\"key\":\"\u2028\x7f\"}",
+		`{"limit":"a","key":["\udc00\ud800"]}`,
+		`{"limit":"api","key":"u","cost":1E+2}`, `{"limit":"api","key":"u","cost":0.0e-1}`,
+		`{"limit":"api","key":"u","cost":-00}`,
 	} {
 		f.Add([]byte(s))
 	}
@@ -226,7 +228,9 @@ func readings() []string {
 }
 
 func FuzzJSONStringsAreReadBack(f *testing.F) {
-	for _, s := range []string{"", "a", "\"\\\n\x00\x1f\x7f", "\u00e9\u2028\U0001f600", "a\xffb\xfe\xfd", "\xed\xa0\x80"} {
+	for _, s := range []string{
+		"", "a", "\"\\\n\x00\x1f\x7f", "\u00e9\u2028\U0001f600", "a\xffb\xfe\xfd", "\xed\xa0\x80",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -41,7 +41,8 @@ func TestFindingsOverHTTP(t *testing.T) {
 	d := inspect.Diagnosis{Node: "n1", Answered: []string{"n1"}, Missing: []string{"n2"}, Findings: []inspect.Finding{
 		{Check: "packets", Nodes: []string{"n1", "n2"}, Problem: "p", Advice: "a"}, {Check: "clock", Note: true}}}
 	got, err := json.Marshal(doctorOf(&d))
-	want := `{"node":"n1","answered":["n1"],"missing":["n2"],"findings":[{"check":"packets","level":"problem","nodes":["n1","n2"],"problem":"p","advice":"a"},` +
+	want := `{"node":"n1","answered":["n1"],"missing":["n2"],"findings":[{"check":"packets","level":"problem",` +
+		`"nodes":["n1","n2"],"problem":"p","advice":"a"},` +
 		`{"check":"clock","level":"note","nodes":[],"problem":"","advice":""}]}`
 	if err != nil || string(got) != want {
 		t.Errorf("%s\nwant %s (%v)", got, want, err)

@@ -11,10 +11,14 @@ import (
 
 // nginx can be set to fail open on any status but 2xx, 401 and 403. A client must not be able to provoke such a status.
 func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
-	costly := edge.Rule{Name: "costly", When: []edge.Condition{edge.Path("/search/*")}, Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()},
-		Cost: edge.Query("rows").Per(500, edge.Bounds{})}}}
+	costly := edge.Rule{Name: "costly", When: []edge.Condition{edge.Path("/search/*")},
+		Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()},
+			Cost: edge.Query("rows").Per(500, edge.Bounds{})}}}
 	a := gateAPI(t, Config{}, health, costly)
-	for _, target := range []string{"/search/x?rows=1.5", "/search/x?rows=%zz", "/search/../health", "/search/x%2f..%2f..%2fhealth", "/search/x#y", "/%zz", "search"} {
+	for _, target := range []string{
+		"/search/x?rows=1.5", "/search/x?rows=%zz", "/search/../health", "/search/x%2f..%2f..%2fhealth", "/search/x#y",
+		"/%zz", "search",
+	} {
 		head := []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", target, "X-Forwarded-For", "203.0.113.9"}
 		if w := a.call("GET", "/v1/forward-auth?deny_status=403", "", head...); w.Code != 403 {
 			t.Errorf("%s for nginx: %d %s", target, w.Code, w.Body)

@@ -47,7 +47,9 @@ func (a *api) newEdge(rules ...edge.Rule) *edge.Edge {
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	e, err := edge.New(a.node, edge.Config{Rules: rules, Client: client, Account: edge.AccountFromHeader("X-User"), Logger: slog.New(slog.DiscardHandler)})
+	e, err := edge.New(a.node, edge.Config{
+		Rules: rules, Client: client, Account: edge.AccountFromHeader("X-User"), Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -69,7 +71,10 @@ func (a *api) ask(target, client string, head ...string) *httptest.ResponseRecor
 }
 
 var (
-	known     = edge.Rule{Name: "known", When: []edge.Condition{edge.Authenticated()}, Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Account()}}}}
+	known = edge.Rule{
+		Name: "known", When: []edge.Condition{edge.Authenticated()},
+		Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Account()}}},
+	}
 	byAddress = edge.Rule{Name: "address", Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}}}}
 	health    = edge.Rule{Name: "health", When: []edge.Condition{edge.Path("/health"), edge.Method("GET")}}
 )
@@ -82,14 +87,16 @@ func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 			if w.Code != 200 || w.Body.Len() != 0 || w.Header().Get("Cache-Control") != "no-store" {
 				t.Fatalf("%s, request %d: %d %v %s", client, i, w.Code, w.Header(), w.Body)
 			}
-			if got, want := w.Header().Get("RateLimit"), `"address";r=`+strconv.Itoa(2-i); !strings.HasPrefix(got, want) {
+			got, want := w.Header().Get("RateLimit"), `"address";r=`+strconv.Itoa(2-i)
+			if !strings.HasPrefix(got, want) {
 				t.Errorf("%s, request %d: RateLimit %s, want %s", client, i, got, want)
 			}
 		}
 		w := a.ask("/x", client)
 		if head := w.Header(); w.Code != 429 || !waits(w) || head.Get("Cache-Control") != "no-store" ||
 			!strings.HasPrefix(head.Get("RateLimit"), `"address";r=0`) || head.Get("RateLimit-Policy") == "" ||
-			head.Get("Content-Type") != "application/problem+json" || !strings.Contains(w.Body.String(), `"violated":["address"]`) {
+			head.Get("Content-Type") != "application/problem+json" ||
+			!strings.Contains(w.Body.String(), `"violated":["address"]`) {
 			t.Errorf("%s: %d %v %s", client, w.Code, head, w.Body)
 		}
 	}
@@ -109,7 +116,10 @@ func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 	one := func(c ...edge.Condition) edge.Rule {
 		// This cost never passes.
-		return edge.Rule{Name: "one", When: c, Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("all")}, Cost: edge.Fixed(3)}}}
+		return edge.Rule{
+			Name: "one", When: c,
+			Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("all")}, Cost: edge.Fixed(3)}},
+		}
 	}
 	for _, test := range []struct {
 		name string
@@ -117,17 +127,26 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 		head []string
 		want int
 	}{
-		{"path", one(edge.Path("/export/*")), []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/export/1?x=y"}, 429},
-		{"another path", one(edge.Path("/export/*")), []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/exports"}, 200},
-		{"a path that is escaped", one(edge.Path("/export/*")), []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/%65xport/1"}, 429},
+		{"path", one(edge.Path("/export/*")),
+			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/export/1?x=y"}, 429},
+		{"another path", one(edge.Path("/export/*")),
+			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/exports"}, 200},
+		{"a path that is escaped", one(edge.Path("/export/*")),
+			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/%65xport/1"}, 429},
 		{"method", one(edge.Method("POST")), []string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/"}, 429},
-		{"another method", one(edge.Method("POST")), []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/"}, 200},
-		{"a header", one(edge.HasHeader("X-Api-Key")), []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "X-Api-Key", "k"}, 429},
-		{"a cookie", one(edge.HasCookie("sid")), []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "Cookie", "a=b; sid=c"}, 429},
-		{"nginx's names", one(edge.Path("/export/*"), edge.Method("POST")), []string{"X-Original-Method", "POST", "X-Original-URI", "/export/1"}, 429},
-		{"the names of its ingress", one(edge.Path("/export/*")), []string{"X-Original-Method", "POST", "X-Original-URL", "https://shop.example/export/1"}, 429},
+		{"another method", one(edge.Method("POST")),
+			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/"}, 200},
+		{"a header", one(edge.HasHeader("X-Api-Key")),
+			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "X-Api-Key", "k"}, 429},
+		{"a cookie", one(edge.HasCookie("sid")),
+			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "Cookie", "a=b; sid=c"}, 429},
+		{"nginx's names", one(edge.Path("/export/*"), edge.Method("POST")),
+			[]string{"X-Original-Method", "POST", "X-Original-URI", "/export/1"}, 429},
+		{"the names of its ingress", one(edge.Path("/export/*")),
+			[]string{"X-Original-Method", "POST", "X-Original-URL", "https://shop.example/export/1"}, 429},
 		{"all names, of one opinion", one(edge.Path("/a")),
-			[]string{"X-Forwarded-Method", "GET", "X-Original-Method", "GET", "X-Forwarded-Uri", "/a", "X-Original-URI", "/a"}, 429},
+			[]string{"X-Forwarded-Method", "GET", "X-Original-Method", "GET", "X-Forwarded-Uri", "/a",
+				"X-Original-URI", "/a"}, 429},
 	} {
 		a := gateAPI(t, Config{}, test.rule)
 		for _, method := range []string{"GET", "HEAD", "POST"} {
@@ -144,16 +163,20 @@ func TestAQuestionThatIsNotClearIsNotAnswered(t *testing.T) {
 		name, field, sentence string
 		head                  []string
 	}{
-		{"no path", "X-Forwarded-Uri", "is missing: let the proxy say which request", []string{"X-Forwarded-Method", "GET"}},
+		{"no path", "X-Forwarded-Uri", "is missing: let the proxy say which request",
+			[]string{"X-Forwarded-Method", "GET"}},
 		{"no method", "X-Forwarded-Method", "is missing", []string{"X-Forwarded-Uri", "/"}},
-		{"two paths", "X-Original-Uri", `X-Forwarded-Uri says "/planted" and X-Original-Uri says "/true": let the proxy set one and remove the other.`,
+		{"two paths", "X-Original-Uri", `X-Forwarded-Uri says "/planted" and X-Original-Uri says "/true": ` +
+			`let the proxy set one and remove the other.`,
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/planted", "X-Original-Uri", "/true"}},
 		{"two lines", "X-Forwarded-Method", `X-Forwarded-Method says "GET" and X-Forwarded-Method says "POST"`,
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/"}},
-		{"no path with a query", "X-Forwarded-Uri", `X-Forwarded-Uri is "%zz", which is no path`, []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "%zz"}},
+		{"no path with a query", "X-Forwarded-Uri", `X-Forwarded-Uri is "%zz", which is no path`,
+			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "%zz"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			wantProblem(t, a.call("GET", "/v1/forward-auth", "", test.head...), 400, "bad-question", test.field, test.sentence)
+			wantProblem(t, a.call("GET", "/v1/forward-auth", "", test.head...), 400, "bad-question",
+				test.field, test.sentence)
 		})
 	}
 	if left := a.remaining("address", "192.0.2.1"); left != 3 {
@@ -172,7 +195,8 @@ func TestNobodyButATrustedProxyIsBelieved(t *testing.T) {
 		r.Header.Set("X-Forwarded-For", "203.0.113.1")
 		w := httptest.NewRecorder()
 		a.h.ServeHTTP(w, r)
-		wantProblem(t, w, 400, "untrusted-proxy", "", "add the address of the proxy, which is in the log of this node, to trusted_proxies")
+		wantProblem(t, w, 400, "untrusted-proxy", "",
+			"add the address of the proxy, which is in the log of this node, to trusted_proxies")
 	}
 	if got := strings.Count(log.String(), "192.0.2.2:4000"); got != 1 {
 		t.Errorf("the peer is logged %d times: %s", got, &log)
@@ -186,10 +210,13 @@ func TestNobodyButATrustedProxyIsBelieved(t *testing.T) {
 
 func TestADenialHasTheStatusThatTheProxyUnderstands(t *testing.T) {
 	a := gateAPI(t, Config{}, byAddress)
-	for want, query := range map[int]string{429: "", 403: "?deny_status=403", 401: "?deny_status=401&a=b;c", 400: "?deny_status=500"} {
+	for want, query := range map[int]string{
+		429: "", 403: "?deny_status=403", 401: "?deny_status=401&a=b;c", 400: "?deny_status=500",
+	} {
 		var w *httptest.ResponseRecorder
 		for range 4 {
-			w = a.call("GET", "/v1/forward-auth"+query, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "X-Forwarded-For", "203.0.113."+strconv.Itoa(want%256))
+			w = a.call("GET", "/v1/forward-auth"+query, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
+				"X-Forwarded-For", "203.0.113."+strconv.Itoa(want%256))
 		}
 		if w.Code != want || want != 400 && !waits(w) {
 			t.Errorf("%q: %d %v", query, w.Code, w.Header())
@@ -202,7 +229,8 @@ func TestAClientDoesNotChooseTheRuleByItsQuery(t *testing.T) {
 	a := gateAPI(t, Config{}, health, known, byAddress)
 	var w *httptest.ResponseRecorder
 	for range 4 {
-		w = a.call("GET", "/v1/forward-auth?rule=health&rules=health&a=b", "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/x", "X-Forwarded-For", "203.0.113.1")
+		w = a.call("GET", "/v1/forward-auth?rule=health&rules=health&a=b", "", "X-Forwarded-Method", "GET",
+			"X-Forwarded-Uri", "/x", "X-Forwarded-For", "203.0.113.1")
 	}
 	if w.Code != 429 {
 		t.Errorf("%d", w.Code)
@@ -212,16 +240,21 @@ func TestAClientDoesNotChooseTheRuleByItsQuery(t *testing.T) {
 func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 	a := gateAPI(t, Config{}, health, known, byAddress)
 	ask := func(rules, user string) *httptest.ResponseRecorder {
-		return a.call("GET", "/v1/forward-auth/"+rules, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/health", "X-Forwarded-For", "203.0.113.1", "X-User", user)
+		return a.call("GET", "/v1/forward-auth/"+rules, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/health",
+			"X-Forwarded-For", "203.0.113.1", "X-User", user)
 	}
 	for _, test := range []struct{ rules, user, want string }{
-		{"address", "", `"address";r=2`}, {"address", "u1", `"address";r=1`}, {"address,known", "u1", `"api";r=1`}, {"known", "", ""}, {"", "u1", ""},
+		{"address", "", `"address";r=2`}, {"address", "u1", `"address";r=1`}, {"address,known", "u1", `"api";r=1`},
+		{"known", "", ""}, {"", "u1", ""},
 	} {
-		if w := ask(test.rules, test.user); w.Code != 200 || !strings.HasPrefix(w.Header().Get("RateLimit"), test.want) || (test.want == "") != (w.Header().Get("RateLimit") == "") {
+		w := ask(test.rules, test.user)
+		if w.Code != 200 || !strings.HasPrefix(w.Header().Get("RateLimit"), test.want) ||
+			(test.want == "") != (w.Header().Get("RateLimit") == "") {
 			t.Errorf("%+v: %d %v", test, w.Code, w.Header())
 		}
 	}
-	wantProblem(t, ask("addres", ""), 404, "unknown-rule", "", `There is no rule "addres"; there are health, known, address.`)
+	wantProblem(t, ask("addres", ""), 404, "unknown-rule", "",
+		`There is no rule "addres"; there are health, known, address.`)
 }
 
 func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
@@ -232,12 +265,15 @@ func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
 		want string
 	}{
 		"permits": {edge.Use{Limit: "jobs", Key: key}, "counts requests in flight"},
-		"counts":  {edge.Use{Limit: "api", Key: key, Counts: func(status int) bool { return status >= 400 }}, "charges for the limit"},
-		"after":   {edge.Use{Limit: "api", Key: key, After: []edge.After{func(*edge.Request, edge.Outcome) int64 { return 1 }}}, "charges for the limit"},
-		"queue":   {edge.Use{Limit: "mail", Key: key}, "has a queue"},
+		"counts": {edge.Use{Limit: "api", Key: key, Counts: func(status int) bool { return status >= 400 }},
+			"charges for the limit"},
+		"after": {edge.Use{Limit: "api", Key: key,
+			After: []edge.After{func(*edge.Request, edge.Outcome) int64 { return 1 }}}, "charges for the limit"},
+		"queue": {edge.Use{Limit: "mail", Key: key}, "has a queue"},
 	} {
 		err := a.h.SetEdge(a.newEdge(edge.Rule{Name: "r", Uses: []edge.Use{test.use}}))
-		if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), test.want) || !strings.Contains(err.Error(), `rule "r"`) {
+		if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), test.want) ||
+			!strings.Contains(err.Error(), `rule "r"`) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -271,7 +307,8 @@ func TestAnotherEdgeDecidesAtOnceAndWhatWasUsedStays(t *testing.T) {
 func TestWhatCannotBeDecidedIsNoDenial(t *testing.T) {
 	a := gateAPI(t, Config{}, byAddress)
 	a.node.Close()
-	w := a.call("GET", "/v1/forward-auth?deny_status=403", "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "X-Forwarded-For", "203.0.113.1")
+	w := a.call("GET", "/v1/forward-auth?deny_status=403", "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
+		"X-Forwarded-For", "203.0.113.1")
 	if w.Code != 503 || w.Header().Get("Retry-After") == "" {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
@@ -302,8 +339,14 @@ func TestRulesAndCandidatesAreCounted(t *testing.T) {
 			t.Errorf("without an edge: got %s, want %s", got, want)
 		}
 		a.setEdge(
-			edge.Rule{Name: "trial", When: []edge.Condition{edge.Path("/trial")}, DryRun: true, Uses: []edge.Use{{Limit: "trial", Key: []edge.Part{edge.Address()}}}},
-			edge.Rule{Name: "address", Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}, Candidates: []string{"five"}}}},
+			edge.Rule{
+				Name: "trial", When: []edge.Condition{edge.Path("/trial")}, DryRun: true,
+				Uses: []edge.Use{{Limit: "trial", Key: []edge.Part{edge.Address()}}},
+			},
+			edge.Rule{
+				Name: "address",
+				Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}, Candidates: []string{"five"}}},
+			},
 		)
 		for range 8 {
 			a.ask("/x", "203.0.113.1")
@@ -312,9 +355,12 @@ func TestRulesAndCandidatesAreCounted(t *testing.T) {
 			a.ask("/trial", "203.0.113.1")
 		}
 		const want = `{"rules":[` +
-			`{"rule":"trial","admitted":3,"refused":0,"would_refuse":2,"undecided":0,"bad_requests":0,"soft":0,"paused":0,"dropped":0},` +
-			`{"rule":"address","admitted":3,"refused":5,"would_refuse":0,"undecided":0,"bad_requests":0,"soft":0,"paused":0,"dropped":0}],` +
-			`"candidates":[{"rule":"address","limit":"address","candidate":"five","requests":8,"refused":3,"refused_percent":37.5,` +
+			`{"rule":"trial","admitted":3,"refused":0,"would_refuse":2,"undecided":0,"bad_requests":0,"soft":0,` +
+			`"paused":0,"dropped":0},` +
+			`{"rule":"address","admitted":3,"refused":5,"would_refuse":0,"undecided":0,"bad_requests":0,"soft":0,` +
+			`"paused":0,"dropped":0}],` +
+			`"candidates":[{"rule":"address","limit":"address","candidate":"five","requests":8,"refused":3,` +
+			`"refused_percent":37.5,` +
 			`"refused_live":5,"refused_live_percent":62.5,"missed":0}]}` + "\n"
 		if got := body(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)

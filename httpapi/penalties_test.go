@@ -47,7 +47,8 @@ func (a *api) penalties(query string) (b listed) {
 	w := a.call("GET", "/v1/penalties"+query, "")
 	dec := json.NewDecoder(w.Body)
 	dec.DisallowUnknownFields()
-	if err := dec.Decode(&b); w.Code != 200 || err != nil || b.Penalties == nil || b.Answered == nil || b.Missing == nil {
+	if err := dec.Decode(&b); w.Code != 200 || err != nil || b.Penalties == nil || b.Answered == nil ||
+		b.Missing == nil {
 		a.t.Fatalf("%d %v %+v", w.Code, err, b)
 	}
 	return b
@@ -67,7 +68,8 @@ func TestPenaltiesAreListedAndLifted(t *testing.T) {
 		if len(b.Penalties) != 1 || len(b.Missing) != 0 {
 			t.Fatalf("%+v", b)
 		}
-		if p := b.Penalties[0]; fmt.Sprint(p.Key) != "[\ufffd\x00eve x]" || p.Rule != "login" || p.Node != b.Answered[0] || p.LeftMS != 60_000 || p.Level != 1 {
+		if p := b.Penalties[0]; fmt.Sprint(p.Key) != "[\ufffd\x00eve x]" || p.Rule != "login" ||
+			p.Node != b.Answered[0] || p.LeftMS != 60_000 || p.Level != 1 {
 			t.Errorf("%+v", p)
 		}
 		if b := a.penalties(""); len(b.Penalties) != 2 || b.Penalties[1].LeftMS != 40_000 {
@@ -83,7 +85,8 @@ func TestPenaltiesAreListedAndLifted(t *testing.T) {
 			if w := lift(user); w.Code != 200 || !strings.HasPrefix(w.Body.String(), `{"lifted":["`) {
 				t.Errorf("%q: %d %s", user, w.Code, w.Body)
 			}
-			wantProblem(t, lift(user), 404, "unknown-penalty", "key", "No node has paused this key by the rule \"login\"")
+			wantProblem(t, lift(user), 404, "unknown-penalty", "key",
+				"No node has paused this key by the rule \"login\"")
 		}
 		if b := a.penalties(""); len(b.Penalties) != 0 {
 			t.Errorf("%+v", b)
@@ -120,7 +123,9 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i), Transport: tr, Join: seeds, Logger: slog.New(slog.DiscardHandler)})
+			node, err := jatah.Open(t.Context(), jatah.Config{
+				Node: fmt.Sprint("n", i), Transport: tr, Join: seeds, Logger: slog.New(slog.DiscardHandler),
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -129,7 +134,10 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 			if _, err := node.Limit(perHour("api", 2)); err != nil {
 				t.Fatal(err)
 			}
-			nodes = append(nodes, &api{t: t, node: node, h: New(node, Config{Logger: slog.New(slog.DiscardHandler), Access: Access{InsecureAdmin: true}})})
+			nodes = append(nodes, &api{
+				t: t, node: node,
+				h: New(node, Config{Logger: slog.New(slog.DiscardHandler), Access: Access{InsecureAdmin: true}}),
+			})
 		}
 		for _, a := range nodes {
 			if err := a.node.WaitReady(t.Context()); err != nil {
@@ -145,17 +153,20 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 		if len(b.Penalties) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n0 n1 n2] []" {
 			t.Fatalf("%+v", b)
 		}
-		if w := nodes[2].call("DELETE", "/v1/penalties?rule=login&key=bob&key=x", ""); w.Code != 200 || strings.TrimSpace(w.Body.String()) != `{"lifted":["n0","n1"],"missing":[]}` {
+		if w := nodes[2].call("DELETE", "/v1/penalties?rule=login&key=bob&key=x", ""); w.Code != 200 ||
+			strings.TrimSpace(w.Body.String()) != `{"lifted":["n0","n1"],"missing":[]}` {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
-		if b := nodes[0].penalties(""); len(b.Penalties) != 1 || fmt.Sprint(b.Penalties[0].Key) != "[eve x]" || b.Penalties[0].Node != "n1" {
+		if b := nodes[0].penalties(""); len(b.Penalties) != 1 || fmt.Sprint(b.Penalties[0].Key) != "[eve x]" ||
+			b.Penalties[0].Node != "n1" {
 			t.Errorf("%+v", b)
 		}
 		net.Crash("10.0.0.2:7946")
 		if b := nodes[0].penalties(""); fmt.Sprint(b.Answered, b.Missing) != "[n0 n2] [n1]" {
 			t.Errorf("%+v", b)
 		}
-		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "undecided", "", "n1 did not answer")
+		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "undecided", "",
+			"n1 did not answer")
 	})
 }
 
@@ -163,7 +174,8 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var own *edge.Edge
-		a := newAPI(t, Config{Edges: func() []*edge.Edge { return []*edge.Edge{nil, own, own} }}, perHour("api", 2), perHour("wrong", 2))
+		a := newAPI(t, Config{Edges: func() []*edge.Edge { return []*edge.Edge{nil, own, own} }}, perHour("api", 2),
+			perHour("wrong", 2))
 		defer a.node.Close()
 		if b := a.penalties(""); len(b.Penalties) != 0 {
 			t.Errorf("without an edge: %+v", b)
@@ -178,19 +190,23 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 		}
 		a.setEdge(pausing)
 		a.refuse("bob")
-		served := own.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+		served := own.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusForbidden)
+		}))
 		for range 4 {
 			served.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "POST", "/login", nil))
 		}
 		b := a.penalties("")
-		if len(b.Penalties) != 2 || b.Penalties[0].Rule != "passwords" || b.Penalties[0].LeftMS != 3_600_000 || b.Penalties[1].Rule != "login" {
+		if len(b.Penalties) != 2 || b.Penalties[0].Rule != "passwords" || b.Penalties[0].LeftMS != 3_600_000 ||
+			b.Penalties[1].Rule != "login" {
 			t.Errorf("%+v", b)
 		}
 		if b := a.penalties("?n=1"); len(b.Penalties) != 1 || b.Penalties[0].Rule != "passwords" {
 			t.Errorf("%+v", b)
 		}
 		told := a.call("GET", "/v1/edge", "").Body.String()
-		if strings.Count(told, `{"rule":"passwords","admitted":2,"refused":2,`) != 1 || strings.Count(told, `{"rule":"login",`) != 1 {
+		if strings.Count(told, `{"rule":"passwords","admitted":2,"refused":2,`) != 1 ||
+			strings.Count(told, `{"rule":"login",`) != 1 {
 			t.Error(told)
 		}
 		for _, lift := range []struct{ rule, key string }{{"passwords", "key=bob"}, {"login", "key=bob&key=x"}} {

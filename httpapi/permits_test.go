@@ -31,7 +31,8 @@ func (a *api) permit(target, body string, status int) (p permitAnswer) {
 
 func TestPermitsOverHTTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second}, perSecond("api", 1, 1))
+		a := newAPI(t, Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second},
+			perSecond("api", 1, 1))
 		const ask = `{"limit":"jobs","key":["t","k"]}`
 		one := a.permit("/v1/acquire", ask, 200)
 		if one.Allowed == nil || !*one.Allowed || one.Permit == "" || one.ExpiresInMS != 30000 || one.Remaining != 1 {
@@ -42,14 +43,17 @@ func TestPermitsOverHTTP(t *testing.T) {
 			t.Errorf("%+v", two)
 		}
 		w := a.call("POST", "/v1/acquire", ask)
-		if w.Code != 429 || w.Header().Get("Retry-After") != "1" || strings.Contains(w.Body.String(), "permit") || strings.Contains(w.Body.String(), `"retry_after_ms":null`) {
+		if w.Code != 429 || w.Header().Get("Retry-After") != "1" || strings.Contains(w.Body.String(), "permit") ||
+			strings.Contains(w.Body.String(), `"retry_after_ms":null`) {
 			t.Errorf("a third of two: %d %v %s", w.Code, w.Header(), w.Body)
 		}
-		if w := a.call("POST", "/v1/acquire?deny_status=200", ask); w.Code != 200 || !strings.Contains(w.Body.String(), `"allowed":false`) {
+		if w := a.call("POST", "/v1/acquire?deny_status=200", ask); w.Code != 200 ||
+			!strings.Contains(w.Body.String(), `"allowed":false`) {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 		time.Sleep(4 * time.Second)
-		if p := a.permit("/v1/acquire", `{"limit":"jobs","key":["t","k"],"permit":"`+two.Permit+`","ttl_ms":10000}`, 200); p.ExpiresInMS != 10000 || p.Permit != two.Permit {
+		p := a.permit("/v1/acquire", `{"limit":"jobs","key":["t","k"],"permit":"`+two.Permit+`","ttl_ms":10000}`, 200)
+		if p.ExpiresInMS != 10000 || p.Permit != two.Permit {
 			t.Errorf("renewed: %+v", p)
 		}
 		time.Sleep(9 * time.Second)
@@ -62,19 +66,23 @@ func TestPermitsOverHTTP(t *testing.T) {
 		wantProblem(t, release(two.Permit), 404, "unknown-permit", "permit", "released")
 		time.Sleep(20 * time.Second)
 		wantProblem(t, release(one.Permit), 404, "unknown-permit", "permit", "expired")
-		wantProblem(t, a.call("POST", "/v1/acquire", `{"limit":"jobs","key":["t","k"],"permit":"`+one.Permit+`"}`), 404, "unknown-permit", "permit", "expired")
+		wantProblem(t, a.call("POST", "/v1/acquire", `{"limit":"jobs","key":["t","k"],"permit":"`+one.Permit+`"}`), 404,
+			"unknown-permit", "permit", "expired")
 		a.permit("/v1/acquire", ask, 200)
-		if w := a.call("GET", "/v1/peek?limit=jobs&key=t&key=k", ""); !strings.Contains(w.Body.String(), `"held":1`) || !strings.Contains(w.Body.String(), `"remaining":1`) {
+		if w := a.call("GET", "/v1/peek?limit=jobs&key=t&key=k", ""); !strings.Contains(w.Body.String(), `"held":1`) ||
+			!strings.Contains(w.Body.String(), `"remaining":1`) {
 			t.Errorf("%s", w.Body)
 		}
-		if w := a.call("GET", "/v1/limits/jobs", ""); !strings.Contains(w.Body.String(), `"max":2`) || !strings.Contains(w.Body.String(), `"ttl":"30s"`) {
+		if w := a.call("GET", "/v1/limits/jobs", ""); !strings.Contains(w.Body.String(), `"max":2`) ||
+			!strings.Contains(w.Body.String(), `"ttl":"30s"`) {
 			t.Errorf("%s", w.Body)
 		}
 	})
 }
 
 func TestBadRequestsForPermits(t *testing.T) {
-	a := newAPI(t, Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1, TTL: 30 * time.Second}, perSecond("api", 1, 1))
+	a := newAPI(t, Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1, TTL: 30 * time.Second},
+		perSecond("api", 1, 1))
 	for _, c := range []struct {
 		path, body        string
 		status            int
@@ -98,7 +106,8 @@ func TestBadRequestsForPermits(t *testing.T) {
 		{"take", `{"limit":"jobs","key":"k"}`, 400, "bad-field", "limit", "/v1/acquire"},
 		{"refund", `{"limit":"jobs","key":"k"}`, 400, "bad-field", "limit", "/v1/acquire"},
 		{"release", `{"limit":"jobs","key":"k"}`, 400, "bad-field", "permit", "missing"},
-		{"release", `{"limit":"jobs","key":"k","permit":"p","ttl_ms":5}`, 400, "bad-field", "ttl_ms", "limit, key and permit"},
+		{"release", `{"limit":"jobs","key":"k","permit":"p","ttl_ms":5}`, 400, "bad-field", "ttl_ms",
+			"limit, key and permit"},
 		{"release", `{"limit":"jobs","key":"k","permit":"abc@nobody"}`, 404, "unknown-permit", "permit", ""},
 	} {
 		w := a.call("POST", "/v1/"+c.path, c.body)

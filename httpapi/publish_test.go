@@ -24,7 +24,8 @@ func TestPutAndDeleteALimit(t *testing.T) {
 		}
 		return w.Body.String()
 	}
-	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"api"}` + "\n"
+	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,` +
+		`"fallback":"share","dry_run":false,"origin":"api"}` + "\n"
 	if got := put(201, "api", `{"rate":"100/min","burst":20}`); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
@@ -65,15 +66,19 @@ func TestPutRefusesBadLimits(t *testing.T) {
 		{`{"rate":100}`, "bad-field", "rate", "rate: needs a rate such as 100/min; this is the number 100."},
 		{`{"rate":"1/s","rate":"2/s"}`, "bad-field", "rate", "is given twice, here and at line 1, column 7: keep one"},
 		{`{"rate":"1/s","burst":0}`, "bad-field", "burst", "0 is too small"},
-		{`{"rate":"1/s","burst":2.5}`, "bad-field", "burst", "needs a whole number of at least 1, such as 20; this is the number 2.5"},
+		{`{"rate":"1/s","burst":2.5}`, "bad-field", "burst",
+			"needs a whole number of at least 1, such as 20; this is the number 2.5"},
 		{`{"rate":"1/s","dry_run":"yes"}`, "bad-field", "dry_run", `this is the text "yes"`},
 		{`{"rate":"1/s","algorithm":"fixd_window"}`, "bad-field", "algorithm", `did you mean "fixed_window"?`},
 		{`{"rate":"1/s","ttl":"5"}`, "bad-field", "ttl", "is not a duration"},
 		{`{"rate":"1/s","max":3}`, "bad-field", "max", ""},
 		{`{"rate":"1/s","plans":{"pro":{"burst":3}}}`, "bad-field", "plans.pro", "has no rate"},
-		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s","mode":"strict"}}}`, "bad-field", "plans.pro.mode", "it belongs under the limit itself"},
-		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s"}},"overrides":[{"key":"vip","plan":"por"}]}`, "bad-field", "overrides[0].plan", `did you mean "pro"?`},
-		{`{"rate":"1/s","overrides":[{"key":"a","rate":"1/s"},{"key":"a","rate":"2/s"}]}`, "bad-field", "overrides[1].key", "overridden twice"},
+		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s","mode":"strict"}}}`, "bad-field", "plans.pro.mode",
+			"it belongs under the limit itself"},
+		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s"}},"overrides":[{"key":"vip","plan":"por"}]}`, "bad-field",
+			"overrides[0].plan", `did you mean "pro"?`},
+		{`{"rate":"1/s","overrides":[{"key":"a","rate":"1/s"},{"key":"a","rate":"2/s"}]}`, "bad-field",
+			"overrides[1].key", "overridden twice"},
 		{`{"rate":"1/s","burst":5,"costs":{"/export":6}}`, "bad-field", "costs./export", "above the burst 5"},
 		{`{"rate":"1/s","costs":{"/export":"6"}}`, "bad-field", "costs./export", "needs a whole number"},
 		{`{"rate":"1/s","parent":"none"}`, "bad-field", "parent", `the parent "none" of "api" is not defined`},
@@ -81,20 +86,23 @@ func TestPutRefusesBadLimits(t *testing.T) {
 		{`{"rate":"1/s","name":"other"}`, "bad-field", "name", "make them the same"},
 		{`{"rate":"1/s","name":7}`, "bad-field", "name", "the number 7"},
 		{`{"rate":"1/s","origin":"mine"}`, "bad-field", "origin", "leave it out"},
-		{`{"rate":"x","burst":"y","mode":"z"}`, "bad-field", "rate", `burst: needs a whole number of at least 1, such as 20; this is the text "y". mode:`},
+		{`{"rate":"x","burst":"y","mode":"z"}`, "bad-field", "rate",
+			`burst: needs a whole number of at least 1, such as 20; this is the text "y". mode:`},
 	} {
 		wantProblem(t, a.call("PUT", "/v1/limits/api", c.body), 400, c.slug, c.field, c.sentence)
 	}
 	wantProblem(t, a.call("PUT", "/v1/limits/a%20b", `{"rate":"1/s"}`), 400, "bad-field", "name", "1 to 64 characters")
 	wantProblem(t, a.call("PUT", "/v1/limits/api?x=1", `{"rate":"1/s"}`), 400, "bad-query", "x", "takes none")
 	wantProblem(t, a.call("DELETE", "/v1/limits/api?x=1", ""), 400, "bad-query", "x", "takes none")
-	wantProblem(t, a.call("PUT", "/v1/limits/api", `{"rate":"1/s"}`, "Content-Type", "text/yaml"), 415, "not-json", "", "application/json")
+	wantProblem(t, a.call("PUT", "/v1/limits/api", `{"rate":"1/s"}`, "Content-Type", "text/yaml"), 415, "not-json", "",
+		"application/json")
 	wantProblem(t, a.call("PUT", "/v1/limits/api", strings.Repeat(" ", MaxBody+1)), 413, "body-too-large", "", "1 MiB")
 	many := make([]string, 900)
 	for i := range many {
 		many[i] = fmt.Sprintf(`"/%d%s":1`, i, strings.Repeat("x", 100))
 	}
-	wantProblem(t, a.call("PUT", "/v1/limits/api", `{"rate":"1/s","costs":{`+strings.Join(many, ",")+`}}`), 507, "limits-full", "", "at most 65536")
+	wantProblem(t, a.call("PUT", "/v1/limits/api", `{"rate":"1/s","costs":{`+strings.Join(many, ",")+`}}`), 507,
+		"limits-full", "", "at most 65536")
 	if after := a.call("GET", "/v1/limits", "").Body.String(); after != before {
 		t.Errorf("it changed from %s to %s", before, after)
 	}
@@ -109,14 +117,18 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 	}
 	long := strings.Repeat("é", 200_000)
 	for name, c := range map[string]struct{ body, field, sentence string }{
-		"a long name":    {`{"rate":"1/s","x` + long + `":1}`, "x" + strings.Repeat("é", 99) + "...", "is not a field of a limit; there are name,"},
-		"a long plan":    {`{"rate":"1/s","plans":{"` + long + `":{"burst":1}}}`, "plans." + strings.Repeat("é", 97) + "...", "has no rate"},
-		"many mistakes":  {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0", "And 19995 more."},
-		"a long value":   {`{"rate":"` + long + `"}`, "rate", "malformed rate"},
-		"a long cost":    {`{"rate":"1/s","costs":{"/` + long + `":"x"}}`, "costs./" + strings.Repeat("é", 96) + "...", "needs a whole number"},
-		"a long parent":  {`{"rate":"1/s","parent":"` + long + `"}`, "parent", "parent"},
-		"a long mode":    {`{"rate":"1/s","mode":"` + long + `"}`, "mode", "mode"},
-		"a long setting": {`{"rate":"1/s","algorithm":"fixed_window","timezone":"` + long + `"}`, "timezone", "timezone"},
+		"a long name": {`{"rate":"1/s","x` + long + `":1}`, "x" + strings.Repeat("é", 99) + "...",
+			"is not a field of a limit; there are name,"},
+		"a long plan": {`{"rate":"1/s","plans":{"` + long + `":{"burst":1}}}`,
+			"plans." + strings.Repeat("é", 97) + "...", "has no rate"},
+		"many mistakes": {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0", "And 19995 more."},
+		"a long value":  {`{"rate":"` + long + `"}`, "rate", "malformed rate"},
+		"a long cost": {`{"rate":"1/s","costs":{"/` + long + `":"x"}}`, "costs./" + strings.Repeat("é", 96) + "...",
+			"needs a whole number"},
+		"a long parent": {`{"rate":"1/s","parent":"` + long + `"}`, "parent", "parent"},
+		"a long mode":   {`{"rate":"1/s","mode":"` + long + `"}`, "mode", "mode"},
+		"a long setting": {`{"rate":"1/s","algorithm":"fixed_window","timezone":"` + long + `"}`,
+			"timezone", "timezone"},
 	} {
 		w := a.call("PUT", "/v1/limits/api", c.body)
 		if n := w.Body.Len(); n > 4<<10 {
@@ -132,17 +144,22 @@ func TestPutOfWhatGetReturned(t *testing.T) {
 	for i, l := range []jatah.Limit{
 		perMinute("x", 100, 20),
 		{Rate: jatah.Per(0, time.Hour)},
-		{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Mode: jatah.Strict, Overshoot: 0.5, Fallback: jatah.FallbackDeny, DryRun: true},
+		{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Mode: jatah.Strict, Overshoot: 0.5,
+			Fallback: jatah.FallbackDeny, DryRun: true},
 		{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(9), Calendar: "day", Timezone: "Europe/Berlin"},
 		{Algorithm: jatah.SlidingWindow, Rate: jatah.Per(3, 90*time.Second)},
 		{Algorithm: jatah.SlidingLog, Rate: jatah.PerHour(9), MaxLog: 50},
 		{Algorithm: jatah.LeakyBucket, Rate: jatah.PerHour(9)},
 		{Algorithm: jatah.LeakyBucket, Rate: jatah.PerHour(9), Queue: 7, MaxWait: time.Hour},
-		{Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8), BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second},
+		{Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8),
+			BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second},
 		{Algorithm: jatah.Concurrency, Max: 3, TTL: 90 * time.Second},
 		{Rate: jatah.PerHour(5), Costs: map[string]int64{"/a": 2, "/b/*": 0},
-			Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(50), Burst: 7}, "two": {Rates: []jatah.Rate{jatah.PerSecond(1), jatah.PerHour(9)}}, "none": {Rate: jatah.PerHour(0)}},
-			Overrides: []jatah.Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerHour(6)}, {Key: "own"}}},
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(50), Burst: 7},
+				"two": {Rates: []jatah.Rate{jatah.PerSecond(1), jatah.PerHour(9)}}, "none": {Rate: jatah.PerHour(0)}},
+			Overrides: []jatah.Override{
+				{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerHour(6)}, {Key: "own"},
+			}},
 	} {
 		l.Name = "x"
 		a := newAPI(t, Config{})
@@ -164,7 +181,8 @@ func TestPutOfWhatGetReturned(t *testing.T) {
 			t.Errorf("%d: %d %s, want %s", i, w.Code, w.Body, body)
 		}
 		var list struct{ Limits []json.RawMessage }
-		if err := json.Unmarshal(b.call("GET", "/v1/limits", "").Body.Bytes(), &list); err != nil || len(list.Limits) != 1 || string(list.Limits[0])+"\n" != body {
+		if err := json.Unmarshal(b.call("GET", "/v1/limits", "").Body.Bytes(), &list); err != nil ||
+			len(list.Limits) != 1 || string(list.Limits[0])+"\n" != body {
 			t.Errorf("%d: %v: %s", i, err, list.Limits)
 		}
 	}
@@ -183,7 +201,8 @@ func FuzzPutLimit(f *testing.F) {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 		if w.Code < 300 {
-			if again := a.call("PUT", "/v1/limits/x", w.Body.String()); again.Code != 200 || again.Body.String() != w.Body.String() {
+			if again := a.call("PUT", "/v1/limits/x", w.Body.String()); again.Code != 200 ||
+				again.Body.String() != w.Body.String() {
 				t.Errorf("%s sent back: %d %s", w.Body, again.Code, again.Body)
 			}
 			a.call("DELETE", "/v1/limits/x", "")

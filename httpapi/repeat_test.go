@@ -30,7 +30,8 @@ func TestRepeatWithinAMinuteHasTheSameAnswer(t *testing.T) {
 			a := newAPI(t, Config{}, perMinute("api", 10, 10))
 			a.take(`{"limit":"api","key":"u","cost":5}`)
 			send := func() *httptest.ResponseRecorder {
-				return a.call("POST", "/v1/"+call, `{"limit":"api","key":"u","cost":2}`, "Idempotency-Key", `"8e03978e"`)
+				return a.call("POST", "/v1/"+call, `{"limit":"api","key":"u","cost":2}`,
+					"Idempotency-Key", `"8e03978e"`)
 			}
 			first := send()
 			after := a.remaining("api", "u")
@@ -103,7 +104,8 @@ func TestRepeatsAtOnceAreChargedOnce(t *testing.T) {
 	for id := range ids {
 		for i := range each {
 			all.Go(func() {
-				answers[id][i] = a.take(fmt.Sprintf(`{"limit":"api","key":"u%d","cost":1000}`, id), "Idempotency-Key", fmt.Sprint(id))
+				answers[id][i] = a.take(fmt.Sprintf(`{"limit":"api","key":"u%d","cost":1000}`, id),
+					"Idempotency-Key", fmt.Sprint(id))
 			})
 		}
 	}
@@ -149,7 +151,8 @@ func TestFollowersWaitForTheFirstAndForNothingElse(t *testing.T) {
 		all.Go(func() { got[2] = send(t.Context(), body) })
 		all.Go(func() { got[3] = send(impatient, body) })
 		synctest.Wait()
-		wantProblem(t, send(t.Context(), `{"limit":"api","key":"v"}`), 422, "idempotency-key-reused", "Idempotency-Key", "another body")
+		wantProblem(t, send(t.Context(), `{"limit":"api","key":"v"}`), 422, "idempotency-key-reused",
+			"Idempotency-Key", "another body")
 		leave()
 		hangUp()
 		synctest.Wait()
@@ -243,7 +246,8 @@ func TestRepeatsExpireAMinuteAfterTheirAnswer(t *testing.T) {
 		key  string
 		want role
 	}{
-		{61*time.Second - 1, "b", follow}, {61 * time.Second, "b", lead}, {90*time.Second - 1, "a", follow}, {90 * time.Second, "a", lead},
+		{61*time.Second - 1, "b", follow}, {61 * time.Second, "b", lead}, {90*time.Second - 1, "a", follow},
+		{90 * time.Second, "a", lead},
 	} {
 		if _, got := m.begin(step.now, repeatID{key: step.key}, 1); got != step.want {
 			t.Errorf("%v %s: role %d, want %d", step.now, step.key, got, step.want)
@@ -257,7 +261,8 @@ func TestRepeatsExpireAMinuteAfterTheirAnswer(t *testing.T) {
 func TestForgottenRepeatsAreLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		a := newAPI(t, Config{RepeatEntries: 5, Logger: slog.New(slog.NewTextHandler(&log, nil))}, perMinute("api", 1000, 1000))
+		a := newAPI(t, Config{RepeatEntries: 5, Logger: slog.New(slog.NewTextHandler(&log, nil))},
+			perMinute("api", 1000, 1000))
 		for i := range 50 {
 			a.take(`{"limit":"api","key":"u"}`, "Idempotency-Key", fmt.Sprint(i))
 		}

@@ -28,10 +28,12 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			{"/v1/take", `{"limit":"plain","key":"u","route":"/export"}`, 200, `"cost":1,"remaining":199,`},
 			{"/v1/refund", `{"limit":"api","key":"u","route":"/search/"}`, 200, `"cost":5,"remaining":98,`},
 			{"/v1/charge", `{"limit":"api","key":"u","route":"/search/"}`, 200, `"cost":5,"remaining":93,`},
-			{"/v1/batch", `{"takes":[{"limit":"api","key":"v","route":"/export"},{"limit":"api","key":"v","route":"/x","cost":1},{"limit":"api","key":"v","route":"/search/*"}]}`,
+			{"/v1/batch", `{"takes":[{"limit":"api","key":"v","route":"/export"},` +
+				`{"limit":"api","key":"v","route":"/x","cost":1},{"limit":"api","key":"v","route":"/search/*"}]}`,
 				200, `"cost":100,"remaining":100,`},
 			{"/v1/take", `{"limit":"api","key":"u","route":"/export","cost":1}`, 400, "cost and route are both there"},
-			{"/v1/take", `{"limit":"api","key":"u","cost":100,"route":"/export"}`, 400, "cost and route are both there"},
+			{"/v1/take", `{"limit":"api","key":"u","cost":100,"route":"/export"}`, 400,
+				"cost and route are both there"},
 			{"/v1/take", `{"limit":"api","key":"u","route":5}`, 400, "route must be a string"},
 			{"/v1/take", `{"limit":"api","key":"u","route":null}`, 400, "route must be a string"},
 			{"/v1/take", `{"limit":"api","key":"u","route":"/a","route":"/a"}`, 400, "route is there twice"},
@@ -41,7 +43,8 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			if r.Code != c.status || !strings.Contains(r.Body.String(), c.want) {
 				t.Errorf("%s %s: %d %s; want %d and %s", c.path, c.body, r.Code, r.Body, c.status, c.want)
 			}
-			if c.path == "/v1/batch" && (!strings.Contains(r.Body.String(), "cost and route are both there") || !strings.Contains(r.Body.String(), `"cost":5,"remaining":95,`)) {
+			if c.path == "/v1/batch" && (!strings.Contains(r.Body.String(), "cost and route are both there") ||
+				!strings.Contains(r.Body.String(), `"cost":5,"remaining":95,`)) {
 				t.Errorf("batch: %s", r.Body)
 			}
 		}
@@ -49,7 +52,9 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			t.Errorf("%+v, %v; want 93 tokens left, the bad requests took some", st, err)
 		}
 		body := a.call("GET", "/v1/limits", "").Body.String()
-		if !strings.Contains(body, `"dry_run":false,"origin":"local","costs":{"/export":100,"/health":0,"/search/*":5}}`) || strings.Count(body, "costs") != 1 {
+		if !strings.Contains(body,
+			`"dry_run":false,"origin":"local","costs":{"/export":100,"/health":0,"/search/*":5}}`) ||
+			strings.Count(body, "costs") != 1 {
 			t.Errorf("the limits are shown as %s", body)
 		}
 	})

@@ -127,7 +127,9 @@ func TestRefusalsAndBadRequestsWriteNoLog(t *testing.T) {
 	logger := slog.New(slog.NewTextHandler(&log, nil))
 	a := newAPI(t, Config{Logger: logger}, perMinute("api", 1, 1))
 	addr, stop := serve(t, a.h, logger, time.Minute)
-	for _, body := range []string{`{"limit":"api","key":"u"}`, `{"limit":"api","key":"u"}`, `{"limit":"no","key":"u"}`, `}`} {
+	for _, body := range []string{
+		`{"limit":"api","key":"u"}`, `{"limit":"api","key":"u"}`, `{"limit":"no","key":"u"}`, `}`,
+	} {
 		resp, err := http.Post("http://"+addr+"/v1/take", "application/json", strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)

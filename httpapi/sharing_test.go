@@ -36,7 +36,10 @@ type client struct {
 }
 
 func (c *client) body() (body string, want told) {
-	want = told{Allowed: true, Limit: "api", Key: fmt.Sprintf("client %d key %d", c.id, c.rng.IntN(4)), Cost: int64(1000*(c.id+1) + c.rng.IntN(1000))}
+	want = told{
+		Allowed: true, Limit: "api", Key: fmt.Sprintf("client %d key %d", c.id, c.rng.IntN(4)),
+		Cost: int64(1000*(c.id+1) + c.rng.IntN(1000)),
+	}
 	switch c.rng.IntN(5) {
 	case 0:
 		want.Plan = "big"
@@ -75,7 +78,8 @@ func (c *client) take() {
 		c.t.Errorf("%v: %s", err, w.Body)
 	}
 	c.check(body, got, want)
-	if h := w.Header(); h.Get("X-RateLimit-Remaining") != strconv.FormatInt(got.Remaining, 10) || !strings.HasPrefix(h.Get("RateLimit-Policy"), strconv.Quote(want.Limit)) {
+	if h := w.Header(); h.Get("X-RateLimit-Remaining") != strconv.FormatInt(got.Remaining, 10) ||
+		!strings.HasPrefix(h.Get("RateLimit-Policy"), strconv.Quote(want.Limit)) {
 		c.t.Errorf("%s: %s %v", body, w.Body, h)
 	}
 }
@@ -160,10 +164,13 @@ func TestNoAnswerHasAnythingOfAnother(t *testing.T) {
 // TestShortcutsAreTheRoutes: the calls that are not looked up are answered as those that are.
 func TestShortcutsAreTheRoutes(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
-	for _, target := range []string{"/v1/take", "/v1/take/", "//v1/take", "/v1/./take", "/v1/t%61ke", "/v1/take?deny_status=200", "/v1/take?x=1", "/v1/batch", "/v1/batch?x=1",
+	for _, target := range []string{"/v1/take", "/v1/take/", "//v1/take", "/v1/./take", "/v1/t%61ke",
+		"/v1/take?deny_status=200", "/v1/take?x=1", "/v1/batch", "/v1/batch?x=1",
 		"/v1/b%61tch", "http://example.org/v1/take", "/v1/take%2F", "/V1/take"} {
 		for _, method := range []string{"POST", "GET", "HEAD", "PUT", "OPTIONS", "post"} {
-			for _, body := range []string{`{"limit":"api","key":"u","cost":0}`, `{"takes":[{"limit":"api","key":"u","cost":0}]}`, `{`, ``} {
+			for _, body := range []string{
+				`{"limit":"api","key":"u","cost":0}`, `{"takes":[{"limit":"api","key":"u","cost":0}]}`, `{`, ``,
+			} {
 				ask := func(h http.Handler) string {
 					r, w := httptest.NewRequest(method, target, strings.NewReader(body)), httptest.NewRecorder()
 					h.ServeHTTP(w, r)

@@ -33,9 +33,12 @@ func TestADenialByFallbackIsNot429(t *testing.T) {
 			r := httptest.NewRequestWithContext(t.Context(), "POST", c.path, strings.NewReader(c.body))
 			r.Header.Set("Content-Type", "application/json")
 			h.ServeHTTP(w, r)
-			decided := strings.Contains(w.Body.String(), `"allowed":false`) && w.Header().Get("Content-Type") == "application/json"
-			if w.Code != c.status || !decided || c.status == 503 && (w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), `"source":"deny"`)) {
-				t.Errorf("%s %s: %d %v %s, want %d with the decision", c.path, c.body, w.Code, w.Header(), w.Body, c.status)
+			decided := strings.Contains(w.Body.String(), `"allowed":false`) &&
+				w.Header().Get("Content-Type") == "application/json"
+			if w.Code != c.status || !decided || c.status == 503 &&
+				(w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), `"source":"deny"`)) {
+				t.Errorf("%s %s: %d %v %s, want %d with the decision",
+					c.path, c.body, w.Code, w.Header(), w.Body, c.status)
 			}
 		}
 	})

@@ -55,7 +55,9 @@ func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits 
 	t.Helper()
 	var rule edge.Rule
 	for _, l := range limits {
-		rule.Uses = append(rule.Uses, edge.Use{Limit: l, Key: []edge.Part{edge.Text("u")}, Cost: edge.Fixed(max(1, costs[l]))})
+		rule.Uses = append(rule.Uses, edge.Use{
+			Limit: l, Key: []edge.Part{edge.Text("u")}, Cost: edge.Fixed(max(1, costs[l])),
+		})
 	}
 	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{rule}})
 	if err != nil {
@@ -140,7 +142,8 @@ func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 					}
 					all.Wait()
 					if left := a.remaining("half-hour", "u"); passed.Load() != 10 || left != 20 {
-						t.Errorf("64 at once: %d pass and %d of the half hour are left, want 10 and 20", passed.Load(), left)
+						t.Errorf("64 at once: %d pass and %d of the half hour are left, want 10 and 20",
+							passed.Load(), left)
 					}
 				})
 			})
@@ -150,13 +153,15 @@ func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 
 // A cost that one limit never allows is refused for good, and the other has all that it had.
 func TestACostThatIsNeverPossibleTakesNothingElsewhere(t *testing.T) {
-	requests, bytes := jatah.Limit{Name: "requests", Rate: jatah.PerSecond(100)}, jatah.Limit{Name: "bytes", Rate: jatah.PerSecond(4000)}
+	requests, bytes := jatah.Limit{Name: "requests", Rate: jatah.PerSecond(100)},
+		jatah.Limit{Name: "bytes", Rate: jatah.PerSecond(4000)}
 	costs := map[string]int64{"requests": 1, "bytes": 5000}
 	for _, limits := range [][]string{{"requests", "bytes"}, {"bytes", "requests"}} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newAPI(t, Config{}, requests, bytes)
 			for i, got := range []asked{a.takeAll(costs, limits...), throughEdge(t, a.node, costs, limits...)()} {
-				if got.ok || got.status != 429 || got.violated != "bytes" || got.left["requests"] != 100 || got.left["bytes"] != 4000 {
+				if got.ok || got.status != 429 || got.violated != "bytes" || got.left["requests"] != 100 ||
+					got.left["bytes"] != 4000 {
 					t.Errorf("%d: %+v, want it refused by bytes, and all left", i, got)
 				}
 			}
@@ -167,7 +172,8 @@ func TestACostThatIsNeverPossibleTakesNothingElsewhere(t *testing.T) {
 // A wait below a millisecond is one second in the header. If no wait helps, the header is absent.
 func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, jatah.Limit{Name: "fast", Rate: jatah.PerSecond(2000), Burst: 1}, jatah.Limit{Name: "slow", Rate: jatah.Per(5, 300*time.Second)},
+		a := newAPI(t, Config{}, jatah.Limit{Name: "fast", Rate: jatah.PerSecond(2000), Burst: 1},
+			jatah.Limit{Name: "slow", Rate: jatah.Per(5, 300*time.Second)},
 			jatah.Limit{Name: "turn", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(1)})
 		for _, c := range []struct {
 			limit string
@@ -189,17 +195,22 @@ func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 				}
 			}
 			time.Sleep(c.pause)
-			rule := edge.Rule{Uses: []edge.Use{{Limit: c.limit, Key: []edge.Part{edge.Text("u")}, Cost: edge.Fixed(c.cost)}}}
+			rule := edge.Rule{
+				Uses: []edge.Use{{Limit: c.limit, Key: []edge.Part{edge.Text("u")}, Cost: edge.Fixed(c.cost)}},
+			}
 			e, err := edge.New(a.node, edge.Config{Rules: []edge.Rule{rule}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			w := httptest.NewRecorder()
 			e.Middleware(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
-			for i, w := range []*httptest.ResponseRecorder{a.take(fmt.Sprintf(`{"limit":%q,"key":"u","cost":%d}`, c.limit, c.cost)), w} {
+			for i, w := range []*httptest.ResponseRecorder{
+				a.take(fmt.Sprintf(`{"limit":%q,"key":"u","cost":%d}`, c.limit, c.cost)), w,
+			} {
 				_, after, _ := strings.Cut(w.Body.String(), `"retry_after_ms":`)
 				ms := after[:max(0, strings.IndexAny(after, ",}"))]
-				if got := w.Header().Values("Retry-After"); w.Code != 429 || strings.Join(got, " ") != c.retry || ms != c.ms {
+				if got := w.Header().Values("Retry-After"); w.Code != 429 ||
+					strings.Join(got, " ") != c.retry || ms != c.ms {
 					t.Errorf("%d, %+v: %d, Retry-After %q, %s", i, c, w.Code, got, w.Body)
 				}
 				if c.ms == "null" && i == 0 && !strings.Contains(w.Body.String(), "exceeds the burst") {

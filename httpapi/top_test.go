@@ -14,7 +14,8 @@ import (
 func (a *api) top(query string) (b topBody) {
 	a.t.Helper()
 	w := a.call("GET", "/v1/top"+query, "")
-	if w.Code != 200 || w.Header().Get("Content-Type") != "application/json" || w.Header().Get("Cache-Control") != "no-store" {
+	if w.Code != 200 || w.Header().Get("Content-Type") != "application/json" ||
+		w.Header().Get("Cache-Control") != "no-store" {
 		a.t.Fatalf("%d %v %s", w.Code, w.Header(), w.Body)
 	}
 	dec := json.NewDecoder(w.Body)
@@ -32,7 +33,8 @@ func TestTop(t *testing.T) {
 		a.take(`{"limit":"api","key":"<b>\u001b\"","cost":5}`)
 	}
 	b := a.top("?limit=api")
-	if len(b.Limits) != 1 || len(b.Limits[0].Used) != 10 || len(b.Limits[0].Refused) != 1 || len(b.Answered) != 1 || b.Missing == nil || len(b.Missing) != 0 {
+	if len(b.Limits) != 1 || len(b.Limits[0].Used) != 10 || len(b.Limits[0].Refused) != 1 || len(b.Answered) != 1 ||
+		b.Missing == nil || len(b.Missing) != 0 {
 		t.Fatalf("%+v", b)
 	}
 	l := b.Limits[0]
@@ -40,7 +42,8 @@ func TestTop(t *testing.T) {
 		t.Errorf("%+v", l)
 	}
 	first := l.Used[0]
-	if first.Key != "<b>\x1b\"" || first.Used != 10 || first.Refused != 10 || first.UsedRate <= 0 || first != l.Refused[0] {
+	if first.Key != "<b>\x1b\"" || first.Used != 10 || first.Refused != 10 || first.UsedRate <= 0 ||
+		first != l.Refused[0] {
 		t.Errorf("%+v", first)
 	}
 	if k, ok := l.Used[1].Key.([]any); !ok || len(k) != 2 || k[0] != "org" || k[1] != "u7" || l.Used[1].Used != 8 {
@@ -75,7 +78,8 @@ func TestTopIsRefused(t *testing.T) {
 	}{
 		{"?limit=none", "unknown-limit", "limit", `No limit is named "none"; this node knows api.`, 404},
 		{"?n=0", "bad-query", "n", "n must be a whole number from 1 to 100, how many keys to list of each limit.", 400},
-		{"?n=101", "bad-query", "n", "n must be a whole number from 1 to 100, how many keys to list of each limit.", 400},
+		{"?n=101", "bad-query", "n",
+			"n must be a whole number from 1 to 100, how many keys to list of each limit.", 400},
 		{"?n=x", "bad-query", "n", "n must be a whole number from 1 to 100, how many keys to list of each limit.", 400},
 		{"?n=1&n=2", "bad-query", "n", "n is there 2 times; send it once.", 400},
 		{"?limit=a&limit=b", "bad-query", "limit", "limit is there 2 times; send it once.", 400},
@@ -102,7 +106,8 @@ func TestRefusalsAreLogged(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(call.path, on), func(t *testing.T) {
 				var out bytes.Buffer
-				a := newAPI(t, Config{LogRefusals: on, Logger: slog.New(slog.NewTextHandler(&out, nil))}, perMinute("api", 1, 10), perMinute("other", 1, 10),
+				a := newAPI(t, Config{LogRefusals: on, Logger: slog.New(slog.NewTextHandler(&out, nil))},
+					perMinute("api", 1, 10), perMinute("other", 1, 10),
 					jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
 				if _, d := mustLookup(t, a.node, "jobs").Acquire(t.Context(), "x", 0); !d.OK {
 					t.Fatal(d)
@@ -116,7 +121,8 @@ func TestRefusalsAreLogged(t *testing.T) {
 					want = 1
 				}
 				log := out.String()
-				if n := strings.Count(log, "msg=refused"); n != want || on && !strings.Contains(log, "msg=refused limit="+call.limit+" key="+call.key+" retry_after=") {
+				if n := strings.Count(log, "msg=refused"); n != want ||
+					on && !strings.Contains(log, "msg=refused limit="+call.limit+" key="+call.key+" retry_after=") {
 					t.Errorf("the log has %q", log)
 				}
 			})

@@ -80,12 +80,17 @@ func anyOf[T ~int64](rng *rand.Rand, some ...T) T {
 func anyTerms(rng *rand.Rand) *inside.Terms {
 	pick := func(s ...string) string { return s[rng.IntN(len(s))] }
 	rate := func() jatah.Rate {
-		return jatah.Rate{Count: anyOf[int64](rng, 0, 1, 5, 1000), Per: max(1, anyOf(rng, time.Nanosecond, time.Second, time.Minute, 24*time.Hour))}
+		return jatah.Rate{
+			Count: anyOf[int64](rng, 0, 1, 5, 1000),
+			Per:   max(1, anyOf(rng, time.Nanosecond, time.Second, time.Minute, 24*time.Hour)),
+		}
 	}
 	t := &inside.Terms{Plan: pick("", "", "pro", `a"b\`, "é")}
-	t.Limit = jatah.Limit{Name: pick("api", "a/b:c.d-e_1", `od"d\`, "é\x01"), Rate: rate(), Burst: anyOf[int64](rng, 0, 1, 20),
-		Algorithm: pick("", jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingLog, jatah.LeakyBucket, jatah.Concurrency, jatah.BurstAverage),
-		Queue:     anyOf[int64](rng, 0, 0, 3), MaxWait: anyOf(rng, 0, 0, time.Second), Max: anyOf[int64](rng, 0, 4)}
+	t.Limit = jatah.Limit{Name: pick("api", "a/b:c.d-e_1", `od"d\`, "é\x01"), Rate: rate(),
+		Burst: anyOf[int64](rng, 0, 1, 20),
+		Algorithm: pick("", jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingLog, jatah.LeakyBucket,
+			jatah.Concurrency, jatah.BurstAverage),
+		Queue: anyOf[int64](rng, 0, 0, 3), MaxWait: anyOf(rng, 0, 0, time.Second), Max: anyOf[int64](rng, 0, 4)}
 	for range max(0, rng.IntN(6)-3) {
 		t.Rates = append(t.Rates, rate())
 	}
@@ -96,8 +101,11 @@ func anyDecision(rng *rand.Rand) *jatah.Decision {
 	wait := func() time.Duration {
 		return anyOf(rng, 0, 0, 1, time.Millisecond, time.Millisecond+1, time.Second, time.Hour, jatah.Never)
 	}
-	return &jatah.Decision{OK: rng.IntN(2) == 0, Remaining: anyOf[int64](rng, 0, 1, 9, 10, 12345, -7, 999_999_999_999_999, 1_000_000_000_000_000, math.MaxInt64),
-		RetryAfter: wait(), ResetAfter: wait(), Delay: wait(), DryRun: rng.IntN(3) == 0, Mode: jatah.Mode(rng.IntN(3)), Source: jatah.Source(rng.IntN(6))}
+	return &jatah.Decision{OK: rng.IntN(2) == 0,
+		Remaining: anyOf[int64](rng, 0, 1, 9, 10, 12345, -7, 999_999_999_999_999,
+			1_000_000_000_000_000, math.MaxInt64),
+		RetryAfter: wait(), ResetAfter: wait(), Delay: wait(), DryRun: rng.IntN(3) == 0, Mode: jatah.Mode(rng.IntN(3)),
+		Source: jatah.Source(rng.IntN(6))}
 }
 
 func TestPreparedAnswersAreThoseOfTheTwin(t *testing.T) {
@@ -109,7 +117,8 @@ func TestPreparedAnswersAreThoseOfTheTwin(t *testing.T) {
 	var s fields.Set // used again, as in a handler
 	for range 30_000 {
 		terms, d := anyTerms(rng), anyDecision(rng)
-		f, echo, cost := newFace(terms), []byte(echoes[rng.IntN(len(echoes))]), anyOf[int64](rng, 0, 1, 2, math.MaxInt64)
+		f, echo, cost := newFace(terms), []byte(echoes[rng.IntN(len(echoes))]),
+			anyOf[int64](rng, 0, 1, 2, math.MaxInt64)
 		got, want := appendDecision([]byte("x"), f, d, echo, cost), twinDecision([]byte("x"), terms, d, echo, cost)
 		if string(got) != string(want) {
 			t.Fatalf("%+v\ngot  %s\nwant %s", terms, got, want)

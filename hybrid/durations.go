@@ -61,7 +61,9 @@ func fineIndex(ns int64) int {
 }
 
 func (d *durations) histogram() Histogram {
-	h := Histogram{Bounds: d.bounds, Counts: make([]uint64, len(d.counts)), Fine: make([]uint64, fineCount), FineFirst: fineFirst}
+	h := Histogram{
+		Bounds: d.bounds, Counts: make([]uint64, len(d.counts)), Fine: make([]uint64, fineCount), FineFirst: fineFirst,
+	}
 	for i := range d.counts {
 		h.Counts[i] = d.counts[i].Load()
 		h.Count += h.Counts[i]

@@ -26,7 +26,8 @@ func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {
 		fine += n
 	}
 	if fine != h.Count || h.Fine[0] != 3 || h.Fine[len(h.Fine)-1] != 1 {
-		t.Errorf("the fine buckets have %d, %d of them first and %d last; want 8, 3 and 1", fine, h.Fine[0], h.Fine[len(h.Fine)-1])
+		t.Errorf("the fine buckets have %d, %d of them first and %d last; want 8, 3 and 1",
+			fine, h.Fine[0], h.Fine[len(h.Fine)-1])
 	}
 	const seed = 7
 	rng := rand.New(rand.NewPCG(seed, seed))
@@ -34,7 +35,8 @@ func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {
 	for range 10_000 {
 		ns := int64(math.Exp2(rng.Float64() * 36)) // up to a minute
 		i, s := fineIndex(ns), float64(ns)/1e9
-		if i < 0 || i >= len(h.Fine) || i > 0 && s <= bound(i-1)*(1-1e-12) || i < len(h.Fine)-1 && s > bound(i)*(1+1e-12) {
+		if i < 0 || i >= len(h.Fine) || i > 0 && s <= bound(i-1)*(1-1e-12) ||
+			i < len(h.Fine)-1 && s > bound(i)*(1+1e-12) {
 			t.Fatalf("seed %d: %d ns are in bucket %d, which ends at %v s", seed, ns, i, bound(i))
 		}
 	}

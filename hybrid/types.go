@@ -65,8 +65,10 @@ const Sources = int(numSources)
 
 var (
 	modeNames     = [...]string{Hybrid: "hybrid", Strict: "strict", Split: "split"}
-	fallbackNames = [...]string{FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow"}
-	sourceNames   = [...]string{SourceLocal: "local", SourceOwner: "owner", SourceShare: "share",
+	fallbackNames = [...]string{
+		FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow",
+	}
+	sourceNames = [...]string{SourceLocal: "local", SourceOwner: "owner", SourceShare: "share",
 		SourceDeny: "deny", SourceAllow: "allow"}
 )
 

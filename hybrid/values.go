@@ -156,7 +156,9 @@ func (p *pendingCall) send(now int64) {
 		Partition: value.Partition(p.request.Slot, e.cfg.Ring.Partitions)}
 	// No fallback can stand in for a value, so the call outlasts a fail-over. In a longer outage it ends at once.
 	patience := 2*e.cfg.ttl() + 10*int64(e.cfg.AskTimeout)
-	p.ask = ask.Ask{Request: &p.envelope, Caller: p, Class: ask.Programs, Heard: p.counter != nil, Until: now + patience}
+	p.ask = ask.Ask{
+		Request: &p.envelope, Caller: p, Class: ask.Programs, Heard: p.counter != nil, Until: now + patience,
+	}
 	if !e.alone() && e.members.WithoutLease(now) > patience || !e.asks.Start(&p.ask, now) {
 		p.end(nil, ErrUndecided)
 	}

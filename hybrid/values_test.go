@@ -68,7 +68,9 @@ func (n *simNode) send(request string, then func(answer string, err error)) {
 	words := strings.Fields(request)
 	c := &Call{Slot: keyspace.Slot(words[1]), Request: []byte(request)}
 	if words[0] == "add" {
-		c.Busy = keyspace.Increment{Key: words[1], N: 1, Bound: integer(words[2]), Window: time.Duration(integer(words[3]))}
+		c.Busy = keyspace.Increment{
+			Key: words[1], N: 1, Bound: integer(words[2]), Window: time.Duration(integer(words[3])),
+		}
 		if value, added, ok := n.e.Values().OnCredit(c.Busy); ok {
 			then(addAnswer(value, added), nil)
 			return
@@ -156,7 +158,7 @@ func TestCreditOfACounterEndsWithItsWindow(t *testing.T) {
 	a.answers(1, "add k 100000", 200*ms)
 }
 
-// Six counters get 100 increments a second each, far below their bound. Half of them are so large that they give credit.
+// Six counters get 100 increments a second each, far below their bound. Half are large enough to give credit.
 func TestCountersOutliveAFault(t *testing.T) {
 	for _, row := range []struct {
 		fault      rune

@@ -84,7 +84,8 @@ func check(target string) (own int, err error) {
 
 // list are all packages that the module and its tests need there, each after those that it imports.
 func list(system, arch string) (all []listed, err error) {
-	cmd := exec.Command("go", "list", "-deps", "-test", "-json=Dir,ImportPath,Name,ForTest,GoFiles,ImportMap,Module,Error", "./...")
+	cmd := exec.Command("go", "list", "-deps", "-test",
+		"-json=Dir,ImportPath,Name,ForTest,GoFiles,ImportMap,Module,Error", "./...")
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH="+arch, "CGO_ENABLED=0")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()

@@ -36,7 +36,8 @@ func TestEveryKindHasItsTurn(t *testing.T) {
 			if step.For < shortest || step.For > 2*time.Second {
 				t.Errorf("%v lasts less than %v or more than 2s", step, shortest)
 			}
-			if n := len(step.Nodes); step.Kind != Halves && n != traitOf(step.Kind).victims || step.Kind == Halves && n != 1 {
+			if n := len(step.Nodes); step.Kind != Halves && n != traitOf(step.Kind).victims ||
+				step.Kind == Halves && n != 1 {
 				t.Errorf("%v befalls %d nodes", step, n)
 			}
 			for i, n := range step.Nodes {
@@ -126,8 +127,10 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 		{"three too many in quiet", at(23, time.Second), true},
 		{"another burst in a cut", at(40, 10*time.Second), false},
 		{"two more in a cut", at(60, 10*time.Second), true},
-		{"a burst and one ahead, the second after the cut", slices.Concat(at(20, 8*time.Second), at(20, 12*time.Second)), false},
-		{"the same long after", slices.Concat(at(20, 20*time.Second), at(20, 20*time.Second+100*time.Millisecond)), true},
+		{"a burst and one ahead, the second after the cut",
+			slices.Concat(at(20, 8*time.Second), at(20, 12*time.Second)), false},
+		{"the same long after",
+			slices.Concat(at(20, 20*time.Second), at(20, 20*time.Second+100*time.Millisecond)), true},
 	} {
 		r.broken = nil
 		tr := newTrack(share, "k")
@@ -165,7 +168,8 @@ func TestBadLinesOfLogs(t *testing.T) {
 }
 
 func TestMetricsAreCutAtTheirValue(t *testing.T) {
-	if n, v, ok := cutLast(`jatah_table_entries{kind="a b"} 7`); !ok || n != `jatah_table_entries{kind="a b"}` || v != "7" {
+	if n, v, ok := cutLast(`jatah_table_entries{kind="a b"} 7`); !ok ||
+		n != `jatah_table_entries{kind="a b"}` || v != "7" {
 		t.Errorf("%q %q %v", n, v, ok)
 	}
 	if _, _, ok := cutLast("# HELP x y"); ok {

@@ -385,7 +385,9 @@ func (b *breaker) keys(ctx context.Context, s Step) error {
 	requests := make([]client.Request, 500)
 	for n := 0; time.Now().Before(end) && ctx.Err() == nil; n++ {
 		for i := range requests {
-			requests[i] = client.Request{Limit: floodLimit, Key: client.Key{fmt.Sprintf("%d-%d-%d", s.Number, n, i)}, Cost: 1}
+			requests[i] = client.Request{
+				Limit: floodLimit, Key: client.Key{fmt.Sprintf("%d-%d-%d", s.Number, n, i)}, Cost: 1,
+			}
 		}
 		at := b.c.regular()[n%b.c.size]
 		for _, r := range at.ask.Batch(ctx, requests) {

@@ -70,7 +70,8 @@ func (r *run) judge() (all []finding) {
 		}
 		all = append(all, f)
 		if r.judgesUse() && f.rule.judged && f.use < leastUse {
-			r.brokenf("limit %s: in all quiet periods together %s of r·t were used, less than %s", f.rule.name, percent(f.use), percent(leastUse))
+			r.brokenf("limit %s: in all quiet periods together %s of r·t were used, less than %s",
+				f.rule.name, percent(f.use), percent(leastUse))
 		}
 	}
 	return all
@@ -182,14 +183,16 @@ func (r *run) heldAtOnce() (n int, at time.Duration) {
 		})
 	})
 	if n > maxPermits {
-		r.brokenf("%d permits were held at once at %.3f s, and %d are promised (%s)", n, at.Seconds(), maxPermits, r.around(at, at))
+		r.brokenf("%d permits were held at once at %.3f s, and %d are promised (%s)",
+			n, at.Seconds(), maxPermits, r.around(at, at))
 	}
 	return n, at
 }
 
 // badLine is what no log may have; oddLine what the page shows.
 var (
-	badLine = regexp.MustCompile(`^panic:|state file cannot be used|^fatal error:|WARNING: DATA RACE|level=ERROR msg="?http: panic`)
+	badLine = regexp.MustCompile(
+		`^panic:|state file cannot be used|^fatal error:|WARNING: DATA RACE|level=ERROR msg="?http: panic`)
 	oddLine = regexp.MustCompile(`level=ERROR`)
 )
 

@@ -167,7 +167,8 @@ func (s *schedule) next() Step {
 	s.deck = s.deck[1:]
 	// Short ones are as interesting as long ones: evenly in the logarithm.
 	x := s.rng.Float64()
-	step.For = time.Duration(float64(shortest) * math.Pow(float64(s.longest)/float64(shortest), x)).Round(10 * time.Millisecond)
+	step.For = time.Duration(float64(shortest) * math.Pow(float64(s.longest)/float64(shortest),
+		x)).Round(10 * time.Millisecond)
 	order := s.rng.Perm(s.nodes)
 	step.Nodes = order[:min(traitOf(step.Kind).victims, s.nodes)]
 	if step.Kind == Halves {

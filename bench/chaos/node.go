@@ -130,7 +130,8 @@ func (n *node) writeConfig(join []string, secret string, limits []string, churn 
 	var b strings.Builder
 	// The judge asks from another namespace, and has no token: limits are defined.
 	fmt.Fprintf(&b, "http: %s\nnode: %s\nstate_dir: %s\ninsecure_admin: true\n", n.http, n.member, n.state())
-	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n", n.bind, strings.Join(join, ", "), secret, expect)
+	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n", n.bind,
+		strings.Join(join, ", "), secret, expect)
 	b.WriteString("limits:\n")
 	for _, l := range limits {
 		fmt.Fprintf(&b, "  - %s\n", l)

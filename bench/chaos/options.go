@@ -28,7 +28,8 @@ type Options struct {
 // Defaults are those of a long run.
 func Defaults() Options {
 	return Options{
-		Duration: 30 * time.Minute, Seed: 1, Nodes: 5, Quiet: 8 * time.Second, Longest: 20 * time.Second, Rate: 100, Out: "results", Keys: 1_000_000,
+		Duration: 30 * time.Minute, Seed: 1, Nodes: 5, Quiet: 8 * time.Second, Longest: 20 * time.Second, Rate: 100,
+		Out: "results", Keys: 1_000_000,
 	}
 }
 
@@ -43,11 +44,15 @@ func (o Options) check() error {
 	case o.Nodes < 3 || o.Nodes > 50:
 		return fmt.Errorf("%w: %d nodes; take 3 to 50", ErrOptions, o.Nodes)
 	case o.Quiet < time.Second:
-		return fmt.Errorf("%w: a quiet period of %v; take at least 1s, or one fault runs into the next", ErrOptions, o.Quiet)
+		return fmt.Errorf("%w: a quiet period of %v; take at least 1s, or one fault runs into the next",
+			ErrOptions, o.Quiet)
 	case o.Longest < time.Second || o.Longest > 40*time.Second:
-		return fmt.Errorf("%w: faults of up to %v; take 1s to 40s: what lasts longer than grace, 60s, has other promises", ErrOptions, o.Longest)
+		return fmt.Errorf(
+			"%w: faults of up to %v; take 1s to 40s: what lasts longer than grace, 60s, has other promises",
+			ErrOptions, o.Longest)
 	case o.Rate < 20:
-		return fmt.Errorf("%w: a rate of %d/s; take at least 20, or no fault can be told from noise", ErrOptions, o.Rate)
+		return fmt.Errorf("%w: a rate of %d/s; take at least 20, or no fault can be told from noise",
+			ErrOptions, o.Rate)
 	case o.Keys < 1000:
 		return fmt.Errorf("%w: %d keys; take at least 1000", ErrOptions, o.Keys)
 	}

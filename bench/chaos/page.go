@@ -23,7 +23,8 @@ func (o Options) command() string {
 	} else {
 		fmt.Fprintf(&b, " -duration %v", o.Duration)
 	}
-	fmt.Fprintf(&b, " -seed %d -nodes %d -rate %d -quiet-period %v -longest %v", o.Seed, o.Nodes, o.Rate, o.Quiet, o.Longest)
+	fmt.Fprintf(&b, " -seed %d -nodes %d -rate %d -quiet-period %v -longest %v", o.Seed, o.Nodes, o.Rate,
+		o.Quiet, o.Longest)
 	if o.Faults != nil {
 		fmt.Fprintf(&b, " -faults %s", strings.ReplaceAll(joined(o.Faults), ", ", ","))
 	}
@@ -73,7 +74,8 @@ func (r *run) write(m report.Meta) (page string, err error) {
 }
 
 func (r *run) head(w io.Writer, m report.Meta, what string) {
-	fmt.Fprintf(w, "# %s of %s, commit %s\n\n", strings.ToUpper(what[:1])+what[1:], m.Start.UTC().Format("2006-01-02 15:04 UTC"), m.Commit)
+	fmt.Fprintf(w, "# %s of %s, commit %s\n\n",
+		strings.ToUpper(what[:1])+what[1:], m.Start.UTC().Format("2006-01-02 15:04 UTC"), m.Commit)
 	for i, line := range r.promises() {
 		r.o.Log("%s", line)
 		fmt.Fprintf(w, "%d. %s\n", i+1, line)
@@ -92,7 +94,9 @@ func (r *run) head(w io.Writer, m report.Meta, what string) {
 		fmt.Fprintln(w)
 	}
 	fmt.Fprintf(w, "`%s`; it took %v.\n\n", m.Command, m.Took.Round(time.Second))
-	fmt.Fprintf(w, "- machine: %s, %d processors, memory %s\n- system: %s, %s\n- load average before and after: %s; %s\n", m.Processor, m.Processors, m.Memory,
+	fmt.Fprintf(w,
+		"- machine: %s, %d processors, memory %s\n- system: %s, %s\n- load average before and after: %s; %s\n",
+		m.Processor, m.Processors, m.Memory,
 		m.Kernel, m.Go, m.LoadBefore, m.LoadAfter)
 	network := "a network namespace for each node; faults of the network by iptables"
 	if r.c.lab == nil {
@@ -108,7 +112,8 @@ func (r *run) body(w *strings.Builder, dir, stem string) error {
 	findings := r.judge()
 	held, at := r.heldAtOnce()
 	wrong := r.judgeErrors()
-	fmt.Fprintf(w, "\n%d nodes, %d steps, %d decisions in %v.\n", r.o.Nodes, len(r.steps), r.load.decisions.Load(), (r.ended - r.started).Round(time.Second))
+	fmt.Fprintf(w, "\n%d nodes, %d steps, %d decisions in %v.\n",
+		r.o.Nodes, len(r.steps), r.load.decisions.Load(), (r.ended - r.started).Round(time.Second))
 	excessTable(w, findings)
 	fmt.Fprintf(w, "\nPermits: at most %d of %d were certainly held at once "+
 		"(at %.1f s; outside of halves, loss and blackout), %d taken, %d refused.\n",
@@ -122,27 +127,34 @@ func (r *run) body(w *strings.Builder, dir, stem string) error {
 }
 
 func excessTable(w io.Writer, findings []finding) {
-	fmt.Fprint(w, "\n## Excess\n\nBeyond b + r·t in the worst interval: of the key that is asked for all the time, and of the new keys of which one is asked for by all nodes as each fault begins and ends. "+
-		"`beyond` is what is left when what the promise gives for events is taken away: above 1 it is broken. Below 0: by how much it stayed below.\n\n"+
-		"| limit | r, b | admitted | refused | worst | from – to | beyond | worst of a new key |\n|---|---|---|---|---|---|---|---|\n")
+	fmt.Fprint(w, "\n## Excess\n\nBeyond b + r·t in the worst interval: of the key that is asked for all the time, "+
+		"and of the new keys of which one is asked for by all nodes as each fault begins and ends. "+
+		"`beyond` is what is left when what the promise gives for events is taken away: above 1 it is broken. "+
+		"Below 0: by how much it stayed below.\n\n"+
+		"| limit | r, b | admitted | refused | worst | from – to | beyond | worst of a new key |\n"+
+		"|---|---|---|---|---|---|---|---|\n")
 	for _, f := range findings {
 		flash := "–"
 		if f.flashKey != "" {
 			flash = fmt.Sprintf("%.1f (%s)", f.flash, f.flashKey)
 		}
-		fmt.Fprintf(w, "| %s | %d/s, %d | %d | %d | %.1f | %.1f – %.1f s | %.1f | %s |\n", f.rule.name, f.rule.rate, f.rule.burst, f.admitted, f.denied, f.raw.Tokens,
+		fmt.Fprintf(w, "| %s | %d/s, %d | %d | %d | %.1f | %.1f – %.1f s | %.1f | %s |\n",
+			f.rule.name, f.rule.rate, f.rule.burst, f.admitted, f.denied, f.raw.Tokens,
 			f.raw.From.Seconds(), f.raw.To.Seconds(), f.beyond.Tokens, flash)
 	}
 }
 
 func useTable(w io.Writer, findings []finding) {
-	fmt.Fprint(w, "\n## Use in quiet periods\n\nOf r·t, from 3 s after each recovery until the next fault (1 s where quiet periods are short), without those in which the machine paused a node. "+
-		"Limits that spend ahead repay that first.\n\n| limit | in all | in the worst | at | decided by |\n|---|---|---|---|---|\n")
+	fmt.Fprint(w, "\n## Use in quiet periods\n\nOf r·t, from 3 s after each recovery until the next fault (1 s where "+
+		"quiet periods are short), without those in which the machine paused a node. "+
+		"Limits that spend ahead repay that first.\n\n| limit | in all | in the worst | at | decided by |\n"+
+		"|---|---|---|---|---|\n")
 	for _, f := range findings {
 		if f.rule.offered > 0 && f.rule.offered < 1 || f.rule.offered == 0 && f.rule.name != "all-b" {
 			continue
 		}
-		fmt.Fprintf(w, "| %s | %s | %s | %.1f s | %s |\n", f.rule.name, percent(f.use), percent(f.worst), f.worstAt.Seconds(), counts(f.sources))
+		fmt.Fprintf(w, "| %s | %s | %s | %.1f s | %s |\n",
+			f.rule.name, percent(f.use), percent(f.worst), f.worstAt.Seconds(), counts(f.sources))
 	}
 }
 
@@ -179,7 +191,8 @@ func (r *run) errorTable(w io.Writer, wrong []failure) {
 			order = append(order, line)
 		}
 	}
-	fmt.Fprintf(w, "At nodes that were down, paused or short of files: %s.\n\nAt all others: %s.\n\n", orNone(counts(r.load.errors)), orNone(counts(kinds)))
+	fmt.Fprintf(w, "At nodes that were down, paused or short of files: %s.\n\nAt all others: %s.\n\n",
+		orNone(counts(r.load.errors)), orNone(counts(kinds)))
 	for i, line := range order {
 		if i == 20 {
 			fmt.Fprintf(w, "- and %d more of other moments\n", len(order)-i)
@@ -199,12 +212,14 @@ func orNone(s string) string {
 func (r *run) latencyTable(w io.Writer) {
 	r.load.mu.Lock()
 	defer r.load.mu.Unlock()
-	fmt.Fprint(w, "\n## Latency\n\nOf requests that were answered, as the caller sees it, over HTTP, on this machine with all that ran beside.\n\n"+
+	fmt.Fprint(w, "\n## Latency\n\nOf requests that were answered, as the caller sees it, over HTTP, "+
+		"on this machine with all that ran beside.\n\n"+
 		"| request | when | answers | p50 | p99 | p99.9 | longest |\n|---|---|---|---|---|---|---|\n")
 	for i, when := range []string{"quiet", "faults"} {
 		for _, what := range slices.Sorted(maps.Keys(r.load.quick[i])) {
 			h := r.load.quick[i][what]
-			fmt.Fprintf(w, "| %s | %s | %d | %s | %s | %s | %s |\n", what, when, h.Count(), short(h.Quantile(0.5)), short(h.Quantile(0.99)), short(h.Quantile(0.999)), short(h.Max()))
+			fmt.Fprintf(w, "| %s | %s | %d | %s | %s | %s | %s |\n", what, when, h.Count(), short(h.Quantile(0.5)),
+				short(h.Quantile(0.99)), short(h.Quantile(0.999)), short(h.Max()))
 		}
 	}
 }
@@ -221,7 +236,8 @@ func short(d time.Duration) string {
 }
 
 func (r *run) stepTable(w io.Writer) {
-	fmt.Fprint(w, "\n## Schedule\n\nThe same seed draws the same steps; `recovered`: from the end of the fault until all nodes are ready, see and hear all, and owners decide.\n\n```\n")
+	fmt.Fprint(w, "\n## Schedule\n\nThe same seed draws the same steps; `recovered`: "+
+		"from the end of the fault until all nodes are ready, see and hear all, and owners decide.\n\n```\n")
 	for _, d := range r.steps {
 		fmt.Fprintf(w, "%8.1f s %-45s recovered after %s\n", d.event.from.Seconds(), d.Step, short(d.recovery))
 		for _, n := range d.notes {
@@ -244,9 +260,11 @@ func (r *run) stepTable(w io.Writer) {
 			over++
 		}
 	}
-	fmt.Fprintf(w, "Ends after SIGTERM: %d, the longest took %s, %d took more than %v.\n", len(r.stops), short(longest), over, stopPromise)
+	fmt.Fprintf(w, "Ends after SIGTERM: %d, the longest took %s, %d took more than %v.\n",
+		len(r.stops), short(longest), over, stopPromise)
 	odd := r.scanLogs()
-	fmt.Fprintf(w, "\nLines of level ERROR in the logs, without those about panics and races, of which there must be none: %d kinds.\n\n", len(odd))
+	fmt.Fprintf(w, "\nLines of level ERROR in the logs, without those about panics and races, "+
+		"of which there must be none: %d kinds.\n\n", len(odd))
 	for _, line := range slices.Sorted(maps.Keys(odd)) {
 		fmt.Fprintf(w, "- %d × `%s`\n", odd[line], strings.ReplaceAll(line, "`", "'"))
 	}
@@ -254,8 +272,10 @@ func (r *run) stepTable(w io.Writer) {
 
 // processTable has the memory and more of each process that lived for a while.
 func (r *run) processTable(w io.Writer) {
-	fmt.Fprint(w, "\n## Processes\n\nAt the first and the last sample of each node's last process, and the most of all its processes.\n\n"+
-		"| node | starts | resident | most | live heap | most | goroutines | most | files | most |\n|---|---|---|---|---|---|---|---|---|---|\n")
+	fmt.Fprint(w, "\n## Processes\n\n"+
+		"At the first and the last sample of each node's last process, and the most of all its processes.\n\n"+
+		"| node | starts | resident | most | live heap | most | goroutines | most | files | most |\n"+
+		"|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, n := range r.c.nodes {
 		var first, last sample
 		top := make(map[string]float64)

@@ -28,7 +28,8 @@ func ruleSet(rate int64) []rule {
 		{name: "strict-wait", mode: "strict", fallback: "wait", rate: rate, burst: b, offered: 2.5, judged: true},
 		{name: "strict-share", mode: "strict", fallback: "share", rate: rate, burst: b, offered: 2.5},
 		{name: "split", mode: "split", fallback: "wait", rate: rate, burst: b, offered: 2.5, even: true},
-		{name: "window", algorithm: "sliding_window", mode: "hybrid", fallback: "wait", rate: rate, burst: 4 * rate, offered: 2.5},
+		{name: "window", algorithm: "sliding_window", mode: "hybrid", fallback: "wait", rate: rate,
+			burst: 4 * rate, offered: 2.5},
 		{name: "all-a", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 2, with: "all-b"},
 		{name: "all-b", mode: "hybrid", fallback: "wait", rate: 2 * rate, burst: 2 * b},
 		{name: "light", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 0.2},
@@ -50,9 +51,11 @@ const (
 func (r rule) definition() string {
 	if r.algorithm == "sliding_window" {
 		// The window is burst/rate seconds.
-		return fmt.Sprintf("{name: %s, rate: %d/%ds, algorithm: %s, mode: %s, fallback: %s}", r.name, r.burst, r.burst/r.rate, r.algorithm, r.mode, r.fallback)
+		return fmt.Sprintf("{name: %s, rate: %d/%ds, algorithm: %s, mode: %s, fallback: %s}",
+			r.name, r.burst, r.burst/r.rate, r.algorithm, r.mode, r.fallback)
 	}
-	return fmt.Sprintf("{name: %s, rate: %d/s, burst: %d, mode: %s, fallback: %s}", r.name, r.rate, r.burst, r.mode, r.fallback)
+	return fmt.Sprintf("{name: %s, rate: %d/s, burst: %d, mode: %s, fallback: %s}",
+		r.name, r.rate, r.burst, r.mode, r.fallback)
 }
 
 func (r rule) request(key string) client.Request {

@@ -103,7 +103,8 @@ func Run(ctx context.Context, o Options) (page string, err error) {
 func (r *run) prepare(dir, program string) error {
 	r.rules = ruleSet(r.o.Rate)
 	lines := []string{
-		fmt.Sprintf("{name: %s, algorithm: concurrency, max: %d, ttl: %v, fallback: wait}", permits, maxPermits, permitTTL),
+		fmt.Sprintf("{name: %s, algorithm: concurrency, max: %d, ttl: %v, fallback: wait}",
+			permits, maxPermits, permitTTL),
 		fmt.Sprintf("{name: %s, rate: 10/s, burst: 5}", floodLimit),
 		fmt.Sprintf("{name: %s, rate: 20/d, burst: %d}", keptLimit, keptBurst),
 	}
@@ -242,7 +243,8 @@ func (r *run) step(ctx context.Context, s Step) error {
 	var flashes sync.WaitGroup
 	flash := func(when string) {
 		flashes.Go(func() {
-			r.load.flash(ctx, fmt.Sprintf("flash-%d-%s", s.Number, when), min(2*time.Second, r.o.Quiet/2), r.flashRules())
+			r.load.flash(ctx, fmt.Sprintf("flash-%d-%s", s.Number, when),
+				min(2*time.Second, r.o.Quiet/2), r.flashRules())
 		})
 	}
 	flash("begin")

@@ -192,16 +192,21 @@ func (r *run) remembered(ctx context.Context) (m memory) {
 
 func (r *run) soakBody(w *strings.Builder, dir, stem string) error {
 	r.judgeFlat(w)
-	fmt.Fprintf(w, "\n%d keys were looked at in the end: %d had more tokens than their use leaves, by at most %d; %d had less; %d could not be told.\n",
+	fmt.Fprintf(w, "\n%d keys were looked at in the end: %d had more tokens than their use leaves, by at most %d; "+
+		"%d had less; %d could not be told.\n",
 		r.lost.asked, r.lost.more, r.lost.most, r.lost.less, r.lost.unknown)
 	return r.body(w, dir, stem)
 }
 
 // judgeFlat compares the first plateaus after warm-up with the last.
 func (r *run) judgeFlat(w io.Writer) {
-	fmt.Fprintf(w, "\n%d nodes, %d keys, %d rounds of all keys, %d restarts and crashes, each node in its turn.\n", r.o.Nodes, r.o.Keys, r.walk.passes.Load(), len(r.steps))
-	fmt.Fprintf(w, "\n## Memory\n\nA plateau is sampled when every key has been asked for since the last node came back, so that every node knows again what it is to know: medians over %v, summed over the "+
-		"nodes. A turn is one restart of every node, in the same order and manner as the turn before. Warm-up is the first turn. Growth is from the mean of the second turn to the mean of the last; more than %.0f %% is a failure, "+
+	fmt.Fprintf(w, "\n%d nodes, %d keys, %d rounds of all keys, %d restarts and crashes, each node in its turn.\n",
+		r.o.Nodes, r.o.Keys, r.walk.passes.Load(), len(r.steps))
+	fmt.Fprintf(w, "\n## Memory\n\nA plateau is sampled when every key has been asked for since the last node came "+
+		"back, so that every node knows again what it is to know: medians over %v, summed over the "+
+		"nodes. A turn is one restart of every node, in the same order and manner as the turn before. "+
+		"Warm-up is the first turn. Growth is from the mean of the second turn to the mean of the last; "+
+		"more than %.0f %% is a failure, "+
 		"of goroutines and files only if it is also more than %d.\n\n", restTime, 100*flat, flatFloor)
 	fmt.Fprint(w, "| plateau | after |")
 	for _, m := range soaked() {
@@ -223,7 +228,8 @@ func (r *run) judgeFlat(w io.Writer) {
 	fmt.Fprintln(w)
 	n := r.o.Nodes
 	if len(warm) < 2*n {
-		fmt.Fprintf(w, "%d plateaus after warm-up are too few to judge growth; it takes two turns, %d.\n", len(warm), 2*n)
+		fmt.Fprintf(w, "%d plateaus after warm-up are too few to judge growth; it takes two turns, %d.\n",
+			len(warm), 2*n)
 		return
 	}
 	for _, m := range soaked() {
@@ -233,7 +239,8 @@ func (r *run) judgeFlat(w io.Writer) {
 		}
 		before, after := mean(values[:n]), mean(values[len(values)-n:])
 		growth := after/before - 1
-		fmt.Fprintf(w, "- %s: %.1f at first, %.1f in the end: %+.1f %%; least %.1f, most %.1f\n", m.name, before/m.unit, after/m.unit, 100*growth,
+		fmt.Fprintf(w, "- %s: %.1f at first, %.1f in the end: %+.1f %%; least %.1f, most %.1f\n",
+			m.name, before/m.unit, after/m.unit, 100*growth,
 			slices.Min(values)/m.unit, slices.Max(values)/m.unit)
 		if growth > flat && after-before > m.floor {
 			r.brokenf("%s grew by %.1f %%", m.name, 100*growth)

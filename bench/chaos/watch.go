@@ -91,7 +91,8 @@ func (w *watch) one(ctx context.Context, n *node) {
 	if known && s.values[mPauses] > before.values[mPauses] || !known && s.values[mPauses] > 0 {
 		// A pause is noticed when it is over, so it began some time before.
 		w.paused = append(w.paused, event{
-			from: before.at - patience, to: s.at + time.Second, kind: Pause, times: int(s.values[mPauses] - before.values[mPauses]), nodes: []int{s.node},
+			from: before.at - patience, to: s.at + time.Second, kind: Pause,
+			times: int(s.values[mPauses] - before.values[mPauses]), nodes: []int{s.node},
 		})
 	}
 	w.last[[2]int{s.node, s.start}] = s

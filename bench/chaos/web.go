@@ -23,13 +23,14 @@ type web struct {
 
 // newWeb makes one that dials by a function.
 func newWeb(dial func(context.Context, string, string) (net.Conn, error)) web {
-	return web{young: patience, Transport: &http.Transport{DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dial(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		return &wire{Conn: conn, born: time.Now()}, nil
-	}}}
+	return web{young: patience,
+		Transport: &http.Transport{DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			return &wire{Conn: conn, born: time.Now()}, nil
+		}}}
 }
 
 // wire is a connection that knows whether something came over it.

@@ -27,7 +27,8 @@ func TestABrokenConnectionIsTheServersDoing(t *testing.T) {
 	}()
 	w := newWeb(new(net.Dialer).DialContext)
 	ask := func() error {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+ln.Addr().String(), bytes.NewReader([]byte("x")))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+ln.Addr().String(),
+			bytes.NewReader([]byte("x")))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -38,8 +38,10 @@ func runShort(t *testing.T, s report.Suite) report.Set {
 }
 
 var asked = []string{
-	"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP strict", "jatah HTTP strict, batches of 100", "jatah HTTP hybrid", "jatah HTTP hybrid, batches of 100",
-	"redis_rate", "redis INCR+EXPIRE", "redis token bucket", "gubernator", "gubernator no batching", "gubernator GLOBAL",
+	"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP strict", "jatah HTTP strict, batches of 100",
+	"jatah HTTP hybrid", "jatah HTTP hybrid, batches of 100",
+	"redis_rate", "redis INCR+EXPIRE", "redis token bucket", "gubernator", "gubernator no batching",
+	"gubernator GLOBAL",
 }
 
 func TestSpeedRunsInShortForm(t *testing.T) {
@@ -49,7 +51,8 @@ func TestSpeedRunsInShortForm(t *testing.T) {
 			continue
 		}
 		for _, one := range []struct{ name, unit string }{
-			{"latency p50", "µs"}, {"latency p99", "µs"}, {"decisions callers=64", "decisions/s"}, {"processor time of a decision callers=64", "µs"},
+			{"latency p50", "µs"}, {"latency p99", "µs"}, {"decisions callers=64", "decisions/s"},
+			{"processor time of a decision callers=64", "µs"},
 		} {
 			if got, ok := set.Median("distributed", one.name, one.unit, peer); !ok || got <= 0 {
 				t.Errorf("%s of %s: %v %s, emitted: %v", one.name, peer, got, one.unit, ok)
@@ -57,7 +60,8 @@ func TestSpeedRunsInShortForm(t *testing.T) {
 				t.Logf("%-34s %-42s %12.1f %s", peer, one.name, got, one.unit)
 			}
 		}
-		if got, ok := set.Find("distributed", "throughput against callers", "decisions/s", peer); !ok || len(got.Points) == 0 {
+		if got, ok := set.Find("distributed", "throughput against callers", "decisions/s", peer); !ok ||
+			len(got.Points) == 0 {
 			t.Errorf("no curve of %s", peer)
 		}
 	}

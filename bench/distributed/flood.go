@@ -72,15 +72,24 @@ func floodOf(ctx context.Context, t *target, l load, key string, emit func(repor
 		return err
 	}
 	a := accountOf(tight, took, admissions)
-	emit(report.Sample{Case: "admitted", Peer: t.name, Unit: "admitted/limit", Values: []float64{a.ratio()}, Note: t.note})
-	emit(report.Sample{Case: "worst interval", Peer: t.name, Unit: "excess/burst", Values: []float64{a.excess / float64(tight.burst)}})
-	emit(report.Sample{Case: "asked", Peer: t.name, Unit: "asked/s", Values: []float64{float64(s.calls) / took.Seconds()}, Note: s.spoilt(false)})
+	emit(report.Sample{
+		Case: "admitted", Peer: t.name, Unit: "admitted/limit", Values: []float64{a.ratio()}, Note: t.note,
+	})
+	emit(report.Sample{
+		Case: "worst interval", Peer: t.name, Unit: "excess/burst", Values: []float64{a.excess / float64(tight.burst)},
+	})
+	emit(report.Sample{
+		Case: "asked", Peer: t.name, Unit: "asked/s", Values: []float64{float64(s.calls) / took.Seconds()},
+		Note: s.spoilt(false),
+	})
 	return nil
 }
 
 // flood asks for one key. It returns the counts, the times of the admissions, and the duration. Admissions by a
 // fallback count too.
-func flood(ctx context.Context, t *target, l load, key string) (sum tally, admissions []time.Duration, took time.Duration, err error) {
+func flood(
+	ctx context.Context, t *target, l load, key string,
+) (sum tally, admissions []time.Duration, took time.Duration, err error) {
 	type seen struct {
 		tally
 		admissions []time.Duration

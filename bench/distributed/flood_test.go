@@ -32,7 +32,8 @@ func TestAccountOf(t *testing.T) {
 		{"debt is repaid before the next excess", at(0, 0, 0, 0, 0, 0, 0, 0.3, 0.3), 300 * time.Millisecond, 8, 2},
 	} {
 		a := accountOf(r, one.length, one.admissions)
-		if a.admitted != len(one.admissions) || math.Abs(a.bound-one.bound) > 1e-9 || math.Abs(a.excess-one.excess) > 1e-9 {
+		if a.admitted != len(one.admissions) || math.Abs(a.bound-one.bound) > 1e-9 ||
+			math.Abs(a.excess-one.excess) > 1e-9 {
 			t.Errorf("%s: %+v, want bound %v, excess %v", one.name, a, one.bound, one.excess)
 		}
 	}
@@ -76,7 +77,8 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 		ratioWide, excesWide float64 // how far off they may be
 	}{
 		{"an exact bucket", func(int) (answer, error) { return one(exact.take()), nil }, 1, 0, 0.01, 0.01},
-		{"a bucket for each client", func(c int) (answer, error) { return one(each[c].take()), nil }, 3, 2 + 2*length.Seconds(), 0.01, 0.01},
+		{"a bucket for each client", func(c int) (answer, error) { return one(each[c].take()), nil }, 3,
+			2 + 2*length.Seconds(), 0.01, 0.01},
 		{"the first 1500, half of them by a fallback", func(int) (answer, error) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -96,12 +98,13 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(930 * time.Millisecond) // the bubble's clock begins with a whole second
-			target := &target{name: one.name, clients: 3, batch: 1, take: func(_ context.Context, client int, keys []string) (answer, error) {
-				if len(keys) != 1 || keys[0] != "k" {
-					t.Errorf("asked for %q", keys)
-				}
-				return one.take(client)
-			}}
+			target := &target{name: one.name, clients: 3, batch: 1,
+				take: func(_ context.Context, client int, keys []string) (answer, error) {
+					if len(keys) != 1 || keys[0] != "k" {
+						t.Errorf("asked for %q", keys)
+					}
+					return one.take(client)
+				}}
 			l := load{clients: 3, callers: 8, perSecond: 10_000, length: length}
 			s, admissions, took, err := flood(t.Context(), target, l, "k")
 			if err != nil {
@@ -114,7 +117,8 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 				t.Errorf("%s: %d calls, want %d", one.name, s.calls, n)
 			}
 			a := accountOf(tight, took, admissions)
-			if excess := a.excess / float64(tight.burst); math.Abs(a.ratio()-one.ratio) > one.ratioWide || math.Abs(excess-one.excess) > one.excesWide {
+			if excess := a.excess / float64(tight.burst); math.Abs(a.ratio()-one.ratio) > one.ratioWide ||
+				math.Abs(excess-one.excess) > one.excesWide {
 				t.Errorf("%s: ratio %v, excess %v; want %v, %v", one.name, a.ratio(), excess, one.ratio, one.excess)
 			}
 		})
@@ -124,7 +128,9 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 func TestFloodOfALimiterThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gone := errors.New("gone")
-		target := &target{name: "fails", take: func(context.Context, int, []string) (answer, error) { return answer{}, gone }}
+		target := &target{
+			name: "fails", take: func(context.Context, int, []string) (answer, error) { return answer{}, gone },
+		}
 		if _, _, _, err := flood(t.Context(), target, load{3, 8, 1000, time.Second}, "k"); !errors.Is(err, gone) {
 			t.Errorf("error %v, want %v", err, gone)
 		}
@@ -135,7 +141,9 @@ func TestFloodEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
-		target := &target{name: "any", take: func(context.Context, int, []string) (answer, error) { return one(true), nil }}
+		target := &target{
+			name: "any", take: func(context.Context, int, []string) (answer, error) { return one(true), nil },
+		}
 		_, _, took, err := flood(ctx, target, load{3, 8, 1000, time.Minute}, "k")
 		if !errors.Is(err, context.DeadlineExceeded) || took != 300*time.Millisecond {
 			t.Errorf("after %v: %v", took, err)
@@ -146,7 +154,8 @@ func TestFloodEndsWithItsContext(t *testing.T) {
 func TestFloodRunsInShortForm(t *testing.T) {
 	set := runShort(t, Flood())
 	for _, peer := range []string{
-		"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP hybrid", "redis_rate", "redis INCR+EXPIRE", "redis token bucket",
+		"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP hybrid", "redis_rate", "redis INCR+EXPIRE",
+		"redis token bucket",
 		"gubernator", "gubernator no batching", "gubernator GLOBAL",
 	} {
 		if left(peer) {

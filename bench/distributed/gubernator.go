@@ -36,14 +36,17 @@ func gubernatorTargets(ctx context.Context, g *servers.Group, r rule) ([]*target
 	} {
 		name := fmt.Sprintf("%s-%d", r.name, b.behavior)
 		ask := func(ctx context.Context, client int, key string) (*gubernator.RateLimitResp, error) {
-			res, err := clients[client].GetRateLimits(ctx, &gubernator.GetRateLimitsReq{Requests: []*gubernator.RateLimitReq{{
-				Name: name, UniqueKey: key, Hits: 1, Limit: r.burst, Duration: r.burst * 1000 / r.rate, Behavior: b.behavior,
-			}}})
+			res, err := clients[client].GetRateLimits(ctx,
+				&gubernator.GetRateLimitsReq{Requests: []*gubernator.RateLimitReq{{
+					Name: name, UniqueKey: key, Hits: 1, Limit: r.burst, Duration: r.burst * 1000 / r.rate,
+					Behavior: b.behavior,
+				}}})
 			if err != nil {
 				return nil, err
 			}
 			if len(res.Responses) != 1 {
-				return nil, fmt.Errorf("distributed: gubernator answers one request with %d responses", len(res.Responses))
+				return nil, fmt.Errorf("distributed: gubernator answers one request with %d responses",
+					len(res.Responses))
 			}
 			if text := res.Responses[0].Error; text != "" {
 				return nil, errors.New("distributed: gubernator: " + text)
@@ -62,7 +65,8 @@ func gubernatorTargets(ctx context.Context, g *servers.Group, r rule) ([]*target
 			return nil, err
 		}
 		ts = append(ts, &target{
-			name: b.name, note: b.note + "; " + g.Note + "; gRPC to a process that does not own the key", clients: len(clients), batch: 1, keys: keys, procs: g.Procs,
+			name: b.name, note: b.note + "; " + g.Note + "; gRPC to a process that does not own the key",
+			clients: len(clients), batch: 1, keys: keys, procs: g.Procs,
 			take: func(ctx context.Context, client int, keys []string) (answer, error) {
 				res, err := ask(ctx, client, keys[0])
 				if err != nil {

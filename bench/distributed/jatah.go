@@ -48,13 +48,17 @@ func embed(ctx context.Context, n int, join []string, others int, r rule) (*embe
 
 func (e *embedded) start(ctx context.Context, n int, join []string, others int, r rule) error {
 	for i := range n {
-		node, err := jatah.Open(ctx, jatah.Config{Node: fmt.Sprintf("e%d", i+1), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler)})
+		node, err := jatah.Open(ctx, jatah.Config{
+			Node: fmt.Sprintf("e%d", i+1), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
+		})
 		if err != nil {
 			return err
 		}
 		e.nodes, join = append(e.nodes, node), append(join, node.Addr())
 		for at, m := range modes {
-			l, err := node.Limit(jatah.Limit{Name: fmt.Sprintf("%s-%s", r.name, m), Rate: jatah.PerSecond(r.rate), Burst: r.burst, Mode: m})
+			l, err := node.Limit(jatah.Limit{
+				Name: fmt.Sprintf("%s-%s", r.name, m), Rate: jatah.PerSecond(r.rate), Burst: r.burst, Mode: m,
+			})
 			if err != nil {
 				return err
 			}
@@ -142,7 +146,10 @@ func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode,
 			return nil, err
 		}
 		for _, batch := range batches {
-			t := &target{clients: len(clients), batch: batch, keys: keys, procs: g.Procs, note: fmt.Sprintf("mode %s, the client for Go; %s, asked at a node that does not own the key", m, g.Note)}
+			t := &target{
+				clients: len(clients), batch: batch, keys: keys, procs: g.Procs, note: fmt.Sprintf(
+					"mode %s, the client for Go; %s, asked at a node that does not own the key", m, g.Note),
+			}
 			if batch == 1 {
 				t.name, t.take = fmt.Sprintf("jatah HTTP %s", m), httpTake(clients, limit)
 			} else {

@@ -51,7 +51,9 @@ func (s *tally) check(t *target) error {
 	case s.err != nil:
 		return fmt.Errorf("distributed: %s decided nothing: %w", t.name, s.err)
 	}
-	return fmt.Errorf("distributed: %s allowed nothing, but denied %d although the limit is ample, and %d were decided by a fallback", t.name, s.denied, s.oddAllowed+s.oddDenied)
+	return fmt.Errorf(
+		"distributed: %s allowed nothing, but denied %d although the limit is ample, and %d were decided by a fallback",
+		t.name, s.denied, s.oddAllowed+s.oddDenied)
 }
 
 // spoilt says which part did not count, "" if all did. Where the limit is ample, denials do not.

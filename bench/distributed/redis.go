@@ -51,7 +51,8 @@ func redisTargets(ctx context.Context, g *servers.Group, r rule, clients int) (t
 	}
 	add := func(name, note string, take func(ctx context.Context, client int, key string) (bool, error)) {
 		ts = append(ts, &target{
-			name: name, note: note + "; go-redis at its defaults, " + g.Note, clients: clients, batch: 1, keys: keys, procs: g.Procs,
+			name: name, note: note + "; go-redis at its defaults, " + g.Note, clients: clients, batch: 1,
+			keys: keys, procs: g.Procs,
 			take: func(ctx context.Context, client int, keys []string) (answer, error) {
 				ok, err := take(ctx, client, keys[0])
 				return one(ok), err
@@ -59,11 +60,13 @@ func redisTargets(ctx context.Context, g *servers.Group, r rule, clients int) (t
 		})
 	}
 	limit := redis_rate.Limit{Rate: int(r.rate), Burst: int(r.burst), Period: time.Second}
-	add("redis_rate", "GCRA in a script, Limiter.Allow", func(ctx context.Context, client int, key string) (bool, error) {
-		res, err := rates[client].Allow(ctx, key, limit)
-		return err == nil && res.Allowed == 1, err
-	})
-	add("redis INCR+EXPIRE", "a counter for each second, INCR and EXPIRE in a transaction; a fixed window, up to twice the limit across its edge",
+	add("redis_rate", "GCRA in a script, Limiter.Allow",
+		func(ctx context.Context, client int, key string) (bool, error) {
+			res, err := rates[client].Allow(ctx, key, limit)
+			return err == nil && res.Allowed == 1, err
+		})
+	add("redis INCR+EXPIRE", "a counter for each second, INCR and EXPIRE in a transaction; a fixed window, "+
+		"up to twice the limit across its edge",
 		func(ctx context.Context, client int, key string) (bool, error) {
 			name := "incr:" + key + ":" + strconv.FormatInt(time.Now().Unix(), 10)
 			var count *redis.IntCmd
@@ -74,9 +77,10 @@ func redisTargets(ctx context.Context, g *servers.Group, r rule, clients int) (t
 			})
 			return err == nil && count.Val() <= r.rate, err
 		})
-	add("redis token bucket", "HMGET, HSET and PEXPIRE in a script, EVALSHA", func(ctx context.Context, client int, key string) (bool, error) {
-		n, err := tokenBucket.Run(ctx, dbs[client], []string{"bucket:" + key}, r.rate, r.burst, 1).Int()
-		return n == 1, err
-	})
+	add("redis token bucket", "HMGET, HSET and PEXPIRE in a script, EVALSHA",
+		func(ctx context.Context, client int, key string) (bool, error) {
+			n, err := tokenBucket.Run(ctx, dbs[client], []string{"bucket:" + key}, r.rate, r.burst, 1).Int()
+			return n == 1, err
+		})
 	return ts, stop, nil
 }

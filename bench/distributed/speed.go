@@ -29,21 +29,25 @@ func Speed() report.Suite {
 		Name: "distributed", Doc: speedDoc, Baseline: "jatah strict", Modules: modules, Run: runSpeed,
 		Summary: report.Summary{
 			Title: "Three nodes beside Redis: busy keys",
-			Conditions: "1000 keys, a limit that denies nothing, on loopback. Jatah is embedded, or asked over HTTP.\n" +
+			Conditions: "1000 keys, a limit that denies nothing, on loopback. Jatah is embedded, " +
+				"or asked over HTTP.\n" +
 				"Mode `hybrid` spends credit here. Slow limits and rarely used keys cost as much as `strict`.",
 			Ours:   []string{"jatah hybrid", "jatah strict", "jatah HTTP hybrid"},
 			Others: []string{"redis INCR+EXPIRE", "redis_rate"},
 			Columns: []report.Column{
 				{Label: "median µs, 1 caller", Case: "latency p50", Unit: "µs"},
 				{Label: "p99 µs, 1 caller", Case: "latency p99", Unit: "µs"},
-				{Label: "decisions/s, 64 callers", Case: "decisions callers=64", Unit: "decisions/s", MoreIsBetter: true},
+				{Label: "decisions/s, 64 callers", Case: "decisions callers=64", Unit: "decisions/s",
+					MoreIsBetter: true},
 			},
 		},
 	}
 }
 
 // modules are the peers'; the versions of the programs that are not modules stand in notes.
-var modules = []string{"github.com/go-redis/redis_rate/v10", "github.com/redis/go-redis/v9", "github.com/gubernator-io/gubernator/v2"}
+var modules = []string{
+	"github.com/go-redis/redis_rate/v10", "github.com/redis/go-redis/v9", "github.com/gubernator-io/gubernator/v2",
+}
 
 // speedPlan is how much is measured.
 type speedPlan struct {
@@ -71,7 +75,9 @@ func runSpeed(ctx context.Context, o report.Options, emit func(report.Sample)) (
 }
 
 // measureSpeed gives all targets their turn in each round; who is first alternates, so that a trend favours nobody.
-func measureSpeed(ctx context.Context, ts []*target, p speedPlan, log func(string, ...any), emit func(report.Sample)) error {
+func measureSpeed(
+	ctx context.Context, ts []*target, p speedPlan, log func(string, ...any), emit func(report.Sample),
+) error {
 	for round := range p.rounds {
 		log("round %d of %d", round+1, p.rounds)
 		order := slices.Clone(ts)
@@ -102,7 +108,9 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 		return err
 	}
 	for i, q := range quantiles {
-		one := report.Sample{Case: "latency " + q.name, Peer: t.name, Unit: "µs", Values: []float64{micros(h.Quantile(q.q))}}
+		one := report.Sample{
+			Case: "latency " + q.name, Peer: t.name, Unit: "µs", Values: []float64{micros(h.Quantile(q.q))},
+		}
 		if i == 0 {
 			one.Note = t.note
 		} else if text := s.spoilt(true); i == 1 && text != "" {
@@ -110,7 +118,10 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 		}
 		emit(one)
 	}
-	emit(report.Sample{Case: "latency distribution", Peer: t.name, Unit: "µs", Points: h.Tail(time.Microsecond), X: report.XTail, LogX: true, LogY: true})
+	emit(report.Sample{
+		Case: "latency distribution", Peer: t.name, Unit: "µs", Points: h.Tail(time.Microsecond), X: report.XTail,
+		LogX: true, LogY: true,
+	})
 
 	for _, n := range p.callers {
 		if _, err := together(ctx, t, n, p.warm); err != nil { // opens its connections
@@ -121,14 +132,20 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 			return err
 		}
 		params := map[string]float64{"callers": float64(n)}
-		one := report.Sample{Case: "decisions", Peer: t.name, Unit: "decisions/s", Params: params, Values: []float64{got.perSecond}}
+		one := report.Sample{
+			Case: "decisions", Peer: t.name, Unit: "decisions/s", Params: params, Values: []float64{got.perSecond},
+		}
 		if text := got.spoilt(true); text != "" {
 			one.Note = fmt.Sprintf("%d callers: %s", n, text)
 		}
 		emit(one)
-		emit(report.Sample{Case: "processor time of a decision", Peer: t.name, Unit: "µs", Params: params, Values: []float64{micros(got.cpu)}})
-		emit(report.Sample{Case: "throughput against callers", Peer: t.name, Unit: "decisions/s", Points: []report.Point{{X: float64(n), Y: got.perSecond}},
-			X: "callers", LogX: true, LogY: true})
+		emit(report.Sample{
+			Case: "processor time of a decision", Peer: t.name, Unit: "µs", Params: params,
+			Values: []float64{micros(got.cpu)},
+		})
+		emit(report.Sample{Case: "throughput against callers", Peer: t.name, Unit: "decisions/s",
+			Points: []report.Point{{X: float64(n), Y: got.perSecond}},
+			X:      "callers", LogX: true, LogY: true})
 	}
 	return nil
 }

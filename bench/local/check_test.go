@@ -26,7 +26,9 @@ func results(changed map[[3]string]float64) report.Set {
 	var samples []report.Sample
 	for k, v := range good {
 		if v >= 0 {
-			samples = append(samples, report.Sample{Suite: "local", Case: k[0], Unit: k[1], Peer: k[2], Values: []float64{v}})
+			samples = append(samples, report.Sample{
+				Suite: "local", Case: k[0], Unit: k[1], Peer: k[2], Values: []float64{v},
+			})
 		}
 	}
 	return report.Collect(samples)
@@ -40,7 +42,8 @@ func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
 		want    []string // in one error each
 	}{
 		{"all is well", nil, nil},
-		{"noise", map[[3]string]float64{{"hot1/seq", "cpu ns/op", baseline}: 55, {"keys10k/seq", "allocs/op", baseline}: 0.2}, nil},
+		{"noise", map[[3]string]float64{{"hot1/seq", "cpu ns/op", baseline}: 55,
+			{"keys10k/seq", "allocs/op", baseline}: 0.2}, nil},
 		{"an allocation", map[[3]string]float64{{"hot1/seq", "allocs/op", baseline}: 1},
 			[]string{"hot1/seq: jatah allocates 1.000"}},
 		{"an allocation for denials", map[[3]string]float64{{"denied/seq", "allocs/op", baseline}: 2},

@@ -13,7 +13,8 @@ import (
 func creditSuite() report.Suite {
 	return report.Suite{
 		Name: "credit", Run: runCredit,
-		Doc: "One token of a hot key at one of three nodes in this process, which talk over the loopback interface: a key that the node owns, and one that another node owns, whose credit it spends. seq and par as in the " +
+		Doc: "One token of a hot key at one of three nodes in this process, which talk over the loopback interface: " +
+			"a key that the node owns, and one that another node owns, whose credit it spends. seq and par as in the " +
 			"suite local. cpu ns/op has the work of all three nodes in it. No peer does this.",
 	}
 }
@@ -48,7 +49,9 @@ func runCredit(ctx context.Context, o report.Options, emit func(report.Sample)) 
 }
 
 // spendCredit measures decisions on one key.
-func spendCredit(ctx context.Context, l *jatah.Limiter, key, name string, o report.Options, emit func(report.Sample)) error {
+func spendCredit(
+	ctx context.Context, l *jatah.Limiter, key, name string, o report.Options, emit func(report.Sample),
+) error {
 	s := onCredit(ctx, l)
 	for _, how := range ways() {
 		got, err := s.turn(drawOne(key), how.goroutines, turnLength(o.Short))
@@ -73,7 +76,9 @@ func openCluster(ctx context.Context, n int) (limits []*jatah.Limiter, stop func
 	}
 	var join []string
 	for i := range n {
-		node, err := jatah.Open(ctx, jatah.Config{Node: fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler)})
+		node, err := jatah.Open(ctx, jatah.Config{
+			Node: fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
+		})
 		if err != nil {
 			stop()
 			return nil, nil, err

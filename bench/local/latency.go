@@ -16,9 +16,13 @@ import (
 func latencySuite() report.Suite {
 	return report.Suite{
 		Name: "latency", Run: runLatency,
-		Doc: "The distribution of our own decisions in mode hybrid, on a thousand hot keys of one node, each timed by itself, one after the other on one goroutine. quiet: only the ticks go on, which always do. " +
-			"gc: a full collection every 100 ms. growth: another goroutine brings new keys, a million or as many as come in. join: a second node joins, to which half of the keys move, and leaves again. all: all of it at " +
-			"once. A decision that waits in vain for the new owner, 50 ms by default, is denied for the moment, and counted. The times have a reading of the clock in them, as long as the row clock says: the same loop without a decision. What the machine does to others is in both.",
+		Doc: "The distribution of our own decisions in mode hybrid, on a thousand hot keys of one node, each timed " +
+			"by itself, one after the other on one goroutine. quiet: only the ticks go on, which always do. " +
+			"gc: a full collection every 100 ms. growth: another goroutine brings new keys, a million or as many as " +
+			"come in. join: a second node joins, to which half of the keys move, and leaves again. all: all of it at " +
+			"once. A decision that waits in vain for the new owner, 50 ms by default, is denied for the moment, " +
+			"and counted. The times have a reading of the clock in them, as long as the row clock says: " +
+			"the same loop without a decision. What the machine does to others is in both.",
 	}
 }
 
@@ -35,7 +39,8 @@ type phase struct {
 }
 
 func phases() []phase {
-	return []phase{{name: "quiet"}, {name: "gc", gc: true}, {name: "growth", growth: true}, {name: "join", join: true}, {name: "all", gc: true, growth: true, join: true}}
+	return []phase{{name: "quiet"}, {name: "gc", gc: true}, {name: "growth", growth: true}, {name: "join", join: true},
+		{name: "all", gc: true, growth: true, join: true}}
 }
 
 func runLatency(ctx context.Context, o report.Options, emit func(report.Sample)) error {
@@ -51,8 +56,12 @@ func runLatency(ctx context.Context, o report.Options, emit func(report.Sample))
 				return fmt.Errorf("%s: %w", p.name, err)
 			}
 			emitLatency(p.name, h, emit)
-			emit(report.Sample{Case: "decisions", Peer: p.name, Unit: "count", Plain: true, Values: []float64{float64(h.Count())}})
-			emit(report.Sample{Case: "denied", Peer: p.name, Unit: "count", Plain: true, Values: []float64{float64(denied)}})
+			emit(report.Sample{
+				Case: "decisions", Peer: p.name, Unit: "count", Plain: true, Values: []float64{float64(h.Count())},
+			})
+			emit(report.Sample{
+				Case: "denied", Peer: p.name, Unit: "count", Plain: true, Values: []float64{float64(denied)},
+			})
 		}
 		o.Log("latency: round %d of %d", round+1, o.Rounds)
 		if o.Short {
@@ -70,7 +79,10 @@ func emitLatency(name string, h *report.Histogram, emit func(report.Sample)) {
 	}{{"p50", h.Quantile(0.5)}, {"p99", h.Quantile(0.99)}, {"p99.9", h.Quantile(0.999)}, {"max", h.Max()}} {
 		emit(report.Sample{Case: q.name, Peer: name, Unit: "µs", Values: us(q.d)})
 	}
-	emit(report.Sample{Case: "distribution", Peer: name, Unit: "µs", Points: h.Tail(time.Microsecond), X: report.XTail, LogX: true, LogY: true})
+	emit(report.Sample{
+		Case: "distribution", Peer: name, Unit: "µs", Points: h.Tail(time.Microsecond), X: report.XTail,
+		LogX: true, LogY: true,
+	})
 }
 
 // timeEach calls do again and again for so long and times each call.
@@ -125,12 +137,17 @@ func (p phase) run(ctx context.Context, length time.Duration) (h *report.Histogr
 	return h, denied, joined
 }
 
-func joinLatency(ctx context.Context, network *simnet.Network, name, addr string, join ...string) (*jatah.Node, *jatah.Limiter, error) {
+func joinLatency(
+	ctx context.Context, network *simnet.Network, name, addr string, join ...string,
+) (*jatah.Node, *jatah.Limiter, error) {
 	transport, err := network.Transport(addr)
 	if err != nil {
 		return nil, nil, err
 	}
-	cfg := jatah.Config{Node: name, Transport: transport, Insecure: true, Join: join, Settle: settle, MaxKeys: 2 * newKeys, Logger: slog.New(slog.DiscardHandler)}
+	cfg := jatah.Config{
+		Node: name, Transport: transport, Insecure: true, Join: join, Settle: settle, MaxKeys: 2 * newKeys,
+		Logger: slog.New(slog.DiscardHandler),
+	}
 	node, err := jatah.Open(ctx, cfg)
 	if err != nil {
 		return nil, nil, err

@@ -65,7 +65,10 @@ func runWithKeys(ctx context.Context, p peer, d *draws, keys int, o report.Optio
 	if err != nil {
 		return err
 	}
-	one := report.Sample{Case: "cost", Peer: p.name, Unit: "ns/op", X: "keys", LogX: true, LogY: true, Points: []report.Point{{X: float64(keys), Y: got.per(got.clock)}}}
+	one := report.Sample{
+		Case: "cost", Peer: p.name, Unit: "ns/op", X: "keys", LogX: true, LogY: true,
+		Points: []report.Point{{X: float64(keys), Y: got.per(got.clock)}},
+	}
 	emit(one)
 	return nil
 }

@@ -13,8 +13,12 @@ import (
 func memorySuite() report.Suite {
 	return report.Suite{
 		Name: "memory", Baseline: baseline, Modules: modules(), Run: runMemory,
-		Doc: "What a peer keeps for each key: growth of the objects in the heap after a collection (`/memory/classes/heap/objects:bytes`), less the bytes of the keys themselves, which are strings that nobody else " +
-			"holds. GC: the median of five full collections (`runtime.GC`) with all those keys, and nothing else in the heap; the row nothing is a process without any limiter. new: the time on the clock that the first request of " +
+		Doc: "What a peer keeps for each key: " +
+			"growth of the objects in the heap after a collection (`/memory/classes/heap/objects:bytes`), " +
+			"less the bytes of the keys themselves, which are strings that nobody else " +
+			"holds. GC: the median of five full collections (`runtime.GC`) with all those keys, " +
+			"and nothing else in the heap; the row nothing is a process without any limiter. new: " +
+			"the time on the clock that the first request of " +
 			"each key takes.",
 	}
 }
@@ -59,9 +63,14 @@ func weigh(ctx context.Context, p peer, keys int, emit func(report.Sample)) erro
 	quietHeap()
 	beside := float64(heapObjects()-before) - float64(keyBytes(keys))
 	params := map[string]float64{"keys": float64(keys)}
-	emit(report.Sample{Case: "state", Peer: p.name, Unit: "B/key", Params: params, Values: []float64{beside / float64(keys)}, Note: p.note})
+	emit(report.Sample{
+		Case: "state", Peer: p.name, Unit: "B/key", Params: params,
+		Values: []float64{beside / float64(keys)}, Note: p.note,
+	})
 	emitGC(keys, p.name, emit)
-	emit(report.Sample{Case: "new", Peer: p.name, Unit: "ns/key", Params: params, Values: []float64{float64(took) / float64(keys)}})
+	emit(report.Sample{
+		Case: "new", Peer: p.name, Unit: "ns/key", Params: params, Values: []float64{float64(took) / float64(keys)},
+	})
 	return nil
 }
 
@@ -73,7 +82,10 @@ func emitGC(keys int, peer string, emit func(report.Sample)) {
 		runtime.GC()
 		took = append(took, float64(time.Since(start))/float64(time.Millisecond))
 	}
-	emit(report.Sample{Case: "GC", Peer: peer, Unit: "ms", Params: map[string]float64{"keys": float64(keys)}, Values: []float64{report.Median(took)}})
+	emit(report.Sample{
+		Case: "GC", Peer: peer, Unit: "ms", Params: map[string]float64{"keys": float64(keys)},
+		Values: []float64{report.Median(took)},
+	})
 }
 
 // quietHeap collects until nothing is left to collect: what has finalizers or lies in pools needs a second round.

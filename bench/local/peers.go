@@ -65,18 +65,26 @@ func peers() []peer {
 		ours(smallBurst, jatah.Config{}, jatah.Limit{Burst: 100}, "the same with a burst that gives no credit"),
 		ours("jatah split", member(), jatah.Limit{Mode: jatah.Split}, "mode split, on a network in memory"),
 		{name: "floor", big: true, open: openFloor,
-			note: "what the machine allows: hash, table, key comparison and one compare-and-swap, without clock, refill, growth or API; made for the number of keys"},
+			note: "what the machine allows: hash, table, key comparison and one compare-and-swap, without clock, " +
+				"refill, growth or API; made for the number of keys"},
 		{name: "go-limiter", big: true, open: openGoLimiter,
-			note: "`memorystore` with its defaults but for the limit: a window that refills all at once, so up to twice the limit across its edge; always one token; forgets keys after 12 hours. Its interval is an hour: its ticks lose tokens above some 31 000 per second and interval"},
+			note: "`memorystore` with its defaults but for the limit: a window that refills all at once, " +
+				"so up to twice the limit across its edge; always one token; forgets keys after 12 hours. " +
+				"Its interval is an hour: its ticks lose tokens above some 31 000 per second and interval"},
 		{name: "throttled", big: true, open: openThrottled,
-			note: "GCRA on `memstore`, without a bound for the number of keys, which is quicker than the LRU of its examples; never forgets a key. It tries a compare-and-swap 1000 times before a request fails instead of 10, with which some requests of two goroutines on one key failed"},
+			note: "GCRA on `memstore`, without a bound for the number of keys, which is quicker than the LRU " +
+				"of its examples; never forgets a key. It tries a compare-and-swap 1000 times before a request fails " +
+				"instead of 10, with which some requests of two goroutines on one key failed"},
 		{name: "x/time/rate", open: openXTime,
-			note: "a `rate.Limiter` for each key in a `sync.Map`, as services write it; never forgets a key; says only yes or no"},
+			note: "a `rate.Limiter` for each key in a `sync.Map`, as services write it; never forgets a key; " +
+				"says only yes or no"},
 		{name: "ulule", open: openUlule, note: "memory store with its defaults; a fixed window"},
 		{name: "httprate", open: openHTTPRate,
-			note: "`OnLimit` with its local counter: its only call that counts, which also sets headers of a response; two windows; keeps hashes of 64 bits and no keys"},
+			note: "`OnLimit` with its local counter: its only call that counts, " +
+				"which also sets headers of a response; two windows; keeps hashes of 64 bits and no keys"},
 		{name: "uber", blocks: true, open: openUber,
-			note: "a `ratelimit.Limiter` for each key in a `sync.Map`; it delays and never denies, so it has no denials to measure; never forgets a key"},
+			note: "a `ratelimit.Limiter` for each key in a `sync.Map`; it delays and never denies, " +
+				"so it has no denials to measure; never forgets a key"},
 	}, gubernatorLibrary()...)
 }
 
@@ -122,7 +130,9 @@ func openThrottled(ctx context.Context, q quota, _ int) (*subject, error) {
 		return nil, err
 	}
 	// MaxBurst is what may come besides the first.
-	l, err := throttled.NewGCRARateLimiterCtx(store, throttled.RateQuota{MaxRate: throttled.PerDuration(int(q.tokens), q.per), MaxBurst: int(q.tokens) - 1})
+	l, err := throttled.NewGCRARateLimiterCtx(store, throttled.RateQuota{
+		MaxRate: throttled.PerDuration(int(q.tokens), q.per), MaxBurst: int(q.tokens) - 1,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -98,7 +98,8 @@ func TestDraws(t *testing.T) {
 		}
 	}
 	if len(counts) != 100 || counts["user:0"] > 2*counts["user:99"] {
-		t.Errorf("100 keys evenly: %d different, the first %d times and the last %d", len(counts), counts["user:0"], counts["user:99"])
+		t.Errorf("100 keys evenly: %d different, the first %d times and the last %d",
+			len(counts), counts["user:0"], counts["user:99"])
 	}
 	clear(counts)
 	skewed := draw(1_000_000, zipf)

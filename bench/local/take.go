@@ -15,7 +15,8 @@ func Suites() []report.Suite {
 
 // modules are those of the peers.
 func modules() []string {
-	return []string{"github.com/go-chi/httprate", "github.com/gubernator-io/gubernator/v2", "github.com/sethvargo/go-limiter", "github.com/throttled/throttled/v2",
+	return []string{"github.com/go-chi/httprate", "github.com/gubernator-io/gubernator/v2",
+		"github.com/sethvargo/go-limiter", "github.com/throttled/throttled/v2",
 		"github.com/ulule/limiter/v3", "go.uber.org/ratelimit", "golang.org/x/time"}
 }
 
@@ -103,7 +104,9 @@ func runTake(ctx context.Context, o report.Options, emit func(report.Sample)) er
 }
 
 // measure gives one peer its turn in all cases of the group.
-func (g group) measure(ctx context.Context, p peer, drawn map[spread]*draws, length time.Duration, emit func(report.Sample)) error {
+func (g group) measure(
+	ctx context.Context, p peer, drawn map[spread]*draws, length time.Duration, emit func(report.Sample),
+) error {
 	s, err := p.known(ctx, g.limit, g.keys)
 	if err != nil {
 		return err
@@ -128,7 +131,10 @@ func (g group) measure(ctx context.Context, p peer, drawn map[spread]*draws, len
 				alone = got.per(got.clock)
 				continue
 			}
-			emit(report.Sample{Case: c.name, Peer: p.name, Unit: "gain of two goroutines", Values: []float64{alone / got.per(got.clock)}})
+			emit(report.Sample{
+				Case: c.name, Peer: p.name, Unit: "gain of two goroutines",
+				Values: []float64{alone / got.per(got.clock)},
+			})
 		}
 	}
 	return nil

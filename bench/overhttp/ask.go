@@ -38,7 +38,9 @@ func questions(size, keys int) asking {
 	if size > 1 {
 		a.path = "/v1/batch"
 	}
-	for _, items := range itemsOf(size, keys, func(key string) string { return `{"limit":"api","key":"` + key + `","cost":1}` }) {
+	for _, items := range itemsOf(size, keys, func(key string) string {
+		return `{"limit":"api","key":"` + key + `","cost":1}`
+	}) {
 		body := items[0]
 		if size > 1 {
 			body = `{"takes":[` + strings.Join(items, ",") + `]}`
@@ -76,7 +78,8 @@ func (a asking) sample(ctx context.Context, addr string) ([]byte, error) {
 		return nil, fmt.Errorf("overhttp: %w", err)
 	}
 	if resp.StatusCode != http.StatusOK || bytes.Count(body, []byte(a.allowed)) != a.size {
-		return nil, fmt.Errorf("overhttp: asked for %d decisions, %s answers %s: %s", a.size, addr+a.path, resp.Status, body)
+		return nil, fmt.Errorf("overhttp: asked for %d decisions, %s answers %s: %s",
+			a.size, addr+a.path, resp.Status, body)
 	}
 	resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 	var wire bytes.Buffer

@@ -72,7 +72,8 @@ func (r *rpc) measure(ctx context.Context, length time.Duration) (measurement, e
 	}
 	after, err := r.of.CPU()
 	n := all.Count()
-	return measurement{float64(n) / took.Seconds(), all.Quantile(0.5), all.Quantile(0.99), (after - before) / time.Duration(n)}, err
+	return measurement{float64(n) / took.Seconds(), all.Quantile(0.5), all.Quantile(0.99),
+		(after - before) / time.Duration(n)}, err
 }
 
 // ask fails if not all is allowed.
@@ -82,7 +83,8 @@ func (r *rpc) ask(ctx context.Context, ask *gubernator.GetRateLimitsReq) error {
 		return fmt.Errorf("overhttp: gubernator: %w", err)
 	}
 	if len(res.Responses) != len(ask.Requests) {
-		return fmt.Errorf("overhttp: gubernator answers %d requests with %d responses", len(ask.Requests), len(res.Responses))
+		return fmt.Errorf("overhttp: gubernator answers %d requests with %d responses",
+			len(ask.Requests), len(res.Responses))
 	}
 	for _, one := range res.Responses {
 		if one.Error != "" || one.Status != gubernator.Status_UNDER_LIMIT {

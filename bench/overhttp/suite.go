@@ -22,7 +22,10 @@ denies. "µs of processor time" is that of the server alone, for one request.`
 
 // Suite is the suite of decisions over HTTP.
 func Suite() report.Suite {
-	return report.Suite{Name: "http", Doc: doc, Baseline: bareName, Modules: []string{"github.com/gubernator-io/gubernator/v2"}, Run: run, Check: check}
+	return report.Suite{
+		Name: "http", Doc: doc, Baseline: bareName, Modules: []string{"github.com/gubernator-io/gubernator/v2"},
+		Run: run, Check: check,
+	}
 }
 
 const (
@@ -46,7 +49,10 @@ func check(s report.Set) []error {
 		return []error{errors.New("http: not measured beside the bare handler")}
 	}
 	if ours > most*bare {
-		return []error{fmt.Errorf("http: a take costs the node %.1f µs of processor time, more than %d times what it costs a bare handler, %.1f µs", ours, most, bare)}
+		return []error{
+			fmt.Errorf("http: a take costs the node %.1f µs of processor time, "+
+				"more than %d times what it costs a bare handler, %.1f µs", ours, most, bare),
+		}
 	}
 	return nil
 }
@@ -100,7 +106,10 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 
 func (t target) emit(m measurement, emit func(report.Sample)) {
 	micros := func(d time.Duration) []float64 { return []float64{float64(d) / float64(time.Microsecond)} }
-	emit(report.Sample{Case: t.kase, Peer: t.name, Unit: "decisions/s", Values: []float64{m.perSecond * float64(t.decisions)}, Note: t.note})
+	emit(report.Sample{
+		Case: t.kase, Peer: t.name, Unit: "decisions/s",
+		Values: []float64{m.perSecond * float64(t.decisions)}, Note: t.note,
+	})
 	emit(report.Sample{Case: t.kase + ", p50", Peer: t.name, Unit: "µs", Values: micros(m.p50)})
 	emit(report.Sample{Case: t.kase + ", p99", Peer: t.name, Unit: "µs", Values: micros(m.p99)})
 	emit(report.Sample{Case: t.kase + timeCase, Peer: t.name, Unit: "µs", Values: micros(m.cpu)})
@@ -162,13 +171,15 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 			all = append(all, wrked{"gubernator HTTP", "its gateway; " + g.Note, g.HTTP[0], g.Procs[0], theirs})
 		}
 		for _, one := range all {
-			file, err := writeScript(o.Dir, fmt.Sprintf("%s-%d", filepath.Base(one.ask.path), c.size), one.ask.path, one.ask.bodies)
+			file, err := writeScript(o.Dir, fmt.Sprintf("%s-%d", filepath.Base(one.ask.path), c.size),
+				one.ask.path, one.ask.bodies)
 			if err != nil {
 				return nil, err
 			}
-			ts = append(ts, target{c.name, one.name, one.note, c.size, func(ctx context.Context, length time.Duration) (measurement, error) {
-				return runWrk(ctx, file, one.addr, one.of, length)
-			}})
+			ts = append(ts, target{c.name, one.name, one.note, c.size,
+				func(ctx context.Context, length time.Duration) (measurement, error) {
+					return runWrk(ctx, file, one.addr, one.of, length)
+				}})
 		}
 		if g == nil {
 			continue
@@ -177,7 +188,9 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 		if err != nil {
 			return nil, err
 		}
-		ts = append(ts, target{c.name, "gubernator gRPC", "asked by this program instead of wrk; " + g.Note, c.size, rpc.measure})
+		ts = append(ts, target{
+			c.name, "gubernator gRPC", "asked by this program instead of wrk; " + g.Note, c.size, rpc.measure,
+		})
 	}
 	return ts, nil
 }
@@ -193,7 +206,8 @@ func startBare(ctx context.Context, dir, program string, reply []byte) (*proc.Pr
 		return nil, "", fmt.Errorf("overhttp: %w", err)
 	}
 	p, err := proc.Start(ctx, proc.Spec{
-		Program: program, Args: []string{"-listen", addrs[0], "-reply", file}, Dir: dir, Ready: proc.HTTPReady("http://" + addrs[0]),
+		Program: program, Args: []string{"-listen", addrs[0], "-reply", file}, Dir: dir,
+		Ready: proc.HTTPReady("http://" + addrs[0]),
 	})
 	return p, addrs[0], err
 }

@@ -70,7 +70,8 @@ func runWrk(ctx context.Context, file, addr string, of *proc.Process, length tim
 	if err != nil {
 		return measurement{}, err
 	}
-	cmd := exec.CommandContext(ctx, wrkProgram, "--latency", "-t", "1", "-c", strconv.Itoa(connections), "--timeout", "20s",
+	cmd := exec.CommandContext(ctx, wrkProgram, "--latency", "-t", "1", "-c", strconv.Itoa(connections),
+		"--timeout", "20s",
 		"-d", strconv.Itoa(int(length.Seconds()))+"s", "-s", file, "http://"+addr)
 	out, err := cmd.CombinedOutput()
 	if err != nil {

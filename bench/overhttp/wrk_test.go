@@ -33,7 +33,9 @@ func TestParseWrk(t *testing.T) {
 }
 
 func TestParseWrkRefusesARunWithFailures(t *testing.T) {
-	for _, line := range []string{"  Non-2xx or 3xx responses: 12", "  Socket errors: connect 0, read 3, write 0, timeout 0"} {
+	for _, line := range []string{
+		"  Non-2xx or 3xx responses: 12", "  Socket errors: connect 0, read 3, write 0, timeout 0",
+	} {
 		_, _, err := parseWrk(strings.Replace(wrkSays, "Requests/sec", line+"\nRequests/sec", 1))
 		if err == nil || !strings.Contains(err.Error(), strings.TrimSpace(line)) {
 			t.Errorf("%q: error %v", line, err)
@@ -74,7 +76,8 @@ func TestSuiteRunsInShortForm(t *testing.T) {
 			if !ok || perSecond <= 0 || p99 <= 0 || cpu < 0 {
 				t.Errorf("%s of %s: %v/s, p99 %v µs, processor time %v µs", kase, peer, perSecond, p99, cpu)
 			}
-			t.Logf("%-14s %-16s %10.0f decisions/s, p99 %8.0f µs, %6.1f µs of processor time per request", kase, peer, perSecond, p99, cpu)
+			t.Logf("%-14s %-16s %10.0f decisions/s, p99 %8.0f µs, %6.1f µs of processor time per request",
+				kase, peer, perSecond, p99, cpu)
 		}
 	}
 }

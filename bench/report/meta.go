@@ -35,8 +35,10 @@ type Meta struct {
 
 // Look describes this machine, this program and the commit of the working directory. Missing facts are "unknown".
 func Look(ctx context.Context, suites []Suite, o Options) Meta {
-	m := Meta{Start: time.Now(), Commit: commit(ctx), Command: "go run ./cmd/all " + strings.Join(os.Args[1:], " "), Rounds: o.Rounds, Short: o.Short,
-		Processor: field("/proc/cpuinfo", "model name"), Processors: runtime.GOMAXPROCS(0), Memory: field("/proc/meminfo", "MemTotal"),
+	m := Meta{Start: time.Now(), Commit: commit(ctx), Command: "go run ./cmd/all " + strings.Join(os.Args[1:], " "),
+		Rounds: o.Rounds, Short: o.Short,
+		Processor: field("/proc/cpuinfo", "model name"), Processors: runtime.GOMAXPROCS(0),
+		Memory: field("/proc/meminfo", "MemTotal"),
 		Kernel: kernel(), Go: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, LoadBefore: Load()}
 	m.Command = strings.TrimSpace(m.Command)
 	m.Versions = versions(suites)

@@ -20,15 +20,23 @@ func sampleSuite() Suite {
 		for round := range o.Rounds {
 			r := float64(round)
 			emit(Sample{Case: "hot", Peer: "ours", Unit: "ns/op", Values: []float64{20 + r}, Note: "alone"})
-			emit(Sample{Case: "hot", Peer: "theirs", Unit: "ns/op", Values: []float64{84 - 4*r}, Note: "as in its README"})
+			emit(Sample{
+				Case: "hot", Peer: "theirs", Unit: "ns/op", Values: []float64{84 - 4*r}, Note: "as in its README",
+			})
 			emit(Sample{Case: "hot", Peer: "ours", Unit: "allocs/op", Plain: true, Values: []float64{r}})
 			emit(Sample{Case: "hot", Peer: "theirs", Unit: "allocs/op", Plain: true, Values: []float64{9}})
 			emit(Sample{Case: "cold", Peer: "theirs", Unit: "ns/op", Values: []float64{12345678}})
 			for _, callers := range []float64{1, 4} {
-				emit(Sample{Case: "take", Peer: "ours", Unit: "/s", Params: map[string]float64{"callers": callers}, Values: []float64{callers * 1000}})
+				emit(Sample{
+					Case: "take", Peer: "ours", Unit: "/s", Params: map[string]float64{"callers": callers},
+					Values: []float64{callers * 1000},
+				})
 			}
 			for _, peer := range []string{"ours", "theirs"} {
-				emit(Sample{Case: "throughput", Peer: peer, Unit: "/s", X: "callers", LogX: true, Points: []Point{{4, 400 + r}, {1, 100 - r}}})
+				emit(Sample{
+					Case: "throughput", Peer: peer, Unit: "/s", X: "callers", LogX: true,
+					Points: []Point{{4, 400 + r}, {1, 100 - r}},
+				})
 			}
 		}
 		return nil
@@ -50,8 +58,10 @@ func collected(t *testing.T, suites ...Suite) []Sample {
 
 func TestPage(t *testing.T) {
 	dir := t.TempDir()
-	m := Meta{Start: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Took: 61 * time.Second, Commit: "abc123", Command: "go run ./cmd/all -short", Rounds: 3, Short: true,
-		Processor: "A Processor", Processors: 2, Memory: "3 kB", Kernel: "Linux 1", Go: "go1", LoadBefore: "0 0 0", LoadAfter: "1 1 1", Versions: []string{"example.org/peer v1.2.3"}}
+	m := Meta{Start: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Took: 61 * time.Second, Commit: "abc123",
+		Command: "go run ./cmd/all -short", Rounds: 3, Short: true,
+		Processor: "A Processor", Processors: 2, Memory: "3 kB", Kernel: "Linux 1", Go: "go1", LoadBefore: "0 0 0",
+		LoadAfter: "1 1 1", Versions: []string{"example.org/peer v1.2.3"}}
 	name, err := Write(dir, m, []Suite{sampleSuite(), {Name: "idle"}}, collected(t, sampleSuite()))
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +133,8 @@ func TestCollect(t *testing.T) {
 		t.Error("a median of a curve, which has points and no values")
 	}
 	one, _ := set.Find("demo", "throughput", "/s", "ours")
-	if want := []Point{{1, 99}, {4, 401}}; len(one.Points) != 2 || one.Points[0] != want[0] || one.Points[1] != want[1] {
+	if want := []Point{{1, 99}, {4, 401}}; len(one.Points) != 2 || one.Points[0] != want[0] ||
+		one.Points[1] != want[1] {
 		t.Errorf("points %v, want %v", one.Points, want)
 	}
 }
@@ -143,7 +154,9 @@ func TestMedian(t *testing.T) {
 }
 
 func TestNumber(t *testing.T) {
-	for v, want := range map[float64]string{0: "0", 0.0004: "0.000", -0.0001: "0.000", 0.001: "0.001", 0.01234: "0.012", 1: "1", 14.16: "14.2", 123.4: "123", 9999: "9999", 12345678: "12\u00a0345\u00a0678", 123456: "123\u00a0456", -12345: "-12\u00a0345", -123456: "-123\u00a0456",
+	for v, want := range map[float64]string{0: "0", 0.0004: "0.000", -0.0001: "0.000", 0.001: "0.001", 0.01234: "0.012",
+		1: "1", 14.16: "14.2", 123.4: "123", 9999: "9999", 12345678: "12\u00a0345\u00a0678", 123456: "123\u00a0456",
+		-12345: "-12\u00a0345", -123456: "-123\u00a0456",
 		math.Inf(1): "–"} {
 		if got := number(v); got != want {
 			t.Errorf("number(%v) = %q, want %q", v, got, want)
@@ -188,7 +201,8 @@ func TestAFailingSuiteEndsNoOther(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := RunSuites(ctx, []Suite{sampleSuite()}, Options{Rounds: 1, Log: t.Logf}); !errors.Is(err, context.Canceled) {
+	if _, err := RunSuites(ctx, []Suite{sampleSuite()}, Options{Rounds: 1, Log: t.Logf}); !errors.Is(err,
+		context.Canceled) {
 		t.Errorf("a suite ran though the context had ended: %v", err)
 	}
 }

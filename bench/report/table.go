@@ -66,7 +66,8 @@ func split(s Set, suite string, wanted func(Sample) bool, most int) []table {
 // markdown has a row for each peer and a column for each case. A cell has the median, the range and the ratio.
 func (t table) markdown(baseline string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "| %s | %s |\n|---|%s\n", t.unit, strings.Join(t.cases, " | "), strings.Repeat("---|", len(t.cases)))
+	fmt.Fprintf(&b, "| %s | %s |\n|---|%s\n", t.unit, strings.Join(t.cases, " | "),
+		strings.Repeat("---|", len(t.cases)))
 	for _, peer := range t.peers {
 		fmt.Fprintf(&b, "| %s |", peer)
 		for _, c := range t.cases {

@@ -54,7 +54,8 @@ func (m Meta) head(b *strings.Builder) {
 	if m.Short {
 		b.WriteString("**A short run: the numbers only show that everything works.**\n\n")
 	}
-	fmt.Fprintf(b, "`%s`; %d rounds in which all peers take turns; it took %v.\n\n", m.Command, m.Rounds, m.Took.Round(1e9))
+	fmt.Fprintf(b, "`%s`; %d rounds in which all peers take turns; it took %v.\n\n",
+		m.Command, m.Rounds, m.Took.Round(1e9))
 	for _, row := range [][2]string{
 		{"machine", fmt.Sprintf("%s, %d processors, memory %s", m.Processor, m.Processors, m.Memory)},
 		{"system", m.Kernel + ", " + m.Go},

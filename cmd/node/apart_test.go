@@ -19,9 +19,11 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 		}
 	}
 	place := lastingPorts(t, 1)[0]
-	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--join", place, "--secret-file", filepath.Join(dir, "ab"), "--limit", "api=10/s")
+	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--join", place, "--secret-file",
+		filepath.Join(dir, "ab"), "--limit", "api=10/s")
 	old.waitReady()
-	apart := startServer(t, "--node", "n2", "--bind", place, "--secret-file", filepath.Join(dir, "ba"), "--limit", "api=10/s")
+	apart := startServer(t, "--node", "n2", "--bind", place, "--secret-file", filepath.Join(dir, "ba"),
+		"--limit", "api=10/s")
 	entry := apart.waitLog("starting again, to join the cluster that was there before")
 	if entry["member"] != "n1" || entry["address"] != old.bind {
 		t.Errorf("%v", entry)
@@ -46,15 +48,18 @@ func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 		}
 		return file
 	}
-	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--secret-file", write("old", a), "--limit", "api=10/s")
+	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--secret-file", write("old", a),
+		"--limit", "api=10/s")
 	old.waitReady()
-	apart := startServer(t, "--node", "n2", "--bind", "127.0.0.1:0", "--secret-file", write("apart", b), "--limit", "api=10/s")
+	apart := startServer(t, "--node", "n2", "--bind", "127.0.0.1:0", "--secret-file", write("apart", b),
+		"--limit", "api=10/s")
 	apart.waitReady()
 	write("old", c)
 	write("apart", c)
 	old.waitLog("secrets changed")
 	apart.waitLog("secrets changed")
-	between := startServer(t, "--node", "n3", "--bind", "127.0.0.1:0", "--join", old.bind+","+apart.bind, "--secret-file", write("between", c), "--limit", "api=10/s")
+	between := startServer(t, "--node", "n3", "--bind", "127.0.0.1:0", "--join", old.bind+","+apart.bind,
+		"--secret-file", write("between", c), "--limit", "api=10/s")
 	apart.waitLog("starting again, to join the cluster that was there before")
 	wait(t, "three members being seen", func() bool { return len(old.members("alive")) == 3 })
 	terminate(t, between)

@@ -87,14 +87,17 @@ func TestNodesStartInKubernetes(t *testing.T) {
 					continue
 				}
 				headless++
-				if protocols := len(o.Spec.Ports); !o.Spec.PublishNotReadyAddresses || protocols != 2 || o.Spec.Ports[0].Protocol == o.Spec.Ports[1].Protocol {
-					t.Errorf("%s: %s hides nodes that are joining, or has not both protocols: %+v", path, o.Metadata.Name, o.Spec)
+				if protocols := len(o.Spec.Ports); !o.Spec.PublishNotReadyAddresses || protocols != 2 ||
+					o.Spec.Ports[0].Protocol == o.Spec.Ports[1].Protocol {
+					t.Errorf("%s: %s hides nodes that are joining, or has not both protocols: %+v",
+						path, o.Metadata.Name, o.Spec)
 				}
 			case "StatefulSet", "Deployment":
 				pods++
 				s := o.Spec.Template.Spec
 				if s.EnableServiceLinks == nil || *s.EnableServiceLinks || s.Grace < 15 {
-					t.Errorf("%s: %s gives nodes variables of services, or too little time to leave: %+v", path, o.Metadata.Name, s)
+					t.Errorf("%s: %s gives nodes variables of services, or too little time to leave: %+v",
+						path, o.Metadata.Name, s)
 				}
 				for _, c := range append(s.Containers, s.InitContainers...) {
 					if c.Name != "jatah" {
@@ -165,11 +168,14 @@ func TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys(t *testing.T) {
 		return mib
 	}
 	for path, forms := range map[string][3]string{
-		"compose.yaml":                {`mem_limit: (\d+)m`, `JATAH_MAX_MEMORY: (\d+)MiB`, `GOMEMLIMIT: (\d+)MiB`},
-		"kubernetes/statefulset.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`, `GOMEMLIMIT, value: (\d+)MiB`},
-		"kubernetes/sidecar.yaml":     {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`, `GOMEMLIMIT, value: (\d+)MiB`},
-		"helm/jatah/values.yaml":      {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`, `(?m)^goMemLimit: (\d+)MiB`},
-		"jatah.service":               {`MemoryMax=(\d+)M`, `JATAH_MAX_MEMORY=(\d+)MiB`, `GOMEMLIMIT=(\d+)MiB`},
+		"compose.yaml": {`mem_limit: (\d+)m`, `JATAH_MAX_MEMORY: (\d+)MiB`, `GOMEMLIMIT: (\d+)MiB`},
+		"kubernetes/statefulset.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
+			`GOMEMLIMIT, value: (\d+)MiB`},
+		"kubernetes/sidecar.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
+			`GOMEMLIMIT, value: (\d+)MiB`},
+		"helm/jatah/values.yaml": {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`,
+			`(?m)^goMemLimit: (\d+)MiB`},
+		"jatah.service": {`MemoryMax=(\d+)M`, `JATAH_MAX_MEMORY=(\d+)MiB`, `GOMEMLIMIT=(\d+)MiB`},
 	} {
 		b, err := os.ReadFile(filepath.Join("../../deploy", path))
 		if err != nil {
@@ -192,7 +198,8 @@ func TestTheImageIsAskedForItsHealthByACommandThatExists(t *testing.T) {
 	if m == nil {
 		t.Fatal("no health check")
 	}
-	if code, out, _ := runCommand(nil, string(m[1]), "-h"); code != 0 || !strings.Contains(out, "usage: jatah "+string(m[1])) {
+	if code, out, _ := runCommand(nil, string(m[1]), "-h"); code != 0 ||
+		!strings.Contains(out, "usage: jatah "+string(m[1])) {
 		t.Errorf("%s: code %d, %s", m[1], code, out)
 	}
 }
@@ -223,7 +230,8 @@ func TestTheUnitIsAccepted(t *testing.T) {
 		t.Skip("systemd-analyze is older than 250")
 	}
 	// In tenths; 1.3 when this was written.
-	if out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=15", "--no-pager", unit).CombinedOutput(); err != nil {
+	if out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=15", "--no-pager",
+		unit).CombinedOutput(); err != nil {
 		t.Errorf("security: %v\n%s", err, out)
 	}
 }

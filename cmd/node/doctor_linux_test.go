@@ -28,7 +28,8 @@ func TestDoctorNamesAClosedDirection(t *testing.T) {
 			return false
 		}
 		for _, f := range v.Findings {
-			if f.Check == "packets" && strings.HasPrefix(f.Problem, "UDP packets from n1 do not arrive at n2; TCP does.") &&
+			if f.Check == "packets" &&
+				strings.HasPrefix(f.Problem, "UDP packets from n1 do not arrive at n2; TCP does.") &&
 				strings.Contains(f.Advice, "Open UDP from "+r.nodes[0].server().bind+" to "+r.nodes[1].server().bind) {
 				return true
 			}

@@ -40,7 +40,8 @@ func freeAddress(t *testing.T) string {
 
 func TestDoctorTellsWhatTheClusterSays(t *testing.T) {
 	const sick = `{"node":"n1","answered":["n1","n2"],"missing":["n3"],"findings":[` +
-		`{"check":"packets","level":"problem","nodes":["n1","n2"],"problem":"UDP packets from n1 do not arrive at n2; TCP does.","advice":"Open UDP."},` +
+		`{"check":"packets","level":"problem","nodes":["n1","n2"],"problem":"UDP packets from n1 do not arrive at ` +
+		`n2; TCP does.","advice":"Open UDP."},` +
 		`{"check":"buffer","level":"note","nodes":["n\u001b1"],"problem":"n\u001b1 asked.","advice":"Set it."}]}`
 	for _, c := range []struct {
 		status int
@@ -48,12 +49,16 @@ func TestDoctorTellsWhatTheClusterSays(t *testing.T) {
 		code   int
 		want   []string
 	}{
-		{200, `{"node":"n1","answered":["n1"],"missing":[],"findings":[]}`, 0, []string{"asked n1 at http://127.0.0.1:", "1 of 1 nodes answered", "all is well"}},
-		{200, sick, exitFailed, []string{"2 of 3 nodes answered, not n3", "problem (packets): UDP packets from n1 do not arrive at n2; TCP does.\n  Open UDP.", "note (buffer): n?1 asked.", "1 problem, 1 note"}},
+		{200, `{"node":"n1","answered":["n1"],"missing":[],"findings":[]}`, 0,
+			[]string{"asked n1 at http://127.0.0.1:", "1 of 1 nodes answered", "all is well"}},
+		{200, sick, exitFailed, []string{"2 of 3 nodes answered, not n3",
+			"problem (packets): UDP packets from n1 do not arrive at n2; TCP does.\n  Open UDP.",
+			"note (buffer): n?1 asked.", "1 problem, 1 note"}},
 		{200, strings.Replace(sick, "problem", "note", 1), 0, []string{"no problem, 2 notes"}},
 		{200, `hello`, exitUsage, []string{"is no diagnosis"}},
 		{404, `{"detail":"There is nothing at \"/v1/doctor\""}`, exitUsage, []string{"without a doctor: update it"}},
-		{503, `{"detail":"This node is joining the cluster."}`, exitFailed, []string{"problem (members)", "This node is joining the cluster", "/readyz"}},
+		{503, `{"detail":"This node is joining the cluster."}`, exitFailed,
+			[]string{"problem (members)", "This node is joining the cluster", "/readyz"}},
 		{500, ``, exitUsage, []string{"500"}},
 	} {
 		node := &answering{status: c.status, body: c.body}
@@ -70,13 +75,15 @@ func TestDoctorTellsWhatTheClusterSays(t *testing.T) {
 		if c.body == sick {
 			code, out, _ := runCommand(nil, "doctor", "--addr", server.URL, "--json")
 			var v visit
-			if err := json.Unmarshal([]byte(out), &v); err != nil || code != exitFailed || v.Node != "n1" || v.Addr != server.URL || len(v.Findings) != 2 || v.Missing[0] != "n3" {
+			if err := json.Unmarshal([]byte(out), &v); err != nil || code != exitFailed || v.Node != "n1" ||
+				v.Addr != server.URL || len(v.Findings) != 2 || v.Missing[0] != "n3" {
 				t.Errorf("code %d: %s (%v)", code, out, err)
 			}
 		}
 		server.Close()
 	}
-	if code, _, err := runCommand(nil, "doctor", "--addr", freeAddress(t)); code != exitUsage || !strings.Contains(err, "no answer") {
+	if code, _, err := runCommand(nil, "doctor", "--addr", freeAddress(t)); code != exitUsage ||
+		!strings.Contains(err, "no answer") {
 		t.Errorf("nobody there: code %d, %s", code, err)
 	}
 }
@@ -99,16 +106,21 @@ func TestDoctorLooksAtAFile(t *testing.T) {
 	}{
 		{"well", inCluster("  secret_file: "+secret+"\n") + limit, 0, ""},
 		{"mistakes", "https: x\nlimits: [{name: api}]\n", exitFailed, "problem (config): "},
-		{"open secret", inCluster("  secret_file: "+open+"\n") + limit, exitFailed, "Every user of this machine can read " + open},
+		{"open secret", inCluster("  secret_file: "+open+"\n") + limit, exitFailed,
+			"Every user of this machine can read " + open},
 		{"insecure", inCluster("  insecure: true\n") + limit, exitFailed, "cluster.insecure is set"},
-		{"insecure and encrypted", inCluster("  insecure: true\n  secrets: [MDEyMzQ1Njc4OWFiY2RlZg==]\n") + limit, 0, ""},
+		{"insecure and encrypted",
+			inCluster("  insecure: true\n  secrets: [MDEyMzQ1Njc4OWFiY2RlZg==]\n") + limit, 0, ""},
 		{"short grace", inCluster("  grace: 5s\n") + limit, exitFailed, "grace is 5s"},
 		{"long ask", inCluster("  ask_timeout: 3s\n") + limit, exitFailed, "ask_timeout is 3s"},
 		{"expect", inCluster("  expect: 1\n") + limit, exitFailed, "join lists 2 addresses and expect is 1"},
-		{"no name", "http: " + http + "\nstate_dir: " + dir + "\n" + limit, exitFailed, "state_dir is set and node is not"},
-		{"no such name", head + "cluster:\n  bind: 127.0.0.1:0\n  join: [nobody.invalid, 127.0.0.1:1]\n" + limit, exitFailed, "nobody.invalid in join cannot be looked up"},
+		{"no name", "http: " + http + "\nstate_dir: " + dir + "\n" + limit, exitFailed,
+			"state_dir is set and node is not"},
+		{"no such name", head + "cluster:\n  bind: 127.0.0.1:0\n  join: [nobody.invalid, 127.0.0.1:1]\n" + limit,
+			exitFailed, "nobody.invalid in join cannot be looked up"},
 		{"allow", head + "limits: [{name: api, rate: 1/s, fallback: allow}]\n", exitFailed, "everything passes"},
-		{"split", inCluster("") + "limits: [{name: api, rate: 1/s, mode: split}]\n", exitFailed, "of 2 nodes some have nothing"},
+		{"split", inCluster("") + "limits: [{name: api, rate: 1/s, mode: split}]\n", exitFailed,
+			"of 2 nodes some have nothing"},
 		{"dry run", head + "limits: [{name: api, rate: 1/s, dry_run: true}]\n", 0, "counts and refuses nothing"},
 		{"deny all", head + "limits: [{name: api, rate: 0/s}]\n", 0, "it refuses everything"},
 		{"quota", head + "limits: [{name: api, rate: 9/d}]\n", 0, "counts over 24h0m0s and state_dir is not set"},
@@ -130,11 +142,13 @@ func TestDoctorLooksAtAFile(t *testing.T) {
 			most = 4
 		}
 		// After a mistake, doctor asks the default address, where any program may listen.
-		if code != c.code || !strings.Contains(out, c.want) || findings > most || err != "" || c.name != "mistakes" && !strings.Contains(out, "No node answers") {
+		if code != c.code || !strings.Contains(out, c.want) || findings > most || err != "" ||
+			c.name != "mistakes" && !strings.Contains(out, "No node answers") {
 			t.Errorf("%s: code %d, want %d and %q:\n%s%s", c.name, code, c.code, c.want, out, err)
 		}
 	}
-	if code, _, err := runCommand(nil, "doctor", "--config", filepath.Join(dir, "none.yaml")); code != exitUsage || !strings.Contains(err, "none.yaml") {
+	if code, _, err := runCommand(nil, "doctor", "--config", filepath.Join(dir, "none.yaml")); code != exitUsage ||
+		!strings.Contains(err, "none.yaml") {
 		t.Errorf("no file: code %d, %s", code, err)
 	}
 	if names, err := filepath.Glob(filepath.Join(dir, ".jatah-doctor-*")); err != nil || len(names) > 0 {
@@ -145,29 +159,38 @@ func TestDoctorLooksAtAFile(t *testing.T) {
 // A node that refuses a missing token or certificate must not be reported as down.
 func TestDoctorIsToldNothing(t *testing.T) {
 	dir := t.TempDir()
-	node := httptest.NewServer(&answering{status: 401, body: `{"type":"urn:jatah:problem:unauthorized","title":"x","status":401,"detail":"A token is needed."}`})
+	node := httptest.NewServer(&answering{
+		status: 401,
+		body:   `{"type":"urn:jatah:problem:unauthorized","title":"x","status":401,"detail":"A token is needed."}`,
+	})
 	defer node.Close()
 	addr := strings.TrimPrefix(node.URL, "http://")
-	path := writeText(t, filepath.Join(dir, "jatah.yaml"), "http: "+addr+"\nnode: n1\nlimits: [{name: api, rate: 100/min}]\n", 0o600)
+	path := writeText(t, filepath.Join(dir, "jatah.yaml"),
+		"http: "+addr+"\nnode: n1\nlimits: [{name: api, rate: 100/min}]\n", 0o600)
 	code, out, err := runCommand(nil, "doctor", "--config", path)
-	if code != exitFailed || err != "" || strings.Contains(out, "No node answers") || !strings.Contains(out, "problem (members)") || !strings.Contains(out, "--token-file") {
+	if code != exitFailed || err != "" || strings.Contains(out, "No node answers") ||
+		!strings.Contains(out, "problem (members)") || !strings.Contains(out, "--token-file") {
 		t.Errorf("code %d: %s%s", code, out, err)
 	}
 	code, out, _ = runCommand(nil, "doctor", "--config", path, "--json")
 	var v visit
-	if err := json.Unmarshal([]byte(out), &v); err != nil || code != exitFailed || v.Node != "" || v.Answered == nil || v.Missing == nil || len(v.Findings) == 0 {
+	if err := json.Unmarshal([]byte(out), &v); err != nil || code != exitFailed || v.Node != "" || v.Answered == nil ||
+		v.Missing == nil || len(v.Findings) == 0 {
 		t.Errorf("code %d: %s (%v)", code, out, err)
 	}
-	if code, _, err := runCommand(nil, "doctor", "--addr", node.URL); code != exitUsage || !strings.Contains(err, "--token-file") {
+	if code, _, err := runCommand(nil, "doctor", "--addr", node.URL); code != exitUsage ||
+		!strings.Contains(err, "--token-file") {
 		t.Errorf("asked alone: code %d, %s", code, err)
 	}
 	secure := httptest.NewTLSServer(&answering{status: 200})
 	defer secure.Close()
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
-	if code, _, err := runCommand(nil, "doctor", "--addr", secure.URL); code != exitUsage || !strings.Contains(err, "--ca") {
+	if code, _, err := runCommand(nil, "doctor", "--addr", secure.URL); code != exitUsage ||
+		!strings.Contains(err, "--ca") {
 		t.Errorf("another authority: code %d, %s", code, err)
 	}
-	if code, _, err := runCommand(nil, "doctor", "--addr", strings.Replace(secure.URL, "https", "http", 1)); code != exitUsage || !strings.Contains(err, "https://") {
+	if code, _, err := runCommand(nil, "doctor", "--addr",
+		strings.Replace(secure.URL, "https", "http", 1)); code != exitUsage || !strings.Contains(err, "https://") {
 		t.Errorf("no TLS: code %d, %s", code, err)
 	}
 }
@@ -189,9 +212,11 @@ func TestDoctorOfANodeThatWantsMore(t *testing.T) {
 		code    int
 		want    string
 	}{
-		"token":        {401, `{"detail":"This node wants a token."}`, false, nil, exitFailed, "name a file with a token by --token-file"},
-		"authority":    {200, well, true, nil, exitFailed, "by --ca"},
-		"TLS":          {200, well, true, []string{"JATAH_CA=" + filepath.Join(a.dir, "ca.pem")}, 0, "asked n1 at https://127.0.0.1:"},
+		"token": {401, `{"detail":"This node wants a token."}`, false, nil, exitFailed,
+			"name a file with a token by --token-file"},
+		"authority": {200, well, true, nil, exitFailed, "by --ca"},
+		"TLS": {200, well, true, []string{"JATAH_CA=" + filepath.Join(a.dir, "ca.pem")}, 0,
+			"asked n1 at https://127.0.0.1:"},
 		"no diagnosis": {200, `hello`, false, nil, exitFailed, "is no diagnosis"},
 	} {
 		server := httptest.NewUnstartedServer(&answering{status: c.status, body: c.body})
@@ -206,7 +231,8 @@ func TestDoctorOfANodeThatWantsMore(t *testing.T) {
 		}
 		path := writeText(t, filepath.Join(a.dir, "jatah.yaml"), text, 0o600)
 		code, out, errOut := runCommand(c.environ, "doctor", "--config", path)
-		if code != c.code || !strings.Contains(out, c.want) || strings.Contains(out, "No node answers") || strings.Contains(out, "listens on") {
+		if code != c.code || !strings.Contains(out, c.want) || strings.Contains(out, "No node answers") ||
+			strings.Contains(out, "listens on") {
 			t.Errorf("%s: code %d, want %d and %q:\n%s%s", name, code, c.code, c.want, out, errOut)
 		}
 		server.Close()
@@ -247,13 +273,16 @@ func TestDoctorSaysWhoHasThePorts(t *testing.T) {
 	}
 	defer udp.Close()
 	path := writeText(t, filepath.Join(t.TempDir(), "jatah.yaml"),
-		"http: "+ln.Addr().String()+"\ncluster: {bind: '"+udp.LocalAddr().String()+"', join: [127.0.0.1:1, 127.0.0.1:2]}\nlimits: [{name: a, rate: 1/s}]\n", 0o600)
+		"http: "+ln.Addr().String()+"\ncluster: {bind: '"+udp.LocalAddr().String()+
+			"', join: [127.0.0.1:1, 127.0.0.1:2]}\nlimits: [{name: a, rate: 1/s}]\n", 0o600)
 	code, out, errOut := runCommand(nil, "doctor", "--config", path)
 	who := "another process"
 	if runtime.GOOS == "linux" {
 		who = "(process " // this one
 	}
-	for _, w := range []string{"listens on " + ln.Addr().String() + " (tcp)", "listens on " + udp.LocalAddr().String() + " (udp)", who} {
+	for _, w := range []string{
+		"listens on " + ln.Addr().String() + " (tcp)", "listens on " + udp.LocalAddr().String() + " (udp)", who,
+	} {
 		if code != exitFailed || !strings.Contains(out, w) {
 			t.Errorf("code %d, want %q in:\n%s%s", code, w, out, errOut)
 		}
@@ -272,7 +301,8 @@ func TestHealth(t *testing.T) {
 		t.Errorf("code %d, %q", code, out)
 	}
 	status = http.StatusServiceUnavailable
-	if code, _, err := runCommand(nil, "health", "--addr", server.URL); code != exitFailed || !strings.Contains(err, "joining") {
+	if code, _, err := runCommand(nil, "health", "--addr", server.URL); code != exitFailed ||
+		!strings.Contains(err, "joining") {
 		t.Errorf("code %d, %q", code, err)
 	}
 	if code, out, _ := runCommand(nil, "health", "--live", "--addr", server.URL); code != 0 || out != "alive\n" {
@@ -285,7 +315,8 @@ func TestHealth(t *testing.T) {
 
 func TestLocalAddress(t *testing.T) {
 	for listen, want := range map[string]string{
-		"0.0.0.0:8080": "127.0.0.1:8080", ":8080": "127.0.0.1:8080", "[::]:8080": "127.0.0.1:8080", "10.0.0.1:80": "10.0.0.1:80", "[::1]:80": "[::1]:80",
+		"0.0.0.0:8080": "127.0.0.1:8080", ":8080": "127.0.0.1:8080", "[::]:8080": "127.0.0.1:8080",
+		"10.0.0.1:80": "10.0.0.1:80", "[::1]:80": "[::1]:80",
 		"127.0.0.1:0": "", "nonsense": "",
 	} {
 		if got := localAddress(listen); got != want {

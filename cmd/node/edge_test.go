@@ -20,7 +20,8 @@ func TestCheckTellsTheRulesOfTheEdgeInWords(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "jatah.yaml")
 	check := func(edge string) (int, string, string) {
 		t.Helper()
-		text := "node: n1\nlimits:\n  - {name: api, rate: 100/min, plans: {pro: {rate: 1000/min}}}\n  - {name: address, rate: 10/min, costs: {/export: 5}}\n" + edge
+		text := "node: n1\nlimits:\n  - {name: api, rate: 100/min, plans: {pro: {rate: 1000/min}}}\n" +
+			"  - {name: address, rate: 10/min, costs: {/export: 5}}\n" + edge
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -54,18 +55,22 @@ edge:
 		t.Errorf("code %d, err %q, got\n%s\nwant\n%s", code, err, out, want)
 	}
 	if code, out, _ := check("edge: {fail_open: false}\n"); code != 0 ||
-		!strings.HasSuffix(out, "edge: no proxy is trusted, so that nobody can ask by forward auth: name your proxies in trusted_proxies\n  no rules: every request passes\n") {
+		!strings.HasSuffix(out, "edge: no proxy is trusted, so that nobody can ask by forward auth: "+
+			"name your proxies in trusted_proxies\n  no rules: every request passes\n") {
 		t.Errorf("code %d, %s", code, out)
 	}
 	// What making the edge warns of is told too, and so is what only that finds.
-	if code, out, _ := check("edge: {trusted_proxies: [0.0.0.0/0]}\n"); code != 0 || !strings.Contains(out, "warning: every address is a trusted proxy") {
+	if code, out, _ := check("edge: {trusted_proxies: [0.0.0.0/0]}\n"); code != 0 ||
+		!strings.Contains(out, "warning: every address is a trusted proxy") {
 		t.Errorf("code %d, %s", code, out)
 	}
 	twice := "edge: {rules: [{name: a, use: [{limit: api, key: address, candidates: [api]}]}]}\n"
 	if code, _, err := check(twice); code != exitFailed || !strings.Contains(err, `rule "a"`) {
 		t.Errorf("a limit measured beside itself: code %d, %s", code, err)
 	}
-	if code, _, err := check("edge:\n  rules:\n    - {name: a, use: [{limit: apo, key: address}]}\n"); code != exitFailed || !strings.Contains(err, path+`:7:31: edge.rules[0].use[0].limit: no limit is named "apo": did you mean "api"?`) {
+	code, _, err := check("edge:\n  rules:\n    - {name: a, use: [{limit: apo, key: address}]}\n")
+	if code != exitFailed ||
+		!strings.Contains(err, path+`:7:31: edge.rules[0].use[0].limit: no limit is named "apo": did you mean "api"?`) {
 		t.Errorf("code %d, %s", code, err)
 	}
 }
@@ -108,7 +113,8 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 	}
 	rules := func(limit, more string) string {
 		return "limits: [{name: a, rate: 1/h, burst: 2}, {name: " + limit + ", rate: 1/h, burst: 2" + more + "}]\n" +
-			"edge: {trusted_proxies: [192.0.2.1], rules: [{name: r, use: [{limit: " + limit + ", key: address}]}, {name: other, use: [{limit: a, key: address, candidates: [" + limit + "]}]}]}\n"
+			"edge: {trusted_proxies: [192.0.2.1], rules: [{name: r, use: [{limit: " + limit +
+			", key: address}]}, {name: other, use: [{limit: a, key: address, candidates: [" + limit + "]}]}]}\n"
 	}
 	for _, step := range []struct {
 		what, text string
@@ -125,7 +131,8 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 		{"no edge any more", "", "", 404, ""},
 	} {
 		err := next(step.text)
-		if step.refused == "" && err != nil || step.refused != "" && (err == nil || !strings.Contains(err.Error(), step.refused)) {
+		if step.refused == "" && err != nil ||
+			step.refused != "" && (err == nil || !strings.Contains(err.Error(), step.refused)) {
 			t.Errorf("%s: %v, want %q", step.what, err, step.refused)
 		}
 		if code, head := ask(); code != step.code || !strings.HasPrefix(head, step.ratelimit) {
@@ -140,7 +147,8 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	write := func(edge string) {
 		t.Helper()
 		next := file + ".next"
-		if err := errors.Join(os.WriteFile(next, []byte("limits: [{name: a, rate: 1/d, burst: 1}]\n"+edge), 0o644), os.Rename(next, file)); err != nil {
+		if err := errors.Join(os.WriteFile(next, []byte("limits: [{name: a, rate: 1/d, burst: 1}]\n"+edge), 0o644),
+			os.Rename(next, file)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -172,7 +180,8 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	answers(http.StatusTooManyRequests) // the second time
 	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, use: [{limit: b, key: address}]}]}\n")
 	s.waitLog("configuration refused")
-	if text := fmt.Sprint(s.findLog("configuration refused")["error"]); !strings.Contains(text, file+":2:70: edge.rules[0].use[0].limit: no limit is named") {
+	text := fmt.Sprint(s.findLog("configuration refused")["error"])
+	if !strings.Contains(text, file+":2:70: edge.rules[0].use[0].limit: no limit is named") {
 		t.Errorf("the log says %q", text)
 	}
 	if got := ask(); got != http.StatusTooManyRequests {

@@ -66,7 +66,8 @@ func (k *slow) exhaust(t *testing.T, r *rig) {
 		late := func() int { return k.count("share") }
 		for refused, i := 0, 0; refused < len(r.nodes); i++ {
 			if i == 10*perHour {
-				t.Fatalf("%s: not exhausted after %d requests, of which %d were not answered by the owner", k.key, i, late())
+				t.Fatalf("%s: not exhausted after %d requests, of which %d were not answered by the owner",
+					k.key, i, late())
 			}
 			before := late()
 			allowed, err := k.take(r, r.nodes[i%len(r.nodes)], cost)
@@ -163,7 +164,8 @@ func judgeSlow(t *testing.T, r *rig, keys []*slow) {
 			t.Errorf("%s: %d admitted, %.1f beyond b + r·t", k.key, len(k.admitted), over)
 		}
 	}
-	t.Logf("| rolling restart, %d exhausted keys | hybrid | share | admitted %d | allowed %.1f | used %.1f %% | worst excess of a key %.2f | of %d requests, %d pauses",
+	t.Logf("| rolling restart, %d exhausted keys | hybrid | share | admitted %d | allowed %.1f | used %.1f %% | "+
+		"worst excess of a key %.2f | of %d requests, %d pauses",
 		len(keys), admitted, allowed, 100*float64(admitted)/allowed, worst, asked, r.unmeant())
 }
 
@@ -185,15 +187,20 @@ func TestSecretsBeyondLoopback(t *testing.T) {
 
 	seed := r.nodes[0].server().bind
 	other := r.run(0, 2, "--node", "stranger", "--join", seed, "--secret-file", secretFile(t))
-	if code, text := other.exitCode(), other.text(); code != exitFailed || !strings.Contains(text, "secret") || !strings.Contains(text, seed) {
-		t.Errorf("a node with another secret: exit code %d, says %q; want %d, the word secret and the seed", code, text, exitFailed)
+	if code, text := other.exitCode(), other.text(); code != exitFailed || !strings.Contains(text, "secret") ||
+		!strings.Contains(text, seed) {
+		t.Errorf("a node with another secret: exit code %d, says %q; want %d, the word secret and the seed",
+			code, text, exitFailed)
 	}
 	open := r.run(0, 2, "--node", "stranger", "--join", seed, "--insecure")
-	if code, text := open.exitCode(), open.text(); code != exitFailed || !strings.Contains(text, "secret") || !strings.Contains(text, seed) {
-		t.Errorf("a node without encryption: exit code %d, says %q; want %d, the word secret and the seed", code, text, exitFailed)
+	if code, text := open.exitCode(), open.text(); code != exitFailed || !strings.Contains(text, "secret") ||
+		!strings.Contains(text, seed) {
+		t.Errorf("a node without encryption: exit code %d, says %q; want %d, the word secret and the seed",
+			code, text, exitFailed)
 	}
 	bare := r.run(0, 2, "--node", "stranger", "--join", seed)
-	if code, text := bare.exitCode(), bare.text(); code != exitFailed || !strings.Contains(text, "secret") || !strings.Contains(text, "insecure") {
+	if code, text := bare.exitCode(), bare.text(); code != exitFailed || !strings.Contains(text, "secret") ||
+		!strings.Contains(text, "insecure") {
 		t.Errorf("a node without a secret: exit code %d, says %q; want %d, and both ways out", code, text, exitFailed)
 	}
 	for what, s := range map[string]*server{"another secret": other, "no encryption": open, "no secret": bare} {

@@ -55,14 +55,16 @@ func TestReportTimesOfDecisionsUnderFaults(t *testing.T) {
 		}
 		workers.Wait()
 		n := len(result["hybrid"].all) + len(result["strict"].all) + len(result["null handler"].all)
-		t.Logf("%s: %.0f requests a second in all; load of the machine %s", name, float64(n)/time.Since(start).Seconds(), machineLoad())
+		t.Logf("%s: %.0f requests a second in all; load of the machine %s",
+			name, float64(n)/time.Since(start).Seconds(), machineLoad())
 		for _, what := range []string{"hybrid", "strict", "null handler"} {
 			d := result[what]
 			if len(d.all) == 0 {
 				t.Errorf("%s, %s: no answers", name, what)
 				continue
 			}
-			t.Logf("| %s | %s | p50 %v | p99 %v | p99.9 %v | of %d", name, what, d.quantile(0.5), d.quantile(0.99), d.quantile(0.999), len(d.all))
+			t.Logf("| %s | %s | p50 %v | p99 %v | p99.9 %v | of %d",
+				name, what, d.quantile(0.5), d.quantile(0.99), d.quantile(0.999), len(d.all))
 		}
 	}
 	measure("no fault")

@@ -193,7 +193,8 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	besideOthers(t)
 	const grace = 5 * time.Second
 	// The burst is small, so that one limit and two are told apart within seconds.
-	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "hybrid", "wait"}, {"hybrid-share", 30, 15, "hybrid", "share"}}
+	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "hybrid", "wait"},
+		{"hybrid-share", 30, 15, "hybrid", "share"}}
 	r := startRig(t, 3, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
 	loner := r.rng.IntN(3)
 	sides := [][]int{{loner}, r.except(loner)}

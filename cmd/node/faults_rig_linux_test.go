@@ -183,7 +183,9 @@ func (r *rig) waitWhole() {
 
 func (r *rig) waitAlive(m *member, n int) {
 	r.t.Helper()
-	wait(r.t, fmt.Sprintf("%s seeing %d members", m.name, n), func() bool { return len(m.server().members("alive")) == n })
+	wait(r.t, fmt.Sprintf("%s seeing %d members", m.name, n), func() bool {
+		return len(m.server().members("alive")) == n
+	})
 }
 
 // coordinator returns the index of the node that coordinates.

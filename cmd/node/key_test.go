@@ -32,7 +32,8 @@ func secretsIn(t *testing.T, path string) (fps []string) {
 func TestKeysAreMadeAndChangedInThreeSteps(t *testing.T) {
 	code, one, _ := runCommand(nil, "key", "new")
 	_, two, _ := runCommand(nil, "key", "new")
-	if secrets, err := config.ParseSecrets([]byte(one + two)); code != 0 || err != nil || len(secrets) != 2 || len(secrets[0]) != 32 {
+	if secrets, err := config.ParseSecrets([]byte(one + two)); code != 0 || err != nil || len(secrets) != 2 ||
+		len(secrets[0]) != 32 {
 		t.Fatalf("%d %q %q %v", code, one, two, err)
 	}
 	dir := t.TempDir()
@@ -66,14 +67,16 @@ func TestKeysAreMadeAndChangedInThreeSteps(t *testing.T) {
 	if got := step("step 2 of 3", next); got != next+" "+old {
 		t.Errorf("%q", got)
 	}
-	if code, out, _ := runCommand(nil, "key", "list", "--file", path); code != 0 || out != fmt.Sprintf("%s: %s used\n%s: %s accepted\n", path, next, path, old) {
+	if code, out, _ := runCommand(nil, "key", "list", "--file", path); code != 0 ||
+		out != fmt.Sprintf("%s: %s used\n%s: %s accepted\n", path, next, path, old) {
 		t.Errorf("%d %q", code, out)
 	}
 	if got := step("step 3 of 3", "complete"); got != next {
 		t.Errorf("%q", got)
 	}
 	data, _ := os.ReadFile(path)
-	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 || !strings.HasPrefix(string(data), "# ours\n\n") {
+	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 ||
+		!strings.HasPrefix(string(data), "# ours\n\n") {
 		t.Errorf("%v %v %q", info, err, data)
 	}
 	if entries, _ := os.ReadDir(dir); len(entries) != 2 {
@@ -106,7 +109,8 @@ func TestKeyRefusesWhatItCannotDo(t *testing.T) {
 		{exitFailed, "no such file", []string{"rotate", "--file", filepath.Join(dir, "absent")}},
 		{exitFailed, "has no secret in it", []string{"--file", file("# nothing\n"), "rotate"}},
 	} {
-		if code, _, err := runCommand(nil, append([]string{"key"}, x.args...)...); code != x.code || !strings.Contains(err, x.want) {
+		if code, _, err := runCommand(nil, append([]string{"key"}, x.args...)...); code != x.code ||
+			!strings.Contains(err, x.want) {
 			t.Errorf("%q: %d %q, want %q", x.args, code, err, x.want)
 		}
 	}
@@ -114,7 +118,8 @@ func TestKeyRefusesWhatItCannotDo(t *testing.T) {
 	nobody := []string{"JATAH_ADDR=http://127.0.0.1:1"}
 	kept := file(a + "\n")
 	for _, args := range [][]string{{"key", "list"}, {"key", "rotate", "--file", kept}} {
-		if code, _, err := runCommand(nobody, args...); code != exitFailed || !strings.Contains(err, "no answer from http://127.0.0.1:1") {
+		if code, _, err := runCommand(nobody, args...); code != exitFailed ||
+			!strings.Contains(err, "no answer from http://127.0.0.1:1") {
 			t.Errorf("%q: %d %q", args, code, err)
 		}
 	}
@@ -148,10 +153,12 @@ func TestKeyTellsStepsThatWereMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 3 {
-		if code, out, err := runCommand(nil, "key", "rotate", "--file", path); code != 0 || !strings.HasPrefix(out, fmt.Sprintf("step %d of 3", i+1)) {
+		if code, out, err := runCommand(nil, "key", "rotate", "--file", path); code != 0 ||
+			!strings.HasPrefix(out, fmt.Sprintf("step %d of 3", i+1)) {
 			t.Fatalf("step %d: code %d, %s%s", i+1, code, out, err)
 		}
-		if data, err := os.ReadFile(path); err != nil || i > 0 && strings.Count(string(data), "\r") > 1 || !strings.HasPrefix(string(data), "# ours") {
+		if data, err := os.ReadFile(path); err != nil || i > 0 && strings.Count(string(data), "\r") > 1 ||
+			!strings.HasPrefix(string(data), "# ours") {
 			t.Errorf("after step %d: %q, %v", i+1, data, err)
 		}
 	}
@@ -165,7 +172,8 @@ func TestKeyTellsStepsThatWereMade(t *testing.T) {
 	}
 	before, _ := os.ReadFile(path)
 	code, out, err := runCommand(nil, "key", "rotate", "--file", path)
-	if after, _ := os.ReadFile(path); code != exitFailed || out != "" || !strings.Contains(err, "permission denied") || string(after) != string(before) {
+	if after, _ := os.ReadFile(path); code != exitFailed || out != "" || !strings.Contains(err, "permission denied") ||
+		string(after) != string(before) {
 		t.Errorf("code %d, %q %q", code, out, err)
 	}
 }
@@ -190,7 +198,10 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		path := filepath.Join(dir, fmt.Sprint("secret", i+1))
 		write(path, first+"\n")
 		files = append(files, path)
-		args := []string{"--node", fmt.Sprint("n", i+1), "--bind", "127.0.0.1:0", "--expect", "3", "--secret-file", path, "--limit", "api=100000/s"}
+		args := []string{
+			"--node", fmt.Sprint("n", i+1), "--bind", "127.0.0.1:0", "--expect", "3", "--secret-file", path,
+			"--limit", "api=100000/s",
+		}
 		if i > 0 {
 			args = append(args, "--join", servers[0].bind)
 		}
@@ -216,12 +227,16 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		return runCommand(nil, "key", "rotate", "--file", files[0], "--addr", addr)
 	}
 	for step := range 3 {
-		wait(t, "all having the last step", func() bool { code, _, _ := rotateWouldDo(files[0], addr); return code == 0 })
+		wait(t, "all having the last step", func() bool {
+			code, _, _ := rotateWouldDo(files[0], addr)
+			return code == 0
+		})
 		if code, _, err := rotate(); code != 0 {
 			t.Fatalf("step %d: %s", step+1, err)
 		}
 		before := secretsIn(t, files[0])
-		if code, _, err := rotate(); code != exitFailed || !strings.Contains(err, "nothing was changed") || fmt.Sprint(secretsIn(t, files[0])) != fmt.Sprint(before) {
+		if code, _, err := rotate(); code != exitFailed || !strings.Contains(err, "nothing was changed") ||
+			fmt.Sprint(secretsIn(t, files[0])) != fmt.Sprint(before) {
 			t.Errorf("step %d again, before the others have it: %d %q", step+1, code, err)
 		}
 		data, err := os.ReadFile(files[0])
@@ -230,7 +245,9 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		}
 		if step == 1 {
 			write(files[2], "nonsense") // stays as it was
-			wait(t, "a bad file being refused", func() bool { return servers[2].findLog("configuration refused") != nil })
+			wait(t, "a bad file being refused", func() bool {
+				return servers[2].findLog("configuration refused") != nil
+			})
 		}
 		write(files[1], string(data))
 		write(files[2], string(data))
@@ -244,7 +261,8 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 	<-finished
 	old := filepath.Join(dir, "old")
 	write(old, first)
-	stranger := launch(t, "--http", "127.0.0.1:0", "--node", "n4", "--bind", "127.0.0.1:0", "--join", servers[0].bind, "--secret-file", old)
+	stranger := launch(t, "--http", "127.0.0.1:0", "--node", "n4", "--bind", "127.0.0.1:0", "--join", servers[0].bind,
+		"--secret-file", old)
 	if code := stranger.exitCode(); code != exitFailed || !strings.Contains(stranger.text(), "secret") {
 		t.Errorf("with the old secret: %d %s", code, stranger.text())
 	}

@@ -37,7 +37,8 @@ func TestLimitsOverTheAPI(t *testing.T) {
 		return startCluster(t, 3, "--state-dir", dir, "--limit", "own=10/min")
 	}
 	nodes := start()
-	if status, answer := nodes[1].send(t, "PUT", "/v1/limits/api", `{"rate":"60/h","burst":30}`); status != 201 || !strings.Contains(answer, `"origin":"api"`) {
+	if status, answer := nodes[1].send(t, "PUT", "/v1/limits/api", `{"rate":"60/h","burst":30}`); status != 201 ||
+		!strings.Contains(answer, `"origin":"api"`) {
 		t.Fatalf("%d %s", status, answer)
 	}
 	for _, s := range nodes {
@@ -58,7 +59,9 @@ func TestLimitsOverTheAPI(t *testing.T) {
 		t.Errorf("%d %q %q", code, out, stderr)
 	}
 	code, out, stderr = program(t, "limits", "--addr", nodes[0].http)
-	if code != 0 || !strings.Contains(strings.Join(strings.Fields(out), " "), "api 60/h 25 token_bucket - the API, on all nodes") || !strings.Contains(out, "this node's file or flags") {
+	if code != 0 ||
+		!strings.Contains(strings.Join(strings.Fields(out), " "), "api 60/h 25 token_bucket - the API, on all nodes") ||
+		!strings.Contains(out, "this node's file or flags") {
 		t.Errorf("%d %q %q", code, out, stderr)
 	}
 	for _, s := range nodes {
@@ -66,7 +69,8 @@ func TestLimitsOverTheAPI(t *testing.T) {
 	}
 	nodes = start()
 	for _, s := range nodes {
-		if status, answer := s.send(t, "GET", "/v1/limits/api", ""); status != 200 || !strings.Contains(answer, `"burst":25`) {
+		if status, answer := s.send(t, "GET", "/v1/limits/api", ""); status != 200 ||
+			!strings.Contains(answer, `"burst":25`) {
 			t.Errorf("after a restart: %d %s", status, answer)
 		}
 	}
@@ -103,10 +107,12 @@ func TestLimitsCommandSaysWhatIsWrong(t *testing.T) {
 			t.Errorf("%.20q: %d %q %q", text, code, out, err)
 		}
 	}
-	if code, _, err := runCommand(nil, "limits", "--put", filepath.Join(dir, "none")); code == 0 || !strings.Contains(err, "none") {
+	if code, _, err := runCommand(nil, "limits", "--put", filepath.Join(dir, "none")); code == 0 ||
+		!strings.Contains(err, "none") {
 		t.Errorf("%d %q", code, err)
 	}
-	if code, _, err := runCommand(nil, "limits", "--put", "x", "--delete", "y"); code != exitUsage || !strings.Contains(err, "give one of them") {
+	if code, _, err := runCommand(nil, "limits", "--put", "x", "--delete", "y"); code != exitUsage ||
+		!strings.Contains(err, "give one of them") {
 		t.Errorf("%d %q", code, err)
 	}
 }

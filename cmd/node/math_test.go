@@ -40,18 +40,25 @@ func TestMathPrintsNumbersWithTheirFormulas(t *testing.T) {
 		{"--burst 9 --rate 0/s --arrivals 5/s --cost 3 --requests 4", []string{
 			"burst lasts 0s " + denies, "requests in it 0 " + denies,
 			"from empty to full never " + denies, "wait never " + denies, "burst needed none helps " + denies,
-		}, map[string]any{"burst_duration_s": 0.0, "burst_requests": 0.0, "recovery_s": nil, "retry_after_s": nil, "burst_needed": nil}},
+		}, map[string]any{
+			"burst_duration_s": 0.0, "burst_requests": 0.0, "recovery_s": nil, "retry_after_s": nil,
+			"burst_needed": nil,
+		}},
 		{"--cost 5 --held 2 --rate 10/s", []string{"wait 300ms (cost - held) / r = (5 - 2) / 10/s"},
 			map[string]any{"retry_after_s": 0.3}},
 		{"--cost 5 --held -5 --rate 1/day", []string{"wait 240h0m0s (10.0 days) (cost - held) / r = (5 - (-5)) / 1/d"},
 			map[string]any{"retry_after_s": 864000.0}},
-		{"--cost 5 --held 5 --rate 10/s --burst 5", []string{"from empty to full 500ms b / r = 5 / 10/s", "wait 0s the cost of 5 is held"},
+		{"--cost 5 --held 5 --rate 10/s --burst 5",
+			[]string{"from empty to full 500ms b / r = 5 / 10/s", "wait 0s the cost of 5 is held"},
 			map[string]any{"retry_after_s": 0.0, "recovery_s": 0.5}},
-		{"--cost 6 --rate 10/s --burst 5", []string{"from empty to full 500ms b / r = 5 / 10/s", "wait never a cost of 6 is above the burst of 5"},
+		{"--cost 6 --rate 10/s --burst 5",
+			[]string{"from empty to full 500ms b / r = 5 / 10/s", "wait never a cost of 6 is above the burst of 5"},
 			map[string]any{"retry_after_s": nil, "recovery_s": 0.5}},
-		{"--requests 50 --within 1s --rate 10/s", []string{"burst needed 40 n - r * within = 50 - 10/s * 1s, rounded up, at least 1"},
+		{"--requests 50 --within 1s --rate 10/s",
+			[]string{"burst needed 40 n - r * within = 50 - 10/s * 1s, rounded up, at least 1"},
 			map[string]any{"burst_needed": 40.0}},
-		{"--requests 50 --rate 10/s", []string{"burst needed 50 n - r * within = 50 - 10/s * 0s, rounded up, at least 1"},
+		{"--requests 50 --rate 10/s",
+			[]string{"burst needed 50 n - r * within = 50 - 10/s * 0s, rounded up, at least 1"},
 			map[string]any{"burst_needed": 50.0}},
 		{"--threshold 1/s --burst-rate 8/s --burst-time 16s --rate 2/s --cost 1",
 			[]string{"wait 500ms (cost - held) / r = (1 - 0) / 2/s",
@@ -76,29 +83,33 @@ func TestMathPrintsNumbersWithTheirFormulas(t *testing.T) {
 
 func TestMathSaysWhatIsMissingOrCannotBe(t *testing.T) {
 	for args, want := range map[string]string{
-		"":                                       "try --burst 100 --rate 10/s --arrivals 50/s",
-		"--json":                                 "nothing is asked",
-		"--rate 1/s":                             "add --burst, --cost or --requests",
-		"--burst 5":                              "--burst needs --rate too",
-		"--arrivals 5/s --rate 1/s":              "--arrivals needs --burst and --rate too",
-		"--held 3 --rate 1/s":                    "--held needs --cost and --rate too",
-		"--within 3s --rate 1/s":                 "--within needs --requests and --rate too",
-		"--threshold 1/s":                        "--threshold needs --burst-rate and --burst-time too",
-		"--burst 0 --rate 1/s":                   "--burst 0: a bucket holds 1 token or more",
-		"--cost -1 --rate 1/s":                   "--cost -1 is negative",
-		"--requests 0 --rate 1/s":                "--requests 0: ask for 1 or more",
-		"--requests 1 --rate 1":                  "--rate: \"1\" will not do: malformed rate \"1\": want tokens per duration, such as 100/min or 5/10s",
+		"":                          "try --burst 100 --rate 10/s --arrivals 50/s",
+		"--json":                    "nothing is asked",
+		"--rate 1/s":                "add --burst, --cost or --requests",
+		"--burst 5":                 "--burst needs --rate too",
+		"--arrivals 5/s --rate 1/s": "--arrivals needs --burst and --rate too",
+		"--held 3 --rate 1/s":       "--held needs --cost and --rate too",
+		"--within 3s --rate 1/s":    "--within needs --requests and --rate too",
+		"--threshold 1/s":           "--threshold needs --burst-rate and --burst-time too",
+		"--burst 0 --rate 1/s":      "--burst 0: a bucket holds 1 token or more",
+		"--cost -1 --rate 1/s":      "--cost -1 is negative",
+		"--requests 0 --rate 1/s":   "--requests 0: ask for 1 or more",
+		"--requests 1 --rate 1": "--rate: \"1\" will not do: malformed rate \"1\": want tokens per duration, " +
+			"such as 100/min or 5/10s",
 		"--burst 1 --rate 9999999999/s":          "--rate: \"9999999999/s\" will not do: rate out of range",
 		"--burst many --rate 1/s":                `--burst: "many" will not do: write a whole number`,
 		"--requests 1 --rate 1/s --within -1s":   `--within: "-1s" is negative`,
 		"--cost 1 --held 9 --burst 5 --rate 1/s": "--held 9 is more than --burst 5",
-		"--threshold 8/s --burst-rate 8/s --burst-time 16s":                "--threshold 8/s is not slower than --burst-rate 8/s: the burst would never end",
-		"--threshold 1/s --burst-rate 8/s --burst-time 0s":                 "--burst-time 0s",
-		"--threshold 1/s --burst-rate 8/s --burst-time 16s --rate 480/min": "--burst-rate 8/s is not faster than --rate 480/min",
+		"--threshold 8/s --burst-rate 8/s --burst-time 16s": "--threshold 8/s is not slower than --burst-rate 8/s: " +
+			"the burst would never end",
+		"--threshold 1/s --burst-rate 8/s --burst-time 0s": "--burst-time 0s",
+		"--threshold 1/s --burst-rate 8/s --burst-time 16s --rate 480/min": "--burst-rate 8/s is not faster than " +
+			"--rate 480/min",
 		"100": "takes no arguments",
 	} {
 		code, out, err := runCommand(nil, append([]string{"math"}, strings.Fields(args)...)...)
-		if code != exitUsage || out != "" || !strings.Contains(err, want) || !strings.Contains(err, "see: jatah math -h") {
+		if code != exitUsage || out != "" || !strings.Contains(err, want) ||
+			!strings.Contains(err, "see: jatah math -h") {
 			t.Errorf("%s: code %d, out %q, err %q; want code 2 and %q", args, code, out, err, want)
 		}
 	}

@@ -68,7 +68,8 @@ func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 	a := newAuthority(t, t.TempDir(), "ca.pem")
 	a.sign("n1", time.Now().Add(time.Hour))
 	secure := prometheus.NewPedanticRegistry()
-	secure.MustRegister(newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem}\n").TLS, slog.New(slog.DiscardHandler)))
+	secure.MustRegister(newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem}\n").TLS,
+		slog.New(slog.DiscardHandler)))
 	more, err := secure.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -142,9 +143,12 @@ func comparePage(t *testing.T, metrics map[string]exported) {
 		described[name] = true
 		switch x, ok := metrics[name]; {
 		case !ok:
-			t.Errorf("%s has %s, which no node exports: remove the row, or give `everything` in this test what it measures", metricsPage, name)
+			t.Errorf(
+				"%s has %s, which no node exports: remove the row, or give `everything` in this test what it measures",
+				metricsPage, name)
 		case kind != x.kind || labels != labelList(x):
-			t.Errorf("%s says that %s is a %s by %s; it is a %s by %s", metricsPage, name, kind, labels, x.kind, labelList(x))
+			t.Errorf("%s says that %s is a %s by %s; it is a %s by %s",
+				metricsPage, name, kind, labels, x.kind, labelList(x))
 		}
 	}
 	for name, x := range metrics {
@@ -285,7 +289,8 @@ func compareFiles(t *testing.T, metrics map[string]exported) {
 	}
 	for where, expr := range all {
 		for _, name := range exprName.FindAllString(expr, -1) {
-			ours := strings.HasPrefix(name, "jatah_") || strings.HasPrefix(name, "process_") || strings.HasPrefix(name, "go_")
+			ours := strings.HasPrefix(name, "jatah_") || strings.HasPrefix(name, "process_") ||
+				strings.HasPrefix(name, "go_")
 			if _, ok := find(name); ours && !ok || strings.Contains(name, ":") && !records[name] {
 				t.Errorf("%s: there is no %s", where, name)
 			}
@@ -301,7 +306,8 @@ func compareFiles(t *testing.T, metrics map[string]exported) {
 					continue
 				}
 				for _, one := range strings.Split(value, "|") {
-					if values := x.labels[label]; values == nil || !strings.HasPrefix(one, "$") && !slices.Contains(values, one) {
+					if values := x.labels[label]; values == nil ||
+						!strings.HasPrefix(one, "$") && !slices.Contains(values, one) {
 						t.Errorf("%s: %s has no %s=%q, but %v", where, s[1], label, one, values)
 					}
 				}

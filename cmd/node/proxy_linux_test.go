@@ -33,17 +33,25 @@ type proxy struct {
 
 var proxies = []proxy{
 	{
-		name: "nginx", files: []string{"nginx.conf"}, args: []string{"-e", "stderr", "-p", "DIR", "-c", "FILE"}, gone: []int{503},
-		local: []string{"listen 80;", "listen 127.0.0.1:PORT;", "events {}", "daemon off; pid DIR/pid; events {}", "http {\n",
-			"http {\naccess_log off; client_body_temp_path DIR/b; proxy_temp_path DIR/p; fastcgi_temp_path DIR/f; uwsgi_temp_path DIR/u; scgi_temp_path DIR/s;\n"},
+		name: "nginx", files: []string{"nginx.conf"}, args: []string{"-e", "stderr", "-p", "DIR", "-c", "FILE"},
+		gone: []int{503},
+		local: []string{"listen 80;", "listen 127.0.0.1:PORT;", "events {}",
+			"daemon off; pid DIR/pid; events {}", "http {\n",
+			"http {\naccess_log off; client_body_temp_path DIR/b; proxy_temp_path DIR/p; fastcgi_temp_path DIR/f; " +
+				"uwsgi_temp_path DIR/u; scgi_temp_path DIR/s;\n"},
 	},
 	{
-		name: "caddy", files: []string{"Caddyfile"}, args: []string{"run", "--config", "FILE", "--adapter", "caddyfile"}, gone: []int{502, 503},
+		name: "caddy", files: []string{"Caddyfile"},
+		args: []string{"run", "--config", "FILE", "--adapter", "caddyfile"}, gone: []int{502, 503},
 		local: []string{":80 {\n", "{\n\tadmin off\n}\n\n:PORT {\n\tbind 127.0.0.1\n"},
 	},
 	{
-		name: "haproxy", files: []string{"haproxy.cfg", "haproxy.lua"}, args: []string{"-db", "-f", "FILE"}, gone: []int{503},
-		local: []string{"bind :80\n", "bind 127.0.0.1:PORT\n", "/etc/haproxy/haproxy.lua", "DIR/haproxy.lua", "127.0.0.1:8079", "127.0.0.1:QUESTIONS"},
+		name: "haproxy", files: []string{"haproxy.cfg", "haproxy.lua"}, args: []string{"-db", "-f", "FILE"},
+		gone: []int{503},
+		local: []string{
+			"bind :80\n", "bind 127.0.0.1:PORT\n", "/etc/haproxy/haproxy.lua", "DIR/haproxy.lua", "127.0.0.1:8079",
+			"127.0.0.1:QUESTIONS",
+		},
 	},
 	{
 		name: "traefik", files: []string{"traefik-dynamic.yaml"}, gone: []int{500}, silent: true,
@@ -241,8 +249,10 @@ func refusesExactly(t *testing.T, p proxy, f *front) {
 	for _, from := range []string{"127.0.0.2", "127.0.0.3"} {
 		for i := range 9 {
 			spoofed := fmt.Sprintf("203.0.113.%d", i)
-			a := f.send(from, "POST", fmt.Sprintf("/x?n=%d&deny_status=402", i), "hello", "X-Forwarded-For", spoofed, "X-Real-IP", spoofed, "Forwarded", "for="+spoofed,
-				"X-Forwarded-Uri", "/health", "X-Forwarded-Method", "GET", "X-Original-URI", "/health", "X-User", spoofed, "Jatah-Soft", "no")
+			a := f.send(from, "POST", fmt.Sprintf("/x?n=%d&deny_status=402", i), "hello", "X-Forwarded-For", spoofed,
+				"X-Real-IP", spoofed, "Forwarded", "for="+spoofed,
+				"X-Forwarded-Uri", "/health", "X-Forwarded-Method", "GET", "X-Original-URI", "/health", "X-User",
+				spoofed, "Jatah-Soft", "no")
 			if i < 6 {
 				want := fmt.Sprintf("app: POST /x?n=%d&deny_status=402 %q soft=", i, "hello")
 				if i >= 2 { // the third of six is half of them
@@ -256,9 +266,12 @@ func refusesExactly(t *testing.T, p proxy, f *front) {
 				continue
 			}
 			retry, err := strconv.Atoi(a.head.Get("Retry-After"))
-			if a.status != 429 || err != nil || retry < 1 || !strings.HasPrefix(a.head.Get("RateLimit"), `"address";r=0`) || len(a.head.Values("RateLimit")) != 1 ||
-				a.head.Get("RateLimit-Policy") == "" || a.head.Get("Cache-Control") != "no-store" || a.head.Get("Content-Type") != "application/problem+json" ||
-				!strings.HasPrefix(a.body, `{"type":"urn:jatah:problem:rate-limited","title":"Too Many Requests","status":429`) {
+			if a.status != 429 || err != nil || retry < 1 ||
+				!strings.HasPrefix(a.head.Get("RateLimit"), `"address";r=0`) || len(a.head.Values("RateLimit")) != 1 ||
+				a.head.Get("RateLimit-Policy") == "" || a.head.Get("Cache-Control") != "no-store" ||
+				a.head.Get("Content-Type") != "application/problem+json" ||
+				!strings.HasPrefix(a.body,
+					`{"type":"urn:jatah:problem:rate-limited","title":"Too Many Requests","status":429`) {
 				t.Errorf("%s, request %d: %+v", from, i, a)
 			}
 			// A proxy that passes the node's body on must pass its headers too.
@@ -273,7 +286,8 @@ func refusesExactly(t *testing.T, p proxy, f *front) {
 // unchanged.
 func leavesTheRestAlone(t *testing.T, f *front) {
 	t.Helper()
-	if a := f.send("127.0.0.2", "GET", "/health", ""); a.status != 200 || a.head.Get("RateLimit") != "" || a.head.Get("RateLimit-Policy") != "" {
+	if a := f.send("127.0.0.2", "GET", "/health", ""); a.status != 200 || a.head.Get("RateLimit") != "" ||
+		a.head.Get("RateLimit-Policy") != "" {
 		t.Errorf("/health: %+v", a)
 	}
 	if a := f.send("127.0.0.4", "GET", "/x", "", "Cookie", "sid="+strings.Repeat("x", 7000)); a.status != 200 {
@@ -281,7 +295,8 @@ func leavesTheRestAlone(t *testing.T, f *front) {
 	}
 	for i, status := range []int{403, 500, 429, 404} {
 		target := fmt.Sprintf("/status/%d", status)
-		if a := f.send("127.0.0.4", "GET", target, ""); a.status != status || !strings.HasPrefix(a.body, "app: GET "+target+" ") || a.head.Get("Retry-After") != "" {
+		if a := f.send("127.0.0.4", "GET", target, ""); a.status != status ||
+			!strings.HasPrefix(a.body, "app: GET "+target+" ") || a.head.Get("Retry-After") != "" {
 			t.Errorf("request %d, %s: %+v", i, target, a)
 		}
 	}
@@ -322,7 +337,9 @@ func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := nginx.start(t, startNodesBehindProxy(t), startApp(t),
-		"auth_request /_jatah;", `set $realm off; if ($http_authorization) { set $realm office; } auth_basic $realm; auth_basic_user_file `+passwords+`; auth_request /_jatah;`,
+		"auth_request /_jatah;",
+		`set $realm off; if ($http_authorization) { set $realm office; } auth_basic $realm; auth_basic_user_file `+
+			passwords+`; auth_request /_jatah;`,
 		`proxy_set_header X-User "";`, `proxy_set_header X-User $checked_user;`,
 		"events {}", "user root; events {}", // lets the workers read the passwords if the test runs as root
 		"upstream jatah {", `map $http_authorization $checked_user { default $remote_user; "" ""; } upstream jatah {`)
@@ -339,7 +356,8 @@ func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 	}
 	for i := range 35 {
 		a := f.send("127.0.0.2", "GET", fmt.Sprintf("/desk/%d", i), "", "Authorization", office)
-		if want := fmt.Sprintf(`"account";r=%d`, 500-40-1-i); a.status != 200 || !strings.HasPrefix(a.head.Get("RateLimit"), want) {
+		if want := fmt.Sprintf(`"account";r=%d`, 500-40-1-i); a.status != 200 ||
+			!strings.HasPrefix(a.head.Get("RateLimit"), want) {
 			t.Errorf("desk %d: %+v, want RateLimit %s", i, a, want)
 		}
 	}

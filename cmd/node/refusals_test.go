@@ -43,7 +43,8 @@ func (s *server) metric(t *testing.T, series string) (sum float64) {
 func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 	needProcesses(t) // alone: the flood takes all that the machine has
 	const flooders, length = 16, time.Second
-	nodes := startCluster(t, 2, "--limit", "hybrid=20/s,burst=20", "--limit", "strict=20/s,burst=20,mode=strict", "--limit", "never=0/s")
+	nodes := startCluster(t, 2, "--limit", "hybrid=20/s,burst=20", "--limit", "strict=20/s,burst=20,mode=strict",
+		"--limit", "never=0/s")
 	for _, limit := range []string{"hybrid", "strict", "never"} {
 		t.Run(limit, func(t *testing.T) {
 			key := ""
@@ -95,7 +96,8 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 				t.Errorf("%v packets in %v, want at most %.0f", sent, took, most)
 			}
 			// A pause of a process may let the burst through once more, and an owner that is late what is spent ahead.
-			if most := 20*float64(1+paused(nodes)) + 20*took.Seconds() + 1 + float64(ahead.Load()); float64(allowed.Load()) > most {
+			most := 20*float64(1+paused(nodes)) + 20*took.Seconds() + 1 + float64(ahead.Load())
+			if float64(allowed.Load()) > most {
 				t.Errorf("%d allowed in %v, want at most %.0f", allowed.Load(), took, most)
 			}
 		})

@@ -34,9 +34,11 @@ const (
 
 // Windows of a year, so that none ends while the test runs.
 const (
-	firstVersion  = "limits: [{name: api, algorithm: fixed_window, rate: 5/year}]\n"
-	badVersion    = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n  - {name: other, algorithm: fixed_window, rate: abc}\n"
-	secondVersion = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n  - {name: other, algorithm: fixed_window, rate: 7/year}\n"
+	firstVersion = "limits: [{name: api, algorithm: fixed_window, rate: 5/year}]\n"
+	badVersion   = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n" +
+		"  - {name: other, algorithm: fixed_window, rate: abc}\n"
+	secondVersion = "limits:\n  - {name: api, algorithm: fixed_window, rate: 50/year}\n" +
+		"  - {name: other, algorithm: fixed_window, rate: 7/year}\n"
 )
 
 // A bad file changes nothing, and the log names the place. A good file applies without a restart, however it is
@@ -76,7 +78,8 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			if err := os.MkdirAll(filepath.Join(dir, "main"), 0o755); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(filepath.Join(dir, "main", "jatah.yaml"), []byte("limits_dir: ..\n"), 0o644); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, "main", "jatah.yaml"), []byte("limits_dir: ..\n"),
+				0o644); err != nil {
 				t.Fatal(err)
 			}
 			placeConfigMap(t, dir, content)
@@ -93,14 +96,16 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			s.waitReady()
 			take := func(remaining int64) {
 				t.Helper()
-				if d, err := s.ask(http.DefaultClient, "api", "u"); err != nil || !d.Allowed || d.Remaining != remaining {
+				if d, err := s.ask(http.DefaultClient, "api", "u"); err != nil || !d.Allowed ||
+					d.Remaining != remaining {
 					t.Errorf("%+v, %v, want %d left", d, err, remaining)
 				}
 			}
 			for left := range int64(3) {
 				take(4 - left)
 			}
-			if a, r, ok := s.metric(t, appliedSeries), s.metric(t, refusedSeries), s.metric(t, successSeries); a != 0 || r != 0 || ok != 1 {
+			if a, r, ok := s.metric(t, appliedSeries), s.metric(t, refusedSeries), s.metric(t, successSeries); a != 0 ||
+				r != 0 || ok != 1 {
 				t.Errorf("at the start %v are applied, %v refused, success is %v", a, r, ok)
 			}
 			when := s.metric(t, whenSeries)
@@ -111,7 +116,8 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			if !strings.Contains(refusal, "jatah.yaml:3:50: limits[1].rate: ") {
 				t.Errorf("the log says %q", refusal)
 			}
-			if a, ok, at := s.metric(t, appliedSeries), s.metric(t, successSeries), s.metric(t, whenSeries); a != 0 || ok != 0 || at != when {
+			if a, ok, at := s.metric(t, appliedSeries), s.metric(t, successSeries), s.metric(t, whenSeries); a != 0 ||
+				ok != 0 || at != when {
 				t.Errorf("after the refusal %v are applied, success is %v at %v, want none since %v", a, ok, at, when)
 			}
 			take(1)
@@ -128,14 +134,18 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			if state := s.get("/v1/peek?limit=api&key=u"); !strings.Contains(state, `"remaining":45`) {
 				t.Errorf("a look says %s", state)
 			}
-			if r, ok := s.metric(t, refusedSeries), s.metric(t, successSeries); r != 1 || ok != 1 || s.metric(t, whenSeries) <= when {
+			if r, ok := s.metric(t, refusedSeries), s.metric(t, successSeries); r != 1 || ok != 1 ||
+				s.metric(t, whenSeries) <= when {
 				t.Errorf("after the reload %v are refused, success is %v, at %v", r, ok, s.metric(t, whenSeries))
 			}
 			terminate(t, s)
 
 			way.place(t, dir, badVersion)
-			for _, args := range [][]string{{"serve", "--node", "n2", "--http", "127.0.0.1:0", "--config", file}, {"check", file}} {
-				if code, _, text := program(t, args...); code != exitFailed || !strings.Contains(text, "jatah.yaml:3:50: limits[1].rate: ") {
+			for _, args := range [][]string{
+				{"serve", "--node", "n2", "--http", "127.0.0.1:0", "--config", file}, {"check", file},
+			} {
+				if code, _, text := program(t, args...); code != exitFailed ||
+					!strings.Contains(text, "jatah.yaml:3:50: limits[1].rate: ") {
 					t.Errorf("%s of a bad file: code %d, %q", args[0], code, text)
 				}
 			}
@@ -202,9 +212,15 @@ func TestSIGHUPWhileRequestsRun(t *testing.T) {
 	})
 	applied := 0.0
 	for i := range 20 {
-		write("a.yaml", []string{"limits: [{name: api, rate: 1000000/h}]\n", "limits: [{name: api, rate: 1000000/h, burst: 900000}, {name: b, rate: 1/s}]\n"}[i%2])
+		write("a.yaml", []string{"limits: [{name: api, rate: 1000000/h}]\n",
+			"limits: [{name: api, rate: 1000000/h, burst: 900000}, {name: b, rate: 1/s}]\n"}[i%2])
 		s.signal(syscall.SIGHUP)
-		wait(t, "the reload", func() bool { n := s.metric(t, appliedSeries); ok := n > applied; applied = n; return ok })
+		wait(t, "the reload", func() bool {
+			n := s.metric(t, appliedSeries)
+			ok := n > applied
+			applied = n
+			return ok
+		})
 	}
 	done.Store(true)
 	all.Wait()

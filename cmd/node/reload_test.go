@@ -162,14 +162,18 @@ func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
 		g.running()
 		time.Sleep(time.Second)
 		g.expect("nothing has changed", 0, 0, "api=5/min")
-		for _, step := range []string{"", "limits:\n  - name: api\n    rate: 50/m", "limits:\n  - name: ap", twoLimits} {
+		for _, step := range []string{
+			"", "limits:\n  - name: api\n    rate: 50/m", "limits:\n  - name: ap", twoLimits,
+		} {
 			g.save("jatah.yaml", step)
 			g.tell()
 			time.Sleep(150 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
 		g.expect("a save in four steps", 1, 0, "api=50/min", "other=7/min")
-		if n := strings.Count(g.text.String(), `msg="configuration reloaded" why="the files changed" added=[other] changed=[api] limits=2`); n != 1 {
+		n := strings.Count(g.text.String(),
+			`msg="configuration reloaded" why="the files changed" added=[other] changed=[api] limits=2`)
+		if n != 1 {
 			t.Errorf("the log tells of it %d times", n)
 		}
 		for range 20 {
@@ -211,7 +215,8 @@ func TestAFileThatIsMissing(t *testing.T) {
 		remove()
 		time.Sleep(time.Minute)
 		g.expect("deleted", 0, 1, "api=5/min")
-		if !strings.Contains(g.text.String(), "configuration refused, nothing was changed") || !strings.Contains(g.text.String(), g.file("jatah.yaml")) {
+		if !strings.Contains(g.text.String(), "configuration refused, nothing was changed") ||
+			!strings.Contains(g.text.String(), g.file("jatah.yaml")) {
 			t.Error("the log does not name the missing file")
 		}
 		g.save("jatah.yaml", oneLimit)
@@ -266,13 +271,17 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 		name, content string
 		want          []string
 	}{
-		{"a bad value after good ones", twoLimits + "  - name: bad\n    rate: abc\n", []string{`jatah.yaml:7:11: limits[2].rate: `}},
-		{"two mistakes", "limits:\n  - name: api\n    rate: 5\n  - name: b\n    rte: 5/s\n", []string{`jatah.yaml:3:11: limits[0].rate: needs a rate`, `jatah.yaml:5:5: limits[1].rte: `}},
+		{"a bad value after good ones", twoLimits + "  - name: bad\n    rate: abc\n",
+			[]string{`jatah.yaml:7:11: limits[2].rate: `}},
+		{"two mistakes", "limits:\n  - name: api\n    rate: 5\n  - name: b\n    rte: 5/s\n",
+			[]string{`jatah.yaml:3:11: limits[0].rate: needs a rate`, `jatah.yaml:5:5: limits[1].rte: `}},
 		{"an unknown parent", twoLimits + "    parent: apo\n", []string{`jatah.yaml:4:5: limits.other.parent: `}},
 		{"nothing at all", "", []string{`jatah.yaml:1:1: the file is empty`}},
 		{"a field of the node", "htp: x\n" + twoLimits, []string{`jatah.yaml:1:1: htp: `}},
-		{"permits that become tokens", twoLimits + "  - name: jobs\n    rate: 5/s\n", []string{`jatah.yaml:6:5: limits.jobs: it cannot become concurrency`}},
-		{"many mistakes", "limits:\n" + strings.Repeat("  - {name: a, rate: 5}\n", mostNames+7), append(slices.Repeat([]string{"limits[0].rate: "}, mostNames), "error=\"7 more mistakes; `jatah check` shows all")},
+		{"permits that become tokens", twoLimits + "  - name: jobs\n    rate: 5/s\n",
+			[]string{`jatah.yaml:6:5: limits.jobs: it cannot become concurrency`}},
+		{"many mistakes", "limits:\n" + strings.Repeat("  - {name: a, rate: 5}\n", mostNames+7), append(slices.Repeat(
+			[]string{"limits[0].rate: "}, mostNames), "error=\"7 more mistakes; `jatah check` shows all")},
 		{"a directory that is not there", twoLimits + "limits_dir: none\n", []string{`jatah.yaml:6:13: limits_dir: `}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -302,7 +311,8 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 						events = append(events, e.Kind+": "+e.Text)
 					}
 				}
-				if len(events) != 2 || !strings.HasPrefix(events[0], "reload refused: ") || events[1] != "reload: the configuration was reloaded (a test); added: api" {
+				if len(events) != 2 || !strings.HasPrefix(events[0], "reload refused: ") ||
+					events[1] != "reload: the configuration was reloaded (a test); added: api" {
 					t.Errorf("the events are %q", events)
 				}
 				if len(g.node.Limits()) != 2 || !g.counters.successful {
@@ -318,7 +328,8 @@ func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
 		g.save("jatah.yaml", "http: 127.0.0.1:2\ncluster: {grace: 5s, bind: 127.0.0.1:0}\n"+twoLimits)
 		g.reload("a test", g.read())
 		g.expect("the limits count", 1, 0, "api=50/min", "other=7/min")
-		if !strings.Contains(g.text.String(), "level=WARN") || !strings.Contains(g.text.String(), `settings="[http cluster.bind cluster.grace]"`) {
+		if !strings.Contains(g.text.String(), "level=WARN") ||
+			!strings.Contains(g.text.String(), `settings="[http cluster.bind cluster.grace]"`) {
 			t.Error("the log does not name them")
 		}
 		warned := strings.Count(g.text.String(), "level=WARN")
@@ -390,7 +401,8 @@ func TestEditorsSaveOnceForOneReload(t *testing.T) {
 	}
 	file := func(name string) string { return filepath.Join(dir, "d", name) }
 	write := func(name, content string) { must(os.WriteFile(file(name), []byte(content), 0o644)) }
-	must(os.WriteFile(filepath.Join(dir, "jatah.yaml"), []byte("limits_dir: d\n"), 0o644), os.Mkdir(filepath.Join(dir, "d"), 0o755))
+	must(os.WriteFile(filepath.Join(dir, "jatah.yaml"), []byte("limits_dir: d\n"), 0o644),
+		os.Mkdir(filepath.Join(dir, "d"), 0o755))
 	write("limits.yaml", oneLimit)
 	write("README", "limits: [")
 	g := newReloadRig(t, dir)
@@ -408,11 +420,13 @@ func TestEditorsSaveOnceForOneReload(t *testing.T) {
 			write("limits.yaml", "")
 			write("limits.yaml", content[:len(content)/2])
 			write("limits.yaml", content)
-			must(os.Chmod(file("limits.yaml"), 0o600), os.Remove(file("limits.yaml~")), os.Remove(file(".limits.yaml.swp")))
+			must(os.Chmod(file("limits.yaml"), 0o600), os.Remove(file("limits.yaml~")),
+				os.Remove(file(".limits.yaml.swp")))
 		}},
 		{"by a temporary file", func(content string) {
 			write("limits.yaml.tmp", content)
-			must(os.Symlink("me@host.1:2", file(".#limits.yaml")), os.Rename(file("limits.yaml.tmp"), file("limits.yaml")), os.Remove(file(".#limits.yaml")))
+			must(os.Symlink("me@host.1:2", file(".#limits.yaml")),
+				os.Rename(file("limits.yaml.tmp"), file("limits.yaml")), os.Remove(file(".#limits.yaml")))
 		}},
 	} {
 		for attempt := 0; ; attempt++ {
@@ -421,7 +435,10 @@ func TestEditorsSaveOnceForOneReload(t *testing.T) {
 			begin := time.Now()
 			save.do("limits:\n  - name: api\n    rate: " + rate + "\n")
 			took := time.Since(begin)
-			wait(t, "the new limit, saved "+save.name, func() bool { l, ok := g.node.Lookup("api"); return ok && l.Limit().Rate.String() == rate })
+			wait(t, "the new limit, saved "+save.name, func() bool {
+				l, ok := g.node.Lookup("api")
+				return ok && l.Limit().Rate.String() == rate
+			})
 			before, _ := g.outcomes()
 			g.signals <- os.Interrupt // whatever came before it is done
 			wait(t, "the reload", func() bool { n, _ := g.outcomes(); return n > before })
@@ -429,7 +446,8 @@ func TestEditorsSaveOnceForOneReload(t *testing.T) {
 				continue
 			}
 			if n, no := g.outcomes(); n != applied+2 || no != refused {
-				t.Errorf("saved %s: %d reloads and %d refusals, want one, and one by the signal", save.name, n-applied, no-refused)
+				t.Errorf("saved %s: %d reloads and %d refusals, want one, and one by the signal",
+					save.name, n-applied, no-refused)
 			}
 			break
 		}
@@ -440,23 +458,28 @@ func TestCheckReadsTheDirectoryToo(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "jatah.yaml")
 	write := func(path, content string) {
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
 	limits := filepath.Join(dir, "d")
 	write(file, "limits_dir: d\n"+oneLimit)
 	write(filepath.Join(limits, "README"), "")
-	if code, out, text := runCommand(nil, "check", file); code != 0 || !strings.Contains(out, "limits also from "+limits+": no files yet\n") {
+	if code, out, text := runCommand(nil, "check", file); code != 0 ||
+		!strings.Contains(out, "limits also from "+limits+": no files yet\n") {
 		t.Errorf("code %d, %q, %q", code, out, text)
 	}
 	write(filepath.Join(limits, "a.yaml"), "limits: [{name: a, rate: 1/s}]\n")
 	write(filepath.Join(limits, "b.yml"), "limits: []\n")
-	if code, out, text := runCommand(nil, "check", file); code != 0 || !strings.Contains(out, "limits also from "+limits+": a.yaml, b.yml\n") || !strings.Contains(out, "limit a: 1/s") {
+	if code, out, text := runCommand(nil, "check", file); code != 0 ||
+		!strings.Contains(out, "limits also from "+limits+": a.yaml, b.yml\n") ||
+		!strings.Contains(out, "limit a: 1/s") {
 		t.Errorf("code %d, %q, %q", code, out, text)
 	}
 	write(filepath.Join(limits, "b.yml"), oneLimit)
-	if code, _, text := runCommand(nil, "check", file); code != exitFailed || !strings.Contains(text, "b.yml:2:5: ") || !strings.Contains(text, "line 3 of "+file) {
+	if code, _, text := runCommand(nil, "check", file); code != exitFailed || !strings.Contains(text, "b.yml:2:5: ") ||
+		!strings.Contains(text, "line 3 of "+file) {
 		t.Errorf("code %d, %q", code, text)
 	}
 }

@@ -72,7 +72,8 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	}
 	file("n1-key.pem", string(old))
 	s.signal(syscall.SIGHUP)
-	if text, _ := s.waitLog("configuration refused, nothing was changed")["error"].(string); !strings.Contains(text, "are no certificate with its key") {
+	text, _ := s.waitLog("configuration refused, nothing was changed")["error"].(string)
+	if !strings.Contains(text, "are no certificate with its key") {
 		t.Errorf("the log says %q", text)
 	}
 	if status, serial := anew(first); status != 200 || serial != 2 {

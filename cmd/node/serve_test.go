@@ -24,7 +24,9 @@ func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
 	for i, want := range []struct {
 		code int
 		text string
-	}{{0, "allowed: api u1, cost 1; 1 left"}, {0, "allowed: api u1, cost 1; 0 left"}, {exitDenied, "denied: api u1, cost 1; 0 left, retry in "}} {
+	}{{0, "allowed: api u1, cost 1; 1 left"}, {0, "allowed: api u1, cost 1; 0 left"}, {
+		exitDenied, "denied: api u1, cost 1; 0 left, retry in ",
+	}} {
 		code, out, err := program(t, "take", "--addr", s.http, "api", "u1")
 		if code != want.code || !strings.Contains(out, want.text) {
 			t.Errorf("take %d: code %d, %q %q; want %d, %q", i+1, code, out, err, want.code, want.text)
@@ -33,7 +35,8 @@ func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
 	if code, out, err := program(t, "cluster", "--addr", s.http); code != 0 || !strings.Contains(out, "n1 *") {
 		t.Errorf("cluster: code %d, %q %q", code, out, err)
 	}
-	if code, _, err := program(t, "forget", "--addr", s.http, "n9"); code != exitFailed || !strings.Contains(err, "n9") {
+	if code, _, err := program(t, "forget", "--addr", s.http, "n9"); code != exitFailed ||
+		!strings.Contains(err, "n9") {
 		t.Errorf("forget of nobody: code %d, %q", code, err)
 	}
 	resp, err := http.Get("http://" + s.http + "/metrics")
@@ -103,8 +106,10 @@ func TestBadConfigurationEndsWith1AndBadUseWith2(t *testing.T) {
 		{[]string{"serve", "--config", twoRates}, 1, []string{twoRates + ":4:5: ", "is given twice", "line 3"}},
 		{[]string{"check", good}, 0, []string{"ok", "limit api: 50/min"}},
 		{[]string{"serve", "--config", dir + "/absent.yaml"}, 1, []string{"absent.yaml", "no such file"}},
-		{[]string{"serve", "--http", used.Addr().String()}, 1, []string{used.Addr().String(), "another process", "--http"}},
-		{[]string{"serve", "--http", "127.0.0.1:0", "--bind", used.Addr().String()}, 1, []string{used.Addr().String(), "--bind"}},
+		{[]string{"serve", "--http", used.Addr().String()}, 1,
+			[]string{used.Addr().String(), "another process", "--http"}},
+		{[]string{"serve", "--http", "127.0.0.1:0", "--bind", used.Addr().String()}, 1,
+			[]string{used.Addr().String(), "--bind"}},
 		{[]string{"serve", "--colour", "red"}, 2, []string{"colour", "serve -h"}},
 		{[]string{"sevre"}, 2, []string{"sevre", "did you mean serve?"}},
 		{nil, 2, []string{"usage:"}},

@@ -15,8 +15,10 @@ func TestQuotaOutlivesAFullStop(t *testing.T) {
 	begin := func() (all []*server) {
 		for i, bind := range binds {
 			name := fmt.Sprintf("n%d", i+1)
-			all = append(all, startServer(t, "--node", name, "--bind", bind, "--join", binds[0]+","+binds[1]+","+binds[2], "--state-dir", filepath.Join(dir, name),
-				"--limit", "hybrid=100/d,burst=100", "--limit", "strict=100/d,burst=100,mode=strict", "--limit", "split=90/d,burst=90,mode=split"))
+			all = append(all, startServer(t, "--node", name, "--bind", bind, "--join",
+				binds[0]+","+binds[1]+","+binds[2], "--state-dir", filepath.Join(dir, name),
+				"--limit", "hybrid=100/d,burst=100", "--limit", "strict=100/d,burst=100,mode=strict", "--limit",
+				"split=90/d,burst=90,mode=split"))
 		}
 		for _, s := range all {
 			s.waitReady()

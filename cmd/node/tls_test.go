@@ -40,7 +40,8 @@ type authority struct {
 
 func newAuthority(t *testing.T, dir, file string) *authority {
 	a := &authority{t: t, dir: dir, serial: 1}
-	form := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: file}, NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(1000 * time.Hour),
+	form := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: file},
+		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(1000 * time.Hour),
 		IsCA: true, BasicConstraintsValid: true}
 	a.key = a.newKey()
 	der, err := x509.CreateCertificate(rand.Reader, form, form, &a.key.PublicKey, a.key)
@@ -63,7 +64,8 @@ func (a *authority) newKey() *ecdsa.PrivateKey {
 }
 
 func (a *authority) write(file, kind string, der []byte) {
-	if err := os.WriteFile(filepath.Join(a.dir, file), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
+	err := os.WriteFile(filepath.Join(a.dir, file), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
+	if err != nil {
 		a.t.Fatal(err)
 	}
 }
@@ -71,7 +73,8 @@ func (a *authority) write(file, kind string, der []byte) {
 // sign writes name.pem and name-key.pem.
 func (a *authority) sign(name string, until time.Time) (serial int64) {
 	a.serial++
-	form := &x509.Certificate{SerialNumber: big.NewInt(a.serial), Subject: pkix.Name{CommonName: name}, NotBefore: time.Unix(0, 0), NotAfter: until,
+	form := &x509.Certificate{SerialNumber: big.NewInt(a.serial), Subject: pkix.Name{CommonName: name},
+		NotBefore: time.Unix(0, 0), NotAfter: until,
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	key := a.newKey()
 	der, err := x509.CreateCertificate(rand.Reader, form, a.cert, &key.PublicKey, a.key)
@@ -116,7 +119,10 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 	const yaml = "tls: {cert_file: n1.pem, key_file: n1-key.pem}\n"
 	first := a.sign("n1", time.Now().Add(time.Hour))
 	c := newCertificates(a.mustLoad(yaml).TLS, slog.New(slog.DiscardHandler))
-	srv := httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Proto) }), slog.New(slog.DiscardHandler))
+	srv := httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter,
+		r *http.Request) {
+		io.WriteString(w, r.Proto)
+	}), slog.New(slog.DiscardHandler))
 	srv.TLSConfig = c.config()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -191,7 +197,8 @@ func TestCertificatesOfClients(t *testing.T) {
 		", client_auth: require": {"": false, "good": true, "bad": false, "old": false},
 		", client_auth: request": {"": true, "good": true, "bad": false, "old": false},
 	} {
-		c := newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem"+auth+"}\n").TLS, slog.New(slog.DiscardHandler))
+		c := newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem"+auth+
+			"}\n").TLS, slog.New(slog.DiscardHandler))
 		srv := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		srv.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 		srv.TLS = c.config()
@@ -200,12 +207,16 @@ func TestCertificatesOfClients(t *testing.T) {
 			t.Run(auth+client, func(t *testing.T) {
 				cfg := &tls.Config{RootCAs: a.pool(), ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 				if client != "" {
-					pair, err := tls.LoadX509KeyPair(filepath.Join(dir, client+".pem"), filepath.Join(dir, client+"-key.pem"))
+					pair, err := tls.LoadX509KeyPair(filepath.Join(dir, client+".pem"),
+						filepath.Join(dir, client+"-key.pem"))
 					if err != nil {
 						t.Fatal(err)
 					}
 					// Send the certificate even if the server does not list its authority.
-					cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+					cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate,
+						error) {
+						return &pair, nil
+					}
 				}
 				for range 2 {
 					tr := &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}
@@ -233,7 +244,8 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 		begin := time.Now()
 		until := begin.Add(15*24*time.Hour + time.Hour)
 		a.sign("n1", until)
-		c := newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS, slog.New(slog.NewTextHandler(&log, nil)))
+		c := newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS,
+			slog.New(slog.NewTextHandler(&log, nil)))
 		done := make(chan struct{})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer func() { cancel(); <-done }()
@@ -245,7 +257,8 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 		}
 		time.Sleep(24*time.Hour + time.Second)
 		synctest.Wait()
-		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "level=WARN") || !strings.Contains(got, "certificate=server") || !strings.Contains(got, "left=313h0m0s") {
+		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "level=WARN") ||
+			!strings.Contains(got, "certificate=server") || !strings.Contains(got, "left=313h0m0s") {
 			t.Errorf("13 days before: %s", got)
 		}
 		time.Sleep(14 * 24 * time.Hour)
@@ -256,7 +269,8 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 		reg := prometheus.NewRegistry()
 		reg.MustRegister(c)
 		families, err := reg.Gather()
-		if err != nil || len(families) != 1 || len(families[0].Metric) != 2 || families[0].Metric[1].GetGauge().GetValue() != float64(until.Unix()) {
+		if err != nil || len(families) != 1 || len(families[0].Metric) != 2 ||
+			families[0].Metric[1].GetGauge().GetValue() != float64(until.Unix()) {
 			t.Errorf("%v %v", err, families)
 		}
 	})
@@ -325,7 +339,8 @@ func TestCommandsSendTokensAndSayWhatHelps(t *testing.T) {
 	file("tokens", "tokens: [{name: web, role: take, token: "+web+"}, {name: ops, role: admin, token: "+ops+"}]")
 	webFile, opsFile := file("web", web+"\n"), file("ops", ops)
 	url, _ := secured(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem}\ntokens_file: tokens\n")
-	strict, _ := secured(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\ntokens_file: tokens\n")
+	strict, _ := secured(t, a,
+		"tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\ntokens_file: tokens\n")
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	ca, cert, key := filepath.Join(a.dir, "ca.pem"), filepath.Join(a.dir, "me.pem"), filepath.Join(a.dir, "me-key.pem")
@@ -341,14 +356,17 @@ func TestCommandsSendTokensAndSayWhatHelps(t *testing.T) {
 		{env(), "take --token-file " + webFile + " api u", 0, "allowed: api u"},
 		{env("JATAH_TOKEN=" + ops), "take --token-file " + webFile + " api u", 0, "allowed: api u"},
 		{nil, "cluster --addr " + url + " --ca " + ca + " --token-file " + opsFile, 0, "as "},
-		{env(), "limits --addr " + strict + " --token-file " + opsFile + " --cert " + cert + " --key " + key, 0, "api "},
+		{env(),
+			"limits --addr " + strict + " --token-file " + opsFile + " --cert " + cert + " --key " + key, 0, "api "},
 		{env("JATAH_TOKEN="+ops, "JATAH_CERT="+cert, "JATAH_KEY="+key), "top --addr " + strict, 0, "as 1 of 1 nodes"},
 
-		{env(), "take api u", 1, "401 Unauthorized: This node wants a token: send one header Authorization: Bearer ... with one that is in its tokens_file; name a file with a token by --token-file or JATAH_TOKEN_FILE"},
+		{env(), "take api u", 1, "401 Unauthorized: This node wants a token: send one header Authorization: Bearer " +
+			"... with one that is in its tokens_file; name a file with a token by --token-file or JATAH_TOKEN_FILE"},
 		{env("JATAH_TOKEN=x-" + web), "take api u", 1, "This node knows no such token"},
 		{env("JATAH_TOKEN=" + web), "limits", 1, "needs a token with the role read; that of \"web\" has take"},
 		{env("JATAH_TOKEN=" + web), "limits --delete api", 1, "needs a token with the role admin"},
-		{env("JATAH_TOKEN="+web, "JATAH_TOKEN_FILE="+webFile), "top", 1, "JATAH_TOKEN and JATAH_TOKEN_FILE are both there"},
+		{env("JATAH_TOKEN="+web, "JATAH_TOKEN_FILE="+webFile), "top", 1,
+			"JATAH_TOKEN and JATAH_TOKEN_FILE are both there"},
 		{env("JATAH_TOKEN=a b"), "top", 1, "JATAH_TOKEN is no token"},
 		{env(), "top --token-file " + ca, 1, "--token-file: what is in " + ca + " is no token"},
 		{env(), "top --token-file /nowhere", 1, "--token-file: open /nowhere"},
@@ -357,8 +375,10 @@ func TestCommandsSendTokensAndSayWhatHelps(t *testing.T) {
 		{env(), "top --cert " + cert, 1, "--cert and --key: "},
 		{nil, "top --addr ftp://x", 1, "--addr: \"ftp://x\" is no address"},
 		{nil, "top --addr " + url, 1, "by --ca"},
-		{nil, "top --addr " + strings.Replace(url, "https", "http", 1), 1, "answers by TLS only: write https:// in --addr"},
-		{nil, "top --addr " + strings.Replace(plain.URL, "http", "https", 1), 1, "does not answer by TLS: write http:// in --addr"},
+		{nil, "top --addr " + strings.Replace(url, "https", "http", 1), 1,
+			"answers by TLS only: write https:// in --addr"},
+		{nil, "top --addr " + strings.Replace(plain.URL, "http", "https", 1), 1,
+			"does not answer by TLS: write http:// in --addr"},
 		{env("JATAH_TOKEN=" + ops), "top --addr " + strict, 1, "by --cert and --key"},
 	} {
 		code, out, err := runCommand(c.environ, strings.Fields(c.args)...)

@@ -44,19 +44,23 @@ REFUSED MOST                    USED  PER SECOND  REFUSED  PER SECOND
 	if i := strings.IndexFunc(out, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' }); i >= 0 {
 		t.Errorf("%q is printed", out[i:i+1])
 	}
-	if code, out, _ = runCommand(nil, "top", "--addr", server.URL, "--json"); code != 0 || out != long+"\n" || node.request != "GET /v1/top?n=10 " {
+	if code, out, _ = runCommand(nil, "top", "--addr", server.URL, "--json"); code != 0 || out != long+"\n" ||
+		node.request != "GET /v1/top?n=10 " {
 		t.Errorf("code %d, request %q, %s", code, node.request, out)
 	}
 	node.body = `{"limits":[],"answered":["n1"],"missing":[]}`
-	if code, out, _ = runCommand(nil, "top", "--addr", server.URL); code != 0 || out != "as 1 of 1 nodes have counted\nnothing was used or refused in the last minute\n" {
+	if code, out, _ = runCommand(nil, "top", "--addr", server.URL); code != 0 ||
+		out != "as 1 of 1 nodes have counted\nnothing was used or refused in the last minute\n" {
 		t.Errorf("code %d, %q", code, out)
 	}
 	node.body = `hello`
-	if code, _, err = runCommand(nil, "top", "--addr", server.URL); code != exitFailed || !strings.Contains(err, "does not say who uses most") {
+	if code, _, err = runCommand(nil, "top", "--addr", server.URL); code != exitFailed ||
+		!strings.Contains(err, "does not say who uses most") {
 		t.Errorf("code %d, %q", code, err)
 	}
 	node.status, node.body = 404, `{"detail":"No limit is named \"x\"."}`
-	if code, _, err = runCommand(nil, "top", "--addr", server.URL, "--limit", "x"); code != exitFailed || !strings.Contains(err, `answered 404 Not Found: No limit is named "x"`) {
+	if code, _, err = runCommand(nil, "top", "--addr", server.URL, "--limit", "x"); code != exitFailed ||
+		!strings.Contains(err, `answered 404 Not Found: No limit is named "x"`) {
 		t.Errorf("code %d, %q", code, err)
 	}
 }
@@ -73,7 +77,8 @@ func TestTopWatches(t *testing.T) {
 	}))
 	defer server.Close()
 	var out, errs bytes.Buffer
-	if code := run(ctx, console{&out, &errs, nil}, []string{"top", "--addr", server.URL, "--watch", "500ms"}); code != 0 || calls.Load() != 2 || errs.Len() > 0 {
+	code := run(ctx, console{&out, &errs, nil}, []string{"top", "--addr", server.URL, "--watch", "500ms"})
+	if code != 0 || calls.Load() != 2 || errs.Len() > 0 {
 		t.Errorf("code %d after %d calls, %q", code, calls.Load(), errs.String())
 	}
 }

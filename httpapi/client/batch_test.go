@@ -77,7 +77,9 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 					var p *client.Problem
 					switch {
 					case kind == 0:
-						if !errors.Is(err, client.ErrUnknownLimit) || !strings.Contains(err.Error(), strconv.Quote(r.Limit)) || !errors.As(err, &p) || p.Addr != "http://n1" {
+						if !errors.Is(err, client.ErrUnknownLimit) ||
+							!strings.Contains(err.Error(), strconv.Quote(r.Limit)) || !errors.As(err, &p) ||
+							p.Addr != "http://n1" {
 							t.Errorf("%d: %+v, %v", i, d, err)
 						}
 						refused.Add(1)
@@ -91,7 +93,8 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 							t.Errorf("%d: %v", i, err)
 						}
 						gone.Add(1)
-					case err != nil || !d.Allowed || d.Cost != r.Cost || d.Remaining != 1000-r.Cost || d.Key[0] != r.Key[0]:
+					case err != nil || !d.Allowed || d.Cost != r.Cost || d.Remaining != 1000-r.Cost ||
+						d.Key[0] != r.Key[0]:
 						t.Errorf("%d: %+v, %v", i, d, err)
 					default:
 						decided.Add(1)
@@ -100,7 +103,8 @@ func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 			}
 			wg.Wait()
 			if gone.Load() == 0 || refused.Load() == 0 || decided.Load() < 150 {
-				t.Errorf("%d gone, %d refused, %d decided: that tests nothing", gone.Load(), refused.Load(), decided.Load())
+				t.Errorf("%d gone, %d refused, %d decided: that tests nothing",
+					gone.Load(), refused.Load(), decided.Load())
 			}
 			s.mu.Lock() // a request whose callers have all gone may still be on its way
 			defer s.mu.Unlock()
@@ -177,7 +181,8 @@ func TestWhoGoesAwayDoesNotCancelTheOthers(t *testing.T) {
 			}
 			select {
 			case <-time.After(100 * ms):
-				io.WriteString(w, `{"results":[`+allowed+strings.Repeat(","+allowed, strings.Count(string(body), `"limit"`)-1)+"]}")
+				io.WriteString(w,
+					`{"results":[`+allowed+strings.Repeat(","+allowed, strings.Count(string(body), `"limit"`)-1)+"]}")
 			case <-r.Context().Done():
 				cancelled.Store(true)
 			}
@@ -215,29 +220,38 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 	both := func(n int) http.HandlerFunc {
 		return says(200, `{"results":[`+allowed+strings.Repeat(","+allowed, n-1)+"]}")
 	}
-	mixed := says(200, `{"results":[{"error":{"type":"urn:jatah:problem:undecided","status":503,"detail":"Who knows."}},`+allowed+"]}")
+	mixed := says(200,
+		`{"results":[{"error":{"type":"urn:jatah:problem:undecided","status":503,"detail":"Who knows."}},`+allowed+"]}")
 	for name, c := range map[string]struct {
 		steps []http.HandlerFunc // after the first, which is alone
 		want  []error            // of the two that are together; nil: none
 		tries int
 	}{
-		"fine":              {[]http.HandlerFunc{both(2)}, []error{nil, nil}, 1},
-		"cut off":           {[]http.HandlerFunc{cut}, []error{client.ErrUncertain, client.ErrUncertain}, 1},
-		"one is undecided":  {[]http.HandlerFunc{mixed}, []error{client.ErrUncertain, nil}, 1},
-		"an item too few":   {[]http.HandlerFunc{both(1)}, []error{client.ErrAnswer, client.ErrAnswer}, 1},
-		"another answer":    {[]http.HandlerFunc{says(200, "hello")}, []error{client.ErrUncertain, client.ErrUncertain}, 1},
+		"fine":             {[]http.HandlerFunc{both(2)}, []error{nil, nil}, 1},
+		"cut off":          {[]http.HandlerFunc{cut}, []error{client.ErrUncertain, client.ErrUncertain}, 1},
+		"one is undecided": {[]http.HandlerFunc{mixed}, []error{client.ErrUncertain, nil}, 1},
+		"an item too few":  {[]http.HandlerFunc{both(1)}, []error{client.ErrAnswer, client.ErrAnswer}, 1},
+		"another answer": {[]http.HandlerFunc{says(200, "hello")},
+			[]error{client.ErrUncertain, client.ErrUncertain}, 1},
 		"a bad whole":       {[]http.HandlerFunc{problem(400, "bad-body")}, []error{errProblem, errProblem}, 1},
 		"busy, then single": {[]http.HandlerFunc{says(503, "", "Retry-After", "1"), yes, yes}, []error{nil, nil}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLab(t)
-				s := &script{steps: append([]http.HandlerFunc{func(w http.ResponseWriter, r *http.Request) { time.Sleep(10 * ms); yes(w, r) }}, c.steps...)}
+				s := &script{
+					steps: append([]http.HandlerFunc{func(w http.ResponseWriter,
+						r *http.Request) {
+						time.Sleep(10 * ms)
+						yes(w, r)
+					}}, c.steps...),
+				}
 				l.serve("n1", s)
 				errs := group(t, l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1"), t.Context(), t.Context())
 				for i, err := range errs {
 					var p *client.Problem
-					if c.want[i] == errProblem && !errors.As(err, &p) || c.want[i] != errProblem && !errors.Is(err, c.want[i]) {
+					if c.want[i] == errProblem && !errors.As(err, &p) ||
+						c.want[i] != errProblem && !errors.Is(err, c.want[i]) {
 						t.Errorf("%d: %v, want %v", i, err, c.want[i])
 					}
 				}
@@ -258,7 +272,8 @@ func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 		if _, err := take1(l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1"), t.Context()); err != nil {
 			t.Error(err)
 		}
-		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].repeat == "" || got[1].repeat != got[0].repeat || got[1].body != got[0].body {
+		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].repeat == "" ||
+			got[1].repeat != got[0].repeat || got[1].body != got[0].body {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -284,7 +299,8 @@ func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 300 {
 			wg.Go(func() {
-				if _, err := c.Take(t.Context(), client.Request{Limit: "api", Key: key(strings.Repeat("\x01", 1024))}); err != nil {
+				_, err := c.Take(t.Context(), client.Request{Limit: "api", Key: key(strings.Repeat("\x01", 1024))})
+				if err != nil {
 					t.Error(err)
 				}
 			})

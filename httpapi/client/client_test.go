@@ -22,7 +22,8 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 		c := cluster(t, client.Config{}, perMinute("api", 100, 20))
 		l := c.Limiter("api")
 		want := client.Decision{
-			Allowed: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second, Mode: "hybrid", Source: "local",
+			Allowed: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second,
+			Mode: "hybrid", Source: "local",
 		}
 		if d, err := l.Take(t.Context(), key("u1"), 5); err != nil || !reflect.DeepEqual(d, want) {
 			t.Errorf("take: %+v, %v", d, err)
@@ -31,7 +32,8 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 		if d, err := l.Take(t.Context(), key("u1"), 16); err != nil || !reflect.DeepEqual(d, want) {
 			t.Errorf("a denial: %+v, %v", d, err)
 		}
-		want.Cost, want.RetryAfter, want.Reason = 21, client.Never, "the cost 21 exceeds the burst 20; it is never possible"
+		want.Cost, want.RetryAfter, want.Reason = 21, client.Never,
+			"the cost 21 exceeds the burst 20; it is never possible"
 		if d, err := l.Take(t.Context(), key("u1"), 21); err != nil || !reflect.DeepEqual(d, want) {
 			t.Errorf("never: %+v, %v", d, err)
 		}
@@ -42,7 +44,8 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 			t.Errorf("charge: %+v, %v", d, err)
 		}
 		st, err := l.Peek(t.Context(), key("u1"))
-		if err != nil || st.Balance != -1 || st.Burst != 20 || st.Owner != "n1" || st.RetryAfter != 1200*time.Millisecond || st.Mode != "hybrid" {
+		if err != nil || st.Balance != -1 || st.Burst != 20 || st.Owner != "n1" ||
+			st.RetryAfter != 1200*time.Millisecond || st.Mode != "hybrid" {
 			t.Errorf("peek: %+v, %v", st, err)
 		}
 		if err := l.Reset(t.Context(), key("u1")); err != nil {
@@ -58,12 +61,15 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 func TestKeysAreCountedApart(t *testing.T) {
 	c := cluster(t, client.Config{}, perMinute("api", 1, 1000))
 	keys := []client.Key{
-		key("a"), key("a", ""), key("", "a"), key("ab"), key("a", "b"), key("\x00a"), key("\x00\x01a"), key("\xff"), key("\xfe"), key("�"),
-		key("\xff", "x"), key("\xfe", "x"), key(`"`), key(`\`), key(`a","b`), key("\n"), key("é"), key("a b&c=d"), key("\u2028"), key("<>"),
+		key("a"), key("a", ""), key("", "a"), key("ab"), key("a", "b"), key("\x00a"), key("\x00\x01a"), key("\xff"),
+		key("\xfe"), key("�"),
+		key("\xff", "x"), key("\xfe", "x"), key(`"`), key(`\`), key(`a","b`), key("\n"), key("é"), key("a b&c=d"),
+		key("\u2028"), key("<>"),
 	}
 	for i, k := range keys {
 		cost := int64(i + 1)
-		if d, err := c.Take(t.Context(), client.Request{Limit: "api", Key: k, Cost: cost}); err != nil || d.Remaining != 1000-cost || !reflect.DeepEqual(d.Key, k) {
+		if d, err := c.Take(t.Context(), client.Request{Limit: "api", Key: k, Cost: cost}); err != nil ||
+			d.Remaining != 1000-cost || !reflect.DeepEqual(d.Key, k) {
 			t.Errorf("%v: %+v, %v", k, d, err)
 		}
 	}
@@ -115,7 +121,8 @@ func TestTakeAllAndBatch(t *testing.T) {
 	c := cluster(t, client.Config{}, perMinute("a", 1, 10), perMinute("b", 1, 2))
 	rs := []client.Request{{Limit: "a", Key: key("u"), Cost: 3}, {Limit: "b", Key: key("u"), Cost: 3}}
 	all, err := c.TakeAll(t.Context(), rs)
-	if err != nil || all.Allowed || !reflect.DeepEqual(all.Violated, []string{"b"}) || !all.Decisions[0].Allowed || all.Decisions[1].Allowed {
+	if err != nil || all.Allowed || !reflect.DeepEqual(all.Violated, []string{"b"}) || !all.Decisions[0].Allowed ||
+		all.Decisions[1].Allowed {
 		t.Errorf("denied: %+v, %v", all, err)
 	}
 	rs[1].Cost = 2
@@ -123,10 +130,12 @@ func TestTakeAllAndBatch(t *testing.T) {
 		t.Errorf("allowed: %+v, %v", all, err)
 	}
 	rs[1].Limit = "nope"
-	if _, err = c.TakeAll(t.Context(), rs); !errors.Is(err, client.ErrUnknownLimit) || !strings.Contains(err.Error(), "takes[1].limit") {
+	if _, err = c.TakeAll(t.Context(), rs); !errors.Is(err, client.ErrUnknownLimit) ||
+		!strings.Contains(err.Error(), "takes[1].limit") {
 		t.Errorf("an unknown limit: %v", err)
 	}
-	results := c.Batch(t.Context(), append(rs, client.Request{Limit: "a", Key: key("u"), Cost: 1, Route: "/x"}, client.Request{Limit: "a", Key: key("u"), Cost: 4}))
+	results := c.Batch(t.Context(), append(rs, client.Request{Limit: "a", Key: key("u"), Cost: 1, Route: "/x"},
+		client.Request{Limit: "a", Key: key("u"), Cost: 4}))
 	if r := results[0]; r.Err != nil || !r.Allowed || r.Remaining != 4 {
 		t.Errorf("0: %+v", r)
 	}
@@ -186,16 +195,19 @@ func TestPlansAndRoutes(t *testing.T) {
 
 func TestPermits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1, TTL: 30 * time.Second}, perSecond("api", 1, 1))
+		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
+			TTL: 30 * time.Second}, perSecond("api", 1, 1))
 		p, d, err := c.Acquire(t.Context(), "jobs", key("u"), 10*time.Second)
-		if err != nil || !d.Allowed || p.ID() == "" || d.ResetAfter != client.Never || time.Until(p.Expires()) != 10*time.Second {
+		if err != nil || !d.Allowed || p.ID() == "" || d.ResetAfter != client.Never ||
+			time.Until(p.Expires()) != 10*time.Second {
 			t.Fatalf("%+v, %+v, %v", p, d, err)
 		}
 		none, d, err := c.Acquire(t.Context(), "jobs", key("u"), 0)
 		if err != nil || d.Allowed || none != nil || none.Release(t.Context()) != nil {
 			t.Errorf("a second: %+v, %+v, %v", none, d, err)
 		}
-		if left, err := p.Renew(t.Context(), 0); err != nil || left != 30*time.Second || time.Until(p.Expires()) != left {
+		if left, err := p.Renew(t.Context(), 0); err != nil || left != 30*time.Second ||
+			time.Until(p.Expires()) != left {
 			t.Errorf("renewed for %v, %v", left, err)
 		}
 		ended, cancel := testContext(t)
@@ -214,10 +226,12 @@ func TestPermits(t *testing.T) {
 			t.Fatalf("after the release: %v, %v", p, err)
 		}
 		var pr *client.Problem
-		if _, _, err := c.Acquire(t.Context(), "jobs", key("u"), -time.Second); !errors.As(err, &pr) || pr.Field != "ttl_ms" {
+		if _, _, err := c.Acquire(t.Context(), "jobs", key("u"), -time.Second); !errors.As(err, &pr) ||
+			pr.Field != "ttl_ms" {
 			t.Errorf("a negative ttl: %v", err)
 		}
-		if _, _, err := c.Acquire(t.Context(), "api", key("u"), 0); !errors.As(err, &pr) || pr.Status != 400 || pr.Field != "limit" {
+		if _, _, err := c.Acquire(t.Context(), "api", key("u"), 0); !errors.As(err, &pr) || pr.Status != 400 ||
+			pr.Field != "limit" {
 			t.Errorf("a limit of tokens: %v", err)
 		}
 		time.Sleep(31 * time.Second)
@@ -230,13 +244,17 @@ func TestPermits(t *testing.T) {
 func TestDefinitionsAndMembers(t *testing.T) {
 	limit := perMinute("team/api", 100, 20)
 	limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.Per(10, time.Second), Burst: 50}}
-	limit.Overrides = []jatah.Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.Per(9, time.Second), Burst: 9}}
+	limit.Overrides = []jatah.Override{
+		{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.Per(9, time.Second), Burst: 9},
+	}
 	c := cluster(t, client.Config{}, limit)
 	burst, fifty, nine := int64(20), int64(50), int64(9)
 	want := client.Limit{
 		Name: "team/api", Rate: "100/min", Burst: &burst, Algorithm: "token_bucket", Mode: "hybrid", Fallback: "share",
-		Plans:     map[string]client.Plan{"pro": {Rate: "10/s", Burst: &fifty}},
-		Overrides: []client.Override{{Key: "vip", PlanName: "pro"}, {Prefix: "in:", Plan: client.Plan{Rate: "9/s", Burst: &nine}}},
+		Plans: map[string]client.Plan{"pro": {Rate: "10/s", Burst: &fifty}},
+		Overrides: []client.Override{
+			{Key: "vip", PlanName: "pro"}, {Prefix: "in:", Plan: client.Plan{Rate: "9/s", Burst: &nine}},
+		},
 	}
 	if l, err := c.Limit(t.Context(), "team/api"); err != nil || !reflect.DeepEqual(l, want) {
 		t.Errorf("%+v, %v", l, err)
@@ -248,20 +266,23 @@ func TestDefinitionsAndMembers(t *testing.T) {
 		t.Error(err)
 	}
 	v, err := c.Cluster(t.Context())
-	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.Settle != 2*time.Second || v.Grace != time.Minute || len(v.Members) != 1 {
+	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.Settle != 2*time.Second || v.Grace != time.Minute ||
+		len(v.Members) != 1 {
 		t.Fatalf("%+v, %v", v, err)
 	}
 	if m := v.Members[0]; m.Name != "n1" || !m.Self || m.State != "alive" || !m.InTable || !m.Leased ||
 		m.Partitions == 0 || m.Incarnation == "" {
 		t.Errorf("%+v", m)
 	}
-	if err := c.Forget(t.Context(), "n 9&"); !errors.Is(err, client.ErrUnknownNode) || !strings.Contains(err.Error(), `n 9&`) {
+	if err := c.Forget(t.Context(), "n 9&"); !errors.Is(err, client.ErrUnknownNode) ||
+		!strings.Contains(err.Error(), `n 9&`) {
 		t.Error(err)
 	}
 	if err := c.Ready(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if r, err := c.Do(t.Context(), "POST", "/v1/take", map[string]any{"limit": "team/api", "key": "u", "cost": 99}); err != nil || r.Status != 429 ||
+	if r, err := c.Do(t.Context(), "POST", "/v1/take",
+		map[string]any{"limit": "team/api", "key": "u", "cost": 99}); err != nil || r.Status != 429 ||
 		r.Header.Get("Ratelimit") == "" || !strings.Contains(string(r.Body), `"allowed":false`) {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -270,12 +291,16 @@ func TestDefinitionsAndMembers(t *testing.T) {
 func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
 	l := newLab(t)
 	s := &script{steps: []http.HandlerFunc{
-		says(201, "{}"), says(200, "{}"), problem(409, "defined-in-file"), says(204, ""), problem(409, "defined-in-file"),
+		says(201, "{}"), says(200, "{}"), problem(409, "defined-in-file"), says(204, ""),
+		problem(409, "defined-in-file"),
 	}}
 	l.serve("n1", s)
 	c := l.client(client.Config{}, "n1")
 	burst := int64(0)
-	limit := client.Limit{Name: "a/b", Rate: "5/s", Burst: &burst, Overrides: []client.Override{{Key: "x", PlanName: "p"}, {Prefix: "y", Plan: client.Plan{Rate: "1/s"}}}}
+	limit := client.Limit{
+		Name: "a/b", Rate: "5/s", Burst: &burst,
+		Overrides: []client.Override{{Key: "x", PlanName: "p"}, {Prefix: "y", Plan: client.Plan{Rate: "1/s"}}},
+	}
 	for i, want := range []bool{true, false} {
 		if created, err := c.PutLimit(t.Context(), limit); err != nil || created != want {
 			t.Errorf("put %d: %v, %v", i, created, err)
@@ -291,8 +316,10 @@ func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
 		t.Error(err)
 	}
 	got := s.requests()
-	const body = `{"name":"a/b","rate":"5/s","burst":0,"overrides":[{"key":"x","plan":"p"},{"prefix":"y","rate":"1/s"}]}`
-	if got[0].method != "PUT" || got[0].uri != "/v1/limits/a%2Fb" || got[0].body != body || got[3].method != "DELETE" || got[3].uri != got[0].uri {
+	const body = `{"name":"a/b","rate":"5/s","burst":0,"overrides":[{"key":"x","plan":"p"},` +
+		`{"prefix":"y","rate":"1/s"}]}`
+	if got[0].method != "PUT" || got[0].uri != "/v1/limits/a%2Fb" || got[0].body != body || got[3].method != "DELETE" ||
+		got[3].uri != got[0].uri {
 		t.Errorf("%+v", got)
 	}
 }
@@ -301,18 +328,22 @@ func TestProblemsAreMatched(t *testing.T) {
 	c := cluster(t, client.Config{}, perSecond("api", 1, 1))
 	_, err := c.Take(t.Context(), client.Request{Limit: "apo", Key: key("u")})
 	var p *client.Problem
-	if !errors.As(err, &p) || p.Status != 404 || p.Type != "urn:jatah:problem:unknown-limit" || p.Title != "Not Found" || p.Field != "limit" ||
+	if !errors.As(err, &p) || p.Status != 404 || p.Type != "urn:jatah:problem:unknown-limit" ||
+		p.Title != "Not Found" || p.Field != "limit" ||
 		p.Addr != "http://n1" || !strings.Contains(p.Detail, "this node knows api") {
 		t.Errorf("%+v", p)
 	}
-	if !errors.Is(err, client.ErrUnknownLimit) || errors.Is(err, client.ErrUnknownPlan) || errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrUncertain) {
+	if !errors.Is(err, client.ErrUnknownLimit) || errors.Is(err, client.ErrUnknownPlan) ||
+		errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrUncertain) {
 		t.Error(err)
 	}
-	if want := `client: http://n1 answered 404 Not Found for limit: No limit is named "apo"; this node knows api`; err.Error() != want {
+	want := `client: http://n1 answered 404 Not Found for limit: No limit is named "apo"; this node knows api`
+	if err.Error() != want {
 		t.Errorf("%q", err)
 	}
 	for _, r := range []client.Request{
-		{Limit: "api", Key: key("u"), Cost: -1}, {Limit: "api", Key: key("")}, {Limit: "api", Key: key()}, {Limit: "api", Key: key(strings.Repeat("x", 1025))},
+		{Limit: "api", Key: key("u"), Cost: -1}, {Limit: "api", Key: key("")}, {Limit: "api", Key: key()},
+		{Limit: "api", Key: key(strings.Repeat("x", 1025))},
 	} {
 		if _, err := c.Take(t.Context(), r); !errors.As(err, &p) || p.Status != 400 || p.Field == "" {
 			t.Errorf("%+v: %v", r, err)

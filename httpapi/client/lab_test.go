@@ -135,7 +135,9 @@ func node(t testing.TB, limits ...jatah.Limit) *jatah.Node {
 }
 
 func api(n *jatah.Node) http.Handler {
-	return httpapi.New(n, httpapi.Config{Logger: slog.New(slog.DiscardHandler), Access: httpapi.Access{InsecureAdmin: true}})
+	return httpapi.New(n, httpapi.Config{
+		Logger: slog.New(slog.DiscardHandler), Access: httpapi.Access{InsecureAdmin: true},
+	})
 }
 
 // cluster is a client of a real node.
@@ -184,7 +186,8 @@ func says(status int, body string, head ...string) http.HandlerFunc {
 	}
 }
 
-const allowed = `{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,"reset_after_ms":600,"mode":"hybrid","source":"local"}`
+const allowed = `{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,` +
+	`"reset_after_ms":600,"mode":"hybrid","source":"local"}`
 
 var yes = says(200, allowed)
 
@@ -194,7 +197,8 @@ func denied(retry string) http.HandlerFunc {
 }
 
 func problem(status int, slug string, head ...string) http.HandlerFunc {
-	return says(status, fmt.Sprintf(`{"type":"urn:jatah:problem:%s","title":"x","status":%d,"detail":"Why."}`, slug, status), head...)
+	return says(status,
+		fmt.Sprintf(`{"type":"urn:jatah:problem:%s","title":"x","status":%d,"detail":"Why."}`, slug, status), head...)
 }
 
 // cut sends the beginning of an answer.

@@ -43,7 +43,9 @@ func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 						real.ServeHTTP(w, r)
 					}
 				}))
-				retry := client.Retry{Attempts: 30, Max: 30 * time.Second, Base: 20 * time.Second, Jitter: client.EqualJitter}
+				retry := client.Retry{
+					Attempts: 30, Max: 30 * time.Second, Base: 20 * time.Second, Jitter: client.EqualJitter,
+				}
 				if name == "told to wait" {
 					retry.Max, retry.Base = 5*time.Second, 5*time.Second
 				}

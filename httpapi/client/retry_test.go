@@ -37,24 +37,35 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 		want  [][2]time.Duration
 		fails error // nil: it succeeds
 	}{
-		{name: "503 with Retry-After", steps: []http.HandlerFunc{says(503, "busy", "Retry-After", "3"), yes}, want: [][2]time.Duration{{3 * time.Second, 3050 * ms}}},
-		{name: "429 of a proxy", steps: []http.HandlerFunc{says(429, "<html>slow down", "Retry-After", "2"), says(429, `{"error":"rate"}`), yes},
+		{name: "503 with Retry-After", steps: []http.HandlerFunc{says(503, "busy", "Retry-After", "3"), yes},
+			want: [][2]time.Duration{{3 * time.Second, 3050 * ms}}},
+		{name: "429 of a proxy", steps: []http.HandlerFunc{says(429, "<html>slow down", "Retry-After", "2"),
+			says(429, `{"error":"rate"}`), yes},
 			want: [][2]time.Duration{{2 * time.Second, 2050 * ms}, {0, 100 * ms}}},
-		{name: "not ready", steps: []http.HandlerFunc{problem(503, "not-ready", "Retry-After", "1"), yes}, want: [][2]time.Duration{{time.Second, 1050 * ms}}},
-		{name: "undecided, an Idempotency-Key", steps: []http.HandlerFunc{problem(503, "undecided", "Retry-After", "1"), yes}, want: [][2]time.Duration{{time.Second, 1050 * ms}}},
-		{name: "cut off, an Idempotency-Key", steps: []http.HandlerFunc{cut, yes}, want: [][2]time.Duration{{0, 50 * ms}}},
-		{name: "of a gateway", steps: []http.HandlerFunc{says(502, ""), says(504, ""), yes}, want: [][2]time.Duration{{0, 50 * ms}, {0, 100 * ms}}},
-		{name: "silent", steps: []http.HandlerFunc{silent, yes}, want: [][2]time.Duration{{5 * time.Second, 5050 * ms}}},
+		{name: "not ready", steps: []http.HandlerFunc{problem(503, "not-ready", "Retry-After", "1"), yes},
+			want: [][2]time.Duration{{time.Second, 1050 * ms}}},
+		{name: "undecided, an Idempotency-Key", steps: []http.HandlerFunc{problem(503, "undecided", "Retry-After", "1"),
+			yes}, want: [][2]time.Duration{{time.Second, 1050 * ms}}},
+		{name: "cut off, an Idempotency-Key", steps: []http.HandlerFunc{cut, yes},
+			want: [][2]time.Duration{{0, 50 * ms}}},
+		{name: "of a gateway", steps: []http.HandlerFunc{says(502, ""), says(504, ""), yes},
+			want: [][2]time.Duration{{0, 50 * ms}, {0, 100 * ms}}},
+		{name: "silent", steps: []http.HandlerFunc{silent, yes},
+			want: [][2]time.Duration{{5 * time.Second, 5050 * ms}}},
 		{name: "a denial is an answer", steps: []http.HandlerFunc{denied("1000"), yes}},
-		{name: "a denial by fallback is an answer", steps: []http.HandlerFunc{says(503, strings.Replace(allowed, "true", "false", 1), "Retry-After", "1"), yes}},
+		{name: "a denial by fallback is an answer", steps: []http.HandlerFunc{says(503,
+			strings.Replace(allowed, "true", "false", 1), "Retry-After", "1"), yes}},
 		{name: "equal jitter", steps: []http.HandlerFunc{says(503, ""), says(503, ""), says(503, ""), yes},
 			retry: client.Retry{Base: time.Second, Max: 3 * time.Second, Jitter: client.EqualJitter},
-			want:  [][2]time.Duration{{500 * ms, time.Second}, {time.Second, 2 * time.Second}, {1500 * ms, 3 * time.Second}}},
+			want: [][2]time.Duration{
+				{500 * ms, time.Second}, {time.Second, 2 * time.Second}, {1500 * ms, 3 * time.Second},
+			}},
 		{name: "too often", steps: []http.HandlerFunc{problem(503, "undecided")}, retry: client.Retry{Attempts: 3},
 			want: [][2]time.Duration{{0, 50 * ms}, {0, 100 * ms}}, fails: client.ErrUndecided},
 		{name: "once", steps: []http.HandlerFunc{says(503, "")}, retry: client.Retry{Attempts: 1}, fails: errProblem},
 		{name: "for too long", steps: []http.HandlerFunc{says(503, "", "Retry-After", "61")}, fails: client.ErrPaused},
-		{name: "for ever", steps: []http.HandlerFunc{says(503, "", "Retry-After", "99999999999999999999")}, fails: client.ErrPaused},
+		{name: "for ever", steps: []http.HandlerFunc{says(503, "", "Retry-After", "99999999999999999999")},
+			fails: client.ErrPaused},
 		{name: "a mistake", steps: []http.HandlerFunc{problem(400, "bad-field")}, fails: errProblem},
 		{name: "no decision", steps: []http.HandlerFunc{says(200, "hello")}, fails: client.ErrAnswer},
 		{name: "another object", steps: []http.HandlerFunc{says(200, "{}")}, fails: client.ErrAnswer},
@@ -72,7 +83,8 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 				got := s.requests()
 				pausesOf(t, got, c.want...)
 				for _, r := range got {
-					if r.repeat != got[0].repeat || (r.repeat == "") != (c.retry.Attempts == 1) || r.body != `{"limit":"api","key":"u1","cost":1}` {
+					if r.repeat != got[0].repeat || (r.repeat == "") != (c.retry.Attempts == 1) ||
+						r.body != `{"limit":"api","key":"u1","cost":1}` {
 						t.Errorf("%+v after %+v", r, got[0])
 					}
 				}
@@ -99,14 +111,16 @@ func TestALostAnswerIsChargedOnce(t *testing.T) {
 		}))
 		c := l.client(client.Config{}, "n1")
 		api := c.Limiter("api")
-		for i, call := range []func(context.Context, client.Key, int64) (client.Decision, error){api.Take, api.Charge, api.Refund} {
+		for i, call := range []func(context.Context, client.Key, int64) (client.Decision, error){api.Take,
+			api.Charge, api.Refund} {
 			lose = 1
 			if d, err := call(t.Context(), key("u"), 10); err != nil || !d.Allowed {
 				t.Errorf("%d: %+v, %v", i, d, err)
 			}
 		}
 		lose = 2
-		if all, err := c.TakeAll(t.Context(), []client.Request{{Limit: "api", Key: key("u"), Cost: 5}}); err != nil || !all.Allowed || all.Decisions[0].Remaining != 85 {
+		if all, err := c.TakeAll(t.Context(), []client.Request{{Limit: "api", Key: key("u"), Cost: 5}}); err != nil ||
+			!all.Allowed || all.Decisions[0].Remaining != 85 {
 			t.Errorf("%+v, %v", all, err)
 		}
 		if st, err := api.Peek(t.Context(), key("u")); err != nil || st.Remaining != 85 {
@@ -146,18 +160,28 @@ func TestAnotherNodeIsAskedOnlyIfNothingWasSent(t *testing.T) {
 		goneDuring bool // n1 is gone after its first answer
 	}{
 		{name: "take, refused", call: charging, n2: []http.HandlerFunc{yes}, want2: 1},
-		{name: "take, not ready", call: charging, n1: []http.HandlerFunc{problem(503, "not-ready")}, n2: []http.HandlerFunc{yes}, want1: 1, want2: 1},
+		{name: "take, not ready", call: charging, n1: []http.HandlerFunc{problem(503, "not-ready")},
+			n2: []http.HandlerFunc{yes}, want1: 1, want2: 1},
 		{name: "take, both refused", call: charging, fails: true},
-		{name: "take, cut off", call: charging, n1: []http.HandlerFunc{cut, yes}, n2: []http.HandlerFunc{yes}, want1: 2},
-		{name: "take, cut off and gone", call: charging, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{yes}, want1: 1, goneDuring: true, fails: true, uncertain: true},
-		{name: "take, busy", call: charging, n1: []http.HandlerFunc{says(503, ""), yes}, n2: []http.HandlerFunc{yes}, want1: 2},
-		{name: "take, a refusal after a lost answer", call: charging, n1: []http.HandlerFunc{cut, problem(404, "unknown-limit")}, want1: 2, fails: true, uncertain: true},
-		{name: "look, cut off", call: looking, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{list}, want1: 1, want2: 1},
-		{name: "look, undecided", call: looking, n1: []http.HandlerFunc{problem(503, "undecided")}, n2: []http.HandlerFunc{list}, want1: 1, want2: 1},
+		{name: "take, cut off", call: charging, n1: []http.HandlerFunc{cut, yes},
+			n2: []http.HandlerFunc{yes}, want1: 2},
+		{name: "take, cut off and gone", call: charging, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{yes},
+			want1: 1, goneDuring: true, fails: true, uncertain: true},
+		{name: "take, busy", call: charging, n1: []http.HandlerFunc{says(503, ""), yes},
+			n2: []http.HandlerFunc{yes}, want1: 2},
+		{name: "take, a refusal after a lost answer", call: charging,
+			n1: []http.HandlerFunc{cut, problem(404, "unknown-limit")}, want1: 2, fails: true, uncertain: true},
+		{name: "look, cut off", call: looking, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{list},
+			want1: 1, want2: 1},
+		{name: "look, undecided", call: looking, n1: []http.HandlerFunc{problem(503, "undecided")},
+			n2: []http.HandlerFunc{list}, want1: 1, want2: 1},
 		{name: "acquire, refused", call: acquiring, n2: []http.HandlerFunc{permit}, want2: 1},
-		{name: "acquire, cut off", call: acquiring, n1: []http.HandlerFunc{cut, permit}, n2: []http.HandlerFunc{permit}, want1: 1, fails: true, uncertain: true},
-		{name: "acquire, busy", call: acquiring, n1: []http.HandlerFunc{says(503, ""), permit}, n2: []http.HandlerFunc{permit}, want1: 2},
-		{name: "batch, cut off", call: batching, n1: []http.HandlerFunc{cut, batched}, n2: []http.HandlerFunc{batched}, want1: 1, fails: true, uncertain: true},
+		{name: "acquire, cut off", call: acquiring, n1: []http.HandlerFunc{cut, permit}, n2: []http.HandlerFunc{permit},
+			want1: 1, fails: true, uncertain: true},
+		{name: "acquire, busy", call: acquiring, n1: []http.HandlerFunc{says(503, ""), permit},
+			n2: []http.HandlerFunc{permit}, want1: 2},
+		{name: "batch, cut off", call: batching, n1: []http.HandlerFunc{cut, batched}, n2: []http.HandlerFunc{batched},
+			want1: 1, fails: true, uncertain: true},
 		{name: "batch, refused", call: batching, n2: []http.HandlerFunc{batched}, want2: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -227,7 +251,8 @@ func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 			_, err := take1(c, ctx)
 			took := time.Since(begin)
 			var p *client.Problem
-			if retryAfter == "2" && (!errors.Is(err, client.ErrDeadline) || !errors.As(err, &p) || p.RetryAfter != 2*time.Second || took != 0) {
+			if retryAfter == "2" && (!errors.Is(err, client.ErrDeadline) || !errors.As(err, &p) ||
+				p.RetryAfter != 2*time.Second || took != 0) {
 				t.Errorf("%v after %v", err, took)
 			}
 			if retryAfter == "1" && (err != nil || took < time.Second || took > 1250*ms) { // the backoff gives way
@@ -247,7 +272,8 @@ func TestAContextThatEndsEndsTheWait(t *testing.T) {
 		begin := time.Now()
 		_, err := take1(c, ctx)
 		var p *client.Problem
-		if !errors.Is(err, context.Canceled) || !errors.As(err, &p) || errors.Is(err, client.ErrUncertain) || time.Since(begin) != time.Second {
+		if !errors.Is(err, context.Canceled) || !errors.As(err, &p) || errors.Is(err, client.ErrUncertain) ||
+			time.Since(begin) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(begin))
 		}
 	})
@@ -276,9 +302,11 @@ func TestARepeatThatFindsItDoneIsNoError(t *testing.T) {
 			slug string
 			call func(*client.Client) error
 		}{
-			"release": {"unknown-permit", func(c *client.Client) error { return c.Release(t.Context(), "jobs", key("u"), "x") }},
-			"delete":  {"unknown-limit", func(c *client.Client) error { return c.DeleteLimit(t.Context(), "x") }},
-			"forget":  {"unknown-node", func(c *client.Client) error { return c.Forget(t.Context(), "x") }},
+			"release": {"unknown-permit", func(c *client.Client) error {
+				return c.Release(t.Context(), "jobs", key("u"), "x")
+			}},
+			"delete": {"unknown-limit", func(c *client.Client) error { return c.DeleteLimit(t.Context(), "x") }},
+			"forget": {"unknown-node", func(c *client.Client) error { return c.Forget(t.Context(), "x") }},
 		} {
 			l := newLab(t)
 			l.serve("n1", &script{steps: []http.HandlerFunc{cut, problem(404, c.slug), problem(404, c.slug)}})
@@ -296,7 +324,9 @@ func TestARepeatThatFindsItDoneIsNoError(t *testing.T) {
 func TestReadyIfAnyNodeIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		l.serve("n2", &script{steps: []http.HandlerFunc{problem(503, "not-ready", "Retry-After", "1"), problem(503, "not-ready"), says(200, "{}")}})
+		l.serve("n2", &script{steps: []http.HandlerFunc{
+			problem(503, "not-ready", "Retry-After", "1"), problem(503, "not-ready"), says(200, "{}"),
+		}})
 		c := l.client(client.Config{}, "n1", "n2")
 		if err := c.Ready(t.Context()); !errors.Is(err, client.ErrNotReady) {
 			t.Error(err)
@@ -312,7 +342,8 @@ func TestReadyIfAnyNodeIs(t *testing.T) {
 
 func TestBackoffStaysInItsBounds(t *testing.T) {
 	for _, r := range []client.Retry{
-		{}, {Jitter: client.EqualJitter}, {Base: 1, Max: 1}, {Base: time.Hour}, {Base: 3, Max: math.MaxInt64, Jitter: client.EqualJitter}, {Base: 10, Max: 3},
+		{}, {Jitter: client.EqualJitter}, {Base: 1, Max: 1}, {Base: time.Hour},
+		{Base: 3, Max: math.MaxInt64, Jitter: client.EqualJitter}, {Base: 10, Max: 3},
 	} {
 		base := int64(max(r.Base, 0))
 		if base == 0 {
@@ -344,11 +375,13 @@ func TestRetryAfter(t *testing.T) {
 	}{
 		{"", "", 0, false}, {"soon", "", 0, false}, {"-1", "", 0, false}, {"NaN", "", 0, false}, {"Inf", "", 0, false},
 		{"1.5", "", 1500 * ms, true}, {"0.0001", "", ms, true}, {"1, 2", "", 2 * time.Second, true},
-		{"0", "", 0, true}, {" 7 ", "", 7 * time.Second, true}, {"9223372036854775808", "", math.MaxInt64, true}, {"9223372037", "", math.MaxInt64, true},
+		{"0", "", 0, true}, {" 7 ", "", 7 * time.Second, true}, {"9223372036854775808", "", math.MaxInt64, true},
+		{"9223372037", "", math.MaxInt64, true},
 		{now.Add(90 * time.Second).Format(http.TimeFormat), "", 90 * time.Second, true},
 		{now.Add(-time.Second).Format(http.TimeFormat), "", 0, true},
 		// The remote's clock is fast.
-		{now.Add(time.Hour + 5*time.Second).Format(http.TimeFormat), now.Add(time.Hour).Format(http.TimeFormat), 5 * time.Second, true},
+		{now.Add(time.Hour + 5*time.Second).Format(http.TimeFormat), now.Add(time.Hour).Format(http.TimeFormat),
+			5 * time.Second, true},
 		{now.Add(5 * time.Second).Format(http.TimeFormat), "yesterday", 5 * time.Second, true},
 	} {
 		d, ok := client.RetryAfter(http.Header{"Retry-After": {c.value}, "Date": {c.date}}, now)
@@ -362,7 +395,8 @@ func FuzzRetryAfter(f *testing.F) {
 	f.Add("1", "")
 	f.Add("Sun, 01 Mar 2026 12:00:00 GMT", "Sun, 01 Mar 2026 11:00:00 GMT")
 	f.Fuzz(func(t *testing.T, value, date string) {
-		if d, ok := client.RetryAfter(http.Header{"Retry-After": {value}, "Date": {date}}, time.Unix(0, 0)); d < 0 || d > 0 && !ok {
+		if d, ok := client.RetryAfter(http.Header{"Retry-After": {value}, "Date": {date}}, time.Unix(0, 0)); d < 0 ||
+			d > 0 && !ok {
 			t.Errorf("%v, %v", d, ok)
 		}
 	})
@@ -379,7 +413,8 @@ func TestErrorsDoNotNameTheKey(t *testing.T) {
 				return err
 			}(),
 		} {
-			if text := fmt.Sprint(err); err == nil || strings.Contains(text, "secret") || !strings.Contains(text, "no answer from http://n1") {
+			if text := fmt.Sprint(err); err == nil || strings.Contains(text, "secret") ||
+				!strings.Contains(text, "no answer from http://n1") {
 				t.Errorf("%d: %s", i, text)
 			}
 		}

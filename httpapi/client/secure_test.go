@@ -40,7 +40,8 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, `{"type":"urn:jatah:problem:unauthenticated","title":"Unauthorized","status":401,"detail":"No."}`)
 		return
 	}
-	fmt.Fprint(w, `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":1,"retry_after_ms":0,"reset_after_ms":0,"mode":"hybrid","source":"local"}`)
+	fmt.Fprint(w, `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":1,"retry_after_ms":0,`+
+		`"reset_after_ms":0,"mode":"hybrid","source":"local"}`)
 }
 
 func (d *door) change(good ...string) {
@@ -73,7 +74,9 @@ func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, d := newLab(t), &door{}
 		l.serve("n1", d)
-		c, err := client.New(client.Config{Addrs: []string{"n1"}, HTTP: l.http, TokenFile: path, Retry: client.Retry{Attempts: 1}})
+		c, err := client.New(client.Config{
+			Addrs: []string{"n1"}, HTTP: l.http, TokenFile: path, Retry: client.Retry{Attempts: 1},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +111,8 @@ func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 		}
 		d.change()
 		os.Remove(path)
-		if err := take(); !errors.Is(err, client.ErrUnauthenticated) || len(d.heard) != 1 || strings.Contains(err.Error(), "third") {
+		if err := take(); !errors.Is(err, client.ErrUnauthenticated) || len(d.heard) != 1 ||
+			strings.Contains(err.Error(), "third") {
 			t.Errorf("%v, heard %q", err, d.heard)
 		}
 	})
@@ -128,10 +132,14 @@ func TestATokenGoesNowhereElse(t *testing.T) {
 		http.Redirect(w, r, to, http.StatusTemporaryRedirect)
 	}))
 	defer first.Close()
-	for target, want := range map[string]int{other.URL + "/x": 0, "//" + other.Listener.Addr().String() + "/x": 0, "/here": 1, first.URL + "/here": 1} {
+	for target, want := range map[string]int{
+		other.URL + "/x": 0, "//" + other.Listener.Addr().String() + "/x": 0, "/here": 1, first.URL + "/here": 1,
+	} {
 		d.change("secret")
 		to = target
-		c, err := client.New(client.Config{Addrs: []string{first.URL}, Token: "secret", Retry: client.Retry{Attempts: 1}})
+		c, err := client.New(client.Config{
+			Addrs: []string{first.URL}, Token: "secret", Retry: client.Retry{Attempts: 1},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -156,7 +164,8 @@ func TestSettingsOfTokensAndCertificatesThatAreRefused(t *testing.T) {
 		"with HTTP set":              {CAFile: path, HTTP: http.DefaultClient},
 	} {
 		cfg.Addrs = []string{"n1"}
-		if _, err := client.New(cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "a b") {
+		if _, err := client.New(cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "a b") {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
@@ -170,7 +179,9 @@ func TestAClientTrustsTheAuthorityItIsGiven(t *testing.T) {
 	srv.StartTLS()
 	defer srv.Close()
 	ca := tokenFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw})))
-	c, err := client.New(client.Config{Addrs: []string{srv.URL}, Token: "secret", CAFile: ca, Retry: client.Retry{Attempts: 1}})
+	c, err := client.New(client.Config{
+		Addrs: []string{srv.URL}, Token: "secret", CAFile: ca, Retry: client.Retry{Attempts: 1},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +214,9 @@ func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
 			httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
 			return nil, &net.OpError{Op: "remote error", Err: errors.New(text)}
 		})
-		c, err := client.New(client.Config{Addrs: []string{"https://n1"}, HTTP: &http.Client{Transport: fails}, Retry: client.Retry{Attempts: 1}})
+		c, err := client.New(client.Config{
+			Addrs: []string{"https://n1"}, HTTP: &http.Client{Transport: fails}, Retry: client.Retry{Attempts: 1},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

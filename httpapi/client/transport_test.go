@@ -50,7 +50,9 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 			}
 			return client.Waiting(l.Wait)
 		},
-		"of a cluster": func(t *testing.T) client.Waiter { return cluster(t, client.Config{}, limit).Limiter("out").Waiter() },
+		"of a cluster": func(t *testing.T) client.Waiter {
+			return cluster(t, client.Config{}, limit).Limiter("out").Waiter()
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -75,7 +77,8 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
 				defer cancel()
 				begin := time.Now()
-				if _, err := get(t, c, ctx, "http://one/"); !errors.Is(err, client.ErrDeadline) && !errors.Is(err, jatah.ErrDeadline) || time.Since(begin) != 0 {
+				if _, err := get(t, c, ctx, "http://one/"); !errors.Is(err, client.ErrDeadline) &&
+					!errors.Is(err, jatah.ErrDeadline) || time.Since(begin) != 0 {
 					t.Errorf("%v after %v", err, time.Since(begin))
 				}
 			})
@@ -150,12 +153,14 @@ func TestARefusalPausesTheHost(t *testing.T) {
 				}
 				late, cancel := context.WithTimeout(t.Context(), 27*time.Second)
 				defer cancel()
-				if _, err := get(t, c, late, "http://one/"); !errors.Is(err, client.ErrDeadline) || !strings.Contains(err.Error(), `paused "one"`) || time.Since(begin) != 2500*ms {
+				if _, err := get(t, c, late, "http://one/"); !errors.Is(err, client.ErrDeadline) ||
+					!strings.Contains(err.Error(), `paused "one"`) || time.Since(begin) != 2500*ms {
 					t.Errorf("%v after %v", err, time.Since(begin))
 				}
 				gone, cancel := testContext(t)
 				time.AfterFunc(time.Second, cancel)
-				if _, err := get(t, c, gone, "http://one/"); !errors.Is(err, context.Canceled) || time.Since(begin) != 3500*ms {
+				if _, err := get(t, c, gone, "http://one/"); !errors.Is(err, context.Canceled) ||
+					time.Since(begin) != 3500*ms {
 					t.Errorf("%v after %v", err, time.Since(begin))
 				}
 				wg.Wait()
@@ -184,13 +189,17 @@ func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 		{"GET", "GET", nil, "", []http.HandlerFunc{refused, refused, yes}, 200, 3},
 		{"GET, for ever", "GET", nil, "", []http.HandlerFunc{refused}, 429, 4},
 		{"PUT with a body", "PUT", strings.NewReader("text"), "", []http.HandlerFunc{refused, refused, yes}, 200, 3},
-		{"PUT with a stream", "PUT", io.MultiReader(strings.NewReader("text")), "", []http.HandlerFunc{refused, yes}, 429, 1},
+		{"PUT with a stream", "PUT", io.MultiReader(strings.NewReader("text")), "",
+			[]http.HandlerFunc{refused, yes}, 429, 1},
 		{"POST", "POST", strings.NewReader("text"), "", []http.HandlerFunc{refused, yes}, 429, 1},
-		{"POST with a key", "POST", strings.NewReader("text"), "Idempotency-Key", []http.HandlerFunc{refused, yes}, 200, 2},
-		{"PATCH with a key", "PATCH", strings.NewReader("text"), "X-Idempotency-Key", []http.HandlerFunc{refused, yes}, 200, 2},
+		{"POST with a key", "POST", strings.NewReader("text"), "Idempotency-Key",
+			[]http.HandlerFunc{refused, yes}, 200, 2},
+		{"PATCH with a key", "PATCH", strings.NewReader("text"), "X-Idempotency-Key",
+			[]http.HandlerFunc{refused, yes}, 200, 2},
 		{"503 that names no time", "GET", nil, "", []http.HandlerFunc{says(503, ""), yes}, 503, 1},
 		{"too long", "GET", nil, "", []http.HandlerFunc{says(429, "slow down", "Retry-After", "7200"), yes}, 429, 1},
-		{"a large answer", "GET", nil, "", []http.HandlerFunc{says(429, strings.Repeat("x", 1<<20), "Retry-After", "1"), yes}, 200, 2},
+		{"a large answer", "GET", nil, "",
+			[]http.HandlerFunc{says(429, strings.Repeat("x", 1<<20), "Retry-After", "1"), yes}, 200, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -237,7 +246,8 @@ func TestALongPauseFailsAtOnce(t *testing.T) {
 		if status, err := get(t, c, t.Context(), "http://one/"); status != 429 {
 			t.Error(status, err)
 		}
-		if _, err := get(t, c, t.Context(), "http://one/"); !errors.Is(err, client.ErrPaused) || len(s.requests()) != 1 {
+		if _, err := get(t, c, t.Context(), "http://one/"); !errors.Is(err, client.ErrPaused) ||
+			len(s.requests()) != 1 {
 			t.Error(err)
 		}
 		time.Sleep(24*time.Hour + time.Minute)
@@ -254,16 +264,20 @@ func TestPausesGrow(t *testing.T) {
 		no := says(429, "")
 		s := &script{steps: []http.HandlerFunc{no, no, no, no, no, yes, no, yes}}
 		l.serve("one", s)
-		c, _ := paced(l, client.TransportConfig{Retry: client.Retry{Attempts: 9, Base: time.Second, Max: 6 * time.Second, Jitter: client.EqualJitter}})
+		c, _ := paced(l, client.TransportConfig{
+			Retry: client.Retry{Attempts: 9, Base: time.Second, Max: 6 * time.Second, Jitter: client.EqualJitter},
+		})
 		for range 2 {
 			if status, err := get(t, c, t.Context(), "http://one/"); status != 200 {
 				t.Error(status, err)
 			}
 		}
 		// Waiters continue up to Base after the end of a pause.
-		pausesOf(t, s.requests(), [2]time.Duration{500 * ms, 2 * time.Second}, [2]time.Duration{time.Second, 3 * time.Second},
+		pausesOf(t, s.requests(), [2]time.Duration{500 * ms, 2 * time.Second},
+			[2]time.Duration{time.Second, 3 * time.Second},
 			[2]time.Duration{2 * time.Second, 5 * time.Second}, [2]time.Duration{3 * time.Second, 7 * time.Second},
-			[2]time.Duration{3 * time.Second, 7 * time.Second}, [2]time.Duration{0, 0}, [2]time.Duration{500 * ms, 2 * time.Second})
+			[2]time.Duration{3 * time.Second, 7 * time.Second}, [2]time.Duration{0, 0},
+			[2]time.Duration{500 * ms, 2 * time.Second})
 	})
 }
 
@@ -277,7 +291,9 @@ func TestRefusalsTogetherAreOne(t *testing.T) {
 		}
 		s := &script{steps: []http.HandlerFunc{no, no, no, no, no, no, no, no, no, no, yes}}
 		l.serve("one", s)
-		c, _ := paced(l, client.TransportConfig{Retry: client.Retry{Base: time.Second, Max: time.Hour, Jitter: client.EqualJitter}})
+		c, _ := paced(l, client.TransportConfig{
+			Retry: client.Retry{Base: time.Second, Max: time.Hour, Jitter: client.EqualJitter},
+		})
 		begin := time.Now()
 		var wg sync.WaitGroup
 		for range 10 {
@@ -296,7 +312,9 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 		l := newLab(t)
 		s := &script{steps: []http.HandlerFunc{says(429, "", "Retry-After", "60")}}
 		l.serve("one", s)
-		c, tr := paced(l, client.TransportConfig{MaxKeys: 8, Key: func(r *http.Request) string { return r.URL.Path }, Retry: client.Retry{Attempts: 1}})
+		c, tr := paced(l, client.TransportConfig{
+			MaxKeys: 8, Key: func(r *http.Request) string { return r.URL.Path }, Retry: client.Retry{Attempts: 1},
+		})
 		for i := range 40 {
 			get(t, c, t.Context(), fmt.Sprintf("http://one/%d", i))
 			if n := client.Paused(tr); n > 8 {
@@ -328,9 +346,10 @@ func TestBodiesAreClosed(t *testing.T) {
 			url   string
 			want  error
 		}{
-			"not let in": {client.WaitFunc(func(context.Context, string, int64) error { return io.ErrNoProgress }), "http://one/", io.ErrNoProgress},
-			"not there":  {nil, "http://nowhere/", errAny},
-			"answered":   {nil, "http://one/", nil},
+			"not let in": {client.WaitFunc(func(context.Context, string, int64) error { return io.ErrNoProgress }),
+				"http://one/", io.ErrNoProgress},
+			"not there": {nil, "http://nowhere/", errAny},
+			"answered":  {nil, "http://one/", nil},
 		} {
 			l := newLab(t)
 			l.serve("one", &script{steps: []http.HandlerFunc{yes}})

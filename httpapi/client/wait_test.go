@@ -59,14 +59,17 @@ func TestWaitFailsAtOnceWhenItCannotSucceed(t *testing.T) {
 func TestWaitOutlastsAFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		const body = `{"allowed":false,"limit":"api","key":"u1","cost":1,"remaining":0,"retry_after_ms":null,"reset_after_ms":null,"mode":"hybrid","source":"deny"}`
+		const body = `{"allowed":false,"limit":"api","key":"u1","cost":1,"remaining":0,"retry_after_ms":null,` +
+			`"reset_after_ms":null,"mode":"hybrid","source":"deny"}`
 		s := &script{steps: []http.HandlerFunc{says(429, body), says(429, body), denied("700"), yes}}
 		l.serve("n1", s)
-		if d, err := l.client(client.Config{}, "n1").Limiter("api").Wait(t.Context(), key("u1"), 1); err != nil || !d.Allowed {
+		if d, err := l.client(client.Config{}, "n1").Limiter("api").Wait(t.Context(), key("u1"), 1); err != nil ||
+			!d.Allowed {
 			t.Errorf("%+v, %v", d, err)
 		}
 		got := s.requests()
-		pausesOf(t, got, [2]time.Duration{0, 50 * ms}, [2]time.Duration{0, 100 * ms}, [2]time.Duration{700 * ms, 900 * ms})
+		pausesOf(t, got, [2]time.Duration{0, 50 * ms}, [2]time.Duration{0, 100 * ms},
+			[2]time.Duration{700 * ms, 900 * ms})
 		if got[0].repeat == got[1].repeat {
 			t.Error("a new take has the Idempotency-Key of the last")
 		}
@@ -95,20 +98,24 @@ func TestManyWait(t *testing.T) {
 
 func TestWaitWaitsOutADelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		calls := cluster(t, client.Config{}, jatah.Limit{Name: "calls", Algorithm: jatah.LeakyBucket, Rate: jatah.Per(1, time.Second), Queue: 5}).Limiter("calls")
+		calls := cluster(t, client.Config{}, jatah.Limit{Name: "calls", Algorithm: jatah.LeakyBucket,
+			Rate: jatah.Per(1, time.Second), Queue: 5}).Limiter("calls")
 		begin := time.Now()
 		for i := range 2 {
-			if d, err := calls.Take(t.Context(), key("u"), 1); err != nil || !d.Allowed || d.Delay != time.Duration(i)*time.Second {
+			if d, err := calls.Take(t.Context(), key("u"), 1); err != nil || !d.Allowed ||
+				d.Delay != time.Duration(i)*time.Second {
 				t.Errorf("%+v, %v", d, err)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if d, err := calls.Wait(ctx, key("u"), 1); !errors.Is(err, client.ErrDeadline) || d.Allowed || d.RetryAfter != 2*time.Second || time.Since(begin) != 0 {
+		if d, err := calls.Wait(ctx, key("u"), 1); !errors.Is(err, client.ErrDeadline) || d.Allowed ||
+			d.RetryAfter != 2*time.Second || time.Since(begin) != 0 {
 			t.Errorf("%+v, %v after %v", d, err, time.Since(begin))
 		}
 		// The failed waiter gave its place back, so this waiter gets it.
-		if d, err := calls.Wait(t.Context(), key("u"), 1); err != nil || !d.Allowed || time.Since(begin) != 2*time.Second {
+		if d, err := calls.Wait(t.Context(), key("u"), 1); err != nil || !d.Allowed ||
+			time.Since(begin) != 2*time.Second {
 			t.Errorf("%+v, %v after %v", d, err, time.Since(begin))
 		}
 	})

@@ -34,11 +34,15 @@ func cases(t testing.TB) []benchCase {
 		{"forwarded-for/planted=10000", xff, request(peer, "X-Forwarded-For", spoofed(10000)+"203.0.113.9")},
 		{"forwarded-for/commas=10000", xff, request(peer, "X-Forwarded-For", "203.0.113.9"+strings.Repeat(",", 10000))},
 		{"forwarded-for/trusted=10000", xff, request(peer, "X-Forwarded-For", strings.Repeat("10.1.1.1, ", 10000))},
-		{"forwarded-for/networks=300", resolver(t, "", append(cdn, "10.0.0.0/8")...), request(peer, "X-Forwarded-For", "203.0.113.9")},
+		{"forwarded-for/networks=300", resolver(t, "", append(cdn, "10.0.0.0/8")...),
+			request(peer, "X-Forwarded-For", "203.0.113.9")},
 		{"forwarded/hops=1", fwd, request(peer, "Forwarded", `for=203.0.113.9;proto=https;host="example.com:443"`)},
-		{"forwarded/hops=3", fwd, request(peer, "Forwarded", `for=203.0.113.9, for="10.1.1.1:80";proto=http`, "for=10.2.2.2")},
-		{"forwarded/planted=10000", fwd, request(peer, "Forwarded", strings.Repeat(`for=6.6.6.6;x="`, 10000)+`, for="[2001:db8::7]:80"`)},
-		{"one address", resolver(t, "CF-Connecting-IP", "10.0.0.0/8"), request(peer, "CF-Connecting-IP", "2001:db8::7")},
+		{"forwarded/hops=3", fwd,
+			request(peer, "Forwarded", `for=203.0.113.9, for="10.1.1.1:80";proto=http`, "for=10.2.2.2")},
+		{"forwarded/planted=10000", fwd,
+			request(peer, "Forwarded", strings.Repeat(`for=6.6.6.6;x="`, 10000)+`, for="[2001:db8::7]:80"`)},
+		{"one address", resolver(t, "CF-Connecting-IP", "10.0.0.0/8"),
+			request(peer, "CF-Connecting-IP", "2001:db8::7")},
 	}
 }
 

@@ -111,7 +111,8 @@ func TestForwarded(t *testing.T) {
 		{"IPv6 without brackets", []string{`for="2001:db8::1"`}, "10.0.0.5"},
 		{"port without quotes", []string{`for=203.0.113.9:80`}, "10.0.0.5"},
 		{"two lines", []string{"for=6.6.6.6", "for=203.0.113.9"}, "203.0.113.9"},
-		{"through two proxies", []string{"for=6.6.6.6, for=203.0.113.9;proto=https", `proto=http;for="10.1.1.1:80"`}, "203.0.113.9"},
+		{"through two proxies",
+			[]string{"for=6.6.6.6, for=203.0.113.9;proto=https", `proto=http;for="10.1.1.1:80"`}, "203.0.113.9"},
 		{"all trusted", []string{"for=10.2.2.2, for=10.1.1.1"}, "10.2.2.2"},
 		{"hidden after a proxy", []string{"for=203.0.113.9, for=_x, for=10.1.1.1"}, "10.1.1.1"},
 		{"no for", []string{"for=6.6.6.6, proto=https"}, "10.0.0.5"},
@@ -224,7 +225,8 @@ func TestPeers(t *testing.T) {
 			req := request(c.peer, "X-Forwarded-For", "203.0.113.9")
 			got := r.Addr(req)
 			if got.String() != c.client || r.Key(got) != c.key || r.Trusted(req) != c.trusted {
-				t.Errorf("unix %v: %q: %s, key %s, trusted %v; want %s, %s, %v", unix, c.peer, got, r.Key(got), r.Trusted(req),
+				t.Errorf("unix %v: %q: %s, key %s, trusted %v; want %s, %s, %v",
+					unix, c.peer, got, r.Key(got), r.Trusted(req),
 					c.client, c.key, c.trusted)
 			}
 			if of := r.AddrOf(c.peer, req.Header); of != got || r.TrustedPeer(c.peer) != c.trusted {

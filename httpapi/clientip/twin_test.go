@@ -161,7 +161,8 @@ func plant(t *testing.T, r *Resolver, header, want, a, b string, appended ...str
 
 func plantForwardedFor(t *testing.T, r *Resolver, a, b string) {
 	t.Helper()
-	plant(t, r, "X-Forwarded-For", "203.0.113.9", a, b, "203.0.113.9", "203.0.113.9:80, 10.1.1.1", "203.0.113.9, [fd00::1]:80,")
+	plant(t, r, "X-Forwarded-For", "203.0.113.9", a, b, "203.0.113.9", "203.0.113.9:80, 10.1.1.1",
+		"203.0.113.9, [fd00::1]:80,")
 }
 
 func plantForwarded(t *testing.T, r *Resolver, a, b string) {
@@ -183,7 +184,8 @@ func fuzzSeeds(f *testing.F) {
 	for _, s := range []string{
 		"", ",", "203.0.113.9, 10.1.1.1", "[2001:db8::7]:443 ,\t10.1.1.1,", "fe80::1%eth0", "[fe80::1%a]",
 		"::ffff:10.0.0.1", "unknown", "1.2.3.4:65536",
-		`for=203.0.113.9;proto=https, for="10.1.1.1:80"`, `for="[2001:db8::7]:_p"`, `ext="bad,for=9.9.9.9";for=203.0.113.9`, `for="`, `x="\`,
+		`for=203.0.113.9;proto=https, for="10.1.1.1:80"`, `for="[2001:db8::7]:_p"`,
+		`ext="bad,for=9.9.9.9";for=203.0.113.9`, `for="`, `x="\`,
 		`for=6.6.6.6;x="a\\`, `FOR="\1.2.3.4" ; ;by=""`, `for=_x`, `for="a=\", for=1.1.1.1"`, `="`, `a="="`,
 	} {
 		f.Add(s, "")
@@ -223,7 +225,10 @@ func TestTheWalksAgreeWithTheirTwin(t *testing.T) {
 	addrs := []string{"203.0.113.9", "10.1.1.1", "10.2.2.2", "[fd00::1]", "[2001:db8::7]", "2001:db8::7",
 		"[fe80::1%e]", "::ffff:10.3.3.3", "_x", "unknown", "1.2.3"}
 	ports := []string{"", "", "", ":80", ":_p", ":", ":99999"}
-	bits := []string{",", ",", ";", "for=", "For=", `"`, `"`, `\`, "=", " ", "\t", "x=", "y", `for="`, "\x01", "é", "[", "]", ":", "%"}
+	bits := []string{
+		",", ",", ";", "for=", "For=", `"`, `"`, `\`, "=", " ", "\t", "x=", "y", `for="`, "\x01", "é",
+		"[", "]", ":", "%",
+	}
 	pick := func(from []string) string { return from[rnd.IntN(len(from))] }
 	// A line is mostly right; sometimes something is put into it.
 	line := func(list bool) string {

@@ -34,7 +34,8 @@ func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
 			s := serveHTTP(t, limiting(t, node, edge.Answer{}, "x")(hello))
 			for range row.passes {
 				if a := s.get(); a.StatusCode != 200 || a.Header["Retry-After"] != nil || a.body != "hello" {
-					t.Fatalf("%v: %d with Retry-After %q, want 200 without", row.rate, a.StatusCode, a.Header["Retry-After"])
+					t.Fatalf("%v: %d with Retry-After %q, want 200 without",
+						row.rate, a.StatusCode, a.Header["Retry-After"])
 				}
 			}
 			time.Sleep(row.pause)
@@ -76,10 +77,12 @@ func TestHeadersOfSeveralLimits(t *testing.T) {
 			want := func(status int, limits, least string) {
 				t.Helper()
 				if a.StatusCode != status || a.lists("RateLimit") != limits || a.lists("RateLimit-Policy") != policies {
-					t.Errorf("nested %v: %d\n%s\n%s\nwant %d\n%s\n%s", nested, a.StatusCode, a.lists("RateLimit"), a.lists("RateLimit-Policy"), status, limits, policies)
+					t.Errorf("nested %v: %d\n%s\n%s\nwant %d\n%s\n%s", nested, a.StatusCode, a.lists("RateLimit"),
+						a.lists("RateLimit-Policy"), status, limits, policies)
 				}
 				for _, family := range []string{"X-RateLimit", "RateLimit"} {
-					got := a.lists(family+"-Limit") + " " + a.lists(family+"-Remaining") + " " + a.lists(family+"-Reset")
+					got := a.lists(family+"-Limit") + " " + a.lists(family+"-Remaining") + " " +
+						a.lists(family+"-Reset")
 					if got != least {
 						t.Errorf("nested %v: %s-* is %s, want %s", nested, family, got, least)
 					}
@@ -100,7 +103,10 @@ func TestHeadersOfSeveralLimits(t *testing.T) {
 
 func TestHeadersCanBeChosen(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(2)}}, func(t *testing.T, node *jatah.Node) {
-		names := []string{"RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Reset", "RateLimit-Limit", "RateLimit-Reset"}
+		names := []string{
+			"RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Reset", "RateLimit-Limit",
+			"RateLimit-Reset",
+		}
 		epoch := strconv.FormatInt(time.Now().Unix()+1, 10)
 		for _, c := range []struct {
 			a    edge.Answer
@@ -141,7 +147,9 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 				w.Header().Del("RateLimit")
 			}
 		}))
-		for path, want := range map[string]bool{"/exempt": false, "/none": false, "/dry": false, "/api": true, "/silent": false} {
+		for path, want := range map[string]bool{
+			"/exempt": false, "/none": false, "/dry": false, "/api": true, "/silent": false,
+		} {
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, request("GET", path, someone))
 			if got := w.Header().Get("RateLimit") != ""; got != want {
@@ -161,19 +169,23 @@ type refusalBody struct {
 
 func TestRefusalsAsProblems(t *testing.T) {
 	limits := []jatah.Limit{
-		{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "other", Rate: jatah.PerHour(1)}, {Name: "closed", Rate: jatah.PerSecond(0)},
+		{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "other", Rate: jatah.PerHour(1)},
+		{Name: "closed", Rate: jatah.PerSecond(0)},
 		{Name: "flight", Algorithm: jatah.Concurrency, Max: 1}, {Name: "gone", Rate: jatah.PerSecond(1)},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		broken := forAll("api")
-		broken.Cost = func(*edge.Request) (int64, error) { return 0, fmt.Errorf("%w: rows is not a number", edge.ErrRequest) }
+		broken.Cost = func(*edge.Request) (int64, error) {
+			return 0, fmt.Errorf("%w: rows is not a number", edge.ErrRequest)
+		}
 		odd := forAll("api")
 		odd.Cost = func(*edge.Request) (int64, error) { return 0, errors.New("secret of the application") }
 		rule := func(path string, uses ...edge.Use) edge.Rule {
 			return edge.Rule{When: []edge.Condition{edge.Path(path)}, Uses: uses}
 		}
 		e := mustNew(t, node, edge.Config{Answer: edge.Answer{Status: 420, PermitStatus: 503}, Rules: []edge.Rule{
-			rule("/tokens", forAll("api"), forAll("other")), rule("/closed", forAll("closed")), rule("/flight", forAll("flight")),
+			rule("/tokens", forAll("api"), forAll("other")), rule("/closed", forAll("closed")),
+			rule("/flight", forAll("flight")),
 			rule("/broken", broken), rule("/odd", odd), rule("/gone", forAll("gone")),
 		}})
 		node.RemoveLimit("gone")
@@ -206,7 +218,8 @@ func TestRefusalsAsProblems(t *testing.T) {
 			if err := json.Unmarshal([]byte(a.body), &p); err != nil {
 				t.Fatalf("%s: %v in %s", c.path, err, a.body)
 			}
-			if a.StatusCode != c.status || p.Status != c.status || p.Title != http.StatusText(c.status) || p.Type != "urn:jatah:problem:"+c.slug ||
+			if a.StatusCode != c.status || p.Status != c.status || p.Title != http.StatusText(c.status) ||
+				p.Type != "urn:jatah:problem:"+c.slug ||
 				strings.Join(p.Violated, " ") != c.violated || !strings.Contains(p.Detail, c.detail) {
 				t.Errorf("%s: %d %s", c.path, a.StatusCode, a.body)
 			}
@@ -216,7 +229,8 @@ func TestRefusalsAsProblems(t *testing.T) {
 			if (p.RetryAfterMS != nil) != (c.retry != "") {
 				t.Errorf("%s: retry_after_ms %v beside Retry-After %q", c.path, p.RetryAfterMS, c.retry)
 			}
-			if a.Header.Get("Cache-Control") != "no-store" || a.Header.Get("Content-Type") != "application/problem+json" || a.ContentLength != int64(len(a.body)) {
+			if a.Header.Get("Cache-Control") != "no-store" ||
+				a.Header.Get("Content-Type") != "application/problem+json" || a.ContentLength != int64(len(a.body)) {
 				t.Errorf("%s: %v", c.path, a.Header)
 			}
 			for _, hidden := range []string{"k-123", "all\"", "pipe", "secret", "rule-"} {
@@ -231,8 +245,11 @@ func TestRefusalsAsProblems(t *testing.T) {
 // An account that exists is refused with the same bytes as one that does not.
 func TestARefusalDoesNotTellWhetherThereIsSuchAnAccount(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "login", Rate: jatah.PerMinute(1)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "login", Key: []edge.Part{edge.Header("User")}}}}}})
-		s := serveHTTP(t, e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(401) })))
+		e := mustNew(t, node, edge.Config{
+			Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "login", Key: []edge.Part{edge.Header("User")}}}}},
+		})
+		s := serveHTTP(t,
+			e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(401) })))
 		var all []string
 		for _, user := range []string{"alice", "nobody"} {
 			s.get("User", user)
@@ -260,8 +277,10 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 				t.Fatal(err)
 			}
 			wait, err := strconv.Atoi(w.Header().Get("Retry-After"))
-			if err != nil || wait < 60 || wait > 80 || *p.RetryAfterMS < 60_000 || *p.RetryAfterMS > int64(wait)*1000 || w.Header().Get("X-RateLimit-Reset") != "60" {
-				t.Fatalf("Retry-After %d (%v), %d ms, reset %s", wait, err, *p.RetryAfterMS, w.Header().Get("X-RateLimit-Reset"))
+			if err != nil || wait < 60 || wait > 80 || *p.RetryAfterMS < 60_000 || *p.RetryAfterMS > int64(wait)*1000 ||
+				w.Header().Get("X-RateLimit-Reset") != "60" {
+				t.Fatalf("Retry-After %d (%v), %d ms, reset %s",
+					wait, err, *p.RetryAfterMS, w.Header().Get("X-RateLimit-Reset"))
 			}
 			seen[wait] = true
 		}
@@ -277,39 +296,51 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 }
 
 func TestAPageOrAHandlerRefuses(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "closed", Rate: jatah.PerSecond(0)}, {Name: "gone", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
-		page := []byte("<h1>Slow down</h1>")
-		var own http.HandlerFunc
-		handler := edge.Answer{Status: 418, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { own(w, r) })}
-		undecided := limiting(t, node, edge.Answer{Page: page}, "gone")(hello)
-		node.RemoveLimit("gone")
-		for _, c := range []struct {
-			name, method string
-			h            http.Handler
-			own          http.HandlerFunc
-			status       int
-			kind, body   string
-		}{
-			{"a page", "GET", limiting(t, node, edge.Answer{Page: page}, "closed")(hello), nil, 429, "text/html; charset=utf-8", string(page)},
-			{"a page of a type", "GET", limiting(t, node, edge.Answer{Page: page, ContentType: "text/plain"}, "closed")(hello), nil, 429, "text/plain", string(page)},
-			{"HEAD", "HEAD", limiting(t, node, edge.Answer{Page: page}, "closed")(hello), nil, 429, "text/html; charset=utf-8", ""},
-			{"a page is not for what cannot be decided", "GET", undecided, nil, 503, "application/problem+json", `{"type":"urn:jatah:problem:undecided",`},
-			{"a handler that names no status", "GET", limiting(t, node, handler, "closed")(hello), func(w http.ResponseWriter, r *http.Request) {
-				_, _ = io.WriteString(w, strings.Join(edge.FromContext(r.Context()).Violated, " "))
-			}, 418, "text/plain; charset=utf-8", "closed"},
-			{"a handler that names one", "GET", limiting(t, node, handler, "closed")(hello), func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(403) }, 403, "", ""},
-			{"a handler that does nothing", "GET", limiting(t, node, handler, "closed")(hello), func(http.ResponseWriter, *http.Request) {}, 418, "", ""},
-		} {
-			own = c.own
-			a := serveHTTP(t, c.h).do(c.method, "/", nil)
-			if a.StatusCode != c.status || a.Header.Get("Content-Type") != c.kind || !strings.HasPrefix(a.body, c.body) || c.body == "" && a.body != "" {
-				t.Errorf("%s: %d %s %q", c.name, a.StatusCode, a.Header.Get("Content-Type"), a.body)
+	inBubble(t, []jatah.Limit{{Name: "closed", Rate: jatah.PerSecond(0)}, {Name: "gone", Rate: jatah.PerSecond(1)}},
+		func(t *testing.T, node *jatah.Node) {
+			page := []byte("<h1>Slow down</h1>")
+			var own http.HandlerFunc
+			handler := edge.Answer{
+				Status: 418, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { own(w, r) }),
 			}
-			if a.Header.Get("Cache-Control") != "no-store" || c.status != 503 && a.Header.Get("X-RateLimit-Limit") != "0" {
-				t.Errorf("%s: %v", c.name, a.Header)
+			undecided := limiting(t, node, edge.Answer{Page: page}, "gone")(hello)
+			node.RemoveLimit("gone")
+			for _, c := range []struct {
+				name, method string
+				h            http.Handler
+				own          http.HandlerFunc
+				status       int
+				kind, body   string
+			}{
+				{"a page", "GET", limiting(t, node, edge.Answer{Page: page}, "closed")(hello), nil, 429,
+					"text/html; charset=utf-8", string(page)},
+				{"a page of a type", "GET", limiting(t, node, edge.Answer{Page: page, ContentType: "text/plain"},
+					"closed")(hello), nil, 429, "text/plain", string(page)},
+				{"HEAD", "HEAD", limiting(t, node, edge.Answer{Page: page}, "closed")(hello), nil, 429,
+					"text/html; charset=utf-8", ""},
+				{"a page is not for what cannot be decided", "GET", undecided, nil, 503, "application/problem+json",
+					`{"type":"urn:jatah:problem:undecided",`},
+				{"a handler that names no status", "GET", limiting(t, node, handler, "closed")(hello),
+					func(w http.ResponseWriter, r *http.Request) {
+						_, _ = io.WriteString(w, strings.Join(edge.FromContext(r.Context()).Violated, " "))
+					}, 418, "text/plain; charset=utf-8", "closed"},
+				{"a handler that names one", "GET", limiting(t, node, handler, "closed")(hello),
+					func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(403) }, 403, "", ""},
+				{"a handler that does nothing", "GET", limiting(t, node, handler, "closed")(hello),
+					func(http.ResponseWriter, *http.Request) {}, 418, "", ""},
+			} {
+				own = c.own
+				a := serveHTTP(t, c.h).do(c.method, "/", nil)
+				if a.StatusCode != c.status || a.Header.Get("Content-Type") != c.kind ||
+					!strings.HasPrefix(a.body, c.body) || c.body == "" && a.body != "" {
+					t.Errorf("%s: %d %s %q", c.name, a.StatusCode, a.Header.Get("Content-Type"), a.body)
+				}
+				if a.Header.Get("Cache-Control") != "no-store" ||
+					c.status != 503 && a.Header.Get("X-RateLimit-Limit") != "0" {
+					t.Errorf("%s: %v", c.name, a.Header)
+				}
 			}
-		}
-	})
+		})
 }
 
 func TestWrongAnswersAreRefused(t *testing.T) {
@@ -329,7 +360,8 @@ func TestWrongAnswersAreRefused(t *testing.T) {
 			{`the header "a b"`, edge.Answer{}, &edge.Soft{From: 0.5, Header: "a b"}},
 		} {
 			_, err := edge.New(node, edge.Config{Answer: c.a, Rules: []edge.Rule{{Name: "r", Soft: c.soft}}})
-			if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), `rule "r"`) {
+			if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), c.want) ||
+				!strings.Contains(err.Error(), `rule "r"`) {
 				t.Errorf("%v, want ... %s", err, c.want)
 			}
 		}

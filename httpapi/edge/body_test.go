@@ -137,7 +137,8 @@ func overHTTP(t *testing.T) *httptest.Server {
 		length := r.ContentLength
 		c, err := cost(e.RequestOf(r))
 		body, bad := io.ReadAll(r.Body)
-		fmt.Fprintf(w, "cost %d %v, length %d, %d bytes, %v, trailer %s\n", c, err, length, len(body), bad, r.Trailer.Get("Sum"))
+		fmt.Fprintf(w, "cost %d %v, length %d, %d bytes, %v, trailer %s\n",
+			c, err, length, len(body), bad, r.Trailer.Get("Sum"))
 	}))
 	t.Cleanup(s.Close)
 	return s
@@ -150,12 +151,17 @@ func TestBodiesOverHTTP(t *testing.T) {
 		return fmt.Sprintf("%x\r\n%s\r\n0\r\nSum: 7\r\n\r\n", len(body), body)
 	}
 	for _, c := range []struct{ name, head, body, want string }{
-		{"small", fmt.Sprintf("Content-Length: %d", len(small)), small, "cost 10 <nil>, length 13, 13 bytes, <nil>, trailer \n"},
-		{"large", fmt.Sprintf("Content-Length: %d", len(large)), large, fmt.Sprintf("cost 100 <nil>, length %d, %[1]d bytes, <nil>, trailer \n", len(large))},
-		{"chunked", "Transfer-Encoding: chunked\r\nTrailer: Sum", chunked(small), "cost 10 <nil>, length -1, 13 bytes, <nil>, trailer 7\n"},
-		{"large and chunked", "Transfer-Encoding: chunked\r\nTrailer: Sum", chunked(large), fmt.Sprintf("cost 100 <nil>, length -1, %d bytes, <nil>, trailer 7\n", len(large))},
+		{"small", fmt.Sprintf("Content-Length: %d", len(small)), small,
+			"cost 10 <nil>, length 13, 13 bytes, <nil>, trailer \n"},
+		{"large", fmt.Sprintf("Content-Length: %d", len(large)), large,
+			fmt.Sprintf("cost 100 <nil>, length %d, %[1]d bytes, <nil>, trailer \n", len(large))},
+		{"chunked", "Transfer-Encoding: chunked\r\nTrailer: Sum", chunked(small),
+			"cost 10 <nil>, length -1, 13 bytes, <nil>, trailer 7\n"},
+		{"large and chunked", "Transfer-Encoding: chunked\r\nTrailer: Sum", chunked(large),
+			fmt.Sprintf("cost 100 <nil>, length -1, %d bytes, <nil>, trailer 7\n", len(large))},
 		{"none", "Content-Length: 0", "", "cost 1 <nil>, length 0, 0 bytes, <nil>, trailer \n"},
-		{"a broken chunk", "Transfer-Encoding: chunked", "5\r\n{\"row\r\nZZ\r\n", "cost 100 <nil>, length -1, 5 bytes, invalid byte in chunk length, trailer \n"},
+		{"a broken chunk", "Transfer-Encoding: chunked", "5\r\n{\"row\r\nZZ\r\n",
+			"cost 100 <nil>, length -1, 5 bytes, invalid byte in chunk length, trailer \n"},
 	} {
 		conn, err := net.Dial("tcp", s.Listener.Addr().String())
 		if err != nil {

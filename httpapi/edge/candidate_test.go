@@ -24,7 +24,9 @@ func report(t *testing.T, e *edge.Edge) edge.CandidateReport {
 
 func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 	for _, dry := range []bool{false, true} {
-		limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100)}, {Name: "api-50", Rate: jatah.PerHour(50), DryRun: dry}}
+		limits := []jatah.Limit{
+			{Name: "api", Rate: jatah.PerHour(100)}, {Name: "api-50", Rate: jatah.PerHour(50), DryRun: dry},
+		}
 		inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 			e := mustNew(t, node, aUse(func(u *edge.Use) { u.Candidates = []string{"api-50"} }))
 			passed := 0
@@ -34,10 +36,12 @@ func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 				}
 			}
 			r := report(t, e)
-			if passed != 100 || r != (edge.CandidateReport{Rule: "rule-1", Limit: "api", Candidate: "api-50", Requests: 120, Refused: 70, RefusedLive: 20}) {
+			if passed != 100 || r != (edge.CandidateReport{Rule: "rule-1", Limit: "api", Candidate: "api-50",
+				Requests: 120, Refused: 70, RefusedLive: 20}) {
 				t.Errorf("%d passed; %+v", passed, r)
 			}
-			if got := r.String(); got != "rule rule-1: with api-50 58.3 % of 120 requests would have been refused; with api it is 16.7 %" {
+			got := r.String()
+			if got != "rule rule-1: with api-50 58.3 % of 120 requests would have been refused; with api it is 16.7 %" {
 				t.Errorf("it reads: %s", got)
 			}
 		})
@@ -48,7 +52,9 @@ func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 func TestALooserCandidate(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}, {Name: "api-9", Rate: jatah.PerHour(9)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		cfg := aUse(func(u *edge.Use) { u.Candidates, u.Cost = []string{"api-9"}, edge.Query("cost").Per(1, edge.Bounds{}) })
+		cfg := aUse(func(u *edge.Use) {
+			u.Candidates, u.Cost = []string{"api-9"}, edge.Query("cost").Per(1, edge.Bounds{})
+		})
 		cfg.Rules[0].Pause = &edge.Pause{After: 3, Base: time.Minute}
 		e := mustNew(t, node, cfg)
 		for range 8 { // one passes, three are refused, four are in the pause
@@ -82,7 +88,8 @@ func TestACandidateIsSettled(t *testing.T) {
 		}
 		one(edge.Outcome{Status: 200, Bytes: 12}) // into debt
 		one(edge.Outcome{Status: 200, Bytes: 1})  // the candidate would have refused it, so it does not owe for it
-		if got, live := left(t, node, "other", "203.0.113.7"), left(t, node, "api", "203.0.113.7"); got != -8 || live != 20-6-12-1 {
+		if got, live := left(t, node, "other", "203.0.113.7"), left(t, node, "api", "203.0.113.7"); got != -8 ||
+			live != 20-6-12-1 {
 			t.Errorf("%v tokens of the candidate are left and %v of the limit", got, live)
 		}
 		if r := report(t, e); r.Requests != 5 || r.Refused != 1 || r.RefusedLive != 0 {
@@ -105,7 +112,8 @@ func TestACandidateThatIsGoneIsMissed(t *testing.T) {
 		if v := decide(t, e, request("GET", "/", someone)); !v.OK {
 			t.Errorf("without its candidate: %+v", v)
 		}
-		if r := report(t, e); r.Requests != 1 || r.Missed != 1 || !strings.HasSuffix(r.String(), "(1 were not measured)") {
+		if r := report(t, e); r.Requests != 1 || r.Missed != 1 ||
+			!strings.HasSuffix(r.String(), "(1 were not measured)") {
 			t.Errorf("%+v", r)
 		}
 	})
@@ -113,19 +121,23 @@ func TestACandidateThatIsGoneIsMissed(t *testing.T) {
 
 func TestWrongCandidatesAreRefused(t *testing.T) {
 	limits := []jatah.Limit{
-		{Name: "api", Rate: jatah.PerDay(20)}, {Name: "other", Rate: jatah.PerDay(10)}, {Name: "open", Algorithm: jatah.Concurrency, Max: 5},
+		{Name: "api", Rate: jatah.PerDay(20)}, {Name: "other", Rate: jatah.PerDay(10)},
+		{Name: "open", Algorithm: jatah.Concurrency, Max: 5},
 		{Name: "child", Rate: jatah.PerDay(10), Parent: "other"},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for want, names := range map[string][]string{
-			"not defined": {"none"}, "decides": {"api"}, "twice": {"other", "other"}, "in flight": {"open"}, "parent": {"child"},
+			"not defined": {"none"}, "decides": {"api"}, "twice": {"other", "other"}, "in flight": {"open"},
+			"parent": {"child"},
 		} {
 			_, err := edge.New(node, aUse(func(u *edge.Use) { u.Candidates = names }))
 			if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v: %v", names, err)
 			}
 		}
-		_, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "open", Key: []edge.Part{edge.Address()}, Candidates: []string{"other"}}}}}})
+		_, err := edge.New(node, edge.Config{Rules: []edge.Rule{
+			{Uses: []edge.Use{{Limit: "open", Key: []edge.Part{edge.Address()}, Candidates: []string{"other"}}}},
+		}})
 		if !errors.Is(err, edge.ErrConfig) {
 			t.Errorf("beside a limit of permits: %v", err)
 		}

@@ -147,7 +147,9 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 	}{
 		{"no body", jsonType, "", 7, 7},
 		{"a number", jsonType, `{"options":{"rows":5000}}`, 10, 10},
-		{"with space", jsonType, " {\n\t\"a\" : [ 1 , {\"options\":1} ] , \"options\" : { \"x\" : \"}\\\"\" , \"rows\" : 5000 } } \n", 10, 10},
+		{"with space", jsonType,
+			" {\n\t\"a\" : [ 1 , {\"options\":1} ] , \"options\" : { \"x\" : \"}\\\"\" , \"rows\" : 5000 } } \n", 10,
+			10},
 		{"digits in quotes", jsonType, `{"options":{"rows":"5000"}}`, 10, 10},
 		{"escaped names", jsonType, `{"opt\u0069ons":{"r\u006fws":5000}}`, 10, 10},
 		{"other letters", jsonType, `{"Options":{"ROWS":5000}}`, 10, 10},
@@ -158,10 +160,12 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 		{"twice above", jsonType, `{"options":{"rows":1},"options":{"rows":5000}}`, 10, 10},
 		{"elements", jsonType, `{"options":[{"rows":5000},{"rows":500},{}]}`, 11, 11},
 		{"a batch", jsonType, `[{"options":{"rows":[5000,500]}},[{"options":{"rows":1}}]]`, 12, 12},
-		{"too many to be counted", jsonType, `{"options":{"rows":[` + strings.Repeat("9223372036854775807,", 1000) + `1]}}`, 100, math.MaxInt64},
+		{"too many to be counted", jsonType,
+			`{"options":{"rows":[` + strings.Repeat("9223372036854775807,", 1000) + `1]}}`, 100, math.MaxInt64},
 		{"none", jsonType, `{"options":{"rows":null}}`, 7, 7},
 		{"an empty list", jsonType, `{"options":{"rows":[]}}`, 7, 7},
-		{"elsewhere", jsonType, `{"rows":5000,"options":{"x":{"rows":5000}},"more":[{"rows":1}],"options.rows":5000}`, 7, 7},
+		{"elsewhere", jsonType,
+			`{"rows":5000,"options":{"x":{"rows":5000}},"more":[{"rows":1}],"options.rows":5000}`, 7, 7},
 		{"a scalar above", jsonType, `{"options":"rows"}`, 7, 7},
 		{"nothing of that kind", jsonType, `17`, 7, 7},
 		{"below zero", jsonType, `{"options":{"rows":-5}}`, refused, refused},
@@ -211,7 +215,8 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 
 func TestABodyThatCannotBeSeenCostsTheMost(t *testing.T) {
 	e := anEdge(t)
-	byNumber, byValue := edge.Body("rows").Per(500, edge.Bounds{Max: 100}), edge.Body("deep").Table(map[string]int64{"true": 5})
+	byNumber, byValue := edge.Body("rows").Per(500, edge.Bounds{Max: 100}),
+		edge.Body("deep").Table(map[string]int64{"true": 5})
 	strict := edge.Body("rows").Per(500, edge.Bounds{})
 
 	packed := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
@@ -219,8 +224,11 @@ func TestABodyThatCannotBeSeenCostsTheMost(t *testing.T) {
 	broken := httptest.NewRequest("POST", "/", failing(`{"rows":1}`))
 	long := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
 	long.ContentLength = 1 << 40
-	for name, r := range map[string]*http.Request{"compressed": packed, "broken off": broken, "announced as long": long} {
-		if a, b, c := priced(t, e, byNumber, r), priced(t, e, byValue, r), priced(t, e, strict, r); a != 100 || b != 5 || c != refused {
+	for name, r := range map[string]*http.Request{
+		"compressed": packed, "broken off": broken, "announced as long": long,
+	} {
+		if a, b, c := priced(t, e, byNumber, r), priced(t, e, byValue, r), priced(t, e, strict, r); a != 100 ||
+			b != 5 || c != refused {
 			t.Errorf("%s: costs %d by number, %d by value, %d without a most", name, a, b, c)
 		}
 	}
@@ -284,10 +292,13 @@ func TestCostsAreJoined(t *testing.T) {
 
 func TestACostByPath(t *testing.T) {
 	e := anEdge(t)
-	cost := edge.ByPath(map[string]int64{"/export": 100, "/export/*": 50, "/export/small/*": 2, "/health": 0, "/users/*/photo": 3, "/odd": -1})
+	cost := edge.ByPath(map[string]int64{
+		"/export": 100, "/export/*": 50, "/export/small/*": 2, "/health": 0, "/users/*/photo": 3, "/odd": -1,
+	})
 	for p, want := range map[string]int64{
-		"/export": 100, "//export": 100, "/x/../export": 100, "/export/": 100, "/export/a": 50, "/export/small/a": 2, "/export/small": 2,
-		"/health": 0, "/users/7/photo": 3, "/users/7": 1, "/": 1, "": 1, "/odd": 0,
+		"/export": 100, "//export": 100, "/x/../export": 100, "/export/": 100, "/export/a": 50, "/export/small/a": 2,
+		"/export/small": 2,
+		"/health":       0, "/users/7/photo": 3, "/users/7": 1, "/": 1, "": 1, "/odd": 0,
 	} {
 		r := request("GET", "/", someone)
 		r.URL.Path = p
@@ -299,14 +310,17 @@ func TestACostByPath(t *testing.T) {
 
 // A limit's cost for a path also applies to other spellings of that path.
 func TestTheCostsOfALimitHoldForCleanedPaths(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100), Costs: map[string]int64{"/export": 60}}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}}}}})
-		r := request("GET", "/", someone)
-		r.URL.Path = "//export"
-		if v := decide(t, e, r); v.Takes[0].Cost != 60 {
-			t.Errorf("//export costs %d", v.Takes[0].Cost)
-		}
-	})
+	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100), Costs: map[string]int64{"/export": 60}}},
+		func(t *testing.T, node *jatah.Node) {
+			e := mustNew(t, node, edge.Config{
+				Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}}}},
+			})
+			r := request("GET", "/", someone)
+			r.URL.Path = "//export"
+			if v := decide(t, e, r); v.Takes[0].Cost != 60 {
+				t.Errorf("//export costs %d", v.Takes[0].Cost)
+			}
+		})
 }
 
 func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
@@ -329,7 +343,9 @@ func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
 func TestABadCostRefusesWith400AndTakesNothing(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(10)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{FailOpen: true, Rules: []edge.Rule{{
-			Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}, Cost: edge.Query("rows").Per(500, edge.Bounds{})}},
+			Uses: []edge.Use{
+				{Limit: "api", Key: []edge.Part{edge.Address()}, Cost: edge.Query("rows").Per(500, edge.Bounds{})},
+			},
 		}}})
 		v := decide(t, e, request("GET", "/?rows=-1", someone))
 		if v.OK || !errors.Is(v.Err, edge.ErrRequest) || !strings.Contains(v.Err.Error(), `"rows"`) {
@@ -347,7 +363,9 @@ func TestABadCostRefusesWith400AndTakesNothing(t *testing.T) {
 
 // A program must never read a larger number than the request paid for.
 func FuzzFieldsOfQueries(f *testing.F) {
-	for _, s := range []string{"rows=5", "rows=5&rows=6", "a=%zz;rows=5", "ROWS=5", "rows=+5", "r%6fws=5&&=", "rows=99999999999999999999"} {
+	for _, s := range []string{
+		"rows=5", "rows=5&rows=6", "a=%zz;rows=5", "ROWS=5", "rows=+5", "r%6fws=5&&=", "rows=99999999999999999999",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
@@ -370,8 +388,10 @@ func FuzzFieldsOfQueries(f *testing.F) {
 
 func FuzzFieldsOfBodies(f *testing.F) {
 	for _, s := range []string{
-		`{"options":{"rows":5}}`, `{"options":{"rows":5,"ROWS":7}}`, `[{"options":{"rows":[1,2]}}]`, `{"a":"\\\"","options":{"x":[{}],"rows":5}}`, ` {} `, `"`, `{"options":{"rows"`,
-		"{\"option\u017f\":{\"rows\":5}}", `{"options":{"rows":1e3}}`, `{"options":{"r\u006fws":"5"}}`, `[[],{},[{}],""]`, `-0.5e+1`,
+		`{"options":{"rows":5}}`, `{"options":{"rows":5,"ROWS":7}}`, `[{"options":{"rows":[1,2]}}]`,
+		`{"a":"\\\"","options":{"x":[{}],"rows":5}}`, ` {} `, `"`, `{"options":{"rows"`,
+		"{\"option\u017f\":{\"rows\":5}}", `{"options":{"rows":1e3}}`, `{"options":{"r\u006fws":"5"}}`,
+		`[[],{},[{}],""]`, `-0.5e+1`,
 	} {
 		f.Add(s)
 	}

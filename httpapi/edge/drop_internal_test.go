@@ -8,7 +8,8 @@ import (
 )
 
 func TestDropsAreExact(t *testing.T) {
-	for _, d := range []Drop{{1, time.Second}, {3, time.Second}, {7, time.Minute}, {100, 37 * time.Nanosecond * 100}, {1000, time.Hour}, {9, 10}} {
+	for _, d := range []Drop{{1, time.Second}, {3, time.Second}, {7, time.Minute}, {100, 37 * time.Nanosecond * 100},
+		{1000, time.Hour}, {9, 10}} {
 		s, now := newDrops(), time.Now()
 		for i := 1; i <= 3*d.After; i++ {
 			if got := s.refused("l", "k", &d, now); got != (i > d.After) {

@@ -18,7 +18,8 @@ import (
 func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(2)}}, func(t *testing.T, node *jatah.Node) {
 		use := edge.Use{Limit: "api", Key: []edge.Part{edge.Header("Key")}}
-		e := mustNew(t, node, edge.Config{Answer: edge.Answer{Drop: &edge.Drop{After: 10, Within: time.Minute}}, Rules: []edge.Rule{{Uses: []edge.Use{use}}}})
+		e := mustNew(t, node, edge.Config{Answer: edge.Answer{Drop: &edge.Drop{After: 10, Within: time.Minute}},
+			Rules: []edge.Rule{{Uses: []edge.Use{use}}}})
 		s := serveHTTP(t, e.Middleware(hello))
 		// status returns 0 for a dropped connection. It uses POST, which net/http does not retry.
 		status := func(key string) int {
@@ -73,7 +74,8 @@ func TestADropOverHTTP2(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{
-		When: []edge.Condition{edge.Path("/closed")}, Uses: []edge.Use{forAll("closed")}, Answer: &edge.Answer{Drop: &edge.Drop{After: 1, Within: time.Hour}},
+		When: []edge.Condition{edge.Path("/closed")}, Uses: []edge.Use{forAll("closed")},
+		Answer: &edge.Answer{Drop: &edge.Drop{After: 1, Within: time.Hour}},
 	}}})
 	srv := httptest.NewUnstartedServer(e.Middleware(hello))
 	srv.EnableHTTP2 = true

@@ -83,11 +83,13 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Account: byHeader, Rules: []edge.Rule{
 			{Name: "health", When: []edge.Condition{edge.Path("/healthz")}},
-			{Name: "login", When: []edge.Condition{edge.Method("POST"), edge.Path("/login")}, Uses: []edge.Use{{Limit: "login", Key: []edge.Part{edge.Address()}}}},
+			{Name: "login", When: []edge.Condition{edge.Method("POST"), edge.Path("/login")},
+				Uses: []edge.Use{{Limit: "login", Key: []edge.Part{edge.Address()}}}},
 			// This rule applies only to requests with the header.
 			{Name: "key", Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Header("X-Api-Key")}}}},
 			{Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Account()}}}},
-			{Uses: []edge.Use{{Limit: "anonymous", Key: []edge.Part{edge.Address()}}}, When: []edge.Condition{edge.Anonymous(), edge.Not(edge.Path("/open/*"))}},
+			{Uses: []edge.Use{{Limit: "anonymous", Key: []edge.Part{edge.Address()}}},
+				When: []edge.Condition{edge.Anonymous(), edge.Not(edge.Path("/open/*"))}},
 		}})
 		for _, c := range []struct {
 			r         *http.Request
@@ -107,7 +109,8 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 				key = v.Takes[0].Key
 			}
 			if !v.OK || v.Rule != c.rule || key != c.key {
-				t.Errorf("%s %s: OK %v by rule %q with key %q, want rule %q with key %q", c.r.Method, c.r.URL, v.OK, v.Rule, key, c.rule, c.key)
+				t.Errorf("%s %s: OK %v by rule %q with key %q, want rule %q with key %q",
+					c.r.Method, c.r.URL, v.OK, v.Rule, key, c.rule, c.key)
 			}
 		}
 		if s := e.Stats(); s[4].Admitted != 2 || s[0].Admitted != 1 || s[4].Refused != 0 {
@@ -125,7 +128,8 @@ func TestAnOfficeBehindOneAddressIsCountedByItsAccount(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Account: byHeader, Rules: []edge.Rule{
-			{Name: "known", When: []edge.Condition{edge.Authenticated()}, Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Account()}}}},
+			{Name: "known", When: []edge.Condition{edge.Authenticated()},
+				Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Account()}}}},
 			{Name: "unknown", Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}}}},
 		}})
 		refused := 0
@@ -152,7 +156,9 @@ func TestAllUsesOfARuleAreChargedOrNone(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Account: byHeader, Rules: []edge.Rule{{
-			Uses: []edge.Use{{Limit: "coarse", Key: []edge.Part{edge.Address()}}, {Limit: "fine", Key: []edge.Part{edge.Account(), edge.Text("x")}}},
+			Uses: []edge.Use{{Limit: "coarse", Key: []edge.Part{edge.Address()}}, {
+				Limit: "fine", Key: []edge.Part{edge.Account(), edge.Text("x")},
+			}},
 		}}})
 		var last *edge.Verdict
 		for i := range 10 {
@@ -172,10 +178,14 @@ func TestAllUsesOfARuleAreChargedOrNone(t *testing.T) {
 }
 
 func TestDryRunRefusesNothing(t *testing.T) {
-	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(3)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1}}
+	limits := []jatah.Limit{
+		{Name: "api", Rate: jatah.PerMinute(3)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
+	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{DryRun: true,
-			Uses: []edge.Use{{Limit: "flight", Key: []edge.Part{edge.Text("all")}}, {Limit: "api", Key: []edge.Part{edge.Address()}}}}}})
+			Uses: []edge.Use{
+				{Limit: "flight", Key: []edge.Part{edge.Text("all")}}, {Limit: "api", Key: []edge.Part{edge.Address()}},
+			}}}})
 		would := 0
 		for range 10 {
 			v := decide(t, e, request("GET", "/", someone))
@@ -238,8 +248,12 @@ func TestACostThatCannotBeReadIsABadRequest(t *testing.T) {
 			func(*edge.Request) (int64, error) { return 0, edge.ErrRequest },
 			func(*edge.Request) (int64, error) { return -1, nil },
 		} {
-			e := mustNew(t, node, edge.Config{FailOpen: true, Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}, Cost: cost}}}}})
-			if v := decide(t, e, request("GET", "/", someone)); v.OK || !errors.Is(v.Err, edge.ErrRequest) || e.Stats()[0].BadRequests != 1 {
+			e := mustNew(t, node, edge.Config{
+				FailOpen: true,
+				Rules:    []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}, Cost: cost}}}},
+			})
+			if v := decide(t, e, request("GET", "/", someone)); v.OK || !errors.Is(v.Err, edge.ErrRequest) ||
+				e.Stats()[0].BadRequests != 1 {
 				t.Errorf("OK %v, %v", v.OK, v.Err)
 			}
 		}
@@ -251,7 +265,10 @@ func TestPlansAndCostsOfPaths(t *testing.T) {
 		Plans: map[string]jatah.Plan{"gold": {Rate: jatah.PerMinute(1000)}}}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		plan := func(q *edge.Request) string { return q.Header.Get("Plan") }
-		e := mustNew(t, node, edge.Config{Account: byHeader, Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Account()}, Plan: plan}}}}})
+		e := mustNew(t, node, edge.Config{
+			Account: byHeader,
+			Rules:   []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Account()}, Plan: plan}}}},
+		})
 		for _, c := range []struct {
 			account, plan string
 			remaining     int64
@@ -267,19 +284,24 @@ func TestPlansAndCostsOfPaths(t *testing.T) {
 func TestKeysAreBounded(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")}}}}}})
+		e := mustNew(t, node, edge.Config{
+			Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")}}}}},
+		})
 		long := strings.Repeat("x", 5000)
 		first := decide(t, e, request("GET", "/", someone, "Key", long))
 		again := decide(t, e, request("GET", "/", someone, "Key", long))
 		other := decide(t, e, request("GET", "/", someone, "Key", long+"y"))
 		if !first.OK || again.OK || !other.OK {
-			t.Errorf("a long key: %v (%v), again %v, another %v; want true, false, true", first.OK, first.Err, again.OK, other.OK)
+			t.Errorf("a long key: %v (%v), again %v, another %v; want true, false, true",
+				first.OK, first.Err, again.OK, other.OK)
 		}
 	})
 }
 
 func TestWrongRulesAreRefused(t *testing.T) {
-	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1}}
+	limits := []jatah.Limit{
+		{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
+	}
 	key := []edge.Part{edge.Address()}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for _, c := range []struct {
@@ -290,7 +312,8 @@ func TestWrongRulesAreRefused(t *testing.T) {
 			{`no key for the limit "api"`, []edge.Rule{{Uses: []edge.Use{{Limit: "api"}}}}},
 			{`two rules are named "a"`, []edge.Rule{{Name: "a"}, {Name: "a"}}},
 			{`in flight: remove it`, []edge.Rule{{Uses: []edge.Use{{Limit: "flight", Key: key, Cost: edge.Fixed(1)}}}}},
-			{`"flight" twice`, []edge.Rule{{Uses: []edge.Use{{Limit: "flight", Key: key}, {Limit: "flight", Key: key}}}}},
+			{`"flight" twice`,
+				[]edge.Rule{{Uses: []edge.Use{{Limit: "flight", Key: key}, {Limit: "flight", Key: key}}}}},
 		} {
 			_, err := edge.New(node, edge.Config{Rules: c.rules})
 			if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), c.want) {
@@ -305,7 +328,9 @@ func TestAnAccountInAHeaderIsBelievedOfATrustedProxyOnly(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for _, c := range []struct{ from, want string }{{"10.0.0.5:80", "bob"}, {someone, ""}} {
-			e := mustNew(t, node, edge.Config{Account: edge.AccountFromHeader("X-User"), Client: trusting(t, "10.0.0.0/8")})
+			e := mustNew(t, node, edge.Config{
+				Account: edge.AccountFromHeader("X-User"), Client: trusting(t, "10.0.0.0/8"),
+			})
 			if q := e.RequestOf(request("GET", "/", c.from, "X-User", "bob")); q.Account != c.want {
 				t.Errorf("from %s the account is %q, want %q", c.from, q.Account, c.want)
 			}
@@ -332,10 +357,11 @@ func TestCountingTheKnownByTheirAddressIsWarnedOfOnce(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		var log bytes.Buffer
 		use := func(parts ...edge.Part) []edge.Use { return []edge.Use{{Limit: "api", Key: parts}} }
-		e := mustNew(t, node, edge.Config{Account: byHeader, Logger: slog.New(slog.NewTextHandler(&log, nil)), Client: trusting(t, "192.0.2.1"), Rules: []edge.Rule{
-			{Name: "both", When: []edge.Condition{edge.Path("/both")}, Uses: use(edge.Address(), edge.Account())},
-			{Name: "all", Uses: use(edge.Address())},
-		}})
+		e := mustNew(t, node, edge.Config{Account: byHeader, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Client: trusting(t, "192.0.2.1"), Rules: []edge.Rule{
+				{Name: "both", When: []edge.Condition{edge.Path("/both")}, Uses: use(edge.Address(), edge.Account())},
+				{Name: "all", Uses: use(edge.Address())},
+			}})
 		decide(t, e, request("GET", "/", someone))
 		decide(t, e, request("GET", "/both", someone, "Test-Account", "bob"))
 		if log.Len() > 0 {
@@ -354,14 +380,16 @@ func TestRefusalsAreLoggedAtMostOnceASecond(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(3)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		var log bytes.Buffer
-		e := mustNew(t, node, edge.Config{LogRefusals: true, Logger: slog.New(slog.NewTextHandler(&log, nil)), Client: trusting(t, "192.0.2.1"),
-			Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")}}}}}})
+		e := mustNew(t, node, edge.Config{LogRefusals: true, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Client: trusting(t, "192.0.2.1"),
+			Rules:  []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")}}}}}})
 		for range 1000 {
 			decide(t, e, request("GET", "/", someone, "Key", "a\x1b[31mb"))
 		}
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "msg=refused") != 2 || strings.Contains(got, "\x1b") {
+		if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "msg=refused") != 2 ||
+			strings.Contains(got, "\x1b") {
 			t.Errorf("the log is %q, want a line for the first and one for the others, with the key quoted", got)
 		}
 	})

@@ -104,7 +104,8 @@ func Example_login() {
 
 // A limit of 50 is measured beside one of 100.
 func Example_candidate() {
-	node := start(jatah.Limit{Name: "api", Rate: jatah.PerHour(100)}, jatah.Limit{Name: "api-50", Rate: jatah.PerHour(50)})
+	node := start(jatah.Limit{Name: "api", Rate: jatah.PerHour(100)},
+		jatah.Limit{Name: "api-50", Rate: jatah.PerHour(50)})
 	defer node.Close()
 	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{
 		Name: "api", Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}, Candidates: []string{"api-50"}}},

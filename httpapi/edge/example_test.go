@@ -27,12 +27,15 @@ func ExampleEdge_Middleware() {
 	if err != nil {
 		panic(err)
 	}
-	site := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, "hello\n") }))
+	site := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, "hello\n")
+	}))
 
 	for range 4 {
 		w := httptest.NewRecorder()
 		site.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
-		fmt.Printf("%d: %s left, Retry-After %q\n", w.Code, w.Header().Get("X-RateLimit-Remaining"), w.Header().Get("Retry-After"))
+		fmt.Printf("%d: %s left, Retry-After %q\n",
+			w.Code, w.Header().Get("X-RateLimit-Remaining"), w.Header().Get("Retry-After"))
 	}
 	// Output:
 	// 200: 2 left, Retry-After ""

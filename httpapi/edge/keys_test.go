@@ -57,14 +57,18 @@ func TestPlantedAddressesMakeNoKeys(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			e := mustNew(t, node, edge.Config{Client: client, Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Text(header), edge.Address()}}}}}})
+			e := mustNew(t, node, edge.Config{
+				Client: client, Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "address",
+					Key: []edge.Part{edge.Text(header), edge.Address()}}}}},
+			})
 			for i := range 51 {
 				var planted []string
 				for j := range 100 {
 					planted = append(planted, fmt.Sprintf(form, fmt.Sprintf("198.51.%d.%d", i, j)))
 				}
 				line := strings.Join(append(planted, fmt.Sprintf(form, "203.0.113.9")), ", ")
-				if v := decide(t, e, request("GET", "/", "10.0.0.5:4000", header, line)); v.OK != (i < 50) || v.Takes[0].Key != jatah.Key(header, "203.0.113.9") {
+				if v := decide(t, e, request("GET", "/", "10.0.0.5:4000", header, line)); v.OK != (i < 50) ||
+					v.Takes[0].Key != jatah.Key(header, "203.0.113.9") {
 					t.Fatalf("%s, request %d: %v by the key %q", header, i, v.OK, v.Takes[0].Key)
 				}
 			}

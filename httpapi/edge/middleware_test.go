@@ -32,8 +32,11 @@ func TestAPanicGoesOnAsItWas(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for _, want := range []any{"broken", http.ErrAbortHandler, errors.New("x")} {
-			h := limiting(t, node, edge.Answer{}, "flight")(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(want) }))
-			if got := panicOf(func() { h.ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone)) }); got != want {
+			h := limiting(t, node, edge.Answer{},
+				"flight")(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(want) }))
+			if got := panicOf(func() {
+				h.ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone))
+			}); got != want {
 				t.Errorf("the panic is %v, want %v", got, want)
 			}
 			if n := held(t, node, "flight", "all"); n != 0 {
@@ -47,14 +50,16 @@ func TestAPanicGoesOnAsItWas(t *testing.T) {
 func TestAHijackedConnectionHoldsItsPermit(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 5 * time.Second}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		s := serveHTTP(t, limiting(t, node, edge.Answer{PermitStatus: 503}, "flight")(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		s := serveHTTP(t, limiting(t, node, edge.Answer{PermitStatus: 503},
+			"flight")(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			conn, rw, err := http.NewResponseController(w).Hijack()
 			if err != nil {
 				t.Error(err)
 				return
 			}
 			defer conn.Close()
-			_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: echo\r\nConnection: Upgrade\r\n\r\n")
+			_, _ = io.WriteString(conn,
+				"HTTP/1.1 101 Switching Protocols\r\nUpgrade: echo\r\nConnection: Upgrade\r\n\r\n")
 			line, _ := rw.ReadString('\n')
 			_, _ = io.WriteString(conn, line)
 		})))
@@ -105,7 +110,8 @@ func TestTheBodyOfARefusedRequestIsNotRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: site.test\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", int64(1)<<40)
+		fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: site.test\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n",
+			int64(1)<<40)
 		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil || res.StatusCode != 429 {
 			t.Errorf("%v, %v; want 429 in place of 100", res, err)
@@ -118,7 +124,8 @@ func TestAHandlerSeesItsVerdict(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		type key struct{}
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
-			{Name: "exempt", When: []edge.Condition{edge.Path("/exempt")}}, {Name: "r", When: []edge.Condition{edge.Path("/api")}, Uses: []edge.Use{forAll("api")}},
+			{Name: "exempt", When: []edge.Condition{edge.Path("/exempt")}},
+			{Name: "r", When: []edge.Condition{edge.Path("/api")}, Uses: []edge.Use{forAll("api")}},
 		}})
 		var got *edge.Verdict
 		h := e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -165,7 +172,9 @@ func TestAVerdictStaysWithItsRequest(t *testing.T) {
 	if _, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.Per(100, 24*time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
-	e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")}}}}}})
+	e := mustNew(t, node, edge.Config{
+		Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Key")}}}}},
+	})
 	var left sync.WaitGroup
 	over := make(chan struct{})
 	h := e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -200,7 +209,9 @@ func TestWhatTheServerNeedsOfARequestIsHandedBack(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Soft: &edge.Soft{From: 0.9}, Uses: []edge.Use{forAll("api")}}}})
+		e := mustNew(t, node, edge.Config{
+			Rules: []edge.Rule{{Soft: &edge.Soft{From: 0.9}, Uses: []edge.Use{forAll("api")}}},
+		})
 		h := e.Middleware(mux)
 		for _, headers := range [][]string{nil, {"Jatah-Soft", "made up"}} { // with and without a copy of the request
 			var body bytes.Buffer
@@ -279,7 +290,8 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 				time.Sleep(time.Second)
 				http.Error(w, "no such thing", http.StatusNotFound)
 			}, edge.Outcome{Status: 404, Bytes: 14, Took: time.Second}},
-			{"a panic", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, edge.Outcome{Status: 500, Failed: true}},
+			{"a panic", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+				edge.Outcome{Status: 500, Failed: true}},
 			{"a panic after the status", func(w http.ResponseWriter, _ *http.Request) {
 				w.WriteHeader(http.StatusAccepted)
 				panic(http.ErrAbortHandler)
@@ -292,7 +304,9 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 				}
 				_ = conn.Close()
 			}, edge.Outcome{Status: 101}},
-			{"a framework", func(_ http.ResponseWriter, r *http.Request) { edge.FromContext(r.Context()).Answered(418, 7) }, edge.Outcome{Status: 418, Bytes: 7}},
+			{"a framework",
+				func(_ http.ResponseWriter, r *http.Request) { edge.FromContext(r.Context()).Answered(418, 7) },
+				edge.Outcome{Status: 418, Bytes: 7}},
 		} {
 			h, got = c.h, edge.Outcome{}
 			_, _ = s.try("POST", "/", nil)
@@ -326,7 +340,8 @@ func TestRefusingAllocatesNoMoreThanAdmitting(t *testing.T) {
 	}
 	// A refusal allocates the key and the header values. An admission also allocates the verdict and a copy of the
 	// request.
-	if allocs["refuse"] > 3 || allocs["admit"] > 5 || allocs["observed"] > allocs["admit"] || allocs["two-limits-refuse"] > allocs["two-limits"] {
+	if allocs["refuse"] > 3 || allocs["admit"] > 5 || allocs["observed"] > allocs["admit"] ||
+		allocs["two-limits-refuse"] > allocs["two-limits"] {
 		t.Errorf("allocations: %v", allocs)
 	}
 }

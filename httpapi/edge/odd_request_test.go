@@ -15,7 +15,9 @@ import (
 func TestAHEADRequestIsNotChargedForBytesThatAreNotSent(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, aUse(func(u *edge.Use) { u.After = []edge.After{edge.ResponseBytes(10)} }))
-		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 100)) }))
+		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write(make([]byte, 100))
+		}))
 		serve(h, request("HEAD", "/", someone))
 		if got := left(t, node, "api", "203.0.113.7"); got != 49 {
 			t.Errorf("after HEAD %v are left, want 49", got)
@@ -108,7 +110,8 @@ func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {
 		query := mustNew(t, node, aUse(func(u *edge.Use) { u.Cost = edge.Query("rows").Per(1, edge.Bounds{}) }))
 		body := mustNew(t, node, aUse(func(u *edge.Use) { u.Cost = edge.Body("rows").Per(1, edge.Bounds{}) }))
 		for text, cost := range map[string]int64{
-			"rows[]=500": 500, "rows%5B%5D=500": 500, "Rows[0]=5&rows[1]=500": 500, "rows=1&rows[a][b]=500": 500, "a[rows]=500": 1, "rowsx[]=500": 1, "=5": 1,
+			"rows[]=500": 500, "rows%5B%5D=500": 500, "Rows[0]=5&rows[1]=500": 500, "rows=1&rows[a][b]=500": 500,
+			"a[rows]=500": 1, "rowsx[]=500": 1, "=5": 1,
 		} {
 			r := request("POST", "/?"+text, someone)
 			if v := query.Decide(t.Context(), query.RequestOf(r)); v.Takes[0].Cost != cost {
@@ -127,9 +130,11 @@ func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {
 func TestHostIsAHeader(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{
-			When: []edge.Condition{edge.HasHeader("Host"), edge.HeaderIs("host", "shop.example")}, Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Host")}}},
+			When: []edge.Condition{edge.HasHeader("Host"), edge.HeaderIs("host", "shop.example")},
+			Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("Host")}}},
 		}}})
-		if v := decide(t, e, request("GET", "http://shop.example/", someone)); v.Rule == "" || v.Takes[0].Key != "shop.example" {
+		if v := decide(t, e, request("GET", "http://shop.example/", someone)); v.Rule == "" ||
+			v.Takes[0].Key != "shop.example" {
 			t.Errorf("by rule %q: %+v", v.Rule, v.Takes)
 		}
 		q, err := e.Describe(t.Context(), "GET", "shop.example", "/", someone, http.Header{"Host": {"node"}})

@@ -69,7 +69,8 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 				cost = v.Takes[0].Cost
 			}
 			if v.OK != c.ok || v.Rule != c.rule || cost != c.cost || !v.OK && !errors.Is(v.Err, edge.ErrRequest) {
-				t.Errorf("%s: OK %v by rule %q, costs %d, want %v by %q, %d: %v", c.target, v.OK, v.Rule, cost, c.ok, c.rule, c.cost, v.Err)
+				t.Errorf("%s: OK %v by rule %q, costs %d, want %v by %q, %d: %v",
+					c.target, v.OK, v.Rule, cost, c.ok, c.rule, c.cost, v.Err)
 			}
 			v.Settle(t.Context(), edge.Outcome{})
 			if q, err := e.Describe(t.Context(), "GET", "h", c.target, someone, nil); err != nil {

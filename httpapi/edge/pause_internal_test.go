@@ -55,8 +55,10 @@ func TestTheStepsOfAPause(t *testing.T) {
 		p    Pause
 		want []time.Duration
 	}{
-		{Pause{Base: time.Second, Max: 5 * time.Second}, []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 5 * time.Second}},
-		{Pause{Base: time.Second, Max: 9 * time.Second, Factor: 3}, []time.Duration{time.Second, 3 * time.Second, 9 * time.Second}},
+		{Pause{Base: time.Second, Max: 5 * time.Second},
+			[]time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 5 * time.Second}},
+		{Pause{Base: time.Second, Max: 9 * time.Second, Factor: 3},
+			[]time.Duration{time.Second, 3 * time.Second, 9 * time.Second}},
 		{Pause{Base: time.Second, Max: 9 * time.Second, Factor: 1}, []time.Duration{time.Second}},
 		{Pause{Base: time.Second, Max: time.Second}, []time.Duration{time.Second}},
 		{Pause{Base: time.Hour}, []time.Duration{time.Hour}},
@@ -73,7 +75,8 @@ func TestTheStepsOfAPause(t *testing.T) {
 		}
 	}
 	p := compiled(t, Pause{})
-	if p.after != 10 || p.lengths[0] != int64(time.Second) || p.lengths[len(p.lengths)-1] != int64(15*time.Minute) || p.forget != int64(15*time.Minute) {
+	if p.after != 10 || p.lengths[0] != int64(time.Second) || p.lengths[len(p.lengths)-1] != int64(15*time.Minute) ||
+		p.forget != int64(15*time.Minute) {
 		t.Errorf("the zero value is %+v", p)
 	}
 	if n := len(compiled(t, Pause{Factor: 1.0000001}).lengths); n > maxLevels+1 {
@@ -138,8 +141,13 @@ func TestPausesAreWhatATwinSays(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		after, base := 1+rng.IntN(4), 1+rng.IntN(5)
 		most, forget := base+rng.IntN(40), 1+rng.IntN(60)
-		p := compiled(t, Pause{After: after, Base: time.Duration(base), Max: time.Duration(most), Forget: time.Duration(forget)})
-		w := &twin{after: int64(after), base: int64(base), most: int64(most), forget: int64(forget), keys: map[string]*twinKey{}}
+		p := compiled(t, Pause{
+			After: after, Base: time.Duration(base), Max: time.Duration(most), Forget: time.Duration(forget),
+		})
+		w := &twin{
+			after: int64(after), base: int64(base), most: int64(most), forget: int64(forget),
+			keys: map[string]*twinKey{},
+		}
 		all := newPenalties(0)
 		busy := rng.IntN(2) == 0
 		for step := range 1000 {
@@ -271,7 +279,8 @@ func TestPenaltiesOfRulesAreKeptApart(t *testing.T) {
 		t.Error("a pause by one rule holds for another")
 	}
 	at := func(ns int64) time.Time { return time.Unix(0, ns) }
-	if len(all.list(0, "a", at)) != 1 || len(all.list(0, "b", at)) != 0 || all.lift(0, "b", "k") || !all.lift(0, "a", "k") || all.lift(0, "a", "k") {
+	if len(all.list(0, "a", at)) != 1 || len(all.list(0, "b", at)) != 0 || all.lift(0, "b", "k") ||
+		!all.lift(0, "a", "k") || all.lift(0, "a", "k") {
 		t.Error("lists or lifts of one rule reach another")
 	}
 }

@@ -16,7 +16,8 @@ func TestAKeyThatGoesOnIsPaused(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}, {Name: "all", Rate: jatah.PerHour(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
-			{Name: "r", Pause: &edge.Pause{After: 3, Base: 10 * time.Second, Max: 30 * time.Second, Forget: time.Minute}, Uses: []edge.Use{
+			{Name: "r", Pause: &edge.Pause{After: 3, Base: 10 * time.Second, Max: 30 * time.Second,
+				Forget: time.Minute}, Uses: []edge.Use{
 				{Limit: "api", Key: []edge.Part{edge.Address()}}, {Limit: "all", Key: []edge.Part{edge.Text("all")}},
 			}},
 		}})
@@ -32,7 +33,8 @@ func TestAKeyThatGoesOnIsPaused(t *testing.T) {
 		before := left(t, node, "all", "all")
 		for range 20 {
 			v := ask()
-			if v.OK || !v.Paused || v.RetryAfter != 6*time.Second || len(v.Violated) != 1 || v.Violated[0] != "api" || v.Err != nil {
+			if v.OK || !v.Paused || v.RetryAfter != 6*time.Second || len(v.Violated) != 1 ||
+				v.Violated[0] != "api" || v.Err != nil {
 				t.Fatalf("in the pause: %+v", v)
 			}
 			if d := v.Takes[0].Decision; d.OK || d.RetryAfter != 6*time.Second || v.Takes[0].Limit().Name != "api" {
@@ -45,7 +47,8 @@ func TestAKeyThatGoesOnIsPaused(t *testing.T) {
 		if got := left(t, node, "all", "all"); got != before-1 {
 			t.Errorf("a pause takes: %v tokens were left, now %v", before, got)
 		}
-		if got := e.Penalties("", 10); len(got) != 1 || got[0].Key != "203.0.113.7" || got[0].Rule != "r" || got[0].Level != 1 || got[0].Until != time.Now().Add(6*time.Second).Round(0) {
+		if got := e.Penalties("", 10); len(got) != 1 || got[0].Key != "203.0.113.7" || got[0].Rule != "r" ||
+			got[0].Level != 1 || got[0].Until != time.Now().Add(6*time.Second).Round(0) {
 			t.Errorf("the penalties are %+v", got)
 		}
 		time.Sleep(6 * time.Second) // 20 requests in it did not make it longer
@@ -54,7 +57,8 @@ func TestAKeyThatGoesOnIsPaused(t *testing.T) {
 				t.Fatalf("after the pause, request %d: %+v", i, v)
 			}
 		}
-		if e.Lift("r", "203.0.113.8") || e.Lift("x", "203.0.113.7") || !e.Lift("r", "203.0.113.7") || e.Lift("r", "203.0.113.7") {
+		if e.Lift("r", "203.0.113.8") || e.Lift("x", "203.0.113.7") || !e.Lift("r", "203.0.113.7") ||
+			e.Lift("r", "203.0.113.7") {
 			t.Error("lifted what is not there, or did not lift what is")
 		}
 		time.Sleep(time.Second)
@@ -70,7 +74,9 @@ func TestTheLongerWaitIsTold(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for limit, want := range map[string]time.Duration{"slow": time.Hour, "never": jatah.Never} {
 			e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{
-				Pause: &edge.Pause{After: 1, Base: time.Minute}, Uses: []edge.Use{{Limit: limit, Key: []edge.Part{edge.Address()}}},
+				Pause: &edge.Pause{After: 1, Base: time.Minute}, Uses: []edge.Use{
+					{Limit: limit, Key: []edge.Part{edge.Address()}},
+				},
 			}}})
 			if limit == "slow" {
 				decide(t, e, request("GET", "/", someone))
@@ -93,12 +99,17 @@ func TestTheLongerWaitIsTold(t *testing.T) {
 // Only refusals by the pause's limit count. Undecided requests do not.
 func TestWhatMakesAPause(t *testing.T) {
 	limits := []jatah.Limit{
-		{Name: "mine", Rate: jatah.PerHour(2)}, {Name: "all", Rate: jatah.PerHour(1)}, {Name: "open", Algorithm: jatah.Concurrency, Max: 1},
+		{Name: "mine", Rate: jatah.PerHour(2)}, {Name: "all", Rate: jatah.PerHour(1)},
+		{Name: "open", Algorithm: jatah.Concurrency, Max: 1},
 		{Name: "dry", Rate: jatah.PerHour(1), DryRun: true},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		mine, all := edge.Use{Limit: "mine", Key: []edge.Part{edge.Address()}}, edge.Use{Limit: "all", Key: []edge.Part{edge.Text("all")}}
-		open, dry := edge.Use{Limit: "open", Key: []edge.Part{edge.Address()}}, edge.Use{Limit: "dry", Key: []edge.Part{edge.Address()}}
+		mine, all := edge.Use{Limit: "mine", Key: []edge.Part{edge.Address()}}, edge.Use{
+			Limit: "all", Key: []edge.Part{edge.Text("all")},
+		}
+		open, dry := edge.Use{Limit: "open", Key: []edge.Part{edge.Address()}}, edge.Use{
+			Limit: "dry", Key: []edge.Part{edge.Address()},
+		}
 		bad := mine
 		bad.Cost = edge.Query("rows").Per(1, edge.Bounds{})
 		rules := []edge.Rule{
@@ -152,7 +163,9 @@ func TestWhatMakesAPause(t *testing.T) {
 func TestAPauseOverHTTP(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{
-			Pause: &edge.Pause{After: 1, Base: 40 * time.Second}, Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}},
+			Pause: &edge.Pause{After: 1, Base: 40 * time.Second}, Uses: []edge.Use{
+				{Limit: "api", Key: []edge.Part{edge.Address()}},
+			},
 		}}})
 		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		get := func() *httptest.ResponseRecorder {
@@ -164,7 +177,8 @@ func TestAPauseOverHTTP(t *testing.T) {
 		get()
 		time.Sleep(10 * time.Second)
 		w := get()
-		if h := w.Header(); w.Code != 429 || h.Get("Retry-After") != "30" || h.Get("RateLimit") != `"api";r=0;t=30` || !strings.Contains(w.Body.String(), `"violated":["api"],"retry_after_ms":30000`) {
+		if h := w.Header(); w.Code != 429 || h.Get("Retry-After") != "30" || h.Get("RateLimit") != `"api";r=0;t=30` ||
+			!strings.Contains(w.Body.String(), `"violated":["api"],"retry_after_ms":30000`) {
 			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
 		}
 	})
@@ -185,7 +199,8 @@ func TestWrongPausesAreRefused(t *testing.T) {
 				t.Errorf("%+v: %v", p, err)
 			}
 		}
-		if _, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Pause: &edge.Pause{}}}}); !errors.Is(err, edge.ErrConfig) {
+		if _, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Pause: &edge.Pause{}}}}); !errors.Is(err,
+			edge.ErrConfig) {
 			t.Errorf("a rule that exempts: %v", err)
 		}
 	})

@@ -15,7 +15,9 @@ import (
 // A permit is free exactly when the handler has ended, also after a panic or a hang-up. A request that another limit
 // refuses holds no permit.
 func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
-	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1}, {Name: "none", Rate: jatah.PerSecond(0)}}
+	limits := []jatah.Limit{
+		{Name: "flight", Algorithm: jatah.Concurrency, Max: 1}, {Name: "none", Rate: jatah.PerSecond(0)},
+	}
 	for _, nested := range []bool{false, true} { // the other limit stands in the same rule, or in a middleware inside
 		inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 			begin := time.Now()
@@ -39,13 +41,17 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 					sawGone.Store(r.Context().Err() != nil)
 				}
 			})
-			both := edge.Rule{When: []edge.Condition{edge.Path("/closed")}, Uses: []edge.Use{forAll("flight"), forAll("none")}}
+			both := edge.Rule{
+				When: []edge.Condition{edge.Path("/closed")}, Uses: []edge.Use{forAll("flight"), forAll("none")},
+			}
 			inner := http.Handler(work)
 			if nested {
 				both.Uses = both.Uses[:1]
-				inner = mustNew(t, node, edge.Config{Rules: []edge.Rule{{When: both.When, Uses: []edge.Use{forAll("none")}}}}).Middleware(work)
+				inner = mustNew(t, node, edge.Config{Rules: []edge.Rule{{When: both.When,
+					Uses: []edge.Use{forAll("none")}}}}).Middleware(work)
 			}
-			s := serveHTTP(t, mustNew(t, node, edge.Config{Rules: []edge.Rule{both, {Uses: []edge.Use{forAll("flight")}}}}).Middleware(inner))
+			s := serveHTTP(t, mustNew(t, node,
+				edge.Config{Rules: []edge.Rule{both, {Uses: []edge.Use{forAll("flight")}}}}).Middleware(inner))
 
 			if _, err := s.try("GET", "/panic", nil); err == nil {
 				t.Error("a handler that panics answers")
@@ -68,7 +74,8 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 			at(1)
 			inFlight("while the handler works without a client", 1)
 			if a := s.get(); a.StatusCode != 429 || a.Header.Get("Retry-After") == "" {
-				t.Errorf("beside it: %d with Retry-After %q, want 429 and a wait", a.StatusCode, a.Header.Get("Retry-After"))
+				t.Errorf("beside it: %d with Retry-After %q, want 429 and a wait",
+					a.StatusCode, a.Header.Get("Retry-After"))
 			}
 			at(2.1)
 			if !sawGone.Load() {

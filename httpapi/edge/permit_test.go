@@ -31,7 +31,8 @@ func TestAPermitLivesAsLongAsTheHandler(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		all := []edge.Part{edge.Text("all")}
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
-			{When: []edge.Condition{edge.Path("/closed")}, Uses: []edge.Use{{Limit: "flight", Key: all}, {Limit: "none", Key: all}}},
+			{When: []edge.Condition{edge.Path("/closed")},
+				Uses: []edge.Use{{Limit: "flight", Key: all}, {Limit: "none", Key: all}}},
 			{Uses: []edge.Use{{Limit: "flight", Key: all}}},
 		}})
 		var work func()

@@ -59,7 +59,9 @@ func TestTooManyCandidatesAtOnceAreMissed(t *testing.T) {
 		if _, err := node.Limit(jatah.Limit{Name: "other", Rate: jatah.PerDay(10)}); err != nil {
 			t.Fatal(err)
 		}
-		e, err := New(node, Config{Rules: []Rule{{Uses: []Use{{Limit: "api", Key: []Part{Text("k")}, Candidates: []string{"other"}}}}}})
+		e, err := New(node, Config{
+			Rules: []Rule{{Uses: []Use{{Limit: "api", Key: []Part{Text("k")}, Candidates: []string{"other"}}}}},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

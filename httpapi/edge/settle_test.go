@@ -41,7 +41,10 @@ func aUse(change func(*edge.Use)) edge.Config {
 func TestWhatARequestHasCostInTheEnd(t *testing.T) {
 	failures := func(u *edge.Use) { u.Counts, u.Cost = edge.Failures(), edge.Fixed(3) }
 	after := func(u *edge.Use) {
-		u.After = []edge.After{edge.ResponseBytes(1000), edge.HandlerTime(time.Second), func(*edge.Request, edge.Outcome) int64 { return -7 }}
+		u.After = []edge.After{
+			edge.ResponseBytes(1000), edge.HandlerTime(time.Second),
+			func(*edge.Request, edge.Outcome) int64 { return -7 },
+		}
 	}
 	both := func(u *edge.Use) { failures(u); after(u) }
 	for _, c := range []struct {
@@ -95,7 +98,9 @@ func TestWhatARequestHasCostInTheEnd(t *testing.T) {
 func TestTheTimeOfAHandlerIsMeasured(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, aUse(func(u *edge.Use) { u.After = []edge.After{edge.HandlerTime(time.Second)} }))
-		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(4500 * time.Millisecond) }))
+		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			time.Sleep(4500 * time.Millisecond)
+		}))
 		served.ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone))
 		if got := 50 - left(t, node, "api", "203.0.113.7"); got < 4.99 || got > 5 {
 			t.Errorf("%v tokens were charged for 4.5 s, want 5", got)
@@ -109,31 +114,32 @@ func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 		u.Counts, u.Cost, u.After = edge.Statuses(), edge.Fixed(5), []edge.After{edge.ResponseBytes(1000)}
 	}
 	for name, dryRule := range map[string]bool{"a limit in dry run": false, "a rule in dry run": true} {
-		inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(12), DryRun: !dryRule}}, func(t *testing.T, node *jatah.Node) {
-			cfg := aUse(everything)
-			cfg.Rules[0].DryRun = dryRule
-			e := mustNew(t, node, cfg)
-			var open []*edge.Verdict
-			for i := range 5 { // 2 of them pass
-				v := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
-				if !v.OK || dryRule && v.WouldRefuse != (i >= 2) {
-					t.Fatalf("%s: request %d: OK %v, would be refused %v", name, i, v.OK, v.WouldRefuse)
+		inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(12), DryRun: !dryRule}},
+			func(t *testing.T, node *jatah.Node) {
+				cfg := aUse(everything)
+				cfg.Rules[0].DryRun = dryRule
+				e := mustNew(t, node, cfg)
+				var open []*edge.Verdict
+				for i := range 5 { // 2 of them pass
+					v := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
+					if !v.OK || dryRule && v.WouldRefuse != (i >= 2) {
+						t.Fatalf("%s: request %d: OK %v, would be refused %v", name, i, v.OK, v.WouldRefuse)
+					}
+					open = append(open, v)
 				}
-				open = append(open, v)
-			}
-			for _, v := range open[2:] {
-				v.Settle(t.Context(), edge.Outcome{Status: 200, Bytes: 9000})
-			}
-			if got := left(t, node, "api", "203.0.113.7"); got != 2 {
-				t.Errorf("%s: %v tokens are left, want 2", name, got)
-			}
-			for _, v := range open[:2] {
-				v.Settle(t.Context(), edge.Outcome{Status: 200, Bytes: 1000})
-			}
-			if got := left(t, node, "api", "203.0.113.7"); got != 10 {
-				t.Errorf("%s: %v tokens are left, want 10", name, got)
-			}
-		})
+				for _, v := range open[2:] {
+					v.Settle(t.Context(), edge.Outcome{Status: 200, Bytes: 9000})
+				}
+				if got := left(t, node, "api", "203.0.113.7"); got != 2 {
+					t.Errorf("%s: %v tokens are left, want 2", name, got)
+				}
+				for _, v := range open[:2] {
+					v.Settle(t.Context(), edge.Outcome{Status: 200, Bytes: 1000})
+				}
+				if got := left(t, node, "api", "203.0.113.7"); got != 10 {
+					t.Errorf("%s: %v tokens are left, want 10", name, got)
+				}
+			})
 	}
 }
 
@@ -150,12 +156,14 @@ func TestARefusalSettlesNothing(t *testing.T) {
 }
 
 func TestAllLimitsOfARuleAreSettled(t *testing.T) {
-	limits := []jatah.Limit{{Name: "a", Rate: jatah.PerDay(10)}, {Name: "b", Rate: jatah.PerDay(10), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(40)}}}, {Name: "c", Rate: jatah.PerDay(10)}}
+	limits := []jatah.Limit{{Name: "a", Rate: jatah.PerDay(10)}, {Name: "b", Rate: jatah.PerDay(10),
+		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(40)}}}, {Name: "c", Rate: jatah.PerDay(10)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		key := []edge.Part{edge.Text("k")}
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{
 			{Limit: "a", Key: key, Counts: edge.Failures()},
-			{Limit: "b", Key: key, Plan: func(*edge.Request) string { return "pro" }, After: []edge.After{edge.ResponseBytes(1)}},
+			{Limit: "b", Key: key, Plan: func(*edge.Request) string { return "pro" },
+				After: []edge.After{edge.ResponseBytes(1)}},
 			{Limit: "c", Key: key},
 		}}}})
 		v := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
@@ -269,7 +277,8 @@ var loginLimits = []jatah.Limit{
 }
 
 func (l *login) try(user, password, from string) *http.Response {
-	r := httptest.NewRequest("POST", "/login", strings.NewReader(url.Values{"user": {user}, "password": {password}}.Encode()))
+	r := httptest.NewRequest("POST", "/login",
+		strings.NewReader(url.Values{"user": {user}, "password": {password}}.Encode()))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	r.RemoteAddr = from
 	w := httptest.NewRecorder()
@@ -344,7 +353,8 @@ func TestAnAccountIsSlowedAndNotLocked(t *testing.T) {
 		}
 		res := l.try("alice", "right", owner)
 		if wait := res.Header.Get("Retry-After"); res.StatusCode != 429 || len(wait) > 2 {
-			t.Errorf("right after that the owner gets %d, again after %s s; want to wait for seconds", res.StatusCode, wait)
+			t.Errorf("right after that the owner gets %d, again after %s s; want to wait for seconds",
+				res.StatusCode, wait)
 		}
 		time.Sleep(10 * time.Second)
 		if got := l.try("alice", "right", owner).StatusCode; got != 200 {

@@ -25,7 +25,9 @@ func cluster(t *testing.T, net *simnet.Network, limits ...jatah.Limit) (nodes []
 		if err != nil {
 			t.Fatal(err)
 		}
-		node, err := jatah.Open(t.Context(), jatah.Config{Node: addr, Transport: tr, Join: seeds, Expect: 3, Logger: quiet()})
+		node, err := jatah.Open(t.Context(), jatah.Config{
+			Node: addr, Transport: tr, Join: seeds, Expect: 3, Logger: quiet(),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +68,10 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 		t.Run(c.fallback.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := simnet.New(3)
-				nodes := cluster(t, net, jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100), Mode: jatah.Strict, Fallback: c.fallback})
+				nodes := cluster(t, net, jatah.Limit{
+					Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100), Mode: jatah.Strict,
+					Fallback: c.fallback,
+				})
 				time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) // a window begins
 				api, _ := nodes[0].Lookup("api")
 				st, err := api.Peek(t.Context(), "all")
@@ -81,7 +86,8 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 						continue
 					}
 					e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{
-						Uses: []edge.Use{forAll("api")}, Pause: &edge.Pause{After: 1000}, Answer: &edge.Answer{Drop: &edge.Drop{After: 1000, Within: time.Minute}},
+						Uses: []edge.Use{forAll("api")}, Pause: &edge.Pause{After: 1000},
+						Answer: &edge.Answer{Drop: &edge.Drop{After: 1000, Within: time.Minute}},
 					}}})
 					h, here := e.Middleware(hello), 0
 					for range 200 {
@@ -96,7 +102,8 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 						}
 						var p refusalBody
 						wait, _ := strconv.Atoi(w.Header().Get("Retry-After"))
-						if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != c.status || p.Type != "urn:jatah:problem:"+c.slug || wait < 1 {
+						if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != c.status ||
+							p.Type != "urn:jatah:problem:"+c.slug || wait < 1 {
 							t.Fatalf("%d, Retry-After %d, %s, want %d %s", w.Code, wait, w.Body, c.status, c.slug)
 						}
 					}
@@ -105,7 +112,8 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 						t.Errorf("%s admits %d, want %d to %d", node.Name(), here, c.least, c.most)
 					}
 					s := e.Stats()[0]
-					if c.undecided && (s.Undecided != 200 || s.Refused != 0) || !c.undecided && (s.Undecided != 0 || s.Admitted+s.Refused != 200) {
+					if c.undecided && (s.Undecided != 200 || s.Refused != 0) ||
+						!c.undecided && (s.Undecided != 0 || s.Admitted+s.Refused != 200) {
 						t.Errorf("counted as %+v", s)
 					}
 					if got := len(e.Penalties("", 0)) > 0; got != c.hit {
@@ -118,7 +126,8 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 						}
 					}
 					if counted == 0 {
-						t.Errorf("the node counts no decision by %v: %+v", c.source, node.Inspect().Stats().Limits[0].Decisions)
+						t.Errorf("the node counts no decision by %v: %+v",
+							c.source, node.Inspect().Stats().Limits[0].Decisions)
 					}
 				}
 				if c.fallback == jatah.FallbackShare && passed > 2*34 { // each bucket holds ceil(100/3)
@@ -127,7 +136,8 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 				time.Sleep(8 * time.Second)
 				net.Heal()
 				time.Sleep(4 * time.Second)
-				if st, err := api.Peek(t.Context(), "all"); err != nil || c.fallback != jatah.FallbackAllow && st.Remaining > int64(100-passed) {
+				if st, err := api.Peek(t.Context(), "all"); err != nil ||
+					c.fallback != jatah.FallbackAllow && st.Remaining > int64(100-passed) {
 					t.Errorf("%d were admitted during the cut, and %+v is left, %v", passed, st, err)
 				}
 			})

@@ -30,7 +30,8 @@ func TestASofterStepBeforeRefusal(t *testing.T) {
 			hooked.Add(1)
 		}
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
-			{Name: "login", When: []edge.Condition{edge.Path("/login")}, Uses: []edge.Use{forAll("login"), forAll("daily")}, Soft: &edge.Soft{From: 0.7, Hook: hook}},
+			{Name: "login", When: []edge.Condition{edge.Path("/login")},
+				Uses: []edge.Use{forAll("login"), forAll("daily")}, Soft: &edge.Soft{From: 0.7, Hook: hook}},
 			{Name: "exempt", When: []edge.Condition{edge.Path("/exempt")}},
 		}})
 		h := e.Middleware(seen("Jatah-Soft"))
@@ -42,8 +43,10 @@ func TestASofterStepBeforeRefusal(t *testing.T) {
 			if i >= 7 && i <= 10 { // 70 % of 10; then refused
 				want = "login"
 			}
-			if got := w.Header().Get("Jatah-Soft"); got != want || w.Header().Get("Seen") != want || (w.Code == 429) != (i > 10) {
-				t.Errorf("request %d: status %d, header %q, the handler saw %q, want %q", i, w.Code, got, w.Header().Get("Seen"), want)
+			if got := w.Header().Get("Jatah-Soft"); got != want || w.Header().Get("Seen") != want ||
+				(w.Code == 429) != (i > 10) {
+				t.Errorf("request %d: status %d, header %q, the handler saw %q, want %q",
+					i, w.Code, got, w.Header().Get("Seen"), want)
 			}
 			if r.Header.Get("Jatah-Soft") != "made up" {
 				t.Error("the request of the caller was changed")
@@ -71,7 +74,9 @@ func TestASofterStepBeforeRefusal(t *testing.T) {
 func TestASofterStepInDryRunIsOnlyCounted(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(4)}}, func(t *testing.T, node *jatah.Node) {
 		hook := func(*edge.Request, *edge.Verdict) { t.Error("the hook was called") }
-		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{DryRun: true, Uses: []edge.Use{forAll("api")}, Soft: &edge.Soft{From: 0.5, Header: "x-near", Hook: hook}}}})
+		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
+			{DryRun: true, Uses: []edge.Use{forAll("api")}, Soft: &edge.Soft{From: 0.5, Header: "x-near", Hook: hook}},
+		}})
 		for range 4 {
 			w := httptest.NewRecorder()
 			e.Middleware(seen("X-Near")).ServeHTTP(w, request("GET", "/", someone, "X-Near", "made up"))
@@ -87,14 +92,19 @@ func TestASofterStepInDryRunIsOnlyCounted(t *testing.T) {
 
 // A hook that panics leaves nothing held.
 func TestAHookThatPanicsReleasesPermits(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 2}}, func(t *testing.T, node *jatah.Node) {
-		hook := func(*edge.Request, *edge.Verdict) { panic("hook") }
-		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{forAll("flight")}, Soft: &edge.Soft{From: 0.5, Hook: hook}}}})
-		if got := panicOf(func() { e.Middleware(hello).ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone)) }); got != "hook" {
-			t.Errorf("the panic is %v", got)
-		}
-		if n := held(t, node, "flight", "all"); n != 0 {
-			t.Errorf("%d permits are held", n)
-		}
-	})
+	inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 2}},
+		func(t *testing.T, node *jatah.Node) {
+			hook := func(*edge.Request, *edge.Verdict) { panic("hook") }
+			e := mustNew(t, node, edge.Config{
+				Rules: []edge.Rule{{Uses: []edge.Use{forAll("flight")}, Soft: &edge.Soft{From: 0.5, Hook: hook}}},
+			})
+			if got := panicOf(func() {
+				e.Middleware(hello).ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone))
+			}); got != "hook" {
+				t.Errorf("the panic is %v", got)
+			}
+			if n := held(t, node, "flight", "all"); n != 0 {
+				t.Errorf("%d permits are held", n)
+			}
+		})
 }

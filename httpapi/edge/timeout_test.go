@@ -20,9 +20,13 @@ import (
 // http.TimeoutHandler abandons handlers that still read their request and verdict. Their memory is not reused, and
 // their permits are released once.
 func TestHandlersThatAreLeftBehind(t *testing.T) {
-	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1000, TTL: time.Minute}, {Name: "api", Rate: jatah.PerDay(1000)}}
+	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1000, TTL: time.Minute},
+		{Name: "api", Rate: jatah.PerDay(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		user := edge.Use{Limit: "api", Key: []edge.Part{edge.Body("user").Part()}, Counts: edge.Failures(), After: []edge.After{edge.ResponseBytes(1)}}
+		user := edge.Use{
+			Limit: "api", Key: []edge.Part{edge.Body("user").Part()}, Counts: edge.Failures(),
+			After: []edge.After{edge.ResponseBytes(1)},
+		}
 		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{{
 			Uses: []edge.Use{{Limit: "flight", Key: []edge.Part{edge.Text("all")}}, user}, Soft: &edge.Soft{From: 0.5},
 		}}})
@@ -34,7 +38,8 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 				}
 				_, _ = fmt.Fprint(w, r.URL.Path, r.Pattern)
 				time.Sleep(2 * time.Millisecond)
-				if body, err := io.ReadAll(r.Body); err == nil && len(body) > 0 && !bytes.Contains(body, []byte(r.Header.Get("User"))) {
+				if body, err := io.ReadAll(r.Body); err == nil && len(body) > 0 &&
+					!bytes.Contains(body, []byte(r.Header.Get("User"))) {
 					t.Errorf("%s has the body %s", r.Header.Get("User"), body)
 				}
 			}

@@ -30,7 +30,10 @@ func behindTunnel(t *testing.T, client *clientip.Resolver, log *slog.Logger) str
 	if _, err := node.Limit(jatah.Limit{Name: "address", Rate: jatah.Per(1, time.Hour), Burst: 3}); err != nil {
 		t.Fatal(err)
 	}
-	e := mustNew(t, node, edge.Config{Client: client, Logger: log, Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}}}}}})
+	e := mustNew(t, node, edge.Config{
+		Client: client, Logger: log,
+		Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}}}}},
+	})
 	app := httptest.NewServer(e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	t.Cleanup(app.Close)
 	to, err := url.Parse(app.URL)
@@ -103,7 +106,9 @@ func TestVisitorsBehindATunnel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		client, err := clientip.New(clientip.Config{TrustedProxies: proxies, Header: "CF-Connecting-IP", Logger: logger})
+		client, err := clientip.New(clientip.Config{
+			TrustedProxies: proxies, Header: "CF-Connecting-IP", Logger: logger,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +132,8 @@ func TestVisitorsBehindATunnel(t *testing.T) {
 		if got := visit(t, server, "127.0.0.3", 1); got != 0 {
 			t.Errorf("the second visitor passed: are all who come from 127.0.0.1 apart?")
 		}
-		if text := log.String(); strings.Count(text, "level=WARN") != 1 || !strings.Contains(text, "trusted_proxies") || !strings.Contains(text, "loopback") {
+		if text := log.String(); strings.Count(text, "level=WARN") != 1 || !strings.Contains(text, "trusted_proxies") ||
+			!strings.Contains(text, "loopback") {
 			t.Errorf("log:\n%s", text)
 		}
 	})

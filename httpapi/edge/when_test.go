@@ -49,7 +49,8 @@ func TestConditions(t *testing.T) {
 	yes, no := func(*edge.Request) bool { return true }, func(*edge.Request) bool { return false }
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, edge.Config{Account: byHeader})
-		q := e.RequestOf(request("HEAD", "/", someone, "Tier", "free", "Tier", "gold", "Cookie", "sid=7; empty=", "Test-Account", "bob"))
+		q := e.RequestOf(request("HEAD", "/", someone, "Tier", "free", "Tier", "gold", "Cookie", "sid=7; empty=",
+			"Test-Account", "bob"))
 		for name, c := range map[string]struct {
 			got, want bool
 		}{

@@ -71,7 +71,8 @@ func TestWhatAHandlerAnswersIsNoted(t *testing.T) {
 	} {
 		res, body, noted := through(t, 0, c.h)
 		if noted.status != c.status || noted.bytes != c.bytes || int64(len(body)) != c.bytes {
-			t.Errorf("%s: noted %d with %d bytes, want %d with %d", c.name, noted.status, noted.bytes, c.status, c.bytes)
+			t.Errorf("%s: noted %d with %d bytes, want %d with %d",
+				c.name, noted.status, noted.bytes, c.status, c.bytes)
 		}
 		if c.status != 0 && res.StatusCode != c.status {
 			t.Errorf("%s: the client saw %d", c.name, res.StatusCode)
@@ -94,7 +95,9 @@ func TestAStatusThatIsNotNamed(t *testing.T) {
 
 func TestAConnectionCanBeTakenOver(t *testing.T) {
 	for name, hijack := range map[string]func(http.ResponseWriter) (net.Conn, *bufio.ReadWriter, error){
-		"by assertion": func(w http.ResponseWriter) (net.Conn, *bufio.ReadWriter, error) { return w.(http.Hijacker).Hijack() },
+		"by assertion": func(w http.ResponseWriter) (net.Conn, *bufio.ReadWriter, error) {
+			return w.(http.Hijacker).Hijack()
+		},
 		"by controller": func(w http.ResponseWriter) (net.Conn, *bufio.ReadWriter, error) {
 			return http.NewResponseController(w).Hijack()
 		},
@@ -125,7 +128,8 @@ func (c *copied) ReadFrom(r io.Reader) (int64, error) { c.calls++; return io.Cop
 func TestReadFromReachesTheWriterBelow(t *testing.T) {
 	below := &copied{ResponseWriter: httptest.NewRecorder()}
 	var noted writer
-	if n, err := io.Copy(noted.wrap(below, 0), io.LimitReader(strings.NewReader("hello, world"), 5)); n != 5 || err != nil || below.calls != 1 || noted.bytes != 5 {
+	if n, err := io.Copy(noted.wrap(below, 0), io.LimitReader(strings.NewReader("hello, world"), 5)); n != 5 ||
+		err != nil || below.calls != 1 || noted.bytes != 5 {
 		t.Errorf("%d bytes (%v), %d calls, noted %d", n, err, below.calls, noted.bytes)
 	}
 }
@@ -197,7 +201,8 @@ func TestNoMoreIsPromisedThanTheWriterBelowCanDo(t *testing.T) {
 	}
 	below := &pushW{plainW: plain}
 	var noted writer
-	if err := noted.wrap(wrappedW{below}, 0).(http.Pusher).Push("/style.css", nil); err != nil || below.pushed != "/style.css" {
+	if err := noted.wrap(wrappedW{below}, 0).(http.Pusher).Push("/style.css", nil); err != nil ||
+		below.pushed != "/style.css" {
 		t.Errorf("push: %v, %q", err, below.pushed)
 	}
 }

@@ -41,7 +41,9 @@ func (s *service) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*h
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
 }
 
-func (s *service) Watch(_ *healthpb.HealthCheckRequest, ss grpc.ServerStreamingServer[healthpb.HealthCheckResponse]) error {
+func (s *service) Watch(
+	_ *healthpb.HealthCheckRequest, ss grpc.ServerStreamingServer[healthpb.HealthCheckResponse],
+) error {
 	return s.watch(ss)
 }
 
@@ -61,13 +63,19 @@ func startNode(t *testing.T, limits ...jatah.Limit) *jatah.Node {
 }
 
 // serve runs the service behind the rules and returns a client.
-func serve(t *testing.T, node *jatah.Node, s *service, rules []edge.Rule, opts ...grpc.DialOption) healthpb.HealthClient {
+func serve(
+	t *testing.T, node *jatah.Node, s *service, rules []edge.Rule, opts ...grpc.DialOption,
+) healthpb.HealthClient {
 	t.Helper()
-	e, err := edge.New(node, edge.Config{Rules: rules, Account: func(q *edge.Request) string { return q.Header.Get("Test-Account") }})
+	e, err := edge.New(node, edge.Config{Rules: rules, Account: func(q *edge.Request) string {
+		return q.Header.Get("Test-Account")
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	recovered := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+	recovered := func(
+		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+	) (resp any, err error) {
 		defer func() {
 			if p := recover(); p != nil {
 				err = status.Error(codes.Internal, fmt.Sprint(p))
@@ -75,7 +83,8 @@ func serve(t *testing.T, node *jatah.Node, s *service, rules []edge.Rule, opts .
 		}()
 		return handler(ctx, req)
 	}
-	srv := grpc.NewServer(grpc.ChainUnaryInterceptor(recovered, grpcedge.UnaryServer(e)), grpc.ChainStreamInterceptor(grpcedge.StreamServer(e)))
+	srv := grpc.NewServer(grpc.ChainUnaryInterceptor(recovered, grpcedge.UnaryServer(e)),
+		grpc.ChainStreamInterceptor(grpcedge.StreamServer(e)))
 	healthpb.RegisterHealthServer(srv, s)
 	ln := bufconn.Listen(1 << 20)
 	go srv.Serve(ln)
@@ -110,7 +119,9 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 		}
 		return nil
 	}}
-	c := serve(t, node, s, []edge.Rule{{Name: "calls", When: []edge.Condition{edge.Path("/grpc.health.v1.Health/*"), edge.Method("POST")},
+	c := serve(t, node, s, []edge.Rule{{Name: "calls", When: []edge.Condition{
+		edge.Path("/grpc.health.v1.Health/*"), edge.Method("POST"),
+	},
 		Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Account(), edge.Route()}}}}})
 	var header metadata.MD
 	for i := range 3 {
@@ -208,11 +219,13 @@ func TestClientsPaceTheirCalls(t *testing.T) {
 	node := startNode(t, jatah.Limit{Name: "out", Rate: jatah.PerHour(2)})
 	out, _ := node.Lookup("out")
 	var calls atomic.Int64
-	s := &service{check: func(context.Context) error { calls.Add(1); return nil }, watch: func(ss grpc.ServerStreamingServer[healthpb.HealthCheckResponse]) error {
-		calls.Add(1)
-		return ss.Send(&healthpb.HealthCheckResponse{})
-	}}
-	c := serve(t, node, s, nil, grpc.WithUnaryInterceptor(grpcedge.UnaryClient(out, nil)), grpc.WithStreamInterceptor(grpcedge.StreamClient(out, nil)))
+	s := &service{check: func(context.Context) error { calls.Add(1); return nil },
+		watch: func(ss grpc.ServerStreamingServer[healthpb.HealthCheckResponse]) error {
+			calls.Add(1)
+			return ss.Send(&healthpb.HealthCheckResponse{})
+		}}
+	c := serve(t, node, s, nil, grpc.WithUnaryInterceptor(grpcedge.UnaryClient(out, nil)),
+		grpc.WithStreamInterceptor(grpcedge.StreamClient(out, nil)))
 	if err := check(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}

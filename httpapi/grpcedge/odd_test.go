@@ -16,18 +16,27 @@ import (
 func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
 	node := startNode(t, jatah.Limit{Name: "calls", Rate: jatah.PerDay(100)})
 	var path string
-	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{When: []edge.Condition{func(q *edge.Request) bool { path = q.Path; return false }}}}})
+	notePath := func(q *edge.Request) bool {
+		path = q.Path
+		return false
+	}
+	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{When: []edge.Condition{notePath}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, method := range []string{"/shop.Orders/Get", "/shop.Orders/%47et", "/shop.Orders/Get?a=b", "/shop.Orders/Get#x", "/shop.Orders%2FGet", "/shop.Orders/%zz", "/shop.Orders/ü x"} {
+	for _, method := range []string{
+		"/shop.Orders/Get", "/shop.Orders/%47et", "/shop.Orders/Get?a=b", "/shop.Orders/Get#x", "/shop.Orders%2FGet",
+		"/shop.Orders/%zz", "/shop.Orders/ü x",
+	} {
 		handler := func(context.Context, any) (any, error) { return nil, nil }
-		if _, err := grpcedge.UnaryServer(e)(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, handler); err != nil || path != method {
+		if _, err := grpcedge.UnaryServer(e)(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method},
+			handler); err != nil || path != method {
 			t.Errorf("%q is seen as %q: %v", method, path, err)
 		}
 	}
 	handler := func(context.Context, any) (any, error) { t.Error("served"); return nil, nil }
-	if _, err := grpcedge.UnaryServer(e)(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: "shop.Orders/Get"}, handler); err == nil {
+	if _, err := grpcedge.UnaryServer(e)(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: "shop.Orders/Get"},
+		handler); err == nil {
 		t.Error("a method without a slash passes")
 	}
 }

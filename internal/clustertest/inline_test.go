@@ -65,7 +65,8 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for text, want := range wrong {
-		if _, _, err := inside.ParseLimit(text); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), want) {
+		if _, _, err := inside.ParseLimit(text); !errors.Is(err, jatah.ErrLimit) ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q in the error", text, err, want)
 		}
 	}
@@ -134,7 +135,8 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 		}
 		time.AfterFunc(time.Second, func() { _ = node.Close() })
 		began := time.Now()
-		if _, err := kept.Wait(t.Context(), "k", 1); !errors.Is(err, jatah.ErrClosed) || time.Since(began) > time.Second {
+		if _, err := kept.Wait(t.Context(), "k", 1); !errors.Is(err, jatah.ErrClosed) ||
+			time.Since(began) > time.Second {
 			t.Errorf("a wait ends after %v with %v", time.Since(began), err)
 		}
 	})

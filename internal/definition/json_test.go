@@ -29,7 +29,8 @@ func outline(v Value) string {
 
 func TestFromJSON(t *testing.T) {
 	for text, want := range map[string]string{
-		` {"a":1,"b":[2.5,1e3,-4,"x\u00e9",true,null],"c":{},"d":[{"e":false}]} `: `{a:i1 b:[f2.5 f1e3 i-4 sxé btrue null] c:{} d:[{e:bfalse}]}`,
+		` {"a":1,"b":[2.5,1e3,-4,"x\u00e9",true,null],"c":{},` +
+			`"d":[{"e":false}]} `: `{a:i1 b:[f2.5 f1e3 i-4 sxé btrue null] c:{} d:[{e:bfalse}]}`,
 		`{"a":1,"a":"2"}`:                `{a:i1 a:s2}`,
 		`"text"`:                         `stext`,
 		`123456789012345678901234567890`: `i123456789012345678901234567890`,
@@ -58,12 +59,16 @@ func TestFieldsGivenTwiceAreToldWithBothPlaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []string
-	r := Reader{Place: PlaceIn(text), Problem: func(at Value, path, text string) { got = append(got, PlaceIn([]byte("x"))(at)+" "+path+" "+text) }}
+	r := Reader{Place: PlaceIn(text), Problem: func(at Value, path, text string) {
+		got = append(got, PlaceIn([]byte("x"))(at)+" "+path+" "+text)
+	}}
 	entries := r.Entries(v, "")
-	if len(entries) != 2 || len(got) != 1 || !strings.HasSuffix(got[0], "rate is given twice, here and at line 2, column 7: keep one") {
+	if len(entries) != 2 || len(got) != 1 ||
+		!strings.HasSuffix(got[0], "rate is given twice, here and at line 2, column 7: keep one") {
 		t.Errorf("%d entries, %q", len(entries), got)
 	}
-	if names := FieldNames(); !slices.Contains(names, "rate") || FieldOf("none") != nil || FieldOf("rate").Kind != Word {
+	if names := FieldNames(); !slices.Contains(names, "rate") || FieldOf("none") != nil ||
+		FieldOf("rate").Kind != Word {
 		t.Errorf("%q", names)
 	}
 }

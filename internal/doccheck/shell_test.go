@@ -19,7 +19,8 @@ var shell = flag.Bool("shell", false, "run the commands of the pages, each page 
 var (
 	// call matches jatah in the place of a command, with its subcommand and arguments.
 	call = regexp.MustCompile(
-		`(?m)(?:(?:^|[;|&(] ?|(?:until|do|sudo) )\s*(?:\w+=\S+ )*jatah|\./jatah|go run \./cmd/node) ([a-z]+)([^|;&#\n]*)`)
+		`(?m)(?:(?:^|[;|&(] ?|(?:until|do|sudo) )\s*(?:\w+=\S+ )*jatah|\./jatah|go run \./cmd/node) ` +
+			`([a-z]+)([^|;&#\n]*)`)
 	flagName = regexp.MustCompile(` --[a-z][a-z-]*`)
 	// ownPath matches a path into the repository, and otherDir a command that leaves its root.
 	ownPath  = regexp.MustCompile(`(?m)(?:^|[ =])(?:\./)?([\w.]+)((?:/[\w-]+(?:\.\w+)*)+)`)

@@ -104,7 +104,9 @@ func newPrefixTree(starts []time.Duration, rate float64) *prefixTree {
 	for size < len(starts) {
 		size *= 2
 	}
-	t := &prefixTree{size: size, added: make([]float64, 2*size), best: make([]float64, 2*size), where: make([]int, 2*size)}
+	t := &prefixTree{
+		size: size, added: make([]float64, 2*size), best: make([]float64, 2*size), where: make([]int, 2*size),
+	}
 	for i := range size {
 		t.best[size+i], t.where[size+i] = math.Inf(-1), i
 		if i < len(starts) {

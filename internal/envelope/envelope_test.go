@@ -37,7 +37,8 @@ func TestFullBurstThenTheRateIsNoExcess(t *testing.T) {
 func TestAnExcessLaterThanAPauseIsFound(t *testing.T) {
 	all := at(0, 10*time.Second, 10*time.Second, 10*time.Second+ms, 10*time.Second+2*ms)
 	e := WorstExcess(all, 1, 2)
-	if want := 4 - 2 - 0.002; math.Abs(e.Tokens-want) > 1e-9 || e.From != 10*time.Second || e.To != 10*time.Second+2*ms {
+	if want := 4 - 2 - 0.002; math.Abs(e.Tokens-want) > 1e-9 || e.From != 10*time.Second ||
+		e.To != 10*time.Second+2*ms {
 		t.Errorf("excess %+v, want %v in the interval from 10s to 10.002s", e, want)
 	}
 }

@@ -77,10 +77,13 @@ func parse(args []string, all []report.Suite, stderr io.Writer) (config, error) 
 		wanted := strings.Split(only, ",")
 		for _, name := range wanted {
 			if !slices.Contains(names(all), name) {
-				return c, fmt.Errorf("%w: there is no suite %q; there are: %s", errUsage, name, strings.Join(names(all), ", "))
+				return c, fmt.Errorf("%w: there is no suite %q; there are: %s",
+					errUsage, name, strings.Join(names(all), ", "))
 			}
 		}
-		c.suites = slices.DeleteFunc(slices.Clone(all), func(s report.Suite) bool { return !slices.Contains(wanted, s.Name) })
+		c.suites = slices.DeleteFunc(slices.Clone(all), func(s report.Suite) bool {
+			return !slices.Contains(wanted, s.Name)
+		})
 	}
 	return c, nil
 }

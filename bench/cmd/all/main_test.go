@@ -83,7 +83,10 @@ func TestRun(t *testing.T) {
 
 func TestNothingMeasuredIsAnError(t *testing.T) {
 	boom := errors.New("boom")
-	err := run(t.Context(), []string{"-o", t.TempDir()}, []report.Suite{{Name: "s", Run: func(context.Context, report.Options, func(report.Sample)) error { return boom }}}, new(bytes.Buffer), new(bytes.Buffer))
+	err := run(t.Context(), []string{"-o", t.TempDir()}, []report.Suite{{Name: "s", Run: func(context.Context,
+		report.Options, func(report.Sample)) error {
+		return boom
+	}}}, new(bytes.Buffer), new(bytes.Buffer))
 	if !errors.Is(err, boom) {
 		t.Errorf("%v, want the suite's error", err)
 	}

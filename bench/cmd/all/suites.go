@@ -14,6 +14,8 @@ import (
 func suites() []report.Suite {
 	return slices.Concat(
 		local.Suites(),
-		[]report.Suite{distributed.Speed(), distributed.Flood(), distributed.Once(), overhttp.Suite(), redisport.Suite()},
+		[]report.Suite{
+			distributed.Speed(), distributed.Flood(), distributed.Once(), overhttp.Suite(), redisport.Suite(),
+		},
 	)
 }

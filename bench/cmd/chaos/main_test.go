@@ -12,7 +12,8 @@ import (
 
 func TestFlags(t *testing.T) {
 	o, err := parse([]string{"-quick", "-seed", "7", "-faults", "kill,halves"}, io.Discard)
-	if err != nil || o.Seed != 7 || o.Quiet != 2*time.Second || o.Longest != 2*time.Second || !slices.Equal(o.Faults, []chaos.Kind{chaos.Kill, chaos.Halves}) {
+	if err != nil || o.Seed != 7 || o.Quiet != 2*time.Second || o.Longest != 2*time.Second ||
+		!slices.Equal(o.Faults, []chaos.Kind{chaos.Kill, chaos.Halves}) {
 		t.Errorf("%+v, %v", o, err)
 	}
 	if o, err = parse([]string{"-quick", "-quiet-period", "5s"}, io.Discard); err != nil || o.Quiet != 5*time.Second {

@@ -47,21 +47,29 @@ func TestSeveralLimitsShareTheFields(t *testing.T) {
 	}{
 		{Options{}, 0, []Item{{burst, left(99, 50*time.Second)}, {daily, left(999, 86390*time.Second)}},
 			`"burst";r=99;t=50, "daily";r=999;t=86390 | "burst";q=100;w=60, "daily";q=1000;w=86400 | 100 99 50 |  | `},
-		{Options{Legacy: true}, 50 * time.Second, []Item{{burst, refused(50 * time.Second)}, {daily, left(0, time.Hour)}},
-			`"burst";r=0;t=50, "daily";r=0;t=3600 | "burst";q=100;w=60, "daily";q=1000;w=86400 | 100 0 50 | 100 0 50 | 50`},
-		{Options{OmitRateLimit: true, OmitXRateLimit: true}, time.Nanosecond, []Item{{burst, refused(1)}}, ` |  |  |  | 1`},
-		{Options{OmitRateLimit: true, ResetEpoch: true}, jatah.Never, []Item{{burst, refused(jatah.Never)}, {daily, refused(time.Second)}}, ` |  | 100 0 |  | `},
-		{Options{OmitRateLimit: true, ResetEpoch: true}, time.Second, []Item{{daily, refused(time.Second)}}, ` |  | 1000 0 1002 |  | 1`},
-		{Options{}, 0, []Item{{burst, left(7, time.Second)}, {burst, left(3, 2*time.Second)}, {burst, left(3, 3*time.Second)}},
+		{Options{Legacy: true}, 50 * time.Second,
+			[]Item{{burst, refused(50 * time.Second)}, {daily, left(0, time.Hour)}},
+			`"burst";r=0;t=50, "daily";r=0;t=3600 | "burst";q=100;w=60, ` +
+				`"daily";q=1000;w=86400 | 100 0 50 | 100 0 50 | 50`},
+		{Options{OmitRateLimit: true, OmitXRateLimit: true}, time.Nanosecond, []Item{{burst, refused(1)}},
+			` |  |  |  | 1`},
+		{Options{OmitRateLimit: true, ResetEpoch: true}, jatah.Never,
+			[]Item{{burst, refused(jatah.Never)}, {daily, refused(time.Second)}}, ` |  | 100 0 |  | `},
+		{Options{OmitRateLimit: true, ResetEpoch: true}, time.Second, []Item{{daily, refused(time.Second)}},
+			` |  | 1000 0 1002 |  | 1`},
+		{Options{}, 0,
+			[]Item{{burst, left(7, time.Second)}, {burst, left(3, 2*time.Second)}, {burst, left(3, 3*time.Second)}},
 			`"burst";r=3;t=2 | "burst";q=100;w=60 | 100 3 2 |  | `},
 		{Options{}, 0, nil, ` |  |  |  | `},
 	} {
 		head := http.Header{}
 		rendered(row.o, row.retry, row.items...).Put(head, row.o)
 		family := func(names *[Num - Limit]string) string {
-			return strings.TrimSpace(strings.Join([]string{head.Get(names[0]), head.Get(names[1]), head.Get(names[2])}, " "))
+			return strings.TrimSpace(strings.Join([]string{head.Get(names[0]), head.Get(names[1]), head.Get(names[2])},
+				" "))
 		}
-		got := show(head, "RateLimit", "RateLimit-Policy") + " | " + family(&XNames) + " | " + family(&LegacyNames) + " | " + head.Get("Retry-After")
+		got := show(head, "RateLimit", "RateLimit-Policy") + " | " + family(&XNames) + " | " + family(&LegacyNames) +
+			" | " + head.Get("Retry-After")
 		if got != row.want {
 			t.Errorf("%+v\n got %s\nwant %s", row.o, got, row.want)
 		}
@@ -77,15 +85,18 @@ func TestMergeKeepsWhatIsThere(t *testing.T) {
 		want  string // RateLimit | RateLimit-Policy | X-RateLimit-Limit | -Remaining | -Reset
 	}{
 		{"another limit with more left",
-			http.Header{"Ratelimit": {`"daily";r=999;t=9`}, "Ratelimit-Policy": {`"daily";q=1000;w=86400`}, "X-Ratelimit-Limit": {"1000"}, "X-Ratelimit-Remaining": {"999"}, "X-Ratelimit-Reset": {"9"}},
+			http.Header{"Ratelimit": {`"daily";r=999;t=9`}, "Ratelimit-Policy": {`"daily";q=1000;w=86400`},
+				"X-Ratelimit-Limit": {"1000"}, "X-Ratelimit-Remaining": {"999"}, "X-Ratelimit-Reset": {"9"}},
 			[]Item{{burst, left(5, time.Second)}},
 			`"daily";r=999;t=9 + "burst";r=5;t=1 | "daily";q=1000;w=86400 + "burst";q=100;w=60 | 100 | 5 | 1`},
 		{"another limit with less left",
-			http.Header{"Ratelimit": {`"daily";r=4;t=9`}, "Ratelimit-Policy": {`"daily";q=1000;w=86400`}, "X-Ratelimit-Limit": {"1000"}, "X-Ratelimit-Remaining": {"4"}, "X-Ratelimit-Reset": {"9"}},
+			http.Header{"Ratelimit": {`"daily";r=4;t=9`}, "Ratelimit-Policy": {`"daily";q=1000;w=86400`},
+				"X-Ratelimit-Limit": {"1000"}, "X-Ratelimit-Remaining": {"4"}, "X-Ratelimit-Reset": {"9"}},
 			[]Item{{burst, left(5, time.Second)}},
 			`"daily";r=4;t=9 + "burst";r=5;t=1 | "daily";q=1000;w=86400 + "burst";q=100;w=60 | 1000 | 4 | 9`},
 		{"the same limit with more left",
-			http.Header{"Ratelimit": {`"burst";r=7;t=1, "daily";r=9;t=9`}, "Ratelimit-Policy": {`"burst";q=500;w=60, "daily";q=1000;w=86400`}},
+			http.Header{"Ratelimit": {`"burst";r=7;t=1, "daily";r=9;t=9`},
+				"Ratelimit-Policy": {`"burst";q=500;w=60, "daily";q=1000;w=86400`}},
 			[]Item{{burst, left(5, time.Second)}},
 			`"daily";r=9;t=9 + "burst";r=5;t=1 | "daily";q=1000;w=86400 + "burst";q=100;w=60 | 100 | 5 | 1`},
 		{"the same limit with less left",
@@ -97,14 +108,18 @@ func TestMergeKeepsWhatIsThere(t *testing.T) {
 			[]Item{{burst, left(5, time.Second)}},
 			`"burst";r=5;t=1 | "burst";q=100;w=60 | 100 | 5 | 1`},
 		{"what nobody can read",
-			http.Header{"Ratelimit": {`limit=10, remaining=3`, `"a,b\"c" ;r=1`, `"open`}, "X-Ratelimit-Remaining": {"many"}},
+			http.Header{
+				"Ratelimit": {`limit=10, remaining=3`, `"a,b\"c" ;r=1`, `"open`}, "X-Ratelimit-Remaining": {"many"},
+			},
 			[]Item{{burst, left(5, time.Second)}},
 			`limit=10, remaining=3 + "a,b\"c" ;r=1 + "open + "burst";r=5;t=1 | "burst";q=100;w=60 | 100 | 5 | 1`},
 	} {
 		shared := row.there["Ratelimit"]
 		before := strings.Join(shared[:cap(shared)], "+")
 		rendered(Options{}, 0, row.items...).Merge(row.there, Options{})
-		if got := show(row.there, "RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset"); got != row.want {
+		got := show(row.there, "RateLimit", "RateLimit-Policy", "X-RateLimit-Limit", "X-RateLimit-Remaining",
+			"X-RateLimit-Reset")
+		if got != row.want {
 			t.Errorf("%s\n got %s\nwant %s", row.name, got, row.want)
 		}
 		if strings.Join(shared[:cap(shared)], "+") != before {
@@ -118,7 +133,8 @@ func TestMergeTellsOfTheRefusal(t *testing.T) {
 	head := http.Header{"X-Ratelimit-Limit": {"7"}, "X-Ratelimit-Remaining": {"0"}, "X-Ratelimit-Reset": {"9"}}
 	o := Options{Legacy: true}
 	rendered(o, time.Minute, Item{window("burst", 100, time.Minute), refused(time.Minute)}).Merge(head, o)
-	if got := show(head, "X-RateLimit-Limit", "X-RateLimit-Reset", "RateLimit-Limit", "Retry-After"); got != "100 | 60 | 100 | 60" {
+	got := show(head, "X-RateLimit-Limit", "X-RateLimit-Reset", "RateLimit-Limit", "Retry-After")
+	if got != "100 | 60 | 100 | 60" {
 		t.Error(got)
 	}
 }

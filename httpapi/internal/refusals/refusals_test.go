@@ -30,12 +30,13 @@ func (p *page) Write(b []byte) (int, error) {
 
 func newPage() (*page, *slog.Logger) {
 	p := &page{begin: time.Now()}
-	return p, slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if a.Key == slog.TimeKey || a.Key == slog.LevelKey {
-			return slog.Attr{}
-		}
-		return a
-	}}))
+	return p,
+		slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == slog.TimeKey || a.Key == slog.LevelKey {
+				return slog.Attr{}
+			}
+			return a
+		}}))
 }
 
 // read gives the lines so far.
@@ -103,7 +104,8 @@ func TestFloodsOfRefusals(t *testing.T) {
 		}
 		wg.Wait()
 		time.Sleep(time.Minute)
-		if lines := p.read(); len(lines) != 2 || !strings.HasPrefix(lines[1], "10s ") || !strings.HasSuffix(lines[1], "requests=79999") {
+		if lines := p.read(); len(lines) != 2 || !strings.HasPrefix(lines[1], "10s ") ||
+			!strings.HasSuffix(lines[1], "requests=79999") {
 			t.Errorf("%q", lines)
 		}
 		if n := testing.AllocsPerRun(1000, func() { l.Note("api", "a", 0) }); n != 0 {

@@ -11,7 +11,9 @@ import (
 
 func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
 	want := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second}
-	file := &Document{"f.yaml", []byte("limits:\n  - name: jobs\n    algorithm: concurrency\n    max: 2\n    ttl: 30s\n")}
+	file := &Document{
+		"f.yaml", []byte("limits:\n  - name: jobs\n    algorithm: concurrency\n    max: 2\n    ttl: 30s\n"),
+	}
 	fromFile, err := Merge(file, nil, nil)
 	if err != nil || len(fromFile.Limits) != 1 || !inside.Equal(fromFile.Limits[0], want) {
 		t.Errorf("from a file: %+v, %v", fromFile.Limits, err)
@@ -28,7 +30,8 @@ func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
 		"jobs=algorithm=concurrency,max=0":           "too small",
 		"jobs=algorithm=concurrency,max=1,ttl=never": "not a duration",
 	} {
-		if _, err := Merge(nil, []string{"JATAH_LIMITS=" + limit}, nil); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := Merge(nil, []string{"JATAH_LIMITS=" + limit}, nil); err == nil ||
+			!strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v, which does not say %q", limit, err, says)
 		}
 	}

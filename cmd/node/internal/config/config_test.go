@@ -53,7 +53,8 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 	want := Config{
 		HTTP: "127.0.0.1:9090", LogRefusals: true,
 		Node: jatah.Config{
-			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "shared", Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
+			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "shared",
+			Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
 			Join:    []string{"10.0.0.2:7946", "dns+srv://_jatah._tcp.example"},
 			Secrets: [][]byte{[]byte("0123456789abcdef")}, SyncInterval: 200 * time.Millisecond,
 			AskTimeout: 20 * time.Millisecond, Expect: 3, Grace: jatah.Never,
@@ -70,7 +71,9 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 }
 
 func TestNothingGivenIsALoneNodeOnLoopback(t *testing.T) {
-	for _, doc := range []string{"", "# nothing\n", "---\n", "cluster:\nlimits:\n", "cluster:\n  # join: [a]\n  join:\n"} {
+	for _, doc := range []string{
+		"", "# nothing\n", "---\n", "cluster:\nlimits:\n", "cluster:\n  # join: [a]\n  join:\n",
+	} {
 		got, err := Merge(&Document{"jatah.yaml", []byte(doc)}, nil, nil)
 		if err != nil {
 			t.Errorf("%q: %v", doc, err)
@@ -92,7 +95,8 @@ func TestABurstIsJudgedByTheRateOfItsLimit(t *testing.T) {
 	if err != nil || !slices.EqualFunc(fromFlag.Limits, []jatah.Limit{want}, inside.Equal) {
 		t.Errorf("from a flag: %+v, %v; want %+v", fromFlag.Limits, err, want)
 	}
-	if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1/s,burst=5000000000"}}); err == nil || !strings.Contains(err.Error(), "more than 100 years") {
+	if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1/s,burst=5000000000"}}); err == nil ||
+		!strings.Contains(err.Error(), "more than 100 years") {
 		t.Errorf("a burst that takes 158 years to fill: %v; want it refused for that", err)
 	}
 }
@@ -112,7 +116,8 @@ func TestAddressesNeedNoQuotesWhereverTheyStand(t *testing.T) {
 		"cluster: {join: [\"10.0.0.1:7946\", 'n2.example:7946', n3]}",
 	} {
 		got, err := Merge(&Document{"jatah.yaml", []byte(doc)}, nil, nil)
-		if want := []string{"10.0.0.1:7946", "n2.example:7946", "n3"}; err != nil || !slices.Equal(got.Node.Join, want) {
+		if want := []string{"10.0.0.1:7946", "n2.example:7946", "n3"}; err != nil ||
+			!slices.Equal(got.Node.Join, want) {
 			t.Errorf("%q: join %q, error %v", doc, got.Node.Join, err)
 		}
 	}
@@ -156,14 +161,19 @@ func TestFlagsBeatEnvironmentBeatFile(t *testing.T) {
 
 func TestEveryFieldHasAVariable(t *testing.T) {
 	values := map[string]string{
-		"http": "127.0.0.1:1", "node": "n", "state_dir": "d", "limits_dir": "l", "log_refusals": "true", "max_keys": "7", "max_memory": "64MiB", "overflow": "allow", "cluster.name": "c", "cluster.bind": "127.0.0.1:2",
-		"cluster.advertise": "127.0.0.1:3", "cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==", "cluster.secrets": "MDEyMzQ1Njc4OWFiY2RlZg==",
+		"http": "127.0.0.1:1", "node": "n", "state_dir": "d", "limits_dir": "l",
+		"log_refusals": "true", "max_keys": "7", "max_memory": "64MiB", "overflow": "allow", "cluster.name": "c",
+		"cluster.bind":      "127.0.0.1:2",
+		"cluster.advertise": "127.0.0.1:3", "cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
+		"cluster.secrets":     "MDEyMzQ1Njc4OWFiY2RlZg==",
 		"cluster.secret_file": "s", "cluster.insecure": "true", "cluster.sync_interval": "1s",
 		"cluster.ask_timeout": "1s", "cluster.expect": "1", "cluster.grace": "1s",
 		"redis": "127.0.0.1:4", "redis.mode": "strict", "redis.advertise": "a:5",
 		"tokens_file": "t", "insecure_admin": "true", "max_connections": "5", "max_connections_per_address": "5",
-		"tls.cert_file": "c", "tls.key_file": "k", "tls.client_ca_file": "a", "tls.client_auth": "request", "tls.min_version": "1.3",
-		"edge.trusted_proxies": "10.0.0.0/8,loopback", "edge.client_header": "CF-Connecting-IP", "edge.ipv6_prefix": "56",
+		"tls.cert_file": "c", "tls.key_file": "k", "tls.client_ca_file": "a", "tls.client_auth": "request",
+		"tls.min_version":      "1.3",
+		"edge.trusted_proxies": "10.0.0.0/8,loopback", "edge.client_header": "CF-Connecting-IP",
+		"edge.ipv6_prefix":    "56",
 		"edge.account_header": "X-User", "edge.fail_open": "true",
 	}
 	for _, f := range nodeFields {
@@ -194,7 +204,9 @@ func TestLinksOfAServiceCalledJatahAreNoSettings(t *testing.T) {
 func TestStateIsKeptBesideTheConfiguration(t *testing.T) {
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "state_dir: state\n")
-	for want, flags := range map[string][]Setting{filepath.Join(dir, "state"): nil, "here": {{"--state-dir", "state_dir", "here"}}} {
+	for want, flags := range map[string][]Setting{
+		filepath.Join(dir, "state"): nil, "here": {{"--state-dir", "state_dir", "here"}},
+	} {
 		cfg, err := Read(file, nil, flags).Config()
 		if err != nil {
 			t.Fatal(err)
@@ -239,7 +251,8 @@ func TestUnreadableSourcesAreNamed(t *testing.T) {
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "jatah.yaml"), "cluster:\n  secret_file: absent\n")
 	_, err := Read(file, nil, nil).Config()
-	if want := file + ":2:16: cluster.secret_file: "; err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "no such file") {
+	if want := file + ":2:16: cluster.secret_file: "; err == nil || !strings.Contains(err.Error(), want) ||
+		!strings.Contains(err.Error(), "no such file") {
 		t.Errorf("got %v, want %q", err, want)
 	}
 	if _, err = Read(filepath.Join(dir, "absent.yaml"), nil, nil).Config(); !errors.Is(err, os.ErrNotExist) {

@@ -10,7 +10,8 @@ import (
 func TestCostsOfRoutes(t *testing.T) {
 	want := map[string]int64{"/export": 100, "/search/*": 5, "/free": 0}
 	const inline = "limits: [{name: api, rate: 200/min, costs: {\"/export\": 100, \"/search/*\": 5, /free: 0}}]\n"
-	const block = "limits:\n  - name: api\n    costs:\n      /export: 100\n      /search/*: 5\n      \"/free\": 0\n    rate: 200/min\n"
+	const block = "limits:\n  - name: api\n    costs:\n      /export: 100\n      /search/*: 5\n      \"/free\": 0\n" +
+		"    rate: 200/min\n"
 	for name, doc := range map[string]string{"inline": inline, "block": block} {
 		cfg, err := Merge(&Document{"f.yaml", []byte(doc)}, nil, nil)
 		if err != nil || !maps.Equal(cfg.Limits[0].Costs, want) {
@@ -39,7 +40,8 @@ func TestMistakesInCostsAreRefusedAtTheirPlace(t *testing.T) {
 		name, costs string // what follows costs: in the fourth line of a limit with burst 20
 		want        []string
 	}{
-		{"a list", " [5]", []string{`f.yaml:5:12: limits[0].costs: needs routes with their costs, such as {"/export": 100, "/search/*": 5}; this is a list`}},
+		{"a list", " [5]", []string{`f.yaml:5:12: limits[0].costs: needs routes with their costs, ` +
+			`such as {"/export": 100, "/search/*": 5}; this is a list`}},
 		{"a number", " 5", []string{`f.yaml:5:12: limits[0].costs: needs routes with their costs`}},
 		{"several at once", "\n      /a: -1\n      /b: many\n      /c: 1.5\n      /d: 2\n      /e:\n", []string{
 			`f.yaml:6:7: limits[0].costs./a: the cost of route "/a": -1 is too small: write 0 or more`,
@@ -47,15 +49,20 @@ func TestMistakesInCostsAreRefusedAtTheirPlace(t *testing.T) {
 			`f.yaml:8:11: limits[0].costs./c: needs a whole number of tokens, such as 5; this is the number 1.5`,
 			`f.yaml:10:`,
 		}},
-		{"a star inside", "\n      /a/*/b: 1\n", []string{`f.yaml:6:7: limits[0].costs./a/*/b: the cost of route "/a/*/b" has a star before its end`}},
-		{"no route", "\n      \"\": 1\n", []string{`f.yaml:6:7: limits[0].costs.: the cost of route "" has no route; use "*"`}},
-		{"twice", "\n      /a: 1\n      /a: 2\n", []string{`f.yaml:7:7: limits[0].costs./a: is given twice, here and at line 6 of f.yaml: keep one`}},
+		{"a star inside", "\n      /a/*/b: 1\n",
+			[]string{`f.yaml:6:7: limits[0].costs./a/*/b: the cost of route "/a/*/b" has a star before its end`}},
+		{"no route", "\n      \"\": 1\n",
+			[]string{`f.yaml:6:7: limits[0].costs.: the cost of route "" has no route; use "*"`}},
+		{"twice", "\n      /a: 1\n      /a: 2\n",
+			[]string{`f.yaml:7:7: limits[0].costs./a: is given twice, here and at line 6 of f.yaml: keep one`}},
 		{"above the burst", "\n      /a: 20\n      /b: 21\n      /c: 22\n", []string{
 			`f.yaml:7:11: limits[0].costs./b: the cost of route "/b" is 21, above the burst 20: it could never pass`,
 			`f.yaml:8:11: limits[0].costs./c: the cost of route "/c" is 22, above the burst 20`,
 		}},
-		{"a number too large", "\n      /a: 99999999999999999999\n", []string{`f.yaml:6:11: limits[0].costs./a: needs a whole number of tokens, such as 5; this is the text "99999999999999999999"`}},
-		{"larger than any burst", "\n      /a: 9000000000000000000\n", []string{`f.yaml:6:7: limits[0].costs./a: the cost of route "/a" is 9000000000000000000, above the burst`}},
+		{"a number too large", "\n      /a: 99999999999999999999\n", []string{`f.yaml:6:11: limits[0].costs./a: ` +
+			`needs a whole number of tokens, such as 5; this is the text "99999999999999999999"`}},
+		{"larger than any burst", "\n      /a: 9000000000000000000\n",
+			[]string{`f.yaml:6:7: limits[0].costs./a: the cost of route "/a" is 9000000000000000000, above the burst`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			doc := "limits:\n  - name: api\n    rate: 5/s\n    burst: 20\n    costs:" + c.costs
@@ -75,7 +82,8 @@ func TestMistakesInCostsAreRefusedAtTheirPlace(t *testing.T) {
 		})
 	}
 	for compact, want := range map[string]string{
-		"api=5/s,costs=/a":             `--limit: limits.api.costs: "/a" is no cost: write ROUTE:COST, such as /export:100, separated by |`,
+		"api=5/s,costs=/a": `--limit: limits.api.costs: "/a" is no cost: write ROUTE:COST, such as /export:100, ` +
+			`separated by |`,
 		"api=5/s,costs=/a:x":           `--limit: limits.api.costs: the cost of route "/a": "x" is not a whole number`,
 		"api=5/s,costs=/a:1|/a:2":      `--limit: limits.api.costs: the route "/a" is given twice: keep one`,
 		"api=5/s,costs=/a:6":           `--limit: limits.api: the cost of route "/a" is 6, above the burst 5`,
@@ -90,8 +98,11 @@ func TestMistakesInCostsAreRefusedAtTheirPlace(t *testing.T) {
 
 // YAML takes a bare star for an alias; in quotes it is a route.
 func TestAStarAloneNeedsQuotes(t *testing.T) {
-	for costs, want := range map[string]string{`{"*": 2}`: "", "{*: 2}": "f.yaml:4:13: this is not YAML", "\n      *: 2\n": "f.yaml:5:10: this is not YAML"} {
-		cfg, err := Merge(&Document{"f.yaml", []byte("limits:\n  - name: api\n    rate: 5/s\n    costs: " + costs)}, nil, nil)
+	for costs, want := range map[string]string{
+		`{"*": 2}`: "", "{*: 2}": "f.yaml:4:13: this is not YAML", "\n      *: 2\n": "f.yaml:5:10: this is not YAML",
+	} {
+		cfg, err := Merge(&Document{"f.yaml", []byte("limits:\n  - name: api\n    rate: 5/s\n    costs: " + costs)},
+			nil, nil)
 		switch {
 		case want == "" && (err != nil || cfg.Limits[0].Costs["*"] != 2):
 			t.Errorf("%q: %+v, %v; want cost 2 for every route", costs, cfg.Limits, err)

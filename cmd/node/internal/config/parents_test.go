@@ -9,8 +9,11 @@ import (
 )
 
 func TestParentsMayFollowTheirChildren(t *testing.T) {
-	file := "limits:\n  - {name: tenant, rate: 5/s, parent: region}\n  - {name: other, rate: 1/s}\n  - {name: region, rate: 50/s, parent: total}\n  - {name: total, rate: 100/s}\n"
-	cfg, err := Merge(&Document{Name: "f.yaml", Data: []byte(file)}, nil, []Setting{{Field: "limits", Flag: "--limit", Value: "late=1/s,parent=probe;probe=2/s"}})
+	file := "limits:\n  - {name: tenant, rate: 5/s, parent: region}\n  - {name: other, rate: 1/s}\n" +
+		"  - {name: region, rate: 50/s, parent: total}\n  - {name: total, rate: 100/s}\n"
+	cfg, err := Merge(&Document{Name: "f.yaml", Data: []byte(file)}, nil, []Setting{
+		{Field: "limits", Flag: "--limit", Value: "late=1/s,parent=probe;probe=2/s"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,11 +36,13 @@ func TestBadParentsAreRefused(t *testing.T) {
 			`f.yaml:2:5: limits.tenant.parent: no limit is named "region": define it too`},
 		"itself": {"limits:\n  - {name: tenant, rate: 5/s, parent: tenant}\n",
 			`f.yaml:2:31: limits[0].parent: the parent "tenant" must be the name of another limit`},
-		"a circle": {"limits:\n  - {name: a, rate: 5/s, parent: b}\n  - {name: b, rate: 5/s, parent: a}\n  - {name: c, rate: 5/s, parent: a}\n",
+		"a circle": {"limits:\n  - {name: a, rate: 5/s, parent: b}\n  - {name: b, rate: 5/s, parent: a}\n" +
+			"  - {name: c, rate: 5/s, parent: a}\n",
 			`f.yaml:2:5: limits.a.parent: its parents lead back to itself: "a" under "b" under "a"` + "\n" +
 				`f.yaml:3:5: limits.b.parent: its parents lead back to itself: "b" under "a" under "b"` + "\n" +
 				`f.yaml:4:5: limits.c.parent: its parents lead into a circle: "c" under "a" under "b" under "a"`},
-		"one of permits": {"limits:\n  - {name: a, rate: 5/s, parent: b}\n  - {name: b, algorithm: concurrency, max: 2}\n  - {name: c, rate: 5/s, parent: a}\n",
+		"one of permits": {"limits:\n  - {name: a, rate: 5/s, parent: b}\n" +
+			"  - {name: b, algorithm: concurrency, max: 2}\n  - {name: c, rate: 5/s, parent: a}\n",
 			`f.yaml:2:5: limits.a.parent: the parent "b" counts permits, not tokens`},
 		"no name": {"limits:\n  - {name: a, rate: 5/s, parent: \"b c\"}\n",
 			`f.yaml:2:34: limits[0].parent: bad limit: the name "b c" must be 1 to 64 characters`},

@@ -19,7 +19,9 @@ var refusals = []struct {
 	{name: "a misspelt field", file: "htp: 127.0.0.1:8080\n",
 		want: []string{`f.yaml:1:1: htp: "htp" is not a top-level field: did you mean "http"?`}},
 	{name: "a field of nothing", file: "http: 127.0.0.1:8080\ncolour: red\n",
-		want: []string{`f.yaml:2:1: colour: "colour" is not a top-level field; there are http, node, state_dir, limits_dir, log_refusals, max_keys, max_memory, overflow, redis, tokens_file, insecure_admin, max_connections, max_connections_per_address, cluster, tls, limits`}},
+		want: []string{`f.yaml:2:1: colour: "colour" is not a top-level field; there are http, node, state_dir, ` +
+			`limits_dir, log_refusals, max_keys, max_memory, overflow, redis, tokens_file, insecure_admin, ` +
+			`max_connections, max_connections_per_address, cluster, tls, limits`}},
 	{name: "a field in the wrong section", file: "bind: 127.0.0.1:7946\ncluster:\n  http: 127.0.0.1:8080\n",
 		want: []string{`f.yaml:1:1: bind: "bind" is not a top-level field: it belongs under cluster`,
 			`f.yaml:3:3: cluster.http: "http" is not a field of cluster: it belongs at the top level`}},
@@ -31,18 +33,23 @@ var refusals = []struct {
 		want: []string{`f.yaml:3:1: node: is given twice, here and at line 1 of f.yaml: keep one`}},
 	{name: "a rate given twice in one limit", file: "limits:\n  - name: api\n    rate: 5/s\n    rate: 10/s\n",
 		want: []string{`f.yaml:4:5: limits[0].rate: is given twice, here and at line 3 of f.yaml: keep one`}},
-	{name: "two limits of one name", file: "limits:\n  - name: api\n    rate: 5/s\n  - name: login\n    rate: 5/s\n  - name: api\n    rate: 10/s\n",
-		want: []string{`f.yaml:6:5: limits.api: the limit "api" is defined twice, here and at line 2 of f.yaml: rename one or remove it`}},
+	{name: "two limits of one name",
+		file: "limits:\n  - name: api\n    rate: 5/s\n  - name: login\n    rate: 5/s\n  - name: api\n    rate: 10/s\n",
+		want: []string{`f.yaml:6:5: limits.api: the limit "api" is defined twice, here and at line 2 of f.yaml: ` +
+			`rename one or remove it`}},
 	{name: "a value that is no rate", file: "limits:\n  - {name: api, rate: 50/s}\n  - {name: other, rate: abc}\n",
 		want: []string{`f.yaml:3:25: limits[1].rate: `}},
 	{name: "a number for a rate", file: "limits: [{name: api, rate: 100}]\n",
 		want: []string{`f.yaml:1:28: limits[0].rate: needs a rate such as 100/min; this is the number 100`}},
 	{name: "a number for a name", file: "node: 1\n",
-		want: []string{`f.yaml:1:7: node: needs a name that no other node of the cluster has, such as n1; this is the number 1 (in quotes it is text: "1")`}},
+		want: []string{`f.yaml:1:7: node: needs a name that no other node of the cluster has, such as n1; ` +
+			`this is the number 1 (in quotes it is text: "1")`}},
 	{name: "a text for a number", file: "limits:\n- name: api\n  rate: 1/s\n  burst: many\n",
-		want: []string{`f.yaml:4:10: limits[0].burst: needs a whole number of at least 1, such as 20; this is the text "many"`}},
+		want: []string{`f.yaml:4:10: limits[0].burst: needs a whole number of at least 1, such as 20; ` +
+			`this is the text "many"`}},
 	{name: "a fraction for a whole number", file: "cluster: {expect: 2.5}\n",
-		want: []string{`f.yaml:1:19: cluster.expect: needs the number of nodes the cluster is meant to have, such as 3; this is the number 2.5`}},
+		want: []string{`f.yaml:1:19: cluster.expect: needs the number of nodes the cluster is meant to have, ` +
+			`such as 3; this is the number 2.5`}},
 	{name: "memory without a unit that there is", file: "max_memory: 512Mb\n",
 		want: []string{`f.yaml:1:13: max_memory: "512Mb" is no amount of memory: write one such as 512MiB or 2GiB`}},
 	{name: "too little memory", file: "max_memory: 1MiB\n",
@@ -54,7 +61,8 @@ var refusals = []struct {
 	{name: "a number too large", file: "cluster: {expect: 99999999999999999999}\n",
 		want: []string{`f.yaml:1:19: cluster.expect: `}},
 	{name: "a burst of zero", file: "limits: [{name: api, rate: 1/s, burst: 0}]\n",
-		want: []string{`f.yaml:1:40: limits[0].burst: 0 is too small: write 1 or more, or leave it out for the default`}},
+		want: []string{`f.yaml:1:40: limits[0].burst: 0 is too small: write 1 or more, ` +
+			`or leave it out for the default`}},
 	{name: "a text for true or false", file: "cluster: {insecure: yes}\n",
 		want: []string{`f.yaml:1:21: cluster.insecure: needs true or false; this is the text "yes"`}},
 	{name: "a duration without a unit", file: "cluster:\n  grace: 60\n  ask_timeout: fast\n  sync_interval: -1s\n",
@@ -63,48 +71,67 @@ var refusals = []struct {
 			`f.yaml:4:18: cluster.sync_interval: "-1s" is negative`}},
 	{name: "durations below what works", file: "cluster: {sync_interval: 1ms, ask_timeout: 1us, grace: 1ms}\n",
 		want: []string{`f.yaml:1:26: cluster.sync_interval: 1ms is too short: write 10ms or more`,
-			`f.yaml:1:44: cluster.ask_timeout: 1us is too short: write 1ms or more`, `f.yaml:1:56: cluster.grace: 1ms is too short: write 1s or more, or never`}},
+			`f.yaml:1:44: cluster.ask_timeout: 1us is too short: write 1ms or more`,
+			`f.yaml:1:56: cluster.grace: 1ms is too short: write 1s or more, or never`}},
 	{name: "a name with a space", file: "node: a b\ncluster: {name: \"\"}\n",
-		want: []string{`f.yaml:1:7: node: "a b" is no name: write 1 to 128 bytes without spaces`, `f.yaml:2:17: cluster.name: "" is no name`}},
+		want: []string{
+			`f.yaml:1:7: node: "a b" is no name: write 1 to 128 bytes without spaces`,
+			`f.yaml:2:17: cluster.name: "" is no name`,
+		}},
 	{name: "an empty value", file: "http:\n",
 		want: []string{`f.yaml:1:7: http: needs an address such as 127.0.0.1:8080; this is empty`}},
 	{name: "a text for a list", file: "cluster:\n  join: 10.0.0.1:7946\n",
-		want: []string{`f.yaml:2:9: cluster.join: needs a list of addresses of other nodes, such as 10.0.0.6:7946, as in [a, b]; this is the text`}},
+		want: []string{`f.yaml:2:9: cluster.join: needs a list of addresses of other nodes, such as 10.0.0.6:7946, ` +
+			`as in [a, b]; this is the text`}},
 	{name: "a number in a list", file: "cluster:\n  join:\n    - a:1\n    - 7946\n",
-		want: []string{`f.yaml:4:7: cluster.join: needs addresses of other nodes, such as 10.0.0.6:7946; this is the number 7946`}},
+		want: []string{`f.yaml:4:7: cluster.join: needs addresses of other nodes, such as 10.0.0.6:7946; ` +
+			`this is the number 7946`}},
 	{name: "fields for a list", file: "limits:\n  api:\n    rate: 5/s\n",
-		want: []string{"f.yaml:2:3: limits: needs a list, each limit beginning with `- name: `; this is a group of fields"}},
+		want: []string{"f.yaml:2:3: limits: needs a list, each limit beginning with `- name: `; " +
+			"this is a group of fields"}},
 	{name: "a text for a group", file: "cluster: on\n",
 		want: []string{"f.yaml:1:10: cluster: needs fields, one `name: value` a line; this is"}},
 	{name: "a list for the whole", file: "- http: x\n",
 		want: []string{"f.yaml:1:1: needs fields"}},
 	{name: "an address without port", file: "http: localhost\ncluster: {bind: \"127.0.0.1:x\"}\n",
-		want: []string{`f.yaml:1:7: http: "localhost" is not host:port`, `f.yaml:2:17: cluster.bind: "127.0.0.1:x" has no port from 0 to 65535`}},
+		want: []string{
+			`f.yaml:1:7: http: "localhost" is not host:port`,
+			`f.yaml:2:17: cluster.bind: "127.0.0.1:x" has no port from 0 to 65535`,
+		}},
 	{name: "a misspelt algorithm", file: "limits:\n  - name: api\n    rate: 5/s\n    algorithm: fixd-window\n",
-		want: []string{`f.yaml:4:16: limits[0].algorithm: "fixd-window" is no algorithm: did you mean "fixed_window"?`}},
-	{name: "another mode and fallback", file: "limits:\n  - name: api\n    rate: 5/s\n    mode: loose\n    fallback: open\n",
+		want: []string{`f.yaml:4:16: limits[0].algorithm: "fixd-window" is no algorithm: ` +
+			`did you mean "fixed_window"?`}},
+	{name: "another mode and fallback",
+		file: "limits:\n  - name: api\n    rate: 5/s\n    mode: loose\n    fallback: open\n",
 		want: []string{`f.yaml:4:11: limits[0].mode: `, `f.yaml:5:15: limits[0].fallback: `}},
 	{name: "an overshoot below zero", file: "limits: [{name: api, rate: 5/s, overshoot: -0.5}]\n",
 		want: []string{`f.yaml:1:44: limits[0].overshoot: `}},
 	{name: "a limit without name or rate", file: "limits:\n  - rate: 5/s\n  - name: api\n  -\n",
-		want: []string{"f.yaml:2:5: limits[0]: has no name: add `name: `", "f.yaml:3:5: limits[1]: has no rate: add `rate: ` with a rate such as 100/min",
+		want: []string{"f.yaml:2:5: limits[0]: has no name: add `name: `",
+			"f.yaml:3:5: limits[1]: has no rate: add `rate: ` with a rate such as 100/min",
 			"f.yaml:4:", "limits[2]: is empty"}},
 	{name: "a name that cannot be a label", file: "limits:\n  - name: \"a b\"\n    rate: 5/s\n",
 		want: []string{`f.yaml:2:11: limits[0].name: `}},
 	{name: "an alias", file: "limits: [{name: &x api, rate: 5/s}]\n",
-		want: []string{`f.yaml:1:17: limits[0].name: needs a name such as api; this is an anchor or alias, which are not read: write the value out`}},
-	{name: "a tag", file: "node: !!str 5\n", want: []string{`f.yaml:1:7: node: needs a name that no other node of the cluster has, such as n1; this is a tag`}},
+		want: []string{`f.yaml:1:17: limits[0].name: needs a name such as api; this is an anchor or alias, ` +
+			`which are not read: write the value out`}},
+	{name: "a tag", file: "node: !!str 5\n", want: []string{`f.yaml:1:7: node: ` +
+		`needs a name that no other node of the cluster has, such as n1; this is a tag`}},
 	{name: "two documents", file: "node: a\n---\nnode: b\n",
 		want: []string{`f.yaml:3:1: a second document begins here`}},
 	{name: "no YAML", file: "node: [a\n", want: []string{`f.yaml:1:7: this is not YAML: `}},
 	{name: "a tab", file: "cluster:\n\tname: a\n", want: []string{`f.yaml:2:1: this is not YAML: `}},
-	{name: "no UTF-8", file: "node: a\ncluster: {name: \xff}\n", want: []string{`f.yaml:2:17: the file is not UTF-8 text`}},
-	{name: "several mistakes at once", file: "htp: a\ncluster:\n  grace: soon\nlimits:\n  - name: api\n    rate: 100/fortnight\n",
-		want: []string{`f.yaml:1:1: htp: `, `f.yaml:3:10: cluster.grace: "soon" is not a duration: write a number with its unit, such as 100ms, 1.5h or 1d, or never`,
+	{name: "no UTF-8", file: "node: a\ncluster: {name: \xff}\n",
+		want: []string{`f.yaml:2:17: the file is not UTF-8 text`}},
+	{name: "several mistakes at once",
+		file: "htp: a\ncluster:\n  grace: soon\nlimits:\n  - name: api\n    rate: 100/fortnight\n",
+		want: []string{`f.yaml:1:1: htp: `, `f.yaml:3:10: cluster.grace: "soon" is not a duration: ` +
+			`write a number with its unit, such as 100ms, 1.5h or 1d, or never`,
 			`f.yaml:6:11: limits[0].rate: `}},
 
 	{name: "a port that is open to the network", file: "cluster:\n  bind: 0.0.0.0:7946\n",
-		want: []string{`f.yaml:2:9: cluster.bind: 0.0.0.0:7946 can be reached from the network, where anyone could join: set cluster.secret`}},
+		want: []string{`f.yaml:2:9: cluster.bind: 0.0.0.0:7946 can be reached from the network, ` +
+			`where anyone could join: set cluster.secret`}},
 	{name: "a port on every address", flags: []Setting{{"--bind", "cluster.bind", ":7946"}},
 		want: []string{`--bind: cluster.bind: :7946 can be reached from the network`}},
 	{name: "an advertised address that is open", file: "cluster:\n  bind: 127.0.0.1:7946\n  advertise: 192.0.2.1\n",
@@ -114,9 +141,11 @@ var refusals = []struct {
 	{name: "a secret of a wrong length", env: []string{"JATAH_CLUSTER_SECRET=dG9wc2VjcmV0"},
 		want: []string{`JATAH_CLUSTER_SECRET: cluster.secret: has 9 bytes: it must be 16, 24 or 32 bytes in base64`}},
 	{name: "a secret of digits", file: "cluster: {secret: 7777777777}\n",
-		want: []string{`f.yaml:1:19: cluster.secret: needs 16, 24 or 32 bytes in base64; this is not a text: put it in quotes`}},
+		want: []string{`f.yaml:1:19: cluster.secret: needs 16, 24 or 32 bytes in base64; this is not a text: ` +
+			`put it in quotes`}},
 	{name: "two secrets", file: "cluster:\n  secret: MDEyMzQ1Njc4OWFiY2RlZg==\n  secret_file: x\n",
-		want: []string{`f.yaml:3:16: cluster.secret_file: cluster.secret is given too, at line 2 of f.yaml: keep one of the two`}},
+		want: []string{`f.yaml:3:16: cluster.secret_file: cluster.secret is given too, at line 2 of f.yaml: ` +
+			`keep one of the two`}},
 
 	{name: "a misspelt variable", env: []string{"JATAH_CLUSTER_JION=a"},
 		want: []string{`JATAH_CLUSTER_JION: is no setting: did you mean JATAH_CLUSTER_JOIN?`}},
@@ -126,7 +155,8 @@ var refusals = []struct {
 		want: []string{`JATAH_COLOUR_SCHEME: is no setting; there are JATAH_LIMITS, JATAH_HTTP,`}},
 	{name: "a bad value in a variable", env: []string{"JATAH_CLUSTER_INSECURE=1"},
 		want: []string{`JATAH_CLUSTER_INSECURE: cluster.insecure: "1" is neither true nor false`}},
-	{name: "bad limits in a variable", env: []string{"JATAH_LIMITS=api;b=5/s,burst;c=5/s,brust=3;d=5/s,burst=1,burst=2;e=;f=5/s;f=6/s;g=5/s,name=h"},
+	{name: "bad limits in a variable",
+		env: []string{"JATAH_LIMITS=api;b=5/s,burst;c=5/s,brust=3;d=5/s,burst=1,burst=2;e=;f=5/s;f=6/s;g=5/s,name=h"},
 		want: []string{`JATAH_LIMITS: limits: "api" is no limit: write NAME=RATE, such as api=100/min`,
 			`JATAH_LIMITS: limits.b: "burst" is no option: write option=value`,
 			`JATAH_LIMITS: limits.c: "brust" is not an option of a limit: did you mean "burst"?`,
@@ -205,7 +235,8 @@ func FuzzMerge(f *testing.F) {
 	for _, c := range refusals {
 		f.Add([]byte(c.file), strings.Join(c.env, "\n"))
 	}
-	f.Add([]byte("limits: [{name: api, rate: 9/min, plans: {pro: {rates: [9/s, 99/d]}}, overrides: [{key: vip, plan: pro}, {prefix: i, rate: 1/s, burst: 5}]}]"), "")
+	f.Add([]byte("limits: [{name: api, rate: 9/min, plans: {pro: {rates: [9/s, 99/d]}}, "+
+		"overrides: [{key: vip, plan: pro}, {prefix: i, rate: 1/s, burst: 5}]}]"), "")
 	f.Add([]byte(wholeFile), "JATAH_LIMITS=login=3/s,burst=7; extra = 4/s , mode=split ;")
 	f.Fuzz(func(t *testing.T, file []byte, environ string) {
 		cfg, err := Merge(&Document{"f.yaml", file}, strings.Split(environ, "\n"), nil)

@@ -24,7 +24,8 @@ func pair(t *testing.T, until time.Time) (cert, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	form := &x509.Certificate{SerialNumber: big.NewInt(until.Unix()), Subject: pkix.Name{CommonName: "n1"}, NotBefore: until.Add(-time.Hour), NotAfter: until,
+	form := &x509.Certificate{SerialNumber: big.NewInt(until.Unix()), Subject: pkix.Name{CommonName: "n1"},
+		NotBefore: until.Add(-time.Hour), NotAfter: until,
 		DNSNames: []string{"localhost"}, IsCA: true, BasicConstraintsValid: true}
 	der, err := x509.CreateCertificate(rand.Reader, form, form, &k.PublicKey, k)
 	if err != nil {
@@ -53,7 +54,8 @@ func inDir(t *testing.T, files map[string]string) string {
 const (
 	webToken   = "web-0123456789abcdef0123456789"
 	opsDigest  = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
-	goodTokens = "tokens:\n  - {name: web, role: take, token: \"" + webToken + "\", limits: [api, \"login*\"]}\n  - name: ops\n    role: [take, admin]\n    sha256: " + opsDigest + "\n"
+	goodTokens = "tokens:\n  - {name: web, role: take, token: \"" + webToken +
+		"\", limits: [api, \"login*\"]}\n  - name: ops\n    role: [take, admin]\n    sha256: " + opsDigest + "\n"
 )
 
 func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.T) {
@@ -61,13 +63,15 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 	cert, key := pair(t, until)
 	other, _ := pair(t, until.Add(-time.Hour))
 	dir := inDir(t, map[string]string{"c.pem": cert, "k.pem": key, "ca.pem": cert + other, "tokens": goodTokens,
-		"jatah.yaml": "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem, min_version: \"1.3\"}\ntokens_file: tokens\nmax_connections: 7\n"})
+		"jatah.yaml": "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem, min_version: \"1.3\"}\n" +
+			"tokens_file: tokens\nmax_connections: 7\n"})
 	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
 	tl := cfg.TLS
-	if tl.ClientAuth != tls.RequireAndVerifyClientCert || tl.MinVersion != tls.VersionTLS13 || !tl.Certificate.Leaf.NotAfter.Equal(until) ||
+	if tl.ClientAuth != tls.RequireAndVerifyClientCert || tl.MinVersion != tls.VersionTLS13 ||
+		!tl.Certificate.Leaf.NotAfter.Equal(until) ||
 		tl.ClientCAs == nil || !tl.ClientCAsUntil.Equal(until.Add(-time.Hour)) {
 		t.Errorf("%+v", tl)
 	}
@@ -81,19 +85,25 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 
 func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 	cert, key := pair(t, time.Now().Add(time.Hour))
-	dir := inDir(t, map[string]string{"c.pem": cert, "k.pem": key, "tokens": goodTokens, "digests": "tokens: [{name: ops, role: admin, sha256: " + opsDigest + "}]"})
+	dir := inDir(t, map[string]string{
+		"c.pem": cert, "k.pem": key, "tokens": goodTokens,
+		"digests": "tokens: [{name: ops, role: admin, sha256: " + opsDigest + "}]",
+	})
 	for _, name := range []string{"c.pem", "k.pem", "tokens", "digests"} {
 		if err := os.Chmod(filepath.Join(dir, name), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	at := func(name string) string { return filepath.Join(dir, name) }
-	environ := []string{"JATAH_TLS_CERT_FILE=" + at("c.pem"), "JATAH_TLS_KEY_FILE=" + at("k.pem"), "JATAH_TOKENS_FILE=" + at("tokens")}
+	environ := []string{
+		"JATAH_TLS_CERT_FILE=" + at("c.pem"), "JATAH_TLS_KEY_FILE=" + at("k.pem"), "JATAH_TOKENS_FILE=" + at("tokens"),
+	}
 	cfg, err := Read("", environ, nil).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(cfg.Warnings) != 2 || !strings.Contains(cfg.Warnings[0], "k.pem") || !strings.Contains(cfg.Warnings[1], "tokens") {
+	if len(cfg.Warnings) != 2 || !strings.Contains(cfg.Warnings[0], "k.pem") ||
+		!strings.Contains(cfg.Warnings[1], "tokens") {
 		t.Errorf("%q", cfg.Warnings)
 	}
 	cfg, err = Read("", append(environ[:1:1], environ[1], "JATAH_TOKENS_FILE="+at("digests")), nil).Config()
@@ -114,20 +124,35 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 		"tokens:\n- {" + webToken + ": x}": "2:4: tokens[0]: has a field that is none; there are name, role, token",
 		webToken + ": x":                   "has a field that is none",
 		"tokens: [{name: a, role: take}]":  "needs either `token: `",
-		"tokens: [{role: take, token: " + webToken + "}]":                                                            "has no name",
-		"tokens: [{name: a, token: " + webToken + "}]":                                                               "has no role",
-		"tokens: [{name: a, role: " + webToken + ", token: x}]":                                                      "tokens[0].role: must be take, read or admin",
-		"tokens: [{name: a, role: take, token: " + webToken + ", sha256: " + opsDigest + "}]":                        "needs either",
-		"tokens: [{name: a, role: take, token: web-0123456789abcdef}]":                                               "tokens[0].token: it has 20 characters, and 24 are needed",
-		"tokens: [{name: a, role: take, sha256: " + webToken + "}]":                                                  "64 hexadecimal digits",
-		"tokens: [{name: a b, role: take, token: " + webToken + "}]":                                                 "is no name",
-		"tokens: [{name: a, role: [], token: " + webToken + "}]":                                                     "needs a list",
-		"tokens: [{name: a, role: read, limits: [x], token: " + webToken + "}]":                                      "whose only role is take",
-		"tokens: [{name: a, role: take, limits: x, token: " + webToken + "}]":                                        "needs a list",
-		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: a, role: read, sha256: " + opsDigest + "}]": `two are named "a"`,
-		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: b, role: read, token: " + webToken + "}]":   `"a" and "b" are the same secret`,
-		"tokens: [{name: a, role: take, token: \"" + webToken + "}]":                                                 "not YAML",
-		"tokens:\n- {name: a, role: take, token: " + webToken + ", token: " + webToken + "}":                         "given twice",
+		"tokens: [{role: take, token: " + webToken +
+			"}]": "has no name",
+		"tokens: [{name: a, token: " + webToken +
+			"}]": "has no role",
+		"tokens: [{name: a, role: " + webToken +
+			", token: x}]": "tokens[0].role: " +
+			"must be take, read or admin",
+		"tokens: [{name: a, role: take, token: " + webToken + ", sha256: " + opsDigest +
+			"}]": "needs either",
+		"tokens: [{name: a, role: take, token: web-0123456789abcdef}]": "tokens[0].token: it has 20 characters, " +
+			"and 24 are needed",
+		"tokens: [{name: a, role: take, sha256: " + webToken +
+			"}]": "64 hexadecimal digits",
+		"tokens: [{name: a b, role: take, token: " + webToken +
+			"}]": "is no name",
+		"tokens: [{name: a, role: [], token: " + webToken +
+			"}]": "needs a list",
+		"tokens: [{name: a, role: read, limits: [x], token: " + webToken +
+			"}]": "whose only role is take",
+		"tokens: [{name: a, role: take, limits: x, token: " + webToken +
+			"}]": "needs a list",
+		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: a, role: read, sha256: " + opsDigest +
+			"}]": `two are named "a"`,
+		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: b, role: read, token: " + webToken +
+			"}]": `"a" and "b" are the same secret`,
+		"tokens: [{name: a, role: take, token: \"" + webToken +
+			"}]": "not YAML",
+		"tokens:\n- {name: a, role: take, token: " + webToken + ", token: " + webToken +
+			"}": "given twice",
 	} {
 		file := write(t, filepath.Join(t.TempDir(), "tokens"), content)
 		_, err := Read("", []string{"JATAH_TOKENS_FILE=" + file}, nil).Config()
@@ -144,21 +169,23 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 	_, otherKey := pair(t, time.Now().Add(time.Hour))
 	dir := inDir(t, map[string]string{"c": cert, "k": key, "other": otherKey, "none": "hello", "mixed": cert + key})
 	for content, want := range map[string]string{
-		"tls: {cert_file: c}":                                                 "1:18: tls.key_file: is missing",
-		"tls: {key_file: k}":                                                  "tls.cert_file: is missing",
-		"tls: {min_version: 1.3}":                                             "tls.cert_file: is missing",
-		"tls: {cert_file: c, key_file: other}":                                "1:18: tls.cert_file: " + dir + "/c and " + dir + "/other are no certificate with its key",
-		"tls: {cert_file: none, key_file: k}":                                 "no certificate with its key",
-		"tls: {cert_file: c, key_file: gone}":                                 "tls.key_file: open " + dir + "/gone",
-		"tls: {cert_file: c, key_file: k, client_auth: require}":              "tls.client_auth: needs tls.client_ca_file",
+		"tls: {cert_file: c}":     "1:18: tls.key_file: is missing",
+		"tls: {key_file: k}":      "tls.cert_file: is missing",
+		"tls: {min_version: 1.3}": "tls.cert_file: is missing",
+		"tls: {cert_file: c, key_file: other}": "1:18: tls.cert_file: " + dir + "/c and " + dir +
+			"/other are no certificate with its key",
+		"tls: {cert_file: none, key_file: k}": "no certificate with its key",
+		"tls: {cert_file: c, key_file: gone}": "tls.key_file: open " + dir + "/gone",
+		"tls: {cert_file: c, key_file: k, client_auth: require}": "tls.client_auth: " +
+			"needs tls.client_ca_file",
 		"tls: {cert_file: c, key_file: k, client_ca_file: none}":              "has no certificate in PEM",
 		"tls: {cert_file: c, key_file: k, client_ca_file: mixed}":             `has a "PRIVATE KEY" in it`,
 		"tls: {cert_file: c, key_file: k, client_ca_file: c, client_auth: x}": "neither require",
 		"tls: {cert_file: c, key_file: k, min_version: 1.1}":                  "neither 1.2 nor 1.3",
-		"tls: {cert: c}":                                                      `"cert" is not a field of tls`,
-		"max_connections: -1":                                                 "max_connections",
-		"max_connections: 9999999":                                            "at most 1000000",
-		"tokens_file: gone":                                                   "1:14: tokens_file: open",
+		"tls: {cert: c}":           `"cert" is not a field of tls`,
+		"max_connections: -1":      "max_connections",
+		"max_connections: 9999999": "at most 1000000",
+		"tokens_file: gone":        "1:14: tokens_file: open",
 	} {
 		file := write(t, filepath.Join(dir, "jatah.yaml"), content+"\n")
 		if _, err := Read(file, nil, nil).Config(); !errors.Is(err, ErrInvalid) ||
@@ -176,9 +203,12 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 
 func TestChangedCertificatesAndTokensChangeTheFingerprint(t *testing.T) {
 	cert, key := pair(t, time.Now().Add(time.Hour))
-	dir := inDir(t, map[string]string{"c": cert, "k": key, "t": goodTokens, "jatah.yaml": "tls: {cert_file: c, key_file: k}\ntokens_file: t\n"})
+	dir := inDir(t, map[string]string{
+		"c": cert, "k": key, "t": goodTokens, "jatah.yaml": "tls: {cert_file: c, key_file: k}\ntokens_file: t\n",
+	})
 	s := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
-	if got := strings.Join(s.Paths(), " "); !strings.Contains(got, "/c ") || !strings.Contains(got, "/k ") || !strings.HasSuffix(got, "/t") {
+	if got := strings.Join(s.Paths(), " "); !strings.Contains(got, "/c ") || !strings.Contains(got, "/k ") ||
+		!strings.HasSuffix(got, "/t") {
 		t.Errorf("watched: %s", got)
 	}
 	if again := s.Again(); again.Fingerprint() != s.Fingerprint() {
@@ -215,7 +245,8 @@ func TestVariablesOfClientsAreNoSettings(t *testing.T) {
 		t.Error(err)
 	}
 	environ = append(environ, "JATAH_TOKEN_FILE=x")
-	if _, err := Merge(nil, environ, nil); err == nil || !strings.Contains(err.Error(), "set JATAH_TOKENS_FILE, else unset it here") {
+	if _, err := Merge(nil, environ, nil); err == nil ||
+		!strings.Contains(err.Error(), "set JATAH_TOKENS_FILE, else unset it here") {
 		t.Errorf("a name that may have been meant for another: %v", err)
 	}
 	if _, err := Merge(nil, environ, []Setting{{"--tokens-file", "tokens_file", "t"}}); err != nil {

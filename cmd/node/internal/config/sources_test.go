@@ -51,14 +51,22 @@ func TestDirectoryOfLimits(t *testing.T) {
 		want  []string
 	}{
 		{"an empty directory", []string{"d/.keep", ""}, nil},
-		{"both endings, in the order of their names", []string{"d/b.yml", apiFile, "d/a.yaml", loginFile}, []string{"login", "api"}},
-		{"as a config map is mounted", []string{"d/..2026_01_01_00_00_00.1/limits.yaml", apiFile, "d/..2026_01_01_00_00_00.1/login.yaml", loginFile,
-			"d/..data", "-> ..2026_01_01_00_00_00.1", "d/limits.yaml", "-> ..data/limits.yaml", "d/login.yaml", "-> ..data/login.yaml"}, []string{"api", "login"}},
-		{"what editors leave", []string{"d/limits.yaml", apiFile, "d/.limits.yaml.swp", "swap", "d/limits.yaml~", apiFile, "d/README", "read me", "d/limits.yaml.tmp", apiFile,
-			"d/.#limits.yaml", "-> me@host.1:2", "d/#limits.yaml#", apiFile, "d/limits.yaml.bak", apiFile, "d/.hidden.yaml", apiFile, "d/limits.json", "{"}, []string{"api"}},
-		{"folders, also those with the ending of a file", []string{"d/limits.yaml", apiFile, "d/old.yaml/limits.yaml", apiFile, "d/more/limits.yaml", apiFile}, []string{"api"}},
-		{"two names of one file", []string{"d/a.yaml", apiFile, "d/b.yaml", "-> a.yaml", "d/c.yaml", "-> ../d/b.yaml"}, []string{"api"}},
-		{"a link to a file elsewhere", []string{"elsewhere/a", apiFile, "d/a.yaml", "-> ../elsewhere/a"}, []string{"api"}},
+		{"both endings, in the order of their names", []string{"d/b.yml", apiFile, "d/a.yaml", loginFile},
+			[]string{"login", "api"}},
+		{"as a config map is mounted", []string{"d/..2026_01_01_00_00_00.1/limits.yaml", apiFile,
+			"d/..2026_01_01_00_00_00.1/login.yaml", loginFile,
+			"d/..data", "-> ..2026_01_01_00_00_00.1", "d/limits.yaml", "-> ..data/limits.yaml", "d/login.yaml",
+			"-> ..data/login.yaml"}, []string{"api", "login"}},
+		{"what editors leave", []string{"d/limits.yaml", apiFile, "d/.limits.yaml.swp", "swap", "d/limits.yaml~",
+			apiFile, "d/README", "read me", "d/limits.yaml.tmp", apiFile,
+			"d/.#limits.yaml", "-> me@host.1:2", "d/#limits.yaml#", apiFile, "d/limits.yaml.bak", apiFile,
+			"d/.hidden.yaml", apiFile, "d/limits.json", "{"}, []string{"api"}},
+		{"folders, also those with the ending of a file", []string{"d/limits.yaml", apiFile, "d/old.yaml/limits.yaml",
+			apiFile, "d/more/limits.yaml", apiFile}, []string{"api"}},
+		{"two names of one file", []string{"d/a.yaml", apiFile, "d/b.yaml", "-> a.yaml", "d/c.yaml", "-> ../d/b.yaml"},
+			[]string{"api"}},
+		{"a link to a file elsewhere", []string{"elsewhere/a", apiFile, "d/a.yaml", "-> ../elsewhere/a"},
+			[]string{"api"}},
 		{"no limits yet", []string{"d/a.yaml", "limits: []\n", "d/b.yaml", apiFile}, []string{"api"}},
 		{"a parent in another file",
 			[]string{"d/a.yaml", "limits: [{name: child, rate: 1/s, parent: api}]\n", "d/b.yaml", apiFile},
@@ -87,24 +95,39 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 		files []string
 		want  []string // "D" stands for the directory of all
 	}{
-		{"a limit in two files", "limits_dir: d\n", []string{"d/a.yaml", apiFile, "d/b.yaml", loginFile + "  - name: api\n    rate: 6/min\n"},
-			[]string{`D/d/b.yaml:4:5: limits.api: the limit "api" is defined twice, here and at line 2 of D/d/a.yaml: rename one or remove it`}},
-		{"a limit in the configuration file too", "limits_dir: d\nlimits:\n  - {name: api, rate: 1/s}\n", []string{"d/a.yaml", apiFile},
-			[]string{`D/d/a.yaml:2:5: limits.api: the limit "api" is defined twice, here and at line 3 of D/jatah.yaml`}},
+		{"a limit in two files", "limits_dir: d\n",
+			[]string{"d/a.yaml", apiFile, "d/b.yaml", loginFile + "  - name: api\n    rate: 6/min\n"},
+			[]string{`D/d/b.yaml:4:5: limits.api: the limit "api" is defined twice, ` +
+				`here and at line 2 of D/d/a.yaml: rename one or remove it`}},
+		{"a limit in the configuration file too", "limits_dir: d\nlimits:\n  - {name: api, rate: 1/s}\n",
+			[]string{"d/a.yaml", apiFile},
+			[]string{`D/d/a.yaml:2:5: limits.api: the limit "api" is defined twice, ` +
+				`here and at line 3 of D/jatah.yaml`}},
 		{"copies are no links", "limits_dir: d\n", []string{"d/a.yaml", apiFile, "d/b.yaml", apiFile},
 			[]string{`D/d/b.yaml:2:5: limits.api: the limit "api" is defined twice, here and at line 2 of D/d/a.yaml`}},
-		{"one file with a limit twice and a field twice", "limits_dir: d\n", []string{"d/a.yaml", apiFile + "  - name: api\n    rate: 5/min\n  - name: x\n    rate: 5/s\n    rate: 10/s\n"},
+		{"one file with a limit twice and a field twice", "limits_dir: d\n", []string{"d/a.yaml",
+			apiFile + "  - name: api\n    rate: 5/min\n  - name: x\n    rate: 5/s\n    rate: 10/s\n"},
 			[]string{`D/d/a.yaml:4:5: limits.api: the limit "api" is defined twice, here and at line 2 of D/d/a.yaml`,
 				`D/d/a.yaml:8:5: limits[2].rate: is given twice, here and at line 7 of D/d/a.yaml: keep one`}},
-		{"a bad value, and the rest is read on", "limits_dir: d\n", []string{"d/a.yaml", "limits: [{name: x, rate: abc}]\n", "d/b.yaml", "limits: [{name: y, rate: 5}]\n"},
-			[]string{`D/d/a.yaml:1:26: limits[0].rate: `, `D/d/b.yaml:1:26: limits[0].rate: needs a rate such as 100/min`}},
-		{"what belongs elsewhere", "limits_dir: d\n", []string{"d/a.yaml", "http: 127.0.0.1:1\n" + apiFile}, []string{`D/d/a.yaml:1:1: http: does not belong here: a file of limits_dir has limits only`}},
-		{"an empty file", "limits_dir: d\n", []string{"d/a.yaml", ""}, []string{`D/d/a.yaml:1:1: limits: is missing: write a list of limits under`}},
-		{"a file that is being written", "limits_dir: d\n", []string{"d/a.yaml", "limits:\n"}, []string{`D/d/a.yaml:1:1: limits: is empty: write a list`}},
-		{"a list alone", "limits_dir: d\n", []string{"d/a.yaml", "- name: api\n  rate: 5/s\n"}, []string{`D/d/a.yaml:1:1: needs fields`}},
-		{"no YAML", "limits_dir: d\n", []string{"d/a.yaml", "limits: [\n"}, []string{`D/d/a.yaml:1:9: this is not YAML: `}},
-		{"a link to nothing", "limits_dir: d\n", []string{"d/a.yaml", "-> gone.yaml"}, []string{`D/d/a.yaml: cannot be read: no such file or directory; mend or remove it`}},
-		{"no directory", "node: n\nlimits_dir: d\n", nil, []string{`D/jatah.yaml:2:13: limits_dir: D/d cannot be read: no such file or directory; make the directory, or remove the setting`}},
+		{"a bad value, and the rest is read on", "limits_dir: d\n",
+			[]string{"d/a.yaml", "limits: [{name: x, rate: abc}]\n", "d/b.yaml", "limits: [{name: y, rate: 5}]\n"},
+			[]string{
+				`D/d/a.yaml:1:26: limits[0].rate: `, `D/d/b.yaml:1:26: limits[0].rate: needs a rate such as 100/min`,
+			}},
+		{"what belongs elsewhere", "limits_dir: d\n", []string{"d/a.yaml", "http: 127.0.0.1:1\n" + apiFile},
+			[]string{`D/d/a.yaml:1:1: http: does not belong here: a file of limits_dir has limits only`}},
+		{"an empty file", "limits_dir: d\n", []string{"d/a.yaml", ""},
+			[]string{`D/d/a.yaml:1:1: limits: is missing: write a list of limits under`}},
+		{"a file that is being written", "limits_dir: d\n", []string{"d/a.yaml", "limits:\n"},
+			[]string{`D/d/a.yaml:1:1: limits: is empty: write a list`}},
+		{"a list alone", "limits_dir: d\n", []string{"d/a.yaml", "- name: api\n  rate: 5/s\n"},
+			[]string{`D/d/a.yaml:1:1: needs fields`}},
+		{"no YAML", "limits_dir: d\n", []string{"d/a.yaml", "limits: [\n"},
+			[]string{`D/d/a.yaml:1:9: this is not YAML: `}},
+		{"a link to nothing", "limits_dir: d\n", []string{"d/a.yaml", "-> gone.yaml"},
+			[]string{`D/d/a.yaml: cannot be read: no such file or directory; mend or remove it`}},
+		{"no directory", "node: n\nlimits_dir: d\n", nil, []string{`D/jatah.yaml:2:13: limits_dir: ` +
+			`D/d cannot be read: no such file or directory; make the directory, or remove the setting`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := tree(t, t.TempDir(), append([]string{"jatah.yaml", c.main}, c.files...)...)
@@ -114,7 +137,8 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 			}
 			got := strings.Split(strings.ReplaceAll(err.Error(), dir, "D"), "\n")
 			if len(got) != len(c.want) {
-				t.Fatalf("%d mistakes are told:\n%s\nwant %d:\n%s", len(got), strings.Join(got, "\n"), len(c.want), strings.Join(c.want, "\n"))
+				t.Fatalf("%d mistakes are told:\n%s\nwant %d:\n%s",
+					len(got), strings.Join(got, "\n"), len(c.want), strings.Join(c.want, "\n"))
 			}
 			for i := range got {
 				if !strings.HasPrefix(got[i], c.want[i]) {
@@ -127,7 +151,8 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 
 // The files of limits_dir belong to the file's layer, so variables and flags override them.
 func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
-	dir := tree(t, t.TempDir(), "d/a.yaml", apiFile, "d/b.yaml", loginFile, "e/c.yaml", loginFile, "jatah.yaml", "limits_dir: e\n")
+	dir := tree(t, t.TempDir(), "d/a.yaml", apiFile, "d/b.yaml", loginFile, "e/c.yaml", loginFile, "jatah.yaml",
+		"limits_dir: e\n")
 	cfg, err := Read(filepath.Join(dir, "jatah.yaml"),
 		[]string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d"), "JATAH_LIMITS=api=7/s"},
 		[]Setting{{"--limit", "limits", "login=8/s"}}).Config()
@@ -179,16 +204,19 @@ func TestFingerprintChangesWithTheContentOnly(t *testing.T) {
 		}
 		fresh := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
 		if fresh.Fingerprint() != again.Fingerprint() || !slices.Equal(fresh.Paths(), again.Paths()) {
-			t.Errorf("%s: reading again is not the same as reading anew: %q, %q", step.what, again.Paths(), fresh.Paths())
+			t.Errorf("%s: reading again is not the same as reading anew: %q, %q",
+				step.what, again.Paths(), fresh.Paths())
 		}
 		s = again
 	}
 }
 
 func TestEmptiedFile(t *testing.T) {
-	dir := tree(t, t.TempDir(), "a.yaml", " \n", "b.yaml", "# none\nlimits: []\n", "c.yaml", "# The limits\n\n  # of the shop")
+	dir := tree(t, t.TempDir(), "a.yaml", " \n", "b.yaml", "# none\nlimits: []\n", "c.yaml",
+		"# The limits\n\n  # of the shop")
 	for _, name := range []string{"a.yaml", "c.yaml"} {
-		if err := Read(filepath.Join(dir, name), nil, nil).Emptied(); err == nil || !strings.Contains(err.Error(), name+":1:1: the file is empty") {
+		if err := Read(filepath.Join(dir, name), nil, nil).Emptied(); err == nil ||
+			!strings.Contains(err.Error(), name+":1:1: the file is empty") {
 			t.Errorf("a file of white space or of comments: %v", err)
 		}
 	}
@@ -200,7 +228,8 @@ func TestEmptiedFile(t *testing.T) {
 }
 
 func TestWhatANodeRefusesIsToldWithItsPlace(t *testing.T) {
-	dir := tree(t, t.TempDir(), "d/a.yaml", loginFile, "d/b.yaml", "limits:\n  - name: api\n    algorithm: concurrency\n    max: 2\n")
+	dir := tree(t, t.TempDir(), "d/a.yaml", loginFile, "d/b.yaml",
+		"limits:\n  - name: api\n    algorithm: concurrency\n    max: 2\n")
 	node, err := jatah.Start(t.Context(), jatah.Config{Node: "n"})
 	if err != nil {
 		t.Fatal(err)
@@ -215,7 +244,8 @@ func TestWhatANodeRefusesIsToldWithItsPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = s.Blame(node.SetLimits(cfg.Limits...))
-	if want := filepath.Join(dir, "d", "b.yaml") + ":2:5: limits.api: it cannot become concurrency"; err == nil || !strings.HasPrefix(err.Error(), want) {
+	if want := filepath.Join(dir, "d", "b.yaml") + ":2:5: limits.api: it cannot become concurrency"; err == nil ||
+		!strings.HasPrefix(err.Error(), want) {
 		t.Errorf("%v, want %s", err, want)
 	}
 	if err := s.Blame(jatah.ErrClosed); err != jatah.ErrClosed {
@@ -228,11 +258,13 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==", "cluster.insecure": "true", "cluster.expect": "7", "log_refusals": "true",
+	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
+		"cluster.insecure": "true", "cluster.expect": "7", "log_refusals": "true",
 		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "shared", "redis.mode": "strict"}
 	for _, f := range nodeFields {
 		// These fields change while the node runs.
-		if strings.HasPrefix(f.path, edgePath+".") || strings.HasPrefix(f.path, tlsPath+".") || f.path == tokensFilePath || f.path == "insecure_admin" {
+		if strings.HasPrefix(f.path, edgePath+".") || strings.HasPrefix(f.path, tlsPath+".") ||
+			f.path == tokensFilePath || f.path == "insecure_admin" {
 			continue
 		}
 		// These fields need no restart of their own.

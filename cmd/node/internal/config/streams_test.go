@@ -30,7 +30,8 @@ func TestASecretFromAPipeIsReadOnce(t *testing.T) {
 	dir := t.TempDir()
 	secret := []byte("0123456789abcdef")
 	pipe(t, filepath.Join(dir, "secret"), base64.StdEncoding.EncodeToString(secret))
-	s := Read(write(t, filepath.Join(dir, "jatah.yaml"), "cluster: {bind: 0.0.0.0:7946, secret_file: secret}\n"), nil, nil)
+	s := Read(write(t, filepath.Join(dir, "jatah.yaml"), "cluster: {bind: 0.0.0.0:7946, secret_file: secret}\n"), nil,
+		nil)
 	for range 3 {
 		cfg, err := s.Config()
 		if err != nil || len(cfg.Node.Secrets) != 1 || !slices.Equal(cfg.Node.Secrets[0], secret) {
@@ -68,7 +69,8 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 		t.Error("a pipe is read")
 	}
 	pipe(t, main, "")
-	if _, err := s.Again().Config(); err == nil || !strings.Contains(err.Error(), "jatah.yaml") || !strings.Contains(err.Error(), "no regular file") {
+	if _, err := s.Again().Config(); err == nil || !strings.Contains(err.Error(), "jatah.yaml") ||
+		!strings.Contains(err.Error(), "no regular file") {
 		t.Errorf("instead of the configuration file: %v", err)
 	}
 }

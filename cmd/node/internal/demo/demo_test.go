@@ -19,7 +19,8 @@ const second = time.Second
 // which the hot key was admitted perSecond tokens a second after the burst.
 func played(fallback jatah.Fallback, admittedPerSecond int, extra ...record) *show {
 	s := &show{Options: Options{
-		Limit:    jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10, Mode: jatah.Strict, Fallback: fallback},
+		Limit: jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10, Mode: jatah.Strict,
+			Fallback: fallback},
 		Duration: 10 * second,
 	}, length: 10 * second}
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -31,7 +32,8 @@ func played(fallback jatah.Fallback, admittedPerSecond int, extra ...record) *sh
 	for range 10 {
 		s.journal.add(record{key: 0, outcome: admitted})
 	}
-	for at := second / time.Duration(admittedPerSecond); at < 10*second; at += second / time.Duration(admittedPerSecond) {
+	for at := second / time.Duration(admittedPerSecond); at < 10*second; at += second / time.Duration(
+		admittedPerSecond) {
 		s.journal.add(record{sent: at, done: at, key: 0, outcome: admitted})
 		s.journal.add(record{sent: at, done: at + time.Millisecond, key: 0, outcome: refused})
 	}
@@ -132,7 +134,10 @@ func TestSummaryCountsAndRanks(t *testing.T) {
 	}
 	records = append(records, record{done: time.Hour, outcome: failed})
 	s := summarize(records, func(record) bool { return true })
-	want := summary{admitted: 50, refused: 50, failed: 1, p50: 51 * time.Millisecond, p99: 100 * time.Millisecond, slowest: 100 * time.Millisecond}
+	want := summary{
+		admitted: 50, refused: 50, failed: 1, p50: 51 * time.Millisecond, p99: 100 * time.Millisecond,
+		slowest: 100 * time.Millisecond,
+	}
 	if s != want || s.offered() != 101 {
 		t.Errorf("got %+v, want %+v", s, want)
 	}
@@ -181,7 +186,8 @@ func TestLoadIsSkewedAndAvoidsADeadNode(t *testing.T) {
 var samplePicture = picture{
 	elapsed: 12 * second, total: 20 * second, fallbacks: 1234, lost: 56789,
 	rows: []row{
-		{name: "n1", state: "up", note: "90 % of the load", last: summary{12345, 12345, 12345, 99 * second, 99 * second, 0}},
+		{name: "n1", state: "up", note: "90 % of the load",
+			last: summary{12345, 12345, 12345, 99 * second, 99 * second, 0}},
 		{name: "n2", state: "killed"}, {name: "n3", state: "starting", note: "owns ada"},
 	},
 	hot: gauge{user: "ada", admitted: 123456, allowed: 234567, lastSecond: 1234, rate: "1000/s"},
@@ -204,7 +210,8 @@ func TestPlainScreenHasNoEscapeCodes(t *testing.T) {
 	s.show(samplePicture)
 	s.settle()
 	s.close()
-	if text := out.String(); strings.Contains(text, "\x1b") || strings.Count(text, "\n") != 2 || !strings.Contains(text, "n2 killed") {
+	if text := out.String(); strings.Contains(text, "\x1b") || strings.Count(text, "\n") != 2 ||
+		!strings.Contains(text, "n2 killed") {
 		t.Errorf("printed %q", text)
 	}
 }

@@ -39,8 +39,10 @@ func TestDirectoriesThatAPathLeadsThrough(t *testing.T) {
 	write(t, in("map/..1/limits.yaml"), "")
 	write(t, in("far/away/target.yaml"), "")
 	must(t, os.Symlink("..1", in("map/..data")), os.Symlink("..data/limits.yaml", in("map/limits.yaml")),
-		os.Symlink("../far/away/target.yaml", in("etc/relative.yaml")), os.Symlink(in("far/away/target.yaml"), in("etc/absolute.yaml")),
-		os.Symlink("circle.yaml", in("etc/circle.yaml")), os.Symlink("gone.yaml", in("etc/dangling.yaml")), os.Symlink("map", in("linked")))
+		os.Symlink("../far/away/target.yaml", in("etc/relative.yaml")),
+		os.Symlink(in("far/away/target.yaml"), in("etc/absolute.yaml")),
+		os.Symlink("circle.yaml", in("etc/circle.yaml")), os.Symlink("gone.yaml", in("etc/dangling.yaml")),
+		os.Symlink("map", in("linked")))
 	for path, want := range map[string][]string{
 		"etc/plain.yaml":         {"etc"},
 		"etc/../etc/plain.yaml":  {"etc"},
@@ -97,7 +99,8 @@ func TestEveryWayToReplaceAFileIsNoticed(t *testing.T) {
 		{"made anew", func() { write(t, in("etc/jatah.yaml"), "4") }},
 		{"a link is switched", func() {
 			write(t, in("map/..2/limits.yaml"), "2")
-			must(t, os.Symlink("..2", in("map/..data_tmp")), os.Rename(in("map/..data_tmp"), in("map/..data")), os.RemoveAll(in("map/..1")))
+			must(t, os.Symlink("..2", in("map/..data_tmp")), os.Rename(in("map/..data_tmp"), in("map/..data")),
+				os.RemoveAll(in("map/..1")))
 		}},
 		{"the target of the link is written", func() { write(t, in("map/..2/limits.yaml"), "3") }},
 		{"one more file", func() { write(t, in("map/more.yaml"), "1") }},
