@@ -1,4 +1,4 @@
-// Package doccheck has only tests. They check the pages and comments of the repository.
+// Package doccheck has only tests. They check the pages, the comments and the length of Go lines.
 //
 //	go test ./internal/doccheck                    # all checks that start no server
 //	go test ./internal/doccheck -run /metrics.md   # one page
