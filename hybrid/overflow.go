@@ -26,6 +26,7 @@ const Overflows = int(numOverflows)
 
 var overflowNames = [...]string{OverflowDeny: "deny", OverflowAllow: "allow", OverflowShared: "shared"}
 
+// String returns the name of the policy.
 func (o Overflow) String() string { return name(overflowNames[:], int(o)) }
 
 // ParseOverflow reads "deny", "allow" or "shared".

@@ -88,9 +88,14 @@ func parse(what string, names []string, s string) (int, error) {
 	return 0, fmt.Errorf("%w: %s %q does not exist; use one of %v", ErrSpec, what, s, names)
 }
 
-func (m Mode) String() string     { return name(modeNames[:], int(m)) }
+// String returns the name of the mode.
+func (m Mode) String() string { return name(modeNames[:], int(m)) }
+
+// String returns the name of the fallback.
 func (f Fallback) String() string { return name(fallbackNames[:], int(f)) }
-func (s Source) String() string   { return name(sourceNames[:], int(s)) }
+
+// String returns the name of the source.
+func (s Source) String() string { return name(sourceNames[:], int(s)) }
 
 // ParseMode reads "hybrid", "strict" or "split".
 func ParseMode(s string) (Mode, error) {

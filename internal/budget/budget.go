@@ -23,6 +23,7 @@ const (
 	Parts = iota // the number of parts
 )
 
+// String returns the name of the part.
 func (p Part) String() string {
 	return [Parts]string{"records", "accounts", "ledgers", "standby", "permits"}[p]
 }

@@ -6,8 +6,9 @@ package keyspace
 import "time"
 
 const (
-	// MaxKey is the longest key, and MaxValue the longest Value.Data, in bytes.
-	MaxKey   = 1024
+	// MaxKey is the longest key, in bytes.
+	MaxKey = 1024
+	// MaxValue is the longest Value.Data, in bytes.
 	MaxValue = 512 << 10
 	// MaxMessage bounds a request to a Program, and its reply, in bytes.
 	MaxMessage = 2 << 20
