@@ -42,7 +42,7 @@ return {used, left}`
 
 // Suite needs redis-benchmark and a redis-server with INCREX in PATH. A short run does nothing without them.
 func Suite() report.Suite {
-	return report.Suite{Name: "redis", Doc: doc, Baseline: baseline, Run: run}
+	return report.Suite{Name: "redis", Doc: doc, Baseline: baseline, Run: run, Summary: summary}
 }
 
 // row is one line of the results.
