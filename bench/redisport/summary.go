@@ -5,8 +5,8 @@ import "github.com/jatah-io/jatah/bench/report"
 var summary = report.Summary{
 	Title: "Three nodes beside Redis: the Redis port",
 	Conditions: "Calls a second from redis-benchmark, with 50 connections and no pipeline.\n" +
-		"One of three nodes gets all calls. *At the owner* it gets only its own keys, as from a cluster client.",
-	Ours: []string{"one of three", "at the owner"}, Others: []string{baseline},
+		"Jatah gets all calls at *one of three* nodes, or at the owners from a *cluster client*.",
+	Ours: []string{"one of three", "cluster client"}, Others: []string{baseline, "Redis Cluster"},
 	Columns: []report.Column{
 		throughput("INCREX, a busy key", "busy key"),
 		throughput("INCREX, 100 000 keys", "100 000 keys"),
