@@ -45,6 +45,8 @@ type Call struct {
 	Request []byte
 	// Busy is optional. It says that the request has only increments like this one, so credit is welcome.
 	Busy keyspace.Increment
+	// Slow says that the program may run long. The call then shares no message with quick calls.
+	Slow bool
 
 	// Reply is the program's answer. Its buffer is used again.
 	Reply []byte
@@ -158,6 +160,9 @@ func (p *pendingCall) send(now int64) {
 	patience := 2*e.cfg.ttl() + 10*int64(e.cfg.AskTimeout)
 	p.ask = ask.Ask{
 		Request: &p.envelope, Caller: p, Class: ask.Programs, Heard: p.counter != nil, Until: now + patience,
+	}
+	if p.call != nil && p.call.Slow {
+		p.ask.Class = ask.SlowPrograms
 	}
 	if !e.alone() && e.members.WithoutLease(now) > patience || !e.asks.Start(&p.ask, now) {
 		p.end(nil, ErrUndecided)

@@ -128,6 +128,7 @@ func (c *conn) start(to *call, units []byte, options byte) {
 		options |= optionRESP3
 	}
 	to.Request = append(append(to.Request[:0], options), units...)
+	to.Slow = options&optionLongRun != 0
 	if to.waiting = !c.server.values.Start(&to.Call); !to.waiting {
 		to.unread = to.Reply
 	}

@@ -14,7 +14,7 @@ import (
 // The first field of a message with requests.
 const (
 	Kind         = 'A'
-	KindPrograms = 'V' // of the class Programs
+	KindPrograms = 'V' // of the classes Programs and SlowPrograms
 )
 
 // Class sorts the asks for one owner. Each class has its own lane, so no class waits behind another.
@@ -22,10 +22,11 @@ type Class uint8
 
 // The classes.
 const (
-	Plain      Class = iota // the owner answers at once
-	Confirmed               // their answers wait for the backup
-	Background              // reports and debts: nobody waits for them
-	Programs                // commands of the Redis port, which may be slow
+	Plain        Class = iota // the owner answers at once
+	Confirmed                 // their answers wait for the backup
+	Background                // reports and debts: nobody waits for them
+	Programs                  // commands of the Redis port
+	SlowPrograms              // those that are known to run long
 )
 
 const (
@@ -97,7 +98,7 @@ func (l *lane) pop() { l.queue[0], l.queue = nil, l.queue[1:] }
 func (c *Client) write(l *lane, now int64) *call {
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
-	if l.class == Programs {
+	if l.class == Programs || l.class == SlowPrograms {
 		w.Uint(KindPrograms)
 	} else {
 		w.Uint(Kind)
