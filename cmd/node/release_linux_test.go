@@ -45,13 +45,14 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 const releaseSandbox = `
 mkdir -p bin db/index cmd/node/internal/licenses
 cp -r "$REPOSITORY/.ci" .
+ln -s "$REPOSITORY/httpapi" .
 touch LICENSE db/index/db.json cmd/node/internal/licenses/licenses.txt
 cat >bin/go <<'END'
 #!/bin/sh
 case "${0##*/} $1" in
 "$FAIL") exit 3 ;;
 "go install") cp "$0" "$GOBIN/$(basename "${2%@*}")" ;;
-"go build" | "cyclonedx-gomod bin") touch "$3" ;;
+"go build" | "cyclonedx-gomod bin") echo '{"dependencies": []}' >"$3" ;;
 esac
 END
 chmod +x bin/go
@@ -59,8 +60,10 @@ export PATH=$PWD/bin:$PATH GOVULNDB=file://$PWD/db
 `
 
 func TestAReleaseNeedsEveryCheck(t *testing.T) {
-	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("needs bash")
+	for _, program := range []string{"bash", "jq"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip("needs " + program)
+		}
 	}
 	repository, _ := filepath.Abs("../..")
 	const release = ".ci/release v1.2.3 linux/arm64"
@@ -68,7 +71,7 @@ func TestAReleaseNeedsEveryCheck(t *testing.T) {
 		command     string
 		code, files int
 	}{
-		{release, 0, 3},
+		{release + " && grep 'pkg:npm/uplot@[0-9]' dist/*/*.cdx.json", 0, 3},
 		{"GOVULNDB=file:///absent " + release, 1, 0},
 		{"FAIL='govulncheck -db' " + release, 3, 0},
 		{"FAIL='go test' " + release, 3, 0},
