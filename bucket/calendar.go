@@ -2,6 +2,8 @@ package bucket
 
 import (
 	"math"
+	"regexp"
+	"sync"
 	"time"
 )
 
@@ -30,20 +32,31 @@ func nominal(unit string) (time.Duration, bool) {
 	return 0, false
 }
 
+// zoneName matches the names of the IANA database. Go would also load "localtime", "posix/CET" or "Europe//Berlin",
+// but only on machines that have such a file.
+var zoneName = regexp.MustCompile(`^[A-Z][\w+-]*(/[A-Z][\w+-]*)*$`)
+
+// zones maps names to their *time.Location. Loading a zone reads a file, and each copy takes kilobytes.
+var zones sync.Map
+
 // loadZone finds a time zone. The package does not embed the database of zones, so that
 // programs that have it on disk are not 450 KB larger; import time/tzdata to embed it.
 func loadZone(name string) (*time.Location, error) {
 	if name == "" || name == "UTC" {
 		return time.UTC, nil
 	}
-	if name == "Local" {
-		return nil, specError("timezone Local may differ between nodes; name the zone, such as Europe/Berlin")
+	if name == "Local" || !zoneName.MatchString(name) {
+		return nil, specError("timezone %q is no zone that all nodes know; use a name such as Europe/Berlin", name)
+	}
+	if loc, ok := zones.Load(name); ok {
+		return loc.(*time.Location), nil
 	}
 	loc, err := time.LoadLocation(name)
 	if err != nil {
 		return nil, specError("timezone %q: %v; use a name such as Europe/Berlin "+
 			"(a program without zone files must import time/tzdata)", name, err)
 	}
+	zones.Store(name, loc)
 	return loc, nil
 }
 

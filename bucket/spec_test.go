@@ -52,6 +52,7 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "Europe/Bern"},
 			"tzdata"},
 		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "Local"}, "Local"},
+		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "./UTC"}, "all nodes"},
 		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(1<<51, 30*day)}}, "tokens per window"},
 		{Spec{Algorithm: "sliding_log", Rates: r, MaxLog: 1}, "max_log"},
 		{Spec{Algorithm: "leaky_bucket", Rates: r, Queue: -1}, "queue"},
@@ -85,5 +86,12 @@ func TestABurstMustFillWithinACentury(t *testing.T) {
 		if err := (Spec{Rates: []Rate{Per(1, year)}, Burst: burst}).Validate(); !errors.Is(err, want) {
 			t.Errorf("burst %d: %v, want %v", burst, err, want)
 		}
+	}
+}
+
+func TestRulesShareTheirZone(t *testing.T) {
+	first, err := loadZone("Europe/London")
+	if again, _ := loadZone("Europe/London"); err != nil || again != first {
+		t.Errorf("the zone was loaded twice: %v", err)
 	}
 }
