@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ const maxMeasuring = 256
 // candidate is a limit that is measured beside the live limit.
 type candidate struct {
 	limit                           string
+	kept                            *jatah.Limiter // see rule.kept
 	requests, refused, live, missed atomic.Uint64
 }
 
@@ -88,21 +90,24 @@ func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
 		return fmt.Errorf("%w: rule %q cannot measure %q beside the limit %q: %s",
 			ErrConfig, rule, name, u.Limit, fmt.Sprintf(format, args...))
 	}
-	for i, name := range u.Candidates {
-		l, ok := e.node.Lookup(name)
+	live, _ := e.node.Lookup(u.Limit)
+	for _, name := range u.Candidates {
+		l, err := e.node.Resolve(name)
 		switch {
-		case !ok:
+		case errors.Is(err, jatah.ErrUnknownLimit):
 			return nil, bad(name, "it is not defined: define it on the node first")
-		case name == u.Limit:
+		case err != nil:
+			return nil, bad(name, "%v", err)
+		case l == live:
 			return nil, bad(name, "it is the limit that decides: define another one")
-		case slices.Contains(u.Candidates[:i], name):
+		case slices.ContainsFunc(all, func(c *candidate) bool { return c.kept == l }):
 			return nil, bad(name, "it is named twice")
 		case l.Limit().Algorithm == jatah.Concurrency:
 			return nil, bad(name, "it counts requests in flight: use it in the rule and set it to dry_run")
 		case l.Limit().Parent != "":
 			return nil, bad(name, "it has a parent, from which it would take what others need: define it without")
 		}
-		all = append(all, &candidate{limit: name})
+		all = append(all, &candidate{limit: name, kept: l})
 	}
 	return all, nil
 }

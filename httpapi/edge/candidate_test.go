@@ -143,3 +143,14 @@ func TestWrongCandidatesAreRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestAnotherSpellingOfTheLiveLimitIsNoCandidate(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
+		for candidate, want := range map[string]error{"4/h": nil, "5/60m": edge.ErrConfig} {
+			_, err := edge.New(node, aUse(func(u *edge.Use) { u.Limit, u.Candidates = "5/h", []string{candidate} }))
+			if !errors.Is(err, want) {
+				t.Errorf("%s: %v, want %v", candidate, err, want)
+			}
+		}
+	})
+}

@@ -99,9 +99,7 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: say whose usage counts, "+
 				"for example Address()", ErrConfig, c.Name, u.Limit)
 		}
-		if slices.ContainsFunc(r.Uses[:i], func(other Use) bool {
-			return other.Limit == u.Limit && l.Limit().Algorithm == jatah.Concurrency
-		}) {
+		if slices.Contains(c.kept[:i], l) && l.Limit().Algorithm == jatah.Concurrency {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request is in flight once",
 				ErrConfig, c.Name, u.Limit)
 		}

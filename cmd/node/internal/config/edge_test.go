@@ -183,6 +183,10 @@ var edgeRefusals = []struct{ name, edge, want string }{
 	{"bounds that cross", "edge:\n  rules:\n" +
 		"    - {name: a, use: [{limit: api, key: address, cost: {query: q, per: 5, min: 3, max: 2}}]}\n",
 		`f.yaml:5:56: edge.rules[0].use[0].cost: has a max below its min or missing`},
+	{"a wrong definition as a candidate",
+		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, candidates: [5/s, 1/year]}]}\n",
+		`f.yaml:5:62: edge.rules[0].use[0].candidates: a use would count for more than 70 days: ` +
+			`define such a limit under a name`},
 	{"a candidate that is none",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, candidates: [apo]}]}\n",
 		`f.yaml:5:62: edge.rules[0].use[0].candidates: no limit is named "apo": did you mean "api"?`},

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/goccy/go-yaml/ast"
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi/edge"
 )
 
@@ -37,8 +36,7 @@ func (w *walker) use(n ast.Node, path string) EdgeUse {
 			u.Cost = w.cost(e, at)
 		case "candidates":
 			u.candidates = w.place(e.value)
-			u.Candidates = w.words(e.value, at, "names of limits",
-				func(s string) error { return probe(jatah.Limit{Name: s}) })
+			u.Candidates = w.words(e.value, at, "names of limits", func(string) error { return nil }) // see checkUse
 		default:
 			w.noField(e, at, "a use", useFields)
 		}
