@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -259,7 +260,7 @@ func (h *Handler) outOfScope(ctx context.Context, limit []byte) *problem {
 		return nil // the usual case, without a look at the context
 	}
 	token := scopeOf(ctx)
-	if token == nil || token.covers(string(limit)) {
+	if token == nil || token.covers(string(limit)) || slices.Contains(token.Limits, canonical(string(limit))) {
 		return nil
 	}
 	h.gate.forbidden.Add(1)

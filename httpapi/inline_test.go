@@ -34,3 +34,17 @@ func TestADefinitionStandsForAName(t *testing.T) {
 		t.Error("a prefix must not cover options")
 	}
 }
+
+func TestATokenCoversAllSpellingsOfItsDefinition(t *testing.T) {
+	digest, _ := DigestToken(someToken)
+	tokens, err := NewTokens(Token{Name: "some", Roles: RoleTake, Limits: []string{"5/m"}, Digest: digest})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := newAPI(t, Config{Access: Access{Tokens: tokens}})
+	for limit, want := range map[string]int{"5/m": 200, "5/min": 200, "5/60s": 200, "5/m,burst=9": 403} {
+		if w := a.take(`{"limit":"`+limit+`","key":"u"}`, "Jatah-Token", someToken); w.Code != want {
+			t.Errorf("%s: %d %s", limit, w.Code, w.Body)
+		}
+	}
+}

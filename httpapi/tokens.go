@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 const (
@@ -132,6 +135,12 @@ func NewTokens(all ...Token) (*Tokens, error) {
 				one.Name)
 		}
 		one.Limits = slices.Clone(one.Limits)
+		for _, limit := range one.Limits {
+			// The written spelling stays too, so that requests with it need no parsing.
+			if name := canonical(limit); name != limit {
+				one.Limits = append(one.Limits, name)
+			}
+		}
 		t.scoped = t.scoped || len(one.Limits) > 0
 		t.all, t.digests = append(t.all, one), append(t.digests, one.Digest)
 	}
@@ -168,6 +177,16 @@ func (t *Token) covers(limit string) bool {
 		}
 		return limit == pattern
 	})
+}
+
+// canonical returns the spelling of a definition that answers show. Any other text stays as it is.
+func canonical(limit string) string {
+	if words.MeantAsDefinition(limit) {
+		if l, _, err := inside.ParseLimit(limit); err == nil {
+			return l.Name
+		}
+	}
+	return limit
 }
 
 // MayTakeAny returns nil if a token may take from every limit. The Redis port checks passwords with it, because its
