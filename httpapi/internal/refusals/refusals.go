@@ -13,10 +13,15 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Interval is the default time between two lines of one limit.
 const Interval = time.Second
+
+// manyLimits is the number of limits in one interval from which further definitions share one line.
+// Otherwise a caller could write a line with each request, by changing the definition.
+const manyLimits = 10
 
 // longestKey is how much of a key is shown, in bytes before they are escaped.
 const longestKey = 80
@@ -52,6 +57,9 @@ func (l *Log) Note(limit, key string, retry time.Duration) {
 		return
 	}
 	l.mu.Lock()
+	if len(l.recent) >= manyLimits && l.recent[limit] == nil && words.MeantAsDefinition(limit) {
+		limit = "(inline)"
+	}
 	if r := l.recent[limit]; r != nil {
 		if r.n++; r.n == 1 {
 			r.key, r.retry = show(key), retry

@@ -146,3 +146,19 @@ func BenchmarkNote(b *testing.B) {
 		l.Note("api", "user:42", time.Second)
 	}
 }
+
+func TestAFloodOfDefinitionsSharesOneLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, logger := newPage()
+		log := New(logger, 0)
+		for i := range 100 {
+			log.Note(fmt.Sprint(i, "/h"), "k", time.Second)
+		}
+		log.Note("api", "k", time.Second)
+		time.Sleep(3 * Interval)
+		expect(t, p.read()[manyLimits:],
+			"0s msg=refused limit=(inline) key=k retry_after=1s",
+			"0s msg=refused limit=api key=k retry_after=1s",
+			"1s msg=refused limit=(inline) key=k retry_after=1s requests=89")
+	})
+}
