@@ -18,8 +18,9 @@ import (
 
 // Anybody who may take can write a definition. These bounds keep such a caller from holding memory for years.
 const (
-	maxDefinition = 256 // bytes
-	longestInline = 70 * 24 * time.Hour
+	maxDefinition  = 256 // bytes
+	maxInlineRates = 8
+	longestInline  = 70 * 24 * time.Hour
 )
 
 // Resolve returns the Limiter for the name of a limit, or for a definition such as "100/min,burst=20".
@@ -79,6 +80,9 @@ func parseLimit(text string) (l Limit, s hybrid.Spec, err error) {
 	if l.Rate == (Rate{}) && l.Rates == nil && l.Algorithm != Concurrency {
 		bad("", "the rate is missing: begin with it, as in 100/min,burst=20")
 	}
+	if len(l.Rates) > maxInlineRates {
+		bad("rates", fmt.Sprintf("for more than %d, define the limit under a name", maxInlineRates))
+	}
 	if err != nil {
 		return l, s, err
 	}
@@ -96,6 +100,9 @@ func parseLimit(text string) (l Limit, s hybrid.Spec, err error) {
 	}
 	l.Name = l.canonical(rule)
 	s.Name = l.Name
+	if len(l.Name) > maxDefinition { // answers show this spelling, and callers may send it back
+		bad("", fmt.Sprintf("written in full, it has more than %d characters: define it under a name", maxDefinition))
+	}
 	return l, s, err
 }
 
@@ -132,9 +139,9 @@ func setField(field any, text string) (err error) {
 	case *time.Duration:
 		*f, err = bucket.ParseDuration(text)
 	case *Rate:
-		*f, err = ParseRate(text)
+		*f, err = bucket.ParseRate(text)
 	case *[]Rate:
-		rate, err := ParseRate(text)
+		rate, err := bucket.ParseRate(text)
 		*f = append(*f, rate)
 		return err
 	case *Mode:
@@ -177,6 +184,9 @@ func (l *Limit) normalize() {
 	}
 	if l.MaxLog == bucket.DefaultMaxLog && l.Algorithm == SlidingLog {
 		l.MaxLog = 0
+	}
+	if l.Mode == Strict && (l.Queue > 0 || l.MaxWait > 0) { // a queue is strict anyway
+		l.Mode = Hybrid
 	}
 	rates := l.Rates
 	if len(rates) > 0 && l.Burst != 0 && l.Burst != rates[0].Count { // the burst belongs to the first rate

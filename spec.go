@@ -20,11 +20,16 @@ func (l Limit) spec() (hybrid.Spec, error) {
 		return hybrid.Spec{}, fmt.Errorf("%w: the name %.80q must be 1 to 64 characters out of letters, "+
 			"digits and _.-/: without spaces", ErrLimit, l.Name)
 	}
-	if _, err := ParseRate(l.Name); err == nil {
+	if isRate(l.Name) {
 		return hybrid.Spec{}, fmt.Errorf("%w: the name %q reads as a rate; choose another name, "+
 			"or use this text in requests without defining it", ErrLimit, l.Name)
 	}
 	return l.compile()
+}
+
+func isRate(text string) bool {
+	_, err := bucket.ParseRate(text)
+	return err == nil
 }
 
 // compile is spec without the check of the name.
@@ -36,7 +41,7 @@ func (l Limit) compile() (hybrid.Spec, error) {
 		return hybrid.Spec{}, fmt.Errorf("%w %q: a limit of algorithm concurrency has no parent: "+
 			"permits are not tokens", ErrLimit, l.Name)
 	}
-	if l.Parent != "" && (!limitName.MatchString(l.Parent) || l.Parent == l.Name) {
+	if l.Parent != "" && (!limitName.MatchString(l.Parent) || isRate(l.Parent) || l.Parent == l.Name) {
 		return hybrid.Spec{}, fmt.Errorf("%w %q: the parent %.80q must be the name of another limit",
 			ErrLimit, l.Name, l.Parent)
 	}

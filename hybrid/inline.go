@@ -40,6 +40,7 @@ type inlineLimits struct {
 	alive   *xsync.Map[string, weak.Pointer[Limit]]
 	mu      sync.Mutex // one change of the maps at a time
 	sweptAt int64
+	warned  bool // a refusal was logged since the last sweep
 }
 
 // spelling is one text that stands for an inline limit.
@@ -77,6 +78,11 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handl
 	l, full := e.inline.find(s.Name), e.inline.recent.Size() >= maxInline
 	if l == nil {
 		if full {
+			if !e.inline.warned {
+				e.inline.warned = true
+				e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
+					"or define limits under names", "definitions", maxInline, "refused", s.Name)
+			}
 			return nil, ErrTooManyInline
 		}
 		if l, err = e.newInline(s); err != nil {
@@ -122,7 +128,7 @@ func (i *inlineLimits) tick(now int64) {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.sweptAt = now
+	i.sweptAt, i.warned = now, false
 	for text, s := range i.recent.Range {
 		if s.idle.Swap(true) {
 			i.recent.Delete(text)

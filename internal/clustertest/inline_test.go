@@ -3,6 +3,7 @@ package clustertest
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/definition"
 	"github.com/jatah-io/jatah/internal/inside"
 )
@@ -24,6 +26,7 @@ var spellings = map[string][]string{
 	"0/s":                             {"0/1s"},
 
 	"9/d,algorithm=fixed_window,calendar=day": {"9/24h,timezone=UTC,calendar=day,algorithm=fixed_window"},
+	"9/s,algorithm=leaky_bucket,queue=3":      {"9/s,algorithm=leaky_bucket,queue=3,mode=strict"},
 	"9/month,algorithm=sliding_window":        {"9/month, algorithm=sliding_window"},
 }
 
@@ -43,12 +46,17 @@ func FuzzDefinition(f *testing.F) {
 		f.Add(texts[0])
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		l, _, err := inside.ParseLimit(text)
-		if err != nil || len(l.Name) > 256 {
+		l, spec, err := inside.ParseLimit(text)
+		if err != nil {
 			return
 		}
 		if again, _, err := inside.ParseLimit(l.Name); err != nil || again.Name != l.Name {
 			t.Errorf("%q is %q, and that is %q, %v", text, l.Name, again.Name, err)
+		}
+		// An owner drops a whole packet if it cannot read one rule.
+		rule, _ := spec.Compile()
+		if _, err := bucket.Parse(rule.String()); err != nil {
+			t.Errorf("%q: %v", text, err)
 		}
 	})
 }
@@ -58,6 +66,8 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		"100/fortnight": "fortnight", "5/s,brust=2": `did you mean "burst"`, "5/s,burst=0": "1 or more",
 		"5/s,burst=1,burst=2": "twice", "burst=2": "rate is missing", "5/s,mode=fast": "strict", "1/year": "70 days",
 		"5/s,queue=3": "no meaning", "5/s\r\n,": "ASCII", "5/s,algorithm=sliding_log,max_log=1e6": "under a name",
+		"5/s,parent=7/h": "name of another limit", "5/S": "rate: malformed",
+		strings.Repeat("9/d+", 9): "more than 8", "9e9/d,costs=/" + strings.Repeat("a", 240) + ":2": "in full",
 	}
 	for _, name := range definition.FieldNames() { // each field of the file is an option too
 		if !strings.Contains("name rates plans overrides", name) {
@@ -104,17 +114,22 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 
 func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node, err := jatah.Start(t.Context(), jatah.Config{})
+		var log strings.Builder
+		node, err := jatah.Start(t.Context(), jatah.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer node.Close()
 		kept, _ := node.Resolve("2/d")
 		kept.Take(t.Context(), "k", 2)
-		for i := 1; i <= 10_000; i++ {
-			if _, err := node.Resolve(fmt.Sprint(i, "/s")); errors.Is(err, jatah.ErrOverflow) != (i == 10_000) {
+		for i := 1; i <= 10_001; i++ {
+			if _, err := node.Resolve(fmt.Sprint(i, "/s")); errors.Is(err, jatah.ErrOverflow) != (i >= 10_000) {
 				t.Fatalf("definition %d: %v", i+1, err)
 			}
+		}
+		synctest.Wait()
+		if n := strings.Count(log.String(), "no room for new definitions"); n != 1 {
+			t.Errorf("%d warnings, want 1", n)
 		}
 		time.Sleep(61 * time.Second)
 		runtime.GC()
