@@ -137,7 +137,8 @@ func unknownAmong(name string, limits []string) *problem {
 	}
 	p := &problem{slug: "unknown-limit", status: http.StatusNotFound, field: "limit"}
 	if len(limits) == 0 {
-		p.detail = fmt.Sprintf("No limit is named %s; this node has no limits yet, define one first.", quote(name))
+		p.detail = fmt.Sprintf("No limit is named %s; this node has no limits yet. "+
+			"Define one first, or take with a definition such as 100/min,burst=20.", quote(name))
 	} else {
 		p.detail = fmt.Sprintf("No limit is named %s; this node knows %s.", quote(name), known.String())
 	}

@@ -110,7 +110,7 @@ func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) err
 		fmt.Fprintf(w, "limits also from %s: %s\n", cfg.LimitsDir, cmp.Or(strings.Join(files, ", "), "no files yet"))
 	}
 	if len(cfg.Limits) == 0 && cfg.Redis.Address == "" {
-		fmt.Fprintln(w, "no limits: every take will be answered with 404 until one is defined")
+		fmt.Fprintln(w, "no limits: each take must bring its own definition, such as 100/min,burst=20")
 	}
 	for _, l := range cfg.Limits {
 		fmt.Fprintf(w, "limit %s: %s\n", l.Name, describeLimit(l))

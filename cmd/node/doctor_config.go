@@ -37,7 +37,7 @@ func configFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 	}
 	if len(cfg.Limits) == 0 && cfg.Redis.Address == "" {
 		all = append(all, noteOf("limits", "Define limits in the file, in limits_dir, or over the API.",
-			"There are no limits: every take is answered with 404."))
+			"There are no limits: each take must bring its own definition, such as 100/min,burst=20."))
 	}
 	return all
 }
