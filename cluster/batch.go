@@ -8,7 +8,7 @@ import (
 )
 
 // ErrBusy means that the queue to a member is full. The message was dropped.
-var ErrBusy = errors.New("jatah: too much waiting to be sent")
+var ErrBusy = errors.New("jatah: the send queue is full")
 
 const (
 	// maxQueued is how many bytes may wait for one member: a few milliseconds on a fast network. A longer queue would

@@ -250,9 +250,9 @@ func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, 
 		want = netip.AddrPortFrom(want.Addr(), uint16(port))
 	}
 	if !ok && !want.IsValid() || want.Addr().IsUnspecified() {
-		return want, fmt.Errorf("%w: the transport gives %v:%d to advertise: "+
-			"set advertise to the address others reach this node at",
-			ErrConfig, ip, port)
+		return want,
+			fmt.Errorf("%w: the transport advertises %v:%d: set advertise to an address that other nodes can reach",
+				ErrConfig, ip, port)
 	}
 	return want, nil
 }

@@ -177,7 +177,7 @@ func (c Config) validate() error {
 		return err
 	}
 	if c.SecretSeed && c.Ring.Seed != 0 {
-		return fmt.Errorf("%w: a hash seed is given and is to be made of the secret too, choose one", ErrConfig)
+		return fmt.Errorf("%w: a hash seed is given and also derived from the secret; choose one", ErrConfig)
 	}
 	switch c.Profile {
 	case "", Local, LAN, WAN:

@@ -74,7 +74,7 @@ type metaExtra struct {
 	Redis string
 }
 
-var errMeta = errors.New("jatah: not a node of ours")
+var errMeta = errors.New("jatah: the peer is not a Jatah node")
 
 func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m := meta{
@@ -112,8 +112,8 @@ func decodeMeta(known string, b []byte) (name string, m meta, err error) {
 // differs names the first shared setting in which two nodes differ.
 func (m *meta) differs(o *meta) error {
 	if m.speaks(o) == 0 {
-		return fmt.Errorf("%w: protocol is %s here and %s there, which have none in common: "+
-			"upgrade the older one, one release after the other",
+		return fmt.Errorf("%w: protocol is %s here and %s there, so the nodes cannot talk: upgrade the older node, "+
+			"one release at a time",
 			ErrMismatch, m.protocols(), o.protocols())
 	}
 	for _, f := range []struct {
@@ -126,7 +126,7 @@ func (m *meta) differs(o *meta) error {
 		{"sync interval", m.Sync, o.Sync},
 	} {
 		if f.ours != f.theirs {
-			return fmt.Errorf("%w: %s is %v here and %v there, set the same everywhere",
+			return fmt.Errorf("%w: %s is %v here and %v there, set the same value on all nodes",
 				ErrMismatch, f.field, f.ours, f.theirs)
 		}
 	}

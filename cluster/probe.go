@@ -88,8 +88,8 @@ func (c *Cluster) ReceiveBuffer() (wanted, given int) {
 // tellBuffer logs once if the receive buffer is smaller than requested.
 func (c *Cluster) tellBuffer() {
 	if wanted, given := c.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
-		c.log.Info("cluster: the kernel gives a smaller receive buffer than asked for: "+
-			"bursts of packets may be lost, and are sent again; raise the sysctl net.core.rmem_max",
+		c.log.Info("cluster: the kernel gives a smaller receive buffer than requested, "+
+			"so packets may be lost and sent again; raise the sysctl net.core.rmem_max",
 			"wanted", wanted, "given", given)
 	}
 }

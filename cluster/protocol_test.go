@@ -64,8 +64,8 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		far := n1.meta
 		far.Protocol, far.extra.Protocol = 2, 3
 		err := n1.meta.differs(&far)
-		const want = "protocol is 6 here and 2 to 3 there, which have none in common: " +
-			"upgrade the older one, one release after the other"
+		const want = "protocol is 6 here and 2 to 3 there, so the nodes cannot talk: upgrade the older node, " +
+			"one release at a time"
 		if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v", err)
 		}

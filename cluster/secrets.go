@@ -66,7 +66,7 @@ func checkSecrets(secrets [][]byte) error {
 			return fmt.Errorf("%w: secret %d has %d bytes, want 16, 24 or 32", ErrConfig, i+1, len(s))
 		}
 		if slices.ContainsFunc(secrets[:i], func(o []byte) bool { return bytes.Equal(o, s) }) {
-			return fmt.Errorf("%w: secret %d is there twice, keep one of them", ErrConfig, i+1)
+			return fmt.Errorf("%w: secret %d is given twice, keep one of them", ErrConfig, i+1)
 		}
 	}
 	return nil
@@ -92,7 +92,7 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 	case len(before) == 0 && len(secrets) > 0:
 		return fmt.Errorf("%w: this node runs without a secret: stop all nodes to give them one", ErrConfig)
 	case len(before) > 0 && len(secrets) == 0:
-		return fmt.Errorf("%w: no secret is left: stop all nodes to do without", ErrConfig)
+		return fmt.Errorf("%w: no secret is left: stop all nodes to run without a secret", ErrConfig)
 	case slices.EqualFunc(before, secrets, bytes.Equal):
 		return nil
 	}

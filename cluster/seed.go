@@ -60,8 +60,8 @@ type ApartError struct {
 
 // Error names the older cluster and says how to join it.
 func (e *ApartError) Error() string {
-	return fmt.Sprintf("%v: this node began apart from the older cluster of %q at %s, so its hash seed is another; "+
-		"start it again with that address among its seeds to join it",
+	return fmt.Sprintf("%v: this node started separately from the older cluster of %q at %s, "+
+		"so the hash seeds differ; add that address to the seeds and restart this node",
 		ErrMismatch, e.Node, e.Addr)
 }
 
@@ -77,7 +77,7 @@ func (c *Cluster) sameSeed(name, addr string, theirs *meta) error {
 	case ours.extra.Seeking, theirs.extra.Seeking && theirs.State == joining, theirs.Seed == ours.Seed:
 		return nil
 	case !c.cfg.SecretSeed || !ours.yields(theirs):
-		return fmt.Errorf("%w: hash seed is another here and there: the cluster of that node began apart from this one",
+		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
 			ErrMismatch)
 	}
 	err := &ApartError{Node: name, Addr: addr}

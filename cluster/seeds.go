@@ -176,7 +176,7 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	case everywhere:
 		ip, err := firstAddress(c, a.bind.Addr())
 		if err != nil {
-			return a, fmt.Errorf("%w: bind is %s and %w: set advertise to the address others reach this node at",
+			return a, fmt.Errorf("%w: bind is %s and %w: set advertise to an address that other nodes can reach",
 				ErrConfig, c.Bind, err)
 		}
 		a.advertise = netip.AddrPortFrom(ip, 0)
@@ -184,8 +184,8 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 		a.advertise = netip.AddrPortFrom(a.bind.Addr(), 0)
 	}
 	if !a.loopback() && len(c.Secrets) == 0 && !c.Insecure {
-		return a, fmt.Errorf("%w: bind %s can be reached from other machines: "+
-			"set a secret (16, 24 or 32 bytes), or insecure to do without",
+		return a, fmt.Errorf("%w: bind %s can be reached from other machines: set a secret (16, 24 or 32 bytes), "+
+			"or set insecure to run without one",
 			ErrConfig, c.Bind)
 	}
 	return a, nil
@@ -208,8 +208,8 @@ func parseAdvertise(ctx context.Context, r Resolver, s string) (netip.AddrPort, 
 
 func checkAdvertise(a netip.AddrPort, s string) (netip.AddrPort, error) {
 	if ip := a.Addr(); ip.IsUnspecified() || ip.IsMulticast() {
-		return a, fmt.Errorf("%w: advertise %s is no address of one node: "+
-			"set advertise to the address others reach this node at", ErrConfig, s)
+		return a, fmt.Errorf("%w: advertise %s is not the address of a single node: "+
+			"set advertise to an address that other nodes can reach", ErrConfig, s)
 	}
 	return a, nil
 }

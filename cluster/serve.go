@@ -102,7 +102,7 @@ func (c *Cluster) handle(from *peer, k kind, body []byte) ([]byte, error) {
 	case k == kindCall && c.ev.Call != nil:
 		return c.ev.Call(c.ctx, from.name, body)
 	}
-	return nil, errors.New("such requests are not answered here")
+	return nil, errors.New("this node does not answer such requests")
 }
 
 // reply sends an answer, and keeps a copy for repeats of the request.

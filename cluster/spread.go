@@ -31,7 +31,7 @@ func (c *Cluster) Announce(ctx context.Context, name string) error {
 		return nil
 	}
 	if err := c.tellAll(ctx, c.others(), control{Op: opPush, Data: wire.Marshal([]*record{w})}); err != nil {
-		return fmt.Errorf("jatah: not all members have %q yet: %w", name, err)
+		return fmt.Errorf("jatah: not all members have received %q yet: %w", name, err)
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (c *Cluster) takeRecords(from *peer, records []byte) {
 	if err != nil {
 		c.n.dropMalformed.Add(1)
 		c.mu.Lock()
-		c.warn("register "+from.name, "cluster: entries of the register are not taken", "from", from.name, "error", err)
+		c.warn("register "+from.name, "cluster: entries of the register were rejected", "from", from.name, "error", err)
 		c.mu.Unlock()
 	}
 	if len(names) > 0 && r.changed != nil {

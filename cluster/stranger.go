@@ -33,7 +33,7 @@ func (c *Cluster) strangerLoop() {
 			if a, ok := c.whoKnows(proc); ok {
 				c.n.strangers.Add(1)
 				if err := c.contact(a); err != nil {
-					c.log.Debug("cluster: asking about a stranger", "process", proc, "address", a, "error", err)
+					c.log.Debug("cluster: asking about an unknown sender", "process", proc, "address", a, "error", err)
 				}
 			}
 		case <-c.ctx.Done():
