@@ -153,7 +153,7 @@ func (n *Node) answerDoctor(ctx context.Context, _ string, question []byte) ([]b
 func readCheckup(b []byte) (*checkup, error) {
 	var c checkup
 	if err := json.Unmarshal(b, &c); err != nil {
-		return nil, fmt.Errorf("%w: how it is cannot be read: %w", askall.ErrAnswer, err)
+		return nil, fmt.Errorf("%w: its health report cannot be read: %w", askall.ErrAnswer, err)
 	}
 	return &c, nil
 }
@@ -221,7 +221,7 @@ func ordered(all []Finding) []Finding {
 		if more := j - i - len(some); more > 0 {
 			f := Finding{Check: all[i].Check, Note: all[i].Note,
 				Problem: fmt.Sprintf("There are %d more findings of this kind.", more),
-				Advice:  "Mend these first, then ask again."}
+				Advice:  "Fix these first, then ask again."}
 			out = append(out, f)
 		}
 		i = j

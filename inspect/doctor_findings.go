@@ -67,7 +67,7 @@ func (w *review) gone(name string) bool {
 func (w *review) checkMembers() {
 	if !w.info.Ready {
 		w.problem("members", []string{w.asker}, fmt.Sprintf("%s is not ready to decide: %s.", w.asker, w.info.Reason),
-			"Wait, and ask again; /readyz says 200 when it is.")
+			"Wait, and ask again; /readyz says 200 when the node is ready.")
 	}
 	for _, m := range w.info.Members {
 		if m.State != Failed {
@@ -88,15 +88,14 @@ func (w *review) checkMembers() {
 		switch err := w.missing[name]; {
 		case w.gone(name):
 		case errors.Is(err, askall.ErrUnknownTopic):
-			w.note("versions", []string{name}, fmt.Sprintf("%s is of a version that cannot say how it is.", name),
+			w.note("versions", []string{name}, fmt.Sprintf("%s runs a version that cannot report its health.", name),
 				"Update it.")
 		default:
 			w.problem("members", []string{name},
-				fmt.Sprintf("%s counts as a member and has not answered %s, neither by packets nor over a stream.",
+				fmt.Sprintf("%s is a member but has not answered %s over UDP or TCP.",
 					name, w.asker),
-				fmt.Sprintf("If it does not run, it will be seen as failed in some seconds. If it does, "+
-					"see the findings about packets and streams, and ask it: "+
-					"jatah doctor --addr with the address of %s.", name))
+				fmt.Sprintf("If the node is down, it will be marked as failed in a few seconds. If it runs, "+
+					"read the findings about UDP and TCP, and run jatah doctor --addr with the address of %s.", name))
 		}
 	}
 }
@@ -113,9 +112,9 @@ func (w *review) checkViews() {
 		if len(blind) > 0 {
 			both := append(slices.Clone(blind), name)
 			slices.Sort(both)
-			w.problem("views", both, fmt.Sprintf("%s does not count as a member with %s, though others see it.",
+			w.problem("views", both, fmt.Sprintf("%s is not seen as a member by %s, though others see it.",
 				name, list(blind)),
-				"After a start or a mended network it passes within seconds. If it stays, "+
+				"This is normal for a few seconds after a start or a network fault. If it lasts, "+
 					"open TCP and UDP between them, and see their logs.")
 		}
 	}
@@ -143,35 +142,34 @@ func (w *review) checkLink(from string, l *link) {
 	}
 	switch {
 	case !packets && !l.Reach.Stream && back != nil && (back.Reach.Packet || l.Heard > 0):
-		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s; the other way it does.", from, l.To),
+		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s; the other direction works.", from, l.To),
 			fmt.Sprintf("Open UDP and TCP from %s to %s in firewalls and network policies.", w.at(from), addr))
 	case !packets && !l.Reach.Stream && back == nil:
 		w.problem("packets", both,
-			fmt.Sprintf("%s gets no answer from %s, neither to packets nor over a stream, "+
-				"and nobody says whether they arrive.", from, l.To),
+			fmt.Sprintf("%s gets no answer from %s over UDP or TCP. It is unknown which direction fails.", from, l.To),
 			fmt.Sprintf("Open UDP and TCP from %s to %s and back, if %s runs.", w.at(from), addr, l.To))
 	case !packets && !l.Reach.Stream:
 		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s.", from, l.To),
 			fmt.Sprintf("Open UDP and TCP from %s to %s.", w.at(from), addr))
 	case !packets:
 		w.problem("packets", both, fmt.Sprintf("UDP packets from %s do not arrive at %s; TCP does.", from, l.To),
-			fmt.Sprintf("Open UDP from %s to %s in firewalls, network policies and security groups; of Kubernetes, "+
-				"name the port with protocol UDP too.", w.at(from), addr))
+			fmt.Sprintf("Open UDP from %s to %s in firewalls, network policies and security groups. In Kubernetes, "+
+				"list the port with protocol UDP too.", w.at(from), addr))
 	case l.Reach.Packet && !l.Reach.Full:
 		size := w.reports[from].PacketSize
 		w.problem("full_packets", both,
 			fmt.Sprintf("UDP packets of %d bytes from %s do not arrive at %s; small ones do.", size, from, l.To),
-			fmt.Sprintf("The way has a smaller MTU and does not say so: "+
-				"give its tunnel or interface an MTU of %d or more, let ICMP \"fragmentation needed\" through, "+
-				"or embed with a smaller Config.PacketSize.", size+ipUDP))
+			fmt.Sprintf(`The network path silently drops packets above its MTU. Give its tunnel or interface an MTU `+
+				`of %d or more, let ICMP "fragmentation needed" through, or embed with a smaller Config.PacketSize.`,
+				size+ipUDP))
 	case l.Reach.Packet && !l.Reach.Stream:
 		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),
 			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", w.at(from), addr))
 	case l.Reach.Packet && l.Silent > 0 && (back == nil || back.Reach.Packet):
 		w.problem("silence", both, fmt.Sprintf("%s has answered no report of %s for %v, though packets pass both ways.",
 			l.To, from, l.Silent.Round(100*time.Millisecond)),
-			fmt.Sprintf("If it lasts, %s is overloaded or was paused: see its processor time, "+
-				"its limit of processor time, and jatah_pauses_total.", l.To))
+			fmt.Sprintf("If it lasts, %s is overloaded or was paused: check its CPU usage, "+
+				"its CPU limit and jatah_pauses_total.", l.To))
 	}
 }
 
@@ -260,7 +258,7 @@ func (w *review) checkSettings() {
 		if groups, text := grouped(settings[s]); groups > 1 {
 			w.problem("settings", slices.Sorted(maps.Keys(settings[s])),
 				fmt.Sprintf("%s is not the same on all nodes: %s.", s, text),
-				fmt.Sprintf("Set %s the same on all and restart them one after the other.", s))
+				fmt.Sprintf("Set %s to the same value on all nodes, and restart them one after the other.", s))
 		}
 	}
 }
@@ -274,8 +272,8 @@ func (w *review) checkVersions() {
 		}
 	}
 	if groups, text := grouped(said); groups > 1 {
-		w.note("versions", w.names(), fmt.Sprintf("The nodes are of different versions: %s.", text),
-			"That is as it should be during an upgrade; finish it.")
+		w.note("versions", w.names(), fmt.Sprintf("The nodes run different versions: %s.", text),
+			"That is normal during an upgrade. Finish the upgrade.")
 	}
 }
 
@@ -294,8 +292,8 @@ func (w *review) checkClock(name string, r *checkup) {
 		}
 		w.problem("clock", []string{name}, fmt.Sprintf("The clock of %s is %v %s that of %s.",
 			name, r.ahead.Abs().Round(10*time.Millisecond), word, w.asker),
-			"Let NTP set the clocks of both. Only windows of the clock and the calendar depend on it: "+
-				"they begin that much apart.")
+			"Synchronize both clocks with NTP. Only clock and calendar windows are affected: "+
+				"their starts differ by that much.")
 	}
 	if r.Step.Abs() > clockStepped {
 		word := "forward"
@@ -305,14 +303,14 @@ func (w *review) checkClock(name string, r *checkup) {
 		w.note("clock", []string{name},
 			fmt.Sprintf("The clock of %s was set %s by %v since the node started, or the machine slept.",
 				name, word, r.Step.Abs().Round(time.Millisecond)),
-			"If the clock was wrong before, restart the node: its windows go by the time of day at its start.")
+			"If the clock was wrong before, restart the node: its windows still follow the old clock.")
 	}
 }
 
 // checkResources checks the buffers, files, memory and disk of a node.
 func (w *review) checkResources(name string, r *checkup) {
 	who := []string{name}
-	const sysctl = "Set the sysctl net.core.rmem_max to the size that is wanted (deploy/sysctl-jatah.conf) and " +
+	const sysctl = "Set the sysctl net.core.rmem_max to the requested size (deploy/sysctl-jatah.conf) and " +
 		"restart the node."
 	if r.BufferGiven < r.BufferWanted {
 		text := fmt.Sprintf("%s asked for a UDP receive buffer of %d KiB and got %d KiB",
@@ -321,16 +319,17 @@ func (w *review) checkResources(name string, r *checkup) {
 			w.problem("buffer", who, fmt.Sprintf("%s; the kernel has dropped %d packets for it since it started.",
 				text, r.BufferDrops), sysctl)
 		} else {
-			w.note("buffer", who, text+"; no packet was dropped for that yet.",
-				sysctl+" Clusters of some nodes do without.")
+			w.note("buffer", who, text+"; no packet has been dropped yet.",
+				sysctl+" Small clusters do not need this.")
 		}
 	} else if r.BufferDrops > 0 {
 		w.note("buffer", who, fmt.Sprintf("The kernel has dropped %d packets for %s since it started: "+
-			"it did not read them in time.", r.BufferDrops, name), "If that grows, give it more processor time.")
+			"it did not read them in time.", r.BufferDrops, name), "If the number grows, give the node more CPU time.")
 	}
 	if r.FilesMax > 0 && r.Files > r.FilesMax/5*4 {
 		w.problem("files", who, fmt.Sprintf("%s has %d files and connections open, of at most %d.", name, r.Files,
-			r.FilesMax), "Raise LimitNOFILE of its service (ulimit -n), or find who keeps so many connections.")
+			r.FilesMax),
+			"Raise LimitNOFILE of its service (ulimit -n), or find the client that keeps so many connections.")
 	}
 	w.checkMemory(name, r)
 	if r.Asks > 1000 && r.AsksTimedOut > r.Asks/20 {
@@ -342,7 +341,7 @@ func (w *review) checkResources(name string, r *checkup) {
 	if r.StateFailures > 0 {
 		w.problem("state", who, fmt.Sprintf("%s could not write its state %d times since it started.",
 			name, r.StateFailures),
-			"Its log says why; look at the space left and the permissions of state_dir, then restart it.")
+			"The node's log says why. Check the free space and the permissions of state_dir, then restart the node.")
 	}
 }
 
@@ -351,23 +350,24 @@ func (w *review) checkMemory(name string, r *checkup) {
 		return
 	}
 	who := []string{name}
-	advised := fmt.Sprintf("Set GOMEMLIMIT of its environment to about nine tenths of that: %dMiB.",
+	advised := fmt.Sprintf("Set GOMEMLIMIT in the node's environment to about nine tenths of its memory limit: %dMiB.",
 		r.MemoryMax/10*9>>20)
 	switch {
 	case r.MemoryGo == 0 && r.MemoryUsed < r.MemoryMax/2:
-		w.note("memory", who, fmt.Sprintf("%s may use %d MiB, after which it is killed, and Go does not know: "+
-			"GOMEMLIMIT is not set.", name, r.MemoryMax>>20), advised)
+		w.note("memory", who, fmt.Sprintf("%s is killed if it uses more than %d MiB, "+
+			"but Go does not know this limit: GOMEMLIMIT is not set.", name, r.MemoryMax>>20), advised)
 	case r.MemoryGo == 0:
 		w.problem("memory", who,
-			fmt.Sprintf("%s may use %d MiB, after which it is killed, and Go does not know: GOMEMLIMIT is not set.",
+			fmt.Sprintf(
+				"%s is killed if it uses more than %d MiB, but Go does not know this limit: GOMEMLIMIT is not set.",
 				name, r.MemoryMax>>20), advised)
 	case r.MemoryGo > r.MemoryMax:
 		w.problem("memory", who,
-			fmt.Sprintf("GOMEMLIMIT of %s, %d MiB, is above what it may use before it is killed, %d MiB.",
+			fmt.Sprintf("GOMEMLIMIT of %s, %d MiB, is above its memory limit of %d MiB.",
 				name, r.MemoryGo>>20, r.MemoryMax>>20), advised)
 	}
 	if r.MemoryUsed > r.MemoryMax/20*19 {
-		w.problem("memory", who, fmt.Sprintf("%s uses %d MiB of the %d MiB after which it is killed.",
-			name, r.MemoryUsed>>20, r.MemoryMax>>20), "Give it more, or bound its keys.")
+		w.problem("memory", who, fmt.Sprintf("%s uses %d MiB, and is killed if it exceeds %d MiB.",
+			name, r.MemoryUsed>>20, r.MemoryMax>>20), "Give the node more memory, or set max_memory or max_keys.")
 	}
 }

@@ -36,8 +36,9 @@ func (w *review) checkSize() {
 	outside := func(m MemberInfo) bool { return m.State == Alive && !m.InTable }
 	if w.info.K == 2 && !slices.ContainsFunc(w.info.Members, outside) {
 		w.note("two_nodes", nil,
-			"Two nodes cannot tell a dead host from a cut network. If the coordinator falls silent, the other node "+
-				"has no lease: fallback wait is undecided there, and fallback share uses the whole limit after 3 s.",
+			"Two nodes cannot tell a dead host from a network partition. If the coordinator stops answering, "+
+				"the other node has no lease. On that node, fallback wait leaves requests undecided, "+
+				"and fallback share uses the whole limit after 3 s.",
 			"Start a third node, on a third host, if limits must hold and stay usable in that case.")
 	}
 }
@@ -60,7 +61,7 @@ func (w *review) checkAddresses() {
 
 // checkTables looks for nodes that live outside the member table, and compares the tables of the others.
 func (w *review) checkTables() {
-	const advice = "That passes within seconds after a node comes or goes. If it stays, " +
+	const advice = "This is normal for a few seconds after a node joins or leaves. If it lasts, " +
 		"open UDP and TCP between all nodes, and see their logs."
 	var newest seat
 	for _, name := range w.names() {
@@ -112,7 +113,7 @@ func (w *review) checkLeases() {
 	}
 	if len(leaderless) > 0 {
 		w.problem("coordinator", leaderless, fmt.Sprintf("No coordinator is known to %s.", list(leaderless)),
-			"A coordinator needs most voters. Start the missing nodes, or mend the network. "+
+			"A coordinator needs a majority of the voters. Start the missing nodes, or repair the network. "+
 				"If a node is gone for good, run: jatah forget NODE.")
 	}
 }

@@ -43,7 +43,7 @@ func TestFindingsOfANode(t *testing.T) {
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
 		{"small buffer", func(_ *review, c *checkup) {
 			c.BufferGiven = 208 << 10
-		}, "buffer", true, "of 4096 KiB and got 208 KiB; no packet was dropped"},
+		}, "buffer", true, "of 4096 KiB and got 208 KiB; no packet has been dropped"},
 		{"too small buffer", func(_ *review, c *checkup) {
 			c.BufferGiven, c.BufferDrops = 208<<10, 7
 		}, "buffer", false, "dropped 7 packets"},
@@ -52,7 +52,7 @@ func TestFindingsOfANode(t *testing.T) {
 		{"files", func(_ *review, c *checkup) { c.Files = 900 }, "files", false, "900 files"},
 		{"no GOMEMLIMIT", func(_ *review, c *checkup) {
 			c.MemoryGo = 0
-		}, "memory", true, "nine tenths of that: 450MiB"},
+		}, "memory", true, "nine tenths of its memory limit: 450MiB"},
 		{"no GOMEMLIMIT and half used", func(_ *review, c *checkup) {
 			c.MemoryGo, c.MemoryUsed = 0, 300<<20
 		}, "memory", false, "GOMEMLIMIT is not set"},
@@ -61,7 +61,7 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "memory", false, "600 MiB, is above"},
 		{"full", func(_ *review, c *checkup) {
 			c.MemoryUsed = 490 << 20
-		}, "memory", false, "uses 490 MiB of the 500 MiB"},
+		}, "memory", false, "uses 490 MiB, and is killed if it exceeds 500 MiB"},
 		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 },
 			"asks", true, "too late for 300 of 2000"},
 		{"few asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 20, 15 }, "", false, ""},
@@ -73,7 +73,7 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "versions", true, "n1: v1, protocol 2; n2: v2, protocol 2"},
 		{"view", func(_ *review, c *checkup) {
 			c.Members = []string{"n2"}
-		}, "views", false, "n1 does not count as a member with n2"},
+		}, "views", false, "n1 is not seen as a member by n2"},
 		{"TCP", func(_ *review, c *checkup) {
 			c.Links[0].Reach.Stream = false
 		}, "streams", false, "TCP from n2 to n1 is closed"},
@@ -100,10 +100,10 @@ func TestFindingsOfANode(t *testing.T) {
 			"members", false, "is still in the member table"},
 		{"missing", func(w *review, _ *checkup) {
 			w.missing["n3"] = askall.ErrNoAnswer
-		}, "members", false, "n3 counts as a member and has not answered n1"},
+		}, "members", false, "n3 is a member but has not answered n1"},
 		{"old", func(w *review, _ *checkup) {
 			w.missing["n3"] = askall.ErrUnknownTopic
-		}, "versions", true, "n3 is of a version"},
+		}, "versions", true, "n3 runs a version that cannot report"},
 	} {
 		w := review{asker: "n1", info: Info{Ready: true, K: 2,
 			Members: []MemberInfo{{Name: "n1", State: Alive, InTable: true},

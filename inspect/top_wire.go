@@ -62,7 +62,7 @@ func (c *topCounts) summary() topk.Summary {
 	return s
 }
 
-var errTop = errors.New("what it counted cannot be read")
+var errTop = errors.New("its list of top keys cannot be read")
 
 // readTop decodes and checks an answer of answerTop.
 func readTop(b []byte, limit string) (a topAnswer, err error) {

@@ -94,7 +94,7 @@ type change struct {
 var (
 	joined    = change{EventJoined, "joined the cluster", "member joined", slog.LevelInfo}
 	cameBack  = change{EventJoined, "is back", "member is back", slog.LevelInfo}
-	left      = change{EventLeft, "left in good order", "member left", slog.LevelInfo}
+	left      = change{EventLeft, "left gracefully", "member left", slog.LevelInfo}
 	failed    = change{EventFailed, "does not answer any more", "member failed", slog.LevelWarn}
 	forgotten = change{EventForgotten, "was forgotten", "member forgotten", slog.LevelInfo}
 )
@@ -192,7 +192,7 @@ func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
 	w.health = s
 	paused := s.Pauses > before.Pauses
 	if paused {
-		w.events.note(Event{Kind: EventPaused, Text: "this process stood still, so that its credit ran out",
+		w.events.note(Event{Kind: EventPaused, Text: "this process was paused, so its credit expired",
 			Warn: true})
 	}
 	w.noteTable(&before, &s)
