@@ -136,7 +136,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, severity: warning}
             exp_annotations:
-              summary: '1 members of jatah failed, and did not leave in good order.'
+              summary: '1 members of jatah failed, and did not leave gracefully.'
               description: "The others take over their keys, as long as they have a coordinator. Start them again; if
                 they are gone for good: jatah forget NODE."
       - alertname: JatahNodeMissing
@@ -225,7 +225,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'More than 5 % of the questions of a to owners are not answered in time.'
+              summary: 'More than 5 % of the requests from a to owners are not answered in time.'
               description: "Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip:
                 compare it with jatah_ask_seconds."
   # The disk is full from 5m to 8m.
@@ -261,7 +261,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'a refused its configuration and goes on with the one before.'
+              summary: 'a refused its configuration and keeps the previous one.'
               description: "Its log says line and column; jatah check FILE does too. A restart would fail."
       - alertname: JatahConfigReloadRefused
         eval_time: 15m
@@ -303,7 +303,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'a noticed that it stood still, so that its credit ran out.'
+              summary: 'a noticed that it was paused, so its credit expired.'
               description: "The machine was suspended or migrated, the container throttled or short of memory."
       - alertname: JatahPaused
         eval_time: 30m
@@ -356,7 +356,7 @@ tests:
           - exp_labels: {job: jatah, severity: critical}
             exp_annotations:
               summary: 'No node of jatah is the coordinator, so fallback decides every request.'
-              description: 'Most voters are dead or cut off. Start them, or mend the network; jatah doctor says more.'
+              description: 'Most voters are dead or cut off. Start them, or repair the network; jatah doctor says more.'
       - alertname: JatahNoLease
         eval_time: 4m
         exp_alerts: []

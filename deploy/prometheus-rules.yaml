@@ -48,7 +48,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value }} members of {{ $labels.job }} failed, and did not leave in good order.'
+          summary: '{{ $value }} members of {{ $labels.job }} failed, and did not leave gracefully.'
           description: 'The others take over their keys, as long as they have a coordinator. Start them again; if they
             are gone for good: jatah forget NODE.'
       - alert: JatahNodeDown
@@ -72,7 +72,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'No node of {{ $labels.job }} is the coordinator, so fallback decides every request.'
-          description: 'Most voters are dead or cut off. Start them, or mend the network; jatah doctor says more.'
+          description: 'Most voters are dead or cut off. Start them, or repair the network; jatah doctor says more.'
       - alert: JatahNoLease
         expr: jatah_leased == 0 and jatah_ready == 1
         for: 1m
@@ -118,7 +118,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'More than 5 % of the questions of {{ $labels.instance }} to owners are not answered in time.'
+          summary: 'More than 5 % of the requests from {{ $labels.instance }} to owners are not answered in time.'
           description: 'Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip: compare
             it with jatah_ask_seconds.'
       - alert: JatahStateWritesFail
@@ -134,7 +134,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} refused its configuration and goes on with the one before.'
+          summary: '{{ $labels.instance }} refused its configuration and keeps the previous one.'
           description: 'Its log says line and column; jatah check FILE does too. A restart would fail.'
       - alert: JatahTickSlow
         expr: job_instance:jatah_tick_duration_seconds:p99_5m > 0.05
@@ -149,7 +149,7 @@ groups:
         expr: increase(jatah_pauses_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} noticed that it stood still, so that its credit ran out.'
+          summary: '{{ $labels.instance }} noticed that it was paused, so its credit expired.'
           description: 'The machine was suspended or migrated, the container throttled or short of memory.'
       - alert: JatahTableFull
         expr: sum by (job, instance, policy) (increase(jatah_overflow_decisions_total[5m])) > 0
