@@ -142,7 +142,7 @@ func (c Config) withDefaults() (Config, error) {
 		}
 	}
 	if len(c.Secret) > 0 && len(c.Secrets) > 0 {
-		return c, fmt.Errorf("%w: Secret and Secrets are both set; put it first in Secrets, and leave Secret empty",
+		return c, fmt.Errorf("%w: Secret and Secrets are both set; put Secret first in Secrets, and leave Secret empty",
 			ErrConfig)
 	}
 	if c.Expect < 0 || c.MaxKeys < 0 {

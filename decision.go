@@ -52,7 +52,7 @@ func (d Decision) String() string {
 	case d.OK:
 		return fmt.Sprintf("allowed, %d left", d.Remaining)
 	case d.RetryAfter == Never:
-		return "denied, no wait helps"
+		return "denied, waiting will not help"
 	case d.Source == SourceDeny || d.Source == SourceShare:
 		return fmt.Sprintf("denied by fallback, retry after %v", roundUp(d.RetryAfter))
 	}

@@ -66,7 +66,7 @@ func ExampleLimiter_Take() {
 	fmt.Println(api.Take(ctx, "", 1))
 	// Output:
 	// allowed, 19 left
-	// denied, no wait helps
+	// denied, waiting will not help
 	// jatah: invalid request: the key is empty
 }
 

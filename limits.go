@@ -183,7 +183,7 @@ func specsOf(limits []Limit) ([]hybrid.Spec, error) {
 	bad := false
 	for i, l := range limits {
 		if specs[i], problems[i] = l.spec(); problems[i] == nil && seen[l.Name] {
-			problems[i] = fmt.Errorf("%w %q: the name is given twice; give one of the limits another, or leave it out",
+			problems[i] = fmt.Errorf("%w %q: the name is given twice; rename or remove one of the limits",
 				ErrLimit, l.Name)
 		}
 		seen[l.Name] = true

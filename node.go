@@ -217,7 +217,7 @@ func (n *Node) Ready() error {
 			errs.ErrNotReady, len(v.Members), n.cfg.Expect)
 	case !v.Reached:
 		return fmt.Errorf("%w: most seeds do not answer yet; start the other nodes, or correct Config.Join "+
-			"(cluster.join). Without an answer this node founds a cluster after Config.Grace", errs.ErrNotReady)
+			"(cluster.join). Without an answer this node starts its own cluster after Config.Grace", errs.ErrNotReady)
 	}
 	return fmt.Errorf("%w: waiting for a place in the member table", errs.ErrNotReady)
 }
@@ -369,7 +369,7 @@ func (n *Node) leave(ctx context.Context) error {
 		<-t.C
 	}
 	if ctx.Err() != nil {
-		n.cfg.Logger.Warn("left before the hand-off was complete; the backups of the keys take its place")
+		n.cfg.Logger.Warn("left before the hand-off was complete; the new owners use the backups of the keys")
 	}
 	// Close the engine first. No owner answers a node that has left, so nobody would pay for its fallback's takes.
 	n.hangUp()

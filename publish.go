@@ -161,7 +161,8 @@ func (n *Node) unpublish(name string) error {
 	}
 	for _, child := range slices.Sorted(maps.Keys(n.pub.under)) {
 		if n.pub.used[child] != nil && n.pub.defs[child].limit.Parent == name {
-			return fmt.Errorf("%w: %q is that of %q; remove or change that first", errs.ErrParent, name, child)
+			return fmt.Errorf("%w: %q is the parent of %q; remove or change the child first",
+				errs.ErrParent, name, child)
 		}
 	}
 	if _, ok := n.pub.reg.Get(name); !ok {
@@ -255,7 +256,7 @@ func (n *Node) judge(name string) *definition {
 	switch {
 	case n.own[name]:
 		if delete(p.used, name); d != nil {
-			p.tell(n, name, "a limit is published that this node defines itself; its own definition counts here",
+			p.tell(n, name, "this node defines a limit that is also published; the node uses its own definition",
 				errs.ErrDefined)
 		} else {
 			delete(p.told, name)

@@ -85,7 +85,7 @@ func TestPublishAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		used(6, false)
-		if !strings.Contains(log.String(), "its own definition counts here") {
+		if !strings.Contains(log.String(), "the node uses its own definition") {
 			t.Errorf("nothing is said: %s", log)
 		}
 		for _, err := range []error{func() error {
@@ -428,7 +428,7 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 		}
 		n, log := begin(t, dir, "n1")
 		if _, ok := n.Lookup("api"); ok || !strings.Contains(log.String(), "set_aside_as") ||
-			!strings.Contains(log.String(), "published limits are those that other members have") {
+			!strings.Contains(log.String(), "the node gets the published limits from other members") {
 			t.Errorf("%s: %v, %s", what, ok, log)
 		}
 		n.Close()

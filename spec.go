@@ -83,8 +83,9 @@ var planName = regexp.MustCompile(`^[A-Za-z0-9_.\-]{1,64}$`)
 func (l Limit) addPlans(s *hybrid.Spec) error {
 	plans := make(map[string]Plan)
 	if l.Algorithm == Concurrency && len(l.Plans)+len(l.Overrides) > 0 {
-		return fmt.Errorf("%w %q: a limit of algorithm concurrency has neither plans nor overrides; "+
-			"define a limit for each", ErrLimit, l.Name)
+		return fmt.Errorf(
+			"%w %q: a limit of algorithm concurrency has neither plans nor overrides; define separate limits instead",
+			ErrLimit, l.Name)
 	}
 	for name, p := range l.Plans {
 		if !planName.MatchString(name) {

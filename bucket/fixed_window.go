@@ -18,7 +18,7 @@ func compileFixed(s Spec, r Rate) (algorithm, error) {
 	}
 	if s.Calendar == "" {
 		if s.Timezone != "" {
-			return nil, specError("timezone %q without a calendar; set calendar to day, for example", s.Timezone)
+			return nil, specError("timezone %q needs a calendar; set calendar to day, for example", s.Timezone)
 		}
 		return &fixedWindow{q, windows{length: int64(r.Per)}}, nil
 	}

@@ -28,7 +28,7 @@ func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	case s.MaxWait < 0:
 		return nil, specError("max_wait %v is negative", s.MaxWait)
 	case len(s.Rates) > 1:
-		return nil, specError("a queue has one rate; use leaky_bucket without queue and max_wait for several")
+		return nil, specError("a queue has one rate; for several rates, use leaky_bucket without queue and max_wait")
 	}
 	b := newTokenBucket(r, 1+cmp.Or(s.Queue, maxTokens))
 	if s.MaxWait > 0 {

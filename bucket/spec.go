@@ -123,7 +123,7 @@ func Compile(s Spec) (*Rule, error) {
 // compileConcurrency makes a bucket that stays full. The owner of a key lists the permits itself.
 func compileConcurrency(s Spec, _ Rate) (algorithm, error) {
 	if s.Max < 1 || s.Max > maxTokens {
-		return nil, specError("max is %d; it is how many permits are held at once, from 1 to %d", s.Max, maxTokens)
+		return nil, specError("max is %d; the number of permits must be from 1 to %d", s.Max, maxTokens)
 	}
 	return newTokenBucket(Rate{}, s.Max), nil
 }

@@ -46,7 +46,7 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 		{Spec{Rates: r, Queue: 5}, "queue has no meaning for token_bucket"},
 		{Spec{Algorithm: "fixed_window", Rates: r, Burst: 5}, "burst has no meaning"},
 		{Spec{Algorithm: "sliding_window", Rates: r, Calendar: "day"}, "calendar has no meaning"},
-		{Spec{Algorithm: "fixed_window", Rates: r, Timezone: "Europe/Berlin"}, "without a calendar"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Timezone: "Europe/Berlin"}, "needs a calendar"},
 		{Spec{Algorithm: "fixed_window", Rates: r, Calendar: "fortnight"}, "fortnight"},
 		{Spec{Algorithm: "fixed_window", Rates: r, Calendar: "day"}, "needs a rate per day"},
 		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "Europe/Bern"},

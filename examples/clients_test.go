@@ -60,7 +60,7 @@ func testClient(t *testing.T, program, script string) {
 	take("api", "ada", 0, "allowed, 0 left")
 	take("api", "ada", 1, "denied, retry after 8")
 	take("api", `bob "b"`, 0, "allowed, 0 left")
-	take("closed", "ada", 1, "denied, no wait helps")
+	take("closed", "ada", 1, "denied, waiting will not help")
 	take("typo", "ada", 2, "no decision: status 404")
 	srv.Close()
 	take("api", "ada", 2, "no decision")

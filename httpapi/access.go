@@ -103,8 +103,8 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 		if err := g.sites.Check(r); err != nil {
 			g.crossSite.Add(1)
 			return nil, &problem{slug: "cross-site", status: http.StatusForbidden,
-				detail: "A page of another site sent this by a browser; " +
-					"calls that change something come from no browser, or from a page of this address."}
+				detail: "A browser sent this call from a page of another site. Send changes from a program, " +
+					"or from a page of this node."}
 		}
 	}
 	a := g.access.Load()
@@ -141,8 +141,8 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 	case asked && len(token.Limits) > 0:
 		g.forbidden.Add(1)
 		return nil, (&problem{slug: "forbidden", status: http.StatusForbidden,
-			detail: "Forward auth decides by rules, which may use any limit; " +
-				"a token for some limits only cannot ask by it."}).forProxy(asked)
+			detail: "Forward auth may use any limit, but this token is restricted to some limits. " +
+				"Use a token without limits."}).forProxy(asked)
 	}
 	return token, nil
 }
@@ -158,7 +158,7 @@ func presented(r *http.Request, asked bool) (string, *problem) {
 	}
 	if asked {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
-			detail: "This node wants a token with the role take: let the proxy set it in the header " + TokenHeader +
+			detail: "This node requires a token with the role take: let the proxy set it in the header " + TokenHeader +
 				"."}
 	}
 	if len(own) > 1 {
@@ -171,8 +171,8 @@ func presented(r *http.Request, asked bool) (string, *problem) {
 		return strings.TrimLeft(given[0][len(scheme):], " "), nil
 	}
 	return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized, challenge: challenge,
-		detail: "This node wants a token: send one header Authorization: Bearer ... " +
-			"with one that is in its tokens_file."}
+		detail: "This node requires a token. Send the header Authorization: Bearer TOKEN, " +
+			"with a token from its tokens_file."}
 }
 
 // forProxy changes the status to 400 for forward auth. A proxy would read 401 or 403 as a denial of its client.
@@ -201,7 +201,7 @@ func notLocal(r *http.Request) *problem {
 	case !r.ProtoAtLeast(1, 1):
 		why = "it uses HTTP/1.0, as the proxy_pass of nginx does"
 	case fromAnotherUser(r):
-		why = "it comes from a process of neither root nor the node's user, which may be a proxy (try sudo)"
+		why = "the caller is neither root nor the node's user, so it may be a proxy (try sudo)"
 	}
 	for _, name := range passedOn {
 		if len(r.Header[name]) > 0 {
@@ -212,10 +212,10 @@ func notLocal(r *http.Request) *problem {
 		return nil
 	}
 	return &problem{slug: "admin-is-local", status: http.StatusForbidden,
-		detail: "Without tokens an admin call is answered on the node's own machine only, and " + why +
-			": call it there by http://127.0.0.1, " +
-			"or give the node a tokens_file and send a token with the role admin. " +
-			"Where all who reach the address may do everything, the node's setting insecure_admin says so."}
+		detail: "Without tokens, a node accepts admin calls only from its own machine. This call was refused because " +
+			why +
+			". Call http://127.0.0.1 on that machine, or give the node a tokens_file and send a token with the role " +
+			"admin. To open admin calls to everybody, set insecure_admin."}
 }
 
 // hostOf is an address without its port and brackets.

@@ -270,7 +270,7 @@ func TestForwardAuthTakesItsTokenFromTheProxyOnly(t *testing.T) {
 	wantProblem(t, ask(), 400, "unauthenticated", "", TokenHeader)
 	wantProblem(t, ask("Authorization", "Bearer "+takeToken), 400, "unauthenticated", "", TokenHeader)
 	wantProblem(t, ask(TokenHeader, readToken), 400, "forbidden", "", "the role take")
-	wantProblem(t, ask(TokenHeader, someToken), 400, "forbidden", "", "for some limits only")
+	wantProblem(t, ask(TokenHeader, someToken), 400, "forbidden", "", "restricted to some limits")
 	wantProblem(t, ask(TokenHeader, takeToken[1:]), 400, "unauthenticated", "", "no such token")
 	if w := ask(TokenHeader, takeToken, "Authorization", "Bearer of the client"); w.Code != 200 {
 		t.Errorf("%d %s", w.Code, w.Body)
@@ -289,15 +289,15 @@ func TestTokensThatAreRefused(t *testing.T) {
 		all  []Token
 		want string
 	}{
-		{nil, "there are none"},
+		{nil, "the list is empty"},
 		{many, "at most 256"},
 		{[]Token{other(func(o *Token) { o.Name = "" })}, "no name"},
 		{[]Token{other(func(o *Token) { o.Roles = 0 })}, "no role"},
 		{[]Token{other(func(o *Token) { o.Roles = 64 })}, "no role"},
 		{[]Token{other(func(o *Token) { o.Roles, o.Limits = RoleTake|RoleRead, []string{"x"} })},
-			"whose only role is take"},
+			"its only role must be take"},
 		{[]Token{other(func(o *Token) { o.Limits = []string{""} })}, "without a name"},
-		{[]Token{one, other(func(o *Token) { o.Digest[0]++ })}, `two are named "a"`},
+		{[]Token{one, other(func(o *Token) { o.Digest[0]++ })}, `two tokens are named "a"`},
 		{[]Token{one, other(func(o *Token) { o.Name = "b" })}, `"a" and "b" are the same secret`},
 	} {
 		if _, err := NewTokens(c.all...); !errors.Is(err, ErrToken) || !strings.Contains(err.Error(), c.want) {

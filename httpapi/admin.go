@@ -33,7 +33,8 @@ func (h *Handler) limiterAndKey(r *http.Request) (l *jatah.Limiter, parts []stri
 	}
 	parts = query["key"]
 	if len(parts) == 0 {
-		return nil, nil, badQuery("key", "key is missing; add &key=... to the address, several times for an array.")
+		return nil, nil,
+			badQuery("key", "key is missing; add &key=... to the URL, and repeat it for each part of an array.")
 	}
 	l, ok := h.node.Lookup(name)
 	if !ok {
@@ -100,7 +101,7 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 
 // ownerSilent is the problem for a peek that the key's owner did not answer.
 func ownerSilent(st jatah.State) *problem {
-	p := undecided("The owner of the key did not answer; look again.")
+	p := undecided("The owner of the key did not answer; try again.")
 	if st.Age > 0 {
 		p.detail += fmt.Sprintf(" What this node knew %v ago: %d tokens left.", st.Age.Round(time.Millisecond),
 			st.Remaining)

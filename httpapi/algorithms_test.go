@@ -70,8 +70,8 @@ func TestAFixedWindowSaysWhenItEnds(t *testing.T) {
 			`"x";r=0;t=50 | "x";q=100;w=60 | 100 0 50 | 50`)
 		want(t, a.take(`{"limit":"x","key":"u","cost":101}`), 429,
 			`{"allowed":false,"limit":"x","key":"u","cost":101,"remaining":0,"retry_after_ms":null,`+
-				`"reset_after_ms":50000,"mode":"hybrid","source":"local","reason":"the cost 101 exceeds the most `+
-				`that can pass at once, 100; it is never possible"}`,
+				`"reset_after_ms":50000,"mode":"hybrid","source":"local","reason":"the cost 101 exceeds the capacity `+
+				`100; the request can never pass"}`,
 			`"x";r=0;t=50 | "x";q=100;w=60 | 100 0 50 | `)
 	})
 }

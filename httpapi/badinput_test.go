@@ -38,10 +38,10 @@ func badTakes() []badTake {
 		{"unknown field", `{"limit":"api","key":"u","hits":1}`, 400, "bad-field", "hits",
 			"the fields are limit, key and cost"},
 		{"other case", `{"Limit":"api","key":"u"}`, 400, "bad-field", "Limit", `no field "Limit"`},
-		{"limit twice", `{"limit":"api","key":"u","limit":"api"}`, 400, "bad-field", "limit", "limit is there twice"},
-		{"key twice", `{"limit":"api","key":"u","key":"v"}`, 400, "bad-field", "key", "key is there twice"},
+		{"limit twice", `{"limit":"api","key":"u","limit":"api"}`, 400, "bad-field", "limit", "limit appears twice"},
+		{"key twice", `{"limit":"api","key":"u","key":"v"}`, 400, "bad-field", "key", "key appears twice"},
 		{"cost twice, once escaped", `{"limit":"api","key":"u","cost":1,"\u0063ost":2}`, 400, "bad-field", "cost",
-			"cost is there twice"},
+			"cost appears twice"},
 		{"no limit", `{"key":"u"}`, 400, "bad-field", "limit", "limit is missing"},
 		{"no key", `{"limit":"api"}`, 400, "bad-field", "key", "key is missing"},
 		{"nothing", `{}`, 400, "bad-field", "limit", "limit is missing"},
@@ -238,7 +238,7 @@ func batchKeepsGoodItems(t *testing.T) {
 			`"reset_after_ms":12000,"mode":"hybrid","source":"local"}`,
 		8: `{"allowed":false,"limit":"api","key":"u","cost":12,"remaining":9,"retry_after_ms":null,` +
 			`"reset_after_ms":6000,"mode":"hybrid","source":"local","reason":"the cost 12 exceeds the burst 10; ` +
-			`it is never possible"}`,
+			`the request can never pass"}`,
 		9: `{"allowed":true,"limit":"api","key":"u","cost":0,"remaining":9,"retry_after_ms":0,"reset_after_ms":6000,` +
 			`"mode":"hybrid","source":"local"}`,
 	} {
@@ -253,7 +253,7 @@ func batchKeepsGoodItems(t *testing.T) {
 		{1, 404, "unknown-limit", "limit", "this node knows api"},
 		{2, 400, "bad-field", "cost", "must not be negative"},
 		{3, 400, "bad-body", "", "must be a JSON object"},
-		{5, 400, "bad-field", "limit", "there twice"},
+		{5, 400, "bad-field", "limit", "appears twice"},
 		{6, 400, "bad-field", "key", "must not be empty"},
 		{7, 400, "bad-field", "key", "a string or an array of strings"},
 	} {
@@ -276,7 +276,7 @@ func TestBadBatchesAreRefusedAsAWhole(t *testing.T) {
 		{"no takes", `{}`, 400, "bad-field", "takes", "takes is missing"},
 		{"takes an object", `{"takes":` + good + `}`, 400, "bad-field", "takes", "must be an array"},
 		{"takes null", `{"takes":null}`, 400, "bad-field", "takes", "must be an array"},
-		{"takes twice", `{"takes":[` + good + `],"takes":[]}`, 400, "bad-field", "takes", "there twice"},
+		{"takes twice", `{"takes":[` + good + `],"takes":[]}`, 400, "bad-field", "takes", "appears twice"},
 		{"unknown field", `{"takes":[` + good + `],"atomic":true}`, 400, "bad-field", "atomic",
 			"the only field is takes"},
 		{"too many", `{"takes":[` + strings.Repeat(good+",", 1000) + good + `]}`, 400, "bad-field", "takes",

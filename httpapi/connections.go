@@ -115,7 +115,7 @@ func (l *Listener) admit(c net.Conn) net.Conn {
 
 func (l *Listener) warn(of string, most int, c net.Conn) {
 	if l.full.comes(time.Now()) {
-		l.log.Warn("connections are refused, as there are as many as may be", "of", of, "most", most, "peer",
+		l.log.Warn("connections are refused, because too many are open", "of", of, "most", most, "peer",
 			c.RemoteAddr().String())
 	}
 }

@@ -135,7 +135,8 @@ func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scr
 					"use a new key for a new request.",
 			}
 		case crowded:
-			p := undecided("Too many requests with an Idempotency-Key are in flight; try again, or send it without.")
+			p := undecided(
+				"Too many requests with an Idempotency-Key are in flight; try again, or leave the header out.")
 			return answer{}, p
 		}
 		select {
@@ -156,7 +157,7 @@ func (h *Handler) lead(r *http.Request, e *repeat, decide decider, s *scratch, d
 		now := time.Since(h.start)
 		h.repeats.finish(now, e, kept)
 		if n := h.repeats.droppedEarly(now); n > 0 {
-			h.cfg.Logger.Warn("answers for repeats were forgotten before their minute was over; "+
+			h.cfg.Logger.Warn("stored answers were forgotten in less than a minute; "+
 				"raise the bounds for idempotency keys", "answers", n)
 		}
 	}()

@@ -54,7 +54,7 @@ func TestDecisionsByteForByte(t *testing.T) {
 			{"/v1/take?deny_status=403", `{"limit":"api","key":"u1","cost":21}`, 403,
 				`{"allowed":false,"limit":"api","key":"u1","cost":21,"remaining":18,"retry_after_ms":null,` +
 					`"reset_after_ms":1200,"mode":"hybrid","source":"local","reason":"the cost 21 exceeds the burst ` +
-					`20; it is never possible"}`,
+					`20; the request can never pass"}`,
 				[6]string{"", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/refund", `{"limit":"api","key":"u1","cost":1}`, 200,
 				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,` +
@@ -387,11 +387,12 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 	}{
 		{a.h.problemOf(jatah.ErrUnknownLimit, "x"), 404, "unknown-limit", "this node knows api"},
 		{a.h.problemOf(jatah.ErrClosed, "removed"), 404, "unknown-limit", `"removed"`},
-		{a.h.problemOf(fmt.Errorf("now: %w", jatah.ErrOverflow), "api"), 503, "undecided", "raise the bound on keys"},
+		{a.h.problemOf(fmt.Errorf("now: %w", jatah.ErrOverflow), "api"), 503, "undecided",
+			"raise max_keys or max_memory"},
 		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "undecided", "before it was decided"},
 		{a.h.problemOf(errors.New("odd"), "api"), 503, "undecided", "odd"},
 		{a.h.problemOf(errs.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
-		{ownerSilent(jatah.State{}), 503, "undecided", "look again."},
+		{ownerSilent(jatah.State{}), 503, "undecided", "did not answer; try again."},
 		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "undecided",
 			"1.235s ago: 7 tokens left"},
 		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},

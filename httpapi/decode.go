@@ -142,8 +142,8 @@ func (s *scanner) take(t *take, of *shape) {
 				s.fail(badField("permit", must))
 			}
 		case fieldTTL:
-			t.ttl = s.millis("ttl_ms", 1, "ttl_ms must be a whole number of milliseconds, of at least 1, "+
-				"or left out for the ttl of the limit.")
+			t.ttl = s.millis("ttl_ms", 1,
+				"ttl_ms must be a whole number of milliseconds, at least 1; leave it out to use the ttl of the limit.")
 		case fieldAgo:
 			t.ago = s.millis("ago_ms", 0, "ago_ms must be the whole milliseconds since the take.")
 		case fieldResetAfter:
@@ -159,7 +159,7 @@ func (s *scanner) take(t *take, of *shape) {
 		s.fail(badField("key", "key is missing; say whose usage is counted, for example a user or an address."))
 	case seen&fieldCost != 0 && seen&fieldRoute != 0:
 		s.fail(badField("route",
-			"cost and route are both there; send a cost, or the route whose cost the limit names."))
+			"cost and route are both set; send only one of them."))
 	}
 }
 
@@ -225,7 +225,7 @@ func (s *scanner) object(of *shape, value func(field int)) (seen int) {
 		case i < 0 || of.fields&(1<<i) == 0:
 			s.fail(badField(string(name), "There is no field %s; %s.", quote(string(name)), of.hint))
 		case seen&(1<<i) != 0:
-			s.fail(badField(string(name), "%s is there twice; send each field once.", string(name)))
+			s.fail(badField(string(name), "%s appears twice; send each field once.", string(name)))
 		case !s.accept(':'):
 			s.malformed(`":"`)
 		default:

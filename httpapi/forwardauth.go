@@ -78,7 +78,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	q, err := e.Describe(r.Context(), asked.method, asked.host, asked.target, r.RemoteAddr, r.Header)
 	if err != nil {
 		name := askedTarget[0]
-		writeProblem(w, asked.denial(name, "%s is %s, which is no path with a query.", name, quote(asked.target)))
+		writeProblem(w, asked.denial(name, "%s is %s, which is not a path with a query.", name, quote(asked.target)))
 		return
 	}
 	q.Only(asked.rules...)
@@ -96,14 +96,14 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 // would silently give all its visitors one key.
 func (h *Handler) untrusted(w http.ResponseWriter, r *http.Request) {
 	if h.strange.comes(time.Now()) {
-		h.cfg.Logger.Warn("forward auth asked by a peer that is not trusted: if it is a proxy of yours, "+
+		h.cfg.Logger.Warn("forward auth was called by a peer that is not trusted: if it is a proxy of yours, "+
 			"add it to trusted_proxies", "peer", r.RemoteAddr)
 	}
 	// Proxies would take 401 or 403 for a denial.
 	writeProblem(w, &problem{
 		slug: "untrusted-proxy", status: http.StatusBadRequest,
-		detail: "Nobody but a trusted proxy may ask by forward auth: add the address of the proxy, " +
-			"which is in the log of this node, to trusted_proxies.",
+		detail: "Only a trusted proxy may use forward auth: add the proxy's address to trusted_proxies. " +
+			"The log of this node shows the address.",
 	})
 }
 
@@ -132,7 +132,7 @@ func readQuestion(e *edge.Edge, r *http.Request) (q question, p *problem) {
 	}
 	for _, names := range [...][]string{askedMethod, askedTarget} {
 		if !hasAny(r, names) {
-			return q, badQuestion(names[0], "%s is missing: let the proxy say which request it asks about, by %s.",
+			return q, badQuestion(names[0], "%s is missing: let the proxy describe the original request in %s.",
 				names[0], strings.Join(names, " or "))
 		}
 	}

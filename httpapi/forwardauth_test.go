@@ -163,7 +163,7 @@ func TestAQuestionThatIsNotClearIsNotAnswered(t *testing.T) {
 		name, field, sentence string
 		head                  []string
 	}{
-		{"no path", "X-Forwarded-Uri", "is missing: let the proxy say which request",
+		{"no path", "X-Forwarded-Uri", "is missing: let the proxy describe the original request",
 			[]string{"X-Forwarded-Method", "GET"}},
 		{"no method", "X-Forwarded-Method", "is missing", []string{"X-Forwarded-Uri", "/"}},
 		{"two paths", "X-Original-Uri", `X-Forwarded-Uri says "/planted" and X-Original-Uri says "/true": ` +
@@ -171,7 +171,7 @@ func TestAQuestionThatIsNotClearIsNotAnswered(t *testing.T) {
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/planted", "X-Original-Uri", "/true"}},
 		{"two lines", "X-Forwarded-Method", `X-Forwarded-Method says "GET" and X-Forwarded-Method says "POST"`,
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/"}},
-		{"no path with a query", "X-Forwarded-Uri", `X-Forwarded-Uri is "%zz", which is no path`,
+		{"not a path with a query", "X-Forwarded-Uri", `X-Forwarded-Uri is "%zz", which is not a path`,
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "%zz"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -196,7 +196,7 @@ func TestNobodyButATrustedProxyIsBelieved(t *testing.T) {
 		w := httptest.NewRecorder()
 		a.h.ServeHTTP(w, r)
 		wantProblem(t, w, 400, "untrusted-proxy", "",
-			"add the address of the proxy, which is in the log of this node, to trusted_proxies")
+			"add the proxy's address to trusted_proxies. The log of this node shows the address")
 	}
 	if got := strings.Count(log.String(), "192.0.2.2:4000"); got != 1 {
 		t.Errorf("the peer is logged %d times: %s", got, &log)

@@ -149,7 +149,8 @@ func readPenalties(r *http.Request) (q penaltyQuestion, p *problem) {
 		}
 		n, err := strconv.Atoi(given)
 		if err != nil || n < 1 || n > maxPenalties {
-			return q, badQuery("n", "n must be a whole number from 1 to %d, how many keys to list.", maxPenalties)
+			return q,
+				badQuery("n", "n must be a whole number from 1 to %d. It is the number of keys to list.", maxPenalties)
 		}
 		q.N = n
 	}
@@ -165,7 +166,7 @@ func (h *Handler) liftPenalty(w http.ResponseWriter, r *http.Request) {
 	}
 	rule, p := oneOf(query, "rule")
 	if p == nil && len(query["key"]) == 0 {
-		p = badQuery("key", "key is missing; add &key=... to the address, several times for an array.")
+		p = badQuery("key", "key is missing; add &key=... to the URL, and repeat it for each part of an array.")
 	}
 	if p != nil {
 		writeProblem(w, p)

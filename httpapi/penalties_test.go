@@ -104,7 +104,7 @@ func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
 		{"GET", "?key=x", "key", "There is no parameter \"key\"; this call knows rule, n."},
 		{"DELETE", "?key=x", "rule", "rule is missing"},
 		{"DELETE", "?rule=x", "key", "key is missing"},
-		{"DELETE", "?rule=x&rule=y&key=z", "rule", "rule is there 2 times"},
+		{"DELETE", "?rule=x&rule=y&key=z", "rule", "rule appears 2 times"},
 	} {
 		wantProblem(t, a.call(c.method, "/v1/penalties"+c.query, ""), 400, "bad-query", c.field, c.sentence)
 	}

@@ -25,8 +25,9 @@ func underPlan(l *jatah.Limiter, name string) (*jatah.Limiter, *problem) {
 	names := slices.Sorted(maps.Keys(d.Plans))
 	switch {
 	case len(names) == 0:
-		return nil, unknownPlan("The limit %s has no plan %s, and no other; leave plan out, or define it.",
-			quote(d.Name), quote(name))
+		return nil,
+			unknownPlan("The limit %s has no plan %s. It has no plans at all; leave plan out, or define the plan.",
+				quote(d.Name), quote(name))
 	case len(names) > knownLimits:
 		names = append(names[:knownLimits], fmt.Sprintf("and %d more", len(names)-knownLimits))
 	}

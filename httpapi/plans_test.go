@@ -42,16 +42,19 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 					`"reset_after_ms":120000,` + local + `}`, `"api";q=4;w=60`, `"api";r=0;t=120`, "4"},
 			{"take", `{"limit":"api","key":"v","cost":5}`, 429,
 				`{"allowed":false,"limit":"api","key":"v","cost":5,"remaining":4,"retry_after_ms":null,` +
-					`"reset_after_ms":0,` + local + `,"reason":"the cost 5 exceeds the burst 4; it is never possible"}`,
+					`"reset_after_ms":0,` + local +
+					`,"reason":"the cost 5 exceeds the burst 4; the request can never pass"}`,
 				`"api";q=4;w=60`, `"api";r=4`, "4"},
 			{"take", `{"limit":"api","key":"v","cost":3,"plan":"slow"}`, 429,
 				`{"allowed":false,"limit":"api","key":"v","plan":"slow","cost":3,"remaining":2,"retry_after_ms":null,` +
-					`"reset_after_ms":0,` + local + `,"reason":"the cost 3 exceeds the burst 2; it is never possible"}`,
+					`"reset_after_ms":0,` + local +
+					`,"reason":"the cost 3 exceeds the burst 2; the request can never pass"}`,
 				`"api";q=2;w=180`, `"api";r=2`, "2"},
 			// Costs belong to the limit, even if only a plan lets them pass.
 			{"take", `{"limit":"api","key":"v","route":"/export"}`, 429,
 				`{"allowed":false,"limit":"api","key":"v","cost":6,"remaining":4,"retry_after_ms":null,` +
-					`"reset_after_ms":0,` + local + `,"reason":"the cost 6 exceeds the burst 4; it is never possible"}`,
+					`"reset_after_ms":0,` + local +
+					`,"reason":"the cost 6 exceeds the burst 4; the request can never pass"}`,
 				`"api";q=4;w=60`, `"api";r=4`, "4"},
 			{"take", `{"limit":"api","key":"v","route":"/export","plan":"big"}`, 200,
 				`{"allowed":true,"limit":"api","key":"v","plan":"big","cost":6,"remaining":2,"retry_after_ms":0,` +
@@ -116,7 +119,7 @@ func TestUnknownPlansAreRefusedAndTakeNothing(t *testing.T) {
 	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&plan=gold", ""), 400, "unknown-plan", "plan", says)
 	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&plan=", ""), 400, "bad-query", "plan", "plan is missing")
 	wantProblem(t, a.take(`{"limit":"plain","key":"u","plan":"big"}`), 400, "unknown-plan", "plan",
-		`The limit "plain" has no plan "big", and no other`)
+		`The limit "plain" has no plan "big". It has no plans at all`)
 	for _, own := range []string{"prefix:in:", "key:x"} { // what overrides are called within
 		wantProblem(t, a.take(`{"limit":"api","key":"u","plan":"`+own+`"}`), 400, "unknown-plan", "plan",
 			"it has big, slow")
@@ -124,7 +127,7 @@ func TestUnknownPlansAreRefusedAndTakeNothing(t *testing.T) {
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plan":7}`), 400, "bad-field", "plan", "must be a string")
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plan":null}`), 400, "bad-field", "plan", "must be a string")
 	wantProblem(t, a.take(`{"plan":"big","limit":"api","key":"u","plan":"big"}`), 400, "bad-field", "plan",
-		"is there twice")
+		"appears twice")
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plam":"big"}`), 400, "bad-field", "plam", "and plan.")
 	if got := a.remaining("api", "u"); got != 4 {
 		t.Errorf("remaining %d, want 4", got)

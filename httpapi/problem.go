@@ -75,7 +75,8 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			quote(limit))
 	case errors.Is(err, errs.ErrTTL):
 		return badField("ttl_ms",
-			"ttl_ms must be more than 0 and at most the ttl of the limit; leave it out for that, and renew.")
+			"ttl_ms must be more than 0 and at most the ttl of the limit. Leave it out to use that ttl, "+
+				"and renew the permit to hold it longer.")
 	case errors.Is(err, jatah.ErrPermit):
 		return &problem{slug: "unknown-permit", status: http.StatusNotFound, field: "permit",
 			detail: "There is no such permit for this limit and key: it was released, or has expired, " +
@@ -90,8 +91,8 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		p.reason = "no-owner"
 		return p
 	case errors.Is(err, jatah.ErrOverflow):
-		return undecided("The memory for keys is full and no key can be forgotten yet; raise the bound on keys, " +
-			"or the rate so that they fill sooner.")
+		return undecided("The memory for keys is full and no key can be forgotten yet; raise max_keys or max_memory, " +
+			"or raise the rate so that keys refill sooner.")
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return undecided("The request ended before it was decided.")
 	}
@@ -107,7 +108,7 @@ func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.covers(l) })
 	p := unknownAmong(name, limits)
 	if len(limits) == 0 {
-		p.detail = fmt.Sprintf("No limit is named %s, nor is there another one that this token is for.", quote(name))
+		p.detail = fmt.Sprintf("No limit is named %s, and none of this token's limits exists.", quote(name))
 	}
 	return p
 }
@@ -116,7 +117,7 @@ func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 func (h *Handler) unknownLimit(name string) *problem {
 	switch _, err := h.node.Resolve(name); {
 	case errors.Is(err, jatah.ErrLimit):
-		return badField("limit", "%s is no valid limit: %s.", quote(name), definition.Verdict(err, name))
+		return badField("limit", "%s is not a valid limit: %s.", quote(name), definition.Verdict(err, name))
 	case errors.Is(err, errs.ErrTooManyInline):
 		return undecided("There is no room for the limit %s: %s.", quote(name), definition.Plain(err))
 	}

@@ -103,7 +103,7 @@ func withoutAddress(v definition.Value, name string) (definition.Value, *problem
 		case "name":
 			if named = true; m.Value.Shape != definition.String || m.Value.Text != name {
 				return v, badField("name",
-					"name is %s, and the address names %s; make them the same, or leave name out.", m.Value.Describe(),
+					"name is %s, but the URL names %s; make them the same, or leave name out.", m.Value.Describe(),
 					quote(name))
 			}
 		case "origin":
@@ -184,16 +184,18 @@ func publishProblem(err error, name string) *problem {
 			quote(name), strings.TrimPrefix(err.Error(), errs.ErrParent.Error()+": "))
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return conflict("changed-meanwhile",
-			"The limit %s was removed at another node at this moment; look at it and send it again.", quote(name))
+			"The limit %s was removed at another node at the same time; send it again if you still need it.",
+			quote(name))
 	case errors.Is(err, errs.ErrNotSaved):
 		return &problem{slug: "not-saved", status: http.StatusInsufficientStorage,
 			detail: "Nothing was changed, because this node could not save the change (" + definition.Plain(err) +
 				"). Make room in its state_dir, or ask another node."}
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
-			detail: "There is no room for it: " + strings.TrimPrefix(err.Error(), errs.ErrFull.Error()+": ") + "."}
+			detail: "There is no room for the limit: " + strings.TrimPrefix(err.Error(),
+				errs.ErrFull.Error()+": ") + "."}
 	case errors.Is(err, jatah.ErrLimit): // the limit alone is valid
-		return badField("parent", "The limit does not go with the others: %s.", text)
+		return badField("parent", "The limit conflicts with other limits: %s.", text)
 	case errors.Is(err, jatah.ErrClosed):
 		return undecided("This node is shutting down; ask another one.")
 	}

@@ -82,12 +82,12 @@ func neverReason(l *jatah.Limit, cost int64) string {
 	case cost > most:
 		word := "burst"
 		if len(l.Rates) > 0 || burstOf(*l) == nil {
-			word = "most that can pass at once,"
+			word = "capacity"
 		}
-		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the " + word + " " + strconv.FormatInt(most,
-			10) + "; it is never possible"
+		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the " + word + " " +
+			strconv.FormatInt(most, 10) + "; the request can never pass"
 	}
-	return "no wait helps"
+	return "waiting will not help"
 }
 
 func appendMillis(b []byte, d time.Duration) []byte { return fields.AppendMillis(b, d) }

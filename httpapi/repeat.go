@@ -193,7 +193,7 @@ func repeatKey(head http.Header) (key string, ok bool, p *problem) {
 
 func badRepeatKey() *problem {
 	p := badField("Idempotency-Key",
-		"Idempotency-Key must be there once and have 1 to %d bytes; a random UUID per request does well.", repeatKeyMax)
+		"Idempotency-Key must appear once and have 1 to %d bytes; use a random UUID for each request.", repeatKeyMax)
 	p.slug = "bad-idempotency-key"
 	return p
 }

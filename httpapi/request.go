@@ -107,9 +107,9 @@ func readQuery(r *http.Request, known ...string) (url.Values, *problem) {
 func oneOf(query url.Values, name string) (string, *problem) {
 	switch v := query[name]; {
 	case len(v) == 0 || v[0] == "":
-		return "", badQuery(name, "%s is missing; add ?%s=... to the address.", name, name)
+		return "", badQuery(name, "%s is missing; add ?%s=... to the URL.", name, name)
 	case len(v) > 1:
-		return "", badQuery(name, "%s is there %d times; send it once.", name, len(v))
+		return "", badQuery(name, "%s appears %d times; send it once.", name, len(v))
 	default:
 		return v[0], nil
 	}

@@ -24,12 +24,11 @@ func TestTakeAllByteForByte(t *testing.T) {
 			limit       string // RateLimit
 		}{
 			{"", `{"takes":[{"limit":"five","key":"u","cost":4},{"limit":"three","key":["a", "b"],"cost":4}]}`, 429,
-				`{"allowed":false,"violated":["three"],"results":[` +
-					`{"allowed":true,"limit":"five","key":"u","cost":4,"remaining":5,"retry_after_ms":0,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local"},` +
+				`{"allowed":false,"violated":["three"],"results":[{"allowed":true,"limit":"five","key":"u","cost":4,` +
+					`"remaining":5,"retry_after_ms":0,"reset_after_ms":0,"mode":"hybrid","source":"local"},` +
 					`{"allowed":false,"limit":"three","key":["a","b"],"cost":4,"remaining":3,"retry_after_ms":null,` +
 					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"the cost 4 exceeds the burst 3; ` +
-					`it is never possible"}]}`,
+					`the request can never pass"}]}`,
 				"", `"three";r=3`},
 			{"", `{"takes":[{"limit":"five","key":"u","cost":2},{"limit":"three","key":"u","cost":2}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[` +
@@ -56,7 +55,7 @@ func TestTakeAllByteForByte(t *testing.T) {
 			{"", `{"takes":[{"limit":"child","key":"u","cost":7}]}`, 429,
 				`{"allowed":false,"violated":["total"],"results":[` +
 					`{"allowed":false,"limit":"child","key":"u","cost":7,"remaining":6,"retry_after_ms":null,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"no wait helps"}]}`,
+					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"waiting will not help"}]}`,
 				"", `"child";r=6`},
 		} {
 			w := a.call("POST", "/v1/take-all"+step.query, step.body)

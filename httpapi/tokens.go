@@ -80,12 +80,13 @@ type Token struct {
 func DigestToken(token string) ([sha256.Size]byte, error) {
 	switch {
 	case len(token) < MinToken:
-		return [sha256.Size]byte{}, fmt.Errorf("%w: it has %d characters, "+
-			"and %d are needed so that nobody guesses it (make one with: openssl rand -hex 32)", ErrToken, len(token),
+		return [sha256.Size]byte{}, fmt.Errorf(
+			"%w: it has %d characters, but needs %d to be hard to guess (make one with: openssl rand -hex 32)",
+			ErrToken, len(token),
 			MinToken)
 	case len(token) > MaxToken:
 		return [sha256.Size]byte{},
-			fmt.Errorf("%w: it has %d characters, and at most %d go into a header", ErrToken, len(token), MaxToken)
+			fmt.Errorf("%w: it has %d characters, but at most %d fit into a header", ErrToken, len(token), MaxToken)
 	case strings.ContainsFunc(token, func(r rune) bool { return !tokenRune(r) }):
 		return [sha256.Size]byte{},
 			fmt.Errorf("%w: it has other characters than letters, digits and -._~+/= (make one with: "+
@@ -111,25 +112,25 @@ type Tokens struct {
 func NewTokens(all ...Token) (*Tokens, error) {
 	switch {
 	case len(all) == 0:
-		return nil, fmt.Errorf("%w: there are none, so that nobody could call", ErrToken)
+		return nil, fmt.Errorf("%w: the list is empty, so nobody could call", ErrToken)
 	case len(all) > MaxTokens:
-		return nil, fmt.Errorf("%w: there are %d, and at most %d may be", ErrToken, len(all), MaxTokens)
+		return nil, fmt.Errorf("%w: there are %d, but at most %d are allowed", ErrToken, len(all), MaxTokens)
 	}
 	t := &Tokens{}
 	for _, one := range all {
 		switch same := slices.IndexFunc(t.all,
 			func(o Token) bool { return o.Name == one.Name || o.Digest == one.Digest }); {
 		case one.Name == "":
-			return nil, fmt.Errorf("%w: one has no name", ErrToken)
+			return nil, fmt.Errorf("%w: a token has no name", ErrToken)
 		case one.Roles == 0 || one.Roles > RoleTake|RoleRead|RoleAdmin:
 			return nil, fmt.Errorf("%w: %q has no role; give it take, read or admin", ErrToken, one.Name)
 		case len(one.Limits) > 0 && one.Roles != RoleTake:
-			return nil, fmt.Errorf("%w: %q is for some limits only, which a token can be whose only role is take",
+			return nil, fmt.Errorf("%w: %q is restricted to some limits, so its only role must be take",
 				ErrToken, one.Name)
 		case slices.Contains(one.Limits, ""):
 			return nil, fmt.Errorf("%w: %q has a limit without a name", ErrToken, one.Name)
 		case same >= 0 && t.all[same].Name == one.Name:
-			return nil, fmt.Errorf("%w: two are named %q", ErrToken, one.Name)
+			return nil, fmt.Errorf("%w: two tokens are named %q", ErrToken, one.Name)
 		case same >= 0:
 			return nil, fmt.Errorf("%w: %q and %q are the same secret; make another one", ErrToken, t.all[same].Name,
 				one.Name)

@@ -80,8 +80,9 @@ func readTop(r *http.Request) (limit string, n int, p *problem) {
 	}
 	n, err := strconv.Atoi(given)
 	if err != nil || n < 1 || n > inspect.MaxTop {
-		return "", 0, badQuery("n", "n must be a whole number from 1 to %d, how many keys to list of each limit.",
-			inspect.MaxTop)
+		return "", 0,
+			badQuery("n", "n must be a whole number from 1 to %d. It is the number of keys to list for each limit.",
+				inspect.MaxTop)
 	}
 	return limit, n, nil
 }

@@ -77,12 +77,14 @@ func TestTopIsRefused(t *testing.T) {
 		status                       int
 	}{
 		{"?limit=none", "unknown-limit", "limit", `No limit is named "none"; this node knows api.`, 404},
-		{"?n=0", "bad-query", "n", "n must be a whole number from 1 to 100, how many keys to list of each limit.", 400},
+		{"?n=0", "bad-query", "n",
+			"n must be a whole number from 1 to 100. It is the number of keys to list for each limit.", 400},
 		{"?n=101", "bad-query", "n",
-			"n must be a whole number from 1 to 100, how many keys to list of each limit.", 400},
-		{"?n=x", "bad-query", "n", "n must be a whole number from 1 to 100, how many keys to list of each limit.", 400},
-		{"?n=1&n=2", "bad-query", "n", "n is there 2 times; send it once.", 400},
-		{"?limit=a&limit=b", "bad-query", "limit", "limit is there 2 times; send it once.", 400},
+			"n must be a whole number from 1 to 100. It is the number of keys to list for each limit.", 400},
+		{"?n=x", "bad-query", "n",
+			"n must be a whole number from 1 to 100. It is the number of keys to list for each limit.", 400},
+		{"?n=1&n=2", "bad-query", "n", "n appears 2 times; send it once.", 400},
+		{"?limit=a&limit=b", "bad-query", "limit", "limit appears 2 times; send it once.", 400},
 		{"?key=a", "bad-query", "key", `There is no parameter "key"; this call knows limit, n.`, 400},
 	} {
 		t.Run(c.query, func(t *testing.T) {

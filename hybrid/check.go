@@ -55,7 +55,7 @@ func check(s, old *Spec, after func(name string) *Spec) error {
 // checkChange refuses what a limit in use cannot become: permits are not tokens.
 func checkChange(old, next *Spec) error {
 	if old.permits() != next.permits() {
-		return fmt.Errorf("%w %q: it cannot become concurrency, or stop being it, while it is in use; "+
+		return fmt.Errorf("%w %q: the algorithm cannot change to or from concurrency while the limit is in use; "+
 			"remove it first, or give the new one another name", ErrSpec, next.Name)
 	}
 	return nil

@@ -106,8 +106,8 @@ func (e *Engine) tickMemory(now int64) {
 	case !o.logged && now-o.loggedAt >= int64(time.Minute):
 		o.logged, o.loggedAt = true, now
 		m := e.Memory()
-		e.cfg.Logger.Warn("no room for new keys: all that are kept have been used and are not full again; "+
-			"raise max_keys or max_memory, or see what sends so many keys", "overflow", e.cfg.Overflow.String(),
+		e.cfg.Logger.Warn("no room for new keys: no stored key has refilled yet; raise max_keys or max_memory, "+
+			"or find the client that sends so many keys", "overflow", e.cfg.Overflow.String(),
 			"keys", m.Keys, "max_keys", m.MaxKeys, "bytes", m.Used, "max_memory", m.Limit)
 	}
 }

@@ -150,7 +150,8 @@ func (l *Limit) permitRequest(key, id string, op owner.Op, ttl time.Duration) (*
 	case !r.def.Permits:
 		r.result.Err = fmt.Errorf("%w: %q", ErrNotConcurrency, s.Name)
 	case ttl < 0 || ttl > s.TTL:
-		r.result.Err = fmt.Errorf("%w: %v; ask for more than 0 and at most the %v of the limit, and renew",
+		r.result.Err = fmt.Errorf(
+			"%w: %v; ask for more than 0 and at most the %v of the limit, and renew the permit to hold it longer",
 			ErrTTL, ttl, s.TTL)
 	default:
 		r.Permit, r.N = number(id), int64(min(cmp.Or(ttl, s.TTL), bucket.Never/2))

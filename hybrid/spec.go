@@ -85,9 +85,9 @@ func (s Spec) Validate() error {
 	case int(s.Fallback) >= len(fallbackNames):
 		return bad("fallback %d does not exist", s.Fallback)
 	case !(s.Overshoot >= 0 && s.Overshoot <= 1):
-		return bad("overshoot is %v; it is a part of the burst, from 0 to 1", s.Overshoot)
+		return bad("overshoot is %v; it must be a fraction of the burst, from 0 to 1", s.Overshoot)
 	case s.TTL != 0 && !s.permits():
-		return bad("ttl is %v; only permits of concurrency have one, leave it out", s.TTL)
+		return bad("ttl is %v; only the algorithm concurrency has a ttl, so leave it out", s.TTL)
 	}
 	switch rule, err := s.Compile(); {
 	case err != nil:

@@ -98,8 +98,8 @@ func (l *Limit) tickStats(now int64) {
 	l.stats.refused.Tick(now)
 	if def := l.def.Load(); !l.stats.warned && def.Rule.Coalesced() > 0 {
 		l.stats.warned = true
-		l.e.cfg.Logger.Warn("a key used more of a sliding_log than it remembers: neighbours are merged, "+
-			"so that usage ages late, never early; raise max_log, or choose sliding_window", "limit", def.Limit)
+		l.e.cfg.Logger.Warn("the sliding_log of a key is full: entries are merged, "+
+			"so usage may expire late but never early; raise max_log, or choose sliding_window", "limit", def.Limit)
 	}
 }
 

@@ -158,7 +158,8 @@ func TestBadLinesOfLogs(t *testing.T) {
 		"fatal error: concurrent map writes":            true,
 		"WARNING: DATA RACE":                            true,
 		`level=INFO msg="a key called panic: is usual"`: false,
-		`level=ERROR msg="the state file cannot be used; it is set aside, and keys start as if there were none"`: true,
+		`level=ERROR msg="the state file cannot be used; it is set aside, ` +
+			`and keys start without their saved usage"`: true,
 		`level=ERROR msg="state not written"`: false,
 	} {
 		if badLine.MatchString(line) != bad {

@@ -47,7 +47,7 @@ func advice(cfg config.Config) []string {
 		all = append(all, "no tokens_file: whoever reaches "+cfg.HTTP+
 			" may take and read; admin calls are answered on this machine only")
 	case cfg.Tokens != nil && cfg.TLS == nil:
-		all = append(all, "tokens without tls: they cross the network of "+cfg.HTTP+" in the clear")
+		all = append(all, "tokens without tls: clients send their tokens to "+cfg.HTTP+" in the clear")
 	}
 	return all
 }
@@ -97,14 +97,14 @@ func newAccessMetrics(ln *httpapi.Listener, api func() *httpapi.Handler) *access
 	}
 	return &accessMetrics{ln: ln, api: api,
 		open:     def("connections", "Connections of the HTTP API that are open now."),
-		accepted: def("connections_accepted_total", "Connections that were let in."),
+		accepted: def("connections_accepted_total", "Connections that were accepted."),
 		refused: def("connections_refused_total",
-			"Connections that were closed at once, because of all that are open or of those from one address.",
+			"Connections that were closed at once, because too many were open in total or from one address.",
 			"bound"),
-		denied: def("calls_refused_total", "Calls that were refused: without a token (missing), "+
-			"with one that is none (unknown), without the role or for other limits (forbidden), "+
-			"admin calls from elsewhere where there are no tokens (not_local), "+
-			"calls that a page of another site sent (cross_site).", "reason"),
+		denied: def("calls_refused_total",
+			"Refused calls, by reason: no token (missing), wrong token (unknown), wrong role or limit (forbidden), "+
+				"remote admin call without tokens_file (not_local), sent by a page of another site (cross_site).",
+			"reason"),
 	}
 }
 

@@ -24,7 +24,7 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 	old.waitReady()
 	apart := startServer(t, "--node", "n2", "--bind", place, "--secret-file", filepath.Join(dir, "ba"),
 		"--limit", "api=10/s")
-	entry := apart.waitLog("starting again, to join the cluster that was there before")
+	entry := apart.waitLog("starting again, to join the older cluster")
 	if entry["member"] != "n1" || entry["address"] != old.bind {
 		t.Errorf("%v", entry)
 	}
@@ -60,7 +60,7 @@ func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 	apart.waitLog("secrets changed")
 	between := startServer(t, "--node", "n3", "--bind", "127.0.0.1:0", "--join", old.bind+","+apart.bind,
 		"--secret-file", write("between", c), "--limit", "api=10/s")
-	apart.waitLog("starting again, to join the cluster that was there before")
+	apart.waitLog("starting again, to join the older cluster")
 	wait(t, "three members being seen", func() bool { return len(old.members("alive")) == 3 })
 	terminate(t, between)
 	terminate(t, apart)

@@ -43,7 +43,7 @@ func (a *api) register(flags *flagSet) {
 	flags.StringVar(&a.tokenFile, "token-file", "",
 		"a `file` with the token to send; or JATAH_TOKEN_FILE, or the token itself in JATAH_TOKEN")
 	flags.StringVar(&a.ca, "ca", "",
-		"a `file` with the authorities of the node's certificate, in PEM; or JATAH_CA (default those of the system)")
+		"a `file` with the CA certificates that verify the node, in PEM; or JATAH_CA (default the system's CAs)")
 	flags.StringVar(&a.cert, "cert", "", "a `file` with a client certificate, in PEM; or JATAH_CERT")
 	flags.StringVar(&a.key, "key", "", "a `file` with the client certificate's key; or JATAH_KEY")
 	flags.parsed = append(flags.parsed, a.complete)
@@ -87,7 +87,7 @@ func (a *api) dial() (err error) {
 	}
 	text := strings.TrimPrefix(err.Error(), client.ErrConfig.Error()+": ")
 	for _, words := range [][2]string{
-		{"Token and TokenFile are both there", "JATAH_TOKEN and JATAH_TOKEN_FILE are both there"},
+		{"Token and TokenFile are both set", "JATAH_TOKEN and JATAH_TOKEN_FILE are both set"},
 		{"Addrs: ", "--addr: "}, {"TokenFile: ", "--token-file: "}, {"Token ", "JATAH_TOKEN "},
 		{"CAFile: ", "--ca: "}, {"CertFile and KeyFile: ", "--cert and --key: "},
 	} {
@@ -122,10 +122,10 @@ func (a *api) advise(p *client.Problem) error {
 	err := plain(p)
 	switch {
 	case p.Status == http.StatusUnauthorized && a.token == "" && a.tokenFile == "":
-		return fmt.Errorf("%w; name a file with a token by --token-file or JATAH_TOKEN_FILE", err)
+		return fmt.Errorf("%w; give a token with --token-file or JATAH_TOKEN_FILE", err)
 	case p.Status == http.StatusBadRequest &&
 		strings.HasPrefix(p.Detail, "Client sent an HTTP request to an HTTPS server"):
-		return fmt.Errorf("%s answers by TLS only: write https:// in --addr", a.base)
+		return fmt.Errorf("%s requires TLS: write https:// in --addr", a.base)
 	}
 	return err
 }
@@ -140,20 +140,24 @@ func (a *api) unanswered(err error) error {
 	var record tls.RecordHeaderError
 	switch text := err.Error(); {
 	case errors.As(err, &unknown):
-		return answered{fmt.Errorf("%w; name a file with the authority that signed it by --ca", plain(err))}
+		return answered{fmt.Errorf("%w; give the certificate of its CA with --ca", plain(err))}
 	case errors.As(err, &name):
-		return answered{fmt.Errorf("%w; ask by a name that the certificate has", plain(err))}
+		return answered{fmt.Errorf("%w; use a host name that the certificate lists", plain(err))}
 	case errors.As(err, &record), strings.Contains(text, "server gave HTTP response to HTTPS client"):
-		return answered{fmt.Errorf("%s does not answer by TLS: write http:// in --addr", a.base)}
+		return answered{fmt.Errorf("%s does not use TLS: write http:// in --addr", a.base)}
 	case strings.Contains(text, "client conn could not be established"), // the node closed before the request
 		// Or during it.
 		strings.HasPrefix(a.base, "https://") && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)):
-		return answered{fmt.Errorf("%w; if the node wants a certificate of those who ask (client_ca_file), "+
-			"name one by --cert and --key", plain(err))}
+		return answered{
+			fmt.Errorf("%w; if the node requires a client certificate (client_ca_file), give one with --cert and --key",
+				plain(err)),
+		}
 	case strings.Contains(text, "certificate required"), strings.Contains(text, "bad certificate"),
 		strings.Contains(text, "unknown certificate authority"):
-		return answered{fmt.Errorf("%w; the node wants a certificate that its client_ca_file has signed: "+
-			"name it by --cert and --key", plain(err))}
+		return answered{
+			fmt.Errorf("%w; the node requires a certificate signed by its client_ca_file: "+
+				"give one with --cert and --key", plain(err)),
+		}
 	}
 	return fmt.Errorf("%w; is the node running, and is --addr right?", plain(err))
 }
@@ -217,7 +221,7 @@ func sentence(d client.Decision) string {
 	case !d.Allowed && d.RetryAfter != client.Never:
 		fmt.Fprintf(&b, ", retry in %v", d.RetryAfter)
 	case !d.Allowed:
-		b.WriteString(", no wait helps")
+		b.WriteString(", waiting will not help")
 		if d.Reason != "" {
 			b.WriteString(": " + d.Reason)
 		}

@@ -20,7 +20,7 @@ func describeEdge(cfg config.Config) []string {
 	e := cfg.Edge
 	lines := []string{"edge: " + describeTrust(e)}
 	if e.FailOpen {
-		lines = append(lines, "  what cannot be decided passes")
+		lines = append(lines, "  undecided requests pass")
 	}
 	if len(e.Rules) == 0 {
 		lines = append(lines, "  no rules: every request passes")
@@ -34,7 +34,7 @@ func describeEdge(cfg config.Config) []string {
 
 func describeTrust(e *config.Edge) string {
 	if len(e.TrustedProxies) == 0 {
-		return "no proxy is trusted, so that nobody can ask by forward auth: name your proxies in trusted_proxies"
+		return "no proxy is trusted, so forward auth refuses every caller: name your proxies in trusted_proxies"
 	}
 	var proxies []string
 	for _, p := range e.TrustedProxies {
@@ -43,7 +43,7 @@ func describeTrust(e *config.Edge) string {
 	text := fmt.Sprintf("trusts %s; clients from %s, IPv6 by /%d", strings.Join(proxies, ", "),
 		cmp.Or(e.ClientHeader, "X-Forwarded-For"), cmp.Or(e.IPv6Prefix, 64))
 	if e.AccountHeader == "" {
-		return text + "; nobody is known by name"
+		return text + "; all requests are anonymous"
 	}
 	return text + "; accounts from " + e.AccountHeader
 }
@@ -80,12 +80,12 @@ func describeUses(r *config.EdgeRule, limits []jatah.Limit) string {
 		case i >= 0 && len(limits[i].Costs) > 0:
 			cost = "the cost of the path"
 		}
-		text := fmt.Sprintf("%s of %s by %s", cost, u.Limit, strings.Join(u.Key, " and "))
+		text := fmt.Sprintf("%s from limit %s per %s", cost, u.Limit, strings.Join(u.Key, " and "))
 		if u.Plan != "" {
 			text += ", plan " + u.Plan
 		}
 		if len(u.Candidates) > 0 {
-			text += ", beside it is measured " + strings.Join(u.Candidates, " and ")
+			text += ", compared with " + strings.Join(u.Candidates, " and ")
 		}
 		uses = append(uses, text)
 	}
@@ -94,11 +94,11 @@ func describeUses(r *config.EdgeRule, limits []jatah.Limit) string {
 		text += "; all or none"
 	}
 	if r.Soft != nil {
-		text += fmt.Sprintf("; from %g of a limit on with the header %s", r.Soft.From,
+		text += fmt.Sprintf("; above %g of a limit, sets the header %s", r.Soft.From,
 			cmp.Or(r.Soft.Header, edge.SoftHeader))
 	}
 	if r.Pause != nil {
-		text += "; who goes on when refused is paused, longer each time"
+		text += "; repeated refusals cause growing pauses"
 	}
 	if r.DryRun {
 		text += "; dry run"

@@ -89,11 +89,11 @@ func doctor(ctx context.Context, c console, args []string) error {
 		return cannotRun{err}
 	case errors.As(err, &there): // so its ports are in use, as they should be
 		v.Findings = append(v.Findings, problemOf("members",
-			"Say it by --token-file, --ca, --cert and --key, or --addr, and ask again.",
-			"The node at %s is there and did not say how it is: %v.", node.base, err))
+			"Check --token-file, --ca, --cert, --key and --addr, and try again.",
+			"The node at %s is running but did not report its health: %v.", node.base, err))
 	default:
 		v.Findings = append(v.Findings, noteOf("members", "Start it, and ask again.",
-			"No node answers at %s, so only the file and this machine were looked at.", node.base))
+			"No node answers at %s, so only the file and this machine were checked.", node.base))
 		if cfg != nil {
 			v.Findings = append(v.Findings, machineFindings(ctx, cfg)...)
 		}
@@ -113,7 +113,7 @@ func (v *visit) readConfig(path string, environ []string) (*config.Config, error
 		for line := range strings.Lines(err.Error()) {
 			if line = strings.TrimSpace(line); line != "" {
 				v.Findings = append(v.Findings,
-					problemOf("config", "Correct it; jatah check says the same.", "%s", line))
+					problemOf("config", "Correct the configuration, and verify it with jatah check.", "%s", line))
 			}
 		}
 		return nil, nil
@@ -128,11 +128,12 @@ func (v *visit) ask(ctx context.Context, node *api) error {
 	switch {
 	case status == http.StatusServiceUnavailable:
 		v.Findings = append(v.Findings, problemOf("members", "Wait until /readyz says 200, and ask again.",
-			"The node at %s cannot be asked yet, or no more: %v.", node.base, err))
+			"The node at %s is starting or stopping: %v.", node.base, err))
 		return nil
 	case status == http.StatusNotFound:
-		return answered{fmt.Errorf("the node at %s is of a version without a doctor: update it; "+
-			"or what answers there is no node", node.base)}
+		return answered{
+			fmt.Errorf("the server at %s does not support doctor: check the address, or update the node", node.base),
+		}
 	case err != nil && status != 0:
 		return answered{err}
 	case err != nil:
@@ -140,7 +141,7 @@ func (v *visit) ask(ctx context.Context, node *api) error {
 	}
 	var said visit
 	if err := json.Unmarshal(answer, &said); err != nil || said.Node == "" {
-		return answered{fmt.Errorf("the answer of %s is no diagnosis", node.base)}
+		return answered{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
 	}
 	v.Node, v.Answered, v.Missing = said.Node, append(v.Answered, said.Answered...), append(v.Missing, said.Missing...)
 	v.Findings = append(v.Findings, said.Findings...)

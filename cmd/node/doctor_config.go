@@ -49,7 +49,7 @@ func secretFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 	if cfg.Node.Insecure && len(cfg.Node.Secrets) == 0 {
 		all = append(all, problemOf("secret",
 			"Set cluster.secret_file (make the secret with: openssl rand -base64 32) and remove insecure.",
-			"cluster.insecure is set: who can send packets to %s can join, and read and change what is counted.",
+			"cluster.insecure is set: anyone who can send packets to %s can join, and read and change the counters.",
 			cfg.Node.Bind))
 	}
 	path, field := cfg.SecretFile, "cluster.secret_file"
@@ -63,9 +63,8 @@ func secretFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 	}
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && othersRead(info.Mode()) {
 		all = append(all, problemOf("secret",
-			fmt.Sprintf("Run: chmod o-rwx %s. Who may have read it before should not know the secret that counts: "+
-				"make another.", path),
-			"Every user of this machine can read %s, with the value of %s (its mode is %04o).", path, field,
+			fmt.Sprintf("Run: chmod o-rwx %s. If somebody may have read the file, replace the secret.", path),
+			"Every user of this machine can read %s, which holds the value of %s (its mode is %04o).", path, field,
 			info.Mode().Perm()))
 	}
 	return all
@@ -88,9 +87,9 @@ func stateFindings(sources *config.Sources, cfg *config.Config) (all []finding) 
 	}
 	if !sources.Given("node") {
 		all = append(all, problemOf("state",
-			"Set node (JATAH_NODE, --node) to a name that stays: in Kubernetes that of a pod of a StatefulSet.",
-			"state_dir is set and node is not: the files are named after the host, %s, "+
-				"and found again only where that stays the same.", cfg.Node.Node))
+			"Set node (JATAH_NODE, --node) to a stable name. In Kubernetes, use the pod name of a StatefulSet.",
+			"state_dir is set and node is not, so the files are named after the host, %s. If the host name changes, "+
+				"the node will not find them.", cfg.Node.Node))
 	}
 	return append(all, directoryFindings(dir)...)
 }
@@ -111,8 +110,8 @@ func longest(l jatah.Limit) (per time.Duration) {
 // directoryFindings writes and renames a file in state_dir, as a node does.
 func directoryFindings(dir string) (all []finding) {
 	in := existingPart(dir)
-	advice := "Give the user of the service the directory: in a unit of systemd StateDirectory=, " +
-		"in Kubernetes fsGroup, else chown."
+	advice := "Let the service's user write to the directory: use StateDirectory= in systemd, " +
+		"fsGroup in Kubernetes, or chown."
 	f, err := os.CreateTemp(in, ".jatah-doctor-*")
 	if err != nil {
 		return []finding{problemOf("state", advice, "This user cannot write to %s, where state_dir is: %v.", in,
@@ -136,7 +135,7 @@ func directoryFindings(dir string) (all []finding) {
 	}
 	if free, ok := freeSpace(in); ok && free < leastSpace {
 		all = append(all,
-			problemOf("state", "Make room, or use another directory.", "%s has %d MiB left.", in, free>>20))
+			problemOf("state", "Free some disk space, or use another directory.", "%s has %d MiB left.", in, free>>20))
 	}
 	return all
 }
@@ -152,48 +151,53 @@ func reason(err error) error {
 func clusterFindings(cfg *config.Config) (all []finding) {
 	n := &cfg.Node
 	if n.Grace != 0 && n.Grace < shortGrace {
-		all = append(all, problemOf("grace", "Leave grace at 60s, or set it above the longest cut that you expect.",
-			"grace is %v: after a cut of that length each side may enforce the whole limit by itself.", n.Grace))
+		all = append(all,
+			problemOf("grace", "Leave grace at 60s, or set it above the longest network partition that you expect.",
+				"grace is %v: after a network partition of that length, each side may admit the whole limit by itself.",
+				n.Grace))
 	}
 	if n.AskTimeout > longAsk {
-		all = append(all, problemOf("ask_timeout", "Leave ask_timeout at 50ms, or set it to some round trips.",
-			"ask_timeout is %v: so long requests wait when an owner is silent.", n.AskTimeout))
+		all = append(all, problemOf("ask_timeout", "Leave ask_timeout at 50ms, or set it to a few round trips.",
+			"ask_timeout is %v: requests wait that long when an owner does not answer.", n.AskTimeout))
 	}
 	if n.Expect > 0 && len(n.Join) > n.Expect {
-		all = append(all, problemOf("expect", "Set expect to the number of nodes, or remove from join who is none.",
-			"join lists %d addresses and expect is %d.", len(n.Join), n.Expect))
+		all = append(all,
+			problemOf("expect", "Set expect to the number of nodes, or remove the extra addresses from join.",
+				"join lists %d addresses and expect is %d.", len(n.Join), n.Expect))
 	}
 	if len(n.Join) == 0 {
-		all = append(all, noteOf("join", "Name the other nodes in join, on all of them.",
-			"join is empty: this node finds the others only if they name it, and after a cut not by itself."))
+		all = append(all, noteOf("join", "On every node, list the other nodes in join.",
+			"join is empty: this node finds the others only if they list it. "+
+				"It cannot rejoin by itself after a network partition."))
 	}
 	// Not for two nodes: with expect, neither could start without the other.
 	if len(n.Join) > 0 && len(n.Join) != 2 && n.Expect == 0 && n.Grace != jatah.Never {
 		all = append(all, noteOf("expect",
-			"Set expect to the number of nodes, if limits must hold for all sides of a long cut together.",
-			"expect is not set: a cut longer than grace gives each side the whole limit."))
+			"Set expect to the number of nodes, if limits must hold during a long network partition.",
+			"expect is not set: a network partition longer than grace gives each side the whole limit."))
 	}
 	return all
 }
 
 func limitFindings(cfg *config.Config, l jatah.Limit) (all []finding) {
 	if l.DryRun {
-		all = append(all, noteOf("limits", "Remove dry_run when its numbers are as they should be.",
-			"The limit %s counts and refuses nothing.", l.Name))
+		all = append(all, noteOf("limits", "Remove dry_run when you are ready to enforce the limit.",
+			"The limit %s is in dry run: it counts requests but refuses nothing.", l.Name))
 	}
 	if l.Fallback == jatah.FallbackAllow {
-		all = append(all, problemOf("limits", "Use fallback: share, or wait, unless passing everything is meant.",
-			"The limit %s has fallback: allow: while the owner of a key is silent everything passes.", l.Name))
+		all = append(all, problemOf("limits", "Use fallback: share, or wait, unless you want all requests to pass.",
+			"The limit %s has fallback: allow, so all requests pass while the owner of a key does not answer.", l.Name))
 	}
 	most := l.Capacity()
 	if most == 0 && l.Algorithm != jatah.Concurrency {
-		all = append(all, noteOf("limits", "Set another rate if that is not meant.",
+		all = append(all, noteOf("limits", "Set another rate if that is not intended.",
 			"The limit %s has rate 0: it refuses everything.", l.Name))
 	}
 	nodes := int64(max(cfg.Node.Expect, len(cfg.Node.Join)))
 	if l.Mode == jatah.Split && cfg.Node.Bind != "" && most > 0 && most < nodes {
 		all = append(all, problemOf("limits", "Use mode: hybrid, or a burst of at least the number of nodes.",
-			"The limit %s is split and lets %d through at once: of %d nodes some have nothing.", l.Name, most, nodes))
+			"The limit %s is split and lets %d through at once, so some of the %d nodes get no tokens.",
+			l.Name, most, nodes))
 	}
 	return all
 }

@@ -29,7 +29,7 @@ func machineFindings(ctx context.Context, cfg *config.Config) (all []finding) {
 	all = append(all, seedFindings(ctx, cfg)...)
 	if most, ok := receiveBufferMax(); ok && most < wantedBuffer {
 		all = append(all,
-			noteOf("buffer", "Set it to 4194304 (deploy/sysctl-jatah.conf). Clusters of some nodes do without.",
+			noteOf("buffer", "Set it to 4194304 (deploy/sysctl-jatah.conf). Small clusters do not need this.",
 				"The sysctl net.core.rmem_max is %d: nodes ask for a UDP receive buffer of %d bytes.", most,
 				wantedBuffer))
 	}
@@ -62,7 +62,7 @@ func portFindings(network, address, setting string) []finding {
 			who = name
 		}
 		return []finding{problemOf("ports", "Stop it, or choose another address with "+setting+".",
-			"%s listens on %s (%s), and it is no node that answers.", who, address, network)}
+			"%s listens on %s (%s), but does not answer as a Jatah node.", who, address, network)}
 	}
 	// The error has its own advice.
 	what, advice, ok := strings.Cut(bindError(err, address, setting).Error(), "; choose ")

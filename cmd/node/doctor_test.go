@@ -55,8 +55,9 @@ func TestDoctorTellsWhatTheClusterSays(t *testing.T) {
 			"problem (packets): UDP packets from n1 do not arrive at n2; TCP does.\n  Open UDP.",
 			"note (buffer): n?1 asked.", "1 problem, 1 note"}},
 		{200, strings.Replace(sick, "problem", "note", 1), 0, []string{"no problem, 2 notes"}},
-		{200, `hello`, exitUsage, []string{"is no diagnosis"}},
-		{404, `{"detail":"There is nothing at \"/v1/doctor\""}`, exitUsage, []string{"without a doctor: update it"}},
+		{200, `hello`, exitUsage, []string{"is not a diagnosis"}},
+		{404, `{"detail":"There is nothing at \"/v1/doctor\""}`, exitUsage,
+			[]string{"does not support doctor: check the address, or update"}},
 		{503, `{"detail":"This node is joining the cluster."}`, exitFailed,
 			[]string{"problem (members)", "This node is joining the cluster", "/readyz"}},
 		{500, ``, exitUsage, []string{"500"}},
@@ -118,10 +119,11 @@ func TestDoctorLooksAtAFile(t *testing.T) {
 			"state_dir is set and node is not"},
 		{"no such name", head + "cluster:\n  bind: 127.0.0.1:0\n  join: [nobody.invalid, 127.0.0.1:1]\n" + limit,
 			exitFailed, "nobody.invalid in join cannot be looked up"},
-		{"allow", head + "limits: [{name: api, rate: 1/s, fallback: allow}]\n", exitFailed, "everything passes"},
+		{"allow", head + "limits: [{name: api, rate: 1/s, fallback: allow}]\n", exitFailed, "all requests pass"},
 		{"split", inCluster("") + "limits: [{name: api, rate: 1/s, mode: split}]\n", exitFailed,
-			"of 2 nodes some have nothing"},
-		{"dry run", head + "limits: [{name: api, rate: 1/s, dry_run: true}]\n", 0, "counts and refuses nothing"},
+			"some of the 2 nodes get no tokens"},
+		{"dry run", head + "limits: [{name: api, rate: 1/s, dry_run: true}]\n", 0,
+			"is in dry run: it counts requests but refuses nothing"},
 		{"deny all", head + "limits: [{name: api, rate: 0/s}]\n", 0, "it refuses everything"},
 		{"quota", head + "limits: [{name: api, rate: 9/d}]\n", 0, "counts over 24h0m0s and state_dir is not set"},
 		{"no limits", head, 0, "There are no limits"},
@@ -213,11 +215,11 @@ func TestDoctorOfANodeThatWantsMore(t *testing.T) {
 		want    string
 	}{
 		"token": {401, `{"detail":"This node wants a token."}`, false, nil, exitFailed,
-			"name a file with a token by --token-file"},
-		"authority": {200, well, true, nil, exitFailed, "by --ca"},
+			"give a token with --token-file"},
+		"authority": {200, well, true, nil, exitFailed, "with --ca"},
 		"TLS": {200, well, true, []string{"JATAH_CA=" + filepath.Join(a.dir, "ca.pem")}, 0,
 			"asked n1 at https://127.0.0.1:"},
-		"no diagnosis": {200, `hello`, false, nil, exitFailed, "is no diagnosis"},
+		"not a diagnosis": {200, `hello`, false, nil, exitFailed, "is not a diagnosis"},
 	} {
 		server := httptest.NewUnstartedServer(&answering{status: c.status, body: c.body})
 		server.Config.ErrorLog = log.New(io.Discard, "", 0)

@@ -48,7 +48,7 @@ func (p *edgePart) prepare(next config.Config) (change func(), err error) {
 			return
 		}
 		if err := p.set(next.Edge); err != nil { // unlikely, because tryEdge has succeeded
-			p.log.Error("the rules of the edge stay as they were", "error", err)
+			p.log.Error("the rules of the edge were not changed", "error", err)
 			return
 		}
 		p.log.Info("the rules of the edge were replaced")

@@ -46,16 +46,16 @@ edge:
       dry_run: true
 `
 	const want = `edge: trusts 127.0.0.0/8, ::1/128, 10.0.0.0/8; clients from X-Forwarded-For, IPv6 by /64; accounts from X-User
-  what cannot be decided passes
+  undecided requests pass
   rule health: everyone, path /health: nothing is counted
-  rule known: authenticated, path /api/* or /v2/*, not method OPTIONS: (1 for each 500 of ?rows=, at most 20) of api by account and cookie:sid, plan header:X-Plan; from 0.8 of a limit on with the header Jatah-Soft
-  rule rest: everyone: the cost of the path of address by address; by ?deep= ("" 2, "true" 5) of api by text:all; all or none; who goes on when refused is paused, longer each time; dry run
+  rule known: authenticated, path /api/* or /v2/*, not method OPTIONS: (1 for each 500 of ?rows=, at most 20) from limit api per account and cookie:sid, plan header:X-Plan; above 0.8 of a limit, sets the header Jatah-Soft
+  rule rest: everyone: the cost of the path from limit address per address; by ?deep= ("" 2, "true" 5) from limit api per text:all; all or none; repeated refusals cause growing pauses; dry run
 `
 	if code, out, err := check(whole); code != 0 || !strings.HasSuffix(out, want) {
 		t.Errorf("code %d, err %q, got\n%s\nwant\n%s", code, err, out, want)
 	}
 	if code, out, _ := check("edge: {fail_open: false}\n"); code != 0 ||
-		!strings.HasSuffix(out, "edge: no proxy is trusted, so that nobody can ask by forward auth: "+
+		!strings.HasSuffix(out, "edge: no proxy is trusted, so forward auth refuses every caller: "+
 			"name your proxies in trusted_proxies\n  no rules: every request passes\n") {
 		t.Errorf("code %d, %s", code, out)
 	}

@@ -123,7 +123,7 @@ func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
 		if took > 10*time.Second {
 			t.Errorf("%s took %v to end, longer than 10 s", m.name, took)
 		}
-		if text := m.server().text(); strings.Contains(text, "without all that was used") {
+		if text := m.server().text(); strings.Contains(text, "before all usage was handed over") {
 			t.Errorf("%s did not hand everything off:\n%s", m.name, text)
 		}
 		r.bringBack(i, 1)

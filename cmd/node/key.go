@@ -63,7 +63,7 @@ func key(ctx context.Context, c console, args []string) error {
 	case "rotate":
 		return rotateKey(ctx, c.out, f)
 	}
-	return usageError{"key", fmt.Errorf("%q is none of: new, list, rotate", word)}
+	return usageError{"key", fmt.Errorf("%q is not one of: new, list, rotate", word)}
 }
 
 func newSecret() string {
@@ -88,7 +88,7 @@ func (f *keyFlags) members(ctx context.Context) (alive []client.Member, err erro
 			alive = append(alive, m)
 		case inspect.Failed:
 			// A failed member may come back with its old secrets.
-			return nil, fmt.Errorf("%s has failed: bring it back, or say `jatah forget %s` if it is gone for good",
+			return nil, fmt.Errorf("%s has failed: bring it back, or run `jatah forget %s` if it is gone for good",
 				m.Name, m.Name)
 		}
 	}
@@ -196,15 +196,15 @@ func (s *secretsFile) write(lines []string) error {
 // file say which secret is new.
 func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 	if f.file == "" {
-		return usageError{"key", errors.New("rotate needs --file: that of secret_file")}
+		return usageError{"key", errors.New("rotate needs --file with the path of secret_file")}
 	}
 	s, err := readSecrets(f.file)
 	if err != nil {
 		return err
 	}
 	if len(s.secrets) > 2 {
-		return fmt.Errorf("%s has %d secrets: this changes one for another; "+
-			"remove those by hand that no node uses (`jatah key list --addr` tells)", f.file, len(s.secrets))
+		return fmt.Errorf("%s has %d secrets: rotate replaces only one; remove the unused secrets by hand (`jatah "+
+			"key list --addr` shows which are in use)", f.file, len(s.secrets))
 	}
 	var ms []client.Member
 	if f.node.given {
@@ -233,8 +233,8 @@ func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 		lines = slices.Delete(lines, s.at[1], s.at[1]+1)
 		step = fmt.Sprintf("step 3 of 3: %s is gone, %s alone is used and accepted.\n", fps[1], fps[0])
 	default:
-		return fmt.Errorf("%s has two secrets and no mark which of them is new: "+
-			"write %q behind the second one if it is to come first, or %q if it is to go", f.file, markNew, markOld)
+		return fmt.Errorf("%s has two secrets and neither is marked as new: "+
+			"write %q after the second secret to start using it, or %q to remove it", f.file, markNew, markOld)
 	}
 	if err := s.write(lines); err != nil {
 		return err
@@ -262,15 +262,14 @@ func (s *secretsFile) everywhere(ms []client.Member) error {
 	for _, m := range ms {
 		switch {
 		case len(m.Secrets) == 0:
-			return fmt.Errorf("%s does not tell which secrets it has: it runs without one: check its file, "+
-				"and leave out --addr", m.Name)
+			return fmt.Errorf("%s runs without a secret: check its file, and leave out --addr", m.Name)
 		case !slices.Equal(m.Secrets, want):
 			late = append(late, fmt.Sprintf("%s %s", m.Name, whatIsMissing(m.Secrets, want)))
 		}
 	}
 	if len(late) > 0 {
-		return fmt.Errorf("%s; nothing was changed. Copy %s there first, and see that the node reads it (kill -HUP; "+
-			"a restart where systemd hands it over)", strings.Join(late, ", "), s.path)
+		return fmt.Errorf("%s; nothing was changed. Copy %s there first, and make the node read it (kill -HUP, "+
+			"or restart if systemd passes the file as a credential)", strings.Join(late, ", "), s.path)
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func TestKeyRefusesWhatItCannotDo(t *testing.T) {
 		args []string
 	}{
 		{exitUsage, "needs one of: new | list | rotate", nil},
-		{exitUsage, `"turn" is none of`, []string{"turn"}},
+		{exitUsage, `"turn" is not one of`, []string{"turn"}},
 		{exitUsage, "needs --file", []string{"list"}},
 		{exitUsage, "needs --file", []string{"rotate"}},
 		{exitFailed, "no such file", []string{"rotate", "--file", filepath.Join(dir, "absent")}},
@@ -127,9 +127,9 @@ func TestKeyRefusesWhatItCannotDo(t *testing.T) {
 		t.Errorf("a step was made without asking: %q", after)
 	}
 	for content, want := range map[string]string{
-		a + "\n" + b + "\n":            "no mark which of them is new",
+		a + "\n" + b + "\n":            "neither is marked as new",
 		a + "\n" + b + "\n" + c + "\n": "has 3 secrets",
-		a + "\n" + a + "\n":            "line 2 is the same secret",
+		a + "\n" + a + "\n":            "line 2 repeats an earlier secret",
 		"x" + a:                        "line 1 is not base64",
 	} {
 		path := file(content)

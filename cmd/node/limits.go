@@ -32,14 +32,14 @@ func limits(ctx context.Context, c console, args []string) error {
 	}
 	switch {
 	case *file != "" && *name != "":
-		return usageError{flags.cmd.name, errors.New("--put and --delete are both there: give one of them")}
+		return usageError{flags.cmd.name, errors.New("--put and --delete are both set: give one of them")}
 	case *file != "":
 		return node.putLimit(ctx, c, *file, *raw)
 	case *name != "":
 		if _, _, err := node.call(ctx, http.MethodDelete, limitPath(*name), nil, http.StatusNoContent); err != nil {
 			return err
 		}
-		fmt.Fprintf(c.out, "removed %s on all nodes that can be reached; the others hear of it when they can be\n",
+		fmt.Fprintf(c.out, "removed %s on all reachable nodes; the others follow when they reconnect\n",
 			*name)
 		return nil
 	}
@@ -53,7 +53,7 @@ func limits(ctx context.Context, c console, args []string) error {
 	}
 	var list struct{ Limits []limitView }
 	if err := json.Unmarshal(answer, &list); err != nil {
-		return fmt.Errorf("the answer of %s is no list of limits: %w", node.base, err)
+		return fmt.Errorf("the answer of %s is not a list of limits: %w", node.base, err)
 	}
 	printLimits(c.out, list.Limits)
 	return nil
@@ -75,10 +75,10 @@ func (a *api) putLimit(ctx context.Context, c console, file string, raw bool) er
 	case raw:
 		fmt.Fprintln(c.out, strings.TrimSpace(string(answer)))
 	case status == http.StatusCreated:
-		fmt.Fprintf(c.out, "defined %s on all nodes that can be reached; the others hear of it when they can be\n",
+		fmt.Fprintf(c.out, "defined %s on all reachable nodes; the others follow when they reconnect\n",
 			name)
 	default:
-		fmt.Fprintf(c.out, "changed %s on all nodes that can be reached; the others hear of it when they can be\n",
+		fmt.Fprintf(c.out, "changed %s on all reachable nodes; the others follow when they reconnect\n",
 			name)
 	}
 	return nil
@@ -98,7 +98,7 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	case err != nil:
 		return nil, "", err
 	case len(data) > maxDefinition:
-		return nil, "", fmt.Errorf("%s is larger than 1 MiB: it is to hold one limit", file)
+		return nil, "", fmt.Errorf("%s is larger than 1 MiB: it must hold only one limit", file)
 	}
 	// JSON is sent unchanged, so that the places in errors are right.
 	if body = bytes.TrimSpace(data); !json.Valid(body) {
@@ -116,7 +116,7 @@ func readDefinition(file string) (body []byte, name string, err error) {
 			fmt.Errorf("%s is a configuration; give a file with the fields of one limit, "+
 				"without `limits:` and the dash", file)
 	case err != nil || named.Name == "":
-		return nil, "", fmt.Errorf("%s has no name: add `name: ` with that of the limit", file)
+		return nil, "", fmt.Errorf("%s has no name: add `name: ` with the name of the limit", file)
 	}
 	return body, named.Name, nil
 }

@@ -156,7 +156,7 @@ func report(w io.Writer, err error) int {
 }
 
 func help(w io.Writer) {
-	fmt.Fprint(w, "Jatah limits rates for many nodes as one.\n\nusage: jatah COMMAND [flags] [arguments]\n\n")
+	fmt.Fprint(w, "Jatah enforces rate limits across many nodes.\n\nusage: jatah COMMAND [flags] [arguments]\n\n")
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, cmd := range commands() {
 		fmt.Fprintf(tab, "  %s\t%s\n", strings.TrimSpace(cmd.name+" "+cmd.args), cmd.summary)
@@ -232,13 +232,13 @@ func (f *flagSet) parse(c console, args []string, arguments int) error {
 	}
 	for _, arg := range f.Args() {
 		if strings.HasPrefix(arg, "-") {
-			return usageError{f.cmd.name, fmt.Errorf("%s stands after an argument: flags come first", arg)}
+			return usageError{f.cmd.name, fmt.Errorf("%s follows an argument: flags come first", arg)}
 		}
 	}
 	if arguments == 0 {
 		hint := ""
 		if f.Lookup("config") != nil {
-			hint = "; a file of configuration is named by --config"
+			hint = "; use --config to name a configuration file"
 		}
 		return usageError{f.cmd.name, fmt.Errorf("takes no arguments, was given %q%s", f.Args(), hint)}
 	}
@@ -258,7 +258,7 @@ func (f *flagSet) plain(err error) error {
 		return fmt.Errorf("there is no flag %s%s", name, meant(name, known))
 	}
 	if name, ok := strings.CutPrefix(text, "flag needs an argument: -"); ok {
-		return fmt.Errorf("--%s stands at the end, and needs a value after it", strings.TrimPrefix(name, "-"))
+		return fmt.Errorf("--%s needs a value after it", strings.TrimPrefix(name, "-"))
 	}
 	// invalid value "x" for flag -cost: parse error
 	quoted, rest, ok := strings.Cut(strings.TrimPrefix(text, "invalid value "), " for flag -")
@@ -279,7 +279,7 @@ func (f *flagSet) plain(err error) error {
 	if strings.HasPrefix(reason, quoted) {
 		return fmt.Errorf("--%s: %s", name, reason)
 	}
-	return fmt.Errorf("--%s: %s will not do: %s", name, quoted, reason)
+	return fmt.Errorf("--%s: %s is not valid: %s", name, quoted, reason)
 }
 
 func (f *flagSet) help(w io.Writer) {

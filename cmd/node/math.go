@@ -48,9 +48,9 @@ func (m *mathFlags) register(f *flagSet) {
 	f.rate(&m.rate, "rate", "how fast it refills, such as 10/s or 100/min; `rate`")
 	f.rate(&m.arrivals, "arrivals", "how fast requests come; `rate`")
 	f.Int64Var(&m.cost, "cost", 0, "`tokens` of one request")
-	f.Int64Var(&m.held, "held", 0, "`tokens` in the bucket now, below 0: debt; none if not given")
-	f.Int64Var(&m.requests, "requests", 0, "`count` of requests that are to pass")
-	f.DurationVar(&m.within, "within", 0, "`time` from the first of them to the last; all at once if not given")
+	f.Int64Var(&m.held, "held", 0, "`tokens` in the bucket now, 0 if not given; a negative number is debt")
+	f.Int64Var(&m.requests, "requests", 0, "`count` of requests that must pass")
+	f.DurationVar(&m.within, "within", 0, "`time` from the first request to the last; all at once if not given")
 	f.rate(&m.threshold, "threshold", "burst_threshold of a limit; `rate`")
 	f.rate(&m.burstRate, "burst-rate", "burst_rate of a limit; `rate`")
 	f.DurationVar(&m.burstTime, "burst-time", 0, "burst_time of a limit, such as 16s; `time`")
@@ -71,7 +71,7 @@ func work(_ context.Context, c console, args []string) error {
 	flags := newFlags("math", mathHelp)
 	m := mathFlags{given: map[string]bool{}}
 	m.register(flags)
-	asJSON := flags.Bool("json", false, "print an object for programs")
+	asJSON := flags.Bool("json", false, "print the results as JSON")
 	if err := flags.parse(c, args, 0); err != nil {
 		return err
 	}
@@ -118,9 +118,9 @@ func (m *mathFlags) check() error {
 	switch {
 	case !m.given["burst"] && !m.given["cost"] && !m.given["requests"] && !m.given["threshold"]:
 		if m.given["rate"] {
-			return errors.New("--rate alone asks nothing: add --burst, --cost or --requests")
+			return errors.New("--rate alone is not enough: add --burst, --cost or --requests")
 		}
-		return errors.New("nothing is asked: try --burst 100 --rate 10/s --arrivals 50/s")
+		return errors.New("nothing to compute: try --burst 100 --rate 10/s --arrivals 50/s")
 	case m.given["burst"] && m.burst < 1:
 		return fmt.Errorf("--burst %d: a bucket holds 1 token or more", m.burst)
 	case m.given["cost"] && m.cost < 0:
@@ -132,13 +132,15 @@ func (m *mathFlags) check() error {
 	case !m.given["threshold"]:
 		return nil
 	case m.burstTime <= 0:
-		return fmt.Errorf("--burst-time %v: an average is taken over more than no time", m.burstTime)
+		return fmt.Errorf("--burst-time %v: the time must be above 0", m.burstTime)
 	case !faster(m.burstRate, m.threshold):
-		return fmt.Errorf("--threshold %s is not slower than --burst-rate %s: the burst would never end, "+
-			"and a limit refuses it", m.threshold, m.burstRate)
+		return fmt.Errorf(
+			"--threshold %s is not slower than --burst-rate %s: the burst would never end, so such a limit is invalid",
+			m.threshold, m.burstRate)
 	case m.given["rate"] && !faster(m.burstRate, m.rate):
-		return fmt.Errorf("--burst-rate %s is not faster than --rate %s: there would be no burst, "+
-			"and a limit refuses it", m.burstRate, m.rate)
+		return fmt.Errorf(
+			"--burst-rate %s is not faster than --rate %s: there would be no burst, so such a limit is invalid",
+			m.burstRate, m.rate)
 	}
 	return nil
 }
@@ -226,7 +228,7 @@ func (m *mathFlags) retryAnswer() answer {
 	case m.rate.Count == 0:
 		a.endless, a.formula = "never", denies
 	case m.cost <= m.held:
-		a.formula = fmt.Sprintf("the cost of %d is held", m.cost)
+		a.formula = fmt.Sprintf("the bucket already holds the cost of %d", m.cost)
 	}
 	return a
 }

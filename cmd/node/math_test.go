@@ -49,7 +49,7 @@ func TestMathPrintsNumbersWithTheirFormulas(t *testing.T) {
 		{"--cost 5 --held -5 --rate 1/day", []string{"wait 240h0m0s (10.0 days) (cost - held) / r = (5 - (-5)) / 1/d"},
 			map[string]any{"retry_after_s": 864000.0}},
 		{"--cost 5 --held 5 --rate 10/s --burst 5",
-			[]string{"from empty to full 500ms b / r = 5 / 10/s", "wait 0s the cost of 5 is held"},
+			[]string{"from empty to full 500ms b / r = 5 / 10/s", "wait 0s the bucket already holds the cost of 5"},
 			map[string]any{"retry_after_s": 0.0, "recovery_s": 0.5}},
 		{"--cost 6 --rate 10/s --burst 5",
 			[]string{"from empty to full 500ms b / r = 5 / 10/s", "wait never a cost of 6 is above the burst of 5"},
@@ -84,7 +84,7 @@ func TestMathPrintsNumbersWithTheirFormulas(t *testing.T) {
 func TestMathSaysWhatIsMissingOrCannotBe(t *testing.T) {
 	for args, want := range map[string]string{
 		"":                          "try --burst 100 --rate 10/s --arrivals 50/s",
-		"--json":                    "nothing is asked",
+		"--json":                    "nothing to compute",
 		"--rate 1/s":                "add --burst, --cost or --requests",
 		"--burst 5":                 "--burst needs --rate too",
 		"--arrivals 5/s --rate 1/s": "--arrivals needs --burst and --rate too",
@@ -94,10 +94,10 @@ func TestMathSaysWhatIsMissingOrCannotBe(t *testing.T) {
 		"--burst 0 --rate 1/s":      "--burst 0: a bucket holds 1 token or more",
 		"--cost -1 --rate 1/s":      "--cost -1 is negative",
 		"--requests 0 --rate 1/s":   "--requests 0: ask for 1 or more",
-		"--requests 1 --rate 1": "--rate: \"1\" will not do: malformed rate \"1\": want tokens per duration, " +
+		"--requests 1 --rate 1": "--rate: \"1\" is not valid: malformed rate \"1\": want tokens per duration, " +
 			"such as 100/min or 5/10s",
-		"--burst 1 --rate 9999999999/s":          "--rate: \"9999999999/s\" will not do: rate out of range",
-		"--burst many --rate 1/s":                `--burst: "many" will not do: write a whole number`,
+		"--burst 1 --rate 9999999999/s":          "--rate: \"9999999999/s\" is not valid: rate out of range",
+		"--burst many --rate 1/s":                `--burst: "many" is not valid: write a whole number`,
 		"--requests 1 --rate 1/s --within -1s":   `--within: "-1s" is negative`,
 		"--cost 1 --held 9 --burst 5 --rate 1/s": "--held 9 is more than --burst 5",
 		"--threshold 8/s --burst-rate 8/s --burst-time 16s": "--threshold 8/s is not slower than --burst-rate 8/s: " +

@@ -17,7 +17,7 @@ func limitMemory(keys int64, log *slog.Logger) {
 	}
 	limit := keys + keys/4 + 128<<20
 	debug.SetMemoryLimit(limit)
-	log.Info("the collector keeps memory below a soft limit, made from max_memory; GOMEMLIMIT sets another one",
+	log.Info("the garbage collector has a soft limit derived from max_memory; set GOMEMLIMIT to override it",
 		"max_memory", keys, "soft_limit", limit)
 }
 

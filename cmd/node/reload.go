@@ -77,7 +77,7 @@ func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 	var changed <-chan struct{}
 	w, err := watch.New()
 	if err != nil {
-		r.log.Warn("the system does not tell of changed files: they are read from time to time instead", "every",
+		r.log.Warn("the system does not report file changes, so the node polls its files instead", "every",
 			pollTime, "error", err)
 	} else {
 		r.watch, changed = w, w.Changed()
@@ -96,7 +96,7 @@ func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop fun
 		select {
 		case <-done:
 		case <-time.After(stopTime):
-			r.log.Warn("the configuration is still being read; left at that")
+			r.log.Warn("the configuration is still being read; the node stops waiting for it")
 		}
 	}
 }
@@ -172,10 +172,10 @@ func (r *reloader) sees(s *config.Sources) bool {
 	err := s.Starved()
 	switch was := r.blind; {
 	case err != nil && !was:
-		r.log.Warn("the configuration cannot be looked at for now: what counts stays, and it is tried again", "every",
+		r.log.Warn("the configuration cannot be read now: the node keeps its settings and will try again", "every",
 			pollTime, "error", err)
 	case err == nil && was:
-		r.log.Info("the configuration can be looked at again")
+		r.log.Info("the configuration can be read again")
 	}
 	r.blind = err != nil
 	return err == nil
@@ -210,7 +210,7 @@ func (r *reloader) arm(s *config.Sources) {
 	}
 	if err := r.watch.Watch(s.Paths()); err != nil && r.unwarned {
 		r.unwarned = false
-		r.log.Warn("a directory of the configuration cannot be watched: its files are read from time to time instead",
+		r.log.Warn("a directory of the configuration cannot be watched: the node polls its files instead",
 			"every", pollTime, "error", err)
 	}
 }
@@ -232,7 +232,7 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	r.node.Inspect().Note(inspect.Event{Kind: "reload",
 		Text: "the configuration was reloaded (" + why + ")" + describeEvent(change)})
 	if fields := config.NeedRestart(r.started, r.current); len(fields) > 0 {
-		r.log.Warn("restart the node for some settings to count: they differ from those it was started with",
+		r.log.Warn("restart the node to apply some changed settings",
 			"settings", fields)
 	}
 }

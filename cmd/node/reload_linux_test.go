@@ -40,14 +40,14 @@ func TestWithoutDescriptorsNothingIsRefused(t *testing.T) {
 				time.Sleep(time.Minute)
 			})
 			g.expect("nothing was read", 0, 0, "api=5/min")
-			if n := strings.Count(g.text.String(), "cannot be looked at for now"); n != 1 ||
+			if n := strings.Count(g.text.String(), "cannot be read now"); n != 1 ||
 				!strings.Contains(g.text.String(), "too many open files") {
 				t.Errorf("the log tells of it %d times: %s", n, g.text)
 			}
 			time.Sleep(time.Minute)
 			g.expect("nothing has changed", 0, 0, "api=5/min")
 			if text := g.text.String(); strings.Contains(text, "refused") || strings.Contains(text, "reloaded") ||
-				!strings.Contains(text, "can be looked at again") {
+				!strings.Contains(text, "can be read again") {
 				t.Errorf("the log: %s", text)
 			}
 			g.save("jatah.yaml", strings.Replace(content, "5/min", "6/min", 1))

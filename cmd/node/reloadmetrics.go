@@ -21,10 +21,10 @@ type reloadCounters struct {
 func newReloadCounters(started time.Time) *reloadCounters {
 	return &reloadCounters{successful: true, at: started,
 		reloads: prometheus.NewDesc("jatah_config_reloads_total",
-			"Times that the configuration was read again while the node ran, by what came of it.", []string{"result"},
+			"Reloads of the configuration, by result.", []string{"result"},
 			nil),
 		last: prometheus.NewDesc("jatah_config_last_reload_successful",
-			"1: the configuration is in force as it was read last. 0: that was refused, and the one before stays.", nil,
+			"1: the last configuration was applied. 0: it was refused, and the previous one stays in force.", nil,
 			nil),
 		when: prometheus.NewDesc("jatah_config_last_reload_success_timestamp_seconds",
 			"When the configuration that is in force was read, in Unix time.", nil, nil),

@@ -19,7 +19,7 @@ func changeSecrets(node *jatah.Node, log *slog.Logger) part {
 		}
 		return func() {
 			if err := node.SetSecrets(secrets...); err != nil {
-				log.Error("the secrets stay as they were", "error", err)
+				log.Error("the secrets were not changed", "error", err)
 				return
 			}
 			now = secrets

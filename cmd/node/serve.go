@@ -54,9 +54,10 @@ var purposes = map[string]string{
 		")",
 	"cluster.sync_interval": "the time between reports to owners; equal on all nodes (default 100ms)",
 	"cluster.ask_timeout":   "how long a decision waits for the owner of its key (default 50ms)",
-	"cluster.grace":         "how long nodes without a majority wait to found a cluster, or never (default 60s)",
-	"tls.client_auth":       "with --tls-client-ca: require a certificate, or only request one",
-	"tls.min_version":       "the oldest allowed version of TLS: 1.2 or 1.3",
+	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
+		"or never (default 60s)",
+	"tls.client_auth": "with --tls-client-ca: require a certificate, or only request one",
+	"tls.min_version": "the oldest allowed version of TLS: 1.2 or 1.3",
 }
 
 // settings collects the flags of serve that are fields of the configuration.
@@ -136,7 +137,7 @@ func runUntilTogether(ctx context.Context, sources *config.Sources, cfg config.C
 		if !errors.As(err, &apart) || ctx.Err() != nil {
 			return err
 		}
-		log.Warn("starting again, to join the cluster that was there before", "member", apart.Node, "address",
+		log.Warn("starting again, to join the older cluster", "member", apart.Node, "address",
 			apart.Addr)
 		if taken := last.Load(); taken != nil {
 			cfg = *taken
@@ -275,7 +276,8 @@ func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 func bindError(err error, address, setting string) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("cannot listen on %s: another process does; stop it or choose another address with %s",
+		return fmt.Errorf(
+			"cannot listen on %s: another process uses this address; stop it or choose another address with %s",
 			address, setting)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("cannot listen on %s: this machine has no such address; choose another with %s", address,
@@ -309,7 +311,7 @@ func stop(node *jatah.Node, g *gate, srv *http.Server, redis *redisPort, log *sl
 	defer cancel()
 	if err := node.Shutdown(leave); err != nil {
 		// The members will notice that the node is gone. The service manager asked for this stop, so it is no failure.
-		log.Warn("stopped without all that was used being handed over or written down", "error", err)
+		log.Warn("stopped before all usage was handed over or saved", "error", err)
 	}
 	log.Info("stopped")
 	return nil

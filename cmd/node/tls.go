@@ -35,8 +35,8 @@ type served struct {
 
 func newCertificates(t *config.TLS, log *slog.Logger) *certificates {
 	c := &certificates{log: log, expiry: prometheus.NewDesc("jatah_tls_certificate_expiry_timestamp_seconds",
-		"When the certificate of the HTTP API expires, and the first of the authorities for those of clients, "+
-			"in Unix time.", []string{"certificate"}, nil)}
+		"Expiry of the HTTP API's certificate and of the earliest client CA, in Unix time.",
+		[]string{"certificate"}, nil)}
 	c.set(t)
 	return c
 }
@@ -89,10 +89,11 @@ func (c *certificates) remind(now time.Time) {
 	for what, until := range c.expiries() {
 		switch left := until.Sub(now); {
 		case left <= 0:
-			c.log.Error("a certificate has expired, clients refuse it: replace the file, it is read again",
+			c.log.Error("a certificate has expired, so clients refuse it: replace the file, and the node reloads it",
 				"certificate", what, "expired", until)
 		case left < soon:
-			c.log.Warn("a certificate expires soon: replace the file, it is read again", "certificate", what, "expires",
+			c.log.Warn("a certificate expires soon: replace the file, and the node reloads it", "certificate",
+				what, "expires",
 				until, "left", left.Round(time.Hour).String())
 		}
 	}

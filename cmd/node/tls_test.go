@@ -180,7 +180,7 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 	if err := os.Rename(filepath.Join(a.dir, "ca.pem"), filepath.Join(a.dir, "n1.pem")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.load(yaml); err == nil || !strings.Contains(err.Error(), "no certificate with its key") {
+	if _, err := a.load(yaml); err == nil || !strings.Contains(err.Error(), "not a matching certificate and key") {
 		t.Errorf("a broken pair: %v", err)
 	}
 }
@@ -358,28 +358,29 @@ func TestCommandsSendTokensAndSayWhatHelps(t *testing.T) {
 		{nil, "cluster --addr " + url + " --ca " + ca + " --token-file " + opsFile, 0, "as "},
 		{env(),
 			"limits --addr " + strict + " --token-file " + opsFile + " --cert " + cert + " --key " + key, 0, "api "},
-		{env("JATAH_TOKEN="+ops, "JATAH_CERT="+cert, "JATAH_KEY="+key), "top --addr " + strict, 0, "as 1 of 1 nodes"},
+		{env("JATAH_TOKEN="+ops, "JATAH_CERT="+cert, "JATAH_KEY="+key), "top --addr " + strict, 0,
+			"counted by 1 of 1 nodes"},
 
-		{env(), "take api u", 1, "401 Unauthorized: This node wants a token: send one header Authorization: Bearer " +
-			"... with one that is in its tokens_file; name a file with a token by --token-file or JATAH_TOKEN_FILE"},
+		{env(), "take api u", 1, "401 Unauthorized: This node requires a token. Send the header Authorization: " +
+			"Bearer TOKEN, with a token from its tokens_file; give a token with --token-file or JATAH_TOKEN_FILE"},
 		{env("JATAH_TOKEN=x-" + web), "take api u", 1, "This node knows no such token"},
 		{env("JATAH_TOKEN=" + web), "limits", 1, "needs a token with the role read; that of \"web\" has take"},
 		{env("JATAH_TOKEN=" + web), "limits --delete api", 1, "needs a token with the role admin"},
 		{env("JATAH_TOKEN="+web, "JATAH_TOKEN_FILE="+webFile), "top", 1,
-			"JATAH_TOKEN and JATAH_TOKEN_FILE are both there"},
-		{env("JATAH_TOKEN=a b"), "top", 1, "JATAH_TOKEN is no token"},
-		{env(), "top --token-file " + ca, 1, "--token-file: what is in " + ca + " is no token"},
+			"JATAH_TOKEN and JATAH_TOKEN_FILE are both set"},
+		{env("JATAH_TOKEN=a b"), "top", 1, "JATAH_TOKEN is not a token"},
+		{env(), "top --token-file " + ca, 1, "--token-file: the content of " + ca + " is not a token"},
 		{env(), "top --token-file /nowhere", 1, "--token-file: open /nowhere"},
 		{env(), "top --ca " + webFile, 1, "--ca: " + webFile + " has no certificate"},
 		{env(), "top --cert " + cert + " --key " + ca, 1, "--cert and --key: "},
 		{env(), "top --cert " + cert, 1, "--cert and --key: "},
-		{nil, "top --addr ftp://x", 1, "--addr: \"ftp://x\" is no address"},
-		{nil, "top --addr " + url, 1, "by --ca"},
+		{nil, "top --addr ftp://x", 1, `--addr: "ftp://x" is not the address`},
+		{nil, "top --addr " + url, 1, "with --ca"},
 		{nil, "top --addr " + strings.Replace(url, "https", "http", 1), 1,
-			"answers by TLS only: write https:// in --addr"},
+			"requires TLS: write https:// in --addr"},
 		{nil, "top --addr " + strings.Replace(plain.URL, "http", "https", 1), 1,
-			"does not answer by TLS: write http:// in --addr"},
-		{env("JATAH_TOKEN=" + ops), "top --addr " + strict, 1, "by --cert and --key"},
+			"does not use TLS: write http:// in --addr"},
+		{env("JATAH_TOKEN=" + ops), "top --addr " + strict, 1, "with --cert and --key"},
 	} {
 		code, out, err := runCommand(c.environ, strings.Fields(c.args)...)
 		if code != c.code || !strings.Contains(out+err, c.want) {

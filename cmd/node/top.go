@@ -87,14 +87,14 @@ func (a *api) showTop(ctx context.Context, w io.Writer, path string, raw bool) e
 	}
 	var v topView
 	if err := json.Unmarshal(answer, &v); err != nil {
-		return fmt.Errorf("the answer of %s does not say who uses most: %w", a.base, err)
+		return fmt.Errorf("the answer of %s is not a list of top keys: %w", a.base, err)
 	}
 	v.print(w)
 	return nil
 }
 
 func (v *topView) print(w io.Writer) {
-	fmt.Fprintf(w, "as %d of %d nodes have counted", len(v.Answered), len(v.Answered)+len(v.Missing))
+	fmt.Fprintf(w, "counted by %d of %d nodes", len(v.Answered), len(v.Answered)+len(v.Missing))
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "; no answer from %s", strings.Join(v.Missing, ", "))
 	}
@@ -107,7 +107,7 @@ func (v *topView) print(w io.Writer) {
 		quiet = false
 		fmt.Fprintf(w, "\n%s, in the last %v", l.Limit, (time.Duration(l.SpanMS) * time.Millisecond).Round(time.Second))
 		if l.Sample > 1 {
-			fmt.Fprintf(w, " (at times one in %d counted)", l.Sample)
+			fmt.Fprintf(w, " (partly sampled, one in %d)", l.Sample)
 		}
 		fmt.Fprintln(w)
 		tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -28,9 +28,9 @@ func TestTop(t *testing.T) {
 	if code != 0 || err != "" || node.request != "GET /v1/top?n=5&limit=a+b " {
 		t.Errorf("code %d, %q, request %q", code, err, node.request)
 	}
-	want := `as 2 of 3 nodes have counted; no answer from n3
+	want := `counted by 2 of 3 nodes; no answer from n3
 
-api, in the last 1m0s (at times one in 8 counted)
+api, in the last 1m0s (partly sampled, one in 8)
 USES MOST                       USED  PER SECOND  REFUSED  PER SECOND
 "u1"                            1200  20.0        3+7      0.1
 ["org" "\x1b[31m\u202e"]        5     0.1         0        0.0
@@ -50,12 +50,12 @@ REFUSED MOST                    USED  PER SECOND  REFUSED  PER SECOND
 	}
 	node.body = `{"limits":[],"answered":["n1"],"missing":[]}`
 	if code, out, _ = runCommand(nil, "top", "--addr", server.URL); code != 0 ||
-		out != "as 1 of 1 nodes have counted\nnothing was used or refused in the last minute\n" {
+		out != "counted by 1 of 1 nodes\nnothing was used or refused in the last minute\n" {
 		t.Errorf("code %d, %q", code, out)
 	}
 	node.body = `hello`
 	if code, _, err = runCommand(nil, "top", "--addr", server.URL); code != exitFailed ||
-		!strings.Contains(err, "does not say who uses most") {
+		!strings.Contains(err, "is not a list of top keys") {
 		t.Errorf("code %d, %q", code, err)
 	}
 	node.status, node.body = 404, `{"detail":"No limit is named \"x\"."}`

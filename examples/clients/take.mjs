@@ -30,7 +30,7 @@ try {
     console.log(`allowed, ${decision.remaining} left`);
   } else {
     const wait = decision.retry_after_ms;
-    console.log(wait === null ? "denied, no wait helps" : `denied, retry after ${wait} ms`);
+    console.log(wait === null ? "denied, waiting will not help" : `denied, retry after ${wait} ms`);
     process.exitCode = 1;
   }
 } catch (error) {

@@ -40,7 +40,7 @@ def main(limit, key):
         print(f"allowed, {decision['remaining']} left")
         return 0
     wait = decision["retry_after_ms"]
-    print("denied, no wait helps" if wait is None else f"denied, retry after {wait} ms")
+    print("denied, waiting will not help" if wait is None else f"denied, retry after {wait} ms")
     return 1
 
 

@@ -256,11 +256,11 @@ func appendTakes(rs []Request) ([]byte, error) {
 // readResults splits the answer to a batch of n.
 func readResults(a answer, n int) ([]json.RawMessage, error) {
 	var b struct{ Results []json.RawMessage }
-	if err := a.read("one of a batch", &b); err != nil {
+	if err := a.read("the result of a batch", &b); err != nil {
 		return nil, err
 	}
 	if len(b.Results) != n {
-		return nil, notAn(a.addr, "one of a batch of so many takes", nil)
+		return nil, notAn(a.addr, "a batch with one result for each take", nil)
 	}
 	return b.Results, nil
 }

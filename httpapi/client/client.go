@@ -82,8 +82,8 @@ func New(cfg Config) (*Client, error) {
 		}
 		c.http = &http.Client{Transport: pool}
 	} else if cfg.CAFile != "" || cfg.CertFile != "" || cfg.KeyFile != "" {
-		return nil, fmt.Errorf("%w: CAFile, CertFile and KeyFile are for the client's own pool; "+
-			"with HTTP set the TLSClientConfig of its transport", ErrConfig)
+		return nil, fmt.Errorf("%w: CAFile, CertFile and KeyFile cannot be combined with the field HTTP; "+
+			"set the TLSClientConfig of its transport", ErrConfig)
 	}
 	if c.token != nil {
 		c.http = withoutLeaks(c.http)
@@ -106,7 +106,7 @@ func baseOf(addr string) (base, shown string, err error) {
 	}
 	u, err := url.Parse(base)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" || u.Fragment != "" {
-		return "", "", fmt.Errorf("%w: Addrs: %q is no address of a node; write it as http://127.0.0.1:8080",
+		return "", "", fmt.Errorf("%w: Addrs: %q is not the address of a node; write it as http://127.0.0.1:8080",
 			ErrConfig, addr)
 	}
 	return strings.TrimRight(base, "/"), strings.TrimRight(u.Redacted(), "/"), nil

@@ -33,7 +33,7 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 			t.Errorf("a denial: %+v, %v", d, err)
 		}
 		want.Cost, want.RetryAfter, want.Reason = 21, client.Never,
-			"the cost 21 exceeds the burst 20; it is never possible"
+			"the cost 21 exceeds the burst 20; the request can never pass"
 		if d, err := l.Take(t.Context(), key("u1"), 21); err != nil || !reflect.DeepEqual(d, want) {
 			t.Errorf("never: %+v, %v", d, err)
 		}
@@ -358,9 +358,9 @@ func TestBadSettings(t *testing.T) {
 		want string
 	}{
 		{client.Config{}, "Addrs is empty"},
-		{client.Config{Addrs: []string{"ftp://x"}}, "no address of a node"},
-		{client.Config{Addrs: []string{""}}, "no address of a node"},
-		{client.Config{Addrs: []string{"http://x?y=z"}}, "no address of a node"},
+		{client.Config{Addrs: []string{"ftp://x"}}, "not the address of a node"},
+		{client.Config{Addrs: []string{""}}, "not the address of a node"},
+		{client.Config{Addrs: []string{"http://x?y=z"}}, "not the address of a node"},
 		{client.Config{Addrs: ok, Timeout: -1}, "Timeout"},
 		{client.Config{Addrs: ok, Retry: client.Retry{Attempts: -1}}, "Retry"},
 		{client.Config{Addrs: ok, Retry: client.Retry{Jitter: 7}}, "Retry.Jitter"},

@@ -133,7 +133,7 @@ func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, 
 	return d, err
 }
 
-var errQueue = errors.New("client: its place in the queue is so far back")
+var errQueue = errors.New("client: the wait in the queue is too long")
 
 // State is the owner's view of a key.
 type State struct {

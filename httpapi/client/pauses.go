@@ -102,10 +102,10 @@ func (p *pauses) wait(ctx context.Context, key string) error {
 			return nil
 		}
 		if most := p.longest(); left > most {
-			return fmt.Errorf("%w: %q for %v, which is more than is waited for", ErrPaused, key, left)
+			return fmt.Errorf("%w: %q for %v, which is longer than the client may wait", ErrPaused, key, left)
 		}
 		if end, ends := ctx.Deadline(); ends && time.Until(end) <= left {
-			return fmt.Errorf("%w: the remote paused %q for %v, there are %v",
+			return fmt.Errorf("%w: the remote paused %q for %v, but only %v remain",
 				ErrDeadline, key, left, max(0, time.Until(end)))
 		} else if ends {
 			left += min(random(p.retry.Base), (time.Until(end)-left)/2)

@@ -20,7 +20,7 @@ var (
 	// ErrDeadline means that the context would end before the next try or before the request could pass.
 	ErrDeadline = errors.New("client: the context ends before the request can pass")
 	// ErrImpossible means that waiting cannot help. The cost is above the limit's capacity, or the rate is 0.
-	ErrImpossible = errors.New("client: no wait lets the request pass")
+	ErrImpossible = errors.New("client: the request can never pass")
 	// ErrPaused means that the remote has paused the key for longer than Retry.MaxRetryAfter.
 	ErrPaused = errors.New("client: paused by the remote")
 	// ErrAnswer means that the response does not come from this API.

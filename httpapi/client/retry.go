@@ -35,7 +35,7 @@ type Retry struct {
 func (r Retry) withDefaults(maxRetryAfter time.Duration) (Retry, error) {
 	switch {
 	case r.Attempts < 0 || r.Base < 0 || r.Max < 0 || r.MaxRetryAfter < 0:
-		return r, fmt.Errorf("%w: Retry: nothing in it may be negative; leave it 0 for the default", ErrConfig)
+		return r, fmt.Errorf("%w: Retry: no field may be negative; use 0 for the default", ErrConfig)
 	case r.Jitter > EqualJitter:
 		return r, fmt.Errorf("%w: Retry.Jitter: %d is neither FullJitter nor EqualJitter", ErrConfig, r.Jitter)
 	}
@@ -106,7 +106,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // tooLate is ErrDeadline with its numbers.
 func tooLate(needs, left time.Duration, cause error) error {
-	return fmt.Errorf("%w: it needs at least %v, there are %v: %w", ErrDeadline, needs, max(0, left), cause)
+	return fmt.Errorf("%w: it needs at least %v, but only %v remain: %w", ErrDeadline, needs, max(0, left), cause)
 }
 
 func saturate(a, b time.Duration) time.Duration {

@@ -35,7 +35,7 @@ type credential struct {
 func newCredential(cfg *Config) (*credential, error) {
 	switch {
 	case cfg.Token != "" && cfg.TokenFile != "":
-		return nil, fmt.Errorf("%w: Token and TokenFile are both there; keep one of them", ErrConfig)
+		return nil, fmt.Errorf("%w: Token and TokenFile are both set; keep one of them", ErrConfig)
 	case cfg.Token != "":
 		head, err := bearer(cfg.Token)
 		if err != nil {
@@ -55,8 +55,8 @@ func newCredential(cfg *Config) (*credential, error) {
 // bearer builds the value of Authorization. The error does not show the token.
 func bearer(token string) ([]string, error) {
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
-		return nil, errors.New("is no token: it must be one word of ASCII, " +
-			"as it stands in the tokens_file of the nodes")
+		return nil,
+			errors.New("is not a token: it must be one word of ASCII, exactly as in the tokens_file of the nodes")
 	}
 	return []string{"Bearer " + token}, nil
 }
@@ -67,11 +67,11 @@ func readToken(file string) ([]string, error) {
 		return nil, err
 	}
 	if len(data) > maxTokenFile {
-		return nil, fmt.Errorf("%s is larger than a token; it is to have nothing but that", file)
+		return nil, fmt.Errorf("%s is larger than a token; the file must hold only the token", file)
 	}
 	head, err := bearer(string(bytes.TrimSpace(data)))
 	if err != nil {
-		return nil, fmt.Errorf("what is in %s %w", file, err)
+		return nil, fmt.Errorf("the content of %s %w", file, err)
 	}
 	return head, nil
 }

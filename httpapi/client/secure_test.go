@@ -153,15 +153,15 @@ func TestATokenGoesNowhereElse(t *testing.T) {
 func TestSettingsOfTokensAndCertificatesThatAreRefused(t *testing.T) {
 	path := tokenFile(t, "a b")
 	for want, cfg := range map[string]client.Config{
-		"both there":                 {Token: "x", TokenFile: "y"},
-		"Token is no token":          {Token: "x\ny"},
-		"TokenFile: open /nowhere":   {TokenFile: "/nowhere"},
-		"TokenFile: what is in":      {TokenFile: path},
-		"larger than a token":        {TokenFile: tokenFile(t, strings.Repeat("x", 5000))},
-		"CAFile: open /nowhere":      {CAFile: "/nowhere"},
-		"has no certificate":         {CAFile: path},
-		"CertFile and KeyFile: open": {CertFile: "/nowhere"},
-		"with HTTP set":              {CAFile: path, HTTP: http.DefaultClient},
+		"both set":                               {Token: "x", TokenFile: "y"},
+		"Token is not a token":                   {Token: "x\ny"},
+		"TokenFile: open /nowhere":               {TokenFile: "/nowhere"},
+		"TokenFile: the content of":              {TokenFile: path},
+		"larger than a token":                    {TokenFile: tokenFile(t, strings.Repeat("x", 5000))},
+		"CAFile: open /nowhere":                  {CAFile: "/nowhere"},
+		"has no certificate":                     {CAFile: path},
+		"CertFile and KeyFile: open":             {CertFile: "/nowhere"},
+		"cannot be combined with the field HTTP": {CAFile: path, HTTP: http.DefaultClient},
 	} {
 		cfg.Addrs = []string{"n1"}
 		if _, err := client.New(cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) ||

@@ -100,7 +100,8 @@ func (c *Client) persist(ctx context.Context, k *call, round func(at int, stay b
 		case t.fate == unknown && !k.safe && (k.once == "" || t.shared), n+1 >= c.retry.Attempts:
 			return fail(t, t.err)
 		case t.after > c.retry.MaxRetryAfter:
-			return fail(t, fmt.Errorf("%w for %v, which is more than is waited for: %w", ErrPaused, t.after, t.err))
+			return fail(t, fmt.Errorf("%w for %v, which is longer than the client may wait: %w",
+				ErrPaused, t.after, t.err))
 		}
 		if unsure && t.after > onceFor-time.Since(begin) {
 			return fail(t, t.err)

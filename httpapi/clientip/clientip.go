@@ -71,7 +71,7 @@ func New(c Config) (*Resolver, error) {
 				ErrConfig, c.Header)
 		}
 		if !r.trustsAnybody() {
-			return nil, fmt.Errorf("%w: Header %q has no effect while nobody is trusted: "+
+			return nil, fmt.Errorf("%w: Header %q has no effect while no proxy is trusted: "+
 				"name your proxies in TrustedProxies (trusted_proxies), or leave it out", ErrConfig, c.Header)
 		}
 		r.header = http.CanonicalHeaderKey(c.Header)

@@ -41,8 +41,9 @@ func ParseProxies(list []string) ([]netip.Prefix, error) {
 
 func parseProxy(s string) (netip.Prefix, error) {
 	if strings.ContainsRune(s, '%') {
-		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %q: leave out the zone, addresses are compared without",
-			ErrConfig, s)
+		return netip.Prefix{},
+			fmt.Errorf("%w: trusted proxy %q: leave out the zone, because addresses are compared without it",
+				ErrConfig, s)
 	}
 	if a, err := netip.ParseAddr(s); err == nil {
 		a = a.Unmap()
@@ -64,8 +65,8 @@ func checkProxy(p netip.Prefix) (netip.Prefix, error) {
 	}
 	if p.Addr().Is4In6() {
 		if p.Bits() < 96 {
-			return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v is neither IPv4 nor IPv6: "+
-				"name the networks of each apart", ErrConfig, p)
+			return netip.Prefix{}, fmt.Errorf(
+				"%w: trusted proxy %v is neither IPv4 nor IPv6: list IPv4 and IPv6 networks separately", ErrConfig, p)
 		}
 		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
 	}

@@ -44,7 +44,7 @@ func TestParseProxiesSaysWhatToDo(t *testing.T) {
 		{"10.0.0.5/8", "write 10.0.0.0/8 for the network or 10.0.0.5 for the address"},
 		{"2001:db8::1/64", "write 2001:db8::/64 for the network or 2001:db8::1 for the address"},
 		{"::ffff:10.0.0.5/104", "write 10.0.0.0/8"},
-		{"::ffff:0.0.0.0/90", "name the networks of each apart"},
+		{"::ffff:0.0.0.0/90", "list IPv4 and IPv6 networks separately"},
 		{"fe80::1%eth0", "leave out the zone"},
 		{"fe80::%eth0/64", "leave out the zone"},
 	} {

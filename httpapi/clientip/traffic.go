@@ -55,8 +55,8 @@ func (w *warnings) hiddenProxy(client netip.Addr, behind string) {
 	}
 	if t.hiddenScore >= hiddenClients && !t.hiddenLogged {
 		t.hiddenLogged, t.sameLogged = true, true
-		w.log("an address that counts as the client forwards for others, so these visitors share one key: "+
-			"add it to trusted_proxies, but only if it is your load balancer or CDN", "address", client.String())
+		w.log("a client address forwards for others, so these visitors share one key: add it to trusted_proxies, "+
+			"but only if it is your load balancer or CDN", "address", client.String())
 	}
 }
 

@@ -46,8 +46,8 @@ func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 		w.log("requests come without an IP address, as over a unix socket, and such peers are not trusted: "+
 			"if a proxy is in front, all visitors share one key; set TrustUnix", "header", header)
 	case others:
-		w.log("requests come from a loopback or private address that is not in trusted_proxies but forwards "+
-			"for others: if it is your proxy, all visitors share one key; name it in trusted_proxies",
+		w.log("a loopback or private address forwards for others but is not in trusted_proxies: if it is your proxy, "+
+			"all visitors share one key; name it in trusted_proxies",
 			"peer", peer.String(), "header", header)
 	default:
 		w.log("requests come from a loopback or private address and no proxy is trusted: "+
@@ -66,13 +66,13 @@ func (w *warnings) missing(peer netip.Addr, header string, h http.Header) {
 	if other == "" || !w.missingOnce.CompareAndSwap(false, true) {
 		return
 	}
-	w.log("a trusted proxy does not send the header that names its clients, so that they share one key: "+
-		"set the header to one that it overwrites",
+	w.log("a trusted proxy does not send the header that names its clients, so they share one key: "+
+		"choose a header that the proxy overwrites",
 		"peer", peer.String(), "header", header, "has", other)
 }
 
 func (w *warnings) everybody(header string) {
-	w.log("every address is a trusted proxy, so that clients may write their address themselves; "+
+	w.log("every address is a trusted proxy, so clients can forge their address; "+
 		"name only your proxies in trusted_proxies", "header", header)
 }
 

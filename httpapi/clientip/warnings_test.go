@@ -57,7 +57,7 @@ func TestWarnings(t *testing.T) {
 			[]string{"trusted_proxies", "peer=172.17.0.1", "header=X-Forwarded-For"}},
 		{"the wrong header", ten, "Forwarded",
 			[]*http.Request{request("10.0.0.5:1", ""), request("10.0.0.5:1", "X-Forwarded-For", "203.0.113.9")},
-			[]string{"level=WARN", "set the header", "peer=10.0.0.5", "header=Forwarded", "has=X-Forwarded-For"}},
+			[]string{"level=WARN", "choose a header", "peer=10.0.0.5", "header=Forwarded", "has=X-Forwarded-For"}},
 		{"everybody is trusted", "0.0.0.0/0", "", nil,
 			[]string{"every address is a trusted proxy", "header=X-Forwarded-For"}},
 		{"everybody may send a header with one address", "0.0.0.0/0", "X-Real-IP", nil, nil},

@@ -34,7 +34,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	default:
 		w.Header().Set("Retry-After", "10")
 		refuse(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(mostStreams)+
-			" dashboards open at this node; close some, or open one of another node.")
+			" dashboards open at this node; close some, or use another node.")
 		return
 	}
 	out := http.NewResponseController(w)
@@ -134,7 +134,7 @@ func readView(r *http.Request, may ...string) (v view, wrong string) {
 		}
 		switch {
 		case !known || len(values) != 1:
-			return v, "The query may have each of these once: " + strings.Join(may, ", ") + "."
+			return v, "The query allows only these parameters, each once: " + strings.Join(may, ", ") + "."
 		case len(values[0]) > mostName:
 			return v, name + " is longer than the name of any limit."
 		}
@@ -143,7 +143,7 @@ func readView(r *http.Request, may ...string) (v view, wrong string) {
 		v.scope = s
 	}
 	if v.scope != scopeNode && v.scope != scopeCluster {
-		return v, "scope is node or cluster."
+		return v, "scope must be node or cluster."
 	}
 	v.find, v.limit = strings.ToLower(query.Get("find")), query.Get("limit")
 	return v, ""

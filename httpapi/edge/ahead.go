@@ -17,7 +17,7 @@ func (e *Edge) Ahead() error {
 			switch {
 			case ok && inside.Queued(l.Limit()):
 				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: "+
-					"use a limit without", ErrConfig, r.Name, u.Limit)
+					"use a limit without a queue", ErrConfig, r.Name, u.Limit)
 			case u.Counts != nil || len(u.After) > 0:
 				return fmt.Errorf("%w: rule %q charges for the limit %q when a request is over, "+
 					"which forward auth does not see: use the middleware", ErrConfig, r.Name, u.Limit)
@@ -25,8 +25,8 @@ func (e *Edge) Ahead() error {
 		}
 		if len(r.permits) > 0 {
 			return fmt.Errorf("%w: rule %q uses the limit %q, which counts requests in flight, "+
-				"and forward auth does not see when one is over: "+
-				"use a limit that has a rate, or the middleware", ErrConfig, r.Name, r.Uses[r.permits[0]].Limit)
+				"but forward auth does not see when a request ends: use a limit that has a rate, or the middleware",
+				ErrConfig, r.Name, r.Uses[r.permits[0]].Limit)
 		}
 	}
 	return nil

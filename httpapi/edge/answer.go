@@ -230,7 +230,7 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 		b = problems.Append(b, slugInFlight, status, "Too many requests are being served at once; "+
 			"try again when one of them has ended.")
 	case wait == jatah.Never:
-		b = problems.Append(b, slugLimited, status, "The limit does not allow this request, and no wait helps.")
+		b = problems.Append(b, slugLimited, status, "The limit does not allow this request, and waiting will not help.")
 	default:
 		b = problems.Append(b, slugLimited, status, "Too many requests; try again when retry_after_ms have passed.")
 	}

@@ -207,7 +207,7 @@ func TestRefusalsAsProblems(t *testing.T) {
 			detail   string
 		}{
 			{"/tokens", 420, "rate-limited", "api other", "3600", "Too many requests"},
-			{"/closed", 420, "rate-limited", "closed", "", "no wait helps"},
+			{"/closed", 420, "rate-limited", "closed", "", "waiting will not help"},
 			{"/flight", 503, "too-many-in-flight", "flight", "1", "at once"},
 			{"/broken", 400, "bad-request", "", "", "cannot be read: rows is not a number."},
 			{"/odd", 503, "undecided", "", "1", "try again"},
@@ -290,7 +290,7 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 		w := httptest.NewRecorder()
 		limiting(t, node, edge.Answer{Jitter: time.Minute}, "closed")(hello).ServeHTTP(w, request("GET", "/", someone))
 		if got := w.Header()["Retry-After"]; w.Code != 429 || got != nil {
-			t.Errorf("%d, Retry-After %q where no wait helps", w.Code, got)
+			t.Errorf("%d, Retry-After %q where waiting will not help", w.Code, got)
 		}
 	})
 }
@@ -355,8 +355,8 @@ func TestWrongAnswersAreRefused(t *testing.T) {
 			{"jitter of -1s", edge.Answer{Jitter: -time.Second}, nil},
 			{"after 0 refusals", edge.Answer{Drop: &edge.Drop{Within: time.Second}}, nil},
 			{"within 0s", edge.Answer{Drop: &edge.Drop{After: 5}}, nil},
-			{"from the part 80", edge.Answer{}, &edge.Soft{From: 80}},
-			{"from the part 0 ", edge.Answer{}, &edge.Soft{}},
+			{"soft threshold of 80", edge.Answer{}, &edge.Soft{From: 80}},
+			{"soft threshold of 0:", edge.Answer{}, &edge.Soft{}},
 			{`the header "a b"`, edge.Answer{}, &edge.Soft{From: 0.5, Header: "a b"}},
 		} {
 			_, err := edge.New(node, edge.Config{Answer: c.a, Rules: []edge.Rule{{Name: "r", Soft: c.soft}}})

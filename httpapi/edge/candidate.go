@@ -99,13 +99,13 @@ func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
 		case err != nil:
 			return nil, bad(name, "%v", err)
 		case l == live:
-			return nil, bad(name, "it is the limit that decides: define another one")
+			return nil, bad(name, "it is the limit that decides: name a different limit")
 		case slices.ContainsFunc(all, func(c *candidate) bool { return c.kept == l }):
 			return nil, bad(name, "it is named twice")
 		case l.Limit().Algorithm == jatah.Concurrency:
 			return nil, bad(name, "it counts requests in flight: use it in the rule and set it to dry_run")
 		case l.Limit().Parent != "":
-			return nil, bad(name, "it has a parent, from which it would take what others need: define it without")
+			return nil, bad(name, "it has a parent, so it would use up the parent's tokens: define it without a parent")
 		}
 		all = append(all, &candidate{limit: name, kept: l})
 	}

@@ -188,9 +188,8 @@ func (f Field) unreadable(v reading, want string) error {
 		where = "the field of the body"
 	}
 	if v.unseen {
-		return fmt.Errorf("%w: %s %q, which says what the request costs, "+
-			"cannot be found in the first %d bytes of a body that is not compressed",
+		return fmt.Errorf("%w: %s %q sets the cost, but is not in the first %d bytes of an uncompressed body",
 			ErrRequest, where, f.name, f.bound)
 	}
-	return fmt.Errorf("%w: %s %q says what the request costs and must be %s", ErrRequest, where, f.name, want)
+	return fmt.Errorf("%w: %s %q sets the cost and must be %s", ErrRequest, where, f.name, want)
 }

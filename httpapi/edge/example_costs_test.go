@@ -23,7 +23,7 @@ func start(limits ...jatah.Limit) *jatah.Node {
 	return node
 }
 
-// A report costs one token for every 500 requested rows, and one for every MiB of the response.
+// A report costs one token for every 500 requested rows, and one for every MiB, and is killed if it exceeds response.
 func Example_export() {
 	node := start(jatah.Limit{Name: "reports", Rate: jatah.PerHour(100)})
 	defer node.Close()

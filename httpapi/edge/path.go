@@ -89,8 +89,8 @@ func (v *Verdict) match(rules []*rule) {
 			v.Takes = append(v.Takes, Taken{Name: u.Limit})
 		}
 		v.rule, v.Rule = strictest, strictest.Name
-		v.Err = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
-			"and it is limited in one way or another depending on how that is read", ErrRequest)
+		v.Err = fmt.Errorf("%w: its path has an element .. or an encoded slash, so it is unclear which limit applies",
+			ErrRequest)
 		return
 	}
 	if all != 0 {

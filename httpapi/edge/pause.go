@@ -76,9 +76,9 @@ func (r *rule) addPause() error {
 	case c.use < 0:
 		return bad("counts refusals by the limit %q, which the rule does not use: name one of its limits", p.Limit)
 	case c.after < 0 || base < 0 || most < 0 || c.forget < 0:
-		return bad("has a number below 0: After, Base, Max and Forget are 0 for the default, or more")
+		return bad("has a number below 0: After, Base, Max and Forget must be positive, or 0 for the default")
 	case base > most:
-		return bad("begins with %v, which is longer than the longest, %v", base, most)
+		return bad("begins with %v, which is longer than its Max of %v", base, most)
 	case !(factor >= 1):
 		return bad("has the factor %v; it must be 1 or more", factor)
 	}

@@ -188,11 +188,11 @@ func TestWrongPausesAreRefused(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
 		uses := []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}}
 		for want, p := range map[string]edge.Pause{
-			"does not use":            {Limit: "other"},
-			"below 0":                 {After: -1},
-			"below 0: ":               {Forget: -1},
-			"longer than the longest": {Base: time.Hour, Max: time.Minute},
-			"1 or more":               {Factor: 0.5},
+			"does not use":        {Limit: "other"},
+			"below 0":             {After: -1},
+			"below 0: ":           {Forget: -1},
+			"longer than its Max": {Base: time.Hour, Max: time.Minute},
+			"1 or more":           {Factor: 0.5},
 		} {
 			_, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Uses: uses, Pause: &p}}})
 			if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), strings.TrimSuffix(want, ": ")) {

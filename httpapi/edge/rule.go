@@ -72,9 +72,9 @@ func (e *Edge) warnAddress(r *rule) {
 	if r.warned.Swap(true) {
 		return
 	}
-	e.log.Warn("a rule counts accounts that are known by their address, so that all behind one address share one key: "+
-		"put a rule for the known before it, or give it the condition Anonymous (for: anonymous); "+
-		"all is well if that is meant", "rule", r.Name)
+	e.log.Warn("a rule counts logged-in users by address, so all users behind one address share one key: if that is "+
+		"not intended, put a rule for accounts before it, or give it the condition Anonymous (for: anonymous)", "rule",
+		r.Name)
 }
 
 func (e *Edge) compile(i int, r Rule) (*rule, error) {
@@ -100,7 +100,7 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 				"for example Address()", ErrConfig, c.Name, u.Limit)
 		}
 		if slices.Contains(c.kept[:i], l) && l.Limit().Algorithm == jatah.Concurrency {
-			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request is in flight once",
+			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one use",
 				ErrConfig, c.Name, u.Limit)
 		}
 		if l.Limit().Algorithm != jatah.Concurrency {

@@ -34,14 +34,15 @@ func (e *Edge) compileSoft(c *rule) error {
 	soft := *c.Soft
 	c.Soft = &soft
 	if !(soft.From > 0 && soft.From < 1) {
-		return fmt.Errorf("%w: rule %q has a softer step from the part %v of a limit on: "+
-			"give a number between 0 and 1, such as 0.8", ErrConfig, c.Name, soft.From)
+		return fmt.Errorf("%w: rule %q has a soft threshold of %v: give a number between 0 and 1, such as 0.8",
+			ErrConfig, c.Name, soft.From)
 	}
 	if soft.Header == "" {
 		soft.Header = SoftHeader
 	}
 	if !token(soft.Header) {
-		return fmt.Errorf("%w: rule %q has a softer step with the header %q: give a name of letters, digits and dashes",
+		return fmt.Errorf(
+			"%w: rule %q has a soft threshold with the header %q: give a name of letters, digits and dashes",
 			ErrConfig, c.Name, soft.Header)
 	}
 	soft.Header = textproto.CanonicalMIMEHeaderKey(soft.Header)

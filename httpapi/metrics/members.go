@@ -21,11 +21,11 @@ func newMemberDescs() memberDescs {
 		return prometheus.NewDesc("jatah_"+name, help, labels, nil)
 	}
 	return memberDescs{
-		ready:       def("ready", "1: the node answers. 0: it has not joined yet, or is leaving, as /readyz says."),
+		ready:       def("ready", "1: the node is ready. 0: it is joining or leaving. The same as /readyz."),
 		counted:     def("members_counted", "Members in the member table."),
 		outside:     def("members_outside_table", "Members that are alive and not in the member table."),
 		silent:      def("members_silent", "Members that have not answered this node for three sync intervals."),
-		left:        def("members_left", "Members that left in good order and are still remembered."),
+		left:        def("members_left", "Members that left gracefully and are still remembered."),
 		table:       def("member_table_version", "Version of this node's member table; 0: it has none, or runs alone."),
 		coordinator: def("coordinator", "1: this node is the coordinator, which gives the leases."),
 		known:       def("coordinator_known", "1: this node knows who the coordinator is."),

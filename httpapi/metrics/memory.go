@@ -16,12 +16,13 @@ func newMemoryDescs() memoryDescs {
 		return prometheus.NewDesc("jatah_"+name, help, labels, nil)
 	}
 	return memoryDescs{
-		used:       def("memory_bytes", "Memory that keys take, by what it is for. The process takes more.", "part"),
-		limit:      def("memory_limit_bytes", "Bound on the memory of keys, max_memory; 0: none."),
-		keys:       def("keys", "Keys whose records this node owns. Backups are not counted."),
-		keyLimit:   def("keys_limit", "Bound on these, max_keys; 0: none."),
-		overflowed: def("overflow_decisions_total", "Requests whose key found no room.", "policy"),
-		full:       def("memory_full", "1: a new key found no room in the last seconds."),
+		used:     def("memory_bytes", "Memory used for keys, by purpose. The whole process uses more.", "part"),
+		limit:    def("memory_limit_bytes", "Bound on the memory of keys, max_memory; 0: none."),
+		keys:     def("keys", "Keys whose records this node owns. Backups are not counted."),
+		keyLimit: def("keys_limit", "Bound on owned keys, max_keys; 0: none."),
+		overflowed: def("overflow_decisions_total",
+			"Requests for a new key while the memory for keys was full.", "policy"),
+		full: def("memory_full", "1: the memory for keys was too full for a new key in the last seconds."),
 	}
 }
 

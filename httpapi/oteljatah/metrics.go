@@ -81,33 +81,34 @@ func with(pairs ...string) metric.MeasurementOption {
 }
 
 func (i *instruments) ofStats() []observer {
-	decisions := i.counter("jatah.decisions", "{decision}", "Decisions, by what was decided and how.")
+	decisions := i.counter("jatah.decisions", "{decision}", "Decisions, by result and source.")
 	near := i.counter("jatah.decisions.near_limit", "{decision}",
 		"Decisions that admitted and left less than 20 % of the burst.")
 	dryRun := i.counter("jatah.decisions.dry_run_denied", "{decision}",
 		"Requests that passed only because the limit is in dry run.")
 	keys := i.sum("jatah.limit.keys", "{key}", "Keys whose records the node owns.")
-	permits := i.sum("jatah.limit.permits", "{permit}", "Held permits that the node has given.")
+	permits := i.sum("jatah.limit.permits", "{permit}", "Permits from the node that are held now.")
 	asks := i.counter("jatah.asks", "{request}", "Requests that waited for the owner of a key.")
-	resent := i.counter("jatah.asks.resent", "{request}", "Times that a request was asked again.")
+	resent := i.counter("jatah.asks.resent", "{request}", "Retries of requests that no owner could decide.")
 	failures := i.counter("jatah.ask.failures", "{request}", "Requests that their owner did not answer.")
 	answers := i.counter("jatah.ask.answers", "{request}", "Requests that their owner answered.")
-	waited := i.seconds("jatah.ask.duration", "Time that these waited, in all: divide by jatah.ask.answers.")
+	waited := i.seconds("jatah.ask.duration",
+		"Total time that requests waited for an owner's answer: divide by jatah.ask.answers.")
 	entries := i.sum("jatah.table.entries", "{key}", "Keys in memory.")
-	evictions := i.counter("jatah.table.evictions", "{key}", "Records and backups of full keys that were dropped.")
+	evictions := i.counter("jatah.table.evictions", "{key}", "Records and backups of refilled keys that were dropped.")
 	overflows := i.counter("jatah.table.overflows", "{request}",
-		"Requests of new keys that were refused for lack of room.")
+		"Requests of new keys that were refused because the memory for keys was full.")
 	debt := i.counter("jatah.debt", "{token}", "Tokens that the node, as owner, counted after they were spent.")
-	pauses := i.counter("jatah.pauses", "{pause}", "Times that the node noticed that it had stood still.")
+	pauses := i.counter("jatah.pauses", "{pause}", "Times that the node noticed that it had been paused.")
 	lapses := i.counter("jatah.lease.lapses", "{lapse}", "Times that the node's lease ran out.")
 	undecided := i.counter("jatah.undecided", "{request}", "Requests that were refused because no owner could decide.")
 	handOffs := i.counter("jatah.hand_offs", "{hand_off}", "Partitions that were handed over between nodes.")
 	packets := i.counter("jatah.network.packets", "{packet}", "Packets between nodes.")
-	bytes := i.counter("jatah.network.io", "By", "Bytes in these packets.")
+	bytes := i.counter("jatah.network.io", "By", "Bytes in packets between nodes.")
 	dropped := i.counter("jatah.network.packets.dropped", "{packet}", "Packets that were not used.")
 	ticks := i.counter("jatah.syncs", "{sync}", "Syncs.")
-	ticking := i.seconds("jatah.sync.duration", "Time that syncs took, in all: divide by jatah.syncs.")
-	writes := i.counter("jatah.state.writes", "{write}", "Times that the state file was written, or could not be.")
+	ticking := i.seconds("jatah.sync.duration", "Total time of syncs: divide by jatah.syncs.")
+	writes := i.counter("jatah.state.writes", "{write}", "Attempts to write the state file, by result.")
 
 	return []observer{func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
 		count := func(c metric.Int64Observable, n uint64, pairs ...string) {
@@ -188,7 +189,7 @@ func (i *instruments) ofInfo() []observer {
 	members := i.gauge("jatah.members", "{node}", "Members as the node sees them.")
 	counted := i.gauge("jatah.members.counted", "{node}", "Members in the member table.")
 	silent := i.gauge("jatah.members.silent", "{node}", "Members that have not answered the node for three syncs.")
-	ready := i.gauge("jatah.ready", "1", "1: the node decides. 0: it does not yet, or no more.")
+	ready := i.gauge("jatah.ready", "1", "1: the node is ready. 0: it is joining or leaving.")
 	outside := i.gauge("jatah.members.outside_table", "{node}", "Members that are alive and not in the member table.")
 	table := i.gauge("jatah.member_table.version", "{version}", "Version of the node's member table; 0: it has none.")
 	coordinator := i.gauge("jatah.coordinator", "1", "1: the node is the coordinator, which gives the leases.")

@@ -212,7 +212,7 @@ func decodeAnswer(topic string, b []byte) ([]byte, error) {
 	case statusUnknown:
 		return nil, fmt.Errorf("%w: %q", ErrUnknownTopic, topic)
 	case statusBusy:
-		return nil, fmt.Errorf("%w: it is busy with other questions of the topic", ErrNoAnswer)
+		return nil, fmt.Errorf("%w: it is busy with other requests of this kind", ErrNoAnswer)
 	case statusFailed:
 		return nil, fmt.Errorf("%w: %s", ErrAnswer, body)
 	default:

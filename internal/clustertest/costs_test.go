@@ -58,7 +58,7 @@ func TestCostsAreChecked(t *testing.T) {
 		{"/a", -1, `the cost of route "/a" is -1; it must be 0 or more`},
 		// the burst is that of the rate
 		{"/a", 11, `the cost of route "/a" is 11, above the burst 10: it could never pass`},
-		{"", 1, `use "*" for all routes`},
+		{"", 1, `use "*" for all other routes`},
 		{"/a/*/b", 1, "has a star before its end"},
 		{"/a/**", 1, "has a star before its end"},
 		{"/" + strings.Repeat("a", 1024), 1, "at most 1024"},

@@ -18,7 +18,7 @@ func TestADecisionPrintsItsMeaning(t *testing.T) {
 		"allowed only by dry run":            {OK: true, DryRun: true, RetryAfter: jatah.Never},
 		"allowed without a check":            {OK: true, Source: jatah.SourceAllow},
 		"denied, retry after 1ms":            {RetryAfter: 1},
-		"denied, no wait helps":              {RetryAfter: jatah.Never},
+		"denied, waiting will not help":      {RetryAfter: jatah.Never},
 		"denied by fallback, retry after 1s": {RetryAfter: time.Second, Source: jatah.SourceDeny},
 		"jatah: the node is closed":          {Err: jatah.ErrClosed},
 	} {

@@ -120,12 +120,12 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 			s["n2"].drop.Store(&drop)
 		}, [2]string{"full_packets",
 			"UDP packets of 1400 bytes from n2 do not arrive at n1; small ones do. " +
-				"The way has a smaller MTU and does not say so: give its tunnel or interface an MTU of 1448"}},
+				"The network path silently drops packets above its MTU. Give its tunnel or interface an MTU of 1448"}},
 		{"all from n1 to n2", func(b *bubble, _ map[string]*packetSieve) {
 			b.net.Cut(b.hosts[0].addr, b.hosts[1].addr)
 		},
 			[2]string{"packets",
-				"Nothing from n1 arrives at n2; the other way it does. " +
+				"Nothing from n1 arrives at n2; the other direction works. " +
 					"Open UDP and TCP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -70,11 +70,11 @@ func Check(costs map[string]int64, burst int64) error {
 		star := strings.IndexByte(route, '*')
 		switch {
 		case route == "":
-			return bad(route, `has no route; use "*" for all routes that no other names`)
+			return bad(route, `has no route; use "*" for all other routes`)
 		case len(route) > MaxRoute:
-			return bad(route, "has a route of %d bytes; at most %d can be told apart", len(route), MaxRoute)
+			return bad(route, "has a route of %d bytes; at most %d are allowed", len(route), MaxRoute)
 		case star >= 0 && star != len(route)-1:
-			return bad(route, `has a star before its end; only a last "*" stands for anything, as in "/search/*"`)
+			return bad(route, `has a star before its end; only a final "*" is a wildcard, as in "/search/*"`)
 		case cost < 0:
 			return bad(route, "is %d; it must be 0 or more", cost)
 		case cost > burst && burst > 0:

@@ -42,12 +42,12 @@ var fields = []*Field{
 		l.Algorithm = v
 		return checkAlgorithm(v)
 	}},
-	{"max", Integer, "a whole number of at least 1, such as 10; of algorithm concurrency",
+	{"max", Integer, "a whole number of at least 1, such as 10 (for algorithm concurrency)",
 		func(l *jatah.Limit, v string) (err error) {
 			l.Max, err = words.ParseWhole(v, 1)
 			return err
 		}},
-	{"ttl", Duration, "a duration, such as 30s; of algorithm concurrency",
+	{"ttl", Duration, "a duration, such as 30s (for algorithm concurrency)",
 		setSpan(time.Millisecond, func(l *jatah.Limit) *time.Duration { return &l.TTL })},
 	{"mode", Word, "hybrid, strict or split", func(l *jatah.Limit, v string) error {
 		return l.Mode.UnmarshalText([]byte(v))

@@ -162,12 +162,13 @@ func (r Reader) override(v Value, path, limitPath string, named []string) (o jat
 	rated := has("rate") || has("rates")
 	switch {
 	case !has("key") && !has("prefix"):
-		r.problem(v, path, "has neither key nor prefix: say for whom it is, as in {key: vip, plan: pro}")
+		r.problem(v, path, "has neither key nor prefix: add one of them, as in {key: vip, plan: pro}")
 	case has("key") && has("prefix"):
 		r.problem(given["prefix"], Under(path, "prefix"),
-			"there is a key too: keep one of the two, or write two overrides")
+			"the override also has a key: keep one of the two, or write two overrides")
 	case has("plan") && (rated || has("burst")):
-		r.problem(given["plan"], Under(path, "plan"), "there are amounts too: keep the plan, or the amounts")
+		r.problem(given["plan"], Under(path, "plan"),
+			"the override also has its own amounts: keep the plan, or the amounts")
 	case has("burst") && !rated:
 		r.problem(given["burst"], Under(path, "burst"), "needs a rate beside it: add `rate: ` with %s",
 			FieldOf("rate").Want)

@@ -62,9 +62,9 @@ func checkAlgorithm(name string) error {
 		return nil
 	}
 	if near := words.Nearest(name, known); near != "" {
-		return fmt.Errorf("%q is no algorithm: did you mean %q?", words.Shorten(name), near)
+		return fmt.Errorf("%q is not an algorithm: did you mean %q?", words.Shorten(name), near)
 	}
-	return fmt.Errorf("%q is no algorithm; there are %s", words.Shorten(name), strings.Join(known, ", "))
+	return fmt.Errorf("%q is not an algorithm; there are %s", words.Shorten(name), strings.Join(known, ", "))
 }
 
 func setRate(at func(*jatah.Limit) *jatah.Rate) func(*jatah.Limit, string) error {

@@ -16,7 +16,7 @@ import (
 var (
 	ErrUnknownLimit = errors.New("jatah: unknown limit")
 	ErrDeadline     = errors.New("jatah: the context ends before the request can pass")
-	ErrImpossible   = errors.New("jatah: no wait lets the request pass")
+	ErrImpossible   = errors.New("jatah: the request can never pass")
 )
 
 // These causes wrap jatah.ErrInvalid.

@@ -13,8 +13,8 @@ import (
 const version = 1
 
 // ErrUnreadable means that a limit is damaged, or comes from another version.
-var ErrUnreadable = errors.New("jatah: a published limit that this version cannot read; it is passed on as it is. " +
-	"Use the version that published it, or publish it anew")
+var ErrUnreadable = errors.New("jatah: this version cannot read a published limit, and passes it on unchanged. " +
+	"Use the version that published it, or publish it again")
 
 // Encode returns the bytes of a jatah.Limit.
 func Encode[Limit any](l Limit) ([]byte, error) {

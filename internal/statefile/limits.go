@@ -26,7 +26,7 @@ func (d *Dir) limitsHeader() stateHeader {
 
 // loadLimits reads the file into the register.
 func (d *Dir) loadLimits() error {
-	return d.read(d.limitsPath(), d.limitsHeader(), "published limits are those that other members have",
+	return d.read(d.limitsPath(), d.limitsHeader(), "the node gets the published limits from other members",
 		d.cfg.Register.Restore)
 }
 

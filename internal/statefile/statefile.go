@@ -115,7 +115,7 @@ func (d *Dir) Counts() (writes, failures uint64) { return d.writes.Load(), d.fai
 
 // load reads the file into the engine.
 func (d *Dir) load() error {
-	return d.read(d.path, d.header(), "keys start as if there were none", func(payload []byte) error {
+	return d.read(d.path, d.header(), "keys start without their saved usage", func(payload []byte) error {
 		return d.cfg.Engine.Restore(time.Now(), payload)
 	})
 }
@@ -140,7 +140,7 @@ func (d *Dir) read(path string, want stateHeader, without string, use func(paylo
 	}
 	bad := fmt.Sprintf("%s.bad-%s", path, time.Now().UTC().Format("20060102T150405.000"))
 	if e := os.Rename(path, bad); e != nil {
-		return fmt.Errorf("%w: the state file %s cannot be used (%w), and not set aside: %w; remove it",
+		return fmt.Errorf("%w: the state file %s cannot be used (%w), and cannot be renamed: %w; remove it",
 			cluster.ErrConfig, path, err, e)
 	}
 	d.cfg.Logger.Error("the state file cannot be used; it is set aside, and "+without, "file", path,
@@ -158,18 +158,18 @@ func readState(data []byte, want stateHeader) ([]byte, error) {
 	line, rest, ok := bytes.Cut(data[:min(len(data), stateHeaderSize)], []byte("\n"))
 	var h stateHeader
 	if !ok || json.Unmarshal(line, &h) != nil || h.Format != want.Format {
-		return nil, fmt.Errorf("%w: it does not begin as one", errForeign)
+		return nil, fmt.Errorf("%w: its header is wrong", errForeign)
 	}
 	if h.Version != want.Version {
 		return nil, fmt.Errorf("%w: its format is version %d, this program reads version %d; "+
-			"use the program that wrote it, or do without", errForeign, h.Version, want.Version)
+			"use the program that wrote it, or continue without the saved state", errForeign, h.Version, want.Version)
 	}
 	body := len(data) - sha256.Size
 	if len(rest) == 0 || body <= len(line) {
 		return nil, fmt.Errorf("%w: it ends too early", errForeign)
 	}
 	if sum := sha256.Sum256(data[:body]); !bytes.Equal(sum[:], data[body:]) {
-		return nil, fmt.Errorf("%w: its checksum is wrong, so it is torn or was changed", errForeign)
+		return nil, fmt.Errorf("%w: its checksum is wrong, so it is damaged or was changed", errForeign)
 	}
 	if h.Node != want.Node || h.Cluster != want.Cluster {
 		return nil, fmt.Errorf("%w: it belongs to node %q of cluster %q, this is %q of %q",
@@ -217,8 +217,8 @@ func (d *Dir) write() error {
 	d.failures.Add(1)
 	if d.warned.IsZero() || now.Sub(d.warned) >= stateWarnEvery {
 		d.warned = now
-		d.cfg.Logger.Error("state not written; a stop of the whole cluster would forget what was used since the "+
-			"last time", "file", d.path, "err", err)
+		d.cfg.Logger.Error("state not written; a stop of the whole cluster would forget the usage since the last write",
+			"file", d.path, "err", err)
 	}
 	return fmt.Errorf("jatah: state not written: %w", err)
 }

@@ -169,10 +169,10 @@ func TestBadStateIsSetAside(t *testing.T) {
 		want string
 	}{
 		{"torn", good[:len(good)-5], "checksum"},
-		{"empty", nil, "does not begin as one"},
+		{"empty", nil, "its header is wrong"},
 		{"one bit", flipped, "checksum"},
-		{"another format", []byte("{}\n" + strings.Repeat("x", 100)), "does not begin as one"},
-		{"long and not ours", bytes.Repeat([]byte("x"), 1<<16), "does not begin as one"},
+		{"another format", []byte("{}\n" + strings.Repeat("x", 100)), "its header is wrong"},
+		{"long and not ours", bytes.Repeat([]byte("x"), 1<<16), "its header is wrong"},
 		{"a header only", good[:bytes.IndexByte(good, '\n')+1], "too early"},
 		{"later version", later, "its format is version 3, this program reads version 2"},
 		{"earlier version", earlier, "its format is version 1, this program reads version 2"},

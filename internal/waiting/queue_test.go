@@ -117,7 +117,7 @@ func TestSoonestSaturates(t *testing.T) {
 func TestTooLateIsErrDeadline(t *testing.T) {
 	err := tooLate(hybrid.Decision{RetryAfter: time.Second}, int64(time.Millisecond))
 	if !errors.Is(err, errs.ErrDeadline) ||
-		fmt.Sprint(err) != errs.ErrDeadline.Error()+": it needs at least 1s, there are 1ms" {
+		fmt.Sprint(err) != errs.ErrDeadline.Error()+": it needs at least 1s, but only 1ms remain" {
 		t.Error(err)
 	}
 }

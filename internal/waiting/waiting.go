@@ -180,7 +180,7 @@ func (r *Room) possible(key string, cost int64) (hybrid.Decision, error) {
 type tooLateError struct{ needs, left time.Duration }
 
 func (e *tooLateError) Error() string {
-	return fmt.Sprintf("%v: it needs at least %v, there are %v", errs.ErrDeadline, e.needs, e.left)
+	return fmt.Sprintf("%v: it needs at least %v, but only %v remain", errs.ErrDeadline, e.needs, e.left)
 }
 
 func (e *tooLateError) Unwrap() error { return errs.ErrDeadline }

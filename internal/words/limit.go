@@ -32,11 +32,11 @@ func Options(text string, known []string, problem func(field, text string)) (opt
 		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
 		switch {
 		case !ok:
-			problem("", fmt.Sprintf("%q is no option: write option=value, such as burst=20", part))
+			problem("", fmt.Sprintf("%q is not an option: write option=value, such as burst=20", part))
 		case !slices.Contains(known, name):
 			problem("", UnknownField(name, "an option of a limit", known, nil))
 		case name == "rates" && seen[name]:
-			problem(name, "stand first, with + between them: write 10/s+500/h")
+			problem(name, "must come first, joined by +: write 10/s+500/h")
 		case seen[name]:
 			problem(name, fmt.Sprintf("is given twice in %q: keep one", text))
 		case name == "rates":
@@ -69,7 +69,7 @@ func Costs(text string) (map[string]int64, error) {
 	for _, one := range List(text, "|") {
 		colon := strings.LastIndexByte(one, ':')
 		if colon < 0 {
-			return nil, fmt.Errorf("%q is no cost: write ROUTE:COST, such as /export:100, separated by |", one)
+			return nil, fmt.Errorf("%q is not a cost: write ROUTE:COST, such as /export:100, separated by |", one)
 		}
 		route := strings.TrimSpace(one[:colon])
 		if _, twice := costs[route]; twice {

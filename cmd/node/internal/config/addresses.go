@@ -50,12 +50,12 @@ func splitAddress(s string) (host string, port uint64, err error) {
 	}
 	switch ip, _ := netip.ParseAddr(host); {
 	case host == "*":
-		err = fmt.Errorf("%q is no address: write 0.0.0.0:%d to listen on all interfaces", s, port)
+		err = fmt.Errorf("%q is not an address: write 0.0.0.0:%d to listen on all interfaces", s, port)
 	case ip.IsMulticast():
 		err = fmt.Errorf("%q is a multicast address: write the address of one machine", s)
 	case ip.IsValid():
 	case strings.HasPrefix(s, "["), len(host) > 254, host != "" && !hostName.MatchString(host):
-		err = fmt.Errorf("%q is no address: write an IP address or a host name before the port", s)
+		err = fmt.Errorf("%q is not an address: write an IP address or a host name before the port", s)
 	}
 	return host, port, err
 }
@@ -74,7 +74,7 @@ func setAdvertise(c *Config, v []string) error {
 		host, _, err = splitPeer("[" + v[0] + "]")
 	}
 	if v[0] != "" && (err != nil || everywhere(host)) {
-		return fmt.Errorf("%q is no address: write host or host:port, as the other nodes reach this one", v[0])
+		return fmt.Errorf("%q is not an address: write host or host:port, as the other nodes reach this one", v[0])
 	}
 	c.Node.Advertise = v[0]
 	return nil
@@ -86,7 +86,7 @@ func setJoin(c *Config, v []string) error {
 			continue
 		}
 		if host, port, err := splitPeer(s); err != nil || host == "" || port == 0 {
-			return fmt.Errorf("%q is no address: write host:port, a host name, or dns+srv://name", s)
+			return fmt.Errorf("%q is not an address: write host:port, a host name, or dns+srv://name", s)
 		}
 	}
 	c.Node.Join = v

@@ -92,7 +92,7 @@ func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 		{"{name: a, rate: 5/d, algorithm: fixed_window, calendar: day, timezone: Europe/Bern}",
 			":76: limits[0].timezone: timezone \"Europe/Bern\": unknown"},
 		{"{name: a, rate: 5/d, algorithm: fixed_window, timezone: UTC}",
-			":51: limits[0].timezone: timezone \"UTC\" without a calendar"},
+			`:51: limits[0].timezone: timezone "UTC" needs a calendar`},
 		{"{name: a, rate: 5/s, algorithm: leaky_bucket, queue: 0}", ":58: limits[0].queue: 0 is too small"},
 		{"{name: a, rate: 5/s, algorithm: leaky_bucket, queue: many}",
 			":58: limits[0].queue: needs how many may wait, a whole number"},
@@ -122,11 +122,12 @@ func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 		}
 	}
 	for value, want := range map[string]string{
-		"a=5/s+6/h,rates=3/s":        "limits.a.rates: stand first, with + between them: write 10/s+500/h",
-		"a=5/s,rates=3/s+4/h":        "limits.a.rates: stand first, with + between them: write 10/s+500/h",
-		"a=5/s+x+7/h":                "limits.a.rates: malformed rate \"x\"",
-		"a=5/s+":                     "limits.a.rate: malformed rate \"5/s+\"",
-		"a=5/s,algorithm=fxd_window": `limits.a.algorithm: "fxd_window" is no algorithm: did you mean "fixed_window"?`,
+		"a=5/s+6/h,rates=3/s": "limits.a.rates: must come first, joined by +: write 10/s+500/h",
+		"a=5/s,rates=3/s+4/h": "limits.a.rates: must come first, joined by +: write 10/s+500/h",
+		"a=5/s+x+7/h":         "limits.a.rates: malformed rate \"x\"",
+		"a=5/s+":              "limits.a.rate: malformed rate \"5/s+\"",
+		"a=5/s,algorithm=fxd_window": `limits.a.algorithm: "fxd_window" is not an algorithm: ` +
+			`did you mean "fixed_window"?`,
 		"a=5/s+6/h,queue=3,algorithm=leaky_bucket": "limits.a: a queue has one rate",
 		"a=5/s,max_wait=2":                         `limits.a.max_wait: "2" is not a duration`,
 	} {

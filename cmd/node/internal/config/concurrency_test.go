@@ -26,7 +26,7 @@ func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
 		"jobs=algorithm=concurrency":                 "max is 0",
 		"jobs=5/s,algorithm=concurrency,max=2":       "rate has no meaning",
 		"jobs=5/s,max=2":                             "max has no meaning",
-		"jobs=5/s,ttl=30s":                           "only permits",
+		"jobs=5/s,ttl=30s":                           "only the algorithm concurrency has a ttl",
 		"jobs=algorithm=concurrency,max=0":           "too small",
 		"jobs=algorithm=concurrency,max=1,ttl=never": "not a duration",
 	} {

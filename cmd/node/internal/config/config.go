@@ -95,8 +95,8 @@ func readFile(path string) ([]byte, error) {
 	return readOpen(f, path)
 }
 
-var errIrregular = errors.New("it is no regular file; only the configuration and the secret may be pipes, " +
-	"and only at the start")
+var errIrregular = errors.New(
+	"it is not a regular file; only the configuration and the secret may be pipes, and only at the start")
 
 // readStream reads a file of any kind, once.
 func readStream(path string) ([]byte, error) {

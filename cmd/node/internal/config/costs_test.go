@@ -82,7 +82,7 @@ func TestMistakesInCostsAreRefusedAtTheirPlace(t *testing.T) {
 		})
 	}
 	for compact, want := range map[string]string{
-		"api=5/s,costs=/a": `--limit: limits.api.costs: "/a" is no cost: write ROUTE:COST, such as /export:100, ` +
+		"api=5/s,costs=/a": `--limit: limits.api.costs: "/a" is not a cost: write ROUTE:COST, such as /export:100, ` +
 			`separated by |`,
 		"api=5/s,costs=/a:x":           `--limit: limits.api.costs: the cost of route "/a": "x" is not a whole number`,
 		"api=5/s,costs=/a:1|/a:2":      `--limit: limits.api.costs: the route "/a" is given twice: keep one`,

@@ -33,7 +33,7 @@ func (l *loader) readYAML(name string, data []byte, read func(w *walker, body as
 	data = bytes.TrimPrefix(data, []byte("\ufeff")) // some editors put a byte order mark before UTF-8; YAML allows it
 	if line := tooDeep(data); line > 0 {
 		l.problem(place{inFile, name, line, 1}, "",
-			"more than %d lists and groups are open within each other: that is no configuration", mostNested)
+			"more than %d lists and groups are nested: check that this is the right file", mostNested)
 		return
 	}
 	// Keys given twice are found in the walk, which names both places.

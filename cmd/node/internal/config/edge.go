@@ -126,7 +126,7 @@ var edgeFields = []*field{
 	{"edge.trusted_proxies", "", list, "addresses of your proxies, such as 10.0.0.0/8, 192.0.2.1, loopback or private",
 		setProxies},
 	{"edge.client_header", "", word,
-		"the header in which the proxies say whom a request is from, such as X-Forwarded-For or CF-Connecting-IP",
+		"the header in which the proxies send the client's address, such as X-Forwarded-For or CF-Connecting-IP",
 		setHeader(func(c *Config) *string { return &c.edge().ClientHeader })},
 	{"edge.ipv6_prefix", "", integer, "how many bits of an IPv6 address count, such as 64", setPrefix},
 	{"edge.account_header", "", word, "the header in which the proxies say who is logged in, such as X-User",
@@ -173,8 +173,8 @@ func (l *loader) checkEdge() {
 	}
 	for _, f := range []string{"edge.client_header", "edge.account_header"} {
 		if at, ok := l.at[f]; ok && len(e.TrustedProxies) == 0 {
-			l.problem(at, f, "nobody is believed as long as no proxy is trusted: "+
-				"name your proxies in trusted_proxies, or remove it")
+			l.problem(at, f,
+				"has no effect while no proxy is trusted: name your proxies in trusted_proxies, or remove it")
 		}
 	}
 	for _, u := range l.uses {
@@ -216,17 +216,18 @@ func (l *loader) checkUse(u placedUse) {
 		return
 	case limit.Algorithm == jatah.Concurrency:
 		l.problem(u.limit, u.path+".limit",
-			"%q counts requests in flight, and who asks by forward auth does not tell when one is over: "+
+			"%q counts requests in flight, but forward auth does not see when a request ends: "+
 				"use a limit that has a rate, or the middleware in Go", u.Limit)
 		return
 	case inside.Queued(limit):
-		l.problem(u.limit, u.path+".limit", "%q has a queue, and a proxy does not wait: use a limit without", u.Limit)
+		l.problem(u.limit, u.path+".limit",
+			"%q has a queue, and a proxy does not wait: use a limit without a queue", u.Limit)
 		return
 	}
 	if _, ok := limit.Plans[u.Plan]; u.Plan != "" && !ok && !strings.HasPrefix(u.Plan, "header:") {
 		names := slices.Sorted(maps.Keys(limit.Plans))
 		l.problem(u.plan, u.path+".plan", "the limit %q has no plan %q: %s", u.Limit, shorten(u.Plan),
-			among(u.Plan, names, "it has none at all"))
+			among(u.Plan, names, "it has no plans"))
 	}
 	if u.Cost != nil && u.Cost.most() > mostOf(limit) {
 		l.problem(u.cost, u.path+".cost", "the limit %q never lets more than %d pass at once: write that or less",

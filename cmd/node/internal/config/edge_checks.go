@@ -9,11 +9,12 @@ import (
 // checkPath refuses a pattern that edge.Path would misread.
 func checkPath(s string) error {
 	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
-		return fmt.Errorf("%q is no path: it begins with / and has no query", shorten(s))
+		return fmt.Errorf("%q is not a path: it must begin with / and have no query", shorten(s))
 	}
 	for element := range strings.SplitSeq(s[1:], "/") {
 		if element != "*" && strings.Contains(element, "*") {
-			return fmt.Errorf("%q has a * within an element: a * stands for a whole one, and at the end for all below",
+			return fmt.Errorf("%q has a * within an element: a * matches one whole element, "+
+				"and a final * matches the rest of the path",
 				shorten(s))
 		}
 	}
@@ -22,14 +23,14 @@ func checkPath(s string) error {
 
 func checkMethod(s string) error {
 	if !isToken(s) || s != strings.ToUpper(s) {
-		return fmt.Errorf("%q is no method: write it in capitals, such as POST", shorten(s))
+		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", shorten(s))
 	}
 	return nil
 }
 
 func checkHeader(s string) error {
 	if !isToken(s) {
-		return fmt.Errorf("%q is no name of a header: write one such as X-Api-Key", shorten(s))
+		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", shorten(s))
 	}
 	return nil
 }
@@ -41,7 +42,7 @@ func checkHeaderIs(s string) error {
 
 func checkCookie(s string) error {
 	if !isToken(s) {
-		return fmt.Errorf("%q is no name of a cookie: write one such as sid", shorten(s))
+		return fmt.Errorf("%q is not a cookie name: write one such as sid", shorten(s))
 	}
 	return nil
 }
@@ -60,7 +61,7 @@ func checkPart(s string) error {
 	case named && kind == "text" && name != "":
 		return nil
 	}
-	return fmt.Errorf("%q is no part of a key: %s", shorten(s), among(s, partWords, ""))
+	return fmt.Errorf("%q is not a part of a key: %s", shorten(s), among(s, partWords, ""))
 }
 
 // isToken says whether a word can be the name of a header, a cookie or a method.

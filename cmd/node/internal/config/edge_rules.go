@@ -25,13 +25,13 @@ var (
 
 // elsewhere lists the fields that only a rule in Go can have, with the reason.
 var elsewhere = map[string]string{
-	"after": "what a request costs when it is over cannot be charged here: " +
-		"who asks by forward auth does not tell when that is; use the middleware in Go, or POST /v1/charge",
-	"counts": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; " +
+	"after": "forward auth cannot charge after a request, because it does not see when the request ends; " +
+		"use the middleware in Go, or POST /v1/charge",
+	"counts": "forward auth cannot count by the response, because it does not see the response; " +
 		"use the middleware in Go, or POST /v1/refund",
 	"body": "a body cannot be read here, as proxies do not send it: take a parameter of the query, " +
 		"or use the middleware in Go",
-	"status": "whether a request counts cannot depend on its answer here: who asks by forward auth does not tell it; " +
+	"status": "forward auth cannot count by the response, because it does not see the response; " +
 		"use the middleware in Go, or POST /v1/refund",
 }
 
@@ -79,7 +79,7 @@ func (w *walker) rules(n ast.Node) {
 func (w *walker) rule(n ast.Node, path string) (r EdgeRule, given map[string]ast.Node) {
 	given = map[string]ast.Node{}
 	if _, empty := n.(*ast.NullNode); empty {
-		w.problem(n, path, "is empty: give it a name and what it uses, or remove the dash")
+		w.problem(n, path, "is empty: give it a name and the limits that it uses, or remove the dash")
 		return r, given
 	}
 	before, exempt := len(w.loader.problems), false
@@ -122,12 +122,12 @@ func (w *walker) rule(n ast.Node, path string) (r EdgeRule, given map[string]ast
 	case given["name"] == nil:
 		w.problem(n, path, "has no name: add `name: ` with a word for metrics and logs, such as api")
 	case exempt && given["use"] != nil:
-		w.problem(given["exempt"], under(path, "exempt"), "the rule uses limits too: keep one of the two")
+		w.problem(given["exempt"], under(path, "exempt"), "the rule uses limits too: keep either exempt or use")
 	case !exempt && given["use"] == nil:
 		w.problem(n, path,
-			"uses no limit: add `use: [{limit: ..., key: [address]}]`, or `exempt: true` if nothing is to be counted")
+			"uses no limit: add `use: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
 	case exempt && (given["dry_run"] != nil || given["soft"] != nil || given["pause"] != nil || given["answer"] != nil):
-		w.problem(n, path, "refuses nobody, as exempt: remove dry_run, soft, pause and answer")
+		w.problem(n, path, "refuses nobody, because it is exempt: remove dry_run, soft, pause and answer")
 	case r.Pause != nil && r.Pause.Limit != "" &&
 		!slices.ContainsFunc(r.Use, func(u EdgeUse) bool { return u.Limit == r.Pause.Limit }):
 		w.problem(given["pause"], under(path, "pause"),
@@ -160,7 +160,7 @@ func (w *walker) truth(e entry, path string, to *bool) {
 func (w *walker) oneOf(e entry, path string, to *string, words ...string) {
 	w.filled(e, path, strings.Join(words[:len(words)-1], ", ")+" or "+words[len(words)-1], to)
 	if *to != "" && !slices.Contains(words, *to) {
-		w.problem(e.value, path, "%q is none of them: %s", shorten(*to), among(*to, words, ""))
+		w.problem(e.value, path, "%q is not a valid value: %s", shorten(*to), among(*to, words, ""))
 		*to = ""
 	}
 }
@@ -232,7 +232,8 @@ func (w *walker) answer(n ast.Node, path string) *EdgeAnswer {
 			if values, ok := w.values(e, at, integer, "a status such as 429"); ok {
 				status, err := parseWhole(values[0], 400)
 				if err == nil && (status > 599 || status == http.StatusUnauthorized) {
-					err = fmt.Errorf("%d is no refusal: write 429, or another status from 400 to 599 but 401", status)
+					err = fmt.Errorf("%d is not a status for refusals: write 429, "+
+						"or another status from 400 to 599 except 401", status)
 				}
 				a.Status = int(status)
 				w.judge(e, at, err)
@@ -254,7 +255,7 @@ func (w *walker) answer(n ast.Node, path string) *EdgeAnswer {
 		case "content_type":
 			w.filled(e, at, "the type of the page, such as text/plain; charset=utf-8", &a.PageType)
 			if _, _, err := mime.ParseMediaType(a.PageType); a.PageType != "" && err != nil {
-				w.problem(e.value, at, "%q is no type: write one such as text/plain; charset=utf-8",
+				w.problem(e.value, at, "%q is not a content type: write one such as text/plain; charset=utf-8",
 					shorten(a.PageType))
 			}
 		default:
@@ -262,7 +263,7 @@ func (w *walker) answer(n ast.Node, path string) *EdgeAnswer {
 		}
 	}
 	if a.PageType != "" && a.Page == "" {
-		w.problem(n, path, "content_type is that of page, which is missing: write it, or remove content_type")
+		w.problem(n, path, "content_type needs a page: add page, or remove content_type")
 	}
 	return a
 }

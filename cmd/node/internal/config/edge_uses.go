@@ -47,7 +47,7 @@ func (w *walker) use(n ast.Node, path string) EdgeUse {
 	case u.Limit == "":
 		w.problem(n, path, "has no limit: add `limit: ` with the name of one")
 	case len(u.Key) == 0:
-		w.problem(n, path, "has no key: add `key: ` with whose usage counts, such as [account] or [address]")
+		w.problem(n, path, "has no key: add `key: ` to say whose usage counts, such as [account] or [address]")
 	default:
 		w.loader.uses = append(w.loader.uses, u)
 	}
@@ -68,7 +68,7 @@ func (w *walker) cost(e entry, path string) *EdgeCost {
 		case "query":
 			w.filled(f, at, "the name of a parameter, such as rows", &c.Query)
 		case "per":
-			w.whole(f, at, "how many are one token, such as 500", 1, &c.Per)
+			w.whole(f, at, "the amount that costs one token, such as 500", 1, &c.Per)
 		case "min":
 			w.whole(f, at, "the least cost, in tokens", 1, &c.Min)
 		case "max":
@@ -90,10 +90,10 @@ func (w *walker) cost(e entry, path string) *EdgeCost {
 		w.problem(e.value, path, "needs either per, as in {query: rows, per: 500}, or values, as in {query: "+
 			"deep_scan, values: {\"true\": 5}}")
 	case c.Values != nil && bounded:
-		w.problem(e.value, path, "has values, with which min, max and missing mean nothing: remove them; "+
-			"the cost without the parameter is the value \"\"")
+		w.problem(e.value, path, `has values, so min, max and missing have no effect: remove them; `+
+			`the value "" sets the cost of a request without the parameter`)
 	case c.Max > 0 && c.Max < max(c.Min, c.Missing):
-		w.problem(e.value, path, "has a max below its min or missing: raise it")
+		w.problem(e.value, path, "has a max below `min` or `missing`: raise max")
 	}
 	return c
 }
@@ -124,10 +124,10 @@ func (w *walker) soft(n ast.Node, path string) *EdgeSoft {
 		switch e.key {
 		case "from":
 			given = true
-			if values, ok := w.values(e, at, number, "a part of the limit, such as 0.8"); ok {
+			if values, ok := w.values(e, at, number, "a fraction of the limit, such as 0.8"); ok {
 				var err error
 				if s.From, err = strconv.ParseFloat(values[0], 64); err == nil && !(s.From > 0 && s.From < 1) {
-					err = fmt.Errorf("%s is no part of a limit: write more than 0 and less than 1, such as 0.8",
+					err = fmt.Errorf("%s is not a fraction of a limit: write more than 0 and less than 1, such as 0.8",
 						values[0])
 				}
 				w.judge(e, at, err)
@@ -141,7 +141,7 @@ func (w *walker) soft(n ast.Node, path string) *EdgeSoft {
 	}
 	if !given {
 		w.problem(n, path,
-			"has no from: add `from: ` with the part of the limit from which on the application is told, such as 0.8")
+			"has no from: add `from: ` with the fraction of the limit at which the header is set, such as 0.8")
 	}
 	return s
 }
@@ -175,7 +175,7 @@ func (w *walker) pause(n ast.Node, path string) *EdgePause {
 		}
 	}
 	if p.Max > 0 && p.Base > p.Max {
-		w.problem(n, path, "begins with %v, which is longer than the longest, %v", p.Base, p.Max)
+		w.problem(n, path, "begins with %v, which is longer than its Max of %v", p.Base, p.Max)
 	}
 	return p
 }

@@ -64,7 +64,7 @@ func (l *loader) readEnvironment(environ []string) {
 func (l *loader) checkTokenNames() {
 	if l.mistakable && l.cfg.TokensFile == "" {
 		l.problem(place{layer: inEnvironment, source: ClientTokenFile}, "", "is the token that commands such as "+
-			"`jatah take` send; for the tokens that a node takes set %s, else unset it here", Variable(tokensFilePath))
+			"`jatah take` send: unset it here, and use %s for the tokens that a node accepts", Variable(tokensFilePath))
 	}
 }
 
@@ -76,11 +76,11 @@ func unknownVariable(name string, known []string) string {
 	}
 	word := strings.TrimPrefix(name, variablePrefix)
 	if near := nearest(word, trimmed); near != "" {
-		return "is no setting: did you mean " + variablePrefix + near + "?"
+		return "is not a setting: did you mean " + variablePrefix + near + "?"
 	}
 	// JATAH_JOIN for JATAH_CLUSTER_JOIN.
 	if slices.Contains(trimmed, "CLUSTER_"+word) {
-		return "is no setting: did you mean " + variablePrefix + "CLUSTER_" + word + "?"
+		return "is not a setting: did you mean " + variablePrefix + "CLUSTER_" + word + "?"
 	}
-	return "is no setting; there are " + strings.Join(known, ", ")
+	return "is not a setting; there are " + strings.Join(known, ", ")
 }

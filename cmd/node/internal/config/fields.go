@@ -106,7 +106,7 @@ func setName(most int, at func(*Config) *string) func(*Config, []string) error {
 	return func(c *Config, v []string) error {
 		odd := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
 		if v[0] == "" || len(v[0]) > most || strings.ContainsFunc(v[0], odd) {
-			return fmt.Errorf("%.40q is no name: write 1 to %d bytes without spaces", v[0], most)
+			return fmt.Errorf("%.40q is not a valid name: write 1 to %d bytes without spaces", v[0], most)
 		}
 		*at(c) = v[0]
 		return nil
@@ -116,7 +116,7 @@ func setName(most int, at func(*Config) *string) func(*Config, []string) error {
 func setExpect(c *Config, v []string) error {
 	n, err := parseWhole(v[0], 0)
 	if err == nil && n > 100_000 {
-		err = fmt.Errorf("%d nodes are more than any cluster has", n)
+		err = fmt.Errorf("%d nodes are too many for a cluster", n)
 	}
 	c.Node.Expect = int(n)
 	return err

@@ -48,7 +48,7 @@ func (l *loader) compactLimit(at place, s string) jatah.Limit {
 	name, rest, ok := strings.Cut(s, "=")
 	name = strings.TrimSpace(name)
 	if !ok || name == "" || strings.Trim(rest, ", ") == "" {
-		l.problem(at, limitsPath, "%q is no limit: write NAME=RATE, such as api=100/min or api=100/min,burst=20", s)
+		l.problem(at, limitsPath, "%q is not a limit: write NAME=RATE, such as api=100/min or api=100/min,burst=20", s)
 		return limit
 	}
 	l.setLimit(at, &limit, definition.FieldOf("name"), name)

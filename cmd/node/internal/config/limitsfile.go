@@ -13,8 +13,8 @@ func (l *loader) readLimits(name string, data []byte) {
 	before, found := len(l.problems), false
 	l.readYAML(name, data, func(w *walker, body ast.Node) { found = w.limitsFile(body) })
 	if !found && len(l.problems) == before {
-		l.problem(place{inFile, name, 1, 1}, limitsPath, "is missing: write a list of limits under `limits:`, "+
-			"`limits: []` if there are to be none, or remove the file")
+		l.problem(place{inFile, name, 1, 1}, limitsPath,
+			"is missing: write a list of limits under `limits:`, `limits: []` for no limits, or remove the file")
 	}
 }
 
@@ -25,11 +25,11 @@ func (w *walker) limitsFile(body ast.Node) (found bool) {
 		_, empty := e.value.(*ast.NullNode)
 		switch {
 		case e.key != limitsPath:
-			w.problem(e.node, e.key, "does not belong here: a file of limits_dir has limits only, under `limits:`; "+
-				"what is about the node stands in the configuration file")
+			w.problem(e.node, e.key, "does not belong here: a file of limits_dir has only `limits:`; "+
+				"move the node's settings to the configuration file")
 		case empty:
 			found = true
-			w.problem(e.node, limitsPath, "is empty: write a list, or `limits: []` if there are to be none")
+			w.problem(e.node, limitsPath, "is empty: write a list, or `limits: []` for no limits")
 		default:
 			found = true
 			w.limits(e.value)

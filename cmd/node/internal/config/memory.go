@@ -30,7 +30,7 @@ func setMaxMemory(c *Config, v []string) error {
 
 func setOverflow(c *Config, v []string) error {
 	if !slices.Contains([]string{"deny", "allow", "shared"}, v[0]) {
-		return fmt.Errorf("%q is none of deny, allow and shared", v[0])
+		return fmt.Errorf("%q is not valid: write deny, allow or shared", v[0])
 	}
 	c.Node.Overflow = v[0]
 	return nil
@@ -52,5 +52,5 @@ func parseBytes(s string) (int64, error) {
 			return int64(n), nil
 		}
 	}
-	return 0, fmt.Errorf("%.40q is no amount of memory: write one such as 512MiB or 2GiB", s)
+	return 0, fmt.Errorf("%.40q is not an amount of memory: write one such as 512MiB or 2GiB", s)
 }

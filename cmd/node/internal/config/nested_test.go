@@ -16,7 +16,7 @@ func TestWhatIsNestedWithoutEndIsRefused(t *testing.T) {
 		_, asMain := merge(&doc, nil, nil).finish()
 		_, asLimits := merge(nil, nil, nil, doc).finish()
 		for _, err := range []error{asMain, asLimits} {
-			if err == nil || !strings.Contains(err.Error(), "open within each other") {
+			if err == nil || !strings.Contains(err.Error(), "lists and groups are nested") {
 				t.Errorf("%.20q: %v", text, err)
 			}
 		}

@@ -99,11 +99,12 @@ func TestMistakesInPlansAreRefusedAtTheirPlace(t *testing.T) {
 		{"overrides that do not say what", "    plans: {pro: {rate: 1/s}}\n    overrides:\n      - {plan: pro}\n" +
 			"      - {key: a, prefix: b}\n      - {key: a, plan: pro, rate: 1/s}\n      - {key: a, burst: 5}\n" +
 			"      - {key: \"\"}\n      - {kee: a}\n      -\n      - {key: 7}\n", []string{
-			`f.yaml:7:9: limits[0].overrides[0]: has neither key nor prefix: say for whom it is, as in {key: ` +
-				`vip, plan: pro}`,
-			`f.yaml:8:18: limits[0].overrides[1].prefix: there is a key too: keep one of the two, ` +
-				`or write two overrides`,
-			`f.yaml:9:18: limits[0].overrides[2].plan: there are amounts too: keep the plan, or the amounts`,
+			"f.yaml:7:9: limits[0].overrides[0]: has neither key nor prefix: add one of them, as in {key: " +
+				"vip, plan: pro}",
+			"f.yaml:8:18: limits[0].overrides[1].prefix: the override also has a key: keep one of the two, " +
+				"or write two overrides",
+			`f.yaml:9:18: limits[0].overrides[2].plan: the override also has its own amounts: keep the plan, ` +
+				`or the amounts`,
 			"f.yaml:10:18: limits[0].overrides[3].burst: needs a rate beside it: add `rate: `",
 			`f.yaml:11:15: limits[0].overrides[4].key: is empty: write a key such as vip`,
 			`f.yaml:12:10: limits[0].overrides[5].kee: "kee" is not a field of an override: did you mean "key"?`,

@@ -33,7 +33,7 @@ var redisFields = []*field{
 
 func setRedisMode(c *Config, v []string) error {
 	if v[0] != "hybrid" && v[0] != "strict" {
-		return fmt.Errorf("%.40q is no mode of the Redis port: write hybrid or strict", v[0])
+		return fmt.Errorf("%.40q is not a mode of the Redis port: write hybrid or strict", v[0])
 	}
 	c.Redis.Strict = v[0] == "strict"
 	return nil

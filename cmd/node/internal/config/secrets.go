@@ -58,7 +58,7 @@ func addSecret(secrets *[][]byte, text string) error {
 	case err != nil:
 		return err
 	case slices.ContainsFunc(*secrets, func(o []byte) bool { return bytes.Equal(o, secret) }):
-		return errors.New("is the same secret as one before it: keep one of them")
+		return errors.New("repeats an earlier secret: keep one of them")
 	case len(*secrets) == cluster.MaxSecrets:
 		return fmt.Errorf("is one secret too many: at most %d are accepted at once", cluster.MaxSecrets)
 	}

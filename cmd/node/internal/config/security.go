@@ -65,7 +65,7 @@ var securityFields = []*field{
 	{keyPath, "tls-key", text, "the name of a file with the key of that certificate, in PEM",
 		setText(func(c *Config) *string { return &c.tls().KeyFile })},
 	{clientCAPath, "tls-client-ca", text,
-		"the name of a file with the authorities that sign certificates of clients, in PEM",
+		"the name of a file with the CAs that sign client certificates, in PEM",
 		setText(func(c *Config) *string { return &c.tls().ClientCAFile })},
 	{clientAuthPath, "tls-client-auth", word, "require or request", setClientAuth},
 	{minVersionPath, "tls-min-version", number, "1.2 or 1.3", setMinVersion},
@@ -75,7 +75,7 @@ func setConnections(at func(*Config) *int) func(*Config, []string) error {
 	return func(c *Config, v []string) error {
 		n, err := parseWhole(v[0], 0)
 		if err == nil && n > maxConnections {
-			err = fmt.Errorf("%d connections are more than a machine has: write at most %d", n, maxConnections)
+			err = fmt.Errorf("%d connections are too many: write at most %d", n, maxConnections)
 		}
 		*at(c) = int(n)
 		return err
@@ -89,8 +89,8 @@ func setClientAuth(c *Config, v []string) error {
 	case "request":
 		c.tls().ClientAuth = tls.VerifyClientCertIfGiven
 	default:
-		return fmt.Errorf("%.40q is neither require (no client without a certificate) nor request (a certificate "+
-			"that is given must be good)", v[0])
+		return fmt.Errorf("%.40q is neither require (every client needs a certificate) nor request (a certificate is "+
+			"optional, but must be valid)", v[0])
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func setMinVersion(c *Config, v []string) error {
 	case "1.3":
 		c.tls().MinVersion = tls.VersionTLS13
 	default:
-		return fmt.Errorf("%.40q is neither 1.2 nor 1.3; older versions are broken", v[0])
+		return fmt.Errorf("%.40q is neither 1.2 nor 1.3; older versions are insecure", v[0])
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (l *loader) checkTLS() {
 	}
 	switch {
 	case t.ClientAuth != 0 && t.ClientCAFile == "":
-		l.problem(l.at[clientAuthPath], clientAuthPath, "needs %s, the authorities that sign certificates of clients",
+		l.problem(l.at[clientAuthPath], clientAuthPath, "needs %s, the CAs that sign client certificates",
 			clientCAPath)
 	case t.ClientCAFile != "" && t.ClientAuth == 0:
 		t.ClientAuth = RequireCertificate
@@ -170,13 +170,13 @@ func (l *loader) readSecurity(read func(name string) extra) {
 	file, at := read(l.cfg.TokensFile), l.at[tokensFilePath]
 	if file.err != nil {
 		l.problem(at, tokensFilePath, "%v%s", file.err,
-			ifAbsent(file.err, "its form is tokens: ["+strings.TrimPrefix(tokenForm, "- ")+"]"))
+			ifAbsent(file.err, "create it with tokens: ["+strings.TrimPrefix(tokenForm, "- ")+"]"))
 		return
 	}
 	plain := false
 	l.cfg.Tokens, plain = l.readTokens(l.cfg.TokensFile, file.data)
 	if plain && file.world {
-		l.warn("%s: every user of this machine can read the tokens in it: chmod o-r, or write their sha256",
+		l.warn("%s: every user of this machine can read the tokens in it: run chmod o-r, or store only their sha256",
 			l.cfg.TokensFile)
 	}
 }
@@ -200,11 +200,12 @@ func (l *loader) readTLS(t *TLS, read func(name string) extra) {
 	key, hasKey := content(keyPath, t.KeyFile)
 	if hasCert && hasKey {
 		if key.world {
-			l.warn("%s: every user of this machine can read the key of the certificate: chmod o-r", t.KeyFile)
+			l.warn("%s: every user of this machine can read the key of the certificate: run chmod o-r", t.KeyFile)
 		}
 		pair, err := tls.X509KeyPair(cert.data, key.data)
 		if err != nil {
-			l.problem(l.at[certPath], certPath, "%s and %s are no certificate with its key: %v", t.CertFile, t.KeyFile,
+			l.problem(l.at[certPath], certPath, "%s and %s are not a matching certificate and key: %v",
+				t.CertFile, t.KeyFile,
 				err)
 		}
 		t.Certificate = pair

@@ -115,14 +115,14 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 // Whatever is wrong, neither a token nor what may be one is shown.
 func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 	for content, want := range map[string]string{
-		"":                                 "there are none",
+		"":                                 "the list is empty",
 		webToken:                           "1:1: needs a list of tokens under `tokens:`",
 		"- " + webToken:                    "1:1: needs a list of tokens",
 		"tokens: " + webToken:              "1:9: tokens: needs a list",
-		"tokens: []":                       "there are none",
+		"tokens: []":                       "the list is empty",
 		"tokens: [" + webToken + "]":       "tokens[0]: needs fields",
-		"tokens:\n- {" + webToken + ": x}": "2:4: tokens[0]: has a field that is none; there are name, role, token",
-		webToken + ": x":                   "has a field that is none",
+		"tokens:\n- {" + webToken + ": x}": "2:4: tokens[0]: has an unknown field; there are name, role, token",
+		webToken + ": x":                   "has an unknown field",
 		"tokens: [{name: a, role: take}]":  "needs either `token: `",
 		"tokens: [{role: take, token: " + webToken +
 			"}]": "has no name",
@@ -134,19 +134,19 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 		"tokens: [{name: a, role: take, token: " + webToken + ", sha256: " + opsDigest +
 			"}]": "needs either",
 		"tokens: [{name: a, role: take, token: web-0123456789abcdef}]": "tokens[0].token: it has 20 characters, " +
-			"and 24 are needed",
+			"but needs 24",
 		"tokens: [{name: a, role: take, sha256: " + webToken +
 			"}]": "64 hexadecimal digits",
 		"tokens: [{name: a b, role: take, token: " + webToken +
-			"}]": "is no name",
+			"}]": "is not a valid name",
 		"tokens: [{name: a, role: [], token: " + webToken +
 			"}]": "needs a list",
 		"tokens: [{name: a, role: read, limits: [x], token: " + webToken +
-			"}]": "whose only role is take",
+			"}]": "its only role must be take",
 		"tokens: [{name: a, role: take, limits: x, token: " + webToken +
 			"}]": "needs a list",
 		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: a, role: read, sha256: " + opsDigest +
-			"}]": `two are named "a"`,
+			"}]": `two tokens are named "a"`,
 		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: b, role: read, token: " + webToken +
 			"}]": `"a" and "b" are the same secret`,
 		"tokens: [{name: a, role: take, token: \"" + webToken +
@@ -173,8 +173,8 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 		"tls: {key_file: k}":      "tls.cert_file: is missing",
 		"tls: {min_version: 1.3}": "tls.cert_file: is missing",
 		"tls: {cert_file: c, key_file: other}": "1:18: tls.cert_file: " + dir + "/c and " + dir +
-			"/other are no certificate with its key",
-		"tls: {cert_file: none, key_file: k}": "no certificate with its key",
+			"/other are not a matching certificate and key",
+		"tls: {cert_file: none, key_file: k}": "not a matching certificate and key",
 		"tls: {cert_file: c, key_file: gone}": "tls.key_file: open " + dir + "/gone",
 		"tls: {cert_file: c, key_file: k, client_auth: require}": "tls.client_auth: " +
 			"needs tls.client_ca_file",
@@ -246,7 +246,7 @@ func TestVariablesOfClientsAreNoSettings(t *testing.T) {
 	}
 	environ = append(environ, "JATAH_TOKEN_FILE=x")
 	if _, err := Merge(nil, environ, nil); err == nil ||
-		!strings.Contains(err.Error(), "set JATAH_TOKENS_FILE, else unset it here") {
+		!strings.Contains(err.Error(), "use JATAH_TOKENS_FILE for the tokens that a node accepts") {
 		t.Errorf("a name that may have been meant for another: %v", err)
 	}
 	if _, err := Merge(nil, environ, []Setting{{"--tokens-file", "tokens_file", "t"}}); err != nil {

@@ -118,7 +118,7 @@ func (s *Sources) readMain(read func(path string) ([]byte, error)) {
 	data, err := read(s.path)
 	if err != nil {
 		s.mainErr = fmt.Errorf("config: %w%s", err,
-			ifAbsent(err, "name one that is there, or leave it out and say all by flags and variables"))
+			ifAbsent(err, "name an existing file, or use only flags and variables"))
 		return
 	}
 	s.main = &Document{Name: s.path, Data: data}
@@ -182,7 +182,7 @@ func (s *Sources) readDir() {
 		s.entries = append(s.entries, path)
 		info, err := os.Stat(path)
 		if err != nil {
-			s.cannotRead(path, place{}, "", err, "mend or remove it")
+			s.cannotRead(path, place{}, "", err, "fix or remove it")
 			continue
 		}
 		if !info.Mode().IsRegular() || sameAsOne(seen, info) {
@@ -191,7 +191,7 @@ func (s *Sources) readDir() {
 		seen = append(seen, info)
 		data, err := readFile(path)
 		if err != nil {
-			s.cannotRead(path, place{}, "", err, "mend or remove it")
+			s.cannotRead(path, place{}, "", err, "fix or remove it")
 			continue
 		}
 		s.limits = append(s.limits, Document{Name: path, Data: data})
@@ -380,5 +380,5 @@ func (s *Sources) Emptied() error {
 		}
 	}
 	return Problems{{Source: s.path, Line: 1, Column: 1,
-		Text: "the file is empty: if there are to be no settings any more, say so with `limits: []`"}}
+		Text: "the file is empty: to remove all settings, write `limits: []`"}}
 }

@@ -115,7 +115,7 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 				`D/d/a.yaml:1:26: limits[0].rate: `, `D/d/b.yaml:1:26: limits[0].rate: needs a rate such as 100/min`,
 			}},
 		{"what belongs elsewhere", "limits_dir: d\n", []string{"d/a.yaml", "http: 127.0.0.1:1\n" + apiFile},
-			[]string{`D/d/a.yaml:1:1: http: does not belong here: a file of limits_dir has limits only`}},
+			[]string{"D/d/a.yaml:1:1: http: does not belong here: a file of limits_dir has only `limits:`"}},
 		{"an empty file", "limits_dir: d\n", []string{"d/a.yaml", ""},
 			[]string{`D/d/a.yaml:1:1: limits: is missing: write a list of limits under`}},
 		{"a file that is being written", "limits_dir: d\n", []string{"d/a.yaml", "limits:\n"},
@@ -125,7 +125,7 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 		{"no YAML", "limits_dir: d\n", []string{"d/a.yaml", "limits: [\n"},
 			[]string{`D/d/a.yaml:1:9: this is not YAML: `}},
 		{"a link to nothing", "limits_dir: d\n", []string{"d/a.yaml", "-> gone.yaml"},
-			[]string{`D/d/a.yaml: cannot be read: no such file or directory; mend or remove it`}},
+			[]string{`D/d/a.yaml: cannot be read: no such file or directory; fix or remove it`}},
 		{"no directory", "node: n\nlimits_dir: d\n", nil, []string{`D/jatah.yaml:2:13: limits_dir: ` +
 			`D/d cannot be read: no such file or directory; make the directory, or remove the setting`}},
 	} {
@@ -244,7 +244,8 @@ func TestWhatANodeRefusesIsToldWithItsPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = s.Blame(node.SetLimits(cfg.Limits...))
-	if want := filepath.Join(dir, "d", "b.yaml") + ":2:5: limits.api: it cannot become concurrency"; err == nil ||
+	if want := filepath.Join(dir, "d", "b.yaml") +
+		":2:5: limits.api: the algorithm cannot change to or from concurrency"; err == nil ||
 		!strings.HasPrefix(err.Error(), want) {
 		t.Errorf("%v, want %s", err, want)
 	}

@@ -41,7 +41,7 @@ func TestASecretFromAPipeIsReadOnce(t *testing.T) {
 	}
 	pipe(t, filepath.Join(dir, "other"), "")
 	write(t, filepath.Join(dir, "jatah.yaml"), "cluster: {bind: 0.0.0.0:7946, secret_file: other}\n")
-	if _, err := s.Again().Config(); err == nil || !strings.Contains(err.Error(), "no regular file") {
+	if _, err := s.Again().Config(); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("another pipe: %v", err)
 	}
 }
@@ -70,7 +70,7 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 	}
 	pipe(t, main, "")
 	if _, err := s.Again().Config(); err == nil || !strings.Contains(err.Error(), "jatah.yaml") ||
-		!strings.Contains(err.Error(), "no regular file") {
+		!strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("instead of the configuration file: %v", err)
 	}
 }

@@ -43,7 +43,7 @@ func (w *walker) tokensFile(body ast.Node) (all []httpapi.Token, at ast.Node, pl
 	}
 	for _, e := range w.entries(body, "") {
 		if e.key != "tokens" {
-			w.problem(e.node, "", "has a field that is none: a tokens file has nothing but a list under `tokens:`")
+			w.problem(e.node, "", "has an unknown field: a tokens file has only a list under `tokens:`")
 			continue
 		}
 		at = e.node
@@ -70,7 +70,7 @@ func (w *walker) token(n ast.Node, path string) (t httpapi.Token, secret bool) {
 	for _, e := range w.entries(n, path) {
 		at := under(path, e.key)
 		if !slices.Contains(tokenFields, e.key) {
-			w.problem(e.node, path, "has a field that is none; there are %s", strings.Join(tokenFields, ", "))
+			w.problem(e.node, path, "has an unknown field; there are %s", strings.Join(tokenFields, ", "))
 			continue
 		}
 		given[e.key] = true
@@ -108,7 +108,7 @@ func (w *walker) token(n ast.Node, path string) (t httpapi.Token, secret bool) {
 	}
 	switch {
 	case !given["name"]:
-		w.problem(n, path, "has no name: add `name: ` with who sends the token, for the log")
+		w.problem(n, path, "has no name: add `name: ` to identify the caller in the log")
 	case !given["role"]:
 		w.problem(n, path, "has no role: add `role: ` with take, read or admin, or several in a list")
 	case given["token"] == given["sha256"]:

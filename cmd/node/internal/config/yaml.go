@@ -73,9 +73,9 @@ func shallow(n ast.Node) definition.Value {
 		v.Shape = definition.Group
 		v.Joined, _ = unsplit(n)
 	case *ast.AnchorNode, *ast.AliasNode, *ast.MergeKeyNode:
-		v.Text = "an anchor or alias, which are not read: write the value out"
+		v.Text = "an anchor or alias, which is not supported: write the value out"
 	case *ast.TagNode:
-		v.Text = "a tag, which are not read: write the value alone"
+		v.Text = "a tag, which is not supported: write the value alone"
 	}
 	return v
 }

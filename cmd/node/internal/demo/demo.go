@@ -208,7 +208,7 @@ func (s *show) perform(ctx context.Context) error {
 	end()
 	parts.Wait()
 	if ctx.Err() != nil {
-		return fmt.Errorf("demo: stopped before its end")
+		return fmt.Errorf("demo: stopped early")
 	}
 	return staged
 }

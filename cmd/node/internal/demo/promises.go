@@ -42,7 +42,7 @@ func (v *verdict) judgePromises(s *show, records []record) {
 		}
 	}
 	if n := s.fault.pauses; n > 0 {
-		v.say("  this busy machine made %s of nodes; each is a fault and may cost a burst", count(n, "pause"))
+		v.say("  this busy machine caused %s of nodes; each counts as a fault and may cost a burst", count(n, "pause"))
 	}
 	if in.wronged > 0 {
 		v.broken("%s within the limit got 429 though the owner answered", count(in.wronged, "request"))
@@ -60,9 +60,9 @@ func (v *verdict) judgePromises(s *show, records []record) {
 	case !v.kept:
 		v.say("A promise was BROKEN.")
 	case s.Limit.Fallback == jatah.FallbackAllow:
-		v.say("What the fallback allow admits is not judged: it promises no limit.")
+		v.say("Requests that fallback allow admits are not judged: it promises no limit.")
 	case in.unasked > 0:
-		v.say("The limit was kept. Nodes refused %s of innocent users without an owner.", count(in.unasked, "request"))
+		v.say("The limit was kept. With no owner, nodes refused %s of innocent users.", count(in.unasked, "request"))
 	default:
 		v.say("Both promises were kept.")
 	}

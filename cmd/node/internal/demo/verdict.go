@@ -76,7 +76,7 @@ func count(n int, thing string) string {
 // describeFault describes the effect of the crash on the callers.
 func (v *verdict) describeFault(s *show, records []record, f fault, end time.Duration) {
 	calm := summarize(records, func(r record) bool { return r.done < f.killed })
-	v.say("  decision time in calm: p50 %s, p99 %s", short(calm.p50), short(calm.p99))
+	v.say("  decision time without faults: p50 %s, p99 %s", short(calm.p50), short(calm.p99))
 	until, lost := f.back, 0
 	for _, r := range records {
 		if r.outcome == failed {
@@ -91,7 +91,7 @@ func (v *verdict) describeFault(s *show, records []record, f fault, end time.Dur
 		fallbacks(records, 0, f.killed), fallbacks(records, f.killed, until), s.name(s.victim),
 		fallbacks(records, until, end+time.Hour))
 	if n := s.load.lost.Load(); n > 0 {
-		v.say("  %d more requests were meant to be sent, but this machine was too busy", n)
+		v.say("  %d more requests were planned, but this machine was too busy", n)
 	}
 }
 
