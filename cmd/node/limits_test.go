@@ -55,7 +55,7 @@ func TestLimitsOverTheAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, out, stderr := program(t, "limits", "--addr", nodes[2].http, "--put", file)
-	if code != 0 || !strings.Contains(out, "changed api on all nodes") {
+	if code != 0 || !strings.Contains(out, "changed api on all reachable nodes") {
 		t.Errorf("%d %q %q", code, out, stderr)
 	}
 	code, out, stderr = program(t, "limits", "--addr", nodes[0].http)
