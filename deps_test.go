@@ -113,7 +113,7 @@ var importers = map[string]string{
 // withoutIO are the packages that must not need package net, so that tests can give them time and messages.
 const withoutIO = "bucket ring hybrid/... internal/envelope internal/judge"
 
-// goPackage is what we read of the output of go list -json.
+// goPackage has the fields that we need from go list -json.
 type goPackage struct {
 	ImportPath, Dir, ForTest string
 	DepOnly                  bool
@@ -253,8 +253,8 @@ func TestEveryDependencyIsExplained(t *testing.T) {
 	}
 }
 
-// TestNoPackageIsNamedForNothing reads every directory, so that go test does not take the results of this file
-// from its cache after an import elsewhere has changed: what go list reads it does not see.
+// TestNoPackageIsNamedForNothing reads every directory. That also keeps go test from using cached results of this file
+// after an import has changed, because the cache does not see the files that go list reads.
 func TestNoPackageIsNamedForNothing(t *testing.T) {
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		switch {

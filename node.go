@@ -377,5 +377,5 @@ func (n *Node) leave(ctx context.Context) error {
 	return errors.Join(n.core.Cluster.Leave(ctx), n.core.Cluster.Close())
 }
 
-// smallMessage fits in any packet size; it is used until the cluster has said what fits.
+// smallMessage fits into any packet. It is the bound until the cluster reports the real size.
 const smallMessage = 600

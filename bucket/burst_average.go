@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// burstAverage is burst by average, as routers know it (max-limit, burst-limit, burst-threshold and
-// burst-time of MikroTik's queues): a bucket that refills at burst_rate while the average of the last burst_time is
-// below burst_threshold, else at rate.
+// burstAverage is a bucket with two rates. It refills at burst_rate while the average of the last burst_time is below
+// burst_threshold, and otherwise at rate. MikroTik's routers call these settings burst-limit, burst-time,
+// burst-threshold and max-limit.
 //
 // The average is kept in 16 slices of burst_time/16, counted from the epoch, and compared when a
 // slice begins. So from idle a full load passes at burst_rate for

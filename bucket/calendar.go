@@ -39,8 +39,8 @@ var zoneName = regexp.MustCompile(`^[A-Z][\w+-]*(/[A-Z][\w+-]*)*$`)
 // zones maps names to their *time.Location. Loading a zone reads a file, and each copy takes kilobytes.
 var zones sync.Map
 
-// loadZone finds a time zone. The package does not embed the database of zones, so that
-// programs that have it on disk are not 450 KB larger; import time/tzdata to embed it.
+// loadZone finds a time zone. The package does not embed the database of zones, because that adds 450 KB to every
+// program. Import time/tzdata to embed it.
 func loadZone(name string) (*time.Location, error) {
 	if name == "" || name == "UTC" {
 		return time.UTC, nil
@@ -95,9 +95,9 @@ func (c calendar) next(y int, m time.Month, d int) time.Time {
 	return midnight(y, m, d+1, c.zone)
 }
 
-// midnight returns the first instant whose local date is this one or later. time.Date will not do: where the clocks
-// skip a midnight or show it twice it gives one of two instants. So look at each span between two
-// changes of the clocks, from well before.
+// midnight returns the first instant whose local date is this date or later. time.Date is ambiguous where the clocks
+// skip a midnight or show it twice. So midnight starts well before the date, and tries each span between two changes of
+// the clocks.
 func midnight(y int, m time.Month, d int, zone *time.Location) time.Time {
 	local := time.Date(y, m, d, 0, 0, 0, 0, time.UTC)
 	for t := local.Add(-48 * time.Hour).In(zone); ; {

@@ -16,7 +16,7 @@ const (
 	year  = 365 * day
 )
 
-// unit is one word for a duration; the first of a size is the one String writes.
+// unit is one word for a duration. String writes the first unit of each size.
 type unit struct {
 	word string
 	size time.Duration

@@ -85,7 +85,7 @@ func spend(k *key, now, n int64) bool {
 	return true
 }
 
-// spendMany tells how many of so many takes of one token pass.
+// spendMany makes the given number of takes of one token, and returns how many pass.
 func spendMany(k *key, now int64, times int) (allowed int) {
 	for range times {
 		if spend(k, now, 1) {

@@ -10,11 +10,11 @@ import (
 // Without queue and max_wait, each use fills a bucket of the size burst, which leaks at the rate. A request that would
 // overflow it is refused. That is a token bucket upside down, so both run the same code.
 //
-// As a queue (queue or max_wait) it delays: tokens depart one each T = 1/rate. A request of n
-// is n tokens that arrive together, and departs with the last of them. With B tokens not yet gone
-// (one that departs now is gone T later) it departs after (B + n - 1)*T, and is refused, at once and without
-// taking a place, if that is above max_wait or if more than `queue` tokens would wait. Both say
-// B + n <= 1 + min(queue, max_wait/T): a bucket of that size, whose level also tells the delay.
+// With queue or max_wait, the bucket delays requests. One token departs every T = 1/rate. A request of n tokens departs
+// with its last token. Let B be the tokens that are not gone yet, where a token is gone T after it departs. The request
+// then waits for (B + n - 1)*T. It is refused and takes no place if that wait is above max_wait, or if more than
+// `queue` tokens would wait. So a request passes if B + n <= 1 + min(queue, max_wait/T). That is a bucket of this size,
+// and its level gives the delay.
 
 func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	switch {

@@ -6,14 +6,12 @@ import (
 	"time"
 )
 
-// These functions answer the questions people ask of a token bucket before they choose its numbers. They look at
-// it as a fluid: requests that come evenly. Tokens are whole, durations are rounded up to the nanosecond unless they
-// say otherwise, and nothing overflows: what takes longer than 292 years is Never. A rate
-// must be valid (Rate.Validate); one with a Per of 0 or less counts as 0.
+// These functions help to choose the numbers of a token bucket. They assume that requests come evenly. Tokens are
+// whole. Durations are rounded up to the nanosecond, unless a function says otherwise. Nothing overflows: a time above
+// 292 years is Never. A rate must pass Rate.Validate. A rate with a Per of 0 or less counts as 0.
 
-// BurstDuration is how long a full bucket of burst tokens serves requests that arrive faster than it refills:
-// T = b / (R - r), rounded down. If they are not faster, for ever: Never. For a burst of 100 at 10/s, requests at
-// 50/s are all served for 2.5 s.
+// BurstDuration returns how long a full bucket serves all arriving requests: T = b / (R - r), rounded down. It returns
+// Never if the requests are not faster than the refill. A burst of 100 at 10/s serves 50/s for 2.5 s.
 func BurstDuration(burst int64, rate, arrivals Rate) time.Duration {
 	gap := new(big.Rat).Sub(perNano(arrivals), perNano(rate))
 	if gap.Sign() <= 0 {
@@ -22,9 +20,8 @@ func BurstDuration(burst int64, rate, arrivals Rate) time.Duration {
 	return duration(gap.Quo(tokens(burst), gap), false)
 }
 
-// BurstRequests is how many requests of one token are served in that time, n = b * R / (R - r),
-// rounded down: 125 in the example, 100 from the bucket and 25 that came in meanwhile. It is math.MaxInt64 if all are
-// served for ever.
+// BurstRequests returns how many requests of one token pass during BurstDuration: n = b * R / (R - r), rounded down. A
+// burst of 100 at 10/s serves 125 requests that arrive at 50/s. The result is math.MaxInt64 if the burst never ends.
 func BurstRequests(burst int64, rate, arrivals Rate) int64 {
 	r := perNano(arrivals)
 	gap := new(big.Rat).Sub(r, perNano(rate))
@@ -39,8 +36,8 @@ func BurstRequests(burst int64, rate, arrivals Rate) int64 {
 // burst is not.
 func Recovery(burst int64, rate Rate) time.Duration { return RetryAfter(burst, 0, rate) }
 
-// RetryAfter is how long a bucket that holds so many tokens (below 0: debt) takes until a cost is
-// covered: (cost - tokens) / r, 0 if it is. It knows no burst: a cost above that never passes.
+// RetryAfter returns the wait until a bucket can pay a cost: (cost - tokens) / r, and at least 0. Negative tokens are a
+// debt. The caller must check the burst, because a cost above the burst never passes.
 func RetryAfter(cost, held int64, rate Rate) time.Duration {
 	gap := new(big.Rat).SetInt(new(big.Int).Sub(big.NewInt(cost), big.NewInt(held)))
 	r := perNano(rate)
@@ -53,8 +50,8 @@ func RetryAfter(cost, held int64, rate Rate) time.Duration {
 	return duration(gap.Quo(gap, r), true)
 }
 
-// BurstNeeded is the least burst with which a full bucket serves n tokens one by one, evenly, the first at once and the
-// last after d; all at once for d = 0: n - r*d rounded up, at least 1. It is 0 if n is 0 or less.
+// BurstNeeded returns the smallest burst that serves n requests of one token. The requests come evenly, the first at
+// once and the last after d. The result is n - r*d, rounded up and at least 1. It is 0 if n is 0 or less.
 func BurstNeeded(n int64, d time.Duration, rate Rate) int64 {
 	if n <= 0 {
 		return 0
@@ -65,8 +62,9 @@ func BurstNeeded(n int64, d time.Duration, rate Rate) int64 {
 	return max(whole(need, true), 1)
 }
 
-// AverageBurst is how long a burst of burst_average lasts from idle under full load: T = threshold * time / burst_rate,
-// before it is rounded up to slices of time/16. Never for a burst rate of 0.
+// AverageBurst returns how long an idle key of burst_average can burst under full load: T = threshold * time /
+// burst_rate. The algorithm rounds T up to slices of time/16, but this function does not. A burst rate of 0 gives
+// Never.
 func AverageBurst(threshold, burstRate Rate, burstTime time.Duration) time.Duration {
 	r := perNano(burstRate)
 	if r.Sign() <= 0 {

@@ -158,7 +158,7 @@ func formatPer(d time.Duration) string {
 	return best
 }
 
-// MarshalText implements encoding.TextMarshaler with String; it refuses what ParseRate would.
+// MarshalText returns the text of String. It fails for a rate that ParseRate would refuse.
 func (r Rate) MarshalText() ([]byte, error) {
 	if err := r.Validate(); err != nil {
 		return nil, err

@@ -67,7 +67,7 @@ func (q *queueTwin) offer(now, n int64, take bool) (*big.Rat, bool) {
 	if len(q.last) > 0 {
 		next = larger(next, sum(q.last[len(q.last)-1], q.gap))
 	}
-	// Tokens not gone: one that departs is gone a gap later. In fractions, as the bucket has it.
+	// Count the tokens that are not gone, in fractions as the bucket does. A token is gone one gap after it departs.
 	backlog := new(big.Rat).Quo(minus(next, rat(now)), q.gap)
 	if q.queue > 0 && sum(backlog, rat(n)).Cmp(rat(1+q.queue)) > 0 {
 		return nil, false

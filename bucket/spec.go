@@ -22,8 +22,7 @@ const DefaultMaxLog = 1024
 type Spec struct {
 	Algorithm string // a name of Algorithms; "" is token_bucket
 
-	// Rates: the first is the rate of the limit. More of them hold too: a request passes
-	// if all agree, and the tightest one answers.
+	// Rates has the main rate first. A request must pass all rates, and the answer describes the tightest one.
 	Rates []Rate
 
 	Burst int64 // tokens of a bucket when full, for the first rate; 0: the rate's count
@@ -73,7 +72,7 @@ func Algorithms() []string {
 	return names
 }
 
-// Validate tells what is wrong with the definition, as Compile does.
+// Validate returns the error that Compile would return.
 func (s Spec) Validate() error {
 	_, err := Compile(s)
 	return err

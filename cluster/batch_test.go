@@ -128,7 +128,7 @@ func TestBatcherSendsAtOnceWhenIdleAndTogetherWhenBusy(t *testing.T) {
 	})
 }
 
-// A caller that finds the batcher idle is not kept busy with what others add.
+// A caller that finds the batcher idle does not have to keep writing the messages of other callers.
 func TestBatcherLetsItsCallerGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := &sent{t: t, space: frameOverhead + 8, delay: time.Millisecond}

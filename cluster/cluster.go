@@ -38,9 +38,8 @@ type Events struct {
 	// It calls reply once, at once or later from any goroutine. reply does not keep its argument.
 	// The sender need not be in the view: it may be about to join, or have just left.
 	Request func(from string, msg []byte, reply func([]byte))
-	// Call answers a Call, on a goroutine of its own; at most maxHandlers run at once, and
-	// requests beyond that wait to be sent again. ctx ends when the cluster is closed.
-	// An error goes back as its text.
+	// Call answers a Call, on its own goroutine. At most maxHandlers run at once, and further requests must be sent
+	// again. ctx ends when the cluster is closed. The caller gets only the text of an error.
 	Call func(ctx context.Context, from string, req []byte) ([]byte, error)
 	// Down is called once if the node stops by itself. Either another process now holds its name (ErrNameTaken), or it
 	// has met an older cluster with another hash seed (*ApartError). The node is already closing then.

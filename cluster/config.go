@@ -62,9 +62,8 @@ type Config struct {
 	// ClusterName labels all traffic; nodes with another one are ignored. Default "jatah".
 	ClusterName string
 
-	// Bind is "host:port" for both TCP and UDP; port 0 takes a free one, a missing port is
-	// DefaultPort, an empty host is all interfaces. Default "127.0.0.1:7946".
-	// Not used with Transport.
+	// Bind is "host:port" for both TCP and UDP. Port 0 takes a free port, and a missing port means DefaultPort. An
+	// empty host means all interfaces. Default "127.0.0.1:7946". Bind is not used with Transport.
 	Bind string
 	// Advertise is the "host" or "host:port" at which other nodes reach this one. The default is Bind. If Bind is all
 	// interfaces, the node takes the first that exists of: its own address in Join, the address that leads to the
@@ -99,8 +98,8 @@ type Config struct {
 	// partitions or interval is refused.
 	Ring         ring.Config
 	SyncInterval time.Duration
-	// Settle (default 2 s) and Grace (default 60 s, or Never) should be the same on all
-	// nodes; where they differ the longest counts, see View.
+	// Settle (default 2 s) and Grace (default 60 s, or Never) should be the same on all nodes. If they differ, the
+	// longest counts: see View.
 	Settle time.Duration
 	Grace  time.Duration
 
@@ -236,7 +235,7 @@ func (c Config) memberlistConfig() *memberlist.Config {
 		m.ProbeTimeout = 1500 * time.Millisecond // A name counts as free after twice this time.
 	default:
 		m = memberlist.DefaultLANConfig()
-		// Push/pull also spreads who is lost and who is forgotten.
+		// Push/pull also spreads the lists of lost and forgotten members.
 		m.PushPullInterval = 15 * time.Second
 		m.TCPTimeout = 5 * time.Second
 	}

@@ -262,7 +262,8 @@ func TestAPageOfAnotherSiteChangesNothing(t *testing.T) {
 func TestForwardAuthTakesItsTokenFromTheProxyOnly(t *testing.T) {
 	a := gateAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, byAddress)
 	ask := func(head ...string) *httptest.ResponseRecorder {
-		// What the client sent comes along: its token is for the service, its page of whatever site.
+		// The proxy passes the client's headers on. The client's token is for the service, and its page may be on any
+		// site.
 		head = append([]string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/", "X-Forwarded-For", "192.0.2.7",
 			"Origin", "https://a.example"}, head...)
 		return a.call("POST", forwardAuthPath, "", head...)
@@ -383,7 +384,7 @@ func (h *hooked) Read(b []byte) (int, error) {
 	return h.Reader.Read(b)
 }
 
-// Tokens that are replaced while a request is read do not widen it: who sends its body slowly could wait for that.
+// A request gains no rights if the tokens are replaced while it is read. A slow sender could wait for that moment.
 func TestAScopedRequestStaysScopedWhenTokensChange(t *testing.T) {
 	all := tokensFor(t)
 	later, err := NewTokens(all.all[:3]...)
@@ -403,7 +404,7 @@ func TestAScopedRequestStaysScopedWhenTokensChange(t *testing.T) {
 	}
 }
 
-// What goes on for long ends when its token is no longer good, and only then.
+// A long request ends when its token becomes invalid, and only then.
 func TestStreamsEndWithTheirToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := 0

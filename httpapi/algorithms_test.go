@@ -92,7 +92,7 @@ func TestADayInBerlinEndsAtItsMidnight(t *testing.T) {
 
 func TestSlidingWindowsSayWhenAllIsBack(t *testing.T) {
 	for algorithm, heads := range map[string][2]string{
-		// After 59.9 s of a window: what was used is out of sight when the next window has ended too.
+		// The window is 59.9 s old. Its use stops counting when the next window has ended too.
 		jatah.SlidingWindow: {
 			`"x";r=0;t=61 | "x";q=100;w=60 | 100 0 61 | `, `"x";r=0;t=61 | "x";q=100;w=60 | 100 0 61 | 1`,
 		},
@@ -135,7 +135,7 @@ func TestAQueueSaysHowLongToWait(t *testing.T) {
 	})
 }
 
-// Five are let in, one each second; whoever would wait for 5 s is turned away and takes no place.
+// Five requests pass, one each second. A request that would wait for 5 s is refused and takes no place.
 func TestAQueueWithALongestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{
@@ -170,7 +170,7 @@ func TestAQueueWithALongestWait(t *testing.T) {
 	})
 }
 
-// A repeat of a queued request waits for the place that the first one has, and takes none.
+// A repeat of a queued request waits for the place of the first request. It takes no new place.
 func TestARepeatHasThePlaceOfTheFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{

@@ -60,8 +60,8 @@ func TestTakeAllocatesLittle(t *testing.T) {
 			t.Fatal(req.w.status)
 		}
 	})
-	// The key, and all header values: net/http and those around this handler may look at them after it has returned.
-	// The rest is pooled, or made once for a limit.
+	// The key and the header values are allocated, because net/http and outer handlers may read them after this handler
+	// has returned. The rest is pooled, or made once for a limit.
 	if n > 2 {
 		t.Errorf("%v allocations for one take, want at most 2", n)
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestDashboardIsMounted: it gets its own paths and no other, and what is unknown stays a problem.
+// The dashboard gets only its own paths. An unknown path still gets a problem response.
 func TestDashboardIsMounted(t *testing.T) {
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "page ", r.URL.Path) })
 	a := newAPI(t, Config{Dashboard: page}, perMinute("api", 1, 1))

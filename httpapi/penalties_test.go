@@ -110,7 +110,7 @@ func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
 	}
 }
 
-// A key is paused where it was refused. Any node lists and lifts what all know.
+// A key is paused at the node that refused it. Any node can list and lift the pauses of all nodes.
 func TestPenaltiesOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(5)

@@ -115,7 +115,7 @@ func TestBadRequestsForPermits(t *testing.T) {
 			t.Fatalf("%s %s", c.path, c.body)
 		}
 	}
-	// Who has hung up gets none: it could not be released.
+	// A client that has hung up gets no permit, because it could not release the permit.
 	r := httptest.NewRequest("POST", "/v1/acquire", strings.NewReader(`{"limit":"jobs","key":"k"}`))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

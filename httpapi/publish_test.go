@@ -47,7 +47,7 @@ func TestPutAndDeleteALimit(t *testing.T) {
 	wantProblem(t, a.call("POST", "/v1/limits/api", ""), 405, "method-not-allowed", "", "DELETE, GET, HEAD, PUT")
 }
 
-// What is wrong with a body is told with its field, and nothing changes.
+// The answer to a bad body names the wrong field, and nothing changes.
 func TestPutRefusesBadLimits(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("own", 10, 10))
 	if w := a.call("PUT", "/v1/limits/api", `{"rate":"100/min","burst":20}`); w.Code != 201 {
@@ -139,7 +139,7 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 	}
 }
 
-// What GET returns can be sent back, for limits of every kind, and changes nothing.
+// For limits of every kind, the answer of GET can be sent back and changes nothing.
 func TestPutOfWhatGetReturned(t *testing.T) {
 	for i, l := range []jatah.Limit{
 		perMinute("x", 100, 20),

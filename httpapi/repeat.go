@@ -71,7 +71,7 @@ type repeat struct {
 	next    *repeat
 }
 
-// role is what a request with an Idempotency-Key has to do.
+// role says how to handle a request with an Idempotency-Key.
 type role uint8
 
 const (

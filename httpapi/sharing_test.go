@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// told is what an answer says of one take.
+// told has the fields of the answer to one take.
 type told struct {
 	Allowed   bool
 	Limit     string
@@ -25,7 +25,7 @@ type told struct {
 	Error     *struct{ Detail string }
 }
 
-// client asks with keys and costs that nobody else has, and checks that the answers are about nothing else.
+// client uses its own keys and costs, and checks that it never gets another client's answer.
 type client struct {
 	t     *testing.T
 	h     http.Handler
@@ -150,7 +150,7 @@ func TestNoAnswerHasAnythingOfAnother(t *testing.T) {
 			}
 		})
 	}
-	// Definitions change meanwhile, and with them what is remembered of them.
+	// The definitions change meanwhile, and so do the values that are cached for them.
 	for i := range 200 {
 		l := other
 		l.Burst += int64(i % 2)

@@ -151,7 +151,7 @@ func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
-// A cost that one limit never allows is refused for good, and the other has all that it had.
+// A cost that one limit never allows is refused without a wait. The other limit keeps all its tokens.
 func TestACostThatIsNeverPossibleTakesNothingElsewhere(t *testing.T) {
 	requests, bytes := jatah.Limit{Name: "requests", Rate: jatah.PerSecond(100)},
 		jatah.Limit{Name: "bytes", Rate: jatah.PerSecond(4000)}

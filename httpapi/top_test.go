@@ -60,7 +60,7 @@ func TestTop(t *testing.T) {
 	}
 }
 
-// TestTopOfOddKeys: those that embedders pass, and that are no text.
+// Programs that embed a node may pass keys that are not text.
 func TestTopOfOddKeys(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
 	mustLookup(t, a.node, "api").Take(t.Context(), "\xff\x00", 1)
@@ -97,7 +97,7 @@ func TestTopIsRefused(t *testing.T) {
 	}
 }
 
-// TestRefusalsAreLogged: of every call that can refuse, if asked for; one line for each limit.
+// With the option set, every call logs its refusals, in one line for each limit.
 func TestRefusalsAreLogged(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		for _, call := range []struct{ path, body, limit, key string }{

@@ -52,7 +52,7 @@ func check(s, old *Spec, after func(name string) *Spec) error {
 	return err
 }
 
-// checkChange refuses what a limit in use cannot become: permits are not tokens.
+// checkChange refuses to change a limit between permits and tokens while it is in use.
 func checkChange(old, next *Spec) error {
 	if old.permits() != next.permits() {
 		return fmt.Errorf("%w %q: the algorithm cannot change to or from concurrency while the limit is in use; "+

@@ -50,8 +50,8 @@ type planTable struct {
 	prefixes      []Override // the longest first
 }
 
-// Define makes a limit, or changes the one of the same name while it is in use: what was used stays used.
-// The error wraps ErrSpec.
+// Define makes a limit, or changes the limit of the same name while it is in use. Used tokens stay used. The error
+// wraps ErrSpec.
 func (e *Engine) Define(s Spec) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()

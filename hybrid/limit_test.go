@@ -7,7 +7,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// A lower burst cuts what is left, a higher one gives nothing, and a debt stays.
+// A lower burst cuts the remaining tokens. A higher burst adds none. A debt stays.
 func TestABucketChangesLive(t *testing.T) {
 	everywhere(t, slow(100), func(t *testing.T, u user) {
 		u.passes(1)

@@ -13,7 +13,7 @@ import (
 // Overflow says what a new key gets when all room is taken by keys that are not full. The zero value is OverflowDeny.
 type Overflow uint8
 
-// What a new key may get.
+// The answers to a new key without room.
 const (
 	OverflowDeny   Overflow = iota // refused, with ErrOverflow
 	OverflowAllow                  // admitted, and not counted on any key
@@ -112,7 +112,7 @@ func (e *Engine) tickMemory(now int64) {
 	}
 }
 
-// Memory is what the keys of an engine take.
+// Memory describes the memory that the keys of an engine use.
 type Memory struct {
 	Keys, MaxKeys int64             // keys owned here, and their bound; 0: none
 	Used, Limit   int64             // bytes, and their bound; 0: none

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Scenarios are told on a quiet world. What they assert does not depend on the delays of its network.
+// Scenarios run in a quiet world. Their checks do not depend on the delays of its network.
 
 func (s Spec) in(m Mode, f Fallback) Spec {
 	s.Mode, s.Fallback = m, f

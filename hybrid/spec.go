@@ -53,7 +53,7 @@ func (s Spec) with(a Amounts) Spec {
 	return s
 }
 
-// permits says that the limit counts what is held at once.
+// permits reports whether this is a concurrency limit.
 func (s *Spec) permits() bool { return s.Rule != nil && s.Rule.Algorithm == "concurrency" }
 
 // Compile returns the arithmetic of the limit's own amounts.

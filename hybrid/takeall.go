@@ -54,7 +54,7 @@ const (
 	abandoned
 )
 
-// part is one key of a take-all, with the sum of what the takes want of it.
+// part is one key of a take-all, with the sum of the costs for that key.
 type part struct {
 	request
 	decided, taken bool

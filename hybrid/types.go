@@ -140,7 +140,7 @@ type Decision struct {
 	AsOf       int64         // when the owner last sent the balance, in Unix ns; 0: the balance is current
 }
 
-// State is what is known of one key: at its owner where it can be reached.
+// State describes one key. The numbers come from its owner, if the owner answers.
 type State struct {
 	Limit, Key  string
 	Plan        string // the plan that the key has; "": the limit's own amounts

@@ -142,7 +142,7 @@ func TestWorkloads(t *testing.T) {
 			o := l.play(t, c.mode, c.phi)
 			fmt.Fprintf(&b, "%-46s %-15s %11.3f %8.1f %8.4f %8.4f %10.1f\n",
 				l.name, c.name, o.utilization, o.excess, o.waited, o.local, o.messages)
-			// What is promised of a saturated limit, and of steady traffic within one.
+			// This test checks the promises for a saturated limit, and for steady traffic within a limit.
 			if l.saturated() && c.mode != Split && o.utilization < 0.99 {
 				t.Errorf("%s, %s: utilization %.4f, at least 0.99 is promised", l.name, c.name, o.utilization)
 			}

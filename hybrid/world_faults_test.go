@@ -19,7 +19,7 @@ const (
 	faultRolling   = 'R' // every member in turn leaves and comes back
 )
 
-// gossip changes what the nodes believe, each at its own moment within d, if it can hear of it.
+// gossip changes the view of each node that can hear the news, at a separate moment within d.
 func (w *world) gossip(about int, d int64, change func(*simNode)) {
 	for _, n := range w.nodes {
 		w.after(w.uniform(cmp.Or(w.word, d)), func() {
@@ -31,7 +31,7 @@ func (w *world) gossip(about int, d int64, change func(*simNode)) {
 	}
 }
 
-// detect lets every node declare dead, after 4 to 6 s, who is unreachable by then.
+// detect waits for 4 to 6 s at each node. The node then declares the unreachable members dead.
 func (w *world) detect() {
 	for _, n := range w.nodes {
 		w.after(4*sec+w.uniform(2*sec), func() {
@@ -181,7 +181,7 @@ func (w *world) revive(x *simNode) {
 	w.meet(x.id)
 }
 
-// leave hands over, tells the others and ends the process; then is called after that.
+// leave hands the keys over, tells the other nodes, and ends the process. It calls then at the end.
 func (w *world) leave(x *simNode, then func()) {
 	if !x.alive || x.paused || len(x.view) < 3 {
 		return

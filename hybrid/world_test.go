@@ -396,7 +396,7 @@ func (w *world) peek(key string) State {
 	return st
 }
 
-// credit is what the node holds of a key.
+// credit returns the node's credit for a key.
 func (n *simNode) credit(key string) int64 {
 	if entry := n.limit.credit.Find(key); entry != nil {
 		return entry.Left()

@@ -32,12 +32,10 @@ func Hash(seed uint64, limit, key string) uint64 {
 	return d.Sum64()
 }
 
-// Rank is the place of member, from 0, in the order in which the key with this hash prefers
-// the members. All nodes that call it with the same set get the same order, whatever the order
-// of the slice; when a member goes, the others keep theirs relative to each other. Over
-// many keys every member has every rank equally often. The names must be distinct; -1
-// means that member is not among them. It takes time proportional to their number and
-// does not allocate.
+// Rank returns the place of member, from 0, in the order in which the key with this hash prefers the members. It
+// returns -1 for an unknown member. The names must be distinct, and their order in the slice does not matter. When a
+// member goes, the others keep their order. Over many keys, every member has every rank equally often. Rank takes
+// linear time and does not allocate.
 func Rank(members []string, member string, hash uint64) int {
 	mine := score(member, hash)
 	rank, found := 0, false

@@ -11,7 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// encode is what Hash says it hashes.
+// encode returns the input of Hash, as its documentation describes it.
 func encode(limit, key string) []byte {
 	return fmt.Append(binary.LittleEndian.AppendUint64(nil, uint64(len(limit))), limit, key)
 }
@@ -67,7 +67,7 @@ func TestKeysSpreadOverPartitions(t *testing.T) {
 	for i := range keys {
 		counts[r.Partition(r.Hash("api", fmt.Sprint("user:", i)))]++
 	}
-	// Standard deviation: about sqrt(1000) = 32; the largest of 271 stays within 5 of them.
+	// The standard deviation is about sqrt(1000) = 32. The largest of 271 counts stays within 5 deviations.
 	if lo, hi := slices.Min(counts), slices.Max(counts); lo < 840 || hi > 1160 {
 		t.Errorf("partitions have %d to %d of %d keys, want about 1000 each", lo, hi, keys)
 	}
@@ -115,7 +115,7 @@ func TestRanksAreAPermutationThatAllAgreeOn(t *testing.T) {
 		if len(members) == 0 {
 			continue
 		}
-		// Who goes takes a rank away; the others keep their order.
+		// When a member goes, the others keep their order.
 		gone, rest := members[0], members[1:]
 		for _, m := range rest {
 			want := rank[m]

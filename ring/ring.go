@@ -10,7 +10,7 @@ import (
 	"github.com/buraksezer/consistent"
 )
 
-// Defaults of [Config]: what a field means that is left zero.
+// The defaults for zero fields of [Config].
 const (
 	DefaultPartitions  = 271  // a prime; with 100 members still 2 to 4 partitions each
 	DefaultLoad        = 1.25 // at most a quarter more than the fair part
@@ -41,9 +41,8 @@ type Config struct {
 	// Partitions is the number of slots that keys are hashed into, 1 to 2^20; 0 means 271.
 	// More partitions balance better and cost more at each change of the members.
 	Partitions int
-	// Load bounds the partitions of one member as a multiple of the fair part,
-	// Partitions/members; 0 means 1.25. At least 1: below that some partition would find no
-	// owner. Near 1 the balance is best and the movement on a change worst.
+	// Load bounds the partitions of one member, as a multiple of Partitions/members. Default 1.25. It must be at least
+	// 1, or some partition would find no owner. A value near 1 balances best, but moves most on a change.
 	Load float64
 	// Seed is mixed into every hash: of keys, partitions and members. Any value, also 0.
 	Seed uint64
@@ -65,16 +64,15 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports what [New] would refuse whatever the members, so that a wrong setting
-// is found when a node starts and not when the cluster grows.
+// Validate returns the errors of [New] that do not depend on the members. So a node finds a wrong setting at its start,
+// and not when the cluster grows.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	if c.Partitions < 1 || c.Partitions > maxPartitions {
 		return fmt.Errorf("%w: %d, want 1 to %d", ErrPartitions, c.Partitions, maxPartitions)
 	}
-	// Some loads below 1 happen to fit, by rounding up, for some numbers of members. They
-	// are refused for all: a ring that breaks on the next join is no use. From 1 on there is
-	// always room, since members * ceil(Partitions/members) >= Partitions.
+	// Some loads below 1 fit for some numbers of members, because of rounding. They are refused too, because the next
+	// join could break the ring. A load of 1 always fits: members * ceil(Partitions/members) >= Partitions.
 	if !(c.Load >= 1) || math.IsInf(c.Load, 1) {
 		return fmt.Errorf("%w: load %v, want a number of at least 1 (such as %v)", ErrLoad, c.Load, DefaultLoad)
 	}
@@ -98,8 +96,8 @@ type Ring struct {
 	backup     []int32
 }
 
-// New builds the ring of these members. Order and repetitions do not matter; no members
-// at all is a valid ring without owners. The slice is not kept.
+// New builds the ring of these members. Order and repetitions do not matter. An empty list gives a valid ring without
+// owners. The slice is not kept.
 func New(cfg Config, members []string) (*Ring, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err

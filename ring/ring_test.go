@@ -35,7 +35,7 @@ func owners(t testing.TB, r *Ring) []string {
 	return table
 }
 
-// check holds what every ring promises: live owners, and the bound on the load.
+// check tests the promises of every ring: all owners are members, and the load is within its bound.
 func check(t testing.TB, r *Ring) {
 	t.Helper()
 	loads := make(map[string]int)

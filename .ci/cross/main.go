@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-// listed is what go list says of a package: which of its files count on the system, and what its imports mean.
+// listed is the output of go list for one package: its files on the target system, and its resolved imports.
 type listed struct {
 	Dir, ImportPath, Name string
 	ForTest               string
@@ -115,7 +115,7 @@ type loader struct {
 	errors []error
 }
 
-// load checks a package whose imports are loaded. Of those that are not ours only what they declare is looked at.
+// load checks a package whose imports are loaded. In packages of other modules it reads only the declarations.
 func (l *loader) load(p listed) (ours bool) {
 	ours = p.Module != nil && p.Module.Main
 	files := make([]*ast.File, len(p.GoFiles))
@@ -151,7 +151,7 @@ func (l *loader) load(p listed) (ours bool) {
 	return ours
 }
 
-// importer finds what an import of one package means.
+// importer resolves the imports of one package.
 type importer struct {
 	l     *loader
 	means map[string]string

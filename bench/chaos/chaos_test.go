@@ -107,7 +107,7 @@ func TestPromises(t *testing.T) {
 	}
 }
 
-// The judge finds a token too many where no event was, and lets pass what an event gives, once.
+// The judge finds a single extra token outside of events. It accepts the excess of an event only once.
 func TestTheJudgeFindsExcess(t *testing.T) {
 	r := &run{o: Options{Log: func(string, ...any) {}}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
 	share := rule{name: "s", mode: "hybrid", fallback: "share", rate: 10, burst: 20}

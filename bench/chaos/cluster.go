@@ -192,7 +192,7 @@ func (c *cluster) whole(ctx context.Context) error {
 	return nil
 }
 
-// settled is nil if a node sees a cluster of so many, and all is as it is in quiet times.
+// settled returns nil if a node sees the expected number of members, and the cluster has recovered.
 func settled(v client.Cluster, members int) error {
 	alive := 0
 	for _, m := range v.Members {
@@ -218,7 +218,7 @@ func settled(v client.Cluster, members int) error {
 	return nil
 }
 
-// close ends what runs and removes the network and the disks.
+// close stops all processes, and removes the network and the disks.
 func (c *cluster) close() error {
 	var failed []error
 	for _, n := range c.nodes {

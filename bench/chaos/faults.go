@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/netlab"
 )
 
-// breaker does the steps. Its methods return broken promises and what keeps it from going on.
+// breaker causes the faults. Its methods return an error if a promise is broken, or if the run cannot go on.
 type breaker struct {
 	c      *cluster
 	load   *load
@@ -131,7 +131,7 @@ func (b *breaker) pause(ctx context.Context, n *node, length time.Duration) erro
 	}
 	pause(ctx, length)
 	err := p.Signal(syscall.SIGCONT)
-	// What was sent to it while it slept may be given up only now.
+	// Requests that were sent to the paused node may time out only now.
 	time.AfterFunc(patience+500*time.Millisecond, func() { n.troubled.Add(-1) })
 	return err
 }

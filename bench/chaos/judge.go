@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/envelope"
 )
 
-// finding is what the judge found about a limit.
+// finding is the judge's result for one limit.
 type finding struct {
 	rule             rule
 	admitted, denied int
@@ -49,7 +49,7 @@ func (r *run) events() (all []event) {
 	return all
 }
 
-// judge looks at all limits; what is broken is recorded.
+// judge checks all limits, and records each broken promise.
 func (r *run) judge() (all []finding) {
 	events := r.events()
 	r.load.mu.Lock()
@@ -83,7 +83,7 @@ const leastUse = 0.95
 // judgesUse is false where quiet periods are too short to tell.
 func (r *run) judgesUse() bool { return r.o.Soak == 0 && r.o.Quiet >= 5*time.Second }
 
-// judgeErrors: a node that no fault had touched decides, unless the machine did not let it run.
+// judgeErrors checks that nodes without a fault gave no errors, except while the machine stalled.
 func (r *run) judgeErrors() (all []failure) {
 	r.load.mu.Lock()
 	all = slices.Clone(r.load.wrong)
@@ -142,7 +142,7 @@ func (r *run) use(t *track) (all, worst float64, at time.Duration) {
 	worst = math.Inf(1)
 	sum, length := 0, time.Duration(0)
 	for _, d := range r.steps {
-		// A debt is repaid out of the limit: where nodes may have spent ahead, that takes up to b/r for each event.
+		// A debt is repaid out of the limit. That takes up to b/r for each event in which nodes may have made a debt.
 		from := d.quiet
 		if r.o.Quiet > 4*time.Second {
 			from += 2 * time.Second
@@ -189,7 +189,7 @@ func (r *run) heldAtOnce() (n int, at time.Duration) {
 	return n, at
 }
 
-// badLine is what no log may have; oddLine what the page shows.
+// badLine matches the log lines that fail the run. oddLine matches the lines that the page only shows.
 var (
 	badLine = regexp.MustCompile(
 		`^panic:|state file cannot be used|^fatal error:|WARNING: DATA RACE|level=ERROR msg="?http: panic`)

@@ -40,7 +40,7 @@ const (
 // A stutter is so many pauses of this length. The node runs for the same time between two pauses.
 const stutters, stutterTime = 3, 500 * time.Millisecond
 
-// trait is what the schedule has to know of a kind.
+// trait describes a kind of fault for the schedule.
 type trait struct {
 	kind    Kind
 	network bool // needs a lab
@@ -153,7 +153,7 @@ func newSchedule(seed uint64, kinds []Kind, nodes int, longest time.Duration) *s
 	return &schedule{rng: rand.New(rand.NewPCG(seed, 1)), kinds: kinds, nodes: nodes, longest: longest}
 }
 
-// shortest is below what a node notices.
+// shortest is so short that a node does not notice the fault.
 const shortest = 100 * time.Millisecond
 
 // next draws one: every kind has its turn before one comes again.

@@ -58,7 +58,7 @@ func (t *track) between(from, to time.Duration) (n int) {
 	return n
 }
 
-// load asks, and keeps what came of it. Safe for concurrent use.
+// load sends requests and records their results. It is safe for concurrent use.
 type load struct {
 	begin  time.Time
 	nodes  []*node
@@ -213,7 +213,7 @@ func (l *load) decided(t *track, n *node, sent, done time.Duration, d client.Dec
 	}
 }
 
-// probe asks single takes, of which the time is what a caller waits.
+// probe sends single takes, to measure how long a caller waits.
 func (l *load) probe(ctx context.Context, n *node) {
 	tick := time.NewTicker(l.pace)
 	defer tick.Stop()

@@ -30,7 +30,7 @@ type node struct {
 	place             func(func()) error // runs a function in the node's network
 	ask               *client.Client     // of this node only, without a second try
 
-	// troubled is above 0 while it need not answer: it is down or paused, or was just now.
+	// troubled is above 0 while the node need not answer, because it is down or paused, or was so a moment ago.
 	troubled atomic.Int32
 	ready    atomic.Bool // the process said that it is ready, and was not told to end
 
@@ -60,7 +60,7 @@ func (n *node) start(ctx context.Context) error {
 		n.process, err = proc.Start(ctx, proc.Spec{
 			Name: "node " + n.name, Program: n.program, Log: n.log(),
 			Args: []string{"serve", "--config", n.config()},
-			// A race is told in the log and does not end the node, so that one run finds all.
+			// The node logs a data race and goes on, so one run finds all races.
 			Env: append(os.Environ(), "GORACE=halt_on_error=0", "GOTRACEBACK=all"),
 		})
 	})
@@ -87,7 +87,7 @@ func (n *node) kill() error {
 	return p.Kill()
 }
 
-// stop ends the process with SIGTERM and says how long that took; the error is a broken promise.
+// stop ends the process with SIGTERM, and returns how long that took. An error means a broken promise.
 func (n *node) stop() (time.Duration, error) {
 	p := n.take()
 	if p == nil {
@@ -111,7 +111,7 @@ func (n *node) stop() (time.Duration, error) {
 	return time.Since(begin), nil
 }
 
-// died is not nil if the process ended though nobody had told it to.
+// died returns an error if the process has ended by itself.
 func (n *node) died() error {
 	p := n.running()
 	if p == nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Options say what is run. Use Defaults and change what you want.
+// Options configure a run. Begin with Defaults.
 type Options struct {
 	Duration time.Duration // of the faults; the start and the end come on top
 	Seed     uint64
@@ -19,7 +19,8 @@ type Options struct {
 	Program  string        // of a node that is built already, instead of building it
 	Out      string        // a directory for the page and, below it, logs and plots
 	KeepLogs bool          // of the nodes, also where no promise is broken
-	// Soak, if above 0, runs for so long with a load on so many Keys, and restarts as the only faults.
+	// Soak, if above 0, is the length of a run with restarts as the only faults. Keys is the number of keys in its
+	// load.
 	Soak time.Duration
 	Keys int
 	Log  func(format string, a ...any) // progress, without newline
@@ -36,7 +37,7 @@ func Defaults() Options {
 // ErrOptions is wrapped by errors about options.
 var ErrOptions = errors.New("chaos: bad options")
 
-// check returns what is wrong.
+// check returns an error if the options are invalid.
 func (o Options) check() error {
 	switch {
 	case o.Soak < 0 || o.Soak == 0 && o.Duration < 10*time.Second:

@@ -34,7 +34,7 @@ func (o Options) command() string {
 	return b.String()
 }
 
-// write judges and writes the page and its plots; the logs are kept beside them where a promise was broken.
+// write judges the run, and writes the page and its plots. It keeps the logs too if a promise was broken.
 func (r *run) write(m report.Meta) (page string, err error) {
 	what := "chaos"
 	if r.o.Soak > 0 {
@@ -355,7 +355,7 @@ func (r *run) plot(w io.Writer, dir, stem, file, title, unit string, lines []rep
 	return report.DrawLines(filepath.Join(dir, file+".svg"), title, "s", unit, lines, marked)
 }
 
-// rateOf is what was admitted in each second, or longer where that would be too many points.
+// rateOf returns the admitted rate for each second. Long runs get longer steps, to bound the number of points.
 func (r *run) rateOf(t *track) report.Line {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -406,7 +406,7 @@ func (r *run) keepLogs(dir string) error {
 		if err := os.WriteFile(filepath.Join(dir, n.name+".log"), text, 0o644); err != nil {
 			return err
 		}
-		// A state file that could not be used says what is wrong with who wrote it.
+		// An unusable state file shows a fault in the process that wrote it.
 		bad, _ := filepath.Glob(filepath.Join(n.state(), "*.bad-*"))
 		for _, name := range bad {
 			if text, err = os.ReadFile(name); err == nil {

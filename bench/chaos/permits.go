@@ -27,7 +27,7 @@ func (l *load) hold(ctx context.Context, n *node) {
 	}
 }
 
-// holdOne is false if there was none to have.
+// holdOne returns false if it got no permit.
 func (l *load) holdOne(ctx context.Context, n *node) bool {
 	troubled, sent := n.troubled.Load() > 0, l.now()
 	p, d, err := n.ask.Acquire(ctx, permits, client.Key{permitKey}, permitTTL)

@@ -62,7 +62,7 @@ func (r rule) request(key string) client.Request {
 	return client.Request{Limit: r.name, Key: client.Key{key}, Cost: 1}
 }
 
-// event is what happened to the cluster, in time since the start.
+// event is a disturbance of the cluster. Its times count from the start of the run.
 type event struct {
 	from, to time.Duration
 	kind     Kind

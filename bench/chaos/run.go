@@ -40,7 +40,7 @@ type run struct {
 	mu      sync.Mutex
 	tally   tally
 	tooMuch int // keys with more excess than is promised
-	// Of a soak.
+	// Only a soak uses these fields.
 	walk     *walk
 	plateaus []plateau
 	lost     memory
@@ -58,7 +58,8 @@ func (r *run) brokenf(format string, a ...any) {
 // ErrBroken is wrapped by the error of a run in which a promise was broken.
 var ErrBroken = errors.New("chaos: a promise was broken")
 
-// Run runs and writes the page, whose name it returns. The error is ErrBroken, or what kept it from running.
+// Run makes one run, writes its page, and returns the page's name. The error is ErrBroken if a promise was broken. Any
+// other error means that the run could not be made.
 func Run(ctx context.Context, o Options) (page string, err error) {
 	if err := o.check(); err != nil {
 		return "", err
@@ -126,7 +127,7 @@ func (r *run) prepare(dir, program string) error {
 	return nil
 }
 
-// possible are the kinds that can be done here; why others cannot is kept.
+// possible returns the kinds of faults that work on this machine. It records why the others do not.
 func (r *run) possible() (all []Kind) {
 	wanted := r.o.Faults
 	if wanted == nil {
@@ -268,7 +269,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 	d.recovery = now - over
 	flashes.Wait()
 	r.load.faulty.Store(false)
-	// What was sent before may be answered after.
+	// A request that was sent earlier may still get its answer.
 	d.event.to, d.quiet, d.until = now+time.Second, r.load.now()+time.Second, r.load.now()
 	r.steps = append(r.steps, d)
 	for _, n := range d.notes {

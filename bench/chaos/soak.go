@@ -115,7 +115,7 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 	}
 }
 
-// rest keeps what was sampled since a moment.
+// rest keeps the samples since the given moment.
 func (r *run) rest(from time.Duration, after string) {
 	r.watch.mu.Lock()
 	defer r.watch.mu.Unlock()
@@ -157,14 +157,14 @@ func mean(v []float64) float64 {
 	return sum / float64(len(v))
 }
 
-// memory is what keys remember at the end of a soak.
+// memory describes how much use the keys remember at the end of a soak.
 type memory struct {
 	asked, unknown int
 	less, more     int   // keys that have less, or more, tokens than what is known to have been taken leaves
 	most           int64 // tokens that a key has too many
 }
 
-// remembered looks at some keys: what was admitted must have been taken from them.
+// remembered checks for some keys that all admitted requests were charged.
 func (r *run) remembered(ctx context.Context) (m memory) {
 	rng := rand.New(rand.NewPCG(r.o.Seed, 3))
 	pause(ctx, 3*time.Second) // credit comes back to the owner

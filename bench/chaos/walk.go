@@ -21,7 +21,7 @@ type walk struct {
 // walkBatch is how many takes are in a request.
 const walkBatch = 500
 
-// run walks at so many keys a second until ctx ends; in the first round it is twice as fast.
+// run visits the given number of keys a second until ctx ends. The first round is twice as fast.
 func (w *walk) run(ctx context.Context, perSecond float64) {
 	requests := make([]client.Request, walkBatch)
 	begin, sent := time.Now(), 0

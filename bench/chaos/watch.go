@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// sample is what the metrics of a process said.
+// sample is one reading of the metrics of a process.
 type sample struct {
 	at     time.Duration
 	node   int

@@ -42,7 +42,7 @@ func TestABrokenConnectionIsTheServersDoing(t *testing.T) {
 		t.Errorf("%v, of kind %s, of a connection that was new", err, kindOf(err))
 	}
 
-	// Of one that has lain there for longer than a request may take nobody can tell.
+	// A failure on an old, unused connection may be no fault of the node.
 	w = newWeb(new(net.Dialer).DialContext)
 	w.young = 0
 	if err := ask(); !errors.Is(err, errUnused) || kindOf(err) != unused {

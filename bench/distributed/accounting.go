@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// account says what a flood got, beside what its limit promises. Make it with accountOf.
+// account compares the admissions of a flood with its limit. Make it with accountOf.
 type account struct {
 	admitted int
 	bound    float64       // what the limit may admit in the time of the flood: burst + rate*t
@@ -13,7 +13,7 @@ type account struct {
 	length   time.Duration // from before the first question until after the last answer
 }
 
-// ratio is what was admitted beside what may be.
+// ratio returns the admitted tokens divided by the bound.
 func (a account) ratio() float64 { return float64(a.admitted) / a.bound }
 
 // accountOf reckons with the times at which callers were told of an admission, counted from the start of the flood.

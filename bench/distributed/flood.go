@@ -27,7 +27,7 @@ func Flood() report.Suite {
 	return report.Suite{Name: "flood", Doc: floodDoc, Modules: modules, Run: runFlood, Check: checkFlood}
 }
 
-// load is what a flood offers.
+// load describes the requests of a flood.
 type load struct {
 	clients, callers int // callers for each client
 	perSecond        int // requests of each client
@@ -147,7 +147,7 @@ func checkFlood(s report.Set) []error {
 	return errs
 }
 
-// floodTargets starts all peers; all undoes it.
+// floodTargets starts all peers, and adds their cleanup to all.
 func floodTargets(ctx context.Context, o report.Options, clients int, all *cleanup) ([]*target, error) {
 	others, err := peers(ctx, o, tight, clients, all)
 	if err != nil {

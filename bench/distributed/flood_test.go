@@ -169,7 +169,7 @@ func TestFloodRunsInShortForm(t *testing.T) {
 		}
 		t.Logf("%-24s admitted/limit %.3f, excess/burst %.3f, asked/s %.0f", peer, got, excess, asked)
 	}
-	// True on any machine: a limit that one process enforces exactly, and ours.
+	// These checks hold on any machine, for Jatah and for peers that count exactly in one process.
 	for _, peer := range []string{"redis_rate", "redis token bucket", "jatah strict", "jatah hybrid", "jatah split"} {
 		if got, _ := set.Median("flood", "admitted", "admitted/limit", peer); got > 1.01 {
 			t.Errorf("%s admitted %v of its limit", peer, got)

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-// tally is what callers saw in one measurement.
+// tally holds the callers' results in one measurement.
 type tally struct {
 	calls  int64
 	failed int64 // calls without an answer
@@ -97,7 +97,7 @@ func timed(ctx context.Context, t *target, length time.Duration) (*report.Histog
 	return nil, s, ctx.Err()
 }
 
-// speed is what callers got in a while.
+// speed is the result of one measurement.
 type speed struct {
 	perSecond float64       // decisions
 	cpu       time.Duration // of all processes, for each decision

@@ -44,7 +44,7 @@ func Speed() report.Suite {
 	}
 }
 
-// modules are the peers'; the versions of the programs that are not modules stand in notes.
+// modules lists the Go modules of the peers. The notes have the versions of the other programs.
 var modules = []string{
 	"github.com/go-redis/redis_rate/v10", "github.com/redis/go-redis/v9", "github.com/gubernator-io/gubernator/v2",
 }
@@ -74,7 +74,8 @@ func runSpeed(ctx context.Context, o report.Options, emit func(report.Sample)) (
 	return measureSpeed(ctx, ts, planSpeed(o), o.Log, emit)
 }
 
-// measureSpeed gives all targets their turn in each round; who is first alternates, so that a trend favours nobody.
+// measureSpeed gives each target a turn in each round. The order alternates, so a change of the machine's speed favours
+// no target.
 func measureSpeed(
 	ctx context.Context, ts []*target, p speedPlan, log func(string, ...any), emit func(report.Sample),
 ) error {
@@ -152,7 +153,7 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
-// cleanup is what has to be undone, the last first.
+// cleanup is a list of functions that run in reverse order.
 type cleanup []func() error
 
 func (c *cleanup) add(f func() error) { *c = append(*c, f) }
@@ -165,7 +166,7 @@ func (c *cleanup) run() error {
 	return errors.Join(errs...)
 }
 
-// peers are the servers that do not depend on who asks them.
+// peers are the servers that all kinds of clients share.
 func peers(ctx context.Context, o report.Options, r rule, clients int, all *cleanup) ([]*target, error) {
 	o.Log("starting the peers")
 	ts, err := startRedis(ctx, o.Dir, r, clients, all)
@@ -204,7 +205,7 @@ func startRedis(ctx context.Context, dir string, r rule, clients int, all *clean
 	return ts, nil
 }
 
-// speedTargets starts all peers; all undoes it.
+// speedTargets starts all peers, and adds their cleanup to all.
 func speedTargets(ctx context.Context, o report.Options, all *cleanup) ([]*target, error) {
 	others, err := peers(ctx, o, ample, 1, all)
 	if err != nil {

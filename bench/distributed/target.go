@@ -19,14 +19,14 @@ type rule struct {
 // ample never denies, so that all peers do the same work.
 var ample = rule{"ample", 1_000_000_000, 1_000_000_000}
 
-// tight is what a flood meets.
+// tight is the limit for floods.
 var tight = rule{"tight", 1000, 1000}
 
-// answer is what one call decided.
+// answer holds the decisions of one call.
 type answer struct {
 	allowed int
 	denied  int
-	// by a fallback, because whoever decides was silent; they are in neither of the above
+	// Decisions by fallback, while the owner was silent. The counts above do not include them.
 	oddAllowed int
 	oddDenied  int
 }

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// ErrFull: the table has as many keys as it was made for, or no room for the bytes of another.
+// ErrFull means that the table has no room for another key.
 var ErrFull = errors.New("floor: the table is full")
 
 // ErrKey: the key is empty or longer than MaxKey.
@@ -31,7 +31,7 @@ type slot struct {
 	credit atomic.Int64
 }
 
-// Table is a fixed number of keys, each with its credit. Make it with New; must not be copied.
+// Table holds a fixed number of keys, each with its credit. Make it with New, and do not copy it.
 type Table struct {
 	seed  maphash.Seed
 	mask  uint64

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-// results are those of a run in which all is well, with what the test changes.
+// results returns the results of a good run, with the test's changes applied.
 func results(changed map[[3]string]float64) report.Set {
 	good := map[[3]string]float64{}
 	for _, c := range []string{"hot1/seq", "keys10k/seq", "denied/seq"} {

@@ -46,7 +46,7 @@ func (s *subject) know(key string) error {
 	return nil
 }
 
-// cost is what one turn of a peer took.
+// cost is the measurement of one turn of a peer.
 type cost struct {
 	ops     int64
 	allowed int64
@@ -59,7 +59,7 @@ type cost struct {
 // between two looks at the clock.
 const chunk = 1024
 
-// turn takes drawn keys for so long, on so many goroutines at once.
+// turn takes from the drawn keys for the given time, on the given number of goroutines.
 func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, error) {
 	var c cost
 	var before, after runtime.MemStats
@@ -132,7 +132,7 @@ func (s *subject) some(d *draws, at int) (allowed int64) {
 	return allowed
 }
 
-// expect says whether all or none were allowed, as the limit says.
+// expect checks that the peer allowed all requests or none, depending on the limit.
 func (c cost) expect(q quota) error {
 	if q == ample && c.allowed != c.ops || q == spent && c.allowed != 0 {
 		return fmt.Errorf("%w: %d of %d allowed, limit %d per %v", ErrWrongAnswers, c.allowed, c.ops, q.tokens, q.per)
@@ -146,7 +146,7 @@ func (c cost) inMemory() float64 { return 1 - float64(c.asked)/float64(c.ops) }
 // per is the time for each operation, in nanoseconds.
 func (c cost) per(d time.Duration) float64 { return float64(d) / float64(c.ops) }
 
-// processorTime is what this process has used so far, on all processors.
+// processorTime returns the time that this process has used so far, on all processors.
 func processorTime() (time.Duration, error) {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {

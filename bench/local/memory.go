@@ -49,7 +49,7 @@ func runMemory(ctx context.Context, o report.Options, emit func(report.Sample)) 
 	return nil
 }
 
-// weigh fills a peer with keys that nobody else holds.
+// weigh fills a peer with keys. Only the peer keeps references to them.
 func weigh(ctx context.Context, p peer, keys int, emit func(report.Sample)) error {
 	quietHeap()
 	before := heapObjects()
@@ -74,7 +74,7 @@ func weigh(ctx context.Context, p peer, keys int, emit func(report.Sample)) erro
 	return nil
 }
 
-// emitGC measures full collections of what is in the heap now.
+// emitGC measures full collections of the current heap.
 func emitGC(keys int, peer string, emit func(report.Sample)) {
 	var took []float64
 	for range 5 {
@@ -88,7 +88,7 @@ func emitGC(keys int, peer string, emit func(report.Sample)) {
 	})
 }
 
-// quietHeap collects until nothing is left to collect: what has finalizers or lies in pools needs a second round.
+// quietHeap collects until no garbage is left. Objects with finalizers and objects in pools need a second round.
 func quietHeap() {
 	runtime.GC()
 	runtime.GC()

@@ -27,7 +27,7 @@ func ours(name string, cfg jatah.Config, limit jatah.Limit, note string) peer {
 		}}
 }
 
-// settle is short, since nobody else is there to hear of the node.
+// settle is short, because the cluster has no other member.
 const settle = 100 * time.Millisecond
 
 // member is the configuration of a node in a cluster on a network of its own.

@@ -26,7 +26,7 @@ type quota struct {
 }
 
 var (
-	// ample never denies: a billion tokens per second, an hour's at once.
+	// ample never denies. Its rate is a billion tokens a second, and its burst is the tokens of an hour.
 	ample = quota{3_600_000_000_000, time.Hour}
 	// lasting refills so slowly that no limiter may forget a key that was used once.
 	lasting = quota{1000, 1000 * time.Hour}
@@ -40,9 +40,9 @@ type peer struct {
 	note string // what it is, how it is set up, what it leaves out; for the report
 	// blocks: it delays requests instead of denying them.
 	blocks bool
-	// big: it is also measured with ten million keys, as only ours, the floor and the best peers are.
+	// big adds a measurement with ten million keys. Only Jatah, the floor and the best peers get it.
 	big bool
-	// open makes a limiter that will see so many keys.
+	// open makes a limiter for the given number of keys.
 	open func(ctx context.Context, q quota, keys int) (*subject, error)
 }
 
@@ -129,7 +129,7 @@ func openThrottled(ctx context.Context, q quota, _ int) (*subject, error) {
 	if err != nil {
 		return nil, err
 	}
-	// MaxBurst is what may come besides the first.
+	// MaxBurst does not count the first request.
 	l, err := throttled.NewGCRARateLimiterCtx(store, throttled.RateQuota{
 		MaxRate: throttled.PerDuration(int(q.tokens), q.per), MaxBurst: int(q.tokens) - 1,
 	})

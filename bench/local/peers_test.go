@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Each peer is what it is taken for: of a burst of 100 and more it lets 100 through, for each key apart.
+// Each peer is set up correctly: a burst of 100 lets exactly 100 requests pass for each key.
 func TestEachPeerAdmitsItsLimit(t *testing.T) {
 	const tokens = 100
 	for _, p := range peers() {
@@ -45,7 +45,7 @@ func TestEachPeerAdmitsItsLimit(t *testing.T) {
 	}
 }
 
-// Under the ample limit nobody denies, and under the spent one nobody admits a second time.
+// No peer denies under the ample limit. No peer admits a second request under the spent limit.
 func TestAmpleAndSpent(t *testing.T) {
 	for _, p := range peers() {
 		t.Run(strings.ReplaceAll(p.name, "/", "_"), func(t *testing.T) {

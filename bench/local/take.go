@@ -148,7 +148,7 @@ type way struct {
 
 func ways() []way { return []way{{"seq", 1}, {"par", 2}} }
 
-// emit emits what one turn of the subject took, in several units, each as the given sample.
+// emit reports the cost of one turn in several units. The given sample is the template for each.
 func (c cost) emit(as report.Sample, s *subject, emit func(report.Sample)) {
 	figure := func(unit string, value float64, plain bool) {
 		as.Unit, as.Values, as.Plain = unit, []float64{value}, plain

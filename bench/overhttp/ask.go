@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// asking is requests that one server understands.
+// asking describes the requests for one server.
 type asking struct {
 	path    string
 	bodies  []string

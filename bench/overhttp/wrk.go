@@ -15,13 +15,13 @@ import (
 	"github.com/jatah-io/jatah/internal/proc"
 )
 
-// wrkProgram is what has to be in PATH.
+// wrkProgram is the name of the load generator. It must be in PATH.
 const wrkProgram = "wrk"
 
 // connections are those that wrk keeps open, with one thread: it shares two cores with the server.
 const connections = 32
 
-// script is what wrk does: it makes the requests before the clock starts, so that it then only has to send them.
+// script is the Lua script for wrk. It builds the requests before the clock starts.
 const script = `local bodies = {
 %s}
 local requests, at = {}, 0
@@ -86,7 +86,8 @@ func runWrk(ctx context.Context, file, addr string, of *proc.Process, length tim
 	return m, err
 }
 
-// parseWrk reads what wrk prints: a measurement but for the cpu, and how many requests were answered, at least one.
+// parseWrk reads the output of wrk. It returns a measurement without processor time, and the number of answered
+// requests. That number is at least 1.
 func parseWrk(out string) (m measurement, requests int64, err error) {
 	if trouble := wrkTrouble.FindString(out); trouble != "" {
 		return m, 0, fmt.Errorf("overhttp: not every request was answered with 200: %s", trouble)

@@ -18,7 +18,7 @@ type Histogram struct {
 	max    time.Duration
 }
 
-// Add counts one duration; a negative one as 0.
+// Add counts one duration. A negative duration counts as 0.
 func (h *Histogram) Add(d time.Duration) {
 	d = max(d, 0)
 	h.counts[bucketOf(uint64(d))]++
@@ -38,7 +38,7 @@ func (h *Histogram) Merge(o *Histogram) {
 // Count is how many durations were added.
 func (h *Histogram) Count() uint64 { return h.n }
 
-// Max is the longest duration, exactly; 0 where there is none.
+// Max returns the exact longest duration, or 0 for an empty histogram.
 func (h *Histogram) Max() time.Duration { return h.max }
 
 // Quantile returns the q-quantile, rounded up to the end of its bucket. Quantile(0.99) is the 99th percentile. An empty

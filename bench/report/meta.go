@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Meta says where and on what a run was made. Make it with Look, before the run.
+// Meta describes the machine and the code of a run. Make it with Look, before the run.
 type Meta struct {
 	Start      time.Time
 	Took       time.Duration

@@ -19,7 +19,7 @@ func palette(i int) color.Color {
 	return colors[i%len(colors)]
 }
 
-// shade marks what is behind the lines.
+// shade draws the marked areas behind the lines.
 func shade() color.Color { return color.RGBA{225, 225, 225, 255} }
 
 func glyph(i int) draw.GlyphDrawer {

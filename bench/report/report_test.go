@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/page.md anew")
 
-// sampleSuite has what a page can have: rounds, a peer that lacks a case, parameters, a curve, notes.
+// sampleSuite uses all parts of a page: rounds, a peer that lacks a case, parameters, a curve and notes.
 func sampleSuite() Suite {
 	run := func(_ context.Context, o Options, emit func(Sample)) error {
 		for round := range o.Rounds {

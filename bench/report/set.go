@@ -39,7 +39,7 @@ func Collect(samples []Sample) Set {
 	return s
 }
 
-// Find returns what was collected of one thing; the case has its parameters behind it, as in "take callers=64".
+// Find returns one collected sample. The name of the case includes its parameters, as in "take callers=64".
 func (s Set) Find(suite, fullCase, unit, peer string) (Sample, bool) {
 	for _, one := range s.samples {
 		if one.Suite == suite && one.Case == fullCase && one.Unit == unit && one.Peer == peer {
@@ -49,7 +49,7 @@ func (s Set) Find(suite, fullCase, unit, peer string) (Sample, bool) {
 	return Sample{}, false
 }
 
-// Median returns the median of all values of one thing; false: there are none.
+// Median returns the median of one sample, or false if it has no values.
 func (s Set) Median(suite, fullCase, unit, peer string) (float64, bool) {
 	one, ok := s.Find(suite, fullCase, unit, peer)
 	return Median(one.Values), ok && len(one.Values) > 0
@@ -80,7 +80,7 @@ func (s Sample) fullCase() string {
 	return strings.TrimSpace(full)
 }
 
-// Median is the middle value, the mean of both where there are two, and NaN where there is none.
+// Median returns the middle value, or the mean of the two middle values. It returns NaN for no values.
 func Median(values []float64) float64 {
 	if len(values) == 0 {
 		return math.NaN()

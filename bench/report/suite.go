@@ -11,7 +11,7 @@ import (
 type Suite struct {
 	Name string // one word, lower case: a part of file names and of the flag -only
 	Doc  string // Markdown: what is measured and how, what the peers leave out; stands above the tables
-	// Baseline is the peer that the ratios in the tables refer to. "": there are none.
+	// Baseline is the peer that the ratios in the tables refer to. If it is empty, the tables have no ratios.
 	Baseline string
 	// Summary is the part of the results that leads the page.
 	Summary Summary
@@ -35,7 +35,7 @@ type Options struct {
 // Point is one point of a curve.
 type Point struct{ X, Y float64 }
 
-// Sample is what was measured. It is a plain value; nothing in it is changed once it is emitted.
+// Sample is one measured result. Do not change it after it is emitted.
 type Sample struct {
 	Suite string // filled in by RunSuites
 	Case  string

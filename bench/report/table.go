@@ -131,7 +131,7 @@ func (t table) points() string {
 	return b.String()
 }
 
-// label is what the horizontal axis of a curve shows.
+// label returns the title of a curve's horizontal axis.
 func (t table) label() string {
 	for _, peer := range t.peers {
 		if one, ok := t.cells[[2]string{t.cases[0], peer}]; ok && one.X != "" {

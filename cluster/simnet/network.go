@@ -31,8 +31,8 @@ const DefaultDelay = 200 * time.Microsecond
 
 // Conditions are the loss and delay of a link. With the zero value, nothing is lost and everything arrives at once.
 type Conditions struct {
-	// Loss is the probability, 0 to 1, that a packet vanishes. A lost piece of a stream is
-	// sent again after 200 ms, then 400 ms and so on, as TCP would; with 1 streams stall.
+	// Loss is the probability, 0 to 1, that a packet is lost. As in TCP, a lost piece of a stream is sent again after
+	// 200 ms, then 400 ms, and so on. A Loss of 1 stalls streams.
 	Loss float64
 	// Duplicate is the probability, 0 to 1, that a packet arrives a second time, after a
 	// delay of its own.
@@ -65,8 +65,8 @@ func (c Conditions) validate() error {
 	return nil
 }
 
-// Network is a set of hosts and the links between them. Make it with [New], inside the
-// synctest bubble that uses it. Safe for concurrent use; must not be copied.
+// Network is a set of hosts and the links between them. Make it with [New], inside the synctest bubble that uses it. It
+// is safe for concurrent use, and must not be copied.
 //
 // Addresses look like "10.0.0.1:7946". A fault may name an address without a transport. It then applies to the next
 // host that takes the address.

@@ -178,9 +178,9 @@ func (t *Transport) resume() {
 	}
 }
 
-// DialTimeout opens a stream. It takes a round trip, fails with ECONNREFUSED when the address
-// has no host, and with a time-out when nothing comes back; it tries again after 1, 2,
-// 4 ... seconds, as TCP does. A time-out of 0 or less means two minutes.
+// DialTimeout opens a stream, which takes a round trip. It fails with ECONNREFUSED if the address has no host. Without
+// an answer it tries again after 1, 2, 4 ... seconds until the timeout, as TCP does. A timeout of 0 or less means two
+// minutes.
 func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	if timeout <= 0 {
 		timeout = dialLimit

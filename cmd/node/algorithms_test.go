@@ -36,7 +36,7 @@ limits:
     ttl: 30s
 `
 
-// expected is what the documentation says of each: the definition as check prints it, and the policy.
+// expected has the documented results for each algorithm: the definition as check prints it, and the policy.
 var expected = map[string]struct{ definition, policy string }{
 	"bucket": {"1/d, burst 3, token_bucket, hybrid, fallback share", `"bucket";q=3;w=259200`},
 	"rates": {"5/d and 3/week, burst 5, token_bucket, hybrid, fallback share",

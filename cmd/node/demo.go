@@ -51,7 +51,7 @@ func runDemo(ctx context.Context, c console, args []string) error {
 	return nil
 }
 
-// demoLimit is the limit of the flags; a mode that is part of the limit wins.
+// demoLimit returns the limit that the flags define. A mode inside the limit wins over the separate flag.
 func demoLimit(text, mode string) (jatah.Limit, error) {
 	if !strings.Contains(text, "mode=") {
 		text += ",mode=" + mode

@@ -229,7 +229,7 @@ func TestTheUnitIsAccepted(t *testing.T) {
 	if !bytes.Contains(help, []byte("--offline")) {
 		t.Skip("systemd-analyze is older than 250")
 	}
-	// In tenths; 1.3 when this was written.
+	// The unit is tenths. The value was 1.3 when this test was written.
 	if out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=15", "--no-pager",
 		unit).CombinedOutput(); err != nil {
 		t.Errorf("security: %v\n%s", err, out)

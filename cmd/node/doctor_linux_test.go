@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestDoctorNamesAClosedDirection: a firewall that drops UDP from n1 to n2, and nothing else, as n3 sees it.
+// A firewall drops only UDP from n1 to n2. The doctor at n3 must name that direction.
 func TestDoctorNamesAClosedDirection(t *testing.T) {
 	r := newRig(t, 3, nil, "--limit", "api=100/min")
 	err := r.lab.in(nodeLabel(2), func() {

@@ -27,7 +27,7 @@ func writeText(t *testing.T, path, text string, mode os.FileMode) string {
 	return path
 }
 
-// freeAddress is one on loopback on which nobody listens.
+// freeAddress returns an unused address on loopback.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -197,7 +197,7 @@ func TestDoctorIsToldNothing(t *testing.T) {
 	}
 }
 
-// TestDoctorOfANodeThatWantsMore: it is there, so its ports are in use, and what it wants is the finding.
+// A node that refuses the doctor is still running, so its ports are in use. The finding says what the node requires.
 func TestDoctorOfANodeThatWantsMore(t *testing.T) {
 	a := newAuthority(t, t.TempDir(), "ca.pem")
 	a.sign("n1", time.Now().Add(time.Hour))
@@ -327,7 +327,7 @@ func TestLocalAddress(t *testing.T) {
 	}
 }
 
-// What other nodes say cannot command the terminal or turn a line around; letters of all languages stay.
+// Text from other nodes cannot control the terminal or reverse a line. Letters of all languages stay.
 func TestWhatOthersSayIsPrintable(t *testing.T) {
 	for text, want := range map[string]string{
 		"n1 über 節点":           "n1 über 節点",

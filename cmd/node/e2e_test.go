@@ -293,7 +293,7 @@ func (s *server) waitTable(n int) {
 	})
 }
 
-// read gets what the node answers to a question.
+// read asks the node and reads its answer.
 func (s *server) read(path string, into any) error {
 	resp, err := s.web.Get("http://" + s.http + path)
 	if err != nil {
@@ -363,7 +363,7 @@ func terminate(t *testing.T, s *server) {
 	}
 }
 
-// owner is who owns a key, once the node can say.
+// owner waits until the node knows the owner of a key, and returns that owner.
 func (s *server) owner(t *testing.T, limit, key string) (owner string) {
 	t.Helper()
 	wait(t, "the owner being known", func() (ok bool) {

@@ -59,7 +59,7 @@ edge:
 			"name your proxies in trusted_proxies\n  no rules: every request passes\n") {
 		t.Errorf("code %d, %s", code, out)
 	}
-	// What making the edge warns of is told too, and so is what only that finds.
+	// The output includes the warnings and errors that appear only when the edge is built.
 	if code, out, _ := check("edge: {trusted_proxies: [0.0.0.0/0]}\n"); code != 0 ||
 		!strings.Contains(out, "warning: every address is a trusted proxy") {
 		t.Errorf("code %d, %s", code, out)
@@ -92,7 +92,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 		api.ServeHTTP(w, r)
 		return w.Code, w.Header().Get("RateLimit")
 	}
-	// next applies a configuration as a reload does: it is refused as a whole, or its limits come before its rules.
+	// next applies a configuration as a reload does: all or nothing, and the limits before the rules.
 	next := func(text string) error {
 		t.Helper()
 		cfg, err := config.Merge(&config.Document{Name: "jatah.yaml", Data: []byte(text)}, nil, nil)

@@ -58,8 +58,8 @@ func (s *server) askFor(client *http.Client, limit, key string, cost int) (d dec
 	return d, json.NewDecoder(resp.Body).Decode(&d)
 }
 
-// exhaust takes tokens at all nodes in turn until each refuses, by the owner's word: what is decided without it,
-// because this machine let it answer late, says nothing.
+// exhaust takes tokens at all nodes in turn, until each node passes on the owner's refusal. It ignores decisions by
+// fallback, which a slow machine can cause.
 func (k *slow) exhaust(t *testing.T, r *rig) {
 	t.Helper()
 	for cost := 10; cost >= 1; cost -= 9 {
@@ -83,8 +83,8 @@ func (k *slow) exhaust(t *testing.T, r *rig) {
 	}
 }
 
-// Three nodes are stopped and started again one after the other, under load. What
-// was used before stays used, nothing is let through meanwhile, and nobody innocent is refused.
+// Three nodes restart one after the other, under load. Used tokens stay used, and a used-up key gets nothing. No user
+// within the limit is refused.
 func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, kinds(), "--limit", hourlyFlag, "--limit", perUser.flag())

@@ -41,9 +41,9 @@ func TestReportTimesOfDecisionsUnderFaults(t *testing.T) {
 	for _, l := range rules {
 		keys[l.name] = r.keyOf(l, owner)
 	}
-	// Each worker asks in turn for a hybrid decision, a strict one and nothing at all,
-	// from a node that is not the owner: 3 workers each 5 ms are 600 requests a second for
-	// each node, far below half of what it can do.
+	// Each worker calls a node that is not the owner. It sends a hybrid take, a strict take and a call without a
+	// decision, in turn. With 3 workers and a request every 5 ms, each node gets 600 requests a second. That is far
+	// below half of its capacity.
 	measure := func(name string) {
 		result := map[string]*times{"hybrid": {}, "strict": {}, "null handler": {}}
 		var workers sync.WaitGroup
@@ -108,7 +108,7 @@ func (r *rig) timeAnswers(s *server, keys map[string]string, result map[string]*
 	}
 }
 
-// machineLoad is what the system says of how busy it is.
+// machineLoad returns the system's load average.
 func machineLoad() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {

@@ -90,9 +90,8 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 	for _, s := range busy {
 		s.waitUsed()
 	}
-	// stop halts a node. The flashes come from the nodes that run, at once, and
-	// from all of them, on other keys, when it wakes up: what is sent to it just
-	// before may be decided before it knows that it slept.
+	// stop pauses a node. The running nodes get a flash of requests at once. All nodes get another flash, on other
+	// keys, when the node wakes up. The node may decide these requests before it notices its pause.
 	stop := func(name string, victim int, lasts func()) {
 		atFault, atEnd := r.idleKeys(owner), r.idleKeys(owner)
 		for _, k := range atEnd {
@@ -146,8 +145,8 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 	}
 }
 
-// The owner is killed and comes back under its name: after it was declared dead,
-// at another address; and before anybody has noticed, where it was.
+// The owner is killed and comes back under its name. In one case it was declared dead, and has another address. In the
+// other case no member has noticed, and it has the same address.
 func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
@@ -187,12 +186,11 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	}
 }
 
-// Beyond grace each side has the whole limit; when the network is whole again
-// there is one.
+// After grace, each side has the whole limit. When the cut heals, all nodes share one limit again.
 func TestASplitLongerThanGrace(t *testing.T) {
 	besideOthers(t)
 	const grace = 5 * time.Second
-	// The burst is small, so that one limit and two are told apart within seconds.
+	// The burst is small, so a doubled limit shows within seconds.
 	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "hybrid", "wait"},
 		{"hybrid-share", 30, 15, "hybrid", "share"}}
 	r := startRig(t, 3, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster

@@ -128,8 +128,7 @@ type flashKey struct {
 	key  string
 }
 
-// idleKeys are keys of all hybrid limits that a node owns and nobody has used,
-// with all of their burst.
+// idleKeys returns full, unused keys that the node owns, for all hybrid limits.
 func (r *rig) idleKeys(owner int) (keys []flashKey) {
 	r.t.Helper()
 	for _, l := range r.rules {

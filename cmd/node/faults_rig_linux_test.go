@@ -16,8 +16,7 @@ import (
 	"time"
 )
 
-// faultSeed chooses the keys and who is hit. Real processes do not replay, but
-// who owns what does.
+// faultSeed chooses the keys and the victims. Real processes do not replay, but the keys get the same owners.
 var faultSeed = flag.Uint64("fault-seed", 0, "seed of the tests with faults; 0: a new one each time")
 
 // kinds are the limits that most faults are tried on.
@@ -244,5 +243,5 @@ func (r *rig) unmeant() int {
 	return max(n, 0)
 }
 
-// sleep lets real time pass: how long a fault lasts, not how fast something is.
+// sleep lets real time pass. Use it for the length of a fault, never to wait for a result.
 func sleep(d time.Duration) { <-time.After(d) }

@@ -24,7 +24,7 @@ func (r rule) flag() string {
 	return fmt.Sprintf("%s=%d/s,burst=%d,mode=%s,fallback=%s", r.name, r.rate, r.burst, r.mode, r.fallback)
 }
 
-// flood is what came of many requests for one key.
+// flood is the result of many requests for one key.
 type flood struct {
 	mu        sync.Mutex
 	admitted  []envelope.Admission
@@ -90,9 +90,8 @@ func lasting(d time.Duration) func() bool {
 	return func() bool { return time.Now().After(end) }
 }
 
-// paused is how often the servers were not run by the machine for so long that
-// they were sure of nothing. That is a fault: it may waste tokens, and let
-// through the burst once, whatever the test does.
+// paused counts the stalls of the machine that the servers have noticed. Each stall is a fault that the test cannot
+// prevent. It may waste tokens, or let one more burst pass.
 func paused(servers []*server) int {
 	n := 0
 	for _, s := range servers {
@@ -104,7 +103,7 @@ func paused(servers []*server) int {
 // byShare reports whether the fallback share decided. On a busy machine that happens without a fault.
 func byShare(d decision) bool { return d.Source == "share" && d.Mode != "split" }
 
-// spentAhead is what a decision may let through beyond the limit: a token, if the owner did not answer in time.
+// spentAhead returns the excess that a decision may cause: one token if the owner did not answer in time.
 func spentAhead(d decision) int {
 	if d.Allowed && byShare(d) {
 		return 1

@@ -14,7 +14,7 @@ import (
 // perUser is the limit of a crowd. It has the default mode and the default fallback.
 var perUser = rule{"api", 20, 20, "hybrid", "share"}
 
-// Of the requests that a crowd sends within afterKill of a kill, mostRefused may be refused. Of all others none may.
+// A crowd may get up to mostRefused refusals within afterKill of a kill, and none at other times.
 const (
 	afterKill   = 3 * time.Second
 	mostRefused = 0.02

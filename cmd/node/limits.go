@@ -16,7 +16,7 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// maxDefinition bounds the file of one limit; a node takes less.
+// maxDefinition bounds the file of one limit. The node's own bound is lower.
 const maxDefinition = 1 << 20
 
 func limits(ctx context.Context, c console, args []string) error {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// lines are the columns of what math printed, without the padding.
+// lines returns the columns of the output of math, without the padding.
 func lines(out string) []string {
 	var all []string
 	for line := range strings.Lines(out) {

@@ -64,7 +64,7 @@ func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// And what a node with TLS has besides.
+	// Add the metrics that only a node with TLS has.
 	a := newAuthority(t, t.TempDir(), "ca.pem")
 	a.sign("n1", time.Now().Add(time.Hour))
 	secure := prometheus.NewPedanticRegistry()
@@ -101,7 +101,7 @@ func exports(t *testing.T) (page []byte, metrics map[string]exported) {
 	return page, metrics
 }
 
-// What is exported, documented, drawn and alerted on is the same.
+// The node, the page, the dashboard and the alerts use the same metrics.
 func TestMetricsAreThoseOfTheirPageAndFiles(t *testing.T) {
 	needProcesses(t)
 	page, metrics := exports(t)

@@ -20,7 +20,7 @@ type lab struct {
 // hubLabel names where no node is.
 const hubLabel = "hub"
 
-// claiming is held while a lab is claimed: who looks for labs that are left over tries their locks.
+// claiming is held while a lab is claimed, because the search for abandoned labs tries their locks.
 var claiming sync.Mutex
 
 // newLab makes the network, or skips the test where that is not possible.

@@ -155,7 +155,7 @@ func runProxy(t *testing.T, dir, path string, args []string) {
 	})
 }
 
-// reply is what a client gets.
+// reply is a response as the client sees it.
 type reply struct {
 	status int
 	head   http.Header

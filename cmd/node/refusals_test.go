@@ -95,7 +95,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 			if most := 2*asked + 6*ticks + 50; sent > most {
 				t.Errorf("%v packets in %v, want at most %.0f", sent, took, most)
 			}
-			// A pause of a process may let the burst through once more, and an owner that is late what is spent ahead.
+			// A paused process may let one more burst pass. A late owner adds the tokens that the fallback has allowed.
 			most := 20*float64(1+paused(nodes)) + 20*took.Seconds() + 1 + float64(ahead.Load())
 			if float64(allowed.Load()) > most {
 				t.Errorf("%d allowed in %v, want at most %.0f", allowed.Load(), took, most)

@@ -236,7 +236,7 @@ func TestSIGHUPWhileRequestsRun(t *testing.T) {
 	terminate(t, s)
 }
 
-// Who has no file to read again ends with SIGHUP, as a terminal that closes wants it.
+// A node without files ends on SIGHUP, so it stops when its terminal closes.
 func TestSIGHUPEndsANodeWithoutFiles(t *testing.T) {
 	besideOthers(t)
 	if runtime.GOOS == "windows" {

@@ -102,7 +102,7 @@ func (g *reloadRig) tell() {
 	}
 }
 
-// expect compares what was done so far and what is in force.
+// expect checks the reloads so far, and the configuration in use.
 func (g *reloadRig) expect(what string, applied, refused uint64, limits ...string) {
 	g.t.Helper()
 	c := g.counters
@@ -196,7 +196,8 @@ func TestChangesAreFoundWithoutBeingTold(t *testing.T) {
 	})
 }
 
-// What is found missing for a moment is not gone; what stays missing is refused once, and taken when it is back.
+// A file may be missing for a moment. If it stays missing, the reload is refused once. The file is read when it is
+// back.
 func TestAFileThatIsMissing(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
 		g.running()
@@ -237,7 +238,7 @@ func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
 		g.signals <- os.Interrupt
 		synctest.Wait()
 		g.expect("at once", 2, 0, "api=50/min", "other=7/min")
-		// Also while the files are waited for: it is for who sends the signal to know that they are complete.
+		// A signal also works while the node waits for the files. The sender must know that the files are complete.
 		g.save("jatah.yaml", oneLimit)
 		g.tell()
 		time.Sleep(quietTime / 2)
@@ -371,7 +372,7 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 	})
 }
 
-// A limit that goes and does not fit under what its parent becomes keeps nobody else from changing.
+// A removed limit does not block the reload, even if it would not fit under its changed parent.
 func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 	chain := func(n int) (text string) {
 		for i := range n {
@@ -388,7 +389,7 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 	})
 }
 
-// With real notifications: a directory, and the steps in which editors save.
+// This test uses real notifications from a directory, and saves files in the steps that editors use.
 func TestEditorsSaveOnceForOneReload(t *testing.T) {
 	dir := t.TempDir()
 	must := func(errs ...error) {

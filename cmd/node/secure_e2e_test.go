@@ -34,7 +34,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 
 	kept := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.pool()}, ForceAttemptHTTP2: true}
 	defer kept.CloseIdleConnections()
-	// ask is the answer to who sends a token, and the number of the certificate that was shown.
+	// ask sends a token. It returns the answer, and the number of the certificate that the node showed.
 	ask := func(tr *http.Transport, token string) (status int, serial int64) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+s.http+"/v1/limits", nil)

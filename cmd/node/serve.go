@@ -63,8 +63,8 @@ var purposes = map[string]string{
 // settings collects the flags of serve that are fields of the configuration.
 type settings struct{ given []config.Setting }
 
-// add records one use of a flag. Uses of a list are joined into one value;
-// limits stay apart, so that one of them given twice is noticed.
+// add records one use of a flag. It joins the uses of a list into one value. Limits stay apart, so a repeated limit is
+// noticed.
 func (s *settings) add(f config.Flag, value string) error {
 	if f.List && f.Name != "limit" {
 		for i := range s.given {

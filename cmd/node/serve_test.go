@@ -65,8 +65,7 @@ func TestReadyzSaysSoWhileTheNodeStops(t *testing.T) {
 	fmt.Fprintf(conn, "POST /v1/take HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n{")
 	s.signal(syscall.SIGTERM)
 	s.waitLog("stopping")
-	// /readyz turns to 503 before the port closes; whoever looks in time sees
-	// it, and nobody sees 200.
+	// /readyz turns to 503 before the port closes. A caller may miss the 503, but must not see 200.
 	if got := s.status("/readyz"); got == http.StatusOK {
 		t.Errorf("/readyz answers %d while the node stops", got)
 	}

@@ -65,7 +65,7 @@ REFUSED MOST                    USED  PER SECOND  REFUSED  PER SECOND
 	}
 }
 
-// TestTopWatches: until it is interrupted, which is no failure.
+// top watches until it is interrupted. The interrupt is not a failure.
 func TestTopWatches(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	var calls atomic.Int32

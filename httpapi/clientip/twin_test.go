@@ -230,7 +230,7 @@ func TestTheWalksAgreeWithTheirTwin(t *testing.T) {
 		"[", "]", ":", "%",
 	}
 	pick := func(from []string) string { return from[rnd.IntN(len(from))] }
-	// A line is mostly right; sometimes something is put into it.
+	// Most lines are valid. Some get extra text inserted.
 	line := func(list bool) string {
 		var entries []string
 		for range rnd.IntN(5) {

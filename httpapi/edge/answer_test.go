@@ -159,7 +159,7 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 	})
 }
 
-// refusalBody is what the body of a refusal says.
+// refusalBody has the fields of a refusal's body.
 type refusalBody struct {
 	Type, Title, Detail string
 	Status              int

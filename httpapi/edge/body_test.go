@@ -129,7 +129,7 @@ func TestABodyIsClosedWhileItIsRead(t *testing.T) {
 	}
 }
 
-// overHTTP serves a handler that prices a request by its body and then answers what the body was.
+// overHTTP serves a handler that prices a request by its body, and then sends the body back.
 func overHTTP(t *testing.T) *httptest.Server {
 	e := anEdge(t)
 	cost := edge.Body("rows").Per(500, edge.Bounds{Max: 100})

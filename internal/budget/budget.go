@@ -1,7 +1,7 @@
 // Package budget bounds the keys and the bytes that the tables of a node hold together.
 //
-// A table asks before it allocates, so the bounds hold with any number of goroutines. What must be stored in any case,
-// such as a record that another node hands over, is added beyond the bounds. It leaves less room for new keys.
+// A table asks before it allocates, so the bounds hold with any number of goroutines. Some records must always be
+// stored, such as those that another node hands over. They may exceed the bounds, and leave less room for new keys.
 package budget
 
 import (

@@ -45,7 +45,7 @@ func TestTightComesBeforeFull(t *testing.T) {
 	}
 }
 
-// Nobody who asks finds room that another has taken, and what is given back is there again.
+// Two callers never get the same room. Room that is given back can be used again.
 func TestBoundsHoldBesideOthers(t *testing.T) {
 	b := New(50, 1000)
 	var most atomic.Int64

@@ -34,7 +34,7 @@ func rough(loss float64) simnet.Conditions {
 		Straggle: 0.02, StraggleMax: 400 * time.Millisecond}
 }
 
-// victim is the owner of the first key half of the time, else anybody who is up.
+// victim returns the owner of the first key half of the time, and otherwise any running node.
 func (b *bubble) victim() *host {
 	if b.rng.IntN(2) == 0 {
 		if h := b.find(b.keys[0]); h != nil {

@@ -54,7 +54,7 @@ func TestSteadyTrafficIsDecidedLocally(t *testing.T) {
 	}
 }
 
-// traffic is what each node sends per second, in packets and bytes.
+// traffic measures the packets and bytes that each node sends per second.
 func (b *bubble) traffic(d time.Duration) (packets, bytes float64) {
 	before := b.net.Stats()
 	time.Sleep(d)

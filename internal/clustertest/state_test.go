@@ -71,7 +71,7 @@ func (b *bubble) startAll(apart time.Duration) {
 	b.together(time.Minute, len(b.hosts))
 }
 
-// use takes so many tokens of each key, at all nodes in turn.
+// use takes the given number of tokens from each key, at all nodes in turn.
 func (b *bubble) use(n int) {
 	b.t.Helper()
 	up := b.up()

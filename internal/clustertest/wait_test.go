@@ -282,7 +282,7 @@ func TestWaitRefusesAtOnce(t *testing.T) {
 	}
 }
 
-// Removing the limit, and closing the node, wakes all who wait; nobody can wait after that.
+// Removing the limit or closing the node wakes all waiters. Later waits fail.
 func TestWaitersEndWithTheLimit(t *testing.T) {
 	for name, end := range map[string]func(n *jatah.Node){
 		"removed": func(n *jatah.Node) { n.RemoveLimit("api") },

@@ -105,7 +105,7 @@ var fields = []*Field{
 	{Overrides, Table, "a list of overrides, such as [{key: vip, plan: pro}]", nil},
 }
 
-// FieldOf finds a field by its name; nil: there is none.
+// FieldOf returns the field of this name, or nil.
 func FieldOf(name string) *Field {
 	for _, f := range fields {
 		if f.Name == name {

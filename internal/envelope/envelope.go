@@ -1,17 +1,13 @@
 // Package envelope judges, from outside, whether a limit was kept: in any
 // interval of length t at most b + r*t tokens may be admitted.
 //
-// Words. An admission is seen from outside as two moments: when the request
-// was sent and when its answer was there; it was decided at some moment
-// between. The excess of an interval is what was admitted in it beyond b + r*t.
+// An admission has two moments: when the request was sent, and when its answer arrived. The decision lies between them.
+// The excess of an interval is the tokens that were admitted in it beyond b + r*t.
 //
-// Guarantee. [WorstExcess] counts an admission for an interval only if both
-// moments lie within it, so what it reports has happened, however long or
-// unevenly answers took on their way; a slow observer never sees an excess
-// where there was none.
+// [WorstExcess] counts an admission for an interval only if both moments lie within the interval. So a reported excess
+// is real, however slow the answers or the observer were.
 //
-// Not guaranteed: that every excess is seen. One that is shorter than the time
-// answers take, times r, may stay hidden.
+// A small excess may stay hidden: up to r times the time that an answer takes.
 package envelope
 
 import (
@@ -28,23 +24,22 @@ type Admission struct {
 
 // Excess is the worst interval that was found. A plain value.
 type Excess struct {
-	// Tokens is what was admitted beyond b + r*t; zero or less: none, and by
-	// how much the interval stayed below. Minus infinity without admissions.
+	// Tokens is the admitted amount beyond b + r*t. It is negative if the interval stayed below the limit, and minus
+	// infinity without admissions.
 	Tokens   float64
 	From, To time.Duration
 }
 
-// Allowance is that intervals which have a moment in common with From to To, both
-// included, may have Tokens more: what a promise gives for a fault.
+// Allowance is the excess that a fault may cause. An interval may admit Tokens more if it touches the time from From to
+// To, both included.
 type Allowance struct {
 	From, To time.Duration
 	Tokens   float64
 }
 
-// WorstExcess finds the interval with the largest excess over a limit of rate
-// tokens per second and burst, and what it is allowed besides: if intervals meet
-// several allowances these add up. It leaves its arguments as they are and takes
-// O(n log n) for n of both.
+// WorstExcess finds the interval with the largest excess over a limit and its allowances. The rate is in tokens per
+// second. Several allowances in one interval add up. WorstExcess does not change its arguments, and takes O(n log n)
+// for n admissions and allowances.
 func WorstExcess(admissions []Admission, rate, burst float64, besides ...Allowance) Excess {
 	worst := Excess{Tokens: math.Inf(-1)}
 	if len(admissions) == 0 {
@@ -57,10 +52,9 @@ func WorstExcess(admissions []Admission, rate, burst float64, besides ...Allowan
 	slices.Sort(starts)
 	starts = slices.Compact(starts)
 
-	// For an interval [A, B] the excess is n(A, B) + r*A - r*B - b. Going
-	// through the ends B in order, the tree holds n(A, B) + r*A for every
-	// start A; the interval that ends with an admission begins no later than
-	// that admission was sent, or a shorter B would do as well.
+	// For an interval [A, B] the excess is n(A, B) + r*A - r*B - b. The loop visits the ends B in order, and the tree
+	// holds n(A, B) + r*A for every start A. Only starts up to the sending of B's admission matter. For a later start,
+	// an earlier B would do as well.
 	tree := newPrefixTree(starts, rate)
 	byEnd := slices.Clone(admissions)
 	// A difference of the times would overflow an int of 32 bits.

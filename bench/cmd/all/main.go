@@ -41,7 +41,7 @@ func main() {
 // errUsage is wrapped by errors about flags.
 var errUsage = errors.New("bad flags")
 
-// config is what the flags say.
+// config holds the flags.
 type config struct {
 	dir    string
 	suites []report.Suite
@@ -96,7 +96,7 @@ func names(suites []report.Suite) []string {
 	return out
 }
 
-// run is the program. What was measured is written also if a suite failed.
+// run is the program. It writes the results even if a suite has failed.
 func run(ctx context.Context, args []string, all []report.Suite, stdout, stderr io.Writer) error {
 	c, err := parse(args, all, stderr)
 	if err != nil {
@@ -132,7 +132,7 @@ func run(ctx context.Context, args []string, all []report.Suite, stdout, stderr 
 	return failed
 }
 
-// check asks each suite that was measured what it thinks of the results.
+// check lets each measured suite check its results.
 func check(suites []report.Suite, samples []report.Sample) error {
 	set := report.Collect(samples)
 	var off []error

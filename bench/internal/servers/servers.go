@@ -32,7 +32,7 @@ type Group struct {
 // Stop ends all, the last first.
 func (g *Group) Stop() error { return proc.StopAll(g.Procs) }
 
-// RedisProgram is what has to be in PATH.
+// RedisProgram is the name of the Redis server. It must be in PATH.
 const RedisProgram = "redis-server"
 
 // Redis starts a redis-server that keeps nothing on disk.

@@ -54,7 +54,7 @@ func (e *Entry) Refusing() bool { return e.refusal.Load() != nil }
 // Refused returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
 func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 	r := e.refusal.Load()
-	// Of a flood only one request renews the refusal. The others are refused while that one is under way.
+	// In a flood, only one request renews the refusal. The others are refused while that request is under way.
 	if r == nil || n <= r.remaining || now >= r.stale && (now >= r.stale+e.cfg.Tick/4 || !r.renewing.Swap(true)) {
 		return 0, Balance{}
 	}

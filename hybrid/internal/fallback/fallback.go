@@ -1,7 +1,8 @@
 // Package fallback decides for keys whose owners do not answer, and keeps what these owners must hear later.
 //
-// For each such key the node has a small bucket of its own, its share. What the share lets in is a debt (debt.go).
-// The share starts from the last balance that the node knows (balance.go). Times are nanoseconds of this node's clock.
+// For each such key the node has a small bucket of its own, its share. Tokens taken from the share are a debt
+// (debt.go). The share starts from the last balance that the node knows (balance.go). Times are nanoseconds of this
+// node's clock.
 package fallback
 
 import (

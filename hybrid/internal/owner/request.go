@@ -82,7 +82,7 @@ type Decision struct {
 	Next       time.Duration // until there is one token more; only for other nodes and for Peek
 	ResetAfter time.Duration
 
-	// Of a Peek only.
+	// Only a Peek sets these fields.
 	Plan    string
 	Burst   int64
 	Balance float64

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/inside"
 )
 
-// defined are limits in both forms, and what they are to be.
+// defined lists limits in both forms, with the expected definitions.
 var defined = []struct {
 	yaml, flag string
 	want       jatah.Limit
@@ -73,7 +73,7 @@ func TestEveryAlgorithmCanBeDefinedInEveryPlace(t *testing.T) {
 	}
 }
 
-// Each line of a file and what is said about it, with the column of the field that is to blame.
+// Each case has a line of a file, the expected message, and the column of the wrong field.
 func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
 		{"{name: a, rate: 5/s, algorithm: fixed_window, burst: 3}",

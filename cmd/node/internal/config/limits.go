@@ -71,7 +71,7 @@ func (l *loader) setLimit(at place, limit *jatah.Limit, f *definition.Field, val
 	}
 }
 
-// inText sets a field from a variable or flag. Of the tables, only costs have such a form.
+// inText sets a field from a variable or flag. costs is the only table that can be written there.
 func inText(limit *jatah.Limit, f *definition.Field, value string) (err error) {
 	switch {
 	case f.Set != nil:

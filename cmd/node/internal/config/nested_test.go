@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// What is nested without end is refused before it is parsed, in the configuration file and in those of limits_dir.
+// Very deep nesting is refused before parsing, in the configuration file and in the files of limits_dir.
 func TestWhatIsNestedWithoutEndIsRefused(t *testing.T) {
 	for _, text := range []string{
 		strings.Repeat("[", 2<<20), "\n\nlimits: " + strings.Repeat("{a: ", 1<<20), strings.Repeat("- ", 2<<20),

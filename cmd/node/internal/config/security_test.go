@@ -112,7 +112,7 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 	}
 }
 
-// Whatever is wrong, neither a token nor what may be one is shown.
+// No error message shows a token, or text that may be a token.
 func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 	for content, want := range map[string]string{
 		"":                                 "the list is empty",

@@ -12,7 +12,8 @@ import (
 	"testing"
 )
 
-// pipe makes a named pipe, into which content is written once if there is any. Without a writer it blocks who opens it.
+// pipe makes a named pipe, and writes content into it once. Without content there is no writer, so opening the pipe
+// blocks.
 func pipe(t *testing.T, path, content string) string {
 	t.Helper()
 	_ = os.Remove(path)
@@ -25,7 +26,7 @@ func pipe(t *testing.T, path, content string) string {
 	return path
 }
 
-// A secret from a pipe is read at the start, and what came out of it then counts as long as the node runs.
+// A node reads a secret from a pipe only at the start, and keeps that secret while it runs.
 func TestASecretFromAPipeIsReadOnce(t *testing.T) {
 	dir := t.TempDir()
 	secret := []byte("0123456789abcdef")

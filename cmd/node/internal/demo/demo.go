@@ -67,8 +67,7 @@ func (s *show) countPauses() int {
 	return n
 }
 
-// users of the load: the first sends more than the limit lets through, the
-// others stay below it.
+// The first user sends more than the limit allows. The other users stay below the limit.
 var users = []string{"ada", "ben", "cleo", "dan", "eva", "finn"}
 
 const hotShare = 0.7 // of all requests

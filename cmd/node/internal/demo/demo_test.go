@@ -216,8 +216,8 @@ func TestPlainScreenHasNoEscapeCodes(t *testing.T) {
 	}
 }
 
-// A tiny terminal: it knows the codes that the screen uses, and what is left
-// on it must be the notes, then the last picture, then what was said after.
+// A tiny terminal plays the screen's escape codes. It must end up with the notes, the last picture and the later text,
+// in this order.
 func TestTerminalScreenRedrawsInPlaceAndKeepsNotes(t *testing.T) {
 	var out bytes.Buffer
 	s := newScreen(&out, true)
@@ -242,8 +242,8 @@ func TestTerminalScreenRedrawsInPlaceAndKeepsNotes(t *testing.T) {
 	}
 }
 
-// playTerminal is what a terminal shows of the text. The screen begins every
-// line it writes at the left, so that a column need not be kept.
+// playTerminal returns the text as a terminal shows it. It tracks no column, because the screen begins every line at
+// the left.
 func playTerminal(t *testing.T, text string) []string {
 	t.Helper()
 	var lines []string

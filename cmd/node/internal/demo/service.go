@@ -23,7 +23,7 @@ const (
 	failed // the node did not answer
 )
 
-// record is one decision as the service saw it; times since the start.
+// record is one decision as the service saw it. Times count from the start.
 type record struct {
 	sent, done time.Duration
 	node, key  int
@@ -31,8 +31,7 @@ type record struct {
 	elsewhere  bool // not decided by credit or owner but by a fallback
 }
 
-// service is a small web application before one node: it says hello to a user
-// who is within the limit.
+// service is a small web application in front of one node. It greets users who are within the limit.
 type service struct {
 	node   int
 	limit  string
