@@ -240,12 +240,12 @@ func rotateKey(ctx context.Context, w io.Writer, f keyFlags) error {
 		return err
 	}
 	fmt.Fprint(w, step)
-	next := "run `jatah key rotate` there again for the next step"
+	next := "run this command again for the next step"
 	if len(s.secrets) == 2 && strings.Contains(s.lines[s.at[1]], markOld) {
 		next = "the change is complete"
 	}
 	fmt.Fprintf(w,
-		"Now copy %s to every other node, wait until `jatah key list --addr` shows it on all of them, and %s.\n",
+		"Now copy %s to every other node. Wait until `jatah key list --addr ADDRESS` shows it everywhere. Then %s.\n",
 		f.file, next)
 	return nil
 }
