@@ -1,5 +1,5 @@
-// Package bench measures Jatah beside what a service would use otherwise, in one run on one machine.
+// Package bench measures Jatah beside other rate limiters, in one run on one machine.
 //
-// It is a module of its own: the peers stay out of the go.mod of whoever embeds a node. There is nothing in it to
-// import; run cmd/all. README.md says how, and what each suite measures.
+// It is a separate module, so programs that embed Jatah do not depend on those limiters.
+// Run cmd/all. README.md describes the suites.
 package bench

@@ -54,7 +54,7 @@
 // request.go explains repeats, seal.go encryption, and spread.go how the register reaches all members.
 //
 // Gossip carries the metadata of each process (meta.go): its protocols, the constants that must agree, the hash seed
-// and fingerprints of its secrets. docs/how-to/secure-cluster.md says what an attacker on the network can do.
+// and fingerprints of its secrets. SECURITY.md says what an attacker on the network can do.
 //
 // # How names work
 //

@@ -1,5 +1,5 @@
 // Package hybrid decides requests for one node: on credit, at the owner of the key, or by fallback.
-// docs/why/protocol.md says what it promises, with the formulas.
+// docs/why/protocol.md explains the protocol, and docs/reference/guarantees.md has its promises.
 //
 // The exported names of this package are no promise to users: they may change in any release. Use package jatah.
 //

@@ -2,8 +2,8 @@
 //
 // # Words
 //
-//   - member: a node's name. A ring is made from the set of members that one node sees.
-//   - partition: one of a fixed number of slots (271 by default) that keys are hashed into.
+//   - member: a node's name. The engine makes a ring from its member table.
+//   - partition: one of a fixed number of groups (271 by default) that keys are hashed into.
 //   - owner: the member that a partition is assigned to.
 //   - backup: the member that would own the partition if its owner left.
 //   - rank: the place of a member in the order of preference of one key.
@@ -21,20 +21,18 @@
 //     There may be more members than partitions: some then own nothing.
 //   - Backup(p) is what a ring without Owner(p) answers as the owner of p.
 //   - A ring never changes. All its methods may be called from any number of goroutines.
-//   - Hashing and looking up allocate nothing and take no lock, but for the first question for a
-//     backup of each owner.
+//   - Hashing and looking up allocate nothing and take no lock, except for the first call of Backup for each owner.
 //
 // # Not guaranteed
 //
-//   - Two nodes with different views have different tables, and may both believe that they
-//     own a partition. Who uses the table must stay correct then.
-//   - The bound on the load costs some stability: when a member joins or leaves, a few
-//     partitions also move between the members that stay. With the defaults a join moves
-//     1.0 to 1.25 times the newcomer's fair part, Partitions/members, on average with up to
-//     20 members, and up to twice that part with up to 100; in the worst of the sets of
-//     names tried it was 2.2 and 3.4 times. TestOneMemberMoreMovesLittle holds these.
+//   - Two nodes with different sets of members may both believe that they own a partition.
+//     The caller must handle that. The engine uses leases.
+//   - When a member joins or leaves, a few partitions also move between the members that stay.
+//     Ideally a join moves Partitions/members. With the defaults and up to 20 members, it moves 1.0 to 1.25 times
+//     as many on average, and 2.2 times in the worst case that we tried. With up to 100 members, these factors are
+//     2 and 3.4. TestOneMemberMoreMovesLittle checks them.
 //   - Partitions are balanced, keys are not: one hot key is one partition's load.
-//   - Hashes are not cryptographic. Who knows the seed can choose keys that collide.
+//   - Hashes are not cryptographic. An attacker who knows the seed can choose keys that collide.
 //
 // # Algorithm
 //

@@ -38,7 +38,7 @@ var (
 // Config says how a ring is made. All nodes of a cluster must use the same. The zero
 // value means the defaults and seed 0. It is copied and never changed.
 type Config struct {
-	// Partitions is the number of slots that keys are hashed into, 1 to 2^20; 0 means 271.
+	// Partitions is the number of groups that keys are hashed into, 1 to 2^20; 0 means 271.
 	// More partitions balance better and cost more at each change of the members.
 	Partitions int
 	// Load bounds the partitions of one member, as a multiple of Partitions/members. Default 1.25. It must be at least

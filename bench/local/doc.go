@@ -10,5 +10,5 @@
 //
 // # Not guaranteed
 //
-// That the peers do the same: the notes in the report say what each leaves out.
+// The peers do not all do the same work. The notes in the report list the differences.
 package local

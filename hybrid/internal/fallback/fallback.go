@@ -85,7 +85,7 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 	return d
 }
 
-// shareOf returns the share for k nodes. A new one begins with a k-th of what the key has by this node's knowledge.
+// shareOf returns the share for k nodes. A new share begins with 1/k of the last known balance.
 func (x *debt) shareOf(b Balance, k int, now int64) *share {
 	s, whole := &x.share, x.terms.Rule
 	switch {
