@@ -190,3 +190,15 @@ func TestLargeRequestsAndReplies(t *testing.T) {
 		}
 	})
 }
+
+func TestTransactionsOnALargeValueRunWholeOrNotAtAll(t *testing.T) {
+	inCluster(t, 1, Config{}, func(r *rig) {
+		transaction := func(commands int) string {
+			return "MULTI -> OK\n" + strings.Repeat("HINCRBY h n 1 -> QUEUED\n", commands) + "EXEC -> "
+		}
+		c := r.dial(0)
+		c.expect("HSET h large " + strings.Repeat("x", 500<<10) + " -> 1")
+		c.expect(transaction(150) + errMuchWork + "\nHGET h n -> nil")
+		c.expect(strings.Repeat(transaction(10)+"[...\n", 12) + transaction(30) + "[...\nHGET h n -> 150")
+	})
+}

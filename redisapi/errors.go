@@ -15,6 +15,7 @@ const (
 	errCrossSlot    = "CROSSSLOT Keys in request don't hash to the same slot"
 	errLargeRequest = "ERR the command or transaction is larger than 2 MiB; send it in parts"
 	errLargeReply   = "ERR the reply would be larger than 2 MiB; ask for less at once"
+	errMuchWork     = "ERR the transaction would read and rewrite more than 128 MiB of values; send it in parts"
 
 	purpose = "This port of Jatah is for rate limiters and is no general database. COMMAND LIST names its commands."
 )

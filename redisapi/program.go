@@ -23,6 +23,9 @@ const (
 
 	// shortReply bounds a reply without optionLongReply, so that all calls of a pipeline fit in one long reply.
 	shortReply = keyspace.MaxMessage / maxGaps
+	// shortWork and longWork bound keyspace.Tx.Work, without and with optionLongRun.
+	shortWork = 16 << 20
+	longWork  = 128 << 20
 )
 
 // runner is the memory of one run of the program.
@@ -62,12 +65,12 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	return reply
 }
 
-// shortUnits runs units until one needs more room, more steps or the body of a script. That unit is undone.
+// shortUnits runs units until one needs more room, work or steps, or the body of a script. That unit is undone.
 func (r *runner) shortUnits(room int) {
 	r.steps = shortRun
 	for start := len(r.out.Buf); len(r.rest) > 0 && len(r.out.Buf)-start < room/2; {
 		savepoint, before := r.tx.Savepoint(), len(r.out.Buf)
-		if r.unit(start + room); len(r.out.Buf) > start+room || r.steps < 0 || r.lacksScript {
+		if r.unit(start+room, shortWork) != "" || r.steps < 0 || r.lacksScript {
 			r.tx.Rollback(savepoint)
 			r.out.Buf = r.out.Buf[:before]
 			return
@@ -79,23 +82,29 @@ func (r *runner) shortUnits(room int) {
 func (r *runner) oneUnit(room int) {
 	r.steps = script.MaxSteps
 	savepoint, start := r.tx.Savepoint(), len(r.out.Buf)
-	if r.unit(start + room); len(r.out.Buf) > start+room {
+	if text := r.unit(start+room, longWork); text != "" {
 		r.tx.Rollback(savepoint)
 		r.out.Buf = r.out.Buf[:start]
-		r.out.Error(errLargeReply)
+		r.out.Error(text)
 	}
 }
 
-// unit runs a command or a transaction. It gives up when the output is longer than most bytes.
-func (r *runner) unit(most int) {
+// unit runs a command or a transaction. It gives up at either bound, and the caller must then undo it.
+func (r *runner) unit(maxOutput, maxWork int) (errorText string) {
 	count := 1
 	if r.rest[0] == transactionMark && len(r.rest) >= transactionHeader {
 		count, r.rest = int(binary.BigEndian.Uint32(r.rest[1:])), r.rest[transactionHeader:]
 		r.out.Array(count)
 	}
-	for ; count > 0 && len(r.out.Buf) <= most; count-- {
-		r.command()
+	for range count {
+		if r.tx.Work() > maxWork {
+			return errMuchWork
+		}
+		if r.command(); len(r.out.Buf) > maxOutput {
+			return errLargeReply
+		}
 	}
+	return ""
 }
 
 // command runs the next command. It checks the command again, because the sender may be of another version.

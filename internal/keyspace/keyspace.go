@@ -49,6 +49,9 @@ type Tx interface {
 	// AddBesideCredit decides an increment of a counter that nodes hold credit for, if that credit can stay out.
 	// value is then an estimate. Without ok nothing has happened: use Get and Set, which call the credit back.
 	AddBesideCredit(inc Increment) (value int64, added, ok bool)
+	// Work adds up the sizes of the values that Get, Set and Delete have found, in bytes.
+	// The time and the memory of a transaction grow with this sum, so the Program must bound it.
+	Work() int
 	// Savepoint names the present state, and Rollback undoes all changes since then.
 	Savepoint() int
 	Rollback(savepoint int)

@@ -118,6 +118,7 @@ func (t *tx) AddBesideCredit(inc keyspace.Increment) (value int64, added, ok boo
 // exact is find for a command that needs the exact value. If credit is out, this run of the program is discarded.
 func (t *tx) exact(name string) *key {
 	k := t.find(name)
+	t.work += len(k.Data)
 	if len(k.grants) > 0 && !slices.ContainsFunc(t.recalls, func(r Recall) bool { return r.Key == name }) {
 		for _, g := range k.grants {
 			t.recalls = append(t.recalls, Recall{g.holder, strings.Clone(name)})

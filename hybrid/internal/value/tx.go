@@ -14,8 +14,6 @@ import (
 const (
 	// fewKeys are found faster in a list than in a map.
 	fewKeys = 8
-	// maxUndo bounds the bytes that a transaction keeps for its savepoints.
-	maxUndo = 64 << 20
 	// A record outlives its older copies, or one of them could bring a deleted value back. These are the bounds on that
 	// for a copy with an expiry, and for one without. Most counters begin without, so the second bound is short.
 	outliveExpiring = int64(time.Hour)
@@ -35,7 +33,7 @@ type tx struct {
 	index               map[string]int // of keys, if there are more than fewKeys
 	undo                []key          // earlier states
 	savepoint           int            // the last one, as a length of undo
-	undoBytes           int
+	work                int
 	moreKeys, moreBytes int64
 
 	arena, buffer []byte
@@ -124,7 +122,7 @@ func (t *tx) read(k *key) {
 // change must come before each change of a key.
 func (t *tx) change(k *key) {
 	if k.saved <= t.savepoint {
-		t.undo, t.undoBytes = append(t.undo, *k), t.undoBytes+len(k.Data)
+		t.undo = append(t.undo, *k)
 		k.saved = len(t.undo)
 	}
 }
@@ -133,6 +131,8 @@ func (t *tx) Slot() int { return t.slot }
 
 func (t *tx) Now() int64 { return t.now }
 
+func (t *tx) Work() int { return t.work }
+
 func (t *tx) Get(name string) (keyspace.Value, bool) {
 	k := t.exact(name)
 	return k.Value, k.exists
@@ -140,7 +140,7 @@ func (t *tx) Get(name string) (keyspace.Value, bool) {
 
 func (t *tx) Set(name string, v keyspace.Value) bool {
 	k := t.exact(name)
-	if len(name) > keyspace.MaxKey || t.undoBytes > maxUndo || !t.reserve(k, len(v.Data)) {
+	if len(name) > keyspace.MaxKey || !t.reserve(k, len(v.Data)) {
 		return false
 	}
 	t.change(k)
@@ -188,7 +188,7 @@ func (t *tx) Savepoint() int {
 
 func (t *tx) Rollback(savepoint int) {
 	for _, k := range slices.Backward(t.undo[savepoint:]) {
-		t.keys[k.position], t.undoBytes = k, t.undoBytes-len(k.Data)
+		t.keys[k.position] = k
 	}
 	t.undo, t.savepoint = slices.Delete(t.undo, savepoint, len(t.undo)), savepoint
 }

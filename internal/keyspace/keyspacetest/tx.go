@@ -18,6 +18,7 @@ type Tx struct {
 	Values map[string]keyspace.Value
 
 	undo []change
+	work int
 }
 
 // change remembers the state of a key before it was set or deleted.
@@ -42,8 +43,12 @@ func (tx *Tx) Get(key string) (keyspace.Value, bool) {
 	if v.Expires != 0 && v.Expires < tx.Time/1e6 {
 		return keyspace.Value{}, false
 	}
+	tx.work += len(v.Data)
 	return v, found
 }
+
+// Work adds up the sizes of the values that were found.
+func (tx *Tx) Work() int { return tx.work }
 
 // Set stores a copy of the value.
 func (tx *Tx) Set(key string, v keyspace.Value) bool {
