@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -110,7 +111,9 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			return // the request has hung in a cut or a pause. Its node asks again if it still wants an answer.
 		}
 		if r.Op == owner.Run {
-			e.values.serve(r, d)
+			if w.Len() < keyspace.MaxMessage { // else the node asks again: the size of a reply is bounded
+				e.values.serve(r, d)
+			}
 			return
 		}
 		_, r.Partition = e.place(r.Terms.Limit, r.Key)

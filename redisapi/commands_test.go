@@ -3,6 +3,7 @@ package redisapi
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -200,5 +201,20 @@ func TestTransactionsOnALargeValueRunWholeOrNotAtAll(t *testing.T) {
 		c.expect("HSET h large " + strings.Repeat("x", 500<<10) + " -> 1")
 		c.expect(transaction(150) + errMuchWork + "\nHGET h n -> nil")
 		c.expect(strings.Repeat(transaction(10)+"[...\n", 12) + transaction(30) + "[...\nHGET h n -> 150")
+	})
+}
+
+func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
+	inCluster(t, 2, Config{}, func(r *rig) {
+		r.dial(0).expect("SET a " + strings.Repeat("x", 500<<10) + " -> OK")
+		var clients sync.WaitGroup
+		for i := range 26 {
+			clients.Go(func() {
+				if got := r.dial(i % 2).do("MGET a a a a"); len(got) < 2000<<10 {
+					t.Errorf("got %.80s", got)
+				}
+			})
+		}
+		clients.Wait()
 	})
 }
