@@ -36,7 +36,7 @@ func (e *Engine) Values() *Values { return &e.values }
 func (v *Values) Serve(p keyspace.Program) {
 	e := v.e
 	v.owner.Store(value.NewOwner(value.Config{Store: e.owner.Store, Partitions: e.cfg.Ring.Partitions, Program: p,
-		Now: e.Now, CreditTTL: e.cfg.ttl(), Room: v.room, Hurry: v.hurry, Throttled: v.throttled}))
+		Now: e.Now, CreditTTL: e.cfg.ttl(), Room: v.room, Crowded: v.crowded, Hurry: v.hurry, Throttled: v.throttled}))
 }
 
 // Call is one request to the program at the owner of a slot. It may be used again after Wait.
@@ -277,6 +277,11 @@ func (v *Values) room(keys, bytes, now int64) bool {
 		}
 	}
 	return true
+}
+
+func (v *Values) crowded() bool {
+	b := v.e.budget
+	return b.Keys() > b.MaxKeys()/2 || b.Bytes() > cmp.Or(v.e.cfg.MaxMemory, valueMemory)/2
 }
 
 func (v *Values) hurry(partition int, key string) {

@@ -218,7 +218,10 @@ func (t *tx) commit() bool {
 
 func (t *tx) write(p *replica.Partition, k *key) {
 	expires := k.goneAt(t.now)
-	if t.tenure != 0 { // other nodes have copies
+	if t.tenure != 0 && expires < k.keepUntil { // other nodes have copies that live longer
+		if t.owner.cfg.Crowded() { // the record stays just long enough for the backup to get it
+			k.keepUntil = min(k.keepUntil, t.now+2*t.owner.cfg.CreditTTL)
+		}
 		expires = max(expires, k.keepUntil)
 	}
 	if expires <= t.now {
