@@ -20,6 +20,7 @@ import (
 const (
 	kindRecall        = 'C'
 	kindRecallCounter = 'D'
+	kindDeleted       = 'E'
 	kindPermit        = 'P'
 	kindRelease       = 'F'
 )
@@ -49,6 +50,8 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.servePrograms(slices.Clone(msg), reply)
 	case kindRecallCounter:
 		e.values.giveBack(e.values.credit.Find(in.View()), now)
+	case kindDeleted:
+		e.values.Deleted(in.View())
 	case replica.Kind:
 		peer := e.members.Peer(from)
 		answer = e.owner.Store.Receive(now, from, in, func(sent int64) int64 { return peer.OwnTime(sent, now) })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // ThrottleLimit is the name under which statistics count the limits of Values.Throttle. No other limit can have it.
@@ -75,7 +76,7 @@ func (v *Values) findThrottle(plan string) *Limit {
 }
 
 // Deleted tells this node that a call has deleted a key. So the node drops what it remembers of the key's throttle.
-// Other nodes may repeat a refusal for one more tick.
+// The owner tells all nodes too, but its message may be late or lost. A refusal then lasts one more tick at most.
 func (v *Values) Deleted(key string) {
 	if l, ok := v.e.Lookup(ThrottleLimit); ok {
 		if entry := l.credit.Find(key); entry != nil {
@@ -93,5 +94,22 @@ func (v *Values) throttled(partition int, key string, reset bool) bool {
 	}
 	var d owner.Decision
 	v.e.owner.Decide(v.e.Now(), &r, &d)
+	if reset {
+		v.announceDeleted(key)
+	}
 	return d.Used > 0
+}
+
+// announceDeleted makes every member call Deleted.
+func (v *Values) announceDeleted(key string) {
+	var w wire.Writer
+	w.Uint(kindDeleted)
+	w.String(key)
+	for _, name := range v.e.members.Routes().Sharers {
+		if name == v.e.members.Self.Name {
+			v.Deleted(key)
+		} else if v.e.cfg.Network.Send(name, w.Bytes()) != nil {
+			v.e.stats.unsent.Add(1)
+		}
+	}
 }

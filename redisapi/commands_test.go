@@ -238,3 +238,15 @@ func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 		}
 	})
 }
+
+func TestDeleteEndsTheRefusalsOfAllNodes(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		for _, remove := range []string{"DEL k", "UNLINK k", "EVAL return(redis.call('del',KEYS[1])) 1 k"} {
+			for i := range 30 {
+				r.dial(i % 3).expect(fmt.Sprintf("CL.THROTTLE k 14 1 3600 -> [%d ...", i/15))
+			}
+			r.dial(0).expect(remove + " -> 1")
+			time.Sleep(5 * time.Millisecond)
+		}
+	})
+}
