@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -27,6 +28,7 @@ type Values struct {
 	owner     atomic.Pointer[value.Owner] // nil before Serve
 	credit    *value.Book
 	throttles throttles
+	servedAt  int64 // when Serve was called
 }
 
 // Values returns the engine's values.
@@ -35,6 +37,7 @@ func (e *Engine) Values() *Values { return &e.values }
 // Serve names the program that carries out the calls for this node's slots. Call it once, on every member.
 func (v *Values) Serve(p keyspace.Program) {
 	e := v.e
+	v.servedAt = e.Now()
 	v.owner.Store(value.NewOwner(value.Config{Store: e.owner.Store, Partitions: e.cfg.Ring.Partitions, Program: p,
 		Now: e.Now, CreditTTL: e.cfg.ttl(), Room: v.room, Crowded: v.crowded, Hurry: v.hurry, Throttled: v.throttled}))
 }
@@ -89,6 +92,19 @@ func (c *Call) Wait() {
 	if c.waiting {
 		<-c.done
 		c.waiting = false
+	}
+}
+
+// patience is how long a call waits for an owner, in nanoseconds.
+func (v *Values) patience() int64 { return 2*v.e.cfg.ttl() + 10*int64(v.e.cfg.AskTimeout) }
+
+// WaitForStart lets a take wait like a Call while the node joins its cluster. Until then a take has no fallback.
+func (v *Values) WaitForStart() {
+	if m := v.e.members; !m.Started() {
+		select {
+		case <-m.Ready():
+		case <-time.After(time.Duration(v.servedAt + v.patience() - v.e.Now())):
+		}
 	}
 }
 
@@ -157,7 +173,7 @@ func (p *pendingCall) send(now int64) {
 	p.envelope = owner.Request{Op: owner.Run, Terms: anyThrottle, Body: encoded(p.request.Write),
 		Partition: value.Partition(p.request.Slot, e.cfg.Ring.Partitions)}
 	// No fallback can stand in for a value, so the call outlasts a fail-over. In a longer outage it ends at once.
-	patience := 2*e.cfg.ttl() + 10*int64(e.cfg.AskTimeout)
+	patience := p.values.patience()
 	p.ask = ask.Ask{
 		Request: &p.envelope, Caller: p, Class: ask.Programs, Heard: p.counter != nil, Until: now + patience,
 	}

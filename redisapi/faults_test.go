@@ -143,3 +143,15 @@ func TestNodeThatIsCutOffGivesNoNumbers(t *testing.T) {
 		c.expect("MGET a b c -> [1 1 1]")
 	})
 }
+
+func TestThrottleWaitsWhileItsNodeJoins(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		r.kill(2)
+		time.Sleep(10 * time.Second)
+		r.start(2)
+		began := time.Now()
+		if got := r.dial(2).do("CL.THROTTLE k 9 1 60"); got[0] != '[' && time.Since(began) < time.Second {
+			t.Errorf("after %v: %s", time.Since(began), got)
+		}
+	})
+}

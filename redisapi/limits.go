@@ -97,6 +97,7 @@ func (c *conn) throttle(args [][]byte) {
 		d = limit.Take(context.Background(), key, 0)
 		d.OK, d.RetryAfter = false, bucket.Never
 	} else if !limit.OnCredit(&d, key, t.quantity) {
+		c.server.values.WaitForStart()
 		if pending := limit.Ask(&d, key, t.quantity); pending != nil {
 			g := gap{at: len(c.out.Buf), slot: keyspace.Slot(key), limit: limit, pending: pending, burst: t.burst}
 			p.gaps = append(p.gaps, g)
