@@ -155,3 +155,15 @@ func TestThrottleWaitsWhileItsNodeJoins(t *testing.T) {
 		}
 	})
 }
+
+func TestPanicEndsOnlyItsCommand(t *testing.T) {
+	decr := table["decr"].atOwner
+	defer func() { table["decr"].atOwner = decr }()
+	table["decr"].atOwner = func(r *runner, args [][]byte) {
+		decr(r, args)
+		panic("a bug")
+	}
+	inCluster(t, 1, Config{}, func(r *rig) {
+		r.dial(0).expect("INCR k -> 1\nDECR k -> ERR the command hit a bug...\nINCR k -> 2")
+	})
+}

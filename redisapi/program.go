@@ -2,6 +2,7 @@ package redisapi
 
 import (
 	"encoding/binary"
+	"runtime/debug"
 	"sync"
 
 	"github.com/jatah-io/jatah/internal/keyspace"
@@ -122,7 +123,19 @@ func (r *runner) command() {
 	} else if _, text := cmd.check(args); text != "" {
 		r.out.Error(text)
 	} else {
+		defer r.survive(cmd, r.tx.Savepoint(), len(r.out.Buf))
 		cmd.atOwner(r, args)
+	}
+}
+
+// survive undoes a command that has panicked. Otherwise the repeats of that command would end one owner after another.
+func (r *runner) survive(cmd *spec, savepoint, replyStart int) {
+	if cause := recover(); cause != nil {
+		r.server.warn("a Redis command hit a bug in Jatah; please report it",
+			"command", cmd.name, "panic", cause, "stack", string(debug.Stack()))
+		r.tx.Rollback(savepoint)
+		r.out.Buf = r.out.Buf[:replyStart]
+		r.out.Error("ERR the command hit a bug in Jatah and has changed nothing; see the log of the key's owner")
 	}
 }
 
