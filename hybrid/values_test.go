@@ -227,7 +227,7 @@ func TestAFormerOwnerBringsNoOldValueBack(t *testing.T) {
 }
 
 func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
-	u := loneUser(t, slow(1), Config{MaxMemory: 1 << 20})
+	u := loneUser(t, slow(1), Config{MaxMemory: 1 << 20, spawn: func(f func()) { f() }})
 	u.answers(ErrNoProgram, "get k")
 	u.e.Values().Serve(counterProgram)
 	u.answers(1, "add k 1000", 1000*sec)
