@@ -18,7 +18,7 @@ import (
 )
 
 const checkHelp = `Reads the file, the variables and the flags as serve does. It prints the settings, or every mistake.
-It warns of settings that may work on another machine or for another user, but not here.
+Run it where the node will run, because it tries the addresses and the state directory.
 For advice on a valid configuration, run: jatah doctor --config FILE`
 
 func check(ctx context.Context, c console, args []string) error {
@@ -54,7 +54,7 @@ func check(ctx context.Context, c console, args []string) error {
 }
 
 // checkMachine tries the settings that depend on the machine, and adds to cfg.Warnings.
-// Most failures are only warnings, because people check a file before they copy it to its server.
+// What depends on the user is only a warning, because a node often runs as another user.
 func checkMachine(ctx context.Context, cfg *config.Config) error {
 	warn := func(format string, args ...any) { cfg.Warnings = append(cfg.Warnings, fmt.Sprintf(format, args...)) }
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
@@ -63,14 +63,13 @@ func checkMachine(ctx context.Context, cfg *config.Config) error {
 		host, _, _ := net.SplitHostPort(l.Address)
 		ln, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0")) // a node may have the port
 		if err != nil {
-			warn("serve would fail on this machine: %v", bindError(err, l.Address, l.Field))
-			continue
+			return bindError(err, l.Address, l.Field)
 		}
 		ln.Close()
 	}
 	if host := seedHost(cfg.Node.Advertise); host != "" {
 		if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
-			warn("serve would fail on this machine: cluster.advertise: %v", err)
+			return fmt.Errorf("cluster.advertise: %w; write an address, or a name that resolves here", err)
 		}
 	}
 	if room := openfiles.ForClients(); cfg.MaxConnections > room {

@@ -23,6 +23,7 @@ func TestCheckRefusesWhatServeCannotDo(t *testing.T) {
 		"--http ${HOST}:80":              "is not an address",
 		"--http a..b:80":                 "is not an address",
 		"--bind [localhost]:80":          "is not an address",
+		"--http 198.51.100.77:80":        "198.51.100.77:80",
 		"--bind 224.0.0.1:80":            "multicast",
 		"--bind localhost:8080":          "same port as http",
 		"--http :7946":                   "same port as cluster.bind",
@@ -51,7 +52,7 @@ func TestCheckAcceptsWhatServeCanDo(t *testing.T) {
 	absent := filepath.Join(t.TempDir(), "absent")
 	for _, flags := range [][]string{
 		{"--http", ":0", "--bind", ":0"},
-		{"--http", "192.0.2.1:7946", "--advertise", "fd00::1"}, // on another machine
+		{"--advertise", "fd00::1"}, // behind NAT
 		{"--join", "n1,3f2a:1,10-0-0-1,my_app.svc.:7946,[fd00::1],10.0.0.1,dns+srv://_jatah._udp.example.org"},
 		{"--state-dir", filepath.Join(absent, "state")},
 	} {
