@@ -30,13 +30,13 @@ func measure(ctx context.Context, r *row, calls int) (measurement, error) {
 	rates, tails, errs := make([]float64, len(ports)), make([]float64, len(ports)), make([]error, len(ports))
 	before, errBefore := r.target.cpu()
 	var clients sync.WaitGroup
-	command := strings.ReplaceAll(r.command, "{tag}", "")
+	command := "-r 100000 " + strings.ReplaceAll(r.command, "{tag}", "")
 	if r.target.cluster {
-		command = "--cluster " + r.command
+		command = "--cluster -r 6 " + r.command // each call gets one of 16384 tags, which makes 98 304 keys
 	}
 	for i, addr := range ports {
 		host, number, _ := net.SplitHostPort(addr)
-		args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d -r 100000 --csv %s", host, number,
+		args := fmt.Sprintf("-h %s -p %s -c %d -P %d -n %d --csv %s", host, number,
 			(r.connections+i)/len(ports), r.pipeline, each, command)
 		clients.Go(func() { rates[i], tails[i], errs[i] = runClient(ctx, strings.Fields(args)) })
 	}
