@@ -55,11 +55,6 @@ func TestCutsShorterThanGrace(t *testing.T) {
 			t.Errorf("%s: no packet was dropped", name)
 		}
 		for _, s := range flashes {
-			wait(t, "the bucket being empty", func() bool {
-				s.mu.Lock()
-				defer s.mu.Unlock()
-				return s.refused > 0
-			})
 			s.judge(name + ", full bucket")
 		}
 		r.waitWhole()

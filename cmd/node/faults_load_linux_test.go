@@ -15,6 +15,7 @@ type stream struct {
 	rule    rule
 	key     string
 	rig     *rig
+	nodes   []int
 	ended   atomic.Bool
 	workers sync.WaitGroup
 }
@@ -46,6 +47,7 @@ func (r *rig) load(limit rule, key string, p pressure, nodes ...int) *stream {
 
 // press sends the stream to more nodes.
 func (s *stream) press(p pressure, nodes ...int) {
+	s.nodes = append(s.nodes, nodes...)
 	for _, i := range nodes {
 		for range p.workers {
 			s.workers.Go(func() { s.ask(s.rig.nodes[i], p.pace) })
@@ -93,15 +95,17 @@ func (s *stream) waitUsed() {
 	})
 }
 
-// judge stops the stream and checks the first promise.
+// judge stops the stream and checks the first promise. A load that stays below the limit shows nothing. So on a slow
+// machine the stream first goes on with more workers, until a request is refused.
 func (s *stream) judge(fault string) {
 	r := s.rig
 	r.t.Helper()
+	if !s.wasRefused() {
+		s.press(salvo, s.nodes...)
+		wait(r.t, fault+": a refusal by "+s.rule.name, s.wasRefused)
+	}
 	s.stop()
 	s.judgeExcess(r.t, fault, s.rule, len(r.nodes), r.unmeant(), r.losses)
-	if s.refused+s.undecided == 0 {
-		r.t.Errorf("%s, %s: nothing was refused: the load was too small to show anything", fault, s.rule.name)
-	}
 }
 
 // admittedFrom are the admissions of owners that were sent after a moment.

@@ -90,6 +90,18 @@ func lasting(d time.Duration) func() bool {
 	return func() bool { return time.Now().After(end) }
 }
 
+// untilRefused ends a flood after d, or later if a slow machine has not emptied the bucket by then.
+func (f *flood) untilRefused(d time.Duration) func() bool {
+	over, hopeless := lasting(d), lasting(d+patience)
+	return func() bool { return over() && f.wasRefused() || hopeless() }
+}
+
+func (f *flood) wasRefused() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.refused > 0
+}
+
 // paused counts the stalls of the machine that the servers have noticed. Each stall is a fault that the test cannot
 // prevent. It may waste tokens, or let one more burst pass.
 func paused(servers []*server) int {

@@ -141,7 +141,7 @@ func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
 	besideOthers(t)
 	servers := startCluster(t, 3, "--limit", "api=50/s,burst=200,mode=strict")
 	var f flood
-	f.run(servers, "api", "user", time.Now(), lasting(4*time.Second))
+	f.run(servers, "api", "user", time.Now(), f.untilRefused(4*time.Second))
 	f.judge(t, servers, rule{"api", 50, 200, "strict", "share"})
 	for _, s := range servers {
 		terminate(t, s)
@@ -152,7 +152,7 @@ func TestOneNodeAloneAdmitsItsThirdInSplitMode(t *testing.T) {
 	besideOthers(t)
 	servers := startCluster(t, 3, "--limit", "api=60/s,burst=300,mode=split")
 	var f flood
-	f.run(servers[:1], "api", "user", time.Now(), lasting(4*time.Second))
+	f.run(servers[:1], "api", "user", time.Now(), f.untilRefused(4*time.Second))
 	f.judge(t, servers, rule{"api", 20, 100, "split", "share"})
 }
 
