@@ -44,7 +44,8 @@ type compiler struct {
 
 func newCompiler(t *testing.T) compiler {
 	c := compiler{fset: token.NewFileSet(), paths: map[string]string{}}
-	args := []string{"-C", root, "list", "-deps", "-export", "-f", "{{.ImportPath}} {{.DepOnly}} {{.Export}}", "./..."}
+	const format = "{{.ImportPath}} {{.DepOnly}} {{.Export}}"
+	args := []string{"-C", root, "list", "-buildvcs=false", "-deps", "-export", "-f", format, "./..."}
 	cmd := exec.CommandContext(t.Context(), "go", append(args, strings.Fields(standard)...)...)
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()

@@ -20,7 +20,8 @@ import (
 var binary string
 
 var build = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("go", "-C", root, "build", "-ldflags=-s -w", "-o", binary, "./cmd/node").CombinedOutput()
+	cmd := exec.Command("go", "-C", root, "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/node")
+	return cmd.CombinedOutput()
 })
 
 func TestMain(m *testing.M) {
