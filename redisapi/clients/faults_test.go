@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -27,7 +28,16 @@ type attempt struct {
 	err        error
 }
 
-func (a attempt) overlaps(from, to time.Time) bool { return a.end.After(from) && a.start.Before(to) }
+// span is the time from a signal to the end of the process.
+type span struct{ from, to time.Time }
+
+func timeOf(t *testing.T, end func() error) span {
+	from := time.Now()
+	check(t, end())
+	return span{from, time.Now()}
+}
+
+func (a attempt) overlaps(s span) bool { return a.end.After(s.from) && a.start.Before(s.to) }
 
 // crowd is the users of one library. Their windows outlast the test, so each must be allowed exactly limit times.
 type crowd struct {
@@ -55,23 +65,22 @@ func checkFaults(t *testing.T, c *cluster, libraries []*library) {
 	waitForSteps(t, crowds)
 	time.Sleep(mayLose) // the users so far must lose nothing
 	c.ready[0].Store(false)
-	killStart := time.Now()
-	check(t, c.processes[0].Kill())
-	killEnd := time.Now()
+	kill := timeOf(t, c.processes[0].Kill)
 	waitForSteps(t, crowds)
 	c.start(0)
 	c.waitForAll(t)
+	var stops []span
 	for i := range nodes {
 		waitForSteps(t, crowds)
 		c.ready[i].Store(false)
-		check(t, c.processes[i].Stop())
+		stops = append(stops, timeOf(t, c.processes[i].Stop))
 		c.start(i)
 		c.waitForAll(t)
 	}
 	stop()
 	running.Wait()
 	for _, users := range crowds {
-		users.judge(t, killStart, killEnd)
+		users.judge(t, kill, stops)
 	}
 }
 
@@ -122,25 +131,26 @@ func (c *crowd) ask(user int) (allowed bool) {
 }
 
 // judge checks both promises for each user: never more than the limit, and no refusal within the limit.
-func (c *crowd) judge(t *testing.T, killStart, killEnd time.Time) {
+func (c *crowd) judge(t *testing.T, kill span, stops []span) {
 	var above, below int
 	for user, attempts := range c.users {
 		allowed, lost, inDoubt := 0, 0, false
 		for _, a := range attempts {
 			// A command whose reply was lost may have counted, as with Redis.
-			inDoubt = inDoubt || a.err != nil || a.end.Sub(a.start) > slowCall || a.overlaps(killStart, killEnd)
+			inDoubt = inDoubt || a.err != nil || a.end.Sub(a.start) > slowCall || a.overlaps(kill) ||
+				c.piecemeal && slices.ContainsFunc(stops, a.overlaps)
 			if !a.allowed && allowed < limit && !inDoubt {
 				t.Errorf("%s: user %d was refused after %d requests, %v after the kill",
-					c.name, user, allowed, a.end.Sub(killEnd))
+					c.name, user, allowed, a.end.Sub(kill.to))
 			}
 			if !a.allowed {
 				continue
 			}
 			if allowed++; allowed > limit+lost {
 				t.Errorf("%s: user %d was allowed %d times, %v after the kill",
-					c.name, user, allowed, a.end.Sub(killEnd))
+					c.name, user, allowed, a.end.Sub(kill.to))
 			}
-			if a.overlaps(killStart.Add(-mayLose), killEnd) {
+			if a.overlaps(span{kill.from.Add(-mayLose), kill.to}) {
 				lost = min(lost+1, limit)
 			}
 		}

@@ -25,6 +25,8 @@ type library struct {
 	noRemaining bool
 	noReset     bool
 	noFaults    bool // the library itself does not survive the death of a node
+	// The library writes a pipeline in pieces. If the node stops between two pieces, it sends all of them again.
+	piecemeal bool
 
 	turn int
 }
@@ -55,7 +57,7 @@ func startLibraries(t *testing.T, fronts []string) []*library {
 		{name: "limits-moving", addresses: python},
 		// redis-py 4.3 raises "cannot pickle" when it reloads the slots.
 		{name: "limits-cluster", addresses: python, noFaults: true},
-		{name: "rack-attack", addresses: ruby},
+		{name: "rack-attack", addresses: ruby, piecemeal: true},
 		{name: "traefik", addresses: startTraefik(t, fronts), refills: true, noRemaining: true, noReset: true},
 	}
 }
