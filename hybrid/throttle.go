@@ -2,6 +2,8 @@ package hybrid
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,9 +34,6 @@ type throttle struct {
 	mode         Mode
 }
 
-// throttlePlan is the name of a throttle's plan, with all its fields.
-const throttlePlan = "%d %d %d %d"
-
 // anyThrottle stands in requests whose outcome does not depend on any amounts.
 var anyThrottle = func() *owner.Terms {
 	rule, _ := bucket.Parse("1/s")
@@ -60,18 +59,20 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 		all.plans.Clear()
 	}
 	l := &Limit{family: all.limit.family}
-	l.define(fmt.Sprintf(throttlePlan, burst, count, period, t.mode), s)
+	l.define(fmt.Sprintf("%d %d %d %d", burst, count, period, t.mode), s)
 	l, _ = all.plans.LoadOrStore(t, l)
 	return l, nil
 }
 
-// findThrottle returns the throttle of a plan, or nil.
+// findThrottle returns the throttle of a plan, or nil. The name of a plan has the four fields of its throttle.
 func (v *Values) findThrottle(plan string) *Limit {
-	var t throttle
-	if _, err := fmt.Sscanf(plan, throttlePlan, &t.burst, &t.count, &t.period, &t.mode); err != nil {
-		return nil
+	next := func() int64 {
+		word, rest, _ := strings.Cut(plan, " ")
+		n, _ := strconv.ParseInt(word, 10, 64)
+		plan = rest
+		return n
 	}
-	l, _ := v.Throttle(t.burst, t.count, t.period, t.mode == Strict)
+	l, _ := v.Throttle(next(), next(), time.Duration(next()), Mode(next()) == Strict)
 	return l
 }
 
