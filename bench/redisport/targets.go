@@ -131,6 +131,7 @@ func prepare(ctx context.Context, g *servers.Group) (slots map[string]int, err e
 		defer db.Close()
 		err = errors.Join(err, g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
 			slots = map[string]int{}
+			//lint:ignore SA1019 the reply is simpler than that of ClusterShards
 			for _, r := range db.ClusterSlots(ctx).Val() {
 				slots[r.Nodes[0].Addr] = r.Start
 			}
