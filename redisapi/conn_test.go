@@ -41,7 +41,7 @@ func TestPasswords(t *testing.T) {
 			INCR n -> NOAUTH...
 			AUTH anybody old -> OK`)
 		kept.expect("HELLO 3 AUTH default kept -> [server...")
-		time.Sleep(time.Hour)
+		time.Sleep(2 * time.Minute)
 		r.server(0).SetAuth(passwords("kept"))
 		old.expect("INCR n -> NOAUTH...\nPING -> (closed)")
 		kept.expect("INCR n -> 1")
