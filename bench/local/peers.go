@@ -73,8 +73,8 @@ func peers() []peer {
 				"Its interval is an hour: its ticks lose tokens above some 31 000 per second and interval"},
 		{name: "throttled", big: true, open: openThrottled,
 			note: "GCRA on `memstore`, without a bound for the number of keys, which is quicker than the LRU " +
-				"of its examples; never forgets a key. It tries a compare-and-swap 1000 times before a request fails " +
-				"instead of 10, with which some requests of two goroutines on one key failed"},
+				"of its examples; never forgets a key. It repeats a compare-and-swap until that succeeds. " +
+				"With its default of 10 attempts, some requests of two goroutines on one key failed"},
 		{name: "x/time/rate", open: openXTime,
 			note: "a `rate.Limiter` for each key in a `sync.Map`, as services write it; never forgets a key; " +
 				"says only yes or no"},
@@ -136,7 +136,7 @@ func openThrottled(ctx context.Context, q quota, _ int) (*subject, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.SetMaxCASAttemptsLimit(1000)
+	l.SetMaxCASAttemptsLimit(1 << 30)
 	return &subject{close: func() {}, take: func(key string) bool {
 		limited, _, err := l.RateLimitCtx(ctx, key, 1)
 		return !limited && err == nil
