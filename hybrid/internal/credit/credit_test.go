@@ -107,6 +107,30 @@ func TestWhatIsLeftOfACreditOfTen(t *testing.T) {
 	}
 }
 
+// A node that is refused twice makes a pause. In a short window, a whole tick would cost too many tokens.
+func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
+	for _, c := range []struct {
+		algorithm string
+		per, want time.Duration
+	}{
+		{"token_bucket", time.Second, time.Duration(tick)},
+		{"token_bucket", 200 * time.Millisecond, 50 * time.Millisecond},
+		{"sliding_window", time.Second, time.Second / 32},
+		{"sliding_window", time.Minute, time.Duration(tick)},
+	} {
+		rule, err := bucket.Compile(bucket.Spec{Algorithm: c.algorithm, Rates: []bucket.Rate{bucket.Per(60, c.per)}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Refused, Wait: time.Millisecond}
+		k.Missed(new(owner.NewTerms("api", "", rule)), 1, start)
+		first, second := k.Refuse(k.Terms(), 1, refused, true, start), k.Refuse(k.Terms(), 1, refused, true, start)
+		if first != refused.Wait || second != c.want {
+			t.Errorf("%+v: the waits are %v and %v", c, first, second)
+		}
+	}
+}
+
 func TestKeysThatShareASlotBothBecomeBusy(t *testing.T) {
 	b, busy := NewBook(Config{}), map[uint64]bool{}
 	for i := range int64(40) {

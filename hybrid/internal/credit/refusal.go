@@ -23,7 +23,7 @@ type refusal struct {
 }
 
 // Refuse remembers a refusal of n tokens, and returns the wait to name.
-// With pace, a node that is refused again and again asks only when a quarter of the burst may have refilled.
+// With pace, a node that is refused again and again makes a pause before it asks again.
 func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, now int64) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -33,12 +33,21 @@ func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, no
 	r := &refusal{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
 		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.Wait), fullAt: now + int64(d.ResetAfter)}
 	if pace && now < e.refusedAt+2*e.cfg.Tick {
-		quarter := float64(t.Rule.Limit()) / 4 / t.Rule.PerSecond() * float64(time.Second)
-		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), quarter))
+		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), longestPause(t)))
 	}
 	e.refusedAt = now
 	e.refusal.Store(r)
 	return time.Duration(max(r.fitsAt, r.pacedUntil) - now)
+}
+
+// longestPause returns how long a node may refuse a flood without asking, in ns. A bucket keeps the tokens that refill
+// meanwhile. A sliding window loses those that become free just before its end, so other rules get a shorter pause.
+func longestPause(t *owner.Terms) float64 {
+	refill := float64(t.Rule.Limit()) / t.Rule.PerSecond() * float64(time.Second)
+	if t.Rule.Linear() {
+		return refill / 4
+	}
+	return refill / 32
 }
 
 // Forget drops the refusal, because the key has changed. It stays after a take that refusal.asked has counted.
