@@ -3,6 +3,8 @@ package hybrid
 import (
 	"bytes"
 	"fmt"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -112,6 +114,42 @@ func mixedTake(t *testing.T, l *Limit, i int) bool {
 		return l.e.TakeAll(ctx, []Take{{l, "k", 1}}).OK
 	}
 	return l.Take(t.Context(), "k", 1).OK
+}
+
+// Many take-alls want two keys of one node, and one key runs out. Those that it refuses must not hold the tokens of
+// the other key, not even for a moment. Otherwise that key refuses too, and names a wait of a day.
+func TestConcurrentTakeAllsAreRefusedOnlyByTheEmptyKey(t *testing.T) {
+	e := New(Config{clock: func() int64 {
+		runtime.Gosched() // other goroutines run between any two steps
+		return 1e18
+	}})
+	define := func(name string, burst int64) *Limit {
+		s := slow(burst)
+		s.Name = name
+		l, err := e.Define(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	small, large := define("small", 10), define("large", 11)
+	for i := range 20 { // the hash of a key decides which limit is taken first
+		takes := []Take{{small, fmt.Sprint(i), 1}, {large, fmt.Sprint(i), 1}}
+		var passed, blamed atomic.Int64
+		var wg sync.WaitGroup
+		for range 64 {
+			wg.Go(func() {
+				if d := e.TakeAll(t.Context(), takes); d.OK {
+					passed.Add(1)
+				} else if slices.Contains(d.Violated, "large") {
+					blamed.Add(1)
+				}
+			})
+		}
+		if wg.Wait(); passed.Load() != 10 || blamed.Load() != 0 {
+			t.Fatalf("%d passed, and the large limit refused %d; want 10 and 0", passed.Load(), blamed.Load())
+		}
+	}
 }
 
 func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {

@@ -85,15 +85,16 @@ type Engine struct {
 	budget   *budget.Budget
 	values   Values
 
-	limits   *xsync.Map[string, *Limit]
-	inline   inlineLimits
-	defining sync.Mutex
-	removed  []removal // under defining
-	permits  heldPermits
-	payments payments
-	overflow overflowState
-	stats    counts
-	loops    loops
+	limits    *xsync.Map[string, *Limit]
+	inline    inlineLimits
+	defining  sync.Mutex
+	removed   []removal // under defining
+	takingAll keyLocks
+	permits   heldPermits
+	payments  payments
+	overflow  overflowState
+	stats     counts
+	loops     loops
 
 	maxMessage atomic.Int64
 	leaving    atomic.Bool

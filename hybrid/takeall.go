@@ -5,8 +5,10 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"math/bits"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -92,9 +94,38 @@ func (e *Engine) BeginAll(takes []Take) *All {
 		x.order = append(x.order, &x.parts[i])
 	}
 	slices.SortFunc(x.order, func(a, b *part) int { return cmp.Compare(a.hash, b.hash) })
+	keys := x.ownKeys()
+	e.takingAll.each(keys, (*sync.Mutex).Lock)
+	defer e.takingAll.each(keys, (*sync.Mutex).Unlock)
 	x.look(e.Now())
 	x.askOwners()
 	return x
+}
+
+// keyLocks let the take-alls of a node use its own keys one after the other. Without them, many take-alls could pass
+// the look at an almost empty key. Until they were undone, they would hold all tokens of their other keys.
+type keyLocks [64]sync.Mutex
+
+// each calls f for the locks whose bits are set, always in the same order.
+func (l *keyLocks) each(set uint64, f func(*sync.Mutex)) {
+	for ; set != 0; set &= set - 1 {
+		f(&l[bits.TrailingZeros64(set)])
+	}
+}
+
+// ownKeys returns the set of keyLocks for the parts without credit. The set is empty if another node must be asked,
+// because nothing may wait for the network under a lock.
+func (x *All) ownKeys() (set uint64) {
+	for _, p := range x.order {
+		switch {
+		case p.decided || p.hasCredit():
+		case p.here():
+			set |= 1 << (p.hash >> 58)
+		default:
+			return 0
+		}
+	}
+	return set
 }
 
 // addChain adds a take on its limit and on the parents of that limit.
