@@ -19,9 +19,9 @@ import (
 	"github.com/jatah-io/jatah/httpapi/client"
 )
 
-const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are asked in turn over HTTP, and keep
-each key twice. One Redis keeps it once. The servers are new for each measurement, and 12 callers ask them at once.
-Single requests are measured with a tenth of the users.
+const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are asked in turn, over HTTP or at their
+Redis ports. They keep each key twice, and one Redis keeps it once. The servers are new for each measurement, and 12
+callers ask them at once. Single requests are measured with a tenth of the users.
 
 Processor time and memory are those of all servers together, without the callers, until a second after the last answer.
 The 13 bytes of the key are subtracted once. Counted memory is what the servers report (jatah_memory_bytes,
@@ -30,17 +30,20 @@ used_memory). Resident memory includes garbage that Go has not collected yet.`
 const (
 	onceCallers = 12
 	onceKeyLen  = len("user:00000000")
+
+	onceHTTP      = "jatah, HTTP"
+	onceRedisPort = "jatah, Redis port"
 )
 
 // Once is the suite of keys that are used once.
 func Once() report.Suite {
 	return report.Suite{
-		Name: "once", Doc: onceDoc, Baseline: "jatah", Modules: modules[1:2], Run: runOnce,
+		Name: "once", Doc: onceDoc, Baseline: onceHTTP, Modules: modules[1:2], Run: runOnce,
 		Summary: report.Summary{
 			Title: "Three nodes beside Redis: each key once",
 			Conditions: "Processor time and memory of all servers, for each new key.\n" +
-				"Three nodes are asked over HTTP and keep each key twice. One Redis runs INCR and EXPIRE.",
-			Ours: []string{"jatah"}, Others: []string{"redis"},
+				"Three nodes keep each key twice. Their Redis ports get INCR and EXPIRE, as the one Redis does.",
+			Ours: []string{onceHTTP, onceRedisPort}, Others: []string{"redis"},
 			Columns: []report.Column{
 				{Label: "µs, single requests", Case: "processor time batch=1", Unit: "µs"},
 				{Label: "µs, batches of 100", Case: "processor time batch=100", Unit: "µs"},
@@ -65,7 +68,7 @@ func runOnce(ctx context.Context, o report.Options, emit func(report.Sample)) er
 	}
 	for range o.Rounds {
 		for _, c := range []struct{ batch, users int }{{100, users}, {1, users / 10}} {
-			for _, open := range []openStore{threeNodes, oneRedis} {
+			for _, open := range []openStore{threeNodes, threeRedisPorts, oneRedis} {
 				var all cleanup
 				s, err := open(ctx, o.Dir, c.batch, &all)
 				if err == nil {
@@ -157,7 +160,7 @@ func (s *store) usage() (u usage, err error) {
 	return u, err
 }
 
-func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
+func startThreeNodes(ctx context.Context, dir string, all *cleanup) (*servers.Group, error) {
 	program, err := servers.BuildNode(ctx, dir)
 	if err != nil {
 		return nil, err
@@ -167,11 +170,19 @@ func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*stor
 		return nil, err
 	}
 	all.add(g.Stop)
+	return g, nil
+}
+
+func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
+	g, err := startThreeNodes(ctx, dir, all)
+	if err != nil {
+		return nil, err
+	}
 	clients, err := clientsOf(g)
 	if err != nil {
 		return nil, err
 	}
-	t := target{name: "jatah", note: g.Note, clients: len(clients), batch: batch, procs: g.Procs}
+	t := target{name: onceHTTP, note: g.Note, clients: len(clients), batch: batch, procs: g.Procs}
 	if t.take = httpBatch(clients, "daily"); batch == 1 {
 		t.take = httpTake(clients, "daily")
 	}
@@ -212,18 +223,38 @@ func countedByNodes(g *servers.Group) (sum float64, err error) {
 	return sum, nil
 }
 
+func threeRedisPorts(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
+	g, err := startThreeNodes(ctx, dir, all)
+	if err != nil {
+		return nil, err
+	}
+	t, _ := counting(onceRedisPort, g, g.Redis, batch, all)
+	return &store{t, func() (float64, error) { return countedByNodes(g) }}, nil
+}
+
 func oneRedis(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
 	g, err := servers.Redis(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
 	all.add(g.Stop)
-	db := redis.NewClient(&redis.Options{Addr: g.Addr})
-	all.add(db.Close)
-	t := target{name: "redis", note: "INCR and EXPIRE in a pipeline; " + g.Note, clients: 1, batch: batch,
+	t, dbs := counting("redis", g, []string{g.Addr}, batch, all)
+	return &store{t, func() (float64, error) {
+		return strconv.ParseFloat(dbs[0].InfoMap(ctx, "memory").Item("Memory", "used_memory"), 64)
+	}}, nil
+}
+
+// counting is a target that sends INCR and EXPIRE for each key. It has one client for each address.
+func counting(name string, g *servers.Group, addrs []string, batch int, all *cleanup) (t target, dbs []*redis.Client) {
+	for _, addr := range addrs {
+		db := redis.NewClient(&redis.Options{Addr: addr})
+		all.add(db.Close)
+		dbs = append(dbs, db)
+	}
+	t = target{name: name, note: "INCR and EXPIRE in a pipeline; " + g.Note, clients: len(dbs), batch: batch,
 		procs: g.Procs}
-	t.take = func(ctx context.Context, _ int, keys []string) (answer, error) {
-		pipe := db.Pipeline()
+	t.take = func(ctx context.Context, client int, keys []string) (answer, error) {
+		pipe := dbs[client].Pipeline()
 		for _, key := range keys {
 			pipe.Incr(ctx, key)
 			pipe.Expire(ctx, key, 24*time.Hour)
@@ -231,7 +262,5 @@ func oneRedis(ctx context.Context, dir string, batch int, all *cleanup) (*store,
 		_, err := pipe.Exec(ctx)
 		return answer{allowed: len(keys)}, err
 	}
-	return &store{t, func() (float64, error) {
-		return strconv.ParseFloat(db.InfoMap(ctx, "memory").Item("Memory", "used_memory"), 64)
-	}}, nil
+	return t, dbs
 }
