@@ -79,7 +79,7 @@ func (c *Cluster) ReceiveBuffer() (wanted, given int) {
 	if c.tr.sockets == nil {
 		return 0, 0
 	}
-	if given = receiveBufferOf(c.tr.sockets.udp); given == 0 {
+	if given = receiveBufferOf(c.tr.sockets.udp.UDPConn); given == 0 {
 		return 0, 0
 	}
 	return receiveBuffer, given

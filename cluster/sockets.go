@@ -31,7 +31,7 @@ const (
 // memberlist: the goroutine that reads them also handles them. memberlist's own transport would allocate 64 KiB for
 // every packet.
 type sockets struct {
-	udp     *net.UDPConn
+	udp     udpSocket
 	tcp     *net.TCPListener
 	four    bool // the UDP socket is IPv4 only
 	in      intake
@@ -82,7 +82,7 @@ func open(bind netip.AddrPort, logger *log.Logger, handle func([]byte), drop fun
 	for size := receiveBuffer; size >= 64<<10 && udp.SetReadBuffer(size) != nil; size /= 2 {
 	}
 	t := &sockets{
-		udp: udp, tcp: tcp, four: family == "4", logger: logger,
+		udp: newUDPSocket(udp), tcp: tcp, four: family == "4", logger: logger,
 		packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
 	t.in.handle, t.in.drop = handle, drop

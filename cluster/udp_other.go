@@ -1,0 +1,10 @@
+//go:build !linux || 386
+
+package cluster
+
+import "net"
+
+// udpSocket reads and writes datagrams. Linux has a quicker one.
+type udpSocket struct{ *net.UDPConn }
+
+func newUDPSocket(conn *net.UDPConn) udpSocket { return udpSocket{conn} }
