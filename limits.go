@@ -16,9 +16,9 @@ import (
 // Limit defines a limit on this node, and returns its Limiter. Define the same limit on all nodes, or use
 // [Node.Publish]. A Parent must be defined first. The error is ErrLimit or ErrClosed.
 //
-// If the name exists, Limit changes that limit while it is in use, and returns the same Limiter. Used tokens stay
-// used. Only a change to or from mode Split resets the keys, so one more burst may pass. On this node, the definition
-// wins over a published one.
+// If the name exists, Limit changes that limit while it is in use, and returns the same Limiter. A key of a bucket
+// keeps the tokens that it has left, up to the new Burst. A key of a window keeps its count. Only a change to or from
+// mode Split resets the keys, so one more burst may pass. On this node, the definition wins over a published one.
 func (n *Node) Limit(l Limit) (*Limiter, error) {
 	s, err := l.spec()
 	if err != nil {
@@ -86,7 +86,7 @@ func (n *Node) Limits() []Limit {
 
 // RemoveLimit removes a limit that this program has defined, and reports whether there was one.
 //
-// If a limit of this name is published, it takes over, and used tokens stay used. Otherwise the keys are dropped, and
+// If a limit of this name is published, that limit takes over the keys. Otherwise the keys are dropped, and
 // all calls on the Limiter end with ErrClosed. Children of the limit fail with ErrLimit until it is defined again.
 //
 // If other members still have the limit, this node goes on deciding its keys for them. These keys are reset once.
