@@ -46,7 +46,8 @@ type Config struct {
 	Secret []byte
 	// Insecure allows traffic without a secret beyond loopback. Anybody who reaches Bind can then join the cluster.
 	Insecure bool
-	// Profile sets the timeouts of the failure detector: "local", "lan" or "wan". The default depends on Bind.
+	// Profile sets the timeouts of the failure detector: "local", "lan" or "wan". The default is "local" if Bind is a
+	// loopback address, and "lan" otherwise.
 	Profile string
 	// PacketSize is the largest UDP payload, 1000 to 65000 bytes. Default 1400.
 	PacketSize int
@@ -63,12 +64,14 @@ type Config struct {
 	//     or up to 20 timeouts while records are handed over.
 	//   - This process stood still: the wait begins again, once.
 	AskTimeout time.Duration
-	// Settle is how long a new owner waits for the former owner's keys while none arrive. Default 2 s.
+	// Settle bounds a new owner's wait for the former owner's keys. The wait ends when no key has arrived for this
+	// long. Default 2 s.
 	Settle time.Duration
-	// Grace is how long nodes without a majority wait before they found a cluster of their own. Default 60 s, or Never.
+	// Grace is how long nodes without a majority wait before they start a cluster of their own. Default 60 s.
+	// With Never, they wait without end.
 	Grace time.Duration
-	// Expect is the number of nodes that the cluster is meant to have, if known. It takes more than Expect/2 nodes to
-	// found a cluster, so the smaller side of a cut founds none.
+	// Expect is the number of nodes that the cluster is meant to have, if known. A new cluster needs more than
+	// Expect/2 nodes, so the smaller side of a network partition never starts one.
 	Expect int
 
 	// MaxKeys bounds the keys that this node owns, over all limits. Full keys and backups do not count. The default is

@@ -27,7 +27,8 @@ type Decision struct {
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, if no more requests come.
 	ResetAfter time.Duration
-	// MaxExcess is the number of tokens that Limit.Overshoot, and a fallback that has decided, may add to the limit.
+	// MaxExcess is the number of tokens that Limit.Overshoot may add to the limit. If a fallback has decided, the
+	// number includes the tokens that the fallback may add.
 	MaxExcess int64
 	// Delay is how long an allowed request must wait for its turn. Only a LeakyBucket with a queue sets it.
 	Delay time.Duration

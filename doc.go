@@ -42,7 +42,8 @@
 //   - In any interval t, all nodes together allow at most Burst + Rate*t tokens for a key. This also holds while
 //     packets are lost, and while nodes join, leave and restart in good order.
 //     Limit.Overshoot, crashes and the [Fallback] can add to it.
-//   - With the other algorithms, the cluster allows at most as much as one node would. Windows count one by one.
+//   - With an algorithm other than the token bucket, the cluster allows at most as much as one node would.
+//     For windows, that holds in each window.
 //   - Take waits for an owner no longer than Config.AskTimeout, except in the cases listed there.
 //   - A single node counts in integers, without drift. It may deny a busy key up to Burst/256 tokens early.
 package jatah

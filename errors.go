@@ -33,8 +33,8 @@ var (
 	// ErrUnreachable means that the key's owner did not answer a call such as Peek or Reset in time.
 	ErrUnreachable = hybrid.ErrUnreachable
 
-	// ErrOverflow means that there is no room for a new key (see Config.Overflow), or for one more definition in a
-	// request (see Node.Resolve).
+	// ErrOverflow means that there is no room for a new key (see Config.Overflow). It also means that
+	// Node.Resolve has seen too many different definitions.
 	ErrOverflow = hybrid.ErrOverflow
 
 	// ErrDeadline means that the context of a Wait ends before the request can pass.

@@ -83,7 +83,7 @@ const (
 type Limit struct {
 	// Name has 1 to 64 characters: letters, digits and _ . - / :
 	Name string
-	// Rate is how fast a key gains tokens. A count of 0 denies everything.
+	// Rate is how fast a key gains tokens. A count of 0 denies everything, and so does a Rate that is not set.
 	Rate Rate
 	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
 	Rates []Rate
@@ -91,7 +91,7 @@ type Limit struct {
 	Burst int64
 	// Algorithm says how tokens come back over time. Default TokenBucket.
 	Algorithm string
-	// Mode says which node decides. Default Hybrid. The key's owner decides for a queue, as in Strict.
+	// Mode says which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
 	Mode Mode
 	// Overshoot is the part of Burst, 0 to 1, that the cluster may allow in addition. It saves waits for the owner.
 	Overshoot float64

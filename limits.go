@@ -64,7 +64,7 @@ func (n *Node) define(s hybrid.Spec, routes map[string]int64) (*Limiter, error) 
 }
 
 // Lookup returns the Limiter of a limit, or false if the node has no limit of this name.
-// A definition may stand in place of the name. [Node.Resolve] also says why there is no Limiter.
+// The name may also be a definition, as in [Node.Resolve]. Use Resolve if you need the reason for a failure.
 func (n *Node) Lookup(name string) (*Limiter, bool) {
 	l, err := n.Resolve(name)
 	return l, err == nil

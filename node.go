@@ -43,8 +43,8 @@ type Node struct {
 
 // Start makes a node, joins its cluster, and returns when the node is ready to decide. ctx bounds only the start.
 //
-// A node alone is ready at once. Joining a running cluster takes a moment, and founding one about two seconds. If most
-// hosts of Config.Join are silent, Start waits for up to Config.Grace.
+// A node alone is ready at once. Joining a running cluster takes a moment. A new cluster needs about two seconds.
+// If most hosts of Config.Join are silent, Start waits for up to Config.Grace.
 //
 // The error is ErrConfig, ErrLimit, an error of the network, or the context's error.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
@@ -241,9 +241,11 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err returns nil while the node runs, and ErrClosed after Close.
 //
-// In two rare cases a node drops out of its cluster by itself, and the error wraps ErrConfig. Another process may
-// hold its name after a network partition. Or the node has founded a cluster, and then met an older one
-// ([cluster.ApartError]). Close such a node, and start a new one.
+// In two rare cases a node drops out of its cluster by itself, and the error wraps ErrConfig. Close such a node,
+// and start a new one. The cases are:
+//
+//   - Another process holds the node's name after a network partition.
+//   - The node has met an older cluster that began with another first secret: see [cluster.ApartError].
 func (n *Node) Err() error {
 	if err := n.cause.Load(); err != nil {
 		return *err
