@@ -5,13 +5,15 @@
 //
 // # The way of a take
 //
+// Limiter.Take of package jatah calls the first two steps.
+//
 //  1. [Limit.OnCredit] (take.go). A busy key has credit on this node. One compare-and-swap spends it.
 //     The next tick reports that to the owner (report.go).
 //  2. [Limit.Ask]. Without credit the key's owner decides. A plain take of this node's own key ends in direct.go.
 //     All others go through request.start (request.go), and may wait (pending.go) for the owner's node (serve.go).
 //  3. request.fallBack (fallback.go). If no answer comes in time, the limit's [Fallback] decides.
 //
-// A node alone owns all keys. In mode [Split] each node owns its share of every key. Both go the same way.
+// A node alone owns all keys. In mode [Split] each node owns its share of every key. Both use the steps above.
 //
 // # The parts
 //
