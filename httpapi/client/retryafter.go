@@ -38,7 +38,7 @@ func retryAfter(head http.Header, now time.Time) (wait time.Duration, told bool)
 func quotaReset(head http.Header, now time.Time) (wait time.Duration, told bool) {
 	var values []string
 	for _, prefix := range []string{"X-RateLimit-", "X-Rate-Limit-", "RateLimit-"} {
-		if head.Get(prefix+"Remaining") == "0" {
+		if left, err := strconv.ParseFloat(head.Get(prefix+"Remaining"), 64); err == nil && left == 0 { // also "0.0"
 			values = append(values, head.Get(prefix+"Reset"))
 		}
 	}

@@ -29,6 +29,7 @@ func TestTheTransportWaitsAsRealRemotesAsk(t *testing.T) {
 		{429, "Retry-After: Sat, 1 Jan 2000 01:00:03 +0100", 3000 * ms},
 		{429, "Retry-After-Ms: 2500", 2500 * ms},
 		{403, "X-RateLimit-Remaining: 0|X-RateLimit-Reset: 946684803", 3000 * ms},
+		{429, "X-RateLimit-Remaining: 0.0|X-RateLimit-Reset: 3", 3000 * ms},
 		{429, `RateLimit: "day";r=7;t=900, "minute";r=0;t=3`, 3000 * ms},
 		{429, `Retry-After: 1|RateLimit: "api";r=0;t=60`, 1000 * ms},
 		{403, "X-RateLimit-Remaining: 9|X-RateLimit-Reset: 946684803", 0},
