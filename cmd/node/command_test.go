@@ -3,13 +3,17 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -18,6 +22,25 @@ func runCommand(environ []string, args ...string) (code int, out, err string) {
 	var stdout, stderr bytes.Buffer
 	code = run(context.Background(), console{&stdout, &stderr, environ}, args)
 	return code, stdout.String(), stderr.String()
+}
+
+// The node's start can fail at its port and at its files, with the same errors of the system.
+func TestOnlyAFailedListenIsBlamedOnTheAddress(t *testing.T) {
+	file := fmt.Errorf("state_dir: %w", &fs.PathError{Op: "mkdir", Path: "/var/lib/jatah", Err: syscall.EACCES})
+	if err := bindError(file, ":80", "--bind"); !errors.Is(err, file) {
+		t.Errorf("a directory that is not writable: %v", err)
+	}
+	port := fmt.Errorf("bind: %w", &net.OpError{Op: "listen", Err: syscall.EACCES})
+	if err := bindError(port, ":80", "--bind"); !strings.Contains(err.Error(), "from 1024 up with --bind") {
+		t.Errorf("a privileged port: %v", err)
+	}
+}
+
+func TestAnErrorNamesTheProgramOnce(t *testing.T) {
+	code, _, err := runCommand(nil, "serve", "--http", "127.0.0.1:0", "--state-dir", "main.go/state")
+	if code != exitFailed || !strings.Contains(err, "state_dir") || strings.Count(err, "jatah: ") != 1 {
+		t.Errorf("code %d, err %q", code, err)
+	}
 }
 
 func TestWrongUseEndsWith2AndSaysHowToGetHelp(t *testing.T) {

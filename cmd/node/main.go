@@ -150,7 +150,7 @@ func report(w io.Writer, err error) int {
 	if text := err.Error(); strings.Contains(text, "\n") {
 		fmt.Fprintln(w, text)
 	} else {
-		fmt.Fprintf(w, "jatah: %s\n", text)
+		fmt.Fprintf(w, "jatah: %s\n", strings.TrimPrefix(text, "jatah: ")) // the library's errors have it already
 	}
 	return exitFailed
 }

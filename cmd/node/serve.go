@@ -272,9 +272,12 @@ func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 	return node, nil
 }
 
-// bindError explains why the node cannot listen, and names the setting to change.
+// bindError explains why the node cannot listen, and names the setting to change. Other errors stay as they are.
 func bindError(err error, address, setting string) error {
+	var op *net.OpError
 	switch {
+	case !errors.As(err, &op) || op.Op != "listen":
+		return err
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf(
 			"cannot listen on %s: another process uses this address; stop it or choose another address with %s",
@@ -285,11 +288,7 @@ func bindError(err error, address, setting string) error {
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("cannot listen on %s: not permitted; choose a port from 1024 up with %s", address, setting)
 	}
-	var op *net.OpError
-	if errors.As(err, &op) && op.Op == "listen" {
-		return fmt.Errorf("cannot listen on %s: %w; choose another address with %s", address, op.Err, setting)
-	}
-	return err
+	return fmt.Errorf("cannot listen on %s: %w; choose another address with %s", address, op.Err, setting)
 }
 
 // stop tells the balancers, lets running requests finish, and leaves.
