@@ -49,6 +49,7 @@ type conn struct {
 	password   string
 	authorized bool
 	name       string // from CLIENT SETNAME
+	wouldCache bool   // CLIENT CACHING has announced the next read
 
 	pipeline pipeline
 	multi    transaction

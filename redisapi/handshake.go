@@ -141,7 +141,7 @@ func (c *conn) setRESP3(on bool) {
 func (c *conn) reset([][]byte) {
 	c.setRESP3(false)
 	c.multi.end()
-	c.name, c.password, c.authorized = "", "", *c.auth == nil
+	c.name, c.password, c.authorized, c.wouldCache = "", "", *c.auth == nil, false
 	c.out.Status("RESET")
 }
 
@@ -188,6 +188,24 @@ var clientCommands = subcommands{
 	"maint_notifications": {-3, (*conn).ok}, // the port never sends any
 	"no-evict":            {3, (*conn).ok},
 	"no-touch":            {3, (*conn).ok},
+	"tracking":            {-3, (*conn).tracking},
+	"caching":             {3, (*conn).caching},
+}
+
+// tracking accepts the modes in which a client caches nothing by default. rueidis and valkey-go connect with OPTIN.
+func (c *conn) tracking(args [][]byte) {
+	if len(args) == 3 && is(args[2], "off") || len(args) == 4 && is(args[2], "on") && is(args[3], "optin") {
+		c.ok(nil)
+		return
+	}
+	c.fail(errCaching)
+}
+
+// caching fails, and so does the next command with keys.
+// Clients ignore the first error, and would cache a value that the port never invalidates.
+func (c *conn) caching([][]byte) {
+	c.wouldCache = true
+	c.fail(errCaching)
 }
 
 func (c *conn) clientInfo([][]byte) {

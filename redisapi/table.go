@@ -145,6 +145,9 @@ func (c *conn) dispatch(args [][]byte) {
 	switch keys, text := cmd.check(args); {
 	case text != "":
 		c.reject(text)
+	case c.wouldCache && len(keys) > 0:
+		c.wouldCache = false
+		c.reject(errCaching)
 	case c.multi.open && cmd.flags&notQueued == 0:
 		c.enqueue(cmd, keys, args)
 	case cmd.here != nil:
