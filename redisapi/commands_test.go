@@ -131,6 +131,23 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
+func TestStatisticsNameTheLastUnknownCommand(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		c := r.dial(0)
+		for _, step := range []struct{ command, want string }{
+			{"WATCH k", "WATCH"},
+			{"CLIENT PAUSE 1", "PAUSE"},
+			{"EVAL return(redis.call('sadd',KEYS[1],1)) 1 k", "sadd"},
+			{"GET", "sadd"},
+		} {
+			c.do(step.command)
+			if got := r.server(0).snapshot().Unknown; got != step.want {
+				t.Errorf("after %s the unknown command is %q, want %q", step.command, got, step.want)
+			}
+		}
+	})
+}
+
 func TestCreditDecidesBusyKeysAndKeepsTheOrder(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *rig) {
 		const increx = "INCREX busy UBOUND 1000000 EX 600 ENX"

@@ -1,6 +1,7 @@
 package redisapi
 
 import (
+	"fmt"
 	"maps"
 	"strings"
 
@@ -32,12 +33,20 @@ func (s *Server) countError(text string) {
 	defer s.mu.Unlock()
 	s.stats.Errors[code]++
 	s.stats.Failed++
+	if name := unknownName(text); name != "" {
+		s.stats.Unknown = name
+	}
 }
 
-func (s *Server) noteUnknown(name string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stats.Unknown = name
+// unknownName returns a copy of the name that an error calls unknown, or "".
+// A script runs at the owner, so the client's node knows only the text of the script's error.
+func unknownName(errorText string) string {
+	switch start, rest, _ := strings.Cut(errorText, " '"); start {
+	case "ERR unknown command", "ERR unknown subcommand", "ERR Unknown Redis command called from script:":
+		name, _, _ := strings.Cut(rest, "'")
+		return fmt.Sprintf("%.32s", name)
+	}
+	return ""
 }
 
 // snapshot adds up the counters. Each connection counts its own commands, so that cores share no counter.

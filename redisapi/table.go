@@ -137,7 +137,6 @@ func (c *conn) dispatch(args [][]byte) {
 		return
 	}
 	if cmd == nil {
-		c.server.noteUnknown(fmt.Sprintf("%.32s", args[0]))
 		c.reject(errUnknown(args[0]))
 		return
 	}
