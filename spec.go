@@ -37,6 +37,10 @@ func (l Limit) compile() (hybrid.Spec, error) {
 	if len(l.Rates) == 1 && l.Rate == (Rate{}) {
 		l.Rate, l.Rates = l.Rates[0], nil
 	}
+	if l.Rate == (Rate{}) && len(l.Rates) == 0 && l.Algorithm != Concurrency {
+		return hybrid.Spec{}, fmt.Errorf("%w %q: the rate is missing; set one, or a rate of 0 per second to deny all",
+			ErrLimit, l.Name)
+	}
 	if l.Parent != "" && l.Algorithm == Concurrency {
 		return hybrid.Spec{}, fmt.Errorf("%w %q: a limit of algorithm concurrency has no parent: "+
 			"permits are not tokens", ErrLimit, l.Name)

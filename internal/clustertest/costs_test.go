@@ -70,7 +70,7 @@ func TestCostsAreChecked(t *testing.T) {
 			t.Errorf("%.20q: %d: %v; want %q", c.route, c.cost, err, c.want)
 		}
 	}
-	off := jatah.Limit{Name: "off", Costs: map[string]int64{"/a": 5}}
+	off := jatah.Limit{Name: "off", Rate: jatah.PerSecond(0), Costs: map[string]int64{"/a": 5}}
 	if err := off.Validate(); err != nil {
 		t.Errorf("a limit that denies everything cannot name costs: %v", err)
 	}
@@ -125,5 +125,20 @@ func TestLimitsAreEqual(t *testing.T) {
 	none, empty := jatah.Limit{Name: "api"}, jatah.Limit{Name: "api", Costs: map[string]int64{}}
 	if !inside.Equal(none, empty) || !inside.Equal(empty, none) {
 		t.Error("no costs and an empty map are different")
+	}
+}
+
+// A rate that was forgotten must not deny everybody.
+func TestAMissingRateIsAnError(t *testing.T) {
+	rate := jatah.PerSecond(1)
+	for _, l := range []jatah.Limit{
+		{Name: "api", Burst: 20},
+		{Name: "api", Algorithm: jatah.FixedWindow},
+		{Name: "api", Rate: rate, Plans: map[string]jatah.Plan{"pro": {Burst: 50}}},
+		{Name: "api", Rate: rate, Overrides: []jatah.Override{{Key: "vip", Burst: 50}}},
+	} {
+		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), "rate is missing") {
+			t.Errorf("%+v: %v", l, err)
+		}
 	}
 }

@@ -81,7 +81,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for name, valid := range map[string]bool{"100/min": false, "0.5/s": false, "1/users": true, "v1/s": true} {
-		if err := (jatah.Limit{Name: name}).Validate(); (err == nil) != valid {
+		if err := (jatah.Limit{Name: name, Rate: jatah.PerSecond(1)}).Validate(); (err == nil) != valid {
 			t.Errorf("the name %q: %v", name, err)
 		}
 	}
