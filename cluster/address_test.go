@@ -150,3 +150,14 @@ func TestAddressChangesUnderARunningNode(t *testing.T) {
 		check(n2, at(34))
 	})
 }
+
+func TestCheckAddressesNeedsAnAddressToAnnounce(t *testing.T) {
+	cfg := Config{Name: "n1", Bind: "0.0.0.0:7946", Insecure: true, host: interfaces("127.0.0.1/8")}
+	if err := CheckAddresses(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "set advertise") {
+		t.Errorf("a host with only loopback: %v", err)
+	}
+	cfg.host = interfaces("127.0.0.1/8", "10.0.0.1/8")
+	if err := CheckAddresses(t.Context(), cfg); err != nil {
+		t.Error(err)
+	}
+}

@@ -154,6 +154,16 @@ func (a addresses) loopback() bool {
 	return a.bind.Addr().IsLoopback() && a.advertise.Addr().IsLoopback()
 }
 
+// CheckAddresses returns the error that a start with c would give about its settings and about the addresses of this
+// host. It opens no socket for listening.
+func CheckAddresses(ctx context.Context, c Config) error {
+	c, err := c.withDefaults()
+	if err == nil {
+		_, err = findAddresses(ctx, c)
+	}
+	return err
+}
+
 // findAddresses chooses the addresses to bind and to advertise.
 func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	var a addresses

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 	"github.com/jatah-io/jatah/internal/openfiles"
 )
@@ -70,6 +71,12 @@ func checkMachine(ctx context.Context, cfg *config.Config) error {
 	if host := seedHost(cfg.Node.Advertise); host != "" {
 		if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
 			return fmt.Errorf("cluster.advertise: %w; write an address, or a name that resolves here", err)
+		}
+	}
+	if n := cfg.Node; n.Bind != "" { // only a warning, because files are also checked on hosts without a network
+		c := cluster.Config{Name: n.Node, Bind: n.Bind, Advertise: n.Advertise, Join: n.Join, Insecure: true}
+		if err := cluster.CheckAddresses(ctx, c); err != nil {
+			warn("serve would fail on this host: %v", err)
 		}
 	}
 	if room := openfiles.ForClients(); cfg.MaxConnections > room {
