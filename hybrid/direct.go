@@ -2,23 +2,29 @@ package hybrid
 
 import (
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // direct decides the most common take without credit: this node owns the key, and no backup has to confirm.
 // It is only a short cut. If it returns false, nothing has happened, and the take goes the way of every request.
 func (l *Limit) direct(d *Decision, key string, cost, now int64) bool {
-	e, def := l.e, l.For(key).def.Load()
-	if def.Permits || def.Careful || cost <= 0 || l.gone.Load() || e.closed() || l.credit.Find(key) != nil {
+	e, def, keyHash := l.e, l.For(key).def.Load(), keytable.HashOf(key)
+	if def.Permits || def.Careful || cost <= 0 || l.gone.Load() || e.closed() ||
+		l.credit.FindHashed(keyHash, key) != nil {
 		return false
 	}
-	hash, partition := e.place(def.Limit, key)
+	record := keyHash.In(def.nameHash)
+	hash, partition := record, e.privatePartition(record)
+	if !e.placesPrivately(def.Limit) {
+		hash, partition = e.place(def.Limit, key)
+	}
 	o, terms, routes := e.owner, &def.Terms, e.members.Routes()
 	if def.Split && routes.Since != 0 {
 		o, terms = e.split, e.share(def, hash)
 	} else if def.Split || routes.Owners[partition] != e.members.Self || e.fallback.Debts() > 0 {
 		return false
 	}
-	answer, decided := o.TryTake(now, terms, partition, key, cost)
+	answer, decided := o.TryTake(now, terms, partition, record, key, cost)
 	if !decided {
 		return false
 	}

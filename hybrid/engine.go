@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"cmp"
-	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -140,20 +140,28 @@ func (e *Engine) alone() bool { return e.cfg.Network == nil }
 
 func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 
-var privateSeed = maphash.MakeSeed()
-
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 	if limit == ThrottleLimit || limit == value.Table { // clients of a Redis cluster find the owner by the slot
 		return ring.Hash(e.cfg.Ring.Seed, limit, key), value.Partition(keyspace.Slot(key), e.cfg.Ring.Partitions)
 	}
-	if e.alone() && e.cfg.Ring.Seed == 0 {
-		// No other node has to agree. This hash is quicker, and nobody can choose keys that collide.
-		hash = maphash.Comparable(privateSeed, key) + 3*maphash.Comparable(privateSeed, limit)
-		return hash, int(uint64(uint16(hash)) * uint64(e.cfg.Ring.Partitions) >> 16)
+	if e.placesPrivately(limit) {
+		hash = keytable.HashOf(key).In(keytable.HashOf(limit))
+		return hash, e.privatePartition(hash)
 	}
 	hash = ring.Hash(e.cfg.Ring.Seed, limit, key)
 	return hash, int(hash % uint64(e.cfg.Ring.Partitions))
+}
+
+// placesPrivately says that no other node has to agree on the partitions of a limit's keys.
+// Then the quicker hash of package keytable will do.
+func (e *Engine) placesPrivately(limit string) bool {
+	return e.alone() && e.cfg.Ring.Seed == 0 && limit != ThrottleLimit
+}
+
+// privatePartition uses the lowest bits of a hash, because keytable needs the others.
+func (e *Engine) privatePartition(hash uint64) int {
+	return int(uint64(uint16(hash)) * uint64(e.cfg.Ring.Partitions) >> 16)
 }
 
 // Fit sets the largest message that fits into a packet, in bytes.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -37,6 +38,7 @@ type definition struct {
 	owner.Terms
 	spec        Spec
 	family      *family // keeps an inline limit alive while a debt points to these terms
+	nameHash    keytable.Hash
 	parent      *Limit
 	maxExcess   int64
 	ownCredit   int64 // the most that this node gets for a key that it owns
@@ -86,6 +88,7 @@ func (l *Limit) define(plan string, s Spec) {
 	}
 	rule, _ := s.Compile() // the definition has been checked
 	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s, family: l.family}
+	d.nameHash = keytable.HashOf(s.Name)
 	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
 	averages := s.Rule != nil && s.Rule.BurstTime > 0
 	if d.givesCredit = s.Mode != Strict && !queues && !averages; d.givesCredit {

@@ -1,7 +1,6 @@
 package keytable
 
 import (
-	"hash/maphash"
 	"math"
 	"math/bits"
 )
@@ -29,10 +28,6 @@ func (c *contents) entries(yield func(uint32, entry) bool) {
 		}
 		offset += e.size()
 	}
-}
-
-func (t *Table) hash(table, key string) uint64 {
-	return maphash.Comparable(t.seed, key) + 3*maphash.Comparable(t.seed, table)
 }
 
 // find returns the slot and the entry of a key. Without an entry, the slot is the one that the key should get.
@@ -133,7 +128,7 @@ func (t *Table) rebuild(bytes, slots int) {
 	kinds := t.kinds.copyFrom(&old.kinds)
 	for _, e := range old.entries {
 		table, kind := old.kinds.name(e.kind()).table, kinds[e.kind()]
-		hash := t.hash(table, e.key())
+		hash := hashOf(table, e.key())
 		slot, _ := t.find(hash, table, e.key())
 		moved := t.allocate(slot, hash, e.size(), kind)
 		copy(moved, e)

@@ -7,7 +7,6 @@
 package keytable
 
 import (
-	"hash/maphash"
 	"math"
 
 	"github.com/jatah-io/jatah/internal/budget"
@@ -30,7 +29,6 @@ type Record struct {
 // are safe to keep. A callback may call Get and Delete, and must not change the table in other ways.
 type Table struct {
 	contents
-	seed     maphash.Seed
 	tracking bool
 	budget   *budget.Budget
 	part     budget.Part
@@ -54,7 +52,7 @@ type contents struct {
 
 // New returns an empty table whose memory counts as a part of b. A nil budget has no bounds.
 func New(b *budget.Budget, part budget.Part) *Table {
-	return &Table{seed: maphash.MakeSeed(), budget: b, part: part}
+	return &Table{budget: b, part: part}
 }
 
 // CountAs moves the bytes and keys of the table to another part of the budget.
@@ -74,7 +72,12 @@ func (t *Table) Bytes() int64 { return t.counted }
 
 // Get fills r with the record of a key, expired or not. If there is none, it returns false and leaves r as it is.
 func (t *Table) Get(table, key string, r *Record) bool {
-	_, e := t.find(t.hash(table, key), table, key)
+	return t.GetHashed(hashOf(table, key), table, key, r)
+}
+
+// GetHashed is Get for a caller that has the record's hash from Hash.In.
+func (t *Table) GetHashed(hash uint64, table, key string, r *Record) bool {
+	_, e := t.find(hash, table, key)
 	if e == nil {
 		return false
 	}
@@ -86,7 +89,7 @@ func (t *Table) Get(table, key string, r *Record) bool {
 // Put stores a copy of r. It returns false if the key is new and the budget has no room, unless force is set.
 // It never stores a key that is longer than MaxKey.
 func (t *Table) Put(r *Record, force bool) bool {
-	hash := t.hash(r.Table, r.Key)
+	hash := hashOf(r.Table, r.Key)
 	_, e := t.find(hash, r.Table, r.Key)
 	if e == nil || !e.fits(r.Data) || t.kinds.name(e.kind()).rule != r.Rule {
 		if !t.admit(r, e != nil, force) {
@@ -142,7 +145,7 @@ func (t *Table) insert(hash uint64, r *Record) {
 
 // Delete forgets the record of a key.
 func (t *Table) Delete(table, key string) {
-	if _, e := t.find(t.hash(table, key), table, key); e != nil {
+	if _, e := t.find(hashOf(table, key), table, key); e != nil {
 		t.remove(e)
 	}
 }
