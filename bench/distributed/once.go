@@ -62,12 +62,12 @@ type store struct {
 type openStore func(ctx context.Context, dir string, batch int, all *cleanup) (*store, error)
 
 func runOnce(ctx context.Context, o report.Options, emit func(report.Sample)) error {
-	users := 1_000_000
+	turns := []struct{ batch, users int }{{100, 1_000_000}, {1, 100_000}}
 	if o.Short {
-		users, o.Rounds = 20_000, 1
+		turns, turns[0].users, o.Rounds = turns[:1], 20_000, 1
 	}
 	for range o.Rounds {
-		for _, c := range []struct{ batch, users int }{{100, users}, {1, users / 10}} {
+		for _, c := range turns {
 			for _, open := range []openStore{threeNodes, threeRedisPorts, oneRedis} {
 				var all cleanup
 				s, err := open(ctx, o.Dir, c.batch, &all)
