@@ -236,13 +236,16 @@ func TestSIGHUPWhileRequestsRun(t *testing.T) {
 	terminate(t, s)
 }
 
+// underNohup is read at the start, because tests that serve within this process change the answer.
+var underNohup = signal.Ignored(syscall.SIGHUP)
+
 // A node without files ends on SIGHUP, so it stops when its terminal closes.
 func TestSIGHUPEndsANodeWithoutFiles(t *testing.T) {
 	besideOthers(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("there is no SIGHUP there")
 	}
-	if signal.Ignored(syscall.SIGHUP) {
+	if underNohup {
 		t.Skip("this test runs under nohup, and so does the node: it goes on, as nohup wants it")
 	}
 	s := startServer(t, "--node", "n1", "--limit", "api=1/h")
