@@ -21,7 +21,7 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 	}
 	return &http.Server{
 		Handler:           handler,
-		ReadHeaderTimeout: 5 * time.Second,
+		ReadHeaderTimeout: 5 * time.Second,  // also for the first request of a new connection
 		ReadTimeout:       15 * time.Second, // 1 MiB at 70 kB/s
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       2 * time.Minute, // longer than the usual 60 s of proxies, so that they close first

@@ -60,7 +60,7 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 		return nil, err
 	}
 	c.web = newWeb(dial)
-	c.web.MaxIdleConnsPerHost, c.web.IdleConnTimeout = 64, 30*time.Second
+	c.web.MaxIdleConnsPerHost, c.web.IdleConnTimeout = 64, 3*time.Second // a node closes an unused connection after 5 s
 	c.disks = disks && c.lab != nil
 	for i := range size + 1 {
 		n := &node{index: i, name: nodeName(i), dir: filepath.Join(dir, nodeName(i)), program: program, place: here}

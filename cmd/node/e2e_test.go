@@ -80,6 +80,10 @@ func buildAndRun(m *testing.M) int {
 	return m.Run()
 }
 
+// spareTime is how long a client keeps an idle connection. A client under load dials connections that it may never use.
+// A node closes those after 5 s, and a request that is sent at that moment would fail.
+const spareTime = 3 * time.Second
+
 // besideOthers lets a test with processes run while others do. Each has ports, networks and files of its own.
 func besideOthers(t *testing.T) {
 	t.Helper()

@@ -88,7 +88,7 @@ func startRig(t *testing.T, n, seeds int, rules []rule, args ...string) *rig {
 	}
 	t.Logf("seed %d (repeat its choices with -fault-seed)", seed)
 	r.rng = mathrand.New(mathrand.NewPCG(seed, 0))
-	transport := &http.Transport{DialContext: r.lab.dial, MaxIdleConnsPerHost: 128}
+	transport := &http.Transport{DialContext: r.lab.dial, MaxIdleConnsPerHost: 128, IdleConnTimeout: spareTime}
 	r.web = &http.Client{Transport: transport}
 	t.Cleanup(transport.CloseIdleConnections)
 

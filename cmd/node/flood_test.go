@@ -41,7 +41,7 @@ type flood struct {
 // run sends requests for a key to all servers, from several workers each with
 // a pause between two, until done says so. All times count from start.
 func (f *flood) run(servers []*server, limit, key string, start time.Time, done func() bool) {
-	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16, IdleConnTimeout: spareTime}}
 	defer client.CloseIdleConnections()
 	f.mu.Lock()
 	f.first, f.sources = time.Since(start), map[string]int{}

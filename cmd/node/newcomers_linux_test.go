@@ -53,7 +53,7 @@ func (a *answers) wantAllAllowed(t *testing.T, who string) {
 // keepAsking asks each server 50 times a second, until stop is called. key names the key of the nth request.
 func keepAsking(t *testing.T, servers []*server, limit string, key func(n int64) string) (a *answers, stop func()) {
 	a = new(answers)
-	web := &http.Client{Transport: &http.Transport{}}
+	web := &http.Client{Transport: &http.Transport{IdleConnTimeout: spareTime}}
 	var ended atomic.Bool
 	var sent atomic.Int64
 	var workers sync.WaitGroup

@@ -55,7 +55,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 			}
 			edge := nodes[1] // does not own the key
 			asked, sent := edge.metric(t, "jatah_asks_total"), edge.metric(t, "jatah_packets_total")
-			client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: flooders}}
+			client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: flooders, IdleConnTimeout: spareTime}}
 			defer client.CloseIdleConnections()
 			var flood sync.WaitGroup
 			var allowed, denied, ahead, late atomic.Int64

@@ -29,9 +29,15 @@ type load struct {
 // job is one request to send.
 type job struct{ node, key int }
 
+// newClient returns a client for all workers. It closes a spare connection before the server does so after 5 s.
+// Otherwise a request that is sent at that moment would fail.
+func newClient() *http.Client {
+	return &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers, IdleConnTimeout: 3 * time.Second}}
+}
+
 // run offers requests until ctx ends and waits for those under way.
 func (l *load) run(ctx context.Context, rng *rand.Rand) {
-	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers}}
+	client := newClient()
 	defer client.CloseIdleConnections()
 	jobs := make(chan job, workers)
 	var running sync.WaitGroup

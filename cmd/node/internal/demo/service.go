@@ -51,7 +51,7 @@ func startService(node int, limit string, log *journal) (*service, error) {
 	s := &service{
 		node: node, limit: limit, log: log, addr: ln.Addr().String(),
 		// There is no timeout, because the demo measures how long decisions take while a node is down.
-		client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers}},
+		client: newClient(),
 	}
 	s.server = &http.Server{Handler: s, ReadHeaderTimeout: 5 * time.Second}
 	go s.server.Serve(ln)
