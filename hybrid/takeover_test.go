@@ -155,3 +155,33 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 		}
 	}
 }
+
+// All nodes flood new keys, while two of five are cut off for about one lease. With fallback wait, their answers leave
+// only after the cut. By then another owner has given the same tokens away, so nobody may spend the credit in them.
+func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
+	for _, seed := range []uint64{8, 121, *firstSeed} { // the first two have such answers
+		w := newWorld(t, seed, 5, testSpec(40, 80).in(Hybrid, FallbackWait), 4).start(5)
+		for _, key := range w.keys {
+			for _, n := range w.nodes {
+				for i := range int64(300) {
+					w.after(i*3*ms+w.uniform(3*ms), func() { n.take(key, 1, func(Decision) {}) })
+				}
+			}
+		}
+		w.sleep(w.uniform(100 * ms))
+		for _, a := range []int{0, 3} {
+			for _, b := range []int{1, 2, 4} {
+				w.cut[[2]int{a, b}], w.cut[[2]int{b, a}] = true, true
+			}
+		}
+		w.sleep(300*ms + w.uniform(400*ms))
+		w.mend()
+		w.sleep(4 * sec)
+		if x := w.excess(); x > 0.5 {
+			t.Errorf("seed %d: an excess of %.1f tokens", seed, x)
+		}
+		for _, key := range w.keys {
+			expect(t, "passed after a rest", []int{w.nodes[0].takes(key, 80)}, 80)
+		}
+	}
+}

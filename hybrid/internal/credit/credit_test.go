@@ -94,6 +94,10 @@ func TestWhatIsLeftOfACreditOfTen(t *testing.T) {
 		"a negative cost":            {func(k *busyKey) { k.Spend(-1) }, 10},
 		"other terms":                {func(k *busyKey) { k.Missed(new(owner.Terms), 1, start) }, 0},
 		"a recall of a former entry": {func(k *busyKey) { k.Return(owner.Recall{ID: k.id + 1}) }, 10},
+		"a late answer after a fresh one": {func(k *busyKey) {
+			k.grant(10, start+5*tick, start+5*tick)
+			k.grant(20, start, start+5*tick)
+		}, 0},
 		"a recall that overtakes its grant": {func(k *busyKey) {
 			k.Return(owner.Recall{ID: k.id, Granted: 20})
 			k.grant(20, start, start)

@@ -154,7 +154,9 @@ func (e *Entry) Apply(t *owner.Terms, r *owner.Request, d *owner.Decision, sent,
 		e.renewedAt = max(e.renewedAt, sent)
 	}
 	more := max(0, d.Granted-e.granted)
-	if d.Recall || e.terms.Load() != t && more > 0 || e.expired(now) || e.Left()+more > owner.MaxCredit {
+	// A late answer may come from a former owner. Newer answers have renewed only the credit that their owner knows.
+	stale := e.terms.Load() != t || e.ends(sent, now)
+	if d.Recall || stale && more > 0 || e.expired(now) || e.Left()+more > owner.MaxCredit {
 		e.giveUp(d.Granted)
 		more = 0
 	}
@@ -174,8 +176,11 @@ func (e *Entry) Apply(t *owner.Terms, r *owner.Request, d *owner.Decision, sent,
 }
 
 // expired says that the credit would end before the next tick. Spend reads no clock, so it must go now.
-func (e *Entry) expired(now int64) bool {
-	return e.dropped.Load() || now+e.cfg.Tick > e.renewedAt+e.cfg.TTL && !e.cfg.Off.Has(safeguard.Expire)
+func (e *Entry) expired(now int64) bool { return e.dropped.Load() || e.ends(e.renewedAt, now) }
+
+// ends is expired for the credit of a request that left at the time sent.
+func (e *Entry) ends(sent, now int64) bool {
+	return now+e.cfg.Tick > sent+e.cfg.TTL && !e.cfg.Off.Has(safeguard.Expire)
 }
 
 // giveUp is drain, also for credit that the owner has granted and that has not arrived.
