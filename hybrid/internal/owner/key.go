@@ -26,6 +26,7 @@ type key struct {
 	permits      permits // in the place of state
 	fullAt       int64   // when the key was last full
 	versions     []version
+	marks        []mark
 	grants       []grant
 	calmUntil    int64 // nobody gets credit before
 	refusedUntil int64 // the key counts as overloaded before
@@ -43,7 +44,7 @@ func (o *Owner) newKey(now int64) *key {
 func (k *key) clear() {
 	k.record.Rule, k.record.Expires, k.changed, k.spent, k.recalls = "", 0, false, 0, nil
 	k.state, k.permits = bucket.State{Updated: k.now, Data: k.state.Data[:0]}, k.permits[:0]
-	k.versions, k.grants = k.versions[:0], k.grants[:0]
+	k.versions, k.marks, k.grants = k.versions[:0], k.marks[:0], k.grants[:0]
 	k.fullAt, k.calmUntil, k.refusedUntil = k.now, 0, 0
 }
 
@@ -56,7 +57,7 @@ func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.Ma
 
 // store writes the key back. It returns false if a new key finds no room.
 func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
-	expires := k.after(reset)
+	expires := max(k.after(reset), k.keepMarks())
 	for i := range k.grants {
 		expires = max(expires, k.grants[i].ends)
 	}
@@ -86,7 +87,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 // encode appends the data of the record: varints, and then the rule's own bytes.
 // Times are counted from Record.Updated, so the bytes mean the same on every node.
 func (k *key) encode(b []byte) []byte {
-	if len(k.grants)+len(k.versions) == 0 && k.fullAt == k.now && k.state.Updated == k.now {
+	if len(k.grants)+len(k.marks)+len(k.versions) == 0 && k.fullAt == k.now && k.state.Updated == k.now {
 		b = append(b, bare)
 	} else {
 		b = k.encodeHead(b)
@@ -106,9 +107,13 @@ func (k *key) encodeHead(b []byte) []byte {
 			b = binary.AppendVarint(b, n)
 		}
 	}
-	put(int64(len(k.grants)*(maxVersions+1)+len(k.versions)), k.fullAt-k.now, k.state.Updated-k.now)
+	counts := (len(k.grants)*(maxMarks+1)+len(k.marks))*(maxVersions+1) + len(k.versions)
+	put(int64(counts), k.fullAt-k.now, k.state.Updated-k.now)
 	for _, v := range k.versions {
 		put(int64(v.tenure), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
+	}
+	for _, m := range k.marks {
+		put(m.at-k.now, m.refilledAt-k.now, m.until-k.now)
 	}
 	if len(k.grants) > 0 {
 		put(max(0, k.calmUntil-k.now), max(0, k.refusedUntil-k.now))
@@ -160,6 +165,10 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 		k.versions = append(k.versions, version{uint32(get()), uint64(get()), get(), at + get(), at + get()})
 	}
 	counts /= maxVersions + 1
+	for range counts % (maxMarks + 1) {
+		k.marks = append(k.marks, mark{at + get(), at + get(), at + get()})
+	}
+	counts /= maxMarks + 1
 	if counts > 0 {
 		k.calmUntil, k.refusedUntil = at+get(), at+get()
 	}

@@ -1,7 +1,8 @@
 // Package owner decides for the keys that this node owns. A node alone, and a node in mode split, run the same code.
 //
 // Owner.Decide reads the key's record, applies the limit's rule, and writes the record back. key.go has the record's
-// bytes. credit.go gives credit and recalls it. permit.go lists permits. merge.go joins the records of two owners.
+// bytes. credit.go gives credit and recalls it. refund.go takes tokens back. permit.go lists permits.
+// merge.go joins the records of two owners.
 // All times are nanoseconds of this node's clock.
 package owner
 
@@ -163,6 +164,7 @@ func (k *key) convert(to *Terms) {
 			k.state = to.Rule.Refund(k.state, k.now, more, bucket.Taken{})
 		}
 	}
+	k.marks = k.marks[:0]
 	k.terms, k.changed, k.record.Updated = to, true, max(k.record.Updated, to.Since)
 	k.recallAll() // the new terms may allow less than nodes hold
 }
@@ -193,7 +195,7 @@ func (k *key) decide(r *Request, d *Decision) {
 	case Refund:
 		k.refund(r.N, r.At, r.Reset)
 	case Reset:
-		k.state.Data, k.changed = k.state.Data[:0], true
+		k.state.Data, k.marks, k.changed = k.state.Data[:0], k.marks[:0], true
 	}
 }
 
@@ -208,17 +210,6 @@ func (k *key) charge(n int64) {
 	}
 	k.state = k.terms.Rule.Charge(k.state, k.now, n)
 	k.spent, k.changed = k.spent+min(n, 1<<53), true
-}
-
-// refund gives back n tokens that were taken at the time at, if that is known.
-func (k *key) refund(n, at int64, reset time.Duration) {
-	var taken bucket.Taken
-	if at != 0 {
-		taken = bucket.Taken{Ago: time.Duration(max(0, k.now-at)), Reset: reset}
-	}
-	before := k.remaining()
-	k.state = k.terms.Rule.Refund(k.state, k.now, n, taken)
-	k.spent, k.changed = k.spent-(k.remaining()-before), true
 }
 
 // chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
