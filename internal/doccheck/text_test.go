@@ -14,7 +14,7 @@ const (
 	maxLine = 120
 	// maxManual bounds the characters of README.md and docs/ without the decision records.
 	// Shorten an old page before you add a new one.
-	maxManual = 150_000
+	maxManual = 138_000
 )
 
 var (
