@@ -25,6 +25,7 @@ func (r *request) ask(now int64, then func(*request)) *Pending {
 	if r.def.Split || e.members.Available(r.to, now) {
 		r.report(now)
 		p := &Pending{request: *r, then: then}
+		p.waited = true
 		if r.Op != owner.Report {
 			p.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
 		}

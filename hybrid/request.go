@@ -28,6 +28,7 @@ type request struct {
 	again     bool          // the key was used in the last second
 	ordered   bool          // it is part of a batch
 	quiet     bool          // nobody waits for the result
+	waited    bool          // it was sent to an owner, and did not get its answer at once
 	underWay  bool          // its time is over, but the owner may still answer
 	returning bool          // it gives credit back, and the owner may be waiting for that
 	owed      bool          // the tokens are a debt

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
 // Spec is the definition of one limit. It is a plain value.
@@ -62,6 +63,27 @@ func (s *Spec) Compile() (*bucket.Rule, error) {
 		return bucket.Compile(*s.Rule)
 	}
 	return bucket.Compile(bucket.Spec{Rates: []bucket.Rate{s.Rate}, Burst: s.Burst})
+}
+
+// StandingCredit returns the tokens of a key that each of so many nodes may spend without asking the key's owner.
+// The tokens are 0 if the burst is too small for the number of nodes. eligible is false if the limit has no standing
+// credit with any burst. Plans are not looked at.
+func (s *Spec) StandingCredit(nodes int) (tokens int64, eligible bool) {
+	rule, err := s.Compile()
+	if err != nil {
+		return 0, false
+	}
+	terms := owner.NewTerms(s.Name, "", rule)
+	s.setStanding(&terms)
+	return terms.Allowance(nodes), terms.Standing
+}
+
+// setStanding says in the terms whether nodes get standing credit, and how much beyond the limit.
+func (s *Spec) setStanding(t *owner.Terms) {
+	t.Standing = s.Mode == Hybrid && s.Fallback != FallbackWait && owner.AllowsStanding(t.Rule)
+	if t.Standing {
+		t.Overshoot = int64(s.Overshoot * float64(s.Burst))
+	}
 }
 
 // maxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.

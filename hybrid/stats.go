@@ -28,6 +28,7 @@ func (c *counts) init() {
 type limitCounts struct {
 	allowed, denied [Sources]atomic.Uint64
 	dryRun, near    atomic.Uint64
+	waited          atomic.Uint64
 	permits         atomic.Int64
 	used, refused   *topk.Recent
 	warned          bool // that a log is too small; only the tick uses it
@@ -63,13 +64,17 @@ func (r *request) count() {
 			d.Err = nil
 		}
 	}
-	switch {
-	case d.Err != nil:
-	case r.Op == owner.Acquire:
-		c.count(r.def, d, r.Key, 1)
-	default:
-		c.count(r.def, d, r.Key, r.N)
+	if d.Err != nil {
+		return
 	}
+	if r.waited {
+		c.waited.Add(1)
+	}
+	tokens := r.N
+	if r.Op == owner.Acquire {
+		tokens = 1
+	}
+	c.count(r.def, d, r.Key, tokens)
 }
 
 func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int64) {
@@ -145,6 +150,7 @@ type LimitStats struct {
 	Allowed, Denied [Sources]uint64
 	DryRun          uint64 // denials that dry run turned into admissions
 	Near            uint64 // of Allowed, those that left less than a fifth of the burst
+	Waited          uint64 // of Allowed and Denied, those that waited for another node
 	Keys            int    // gauge: records that this node owns
 	Merged          uint64 // sliding logs that were full, so that neighbours were merged
 	Permits         int    // gauge: held permits that this node has given
@@ -180,6 +186,7 @@ func (e *Engine) Stats() Stats {
 			x.Allowed[i], x.Denied[i] = l.stats.allowed[i].Load(), l.stats.denied[i].Load()
 			allowed += x.Allowed[i]
 		}
+		x.Waited = l.stats.waited.Load()
 		x.Near = min(l.stats.near.Load(), allowed)
 		s.Limits = append(s.Limits, x)
 	}

@@ -3,6 +3,7 @@ package owner
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/puzpuzpuz/xsync/v4"
 
@@ -19,6 +20,8 @@ type Terms struct {
 	Permits     bool    // the limit counts permits, not tokens
 	Careful     bool    // fallback wait: no answer is better than one that a crash could undo
 	Split       bool    // the rule is a node's own share
+	Standing    bool    // nodes may spend some tokens of each key without asking: see Allowance
+	Overshoot   int64   // tokens of standing credit that the owner does not keep back
 	Since       int64   // when these terms replaced others on this node; 0: they are the first
 	earlier     []Terms // the last changes before these, the oldest first
 }
@@ -49,6 +52,33 @@ func (t *Terms) Share(k, rank int, since int64) Terms {
 		share.earlier = append(share.earlier, t.earlier[i].Share(k, rank, 0))
 	}
 	return share
+}
+
+// longestRefill is the longest time in which a limit with standing credit refills. Longer limits are quotas.
+// People read how much of a quota is left, so its owner decides.
+const longestRefill = 10 * time.Minute
+
+// AllowsStanding says whether a rule can count tokens after nodes have spent them on standing credit.
+func AllowsStanding(rule *bucket.Rule) bool {
+	s := rule.Spec()
+	switch s.Algorithm {
+	case "anchored_window", "burst_average", "concurrency": // they need the exact time of each take
+		return false
+	}
+	queues := s.Queue > 0 || s.MaxWait > 0
+	return !queues && !rule.DenyAll() && rule.Memory() <= longestRefill
+}
+
+// reserve is the part of each key that the owner keeps back for the standing credit of other nodes.
+func (t *Terms) reserve() int64 { return t.Rule.Limit() / 2 }
+
+// Allowance is the standing credit of one node in a cluster of so many nodes. The node may have spent that many tokens
+// of a key which the owner has not confirmed.
+func (t *Terms) Allowance(nodes int) int64 {
+	if !t.Standing || nodes < 2 {
+		return 0
+	}
+	return min((t.reserve()+t.Overshoot)/int64(nodes-1), t.Rule.Limit(), MaxCredit)
 }
 
 // Confirmed says that answers wait until the backup has the record.
