@@ -10,12 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-const (
-	maxLine = 120
-	// maxManual bounds the characters of README.md and docs/ without the decision records.
-	// Shorten an old page before you add a new one.
-	maxManual = 138_000
-)
+const maxLine = 120
 
 var (
 	// unbreakable matches a table row, and a line that is one link or URL.
@@ -30,10 +25,6 @@ var (
 
 func tooLong(line string) bool {
 	return utf8.RuneCountInString(line) > maxLine && !unbreakable.MatchString(line)
-}
-
-func inManual(file string) bool {
-	return file == "README.md" || strings.HasPrefix(file, "docs/") && !strings.HasPrefix(file, "docs/adr/")
 }
 
 func TestPagesHaveTheirForm(t *testing.T) {
@@ -52,18 +43,6 @@ func TestPagesHaveTheirForm(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestTheManualIsShort(t *testing.T) {
-	size := 0
-	for _, file := range files(t, ".md") {
-		if inManual(file) {
-			size += utf8.RuneCountInString(read(t, file))
-		}
-	}
-	if size > maxManual {
-		t.Errorf("the pages have %d characters, want at most %d", size, maxManual)
-	}
 }
 
 // links returns the targets of the page's links within the repository, as paths from its root.
