@@ -20,21 +20,26 @@ type Decision struct {
 	Source Source
 	// Mode is the mode of the limit.
 	Mode Mode
-	// Remaining is the number of whole tokens that the key has left, as far as this node knows.
+	// Remaining is the number of whole tokens that the key has left, as far as this node knows. On credit it is an
+	// estimate. On standing credit the node subtracts its own uses from the last balance that it heard, or from the
+	// burst, so the estimate may be too high. Remaining is the owner's number once the node learns that less than
+	// half of the burst is left. Mode Strict and a node alone are always exact.
 	Remaining int64
 	// RetryAfter is the shortest wait after which a denied request can pass. It is Never if the cost is above the
 	// burst, or the rate is 0. It is 0 with an Err that waiting does not cure, so check Err before you retry.
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, if no more requests come.
 	ResetAfter time.Duration
-	// MaxExcess is the number of tokens that Limit.Overshoot may add to the limit. If a fallback has decided, the
-	// number includes the tokens that the fallback may add.
+	// MaxExcess is the number of tokens that Limit.Overshoot may add to the limit, at all nodes together. Overshoot
+	// adds none to a limit without standing credit. If a fallback has decided, the number includes the tokens that
+	// the fallback may add.
 	MaxExcess int64
 	// Delay is how long an allowed request must wait for its turn. Only a LeakyBucket with a queue sets it.
 	Delay time.Duration
 	// Err says why the request could not be decided.
 	Err error
-	// AsOf is when the key's owner last sent the balance, in Unix nanoseconds. It is 0 if the balance is current.
+	// AsOf is the time of the balance that Remaining counts from, in Unix nanoseconds. It is 0 if the balance is
+	// current. It is never 0 if Remaining is an estimate on standing credit.
 	AsOf int64
 }
 
@@ -89,7 +94,7 @@ type Source = hybrid.Source
 
 // The sources of a decision.
 const (
-	SourceLocal = hybrid.SourceLocal // this node decided in its own memory
+	SourceLocal = hybrid.SourceLocal // this node decided in its memory; in mode Hybrid also as the key's owner
 	SourceOwner = hybrid.SourceOwner // the key's owner decided this request
 	SourceShare = hybrid.SourceShare // the owner is silent, and FallbackShare decided
 	SourceDeny  = hybrid.SourceDeny  // the owner is silent, and FallbackDeny or FallbackWait refused
@@ -125,6 +130,7 @@ func resultOf(all hybrid.AllDecision) Result {
 }
 
 // State describes one key. [Limiter.Peek] returns it. Amounts are in tokens.
+// The amounts may lack what other nodes have spent on standing credit in the last 0.1 s (Config.SyncInterval).
 type State struct {
 	Limit, Key  string
 	Plan        string        // the key's plan; "": the amounts of the limit, or of an override
@@ -133,10 +139,10 @@ type State struct {
 	Source      Source        // where these numbers come from
 	Balance     float64       // tokens at the owner; a negative balance is a debt
 	Burst       int64         // tokens of a full key
-	Outstanding int64         // credit that all nodes hold
+	Outstanding int64         // granted credit that all nodes hold
 	Held        int64         // permits in use, for a Concurrency limit
-	Credit      int64         // credit that this node holds
-	Remaining   int64         // whole tokens at the owner plus all credit; at least 0
+	Credit      int64         // granted credit that this node holds
+	Remaining   int64         // whole tokens at the owner plus all granted credit; at least 0
 	RetryAfter  time.Duration // the wait for one token
 	ResetAfter  time.Duration // the time until the key is full again
 	Age         time.Duration // the time since this node last heard the balance

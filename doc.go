@@ -22,8 +22,15 @@
 // Burst tokens, and gains tokens at the Rate until it is full again. Each request has a cost in tokens.
 //
 // A [Node] is your process's member of the cluster. Each key has one node as its owner, and another as its backup.
-// The owner hands out tokens of a busy key as credit, and nodes spend that credit from memory.
 // If the owner does not answer, the limit's [Fallback] decides.
+//
+// Standing credit is a few tokens of each key that a node may spend without asking. The node reports its uses to the
+// owner every 100 ms. A key with less than half of its burst left is near its limit, and then the node asks the owner.
+// The owner grants credit for a busy key that standing credit cannot serve.
+//
+// Buckets and windows in mode [Hybrid] get standing credit if they refill completely within ten minutes.
+// Queues, [AnchoredWindow], [BurstAverage], [Concurrency] and limits with [FallbackWait] get none.
+// On credit, Decision.Remaining is an estimate. See docs/reference/configuration.md#standing-credit.
 //
 // # What to call
 //
@@ -45,5 +52,5 @@
 //   - With an algorithm other than the token bucket, the cluster allows at most as much as one node would.
 //     For windows, that holds in each window.
 //   - Take waits for an owner no longer than Config.AskTimeout, except in the cases listed there.
-//   - A single node counts in integers, without drift. It may deny a busy key up to Burst/256 tokens early.
+//   - A single node counts in integers, without drift. Its decisions are exact.
 package jatah

@@ -46,8 +46,8 @@ type Mode = hybrid.Mode
 
 // The modes of a limit.
 const (
-	Hybrid = hybrid.Hybrid // the key's owner hands out tokens, and nodes spend them from memory; the default
-	Strict = hybrid.Strict // the key's owner decides each request
+	Hybrid = hybrid.Hybrid // a node decides on credit if it can, and otherwise asks the key's owner; the default
+	Strict = hybrid.Strict // the key's owner decides each request, so Decision.Remaining is exact
 	Split  = hybrid.Split  // each of N nodes has 1/N of the limit, and asks nobody
 )
 
@@ -93,7 +93,9 @@ type Limit struct {
 	Algorithm string
 	// Mode says which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
 	Mode Mode
-	// Overshoot is the part of Burst, 0 to 1, that the cluster may allow in addition. It saves waits for the owner.
+	// Overshoot adds this part of Burst, 0 to 1, to the standing credit of all nodes together. It saves waits if Burst
+	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them.
+	// Overshoot has no effect on a limit that cannot get standing credit: see the package's documentation.
 	Overshoot float64
 	// Fallback says how to decide while the key's owner is silent. Default FallbackShare.
 	Fallback Fallback

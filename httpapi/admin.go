@@ -61,7 +61,7 @@ type peekBody struct {
 	Burst        int64   `json:"burst"`
 	Remaining    int64   `json:"remaining"`
 	Balance      float64 `json:"balance"`        // tokens at the owner; negative: debt
-	Outstanding  int64   `json:"outstanding"`    // tokens out as credit
+	Outstanding  int64   `json:"outstanding"`    // tokens out as granted credit
 	Credit       int64   `json:"credit"`         // of these, with this node
 	Held         *int64  `json:"held,omitempty"` // permits, where the limit counts them
 	RetryAfterMS *int64  `json:"retry_after_ms"`

@@ -1,4 +1,4 @@
-# This file puts a node into each pod of an application, at 127.0.0.1:8080. Busy keys are then decided within the pod.
+# This file puts a node into each pod of an application, at 127.0.0.1:8080. Most decisions then stay within the pod.
 # A Go application can embed the node instead, and needs no second container.
 #
 # Pods of a Deployment have random names. Those that stop in good order hand their keys over. If one is killed without

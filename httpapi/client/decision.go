@@ -18,7 +18,9 @@ type Decision struct {
 	Plan    string // the plan that applied; "" for the amounts of the limit or an override
 	Cost    int64  // tokens, even if the request named a route
 
-	Remaining int64 // whole tokens left
+	// Remaining is the number of whole tokens left. In a cluster in mode hybrid it is an estimate. The estimate may be
+	// too high until the node learns that less than half of the burst is left.
+	Remaining int64
 	// RetryAfter is the time until the same request would pass. It is 0 if allowed, and Never if waiting does not help.
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, or Never.

@@ -135,7 +135,7 @@ func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, 
 
 var errQueue = errors.New("client: the wait in the queue is too long")
 
-// State is the owner's view of a key.
+// State is the owner's view of a key. It may lack other nodes' uses of the last 0.1 s.
 type State struct {
 	Limit string
 	Key   Key
@@ -146,7 +146,7 @@ type State struct {
 	Burst       int64
 	Remaining   int64   // tokens that all nodes together may still admit at once
 	Balance     float64 // tokens at the owner; negative when in debt
-	Outstanding int64   // credit, which nodes spend without asking
+	Outstanding int64   // granted credit, which nodes spend without asking
 	Credit      int64   // the part of Outstanding at the node that was asked
 	Held        int64   // permits in use, for a concurrency limit
 
