@@ -58,6 +58,14 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	return x, err
 }
 
+// inlineSpecs lists the limits that recent requests have defined, in no order.
+func (n *Node) inlineSpecs() (specs []hybrid.Spec) {
+	for _, l := range n.core.Engine.InlineHandles() {
+		specs = append(specs, l.(*Limiter).limit.Spec())
+	}
+	return specs
+}
+
 // parseLimit reads a definition. The name of the result is the canonical spelling.
 func parseLimit(text string) (l Limit, s hybrid.Spec, err error) {
 	bad := func(field, problem string) {

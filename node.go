@@ -118,7 +118,7 @@ func newNode(cfg Config) *Node {
 	n.core = &core.Node{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
 		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
-		Ready: n.Ready, Limits: n.limitsByName, Published: n.isPublished,
+		Ready: n.Ready, Limits: n.limitsByName, InlineSpecs: n.inlineSpecs, Published: n.isPublished,
 	}
 	n.core.Topics = askall.New(cfg.Node, n.core.Leaving.Load)
 	n.inspect, n.watch = inspect.New(n.core)

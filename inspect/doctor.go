@@ -60,7 +60,11 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	}
 	wg.Wait()
 	w := review{asker: n.core.Name, info: n.Info(), expect: n.core.Expect,
+		specs: append(n.core.Engine.Specs(), n.core.InlineSpecs()...), waited: map[string]uint64{},
 		reports: map[string]*checkup{}, missing: map[string]error{}}
+	for _, l := range n.core.Engine.Stats().Limits {
+		w.waited[l.Name] = l.Waited
+	}
 	d := Diagnosis{Node: n.core.Name}
 	for i, r := range replies {
 		if r.Err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/askall"
 )
 
@@ -15,7 +16,9 @@ import (
 type review struct {
 	asker   string
 	info    Info
-	expect  int // the asker's Config.Expect
+	expect  int               // the asker's Config.Expect
+	specs   []hybrid.Spec     // the asker's limits
+	waited  map[string]uint64 // by limit, the asker's decisions that waited
 	reports map[string]*checkup
 	missing map[string]error
 
@@ -48,6 +51,7 @@ func (w *review) findings() []Finding {
 		}
 	}
 	w.checkLimits()
+	w.checkBursts()
 	w.checkSettings()
 	w.checkVersions()
 	w.checkRedis()

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -83,6 +84,27 @@ func TestDoctorOfAWholeCluster(t *testing.T) {
 		if want := []string{"n1", "n2", "n3", "n4"}; d.Node != "n3" || !slices.Equal(d.Answered, want) ||
 			d.Missing != nil {
 			t.Errorf("%+v", d)
+		}
+	})
+}
+
+func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
+	login := jatah.Limit{Name: "login", Rate: jatah.PerMinute(5),
+		Plans: map[string]jatah.Plan{"staff": {Rate: jatah.PerMinute(6)}, "guest": {Rate: jatah.PerMinute(1)}}}
+	inBubble(t, 1, login, 1, func(b *bubble) {
+		b.start(4)
+		inline, err := b.hosts[0].node().Resolve("100/min,burst=4")
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		d := b.hosts[0].doctor()
+		runtime.KeepAlive(inline)
+		b.found(d,
+			[2]string{"burst", "The limit 100/min,burst=4 has a burst of 4, which is too small for 4 nodes."},
+			[2]string{"burst", "Raise burst to 6. Or set overshoot to 0.2: a key may then exceed the limit"},
+			[2]string{"burst", "The plan guest of the limit login"})
+		if slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool { return !f.Note }) {
+			b.t.Errorf("a healthy cluster has a problem: %+v", d.Findings)
 		}
 	})
 }

@@ -30,9 +30,10 @@ type Node struct {
 
 	RedisStats atomic.Value // a func() inspect.RedisStats, which redisapi.New stores
 
-	Ready     func() error            // jatah.Node.Ready
-	Limits    func() map[string]any   // each jatah.Limit by name
-	Published func(limit string) bool // whether the definition in use was published
+	Ready       func() error            // jatah.Node.Ready
+	Limits      func() map[string]any   // each jatah.Limit by name
+	InlineSpecs func() []hybrid.Spec    // the limits that recent requests have defined
+	Published   func(limit string) bool // whether the definition in use was published
 }
 
 // Settled reports whether the node is ready, or has been ready before.

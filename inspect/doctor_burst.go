@@ -1,0 +1,165 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// smallBurst is a limit, or one of its plans, whose burst is too small to give each node standing credit.
+type smallBurst struct {
+	spec hybrid.Spec // with the amounts of the plan
+	plan string      // "": the limit's own amounts
+}
+
+// checkBursts looks for bursts that are too small for the number of nodes. It reads the asker's definitions.
+// The findings are notes, because such a limit still holds, and a limit for logins is small on purpose.
+func (w *review) checkBursts() {
+	nodes := w.info.K
+	if nodes < 2 {
+		return
+	}
+	var all []smallBurst
+	for _, s := range w.specs {
+		all = append(all, smallBursts(s, nodes)...)
+	}
+	slices.SortStableFunc(all, func(a, b smallBurst) int {
+		mostWaits := cmp.Compare(w.waited[b.spec.Name], w.waited[a.spec.Name])
+		return cmp.Or(mostWaits, cmp.Compare(a.spec.Name, b.spec.Name))
+	})
+	listed := all
+	if len(all) > mostFindings {
+		listed = all[:mostFindings-1] // The last finding counts the others.
+	}
+	for _, b := range listed {
+		w.note("burst", nil, b.problem(nodes), b.advice(nodes))
+	}
+	if more := len(all) - len(listed); more > 0 {
+		w.note("burst", nil, fmt.Sprintf("%d more limits and plans have too small a burst for %d nodes.", more, nodes),
+			"The dashboard and jatah_decisions_waited_total show which limits wait most.")
+	}
+}
+
+// smallBursts checks the limit's own amounts, and then its plans by name.
+func smallBursts(limit hybrid.Spec, nodes int) (found []smallBurst) {
+	check := func(s hybrid.Spec, plan string) {
+		if tokens, eligible := s.StandingCredit(nodes); eligible && tokens == 0 {
+			found = append(found, smallBurst{s, plan})
+		}
+	}
+	check(limit, "")
+	for _, plan := range slices.Sorted(maps.Keys(limit.Plans)) {
+		s, amounts := limit, limit.Plans[plan]
+		s.Rate, s.Burst, s.Rule = amounts.Rate, amounts.Burst, amounts.Rule
+		check(s, plan)
+	}
+	return found
+}
+
+func (b *smallBurst) problem(nodes int) string {
+	subject := "The limit " + b.spec.Name
+	if strings.Contains(b.plan, ":") { // see hybrid.Override.Own
+		subject = fmt.Sprintf("The override %.80q of the limit %s", b.plan, b.spec.Name)
+	} else if b.plan != "" {
+		subject = fmt.Sprintf("The plan %s of the limit %s", b.plan, b.spec.Name)
+	}
+	return fmt.Sprintf("%s has a burst of %d, which is too small for %d nodes. "+
+		"The nodes get no standing credit, so most decisions wait for the key's owner.", subject, b.spec.Burst, nodes)
+}
+
+// advice names the least settings that give each node one token of standing credit.
+func (b *smallBurst) advice(nodes int) string {
+	burst, burstHelps := leastBurst(b.spec, nodes)
+	overshoot, overshootHelps := leastOvershoot(b.spec, nodes)
+	raise := fmt.Sprintf("Raise %s to %d.", burstSetting(&b.spec), burst)
+	exceed := fmt.Sprintf("overshoot to %g: a key may then exceed the limit by %s, which the refill pays back.",
+		overshoot, tokensText(int64(overshoot*float64(b.spec.Burst))))
+	const ignore = " Change nothing if the limit is small on purpose, as for logins."
+	switch {
+	case burstHelps && overshootHelps:
+		return raise + " Or set " + exceed + ignore
+	case burstHelps:
+		return raise + " No overshoot is enough." + ignore
+	case overshootHelps:
+		return "Set " + exceed + ignore
+	}
+	return fmt.Sprintf("No overshoot is enough. The limit needs a burst of %d, "+
+		"and a rate that refills this burst within ten minutes.", burst) + ignore
+}
+
+func hasStandingCredit(s hybrid.Spec, nodes int) bool {
+	tokens, _ := s.StandingCredit(nodes)
+	return tokens > 0
+}
+
+// leastOvershoot returns the least overshoot, in hundredths, that gives standing credit.
+func leastOvershoot(s hybrid.Spec, nodes int) (overshoot float64, helps bool) {
+	for hundredths := 1; hundredths <= 100; hundredths++ {
+		s.Overshoot = float64(hundredths) / 100
+		if hasStandingCredit(s, nodes) {
+			return s.Overshoot, true
+		}
+	}
+	return 0, false
+}
+
+// leastBurst returns the least burst that gives standing credit. If a larger burst refills too slowly, helps is false,
+// and the burst is one that is enough at a higher rate.
+func leastBurst(s hybrid.Spec, nodes int) (burst int64, helps bool) {
+	enough := 2 * int64(nodes-1) // Half of this burst has a token for each node but the owner.
+	for burst = s.Burst + 1; burst <= enough; burst++ {
+		if hasStandingCredit(withBurst(s, burst), nodes) {
+			return burst, true
+		}
+	}
+	return enough, false
+}
+
+// withBurst returns the definition after the change that burstSetting names.
+func withBurst(s hybrid.Spec, burst int64) hybrid.Spec {
+	s.Burst = burst
+	if s.Rule == nil {
+		return s
+	}
+	rule := *s.Rule
+	rule.Rates = slices.Clone(rule.Rates)
+	for i, rate := range rule.Rates {
+		if i == 0 && isBucket(&s) {
+			rule.Burst = max(burst, cmp.Or(rule.Burst, rate.Count))
+		} else {
+			rule.Rates[i].Count = max(burst, rate.Count)
+		}
+	}
+	s.Rule = &rule
+	return s
+}
+
+// burstSetting names what sets the burst. Only the first rate of a bucket has the setting burst.
+// The burst of each other rate is its count.
+func burstSetting(s *hybrid.Spec) string {
+	severalRates := s.Rule != nil && len(s.Rule.Rates) > 1
+	switch {
+	case isBucket(s) && severalRates:
+		return "burst, and the count of each further rate, at least"
+	case isBucket(s):
+		return "burst"
+	case severalRates:
+		return "the count of each rate at least"
+	}
+	return "the count of the rate"
+}
+
+func isBucket(s *hybrid.Spec) bool {
+	return s.Rule == nil || s.Rule.Algorithm == "token_bucket" || s.Rule.Algorithm == "leaky_bucket"
+}
+
+func tokensText(n int64) string {
+	if n == 1 {
+		return "1 token"
+	}
+	return fmt.Sprintf("%d tokens", n)
+}

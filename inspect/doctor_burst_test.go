@@ -1,0 +1,118 @@
+package inspect
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+func perMinute(count, burst int64) hybrid.Spec {
+	return hybrid.Spec{Name: "api", Rate: bucket.Per(count, time.Minute), Burst: burst}
+}
+
+// withRule returns a limit whose smallest count is 10.
+func withRule(algorithm string, more ...bucket.Rate) hybrid.Spec {
+	s := perMinute(10, 10)
+	s.Rule = &bucket.Spec{Algorithm: algorithm, Rates: append([]bucket.Rate{s.Rate}, more...)}
+	return s
+}
+
+func burstFindings(nodes int, waited map[string]uint64, specs ...hybrid.Spec) []Finding {
+	w := review{info: Info{K: nodes}, specs: specs, waited: waited}
+	w.checkBursts()
+	return ordered(w.out)
+}
+
+func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
+	strict := perMinute(5, 5)
+	strict.Mode = hybrid.Strict
+	careful := perMinute(5, 5)
+	careful.Fallback = hybrid.FallbackWait
+	overshoots := perMinute(100, 10)
+	overshoots.Overshoot = 0.25
+	plans, override := perMinute(100, 100), perMinute(100, 100)
+	small := hybrid.Amounts{Rate: bucket.Per(10, time.Minute), Burst: 10}
+	plans.Plans = map[string]hybrid.Amounts{"free": small, "pro": {Rate: plans.Rate, Burst: 500}}
+	override.Plans = map[string]hybrid.Amounts{hybrid.Override{Key: "ada"}.Own(): small}
+	for _, c := range []struct {
+		name  string
+		nodes int
+		spec  hybrid.Spec
+		want  string // "": nothing is found
+	}{
+		{"alone", 1, perMinute(1, 1), ""},
+		{"just enough", 10, perMinute(100, 18), ""},
+		{"strict", 10, strict, ""},
+		{"fallback wait", 10, careful, ""},
+		{"quota", 10, hybrid.Spec{Name: "api", Rate: bucket.Per(5, time.Hour), Burst: 5}, ""},
+		{"one too few", 10, perMinute(100, 17), "The limit api has a burst of 17, which is too small for 10 nodes."},
+		{"both help", 30, perMinute(100, 50),
+			"Raise burst to 58. Or set overshoot to 0.08: a key may then exceed the limit by 4 tokens,"},
+		{"logins", 10, perMinute(5, 5), "Raise burst to 18. No overshoot is enough. Change nothing if"},
+		{"slow refill", 10, perMinute(1, 8), "owner. Set overshoot to 0.63: a key may then exceed the limit by 5"},
+		{"nothing helps", 10, perMinute(1, 2), "needs a burst of 18, and a rate that refills"},
+		{"has overshoot", 10, overshoots, "Raise burst to 12. Or set overshoot to 0.4:"},
+		{"window", 10, withRule("sliding_window"), "Raise the count of the rate to 18."},
+		{"leaky bucket", 10, withRule("leaky_bucket"), "Raise burst to 18."},
+		{"two rates", 10, withRule("token_bucket", bucket.Per(12, 2*time.Minute)),
+			"Raise burst, and the count of each further rate, at least to 18."},
+		{"plan", 10, plans, "The plan free of the limit api has a burst of 10"},
+		{"override", 10, override, `The override "key:ada" of the limit api has a burst of 10`},
+	} {
+		if err := c.spec.Validate(); err != nil {
+			t.Fatalf("%s: %v", c.name, err)
+		}
+		got := burstFindings(c.nodes, nil, c.spec)
+		if c.want == "" {
+			if len(got) > 0 {
+				t.Errorf("%s: %+v", c.name, got)
+			}
+			continue
+		}
+		if len(got) != 1 || !got[0].Note || !strings.Contains(got[0].Problem+" "+got[0].Advice, c.want) {
+			t.Errorf("%s: %+v; want a note with %q", c.name, got, c.want)
+		}
+	}
+}
+
+// The advice agrees with the formula of docs/reference/configuration.md#standing-credit.
+func TestTheAdvisedSettingsAreTheLeastThatHelp(t *testing.T) {
+	for nodes := 2; nodes <= 40; nodes++ {
+		others := int64(nodes - 1)
+		for b := int64(1); b < 2*others; b++ {
+			s := perMinute(100, b)
+			if burst, helps := leastBurst(s, nodes); !helps || burst != 2*others {
+				t.Fatalf("%d nodes, burst %d: advised is a burst of %d (%v)", nodes, b, burst, helps)
+			}
+			missing := others - b/2
+			overshoot, helps := leastOvershoot(s, nodes)
+			excess := int64(overshoot * float64(b))
+			if helps != (missing <= b) {
+				t.Fatalf("%d nodes, burst %d: overshoot helps: %v", nodes, b, helps)
+			}
+			if helps && excess != missing {
+				t.Fatalf("%d nodes, burst %d: overshoot %v adds %d, want %d", nodes, b, overshoot, excess, missing)
+			}
+		}
+	}
+}
+
+func TestOfManySmallBurstsThoseThatWaitMostAreListed(t *testing.T) {
+	specs := make([]hybrid.Spec, 5000)
+	for i := range specs {
+		specs[i] = perMinute(5, 5)
+		specs[i].Name = fmt.Sprint("l", i)
+	}
+	got := burstFindings(10, map[string]uint64{"l4321": 7}, specs...)
+	if len(got) != mostFindings {
+		t.Fatalf("%d findings", len(got))
+	}
+	first, last := got[0].Problem, got[mostFindings-1].Problem
+	if !strings.Contains(first, "l4321") || !strings.HasPrefix(last, "4991 more") {
+		t.Errorf("the first is %q, and the last is %q", first, last)
+	}
+}
