@@ -54,6 +54,7 @@ type LimitStats struct {
 	Decisions []DecisionCount // every combination that occurred
 	DryRun    uint64          // denials that dry run turned into admissions
 	Near      uint64          // allowed requests that left less than a fifth of the burst
+	Waited    uint64          // of Decisions, those that waited for another node
 	Keys      int             // gauge: records that this node owns
 	Merged    uint64          // times that a full sliding log merged entries: see Limit.MaxLog
 	Permits   int             // gauge: held permits that this node has given
@@ -90,8 +91,8 @@ func (n *Node) Stats() Stats {
 		LeaseLapses: h.LeaseLapses, Undecided: h.Undecided,
 		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent}}
 	for _, l := range h.Limits {
-		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.Near, Keys: l.Keys, Merged: l.Merged,
-			Permits: l.Permits}
+		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.Near, Waited: l.Waited, Keys: l.Keys,
+			Merged: l.Merged, Permits: l.Permits}
 		for src := range hybrid.Sources {
 			for _, d := range []DecisionCount{{true, hybrid.Source(src), l.Allowed[src]},
 				{false, hybrid.Source(src), l.Denied[src]}} {

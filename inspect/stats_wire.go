@@ -42,10 +42,11 @@ type wireLimit struct {
 	Keys   uint64
 	Merged uint64
 	Held   uint64
+	Waited uint64
 }
 
 // size returns an upper bound of the encoded size, in bytes.
-func (l *wireLimit) size() int { return len(l.Name) + 2 + 9*(len(l.Counts)+6) }
+func (l *wireLimit) size() int { return len(l.Name) + 2 + 9*(len(l.Counts)+7) }
 
 type wireAsk struct {
 	Sent, Resent, TimedOut, InFlight, Sum uint64
@@ -84,7 +85,7 @@ func wireOf(n *NodeStats) statsAnswer {
 	}
 	for _, l := range s.Limits {
 		w := wireLimit{Name: l.Name, Mode: int(l.Mode), Counts: make([]uint64, 2*hybrid.Sources), DryRun: l.DryRun,
-			Keys: uint64(max(0, l.Keys)), Merged: l.Merged, Held: uint64(max(0, l.Permits))}
+			Keys: uint64(max(0, l.Keys)), Merged: l.Merged, Held: uint64(max(0, l.Permits)), Waited: l.Waited}
 		for _, d := range l.Decisions {
 			i := 2 * int(d.Source)
 			if !d.Allowed {
@@ -100,7 +101,7 @@ func wireOf(n *NodeStats) statsAnswer {
 // valid reports whether all numbers are in range.
 func (a *statsAnswer) valid() bool {
 	for _, l := range a.Limits {
-		if !counted(l.Counts...) || !counted(uint64(l.Mode), l.DryRun, l.Keys, l.Merged, l.Held) {
+		if !counted(l.Counts...) || !counted(uint64(l.Mode), l.DryRun, l.Keys, l.Merged, l.Held, l.Waited) {
 			return false
 		}
 	}
@@ -162,7 +163,7 @@ func (n *NodeStats) readLimits(limits []wireLimit) error {
 		if l.Name == "" || len(l.Name) > maxEventWord || i > 0 && l.Name == limits[i-1].Name {
 			return fmt.Errorf("%w: %w: limit %.80q", askall.ErrAnswer, errStats, l.Name)
 		}
-		x := LimitStats{Name: l.Name, Mode: hybrid.Mode(l.Mode), DryRun: l.DryRun,
+		x := LimitStats{Name: l.Name, Mode: hybrid.Mode(l.Mode), DryRun: l.DryRun, Waited: l.Waited,
 			Keys: int(min(l.Keys, math.MaxInt32)), Merged: l.Merged, Permits: int(min(l.Held, math.MaxInt32))}
 		for j, c := range l.Counts {
 			if c > 0 && j < 2*int(hybrid.Sources) { // skip the sources of later versions

@@ -23,7 +23,7 @@ func someStats() NodeStats {
 		Limits: []LimitStats{
 			{Name: "api", Mode: hybrid.Strict,
 				Decisions: []DecisionCount{{true, hybrid.SourceLocal, 7}, {false, hybrid.SourceLocal, 8},
-					{true, hybrid.SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4},
+					{true, hybrid.SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
 			{Name: "idle"},
 		},
 		Ask: AskStats{Sent: 1, Resent: 2, TimedOut: 3, Silent: 27, Canceled: 28, InFlight: 4,
@@ -82,6 +82,7 @@ func TestStatsThatCannotBe(t *testing.T) {
 		"long name":     func(a *statsAnswer) { a.Limits[0].Name = strings.Repeat("x", maxEventWord+1) },
 		"negative":      func(a *statsAnswer) { a.K = -1 },
 		"much":          func(a *statsAnswer) { a.Limits[0].Counts[0] = 1 << 60 },
+		"many waits":    func(a *statsAnswer) { a.Limits[0].Waited = 1 << 60 },
 		"many counters": func(a *statsAnswer) { a.Gauges = make([]uint64, mostLists+1) },
 		"bounds":        func(a *statsAnswer) { a.Ask.Bounds = []uint64{20, 10} },
 		"no bounds":     func(a *statsAnswer) { a.Ask.Bounds = nil },

@@ -50,6 +50,28 @@ func TestClusterStatsAlone(t *testing.T) {
 	}
 }
 
+// In mode strict, a decision waits at every node but the key's owner. In mode split, no decision waits.
+func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
+	for mode, want := range map[jatah.Mode]uint64{jatah.Strict: 2 * 5, jatah.Split: 0} {
+		inBubble(t, 72, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: mode}, 0, func(b *bubble) {
+			b.start(3)
+			for _, h := range b.hosts {
+				for range 5 {
+					h.life.Load().lim.Take(b.t.Context(), "ada", 1)
+				}
+			}
+			c, err := b.hosts[0].node().Inspect().ClusterStats(b.t.Context())
+			var waited uint64
+			for _, n := range c.Nodes {
+				waited += n.Stats.Limits[0].Waited
+			}
+			if err != nil || waited != want {
+				b.t.Errorf("%v: %d decisions waited, want %d (%v)", mode, waited, want, err)
+			}
+		})
+	}
+}
+
 // Every node gets the counters of all members, names the silent ones, and has events for joins and departures.
 func TestClusterStatsOfACluster(t *testing.T) {
 	inBubble(t, 71, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 20}, 0, func(b *bubble) {
