@@ -45,6 +45,7 @@ type use struct {
 	now     rate // in the last sample
 	smooth  rate
 	dry     float64 // requests per second that only a dry run allowed
+	waited  float64 // decisions per second that waited for another node
 	sources map[jatah.Source]*rate
 	allowed uint64 // since the nodes started
 	refused uint64
@@ -209,6 +210,9 @@ func (u *use) add(l, before *inspect.LimitStats, known bool, perSecond func(now,
 			sum.refused += r
 		}
 	}
+	if known {
+		u.waited += perSecond(l.Waited, before.Waited)
+	}
 	// The counters list a dry run's denials as refused, but these requests passed.
 	let := min(l.DryRun, u.refused)
 	u.allowed += let
@@ -246,11 +250,21 @@ func (u *use) blend(before *use) {
 	}
 	u.smooth = rate{smooth(before.smooth.allowed, u.now.allowed), smooth(before.smooth.refused, u.now.refused)}
 	u.dry = smooth(before.dry, u.dry)
+	u.waited = smooth(before.waited, u.waited)
 	for src, r := range u.sources {
 		if b := before.sources[src]; b != nil {
 			*r = rate{smooth(b.allowed, r.allowed), smooth(b.refused, r.refused)}
 		}
 	}
+}
+
+// partWaited returns the part of the recent decisions that waited for another node, from 0 to 1.
+func (u *use) partWaited() float64 {
+	all := u.smooth.allowed + u.smooth.refused
+	if all == 0 {
+		return 0
+	}
+	return min(1, u.waited/all) // A node does not read its counters at one instant.
 }
 
 // latencies adds the asks that a node made since before. Nodes with other bounds than the first are left out.

@@ -79,6 +79,33 @@ func TestADryRunRefusesNobody(t *testing.T) {
 	}
 }
 
+// The part that waited is of the recent decisions of all nodes, and not of those since the start.
+func TestThePartThatWaited(t *testing.T) {
+	f, now := newFeed(), time.Unix(1e9, 0)
+	node := func(name string, allowed, refused, waited uint64) inspect.NodeStats {
+		s := nodeStats(name, "api", allowed, refused)
+		s.Stats.Limits[0].Waited = waited
+		return s
+	}
+	for _, step := range []struct {
+		name   string
+		n1, n2 inspect.NodeStats
+		want   float64
+	}{
+		{"first sample", node("n1", 1000, 0, 900), node("n2", 0, 0, 0), 0},
+		{"25 of 100", node("n1", 1040, 10, 920), node("n2", 50, 0, 5), 0.25},
+		{"none of 100, smoothed", node("n1", 1090, 10, 920), node("n2", 100, 0, 5), 0.15},
+		{"n1 has restarted", node("n1", 7, 0, 7), node("n2", 200, 0, 5), 0.09},
+		{"counters out of step", node("n1", 7, 0, 7), node("n2", 200, 0, 500), 1},
+	} {
+		now = now.Add(time.Second)
+		f.take(now, []inspect.NodeStats{step.n1, step.n2})
+		if got := f.rates["api"].partWaited(); !near(got, step.want) {
+			t.Errorf("%s: the part is %v, want %v", step.name, got, step.want)
+		}
+	}
+}
+
 // A smoothed rate follows a jump within a few seconds, and falls to 0 when traffic ends.
 func TestDigitsAreCalm(t *testing.T) {
 	f, now, n := newFeed(), time.Unix(1e9, 0), uint64(0)

@@ -96,6 +96,7 @@ type limit struct {
 	Now       rateBody `json:"now"`   // of the last second
 	Smooth    rateBody `json:"smooth"`
 	Dry       float64  `json:"dry"`
+	Waited    float64  `json:"waited"`  // the part of Smooth that waited for another node, 0 to 1
 	Allowed   uint64   `json:"allowed"` // since the start
 	Refused   uint64   `json:"refused"`
 	Keys      int      `json:"keys"`
@@ -234,7 +235,8 @@ func (h *Handler) addLimits(fr *frame, f *feed, v view) {
 
 func (h *Handler) limit(name string, u *use) limit {
 	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: tidy(u.dry),
-		Allowed: u.allowed, Refused: u.refused, Keys: u.keys, Permits: u.permits, Sources: []source{}}
+		Allowed: u.allowed, Refused: u.refused, Keys: u.keys, Permits: u.permits, Sources: []source{},
+		Waited: u.partWaited()}
 	if x, ok := h.node.Lookup(name); ok {
 		d := x.Limit()
 		l.Known, l.DryRun, l.Burst = true, d.DryRun, d.Burst

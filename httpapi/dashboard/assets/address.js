@@ -6,7 +6,7 @@ const choices = {
 	limit: null,
 	keys: ["refused", "used"],
 	find: null,
-	sort: ["refused", "allowed", "part", "keys", "name"].flatMap((column) => ["-" + column, column]),
+	sort: ["refused", "allowed", "part", "waited", "keys", "name"].flatMap((column) => ["-" + column, column]),
 };
 
 // The node refuses longer names in a query.

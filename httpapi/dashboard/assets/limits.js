@@ -64,6 +64,7 @@ const columns = [
 		n: true,
 		of: (l) => l.smooth.refused / Math.max(1e-9, l.smooth.allowed + l.smooth.refused),
 	},
+	{ id: "waited", name: "Waited", hint: "Decisions that waited for another node", n: true, of: (l) => l.waited },
 	{ id: "keys", name: "Keys", n: true, of: (l) => l.keys },
 ];
 
@@ -77,6 +78,7 @@ export class Limits {
 			th.scope = "col";
 			const b = el("button", "sort", c.name);
 			b.type = "button";
+			if (c.hint) b.title = c.hint;
 			b.addEventListener("click", () => {
 				const down = this.sort === c.id ? !this.down : Boolean(c.n);
 				go({ sort: (down ? "-" : "") + c.id });
@@ -164,6 +166,7 @@ export class Limits {
 				put(tr.querySelector(".part .val"), all ? percent(l.smooth.refused / all) : "idle");
 				tr.querySelector("i.a").style.width = (all ? (100 * l.smooth.allowed) / all : 0) + "%";
 				tr.querySelector("i.r").style.width = (all ? (100 * l.smooth.refused) / all : 0) + "%";
+				put(tr.querySelector(".waited"), all ? percent(l.waited) : "–");
 				put(tr.querySelector(".keys"), count(l.keys) + (l.permits ? " · " + count(l.permits) + " held" : ""));
 				toggle(tr, "chosen", l.name === this.chosen);
 				tr.querySelector(".pick").setAttribute("aria-pressed", l.name === this.chosen ? "true" : "false");

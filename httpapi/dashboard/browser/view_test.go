@@ -41,6 +41,27 @@ func TestTheFirstScreenShowsWhoIsRefusedInTheCluster(t *testing.T) {
 	x.clean()
 }
 
+func TestALimitShowsThePartThatWaited(t *testing.T) {
+	s := newSite(t, nil, "n1", "n2")
+	s.define(
+		jatah.Limit{Name: "alone", Rate: jatah.PerSecond(1000), Mode: jatah.Split},
+		jatah.Limit{Name: "asks", Rate: jatah.PerSecond(1000), Mode: jatah.Strict},
+		jatah.Limit{Name: "idle", Rate: jatah.PerSecond(1000)},
+	)
+	for i := range s.nodes {
+		s.use(i, "alone", "ada", 50)
+		s.use(i, "asks", "ada", 50) // One of the two nodes owns the key, so half of the decisions wait.
+	}
+	x := open(t, s, 1280, "light")
+	x.run(chromedp.Navigate(s.url + "?sort=-waited"))
+	x.says(`[aria-sort="descending"]`, "Waited")
+	x.says("#limits-rows tr:first-child", "asks")
+	x.until(`Math.abs(parseFloat(document.querySelector('[data-key="asks"] .waited').textContent) - 50) < 10`)
+	x.until(`parseFloat(document.querySelector('[data-key="alone"] .waited').textContent) === 0`)
+	x.says(`[data-key="idle"] .waited`, "–")
+	x.clean()
+}
+
 func TestTheViewIsInTheAddress(t *testing.T) {
 	s := refusingSite(t)
 	x := open(t, s, 1280, "light")
