@@ -55,7 +55,7 @@ type Collector struct {
 
 // descs are the metrics.
 type descs struct {
-	decisions, dryRun, keys                *prometheus.Desc
+	decisions, waited, dryRun, keys        *prometheus.Desc
 	merged, permits                        *prometheus.Desc
 	asks, resent, timedOut, inFlight, wait *prometheus.Desc
 	members, entries                       *prometheus.Desc
@@ -73,6 +73,7 @@ func NewCollector(node *jatah.Node) *Collector {
 	return &Collector{node: node, members: newMemberDescs(), memory: newMemoryDescs(),
 		redis: newRedisDescs(), desc: descs{
 			decisions: def("decisions_total", "Decisions, by result and source.", "limit", "result", "source"),
+			waited:    def("decisions_waited_total", "Decisions that waited for another node.", "limit"),
 			dryRun: def("dry_run_denied_total",
 				"Requests that passed only because the limit is in dry run.", "limit"),
 			keys: def("limit_keys", "Keys whose records this node owns.", "limit"),
@@ -116,7 +117,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 		d.decisions, d.dryRun, d.keys, d.merged, d.permits, d.asks, d.resent, d.timedOut, d.inFlight, d.wait,
 		d.members, d.entries,
 		d.evictions, d.overflows, d.debt, d.pauses, d.handOffs, d.packets, d.bytes, d.dropped, d.state, d.tick,
-		d.near, d.failures, d.ticks, d.rejoins, d.lookup, d.lapses, d.undecided,
+		d.near, d.failures, d.ticks, d.rejoins, d.lookup, d.lapses, d.undecided, d.waited,
 	} {
 		ch <- desc
 	}
@@ -140,6 +141,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 			count(d.decisions, n.allowed, l.Name, "allowed", jatah.Source(src).String())
 			count(d.decisions, n.denied, l.Name, "denied", jatah.Source(src).String())
 		}
+		count(d.waited, l.Waited, l.Name)
 		count(d.dryRun, l.DryRun, l.Name)
 		count(d.near, l.Near, l.Name)
 		gauge(d.keys, float64(l.Keys), l.Name)

@@ -3,11 +3,13 @@ package metrics
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
@@ -15,6 +17,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 )
@@ -105,6 +108,7 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 		"jatah_coordinator{}":                           1,
 		"jatah_dry_run_denied_total{limit=dry}":         2,
 		"jatah_dry_run_denied_total{limit=api}":         0,
+		"jatah_decisions_waited_total{limit=api}":       0,
 		"jatah_limit_keys{limit=api}":                   1,
 		"jatah_members{state=alive}":                    1,
 		"jatah_members{state=failed}":                   0,
@@ -125,6 +129,55 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 			t.Errorf("there is no %s", prefix)
 		}
 	}
+}
+
+// pair starts a cluster of two nodes on a network in memory. Call it in a bubble.
+func pair(t *testing.T, limit jatah.Limit) (nodes []*jatah.Node) {
+	t.Helper()
+	network := simnet.New(1)
+	addrs := []string{"10.0.0.1:7946", "10.0.0.2:7946"}
+	for i, addr := range addrs {
+		transport, err := network.Transport(addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: transport,
+			Join: addrs[:i], Expect: len(addrs), Limits: []jatah.Limit{limit}, Logger: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes = append(nodes, node)
+	}
+	t.Cleanup(func() {
+		for _, node := range nodes {
+			node.Close()
+		}
+		time.Sleep(time.Minute) // gossip's timers must end within the bubble
+	})
+	for _, node := range nodes {
+		if err := node.WaitReady(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return nodes
+}
+
+// In mode strict, the node that does not own the key waits for each decision.
+func TestDecisionsThatWaitedAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var waited float64
+		for _, node := range pair(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}) {
+			l, _ := node.Lookup("api")
+			for range 3 {
+				l.Take(t.Context(), "ada", 1)
+			}
+			h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "")})
+			waited += scrape(t, h)["jatah_decisions_waited_total{limit=api}"]
+		}
+		if waited != 3 {
+			t.Errorf("%v decisions waited, want 3", waited)
+		}
+	})
 }
 
 func TestSeriesDoNotGrowWithKeys(t *testing.T) {

@@ -12,8 +12,8 @@
 // attributes never hold keys. They mirror the metrics of docs/reference/metrics.md, with a count and a sum in place of
 // each histogram:
 //
-//	jatah.decisions  jatah.decisions.near_limit  jatah.decisions.dry_run_denied  jatah.limit.keys
-//	jatah.limit.permits  jatah.asks  jatah.asks.resent  jatah.ask.failures  jatah.ask.answers
+//	jatah.decisions  jatah.decisions.waited  jatah.decisions.near_limit  jatah.decisions.dry_run_denied
+//	jatah.limit.keys  jatah.limit.permits  jatah.asks  jatah.asks.resent  jatah.ask.failures  jatah.ask.answers
 //	jatah.ask.duration  jatah.members  jatah.members.counted  jatah.members.silent  jatah.members.outside_table
 //	jatah.member_table.version  jatah.ready  jatah.leased  jatah.coordinator  jatah.coordinator.known
 //	jatah.lease.lapses  jatah.undecided  jatah.partitions.owned  jatah.hand_offs  jatah.debt  jatah.pauses

@@ -82,6 +82,7 @@ func with(pairs ...string) metric.MeasurementOption {
 
 func (i *instruments) ofStats() []observer {
 	decisions := i.counter("jatah.decisions", "{decision}", "Decisions, by result and source.")
+	waited := i.counter("jatah.decisions.waited", "{decision}", "Decisions that waited for another node.")
 	near := i.counter("jatah.decisions.near_limit", "{decision}",
 		"Decisions that admitted and left less than 20 % of the burst.")
 	dryRun := i.counter("jatah.decisions.dry_run_denied", "{decision}",
@@ -92,7 +93,7 @@ func (i *instruments) ofStats() []observer {
 	resent := i.counter("jatah.asks.resent", "{request}", "Retries of requests that no owner could decide.")
 	failures := i.counter("jatah.ask.failures", "{request}", "Requests that their owner did not answer.")
 	answers := i.counter("jatah.ask.answers", "{request}", "Requests that their owner answered.")
-	waited := i.seconds("jatah.ask.duration",
+	waiting := i.seconds("jatah.ask.duration",
 		"Total time that requests waited for an owner's answer: divide by jatah.ask.answers.")
 	entries := i.sum("jatah.table.entries", "{key}", "Keys in memory.")
 	evictions := i.counter("jatah.table.evictions", "{key}", "Records and backups of refilled keys that were dropped.")
@@ -118,6 +119,7 @@ func (i *instruments) ofStats() []observer {
 			for _, d := range decisionsOf(&l) {
 				count(decisions, d.Count, "limit", l.Name, "result", result(d.Allowed), "source", d.Source.String())
 			}
+			count(waited, l.Waited, "limit", l.Name)
 			count(near, l.Near, "limit", l.Name)
 			count(dryRun, l.DryRun, "limit", l.Name)
 			count(keys, uint64(l.Keys), "limit", l.Name)
@@ -129,7 +131,7 @@ func (i *instruments) ofStats() []observer {
 		count(failures, s.Ask.Silent, "reason", "silent")
 		count(failures, s.Ask.Canceled, "reason", "canceled")
 		count(answers, s.Ask.Latency.Count)
-		o.ObserveFloat64(waited, s.Ask.Latency.Sum.Seconds())
+		o.ObserveFloat64(waiting, s.Ask.Latency.Sum.Seconds())
 		for kind, n := range map[string]int{"account": s.TrackedKeys, "active": s.BusyKeys, "ledger": s.OwnedKeys,
 			"bucket": s.LocalKeys} {
 			count(entries, uint64(n), "kind", kind)

@@ -417,6 +417,54 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 	}
 }
 
+// pair starts a cluster of two nodes on a network in memory. Call it in a bubble.
+func pair(t *testing.T, limit jatah.Limit) (nodes []*jatah.Node) {
+	t.Helper()
+	network := simnet.New(1)
+	addrs := []string{"10.0.0.1:7946", "10.0.0.2:7946"}
+	for i, addr := range addrs {
+		transport, err := network.Transport(addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: transport,
+			Join: addrs[:i], Expect: len(addrs), Limits: []jatah.Limit{limit}, Logger: quiet})
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes = append(nodes, node)
+	}
+	t.Cleanup(func() {
+		for _, node := range nodes {
+			node.Close()
+		}
+		time.Sleep(time.Minute) // gossip's timers must end within the bubble
+	})
+	for _, node := range nodes {
+		if err := node.WaitReady(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return nodes
+}
+
+// In mode strict, the node that does not own the key waits for each decision.
+func TestDecisionsThatWaitedAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var waited float64
+		for _, node := range pair(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}) {
+			l, _ := node.Lookup("api")
+			for range 3 {
+				l.Take(t.Context(), "ada", 1)
+			}
+			waited += collect(t, node)["jatah.decisions.waited{limit=api}"]
+		}
+		if waited != 3 {
+			t.Errorf("%v decisions waited, want 3", waited)
+		}
+	})
+}
+
 // The package imports only the API of OpenTelemetry, not the SDK.
 func TestOnlyTheAPIIsNeeded(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".").Output()
