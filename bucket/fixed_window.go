@@ -88,6 +88,18 @@ func (f *fixedWindow) charge(s State, now, n int64) []byte {
 	return f.write(s.Data, now, deepen(used, n, f.most), end)
 }
 
+func (f *fixedWindow) take(s *State, now, n int64) (o Outcome, wasNew bool) {
+	used, end := f.read(*s, now)
+	if used+n > f.tokens {
+		return Outcome{Remaining: f.tokens - used, Wait: until(end, now), Reset: until(end, now)}, false
+	}
+	if used == 0 {
+		end = f.windows.end(now)
+	}
+	*s = State{now, f.write(s.Data, now, used+n, end)}
+	return Outcome{OK: true, Remaining: f.tokens - used - n, Reset: until(end, now)}, used == 0
+}
+
 func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
 	used, end := f.read(s, now)
 	over := t.Reset > 0 && t.Ago >= t.Reset // also if Ago is a little short, and points into the next window

@@ -211,11 +211,21 @@ type Outcome struct {
 
 // Take charges n > 0 tokens to s if the key has them. wasNew tells whether Reset was 0 before.
 func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
-	if b, ok := r.algorithm.(*tokenBucket); ok && !b.queue && n <= r.limit && now >= max(s.Updated, 0) {
-		return b.take(s, now, n) // the same, but it reads the state only once
+	if n <= r.limit && now >= max(s.Updated, 0) {
+		switch a := r.algorithm.(type) { // the same as below, but these read the state only once
+		case *tokenBucket:
+			if !a.queue {
+				return a.take(s, now, n)
+			}
+		case *fixedWindow:
+			return a.take(s, now, n)
+		case *slidingWindow:
+			return a.take(s, now, n)
+		}
 	}
-	wasNew = r.Reset(*s, now) == 0
-	if left := r.Remaining(*s, now); left < n {
+	left := r.Remaining(*s, now)
+	wasNew = left == r.limit && r.Reset(*s, now) == 0
+	if left < n {
 		return Outcome{false, left, r.Wait(*s, now, n), r.Reset(*s, now)}, wasNew
 	}
 	*s = r.Charge(*s, now, n)

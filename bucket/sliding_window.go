@@ -47,14 +47,20 @@ func (w *slidingWindow) write(data []byte, c counters) []byte {
 	return appendAmount(appendAmount(w.windows.write(data[:0], c.end), c.current), c.previous)
 }
 
-func (w *slidingWindow) level(s State, now int64) level {
-	c, period := w.read(s, now), w.windows.length
+func (w *slidingWindow) level(s State, now int64) level { return w.levelOf(w.read(s, now), now) }
+
+func (w *slidingWindow) levelOf(c counters, now int64) level {
+	period := w.windows.length
 	faded, part := mul(uint64(c.previous), uint64(max(period-(c.end-now), 0))).div(uint64(period))
 	return level{w.tokens - c.current - c.previous + faded, part, uint64(period)}
 }
 
 func (w *slidingWindow) wait(s State, now, n int64) time.Duration {
-	c, room := w.read(s, now), w.tokens-n
+	return w.waitFor(w.read(s, now), now, n)
+}
+
+func (w *slidingWindow) waitFor(c counters, now, n int64) time.Duration {
+	room := w.tokens - n
 	if c.current+c.previous <= room {
 		return 0
 	}
@@ -74,6 +80,18 @@ func (w *slidingWindow) charge(s State, now, n int64) []byte {
 	c := w.read(s, now)
 	c.current = deepen(c.current, n, w.most)
 	return w.write(s.Data, c)
+}
+
+func (w *slidingWindow) take(s *State, now, n int64) (o Outcome, wasNew bool) {
+	c := w.read(*s, now)
+	left := w.levelOf(c, now).whole
+	if left < n {
+		return Outcome{Remaining: left, Wait: w.waitFor(c, now, n), Reset: w.waitFor(c, now, w.tokens)}, false
+	}
+	wasNew = c.current+c.previous == 0
+	c.current += n
+	*s = State{now, w.write(s.Data, c)}
+	return Outcome{OK: true, Remaining: left - n, Reset: w.waitFor(c, now, w.tokens)}, wasNew
 }
 
 func (w *slidingWindow) refund(s State, now, n int64, t Taken) []byte {

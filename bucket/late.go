@@ -1,0 +1,81 @@
+package bucket
+
+import (
+	"math"
+	"time"
+)
+
+// This file serves callers that let tokens pass first, and charge them a moment later.
+// It knows buckets without a queue, fixed and sliding windows, and logs.
+
+// Interval returns the time in which the fastest rate of a bucket refills one token, rounded down.
+// It is 0 for windows and logs.
+func (r *Rule) Interval() time.Duration {
+	shortest := Never
+	for _, a := range r.rates {
+		b, ok := a.(*tokenBucket)
+		if !ok || b.speed == 0 {
+			return 0
+		}
+		shortest = min(shortest, time.Duration(b.unit/b.speed))
+	}
+	return shortest
+}
+
+// WindowEnd returns when the first of the rule's present windows ends. It is math.MaxInt64 for buckets and logs.
+func (r *Rule) WindowEnd(now int64) int64 {
+	end := int64(math.MaxInt64)
+	for _, a := range r.rates {
+		switch a := a.(type) {
+		case *fixedWindow:
+			end = min(end, a.windows.end(now))
+		case *slidingWindow:
+			end = min(end, a.windows.end(now))
+		}
+	}
+	return end
+}
+
+// ResetAfter estimates Reset after a charge of n tokens, from what Reset said before. It needs no State.
+// The result is exact for a rule with one rate, but for rounding.
+func (r *Rule) ResetAfter(before time.Duration, now, n int64) time.Duration {
+	if n <= 0 {
+		return before
+	}
+	longest := before
+	for _, a := range r.rates {
+		switch a := a.(type) {
+		case *tokenBucket:
+			longest = max(longest, time.Duration(plus(int64(before), int64(a.timeFor(a.units(n))))))
+		case *fixedWindow:
+			longest = max(longest, until(a.windows.end(now), now))
+		case *slidingWindow:
+			longest = max(longest, until(plus(a.windows.end(now), a.windows.length), now))
+		default:
+			longest = max(longest, a.memory())
+		}
+	}
+	return longest
+}
+
+// ChargeLate is Charge for n tokens that passed at a time which may lie before s.Updated.
+// Windows and logs count the tokens as of that time.
+//
+// A bucket does not remember when it was full, so the caller tells it: idle is for how long the key was full since the
+// tokens passed. The refill of that time pays for the tokens first. used is the part of idle that this has taken.
+func (r *Rule) ChargeLate(s State, at, n int64, idle time.Duration) (next State, used time.Duration) {
+	now := s.clock(at)
+	if now == at {
+		return r.Charge(s, at, n), 0
+	}
+	if _, buckets := r.rates[0].(*tokenBucket); !buckets {
+		return r.Add(s, r.Charge(State{}, at, n), now, n), 0
+	}
+	data := r.rates.rewrite(s, r.rates, func(i int, part State) []byte {
+		b := r.rates[i].(*tokenBucket)
+		used = max(used, min(idle, b.timeFor(b.units(n))))
+		unpaid := b.units(n).sub(b.refill(int64(idle)))
+		return writeDeficit(part.Data, b.deepen(b.deficit(part, now), unpaid))
+	})
+	return State{now, data}, used
+}
