@@ -1,0 +1,122 @@
+// Package index finds values by a 64-bit hash, without a lock. It is the table behind all decisions in local memory.
+//
+// An index has one value for each hash. So the caller compares the key of the value that it gets, and a second key
+// with the same hash must do without a value.
+package index
+
+import (
+	"math/bits"
+	"math/rand/v2"
+	"sync/atomic"
+)
+
+// Index is a hash table with open addressing. The zero value is empty. It must not be copied.
+// Get and Empty may run at any time. The caller guards all other methods with one lock.
+type Index[T any] struct {
+	table atomic.Pointer[table[T]] // nil while the index is empty
+	live  int                      // values
+	used  int                      // slots with a hash
+}
+
+// table never changes its size. To grow or shrink, an index gets a new table.
+type table[T any] struct {
+	slots []slot[T] // a power of two, at most two thirds of them used
+	shift int
+}
+
+// slot belongs to its first hash for good. So a reader never gets the value of another hash.
+type slot[T any] struct {
+	hash  atomic.Uint64 // with the lowest bit set; 0: the slot is free
+	value atomic.Pointer[T]
+}
+
+// secret spreads the hashes over the slots, so that nobody outside can choose keys that crowd together.
+var secret = rand.Uint64() | 1
+
+// find returns the slot that a hash has, or the free slot that it would get.
+func (t *table[T]) find(hash uint64) (s *slot[T], found bool) {
+	hash |= 1
+	for i := hash * secret >> (t.shift & 63); ; i++ {
+		s = &t.slots[i&uint64(len(t.slots)-1)]
+		if h := s.hash.Load(); h == hash || h == 0 {
+			return s, h == hash
+		}
+	}
+}
+
+// Get returns the value of a hash, or nil. It may return a value that is being replaced or deleted.
+func (x *Index[T]) Get(hash uint64) *T {
+	if t := x.table.Load(); t != nil {
+		if s, found := t.find(hash); found {
+			return s.value.Load()
+		}
+	}
+	return nil
+}
+
+// Empty says that the index has no value.
+func (x *Index[T]) Empty() bool { return x.table.Load() == nil }
+
+// Put sets the value of a hash. v is not nil.
+func (x *Index[T]) Put(hash uint64, v *T) {
+	if t := x.table.Load(); t == nil || 3*(x.used+1) > 2*len(t.slots) {
+		x.rebuild()
+	}
+	s, found := x.table.Load().find(hash)
+	if s.value.Swap(v) == nil {
+		x.live++
+	}
+	if !found {
+		s.hash.Store(hash | 1)
+		x.used++
+	}
+}
+
+// Delete removes the value of a hash.
+func (x *Index[T]) Delete(hash uint64) {
+	t := x.table.Load()
+	if t == nil {
+		return
+	}
+	if s, found := t.find(hash); !found || s.value.Swap(nil) == nil {
+		return
+	}
+	x.live--
+	switch {
+	case x.live == 0:
+		x.table.Store(nil)
+	case 16*x.live < len(t.slots):
+		x.rebuild()
+	}
+}
+
+// All yields the values in no order. The loop may replace or delete the value that it has got.
+func (x *Index[T]) All(yield func(*T) bool) {
+	t := x.table.Load()
+	if t == nil {
+		return
+	}
+	for i := range t.slots {
+		if v := t.slots[i].value.Load(); v != nil && !yield(v) {
+			return
+		}
+	}
+}
+
+// rebuild moves the values to a table that is at most half full.
+func (x *Index[T]) rebuild() {
+	size := max(2, 1+bits.Len(uint(x.live)))
+	next := &table[T]{slots: make([]slot[T], 1<<size), shift: 64 - size}
+	if old := x.table.Load(); old != nil {
+		for i := range old.slots {
+			if v := old.slots[i].value.Load(); v != nil {
+				hash := old.slots[i].hash.Load()
+				s, _ := next.find(hash)
+				s.value.Store(v)
+				s.hash.Store(hash)
+			}
+		}
+	}
+	x.used = x.live
+	x.table.Store(next)
+}
