@@ -15,6 +15,10 @@ type Request struct {
 	Key   string // as in Limiter.Take
 	Cost  int64  // in tokens; 0 only checks the key
 	Plan  string // a name in Limit.Plans; "": the limit's own amounts
+
+	// Refundable says that a part of the cost may be given back later. The take then uses no standing credit, as in
+	// [Limiter.Reserve]. Only [Node.TakeAll] looks at this field.
+	Refundable bool
 }
 
 // ask is the same type as inside.Ask.
@@ -72,13 +76,10 @@ func start(ds []Decision, waits []begun, l *hybrid.Limit, key string, cost int64
 	}
 	ds = append(ds, Decision{})
 	last := len(ds) - 1
-	if l.OnCredit(ds[last].raw(), key, cost) {
-		return ds, waits
-	}
 	if l.Parent() != nil {
-		return ds, append(waits, begun{last, l, nil, l.BeginUnder(key, cost)})
+		return ds, append(waits, begun{last, l, nil, l.BeginUnder(key, cost, hybrid.Plain)})
 	}
-	if p := l.AskInOrder(ds[last].raw(), key, cost); p != nil {
+	if p := l.Begin(ds[last].raw(), key, cost, hybrid.InOrder); p != nil {
 		waits = append(waits, begun{last, l, p, nil})
 	}
 	ds[last].tidy()
@@ -127,6 +128,9 @@ func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 			d = badDecision(l, fmt.Errorf("%w: %d", errs.ErrNegativeCost, r.Cost))
 		default:
 			takes[i] = hybrid.Take{Limit: l, Key: r.Key, Cost: r.Cost}
+			if r.Refundable {
+				takes[i].Purpose = hybrid.Refundable
+			}
 			continue
 		}
 		if bad == nil {

@@ -21,7 +21,7 @@ import (
 const module = "github.com/jatah-io/jatah"
 
 // plumbing is what the rooms of hybrid share.
-const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/safeguard"
+const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/index hybrid/internal/safeguard"
 
 // parts are the packages that a node is made of.
 const parts = "bucket ring cluster hybrid internal/askall internal/core internal/errs internal/keys internal/words"
@@ -63,11 +63,15 @@ var layers = []struct{ pkg, may string }{
 	{"cluster", "ring internal/openfiles internal/wire"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/safeguard", ""},
+	{"hybrid/internal/index", ""},
 	{"hybrid/internal/replica", plumbing},
+	{"hybrid/internal/near", plumbing + " hybrid/internal/replica"},
 	{"hybrid/internal/value", plumbing + " internal/keyspace hybrid/internal/replica"},
-	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/replica hybrid/internal/value"},
+	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},
 	{"hybrid/internal/members", plumbing + " ring hybrid/internal/lease hybrid/internal/replica"},
 	{"hybrid/internal/credit", plumbing + " hybrid/internal/owner"},
+	{"hybrid/internal/standing", plumbing +
+		" hybrid/internal/credit hybrid/internal/near hybrid/internal/owner hybrid/internal/replica"},
 	{"hybrid/internal/fallback", plumbing + " bucket hybrid/internal/owner"},
 	{"hybrid/internal/ask", plumbing + " hybrid/internal/members hybrid/internal/owner"},
 	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk internal/words"},

@@ -55,22 +55,26 @@ func (l *Limiter) Limit() Limit {
 // Take takes cost tokens from a key, or denies the request and takes nothing. A cost of 0 only checks the key. The key
 // has 1 to 1024 bytes. If the limit has a Parent, Take charges both.
 //
+// A key that is far from its limit is decided in local memory. If the key is in recent use and the limit has no Parent,
+// Take then takes no lock and allocates nothing.
+//
 // Take does not wait for tokens. It may wait for the key's owner, normally up to Config.AskTimeout, and never beyond
 // the end of ctx.
 //
 // Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
 // the context's error, or ErrLimit if the Parent was removed.
-func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
+func (l *Limiter) Take(ctx context.Context, key string, cost int64) Decision {
+	return l.take(ctx, key, cost, hybrid.Plain)
+}
+
+func (l *Limiter) take(ctx context.Context, key string, cost int64, purpose hybrid.Purpose) (d Decision) {
 	if err := keys.Check(key); err != nil {
 		return l.bad(err)
 	}
-	if l.limit.OnCredit(d.raw(), key, cost) {
-		return d
+	if l.limit.HasParent() {
+		return decisionOf(l.limit.BeginUnder(key, cost, purpose).Finish(ctx).Decisions[0])
 	}
-	if l.limit.Parent() != nil {
-		return decisionOf(l.limit.BeginUnder(key, cost).Finish(ctx).Decisions[0])
-	}
-	if p := l.limit.Ask(d.raw(), key, cost); p != nil {
+	if p := l.limit.Begin(d.raw(), key, cost, purpose); p != nil {
 		return decisionOf(l.limit.Finish(ctx, p))
 	}
 	d.tidy()
@@ -119,8 +123,9 @@ func badDecision(l *hybrid.Limit, err error) Decision {
 	return Decision{Mode: l.Spec().Mode, Err: err}
 }
 
-// Peek asks the owner for the state of a key, and changes nothing. If the owner does not answer in time, the error is
-// ErrUnreachable. The State then has the last numbers that this node knew, and their Age.
+// Peek asks the owner for the state of a key, and changes nothing. The State may lack what other nodes have let in
+// during the last 0.1 s. If the owner does not answer in time, the error is ErrUnreachable. The State then has the last
+// numbers that this node knew, and their Age.
 func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 	if err := keys.Check(key); err != nil {
 		return State{Limit: l.limit.Spec().Name, Key: key}, err
@@ -176,7 +181,7 @@ func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 	return decisionOf(l.limit.Charge(ctx, key, n))
 }
 
-// Reset makes a key full again, but not its parents. Nodes keep the credit that they hold for the key. The error is
+// Reset makes a key full again, but not its parents. Nodes keep the granted credit of the key. The error is
 // ErrUnreachable if the owner does not answer in time.
 func (l *Limiter) Reset(ctx context.Context, key string) error {
 	if err := keys.Check(key); err != nil {

@@ -82,14 +82,22 @@ type Reservation struct {
 
 // Reserve takes an estimated cost like [Limiter.Take]. The Reservation is nil if the Decision is not OK.
 //
+// Reserve uses no standing credit, so it usually waits for the key's owner.
+//
 // Prefer a high estimate. Commit gives unused tokens back, but a low estimate leaves a debt that later requests must
 // wait for.
 func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Reservation, Decision) {
-	d := l.Take(ctx, key, estimate)
-	if !d.OK || d.Err != nil {
-		return nil, d
+	return l.reserve(ctx, &Reservation{l: l, Key: key, Estimate: estimate})
+}
+
+// reserve is apart from Reserve, so that the compiler can keep the Reservation on the caller's stack.
+func (l *Limiter) reserve(ctx context.Context, r *Reservation) (*Reservation, Decision) {
+	r.d = l.take(ctx, r.Key, r.Estimate, hybrid.Refundable)
+	if !r.d.OK || r.d.Err != nil {
+		return nil, r.d
 	}
-	return &Reservation{l: l, Key: key, Estimate: estimate, d: d, at: l.now()}, d
+	r.at = l.now()
+	return r, r.d
 }
 
 // Commit settles the reservation at the actual cost, in tokens. It works even if ctx has ended.

@@ -111,7 +111,7 @@ func mixedTake(t *testing.T, l *Limit, i int) bool {
 		l.e.Snapshot(time.Now())
 		l.e.Stats()
 	case 10, 30, 50:
-		return l.e.TakeAll(ctx, []Take{{l, "k", 1}}).OK
+		return l.e.TakeAll(ctx, []Take{{Limit: l, Key: "k", Cost: 1}}).OK
 	}
 	return l.Take(t.Context(), "k", 1).OK
 }
@@ -134,7 +134,7 @@ func TestConcurrentTakeAllsAreRefusedOnlyByTheEmptyKey(t *testing.T) {
 	}
 	small, large := define("small", 10), define("large", 11)
 	for i := range 20 { // the hash of a key decides which limit is taken first
-		takes := []Take{{small, fmt.Sprint(i), 1}, {large, fmt.Sprint(i), 1}}
+		takes := []Take{{Limit: small, Key: fmt.Sprint(i), Cost: 1}, {Limit: large, Key: fmt.Sprint(i), Cost: 1}}
 		var passed, blamed atomic.Int64
 		var wg sync.WaitGroup
 		for range 64 {

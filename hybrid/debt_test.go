@@ -3,6 +3,7 @@ package hybrid
 import (
 	"math"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 )
@@ -71,25 +72,26 @@ func TestALateTakeCountsOnce(t *testing.T) {
 	}
 }
 
-// A node spends overshoot * burst / members without waiting, and nothing when the last balance was low.
-func TestOvershootIsSpentOnceUntilCharged(t *testing.T) {
-	s := slow(12)
+// Overshoot adds to the standing credit, here 3 tokens to each node's 3. The owner still keeps only 6 tokens back.
+func TestOvershootIsMoreStandingCredit(t *testing.T) {
+	s := limitOf("fixed_window", 12, time.Minute)
 	s.Overshoot = 0.5
-	w := quiet(t, 3, 0, s)
-	n := w.others("k")[0]
-	for i, source := range []Source{SourceLocal, SourceLocal, SourceOwner} {
-		if d := n.ask("k", 1); !d.OK || d.Source != source || d.MaxExcess != 6 {
-			t.Fatalf("take %d: %+v", i, d)
+	home, a, b := leasedUsers(t, s)
+	home.passes(6)
+	for _, u := range []user{a, b} {
+		for range 6 {
+			u.check(u.passesAtOnce(1).MaxExcess == 6, "the decision does not name the overshoot")
 		}
 	}
-	w.sleep(3 * tick)
-	expect(t, "counted, and passed later", []int{int(w.counted("k")), n.paced("k", 20, tick)}, 3, 9)
+	a.refused(1)
+	home.refused(1)
+	home.has(-6)
 }
 
 func TestOvershootOfAllNodesAtOnce(t *testing.T) {
-	s := slow(30)
+	s := limitOf("fixed_window", 30, time.Minute)
 	s.Overshoot = 0.2
-	w := quiet(t, 3, 0, s)
+	w := quiet(t, 3, 0, s).lease()
 	for range 20 {
 		for i := range 150 {
 			w.nodes[i%3].take("k", 1, func(Decision) {})

@@ -5,23 +5,27 @@
 //
 // # The way of a take
 //
-// Limiter.Take of package jatah calls the first two steps.
+// A take begins in [Limit.Begin] (take.go). The first two steps take no lock.
 //
-//  1. [Limit.OnCredit] (take.go). A busy key has credit on this node. One compare-and-swap spends it.
-//     The next tick reports that to the owner (report.go).
-//  2. [Limit.Ask]. Without credit the key's owner decides. A plain take of this node's own key ends in direct.go.
-//     All others go through request.start (request.go), and may wait (pending.go) for the owner's node (serve.go).
-//  3. request.fallBack (fallback.go). If no answer comes in time, the limit's [Fallback] decides.
+//  1. This node owns the key, and the key has a cell. One compare-and-swap decides.
+//  2. Another node owns the key. This node spends standing credit from the key's account, or granted credit of a busy
+//     key. The next tick tells the owner, in a sync (sync.go) or a report (report.go).
+//  3. request.start (request.go) gets all other takes. It opens an account, or lets the key's owner decide.
+//     [Limit.Finish] waits (pending.go) if the owner is another node (serve.go).
+//  4. request.fallBack (fallback.go). If no answer comes in time, the limit's [Fallback] decides.
 //
 // A node alone owns all keys. In mode [Split] each node owns its share of every key. Both use the steps above.
 //
 // # The parts
 //
-// Each package in internal has one job, and its own locks:
+// Each package in internal has one job:
 //
-//   - credit: what this node may spend by itself.
+//   - standing: the few tokens of every key that this node may spend without asking, and the syncs that report them.
+//   - near: the owner's side of standing credit. It lists the keys near their limits, and knows who has heard of them.
+//   - credit: the tokens of busy keys that owners have granted to this node.
+//   - index: the table in which a take finds a cell or an account without a lock.
 //   - ask: requests on their way to an owner.
-//   - owner: a key at its owner. It applies a rule of package bucket, and gives credit.
+//   - owner: a key at its owner. It applies a rule of package bucket, keeps the cells, and grants credit.
 //   - value: the values of the Redis port at their owner, and credit for its counters. values.go leads there.
 //   - replica: the records of keys, and their way to the backup, the next owner and the state file.
 //   - fallback: this node's share of a key while the owner is silent, and the debt.

@@ -14,9 +14,11 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/fallback"
 	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keyspace"
@@ -73,12 +75,17 @@ func (c Config) withDefaults() Config {
 // ttl is how long credit and leases last, in ns. With less than half a second, a busy processor would end them.
 func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 
+// standingLease is how long a node may use standing credit without an answer of the owner, in ns: 2 s by default.
+func (c *Config) standingLease() int64 { return 4 * c.ttl() }
+
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
 type Engine struct {
 	cfg      Config
 	members  *members.Members
 	owner    *owner.Owner // the keys that this node owns, and its backups
 	split    *owner.Owner // this node's shares in mode Split
+	near     *near.List   // of the keys that this node owns
+	standing *standing.Book
 	credit   *credit.Book
 	asks     *ask.Client
 	fallback *fallback.Table
@@ -95,6 +102,8 @@ type Engine struct {
 	overflow  overflowState
 	stats     counts
 	loops     loops
+
+	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
 
 	maxMessage atomic.Int64
 	leaving    atomic.Bool
@@ -116,15 +125,20 @@ func New(cfg Config) *Engine {
 	tick, wake, maxMessage := int64(cfg.Tick), e.loops.wake, func() int { return int(e.maxMessage.Load()) }
 	e.members = members.New(members.Config{Node: cfg.Node, Process: rand.Uint64()>>24 | 1, Network: cfg.Network,
 		Ring: cfg.Ring, Tick: cfg.Tick, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect, Log: cfg.Logger,
-		Now: e.Now, Spawn: e.cfg.spawn, Wake: wake})
-	decide := owner.Config{Node: e.members, Terms: e.shareFor, Tick: tick, CreditTTL: cfg.ttl(),
-		RecallWait: int64(cfg.AskTimeout) / 2, Off: cfg.off}
+		Now: e.Now, Spawn: e.cfg.spawn, Wake: wake, OnTable: e.onTable})
+	recallWait := int64(cfg.AskTimeout) / 2
+	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: recallWait})
+	e.standing = standing.NewBook(standing.Config{Partitions: cfg.Ring.Partitions, Tick: tick,
+		Lease: cfg.standingLease(), Budget: e.budget, Now: e.Now, MaxMessage: maxMessage, Send: e.callMember,
+		Wake: wake})
+	decide := owner.Config{Node: e.members, Terms: e.shareFor, Place: e.place, Tick: tick, CreditTTL: cfg.ttl(),
+		RecallWait: recallWait, Off: cfg.off}
 	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Wake: wake, Off: cfg.off}
 	e.split = owner.New(decide, store)
 	decide.Terms = e.termsFor
 	if !e.alone() {
-		store.Send = cfg.Network.Request
+		store.Send, decide.Near = cfg.Network.Request, e.near
 	}
 	e.owner = owner.New(decide, store)
 	e.members.Store = e.owner.Store
@@ -151,6 +165,16 @@ func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 	}
 	hash = ring.Hash(e.cfg.Ring.Seed, limit, key)
 	return hash, int(hash % uint64(e.cfg.Ring.Partitions))
+}
+
+// place is Engine.place for a key of this limit.
+func (d *definition) place(key string) (hash uint64, partition int) {
+	e := d.limit.e
+	if !d.private {
+		return e.place(d.Limit, key)
+	}
+	hash = keytable.HashOf(key).In(d.NameHash)
+	return hash, e.privatePartition(hash)
 }
 
 // placesPrivately says that no other node has to agree on the partitions of a limit's keys.
@@ -192,7 +216,11 @@ func (e *Engine) Left() bool {
 		e.pay(now)
 	}
 	patience := max(e.cfg.AskTimeout, 3*e.cfg.Tick)
-	return e.closed() && (e.asks.Waiting()+e.fallback.Debts() == 0 || now > e.closedAt.Load()+int64(patience))
+	if !e.closed() {
+		return false
+	}
+	settled := e.asks.Waiting()+e.fallback.Debts() == 0 && e.standing.Settled()
+	return settled || now > e.closedAt.Load()+int64(patience)
 }
 
 // Close ends the loops, and the requests that wait. Call Leave first to hand the keys over.

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"math"
 	"sync"
 	"time"
@@ -91,6 +92,14 @@ func (r *request) known(now int64) fallback.Balance {
 			d.Used -= e.permits.count(r)
 		}
 		b.At, b.Free, b.Next, b.ResetAfter = at, b.Rule.Limit()-max(0, d.Used), d.Next, d.ResetAfter
+	}
+	account := e.standing.Known(&r.Request, now)
+	if account.At > b.At && now < account.At+int64(account.ResetAfter) {
+		b.At, b.Free, b.Next, b.ResetAfter = account.At, account.Free, 0, account.ResetAfter
+	}
+	if account.Spent > 0 {
+		b.At = cmp.Or(b.At, account.SpentAt)
+		b.Free -= account.Spent
 	}
 	if r.entry != nil && b.At != 0 {
 		b.Free -= r.entry.Unreported()

@@ -27,13 +27,14 @@ func TestSilentOwner(t *testing.T) {
 	} {
 		w, n := outage(t, slow(5).in(Hybrid, f), 0)
 		for range 20 {
-			d, p := n.limit.Begin("k", 1)
+			var d Decision
+			p := n.limit.Begin(&d, "k", 1, Plain)
 			if p != nil || want != (Decision{OK: d.OK, Source: d.Source, RetryAfter: d.RetryAfter, Err: d.Err}) {
 				t.Fatalf("%v: %+v", f, d)
 			}
 			w.sleep(tick)
 		}
-		if all := n.e.TakeAll(n.ctx(), []Take{{n.limit, "k", 1}}); all.OK != want.OK || all.Err != want.Err {
+		if all := n.e.TakeAll(n.ctx(), []Take{n.user("k").wants(1)}); all.OK != want.OK || all.Err != want.Err {
 			t.Errorf("%v, a take-all: %+v", f, all)
 		}
 		w.mend()
@@ -94,10 +95,10 @@ func TestDearFirstRequest(t *testing.T) {
 		}
 		w.mute(n)
 		s.Name, s.Fallback = "denied", FallbackDeny
-		takes := []Take{{n.limit, "k", 50}}
+		takes := []Take{{Limit: n.limit, Key: "k", Cost: 50}}
 		for i := range 10 {
 			if key := fmt.Sprint(i); n.ownerOf(s.Name, key) != n.name {
-				if all := n.e.TakeAll(n.ctx(), append(takes, Take{n.define(s), key, 1})); all.OK {
+				if all := n.e.TakeAll(n.ctx(), append(takes, Take{Limit: n.define(s), Key: key, Cost: 1})); all.OK {
 					t.Errorf("a take-all with a key that is denied: %+v", all)
 				}
 			}
@@ -130,7 +131,7 @@ func TestDryRunPassesWithoutAnOwner(t *testing.T) {
 		if d := n.ask("k", 1); !d.OK || !d.DryRun || d.Err != nil {
 			t.Errorf("%v: %+v", f, d)
 		}
-		if all := n.e.TakeAll(n.ctx(), []Take{{n.limit, "k", 1}}); !all.OK || !all.Decisions[0].DryRun {
+		if all := n.e.TakeAll(n.ctx(), []Take{{Limit: n.limit, Key: "k", Cost: 1}}); !all.OK || !all.Decisions[0].DryRun {
 			t.Errorf("%v, a take-all: %+v", f, all)
 		}
 	}

@@ -109,7 +109,9 @@ func TestChangesOfOwnerKeepCredit(t *testing.T) {
 			keepsBalances(t, creditQuota(), func(w *world, x *simNode) {
 				n := w.nodes[(x.id+1)%3]
 				for _, key := range w.keys {
-					n.borrow(key)
+					if w.owner(key) != n { // an owner needs no credit
+						n.borrow(key)
+					}
 				}
 				w.sleep(3 * tick)
 				n.takeEach(2)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -37,12 +36,11 @@ type family struct {
 type definition struct {
 	owner.Terms
 	spec        Spec
-	family      *family // keeps an inline limit alive while a debt points to these terms
-	nameHash    keytable.Hash
+	limit       *Limit // keeps an inline limit alive while a debt points to these terms
 	parent      *Limit
-	maxExcess   int64
-	ownCredit   int64 // the most that this node gets for a key that it owns
-	givesCredit bool
+	private     bool                          // see Engine.placesPrivately
+	ownSource   Source                        // of a decision that this node makes as the key's owner
+	givesCredit bool                          // owners may grant credit for busy keys
 	shares      atomic.Pointer[[]owner.Terms] // in mode Split, by rank
 }
 
@@ -67,12 +65,30 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	} else if d := l.def.Load(); reflect.DeepEqual(d.spec, s) && d.parent == l.Parent() {
 		return l, nil
 	}
+	if e.changesStanding(&s) {
+		// Once before, so that no node gets credit under the new definition too early. Once after, for the survey.
+		e.near.Restart()
+		defer e.loops.wake()
+		defer e.near.Restart()
+	}
 	l.define("", s)
 	if len(s.Plans)+len(s.Overrides) > 0 || l.plans.Load() != nil {
 		l.definePlans(s)
 	}
 	e.limits.Store(s.Name, l)
 	return l, nil
+}
+
+// changesStanding says that the standing credit of other nodes may not fit a new definition.
+func (e *Engine) changesStanding(s *Spec) bool {
+	if e.near.Nodes() == 0 {
+		return false
+	}
+	if old := e.specOf(s.Name); old != nil {
+		return old.anyStanding() || s.anyStanding()
+	}
+	named := s.Name != ThrottleLimit && s.Name != InlineLimits
+	return named && (e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name))
 }
 
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
@@ -87,15 +103,18 @@ func (l *Limit) define(plan string, s Spec) {
 		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
 	}
 	rule, _ := s.Compile() // the definition has been checked
-	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s, family: l.family}
-	d.nameHash = keytable.HashOf(s.Name)
+	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s, limit: l}
+	d.private = l.e.placesPrivately(s.Name)
+	if !l.e.alone() {
+		s.setStanding(&d.Terms)
+	}
 	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
 	averages := s.Rule != nil && s.Rule.BurstTime > 0
-	if d.givesCredit = s.Mode != Strict && !queues && !averages; d.givesCredit {
-		d.ownCredit = owner.OwnCredit(rule)
-	}
-	if s.Mode == Hybrid && !l.e.alone() {
-		d.maxExcess = int64(s.Overshoot * float64(s.Burst))
+	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
+	tooSlow := d.Standing && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
+	d.givesCredit = s.Mode == Hybrid && !averages && !tooSlow
+	if s.Mode == Strict && !l.e.alone() {
+		d.ownSource = SourceOwner
 	}
 	d.Careful = s.Fallback == FallbackWait && !l.e.alone()
 	d.Split = s.Mode == Split && !l.e.alone()
@@ -265,6 +284,9 @@ func (e *Engine) Remove(name string) bool {
 	}
 	l.gone.Store(true)
 	e.credit.Close(&l.credit)
+	if l.Current().anyStanding() { // other nodes may go on for a moment, and a new definition must know of that
+		e.acceptedUnknown.Store(true)
+	}
 	if l.def.Load().Permits {
 		e.permits.drop(e.budget, func(p *Permit) bool { return p.l.root == l })
 	}
@@ -272,6 +294,7 @@ func (e *Engine) Remove(name string) bool {
 	if !e.alone() {
 		e.split.Store.Drop(name, true)
 		e.fallback.Drop(name)
+		e.standing.Drop(name)
 		e.removed = append(e.removed, removal{name, e.Now()})
 	}
 	return true

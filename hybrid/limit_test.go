@@ -70,7 +70,7 @@ func TestAnotherAlgorithmKeepsWhatWasUsed(t *testing.T) {
 }
 
 func TestALowerLimitTakesCreditBack(t *testing.T) {
-	s := testSpec(1000, 1000)
+	s := testSpec(1000, 1e6) // too large for standing credit
 	s.Plans = map[string]Amounts{"free": {Rate: slow(2).Rate, Burst: 2}}
 	for first := range 3 {
 		for _, c := range []struct {
@@ -79,7 +79,7 @@ func TestALowerLimitTakesCreditBack(t *testing.T) {
 			want int
 		}{{slow(2), "", 2}, {testSpec(0, 0), "", 0}, {s, "free", 2}} {
 			w, passed := quiet(t, 3, 0, s), 0
-			for _, n := range w.nodes {
+			for _, n := range w.others("k") {
 				n.user("k").borrow()
 			}
 			w.sleep(sec)
@@ -96,13 +96,14 @@ func TestALowerLimitTakesCreditBack(t *testing.T) {
 	}
 }
 
-// The owner has changed to mode split, and holds credit of before. The other node has not heard of the change.
+// The owner has changed to mode split. The other nodes have not heard of the change, and one of them holds credit.
 func TestRecallDuringAChangeOfMode(t *testing.T) {
-	home, a, _ := threeUsers(t, lending())
-	left, s := 900-home.borrow(), lending()
+	home, a, b := threeUsers(t, lending())
+	left, s := 900-b.borrow(), lending()
 	s.Mode = Split
 	home.define(s)
 	a.refused(left + 1)
+	a.passes(left)
 }
 
 // withPlans has 10 tokens, and 200 in the plan pro.

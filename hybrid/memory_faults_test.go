@@ -98,7 +98,7 @@ func (n *simNode) doAnything(s Spec) {
 		r.init(l, key, []owner.Op{owner.Refund, owner.Charge}[op%2], cost)
 		r.startThen(n.e.Now(), func(*request) {})
 	case op < 150:
-		n.e.TakeAll(impatient(), []Take{{l, key, cost}, {n.limit, key, 1}})
+		n.e.TakeAll(impatient(), []Take{{Limit: l, Key: key, Cost: cost}, {Limit: n.limit, Key: key, Cost: 1}})
 	default:
 		decided, due := false, w.now+400*ms
 		n.begin(l, key, cost, func(Decision) { decided = true })

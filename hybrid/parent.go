@@ -24,8 +24,13 @@ func (l *Limit) Parent() *Limit {
 	return p
 }
 
+// HasParent says that Parent is not nil. It is cheap enough for each take.
+func (l *Limit) HasParent() bool { return l.def.Load().parent != nil }
+
 // BeginUnder starts a take of a limit that has a parent. Both are charged, or none. Finish gives one Decision.
-func (l *Limit) BeginUnder(key string, cost int64) *All { return l.e.BeginAll([]Take{{l, key, cost}}) }
+func (l *Limit) BeginUnder(key string, cost int64, purpose Purpose) *All {
+	return l.e.BeginAll([]Take{{Limit: l, Key: key, Cost: cost, Purpose: purpose}})
+}
 
 // Under merges the parent's decision into d.
 func (d *Decision) Under(parent Decision) {

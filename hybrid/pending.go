@@ -33,7 +33,7 @@ func (r *request) ask(now int64, then func(*request)) *Pending {
 			p.done = make(chan *request, 1)
 		}
 		f := r.def.spec.Fallback
-		p.ask = ask.Ask{Request: &p.Request, Caller: (*caller)(p), Class: r.class(), Ordered: r.ordered,
+		p.ask = ask.Ask{Request: &p.Request, Caller: (*caller)(p), Class: r.class(), Ordered: r.purpose == InOrder,
 			Heard: r.entry.Heard(), Patient: f == FallbackWait || f == FallbackDeny, Lasting: r.quiet && r.repeatable()}
 		if r.def.Split {
 			p.ask.To = r.to

@@ -35,7 +35,8 @@ func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
 	twoRates, strict := testSpec(1000, 1000), lending()
 	twoRates.Rule = &bucket.Spec{Rates: []bucket.Rate{twoRates.Rate, bucket.Per(7200, time.Hour)}}
 	strict.Mode = Strict
-	for s, want := range map[*Spec]int64{new(slow(1000)): 0, new(testSpec(50, 1000)): 50, &twoRates: 2, &strict: 0} {
+	wants := map[*Spec]int64{new(slow(1000)): 0, new(testSpec(50, 1e5)): 50, &twoRates: 2, &strict: 0}
+	for s, want := range wants {
 		_, a, _ := threeUsers(t, *s)
 		var most int64
 		for range 200 {
@@ -46,11 +47,11 @@ func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
 	}
 }
 
-// All nodes hold credit, and one wants all that is left. The first packets between owner and holder may be lost.
+// Both other nodes hold credit, and one node wants all that is left. The first packets between owner and holder may be lost.
 func TestCreditIsRecalled(t *testing.T) {
 	for i := range 6 {
 		home, a, b := threeUsers(t, lending())
-		left := 900 - home.borrow() - a.borrow() - b.borrow() - 1
+		left := 900 - a.borrow() - b.borrow() - 1
 		a.passes(1)
 		if link, ok := map[int][2]int{1: {home.id, a.id}, 2: {a.id, home.id}}[i/2]; ok {
 			a.w.cut[link] = true

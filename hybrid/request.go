@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// A key is busy, and gets credit, after so many uses within a second. A key of this node needs more uses, because
-// asking for it is a function call.
+// A key is busy after so many asks within a second. The node then keeps the owner's refusals, and asks for granted
+// credit. A key of this node gets no credit, and needs more asks, because asking for it is a function call.
 const (
 	busyElsewhere = 2
 	busyHere      = 32
@@ -20,29 +20,36 @@ const (
 // request is one operation on one key, from the call to the decision.
 type request struct {
 	owner.Request
-	limit     *Limit
-	def       *definition
-	hash      uint64
-	to        *members.Peer // who decides; nil: nobody yet
-	entry     *credit.Entry // nil: the key is not busy
-	again     bool          // the key was used in the last second
-	ordered   bool          // it is part of a batch
-	quiet     bool          // nobody waits for the result
-	waited    bool          // it was sent to an owner, and did not get its answer at once
-	underWay  bool          // its time is over, but the owner may still answer
-	returning bool          // it gives credit back, and the owner may be waiting for that
-	owed      bool          // the tokens are a debt
-	answer    owner.Decision
-	at        int64 // when the answer was decided
-	result    Decision
+	limit      *Limit
+	def        *definition
+	to         *members.Peer // who decides; nil: nobody yet
+	entry      *credit.Entry // nil: the key is not busy
+	onStanding bool          // it has passed on standing credit
+	purpose    Purpose       // of a take
+	quiet      bool          // nobody waits for the result
+	waited     bool          // it was sent to an owner, and did not get its answer at once
+	underWay   bool          // its time is over, but the owner may still answer
+	returning  bool          // it gives credit back, and the owner may be waiting for that
+	owed       bool          // the tokens are a debt
+	answer     owner.Decision
+	at         int64 // when the answer was decided
+	result     Decision
 }
 
 // init prepares a request. It returns false if the result is clear without any state.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
-	l = l.For(key)
-	def := l.def.Load()
-	r.limit, r.def, r.Op, r.N, r.result.Mode = l, def, op, n, def.spec.Mode
-	r.locate(key)
+	def := l.For(key).def.Load()
+	r.Hash, r.Partition = def.place(key)
+	return r.initPlaced(def, key, op, n)
+}
+
+// initPlaced is init for a request that has its Hash and Partition.
+func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) bool {
+	l := def.limit
+	r.limit, r.def = l, def
+	r.Op, r.N = op, n
+	r.result.Mode = def.spec.Mode
+	r.route(key)
 	switch {
 	case def.Permits && op < owner.Acquire && op != owner.Peek:
 		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
@@ -65,11 +72,17 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 
 // locate finds who decides for a key, and under which terms.
 func (r *request) locate(key string) {
+	r.Hash, r.Partition = r.def.place(key)
+	r.route(key)
+}
+
+// route is locate for a request that has its Hash and Partition.
+func (r *request) route(key string) {
 	e := r.limit.e
-	r.Key, r.From, r.entry = key, e.members.Process(), r.limit.credit.Find(key)
-	r.hash, r.Partition = e.place(r.def.Limit, key)
+	r.Key, r.From, r.Counter = key, e.members.Process(), r.def
+	r.entry = r.limit.credit.Find(key)
 	if r.def.Split {
-		r.Terms, r.to = e.share(r.def, r.hash), e.members.Self
+		r.Terms, r.to = e.share(r.def, r.Hash), e.members.Self
 	} else {
 		r.Terms, r.to = &r.def.Terms, e.members.Routes().Owners[r.Partition]
 	}
@@ -97,14 +110,17 @@ func (r *request) run(ctx context.Context) *request {
 // Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use Pending.wait.
 func (r *request) start(now int64, then func(*request)) *Pending {
 	here := r.here()
-	if r.Op == owner.Take {
-		r.noteUse(here, now)
+	if r.Op == owner.Take && !here {
+		r.noteAsk(busyElsewhere, now)
 	}
 	for {
 		switch {
 		case here && r.decideHere(now):
+			if r.Op == owner.Take && r.answer.Status == owner.Refused {
+				r.noteAsk(busyHere, now)
+			}
 			r.conclude(now)
-		case !here && r.decideWithoutAsking(now):
+		case !here && r.neverFits(now):
 		default:
 			if p := r.ask(now, then); p != nil {
 				return p
@@ -118,19 +134,29 @@ func (r *request) start(now int64, then func(*request)) *Pending {
 	}
 }
 
-// noteUse gives a busy key an entry, in which credit and refusals are kept.
-func (r *request) noteUse(here bool, now int64) {
-	r.again = true
-	if r.entry == nil {
-		book, busy := r.limit.e.credit, busyElsewhere
-		if here {
-			busy = busyHere
-		}
-		uses := book.Use(r.hash, now, busy)
-		r.again = uses > 1
-		if uses == busy {
-			r.entry = book.Add(&r.limit.credit, r.Key, now)
-		}
+// mayUseStanding says that standing credit may serve a take of another node's key.
+func (r *request) mayUseStanding() bool {
+	return r.Op == owner.Take && r.def.Standing && r.purpose != Refundable && r.to != r.limit.e.members.Self
+}
+
+// takeStanding spends standing credit for a take that is counted later.
+func (r *request) takeStanding(now int64) bool {
+	if !r.mayUseStanding() {
+		return false
+	}
+	balance, ok := r.limit.e.standing.Take(&r.Request, now)
+	if ok {
+		r.result, r.at, r.onStanding = Decision{OK: true}, now, true
+		r.def.describe(&r.result, balance)
+	}
+	return ok
+}
+
+// noteAsk gives a busy key an entry, in which granted credit and refusals are kept.
+func (r *request) noteAsk(busy int, now int64) {
+	book := r.limit.e.credit
+	if r.entry == nil && book.Use(r.Hash, now, busy) == busy {
+		r.entry = book.Add(&r.limit.credit, r.Key, now)
 	}
 	if r.entry != nil {
 		r.entry.Missed(&r.def.Terms, r.N, now)
@@ -139,11 +165,23 @@ func (r *request) noteUse(here bool, now int64) {
 
 // report adds what the owner must know of this node's credit.
 func (r *request) report(now int64) {
-	if r.entry != nil {
-		overshot := r.Op == owner.Charge && r.quiet && r.def.maxExcess > 0
-		more := r.def.givesCredit && (r.Op == owner.Take || overshot || r.Op == owner.Report && !r.returning)
-		r.Credit = r.entry.Report(more && r.entry.Terms() == &r.def.Terms && !r.limit.e.leaving.Load(), now)
+	e := r.limit.e
+	if !e.alone() && !r.def.Split {
+		r.Uses = e.standing.Report(&r.Request, now)
 	}
+	if r.entry != nil {
+		r.Credit = r.entry.Report(r.wantsCredit(), now)
+	}
+}
+
+// wantsCredit says that the request of a busy key asks the owner for granted credit.
+func (r *request) wantsCredit() bool {
+	e := r.limit.e
+	if !r.def.givesCredit || r.to == e.members.Self || e.leaving.Load() {
+		return false
+	}
+	renews := r.Op == owner.Report && !r.returning
+	return (r.Op == owner.Take || renews) && r.entry.Terms() == &r.def.Terms
 }
 
 // decideHere asks this node's own owner. It returns false if the request has to wait after all.
@@ -160,33 +198,22 @@ func (r *request) decideHere(now int64) bool {
 	}
 }
 
-// decideWithoutAsking decides what can never pass, and what overshoot lets in.
-func (r *request) decideWithoutAsking(now int64) bool {
-	e := r.limit.e
-	switch {
-	case r.Op == owner.Check && r.N > r.def.spec.Burst:
-		r.describeKnown(r.known(now), now)
-		r.result.RetryAfter = bucket.Never
-		return true
-	case r.Op != owner.Take || r.def.maxExcess == 0 || r.def.spec.Mode != Hybrid || !e.members.Available(r.to, now):
+// neverFits refuses a take that costs more than the burst, without asking.
+func (r *request) neverFits(now int64) bool {
+	if r.Op != owner.Check || r.N <= r.def.spec.Burst {
 		return false
 	}
-	known, allowance := r.known(now), r.def.maxExcess/int64(len(e.members.Routes().Sharers))
-	if known.At != 0 && known.Free <= r.def.maxExcess || !e.fallback.Overshoot(&r.Request, allowance, now) {
-		return false
-	}
-	r.describeKnown(known, now)
-	r.result.OK, r.result.Remaining, r.owed, r.at = true, max(0, r.result.Remaining-r.N), true, now
-	e.loops.wake()
+	r.describeKnown(r.known(now), now)
+	r.result.RetryAfter = bucket.Never
 	return true
 }
 
-// onCredit is OnCredit for a take that is counted later.
+// onCredit spends granted credit for a take that is counted later.
 func (r *request) onCredit(now int64) bool {
 	if r.Op != owner.Take || r.entry == nil || r.entry.Terms() != &r.def.Terms {
 		return false
 	}
-	left, ok := r.entry.SpendUncounted(r.N)
+	left, ok := r.entry.SpendUncounted(r.N, now)
 	if ok {
 		r.result, r.at = Decision{OK: true}, now
 		r.def.describe(&r.result, r.entry.Balance(left))
@@ -200,6 +227,9 @@ func (r *request) hear(d *owner.Decision, sent, now int64) {
 	if d.Status != owner.OK && d.Status != owner.Refused {
 		return
 	}
+	if !e.alone() && !r.def.Split {
+		e.standing.Heard(&r.Request, d, sent)
+	}
 	if r.entry != nil {
 		r.entry.Apply(&r.def.Terms, &r.Request, d, sent, now)
 		if d.Status == owner.OK && r.Op != owner.Report && r.Op != owner.Peek && r.Op != owner.Check {
@@ -211,7 +241,7 @@ func (r *request) hear(d *owner.Decision, sent, now int64) {
 		if r.def.Permits {
 			heard.Used = r.heldByOthers(d)
 		}
-		e.fallback.Heard(&r.Request, &heard, r.entry != nil || r.def.maxExcess > 0, now)
+		e.fallback.Heard(&r.Request, &heard, r.entry != nil, now)
 	}
 }
 
@@ -223,8 +253,8 @@ func (r *request) conclude(now int64) {
 	}
 	r.result = Decision{OK: d.Status == owner.OK, Source: SourceOwner}
 	r.def.describe(&r.result, credit.Balance{Remaining: d.Free + own, ResetAfter: d.ResetAfter})
-	if e.alone() || r.def.Split || r.again && r.def.spec.Mode == Hybrid && r.here() {
-		r.result.Source = SourceLocal
+	if r.def.Split || r.here() {
+		r.result.Source = r.def.ownSource
 	}
 	switch {
 	case d.Status == owner.OK && r.Op == owner.Take:
@@ -249,11 +279,11 @@ func (r *request) overflow(now int64) (again bool) {
 	r.answer.Status = owner.Retry
 	switch policy {
 	case OverflowShared:
-		r.locate(sharedKey(r.hash, r.def.Plan))
+		r.locate(sharedKey(r.Hash, r.def.Plan))
 		r.Force, r.Credit = true, owner.Credit{}
 		return true
 	case OverflowAllow:
-		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.maxExcess}
+		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
 	default:
 		r.fail(ErrOverflow)
 	}

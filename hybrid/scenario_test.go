@@ -39,8 +39,8 @@ func eachQuota(t *testing.T, test func(*testing.T, Spec)) {
 	}
 }
 
-// creditQuota is a quota that gives credit. Its window outlasts a test, so balances are exact.
-func creditQuota() Spec { return ruledBy("6000/10m,algorithm=fixed_window") }
+// creditQuota is a quota that grants credit. Its window outlasts a test, so balances are exact.
+func creditQuota() Spec { return ruledBy("7200/12m,algorithm=fixed_window") }
 
 // usedWorld is a quiet world with one spare node. Each key has used another amount, and some are in debt.
 func usedWorld(t testing.TB, nodes int, s Spec) *world {

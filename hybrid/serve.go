@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -48,6 +49,10 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.serveAsks(now, in, reply)
 	case ask.KindPrograms:
 		e.servePrograms(slices.Clone(msg), reply)
+	case standing.KindSync:
+		answer = e.serveSync(now, in)
+	case standing.KindRecall:
+		answer = e.standing.Recalled(now, from, in)
 	case kindRecallCounter:
 		e.values.giveBack(e.values.credit.Find(in.View()), now)
 	case kindDeleted:
@@ -119,7 +124,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			}
 			return
 		}
-		_, r.Partition = e.place(r.Terms.Limit, r.Key)
+		r.Hash, r.Partition = e.place(r.Terms.Limit, r.Key)
 		confirm := r.Terms.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
 		if confirm && store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout) {
 			confirm = false
@@ -184,6 +189,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 	} else if shared && d.Status == owner.OK {
 		d.Status = owner.Full
 	}
+	e.sendRecalls()
 	for _, recall := range recalls {
 		switch holder := e.members.Running(recall.Holder); holder {
 		case nil:

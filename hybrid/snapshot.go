@@ -18,6 +18,7 @@ const snapshotVersion = 4
 // A node that leaves omits its backups, because their owners go on.
 func (e *Engine) Snapshot(wall time.Time) []byte {
 	now := e.Now()
+	e.foldCells(now)
 	var w wire.Writer
 	w.Uint(snapshotVersion)
 	w.Int(wall.UnixNano())

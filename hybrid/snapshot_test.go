@@ -79,13 +79,12 @@ func TestOnlyPermitsForClientsAreSaved(t *testing.T) {
 	u.restarted(time.Minute, u.w.spec).has(5)
 }
 
-func TestCreditIsSavedAsUnspentAfterClose(t *testing.T) {
-	u := loneUser(t, lending(), Config{})
-	left := 900 - u.borrow() - 1
-	u.passes(1)
-	u.restarted(time.Second, lending()).refused(left + 1)
-	u.e.Close()
-	u.restarted(time.Second, lending()).has(float64(left))
+func TestASnapshotHasTheTakesThatTookNoLock(t *testing.T) {
+	u := loneUser(t, slow(900), Config{})
+	for range 10 {
+		u.passes(1)
+	}
+	u.restarted(time.Second, slow(900)).has(890)
 }
 
 // Owner and backup have the key in their files. It counts once, and an old file changes nothing in a running cluster.
@@ -107,7 +106,7 @@ func TestAClusterStartsFromItsFiles(t *testing.T) {
 
 func someSnapshot(t testing.TB) []byte {
 	u := loneUser(t, lending(), Config{})
-	u.borrow()
+	u.passes(3)
 	u.under("log", yearly("sliding_log", 5)).passes(1)
 	u.under("jobs", atOnce(5)).l.AcquireFor(u.ctx(), u.key, 0)
 	return u.e.Snapshot(time.Unix(0, worldEpoch))

@@ -78,6 +78,19 @@ func (s *Spec) StandingCredit(nodes int) (tokens int64, eligible bool) {
 	return terms.Allowance(nodes), terms.Standing
 }
 
+// anyStanding says that the limit or one of its plans is eligible for standing credit.
+func (s *Spec) anyStanding() bool {
+	_, eligible := s.StandingCredit(0)
+	for _, a := range s.Plans {
+		if eligible {
+			break
+		}
+		plan := s.with(a)
+		_, eligible = plan.StandingCredit(0)
+	}
+	return eligible
+}
+
 // setStanding says in the terms whether nodes get standing credit, and how much beyond the limit.
 func (s *Spec) setStanding(t *owner.Terms) {
 	t.Standing = s.Mode == Hybrid && s.Fallback != FallbackWait && owner.AllowsStanding(t.Rule)

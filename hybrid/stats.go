@@ -36,10 +36,19 @@ type limitCounts struct {
 
 func (c *limitCounts) init(now int64) { c.used, c.refused = topk.NewRecent(now), topk.NewRecent(now) }
 
-// countLocal adds the decisions that OnCredit has made for one key.
+// countLocal adds the decisions that granted credit and repeated refusals have made for one key.
 func (c *limitCounts) countLocal(key string, allowed, tokens, denied int64) {
-	c.allowed[SourceLocal].Add(uint64(allowed))
-	c.denied[SourceLocal].Add(uint64(denied))
+	c.countMany(SourceLocal, key, allowed, tokens, denied)
+}
+
+// Count adds the decisions that a cell or standing credit has made for one key.
+func (def *definition) Count(key string, allowed, tokens, denied int64) {
+	def.limit.stats.countMany(def.ownSource, key, allowed, tokens, denied)
+}
+
+func (c *limitCounts) countMany(source Source, key string, allowed, tokens, denied int64) {
+	c.allowed[source].Add(uint64(allowed))
+	c.denied[source].Add(uint64(denied))
 	c.used.Note(key, tokens)
 	c.refused.Note(key, denied)
 }
@@ -49,6 +58,16 @@ func (c *limitCounts) passDryRun(def *definition, d *Decision) {
 	if def.spec.DryRun {
 		c.dryRun.Add(1)
 		d.OK, d.DryRun = true, true
+	}
+}
+
+// countUnusual is for a decision that took no lock, and is counted as allowed or denied later.
+// It counts what only few decisions have, and applies dry run.
+func (def *definition) countUnusual(d *Decision) {
+	if !d.OK {
+		def.limit.stats.passDryRun(def, d)
+	} else if def.near(d.Remaining) {
+		def.limit.stats.near.Add(1)
 	}
 }
 
@@ -109,7 +128,7 @@ func (l *Limit) tickStats(now int64) {
 }
 
 // Top says which keys used most tokens or permits on this node in the last minute, and which were refused most often.
-// Decisions of busy keys are in it from the next tick on. Refunds are not taken off.
+// Decisions that took no lock are in it after Engine.CountAll. Refunds are not taken off.
 func (l *Limit) Top() (used, refused topk.Summary) {
 	now := l.e.Now()
 	return l.stats.used.Summary(now), l.stats.refused.Summary(now)
@@ -156,8 +175,18 @@ type LimitStats struct {
 	Permits         int    // gauge: held permits that this node has given
 }
 
+// CountAll adds the decisions that took no lock to the statistics. Each tick does so too.
+func (e *Engine) CountAll() {
+	e.foldCells(e.Now())
+	e.standing.Count()
+	for _, entry := range e.credit.Entries() {
+		entry.Count()
+	}
+}
+
 // Stats returns the counters.
 func (e *Engine) Stats() Stats {
+	e.CountAll()
 	c, keys := &e.stats, map[string]int{}
 	s := Stats{Counters: e.counters(), Asks: c.asks.Load(), Resent: e.asks.Repeated.Load(), TimedOut: c.timedOut.Load(),
 		Silent: c.silent.Load(), Canceled: c.canceled.Load(), Undecided: c.undecided.Load(),
@@ -169,10 +198,7 @@ func (e *Engine) Stats() Stats {
 	if e.alone() {
 		s.Owned, s.Local, s.Debt = 0, s.Owned, 0
 	}
-	for _, entry := range e.credit.Entries() {
-		entry.Count()
-		s.Busy++
-	}
+	s.Busy = len(e.credit.Entries())
 	for name, n := range keys {
 		if _, named := e.limits.Load(name); !named && words.MeantAsDefinition(name) {
 			keys[InlineLimits] += n

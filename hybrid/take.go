@@ -8,81 +8,119 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/standing"
 )
 
 // Take decides a request of the given cost, in tokens, for one key. Cost 0 is a look.
-// Without credit it waits for the owner, usually up to Config.AskTimeout. It ignores a parent: see BeginUnder.
+// It may wait for the owner, usually up to Config.AskTimeout. It ignores a parent: see BeginUnder.
 func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	if !l.OnCredit(&d, key, cost) {
-		if p := l.Ask(&d, key, cost); p != nil {
-			return l.Finish(ctx, p)
-		}
+	if p := l.Begin(&d, key, cost, Plain); p != nil {
+		return l.Finish(ctx, p)
 	}
 	return d
 }
 
-// Begin starts a take. Either the take is decided at once and the Pending is nil, or Finish waits for the answer.
-func (l *Limit) Begin(key string, cost int64) (d Decision, p *Pending) {
-	if !l.OnCredit(&d, key, cost) {
-		p = l.Ask(&d, key, cost)
+// Purpose says what a take needs beyond its decision.
+type Purpose uint8
+
+// The purposes of a take.
+const (
+	Plain Purpose = iota
+	// InOrder is for the takes of a batch. They reach an owner in their order, unless packets are lost.
+	InOrder
+	// Refundable is for tokens that Undo may give back. Such a take uses no standing credit, because Undo needs to know
+	// from the owner when the tokens refill.
+	Refundable
+)
+
+// Begin starts a take. d must be zero. Begin returns nil if d has the decision, and otherwise what Finish needs.
+//
+// Three places decide without a lock and without an allocation: the cell of a bucket that this node owns, the account
+// of standing credit, and the entry of a busy key. A take that none of them decides becomes a request.
+func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pending {
+	e, now := l.e, l.e.Now()
+	def := l.For(key).def.Load()
+	hash, partition := def.place(key)
+	if cost > 0 && cost <= def.spec.Burst && !l.gone.Load() && !e.closed() {
+		o, terms := e.owner, &def.Terms
+		if def.Split {
+			o, terms = e.split, e.share(def, hash)
+		}
+		if cell := o.Cell(terms, partition, hash, key); cell != nil {
+			if out, ok := o.Take(cell, cost, now); ok {
+				d.OK, d.RetryAfter, d.Source = out.OK, out.Wait, def.ownSource
+				def.describe(d, credit.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
+				def.countUnusual(d)
+				return nil
+			}
+		}
+		if def.takeOnCredit(d, key, hash, partition, cost, purpose, now) {
+			def.countUnusual(d)
+			return nil
+		}
 	}
-	return d, p
+	return def.request(d, key, hash, partition, cost, purpose, now)
 }
 
-// OnCredit decides a take of a busy key in local memory, in every mode. It takes no lock and allocates nothing.
-// d must be zero. If OnCredit returns false, nothing has happened, and Ask comes next.
-func (l *Limit) OnCredit(d *Decision, key string, cost int64) bool {
-	entry := l.credit.Find(key)
-	if entry == nil {
-		return false
+// takeOnCredit decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
+func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partition int, cost int64, purpose Purpose,
+	now int64) bool {
+	if !def.Standing || purpose == Refundable {
+		return def.takeBusy(d, key, cost, now)
 	}
-	def := l.For(key).def.Load()
-	if entry.Terms() != &def.Terms || def.parent != nil {
-		return false
-	}
-	if left, ok := entry.Spend(cost); ok {
-		d.OK = true
-		def.describe(d, entry.Balance(left))
-		if def.near(d.Remaining) {
-			l.stats.near.Add(1)
-		}
+	book := def.limit.e.standing
+	if def.spend(d, book.Find(&def.Terms, partition, hash, key), cost, now) || def.takeBusy(d, key, cost, now) {
 		return true
 	}
-	if !entry.Refusing() || cost > def.spec.Burst {
+	r := owner.Request{Terms: &def.Terms, Key: key, Hash: hash, Partition: partition, N: cost, Counter: def}
+	return def.spend(d, book.Open(&r, now), cost, now)
+}
+
+// spend decides a take on standing credit, if the account covers it. account may be nil.
+func (def *definition) spend(d *Decision, account *standing.Account, cost, now int64) bool {
+	if account == nil {
 		return false
 	}
-	wait, balance := entry.Refused(cost, l.e.Now())
+	balance, ok := account.Spend(cost, now)
+	if ok {
+		d.OK = true
+		def.describe(d, balance)
+	}
+	return ok
+}
+
+// takeBusy decides a take of a busy key by granted credit, or by the owner's last refusal.
+func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
+	entry := def.limit.credit.Find(key)
+	if entry == nil || entry.Terms() != &def.Terms {
+		return false
+	}
+	if left, ok := entry.Spend(cost, now); ok {
+		d.OK = true
+		def.describe(d, entry.Balance(left))
+		return true
+	}
+	wait, balance := entry.Refused(cost, now)
 	if wait == 0 {
 		return false
 	}
 	entry.Deny()
-	def.describe(d, balance)
 	d.RetryAfter = wait
-	l.stats.passDryRun(def, d)
+	def.describe(d, balance)
 	return true
 }
 
 func (def *definition) describe(d *Decision, b credit.Balance) {
-	d.Mode, d.MaxExcess = def.spec.Mode, def.maxExcess
+	d.Mode, d.MaxExcess = def.spec.Mode, def.Overshoot
 	d.Remaining, d.ResetAfter, d.AsOf = min(max(0, b.Remaining), def.spec.Burst), b.ResetAfter, b.AsOf
 }
 
-// Ask brings a take to the owner of its key. It returns nil if d has the decision, and otherwise what Finish needs.
-func (l *Limit) Ask(d *Decision, key string, cost int64) *Pending { return l.ask(d, key, cost, false) }
-
-// AskInOrder is Ask for the takes of a batch. They reach an owner in their order, unless packets are lost.
-func (l *Limit) AskInOrder(d *Decision, key string, cost int64) *Pending {
-	return l.ask(d, key, cost, true)
-}
-
-func (l *Limit) ask(d *Decision, key string, cost int64, ordered bool) *Pending {
-	now := l.e.Now()
-	if l.direct(d, key, cost, now) {
-		return nil
-	}
+// request is the rest of Begin, for a take that needs a lock or another node.
+func (def *definition) request(d *Decision, key string, hash uint64, partition int, cost int64, purpose Purpose,
+	now int64) *Pending {
 	var r request
-	r.ordered = ordered
-	if r.init(l, key, owner.Take, cost) {
+	r.purpose, r.Hash, r.Partition = purpose, hash, partition
+	if r.initPlaced(def, key, owner.Take, cost) {
 		if p := r.start(now, nil); p != nil {
 			return p
 		}
@@ -92,7 +130,7 @@ func (l *Limit) ask(d *Decision, key string, cost int64, ordered bool) *Pending 
 	return nil
 }
 
-// Finish waits for a take that Begin or Ask started. If ctx ends first, the take costs nothing.
+// Finish waits for a take that Begin started. If ctx ends first, the take costs nothing.
 func (l *Limit) Finish(ctx context.Context, p *Pending) Decision {
 	r := p.wait(ctx)
 	r.count()
@@ -129,7 +167,7 @@ func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
 	return d
 }
 
-// Reset makes a key full again. Credit that nodes hold stays with them. The error may be ErrUnreachable.
+// Reset makes a key full again. Granted credit stays with its nodes. The error may be ErrUnreachable.
 func (l *Limit) Reset(ctx context.Context, key string) error {
 	var r request
 	if !r.init(l, key, owner.Reset, 0) {

@@ -10,18 +10,18 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// Small limits get no credit at their owner, so all numbers are exact. Large ones may lag by that credit.
 func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
 	for _, algorithm := range plainAlgorithms {
 		for _, count := range []int64{1, 7, 200, 2000} {
 			s := limitOf(algorithm, count, time.Second)
-			followTwin(loneUser(t, s, Config{}), count/256)
-			followTwin(quiet(t, 1, 0, s).nodes[0].user("k"), count/256)
+			followTwin(loneUser(t, s, Config{}))
+			followTwin(quiet(t, 1, 0, s).nodes[0].user("k"))
+			followTwin(quiet(t, 1, 0, s.in(Split, FallbackShare)).nodes[0].user("k"))
 		}
 	}
 }
 
-func followTwin(u user, lag int64) {
+func followTwin(u user) {
 	w, rule, state := u.w, u.w.rule(u.w.spec), bucket.State{}
 	for i := range 6000 {
 		if w.sleep(w.uniform(min(2*sec/rule.Limit(), 20*ms))); w.rng.IntN(2000) == 0 {
@@ -29,9 +29,7 @@ func followTwin(u user, lag int64) {
 		}
 		now, cost := u.e.Now(), w.rng.Int64N(5)
 		d, wait, left := u.try(cost), rule.Wait(state, now, cost), rule.Remaining(state, now)
-		if d.OK != (wait == 0) {
-			u.check(!d.OK && left-cost < lag, "step %d, %d of %d tokens: %+v", i, cost, left, d)
-		}
+		u.check(d.OK == (wait == 0), "step %d, %d of %d tokens: %+v", i, cost, left, d)
 		if d.OK {
 			state, left = rule.Charge(state, now, cost), left-cost
 		}
@@ -39,7 +37,7 @@ func followTwin(u user, lag int64) {
 			left = min(left, d.Remaining)
 		}
 		reset := rule.Reset(state, now)
-		u.check(lag > 0 || d.Remaining == left && (d.RetryAfter-wait).Abs() <= 1 && d.ResetAfter == reset,
+		u.check(d.Remaining == left && (d.RetryAfter-wait).Abs() <= 1 && d.ResetAfter == reset,
 			"step %d, cost %d: %+v, want %d left, a wait of %v and a reset in %v", i, cost, d, left, wait, reset)
 	}
 }
@@ -191,7 +189,7 @@ func TestACanceledTakeCostsNothing(t *testing.T) {
 func TestCloseEndsWhatWaits(t *testing.T) {
 	_, a, _ := threeUsers(t, lending())
 	a.borrow()
-	_, waiting := a.l.Begin(a.neighbours(1)[0].key, 1)
+	waiting := a.l.Begin(new(Decision), a.neighbours(1)[0].key, 1, Plain)
 	a.e.Close()
 	a.e.Close()
 	_, peek := a.l.Peek(a.ctx(), a.key)
@@ -211,7 +209,8 @@ func TestLocalDecisionsAllocateNothing(t *testing.T) {
 			}
 			if !ok || u.w.spec.Mode != Strict {
 				n := testing.AllocsPerRun(100, func() {
-					if d, p := u.l.Begin(u.key, 1); p != nil || d.OK != ok {
+					var d Decision
+					if p := u.l.Begin(&d, u.key, 1, Plain); p != nil || d.OK != ok {
 						t.Fatalf("not decided locally as %v: %+v", ok, d)
 					}
 				})

@@ -12,15 +12,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 is a look, which is
 // refused if the key is in debt.
 type Take struct {
-	Limit *Limit
-	Key   string
-	Cost  int64
+	Limit   *Limit
+	Key     string
+	Cost    int64
+	Purpose Purpose // Plain or Refundable
 }
 
 // AllDecision is the answer to several requests that were decided together: all of them were charged, or none.
@@ -60,6 +62,7 @@ const (
 type part struct {
 	request
 	decided, taken bool
+	covered        bool // credit covered the take at the start, so it will probably need no other node
 }
 
 // link says that a take needs a part. The links of one take follow each other, its own key first.
@@ -93,7 +96,8 @@ func (e *Engine) BeginAll(takes []Take) *All {
 	for i := range x.parts {
 		x.order = append(x.order, &x.parts[i])
 	}
-	slices.SortFunc(x.order, func(a, b *part) int { return cmp.Compare(a.hash, b.hash) })
+	slices.SortFunc(x.order, func(a, b *part) int { return cmp.Compare(a.Hash, b.Hash) })
+	x.findCredit(e.Now())
 	keys := x.ownKeys()
 	e.takingAll.each(keys, (*sync.Mutex).Lock)
 	defer e.takingAll.each(keys, (*sync.Mutex).Unlock)
@@ -118,9 +122,9 @@ func (l *keyLocks) each(set uint64, f func(*sync.Mutex)) {
 func (x *All) ownKeys() (set uint64) {
 	for _, p := range x.order {
 		switch {
-		case p.decided || p.hasCredit():
+		case p.decided || p.covered:
 		case p.here():
-			set |= 1 << (p.hash >> 58)
+			set |= 1 << (p.Hash >> 58)
 		default:
 			return 0
 		}
@@ -142,6 +146,9 @@ func (x *All) addChain(take int, t Take, index map[limitKey]int) {
 			cost := t.Cost
 			if cost >= 0 {
 				cost += min(p.N, math.MaxInt64-cost)
+			}
+			if t.Purpose == Refundable {
+				p.purpose = Refundable
 			}
 			p.decided = !p.init(cmp.Or(p.limit, l), key, owner.Take, cost)
 		}
@@ -168,8 +175,25 @@ func (x *All) failed() bool {
 	return slices.ContainsFunc(x.order, (*part).refused) || x.state.Load() == abandoned
 }
 
-// hasCredit says that the part will probably need no other node.
-func (p *part) hasCredit() bool {
+// findCredit marks and describes the parts that granted or standing credit covers. It takes nothing.
+func (x *All) findCredit(now int64) {
+	for _, p := range x.order {
+		var balance credit.Balance
+		switch {
+		case p.decided:
+		case p.hasGrant():
+			balance, p.covered = p.entry.Balance(p.entry.Left()), true
+		case p.mayUseStanding():
+			balance, p.covered = x.e.standing.Covers(&p.Request, now)
+		}
+		if p.covered {
+			p.result.OK = true
+			p.def.describe(&p.result, balance)
+		}
+	}
+}
+
+func (p *part) hasGrant() bool {
 	return p.Op == owner.Take && p.entry != nil && p.entry.Terms() == &p.def.Terms && p.entry.Left() >= p.N
 }
 
@@ -177,10 +201,7 @@ func (p *part) hasCredit() bool {
 func (x *All) look(now int64) {
 	for i := range x.parts {
 		switch p := &x.parts[i]; {
-		case p.decided:
-		case p.hasCredit():
-			p.result.OK = true
-			p.def.describe(&p.result, p.entry.Balance(p.entry.Left()))
+		case p.decided || p.covered:
 		case p.here():
 			check := p.request
 			check.Op, p.result.OK = owner.Check, true
@@ -189,7 +210,7 @@ func (x *All) look(now int64) {
 				p.result, p.decided = check.result, !check.result.OK
 			}
 		case p.N > p.def.spec.Burst:
-			p.decided = p.decideWithoutAsking(now)
+			p.decided = p.neverFits(now)
 		default:
 			p.describeKnown(p.known(now), now)
 			if p.entry != nil && p.entry.Terms() == &p.def.Terms {
@@ -208,7 +229,9 @@ func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 		x.arrived(next)
 	}
 	now := x.e.Now()
-	if waits = !r.onCredit(now) && r.start(now, then) != nil; !waits {
+	decided := r.takeStanding(now) || r.onCredit(now)
+	waits = !decided && r.start(now, then) != nil
+	if !waits {
 		then(r)
 	}
 	return waits
@@ -238,7 +261,7 @@ func (p *part) took(r *request) {
 }
 
 func (x *All) askOwners() {
-	x.take(func(p *part) bool { return !p.hasCredit() && !p.here() }, x.takeHere)
+	x.take(func(p *part) bool { return !p.covered && !p.here() }, x.takeHere)
 	x.arrived(x.takeHere)
 }
 
@@ -260,12 +283,20 @@ func (x *All) undo() {
 			back.Op, back.At, back.Reset = owner.Refund, p.at, p.result.ResetAfter
 			back.answer, back.underWay = owner.Decision{}, false
 			p.result.Remaining, p.result.Delay = min(p.result.Remaining+p.N, p.def.spec.Burst), 0
-			if !p.owed || !x.e.fallback.Cancel(&back.Request, true, x.e.Now()) {
+			if !x.cancelHere(&back) {
 				x.run(&back, func(r *request) { p.result.ResetAfter = r.result.ResetAfter }, end)
 			}
 		}
 	}
 	x.arrived(end)
+}
+
+// cancelHere undoes a take that no owner has heard of yet, and says whether it could.
+func (x *All) cancelHere(r *request) bool {
+	if r.onStanding {
+		return x.e.standing.Cancel(&r.Request)
+	}
+	return r.owed && x.e.fallback.Cancel(&r.Request, true, x.e.Now())
 }
 
 // Finish waits for the result. If ctx ends first, nothing is taken.

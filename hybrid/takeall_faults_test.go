@@ -19,7 +19,7 @@ func (w *world) storm(perSecond, until int64) {
 	var takes []Take
 	var twins []func(Decision)
 	for _, i := range w.rng.Perm(len(w.keys))[:2+w.rng.IntN(2)] {
-		take := Take{n.limit, w.keys[i], 1 + w.rng.Int64N(3)}
+		take := Take{Limit: n.limit, Key: w.keys[i], Cost: 1 + w.rng.Int64N(3)}
 		takes, twins = append(takes, take), append(twins, n.offer(take.Key, take.Cost))
 	}
 	n.finish(n.e.BeginAll(takes), func(all AllDecision) {
@@ -69,7 +69,7 @@ func TestTakeAllThatIsGivenUpCostsNothing(t *testing.T) {
 	n := w.nodes[0]
 	var takes []Take
 	for _, key := range w.keys {
-		takes = append(takes, Take{n.limit, key, 4})
+		takes = append(takes, Take{Limit: n.limit, Key: key, Cost: 4})
 	}
 	w.mute(w.nodes[1]) // so that some parts are decided by fallback
 	if all := n.e.TakeAll(impatient(), takes); all.OK || !errors.Is(all.Err, context.Canceled) {

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-func (u user) wants(cost int64) Take { return Take{u.l, u.key, cost} }
+func (u user) wants(cost int64) Take { return Take{Limit: u.l, Key: u.key, Cost: cost} }
 
 // together checks which limit refuses a take-all. "" means that it passes.
 func (u user) together(violated string, takes ...Take) AllDecision {

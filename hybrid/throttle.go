@@ -80,6 +80,8 @@ func (v *Values) findThrottle(plan string) *Limit {
 // The owner tells all nodes too, but its message may be late or lost. A refusal then lasts one more tick at most.
 func (v *Values) Deleted(key string) {
 	if l, ok := v.e.Lookup(ThrottleLimit); ok {
+		r := v.throttleRequest(key)
+		v.e.standing.Forget(&r)
 		if entry := l.credit.Find(key); entry != nil {
 			entry.Forget(owner.Reset)
 			v.e.giveBack(entry, owner.Recall{}, v.e.Now())
@@ -87,9 +89,16 @@ func (v *Values) Deleted(key string) {
 	}
 }
 
+// throttleRequest is a look at the throttle of a key.
+func (v *Values) throttleRequest(key string) owner.Request {
+	r := owner.Request{Terms: anyThrottle, Key: key, Op: owner.Peek}
+	r.Hash, r.Partition = v.e.place(ThrottleLimit, key)
+	return r
+}
+
 // throttled is value.Config.Throttled.
-func (v *Values) throttled(partition int, key string, reset bool) bool {
-	r := owner.Request{Terms: anyThrottle, Key: key, Partition: partition, Op: owner.Peek}
+func (v *Values) throttled(key string, reset bool) bool {
+	r := v.throttleRequest(key)
 	if reset {
 		r.Op = owner.Reset
 	}

@@ -101,16 +101,24 @@ func (e *Engine) Run() {
 // tick does what is due every sync interval.
 func (e *Engine) tick(now int64) {
 	e.noticePause(now)
+	e.foldCells(now)
 	e.tickCredit(now)
 	e.values.tick(now)
 	e.tickPermits(now)
 	if !e.alone() {
+		e.tickStanding(now)
 		e.members.Tick(now, e.leaving.Load())
 		e.owner.Store.Tick(now)
 		e.pay(now)
 	}
 	e.tickLimits(now)
 	e.tickMemory(now)
+}
+
+// foldCells brings the records and the statistics up to date with the takes that took no lock.
+func (e *Engine) foldCells(now int64) {
+	e.owner.Fold(now)
+	e.split.Fold(now)
 }
 
 func (e *Engine) noticePause(now int64) {
@@ -126,7 +134,12 @@ func (e *Engine) noticePause(now int64) {
 func (e *Engine) poll(now int64) int64 {
 	e.members.Poll()
 	records := e.owner.Store.Flush(now)
+	e.standing.Poll(now)
+	survey := e.survey(now)
 	e.pay(now)
 	asks := e.asks.Poll(now)
-	return min(cmp.Or(records, asks), cmp.Or(asks, records))
+	return earliest(earliest(records, survey), asks)
 }
+
+// earliest returns the earlier of two times. 0 means never.
+func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }

@@ -52,8 +52,8 @@ type Source uint8
 
 // The sources of a decision.
 const (
-	SourceLocal Source = iota // in local memory: credit, a busy key of this node, or a repeated denial
-	SourceOwner               // by the owner, for this request
+	SourceLocal Source = iota // in local memory: credit, a repeated denial, or this node's own key or share
+	SourceOwner               // by another node as the owner; in a cluster in mode Strict, by any owner
 	SourceShare               // fallback: from the node's own bucket; owed to the owner
 	SourceDeny                // fallback: deny
 	SourceAllow               // fallback: allow, or no room for the key with OverflowAllow
@@ -134,7 +134,7 @@ type Decision struct {
 	Remaining  int64         // whole tokens left for the key, as far as known here
 	RetryAfter time.Duration // the shortest wait that helps, or bucket.Never; 0 when OK without DryRun
 	ResetAfter time.Duration // until the key is full again if nothing else comes
-	MaxExcess  int64         // tokens that overshoot, and the fallback if it has decided, may let in beyond the limit
+	MaxExcess  int64         // tokens beyond the limit from overshoot, plus from the fallback if that has decided
 	Delay      time.Duration // OK, but the caller must wait for so long: a queue spaces its departures
 	Err        error         // the request could not be decided: bad cost, closed, context ended, table full
 	AsOf       int64         // when the owner last sent the balance, in Unix ns; 0: the balance is current

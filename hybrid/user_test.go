@@ -35,6 +35,13 @@ func threeUsers(t testing.TB, s Spec) (home, a, b user) {
 	return w.owner("k").user("k"), w.others("k")[0].user("k"), w.others("k")[1].user("k")
 }
 
+// leasedUsers are threeUsers whose nodes have standing credit.
+func leasedUsers(t testing.TB, s Spec) (home, a, b user) {
+	home, a, b = threeUsers(t, s)
+	home.w.lease()
+	return home, a, b
+}
+
 // everywhere plays a story in each place from which one user sees the whole limit.
 func everywhere(t *testing.T, s Spec, story func(*testing.T, user)) {
 	split, strict := s, s
@@ -58,8 +65,9 @@ func limitOf(algorithm string, count int64, per time.Duration) Spec {
 // yearly gains next to nothing in a test.
 func yearly(algorithm string, count int64) Spec { return limitOf(algorithm, count, 365*24*time.Hour) }
 
-// lending has 900 tokens and gives a credit of 10. It gains nothing in the first 90 s of a world.
-func lending() Spec { return limitOf("fixed_window", 900, 90*time.Second) }
+// lending has 900 tokens and grants a credit of 10. It gains nothing in the first 90 s of a world.
+// Its second rate makes it a quota, so it has no standing credit.
+func lending() Spec { return ruledBy("900/90s+1000000/h,algorithm=fixed_window") }
 
 func (u user) on(key string) user { return user{u.simNode, u.l, key} }
 
@@ -112,6 +120,15 @@ func (u user) passes(cost int64) Decision {
 	u.w.t.Helper()
 	d := u.try(cost)
 	u.check(d.OK, "a cost of %d is refused: %+v", cost, d)
+	return d
+}
+
+// passesAtOnce is passes for a take that must not wait.
+func (u user) passesAtOnce(cost int64) Decision {
+	u.w.t.Helper()
+	before := u.w.now
+	d := u.passes(cost)
+	u.check(u.w.now == before && d.Source == SourceLocal, "a cost of %d has waited: %+v", cost, d)
 	return d
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/judge"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -100,6 +99,22 @@ func (w *world) start(nodes int) *world {
 	}
 	w.run(0)
 	w.loss, w.messages = loss, 0
+	return w
+}
+
+// lease gives each node standing credit for the world's limit from every owner, and returns the world.
+func (w *world) lease() *world {
+	for _, n := range w.alive() {
+		asked := map[string]bool{}
+		for i := range 10 * w.cfg.Ring.Partitions {
+			key := fmt.Sprint("lease-", w.now, "-", n.id, "-", i)
+			if o := n.ownerOf(w.spec.Name, key); !asked[o] && n.serves() {
+				asked[o] = true
+				n.begin(n.limit, key, 1, func(Decision) {})
+			}
+		}
+	}
+	w.sleep(2 * tick)
 	return w
 }
 
@@ -337,19 +352,19 @@ func (n *simNode) ownerOf(limit, key string) string {
 
 // begin is Limit.Take with a callback.
 func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
-	var r request
-	if l.OnCredit(&r.result, key, cost) || l.direct(&r.result, key, cost, n.e.Now()) {
-		then(r.result)
-		return
-	}
-	finish := func(r *request) {
-		r.count()
-		then(r.result)
-	}
-	if !r.init(l, key, owner.Take, cost) || r.start(n.e.Now(), finish) == nil {
-		finish(&r)
+	var d Decision
+	p := l.Begin(&d, key, cost, Plain)
+	if p == nil {
+		then(d)
 	} else {
 		n.w.waited++
+		p.then = func(r *request) {
+			r.count()
+			then(r.result)
+		}
+		if len(p.done) > 0 { // this node has answered itself
+			p.then(<-p.done)
+		}
 	}
 	n.settle()
 }

@@ -129,6 +129,7 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 		}
 	}
 	slices.Sort(names)
+	n.core.Engine.CountAll()
 	var a topAnswer
 	room, named := topBytes/max(1, 2*len(names)), 0
 	for _, name := range names {

@@ -96,9 +96,9 @@ func (c *conn) throttle(args [][]byte) {
 	if t.quantity > t.burst { // it never passes, but the reply describes the key
 		d = limit.Take(context.Background(), key, 0)
 		d.OK, d.RetryAfter = false, bucket.Never
-	} else if !limit.OnCredit(&d, key, t.quantity) {
+	} else {
 		c.server.values.WaitForStart()
-		if pending := limit.Ask(&d, key, t.quantity); pending != nil {
+		if pending := limit.Begin(&d, key, t.quantity, hybrid.Plain); pending != nil {
 			g := gap{at: len(c.out.Buf), slot: keyspace.Slot(key), limit: limit, pending: pending, burst: t.burst}
 			p.gaps = append(p.gaps, g)
 			return

@@ -241,13 +241,18 @@ func (v *Verdict) take(ctx context.Context) bool {
 		return true
 	case 1:
 		t := &v.Takes[tokens[0]]
-		t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
+		if v.rule.Uses[tokens[0]].Counts != nil { // the answer may undo the take
+			_, t.Decision = t.limiter.Reserve(ctx, t.Key, t.Cost)
+		} else {
+			t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
+		}
 		return v.passed(t)
 	}
 	reqs := make([]jatah.Request, len(tokens))
 	for n, i := range tokens {
 		t := &v.Takes[i]
-		reqs[n] = jatah.Request{Limit: t.Name, Key: t.Key, Cost: t.Cost, Plan: t.Plan}
+		reqs[n] = jatah.Request{Limit: t.Name, Key: t.Key, Cost: t.Cost, Plan: t.Plan,
+			Refundable: v.rule.Uses[i].Counts != nil}
 	}
 	res := v.edge.node.TakeAll(ctx, reqs)
 	for n, i := range tokens {

@@ -171,6 +171,9 @@ func (t *Table) Clear() {
 	t.settle()
 }
 
+// Has says whether there may be records of a table. It looks at none of them.
+func (t *Table) Has(table string) bool { return t.kinds.newest[table] > 0 }
+
 // Counts calls each once for every table that has records.
 func (t *Table) Counts(each func(table string, n int)) { t.kinds.counts(each) }
 

@@ -108,18 +108,12 @@ func (r *Room) Admit(ctx context.Context, key string, cost int64) (hybrid.Decisi
 }
 
 // begin asks the limiter without waiting for another node.
-func (r *Room) begin(ctx context.Context, key string, cost int64) (hybrid.Decision, *hybrid.Pending) {
+func (r *Room) begin(ctx context.Context, key string, cost int64) (d hybrid.Decision, p *hybrid.Pending) {
 	if r.limit.Parent() != nil {
-		var d hybrid.Decision
-		if !r.limit.OnCredit(&d, key, cost) {
-			d = r.limit.BeginUnder(key, cost).Finish(ctx).Decisions[0]
-		}
-		return d, nil
+		return r.limit.BeginUnder(key, cost, hybrid.Plain).Finish(ctx).Decisions[0], nil
 	}
-	if r.slack == 0 { // a node alone never waits for an owner, and Take is faster
-		return r.limit.Take(ctx, key, cost), nil
-	}
-	return r.limit.Begin(key, cost)
+	p = r.limit.Begin(&d, key, cost, hybrid.Plain)
+	return d, p
 }
 
 // until converts a deadline to the engine's clock. The result is never too early.

@@ -48,7 +48,7 @@ func TestConcurrentUseOfCredit(t *testing.T) {
 	for g := range int64(4) {
 		wg.Go(func() {
 			for i := range 20_000 {
-				if _, ok := k.Spend(1 + g); ok {
+				if _, ok := k.Spend(1+g, start); ok {
 					allowed.Add(1)
 					tokens.Add(1 + g)
 				} else {
@@ -63,7 +63,7 @@ func TestConcurrentUseOfCredit(t *testing.T) {
 					k.book.Tick(start, (*Entry).Reported)
 					runtime.Gosched()
 				case 40:
-					if _, ok := k.SpendUncounted(1); ok {
+					if _, ok := k.SpendUncounted(1, start); ok {
 						uncounted.Add(1)
 					}
 				}
@@ -91,7 +91,7 @@ func TestWhatIsLeftOfACreditOfTen(t *testing.T) {
 		"an answer after the TTL":    {func(k *busyKey) { k.grant(20, start, start+5*tick) }, 0},
 		"a tick within the TTL":      {func(k *busyKey) { k.tick(start + 4*tick) }, 10},
 		"the last tick before it":    {func(k *busyKey) { k.tick(start + 4*tick + 1) }, 0},
-		"a negative cost":            {func(k *busyKey) { k.Spend(-1) }, 10},
+		"a negative cost":            {func(k *busyKey) { k.Spend(-1, start) }, 10},
 		"other terms":                {func(k *busyKey) { k.Missed(new(owner.Terms), 1, start) }, 0},
 		"a recall of a former entry": {func(k *busyKey) { k.Return(owner.Recall{ID: k.id + 1}) }, 10},
 		"a late answer after a fresh one": {func(k *busyKey) {

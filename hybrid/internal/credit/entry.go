@@ -29,6 +29,7 @@ type Entry struct {
 	reset   atomic.Int64                // until the key is full, once all credit is spent
 	step    atomic.Uint64               // a float64: the time that one token needs to refill; 0 in windows
 	heardAt atomic.Int64
+	until   atomic.Int64 // the credit has ended by then, even if this process has missed its ticks
 	refusal atomic.Pointer[refusal]
 
 	table   *Table
@@ -64,10 +65,13 @@ func (e *Entry) Left() int64 { return int64(e.word.Load() >> takeBits) }
 // Heard says that an owner has answered for the key.
 func (e *Entry) Heard() bool { return e != nil && e.heardAt.Load() != 0 }
 
-// Spend takes n tokens of credit, and counts the decision. It reads no clock.
-func (e *Entry) Spend(n int64) (left int64, ok bool) { return e.spend(n, 1) }
+// Spend takes n tokens of credit, and counts the decision.
+func (e *Entry) Spend(n, now int64) (left int64, ok bool) { return e.spend(n, now, 1) }
 
-func (e *Entry) spend(n int64, takes uint64) (left int64, ok bool) {
+func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
+	if now >= e.until.Load() && !e.cfg.Off.Has(safeguard.Expire) {
+		return 0, false
+	}
 	for {
 		w := e.word.Load()
 		if uint64(n-1) >= w>>takeBits || w&maxTakes == maxTakes {
@@ -80,10 +84,10 @@ func (e *Entry) spend(n int64, takes uint64) (left int64, ok bool) {
 }
 
 // SpendUncounted is Spend for a caller that counts the decision itself.
-func (e *Entry) SpendUncounted(n int64) (left int64, ok bool) {
+func (e *Entry) SpendUncounted(n, now int64) (left int64, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if left, ok = e.spend(n, 0); ok {
+	if left, ok = e.spend(n, now, 0); ok {
 		e.counted, e.demand = e.counted+n, e.demand+n
 	}
 	return left, ok
@@ -151,7 +155,11 @@ func (e *Entry) Apply(t *owner.Terms, r *owner.Request, d *owner.Decision, sent,
 	if r.Credit.ID == e.id {
 		e.answered.used = max(e.answered.used, r.Credit.Used)
 		e.answered.returned = max(e.answered.returned, r.Credit.Returned)
+		if now >= e.until.Load() && !e.cfg.Off.Has(safeguard.Expire) {
+			e.drain() // a renewal must not bring back credit that has ended
+		}
 		e.renewedAt = max(e.renewedAt, sent)
+		e.until.Store(e.renewedAt + e.cfg.TTL)
 	}
 	more := max(0, d.Granted-e.granted)
 	// A late answer may come from a former owner. Newer answers have renewed only the credit that their owner knows.
@@ -175,7 +183,7 @@ func (e *Entry) Apply(t *owner.Terms, r *owner.Request, d *owner.Decision, sent,
 	e.word.Add(uint64(more) << takeBits)
 }
 
-// expired says that the credit would end before the next tick. Spend reads no clock, so it must go now.
+// expired says that the credit would end before the next tick. It goes back now, while the owner still expects that.
 func (e *Entry) expired(now int64) bool { return e.dropped.Load() || e.ends(e.renewedAt, now) }
 
 // ends is expired for the credit of a request that left at the time sent.

@@ -1,5 +1,5 @@
-// Package credit holds what a node may decide by itself for its busy keys: tokens that the key's owner has granted,
-// and the owner's last refusal. Entry.Spend and Entry.Refused take no lock.
+// Package credit holds what a node may decide by itself for the busy keys that standing credit cannot serve: tokens
+// that the key's owner has granted, and the owner's last refusal. Entry.Spend and Entry.Refused take no lock.
 //
 // A key that is not busy has no entry. All times are nanoseconds of this node's clock.
 package credit
@@ -12,8 +12,10 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // maxEntries bounds the work of a tick. Further busy keys ask their owners.
@@ -45,16 +47,31 @@ type Table struct {
 	// Count is told of decisions that were made without a lock, at each tick.
 	Count func(key string, allowed, tokens, denied int64)
 
-	index  atomic.Pointer[index] // nil while there is no entry
+	index  index.Index[Entry] // under the lock of the book
 	closed atomic.Bool
 }
+
+// Find returns the entry of a key, or nil.
+func (t *Table) Find(key string) *Entry {
+	if t.index.Empty() {
+		return nil
+	}
+	if e := t.index.Get(hashOf(key)); e != nil && e.Key == key {
+		return e
+	}
+	return nil
+}
+
+func hashOf(key string) uint64 { return uint64(keytable.HashOf(key)) }
 
 // Close ends all credit of a table. The next tick drops the entries.
 func (b *Book) Close(t *Table) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t.closed.Store(true)
-	t.index.Store(nil)
+	for e := range t.index.All {
+		t.index.Delete(hashOf(e.Key))
+	}
 }
 
 // Use notes a use of the key with this hash, and returns the number of its uses within about a second.
@@ -87,8 +104,8 @@ func (b *Book) Use(hash uint64, now int64, busy int) int {
 func (b *Book) Add(t *Table, key string, now int64) *Entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if e := t.Find(key); e != nil || t.closed.Load() {
-		return e
+	if t.index.Get(hashOf(key)) != nil || t.closed.Load() {
+		return t.Find(key)
 	}
 	if int64(len(b.entries)) >= min(maxEntries, b.cfg.Budget.MaxKeys()) ||
 		!b.cfg.Budget.Take(budget.Credit, size(key)) {
@@ -99,7 +116,7 @@ func (b *Book) Add(t *Table, key string, now int64) *Entry {
 	if len(key) <= len(e.short) {
 		e.Key = unsafe.String(&e.short[0], copy(e.short[:], key))
 	}
-	t.add(e)
+	t.index.Put(hashOf(key), e)
 	b.entries = append(b.entries, e)
 	return e
 }
@@ -131,16 +148,12 @@ func (b *Book) Tick(now int64, report func(*Entry)) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	tables := map[*Table]bool{}
 	b.entries = slices.DeleteFunc(slices.Clone(b.entries), func(e *Entry) bool {
 		if !e.dropped.Load() {
 			return false
 		}
-		tables[e.table] = true
+		e.table.index.Delete(hashOf(e.Key))
 		b.cfg.Budget.Add(budget.Credit, -size(e.Key))
 		return true
 	})
-	for t := range tables {
-		t.prune()
-	}
 }

@@ -92,7 +92,7 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 	case r.Op == owner.Refund && (r.At == 0 || r.At >= x.since) && x.cancel(&r, true, now):
 		return true
 	}
-	r.Key, r.Credit = x.key, owner.Credit{}
+	r.Key, r.Credit, r.Uses = x.key, owner.Credit{}, owner.Uses{}
 	for i := range x.later {
 		if old := &x.later[i]; r.Permit != 0 && old.Permit == r.Permit {
 			*old = r // only the newest word on a permit counts

@@ -106,20 +106,6 @@ func (s *share) convert(whole *bucket.Rule, k int, keepUsed bool, now int64) {
 	s.rule, s.k, s.state = to, k, to.Convert(s.state, now, s.rule, keepUsed)
 }
 
-// Overshoot lets a take in without its owner, if the key's debt stays within allowance.
-func (t *Table) Overshoot(r *owner.Request, allowance, now int64) bool {
-	p := t.lock(r.Partition)
-	defer p.mu.Unlock()
-	if p.debts[name{r.Terms.Limit, r.Key}].unpaid()+r.N > allowance {
-		return false
-	}
-	x := t.debt(p, r, now)
-	if x != nil {
-		x.add(r.N, now)
-	}
-	return x != nil
-}
-
 // Drop forgets the balances and the debts of a limit.
 func (t *Table) Drop(limit string) {
 	for i := range t.parts {

@@ -58,6 +58,10 @@ type Config struct {
 	Now                 func() int64
 	Spawn               func(func()) // runs what may block
 	Wake                func()       // asks for Poll
+
+	// OnTable is told of a new table and its members, before this node decides anything under it.
+	// It must not call the methods of Members that lock.
+	OnTable func(now int64, c *replica.Change, members []replica.Member)
 }
 
 // Members is one node's part in the cluster. It is safe for concurrent use.

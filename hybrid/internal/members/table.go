@@ -31,8 +31,10 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 		before = m.ringOf(t.Before)
 	}
 	members, stay, crashed := map[string]replica.Member{}, map[string]string{}, map[string]bool{}
+	var all []replica.Member
 	for _, e := range t.Members {
 		members[e.Name] = replica.Member(e.Peer)
+		all = append(all, replica.Member(e.Peer))
 	}
 	for _, e := range t.Before {
 		if has(t, e.Peer) && e.Peer != m.self() {
@@ -55,6 +57,7 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	c.Former = func(p int) string { return stay[name(before.Owner(p))] }
 	c.Crashed = func(p int) bool { return old != nil && crashed[name(oldRing.Owner(p))] }
 	c.BackupCrashed = func(p int) bool { return old != nil && crashed[name(oldRing.Backup(p))] }
+	m.cfg.OnTable(now, &c, all)
 	m.Store.Adopt(now, c)
 
 	r := *m.Routes()

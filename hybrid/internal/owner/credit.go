@@ -11,9 +11,6 @@ import (
 const (
 	// MaxCredit bounds the credit of one node for one key, so that it fits into the word of a credit.Entry.
 	MaxCredit = 1 << 36
-	// OwnCreditPart is the part of the burst that the owner's own node may hold. Spent credit is counted up to a tick
-	// late, which can cost the key as much refill. Asking is cheap on this node, so that error is kept tiny.
-	OwnCreditPart = 256
 	// SettleWithin is how long a node that was out of reach can still say that it did not spend its credit.
 	SettleWithin = int64(30 * time.Second)
 )
@@ -133,17 +130,12 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 // mostCredit is a node's part of the available tokens. It is at most what refills in a second, because a node that
 // dies takes its credit along. So a limit of 1000 a day gives none.
 func (k *key) mostCredit(g *grant) int64 {
-	rule := k.terms.Rule
-	most := min(MaxCredit, (k.available()+g.out())/int64(len(k.grants)+1), int64(rule.PerSecond()+1e-9))
-	if g.holder == k.owner.cfg.Node.Process() {
-		most = min(most, OwnCredit(rule))
+	part := (k.available() - k.kept + g.out()) / int64(len(k.grants)+1)
+	most := min(MaxCredit, part, int64(k.terms.Rule.PerSecond()+1e-9))
+	if k.kept > 0 && most <= k.terms.Allowance(k.owner.cfg.Near.Nodes()) {
+		return 0 // standing credit does as much, without reports of its own
 	}
 	return most
-}
-
-// OwnCredit is the most credit that the owner's own node gets.
-func OwnCredit(rule *bucket.Rule) int64 {
-	return min(rule.Limit()/OwnCreditPart, int64(min(rule.PerSecond()+1e-9, MaxCredit)))
 }
 
 func (k *key) recallAll() {
@@ -197,11 +189,19 @@ func (k *key) refuse(n int64) time.Duration {
 	if k.out() == 0 {
 		return rule.Wait(k.state, k.now, n)
 	}
-	spent := k.state
-	spent.Data = append(k.buffer[:0], spent.Data...)
-	wait := rule.Wait(rule.Charge(spent, k.now, k.out()), k.now, n)
+	wait := rule.Wait(k.withCreditSpent(), k.now, n)
 	if k.remaining() >= n { // the credit may come back unspent at any moment
 		wait = min(wait, time.Duration(cfg.CreditTTL))
 	}
 	return wait
+}
+
+// withCreditSpent returns the state that the key would have if all granted credit were spent now.
+func (k *key) withCreditSpent() bucket.State {
+	if k.out() == 0 {
+		return k.state
+	}
+	spent := k.state
+	spent.Data = append(k.buffer[:0], spent.Data...)
+	return k.terms.Rule.Charge(spent, k.now, k.out())
 }

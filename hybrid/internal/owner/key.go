@@ -3,6 +3,7 @@ package owner
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,11 +22,16 @@ type key struct {
 	recalls []Recall
 	buffer  []byte
 
+	kept        int64 // tokens that stay back for the standing credit of other nodes
+	listedUntil int64 // the key stays on the list of near keys until then; 0: not known
+
 	terms        *Terms
 	state        bucket.State
 	permits      permits // in the place of state
 	fullAt       int64   // when the key was last full
+	idle         int64   // for how long it was full before that, up to maxIdle
 	versions     []version
+	receipts     []receipt
 	marks        []mark
 	grants       []grant
 	calmUntil    int64 // nobody gets credit before
@@ -42,7 +48,10 @@ func (o *Owner) newKey(now int64) *key {
 }
 
 func (k *key) clear() {
-	k.record.Rule, k.record.Expires, k.changed, k.spent, k.recalls = "", 0, false, 0, nil
+	k.record.Rule, k.record.Updated, k.record.Expires = "", 0, 0
+	k.changed, k.spent, k.recalls = false, 0, nil
+	k.kept, k.listedUntil = 0, 0
+	k.idle, k.receipts = maxIdle, k.receipts[:0]
 	k.state, k.permits = bucket.State{Updated: k.now, Data: k.state.Data[:0]}, k.permits[:0]
 	k.versions, k.marks, k.grants = k.versions[:0], k.marks[:0], k.grants[:0]
 	k.fullAt, k.calmUntil, k.refusedUntil = k.now, 0, 0
@@ -66,7 +75,10 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		// The record outlives its older copies. Otherwise one of them could undo a reset or a refund.
 		expires = max(expires, k.record.Expires)
 	} else if k.versions = k.versions[:0]; !k.terms.Permits {
-		k.fullAt = k.now // only debts need it, and this saves bytes
+		k.fullAt, k.idle = k.now, maxIdle // only late charges need them, and this saves bytes
+	}
+	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {
+		k.receipts = slices.Delete(k.receipts, 0, 1)
 	}
 	if expires <= k.now {
 		p.Delete(limit, name)
@@ -87,7 +99,8 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 // encode appends the data of the record: varints, and then the rule's own bytes.
 // Times are counted from Record.Updated, so the bytes mean the same on every node.
 func (k *key) encode(b []byte) []byte {
-	if len(k.grants)+len(k.marks)+len(k.versions) == 0 && k.fullAt == k.now && k.state.Updated == k.now {
+	lists := len(k.grants) + len(k.marks) + len(k.versions) + len(k.receipts)
+	if lists == 0 && k.fullAt == k.now && k.state.Updated == k.now {
 		b = append(b, bare)
 	} else {
 		b = k.encodeHead(b)
@@ -101,10 +114,19 @@ func (k *key) encode(b []byte) []byte {
 // bare stands for varints that are all 0, as those of a node alone usually are. It is the varint -1.
 const bare = 1
 
+// standingHead is a varint that begins the head of a key with standing credit. The idle time and the receipts follow.
+const standingHead = -2
+
 func (k *key) encodeHead(b []byte) []byte {
 	put := func(numbers ...int64) {
 		for _, n := range numbers {
 			b = binary.AppendVarint(b, n)
+		}
+	}
+	if len(k.receipts) > 0 || k.idle != maxIdle {
+		put(standingHead, maxIdle-k.idle, int64(len(k.receipts)))
+		for _, x := range k.receipts {
+			put(int64(x.holder), int64(x.account), x.total, x.at-k.now)
 		}
 	}
 	counts := (len(k.grants)*(maxMarks+1)+len(k.marks))*(maxVersions+1) + len(k.versions)
@@ -160,6 +182,13 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 		return n
 	}
 	counts := get()
+	if counts == standingHead {
+		k.idle = maxIdle - min(max(0, get()), maxIdle)
+		for n := get(); n > 0 && ok; n-- {
+			k.receipts = append(k.receipts, receipt{uint64(get()), uint64(get()), get(), at + get()})
+		}
+		counts = get()
+	}
 	k.fullAt, k.state.Updated = at+get(), at+get()
 	for range counts % (maxVersions + 1) {
 		k.versions = append(k.versions, version{uint32(get()), uint64(get()), get(), at + get(), at + get()})

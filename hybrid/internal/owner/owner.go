@@ -1,21 +1,26 @@
 // Package owner decides for the keys that this node owns. A node alone, and a node in mode split, run the same code.
 //
 // Owner.Decide reads the key's record, applies the limit's rule, and writes the record back. key.go has the record's
-// bytes. credit.go gives credit and recalls it. refund.go takes tokens back. permit.go lists permits.
-// merge.go joins the records of two owners.
+// bytes. cell.go decides the takes of a key in recent use without a lock. standing.go counts what other nodes have
+// spent on standing credit. credit.go grants credit and recalls it. refund.go takes tokens back. permit.go lists
+// permits. merge.go joins the records of two owners.
 // All times are nanoseconds of this node's clock.
 package owner
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/index"
+	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // Node is what an owner asks its node, under the lock of a partition.
@@ -34,6 +39,8 @@ type Node interface {
 type Config struct {
 	Node       Node
 	Terms      func(limit, plan, key string) *Terms // as this node defines them; nil if it does not
+	Place      func(limit, key string) (hash uint64, partition int)
+	Near       *near.List // nil: no other node has standing credit
 	Tick       int64
 	CreditTTL  int64 // how long a node may spend credit that was not renewed
 	RecallWait int64 // how long a request waits for recalled credit
@@ -47,11 +54,15 @@ type Owner struct {
 	Restored bool          // a state file was read. Set it before the first request.
 	cfg      Config
 	budget   *budget.Budget
+	now      func() int64
+	cells    cells
+	survey   survey
 }
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
-	o := &Owner{cfg: cfg, budget: store.Budget}
+	o := &Owner{cfg: cfg, budget: store.Budget, now: store.Now}
+	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
 	store.Contents = o
 	o.Store = replica.New(store)
 	return o
@@ -66,11 +77,19 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	if !decides || lost && (r.Op == Take || r.Op == Acquire) || o.undoesLostTake(p, now, r) {
 		return nil
 	}
+	if o.awaitsRestart(now, r) {
+		return nil
+	}
+	cell := o.findCell(r.Partition, r.Hash, r.Terms.Limit, r.Key)
+	if cell != nil {
+		now = o.freeze(p, cell)
+	}
 	k := o.load(p, now, r)
 	defer k.free()
 	if lost {
 		k.calmUntil = k.now + 1 // no credit either
 	}
+	k.countUses(r)
 	g := k.report(r)
 	d.Status = OK
 	if r.Terms.Permits {
@@ -80,13 +99,12 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 			k.changed, k.record.Expires = true, max(k.record.Expires, k.after(time.Duration(r.N)))
 		}
 	} else {
-		k.decide(r, d)
-		k.answerCredit(g, r, d)
-		k.describe(r, d)
+		k.decideTokens(g, r, d)
 	}
 	if k.changed && !k.store(p, r.Terms.Limit, r.Key, d.ResetAfter, r.Force) {
 		*d = Decision{Status: Full}
 	}
+	o.updateCell(cell, k, r, d)
 	return k.recalls
 }
 
@@ -111,16 +129,20 @@ func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool
 // load returns the state of a key. A key has the plan of the last request that used it.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
-	if !p.Get(r.Terms.Limit, r.Key, &k.record) || !k.decode(r.Terms) {
-		k.terms = r.Terms
+	hash := keytable.HashOf(r.Key).In(r.Terms.NameHash)
+	if !p.GetHashed(hash, r.Terms.Limit, r.Key, &k.record) || !k.decode(r.Terms) {
+		k.terms = cmp.Or(r.Uses.Former, r.Terms)
 		return k
 	}
 	k.writeOff()
+	if former := r.Uses.Former; former != nil && former.Text == k.terms.Text {
+		return k // all uses from before a change of the limit count before that change
+	}
 	if k.terms.Plan != r.Terms.Plan {
 		k.convert(o.cfg.Terms(r.Terms.Limit, k.terms.Plan, r.Key))
 	}
 	uses := r.Op == Take || r.Op == Check || r.Op == Refund || r.Op == Charge && (r.At == 0 || r.N > 0)
-	if uses || k.terms.Plan == r.Terms.Plan || k.terms.Permits != r.Terms.Permits {
+	if uses || k.hasLatestUse(r) || k.terms.Plan == r.Terms.Plan || k.terms.Permits != r.Terms.Permits {
 		k.convert(r.Terms)
 	}
 	if r.Op == Check && r.Credit.ID == 0 {
@@ -164,12 +186,44 @@ func (k *key) convert(to *Terms) {
 			k.state = to.Rule.Refund(k.state, k.now, more, bucket.Taken{})
 		}
 	}
-	k.marks = k.marks[:0]
+	k.marks, k.idle = k.marks[:0], 0
 	k.terms, k.changed, k.record.Updated = to, true, max(k.record.Updated, to.Since)
 	k.recallAll() // the new terms may allow less than nodes hold
 }
 
-// decide carries out an operation on tokens.
+// decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
+func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
+	awaitsRecall := k.keepBack(r)
+	switch {
+	case awaitsRecall:
+		d.Status = Retry
+		k.describe(r, d)
+	case r.Op == Take && len(k.grants) == 0:
+		k.take(r, d)
+	default:
+		k.decide(r, d)
+		k.answerCredit(g, r, d)
+		k.describe(r, d)
+	}
+	d.Near = k.announce(r.Terms.Limit, r.Hash)
+}
+
+// take decides a take of a key for which no credit is granted.
+func (k *key) take(r *Request, d *Decision) {
+	out, wasFull := k.terms.Rule.Take(&k.state, k.now, r.N)
+	d.Wait = out.Wait
+	k.describeAs(r, d, out.Remaining, out.Reset)
+	if !out.OK {
+		d.Status = Refused
+		return
+	}
+	if wasFull {
+		k.noteFull(k.record.Expires, k.now)
+	}
+	k.spent, k.changed = k.spent+r.N, true
+}
+
+// decide carries out any operation on tokens. It takes granted credit into account.
 func (k *key) decide(r *Request, d *Decision) {
 	rule := k.terms.Rule
 	switch r.Op {
@@ -206,7 +260,7 @@ func (k *key) charge(n int64) {
 		return
 	}
 	if k.terms.Rule.Reset(k.state, k.now) == 0 {
-		k.fullAt = k.now
+		k.noteFull(k.record.Expires, k.now)
 	}
 	k.state = k.terms.Rule.Charge(k.state, k.now, n)
 	k.spent, k.changed = k.spent+min(n, 1<<53), true
@@ -217,7 +271,7 @@ func (k *key) charge(n int64) {
 func (k *key) chargeDebt(r *Request) {
 	rule, before := k.terms.Rule, k.remaining()
 	if rule.Reset(k.state, k.now) == 0 {
-		k.fullAt = k.now
+		k.noteFull(k.record.Expires, k.now)
 	}
 	// Refill can have gone unused only until the key was last full.
 	unused := time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
@@ -231,8 +285,12 @@ func (k *key) chargeDebt(r *Request) {
 
 // describe tells how the key stands after a request.
 func (k *key) describe(r *Request, d *Decision) {
-	rule, remaining := k.terms.Rule, k.remaining()
-	d.Free, d.Used, d.ResetAfter = remaining-k.out(), rule.Limit()-remaining, rule.Reset(k.state, k.now)
+	k.describeAs(r, d, k.remaining(), k.terms.Rule.Reset(k.state, k.now))
+}
+
+func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Duration) {
+	rule := k.terms.Rule
+	d.Free, d.Used, d.ResetAfter = remaining-k.out(), rule.Limit()-remaining, reset
 	if d.Used > 0 && (r.Op == Peek || r.From != k.owner.cfg.Node.Process()) {
 		d.Next = rule.Wait(k.state, k.now, max(0, remaining)+1)
 	}
@@ -246,7 +304,10 @@ func (k *key) describe(r *Request, d *Decision) {
 func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	p, _ := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
-	r.Op, r.Permit = Check, 0
+	if c := o.findCell(r.Partition, r.Hash, r.Terms.Limit, r.Key); c != nil {
+		o.fold(p, c, c.tat.Load(), o.now())
+	}
+	r.Op, r.Permit, r.Uses = Check, 0, Uses{}
 	k := o.load(p, 0, &r)
 	defer k.free()
 	r.Op, at = Peek, k.now
@@ -267,16 +328,31 @@ func (o *Owner) Expires(now int64, r *replica.Record) int64 {
 	if r.Table == value.Table {
 		return 0
 	}
+	if until := o.cellExpires(now, r); until != 0 {
+		return until
+	}
 	k := o.newKey(now)
 	defer k.free()
-	k.record = *r
-	if !k.decode(nil) || k.terms.Permits {
+	if !k.readCurrent(r) {
 		return 0
 	}
-	k.writeOff()
-	k.convert(o.cfg.Terms(r.Table, k.terms.Plan, r.Key))
 	if reset := k.terms.Rule.Reset(k.state, now); reset > 0 {
 		return k.after(reset)
 	}
 	return 0
+}
+
+// readCurrent unpacks a record of tokens, under the terms that this node has for it now.
+func (k *key) readCurrent(r *replica.Record) (ok bool) {
+	k.record = *r
+	if !k.decode(nil) || k.terms.Permits {
+		return false
+	}
+	k.writeOff()
+	current := k.owner.cfg.Terms(r.Table, k.terms.Plan, r.Key)
+	if current != nil && !current.Permits {
+		k.convert(current)
+		k.terms = current
+	}
+	return current == nil || !current.Permits
 }

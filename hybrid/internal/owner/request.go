@@ -16,7 +16,7 @@ const (
 	Take    Op = iota // N tokens, if they are there
 	Check             // as Take, but nothing is taken
 	Peek              // describe the key, under the plan that it has
-	Report            // nothing but the request's Credit
+	Report            // nothing but the request's Credit and Uses
 	Charge            // N tokens, there or not
 	Refund            // N tokens go back
 	Reset             // the key is full again
@@ -32,12 +32,15 @@ const (
 type Request struct {
 	Terms     *Terms
 	Key       string
+	Hash      uint64 // of the key, by Config.Place; not sent
 	Partition int    // not sent
 	From      uint64 // the process that asks
 	Op        Op
 	Force     bool // store the key even if there is no room
 	N         int64
 	Credit    Credit
+	Uses      Uses
+	Counter   Counter // set in this node's own requests, whose keys may get a Cell; not sent
 
 	// A Refund may name the take that it undoes. A Charge may be a debt, which began at that time.
 	At    int64         // 0: neither
@@ -59,6 +62,36 @@ type Credit struct {
 	Want                    int64 // how much the node would like to hold
 }
 
+// Uses is what a node has spent of a key on standing credit, in tokens.
+// The counters only grow, so a report may be lost, late or repeated.
+type Uses struct {
+	Account   uint64 // grows each time the node begins to count the key anew; 0: there are no uses to report
+	Total     int64
+	Confirmed int64 // the part of Total that an owner has confirmed
+
+	// RefilledAt is when the tokens would have refilled, one in each Terms.Interval, if nobody else used the key.
+	// For a window that is the time of the last use.
+	RefilledAt int64
+	Sent       int64 // no use is later; not sent
+
+	// Former are the terms under which the tokens were spent, if the owner has other ones by now; not sent.
+	Former *Terms
+}
+
+// Write appends the uses.
+func (u *Uses) Write(w *wire.Writer, now int64) {
+	w.Uint(u.Account)
+	w.Int(u.Total)
+	w.Int(u.Confirmed)
+	w.Int(u.RefilledAt - now)
+}
+
+// Read reads what Write wrote at the time sent.
+func (u *Uses) Read(in *wire.Reader, sent int64) {
+	*u = Uses{Account: in.Uint(), Total: natural(in), Confirmed: natural(in), Sent: sent}
+	u.RefilledAt = max(0, sent+min(in.Int(), int64(longestRefill)))
+}
+
 // Status is the outcome of a request.
 type Status uint8
 
@@ -75,6 +108,7 @@ const (
 type Decision struct {
 	Status     Status
 	Recall     bool          // the node must return its credit
+	Near       bool          // the key is near its limit, so this answer renews no standing credit
 	Free       int64         // neither used nor out as credit; below 0 a debt
 	Used       int64         // missing from a full key, without the credit that is out
 	Granted    int64         // the counter of the request's Credit
@@ -98,13 +132,14 @@ func (r *Request) DecisionSize() int {
 	return 40
 }
 
-// Flags of a request, above its Op. The last three say which fields follow.
+// Flags of a request, above its Op. The last four say which fields follow.
 const (
 	flagForce = 16 << iota
 	flagBound
 	flagCredit
 	flagAt
 	flagPermit
+	flagUses
 )
 
 func flag(bit uint64, set bool) uint64 {
@@ -117,7 +152,7 @@ func flag(bit uint64, set bool) uint64 {
 // Write appends the request without its Terms.
 func (r *Request) Write(w *wire.Writer, now int64) {
 	w.Uint(uint64(r.Op) | flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
-		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0))
+		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0))
 	w.String(r.Key)
 	w.Int(r.N)
 	if c := &r.Credit; c.ID != 0 {
@@ -134,6 +169,9 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	}
 	if r.Permit != 0 {
 		w.Uint(r.Permit)
+	}
+	if r.Uses.Account != 0 {
+		r.Uses.Write(w, now)
 	}
 	if r.Op == Run {
 		w.Blob(r.Body)
@@ -165,6 +203,9 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	if flags&flagPermit != 0 {
 		r.Permit = in.Uint()
 	}
+	if flags&flagUses != 0 {
+		r.Uses.Read(in, sent)
+	}
 	if r.Op == Run {
 		r.Body = in.Blob()
 	}
@@ -175,7 +216,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 
 // Write appends the decision on a request for op.
 func (d *Decision) Write(w *wire.Writer, op Op) {
-	w.Uint(uint64(d.Status)<<1 | flag(1, d.Recall))
+	w.Uint(uint64(d.Status)<<2 | flag(1, d.Recall) | flag(2, d.Near))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
 		w.Int(n)
 	}
@@ -192,7 +233,8 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 // Read reads what Write wrote. Bad bytes give the status Unknown.
 func (d *Decision) Read(in *wire.Reader, op Op) {
 	head := in.Uint()
-	*d = Decision{Status: Status(head >> 1), Recall: head&1 != 0, Free: in.Int(), Used: in.Int(), Granted: natural(in),
+	*d = Decision{Status: Status(head >> 2), Recall: head&1 != 0, Near: head&2 != 0,
+		Free: in.Int(), Used: in.Int(), Granted: natural(in),
 		Wait: time.Duration(natural(in)), Next: time.Duration(natural(in)), ResetAfter: time.Duration(natural(in))}
 	if op == Peek {
 		d.Plan, d.Burst, d.Balance = in.String(), in.Int(), in.Float()

@@ -8,6 +8,7 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -24,17 +25,26 @@ type Terms struct {
 	Overshoot   int64   // tokens of standing credit that the owner does not keep back
 	Since       int64   // when these terms replaced others on this node; 0: they are the first
 	earlier     []Terms // the last changes before these, the oldest first
+	hadStanding bool    // earlier terms were Standing
+
+	Interval time.Duration // see bucket.Rule.Interval
+	NameHash keytable.Hash // of Limit
+	gcra     bucket.GCRA
+	hasGCRA  bool
 }
 
 // NewTerms returns the terms of a plan. The plan "" is the limit itself.
 func NewTerms(limit, plan string, rule *bucket.Rule) Terms {
-	return Terms{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
-		Permits: rule.Spec().Algorithm == "concurrency"}
+	t := Terms{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
+		Permits: rule.Spec().Algorithm == "concurrency", Interval: rule.Interval(), NameHash: keytable.HashOf(limit)}
+	t.gcra, t.hasGCRA = rule.GCRA()
+	return t
 }
 
 // Replace notes that t takes the place of old now. An idle key goes through the last changes when it is used again.
 func (t *Terms) Replace(old *Terms, now int64) {
 	const remembered = 8
+	t.hadStanding = old.Standing || old.hadStanding
 	if t.Text == old.Text {
 		t.Rule, t.Since, t.earlier = old.Rule, old.Since, old.earlier
 		return
@@ -90,6 +100,8 @@ func (t *Terms) Write(w *wire.Writer) {
 	w.String(t.Text)
 	w.Bool(t.Careful)
 	w.Bool(t.Split)
+	w.Bool(t.Standing)
+	w.Int(t.Overshoot)
 }
 
 // ReadTerms reads what Write wrote.
@@ -101,14 +113,17 @@ func ReadTerms(in *wire.Reader) *Terms {
 		return nil
 	}
 	t := *known
-	t.Limit, t.Careful, t.Split = limit, in.Bool(), in.Bool()
+	t.Limit, t.NameHash = limit, keytable.HashOf(limit)
+	t.Careful, t.Split = in.Bool(), in.Bool()
+	t.Standing = in.Bool() && known.Standing
+	t.Overshoot = min(natural(in), known.Overshoot)
 	return &t
 }
 
 // parsed is the cache of parse.
 var parsed = xsync.NewMap[string, *Terms]()
 
-// parse reads Terms.Text.
+// parse reads Terms.Text. The text does not say how much standing credit nodes get, so the terms assume the most.
 func parse(text string) (*Terms, error) {
 	if t, ok := parsed.Load(text); ok {
 		return t, nil
@@ -122,6 +137,7 @@ func parse(text string) (*Terms, error) {
 		parsed.Clear()
 	}
 	t := NewTerms("", plan, rule)
+	t.Standing, t.Overshoot = AllowsStanding(rule), rule.Limit()
 	parsed.Store(t.Text, &t)
 	return &t, nil
 }

@@ -25,6 +25,8 @@ const (
 type letters struct{}
 
 func (letters) Expires(int64, *Record) int64 { return 0 }
+func (letters) Flush(*Partition)             {}
+func (letters) Imported(int64, *Record)      {}
 
 func (letters) Merge(_ int64, mine, theirs *Record) *Record {
 	both := *theirs

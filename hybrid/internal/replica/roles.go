@@ -69,6 +69,7 @@ type role struct {
 // Adopt gives each partition its role under a new table. Call Flush afterwards.
 func (s *Store) Adopt(now int64, c Change) {
 	s.each(func(p *Partition) {
+		s.cfg.Contents.Flush(p)
 		s.table, p.table = c.Table, c.Table
 		was, owner := p.role, c.Owner(p.id)
 		holds := was.owned || p.lostAt != unknown || p.Len() > 0

@@ -26,6 +26,10 @@ type Contents interface {
 	Merge(now int64, mine, theirs *Record) *Record
 	// Expires checks a record before its eviction. It returns until when the record is really needed.
 	Expires(now int64, r *Record) int64
+	// Flush writes all that the records of a partition lack. Until the lock is released, the records are all there is.
+	Flush(p *Partition)
+	// Imported is told of each record that another member has changed in a partition for which this node decides.
+	Imported(now int64, r *Record)
 }
 
 // Config is what a Store needs. A Store without Send owns all partitions for ever.
@@ -94,8 +98,19 @@ func (s *Store) SetLease(until int64) { s.leaseEnd.Store(until) }
 func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
 	p = &s.parts[partition]
 	p.mu.Lock()
-	return p, p.open && (s.cfg.Send == nil || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease))
+	return p, p.open && s.Leased(now)
 }
+
+// Leased says that this node may decide for the partitions that are open. It takes no lock.
+func (s *Store) Leased(now int64) bool {
+	return s.cfg.Send == nil || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease)
+}
+
+// ID returns the number of the partition.
+func (p *Partition) ID() int { return p.id }
+
+// OwnedUnder says whether a table makes this node the owner. known is false if the role comes from another table.
+func (p *Partition) OwnedUnder(table TableID) (owned, known bool) { return p.owned, p.table == table }
 
 // Unlock ends the use of the partition.
 func (p *Partition) Unlock() { p.mu.Unlock() }
@@ -138,10 +153,17 @@ func (s *Store) Evict(now, before int64, most int) (evicted int) {
 // Drop forgets a limit's backups, and with owned all its other records too. It does not look at them.
 func (s *Store) Drop(table string, owned bool) {
 	s.each(func(p *Partition) {
-		if owned || !p.owned {
+		if p.Has(table) && (owned || !p.owned) {
+			s.cfg.Contents.Flush(p)
 			p.Drop(table)
 		}
 	})
+}
+
+// Has says whether the store may have records of a table.
+func (s *Store) Has(table string) (has bool) {
+	s.each(func(p *Partition) { has = has || p.Has(table) })
+	return has
 }
 
 // Count adds the number of records that this node owns to byTable, and returns their sum.
@@ -157,10 +179,16 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 
 // put takes in a record from elsewhere. It is stored beyond the bounds on memory, or its use would be forgotten.
 func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
+	if p.open {
+		s.cfg.Contents.Flush(p)
+	}
 	if (p.owned || p.handing) && p.Get(r.Table, r.Key, scratch) {
 		if r = s.cfg.Contents.Merge(now, scratch, r); r == scratch {
 			return
 		}
 	}
 	p.Put(r, true)
+	if p.open {
+		s.cfg.Contents.Imported(now, r)
+	}
 }

@@ -28,7 +28,7 @@ type Config struct {
 	// Hurry sends a key to its backup before the next tick.
 	Hurry func(partition int, key string)
 	// Throttled says whether a limit of the port has counted the key. With reset, that limit forgets the key.
-	Throttled func(partition int, key string, reset bool) bool
+	Throttled func(key string, reset bool) bool
 }
 
 // Owner runs programs on the values that this node owns. It is safe for concurrent use.

@@ -172,7 +172,7 @@ func (t *tx) reserve(k *key, size int) bool {
 
 func (t *tx) Delete(name string) bool {
 	k := t.exact(name)
-	throttled := !k.reset && t.owner.cfg.Throttled(t.partition, k.name, false)
+	throttled := !k.reset && t.owner.cfg.Throttled(k.name, false)
 	if !k.exists && !throttled {
 		return false
 	}
@@ -207,7 +207,7 @@ func (t *tx) commit() bool {
 	}
 	for i := range t.keys {
 		if t.keys[i].reset {
-			t.owner.cfg.Throttled(t.partition, t.keys[i].name, true)
+			t.owner.cfg.Throttled(t.keys[i].name, true)
 		}
 		if t.keys[i].urgent && t.tenure != 0 {
 			t.owner.cfg.Hurry(t.partition, t.keys[i].name)

@@ -1,0 +1,341 @@
+package owner
+
+import (
+	"math"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/index"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// A token bucket in recent use has a cell beside its record. The cell holds the bucket as one number, so this node
+// decides a take with one compare-and-swap.
+//
+// The cell is ahead of the record. Each tick folds it into the record, for the backup. Every other operation locks the
+// partition, freezes the cell, folds it, works on the record, and thaws the cell. A take that meets a frozen cell goes
+// that way too. A cell that is closed stays frozen for good.
+
+const (
+	// frozen is no TAT.
+	frozen = math.MaxUint64
+	// A key gets a cell when it is used twice within recentUse. It loses the cell when it is idle for as long.
+	recentUse = int64(4 * time.Second)
+	// A cell saves time only if it decides several takes in a tick, because each tick has to fold it. So from manyCells
+	// on, only a key that is used twice within hotUse gets one. The quiet keys give theirs up.
+	manyCells = 1 << 14
+	hotUse    = int64(5 * time.Millisecond)
+	// maxCells bounds the work of a tick.
+	maxCells = 1 << 16
+)
+
+// Counter is told of decisions that were made without a lock, some time after them.
+type Counter interface {
+	Count(key string, allowed, tokens, denied int64)
+}
+
+// Cell is the state of one key in recent use. It is safe for concurrent use.
+type Cell struct {
+	// A take reads only these 64 bytes, if its key is short. So it misses the processor's cache once at most.
+	tat       atomic.Uint64 // see bucket.GCRA
+	takes     atomic.Int64  // since the last count
+	terms     *Terms
+	origin    int64 // of tat
+	until     int64 // from then on the cell decides nothing
+	keepsBack bool  // a take must leave the reserve: see key.keepBack
+	shortLen  uint8
+	short     [22]byte // the key, if it fits
+
+	key        string
+	extra      atomic.Int64 // tokens beyond one for each take
+	denied     atomic.Int64
+	refusedOne atomic.Uint64 // the last TAT that has refused one token
+	counter    Counter
+	hash       uint64
+
+	// Under the lock of the partition.
+	folded uint64 // the record has this TAT
+	usedAt int64
+
+	_ [48]byte // With 192 bytes, each cell begins a cache line, and the first lines use all sets of the cache.
+}
+
+func (c *Cell) hasKey(key string) bool {
+	if len(key) > len(c.short) {
+		return c.key == key
+	}
+	return string(c.short[:c.shortLen]) == key
+}
+
+// cells are the cells of one owner.
+type cells struct {
+	byPartition []index.Index[Cell] // each under the lock of its partition
+	open        atomic.Int32
+}
+
+func cellSize(key string) int64 {
+	const inIndex = 64
+	return int64(unsafe.Sizeof(Cell{})) + inIndex + int64(len(key))
+}
+
+// findCell returns the cell of a key, or nil.
+func (o *Owner) findCell(partition int, hash uint64, limit, key string) *Cell {
+	c := o.cells.byPartition[partition].Get(hash)
+	if c == nil || c.terms.Limit != limit || c.key != key {
+		return nil
+	}
+	return c
+}
+
+// Cell returns the cell of a key, if the key has one under these terms. It takes no lock.
+func (o *Owner) Cell(t *Terms, partition int, hash uint64, key string) *Cell {
+	c := o.cells.byPartition[partition].Get(hash)
+	if c == nil || c.terms != t || !c.hasKey(key) {
+		return nil
+	}
+	return c
+}
+
+// Take decides and counts a take of n tokens, from 1 to the burst. It takes no lock and allocates nothing.
+// If decided is false, nothing has happened, and Decide comes next.
+func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
+	// Another take may have read the clock after now and changed the TAT first. The bucket then looks emptier than it
+	// is. So a refusal needs a time that was read after the TAT, unless the same TAT has refused a single token before.
+	tat, timeIsFresh := c.tat.Load(), false
+	for {
+		if tat == frozen || now >= c.until || !o.Store.Leased(now) {
+			return out, false
+		}
+		var next uint64
+		next, out = c.terms.gcra.Take(tat, max(0, now-c.origin), n)
+		switch {
+		case c.keepsBack && (!out.OK || out.Remaining < c.terms.reserve()):
+			return out, false
+		case out.OK && c.tat.CompareAndSwap(tat, next):
+			if n > 1 {
+				c.extra.Add(n - 1)
+			}
+			c.takes.Add(1)
+		case out.OK:
+			backOff()
+			now = o.now()
+			tat, timeIsFresh = c.tat.Load(), false
+			continue
+		case c.refusedOne.Load() == tat:
+			c.denied.Add(1)
+		case timeIsFresh:
+			if n == 1 {
+				c.refusedOne.Store(tat)
+			}
+			c.denied.Add(1)
+		default:
+			now, timeIsFresh = o.now(), true
+			continue
+		}
+		if c.tat.Load() == frozen { // the cell may have been counted for the last time
+			c.count()
+		}
+		return out, true
+	}
+}
+
+// backOff lets about a microsecond pass after a lost race. Meanwhile the winner has the cell in its own cache.
+// Without that, two processors on one key are slower than one.
+func backOff() {
+	for range 3000 {
+	}
+}
+
+// count brings the statistics up to date. It returns the decisions and the tokens since the last count.
+func (c *Cell) count() (decisions, tokens int64) {
+	if c.takes.Load() == 0 && c.denied.Load() == 0 {
+		return 0, 0
+	}
+	takes, denied := c.takes.Swap(0), c.denied.Swap(0)
+	tokens = takes + c.extra.Swap(0)
+	c.counter.Count(c.key, takes, tokens, denied)
+	return takes + denied, tokens
+}
+
+// freeze stops a cell and folds it. It returns a time that is not before the cell's last take.
+func (o *Owner) freeze(p *replica.Partition, c *Cell) (now int64) {
+	tat := c.tat.Swap(frozen)
+	now = o.now()
+	o.fold(p, c, tat, now)
+	return now
+}
+
+// fold writes a TAT of a cell to the record. It returns the number of decisions since the last fold.
+func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (decisions int64) {
+	decisions, tokens := c.count()
+	if decisions > 0 {
+		c.usedAt = now
+	}
+	if tat == c.folded {
+		return decisions
+	}
+	t, k := c.terms, o.newKey(now)
+	defer k.free()
+	if p.Get(t.Limit, c.key, &k.record) && k.decode(t) {
+		k.writeOff() // the cell has these tokens already, but the record may still have their grants
+	}
+	k.terms = t
+	if current := o.cfg.Terms(t.Limit, t.Plan, c.key); current != nil && current.Text != t.Text {
+		// The limit has changed. The next request converts the record as of that moment.
+		k.now = min(k.now, max(current.Since, k.record.Updated, c.origin))
+	}
+	// If the TAT has grown by more than the tokens explain, the bucket was full in between.
+	before, after := t.gcra.FullAt(c.folded, 0), t.gcra.FullAt(tat, tokens)
+	if after > before {
+		k.noteFull(c.origin+int64(before), min(k.now, c.origin+int64(after)))
+	}
+	k.state = t.gcra.State(k.state.Data, tat, c.origin, k.now)
+	k.spent = tokens
+	k.announce(t.Limit, c.hash)
+	k.store(p, t.Limit, c.key, max(1, t.Rule.Reset(k.state, k.now)), true) // a key with a cell keeps its record
+	c.folded = tat
+	return decisions
+}
+
+// updateCell ends a request: it thaws or closes the frozen cell of the key, which may be nil.
+// A take of this node may give the key a new cell.
+func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
+	ownTake := r.Counter != nil && r.Op == Take && (d.Status == OK || d.Status == Refused)
+	if c == nil && !ownTake {
+		return
+	}
+	if c == nil && !o.worthCell(k, d) {
+		return
+	}
+	possible := k.fitsCell(d)
+	if c != nil {
+		outdated := k.terms.Text != c.terms.Text || k.now >= c.until
+		unsuitable := ownTake && (c.terms != r.Terms || c.keepsBack != (k.kept > 0))
+		if possible && !outdated && !unsuitable && c.thaw(k) {
+			return
+		}
+		o.removeCell(r.Partition, c)
+	}
+	if ownTake && possible {
+		o.openCell(k, r)
+	}
+}
+
+// worthCell says that a key is in recent use, after a take with the decision d.
+func (o *Owner) worthCell(k *key, d *Decision) bool {
+	sinceUse := k.now - k.record.Updated
+	if o.cells.open.Load() >= manyCells {
+		return sinceUse < hotUse
+	}
+	return sinceUse < recentUse || d.Status == Refused // a refusal does not update the record
+}
+
+// fitsCell says that one number is all that a take needs to know of the key. d is the key's last decision.
+func (k *key) fitsCell(d *Decision) bool {
+	if !k.terms.hasGCRA || k.terms.Confirmed() {
+		return false
+	}
+	if k.hasStanding() && k.kept == 0 && k.listedUntil == 0 { // a burst of 1 has no reserve that could stop a take
+		return false
+	}
+	for i := range k.grants {
+		if k.grants[i].rest() > 0 {
+			return false
+		}
+	}
+	untouched := !k.changed && k.record.Rule != ""
+	return d.ResetAfter > 0 || untouched // otherwise the key may have no record
+}
+
+// thaw gives a frozen cell the state of k. It returns false if the state does not fit.
+func (c *Cell) thaw(k *key) bool {
+	tat, ok := c.terms.gcra.TAT(k.state, c.origin, k.now)
+	if ok {
+		c.folded = tat
+		c.tat.Store(tat)
+	}
+	return ok
+}
+
+// openCell gives a key a cell, if there is room.
+func (o *Owner) openCell(k *key, r *Request) {
+	all := &o.cells.byPartition[r.Partition]
+	if o.cells.open.Load() >= maxCells || all.Get(r.Hash) != nil || o.budget.Tight() {
+		return
+	}
+	c := &Cell{terms: r.Terms, hash: r.Hash, counter: r.Counter, origin: k.now, usedAt: k.now}
+	c.keepsBack = k.kept > 0
+	c.until = k.after(r.Terms.gcra.Horizon())
+	if k.kept == 0 && k.listedUntil != 0 { // other nodes have standing credit again from then on
+		c.until = min(c.until, k.listedUntil)
+	}
+	if len(r.Key) <= len(c.short) {
+		c.shortLen = uint8(copy(c.short[:], r.Key))
+		c.key = unsafe.String(&c.short[0], c.shortLen)
+	} else {
+		c.key = strings.Clone(r.Key)
+	}
+	if c.thaw(k) && o.budget.Take(budget.Credit, cellSize(c.key)) {
+		o.cells.open.Add(1)
+		all.Put(c.hash, c)
+	}
+}
+
+// removeCell forgets a frozen cell.
+func (o *Owner) removeCell(partition int, c *Cell) {
+	o.cells.byPartition[partition].Delete(c.hash)
+	o.cells.open.Add(-1)
+	o.budget.Add(budget.Credit, -cellSize(c.key))
+}
+
+// Flush closes the cells of a locked partition, so that its records are all there is.
+func (o *Owner) Flush(p *replica.Partition) {
+	for c := range o.cells.byPartition[p.ID()].All {
+		o.freeze(p, c)
+		o.removeCell(p.ID(), c)
+	}
+}
+
+// Fold brings the records and the statistics up to date with the cells. It closes the cells that are of no use.
+func (o *Owner) Fold(now int64) {
+	for i := range o.cells.byPartition {
+		all := &o.cells.byPartition[i]
+		if all.Empty() {
+			continue
+		}
+		p, _ := o.Store.Lock(i, now)
+		for c := range all.All {
+			decisions := o.fold(p, c, c.tat.Load(), o.now())
+			yields := decisions < 2 && o.cells.open.Load() > manyCells
+			if yields || now >= min(c.until, c.usedAt+recentUse) {
+				o.freeze(p, c)
+				o.removeCell(i, c)
+			}
+		}
+		p.Unlock()
+	}
+}
+
+// cellExpires is Expires for a record that may have a cell. It closes the cell if the key is full, and then returns 0.
+func (o *Owner) cellExpires(now int64, r *replica.Record) int64 {
+	if o.cells.open.Load() == 0 {
+		return 0
+	}
+	hash, partition := o.cfg.Place(r.Table, r.Key)
+	c := o.findCell(partition, hash, r.Table, r.Key)
+	if c == nil {
+		return 0
+	}
+	tat := c.tat.Load()
+	fullAt := c.origin + int64(c.terms.gcra.FullAt(tat, 0))
+	if fullAt > now || !c.tat.CompareAndSwap(tat, frozen) {
+		return max(fullAt, now+1)
+	}
+	c.count()
+	o.removeCell(partition, c)
+	return 0
+}

@@ -1,0 +1,217 @@
+package owner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/value"
+)
+
+// Other nodes spend standing credit without asking (package standing), and report their uses later.
+// This file counts those uses, and keeps tokens back for the uses that are still to come.
+
+// receipt says up to where a node's uses of a key are counted. It travels with the record. So a node may report the
+// same uses again, to this owner or to the next.
+type receipt struct {
+	holder, account uint64
+	total           int64
+	at              int64
+}
+
+// maxIdle bounds key.idle. Only a fault makes uses later than that.
+const maxIdle = int64(time.Second)
+
+// unseen returns the tokens of a request's uses that the record does not have.
+func (k *key) unseen(r *Request) int64 {
+	u := &r.Uses
+	counted := u.Confirmed
+	for _, x := range k.receipts {
+		switch {
+		case x.holder != r.From:
+		case x.account > u.Account: // the request is a straggler
+			return 0
+		case x.account == u.Account:
+			counted = max(counted, x.total)
+		}
+	}
+	return max(0, u.Total-counted)
+}
+
+// spentAt returns the time as of which the last n tokens of a request's uses count.
+func (k *key) spentAt(r *Request, n int64) int64 {
+	refill := min(float64(n)*float64(r.Terms.Interval), float64(longestRefill))
+	return min(k.now, r.Uses.Sent, r.Uses.RefilledAt-int64(refill))
+}
+
+// hasLatestUse says that a request reports uses which are later than all that the record knows.
+func (k *key) hasLatestUse(r *Request) bool {
+	n := k.unseen(r)
+	return n > 0 && k.spentAt(r, n) >= k.state.Updated
+}
+
+// countUses charges the uses of a request as of their time. So a late report costs the key no refill.
+func (k *key) countUses(r *Request) {
+	n := k.unseen(r)
+	if n == 0 || k.terms.Permits {
+		return
+	}
+	rule, at := k.terms.Rule, k.spentAt(r, n)
+	inOrder := len(k.state.Data) == 0 || at > k.state.Updated
+	if inOrder && rule.Reset(k.state, at) == 0 {
+		k.noteFull(k.record.Expires, at)
+	}
+	idle := max(0, k.fullAt-at)
+	if k.now-at <= maxIdle {
+		idle = min(idle, k.idle)
+	}
+	var used time.Duration
+	k.state, used = rule.ChargeLate(k.state, at, n, time.Duration(idle))
+	// What is left of the idle time counts as its earliest part. So no later report can use the same refill again.
+	k.fullAt -= int64(used)
+	k.idle = max(0, k.idle-int64(used))
+	k.spent, k.changed = k.spent+min(n, 1<<53), true
+
+	// The record stays for a while even if the tokens have refilled by now, because it says which refill is used up.
+	k.record.Expires = max(k.record.Expires, k.now+1)
+	k.receipts = slices.DeleteFunc(k.receipts, func(x receipt) bool { return x.holder == r.From })
+	k.receipts = append(k.receipts, receipt{r.From, r.Uses.Account, r.Uses.Total, k.now})
+}
+
+// noteFull notes that the key was full between two times, and is used again at the second one.
+func (k *key) noteFull(from, to int64) {
+	k.fullAt = to
+	if k.terms.Standing {
+		k.idle = min(max(0, to-from), maxIdle)
+	}
+}
+
+// hasStanding says that other nodes may have standing credit for the key, while it is not near its limit.
+func (k *key) hasStanding() bool {
+	list := k.owner.cfg.Near
+	return list != nil && k.terms.Allowance(list.Nodes()) > 0
+}
+
+// keepBack sets k.kept. A request that needs these tokens puts the key on the list of near keys. It gets the tokens
+// when all nodes have heard of that and have reported their uses. keepBack says whether the request must wait for it.
+func (k *key) keepBack(r *Request) (wait bool) {
+	if !k.hasStanding() {
+		return false
+	}
+	k.kept = k.terms.reserve()
+	if !r.Terms.Standing || !k.needsAllUses(r) {
+		return false
+	}
+	list := k.owner.cfg.Near
+	var position near.Position
+	position, k.listedUntil = list.Add(k.now, r.Terms.Limit, r.Hash, k.now+2*k.owner.cfg.Tick)
+	if list.Await(k.now, position, r.Partition) {
+		return r.Op != Report
+	}
+	k.kept = 0
+	return false
+}
+
+// needsAllUses says that the outcome of a request depends on uses that other nodes have not reported yet.
+func (k *key) needsAllUses(r *Request) bool {
+	limit := k.terms.Rule.Limit()
+	switch r.Op {
+	case Take, Check:
+		return r.N <= limit && k.available()-k.kept < r.N
+	case Charge:
+		return r.N > 0 && k.available()-k.kept < r.N
+	case Report:
+		return r.Credit.Want > 0 && k.available() < k.kept
+	case Refund: // it would overfill the key, unless it is meant for such uses
+		return r.At == 0 && r.N > limit-k.remaining()
+	}
+	return r.Op == Reset
+}
+
+// announce says whether the key has less than its reserve. It then lists the key until three quarters have refilled.
+func (k *key) announce(limit string, hash uint64) (isNear bool) {
+	if !k.hasStanding() || k.available() >= k.terms.reserve() {
+		return false
+	}
+	cfg, rule := &k.owner.cfg, k.terms.Rule
+	until := k.after(rule.Wait(k.withCreditSpent(), k.now, rule.Limit()-rule.Limit()/4))
+	if k.out() > 0 {
+		until += 2 * cfg.CreditTTL // granted credit may be spent later
+	}
+	_, k.listedUntil = cfg.Near.Add(k.now, limit, hash, max(until, k.now+2*cfg.Tick))
+	return true
+}
+
+// awaitsRestart says that a request must wait, because nodes may hold standing credit from before a change.
+func (o *Owner) awaitsRestart(now int64, r *Request) bool {
+	list := o.cfg.Near
+	if list == nil || list.Complete() || r.Op == Report {
+		return false
+	}
+	start, _ := list.Start()
+	return (r.Terms.Standing || r.Terms.hadStanding) && list.Await(now, start, r.Partition)
+}
+
+// survey is how far Survey has come.
+type survey struct {
+	start near.Position
+	next  int // partition
+}
+
+// Survey completes the list of near keys after a restart. It stops when it has looked at about most records, and then
+// returns true. It returns false when it is done, or waits for a partition or a holder.
+// Call it from one goroutine at a time, and send the list's recalls afterwards.
+func (o *Owner) Survey(now int64, most int) (more bool) {
+	list, s := o.cfg.Near, &o.survey
+	if list.Complete() {
+		return false
+	}
+	start, table := list.Start()
+	if s.start != start {
+		*s = survey{start: start}
+	}
+	for ; s.next < len(o.cells.byPartition); s.next++ {
+		if most <= 0 {
+			return true
+		}
+		looked, done := o.surveyPartition(now, table, s.next)
+		if !done {
+			return false
+		}
+		most -= looked
+	}
+	list.Completed(start)
+	return false
+}
+
+func (o *Owner) surveyPartition(now int64, table replica.TableID, partition int) (looked int, done bool) {
+	p, decides := o.Store.Lock(partition, now)
+	defer p.Unlock()
+	owned, known := p.OwnedUnder(table)
+	if !known || !owned {
+		return 0, known
+	}
+	if !decides || o.cfg.Near.Await(now, o.survey.start, partition) {
+		return 0, false
+	}
+	o.Flush(p) // a cell may keep back too little by now
+	if o.cfg.Near.Nodes() == 1 {
+		return 0, true
+	}
+	p.Each(func(r *replica.Record) { o.Imported(now, r) })
+	return p.Len(), true
+}
+
+// Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.
+func (o *Owner) Imported(now int64, r *replica.Record) {
+	if r.Table == value.Table || o.cfg.Near == nil {
+		return
+	}
+	k := o.newKey(now)
+	defer k.free()
+	if k.readCurrent(r) && k.terms.Standing {
+		hash, _ := o.cfg.Place(r.Table, r.Key)
+		k.announce(r.Table, hash)
+	}
+}

@@ -1,0 +1,184 @@
+package standing
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// The first field of a message.
+const (
+	KindSync   = 'S' // from a node to an owner; see ReadSync
+	KindRecall = 'N' // from an owner to a node; see Book.Recalled
+)
+
+// newTerms begins an item of a sync that names terms. Any other item begins with the number of its terms.
+const newTerms = -1
+
+var (
+	writers = sync.Pool{New: func() any { return new(wire.Writer) }}
+	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
+)
+
+// flight is one sync on its way.
+type flight struct {
+	routes *routes
+	link   *link
+	sent   int64
+	msg    *wire.Writer
+	terms  []*owner.Terms
+	uses   []use
+	more   bool // not all uses of the link fit
+}
+
+// use says how many tokens of an account a sync reports.
+type use struct {
+	account *Account
+	total   int64
+}
+
+func newFlight(r *routes, l *link, now int64) *flight {
+	w := writers.Get().(*wire.Writer)
+	w.Reset()
+	w.Uint(KindSync)
+	w.Uint(r.process)
+	w.Int(now)
+	writeTable(w, r.table)
+	w.Uint(uint64(l.cursor))
+	return &flight{routes: r, link: l, sent: now, msg: w}
+}
+
+func writeTable(w *wire.Writer, t replica.TableID) {
+	w.Uint(t.Cluster)
+	w.Uint(t.Version)
+}
+
+func readTable(in *wire.Reader) replica.TableID {
+	return replica.TableID{Cluster: in.Uint(), Version: in.Uint()}
+}
+
+// addTerms returns the number of some terms in the sync. The reply says whether the owner accepts them.
+func (f *flight) addTerms(t *owner.Terms) int {
+	if i := slices.Index(f.terms, t); i >= 0 {
+		return i
+	}
+	f.msg.Int(newTerms)
+	t.Write(f.msg)
+	f.terms = append(f.terms, t)
+	return len(f.terms) - 1
+}
+
+// addUses adds the uses of an account, unless the sync would exceed room bytes. The first uses always fit.
+func (f *flight) addUses(a *Account, room int) bool {
+	size, terms := f.msg.Len(), len(f.terms)
+	number := f.addTerms(a.terms)
+	f.msg.Int(int64(number))
+	f.msg.String(a.key)
+	uses := a.report(f.sent)
+	uses.Write(f.msg, f.sent)
+	if f.msg.Len() > room && len(f.uses) > 0 {
+		f.msg.Truncate(size)
+		f.terms = f.terms[:terms]
+		return false
+	}
+	f.uses = append(f.uses, use{a, uses.Total})
+	return true
+}
+
+// Sync is a sync as an owner has read it, without its uses.
+type Sync struct {
+	From   uint64 // the process
+	Table  replica.TableID
+	Cursor near.Position
+	Terms  []*owner.Terms // under which the node wants standing credit
+}
+
+// ReadSync reads a sync of which the kind has been read. It calls count for the uses of each key. The request is good
+// during that call. ownTime converts a time of the sender's clock.
+func ReadSync(in *wire.Reader, ownTime func(process uint64, t int64) int64, count func(*owner.Request)) Sync {
+	s := Sync{From: in.Uint()}
+	sent := ownTime(s.From, in.Int())
+	s.Table, s.Cursor = readTable(in), near.Position(in.Uint())
+	var r owner.Request
+	for in.More() {
+		number := in.Int()
+		if number == newTerms {
+			s.Terms = append(s.Terms, owner.ReadTerms(in))
+			continue
+		}
+		if number < 0 || number >= int64(len(s.Terms)) {
+			in.Fail(errors.New("standing: uses without terms"))
+			break
+		}
+		r = owner.Request{Op: owner.Report, From: s.From, Terms: s.Terms[number], Key: in.View()}
+		r.Uses.Read(in, sent)
+		if in.Err() == nil {
+			count(&r)
+		}
+	}
+	return s
+}
+
+// Reply is an owner's reply to a sync.
+type Reply struct {
+	Counts   []Count // for each key of the sync
+	Accepted []bool  // for each of Sync.Terms
+	Leased   bool
+	News     near.News // as of a time after the uses were counted
+}
+
+// Count says whether the owner has counted the uses of a key. The other fields are those of owner.Decision.
+type Count struct {
+	OK         bool
+	Used       int64
+	ResetAfter time.Duration
+}
+
+// Write appends the reply.
+func (r *Reply) Write(w *wire.Writer) {
+	for _, c := range r.Counts {
+		w.Bool(c.OK)
+		w.Int(c.Used)
+		w.Int(int64(c.ResetAfter))
+	}
+	for _, accepted := range r.Accepted {
+		w.Bool(accepted)
+	}
+	w.Bool(r.Leased)
+	r.News.Write(w)
+}
+
+func readReply(reply []byte, f *flight) (r Reply, ok bool) {
+	in := readers.Get().(*wire.Reader)
+	defer readers.Put(in)
+	in.Reset(reply)
+	r.Counts = make([]Count, len(f.uses))
+	for i := range r.Counts {
+		r.Counts[i] = Count{OK: in.Bool(), Used: in.Int(), ResetAfter: time.Duration(max(0, in.Int()))}
+	}
+	for range f.terms {
+		r.Accepted = append(r.Accepted, in.Bool())
+	}
+	r.Leased = in.Bool()
+	r.News.Read(in)
+	return r, in.Err() == nil
+}
+
+// WriteRecall writes a message for Book.Recalled.
+func WriteRecall(w *wire.Writer, r *near.Recall) {
+	w.Uint(KindRecall)
+	writeTable(w, r.Table)
+	r.News.Write(w)
+}
+
+func readRecall(in *wire.Reader) (table replica.TableID, news near.News) {
+	table = readTable(in)
+	news.Read(in)
+	return table, news
+}

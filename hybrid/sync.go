@@ -1,0 +1,152 @@
+package hybrid
+
+import (
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/standing"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// This file is what an owner does for the standing credit of other nodes: it answers their syncs and recalls.
+
+// surveyStep is about how many records a poll looks at, to complete the list of near keys. That takes a millisecond.
+const surveyStep = 4000
+
+// onTable ends all standing credit that this node has or gives, because the members have changed.
+func (e *Engine) onTable(now int64, c *replica.Change, members []replica.Member) {
+	e.near.SetTable(now, c.Table, members)
+	e.standing.SetTable(c, len(members))
+}
+
+// callMember is Network.Request, also to this node itself.
+func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, error)) error {
+	if to.Process == e.members.Process() { // this node has become the owner of keys that it has used
+		return e.call(e.members.Self, msg, done)
+	}
+	return e.cfg.Network.Request(to.Name, msg, done)
+}
+
+// countUses reads a sync, and counts its uses. It calls counted with the decision on each key.
+func (e *Engine) countUses(now int64, in *wire.Reader, counted func(*owner.Request, *owner.Decision)) standing.Sync {
+	ownTime := func(process uint64, t int64) int64 {
+		if process == e.members.Process() {
+			return min(t, now)
+		}
+		return e.members.Running(process).OwnTime(t, now)
+	}
+	var d owner.Decision
+	return standing.ReadSync(in, ownTime, func(r *owner.Request) {
+		r.Hash, r.Partition = e.place(r.Terms.Limit, r.Key)
+		named := r.Terms
+		e.useOwnTerms(r, now)
+		if r.Terms.Text != named.Text {
+			r.Uses.Former = named
+		}
+		e.decide(now, r, &d)
+		counted(r, &d)
+	})
+}
+
+// serveSync counts the uses of a sync, and renews the standing credit of the node that has sent it.
+func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
+	var reply standing.Reply
+	hasRoom := true
+	sync := e.countUses(now, in, func(_ *owner.Request, d *owner.Decision) {
+		count := standing.Count{OK: d.Status == owner.OK, Used: d.Used, ResetAfter: d.ResetAfter}
+		reply.Counts = append(reply.Counts, count)
+		hasRoom = hasRoom && d.Status != owner.Full
+	})
+	if in.Err() != nil {
+		return nil
+	}
+	var complete bool
+	if hasRoom && !e.budget.Tight() && e.owner.Store.Leased(now) {
+		reply.News, complete, reply.Leased = e.near.Renew(now, sync.Table, sync.From, sync.Cursor)
+	}
+	for _, t := range sync.Terms {
+		reply.Accepted = append(reply.Accepted, complete && e.accepts(t))
+	}
+	if start, _ := e.near.Start(); start > reply.News.End { // the list has restarted since the news
+		clear(reply.Accepted)
+	}
+	return encoded(reply.Write)
+}
+
+// accepts says that this node keeps enough tokens back for another node's standing credit under some terms.
+func (e *Engine) accepts(t *owner.Terms) bool {
+	if !t.Standing || e.near.Suspended(t.Limit) {
+		return false
+	}
+	if t.Limit == ThrottleLimit {
+		return true
+	}
+	l, ok := e.Lookup(t.Limit)
+	if ok {
+		l, ok = l.Plan(t.Plan)
+	}
+	if !ok { // this node decides by the terms that requests bring
+		e.acceptedUnknown.Store(true)
+		return true
+	}
+	own := l.def.Load()
+	return own.Standing && own.Text == t.Text && own.Overshoot >= t.Overshoot
+}
+
+// sendRecalls sends the recalls of standing credit that are due.
+func (e *Engine) sendRecalls() {
+	for _, recall := range e.near.Recalls() {
+		msg := encoded(func(w *wire.Writer) { standing.WriteRecall(w, &recall) })
+		done := func(answer []byte, _ error) { e.recallAnswered(&recall, answer) }
+		if e.callMember(recall.To, msg, done) != nil {
+			e.near.Failed(&recall)
+		}
+	}
+}
+
+// recallAnswered counts the uses in the answer to a recall. The answer is empty if none will come.
+func (e *Engine) recallAnswered(recall *near.Recall, answer []byte) {
+	var sync standing.Sync
+	var behind []int
+	ok := decoded(answer, func(in *wire.Reader) {
+		in.Uint() // the kind
+		sync = e.countUses(e.Now(), in, func(r *owner.Request, d *owner.Decision) {
+			if d.Status == owner.Retry && !slices.Contains(behind, r.Partition) {
+				behind = append(behind, r.Partition)
+			}
+		})
+	})
+	if !ok {
+		e.near.Failed(recall)
+		return
+	}
+	if sync.Table != recall.Table {
+		sync.Cursor = 0
+	}
+	e.near.Answered(recall, sync.Cursor, behind)
+	if !e.near.Complete() && len(behind) == 0 {
+		e.loops.wake()
+	}
+}
+
+// survey goes on completing the list of near keys. It returns when it wants to be called again, or 0.
+// While it waits for something else, the tick calls it again.
+func (e *Engine) survey(now int64) (next int64) {
+	if e.near.Nodes() > 0 && e.owner.Survey(now, surveyStep) {
+		next = now + int64(time.Millisecond)
+	}
+	e.sendRecalls()
+	return next
+}
+
+// tickStanding does what standing credit needs in each tick, on both sides. The cells must be folded before.
+func (e *Engine) tickStanding(now int64) {
+	e.standing.Tick(now)
+	e.near.Expire(now)
+	if !e.near.Complete() {
+		e.loops.wake()
+	}
+}
