@@ -1,0 +1,112 @@
+package life
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// length is how long each class has traffic.
+const length = 8 * time.Second
+
+// class is one kind of traffic. It brings each node about 300 requests a second.
+type class struct {
+	name     string
+	limit    jatah.Limit // of each user; it gets the name of the class
+	crowds   []crowd
+	local    bool  // the waits and packets have bounds: see boundsOf
+	sticky   bool  // a user always asks the same node
+	mostCost int64 // a request costs 1 to mostCost tokens; 0: always 1
+	grouped  bool  // a request also counts for the user's group, under groupLimit
+}
+
+// crowd is users who behave alike. A user visits at random moments.
+type crowd struct {
+	users    int           // for each node
+	gap      time.Duration // the mean time between two visits of a user
+	requests int           // a visit has 1 to so many requests, within pageTime
+}
+
+const pageTime = 300 * time.Millisecond
+
+var groupLimit = jatah.Limit{Name: "groups", Rate: jatah.PerSecond(1000), Burst: 1000}
+
+func classes() []class {
+	perMinute := jatah.Limit{Rate: jatah.PerMinute(100), Burst: 100}
+	fixed := jatah.Limit{Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow}
+	sliding := jatah.Limit{Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingWindow}
+	browsers := crowd{users: 820, gap: 15 * time.Second, requests: 10}
+	busy := crowd{users: 3, gap: 10 * time.Millisecond, requests: 1}
+	// The greedy user goes beyond the limit. Without that user, an excess could not show.
+	greedy := crowd{users: 1, gap: 30 * time.Millisecond, requests: 1}
+	mixed := []crowd{browsers, greedy}
+	return []class{
+		{name: "browsers", limit: perMinute, crowds: []crowd{browsers}, local: true},
+		{name: "api-keys", limit: jatah.Limit{Rate: jatah.PerSecond(10), Burst: 50}, local: true,
+			crowds: []crowd{{users: 150, gap: 500 * time.Millisecond, requests: 1}}},
+		{name: "tenants", limit: jatah.Limit{Rate: jatah.PerSecond(1000), Burst: 1000}, local: true,
+			crowds: []crowd{busy}},
+		{name: "quota", limit: jatah.Limit{Rate: jatah.PerDay(5000), Burst: 5000},
+			crowds: []crowd{{users: 600, gap: 2 * time.Second, requests: 1}}},
+		{name: "abusers", limit: perMinute, crowds: []crowd{busy}},
+		{name: "fixed-window", limit: fixed, crowds: mixed},
+		{name: "sticky", limit: perMinute, crowds: mixed, sticky: true},
+		{name: "mixed-costs", limit: perMinute, crowds: mixed, mostCost: 5},
+		{name: "two-limits", limit: perMinute, crowds: mixed, grouped: true},
+		{name: "sliding-window", limit: sliding, crowds: mixed},
+	}
+}
+
+// request is one call of a node.
+type request struct {
+	at    time.Duration // since the traffic began
+	node  int
+	parts []jatah.Request // all pass, or none
+}
+
+// script returns the requests of the class in the order of their times. It returns the same ones each time.
+func (c class) script(nodes int) []request {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var all []request
+	user := 0
+	for _, crowd := range c.crowds {
+		for range crowd.users * nodes {
+			for _, at := range crowd.moments(rng) {
+				all = append(all, c.request(rng, at, user, nodes))
+			}
+			user++
+		}
+	}
+	slices.SortStableFunc(all, func(a, b request) int { return cmp.Compare(a.at, b.at) })
+	return all
+}
+
+func (c class) request(rng *rand.Rand, at time.Duration, user, nodes int) request {
+	q := request{at: at, node: rng.IntN(nodes)}
+	if c.sticky {
+		q.node = user % nodes
+	}
+	cost := 1 + rng.Int64N(max(1, c.mostCost))
+	q.parts = []jatah.Request{{Limit: c.name, Key: strconv.Itoa(user), Cost: cost}}
+	if c.grouped {
+		group := user % (3 * nodes)
+		q.parts = append(q.parts, jatah.Request{Limit: groupLimit.Name, Key: strconv.Itoa(group), Cost: cost})
+	}
+	return q
+}
+
+// moments draws the times of one user's requests.
+func (c crowd) moments(rng *rand.Rand) (all []time.Duration) {
+	gap := func() time.Duration { return time.Duration(rng.ExpFloat64() * float64(c.gap)) }
+	for visit := gap(); visit < length; visit += gap() {
+		all = append(all, visit)
+		for range rng.IntN(c.requests) {
+			all = append(all, visit+time.Duration(rng.Int64N(int64(pageTime))))
+		}
+	}
+	return all
+}
