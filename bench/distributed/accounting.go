@@ -22,11 +22,11 @@ func (a account) ratio() float64 { return float64(a.admitted) / a.bound }
 // the answers. An answer that is late by d can therefore add up to rate*d.
 func accountOf(r rule, length time.Duration, admissions []time.Duration) account {
 	a := account{admitted: len(admissions), length: length}
-	a.bound = float64(r.burst) + float64(r.rate)*length.Seconds()
+	a.bound = float64(r.burst) + r.perSecond()*length.Seconds()
 	// An exact bucket that is filled as the rule says and may go below zero: how far it does is the excess.
 	tokens, at := float64(r.burst), time.Duration(0)
 	for _, now := range slices.Sorted(slices.Values(admissions)) {
-		tokens = min(float64(r.burst), tokens+float64(r.rate)*(now-at).Seconds()) - 1
+		tokens = min(float64(r.burst), tokens+r.perSecond()*(now-at).Seconds()) - 1
 		at = now
 		a.excess = max(a.excess, -tokens)
 	}

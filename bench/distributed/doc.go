@@ -9,6 +9,7 @@
 //   - In a flood, many callers of three clients ask for one key, far above its limit.
 //   - The bound is burst + rate*t. The excess is the most that was admitted above the bound in any interval.
 //
-// There are three suites. [Speed] measures how long a decision takes and how many fit in a second. [Flood] compares
-// what is admitted with the limit. [Once] measures what a key costs that is used once.
+// There are four suites. [Speed] measures how long a decision takes and how many fit in a second. [Flood] compares
+// what is admitted with the limit. [Once] measures what a key costs that is used once. [Embedded] measures an
+// ordinary limit under an ordinary load.
 package distributed

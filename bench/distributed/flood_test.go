@@ -11,7 +11,7 @@ import (
 )
 
 func TestAccountOf(t *testing.T) {
-	r := rule{"r", 10, 5}
+	r := rule{"r", 10, time.Second, 5}
 	at := func(seconds ...float64) (ds []time.Duration) {
 		for _, s := range seconds {
 			ds = append(ds, time.Duration(s*float64(time.Second)))

@@ -38,7 +38,8 @@ func gubernatorTargets(ctx context.Context, g *servers.Group, r rule) ([]*target
 		ask := func(ctx context.Context, client int, key string) (*gubernator.RateLimitResp, error) {
 			res, err := clients[client].GetRateLimits(ctx,
 				&gubernator.GetRateLimitsReq{Requests: []*gubernator.RateLimitReq{{
-					Name: name, UniqueKey: key, Hits: 1, Limit: r.burst, Duration: r.burst * 1000 / r.rate,
+					Name: name, UniqueKey: key, Hits: 1, Limit: r.burst,
+					Duration: r.burst * r.per.Milliseconds() / r.rate,
 					Behavior: b.behavior,
 				}}})
 			if err != nil {

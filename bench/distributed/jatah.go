@@ -19,7 +19,7 @@ var modes = []jatah.Mode{jatah.Strict, jatah.Hybrid, jatah.Split}
 
 // flag is the limit as the flag --limit has it.
 func (r rule) flag(m jatah.Mode) string {
-	return fmt.Sprintf("%s-%s=%d/s,burst=%d,mode=%s", r.name, m, r.rate, r.burst, m)
+	return fmt.Sprintf("%s-%s=%v,burst=%d,mode=%s", r.name, m, jatah.Per(r.rate, r.per), r.burst, m)
 }
 
 func (r rule) flags() []string {
@@ -57,7 +57,7 @@ func (e *embedded) start(ctx context.Context, n int, join []string, others int, 
 		e.nodes, join = append(e.nodes, node), append(join, node.Addr())
 		for at, m := range modes {
 			l, err := node.Limit(jatah.Limit{
-				Name: fmt.Sprintf("%s-%s", r.name, m), Rate: jatah.PerSecond(r.rate), Burst: r.burst, Mode: m,
+				Name: fmt.Sprintf("%s-%s", r.name, m), Rate: jatah.Per(r.rate, r.per), Burst: r.burst, Mode: m,
 			})
 			if err != nil {
 				return err

@@ -59,8 +59,8 @@ func redisTargets(ctx context.Context, g *servers.Group, r rule, clients int) (t
 			},
 		})
 	}
-	limit := redis_rate.Limit{Rate: int(r.rate), Burst: int(r.burst), Period: time.Second}
-	add("redis_rate", "GCRA in a script, Limiter.Allow",
+	limit := redis_rate.Limit{Rate: int(r.rate), Burst: int(r.burst), Period: r.per}
+	add(redisRate, "GCRA in a script, Limiter.Allow",
 		func(ctx context.Context, client int, key string) (bool, error) {
 			res, err := rates[client].Allow(ctx, key, limit)
 			return err == nil && res.Allowed == 1, err
@@ -68,18 +68,18 @@ func redisTargets(ctx context.Context, g *servers.Group, r rule, clients int) (t
 	add("redis INCR+EXPIRE", "a counter for each second, INCR and EXPIRE in a transaction; a fixed window, "+
 		"up to twice the limit across its edge",
 		func(ctx context.Context, client int, key string) (bool, error) {
-			name := "incr:" + key + ":" + strconv.FormatInt(time.Now().Unix(), 10)
+			name := "incr:" + key + ":" + strconv.FormatInt(time.Now().UnixNano()/int64(r.per), 10)
 			var count *redis.IntCmd
 			_, err := dbs[client].TxPipelined(ctx, func(p redis.Pipeliner) error {
 				count = p.Incr(ctx, name)
-				p.Expire(ctx, name, 2*time.Second)
+				p.Expire(ctx, name, 2*r.per)
 				return nil
 			})
 			return err == nil && count.Val() <= r.rate, err
 		})
 	add("redis token bucket", "HMGET, HSET and PEXPIRE in a script, EVALSHA",
 		func(ctx context.Context, client int, key string) (bool, error) {
-			n, err := tokenBucket.Run(ctx, dbs[client], []string{"bucket:" + key}, r.rate, r.burst, 1).Int()
+			n, err := tokenBucket.Run(ctx, dbs[client], []string{"bucket:" + key}, r.perSecond(), r.burst, 1).Int()
 			return n == 1, err
 		})
 	return ts, stop, nil

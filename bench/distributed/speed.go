@@ -31,7 +31,7 @@ func Speed() report.Suite {
 			Title: "Three nodes beside Redis: busy keys",
 			Conditions: "1000 keys, a limit that denies nothing, on loopback. Jatah is embedded, " +
 				"or asked over HTTP.\n" +
-				"Mode `hybrid` spends credit here. Slow limits and rarely used keys cost as much as `strict`.",
+				"Mode `hybrid` spends credit here. Quotas, which refill slowly, cost as much as `strict`.",
 			Ours:   []string{"jatah hybrid", "jatah strict", "jatah HTTP hybrid"},
 			Others: []string{"redis INCR+EXPIRE", "redis_rate"},
 			Columns: []report.Column{

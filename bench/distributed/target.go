@@ -12,15 +12,18 @@ import (
 // rule is the limit that a target enforces, per key.
 type rule struct {
 	name  string // of the limit, where the peer names them
-	rate  int64  // tokens per second
+	rate  int64  // tokens in each period
+	per   time.Duration
 	burst int64
 }
 
+func (r rule) perSecond() float64 { return float64(r.rate) / r.per.Seconds() }
+
 // ample never denies, so that all peers do the same work.
-var ample = rule{"ample", 1_000_000_000, 1_000_000_000}
+var ample = rule{"ample", 1_000_000_000, time.Second, 1_000_000_000}
 
 // tight is the limit for floods.
-var tight = rule{"tight", 1000, 1000}
+var tight = rule{"tight", 1000, time.Second, 1000}
 
 // answer holds the decisions of one call.
 type answer struct {

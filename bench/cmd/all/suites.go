@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/bench/distributed"
+	"github.com/jatah-io/jatah/bench/life"
 	"github.com/jatah-io/jatah/bench/local"
 	"github.com/jatah-io/jatah/bench/overhttp"
 	"github.com/jatah-io/jatah/bench/redisport"
@@ -15,7 +16,8 @@ func suites() []report.Suite {
 	return slices.Concat(
 		local.Suites(),
 		[]report.Suite{
-			distributed.Speed(), distributed.Flood(), distributed.Once(), overhttp.Suite(), redisport.Suite(),
+			life.Suite(), distributed.Embedded(), distributed.Speed(), distributed.Flood(), distributed.Once(),
+			overhttp.Suite(), redisport.Suite(),
 		},
 	)
 }
