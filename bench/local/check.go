@@ -2,13 +2,14 @@ package local
 
 import (
 	"fmt"
-	"slices"
+	"strings"
 
 	"github.com/jatah-io/jatah/bench/report"
 )
 
 const (
-	// farOff is the multiple of the floor's time at which a run fails. The goal is 1.5. The rest allows for noise.
+	// farOff is the multiple of the floor's time at which a run fails. The floor reads the clock too.
+	// The goal is 1.5. The rest allows for noise.
 	farOff = 4
 	// mostAllocs allows for the node's ticks in the background. An allocation in each decision would show as 1.
 	mostAllocs = 0.05
@@ -47,7 +48,7 @@ func checkTake(set report.Set) []error {
 func rivals() []string {
 	var names []string
 	for _, p := range peers() {
-		if !slices.Contains([]string{baseline, smallBurst, "jatah split", "floor"}, p.name) {
+		if !strings.HasPrefix(p.name, baseline) && p.name != "floor" {
 			names = append(names, p.name)
 		}
 	}

@@ -103,14 +103,12 @@ func TestTurn(t *testing.T) {
 	}
 }
 
-func TestWarmGoesThroughAllDrawsAndTheWarmUp(t *testing.T) {
+func TestWarmGoesThroughAllDraws(t *testing.T) {
 	d := draw(1, uniform)
-	for warmUp, want := range map[int]int{0: d.mask + 1, 1 << 16: 1 << 16} {
-		takes := 0
-		s := &subject{warmUp: warmUp, take: func(string) bool { takes++; return true }}
-		if err := s.warm(t.Context(), d); err != nil || takes != want {
-			t.Errorf("%d takes, want %d: %v", takes, want, err)
-		}
+	takes := 0
+	s := &subject{take: func(string) bool { takes++; return true }}
+	if err := s.warm(t.Context(), d); err != nil || takes != d.mask+1 {
+		t.Errorf("%d takes, want %d: %v", takes, d.mask+1, err)
 	}
 }
 

@@ -33,7 +33,7 @@ func runCredit(ctx context.Context, o report.Options, emit func(report.Sample)) 
 		own  bool
 	}{{"own key", true}, {"key of another node", false}} {
 		key, err := ownedKey(ctx, limits[0], which.own)
-		if err == nil {
+		if err == nil && !which.own { // an owner needs no credit
 			err = obtainCredit(ctx, limits[0], key)
 		}
 		if err != nil {
@@ -46,6 +46,20 @@ func runCredit(ctx context.Context, o report.Options, emit func(report.Sample)) 
 		}
 	}
 	return nil
+}
+
+// obtainCredit takes tokens until one comes from memory.
+func obtainCredit(ctx context.Context, l *jatah.Limiter, key string) error {
+	var d jatah.Decision
+	for range 1000 {
+		if d = l.Take(ctx, key, 1); d.Err != nil {
+			return d.Err
+		}
+		if d.Source == jatah.SourceLocal {
+			return nil
+		}
+	}
+	return fmt.Errorf("local: no credit for %q after 1000 takes; the last was decided by %v", key, d.Source)
 }
 
 // spendCredit measures decisions on one key.

@@ -110,7 +110,7 @@ func (p phase) run(ctx context.Context, length time.Duration) (h *report.Histogr
 	hot := make([]string, hotKeys)
 	for i := range hot {
 		hot[i] = fmt.Sprint("hot:", i)
-		if err := obtainCredit(ctx, l, hot[i]); err != nil {
+		if err := l.Take(ctx, hot[i], 1).Err; err != nil {
 			return nil, 0, err
 		}
 	}

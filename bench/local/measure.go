@@ -113,7 +113,7 @@ const mostWarm = 3 * time.Second
 // warm goes through the draws before a turn, so that the processor's caches are filled.
 func (s *subject) warm(ctx context.Context, d *draws) error {
 	end := time.Now().Add(mostWarm)
-	for done := 0; done < max(d.mask+1, s.warmUp) && time.Now().Before(end); done += chunk {
+	for done := 0; done < d.mask+1 && time.Now().Before(end); done += chunk {
 		s.some(d, done)
 	}
 	return ctx.Err()

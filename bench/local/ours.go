@@ -2,7 +2,6 @@ package local
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -14,15 +13,17 @@ import (
 // baseline is the peer that the ratios refer to.
 const baseline = "jatah"
 
-// smallBurst is a node alone whose burst is too small for credit, like the burst of most limits for users.
-const smallBurst = "jatah, burst 100"
-
-// ours is a node with one limit. The quota sets the limit's rate, and bounds its burst.
+// ours is a node with one limit. The quota sets the limit's rate and burst.
 func ours(name string, cfg jatah.Config, limit jatah.Limit, note string) peer {
 	return peer{name: name, note: note, big: name == baseline,
 		open: func(ctx context.Context, q quota, keys int) (*subject, error) {
 			l := limit
-			l.Rate, l.Burst = jatah.Per(q.tokens, q.per), min(l.Burst, q.tokens)
+			if l.Algorithm == jatah.FixedWindow { // the window is as long as a bucket needs to refill
+				l.Rate = jatah.Per(q.burst(), q.per/time.Duration(q.tokens/q.burst()))
+			} else {
+				l.Rate = jatah.Per(q.tokens, q.per)
+				l.Burst = q.burst()
+			}
 			return openJatah(ctx, cfg, l, keys)
 		}}
 }
@@ -57,9 +58,8 @@ func openJatah(ctx context.Context, cfg jatah.Config, limit jatah.Limit, keys in
 		return nil, err
 	}
 	return &subject{
-		take:   func(key string) bool { return l.Take(ctx, key, 1).OK },
-		close:  func() { _ = node.Close() },
-		warmUp: 200 * min(keys, 10_000),
+		take:  func(key string) bool { return l.Take(ctx, key, 1).OK },
+		close: func() { _ = node.Close() },
 	}, nil
 }
 
@@ -77,18 +77,4 @@ func onCredit(ctx context.Context, l *jatah.Limiter) *subject {
 		notLocal: func() int64 { return asked.Swap(0) },
 		close:    func() {},
 	}
-}
-
-// obtainCredit takes tokens until one comes from memory.
-func obtainCredit(ctx context.Context, l *jatah.Limiter, key string) error {
-	var d jatah.Decision
-	for range 1000 {
-		if d = l.Take(ctx, key, 1); d.Err != nil {
-			return d.Err
-		}
-		if d.Source == jatah.SourceLocal {
-			return nil
-		}
-	}
-	return fmt.Errorf("local: no credit for %q after 1000 takes; the last was decided by %v", key, d.Source)
 }

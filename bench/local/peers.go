@@ -25,8 +25,11 @@ type quota struct {
 	per    time.Duration
 }
 
+// burst is the size of a bucket: 100, as in an ordinary limit.
+func (q quota) burst() int64 { return min(q.tokens, 100) }
+
 var (
-	// ample never denies. Its rate is a billion tokens a second, and its burst is the tokens of an hour.
+	// ample never denies. It refills a token each nanosecond, which is faster than any peer takes them.
 	ample = quota{3_600_000_000_000, time.Hour}
 	// lasting refills so slowly that no limiter may forget a key that was used once.
 	lasting = quota{1000, 1000 * time.Hour}
@@ -52,8 +55,6 @@ type subject struct {
 	take func(key string) bool
 	// learn makes a key known, which may cost a token. Nil: a take does.
 	learn func(key string) error
-	// warmUp is how many takes it needs to find its busy keys.
-	warmUp int
 	// notLocal says how many of the takes since the last call were not decided in memory. Nil: all were.
 	notLocal func() int64
 	close    func()
@@ -62,11 +63,12 @@ type subject struct {
 func peers() []peer {
 	return append([]peer{
 		ours(baseline, jatah.Config{}, jatah.Limit{}, "`jatah.Start` with a zero Config: a node alone"),
-		ours(smallBurst, jatah.Config{}, jatah.Limit{Burst: 100}, "the same with a burst that gives no credit"),
+		ours("jatah fixed_window", jatah.Config{}, jatah.Limit{Algorithm: jatah.FixedWindow},
+			"a node alone, with 100 tokens in each window"),
 		ours("jatah split", member(), jatah.Limit{Mode: jatah.Split}, "mode split, on a network in memory"),
 		{name: "floor", big: true, open: openFloor,
-			note: "what the machine allows: hash, table, key comparison and one compare-and-swap, without clock, " +
-				"refill, growth or API; made for the number of keys"},
+			note: "what the machine allows: clock, hash, table, key comparison and one compare-and-swap, " +
+				"without refill, growth or API; made for the number of keys"},
 		{name: "go-limiter", big: true, open: openGoLimiter,
 			note: "`memorystore` with its defaults but for the limit: a window that refills all at once, " +
 				"so up to twice the limit across its edge; always one token; forgets keys after 12 hours. " +
@@ -74,7 +76,8 @@ func peers() []peer {
 		{name: "throttled", big: true, open: openThrottled,
 			note: "GCRA on `memstore`, without a bound for the number of keys, which is quicker than the LRU " +
 				"of its examples; never forgets a key. It repeats a compare-and-swap until that succeeds. " +
-				"With its default of 10 attempts, some requests of two goroutines on one key failed"},
+				"With its default of 10 attempts, some requests of two goroutines on one key failed. " +
+				"Its burst is the tokens of an hour: with 100, it denies a goroutine whose clock reading is stale"},
 		{name: "x/time/rate", open: openXTime,
 			note: "a `rate.Limiter` for each key in a `sync.Map`, as services write it; never forgets a key; " +
 				"says only yes or no"},
@@ -88,11 +91,12 @@ func peers() []peer {
 	}, gubernatorLibrary()...)
 }
 
-// openFloor gives each key its tokens when it is made known.
+// openFloor gives each key its tokens when it is made known. A take reads the clock, as each exact limiter must.
 func openFloor(_ context.Context, q quota, keys int) (*subject, error) {
 	t := floor.New(keys, keyBytes(keys))
+	start := time.Now()
 	return &subject{
-		take:  func(key string) bool { return t.Take(key, 1) },
+		take:  func(key string) bool { return time.Since(start) >= 0 && t.Take(key, 1) },
 		learn: func(key string) error { return t.Give(key, q.tokens) },
 		close: func() {},
 	}, nil
@@ -104,7 +108,7 @@ func openXTime(_ context.Context, q quota, _ int) (*subject, error) {
 	return &subject{close: func() {}, take: func(key string) bool {
 		l, ok := limiters.Load(key)
 		if !ok {
-			l, _ = limiters.LoadOrStore(key, rate.NewLimiter(every, int(q.tokens)))
+			l, _ = limiters.LoadOrStore(key, rate.NewLimiter(every, int(q.burst())))
 		}
 		return l.(*rate.Limiter).Allow()
 	}}, nil

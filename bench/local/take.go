@@ -21,6 +21,8 @@ func modules() []string {
 }
 
 const takeDoc = `Each peer decides about one token of one key, in one process. All keys are known before.
+A bucket has a burst of 100, and refills a token each nanosecond. The other libraries' windows last an hour,
+and have the tokens of that hour. So no peer denies. A single denial fails the run, except in the case denied.
 
 - hot1 is one key. keys10k and uniform1M are 10 000 and a million keys that are used evenly.
 - zipf1M is a million keys that are used by Zipf's law with exponent 1.1. denied is one key without tokens.
@@ -35,11 +37,12 @@ func takeSuite() report.Suite {
 		Name: "local", Doc: takeDoc, Baseline: baseline, Modules: modules(), Run: runTake, Check: checkTake,
 		Summary: report.Summary{
 			Title: "One process",
-			Conditions: "Nanoseconds for a decision with `jatah.Config{}`, beside other libraries.\n" +
-				"One goroutine asks and the burst is very large, unless the table says otherwise.",
-			Ours: []string{baseline, smallBurst}, Others: rivals(),
+			Conditions: "Nanoseconds for a decision with `jatah.Config{}` and a burst of 100, beside other libraries.\n" +
+				"One goroutine asks, unless the table says otherwise.",
+			Ours: []string{baseline}, Others: rivals(),
 			Columns: []report.Column{
 				{Label: "1 key", Case: "hot1/seq", Unit: "ns/op"},
+				{Label: "1 key, 2 goroutines", Case: "hot1/par", Unit: "ns/op"},
 				{Label: "10 000 keys", Case: "keys10k/seq", Unit: "ns/op"},
 				{Label: "10 000 keys, 2 goroutines", Case: "keys10k/par", Unit: "ns/op"},
 				{Label: "a million keys", Case: "uniform1M/seq", Unit: "ns/op"},
