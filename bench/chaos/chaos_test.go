@@ -107,9 +107,22 @@ func TestPromises(t *testing.T) {
 	}
 }
 
+// Each of five nodes has 12 tokens of a burst of 100. Only a silent node may add them to the limit.
+func TestUnheardStandingCredit(t *testing.T) {
+	for kind, want := range map[Kind]float64{
+		Kill: 12, Gone: 12, Pause: 12, Isolate: 12, Corner: 12, Halves: 24, Blackout: 48,
+		Restart: 0, Rolling: 0, Join: 0, Limits: 0, Clock: 0,
+	} {
+		e := event{kind: kind, times: 1, nodes: []int{0, 1}}
+		if got := e.unheard(100, 5); got != want {
+			t.Errorf("%s allows %.0f tokens, want %.0f", kind, got, want)
+		}
+	}
+}
+
 // The judge finds a single extra token outside of events. It accepts the excess of an event only once.
 func TestTheJudgeFindsExcess(t *testing.T) {
-	r := &run{o: Options{Log: func(string, ...any) {}}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
+	r := &run{o: Options{Log: func(string, ...any) {}, Nodes: 5}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
 	share := rule{name: "s", mode: "hybrid", fallback: "share", rate: 10, burst: 20}
 	at := func(n int, when time.Duration) (all []envelope.Admission) {
 		for range n {

@@ -6,12 +6,14 @@
 //   - A schedule is the list of steps that the seed draws.
 //   - A quiet period begins when the cluster has recovered from a step, and lasts until the next step.
 //   - A track records the admissions of one key, each with the times of its request and its answer.
+//   - In a rush, an idle user asks all nodes at once for the whole limit.
 //   - An event lasts from just before a fault until the recovery. A stall of the machine is an event too.
 //
 // # What is judged
 //
-//   - In every interval, a track admits at most b + r·t plus the excess that its events allow (see promise). An
-//     admission counts only if the interval holds its request and its answer, so a reported excess is real.
+//   - In every interval, a track admits at most b + r·t plus the excess that its events allow (see promise and
+//     unheard). An admission counts only if the interval holds its request and its answer, so a reported excess is
+//     real.
 //   - No innocent user is refused. A node that cannot reach the owner must serve its share, and may refuse the rest
 //     (see run.ruling). Other users get at most their bound (see user.bound).
 //   - A key holds no more permits than its limit.

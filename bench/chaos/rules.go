@@ -111,11 +111,36 @@ func (r rule) promise(e event, uncopied float64, nodes int) float64 {
 	return uncopied
 }
 
+// hasStanding reports whether nodes spend tokens of the limit without asking. Each rule refills within seconds.
+func (r rule) hasStanding() bool { return r.mode == "hybrid" && r.fallback != "wait" }
+
+// unheard is the standing credit that owners may not hear of in time, because of an event. It is m·a for m dead, paused
+// or cut-off nodes. Each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with the burst b.
+func (e event) unheard(burst int64, nodes int) float64 {
+	silent := 0
+	switch e.kind {
+	case Kill, Replace, Gone, Isolate, OneWay, Corner:
+		silent = 1
+	case Pause:
+		silent = e.times
+	case Halves:
+		silent = len(e.nodes)
+	case Loss, Blackout:
+		silent = nodes - 1
+	}
+	each := burst / 2 / int64(nodes-1)
+	return float64(silent) * float64(each)
+}
+
 // allowances are what the events allow the owners of a track.
 func (t *track) allowances(events []event, nodes int) (all []envelope.Allowance) {
 	for _, e := range events {
 		uncopied := t.parts.Uncopied(e.lost().from, e.lost().to, float64(t.rule.burst))
-		if n := t.rule.promise(e, uncopied, nodes); n > 0 {
+		n := t.rule.promise(e, uncopied, nodes)
+		if t.rule.hasStanding() {
+			n += e.unheard(t.rule.burst, nodes)
+		}
+		if n > 0 {
 			all = append(all, envelope.Allowance{From: e.from, To: e.to, Tokens: n})
 		}
 	}

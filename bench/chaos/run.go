@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
+	"github.com/jatah-io/jatah/httpapi/client"
 )
 
 // done is a step as it went.
@@ -112,7 +113,7 @@ func (r *run) prepare(dir, program string) error {
 	for _, l := range r.rules {
 		lines = append(lines, l.definition())
 	}
-	for _, l := range append(dailyLimits()[1:], steadyLimits()...) {
+	for _, l := range slices.Concat(dailyLimits()[1:], steadyLimits(), []client.Limit{rushLimit()}) {
 		line, _ := json.Marshal(l) // strings cannot fail, and JSON is YAML
 		lines = append(lines, string(line))
 	}

@@ -41,6 +41,9 @@ func steadyLimits() []client.Limit {
 
 const day = 24 * time.Hour
 
+// longestRefill is the longest time in which a limit with standing credit refills.
+const longestRefill = 10 * time.Minute
+
 // exact returns the exact rule for a rate.
 func exact(algorithm string, rate bucket.Rate) *bucket.Rule {
 	a, err := bucket.Compile(bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}})
@@ -50,13 +53,14 @@ func exact(algorithm string, rate bucket.Rate) *bucket.Rule {
 	return a
 }
 
-// user is one key from its first request to its last. It sends one request at a time.
+// user is one key from its first request to its last. It sends one request at a time, except in a rush.
 type user struct {
 	span
 	verdict  judge.Judge // of this user alone, so that the memory goes with the user
 	key      *judge.Key
 	request  client.Request
 	waits    bool    // the limit has the fallback wait
+	standing bool    // the limit has standing credit
 	shares   []share // by node
 	answers  []answer
 	refusals []refusal
@@ -73,6 +77,7 @@ type answer struct {
 func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.Duration) *user {
 	u := &user{request: client.Request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
 	u.from = now
+	u.standing = !u.waits && l.Mode != "strict" && rate.Per <= longestRefill
 	u.verdict.Lag = 200 * time.Millisecond // two ticks
 	u.key = u.verdict.Key(l.Name+" "+name, exact(l.Algorithm, rate))
 	b := float64(rate.Count)
@@ -130,6 +135,12 @@ func (r *run) users(ctx context.Context) {
 			})
 		}
 	}
+	all.Go(func() {
+		for i := 0; ctx.Err() == nil; i++ {
+			all.Go(func() { r.rush(ctx, i) })
+			pause(ctx, 10*r.load.pace)
+		}
+	})
 	for i := 0; ctx.Err() == nil; i++ {
 		all.Go(func() { r.live(ctx, limits[i%len(limits)], i) })
 		pause(ctx, r.load.pace/2)
@@ -178,24 +189,46 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 
 // take sends the user's request to one of the nodes that are ready.
 func (r *run) take(ctx context.Context, u *user, turn int) {
-	ready := slices.DeleteFunc(slices.Clone(r.c.nodes), func(n *node) bool { return !n.ready.Load() })
+	ready := r.readyNodes()
 	if len(ready) == 0 {
 		return
 	}
 	n := ready[turn%len(ready)]
 	troubled, sent, now := n.troubled.Load() > 0, r.load.now(), time.Now().UnixNano()
+	u.send(now)
+	d, err := n.ask.Take(ctx, u.request)
+	r.record(ctx, u, call{span{sent, r.load.now()}, n, troubled}, d, err)
+}
+
+func (r *run) readyNodes() []*node {
+	return slices.DeleteFunc(slices.Clone(r.c.nodes), func(n *node) bool { return !n.ready.Load() })
+}
+
+// call is one HTTP request of a user.
+type call struct {
+	span
+	node     *node
+	troubled bool // the node had trouble when it was asked
+}
+
+// send notes that a request of the user begins.
+func (u *user) send(now int64) {
 	u.beyond = u.beyond || u.key.Room(now) < float64(u.request.Cost)
 	u.key.Send(now, u.request.Cost)
-	d, err := n.ask.Take(ctx, u.request)
-	u.to = r.load.now()
+}
+
+// record notes how a request of the user ended.
+func (r *run) record(ctx context.Context, u *user, c call, d client.Decision, err error) {
+	n := c.node
+	u.to = max(u.to, c.to)
 	if errors.Is(err, client.ErrUndecided) && n.ready.Load() {
 		d, err = client.Decision{Cost: u.request.Cost, Source: "deny"}, nil
 	}
 	if err != nil { // the request may have been charged, so it stays pending for the judge
 		u.shares[n.index].lost += float64(u.request.Cost)
-		r.load.failed(ctx, n, troubled, err)
+		r.load.failed(ctx, n, c.troubled, err)
 		return
 	}
 	r.load.decisions.Add(1)
-	u.answered(time.Now().UnixNano(), answer{span{sent, u.to}, d, n.index}, r.c.owner(u.request))
+	u.answered(time.Now().UnixNano(), answer{c.span, d, n.index}, r.c.owner(u.request))
 }

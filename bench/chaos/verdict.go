@@ -42,6 +42,7 @@ func (t *tally) add(u *user) {
 }
 
 // bound is the excess that a user may get. Owners have what rule.promise gives for each event in the user's life.
+// Standing credit adds what event.unheard gives.
 // Each node has what it admitted from its share, up to max(cost, ceil(b/K)) + r·t/K in each outage.
 func (u *user) bound(events []event, nodes int) (tokens float64) {
 	b, k := u.shares[0].burst, float64(fewest(nodes))
@@ -59,6 +60,9 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 			}
 		}
 		tokens += rule{burst: int64(b)}.promise(e, min(uncopied, b), nodes)
+		if u.standing {
+			tokens += e.unheard(int64(b), nodes)
+		}
 	}
 	left := make(map[int]float64) // of the share of each node that is in an outage
 	for _, a := range u.answers {
