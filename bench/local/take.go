@@ -37,7 +37,8 @@ func takeSuite() report.Suite {
 		Name: "local", Doc: takeDoc, Baseline: baseline, Modules: modules(), Run: runTake, Check: checkTake,
 		Summary: report.Summary{
 			Title: "One process",
-			Conditions: "Nanoseconds for a decision with `jatah.Config{}` and a burst of 100, beside other libraries.\n" +
+			Conditions: "Nanoseconds for a decision with `jatah.Config{}` and a burst of 100, " +
+				"beside other libraries.\n" +
 				"One goroutine asks, unless the table says otherwise.",
 			Ours: []string{baseline}, Others: rivals(),
 			Columns: []report.Column{
