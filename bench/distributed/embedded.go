@@ -25,7 +25,9 @@ A latency is the time of the call, with two readings of the clock.
 The processor time of Jatah is that of this whole process, with all nodes and their work in the background.
 The processor time of Redis is that of the server and of this process, which has the clients.
 The load itself costs time to sleep and to wake, the same for all peers. Each round measures that time with a peer that
-does nothing. The row "no limiter" shows it, and it is subtracted from the other rows.`
+does nothing. The row "no limiter" shows it, and it is subtracted from the other rows.
+
+A fallback decides when an owner is late. If that happens often, the machine is too small for so many nodes.`
 
 const (
 	embeddedUsers = 50_000
@@ -57,6 +59,7 @@ func Embedded() report.Suite {
 				{Label: "median µs", Case: "latency p50", Unit: "µs"},
 				{Label: "p99 µs", Case: "latency p99", Unit: "µs"},
 				{Label: "% that wait", Case: "waited", Unit: "%"},
+				{Label: "% by fallback", Case: "by fallback", Unit: "%"},
 			},
 		},
 	}
@@ -224,6 +227,7 @@ func (t *turn) emit(ofLoad time.Duration, emit func(report.Sample)) {
 	figure("latency p50", "µs", micros(t.latency.Quantile(0.5)), "")
 	figure("latency p99", "µs", micros(t.latency.Quantile(0.99)), "")
 	figure("waited", "%", 100*t.waited, "")
+	figure("by fallback", "%", 100*float64(t.oddAllowed+t.oddDenied)/float64(t.calls), "")
 	figure("denied", "%", 100*float64(t.denied)/float64(t.calls), t.spoilt(true))
 }
 
