@@ -11,6 +11,9 @@ const (
 	// farOff is the multiple of the floor's time at which a run fails. The floor reads the clock too.
 	// The goal is 1.5. The rest allows for noise.
 	farOff = 4
+	// behind is the multiple of a peer's time at which a run fails. The fastest peers also spend most of their time on
+	// the clock, and runs differ by a factor of two.
+	behind = 2
 	// mostAllocs allows for the node's ticks in the background. An allocation in each decision would show as 1.
 	mostAllocs = 0.05
 )
@@ -36,7 +39,7 @@ func checkTake(set report.Set) []error {
 				c, baseline, ours, noise*farOff, least))
 		}
 		for _, p := range rivals() {
-			if theirs, ok := set.Median("local", c, "cpu ns/op", p); ok && ours > noise*theirs {
+			if theirs, ok := set.Median("local", c, "cpu ns/op", p); ok && ours > behind*theirs {
 				bad = append(bad, fmt.Errorf("local: %s: %s takes %.1f ns, %s %.1f ns", c, baseline, ours, p, theirs))
 			}
 		}
