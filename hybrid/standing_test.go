@@ -1,0 +1,448 @@
+package hybrid
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/standing"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// This file has one scenario for each rule of standing credit. mutants_test.go shows that they fail without the rules.
+
+// perMinute gains nothing in a scenario. With 100 tokens and three nodes, each node has a standing credit of 25.
+func perMinute(tokens int64) Spec { return limitOf("fixed_window", tokens, time.Minute) }
+
+// stands says that standing credit covers the user's next token. It takes nothing.
+func (u user) stands() bool {
+	var r request
+	r.init(u.l, u.key, owner.Take, 1)
+	_, ok := u.e.standing.Covers(&r.Request, u.e.Now())
+	u.settle()
+	return ok
+}
+
+// spendStanding spends all standing credit in one moment, and returns the tokens.
+func (u user) spendStanding() (tokens int) {
+	u.w.t.Helper()
+	for ; u.stands(); tokens++ {
+		u.passesAtOnce(1)
+		u.check(tokens < 1000, "standing credit has no end")
+	}
+	return tokens
+}
+
+// keepSyncing uses another key of the same owner from now on, so that the node hears from that owner.
+func (u user) keepSyncing() {
+	other := u.neighbours(1)[0]
+	u.w.every(2*tick, func() { u.begin(u.l, other.key, 1, func(Decision) {}) })
+}
+
+// holdSyncs loses all syncs. So an owner hears of uses only by recalls and asks.
+func (w *world) holdSyncs() {
+	w.lose = func(_, _ *simNode, kind byte) bool { return kind == standing.KindSync }
+}
+
+// countSent counts the requests of one kind from now on.
+func (w *world) countSent(kind byte) *int {
+	sent := new(int)
+	w.onPacket = func(msg []byte) {
+		if len(msg) > 0 && msg[0] == kind {
+			*sent++
+		}
+	}
+	return sent
+}
+
+// leasedWorld is a quiet world in which all nodes have standing credit.
+func leasedWorld(t testing.TB, nodes int, s Spec) *world { return quiet(t, nodes, 0, s).lease() }
+
+// retire lets a node leave, and returns as soon as another node decides for the key.
+func (w *world) retire(n *simNode, key string) (heir user) {
+	w.leave(n, nil)
+	w.until(5*sec, "a new owner", func() bool {
+		for _, o := range w.alive() {
+			if _, ok := o.decides(key); ok && o != n {
+				heir = o.user(key)
+			}
+		}
+		return heir.simNode != nil
+	})
+	return heir
+}
+
+func TestTheFirstRequestOfAKeyIsLocal(t *testing.T) {
+	home, a, _ := leasedUsers(t, perMinute(100))
+	for _, u := range a.neighbours(20) {
+		u.check(u.passesAtOnce(3).Remaining == 97, "the estimate does not begin with the burst")
+	}
+	a.w.sleep(2 * tick)
+	for _, u := range home.neighbours(20) {
+		u.has(97)
+	}
+}
+
+func TestUnconfirmedUsesAreBounded(t *testing.T) {
+	for _, c := range []struct {
+		nodes     int
+		overshoot float64
+		want      int
+	}{{2, 0, 50}, {3, 0, 25}, {10, 0, 5}, {3, 0.2, 35}} {
+		s := perMinute(100)
+		s.Overshoot = c.overshoot
+		w := leasedWorld(t, c.nodes, s)
+		a := w.others("k")[0].user("k")
+		w.holdSyncs()
+		first := a.spendStanding()
+		w.sleep(5 * tick)
+		unconfirmed := a.spendStanding()
+		w.mend()
+		w.sleep(2 * tick)
+		expect(t, fmt.Sprint(c), []int{first, unconfirmed, a.spendStanding()}, c.want, 0, c.want)
+	}
+}
+
+func TestOneSyncForEachOwnerAndTick(t *testing.T) {
+	_, a, _ := threeUsers(t, perMinute(100))
+	w, users := a.w, a.neighbours(20)
+	a.passes(1)
+	w.sleep(2 * tick)
+	syncs, asks := w.countSent(standing.KindSync), a.asked()
+	for range 20 {
+		for _, u := range users {
+			u.passesAtOnce(1)
+		}
+		w.sleep(tick / 2)
+	}
+	a.check(*syncs >= 9 && *syncs <= 11 && a.asked() == asks, "%d syncs in ten ticks", *syncs)
+}
+
+func TestAQuietLinkRenewsForAWhileAndThenSendsNothing(t *testing.T) {
+	_, a, _ := threeUsers(t, perMinute(100))
+	w := a.w
+	a.passes(1)
+	w.sleep(2 * tick)
+	syncs := w.countSent(standing.KindSync)
+	w.sleep(5 * sec)
+	a.check(*syncs <= 3, "%d syncs without a use", *syncs)
+	a.passesAtOnce(1)
+	w.sleep(6*sec + tick)
+	*syncs = 0
+	w.sleep(10 * sec)
+	a.check(*syncs == 0, "%d syncs on a quiet link", *syncs)
+	a.check(a.passes(1).Source == SourceOwner, "the first request of a quiet link does not ask")
+}
+
+func TestAConfirmationDoesNotRenewANearKey(t *testing.T) {
+	t.Run("sync", func(t *testing.T) {
+		home, a, _ := leasedUsers(t, perMinute(100))
+		home.passes(45)
+		a.passesAtOnce(10)
+		a.w.sleep(2 * tick)
+		a.check(a.e.standing.Settled() && !a.stands(), "a key with 45 tokens has standing credit")
+		a.check(a.passes(1).Remaining == 44, "a near key is not described exactly")
+	})
+	t.Run("ask", func(t *testing.T) {
+		home, a, _ := leasedUsers(t, perMinute(100))
+		a.w.holdSyncs()
+		a.spendStanding()
+		home.passes(30)
+		a.has(45)
+		a.check(!a.stands(), "an answer without the list has renewed the credit")
+	})
+}
+
+func TestAKeyLeavesTheListAtThreeQuarters(t *testing.T) {
+	home, a, _ := leasedUsers(t, testSpec(10, 100))
+	a.keepSyncing()
+	home.passes(90)
+	a.w.sleep(6 * sec)
+	a.check(!a.stands(), "a key with 70 tokens is off the list")
+	a.w.sleep(sec)
+	a.passesAtOnce(1)
+}
+
+func TestTheOwnerRecallsBeforeTheLastTokens(t *testing.T) {
+	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_window", "sliding_log"} {
+		home, a, b := leasedUsers(t, limitOf(algorithm, 100, time.Minute))
+		a.w.holdSyncs()
+		recalls := a.w.countSent(standing.KindRecall)
+		b.passesAtOnce(10)
+		got := []int{a.spendStanding(), home.takes("k", 50), *recalls}
+		expect(t, algorithm, append(got, home.takes("k", 100), b.spendStanding()), 25, 50, 0, 15, 0)
+	}
+}
+
+func TestStandingCreditEndsWithItsLease(t *testing.T) {
+	home, a, _ := leasedUsers(t, perMinute(100))
+	w := a.w
+	a.passesAtOnce(1)
+	w.sleep(2 * tick)
+	w.mute(a.simNode)
+	w.sleep(sec)
+	a.check(a.stands(), "the lease has ended early")
+	w.sleep(sec)
+	a.check(!a.stands() && !a.neighbours(1)[0].stands(), "the lease has not ended")
+	w.sleep(3 * tick)
+	before := w.now
+	home.passes(99)
+	home.check(w.now-before <= 2*roundTrip, "the owner waits for a node without a lease")
+}
+
+func TestASilentNodeIsNotChargedAndItsLateUsesAreADebt(t *testing.T) {
+	home, a, b := leasedUsers(t, perMinute(100))
+	w := a.w
+	w.mute(a.simNode)
+	expect(t, "passed", []int{a.spendStanding(), b.takes("k", 200)}, 25, 100)
+	home.check(w.slowest < int64(home.e.cfg.AskTimeout), "a decision took %v", time.Duration(w.slowest))
+	w.mend()
+	w.sleep(3 * tick)
+	home.has(-25)
+}
+
+func TestAnOwnerAcceptsOnlyItsOwnDefinition(t *testing.T) {
+	overshoots := perMinute(100)
+	overshoots.Overshoot = 0.5
+	for _, s := range []Spec{perMinute(1000), overshoots} {
+		_, a, b := leasedUsers(t, perMinute(100))
+		a.define(s)
+		for range 5 {
+			a.check(!a.stands() && b.stands(), "only the node with the owner's definition should have credit")
+			a.w.sleep(tick)
+		}
+	}
+}
+
+func TestAChangeOfTheLimitEndsStandingCredit(t *testing.T) {
+	for _, tokens := range []int{60, 200} {
+		home, a, b := leasedUsers(t, perMinute(100))
+		a.w.holdSyncs()
+		a.spendStanding()
+		b.passesAtOnce(10)
+		home.define(perMinute(int64(tokens))) // the others have not heard of it yet
+		got := []int{home.takes("k", 300), b.spendStanding(), b.neighbours(1)[0].spendStanding()}
+		expect(t, fmt.Sprint(tokens), got, tokens-35, 0, 0)
+	}
+}
+
+func TestALoweredLimitMakesIdleKeysNear(t *testing.T) {
+	home, a, _ := leasedUsers(t, perMinute(100))
+	home.passes(40)
+	home.change(perMinute(60))
+	a.w.sleep(2 * tick)
+	a.w.lease()
+	expect(t, "standing credit", []int{a.spendStanding(), a.neighbours(1)[0].spendStanding()}, 0, 15)
+}
+
+func TestANewOwnerAssumesThatAllHoldCredit(t *testing.T) {
+	w, spent := leasedWorld(t, 4, perMinute(100)), 0
+	w.holdSyncs()
+	for _, n := range w.others("k") {
+		spent += n.user("k").spendStanding()
+	}
+	heir := w.retire(w.owner("k"), "k")
+	expect(t, "passed", []int{spent, heir.takes("k", 100)}, 48, 52)
+}
+
+func TestANewOwnerListsTheNearKeysThatItGets(t *testing.T) {
+	w := leasedWorld(t, 4, perMinute(100))
+	w.owner("k").user("k").passes(80)
+	w.retire(w.owner("k"), "k")
+	w.sleep(2 * sec)
+	for _, n := range w.lease().others("k") {
+		u := n.user("k")
+		expect(t, n.name, []int{u.spendStanding(), u.neighbours(1)[0].spendStanding()}, 0, 25)
+	}
+}
+
+func TestAHandOffCountsEachUseOnce(t *testing.T) {
+	for _, lost := range []string{"syncs", "replies"} {
+		w := leasedWorld(t, 4, perMinute(100))
+		home := w.owner("k")
+		w.lose = func(from, to *simNode, kind byte) bool {
+			return kind == standing.KindSync && (lost == "syncs" && to == home || lost == "replies" && from == home)
+		}
+		for _, n := range w.others("k") {
+			n.user("k").passesAtOnce(7)
+		}
+		w.sleep(3 * tick)
+		heir := w.retire(home, "k")
+		w.sleep(2 * sec)
+		heir.has(79)
+	}
+}
+
+func TestResetRefundAndChargeRecallFirst(t *testing.T) {
+	for name, c := range map[string]struct {
+		do   func(user)
+		want float64
+	}{
+		"reset":  {user.reset, 100},
+		"refund": {func(u user) { u.refund(15) }, 95},
+		"charge": {func(u user) { u.charge(70) }, 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			home, a, _ := leasedUsers(t, perMinute(100))
+			a.w.holdSyncs()
+			a.passesAtOnce(20)
+			c.do(home)
+			home.has(c.want)
+			a.w.mend()
+			a.w.sleep(3 * tick)
+			home.has(c.want)
+		})
+	}
+}
+
+// The key of the node itself refuses only after a recall. By then the other key is taken.
+func TestARefusedTakeAllCancelsLocally(t *testing.T) {
+	home, a, _ := leasedUsers(t, perMinute(100))
+	w, far := a.w, home
+	for i := 0; w.owner(far.key) == home.simNode; i++ {
+		far = home.on(fmt.Sprint("far-", i))
+	}
+	far.passesAtOnce(1)
+	w.until(2*tick, "a sync", home.e.standing.Settled) // so no tick comes in between
+	w.holdSyncs()
+	a.spendStanding()
+	asks := w.countSent(ask.Kind)
+	home.together("api", far.wants(5), home.wants(80))
+	home.check(*asks == 0 && home.e.standing.Settled(), "the tokens went to their owner and back")
+	far.has(99)
+}
+
+func TestRefundableAndLargeTakesAsk(t *testing.T) {
+	_, a, _ := leasedUsers(t, perMinute(100))
+	a.passesAtOnce(1)
+	var d Decision
+	p := a.l.Begin(&d, a.key, 1, Refundable)
+	a.check(p != nil && a.l.Finish(a.ctx(), p).Source == SourceOwner, "a refundable take does not ask")
+	a.check(a.passes(26).Source == SourceOwner, "a cost above the standing credit does not ask")
+	a.neighbours(1)[0].passesAtOnce(25)
+}
+
+func TestAnOwnerWithoutRoomNeitherConfirmsNorRenews(t *testing.T) {
+	home, a, _ := leasedUsers(t, perMinute(100))
+	all := int(home.e.budget.MaxKeys())
+	home.e.budget.AddKeys(budget.Records, all)
+	a.passesAtOnce(3)
+	a.w.sleep(3 * tick)
+	a.check(!a.e.standing.Settled(), "uses are confirmed that the owner cannot store")
+	a.check(!a.neighbours(1)[0].stands(), "an owner without room gives a lease")
+	home.e.budget.AddKeys(budget.Records, -all)
+	a.w.sleep(3 * tick)
+	home.has(97)
+	a.passesAtOnce(1)
+}
+
+func TestAChangeOfPlanAddsAtMostHalfTheNewBurst(t *testing.T) {
+	s, pro := perMinute(100), perMinute(1000)
+	s.Plans = map[string]Amounts{"pro": {pro.Rate, pro.Burst, pro.Rule}}
+	home, a, b := leasedUsers(t, s)
+	home.as("pro").passes(100)
+	passed := 0
+	for range 5 {
+		passed += a.spendStanding() + b.spendStanding()
+		a.w.sleep(2 * tick)
+	}
+	a.check(passed <= 50, "%d passed under the new plan", passed)
+	home.has(float64(-passed))
+}
+
+func TestAFullListSuspendsTheLimit(t *testing.T) {
+	home, a, b := leasedUsers(t, limitOf("fixed_window", 100, 5*time.Second))
+	w := a.w
+	b.keepSyncing()
+	for _, u := range home.neighbours(7100)[1:] {
+		u.passes(50)
+		a.on(u.key).passesAtOnce(1)
+	}
+	w.sleep(sec)
+	b.check(home.e.near.Suspended("api") && !b.stands(), "the limit has standing credit beside a full list")
+	expect(t, "passed", []int{b.takes("k", 200)}, 100)
+	w.sleep(11 * sec)
+	b.passesAtOnce(1)
+}
+
+func TestALateReportCostsNoRefill(t *testing.T) {
+	for _, meanwhile := range []int64{0, 40} {
+		home, a, _ := leasedUsers(t, testSpec(10, 100))
+		a.w.holdSyncs()
+		a.passesAtOnce(5)
+		a.w.sleep(8 * tick)
+		home.passes(meanwhile)
+		st, err := a.l.Peek(a.ctx(), a.key) // it brings the uses along
+		a.check(err == nil && math.Abs(st.Balance-float64(100-meanwhile)) < 0.1, "%+v, %v", st, err)
+	}
+}
+
+func TestALateReportCountsInItsOwnWindow(t *testing.T) {
+	for _, meanwhile := range []int64{0, 40} {
+		home, a, _ := leasedUsers(t, limitOf("fixed_window", 100, time.Second))
+		w := a.w
+		w.holdSyncs()
+		w.run(sec - tick)
+		a.passesAtOnce(5)
+		w.run(sec + tick)
+		a.check(!a.stands(), "one report would have the uses of two windows")
+		home.passes(meanwhile)
+		w.mend()
+		w.sleep(3 * tick)
+		home.has(float64(100 - meanwhile))
+		a.passesAtOnce(1)
+	}
+}
+
+func TestWhichLimitsHaveStandingCredit(t *testing.T) {
+	check := func(s Spec, want int) {
+		t.Helper()
+		_, a, _ := leasedUsers(t, s)
+		told, _ := s.StandingCredit(3)
+		expect(t, fmt.Sprint(a.w.rule(s), s.Mode, s.Fallback), []int{a.spendStanding(), int(told)}, want, want)
+	}
+	for text, want := range map[string]int{
+		"100/m": 25, "100/10m": 25, "100/11m": 0, "100/s+1000/m": 25, "100/s+10000/h": 0, "4/s": 1, "3/s": 0,
+		"100/m,algorithm=fixed_window": 25, "100/m,algorithm=sliding_window": 25, "100/m,algorithm=sliding_log": 25,
+		"100/h,algorithm=fixed_window": 0, "100/m,algorithm=anchored_window": 0,
+		"100/s,algorithm=leaky_bucket,queue=10":                                                     0,
+		"50/s,algorithm=burst_average,burst=50,burst_rate=200/s,burst_threshold=25/s,burst_time=4s": 0,
+	} {
+		check(ruledBy(text), want)
+	}
+	check(perMinute(100).in(Hybrid, FallbackWait), 0)
+	check(perMinute(100).in(Strict, FallbackShare), 0)
+	check(perMinute(100).in(Split, FallbackShare), 0)
+}
+
+func TestAStallingNodeLeavesTheOthersLocal(t *testing.T) {
+	w := newWorld(t, *firstSeed, 10, Spec{Name: "api", Rate: bucket.Per(100, time.Minute), Burst: 100}, 2000)
+	w.cfg.Ring.Partitions = 31
+	w.start(10).lease().load(1000, 10, func() bool { return true })
+	slow := w.owner("k")
+	w.waited, w.offered = 0, 0
+	for range 4 {
+		w.sleep(2*sec - 200*ms)
+		w.pause(200*ms, slow)
+	}
+	if w.waited > 0 {
+		t.Errorf("%d of %d decisions have waited", w.waited, w.offered)
+	}
+	w.verify(0)
+}
+
+func TestATakeOnStandingCreditAllocatesNothing(t *testing.T) {
+	_, a, _ := leasedUsers(t, perMinute(10000))
+	a.passesAtOnce(1)
+	allocs := testing.AllocsPerRun(2000, func() {
+		if !a.l.Take(context.Background(), a.key, 1).OK {
+			t.Error("refused")
+		}
+	})
+	a.check(allocs == 0, "%v allocations", allocs)
+}
