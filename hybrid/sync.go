@@ -31,7 +31,9 @@ func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, err
 }
 
 // countUses reads a sync, and counts its uses. It calls counted with the decision on each key.
-func (e *Engine) countUses(now int64, in *wire.Reader, counted func(*owner.Request, *owner.Decision)) standing.Sync {
+// With needsAge, it puts off uses of unknown age: they may have hung in a cut, and be of a window that is long over.
+func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
+	counted func(*owner.Request, *owner.Decision)) standing.Sync {
 	ownTime := func(process uint64, t int64) int64 {
 		if process == e.members.Process() {
 			return min(t, now)
@@ -40,6 +42,10 @@ func (e *Engine) countUses(now int64, in *wire.Reader, counted func(*owner.Reque
 	}
 	var d owner.Decision
 	return standing.ReadSync(in, ownTime, func(r *owner.Request) {
+		if needsAge && r.From != e.members.Process() && !e.members.Running(r.From).ClockKnown() {
+			counted(r, &owner.Decision{Status: owner.Retry})
+			return
+		}
 		r.Hash, r.Partition = e.place(r.Terms.Limit, r.Key)
 		named := r.Terms
 		e.useOwnTerms(r, now)
@@ -55,7 +61,7 @@ func (e *Engine) countUses(now int64, in *wire.Reader, counted func(*owner.Reque
 func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	var reply standing.Reply
 	hasRoom := true
-	sync := e.countUses(now, in, func(_ *owner.Request, d *owner.Decision) {
+	sync := e.countUses(now, in, true, func(_ *owner.Request, d *owner.Decision) {
 		count := standing.Count{OK: d.Status == owner.OK, Used: d.Used, ResetAfter: d.ResetAfter}
 		reply.Counts = append(reply.Counts, count)
 		hasRoom = hasRoom && d.Status != owner.Full
@@ -113,7 +119,7 @@ func (e *Engine) recallAnswered(recall *near.Recall, answer []byte) {
 	var behind []int
 	ok := decoded(answer, func(in *wire.Reader) {
 		in.Uint() // the kind
-		sync = e.countUses(e.Now(), in, func(r *owner.Request, d *owner.Decision) {
+		sync = e.countUses(e.Now(), in, false, func(r *owner.Request, d *owner.Decision) {
 			if d.Status == owner.Retry && !slices.Contains(behind, r.Partition) {
 				behind = append(behind, r.Partition)
 			}

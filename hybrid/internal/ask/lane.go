@@ -138,7 +138,9 @@ func (c *Client) write(l *lane, now int64) *call {
 func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 	decide func(r *owner.Request, d *owner.Decision, sent int64)) {
 	from := in.Uint()
-	sent := m.Running(from).OwnTime(in.Int(), now)
+	peer := m.Running(from)
+	ageKnown := peer == m.Self || peer.ClockKnown()
+	sent := peer.OwnTime(in.Int(), now)
 	reply.Int(now)
 	terms := make([]*owner.Terms, 0, 8)
 	var r owner.Request
@@ -155,7 +157,11 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 			return
 		}
 		r.Terms, r.From, d = terms[i], from, owner.Decision{}
+		if !ageKnown { // the uses may be of a window that is long over. A sync will bring them.
+			r.Uses = owner.Uses{}
+		}
 		decide(&r, &d, sent)
+		d.Near = d.Near || !ageKnown // so the node does not take its uses for confirmed
 		d.Write(reply, r.Op)
 	}
 }

@@ -47,11 +47,15 @@ func (p *Peer) welcome(now int64) {
 // OwnTime converts the time at which the peer sent a message to this node's clock. The result is never too early.
 // A message may hang for seconds in a cut, so the time of its arrival says little. p may be nil.
 func (p *Peer) OwnTime(sent, now int64) int64 {
-	if p == nil || p.sent.Load() == 0 {
+	if !p.ClockKnown() {
 		return now
 	}
 	return min(now, sent+p.offset.Load())
 }
+
+// ClockKnown says that a heartbeat of the peer has arrived. Until then OwnTime cannot tell the age of a message.
+// p may be nil.
+func (p *Peer) ClockKnown() bool { return p != nil && p.sent.Load() != 0 }
 
 // Patience is for how long a node may be quiet. A short tick does not shorten the pauses of a busy processor.
 func (m *Members) Patience() int64 { return silentTicks * int64(max(m.cfg.Tick, 100*time.Millisecond)) }
