@@ -1,0 +1,102 @@
+package hybrid
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+var withMutants = flag.Bool("mutants", false, "check that tests fail without the rules of standing credit")
+
+// A mutant is the source without one rule, and a test that must notice that.
+type mutant struct{ rule, file, old, new, test string }
+
+var mutants = []mutant{
+	{"unconfirmed uses are bounded", "internal/owner/terms.go",
+		"/int64(nodes-1)", "/int64(max(1, nodes-2))", "TestUnconfirmedUsesAreBounded"},
+	{"a quiet link stops renewing", "internal/standing/sync.go",
+		" && now < l.usedAt+keepLeases*cfg.Lease", "", "TestAQuietLinkRenewsForAWhileAndThenSendsNothing"},
+	{"a near key is listed", "internal/owner/standing.go",
+		"!k.hasStanding() || k.available() >= k.terms.reserve()", "true", "TestAConfirmationDoesNotRenewANearKey"},
+	{"an answer does not confirm a near key", "internal/standing/book.go",
+		"if !d.Near {", "if true {", "TestAConfirmationDoesNotRenewANearKey"},
+	{"the owner recalls", "internal/owner/standing.go",
+		"if list.Await(k.now, position, r.Partition) {", "if position == 0 {",
+		"TestTheOwnerRecallsBeforeTheLastTokens"},
+	{"a lease ends", "internal/standing/account.go",
+		" && now < a.link.until.Load()", "", "TestStandingCreditEndsWithItsLease"},
+	{"a silent node is not waited for", "internal/near/holders.go",
+		"wait || now < h.recalledAt+l.cfg.RecallWait", "true", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt"},
+	{"the owner compares definitions", "sync.go",
+		" && own.Text == t.Text", "", "TestAnOwnerAcceptsOnlyItsOwnDefinition"},
+	{"a change of the limit restarts the list", "limit.go",
+		"if e.changesStanding(&s) {", "if false {", "TestAChangeOfTheLimitEndsStandingCredit"},
+	{"a new owner assumes credit", "internal/near/holders.go",
+		"Member: m, until: l.leaseEnd(now)}", "Member: m}", "TestANewOwnerAssumesThatAllHoldCredit"},
+	{"a new owner lists near keys", "internal/owner/standing.go",
+		"if k.readCurrent(r) && k.terms.Standing {", "if false {", "TestANewOwnerListsTheNearKeysThatItGets"},
+	{"receipts", "internal/owner/standing.go",
+		"counted = max(counted, x.total)", "", "TestAHandOffCountsEachUseOnce"},
+	{"a reset recalls", "internal/owner/standing.go",
+		"return r.Op == Reset", "return false", "TestResetRefundAndChargeRecallFirst"},
+	{"a take-all cancels locally", "takeall.go",
+		"if r.onStanding {", "if false {", "TestARefusedTakeAllCancelsLocally"},
+	{"no lease without room", "sync.go",
+		"if hasRoom && !e.budget.Tight() && ", "if ", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews"},
+	{"the list is bounded", "internal/near/list.go",
+		"l.overflow(now)", "", "TestAFullListSuspendsTheLimit"},
+	{"uses count as of their time", "internal/owner/standing.go",
+		"rule, at := k.terms.Rule, k.spentAt(r, n)", "rule, at := k.terms.Rule, k.now", "TestALateReportCostsNoRefill"},
+	{"a report has one window", "internal/standing/account.go",
+		" && now < a.windowEnd.Load()", "", "TestALateReportCountsInItsOwnWindow"},
+	{"uses of unknown age wait", "sync.go",
+		"e.countUses(now, in, true,", "e.countUses(now, in, false,", "TestUsesThatHungInACutKeepTheirTime"},
+}
+
+// TestMutants builds each mutant with an overlay, so the source stays as it is.
+func TestMutants(t *testing.T) {
+	if !*withMutants {
+		t.Skip("each mutant is compiled by itself: run with -mutants")
+	}
+	for _, m := range mutants {
+		t.Run(m.rule, func(t *testing.T) {
+			out, _ := exec.Command(os.Args[0], "-test.v", "-test.run=^"+m.test+"$").CombinedOutput()
+			if !strings.Contains(string(out), "--- PASS: "+m.test+" ") {
+				t.Fatalf("%s does not pass with the rule:\n%s", m.test, out)
+			}
+			out, err := exec.Command("go", "test", "-vet=off", "-count=1", "-overlay", m.overlay(t),
+				"-run=^"+m.test+"$", ".").CombinedOutput()
+			switch {
+			case err == nil:
+				t.Errorf("%s passes without the rule", m.test)
+			case !strings.Contains(string(out), "--- FAIL: "+m.test+" "):
+				t.Errorf("the mutant does not build or run: %v\n%s", err, out)
+			}
+		})
+	}
+}
+
+// overlay writes the changed copy of the file, and returns the argument for go test -overlay.
+func (m mutant) overlay(t *testing.T) string {
+	check := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	source, err := os.ReadFile(m.file)
+	check(err)
+	if n := strings.Count(string(source), m.old); n != 1 {
+		t.Fatalf("%s has %q %d times, want once", m.file, m.old, n)
+	}
+	dir := t.TempDir()
+	changed, overlay := filepath.Join(dir, "mutant.go"), filepath.Join(dir, "overlay.json")
+	check(os.WriteFile(changed, []byte(strings.Replace(string(source), m.old, m.new, 1)), 0o600))
+	text, err := json.Marshal(map[string]map[string]string{"Replace": {m.file: changed}})
+	check(err)
+	check(os.WriteFile(overlay, text, 0o600))
+	return overlay
+}
