@@ -1,0 +1,58 @@
+package hybrid
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// Takes without a lock race with ticks, and with the calls that freeze the key's cell. Exactly the burst passes.
+func TestConcurrentCellsAddUp(t *testing.T) {
+	const burst, takers, takes = 40000, 4, 15000
+	synctest.Test(t, func(t *testing.T) {
+		l := racing(t, 1, Config{}, Spec{Name: "api", Rate: bucket.Per(1, time.Hour), Burst: burst})[0]
+		ctx := t.Context()
+		l.Take(ctx, "k", 1)
+		l.Take(ctx, "k", 1)
+		hash, partition := l.e.place("api", "k")
+		if l.e.owner.Cell(&l.def.Load().Terms, partition, hash, "k") == nil {
+			t.Fatal("a key in use has no cell")
+		}
+		var passed atomic.Int64
+		var wg sync.WaitGroup
+		passed.Store(2)
+		for g := range takers {
+			wg.Go(func() {
+				for i := range takes {
+					if l.Take(ctx, "k", 1).OK {
+						passed.Add(1)
+					}
+					switch (i + 7*g) % 50 {
+					case 0:
+						if i < burst/takers/2 { // this goroutine has enough takes left to use the refund
+							l.Charge(ctx, "k", 2)
+							l.Refund(ctx, "k", 2)
+						}
+					case 20:
+						_, _ = l.Peek(ctx, "k")
+					case 40:
+						l.e.Stats()
+					}
+					if i%3000 == 0 {
+						time.Sleep(time.Duration(tick - l.e.Now()%tick)) // wakes up together with the tick
+					}
+				}
+			})
+		}
+		wg.Wait()
+		x := l.e.Stats().Limits[0]
+		allowed := x.Allowed[SourceLocal] + x.Allowed[SourceOwner]
+		denied := x.Denied[SourceLocal] + x.Denied[SourceOwner]
+		expect(t, "passed, allowed and denied", []int{int(passed.Load()), int(allowed), int(denied)},
+			burst, burst, 2+takers*takes-burst)
+	})
+}

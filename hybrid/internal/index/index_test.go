@@ -1,0 +1,81 @@
+package index
+
+import (
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// The hashes of these tests are even, because an index ignores the lowest bit.
+
+func TestAnIndexAgreesWithAMap(t *testing.T) {
+	var x Index[uint64]
+	want, rng := map[uint64]*uint64{}, rand.New(rand.NewPCG(1, 1))
+	for _, putsInTen := range []int{9, 5, 0, 7, 1, 0} { // it grows, shrinks and gets empty
+		for range 10000 {
+			hash := 2 * rng.Uint64N(500)
+			if rng.IntN(10) < putsInTen {
+				want[hash] = &hash
+				x.Put(hash, &hash)
+			} else {
+				delete(want, hash)
+				x.Delete(hash)
+			}
+			other := 2 * rng.Uint64N(500)
+			if x.Get(hash) != want[hash] || x.Get(other) != want[other] || x.Empty() != (len(want) == 0) {
+				t.Fatalf("index and map differ at %d or %d, with %d values", hash, other, len(want))
+			}
+		}
+		seen := map[uint64]bool{}
+		for v := range x.All {
+			if seen[*v] || want[*v] != v {
+				t.Fatalf("All yields %d twice or wrongly", *v)
+			}
+			seen[*v] = true
+		}
+		if len(seen) != len(want) {
+			t.Fatalf("All yields %d values, want %d", len(seen), len(want))
+		}
+	}
+}
+
+func TestALoopMayDeleteItsValues(t *testing.T) {
+	var x Index[uint64]
+	for i := range uint64(1000) {
+		x.Put(2*i, new(2*i))
+	}
+	deleted := 0
+	for v := range x.All {
+		x.Delete(*v)
+		deleted++
+	}
+	if deleted != 1000 || !x.Empty() {
+		t.Errorf("%d values were deleted", deleted)
+	}
+}
+
+func TestReadersFindTheirValuesWhileTheTableChanges(t *testing.T) {
+	var x Index[uint64]
+	var done atomic.Bool
+	var wg sync.WaitGroup
+	x.Put(0, new(uint64))
+	wg.Go(func() {
+		for i := uint64(0); !done.Load(); i = (i + 2) % 1000 {
+			if v := x.Get(i); x.Get(0) == nil || v != nil && *v != i {
+				t.Errorf("a value is lost, or %d has a wrong one", i)
+				return
+			}
+		}
+	})
+	for range 50 {
+		for i := uint64(2); i < 1000; i += 2 {
+			x.Put(i, new(i))
+		}
+		for i := uint64(2); i < 1000; i += 2 {
+			x.Delete(i)
+		}
+	}
+	done.Store(true)
+	wg.Wait()
+}
