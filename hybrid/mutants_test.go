@@ -23,7 +23,7 @@ var mutants = []mutant{
 	{"a near key is listed", "internal/owner/standing.go",
 		"!k.hasStanding() || k.available() >= k.terms.reserve()", "true", "TestAConfirmationDoesNotRenewANearKey"},
 	{"an answer does not confirm a near key", "internal/standing/book.go",
-		"if !d.Near {", "if true {", "TestAConfirmationDoesNotRenewANearKey"},
+		"if !d.Unconfirmed {", "if true {", "TestAConfirmationDoesNotRenewANearKey"},
 	{"the owner recalls", "internal/owner/standing.go",
 		"if list.Await(k.now, position, r.Partition) {", "if position == 0 {",
 		"TestTheOwnerRecallsBeforeTheLastTokens"},

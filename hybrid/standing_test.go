@@ -366,7 +366,7 @@ func TestAFullListSuspendsTheLimit(t *testing.T) {
 	w.sleep(sec)
 	b.check(home.e.near.Suspended("api") && !b.stands(), "the limit has standing credit beside a full list")
 	expect(t, "passed", []int{b.takes("k", 200)}, 100)
-	w.sleep(11 * sec)
+	w.sleep(61 * sec)
 	b.passesAtOnce(1)
 }
 

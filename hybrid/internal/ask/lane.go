@@ -161,7 +161,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 			r.Uses = owner.Uses{}
 		}
 		decide(&r, &d, sent)
-		d.Near = d.Near || !ageKnown // so the node does not take its uses for confirmed
+		d.Unconfirmed = d.Unconfirmed || !ageKnown
 		d.Write(reply, r.Op)
 	}
 }

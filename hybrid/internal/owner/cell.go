@@ -239,7 +239,9 @@ func (k *key) fitsCell(d *Decision) bool {
 	if !k.terms.hasGCRA || k.terms.Confirmed() {
 		return false
 	}
-	if k.hasStanding() && k.kept == 0 && k.listedUntil == 0 { // a burst of 1 has no reserve that could stop a take
+	// A cell cannot put its key on the list of near keys. So it must stop at the reserve, or the key must be listed.
+	stopsInTime := k.kept > 0 || k.listedUntil != 0
+	if k.hasStanding() && !stopsInTime {
 		return false
 	}
 	for i := range k.grants {

@@ -205,7 +205,7 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 		k.answerCredit(g, r, d)
 		k.describe(r, d)
 	}
-	d.Near = k.announce(r.Terms.Limit, r.Hash)
+	d.Unconfirmed = k.announce(r.Terms.Limit, r.Hash)
 }
 
 // take decides a take of a key for which no credit is granted.

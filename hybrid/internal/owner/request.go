@@ -106,15 +106,15 @@ const (
 
 // Decision is the answer to a request. Amounts are tokens.
 type Decision struct {
-	Status     Status
-	Recall     bool          // the node must return its credit
-	Near       bool          // the key is near its limit, so this answer renews no standing credit
-	Free       int64         // neither used nor out as credit; below 0 a debt
-	Used       int64         // missing from a full key, without the credit that is out
-	Granted    int64         // the counter of the request's Credit
-	Wait       time.Duration // Refused: until the request fits. OK: until it may leave its queue, or a permit's life.
-	Next       time.Duration // until there is one token more; only for other nodes and for Peek
-	ResetAfter time.Duration
+	Status      Status
+	Recall      bool          // the node must return its credit
+	Unconfirmed bool          // the answer renews no standing credit, as a rule because the key is near its limit
+	Free        int64         // neither used nor out as credit; below 0 a debt
+	Used        int64         // missing from a full key, without the credit that is out
+	Granted     int64         // the counter of the request's Credit
+	Wait        time.Duration // Refused: until the request fits. OK: until it may leave its queue, or a permit's life.
+	Next        time.Duration // until there is one token more; only for other nodes and for Peek
+	ResetAfter  time.Duration
 
 	// Only a Peek sets these fields.
 	Plan    string
@@ -216,7 +216,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 
 // Write appends the decision on a request for op.
 func (d *Decision) Write(w *wire.Writer, op Op) {
-	w.Uint(uint64(d.Status)<<2 | flag(1, d.Recall) | flag(2, d.Near))
+	w.Uint(uint64(d.Status)<<2 | flag(1, d.Recall) | flag(2, d.Unconfirmed))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
 		w.Int(n)
 	}
@@ -233,7 +233,7 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 // Read reads what Write wrote. Bad bytes give the status Unknown.
 func (d *Decision) Read(in *wire.Reader, op Op) {
 	head := in.Uint()
-	*d = Decision{Status: Status(head >> 2), Recall: head&1 != 0, Near: head&2 != 0,
+	*d = Decision{Status: Status(head >> 2), Recall: head&1 != 0, Unconfirmed: head&2 != 0,
 		Free: in.Int(), Used: in.Int(), Granted: natural(in),
 		Wait: time.Duration(natural(in)), Next: time.Duration(natural(in)), ResetAfter: time.Duration(natural(in))}
 	if op == Peek {

@@ -62,6 +62,8 @@ func (k *key) countUses(r *Request) {
 	if inOrder && rule.Reset(k.state, at) == 0 {
 		k.noteFull(k.record.Expires, at)
 	}
+	// While the key was full, its refill went unused. The part of that time after the uses pays for them.
+	// The record knows only the last such time. So for very late uses, all time before it counts as unused too.
 	idle := max(0, k.fullAt-at)
 	if k.now-at <= maxIdle {
 		idle = min(idle, k.idle)

@@ -261,7 +261,7 @@ func (b *Book) Heard(r *owner.Request, d *owner.Decision, sent int64) {
 		used = r.Uses.Total
 	}
 	a.hear(used, a.terms.Rule.Limit()-d.Used, d.ResetAfter, sent)
-	if !d.Near { // otherwise a sync confirms the uses, together with the news that the key is near its limit
+	if !d.Unconfirmed { // otherwise a sync confirms the uses, together with the owner's list
 		a.confirm(used)
 	}
 }
