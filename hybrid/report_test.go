@@ -47,7 +47,7 @@ func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
 	}
 }
 
-// Both other nodes hold credit, and one node wants all that is left. The first packets between owner and holder may be lost.
+// Both other nodes hold credit, and one node wants all that is left. The first packets to a holder may be lost.
 func TestCreditIsRecalled(t *testing.T) {
 	for i := range 6 {
 		home, a, b := threeUsers(t, lending())
