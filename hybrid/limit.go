@@ -87,8 +87,10 @@ func (e *Engine) changesStanding(s *Spec) bool {
 	if old := e.specOf(s.Name); old != nil {
 		return old.anyStanding() || s.anyStanding()
 	}
-	named := s.Name != ThrottleLimit && s.Name != InlineLimits
-	return named && (e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name))
+	if s.Name == ThrottleLimit || s.Name == InlineLimits {
+		return false
+	}
+	return e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name)
 }
 
 func (e *Engine) newLimit(stats *limitCounts) *Limit {

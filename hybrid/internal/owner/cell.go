@@ -112,8 +112,9 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 		}
 		var next uint64
 		next, out = c.terms.gcra.Take(tat, max(0, now-c.origin), n)
+		leavesReserve := out.OK && out.Remaining >= c.terms.reserve()
 		switch {
-		case c.keepsBack && (!out.OK || out.Remaining < c.terms.reserve()):
+		case c.keepsBack && !leavesReserve:
 			return out, false
 		case out.OK && c.tat.CompareAndSwap(tat, next):
 			if n > 1 {
@@ -204,7 +205,8 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 // updateCell ends a request: it thaws or closes the frozen cell of the key, which may be nil.
 // A take of this node may give the key a new cell.
 func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
-	ownTake := r.Counter != nil && r.Op == Take && (d.Status == OK || d.Status == Refused)
+	decided := d.Status == OK || d.Status == Refused
+	ownTake := decided && r.Op == Take && r.Counter != nil
 	if c == nil && !ownTake {
 		return
 	}
@@ -214,7 +216,8 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 	possible := k.fitsCell(d)
 	if c != nil {
 		outdated := k.terms.Text != c.terms.Text || k.now >= c.until
-		unsuitable := ownTake && (c.terms != r.Terms || c.keepsBack != (k.kept > 0))
+		suitsTake := c.terms == r.Terms && c.keepsBack == (k.kept > 0)
+		unsuitable := ownTake && !suitsTake
 		if possible && !outdated && !unsuitable && c.thaw(k) {
 			return
 		}

@@ -152,7 +152,8 @@ func (o *Owner) awaitsRestart(now int64, r *Request) bool {
 		return false
 	}
 	start, _ := list.Start()
-	return (r.Terms.Standing || r.Terms.hadStanding) && list.Await(now, start, r.Partition)
+	mayBeHeld := r.Terms.Standing || r.Terms.hadStanding
+	return mayBeHeld && list.Await(now, start, r.Partition)
 }
 
 // survey is how far Survey has come.

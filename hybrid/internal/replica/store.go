@@ -153,7 +153,8 @@ func (s *Store) Evict(now, before int64, most int) (evicted int) {
 // Drop forgets a limit's backups, and with owned all its other records too. It does not look at them.
 func (s *Store) Drop(table string, owned bool) {
 	s.each(func(p *Partition) {
-		if p.Has(table) && (owned || !p.owned) {
+		chosen := owned || !p.owned
+		if chosen && p.Has(table) {
 			s.cfg.Contents.Flush(p)
 			p.Drop(table)
 		}
