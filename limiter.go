@@ -55,8 +55,8 @@ func (l *Limiter) Limit() Limit {
 // Take takes cost tokens from a key, or denies the request and takes nothing. A cost of 0 only checks the key. The key
 // has 1 to 1024 bytes. If the limit has a Parent, Take charges both.
 //
-// A key that is far from its limit is decided in local memory. If the key is in recent use and the limit has no Parent,
-// Take then takes no lock and allocates nothing.
+// Under a limit with standing credit, a key that is far from its limit is decided in local memory. For a token bucket
+// without a Parent, such a take of a key in recent use takes no lock and allocates nothing.
 //
 // Take does not wait for tokens. It may wait for the key's owner, normally up to Config.AskTimeout, and never beyond
 // the end of ctx.

@@ -5,12 +5,12 @@
 //
 // # The way of a take
 //
-// A take begins in [Limit.Begin] (take.go). The first two steps take no lock.
+// A take begins in [Limit.Begin] (take.go). For a key in recent use, the first two steps take no lock.
 //
 //  1. This node owns the key, and the key has a cell. One compare-and-swap decides.
 //  2. Another node owns the key. This node spends standing credit from the key's account, or granted credit of a busy
 //     key. The next tick tells the owner, in a sync (sync.go) or a report (report.go).
-//  3. request.start (request.go) gets all other takes. It opens an account, or lets the key's owner decide.
+//  3. request.start (request.go) gets all other takes. It lets the key's owner decide.
 //     [Limit.Finish] waits (pending.go) if the owner is another node (serve.go).
 //  4. request.fallBack (fallback.go). If no answer comes in time, the limit's [Fallback] decides.
 //

@@ -181,7 +181,8 @@ func (r *request) wantsCredit() bool {
 		return false
 	}
 	renews := r.Op == owner.Report && !r.returning
-	return (r.Op == owner.Take || renews) && r.entry.Terms() == &r.def.Terms
+	needsMore := r.Op == owner.Take || renews
+	return needsMore && r.entry.Terms() == &r.def.Terms
 }
 
 // decideHere asks this node's own owner. It returns false if the request has to wait after all.
