@@ -63,22 +63,27 @@ func (l *Limiter) Limit() Limit {
 //
 // Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
 // the context's error, or ErrLimit if the Parent was removed.
-func (l *Limiter) Take(ctx context.Context, key string, cost int64) Decision {
-	return l.take(ctx, key, cost, hybrid.Plain)
+func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
+	l.take(ctx, &d, key, cost, hybrid.Plain)
+	return d
 }
 
-func (l *Limiter) take(ctx context.Context, key string, cost int64, purpose hybrid.Purpose) (d Decision) {
+// take writes the decision to d, which must be zero. To return it would cost a tenth of the time of a take.
+func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64, purpose hybrid.Purpose) {
 	if err := keys.Check(key); err != nil {
-		return l.bad(err)
+		*d = l.bad(err)
+		return
 	}
 	if l.limit.HasParent() {
-		return decisionOf(l.limit.BeginUnder(key, cost, purpose).Finish(ctx).Decisions[0])
-	}
-	if p := l.limit.Begin(d.raw(), key, cost, purpose); p != nil {
-		return decisionOf(l.limit.Finish(ctx, p))
+		l.takeUnderParent(ctx, d, key, cost, purpose)
+	} else if p := l.limit.Begin(d.raw(), key, cost, purpose); p != nil {
+		*d.raw() = l.limit.Finish(ctx, p)
 	}
 	d.tidy()
-	return d
+}
+
+func (l *Limiter) takeUnderParent(ctx context.Context, d *Decision, key string, cost int64, purpose hybrid.Purpose) {
+	*d.raw() = l.limit.BeginUnder(key, cost, purpose).Finish(ctx).Decisions[0]
 }
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The error is nil exactly if the request may
