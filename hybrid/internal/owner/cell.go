@@ -25,8 +25,9 @@ const (
 	frozen = math.MaxUint64
 	// A key gets a cell when it is used twice within recentUse. It loses the cell when it is idle for as long.
 	recentUse = int64(4 * time.Second)
-	// A cell saves time only if it decides several takes in a tick, because each tick has to fold it. So from manyCells
-	// on, only a key that is used twice within hotUse gets one. The quiet keys give theirs up.
+	// A cell saves time only if it decides several takes in a tick, because each tick has to fold it. So an owner that
+	// reaches manyCells counts as crowded for the time recentUse. Then only a key that is used twice within hotUse gets a
+	// cell, and the quiet keys give theirs up.
 	manyCells = 1 << 14
 	hotUse    = int64(5 * time.Millisecond)
 	// maxCells bounds the work of a tick.
@@ -39,17 +40,24 @@ type Counter interface {
 }
 
 // Cell is the state of one key in recent use. It is safe for concurrent use.
+//
+// A cell has 64 bytes, and a take of one token with a short key reads no others. So the cells of 10 000 keys stay in
+// the processor's cache.
 type Cell struct {
-	// A take reads only these 64 bytes, if its key is short. So it misses the processor's cache once at most.
-	tat       atomic.Uint64 // see bucket.GCRA
-	takes     atomic.Int64  // since the last count
-	terms     *Terms
-	origin    int64 // of tat
-	until     int64 // from then on the cell decides nothing
-	keepsBack bool  // a take must leave the reserve: see key.keepBack
-	shortLen  uint8
-	short     [22]byte // the key, if it fits
+	*cellDetails
 
+	tat       atomic.Uint64 // see bucket.GCRA
+	terms     *Terms
+	origin    int64         // of tat
+	until     int64         // from then on the cell decides nothing
+	takes     atomic.Uint32 // since the last count
+	keepsBack bool          // a take must leave the reserve: see key.keepBack
+	shortLen  uint8
+	short     [18]byte // the key, if it fits
+}
+
+// cellDetails is the part of a cell that most takes do not need.
+type cellDetails struct {
 	key        string
 	extra      atomic.Int64 // tokens beyond one for each take
 	denied     atomic.Int64
@@ -60,8 +68,6 @@ type Cell struct {
 	// Under the lock of the partition.
 	folded uint64 // the record has this TAT
 	usedAt int64
-
-	_ [48]byte // With 192 bytes, each cell begins a cache line, and the first lines use all sets of the cache.
 }
 
 func (c *Cell) hasKey(key string) bool {
@@ -75,11 +81,17 @@ func (c *Cell) hasKey(key string) bool {
 type cells struct {
 	byPartition []index.Index[Cell] // each under the lock of its partition
 	open        atomic.Int32
+	crowdedAt   atomic.Int64 // when manyCells were last open; 0: never
+}
+
+func (c *cells) crowded(now int64) bool {
+	at := c.crowdedAt.Load()
+	return at != 0 && now < at+recentUse
 }
 
 func cellSize(key string) int64 {
 	const inIndex = 64
-	return int64(unsafe.Sizeof(Cell{})) + inIndex + int64(len(key))
+	return int64(unsafe.Sizeof(Cell{})+unsafe.Sizeof(cellDetails{})) + inIndex + int64(len(key))
 }
 
 // findCell returns the cell of a key, or nil.
@@ -151,12 +163,14 @@ func backOff() {
 	}
 }
 
+func (c *Cell) uncounted() bool { return c.takes.Load() != 0 || c.denied.Load() != 0 }
+
 // count brings the statistics up to date. It returns the decisions and the tokens since the last count.
 func (c *Cell) count() (decisions, tokens int64) {
-	if c.takes.Load() == 0 && c.denied.Load() == 0 {
+	if !c.uncounted() {
 		return 0, 0
 	}
-	takes, denied := c.takes.Swap(0), c.denied.Swap(0)
+	takes, denied := int64(c.takes.Swap(0)), c.denied.Swap(0)
 	tokens = takes + c.extra.Swap(0)
 	c.counter.Count(c.key, takes, tokens, denied)
 	return takes + denied, tokens
@@ -231,7 +245,7 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 // worthCell says that a key is in recent use, after a take with the decision d.
 func (o *Owner) worthCell(k *key, d *Decision) bool {
 	sinceUse := k.now - k.record.Updated
-	if o.cells.open.Load() >= manyCells {
+	if o.cells.crowded(k.now) {
 		return sinceUse < hotUse
 	}
 	return sinceUse < recentUse || d.Status == Refused // a refusal does not update the record
@@ -272,8 +286,8 @@ func (o *Owner) openCell(k *key, r *Request) {
 	if o.cells.open.Load() >= maxCells || all.Get(r.Hash) != nil || o.budget.Tight() {
 		return
 	}
-	c := &Cell{terms: r.Terms, hash: r.Hash, counter: r.Counter, origin: k.now, usedAt: k.now}
-	c.keepsBack = k.kept > 0
+	c := &Cell{terms: r.Terms, origin: k.now, keepsBack: k.kept > 0}
+	c.cellDetails = &cellDetails{hash: r.Hash, counter: r.Counter, usedAt: k.now}
 	c.until = k.after(r.Terms.gcra.Horizon())
 	if k.kept == 0 && k.listedUntil != 0 { // other nodes have standing credit again from then on
 		c.until = min(c.until, k.listedUntil)
@@ -285,8 +299,10 @@ func (o *Owner) openCell(k *key, r *Request) {
 		c.key = strings.Clone(r.Key)
 	}
 	if c.thaw(k) && o.budget.Take(budget.Credit, cellSize(c.key)) {
-		o.cells.open.Add(1)
 		all.Put(c.hash, c)
+		if o.cells.open.Add(1) >= manyCells {
+			o.cells.crowdedAt.Store(k.now)
+		}
 	}
 }
 
@@ -307,6 +323,7 @@ func (o *Owner) Flush(p *replica.Partition) {
 
 // Fold brings the records and the statistics up to date with the cells. It closes the cells that are of no use.
 func (o *Owner) Fold(now int64) {
+	crowded := o.cells.crowded(now)
 	for i := range o.cells.byPartition {
 		all := &o.cells.byPartition[i]
 		if all.Empty() {
@@ -314,8 +331,11 @@ func (o *Owner) Fold(now int64) {
 		}
 		p, _ := o.Store.Lock(i, now)
 		for c := range all.All {
-			decisions := o.fold(p, c, c.tat.Load(), o.now())
-			yields := decisions < 2 && o.cells.open.Load() > manyCells
+			var decisions int64
+			if tat := c.tat.Load(); tat != c.folded || c.uncounted() {
+				decisions = o.fold(p, c, tat, o.now())
+			}
+			yields := crowded && decisions < 2
 			if yields || now >= min(c.until, c.usedAt+recentUse) {
 				o.freeze(p, c)
 				o.removeCell(i, c)
