@@ -11,6 +11,9 @@ const (
 	tight = 32
 )
 
+// A table below smallTable bytes gets room for as much again. Otherwise each few new keys would cause a rebuild.
+const smallTable = 8 << 10
+
 // placeOf returns the place of the entry at an offset in the arena. No place is 0.
 func placeOf(offset int) uint32 { return uint32(offset/align) + 1 }
 
@@ -35,7 +38,7 @@ func (c *contents) find(hash uint64, table, key string) (int, entry) {
 	if len(c.index) == 0 {
 		return 0, nil
 	}
-	slot, hole := int(hash>>32*uint64(len(c.index))>>32), -1
+	slot, hole := c.firstSlot(hash), -1
 	for c.index[slot] != 0 {
 		if word := c.index[slot]; word^uint32(hash) <= c.placeMask {
 			e := c.at(word & c.placeMask)
@@ -46,14 +49,30 @@ func (c *contents) find(hash uint64, table, key string) (int, entry) {
 				return slot, e
 			}
 		}
-		if slot++; slot == len(c.index) {
-			slot = 0
-		}
+		slot = c.nextSlot(slot)
 	}
 	if hole >= 0 { // a key that comes and goes must not use up slot after slot
 		return hole, nil
 	}
 	return slot, nil
+}
+
+func (c *contents) firstSlot(hash uint64) int { return int(hash >> 32 * uint64(len(c.index)) >> 32) }
+
+func (c *contents) nextSlot(slot int) int {
+	if slot+1 == len(c.index) {
+		return 0
+	}
+	return slot + 1
+}
+
+// freeSlot returns the slot for a key that the index does not have.
+func (c *contents) freeSlot(hash uint64) int {
+	slot := c.firstSlot(hash)
+	for c.index[slot] != 0 {
+		slot = c.nextSlot(slot)
+	}
+	return slot
 }
 
 // allocate appends an entry of a kind to the arena, which has room, and lets a slot lead to it.
@@ -99,16 +118,19 @@ func (t *Table) makeRoom(r *Record, force bool) bool {
 
 // sizeFor returns the sizes of arena and index for the records, one more of need bytes, and a part to spare.
 func (c *contents) sizeFor(need, spare int) (bytes, slots int) {
+	if spare == roomy && c.liveBytes < smallTable {
+		spare = 1
+	}
 	bytes = c.liveBytes + c.liveBytes/spare + need
 	records := max(c.records+c.records/spare, bytes/256) // a few small keys must not cause a copy of large records
 	return bytes, records*4/3 + 4
 }
 
-// shrink gives memory back if a third of the arena is unused.
+// shrink gives memory back if a third of the arena is unused. A small table may keep more.
 func (t *Table) shrink() {
 	if t.records == 0 && t.arena != nil {
 		t.Clear()
-	} else if cap(t.arena) > t.liveBytes+t.liveBytes/2 {
+	} else if cap(t.arena) > t.liveBytes+max(t.liveBytes/2, 2*min(t.liveBytes, smallTable)) {
 		t.rebuild(t.sizeFor(0, roomy))
 		t.settle()
 	}
@@ -127,10 +149,9 @@ func (t *Table) rebuild(bytes, slots int) {
 	}
 	kinds := t.kinds.copyFrom(&old.kinds)
 	for _, e := range old.entries {
-		table, kind := old.kinds.name(e.kind()).table, kinds[e.kind()]
-		hash := hashOf(table, e.key())
-		slot, _ := t.find(hash, table, e.key())
-		moved := t.allocate(slot, hash, e.size(), kind)
+		kind := kinds[e.kind()]
+		hash := HashOf(e.key()).In(t.kinds.all[kind].tableHash)
+		moved := t.allocate(t.freeSlot(hash), hash, e.size(), kind)
 		copy(moved, e)
 		moved.setKind(kind)
 		moved.mark(unsent, e.is(unsent))

@@ -9,7 +9,7 @@ var seed = maphash.MakeSeed()
 type Hash uint64
 
 // HashOf hashes a key or a table's name.
-func HashOf(s string) Hash { return Hash(maphash.Comparable(seed, s)) }
+func HashOf(s string) Hash { return Hash(maphash.String(seed, s)) }
 
 // In returns the hash of the record that the key with the hash h has in a table.
 func (h Hash) In(table Hash) uint64 { return uint64(h + 3*table) }

@@ -8,16 +8,17 @@ import (
 // A kind is a pair of table and rule. Entries have its number in place of the two strings.
 type kind struct {
 	name
-	shared  unique.Handle[name] // lets all partitions share the strings
-	bytes   int
-	records int32
-	older   uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
+	shared    unique.Handle[name] // lets all partitions share the strings
+	tableHash Hash
+	bytes     int
+	records   int32
+	older     uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
 }
 
 type name struct{ table, rule string }
 
 // kindSize is about what a kind takes in the slice and the map of a dictionary.
-const kindSize = 112
+const kindSize = 120
 
 // A dictionary numbers the kinds of a table.
 type dictionary struct {
@@ -53,7 +54,7 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 		d.newest = map[string]uint32{}
 	}
 	table := n.Value().table
-	d.all = append(d.all, kind{name: n.Value(), shared: n, older: d.newest[table]})
+	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: d.newest[table]})
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)
 }
