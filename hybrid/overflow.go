@@ -93,7 +93,9 @@ func (e *Engine) makeRoom(now int64) bool {
 
 // tickMemory evicts keys that have been full for a while. It logs a lack of room, at most once a minute, and its end.
 func (e *Engine) tickMemory(now int64) {
-	e.evict(now, now-keepFull, evictPerTick)
+	e.fallback.Evict(now-keepFull, evictPerTick)
+	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick)
+	e.split.Store.EvictSome(now, now-keepFull, evictPerTick)
 	o := &e.overflow
 	switch last := o.lastAt.Load(); {
 	case last == 0:

@@ -139,8 +139,18 @@ func (s *Store) each(f func(p *Partition)) {
 
 // Evict drops records that had expired at the time before. It stops when it has looked at about most records.
 func (s *Store) Evict(now, before int64, most int) (evicted int) {
+	return s.sweep(now, before, most, len(s.parts))
+}
+
+// EvictSome is Evict for the next tenth of the partitions. To look at all records in each tick would cost more than
+// the decisions do.
+func (s *Store) EvictSome(now, before int64, most int) {
+	s.sweep(now, before, most, (len(s.parts)+9)/10)
+}
+
+func (s *Store) sweep(now, before int64, most, partitions int) (evicted int) {
 	check := func(r *Record) int64 { return s.cfg.Contents.Expires(now, r) }
-	for n := 0; n < len(s.parts) && most > 0; n++ {
+	for n := 0; n < partitions && most > 0; n++ {
 		p, _ := s.Lock(int(s.swept.Add(1)%uint32(len(s.parts))), now)
 		looked, gone := p.Sweep(before, check)
 		p.Unlock()
