@@ -152,11 +152,18 @@ func (r *request) takeStanding(now int64) bool {
 	return ok
 }
 
-// noteAsk gives a busy key an entry, in which granted credit and refusals are kept.
+// entryIfBusy counts an ask. When that makes the key busy, it returns a new entry for granted credit and refusals.
+func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *credit.Entry {
+	if l.e.credit.Use(hash, now, busy) != busy {
+		return nil
+	}
+	return l.e.credit.Add(&l.credit, key, now)
+}
+
+// noteAsk notes that credit has not served a take.
 func (r *request) noteAsk(busy int, now int64) {
-	book := r.limit.e.credit
-	if r.entry == nil && book.Use(r.Hash, now, busy) == busy {
-		r.entry = book.Add(&r.limit.credit, r.Key, now)
+	if r.entry == nil {
+		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busy, now)
 	}
 	if r.entry != nil {
 		r.entry.Missed(&r.def.Terms, r.N, now)

@@ -36,7 +36,8 @@ const (
 // Begin starts a take. d must be zero. Begin returns nil if d has the decision, and otherwise what Finish needs.
 //
 // Three places decide without a lock and without an allocation: the cell of a bucket that this node owns, the account
-// of standing credit, and the entry of a busy key. A take that none of them decides becomes a request.
+// of standing credit, and the entry of a busy key. A take that none of them decides becomes a request, unless this
+// node decides alone.
 func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pending {
 	e, now := l.e, l.e.Now()
 	def := l.For(key).def.Load()
@@ -58,6 +59,9 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 			def.countUnusual(d)
 			return nil
 		}
+		if def.decidesAlone(key) && def.takeAlone(d, terms, key, hash, partition, cost, now) {
+			return nil
+		}
 	}
 	return def.request(d, key, hash, partition, cost, purpose, now)
 }
@@ -72,8 +76,8 @@ func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partit
 	if def.spend(d, book.Find(&def.Terms, partition, hash, key), cost, now) || def.takeBusy(d, key, cost, now) {
 		return true
 	}
-	r := owner.Request{Terms: &def.Terms, Key: key, Hash: hash, Partition: partition, N: cost, Counter: def}
-	return def.spend(d, book.Open(&r, now), cost, now)
+	k := standing.Key{Terms: &def.Terms, Name: key, Hash: hash, Partition: partition, Counter: def}
+	return def.spend(d, book.Open(&k, cost, now), cost, now)
 }
 
 // spend decides a take on standing credit, if the account covers it. account may be nil.
@@ -107,6 +111,42 @@ func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
 	entry.Deny()
 	d.RetryAfter = wait
 	def.describe(d, balance)
+	return true
+}
+
+// decidesAlone says that the record of a key is all that a take needs: no other node and no credit has a say.
+func (def *definition) decidesAlone(key string) bool {
+	e := def.limit.e
+	if def.Permits || def.Rule.DenyAll() || def.limit.credit.Find(key) != nil {
+		return false
+	}
+	if def.Split {
+		return e.members.Routes().Since != 0
+	}
+	return e.alone()
+}
+
+// takeAlone decides and counts a take under the lock of its partition. It saves a fifth of the time of a request.
+// It returns false if the key finds no room.
+func (def *definition) takeAlone(d *Decision, terms *owner.Terms, key string, hash uint64, partition int,
+	cost, now int64) bool {
+	l := def.limit
+	r := &owner.Request{Op: owner.Take, N: cost, Terms: terms, Key: key, Hash: hash, Partition: partition,
+		From: l.e.members.Process(), Counter: def}
+	var answer owner.Decision
+	l.e.decide(now, r, &answer)
+	switch answer.Status {
+	case owner.OK:
+		d.OK, d.Delay = true, answer.Wait
+	case owner.Refused:
+		d.RetryAfter = answer.Wait
+		l.entryIfBusy(key, hash, busyHere, now)
+	default:
+		return false
+	}
+	d.Source = def.ownSource
+	def.describe(d, credit.Balance{Remaining: answer.Free, ResetAfter: answer.ResetAfter})
+	l.stats.count(def, d, key, cost)
 	return true
 }
 

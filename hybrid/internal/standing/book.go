@@ -116,22 +116,36 @@ func (b *Book) lockAccount(r *owner.Request) *Account {
 	return nil
 }
 
-// Open returns the account for a take, or nil. If the key has no standing credit now, the account is closed, and the
-// book tries to get credit for the next take.
-func (b *Book) Open(r *owner.Request, now int64) *Account {
-	if b.routes.Load().otherOwner(r.Partition) == nil {
+// Key is the part of an owner.Request that an account needs. The whole request would make the stack of a new goroutine
+// grow, which costs more than the take.
+type Key struct {
+	Terms     *owner.Terms
+	Name      string
+	Hash      uint64
+	Partition int
+	Counter   owner.Counter
+}
+
+func keyOf(r *owner.Request) *Key {
+	return &Key{Terms: r.Terms, Name: r.Key, Hash: r.Hash, Partition: r.Partition, Counter: r.Counter}
+}
+
+// Open returns the account for a take of n tokens, or nil. If the key has no standing credit now, the account is
+// closed, and the book tries to get credit for the next take.
+func (b *Book) Open(k *Key, n, now int64) *Account {
+	if b.routes.Load().otherOwner(k.Partition) == nil {
 		return nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.open(r, now)
+	return b.open(k, n, now)
 }
 
 // Take is Open and Account.Spend for a caller that counts the decision itself. Cancel can undo it.
 func (b *Book) Take(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	a := b.open(r, now)
+	a := b.open(keyOf(r), r.N, now)
 	if a == nil {
 		return balance, false
 	}
@@ -148,45 +162,45 @@ func (b *Book) Take(r *owner.Request, now int64) (balance credit.Balance, ok boo
 func (b *Book) Covers(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	a := b.open(r, now)
+	a := b.open(keyOf(r), r.N, now)
 	if a == nil || !a.covers(a.used.Load(), r.N, now) {
 		return balance, false
 	}
 	return a.balance(a.total(), now), true
 }
 
-func (b *Book) open(r *owner.Request, now int64) *Account {
+func (b *Book) open(k *Key, n, now int64) *Account {
 	routes := b.routes.Load()
-	l, allowance := routes.otherOwner(r.Partition), r.Terms.Allowance(routes.nodes)
+	l, allowance := routes.otherOwner(k.Partition), k.Terms.Allowance(routes.nodes)
 	if l == nil {
 		return nil
 	}
-	if allowance < r.N || b.stopped || now < routes.pausedUntil {
+	if allowance < n || b.stopped || now < routes.pausedUntil {
 		return nil
 	}
-	a := b.account(l, r, allowance, now)
+	a := b.account(l, k, allowance, now)
 	if a == nil {
 		return nil
 	}
 	a.returned = a.returned || now >= a.openedAt+b.cfg.Tick
 	a.usedAt, l.usedAt = now, now
-	accepted := l.accepted[idOf(r.Terms)]
+	accepted := l.accepted[idOf(k.Terms)]
 	if !accepted || now >= l.until.Load()-b.cfg.Lease/2 {
-		l.want(r.Terms, now)
+		l.want(k.Terms, now)
 	}
-	if accepted && !l.near[r.Hash] {
+	if accepted && !l.near[k.Hash] {
 		a.used.And(^int64(closed))
 	}
 	if a.unconfirmed() == 0 {
-		a.windowEnd.Store(r.Terms.Rule.WindowEnd(now))
+		a.windowEnd.Store(k.Terms.Rule.WindowEnd(now))
 	}
 	return a
 }
 
-// account finds or makes the account of a request's key under the request's terms. It may return nil.
-func (b *Book) account(l *link, r *owner.Request, allowance, now int64) *Account {
-	if old := l.accounts.Get(r.Hash); old != nil {
-		if old.terms == r.Terms && old.key == r.Key {
+// account finds or makes the account of a key under its terms. It may return nil.
+func (b *Book) account(l *link, k *Key, allowance, now int64) *Account {
+	if old := l.accounts.Get(k.Hash); old != nil {
+		if old.terms == k.Terms && old.key == k.Name {
 			return old
 		}
 		// The key has other terms now, or another key has the same hash. The uses so far must be confirmed first.
@@ -196,14 +210,14 @@ func (b *Book) account(l *link, r *owner.Request, allowance, now int64) *Account
 		}
 		b.drop(old)
 	}
-	size := accountSize(r.Key)
+	size := accountSize(k.Name)
 	if b.bytes+size > maxBytes || b.cfg.Budget.Tight() || !b.cfg.Budget.Take(budget.Credit, size) {
 		return nil
 	}
 	b.bytes += size
 	b.lastID++
-	a := &Account{id: b.lastID, terms: r.Terms, key: strings.Clone(r.Key), hash: r.Hash, partition: r.Partition,
-		counter: r.Counter, link: l, allowance: allowance, openedAt: now}
+	a := &Account{id: b.lastID, terms: k.Terms, key: strings.Clone(k.Name), hash: k.Hash, partition: k.Partition,
+		counter: k.Counter, link: l, allowance: allowance, openedAt: now}
 	a.used.Store(closed)
 	a.ceiling.Store(allowance)
 	l.accounts.Put(a.hash, a)
