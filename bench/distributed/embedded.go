@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sethvargo/go-limiter/memorystore"
+
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/internal/inside"
 )
@@ -26,6 +28,9 @@ The processor time of Jatah is that of this whole process, with all nodes and th
 The processor time of Redis is that of the server and of this process, which has the clients.
 The load itself costs time to sleep and to wake, the same for all peers. Each round measures that time with a peer that
 does nothing. The row "no limiter" shows it, and it is subtracted from the other rows.
+
+Two more rows show what no cluster can go below. In "jatah, 3 idle nodes" the nodes run, but the load asks nobody.
+In "go-limiter" the load asks a library in this process, which counts for no other process.
 
 A fallback decides when an owner is late. If that happens often, the machine is too small for so many nodes.`
 
@@ -75,7 +80,8 @@ type openContender func(ctx context.Context, dir string, all *cleanup) (contende
 
 func runEmbedded(ctx context.Context, o report.Options, emit func(report.Sample)) error {
 	length := 10 * time.Second
-	opens := []openContender{openNothing, openNodes(3), openRedisRate, openNodes(10), openNodes(30)}
+	opens := []openContender{openNothing, openNodes(3), openRedisRate, openNodes(10), openNodes(30),
+		openIdleNodes, openLibrary}
 	if o.Short {
 		length = time.Second
 		opens = opens[:3]
@@ -105,6 +111,30 @@ func runEmbedded(ctx context.Context, o report.Options, emit func(report.Sample)
 func openNothing(context.Context, string, *cleanup) (contender, error) {
 	t := &target{name: noLimiter, note: "allows each request at once: the cost of the load", clients: 1}
 	t.take = func(context.Context, int, []string) (answer, error) { return one(true), nil }
+	return contender{t, func() uint64 { return 0 }}, nil
+}
+
+func openIdleNodes(ctx context.Context, dir string, all *cleanup) (contender, error) {
+	if _, err := openNodes(3)(ctx, dir, all); err != nil {
+		return contender{}, err
+	}
+	c, err := openNothing(ctx, dir, all)
+	c.name = "jatah, 3 idle nodes"
+	c.note = "gossip, leases and ticks, without any decision"
+	return c, err
+}
+
+func openLibrary(ctx context.Context, _ string, all *cleanup) (contender, error) {
+	store, err := memorystore.New(&memorystore.Config{Tokens: 100, Interval: time.Minute})
+	if err != nil {
+		return contender{}, err
+	}
+	all.add(func() error { return store.Close(ctx) })
+	t := &target{name: "go-limiter", note: "one process without a network: a map and a lock", clients: 1}
+	t.take = func(ctx context.Context, _ int, keys []string) (answer, error) {
+		_, _, _, ok, err := store.Take(ctx, keys[0])
+		return one(ok), err
+	}
 	return contender{t, func() uint64 { return 0 }}, nil
 }
 
