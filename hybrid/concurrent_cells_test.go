@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -54,5 +55,33 @@ func TestConcurrentCellsAddUp(t *testing.T) {
 		denied := x.Denied[SourceLocal] + x.Denied[SourceOwner]
 		expect(t, "passed, allowed and denied", []int{int(passed.Load()), int(allowed), int(denied)},
 			burst, burst, 2+takers*takes-burst)
+	})
+}
+
+// Very many quiet keys give their cells up. A hot key keeps its cell, and quiet keys get cells again later.
+func TestACrowdOfQuietKeysLeavesTheCellsToHotOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := racing(t, 1, Config{}, Spec{Name: "api", Rate: bucket.Per(100, time.Hour), Burst: 100})[0]
+		useTwice := func(key string, apart time.Duration) (hasCell bool) {
+			l.Take(t.Context(), key, 1)
+			time.Sleep(apart)
+			l.Take(t.Context(), key, 1)
+			hash, partition := l.e.place("api", key)
+			return l.e.owner.Cell(&l.def.Load().Terms, partition, hash, key) != nil
+		}
+		for i := range 17_000 {
+			useTwice(strconv.Itoa(i), 0)
+		}
+		time.Sleep(time.Second)
+		if bytes := l.e.Memory().Parts["credit"]; bytes > 100_000 {
+			t.Errorf("quiet cells take %d bytes", bytes)
+		}
+		if useTwice("quiet", time.Second) || !useTwice("hot", time.Millisecond) {
+			t.Error("in a crowd, the hot key must get a cell, and the quiet key none")
+		}
+		time.Sleep(4 * time.Second)
+		if !useTwice("quiet again", time.Second) {
+			t.Error("after the crowd, a quiet key gets no cell")
+		}
 	})
 }
