@@ -24,11 +24,14 @@ type Access struct {
 	Tokens *Tokens
 	// InsecureAdmin allows all calls if Tokens is nil. Use it behind your own authentication.
 	InsecureAdmin bool
+	// RequireCertificate refuses calls on connections without a verified client certificate. The TLS handshake refuses
+	// such connections too, but not those that are older than the rule.
+	RequireCertificate bool
 }
 
 // AccessStats counts calls that were refused, since the start.
 type AccessStats struct {
-	Missing   uint64 // no token
+	Missing   uint64 // no token, or no client certificate
 	Unknown   uint64 // an unknown token
 	Forbidden uint64 // a token without the role, or for other limits
 	NotLocal  uint64 // an admin call without tokens that was not local
@@ -80,6 +83,9 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 	token, p := h.gate.check(r, need)
 	if p != nil {
 		h.gate.note(r, p)
+		if h.gate.access.Load().RequireCertificate && !hasCertificate(r) {
+			w.Header().Set("Connection", "close") // a client shows its certificate only in a new handshake
+		}
 		refuse(w, r, p)
 		return nil, false
 	}
@@ -108,6 +114,12 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 		}
 	}
 	a := g.access.Load()
+	if a.RequireCertificate && !hasCertificate(r) {
+		g.missing.Add(1)
+		p := &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
+			detail: "This node requires a client certificate now. Connect again, and show one."}
+		return nil, p.forProxy(asked)
+	}
 	if a.Tokens == nil {
 		if need != RoleAdmin || a.InsecureAdmin {
 			return nil, nil
@@ -146,6 +158,8 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 	}
 	return token, nil
 }
+
+func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 }
 
 const challenge = `Bearer realm="jatah"`
 

@@ -43,7 +43,7 @@ func advice(cfg config.Config) []string {
 	case cfg.Tokens == nil && cfg.InsecureAdmin:
 		all = append(all,
 			"insecure_admin: whoever reaches "+cfg.HTTP+" may change limits, reset keys and forget members")
-	case cfg.Tokens == nil && (cfg.TLS == nil || cfg.TLS.ClientAuth != config.RequireCertificate):
+	case cfg.Tokens == nil && !cfg.Access().RequireCertificate:
 		all = append(all, "no tokens_file: whoever reaches "+cfg.HTTP+
 			" may take and read; admin calls are answered on this machine only")
 	case cfg.Tokens != nil && cfg.TLS == nil:

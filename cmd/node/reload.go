@@ -45,7 +45,7 @@ type reloader struct {
 	blind    bool                // the last read failed for lack of resources
 	owed     bool                // a SIGHUP waits until the files can be read
 	started  config.Config       // the first configuration; some fields need a restart
-	current  config.Config       // the last applied configuration
+	current  config.Config       // the last applied configuration, with the ports that are open
 	taken    func(config.Config) // is called with each applied configuration; may be nil
 	counters *reloadCounters
 }
@@ -219,21 +219,21 @@ func (r *reloader) arm(s *config.Sources) {
 func (r *reloader) reload(why string, s *config.Sources) {
 	r.last = s
 	before := r.current
-	err := r.apply(s)
+	needRestart, err := r.apply(s)
 	r.counters.note(time.Now(), err == nil)
 	if err != nil {
 		r.logRefusal(why, err)
+		// The role read sees events, and the error may quote a file that has secrets.
 		r.node.Inspect().Note(inspect.Event{Kind: "reload refused", Warn: true,
-			Text: "the configuration was refused and nothing changed: " + err.Error()})
+			Text: "the configuration was refused and nothing changed; the node's log says why"})
 		return
 	}
 	change := describeChange(before.Limits, r.current.Limits)
 	r.log.Info("configuration reloaded", append([]any{"why", why}, change...)...)
 	r.node.Inspect().Note(inspect.Event{Kind: "reload",
 		Text: "the configuration was reloaded (" + why + ")" + describeEvent(change)})
-	if fields := config.NeedRestart(r.started, r.current); len(fields) > 0 {
-		r.log.Warn("restart the node to apply some changed settings",
-			"settings", fields)
+	if len(needRestart) > 0 {
+		r.log.Warn("restart the node to apply some changed settings", "settings", needRestart)
 	}
 }
 
@@ -255,30 +255,32 @@ func (r *reloader) logRefusal(why string, err error) {
 	}
 }
 
-func (r *reloader) apply(s *config.Sources) error {
+// apply applies what it can of a snapshot. It returns the changed fields that need a restart.
+func (r *reloader) apply(s *config.Sources) (needRestart []string, err error) {
 	if err := s.Emptied(); err != nil {
-		return err
+		return nil, err
 	}
-	next, err := s.Config()
+	written, err := s.Config()
 	if err != nil {
-		return err
+		return nil, err
 	}
+	next, held := config.Reloaded(r.current, written)
 	var changes []func()
 	for _, prepare := range r.parts {
 		change, err := prepare(next)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		changes = append(changes, change)
 	}
 	if err := r.setLimits(next.Limits, changes); err != nil {
-		return s.Blame(err)
+		return nil, s.Blame(err)
 	}
 	r.current = next
 	if r.taken != nil {
-		r.taken(next)
+		r.taken(written)
 	}
-	return nil
+	return append(config.NeedRestart(r.started, written), held...), nil
 }
 
 // setLimits adds the new limits, changes the parts, and then removes the old limits. So a part always finds the limits

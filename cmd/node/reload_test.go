@@ -490,3 +490,83 @@ func (g *reloadRig) outcomes() (applied, refused uint64) {
 	defer g.counters.mu.Unlock()
 	return g.counters.applied, g.counters.refused
 }
+
+// The rules of a file suit the ports of that file. The ports that are open may need stricter ones.
+func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
+	const (
+		public, local = "http: 0.0.0.0:1\n", "http: 127.0.0.1:1\n"
+		tokens, open  = "tokens_file: tokens\n", "insecure_admin: true\n"
+		anyClient     = "tls: {cert_file: n1.pem, key_file: n1-key.pem}\n"
+		knownClients  = "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n"
+		fewProxies    = "edge: {trusted_proxies: [10.0.0.0/8]}\n"
+		allProxies    = "edge: {trusted_proxies: [10.1.0.0/16, 192.0.0.0/8]}\n"
+	)
+	for _, c := range []struct{ name, before, after, want, held string }{
+		{"to loopback", public + tokens, local + open, "tokens", "tokens_file insecure_admin"},
+		{"to loopback, never with tokens", public, local + open, "", "insecure_admin"},
+		{"to certificates", public + tokens, public + knownClients + open, "tokens", "tokens_file insecure_admin"},
+		{"without certificates", public + knownClients, local + anyClient, "certificate", "http tls"},
+		{"without TLS", public + knownClients, public, "certificate", "tls"},
+		{"without Redis", local + tokens + "redis: 127.0.0.1:2\n", local, "tokens", "tokens_file"},
+		{"more proxies", public + fewProxies, local + allProxies, "10.1.0.0/16", "edge.trusted_proxies"},
+		{"stricter", public + open, local + tokens, "tokens", "http"},
+		{"the same port", public + tokens, public + open, "insecure", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			a := newAuthority(t, t.TempDir(), "ca.pem")
+			a.sign("n1", time.Now().Add(time.Hour))
+			files := &reloadRig{t: t, dir: a.dir}
+			files.save("tokens", "tokens: [{name: ops, role: admin, token: 0123456789abcdef0123456789}]\n")
+			files.save("jatah.yaml", c.before+oneLimit)
+			g := newReloadRig(t, a.dir)
+			var got string
+			g.parts = []part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
+			g.save("jatah.yaml", c.after+twoLimits)
+			for range 2 { // the second reload must not take the first one's ports for open
+				g.reload("a test", g.read())
+				if got != c.want {
+					t.Errorf("the rules are %q, want %q", got, c.want)
+				}
+			}
+			g.expect("the limits change all the same", 2, 0, "api=50/min", "other=7/min")
+			if c.held != "" && !strings.Contains(g.text.String(), c.held+"]") {
+				t.Errorf("the log does not name %s", c.held)
+			}
+		})
+	}
+}
+
+// rulesOf names the access rules of a configuration.
+func rulesOf(cfg config.Config) string {
+	var names []string
+	access := cfg.Access()
+	if access.Tokens != nil {
+		names = append(names, "tokens")
+	}
+	if access.InsecureAdmin {
+		names = append(names, "insecure")
+	}
+	if access.RequireCertificate {
+		names = append(names, "certificate")
+	}
+	if cfg.Edge != nil {
+		for _, proxy := range cfg.Edge.TrustedProxies {
+			names = append(names, proxy.String())
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+// The role read sees the events, but must not see the files.
+func TestARefusedReloadQuotesNoFileInItsEvent(t *testing.T) {
+	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+		g.save("jatah.yaml", oneLimit+"hunter2: pasted into the wrong window\n")
+		g.reload("a test", g.read())
+		g.expect("an unknown field", 0, 1, "api=5/min")
+		for _, e := range g.node.Inspect().Events(0) {
+			if strings.Contains(e.Text, "hunter2") {
+				t.Errorf("the event says %q", e.Text)
+			}
+		}
+	})
+}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 )
 
@@ -41,4 +42,53 @@ func NeedRestart(started, next Config) (fields []string) {
 		}
 	}
 	return fields
+}
+
+// Reloaded returns the configuration that a running node has after a reload of next, as far as access is concerned.
+//
+// The node keeps its ports until a restart. Rules that suit the ports of next may be too loose for the open ones. So if
+// the ports differ, each rule changes only to a stricter one. held names the fields that wait for the restart.
+func Reloaded(running, next Config) (applied Config, held []string) {
+	sameTLS := (running.TLS == nil) == (next.TLS == nil)
+	if sameTLS && running.HTTP == next.HTTP && running.Redis.Address == next.Redis.Address {
+		return next, nil
+	}
+	next.HTTP, next.Redis = running.HTTP, running.Redis
+	if running.Tokens != nil && next.Tokens == nil {
+		next.Tokens = running.Tokens
+		held = append(held, tokensFilePath)
+	}
+	if next.InsecureAdmin && !running.InsecureAdmin {
+		next.InsecureAdmin = false
+		held = append(held, "insecure_admin")
+	}
+	switch {
+	case !sameTLS:
+		next.TLS = running.TLS
+	case running.TLS.requiresCertificate() && !next.TLS.requiresCertificate():
+		next.TLS = running.TLS
+		held = append(held, tlsPath)
+	}
+	trusted := trustedByBoth(running.Edge, next.Edge)
+	if next.Edge != nil && len(trusted) < len(next.Edge.TrustedProxies) {
+		edge := *next.Edge
+		edge.TrustedProxies = trusted
+		next.Edge = &edge
+		held = append(held, "edge.trusted_proxies")
+	}
+	return next, held
+}
+
+// trustedByBoth returns the proxies of next that running trusts already.
+func trustedByBoth(running, next *Edge) (trusted []netip.Prefix) {
+	if running == nil || next == nil {
+		return nil
+	}
+	for _, p := range next.TrustedProxies {
+		covers := func(old netip.Prefix) bool { return old.Bits() <= p.Bits() && old.Contains(p.Addr()) }
+		if slices.ContainsFunc(running.TrustedProxies, covers) {
+			trusted = append(trusted, p)
+		}
+	}
+	return trusted
 }

@@ -244,8 +244,12 @@ func readCAs(data []byte) (pool *x509.CertPool, until time.Time, err error) {
 
 // Access returns the access rules of the HTTP API.
 func (c *Config) Access() httpapi.Access {
-	return httpapi.Access{Tokens: c.Tokens, InsecureAdmin: c.InsecureAdmin}
+	return httpapi.Access{Tokens: c.Tokens, InsecureAdmin: c.InsecureAdmin,
+		RequireCertificate: c.TLS.requiresCertificate()}
 }
+
+// requiresCertificate says that each client must show a certificate. t may be nil.
+func (t *TLS) requiresCertificate() bool { return t != nil && t.ClientAuth == RequireCertificate }
 
 // Same reports whether both serve the same certificate and accept the same clients.
 func (t *TLS) Same(o *TLS) bool {
