@@ -38,6 +38,22 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if l, ok := n.core.Engine.FindInline(limit).(*Limiter); ok {
 		return l, nil
 	}
+	return n.defineInline(limit, n.core.Engine.DefineInline)
+}
+
+// Preview is like [Node.Resolve], but the node keeps nothing of a new definition. So a caller who may only look cannot
+// use up the room for definitions. Use the Limiter for Limit, Peek and Reset, and not to take.
+func (n *Node) Preview(limit string) (*Limiter, error) {
+	if l, ok := n.limiters.Load(limit); ok {
+		return l, nil
+	}
+	return n.defineInline(limit, n.core.Engine.PreviewInline)
+}
+
+// definer is hybrid.Engine.DefineInline or PreviewInline.
+type definer func(text string, s hybrid.Spec, wrap func(*hybrid.Limit) any) (handle any, err error)
+
+func (n *Node) defineInline(limit string, define definer) (*Limiter, error) {
 	text := strings.Clone(limit) // the caller's text may lie in a buffer
 	if !words.MeantAsDefinition(text) {
 		return nil, fmt.Errorf("%w: %.80q", ErrUnknownLimit, text)
@@ -46,7 +62,7 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	handle, err := n.core.Engine.DefineInline(text, s, func(h *hybrid.Limit) any {
+	handle, err := define(text, s, func(h *hybrid.Limit) any {
 		x := newLimiter(h, n.core.Engine.Now, n.cfg.slack())
 		x.costs.Store(costs.New(l.Costs))
 		if n.core.Leaving.Load() {

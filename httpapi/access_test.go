@@ -3,7 +3,10 @@ package httpapi
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +17,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const (
@@ -496,5 +500,55 @@ func TestAScopedTokenHearsOfItsLimitsOnly(t *testing.T) {
 				t.Errorf("%s: %d %s", path, w.Code, got)
 			}
 		}
+	}
+}
+
+// A look at a definition that the node does not know must not take one of the places for definitions.
+func TestALookLeavesNothingBehind(t *testing.T) {
+	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
+	before := inside.Engine(a.node).Stats()
+	for _, r := range a.h.routes() {
+		if r.needs != RoleRead {
+			continue
+		}
+		for _, query := range []string{"", "?limit=7/h", "?limit=7/h&key=u", "?limit=7/h,parent=none&key=u"} {
+			a.call(r.method, strings.Replace(r.path, "{name...}", "9/h", 1)+query, "", TokenHeader, readToken)
+		}
+	}
+	after := inside.Engine(a.node).Stats()
+	if len(after.Limits) != len(before.Limits) || after.Memory.Used != before.Memory.Used {
+		t.Errorf("looks have left %+v, and %d bytes", after.Limits, after.Memory.Used-before.Memory.Used)
+	}
+	for i := range 10_001 {
+		w := a.call("GET", fmt.Sprintf("/v1/peek?limit=%d/h&key=u", i+1), "", TokenHeader, readToken)
+		if w.Code != 200 {
+			t.Fatalf("look %d: %d %s", i, w.Code, w.Body)
+		}
+	}
+	if w := a.take(`{"limit":"5/min","key":"u"}`, TokenHeader, takeToken); w.Code != 200 {
+		t.Errorf("a take after many looks: %d %s", w.Code, w.Body)
+	}
+	w := a.call("GET", "/v1/peek?limit=5/60s&key=u", "", TokenHeader, readToken)
+	if !strings.Contains(w.Body.String(), `"remaining":4`) {
+		t.Errorf("a look does not see the take: %s", w.Body)
+	}
+}
+
+func TestAnOpenConnectionNeedsTheCertificateOfANewRule(t *testing.T) {
+	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
+	a.h.SetAccess(Access{InsecureAdmin: true, RequireCertificate: true})
+	ask := func(connection *tls.ConnectionState) *httptest.ResponseRecorder {
+		r, w := httptest.NewRequestWithContext(t.Context(), "GET", "/v1/limits", nil), httptest.NewRecorder()
+		r.TLS = connection
+		a.h.ServeHTTP(w, r)
+		return w
+	}
+	w := ask(&tls.ConnectionState{})
+	wantProblem(t, w, 401, "unauthenticated", "", "client certificate")
+	if w.Header().Get("Connection") != "close" {
+		t.Error("the connection stays open, so the client never gets to show a certificate")
+	}
+	if w := ask(&tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}); w.Code != 200 {
+		t.Errorf("with a certificate: %d %s", w.Code, w.Body)
 	}
 }

@@ -36,8 +36,8 @@ func (h *Handler) limiterAndKey(r *http.Request) (l *jatah.Limiter, parts []stri
 		return nil, nil,
 			badQuery("key", "key is missing; add &key=... to the URL, and repeat it for each part of an array.")
 	}
-	l, ok := h.node.Lookup(name)
-	if !ok {
+	l, err := h.node.Preview(name)
+	if err != nil {
 		return nil, nil, h.unknownLimit(name)
 	}
 	if query.Has("plan") {
@@ -152,8 +152,8 @@ func (h *Handler) getLimit(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("name")
-	l, ok := h.node.Lookup(name)
-	if !ok {
+	l, err := h.node.Preview(name)
+	if err != nil {
 		writeProblem(w, h.unknownLimit(name))
 		return
 	}

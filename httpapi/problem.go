@@ -82,7 +82,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			detail: "There is no such permit for this limit and key: it was released, or has expired, " +
 				"or the node that gave it is gone."}
 	case errors.Is(err, jatah.ErrClosed):
-		if _, ok := h.node.Lookup(limit); !ok && h.node.Ready() == nil {
+		if _, err := h.node.Preview(limit); err != nil && h.node.Ready() == nil {
 			return h.unknownLimit(limit) // removed since it was looked up
 		}
 		return undecided("This node is shutting down; ask another one.")
@@ -99,10 +99,14 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	return undecided("The request could not be decided: %v.", err)
 }
 
-// unknownTo is like unknownLimit, but lists only the limits of the caller's token.
+// unknownTo is unknownLimit for a call that takes. It lists only the limits of the caller's token.
 func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
+	_, err := h.node.Resolve(name)
+	if errors.Is(err, errs.ErrTooManyInline) {
+		return undecided("There is no room for the limit %s: %s.", quote(name), definition.Plain(err))
+	}
 	token := scopeOf(ctx)
-	if _, err := h.node.Resolve(name); token == nil || err != nil && !errors.Is(err, jatah.ErrUnknownLimit) {
+	if token == nil || errors.Is(err, jatah.ErrLimit) {
 		return h.unknownLimit(name)
 	}
 	limits := slices.DeleteFunc(slices.Clone(h.limitNames()), func(l string) bool { return !token.covers(l) })
@@ -115,11 +119,8 @@ func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 
 // unknownLimit says why a name or a definition leads to no limit.
 func (h *Handler) unknownLimit(name string) *problem {
-	switch _, err := h.node.Resolve(name); {
-	case errors.Is(err, jatah.ErrLimit):
+	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrLimit) {
 		return badField("limit", "%s is not a valid limit: %s.", quote(name), definition.Verdict(err, name))
-	case errors.Is(err, errs.ErrTooManyInline):
-		return undecided("There is no room for the limit %s: %s.", quote(name), definition.Plain(err))
 	}
 	return unknownAmong(name, h.limitNames())
 }

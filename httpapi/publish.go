@@ -35,7 +35,8 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	was, known := h.node.Lookup(name)
+	was, err := h.node.Preview(name)
+	known := err == nil
 	if !known || !h.node.Inspect().Published(name) || !reflect.DeepEqual(bodyOf(was.Limit()), bodyOf(limit)) {
 		now, err := h.node.Publish(r.Context(), limit)
 		if err != nil {

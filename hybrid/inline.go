@@ -85,7 +85,9 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handl
 			}
 			return nil, ErrTooManyInline
 		}
-		if l, err = e.newInline(s); err != nil {
+		// All count together, or each definition would add series to the metrics.
+		all, _ := e.Define(Spec{Name: InlineLimits}) // a limit without a rate is valid
+		if l, err = e.newInline(s, all.stats); err != nil {
 			return nil, err
 		}
 		l.handle = wrap(l)
@@ -97,15 +99,27 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handl
 	return l.handle, nil
 }
 
-func (e *Engine) newInline(s Spec) (*Limit, error) {
-	// All count together, or each definition would add series to the metrics.
-	all, _ := e.Define(Spec{Name: InlineLimits}) // a limit without a rate is valid
+// PreviewInline is like DefineInline, but the engine keeps nothing of a limit that is new.
+func (e *Engine) PreviewInline(_ string, s Spec, wrap func(*Limit) any) (handle any, err error) {
+	if l := e.inline.find(s.Name); l != nil {
+		return l.handle, nil
+	}
+	counts := new(limitCounts)
+	counts.init(e.Now())
+	l, err := e.newInline(s, counts)
+	if err != nil {
+		return nil, err
+	}
+	return wrap(l), nil
+}
+
+func (e *Engine) newInline(s Spec, counts *limitCounts) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
 	if err := check(&s, nil, e.specOf); err != nil {
 		return nil, err
 	}
-	l := e.newLimit(all.stats)
+	l := e.newLimit(counts)
 	l.define("", s)
 	return l, nil
 }

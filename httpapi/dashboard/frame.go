@@ -237,7 +237,7 @@ func (h *Handler) limit(name string, u *use) limit {
 	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: tidy(u.dry),
 		Allowed: u.allowed, Refused: u.refused, Keys: u.keys, Permits: u.permits, Sources: []source{},
 		Waited: u.partWaited()}
-	if x, ok := h.node.Lookup(name); ok {
+	if x, err := h.node.Preview(name); err == nil {
 		d := x.Limit()
 		l.Known, l.DryRun, l.Burst = true, d.DryRun, d.Burst
 		l.Algorithm, l.Mode, l.Fallback = cmp.Or(d.Algorithm, jatah.TokenBucket), d.Mode.String(), d.Fallback.String()
