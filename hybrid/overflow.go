@@ -93,9 +93,11 @@ func (e *Engine) makeRoom(now int64) bool {
 
 // tickMemory evicts keys that have been full for a while. It logs a lack of room, at most once a minute, and its end.
 func (e *Engine) tickMemory(now int64) {
+	// A pass takes a second. To look at all records in each tick would cost more than the decisions do.
+	ticks := max(1, int(time.Second/e.cfg.Tick))
 	e.fallback.Evict(now-keepFull, evictPerTick)
-	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick)
-	e.split.Store.EvictSome(now, now-keepFull, evictPerTick)
+	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick, ticks)
+	e.split.Store.EvictSome(now, now-keepFull, evictPerTick, ticks)
 	o := &e.overflow
 	switch last := o.lastAt.Load(); {
 	case last == 0:

@@ -142,10 +142,9 @@ func (s *Store) Evict(now, before int64, most int) (evicted int) {
 	return s.sweep(now, before, most, len(s.parts))
 }
 
-// EvictSome is Evict for the next tenth of the partitions. To look at all records in each tick would cost more than
-// the decisions do.
-func (s *Store) EvictSome(now, before int64, most int) {
-	s.sweep(now, before, most, (len(s.parts)+9)/10)
+// EvictSome is Evict for the next few partitions, so that all have their turn within so many calls.
+func (s *Store) EvictSome(now, before int64, most, calls int) {
+	s.sweep(now, before, most, (len(s.parts)+calls-1)/calls)
 }
 
 func (s *Store) sweep(now, before int64, most, partitions int) (evicted int) {
