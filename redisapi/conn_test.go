@@ -48,6 +48,17 @@ func TestPasswords(t *testing.T) {
 	})
 }
 
+// Client certificates may replace the tokens. A connection from before has shown neither.
+func TestTheEndOfPasswordsAdmitsNoOldStranger(t *testing.T) {
+	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *rig) {
+		stranger := r.dial(0)
+		stranger.expect("INCR n -> NOAUTH...")
+		r.server(0).SetAuth(nil)
+		stranger.expect("INCR n -> NOAUTH...\nPING -> (closed)")
+		r.dial(0).expect("INCR n -> 1")
+	})
+}
+
 func TestBoundsBeforeAuth(t *testing.T) {
 	inCluster(t, 1, Config{Auth: passwords("good")}, func(r *rig) {
 		large := r.dial(0)

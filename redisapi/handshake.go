@@ -23,8 +23,11 @@ func (c *conn) checkAccess() {
 	if auth == c.auth {
 		return
 	}
+	lackedToken := c.auth != nil && !c.authorized
 	c.auth = auth
 	switch {
+	case *auth == nil && lackedToken: // client certificates may have taken the place of the tokens
+		c.drop(errNoAuth)
 	case *auth == nil && !c.isLocal():
 		c.drop("DENIED This port has no tokens, so it serves only clients on its own machine. Set tokens_file.")
 	case *auth == nil:

@@ -498,6 +498,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 		tokens, open  = "tokens_file: tokens\n", "insecure_admin: true\n"
 		anyClient     = "tls: {cert_file: n1.pem, key_file: n1-key.pem}\n"
 		knownClients  = "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n"
+		otherClients  = "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: n1.pem}\n"
 		fewProxies    = "edge: {trusted_proxies: [10.0.0.0/8]}\n"
 		allProxies    = "edge: {trusted_proxies: [10.1.0.0/16, 192.0.0.0/8]}\n"
 	)
@@ -508,7 +509,9 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 		{"without certificates", public + knownClients, local + anyClient, "certificate", "http tls"},
 		{"without TLS", public + knownClients, public, "certificate", "tls"},
 		{"without Redis", local + tokens + "redis: 127.0.0.1:2\n", local, "tokens", "tokens_file"},
-		{"more proxies", public + fewProxies, local + allProxies, "10.1.0.0/16", "edge.trusted_proxies"},
+		{"more proxies", public + fewProxies, local + allProxies, "10.0.0.0/8", "edge.trusted_proxies"},
+		{"fewer proxies", public + allProxies, local + "edge: {trusted_proxies: [10.1.2.3]}\n", "10.1.2.3/32", "http"},
+		{"another authority", public + knownClients, local + otherClients, "certificate", "http tls"},
 		{"stricter", public + open, local + tokens, "tokens", "http"},
 		{"the same port", public + tokens, public + open, "insecure", ""},
 	} {

@@ -47,7 +47,7 @@ func NeedRestart(started, next Config) (fields []string) {
 // Reloaded returns the configuration that a running node has after a reload of next, as far as access is concerned.
 //
 // The node keeps its ports until a restart. Rules that suit the ports of next may be too loose for the open ones. So if
-// the ports differ, each rule changes only to a stricter one. held names the fields that wait for the restart.
+// the ports differ, no protection ends. held names the fields that wait for the restart.
 func Reloaded(running, next Config) (applied Config, held []string) {
 	sameTLS := (running.TLS == nil) == (next.TLS == nil)
 	if sameTLS && running.HTTP == next.HTTP && running.Redis.Address == next.Redis.Address {
@@ -65,30 +65,41 @@ func Reloaded(running, next Config) (applied Config, held []string) {
 	switch {
 	case !sameTLS:
 		next.TLS = running.TLS
-	case running.TLS.requiresCertificate() && !next.TLS.requiresCertificate():
-		next.TLS = running.TLS
-		held = append(held, tlsPath)
+	case running.TLS != nil:
+		kept := keepClientRules(running.TLS, *next.TLS)
+		if !kept.Same(next.TLS) {
+			held = append(held, tlsPath)
+		}
+		next.TLS = kept
 	}
-	trusted := trustedByBoth(running.Edge, next.Edge)
-	if next.Edge != nil && len(trusted) < len(next.Edge.TrustedProxies) {
-		edge := *next.Edge
-		edge.TrustedProxies = trusted
+	if next.Edge != nil {
+		old, edge := cmp.Or(running.Edge, &Edge{}), *next.Edge
+		if !covers(old.TrustedProxies, edge.TrustedProxies) {
+			edge.TrustedProxies, edge.ClientHeader = old.TrustedProxies, old.ClientHeader
+			held = append(held, "edge.trusted_proxies")
+		}
 		next.Edge = &edge
-		held = append(held, "edge.trusted_proxies")
 	}
 	return next, held
 }
 
-// trustedByBoth returns the proxies of next that running trusts already.
-func trustedByBoth(running, next *Edge) (trusted []netip.Prefix) {
-	if running == nil || next == nil {
-		return nil
+// keepClientRules returns next with what running requires of clients.
+func keepClientRules(running *TLS, next TLS) *TLS {
+	next.MinVersion = max(next.MinVersion, running.MinVersion)
+	if running.requiresCertificate() {
+		next.ClientAuth = running.ClientAuth
+		next.ClientCAs, next.ClientCAsUntil = running.ClientCAs, running.ClientCAsUntil
 	}
-	for _, p := range next.TrustedProxies {
-		covers := func(old netip.Prefix) bool { return old.Bits() <= p.Bits() && old.Contains(p.Addr()) }
-		if slices.ContainsFunc(running.TrustedProxies, covers) {
-			trusted = append(trusted, p)
+	return &next
+}
+
+// covers says that each of the inner networks lies within one of the outer ones.
+func covers(outer, inner []netip.Prefix) bool {
+	for _, p := range inner {
+		contains := func(o netip.Prefix) bool { return o.Bits() <= p.Bits() && o.Contains(p.Addr()) }
+		if !slices.ContainsFunc(outer, contains) {
+			return false
 		}
 	}
-	return trusted
+	return true
 }
