@@ -62,7 +62,10 @@ func TestWrongUseEndsWith2AndSaysHowToGetHelp(t *testing.T) {
 		{[]string{"check"}, "nothing to check: name a FILE"},
 		{[]string{"check", "--config", "a", "b"}, "name one file"},
 		{[]string{"take", "api"}, "needs exactly: LIMIT KEY"},
-		{[]string{"take", "api", "u1", "--cost", "2"}, "flags come first"},
+		{[]string{"take", "api", "--cost=5"}, "needs exactly: LIMIT KEY"},
+		{[]string{"take", "api", "-12345"}, "write -- before an argument that begins with a dash"},
+		{[]string{"take", "api", "--", "u1", "--cost=5"}, "needs exactly: LIMIT KEY"},
+		{[]string{"forget", "n1", "--froce"}, "there is no flag --froce"},
 		{[]string{"take", "--cost", "many", "api", "u1"},
 			`--cost: "many" is not valid: write a whole number, such as 10` + "\nsee: jatah take -h"},
 		{[]string{"top", "--watch", "1"}, `--watch: "1" is not a duration: write a number with its unit`},
@@ -88,7 +91,9 @@ func TestWrongUseEndsWith2AndSaysHowToGetHelp(t *testing.T) {
 
 func TestEveryCommandExplainsItself(t *testing.T) {
 	for _, cmd := range commands() {
-		for _, args := range [][]string{{cmd.name, "-h"}, {cmd.name, "--help"}, {"help", cmd.name}} {
+		for _, args := range [][]string{
+			{cmd.name, "-h"}, {cmd.name, "--help"}, {"help", cmd.name}, {cmd.name, "word", "-h"},
+		} {
 			code, out, err := runCommand(nil, args...)
 			if code != 0 || !strings.HasPrefix(out, "usage: jatah "+cmd.name) ||
 				strings.Contains(out, "[flags]") != strings.Contains(out, "\n  --") || err != "" {
@@ -257,6 +262,25 @@ func TestClientCommands(t *testing.T) {
 			if !strings.Contains(out+err, w) {
 				t.Errorf("%q: printed %q %q, want %q", c.args, out, err, w)
 			}
+		}
+	}
+}
+
+func TestFlagsStandAnywhere(t *testing.T) {
+	for line, want := range map[string]string{
+		"api u1 --cost=5":          `{"cost":5,"key":"u1","limit":"api"}`,
+		"api --cost 5 u1 --json":   `{"cost":5,"key":"u1","limit":"api"}`,
+		"api --cost 5 -- --cost=9": `{"cost":5,"key":"--cost=9","limit":"api"}`,
+		"-- api -h":                `{"cost":1,"key":"-h","limit":"api"}`,
+		"api -- --":                `{"cost":1,"key":"--","limit":"api"}`,
+		"api -":                    `{"cost":1,"key":"-","limit":"api"}`,
+	} {
+		node := &answering{status: 200, body: `{"allowed":true}`}
+		server := httptest.NewServer(node)
+		code, _, err := runCommand([]string{"JATAH_ADDR=" + server.URL}, strings.Fields("take "+line)...)
+		server.Close()
+		if code != 0 || node.request != "POST /v1/take "+want {
+			t.Errorf("take %s: code %d, %q; the node got %s", line, code, err, node.request)
 		}
 	}
 }

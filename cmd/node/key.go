@@ -42,18 +42,10 @@ func key(ctx context.Context, c console, args []string) error {
 	var f keyFlags
 	f.node.register(flags)
 	flags.StringVar(&f.file, "file", "", "`name` of a file of secrets, as for secret_file")
-	var word string
-	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
-		word = args[0]
-		if err := flags.parse(c, args[1:], 0); err != nil {
-			return err
-		}
-	} else {
-		if err := flags.parse(c, args, 1); err != nil {
-			return err
-		}
-		word = flags.Arg(0)
+	if err := flags.parse(c, args, 1); err != nil {
+		return err
 	}
+	word := flags.Arg(0)
 	switch word {
 	case "new":
 		fmt.Fprintln(c.out, newSecret())

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"text/tabwriter"
@@ -215,9 +216,28 @@ func (f *flagSet) Duration(name string, value time.Duration, usage string) *time
 // optionalArgument, as the number of arguments, means none or one.
 const optionalArgument = -1
 
-// parse reads the flags and checks the number of arguments after them.
+// parseAnywhere is like Parse, but also reads flags between and after the arguments. Only arguments follow "--".
+func (f *flagSet) parseAnywhere(args []string) error {
+	var arguments, literal []string
+	if i := slices.Index(args, "--"); i >= 0 {
+		args, literal = args[:i], args[i+1:]
+	}
+	for {
+		if err := f.Parse(args); err != nil {
+			return err
+		}
+		if f.NArg() == 0 {
+			break
+		}
+		arguments = append(arguments, f.Arg(0))
+		args = f.Args()[1:]
+	}
+	return f.Parse(slices.Concat([]string{"--"}, arguments, literal)) // sets what Args returns
+}
+
+// parse reads the flags and checks the number of arguments.
 func (f *flagSet) parse(c console, args []string, arguments int) error {
-	switch err := f.Parse(args); {
+	switch err := f.parseAnywhere(args); {
 	case errors.Is(err, flag.ErrHelp):
 		f.help(c.out)
 		return err
@@ -229,11 +249,6 @@ func (f *flagSet) parse(c console, args []string, arguments int) error {
 	}
 	if f.NArg() == arguments || arguments == optionalArgument && f.NArg() <= 1 {
 		return nil
-	}
-	for _, arg := range f.Args() {
-		if strings.HasPrefix(arg, "-") {
-			return usageError{f.cmd.name, fmt.Errorf("%s follows an argument: flags come first", arg)}
-		}
 	}
 	if arguments == 0 {
 		hint := ""
@@ -255,7 +270,11 @@ func (f *flagSet) plain(err error) error {
 		var known []string
 		f.VisitAll(func(one *flag.Flag) { known = append(known, "--"+one.Name) })
 		name = "--" + strings.TrimPrefix(name, "-")
-		return fmt.Errorf("there is no flag %s%s", name, meant(name, known))
+		hint := meant(name, known)
+		if hint == "" && f.cmd.args != "" {
+			hint = "; write -- before an argument that begins with a dash"
+		}
+		return fmt.Errorf("there is no flag %s%s", name, hint)
 	}
 	if name, ok := strings.CutPrefix(text, "flag needs an argument: -"); ok {
 		return fmt.Errorf("--%s needs a value after it", strings.TrimPrefix(name, "-"))
