@@ -54,7 +54,7 @@ type TransportConfig struct {
 // A refusal is a 429, or a 403, 418, 420, 503 or 529 that names a wait. The wait comes from Retry-After: seconds with
 // or without a fraction, a duration, a date or a Unix time. Without that header, it is the reset of a used-up quota in
 // the rate limit headers. A refusal pauses all requests of the key for that wait plus a backoff, which grows with each
-// refusal in a row.
+// refusal in a row. The limit also holds after a pause: a request whose turn came meanwhile pays for a new turn.
 //
 // A refused request is sent again, up to Retry.Attempts times in all. It needs an idempotent method or an
 // Idempotency-Key, and a GetBody if it has a body. Otherwise the caller gets the refusal. The same happens if the pause
@@ -138,17 +138,24 @@ func (t *Transport) worthWaiting(ctx context.Context, pause time.Duration) bool 
 }
 
 // admit waits for the key's pause and for the limit.
+//
+// A request whose turn comes during a pause waits for a new turn. If it kept its turn, all such requests would leave
+// together at the end of the pause.
 func (t *Transport) admit(ctx context.Context, key string, cost int64) error {
-	if err := t.pauses.wait(ctx, key); err != nil {
-		return err
+	for {
+		if err := t.pauses.wait(ctx, key); err != nil {
+			return err
+		}
+		if t.cfg.Limit == nil {
+			return nil
+		}
+		if err := t.cfg.Limit.Wait(ctx, key, cost); err != nil {
+			return fmt.Errorf("client: pacing %q: %w", key, err)
+		}
+		if t.pauses.left(key) <= 0 {
+			return nil
+		}
 	}
-	if t.cfg.Limit == nil {
-		return nil
-	}
-	if err := t.cfg.Limit.Wait(ctx, key, cost); err != nil {
-		return fmt.Errorf("client: pacing %q: %w", key, err)
-	}
-	return t.pauses.wait(ctx, key) // another request may have been refused meanwhile
 }
 
 // replay returns the request for a retry, or nil if the request cannot be repeated.

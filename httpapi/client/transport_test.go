@@ -175,6 +175,34 @@ func TestARefusalPausesTheHost(t *testing.T) {
 	}
 }
 
+// Requests whose turns come during a pause must not leave together at its end.
+func TestTheLimitHoldsAfterAPause(t *testing.T) {
+	for _, seconds := range []string{"2", "10", "60"} { // the requests need 20 s without a pause
+		synctest.Test(t, func(t *testing.T) {
+			out, _ := node(t, perSecond("out", 2, 1)).Lookup("out")
+			l := newLab(t)
+			s := &script{steps: []http.HandlerFunc{yes, yes, says(429, "", "Retry-After", seconds), yes}}
+			l.serve("one", s)
+			c, _ := paced(l, client.TransportConfig{Limit: client.Waiting(out.Wait)})
+			var wg sync.WaitGroup
+			for range 40 {
+				wg.Go(func() {
+					if status, err := get(t, c, t.Context(), "http://one/"); status != 200 {
+						t.Errorf("%d, %v", status, err)
+					}
+				})
+			}
+			wg.Wait()
+			got := s.requests()
+			for i := 1; i < len(got); i++ {
+				if gap := got[i].at.Sub(got[i-1].at); gap < 500*ms {
+					t.Fatalf("a pause of %s s: request %d follows after %v, want 500ms or more", seconds, i, gap)
+				}
+			}
+		})
+	}
+}
+
 func TestWhatCanBeSentAgainIsSentAgain(t *testing.T) {
 	refused := says(429, "slow down", "Retry-After", "1")
 	for _, c := range []struct {
