@@ -16,6 +16,8 @@ import (
 //
 // A call that cannot pass before its deadline fails at once with RESOURCE_EXHAUSTED and is not sent. If no owner of the
 // key answers in time, the call fails with UNAVAILABLE.
+//
+// The retries of a gRPC retry policy happen below all interceptors, so the limit does not see them.
 func UnaryClient(limit *jatah.Limiter, key func(method, target string) string) grpc.UnaryClientInterceptor {
 	return func(
 		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,

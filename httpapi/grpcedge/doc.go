@@ -8,9 +8,11 @@
 //
 // # Answers
 //
-// A refusal is RESOURCE_EXHAUSTED. It has a RetryInfo detail if waiting helps. The header metadata has retry-after,
-// ratelimit and ratelimit-policy. An undecided call is UNAVAILABLE, and a bad request is INVALID_ARGUMENT. No answer
-// reveals whether an account exists.
+// A refusal is RESOURCE_EXHAUSTED. It has a RetryInfo detail if waiting helps. An undecided call is UNAVAILABLE, and a
+// bad request is INVALID_ARGUMENT. No answer reveals whether an account exists.
+//
+// The trailer has ratelimit and ratelimit-policy, and retry-after for a refusal. The header has these fields only if
+// the call sends a message or a header of its own. A header on a failed call would switch off the client's retries.
 //
 // # The end of a call
 //

@@ -132,7 +132,8 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 	if got := header.Get("ratelimit"); len(got) != 1 || got[0] != `"api";r=0;t=3600` && got[0] != `"api";r=0;t=3599` {
 		t.Errorf("ratelimit: %q", got)
 	}
-	err := check(as(t.Context(), "ann"), c, grpc.Header(&header))
+	var trailer metadata.MD
+	err := check(as(t.Context(), "ann"), c, grpc.Trailer(&trailer))
 	st := status.Convert(err)
 	if st.Code() != codes.ResourceExhausted || len(st.Details()) != 1 {
 		t.Fatalf("the fourth call: %v with details %v", err, st.Details())
@@ -141,7 +142,7 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 	if wait := info.GetRetryDelay().AsDuration(); !ok || wait <= 19*time.Minute || wait > 20*time.Minute {
 		t.Errorf("come back in %v, want about 20m", wait)
 	}
-	if got := header.Get("retry-after"); len(got) != 1 || got[0] != "1200" && got[0] != "1199" {
+	if got := trailer.Get("retry-after"); len(got) != 1 || got[0] != "1200" && got[0] != "1199" {
 		t.Errorf("retry-after: %q", got)
 	}
 	if err := check(as(t.Context(), "bob"), c); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"sync"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -25,7 +26,8 @@ func UnaryServer(e *edge.Edge) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 	) (resp any, err error) {
-		v, err := begin(ctx, e, info.FullMethod, func(md metadata.MD) { _ = grpc.SetHeader(ctx, md) })
+		v, fields, err := begin(ctx, e, info.FullMethod)
+		_ = grpc.SetTrailer(ctx, fields)
 		if err != nil {
 			return nil, err
 		}
@@ -39,6 +41,9 @@ func UnaryServer(e *edge.Edge) grpc.UnaryServerInterceptor {
 		}()
 		resp, err = handler(edge.NewContext(ctx, v), req)
 		done = true
+		if err == nil {
+			_ = grpc.SetHeader(ctx, fields) // fails if the handler has sent its header
+		}
 		return resp, err
 	}
 }
@@ -47,11 +52,12 @@ func UnaryServer(e *edge.Edge) grpc.UnaryServerInterceptor {
 func StreamServer(e *edge.Edge) grpc.StreamServerInterceptor {
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 		ctx := ss.Context()
-		v, err := begin(ctx, e, info.FullMethod, func(md metadata.MD) { _ = ss.SetHeader(md) })
+		v, fields, err := begin(ctx, e, info.FullMethod)
+		ss.SetTrailer(fields)
 		if err != nil {
 			return err
 		}
-		counted := &stream{ServerStream: ss, ctx: edge.NewContext(ctx, v)}
+		counted := &stream{ServerStream: ss, ctx: edge.NewContext(ctx, v), fields: fields}
 		done := false
 		defer func() { v.Settle(ctx, edge.Outcome{Status: statusOf(err), Bytes: counted.sent, Failed: !done}) }()
 		err = handler(srv, counted)
@@ -63,13 +69,26 @@ func StreamServer(e *edge.Edge) grpc.StreamServerInterceptor {
 // stream counts the bytes of the messages that are sent. gRPC allows one sender at a time.
 type stream struct {
 	grpc.ServerStream
-	ctx  context.Context
-	sent int64
+	ctx    context.Context
+	sent   int64
+	fields metadata.MD // for the header
+	added  sync.Once
 }
 
 func (s *stream) Context() context.Context { return s.ctx }
 
+// addFields runs only when the header is about to leave anyway. A client does not retry a call that has sent a header.
+func (s *stream) addFields() {
+	s.added.Do(func() { _ = s.SetHeader(s.fields) })
+}
+
+func (s *stream) SendHeader(md metadata.MD) error {
+	s.addFields()
+	return s.ServerStream.SendHeader(md)
+}
+
 func (s *stream) SendMsg(m any) error {
+	s.addFields()
 	err := s.ServerStream.SendMsg(m)
 	if p, ok := m.(proto.Message); ok && err == nil {
 		s.sent += int64(proto.Size(p))
@@ -77,8 +96,8 @@ func (s *stream) SendMsg(m any) error {
 	return err
 }
 
-// begin decides a call. The error is the status of a refusal.
-func begin(ctx context.Context, e *edge.Edge, method string, setHeader func(metadata.MD)) (*edge.Verdict, error) {
+// begin decides a call and returns its rate limit fields. The error is the status of a refusal.
+func begin(ctx context.Context, e *edge.Edge, method string) (*edge.Verdict, metadata.MD, error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		from = p.Addr.String()
@@ -88,14 +107,13 @@ func begin(ctx context.Context, e *edge.Edge, method string, setHeader func(meta
 	target := (&url.URL{Path: method}).EscapedPath()
 	q, err := e.Describe(ctx, http.MethodPost, host, target, from, header)
 	if err != nil {
-		return nil, status.Error(codes.InvalidArgument, "the name of the method is malformed")
+		return nil, nil, status.Error(codes.InvalidArgument, "the name of the method is malformed")
 	}
 	v := e.Decide(ctx, q)
-	setHeader(fieldsOf(v))
 	if v.OK {
-		return v, nil
+		return v, fieldsOf(v), nil
 	}
-	return v, refusal(v)
+	return v, fieldsOf(v), refusal(v)
 }
 
 // headerOf converts the metadata to headers, without pseudo-headers and binary values.
