@@ -89,7 +89,11 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusOK)
 		return
 	}
-	v.Refuse(&denying{ResponseWriter: w, status: asked.deny}, r)
+	if v.Undecided() {
+		v.Refuse(w, r) // 503, whatever deny_status says
+		return
+	}
+	v.Refuse(&denying{ResponseWriter: w, status: asked.deny, envoy: forwardAuthPrefix(r) == extAuthzPath}, r)
 }
 
 // untrusted answers an untrusted peer with an error that the operator will notice. Treating the peer as the client
@@ -252,19 +256,23 @@ func askedRules(e *edge.Edge, given string) ([]string, *problem) {
 	return rules, nil
 }
 
-// denying replaces the status of refusals, for proxies that do not understand 429.
+// denying gives a refusal a status that the proxy takes for a denial. A proxy that fails open would admit a request
+// that a rule refuses with 503, or with the 400 that a client can provoke. Jatah-Status keeps the replaced status.
 type denying struct {
 	http.ResponseWriter
-	status int // 0 keeps the status
+	status int  // deny_status, or 0
+	envoy  bool // Envoy cannot send deny_status, and takes every 5xx for a failure of the node
 }
 
 func (d *denying) WriteHeader(status int) {
-	// 5xx means undecided and stays. 400 becomes a denial, or a client could provoke it to pass a proxy that fails
-	// open.
-	if d.status != 0 && status/100 == 4 {
-		status = d.status
+	told := cmp.Or(d.status, status)
+	if d.envoy && told >= http.StatusInternalServerError {
+		told = http.StatusTooManyRequests
 	}
-	d.ResponseWriter.WriteHeader(status)
+	if told != status {
+		d.Header().Set("Jatah-Status", strconv.Itoa(status))
+	}
+	d.ResponseWriter.WriteHeader(told)
 }
 
 // occasion fires at most once a minute. The zero value is ready and safe for concurrent use.

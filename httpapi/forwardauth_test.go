@@ -224,6 +224,33 @@ func TestADenialHasTheStatusThatTheProxyUnderstands(t *testing.T) {
 	}
 }
 
+// A proxy that fails open admits a request if the node answers 5xx.
+func TestARefusalNeverLooksLikeAFailure(t *testing.T) {
+	for _, c := range []struct {
+		target     string
+		rule, want int
+		replaced   string
+	}{
+		{"/v1/forward-auth", 503, 503, ""},
+		{"/v1/forward-auth?deny_status=403", 503, 403, "503"},
+		{"/v1/forward-auth/own?deny_status=403", 500, 403, "500"},
+		{"/v1/forward-auth?deny_status=403", 420, 403, "420"},
+		{"/v1/ext-authz/", 503, 429, "503"},
+		{"/v1/ext-authz/", 420, 420, ""},
+	} {
+		own := edge.Rule{Name: "own", Uses: byAddress.Uses, Answer: &edge.Answer{Status: c.rule}}
+		a := gateAPI(t, Config{}, own)
+		var w *httptest.ResponseRecorder
+		for range 4 {
+			w = a.call("GET", c.target, "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/",
+				"X-Forwarded-For", "203.0.113.1")
+		}
+		if w.Code != c.want || w.Header().Get("Jatah-Status") != c.replaced || !waits(w) {
+			t.Errorf("%+v: %d %v", c, w.Code, w.Header())
+		}
+	}
+}
+
 // Some proxies leave the client's query in their question.
 func TestAClientDoesNotChooseTheRuleByItsQuery(t *testing.T) {
 	a := gateAPI(t, Config{}, health, known, byAddress)
