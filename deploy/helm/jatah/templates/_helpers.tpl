@@ -1,17 +1,26 @@
+{{/* The chart's name, or its alias in a parent chart. Two aliases are two clusters. */}}
+{{- define "jatah.name" -}}
+{{- .Chart.Name | lower | replace "_" "-" -}}
+{{- end }}
+
+{{/* The name of a Service must begin with a letter and have no dot. The name of a release need not. */}}
 {{- define "jatah.fullname" -}}
-{{- if contains "jatah" .Release.Name }}{{ .Release.Name | trunc 50 | trimSuffix "-" }}{{ else }}{{ printf "%s-jatah" (.Release.Name | trunc 44 | trimSuffix "-") }}{{ end -}}
+{{- $name := .Release.Name | replace "." "-" -}}
+{{- if ne .Chart.Name "jatah" }}{{ $name = printf "%s-%s" (include "jatah.name" .) $name }}{{ end -}}
+{{- if regexMatch "^[0-9]" $name }}{{ $name = printf "jatah-%s" $name }}{{ end -}}
+{{- if contains "jatah" $name }}{{ $name | trunc 50 | trimAll "-" }}{{ else }}{{ $name | trunc 44 | trimSuffix "-" }}-jatah{{ end -}}
 {{- end }}
 
 {{- define "jatah.selector" -}}
-app.kubernetes.io/name: jatah
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ include "jatah.name" . | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "jatah.labels" -}}
 {{ include "jatah.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+app.kubernetes.io/managed-by: {{ .Release.Service | quote }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | quote }}
 {{- end }}
 
 {{- define "jatah.secretName" -}}

@@ -21,15 +21,15 @@ spec:
       scheme: https
       tlsConfig:
         serverName: {{ include "jatah.fullname" . }}
-        ca: {secret: {name: {{ .Values.tls.secretName }}, key: ca.crt}}
+        ca: {secret: {name: {{ .Values.tls.secretName | quote }}, key: ca.crt}}
         {{- if and .Values.tls.clientCA (eq .Values.tls.clientAuth "require") }}
-        cert: {secret: {name: {{ .Values.tls.secretName }}, key: tls.crt}}
-        keySecret: {name: {{ .Values.tls.secretName }}, key: tls.key}
+        cert: {secret: {name: {{ .Values.tls.secretName | quote }}, key: tls.crt}}
+        keySecret: {name: {{ .Values.tls.secretName | quote }}, key: tls.key}
         {{- end }}
       {{- end }}
       {{- with .Values.serviceMonitor.tokenSecret.name }}
       authorization:
-        credentials: {name: {{ . }}, key: {{ $.Values.serviceMonitor.tokenSecret.key }}}
+        credentials: {name: {{ . | quote }}, key: {{ $.Values.serviceMonitor.tokenSecret.key | quote }}}
       {{- end }}
       relabelings: # Alerts need "jatah" in the name of the job, and one job for each cluster.
         - {targetLabel: job, replacement: "{{ .Release.Namespace }}/{{ include "jatah.fullname" . }}"}

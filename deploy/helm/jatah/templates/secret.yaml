@@ -7,5 +7,5 @@ metadata:
     {{- include "jatah.labels" . | nindent 4 }}
 type: Opaque
 stringData:
-  {{ .Values.secretKey }}: {{ .Values.secret | quote }}
+  {{ .Values.secretKey | quote }}: {{ .Values.secret | quote }}
 {{- end }}

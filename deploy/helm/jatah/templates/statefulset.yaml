@@ -21,7 +21,7 @@ spec:
         {{- end }}
       annotations:
         # All settings except limits and edge need a restart.
-        checksum/config: {{ omit .Values.config "limits" "edge" | toYaml | sha256sum }}
+        checksum/config: {{ omit .Values.config "limits" "edge" | toYaml | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -32,11 +32,11 @@ spec:
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
-        - name: {{ . }}
+        - name: {{ . | quote }}
         {{- end }}
       {{- end }}
       {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
+      priorityClassName: {{ . | quote }}
       {{- end }}
       securityContext:
         runAsNonRoot: true
@@ -157,14 +157,14 @@ spec:
         - name: config
           configMap: {name: {{ include "jatah.fullname" . }}}
         - name: secret
-          secret: {secretName: {{ include "jatah.secretName" . }}, defaultMode: 0440}
+          secret: {secretName: {{ include "jatah.secretName" . | quote }}, defaultMode: 0440}
         {{- if .Values.tls.secretName }}
         - name: tls
-          secret: {secretName: {{ .Values.tls.secretName }}, defaultMode: 0440}
+          secret: {secretName: {{ .Values.tls.secretName | quote }}, defaultMode: 0440}
         {{- end }}
         {{- if .Values.tokens.secretName }}
         - name: tokens
-          secret: {secretName: {{ .Values.tokens.secretName }}, defaultMode: 0440}
+          secret: {secretName: {{ .Values.tokens.secretName | quote }}, defaultMode: 0440}
         {{- end }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
@@ -175,7 +175,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ . | quote }}
         {{- end }}
-        resources: {requests: {storage: {{ .Values.persistence.size }}}}
+        resources: {requests: {storage: {{ .Values.persistence.size | quote }}}}
   {{- end }}
