@@ -93,7 +93,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		v.Refuse(w, r) // 503, whatever deny_status says
 		return
 	}
-	v.Refuse(&denying{ResponseWriter: w, status: asked.deny, envoy: forwardAuthPrefix(r) == extAuthzPath}, r)
+	v.Refuse(&denying{ResponseWriter: w, status: asked.deny, envoy: asked.envoy}, r)
 }
 
 // untrusted answers an untrusted peer with an error that the operator will notice. Treating the peer as the client
@@ -117,6 +117,7 @@ type question struct {
 	target       string   // path and query
 	rules        []string // the rules that may decide; nil means all
 	deny         int      // the status of a denial; 0 means the rule's status
+	envoy        bool     // the call itself is the client's request
 }
 
 // readQuestion reads the client's request from the headers, or from the request line if the proxy is Envoy.
@@ -126,7 +127,7 @@ func readQuestion(e *edge.Edge, r *http.Request) (q question, p *problem) {
 	if prefix == extAuthzPath || rest != "" && !hasAny(r, askedMethod) && !hasAny(r, askedTarget) {
 		// The client wrote the path and the query, so they name neither rules nor a status.
 		_, target, _ := strings.Cut(cmp.Or(r.RequestURI, r.URL.RequestURI()), prefix)
-		return question{method: r.Method, host: r.Host, target: target}, nil
+		return question{method: r.Method, host: r.Host, target: target, envoy: true}, nil
 	}
 	if q.rules, p = askedRules(e, strings.Trim(rest, "/")); p != nil {
 		return q, p
