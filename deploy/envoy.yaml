@@ -9,6 +9,7 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
           stat_prefix: web
           use_remote_address: true # appends the client to X-Forwarded-For; without it, clients choose their address
+          upgrade_configs: [{upgrade_type: websocket}] # the handshake counts as one request
           route_config:
             virtual_hosts:
             - {name: app, domains: ["*"], routes: [{match: {prefix: /}, route: {cluster: app}}]}

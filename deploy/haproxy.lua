@@ -1,7 +1,11 @@
 -- For haproxy.cfg beside this file: asks a node of Jatah whether a request may pass.
 
--- Where haproxy.cfg has its frontend for questions.
-local url = "http://127.0.0.1:8079/v1/forward-auth"
+-- Where haproxy.cfg has its frontend for questions. With deny_status, a rule that refuses with 503 does not look like a
+-- node that fails. The client gets the rule's status from the header Jatah-Status.
+local url = "http://127.0.0.1:8079/v1/forward-auth?deny_status=400"
+
+-- A request with more header fields gets 431. HAProxy 2.6 crashes if a question has about tune.http.maxhdr (101).
+local max_fields = 90
 
 -- true: requests pass while no node can decide, also under fallback wait or deny; false: they are refused with 503.
 local open = false
@@ -28,14 +32,19 @@ local ours = {
 }
 
 core.register_action("jatah", { "http-req" }, function(txn)
-	local ask = {}
+	local ask, fields = {}, 0
 	for name, values in pairs(txn.http:req_get_headers()) do
 		if not ours[name] then
 			ask[name] = {}
 			for _, value in pairs(values) do
 				table.insert(ask[name], value)
+				fields = fields + 1
 			end
 		end
+	end
+	if fields > max_fields then
+		txn:done(txn:reply({ status = 431 }))
+		return
 	end
 	ask["x-forwarded-method"] = { txn.f:method() }
 	ask["x-forwarded-uri"] = { txn.f:pathq() }
@@ -59,14 +68,19 @@ core.register_action("jatah", { "http-req" }, function(txn)
 		for _, value in pairs(headers["jatah-soft"] or {}) do
 			txn.http:req_set_header("jatah-soft", value)
 		end
+		txn:set_var("txn.jatah_passed", true)
 		return
 	end
 	local status = answer.status or 0
 	if status < 400 or status >= 500 then
 		if open then
+			txn:set_var("txn.jatah_passed", true)
 			return
 		end
 		status = 503
+	end
+	for _, value in pairs(headers["jatah-status"] or {}) do
+		status = tonumber(value)
 	end
 	local reply = txn:reply({ status = status, body = answer.body or "" })
 	for _, name in ipairs(told) do

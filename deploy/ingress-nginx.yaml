@@ -6,18 +6,23 @@ metadata:
   annotations:
     nginx.ingress.kubernetes.io/auth-url: http://jatah.default.svc.cluster.local:8080/v1/forward-auth?deny_status=403
     nginx.ingress.kubernetes.io/auth-proxy-set-headers: default/jatah-headers
-    # The two snippets turn nginx's 403 into a 429 with Retry-After. Remove them if your controller forbids snippets.
+    # The two snippets turn the node's 403 into a 429 with Retry-After. Any other 403 stays, such as for an allow list.
+    # Remove the snippets if your controller forbids them.
     nginx.ingress.kubernetes.io/configuration-snippet: |
+      auth_request_set $jatah_status $upstream_status;
       auth_request_set $jatah_retry $upstream_http_retry_after;
       auth_request_set $jatah_ratelimit $upstream_http_ratelimit;
       error_page 403 = @refused;
     nginx.ingress.kubernetes.io/server-snippet: |
       location @refused {
-        add_header Retry-After $jatah_retry always;
-        add_header RateLimit $jatah_ratelimit always;
-        add_header Access-Control-Allow-Origin * always;
-        add_header Access-Control-Expose-Headers "Retry-After, RateLimit" always;
-        return 429;
+        if ($jatah_status ~ "403$") {
+          add_header Retry-After $jatah_retry always;
+          add_header RateLimit $jatah_ratelimit always;
+          add_header Access-Control-Allow-Origin * always;
+          add_header Access-Control-Expose-Headers "Retry-After, RateLimit" always;
+          return 429;
+        }
+        return 403;
       }
 spec:
   ingressClassName: nginx

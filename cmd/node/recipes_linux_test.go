@@ -117,8 +117,12 @@ func TestIngressNginxRecipe(t *testing.T) {
 	nginx.files = []string{"../cmd/node/testdata/ingress-nginx.conf"}
 	nodes := startRecipeNode(t, behindProxies)
 	for i, method := range []string{"", "proxy_method POST; proxy_set_header X-Original-URI $request_uri;"} {
-		f := nginx.start(t, nodes, startApp(t), append(fill, "#auth-method", method)...)
+		f := nginx.start(t, nodes, startApp(t), append(fill, "#auth-method", method,
+			"auth_request /ask;", "auth_request /ask; deny 127.0.0.9;")...)
 		servesAPage(t, f, fmt.Sprintf("127.0.0.%d", 2+i), "*")
+		if a := f.send("127.0.0.9", "GET", "/", ""); a.status != 403 {
+			t.Errorf("an address that the controller denies: %+v", a)
+		}
 	}
 }
 
