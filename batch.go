@@ -108,6 +108,12 @@ func finish(ctx context.Context, ds []Decision, waits []begun) {
 //
 // Result.Err may be an error of [Node.Resolve] or of Take.
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
+	result, _ := takeAll(ctx, n, reqs)
+	return result
+}
+
+// takeAll also returns the engine's take-all, which has the receipts. That is nil if a request is wrong.
+func takeAll(ctx context.Context, n *Node, reqs []Request) (Result, *hybrid.All) {
 	takes := make([]hybrid.Take, len(reqs))
 	var bad *Result
 	for i, r := range reqs {
@@ -139,7 +145,8 @@ func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 		bad.Decisions[i] = d
 	}
 	if bad != nil {
-		return *bad
+		return *bad, nil
 	}
-	return resultOf(n.core.Engine.TakeAll(ctx, takes))
+	all := n.core.Engine.BeginAll(takes)
+	return resultOf(all.Finish(ctx)), all
 }

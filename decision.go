@@ -14,7 +14,7 @@ import (
 type Decision struct {
 	// OK says that the request may pass.
 	OK bool
-	// DryRun says that OK is true only because of Limit.DryRun.
+	// DryRun says that OK is true only because of Limit.DryRun. A parent in dry run does not set it.
 	DryRun bool
 	// Source says how the decision was made.
 	Source Source

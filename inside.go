@@ -16,6 +16,8 @@ func init() {
 	core.Root.Limiter = func(l *Limiter) (*hybrid.Limit, *waiting.Room) { return l.limit, l.waiters }
 	core.Root.Terms = (*Limiter).terms
 	core.Root.AppendBatch = appendBatch
+	core.Root.TakeAll = takeAll
+	core.Root.Correct = correct
 	core.Root.Undo = undo
 	core.Root.AcquireFor = acquireFor
 	core.Root.Queued = func(l Limit) bool { return l.queued() }

@@ -99,7 +99,8 @@ type Limit struct {
 	Overshoot float64
 	// Fallback says how to decide while the key's owner is silent. Default FallbackShare.
 	Fallback Fallback
-	// DryRun allows every request, and counts the ones that the limit would deny.
+	// DryRun allows every request without delay, and counts the ones that the limit would deny. A parent in dry run
+	// has no part in the decisions of its children.
 	DryRun bool
 
 	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.

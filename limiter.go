@@ -5,11 +5,9 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/errs"
@@ -69,21 +67,27 @@ func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision)
 }
 
 // take writes the decision to d, which must be zero. To return it would cost a tenth of the time of a take.
-func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64, purpose hybrid.Purpose) {
+// all is nil unless the limit has a parent.
+func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64,
+	purpose hybrid.Purpose) (all *hybrid.All) {
 	if err := keys.Check(key); err != nil {
 		*d = l.bad(err)
-		return
+		return nil
 	}
 	if l.limit.HasParent() {
-		l.takeUnderParent(ctx, d, key, cost, purpose)
+		all = l.takeUnderParent(ctx, d, key, cost, purpose)
 	} else if p := l.limit.Begin(d.raw(), key, cost, purpose); p != nil {
 		*d.raw() = l.limit.Finish(ctx, p)
 	}
 	d.tidy()
+	return all
 }
 
-func (l *Limiter) takeUnderParent(ctx context.Context, d *Decision, key string, cost int64, purpose hybrid.Purpose) {
-	*d.raw() = l.limit.BeginUnder(key, cost, purpose).Finish(ctx).Decisions[0]
+func (l *Limiter) takeUnderParent(ctx context.Context, d *Decision, key string, cost int64,
+	purpose hybrid.Purpose) *hybrid.All {
+	all := l.limit.BeginUnder(key, cost, purpose)
+	*d.raw() = all.Finish(ctx).Decisions[0]
+	return all
 }
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The error is nil exactly if the request may
@@ -99,11 +103,13 @@ func (l *Limiter) takeUnderParent(ctx context.Context, d *Decision, key string, 
 // The other errors are ErrImpossible and those of Take. Wait never returns ErrUndecided: it tries again until an
 // owner answers or ctx ends. Each try counts as a decision in the node's counters.
 func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision, err error) {
-	*d.raw(), err = l.waiters.Admit(ctx, key, cost)
+	var chain []hybrid.Receipt
+	*d.raw(), err = l.waiters.Admit(ctx, key, cost, &chain)
 	if err == nil && d.Delay > 0 {
 		at := l.now()
 		if err = l.waiters.Sleep(ctx, d.Delay); err != nil {
-			undo(context.WithoutCancel(ctx), l, key, cost, d, time.Duration(l.now()-at))
+			back := hybrid.Correction{Refund: true, N: cost, Ago: time.Duration(l.now() - at)}
+			correct(context.WithoutCancel(ctx), l, key, d, chain, back)
 			d.RetryAfter = d.Delay
 		}
 	}
@@ -146,44 +152,15 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 // Refund does not know when the tokens were taken, and frees no place in a queue while others wait. Use
 // [Limiter.Reserve] to undo one particular take.
 func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
-	return undo(ctx, l, key, n, Decision{}, 0)
-}
-
-// undo is Refund for n tokens of a known take. ago is the time since the take returned.
-//
-// Only tokens that still count come back: none of a past window, and none that have refilled. A place in a queue comes
-// back only if it is the last one. A take that passed by dry run or FallbackAllow gets nothing back.
-func undo(ctx context.Context, l *Limiter, key string, n int64, take Decision, ago time.Duration) Decision {
-	if err := keys.Check(key); err != nil {
-		return l.bad(err)
-	}
-	if take.DryRun || take.Source == SourceAllow {
-		return take
-	}
-	defer l.wake(key)
-	if l.limit.Parent() == nil {
-		return decisionOf(l.limit.Undo(ctx, key, n, bucket.Taken{Ago: ago, Reset: take.ResetAfter}))
-	}
-	return l.throughParents(key, func(l *hybrid.Limit, key string) hybrid.Decision {
-		// ResetAfter is the longest of the chain. A queue needs its own, which is one departure after the delay.
-		reset := take.ResetAfter
-		if s := l.For(key).Spec(); s.Rule != nil && (s.Rule.Queue > 0 || s.Rule.MaxWait > 0) && s.Rate.Count > 0 {
-			reset = min(reset, take.Delay+s.Rate.Per/time.Duration(s.Rate.Count))
-		}
-		return l.Undo(ctx, key, n, bucket.Taken{Ago: ago, Reset: reset})
-	})
+	d, _ := correct(ctx, l, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n})
+	return d
 }
 
 // Charge takes n tokens from a key and its parents for work that is already done. The key may go into debt. A silent
 // owner is told later. The Decision describes the key afterwards, and OK means that the charge counts.
 func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
-	if err := keys.Check(key); err != nil {
-		return l.bad(err)
-	}
-	if l.limit.Parent() != nil {
-		return l.throughParents(key, func(l *hybrid.Limit, key string) hybrid.Decision { return l.Charge(ctx, key, n) })
-	}
-	return decisionOf(l.limit.Charge(ctx, key, n))
+	d, _ := correct(ctx, l, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n})
+	return d
 }
 
 // Reset makes a key full again, but not its parents. Nodes keep the granted credit of the key. The error is
@@ -195,25 +172,6 @@ func (l *Limiter) Reset(ctx context.Context, key string) error {
 	err := l.limit.Reset(ctx, key)
 	l.wake(key)
 	return err
-}
-
-// throughParents does op on the key and on the parents' keys, at the same time.
-func (l *Limiter) throughParents(key string, op func(l *hybrid.Limit, key string) hybrid.Decision) Decision {
-	var above []*hybrid.Limit
-	for p := l.limit.Parent(); p != nil && len(above) < hybrid.MaxParents; p = p.Parent() {
-		above = append(above, p)
-	}
-	ds := make([]hybrid.Decision, len(above))
-	var wait sync.WaitGroup
-	for i, p := range above {
-		wait.Go(func() { ds[i] = op(p, p.Spec().Name) })
-	}
-	d := op(l.limit, key)
-	wait.Wait()
-	for _, up := range ds {
-		d.Under(up)
-	}
-	return decisionOf(d)
 }
 
 // Cost returns the cost of a route by Limit.Costs, or 1 if no entry matches. An exact entry wins, then the longest

@@ -75,8 +75,9 @@ type Reservation struct {
 	Estimate int64  // the tokens that were taken; read only
 
 	l       *Limiter
-	d       Decision // the decision of Reserve
-	at      int64    // the time of d, by the engine's clock
+	d       Decision         // the decision of Reserve
+	chain   []hybrid.Receipt // under a parent, the limits that are not settled yet; otherwise nil
+	at      int64            // the time of d, by the engine's clock
 	settled atomic.Bool
 }
 
@@ -92,9 +93,12 @@ func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Res
 
 // reserve is apart from Reserve, so that the compiler can keep the Reservation on the caller's stack.
 func (l *Limiter) reserve(ctx context.Context, r *Reservation) (*Reservation, Decision) {
-	l.take(ctx, &r.d, r.Key, r.Estimate, hybrid.Refundable)
+	all := l.take(ctx, &r.d, r.Key, r.Estimate, hybrid.Refundable)
 	if !r.d.OK || r.d.Err != nil {
 		return nil, r.d
+	}
+	if all != nil {
+		r.chain = all.Receipts(0)
 	}
 	r.at = l.now()
 	return r, r.d
@@ -104,11 +108,11 @@ func (l *Limiter) reserve(ctx context.Context, r *Reservation) (*Reservation, De
 //
 // A cost above the estimate is charged like [Limiter.Charge]. A cost below it gives the rest back, except for tokens
 // that have refilled or belong to a past window. A request that passed only by dry run changes nothing. A request that
-// passed by FallbackAllow pays only for the cost above its estimate.
+// passed by FallbackAllow pays only for the cost above its estimate. These rules apply to each parent by itself.
 //
 // The Decision describes the key afterwards. If the estimate was right, it is the Decision of Reserve. Decision.Err is
-// ErrInvalid for a negative cost or a second Commit. With ErrOverflow or ErrClosed nothing has changed, and you may
-// call Commit again.
+// ErrInvalid for a negative cost or a second Commit. After ErrOverflow or ErrClosed you may call Commit again. That
+// call settles only the limits that have failed.
 func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
 	if actual < 0 {
 		return r.l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, actual))
@@ -116,16 +120,14 @@ func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
 	if !r.settled.CompareAndSwap(false, true) {
 		return r.l.bad(errs.ErrSettled)
 	}
-	d := r.d
-	ctx = context.WithoutCancel(ctx) // a cancelled request must be settled too
-	switch {
-	case r.d.DryRun:
-	case actual > r.Estimate:
-		d = r.l.Charge(ctx, r.Key, actual-r.Estimate)
-	case actual < r.Estimate:
-		d = undo(ctx, r.l, r.Key, r.Estimate-actual, r.d, time.Duration(r.l.now()-r.at))
+	if actual == r.Estimate {
+		return r.d
 	}
+	ctx = context.WithoutCancel(ctx) // a cancelled request must be settled too
+	c := hybrid.Correct(r.Estimate, actual, time.Duration(r.l.now()-r.at))
+	d, failed := correct(ctx, r.l, r.Key, r.d, r.chain, c)
 	if errors.Is(d.Err, ErrOverflow) || errors.Is(d.Err, ErrClosed) {
+		r.chain = failed
 		r.settled.Store(false)
 	}
 	return d
@@ -133,3 +135,30 @@ func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
 
 // Cancel is Commit with a cost of 0. After a Commit it changes nothing, so you can defer it.
 func (r *Reservation) Cancel(ctx context.Context) Decision { return r.Commit(ctx, 0) }
+
+// correct changes the cost of a take. chain describes a take under a parent. Without a chain, take describes it.
+// failed has the receipts of the chain that gave an error.
+func correct(ctx context.Context, l *Limiter, key string, take Decision, chain []hybrid.Receipt,
+	c hybrid.Correction) (d Decision, failed []hybrid.Receipt) {
+	if err := keys.Check(key); err != nil {
+		return l.bad(err), nil
+	}
+	if chain == nil {
+		*d.raw() = c.Apply(ctx, hybrid.Receipt{Limit: l.limit, Key: key, Decision: *take.raw()})
+	} else {
+		*d.raw(), failed = c.ApplyAll(ctx, chain)
+	}
+	d.tidy()
+	if c.Refund {
+		l.wake(key)
+	}
+	return d, failed
+}
+
+// undo is Refund for n tokens of a take of which only the Decision is known. ago is the time since the take returned.
+func undo(ctx context.Context, l *Limiter, key string, n int64, take Decision, ago time.Duration) Decision {
+	chain := l.limit.Chain(key)
+	hybrid.Attribute(chain, *take.raw())
+	d, _ := correct(ctx, l, key, take, chain, hybrid.Correction{Refund: true, N: n, Ago: ago})
+	return d
+}

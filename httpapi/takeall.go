@@ -35,7 +35,7 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 		return a, h.problemOfAll(r, items)
 	}
 	s.out = appendAll(s.out[:0], &r, items)
-	i := tightest(&r)
+	i := tightest(&r, items)
 	h.cfg.decisionHeads(&s.heads, items[i].face, &r.Decisions[i], len(s.out), time.Now)
 	a = answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !r.OK {
@@ -73,9 +73,10 @@ func appendAll(b []byte, r *jatah.Result, items []item) []byte {
 }
 
 // tightest picks the decision for the headers: the longest refusal, or else the fewest tokens left.
-func tightest(r *jatah.Result) (at int) {
+func tightest(r *jatah.Result, items []item) (at int) {
+	of := func(i int) fields.Item { return fields.Item{Limit: &items[i].face.Limit, Decision: &r.Decisions[i]} }
 	for i := range r.Decisions {
-		if fields.Tighter(&r.Decisions[i], &r.Decisions[at]) {
+		if of(i).Tighter(of(at)) {
 			at = i
 		}
 	}

@@ -51,7 +51,7 @@ func TestTakeAllByteForByte(t *testing.T) {
 					`"reset_after_ms":0,"mode":"hybrid","source":"local","dry_run":true},` +
 					`{"allowed":true,"limit":"five","key":"u","cost":0,"remaining":3,"retry_after_ms":0,` +
 					`"reset_after_ms":24000,"mode":"hybrid","source":"local"}]}`,
-				"", `"dry";r=1`},
+				"", `"five";r=3;t=24`},
 			{"", `{"takes":[{"limit":"child","key":"u","cost":7}]}`, 429,
 				`{"allowed":false,"violated":["total"],"results":[` +
 					`{"allowed":false,"limit":"child","key":"u","cost":7,"remaining":6,"retry_after_ms":null,` +

@@ -100,8 +100,7 @@ func (e *Engine) newLimit(stats *limitCounts) *Limit {
 }
 
 func (l *Limit) define(plan string, s Spec) {
-	queues := s.Rule != nil && (s.Rule.Queue > 0 || s.Rule.MaxWait > 0)
-	if queues && s.Mode == Hybrid {
+	if s.queues() && s.Mode == Hybrid {
 		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
 	}
 	rule, _ := s.Compile() // the definition has been checked

@@ -32,8 +32,11 @@ func (l *Limit) BeginUnder(key string, cost int64, purpose Purpose) *All {
 	return l.e.BeginAll([]Take{{Limit: l, Key: key, Cost: cost, Purpose: purpose}})
 }
 
-// Under merges the parent's decision into d.
-func (d *Decision) Under(parent Decision) {
+// under merges the decision of a parent into d. The parent is not in dry run.
+func (d *Decision) under(parent Decision) {
+	if d.DryRun && !parent.OK { // only the parent refuses, so only its wait counts
+		d.DryRun, d.RetryAfter = false, 0
+	}
 	switch {
 	case d.Err != nil:
 	case parent.Err != nil:
@@ -48,7 +51,6 @@ func (d *Decision) Under(parent Decision) {
 	if !d.OK { // a parent that queues holds back all that is under it
 		d.Delay = 0
 	}
-	d.DryRun = d.DryRun || parent.DryRun
 }
 
 // specOf returns the present definition of a limit, or nil.

@@ -85,30 +85,30 @@ func (l *Limit) AcquireFor(ctx context.Context, key string, ttl time.Duration) (
 }
 
 func (l *Limit) acquire(ctx context.Context, key string, ttl time.Duration, bound bool) (*Permit, Decision) {
-	p, r := l.newPermit(key, ttl, bound)
-	if p == nil {
-		return nil, r.result
+	p, r, ask := l.newPermit(key, ttl, bound)
+	if ask {
+		r = r.run(ctx)
 	}
-	return p.acquired(r.run(ctx))
+	return p.acquired(r)
 }
 
-// newPermit prepares a permit and the request for it. Without a permit, the request has its result.
-func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (*Permit, *request) {
+// newPermit prepares a permit and the request for it. If ask is false, the request has its result already.
+func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit, r *request, ask bool) {
 	e := l.e
 	var random [16]byte
 	_, _ = rand.Read(random[:]) // never fails, see crypto/rand
 	id := base64.RawURLEncoding.EncodeToString(random[:]) + "@" + e.cfg.Node
 	r, ok := l.permitRequest(key, id, owner.Acquire, ttl)
+	p = &Permit{l: l, key: strings.Clone(key), id: id, bound: bound, ends: e.Now() + r.N}
 	if !ok {
-		return nil, r
+		return p, r, false
 	}
-	p := &Permit{l: l, key: strings.Clone(key), id: id, bound: bound, ends: e.Now() + r.N}
 	r.Bound = bound
 	if !e.permits.add(e.budget, p) {
 		r.fail(ErrOverflow)
-		return nil, r
+		return p, r, false
 	}
-	return p, r
+	return p, r, true
 }
 
 // acquired takes in the result of the request for p.

@@ -39,7 +39,7 @@ type jobs struct {
 }
 
 func (j *jobs) begin(n *simNode, key string) {
-	p, r := n.limit.newPermit(key, 0, true)
+	p, r, _ := n.limit.newPermit(key, 0, true)
 	r.startThen(n.e.Now(), func(r *request) {
 		_, d := p.acquired(r)
 		if !d.OK {

@@ -57,6 +57,14 @@ func (s Spec) with(a Amounts) Spec {
 // permits reports whether this is a concurrency limit.
 func (s *Spec) permits() bool { return s.Rule != nil && s.Rule.Algorithm == "concurrency" }
 
+// queues reports whether the limit delays requests.
+func (s *Spec) queues() bool {
+	if s.Rule == nil {
+		return false
+	}
+	return s.Rule.Queue > 0 || s.Rule.MaxWait > 0
+}
+
 // Compile returns the arithmetic of the limit's own amounts.
 func (s *Spec) Compile() (*bucket.Rule, error) {
 	if s.Rule != nil {

@@ -61,6 +61,15 @@ func (c *limitCounts) passDryRun(def *definition, d *Decision) {
 	}
 }
 
+// excuses says that a request passes by dry run, whatever its decision with this error says.
+// A wrong call, a closed node and the end of a context remain errors.
+func (def *definition) excuses(err error) bool {
+	if !def.spec.DryRun {
+		return false
+	}
+	return err == nil || err == ErrUndecided || err == ErrOverflow
+}
+
 // countUnusual is for a decision that took no lock, and is counted as allowed or denied later.
 // It counts what only few decisions have, and applies dry run.
 func (def *definition) countUnusual(d *Decision) {
@@ -79,9 +88,9 @@ func (r *request) count() {
 	c, d := r.limit.stats, &r.result
 	if d.Err == ErrUndecided {
 		r.limit.e.stats.undecided.Add(1)
-		if r.def.spec.DryRun {
-			d.Err = nil
-		}
+	}
+	if r.def.excuses(d.Err) {
+		d.Err = nil
 	}
 	if d.Err != nil {
 		return
@@ -104,6 +113,9 @@ func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int
 		return
 	}
 	c.allowed[d.Source].Add(1)
+	if def.spec.DryRun {
+		d.Delay = 0
+	}
 	if def.near(d.Remaining) {
 		c.near.Add(1)
 	}

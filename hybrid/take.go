@@ -186,23 +186,32 @@ func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
 func (l *Limit) Undo(ctx context.Context, key string, n int64, taken bucket.Taken) Decision {
 	var r request
 	if !r.init(l, key, owner.Refund, n) {
-		return r.result
+		return r.corrected()
 	}
 	if taken != (bucket.Taken{}) {
 		r.At, r.Reset = l.e.Now()-int64(taken.Ago), taken.Reset
 	}
-	return r.run(ctx).result
+	return r.run(ctx).corrected()
 }
 
 // Charge takes n tokens of a key after the fact, whether they are there or not. Otherwise it is like Refund.
 func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
 	var r request
 	if !r.init(l, key, owner.Charge, n) {
-		return r.result
+		return r.corrected()
 	}
-	d := r.run(ctx).result
-	if d.OK {
+	done := r.run(ctx)
+	if done.result.OK {
 		l.stats.used.Note(key, min(n, maxBurst))
+	}
+	return done.corrected()
+}
+
+// corrected returns the result of a refund or a charge. A limit in dry run refuses neither.
+func (r *request) corrected() Decision {
+	d := r.result
+	if !d.OK && r.def.excuses(d.Err) {
+		d.OK, d.DryRun, d.Err = true, true, nil
 	}
 	return d
 }

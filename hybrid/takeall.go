@@ -66,13 +66,16 @@ type part struct {
 }
 
 // link says that a take needs a part. The links of one take follow each other, its own key first.
-type link struct{ take, part int }
+type link struct {
+	take, part int
+	key        string // as the caller has named it; the part may move to a shared key
+}
+
+// advisory says that the result of the part has no effect on other parts, because its limit is in dry run.
+func (p *part) advisory() bool { return p.def.excuses(p.result.Err) }
 
 // refused says that the part keeps the whole from passing.
-func (p *part) refused() bool {
-	dry := p.def.spec.DryRun && (p.result.Err == nil || p.result.Err == ErrUndecided)
-	return p.decided && !p.result.OK && !dry
-}
+func (p *part) refused() bool { return p.decided && !p.result.OK && !p.advisory() }
 
 // TakeAll decides several requests together: all are charged or none, also when their keys have different owners.
 // The parents of a limit are part of it. It waits like [Limit.Take], for all owners at once.
@@ -140,7 +143,7 @@ func (x *All) addChain(take int, t Take, index map[limitKey]int) {
 			i, x.parts = len(x.parts), append(x.parts, part{})
 			index[limitKey{l.family, key}] = i
 		}
-		x.links = append(x.links, link{take, i})
+		x.links = append(x.links, link{take, i, key})
 		p, parent := &x.parts[i], l.Parent()
 		if t.Cost < 0 || p.result.Err == nil {
 			cost := t.Cost
@@ -335,15 +338,18 @@ func (x *All) result() AllDecision {
 	for i := range x.parts {
 		if p := &x.parts[i]; all.Err != nil {
 			all.Violated, p.result.OK = nil, false
+			if p.advisory() {
+				p.result.Err = nil
+			}
 		} else if all.OK || !p.result.OK {
 			p.count()
 		}
 	}
 	for i, k := range x.links {
-		if d := x.parts[k.part].result; i == 0 || x.links[i-1].take != k.take {
-			all.Decisions[k.take] = d
-		} else {
-			all.Decisions[k.take].Under(d)
+		if p := &x.parts[k.part]; i == 0 || x.links[i-1].take != k.take {
+			all.Decisions[k.take] = p.result
+		} else if !p.advisory() {
+			all.Decisions[k.take].under(p.result)
 		}
 	}
 	return all

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/httpapi/internal/problems"
 	"github.com/jatah-io/jatah/httpapi/internal/refusals"
+	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // ErrConfig means that the configuration is wrong. The text says how to fix it.
@@ -236,10 +237,10 @@ func (t *Taken) price(cost Cost, q *Request) (err error) {
 
 func (v *Verdict) take(ctx context.Context) bool {
 	tokens := v.rule.tokens
-	switch len(tokens) {
-	case 0:
+	switch {
+	case len(tokens) == 0:
 		return true
-	case 1:
+	case len(tokens) == 1 && !v.Takes[tokens[0]].hasParent(): // under a parent, only a take-all gives receipts
 		t := &v.Takes[tokens[0]]
 		if v.rule.Uses[tokens[0]].Counts != nil { // the answer may undo the take
 			_, t.Decision = t.limiter.Reserve(ctx, t.Key, t.Cost)
@@ -254,15 +255,23 @@ func (v *Verdict) take(ctx context.Context) bool {
 		reqs[n] = jatah.Request{Limit: t.Name, Key: t.Key, Cost: t.Cost, Plan: t.Plan,
 			Refundable: v.rule.Uses[i].Counts != nil}
 	}
-	res := v.edge.node.TakeAll(ctx, reqs)
+	res, all := inside.TakeAll(ctx, v.edge.node, reqs)
 	for n, i := range tokens {
 		v.Takes[i].Decision = res.Decisions[n]
 		v.passed(&v.Takes[i])
+		if res.OK && v.Takes[i].hasParent() {
+			v.Takes[i].chain = all.Receipts(n)
+		}
 	}
 	if v.Err == nil {
 		v.Err = res.Err
 	}
 	return res.OK
+}
+
+func (t *Taken) hasParent() bool {
+	limit, _ := inside.Limiter(t.limiter)
+	return limit.HasParent()
 }
 
 // awaitTurn holds a request back until its queues let it depart. A request whose context ends first is refused.

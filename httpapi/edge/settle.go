@@ -48,11 +48,5 @@ func unproved(o Outcome, gone bool) bool {
 
 // commit settles a take at the actual cost, like jatah.Reservation.Commit. It also works for a take-all.
 func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
-	switch {
-	case t.Decision.DryRun:
-	case actual > t.Cost:
-		t.limiter.Charge(ctx, t.Key, actual-t.Cost)
-	case actual < t.Cost:
-		inside.Undo(ctx, t.limiter, t.Key, t.Cost-actual, t.Decision, ago)
-	}
+	inside.Commit(ctx, inside.Ask{Limiter: t.limiter, Key: t.Key, Cost: t.Cost}, t.Decision, t.chain, actual, ago)
 }

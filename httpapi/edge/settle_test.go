@@ -434,3 +434,33 @@ func TestAClientThatHangsUpIsCharged(t *testing.T) {
 		t.Errorf("%v of 100 tokens are left, want 92", got)
 	}
 }
+
+func TestAParentInDryRunChangesNoSettlement(t *testing.T) {
+	limits := []jatah.Limit{
+		{Name: "dry", Rate: jatah.PerDay(1), DryRun: true}, {Name: "api", Rate: jatah.PerDay(12), Parent: "dry"},
+	}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, aUse(func(u *edge.Use) { u.Counts, u.Cost = edge.Failures(), edge.Fixed(5) }))
+		e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))).Settle(t.Context(), edge.Outcome{Status: 200})
+		if got := left(t, node, "api", "203.0.113.7"); got != 12 {
+			t.Errorf("%v tokens are left, want 12", got)
+		}
+	})
+}
+
+func TestASettlementGivesAParentNothingThatHasRefilled(t *testing.T) {
+	limits := []jatah.Limit{
+		{Name: "all", Rate: jatah.PerSecond(10)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "all"},
+	}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, aUse(func(u *edge.Use) { u.Counts, u.Cost = edge.Failures(), edge.Fixed(5) }))
+		slow := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
+		time.Sleep(500 * time.Millisecond)
+		all, _ := node.Lookup("all")
+		all.Take(t.Context(), "all", 10)
+		slow.Settle(t.Context(), edge.Outcome{Status: 200})
+		if got := left(t, node, "all", "all"); got != 0 {
+			t.Errorf("the parent has %v tokens, want none", got)
+		}
+	})
+}

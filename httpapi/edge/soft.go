@@ -17,7 +17,7 @@ const SoftHeader = "Jatah-Soft"
 // a second factor, or serve from a cache.
 type Soft struct {
 	// From is the used fraction of a limit at which the warning starts, above 0 and below 1. It includes the current
-	// request. Any limit of the rule can trigger the warning.
+	// request. Any limit of the rule can trigger the warning, unless the limit is in dry run.
 	From float64
 	// Header is set on the response and on the handler's request. Its value names the limits. The middleware removes a
 	// client's header of this name. The default is SoftHeader.
@@ -84,6 +84,9 @@ func (v *Verdict) soften(ctx context.Context) {
 	var near []string
 	for i := range v.Takes {
 		t := &v.Takes[i]
+		if t.terms().DryRun {
+			continue
+		}
 		most := t.terms().Capacity()
 		if decided(&t.Decision) && most > 0 && float64(most-t.Decision.Remaining) >= soft.From*float64(most) &&
 			!slices.Contains(near, t.Name) {

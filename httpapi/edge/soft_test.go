@@ -108,3 +108,17 @@ func TestAHookThatPanicsReleasesPermits(t *testing.T) {
 			}
 		})
 }
+
+func TestALimitInDryRunNeitherWarnsNorHidesAnEnforcedOne(t *testing.T) {
+	limits := []jatah.Limit{{Name: "dry", Rate: jatah.PerDay(1), DryRun: true}, {Name: "api", Rate: jatah.PerDay(50)}}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
+			{Uses: []edge.Use{forAll("dry"), forAll("api")}, Soft: &edge.Soft{From: 0.5}},
+		}})
+		w := httptest.NewRecorder()
+		e.Middleware(seen(edge.SoftHeader)).ServeHTTP(w, request("GET", "/", someone))
+		if w.Header().Get("Seen") != "" || w.Header().Get("X-RateLimit-Remaining") != "49" {
+			t.Errorf("headers %v, want no warning and 49 left", w.Header())
+		}
+	})
+}

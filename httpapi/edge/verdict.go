@@ -52,6 +52,7 @@ type Taken struct {
 	Decision  jatah.Decision
 
 	limiter *jatah.Limiter
+	chain   []inside.Receipt // nil without a parent
 	permit  *held
 	refused bool // by this limit, or because the key is paused
 }

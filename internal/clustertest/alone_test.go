@@ -26,9 +26,15 @@ func inAlone(t *testing.T, f func(node *jatah.Node)) {
 // inAloneFor is inAlone with another time between ticks, for tests of months.
 func inAloneFor(t *testing.T, tick time.Duration, f func(node *jatah.Node)) {
 	t.Helper()
+	inAloneWith(t, jatah.Config{SyncInterval: tick}, f)
+}
+
+// inAloneWith is inAlone with other settings.
+func inAloneWith(t *testing.T, cfg jatah.Config, f func(node *jatah.Node)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		node, err := jatah.Start(t.Context(),
-			jatah.Config{SyncInterval: tick, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+		cfg.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
+		node, err := jatah.Start(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)
 		}

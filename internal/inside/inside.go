@@ -33,6 +33,9 @@ type Ask = struct {
 	Cost    int64
 }
 
+// Receipt describes what a take did at one limit of a chain of parents.
+type Receipt = hybrid.Receipt
+
 // Functions of the root package. Its unexported originals have the details.
 var (
 	// Node returns all parts of a node.
@@ -52,7 +55,14 @@ var (
 	// no other node is asked, and no limit has a parent.
 	AppendBatch = core.Root.AppendBatch.(func(ctx context.Context, ds []jatah.Decision, asks []Ask) []jatah.Decision)
 
-	// Undo gives back n tokens of a take, as jatah.Reservation.Commit does. ago is the time since the take.
+	// TakeAll is jatah.Node.TakeAll. If the Result is OK, the second result has the receipts for Commit.
+	TakeAll = core.Root.TakeAll.(func(context.Context, *jatah.Node, []jatah.Request) (jatah.Result, *hybrid.All))
+
+	correct = core.Root.Correct.(func(ctx context.Context, l *jatah.Limiter, key string, take jatah.Decision,
+		chain []Receipt, c hybrid.Correction) (jatah.Decision, []Receipt))
+
+	// Undo gives back n tokens of a take of which only the Decision is known. ago is the time since the take.
+	// Under a parent, fewer tokens may come back than with Commit.
 	Undo = core.Root.Undo.(func(ctx context.Context, l *jatah.Limiter, key string, n int64,
 		take jatah.Decision, ago time.Duration) jatah.Decision)
 
@@ -67,6 +77,14 @@ var (
 	// Equal compares two definitions field by field. Nil costs equal empty costs.
 	Equal = core.Root.Equal.(func(a, b jatah.Limit) bool)
 )
+
+// Commit settles a take at its actual cost, as jatah.Reservation.Commit does. chain is nil without a parent.
+// ago is the time since the take.
+func Commit(ctx context.Context, a Ask, take jatah.Decision, chain []Receipt, actual int64, ago time.Duration) {
+	if actual != a.Cost {
+		correct(ctx, a.Limiter, a.Key, take, chain, hybrid.Correct(a.Cost, actual, ago))
+	}
+}
 
 // Engine returns the engine of a node.
 func Engine(n *jatah.Node) *hybrid.Engine { return Node(n).Engine }

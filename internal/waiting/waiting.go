@@ -71,7 +71,8 @@ func (r *Room) bad(err error) hybrid.Decision {
 }
 
 // Admit blocks until the limit allows the request. jatah.Limiter.Wait lists the errors.
-func (r *Room) Admit(ctx context.Context, key string, cost int64) (hybrid.Decision, error) {
+// If the request must be delayed under a parent, Admit writes its receipts to chain.
+func (r *Room) Admit(ctx context.Context, key string, cost int64, chain *[]hybrid.Receipt) (hybrid.Decision, error) {
 	if err := keys.Check(key); err != nil {
 		return r.bad(err), err
 	}
@@ -84,16 +85,16 @@ func (r *Room) Admit(ctx context.Context, key string, cost int64) (hybrid.Decisi
 		if d, err := r.possible(key, cost); err != nil {
 			return d, err
 		}
-		return r.queueUp(ctx, key, cost, r.until(end, ends), first)
+		return r.queueUp(ctx, key, cost, r.until(end, ends), first, chain)
 	}
 	if ends { // without a deadline, the fast path need not read the clock
 		first.at = r.now()
 	}
-	if first.d, first.pending = r.begin(ctx, key, cost); first.pending != nil {
+	if first.d, first.pending = r.begin(ctx, key, cost, chain); first.pending != nil {
 		if !ends { // this is still before the owner's answer
 			first.at = r.now()
 		}
-		return r.queueUp(ctx, key, cost, r.until(end, ends), first)
+		return r.queueUp(ctx, key, cost, r.until(end, ends), first, chain)
 	}
 	if final, err := verdict(first.d); final {
 		return first.d, err
@@ -104,13 +105,19 @@ func (r *Room) Admit(ctx context.Context, key string, cost int64) (hybrid.Decisi
 	} else if first.soonest() > until {
 		return first.d, tooLate(first.d, until-first.at)
 	}
-	return r.queueUp(ctx, key, cost, until, first)
+	return r.queueUp(ctx, key, cost, until, first, chain)
 }
 
 // begin asks the limiter without waiting for another node.
-func (r *Room) begin(ctx context.Context, key string, cost int64) (d hybrid.Decision, p *hybrid.Pending) {
+func (r *Room) begin(ctx context.Context, key string, cost int64,
+	chain *[]hybrid.Receipt) (d hybrid.Decision, p *hybrid.Pending) {
 	if r.limit.Parent() != nil {
-		return r.limit.BeginUnder(key, cost, hybrid.Plain).Finish(ctx).Decisions[0], nil
+		all := r.limit.BeginUnder(key, cost, hybrid.Plain)
+		d = all.Finish(ctx).Decisions[0]
+		if d.Delay > 0 {
+			*chain = all.Receipts(0)
+		}
+		return d, nil
 	}
 	p = r.limit.Begin(&d, key, cost, hybrid.Plain)
 	return d, p
@@ -184,7 +191,8 @@ func tooLate(d hybrid.Decision, left int64) error {
 }
 
 // queueUp waits until the request is the head of the key's queue, and then until the limit allows it.
-func (r *Room) queueUp(ctx context.Context, key string, cost, until int64, first try) (hybrid.Decision, error) {
+func (r *Room) queueUp(ctx context.Context, key string, cost, until int64, first try,
+	chain *[]hybrid.Receipt) (hybrid.Decision, error) {
 	w := &waiter{cost: cost, until: until}
 	q, leads, err := r.join(key, w)
 	if err != nil {
@@ -209,7 +217,7 @@ func (r *Room) queueUp(ctx context.Context, key string, cost, until int64, first
 			return d, err
 		}
 	}
-	return r.lead(ctx, key, q, w, first)
+	return r.lead(ctx, key, q, w, first, chain)
 }
 
 // ended returns an error if the waiter was removed from the queue.
@@ -231,7 +239,8 @@ func (r *Room) refused(w *waiter, err error) (hybrid.Decision, error) {
 }
 
 // lead repeats the head's request until it passes or gives up. Then the head leaves the queue.
-func (r *Room) lead(ctx context.Context, key string, q *queue, w *waiter, t try) (hybrid.Decision, error) {
+func (r *Room) lead(ctx context.Context, key string, q *queue, w *waiter, t try,
+	chain *[]hybrid.Receipt) (hybrid.Decision, error) {
 	defer q.leave(w)
 	var timer *time.Timer
 	for {
@@ -240,7 +249,7 @@ func (r *Room) lead(ctx context.Context, key string, q *queue, w *waiter, t try)
 				return r.bad(err), err
 			}
 			t.at = r.now()
-			if t.d, t.pending = r.begin(ctx, key, w.cost); t.pending != nil {
+			if t.d, t.pending = r.begin(ctx, key, w.cost, chain); t.pending != nil {
 				t.d = r.limit.Finish(ctx, t.pending)
 			}
 			if final, err := verdict(t.d); final {

@@ -124,7 +124,7 @@ func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 	}
 	one := items[0]
 	for _, item := range items[1:] {
-		if Tighter(item.Decision, one.Decision) {
+		if item.Tighter(one) {
 			one = item
 		}
 	}
@@ -177,16 +177,28 @@ func hidden(items []Item, i int) bool {
 		if j == i || items[j].Limit.Name != items[i].Limit.Name {
 			continue
 		}
-		if Tighter(items[j].Decision, items[i].Decision) || j < i && !Tighter(items[i].Decision, items[j].Decision) {
+		winsTie := j < i && !items[i].Tighter(items[j])
+		if winsTie || items[j].Tighter(items[i]) {
 			return true
 		}
 	}
 	return false
 }
 
-// Tighter reports whether d restricts the client more than the other decision. A refusal beats an admission. Among
+// Tighter reports whether an item restricts the client more than the other one. A limit in dry run restricts nobody,
+// so it gives way to an enforced limit, unless its parent has refused.
+func (i Item) Tighter(than Item) bool {
+	if i.advisory() != than.advisory() {
+		return than.advisory()
+	}
+	return tighter(i.Decision, than.Decision)
+}
+
+func (i Item) advisory() bool { return i.Limit.DryRun && i.Decision.OK }
+
+// tighter reports whether d restricts the client more than the other decision. A refusal beats an admission. Among
 // refusals the longer wait wins. Among admissions the smaller Remaining wins.
-func Tighter(d, than *jatah.Decision) bool {
+func tighter(d, than *jatah.Decision) bool {
 	switch {
 	case d.OK != than.OK:
 		return than.OK

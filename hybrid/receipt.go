@@ -1,0 +1,133 @@
+package hybrid
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// Receipt describes what a take did at one limit. A take under parents has one receipt for each limit of the chain,
+// its own limit first. The merged Decision of such a take cannot replace them: each limit refills at its own pace.
+type Receipt struct {
+	Limit    *Limit
+	Key      string
+	Decision Decision      // of this limit alone; zero if the take is unknown
+	Age      time.Duration // of the Decision, when the take returned
+}
+
+// Receipts returns the receipts of one take, after Finish has said OK. It returns nil for a limit without a parent.
+func (x *All) Receipts(take int) (chain []Receipt) {
+	now := x.e.Now()
+	for _, k := range x.links {
+		if k.take != take {
+			continue
+		}
+		p := &x.parts[k.part]
+		r := Receipt{Limit: p.limit, Key: k.key, Decision: p.result}
+		if p.taken {
+			r.Age = time.Duration(max(0, now-p.at))
+		}
+		chain = append(chain, r)
+	}
+	if len(chain) == 1 {
+		return nil
+	}
+	return chain
+}
+
+// Chain returns receipts of an unknown take, for a key and its present parents. It returns nil without a parent.
+func (l *Limit) Chain(key string) (chain []Receipt) {
+	if !l.HasParent() {
+		return nil
+	}
+	chain = append(chain, Receipt{Limit: l, Key: key})
+	for p := l.Parent(); p != nil && len(chain) <= MaxParents; p = p.Parent() {
+		chain = append(chain, Receipt{Limit: p, Key: p.Current().Name})
+	}
+	return chain
+}
+
+// Attribute fills in the receipts of Chain from the merged decision of the take, as far as that is certain.
+//
+// The merged ResetAfter and Delay are the longest of the chain. Such a time belongs to a limit if no other limit can
+// have caused it. The other limits assume that the tokens of the take were the first to refill.
+func Attribute(chain []Receipt, merged Decision) {
+	const rounding = time.Millisecond // of the HTTP API
+	var slow, queues []*Receipt
+	for i := range chain {
+		r := &chain[i]
+		def := r.definition()
+		if i > 0 && def.spec.DryRun {
+			continue
+		}
+		if def.Rule.Memory() > merged.ResetAfter-rounding {
+			slow = append(slow, r)
+		}
+		if def.spec.queues() && !def.spec.DryRun && !def.Rule.DenyAll() {
+			queues = append(queues, r)
+		}
+	}
+	if len(queues) == 1 { // a queue is empty one departure after its delay
+		rate := queues[0].definition().spec.Rate
+		queues[0].Decision.ResetAfter = min(merged.ResetAfter, merged.Delay+rate.Per/time.Duration(rate.Count))
+	}
+	if len(slow) == 1 {
+		slow[0].Decision.ResetAfter = merged.ResetAfter
+	}
+}
+
+func (r *Receipt) definition() *definition { return r.Limit.For(r.Key).def.Load() }
+
+// Correction changes the cost of a take afterwards.
+type Correction struct {
+	Refund bool          // the tokens go back; otherwise they are charged
+	N      int64         // tokens
+	Ago    time.Duration // since the take returned
+}
+
+// Correct returns the correction from the cost that was taken to the actual one. Neither is negative.
+func Correct(taken, actual int64, ago time.Duration) Correction {
+	return Correction{Refund: actual < taken, N: max(taken-actual, actual-taken), Ago: ago}
+}
+
+// Apply corrects the take of one receipt. A take that passed only by dry run has cost nothing, and stays so.
+// A take that passed unchecked gets nothing back.
+func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
+	switch {
+	case r.Decision.DryRun:
+		return r.Decision
+	case !c.Refund:
+		return r.Limit.Charge(ctx, r.Key, c.N)
+	case r.Decision.Source == SourceAllow:
+		return r.Decision
+	}
+	return r.Limit.Undo(ctx, r.Key, c.N, bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter})
+}
+
+// ApplyAll corrects a take at all limits of its chain at the same time. failed has the receipts that gave an error.
+// A parent that was removed, or is in dry run, has no part in the results.
+func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) (d Decision, failed []Receipt) {
+	own, parents := chain[0], chain[1:]
+	above := make([]Decision, len(parents))
+	var wait sync.WaitGroup
+	for i, r := range parents {
+		wait.Go(func() { above[i] = c.Apply(ctx, r) })
+	}
+	d = c.Apply(ctx, own)
+	wait.Wait()
+	if d.Err != nil {
+		failed = append(failed, own)
+	}
+	for i, r := range parents {
+		if r.Limit.gone.Load() || r.Limit.Current().DryRun || r.Decision.DryRun {
+			continue
+		}
+		d.under(above[i])
+		if above[i].Err != nil {
+			failed = append(failed, r)
+		}
+	}
+	return d, failed
+}

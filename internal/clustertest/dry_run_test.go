@@ -1,0 +1,113 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// dryLimits would refuse or delay, each in its own way.
+var dryLimits = map[string]jatah.Limit{
+	"used up": {Rate: jatah.PerDay(1), DryRun: true},
+	"tighter": {Rate: jatah.PerDay(1), Burst: 60, DryRun: true},
+	"rate 0":  {Rate: jatah.PerDay(0), DryRun: true},
+	"queue":   {Rate: jatah.PerMinute(1), Algorithm: jatah.LeakyBucket, Queue: 1000, DryRun: true},
+}
+
+// answersOf uses a limit in all ways, and returns what the caller sees.
+func answersOf(node *jatah.Node, l *jatah.Limiter) (seen []string) {
+	ctx, began := context.Background(), time.Now()
+	see := func(d jatah.Decision) {
+		type fields jatah.Decision // without the method String
+		seen = append(seen, fmt.Sprintf("after %v: %+v", time.Since(began), fields(d)))
+	}
+	for _, actual := range []int64{0, 2, 30} {
+		r, d := l.Reserve(ctx, "k", 5)
+		see(d)
+		see(r.Commit(ctx, actual))
+	}
+	see(l.Charge(ctx, "k", 10))
+	see(l.Refund(ctx, "k", 5))
+	one := []jatah.Request{{Limit: "api", Key: "k", Cost: 20}}
+	for range 2 {
+		see(node.Batch(ctx, one)[0])
+		see(node.TakeAll(ctx, one).Decisions[0])
+	}
+	see(l.Take(ctx, "k", 20))
+	d, _ := l.Wait(ctx, "k", 20)
+	see(d)
+	return seen
+}
+
+func TestAParentInDryRunIsLikeNoParent(t *testing.T) {
+	child := jatah.Limit{Rate: jatah.PerSecond(1), Burst: 100}
+	var want []string
+	inAlone(t, func(node *jatah.Node) { want = answersOf(node, mustLimit(t, node, child)) })
+	for name, parent := range dryLimits {
+		parent.Name, child.Parent = "dry", "dry"
+		inAlone(t, func(node *jatah.Node) {
+			mustLimit(t, node, parent)
+			for i, got := range answersOf(node, mustLimit(t, node, child)) {
+				if got != want[i] {
+					t.Fatalf("%s, answer %d:\n got %s\nwant %s", name, i, got, want[i])
+				}
+			}
+		})
+	}
+}
+
+func TestAChildInDryRunLeavesAllToItsParent(t *testing.T) {
+	for name, child := range dryLimits {
+		t.Run(name, func(t *testing.T) {
+			inAlone(t, func(node *jatah.Node) {
+				parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerSecond(1), Burst: 200})
+				child.Parent = "all"
+				l := mustLimit(t, node, child)
+				r, _ := l.Reserve(context.Background(), "k", 100)
+				r.Cancel(context.Background())
+				wantLeft(t, parent, "all", 200)
+				r, _ = l.Reserve(context.Background(), "k", 100)
+				r.Commit(context.Background(), 190)
+				wantLeft(t, parent, "all", 10)
+				if d := l.Take(context.Background(), "k", 70); d.OK || d.DryRun || d.RetryAfter != time.Minute {
+					t.Errorf("%v, want the parent's wait of a minute", d)
+				}
+				began := time.Now()
+				if _, err := l.Wait(context.Background(), "k", 70); err != nil || time.Since(began) != time.Minute {
+					t.Errorf("Wait took %v, want a minute; error %v", time.Since(began), err)
+				}
+			})
+		})
+	}
+}
+
+func TestADryRunNeitherRefusesNorDelays(t *testing.T) {
+	for name, limit := range dryLimits {
+		inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
+			l, ctx, began := mustLimit(t, node, limit), context.Background(), time.Now()
+			for _, key := range []string{"k", "k", "without room"} {
+				waited, _ := l.Wait(ctx, key, 1)
+				all := node.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: key, Cost: 1}})
+				for i, d := range []jatah.Decision{waited, all.Decisions[0], l.Take(ctx, key, 1), l.Charge(ctx, key, 1)} {
+					if !d.OK || d.Err != nil || d.Delay != 0 || time.Since(began) != 0 {
+						t.Errorf("%s, key %q, call %d: %v after %v", name, key, i, d, time.Since(began))
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestADryRunGivesPermitsWithoutRoom(t *testing.T) {
+	inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Algorithm: jatah.Concurrency, Max: 1, DryRun: true})
+		for i := range 3 {
+			if p, d := l.Acquire(context.Background(), fmt.Sprint(i), 0); p == nil || d.DryRun != (i > 0) {
+				t.Errorf("permit %d: %v", i, d)
+			}
+		}
+	})
+}

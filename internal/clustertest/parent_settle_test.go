@@ -1,0 +1,121 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+// drain takes single tokens until the limit refuses, and returns how many passed.
+func drain(l *jatah.Limiter, key string) (passed int) {
+	for l.Take(context.Background(), key, 1).OK {
+		passed++
+	}
+	return passed
+}
+
+func wantLeft(t *testing.T, l *jatah.Limiter, key string, want int64) {
+	t.Helper()
+	if s, err := l.Peek(t.Context(), key); err != nil || s.Remaining != want {
+		t.Errorf("%s has %d left for %s, want %d; error %v", s.Limit, s.Remaining, key, want, err)
+	}
+}
+
+// waysToCancel take 20 tokens, and return a function that gives them back.
+var waysToCancel = map[string]func(context.Context, *jatah.Limiter, string) func(){
+	"reservation": func(ctx context.Context, l *jatah.Limiter, key string) func() {
+		r, _ := l.Reserve(ctx, key, 20)
+		return func() { r.Cancel(ctx) }
+	},
+	"described take": func(ctx context.Context, l *jatah.Limiter, key string) func() {
+		d, at := l.Take(ctx, key, 20), time.Now()
+		return func() { inside.Undo(ctx, l, key, 20, d, time.Since(at)) }
+	},
+}
+
+func TestCancelGivesNothingBackThatHasRefilledInAChain(t *testing.T) {
+	fast := jatah.Limit{Rate: jatah.PerSecond(20), Burst: 100}
+	slow := jatah.Limit{Rate: jatah.PerMinute(1), Burst: 1000}
+	for name, take := range waysToCancel {
+		for fastOne, chain := range map[string][2]jatah.Limit{"parent": {slow, fast}, "child": {fast, slow}} {
+			t.Run(name+"/fast "+fastOne, func(t *testing.T) {
+				inAlone(t, func(node *jatah.Node) {
+					chain[0].Name, chain[0].Parent, chain[1].Name = "child", "parent", "parent"
+					mustLimit(t, node, chain[1])
+					cancel := take(t.Context(), mustLimit(t, node, chain[0]), "child")
+					time.Sleep(1200 * time.Millisecond)
+					l, _ := node.Lookup(fastOne)
+					passed := drain(l, fastOne)
+					cancel()
+					if passed += drain(l, fastOne); passed != 100 {
+						t.Errorf("%d passed at once, with a burst of 100", passed)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestCancelGivesNothingBackThatHasRefilledAtAFasterRate(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(20), jatah.PerHour(1000)}, Burst: 100})
+		r, _ := l.Reserve(t.Context(), "k", 20)
+		time.Sleep(1200 * time.Millisecond)
+		passed := drain(l, "k")
+		r.Cancel(t.Context())
+		if passed += drain(l, "k"); passed != 100 {
+			t.Errorf("%d passed at once, with a burst of 100", passed)
+		}
+	})
+}
+
+func TestCancelGivesEachLimitOfAChainWhatStillCounts(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Burst: 100})
+		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(5), Burst: 100, Parent: "all"})
+		child.Take(t.Context(), "k", 10)
+		r, _ := child.Reserve(t.Context(), "k", 20)
+		time.Sleep(2 * time.Second) // the parent refills 10 of the 20 tokens, and the child none
+		child.Take(t.Context(), "k", 50)
+		r.Cancel(t.Context())
+		wantLeft(t, parent, "all", 50)
+		wantLeft(t, child, "k", 50)
+	})
+}
+
+func TestAReservationSettlesWithTheParentThatItHasCharged(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		first := mustLimit(t, node, jatah.Limit{Name: "first", Rate: jatah.PerDay(100)})
+		second := mustLimit(t, node, jatah.Limit{Name: "second", Rate: jatah.PerDay(100)})
+		second.Take(t.Context(), "second", 50)
+		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100), Parent: "first"})
+		r, _ := child.Reserve(t.Context(), "k", 20)
+		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100), Parent: "second"})
+		r.Cancel(t.Context())
+		wantLeft(t, first, "first", 100)
+		wantLeft(t, second, "second", 50)
+	})
+}
+
+func TestARepeatedCommitChargesNoLimitTwice(t *testing.T) {
+	inAloneWith(t, jatah.Config{MaxKeys: 2}, func(node *jatah.Node) {
+		parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerDay(100)})
+		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(100), Parent: "all"})
+		r, _ := child.Reserve(t.Context(), "k", 1)
+		time.Sleep(time.Second)
+		child.Take(t.Context(), "another", 1) // it gets the room of the first key
+		if d := r.Commit(t.Context(), 11); !errors.Is(d.Err, jatah.ErrOverflow) {
+			t.Fatalf("%v, want no room", d)
+		}
+		time.Sleep(time.Second)
+		if d := r.Commit(t.Context(), 11); !d.OK {
+			t.Fatal(d)
+		}
+		wantLeft(t, parent, "all", 88)
+		wantLeft(t, child, "k", 90)
+	})
+}
