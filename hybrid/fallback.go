@@ -36,7 +36,8 @@ func (r *request) fallBack(now int64) {
 		r.result.OK = r.result.RetryAfter == 0
 	case owner.Charge, owner.Refund, owner.Release:
 		r.result.OK, r.result.Source = true, SourceShare
-		if !r.underWay && mustBeTold(r.Op, r.answer.Status) && !e.fallback.Owe(r.Request, now) {
+		owes := !r.underWay && mustBeTold(r.Op, r.answer.Status)
+		if owes && !e.withRoom(func() bool { return e.fallback.Owe(r.Request, now) }) {
 			r.answer.Status = owner.Full
 		}
 	default:
@@ -71,7 +72,10 @@ func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
 	if r.def.Permits {
 		r.answer = e.permits.share(r, min((r.def.spec.Burst+int64(k)-1)/int64(k), known.Free))
 	} else {
-		r.answer = e.fallback.Take(&r.Request, known, k, now)
+		e.withRoom(func() bool {
+			r.answer = e.fallback.Take(&r.Request, known, k, now)
+			return r.answer.Status != owner.Full
+		})
 	}
 	d.Source, d.MaxExcess = SourceShare, d.MaxExcess+r.def.spec.Burst
 	d.OK, d.Remaining, d.ResetAfter = r.answer.Status == owner.OK, max(0, r.answer.Free), r.answer.ResetAfter

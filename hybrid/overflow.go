@@ -3,6 +3,7 @@ package hybrid
 import (
 	"math"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -65,10 +66,12 @@ func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
 
 // overflowState is what a node knows of its lack of room.
 type overflowState struct {
-	lastAt    atomic.Int64 // when a key last found no room; 0: not lately
-	evictedAt atomic.Int64 // when a new key last looked for room in vain
-	loggedAt  int64        // only the tick uses this and logged
-	logged    bool
+	lastAt   atomic.Int64 // when a key last found no room; 0: not lately
+	loggedAt int64        // only the tick uses this and logged
+	logged   bool
+
+	evicting sync.Mutex   // one caller makes room, and the others wait for it
+	retryAt  atomic.Int64 // a search for room was in vain, and nobody searches again before this time
 }
 
 // keepFull is how long the record of a full key stays, at owner and backup. A known key is cheaper than a new one.
@@ -77,18 +80,47 @@ const keepFull = int64(4 * time.Second)
 // evictPerTick is about how many records a tick looks at, to find those of keys that are full again.
 const evictPerTick = 20_000
 
-func (e *Engine) evict(now, before int64, most int) int {
-	e.fallback.Evict(before, most)
-	return e.owner.Store.Evict(now, before, most) + e.split.Store.Evict(now, before, most)
-}
+// Bounds on the work that a new key causes in a full table.
+const (
+	evictPerSearch = 256 // records that one search looks at, about
+	maxSearches    = 256
+	searchPause    = int64(time.Millisecond) // the longest pause after a search in vain
+)
 
-// makeRoom evicts full keys for a new one, and says whether it did. A flood tries that once in a millisecond.
-func (e *Engine) makeRoom(now int64) bool {
-	last := e.overflow.evictedAt.Load()
-	if now-last < int64(time.Millisecond) || !e.overflow.evictedAt.CompareAndSwap(last, now) {
+// withRoom calls store, and evicts full keys for as long as store finds no room. It returns what store said last.
+// The caller must hold no lock of a table.
+func (e *Engine) withRoom(store func() bool) bool { return store() || e.makeRoom(store) }
+
+// makeRoom is withRoom after the first call of store has failed.
+func (e *Engine) makeRoom(store func() bool) bool {
+	o := &e.overflow
+	if e.Now() < o.retryAt.Load() {
 		return false
 	}
-	return e.evict(now, now, 256) > 0 && e.overflow.evictedAt.CompareAndSwap(now, last)
+	o.evicting.Lock()
+	defer o.evicting.Unlock()
+	// Callers without the lock may take the room first. So a search is in vain only if it follows a failure.
+	for range maxSearches {
+		if store() {
+			return true
+		}
+		if now := e.Now(); now < o.retryAt.Load() || !e.evict(now) {
+			break
+		}
+	}
+	return store()
+}
+
+// evict drops some keys that are full again, and says whether it found any. If not, the searches pause.
+func (e *Engine) evict(now int64) bool {
+	e.fallback.Evict(now, evictPerSearch)
+	owned, ownedDue := e.owner.Store.Evict(now, evictPerSearch)
+	split, splitDue := e.split.Store.Evict(now, evictPerSearch)
+	if owned+split > 0 {
+		return true
+	}
+	e.overflow.retryAt.Store(min(now+searchPause, ownedDue, splitDue))
+	return false
 }
 
 // tickMemory evicts keys that have been full for a while. It logs a lack of room, at most once a minute, and its end.

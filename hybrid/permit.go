@@ -104,7 +104,7 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 		return p, r, false
 	}
 	r.Bound = bound
-	if !e.permits.add(e.budget, p) {
+	if !e.withRoom(func() bool { return e.permits.add(e.budget, p) }) {
 		r.fail(ErrOverflow)
 		return p, r, false
 	}

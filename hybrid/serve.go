@@ -181,8 +181,11 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 	}
 	shared := e.onSharedKey(o, r, now)
 	recalls := o.Decide(now, r, d)
-	if d.Status == owner.Full && e.makeRoom(now) {
-		recalls = o.Decide(now, r, d)
+	if d.Status == owner.Full {
+		e.makeRoom(func() bool {
+			recalls = o.Decide(e.Now(), r, d)
+			return d.Status != owner.Full
+		})
 	}
 	if d.Status == owner.Full {
 		e.overflow.lastAt.Store(now)

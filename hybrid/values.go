@@ -284,13 +284,14 @@ func (v *Values) run(from uint64, r *value.Request, reply *value.Reply) owner.St
 
 func (v *Values) room(keys, bytes, now int64) bool {
 	e := v.e
-	for keys > 0 && e.budget.Keys()+keys > e.budget.MaxKeys() ||
-		e.budget.Bytes()+bytes > cmp.Or(e.cfg.MaxMemory, valueMemory) {
-		if !e.makeRoom(now) {
-			e.overflow.lastAt.Store(now)
-			e.stats.overflowed[OverflowDeny].Add(1)
-			return false
-		}
+	fits := func() bool {
+		tooMany := keys > 0 && e.budget.Keys()+keys > e.budget.MaxKeys()
+		return !tooMany && e.budget.Bytes()+bytes <= cmp.Or(e.cfg.MaxMemory, valueMemory)
+	}
+	if !e.withRoom(fits) {
+		e.overflow.lastAt.Store(now)
+		e.stats.overflowed[OverflowDeny].Add(1)
+		return false
 	}
 	return true
 }

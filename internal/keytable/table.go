@@ -205,6 +205,9 @@ func (t *Table) Sweep(before int64, keep func(*Record) (expires int64)) (looked,
 	return looked, evicted
 }
 
+// Earliest returns a time before which no record expires.
+func (t *Table) Earliest() int64 { return t.earliest }
+
 // read fills all of r but the key.
 func (t *Table) read(e entry, r *Record) {
 	n := t.kinds.name(e.kind())

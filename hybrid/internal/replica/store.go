@@ -9,6 +9,7 @@
 package replica
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -137,9 +138,10 @@ func (s *Store) each(f func(p *Partition)) {
 	}
 }
 
-// Evict drops records that had expired at the time before. It stops when it has looked at about most records.
-func (s *Store) Evict(now, before int64, most int) (evicted int) {
-	return s.sweep(now, before, most, len(s.parts))
+// Evict drops records that have expired. It stops when it has looked at about most records.
+// due is when the next record expires, in the partitions that Evict has visited. It is later than now.
+func (s *Store) Evict(now int64, most int) (evicted int, due int64) {
+	return s.sweep(now, now, most, len(s.parts))
 }
 
 // EvictSome is Evict for the next few partitions, so that all have their turn within so many calls.
@@ -147,16 +149,21 @@ func (s *Store) EvictSome(now, before int64, most, calls int) {
 	s.sweep(now, before, most, (len(s.parts)+calls-1)/calls)
 }
 
-func (s *Store) sweep(now, before int64, most, partitions int) (evicted int) {
+func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due int64) {
+	due = math.MaxInt64
 	check := func(r *Record) int64 { return s.cfg.Contents.Expires(now, r) }
+	at := s.swept.Load() // a concurrent sweep must not make this one skip partitions
 	for n := 0; n < partitions && most > 0; n++ {
-		p, _ := s.Lock(int(s.swept.Add(1)%uint32(len(s.parts))), now)
+		at++
+		p, _ := s.Lock(int(at%uint32(len(s.parts))), now)
 		looked, gone := p.Sweep(before, check)
+		due = min(due, p.Earliest())
 		p.Unlock()
 		most, evicted = most-looked, evicted+gone
 	}
+	s.swept.Store(at)
 	s.Evicted.Add(uint64(evicted))
-	return evicted
+	return evicted, due
 }
 
 // Drop forgets a limit's backups, and with owned all its other records too. It does not look at them.

@@ -1,0 +1,71 @@
+package clustertest
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+// In each round, the goroutines of the bubble run in parallel and replace all keys of the last round.
+func TestFullKeysMakeRoomForConcurrentCallers(t *testing.T) {
+	const callers, keys = 8, 500
+	inAloneWith(t, jatah.Config{MaxKeys: callers * keys}, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1000)})
+		var refused atomic.Int64
+		for round := range 20 {
+			var all sync.WaitGroup
+			for caller := range callers {
+				all.Go(func() {
+					for i := range keys {
+						if !l.Take(t.Context(), fmt.Sprint(round, caller, i), 1).OK {
+							refused.Add(1)
+						}
+					}
+				})
+			}
+			all.Wait()
+			time.Sleep(2 * time.Millisecond)
+		}
+		if n := refused.Load(); n > 0 {
+			t.Errorf("%d new keys found no room", n)
+		}
+	})
+}
+
+func TestAKeyMakesRoomAsSoonAsItIsFull(t *testing.T) {
+	inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10_000)})
+		l.Take(t.Context(), "first", 1)
+		if d := l.Take(t.Context(), "second", 1); d.OK {
+			t.Fatal("a second key has found room")
+		}
+		time.Sleep(100 * time.Microsecond)
+		if d := l.Take(t.Context(), "second", 1); !d.OK {
+			t.Error(d)
+		}
+	})
+}
+
+func TestFullKeysMakeRoomForPermits(t *testing.T) {
+	inAloneWith(t, jatah.Config{MaxMemory: inside.MinMemory}, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1)})
+		permits := mustLimit(t, node, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1000})
+		long := strings.Repeat("x", 1000)
+		permits.Acquire(t.Context(), long, 0)
+		for i := range 10_000 {
+			l.Take(t.Context(), fmt.Sprint(long, i), 1)
+		}
+		time.Sleep(time.Second)
+		for i := range 900 {
+			if _, d := permits.Acquire(t.Context(), long, 0); !d.OK {
+				t.Fatalf("permit %d: %v", i, d)
+			}
+		}
+	})
+}
