@@ -26,7 +26,8 @@ type Decision struct {
 	// half of the burst is left. Mode Strict and a node alone are always exact.
 	Remaining int64
 	// RetryAfter is the shortest wait after which a denied request can pass. It is Never if the cost is above the
-	// burst, or the rate is 0. It is 0 with an Err that waiting does not cure, so check Err before you retry.
+	// burst, or the rate is 0. In mode Split, this node's share of the burst counts.
+	// It is 0 with an Err that waiting does not cure, so check Err before you retry.
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, if no more requests come.
 	ResetAfter time.Duration
@@ -57,6 +58,8 @@ func (d Decision) String() string {
 		return fmt.Sprintf("allowed after %v, %d left", roundUp(d.Delay), d.Remaining)
 	case d.OK:
 		return fmt.Sprintf("allowed, %d left", d.Remaining)
+	case d.RetryAfter == Never && d.Mode == Split:
+		return "denied, waiting will not help: in mode split, the cost must fit this node's share of the burst"
 	case d.RetryAfter == Never:
 		return "denied, waiting will not help"
 	case d.Source == SourceDeny || d.Source == SourceShare:

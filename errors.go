@@ -41,6 +41,7 @@ var (
 	ErrDeadline = errs.ErrDeadline
 
 	// ErrImpossible means that a Wait would never end: the cost is above the burst, or the rate is 0.
+	// In mode Split, this node's share of the burst counts.
 	ErrImpossible = errs.ErrImpossible
 
 	// ErrPermit means that a permit is no longer held. It was released, it has expired, or its node has ended.

@@ -48,7 +48,7 @@ type Mode = hybrid.Mode
 const (
 	Hybrid = hybrid.Hybrid // a node decides on credit if it can, and otherwise asks the key's owner; the default
 	Strict = hybrid.Strict // the key's owner decides each request, so Decision.Remaining is exact
-	Split  = hybrid.Split  // each of N nodes has 1/N of the limit, and asks nobody
+	Split  = hybrid.Split  // each of N nodes has 1/N of the limit, and asks nobody; like Strict if Burst is below N
 )
 
 // Fallback says how a node decides when it has no credit and the key's owner does not answer in time. It prints and

@@ -86,6 +86,12 @@ func neverReason(l *jatah.Limit, cost int64) string {
 		}
 		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the " + word + " " +
 			strconv.FormatInt(most, 10) + "; the request can never pass"
+	case l.Mode == jatah.Split && l.Parent == "":
+		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds this node's share of the limit in mode split; " +
+			"raise the burst to the cost times the number of nodes, or choose another mode"
+	case l.Parent != "":
+		return "the cost " + strconv.FormatInt(cost, 10) + " exceeds the burst of a parent, " +
+			"or this node's share of a limit in mode split"
 	}
 	return "waiting will not help"
 }

@@ -55,7 +55,8 @@ func TestTakeAllByteForByte(t *testing.T) {
 			{"", `{"takes":[{"limit":"child","key":"u","cost":7}]}`, 429,
 				`{"allowed":false,"violated":["total"],"results":[` +
 					`{"allowed":false,"limit":"child","key":"u","cost":7,"remaining":6,"retry_after_ms":null,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"waiting will not help"}]}`,
+					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"the cost 7 exceeds the burst of ` +
+					`a parent, or this node's share of a limit in mode split"}]}`,
 				"", `"child";r=6`},
 		} {
 			w := a.call("POST", "/v1/take-all"+step.query, step.body)

@@ -105,7 +105,7 @@ func TestOvershootOfAllNodesAtOnce(t *testing.T) {
 
 func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 	for nodes := 1; nodes <= 7; nodes++ {
-		for _, burst := range []int{1, 5, 7, 100} {
+		for _, burst := range []int{nodes, nodes + 2, 100} {
 			w := newWorld(t, *firstSeed, nodes, slow(int64(burst)).in(Split, FallbackShare), 10).start(nodes)
 			for _, key := range w.keys {
 				for _, n := range w.nodes {

@@ -105,6 +105,7 @@ type Engine struct {
 
 	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
 
+	followed   atomic.Int64 // members.Routes.Since at the last followMembers
 	maxMessage atomic.Int64
 	leaving    atomic.Bool
 	closedAt   atomic.Int64 // from then on no new request is decided

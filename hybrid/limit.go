@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // Limit is a handle on one limit of an engine, or on one of its plans. It stays valid while the definition changes.
@@ -114,11 +113,11 @@ func (l *Limit) define(plan string, s Spec) {
 	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
 	tooSlow := d.Standing && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
 	d.givesCredit = s.Mode == Hybrid && !averages && !tooSlow
-	if s.Mode == Strict && !l.e.alone() {
+	d.Careful = s.Fallback == FallbackWait && !l.e.alone()
+	d.Split = l.e.splits(&s)
+	if s.Mode != Hybrid && !d.Split && !l.e.alone() {
 		d.ownSource = SourceOwner
 	}
-	d.Careful = s.Fallback == FallbackWait && !l.e.alone()
-	d.Split = s.Mode == Split && !l.e.alone()
 	d.parent, _ = l.e.Lookup(s.Parent)
 	if old := l.def.Load(); old != nil {
 		d.Replace(&old.Terms, l.e.Now())
@@ -239,31 +238,6 @@ func (e *Engine) termsFor(limit, plan, key string) *owner.Terms {
 		return &l.def.Load().Terms
 	}
 	return nil
-}
-
-func (e *Engine) shareFor(limit, plan, key string) *owner.Terms {
-	if l := e.find(limit, plan, key); l != nil {
-		hash, _ := e.place(limit, key)
-		return e.share(l.def.Load(), hash)
-	}
-	return nil
-}
-
-// share returns this node's part of a limit in mode Split. The hash of the key says which nodes get the odd tokens.
-func (e *Engine) share(d *definition, hash uint64) *owner.Terms {
-	routes, shares := e.members.Routes(), d.shares.Load()
-	k := len(routes.Sharers)
-	if shares == nil || len(*shares) != k {
-		shares = new(make([]owner.Terms, k))
-		for rank := range k {
-			(*shares)[rank] = d.Share(k, rank, routes.Since)
-		}
-		d.shares.Store(shares)
-	}
-	if k == 1 {
-		return &(*shares)[0]
-	}
-	return &(*shares)[ring.Rank(routes.Sharers, e.cfg.Node, hash)]
 }
 
 // removal is a limit that was removed here. Other nodes hear of that later, and may send its records until then.

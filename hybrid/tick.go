@@ -133,6 +133,7 @@ func (e *Engine) noticePause(now int64) {
 // poll does what cannot wait for the tick. It returns when it wants to be called again, or 0.
 func (e *Engine) poll(now int64) int64 {
 	e.members.Poll()
+	e.followMembers()
 	records := e.owner.Store.Flush(now)
 	e.standing.Poll(now)
 	survey := e.survey(now)

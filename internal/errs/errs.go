@@ -17,6 +17,8 @@ var (
 	ErrUnknownLimit = errors.New("jatah: unknown limit")
 	ErrDeadline     = errors.New("jatah: the context ends before the request can pass")
 	ErrImpossible   = errors.New("jatah: the request can never pass")
+	ErrAboveShare   = fmt.Errorf("%w: in mode split, the cost must fit this node's share of the burst",
+		ErrImpossible)
 )
 
 // These causes wrap jatah.ErrInvalid.

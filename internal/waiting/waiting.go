@@ -146,10 +146,12 @@ func verdict(d hybrid.Decision) (final bool, err error) {
 		return true, d.Err
 	case d.OK:
 		return true, nil
-	case d.RetryAfter == bucket.Never && sure(d):
-		return true, errs.ErrImpossible
+	case d.RetryAfter != bucket.Never || !sure(d):
+		return false, nil
+	case d.Mode == hybrid.Split:
+		return true, errs.ErrAboveShare
 	}
-	return false, nil
+	return true, errs.ErrImpossible
 }
 
 // sure reports whether a denial comes from the key's tokens. A denial by fallback may end at any time.

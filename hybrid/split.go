@@ -1,0 +1,71 @@
+package hybrid
+
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// splits says that each node decides on its own share of a limit. A limit in mode Split with fewer tokens than nodes
+// works like mode Strict. Otherwise some nodes would admit nothing, or all together more than the burst.
+func (e *Engine) splits(s *Spec) bool {
+	if s.Mode != Split || e.alone() {
+		return false
+	}
+	return s.Rate.Count == 0 || s.Burst >= int64(len(e.members.Routes().Sharers))
+}
+
+// followMembers defines anew the limits for which a new member table has changed the answer of splits.
+func (e *Engine) followMembers() {
+	since := e.members.Routes().Since
+	if e.followed.Swap(since) == since {
+		return
+	}
+	e.inline.mu.Lock()
+	defer e.inline.mu.Unlock()
+	e.defining.Lock()
+	defer e.defining.Unlock()
+	for _, l := range e.limits.Range {
+		l.followMembers()
+		if t := l.plans.Load(); t != nil {
+			for _, plan := range t.byName {
+				plan.followMembers()
+			}
+		}
+	}
+	for _, p := range e.inline.alive.Range {
+		if l := p.Value(); l != nil {
+			l.followMembers()
+		}
+	}
+}
+
+func (l *Limit) followMembers() {
+	if def := l.def.Load(); def.Split != l.e.splits(&def.spec) {
+		l.define(def.Plan, def.spec)
+	}
+}
+
+func (e *Engine) shareFor(limit, plan, key string) *owner.Terms {
+	if l := e.find(limit, plan, key); l != nil {
+		hash, _ := e.place(limit, key)
+		return e.share(l.def.Load(), hash)
+	}
+	return nil
+}
+
+// share returns this node's part of a limit in mode Split. The hash of the key says which nodes get the odd tokens.
+func (e *Engine) share(d *definition, hash uint64) *owner.Terms {
+	routes, shares := e.members.Routes(), d.shares.Load()
+	k := len(routes.Sharers)
+	if shares == nil || len(*shares) != k {
+		shares = new(make([]owner.Terms, k))
+		for rank := range k {
+			(*shares)[rank] = d.Share(k, rank, routes.Since)
+		}
+		d.shares.Store(shares)
+	}
+	if k == 1 {
+		return &(*shares)[0]
+	}
+	return &(*shares)[ring.Rank(routes.Sharers, e.cfg.Node, hash)]
+}
