@@ -1,7 +1,6 @@
 package jatah
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -36,7 +35,9 @@ type Limiter struct {
 }
 
 func newLimiter(h *hybrid.Limit, now func() int64, slack time.Duration) *Limiter {
-	return &Limiter{limit: h, now: now, waiters: waiting.New(h, now, slack)}
+	l := &Limiter{limit: h, now: now, waiters: waiting.New(h, now, slack)}
+	h.OnTokensBack(l.wake)
+	return l
 }
 
 // Key joins parts, such as a tenant and a user, into one key. Different lists of parts never give the same key.
@@ -122,7 +123,7 @@ func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision,
 
 // wake tells the waiters of a key, under each plan, that tokens have come back.
 func (l *Limiter) wake(key string) {
-	cmp.Or(l.root, l).each(func(x *Limiter) { x.waiters.Wake(key) })
+	l.each(func(x *Limiter) { x.waiters.Wake(key) })
 }
 
 // endWaits ends all present and future calls of Wait with ErrClosed. The caller holds Node.defining.
@@ -165,13 +166,13 @@ func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 
 // Reset makes a key full again, but not its parents. Nodes keep the granted credit of the key. The error is
 // ErrUnreachable if the owner does not answer in time.
+//
+// When Reset or Refund returns, no node that has answered in time repeats an earlier denial of the key.
 func (l *Limiter) Reset(ctx context.Context, key string) error {
 	if err := keys.Check(key); err != nil {
 		return err
 	}
-	err := l.limit.Reset(ctx, key)
-	l.wake(key)
-	return err
+	return l.limit.Reset(ctx, key)
 }
 
 // Cost returns the cost of a route by Limit.Costs, or 1 if no entry matches. An exact entry wins, then the longest

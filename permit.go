@@ -149,9 +149,6 @@ func correct(ctx context.Context, l *Limiter, key string, take Decision, chain [
 		*d.raw(), failed = c.ApplyAll(ctx, chain)
 	}
 	d.tidy()
-	if c.Refund {
-		l.wake(key)
-	}
 	return d, failed
 }
 

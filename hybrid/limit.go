@@ -29,6 +29,9 @@ type family struct {
 	gone   atomic.Bool
 	stats  *limitCounts
 	handle any // see DefineInline
+
+	onTokensBack atomic.Pointer[func(key string)]
+	easedAt      atomic.Int64 // see ParentEasedSince
 }
 
 // definition is the compiled Spec of one plan. A change makes a new one, which ends all credit of the old one.
@@ -74,6 +77,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	if len(s.Plans)+len(s.Overrides) > 0 || l.plans.Load() != nil {
 		l.definePlans(s)
 	}
+	l.easedAt.Store(e.Now())
 	e.limits.Store(s.Name, l)
 	return l, nil
 }

@@ -107,7 +107,8 @@ func (c *caller) Answered(d *owner.Decision, now int64) {
 		return
 	}
 	r := &p.request
-	r.answer, r.at = *d, p.ask.Decided
+	r.answer = *d
+	r.sent, r.at = p.ask.Sent, p.ask.Decided
 	switch {
 	case d.Status == owner.Retry || d.Status == owner.Unknown:
 		r.countIn(&e.stats.timedOut)

@@ -32,6 +32,7 @@ type request struct {
 	returning  bool          // it gives credit back, and the owner may be waiting for that
 	owed       bool          // the tokens are a debt
 	answer     owner.Decision
+	sent       int64 // when the owner was asked for the answer
 	at         int64 // when the answer was decided
 	result     Decision
 }
@@ -198,7 +199,7 @@ func (r *request) decideHere(now int64) bool {
 		r.report(now)
 		if again := r.limit.e.decide(now, &r.Request, &r.answer); r.answer.Status != owner.Retry {
 			r.hear(&r.answer, now, now)
-			r.at = now
+			r.sent, r.at = now, now
 			return true
 		} else if !again {
 			return false
@@ -269,7 +270,7 @@ func (r *request) conclude(now int64) {
 		r.result.Delay = d.Wait
 	case d.Status == owner.Refused && r.Op == owner.Take && r.entry != nil:
 		pace := !r.def.Split && len(e.members.Routes().Sharers) > 1
-		r.result.RetryAfter = r.entry.Refuse(&r.def.Terms, r.N, d, pace, now)
+		r.result.RetryAfter = r.entry.Refuse(&r.def.Terms, r.N, d, pace, r.sent, now)
 	case d.Status == owner.Refused:
 		r.result.RetryAfter = d.Wait
 	}

@@ -125,6 +125,11 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			return
 		}
 		r.Hash, r.Partition = e.place(r.Terms.Limit, r.Key)
+		if r.Op == owner.Forget {
+			e.serveForget(r)
+			d.Status = owner.OK
+			return
+		}
 		confirm := r.Terms.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
 		if confirm && store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout) {
 			confirm = false
@@ -135,6 +140,9 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		e.useOwnTerms(r, now)
 		for e.decide(now, r, d) && d.Status == owner.Retry {
 			continue
+		}
+		if r.Op == owner.Refund && d.Status == owner.OK {
+			e.serveForget(r)
 		}
 		changed := d.Status == owner.OK && r.Op != owner.Peek && r.Op != owner.Check ||
 			d.Status == owner.Refused && r.Op == owner.Release // the backup may lack an earlier attempt

@@ -191,7 +191,9 @@ func (l *Limit) Undo(ctx context.Context, key string, n int64, taken bucket.Take
 	if taken != (bucket.Taken{}) {
 		r.At, r.Reset = l.e.Now()-int64(taken.Ago), taken.Reset
 	}
-	return r.run(ctx).corrected()
+	done := r.run(ctx)
+	done.spread(ctx)
+	return done.corrected()
 }
 
 // Charge takes n tokens of a key after the fact, whether they are there or not. Otherwise it is like Refund.
@@ -222,7 +224,9 @@ func (l *Limit) Reset(ctx context.Context, key string) error {
 	if !r.init(l, key, owner.Reset, 0) {
 		return r.result.Err
 	}
-	return r.run(ctx).result.Err
+	done := r.run(ctx)
+	done.spread(ctx)
+	return done.result.Err
 }
 
 // Peek looks at a key at its owner. With ErrUnreachable, the State says what this node knew last.

@@ -27,6 +27,7 @@ type queue struct {
 	behind uint64 // weights of all but the head
 	known  bool   // since is valid
 	since  int64  // the engine's clock
+	heard  int64  // when the head was denied
 	// These fields say when the deadlines of all waiters must be checked again.
 	blind bool  // a waiter joined unchecked, or the rate has changed
 	due   int64 // when the head was expected to pass
@@ -133,6 +134,10 @@ func (r *Room) join(key string, w *waiter) (q *queue, leads bool, err error) {
 		q.head, q.tail, w.in = w, w, true
 		return q, true, nil
 	}
+	if q.known && r.limit.ParentEasedSince(q.heard) {
+		q.known = false
+		q.head.signal()
+	}
 	if q.known && w.until < math.MaxInt64 {
 		if at := r.pace().soonest(q.since, q.head.weight(), q.behind+w.weight()); at > w.until {
 			w.late = time.Duration(max(0, at-r.now()))
@@ -213,7 +218,7 @@ func (q *queue) denied(w *waiter, p pace, since int64, known bool) {
 	if q.due > 0 && since > q.due {
 		q.slip = saturating(q.slip, since-q.due)
 	}
-	q.since, q.due = since, since
+	q.since, q.due, q.heard = since, since, q.of.now()
 	if !q.blind && q.slip <= slipOf {
 		return
 	}
@@ -258,8 +263,9 @@ func (r *Room) Redefined() {
 func (q *queue) retry(blind bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.known = false
 	if blind {
-		q.blind, q.known, q.due = true, false, 0
+		q.blind, q.due = true, 0
 	}
 	if q.head != nil {
 		q.head.signal()

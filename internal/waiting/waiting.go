@@ -21,8 +21,8 @@ import (
 const (
 	// minPause is the shortest time between two tries for one key.
 	minPause = 200 * time.Microsecond
-	// maxPause is the longest. A refund on another node frees tokens without telling this node.
-	maxPause = time.Second
+	// maxPause is the longest. The news of a refund on another node may be lost.
+	maxPause = hybrid.LongestPause
 )
 
 // Room has the queues of one limit, or of one of its plans. It is safe for concurrent use.

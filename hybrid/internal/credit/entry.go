@@ -44,6 +44,7 @@ type Entry struct {
 	counted           int64        // used tokens that the statistics have
 	renewedAt, usedAt int64
 	refusedAt         int64
+	invalidatedAt     int64
 	cost              int64 // of the last request that went to the owner
 	demand, peak      int64 // tokens asked for in this tick, and the fading maximum of earlier ticks
 	reporting         bool

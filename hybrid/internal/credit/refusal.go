@@ -22,12 +22,12 @@ type refusal struct {
 	asked           atomic.Int64 // tokens of a flood that have been asked for since at
 }
 
-// Refuse remembers a refusal of n tokens, and returns the wait to name.
+// Refuse remembers a refusal of n tokens that were asked for at the time sent, and returns the wait to name.
 // With pace, a node that is refused again and again makes a pause before it asks again.
-func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, now int64) time.Duration {
+func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, sent, now int64) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.terms.Load() != t || max(d.Wait, d.ResetAfter) > longest {
+	if e.terms.Load() != t || sent < e.invalidatedAt || max(d.Wait, d.ResetAfter) > longest {
 		return d.Wait
 	}
 	r := &refusal{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
@@ -55,6 +55,14 @@ func (e *Entry) Forget(op owner.Op) {
 	if r := e.refusal.Load(); r != nil && (op != owner.Take || r.asked.Load() == 0 || r.step == 0) {
 		e.refusal.Store(nil)
 	}
+}
+
+// Invalidate drops the refusal, because the key has got tokens back. Refusals that are under way are not remembered.
+func (e *Entry) Invalidate(now int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.invalidatedAt = now
+	e.refusal.Store(nil)
 }
 
 // Refusing says that there may be a refusal. It saves reading the clock.

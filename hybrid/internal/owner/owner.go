@@ -57,12 +57,16 @@ type Owner struct {
 	now      func() int64
 	cells    cells
 	survey   survey
+	refusals []refusals // by partition, under its lock; nil if no other node asks
 }
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
 	o := &Owner{cfg: cfg, budget: store.Budget, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
+	if store.Send != nil {
+		o.refusals = make([]refusals, store.Partitions)
+	}
 	store.Contents = o
 	o.Store = replica.New(store)
 	return o
@@ -100,6 +104,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		}
 	} else {
 		k.decideTokens(g, r, d)
+		o.trackRefusals(k.now, r, d)
 	}
 	if k.changed && !k.store(p, r.Terms.Limit, r.Key, d.ResetAfter, r.Force) {
 		*d = Decision{Status: Full}

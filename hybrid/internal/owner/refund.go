@@ -64,3 +64,24 @@ func (k *key) keepMarks() (until int64) {
 	k.marks = slices.DeleteFunc(k.marks, func(m mark) bool { return m.until <= k.now })
 	return until
 }
+
+// LongestPause is the longest time for which a waiting request believes a refusal before it asks again.
+const LongestPause = time.Second
+
+// refusals says until when other nodes may repeat a refusal, by the highest bits of the key's hash.
+// Keys share the slots, so a refund may notify the nodes without need.
+type refusals [16]int64
+
+// trackRefusals notes the refusal of another node, and tells a refund of it.
+func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
+	if o.refusals == nil {
+		return
+	}
+	until := &o.refusals[r.Partition][r.Hash>>60]
+	switch {
+	case d.Status == Refused && r.From != o.cfg.Node.Process():
+		*until = max(*until, now+int64(min(d.Wait, LongestPause))+2*o.cfg.Tick)
+	case d.Status == OK && r.Op == Refund:
+		d.Wait = time.Duration(max(0, *until-now))
+	}
+}

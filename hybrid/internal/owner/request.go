@@ -24,7 +24,8 @@ const (
 	Hold              // the same, free or not: its holder has it already
 	Renew             // the permit lives for N ns from now
 	Release
-	Run // the Body is a request of package value
+	Run    // the Body is a request of package value
+	Forget // not for an owner: any node drops its refusals of the key. N tokens are still used.
 	numOps
 )
 
@@ -105,6 +106,9 @@ const (
 )
 
 // Decision is the answer to a request. Amounts are tokens.
+//
+// With the status OK, Wait is the delay in a queue, or the life of a permit. After a Refund, Wait says for how long
+// other nodes may still repeat a refusal of the key.
 type Decision struct {
 	Status      Status
 	Recall      bool          // the node must return its credit
@@ -112,7 +116,7 @@ type Decision struct {
 	Free        int64         // neither used nor out as credit; below 0 a debt
 	Used        int64         // missing from a full key, without the credit that is out
 	Granted     int64         // the counter of the request's Credit
-	Wait        time.Duration // Refused: until the request fits. OK: until it may leave its queue, or a permit's life.
+	Wait        time.Duration // Refused: until the request fits. OK: see below.
 	Next        time.Duration // until there is one token more; only for other nodes and for Peek
 	ResetAfter  time.Duration
 

@@ -1,0 +1,93 @@
+package hybrid
+
+import (
+	"context"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// A node repeats a refusal for a moment, and its waiting requests believe the refusal for up to LongestPause.
+// A reset or a refund makes the refusal untrue. So these calls return only when the nodes have forgotten it.
+
+// LongestPause is the longest time for which a waiting request may believe a refusal before it asks again.
+const LongestPause = owner.LongestPause
+
+// OnTokensBack sets the function that is told when a key has got tokens back, through any node.
+// f must not block, and must not keep the key.
+func (l *Limit) OnTokensBack(f func(key string)) { l.onTokensBack.Store(&f) }
+
+// ParentEasedSince says whether a parent has got tokens back or a new definition, at the given time or later.
+func (l *Limit) ParentEasedSince(at int64) bool {
+	for depth, p := 0, l.Parent(); p != nil && depth < MaxParents; depth, p = depth+1, p.Parent() {
+		if p.easedAt.Load() >= at {
+			return true
+		}
+	}
+	return false
+}
+
+// forget drops what this node remembers of the refusals of a key.
+func (l *Limit) forget(key string, now int64) {
+	if entry := l.credit.Find(key); entry != nil {
+		entry.Invalidate(now)
+	}
+	if key == l.Current().Name { // the key that children share
+		l.easedAt.Store(now)
+	}
+	if f := l.onTokensBack.Load(); f != nil {
+		(*f)(key)
+	}
+}
+
+// serveForget is forget for a request of another node.
+func (e *Engine) serveForget(r *owner.Request) {
+	now := e.Now()
+	if l, ok := e.Lookup(r.Terms.Limit); ok {
+		l.forget(r.Key, now)
+	}
+	if r.Op == owner.Forget && r.N == 0 { // the fallback must not refuse by an old balance
+		e.fallback.Heard(r, &owner.Decision{}, false, now)
+	}
+}
+
+// spread makes the nodes forget their refusals after a reset or a refund. It waits for them as for an owner.
+// The owner forgets by itself, so a refund needs no message unless the owner has lately refused another node.
+func (r *request) spread(ctx context.Context) {
+	if r.answer.Status != owner.OK || r.result.Err != nil {
+		return
+	}
+	e, now := r.limit.e, r.limit.e.Now()
+	r.limit.forget(r.Key, now)
+	mayBeRepeated := r.Op == owner.Reset || r.answer.Wait > 0
+	if !mayBeRepeated || r.def.Split || e.alone() {
+		return
+	}
+	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Terms: r.Terms, Key: strings.Clone(r.Key),
+		Partition: r.Partition}
+	var acks []acknowledgement
+	for _, name := range e.members.Routes().Sharers {
+		peer := e.members.Peer(name)
+		if peer == e.members.Self || !e.members.Available(peer, now) {
+			continue
+		}
+		ack := make(acknowledgement, 2)
+		if e.asks.Start(&ask.Ask{Request: notice, Caller: ack, To: peer}, now) {
+			acks = append(acks, ack)
+		}
+	}
+	for _, ack := range acks {
+		select {
+		case <-ack:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// acknowledgement gets a value when an ask has ended. It needs room for two: an answer may follow a timeout.
+type acknowledgement chan struct{}
+
+func (a acknowledgement) Answered(*owner.Decision, int64) { a <- struct{}{} }
+func (a acknowledgement) TimedOut(int64)                  { a <- struct{}{} }

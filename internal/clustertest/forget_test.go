@@ -1,0 +1,106 @@
+package clustertest
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// waysBack give the only token of a key back.
+var waysBack = map[string]func(*jatah.Limiter, string){
+	"reset":  func(l *jatah.Limiter, key string) { l.Reset(context.Background(), key) },
+	"refund": func(l *jatah.Limiter, key string) { l.Refund(context.Background(), key, 1) },
+}
+
+// forEachPair plays a story for each node that gives a token back, and each node that is refused before.
+func forEachPair(t *testing.T, story func(b *bubble, refused *jatah.Limiter, key string, giveBack func())) {
+	for name, back := range waysBack {
+		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+			t.Run(name+"/"+mode.String(), func(t *testing.T) {
+				inBubble(t, 1, slow(1, mode, jatah.FallbackShare), 0, func(b *bubble) {
+					b.start(3)
+					for _, giver := range b.hosts {
+						for _, refused := range b.hosts {
+							key := giver.name + refused.name
+							giver.life.Load().lim.Take(context.Background(), key, 1)
+							story(b, refused.life.Load().lim, key, func() { back(giver.life.Load().lim, key) })
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestNoNodeRepeatsARefusalAfterTokensCameBack(t *testing.T) {
+	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
+		for range 40 {
+			l.Take(b.t.Context(), key, 1)
+		}
+		giveBack()
+		if d := l.Take(b.t.Context(), key, 1); !d.OK {
+			b.t.Errorf("%s: %v", key, d)
+		}
+	})
+}
+
+func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
+	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
+		passed := make(chan error, 1)
+		go func() {
+			_, err := l.Wait(b.t.Context(), key, 1)
+			passed <- err
+		}()
+		time.Sleep(500 * time.Millisecond)
+		giveBack()
+		select {
+		case err := <-passed:
+			if err != nil {
+				b.t.Errorf("%s: %v", key, err)
+			}
+		case <-time.After(20 * time.Millisecond):
+			b.t.Errorf("%s: the request still waits", key)
+		}
+	})
+}
+
+// The queue of a key refuses a new waiter by the last denial of its head.
+func TestAQueueNamesNoOldWaitAfterAReset(t *testing.T) {
+	for _, emptied := range []string{"api", "all"} {
+		inAlone(t, func(node *jatah.Node) {
+			mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerDay(10)})
+			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(5), Parent: "all"})
+			l.Take(context.Background(), "api", 1)
+			tight, _ := node.Lookup(emptied)
+			drain(tight, emptied)
+			go l.Wait(context.Background(), "api", 1)
+			time.Sleep(10 * time.Millisecond)
+			if err := tight.Reset(context.Background(), emptied); err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+			defer cancel()
+			if _, err := l.Wait(ctx, "api", 1); err != nil {
+				t.Errorf("after a reset of %s: %v", emptied, err)
+			}
+		})
+	}
+}
+
+func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
+	inBubble(t, 1, slow(3, jatah.Strict, jatah.FallbackShare), 0, func(b *bubble) {
+		b.start(3)
+		owner := b.owner("k")
+		l := b.others(owner)[0].life.Load().lim
+		drain(l, "k")
+		if err := owner.life.Load().lim.Reset(context.Background(), "k"); err != nil {
+			t.Fatal(err)
+		}
+		owner.die()
+		if d := l.Take(context.Background(), "k", 1); !d.OK {
+			t.Error(d)
+		}
+	})
+}
