@@ -83,7 +83,7 @@ const (
 type Limit struct {
 	// Name has 1 to 64 characters: letters, digits and _ . - / :
 	Name string
-	// Rate is how fast a key gains tokens. PerSecond(0) denies everything.
+	// Rate is how fast a key gains tokens. PerSecond(0) denies everything, and allows no Burst.
 	Rate Rate
 	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
 	Rates []Rate

@@ -41,6 +41,11 @@ func (l Limit) compile() (hybrid.Spec, error) {
 		return hybrid.Spec{}, fmt.Errorf("%w %q: the rate is missing; set one, or a rate of 0 per second to deny all",
 			ErrLimit, l.Name)
 	}
+	if l.Burst > 0 && l.deniesAll() {
+		return hybrid.Spec{}, fmt.Errorf("%w %q: a rate of 0 denies everything, so the burst of %d is never used; "+
+			"leave the burst out to deny all, or give a quota a slow rate such as %d/year",
+			ErrLimit, l.Name, l.Burst, l.Burst)
+	}
 	if l.Parent != "" && l.Algorithm == Concurrency {
 		return hybrid.Spec{}, fmt.Errorf("%w %q: a limit of algorithm concurrency has no parent: "+
 			"permits are not tokens", ErrLimit, l.Name)
@@ -79,6 +84,14 @@ func (l Limit) compile() (hybrid.Spec, error) {
 		return s, fmt.Errorf("%w %q: %w", ErrLimit, l.Name, err)
 	}
 	return s, nil
+}
+
+// deniesAll reports whether a rate is given as 0.
+func (l Limit) deniesAll() bool {
+	if len(l.Rates) > 0 {
+		return slices.ContainsFunc(l.Rates, func(r Rate) bool { return r.Count == 0 })
+	}
+	return l.Rate.Count == 0 && l.Algorithm != Concurrency
 }
 
 var planName = regexp.MustCompile(`^[A-Za-z0-9_.\-]{1,64}$`)

@@ -98,3 +98,19 @@ func TestAPlanIsNamedByTheCaller(t *testing.T) {
 		t.Errorf("a batch with plans: %+v", ds)
 	}
 }
+
+func TestARateOfZeroHasNoBurst(t *testing.T) {
+	never, some := jatah.PerSecond(0), jatah.PerSecond(5)
+	for name, l := range map[string]jatah.Limit{
+		"limit":        {Rate: never, Burst: 1000},
+		"leaky bucket": {Rate: never, Burst: 1000, Algorithm: jatah.LeakyBucket},
+		"second rate":  {Rates: []jatah.Rate{some, never}, Burst: 1000},
+		"plan":         {Rate: some, Plans: map[string]jatah.Plan{"trial": {Rate: never, Burst: 1000}}},
+		"override":     {Rate: some, Overrides: []jatah.Override{{Key: "k", Rate: never, Burst: 1000}}},
+	} {
+		l.Name = "api"
+		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), "1000/year") {
+			t.Errorf("%s: %v, want advice to use a slow rate", name, err)
+		}
+	}
+}
