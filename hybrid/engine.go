@@ -126,7 +126,8 @@ func New(cfg Config) *Engine {
 	tick, wake, maxMessage := int64(cfg.Tick), e.loops.wake, func() int { return int(e.maxMessage.Load()) }
 	e.members = members.New(members.Config{Node: cfg.Node, Process: rand.Uint64()>>24 | 1, Network: cfg.Network,
 		Ring: cfg.Ring, Tick: cfg.Tick, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect, Log: cfg.Logger,
-		Now: e.Now, Spawn: e.cfg.spawn, Wake: wake, OnTable: e.onTable})
+		Now: e.Now, Spawn: e.cfg.spawn, Wake: wake, OnTable: e.onTable,
+		Recovered: func(cause any) { e.Recovered("the election of the coordinator", cause) }})
 	recallWait := int64(cfg.AskTimeout) / 2
 	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: recallWait})
 	e.standing = standing.NewBook(standing.Config{Partitions: cfg.Ring.Partitions, Tick: tick,

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -14,7 +15,8 @@ type counts struct {
 	asks, timedOut, silent, canceled, undecided atomic.Uint64
 	unsent, malformed, stale, pauses, fallbacks atomic.Uint64
 	overflowed                                  [Overflows]atomic.Uint64
-	tick                                        atomic.Int64
+	panics                                      atomic.Uint64
+	tick, panicLoggedAt                         atomic.Int64
 	asking, ticking                             durations
 }
 
@@ -139,6 +141,16 @@ func (l *Limit) tickStats(now int64) {
 	}
 }
 
+// Recovered counts a panic that the node survives, and logs at most one a second.
+// Call it from the deferred function that has recovered, so that the stack shows the panic.
+func (e *Engine) Recovered(where string, cause any) {
+	e.stats.panics.Add(1)
+	if second := e.Now() / int64(time.Second); e.stats.panicLoggedAt.Swap(second) != second {
+		e.cfg.Logger.Error("recovered from a panic; please report it",
+			"in", where, "panic", cause, "stack", string(debug.Stack()))
+	}
+}
+
 // Top says which keys used most tokens or permits on this node in the last minute, and which were refused most often.
 // Decisions that took no lock are in it after Engine.CountAll. Refunds are not taken off.
 func (l *Limit) Top() (used, refused topk.Summary) {
@@ -161,6 +173,7 @@ type Stats struct {
 	Busy, Owing              int // gauges: keys with credit or a refusal here, and keys with a debt
 	Owned, Local             int // gauges: records that this node owns for a cluster, and for itself alone
 	Evictions                uint64
+	Panics                   uint64 // see Engine.Recovered
 	Memory                   Memory
 	Debt                     uint64        // tokens that this node has counted as owner after they were spent
 	Unsent, Malformed, Stale uint64        // messages
@@ -205,7 +218,7 @@ func (e *Engine) Stats() Stats {
 		InFlight: e.asks.Waiting(), AskLatency: c.asking.histogram(), Owing: e.fallback.Debts(),
 		Owned: e.owner.Store.Count(keys), Local: e.split.Store.Count(keys), Memory: e.Memory(),
 		Evictions: e.owner.Store.Evicted.Load() + e.split.Store.Evicted.Load(), Debt: e.owner.Charged.Load(),
-		Unsent: c.unsent.Load(), Malformed: c.malformed.Load(), Stale: c.stale.Load(),
+		Unsent: c.unsent.Load(), Malformed: c.malformed.Load(), Stale: c.stale.Load(), Panics: c.panics.Load(),
 		Tick: time.Duration(c.tick.Load()), Ticks: c.ticking.histogram()}
 	if e.alone() {
 		s.Owned, s.Local, s.Debt = 0, s.Owned, 0

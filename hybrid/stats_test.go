@@ -63,3 +63,17 @@ func TestALogThatIsTooSmallIsReportedOnce(t *testing.T) {
 	x := u.e.Stats().Limits[0]
 	u.check(strings.Count(log.String(), "raise max_log") == 1 && x.Merged > 0 && x.Keys == 1, "%+v\n%s", x, &log)
 }
+
+func TestARecoveredPanicIsCountedAndLoggedWithItsStack(t *testing.T) {
+	var log strings.Builder
+	u := loneUser(t, slow(1), Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	for range 3 {
+		func() {
+			defer func() { u.e.Recovered("a test", recover()) }()
+			panic("a bug")
+		}()
+	}
+	u.check(u.e.Stats().Panics == 3, "%d panics are counted", u.e.Stats().Panics)
+	text := log.String()
+	u.check(strings.Count(text, "a bug") == 1 && strings.Contains(text, "stats_test.go"), "log: %s", text)
+}

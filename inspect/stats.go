@@ -25,6 +25,7 @@ type Stats struct {
 	Memory               MemoryStats
 	Debt                 uint64 // tokens that this node, as owner, counted after they were spent
 	Pauses               uint64 // times that this node noticed it had been paused
+	Panics               uint64 // panics that this node has survived; the log has their stacks
 	LeaseLapses          uint64 // times that this node's lease ran out
 	Undecided            uint64 // requests that ended with ErrUndecided
 	HandOffsIn           uint64
@@ -88,7 +89,7 @@ func (n *Node) Stats() Stats {
 		Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
 		Debt: h.Debt, Pauses: h.Pauses, HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut,
 		HandOffsLost: h.HandOffsLost, Tick: h.Tick, Ticks: h.Ticks,
-		LeaseLapses: h.LeaseLapses, Undecided: h.Undecided,
+		LeaseLapses: h.LeaseLapses, Undecided: h.Undecided, Panics: h.Panics,
 		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent}}
 	for _, l := range h.Limits {
 		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.Near, Waited: l.Waited, Keys: l.Keys,

@@ -59,7 +59,7 @@ func gaugesOf(s *Stats) []*uint64 {
 	return []*uint64{&s.Evictions, &s.Overflows, &s.Debt, &s.Pauses, &s.HandOffsIn, &s.HandOffsOut, &s.HandOffsLost,
 		&s.PacketsIn, &s.PacketsOut, &s.BytesIn, &s.BytesOut,
 		&s.Ask.Silent, &s.Ask.Canceled, &s.Rejoins, &s.RejoinErrors, &s.LookupErrors, &s.LeaseLapses, &s.Undecided,
-		&s.Redis.Connections, &s.Redis.Commands, &s.Redis.Failed}
+		&s.Redis.Connections, &s.Redis.Commands, &s.Redis.Failed, &s.Panics}
 }
 
 // levelsOf lists the numbers that may fall. On the wire they come before those of gaugesOf.

@@ -19,7 +19,7 @@ import (
 
 func someStats() NodeStats {
 	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: Stats{
-		LeaseLapses: 41, Undecided: 42,
+		LeaseLapses: 41, Undecided: 42, Panics: 43,
 		Limits: []LimitStats{
 			{Name: "api", Mode: hybrid.Strict,
 				Decisions: []DecisionCount{{true, hybrid.SourceLocal, 7}, {false, hybrid.SourceLocal, 8},

@@ -2,9 +2,9 @@ package redisapi
 
 import (
 	"encoding/binary"
-	"runtime/debug"
 	"sync"
 
+	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
@@ -131,8 +131,7 @@ func (r *runner) command() {
 // survive undoes a command that has panicked. Otherwise the repeats of that command would end one owner after another.
 func (r *runner) survive(cmd *spec, savepoint, replyStart int) {
 	if cause := recover(); cause != nil {
-		r.server.warn("a Redis command hit a bug in Jatah; please report it",
-			"command", cmd.name, "panic", cause, "stack", string(debug.Stack()))
+		inside.Engine(r.server.node).Recovered("the Redis command "+cmd.name, cause)
 		r.tx.Rollback(savepoint)
 		r.out.Buf = r.out.Buf[:replyStart]
 		r.out.Error("ERR the command hit a bug in Jatah and has changed nothing; see the log of the key's owner")

@@ -73,6 +73,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 	s.SetAuth(cfg.Auth)
 	s.scripts, s.topics = script.New(cfg.Logger), inside.Topics(node)
 	s.asking, s.longRun = make(chan struct{}, maxAsking), make(chan struct{}, 1)
+	s.scripts.OnPanic(func(cause any) { inside.Engine(node).Recovered("a script", cause) })
 	s.shareScripts()
 	s.values.Serve(s.program)
 	inside.Node(node).RedisStats.Store(s.snapshot)

@@ -55,14 +55,14 @@ type Collector struct {
 
 // descs are the metrics.
 type descs struct {
-	decisions, waited, dryRun, keys        *prometheus.Desc
-	merged, permits                        *prometheus.Desc
-	asks, resent, timedOut, inFlight, wait *prometheus.Desc
-	members, entries                       *prometheus.Desc
-	evictions, overflows, debt, pauses     *prometheus.Desc
-	handOffs, packets, bytes, dropped      *prometheus.Desc
-	tick, state, lapses, undecided         *prometheus.Desc
-	near, failures, ticks, rejoins, lookup *prometheus.Desc
+	decisions, waited, dryRun, keys            *prometheus.Desc
+	merged, permits                            *prometheus.Desc
+	asks, resent, timedOut, inFlight, wait     *prometheus.Desc
+	members, entries                           *prometheus.Desc
+	evictions, overflows, debt, pauses, panics *prometheus.Desc
+	handOffs, packets, bytes, dropped          *prometheus.Desc
+	tick, state, lapses, undecided             *prometheus.Desc
+	near, failures, ticks, rejoins, lookup     *prometheus.Desc
 }
 
 // NewCollector makes a collector for your own registry. A registry can hold the collector of only one node.
@@ -93,6 +93,7 @@ func NewCollector(node *jatah.Node) *Collector {
 			overflows: def("overflows_total", "Requests that were refused because the memory for keys was full."),
 			debt:      def("debt_tokens_total", "Tokens that this node, as owner, counted after they were spent."),
 			pauses:    def("pauses_total", "Times that this node noticed that it had been paused."),
+			panics:    def("panics_total", "Panics that this node has survived. The log has their stacks."),
 			lapses:    def("lease_lapses_total", "Times that this node's lease ran out."),
 			undecided: def("undecided_total",
 				"Requests that were refused as undecided, because no owner could decide."),
@@ -117,6 +118,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 		d.decisions, d.dryRun, d.keys, d.merged, d.permits, d.asks, d.resent, d.timedOut, d.inFlight, d.wait,
 		d.members, d.entries,
 		d.evictions, d.overflows, d.debt, d.pauses, d.handOffs, d.packets, d.bytes, d.dropped, d.state, d.tick,
+		d.panics,
 		d.near, d.failures, d.ticks, d.rejoins, d.lookup, d.lapses, d.undecided, d.waited,
 	} {
 		ch <- desc
@@ -166,6 +168,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.overflows, s.Overflows)
 	count(d.debt, s.Debt)
 	count(d.pauses, s.Pauses)
+	count(d.panics, s.Panics)
 	count(d.handOffs, s.HandOffsIn, "received")
 	count(d.handOffs, s.HandOffsOut, "sent")
 	count(d.handOffs, s.HandOffsLost, "lost")

@@ -101,6 +101,7 @@ func (i *instruments) ofStats() []observer {
 		"Requests of new keys that were refused because the memory for keys was full.")
 	debt := i.counter("jatah.debt", "{token}", "Tokens that the node, as owner, counted after they were spent.")
 	pauses := i.counter("jatah.pauses", "{pause}", "Times that the node noticed that it had been paused.")
+	panics := i.counter("jatah.panics", "{panic}", "Panics that the node has survived. The log has their stacks.")
 	lapses := i.counter("jatah.lease.lapses", "{lapse}", "Times that the node's lease ran out.")
 	undecided := i.counter("jatah.undecided", "{request}", "Requests that were refused because no owner could decide.")
 	handOffs := i.counter("jatah.hand_offs", "{hand_off}", "Partitions that were handed over between nodes.")
@@ -140,6 +141,7 @@ func (i *instruments) ofStats() []observer {
 		count(overflows, s.Overflows)
 		count(debt, s.Debt)
 		count(pauses, s.Pauses)
+		count(panics, s.Panics)
 		count(lapses, s.LeaseLapses)
 		count(undecided, s.Undecided)
 		for result, n := range map[string]uint64{"received": s.HandOffsIn, "sent": s.HandOffsOut,

@@ -16,6 +16,8 @@ type Config struct {
 
 	Send  func(to string, msg []byte) // may lose msg, and may keep it
 	Probe func(Peer)                  // asks for a proof of death; Died is the answer, if there is one
+
+	Recovered func(cause any) // is told of a panic in Raft, while the stack still shows it
 }
 
 // View is what gossip knows.
@@ -60,7 +62,6 @@ type Member struct {
 	rng                       *rand.Rand
 	wire                      *codec
 	off                       rule
-	panics                    int // of the library
 
 	now, offset int64 // the inner clock, and by how much it is ahead of the caller's
 	woke        int64 // when the last stall of this process ended

@@ -76,8 +76,8 @@ func (m *Member) startVoter(first *state) {
 // The log is worthless then, so the process begins anew: callers must expect that voter and office are gone.
 func (m *Member) drive(call func()) {
 	defer func() {
-		if recover() != nil {
-			m.panics++
+		if cause := recover(); cause != nil {
+			m.cfg.Recovered(cause)
 			m.beginAnew()
 		}
 	}()

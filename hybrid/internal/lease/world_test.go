@@ -76,6 +76,7 @@ type process struct {
 	skew              int64
 	rate              float64
 	dead, hostDead    bool
+	panics            int
 	replaced          bool          // join no longer lists its host
 	handOff           time.Duration // how long it is moving after each table
 	seen              map[*process]time.Duration
@@ -153,8 +154,9 @@ func (w *world) start(name string) *process {
 	}
 	p.Member = New(Config{
 		Self: p.Peer, Started: int64(w.now), Tick: w.tick, Expect: w.expect,
-		Send:  func(to string, msg []byte) { w.send(p, p.routes[to], msg) },
-		Probe: func(q Peer) { w.probe(p, q) },
+		Send:      func(to string, msg []byte) { w.send(p, p.routes[to], msg) },
+		Probe:     func(q Peer) { w.probe(p, q) },
+		Recovered: func(any) { p.panics++ },
 	}, w.clock(p))
 	p.off, p.rng = w.off, rand.New(rand.NewPCG(w.rng.Uint64(), 1))
 	w.all, w.live = append(w.all, p), append(w.live, p)

@@ -56,8 +56,9 @@ type Config struct {
 	Expect              int
 	Log                 *slog.Logger
 	Now                 func() int64
-	Spawn               func(func()) // runs what may block
-	Wake                func()       // asks for Poll
+	Spawn               func(func())    // runs what may block
+	Wake                func()          // asks for Poll
+	Recovered           func(cause any) // see lease.Config
 
 	// OnTable is told of a new table and its members, before this node decides anything under it.
 	// It must not call the methods of Members that lock.
@@ -166,8 +167,9 @@ func (m *Members) SetView(v View) {
 	m.publish(*m.Routes())
 	if now := m.cfg.Now(); m.member == nil && !m.closed {
 		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
-			Send:  func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease repeats what is lost
-			Probe: func(p lease.Peer) { m.suspects = append(m.suspects, p) },
+			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease repeats what is lost
+			Probe:     func(p lease.Peer) { m.suspects = append(m.suspects, p) },
+			Recovered: m.cfg.Recovered,
 		}, now)
 	}
 	m.mu.Unlock()

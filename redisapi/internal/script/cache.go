@@ -45,7 +45,7 @@ func (c *Cache) Load(body []byte) (s *Script, isNew bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	if s.code, err = compile(source); err != nil {
+	if s.code, err = compile(source, s.log); err != nil {
 		return nil, false, fmt.Errorf("ERR Error compiling script (new function): %.300s", err)
 	}
 	s.setsGlobal = setsGlobal(s.code)

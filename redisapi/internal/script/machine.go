@@ -204,6 +204,7 @@ func (m *machine) protect(f func()) (failed *failure) {
 		if cause := recover(); cause != nil {
 			m.threads[m.depth] = nil
 			if failed, _ = cause.(*failure); failed == nil {
+				m.script.log.recovered(cause)
 				failed = &failure{value: lua.LString(fmt.Sprint("the interpreter failed: ", cause)), fatal: true}
 			}
 		}

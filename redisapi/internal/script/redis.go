@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -194,11 +195,23 @@ const (
 
 // scriptLog keeps the scripts of a node from flooding its log.
 type scriptLog struct {
-	to *slog.Logger
+	to      *slog.Logger
+	onPanic func(cause any) // may be nil
 
 	mu     sync.Mutex
 	second int64
 	lines  int
+}
+
+// OnPanic sets the function that is told of a bug in the interpreter, while the stack still shows it.
+// Call it before the first Load.
+func (c *Cache) OnPanic(f func(cause any)) { c.log.onPanic = f }
+
+// recovered reports a panic of the Go runtime. Other panics are how the interpreter raises the errors of a script.
+func (l *scriptLog) recovered(cause any) {
+	if _, bug := cause.(runtime.Error); bug && l.onPanic != nil {
+		l.onPanic(cause)
+	}
 }
 
 func (l *scriptLog) allow(now int64) bool {

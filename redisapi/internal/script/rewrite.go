@@ -15,9 +15,10 @@ import (
 // sourceName is the name of every script in error messages, as in Redis.
 const sourceName = "user_script"
 
-func compile(source string) (code *lua.FunctionProto, err error) {
+func compile(source string, log *scriptLog) (code *lua.FunctionProto, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
+			log.recovered(cause)
 			err = fmt.Errorf("%s: %v", sourceName, cause)
 		}
 	}()
