@@ -128,7 +128,8 @@ func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
 		}
 		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Refused, Wait: time.Millisecond}
 		k.Missed(new(owner.NewTerms("api", "", rule)), 1, start)
-		first, second := k.Refuse(k.Terms(), 1, refused, true, start), k.Refuse(k.Terms(), 1, refused, true, start, start)
+		first := k.Refuse(k.Terms(), 1, refused, true, start, start)
+		second := k.Refuse(k.Terms(), 1, refused, true, start, start)
 		if first != refused.Wait || second != c.want {
 			t.Errorf("%+v: the waits are %v and %v", c, first, second)
 		}
