@@ -261,7 +261,7 @@ func TestWaitRefusesAtOnce(t *testing.T) {
 						synctest.Wait()
 					}
 					if c.rate != (jatah.Rate{}) {
-						limit.Rate = c.rate
+						limit.Rate, limit.Burst = c.rate, 0
 						if _, err := n.Limit(limit); err != nil {
 							t.Fatal(err)
 						}
