@@ -2,6 +2,8 @@ package config
 
 import (
 	"fmt"
+	"net/url"
+	"path"
 	"slices"
 	"strings"
 )
@@ -10,6 +12,12 @@ import (
 func checkPath(s string) error {
 	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
 		return fmt.Errorf("%q is not a path: it must begin with / and have no query", shorten(s))
+	}
+	if plain, err := url.PathUnescape(s); err == nil && plain != s {
+		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shorten(s), shorten(plain))
+	}
+	if clean := path.Clean(s); s != clean && s != clean+"/" {
+		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shorten(s), shorten(clean))
 	}
 	for element := range strings.SplitSeq(s[1:], "/") {
 		if element != "*" && strings.Contains(element, "*") {
