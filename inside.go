@@ -15,6 +15,7 @@ func init() {
 	core.Root.Node = func(n *Node) *core.Node { return n.core }
 	core.Root.Limiter = func(l *Limiter) (*hybrid.Limit, *waiting.Room) { return l.limit, l.waiters }
 	core.Root.Terms = (*Limiter).terms
+	core.Root.HighestCost = func(l *Limiter, path string) int64 { return l.costs.Load().Highest(path) }
 	core.Root.AppendBatch = appendBatch
 	core.Root.TakeAll = takeAll
 	core.Root.Correct = correct

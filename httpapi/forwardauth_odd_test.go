@@ -101,3 +101,22 @@ func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 		}
 	})
 }
+
+func TestForwardAuthCountsOtherSpellings(t *testing.T) {
+	a := gateAPI(t, Config{}, health, shopLogin)
+	for _, c := range []struct{ method, uri, host, override string }{
+		{"post", "/login", "shop.example", ""},
+		{"POST", "/LOGIN;x", "shop.example", ""},
+		{"POST", "/login", "Shop.Example.:443", ""},
+		{"PUT", "/login", "shop.example", "POST"},
+		{"GET", "/login?_method=post", "shop.example", ""},
+	} {
+		head := []string{
+			"X-Forwarded-Method", c.method, "X-Forwarded-Uri", c.uri, "X-Forwarded-Host", c.host,
+			"X-HTTP-Method-Override", c.override,
+		}
+		if w := a.call("GET", "/v1/forward-auth", "", head...); w.Code != 429 {
+			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
+		}
+	}
+}

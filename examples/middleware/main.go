@@ -113,9 +113,12 @@ var limits = []jatah.Limit{
 	{Name: "login-account", Rate: jatah.PerMinute(6), Burst: 100},
 }
 
+// userField names the account of a login, for the rules and for the handler.
+var userField = edge.Body("user")
+
 // newEdge makes the rules that use the limits.
 func newEdge(node *jatah.Node) (*edge.Edge, error) {
-	user := edge.Body("user").Part()
+	user := userField.Part()
 	return edge.New(node, edge.Config{
 		Account: edge.AccountFromContext(account{}),
 		// The first rule that matches a request decides.
@@ -168,7 +171,8 @@ func signedIn(next http.Handler) http.Handler {
 func shop(e *edge.Edge) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
-		if r.FormValue("user") != "alice" || r.FormValue("password") != "right" {
+		// Check the name that was counted. A second reading of the request could find another name.
+		if userField.Value(r.Context()) != "alice" || r.PostFormValue("password") != "right" {
 			http.Error(w, "wrong name or password", http.StatusUnauthorized)
 			return
 		}

@@ -48,6 +48,9 @@ func TestWhoIsCountedByWhat(t *testing.T) {
 			t.Errorf("%+v: %d %v", c, w.Code, w.Header())
 		}
 	}
+	if w := send("POST", "/login", "user=+Alice&password=right", ""); w.Code != http.StatusOK {
+		t.Errorf("the right password: %d", w.Code)
+	}
 	for i := range 7 {
 		want := http.StatusUnauthorized
 		if i >= 5 {
@@ -55,6 +58,11 @@ func TestWhoIsCountedByWhat(t *testing.T) {
 		}
 		if w := send("POST", "/login", "user=alice&password=guess", ""); w.Code != want {
 			t.Errorf("wrong password %d: %d", i+1, w.Code)
+		}
+	}
+	for _, form := range []string{"password=right", "USER=decoy&password=right", "user=decoy&password=right"} {
+		if w := send("POST", "/login?user=alice", form, ""); w.Code != http.StatusTooManyRequests {
+			t.Errorf("the name in the query, and %s: %d", form, w.Code)
 		}
 	}
 }

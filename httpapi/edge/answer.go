@@ -70,9 +70,6 @@ func (e *Edge) compileAnswer(c *rule) error {
 	if err := c.answer.check(fmt.Sprintf("rule %q", c.Name)); err != nil {
 		return err
 	}
-	for i := range c.Uses {
-		c.observed = c.observed || c.Uses[i].Counts != nil || len(c.Uses[i].After) > 0
-	}
 	c.pageType = []string{cmp.Or(c.answer.ContentType, "text/html; charset=utf-8")}
 	if c.answer.Drop != nil && e.drops == nil {
 		e.drops = newDrops()

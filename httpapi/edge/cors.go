@@ -14,18 +14,18 @@ const (
 )
 
 // neverInPreflight lists headers that no browser puts into a preflight. They could make a handler do real work.
-var neverInPreflight = []string{
-	"Authorization", "Cookie", "X-Api-Key", "Content-Type", "Upgrade",
-	"X-Http-Method-Override", "X-Http-Method", "X-Method-Override",
-}
+var neverInPreflight = []string{"Authorization", "Cookie", "X-Api-Key", "Content-Type", "Upgrade"}
 
 // preflight reports whether the request is a CORS preflight as a browser sends it: without credentials or a body.
 func (q *Request) preflight() bool {
-	if q.Method != http.MethodOptions || q.header(preflightHeader) == "" || q.header("Origin") == "" {
+	if q.Method != http.MethodOptions || q.Header.Get(preflightHeader) == "" || q.Header.Get("Origin") == "" {
 		return false
 	}
-	length := q.header("Content-Length")
+	length := q.Header.Get("Content-Length")
 	if q.Account != "" || length != "" && length != "0" || q.HTTP != nil && q.HTTP.ContentLength != 0 {
+		return false
+	}
+	if len(q.methodOverrides()) > 0 {
 		return false
 	}
 	return !slices.ContainsFunc(neverInPreflight, func(name string) bool { return len(q.Header[name]) > 0 })
@@ -34,7 +34,7 @@ func (q *Request) preflight() bool {
 // mayBeCredential reports whether a header in a key may be something like an API key. The headers that a browser adds
 // to every request are not, and neither is an address that a proxy adds.
 func mayBeCredential(name, value string) bool {
-	switch http.CanonicalHeaderKey(name) {
+	switch name {
 	case "Host", "X-Forwarded-Host", "X-Forwarded-For", "Origin", "Referer", "User-Agent", "Accept-Language":
 		return false
 	}

@@ -1,11 +1,14 @@
 package edge
 
 import (
-	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/spelling"
 )
 
 // Cost returns a request's cost in tokens, before the request is served. An error that wraps ErrRequest refuses the
@@ -52,7 +55,7 @@ func saturating(a, b int64) int64 {
 }
 
 // ByPath looks up the cost by the patterns of [Path]. A pattern without a star wins, and then the longer pattern. Other
-// paths cost 1, unless "/*" has a cost.
+// paths cost 1, unless "/*" has a cost. If the path can be read in several ways, the highest cost counts.
 func ByPath(costs map[string]int64) Cost {
 	patterns := slices.SortedFunc(maps.Keys(costs), func(a, b string) int {
 		if starA, starB := strings.Contains(a, "*"), strings.Contains(b, "*"); starA != starB {
@@ -67,15 +70,21 @@ func ByPath(costs map[string]int64) Cost {
 		return strings.Compare(a, b)
 	})
 	costs = maps.Clone(costs)
-	of := func(p string) int64 {
-		for _, pattern := range patterns {
-			if under(pattern, p) {
-				return max(0, costs[pattern])
+	return func(q *Request) (int64, error) {
+		return q.highest(func(p string) int64 {
+			for _, pattern := range patterns {
+				if q.under(pattern, p) {
+					return max(0, costs[pattern])
+				}
 			}
-		}
-		return 1
+			return 1
+		})
 	}
-	return func(q *Request) (int64, error) { return q.dearest(of), nil }
+}
+
+// listedCost returns the highest cost that the limit's Costs have for any spelling of the path.
+func (q *Request) listedCost(l *jatah.Limiter) (int64, error) {
+	return q.highest(func(p string) int64 { return inside.HighestCost(l, p) })
 }
 
 // Bounds limit the cost of [Field.Per]. All fields are in tokens.
@@ -93,7 +102,8 @@ type Bounds struct {
 // ?rows=1001. A units below 1 counts as 1.
 //
 // Odd input never makes a request cheap. If the field is repeated, the larger number counts. Anything but a whole,
-// non-negative number gets 400. A number that overflows costs Max, or more than any limit admits.
+// non-negative number gets 400. A number that overflows costs Max, or more than any limit admits. If the application
+// may overlook the field, as with ?ROWS=1, the request costs at least Missing.
 func (f Field) Per(units int64, b Bounds) Cost {
 	units, b.Min = max(1, units), max(0, b.Min)
 	if b.Min == 0 {
@@ -122,9 +132,9 @@ func (f Field) Per(units int64, b Bounds) Cost {
 		case v.unseen && b.Max > 0:
 			return b.Max, nil
 		case v.unseen || v.odd:
-			return 0, f.unreadable(v, "a whole number, 0 or more")
-		case !v.found:
-			return bounded(b.Missing), nil
+			return 0, f.unreadable(v, "sets the cost", "a whole number, 0 or more")
+		case !v.certain:
+			return bounded(max(v.cost, b.Missing)), nil
 		}
 		return bounded(v.cost), nil
 	}
@@ -155,15 +165,15 @@ func (f Field) Table(costs map[string]int64) Cost {
 		case v.unseen:
 			return most, nil
 		case v.odd:
-			return 0, f.unreadable(v, "one value")
-		case !v.found:
-			return table[""], nil
+			return 0, f.unreadable(v, "sets the cost", "one value")
+		case !v.certain:
+			return max(v.cost, table[""]), nil
 		}
 		return v.cost, nil
 	}
 }
 
-func folded(value string) string { return strings.ToLower(strings.TrimSpace(value)) }
+func folded(value string) string { return spelling.Fold(strings.TrimSpace(value)) }
 
 // number reads a non-negative whole number. An empty text is 0, and an overflow saturates.
 func number(text string) (n int64, ok bool) {
@@ -179,17 +189,4 @@ func number(text string) (n int64, ok bool) {
 		}
 	}
 	return n, true
-}
-
-// unreadable returns the error for a cost that cannot be read.
-func (f Field) unreadable(v reading, want string) error {
-	where := "the query field"
-	if f.body {
-		where = "the field of the body"
-	}
-	if v.unseen {
-		return fmt.Errorf("%w: %s %q sets the cost, but is not in the first %d bytes of an uncompressed body",
-			ErrRequest, where, f.name, f.bound)
-	}
-	return fmt.Errorf("%w: %s %q sets the cost and must be %s", ErrRequest, where, f.name, want)
 }

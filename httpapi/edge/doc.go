@@ -9,6 +9,13 @@
 // hold and whose key parts all exist decides. A rule without Uses exempts the request. Requests that match no rule are
 // allowed. A verdict is the decision on one request. It is settled when the request is over.
 //
+// # Readings
+//
+// Applications differ in how they read a request. To some, /LOGIN is /login, and a POST with _method=DELETE is a
+// DELETE. The edge cannot know, so it finds the rule and the keys for each such reading, and charges them all or none.
+// The earliest of these rules gives the verdict its name, its answer and its pause. A request is exempt only if it is
+// exempt in every reading. It pays the highest cost of any reading.
+//
 // # CORS preflights
 //
 // Rules skip a browser's preflight unless they ask for it with Method("OPTIONS") or with a condition on the header

@@ -142,7 +142,7 @@ func (e *Edge) decide(ctx context.Context, v *Verdict, q *Request) {
 		began = time.Now()
 	}
 	v.decide(ctx)
-	if v.rule.timed {
+	if v.rule.observed {
 		v.began = time.Now()
 	}
 	v.rule.counts.note(v)
@@ -225,8 +225,8 @@ func (t *Taken) ofPlan(plan string) {
 
 func (t *Taken) price(cost Cost, q *Request) (err error) {
 	if cost == nil {
-		t.Cost = q.dearest(t.limiter.Cost)
-		return nil
+		t.Cost, err = q.listedCost(t.limiter)
+		return err
 	}
 	t.Cost, err = cost(q)
 	if err == nil && t.Cost < 0 {

@@ -61,7 +61,8 @@ func Example_login() {
 		jatah.Limit{Name: "login-account", Rate: jatah.PerMinute(6), Burst: 100},
 	)
 	defer node.Close()
-	user := edge.Body("user").Part()
+	name := edge.Body("user")
+	user := name.Part()
 	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{
 		Name: "login", When: []edge.Condition{edge.Method("POST"), edge.Path("/login")},
 		Uses: []edge.Use{
@@ -75,7 +76,7 @@ func Example_login() {
 		log.Fatal(err)
 	}
 	login := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.FormValue("user") != "alice" || r.FormValue("password") != "right" {
+		if name.Value(r.Context()) != "alice" || r.PostFormValue("password") != "right" {
 			http.Error(w, "wrong name or password", http.StatusUnauthorized)
 		}
 	}))

@@ -3,18 +3,21 @@ package edge
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 	"mime"
 	"mime/multipart"
 	"net/url"
-	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/spelling"
 )
 
 // Field locates a value in a request. Make it with [Query] or [Body], and turn it into a cost with Per or Table.
 //
-// Names are matched without regard to case, as in encoding/json and many frameworks. If your handler reads both the
-// query and the form, combine both fields with [Max].
+// Many handlers read the query and the body as one, as Request.FormValue does. So a field of the body is also looked
+// for in the query, and a field of the query in a posted form. Names are matched without regard to case, as in
+// encoding/json. In a form, user[name] also means user.name.
 type Field struct {
 	name  string
 	path  []string
@@ -23,7 +26,11 @@ type Field struct {
 }
 
 // Query is a field of the query.
-func Query(name string) Field { return Field{name: name} }
+func Query(name string) Field {
+	f := Body(name)
+	f.body = false
+	return f
+}
 
 // BodyBytes is how much of a body is read to find a field, unless Field.Within says otherwise.
 const BodyBytes = 64 << 10
@@ -50,84 +57,162 @@ func (f Field) Within(n int64) Field {
 	return f
 }
 
-// reading is the result of looking for a field.
-type reading struct {
-	cost   int64
-	found  bool
-	odd    bool // the field is present but unreadable
-	unseen bool // the body cannot be searched
+// finding is the result of looking for a field.
+type finding struct {
+	cost    int64
+	found   bool
+	certain bool // every application finds the field, because it has its exact name and place
+	odd     bool // the field is present but unreadable
+	unseen  bool // the body cannot be searched
 }
 
-// larger keeps the more expensive reading of a repeated field.
-func (r *reading) larger(o reading) {
-	r.cost, r.found, r.odd, r.unseen = max(r.cost, o.cost), r.found || o.found, r.odd || o.odd, r.unseen || o.unseen
+// larger keeps the more expensive finding of a repeated field.
+func (r *finding) larger(o finding) {
+	r.cost = max(r.cost, o.cost)
+	r.found = r.found || o.found
+	r.certain = r.certain || o.certain
+	r.odd = r.odd || o.odd
+	r.unseen = r.unseen || o.unseen
 }
 
-// plus adds the reading of another element.
-func (r *reading) plus(o reading) {
-	r.cost, r.found, r.odd = saturating(r.cost, o.cost), r.found || o.found, r.odd || o.odd
+// plus adds the finding of another element.
+func (r *finding) plus(o finding) {
+	o.cost = saturating(r.cost, o.cost)
+	r.larger(o)
+}
+
+// certainIf returns the finding, which stays certain only if exact is true.
+func (r finding) certainIf(exact bool) finding {
+	r.certain = r.certain && exact
+	return r
 }
 
 // leaf returns the cost of a value. ok is false if the value is unreadable.
 type leaf func(text string) (cost int64, ok bool)
 
-func (l leaf) of(text string) reading {
+func (l leaf) of(text string) finding {
 	cost, ok := l(text)
-	return reading{cost: cost, found: true, odd: !ok}
+	return finding{cost: cost, found: true, certain: true, odd: !ok}
 }
 
-func (f Field) read(q *Request, l leaf) reading {
-	if !f.body {
+// read looks for the field in the query and in the body.
+func (f Field) read(q *Request, l leaf) finding {
+	r := f.inPlace(q, l)
+	r.larger(f.elsewhere(q, l).certainIf(false))
+	return r
+}
+
+// inPlace looks for the field where it belongs.
+func (f Field) inPlace(q *Request, l leaf) finding {
+	if f.body {
+		return f.ofBody(q, l)
+	}
+	return f.ofPairs(q.rawQuery, l)
+}
+
+// elsewhere looks for a field of the body in the query, and for a field of the query in a form.
+func (f Field) elsewhere(q *Request, l leaf) finding {
+	if f.body {
 		return f.ofPairs(q.rawQuery, l)
 	}
-	return f.ofBody(q, l)
-}
-
-// ofPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url skips.
-func (f Field) ofPairs(raw string, l leaf) (r reading) {
-	for raw != "" {
-		pair, rest := raw, ""
-		if i := strings.IndexAny(raw, "&;"); i >= 0 {
-			pair, rest = raw[:i], raw[i+1:]
-		}
-		raw = rest
-		name, value, _ := strings.Cut(pair, "=")
-		if !strings.EqualFold(name, f.name) {
-			if !strings.ContainsAny(name, "%+ [") {
-				continue
-			}
-			if s, err := url.QueryUnescape(name); err != nil || !f.isNamed(s) {
-				continue
-			}
-		}
-		text, err := url.QueryUnescape(value)
-		if err != nil {
-			r.larger(reading{found: true, odd: true})
-			continue
-		}
-		r.larger(l.of(text))
+	kind := q.bodyKind()
+	isForm := kind == formKind || kind == multipartKind
+	if !q.served || !isForm {
+		return finding{}
+	}
+	r := f.ofBody(q, l)
+	if kind == multipartKind {
+		r.unseen = false // uploads are long
 	}
 	return r
 }
 
+// ofPairs reads a query or a form. Like some servers, it also splits at semicolons and reads pairs that net/url skips.
+func (f Field) ofPairs(raw string, l leaf) (r finding) {
+	for group := range strings.SplitSeq(raw, "&") {
+		for pair := range strings.SplitSeq(group, ";") {
+			escaped, value, _ := strings.Cut(pair, "=")
+			name, err := url.QueryUnescape(escaped)
+			if err != nil {
+				name = escaped
+			}
+			if pair == "" || !f.isNamed(name) {
+				continue
+			}
+			text, err := url.QueryUnescape(value)
+			if err != nil {
+				r.larger(finding{found: true, odd: true})
+				continue
+			}
+			r.larger(l.of(text).certainIf(name == f.name && pair == group))
+		}
+	}
+	return r
+}
+
+// These replacers give the name of a form field as frameworks understand it.
+var (
+	dotted      = strings.NewReplacer("[", ".", "]", "")            // user[name] is user.name
+	underscored = strings.NewReplacer("[", "_", ".", "_", " ", "_") // to PHP, user.name is user_name
+)
+
 // isNamed reports whether name means the field. rows[] and rows[0] mean rows in some frameworks.
 func (f Field) isNamed(name string) bool {
 	name = strings.TrimSpace(name)
-	if i := strings.IndexByte(name, '['); i > 0 && strings.EqualFold(name[:i], f.name) {
+	if !strings.ContainsAny(name, "[]. ") && !strings.Contains(f.name, "[") {
+		return spelling.Same(f.name, name)
+	}
+	if spelling.Same(f.name, underscored.Replace(name)) {
 		return true
 	}
-	return strings.EqualFold(name, f.name)
+	want := spelling.Fold(dotted.Replace(f.name))
+	have := spelling.Fold(dotted.Replace(strings.TrimLeft(name, "[")))
+	indexed := strings.Contains(name, "[") && strings.HasPrefix(have, want+".")
+	return have == want || indexed
 }
 
-func (f Field) ofBody(q *Request, l leaf) (r reading) {
+const (
+	formKind      = "application/x-www-form-urlencoded"
+	multipartKind = "multipart/form-data"
+)
+
+// bodyKind returns the media type of the body. Like PHP, it accepts anything after the type.
+func (q *Request) bodyKind() string {
+	kind := strings.TrimSpace(q.Header.Get("Content-Type"))
+	if i := strings.IndexAny(kind, ";, \t"); i >= 0 {
+		kind = kind[:i]
+	}
+	return strings.ToLower(kind)
+}
+
+// opaqueBody reports whether an application may decode the body to something else than the edge sees.
+func (q *Request) opaqueBody() bool {
+	for _, coding := range q.Header.Values("Content-Encoding") {
+		if !strings.EqualFold(strings.TrimSpace(coding), "identity") {
+			return true
+		}
+	}
+	types := q.Header.Values("Content-Type")
+	if len(types) != 1 {
+		return len(types) > 1
+	}
+	_, params, _ := mime.ParseMediaType(types[0])
+	switch strings.ToLower(params["charset"]) {
+	case "", "utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252":
+		return false
+	}
+	return true // such as UTF-7, in which JSON stays valid
+}
+
+func (f Field) ofBody(q *Request, l leaf) (r finding) {
 	if !q.served {
-		return reading{unseen: true}
+		return finding{unseen: true}
 	}
 	// A handler before the edge may have read a form already.
 	for name, values := range q.HTTP.PostForm {
 		if f.isNamed(name) {
 			for _, text := range values {
-				r.larger(l.of(text))
+				r.larger(l.of(text).certainIf(name == f.name))
 			}
 		}
 	}
@@ -135,46 +220,43 @@ func (f Field) ofBody(q *Request, l leaf) (r reading) {
 		return r
 	}
 	data, whole := q.peek(f.bound)
-	encoded := slices.ContainsFunc(q.Header.Values("Content-Encoding"), func(s string) bool {
-		return !strings.EqualFold(strings.TrimSpace(s), "identity")
-	})
 	switch {
-	case !whole || encoded && len(data) > 0:
-		return reading{unseen: true}
-	case len(data) == 0:
-		return reading{}
+	case whole && len(data) == 0:
+		return finding{}
+	case !whole || q.opaqueBody():
+		return finding{unseen: true}
 	}
-	kind, params, _ := mime.ParseMediaType(q.Header.Get("Content-Type"))
-	switch kind {
-	case "multipart/form-data":
+	switch kind := q.bodyKind(); kind {
+	case multipartKind:
+		_, params, _ := mime.ParseMediaType(q.Header.Get("Content-Type"))
 		r = f.ofParts(data, params["boundary"], l)
-	case "application/x-www-form-urlencoded":
+	case formKind:
 		r = f.ofPairs(string(data), l)
 	default:
-		return f.ofJSON(data, json.Valid(data), l)
+		return f.ofJSON(data, json.Valid(data), l).certainIf(strings.HasSuffix(kind, "json"))
 	}
 	// Many handlers decode the first JSON value, whatever the Content-Type says. So look for JSON in a form too.
 	data = bytes.TrimLeft(bytes.TrimPrefix(data, bom), " \t\r\n")
-	if len(data) > 0 && (data[0] == '{' || data[0] == '[') {
+	if bytes.HasPrefix(data, []byte("{")) || bytes.HasPrefix(data, []byte("[")) {
 		var first json.RawMessage
 		err := json.NewDecoder(bytes.NewReader(data)).Decode(&first)
-		r.larger(f.ofJSON(first, err == nil, l))
+		r.larger(f.ofJSON(first, err == nil, l).certainIf(false))
 	}
 	return r
 }
 
 var bom = []byte("\xef\xbb\xbf")
 
-func (f Field) ofJSON(data []byte, valid bool, l leaf) reading {
+func (f Field) ofJSON(data []byte, valid bool, l leaf) finding {
 	if !valid {
-		return reading{odd: true}
+		return finding{odd: true}
 	}
 	w := walk{b: data}
 	return w.value(f.path, l)
 }
 
 // ofParts reads a multipart form.
-func (f Field) ofParts(data []byte, boundary string, l leaf) (r reading) {
+func (f Field) ofParts(data []byte, boundary string, l leaf) (r finding) {
 	parts := multipart.NewReader(bytes.NewReader(data), boundary)
 	for {
 		p, err := parts.NextPart()
@@ -187,26 +269,22 @@ func (f Field) ofParts(data []byte, boundary string, l leaf) (r reading) {
 		}
 		switch {
 		case err != nil:
-			return reading{odd: true}
+			return finding{odd: true}
 		case f.isNamed(p.FormName()):
-			r.larger(l.of(string(text)))
+			r.larger(l.of(string(text)).certainIf(p.FormName() == f.name && p.FileName() == ""))
 		}
 	}
 }
 
-// Part uses the field as a key part, such as the user name of a login. It ignores case and surrounding spaces. The
-// client chooses the value, so the rule should count the address too. Requests with a missing, repeated or unreadable
-// field share one key.
-func (f Field) Part() Part {
-	return func(q *Request) (string, bool) {
-		var values []string
-		r := f.read(q, func(text string) (int64, bool) {
-			values = append(values, folded(text))
-			return 0, true
-		})
-		if len(values) != 1 || values[0] == "" || r.odd || r.unseen {
-			return "?", true
-		}
-		return values[0], true
+// unreadable returns the error for a field that cannot be read. purpose says what the field does.
+func (f Field) unreadable(r finding, purpose, want string) error {
+	where := "the query field"
+	if f.body {
+		where = "the field of the body"
 	}
+	if r.unseen {
+		return fmt.Errorf("%w: %s %q %s, so the body must be uncompressed UTF-8 of at most %d bytes",
+			ErrRequest, where, f.name, purpose, f.bound)
+	}
+	return fmt.Errorf("%w: %s %q %s and must be %s", ErrRequest, where, f.name, purpose, want)
 }

@@ -3,6 +3,8 @@ package edge
 import (
 	"encoding/json"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/spelling"
 )
 
 // walk finds fields in valid JSON. encoding/json cannot report a repeated name without decoding every value.
@@ -12,15 +14,15 @@ type walk struct {
 }
 
 // value reads the next value and looks for the path in it.
-func (w *walk) value(path []string, l leaf) (r reading) {
+func (w *walk) value(path []string, l leaf) (r finding) {
 	switch c := w.peek(); {
 	case c == '{':
 		r.odd = len(path) == 0
 		for w.more('}') {
 			name := w.text()
 			w.accept(':')
-			if len(path) > 0 && strings.EqualFold(name, path[0]) {
-				r.larger(w.value(path[1:], l))
+			if len(path) > 0 && spelling.Same(path[0], name) {
+				r.larger(w.value(path[1:], l).certainIf(name == path[0]))
 			} else {
 				w.skip()
 			}

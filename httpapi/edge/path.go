@@ -1,44 +1,54 @@
 package edge
 
 import (
-	"fmt"
 	"net/url"
 	"path"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/spelling"
 )
 
-// way is one interpretation of a path. 0 is the cleaned path.
-type way uint8
+// twice escapes an encoded slash again, so that it survives unescaping.
+var twice = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
 
-const (
-	asSent  way = 1 << iota // ".." is a normal element, as in routers that do not clean paths
-	encoded                 // %2F is part of an element, as in http.ServeMux, and not a slash
-)
-
-// ways returns the interpretations that change this path.
-func (q *Request) ways() (all way) {
-	if strings.Contains(q.Path, "/../") || strings.HasSuffix(q.Path, "/..") {
-		all |= asSent
-	}
-	if q.rawPath != "" && (strings.Contains(q.rawPath, "%2F") || strings.Contains(q.rawPath, "%2f")) {
-		all |= encoded
-	}
-	return all
-}
-
-// path returns the path in the current interpretation.
+// path returns the path in the current reading.
 func (q *Request) path() string {
 	p := q.Path
-	if q.way&encoded != 0 {
-		// Escape the slash twice, so that it survives unescaping.
-		twice := strings.NewReplacer("%2F", "%252F", "%2f", "%252F").Replace(q.rawPath)
-		if s, err := url.PathUnescape(twice); err == nil {
-			p = s
-		}
+	encodedSlash := strings.Contains(q.rawPath, "%2F") || strings.Contains(q.rawPath, "%2f")
+	if encodedSlash && q.suppose(keepsEncoded) {
+		p, _ = url.PathUnescape(twice.Replace(q.rawPath)) // rawPath is valid
 	}
-	if q.way&asSent == 0 {
-		return cleaned(p)
+	if strings.Contains(p, `\`) && q.suppose(turnsBackslash) {
+		p = strings.ReplaceAll(p, `\`, "/")
 	}
+	if strings.HasPrefix(p, "//") && q.suppose(readsHost) {
+		_, p, _ = cut(strings.TrimLeft(p, "/"))
+	}
+	if strings.Contains(p, ";") && q.suppose(dropsParameters) {
+		p = withoutParameters(p)
+	}
+	dots := strings.Contains(p, "/../") || strings.HasSuffix(p, "/..")
+	switch {
+	case dots && q.suppose(keepsDots):
+		return withoutEmpty(p)
+	case !dots && q.exempting:
+		return p
+	}
+	return cleaned(p)
+}
+
+// withoutParameters turns /a;x/b;y into /a/b.
+func withoutParameters(p string) string {
+	var b strings.Builder
+	for element := range strings.SplitSeq(strings.TrimPrefix(p, "/"), "/") {
+		name, _, _ := strings.Cut(element, ";")
+		b.WriteString("/" + name)
+	}
+	return b.String()
+}
+
+// withoutEmpty removes empty and "." elements.
+func withoutEmpty(p string) string {
 	var b strings.Builder
 	for element := range strings.SplitSeq(p, "/") {
 		if element != "" && element != "." {
@@ -48,73 +58,59 @@ func (q *Request) path() string {
 	return b.String()
 }
 
-// dearest returns the path's highest cost over all interpretations, with and without a trailing slash.
-func (q *Request) dearest(cost func(path string) int64) (most int64) {
-	all := q.ways()
-	for w := way(0); w <= all; w++ {
-		if w&^all != 0 {
-			continue
+// under reports whether the path p matches a pattern in the current reading.
+func (q *Request) under(pattern, p string) bool {
+	for {
+		if pattern == "/*" || pattern == "*" {
+			return true
 		}
-		q.way = w
-		p := q.path()
-		most = max(most, cost(p))
-		if short := strings.TrimSuffix(p, "/"); short != p && short != "" {
-			most = max(most, cost(short))
+		want, restWant, moreWant := cut(pattern)
+		have, restHave, moreHave := cut(p)
+		last := !moreHave || restHave == "/"
+		if !q.sameElement(want, have, last) {
+			return false
 		}
-	}
-	q.way = 0
-	return most
-}
-
-// match finds the request's rule. If the rule depends on how the path is interpreted, a client could choose its rule.
-// Such a request is refused, unless none of those rules limits.
-func (v *Verdict) match(rules []*rule) {
-	first := v.find(rules)
-	all, strictest, differ := v.request.ways(), first, false
-	for w := way(1); w <= all; w++ {
-		if w&^all != 0 {
-			continue
+		switch {
+		case !moreWant && q.exempting:
+			return !moreHave
+		case !moreWant:
+			return last
+		case !moreHave && restWant == "/":
+			return !q.exempting && q.suppose(addsSlash)
+		case !moreHave:
+			return restWant == "/*"
 		}
-		v.request.way = w
-		r := v.find(rules)
-		differ = differ || r != first
-		if r.strictness() > strictest.strictness() {
-			strictest = r
-		}
-	}
-	v.request.way = 0
-	if differ && strictest.strictness() > 0 {
-		v.Takes = v.inline[:0]
-		for _, u := range strictest.Uses { // nothing is taken
-			v.Takes = append(v.Takes, Taken{Name: u.Limit})
-		}
-		v.rule, v.Rule = strictest, strictest.Name
-		v.Err = fmt.Errorf("%w: its path has an element .. or an encoded slash, so it is unclear which limit applies",
-			ErrRequest)
-		return
-	}
-	if all != 0 {
-		first = v.find(rules) // rebuilds the keys
-	}
-	if v.rule = first; first == nil {
-		v.Takes = nil
-		return
-	}
-	v.Rule = first.Name
-	if q := v.request; q.Account != "" && q.located && !q.named {
-		v.edge.warnAddress(first)
+		pattern, p = restWant, restHave
 	}
 }
 
-// strictness ranks a rule: 0 for none or exempt, 1 for dry run, 2 for enforcing.
-func (r *rule) strictness() int {
+// sameElement compares an element of a pattern with one of the path. Only the path's last element can have a suffix.
+func (q *Request) sameElement(want, have string, last bool) bool {
 	switch {
-	case r == nil || len(r.Uses) == 0:
-		return 0
-	case r.DryRun:
-		return 1
+	case want == "*":
+		return have != ""
+	case want == have:
+		return true
+	case want == "" || q.exempting:
+		return false
+	case spelling.Same(want, have):
+		return q.suppose(ignoresCase)
+	case last && len(have) > len(want):
+		stem, next := have[:len(want)], have[len(want)]
+		hasSuffix := strings.IndexByte(spelling.SuffixStarts, next) >= 0
+		return hasSuffix && q.sameElement(want, stem, false) && q.suppose(ignoresSuffix)
 	}
-	return 2
+	return false
+}
+
+// cut splits the first element of a path off: "/a/b" is "a", "/b" and true.
+func cut(p string) (element, rest string, more bool) {
+	p = strings.TrimPrefix(p, "/")
+	i := strings.IndexByte(p, '/')
+	if i < 0 {
+		return p, "", false
+	}
+	return p[:i], p[i:], true
 }
 
 // cleaned removes empty, "." and ".." elements. The result ends in a slash if the path ends in one of them.

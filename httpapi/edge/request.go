@@ -27,7 +27,6 @@ type Request struct {
 	edge     *Edge
 	only     []string // names of rules; empty: all
 	rawPath  string   // the escaped path if unescaping loses information, or ""
-	way      way      // the current interpretation of the path
 	rawQuery string
 	query    url.Values // parsed from rawQuery when first asked for
 	peer     string
@@ -39,6 +38,17 @@ type Request struct {
 	free     bool // the request is a preflight, and the rule being tried does not count it
 	spared   bool // a rule was skipped for that reason
 	body     *bodyPeek
+
+	readings  readings
+	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
+	unclear   error // why the condition, key or cost being tried cannot be read
+
+	// The following is read from the request once, when first needed.
+	overrides    []string // the methods that the request asks for in place of its own
+	hasOverrides bool     // overrides is set
+	aliases      []string // the names of headers that have an underscore
+	hasAliases   bool     // aliases is set
+	fields       []*keyField
 }
 
 // RequestOf describes a request of a net/http server.
@@ -92,21 +102,6 @@ func (q *Request) identify() {
 	if q.edge.cfg.Account != nil {
 		q.Account = q.edge.cfg.Account(q)
 	}
-}
-
-// headers returns the lines of a header, including Host, which net/http stores separately.
-func (q *Request) headers(name string) []string {
-	if strings.EqualFold(name, "Host") {
-		return []string{q.Host}
-	}
-	return q.Header.Values(name)
-}
-
-func (q *Request) header(name string) string {
-	if lines := q.headers(name); len(lines) > 0 {
-		return lines[0]
-	}
-	return ""
 }
 
 // Context is the request's context.

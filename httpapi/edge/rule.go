@@ -55,7 +55,6 @@ type rule struct {
 	kept    []*jatah.Limiter // so that a flood of other definitions cannot take the room of the rule's own
 	tokens  []int            // the uses that take tokens
 	permits []int            // the uses that hold permits
-	timed   bool             // something depends on how long the handler took
 	// observed is true if a cost depends on the response.
 	observed bool
 	answer   *Answer
@@ -64,7 +63,8 @@ type rule struct {
 	pause    *pause
 	// candidates has a list for each use. It is nil if no use has candidates.
 	candidates [][]*candidate
-	warned     atomic.Bool // warnAddress has logged
+	warned     *atomic.Bool // warnAddress has logged
+	position   int          // in Config.Rules
 }
 
 // warnAddress warns once that a rule counts accounts by address. A whole office would then share one visitor's limit.
@@ -78,14 +78,15 @@ func (e *Edge) warnAddress(r *rule) {
 }
 
 func (e *Edge) compile(i int, r Rule) (*rule, error) {
-	c := &rule{Rule: r, answer: r.Answer}
+	c := &rule{Rule: r, answer: r.Answer, warned: new(atomic.Bool), position: i}
+	c.Uses = nil // add appends them
 	if c.Name == "" {
 		c.Name = fmt.Sprintf("rule-%d", i+1)
 	}
 	if c.answer == nil {
 		c.answer = &e.cfg.Answer
 	}
-	for i, u := range r.Uses {
+	for _, u := range r.Uses {
 		l, err := e.node.Resolve(u.Limit)
 		if errors.Is(err, jatah.ErrUnknownLimit) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q, which is not defined: define it on the node first",
@@ -94,25 +95,21 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
 		}
-		c.kept = append(c.kept, l)
 		if len(u.Key) == 0 {
 			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: say whose usage counts, "+
 				"for example Address()", ErrConfig, c.Name, u.Limit)
 		}
-		if slices.Contains(c.kept[:i], l) && l.Limit().Algorithm == jatah.Concurrency {
+		holdsPermit := l.Limit().Algorithm == jatah.Concurrency
+		if holdsPermit && slices.Contains(c.kept, l) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one use",
 				ErrConfig, c.Name, u.Limit)
 		}
-		if l.Limit().Algorithm != jatah.Concurrency {
-			c.tokens = append(c.tokens, i)
-			c.timed = c.timed || u.late()
-			continue
-		}
-		if u.Cost != nil || u.Counts != nil || u.After != nil || u.Plan != nil || u.Candidates != nil {
+		needsTokens := u.Cost != nil || u.Counts != nil || u.After != nil || u.Plan != nil || u.Candidates != nil
+		if holdsPermit && needsTokens {
 			return nil, fmt.Errorf("%w: rule %q has a cost, plan or candidate for the limit %q, "+
 				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
 		}
-		c.permits = append(c.permits, i)
+		c.add(u, l)
 	}
 	if err := e.compileAnswer(c); err != nil {
 		return nil, err
@@ -123,33 +120,34 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 	return c, c.addPause()
 }
 
-// find returns the first matching rule for the current interpretation of the path, or nil. It builds the rule's keys.
-func (v *Verdict) find(rules []*rule) *rule {
-	preflight := v.request.preflight()
-next:
-	for _, r := range rules {
-		if !v.request.asks(r) {
-			continue
-		}
-		v.request.free = preflight && len(r.Uses) > 0 // a condition or a key part may clear it
-		for _, holds := range r.When {
-			if !holds(v.request) {
-				continue next
-			}
-		}
-		v.Takes = v.inline[:0]
-		v.request.named, v.request.located = false, false
-		for i := range r.Uses {
-			key, ok := keyOf(v.request, r.Uses[i].Key)
-			if !ok {
-				continue next
-			}
-			v.Takes = append(v.Takes, Taken{Name: r.Uses[i].Limit, Key: key})
-		}
-		if !v.request.free {
-			return r
-		}
-		v.request.spared = true
+// add appends a use of the limit l, without its candidates.
+func (r *rule) add(u Use, l *jatah.Limiter) {
+	if l.Limit().Algorithm == jatah.Concurrency {
+		r.permits = append(r.permits, len(r.Uses))
+	} else {
+		r.tokens = append(r.tokens, len(r.Uses))
 	}
-	return nil
+	r.Uses = append(r.Uses, u)
+	r.kept = append(r.kept, l)
+	if r.candidates != nil {
+		r.candidates = append(r.candidates, nil)
+	}
+	r.observed = r.observed || u.late()
+}
+
+// The levels of strictness.
+const (
+	exempts = iota // also if no rule matches
+	observes
+	enforces
+)
+
+func (r *rule) strictness() int {
+	switch {
+	case r == nil || len(r.Uses) == 0:
+		return exempts
+	case r.DryRun:
+		return observes
+	}
+	return enforces
 }

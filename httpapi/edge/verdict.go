@@ -20,7 +20,8 @@ type Verdict struct {
 	Soft bool
 	// Rule names the rule that decided. It is "" if no rule matched.
 	Rule string
-	// Takes has one entry for each use of the rule, also after a refusal.
+	// Takes has one entry for each use of the rule, also after a refusal. If the request has several readings, the
+	// entries for their other rules and keys follow.
 	Takes []Taken
 	// Violated names the limits known to refuse.
 	Violated []string
@@ -35,7 +36,7 @@ type Verdict struct {
 	rule     *rule
 	request  *Request
 	waited   time.Duration // time spent in a queue
-	began    time.Time     // set if the rule is timed
+	began    time.Time     // set if the rule is observed
 	settled  bool
 	answered Outcome   // set by Answered
 	priced   bool      // the costs are computed
@@ -92,7 +93,7 @@ func (v *Verdict) Undecided() bool {
 // unasked reports whether the limit refused only because the key's owner is silent.
 func (t *Taken) unasked() bool { return t.refused && t.Decision.Source == jatah.SourceDeny }
 
-// ErrRequest means that the request's cost or path cannot be read.
+// ErrRequest means that the request's path, method, key or cost cannot be read.
 var ErrRequest = errors.New("edge: bad request")
 
 // Outcome is how a request ended.

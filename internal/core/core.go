@@ -58,4 +58,6 @@ const MinMemory = 8 << 20
 
 // Root has unexported functions of the root package, which sets them at init. This package cannot name the root's
 // types. Package inside restores them at its own init, so a mismatch fails every test at once.
-var Root struct{ Node, Limiter, Terms, AppendBatch, TakeAll, Correct, Undo, AcquireFor, Queued, Equal, ParseLimit any }
+var Root struct {
+	Node, Limiter, Terms, HighestCost, AppendBatch, TakeAll, Correct, Undo, AcquireFor, Queued, Equal, ParseLimit any
+}

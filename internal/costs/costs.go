@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/spelling"
 )
 
 // MaxRoute is the longest route in Limit.Costs, in bytes.
@@ -13,7 +15,12 @@ const MaxRoute = 1024
 
 // Table maps routes to costs. It never changes, so it is safe for concurrent use.
 type Table struct {
-	costs    map[string]int64 // as given to New
+	costs   map[string]int64 // as given to New
+	literal index
+	folded  index // of the routes in lower case; exact routes have no trailing slash
+}
+
+type index struct {
 	exact    map[string]int64
 	prefixes map[string]int64 // without the star
 	lengths  []int            // the distinct lengths of the prefixes, longest first
@@ -24,20 +31,47 @@ func New(costs map[string]int64) *Table {
 	if len(costs) == 0 {
 		return &Table{}
 	}
-	t := &Table{costs: maps.Clone(costs), exact: map[string]int64{}, prefixes: map[string]int64{}}
+	folded := map[string]int64{}
+	for route, cost := range costs {
+		route = strings.TrimSuffix(spelling.Fold(route), "/")
+		folded[route] = max(folded[route], cost)
+	}
+	t := &Table{costs: maps.Clone(costs), literal: indexOf(costs)}
+	t.folded = t.literal
+	if !maps.Equal(folded, costs) {
+		t.folded = indexOf(folded)
+	}
+	return t
+}
+
+func indexOf(costs map[string]int64) index {
+	x := index{exact: map[string]int64{}, prefixes: map[string]int64{}}
 	for route, cost := range costs {
 		prefix, isPrefix := strings.CutSuffix(route, "*")
 		if !isPrefix {
-			t.exact[route] = cost
+			x.exact[route] = cost
 			continue
 		}
-		t.prefixes[prefix] = cost
-		t.lengths = append(t.lengths, len(prefix))
+		x.prefixes[prefix] = cost
+		x.lengths = append(x.lengths, len(prefix))
 	}
-	slices.Sort(t.lengths)
-	t.lengths = slices.Compact(t.lengths)
-	slices.Reverse(t.lengths)
-	return t
+	slices.Sort(x.lengths)
+	x.lengths = slices.Compact(x.lengths)
+	slices.Reverse(x.lengths)
+	return x
+}
+
+// byPrefix returns the cost of the longest prefix of a route. found is false if the route has none.
+func (x *index) byPrefix(route string) (cost int64, found bool) {
+	for _, n := range x.lengths {
+		if n > len(route) {
+			continue
+		}
+		if c, ok := x.prefixes[route[:n]]; ok {
+			return c, true
+		}
+	}
+	return 0, false
 }
 
 // Map returns the costs as they were given. The caller must not change them.
@@ -45,18 +79,30 @@ func (t *Table) Map() map[string]int64 { return t.costs }
 
 // Of returns the cost of a route, in tokens.
 func (t *Table) Of(route string) int64 {
-	if c, ok := t.exact[route]; ok {
+	if c, ok := t.literal.exact[route]; ok {
 		return c
 	}
-	for _, n := range t.lengths {
-		if n > len(route) {
-			continue
-		}
-		if c, ok := t.prefixes[route[:n]]; ok {
-			return c
-		}
+	if c, ok := t.literal.byPrefix(route); ok {
+		return c
 	}
 	return 1
+}
+
+// Highest is Of for a path that a client has spelled. Unless the path itself is listed, it costs at least as much as
+// the routes that differ from it in case, in a trailing slash or in a suffix.
+func (t *Table) Highest(path string) int64 {
+	most := t.Of(path)
+	if _, listed := t.literal.exact[path]; listed || len(t.costs) == 0 {
+		return most
+	}
+	path = spelling.Fold(path)
+	stem := spelling.Stem(path)
+	most = max(most, t.folded.exact[strings.TrimSuffix(path, "/")], t.folded.exact[stem])
+	for _, route := range [...]string{path, stem + "/"} {
+		c, _ := t.folded.byPrefix(route)
+		most = max(most, c)
+	}
+	return most
 }
 
 // Check returns an error for the first bad cost, in the order of routes. burst is the largest burst of the limit and

@@ -51,6 +51,9 @@ var (
 	// definition changes, so the pointer can be the key of a cache.
 	TermsOf = core.Root.Terms.(func(l *jatah.Limiter, key string) *Terms)
 
+	// HighestCost is jatah.Limiter.Cost for a path that a client has spelled.
+	HighestCost = core.Root.HighestCost.(func(l *jatah.Limiter, path string) int64)
+
 	// AppendBatch is jatah.Node.Batch that appends to ds. It allocates nothing if ds has room, the keys are known,
 	// no other node is asked, and no limit has a parent.
 	AppendBatch = core.Root.AppendBatch.(func(ctx context.Context, ds []jatah.Decision, asks []Ask) []jatah.Decision)

@@ -122,7 +122,7 @@ func partOf(s string) edge.Part {
 	case "route":
 		return edge.Route()
 	case "method":
-		return func(q *edge.Request) (string, bool) { return q.Method, true }
+		return edge.MethodPart()
 	case "header":
 		return edge.Header(name)
 	case "cookie":

@@ -1,0 +1,173 @@
+package edge
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/jatah-io/jatah"
+)
+
+// match is the rule of a request in one reading.
+type match struct {
+	rule  *rule   // nil: no rule matches
+	takes []Taken // one for each use, with its key
+	err   error   // why the rule cannot count the request; it wraps ErrRequest
+}
+
+// match finds the request's rule and keys.
+func (v *Verdict) match(rules []*rule) {
+	q := v.request
+	q.readings = readings{}
+	m := q.find(rules, v.inline[:0])
+	if q.readings.asked > 0 {
+		m = q.matchAll(rules, m)
+	}
+	if m.rule == nil {
+		return
+	}
+	v.rule, v.Rule = m.rule, m.rule.Name
+	v.Takes, v.Err = m.takes, m.err
+}
+
+// find returns the first rule that matches in the current reading. It appends the rule's takes to room.
+func (q *Request) find(rules []*rule, room []Taken) match {
+	preflight := q.preflight()
+	for _, r := range rules {
+		if !q.asks(r) {
+			continue
+		}
+		q.free = preflight && len(r.Uses) > 0 // a condition or a key part may clear it
+		holds, err := q.meets(r)
+		if !holds {
+			continue
+		}
+		takes, complete := q.keys(r, room)
+		if !complete {
+			continue
+		}
+		if q.free {
+			q.spared = true
+			continue
+		}
+		if q.Account != "" && q.located && !q.named {
+			q.edge.warnAddress(r)
+		}
+		return match{rule: r, takes: takes, err: cmp.Or(err, q.unclear)}
+	}
+	return match{}
+}
+
+// meets reports whether the rule's conditions hold. An unclear condition holds only for a rule that enforces. err is
+// then the reason to refuse the request.
+func (q *Request) meets(r *rule) (ok bool, err error) {
+	q.exempting = len(r.Uses) == 0
+	defer func() { q.exempting = false }()
+	for _, condition := range r.When {
+		q.unclear = nil
+		holds := condition(q)
+		if q.unclear != nil {
+			holds, err = r.strictness() == enforces, q.unclear
+		}
+		if !holds {
+			return false, nil
+		}
+	}
+	return true, err
+}
+
+// keys appends a take for each use of the rule. complete is false if the request lacks a part of a key.
+func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
+	q.named, q.located = false, false
+	q.unclear = nil
+	for i := range r.Uses {
+		key, ok := keyOf(q, r.Uses[i].Key)
+		mustRefuse := q.unclear != nil && r.strictness() == enforces
+		if !ok && !mustRefuse {
+			return nil, false
+		}
+		takes = append(takes, Taken{Name: r.Uses[i].Limit, Key: key})
+	}
+	return takes, true
+}
+
+var errUnclearPath = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
+	"so it is unclear which limit applies", ErrRequest)
+
+// matchAll tries the readings after the first. The request then counts for all of them, so that a client can neither
+// escape a rule nor choose a more generous one.
+func (q *Request) matchAll(rules []*rule, first match) match {
+	all := []match{first}
+	for q.readings.next() {
+		all = append(all, q.find(rules, nil))
+	}
+	q.readings.current = 0
+	strictest := slices.MaxFunc(all, func(a, b match) int { return a.rule.strictness() - b.rule.strictness() })
+	level := strictest.rule.strictness()
+	if level == exempts {
+		return strictest
+	}
+	// No honest client needs a path whose rule depends on .. or %2F.
+	suspect := q.readings.bit(keepsDots) | q.readings.bit(keepsEncoded)
+	for i, m := range all {
+		if m.rule != all[i&^suspect].rule {
+			strictest.err = errUnclearPath
+			return strictest
+		}
+	}
+	all = slices.DeleteFunc(all, func(m match) bool { return m.rule.strictness() < level })
+	if i := slices.IndexFunc(all, func(m match) bool { return m.err != nil }); i >= 0 {
+		return all[i]
+	}
+	slices.SortStableFunc(all, func(a, b match) int { return a.rule.position - b.rule.position })
+	return q.union(all)
+}
+
+// union returns the first match, extended by the uses of the others. Its rule serves this request only.
+func (q *Request) union(all []match) match {
+	r := *all[0].rule
+	r.Uses, r.kept = slices.Clone(r.Uses), slices.Clip(r.kept)
+	r.tokens, r.permits = slices.Clip(r.tokens), slices.Clip(r.permits)
+	r.candidates = slices.Clip(r.candidates)
+	takes := all[0].takes
+	for n, m := range all[1:] {
+		newRule := m.rule != all[n].rule
+		known := takes // one rule may use a key twice, and then pays twice
+		for i, t := range m.takes {
+			u, l := m.rule.Uses[i], m.rule.kept[i]
+			same := slices.IndexFunc(known, func(o Taken) bool { return o.Name == t.Name && o.Key == t.Key })
+			switch {
+			case same < 0:
+				takes = append(takes, t)
+				r.add(u, l)
+			case newRule && slices.Contains(r.tokens, same):
+				r.Uses[same] = stricter(r.Uses[same], u, l)
+				r.observed = r.observed || u.late()
+			}
+		}
+	}
+	return match{rule: &r, takes: takes}
+}
+
+// stricter joins two uses of one limit and key, so that the request pays once. It pays the higher cost, and counts if
+// it counts for either. The plan is that of a.
+func stricter(a, b Use, l *jatah.Limiter) Use {
+	a.Cost = Max(a.costAt(l), b.costAt(l))
+	if len(a.After) == 0 {
+		a.After = b.After
+	}
+	first, second := a.Counts, b.Counts
+	a.Counts = nil
+	if first != nil && second != nil {
+		a.Counts = func(status int) bool { return first(status) || second(status) }
+	}
+	return a
+}
+
+// costAt returns the use's Cost, or else the cost by the limit's table.
+func (u *Use) costAt(l *jatah.Limiter) Cost {
+	if u.Cost != nil {
+		return u.Cost
+	}
+	return func(q *Request) (int64, error) { return q.listedCost(l) }
+}

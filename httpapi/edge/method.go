@@ -1,0 +1,68 @@
+package edge
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+var (
+	overrideHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
+	overrideField   = Query("_method")
+
+	errOverrides = fmt.Errorf("%w: it has different method overrides: send one", ErrRequest)
+)
+
+// method returns the method in the current reading.
+func (q *Request) method() string {
+	overrides := q.methodOverrides()
+	if len(overrides) > 1 {
+		q.unclear = errOverrides
+	}
+	if len(overrides) == 1 && overrides[0] != q.Method && q.suppose(obeysOverride) {
+		return overrides[0]
+	}
+	if upper := strings.ToUpper(q.Method); upper != q.Method && q.suppose(raisesMethod) {
+		return upper
+	}
+	return q.Method
+}
+
+// methodOverrides returns the different methods that the request asks for in place of its own, in capitals.
+func (q *Request) methodOverrides() []string {
+	if q.hasOverrides {
+		return q.overrides
+	}
+	q.hasOverrides = true
+	note := func(list string) (int64, bool) {
+		for m := range strings.SplitSeq(list, ",") {
+			if m = strings.TrimSpace(m); m != "" {
+				q.overrides = appendNew(q.overrides, strings.ToUpper(m))
+			}
+		}
+		return 0, true
+	}
+	for _, name := range overrideHeaders {
+		for _, line := range slices.Concat(q.Header[name], q.aliasLines(name)) {
+			note(line)
+		}
+	}
+	overrideField.inPlace(q, note)
+	if strings.EqualFold(q.Method, http.MethodPost) {
+		overrideField.elsewhere(q, note)
+	}
+	return q.overrides
+}
+
+// methodKey returns the method as a part of a key.
+func (q *Request) methodKey() string {
+	switch m := strings.ToUpper(q.method()); m {
+	case http.MethodHead:
+		return http.MethodGet
+	case http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions,
+		http.MethodConnect, http.MethodTrace:
+		return m
+	}
+	return "OTHER"
+}

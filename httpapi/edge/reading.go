@@ -1,0 +1,98 @@
+package edge
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A question is a point on which applications differ, such as whether /LOGIN is /login. A reading of a request answers
+// each question with yes or no. Conditions and key parts ask only if the answer matters, so nearly all requests have
+// one reading.
+type question string
+
+const (
+	keepsDots       question = "keeps .."        // chi and gin do not clean paths
+	keepsEncoded    question = "keeps %2F"       // to http.ServeMux it is part of an element
+	turnsBackslash  question = "turns backslash" // IIS, and the URL parser of JavaScript
+	readsHost       question = "reads //host"    // the same parser takes //x/login for /login
+	dropsParameters question = "drops ;x"        // Java servers
+	ignoresCase     question = "ignores case"    // Express, ASP.NET
+	ignoresSuffix   question = "ignores .json"   // Rails
+	addsSlash       question = "adds a slash"    // most routers
+	raisesMethod    question = "takes post"      // Flask
+	obeysOverride   question = "obeys _method"   // Rails, Laravel, and middleware for most frameworks
+)
+
+// maxQuestions bounds the work for one request. Honest requests raise two or three.
+const maxQuestions = 5
+
+// readings counts through the readings of a request. The zero value is the first reading, which answers no to all.
+type readings struct {
+	questions [maxQuestions]question // in the order in which they were first asked
+	asked     int
+	current   int // bit i is the answer to question i
+}
+
+// next goes to the next reading. A new question gets a higher bit than all before it, so no reading is missed.
+func (r *readings) next() bool {
+	r.current++
+	return r.current < 1<<r.asked
+}
+
+// bit returns the bit of a question, or 0 if it was not asked.
+func (r *readings) bit(about question) int {
+	if i := slices.Index(r.questions[:r.asked], about); i >= 0 {
+		return 1 << i
+	}
+	return 0
+}
+
+// suppose returns the current reading's answer to a question.
+func (q *Request) suppose(about question) bool {
+	r := &q.readings
+	if r.bit(about) == 0 {
+		if r.asked == maxQuestions {
+			q.unclear = errTooManyReadings
+			return false
+		}
+		r.questions[r.asked] = about
+		r.asked++
+	}
+	return r.current&r.bit(about) != 0
+}
+
+var errTooManyReadings = fmt.Errorf("%w: it can be read in too many ways: send a plain path, and each header once",
+	ErrRequest)
+
+// oneOf returns the current reading's choice among the different values of a header, cookie or field. Some applications
+// take the first value, and others the last.
+func (q *Request) oneOf(kind, name string, values []string) string {
+	if len(values) == 0 {
+		return ""
+	}
+	if len(values) > 2 {
+		q.unclear = fmt.Errorf("%w: the %s %q has more than two values: send one", ErrRequest, kind, name)
+	}
+	if len(values) == 2 && q.suppose(question(kind+" "+name)) {
+		return values[1]
+	}
+	return values[0]
+}
+
+// appendNew collects different values for oneOf. It stops at three, because oneOf refuses that many.
+func appendNew(values []string, value string) []string {
+	if len(values) > 2 || slices.Contains(values, value) {
+		return values
+	}
+	return append(values, value)
+}
+
+// highest returns the highest cost of the path over all its readings.
+func (q *Request) highest(cost func(path string) int64) (most int64, err error) {
+	q.readings, q.unclear = readings{}, nil
+	for more := true; more; more = q.readings.next() {
+		most = max(most, cost(q.path()))
+	}
+	q.readings = readings{}
+	return most, q.unclear
+}
