@@ -20,7 +20,7 @@ func (v *Verdict) match(rules []*rule) {
 	q := v.request
 	q.readings = readings{}
 	m := q.find(rules, v.inline[:0])
-	if q.readings.asked > 0 {
+	if len(q.readings.questions) > 0 {
 		m = q.matchAll(rules, m)
 	}
 	if m.rule == nil {

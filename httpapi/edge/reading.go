@@ -28,20 +28,19 @@ const maxQuestions = 5
 
 // readings counts through the readings of a request. The zero value is the first reading, which answers no to all.
 type readings struct {
-	questions [maxQuestions]question // in the order in which they were first asked
-	asked     int
-	current   int // bit i is the answer to question i
+	questions []question // in the order in which they were first asked
+	current   int        // bit i is the answer to question i
 }
 
 // next goes to the next reading. A new question gets a higher bit than all before it, so no reading is missed.
 func (r *readings) next() bool {
 	r.current++
-	return r.current < 1<<r.asked
+	return r.current < 1<<len(r.questions)
 }
 
 // bit returns the bit of a question, or 0 if it was not asked.
 func (r *readings) bit(about question) int {
-	if i := slices.Index(r.questions[:r.asked], about); i >= 0 {
+	if i := slices.Index(r.questions, about); i >= 0 {
 		return 1 << i
 	}
 	return 0
@@ -51,12 +50,11 @@ func (r *readings) bit(about question) int {
 func (q *Request) suppose(about question) bool {
 	r := &q.readings
 	if r.bit(about) == 0 {
-		if r.asked == maxQuestions {
+		if len(r.questions) == maxQuestions {
 			q.unclear = errTooManyReadings
 			return false
 		}
-		r.questions[r.asked] = about
-		r.asked++
+		r.questions = append(r.questions, about)
 	}
 	return r.current&r.bit(about) != 0
 }

@@ -40,14 +40,14 @@ type Request struct {
 	body     *bodyPeek
 
 	readings  readings
-	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
 	unclear   error // why the condition, key or cost being tried cannot be read
+	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
 
 	// The following is read from the request once, when first needed.
-	overrides    []string // the methods that the request asks for in place of its own
 	hasOverrides bool     // overrides is set
-	aliases      []string // the names of headers that have an underscore
 	hasAliases   bool     // aliases is set
+	overrides    []string // the methods that the request asks for in place of its own
+	aliases      []string // the names of headers that have an underscore
 	fields       []*keyField
 }
 
