@@ -57,7 +57,7 @@ var layers = []struct{ pkg, may string }{
 	{"redisapi/internal/socket", ""},
 	{"redisapi/internal/resp", "internal/keyspace"},
 	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
-	{"redisapi/internal/script", "internal/keyspace redisapi/internal/command redisapi/internal/resp"},
+	{"redisapi/internal/script", "internal/budget internal/keyspace redisapi/internal/command redisapi/internal/resp"},
 
 	// cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring internal/openfiles internal/wire"},

@@ -152,6 +152,9 @@ func New(cfg Config) *Engine {
 	return e
 }
 
+// Budget returns the account of this node's memory.
+func (e *Engine) Budget() *budget.Budget { return e.budget }
+
 func (e *Engine) alone() bool { return e.cfg.Network == nil }
 
 func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }

@@ -16,7 +16,7 @@ const (
 	errCaching      = "ERR this port does not tell clients when a key changes; turn client-side caching off"
 	errLargeRequest = "ERR the command or transaction is larger than 2 MiB; send it in parts"
 	errLargeReply   = "ERR the reply would be larger than 2 MiB; ask for less at once"
-	errMuchWork     = "ERR the transaction would read and rewrite more than 128 MiB of values; send it in parts"
+	errMuchWork     = "ERR the transaction would read and rewrite more than 32 MiB of values; send it in parts"
 
 	purpose = "This port of Jatah is for rate limiters and is no general database. COMMAND LIST names its commands."
 )

@@ -1,6 +1,7 @@
 package redisapi
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
@@ -14,7 +15,8 @@ import (
 // First the owner gets the script's name, in a packet with the commands of other clients, and allows shortRun steps.
 // If the owner lacks the script or the steps are too few, the owner undoes the run and gives no reply.
 // The client's node then asks for a long run: with the script's body, and with all steps.
-// A node asks for one long run at a time, so endless loops wait for each other and leave the processors to others.
+// A node asks for one long run at a time, and an owner does one at a time.
+// So endless loops wait for each other, and leave the processors and the memory to others.
 const (
 	shortRun = script.MaxSteps / 20
 	// stepsToCompile is the price of one byte of a script that the owner must compile.
@@ -103,10 +105,12 @@ func (c *conn) eval(args [][]byte) {
 		return
 	}
 	c.forward(slot, encoded, keyspace.Increment{})
-	p.gaps[len(p.gaps)-1].script = sc
+	if hasBody(args) { // a short EVALSHA must not hold a large script that the cache has dropped
+		p.gaps[len(p.gaps)-1].script = sc.Body
+	}
 }
 
-// encodeWithBody is for MULTI, because the script may leave the cache before EXEC.
+// encodeWithBody is for long runs. It is also for MULTI, because the script may leave the cache before EXEC.
 func encodeWithBody(s *Server, request []byte, args [][]byte) []byte {
 	if sc, _ := s.scriptOf(args); sc != nil {
 		return appendEval(request, args, "eval", sc.Body)
@@ -116,19 +120,27 @@ func encodeWithBody(s *Server, request []byte, args [][]byte) []byte {
 
 // runLong asks for a long run of the script or the transaction of a gap, and waits for the reply.
 func (c *conn) runLong(g *gap) {
-	units := g.call.units[g.from:]
-	if g.script != nil {
-		args, _, _ := resp.Parse(units, nil)
-		units = appendEval(nil, args, "eval", g.script.Body)
-	}
 	select {
 	case c.server.longRun <- struct{}{}:
-		c.start(g.call, units, optionLongReply|optionLongRun)
+		c.start(g.call, c.withBody(g), optionLongReply|optionLongRun)
 		g.call.wait()
 		<-c.server.longRun
 	case <-c.server.stopping.Done():
 		g.call.Err = hybrid.ErrUndecided
 	}
+}
+
+// withBody returns the units from a gap on. If the gap is for a script, it returns one EVAL with the script's body.
+func (c *conn) withBody(g *gap) []byte {
+	units := g.call.units[g.from:]
+	if units[0] == transactionMark {
+		return units
+	}
+	args, _, _ := resp.Parse(units, nil)
+	if g.script != "" {
+		return appendEval(nil, args, "eval", g.script)
+	}
+	return c.encode(nil, lookup(args[0]), args)
 }
 
 // eval runs a script at the owner.
@@ -144,22 +156,27 @@ func (r *runner) eval(args [][]byte) {
 	}
 }
 
-// script returns the script of a command, or writes an error.
+// script returns the compiled script of a command, or writes an error.
 func (r *runner) script(args [][]byte) *script.Script {
-	if !hasBody(args) {
-		sc := r.server.scripts.Find(args[1])
-		if sc == nil {
-			r.lacksScript = true
-			r.out.Error(errNoScript)
-		}
-		return sc
-	}
-	sc, isNew, err := r.server.scripts.Load(args[1])
-	if isNew || err != nil {
-		r.steps -= stepsToCompile * len(args[1])
+	sc, err := r.findScript(args)
+	if err == nil && !sc.Compiled() {
+		r.steps -= stepsToCompile * len(sc.Body)
+		err = r.server.scripts.Compile(sc)
 	}
 	if err != nil {
 		r.out.Error(err.Error())
+		return nil
 	}
 	return sc
+}
+
+func (r *runner) findScript(args [][]byte) (*script.Script, error) {
+	if hasBody(args) {
+		return r.server.scripts.Add(args[1])
+	}
+	if sc := r.server.scripts.Find(args[1]); sc != nil {
+		return sc, nil
+	}
+	r.lacksScript = true
+	return nil, errors.New(errNoScript)
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
-	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
 // maxGaps is how many replies one connection waits for at once.
@@ -33,9 +32,9 @@ type gap struct {
 	at   int // in conn.out
 	slot int
 
-	call   *call          // nil: the gap is for CL.THROTTLE
-	from   int            // where the command starts in call.units
-	script *script.Script // if the command names one
+	call   *call  // nil: the gap is for CL.THROTTLE
+	from   int    // where the command starts in call.units
+	script string // the source, if the command is an EVAL
 
 	limit   *hybrid.Limit
 	pending *hybrid.Pending

@@ -25,8 +25,9 @@ const (
 	// shortReply bounds a reply without optionLongReply, so that all calls of a pipeline fit in one long reply.
 	shortReply = keyspace.MaxMessage / maxGaps
 	// shortWork and longWork bound keyspace.Tx.Work, without and with optionLongRun.
-	shortWork = 16 << 20
-	longWork  = 128 << 20
+	// A transaction holds up to that many bytes until it ends.
+	shortWork = 4 << 20
+	longWork  = 32 << 20
 )
 
 // runner is the memory of one run of the program.
@@ -53,6 +54,12 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	if options&optionLongReply != 0 {
 		room = keyspace.MaxMessage
 	}
+	runs := s.shortRuns
+	if options&optionLongRun != 0 {
+		runs = s.longRuns
+	}
+	runs <- struct{}{}
+	defer func() { <-runs }()
 	r := idleRunners.Get().(*runner)
 	r.server, r.tx, r.rest, r.out = s, tx, request[1:], resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
 	if options&optionLongRun != 0 {

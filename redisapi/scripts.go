@@ -9,7 +9,8 @@ import (
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
-// Every node keeps all scripts. A node sends a new script to the others, and a node that starts fetches theirs.
+// Every node keeps the source of all scripts, and compiles those that it runs.
+// A node sends a new script to the others, and a node that starts fetches theirs.
 // A node that has missed a script all the same asks the others before it answers NOSCRIPT.
 const (
 	topicAdd   = "redis.script.add"   // the question is a body from EVAL
@@ -44,7 +45,7 @@ func (s *Server) shareScripts() {
 func (s *Server) answer(topic string, question []byte) []byte {
 	switch topic {
 	case topicAdd, topicKeep:
-		if sc, _, err := s.scripts.Load(question); err == nil && topic == topicKeep {
+		if sc, err := s.scripts.Add(question); err == nil && topic == topicKeep {
 			sc.Keep()
 		}
 	case topicBody:

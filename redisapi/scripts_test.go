@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -124,5 +126,53 @@ func TestOthersGoOnBesideHostileScripts(t *testing.T) {
 		}
 		hostile.Wait()
 		r.dial(0).expect("GET k -> 60")
+	})
+}
+
+func TestOnlyTheOwnerCompilesAScriptFromAnotherNode(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		compiled := func() (nodes int) {
+			for i := range 3 {
+				if r.server(i).scripts.Find([]byte(nameOf(incr))).Compiled() {
+					nodes++
+				}
+			}
+			return nodes
+		}
+		r.dial(0).expect(withScripts("SCRIPT LOAD $incr -> $sha"))
+		r.restart(0)
+		if n := compiled(); n != 0 {
+			t.Errorf("%d nodes have compiled a script that they never ran", n)
+		}
+		r.dial(1).expect(withScripts("EVALSHA $sha 1 k -> 1"))
+		if n := compiled(); n != 1 {
+			t.Errorf("%d nodes have compiled a script that one has run", n)
+		}
+	})
+}
+
+func TestAnOwnerBoundsItsRuns(t *testing.T) {
+	inCluster(t, 1, Config{}, func(r *rig) {
+		for command, runs := range map[string]chan struct{}{
+			"EVAL $slow 1 a -> 1": r.server(0).longRuns, "EVAL $incr 1 b -> 1": r.server(0).shortRuns,
+		} {
+			for range cap(runs) {
+				runs <- struct{}{}
+			}
+			var done atomic.Bool
+			go func() {
+				r.dial(0).expect(withScripts(command))
+				done.Store(true)
+			}()
+			if synctest.Wait(); done.Load() {
+				t.Errorf("%s did not wait for its turn", command)
+			}
+			for range cap(runs) {
+				<-runs
+			}
+			if synctest.Wait(); !done.Load() {
+				t.Errorf("%s did not get its turn", command)
+			}
+		}
 	})
 }

@@ -47,7 +47,10 @@ type Server struct {
 	scripts *script.Cache
 	topics  *askall.Topics
 	asking  chan struct{} // has an element for each question to all nodes that is under way
-	longRun chan struct{} // has an element while a long run is under way
+	longRun chan struct{} // has an element while this node waits for a long run
+
+	// These have an element for each request that runs here, at the owner. They bound the memory of all runs.
+	shortRuns, longRuns chan struct{}
 
 	idleCalls sync.Pool       // of *call
 	stopping  context.Context // ends when Shutdown begins
@@ -67,12 +70,14 @@ func New(node *jatah.Node, cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	s := &Server{node: node, cfg: cfg, started: time.Now(), conns: map[*conn]struct{}{}}
 	s.values = inside.Engine(node).Values()
+	budget := inside.Engine(node).Budget()
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.stats = inspect.RedisStats{Serving: true, Errors: noErrors()}
 	s.idleCalls.New = func() any { return new(call) }
 	s.SetAuth(cfg.Auth)
-	s.scripts, s.topics = script.New(cfg.Logger), inside.Topics(node)
+	s.scripts, s.topics = script.New(cfg.Logger, budget), inside.Topics(node)
 	s.asking, s.longRun = make(chan struct{}, maxAsking), make(chan struct{}, 1)
+	s.shortRuns, s.longRuns = make(chan struct{}, budget.ShortRuns()), make(chan struct{}, 1)
 	s.scripts.OnPanic(func(cause any) { inside.Engine(node).Recovered("a script", cause) })
 	s.shareScripts()
 	s.values.Serve(s.program)

@@ -2,6 +2,7 @@
 //
 // A table asks before it allocates, so the bounds hold with any number of goroutines. Some records must always be
 // stored, such as those that another node hands over. They may exceed the bounds, and leave less room for new keys.
+// shares.go says how much of the budget each kind of caller gets.
 package budget
 
 import (
@@ -14,18 +15,20 @@ type Part int
 
 // The parts. String returns their labels in metrics.
 const (
-	Records Part = iota // records of keys that this node decides by itself
-	Credit              // credit, refusals, and the balances and debts of the fallback
-	Owned               // records of keys that this node owns for the cluster
-	Backups             // records that this node keeps as a backup
-	Permits             // permits that this process holds
+	Records     Part = iota // records of keys that this node decides by itself
+	Credit                  // credit, refusals, and the balances and debts of the fallback
+	Owned                   // records of keys that this node owns for the cluster
+	Backups                 // records that this node keeps as a backup
+	Permits                 // permits that this process holds
+	Scripts                 // scripts of the Redis port, with their code
+	Definitions             // limits that requests have brought along
 
 	Parts = iota // the number of parts
 )
 
 // String returns the name of the part.
 func (p Part) String() string {
-	return [Parts]string{"records", "accounts", "ledgers", "standby", "permits"}[p]
+	return [Parts]string{"records", "accounts", "ledgers", "standby", "permits", "scripts", "definitions"}[p]
 }
 
 // hasKeys reports whether the keys of a part count against the bound.
@@ -37,6 +40,7 @@ type Budget struct {
 	maxKeys, maxBytes int64
 	keys, bytes       atomic.Int64
 	parts             [Parts]atomic.Int64
+	redis             redisUse
 }
 
 // New returns a budget. A bound of 0 is no bound.
@@ -55,7 +59,7 @@ func (b *Budget) Take(p Part, n int64) bool {
 	if b == nil {
 		return true
 	}
-	if !take(&b.bytes, n, b.maxBytes) {
+	if !take(&b.bytes, n, b.byteBound()) {
 		return false
 	}
 	b.parts[p].Add(n)
@@ -72,7 +76,7 @@ func (b *Budget) Add(p Part, n int64) {
 
 // TakeKey takes room for a key if there is any. Only the keys of Records and Owned count.
 func (b *Budget) TakeKey(p Part) bool {
-	return b == nil || !p.hasKeys() || take(&b.keys, 1, b.maxKeys)
+	return b == nil || !p.hasKeys() || take(&b.keys, 1, b.keyBound())
 }
 
 // AddKeys takes room for n keys without asking. A negative n gives room back.
@@ -107,4 +111,6 @@ func (b *Budget) Bytes() int64 { return b.bytes.Load() }
 func (b *Budget) Part(p Part) int64 { return b.parts[p].Load() }
 
 // Tight reports whether there is no room for another key, or less than a 32nd of the bytes is left.
-func (b *Budget) Tight() bool { return b.Keys() >= b.maxKeys || b.Bytes() > b.maxBytes-b.maxBytes/32 }
+func (b *Budget) Tight() bool {
+	return b.Keys() >= b.keyBound() || b.Bytes() > b.byteBound()-b.maxBytes/32
+}

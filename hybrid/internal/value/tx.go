@@ -196,6 +196,9 @@ func (t *tx) Rollback(savepoint int) {
 // commit stores the changes. It returns false, and stores nothing, if this node may not decide.
 func (t *tx) commit() bool {
 	p := t.lock()
+	if !t.owner.cfg.Store.Leased(t.owner.cfg.Now()) { // the program may have waited for its turn
+		t.moved = true
+	}
 	for i := range t.keys {
 		if k := &t.keys[i]; k.saved > 0 && !t.moved {
 			t.write(p, k)

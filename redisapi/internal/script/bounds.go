@@ -13,15 +13,19 @@ import (
 const (
 	// maxBody is the size of the largest script, in bytes.
 	maxBody = 64 << 10
-	// maxScripts is the number of scripts that a Cache holds, and maxTotal the sum of their sizes in bytes.
+	// maxScripts is the number of scripts that a Cache holds.
 	maxScripts = 1000
-	maxTotal   = 4 << 20
+	// maxCode is the size of the largest compiled script, in bytes.
+	maxCode = 2 << 20
+	// scriptBytes is what a script takes in a Cache beside its source and its code.
+	scriptBytes = 256
 )
 
 // Bounds of the compiler. Its time grows with the product of the first two.
 const (
 	maxNodes     = 20_000 // statements and expressions
 	maxConstants = 1500   // different names, strings and numbers
+	maxFunctions = 250    // the compiler allocates 20 KiB for each
 	maxNesting   = 200    // of the source, and also of replies, JSON, MessagePack and patterns
 )
 
@@ -32,12 +36,18 @@ const (
 	// bytesPerStep is the price of memory. So a run allocates about 32 MB at most.
 	bytesPerStep = 32
 
-	maxString  = 1 << 20 // bytes
-	maxReply   = 1 << 20 // bytes
-	maxList    = 1 << 17 // items
-	maxResults = 8000    // of a function such as unpack
-	maxCalls   = 1024    // nested calls
-	maxPcalls  = 32      // nested calls of pcall, with the run itself
+	maxString   = 1 << 20        // bytes
+	maxReply    = 1 << 20        // bytes
+	maxList     = 1 << 17        // items
+	maxResults  = 8000           // of a function such as unpack
+	stackValues = 4 * maxResults // of one thread
+	maxCalls    = 1024           // nested calls
+	maxPcalls   = 32             // nested calls of pcall, with the run itself
+
+	// A run has freeThreads for itself and its calls of pcall. It pays for each further one as if its stack were full.
+	freeThreads = 3
+	// keptSteps is the most that a machine may have run, to be used again. A longer run may have left large buffers.
+	keptSteps = MaxSteps / 25
 )
 
 // The clock ends a run whose steps are unusually slow, such as #t of a large list that was emptied.
@@ -60,6 +70,7 @@ const (
 	tableBytes    = 768
 	fieldMapBytes = 2560 // the maps that come with the first field of a table
 	threadBytes   = 96 * maxCalls
+	stackBytes    = 16 * stackValues
 )
 
 // budget counts what a run has used.

@@ -45,6 +45,7 @@ type run struct {
 	readOnly bool
 	resp3    bool // set by redis.setresp
 	depth    int  // of protect
+	deepest  int  // of those depths
 	random   *rand.Rand
 
 	// lastGrown got the last new field, so it has its maps. gopher-lua does not tell that of other tables.
@@ -60,7 +61,7 @@ func newMachine() *machine {
 		CallStackSize:    maxCalls,
 		RegistrySize:     256,
 		RegistryGrowStep: 2048,
-		RegistryMaxSize:  4 * maxResults,
+		RegistryMaxSize:  stackValues,
 	})
 	m := &machine{LState: root, root: root, frozen: make(map[*lua.LTable]bool), null: root.NewUserData()}
 	m.nextItem = m.function(nextItem)
@@ -189,6 +190,10 @@ func (m *machine) protect(f func()) (failed *failure) {
 	if m.depth == maxPcalls {
 		exceeded("%d nested calls of pcall", maxPcalls-1)
 	}
+	if m.depth >= freeThreads && m.depth > m.deepest {
+		m.spendBytes(threadBytes + stackBytes)
+	}
+	m.deepest = max(m.deepest, m.depth)
 	if m.threads[m.depth] == nil {
 		thread, _ := m.root.NewThread()
 		thread.SetContext(&stepCounter{context.Background(), &m.budget})

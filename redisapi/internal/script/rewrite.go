@@ -70,6 +70,8 @@ func (r *rewriter) enter() {
 		panic("chunk has too many syntax levels")
 	case r.nodes > maxNodes:
 		panic(fmt.Sprintf("more than %d statements and expressions", maxNodes))
+	case r.functions > maxFunctions:
+		panic(fmt.Sprintf("more than %d functions", maxFunctions))
 	case len(r.constants) > maxConstants:
 		panic(fmt.Sprintf("more than %d different names and constants", maxConstants))
 	}
@@ -201,6 +203,7 @@ func (r *rewriter) loopBody(loop ast.Stmt, body []ast.Stmt) []ast.Stmt {
 	value := []ast.Expr{at(loop, &ast.TrueExpr{})}
 	declaration, unused := temporaries(loop, 1, value)
 	if r.functions > before {
+		r.functions++
 		use := at(loop, &ast.ReturnStmt{Exprs: unused})
 		value[0] = at(loop, &ast.FunctionExpr{ParList: &ast.ParList{}, Stmts: []ast.Stmt{use}})
 	}

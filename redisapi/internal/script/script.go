@@ -28,24 +28,43 @@ import (
 // SHALen is the length of the name of a script: its SHA-1 in hexadecimal digits.
 const SHALen = 2 * sha1.Size
 
-// Script is a compiled script. It is safe for concurrent use.
+// Script is a script of a Cache. It is safe for concurrent use.
 type Script struct {
 	SHA  string // in lower case
 	Body string
 
-	code       *lua.FunctionProto
-	setsGlobal bool
+	source     string                            // Body after its shebang
+	code       atomic.Pointer[lua.FunctionProto] // nil until the script is compiled
+	size       int64                             // bytes; under the lock of the cache
+	setsGlobal bool                              // set before code
 	hasShebang bool
 	noWrites   bool
 	log        *scriptLog
 	kept       atomic.Bool
 }
 
+// Compiled says that the script is ready to run. See Cache.Compile.
+func (s *Script) Compiled() bool { return s.code.Load() != nil }
+
 // Keep says that clients call the script by its name. A full cache drops other scripts first.
 func (s *Script) Keep() {
 	if !s.kept.Load() {
 		s.kept.Store(true)
 	}
+}
+
+// compile returns the bytes that the code takes.
+func (s *Script) compile() (size int64, err error) {
+	code, err := compile(s.source, s.log)
+	if err != nil {
+		return 0, fmt.Errorf("ERR Error compiling script (new function): %.300s", err)
+	}
+	if size = compact(code); size > maxCode {
+		return 0, fmt.Errorf("ERR the compiled script takes %d bytes, but at most %d are allowed", size, maxCode)
+	}
+	s.setsGlobal = setsGlobal(code)
+	s.code.Store(code)
+	return size, nil
 }
 
 func hexSHA(body []byte) (name [SHALen]byte) {
@@ -93,7 +112,7 @@ type Call struct {
 	Steps      int  // that the run may take; MaxSteps at most
 }
 
-// Run runs the script, and writes exactly one reply. If the steps were too few, stepsLeft is negative.
+// Run runs a compiled script, and writes exactly one reply. If the steps were too few, stepsLeft is negative.
 func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 	if c.ReadOnly && s.hasShebang && !s.noWrites {
 		w.Error("ERR Can not execute a script with write flag using *_ro command.")
@@ -107,7 +126,7 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 	failed := m.protect(func() {
 		m.keys = m.setList("KEYS", m.keys, c.Keys)
 		m.argv = m.setList("ARGV", m.argv, c.Args)
-		m.main.Proto, m.main.Env = s.code, m.openEnv
+		m.main.Proto, m.main.Env = s.code.Load(), m.openEnv
 		if s.setsGlobal {
 			m.main.Env = m.guardedEnv
 		}
@@ -120,7 +139,9 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 		w.Error(failed.reply(s.SHA))
 	}
 	stepsLeft = m.left()
-	m.run = run{}
-	machines.Put(m)
+	if m.steps <= keptSteps {
+		m.run, m.main.Proto = run{}, nil
+		machines.Put(m)
+	}
 	return stepsLeft
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	memory "github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/internal/keyspace/keyspacetest"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
@@ -22,12 +23,15 @@ var (
 	quiet    = slog.New(slog.DiscardHandler)
 )
 
+// newCache has room for 5 MiB.
+func newCache() *Cache { return New(quiet, memory.New(0, 80<<20)) }
+
 func newTx() *keyspacetest.Tx { return &keyspacetest.Tx{Time: 1e18, InSlot: keyspace.Slot("k")} }
 
 // eval returns the reply of a script in RESP3.
 func eval(tx keyspace.Tx, body string) string {
 	w := resp.Writer{RESP3: true}
-	if s, _, err := New(quiet).Load([]byte(body)); err != nil {
+	if s, _, err := newCache().Load([]byte(body)); err != nil {
 		w.Error(err.Error())
 	} else {
 		s.Run(tx, testCall, &w)
@@ -91,6 +95,9 @@ var hostile = []struct{ body, want string }{
 	{"return " + strings.Repeat("{", 30000) + strings.Repeat("}", 30000), "syntax levels"},
 	{"return 1" + strings.Repeat("+1", 30000), "syntax levels"},
 	{"return {" + strings.Repeat("1,", 30000) + "}", "statements and expressions"},
+	{"return {" + strings.Repeat("function()end,", 4600) + "}", "functions"},
+	{strings.Repeat("repeat ", 90) + "f(function()end)" + strings.Repeat(" until 1", 90) +
+		strings.Repeat(" f(function()end)", 200), "functions"},
 	{strings.Repeat(" ", maxBody), "at most"},
 	{"error('late')", "late"},
 	{"redis.call('lpush', KEYS[1], 1)", "WRONGTYPE"},
@@ -203,7 +210,7 @@ func TestAReturnedErrorKeepsTheChanges(t *testing.T) {
 
 func TestScriptsCannotFloodTheLog(t *testing.T) {
 	var log bytes.Buffer
-	cache, tx := New(slog.New(slog.NewTextHandler(&log, nil))), newTx()
+	cache, tx := New(slog.New(slog.NewTextHandler(&log, nil)), memory.New(0, 0)), newTx()
 	s, _, _ := cache.Load([]byte("for i = 1, 50 do redis.log(redis.LOG_WARNING, 'line', i) end"))
 	for range 2 {
 		s.Run(tx, testCall, new(resp.Writer))
@@ -215,8 +222,8 @@ func TestScriptsCannotFloodTheLog(t *testing.T) {
 }
 
 func TestTheCacheDropsTheOldestThatIsNotKept(t *testing.T) {
-	for size, room := range map[int]int{20: maxScripts, maxBody: maxTotal / maxBody} {
-		cache := New(quiet)
+	for size, room := range map[int]int{20: maxScripts, maxBody: 63} {
+		cache := newCache()
 		var names [][]byte
 		for i := range room + 1 {
 			s, _, err := cache.Load(fmt.Appendf(nil, "--%*d", size-2, i))
@@ -252,7 +259,7 @@ func FuzzScript(f *testing.F) {
 }
 
 func BenchmarkFixedWindow(b *testing.B) {
-	s, _, _ := New(quiet).Load([]byte(`
+	s, _, _ := newCache().Load([]byte(`
 		redis.call('set', KEYS[1], 0, 'NX', 'EX', ARGV[1])
 		return {redis.call('incrby', KEYS[1], 1), redis.call('pttl', KEYS[1])}`))
 	tx, w := newTx(), new(resp.Writer)

@@ -1,0 +1,103 @@
+package budget
+
+import (
+	"math"
+	"sync/atomic"
+)
+
+// The Redis port and the limits of a node share one budget, but neither can take all room from the other.
+//
+// The records of the port take at most half of the keys and of the bytes: a quarter at their owners, and a quarter at
+// their backups. When a member fails, the others may get more than that. That excess takes no room from the limits.
+// When the limits have taken all room, the port may still own a 16th.
+
+// The tables with the records of the Redis port. No limit can have these names.
+const (
+	ValueTable    = "\x00values"
+	ThrottleTable = "(CL.THROTTLE)"
+)
+
+// OfRedis says whether the records of a table belong to the Redis port.
+func OfRedis(table string) bool { return table == ValueTable || table == ThrottleTable }
+
+// redisUse is the part of the keys and bytes that belongs to the Redis port.
+type redisUse struct {
+	keys, bytes atomic.Int64
+	parts       [Parts]atomic.Int64
+}
+
+// AddRedis notes that keys and bytes, which are counted already, belong to the Redis port. They may be negative.
+func (b *Budget) AddRedis(p Part, keys, bytes int64) {
+	if b == nil {
+		return
+	}
+	b.redis.bytes.Add(bytes)
+	b.redis.parts[p].Add(bytes)
+	if p.hasKeys() {
+		b.redis.keys.Add(keys)
+	}
+}
+
+// keyBound and byteBound are the bounds, raised by the excess of the Redis port.
+func (b *Budget) keyBound() int64  { return b.maxKeys + max(0, b.redis.keys.Load()-b.maxKeys/2) }
+func (b *Budget) byteBound() int64 { return b.maxBytes + max(0, b.redis.bytes.Load()-b.maxBytes/2) }
+
+// share returns the nth part of the bound on bytes. A budget without that bound has the shares of 2 GiB.
+func (b *Budget) share(n int64) int64 {
+	if b.maxBytes == math.MaxInt64 {
+		return 2 << 30 / n
+	}
+	return b.maxBytes / n
+}
+
+// ForRedis returns the bytes that the records of the Redis port may take in one part.
+func (b *Budget) ForRedis(p Part) int64 {
+	switch p {
+	case Records: // they have no backups
+		return b.share(2)
+	case Owned, Backups:
+		return b.share(4)
+	}
+	return b.share(32)
+}
+
+// RoomForRedis says whether the Redis port may store so many more keys and bytes in a part. It takes nothing.
+func (b *Budget) RoomForRedis(p Part, keys, bytes int64) bool {
+	if keys > 0 && p.hasKeys() {
+		own := b.redis.keys.Load() + keys
+		free := b.Keys()+keys <= b.maxKeys || own <= b.maxKeys/16
+		if !free || own > max(1, b.maxKeys/2) {
+			return false
+		}
+	}
+	own := b.redis.parts[p].Load() + bytes
+	free := b.Bytes()+bytes <= b.maxBytes || own <= b.maxBytes/16
+	return free && own <= b.ForRedis(p)
+}
+
+// CrowdedForRedis says that the Redis port has used half of its room in a part, or that half of all room is used.
+func (b *Budget) CrowdedForRedis(p Part) bool {
+	return !b.RoomForRedis(p, b.maxKeys/4, b.ForRedis(p)/2) || b.Keys() > b.maxKeys/2 || b.Bytes() > b.maxBytes/2
+}
+
+// ForScripts returns the bytes that the part Scripts may take.
+func (b *Budget) ForScripts() int64 { return min(b.share(16), 16<<20) }
+
+// ForInline returns the bytes that the limits of recent requests may take.
+func (b *Budget) ForInline() int64 { return b.share(8) }
+
+// ForThrottles returns the bytes that the amounts of recent CL.THROTTLE commands may take.
+func (b *Budget) ForThrottles() int64 { return min(b.share(32), 12<<20) }
+
+// ForPublished returns the bytes that published limits may take.
+func (b *Budget) ForPublished() int64 { return b.share(4) }
+
+// ShortRuns returns how many commands and short scripts of the Redis port may run at once. Each holds about 4 MiB.
+func (b *Budget) ShortRuns() int { return int(max(2, b.share(5)>>22)) }
+
+// Overdrawn says that the records that must always be stored have taken a 16th more than the bounds allow.
+func (b *Budget) Overdrawn() bool {
+	const leastKeys = 1024
+	tooManyKeys := b.Keys()-b.keyBound() > max(leastKeys, b.maxKeys/16)
+	return tooManyKeys || b.Bytes()-b.byteBound() > b.maxBytes/16
+}
