@@ -52,7 +52,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/words", ""},
-	{"internal/keytable", "internal/budget"},
+	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/judge", "bucket"},
 	{"redisapi/internal/socket", ""},
 	{"redisapi/internal/resp", "internal/keyspace"},

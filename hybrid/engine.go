@@ -134,7 +134,7 @@ func New(cfg Config) *Engine {
 		Lease: cfg.standingLease(), Budget: e.budget, Now: e.Now, MaxMessage: maxMessage, Send: e.callMember,
 		Wake: wake})
 	decide := owner.Config{Node: e.members, Terms: e.shareFor, Place: e.place, Tick: tick, CreditTTL: cfg.ttl(),
-		RecallWait: recallWait, Off: cfg.off}
+		RecallWait: recallWait, RoomForThrottle: e.values.roomForThrottle, Off: cfg.off}
 	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Wake: wake, Off: cfg.off}
 	e.split = owner.New(decide, store)

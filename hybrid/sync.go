@@ -20,6 +20,7 @@ const surveyStep = 4000
 func (e *Engine) onTable(now int64, c *replica.Change, members []replica.Member) {
 	e.near.SetTable(now, c.Table, members)
 	e.standing.SetTable(c, len(members))
+	e.values.setTable(c)
 }
 
 // callMember is Network.Request, also to this node itself.
@@ -61,10 +62,12 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	var reply standing.Reply
 	hasRoom := true
-	sync := e.countUses(now, in, true, func(_ *owner.Request, d *owner.Decision) {
+	sync := e.countUses(now, in, true, func(r *owner.Request, d *owner.Decision) {
 		count := standing.Count{OK: d.Status == owner.OK, Used: d.Used, ResetAfter: d.ResetAfter}
 		reply.Counts = append(reply.Counts, count)
-		hasRoom = hasRoom && d.Status != owner.Full
+		if d.Status == owner.Full && r.Terms.Limit != ThrottleLimit { // a full Redis port ends only its own credit
+			hasRoom = false
+		}
 	})
 	if in.Err() != nil {
 		return nil
@@ -88,7 +91,7 @@ func (e *Engine) accepts(t *owner.Terms) bool {
 		return false
 	}
 	if t.Limit == ThrottleLimit {
-		return true
+		return !e.values.throttlesFull(e.Now())
 	}
 	l, ok := e.Lookup(t.Limit)
 	if ok {

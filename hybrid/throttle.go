@@ -11,11 +11,12 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // ThrottleLimit is the name under which statistics count the limits of Values.Throttle. No other limit can have it.
-const ThrottleLimit = "(CL.THROTTLE)"
+const ThrottleLimit = budget.ThrottleTable
 
 // maxThrottles bounds the cache of throttles. Their keys do not depend on it.
 const maxThrottles = 1 << 13

@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"strings"
 	"sync/atomic"
@@ -19,9 +18,6 @@ import (
 // ErrNoProgram says that the owner of a slot has not called Values.Serve.
 var ErrNoProgram = errors.New("jatah: the owner of the key does not serve Redis commands")
 
-// valueMemory takes the place of Config.MaxMemory for values, if that is not set. MaxKeys alone would not bound them.
-const valueMemory = 1 << 30
-
 // Values is the part of an engine that the Redis port uses. It is safe for concurrent use.
 type Values struct {
 	e         *Engine
@@ -29,6 +25,9 @@ type Values struct {
 	credit    *value.Book
 	throttles throttles
 	servedAt  int64 // when Serve was called
+
+	backedUp        atomic.Pointer[[]*backupGroup] // by partition; nil before the first member table
+	throttlesFullAt atomic.Int64                   // when a new key of a throttle last found no room
 }
 
 // Values returns the engine's values.
@@ -280,25 +279,6 @@ func (v *Values) run(from uint64, r *value.Request, reply *value.Reply) owner.St
 		}
 	}
 	return owner.Retry
-}
-
-func (v *Values) room(keys, bytes, now int64) bool {
-	e := v.e
-	fits := func() bool {
-		tooMany := keys > 0 && e.budget.Keys()+keys > e.budget.MaxKeys()
-		return !tooMany && e.budget.Bytes()+bytes <= cmp.Or(e.cfg.MaxMemory, valueMemory)
-	}
-	if !e.withRoom(fits) {
-		e.overflow.lastAt.Store(now)
-		e.stats.overflowed[OverflowDeny].Add(1)
-		return false
-	}
-	return true
-}
-
-func (v *Values) crowded() bool {
-	b := v.e.budget
-	return b.Keys() > b.MaxKeys()/2 || b.Bytes() > cmp.Or(v.e.cfg.MaxMemory, valueMemory)/2
 }
 
 func (v *Values) hurry(partition int, key string) {

@@ -252,17 +252,18 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *rig) {
-		r.maxKeys = 50
+		const room = 50
+		r.maxKeys = 2 * room
 		for i := range 3 {
 			r.restart(i)
 		}
 		c := r.dial(0)
 		for round, remove := range []string{"DEL {k}%d:%d -> 1", "PEXPIRE {k}%d:%d 1 -> 1", "GETDEL {k}%d:%d -> 7"} {
-			for i := range r.maxKeys {
+			for i := range room {
 				c.expect(fmt.Sprintf("SET {k}%d:%d 7 EX 86400 -> OK", round, i))
 			}
 			c.expect("INCR {k}more -> OOM...")
-			for i := range r.maxKeys {
+			for i := range room {
 				c.expect(fmt.Sprintf(remove, round, i))
 			}
 			time.Sleep(2 * time.Second)

@@ -21,11 +21,12 @@ var silent = slog.New(slog.DiscardHandler)
 
 // rig is a cluster in virtual time. Clients reach its ports through net.Pipe.
 type rig struct {
-	t       *testing.T
-	net     *simnet.Network
-	cfg     Config
-	maxKeys int // of the nodes that start from now on
-	servers []atomic.Pointer[Server]
+	t         *testing.T
+	net       *simnet.Network
+	cfg       Config
+	maxKeys   int   // of the nodes that start from now on
+	maxMemory int64 // the same
+	servers   []atomic.Pointer[Server]
 }
 
 func inCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
@@ -58,7 +59,8 @@ func gossipAddress(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i+1) }
 func (r *rig) server(i int) *Server { return r.servers[i].Load() }
 
 func (r *rig) start(i int) {
-	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys, Logger: silent}
+	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys,
+		MaxMemory: r.maxMemory, Logger: silent}
 	if len(r.servers) > 1 {
 		transport, err := r.net.Transport(gossipAddress(i))
 		if err != nil {

@@ -93,17 +93,35 @@ func (c *contents) allocate(slot int, hash uint64, size int, kind uint32) entry 
 func (c *contents) count(kind uint32, records, bytes int) {
 	c.records += records
 	c.liveBytes += bytes
-	c.kinds.all[kind].records += int32(records)
-	c.kinds.all[kind].bytes += bytes
+	k, kindBytes := &c.kinds.all[kind], 0
+	if k.records == 0 {
+		kindBytes += int(k.size)
+	}
+	k.records += int32(records)
+	k.bytes += bytes
+	if k.records == 0 {
+		kindBytes -= int(k.size)
+	}
+	c.liveKinds += kindBytes
+	if k.ofRedis {
+		c.redis.records += records
+		c.redis.bytes += bytes
+		c.redis.kinds += kindBytes
+	}
+}
+
+// hasManyDeadKinds says that a rebuild is due, because kinds without records take more than the spare room would.
+func (c *contents) hasManyDeadKinds() bool {
+	return c.kinds.bytes-c.liveKinds > smallTable+(c.liveBytes+c.liveKinds)/roomy
 }
 
 // makeRoom prepares the table for a new entry. It returns false if the budget is against that.
 func (t *Table) makeRoom(r *Record, force bool) bool {
 	need, forKind := entrySize(r), 0
 	if _, known := t.kinds.find(r.Table, r.Rule); !known {
-		forKind = kindSize
+		forKind = sizeOfKind(r.Table, r.Rule)
 	}
-	if t.freeSlots > 0 && len(t.arena)+need <= cap(t.arena) {
+	if t.freeSlots > 0 && len(t.arena)+need <= cap(t.arena) && !t.hasManyDeadKinds() {
 		return force || t.reserve(forKind)
 	}
 	for _, spare := range [...]int{roomy, tight} {
@@ -130,7 +148,7 @@ func (c *contents) sizeFor(need, spare int) (bytes, slots int) {
 func (t *Table) shrink() {
 	if t.records == 0 && t.arena != nil {
 		t.Clear()
-	} else if cap(t.arena) > t.liveBytes+max(t.liveBytes/2, 2*min(t.liveBytes, smallTable)) {
+	} else if cap(t.arena) > t.liveBytes+max(t.liveBytes/2, 2*min(t.liveBytes, smallTable)) || t.hasManyDeadKinds() {
 		t.rebuild(t.sizeFor(0, roomy))
 		t.settle()
 	}
@@ -175,7 +193,8 @@ func (t *Table) reserve(bytes int) bool {
 
 // settle tells the budget what the table has allocated.
 func (t *Table) settle() {
-	bytes := int64(cap(t.arena) + 4*len(t.index) + 4*cap(t.changes.queue) + kindSize*len(t.kinds.all))
+	bytes := int64(cap(t.arena) + 4*len(t.index) + 4*cap(t.changes.queue) + t.kinds.bytes)
 	t.budget.Add(t.part, bytes-t.counted)
 	t.counted = bytes
+	t.settleRedis()
 }

@@ -31,11 +31,14 @@ const (
 // align divides the size of every entry.
 const align = 4
 
+// maxSlack bounds the slack of a new entry.
+const maxSlack = math.MaxUint16 / 2
+
 var le = binary.LittleEndian
 
 // entrySize returns the size of a new entry. The slack grows with the data, so that a growing log seldom moves.
 func entrySize(r *Record) int {
-	slack := min(max(1, len(r.Data)/8), math.MaxUint16/2)
+	slack := min(max(1, len(r.Data)/8), maxSlack)
 	return (headerSize + len(r.Key) + len(r.Data) + slack + align - 1) / align * align
 }
 

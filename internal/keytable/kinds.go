@@ -3,6 +3,9 @@ package keytable
 import (
 	"strings"
 	"unique"
+
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // A kind is a pair of table and rule. Entries have its number in place of the two strings.
@@ -13,17 +16,28 @@ type kind struct {
 	bytes     int
 	records   int32
 	older     uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
+	size      int32  // see sizeOfKind
+	ofRedis   bool
 }
 
 type name struct{ table, rule string }
 
-// kindSize is about what a kind takes in the slice and the map of a dictionary.
-const kindSize = 120
+// sizeOfKind is about what a kind takes. The partitions share the strings of a limit that has a name.
+// Where requests bring the rule, each record may have strings of its own.
+func sizeOfKind(table, rule string) int {
+	const inDictionary, ofItsOwn = 120, 320
+	if table == budget.ThrottleTable || words.MeantAsDefinition(table) {
+		return inDictionary + ofItsOwn + len(table) + len(rule)
+	}
+	return inDictionary
+}
 
 // A dictionary numbers the kinds of a table.
 type dictionary struct {
 	all    []kind
 	newest map[string]uint32 // for each table, the number of its newest kind, plus 1
+	others map[name]uint32   // the numbers of all other kinds; most tables have none
+	bytes  int               // the sizes of all kinds
 }
 
 func (d *dictionary) name(kind uint32) *name { return &d.all[kind].name }
@@ -32,12 +46,11 @@ func (d *dictionary) find(table, rule string) (kind uint32, ok bool) {
 	if n := len(d.all) - 1; n >= 0 && d.all[n].records > 0 && d.all[n].name == (name{table, rule}) {
 		return uint32(n), true // without the cache misses of the map
 	}
-	for n := d.newest[table]; n > 0; n = d.all[n-1].older {
-		if d.name(n-1).rule == rule {
-			return n - 1, true
-		}
+	if n := d.newest[table]; n > 0 && d.name(n-1).rule == rule {
+		return n - 1, true
 	}
-	return 0, false
+	kind, ok = d.others[name{table, rule}]
+	return kind, ok
 }
 
 // add returns the number of a kind, which may be new.
@@ -54,7 +67,17 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 		d.newest = map[string]uint32{}
 	}
 	table := n.Value().table
-	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: d.newest[table]})
+	older := d.newest[table]
+	if older > 0 {
+		if d.others == nil {
+			d.others = map[name]uint32{}
+		}
+		d.others[*d.name(older - 1)] = older - 1
+	}
+	size := sizeOfKind(table, n.Value().rule)
+	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: older,
+		size: int32(size), ofRedis: budget.OfRedis(table)})
+	d.bytes += size
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)
 }
@@ -70,16 +93,13 @@ func (d *dictionary) copyFrom(old *dictionary) []uint32 {
 	return numbers
 }
 
-// drop empties the kinds of a table for good, which turns their entries into holes. It returns what they had.
-func (d *dictionary) drop(table string) (records, bytes int) {
+// drop forgets the kinds of a table for good. It calls each with their numbers.
+func (d *dictionary) drop(table string, each func(kind uint32)) {
 	for n := d.newest[table]; n > 0; n = d.all[n-1].older {
-		k := &d.all[n-1]
-		records += int(k.records)
-		bytes += k.bytes
-		k.records, k.bytes = 0, 0
+		delete(d.others, *d.name(n - 1))
+		each(n - 1)
 	}
 	delete(d.newest, table)
-	return records, bytes
 }
 
 func (d *dictionary) counts(each func(table string, n int)) {

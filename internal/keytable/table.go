@@ -8,6 +8,7 @@ package keytable
 
 import (
 	"math"
+	"sync/atomic"
 
 	"github.com/jatah-io/jatah/internal/budget"
 )
@@ -18,7 +19,7 @@ const MaxKey = math.MaxUint16
 // Record is what a table knows of a key.
 type Record struct {
 	Table, Key       string // the identity
-	Rule             string // says how to read Data; a table should see few different ones
+	Rule             string // says how to read Data
 	Updated, Expires int64
 	Data             []byte
 }
@@ -34,6 +35,9 @@ type Table struct {
 	part     budget.Part
 	counted  int64  // bytes taken from the budget
 	view     Record // what callbacks get, so that they cost no allocation
+
+	countedRedis usage        // as the budget knows it
+	redisBytes   atomic.Int64 // its size
 }
 
 // contents is the part of a table that Clear forgets.
@@ -46,6 +50,8 @@ type contents struct {
 	kinds     dictionary
 	records   int
 	liveBytes int   // of the arena, without holes
+	liveKinds int   // bytes of the kinds that have records
+	redis     usage // of the records of the Redis port
 	earliest  int64 // no record expires before it
 	changes   changes
 }
@@ -61,7 +67,9 @@ func (t *Table) CountAs(part budget.Part) {
 	t.budget.Add(t.part, -t.counted)
 	t.budget.AddKeys(part, t.records)
 	t.budget.AddKeys(t.part, -t.records)
+	t.countRedis(usage{})
 	t.part = part
+	t.settleRedis()
 }
 
 // Len returns the number of records.
@@ -154,14 +162,17 @@ func (t *Table) remove(e entry) {
 	e.mark(deleted, true)
 	t.count(e.kind(), -1, -e.size())
 	t.budget.AddKeys(t.part, -1)
+	t.settleRedis()
 }
 
 // Drop forgets all records of a table without looking at them. Sweep frees their memory.
 func (t *Table) Drop(table string) {
-	records, bytes := t.kinds.drop(table)
-	t.records -= records
-	t.liveBytes -= bytes
-	t.budget.AddKeys(t.part, -records)
+	t.kinds.drop(table, func(kind uint32) { // the entries of a kind without records are holes
+		k := &t.kinds.all[kind]
+		t.budget.AddKeys(t.part, -int(k.records))
+		t.count(kind, -int(k.records), -k.bytes)
+	})
+	t.settleRedis()
 }
 
 // Clear forgets all records and frees their memory. Tracking stays on or off.

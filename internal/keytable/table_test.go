@@ -124,3 +124,33 @@ func TestAChangeAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+func TestManyRulesAreFoundAtOnceAndCounted(t *testing.T) {
+	b, before := budget.New(0, 0), heap()
+	table := New(b, budget.Records)
+	for i := range 20_000 {
+		r := user(i)
+		r.Table, r.Rule = budget.ThrottleTable, fmt.Sprintf("%0100d", i)
+		table.Put(r, false)
+	}
+	if grown := heap() - before; b.Bytes() < grown*8/10 {
+		t.Errorf("the heap grew by %d bytes, and %d are counted", grown, b.Bytes())
+	}
+	for i := range table.kinds.all { // a search along the list of a table's kinds would fail now
+		table.kinds.all[i].older = 0
+	}
+	if _, ok := table.kinds.find(budget.ThrottleTable, fmt.Sprintf("%0100d", 0)); !ok {
+		t.Error("to find a rule takes a step for each other rule")
+	}
+}
+
+func TestRulesThatAreGoneTakeLittleRoom(t *testing.T) {
+	table := fill(New(nil, budget.Records), 20_000)
+	before, r := table.Bytes(), user(0)
+	for i := range 20_000 {
+		r.Rule = fmt.Sprint(i, "/h")
+		if table.Put(r, false); table.Bytes() > before*3/2 {
+			t.Fatalf("%d rules of one key have made %d bytes of %d", i, table.Bytes(), before)
+		}
+	}
+}

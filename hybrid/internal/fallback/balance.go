@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
 
@@ -52,6 +53,10 @@ func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64)
 		x.share = share{}
 	}
 	if d.Used <= 0 || !busy && d.Used <= r.Terms.Rule.Limit()/2 || t.budget.Tight() {
+		p.balances.Delete(r.Terms.Limit, r.Key)
+		return
+	}
+	if budget.OfRedis(r.Terms.Limit) && !t.budget.RoomForRedis(budget.Credit, 0, 0) {
 		p.balances.Delete(r.Terms.Limit, r.Key)
 		return
 	}

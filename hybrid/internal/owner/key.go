@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // key is the record of one key, unpacked for the time of one request.
@@ -87,6 +88,12 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 	k.buffer = k.encode(k.buffer[:0])
 	if k.record.Rule == k.terms.Text && p.Rewrite(k.now, expires, k.buffer) {
 		return true
+	}
+	if isNew := k.record.Rule == ""; isNew && limit == budget.ThrottleTable && !force {
+		if !k.owner.cfg.RoomForThrottle(p.ID(), len(name)+len(k.buffer), k.now) {
+			return false
+		}
+		force = true // the Redis port has some room even if the limits have taken all
 	}
 	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() { // a known key is always stored, but need not grow
 		k.state = k.terms.Rule.Shrink(k.state)

@@ -45,6 +45,9 @@ type Config struct {
 	CreditTTL  int64 // how long a node may spend credit that was not renewed
 	RecallWait int64 // how long a request waits for recalled credit
 	Off        safeguard.Set
+
+	// RoomForThrottle says whether the Redis port has room for a new key. It runs under the lock of the partition.
+	RoomForThrottle func(partition, bytes int, now int64) bool
 }
 
 // Owner decides on the records of one store. It is safe for concurrent use.

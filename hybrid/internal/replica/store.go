@@ -107,6 +107,9 @@ func (s *Store) Leased(now int64) bool {
 	return s.cfg.Send == nil || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease)
 }
 
+// RedisBytes estimates the memory for the records of the Redis port in a partition. It takes no lock.
+func (s *Store) RedisBytes(partition int) int64 { return s.parts[partition].RedisBytes() }
+
 // ID returns the number of the partition.
 func (p *Partition) ID() int { return p.id }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -252,6 +253,8 @@ func (l *link) renew(f *flight, r *Reply) {
 	for i, t := range f.terms {
 		if r.Accepted[i] {
 			l.accepted[idOf(t)] = true
+		} else if t.Limit == budget.ThrottleTable { // the owner's Redis port is full
+			delete(l.accepted, idOf(t))
 		}
 	}
 }

@@ -21,10 +21,10 @@ type Config struct {
 	Now        func() int64
 	CreditTTL  int64
 
-	// Room says whether so many keys and bytes more may be stored.
-	Room func(keys, bytes, now int64) bool
+	// Room says whether so many keys and bytes more may be stored in a partition.
+	Room func(partition, keys, bytes int, now int64) bool
 	// Crowded says that room is scarce, so deleted and expired values must not hold it for long.
-	Crowded func() bool
+	Crowded func(partition int) bool
 	// Hurry sends a key to its backup before the next tick.
 	Hurry func(partition int, key string)
 	// Throttled says whether a limit of the port has counted the key. With reset, that limit forgets the key.

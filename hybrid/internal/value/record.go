@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keyspace"
 )
 
 // Table is the table of all values in a replica.Store. No limit can have this name.
-const Table = "\x00values"
+const Table = budget.ValueTable
 
 const (
 	ms = int64(time.Millisecond)

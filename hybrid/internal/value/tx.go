@@ -34,7 +34,7 @@ type tx struct {
 	undo                []key          // earlier states
 	savepoint           int            // the last one, as a length of undo
 	work                int
-	moreKeys, moreBytes int64
+	moreKeys, moreBytes int
 
 	arena, buffer []byte
 }
@@ -159,11 +159,11 @@ func (t *tx) reserve(k *key, size int) bool {
 	if k.room > 0 && size <= max(k.room, longestCounter) {
 		return true
 	}
-	keys, bytes := t.moreKeys, t.moreBytes+int64(size-k.room)
+	keys, bytes := t.moreKeys, t.moreBytes+size-k.room
 	if k.room == 0 {
-		keys, bytes = keys+1, bytes+int64(len(k.name))
+		keys, bytes = keys+1, bytes+len(k.name)
 	}
-	if !t.owner.cfg.Room(keys, bytes, t.now) {
+	if !t.owner.cfg.Room(t.partition, keys, bytes, t.now) {
 		return false
 	}
 	t.moreKeys, t.moreBytes, k.room = keys, bytes, max(1, size)
@@ -222,7 +222,7 @@ func (t *tx) commit() bool {
 func (t *tx) write(p *replica.Partition, k *key) {
 	expires := k.goneAt(t.now)
 	if t.tenure != 0 && expires < k.keepUntil { // other nodes have copies that live longer
-		if t.owner.cfg.Crowded() { // the record stays just long enough for the backup to get it
+		if t.owner.cfg.Crowded(t.partition) { // the record stays just long enough for the backup to get it
 			k.keepUntil = min(k.keepUntil, t.now+2*t.owner.cfg.CreditTTL)
 		}
 		expires = max(expires, k.keepUntil)

@@ -22,7 +22,8 @@ const (
 	errFloat     = "ERR value is not a valid float"
 	errNoKey     = "ERR no such key"
 	errWrongType = "WRONGTYPE Operation against a key holding the wrong kind of value"
-	errMemory    = "OOM command not allowed when used memory > 'max_memory': raise it, or let keys expire sooner"
+	errMemory    = "OOM command not allowed when used memory > 'max_memory': " +
+		"the Redis port may use half of it and of max_keys; raise them, or let keys expire sooner"
 )
 
 var (

@@ -1,0 +1,99 @@
+package hybrid
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+// A backup stores all that it gets, and clients can choose keys that have the same backup.
+// So each owner keeps to its part of the backup's room for the Redis port. It assumes that all nodes have its budget.
+
+// backupGroup is the partitions that have the same backup.
+type backupGroup struct {
+	size  int64
+	owned []int // by this node
+}
+
+// setTable groups the partitions by their backups.
+func (v *Values) setTable(c *replica.Change) {
+	byPartition, byBackup := make([]*backupGroup, v.e.cfg.Ring.Partitions), map[replica.Member]*backupGroup{}
+	for p := range byPartition {
+		backup := c.Backup(p)
+		if byBackup[backup] == nil {
+			byBackup[backup] = new(backupGroup)
+		}
+		group := byBackup[backup]
+		group.size++
+		if c.Owner(p) == c.Self {
+			group.owned = append(group.owned, p)
+		}
+		byPartition[p] = group
+	}
+	v.backedUp.Store(&byPartition)
+}
+
+// freeAtBackup returns the bytes that this node may still send to the backup of a partition, and all that it may send.
+func (v *Values) freeAtBackup(partition int) (free, all int64) {
+	all = v.e.budget.ForRedis(v.part())
+	groups := v.backedUp.Load()
+	if groups == nil || len((*groups)[partition].owned) == 0 { // without a backup, or not this node's to decide
+		return all, all
+	}
+	group := (*groups)[partition]
+	all = all / group.size * int64(len(group.owned))
+	free = all
+	for _, p := range group.owned {
+		free -= v.e.owner.Store.RedisBytes(p)
+	}
+	return free, all
+}
+
+// part is where the budget counts the records that this node owns.
+func (v *Values) part() budget.Part {
+	if v.e.alone() {
+		return budget.Records
+	}
+	return budget.Owned
+}
+
+// fits says whether the Redis port may store so many more keys and bytes in a partition. It takes no lock.
+func (v *Values) fits(partition, keys, bytes int) bool {
+	size := keytable.Size(keys, bytes)
+	free, _ := v.freeAtBackup(partition)
+	return size <= free && v.e.budget.RoomForRedis(v.part(), int64(keys), size)
+}
+
+// room is value.Config.Room.
+func (v *Values) room(partition, keys, bytes int, now int64) bool {
+	e := v.e
+	if !e.withRoom(func() bool { return v.fits(partition, keys, bytes) }) {
+		e.overflow.lastAt.Store(now)
+		e.stats.overflowed[OverflowDeny].Add(1)
+		return false
+	}
+	return true
+}
+
+// crowded is value.Config.Crowded.
+func (v *Values) crowded(partition int) bool {
+	free, all := v.freeAtBackup(partition)
+	return free < all/2 || v.e.budget.CrowdedForRedis(v.part())
+}
+
+// roomForThrottle is owner.Config.RoomForThrottle.
+func (v *Values) roomForThrottle(partition, bytes int, now int64) bool {
+	fits := v.fits(partition, 1, bytes)
+	if !fits {
+		v.throttlesFullAt.Store(now)
+	}
+	return fits
+}
+
+// throttlesFull says that keys of throttles have lately found no room. Their uses on standing credit would be lost.
+func (v *Values) throttlesFull(now int64) bool {
+	at := v.throttlesFullAt.Load()
+	return at != 0 && now < at+int64(10*time.Second)
+}

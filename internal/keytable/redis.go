@@ -1,0 +1,35 @@
+package keytable
+
+// usage is what some records of a table take. Records of all kinds share the arena and the index.
+type usage struct {
+	records int
+	bytes   int // of their entries
+	kinds   int // bytes of their kinds
+}
+
+// size estimates the memory, with a fair part of the index and of the spare room.
+func (u usage) size() int64 {
+	const inIndex = 8
+	return int64(u.bytes + u.bytes/roomy + inIndex*u.records + u.kinds)
+}
+
+// Size estimates the memory for new records whose keys and data have so many bytes together.
+func Size(records, bytes int) int64 {
+	return usage{records: records, bytes: records*(headerSize+align) + bytes + min(bytes/8, records*maxSlack)}.size()
+}
+
+// RedisBytes estimates the memory for the records of the Redis port. Unlike other methods, it may run at any time.
+func (t *Table) RedisBytes() int64 { return t.redisBytes.Load() }
+
+// settleRedis tells the budget what the records of the Redis port take.
+func (t *Table) settleRedis() { t.countRedis(t.redis) }
+
+func (t *Table) countRedis(u usage) {
+	was := t.countedRedis
+	if u == was {
+		return
+	}
+	t.budget.AddRedis(t.part, int64(u.records-was.records), u.size()-was.size())
+	t.countedRedis = u
+	t.redisBytes.Store(u.size())
+}

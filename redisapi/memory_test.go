@@ -1,0 +1,127 @@
+package redisapi
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+const smallMemory = inside.MinMemory
+
+// inBoundedCluster is inCluster with bounds on each node.
+func inBoundedCluster(t *testing.T, nodes, maxKeys int, maxMemory int64, test func(*rig)) {
+	inCluster(t, nodes, Config{}, func(r *rig) {
+		r.maxKeys, r.maxMemory = maxKeys, maxMemory
+		for i := range nodes {
+			r.restart(i)
+		}
+		test(r)
+	})
+}
+
+func (r *rig) memory(i int) hybrid.Memory { return inside.Engine(r.server(i).node).Memory() }
+
+// fill sends a command for new keys, until 30 in a row have found no room.
+func (r *rig) fill(format string) {
+	c := r.dial(0)
+	for i, full := 0, 0; full < 30; i++ {
+		if full++; !strings.HasPrefix(c.do(fmt.Sprintf(format, i)), "OOM") {
+			full = 0
+		}
+		if i == 100_000 {
+			r.t.Fatalf("%.60s always finds room", format)
+		}
+	}
+}
+
+// setLarge is a format for fill, with values of that size.
+func setLarge(size int) string {
+	return fmt.Sprintf("EVAL return(redis.call('set',KEYS[1],('x'):rep(%d))) 1 %d:%%d", size, size)
+}
+
+// newUsers returns how many of n new keys pass a limit at one node.
+func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
+	l, err := r.server(node).node.Resolve("1/h")
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for i := range n {
+		if d := l.Take(r.t.Context(), fmt.Sprint(prefix, i), 1); d.OK && d.Source != jatah.SourceShare {
+			passed++
+		}
+	}
+	return passed
+}
+
+func TestAFullPortLeavesRoomForLimits(t *testing.T) {
+	longKey := strings.Repeat("k", 1000)
+	for name, c := range map[string]struct {
+		maxKeys   int
+		maxMemory int64
+		formats   []string
+	}{
+		"large values":   {0, smallMemory, []string{setLarge(200_000), setLarge(10_000), setLarge(500)}},
+		"many values":    {800, 0, []string{"SET k%d 1"}},
+		"long throttles": {0, smallMemory, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
+		"many throttles": {800, 0, []string{"CL.THROTTLE k%d 5 1 3600"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBoundedCluster(t, 3, c.maxKeys, c.maxMemory, func(r *rig) {
+				check := func(when string) {
+					time.Sleep(time.Second)
+					if n := r.newUsers(1, when+longKey, 100); n != 100 {
+						t.Errorf("%s: %d of 100 new users pass; %+v", when, n, r.memory(1))
+					}
+				}
+				for _, format := range c.formats {
+					r.fill(format)
+				}
+				check("full")
+				r.restart(2)
+				check("restart")
+				r.kill(0)
+				time.Sleep(5 * time.Second)
+				check("crash")
+			})
+		})
+	}
+}
+
+func TestOwnersCannotOverfillOneBackup(t *testing.T) {
+	inBoundedCluster(t, 5, 0, smallMemory, func(r *rig) {
+		backups := func() int64 { return r.memory(4).Parts["standby"] }
+		c, tags := r.dial(0), []int{}
+		for tag := range 60 { // find slots whose backup is the last node
+			before := backups()
+			c.expect(fmt.Sprintf(setLarge(5000), tag) + " -> OK")
+			if time.Sleep(200 * time.Millisecond); backups() > before+4000 {
+				tags = append(tags, tag)
+			}
+		}
+		for _, tag := range tags {
+			r.fill(fmt.Sprintf("EVAL return(redis.call('set',KEYS[1],('x'):rep(50000))) 1 {5000:%d}%%d", tag))
+		}
+		time.Sleep(time.Second)
+		if n := backups(); n < smallMemory/8 || n > smallMemory/3 {
+			t.Errorf("the backups of %d slots take %d of %d bytes", len(tags), n, smallMemory)
+		}
+	})
+}
+
+func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
+	for _, bounds := range []hybrid.Memory{{MaxKeys: 800}, {Limit: smallMemory}} {
+		inBoundedCluster(t, 1, int(bounds.MaxKeys), bounds.Limit, func(r *rig) {
+			if r.newUsers(0, strings.Repeat("k", 1000), 10_000) == 10_000 {
+				t.Fatal("the memory is not full")
+			}
+			for i := range 20 {
+				r.dial(0).expect(fmt.Sprintf(setLarge(10_000)+" -> OK\nCL.THROTTLE t%[1]d 5 1 60 -> [0 ...", i))
+			}
+		})
+	}
+}
