@@ -15,7 +15,7 @@ import (
 func testOwner(now *int64, p keyspace.Program) *Owner {
 	return NewOwner(Config{Store: replica.New(replica.Config{Partitions: 1}), Partitions: 1, Program: p,
 		Now: func() int64 { return *now }, CreditTTL: 500 * ms,
-		Room: func(_, _, _ int64) bool { return true }, Throttled: func(string, bool) bool { return false }})
+		Room: func(_, _, _ int, _ int64) bool { return true }, Throttled: func(string, bool) bool { return false }})
 }
 
 func TestTransactionsAgreeWithAMap(t *testing.T) {
