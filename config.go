@@ -78,7 +78,8 @@ type Config struct {
 	// 1<<20, or no bound if MaxMemory is set.
 	MaxKeys int
 	// MaxMemory bounds the memory for keys, in bytes: records, backups, credit, debts and permits. It must be at least
-	// 8 MiB, or 0 for no bound. The whole process needs more memory than this.
+	// 8 MiB, or 0 for no bound. The whole process needs more memory than this. The Redis port, its scripts and the
+	// limits of [Node.Resolve] each get a share: see docs/how-to/bound-memory.md.
 	MaxMemory int64
 	// Overflow says what happens to a new key when MaxKeys or MaxMemory leaves no room. A key in use is never dropped
 	// for a new one. Set the same value on all nodes:

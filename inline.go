@@ -30,7 +30,7 @@ const (
 // Resolve is also cheap enough for each request. See docs/how-to/limit-in-the-request.md.
 //
 // The error is ErrUnknownLimit for a name, and ErrLimit for a wrong definition. It is ErrOverflow if this node has
-// seen 10 000 other definitions in the last minute.
+// seen 10 000 other definitions in the last minute, or as many as an 8th of Config.MaxMemory holds.
 func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if l, ok := n.limiters.Load(limit); ok {
 		return l, nil

@@ -43,7 +43,7 @@ type terms = struct {
 
 // cachedTerms are terms with the definition that they were made from.
 type cachedTerms struct {
-	terms terms
+	terms *terms // apart, so that a cache of terms does not keep the whole limit in memory
 	spec  *hybrid.Spec
 	costs *costs.Table
 }
@@ -62,17 +62,17 @@ func (l *Limiter) terms(key string) *terms {
 		c, _ = found.(*cachedTerms)
 	}
 	if c != nil && c.spec == h.Current() && c.costs == l.costs.Load() {
-		return &c.terms
+		return c.terms
 	}
 	c = &cachedTerms{spec: h.Current(), costs: l.costs.Load()}
 	s := *c.spec
 	s.Plans, s.Overrides = nil, nil
-	c.terms = terms{limitOf(s), namedPlan(h.PlanName())}
+	c.terms = &terms{limitOf(s), namedPlan(h.PlanName())}
 	c.terms.Costs = c.costs.Map()
 	if h == l.limit {
 		l.cache.own.Store(c)
 	} else {
 		l.cache.others.Store(h, c)
 	}
-	return &c.terms
+	return c.terms
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/costs"
@@ -28,7 +29,8 @@ type Limiter struct {
 	limit   *hybrid.Limit
 	root    *Limiter // for a plan, the Limiter of its limit; otherwise nil
 	plans   lazymap.Map[*Limiter]
-	now     func() int64 // the engine's clock
+	removed lazymap.Map[weak.Pointer[Limiter]] // the Limiters of removed plans, while callers have them
+	now     func() int64                       // the engine's clock
 	costs   atomic.Pointer[costs.Table]
 	waiters *waiting.Room
 	cache   termsCache
@@ -197,6 +199,10 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 		return x, nil
 	}
 	x, _ := l.plans.Made().LoadOrCompute(name, func() (*Limiter, bool) {
+		removed, _ := l.removed.Load(name)
+		if x := removed.Value(); x != nil {
+			return x, false
+		}
 		x := &Limiter{limit: p, root: l, now: l.now, waiters: l.waiters.ForPlan(p)}
 		x.costs.Store(l.costs.Load())
 		return x, false
@@ -222,6 +228,27 @@ func (l *Limiter) each(f func(*Limiter)) {
 		f(x)
 		return true
 	})
+	for _, removed := range l.removed.Range {
+		if x := removed.Value(); x != nil {
+			f(x)
+		}
+	}
+}
+
+// forgetRemoved lets go of the plans and overrides that the definition no longer has. The caller holds Node.defining.
+func (l *Limiter) forgetRemoved() {
+	l.each(func(x *Limiter) { x.cache.others.Clear() })
+	for name, x := range l.plans.Range {
+		if _, ok := l.limit.Current().Plans[name]; !ok {
+			l.removed.Made().Store(name, weak.Make(x))
+			l.plans.Made().Delete(name)
+		}
+	}
+	for name, removed := range l.removed.Range {
+		if removed.Value() == nil {
+			l.removed.Made().Delete(name)
+		}
+	}
 }
 
 // planOf finds a plan by the name that a caller gives. It does not find removed or hidden plans.

@@ -53,6 +53,7 @@ func (n *Node) define(s hybrid.Spec, routes map[string]int64) (*Limiter, error) 
 			x.endWaits()
 		}
 	}
+	x.forgetRemoved()
 	table := costs.New(routes)
 	x.each(func(x *Limiter) { x.costs.Store(table) })
 	if !ok {

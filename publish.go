@@ -97,6 +97,9 @@ func (n *Node) publish(s hybrid.Spec, l Limit, value []byte) (*Limiter, error) {
 		return nil, err
 	}
 	if was == nil || was.err != nil || !was.limit.equal(l) {
+		if err := n.roomToPublish(&l); err != nil {
+			return nil, err
+		}
 		if err := n.change(name, value); err != nil {
 			return nil, err
 		}
@@ -106,6 +109,32 @@ func (n *Node) publish(s hybrid.Spec, l Limit, value []byte) (*Limiter, error) {
 		return nil, fmt.Errorf("%w: %q was removed meanwhile", ErrUnknownLimit, name)
 	}
 	return x, nil
+}
+
+// roomToPublish checks that the published limits stay within their share of Config.MaxMemory, or do not grow.
+func (n *Node) roomToPublish(l *Limit) error {
+	grows := l.bytes()
+	if was := n.pub.defs[l.Name]; was != nil {
+		grows -= was.limit.bytes()
+	}
+	if n.cfg.MaxMemory == 0 || grows <= 0 {
+		return nil
+	}
+	room := n.core.Engine.Budget().ForPublished()
+	for _, d := range n.pub.defs {
+		room -= d.limit.bytes()
+	}
+	if grows > room {
+		return fmt.Errorf("%w: published limits may take a quarter of max_memory; remove some, or raise max_memory",
+			errs.ErrFull)
+	}
+	return nil
+}
+
+// bytes is about the memory that a limit takes on each node, with its metrics.
+func (l *Limit) bytes() int64 {
+	const perLimit, perPlan, perRoute = 17 << 10, 2 << 10, 256
+	return int64(perLimit + perPlan*(len(l.Plans)+len(l.Overrides)) + perRoute*len(l.Costs))
 }
 
 // allowed checks that a definition fits its parents, and that it breaks no other published limit.

@@ -148,7 +148,8 @@ func New(cfg Config) *Engine {
 	e.asks = ask.New(ask.Config{Members: e.members, Timeout: int64(cfg.AskTimeout), Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Send: e.call, Wake: wake})
 	e.fallback = fallback.New(cfg.Ring.Partitions, e.budget)
-	e.values = Values{e: e, credit: value.NewBook(), throttles: throttles{plans: xsync.NewMap[throttle, *Limit]()}}
+	e.values = Values{e: e, credit: value.NewBook()}
+	e.values.throttles.plans = xsync.NewMap[throttle, *recentLimit]()
 	return e
 }
 

@@ -2,12 +2,15 @@ package hybrid
 
 import (
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 	"weak"
 
 	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // InlineLimits is the name under which statistics count all limits of DefineInline. No other limit can have it.
@@ -28,29 +31,40 @@ type tooManyInline struct{}
 func (tooManyInline) Unwrap() error { return ErrOverflow }
 
 func (tooManyInline) Error() string {
-	return fmt.Sprintf("jatah: requests have brought %d different limits in the last minute; "+
-		"use fewer different amounts, or define limits under names", maxInline)
+	return fmt.Sprintf("jatah: requests have brought %d different limits in the last minute, "+
+		"or as many as an 8th of max_memory holds; use fewer different amounts, or define limits under names", maxInline)
 }
 
 // inlineLimits are the limits that requests bring along. The name of such a limit is its definition.
 // Forgetting one loses nothing, because each record names its own rule.
 type inlineLimits struct {
-	recent *xsync.Map[string, *spelling]
+	recent *xsync.Map[string, *recentLimit] // by each spelling
 	// A forgotten limit lives on while a caller, credit, a debt or a permit still points to it.
 	alive   *xsync.Map[string, weak.Pointer[Limit]]
 	mu      sync.Mutex // one change of the maps at a time
+	bytes   int64      // that recent keeps in memory, at most
 	sweptAt int64
 	warned  bool // a refusal was logged since the last sweep
 }
 
-// spelling is one text that stands for an inline limit.
-type spelling struct {
+// recentLimit keeps a limit that a request has brought along, until it was idle from one sweep to the next.
+type recentLimit struct {
 	limit *Limit
 	idle  atomic.Bool
 }
 
+func (r *recentLimit) use() *Limit {
+	if r.idle.Load() {
+		r.idle.Store(false)
+	}
+	return r.limit
+}
+
+// inlineBytes is about what an inline limit takes, with its handle. A long name stands for many rates or costs.
+func inlineBytes(name string) int64 { return 2048 + 32*int64(len(name)) }
+
 func (i *inlineLimits) init() {
-	i.recent, i.alive = xsync.NewMap[string, *spelling](), xsync.NewMap[string, weak.Pointer[Limit]]()
+	i.recent, i.alive = xsync.NewMap[string, *recentLimit](), xsync.NewMap[string, weak.Pointer[Limit]]()
 }
 
 func (i *inlineLimits) find(name string) *Limit {
@@ -60,14 +74,11 @@ func (i *inlineLimits) find(name string) *Limit {
 
 // FindInline returns the handle that DefineInline has lately returned for a text, or nil.
 func (e *Engine) FindInline(text string) (handle any) {
-	s, ok := e.inline.recent.Load(text)
+	recent, ok := e.inline.recent.Load(text)
 	if !ok {
 		return nil
 	}
-	if s.idle.Load() {
-		s.idle.Store(false)
-	}
-	return s.limit.handle
+	return recent.use().handle
 }
 
 // DefineInline returns the handle on a limit whose name is its definition. text is one spelling of that definition.
@@ -75,13 +86,14 @@ func (e *Engine) FindInline(text string) (handle any) {
 func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handle any, err error) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
-	l, full := e.inline.find(s.Name), e.inline.recent.Size() >= maxInline
+	l, size := e.inline.find(s.Name), inlineBytes(s.Name)
+	full := e.inline.recent.Size() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
 	if l == nil {
 		if full {
 			if !e.inline.warned {
 				e.inline.warned = true
 				e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
-					"or define limits under names", "definitions", maxInline, "refused", s.Name)
+					"or define limits under names", "definitions", e.inline.recent.Size(), "refused", s.Name)
 			}
 			return nil, ErrTooManyInline
 		}
@@ -92,9 +104,13 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handl
 		}
 		l.handle = wrap(l)
 		e.inline.alive.Store(s.Name, weak.Make(l))
+		// A permit may keep the limit long after its last request, so the limit counts until it is really gone.
+		e.budget.Add(budget.Definitions, size)
+		runtime.AddCleanup(l, func(b *budget.Budget) { b.Add(budget.Definitions, -size) }, e.budget)
 	}
-	if !full {
-		e.inline.recent.Store(text, &spelling{limit: l})
+	if _, known := e.inline.recent.Load(text); !known && !full {
+		e.inline.recent.Store(text, &recentLimit{limit: l})
+		e.inline.bytes += size
 	}
 	return l.handle, nil
 }
@@ -136,16 +152,22 @@ func (e *Engine) InlineHandles() (handles []any) {
 	return handles
 }
 
-func (i *inlineLimits) tick(now int64) {
-	if now < i.sweptAt+inlineSweep {
-		return
+// tickInline forgets the idle limits and throttles that requests have brought along.
+func (e *Engine) tickInline(now int64) {
+	if now >= e.inline.sweptAt+inlineSweep {
+		e.inline.sweep(now)
+		e.values.throttles.sweep(e.budget)
 	}
+}
+
+func (i *inlineLimits) sweep(now int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.sweptAt, i.warned = now, false
 	for text, s := range i.recent.Range {
 		if s.idle.Swap(true) {
 			i.recent.Delete(text)
+			i.bytes -= inlineBytes(s.limit.Current().Name)
 		}
 	}
 	for name, p := range i.alive.Range {

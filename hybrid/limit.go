@@ -1,13 +1,11 @@
 package hybrid
 
 import (
-	"cmp"
-	"maps"
 	"reflect"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -50,6 +48,9 @@ type definition struct {
 type planTable struct {
 	byName, byKey map[string]*Limit
 	prefixes      []Override // the longest first
+
+	gone []string                       // the names in byName of plans that the definition no longer has, the oldest first
+	held map[string]weak.Pointer[Limit] // older plans that are gone, while a caller has their handles
 }
 
 // Define makes a limit, or changes the limit of the same name while it is in use. Used tokens stay used. The error
@@ -129,33 +130,6 @@ func (l *Limit) define(plan string, s Spec) {
 	l.def.Store(d)
 }
 
-// definePlans defines the plans of s. A plan that is gone gets the limit's own amounts, because it may have handles.
-func (l *Limit) definePlans(s Spec) {
-	t := &planTable{byName: map[string]*Limit{"": l}, byKey: map[string]*Limit{}}
-	if old := l.plans.Load(); old != nil {
-		maps.Copy(t.byName, old.byName)
-	}
-	for name := range s.Plans {
-		t.byName[name] = cmp.Or(t.byName[name], &Limit{family: l.family})
-	}
-	for name, plan := range t.byName {
-		if amounts, ok := s.Plans[name]; ok {
-			plan.define(name, s.with(amounts))
-		} else if plan != l {
-			plan.define(name, s.with(Amounts{s.Rate, s.Burst, s.Rule}))
-		}
-	}
-	for _, o := range s.Overrides {
-		if o.Prefix {
-			t.prefixes = append(t.prefixes, o)
-		} else {
-			t.byKey[o.Key] = t.byName[o.Plan]
-		}
-	}
-	slices.SortStableFunc(t.prefixes, func(a, b Override) int { return len(b.Key) - len(a.Key) })
-	l.plans.Store(t)
-}
-
 // Lookup finds a limit that was defined on this node.
 func (e *Engine) Lookup(name string) (*Limit, bool) {
 	if l, ok := e.limits.Load(name); ok {
@@ -195,8 +169,8 @@ func (l *Limit) PlanName() string { return l.def.Load().Plan }
 // Plan returns the handle on one of the limit's plans. "" is the limit itself.
 func (l *Limit) Plan(name string) (*Limit, bool) {
 	if t := l.plans.Load(); t != nil {
-		plan, ok := t.byName[name]
-		return plan, ok
+		plan := t.find(name)
+		return plan, plan != nil
 	}
 	return l.root, name == ""
 }
@@ -280,11 +254,14 @@ func (e *Engine) Remove(name string) bool {
 }
 
 func (e *Engine) tickLimits(now int64) {
-	e.inline.tick(now)
+	e.tickInline(now)
 	for _, l := range e.limits.Range {
 		l.tickStats(now)
 	}
-	e.defining.Lock()
+	e.boundTop(now)
+	if !e.defining.TryLock() { // a large definition takes long, and the tick must not wait for it
+		return
+	}
 	defer e.defining.Unlock()
 	for n := 0; n < 100 && len(e.removed) > 0 && now >= e.removed[0].at+removalSpreads; n++ {
 		if _, again := e.Lookup(e.removed[0].name); !again {

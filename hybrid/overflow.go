@@ -3,12 +3,14 @@ package hybrid
 import (
 	"math"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Overflow says what a new key gets when all room is taken by keys that are not full. The zero value is OverflowDeny.
@@ -46,12 +48,21 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 }
 
 // sharedKey is the key that stands in for one without room. It is an ordinary key, stored beyond the bounds.
-func sharedKey(hash uint64, plan string) string {
-	key := "\x00overflow:" + strconv.Itoa(int(hash>>54))
-	if plan != "" {
-		key += ":" + plan
+func sharedKey(hash uint64, t *owner.Terms) string {
+	key := sharedPrefix + strconv.Itoa(int(hash>>54))
+	if t.Plan != "" && t.Limit != ThrottleLimit { // callers can make any number of plans of a throttle
+		key += ":" + t.Plan
 	}
 	return key
+}
+
+const sharedPrefix = "\x00overflow:"
+
+// lacksSharedRoom says that a new shared key must not be stored beyond the bounds.
+// Each inline limit has shared keys of its own, and callers can make any number of such limits.
+func (e *Engine) lacksSharedRoom(r *owner.Request) bool {
+	shared := r.Force && strings.HasPrefix(r.Key, sharedPrefix)
+	return shared && words.MeantAsDefinition(r.Terms.Limit) && e.budget.Overdrawn()
 }
 
 // onSharedKey says that a refund or a peek belongs to a shared key, because the takes of its key go there.

@@ -23,11 +23,12 @@ func TestOverflowPolicies(t *testing.T) {
 					d = u.e.TakeAll(u.ctx(), []Take{u.wants(1)}).Decisions[0]
 				}
 				hash, _ := u.e.place("api", u.key)
-				uses[sharedKey(hash, "")]++
+				shared := sharedKey(hash, &u.l.def.Load().Terms)
+				uses[shared]++
 				u.check([]bool{
 					OverflowDeny:   !d.OK && d.Err == ErrOverflow && d.RetryAfter == u.e.cfg.Tick,
 					OverflowAllow:  d.OK && d.Source == SourceAllow,
-					OverflowShared: d.Err == nil && d.OK == (uses[sharedKey(hash, "")] <= 2),
+					OverflowShared: d.Err == nil && d.OK == (uses[shared] <= 2),
 				}[policy], "%v, key %d: %+v", policy, i, d)
 			}
 			debtor.has(-3)

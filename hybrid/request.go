@@ -155,7 +155,7 @@ func (r *request) takeStanding(now int64) bool {
 
 // entryIfBusy counts an ask. When that makes the key busy, it returns a new entry for granted credit and refusals.
 func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *credit.Entry {
-	if l.e.credit.Use(hash, now, busy) != busy {
+	if l.def.Load().Transient || l.e.credit.Use(hash, now, busy) != busy {
 		return nil
 	}
 	return l.e.credit.Add(&l.credit, key, now)
@@ -288,7 +288,7 @@ func (r *request) overflow(now int64) (again bool) {
 	r.answer.Status = owner.Retry
 	switch policy {
 	case OverflowShared:
-		r.locate(sharedKey(r.Hash, r.def.Plan))
+		r.locate(sharedKey(r.Hash, &r.def.Terms))
 		r.Force, r.Credit = true, owner.Credit{}
 		return true
 	case OverflowAllow:

@@ -188,6 +188,11 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 		o = e.split
 	}
 	shared := e.onSharedKey(o, r, now)
+	if e.lacksSharedRoom(r) {
+		unforced := *r
+		unforced.Force = false
+		r = &unforced
+	}
 	recalls := o.Decide(now, r, d)
 	if d.Status == owner.Full {
 		e.makeRoom(func() bool {

@@ -151,6 +151,34 @@ func (e *Engine) Recovered(where string, cause any) {
 	}
 }
 
+// boundTop restarts the larger counts of top keys, if those of all limits together take too much memory.
+func (e *Engine) boundTop(now int64) {
+	var bytes, counts int64
+	for top := range e.tops {
+		if n := top.Bytes(); n > 0 {
+			bytes += n
+			counts++
+		}
+	}
+	if bytes <= e.budget.ForTop() {
+		return
+	}
+	for top := range e.tops {
+		if top.Bytes() >= bytes/counts {
+			top.Restart(now)
+		}
+	}
+}
+
+// tops yields the counts of top keys of all limits.
+func (e *Engine) tops(yield func(*topk.Recent) bool) {
+	for _, l := range e.limits.Range {
+		if !yield(l.stats.used) || !yield(l.stats.refused) {
+			return
+		}
+	}
+}
+
 // Top says which keys used most tokens or permits on this node in the last minute, and which were refused most often.
 // Decisions that took no lock are in it after Engine.CountAll. Refunds are not taken off.
 func (l *Limit) Top() (used, refused topk.Summary) {

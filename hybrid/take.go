@@ -69,7 +69,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 // takeOnCredit decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
 func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partition int, cost int64, purpose Purpose,
 	now int64) bool {
-	if !def.Standing || purpose == Refundable {
+	if !def.Standing || def.Transient || purpose == Refundable {
 		return def.takeBusy(d, key, cost, now)
 	}
 	book := def.limit.e.standing

@@ -18,15 +18,17 @@ import (
 // ThrottleLimit is the name under which statistics count the limits of Values.Throttle. No other limit can have it.
 const ThrottleLimit = budget.ThrottleTable
 
-// maxThrottles bounds the cache of throttles. Their keys do not depend on it.
-const maxThrottles = 1 << 13
+// throttleBytes is about what a throttle takes in the cache.
+const throttleBytes = 1536
 
 // throttles are the token buckets that requests of the Redis port bring along. All are plans of one limit.
 // So a key keeps what it has used when a client names other amounts, and deleting the key resets it under all of them.
+//
+// A throttle that finds no room in the cache is transient: the owner decides each take. Its keys lose nothing.
 type throttles struct {
 	once  sync.Once
 	limit *Limit
-	plans *xsync.Map[throttle, *Limit]
+	plans *xsync.Map[throttle, *recentLimit]
 }
 
 type throttle struct {
@@ -48,21 +50,35 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 	if strict {
 		t.mode = Strict
 	}
-	if l, ok := all.plans.Load(t); ok {
-		return l, nil
+	if recent, ok := all.plans.Load(t); ok {
+		return recent.use(), nil
 	}
 	s := Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
 	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked
-	if all.plans.Size() >= maxThrottles {
-		all.plans.Clear()
-	}
 	l := &Limit{family: all.limit.family}
 	l.define(fmt.Sprintf("%d %d %d %d", burst, count, period, t.mode), s)
-	l, _ = all.plans.LoadOrStore(t, l)
-	return l, nil
+	if int64(all.plans.Size())*throttleBytes >= v.e.budget.ForThrottles() {
+		l.def.Load().Transient = true
+		return l, nil
+	}
+	recent, known := all.plans.LoadOrStore(t, &recentLimit{limit: l})
+	if !known {
+		v.e.budget.Add(budget.Definitions, throttleBytes)
+	}
+	return recent.limit, nil
+}
+
+// sweep forgets the throttles that were idle since the last sweep.
+func (all *throttles) sweep(b *budget.Budget) {
+	for t, recent := range all.plans.Range {
+		if recent.idle.Swap(true) {
+			all.plans.Delete(t)
+			b.Add(budget.Definitions, -throttleBytes)
+		}
+	}
 }
 
 // findThrottle returns the throttle of a plan, or nil. The name of a plan has the four fields of its throttle.

@@ -89,8 +89,11 @@ func (b *Budget) ForInline() int64 { return b.share(8) }
 // ForThrottles returns the bytes that the amounts of recent CL.THROTTLE commands may take.
 func (b *Budget) ForThrottles() int64 { return min(b.share(32), 12<<20) }
 
-// ForPublished returns the bytes that published limits may take.
+// ForPublished returns the bytes that published limits may take. They are not counted in the budget.
 func (b *Budget) ForPublished() int64 { return b.share(4) }
+
+// ForTop returns the bytes that the top keys of all limits may take. They are not counted in the budget.
+func (b *Budget) ForTop() int64 { return max(b.share(16), 2<<20) }
 
 // ShortRuns returns how many commands and short scripts of the Redis port may run at once. Each holds about 4 MiB.
 func (b *Budget) ShortRuns() int { return int(max(2, b.share(5)>>22)) }

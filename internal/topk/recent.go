@@ -84,6 +84,20 @@ func (r *Recent) Tick(now int64) {
 	r.left = Budget
 }
 
+// Bytes returns about the memory that the counts take.
+func (r *Recent) Bytes() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.this.bytes() + r.was.bytes()
+}
+
+// Restart forgets all counts. Summaries then cover the time since now.
+func (r *Recent) Restart(now int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.this, r.was, r.start, r.born = nil, nil, now, now
+}
+
 // turn begins new windows up to now.
 func (r *Recent) turn(now int64) {
 	if now-r.start < int64(Window) {

@@ -7,10 +7,11 @@ import (
 
 // Sketch keeps the keys with the highest counts. It is not safe for concurrent use.
 type Sketch struct {
-	k     int
-	index map[string]uint32 // place in slots
-	slots []slot
-	heap  []uint32 // of places in slots, the smallest count first
+	k        int
+	keyBytes int
+	index    map[string]uint32 // place in slots
+	slots    []slot
+	heap     []uint32 // of places in slots, the smallest count first
 }
 
 // slot is one key. Its true count is between count-inherited and count.
@@ -47,6 +48,7 @@ func (s *Sketch) more(i uint32, n int64) {
 func (s *Sketch) insert(key string, n int64) {
 	if len(s.slots) < s.k {
 		i := uint32(len(s.slots))
+		s.keyBytes += len(key)
 		s.slots = append(s.slots, slot{key: key, count: n, pos: i})
 		s.heap = append(s.heap, i)
 		s.index[key] = i
@@ -55,10 +57,19 @@ func (s *Sketch) insert(key string, n int64) {
 	}
 	i := s.heap[0]
 	x := &s.slots[i]
+	s.keyBytes += len(key) - len(x.key)
 	delete(s.index, x.key)
 	s.index[key] = i
 	x.key, x.inherited, x.count = key, x.count, add(x.count, n)
 	s.down(0)
+}
+
+// bytes returns about the memory of a sketch, which may be nil.
+func (s *Sketch) bytes() int64 {
+	if s == nil {
+		return 0
+	}
+	return int64(100*len(s.slots) + s.keyBytes)
 }
 
 // Floor returns the highest possible count of a key that the sketch does not keep.

@@ -41,7 +41,7 @@ func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *jatah.Decision)
 }
 
 // mostKept bounds the cache. It is far above a node's usual number of plans.
-const mostKept = 4096
+const mostKept = 1024
 
 // Kept caches a value for each set of terms. The zero value is ready and safe for concurrent use.
 type Kept[T any] struct {

@@ -237,7 +237,7 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 		}
 		o.removeCell(r.Partition, c)
 	}
-	if ownTake && possible {
+	if ownTake && possible && !r.Terms.Transient {
 		o.openCell(k, r)
 	}
 }

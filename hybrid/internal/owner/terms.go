@@ -22,6 +22,7 @@ type Terms struct {
 	Careful     bool    // fallback wait: no answer is better than one that a crash could undo
 	Split       bool    // the rule is a node's own share
 	Standing    bool    // nodes may spend some tokens of each key without asking: see Allowance
+	Transient   bool    // made for one request; no cell, account or credit may keep them in memory
 	Overshoot   int64   // tokens of standing credit that the owner does not keep back
 	Since       int64   // when these terms replaced others on this node; 0: they are the first
 	earlier     []Terms // the last changes before these, the oldest first
@@ -120,6 +121,9 @@ func ReadTerms(in *wire.Reader) *Terms {
 	return &t
 }
 
+// maxParsed bounds the cache of parse. Callers can bring any number of rules, and each takes about 1 KiB.
+const maxParsed = 1 << 12
+
 // parsed is the cache of parse.
 var parsed = xsync.NewMap[string, *Terms]()
 
@@ -133,7 +137,7 @@ func parse(text string) (*Terms, error) {
 	if err != nil {
 		return nil, err
 	}
-	if parsed.Size() >= 1<<14 {
+	if parsed.Size() >= maxParsed {
 		parsed.Clear()
 	}
 	t := NewTerms("", plan, rule)

@@ -1,0 +1,158 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+// withLoneNode runs a test in virtual time. grown returns the bytes by which the heap has grown since the start.
+func withLoneNode(t *testing.T, cfg jatah.Config, test func(t *testing.T, node *jatah.Node, grown func() int64)) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		node, err := jatah.Start(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		heap()
+		before := heap()
+		test(t, node, func() int64 { return heap() - before })
+	})
+}
+
+func TestRemovedPlansAndOverridesLeaveNothingBehind(t *testing.T) {
+	withLoneNode(t, jatah.Config{}, func(t *testing.T, node *jatah.Node, grown func() int64) {
+		define := func(name string, rate int64) (limit, plan *jatah.Limiter) {
+			limit, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerHour(rate),
+				Plans:     map[string]jatah.Plan{name: {Rate: jatah.PerHour(50)}},
+				Overrides: []jatah.Override{{Key: name, Rate: jatah.PerHour(99)}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			inside.TermsOf(limit, name)
+			plan, _ = limit.Plan(name)
+			return limit, plan
+		}
+		_, first := define("first", 10)
+		for i := range 600 {
+			define(fmt.Sprint("p", i), 10)
+			if i%100 == 0 {
+				runtime.GC()
+			}
+		}
+		runtime.GC()
+		define("last", 20)
+		if n := grown(); n > 400<<10 {
+			t.Errorf("a limit with one plan and one override keeps %d KiB", n>>10)
+		}
+		if d := first.Take(t.Context(), "a", 1); d.Remaining != 19 {
+			t.Errorf("a removed plan does not follow the limit: %+v", d)
+		}
+		if _, again := define("first", 10); again != first || first.Take(t.Context(), "b", 1).Remaining != 49 {
+			t.Error("the Limiter of a plan that is back does not follow the plan")
+		}
+	})
+}
+
+func TestDefinitionsInRequestsKeepToTheirShare(t *testing.T) {
+	const maxMemory = 16 << 20
+	var routes []string
+	for i := range 40 {
+		routes = append(routes, fmt.Sprintf("%c%c:1", 'a'+i/8, 'a'+i%8))
+	}
+	for _, format := range []string{"%d/h", "%d/h,costs=" + strings.Join(routes, "|")} {
+		withLoneNode(t, jatah.Config{MaxMemory: maxMemory}, func(t *testing.T, node *jatah.Node, grown func() int64) {
+			var err error
+			for i := 1; err == nil; i++ {
+				var l *jatah.Limiter
+				if l, err = node.Resolve(fmt.Sprintf(format, i)); err == nil {
+					inside.TermsOf(l, "k")
+				}
+			}
+			n, counted := grown(), inside.Engine(node).Memory().Used
+			if !errors.Is(err, jatah.ErrOverflow) || counted > maxMemory/8 || counted < n*8/10 {
+				t.Errorf("%.20s: %d bytes, of which %d are counted; %v", format, n, counted, err)
+			}
+			time.Sleep(61 * time.Second)
+			if _, err := node.Resolve("7/d"); err != nil {
+				t.Errorf("after an idle minute: %v", err)
+			}
+		})
+	}
+}
+
+func TestDifferentThrottlesKeepToTheirShare(t *testing.T) {
+	const maxMemory = 16 << 20
+	withLoneNode(t, jatah.Config{MaxMemory: maxMemory}, func(t *testing.T, node *jatah.Node, grown func() int64) {
+		engine := inside.Engine(node)
+		for burst := range int64(4000) {
+			l, _ := engine.Values().Throttle(burst+2, 1, time.Minute, false)
+			l.Take(t.Context(), fmt.Sprint(burst), 1)
+			if d := l.Take(t.Context(), fmt.Sprint(burst), 1); !d.OK || d.Remaining != burst {
+				t.Fatalf("burst %d: %+v", burst+2, d)
+			}
+		}
+		if n, counted := grown(), engine.Memory().Used; counted < n*8/10 {
+			t.Errorf("%d bytes, of which %d are counted", n, counted)
+		}
+		time.Sleep(61 * time.Second)
+		if n := engine.Memory().Parts["definitions"]; n != 0 {
+			t.Errorf("idle throttles take %d bytes", n)
+		}
+	})
+}
+
+func TestSharedKeysOfDefinitionsHaveABound(t *testing.T) {
+	cfg := jatah.Config{MaxKeys: 10, Overflow: "shared"}
+	withLoneNode(t, cfg, func(t *testing.T, node *jatah.Node, _ func() int64) {
+		for i := range 3000 {
+			l, _ := node.Resolve(fmt.Sprint(1+i%300, "/d"))
+			l.Take(t.Context(), fmt.Sprint(i), 1)
+		}
+		if keys := inside.Engine(node).Memory().Keys; keys > 1100 {
+			t.Errorf("%d keys", keys)
+		}
+	})
+}
+
+func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
+	cfg := jatah.Config{MaxMemory: inside.MinMemory}
+	withLoneNode(t, cfg, func(t *testing.T, node *jatah.Node, grown func() int64) {
+		publish := func(i int, rate int64) (*jatah.Limiter, error) {
+			return node.Publish(t.Context(), jatah.Limit{Name: fmt.Sprint("l", i), Rate: jatah.PerSecond(rate)})
+		}
+		for i := range 120 {
+			l, err := publish(i, 1000)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for key := range 100 {
+				l.Take(t.Context(), fmt.Sprintf("%01000d", key), 1)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		if _, err := publish(120, 1000); !errors.Is(err, jatah.ErrLimit) {
+			t.Errorf("a limit beyond the share: %v", err)
+		}
+		if _, err := publish(0, 5); err != nil {
+			t.Errorf("a change that needs no more room: %v", err)
+		}
+		time.Sleep(10 * time.Second)
+		if n := grown(); n > 5<<20 {
+			t.Errorf("the limits keep %d KiB", n>>10)
+		}
+	})
+}
