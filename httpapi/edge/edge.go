@@ -39,6 +39,7 @@ type Config struct {
 	FailOpen bool
 	// MaxPenalties bounds the keys that are tracked for a [Pause]. Beyond that, the least important keys are forgotten.
 	// The default is DefaultPenalties, and the minimum is 64. Each key needs a few hundred bytes plus its length.
+	// Fewer keys are tracked if they have more than 128 bytes on average.
 	MaxPenalties int
 	// Before is the edge that this one replaces, as in a reload. Rules with the same name keep their pauses and
 	// counters. MaxPenalties keeps its old value. It is optional.

@@ -23,6 +23,9 @@ const DefaultPenalties = 16384
 
 const penaltyShards = 64 // a power of two
 
+// meanPenaltyKey is the room for each key, in bytes. A shard holds fewer keys if they are longer on average.
+const meanPenaltyKey = 128
+
 // penalties are the keys that were refused, in bounded memory.
 type penalties struct {
 	seed   maphash.Seed
@@ -32,9 +35,10 @@ type penalties struct {
 }
 
 type penaltyShard struct {
-	mu   sync.Mutex
-	keys map[penaltyKey]*penalty
-	_    [48]byte // so that neighbours do not share a cache line
+	mu    sync.Mutex
+	keys  map[penaltyKey]*penalty
+	bytes int      // of the keys
+	_     [40]byte // so that neighbours do not share a cache line
 }
 
 type penaltyKey struct{ rule, key string }
@@ -79,10 +83,13 @@ func (t *penalties) refuse(now int64, rule, key string, wait int64, p *pause) in
 	defer s.mu.Unlock()
 	y := s.keys[k]
 	if y == nil {
-		t.makeRoom(s, now)
+		for t.full(s, key) {
+			t.makeRoom(s, key, now)
+		}
 		y = &penalty{p: p, quiet: now}
 		k.key = strings.Clone(key) // it may be part of a large header
 		s.keys[k] = y
+		s.bytes += len(key)
 		t.kept.Add(1)
 	}
 	y.opens = saturating(now, wait)
@@ -90,11 +97,14 @@ func (t *penalties) refuse(now int64, rule, key string, wait int64, p *pause) in
 	return y.refuse(now)
 }
 
+// full says that a shard has no room for a new key. An empty shard has room for any key.
+func (t *penalties) full(s *penaltyShard, key string) bool {
+	tooLong := len(s.keys) > 0 && s.bytes+len(key) > t.most*meanPenaltyKey
+	return tooLong || len(s.keys) >= t.most
+}
+
 // makeRoom deletes expired entries, or else the least important one.
-func (t *penalties) makeRoom(s *penaltyShard, now int64) {
-	if len(s.keys) < t.most {
-		return
-	}
+func (t *penalties) makeRoom(s *penaltyShard, key string, now int64) {
 	var least penaltyKey
 	var worst *penalty
 	for k, y := range s.keys {
@@ -104,13 +114,14 @@ func (t *penalties) makeRoom(s *penaltyShard, now int64) {
 			least, worst = k, y
 		}
 	}
-	if len(s.keys) >= t.most {
+	if t.full(s, key) {
 		t.drop(s, least)
 	}
 }
 
 func (t *penalties) drop(s *penaltyShard, k penaltyKey) {
 	delete(s.keys, k)
+	s.bytes -= len(k.key)
 	t.kept.Add(-1)
 }
 
