@@ -22,6 +22,14 @@ func (c *contents) at(place uint32) entry { return c.arena[int(place-1)*align:] 
 // alive reports whether an entry is a record and not a hole.
 func (c *contents) alive(e entry) bool { return !e.is(deleted) && c.kinds.all[e.kind()].records > 0 }
 
+// ruleOf returns the rule of an entry.
+func (c *contents) ruleOf(e entry) string {
+	if e.is(ownRule) {
+		return e.rule()
+	}
+	return c.kinds.name(e.kind()).rule
+}
+
 // entries yields the place and the entry of every record.
 func (c *contents) entries(yield func(uint32, entry) bool) {
 	for offset := 0; offset < len(c.arena); {
@@ -116,10 +124,10 @@ func (c *contents) hasManyDeadKinds() bool {
 }
 
 // makeRoom prepares the table for a new entry. It returns false if the budget is against that.
-func (t *Table) makeRoom(r *Record, force bool) bool {
-	need, forKind := entrySize(r), 0
-	if _, known := t.kinds.find(r.Table, r.Rule); !known {
-		forKind = sizeOfKind(r.Table, r.Rule)
+func (t *Table) makeRoom(r *Record, rule storedRule, force bool) bool {
+	need, forKind := entrySize(r, rule.inEntry), 0
+	if _, known := t.kinds.find(r.Table, rule.inKind); !known {
+		forKind = sizeOfKind(r.Table, rule.inKind)
 	}
 	if t.freeSlots > 0 && len(t.arena)+need <= cap(t.arena) && !t.hasManyDeadKinds() {
 		return force || t.reserve(forKind)
@@ -173,6 +181,7 @@ func (t *Table) rebuild(bytes, slots int) {
 		copy(moved, e)
 		moved.setKind(kind)
 		moved.mark(unsent, e.is(unsent))
+		moved.mark(ownRule, e.is(ownRule))
 		t.earliest = min(t.earliest, e.expires())
 		e.forward(t.last)
 	}

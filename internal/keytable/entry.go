@@ -7,6 +7,7 @@ import (
 )
 
 // An entry is a record in the arena: a header, the key, the data, and slack into which the data can grow.
+// With the flag ownRule, the bytes of the key are followed by a rule and its length. keyLen includes both.
 // The slice may go on beyond the end of the entry.
 type entry []byte
 
@@ -25,6 +26,7 @@ const (
 const (
 	deleted = 1 << iota
 	unsent
+	ownRule
 	flagBits = iota
 )
 
@@ -37,9 +39,17 @@ const maxSlack = math.MaxUint16 / 2
 var le = binary.LittleEndian
 
 // entrySize returns the size of a new entry. The slack grows with the data, so that a growing log seldom moves.
-func entrySize(r *Record) int {
+func entrySize(r *Record, rule string) int {
 	slack := min(max(1, len(r.Data)/8), maxSlack)
-	return (headerSize + len(r.Key) + len(r.Data) + slack + align - 1) / align * align
+	return (headerSize + len(r.Key) + ruleSize(rule) + len(r.Data) + slack + align - 1) / align * align
+}
+
+// ruleSize returns the bytes that a rule takes in an entry.
+func ruleSize(rule string) int {
+	if rule == "" {
+		return 0
+	}
+	return len(rule) + 2
 }
 
 func (e entry) updated() int64 { return int64(le.Uint64(e[atUpdated:])) }
@@ -49,7 +59,21 @@ func (e entry) dataLen() int   { return int(le.Uint32(e[atDataLen:])) }
 func (e entry) keyLen() int    { return int(le.Uint16(e[atKeyLen:])) }
 func (e entry) room() int      { return e.dataLen() + int(le.Uint16(e[atSlack:])) }
 func (e entry) size() int      { return headerSize + e.keyLen() + e.room() }
-func (e entry) key() string    { return unsafe.String(&e[headerSize], e.keyLen()) }
+
+func (e entry) key() string {
+	n := e.keyLen()
+	if e.is(ownRule) {
+		n -= ruleSize(e.rule())
+	}
+	return unsafe.String(&e[headerSize], n)
+}
+
+// rule returns the rule of an entry with the flag ownRule. Its bytes never change, so the caller may keep it.
+func (e entry) rule() string {
+	end := headerSize + e.keyLen() - 2
+	n := int(le.Uint16(e[end:]))
+	return unsafe.String(&e[end-n], n)
+}
 
 func (e entry) data() []byte {
 	n := e.dataLen()
@@ -70,11 +94,17 @@ func (e entry) mark(flag byte, on bool) {
 	}
 }
 
-// init writes the key of a new entry. The rest of the slice becomes the room for data.
-func (e entry) init(key string) {
-	le.PutUint16(e[atKeyLen:], uint16(len(key)))
-	le.PutUint32(e[atDataLen:], uint32(len(e)-headerSize-len(key)))
+// init writes the key of a new entry, and its own rule if it has one. The rest of the slice becomes the room for data.
+func (e entry) init(key, rule string) {
+	n := len(key) + ruleSize(rule)
+	le.PutUint16(e[atKeyLen:], uint16(n))
+	le.PutUint32(e[atDataLen:], uint32(len(e)-headerSize-n))
 	copy(e[headerSize:], key)
+	if rule != "" {
+		e.mark(ownRule, true)
+		copy(e[headerSize+len(key):], rule)
+		le.PutUint16(e[headerSize+n-2:], uint16(len(rule)))
+	}
 }
 
 // fits reports whether the entry has room for data, and not far too much.

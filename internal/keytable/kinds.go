@@ -16,6 +16,7 @@ type kind struct {
 	bytes     int
 	records   int32
 	older     uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
+	rank      int32  // among the kinds of its table, from 1
 	size      int32  // see sizeOfKind
 	ofRedis   bool
 }
@@ -23,10 +24,10 @@ type kind struct {
 type name struct{ table, rule string }
 
 // sizeOfKind is about what a kind takes. The partitions share the strings of a limit that has a name.
-// Where requests bring the rule, each record may have strings of its own.
+// Where a request brings the limit, each record may have strings of its own.
 func sizeOfKind(table, rule string) int {
 	const inDictionary, ofItsOwn = 120, 320
-	if table == budget.ThrottleTable || words.MeantAsDefinition(table) {
+	if words.MeantAsDefinition(table) {
 		return inDictionary + ofItsOwn + len(table) + len(rule)
 	}
 	return inDictionary
@@ -36,7 +37,6 @@ func sizeOfKind(table, rule string) int {
 type dictionary struct {
 	all    []kind
 	newest map[string]uint32 // for each table, the number of its newest kind, plus 1
-	others map[name]uint32   // the numbers of all other kinds; most tables have none
 	bytes  int               // the sizes of all kinds
 }
 
@@ -46,11 +46,30 @@ func (d *dictionary) find(table, rule string) (kind uint32, ok bool) {
 	if n := len(d.all) - 1; n >= 0 && d.all[n].records > 0 && d.all[n].name == (name{table, rule}) {
 		return uint32(n), true // without the cache misses of the map
 	}
-	if n := d.newest[table]; n > 0 && d.name(n-1).rule == rule {
-		return n - 1, true
+	for n := d.newest[table]; n > 0; n = d.all[n-1].older {
+		if d.name(n-1).rule == rule {
+			return n - 1, true
+		}
 	}
-	kind, ok = d.others[name{table, rule}]
-	return kind, ok
+	return 0, false
+}
+
+// maxRules is how many rules of one table get a kind. Callers can bring another rule for each key.
+const maxRules = 16
+
+// storedRule is the rule of a new entry. One of the fields is empty.
+type storedRule struct{ inKind, inEntry string }
+
+// place says where the rule of a record goes.
+func (d *dictionary) place(r *Record) storedRule {
+	n := d.newest[r.Table]
+	if n == 0 || d.all[n-1].rank < maxRules || len(r.Key)+ruleSize(r.Rule) > MaxKey {
+		return storedRule{inKind: r.Rule}
+	}
+	if _, known := d.find(r.Table, r.Rule); known {
+		return storedRule{inKind: r.Rule}
+	}
+	return storedRule{inEntry: r.Rule}
 }
 
 // add returns the number of a kind, which may be new.
@@ -67,16 +86,13 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 		d.newest = map[string]uint32{}
 	}
 	table := n.Value().table
-	older := d.newest[table]
+	older, rank := d.newest[table], int32(1)
 	if older > 0 {
-		if d.others == nil {
-			d.others = map[name]uint32{}
-		}
-		d.others[*d.name(older - 1)] = older - 1
+		rank += d.all[older-1].rank
 	}
 	size := sizeOfKind(table, n.Value().rule)
 	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: older,
-		size: int32(size), ofRedis: budget.OfRedis(table)})
+		rank: rank, size: int32(size), ofRedis: budget.OfRedis(table)})
 	d.bytes += size
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)
@@ -96,7 +112,6 @@ func (d *dictionary) copyFrom(old *dictionary) []uint32 {
 // drop forgets the kinds of a table for good. It calls each with their numbers.
 func (d *dictionary) drop(table string, each func(kind uint32)) {
 	for n := d.newest[table]; n > 0; n = d.all[n-1].older {
-		delete(d.others, *d.name(n - 1))
 		each(n - 1)
 	}
 	delete(d.newest, table)

@@ -99,11 +99,12 @@ func (t *Table) GetHashed(hash uint64, table, key string, r *Record) bool {
 func (t *Table) Put(r *Record, force bool) bool {
 	hash := hashOf(r.Table, r.Key)
 	_, e := t.find(hash, r.Table, r.Key)
-	if e == nil || !e.fits(r.Data) || t.kinds.name(e.kind()).rule != r.Rule {
-		if !t.admit(r, e != nil, force) {
+	if e == nil || !e.fits(r.Data) || t.ruleOf(e) != r.Rule {
+		rule := t.kinds.place(r)
+		if !t.admit(r, rule, e != nil, force) {
 			return false
 		}
-		t.insert(hash, r)
+		t.insert(hash, r, rule)
 	}
 	return t.Rewrite(r.Updated, r.Expires, r.Data)
 }
@@ -124,7 +125,7 @@ func (t *Table) Rewrite(updated, expires int64, data []byte) bool {
 }
 
 // admit counts one more key and makes room for its entry.
-func (t *Table) admit(r *Record, known, force bool) bool {
+func (t *Table) admit(r *Record, rule storedRule, known, force bool) bool {
 	if len(r.Key) > MaxKey {
 		return false
 	}
@@ -133,7 +134,7 @@ func (t *Table) admit(r *Record, known, force bool) bool {
 	} else if !t.budget.TakeKey(t.part) {
 		return false
 	}
-	if !t.makeRoom(r, force) {
+	if !t.makeRoom(r, rule, force) {
 		t.budget.AddKeys(t.part, -1)
 		return false
 	}
@@ -141,13 +142,13 @@ func (t *Table) admit(r *Record, known, force bool) bool {
 }
 
 // insert appends an entry for r. It takes the place of the entry that the key had.
-func (t *Table) insert(hash uint64, r *Record) {
+func (t *Table) insert(hash uint64, r *Record, rule storedRule) {
 	slot, old := t.find(hash, r.Table, r.Key)
 	if old != nil {
 		t.remove(old)
 	}
-	e := t.allocate(slot, hash, entrySize(r), t.kinds.add(r.Table, r.Rule))
-	e.init(r.Key)
+	e := t.allocate(slot, hash, entrySize(r, rule.inEntry), t.kinds.add(r.Table, rule.inKind))
+	e.init(r.Key, rule.inEntry)
 	t.settle()
 }
 
@@ -221,8 +222,7 @@ func (t *Table) Earliest() int64 { return t.earliest }
 
 // read fills all of r but the key.
 func (t *Table) read(e entry, r *Record) {
-	n := t.kinds.name(e.kind())
-	r.Table, r.Rule = n.table, n.rule
+	r.Table, r.Rule = t.kinds.name(e.kind()).table, t.ruleOf(e)
 	r.Updated, r.Expires, r.Data = e.updated(), e.expires(), e.data()
 }
 

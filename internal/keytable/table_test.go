@@ -125,32 +125,48 @@ func TestAChangeAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestManyRulesAreFoundAtOnceAndCounted(t *testing.T) {
+func TestARuleForEachKeyCostsOnlyItsBytes(t *testing.T) {
+	const ruleLen = 40
+	table := New(nil, budget.Records)
+	for i := range 20_000 {
+		r := user(i)
+		r.Rule = fmt.Sprintf("%0*d", ruleLen, i)
+		table.Put(r, false)
+	}
+	if n := len(table.kinds.all); n > maxRules+1 {
+		t.Errorf("to find a rule takes up to %d steps", n)
+	}
+	if each := table.Bytes() / 20_000; each > int64(2*(keyLen+ruleLen+10)) {
+		t.Errorf("a record takes %d bytes", each)
+	}
+}
+
+// definition is the name of a limit that a request has brought along.
+func definition(i int) string { return fmt.Sprintf("%0100d/h", i) }
+
+func TestALimitForEachKeyIsCounted(t *testing.T) {
 	b, before := budget.New(0, 0), heap()
 	table := New(b, budget.Records)
 	for i := range 20_000 {
 		r := user(i)
-		r.Table, r.Rule = budget.ThrottleTable, fmt.Sprintf("%0100d", i)
+		r.Table, r.Rule = definition(i), definition(i)
 		table.Put(r, false)
 	}
-	if grown := heap() - before; b.Bytes() < grown*8/10 {
+	if grown := heap() - before; table.Bytes() < grown*8/10 {
 		t.Errorf("the heap grew by %d bytes, and %d are counted", grown, b.Bytes())
 	}
-	for i := range table.kinds.all { // a search along the list of a table's kinds would fail now
-		table.kinds.all[i].older = 0
-	}
-	if _, ok := table.kinds.find(budget.ThrottleTable, fmt.Sprintf("%0100d", 0)); !ok {
-		t.Error("to find a rule takes a step for each other rule")
-	}
+	runtime.KeepAlive(table)
 }
 
-func TestRulesThatAreGoneTakeLittleRoom(t *testing.T) {
+func TestLimitsThatAreGoneTakeLittleRoom(t *testing.T) {
 	table := fill(New(nil, budget.Records), 20_000)
 	before, r := table.Bytes(), user(0)
-	for i := range 20_000 {
-		r.Rule = fmt.Sprint(i, "/h")
-		if table.Put(r, false); table.Bytes() > before*3/2 {
-			t.Fatalf("%d rules of one key have made %d bytes of %d", i, table.Bytes(), before)
+	for i := range 5000 {
+		r.Table = definition(i)
+		table.Put(r, false)
+		table.Delete(r.Table, r.Key)
+		if table.Bytes() > before*3/2 {
+			t.Fatalf("%d limits without keys have made %d bytes of %d", i, table.Bytes(), before)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func (w *twin) put(k id) {
 	} else if known {
 		w.compare(&r)
 	}
-	r = Record{k.table, k.key, strconv.Itoa(w.IntN(9) / 8), w.Int64(), w.Int64N(1000), []byte{}}
+	r = Record{k.table, k.key, strconv.Itoa(w.IntN(9) / 8 * w.IntN(w.keys)), w.Int64(), w.Int64N(1000), []byte{}}
 	for range w.IntN(1 << w.IntN(10)) {
 		r.Data = append(r.Data, byte(w.Int()))
 	}
