@@ -125,3 +125,29 @@ func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
 		})
 	}
 }
+
+func TestAFullPortEndsOnlyItsOwnStandingCredit(t *testing.T) {
+	inBoundedCluster(t, 3, 800, 0, func(r *rig) {
+		c := r.dial(0)
+		l, _ := r.server(0).node.Resolve("1000/s")
+		play := func(phase string) (throttled, asked int) {
+			for i := range 100 {
+				if !strings.HasPrefix(c.do(fmt.Sprintf("CL.THROTTLE %s%d 99 100 60", phase, i)), "OOM") {
+					throttled++
+				}
+				if l.Take(r.t.Context(), fmt.Sprint(i%10), 1).Source != jatah.SourceLocal {
+					asked++
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+			return throttled, asked
+		}
+		play("room")
+		time.Sleep(6 * time.Second) // those keys refill
+		r.fill("SET k%d 1")
+		play("filled")
+		if throttled, asked := play("full"); throttled+asked > 0 {
+			t.Errorf("%d throttles pass without room, and %d takes of a limit ask their owners", throttled, asked)
+		}
+	})
+}
