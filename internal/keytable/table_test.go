@@ -133,7 +133,7 @@ func TestARuleForEachKeyCostsOnlyItsBytes(t *testing.T) {
 		r.Rule = fmt.Sprintf("%0*d", ruleLen, i)
 		table.Put(r, false)
 	}
-	if n := len(table.kinds.all); n > maxRules+1 {
+	if n := len(table.kinds.all); n > 20 {
 		t.Errorf("to find a rule takes up to %d steps", n)
 	}
 	if each := table.Bytes() / 20_000; each > int64(2*(keyLen+ruleLen+10)) {

@@ -55,8 +55,8 @@ func TestTheCacheCountsWhatScriptsReallyTake(t *testing.T) {
 
 func TestARunLeavesNoLargeBuffersBehind(t *testing.T) {
 	// Each call has 150 variables, and each pcall a stack of its own.
-	body := "local function f(n, depth) " + numbered("local a%d ", 150) +
-		"if n > 0 then f(n - 1, depth) elseif depth > 0 then pcall(f, 150, depth - 1) end end f(150, 25)"
+	body := "local function f(n, depth) local " + numbered("a%d, ", 150) +
+		"b if n > 0 then f(n - 1, depth) elseif depth > 0 then pcall(f, 150, depth - 1) end end f(150, 25)"
 	s, _, err := newCache().Load([]byte(body))
 	if err != nil {
 		t.Fatal(err)
