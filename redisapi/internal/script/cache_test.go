@@ -13,6 +13,7 @@ import (
 func heap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
+	runtime.GC() // a sync.Pool lets go at the second collection
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
