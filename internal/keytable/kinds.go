@@ -27,7 +27,7 @@ type name struct{ table, rule string }
 // Where a request brings the limit, each record may have strings of its own.
 func sizeOfKind(table, rule string) int {
 	const inDictionary, ofItsOwn = 120, 320
-	if words.MeantAsDefinition(table) {
+	if table == budget.ThrottleTable || words.MeantAsDefinition(table) {
 		return inDictionary + ofItsOwn + len(table) + len(rule)
 	}
 	return inDictionary
