@@ -2,6 +2,7 @@ package owner
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/near"
@@ -159,8 +160,11 @@ func (o *Owner) awaitsRestart(now int64, r *Request) bool {
 // survey is how far Survey has come.
 type survey struct {
 	start near.Position
-	next  int // partition
+	next  int          // partition
+	rest  []recordName // of that partition, if it is too large for one step
 }
+
+type recordName struct{ table, key string }
 
 // Survey completes the list of near keys after a restart. It stops when it has looked at about most records, and then
 // returns true. It returns false when it is done, or waits for a partition or a holder.
@@ -171,28 +175,34 @@ func (o *Owner) Survey(now int64, most int) (more bool) {
 		return false
 	}
 	start, table := list.Start()
+	step := max(1, most/8)
 	if s.start != start {
 		*s = survey{start: start}
 	}
-	for ; s.next < len(o.cells.byPartition); s.next++ {
+	for s.next < len(o.cells.byPartition) {
 		if most <= 0 {
 			return true
 		}
-		looked, done := o.surveyPartition(now, table, s.next)
+		looked, done := o.surveyPartition(now, table, s.next, step)
 		if !done {
 			return false
 		}
 		most -= looked
+		if len(s.rest) == 0 {
+			s.next++
+		}
 	}
 	list.Completed(start)
 	return false
 }
 
-func (o *Owner) surveyPartition(now int64, table replica.TableID, partition int) (looked int, done bool) {
+// surveyPartition looks at step records at most, and leaves the others in survey.rest.
+func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, step int) (looked int, done bool) {
 	p, decides := o.Store.Lock(partition, now)
 	defer p.Unlock()
 	owned, known := p.OwnedUnder(table)
 	if !known || !owned {
+		o.survey.rest = nil
 		return 0, known
 	}
 	if !decides || o.cfg.Near.Await(now, o.survey.start, partition) {
@@ -200,10 +210,34 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition int)
 	}
 	o.Flush(p) // a cell may keep back too little by now
 	if o.cfg.Near.Nodes() == 1 {
+		o.survey.rest = nil
 		return 0, true
+	}
+	if len(o.survey.rest) > 0 || p.Len() > step {
+		return o.surveyPart(now, p, step), true
 	}
 	p.Each(func(r *replica.Record) { o.Imported(now, r) })
 	return p.Len(), true
+}
+
+// surveyPart looks at the next records of a large partition. Clients of the Redis port can put all keys into one,
+// each with a rule that must be parsed. The tick must not wait for all of that. A key that comes later lists itself.
+func (o *Owner) surveyPart(now int64, p *replica.Partition, step int) (looked int) {
+	s := &o.survey
+	if len(s.rest) == 0 {
+		p.Each(func(r *replica.Record) { s.rest = append(s.rest, recordName{r.Table, strings.Clone(r.Key)}) })
+	}
+	looked = min(step, len(s.rest))
+	var r replica.Record
+	for _, name := range s.rest[:looked] {
+		if p.Get(name.table, name.key, &r) {
+			o.Imported(now, &r)
+		}
+	}
+	if s.rest = s.rest[looked:]; len(s.rest) == 0 {
+		s.rest = nil
+	}
+	return looked
 }
 
 // Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.

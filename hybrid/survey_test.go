@@ -1,0 +1,35 @@
+package hybrid
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestALargePartitionIsSurveyedInSteps(t *testing.T) {
+	s := limitOf("token_bucket", 20, 10*time.Minute)
+	s.Mode = Strict
+	home, _, b := threeUsers(t, s)
+	_, partition := home.e.place("api", home.key)
+	var keys []string
+	for i := 0; len(keys) < surveyStep/4; i++ {
+		if _, p := home.e.place("api", fmt.Sprint(i)); p == partition {
+			keys = append(keys, fmt.Sprint(i))
+			home.on(fmt.Sprint(i)).try(19)
+		}
+	}
+	s.Mode = Hybrid
+	home.w.define(s)
+	home.w.lease()
+	for _, key := range keys { // a key that the survey has missed would pass on standing credit
+		b.check(!b.on(key).try(3).OK, "key %s has passed its limit", key)
+	}
+
+	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
+	home.e.near.Restart()
+	steps := 1
+	for home.e.owner.Survey(home.e.Now(), 80) {
+		steps++
+	}
+	home.check(steps >= len(keys)/80, "%d records were surveyed in %d steps", len(keys), steps)
+}
