@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -34,8 +35,11 @@ var ErrFull = errors.New("jatah: the register is full")
 // Register is a small map from names to values that all members share. Make it with NewRegister and give it to
 // Config.Register. It is safe for concurrent use. Values that it takes or returns must not be changed.
 //
-// Each write has a version above all that its writer has seen (Lamport, 1978), so no clocks are compared. The higher
-// version wins, and then the higher origin. A removal is a write too. So writes may arrive in any order, and twice.
+// Each write has a version above all that its writer has seen (Lamport, 1978). The higher version wins, and then the
+// higher origin. A removal is a write too. So writes may arrive in any order, and twice.
+//
+// A version is also at least the time of day, as in a hybrid logical clock. So a write wins over an earlier one that
+// its writer has not seen, such as one in the state file of a node that starts later.
 type Register struct {
 	changed func(names []string)
 	origin  uint64 // random
@@ -109,9 +113,10 @@ func (r *Register) prepare(w *record) error {
 	if len(w.Value) > MaxValue {
 		return fmt.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(w.Value), MaxValue)
 	}
-	w.Version, w.Origin = r.clock+1, r.origin
+	clock := max(r.clock, uint64(max(0, time.Now().UnixMilli())))
+	w.Version, w.Origin = clock+1, r.origin
 	if was := r.records[w.Name]; was != nil {
-		if w.Version = max(r.clock, was.Version) + 1; w.Version == 0 {
+		if w.Version = max(clock, was.Version) + 1; w.Version == 0 {
 			return fmt.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
 		}
 	}
