@@ -11,6 +11,7 @@ import (
 const (
 	maxVoters = 51
 	calmWait  = int64(time.Second) // how long joins and leaves wait for hand-offs
+	leaveWait = int64(100 * time.Millisecond)
 )
 
 // office is what a coordinator knows. It ends with its term.
@@ -23,6 +24,7 @@ type office struct {
 	proposed   *Table
 	published  *state
 	changed    int64  // when the present table was published
+	leaveSeen  int64  // since when a member wants to leave and is not marked; 0: none does
 	balanced   *state // in this state the voters needed no change
 	applicants []Entry
 	staying    []Entry // the result of review, kept for its memory
@@ -113,7 +115,7 @@ func (m *Member) coordinate() bool {
 type review struct {
 	adopted, calm bool // by all members
 	ready         bool // all who stay have the table
-	leaves        bool // a member wants to leave and is not marked
+	leaves        bool // members want to leave and are not marked: see gatherLeaves
 	lapsed        []string
 }
 
@@ -137,10 +139,27 @@ func (m *Member) review() review {
 		default:
 			o.staying = append(o.staying, e)
 			r.ready = r.ready && (acked || m.off == ruleOneChange)
-			r.leaves = r.leaves || c.last.leaving && !e.Leaving
+			if c.last.leaving && !e.Leaving {
+				r.leaves = true
+			}
 		}
 	}
+	r.leaves = m.gatherLeaves(r.leaves)
 	return r
+}
+
+// gatherLeaves says whether the leaves are due, if some member wants to leave. Members that are stopped together leave
+// in one table. Otherwise each would first get the keys of the others.
+func (m *Member) gatherLeaves(wanted bool) (due bool) {
+	o := m.office
+	if !wanted {
+		o.leaveSeen = 0
+		return false
+	}
+	o.leaveSeen = cmp.Or(o.leaveSeen, m.now)
+	bothHaveAll := len(m.known.Members) <= 2
+	beatIsLate := m.beat > leaveWait
+	return bothHaveAll || beatIsLate || m.since(o.leaveSeen) >= leaveWait
 }
 
 // expired says that the lease of c is over, and that c had the time to ask for another one.

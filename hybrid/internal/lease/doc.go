@@ -36,6 +36,7 @@
 // with a lease knows all who may vote.
 //
 // A leaving member stays in the table, marked, until it has handed over its keys and its vote.
+// The coordinator marks it after 0.1 s, together with all members that have asked meanwhile.
 //
 // # Clusters
 //
