@@ -93,7 +93,8 @@ type Config struct {
 
 	// StateDir is the directory in which the node saves its keys and the published limits. They then survive a stop of
 	// the whole cluster. Set it on every node if you have quotas of hours or more. The node creates the directory, and
-	// names the files after Node. Default: nothing is saved.
+	// names the files after Node. A node with a new name takes over the files that no running node uses.
+	// Default: nothing is saved.
 	StateDir string
 	// StateInterval is how often the node saves its keys. If all nodes crash at once, they forget the use since the
 	// last save. Default 5 s, at least 100 ms.
@@ -185,7 +186,7 @@ func (c Config) hybrid(n hybrid.Network, r ring.Config, maxMessage int) hybrid.C
 	return hybrid.Config{Node: c.Node, Network: n, Ring: r, Tick: c.SyncInterval, AskTimeout: c.AskTimeout,
 		Settle: c.Settle, Grace: grace(c.Grace),
 		Expect: c.Expect, MaxMessage: maxMessage, MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
-		Logger: c.Logger}
+		Saves: c.StateDir != "", Logger: c.Logger}
 }
 
 // grace turns Never into the engine's value for "no end".

@@ -143,12 +143,11 @@ func (n *Node) openState() (err error) {
 	if n.cfg.StateDir != "" {
 		n.core.State, err = statefile.Open(statefile.Config{
 			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
-			Engine: n.core.Engine, Register: n.pub.reg, Changes: n.pub.changes, Logger: n.cfg.Logger,
+			Engine: n.core.Engine, Register: n.pub.reg, Changes: n.pub.changes, Restored: n.adoptAll,
+			Alone: n.cfg.alone(), Logger: n.cfg.Logger,
 		})
 	}
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	n.adopt(n.pub.reg.Names()...)
+	n.adoptAll()
 	return err
 }
 
@@ -207,6 +206,8 @@ func (n *Node) Ready() error {
 		return fmt.Errorf("%w: %w", errs.ErrNotReady, down)
 	case n.core.Leaving.Load():
 		return fmt.Errorf("%w: leaving the cluster", errs.ErrNotReady)
+	case n.core.Settled() && !n.restored():
+		return fmt.Errorf("%w: reading the state files of former nodes", errs.ErrNotReady)
 	case n.core.Settled():
 		return nil
 	}
@@ -222,15 +223,34 @@ func (n *Node) Ready() error {
 	return fmt.Errorf("%w: waiting for a place in the member table", errs.ErrNotReady)
 }
 
+// restoredSignal returns a channel that is closed when the state files that the node starts with are in use.
+func (n *Node) restoredSignal() <-chan struct{} {
+	if n.core.State == nil {
+		return n.core.Engine.Ready()
+	}
+	return n.core.State.Ready()
+}
+
+func (n *Node) restored() bool {
+	select {
+	case <-n.restoredSignal():
+		return true
+	default:
+		return false
+	}
+}
+
 // WaitReady blocks until a node from [Open] is ready. It fails if the node or ctx ends first. The error says why the
 // node is not ready, and wraps the context's error if there is one.
 func (n *Node) WaitReady(ctx context.Context) error {
-	select {
-	case <-n.core.Engine.Ready():
-	case <-n.done:
-	case <-ctx.Done():
-		if err := n.Ready(); err != nil {
-			return fmt.Errorf("%w: %w", err, ctx.Err())
+	for _, ready := range []<-chan struct{}{n.core.Engine.Ready(), n.restoredSignal()} {
+		select {
+		case <-ready:
+		case <-n.done:
+		case <-ctx.Done():
+			if err := n.Ready(); err != nil {
+				return fmt.Errorf("%w: %w", err, ctx.Err())
+			}
 		}
 	}
 	return n.Ready()

@@ -274,6 +274,13 @@ func (n *Node) adopt(names ...string) {
 	}
 }
 
+// adoptAll is adopt after a state file has changed the register.
+func (n *Node) adoptAll() {
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	n.adopt(slices.AppendSeq(n.pub.reg.Names(), maps.Keys(n.pub.defs))...)
+}
+
 const notInUse = "a published limit is not in use on this node"
 
 // judge returns the published definition that must replace the current one, or nil. It removes a published limit that

@@ -64,7 +64,7 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		far := n1.meta
 		far.Protocol, far.extra.Protocol = 2, 3
 		err := n1.meta.differs(&far)
-		const want = "protocol is 8 here and 2 to 3 there, so the nodes cannot talk: upgrade the older node, " +
+		const want = "protocol is 9 here and 2 to 3 there, so the nodes cannot talk: upgrade the older node, " +
 			"one release at a time"
 		if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v", err)
@@ -73,7 +73,7 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
 		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||
-			!strings.Contains(err.Error(), "protocol is 2 to 3 here and 8 there") {
+			!strings.Contains(err.Error(), "protocol is 2 to 3 here and 9 there") {
 			t.Errorf("start: %v", err)
 		}
 		time.Sleep(time.Second)

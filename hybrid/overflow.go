@@ -83,6 +83,9 @@ type overflowState struct {
 
 	evicting sync.Mutex   // one caller makes room, and the others wait for it
 	retryAt  atomic.Int64 // a search for room was in vain, and nobody searches again before this time
+
+	refused   uint64 // replica.Store.Refused at the last warning; only the tick uses this and refusedAt
+	refusedAt int64
 }
 
 // keepFull is how long the record of a full key stays, at owner and backup. A known key is cheaper than a new one.
@@ -142,6 +145,11 @@ func (e *Engine) tickMemory(now int64) {
 	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick, ticks)
 	e.split.Store.EvictSome(now, now-keepFull, evictPerTick, ticks)
 	o := &e.overflow
+	if n := e.owner.Store.Refused.Load(); n != o.refused && now-o.refusedAt >= int64(time.Minute) {
+		o.refused, o.refusedAt = n, now
+		e.cfg.Logger.Warn("no room for more partitions: some keys have no backup, or are only in the state file of a "+
+			"node that has left; start more nodes, or raise max_memory", "bytes", e.budget.Bytes())
+	}
 	switch last := o.lastAt.Load(); {
 	case last == 0:
 	case now-last >= int64(10*time.Second) && !e.budget.Tight():

@@ -60,6 +60,9 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case replica.Kind:
 		peer := e.members.Peer(from)
 		answer = e.owner.Store.Receive(now, from, in, func(sent int64) int64 { return peer.OwnTime(sent, now) })
+	case replica.KindCopy:
+		peer := e.members.Peer(from)
+		answer = e.owner.Store.ReceiveCopy(now, from, in, func(sent int64) int64 { return peer.OwnTime(sent, now) })
 	case members.Kind:
 		e.members.Receive(now, in)
 	case kindRecall:

@@ -3,6 +3,8 @@ package hybrid
 import (
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -12,42 +14,83 @@ import (
 // ErrSnapshot is wrapped by every error about bytes that are not a snapshot.
 var ErrSnapshot = errors.New("jatah: not a snapshot")
 
-const snapshotVersion = 4
+const (
+	snapshotVersion = 5
+	// flatVersion had neither partitions nor histories.
+	flatVersion = 4
+)
 
-// Snapshot returns all records of this node, for Restore. wall is the time of day now. Requests go on meanwhile.
-// A node that leaves omits its backups, because their owners go on.
-func (e *Engine) Snapshot(wall time.Time) []byte {
-	now := e.Now()
+// placement is what decides the partition of a key.
+type placement struct {
+	partitions, seed uint64
+	private          bool // see Engine.placesPrivately
+}
+
+func (e *Engine) placement() placement {
+	return placement{uint64(e.cfg.Ring.Partitions), e.cfg.Ring.Seed, e.alone()}
+}
+
+// WriteSnapshot writes all records of this node, for Restore. wall is the time of day now. Requests go on meanwhile.
+func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
+	now, placement := e.Now(), e.placement()
 	e.foldCells(now)
 	var w wire.Writer
 	w.Uint(snapshotVersion)
 	w.Int(wall.UnixNano())
-	w.Blob(e.owner.Store.Save(now, !e.leaving.Load()))
-	w.Blob(e.split.Store.Save(now, true))
-	return w.Bytes()
+	w.Uint(placement.partitions)
+	w.Uint(placement.seed)
+	w.Bool(placement.private)
+	if _, err := to.Write(w.Bytes()); err != nil {
+		return err
+	}
+	if err := e.owner.Store.Save(now, to); err != nil {
+		return err
+	}
+	return e.split.Store.Save(now, to)
 }
 
-// Restore takes in the Snapshot of an earlier process. Call it before SetView and Run. wall is the time of day now.
-// The time since the snapshot refills keys. A clock that went back counts as no time.
+// Restore takes in the snapshot of an earlier process. wall is the time of day now. The time since the snapshot
+// refills keys. A clock that went back counts as no time. The shares of mode split come from the first snapshot only.
 // The error wraps ErrSnapshot, and then nothing was taken in.
 func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	var in wire.Reader
 	in.Reset(snapshot)
-	if v := in.Uint(); in.Err() == nil && v != snapshotVersion {
-		return fmt.Errorf("%w: version %d, this node understands %d", ErrSnapshot, v, snapshotVersion)
-	}
-	now := e.Now()
+	version, now := in.Uint(), e.Now()
 	at := now - min(now, max(0, wall.UnixNano()-in.Int()))
-	owned, shares, skip := in.Blob(), in.Blob(), func(*replica.Record) {}
-	if err := errors.Join(in.Err(), replica.Read(owned, at, skip), replica.Read(shares, at, skip)); err != nil {
-		return fmt.Errorf("%w: %w", ErrSnapshot, err)
+	var saved placement
+	var owned, shares []replica.Copy
+	switch version {
+	case snapshotVersion:
+		saved = placement{in.Uint(), in.Uint(), in.Bool()}
+		partitions := int(min(saved.partitions, math.MaxInt32))
+		owned = replica.ReadCopies(&in, at, partitions)
+		shares = replica.ReadCopies(&in, at, partitions)
+	case flatVersion:
+		owned = replica.ReadRecords(&in, at)
+		shares = replica.ReadRecords(&in, at)
+	default:
+		in.Fail(fmt.Errorf("version %d, this node understands %d", version, snapshotVersion))
 	}
-	e.owner.Restored = true
-	into := func(s *replica.Store) func(*replica.Record) {
-		return func(r *replica.Record) {
-			_, partition := e.place(r.Table, r.Key)
-			s.Restore(now, partition, r)
-		}
+	if in.Err() != nil {
+		return fmt.Errorf("%w: %w", ErrSnapshot, in.Err())
 	}
-	return errors.Join(replica.Read(owned, at, into(e.owner.Store)), replica.Read(shares, at, into(e.split.Store)))
+	place := func(r *replica.Record) int {
+		_, partition := e.place(r.Table, r.Key)
+		return partition
+	}
+	if !e.owner.Restored.Swap(true) {
+		e.split.Store.RestoreRecords(now, shares, place)
+	}
+	if saved == e.placement() && !e.alone() {
+		e.owner.Store.RestoreCopies(now, owned)
+	} else {
+		e.owner.Store.RestoreRecords(now, owned, place)
+	}
+	return nil
+}
+
+// Restoring says whether records of a snapshot are still on their way to their owners, and whether some wait for room.
+func (e *Engine) Restoring() (moving, waiting bool) {
+	m, w := e.owner.Store.Restoring()
+	return m > 0, w > 0
 }

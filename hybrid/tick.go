@@ -132,6 +132,7 @@ func (e *Engine) noticePause(now int64) {
 
 // poll does what cannot wait for the tick. It returns when it wants to be called again, or 0.
 func (e *Engine) poll(now int64) int64 {
+	copies := e.owner.Store.MoveCopies(now)
 	e.members.Poll()
 	e.followMembers()
 	records := e.owner.Store.Flush(now)
@@ -139,7 +140,7 @@ func (e *Engine) poll(now int64) int64 {
 	survey := e.survey(now)
 	e.pay(now)
 	asks := e.asks.Poll(now)
-	return earliest(earliest(records, survey), asks)
+	return earliest(earliest(records, copies), earliest(survey, asks))
 }
 
 // earliest returns the earlier of two times. 0 means never.

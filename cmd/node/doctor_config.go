@@ -28,7 +28,7 @@ const (
 // configFindings returns the risks of a valid configuration.
 func configFindings(sources *config.Sources, cfg *config.Config) (all []finding) {
 	all = append(all, secretFindings(sources, cfg)...)
-	all = append(all, stateFindings(sources, cfg)...)
+	all = append(all, stateFindings(cfg)...)
 	if cfg.Node.Bind != "" {
 		all = append(all, clusterFindings(cfg)...)
 	}
@@ -73,7 +73,7 @@ func secretFindings(sources *config.Sources, cfg *config.Config) (all []finding)
 // othersRead says that every user of the machine may read a file of this mode. Windows has no such modes.
 func othersRead(m fs.FileMode) bool { return runtime.GOOS != "windows" && m.Perm()&0o004 != 0 }
 
-func stateFindings(sources *config.Sources, cfg *config.Config) (all []finding) {
+func stateFindings(cfg *config.Config) []finding {
 	dir := cfg.Node.StateDir
 	if dir == "" {
 		for _, l := range cfg.Limits {
@@ -85,13 +85,7 @@ func stateFindings(sources *config.Sources, cfg *config.Config) (all []finding) 
 		}
 		return nil
 	}
-	if !sources.Given("node") {
-		all = append(all, problemOf("state",
-			"Set node (JATAH_NODE, --node) to a stable name. In Kubernetes, use the pod name of a StatefulSet.",
-			"state_dir is set and node is not, so the files are named after the host, %s. If the host name changes, "+
-				"the node will not find them.", cfg.Node.Node))
-	}
-	return append(all, directoryFindings(dir)...)
+	return directoryFindings(dir)
 }
 
 // longest returns the longest period among the limit's rates.

@@ -2,7 +2,7 @@
 # A Go application can embed the node instead, and needs no second container.
 #
 # Pods of a Deployment have random names. Those that stop in good order hand their keys over. If one is killed without
-# notice, the others take its keys from their backups. state_dir needs names that stay, so it needs a StatefulSet.
+# notice, the others take its keys from their backups. state_dir needs a volume that outlives the pods.
 #
 # This file needs Kubernetes 1.30, and the secret that kustomization.yaml describes.
 apiVersion: v1

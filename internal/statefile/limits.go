@@ -2,6 +2,7 @@ package statefile
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -24,10 +25,9 @@ func (d *Dir) limitsHeader() stateHeader {
 	return h
 }
 
-// loadLimits reads the file into the register.
-func (d *Dir) loadLimits() error {
-	return d.read(d.limitsPath(), d.limitsHeader(), "the node gets the published limits from other members",
-		d.cfg.Register.Restore)
+// loadLimits reads a file into the register.
+func (d *Dir) loadLimits(path string, want stateHeader) error {
+	return d.read(path, want, "the node gets the published limits from other members", d.cfg.Register.Restore)
 }
 
 // ChangeLimit saves the register with a new value for a name, and then calls apply to make that change.
@@ -60,7 +60,10 @@ func (d *Dir) writeLimits() error {
 // replaceLimits writes the file. A failure is counted and logged, and makes the file due. The caller holds d.limits.
 func (d *Dir) replaceLimits(data []byte) error {
 	now := time.Now()
-	err := replaceSealed(d.limitsPath(), d.limitsHeader(), now, data)
+	err := replaceSealed(d.limitsPath(), d.limitsHeader(), now, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
 	if err == nil {
 		d.limits.due = false
 		return nil

@@ -25,10 +25,23 @@ func lockFile(path string) (*os.File, error) {
 		}
 		return nil, fmt.Errorf("cannot lock %s: %w", path, err)
 	}
+	if !isAt(f, path) { // the last holder has removed the file
+		f.Close()
+		return nil, errLocked
+	}
 	if err := f.Truncate(0); err == nil {
 		fmt.Fprintf(f, "process %d\n", os.Getpid())
 	}
 	return f, nil
+}
+
+func isAt(f *os.File, path string) bool {
+	opened, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	named, err := os.Stat(path)
+	return err == nil && os.SameFile(opened, named)
 }
 
 // syncDir makes a rename in the directory outlast a power cut.

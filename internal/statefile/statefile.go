@@ -3,9 +3,12 @@
 //
 // A file has three parts: a line of JSON that names the node, the payload, and the SHA-256 of both. A file is always
 // replaced as a whole, so a crash during a write leaves the previous file.
+//
+// Nodes may share a directory. Each locks its own files. orphans.go takes over the files that nobody has locked.
 package statefile
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"crypto/sha256"
@@ -13,6 +16,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -30,11 +34,13 @@ import (
 // Config says what a Dir keeps, and where.
 type Config struct {
 	Dir           string
-	Node, Cluster string        // the files of other nodes and clusters are refused
+	Node, Cluster string        // the files of other clusters are refused
 	Interval      time.Duration // between two writes; 0: 5 s
 	Engine        *hybrid.Engine
 	Register      *cluster.Register // the published limits
 	Changes       <-chan struct{}   // signals that Register has changed
+	Restored      func()            // is told that an orphan has changed Register, after Open
+	Alone         bool              // the node has no cluster
 	Logger        *slog.Logger
 }
 
@@ -46,8 +52,12 @@ type Dir struct {
 	stop chan struct{}
 	done sync.WaitGroup
 
+	newName bool          // Open has found no file of this node
+	ready   chan struct{} // see Ready
+
 	writing  sync.Mutex
 	warned   time.Time // guarded by writing
+	merged   []string  // guarded by writing: files that the next write replaces
 	failures atomic.Uint64
 	writes   atomic.Uint64
 
@@ -73,6 +83,7 @@ type stateHeader struct {
 	Version int    `json:"version"`
 	Node    string `json:"node"`
 	Cluster string `json:"cluster"`
+	Alone   bool   `json:"alone,omitempty"`
 	Written string `json:"written"` // only for people; the snapshot has its own time
 }
 
@@ -87,7 +98,7 @@ func Open(cfg Config) (*Dir, error) {
 			cluster.ErrConfig, err)
 	}
 	name := filepath.Join(dir, stateName(cfg.Node))
-	lock, err := lockFile(name + ".lock")
+	lock, err := lockPatiently(name + ".lock")
 	switch {
 	case errors.Is(err, errLocked):
 		return nil, fmt.Errorf("%w: %s is in use by another process (%s says which); stop it, "+
@@ -96,10 +107,11 @@ func Open(cfg Config) (*Dir, error) {
 		return nil, fmt.Errorf("%w: StateDir (state_dir): %w; name a directory that this process may write to",
 			cluster.ErrConfig, err)
 	}
-	d := &Dir{cfg: cfg, path: name + ".state", lock: lock, stop: make(chan struct{})}
-	if err := cmp.Or(d.load(), d.loadLimits()); err != nil {
+	d := &Dir{cfg: cfg, path: name + ".state", lock: lock, stop: make(chan struct{}), ready: make(chan struct{})}
+	if err := cmp.Or(d.load(), d.loadLimits(d.limitsPath(), d.limitsHeader())); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+	d.firstOrphans()
 	return d, nil
 }
 
@@ -115,7 +127,13 @@ func (d *Dir) Counts() (writes, failures uint64) { return d.writes.Load(), d.fai
 
 // load reads the file into the engine.
 func (d *Dir) load() error {
-	return d.read(d.path, d.header(), "keys start without their saved usage", func(payload []byte) error {
+	_, err := os.Stat(d.path)
+	d.newName = errors.Is(err, fs.ErrNotExist)
+	return d.loadKeys(d.path, d.header())
+}
+
+func (d *Dir) loadKeys(path string, want stateHeader) error {
+	return d.read(path, want, "keys start without their saved usage", func(payload []byte) error {
 		return d.cfg.Engine.Restore(time.Now(), payload)
 	})
 }
@@ -150,7 +168,7 @@ func (d *Dir) read(path string, want stateHeader, without string, use func(paylo
 
 func (d *Dir) header() stateHeader {
 	return stateHeader{Format: stateFormat, Version: stateVersion, Node: d.cfg.Node,
-		Cluster: cmp.Or(d.cfg.Cluster, "jatah")}
+		Cluster: cmp.Or(d.cfg.Cluster, "jatah"), Alone: d.cfg.Alone}
 }
 
 // readState checks a file, and returns the snapshot in it.
@@ -195,6 +213,9 @@ func (d *Dir) Run() {
 		}
 	})
 	d.done.Go(func() { d.runLimits(every) })
+	if !d.cfg.Alone {
+		d.done.Go(d.runOrphans)
+	}
 }
 
 // Close writes for the last time, and unlocks the files. Close the engine first.
@@ -209,9 +230,13 @@ func (d *Dir) write() error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
 	now := time.Now()
-	err := replaceSealed(d.path, d.header(), now, d.cfg.Engine.Snapshot(now))
+	err := replaceSealed(d.path, d.header(), now, func(w io.Writer) error { return d.cfg.Engine.WriteSnapshot(w, now) })
 	if err == nil {
 		d.writes.Add(1)
+		for _, path := range d.merged {
+			_ = os.Remove(path) // a file that stays is read once more
+		}
+		d.merged = nil
 		return nil
 	}
 	d.failures.Add(1)
@@ -224,25 +249,32 @@ func (d *Dir) write() error {
 }
 
 // replaceSealed writes a file with a header, the payload and their checksum.
-func replaceSealed(path string, h stateHeader, now time.Time, payload []byte) error {
+func replaceSealed(path string, h stateHeader, now time.Time, payload func(io.Writer) error) error {
 	h.Written = now.UTC().Format(time.RFC3339Nano)
 	line, err := json.Marshal(h)
 	if err != nil {
 		return err
 	}
-	data := append(append(line, '\n'), payload...)
-	sum := sha256.Sum256(data)
-	return replaceFile(path, append(data, sum[:]...))
+	return replaceFile(path, func(f io.Writer) error {
+		sum := sha256.New()
+		w := bufio.NewWriterSize(io.MultiWriter(f, sum), 64<<10)
+		_, _ = w.Write(append(line, '\n')) // Flush returns the error
+		if err := cmp.Or(payload(w), w.Flush()); err != nil {
+			return err
+		}
+		_, err := f.Write(sum.Sum(nil))
+		return err
+	})
 }
 
 // replaceFile replaces a file atomically, even if the machine stops meanwhile.
-func replaceFile(path string, data []byte) error {
+func replaceFile(path string, write func(io.Writer) error) error {
 	tmp := path + ".tmp"
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}

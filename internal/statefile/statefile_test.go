@@ -66,13 +66,7 @@ func TestStateOfOneNode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "deep", "er")
 	for i, name := range []string{"n1", "n1", "n/2", "n1"} {
 		n, l, log := begin(t, dir, name)
-		want := int64(100 - 10*i)
-		if name == "n/2" {
-			want = 100
-		}
-		if i == 3 {
-			want = 80
-		}
+		want := int64(100 - 10*i) // a node with a new name takes the file over
 		if got := remaining(t, l, "k"); got != want {
 			t.Errorf("start %d: %d left, want %d; log:\n%s", i, got, want, log)
 		}
@@ -85,13 +79,26 @@ func TestStateOfOneNode(t *testing.T) {
 		}
 	}
 	for path, mode := range map[string]os.FileMode{dir: 0o700 | os.ModeDir, dir + "/n1.state": 0o600,
-		dir + "/n1.lock": 0o600, dir + "/n%2F2.state": 0o600} {
+		dir + "/n1.lock": 0o600} {
 		if st, err := os.Stat(path); err != nil || st.Mode() != mode {
 			t.Errorf("%s: %v, %v", path, st, err)
 		}
 	}
-	if left, _ := filepath.Glob(dir + "/*.tmp"); len(left) > 0 {
+	if left, _ := filepath.Glob(dir + "/*"); len(left) != 2 {
 		t.Errorf("left behind: %v", left)
+	}
+}
+
+func TestTheFileOfARunningNodeIsLeftAlone(t *testing.T) {
+	dir := t.TempDir()
+	n, l, _ := begin(t, dir, "n1")
+	l.Take(t.Context(), "k", 40)
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	begin(t, dir, "n1")
+	if _, l, _ := begin(t, dir, "n2"); remaining(t, l, "k") != 100 {
+		t.Error("n2 has read the file of n1")
 	}
 }
 

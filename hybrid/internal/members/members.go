@@ -77,6 +77,8 @@ type Members struct {
 	leaseEnd atomic.Int64 // when the last lease ends or ended
 	ready    chan struct{}
 
+	soleOwner atomic.Bool // it is set before the store has the table, unlike the routes
+
 	mu        sync.Mutex
 	member    *lease.Member // nil before the first view and after Close
 	closed    bool
@@ -131,6 +133,17 @@ func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil 
 func (m *Members) Outsiders() bool {
 	r := m.Routes()
 	return len(r.peers) > len(r.Sharers)
+}
+
+// Last says that all other members leave, and that no node is about to join.
+func (m *Members) Last() bool {
+	r := m.Routes()
+	for _, p := range r.peers {
+		if !p.admitted.Load() {
+			return false
+		}
+	}
+	return m.soleOwner.Load()
 }
 
 // Process is the number of this process.

@@ -26,6 +26,7 @@ type Peer struct {
 	listedAt atomic.Int64
 	unleased atomic.Bool
 	probing  atomic.Bool
+	admitted atomic.Bool  // it has been in a member table
 	sent     atomic.Int64 // the peer's clock in its last heartbeat
 	offset   atomic.Int64 // the own clock less the peer's
 	echoed   atomic.Int64 // the newest own time that the peer has echoed
@@ -35,6 +36,14 @@ type Peer struct {
 func (p *Peer) Heard(now int64) {
 	p.heardAt.Store(now)
 	p.missed.Store(0)
+}
+
+// HeardAt returns when a node last answered, or 0.
+func (m *Members) HeardAt(name string) int64 {
+	if p := m.Peer(name); p != nil {
+		return p.heardAt.Load()
+	}
+	return 0
 }
 
 // welcome gives a new member some ticks to answer and to get its lease.

@@ -26,6 +26,7 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	c := replica.Change{Table: replica.TableID{Cluster: t.Cluster, Version: t.Version}, Self: replica.Member(m.self()),
 		Founded: len(t.Before) == 0, LeaseEnd: m.leaseEnd.Load()}
 	c.Stayed = has(old, m.self()) && has(t, m.self()) && old.Cluster == t.Cluster && old.Version == t.Version-1
+	c.Leaving = slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == m.self() && e.Leaving })
 	m.ring = m.ringOf(t.Members)
 	if !c.Stayed {
 		before = m.ringOf(t.Before)
@@ -57,6 +58,7 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	c.Former = func(p int) string { return stay[name(before.Owner(p))] }
 	c.Crashed = func(p int) bool { return old != nil && crashed[name(oldRing.Owner(p))] }
 	c.BackupCrashed = func(p int) bool { return old != nil && crashed[name(oldRing.Backup(p))] }
+	m.soleOwner.Store(slices.Equal(m.ring.Members(), []string{m.cfg.Node}))
 	m.cfg.OnTable(now, &c, all)
 	m.Store.Adopt(now, c)
 
@@ -64,6 +66,7 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	r.Since = now
 	m.publish(r)
 	for _, e := range t.Members {
+		m.Peer(e.Name).admitted.Store(true)
 		if !c.Stayed || !has(old, e.Peer) {
 			m.Peer(e.Name).welcome(now)
 		}

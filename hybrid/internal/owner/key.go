@@ -31,6 +31,7 @@ type key struct {
 	permits      permits // in the place of state
 	fullAt       int64   // when the key was last full
 	idle         int64   // for how long it was full before that, up to maxIdle
+	resetAt      int64   // of the last reset in a cluster; 0: none
 	versions     []version
 	receipts     []receipt
 	marks        []mark
@@ -51,7 +52,7 @@ func (o *Owner) newKey(now int64) *key {
 func (k *key) clear() {
 	k.record.Rule, k.record.Updated, k.record.Expires = "", 0, 0
 	k.changed, k.spent, k.recalls = false, 0, nil
-	k.kept, k.listedUntil = 0, 0
+	k.kept, k.listedUntil, k.resetAt = 0, 0, 0
 	k.idle, k.receipts = maxIdle, k.receipts[:0]
 	k.state, k.permits = bucket.State{Updated: k.now, Data: k.state.Data[:0]}, k.permits[:0]
 	k.versions, k.marks, k.grants = k.versions[:0], k.marks[:0], k.grants[:0]
@@ -76,7 +77,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		// The record outlives its older copies. Otherwise one of them could undo a reset or a refund.
 		expires = max(expires, k.record.Expires)
 	} else if k.versions = k.versions[:0]; !k.terms.Permits {
-		k.fullAt, k.idle = k.now, maxIdle // only late charges need them, and this saves bytes
+		k.fullAt, k.idle, k.resetAt = k.now, maxIdle, 0 // only late charges and merges need them, and this saves bytes
 	}
 	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {
 		k.receipts = slices.Delete(k.receipts, 0, 1)
@@ -124,11 +125,17 @@ const bare = 1
 // standingHead is a varint that begins the head of a key with standing credit. The idle time and the receipts follow.
 const standingHead = -2
 
+// resetHead is a varint that begins the head of a key that was reset. The time of the reset follows.
+const resetHead = -3
+
 func (k *key) encodeHead(b []byte) []byte {
 	put := func(numbers ...int64) {
 		for _, n := range numbers {
 			b = binary.AppendVarint(b, n)
 		}
+	}
+	if k.resetAt != 0 {
+		put(resetHead, k.resetAt-k.now)
 	}
 	if len(k.receipts) > 0 || k.idle != maxIdle {
 		put(standingHead, maxIdle-k.idle, int64(len(k.receipts)))
@@ -189,6 +196,10 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 		return n
 	}
 	counts := get()
+	if counts == resetHead {
+		k.resetAt = at + get()
+		counts = get()
+	}
 	if counts == standingHead {
 		k.idle = maxIdle - min(max(0, get()), maxIdle)
 		for n := get(); n > 0 && ok; n-- {

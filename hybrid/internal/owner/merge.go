@@ -108,6 +108,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if !other.decode(k.terms) {
 		return newer
 	}
+	if k.resetAt > older.Updated {
+		return newer
+	}
 	ahead, spent, related := other.beyond(k)
 	if related && len(ahead) == 0 {
 		return newer

@@ -117,7 +117,8 @@ func TestMergeCountsEachTokenOnce(t *testing.T) {
 		late := *ten
 		late.Updated = reset.Updated + ms
 		l.mergeTo("a reset, and a copy that looks newer", 0, &late, reset)
-		l.mergeTo("a fork with a reset", 2, chain(ten, 2), l.after(ten, Request{Op: Reset}))
+		l.mergeTo("a fork before a reset", 0, chain(ten, 2), l.after(ten, Request{Op: Reset}))
+		l.mergeTo("a reset that the vector has forgotten", maxVersions, ten, chain(reset, maxVersions))
 
 		full := chain(ten, maxVersions)
 		l.mergeTo("a copy that the vector has forgotten", 10+maxVersions, ten, full)

@@ -54,7 +54,7 @@ type Config struct {
 type Owner struct {
 	Store    *replica.Store
 	Charged  atomic.Uint64 // tokens that were counted after they were spent
-	Restored bool          // a state file was read. Set it before the first request.
+	Restored atomic.Bool   // a state file was read
 	cfg      Config
 	budget   *budget.Budget
 	now      func() int64
@@ -181,7 +181,7 @@ func (k *key) convert(to *Terms) {
 		k.state = to.Rule.Convert(k.state, k.now, from.Rule, true)
 	case to.Since != 0:
 		k.state = to.Rule.Convert(k.state, min(k.now, max(to.Since, k.record.Updated)), from.Rule, false)
-	case len(k.versions) > 0 && !k.owner.Restored: // the limit changed before this member came. When is not known.
+	case len(k.versions) > 0 && !k.owner.Restored.Load(): // the limit changed before this member came. When is not known.
 		at := k.now
 		if to.Rule.PerSecond() > from.Rule.PerSecond() {
 			at = k.record.Updated
@@ -257,7 +257,16 @@ func (k *key) decide(r *Request, d *Decision) {
 	case Refund:
 		k.refund(r.N, r.At, r.Reset)
 	case Reset:
-		k.state.Data, k.marks, k.changed = k.state.Data[:0], k.marks[:0], true
+		k.reset()
+	}
+}
+
+// reset makes the key full. Its use may still be in the file of a node that starts later, so the record notes the time.
+func (k *key) reset() {
+	k.state.Data, k.marks = k.state.Data[:0], k.marks[:0]
+	k.resetAt, k.changed = k.now, true
+	if k.record.Expires == 0 && k.owner.Restored.Load() && !k.owner.budget.Tight() {
+		k.record.Expires = k.after(k.terms.Rule.Memory())
 	}
 }
 

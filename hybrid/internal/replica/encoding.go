@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"bytes"
 	"errors"
 	"math"
 	"sync"
@@ -12,7 +11,7 @@ import (
 // Kind is the first field of a message for Store.Receive.
 const Kind = 'R'
 
-// Messages and files are rows of items. Each item begins with a tag.
+// Messages are rows of items. Each item begins with a tag.
 const (
 	tagPartition = iota // the number of the partition that the next items belong to
 	tagEnd              // the receiver has all records of the partition now
@@ -35,7 +34,7 @@ type encoder struct {
 var encoders = sync.Pool{New: func() any { return &encoder{tags: map[names]uint64{}} }}
 
 func newEncoder(now int64, size int) *encoder {
-	const spare = 20 // for a tagPartition and a tagEnd
+	const spare = 20 // for the tags of a partition
 	e := encoders.Get().(*encoder)
 	e.Reset()
 	clear(e.tags)
@@ -45,25 +44,42 @@ func newEncoder(now int64, size int) *encoder {
 
 func (e *encoder) full() bool { return e.Len() >= e.room }
 
-func (e *encoder) header(t TableID) {
-	e.Uint(Kind)
-	e.Int(e.now)
-	e.Uint(t.Cluster)
-	e.Uint(t.Version)
+func writeHeader(w *wire.Writer, kind uint64, now int64, t TableID) {
+	w.Uint(kind)
+	w.Int(now)
+	w.Uint(t.Cluster)
+	w.Uint(t.Version)
 }
 
 func (e *encoder) partition(id int) {
 	e.Uint(tagPartition)
-	e.Uint(uint64(id))
+	e.Int(int64(id))
 }
 
-func (e *encoder) end(newest bool, lostAt int64) {
+// offer stands in the place of a partition's number. The receiver may refuse the further items of the partition.
+const offer = -1
+
+// end writes a tagEnd if it fits. It always fits into a message that has nothing else.
+func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
+	start := e.Len()
 	e.Uint(tagEnd)
 	e.Bool(newest)
 	if lostAt != 0 && lostAt != unknown {
 		lostAt = max(1, e.now-lostAt)
 	}
 	e.Int(lostAt)
+	h.write(&e.Writer, e.now)
+	return first || e.fits(start)
+}
+
+// fits says that the message has room for what was written since start. If not, it removes those bytes.
+func (e *encoder) fits(start int) bool {
+	if e.Len() <= e.room {
+		return true
+	}
+	e.Truncate(start)
+	e.room = 0
+	return false
 }
 
 // record writes r if it fits. The first record of a message always fits.
@@ -83,12 +99,7 @@ func (e *encoder) record(r *Record) bool {
 	e.Int(e.now - r.Updated)
 	e.Int(min(r.Expires-r.Updated, longest))
 	e.Blob(r.Data)
-	if e.Len() > e.room && !first {
-		e.Truncate(start)
-		e.room = 0
-		return false
-	}
-	return true
+	return first || e.fits(start)
 }
 
 type decoder struct {
@@ -120,44 +131,4 @@ func (d *decoder) record(tag uint64, r *Record) bool {
 		d.Fail(errors.New("replica: a record without data"))
 	}
 	return d.Err() == nil
-}
-
-// Save returns the records for a state file. It locks one partition at a time, so requests go on.
-func (s *Store) Save(now int64, backups bool) []byte {
-	e := newEncoder(now, math.MaxInt)
-	pieces := make([][]byte, len(s.parts)) // one large buffer would grow while a partition is locked
-	for i := range s.parts {
-		p, _ := s.Lock(i, now)
-		if backups || p.owned || p.handing {
-			p.Each(func(r *Record) {
-				if r.Expires > now || s.cfg.Contents.Expires(now, r) > now {
-					e.record(r)
-				}
-			})
-		}
-		p.Unlock()
-		pieces[i] = bytes.Clone(e.Bytes())
-		e.Reset()
-	}
-	return bytes.Join(pieces, nil)
-}
-
-// Read calls f for each record that Save wrote at the time at.
-func Read(saved []byte, at int64, f func(*Record)) error {
-	d := decoder{Reader: new(wire.Reader), at: at}
-	var r Record
-	for d.Reset(saved); d.More() && d.record(d.Uint(), &r); {
-		f(&r)
-	}
-	return d.Err()
-}
-
-// Restore takes in a record of a state file, before the first Adopt. The record then goes to the owner of its key.
-func (s *Store) Restore(now int64, partition int, r *Record) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	p, _ := s.Lock(partition, now)
-	defer p.Unlock()
-	p.handing, p.since = !p.owned, now
-	s.put(p, now, r, new(Record))
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -54,6 +55,7 @@ func newTrio(t *testing.T) *trio {
 	for _, name := range []string{"a", "b", "c"} {
 		c.stores[name] = New(Config{Partitions: partitions, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
 			Now: func() int64 { return c.now }, MaxMessage: func() int { return packet }, Wake: func() {},
+			HeardAt: func(string) int64 { return 0 }, Ending: func() bool { return false },
 			Send: func(to string, msg []byte, done func([]byte, error)) error {
 				msg, c.largest = bytes.Clone(msg), max(c.largest, len(msg))
 				c.flying = append(c.flying, func() { done(c.deliver(name, to, msg)) })
@@ -70,7 +72,11 @@ func (c *trio) deliver(from, to string, msg []byte) ([]byte, error) {
 	if c.rng.IntN(5) > 0 {
 		var in wire.Reader
 		in.Reset(msg[1:])
-		reply := c.stores[to].Receive(c.now, from, &in, func(sent int64) int64 { return sent })
+		receive := c.stores[to].Receive
+		if msg[0] == KindCopy {
+			receive = c.stores[to].ReceiveCopy
+		}
+		reply := receive(c.now, from, &in, func(sent int64) int64 { return sent })
 		if clear(msg); c.rng.IntN(5) > 0 {
 			return reply, nil
 		}
@@ -103,6 +109,7 @@ func (c *trio) settle() {
 		c.now += tick
 		for _, name := range []string{"a", "b", "c"} {
 			c.stores[name].Tick(c.now)
+			c.stores[name].MoveCopies(c.now)
 		}
 		for len(c.flying) > 0 {
 			i := c.rng.IntN(len(c.flying))
@@ -195,18 +202,31 @@ func TestConfirmWaitsForTheBackup(t *testing.T) {
 	}
 }
 
-func TestRestoredRecordsReachTheOwner(t *testing.T) {
-	before, c := newTrio(t), newTrio(t)
-	before.put("a", 10, "x")
-	c.put("a", 10, "y")
-	if err := Read(before.stores["a"].Save(hour, false), hour, func(r *Record) {
-		c.stores["c"].Restore(hour, int(r.Key[0]-'0')%partitions, r)
-	}); err != nil {
-		t.Fatal(err)
+// restore gives a store the file of another one, as if they had never been in one cluster.
+func (c *trio) restore(store string, from *Store) {
+	var file bytes.Buffer
+	if err := from.Save(c.now, &file); err != nil {
+		c.Fatal(err)
 	}
-	c.change("a", "b", "")
-	c.settle()
-	c.has("a", 10, "xy", true)
+	var in wire.Reader
+	in.Reset(file.Bytes())
+	copies := ReadCopies(&in, c.now, partitions)
+	c.stores[store].RestoreRecords(c.now, copies, func(r *Record) int {
+		i, _ := strconv.Atoi(r.Key)
+		return i % partitions
+	})
+}
+
+func TestRestoredRecordsReachTheOwner(t *testing.T) {
+	for _, keys := range []int{10, 60_000} { // the second copy needs several messages
+		before, c := newTrio(t), newTrio(t)
+		before.put("a", keys, "x")
+		c.put("a", keys, "y")
+		c.restore("c", before.stores["a"])
+		c.change("a", "", "")
+		c.settle()
+		c.has("a", keys, "xy", true)
+	}
 }
 
 // roundTrip takes a tick, and lands the messages that are on their way.

@@ -34,6 +34,7 @@ type Change struct {
 	Self     Member
 	Stayed   bool  // this node was a member all the time, so its records are up to date
 	Founded  bool  // the table is the first of its cluster
+	Leaving  bool  // the table marks this node
 	LeaseEnd int64 // of this node's last lease; 0 if it never had one
 
 	Owner, Backup func(partition int) Member // by the new table; zero if there is none
@@ -46,6 +47,7 @@ type Change struct {
 type role struct {
 	id            int
 	table         TableID // that gave the role
+	owner         Member
 	owned, backup bool
 	current       bool // the records here are as new as the owner's last copies
 	idleTicks     int  // since the records here were last needed
@@ -63,15 +65,26 @@ type role struct {
 	queued  bool    // in to.queue
 	flight  *flight // one message at a time, so that records arrive in order
 	told    bool    // the receiver knows that it has got all
+	whole   bool    // the receiver gets all records, and not only the last changes
+	refused bool    // the receiver has no room for them
 	waiters []waiter
+
+	restored []*restored
 }
 
 // Adopt gives each partition its role under a new table. Call Flush afterwards.
 func (s *Store) Adopt(now int64, c Change) {
+	s.mu.Lock()
+	s.leaving = s.leaving || c.Leaving
+	clear(s.arriving)
+	s.mu.Unlock()
 	s.each(func(p *Partition) {
 		s.cfg.Contents.Flush(p)
+		s.endTable(p, now, &c)
 		s.table, p.table = c.Table, c.Table
 		was, owner := p.role, c.Owner(p.id)
+		p.redirectCopies(owner)
+		p.owner = owner
 		holds := was.owned || p.lostAt != unknown || p.Len() > 0
 		p.former = "" // there is a new table only when all members have the last one
 		p.owned, p.current = owner == c.Self, was.current && c.Stayed
@@ -90,6 +103,8 @@ func (s *Store) Adopt(now int64, c Change) {
 		var to Member
 		switch {
 		case p.owned:
+			start := position{version: c.Table.Version}
+			p.history = p.history.with(span{c.Table.Cluster, start.version, start, now, now})
 			if !was.owned || !c.Stayed {
 				s.takeOver(p, now, &c)
 			}
@@ -98,7 +113,10 @@ func (s *Store) Adopt(now int64, c Change) {
 			}
 		case p.handing:
 			p.CountAs(budget.Backups)
-			to, p.since, p.told = owner, now, false
+			to, p.told = owner, false
+		}
+		if !p.owned {
+			p.since = now
 		}
 		// A backup that stays, or becomes the owner, needs only the last changes.
 		if !was.owned || !c.Stayed || p.to == nil || p.to.member != to {
@@ -123,12 +141,18 @@ func (s *Store) takeOver(p *Partition, now int64, c *Change) {
 
 // update opens or closes the partition after a change of its role, and queues what it has to send.
 func (p *Partition) update() {
-	p.open = p.owned && p.former == "" && !p.waiting
+	merged := p.open || !p.awaitsCopy()
+	p.open = p.owned && p.handedOver() && merged
 	if p.owned {
 		p.current = !p.waiting
 	}
 	p.enqueue()
 }
+
+// handedOver says that an owner waits for no other member.
+func (p *Partition) handedOver() bool { return p.former == "" && !p.waiting }
+
+func (p *Partition) awaitsCopy() bool { return slices.ContainsFunc(p.restored, (*restored).awaited) }
 
 // Progress counts the partitions that a change of members still concerns.
 type Progress struct {
@@ -143,9 +167,11 @@ type Progress struct {
 func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64) (n Progress) {
 	s.each(func(p *Partition) {
 		stalled := now >= max(p.since, s.movedAt)+settle
-		if p.handing {
+		sendsCopy := !p.owned && p.awaitsCopy()
+		if p.handing || sendsCopy {
 			n.Handing++
-			if !stalled {
+			wanted := sendsCopy || !p.refused
+			if wanted && !stalled {
 				n.Awaited++
 			}
 		}
@@ -161,12 +187,20 @@ func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64)
 		if !p.open {
 			n.Closed++
 		}
+		if !p.open && p.handedOver() { // for MoveCopies
+			s.cfg.Wake()
+		}
 	})
 	return n
 }
 
 // gotAll takes in that a member has sent all its records of a partition.
-func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64) {
+func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h history) {
+	if p.owned || p.handing { // the records were merged
+		h = p.history.with(h...)
+	}
+	p.history = h
+	p.told = p.told && !p.owned
 	if lostAt < p.lostAt {
 		p.lostAt, p.told = lostAt, false
 	}
@@ -186,14 +220,15 @@ func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64) {
 // Tick sends the backups what has changed, and drops the partitions that this node no longer needs.
 func (s *Store) Tick(now int64) {
 	s.each(func(p *Partition) {
-		// A node without a lease cannot know its role.
+		s.tickCopies(p)
+		// A node without a lease cannot know its role. A node that leaves keeps all for its state file.
 		p.idleTicks++
-		if p.owned || p.backup || p.handing || now >= s.leaseEnd.Load() {
+		if p.owned || p.backup || p.handing || s.leaving || now >= s.leaseEnd.Load() {
 			p.idleTicks = 0
 		}
 		if p.idleTicks == keepBackupTicks {
 			p.Clear()
-			p.lostAt = unknown
+			p.lostAt, p.history = unknown, nil
 		}
 		late := p.handing && now > p.since+lateHandOff
 		if late && !p.late {
@@ -214,6 +249,7 @@ func (s *Store) sendAllTo(p *Partition, m Member) {
 		}
 	}
 	p.to, p.queued, p.flight, p.told = nil, false, nil, false
+	p.whole, p.refused = true, false
 	if p.Track(m != Member{}); m == (Member{}) {
 		s.confirm(p, len(p.waiters))
 		return

@@ -4,8 +4,9 @@
 // A node sends the records of a partition to one member at most. The owner sends them to the backup. Any other node
 // sends them to the owner, if the owner may lack some: that is a hand-off. The backup overwrites, the owner merges.
 //
-// roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends and receives.
-// encoding.go has the bytes. All times are nanoseconds of this node's clock.
+// roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
+// receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
+// the owners. history.go tells old files from new ones. All times are nanoseconds of this node's clock.
 package replica
 
 import (
@@ -20,6 +21,10 @@ import (
 
 // Record is the state of one key.
 type Record = keytable.Record
+
+// Tombstone is the data of a record that stands for no record. It overwrites the key at the backup.
+// It is an unfinished varint, so Contents takes it for a damaged record.
+const Tombstone = "\x80"
 
 // Contents is the side that can read records. Its methods run under the lock of a partition.
 type Contents interface {
@@ -45,23 +50,34 @@ type Config struct {
 	Send       func(to string, msg []byte, done func(reply []byte, err error)) error // to the member's Store.Receive
 	Wake       func()                                                                // asks for Open and Flush
 	Off        safeguard.Set
+
+	HeardAt func(member string) int64 // when the member last answered
+	Ending  func() bool               // all members leave, so nobody needs this node to take more partitions
+	Saves   bool                      // nodes have state files
 }
 
 // Store holds the records of one node. It is safe for concurrent use.
 type Store struct {
 	// HandOffsIn, HandOffsOut and HandOffsLate count partitions. Evicted counts records.
 	HandOffsIn, HandOffsOut, HandOffsLate, Evicted atomic.Uint64
+	// Refused counts the whole partitions for which this node had no room.
+	Refused atomic.Uint64
 
 	cfg      Config
 	parts    []Partition
 	leaseEnd atomic.Int64
 	swept    atomic.Uint32 // the partition at which eviction goes on
+	copies   atomic.Int64  // in role.restored of all partitions
 
 	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
 	table     TableID
 	streams   []*stream
 	movedAt   int64    // when a hand-off from or to this node last made progress
 	confirmed []waiter // to be told by the next Flush
+	leaving   bool     // a table has marked this node
+
+	copiesFlying int
+	arriving     map[arrival][]byte
 }
 
 // Partition is the records of one slot of the ring. Use it between Store.Lock and Unlock.
@@ -74,22 +90,33 @@ type Partition struct {
 	tenure uint32 // see Write
 	writes uint64
 
+	history history
+
 	role
 }
 
 // New returns an empty store.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, parts: make([]Partition, cfg.Partitions)}
+	s := &Store{cfg: cfg, parts: make([]Partition, cfg.Partitions), arriving: map[arrival][]byte{}}
 	for i := range s.parts {
 		p := &s.parts[i]
 		p.id = i
-		if cfg.Send == nil {
+		if s.alone() {
 			p.Table, p.open, p.owned = keytable.New(cfg.Budget, budget.Records), true, true
 		} else {
 			p.Table, p.lostAt = keytable.New(cfg.Budget, budget.Backups), unknown
 		}
 	}
 	return s
+}
+
+func (s *Store) alone() bool { return s.cfg.Send == nil }
+
+// beyondBound says that so many bytes leave no room for a whole partition.
+// New keys end at the bound on memory. The margin is for their backups, and for partitions that move.
+func (s *Store) beyondBound(bytes int64) bool {
+	bound := s.cfg.Budget.MaxBytes()
+	return bytes-bound/4 > bound
 }
 
 // SetLease says until when this node may decide for the partitions that it owns.
@@ -104,7 +131,7 @@ func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
 
 // Leased says that this node may decide for the partitions that are open. It takes no lock.
 func (s *Store) Leased(now int64) bool {
-	return s.cfg.Send == nil || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease)
+	return s.alone() || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease)
 }
 
 // RedisBytes estimates the memory for the records of the Redis port in a partition. It takes no lock.
@@ -176,6 +203,7 @@ func (s *Store) Drop(table string, owned bool) {
 		if chosen && p.Has(table) {
 			s.cfg.Contents.Flush(p)
 			p.Drop(table)
+			p.told = p.told && !p.owned // the backup's history must move on, or an older file would look newer
 		}
 	})
 }

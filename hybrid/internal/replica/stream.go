@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -47,6 +46,7 @@ type section struct {
 	waiters int  // how many of p.waiters have their records in it
 	more    bool // not all changes fit
 	last    bool // the receiver has all records after it
+	refused bool // the receiver has taken only the records of the waiters
 }
 
 // waiter waits until a second member has the record of a key.
@@ -115,7 +115,7 @@ func (s *Store) Flush(now int64) (next int64) {
 		w.done()
 	}
 	for _, f := range flights {
-		done := func(reply []byte, err error) { s.landed(f, err == nil && string(reply) == taken) }
+		done := func(reply []byte, err error) { s.landed(f, err == nil && f.readReply(reply)) }
 		if err := s.cfg.Send(f.stream.member.Name, f.encoder.Bytes(), done); err != nil {
 			done(nil, err)
 		}
@@ -132,7 +132,7 @@ func (s *Store) pack(t *stream, now int64) *flight {
 		f.packets, size = bulk, bulk*size*15/16 // each packet has a header
 	}
 	f.encoder = newEncoder(now, size)
-	f.encoder.header(s.table)
+	writeHeader(&f.encoder.Writer, Kind, now, s.table)
 	for len(t.queue) > 0 && !f.encoder.full() {
 		i := max(0, slices.IndexFunc(t.queue, (*Partition).urgent))
 		p := t.queue[i]
@@ -141,7 +141,7 @@ func (s *Store) pack(t *stream, now int64) *flight {
 			t.bulks++
 		}
 		t.queue, p.queued, p.flight = slices.Delete(t.queue, i, i+1), false, f
-		f.sections = append(f.sections, p.pack(f.encoder))
+		f.sections = append(f.sections, s.packSection(p, f))
 	}
 	t.flying += f.packets
 	if t.busyAt == 0 {
@@ -153,14 +153,15 @@ func (s *Store) pack(t *stream, now int64) *flight {
 func (p *Partition) bulky() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.told && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
+	return !p.told && !p.refused && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
 }
 
 func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
 
-func (p *Partition) pack(e *encoder) section {
+func (s *Store) packSection(p *Partition, f *flight) section {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	e := f.encoder
 	e.partition(p.id)
 	sec := section{p: p}
 	var written []waiter
@@ -175,12 +176,37 @@ func (p *Partition) pack(e *encoder) section {
 		sec.waiters++
 		written = p.waiters[:sec.waiters]
 	}
+	keptHere := p.owned || s.leaving // in memory, or in the state file
+	if p.whole && keptHere {
+		e.partition(offer)
+	}
+	if p.refused { // only ask whether there is room now
+		return sec
+	}
 	p.Collect(write)
 	sec.more = p.Unsent()
-	if sec.last = !p.told && !sec.more && (p.open || p.handing); sec.last {
-		e.end(p.newest, p.lostAt)
+	complete := p.open || p.handing
+	if complete && !p.told && !sec.more {
+		s.updateHistory(p, e.now, s.leaseEnd.Load())
+		sec.last = e.end(p.newest, p.lostAt, p.history, len(f.sections) == 0 && len(e.tags) == 0)
 	}
 	return sec
+}
+
+// readReply says whether the receiver has taken the message, and marks the sections that it has refused.
+func (f *flight) readReply(reply []byte) bool {
+	var in wire.Reader
+	in.Reset(reply)
+	ok := in.Bool()
+	for ok && in.More() && in.Err() == nil {
+		id := in.Int()
+		for i := range f.sections {
+			if int64(f.sections[i].p.id) == id {
+				f.sections[i].refused = true
+			}
+		}
+	}
+	return ok && in.Err() == nil
 }
 
 // landed takes in what became of a message, and sends the next ones.
@@ -200,7 +226,7 @@ func (s *Store) landed(f *flight, ok bool) {
 	}
 	for _, sec := range f.sections {
 		if sec.p.flight == f {
-			if ok && sec.p.handing {
+			if ok && !sec.refused && sec.p.handing {
 				s.movedAt = now
 			}
 			sec.last = sec.last && f.table == s.table
@@ -215,13 +241,18 @@ func (s *Store) landedSection(sec section, ok bool) {
 	p := sec.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.Sent(ok)
+	p.Sent(ok && !sec.refused)
 	p.flight = nil
 	if ok {
 		s.confirm(p, sec.waiters)
-		p.told = p.told || sec.last
+		p.refused = sec.refused
+	}
+	if ok && sec.last && !sec.refused {
+		p.told, p.whole = true, false
 	}
 	switch {
+	case p.refused && len(p.waiters) == 0: // the tick asks again
+		s.cfg.Wake()
 	case p.handing && p.told:
 		p.handing = false
 		s.sendAllTo(p, Member{})
@@ -230,60 +261,4 @@ func (s *Store) landedSection(sec section, ok bool) {
 	case !ok || sec.more || !p.told || len(p.waiters) > 0: // other changes wait for the tick
 		p.enqueue()
 	}
-}
-
-// The replies to a message, in msgpack: true and false.
-const taken, notTaken = "\xc3", "\xc2"
-
-// Receive takes in a message, of which the kind has been read. ownTime converts a time of the sender's clock.
-// Records are taken only from a member with the same table, so both sides agree on their roles.
-func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int64) int64) (reply []byte) {
-	d := decoder{Reader: r, at: ownTime(r.Int())}
-	table := TableID{r.Uint(), r.Uint()}
-	var p *Partition
-	var record, scratch Record
-	agreed := table != TableID{}
-	for agreed && r.More() {
-		tag := r.Uint()
-		if tag == tagPartition {
-			p = nil
-			if i := r.Uint(); i < uint64(len(s.parts)) {
-				p = &s.parts[i]
-			}
-		}
-		switch {
-		case p == nil:
-			r.Fail(errors.New("replica: no such partition"))
-		case tag == tagPartition:
-			s.mu.Lock()
-			agreed = p.under(table, func() {
-				p.backup = !p.owned
-				if p.owned {
-					s.movedAt = now
-				}
-			})
-			s.mu.Unlock()
-		case tag == tagEnd:
-			newest, lostAt := d.end()
-			s.mu.Lock()
-			agreed = r.Err() == nil && p.under(table, func() { s.gotAll(p, from, newest, lostAt) })
-			s.mu.Unlock()
-		case d.record(tag, &record): // without s.mu, or the lease would wait for large messages
-			agreed = p.under(table, func() { s.put(p, now, &record, &scratch) })
-		}
-	}
-	if !agreed || r.Err() != nil {
-		return []byte(notTaken)
-	}
-	return []byte(taken)
-}
-
-// under runs f with the partition locked, if the partition has its role from that table.
-func (p *Partition) under(table TableID, f func()) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.table == table {
-		f()
-	}
-	return p.table == table
 }

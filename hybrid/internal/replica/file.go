@@ -1,0 +1,160 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Copy is the records of one partition from a state file. They stay packed until the partition's owner merges them.
+type Copy struct {
+	partition int
+	history   history // empty if the file was written with other partitions
+	at        int64   // when the ages in records were true
+	records   []byte
+}
+
+// Save writes all records for a state file, also the copies that wait for their owner.
+// It locks and buffers one partition at a time. So requests go on, and the node does not grow.
+func (s *Store) Save(now int64, to io.Writer) error {
+	var w wire.Writer
+	e := &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
+	for i := range s.parts {
+		for _, c := range s.copiesOf(&s.parts[i], e) {
+			w.Reset()
+			w.Bool(true)
+			c.writeHead(&w, now)
+			w.Blob(c.records)
+			if _, err := to.Write(w.Bytes()); err != nil {
+				return err
+			}
+		}
+	}
+	w.Reset()
+	w.Bool(false)
+	_, err := to.Write(w.Bytes())
+	return err
+}
+
+// copiesOf returns all that this node has of a partition. The result is good until e is used again.
+func (s *Store) copiesOf(p *Partition, e *encoder) (copies []Copy) {
+	s.mu.Lock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s.updateHistory(p, e.now, s.leaseEnd.Load())
+	for _, r := range p.restored {
+		copies = append(copies, r.Copy)
+	}
+	s.mu.Unlock()
+	e.Reset()
+	clear(e.tags)
+	p.Each(func(r *Record) {
+		if r.Expires > e.now || s.cfg.Contents.Expires(e.now, r) > e.now {
+			e.record(r)
+		}
+	})
+	if e.Len() > 0 || len(p.history) > 0 { // a history says that the missing keys are gone
+		copies = append(copies, Copy{p.id, slices.Clone(p.history), e.now, e.Bytes()})
+	}
+	return copies
+}
+
+// writeHead appends all of the copy but its records.
+func (c *Copy) writeHead(w *wire.Writer, now int64) {
+	w.Uint(uint64(c.partition))
+	w.Int(now - c.at)
+	c.history.write(w, now)
+}
+
+// readHead reads what writeHead wrote at the time at.
+func readHead(in *wire.Reader, at int64, partitions int) Copy {
+	partition := in.Uint()
+	if partition >= uint64(partitions) {
+		in.Fail(errors.New("replica: no such partition"))
+		return Copy{}
+	}
+	return Copy{partition: int(partition), at: max(1, at-max(0, in.Int())), history: readHistory(in, at)}
+}
+
+// ReadCopies reads and checks what Save wrote at the time at, in a store with so many partitions.
+// The copies point into the reader's bytes.
+func ReadCopies(in *wire.Reader, at int64, partitions int) (copies []Copy) {
+	for in.Bool() {
+		c := readHead(in, at, partitions)
+		c.records = in.Blob()
+		if err := c.each(func(*Record) {}); err != nil {
+			in.Fail(err)
+		}
+		copies = append(copies, c)
+	}
+	return copies
+}
+
+// ReadRecords is ReadCopies for the previous format, which has the records of all partitions in one row.
+func ReadRecords(in *wire.Reader, at int64) []Copy {
+	c := Copy{at: at, records: in.Blob()}
+	if err := c.each(func(*Record) {}); err != nil {
+		in.Fail(err)
+	}
+	return []Copy{c}
+}
+
+// each calls f for each record, up to the first error.
+func (c *Copy) each(f func(*Record)) error {
+	d := decoder{Reader: new(wire.Reader), at: c.at}
+	var r Record
+	for d.Reset(c.records); d.More() && d.record(d.Uint(), &r); {
+		f(&r)
+	}
+	return d.Err()
+}
+
+// RestoreCopies takes in copies that have the partitions of this store. The store must have a network.
+// Each copy goes to the owner of its partition.
+func (s *Store) RestoreCopies(now int64, copies []Copy) {
+	for _, c := range copies {
+		c.records = bytes.Clone(c.records) // or the last copy would keep the whole file in memory
+		p := &s.parts[c.partition]
+		s.mu.Lock()
+		p.mu.Lock()
+		s.keep(p, c, now)
+		p.mu.Unlock()
+		s.mu.Unlock()
+	}
+	s.cfg.Wake()
+}
+
+// RestoreRecords takes in copies that were written with other partitions. place returns the partition of a record.
+func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int) {
+	sorted := make([]*encoder, len(s.parts))
+	for _, c := range copies {
+		_ = c.each(func(r *Record) { // the copy was checked when it was read
+			i := place(r)
+			if s.alone() {
+				s.Restore(now, i, r)
+				return
+			}
+			if sorted[i] == nil {
+				sorted[i] = &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
+			}
+			sorted[i].record(r)
+		})
+	}
+	for i, e := range sorted {
+		if e != nil {
+			s.RestoreCopies(now, []Copy{{partition: i, at: now, records: e.Bytes()}})
+			sorted[i] = nil
+		}
+	}
+}
+
+// Restore merges a saved record into a partition that this node owns.
+func (s *Store) Restore(now int64, partition int, r *Record) {
+	p, _ := s.Lock(partition, now)
+	defer p.Unlock()
+	s.put(p, now, r, new(Record))
+}

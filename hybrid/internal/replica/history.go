@@ -1,0 +1,187 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// A record cannot say that a key was deleted, or that a limit was removed. So each copy of a partition has a history:
+// the spans of member tables whose changes the copy includes. It is a version vector for the whole partition.
+// The owner compares its history with that of a state file. A record that the other side has seen is not news.
+
+const (
+	// maxSpans bounds a history. Each cluster adds a span, and so does each loss of the partition.
+	maxSpans = 16
+	// ageError is more than the age of a record is off after its way to another node.
+	ageError = int64(100 * time.Millisecond)
+)
+
+// position is a moment in the life of a partition in one cluster. A table gives a partition one owner.
+// So the clock of that owner orders the moments under one table, and no two clocks are compared.
+type position struct {
+	version uint64 // of the table
+	clock   int64  // of the owner; 0: the start of the table
+}
+
+func (a position) compare(b position) int {
+	return cmp.Or(cmp.Compare(a.version, b.version), cmp.Compare(a.clock, b.clock))
+}
+
+// span says that a copy includes all changes from the start of the table from up to the position to.
+type span struct {
+	cluster, from uint64
+	to            position
+	since, until  int64 // both ends by this node's clock
+}
+
+func (s span) touches(t span) bool {
+	return s.cluster == t.cluster && s.from <= t.to.version && t.from <= s.to.version
+}
+
+func (s span) join(t span) span {
+	if t.from < s.from {
+		s.from, s.since = t.from, t.since
+	}
+	if t.to.compare(s.to) > 0 {
+		s.to, s.until = t.to, t.until
+	}
+	return s
+}
+
+// history is a list of spans that do not touch each other, the oldest first.
+type history []span
+
+// with returns a history that includes more spans. It does not change h.
+func (h history) with(more ...span) history {
+	h = slices.Clone(h)
+	for _, s := range more {
+		for i := slices.IndexFunc(h, s.touches); i >= 0; i = slices.IndexFunc(h, s.touches) {
+			s = h[i].join(s)
+			h = slices.Delete(h, i, i+1)
+		}
+		h = append(h, s)
+	}
+	slices.SortStableFunc(h, func(a, b span) int { return cmp.Compare(a.until, b.until) })
+	return h[max(0, len(h)-maxSpans):]
+}
+
+// advance extends the last span of a cluster. The copy must have followed the owner without a break.
+func (h history) advance(cluster uint64, to position, until int64) {
+	last := -1
+	for i, s := range h {
+		later := last < 0 || s.from > h[last].from
+		if s.cluster == cluster && later {
+			last = i
+		}
+	}
+	if last < 0 {
+		return
+	}
+	s := &h[last]
+	s.until = max(s.until, until)
+	if to.compare(s.to) > 0 {
+		s.to = to
+	}
+}
+
+// seen says how much of a span of another copy h includes: all of it, or the changes before the time until.
+func (h history) seen(s span) (until int64, all bool) {
+	for _, t := range h {
+		if t.touches(s) && t.from <= s.from {
+			return min(s.until, t.until) - ageError, t.to.compare(s.to) >= 0
+		}
+	}
+	dropped := len(h) == maxSpans && s.until < h[0].since
+	return 0, dropped
+}
+
+// includes says that a copy with the history other has nothing new.
+func (h history) includes(other history) bool {
+	for _, s := range other {
+		if _, all := h.seen(s); !all {
+			return false
+		}
+	}
+	return len(other) > 0
+}
+
+// knows returns a test for the records of a copy with the history other. The test says that h includes the record's
+// last change. In doubt it says no.
+func (h history) knows(other history) func(*Record) bool {
+	seenUntil := make([]int64, len(other))
+	for i, s := range other {
+		until, all := h.seen(s)
+		if all {
+			until = s.until + ageError
+		}
+		seenUntil[i] = until
+	}
+	return func(r *Record) (known bool) {
+		for i, s := range other {
+			if r.Updated < s.since-ageError || r.Updated > s.until+ageError {
+				continue
+			}
+			if r.Updated > seenUntil[i] {
+				return false
+			}
+			known = true
+		}
+		return known
+	}
+}
+
+// write appends the history, with ages instead of times.
+func (h history) write(w *wire.Writer, now int64) {
+	w.Uint(uint64(len(h)))
+	for _, s := range h {
+		w.Uint(s.cluster)
+		w.Uint(s.from)
+		w.Uint(s.to.version)
+		w.Int(s.to.clock)
+		w.Int(now - s.since)
+		w.Int(now - s.until)
+	}
+}
+
+// readHistory reads what write wrote at the time at.
+func readHistory(in *wire.Reader, at int64) history {
+	n := in.Uint()
+	if n > maxSpans {
+		in.Fail(errors.New("replica: a history with too many spans"))
+		return nil
+	}
+	h := make(history, n)
+	for i := range h {
+		h[i] = span{cluster: in.Uint(), from: in.Uint(), to: position{in.Uint(), in.Int()},
+			since: at - max(0, in.Int()), until: at - max(0, in.Int())}
+	}
+	return h
+}
+
+// copyLag is more time than a change needs to reach a backup that its owner answers.
+const copyLag = int64(time.Second)
+
+// updateHistory brings the history up to now. leaseEnd is the end of this node's last lease.
+func (s *Store) updateHistory(p *Partition, now, leaseEnd int64) {
+	switch {
+	case s.alone():
+	case p.owned:
+		p.history.advance(p.table.Cluster, position{p.table.Version, now}, min(now, leaseEnd))
+	case p.current: // an owner sends nothing while nothing changes
+		p.history.advance(p.table.Cluster, position{}, s.cfg.HeardAt(p.owner.Name)-copyLag)
+	}
+}
+
+// endTable notes that the copy has all changes under its table, if that is so. Call it before the role changes.
+// What a crashed owner had not copied counts as lost, so that its file cannot undo later changes.
+func (s *Store) endTable(p *Partition, now int64, c *Change) {
+	s.updateHistory(p, now, c.LeaseEnd)
+	succeeds := p.current && c.Crashed(p.id)
+	if p.owned || succeeds {
+		p.history.advance(p.table.Cluster, position{version: p.table.Version + 1}, min(now, c.LeaseEnd))
+	}
+}

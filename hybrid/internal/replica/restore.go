@@ -1,0 +1,288 @@
+package replica
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// A copy from a state file never mixes with a node's backups. The node sends it to the owner of its partition.
+// The owner merges it after the hand-offs, when it has the whole history to compare.
+
+// KindCopy is the first field of a message for Store.ReceiveCopy.
+const KindCopy = 'O'
+
+const (
+	// copyWindow is how many copies a node sends at a time.
+	copyWindow = 8
+	// keepCopyTicks is how long a node keeps a copy that the owner has got. The owner has saved it by then.
+	keepCopyTicks = 60
+)
+
+// restored is a copy on its way to the owner.
+type restored struct {
+	Copy
+	sent      int // bytes that the owner has
+	flying    bool
+	retryAt   int64
+	refused   bool // the owner has no room
+	delivered bool
+	idleTicks int // since it was delivered
+}
+
+// awaited says that the owner of the partition should not open it without the copy.
+func (r *restored) awaited() bool { return !r.delivered && !r.refused }
+
+// arrival names a copy of which some fragments have arrived.
+type arrival struct {
+	from      string
+	partition int
+}
+
+// keep adds a copy to a partition, and drops the copies that have nothing new. The caller holds both locks.
+func (s *Store) keep(p *Partition, c Copy, now int64) {
+	if slices.ContainsFunc(p.restored, func(r *restored) bool { return r.history.includes(c.history) }) {
+		return
+	}
+	s.dropCopies(p, func(r *restored) bool { return c.history.includes(r.history) })
+	p.restored = append(p.restored, &restored{Copy: c})
+	s.copies.Add(1)
+	s.movedAt = now
+}
+
+func (s *Store) dropCopies(p *Partition, drop func(*restored) bool) {
+	before := len(p.restored)
+	p.restored = slices.DeleteFunc(p.restored, drop)
+	s.copies.Add(int64(len(p.restored) - before))
+}
+
+// redirectCopies lets the copies of a partition begin their way anew, under a new table.
+func (p *Partition) redirectCopies(owner Member) {
+	for i, r := range p.restored {
+		if !r.delivered || owner != p.owner {
+			p.restored[i] = &restored{Copy: r.Copy}
+		}
+	}
+}
+
+// tickCopies drops the copies that were delivered long ago.
+func (s *Store) tickCopies(p *Partition) {
+	for _, r := range p.restored {
+		if r.delivered {
+			r.idleTicks++
+		}
+	}
+	s.dropCopies(p, func(r *restored) bool { return r.idleTicks >= keepCopyTicks })
+}
+
+// Restoring counts the copies from state files that are on their way, and those for which the owner has no room.
+func (s *Store) Restoring() (moving, refused int) {
+	s.each(func(p *Partition) {
+		for _, r := range p.restored {
+			if r.awaited() {
+				moving++
+			} else if r.refused {
+				refused++
+			}
+		}
+	})
+	return moving, refused
+}
+
+// MoveCopies sends copies to their owners, and merges one that this node has got.
+// Call it from one goroutine at a time. It returns when it wants to be called again, or 0.
+func (s *Store) MoveCopies(now int64) (next int64) {
+	if s.copies.Load() == 0 {
+		return 0
+	}
+	var sends []func()
+	var mergeable *Partition
+	s.mu.Lock()
+	for i := range s.parts {
+		p := &s.parts[i]
+		j := slices.IndexFunc(p.restored, func(r *restored) bool { return !r.delivered })
+		if j < 0 || p.owner == (Member{}) {
+			continue
+		}
+		switch r := p.restored[j]; {
+		case now < r.retryAt:
+			next = now + s.cfg.Tick/4
+		case p.owned && p.handedOver():
+			mergeable = p
+		case !p.owned && !r.flying && s.copiesFlying < copyWindow:
+			sends = append(sends, s.packCopy(p, r, now))
+		}
+	}
+	s.mu.Unlock()
+	for _, send := range sends {
+		send()
+	}
+	if mergeable != nil {
+		s.mergeCopy(mergeable, now)
+		s.cfg.Wake()
+	}
+	return next
+}
+
+// The replies to a fragment of a copy, besides taken and notTaken.
+const nothingNew, noRoom = "\x01", "\x02"
+
+// packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
+func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
+	size := bulkBytes
+	if r.refused { // only ask whether there is room now
+		size = 0
+	}
+	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
+	to, table, offset := p.owner.Name, p.table, r.sent
+	r.flying = true
+	s.copiesFlying++
+	return func() {
+		var w wire.Writer
+		writeHeader(&w, KindCopy, now, table)
+		r.writeHead(&w, now)
+		w.Uint(uint64(offset))
+		w.Uint(uint64(len(r.records)))
+		w.Blob(fragment)
+		done := func(reply []byte, err error) {
+			if err != nil {
+				reply = nil
+			}
+			s.copyLanded(r, len(fragment), string(reply))
+		}
+		if err := s.cfg.Send(to, w.Bytes(), done); err != nil {
+			done(nil, err)
+		}
+	}
+}
+
+func (s *Store) copyLanded(r *restored, size int, reply string) {
+	now := s.cfg.Now()
+	defer s.cfg.Wake()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.copiesFlying--
+	r.flying = false
+	r.refused = reply == noRoom
+	switch reply {
+	case taken:
+		r.sent += size
+		r.delivered = r.sent == len(r.records)
+		s.movedAt = now
+	case nothingNew:
+		s.dropCopies(&s.parts[r.partition], func(other *restored) bool { return other == r })
+		s.movedAt = now
+	case noRoom:
+		r.sent, r.retryAt = 0, now+10*s.cfg.Tick
+	default:
+		r.sent, r.retryAt = 0, now+s.cfg.Tick/4
+	}
+}
+
+// ReceiveCopy takes in a fragment of a copy, like Receive.
+func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime func(int64) int64) (reply []byte) {
+	at := ownTime(in.Int())
+	table := TableID{in.Uint(), in.Uint()}
+	c := readHead(in, at, len(s.parts))
+	offset, size, fragment := in.Uint(), in.Uint(), in.Blob()
+	p := &s.parts[c.partition]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if offset > 0 {
+		c.records = s.arriving[arrival{from, p.id}]
+	}
+	delete(s.arriving, arrival{from, p.id})
+	switch {
+	case in.Err() != nil, p.table != table, !p.owned, offset != uint64(len(c.records)):
+		return []byte(notTaken)
+	case p.history.includes(c.history):
+		return []byte(nothingNew)
+	case s.cfg.Ending() || s.beyondBound(s.cfg.Budget.Part(budget.Owned)):
+		return []byte(noRoom)
+	}
+	c.records = append(c.records, fragment...)
+	s.movedAt = now
+	if uint64(len(c.records)) < size {
+		s.arriving[arrival{from, p.id}] = c.records
+	} else if err := c.each(func(*Record) {}); err != nil {
+		in.Fail(err)
+		return []byte(notTaken)
+	} else {
+		s.keep(p, c, now)
+		s.cfg.Wake()
+	}
+	return []byte(taken)
+}
+
+// mergeCopy merges the first copy of a partition. It holds s.mu only briefly, because the lease may wait for that lock.
+func (s *Store) mergeCopy(p *Partition, now int64) {
+	s.mu.Lock()
+	p.mu.Lock()
+	r := s.nextCopy(p, now)
+	s.mu.Unlock()
+	if r != nil {
+		s.merge(p, now, &r.Copy)
+	}
+	p.mu.Unlock()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r != nil {
+		s.dropCopies(p, func(other *restored) bool { return other == r })
+		p.told = false // the backup needs the new history
+		s.movedAt = now
+	}
+	p.update()
+}
+
+// nextCopy returns the copy that is to be merged now, or nil. The caller holds both locks.
+func (s *Store) nextCopy(p *Partition, now int64) *restored {
+	s.dropCopies(p, func(r *restored) bool { return p.history.includes(r.history) })
+	if len(p.restored) == 0 || !p.owned || !p.handedOver() {
+		return nil
+	}
+	if s.beyondBound(s.cfg.Budget.Part(budget.Owned)) {
+		for _, r := range p.restored {
+			r.refused, r.retryAt = true, now+10*s.cfg.Tick
+		}
+		return nil
+	}
+	s.updateHistory(p, now, s.leaseEnd.Load())
+	return p.restored[0]
+}
+
+// merge takes in the records of a copy. If one side has seen a record of the other, then that side knows what has
+// become of the key: its own record counts, and no record means that the key is gone.
+func (s *Store) merge(p *Partition, now int64, c *Copy) {
+	type id struct{ table, key string }
+	s.cfg.Contents.Flush(p)
+	seenHere, seenThere := p.history.knows(c.history), c.history.knows(p.history)
+	outdated := map[id]bool{}
+	p.Each(func(r *Record) {
+		if seenThere(r) {
+			outdated[id{r.Table, strings.Clone(r.Key)}] = true
+		}
+	})
+	var scratch Record
+	_ = c.each(func(r *Record) { // the copy was checked when it was read
+		replaces := outdated[id{r.Table, r.Key}]
+		delete(outdated, id{r.Table, r.Key})
+		if seenHere(r) {
+			return
+		}
+		if replaces {
+			p.Delete(r.Table, r.Key)
+		}
+		s.put(p, now, r, &scratch)
+	})
+	for k := range outdated {
+		p.Put(&Record{Table: k.table, Key: k.key, Updated: 1, Expires: now + copyLag, Data: []byte(Tombstone)}, true)
+	}
+	p.history = p.history.with(c.history...)
+}

@@ -1,0 +1,235 @@
+package hybrid
+
+import (
+	"fmt"
+	"os"
+	"testing"
+	"time"
+)
+
+// files are the state files of a world's nodes, by name.
+type files map[string][]byte
+
+// savingWorld has three nodes that run counterProgram, and start from their files.
+func savingWorld(t *testing.T) (*world, files) {
+	w, saved := newWorld(t, *firstSeed, 3, slow(100), 12), files{}
+	w.onBoot = saved.restorer(w)
+	return w.start(3), saved
+}
+
+func (f files) restorer(w *world) func(*Engine) {
+	return func(e *Engine) {
+		e.Values().Serve(counterProgram)
+		if file := f[e.cfg.Node]; file != nil {
+			if err := e.Restore(time.Unix(0, worldEpoch+w.now), file); err != nil {
+				w.t.Fatal(err)
+			}
+		}
+	}
+}
+
+func (f files) write(nodes ...*simNode) {
+	for _, n := range nodes {
+		f[n.name] = n.e.Snapshot(time.Unix(0, worldEpoch+n.w.now))
+	}
+}
+
+func (w *world) killAll() {
+	for _, n := range w.nodes {
+		n.kill()
+	}
+	w.sleep(5 * sec)
+}
+
+func (w *world) reviveAll(nodes ...*simNode) {
+	for _, n := range nodes {
+		w.revive(n)
+	}
+	w.sleep(10 * sec)
+}
+
+// laterChanges each leave so many tokens, of which 40 were used before, and no value.
+var laterChanges = map[string]struct {
+	change func(user)
+	left   float64
+}{
+	"reset":  {user.reset, 100},
+	"refund": {func(u user) { u.refund(30) }, 90},
+	"removed limit": {func(u user) {
+		for _, n := range u.w.alive() {
+			n.e.Remove("api")
+			n.limit = n.define(u.w.spec)
+		}
+	}, 100},
+}
+
+// Each story lets n2 keep a file from before a change, and read it afterwards.
+var oldFileStories = map[string]func(w *world, saved files, change func()){
+	"it returns to a running cluster": func(w *world, saved files, change func()) {
+		w.nodes[2].kill()
+		w.reviveAll()
+		change()
+		w.reviveAll(w.nodes[2])
+	},
+	"it returns after many restarts": func(w *world, saved files, change func()) {
+		w.nodes[2].kill()
+		w.reviveAll()
+		change()
+		for range maxRestarts {
+			saved.write(w.nodes[:2]...)
+			w.killAll()
+			w.reviveAll(w.nodes[:2]...)
+		}
+		w.reviveAll(w.nodes[2])
+	},
+	"its disk was full, and all start together": func(w *world, saved files, change func()) {
+		change()
+		saved.write(w.nodes[:2]...)
+		w.killAll()
+		w.reviveAll(w.nodes...)
+	},
+	"its disk was full, and it starts first": func(w *world, saved files, change func()) {
+		change()
+		saved.write(w.nodes[:2]...)
+		w.killAll()
+		w.reviveAll(w.nodes[2])
+		w.reviveAll(w.nodes[:2]...)
+	},
+	"all stop, and it starts last": func(w *world, saved files, change func()) {
+		saved.write(w.nodes[:2]...)
+		w.sleep(sec)
+		saved.write(w.nodes[2])
+		w.killAll()
+		w.reviveAll(w.nodes[:2]...)
+		change()
+		w.reviveAll(w.nodes[2])
+	},
+}
+
+// maxRestarts is more than a history remembers.
+const maxRestarts = 17
+
+func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
+	for storyName, story := range oldFileStories {
+		for changeName, c := range laterChanges {
+			t.Run(storyName+"/"+changeName, func(t *testing.T) {
+				w, saved := savingWorld(t)
+				n := w.nodes[0]
+				for _, key := range w.keys {
+					n.user(key).passes(40)
+					n.user(key).do("fill", key, 5)
+				}
+				w.sleep(3 * sec)
+				saved.write(w.nodes[2])
+				story(w, saved, func() {
+					for _, key := range w.keys {
+						c.change(n.user(key))
+						n.user(key).do("del", key)
+					}
+					w.sleep(40 * sec) // the owners forget the deleted values
+				})
+				check := func() {
+					for _, key := range w.keys {
+						u := n.user(key)
+						u.has(c.left)
+						u.check(u.do("get", key) == "", "the deleted value is back")
+					}
+				}
+				check()
+				w.nodes[1].kill() // the backups must agree
+				w.reviveAll()
+				check()
+			})
+		}
+	}
+}
+
+// The first node resets keys whose use is only in the files of the others.
+func TestAResetHoldsForUseThatArrivesLater(t *testing.T) {
+	w, saved := savingWorld(t)
+	w.nodes[0].takeEach(40)
+	w.sleep(sec)
+	saved.write(w.nodes...)
+	w.killAll()
+	w.reviveAll(w.nodes[0])
+	for _, key := range w.keys {
+		w.nodes[0].user(key).reset()
+		w.nodes[0].user(key).passes(1)
+	}
+	w.reviveAll(w.nodes[1:]...)
+	for _, key := range w.keys {
+		w.nodes[0].user(key).has(99)
+	}
+}
+
+// Each node stops with another table. One file is lost, and the nodes start in every order.
+func TestFilesOfASlowStopAddUp(t *testing.T) {
+	for lost := range 3 {
+		for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
+			t.Run(fmt.Sprint(lost, order), func(t *testing.T) {
+				w, saved := savingWorld(t)
+				w.nodes[0].takeEach(10)
+				w.leave(w.nodes[2], func() { saved.write(w.nodes[2]) })
+				w.sleep(3 * sec)
+				w.nodes[0].takeEach(20)
+				w.sleep(sec)
+				saved.write(w.nodes[:2]...)
+				w.killAll()
+				delete(saved, w.nodes[lost].name)
+				for _, i := range order {
+					w.reviveAll(w.nodes[i])
+					w.nodes[i].takeEach(1)
+				}
+				for _, key := range w.keys {
+					w.nodes[0].user(key).has(67)
+				}
+			})
+		}
+	}
+}
+
+func TestAFileOfThePreviousFormatIsRead(t *testing.T) {
+	file, err := os.ReadFile("testdata/snapshot4")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := newWorld(t, *firstSeed, 3, slow(100), 0)
+	w.onBoot = func(e *Engine) {
+		if err := e.Restore(time.Unix(0, worldEpoch), file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.start(3).nodes[0].user("k").has(40)
+}
+
+// Six nodes leave one after the other. All keys would not fit into one node.
+func TestASlowStopFillsNoNodeBeyondItsBound(t *testing.T) {
+	const nodes, bound = 6, 1 << 20
+	w, saved := newWorld(t, *firstSeed, nodes, slow(100), 0), files{}
+	w.cfg.MaxMemory, w.cfg.Saves, w.cfg.Ring.Partitions, w.word = bound, true, 61, ms
+	w.onBoot = saved.restorer(w)
+	for i := range 1500 {
+		w.keys = append(w.keys, fmt.Sprintf("%01000d", i))
+	}
+	w.start(nodes).nodes[0].takeEach(40)
+	for _, n := range w.nodes {
+		n.e.Leave()
+		n.settle()
+		w.until(sec, "the leave", n.e.Left)
+		if used := n.e.Memory().Used; used > bound*14/10 {
+			t.Errorf("%s has %d bytes", n.name, used)
+		}
+		saved.write(n)
+		n.kill()
+		w.detect()
+		w.sleep(4 * sec)
+	}
+	delete(saved, "n1")
+	w.reviveAll(w.nodes...)
+	for _, key := range w.keys {
+		st := w.peek(key)
+		if st.Remaining != 60 {
+			t.Fatalf("key %s has %d tokens", key[995:], st.Remaining)
+		}
+	}
+}
