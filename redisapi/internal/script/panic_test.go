@@ -13,7 +13,7 @@ type faultyTx struct{ keyspace.Tx }
 func (faultyTx) Get(key string) (keyspace.Value, bool) { return keyspace.Tx(nil).Get(key) }
 
 func TestOnlyABugOfTheInterpreterIsReported(t *testing.T) {
-	cache, reported := New(quiet, nil), 0
+	cache, reported := newCache(), 0
 	cache.OnPanic(func(any) { reported++ })
 	for body, want := range map[string]int{"error('mine')": 0, "goto x": 0, "return redis.call('GET', KEYS[1])": 1} {
 		reported = 0
