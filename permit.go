@@ -107,8 +107,9 @@ func (l *Limiter) reserve(ctx context.Context, r *Reservation) (*Reservation, De
 // Commit settles the reservation at the actual cost, in tokens. It works even if ctx has ended.
 //
 // A cost above the estimate is charged like [Limiter.Charge]. A cost below it gives the rest back, except for tokens
-// that have refilled or belong to a past window. A request that passed only by dry run changes nothing. A request that
-// passed by FallbackAllow pays only for the cost above its estimate. These rules apply to each parent by itself.
+// that have refilled, were reset or belong to a past window. A request that passed only by dry run changes nothing.
+// A request that passed by FallbackAllow pays only for the cost above its estimate. These rules apply to each parent by
+// itself.
 //
 // The Decision describes the key afterwards. If the estimate was right, it is the Decision of Reserve. Decision.Err is
 // ErrInvalid for a negative cost or a second Commit. After ErrOverflow or ErrClosed you may call Commit again. That

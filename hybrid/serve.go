@@ -203,6 +203,9 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 			return d.Status != owner.Full
 		})
 	}
+	if r.Op == owner.Refund || r.Op == owner.Reset {
+		e.overflow.retryAt.Store(0) // the key may be full before its time
+	}
 	if d.Status == owner.Full {
 		e.overflow.lastAt.Store(now)
 	} else if shared && d.Status == owner.OK {

@@ -68,7 +68,7 @@ func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.Ma
 
 // store writes the key back. It returns false if a new key finds no room.
 func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
-	expires := max(k.after(reset), k.keepMarks())
+	expires, hasMarks := k.after(reset), k.keepMarks()
 	for i := range k.grants {
 		expires = max(expires, k.grants[i].ends)
 	}
@@ -82,7 +82,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {
 		k.receipts = slices.Delete(k.receipts, 0, 1)
 	}
-	if expires <= k.now {
+	if expires <= k.now && !hasMarks {
 		p.Delete(limit, name)
 		return true
 	}

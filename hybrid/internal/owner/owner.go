@@ -261,15 +261,6 @@ func (k *key) decide(r *Request, d *Decision) {
 	}
 }
 
-// reset makes the key full. Its use may still be in the file of a node that starts later, so the record notes the time.
-func (k *key) reset() {
-	k.state.Data, k.marks = k.state.Data[:0], k.marks[:0]
-	k.resetAt, k.changed = k.now, true
-	if k.record.Expires == 0 && k.owner.Restored.Load() && !k.owner.budget.Tight() {
-		k.record.Expires = k.after(k.terms.Rule.Memory())
-	}
-}
-
 func (k *key) remaining() int64 { return k.terms.Rule.Remaining(k.state, k.now) }
 
 func (k *key) charge(n int64) {
@@ -355,6 +346,9 @@ func (o *Owner) Expires(now int64, r *replica.Record) int64 {
 	}
 	if reset := k.terms.Rule.Reset(k.state, now); reset > 0 {
 		return k.after(reset)
+	}
+	if k.keepMarks() {
+		return now // the record of this full key stays, unless a new key needs the room
 	}
 	return 0
 }

@@ -76,9 +76,10 @@ func AllowsStanding(rule *bucket.Rule) bool {
 	case "anchored_window", "burst_average", "concurrency": // they need the exact time of each take
 		return false
 	}
-	queues := s.Queue > 0 || s.MaxWait > 0
-	return !queues && !rule.DenyAll() && rule.Memory() <= longestRefill
+	return !queues(s) && !rule.DenyAll() && rule.Memory() <= longestRefill
 }
+
+func queues(s bucket.Spec) bool { return s.Queue > 0 || s.MaxWait > 0 }
 
 // reserve is the part of each key that the owner keeps back for the standing credit of other nodes.
 func (t *Terms) reserve() int64 { return t.Rule.Limit() / 2 }
