@@ -119,6 +119,7 @@ func (e *Entry) Missed(t *owner.Terms, n, now int64) {
 	if e.terms.Load() != t {
 		e.drain()
 		e.refusal.Store(nil)
+		e.step.Store(0) // until the next answer under the new terms
 		e.terms.Store(t)
 	} else if e.Left() < n {
 		e.drain()
