@@ -18,7 +18,7 @@ type Decision struct {
 	DryRun bool
 	// Source says how the decision was made.
 	Source Source
-	// Mode is the mode of the limit.
+	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.
 	Mode Mode
 	// Remaining is the number of whole tokens that the key has left, as far as this node knows. On credit it is an
 	// estimate. On standing credit the node subtracts its own uses from the last balance that it heard, or from the

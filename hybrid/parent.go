@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/bucket"
 )
 
 // ErrParent says that the parent of a limit was removed. Nothing passes under the limit until the parent is back.
@@ -43,6 +45,9 @@ func (d *Decision) under(parent Decision) {
 		d.OK, d.Err = false, parent.Err
 	case !parent.OK && (d.OK || parent.RetryAfter > d.RetryAfter):
 		d.OK, d.Source, d.AsOf, d.MaxExcess = false, parent.Source, parent.AsOf, parent.MaxExcess
+		if parent.Mode == Split && parent.RetryAfter == bucket.Never {
+			d.Mode = Split // the cost may be within the burst, so the answer must name the cause
+		}
 	}
 	d.Remaining = min(d.Remaining, parent.Remaining)
 	d.RetryAfter = max(d.RetryAfter, parent.RetryAfter)

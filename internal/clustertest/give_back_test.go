@@ -1,0 +1,110 @@
+package clustertest
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// withRoomFor runs f with a node alone that has room for so many keys.
+func withRoomFor(t *testing.T, keys int, f func(node *jatah.Node)) {
+	synctest.Test(t, func(t *testing.T) {
+		node, err := jatah.Start(t.Context(), jatah.Config{MaxKeys: keys, Logger: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer node.Close()
+		f(node)
+	})
+}
+
+// waysToFill make the key "k" full.
+var waysToFill = map[string]func(*testing.T, *jatah.Limiter){
+	"reset":  func(t *testing.T, l *jatah.Limiter) { l.Reset(t.Context(), "k") },
+	"refund": func(t *testing.T, l *jatah.Limiter) { l.Refund(t.Context(), "k", 10) },
+}
+
+func TestCancelGivesNothingBackThatHasComeBackAlready(t *testing.T) {
+	for way, fill := range waysToFill {
+		for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow} {
+			inAlone(t, func(node *jatah.Node) {
+				l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Algorithm: algorithm})
+				before, _ := l.Reserve(t.Context(), "k", 10)
+				time.Sleep(time.Second)
+				fill(t, l)
+				time.Sleep(time.Minute) // the record of the full key must stay
+				after, _ := l.Reserve(t.Context(), "k", 10)
+				if d := before.Cancel(t.Context()); d.Remaining != 0 {
+					t.Errorf("%s, %s: the older reservation gave %d tokens back", algorithm, way, d.Remaining)
+				}
+				if d := after.Cancel(t.Context()); d.Remaining != 10 {
+					t.Errorf("%s, %s: the newer reservation gave %d tokens back", algorithm, way, d.Remaining)
+				}
+			})
+		}
+	}
+}
+
+func TestAKeyThatIsMadeFullLeavesItsRoomAtOnce(t *testing.T) {
+	for way, fill := range waysToFill {
+		withRoomFor(t, 1, func(node *jatah.Node) {
+			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
+			l.Take(t.Context(), "k", 10)
+			if d := l.Take(t.Context(), "new", 1); !errors.Is(d.Err, jatah.ErrOverflow) {
+				t.Fatalf("without room: %v", d)
+			}
+			fill(t, l)
+			if d := l.Take(t.Context(), "new", 1); !d.OK {
+				t.Errorf("after a %s: %v", way, d)
+			}
+		})
+	}
+}
+
+func TestRefusedTakesOfOneInstantKeepNoPlaceInTheQueueOfTheParent(t *testing.T) {
+	withRoomFor(t, 2, func(node *jatah.Node) {
+		parent := mustLimit(t, node,
+			jatah.Limit{Name: "all", Rate: jatah.PerHour(1), Algorithm: jatah.LeakyBucket, Queue: 50})
+		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Parent: "all"})
+		child.Take(t.Context(), "k", 1)
+		for _, key := range []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "l", "m"} {
+			if d := child.Take(t.Context(), key, 1); !errors.Is(d.Err, jatah.ErrOverflow) {
+				t.Fatalf("without room: %v", d)
+			}
+		}
+		if d := parent.Take(t.Context(), "all", 1); d.Delay != time.Hour {
+			t.Errorf("the second request in the queue: %v", d)
+		}
+	})
+}
+
+func TestARepeatedRefusalNamesTheWaitOfItsOwnPlan(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		slow := mustLimit(t, node, jatah.Limit{Rate: jatah.PerHour(1), Algorithm: jatah.LeakyBucket, Queue: 1,
+			Plans: map[string]jatah.Plan{"fast": {Rate: jatah.PerMinute(1)}}})
+		for range 100 { // the key gets busy
+			plan(t, slow, "fast").Take(t.Context(), "k", 2)
+			time.Sleep(5 * time.Millisecond)
+		}
+		for _, cost := range []int64{2, 1} {
+			if d := slow.Take(t.Context(), "k", cost); d.RetryAfter.Round(time.Minute) != time.Duration(cost)*time.Hour {
+				t.Errorf("a cost of %d: %v", cost, d)
+			}
+		}
+	})
+}
+
+func TestAParentInModeSplitSaysWhyACostNeverPasses(t *testing.T) {
+	inBubble(t, 1, jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Mode: jatah.Split}, 0, func(b *bubble) {
+		b.start(2)
+		child := mustLimit(t, b.hosts[0].node(), jatah.Limit{Rate: jatah.PerSecond(10), Parent: "all"})
+		if d := child.Take(t.Context(), "k", 6); !strings.Contains(d.String(), "share of the burst") {
+			t.Errorf("6 of a share of 5: %v", d)
+		}
+	})
+}
