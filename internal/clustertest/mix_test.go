@@ -1,0 +1,144 @@
+package clustertest
+
+import (
+	"flag"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// A seed draws nodes, limits with a mix of features, and a schedule of calls (mix_steps_test.go). The judge
+// (mix_judge_test.go) compares each answer with a twin (twin_test.go). The network has no faults and no delay.
+
+var mixes = flag.Int("mixes", 200, "seeds of TestFeaturesAreRightTogether")
+
+func TestFeaturesAreRightTogether(t *testing.T) {
+	for i := range uint64(*mixes) {
+		seed := *firstSeed + i
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			inBubble(t, seed, perHour("unused", 1), 0, func(b *bubble) { newMix(b).run() })
+		})
+	}
+}
+
+// mix is the nodes and limits of one seed, and their twin.
+type mix struct {
+	*bubble
+	nodes   []*jatah.Node
+	ring    *ring.Ring    // says which nodes get the odd tokens in mode split
+	limits  []jatah.Limit // parents first
+	maxKeys int           // of each node; 0: enough for all
+
+	twins    map[twinID]*keyTwin
+	reserved []*reserved
+	last     jatah.Request // the schedule often stays with one key
+	newKeys  int
+	trace    []string
+}
+
+func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+func (m *mix) oneIn(n int) bool { return m.rng.IntN(n) == 0 }
+
+func newMix(b *bubble) *mix {
+	m := &mix{bubble: b, twins: map[twinID]*keyTwin{}, maxKeys: oneOf(b.rng, 0, 0, 0, 3, 6)}
+	size := oneOf(m.rng, 1, 1, 1, 2, 3, 3)
+	for range 1 + m.rng.IntN(4) {
+		m.limits = append(m.limits, m.drawLimit())
+	}
+	m.tune = func(c *jatah.Config) { c.MaxKeys, c.Limits = m.maxKeys, m.limits }
+	if size == 1 {
+		m.startAlone()
+		return m
+	}
+	m.start(size)
+	m.weather(simnet.Conditions{})
+	time.Sleep(time.Second)
+	var names []string
+	for _, h := range m.hosts {
+		m.nodes, names = append(m.nodes, h.node()), append(names, h.name)
+	}
+	m.ring, _ = ring.New(inside.Node(m.nodes[0]).Ring, names)
+	return m
+}
+
+func (m *mix) startAlone() {
+	cfg := jatah.Config{Node: "n1", Logger: slog.New(slog.DiscardHandler)}
+	m.tune(&cfg)
+	node, err := jatah.Start(m.t.Context(), cfg)
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	m.t.Cleanup(func() { node.Close() })
+	m.nodes = append(m.nodes, node)
+}
+
+// drawLimit returns a limit that may have one of m.limits as its parent.
+func (m *mix) drawLimit() jatah.Limit {
+	l := jatah.Limit{Name: fmt.Sprint("l", len(m.limits)), DryRun: m.oneIn(5),
+		Mode:     oneOf(m.rng, jatah.Hybrid, jatah.Strict, jatah.Split),
+		Fallback: oneOf(m.rng, jatah.FallbackShare, jatah.FallbackShare, jatah.FallbackWait, jatah.FallbackDeny)}
+	if len(m.limits) > 0 && !m.oneIn(3) {
+		l.Parent = oneOf(m.rng, m.limits...).Name
+	}
+	if m.oneIn(5) {
+		l.Algorithm, l.Queue = jatah.LeakyBucket, oneOf[int64](m.rng, 1, 5, 20)
+	}
+	own := m.drawPlan(l)
+	l.Rate, l.Burst = own.Rate, own.Burst
+	if m.oneIn(2) {
+		l.Plans = map[string]jatah.Plan{"pro": m.drawPlan(l)}
+		l.Overrides = []jatah.Override{{Prefix: "vip", Plan: "pro"}}
+	}
+	if m.oneIn(2) {
+		p := m.drawPlan(l)
+		if m.oneIn(4) {
+			p.Rate, p.Burst = jatah.PerSecond(0), oneOf(m.rng, 0, p.Burst)
+		}
+		l.Overrides = append(l.Overrides, jatah.Override{Key: "vip1", Rate: p.Rate, Burst: p.Burst})
+	}
+	// A definition that is accepted must mean what it says. So only the limiter decides which ones are tried.
+	if jatah.CheckLimits(append(m.limits, l)...) != nil {
+		return m.drawLimit()
+	}
+	return l
+}
+
+func (m *mix) drawPlan(l jatah.Limit) jatah.Plan {
+	p := jatah.Plan{Rate: oneOf(m.rng, jatah.PerDay(1), jatah.PerMinute(1), jatah.PerSecond(2), jatah.PerSecond(7),
+		jatah.PerSecond(30), jatah.PerSecond(200))}
+	if l.Queue == 0 {
+		p.Burst = oneOf[int64](m.rng, 1, 2, 5, 10, 20, 100)
+	}
+	return p
+}
+
+// note adds a line to the trace, which a failure prints.
+func (m *mix) note(format string, args ...any) {
+	m.trace = append(m.trace, fmt.Sprintf("%12v  ", m.now())+fmt.Sprintf(format, args...))
+}
+
+// fail ends the seed, because twin and limiter differ from here on.
+func (m *mix) fail(format string, args ...any) {
+	m.t.Helper()
+	var setup strings.Builder
+	for _, l := range m.limits {
+		fmt.Fprintf(&setup, "%s: %v, burst %d, queue %d, %v, %v, parent %q, dry run %v, plans %v, overrides %v\n",
+			l.Name, l.Rate, l.Burst, l.Queue, l.Mode, l.Fallback, l.Parent, l.DryRun, l.Plans, l.Overrides)
+	}
+	trace := m.trace
+	if !testing.Verbose() {
+		trace = trace[max(0, len(trace)-20):]
+	}
+	m.t.Fatalf("%s\n%d nodes, MaxKeys %d\n%s%s\nreplay: go test ./internal/clustertest -v -run RightTogether "+
+		"-mixes 1 -seed %d", fmt.Sprintf(format, args...), len(m.nodes), m.maxKeys, &setup,
+		strings.Join(trace, "\n"), m.seed)
+}

@@ -1,0 +1,198 @@
+package clustertest
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// This file is the twin of one key: a bucket written as plainly as possible. It shares no code with the limiter.
+//
+// The twin keeps the history of the key, and reads all of it for each question. It gives two answers, the least and the
+// most that the key may have used. They differ only after a call that took time, or after a refund of a reservation.
+
+// amounts are the numbers of a bucket. A queue of n places is a bucket of n+1 tokens.
+type amounts struct {
+	plan  string
+	rate  float64 // tokens in a second
+	burst float64
+	queue bool
+}
+
+// wait returns the seconds until a key that has used so much can pay the cost.
+func (a amounts) wait(used, cost float64) float64 {
+	switch lacks := used + cost - a.burst; {
+	case cost > a.burst || a.burst == 0:
+		return math.Inf(1)
+	case lacks <= tolerance:
+		return 0
+	default:
+		return lacks / a.rate
+	}
+}
+
+// delay returns the seconds that a request waits in the queue of a key that had used so much.
+func (a amounts) delay(used, cost float64) float64 {
+	if !a.queue || cost == 0 {
+		return 0
+	}
+	return max(0, used+cost-1) / a.rate
+}
+
+// span is the time of one call. The call takes effect at some moment in it.
+type span struct{ begin, end time.Duration }
+
+type verb int
+
+const (
+	spends  verb = iota // a take or a charge; with 0 tokens only a change of plan
+	refunds             // gives back the newest tokens
+	undoes              // gives back tokens of one take
+	resets
+)
+
+// entry is one call in the history of a key.
+type entry struct {
+	span
+	amounts // the key has them from now on
+	verb    verb
+	tokens  float64
+	take    *entry        // undoes: the take
+	late    time.Duration // spends: the tokens may begin to refill that much later
+	undone  float64       // spends: tokens that a later entry has undone
+}
+
+// history is all that has happened to a key.
+type history []*entry
+
+// leastUsed is the generous reading. Each call counts from its beginning, and undone tokens were never taken.
+// Whatever passes beyond this reading is above the limit.
+func (h history) leastUsed(now time.Duration) (used float64) {
+	for i, e := range h {
+		switch e.verb {
+		case spends:
+			used += e.tokens - e.undone
+		case refunds:
+			used -= e.refundable(used)
+		case undoes:
+			if e.queue {
+				used -= min(e.tokens, max(0, used-e.burst))
+			}
+		case resets:
+			used = 0
+		}
+		until := now
+		if i+1 < len(h) {
+			until = h[i+1].begin
+		}
+		used = max(0, used-e.rate*(until-e.begin).Seconds())
+	}
+	return used
+}
+
+// mostUsed is the strict reading. Whatever is refused within this reading is refused within the limit.
+func (h history) mostUsed(now time.Duration) float64 { return h.lots(now).sum() }
+
+// lots returns the tokens that have not refilled, the oldest first. Each call counts from its end. Tokens refill in the
+// order in which they were taken, and those that have refilled cannot be undone.
+func (h history) lots(now time.Duration) (all lots) {
+	for i, e := range h {
+		switch e.verb {
+		case spends:
+			all = append(all, lot{e, e.tokens})
+		case refunds:
+			all.dropNewest(e.refundable(all.sum()))
+		case undoes:
+			all.undo(e)
+		case resets:
+			all = slices.DeleteFunc(all, func(l lot) bool { return !l.take.outlasts(e) })
+		}
+		until := now
+		if i+1 < len(h) {
+			until = h[i+1].end
+		}
+		all.refill(e.rate, e.end, until)
+		all = slices.DeleteFunc(all, func(l lot) bool { return l.tokens == 0 })
+	}
+	return all
+}
+
+// outlasts says that a take may be counted only after a later call. Nodes keep their granted credit in such a call.
+// A limit grants credit only if it refills a token in a second.
+func (e *entry) outlasts(later *entry) bool { return e.rate >= 1 && e.end+e.late > later.end }
+
+// refundable returns what a refund gives back. While others wait in a queue, that is only a debt.
+func (e *entry) refundable(used float64) float64 {
+	if e.queue && used > e.tokens+tolerance {
+		return min(e.tokens, max(0, used-e.burst))
+	}
+	return min(e.tokens, used)
+}
+
+// lot is what has not refilled of one take.
+type lot struct {
+	take   *entry
+	tokens float64
+}
+
+type lots []lot
+
+func (all lots) sum() (tokens float64) {
+	for _, l := range all {
+		tokens += l.tokens
+	}
+	return tokens
+}
+
+// drop takes up to n tokens out of the lot, and returns the rest of n.
+func (l *lot) drop(n float64) float64 {
+	dropped := min(n, l.tokens)
+	l.tokens -= dropped
+	return n - dropped
+}
+
+// refill lets time pass.
+func (all lots) refill(rate float64, from, until time.Duration) {
+	now := from.Seconds()
+	for i, l := range all {
+		now = max(now, (l.take.end + l.take.late).Seconds())
+		if now >= until.Seconds() || rate == 0 {
+			return
+		}
+		all[i].drop(rate * (until.Seconds() - now))
+		now += l.tokens / rate
+	}
+}
+
+func (all lots) dropNewest(n float64) {
+	for i := range slices.Backward(all) {
+		n = all[i].drop(n)
+	}
+}
+
+// undo gives back tokens of one take. A queue takes back only its last places.
+func (all lots) undo(e *entry) {
+	for i := range all {
+		mayLeave := !e.queue || i == len(all)-1
+		if all[i].take == e.take && mayLeave {
+			all[i].drop(e.tokens)
+		}
+	}
+}
+
+// isLast says that nobody has a place behind a take.
+func (h history) isLast(take *entry, now time.Duration) bool {
+	all := h.lots(now)
+	return len(all) > 0 && all[len(all)-1].take == take
+}
+
+func (h history) latest() *entry { return h[len(h)-1] }
+
+func (h history) changedPlanSince(t time.Duration) bool {
+	for i := 1; i < len(h); i++ {
+		if h[i].end >= t && h[i].plan != h[i-1].plan {
+			return true
+		}
+	}
+	return false
+}
