@@ -51,6 +51,7 @@ func (b *tokenBucket) lastInQueue(deficit uint128, n int64, t Taken) bool {
 		return !b.units(n).less(deficit)
 	}
 	// A later take has moved the end of the queue by a token or more. Less than that is the error of t.Ago.
-	end := b.refill(int64(t.Reset)).sub(b.refill(int64(t.Ago)))
-	return !end.add(uint128{lo: b.unit / 2}).less(deficit)
+	// Both ends count from the time of the take, because its own end may have passed.
+	own, present := b.refill(int64(t.Reset)), deficit.add(b.refill(int64(t.Ago)))
+	return !own.add(uint128{lo: b.unit / 2}).less(present)
 }

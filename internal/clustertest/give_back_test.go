@@ -108,3 +108,16 @@ func TestAParentInModeSplitSaysWhyACostNeverPasses(t *testing.T) {
 		}
 	})
 }
+
+func TestCancelOfARequestThatHasDepartedFreesNoOtherPlace(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1), Algorithm: jatah.LeakyBucket, Queue: 5})
+		first, _ := l.Reserve(t.Context(), "k", 1)
+		l.Take(t.Context(), "k", 1) // departs after 1 s
+		time.Sleep(1600 * time.Millisecond)
+		first.Cancel(t.Context())
+		if d := l.Take(t.Context(), "k", 1); d.Delay != 400*time.Millisecond {
+			t.Errorf("the third request: %v", d)
+		}
+	})
+}
