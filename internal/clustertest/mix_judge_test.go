@@ -370,8 +370,11 @@ func (m *mix) judgeUndo(open *reserved, call span, tokens float64, d jatah.Decis
 // mayHaveLostTrack says that the limiter need not know any more which tokens of a take have refilled.
 func (m *mix) mayHaveLostTrack(p part, take *entry) bool {
 	refunded := 0
-	for _, e := range p.history[slices.Index(p.history, take):] {
-		if e.plan != take.plan {
+	for i := slices.Index(p.history, take); i < len(p.history); i++ {
+		e := p.history[i]
+		// A plain refund may have given back the tokens of the take. That is clear only if the key is full.
+		leavesDoubt := e.verb == refunds && p.history[:i+1].mostUsed(e.end) > 0
+		if leavesDoubt || e.plan != take.plan {
 			return true
 		}
 		if e.verb != spends {
