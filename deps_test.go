@@ -52,15 +52,16 @@ var layers = []struct{ pkg, may string }{
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/words", ""},
+	{"internal/connections", "internal/openfiles"},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/judge", "bucket"},
-	{"redisapi/internal/socket", ""},
+	{"redisapi/internal/socket", "internal/connections"},
 	{"redisapi/internal/resp", "internal/keyspace"},
 	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
 	{"redisapi/internal/script", "internal/budget internal/keyspace redisapi/internal/command redisapi/internal/resp"},
 
 	// cluster carries bytes and hybrid decides. Neither knows the other.
-	{"cluster", "ring internal/openfiles internal/wire"},
+	{"cluster", "ring internal/connections internal/openfiles internal/wire"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/safeguard", ""},
 	{"hybrid/internal/index", ""},
@@ -95,9 +96,9 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi/edge", node + " httpapi/clientip httpapi/internal/... internal/spelling"},
 	{"httpapi/metrics", node + " httpapi/edge"},
 	{"httpapi/dashboard", node + " httpapi/internal/problems"},
-	{"httpapi", node + " httpapi/edge httpapi/internal/... internal/definition internal/openfiles"},
-	{"redisapi", node + " bucket hybrid internal/keyspace redisapi/internal/..."},
-	{"cmd/node/...", node + " bucket cluster httpapi/... " +
+	{"httpapi", node + " httpapi/edge httpapi/internal/... internal/connections internal/definition"},
+	{"redisapi", node + " bucket hybrid internal/connections internal/keyspace redisapi/internal/..."},
+	{"cmd/node/...", node + " bucket cluster httpapi/... internal/connections " +
 		"redisapi internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
 	{"examples/choosing", "bucket"},
 	{"examples/...", ". inspect cluster/simnet httpapi/..."},

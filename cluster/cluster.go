@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/jatah-io/jatah/internal/connections"
+
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -225,7 +227,7 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 	if c.cfg.Profile == "" && a.loopback() {
 		c.cfg.Profile = Local
 	}
-	t, err := listen(a.bind, logger, c.datagram, func() { c.n.dropBusy.Add(1) })
+	t, err := listen(a.bind, connections.FromContext(ctx, c.log), logger, c.datagram, func() { c.n.dropBusy.Add(1) })
 	if err != nil {
 		return nil, fmt.Errorf("jatah: bind %s: %w", c.cfg.Bind, err)
 	}

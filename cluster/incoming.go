@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// maxIncoming bounds the memory of incoming streams where the limit of open files is high.
+// maxIncoming bounds the incoming streams where the limit of open files is high.
 const maxIncoming = 4096
 
 // incoming bounds the open streams that others have dialed. Anybody who reaches the port can open one.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"log"
+	"math"
 	"net"
 	"net/netip"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/openfiles"
 )
 
@@ -25,6 +27,12 @@ const (
 	readRetry = time.Millisecond
 	// packetQueue is how many of memberlist's packets wait for it, so that ours need not wait behind them.
 	packetQueue = 1024
+	// packetQueueBytes keeps large packets out of a long queue, because anybody can send them. A packet enters if a
+	// queue of packets of its size would have at most so many bytes. The queue then holds less than 8 MiB.
+	packetQueueBytes = 1536 << 10
+	// streamWeight is what a byte of a stream takes in memory. memberlist reads a stream of up to 20 MiB into a buffer
+	// that doubles, before it checks the secret.
+	streamWeight = 3
 )
 
 // sockets is a memberlist.Transport with one UDP and one TCP socket on the same port. Our own datagrams bypass
@@ -35,6 +43,7 @@ type sockets struct {
 	tcp     *net.TCPListener
 	four    bool // the UDP socket is IPv4 only
 	in      intake
+	pool    *connections.Pool
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	logger  *log.Logger
@@ -45,7 +54,9 @@ type sockets struct {
 // listen opens the sockets of bind. Our datagrams go to handle, one at a time except for urgent ones.
 // handle may use and change b during the call. drop counts what found no room.
 // With port 0 the kernel chooses a port for TCP. That port may be taken for UDP, so listen tries a few times.
-func listen(bind netip.AddrPort, logger *log.Logger, handle func(b []byte), drop func()) (*sockets, error) {
+func listen(
+	bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func(b []byte), drop func(),
+) (*sockets, error) {
 	tries := 1
 	if bind.Port() == 0 {
 		tries = 10
@@ -53,14 +64,16 @@ func listen(bind netip.AddrPort, logger *log.Logger, handle func(b []byte), drop
 	var err error
 	for range tries {
 		var t *sockets
-		if t, err = open(bind, logger, handle, drop); err == nil {
+		if t, err = open(bind, pool, logger, handle, drop); err == nil {
 			return t, nil
 		}
 	}
 	return nil, err
 }
 
-func open(bind netip.AddrPort, logger *log.Logger, handle func([]byte), drop func()) (*sockets, error) {
+func open(
+	bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func([]byte), drop func(),
+) (*sockets, error) {
 	// An unspecified IPv4 address means IPv4 only, an unspecified IPv6 one means both.
 	family := "6"
 	switch {
@@ -82,7 +95,7 @@ func open(bind netip.AddrPort, logger *log.Logger, handle func([]byte), drop fun
 	for size := receiveBuffer; size >= 64<<10 && udp.SetReadBuffer(size) != nil; size /= 2 {
 	}
 	t := &sockets{
-		udp: newUDPSocket(udp), tcp: tcp, four: family == "4", logger: logger,
+		udp: newUDPSocket(udp), tcp: tcp, four: family == "4", pool: pool, logger: logger,
 		packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
 	t.in.handle, t.in.drop = handle, drop
@@ -120,6 +133,8 @@ func (t *sockets) readPackets() {
 			if !t.in.take(buf[:n]) {
 				return
 			}
+		case len(t.packets)*n > packetQueueBytes:
+			t.in.drop()
 		default:
 			b := bytes.Clone(buf[:n]) // memberlist keeps it in a queue
 			select {
@@ -134,8 +149,10 @@ func (t *sockets) readPackets() {
 func (t *sockets) acceptStreams() {
 	streams := &incoming{most: min(maxIncoming, openfiles.ForCluster())}
 	for {
-		conn, err := t.tcp.AcceptTCP()
+		tcp, err := t.tcp.AcceptTCP()
 		if err == nil {
+			conn := t.pool.Admit(tcp, connections.Cluster)
+			conn.MeterInput(streamWeight, math.MaxInt32)
 			select {
 			case t.streams <- streams.add(conn):
 			case <-t.closed:

@@ -28,7 +28,7 @@ x-environment: &environment
   JATAH_CLUSTER_EXPECT: "3"
   JATAH_CLUSTER_SECRET_FILE: /run/secrets/jatah
   JATAH_MAX_MEMORY: 80MiB # This bound keeps a flood of keys within mem_limit: see docs/how-to/bound-memory.md.
-  GOMEMLIMIT: 230MiB
+  GOMEMLIMIT: 210MiB
 
 services:
   n1:

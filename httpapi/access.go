@@ -90,6 +90,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 		return nil, false
 	}
 	if token != nil {
+		exchangeOf(r.Context()).identify(token)
 		if need == RoleAdmin {
 			h.gate.log.Info("admin call", "call", r.Method+" "+r.URL.Path, "token", token.Name, "peer", r.RemoteAddr)
 		}

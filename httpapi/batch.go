@@ -12,8 +12,8 @@ import (
 
 // batch decides many takes, each on its own.
 func (h *Handler) batch(w http.ResponseWriter, r *http.Request) {
-	s := h.borrow()
-	defer h.giveBack(s)
+	s := h.batches.borrow()
+	defer h.batches.giveBack(s)
 	if p := h.answerBatch(r, s); p != nil {
 		refuse(w, r, p)
 		return
@@ -34,7 +34,7 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	if p = checkType(r.Header); p != nil {
 		return p
 	}
-	if s.in, p = readBody(r, s.in); p != nil {
+	if p = readBody(r, s); p != nil {
 		return p
 	}
 	if p = h.readTakes(r.Context(), s); p != nil {
@@ -50,6 +50,7 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	s.decisions = inside.AppendBatch(r.Context(), s.decisions, s.asks)
 	h.tellOfItems(r.Context(), "batch", began, s.items, s.decisions)
 	h.appendResults(s)
+	s.keepAnswer(r.Context())
 	return nil
 }
 
@@ -97,6 +98,10 @@ func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
 		return p
 	}
 	s.items = items
+	if p := exchangeOf(ctx).keep(s.size()); p != nil {
+		s.items = nil
+		return p
+	}
 	var last *item
 	for i := range items {
 		it := &items[i]

@@ -25,8 +25,8 @@ func (h *Handler) decision(call string) http.HandlerFunc {
 // answering serves a call that charges, and so may be repeated with an Idempotency-Key.
 func (h *Handler) answering(decide decider) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s := h.borrow()
-		defer h.giveBack(s)
+		s := h.singles.borrow()
+		defer h.singles.giveBack(s)
 		a, p := h.answerTo(r, decide, s)
 		if p != nil {
 			refuse(w, r, p)
@@ -49,7 +49,7 @@ func (h *Handler) answerTo(r *http.Request, decide decider, s *scratch) (a answe
 	if p != nil {
 		return a, p
 	}
-	if s.in, p = readBody(r, s.in); p != nil {
+	if p = readBody(r, s); p != nil {
 		return a, p
 	}
 	if repeatable {
@@ -196,9 +196,10 @@ func (h *Handler) write(w http.ResponseWriter, a answer) {
 	w.Write(a.body)
 }
 
-// refuse writes a problem. After a body that is too large, it closes the connection instead of reading the rest.
+// refuse writes a problem. If there is no room for the body, it closes the connection instead of reading the rest.
 func refuse(w http.ResponseWriter, r *http.Request, p *problem) {
-	if p.status == http.StatusRequestEntityTooLarge && r.ProtoMajor == 1 {
+	noRoom := p.status == http.StatusRequestEntityTooLarge || p.slug == "overloaded"
+	if noRoom && r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close")
 	}
 	writeProblem(w, p)

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -67,7 +66,8 @@ type Handler struct {
 	node    *jatah.Node
 	cfg     Config
 	mux     *http.ServeMux
-	scratch sync.Pool // of *scratch
+	singles scratchPool
+	batches scratchPool
 	repeats *repeats
 	refused *refusals.Log // nil: refusals are not logged
 	seed    maphash.Seed
@@ -81,31 +81,6 @@ type Handler struct {
 	visits  visits
 	names   atomic.Pointer[nameCache]
 }
-
-// scratch is the memory of one request, reused by others once it was answered.
-type scratch struct {
-	in, out []byte
-	heads   fields.Set
-
-	// For a batch or take-all.
-	items     []item
-	asks      []inside.Ask
-	decisions []jatah.Decision
-}
-
-// forget clears the entries of the last request. The rest of each slice is already clear.
-func (s *scratch) forget() {
-	clear(s.items)
-	clear(s.asks)
-	clear(s.decisions)
-	s.items, s.asks, s.decisions = s.items[:0], s.asks[:0], s.decisions[:0]
-}
-
-// keepScratch is the largest buffer that returns to the pool. A batch of 1000 takes fits.
-const keepScratch = 256 << 10
-
-// keepItems is the same bound for takes. A take needs about 300 bytes, and 150 in the answer.
-const keepItems = 2048
 
 // New makes the handler for a node. The node must outlive it.
 func New(node *jatah.Node, cfg Config) *Handler {
@@ -133,7 +108,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	}
 	h.gate.log = cfg.Logger
 	h.SetAccess(cfg.Access)
-	h.scratch.New = func() any { return new(scratch) }
+	h.singles.most, h.batches.most = keptForSingle, keptForBatch
 	h.take = h.decision("take")
 	h.register()
 	inside.Topics(node).Answer(penaltiesTopic, h.answerPenalties)
@@ -190,28 +165,28 @@ func (h *Handler) routes() []route {
 		{"POST", "/v1/batch", RoleTake, h.batch},
 		{"GET", "/v1/peek", RoleRead, h.peek},
 		{"DELETE", "/v1/keys", RoleAdmin, h.resetKey},
-		{"GET", "/v1/limits", RoleRead, h.listLimits},
-		{"GET", "/v1/limits/{name...}", RoleRead, h.getLimit}, // a name may have slashes
+		{"GET", "/v1/limits", RoleRead, report(h.listLimits)},
+		{"GET", "/v1/limits/{name...}", RoleRead, report(h.getLimit)}, // a name may have slashes
 		{"PUT", "/v1/limits/{name...}", RoleAdmin, h.putLimit},
 		{"DELETE", "/v1/limits/{name...}", RoleAdmin, h.deleteLimit},
-		{"GET", "/v1/cluster", RoleRead, h.cluster},
-		{"GET", "/v1/top", RoleRead, h.top},
-		{"GET", "/v1/doctor", RoleRead, h.doctor},
+		{"GET", "/v1/cluster", RoleRead, report(h.cluster)},
+		{"GET", "/v1/top", RoleRead, report(h.top)},
+		{"GET", "/v1/doctor", RoleRead, report(h.doctor)},
 		{"POST", "/v1/forget", RoleAdmin, h.forget},
-		{"GET", "/v1/edge", RoleRead, h.edgeStats},
-		{"GET", "/v1/penalties", RoleRead, h.listPenalties},
+		{"GET", "/v1/edge", RoleRead, report(h.edgeStats)},
+		{"GET", "/v1/penalties", RoleRead, report(h.listPenalties)},
 		{"DELETE", "/v1/penalties", RoleAdmin, h.liftPenalty},
 		{"GET", "/healthz", open, h.healthy},
 		{"GET", "/readyz", open, h.ready},
 	}
 	if h.cfg.Metrics != nil {
-		all = append(all, route{"GET", "/metrics", RoleRead, h.cfg.Metrics.ServeHTTP})
+		all = append(all, route{"GET", "/metrics", RoleRead, report(h.cfg.Metrics.ServeHTTP)})
 	}
 	if page := h.cfg.Dashboard; page != nil {
 		all = append(all,
 			route{"GET", "/{$}", open, page.ServeHTTP},
 			route{"GET", "/dashboard/{file...}", open, page.ServeHTTP}, // the page's files
-			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.watched(RoleRead, page.ServeHTTP)})
+			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.watched(RoleRead, dashboardData(page))})
 	}
 	return all
 }
@@ -243,13 +218,4 @@ func (h *Handler) register() {
 				"; the calls are below /v1/, for example POST /v1/take.",
 		})
 	})
-}
-
-// borrow takes scratch memory from the pool; give it back when nothing refers to it any more.
-func (h *Handler) borrow() *scratch { return h.scratch.Get().(*scratch) }
-
-func (h *Handler) giveBack(s *scratch) {
-	if cap(s.in) <= keepScratch && cap(s.out) <= keepScratch && cap(s.items) <= keepItems {
-		h.scratch.Put(s)
-	}
 }

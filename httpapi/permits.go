@@ -14,7 +14,7 @@ func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l 
 	if p = checkType(r.Header); p != nil {
 		return b, nil, p
 	}
-	if s.in, p = readBody(r, s.in); p != nil {
+	if p = readBody(r, s); p != nil {
 		return b, nil, p
 	}
 	if b, p = decodeTake(s.in, of); p != nil {
@@ -32,8 +32,8 @@ func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l 
 
 // acquire takes a permit, or renews the one that is named.
 func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
-	s := h.borrow()
-	defer h.giveBack(s)
+	s := h.singles.borrow()
+	defer h.singles.giveBack(s)
 	deny, p := denyStatus(r)
 	var b take
 	var l *jatah.Limiter
@@ -106,8 +106,8 @@ func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *jatah.Limiter
 
 // release gives a permit back.
 func (h *Handler) release(w http.ResponseWriter, r *http.Request) {
-	s := h.borrow()
-	defer h.giveBack(s)
+	s := h.singles.borrow()
+	defer h.singles.giveBack(s)
 	_, p := readQuery(r)
 	var b take
 	var l *jatah.Limiter

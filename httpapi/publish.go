@@ -60,11 +60,14 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	if p := checkType(r.Header); p != nil {
 		return limit, p
 	}
-	body, p := readBody(r, nil)
-	if p != nil {
+	var s scratch
+	if p := readBody(r, &s); p != nil {
 		return limit, p
 	}
-	v, err := definition.FromJSON(body)
+	if p := exchangeOf(r.Context()).keep(s.size() + treeSize(s.in)); p != nil {
+		return limit, p
+	}
+	v, err := definition.FromJSON(s.in)
 	switch {
 	case err != nil:
 		return limit, badBody("The body cannot be read: %v.", err)
@@ -78,7 +81,7 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	}
 	var mistakes []*problem // at most mostMistakes
 	found := 0
-	reader := definition.Reader{Place: definition.PlaceIn(body), Problem: func(_ definition.Value, path, text string) {
+	reader := definition.Reader{Place: definition.PlaceIn(s.in), Problem: func(_ definition.Value, path, text string) {
 		if found++; found > mostMistakes {
 			return
 		}

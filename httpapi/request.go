@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"io"
 	"mime"
 	"net/http"
@@ -17,25 +18,35 @@ const MaxBody = 1 << 20
 // takes no memory.
 const firstRead = 1 << 10
 
-// readBody reads the body into buf[:0]. It does not rely on Content-Length.
-func readBody(r *http.Request, buf []byte) ([]byte, *problem) {
-	buf = buf[:0]
+// readBody reads the body into s.in. It does not rely on Content-Length.
+func readBody(r *http.Request, s *scratch) *problem {
+	s.in = s.in[:0]
 	if r.ContentLength > MaxBody {
-		return buf, tooLarge()
+		return tooLarge()
 	}
+	e := exchangeOf(r.Context())
 	for {
-		if len(buf) == cap(buf) {
-			buf = slices.Grow(buf, max(firstRead, len(buf)))
+		size := cap(s.in)
+		if len(s.in) == size {
+			size = min(max(firstRead, 2*size), MaxBody+1)
 		}
-		n, err := r.Body.Read(buf[len(buf):cap(buf)])
-		buf = buf[:len(buf)+n]
+		if p := e.keep(s.size() + bodyWeight*(size-cap(s.in))); p != nil {
+			return p
+		}
+		if size > cap(s.in) {
+			s.in = append(make([]byte, 0, size), s.in...)
+		}
+		n, err := r.Body.Read(s.in[len(s.in):size])
+		s.in = s.in[:len(s.in)+n]
+		e.consume(n)
 		switch {
-		case len(buf) > MaxBody:
-			return buf, tooLarge()
+		case len(s.in) > MaxBody:
+			return tooLarge()
 		case err == io.EOF:
-			return buf, nil
+			return nil
 		case err != nil:
-			return buf, badBody("The body ended early, after %d bytes: send it whole.", len(buf))
+			early := badBody("The body ended early, after %d bytes: send it whole.", len(s.in))
+			return cmp.Or(e.keep(s.size()), early)
 		}
 	}
 }

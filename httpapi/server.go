@@ -12,22 +12,29 @@ import (
 )
 
 // NewServer returns a server with timeouts and size bounds. Run it with [Serve], or stop it with Shutdown. For HTTPS,
-// set its TLSConfig.
+// set its TLSConfig. The requests count against the memory of a [Listener], so leave ConnContext and ConnState alone.
 //
 // Errors of net/http go to log as warnings, at most ten a second. A nil log means slog.Default.
 func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 	if log == nil {
 		log = slog.Default()
 	}
+	meter := new(meter)
 	return &http.Server{
-		Handler:           handler,
+		Handler:           counted(handler),
+		ConnContext:       meter.open,
+		ConnState:         meter.changed,
 		ReadHeaderTimeout: 5 * time.Second,  // also for the first request of a new connection
 		ReadTimeout:       15 * time.Second, // 1 MiB at 70 kB/s
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       2 * time.Minute, // longer than the usual 60 s of proxies, so that they close first
 		MaxHeaderBytes:    64 << 10,        // proxies pass on 32 KiB and more of a client's headers
-		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
-		ErrorLog:          stdlog.New(&errorLog{log: log}, "", 0),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: maxStreams,
+			// The defaults are 1 MiB each, which any stranger could make a connection allocate.
+			MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 64 << 10, MaxReceiveBufferPerStream: 64 << 10,
+		},
+		ErrorLog: stdlog.New(&errorLog{log: log}, "", 0),
 	}
 }
 

@@ -35,6 +35,7 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 		return a, h.problemOfAll(r, items)
 	}
 	s.out = appendAll(s.out[:0], &r, items)
+	s.keepAnswer(ctx)
 	i := tightest(&r, items)
 	h.cfg.decisionHeads(&s.heads, items[i].face, &r.Decisions[i], len(s.out), time.Now)
 	a = answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}

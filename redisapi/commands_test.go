@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -217,8 +218,9 @@ func TestLargeRequestsAndReplies(t *testing.T) {
 		set := "SET {a}n " + large
 		c.expect("MULTI -> OK\n" + strings.Repeat(set+" -> QUEUED\n", 4) + set + " -> " + errLargeRequest)
 		c.expect("EXEC -> EXECABORT...\nGET {a}n -> 6")
-		if left := r.server(0).buffered.Load(); left != 0 {
-			t.Errorf("an idle connection holds %d bytes in large buffers", left)
+		synctest.Wait()
+		if left := r.server(0).ownPool().Stats().Bytes; left > 4*keptBuffer {
+			t.Errorf("an idle connection holds %d bytes", left)
 		}
 	})
 }

@@ -4,13 +4,13 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"slices"
 	"sync/atomic"
 	"time"
 	"unsafe"
 
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/socket"
 )
@@ -22,8 +22,11 @@ const (
 	keptBuffer = 32 << 10
 	// keptArgs is the same for lists of arguments, in elements.
 	keptArgs = 256
-	// maxBuffered bounds unfinished commands and open transactions of all connections together, in bytes.
-	maxBuffered = 64 << 20
+	// argBytes is the size of an element of such a list.
+	argBytes = 24
+	// handshakeWeight is what a byte of a TLS handshake takes in memory, and maxHandshake is the most in all.
+	handshakeWeight = 4
+	maxHandshake    = 2 << 20
 	// authTime is how long a new connection has for the TLS handshake and AUTH.
 	authTime = 10 * time.Second
 	// A connection that has sent busyReads times is read with socket.Conn.Pump for the next pumpTime.
@@ -42,7 +45,8 @@ type conn struct {
 	in      []byte   // input that has not been run yet
 	args    [][]byte // of the present command; they point into in
 	out     resp.Writer
-	charged int  // this connection's part of Server.buffered
+	hold    connections.Hold
+	growing int  // bytes that in is about to grow by
 	closing bool // run no more commands
 
 	auth       *Auth // has judged password
@@ -55,17 +59,19 @@ type conn struct {
 	multi    transaction
 }
 
-func newConn(s *Server, nc net.Conn, id int64) *conn {
-	c := &conn{server: s, id: id, socket: socket.New(nc), in: make([]byte, 0, firstBuffer)}
+func newConn(s *Server, pooled *connections.Conn, id int64) *conn {
+	c := &conn{server: s, id: id, socket: socket.New(pooled), hold: pooled.Hold(), in: make([]byte, 0, firstBuffer)}
 	c.stream = c.socket
 	return c
 }
 
 func (c *conn) serve() {
+	defer c.hold.Set(0)
 	defer c.socket.Finish()
-	defer c.charge(0)
 	c.readUntil(time.Now().Add(authTime))
 	if config := c.server.cfg.TLS; config != nil {
+		c.socket.AddFixed(connections.TLS)
+		c.socket.MeterInput(handshakeWeight, maxHandshake)
 		secure := tls.Server(c.socket, config)
 		if err := secure.Handshake(); err != nil {
 			if !errors.Is(err, io.EOF) {
@@ -73,9 +79,11 @@ func (c *conn) serve() {
 			}
 			return
 		}
+		c.socket.MeterInput(0, 0)
 		defer secure.CloseWrite()
 		c.stream = secure
 	}
+	defer c.tellOfEviction()
 	c.checkAccess()
 	c.flush()
 	for reads := 1; !c.closing; reads++ {
@@ -98,10 +106,10 @@ func (c *conn) pump() {
 	c.readUntil(time.Time{})
 }
 
-// readUntil sets the deadline of reads. It never undoes the deadline with which Shutdown wakes the connection.
+// readUntil sets the deadline of reads. It never undoes the deadline of Shutdown or of an eviction.
 func (c *conn) readUntil(deadline time.Time) {
 	c.socket.SetReadDeadline(deadline)
-	if c.server.stopping.Err() != nil {
+	if c.server.stopping.Err() != nil || c.socket.Err() != nil {
 		c.socket.SetReadDeadline(time.Now())
 	}
 }
@@ -120,20 +128,26 @@ func (c *conn) received(n int) bool {
 		if err != nil {
 			c.drop("ERR " + err.Error())
 		}
-		if c.args = args; size == 0 {
+		if c.args = args; size == 0 || !c.charge() {
 			break
 		}
 		if rest = rest[size:]; len(args) > 0 {
 			c.dispatch(args)
+			c.pipeline.joined = 0
 			count++
 		}
 		c.flushIfLong()
 	}
 	c.settle()
 	c.pipeline.deletes = c.pipeline.deletes && c.multi.open
-	c.commands.Add(count)
-	c.keep(rest)
+	if count > 0 {
+		c.commands.Add(count)
+		c.socket.Used()
+	}
 	c.flush()
+	c.keep(rest)
+	c.flush() // keep may add an error
+	c.charge()
 	return !c.closing
 }
 
@@ -150,20 +164,35 @@ func (c *conn) keep(rest []byte) {
 	case len(rest) < keptBuffer:
 		size = min(size, keptBuffer)
 	}
+	c.growing = max(0, size-cap(c.in))
+	fits := c.charge()
+	c.growing = 0
+	if !fits {
+		return
+	}
 	if size != cap(c.in) || cap(c.args) > keptArgs {
 		c.in, c.args = make([]byte, 0, size), nil
 	}
 	c.in = append(c.in[:0], rest...)
-	if !c.charge(max(0, size-keptBuffer) + max(0, cap(c.multi.queue)-keptBuffer)) {
-		c.drop("OOM too many clients are sending large commands at once; try again")
-	}
 }
 
-// charge notes the size of this connection's large buffers. It returns false if they grew beyond maxBuffered.
-func (c *conn) charge(bytes int) bool {
-	more := bytes - c.charged
-	c.charged = bytes
-	return more == 0 || c.server.buffered.Add(int64(more)) <= maxBuffered || more < 0
+// charge counts the buffers of the connection against its pool. It returns false if the pool has evicted the
+// connection, which then runs no more commands.
+func (c *conn) charge() bool {
+	input := cap(c.in) + c.growing + argBytes*cap(c.args) + c.multi.size()
+	if c.hold.Set(input+c.pipeline.size()+cap(c.out.Buf)) != nil {
+		c.closing = true
+		return false
+	}
+	return true
+}
+
+// tellOfEviction sends the last error, if the pool has evicted the connection.
+func (c *conn) tellOfEviction() {
+	if c.socket.Err() != nil {
+		c.fail(errEvicted)
+		c.flush()
+	}
 }
 
 // flush sends the replies. No reply before them may be missing: see settle.
@@ -171,6 +200,7 @@ func (c *conn) flush() {
 	if len(c.out.Buf) == 0 {
 		return
 	}
+	c.charge()
 	if _, err := c.stream.Write(c.out.Buf); err != nil {
 		c.closing = true
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
@@ -122,17 +123,53 @@ func TestClientThatDoesNotReadIsDropped(t *testing.T) {
 	})
 }
 
-func TestUnfinishedCommandsShareOneBound(t *testing.T) {
-	inCluster(t, 1, Config{}, func(r *rig) {
-		start := fmt.Appendf(nil, "*2\r\n$4\r\nECHO\r\n$2000000\r\n%s", make([]byte, 1500_000))
-		for range 40 {
-			r.dial(0).Write(start)
+func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
+	for what, input := range map[string]string{
+		"an unfinished command": "*2\r\n$4\r\nECHO\r\n$2000000\r\n" + strings.Repeat("x", 1500_000),
+		"an open transaction":   "MULTI\r\n" + strings.Repeat("ECHO "+strings.Repeat("x", 60_000)+"\r\n", 30),
+	} {
+		inCluster(t, 1, Config{}, func(r *rig) {
+			pool := r.smallPool(0)
+			quiet := r.dial(0)
+			answers := make(chan string, 30)
+			for range cap(answers) {
+				c := r.dial(0)
+				go io.WriteString(c, input)
+				go func() {
+					all, _ := io.ReadAll(c)
+					answers <- string(all)
+				}()
+				synctest.Wait()
+			}
+			if s := pool.Stats(); s.Bytes > s.MaxBytes || len(answers) < 10 {
+				t.Fatalf("%s: %d clients are evicted: %+v", what, len(answers), s)
+			}
+			if got := <-answers; !strings.HasSuffix(got, "-"+errEvicted+"\r\n") {
+				t.Errorf("%s: the client gets %q", what, got)
+			}
+			quiet.expect("INCR n -> 1")
+			r.dial(0).expect("INCR n -> 2")
+		})
+	}
+}
+
+func TestUnreadRepliesCount(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		pool := r.smallPool(0)
+		quiet := r.dial(0)
+		quiet.expect("SET large " + strings.Repeat("x", 500<<10) + " -> OK")
+		for range 30 {
+			go io.WriteString(r.dial(0), strings.Repeat("GET large\r\n", 100))
 		}
-		synctest.Wait()
-		if held := r.server(0).buffered.Load(); held > maxBuffered || r.server(0).snapshot().Errors["OOM"] == 0 {
-			t.Errorf("the connections hold %d bytes: %+v", held, r.server(0).snapshot())
+		time.Sleep(5 * time.Second)
+		if s := pool.Stats(); s.Bytes > s.MaxBytes || s.EvictedForMemory == 0 {
+			t.Errorf("%+v", s)
 		}
-		r.dial(0).expect("INCR n -> 1")
+		quiet.expect("INCR n -> 1")
+		time.Sleep(time.Minute)
+		if s := pool.Stats(); s.Open != 1 || s.Bytes > connections.Base+keptBuffer {
+			t.Errorf("only the quiet client is left, but the pool has %+v", s)
+		}
 	})
 }
 
@@ -208,8 +245,9 @@ func (r *recorder) Write(b []byte) (int, error) {
 // feeder returns a function that gives input to one connection in pieces, and returns the output.
 func feeder(s *Server) func(input []byte, piece int) []byte {
 	_, far := net.Pipe()
-	c, out := newConn(s, far, 1), new(recorder)
+	c, out := newConn(s, s.ownPool().Admit(far, connections.Redis), 1), new(recorder)
 	c.stream = out
+	c.socket.Close() // the pool must not keep the connections of a fuzz test
 	return func(input []byte, piece int) []byte {
 		out.written = out.written[:0]
 		for len(input) > 0 && !c.closing {

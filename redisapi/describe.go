@@ -134,6 +134,9 @@ func (c *conn) commandInfo(args [][]byte) {
 	c.out.Array(len(args[2:]))
 	for _, name := range args[2:] {
 		c.reply(describe(lookup(name)))
+		if c.flushIfLong(); c.closing {
+			return
+		}
 	}
 }
 

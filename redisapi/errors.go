@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/connections"
 )
 
 // The texts of error replies. Clients match the words of Redis, so those come first.
@@ -17,6 +18,8 @@ const (
 	errLargeRequest = "ERR the command or transaction is larger than 2 MiB; send it in parts"
 	errLargeReply   = "ERR the reply would be larger than 2 MiB; ask for less at once"
 	errMuchWork     = "ERR the transaction would read and rewrite more than 32 MiB of values; send it in parts"
+	errEvicted      = "OOM the connections of this node are at their bound, and this client holds most; " +
+		"open fewer connections, send less at once, or raise max_memory or max_connections"
 
 	purpose = "This port of Jatah is for rate limiters and is no general database. COMMAND LIST names its commands."
 )
@@ -36,6 +39,8 @@ func errEngine(err error) string {
 		return "TRYAGAIN The owner of the key runs no Redis commands. An embedded node must call redisapi.New."
 	case errors.Is(err, hybrid.ErrUnreachable), errors.Is(err, hybrid.ErrClosed):
 		return "CLUSTERDOWN The owner of the key did not answer. The command may have been carried out."
+	case errors.Is(err, connections.ErrEvicted):
+		return errEvicted
 	case errors.Is(err, hybrid.ErrOverflow):
 		return "OOM command not allowed when used memory > 'maxmemory'."
 	}

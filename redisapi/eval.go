@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
@@ -107,6 +106,7 @@ func (c *conn) eval(args [][]byte) {
 	c.forward(slot, encoded, keyspace.Increment{})
 	if hasBody(args) { // a short EVALSHA must not hold a large script that the cache has dropped
 		p.gaps[len(p.gaps)-1].script = sc.Body
+		p.sources += len(sc.Body)
 	}
 }
 
@@ -120,14 +120,7 @@ func encodeWithBody(s *Server, request []byte, args [][]byte) []byte {
 
 // runLong asks for a long run of the script or the transaction of a gap, and waits for the reply.
 func (c *conn) runLong(g *gap) {
-	select {
-	case c.server.longRun <- struct{}{}:
-		c.start(g.call, c.withBody(g), optionLongReply|optionLongRun)
-		g.call.wait()
-		<-c.server.longRun
-	case <-c.server.stopping.Done():
-		g.call.Err = hybrid.ErrUndecided
-	}
+	c.askAgain(g.call, c.withBody(g), optionLongReply|optionLongRun, c.server.longRun)
 }
 
 // withBody returns the units from a gap on. If the gap is for a script, it returns one EVAL with the script's body.

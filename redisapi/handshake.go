@@ -57,6 +57,7 @@ func (c *conn) login(password []byte) bool {
 			c.fail("WRONGPASS invalid username-password pair or user is disabled. Reason: " + err.Error())
 			return false
 		}
+		c.socket.Identify(string(password))
 	}
 	c.password = string(password[:min(len(password), firstBuffer)])
 	c.authorize()

@@ -21,6 +21,9 @@ type transaction struct {
 
 func (t *transaction) end() { *t = transaction{queue: reuse(t.queue, keptBuffer)} }
 
+// size estimates the bytes of the queue, and of the copy that EXEC makes.
+func (t *transaction) size() int { return cap(t.queue) + len(t.queue) }
+
 func (c *conn) multiCommand([][]byte) {
 	if c.multi.open {
 		c.fail("ERR MULTI calls can not be nested")

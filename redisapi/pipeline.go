@@ -5,12 +5,22 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
-// maxGaps is how many replies one connection waits for at once.
-const maxGaps = 128
+const (
+	// maxGaps is how many replies one connection waits for at once.
+	maxGaps = 128
+	// maxLongReplies is how many long replies a node asks for at once. A reply counts only when it has arrived.
+	maxLongReplies = 4
+	// keptForCall is the largest buffer that an idle call keeps, in bytes.
+	keptForCall = 2 << 10
+	// gapBytes estimates a gap with its call. requestWeight counts the copies of a request on its way to the owner.
+	gapBytes      = 512
+	requestWeight = 4
+)
 
 // pipeline holds the commands that were read together and need an owner.
 //
@@ -21,6 +31,9 @@ type pipeline struct {
 	gaps    []gap
 	calls   []*call
 	bytes   int                // in the requests of calls
+	replies int                // bytes in the replies of calls
+	sources int                // bytes in the scripts of gaps
+	joined  int                // bytes that collect has got for the present command
 	deletes bool               // the calls may have a DEL or UNLINK
 	scratch []byte             // for encoding one command
 	between []byte             // the replies between the gaps, during settle
@@ -47,6 +60,12 @@ type call struct {
 	units   []byte // all commands and transactions; see program
 	waiting bool
 	unread  []byte // the rest of Reply
+}
+
+// size estimates the bytes that the pipeline holds.
+func (p *pipeline) size() int {
+	calls := gapBytes*len(p.gaps) + requestWeight*p.bytes + p.sources + p.replies
+	return calls + p.joined + cap(p.scratch) + cap(p.between)
 }
 
 // find returns a gap of the slot, or nil.
@@ -121,15 +140,56 @@ func (c *conn) forward(slot int, encoded []byte, busy keyspace.Increment) {
 	p.bytes += len(encoded)
 }
 
-// start sends units of a call to the owner.
+// start sends units of a call to the owner, unless the connection is evicted.
 func (c *conn) start(to *call, units []byte, options byte) {
+	if !c.charge() {
+		to.Err = connections.ErrEvicted
+		return
+	}
 	if c.out.RESP3 {
 		options |= optionRESP3
 	}
 	to.Request = append(append(to.Request[:0], options), units...)
 	to.Slow = options&optionLongRun != 0
+	c.pipeline.replies -= len(to.Reply)
 	if to.waiting = !c.server.values.Start(&to.Call); !to.waiting {
-		to.unread = to.Reply
+		c.arrived(to)
+	}
+}
+
+// wait returns when a call has its reply.
+func (c *conn) wait(to *call) {
+	if to.waiting {
+		to.Wait()
+		to.waiting = false
+		c.arrived(to)
+	}
+}
+
+func (c *conn) arrived(to *call) {
+	if cap(to.Reply) > len(to.Reply)+keptForCall { // a command that was undone has left its long reply there
+		to.Reply = append([]byte(nil), to.Reply...)
+	}
+	to.unread = to.Reply
+	c.pipeline.replies += len(to.Reply)
+	c.charge()
+}
+
+// askAgain sends units of a call when the semaphore has room, and waits for the reply.
+func (c *conn) askAgain(to *call, units []byte, options byte, semaphore chan struct{}) {
+	var stopping <-chan struct{}
+	if options&optionLongRun != 0 { // a stop does not wait for a queue of long runs
+		stopping = c.server.stopping.Done()
+	}
+	select {
+	case <-stopping:
+		to.Err = hybrid.ErrUndecided
+	case semaphore <- struct{}{}:
+		c.start(to, units, options)
+		c.wait(to)
+		<-semaphore
+	case <-c.socket.Evicted():
+		to.Err = connections.ErrEvicted
 	}
 }
 
@@ -139,12 +199,11 @@ func (c *conn) settle() {
 	if len(p.gaps) == 0 {
 		return
 	}
-	var options byte
-	if len(p.calls) == 1 {
-		options = optionLongReply
+	for _, to := range p.calls {
+		c.start(to, to.units, 0)
 	}
 	for _, to := range p.calls {
-		c.start(to, to.units, options)
+		c.wait(to) // all replies must count before a flush waits for the client
 	}
 	at := p.gaps[0].at
 	p.between = append(p.between, c.out.Buf[at:]...)
@@ -164,12 +223,13 @@ func (c *conn) settle() {
 		if p.deletes {
 			c.server.noteDeleted(to.units)
 		}
-		to.units, to.Reply = reuse(to.units, keptBuffer), reuse(to.Reply, keptBuffer)
-		to.Request, to.unread, to.Busy = reuse(to.Request, keptBuffer), nil, keyspace.Increment{}
+		to.units, to.Reply = reuse(to.units, keptForCall), reuse(to.Reply, keptForCall)
+		to.Request, to.unread, to.Busy = reuse(to.Request, keptForCall), nil, keyspace.Increment{}
 		c.server.idleCalls.Put(to)
 	}
 	clear(p.gaps)
 	clear(p.calls)
+	p.replies, p.sources = 0, 0
 	p.gaps, p.calls, p.bytes, p.between = p.gaps[:0], p.calls[:0], 0, reuse(p.between, keptBuffer)
 }
 
@@ -179,7 +239,9 @@ func (c *conn) fill(g *gap) {
 		d := g.limit.Finish(context.Background(), g.pending)
 		c.throttleReply(g.burst, &d)
 	case c.pipeline.collect != nil:
-		c.pipeline.collect(c.await(g))
+		reply := c.await(g)
+		c.pipeline.joined = min(c.pipeline.joined+len(reply), keyspace.MaxMessage)
+		c.pipeline.collect(reply)
 	default:
 		c.relay(c.await(g))
 	}
@@ -188,9 +250,8 @@ func (c *conn) fill(g *gap) {
 // await returns the reply for a gap. If the owner stopped before the gap's command, await sends the rest again.
 func (c *conn) await(g *gap) []byte {
 	to := g.call
-	if to.wait(); to.Err == nil && len(to.unread) == 0 {
-		c.start(to, to.units[g.from:], optionLongReply)
-		to.wait()
+	if to.Err == nil && len(to.unread) == 0 {
+		c.askAgain(to, to.units[g.from:], optionLongReply, c.server.longReplies)
 	}
 	if to.Err == nil && len(to.unread) == 0 {
 		c.runLong(g)
@@ -203,15 +264,11 @@ func (c *conn) await(g *gap) []byte {
 		return errorReply("ERR the owner of the key sent a broken reply")
 	}
 	reply := to.unread[:n]
-	to.unread = to.unread[n:]
-	return reply
-}
-
-func (to *call) wait() {
-	if to.waiting {
-		to.Wait()
-		to.waiting, to.unread = false, to.Reply
+	if to.unread = to.unread[n:]; len(to.unread) == 0 && cap(to.Reply) > keptForCall {
+		c.pipeline.replies -= len(to.Reply) // or a pipeline of long replies would keep them all
+		to.Reply, to.unread = nil, nil
 	}
+	return reply
 }
 
 // relay passes an owner's reply on to the client.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
@@ -111,6 +112,13 @@ func (r *rig) restart(i int) {
 	}
 	r.start(i)
 	r.waitForAll()
+}
+
+// smallPool gives the connections of a node the bound that the least max_memory has.
+func (r *rig) smallPool(i int) *connections.Pool {
+	pool := connections.New(connections.Config{MaxMemory: 8 << 20, Logger: silent})
+	r.server(i).ownPool = func() *connections.Pool { return pool }
+	return pool
 }
 
 func (r *rig) dial(i int) *client {

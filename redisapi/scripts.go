@@ -108,6 +108,9 @@ func (c *conn) scriptLoad(args [][]byte) {
 func (c *conn) scriptExists(args [][]byte) {
 	c.out.Array(len(args) - 2)
 	for _, name := range args[2:] {
+		if !c.charge() { // each name may take long, and an evicted connection must end
+			return
+		}
 		if c.server.findScript(name) != nil {
 			c.out.Int(1)
 		} else {

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
@@ -52,11 +53,13 @@ type Server struct {
 	// These have an element for each request that runs here, at the owner. They bound the memory of all runs.
 	shortRuns, longRuns chan struct{}
 
+	longReplies chan struct{}            // has an element for each other call that may get a long reply
+	ownPool     func() *connections.Pool // for connections whose listener has no pool
+
 	idleCalls sync.Pool       // of *call
 	stopping  context.Context // ends when Shutdown begins
 	stop      context.CancelFunc
 	running   sync.WaitGroup // the goroutines of the connections, and of shareScripts
-	buffered  atomic.Int64   // bytes in the large buffers of all connections
 	warned    atomic.Int64   // when the last warning was logged, in Unix seconds
 
 	mu    sync.Mutex
@@ -79,6 +82,10 @@ func New(node *jatah.Node, cfg Config) *Server {
 	s.asking, s.longRun = make(chan struct{}, maxAsking), make(chan struct{}, 1)
 	s.shortRuns, s.longRuns = make(chan struct{}, budget.ShortRuns()), make(chan struct{}, 1)
 	s.scripts.OnPanic(func(cause any) { inside.Engine(node).Recovered("a script", cause) })
+	s.longReplies = make(chan struct{}, maxLongReplies)
+	s.ownPool = sync.OnceValue(func() *connections.Pool {
+		return connections.New(connections.Config{Logger: cfg.Logger})
+	})
 	s.shareScripts()
 	s.values.Serve(s.program)
 	inside.Node(node).RedisStats.Store(s.snapshot)
@@ -92,7 +99,7 @@ func (s *Server) SetAuth(auth Auth) { s.auth.Store(&auth) }
 const acceptPause = 50 * time.Millisecond
 
 // Serve answers the connections of ln, and closes ln at the end. It returns nil after Shutdown.
-// The listener must bound the number of connections, as httpapi.Listener does.
+// The connections count against the bounds of an httpapi.Listener. Any other listener gets its default bounds.
 func (s *Server) Serve(ln net.Listener) error {
 	defer ln.Close()
 	defer context.AfterFunc(s.stopping, func() { ln.Close() })()
@@ -113,14 +120,18 @@ func (s *Server) Serve(ln net.Listener) error {
 }
 
 func (s *Server) open(nc net.Conn) {
+	pooled, ok := nc.(*connections.Conn)
+	if !ok {
+		pooled = s.ownPool().Admit(nc, connections.Redis)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping.Err() != nil {
-		nc.Close()
+		pooled.Close()
 		return
 	}
 	s.stats.Accepted++
-	c := newConn(s, nc, int64(s.stats.Accepted))
+	c := newConn(s, pooled, int64(s.stats.Accepted))
 	s.conns[c] = struct{}{}
 	s.running.Go(func() {
 		c.serve()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/connections"
 )
 
 // accessPart applies new tokens in a reload. Only one goroutine uses it.
@@ -85,21 +86,23 @@ func describeAccess(w io.Writer, cfg config.Config) {
 
 // accessMetrics show connections and calls that were refused.
 type accessMetrics struct {
-	ln  *httpapi.Listener
-	api func() *httpapi.Handler
+	pool *connections.Pool
+	api  func() *httpapi.Handler
 
-	open, accepted, refused, denied *prometheus.Desc
+	open, bytes, maxBytes, accepted, refused, denied *prometheus.Desc
 }
 
-func newAccessMetrics(ln *httpapi.Listener, api func() *httpapi.Handler) *accessMetrics {
+func newAccessMetrics(pool *connections.Pool, api func() *httpapi.Handler) *accessMetrics {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_http_"+name, help, labels, nil)
 	}
-	return &accessMetrics{ln: ln, api: api,
+	return &accessMetrics{pool: pool, api: api,
 		open:     def("connections", "Connections of the HTTP API that are open now."),
+		bytes:    def("connections_bytes", "Memory that the connections of all ports hold now."),
+		maxBytes: def("connections_max_bytes", "The bound on that memory."),
 		accepted: def("connections_accepted_total", "Connections that were accepted."),
 		refused: def("connections_refused_total",
-			"Connections that were closed at once, because too many were open in total or from one address.",
+			"Connections that were closed at a bound: on all connections, on one address, or on their memory.",
 			"bound"),
 		denied: def("calls_refused_total",
 			"Refused calls, by reason: no token (missing), wrong token (unknown), wrong role or limit (forbidden), "+
@@ -110,7 +113,7 @@ func newAccessMetrics(ln *httpapi.Listener, api func() *httpapi.Handler) *access
 
 // Describe implements prometheus.Collector.
 func (m *accessMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.open, m.accepted, m.refused, m.denied} {
+	for _, d := range []*prometheus.Desc{m.open, m.bytes, m.maxBytes, m.accepted, m.refused, m.denied} {
 		ch <- d
 	}
 }
@@ -120,10 +123,13 @@ func (m *accessMetrics) Collect(ch chan<- prometheus.Metric) {
 	count := func(desc *prometheus.Desc, n uint64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), labels...)
 	}
-	c, a := m.ln.Stats(), m.api().AccessStats()
+	c, a := m.pool.Stats(), m.api().AccessStats()
 	ch <- prometheus.MustNewConstMetric(m.open, prometheus.GaugeValue, float64(c.Open))
+	ch <- prometheus.MustNewConstMetric(m.bytes, prometheus.GaugeValue, float64(c.Bytes))
+	ch <- prometheus.MustNewConstMetric(m.maxBytes, prometheus.GaugeValue, float64(c.MaxBytes))
 	count(m.accepted, c.Accepted)
-	count(m.refused, c.RefusedTotal, "all")
+	count(m.refused, c.EvictedForCount, "all")
+	count(m.refused, c.EvictedForMemory, "memory")
 	count(m.refused, c.RefusedByAddress, "address")
 	for reason, n := range map[string]uint64{
 		"missing": a.Missing, "unknown": a.Unknown, "forbidden": a.Forbidden, "not_local": a.NotLocal,

@@ -7,15 +7,28 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/jatah-io/jatah/cmd/node/internal/config"
+	"github.com/jatah-io/jatah/internal/connections"
 )
 
+// newPool returns the bounds that the connections of all ports share.
+func newPool(cfg config.Config, log *slog.Logger) *connections.Pool {
+	return connections.New(connections.Config{Max: cfg.MaxConnections, PerAddress: cfg.MaxConnectionsPerAddress,
+		MaxMemory: cfg.Node.MaxMemory, Logger: log})
+}
+
+// repeatBytes derives the bound on the answers for an Idempotency-Key from max_memory. 0 means the default.
+func repeatBytes(maxMemory int64) int { return int(min(maxMemory/10, 32<<20)) }
+
 // limitMemory derives Go's soft memory limit from max_memory, unless GOMEMLIMIT is set. It adds a quarter for garbage,
-// and a fixed amount for everything but keys.
+// and a fixed amount for everything but keys. A container needs 40 MiB more: for the program's code, and for what a
+// flood allocates during one collection.
 func limitMemory(keys int64, log *slog.Logger) {
 	if keys == 0 || os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
-	limit := keys + keys/4 + 128<<20
+	limit := keys + keys/4 + 110<<20
 	debug.SetMemoryLimit(limit)
 	log.Info("the garbage collector has a soft limit derived from max_memory; set GOMEMLIMIT to override it",
 		"max_memory", keys, "soft_limit", limit)

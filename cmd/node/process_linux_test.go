@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -37,15 +38,18 @@ func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
 		conn.SetDeadline(time.Now().Add(patience))
 		return conn
 	}
-	var served []net.Conn
-	for range 100 {
+	const probe = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"
+	var all []net.Conn
+	for i := range 100 {
 		dial(peers)
-		if conn := dial(api); send(conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n") != "" {
-			served = append(served, conn)
+		all = append(all, dial(api))
+		if send(all[i], probe) == "" {
+			t.Fatalf("newcomer %d is not served", i)
 		}
 	}
+	served := slices.DeleteFunc(all, func(conn net.Conn) bool { return send(conn, probe) == "" })
 	if len(served) != 32 {
-		t.Fatalf("%d clients are served, want 32", len(served))
+		t.Fatalf("%d clients are still served, want 32", len(served))
 	}
 	const put = "PUT /v1/limits/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n" + `{"rate":"1/s"}`
 	if answer := send(served[0], put); !strings.HasPrefix(answer, "HTTP/1.1 201") {
@@ -53,6 +57,24 @@ func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
 	}
 	if strings.Contains(s.text(), "too many open files") {
 		t.Error("the node has run out of files")
+	}
+}
+
+func TestIdleRedisClientsDoNotLockOutProbes(t *testing.T) {
+	besideOthers(t)
+	s := startServer(t, "--bind", "127.0.0.1:0", "--max-connections", "8", "--redis", "127.0.0.1:0")
+	address := s.waitLog("answering Redis")["redis"].(string)
+	for range 20 {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		io.WriteString(conn, "PING\r\n")
+		conn.Read(make([]byte, 16))
+	}
+	if status := s.status("/healthz"); status != http.StatusOK {
+		t.Errorf("/healthz: %d", status)
 	}
 }
 

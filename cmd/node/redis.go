@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cmd/node/internal/config"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi"
 )
 
@@ -22,8 +23,8 @@ type redisPort struct {
 }
 
 // listenRedis binds the port, and writes the address that the members shall know into cfg.
-// The port's connections count against the bounds of shared.
-func listenRedis(cfg *config.Config, shared *httpapi.Listener) (*redisPort, error) {
+// The port's connections count against the bounds of pool.
+func listenRedis(cfg *config.Config, pool *connections.Pool) (*redisPort, error) {
 	if cfg.Redis.Address == "" {
 		return &redisPort{}, nil
 	}
@@ -32,7 +33,7 @@ func listenRedis(cfg *config.Config, shared *httpapi.Listener) (*redisPort, erro
 		return nil, bindError(err, cfg.Redis.Address, "--redis, JATAH_REDIS or redis in the file")
 	}
 	cfg.Node.Redis = cmp.Or(cfg.Redis.Advertise, ln.Addr().String())
-	return &redisPort{ln: shared.Share(ln)}, nil
+	return &redisPort{ln: pool.Listen(ln, connections.Redis)}, nil
 }
 
 // start begins to serve. certs is nil without TLS.

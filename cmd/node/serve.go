@@ -25,6 +25,7 @@ import (
 	"github.com/jatah-io/jatah/httpapi/dashboard"
 	"github.com/jatah-io/jatah/httpapi/edge"
 	"github.com/jatah-io/jatah/httpapi/metrics"
+	"github.com/jatah-io/jatah/internal/connections"
 )
 
 // A stop may take 10 seconds. These steps leave one second to spare.
@@ -181,7 +182,8 @@ func runNode(
 	if err != nil {
 		return bindError(err, cfg.HTTP, "--http, JATAH_HTTP or http in the file")
 	}
-	ln := httpapi.NewListener(bare, cfg.MaxConnections, cfg.MaxConnectionsPerAddress, log)
+	pool := newPool(cfg, log)
+	ln := pool.Listen(bare, connections.HTTP)
 	g := &gate{}
 	srv := httpapi.NewServer(g, log)
 	var certs *certificates
@@ -194,14 +196,14 @@ func runNode(
 	defer srv.Close()
 	log.Info("answering HTTP", "http", ln.Addr().String(), "tls", cfg.TLS != nil)
 	advise(cfg, log)
-	redis, err := listenRedis(&cfg, ln)
+	redis, err := listenRedis(&cfg, pool)
 	if err != nil {
 		return err
 	}
 	defer redis.close()
 
 	cfg.Node.HTTP, cfg.Node.Version, cfg.Node.Logger = ln.Addr().String(), readVersion().short(), log
-	node, err := startNode(ctx, cfg)
+	node, err := startNode(connections.NewContext(ctx, pool), cfg)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		log.Info("stopped before the node had joined")
@@ -217,7 +219,7 @@ func runNode(
 	var api *httpapi.Handler
 	ofEdge := metrics.NewEdgeCollector(func() *edge.Edge { return api.Edge() }) // scraped through api only
 	collectors := []prometheus.Collector{reload.counters, ofEdge,
-		newAccessMetrics(ln, func() *httpapi.Handler { return api })}
+		newAccessMetrics(pool, func() *httpapi.Handler { return api })}
 	if certs != nil {
 		collectors = append(collectors, certs)
 		reload.parts = append(reload.parts, certs.prepare)
@@ -230,7 +232,7 @@ func runNode(
 	srv.RegisterOnShutdown(page.Close) // open streams would delay the shutdown
 	api = httpapi.New(node,
 		httpapi.Config{Dashboard: page, Metrics: metrics.Handler(node, cfg.Node.Version, collectors...), Logger: log,
-			LogRefusals: cfg.LogRefusals, Access: cfg.Access()})
+			LogRefusals: cfg.LogRefusals, Access: cfg.Access(), RepeatBytes: repeatBytes(cfg.Node.MaxMemory)})
 	rules := edgePart{api: api, node: node, log: log, logRefusals: cfg.LogRefusals}
 	if err := rules.set(cfg.Edge); err != nil {
 		return errors.Join(err, node.Close())

@@ -66,7 +66,7 @@ spec:
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
             - {name: JATAH_MAX_MEMORY, value: 32MiB}
-            - {name: GOMEMLIMIT, value: 172MiB} # nine tenths of the limit
+            - {name: GOMEMLIMIT, value: 152MiB} # The rest is for the program's code, and for bursts.
           ports:
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}
             - {name: cluster-udp, containerPort: 7946, protocol: UDP}

@@ -44,7 +44,7 @@ spec:
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
             - {name: JATAH_MAX_MEMORY, value: 80MiB}
-            - {name: GOMEMLIMIT, value: 230MiB} # nine tenths of the limit
+            - {name: GOMEMLIMIT, value: 210MiB} # The rest is for the program's code, and for bursts.
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}

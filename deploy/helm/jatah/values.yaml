@@ -61,7 +61,7 @@ resources:
   requests: {cpu: 250m, memory: 256Mi}
   limits: {memory: 256Mi} # Set no CPU limit. A node that is throttled for 0.3 s counts as paused.
 maxMemory: 80MiB # The bound for keys: 0.8 * (memory limit - 150 MiB). See docs/how-to/bound-memory.md.
-goMemLimit: 230MiB # nine tenths of the limit
+goMemLimit: 210MiB # The rest of the limit is for the program's code, and for bursts.
 
 podDisruptionBudget:
   enabled: true

@@ -9,14 +9,15 @@ import (
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/connections"
 )
 
 const (
-	// Write waits while its connection has a backlog of maxBacklog bytes, or all together have maxBacklogs.
-	maxBacklog  = 32 << 20
-	maxBacklogs = 64 << 20
+	// Write waits while the backlog exceeds maxBacklog bytes, or smallBacklog while the pool's memory is tight.
+	maxBacklog   = 32 << 20
+	smallBacklog = 64 << 10
 	// chunk is the size up to which small writes are joined in the backlog, in bytes.
 	chunk = 16 << 10
 	// writeTime is how long a client may take to read one chunk.
@@ -25,35 +26,25 @@ const (
 	lingerTime = 250 * time.Millisecond
 )
 
-// backlogs is the sum of all backlogs of the process, in bytes.
-var backlogs atomic.Int64
-
 // Conn is a connection with a backlog. Only one goroutine may call Write, Pump and Finish.
 type Conn struct {
-	net.Conn
+	*connections.Conn
 	direct direct
 
 	mu      sync.Mutex
 	sent    sync.Cond // signals that backlog has shrunk
 	queue   [][]byte
 	backlog int // bytes in queue, and in the chunk that is being sent
+	hold    connections.Hold
 	err     error
 }
 
-// New wraps a connection.
-func New(nc net.Conn) *Conn {
-	c := &Conn{Conn: nc}
+// New wraps a connection. The backlog counts against the connection's pool.
+func New(pooled *connections.Conn) *Conn {
+	c := &Conn{Conn: pooled, hold: pooled.Hold()}
 	c.sent.L = &c.mu
-	c.direct.init(unwrap(nc))
+	c.direct.init(pooled.Unwrap())
 	return c
-}
-
-// unwrap returns the connection beneath a wrapper that leaves the bytes alone, such as that of httpapi.Listener.
-func unwrap(nc net.Conn) net.Conn {
-	if wrapper, ok := nc.(interface{ Unwrap() net.Conn }); ok {
-		return wrapper.Unwrap()
-	}
-	return nc
 }
 
 // Write sends b, or adds it to the backlog. An error may be that of an earlier Write.
@@ -64,13 +55,26 @@ func (c *Conn) Write(b []byte) (int, error) {
 	if c.backlog == 0 && c.err == nil {
 		rest = b[c.direct.tryWrite(b):]
 	}
-	if len(rest) > 0 {
+	if len(rest) > 0 && c.err == nil {
 		c.enqueue(rest)
 	}
-	for c.backlog > maxBacklog || c.backlog > 0 && backlogs.Load() > maxBacklogs {
+	for c.isFull() {
 		c.sent.Wait()
 	}
 	return len(b), c.err
+}
+
+func (c *Conn) isFull() bool {
+	if c.backlog <= smallBacklog {
+		return false
+	}
+	return c.backlog > maxBacklog || c.Tight()
+}
+
+// count notes a change of the backlog. Joined writes leave spare room in their chunks.
+func (c *Conn) count(more int) {
+	c.backlog += more
+	_ = c.hold.Set(c.backlog + c.backlog/4) // an eviction ends the sending by itself
 }
 
 func (c *Conn) enqueue(b []byte) {
@@ -82,8 +86,7 @@ func (c *Conn) enqueue(b []byte) {
 	} else {
 		c.queue = append(c.queue, bytes.Clone(b))
 	}
-	c.backlog += len(b)
-	backlogs.Add(int64(len(b)))
+	c.count(len(b))
 }
 
 // send empties the backlog. After an error it discards the rest.
@@ -99,8 +102,7 @@ func (c *Conn) send() {
 			c.mu.Lock()
 			c.err = err
 		}
-		c.backlog -= len(b)
-		backlogs.Add(-int64(len(b)))
+		c.count(-len(b))
 		c.sent.Signal()
 	}
 }
@@ -134,7 +136,7 @@ func (c *Conn) Finish() {
 	}
 	c.mu.Unlock()
 	// Closing with unread input resets the connection, and the client would lose the last replies.
-	if tcp, ok := unwrap(c.Conn).(*net.TCPConn); ok && tcp.CloseWrite() == nil {
+	if tcp, ok := c.Unwrap().(*net.TCPConn); ok && tcp.CloseWrite() == nil {
 		c.SetReadDeadline(time.Now().Add(lingerTime))
 		io.Copy(io.Discard, c.Conn)
 	}

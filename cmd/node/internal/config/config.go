@@ -48,7 +48,7 @@ type Config struct {
 	Tokens     *httpapi.Tokens
 	// InsecureAdmin lets everybody do everything where there are no tokens.
 	InsecureAdmin bool
-	// MaxConnections and MaxConnectionsPerAddress are the arguments of httpapi.NewListener.
+	// MaxConnections and MaxConnectionsPerAddress bound the connections of clients, on all ports together.
 	MaxConnections, MaxConnectionsPerAddress int
 	// Warnings describe settings that are valid but risky.
 	Warnings []string

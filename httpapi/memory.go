@@ -1,0 +1,235 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/httpapi/internal/problems"
+	"github.com/jatah-io/jatah/internal/connections"
+)
+
+// These numbers estimate what a connection holds, in bytes.
+const (
+	// headerWeight is for one byte that net/http has read and no handler has seen. An empty header field of six bytes
+	// becomes an entry of a map. maxUnparsed is the most that MaxHeaderBytes can become.
+	headerWeight = 16
+	maxUnparsed  = 1280 << 10
+	// fieldBytes is for a header field of a running request, without its text.
+	fieldBytes = 96
+	// http2Bytes is for the goroutines, tables and frame buffers of a connection. streamBytes is for each request.
+	http2Bytes  = 96 << 10
+	streamBytes = 24 << 10
+	// bodyWeight is for one byte of the body's buffer: the byte, its copy in a key, and the buffer before it grew.
+	bodyWeight = 3
+	// valueBytes is for a value in the tree of a limit's definition, with the spare room and the stack that it needs.
+	valueBytes = 384
+	// itemBytes is for a take of a batch, with its decision or its problem.
+	itemBytes = 640
+)
+
+// meter follows the connections of a server that come from a [Listener].
+type meter struct {
+	conns sync.Map // from the net.Conn that net/http knows to its *exchange
+}
+
+// exchange counts the memory of a running request. With HTTP/1, all requests of a connection use the same one.
+// The methods do nothing on nil, which stands for a request that no Listener counts.
+type exchange struct {
+	conn  *connections.Conn
+	hold  connections.Hold
+	head  int  // bytes for the request without its body and its answer
+	http2 bool // the connection counts http2Bytes
+}
+
+type exchangeKey struct{}
+
+func exchangeOf(ctx context.Context) *exchange {
+	e, _ := ctx.Value(exchangeKey{}).(*exchange)
+	return e
+}
+
+// open is the ConnContext of the server.
+func (m *meter) open(ctx context.Context, nc net.Conn) context.Context {
+	beneath := nc
+	secure, isTLS := nc.(*tls.Conn)
+	if isTLS {
+		beneath = secure.NetConn()
+	}
+	conn, ok := beneath.(*connections.Conn)
+	if !ok {
+		return ctx
+	}
+	if isTLS {
+		conn.AddFixed(connections.TLS)
+	}
+	conn.MeterInput(headerWeight, maxUnparsed)
+	e := &exchange{conn: conn, hold: conn.Hold()}
+	m.conns.Store(nc, e)
+	return context.WithValue(ctx, exchangeKey{}, e)
+}
+
+// changed is the ConnState of the server. A connection becomes active when net/http has stopped reading a header,
+// and with HTTP/2 also at the start.
+func (m *meter) changed(nc net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateClosed, http.StateHijacked:
+		m.conns.Delete(nc)
+	case http.StateActive:
+		if e, ok := m.conns.Load(nc); ok {
+			e.(*exchange).activate(nc)
+		}
+	}
+}
+
+func (e *exchange) activate(nc net.Conn) {
+	if e.http2 {
+		return
+	}
+	if secure, ok := nc.(*tls.Conn); ok && secure.ConnectionState().NegotiatedProtocol == "h2" {
+		e.http2 = true
+		e.conn.AddFixed(http2Bytes)
+	} else if e.conn.Err() != nil { // no handler runs for an unfinished header, so the answer is written here
+		p := overloaded()
+		body := append(appendProblem(nil, p), '\n')
+		answer := http.Response{StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true,
+			Header: http.Header{"Content-Type": {problems.ContentType}, "Retry-After": {"1"}},
+			Body:   io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body))}
+		var whole bytes.Buffer
+		answer.Write(&whole)
+		nc.Write(whole.Bytes())
+		nc.Close()
+	}
+}
+
+// counted lets each request count while next serves it.
+func counted(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		e := exchangeOf(r.Context())
+		if e == nil {
+			next.ServeHTTP(w, r)
+			return
+		}
+		text, fields := headerSize(r)
+		head := 2*text + fields*fieldBytes
+		if r.ProtoMajor == 2 {
+			e = &exchange{conn: e.conn, hold: e.conn.Hold()}
+			r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, e))
+			head += streamBytes
+		}
+		e.head = head
+		e.conn.Used()
+		e.conn.Consume(text)
+		defer e.hold.Set(0)
+		if p := e.keep(0); p != nil {
+			refuse(w, r, p)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// headerSize returns the least number of bytes that the header has had in HTTP/1, and the number of its fields.
+func headerSize(r *http.Request) (text, fields int) {
+	text = len(r.Method) + len(r.RequestURI) + len(r.Host)
+	for name, values := range r.Header {
+		fields += len(values)
+		for _, value := range values {
+			text += len(name) + len(value) + len(":\n")
+		}
+	}
+	return text, fields
+}
+
+// keep says how many bytes the request holds for its body and its answer. They count until the handler returns.
+func (e *exchange) keep(bytes int) *problem {
+	if e != nil && e.hold.Set(e.head+bytes) != nil {
+		return overloaded()
+	}
+	return nil
+}
+
+// consume says that the handler has read n bytes of the body.
+func (e *exchange) consume(n int) {
+	if e != nil {
+		e.conn.Consume(n)
+	}
+}
+
+// identify says whose token the request has shown.
+func (e *exchange) identify(token *Token) {
+	if e != nil {
+		e.conn.Identify(token.Name)
+	}
+}
+
+// treeSize estimates the bytes of a parsed definition. A sign comes before each value.
+func treeSize(text []byte) (size int) {
+	for _, sign := range []byte(",:[{") {
+		size += valueBytes * bytes.Count(text, []byte{sign})
+	}
+	return size
+}
+
+func overloaded() *problem {
+	return &problem{slug: "overloaded", status: http.StatusServiceUnavailable, retry: time.Second,
+		detail: "The connections of this node are at their bound, and this caller holds most. " +
+			"Send fewer or smaller requests at once, or raise max_memory or max_connections."}
+}
+
+// reportsAtOnce is how many answers of one kind a node builds at once.
+const reportsAtOnce = 2
+
+// report wraps a call whose answer grows with the node's limits or keys, and not with the request. The size is known
+// only afterwards. So few such calls run at once, and a client that reads slowly holds only the finished answer.
+func report(serve http.HandlerFunc) http.HandlerFunc {
+	building := make(chan struct{}, reportsAtOnce)
+	build := func(w *bufferedWriter, r *http.Request) *problem {
+		select {
+		case building <- struct{}{}:
+			defer func() { <-building }()
+		case <-r.Context().Done():
+			return overloaded()
+		}
+		serve(w, r)
+		return exchangeOf(r.Context()).keep(w.body.Cap())
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		answer := bufferedWriter{header: w.Header(), status: http.StatusOK}
+		if p := build(&answer, r); p != nil {
+			clear(w.Header())
+			refuse(w, r, p)
+			return
+		}
+		w.WriteHeader(answer.status)
+		w.Write(answer.body.Bytes())
+	}
+}
+
+// dashboardData serves the data of the dashboard. Its streams have their own bound.
+func dashboardData(page http.Handler) http.HandlerFunc {
+	history := report(page.ServeHTTP)
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.PathValue("data") == "history" {
+			history(w, r)
+			return
+		}
+		page.ServeHTTP(w, r)
+	}
+}
+
+// bufferedWriter keeps an answer in memory.
+type bufferedWriter struct {
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (w *bufferedWriter) Header() http.Header         { return w.header }
+func (w *bufferedWriter) WriteHeader(status int)      { w.status = status }
+func (w *bufferedWriter) Write(b []byte) (int, error) { return w.body.Write(b) }

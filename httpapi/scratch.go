@@ -1,0 +1,62 @@
+package httpapi
+
+import (
+	"context"
+	"sync"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi/internal/fields"
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+// scratch is the memory of one request, reused by others once it was answered.
+type scratch struct {
+	in, out []byte
+	heads   fields.Set
+
+	// For a batch or take-all.
+	items     []item
+	asks      []inside.Ask
+	decisions []jatah.Decision
+}
+
+// forget clears the entries of the last request. The rest of each slice is already clear.
+func (s *scratch) forget() {
+	clear(s.items)
+	clear(s.asks)
+	clear(s.decisions)
+	s.items, s.asks, s.decisions = s.items[:0], s.asks[:0], s.decisions[:0]
+}
+
+// size estimates the bytes that a request with this scratch holds.
+func (s *scratch) size() int { return bodyWeight*cap(s.in) + cap(s.out) + itemBytes*cap(s.items) }
+
+// keepAnswer counts s.out until it is sent. The decision is made, so even an evicted connection tries to send it.
+func (s *scratch) keepAnswer(ctx context.Context) { _ = exchangeOf(ctx).keep(s.size()) }
+
+// These are the largest sizes that return to a pool. A batch of 1000 takes fits. Single calls have their own pool,
+// or the buffers of somebody's batch would count against a quiet caller.
+const (
+	keptForSingle = 32 << 10
+	keptForBatch  = 2 << 20
+)
+
+// scratchPool keeps scratch memory for reuse. It is safe for concurrent use.
+type scratchPool struct {
+	most int // bytes of one scratch
+	idle sync.Pool
+}
+
+// borrow takes scratch memory; give it back when nothing refers to it any more.
+func (p *scratchPool) borrow() *scratch {
+	if s, ok := p.idle.Get().(*scratch); ok {
+		return s
+	}
+	return new(scratch)
+}
+
+func (p *scratchPool) giveBack(s *scratch) {
+	if s.size() <= p.most {
+		p.idle.Put(s)
+	}
+}

@@ -1,0 +1,253 @@
+package connections
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// grace is how long an evicted connection stays open, so that its server can tell the client why.
+	grace = 100 * time.Millisecond
+	// step is the unit in which a Hold counts, in bytes. Base covers the rest, so a small request takes no shared lock.
+	step = 8 << 10
+	// maxRead bounds one read of metered input, so that the count never lags far behind.
+	maxRead = 16 << 10
+	// framing is what Consume allows for bytes that the server never sees, such as those of TLS records.
+	framing = 512
+)
+
+// ErrEvicted says that the pool has evicted a connection.
+var ErrEvicted = errors.New("connections: the node is full, and this caller holds most")
+
+// Conn is a connection of a Pool. It is safe for concurrent use.
+//
+// An eviction interrupts its reads and writes. Later reads fail, and later writes have a moment to send an error.
+// Then the pool closes the connection. Its server must still call Close, and set each Hold to 0.
+type Conn struct {
+	net.Conn
+	pool    *Pool
+	port    Port
+	address netip.Addr
+	born    uint64        // Pool.clock at the start
+	used    atomic.Uint64 // Pool.clock at the last request
+	shown   atomic.Pointer[string]
+	evicted chan struct{}
+	isOut   atomic.Bool // evicted is closed
+	close   sync.Once
+
+	// Pool.mu guards these fields.
+	token     string
+	caller    *caller // nil after an eviction, and after Close
+	ofAddress *usage
+	held      usage
+	fixed     int64 // the part of held.bytes that lasts until Close
+	waiters   int
+
+	input input
+}
+
+// input counts bytes that were read into the buffers of a library, such as net/http.
+type input struct {
+	mu            sync.Mutex
+	perByte, most int
+	unconsumed    int
+	fresh         bool // there was a read since the last Consume
+	hold          Hold
+}
+
+func newConn(p *Pool, nc net.Conn, port Port) *Conn {
+	c := &Conn{Conn: nc, pool: p, port: port, address: network(nc.RemoteAddr()), fixed: Base}
+	c.born = p.clock.Add(1)
+	c.evicted = make(chan struct{})
+	c.input.hold = c.Hold()
+	c.Used()
+	return c
+}
+
+// Unwrap lets a server make its own system calls.
+func (c *Conn) Unwrap() net.Conn { return c.Conn }
+
+// Evicted returns a channel that an eviction closes.
+func (c *Conn) Evicted() <-chan struct{} { return c.evicted }
+
+// Err returns ErrEvicted after an eviction, and nil before.
+func (c *Conn) Err() error {
+	if c.isOut.Load() {
+		return ErrEvicted
+	}
+	return nil
+}
+
+// interrupt is called with Pool.mu held, so it must not wait. Close and log may wait, and run later.
+func (c *Conn) interrupt(log func()) {
+	c.isOut.Store(true)
+	c.Conn.SetDeadline(time.Unix(1, 0))
+	close(c.evicted)
+	time.AfterFunc(grace, func() {
+		c.Close()
+		log()
+	})
+}
+
+// Used notes that a whole request has arrived.
+func (c *Conn) Used() { c.used.Store(c.pool.clock.Load()) }
+
+// Identify moves the connection to the caller of a token that the server has checked.
+func (c *Conn) Identify(token string) {
+	if shown := c.shown.Load(); shown == nil || *shown != token {
+		c.move(token)
+	}
+}
+
+func (c *Conn) move(token string) {
+	p := c.pool
+	p.lockFor(c.port)
+	defer p.mu.Unlock()
+	c.shown.Store(&token)
+	if c.caller != nil {
+		held := p.leave(c)
+		c.token = token
+		p.join(c)
+		p.count(c, held)
+	}
+}
+
+// AddFixed counts more bytes until Close. They are the price of a protocol, so they do not make the connection large.
+func (c *Conn) AddFixed(bytes int64) {
+	p := c.pool
+	p.lockFor(c.port)
+	defer p.mu.Unlock()
+	if c.caller != nil {
+		c.fixed += bytes
+		p.count(c, usage{bytes: bytes})
+		p.makeRoom(0)
+	}
+}
+
+// Hold is one amount that a connection holds, such as the size of a buffer. It is not safe for concurrent use.
+type Hold struct {
+	conn  *Conn
+	bytes int
+}
+
+// Hold returns a new amount, which is 0.
+func (c *Conn) Hold() Hold { return Hold{conn: c} }
+
+// Set changes the amount. Call it before you allocate, if you can. Growth may evict connections, and may wait for them
+// to end. Set returns ErrEvicted if this connection is evicted. The amount counts even then.
+func (h *Hold) Set(bytes int) error {
+	if bytes -= bytes % step; bytes != h.bytes {
+		h.conn.add(int64(bytes - h.bytes))
+		h.bytes = bytes
+	}
+	return h.conn.Err()
+}
+
+func (c *Conn) add(bytes int64) {
+	p := c.pool
+	p.lockFor(c.port)
+	defer p.mu.Unlock()
+	p.count(c, usage{bytes: bytes})
+	if bytes > 0 && c.caller != nil {
+		p.makeRoom(0)
+		p.awaitClosing(c)
+	}
+}
+
+// Tight reports whether the connections hold more than half of their memory.
+func (c *Conn) Tight() bool {
+	p := c.pool
+	p.lockFor(c.port)
+	defer p.mu.Unlock()
+	return p.total.bytes > p.maxBytes/2
+}
+
+// MeterInput lets each byte that Read returns count perByte bytes, up to most in all, until Consume.
+// MeterInput(0, 0) ends that.
+func (c *Conn) MeterInput(perByte, most int) {
+	in := &c.input
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.perByte, in.most = perByte, most
+	in.set(0)
+}
+
+// Consume says that the server has taken n bytes of metered input, and now counts them itself.
+func (c *Conn) Consume(n int) {
+	in := &c.input
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.fresh { // only once for a read, or many small requests would hide the input behind them
+		n += framing
+	}
+	in.fresh = false
+	in.set(max(0, in.unconsumed-n))
+}
+
+func (in *input) set(unconsumed int) {
+	in.unconsumed = min(unconsumed, in.most/max(1, in.perByte))
+	_ = in.hold.Set(in.unconsumed * in.perByte) // the next Read fails
+}
+
+// Read fails like a broken network after an eviction. net/http would blame any other error on the request.
+func (c *Conn) Read(b []byte) (int, error) {
+	if c.Err() != nil {
+		return 0, &net.OpError{Op: "read", Net: "tcp", Addr: c.RemoteAddr(), Err: ErrEvicted}
+	}
+	in := &c.input
+	in.mu.Lock()
+	metered := in.perByte > 0
+	in.mu.Unlock()
+	if !metered {
+		return c.Conn.Read(b)
+	}
+	n, err := c.Conn.Read(b[:min(len(b), maxRead)])
+	if n > 0 {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.fresh = true
+		in.set(in.unconsumed + n)
+	}
+	return n, err
+}
+
+// Write lifts the deadline of an eviction, so that the client can get its error.
+func (c *Conn) Write(b []byte) (int, error) {
+	if c.Err() != nil {
+		c.Conn.SetWriteDeadline(time.Time{})
+	}
+	return c.Conn.Write(b)
+}
+
+// Close closes the connection and frees its place.
+func (c *Conn) Close() error {
+	err := c.Conn.Close()
+	c.close.Do(func() {
+		c.release()
+		c.MeterInput(0, 0)
+	})
+	return err
+}
+
+// release leaves only the amounts of Hold, which count as closing until they are 0.
+func (c *Conn) release() {
+	p := c.pool
+	p.lockFor(c.port)
+	defer p.mu.Unlock()
+	if c.caller != nil {
+		p.count(c, p.leave(c))
+	}
+	if c.port != Cluster {
+		if p.byAddress[c.address]--; p.byAddress[c.address] == 0 {
+			delete(p.byAddress, c.address)
+		}
+	}
+	p.count(c, usage{-c.fixed, -c.held.conns})
+	if c.waiters > 0 {
+		p.freed.Broadcast()
+	}
+}

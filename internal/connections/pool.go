@@ -1,0 +1,368 @@
+// Package connections bounds the number and the memory of the connections of a process, on all its ports together.
+//
+// Each connection counts a fixed amount. Its server adds what the connection holds beyond that, such as an unfinished
+// request or an unsent reply. Beyond a bound, the pool evicts a connection of whoever holds most. It picks the port
+// that holds most, there the token, there the address, and there the largest connection. Among equals it picks the
+// connection that has been idle longest. So the shares are max-min fair, and a quiet newcomer always gets in.
+//
+// The amounts are estimates of the Go heap. They leave out the kernel's socket buffers.
+package connections
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/openfiles"
+)
+
+const (
+	// DefaultMax is the default bound on the connections of clients.
+	DefaultMax = 10_000
+	// Base is what every connection counts, in bytes: its goroutine and its first buffers.
+	Base = 32 << 10
+	// TLS is what a connection with TLS must add, in bytes: its keys, and the buffers for one record each way.
+	TLS = 40 << 10
+
+	// Amounts are compared in these steps. So a few connections or one small request do not single out a caller.
+	addressBytesStep = 512 << 10
+	addressConnsStep = 8
+	connBytesStep    = 128 << 10
+	// A connection that holds no more than small bytes beyond its fixed amount never waits for others.
+	small = 64 << 10
+)
+
+// Port names a door of the process.
+type Port int
+
+// The ports. Streams of the cluster count only by their memory, because they have their own share of the open files.
+const (
+	HTTP Port = iota
+	Redis
+	Cluster
+	ports
+)
+
+// String returns the name of the port in logs.
+func (p Port) String() string { return [ports]string{"http", "redis", "cluster"}[p] }
+
+// Config has the bounds of a Pool. The zero value gives the defaults.
+type Config struct {
+	// Max bounds the connections of clients; 0 means DefaultMax. It is lowered to fit the limit of open files.
+	Max int
+	// PerAddress bounds the connections of one IPv4 address or one IPv6 /64 network. 0 means no bound.
+	PerAddress int
+	// MaxMemory is the node's max_memory in bytes, or 0 if it has none. The bound on bytes follows from it.
+	MaxMemory int64
+	// Logger gets warnings. nil means slog.Default.
+	Logger *slog.Logger
+}
+
+// MaxBytes returns the bound on the memory of all connections. docs/how-to/bound-memory.md has the sum of the process.
+func (c Config) MaxBytes() int64 {
+	forAll := int64(max(c.Max, DefaultMax)) * Base
+	if c.MaxMemory == 0 {
+		return forAll
+	}
+	return min(forAll, 32<<20+c.MaxMemory/5)
+}
+
+// Stats has the counts of a Pool.
+type Stats struct {
+	Open             int    // connections of clients, now
+	Bytes, MaxBytes  int64  // of all connections
+	Accepted         uint64 // connections of clients, since the start
+	EvictedForCount  uint64
+	EvictedForMemory uint64
+	RefusedByAddress uint64 // closed at once
+}
+
+// usage is what some connections hold together.
+type usage struct{ bytes, conns int64 }
+
+func (u *usage) add(more usage) {
+	u.bytes += more.bytes
+	u.conns += more.conns
+}
+
+// caller has the connections of one token at one port. All connections without a token are one caller.
+type caller struct {
+	usage
+	conns     map[*Conn]struct{}
+	addresses map[netip.Addr]*usage
+}
+
+// Pool has the connections of a process. It is safe for concurrent use.
+type Pool struct {
+	maxConns, maxBytes int64
+	perAddress         int
+	log                *slog.Logger
+	clock              atomic.Uint64 // counts admissions; it orders the connections by their last use
+	warned             atomic.Int64  // when the last warning was logged, in Unix seconds
+
+	queues    [ports]sync.Mutex // see lockFor
+	mu        sync.Mutex
+	total     usage // without evicted connections, as are byPort and callers
+	byPort    [ports]usage
+	callers   [ports]map[string]*caller
+	closing   [ports]usage // what evicted connections still hold
+	freed     sync.Cond    // signals that a port need no longer wait for closing, or that a waiter was evicted
+	byAddress map[netip.Addr]int
+	stats     Stats
+}
+
+// New returns an empty pool.
+func New(cfg Config) *Pool {
+	p := &Pool{maxBytes: cfg.MaxBytes(), perAddress: cfg.PerAddress, log: cmp.Or(cfg.Logger, slog.Default())}
+	p.maxConns = int64(cmp.Or(cfg.Max, DefaultMax))
+	if room := int64(openfiles.ForClients()); p.maxConns > room {
+		p.log.Warn("max_connections is lowered to fit the limit of open files; raise ulimit -n or LimitNOFILE for more",
+			"max_connections", p.maxConns, "lowered_to", room)
+		p.maxConns = room
+	}
+	p.freed.L = &p.mu
+	p.byAddress = map[netip.Addr]int{}
+	for port := range p.callers {
+		p.callers[port] = map[string]*caller{}
+	}
+	return p
+}
+
+// lockFor locks mu for a connection. In a flood, hundreds wait for mu. They line up by port first, so that neither
+// a listener nor another port waits behind them.
+func (p *Pool) lockFor(port Port) {
+	p.queues[port].Lock()
+	defer p.queues[port].Unlock()
+	p.mu.Lock()
+}
+
+type poolKey struct{}
+
+// NewContext returns a context that brings p to the cluster port of a node that starts.
+func NewContext(ctx context.Context, p *Pool) context.Context {
+	return context.WithValue(ctx, poolKey{}, p)
+}
+
+// FromContext returns the pool of NewContext. Without one, it returns a new pool for the streams of a cluster.
+func FromContext(ctx context.Context, log *slog.Logger) *Pool {
+	if p, ok := ctx.Value(poolKey{}).(*Pool); ok {
+		return p
+	}
+	return New(Config{Max: 1, Logger: log}) // streams do not count against Max
+}
+
+// Stats returns the current counts.
+func (p *Pool) Stats() Stats {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := p.stats
+	s.Open, s.Bytes, s.MaxBytes = int(p.clients()), p.total.bytes, p.maxBytes
+	for _, closing := range p.closing {
+		s.Bytes += closing.bytes
+	}
+	return s
+}
+
+// Listen returns a listener whose connections are a [*Conn] of the pool.
+func (p *Pool) Listen(ln net.Listener, port Port) net.Listener { return &listener{ln, p, port} }
+
+type listener struct {
+	net.Listener
+	pool *Pool
+	port Port
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	for {
+		nc, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if c := l.pool.Admit(nc, l.port); c != nil {
+			return c, nil
+		}
+	}
+}
+
+// Admit counts a connection until it is closed, and evicts others to make room.
+// If the connection's address has too many, Admit closes the connection and returns nil.
+func (p *Pool) Admit(nc net.Conn, port Port) *Conn {
+	c := newConn(p, nc, port)
+	if !p.admit(c) {
+		p.warn("a connection was refused, because its address has too many", c, "most", p.perAddress)
+		nc.Close()
+		return nil
+	}
+	return c
+}
+
+func (p *Pool) admit(c *Conn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c.port != Cluster {
+		if p.perAddress > 0 && p.byAddress[c.address] >= p.perAddress {
+			p.stats.RefusedByAddress++
+			return false
+		}
+		p.byAddress[c.address]++
+		p.stats.Accepted++
+	}
+	for p.mustNotAdmit(c.port) {
+		p.freed.Wait()
+	}
+	if c.port != Cluster && p.clients() >= p.maxConns {
+		p.stats.EvictedForCount++
+		p.evict(p.largest(Redis, func(u *usage) int64 { return u.conns }, addressConnsStep), "max_connections")
+	}
+	p.makeRoom(Base)
+	p.join(c)
+	p.count(c, usage{bytes: Base, conns: 1})
+	return true
+}
+
+// clients returns how many connections count against Config.Max. This method and those below are called with mu held.
+func (p *Pool) clients() int64 { return p.total.conns - p.byPort[Cluster].conns }
+
+// join adds c to its caller.
+func (p *Pool) join(c *Conn) {
+	of := p.callers[c.port][c.token]
+	if of == nil {
+		of = &caller{conns: map[*Conn]struct{}{}, addresses: map[netip.Addr]*usage{}}
+		p.callers[c.port][c.token] = of
+	}
+	if of.addresses[c.address] == nil {
+		of.addresses[c.address] = new(usage)
+	}
+	of.conns[c] = struct{}{}
+	c.caller, c.ofAddress = of, of.addresses[c.address]
+}
+
+// leave takes c from its caller, and returns what c has held there.
+func (p *Pool) leave(c *Conn) usage {
+	held := c.held
+	p.count(c, usage{-held.bytes, -held.conns})
+	delete(c.caller.conns, c)
+	if c.ofAddress.bytes == 0 {
+		delete(c.caller.addresses, c.address)
+	}
+	if len(c.caller.conns) == 0 {
+		delete(p.callers[c.port], c.token)
+	}
+	c.caller, c.ofAddress = nil, nil
+	return held
+}
+
+// count changes what c holds.
+func (p *Pool) count(c *Conn, more usage) {
+	c.held.add(more)
+	if c.caller != nil {
+		for _, sum := range [...]*usage{c.ofAddress, &c.caller.usage, &p.byPort[c.port], &p.total} {
+			sum.add(more)
+		}
+		return
+	}
+	noneAdmitted, noneGrew := p.mustNotAdmit(c.port), p.mustNotGrow(c.port)
+	p.closing[c.port].add(more)
+	if noneAdmitted != p.mustNotAdmit(c.port) || noneGrew != p.mustNotGrow(c.port) {
+		p.freed.Broadcast()
+	}
+}
+
+// mustNotAdmit and mustNotGrow report whether a port must wait for its evicted connections to end.
+// Otherwise a flood could come faster than they end. No port waits for another.
+func (p *Pool) mustNotAdmit(port Port) bool {
+	const few = 4 // the open files have that many to spare
+	return p.closing[port].conns > max(few, min(p.maxConns/32, p.maxBytes/8/Base))
+}
+
+func (p *Pool) mustNotGrow(port Port) bool { return p.closing[port].bytes > p.maxBytes/8 }
+
+// awaitClosing lets a connection that has grown wait, unless it is small, evicted or closed.
+func (p *Pool) awaitClosing(c *Conn) {
+	for p.mustNotGrow(c.port) && c.held.bytes-c.fixed > small && c.caller != nil {
+		c.waiters++
+		p.freed.Wait()
+		c.waiters--
+	}
+}
+
+// makeRoom evicts connections until there is room for more bytes.
+func (p *Pool) makeRoom(bytes int64) {
+	for p.total.bytes+bytes > p.maxBytes {
+		p.stats.EvictedForMemory++
+		p.evict(p.largest(Cluster, func(u *usage) int64 { return u.bytes }, addressBytesStep), "memory")
+	}
+}
+
+// largest returns the connection to evict, of the ports up to last. These must hold something.
+func (p *Pool) largest(last Port, measure func(*usage) int64, addressStep int64) *Conn {
+	port := HTTP
+	for other := range last + 1 {
+		if measure(&p.byPort[other]) >= measure(&p.byPort[port]) {
+			port = other
+		}
+	}
+	var most *caller
+	for _, other := range p.callers[port] {
+		if most == nil || measure(&other.usage) > measure(&most.usage) {
+			most = other
+		}
+	}
+	var victim *Conn
+	var highest rank
+	for c := range most.conns {
+		r := rank{measure(c.ofAddress) / addressStep, (c.held.bytes - c.fixed) / connBytesStep, c.used.Load(), c.born}
+		if victim == nil || r.above(highest) {
+			victim, highest = c, r
+		}
+	}
+	return victim
+}
+
+// rank orders the connections of one caller for eviction.
+type rank struct {
+	address, own int64 // what the address and the connection hold, in steps
+	used, born   uint64
+}
+
+func (r rank) above(other rank) bool {
+	return cmp.Or(cmp.Compare(r.address, other.address), cmp.Compare(r.own, other.own),
+		cmp.Compare(other.used, r.used), cmp.Compare(other.born, r.born)) > 0
+}
+
+func (p *Pool) evict(c *Conn, bound string) {
+	held := p.leave(c)
+	p.count(c, held)
+	c.interrupt(func() {
+		p.warn("connections are at their bound, so the caller that holds most loses one", c,
+			"bound", bound, "bytes", held.bytes)
+	})
+	if c.waiters > 0 {
+		p.freed.Broadcast()
+	}
+}
+
+// warn logs at most one line a second, because anybody who can connect can cause warnings.
+func (p *Pool) warn(message string, c *Conn, args ...any) {
+	if now := time.Now().Unix(); p.warned.Swap(now) != now {
+		p.log.Warn(message, append(args, "port", c.port.String(), "peer", c.RemoteAddr().String())...)
+	}
+}
+
+// network returns the part of an address that identifies a client. An IPv6 client has a whole /64.
+func network(a net.Addr) netip.Addr {
+	ap, err := netip.ParseAddrPort(a.String())
+	if err != nil {
+		return netip.Addr{}
+	}
+	ip := ap.Addr().Unmap().WithZone("")
+	if p, err := ip.Prefix(64); err == nil && ip.Is6() {
+		return p.Addr()
+	}
+	return ip
+}

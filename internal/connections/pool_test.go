@@ -1,0 +1,180 @@
+package connections
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const mib = 1 << 20
+
+// chart has the max_memory of the Helm chart, which gives connections 48 MiB.
+var chart = Config{MaxMemory: 80 * mib, Logger: slog.New(slog.DiscardHandler)}
+
+type from struct {
+	net.Conn
+	address string
+}
+
+func (f from) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(f.address), 9))
+}
+
+func dial(p *Pool, port Port, address, token string) *Conn {
+	_, far := net.Pipe()
+	c := p.Admit(from{far, address}, port)
+	c.Identify(token)
+	return c
+}
+
+func TestTheBoundFollowsMaxMemory(t *testing.T) {
+	for cfg, want := range map[Config]int64{
+		{MaxMemory: 80 * mib}: 48, {MaxMemory: 1000 * mib}: 232, {MaxMemory: 8000 * mib}: 312,
+		{MaxMemory: 80 * mib, Max: 100_000}: 48, {}: 312, {Max: 8}: 312, {Max: 32_000}: 1000,
+	} {
+		if got := cfg.MaxBytes() / mib; got != want {
+			t.Errorf("%+v: %d MiB, want %d", cfg, got, want)
+		}
+	}
+}
+
+func TestAFloodEvictsOnlyItself(t *testing.T) {
+	many := func(i int) string { return fmt.Sprintf("10.1.%d.%d", i/256, i%256) }
+	for name, flood := range map[string]func(p *Pool, i int){
+		"another port":    func(p *Pool, i int) { dial(p, Redis, "10.0.0.1", "web") },
+		"the cluster":     func(p *Pool, i int) { dial(p, Cluster, "10.0.0.1", "") },
+		"another token":   func(p *Pool, i int) { dial(p, HTTP, "10.0.0.1", "other") },
+		"another address": func(p *Pool, i int) { dial(p, HTTP, "10.0.0.2", "web") },
+		"many strangers":  func(p *Pool, i int) { dial(p, HTTP, many(i), "") },
+	} {
+		for _, most := range []int{0, 100} {
+			synctest.Test(t, func(t *testing.T) {
+				cfg := chart
+				cfg.Max = most
+				p := New(cfg)
+				quiet := []*Conn{dial(p, HTTP, "10.0.0.1", "web"), dial(p, HTTP, "10.0.0.1", "web")}
+				for i := range 1700 {
+					flood(p, i)
+				}
+				quiet = append(quiet, dial(p, HTTP, "10.0.0.1", "web"))
+				time.Sleep(grace + 1)
+				if s := p.Stats(); s.Bytes > s.MaxBytes || s.Open > int(p.maxConns) {
+					t.Errorf("%s: %+v", name, s)
+				}
+				for i, c := range quiet {
+					if c.Err() != nil {
+						t.Errorf("%s, at most %d: quiet connection %d is evicted", name, most, i)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestOneCallerLosesItsLargestAndThenItsIdlestConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := chart
+		cfg.Max = 3
+		p := New(cfg)
+		next := func() *Conn { return dial(p, HTTP, "10.0.0.1", "") }
+		busy, idle, large := next(), next(), next()
+		hold := large.Hold()
+		hold.Set(mib)
+		busy.Used()
+		if next(); large.Err() == nil || idle.Err() != nil {
+			t.Error("the largest connection must go first")
+		}
+		if next(); idle.Err() == nil || busy.Err() != nil {
+			t.Error("the idle connection must go next")
+		}
+		time.Sleep(grace + 1)
+	})
+}
+
+func TestAPortWaitsForItsEvictedConnectionsButNotForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(chart)
+		first, second := dial(p, Redis, "10.0.0.1", "").Hold(), dial(p, Redis, "10.0.0.1", "").Hold()
+		first.Set(40 * mib)
+		grown := make(chan error, 1)
+		go func() { grown <- second.Set(20 * mib) }()
+		time.Sleep(time.Minute)
+		if len(grown) > 0 || !errors.Is(first.Set(40*mib), ErrEvicted) {
+			t.Fatal("the second may grow only when the first has let go")
+		}
+		probe := dial(p, HTTP, "10.0.0.1", "").Hold()
+		if err := probe.Set(mib); err != nil {
+			t.Error(err)
+		}
+		newcomer := dial(p, Redis, "10.0.0.1", "").Hold()
+		if err := newcomer.Set(small); err != nil {
+			t.Error(err)
+		}
+		first.Set(0)
+		if err := <-grown; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestInputCountsUntilItIsConsumed(t *testing.T) {
+	p := New(chart)
+	near, far := net.Pipe()
+	c := p.Admit(far, HTTP)
+	c.MeterInput(16, mib)
+	want := func(when string, bytes int64) {
+		t.Helper()
+		if got := p.Stats().Bytes - Base; got != bytes {
+			t.Errorf("%s: %d bytes, want %d", when, got, bytes)
+		}
+	}
+	go near.Write(make([]byte, mib))
+	io.ReadFull(c, make([]byte, 16<<10))
+	want("after a read", 256<<10)
+	for range 32 {
+		c.Consume(16)
+	}
+	want("after small requests", 240<<10)
+	io.ReadFull(c, make([]byte, 512<<10))
+	want("after much input", mib)
+	c.Close()
+	want("after Close", -Base)
+}
+
+func TestNothingIsLeftAfterAnyHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := chart
+		cfg.Max = 20
+		p := New(cfg)
+		for seed := range uint64(500) {
+			go func() {
+				r := rand.New(rand.NewPCG(seed, 0))
+				time.Sleep(time.Duration(r.IntN(1000)) * time.Millisecond)
+				c := dial(p, Port(r.IntN(3)), fmt.Sprint("10.0.0.", r.IntN(3)), "")
+				hold := c.Hold()
+				defer hold.Set(0)
+				defer c.Close()
+				for hold.Set(r.IntN(8*mib)) == nil && r.IntN(10) > 0 {
+					c.Identify(fmt.Sprint(r.IntN(3)))
+					c.AddFixed(TLS)
+					time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond)
+				}
+			}()
+		}
+		time.Sleep(time.Hour)
+		s := p.Stats()
+		if s.Bytes != 0 || s.Open != 0 || s.EvictedForMemory == 0 || p.closing != [ports]usage{} {
+			t.Errorf("%+v, closing %+v", s, p.closing)
+		}
+		if n := len(p.byAddress) + len(p.callers[HTTP]) + len(p.callers[Redis]) + len(p.callers[Cluster]); n > 0 {
+			t.Errorf("%d entries are left", n)
+		}
+	})
+}
