@@ -354,8 +354,10 @@ func (w *review) checkMemory(name string, r *checkup) {
 		return
 	}
 	who := []string{name}
-	advised := fmt.Sprintf("Set GOMEMLIMIT in the node's environment to about nine tenths of its memory limit: %dMiB.",
-		r.MemoryMax/10*9>>20)
+	// Go's limit leaves out the program's code, and what a flood allocates during one collection.
+	margin := min(max(r.MemoryMax/10, 40<<20), r.MemoryMax/2)
+	advised := fmt.Sprintf("Set GOMEMLIMIT in the node's environment somewhat below its memory limit: %dMiB.",
+		(r.MemoryMax-margin)>>20)
 	switch {
 	case r.MemoryGo == 0 && r.MemoryUsed < r.MemoryMax/2:
 		w.note("memory", who, fmt.Sprintf("%s is killed if it uses more than %d MiB, "+

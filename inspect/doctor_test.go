@@ -52,7 +52,7 @@ func TestFindingsOfANode(t *testing.T) {
 		{"files", func(_ *review, c *checkup) { c.Files = 900 }, "files", false, "900 files"},
 		{"no GOMEMLIMIT", func(_ *review, c *checkup) {
 			c.MemoryGo = 0
-		}, "memory", true, "nine tenths of its memory limit: 450MiB"},
+		}, "memory", true, "below its memory limit: 450MiB"},
 		{"no GOMEMLIMIT and half used", func(_ *review, c *checkup) {
 			c.MemoryGo, c.MemoryUsed = 0, 300<<20
 		}, "memory", false, "GOMEMLIMIT is not set"},
