@@ -29,6 +29,11 @@ func TestFeaturesAreRightTogether(t *testing.T) {
 	}
 }
 
+// In this schedule, a reset brings uses of standing credit to an owner that has no room for the key.
+func TestAResetNeedsNoRoom(t *testing.T) {
+	inBubble(t, 1472, perHour("unused", 1), 0, func(b *bubble) { newMix(b).run() })
+}
+
 // mix is the nodes and limits of one seed, and their twin.
 type mix struct {
 	*bubble

@@ -109,7 +109,8 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		k.decideTokens(g, r, d)
 		o.trackRefusals(k.now, r, d)
 	}
-	if k.changed && !k.store(p, r.Terms.Limit, r.Key, d.ResetAfter, r.Force) {
+	noRoom := k.changed && !k.store(p, r.Terms.Limit, r.Key, d.ResetAfter, r.Force)
+	if noRoom && r.Op != Reset { // a key without a record is full, as a reset wants it
 		*d = Decision{Status: Full}
 	}
 	o.updateCell(cell, k, r, d)
