@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/judge"
 )
 
@@ -154,4 +155,29 @@ func TestBackupsForgetARemovedLimit(t *testing.T) {
 	}
 	w.sleep(10 * sec)
 	w.verifyEmpty()
+}
+
+func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
+	w := newWorld(t, *firstSeed, 3, slow(30), 20_000)
+	w.cfg.MaxMemory = 256 << 10
+	n := w.start(3).nodes[0]
+	n.takeEach(1)
+	if !n.e.Memory().Full {
+		t.Fatal("the node has room")
+	}
+	n.e.budget.Add(budget.Credit, max(0, n.e.budget.MaxBytes()-n.e.budget.Bytes())) // the last crumbs
+	var r request
+	r.init(n.limit, w.keys[0], owner.Take, 1)
+	r.fallBack(n.e.Now())
+	if !r.result.OK || r.answer.Status != owner.OK {
+		t.Errorf("a key in use gets %+v", r.result)
+	}
+	for _, key := range w.keys {
+		r = request{}
+		r.init(n.limit, key, owner.Take, 1)
+		r.fallBack(n.e.Now())
+	}
+	if used := n.e.Memory().Used; used > w.cfg.MaxMemory*5/4+1<<10 {
+		t.Errorf("the debts of a flood take the node to %d bytes", used)
+	}
 }

@@ -46,11 +46,12 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 		}
 		return x
 	}
-	if r.Force {
-		t.budget.Add(budget.Credit, size(r.Key))
-	} else if t.debts.Load() >= t.budget.MaxKeys() || !t.budget.Take(budget.Credit, size(r.Key)) {
+	// Debts may overdraw the budget. Otherwise a full node would refuse the keys in use while their owner is silent.
+	full := t.debts.Load() >= t.budget.MaxKeys() || t.budget.Overdrawn()
+	if full && !r.Force {
 		return nil
 	}
+	t.budget.Add(budget.Credit, size(r.Key))
 	t.debts.Add(1)
 	if p.debts == nil {
 		p.debts = map[name]*debt{}
