@@ -3,12 +3,14 @@ package edge
 import (
 	"cmp"
 	"context"
+	"strings"
 )
 
 // keyField is a field of a request that is a part of a key.
 type keyField struct {
 	field  Field
-	values []string // the value in the field's own place comes first
+	values []string // folded; the value in the field's own place comes first
+	first  string   // the first value in lower case. Folding would turn a letter such as the final sigma into another.
 	err    error
 }
 
@@ -42,10 +44,10 @@ func (f Field) Value(ctx context.Context) string {
 		return ""
 	}
 	k := v.request.keyField(f)
-	if k == nil || len(k.values) == 0 {
+	if k == nil {
 		return ""
 	}
-	return k.values[0]
+	return k.first
 }
 
 // keyField returns what was read of a field, or nil.
@@ -64,7 +66,7 @@ func (f Field) readKey(q *Request) *keyField {
 		times, value := 0, ""
 		r := look(q, func(text string) (int64, bool) {
 			times++
-			value = folded(text)
+			value = strings.ToLower(strings.TrimSpace(text))
 			return 0, true
 		})
 		hidden := r.unseen && q.served // without the middleware, no client can show a body
@@ -72,7 +74,8 @@ func (f Field) readKey(q *Request) *keyField {
 			return &keyField{field: f, err: f.unreadable(r, "is a part of the key", "one value")}
 		}
 		if value != "" {
-			k.values = appendNew(k.values, value)
+			k.first = cmp.Or(k.first, value)
+			k.values = appendNew(k.values, folded(value))
 		}
 	}
 	return k
