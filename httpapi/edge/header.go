@@ -2,6 +2,7 @@ package edge
 
 import (
 	"fmt"
+	"iter"
 	"net"
 	"net/http"
 	"net/url"
@@ -82,18 +83,40 @@ func plainHost(host string) string {
 	return strings.ToLower(strings.Trim(host, "[]."))
 }
 
-// cookie returns the value of a cookie in the current reading, or "". net/http skips cookies that other servers accept.
-func (q *Request) cookie(name string) string {
-	values := make([]string, 0, 3)
-	for _, line := range q.Header["Cookie"] {
-		for pair := range strings.SplitSeq(line, ";") {
-			have, value, _ := strings.Cut(pair, "=")
-			if q.isCookie(name, strings.TrimSpace(have)) {
-				values = appendNew(values, plainCookie(value))
+// cookies returns the values of a cookie in the current reading. net/http skips cookies that other servers accept.
+func (q *Request) cookies(name string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, line := range q.Header["Cookie"] {
+			for pair := range strings.SplitSeq(line, ";") {
+				have, value, _ := strings.Cut(pair, "=")
+				if q.isCookie(name, strings.TrimSpace(have)) && !yield(plainCookie(value)) {
+					return
+				}
 			}
 		}
 	}
+}
+
+// cookie returns the value of a cookie in the current reading, or "".
+func (q *Request) cookie(name string) string {
+	values := make([]string, 0, 3)
+	for value := range q.cookies(name) {
+		values = appendNew(values, value)
+	}
 	return q.oneOf("cookie", name, values)
+}
+
+// hasCookie reports whether a cookie has a value. If it is also sent empty, the application may read that one.
+func (q *Request) hasCookie(name string) bool {
+	var filled, empty bool
+	for value := range q.cookies(name) {
+		filled = filled || value != ""
+		empty = empty || value == ""
+	}
+	if filled && empty {
+		return !q.suppose(question("empty cookie " + name))
+	}
+	return filled
 }
 
 // isCookie compares the names of cookies. ASP.NET ignores their case.

@@ -23,3 +23,15 @@ func TestTheHandlerGetsTheLettersOfAName(t *testing.T) {
 		charges(t, e, keyText, map[string]string{"POST /?user=YILDIZ|" + asForm + "||user=Yıldız": "yildiz"})
 	})
 }
+
+// A browser sends a cookie once for each domain and path that has set it.
+func TestAConditionAcceptsACookieWithManyValues(t *testing.T) {
+	inBubble(t, perDay(1000, "known", "rest"), func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{ruleFor("known", edge.HasCookie("sid")), ruleFor("rest")}})
+		charges(t, e, limitName, map[string]string{
+			"GET /|Cookie: sid=a; sid=b; sid=c":       "known",
+			"GET /|Cookie: sid=a; sid=b; sid=c; sid=": "known, rest",
+			`GET /|Cookie: sid=""`:                    "rest",
+		})
+	})
+}

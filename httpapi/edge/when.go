@@ -49,7 +49,7 @@ func HeaderIs(name, value string) Condition {
 
 // HasCookie matches if the cookie is present and not empty.
 func HasCookie(name string) Condition {
-	return func(q *Request) bool { return q.cookie(name) != "" }
+	return func(q *Request) bool { return q.hasCookie(name) }
 }
 
 // Method matches the given methods. GET includes HEAD. With OPTIONS, the rule also counts CORS preflights.
