@@ -122,7 +122,9 @@ func (f Field) elsewhere(q *Request, l leaf) finding {
 	}
 	r := f.ofBody(q, l)
 	if kind == multipartKind {
-		r.unseen = false // uploads are long
+		// Honest uploads are long, and not all are well-formed.
+		r.unseen = false
+		r.odd = r.odd && r.found
 	}
 	return r
 }
@@ -269,7 +271,8 @@ func (f Field) ofParts(data []byte, boundary string, l leaf) (r finding) {
 		}
 		switch {
 		case err != nil:
-			return finding{odd: true}
+			r.odd = true
+			return r
 		case f.isNamed(p.FormName()):
 			r.larger(l.of(string(text)).certainIf(p.FormName() == f.name && p.FileName() == ""))
 		}

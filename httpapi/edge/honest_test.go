@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -32,6 +33,21 @@ func TestAConditionAcceptsACookieWithManyValues(t *testing.T) {
 			"GET /|Cookie: sid=a; sid=b; sid=c":       "known",
 			"GET /|Cookie: sid=a; sid=b; sid=c; sid=": "known, rest",
 			`GET /|Cookie: sid=""`:                    "rest",
+		})
+	})
+}
+
+func TestAFieldOfTheQueryDoesNotRefuseAnOddUpload(t *testing.T) {
+	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
+		const unquotedBoundary = "|Content-Type: multipart/form-data; boundary=--=_Part_1||"
+		upload := strings.ReplaceAll(onePart("file", "text"), "--x", "----=_Part_1")
+		charges(t, keyedBy(t, node, edge.Query("user").Part()), keyText, map[string]string{
+			"POST /?user=ada" + unquotedBoundary + upload: "ada",
+		})
+		rows := mustNew(t, node, aUse(func(u *edge.Use) { u.Cost = edge.Query("rows").Per(1, edge.Bounds{}) }))
+		charges(t, rows, costText, map[string]string{
+			"POST /?rows=2" + unquotedBoundary + upload:                "2",
+			"POST /?rows=2|" + asParts + "||" + onePart("rows", "1e9"): "400",
 		})
 	})
 }
