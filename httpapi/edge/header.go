@@ -3,7 +3,6 @@ package edge
 import (
 	"fmt"
 	"iter"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -18,23 +17,31 @@ func (q *Request) lines(name string) []string {
 	}
 	// A proxy that sets or removes the header leaves its alias alone. So the alias must neither count nor be ignored.
 	if len(q.aliasLines(name)) > 0 {
-		q.unclear = fmt.Errorf("%w: it spells the header %s with an underscore: use dashes", ErrRequest, name)
+		q.unclear = fmt.Errorf("%w: it spells the header %s with other punctuation: send that name", ErrRequest, name)
 	}
 	return q.Header[name]
 }
 
-// aliasLines returns the lines of X_Api_Key for the name X-Api-Key. To CGI, PHP and WSGI, both are one header.
+// dashed gives one name to the headers that are the same to CGI, PHP and WSGI.
+var dashed = strings.NewReplacer("_", "-", ".", "-")
+
+// aliasLines returns the lines of X_Api_Key and X.Api.Key for the name X-Api-Key, and the reverse.
 func (q *Request) aliasLines(name string) (lines []string) {
 	if !q.hasAliases {
 		q.hasAliases = true
 		for alias := range q.Header {
-			if strings.Contains(alias, "_") {
+			if strings.ContainsAny(alias, "_.") {
 				q.aliases = append(q.aliases, alias)
 			}
 		}
 	}
+	plain := name
+	if strings.ContainsAny(name, "_.") {
+		plain = http.CanonicalHeaderKey(dashed.Replace(name))
+		lines = slices.Clone(q.Header[plain])
+	}
 	for _, alias := range q.aliases {
-		if len(alias) == len(name) && strings.EqualFold(strings.ReplaceAll(alias, "_", "-"), name) {
+		if alias != name && len(alias) == len(name) && strings.EqualFold(dashed.Replace(alias), plain) {
 			lines = append(lines, q.Header[alias]...)
 		}
 	}
@@ -75,11 +82,13 @@ func plainValue(name, value string) string {
 	return value
 }
 
-// plainHost returns a host in lower case, without its port and its final dot.
+// plainHost returns a host in lower case, without its port and its final dot. Like Express, it accepts any port.
 func plainHost(host string) string {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
+	end := ":"
+	if strings.HasPrefix(host, "[") {
+		end = "]"
 	}
+	host, _, _ = strings.Cut(host, end)
 	return strings.ToLower(strings.Trim(host, "[]."))
 }
 

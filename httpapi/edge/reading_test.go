@@ -224,12 +224,17 @@ func TestAllSpellingsOfAValueShareItsKey(t *testing.T) {
 			"GET /|X-Api-Key: |X-Api-Key: k":               "k",
 			"GET /|X-Api-Key: a|X-Api-Key: k|X-Api-Key: b": "400",
 			"GET /|X_Api_Key: k":                           "400",
+			"GET /|X.Api.Key: k":                           "400",
+		})
+		charges(t, keyedBy(t, node, edge.Header("api_key")), keyText, map[string]string{
+			"GET /|API_KEY: k": "k", "GET /|Api-Key: k": "400",
 		})
 		charges(t, keyedBy(t, node, edge.Header("Authorization")), keyText, map[string]string{
 			"GET /|Authorization: Bearer aB": "Bearer aB", "GET /|Authorization: bEARER \t aB": "Bearer aB",
 		})
 		charges(t, keyedBy(t, node, edge.Header("Host")), keyText, map[string]string{
 			"GET /|Host: Shop.Example.:080": "shop.example", "GET /|Host: [::1]:80": "::1", "GET /|Host: [::1]": "::1",
+			"GET /|Host: shop.example:1:2": "shop.example", "GET /|Host: [::1]:1:2": "::1",
 		})
 		charges(t, keyedBy(t, node, edge.Cookie("sid")), keyText, map[string]string{
 			"GET /|Cookie: a=b; sid=ab":          "ab",

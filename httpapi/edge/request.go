@@ -47,7 +47,7 @@ type Request struct {
 	hasOverrides bool     // overrides is set
 	hasAliases   bool     // aliases is set
 	overrides    []string // the methods that the request asks for in place of its own
-	aliases      []string // the names of headers that have an underscore
+	aliases      []string // the names of headers that have an underscore or a dot
 	fields       []*keyField
 }
 
