@@ -299,7 +299,8 @@ func TestTheHandlerGetsTheNameThatWasCounted(t *testing.T) {
 }
 
 func TestNoSpellingMakesARequestCheap(t *testing.T) {
-	costs := map[string]int64{"/export": 50, "/reportAll/": 40, "/search/*": 5, "/health": 0, "/static/*": 0}
+	costs := map[string]int64{"/export": 50, "/reportAll/": 40, "/search/*": 5, "/health": 0, "/static/*": 0,
+		"/all.csv": 30}
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000), Costs: costs}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		costing := func(c edge.Cost) *edge.Edge { return mustNew(t, node, aUse(func(u *edge.Use) { u.Cost = c })) }
@@ -307,6 +308,7 @@ func TestNoSpellingMakesARequestCheap(t *testing.T) {
 			charges(t, costing(cost), costText, map[string]string{
 				"GET /EXPORT": "50", "GET /export;x": "50", "GET /Export.csv/": "50", "GET /reportall": "40",
 				"GET /Search/a": "5", "GET /search": "5", "GET /exports": "1",
+				"GET /all.csv%20": "30", "GET /all.csv.json": "30", "GET /all": "1",
 				"GET /health": "0", "GET /HEALTH": "1", "GET /health;x": "1", "GET /static/A.css": "0",
 			})
 		}

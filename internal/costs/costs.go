@@ -97,7 +97,13 @@ func (t *Table) Highest(path string) int64 {
 	}
 	path = spelling.Fold(path)
 	stem := spelling.Stem(path)
-	most = max(most, t.folded.exact[strings.TrimSuffix(path, "/")], t.folded.exact[stem])
+	whole := strings.TrimSuffix(path, "/")
+	most = max(most, t.folded.exact[whole])
+	for end := len(stem); end < min(len(whole), MaxRoute+1); end++ { // a route may have a suffix of its own
+		if strings.IndexByte(spelling.SuffixStarts, whole[end]) >= 0 {
+			most = max(most, t.folded.exact[whole[:end]])
+		}
+	}
 	for _, route := range [...]string{path, stem + "/"} {
 		c, _ := t.folded.byPrefix(route)
 		most = max(most, c)
