@@ -101,7 +101,7 @@ func (q *Request) matchAll(rules []*rule, first match) match {
 	for q.readings.next() {
 		all = append(all, q.find(rules, nil))
 	}
-	q.readings.current = 0
+	q.readings.choose(0)
 	strictest := slices.MaxFunc(all, func(a, b match) int { return a.rule.strictness() - b.rule.strictness() })
 	level := strictest.rule.strictness()
 	if level == exempts {

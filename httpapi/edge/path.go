@@ -11,8 +11,33 @@ import (
 // twice escapes an encoded slash again, so that it survives unescaping.
 var twice = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
 
-// path returns the path in the current reading.
+// knownPath is the path in one reading.
+type knownPath struct {
+	path    string
+	unclear error
+	set     bool
+}
+
+// path returns the path in the current reading. It is computed once for all rules, because it may be long.
 func (q *Request) path() string {
+	known := &q.readings.path
+	if q.exempting {
+		known = &q.readings.exemptPath
+	}
+	if !known.set {
+		before := q.unclear
+		q.unclear = nil
+		known.path = q.readPath()
+		known.unclear, known.set = q.unclear, true
+		q.unclear = before
+	}
+	if known.unclear != nil {
+		q.unclear = known.unclear
+	}
+	return known.path
+}
+
+func (q *Request) readPath() string {
 	p := q.Path
 	encodedSlash := strings.Contains(q.rawPath, "%2F") || strings.Contains(q.rawPath, "%2f")
 	if encodedSlash && q.suppose(keepsEncoded) {

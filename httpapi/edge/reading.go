@@ -26,15 +26,23 @@ const (
 // maxQuestions bounds the work for one request. Honest requests raise two or three.
 const maxQuestions = 5
 
+// maxReadBytes bounds the size of the target and the headers, times the number of readings.
+const maxReadBytes = 256 << 10
+
 // readings counts through the readings of a request. The zero value is the first reading, which answers no to all.
 type readings struct {
 	questions []question // in the order in which they were first asked
 	current   int        // bit i is the answer to question i
+
+	path, exemptPath knownPath // in the current reading; see Request.exempting
 }
+
+// choose makes a reading the current one.
+func (r *readings) choose(reading int) { *r = readings{questions: r.questions, current: reading} }
 
 // next goes to the next reading. A new question gets a higher bit than all before it, so no reading is missed.
 func (r *readings) next() bool {
-	r.current++
+	r.choose(r.current + 1)
 	return r.current < 1<<len(r.questions)
 }
 
@@ -50,7 +58,8 @@ func (r *readings) bit(about question) int {
 func (q *Request) suppose(about question) bool {
 	r := &q.readings
 	if r.bit(about) == 0 {
-		if len(r.questions) == maxQuestions {
+		withQuestion := 2 << len(r.questions) // readings
+		if len(r.questions) == maxQuestions || q.size() > maxReadBytes/withQuestion {
 			q.unclear = errTooManyReadings
 			return false
 		}
@@ -59,8 +68,22 @@ func (q *Request) suppose(about question) bool {
 	return r.current&r.bit(about) != 0
 }
 
-var errTooManyReadings = fmt.Errorf("%w: it can be read in too many ways: send a plain path, and each header once",
-	ErrRequest)
+var errTooManyReadings = fmt.Errorf("%w: it can be read in too many ways for its size: "+
+	"send a plain path, and each header once", ErrRequest)
+
+// size returns the bytes of the target and the headers.
+func (q *Request) size() int {
+	if q.bytes > 0 {
+		return q.bytes
+	}
+	q.bytes = len(q.Path) + len(q.rawQuery)
+	for name, lines := range q.Header {
+		for _, line := range lines {
+			q.bytes += len(name) + len(line)
+		}
+	}
+	return q.bytes
+}
 
 // oneOf returns the current reading's choice among the different values of a header, cookie or field. Some applications
 // take the first value, and others the last.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -368,5 +369,39 @@ func TestTheReadingsOfARequestAreBounded(t *testing.T) {
 		}
 		// A rule in dry run does not capture a request that it cannot read.
 		charges(t, e, limitName, map[string]string{"GET /a/login?_method=PUT,GET": "login", "PUT /": "tried"})
+	})
+}
+
+func TestALongRequestHasFewerReadings(t *testing.T) {
+	inBubble(t, perDay(1000, "login", "rest"), func(t *testing.T, node *jatah.Node) {
+		calls := 0
+		count := func(*edge.Request) bool { calls++; return true }
+		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
+			ruleFor("login", count, edge.Path("/login")), ruleFor("rest"),
+		}})
+		const fourWays = "GET //h/a%5Cb%2Fc;d"
+		long := strings.Repeat("/a;", 10_000)
+		charges(t, e, limitName, map[string]string{fourWays + long: "400"})
+		if calls > 8 {
+			t.Errorf("%d readings were tried", calls)
+		}
+		charges(t, e, limitName, map[string]string{
+			fourWays: "rest", "GET /LOGIN.json|Cookie: a=" + long: "login, rest",
+			"GET /a|Cookie: a=" + strings.Repeat(long, 10): "rest",
+		})
+	})
+}
+
+func TestAPathIsReadOnceForAllRules(t *testing.T) {
+	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
+		allocations := func(rules int) float64 {
+			other := edge.Rule{When: []edge.Condition{edge.Path("/other")}}
+			e := mustNew(t, node, edge.Config{Rules: slices.Repeat([]edge.Rule{other}, rules)})
+			r := spelled("GET //h/a%5Cb/../c%2Fd;e")
+			return testing.AllocsPerRun(3, func() { decide(t, e, r) })
+		}
+		if one, many := allocations(1), allocations(50); many > 2*one {
+			t.Errorf("%v allocations with 50 rules, and %v with one", many, one)
+		}
 	})
 }

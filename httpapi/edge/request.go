@@ -49,6 +49,7 @@ type Request struct {
 	overrides    []string // the methods that the request asks for in place of its own
 	aliases      []string // the names of headers that have an underscore or a dot
 	fields       []*keyField
+	bytes        int // see size
 }
 
 // RequestOf describes a request of a net/http server.

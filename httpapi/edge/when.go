@@ -81,7 +81,12 @@ func Method(methods ...string) Condition {
 func Path(patterns ...string) Condition {
 	return func(q *Request) bool {
 		p := q.path()
-		return slices.ContainsFunc(patterns, func(pattern string) bool { return q.under(pattern, p) })
+		for _, pattern := range patterns {
+			if q.under(pattern, p) {
+				return true
+			}
+		}
+		return false
 	}
 }
 
