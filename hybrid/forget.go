@@ -44,24 +44,42 @@ func (l *Limit) forget(key string, now int64) {
 // serveForget is forget for a request of another node.
 func (e *Engine) serveForget(r *owner.Request) {
 	now := e.Now()
-	if l, ok := e.Lookup(r.Terms.Limit); ok {
-		l.forget(r.Key, now)
-	}
-	if r.Op == owner.Forget && r.N == 0 { // the fallback must not refuse by an old balance
+	switch {
+	case r.Op != owner.Forget:
+	case r.Terms.Split: // only a reset is spread in this mode
+		e.resetShare(r, now)
+	case r.N == 0: // the fallback must not refuse by an old balance
 		e.fallback.Heard(r, &owner.Decision{}, false, now)
+	}
+	if l, ok := e.Lookup(r.Terms.Limit); ok {
+		l.forget(r.Key, e.Now())
+	}
+}
+
+// resetShare makes this node's share of a key full, after a reset at another node.
+func (e *Engine) resetShare(notice *owner.Request, now int64) {
+	l := e.find(notice.Terms.Limit, notice.Terms.Plan, notice.Key)
+	if l == nil {
+		return
+	}
+	var r request
+	if r.init(l, strings.Clone(notice.Key), owner.Reset, 0) && r.def.Split {
+		r.start(now, func(*request) {})
 	}
 }
 
 // spread makes the nodes forget their refusals after a reset or a refund. It waits for them as for an owner.
 // The owner forgets by itself, so a refund needs no message unless the owner has lately refused another node.
+// In mode Split, a reset also fills the share of each node.
 func (r *request) spread(ctx context.Context) {
 	if r.answer.Status != owner.OK || r.result.Err != nil {
 		return
 	}
 	e, now := r.limit.e, r.limit.e.Now()
 	r.limit.forget(r.Key, now)
-	mayBeRepeated := r.Op == owner.Reset || r.answer.Wait > 0
-	if !mayBeRepeated || r.def.Split || e.alone() {
+	mayBeRepeated := r.answer.Wait > 0 && !r.def.Split
+	concernsOthers := r.Op == owner.Reset || mayBeRepeated
+	if !concernsOthers || e.alone() {
 		return
 	}
 	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Terms: r.Terms, Key: strings.Clone(r.Key),

@@ -104,3 +104,24 @@ func TestTheFallbackNamesNoOldWaitAfterAReset(t *testing.T) {
 		}
 	})
 }
+
+func TestAResetFillsTheShareOfEachNode(t *testing.T) {
+	inBubble(t, 1, slow(9, jatah.Split, jatah.FallbackShare), 0, func(b *bubble) {
+		b.start(3)
+		for _, resetter := range b.hosts {
+			for _, h := range b.hosts {
+				for range 40 {
+					h.life.Load().lim.Take(b.t.Context(), "k", 1)
+				}
+			}
+			if err := resetter.life.Load().lim.Reset(b.t.Context(), "k"); err != nil {
+				t.Fatal(err)
+			}
+			for _, h := range b.hosts {
+				if d := h.life.Load().lim.Take(b.t.Context(), "k", 3); !d.OK || d.Remaining != 0 {
+					t.Errorf("%s, after a reset at %s: %v", h.name, resetter.name, d)
+				}
+			}
+		}
+	})
+}

@@ -207,9 +207,14 @@ func (m *mix) reset(at int) {
 	if err != nil {
 		m.fail("unexpected error: %v", err)
 	}
-	if len(p.history) > 0 {
-		p.amounts = p.latest().amounts // a reset keeps the plan
-		m.book(p, call, resets, 0)
+	for node := range m.nodes {
+		if node != at && !m.isSplit(p.limit, r.Key, r.Plan) {
+			continue
+		}
+		if share := m.partsOf(node, r)[0]; len(share.history) > 0 {
+			share.amounts = share.latest().amounts // a reset keeps the plan
+			m.book(share, call, resets, 0)
+		}
 	}
 }
 
