@@ -45,6 +45,8 @@ type exchange struct {
 	hold  connections.Hold
 	head  int  // bytes for the request without its body and its answer
 	http2 bool // the connection counts http2Bytes
+
+	unread int64 // bytes of the Content-Length that the handler has not read
 }
 
 type exchangeKey struct{}
@@ -84,6 +86,17 @@ func (m *meter) changed(nc net.Conn, state http.ConnState) {
 		if e, ok := m.conns.Load(nc); ok {
 			e.(*exchange).activate(nc)
 		}
+	case http.StateIdle:
+		if e, ok := m.conns.Load(nc); ok {
+			e.(*exchange).forgetBody()
+		}
+	}
+}
+
+// forgetBody stops counting the rest of the last body. net/http has read and discarded it.
+func (e *exchange) forgetBody() {
+	if e.unread > 0 {
+		e.consume(int(min(e.unread, maxUnparsed)))
 	}
 }
 
@@ -122,7 +135,7 @@ func counted(next http.Handler) http.Handler {
 			r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, e))
 			head += streamBytes
 		}
-		e.head = head
+		e.head, e.unread = head, r.ContentLength
 		e.conn.Used()
 		e.conn.Consume(text)
 		defer e.hold.Set(0)
@@ -157,6 +170,7 @@ func (e *exchange) keep(bytes int) *problem {
 // consume says that the handler has read n bytes of the body.
 func (e *exchange) consume(n int) {
 	if e != nil {
+		e.unread -= int64(n)
 		e.conn.Consume(n)
 	}
 }

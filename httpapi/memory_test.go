@@ -111,3 +111,22 @@ func TestOrdinaryRequestsLeaveNothingCounted(t *testing.T) {
 		}
 	})
 }
+
+// net/http discards a body that the handler does not read.
+func TestUnreadBodiesLeaveNothingCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, pool := servePooled(t, Config{})
+		request := "GET /healthz HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\n" + strings.Repeat("x", 4000)
+		const clients = 40
+		for range clients {
+			c := p.dial("192.0.2.1:9")
+			for range 30 {
+				exchangeOn(c, request)
+			}
+		}
+		synctest.Wait()
+		if s := pool.Stats(); s.EvictedForMemory > 0 || s.Bytes != clients*connections.Base {
+			t.Errorf("%+v", s)
+		}
+	})
+}
