@@ -47,6 +47,7 @@ type trio struct {
 	owner   string
 	flying  []func()
 	largest int // message
+	bytes   int // of all messages
 }
 
 // newTrio makes a the owner of all partitions, and b the backup.
@@ -58,6 +59,7 @@ func newTrio(t *testing.T) *trio {
 			HeardAt: func(string) int64 { return 0 }, Ending: func() bool { return false },
 			Send: func(to string, msg []byte, done func([]byte, error)) error {
 				msg, c.largest = bytes.Clone(msg), max(c.largest, len(msg))
+				c.bytes += len(msg)
 				c.flying = append(c.flying, func() { done(c.deliver(name, to, msg)) })
 				return nil
 			}})
@@ -227,6 +229,23 @@ func TestRestoredRecordsReachTheOwner(t *testing.T) {
 		c.settle()
 		c.has("a", keys, "xy", true)
 	}
+}
+
+// A node that was removed from the table must not flood the owners while it waits for its next place.
+func TestACopyStaysUntilItsOwnerAgrees(t *testing.T) {
+	const keys = 30_000
+	before, c := newTrio(t), newTrio(t)
+	before.put("a", keys, "x")
+	c.change("a", "", "c") // c keeps the former table
+	c.restore("c", before.stores["a"])
+	c.settle()
+	if c.bytes > bulkBytes {
+		t.Errorf("%d bytes were sent to an owner that takes none", c.bytes)
+	}
+	c.change("a", "", "")
+	c.stores["a"].Open(c.now, TableID{1, c.version}, true, true, 0)
+	c.settle()
+	c.has("a", keys, "x", true)
 }
 
 // roundTrip takes a tick, and lands the messages that are on their way.

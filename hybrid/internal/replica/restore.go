@@ -27,6 +27,7 @@ type restored struct {
 	sent      int // bytes that the owner has
 	flying    bool
 	retryAt   int64
+	wanted    bool // the owner has taken the last fragment
 	refused   bool // the owner has no room
 	delivered bool
 	idleTicks int // since it was delivered
@@ -131,9 +132,9 @@ const nothingNew, noRoom = "\x01", "\x02"
 
 // packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
 func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
-	size := bulkBytes
-	if r.refused { // only ask whether there is room now
-		size = 0
+	size := 0 // an empty fragment asks first: the owner may have the records, no room, or another table
+	if r.wanted {
+		size = bulkBytes
 	}
 	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
 	to, table, offset := p.owner.Name, p.table, r.sent
@@ -165,7 +166,7 @@ func (s *Store) copyLanded(r *restored, size int, reply string) {
 	defer s.mu.Unlock()
 	s.copiesFlying--
 	r.flying = false
-	r.refused = reply == noRoom
+	r.wanted, r.refused = reply == taken, reply == noRoom
 	switch reply {
 	case taken:
 		r.sent += size
