@@ -206,6 +206,26 @@ func TestFewerNodesWithTheirOldNamesFindAllFiles(t *testing.T) {
 	})
 }
 
+// The former owner writes a file without the keys that it has handed over. Then the power fails.
+func TestNewNodesSaveTheirKeysBeforeTheFormerOwnerForgetsThem(t *testing.T) {
+	inFleet(t, 300, func(f *fleet) {
+		secondWrite := time.Now().Add(2 * statefile.Interval)
+		f.start("a")
+		f.use("a", 40)
+		time.Sleep(time.Until(secondWrite) - statefile.Interval + time.Second)
+		f.start("b", "c", "d")
+		time.Sleep(time.Until(secondWrite) + 500*time.Millisecond)
+		afterCut := f.TempDir()
+		if err := os.CopyFS(afterCut, os.DirFS(f.dir)); err != nil {
+			f.Fatal(err)
+		}
+		f.stop(0, six[:4]...)
+		f.dir = afterCut
+		f.start(six[:4]...)
+		f.wantUsed("a", 40)
+	})
+}
+
 // The node that changes a limit has not seen the last definition, which is only in the file of another node.
 func TestAnOldFileUndoesNoPublishedLimit(t *testing.T) {
 	inFleet(t, 0, func(f *fleet) {

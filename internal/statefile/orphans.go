@@ -70,6 +70,7 @@ func (d *Dir) runOrphans() {
 		d.eachOrphan(d.borrow)
 	}
 	close(d.ready)
+	_ = d.write() // the former owners of this node's keys forget them before its next interval; write logs the error
 	for d.sleep(orphanDelay) {
 		if d.eachOrphan(d.takeOver) {
 			return
