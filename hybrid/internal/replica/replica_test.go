@@ -106,8 +106,10 @@ func (c *trio) change(owner, backup, crashed string) {
 }
 
 // settle runs for longer than a former backup keeps its records.
-func (c *trio) settle() {
-	for range 3 * keepBackupTicks {
+func (c *trio) settle() { c.run(3 * keepBackupTicks) }
+
+func (c *trio) run(ticks int) {
+	for range ticks {
 		c.now += tick
 		for _, name := range []string{"a", "b", "c"} {
 			c.stores[name].Tick(c.now)
@@ -246,6 +248,30 @@ func TestACopyStaysUntilItsOwnerAgrees(t *testing.T) {
 	c.stores["a"].Open(c.now, TableID{1, c.version}, true, true, 0)
 	c.settle()
 	c.has("a", keys, "x", true)
+}
+
+// The next owner has the records only in its memory, so they must stay in the file of the node that has read them.
+func TestADeliveredCopyIsKeptWhenItsOwnerChanges(t *testing.T) {
+	before, c := newTrio(t), newTrio(t)
+	before.put("a", 10, "x")
+	c.restore("c", before.stores["a"])
+	for i := range partitions {
+		c.stores["c"].parts[i].restored[0].history = history{{cluster: 2, from: 1, to: position{version: 2}}}
+	}
+	c.run(keepCopyTicks / 3)
+	c.change("b", "a", "")
+	for range 10 {
+		c.roundTrip()
+	}
+	c.run(keepCopyTicks / 3)
+	c.has("b", 10, "x", true)
+	if kept := c.stores["c"].copies.Load(); kept != partitions {
+		t.Errorf("%d of %d copies are kept", kept, partitions)
+	}
+	c.settle()
+	if kept := c.stores["c"].copies.Load(); kept != 0 {
+		t.Errorf("%d copies are kept for ever", kept)
+	}
 }
 
 // roundTrip takes a tick, and lands the messages that are on their way.

@@ -30,7 +30,8 @@ type restored struct {
 	wanted    bool // the owner has taken the last fragment
 	refused   bool // the owner has no room
 	delivered bool
-	idleTicks int // since it was delivered
+	resent    bool // a former owner has got it
+	idleTicks int  // since it was delivered
 }
 
 // awaited says that the owner of the partition should not open it without the copy.
@@ -63,7 +64,7 @@ func (s *Store) dropCopies(p *Partition, drop func(*restored) bool) {
 func (p *Partition) redirectCopies(owner Member) {
 	for i, r := range p.restored {
 		if !r.delivered || owner != p.owner {
-			p.restored[i] = &restored{Copy: r.Copy}
+			p.restored[i] = &restored{Copy: r.Copy, resent: r.resent || r.delivered}
 		}
 	}
 }
@@ -173,7 +174,11 @@ func (s *Store) copyLanded(r *restored, size int, reply string) {
 		r.delivered = r.sent == len(r.records)
 		s.movedAt = now
 	case nothingNew:
-		s.dropCopies(&s.parts[r.partition], func(other *restored) bool { return other == r })
+		if r.resent { // the owner's records may come from this copy, and may be in no other file yet
+			r.delivered = true
+		} else {
+			s.dropCopies(&s.parts[r.partition], func(other *restored) bool { return other == r })
+		}
 		s.movedAt = now
 	case noRoom:
 		r.sent, r.retryAt = 0, now+10*s.cfg.Tick
