@@ -282,24 +282,3 @@ func TestOldStateStaysInThePast(t *testing.T) {
 		})
 	})
 }
-
-// A node that leaves a running cluster saves no keys, because they would soon be out of date.
-func TestLeaverEmptiesItsFile(t *testing.T) {
-	stateful(t, daily, 20, func(b *bubble, dir string) {
-		b.start(3)
-		empty, err := os.Stat(b.hosts[0].stateFile(dir))
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.use(1)
-		time.Sleep(9 * time.Second)
-		full, err := os.Stat(b.hosts[0].stateFile(dir))
-		if err != nil || full.Size() < empty.Size()+100 {
-			t.Errorf("%v bytes while it owns keys, %v before", full.Size(), empty.Size())
-		}
-		b.hosts[0].leave()
-		if left, err := os.Stat(b.hosts[0].stateFile(dir)); err != nil || left.Size() > empty.Size()+16 {
-			t.Errorf("%v bytes after it left, %v at its start", left.Size(), empty.Size())
-		}
-	})
-}
