@@ -165,7 +165,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 	if !n.e.Memory().Full {
 		t.Fatal("the node has room")
 	}
-	n.e.budget.Add(budget.Credit, max(0, n.e.budget.MaxBytes()-n.e.budget.Bytes())) // the last crumbs
+	n.e.budget.Add(budget.Credit, w.cfg.MaxMemory*9/8-n.e.budget.Bytes()) // as backups do
 	var r request
 	r.init(n.limit, w.keys[0], owner.Take, 1)
 	r.fallBack(n.e.Now())
@@ -177,7 +177,18 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 		r.init(n.limit, key, owner.Take, 1)
 		r.fallBack(n.e.Now())
 	}
-	if used := n.e.Memory().Used; used > w.cfg.MaxMemory*5/4+1<<10 {
+	if used := n.e.Memory().Used; used > w.cfg.MaxMemory*9/8+w.cfg.MaxMemory/32 {
 		t.Errorf("the debts of a flood take the node to %d bytes", used)
+	}
+}
+
+// A node remembers the balances of used-up keys for its fallback. They must not take the room of the records.
+func TestBalancesLeaveRoomForRecords(t *testing.T) {
+	w := newWorld(t, *firstSeed, 3, slow(1), 20_000)
+	w.cfg.MaxMemory = 1 << 20
+	n := w.start(3).nodes[0]
+	n.takeEach(1)
+	if got := n.e.budget.Part(budget.Credit); got > w.cfg.MaxMemory*3/10 {
+		t.Errorf("balances take %d bytes of %d", got, w.cfg.MaxMemory)
 	}
 }

@@ -89,6 +89,19 @@ func (b *Budget) ForInline() int64 { return b.share(8) }
 // ForThrottles returns the bytes that the amounts of recent CL.THROTTLE commands may take.
 func (b *Budget) ForThrottles() int64 { return min(b.share(32), 12<<20) }
 
+// RoomForBalance says whether the fallback may remember the balance of another key. Balances are only hints, and stay
+// for as long as their keys refill. So they must leave most of the room to the records.
+func (b *Budget) RoomForBalance() bool { return !b.Tight() && b.Part(Credit) < b.share(4) }
+
+// ForDebts returns the bytes that the debts of the fallback may take although the budget is full.
+// A paid debt may become a record beyond the bounds. So the reserve ends when a node is a third beyond them.
+func (b *Budget) ForDebts() int64 {
+	if b.Bytes()-b.byteBound() > b.maxBytes/3 {
+		return 0
+	}
+	return b.share(32)
+}
+
 // ForPublished returns the bytes that published limits may take. They are not counted in the budget.
 func (b *Budget) ForPublished() int64 { return b.share(4) }
 

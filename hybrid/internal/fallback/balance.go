@@ -52,7 +52,9 @@ func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64)
 	if x := p.debts[name{r.Terms.Limit, r.Key}]; x != nil {
 		x.share = share{}
 	}
-	if d.Used <= 0 || !busy && d.Used <= r.Terms.Rule.Limit()/2 || t.budget.Tight() {
+	halfUsed := d.Used > r.Terms.Rule.Limit()/2
+	matters := halfUsed || busy
+	if d.Used <= 0 || !matters || !t.budget.RoomForBalance() {
 		p.balances.Delete(r.Terms.Limit, r.Key)
 		return
 	}

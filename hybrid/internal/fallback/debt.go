@@ -46,12 +46,12 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 		}
 		return x
 	}
-	// Debts may overdraw the budget. Otherwise a full node would refuse the keys in use while their owner is silent.
-	full := t.debts.Load() >= t.budget.MaxKeys() || t.budget.Overdrawn()
-	if full && !r.Force {
+	if r.Force {
+		t.budget.Add(budget.Credit, size(r.Key))
+	} else if !t.takeRoom(size(r.Key)) {
 		return nil
 	}
-	t.budget.Add(budget.Credit, size(r.Key))
+	t.bytes.Add(size(r.Key))
 	t.debts.Add(1)
 	if p.debts == nil {
 		p.debts = map[name]*debt{}
@@ -59,6 +59,22 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	x := &debt{terms: r.Terms, key: strings.Clone(r.Key), since: now}
 	p.debts[name{x.terms.Limit, x.key}], p.due = x, append(p.due, x)
 	return x
+}
+
+// takeRoom takes the bytes of a new debt from the budget, or else from a reserve.
+// Without the reserve, a full node would refuse the keys in use as soon as an owner is late.
+func (t *Table) takeRoom(bytes int64) bool {
+	if t.debts.Load() >= t.budget.MaxKeys() {
+		return false
+	}
+	if t.budget.Take(budget.Credit, bytes) {
+		return true
+	}
+	if t.bytes.Load()+bytes > t.budget.ForDebts() {
+		return false
+	}
+	t.budget.Add(budget.Credit, bytes)
+	return true
 }
 
 func (x *debt) unpaid() int64 {
@@ -172,6 +188,7 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 			p.debts, p.due = nil, nil
 		}
 		t.debts.Add(-1)
+		t.bytes.Add(-size(x.key))
 		t.budget.Add(budget.Credit, -size(x.key))
 		return
 	case done:

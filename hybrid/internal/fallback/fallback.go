@@ -24,6 +24,7 @@ type Table struct {
 	budget *budget.Budget
 	parts  []partition
 	debts  atomic.Int64
+	bytes  atomic.Int64  // of the debts
 	turn   atomic.Uint32 // the partition at which eviction goes on
 }
 
