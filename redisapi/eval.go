@@ -171,5 +171,6 @@ func (r *runner) findScript(args [][]byte) (*script.Script, error) {
 		return sc, nil
 	}
 	r.lacksScript = true
+	//lint:ignore ST1005 Clients match the exact text of Redis.
 	return nil, errors.New(errNoScript)
 }
