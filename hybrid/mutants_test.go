@@ -46,7 +46,7 @@ var mutants = []mutant{
 	{"a take-all cancels locally", "takeall.go",
 		"if r.onStanding {", "if false {", "TestARefusedTakeAllCancelsLocally"},
 	{"no lease without room", "sync.go",
-		"if hasRoom && !e.budget.Tight() && ", "if ", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews"},
+		"if hasRoom && !e.budget.Tight() && ", "if _ = hasRoom; ", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews"},
 	{"the list is bounded", "internal/near/list.go",
 		"l.overflow(now)", "", "TestAFullListSuspendsTheLimit"},
 	{"uses count as of their time", "internal/owner/standing.go",
