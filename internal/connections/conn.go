@@ -140,11 +140,21 @@ func (c *Conn) Hold() Hold { return Hold{conn: c} }
 // Set changes the amount. Call it before you allocate, if you can. Growth may evict connections, and may wait for them
 // to end. Set returns ErrEvicted if this connection is evicted. The amount counts even then.
 func (h *Hold) Set(bytes int) error {
-	if bytes -= bytes % step; bytes != h.bytes {
-		h.conn.add(int64(bytes - h.bytes))
-		h.bytes = bytes
+	if h.SetAtOnce(bytes) {
+		h.conn.AwaitRoom()
 	}
 	return h.conn.Err()
+}
+
+// SetAtOnce is Set for a caller that holds a lock: it does not wait. If the amount grew, call Conn.AwaitRoom later.
+func (h *Hold) SetAtOnce(bytes int) (grew bool) {
+	bytes -= bytes % step
+	more := bytes - h.bytes
+	if more != 0 {
+		h.conn.add(int64(more))
+		h.bytes = bytes
+	}
+	return more > 0
 }
 
 func (c *Conn) add(bytes int64) {
@@ -154,8 +164,15 @@ func (c *Conn) add(bytes int64) {
 	p.count(c, usage{bytes: bytes})
 	if bytes > 0 && c.caller != nil {
 		p.makeRoom(0)
-		p.awaitClosing(c)
 	}
+}
+
+// AwaitRoom lets a large connection wait while evicted connections still hold much memory.
+func (c *Conn) AwaitRoom() {
+	p := c.pool
+	p.lockFor(c.port)
+	defer p.mu.Unlock()
+	p.awaitClosing(c)
 }
 
 // Tight reports whether the connections hold more than half of their memory.

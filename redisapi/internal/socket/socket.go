@@ -49,19 +49,28 @@ func New(pooled *connections.Conn) *Conn {
 
 // Write sends b, or adds it to the backlog. An error may be that of an earlier Write.
 func (c *Conn) Write(b []byte) (int, error) {
+	queued, err := c.sendOrEnqueue(b)
+	if queued {
+		c.AwaitRoom() // without the lock, so that the backlog can drain meanwhile
+	}
+	return len(b), err
+}
+
+func (c *Conn) sendOrEnqueue(b []byte) (queued bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	rest := b
 	if c.backlog == 0 && c.err == nil {
 		rest = b[c.direct.tryWrite(b):]
 	}
-	if len(rest) > 0 && c.err == nil {
+	queued = len(rest) > 0 && c.err == nil
+	if queued {
 		c.enqueue(rest)
 	}
 	for c.isFull() {
 		c.sent.Wait()
 	}
-	return len(b), c.err
+	return queued, c.err
 }
 
 func (c *Conn) isFull() bool {
@@ -74,7 +83,7 @@ func (c *Conn) isFull() bool {
 // count notes a change of the backlog. Joined writes leave spare room in their chunks.
 func (c *Conn) count(more int) {
 	c.backlog += more
-	_ = c.hold.Set(c.backlog + c.backlog/4) // an eviction ends the sending by itself
+	c.hold.SetAtOnce(c.backlog + c.backlog/4) // an eviction ends the sending by itself
 }
 
 func (c *Conn) enqueue(b []byte) {
