@@ -86,9 +86,9 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 				allowed.Load(), denied.Load(), took, late.Load(), asked, sent)
 
 			ticks := took.Seconds()/0.1 + 2
-			// Each admission and each expired denial may cause an ask, and so may the burst. A decision by fallback
-			// after a late answer causes another. All clients ask until the first denial arrives.
-			if most := ticks + float64(allowed.Load()+late.Load()) + 20 + flooders; asked > most {
+			// Each admission, each late answer and each expired denial may end the refusal. One client asks then. If the
+			// machine stands still before the answer, all do. The test in virtual time has the bound without stalls.
+			if most := flooders * (ticks + float64(allowed.Load()+late.Load())); asked > most {
 				t.Errorf("%v asks for %d allowed in %v, want at most %.0f", asked, allowed.Load(), took, most)
 			}
 			// Besides, each tick has a packet each way, the members' gossip and probes some more.
