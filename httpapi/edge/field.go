@@ -16,16 +16,18 @@ import (
 // Field locates a value in a request. Make it with [Query] or [Body], and turn it into a cost with Per or Table.
 //
 // Many handlers read the query and the body as one, as Request.FormValue does. So a field of the body is also looked
-// for in the query, and a field of the query in a posted form. Names are matched without regard to case, as in
-// encoding/json. In a form, user[name] also means user.name.
+// for in the query, and a field of the query in a form or a JSON body. [Field.Only] turns that off. Names are matched
+// without regard to case, as in encoding/json. In a form, user[name] also means user.name.
 type Field struct {
 	name  string
 	path  []string
 	body  bool
+	only  bool
 	bound int64
 }
 
-// Query is a field of the query.
+// Query is a field of the query. A form or JSON body that cannot be searched counts as with [Body], because it could
+// repeat the field. The exception is a multipart upload whose query has the field.
 func Query(name string) Field {
 	f := Body(name)
 	f.body = false
@@ -54,6 +56,13 @@ func (f Field) Within(n int64) Field {
 	if n > 0 {
 		f.bound = n
 	}
+	return f
+}
+
+// Only says that the application reads the field in its own place only. The edge then ignores the body for a [Query],
+// and the query for a [Body].
+func (f Field) Only() Field {
+	f.only = true
 	return f
 }
 
@@ -98,33 +107,38 @@ func (l leaf) of(text string) finding {
 // read looks for the field in the query and in the body.
 func (f Field) read(q *Request, l leaf) finding {
 	r := f.inPlace(q, l)
-	r.larger(f.elsewhere(q, l).certainIf(false))
+	r.larger(f.elsewhere(q, l, r.certain).certainIf(false))
 	return r
 }
 
 // inPlace looks for the field where it belongs.
 func (f Field) inPlace(q *Request, l leaf) finding {
 	if f.body {
-		return f.ofBody(q, l)
+		return f.ofBody(q, q.bodyKind(), l)
 	}
 	return f.ofPairs(q.rawQuery, l)
 }
 
-// elsewhere looks for a field of the body in the query, and for a field of the query in a form.
-func (f Field) elsewhere(q *Request, l leaf) finding {
-	if f.body {
+// elsewhere looks for a field of the body in the query, and for a field of the query in a body with parameters.
+// placed says that the field has been found where it belongs.
+func (f Field) elsewhere(q *Request, l leaf, placed bool) finding {
+	switch {
+	case f.only:
+		return finding{}
+	case f.body:
 		return f.ofPairs(q.rawQuery, l)
 	}
-	kind := q.bodyKind()
-	isForm := kind == formKind || kind == multipartKind
-	if !q.served || !isForm {
+	kind := q.parameterKind()
+	if kind == "" {
 		return finding{}
 	}
-	r := f.ofBody(q, l)
-	if kind == multipartKind {
-		// Honest uploads are long, and not all are well-formed.
+	r := f.ofBody(q, kind, l)
+	if r.odd && !r.found { // the application's parser may be more lenient
+		r = finding{unseen: true}
+	}
+	// Honest uploads are long, and not all are well-formed. Request.FormValue prefers the query to an upload.
+	if placed && q.served && kind == multipartKind {
 		r.unseen = false
-		r.odd = r.odd && r.found
 	}
 	return r
 }
@@ -173,40 +187,8 @@ func (f Field) isNamed(name string) bool {
 	return have == want || indexed
 }
 
-const (
-	formKind      = "application/x-www-form-urlencoded"
-	multipartKind = "multipart/form-data"
-)
-
-// bodyKind returns the media type of the body. Like PHP, it accepts anything after the type.
-func (q *Request) bodyKind() string {
-	kind := strings.TrimSpace(q.Header.Get("Content-Type"))
-	if i := strings.IndexAny(kind, ";, \t"); i >= 0 {
-		kind = kind[:i]
-	}
-	return strings.ToLower(kind)
-}
-
-// opaqueBody reports whether an application may decode the body to something else than the edge sees.
-func (q *Request) opaqueBody() bool {
-	for _, coding := range q.Header.Values("Content-Encoding") {
-		if !strings.EqualFold(strings.TrimSpace(coding), "identity") {
-			return true
-		}
-	}
-	types := q.Header.Values("Content-Type")
-	if len(types) != 1 {
-		return len(types) > 1
-	}
-	_, params, _ := mime.ParseMediaType(types[0])
-	switch strings.ToLower(params["charset"]) {
-	case "", "utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252":
-		return false
-	}
-	return true // such as UTF-7, in which JSON stays valid
-}
-
-func (f Field) ofBody(q *Request, l leaf) (r finding) {
+// ofBody looks for the field in the body, which it reads as the given media type.
+func (f Field) ofBody(q *Request, kind string, l leaf) (r finding) {
 	if !q.served {
 		return finding{unseen: true}
 	}
@@ -228,7 +210,7 @@ func (f Field) ofBody(q *Request, l leaf) (r finding) {
 	case !whole || q.opaqueBody():
 		return finding{unseen: true}
 	}
-	switch kind := q.bodyKind(); kind {
+	switch kind {
 	case multipartKind:
 		_, params, _ := mime.ParseMediaType(q.Header.Get("Content-Type"))
 		r = f.ofParts(data, params["boundary"], l)
@@ -284,6 +266,10 @@ func (f Field) unreadable(r finding, purpose, want string) error {
 	where := "the query field"
 	if f.body {
 		where = "the field of the body"
+	}
+	if r.unseen && !f.body {
+		return fmt.Errorf("%w: %s %q %s, and the body could repeat it but cannot be searched: "+
+			"send no such body, or let the rule read the query only", ErrRequest, where, f.name, purpose)
 	}
 	if r.unseen {
 		return fmt.Errorf("%w: %s %q %s, so the body must be uncompressed UTF-8 of at most %d bytes",

@@ -53,7 +53,7 @@ func (f Field) Value(ctx context.Context) string {
 // keyField returns what was read of a field, or nil.
 func (q *Request) keyField(f Field) *keyField {
 	for _, k := range q.fields {
-		if k.field.name == f.name && k.field.body == f.body && k.field.bound == f.bound {
+		if k.field.name == f.name && k.field.body == f.body && k.field.only == f.only && k.field.bound == f.bound {
 			return k
 		}
 	}
@@ -62,14 +62,18 @@ func (q *Request) keyField(f Field) *keyField {
 
 func (f Field) readKey(q *Request) *keyField {
 	k := &keyField{field: f}
-	for _, look := range []func(*Request, leaf) finding{f.inPlace, f.elsewhere} {
+	placed := false
+	elsewhere := func(q *Request, l leaf) finding { return f.elsewhere(q, l, placed) }
+	for _, look := range []func(*Request, leaf) finding{f.inPlace, elsewhere} {
 		times, value := 0, ""
 		r := look(q, func(text string) (int64, bool) {
 			times++
 			value = strings.ToLower(strings.TrimSpace(text))
 			return 0, true
 		})
-		hidden := r.unseen && q.served // without the middleware, no client can show a body
+		placed = r.certain
+		bodyless := f.body && !q.served // without the middleware, no client can show a field of the body
+		hidden := r.unseen && !bodyless
 		if times > 1 || r.odd || hidden {
 			return &keyField{field: f, err: f.unreadable(r, "is a part of the key", "one value")}
 		}

@@ -11,11 +11,17 @@ var (
 	overrideHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
 	overrideField   = Query("_method")
 
+	// hiddenMethods are those that forms ask for with _method, because browsers cannot send them.
+	hiddenMethods = []string{http.MethodPut, http.MethodPatch, http.MethodDelete}
+
 	errOverrides = fmt.Errorf("%w: it has different method overrides: send one", ErrRequest)
 )
 
 // method returns the method in the current reading.
 func (q *Request) method() string {
+	if q.hiddenMethod != "" {
+		return q.hiddenMethod
+	}
 	overrides := q.methodOverrides()
 	if len(overrides) > 1 {
 		q.unclear = errOverrides
@@ -49,10 +55,36 @@ func (q *Request) methodOverrides() []string {
 		}
 	}
 	overrideField.inPlace(q, note)
-	if strings.EqualFold(q.Method, http.MethodPost) {
-		overrideField.elsewhere(q, note)
+	if q.isPost() {
+		q.mayHideMethod = q.mayStream() || overrideField.elsewhere(q, note, false).unseen
 	}
 	return q.overrides
+}
+
+func (q *Request) isPost() bool { return strings.EqualFold(q.Method, http.MethodPost) }
+
+// mayStream reports whether the client may wait for a response before it ends a body with parameters. To read such a
+// body would block both sides. Declared forms are no streams.
+func (q *Request) mayStream() bool {
+	if !q.served || q.HTTP.ContentLength >= 0 {
+		return false
+	}
+	kind := q.bodyKind()
+	return kind != formKind && kind != multipartKind && q.parameterKind() != ""
+}
+
+// hiddenMatches returns the matches of the rules that name a method which an unsearched body could ask for.
+func (q *Request) hiddenMatches(rules []*rule) (all []match) {
+	for _, method := range hiddenMethods {
+		q.hiddenMethod = method
+		for _, m := range q.findAll(rules, q.findFirst(rules, nil)) {
+			if m.byMethod {
+				all = append(all, m)
+			}
+		}
+	}
+	q.hiddenMethod = ""
+	return all
 }
 
 // methodKey returns the method as a part of a key.

@@ -57,22 +57,24 @@ func ruleFor(name string, when ...edge.Condition) edge.Rule {
 func charges(t *testing.T, e *edge.Edge, show func(edge.Taken) string, want map[string]string) {
 	t.Helper()
 	for text, want := range want {
-		v := decide(t, e, spelled(text))
-		var takes []string
-		for _, take := range v.Takes {
-			takes = append(takes, show(take))
-		}
-		got := strings.Join(takes, ", ")
-		switch {
-		case !v.OK && errors.Is(v.Err, edge.ErrRequest):
-			got = "400"
-		case !v.OK:
-			got = "refused"
-		}
-		if got != want {
+		if got := charged(decide(t, e, spelled(text)), show); got != want {
 			t.Errorf("%.200q: %q, want %q", text, got, want)
 		}
 	}
+}
+
+func charged(v *edge.Verdict, show func(edge.Taken) string) string {
+	switch {
+	case !v.OK && errors.Is(v.Err, edge.ErrRequest):
+		return "400"
+	case !v.OK:
+		return "refused"
+	}
+	var takes []string
+	for _, take := range v.Takes {
+		takes = append(takes, show(take))
+	}
+	return strings.Join(takes, ", ")
 }
 
 func limitName(t edge.Taken) string { return t.Name }

@@ -42,14 +42,18 @@ type Request struct {
 	readings  readings
 	unclear   error // why the condition, key or cost being tried cannot be read
 	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
+	byMethod  bool  // a Method condition of the rule being tried holds
+
+	hiddenMethod string // the method that the body is supposed to ask for; see hiddenMatches
 
 	// The following is read from the request once, when first needed.
-	hasOverrides bool     // overrides is set
-	hasAliases   bool     // aliases is set
-	overrides    []string // the methods that the request asks for in place of its own
-	aliases      []string // the names of headers that have an underscore or a dot
-	fields       []*keyField
-	bytes        int // see size
+	hasOverrides  bool     // overrides is set
+	mayHideMethod bool     // the request is a POST whose body could have _method, and was not searched
+	hasAliases    bool     // aliases is set
+	overrides     []string // the methods that the request asks for in place of its own
+	aliases       []string // the names of headers that have an underscore or a dot
+	fields        []*keyField
+	bytes         int // see size
 }
 
 // RequestOf describes a request of a net/http server.

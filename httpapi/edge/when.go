@@ -55,8 +55,11 @@ func HasCookie(name string) Condition {
 // Method matches the given methods. GET includes HEAD. With OPTIONS, the rule also counts CORS preflights.
 //
 // A request also counts under its method in capitals, and under a method override. An override is the header
-// X-HTTP-Method-Override, X-HTTP-Method or X-Method-Override, or the field _method in the query or in a posted form.
-// The edge reads a form of up to [BodyBytes] for that.
+// X-HTTP-Method-Override, X-HTTP-Method or X-Method-Override, or the field _method in the query or in the body of a
+// POST. The edge reads a form or a JSON body of up to [BodyBytes] for that.
+//
+// A form or JSON body that the edge cannot search could ask for PUT, PATCH or DELETE. Such a POST also counts for the
+// rules that name these methods, unless its own rule names POST.
 func Method(methods ...string) Condition {
 	methods = slices.Clone(methods)
 	for i, m := range methods {
@@ -67,7 +70,9 @@ func Method(methods ...string) Condition {
 	}
 	return func(q *Request) bool {
 		q.free = q.free && !slices.Contains(methods, http.MethodOptions)
-		return slices.Contains(methods, q.method())
+		holds := slices.Contains(methods, q.method())
+		q.byMethod = q.byMethod || holds
+		return holds
 	}
 }
 

@@ -67,6 +67,8 @@ type EdgeUse struct {
 type EdgeCost struct {
 	Tokens int64
 	Query  string
+	// QueryOnly says that the application does not read the parameter from a body.
+	QueryOnly bool
 	// Each Per units cost one token. If Per is 0, Values gives the cost.
 	Per               int64
 	Min, Max, Missing int64 // as in edge.Bounds

@@ -106,10 +106,15 @@ func (c *EdgeCost) cost() edge.Cost {
 		return nil
 	case c.Query == "":
 		return edge.Fixed(c.Tokens)
-	case c.Per > 0:
-		return edge.Query(c.Query).Per(c.Per, edge.Bounds{Min: c.Min, Max: c.Max, Missing: c.Missing})
 	}
-	return edge.Query(c.Query).Table(c.Values)
+	field := edge.Query(c.Query)
+	if c.QueryOnly {
+		field = field.Only()
+	}
+	if c.Per > 0 {
+		return field.Per(c.Per, edge.Bounds{Min: c.Min, Max: c.Max, Missing: c.Missing})
+	}
+	return field.Table(c.Values)
 }
 
 func partOf(s string) edge.Part {

@@ -17,7 +17,7 @@ var (
 		"soft", "pause", "answer"}
 	matchFields  = []string{"path", "method", "header", "cookie"}
 	useFields    = []string{"limit", "key", "plan", "cost", "candidates"}
-	costFields   = []string{"query", "per", "min", "max", "missing", "values"}
+	costFields   = []string{"query", "query_only", "per", "min", "max", "missing", "values"}
 	softFields   = []string{"from", "header"}
 	pauseFields  = []string{"limit", "after", "base", "max", "factor", "forget"}
 	answerFields = []string{"status", "ratelimit", "x_ratelimit", "legacy", "reset", "jitter", "page", "content_type"}

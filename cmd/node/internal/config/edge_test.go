@@ -35,7 +35,7 @@ edge:
       use:
         - {limit: api, key: [account, header:X-Api-Key, "text:a b"], plan: pro, cost: 7, candidates: [other]}
         - {limit: address, key: address, cost: {query: rows, per: 500, min: 2, max: 10, missing: 3}}
-        - {limit: address, key: text:all, cost: {query: deep_scan, values: {"true": 5, "": 2}}}
+        - {limit: address, key: text:all, cost: {query: deep_scan, query_only: true, values: {"true": 5, "": 2}}}
       dry_run: true
       soft: {from: 0.8, header: X-Soft}
       pause: {limit: address, after: 5, base: 2s, max: 1m, factor: 1.5, forget: 30s}
@@ -70,7 +70,7 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 					{Limit: "address", Key: []string{"address"},
 						Cost: &EdgeCost{Query: "rows", Per: 500, Min: 2, Max: 10, Missing: 3}},
 					{Limit: "address", Key: []string{"text:all"},
-						Cost: &EdgeCost{Query: "deep_scan", Values: map[string]int64{"true": 5, "": 2}}},
+						Cost: &EdgeCost{Query: "deep_scan", QueryOnly: true, Values: map[string]int64{"true": 5, "": 2}}},
 				},
 				DryRun: true,
 				Soft:   &EdgeSoft{From: 0.8, Header: "X-Soft"},

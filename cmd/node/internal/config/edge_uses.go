@@ -67,6 +67,8 @@ func (w *walker) cost(e entry, path string) *EdgeCost {
 		switch f.key {
 		case "query":
 			w.filled(f, at, "the name of a parameter, such as rows", &c.Query)
+		case "query_only":
+			w.truth(f, at, &c.QueryOnly)
 		case "per":
 			w.whole(f, at, "the amount that costs one token, such as 500", 1, &c.Per)
 		case "min":
