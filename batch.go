@@ -108,12 +108,13 @@ func finish(ctx context.Context, ds []Decision, waits []begun) {
 //
 // Result.Err may be an error of [Node.Resolve] or of Take.
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
-	result, _ := takeAll(ctx, n, reqs)
+	result, _ := takeAll(ctx, n, reqs, false)
 	return result
 }
 
 // takeAll also returns the engine's take-all, which has the receipts. That is nil if a request is wrong.
-func takeAll(ctx context.Context, n *Node, reqs []Request) (Result, *hybrid.All) {
+// alone is as in hybrid.Take.
+func takeAll(ctx context.Context, n *Node, reqs []Request, alone bool) (Result, *hybrid.All) {
 	takes := make([]hybrid.Take, len(reqs))
 	var bad *Result
 	for i, r := range reqs {
@@ -133,7 +134,7 @@ func takeAll(ctx context.Context, n *Node, reqs []Request) (Result, *hybrid.All)
 		case r.Cost < 0:
 			d = badDecision(l, fmt.Errorf("%w: %d", errs.ErrNegativeCost, r.Cost))
 		default:
-			takes[i] = hybrid.Take{Limit: l, Key: r.Key, Cost: r.Cost}
+			takes[i] = hybrid.Take{Limit: l, Key: r.Key, Cost: r.Cost, Alone: alone}
 			if r.Refundable {
 				takes[i].Purpose = hybrid.Refundable
 			}

@@ -23,6 +23,7 @@ type Take struct {
 	Key     string
 	Cost    int64
 	Purpose Purpose // Plain or Refundable
+	Alone   bool    // the parents of Limit are not charged, because the caller lists them as takes of their own
 }
 
 // AllDecision is the answer to several requests that were decided together: all of them were charged, or none.
@@ -159,7 +160,7 @@ func (x *All) addChain(take int, t Take, index map[limitKey]int) {
 			parent = l.Parent() // the limit may have got another parent just before
 		}
 		switch {
-		case parent == nil:
+		case parent == nil || t.Alone:
 			return
 		case parent.gone.Load():
 			p.fail(fmt.Errorf("%w: %q under %q", ErrParent, p.def.Limit, parent.Current().Name))

@@ -198,7 +198,8 @@ func (v *Verdict) price() bool {
 		if u.Plan != nil {
 			t.ofPlan(u.Plan(v.request))
 		}
-		if v.Err = t.price(u.Cost, v.request); v.Err != nil {
+		t.Cost, v.Err = v.request.price(u.Cost, t.limiter)
+		if v.Err != nil {
 			return false
 		}
 	}
@@ -224,16 +225,16 @@ func (t *Taken) ofPlan(plan string) {
 	}
 }
 
-func (t *Taken) price(cost Cost, q *Request) (err error) {
+// price returns the result of cost. Without one, it returns the cost that the limit lists for the path.
+func (q *Request) price(cost Cost, l *jatah.Limiter) (int64, error) {
 	if cost == nil {
-		t.Cost, err = q.listedCost(t.limiter)
-		return err
+		return q.listedCost(l)
 	}
-	t.Cost, err = cost(q)
-	if err == nil && t.Cost < 0 {
-		err = fmt.Errorf("%w: a cost of %d", ErrRequest, t.Cost)
+	tokens, err := cost(q)
+	if err == nil && tokens < 0 {
+		err = fmt.Errorf("%w: a cost of %d", ErrRequest, tokens)
 	}
-	return err
+	return tokens, err
 }
 
 func (v *Verdict) take(ctx context.Context) bool {
@@ -256,7 +257,7 @@ func (v *Verdict) take(ctx context.Context) bool {
 		reqs[n] = jatah.Request{Limit: t.Name, Key: t.Key, Cost: t.Cost, Plan: t.Plan,
 			Refundable: v.rule.Uses[i].Counts != nil}
 	}
-	res, all := inside.TakeAll(ctx, v.edge.node, reqs)
+	res, all := inside.TakeAll(ctx, v.edge.node, reqs, v.rule.listsParents)
 	for n, i := range tokens {
 		v.Takes[i].Decision = res.Decisions[n]
 		v.passed(&v.Takes[i])

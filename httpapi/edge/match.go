@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-
-	"github.com/jatah-io/jatah"
 )
 
 // match is the rule of a request in one reading.
@@ -147,53 +145,4 @@ func (q *Request) strictest(all []match) match {
 	}
 	slices.SortStableFunc(all, func(a, b match) int { return a.rule.position - b.rule.position })
 	return q.union(all)
-}
-
-// union returns the first match, extended by the uses of the others. Its rule serves this request only.
-func (q *Request) union(all []match) match {
-	r := *all[0].rule
-	r.Uses, r.kept = slices.Clone(r.Uses), slices.Clip(r.kept)
-	r.tokens, r.permits = slices.Clip(r.tokens), slices.Clip(r.permits)
-	r.candidates = slices.Clip(r.candidates)
-	takes := all[0].takes
-	for n, m := range all[1:] {
-		newRule := m.rule != all[n].rule
-		known := takes // one rule may use a key twice, and then pays twice
-		for i, t := range m.takes {
-			u, l := m.rule.Uses[i], m.rule.kept[i]
-			same := slices.IndexFunc(known, func(o Taken) bool { return o.Name == t.Name && o.Key == t.Key })
-			switch {
-			case same < 0:
-				takes = append(takes, t)
-				r.add(u, l)
-			case newRule && slices.Contains(r.tokens, same):
-				r.Uses[same] = stricter(r.Uses[same], u, l)
-				r.observed = r.observed || u.late()
-			}
-		}
-	}
-	return match{rule: &r, takes: takes}
-}
-
-// stricter joins two uses of one limit and key, so that the request pays once. It pays the higher cost, and counts if
-// it counts for either. The plan is that of a.
-func stricter(a, b Use, l *jatah.Limiter) Use {
-	a.Cost = Max(a.costAt(l), b.costAt(l))
-	if len(a.After) == 0 {
-		a.After = b.After
-	}
-	first, second := a.Counts, b.Counts
-	a.Counts = nil
-	if first != nil && second != nil {
-		a.Counts = func(status int) bool { return first(status) || second(status) }
-	}
-	return a
-}
-
-// costAt returns the use's Cost, or else the cost by the limit's table.
-func (u *Use) costAt(l *jatah.Limiter) Cost {
-	if u.Cost != nil {
-		return u.Cost
-	}
-	return func(q *Request) (int64, error) { return q.listedCost(l) }
 }

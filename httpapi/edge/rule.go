@@ -65,6 +65,8 @@ type rule struct {
 	candidates [][]*candidate
 	warned     *atomic.Bool // warnAddress has logged
 	position   int          // in Config.Rules
+	// listsParents is true if Uses has the parents of its limits too, so that a take must not add them.
+	listsParents bool
 }
 
 // warnAddress warns once that a rule counts accounts by address. A whole office would then share one visitor's limit.
@@ -129,9 +131,6 @@ func (r *rule) add(u Use, l *jatah.Limiter) {
 	}
 	r.Uses = append(r.Uses, u)
 	r.kept = append(r.kept, l)
-	if r.candidates != nil {
-		r.candidates = append(r.candidates, nil)
-	}
 	r.observed = r.observed || u.late()
 }
 

@@ -21,7 +21,7 @@ type Verdict struct {
 	// Rule names the rule that decided. It is "" if no rule matched.
 	Rule string
 	// Takes has one entry for each use of the rule, also after a refusal. If the request has several readings, the
-	// entries for their other rules and keys follow.
+	// entries for their other rules and keys follow. If these share a parent, the parents have entries too.
 	Takes []Taken
 	// Violated names the limits known to refuse.
 	Violated []string

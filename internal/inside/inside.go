@@ -20,6 +20,9 @@ const (
 	MinMemory = core.MinMemory
 )
 
+// MaxParents is the most limits that can be above a limit.
+const MaxParents = hybrid.MaxParents
+
 // Terms is the definition that applies to one key. Callers share it, and must not change it.
 type Terms = struct {
 	jatah.Limit        // has the key's amounts, and neither Plans nor Overrides
@@ -59,7 +62,9 @@ var (
 	AppendBatch = core.Root.AppendBatch.(func(ctx context.Context, ds []jatah.Decision, asks []Ask) []jatah.Decision)
 
 	// TakeAll is jatah.Node.TakeAll. If the Result is OK, the second result has the receipts for Commit.
-	TakeAll = core.Root.TakeAll.(func(context.Context, *jatah.Node, []jatah.Request) (jatah.Result, *hybrid.All))
+	// With alone, it adds no parents, because reqs lists them.
+	TakeAll = core.Root.TakeAll.(func(ctx context.Context, n *jatah.Node, reqs []jatah.Request,
+		alone bool) (jatah.Result, *hybrid.All))
 
 	correct = core.Root.Correct.(func(ctx context.Context, l *jatah.Limiter, key string, take jatah.Decision,
 		chain []Receipt, c hybrid.Correction) (jatah.Decision, []Receipt))

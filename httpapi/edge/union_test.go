@@ -1,0 +1,81 @@
+package edge_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi/edge"
+)
+
+func TestAllReadingsChargeASharedParentOnce(t *testing.T) {
+	limits := []jatah.Limit{
+		{Name: "site", Rate: jatah.PerDay(9)},
+		{Name: "auth", Rate: jatah.PerDay(100), Parent: "site"},
+		{Name: "login", Rate: jatah.PerDay(100), Parent: "auth"},
+		{Name: "rest", Rate: jatah.PerDay(100), Parent: "site"},
+	}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		key := []edge.Part{edge.Header("X-Key")}
+		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{
+			{When: []edge.Condition{edge.Path("/login")}, Uses: []edge.Use{
+				{Limit: "login", Key: key, Cost: edge.Fixed(3), Counts: edge.Failures()},
+			}},
+			{When: []edge.Condition{edge.Path("/twice")}, Uses: []edge.Use{
+				{Limit: "rest", Key: key}, {Limit: "rest", Key: key},
+			}},
+			{Uses: []edge.Use{{Limit: "rest", Key: key}}},
+		}})
+		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusUnauthorized)
+		}))
+		for _, step := range []struct {
+			request    string
+			status     int
+			site, auth float64 // tokens left
+		}{
+			{"GET /LOGIN|X-Key: a", 401, 6, 97},
+			{"GET /|X-Key: a|X-Key: b", 401, 5, 97},
+			{"GET /TWICE|X-Key: a", 401, 3, 97},
+			{"GET /LOGIN|X-Key: a|X-Key: b", 401, 0, 94}, // the last tokens suffice
+			{"GET /LOGIN|X-Key: a", 429, 0, 94},
+		} {
+			status := serve(h, spelled(step.request))
+			site, auth := left(t, node, "site", "site"), left(t, node, "auth", "auth")
+			if status != step.status || site != step.site || auth != step.auth {
+				t.Errorf("%+v: status %d, site has %v, auth has %v", step, status, site, auth)
+			}
+		}
+	})
+}
+
+func TestAllReadingsRefundASharedParentOnce(t *testing.T) {
+	limits := []jatah.Limit{
+		{Name: "site", Rate: jatah.PerDay(10)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "site"},
+	}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, aUse(func(u *edge.Use) {
+			u.Key, u.Counts = []edge.Part{edge.Header("X-Key")}, edge.Failures()
+		}))
+		for _, status := range []int{401, 401, 200} {
+			v := e.Decide(t.Context(), e.RequestOf(spelled("GET /|X-Key: a|X-Key: b")))
+			v.Settle(t.Context(), edge.Outcome{Status: status})
+		}
+		if n := left(t, node, "site", "site"); n != 8 {
+			t.Errorf("the parent has %v, want 8", n)
+		}
+	})
+}
+
+func TestAUseIsPricedOnceForAllReadings(t *testing.T) {
+	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
+		calls := 0
+		e := mustNew(t, node, aUse(func(u *edge.Use) {
+			u.Key = []edge.Part{edge.Route()}
+			u.Cost = func(*edge.Request) (int64, error) { calls++; return 1, nil }
+		}))
+		if v := decide(t, e, spelled("GET //h/a%5Cb;c/d")); len(v.Takes) != 8 || calls != 1 {
+			t.Errorf("%d keys, priced %d times, want 8 and 1", len(v.Takes), calls)
+		}
+	})
+}
