@@ -29,6 +29,10 @@ const maxQuestions = 5
 // maxReadBytes bounds the size of the target and the headers, times the number of readings.
 const maxReadBytes = 256 << 10
 
+// maxPathBytes bounds the size of the path, times the number of readings. Each reading rebuilds the path several times.
+// A path of any size may have two readings.
+const maxPathBytes = 8 << 10
+
 // readings counts through the readings of a request. The zero value is the first reading, which answers no to all.
 type readings struct {
 	questions []question // in the order in which they were first asked
@@ -58,14 +62,20 @@ func (r *readings) bit(about question) int {
 func (q *Request) suppose(about question) bool {
 	r := &q.readings
 	if r.bit(about) == 0 {
-		withQuestion := 2 << len(r.questions) // readings
-		if len(r.questions) == maxQuestions || q.size() > maxReadBytes/withQuestion {
+		if !q.affords(len(r.questions) + 1) {
 			q.unclear = errTooManyReadings
 			return false
 		}
 		r.questions = append(r.questions, about)
 	}
 	return r.current&r.bit(about) != 0
+}
+
+// affords reports whether the request is short enough for that many questions.
+func (q *Request) affords(questions int) bool {
+	readings := 1 << questions
+	pathFits := questions == 1 || len(q.Path) <= maxPathBytes/readings
+	return questions <= maxQuestions && pathFits && q.size() <= maxReadBytes/readings
 }
 
 var errTooManyReadings = fmt.Errorf("%w: it can be read in too many ways for its size: "+

@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -77,5 +78,15 @@ func TestAUseIsPricedOnceForAllReadings(t *testing.T) {
 		if v := decide(t, e, spelled("GET //h/a%5Cb;c/d")); len(v.Takes) != 8 || calls != 1 {
 			t.Errorf("%d keys, priced %d times, want 8 and 1", len(v.Takes), calls)
 		}
+	})
+}
+
+func TestALongPathHasFewReadings(t *testing.T) {
+	inBubble(t, perDay(1000, "login", "rest"), func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, edge.Config{Rules: []edge.Rule{ruleFor("login", edge.Path("/login")), ruleFor("rest")}})
+		long := strings.Repeat("/a", 3000)
+		charges(t, e, limitName, map[string]string{
+			"GET /a%5Cb;c" + long: "400", "GET /a;c" + long + long: "rest", "GET /a%5Cb;c?" + long: "rest",
+		})
 	})
 }

@@ -16,6 +16,7 @@ const MaxRoute = 1024
 // Table maps routes to costs. It never changes, so it is safe for concurrent use.
 type Table struct {
 	costs   map[string]int64 // as given to New
+	longest int              // of the routes, in bytes and in lower case
 	literal index
 	folded  index // of the routes in lower case; exact routes have no trailing slash
 }
@@ -32,11 +33,13 @@ func New(costs map[string]int64) *Table {
 		return &Table{}
 	}
 	folded := map[string]int64{}
+	longest := 0
 	for route, cost := range costs {
 		route = strings.TrimSuffix(spelling.Fold(route), "/")
 		folded[route] = max(folded[route], cost)
+		longest = max(longest, len(route))
 	}
-	t := &Table{costs: maps.Clone(costs), literal: indexOf(costs)}
+	t := &Table{costs: maps.Clone(costs), longest: longest, literal: indexOf(costs)}
 	t.folded = t.literal
 	if !maps.Equal(folded, costs) {
 		t.folded = indexOf(folded)
@@ -99,7 +102,7 @@ func (t *Table) Highest(path string) int64 {
 	stem := spelling.Stem(path)
 	whole := strings.TrimSuffix(path, "/")
 	most = max(most, t.folded.exact[whole])
-	for end := len(stem); end < min(len(whole), MaxRoute+1); end++ { // a route may have a suffix of its own
+	for end := len(stem); end < min(len(whole), t.longest+1); end++ { // a route may have a suffix of its own
 		if strings.IndexByte(spelling.SuffixStarts, whole[end]) >= 0 {
 			most = max(most, t.folded.exact[whole[:end]])
 		}
