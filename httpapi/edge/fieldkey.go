@@ -35,19 +35,16 @@ func (f Field) Part() Part {
 }
 
 // Value returns the value that [Field.Part] has counted, in lower case and without surrounding spaces. ctx is the
-// context of a request inside the middleware. Value is "" if the field is missing, or if no rule has read it.
+// context of a request inside the middleware. Value is "" if the field is missing, or if no edge has read it.
 //
 // A handler that looks up this value cannot be tricked into checking another account than the edge has counted.
 func (f Field) Value(ctx context.Context) string {
-	v := FromContext(ctx)
-	if v == nil {
-		return ""
+	for v := FromContext(ctx); v != nil; v = FromContext(v.request.ctx) { // from the inner edge to the outer
+		if k := v.request.keyField(f); k != nil {
+			return k.first
+		}
 	}
-	k := v.request.keyField(f)
-	if k == nil {
-		return ""
-	}
-	return k.first
+	return ""
 }
 
 // keyField returns what was read of a field, or nil.

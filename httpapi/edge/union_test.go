@@ -90,3 +90,19 @@ func TestALongPathHasFewReadings(t *testing.T) {
 		})
 	})
 }
+
+func TestAnInnerEdgeDoesNotHideTheNameThatWasCounted(t *testing.T) {
+	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
+		user, shop := edge.Body("user"), edge.Query("shop")
+		var got string
+		var h http.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			got = user.Value(r.Context()) + " at " + shop.Value(r.Context())
+		})
+		for _, part := range []edge.Part{edge.Address(), shop.Part(), user.Part()} {
+			h = keyedBy(t, node, part).Middleware(h)
+		}
+		if serve(h, spelled("POST /?shop=one|"+asForm+"||user=ada")); got != "ada at one" {
+			t.Errorf("the handler gets %q", got)
+		}
+	})
+}
