@@ -91,6 +91,13 @@ func TestALongPathHasFewReadings(t *testing.T) {
 	})
 }
 
+func TestAPathIsNotReadForALimitWithoutCosts(t *testing.T) {
+	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
+		odd := "GET //h/a%5Cb;c" + strings.Repeat("/a", 3000)
+		charges(t, keyedBy(t, node, edge.Address()), costText, map[string]string{odd: "1"})
+	})
+}
+
 func TestAnInnerEdgeDoesNotHideTheNameThatWasCounted(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		user, shop := edge.Body("user"), edge.Query("shop")
