@@ -102,6 +102,21 @@ func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 	})
 }
 
+func TestForwardAuthCountsAFormAsTheMethodsThatItCouldHide(t *testing.T) {
+	erase := shopLogin
+	erase.When = []edge.Condition{edge.Method("DELETE")}
+	a := gateAPI(t, Config{}, erase)
+	for contentType, want := range map[string]int{"application/x-www-form-urlencoded": 429, "image/png": 200} {
+		head := []string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/a", "Content-Type", contentType}
+		if w := a.call("GET", "/v1/forward-auth", "", head...); w.Code != want {
+			t.Errorf("%s: %d, want %d", contentType, w.Code, want)
+		}
+		if w := a.call("POST", "/v1/ext-authz/a", "", "Content-Type", contentType); w.Code != want {
+			t.Errorf("%s for Envoy: %d, want %d", contentType, w.Code, want)
+		}
+	}
+}
+
 func TestForwardAuthCountsOtherSpellings(t *testing.T) {
 	a := gateAPI(t, Config{}, health, shopLogin)
 	for _, c := range []struct{ method, uri, host, override string }{

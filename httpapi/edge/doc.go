@@ -16,6 +16,8 @@
 // The earliest of these rules gives the verdict its name, its answer and its pause. A request is exempt only if it is
 // exempt in every reading. It pays the highest cost of any reading.
 //
+// A body that the edge cannot search could hide a method or a field. [Method] and [Query] say what it is charged.
+//
 // # CORS preflights
 //
 // Rules skip a browser's preflight unless they ask for it with Method("OPTIONS") or with a condition on the header
