@@ -65,7 +65,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/safeguard", ""},
 	{"hybrid/internal/index", ""},
-	{"hybrid/internal/replica", plumbing},
+	{"hybrid/internal/replica", plumbing + " ring"},
 	{"hybrid/internal/near", plumbing + " hybrid/internal/replica"},
 	{"hybrid/internal/value", plumbing + " internal/keyspace hybrid/internal/replica"},
 	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},

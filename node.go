@@ -1,6 +1,7 @@
 package jatah
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,7 +145,7 @@ func (n *Node) openState() (err error) {
 		n.core.State, err = statefile.Open(statefile.Config{
 			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
 			Engine: n.core.Engine, Register: n.pub.reg, Changes: n.pub.changes, Restored: n.adoptAll,
-			Alone: n.cfg.alone(), Logger: n.cfg.Logger,
+			SyncInterval: cmp.Or(n.cfg.SyncInterval, defaultSync), Alone: n.cfg.alone(), Logger: n.cfg.Logger,
 		})
 	}
 	n.adoptAll()

@@ -53,7 +53,7 @@ type Config struct {
 	MaxKeys    int           // keys that this node owns; 1 << 20, or no bound if MaxMemory is set
 	MaxMemory  int64         // bytes of keys and what is stored of them; 0: no bound
 	Overflow   Overflow      // what a new key gets when there is no room
-	Saves      bool          // nodes have state files, so a node without room need not take the keys of one that leaves
+	Saves      bool          // nodes have state files, which hold keys without room and may arrive late
 	Logger     *slog.Logger  // nil: discards
 
 	// For tests in virtual time.
@@ -92,11 +92,13 @@ type Engine struct {
 	fallback *fallback.Table
 	budget   *budget.Budget
 	values   Values
+	started  int64 // older records come from state files
 
 	limits    *xsync.Map[string, *Limit]
 	inline    inlineLimits
 	defining  sync.Mutex
 	removed   []removal // under defining
+	resets    shareResets
 	takingAll keyLocks
 	permits   heldPermits
 	payments  payments
@@ -118,6 +120,7 @@ func New(cfg Config) *Engine {
 	e := &Engine{cfg: cfg, limits: xsync.NewMap[string, *Limit](),
 		budget: budget.New(int64(cfg.MaxKeys), cfg.MaxMemory)}
 	e.loops.init()
+	e.started = e.Now()
 	e.stats.init()
 	e.inline.init()
 	e.Fit(cmp.Or(cfg.MaxMessage, 1200))
@@ -137,8 +140,8 @@ func New(cfg Config) *Engine {
 	decide := owner.Config{Node: e.members, Terms: e.shareFor, Place: e.place, Tick: tick, CreditTTL: cfg.ttl(),
 		RecallWait: recallWait, RoomForThrottle: e.values.roomForThrottle, Off: cfg.off}
 	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
-		MaxMessage: maxMessage, Wake: wake, Off: cfg.off, HeardAt: e.members.HeardAt, Saves: cfg.Saves,
-		Ending: func() bool { return e.leaving.Load() && e.members.Last() }}
+		MaxMessage: maxMessage, Wake: wake, Off: cfg.off, HeardAt: e.members.HeardAt,
+		Saves: cfg.Saves && !e.alone(), Ending: func() bool { return e.leaving.Load() && e.members.Last() }}
 	e.split = owner.New(decide, store)
 	decide.Terms = e.termsFor
 	if !e.alone() {

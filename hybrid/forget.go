@@ -65,6 +65,7 @@ func (e *Engine) resetShare(notice *owner.Request, now int64) {
 	var r request
 	if r.init(l, strings.Clone(notice.Key), owner.Reset, 0) && r.def.Split {
 		r.start(now, func(*request) {})
+		e.noteShareReset(notice.Terms.Limit, notice.Key, now)
 	}
 }
 
@@ -77,6 +78,9 @@ func (r *request) spread(ctx context.Context) {
 	}
 	e, now := r.limit.e, r.limit.e.Now()
 	r.limit.forget(r.Key, now)
+	if r.Op == owner.Reset && r.def.Split {
+		e.noteShareReset(r.def.Limit, r.Key, now)
+	}
 	mayBeRepeated := r.answer.Wait > 0 && !r.def.Split
 	concernsOthers := r.Op == owner.Reset || mayBeRepeated
 	if !concernsOthers || e.alone() {

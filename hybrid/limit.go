@@ -218,7 +218,7 @@ func (e *Engine) termsFor(limit, plan, key string) *owner.Terms {
 	return nil
 }
 
-// removal is a limit that was removed here. Other nodes hear of that later, and may send its records until then.
+// removal is a limit that was removed here. Other nodes hear of that later, and may hand its records over until then.
 type removal struct {
 	name string
 	at   int64
@@ -243,9 +243,9 @@ func (e *Engine) Remove(name string) bool {
 	if l.def.Load().Permits {
 		e.permits.drop(e.budget, func(p *Permit) bool { return p.l.root == l })
 	}
-	e.owner.Store.Drop(name, true)
+	e.owner.Store.Drop(e.Now(), name, 0)
 	if !e.alone() {
-		e.split.Store.Drop(name, true)
+		e.split.Store.Drop(e.Now(), name, 0)
 		e.fallback.Drop(name)
 		e.standing.Drop(name)
 		e.removed = append(e.removed, removal{name, e.Now()})
@@ -265,7 +265,7 @@ func (e *Engine) tickLimits(now int64) {
 	defer e.defining.Unlock()
 	for n := 0; n < 100 && len(e.removed) > 0 && now >= e.removed[0].at+removalSpreads; n++ {
 		if _, again := e.Lookup(e.removed[0].name); !again {
-			e.owner.Store.Drop(e.removed[0].name, false)
+			e.owner.Store.Drop(now, e.removed[0].name, e.removed[0].at)
 		}
 		e.removed = e.removed[1:]
 	}

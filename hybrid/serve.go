@@ -63,6 +63,9 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case replica.KindCopy:
 		peer := e.members.Peer(from)
 		answer = e.owner.Store.ReceiveCopy(now, from, in, func(sent int64) int64 { return peer.OwnTime(sent, now) })
+	case replica.KindDeletions:
+		peer := e.members.Peer(from)
+		e.split.Store.ReceiveDeletions(in, func(sent int64) int64 { return peer.OwnTime(sent, now) }, e.started)
 	case members.Kind:
 		e.members.Receive(now, in)
 	case kindRecall:

@@ -1,6 +1,8 @@
 package hybrid
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -79,12 +81,16 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 		return partition
 	}
 	if !e.owner.Restored.Swap(true) {
-		e.split.Store.RestoreRecords(now, shares, place)
+		e.split.Store.RestoreRecords(now, shares, place, 0)
 	}
-	if saved == e.placement() && !e.alone() {
+	switch {
+	case saved.private:
+		sum := sha256.Sum256(snapshot)
+		e.owner.Store.RestoreRecords(now, owned, place, binary.LittleEndian.Uint64(sum[:]))
+	case saved == e.placement():
 		e.owner.Store.RestoreCopies(now, owned)
-	} else {
-		e.owner.Store.RestoreRecords(now, owned, place)
+	default:
+		e.owner.Store.RestoreRecords(now, owned, place, 0)
 	}
 	return nil
 }
@@ -94,3 +100,10 @@ func (e *Engine) Restoring() (moving, waiting bool) {
 	m, w := e.owner.Store.Restoring()
 	return m > 0, w > 0
 }
+
+// RoomForSnapshot says that this node holds little of earlier snapshots. It forgets them soon after their delivery.
+func (e *Engine) RoomForSnapshot() bool { return e.owner.Store.RoomForFile() }
+
+// Arrivals grows whenever this node has got whole partitions. Their senders forget them after 30 sync intervals.
+// So write a snapshot before that.
+func (e *Engine) Arrivals() uint64 { return e.owner.Store.Arrivals.Load() }

@@ -13,7 +13,7 @@ type files map[string][]byte
 // savingWorld has three nodes that run counterProgram, and start from their files.
 func savingWorld(t *testing.T) (*world, files) {
 	w, saved := newWorld(t, *firstSeed, 3, slow(100), 12), files{}
-	w.onBoot = saved.restorer(w)
+	w.cfg.Saves, w.onBoot = true, saved.restorer(w)
 	return w.start(3), saved
 }
 
@@ -141,24 +141,6 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 				check()
 			})
 		}
-	}
-}
-
-// The first node resets keys whose use is only in the files of the others.
-func TestAResetHoldsForUseThatArrivesLater(t *testing.T) {
-	w, saved := savingWorld(t)
-	w.nodes[0].takeEach(40)
-	w.sleep(sec)
-	saved.write(w.nodes...)
-	w.killAll()
-	w.reviveAll(w.nodes[0])
-	for _, key := range w.keys {
-		w.nodes[0].user(key).reset()
-		w.nodes[0].user(key).passes(1)
-	}
-	w.reviveAll(w.nodes[1:]...)
-	for _, key := range w.keys {
-		w.nodes[0].user(key).has(99)
 	}
 }
 

@@ -140,7 +140,8 @@ func (e *Engine) poll(now int64) int64 {
 	survey := e.survey(now)
 	e.pay(now)
 	asks := e.asks.Poll(now)
-	return earliest(earliest(records, copies), earliest(survey, asks))
+	resets := e.sendShareResets(now)
+	return earliest(earliest(earliest(records, copies), earliest(survey, asks)), resets)
 }
 
 // earliest returns the earlier of two times. 0 means never.

@@ -1,12 +1,15 @@
 package statefile_test
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,6 +27,10 @@ type fleet struct {
 	net  *simnet.Network
 	dir  string
 	keys int
+
+	interval  time.Duration // between two writes; 0: the default
+	maxMemory int64
+	keyBytes  int // 0: 500
 
 	mu    sync.Mutex
 	nodes map[string]*jatah.Node
@@ -67,7 +74,7 @@ func (f *fleet) start(names ...string) {
 		wg.Go(func() {
 			n, err := jatah.Start(f.Context(), jatah.Config{Node: name, Transport: transport, Join: f.seeds,
 				Secret: []byte("0123456789abcdef0123456789abcdef"), Limits: []jatah.Limit{daily}, StateDir: f.dir,
-				Logger: slog.New(slog.DiscardHandler)})
+				StateInterval: f.interval, MaxMemory: f.maxMemory, Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				f.Error(err)
 				return
@@ -106,7 +113,7 @@ func (f *fleet) fullest(names ...string) (most int64) {
 	return most
 }
 
-func (f *fleet) key(i int) string { return fmt.Sprintf("%0500d", i) }
+func (f *fleet) key(i int) string { return fmt.Sprintf("%0*d", cmp.Or(f.keyBytes, 500), i) }
 
 // each calls do for every key, at one node.
 func (f *fleet) each(at string, do func(l *jatah.Limiter, key string)) {
@@ -152,6 +159,15 @@ func (f *fleet) wantUsed(at string, tokens int64) {
 func (f *fleet) files(pattern string) []string {
 	names, _ := filepath.Glob(filepath.Join(f.dir, pattern))
 	return names
+}
+
+// size is 0 for a file that does not exist.
+func (f *fleet) size(name string) int64 {
+	info, err := os.Stat(filepath.Join(f.dir, name))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
 }
 
 var six = []string{"a", "b", "c", "d", "e", "f"}
@@ -223,6 +239,61 @@ func TestNewNodesSaveTheirKeysBeforeTheFormerOwnerForgetsThem(t *testing.T) {
 		f.dir = afterCut
 		f.start(six[:4]...)
 		f.wantUsed("a", 40)
+	})
+}
+
+// Two nodes leave, and their disks go with them. The power fails long before the next interval.
+func TestNodesSaveTheKeysThatTheyTakeOver(t *testing.T) {
+	inFleet(t, 300, func(f *fleet) {
+		f.interval = time.Hour
+		f.start("a", "b", "c")
+		time.Sleep(5 * time.Second)
+		f.use("a", 40)
+		f.stop(0, "c", "b")
+		time.Sleep(3 * time.Second)
+		afterCut := f.TempDir()
+		saved, err := os.ReadFile(filepath.Join(f.dir, "a.state"))
+		if err := errors.Join(err, os.WriteFile(filepath.Join(afterCut, "a.state"), saved, 0o600)); err != nil {
+			f.Fatal(err)
+		}
+		f.stop(0, "a")
+		f.dir = afterCut
+		f.start("a")
+		f.wantUsed("a", 40)
+	})
+}
+
+// The files of a large cluster wait in the directory of one node. Most keys go to the other nodes.
+func TestANodeHoldsFewOrphansAtATime(t *testing.T) {
+	inFleet(t, 5000, func(f *fleet) {
+		f.keyBytes = 1000
+		names := append(six[:6:6], "g", "h")
+		f.start(names...)
+		f.use("a", 40)
+		f.stop(0, names...)
+		var largest int64
+		for _, name := range names {
+			largest = max(largest, f.size(name+".state"))
+		}
+		orphans := f.dir
+		f.dir = f.TempDir()
+		f.start("p", "q", "r", "s", "t")
+		f.dir, f.interval, f.maxMemory = orphans, time.Second, 8<<20
+		var most atomic.Int64 // the file has all that the node holds, and no count includes the copies
+		ctx, stop := context.WithCancel(f.Context())
+		defer stop()
+		go func() {
+			for ; ctx.Err() == nil; time.Sleep(f.interval) {
+				most.Store(max(most.Load(), f.size("x.state")))
+			}
+		}()
+		f.start("x")
+		time.Sleep(8 * time.Second)
+		held := most.Load() - f.size("x.state")
+		if held > largest+f.maxMemory/4 {
+			f.Errorf("the node held %d bytes of files, of which the largest has %d", held, largest)
+		}
+		f.wantUsed("p", 40)
 	})
 }
 

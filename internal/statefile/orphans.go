@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -25,7 +26,7 @@ const (
 	orphanDelay = time.Minute
 	// orphanPoll is how often a node looks whether the records of an orphan have reached their owners.
 	orphanPoll = 10 * time.Millisecond
-	// orphanPatience bounds the wait for that, and the time for which orphans delay the start.
+	// orphanPatience bounds the wait for that, for each orphan.
 	orphanPatience = 30 * time.Second
 )
 
@@ -70,7 +71,6 @@ func (d *Dir) runOrphans() {
 		d.eachOrphan(d.borrow)
 	}
 	close(d.ready)
-	_ = d.write() // the former owners of this node's keys forget them before its next interval; write logs the error
 	for d.sleep(orphanDelay) {
 		if d.eachOrphan(d.takeOver) {
 			return
@@ -80,13 +80,12 @@ func (d *Dir) runOrphans() {
 
 // eachOrphan reads one orphan after the other. It returns false if it must stop early, as when owners have no room.
 func (d *Dir) eachOrphan(read func(stateFile) bool) (done bool) {
-	deadline := time.Now().Add(orphanPatience)
 	taken := false
 	for _, f := range d.otherFiles() {
 		if d.inUse(f) {
 			continue
 		}
-		if !d.awaitOwners(deadline) {
+		if !d.awaitOwners() || !d.await(d.cfg.Engine.RoomForSnapshot) {
 			return false
 		}
 		if read(f) {
@@ -94,20 +93,28 @@ func (d *Dir) eachOrphan(read func(stateFile) bool) (done bool) {
 			d.cfg.Restored()
 		}
 	}
-	return !taken || d.awaitOwners(deadline)
+	return !taken || d.awaitOwners()
 }
 
 // awaitOwners waits until the records that were read have reached their owners, and says whether all have.
-func (d *Dir) awaitOwners(deadline time.Time) bool {
-	for time.Now().Before(deadline) {
-		if moving, waiting := d.cfg.Engine.Restoring(); !moving {
-			return !waiting
-		}
-		if !d.sleep(orphanPoll) {
-			break
+func (d *Dir) awaitOwners() bool {
+	var moving, waiting bool
+	arrived := d.await(func() bool {
+		moving, waiting = d.cfg.Engine.Restoring()
+		return !moving
+	})
+	return arrived && !waiting
+}
+
+// await waits until done returns true. It returns false after orphanPatience, or if the node stops.
+func (d *Dir) await(done func() bool) bool {
+	deadline := time.Now().Add(orphanPatience)
+	for !done() {
+		if !time.Now().Before(deadline) || !d.sleep(orphanPoll) {
+			return false
 		}
 	}
-	return false
+	return true
 }
 
 // sleep returns false if the node stops meanwhile.
@@ -137,12 +144,31 @@ func (d *Dir) otherFiles() (files []stateFile) {
 		}
 		f.header = peekHeader(f.path)
 		f.written, _ = time.Parse(time.RFC3339Nano, f.header.Written) // a file without a time comes last
-		if own := d.header(); f.header.Cluster == own.Cluster && f.header.Version == own.Version {
+		own := d.header()
+		switch {
+		case f.header.Format != own.Format:
+			d.logUnusable(f, "its header is unreadable or damaged")
+		case f.header.Cluster != own.Cluster:
+		case f.header.Version != own.Version:
+			d.logUnusable(f, fmt.Sprintf("its format is version %d, this program reads version %d",
+				f.header.Version, own.Version))
+		default:
 			files = append(files, f)
 		}
 	}
 	slices.SortStableFunc(files, func(a, b stateFile) int { return b.written.Compare(a.written) })
 	return files
+}
+
+// logUnusable names a file once. The file stays, because it may belong to another cluster or program.
+// The caller holds d.writing.
+func (d *Dir) logUnusable(f stateFile, reason string) {
+	if _, err := os.Stat(f.path); err != nil || d.unusable[f.path] { // another node may have taken the file over
+		return
+	}
+	d.unusable[f.path] = true
+	d.cfg.Logger.Error("the state file of another node cannot be used; restore or remove it",
+		"file", f.path, "err", reason)
 }
 
 // peekHeader returns the header of a file, or the zero header.

@@ -36,6 +36,7 @@ type Config struct {
 	Dir           string
 	Node, Cluster string        // the files of other clusters are refused
 	Interval      time.Duration // between two writes; 0: 5 s
+	SyncInterval  time.Duration // of the engine
 	Engine        *hybrid.Engine
 	Register      *cluster.Register // the published limits
 	Changes       <-chan struct{}   // signals that Register has changed
@@ -56,8 +57,10 @@ type Dir struct {
 	ready   chan struct{} // see Ready
 
 	writing  sync.Mutex
-	warned   time.Time // guarded by writing
-	merged   []string  // guarded by writing: files that the next write replaces
+	warned   time.Time       // guarded by writing
+	merged   []string        // guarded by writing: files that the next write replaces
+	unusable map[string]bool // guarded by writing: files of other nodes that the log has named
+	arrivals atomic.Uint64   // Engine.Arrivals at the start of the last write
 	failures atomic.Uint64
 	writes   atomic.Uint64
 
@@ -75,6 +78,7 @@ const (
 	stateInterval   = 5 * time.Second
 	stateWarnEvery  = time.Minute
 	stateHeaderSize = 4096 // at most
+	arrivalTicks    = 10   // sync intervals between two looks at Engine.Arrivals
 )
 
 // stateHeader is the first line of a state file.
@@ -107,7 +111,8 @@ func Open(cfg Config) (*Dir, error) {
 		return nil, fmt.Errorf("%w: StateDir (state_dir): %w; name a directory that this process may write to",
 			cluster.ErrConfig, err)
 	}
-	d := &Dir{cfg: cfg, path: name + ".state", lock: lock, stop: make(chan struct{}), ready: make(chan struct{})}
+	d := &Dir{cfg: cfg, path: name + ".state", lock: lock, stop: make(chan struct{}), ready: make(chan struct{}),
+		unusable: map[string]bool{}}
 	if err := cmp.Or(d.load(), d.loadLimits(d.limitsPath(), d.limitsHeader())); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -215,6 +220,16 @@ func (d *Dir) Run() {
 	d.done.Go(func() { d.runLimits(every) })
 	if !d.cfg.Alone {
 		d.done.Go(d.runOrphans)
+		d.done.Go(d.runArrivals)
+	}
+}
+
+// runArrivals saves the keys that other nodes have handed over. Those nodes may forget them before the next interval.
+func (d *Dir) runArrivals() {
+	for d.sleep(arrivalTicks * d.cfg.SyncInterval) {
+		if d.cfg.Engine.Arrivals() != d.arrivals.Load() {
+			_ = d.write() // write logs the error
+		}
 	}
 }
 
@@ -230,6 +245,7 @@ func (d *Dir) write() error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
 	now := time.Now()
+	d.arrivals.Store(d.cfg.Engine.Arrivals())
 	err := replaceSealed(d.path, d.header(), now, func(w io.Writer) error { return d.cfg.Engine.WriteSnapshot(w, now) })
 	if err == nil {
 		d.writes.Add(1)

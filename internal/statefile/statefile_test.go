@@ -208,6 +208,24 @@ func TestBadStateIsSetAside(t *testing.T) {
 	}
 }
 
+func TestABadOrphanIsLogged(t *testing.T) {
+	good := written(t, "n2")
+	for name, data := range map[string][]byte{
+		"empty":         nil,
+		"torn header":   good[:20],
+		"torn":          good[:len(good)-5],
+		"later version": bytes.Replace(good, []byte(`"version":2`), []byte(`"version":3`), 1),
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(dir+"/n2.state", data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, log := begin(t, dir, "n1"); strings.Count(log.String(), "cannot be used") != 1 {
+			t.Errorf("%s: the log says %s", name, log)
+		}
+	}
+}
+
 // Every cut and every flipped bit of a file is noticed.
 func TestDamagedStateIsNoticed(t *testing.T) {
 	good, seed := written(t, "n1"), uint64(time.Now().UnixNano())

@@ -32,6 +32,7 @@ type key struct {
 	fullAt       int64   // when the key was last full
 	idle         int64   // for how long it was full before that, up to maxIdle
 	resetAt      int64   // of the last reset in a cluster; 0: none
+	surplus      surplus
 	versions     []version
 	receipts     []receipt
 	marks        []mark
@@ -53,6 +54,7 @@ func (k *key) clear() {
 	k.record.Rule, k.record.Updated, k.record.Expires = "", 0, 0
 	k.changed, k.spent, k.recalls = false, 0, nil
 	k.kept, k.listedUntil, k.resetAt = 0, 0, 0
+	k.surplus = surplus{}
 	k.idle, k.receipts = maxIdle, k.receipts[:0]
 	k.state, k.permits = bucket.State{Updated: k.now, Data: k.state.Data[:0]}, k.permits[:0]
 	k.versions, k.marks, k.grants = k.versions[:0], k.marks[:0], k.grants[:0]
@@ -78,6 +80,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		expires = max(expires, k.record.Expires)
 	} else if k.versions = k.versions[:0]; !k.terms.Permits {
 		k.fullAt, k.idle, k.resetAt = k.now, maxIdle, 0 // only late charges and merges need them, and this saves bytes
+		k.surplus = surplus{}
 	}
 	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {
 		k.receipts = slices.Delete(k.receipts, 0, 1)
@@ -128,11 +131,17 @@ const standingHead = -2
 // resetHead is a varint that begins the head of a key that was reset. The time of the reset follows.
 const resetHead = -3
 
+// surplusHead is a varint that begins the head of a key with a surplus. Its tokens and its time follow.
+const surplusHead = -4
+
 func (k *key) encodeHead(b []byte) []byte {
 	put := func(numbers ...int64) {
 		for _, n := range numbers {
 			b = binary.AppendVarint(b, n)
 		}
+	}
+	if k.surplus.tokens > 0 {
+		put(surplusHead, k.surplus.tokens, k.surplus.since-k.now)
 	}
 	if k.resetAt != 0 {
 		put(resetHead, k.resetAt-k.now)
@@ -196,6 +205,10 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 		return n
 	}
 	counts := get()
+	if counts == surplusHead {
+		k.surplus = surplus{max(0, get()), at + get()}
+		counts = get()
+	}
 	if counts == resetHead {
 		k.resetAt = at + get()
 		counts = get()

@@ -111,7 +111,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if k.resetAt > older.Updated {
 		return newer
 	}
-	ahead, spent, related := other.beyond(k)
+	ahead, _, related := other.beyond(k)
 	if related && len(ahead) == 0 {
 		return newer
 	}
@@ -119,6 +119,51 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		return older // it only looks older, because ages are not exact
 	}
 	other.convert(k.terms)
+	if k.missedReset(other) {
+		k.state = k.terms.Rule.Add(other.state, k.state, k.now, k.spentSince(other))
+		k.resetAt = other.resetAt
+	} else {
+		k.addUse(other, older.Updated)
+	}
+	for _, v := range ahead {
+		k.setVersion(v)
+	}
+	merged := *newer
+	merged.Key, merged.Updated, merged.Data = theirs.Key, k.now, k.encode(nil)
+	merged.Expires = max(mine.Expires, theirs.Expires) // Owner.Expires corrects it
+	return &merged
+}
+
+// missedReset says that other was reset, and that k was used afterwards without that knowledge.
+// Both must have all their entries, because only those tell the use after the reset.
+func (k *key) missedReset(other *key) bool {
+	complete := len(k.versions) > 0 && len(k.versions) < maxVersions && len(other.versions) < maxVersions
+	return complete && !k.terms.Permits && other.resetAt > k.resetAt+k.owner.cfg.Tick
+}
+
+// spentSince returns the tokens that only k has counted, without those of owners that ended before other's reset.
+func (k *key) spentSince(other *key) (spent int64) {
+	ahead, _, _ := k.beyond(other)
+	for _, v := range ahead {
+		if v.at+k.owner.cfg.Tick < other.resetAt {
+			continue
+		}
+		spent += v.spent
+		if i := other.version(v.tenure); i >= 0 {
+			spent -= other.versions[i].spent
+		}
+	}
+	return max(0, spent)
+}
+
+// addUse adds the use that only other knows. updated is the time of other's last change.
+func (k *key) addUse(other *key, updated int64) {
+	ahead, spent, related := other.beyond(k)
+	if related {
+		spent -= k.passSurplus(other, updated, spent)
+	} else {
+		k.passSurplus(other, updated, math.MaxInt64)
+	}
 	twice := k.takeRecounted() + other.takeRecounted()
 	switch rule := k.terms.Rule; {
 	case k.off(safeguard.Merge):
@@ -139,11 +184,4 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if missing && !k.terms.Permits && other.remaining() < k.remaining() {
 		k.state, other.state = other.state, k.state
 	}
-	for _, v := range ahead {
-		k.setVersion(v)
-	}
-	merged := *newer
-	merged.Key, merged.Updated, merged.Data = theirs.Key, k.now, k.encode(nil)
-	merged.Expires = max(mine.Expires, theirs.Expires) // Owner.Expires corrects it
-	return &merged
 }

@@ -57,6 +57,7 @@ type Owner struct {
 	Restored atomic.Bool   // a state file was read
 	cfg      Config
 	budget   *budget.Budget
+	saves    bool // see replica.Config.Saves
 	now      func() int64
 	cells    cells
 	survey   survey
@@ -65,7 +66,7 @@ type Owner struct {
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
-	o := &Owner{cfg: cfg, budget: store.Budget, now: store.Now}
+	o := &Owner{cfg: cfg, budget: store.Budget, saves: store.Saves, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
 	if store.Send != nil {
 		o.refusals = make([]refusals, store.Partitions)
@@ -256,7 +257,11 @@ func (k *key) decide(r *Request, d *Decision) {
 			k.chargeDebt(r)
 		}
 	case Refund:
-		k.refund(r.N, r.At, r.Reset)
+		if r.At == 0 {
+			k.refundUnnamed(r.N, r.Reset)
+		} else {
+			k.refund(r.N, r.At, r.Reset)
+		}
 	case Reset:
 		k.reset()
 	}

@@ -64,9 +64,49 @@ func (k *key) reset() {
 	}
 	k.state.Data = k.state.Data[:0]
 	k.resetAt, k.changed = k.now, true
-	if k.record.Expires == 0 && k.owner.Restored.Load() && !k.owner.budget.Tight() {
-		k.record.Expires = k.after(k.terms.Rule.Memory())
+	k.surplus = surplus{}
+	k.awaitFiles()
+}
+
+// awaitFiles keeps the record for as long as the use in a state file may count.
+func (k *key) awaitFiles() {
+	if k.owner.saves && !k.owner.budget.Tight() {
+		k.record.Expires = max(k.record.Expires, k.after(k.terms.Rule.Memory()))
 	}
+}
+
+// surplus is the tokens of refunds that found no use to undo. That use may be in the file of a node that starts later.
+type surplus struct {
+	tokens int64
+	since  int64 // the time of the first of these refunds
+}
+
+// refundUnnamed is refund for n tokens of no certain take. It keeps the surplus.
+func (k *key) refundUnnamed(n int64, reset time.Duration) {
+	rule := k.terms.Rule
+	extra := min(n, rule.Limit()) - max(0, rule.Limit()-k.remaining())
+	k.refund(n, 0, reset)
+	if extra <= 0 || !k.owner.saves {
+		return
+	}
+	if k.surplus.tokens == 0 || time.Duration(k.now-k.surplus.since) > rule.Memory() {
+		k.surplus = surplus{since: k.now}
+	}
+	k.surplus.tokens += min(extra, rule.Limit()-k.surplus.tokens)
+	k.awaitFiles()
+}
+
+// passSurplus refunds up to most tokens of k's surplus to a record from before those refunds. It returns how many.
+func (k *key) passSurplus(to *key, updated, most int64) int64 {
+	n := min(k.surplus.tokens, most)
+	if n <= 0 || k.terms.Permits || k.surplus.since <= updated {
+		return 0
+	}
+	before := to.remaining()
+	to.refund(n, 0, 0)
+	given := to.remaining() - before
+	k.surplus.tokens -= given
+	return given
 }
 
 // markReset notes that all tokens have come back now, although the takes expect that only at the time expected.

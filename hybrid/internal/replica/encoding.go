@@ -56,8 +56,11 @@ func (e *encoder) partition(id int) {
 	e.Int(int64(id))
 }
 
-// offer stands in the place of a partition's number. The receiver may refuse the further items of the partition.
-const offer = -1
+// These stand in the place of a partition's number.
+const (
+	offer = -1 // the receiver may refuse the further items of the partition
+	drop  = -2 // the name of a table follows, whose records in the partition are gone
+)
 
 // end writes a tagEnd if it fits. It always fits into a message that has nothing else.
 func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {

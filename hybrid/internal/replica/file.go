@@ -26,9 +26,7 @@ func (s *Store) Save(now int64, to io.Writer) error {
 	for i := range s.parts {
 		for _, c := range s.copiesOf(&s.parts[i], e) {
 			w.Reset()
-			w.Bool(true)
-			c.writeHead(&w, now)
-			w.Blob(c.records)
+			c.write(&w, now)
 			if _, err := to.Write(w.Bytes()); err != nil {
 				return err
 			}
@@ -61,6 +59,13 @@ func (s *Store) copiesOf(p *Partition, e *encoder) (copies []Copy) {
 		copies = append(copies, Copy{p.id, slices.Clone(p.history), e.now, e.Bytes()})
 	}
 	return copies
+}
+
+// write appends the copy to a row that ReadCopies reads. A false ends the row.
+func (c *Copy) write(w *wire.Writer, now int64) {
+	w.Bool(true)
+	c.writeHead(w, now)
+	w.Blob(c.records)
 }
 
 // writeHead appends all of the copy but its records.
@@ -129,14 +134,22 @@ func (s *Store) RestoreCopies(now int64, copies []Copy) {
 }
 
 // RestoreRecords takes in copies that were written with other partitions. place returns the partition of a record.
-func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int) {
+// A store without a network writes no history. For its file, origin is a number that no other file has; otherwise 0.
+func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int, origin uint64) {
+	if s.alone() {
+		s.restoreAlone(now, copies, place)
+		return
+	}
 	sorted := make([]*encoder, len(s.parts))
+	var h history
 	for _, c := range copies {
+		if origin != 0 { // the owners will know this file when it is read again
+			h = history{{cluster: origin, since: 1, until: c.at}}
+		}
 		_ = c.each(func(r *Record) { // the copy was checked when it was read
-			i := place(r)
-			if s.alone() {
-				s.Restore(now, i, r)
-				return
+			i := c.partition % len(s.parts) // a deletion has no key to place, so it holds only if the partition fits
+			if !isDeletion(r.Table) {
+				i = place(r)
 			}
 			if sorted[i] == nil {
 				sorted[i] = &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
@@ -146,9 +159,22 @@ func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int
 	}
 	for i, e := range sorted {
 		if e != nil {
-			s.RestoreCopies(now, []Copy{{partition: i, at: now, records: e.Bytes()}})
+			s.RestoreCopies(now, []Copy{{partition: i, history: h, at: now, records: e.Bytes()}})
 			sorted[i] = nil
 		}
+	}
+}
+
+func (s *Store) restoreAlone(now int64, copies []Copy, place func(*Record) int) {
+	for i := range copies {
+		s.applyDeletions(&copies[i], now)
+	}
+	for _, c := range copies {
+		_ = c.each(func(r *Record) { // the copy was checked when it was read
+			if !isDeletion(r.Table) {
+				s.Restore(now, place(r), r)
+			}
+		})
 	}
 }
 
@@ -156,5 +182,7 @@ func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int
 func (s *Store) Restore(now int64, partition int, r *Record) {
 	p, _ := s.Lock(partition, now)
 	defer p.Unlock()
-	s.put(p, now, r, new(Record))
+	if !p.deletedLater(r) {
+		s.put(p, now, r, new(Record))
+	}
 }

@@ -34,6 +34,13 @@ func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int
 		case id >= 0 && id < int64(len(s.parts)):
 			p, refused = &s.parts[id], false
 			withRole(func() { s.beginSection(p, now, position{table.Version, sent}, d.at) })
+		case p != nil && id == drop:
+			name := r.View()
+			agreed = p.under(table, func() {
+				if !p.open {
+					p.Drop(name)
+				}
+			})
 		case p == nil, id != offer:
 			r.Fail(errors.New("replica: no such partition"))
 		case tag == tagPartition:

@@ -218,7 +218,7 @@ func (c *trio) restore(store string, from *Store) {
 	c.stores[store].RestoreRecords(c.now, copies, func(r *Record) int {
 		i, _ := strconv.Atoi(r.Key)
 		return i % partitions
-	})
+	}, 0)
 }
 
 func TestRestoredRecordsReachTheOwner(t *testing.T) {

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -91,6 +90,17 @@ func (s *Store) Restoring() (moving, refused int) {
 		}
 	})
 	return moving, refused
+}
+
+// RoomForFile says that the copies here take at most a quarter of the bound on memory.
+func (s *Store) RoomForFile() bool {
+	var bytes int64
+	s.each(func(p *Partition) {
+		for _, r := range p.restored {
+			bytes += int64(len(r.records))
+		}
+	})
+	return bytes <= s.cfg.Budget.MaxBytes()/4
 }
 
 // MoveCopies sends copies to their owners, and merges one that this node has got.
@@ -242,6 +252,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 	if r != nil {
 		s.dropCopies(p, func(other *restored) bool { return other == r })
 		p.told = false // the backup needs the new history
+		s.Arrivals.Add(1)
 		s.movedAt = now
 	}
 	p.update()
@@ -266,19 +277,18 @@ func (s *Store) nextCopy(p *Partition, now int64) *restored {
 // merge takes in the records of a copy. If one side has seen a record of the other, then that side knows what has
 // become of the key: its own record counts, and no record means that the key is gone.
 func (s *Store) merge(p *Partition, now int64, c *Copy) {
-	type id struct{ table, key string }
 	s.cfg.Contents.Flush(p)
+	s.takeDeletions(p, c)
 	seenHere, seenThere := p.history.knows(c.history), c.history.knows(p.history)
-	outdated := map[id]bool{}
-	p.Each(func(r *Record) {
-		if seenThere(r) {
-			outdated[id{r.Table, strings.Clone(r.Key)}] = true
-		}
-	})
+	outdated := p.find(func(r *Record) bool { return seenThere(r) || p.deletedLater(r) })
 	var scratch Record
 	_ = c.each(func(r *Record) { // the copy was checked when it was read
-		replaces := outdated[id{r.Table, r.Key}]
-		delete(outdated, id{r.Table, r.Key})
+		id := recordID{r.Table, r.Key}
+		if isDeletion(r.Table) || p.deletedLater(r) {
+			return
+		}
+		replaces := outdated[id]
+		delete(outdated, id)
 		if seenHere(r) {
 			return
 		}

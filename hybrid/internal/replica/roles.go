@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// keepBackupTicks is how long a former backup or owner keeps its records. The next backup has them all by then.
+	// keepBackupTicks is how long a former backup or owner keeps its records. The next ones have saved them by then.
 	// The present backup keeps each record until its key is full again, plus keepFull of package hybrid.
 	keepBackupTicks = 30
 	// lateHandOff is when a hand-off counts as late. The node goes on trying.
@@ -68,6 +68,7 @@ type role struct {
 	whole   bool    // the receiver gets all records, and not only the last changes
 	refused bool    // the receiver has no room for them
 	waiters []waiter
+	drops   []string // tables that the receiver must drop before it gets further records
 
 	restored []*restored
 }
@@ -200,6 +201,7 @@ func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h h
 		h = p.history.with(h...)
 	}
 	p.history = h
+	s.Arrivals.Add(1)
 	p.told = p.told && !p.owned
 	if lostAt < p.lostAt {
 		p.lostAt, p.told = lostAt, false
@@ -249,7 +251,7 @@ func (s *Store) sendAllTo(p *Partition, m Member) {
 		}
 	}
 	p.to, p.queued, p.flight, p.told = nil, false, nil, false
-	p.whole, p.refused = true, false
+	p.whole, p.refused, p.drops = true, false, nil
 	if p.Track(m != Member{}); m == (Member{}) {
 		s.confirm(p, len(p.waiters))
 		return

@@ -6,7 +6,8 @@
 //
 // roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
-// the owners. history.go tells old files from new ones. All times are nanoseconds of this node's clock.
+// the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
+// All times are nanoseconds of this node's clock.
 package replica
 
 import (
@@ -62,6 +63,8 @@ type Store struct {
 	HandOffsIn, HandOffsOut, HandOffsLate, Evicted atomic.Uint64
 	// Refused counts the whole partitions for which this node had no room.
 	Refused atomic.Uint64
+	// Arrivals counts the whole partitions and the copies that this node has got. Their senders forget them soon.
+	Arrivals atomic.Uint64
 
 	cfg      Config
 	parts    []Partition
@@ -196,14 +199,27 @@ func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due
 	return evicted, due
 }
 
-// Drop forgets a limit's backups, and with owned all its other records too. It does not look at them.
-func (s *Store) Drop(table string, owned bool) {
+// Drop forgets the records of a table without looking at them. It skips the partitions that this node has owned
+// since before the time since. A backup waits for its owner, which may still use the table.
+func (s *Store) Drop(now int64, table string, since int64) {
 	s.each(func(p *Partition) {
-		chosen := owned || !p.owned
-		if chosen && p.Has(table) {
-			s.cfg.Contents.Flush(p)
-			p.Drop(table)
-			p.told = p.told && !p.owned // the backup's history must move on, or an older file would look newer
+		ownedBefore, follows := p.owned && p.since < since, p.backup && p.current
+		if ownedBefore || follows {
+			return
+		}
+		if p.owned {
+			s.note(p, now, deletedTables, deletionKey(table, ""))
+		}
+		if !p.Has(table) {
+			return
+		}
+		s.cfg.Contents.Flush(p)
+		p.Drop(table)
+		switch {
+		case p.to != nil:
+			p.drops = append(p.drops, table)
+		case !p.owned: // the history would say that the owner has dropped these keys
+			p.history = nil
 		}
 	})
 }
@@ -217,16 +233,25 @@ func (s *Store) Has(table string) (has bool) {
 // Count adds the number of records that this node owns to byTable, and returns their sum.
 func (s *Store) Count(byTable map[string]int) (sum int) {
 	s.each(func(p *Partition) {
-		if p.owned {
-			sum += p.Len()
-			p.Counts(func(table string, n int) { byTable[table] += n })
+		if !p.owned {
+			return
 		}
+		p.Counts(func(table string, n int) {
+			if !isDeletion(table) {
+				byTable[table] += n
+				sum += n
+			}
+		})
 	})
 	return sum
 }
 
 // put takes in a record from elsewhere. It is stored beyond the bounds on memory, or its use would be forgotten.
 func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
+	if isDeletion(r.Table) {
+		s.putDeletion(p, r)
+		return
+	}
 	if p.open {
 		s.cfg.Contents.Flush(p)
 	}

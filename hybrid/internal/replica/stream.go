@@ -44,6 +44,7 @@ type flight struct {
 type section struct {
 	p       *Partition
 	waiters int  // how many of p.waiters have their records in it
+	drops   int  // how many of p.drops are in it
 	more    bool // not all changes fit
 	last    bool // the receiver has all records after it
 	refused bool // the receiver has taken only the records of the waiters
@@ -88,7 +89,9 @@ func (p *Partition) enqueue() {
 	if p.to == nil || p.queued || p.flight != nil {
 		return
 	}
-	if len(p.waiters) > 0 || (p.open || p.handing) && (!p.told || p.Unsent()) {
+	complete, hasNews := p.open || p.handing, !p.told || p.Unsent()
+	sendsRecords := complete && hasNews
+	if len(p.waiters) > 0 || len(p.drops) > 0 || sendsRecords {
 		p.to.queue, p.queued = append(p.to.queue, p), true
 	}
 }
@@ -164,6 +167,15 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	e := f.encoder
 	e.partition(p.id)
 	sec := section{p: p}
+	for _, table := range p.drops {
+		if sec.drops > 0 && e.full() {
+			sec.more = true
+			return sec
+		}
+		e.partition(drop)
+		e.String(table)
+		sec.drops++
+	}
 	var written []waiter
 	write := func(r *Record) bool {
 		twice := slices.ContainsFunc(written, func(w waiter) bool { return w.key == r.Key && w.table == r.Table })
@@ -246,6 +258,7 @@ func (s *Store) landedSection(sec section, ok bool) {
 	if ok {
 		s.confirm(p, sec.waiters)
 		p.refused = sec.refused
+		p.drops = p.drops[sec.drops:]
 	}
 	if ok && sec.last && !sec.refused {
 		p.told, p.whole = true, false
@@ -253,7 +266,7 @@ func (s *Store) landedSection(sec section, ok bool) {
 	switch {
 	case p.refused && len(p.waiters) == 0: // the tick asks again
 		s.cfg.Wake()
-	case p.handing && p.told:
+	case p.handing && p.told && len(p.drops) == 0:
 		p.handing = false
 		s.sendAllTo(p, Member{})
 		s.HandOffsOut.Add(1)

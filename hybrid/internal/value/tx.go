@@ -49,6 +49,7 @@ type key struct {
 	keepUntil int64 // see outliveExpiring
 	lasting   bool  // the stored value has no expiry
 	urgent    bool  // the backup should hear of the change at once
+	deleted   bool  // even if it had no value here: a state file may have one
 	reset     bool  // see Config.Throttled
 }
 
@@ -173,12 +174,11 @@ func (t *tx) reserve(k *key, size int) bool {
 func (t *tx) Delete(name string) bool {
 	k := t.exact(name)
 	throttled := !k.reset && t.owner.cfg.Throttled(k.name, false)
-	if !k.exists && !throttled {
-		return false
-	}
+	existed := k.exists || throttled
 	t.change(k)
 	k.state, k.reset = state{changes: k.changes}, k.reset || throttled
-	return true
+	k.deleted = true
+	return existed
 }
 
 func (t *tx) Savepoint() int {
@@ -220,6 +220,9 @@ func (t *tx) commit() bool {
 }
 
 func (t *tx) write(p *replica.Partition, k *key) {
+	if k.deleted {
+		t.owner.cfg.Store.NoteDeletion(p, t.now, Table, k.name)
+	}
 	expires := k.goneAt(t.now)
 	if t.tenure != 0 && expires < k.keepUntil { // other nodes have copies that live longer
 		if t.owner.cfg.Crowded(t.partition) { // the record stays just long enough for the backup to get it
