@@ -46,7 +46,8 @@ type exchange struct {
 	head  int  // bytes for the request without its body and its answer
 	http2 bool // the connection counts http2Bytes
 
-	unread int64 // bytes of the Content-Length that the handler has not read
+	unread    int64 // bytes of the Content-Length that the handler has not read
+	bodyEnded bool  // a read of the body has returned an error, such as io.EOF
 }
 
 type exchangeKey struct{}
@@ -68,7 +69,7 @@ func (m *meter) open(ctx context.Context, nc net.Conn) context.Context {
 		return ctx
 	}
 	if isTLS {
-		conn.AddFixed(connections.TLS)
+		conn.BeginHandshake()
 	}
 	conn.MeterInput(headerWeight, maxUnparsed)
 	e := &exchange{conn: conn, hold: conn.Hold()}
@@ -96,11 +97,12 @@ func (m *meter) changed(nc net.Conn, state http.ConnState) {
 // forgetBody stops counting the rest of the last body. net/http has read and discarded it.
 func (e *exchange) forgetBody() {
 	if e.unread > 0 {
-		e.consume(int(min(e.unread, maxUnparsed)))
+		e.conn.Consume(int(min(e.unread, maxUnparsed)))
 	}
 }
 
 func (e *exchange) activate(nc net.Conn) {
+	e.conn.EndHandshake()
 	if e.http2 {
 		return
 	}
@@ -135,7 +137,9 @@ func counted(next http.Handler) http.Handler {
 			r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, e))
 			head += streamBytes
 		}
-		e.head, e.unread = head, r.ContentLength
+		e.head = head
+		e.unread = r.ContentLength
+		e.bodyEnded = false
 		e.conn.Used()
 		e.conn.Consume(text)
 		defer e.hold.Set(0)
@@ -144,7 +148,24 @@ func counted(next http.Handler) http.Handler {
 			return
 		}
 		next.ServeHTTP(w, r)
+		e.discardBody(r)
 	})
+}
+
+// discardBody reads the rest of a body, so that it stops counting. Nothing else tells how much arrives of a chunked
+// body, or of a body in HTTP/2. In HTTP/1, net/http would also wait for the rest before it answers.
+func (e *exchange) discardBody(r *http.Request) {
+	leftToLibrary := r.ProtoMajor == 1 && r.ContentLength > 0 // see forgetBody
+	awaitsInvitation := len(r.Header["Expect"]) > 0           // net/http closes such a connection
+	if e.bodyEnded || r.ContentLength == 0 || leftToLibrary || awaitsInvitation {
+		return
+	}
+	e.keep(0)
+	buffer := make([]byte, 4<<10)
+	for discarded := 0; discarded < MaxBody && !e.bodyEnded; {
+		n, _ := e.read(r.Body, buffer)
+		discarded += n
+	}
 }
 
 // headerSize returns the least number of bytes that the header has had in HTTP/1, and the number of its fields.
@@ -167,12 +188,15 @@ func (e *exchange) keep(bytes int) *problem {
 	return nil
 }
 
-// consume says that the handler has read n bytes of the body.
-func (e *exchange) consume(n int) {
+// read reads from the body of the request. Those bytes no longer count as input of the connection.
+func (e *exchange) read(body io.Reader, b []byte) (int, error) {
+	n, err := body.Read(b)
 	if e != nil {
 		e.unread -= int64(n)
+		e.bodyEnded = err != nil
 		e.conn.Consume(n)
 	}
+	return n, err
 }
 
 // identify says whose token the request has shown.

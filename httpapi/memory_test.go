@@ -114,9 +114,15 @@ func TestOrdinaryRequestsLeaveNothingCounted(t *testing.T) {
 
 // net/http discards a body that the handler does not read.
 func TestUnreadBodiesLeaveNothingCounted(t *testing.T) {
+	const start = "GET /healthz HTTP/1.1\r\nHost: x\r\n"
+	body := strings.Repeat("x", 4000)
+	leavesNothing(t, start+"Content-Length: 4000\r\n\r\n"+body)
+	leavesNothing(t, start+"Transfer-Encoding: chunked\r\n\r\nfa0\r\n"+body+"\r\n0\r\n\r\n")
+}
+
+func leavesNothing(t *testing.T, request string) {
 	synctest.Test(t, func(t *testing.T) {
 		p, pool := servePooled(t, Config{})
-		request := "GET /healthz HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\n" + strings.Repeat("x", 4000)
 		const clients = 40
 		for range clients {
 			c := p.dial("192.0.2.1:9")
@@ -126,7 +132,7 @@ func TestUnreadBodiesLeaveNothingCounted(t *testing.T) {
 		}
 		synctest.Wait()
 		if s := pool.Stats(); s.EvictedForMemory > 0 || s.Bytes != clients*connections.Base {
-			t.Errorf("%+v", s)
+			t.Errorf("%.60q: %+v", request, s)
 		}
 	})
 }

@@ -36,9 +36,8 @@ func readBody(r *http.Request, s *scratch) *problem {
 		if size > cap(s.in) {
 			s.in = append(make([]byte, 0, size), s.in...)
 		}
-		n, err := r.Body.Read(s.in[len(s.in):size])
+		n, err := e.read(r.Body, s.in[len(s.in):size])
 		s.in = s.in[:len(s.in)+n]
-		e.consume(n)
 		switch {
 		case len(s.in) > MaxBody:
 			return tooLarge()

@@ -70,10 +70,12 @@ func (c *conn) serve() {
 	defer c.socket.Finish()
 	c.readUntil(time.Now().Add(authTime))
 	if config := c.server.cfg.TLS; config != nil {
-		c.socket.AddFixed(connections.TLS)
+		c.socket.BeginHandshake()
 		c.socket.MeterInput(handshakeWeight, maxHandshake)
 		secure := tls.Server(c.socket, config)
-		if err := secure.Handshake(); err != nil {
+		err := secure.Handshake()
+		c.socket.EndHandshake()
+		if err != nil {
 			if !errors.Is(err, io.EOF) {
 				c.warn("a TLS handshake on the Redis port failed", "error", err)
 			}

@@ -47,7 +47,8 @@ type Conn struct {
 	fixed     int64 // the part of held.bytes that lasts until Close
 	waiters   int
 
-	input input
+	input     input
+	handshake handshake
 }
 
 // input counts bytes that were read into the buffers of a library, such as net/http.
@@ -87,6 +88,7 @@ func (c *Conn) interrupt(log func()) {
 	c.isOut.Store(true)
 	c.Conn.SetDeadline(time.Unix(1, 0))
 	close(c.evicted)
+	c.turns().cancel(c)
 	time.AfterFunc(grace, func() {
 		c.Close()
 		log()
@@ -121,10 +123,14 @@ func (c *Conn) AddFixed(bytes int64) {
 	p := c.pool
 	p.lockFor(c.port)
 	defer p.mu.Unlock()
+	c.addFixed(bytes)
+}
+
+func (c *Conn) addFixed(bytes int64) {
 	if c.caller != nil {
 		c.fixed += bytes
-		p.count(c, usage{bytes: bytes})
-		p.makeRoom(0)
+		c.pool.count(c, usage{bytes: bytes})
+		c.pool.makeRoom(0)
 	}
 }
 
@@ -212,9 +218,26 @@ func (in *input) set(unconsumed int) {
 
 // Read fails like a broken network after an eviction. net/http would blame any other error on the request.
 func (c *Conn) Read(b []byte) (int, error) {
+	c.endTurn()
 	if c.Err() != nil {
-		return 0, &net.OpError{Op: "read", Net: "tcp", Addr: c.RemoteAddr(), Err: ErrEvicted}
+		return 0, c.readError()
 	}
+	n, err := c.readMetered(b)
+	if n > 0 && c.handshake.running.Load() {
+		c.turns().await(c)
+		if c.Err() != nil {
+			c.endTurn()
+			return 0, c.readError()
+		}
+	}
+	return n, err
+}
+
+func (c *Conn) readError() error {
+	return &net.OpError{Op: "read", Net: "tcp", Addr: c.RemoteAddr(), Err: ErrEvicted}
+}
+
+func (c *Conn) readMetered(b []byte) (int, error) {
 	in := &c.input
 	in.mu.Lock()
 	metered := in.perByte > 0
@@ -234,6 +257,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 
 // Write lifts the deadline of an eviction, so that the client can get its error.
 func (c *Conn) Write(b []byte) (int, error) {
+	c.endTurn()
 	if c.Err() != nil {
 		c.Conn.SetWriteDeadline(time.Time{})
 	}
@@ -242,6 +266,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 
 // Close closes the connection and frees its place.
 func (c *Conn) Close() error {
+	c.EndHandshake()
 	err := c.Conn.Close()
 	c.close.Do(func() {
 		c.release()

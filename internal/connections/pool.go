@@ -5,6 +5,8 @@
 // that holds most, there the token, there the address, and there the largest connection. Among equals it picks the
 // connection that has been idle longest. So the shares are max-min fair, and a quiet newcomer always gets in.
 //
+// The TLS handshakes of a port take turns at the processors, round robin by address.
+//
 // The amounts are estimates of the Go heap. They leave out the kernel's socket buffers.
 package connections
 
@@ -26,8 +28,6 @@ const (
 	DefaultMax = 10_000
 	// Base is what every connection counts, in bytes: its goroutine and its first buffers.
 	Base = 32 << 10
-	// TLS is what a connection with TLS must add, in bytes: its keys, and the buffers for one record each way.
-	TLS = 40 << 10
 
 	// Amounts are compared in these steps. So a few connections or one small request do not single out a caller.
 	addressBytesStep = 512 << 10
@@ -105,6 +105,8 @@ type Pool struct {
 	clock              atomic.Uint64 // counts admissions; it orders the connections by their last use
 	warned             atomic.Int64  // when the last warning was logged, in Unix seconds
 
+	turns [ports]turns
+
 	queues    [ports]sync.Mutex // see lockFor
 	mu        sync.Mutex
 	total     usage // without evicted connections, as are byPort and callers
@@ -129,6 +131,8 @@ func New(cfg Config) *Pool {
 	p.byAddress = map[netip.Addr]int{}
 	for port := range p.callers {
 		p.callers[port] = map[string]*caller{}
+		p.turns[port].free = turnsOfPort()
+		p.turns[port].waiting = map[netip.Addr][]*Conn{}
 	}
 	return p
 }

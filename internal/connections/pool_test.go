@@ -163,7 +163,7 @@ func TestNothingIsLeftAfterAnyHistory(t *testing.T) {
 				defer c.Close()
 				for hold.Set(r.IntN(8*mib)) == nil && r.IntN(10) > 0 {
 					c.Identify(fmt.Sprint(r.IntN(3)))
-					c.AddFixed(TLS)
+					c.AddFixed(tlsBytes)
 					time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond)
 				}
 			}()
