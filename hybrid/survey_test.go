@@ -33,3 +33,25 @@ func TestALargePartitionIsSurveyedInSteps(t *testing.T) {
 	}
 	home.check(steps >= len(keys)/80, "%d records were surveyed in %d steps", len(keys), steps)
 }
+
+func TestRulesThatMustBeParsedMakeTheStepsOfASurveySmaller(t *testing.T) {
+	const keys, cached = 6000, 4096
+	w := valueWorld(t, *firstSeed)
+	home, _, _ := w.around("k")
+	for i := range int64(keys) {
+		l, err := home.e.Values().Throttle(10+i, 1, time.Hour, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		user{home, l, fmt.Sprint("{k}", i)}.passes(1)
+	}
+	w.sleep(15 * sec) // the leases end, so the survey waits for nobody
+	home.e.near.Restart()
+	steps := 1
+	for home.e.owner.Survey(home.e.Now(), surveyStep) {
+		steps++
+	}
+	if perStep := (keys - cached) / steps; perStep > 50 {
+		t.Errorf("each of %d steps has parsed at least %d rules", steps, perStep)
+	}
+}

@@ -213,31 +213,46 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, ste
 		o.survey.rest = nil
 		return 0, true
 	}
-	if len(o.survey.rest) > 0 || p.Len() > step {
-		return o.surveyPart(now, p, step), true
-	}
-	p.Each(func(r *replica.Record) { o.Imported(now, r) })
-	return p.Len(), true
+	return o.surveyPart(now, p, step), true
 }
 
-// surveyPart looks at the next records of a large partition. Clients of the Redis port can put all keys into one,
-// each with a rule that must be parsed. The tick must not wait for all of that. A key that comes later lists itself.
+// surveyPart looks at the next records of a partition. Clients of the Redis port can put all keys into one,
+// each with a rule that must be parsed. Requests must not wait for all of that. A key that comes later lists itself.
 func (o *Owner) surveyPart(now int64, p *replica.Partition, step int) (looked int) {
 	s := &o.survey
-	if len(s.rest) == 0 {
-		p.Each(func(r *replica.Record) { s.rest = append(s.rest, recordName{r.Table, strings.Clone(r.Key)}) })
+	look := func(r *replica.Record) {
+		looked += surveyWeight(r)
+		o.Imported(now, r)
 	}
-	looked = min(step, len(s.rest))
+	if len(s.rest) == 0 {
+		p.Each(func(r *replica.Record) {
+			if looked < step {
+				look(r)
+			} else {
+				s.rest = append(s.rest, recordName{r.Table, strings.Clone(r.Key)})
+			}
+		})
+	}
 	var r replica.Record
-	for _, name := range s.rest[:looked] {
-		if p.Get(name.table, name.key, &r) {
-			o.Imported(now, &r)
+	for ; looked < step && len(s.rest) > 0; s.rest = s.rest[1:] {
+		if p.Get(s.rest[0].table, s.rest[0].key, &r) {
+			look(&r)
+		} else {
+			looked++
 		}
 	}
-	if s.rest = s.rest[looked:]; len(s.rest) == 0 {
+	if len(s.rest) == 0 {
 		s.rest = nil
 	}
 	return looked
+}
+
+// surveyWeight returns for how many records r counts. Parsing a rule takes about as long as 100 records.
+func surveyWeight(r *replica.Record) int {
+	if _, known := parsed.Load(r.Rule); known || r.Table == value.Table {
+		return 1
+	}
+	return 100
 }
 
 // Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.
