@@ -34,24 +34,47 @@ func TestALargePartitionIsSurveyedInSteps(t *testing.T) {
 	home.check(steps >= len(keys)/80, "%d records were surveyed in %d steps", len(keys), steps)
 }
 
-func TestRulesThatMustBeParsedMakeTheStepsOfASurveySmaller(t *testing.T) {
-	const keys, cached = 6000, 4096
-	w := valueWorld(t, *firstSeed)
-	home, _, _ := w.around("k")
-	for i := range int64(keys) {
+// manyRules is more than the cachedRules that a process keeps parsed.
+const manyRules, cachedRules = 6000, 4096
+
+// withManyRules returns a node with a partition in which each key has a rule of its own. All refill in an hour.
+func withManyRules(t *testing.T) *simNode {
+	home, _, _ := valueWorld(t, *firstSeed).around("k")
+	for i := range int64(manyRules) {
 		l, err := home.e.Values().Throttle(10+i, 1, time.Hour, true)
 		if err != nil {
 			t.Fatal(err)
 		}
 		user{home, l, fmt.Sprint("{k}", i)}.passes(1)
 	}
-	w.sleep(15 * sec) // the leases end, so the survey waits for nobody
+	return home
+}
+
+func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
+	e := withManyRules(t).e
+	later := e.Now() + int64(2*time.Hour)
+	gone, _ := e.owner.Store.Evict(later, 10*manyRules)
+	if gone == manyRules {
+		t.Errorf("one sweep has parsed at least %d rules", manyRules-cachedRules)
+	}
+	for i := range int64(10) {
+		more, _ := e.owner.Store.Evict(later+(i+1)*int64(time.Second), 10*manyRules)
+		gone += more
+	}
+	if gone != manyRules {
+		t.Errorf("%d of %d records are gone", gone, manyRules)
+	}
+}
+
+func TestRulesThatMustBeParsedMakeTheStepsOfASurveySmaller(t *testing.T) {
+	home := withManyRules(t)
+	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
 	home.e.near.Restart()
 	steps := 1
 	for home.e.owner.Survey(home.e.Now(), surveyStep) {
 		steps++
 	}
-	if perStep := (keys - cached) / steps; perStep > 50 {
+	if perStep := (manyRules - cachedRules) / steps; perStep > 50 {
 		t.Errorf("each of %d steps has parsed at least %d rules", steps, perStep)
 	}
 }

@@ -219,9 +219,13 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, ste
 // surveyPart looks at the next records of a partition. Clients of the Redis port can put all keys into one,
 // each with a rule that must be parsed. Requests must not wait for all of that. A key that comes later lists itself.
 func (o *Owner) surveyPart(now int64, p *replica.Partition, step int) (looked int) {
+	const parseWeight = 100 // parsing a rule takes about as long as so many records
 	s := &o.survey
 	look := func(r *replica.Record) {
-		looked += surveyWeight(r)
+		looked++
+		if o.Costly(r) {
+			looked += parseWeight
+		}
 		o.Imported(now, r)
 	}
 	if len(s.rest) == 0 {
@@ -245,14 +249,6 @@ func (o *Owner) surveyPart(now int64, p *replica.Partition, step int) (looked in
 		s.rest = nil
 	}
 	return looked
-}
-
-// surveyWeight returns for how many records r counts. Parsing a rule takes about as long as 100 records.
-func surveyWeight(r *replica.Record) int {
-	if _, known := parsed.Load(r.Rule); known || r.Table == value.Table {
-		return 1
-	}
-	return 100
 }
 
 // Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.

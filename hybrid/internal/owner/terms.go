@@ -8,6 +8,8 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -127,6 +129,12 @@ const maxParsed = 1 << 12
 
 // parsed is the cache of parse.
 var parsed = xsync.NewMap[string, *Terms]()
+
+// Costly says that the rule of a record must be parsed before the record can be read.
+func (o *Owner) Costly(r *replica.Record) bool {
+	_, known := parsed.Load(r.Rule)
+	return !known && r.Table != value.Table
+}
 
 // parse reads Terms.Text. The text does not say how much standing credit nodes get, so the terms assume the most.
 func parse(text string) (*Terms, error) {

@@ -33,6 +33,8 @@ type Contents interface {
 	Merge(now int64, mine, theirs *Record) *Record
 	// Expires checks a record before its eviction. It returns until when the record is really needed.
 	Expires(now int64, r *Record) int64
+	// Costly says that Expires would take far longer for this record than for most.
+	Costly(r *Record) bool
 	// Flush writes all that the records of a partition lack. Until the lock is released, the records are all there is.
 	Flush(p *Partition)
 	// Imported is told of each record that another member has changed in a partition for which this node decides.
@@ -182,9 +184,21 @@ func (s *Store) EvictSome(now, before int64, most, calls int) {
 	s.sweep(now, before, most, (len(s.parts)+calls-1)/calls)
 }
 
+// maxCostly bounds the costly records that one sweep checks. A caller can let all of them expire at once, in one
+// partition, and the tick must not wait for that.
+const maxCostly = 1000
+
 func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due int64) {
 	due = math.MaxInt64
-	check := func(r *Record) int64 { return s.cfg.Contents.Expires(now, r) }
+	costly := 0
+	check := func(r *Record) int64 {
+		if s.cfg.Contents.Costly(r) {
+			if costly++; costly > maxCostly {
+				return before + 1 // left for a later sweep
+			}
+		}
+		return s.cfg.Contents.Expires(now, r)
+	}
 	at := s.swept.Load() // a concurrent sweep must not make this one skip partitions
 	for n := 0; n < partitions && most > 0; n++ {
 		at++
