@@ -59,6 +59,9 @@ func (l *Listener) Accept() (net.Conn, error) { return l.Listener.Accept() }
 // mostErrors is how many lines a second net/http may log: anybody who can connect can cause them.
 const mostErrors = 10
 
+// longestError bounds a line, in bytes. An error of TLS can quote a whole hello. The top of a panic's stack fits.
+const longestError = 4 << 10
+
 // errorLog logs the lines of net/http as warnings.
 type errorLog struct {
 	log *slog.Logger
@@ -85,7 +88,7 @@ func (e *errorLog) Write(line []byte) (int, error) {
 	unsaid := e.unsaid
 	e.unsaid = 0
 	e.mu.Unlock()
-	text := strings.TrimRight(string(line), "\n")
+	text := strings.TrimRight(string(line[:min(len(line), longestError)]), "\n")
 	if unsaid > 0 {
 		e.log.Warn(text, "others", unsaid)
 	} else {

@@ -229,6 +229,11 @@ func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 		if !strings.Contains(log.String(), `level=WARN msg="http: later" others=990`) {
 			t.Error(log.String())
 		}
+		log.Reset()
+		srv.ErrorLog.Print(strings.Repeat("x", 100_000))
+		if log.Len() > longestError+100 {
+			t.Errorf("a line of %d bytes", log.Len())
+		}
 	})
 }
 

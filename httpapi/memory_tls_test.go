@@ -2,10 +2,7 @@ package httpapi
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"io"
 	"log/slog"
 	"net"
@@ -22,17 +19,13 @@ import (
 
 // serveSecure serves handler with TLS. Each handshake calls onHello.
 func serveSecure(t *testing.T, handler http.Handler, onHello func()) (*pipes, *connections.Pool) {
-	public, private, _ := ed25519.GenerateKey(nil)
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, public, private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cert := selfSigned(t)
 	silent := slog.New(slog.DiscardHandler)
 	p, pool := newPipes(), connections.New(connections.Config{Logger: silent})
 	srv := NewServer(handler, silent)
 	srv.TLSConfig = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		onHello()
-		return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, nil
+		return &cert, nil
 	}}
 	go srv.ServeTLS(pool.Listen(p, connections.HTTP), "", "")
 	t.Cleanup(func() {

@@ -3,6 +3,7 @@ package redisapi
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -77,7 +78,7 @@ func (c *conn) serve() {
 		c.socket.EndHandshake()
 		if err != nil {
 			if !errors.Is(err, io.EOF) {
-				c.warn("a TLS handshake on the Redis port failed", "error", err)
+				c.warn("a TLS handshake on the Redis port failed", "error", fmt.Sprintf("%.1024v", err))
 			}
 			return
 		}
