@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -175,6 +176,85 @@ func TestNothingIsLeftAfterAnyHistory(t *testing.T) {
 		}
 		if n := len(p.byAddress) + len(p.callers[HTTP]) + len(p.callers[Redis]) + len(p.callers[Cluster]); n > 0 {
 			t.Errorf("%d entries are left", n)
+		}
+	})
+}
+
+func TestAListenerWaitsWhileManyEvictedConnectionsAreOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := chart
+		cfg.Max = 1
+		p, began := New(cfg), time.Now()
+		for range 10 {
+			dial(p, HTTP, "10.0.0.1", "")
+		}
+		if waited := time.Since(began); waited != grace {
+			t.Errorf("the listener has waited for %v, want %v", waited, grace)
+		}
+		time.Sleep(grace + 1)
+	})
+}
+
+func TestAnEvictionInterruptsAReadAndLetsAnErrorOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := New(chart), time.Now()
+		near, far := net.Pipe()
+		c := p.Admit(far, HTTP)
+		go io.Copy(io.Discard, near)
+		time.AfterFunc(time.Second, func() { c.AddFixed(100 * mib) })
+		c.SetReadDeadline(began.Add(time.Minute))
+		if c.Read(make([]byte, 1)); time.Since(began) != time.Second {
+			t.Errorf("the read has ended after %v", time.Since(began))
+		}
+		if _, err := c.Write([]byte("full")); err != nil {
+			t.Error(err)
+		}
+		c.Close()
+		time.Sleep(grace + 1)
+	})
+}
+
+func TestAWaitForRoomEndsWithItsConnection(t *testing.T) {
+	for name, end := range map[string]func(*Conn){
+		"a close":     func(c *Conn) { c.Close() },
+		"an eviction": func(c *Conn) { c.AddFixed(100 * mib) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := New(chart)
+			first, c := dial(p, Redis, "10.0.0.1", "").Hold(), dial(p, Redis, "10.0.0.1", "")
+			first.Set(100 * mib)
+			grown := make(chan error, 1)
+			go func() {
+				second := c.Hold()
+				grown <- second.Set(mib)
+			}()
+			time.Sleep(time.Minute)
+			end(c)
+			if synctest.Wait(); len(grown) == 0 {
+				t.Errorf("the wait outlasts %s", name)
+			}
+			first.Set(0)
+			time.Sleep(grace + 1)
+		})
+	}
+}
+
+func TestAddressesAreBoundedByNetworkAndThenForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		p := New(Config{Max: 10, PerAddress: 1, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		dial(p, HTTP, "2001:db8::1", "")
+		for range 3 {
+			if _, far := net.Pipe(); p.Admit(from{far, "2001:db8::2"}, HTTP) != nil {
+				t.Error("a network has got a second connection")
+			}
+		}
+		dial(p, HTTP, "2001:db8:1::1", "").Close()
+		if n := len(p.callers[HTTP][""].addresses); n != 1 {
+			t.Errorf("%d addresses are kept, want 1", n)
+		}
+		if n := strings.Count(log.String(), "\n"); n != 1 {
+			t.Errorf("%d warnings in one second", n)
 		}
 	})
 }

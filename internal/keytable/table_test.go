@@ -170,3 +170,14 @@ func TestLimitsThatAreGoneTakeLittleRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLongestKeyKeepsItsRuleAmongManyRules(t *testing.T) {
+	table, r := New(nil, budget.Records), user(0)
+	for i := range 2 * maxRules {
+		r.Key, r.Rule = fmt.Sprintf("%0*d", MaxKey, i), fmt.Sprint("rule ", i)
+		table.Put(r, false)
+		if got := new(Record); !table.Get(r.Table, r.Key, got) || got.Rule != r.Rule {
+			t.Fatalf("%s is lost", r.Rule)
+		}
+	}
+}
