@@ -163,14 +163,16 @@ func (k *key) recall(g *grant) (coming bool) {
 
 // awaitsCredit recalls the credit for a request that does not fit, and says whether the request should wait for it.
 // An overload must not become a flood of recalls. So for a tick after a refusal, other nodes keep small credit.
+// Only a bucket makes up for that soon. In a window, the request would have to wait for the next window.
 func (k *key) awaitsCredit() (coming bool) {
 	cfg := &k.owner.cfg
 	if len(k.grants) == 0 || k.off(safeguard.Recall) {
 		return false
 	}
 	small := float64(k.out()) <= k.terms.Rule.PerSecond()*time.Duration(2*cfg.Tick).Seconds()
+	mayKeep := small && k.now < k.refusedUntil && k.terms.Interval > 0
 	for i := range k.grants {
-		if g := &k.grants[i]; !small || k.now >= k.refusedUntil || g.holder == cfg.Node.Process() {
+		if g := &k.grants[i]; !mayKeep || g.holder == cfg.Node.Process() {
 			coming = k.recall(g) || coming
 		}
 	}
