@@ -16,6 +16,9 @@ type Decision struct {
 	OK bool
 	// DryRun says that OK is true only because of Limit.DryRun. A parent in dry run does not set it.
 	DryRun bool
+	// Shared says that the key had no room, and that a shared key has decided the take: see Config.Overflow.
+	// A parent does not set it.
+	Shared bool
 	// Source says how the decision was made.
 	Source Source
 	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.

@@ -71,7 +71,9 @@ func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
 	if !follows || e.cfg.Overflow != OverflowShared || e.overflow.lastAt.Load() == 0 || !e.budget.Tight() {
 		return false
 	}
-	_, at := o.Look(now, *r)
+	look := *r
+	look.Op = owner.Peek // under the plan of the request, a key that is in use may seem to be full
+	_, at := o.Look(now, look)
 	return at == 0
 }
 

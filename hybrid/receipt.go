@@ -103,7 +103,7 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 	case r.Decision.Source == SourceAllow:
 		return r.Decision
 	}
-	return r.Limit.Undo(ctx, r.Key, c.N, bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter})
+	return r.Limit.undo(ctx, r.Key, c.N, bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter}, r.Decision)
 }
 
 // ApplyAll corrects a take at all limits of its chain at the same time. failed has the receipts that gave an error.

@@ -31,6 +31,8 @@ type request struct {
 	underWay   bool          // its time is over, but the owner may still answer
 	returning  bool          // it gives credit back, and the owner may be waiting for that
 	owed       bool          // the tokens are a debt
+	shared     bool          // it has moved to a shared key
+	pinned     bool          // a refund whose take is known to be counted on the key itself
 	answer     owner.Decision
 	sent       int64 // when the owner was asked for the answer
 	at         int64 // when the answer was decided
@@ -276,9 +278,26 @@ func (r *request) conclude(now int64) {
 	}
 }
 
+// decision returns the result of a take.
+func (r *request) decision() Decision {
+	d := r.result
+	d.Shared = r.shared
+	return d
+}
+
+func (r *request) moveToSharedKey() {
+	r.locate(sharedKey(r.Hash, &r.def.Terms))
+	r.Force, r.Credit, r.shared = true, owner.Credit{}, true
+}
+
 // overflow decides a request whose key has found no room. It returns true if r must start anew, on a shared key.
 func (r *request) overflow(now int64) (again bool) {
 	e := r.limit.e
+	if r.pinned { // the key is full, and the tokens of a shared key belong to other takes
+		r.answer = owner.Decision{Status: owner.OK, Free: r.Terms.Rule.Limit()}
+		r.conclude(now)
+		return false
+	}
 	policy := e.cfg.Overflow
 	if r.def.Permits || r.Force || r.Op == owner.Report {
 		policy = OverflowDeny
@@ -288,8 +307,7 @@ func (r *request) overflow(now int64) (again bool) {
 	r.answer.Status = owner.Retry
 	switch policy {
 	case OverflowShared:
-		r.locate(sharedKey(r.Hash, &r.def.Terms))
-		r.Force, r.Credit = true, owner.Credit{}
+		r.moveToSharedKey()
 		return true
 	case OverflowAllow:
 		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}

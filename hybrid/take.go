@@ -28,8 +28,8 @@ const (
 	Plain Purpose = iota
 	// InOrder is for the takes of a batch. They reach an owner in their order, unless packets are lost.
 	InOrder
-	// Refundable is for tokens that Undo may give back. Such a take uses no standing credit, because Undo needs to know
-	// from the owner when the tokens refill.
+	// Refundable is for tokens that may be given back. Such a take uses no standing credit, because the refund needs to
+	// know from the owner when the tokens refill.
 	Refundable
 )
 
@@ -166,7 +166,7 @@ func (def *definition) request(d *Decision, key string, hash uint64, partition i
 		}
 	}
 	r.count()
-	*d = r.result
+	*d = r.decision()
 	return nil
 }
 
@@ -174,19 +174,25 @@ func (def *definition) request(d *Decision, key string, hash uint64, partition i
 func (l *Limit) Finish(ctx context.Context, p *Pending) Decision {
 	r := p.wait(ctx)
 	r.count()
-	return r.result
+	return r.decision()
 }
 
 // Refund gives n tokens back to a key, never above the burst. An owner that cannot be reached now is told later.
 func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
-	return l.Undo(ctx, key, n, bucket.Taken{})
+	return l.undo(ctx, key, n, bucket.Taken{}, Decision{})
 }
 
-// Undo is Refund for the tokens of a known take. Tokens that no longer count against the key do not come back.
-func (l *Limit) Undo(ctx context.Context, key string, n int64, taken bucket.Taken) Decision {
+// undo is Refund for the tokens of a known take. Tokens that no longer count against the key do not come back.
+// If the decision of the take is known, it says whether the key itself or a shared key has paid.
+func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, take Decision) Decision {
 	var r request
 	if !r.init(l, key, owner.Refund, n) {
 		return r.corrected()
+	}
+	if take.Shared {
+		r.moveToSharedKey()
+	} else {
+		r.pinned = take.OK && l.e.cfg.Overflow == OverflowShared
 	}
 	if taken != (bucket.Taken{}) {
 		r.At, r.Reset = l.e.Now()-int64(taken.Ago), taken.Reset

@@ -261,6 +261,7 @@ func (x *All) take(pick func(*part) bool, next func()) {
 
 func (p *part) took(r *request) {
 	p.request, p.decided = *r, true
+	p.result = r.decision()
 	p.taken = r.result.OK && r.Op == owner.Take && r.result.Source != SourceAllow
 }
 

@@ -129,6 +129,7 @@ func (f *Fallback) UnmarshalText(b []byte) (err error) {
 type Decision struct {
 	OK         bool
 	DryRun     bool // OK only because the limit is in dry run
+	Shared     bool // the key had no room, and a shared key has decided the take
 	Source     Source
 	Mode       Mode
 	Remaining  int64         // whole tokens left for the key, as far as known here

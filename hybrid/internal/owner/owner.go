@@ -321,7 +321,10 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	if c := o.findCell(r.Partition, r.Hash, r.Terms.Limit, r.Key); c != nil {
 		o.fold(p, c, c.tat.Load(), o.now())
 	}
-	r.Op, r.Permit, r.Uses = Check, 0, Uses{}
+	if r.Op != Peek { // a peek keeps the plan of the key
+		r.Op = Check
+	}
+	r.Permit, r.Uses = 0, Uses{}
 	k := o.load(p, 0, &r)
 	defer k.free()
 	r.Op, at = Peek, k.now
