@@ -1,14 +1,12 @@
 package clustertest
 
 import (
-	"errors"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // The judge compares answers with the twin. Each of its excuses is in docs/reference/guarantees.md.
@@ -18,129 +16,9 @@ const (
 	creditLife   = 10 * time.Second // granted credit that is not used has come back by then
 )
 
-// twinID names a key. In mode split, each node has a key of its own.
-type twinID struct {
-	limit, key string
-	node       int
-}
-
-// keyTwin is what the judge knows of one key.
-type keyTwin struct {
-	history
-	home      string // the node that stores the key
-	hasBackup bool
-	refusedAt map[int]time.Duration // by node
-	roomUntil time.Duration         // the key may need room until then
-}
-
-// part is one key that a call uses.
-type part struct {
-	*keyTwin
-	amounts
-	limit *jatah.Limit
-	at    int // the node that is called
-	key   string
-	cost  float64
-}
-
-func (p part) String() string { return p.limit.Name + "/" + p.key }
-
-func (m *mix) limitNamed(name string) *jatah.Limit {
-	return &m.limits[slices.IndexFunc(m.limits, func(l jatah.Limit) bool { return l.Name == name })]
-}
-
-func (m *mix) limiter(at int, limit, planName string) *jatah.Limiter {
-	l, _ := m.nodes[at].Lookup(limit)
-	return plan(m.t, l, planName)
-}
-
-// isSplit says that each node has a share of the key. A burst below the number of nodes is not divided.
-func (m *mix) isSplit(l *jatah.Limit, key, plan string) bool {
-	return len(m.nodes) > 1 && l.Mode == jatah.Split && amountsOf(l, key, plan).burst >= float64(len(m.nodes))
-}
-
-func (m *mix) hasCredit(l *jatah.Limit) bool {
-	return len(m.nodes) > 1 && l.Mode == jatah.Hybrid && l.Queue == 0
-}
-
-// amountsOf returns what the definition says of a key. A whole key wins over a prefix, and both win over the plan.
-func amountsOf(l *jatah.Limit, key, plan string) amounts {
-	p := jatah.Plan{Rate: l.Rate, Burst: l.Burst}
-	if plan != "" {
-		p = l.Plans[plan]
-	}
-	for _, o := range l.Overrides { // prefixes come first
-		if o.Key == key {
-			plan, p = "override", jatah.Plan{Rate: o.Rate, Burst: o.Burst}
-		} else if o.Prefix != "" && strings.HasPrefix(key, o.Prefix) {
-			plan, p = o.Plan, l.Plans[o.Plan]
-		}
-	}
-	if l.Queue > 0 && p.Rate.Count > 0 {
-		p.Burst = l.Queue + 1
-	}
-	return amounts{plan, float64(p.Rate.Count) / p.Rate.Per.Seconds(), float64(p.Burst), l.Queue > 0}
-}
-
-// partOf returns one key as a node sees it.
-func (m *mix) partOf(at int, l *jatah.Limit, key, plan string) part {
-	p := part{amounts: amountsOf(l, key, plan), limit: l, at: at, key: key}
-	id := twinID{l.Name, key, -1}
-	if m.isSplit(l, key, plan) {
-		id.node, p.amounts = at, m.shareOf(p)
-	}
-	if m.twins[id] == nil {
-		m.twins[id] = &keyTwin{home: m.peek(p).Owner, hasBackup: len(m.nodes) > 1 && id.node < 0,
-			refusedAt: map[int]time.Duration{}}
-	}
-	p.keyTwin = m.twins[id]
-	return p
-}
-
-// shareOf returns the amounts of one node in mode split. A bucket is divided into whole tokens.
-func (m *mix) shareOf(p part) amounts {
-	k, share := float64(len(m.nodes)), p.amounts
-	share.rate /= k
-	if p.queue {
-		share.burst = p.burst / k
-		return share
-	}
-	rank := ring.Rank(m.ring.Members(), m.hosts[p.at].name, m.ring.Hash(p.limit.Name, p.key))
-	share.burst = math.Floor((p.burst + k - 1 - float64(rank)) / k)
-	return share
-}
-
-// partsOf returns the keys that requests use, with the parents. Requests for the same key count as their sum.
-func (m *mix) partsOf(at int, reqs ...jatah.Request) (parts []part) {
-	for _, r := range reqs {
-		for r.Limit != "" {
-			p := m.partOf(at, m.limitNamed(r.Limit), r.Key, r.Plan)
-			i := slices.IndexFunc(parts, func(o part) bool { return o.limit == p.limit && o.key == p.key })
-			if i < 0 {
-				i, parts = len(parts), append(parts, p)
-			}
-			parts[i].cost += float64(r.Cost)
-			r.Limit, r.Key, r.Plan = p.limit.Parent, p.limit.Parent, ""
-		}
-	}
-	return parts
-}
-
 // enforced leaves out the limits in dry run. They must have no effect on any answer.
 func enforced(parts []part) []part {
 	return slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return p.limit.DryRun })
-}
-
-func (m *mix) peek(p part) jatah.State {
-	plan := p.plan
-	if plan == "override" {
-		plan = ""
-	}
-	st, err := m.limiter(p.at, p.limit.Name, plan).Peek(m.t.Context(), p.key)
-	if err != nil {
-		m.fail("a look at %v fails: %v", p, err)
-	}
-	return st
 }
 
 // book adds a call to the history of a key.
@@ -157,33 +35,12 @@ func (m *mix) book(p part, call span, v verb, tokens float64) *entry {
 	return e
 }
 
-// keepRoom notes that a key needs room until it has refilled, with so many more tokens.
-// If the key has a backup, a refund or a reset does not free the room sooner.
-func (m *mix) keepRoom(p part, call span, more float64) {
-	if !p.hasBackup && !p.limit.DryRun { // the twin does not know what a dry run has counted
-		p.roomUntil, more = 0, 0
-	}
-	var needed float64
-	if more > 0 && p.rate > 0 {
-		needed = (p.mostUsed(call.end) + more) / p.rate
-	}
-	if used := p.mostUsed(call.end); used > tolerance {
-		needed = max(needed, used/p.latest().rate)
-	}
-	if m.hasCredit(p.limit) {
-		needed += creditLife.Seconds()
-	}
-	if needed > 0 {
-		p.roomUntil = max(p.roomUntil, call.end+time.Duration(math.Ceil(needed*1e9)))
-	}
-}
-
 // waits returns the bounds on the seconds until all parts can pay.
 func (m *mix) waits(parts []part, call span) (least, most float64) {
 	for _, p := range parts {
-		least = max(least, p.wait(p.leastUsed(call.end)-tolerance, p.cost))
-		if used := p.mostUsed(call.begin); p.wait(used, p.cost) > 0 {
-			most = max(most, p.wait(used+tolerance, p.cost))
+		least = max(least, p.wait(p.leastUsed(call.end)-tolerance, p.cost, call.end))
+		if used := p.mostUsed(call.begin); p.wait(used, p.cost, call.begin) > 0 {
+			most = max(most, p.wait(used+tolerance, p.cost, call.begin))
 		}
 	}
 	return least, most
@@ -229,8 +86,11 @@ func (m *mix) judgeAdmission(parts []part, call span, d jatah.Decision) {
 	var least, most float64
 	for _, p := range parts {
 		used := p.leastUsed(call.end)
-		if p.wait(used, p.cost) > 0 {
+		if p.wait(used, p.cost, call.end) > 0 {
 			m.fail("above the limit: %v has %.3f tokens", p, p.burst-used)
+		}
+		if p.unchecked {
+			continue
 		}
 		least = max(least, p.delay(used-tolerance, p.cost))
 		most = max(most, p.delay(p.mostUsed(call.begin)+tolerance, p.cost))
@@ -245,8 +105,11 @@ func (m *mix) judgeAdmission(parts []part, call span, d jatah.Decision) {
 
 func (m *mix) judgeRefusal(parts []part, call span, d jatah.Decision) {
 	least, most := m.waits(parts, call)
+	if !isOneKey(parts) { // a take-all ends at its first refusal, so it may not get to a shared key
+		least, _ = m.waits(slices.DeleteFunc(slices.Clone(parts), part.isShared), call)
+	}
 	for _, p := range parts {
-		if p.wait(p.mostUsed(call.begin), p.cost) > 0 && p.hasBackup {
+		if p.wait(p.mostUsed(call.begin), p.cost, call.begin) > 0 && p.hasBackup {
 			p.refusedAt[p.at] = call.end
 		}
 	}
@@ -266,7 +129,7 @@ func (m *mix) judgeRefusal(parts []part, call span, d jatah.Decision) {
 			most = math.Inf(1)
 		}
 		// Only an owner knows what the other nodes have taken. A take-all may know only one of the limits that refuse.
-		knowsAll := len(parts) == 1 && d.Source == jatah.SourceOwner && !m.hasCredit(parts[0].limit)
+		knowsAll := isOneKey(parts) && d.Source == jatah.SourceOwner && !m.hasCredit(parts[0].limit)
 		if !knowsAll {
 			least = 0
 		}
@@ -279,7 +142,8 @@ func (m *mix) judgeRefusal(parts []part, call span, d jatah.Decision) {
 // judgeRemaining judges the tokens that a take or a charge names, after it is booked.
 func (m *mix) judgeRemaining(parts []part, call span, d jatah.Decision) {
 	estimate := slices.ContainsFunc(parts, func(p part) bool { return m.hasCredit(p.limit) })
-	if !d.OK || estimate || parts[0].limit.DryRun {
+	unchecked := slices.ContainsFunc(parts, func(p part) bool { return p.unchecked })
+	if !d.OK || estimate || unchecked || parts[0].limit.DryRun {
 		return
 	}
 	least, most := math.Inf(1), math.Inf(1)
@@ -292,27 +156,6 @@ func (m *mix) judgeRemaining(parts []part, call span, d jatah.Decision) {
 	}
 }
 
-// judgeError accepts only ErrOverflow, and only if the node of an enforced key has no room.
-func (m *mix) judgeError(parts []part, call span, err error) {
-	if !errors.Is(err, jatah.ErrOverflow) || m.maxKeys == 0 {
-		m.fail("unexpected error: %v", err)
-	}
-	keys := map[string]int{}
-	for _, twin := range m.twins {
-		inCall := slices.ContainsFunc(parts, func(p part) bool { return p.keyTwin == twin })
-		if inCall || twin.roomUntil > call.begin {
-			keys[twin.home]++
-		}
-	}
-	lacksRoom := func(p part) bool {
-		isNew := p.leastUsed(call.end) < tolerance || m.hasCredit(p.limit) // the owner hears of credit later
-		return isNew && keys[p.home] > m.maxKeys
-	}
-	if !slices.ContainsFunc(enforced(parts), lacksRoom) {
-		m.fail("overflow although there is room: the nodes need room for %v keys", keys)
-	}
-}
-
 // followPlan is for a refused take, which may or may not have changed the plan of its key.
 func (m *mix) followPlan(p part, call span) {
 	if len(p.history) > 0 && p.latest().plan != p.plan && m.peek(p).Plan == p.plan {
@@ -320,20 +163,37 @@ func (m *mix) followPlan(p part, call span) {
 	}
 }
 
+// judgeBalances looks at the keys of a call. With several rates, the balance of a key is the lowest one.
+func (m *mix) judgeBalances(parts []part) {
+	for _, p := range parts {
+		hidden := p.isShared() && p.hasOwnPlan() // no caller can look under the plan of another key
+		counts := !p.limit.DryRun && !p.unchecked && len(p.history) > 0
+		if p.nth == 0 && counts && !hidden {
+			m.judgeBalance(p)
+		}
+	}
+}
+
 // judgeBalance looks at a key. The look may lack what other nodes have spent on credit in the last sync interval.
+// The owner does not count credit for a key without room.
 func (m *mix) judgeBalance(p part) {
-	if p.limit.DryRun || len(p.history) == 0 {
-		return
-	}
-	p.amounts = p.latest().amounts
 	call := span{begin: m.now()}
-	st := m.peek(p)
+	st, isStored := m.peekStored(p)
 	call.end = m.now()
-	least, most := p.burst-p.mostUsed(call.begin), p.burst-p.leastUsed(call.end)
-	if m.hasCredit(p.limit) && p.latest().end >= call.begin-syncInterval {
-		most = p.burst
+	overflowed := m.overflow != "" && !isStored && m.mayLackRoom(p, []part{p}, call)
+	mayBeUnheard := p.latest().end >= call.begin-syncInterval || overflowed
+	least, most := math.Inf(1), math.Inf(1)
+	for _, rate := range m.ratesOf(p) {
+		burst, used := rate.latest().burst, rate.leastUsed(call.end)
+		if m.hasCredit(p.limit) && mayBeUnheard {
+			used = 0
+		}
+		least, most = min(least, burst-rate.mostUsed(call.begin)), min(most, burst-used)
+		if !isStored && used > tolerance {
+			m.fail("wrong balance: %v is full at node %d, but has used %.6f", p, p.at, used)
+		}
 	}
-	if balance := st.Balance + float64(st.Outstanding); p.burst > 0 && !within(balance, least, most) {
+	if balance := st.Balance + float64(st.Outstanding); isStored && !within(balance, least, most) {
 		m.fail("wrong balance: %v has %.6f tokens at node %d, want %.6f to %.6f", p, balance, p.at, least, most)
 	}
 }
@@ -348,22 +208,27 @@ func (m *mix) judgeCharge(parts []part, call span, tokens float64, d jatah.Decis
 		if !hadNoRoom && p.burst > 0 {
 			m.book(p, call, spends, tokens)
 		}
-		m.judgeBalance(p)
 	}
+	m.judgeBalances(parts)
 }
 
-// judgeUndo judges and books the refund of a reservation.
+// judgeUndo judges and books the refund of a reservation. The tokens go back to where they were counted.
 func (m *mix) judgeUndo(open *reserved, call span, tokens float64, d jatah.Decision) {
 	if d.Err != nil {
 		m.fail("unexpected error: %v", d.Err)
 	}
-	for i, p := range open.parts {
+	for i, p := range open.counted {
 		take := open.takes[i]
 		if !p.queue || p.isLast(take, call.begin) {
 			take.undone = tokens
 		}
 		m.book(p, call, undoes, tokens).take = take
-		m.judgeBalance(p)
+	}
+	m.judgeBalances(open.parts)
+	for _, p := range open.parts {
+		if m.overflow == "shared" {
+			m.judgeBalances([]part{m.storedAs(p, m.sharedKey(p))})
+		}
 	}
 }
 
@@ -381,13 +246,20 @@ func (m *mix) mayHaveLostTrack(p part, take *entry) bool {
 			refunded++
 		}
 	}
+	severalBuckets := p.window == 0 && len(m.ratesOf(p)) > 1
+	if severalBuckets && p.latest() != take {
+		return true
+	}
 	mayBeEvicted := m.maxKeys > 0 && refunded > 0
 	return refunded > 7 || mayBeEvicted
 }
 
 // judgeCause judges a refusal for ever of a cost that is within the burst. The answer must name the cause.
 func (m *mix) judgeCause(parts []part, d jatah.Decision) {
-	aboveBurst := func(p part) bool { return math.IsInf(amountsOf(p.limit, p.key, p.plan).wait(0, p.cost), 1) }
+	aboveBurst := func(p part) bool {
+		burst := burstOf(p.limit, p.key, p.plan)
+		return burst == 0 || p.cost > burst
+	}
 	if d.OK || d.RetryAfter != jatah.Never || slices.ContainsFunc(enforced(parts), aboveBurst) {
 		return
 	}

@@ -52,7 +52,7 @@ func (m *mix) request() jatah.Request {
 	if l.Plans != nil && !m.hasCredit(l) && m.oneIn(4) {
 		r.Plan = oneOf(m.rng, "", "pro")
 	}
-	burst := int64(amountsOf(l, r.Key, r.Plan).burst)
+	burst := int64(burstOf(l, r.Key, r.Plan))
 	r.Cost = oneOf(m.rng, 1, 1, 1, 2, (burst+1)/2, burst, m.rng.Int64N(burst+2))
 	m.last = r
 	return r
@@ -66,8 +66,9 @@ func (m *mix) take(at int) {
 }
 
 func (m *mix) takeOnce(at int, r jatah.Request) (d jatah.Decision) {
-	parts := m.partsOf(at, r)
-	call := m.timed(func(ctx context.Context) { d = m.limiter(at, r.Limit, r.Plan).Take(ctx, r.Key, r.Cost) })
+	parts, call := m.counted(m.partsOf(at, r), func(ctx context.Context) {
+		d = m.limiter(at, r.Limit, r.Plan).Take(ctx, r.Key, r.Cost)
+	})
 	m.note("node %d: take %v: %v", at, r, d)
 	m.judgeTake(parts, call, d)
 	m.judgeRemaining(parts, call, d)
@@ -77,9 +78,10 @@ func (m *mix) takeOnce(at int, r jatah.Request) (d jatah.Decision) {
 
 func (m *mix) takeAll(at int) {
 	reqs := []jatah.Request{m.request(), m.request(), m.request()}[:2+m.rng.IntN(2)]
-	parts := m.partsOf(at, reqs...)
 	var result jatah.Result
-	call := m.timed(func(ctx context.Context) { result = m.nodes[at].TakeAll(ctx, reqs) })
+	parts, call := m.counted(m.partsOf(at, reqs...), func(ctx context.Context) {
+		result = m.nodes[at].TakeAll(ctx, reqs)
+	})
 	d := jatah.Decision{OK: result.OK, RetryAfter: result.RetryAfter, Err: result.Err}
 	for _, each := range result.Decisions {
 		d.Delay = max(d.Delay, each.Delay)
@@ -98,6 +100,11 @@ func (m *mix) wait(at int) {
 		return changesPlan || p.delay(p.burst, 1) > 1
 	}
 	if most > 1 || slices.ContainsFunc(enforced(parts), unsure) {
+		return
+	}
+	// Wait tries several times, and the judge cannot see which try has found no room.
+	mayGetFull := func(p part) bool { return p.leastUsed(m.now()+2*time.Second) == 0 }
+	if m.overflow != "" && slices.ContainsFunc(parts, mayGetFull) {
 		return
 	}
 	var d jatah.Decision
@@ -120,8 +127,9 @@ func (m *mix) wait(at int) {
 // reserved is an open reservation.
 type reserved struct {
 	*jatah.Reservation
-	parts []part
-	takes []*entry
+	parts   []part
+	counted []part // the parts as the take has counted them
+	takes   []*entry
 }
 
 func (m *mix) reserve(at int) {
@@ -129,11 +137,12 @@ func (m *mix) reserve(at int) {
 	r.Cost = max(1, r.Cost)
 	open := &reserved{parts: m.partsOf(at, r)}
 	var d jatah.Decision
-	call := m.timed(func(ctx context.Context) {
+	counted, call := m.counted(open.parts, func(ctx context.Context) {
 		open.Reservation, d = m.limiter(at, r.Limit, r.Plan).Reserve(ctx, r.Key, r.Cost)
 	})
 	m.note("node %d: reserve %v: %v", at, r, d)
-	if open.takes = m.judgeTake(open.parts, call, d); d.OK {
+	open.counted = counted
+	if open.takes = m.judgeTake(counted, call, d); d.OK {
 		m.reserved = append(m.reserved, open)
 	}
 }
@@ -146,34 +155,51 @@ func (m *mix) settle(int) {
 	open := oneOf(m.rng, m.reserved...)
 	m.reserved = slices.DeleteFunc(m.reserved, func(r *reserved) bool { return r == open })
 	actual := oneOf(m.rng, 0, m.rng.Int64N(2*open.Estimate+1))
-	for i, p := range open.parts {
-		if m.deepInDebt(p) || m.mayHaveLostTrack(p, open.takes[i]) {
+	for i, p := range open.counted {
+		if m.deepInDebt(open.parts[i]) || m.mayHaveLostTrack(p, open.takes[i]) {
 			return
 		}
 	}
 	var d jatah.Decision
-	call := m.timed(func(ctx context.Context) {
+	settle := func(ctx context.Context) {
 		if actual == 0 {
 			d = open.Cancel(ctx)
 		} else {
 			d = open.Commit(ctx, actual)
 		}
-	})
+	}
+	parts, call := open.parts, span{}
+	if actual > open.Estimate {
+		parts, call = m.counted(parts, settle)
+	} else {
+		call = m.timed(settle)
+	}
 	m.note("node %d: commit %d of %v as %d, reserved at %v: %v", open.parts[0].at, open.Estimate, open.parts, actual,
 		open.takes[0].begin, d)
 	if more := float64(actual - open.Estimate); more > 0 {
-		m.judgeCharge(open.parts, call, more, d)
+		m.judgeCharge(parts, call, more, d)
 	} else if more < 0 {
 		m.judgeUndo(open, call, -more, d)
 	}
 }
 
 // deepInDebt keeps the schedule away from the bound on debts, which the twin does not have.
-func (m *mix) deepInDebt(p part) bool { return p.mostUsed(m.now())+p.cost > 8*p.burst }
+func (m *mix) deepInDebt(p part) bool {
+	used := p.mostUsed(m.now())
+	if m.overflow == "shared" {
+		used = max(used, m.storedAs(p, m.sharedKey(p)).mostUsed(m.now()))
+	}
+	return used+p.cost > 8*p.burst
+}
 
 func (m *mix) refund(at int) {
 	r := m.request()
 	parts := m.partsOf(at, r)
+	for i, p := range parts {
+		if m.overflow == "shared" && m.leadsToSharedKey(p) {
+			parts[i] = m.storedAs(p, m.sharedKey(p))
+		}
+	}
 	var d jatah.Decision
 	call := m.timed(func(ctx context.Context) { d = m.limiter(at, r.Limit, r.Plan).Refund(ctx, r.Key, r.Cost) })
 	m.note("node %d: refund %v: %v", at, r, d)
@@ -182,8 +208,8 @@ func (m *mix) refund(at int) {
 	}
 	for _, p := range parts {
 		m.book(p, call, refunds, p.cost)
-		m.judgeBalance(p)
 	}
+	m.judgeBalances(parts)
 }
 
 func (m *mix) charge(at int) {
@@ -193,7 +219,9 @@ func (m *mix) charge(at int) {
 		return
 	}
 	var d jatah.Decision
-	call := m.timed(func(ctx context.Context) { d = m.limiter(at, r.Limit, r.Plan).Charge(ctx, r.Key, r.Cost) })
+	parts, call := m.counted(parts, func(ctx context.Context) {
+		d = m.limiter(at, r.Limit, r.Plan).Charge(ctx, r.Key, r.Cost)
+	})
 	m.note("node %d: charge %v: %v", at, r, d)
 	m.judgeCharge(parts, call, float64(r.Cost), d)
 }
@@ -211,30 +239,32 @@ func (m *mix) reset(at int) {
 		if node != at && !m.isSplit(p.limit, r.Key, r.Plan) {
 			continue
 		}
-		if share := m.partsOf(node, r)[0]; len(share.history) > 0 {
-			share.amounts = share.latest().amounts // a reset keeps the plan
-			m.book(share, call, resets, 0)
+		for _, share := range m.partsOf(node, r) {
+			if share.limit == p.limit && len(share.history) > 0 {
+				share.amounts = share.latest().amounts // a reset keeps the plan
+				m.book(share, call, resets, 0)
+			}
 		}
 	}
 }
 
-func (m *mix) look(at int) {
-	for _, p := range m.partsOf(at, m.request()) {
-		m.judgeBalance(p)
-	}
+func (m *mix) look(at int) { m.judgeBalances(m.partsOf(at, m.request())) }
+
+// caller is one of a crowd.
+type caller struct {
+	key   string
+	parts []part
+	d     jatah.Decision
 }
 
-// crowd takes at the same time, mostly from new keys. The judge hears the admissions first.
+func (c caller) hadNoRoom() bool { return c.d.Source == jatah.SourceAllow || c.d.Shared }
+
+// crowd takes at the same time, mostly from new keys.
 func (m *mix) crowd(at int) {
 	r := m.request()
 	l := m.limitNamed(r.Limit)
 	if l.Parent != "" || l.Queue > 0 { // a refused take-all holds tokens, and a queue has an order
 		return
-	}
-	type caller struct {
-		key   string
-		parts []part
-		d     jatah.Decision
 	}
 	callers := make([]caller, 2+m.rng.IntN(5))
 	for i := range callers {
@@ -252,14 +282,34 @@ func (m *mix) crowd(at int) {
 		}
 		all.Wait()
 	})
-	for _, ok := range []bool{true, false} {
-		for _, c := range callers {
-			if c.d.OK == ok {
-				m.note("node %d: take 1 of %v in a crowd: %v", at, c.parts, c.d)
-				m.judgeTake(c.parts, call, c.d)
-			}
+	for ; len(callers) > 0; callers = callers[1:] {
+		slices.SortStableFunc(callers, func(a, b caller) int { return m.turnOf(a, call) - m.turnOf(b, call) })
+		m.judgeCaller(callers[0], call)
+	}
+}
+
+// turnOf orders the answers of a crowd. The takes that have used room or tokens explain the other answers.
+func (m *mix) turnOf(c caller, call span) int {
+	switch {
+	case !c.d.OK:
+		return 3
+	case !c.hadNoRoom():
+		return 0
+	case m.mayLackRoom(c.parts[0], c.parts, call):
+		return 1
+	}
+	return 2 // the shared key of another caller may have taken the room
+}
+
+func (m *mix) judgeCaller(c caller, call span) {
+	m.note("node %d: take 1 of %v in a crowd: %v", c.parts[0].at, c.parts[0], c.d)
+	counted := slices.Clone(c.parts)
+	for i, p := range c.parts {
+		if c.hadNoRoom() {
+			counted[i] = m.withoutRoom(p, c.parts, call)
 		}
 	}
+	m.judgeTake(counted, call, c.d)
 }
 
 // load repeats one request at all nodes in turn.

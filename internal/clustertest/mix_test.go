@@ -24,19 +24,37 @@ func TestFeaturesAreRightTogether(t *testing.T) {
 	for i := range uint64(*mixes) {
 		seed := *firstSeed + i
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			inBubble(t, seed, perHour("unused", 1), 0, func(b *bubble) { newMix(b).run() })
+			inBubble(t, seed, perHour("unused", 1), 0, func(b *bubble) { newMix(b, drawFeatures(seed)).run() })
 		})
 	}
 }
 
 // In this schedule, a reset brings uses of standing credit to an owner that has no room for the key.
 func TestAResetNeedsNoRoom(t *testing.T) {
-	inBubble(t, 1472, perHour("unused", 1), 0, func(b *bubble) { newMix(b).run() })
+	inBubble(t, 1472, perHour("unused", 1), 0, func(b *bubble) { newMix(b, features{}).run() })
+}
+
+// features are what only some seeds have. They do not change the draws of a seed that lacks them.
+type features struct {
+	windows      bool
+	zone         string // of the calendar windows
+	severalRates bool
+	overflow     string // "": deny
+}
+
+// aheadOfUTC has the zones of the calendar windows.
+var aheadOfUTC = map[string]time.Duration{"": 0, "Asia/Kolkata": 5*time.Hour + 30*time.Minute}
+
+func drawFeatures(seed uint64) features {
+	rng := rand.New(rand.NewPCG(seed, 2))
+	return features{windows: oneOf(rng, false, true), zone: oneOf(rng, "", "Asia/Kolkata"),
+		severalRates: oneOf(rng, false, true), overflow: oneOf(rng, "", "", "", "", "allow", "shared")}
 }
 
 // mix is the nodes and limits of one seed, and their twin.
 type mix struct {
 	*bubble
+	features
 	nodes   []*jatah.Node
 	ring    *ring.Ring    // says which nodes get the odd tokens in mode split
 	limits  []jatah.Limit // parents first
@@ -53,13 +71,19 @@ func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(
 
 func (m *mix) oneIn(n int) bool { return m.rng.IntN(n) == 0 }
 
-func newMix(b *bubble) *mix {
-	m := &mix{bubble: b, twins: map[twinID]*keyTwin{}, maxKeys: oneOf(b.rng, 0, 0, 0, 3, 6)}
+func newMix(b *bubble, f features) *mix {
+	m := &mix{bubble: b, features: f, twins: map[twinID]*keyTwin{}, maxKeys: oneOf(b.rng, 0, 0, 0, 3, 6)}
+	if m.overflow != "" {
+		m.maxKeys = oneOf(m.rng, 1, 3, 6)
+	}
+	if m.windows { // the day ends during the schedule
+		time.Sleep(24*time.Hour - aheadOfUTC[m.zone] - time.Duration(m.rng.Int64N(int64(6*time.Second))))
+	}
 	size := oneOf(m.rng, 1, 1, 1, 2, 3, 3)
 	for range 1 + m.rng.IntN(4) {
 		m.limits = append(m.limits, m.drawLimit())
 	}
-	m.tune = func(c *jatah.Config) { c.MaxKeys, c.Limits = m.maxKeys, m.limits }
+	m.tune = func(c *jatah.Config) { c.MaxKeys, c.Overflow, c.Limits = m.maxKeys, m.overflow, m.limits }
 	if size == 1 {
 		m.startAlone()
 		return m
@@ -97,8 +121,17 @@ func (m *mix) drawLimit() jatah.Limit {
 	if m.oneIn(5) {
 		l.Algorithm, l.Queue = jatah.LeakyBucket, oneOf[int64](m.rng, 1, 5, 20)
 	}
+	if m.windows && l.Queue == 0 && !m.oneIn(3) {
+		l.Algorithm, l.Calendar = jatah.FixedWindow, oneOf(m.rng, "", "", "day")
+	}
+	if l.Calendar != "" {
+		l.Timezone = m.zone
+	}
+	if m.severalRates && l.Queue == 0 && l.Calendar == "" && !m.oneIn(3) {
+		l.Rates = make([]jatah.Rate, oneOf(m.rng, 2, 2, 3))
+	}
 	own := m.drawPlan(l)
-	l.Rate, l.Burst = own.Rate, own.Burst
+	l.Rate, l.Rates, l.Burst = own.Rate, own.Rates, own.Burst
 	if m.oneIn(2) {
 		l.Plans = map[string]jatah.Plan{"pro": m.drawPlan(l)}
 		l.Overrides = []jatah.Override{{Prefix: "vip", Plan: "pro"}}
@@ -106,9 +139,9 @@ func (m *mix) drawLimit() jatah.Limit {
 	if m.oneIn(2) {
 		p := m.drawPlan(l)
 		if m.oneIn(4) {
-			p.Rate, p.Burst = jatah.PerSecond(0), oneOf(m.rng, 0, p.Burst)
+			p = jatah.Plan{Rate: jatah.PerSecond(0), Burst: oneOf(m.rng, 0, p.Burst)}
 		}
-		l.Overrides = append(l.Overrides, jatah.Override{Key: "vip1", Rate: p.Rate, Burst: p.Burst})
+		l.Overrides = append(l.Overrides, jatah.Override{Key: "vip1", Rate: p.Rate, Rates: p.Rates, Burst: p.Burst})
 	}
 	// A definition that is accepted must mean what it says. So only the limiter decides which ones are tried.
 	if jatah.CheckLimits(append(m.limits, l)...) != nil {
@@ -117,13 +150,30 @@ func (m *mix) drawLimit() jatah.Limit {
 	return l
 }
 
-func (m *mix) drawPlan(l jatah.Limit) jatah.Plan {
-	p := jatah.Plan{Rate: oneOf(m.rng, jatah.PerDay(1), jatah.PerMinute(1), jatah.PerSecond(2), jatah.PerSecond(7),
-		jatah.PerSecond(30), jatah.PerSecond(200))}
-	if l.Queue == 0 {
+// drawPlan returns amounts with as many rates as the limit has.
+func (m *mix) drawPlan(l jatah.Limit) (p jatah.Plan) {
+	for range l.Rates {
+		p.Rates = append(p.Rates, m.drawRate(l))
+	}
+	if l.Rates == nil {
+		p.Rate = m.drawRate(l)
+	}
+	if l.Algorithm == "" {
 		p.Burst = oneOf[int64](m.rng, 1, 2, 5, 10, 20, 100)
 	}
 	return p
+}
+
+func (m *mix) drawRate(l jatah.Limit) jatah.Rate {
+	if l.Algorithm != jatah.FixedWindow && l.Rates == nil {
+		return oneOf(m.rng, jatah.PerDay(1), jatah.PerMinute(1), jatah.PerSecond(2), jatah.PerSecond(7),
+			jatah.PerSecond(30), jatah.PerSecond(200))
+	}
+	per := 24 * time.Hour
+	if l.Calendar == "" {
+		per = oneOf(m.rng, 250*time.Millisecond, time.Second, time.Second, 3*time.Second, time.Minute, per)
+	}
+	return jatah.Per(oneOf[int64](m.rng, 1, 2, 5, 10, 20, 100), per)
 }
 
 // note adds a line to the trace, which a failure prints.
@@ -136,14 +186,15 @@ func (m *mix) fail(format string, args ...any) {
 	m.t.Helper()
 	var setup strings.Builder
 	for _, l := range m.limits {
-		fmt.Fprintf(&setup, "%s: %v, burst %d, queue %d, %v, %v, parent %q, dry run %v, plans %v, overrides %v\n",
-			l.Name, l.Rate, l.Burst, l.Queue, l.Mode, l.Fallback, l.Parent, l.DryRun, l.Plans, l.Overrides)
+		fmt.Fprintf(&setup, "%s: %s %s %v %v, burst %d, queue %d, %v, %v, ", l.Name, l.Algorithm, l.Calendar, l.Rate,
+			l.Rates, l.Burst, l.Queue, l.Mode, l.Fallback)
+		fmt.Fprintf(&setup, "parent %q, dry run %v, plans %v, overrides %v\n", l.Parent, l.DryRun, l.Plans, l.Overrides)
 	}
 	trace := m.trace
 	if !testing.Verbose() {
 		trace = trace[max(0, len(trace)-20):]
 	}
-	m.t.Fatalf("%s\n%d nodes, MaxKeys %d\n%s%s\nreplay: go test ./internal/clustertest -v -run RightTogether "+
-		"-mixes 1 -seed %d", fmt.Sprintf(format, args...), len(m.nodes), m.maxKeys, &setup,
+	m.t.Fatalf("%s\n%d nodes, MaxKeys %d, %+v\n%s%s\nreplay: go test ./internal/clustertest -v -run RightTogether "+
+		"-mixes 1 -seed %d", fmt.Sprintf(format, args...), len(m.nodes), m.maxKeys, m.features, &setup,
 		strings.Join(trace, "\n"), m.seed)
 }

@@ -6,28 +6,43 @@ import (
 	"time"
 )
 
-// This file is the twin of one key: a bucket written as plainly as possible. It shares no code with the limiter.
+// This file is the twin of one rate of one key: a bucket or a fixed window, written as plainly as possible.
+// It shares no code with the limiter.
 //
 // The twin keeps the history of the key, and reads all of it for each question. It gives two answers, the least and the
 // most that the key may have used. They differ only after a call that took time, or after a refund of a reservation.
 
-// amounts are the numbers of a bucket. A queue of n places is a bucket of n+1 tokens.
+// amounts are the numbers of a bucket or a window. A queue of n places is a bucket of n+1 tokens.
 type amounts struct {
 	plan  string
 	rate  float64 // tokens in a second
 	burst float64
 	queue bool
+
+	window time.Duration // 0: a bucket
+	ahead  time.Duration // of UTC, in the zone of the window
+}
+
+// windowEnd returns the end of the window that a time lies in. A bubble begins at midnight in UTC.
+func (a amounts) windowEnd(t time.Duration) time.Duration { return t - (t+a.ahead)%a.window + a.window }
+
+// timeFor returns the seconds until so many used tokens have come back.
+func (a amounts) timeFor(tokens float64, now time.Duration) float64 {
+	if a.window > 0 {
+		return (a.windowEnd(now) - now).Seconds()
+	}
+	return tokens / a.rate
 }
 
 // wait returns the seconds until a key that has used so much can pay the cost.
-func (a amounts) wait(used, cost float64) float64 {
+func (a amounts) wait(used, cost float64, now time.Duration) float64 {
 	switch lacks := used + cost - a.burst; {
 	case cost > a.burst || a.burst == 0:
 		return math.Inf(1)
 	case lacks <= tolerance:
 		return 0
 	default:
-		return lacks / a.rate
+		return a.timeFor(lacks, now)
 	}
 }
 
@@ -85,7 +100,11 @@ func (h history) leastUsed(now time.Duration) (used float64) {
 		if i+1 < len(h) {
 			until = h[i+1].begin
 		}
-		used = max(0, used-e.rate*(until-e.begin).Seconds())
+		if e.window == 0 {
+			used = max(0, used-e.rate*(until-e.begin).Seconds())
+		} else if e.windowEnd(e.begin) <= until {
+			used = 0
+		}
 	}
 	return used
 }
@@ -111,7 +130,11 @@ func (h history) lots(now time.Duration) (all lots) {
 		if i+1 < len(h) {
 			until = h[i+1].end
 		}
-		all.refill(e.rate, e.end, until)
+		if e.window == 0 {
+			all.refill(e.rate, e.end, until)
+		} else {
+			all.expire(e.amounts, e.end, until)
+		}
 		all = slices.DeleteFunc(all, func(l lot) bool { return l.tokens == 0 })
 	}
 	return all
@@ -161,6 +184,19 @@ func (all lots) refill(rate float64, from, until time.Duration) {
 		}
 		all[i].drop(rate * (until.Seconds() - now))
 		now += l.tokens / rate
+	}
+}
+
+// expire lets time pass for a window. Only granted credit may count in the next window.
+func (all lots) expire(a amounts, from, until time.Duration) {
+	for i, l := range all {
+		counted := from
+		if l.take.rate >= 1 {
+			counted = max(from, l.take.end+l.take.late)
+		}
+		if a.windowEnd(counted) <= until {
+			all[i].tokens = 0
+		}
 	}
 }
 

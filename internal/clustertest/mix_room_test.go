@@ -1,0 +1,151 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+// This file judges calls whose keys find no room. The twin does not predict which key that is. It learns that from the
+// limiter, checks that the room may really be taken, and then follows the key to where the policy puts it.
+
+// keepRoom notes that a key needs room until it has refilled, with so many more tokens.
+// If the key has a backup, a refund or a reset does not free the room sooner.
+func (m *mix) keepRoom(p part, call span, more float64) {
+	if !p.hasBackup && !p.limit.DryRun { // the twin does not know what a dry run has counted
+		p.roomUntil, more = 0, 0
+	}
+	var needed float64
+	if more > 0 && p.rate > 0 {
+		needed = p.timeFor(p.mostUsed(call.end)+more, call.end)
+	}
+	if used := p.mostUsed(call.end); used > tolerance {
+		needed = max(needed, p.latest().timeFor(used, call.end))
+	}
+	if m.hasCredit(p.limit) {
+		needed += creditLife.Seconds()
+	}
+	if needed > 0 {
+		p.roomUntil = max(p.roomUntil, call.end+time.Duration(math.Ceil(needed*1e9)))
+	}
+}
+
+// mayLackRoom says that the key of p may be new at a node whose room is taken. parts are all parts of the call.
+func (m *mix) mayLackRoom(p part, parts []part, call span) bool {
+	keys := map[keyID]bool{}
+	for _, twin := range m.twins {
+		inCall := slices.ContainsFunc(parts, func(p part) bool { return p.keyTwin == twin })
+		needsRoom := inCall || twin.roomUntil > call.begin
+		if needsRoom && twin.home == p.home {
+			keys[twin.id] = true
+		}
+	}
+	inUse := slices.ContainsFunc(m.ratesOf(p), func(t *keyTwin) bool { return t.leastUsed(call.end) >= tolerance })
+	// The owner hears of credit later, and the twin does not know what a dry run has counted.
+	isNew := !inUse || m.hasCredit(p.limit) || p.limit.DryRun
+	return isNew && m.maxKeys > 0 && len(keys) > m.maxKeys
+}
+
+// judgeError accepts only ErrOverflow, and only if the node of an enforced key has no room.
+func (m *mix) judgeError(parts []part, call span, err error) {
+	if !errors.Is(err, jatah.ErrOverflow) || m.overflow != "" {
+		m.fail("unexpected error: %v", err)
+	}
+	if !slices.ContainsFunc(enforced(parts), func(p part) bool { return m.mayLackRoom(p, parts, call) }) {
+		m.fail("overflow although there is room")
+	}
+}
+
+// overflows returns how many requests of a node have passed unchecked or gone to a shared key.
+func (m *mix) overflows(at int) uint64 {
+	if m.overflow == "" {
+		return 0
+	}
+	n := m.nodes[at].Inspect().Stats().Memory.Overflowed
+	return n[hybrid.OverflowAllow] + n[hybrid.OverflowShared]
+}
+
+// peekStored looks at a key. isStored is false if the key is full, or if the look has gone to a shared key.
+func (m *mix) peekStored(p part) (st jatah.State, isStored bool) {
+	before := m.overflows(p.at)
+	st = m.peek(p)
+	return st, st.ResetAfter > 0 && m.overflows(p.at) == before
+}
+
+// leadsToSharedKey says that the looks and refunds of a key go to its shared key.
+func (m *mix) leadsToSharedKey(p part) bool {
+	before := m.overflows(p.at)
+	m.peek(p)
+	return m.overflows(p.at) > before
+}
+
+// counted makes a call, and returns its parts as the limiter has counted them.
+func (m *mix) counted(parts []part, f func(context.Context)) ([]part, span) {
+	before := m.overflows(parts[0].at)
+	call := m.timed(f)
+	if m.overflows(parts[0].at) == before {
+		return parts, call
+	}
+	counted := slices.Clone(parts)
+	for i, p := range parts {
+		if !isOneKey(parts) {
+			m.keepRoom(p, call, p.cost) // the key may have had room in a refused take-all
+			if _, isStored := m.peekStored(p); isStored || !m.mayLackRoom(p, parts, call) {
+				continue
+			}
+		}
+		counted[i] = m.withoutRoom(p, parts, call)
+	}
+	if slices.Equal(counted, parts) {
+		m.fail("overflow although there is room for %v", parts)
+	}
+	return sumSameKeys(counted), call
+}
+
+// sumSameKeys joins the parts of a take-all that have met at one shared key.
+func sumSameKeys(parts []part) (sums []part) {
+	for _, p := range parts {
+		if i := slices.IndexFunc(sums, func(o part) bool { return o.keyTwin == p.keyTwin }); i >= 0 {
+			sums[i].cost += p.cost
+		} else {
+			sums = append(sums, p)
+		}
+	}
+	return sums
+}
+
+// withoutRoom returns the part that stands in for a key without room.
+func (m *mix) withoutRoom(p part, parts []part, call span) part {
+	if !m.mayLackRoom(p, parts, call) {
+		m.fail("overflow although there is room for %v", p)
+	}
+	if p.nth == 0 {
+		m.note("%v has no room", p)
+	}
+	if m.overflow == "shared" {
+		return m.storedAs(p, m.sharedKey(p))
+	}
+	p.keyTwin = &keyTwin{id: p.id} // nobody reads this twin again
+	p.unchecked = true
+	return p
+}
+
+// sharedKey returns the name of one of 1024 shared keys. Each plan has its own.
+func (m *mix) sharedKey(p part) string {
+	hash := keytable.HashOf(p.key).In(keytable.HashOf(p.limit.Name))
+	if len(m.nodes) > 1 {
+		hash = m.ring.Hash(p.limit.Name, p.key)
+	}
+	name := fmt.Sprint("\x00overflow:", hash>>54)
+	if p.plan != "" {
+		name += ":" + p.plan
+	}
+	return name
+}
