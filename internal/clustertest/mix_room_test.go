@@ -95,6 +95,9 @@ func (m *mix) counted(parts []part, f func(context.Context)) ([]part, span) {
 	}
 	counted := slices.Clone(parts)
 	for i, p := range parts {
+		if p.cost == 0 { // a look needs no room
+			continue
+		}
 		if !isOneKey(parts) {
 			m.keepRoom(p, call, p.cost) // the key may have had room in a refused take-all
 			if _, isStored := m.peekStored(p); isStored || !m.mayLackRoom(p, parts, call) {
