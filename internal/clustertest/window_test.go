@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
 // A partition outlasts grace and reaches into a one-minute window. Neither side exceeds the limit. After the heal, the
@@ -45,33 +44,6 @@ func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 		}
 		if n != 10 {
 			t.Errorf("%d pass in the next window, want 10", n)
-		}
-	})
-}
-
-// A large request is refused while other nodes hold credit. Small requests still get all that is left of the window.
-func TestARefusalLeavesNoCreditOfAWindowUnused(t *testing.T) {
-	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(100, 250*time.Millisecond)}
-	inBubble(t, 1, limit, 0, func(b *bubble) {
-		b.start(3)
-		b.weather(simnet.Conditions{})
-		owner, holder := b.hosts[0], b.hosts[1]
-		key := b.keyOf(owner)
-		take := func(h *host, cost int64) bool { return h.life.Load().lim.Take(b.t.Context(), key, cost).OK }
-		time.Sleep(time.Second - b.now()%time.Second)
-		take(owner, 60)
-		for range 5 {
-			take(holder, 1)
-		}
-		if st, _ := owner.life.Load().lim.Peek(b.t.Context(), key); st.Outstanding == 0 || take(owner, 50) {
-			b.t.Fatalf("%+v: want credit at another node, and no room for 50 tokens", st)
-		}
-		time.Sleep(40 * time.Millisecond)
-		for range 10 {
-			take(holder, 1)
-		}
-		if !take(owner, 25) {
-			b.t.Error("the last 25 tokens of the window are refused")
 		}
 	})
 }

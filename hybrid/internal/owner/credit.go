@@ -185,7 +185,9 @@ func (k *key) refuse(n int64) time.Duration {
 	if n > rule.Limit() {
 		return rule.Wait(k.state, k.now, n)
 	}
-	if k.now >= k.refusedUntil && slices.ContainsFunc(k.grants, func(g grant) bool { return g.granted > 0 }) {
+	overloaded := k.available() < 1 // a cost that is only too large says nothing of smaller requests
+	hasGranted := slices.ContainsFunc(k.grants, func(g grant) bool { return g.granted > 0 })
+	if overloaded && hasGranted && k.now >= k.refusedUntil {
 		k.refusedUntil, k.calmUntil, k.changed = k.now+cfg.Tick, 0, true
 	}
 	if k.out() == 0 {
