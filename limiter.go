@@ -166,8 +166,8 @@ func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 	return d
 }
 
-// Reset makes a key full again, but not its parents. Nodes keep the granted credit of the key. The error is
-// ErrUnreachable if the owner does not answer in time.
+// Reset makes a key full again, but not its parents. The owner first collects the uses that other nodes know.
+// The error is ErrUnreachable if the owner does not answer in time.
 //
 // When Reset or Refund returns, no node that has answered in time repeats an earlier denial of the key.
 func (l *Limiter) Reset(ctx context.Context, key string) error {

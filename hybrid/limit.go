@@ -107,6 +107,9 @@ func (l *Limit) define(plan string, s Spec) {
 	if s.queues() && s.Mode == Hybrid {
 		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
 	}
+	if s.DryRun {
+		l.e.overflow.hadDryRun.Store(true)
+	}
 	rule, _ := s.Compile() // the definition has been checked
 	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)

@@ -83,11 +83,37 @@ type overflowState struct {
 	loggedAt int64        // only the tick uses this and logged
 	logged   bool
 
-	evicting sync.Mutex   // one caller makes room, and the others wait for it
-	retryAt  atomic.Int64 // a search for room was in vain, and nobody searches again before this time
+	evicting sync.Mutex // one caller makes room, and the others wait for it
+	enforced search
+	dryRun   search // it has a pause of its own, so that it does not hold back the other search
+
+	hadDryRun     atomic.Bool // a limit was defined in dry run
+	dryRunDropped atomic.Bool // since the last warning
+	dryRunLogAt   int64       // the next warning is not due before; only the tick uses this
 
 	refused   uint64 // replica.Store.Refused at the last warning; only the tick uses this and refusedAt
 	refusedAt int64
+}
+
+// search is the state of the searches for room of one kind of keys.
+type search struct {
+	retryAt atomic.Int64 // a search was in vain, and nobody searches again before this time
+}
+
+// searchFor returns the search for the keys of a limit.
+func (e *Engine) searchFor(limit string) *search {
+	if e.inDryRun(limit) {
+		return &e.overflow.dryRun
+	}
+	return &e.overflow.enforced
+}
+
+func (e *Engine) inDryRun(limit string) bool {
+	if !e.overflow.hadDryRun.Load() {
+		return false
+	}
+	s := e.specOf(limit)
+	return s != nil && s.DryRun
 }
 
 // keepFull is how long the record of a full key stays, at owner and backup. A known key is cheaper than a new one.
@@ -105,12 +131,14 @@ const (
 
 // withRoom calls store, and evicts full keys for as long as store finds no room. It returns what store said last.
 // The caller must hold no lock of a table.
-func (e *Engine) withRoom(store func() bool) bool { return store() || e.makeRoom(store) }
+func (e *Engine) withRoom(store func() bool) bool {
+	return store() || e.makeRoom(&e.overflow.enforced, store)
+}
 
 // makeRoom is withRoom after the first call of store has failed.
-func (e *Engine) makeRoom(store func() bool) bool {
+func (e *Engine) makeRoom(s *search, store func() bool) bool {
 	o := &e.overflow
-	if e.Now() < o.retryAt.Load() {
+	if e.Now() < s.retryAt.Load() {
 		return false
 	}
 	o.evicting.Lock()
@@ -120,23 +148,47 @@ func (e *Engine) makeRoom(store func() bool) bool {
 		if store() {
 			return true
 		}
-		if now := e.Now(); now < o.retryAt.Load() || !e.evict(now) {
+		if now := e.Now(); now < s.retryAt.Load() || !e.evict(s, now) {
 			break
 		}
 	}
 	return store()
 }
 
-// evict drops some keys that are full again, and says whether it found any. If not, the searches pause.
-func (e *Engine) evict(now int64) bool {
+// evict drops some keys that are full again, and says whether it found any. If not, the search pauses.
+// For an enforced limit, it drops the keys of dry runs before it gives up.
+func (e *Engine) evict(s *search, now int64) bool {
 	e.fallback.Evict(now, evictPerSearch)
-	owned, ownedDue := e.owner.Store.Evict(now, evictPerSearch)
-	split, splitDue := e.split.Store.Evict(now, evictPerSearch)
+	owned, ownedDue := e.owner.Evict(now, evictPerSearch)
+	split, splitDue := e.split.Evict(now, evictPerSearch)
 	if owned+split > 0 {
 		return true
 	}
-	e.overflow.retryAt.Store(min(now+searchPause, ownedDue, splitDue))
+	if s == &e.overflow.enforced && e.dropDryRuns() {
+		return true
+	}
+	s.retryAt.Store(min(now+searchPause, ownedDue, splitDue))
 	return false
+}
+
+// dropDryRuns forgets the keys that this node has of limits in dry run, and says whether it owned any.
+// Permits stay, because their holders could not renew them otherwise.
+func (e *Engine) dropDryRuns() (dropped bool) {
+	if !e.overflow.hadDryRun.Load() {
+		return false
+	}
+	for _, o := range []*owner.Owner{e.owner, e.split} {
+		keys := map[string]int{}
+		o.Store.Count(keys)
+		for limit := range keys {
+			if s := e.specOf(limit); s != nil && s.DryRun && !s.permits() {
+				o.Store.Drop(e.Now(), limit, 0)
+				dropped = true
+				e.overflow.dryRunDropped.Store(true)
+			}
+		}
+	}
+	return dropped
 }
 
 // tickMemory evicts keys that have been full for a while. It logs a lack of room, at most once a minute, and its end.
@@ -151,6 +203,11 @@ func (e *Engine) tickMemory(now int64) {
 		o.refused, o.refusedAt = n, now
 		e.cfg.Logger.Warn("no room for more partitions: some keys have no backup, or are only in the state file of a "+
 			"node that has left; start more nodes, or raise max_memory", "bytes", e.budget.Bytes())
+	}
+	if now >= o.dryRunLogAt && o.dryRunDropped.Swap(false) {
+		o.dryRunLogAt = now + int64(time.Minute)
+		e.cfg.Logger.Warn("limits in dry run have forgotten their keys, because enforced limits need the room; " +
+			"raise max_keys or max_memory")
 	}
 	switch last := o.lastAt.Load(); {
 	case last == 0:

@@ -201,13 +201,14 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 	}
 	recalls := o.Decide(now, r, d)
 	if d.Status == owner.Full {
-		e.makeRoom(func() bool {
+		e.makeRoom(e.searchFor(r.Terms.Limit), func() bool {
 			recalls = o.Decide(e.Now(), r, d)
 			return d.Status != owner.Full
 		})
 	}
 	if r.Op == owner.Refund || r.Op == owner.Reset {
-		e.overflow.retryAt.Store(0) // the key may be full before its time
+		e.overflow.enforced.retryAt.Store(0) // the key may be full before its time
+		e.overflow.dryRun.retryAt.Store(0)
 	}
 	if d.Status == owner.Full {
 		e.overflow.lastAt.Store(now)

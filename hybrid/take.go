@@ -224,7 +224,7 @@ func (r *request) corrected() Decision {
 	return d
 }
 
-// Reset makes a key full again. Granted credit stays with its nodes. The error may be ErrUnreachable.
+// Reset makes a key full again. The owner recalls all credit first. The error may be ErrUnreachable.
 func (l *Limit) Reset(ctx context.Context, key string) error {
 	var r request
 	if !r.init(l, key, owner.Reset, 0) {

@@ -111,3 +111,25 @@ func TestADryRunGivesPermitsWithoutRoom(t *testing.T) {
 		}
 	})
 }
+
+func TestADryRunLeavesItsRoomToEnforcedLimits(t *testing.T) {
+	const room = 20
+	withRoomFor(t, room, func(node *jatah.Node) {
+		dry := mustLimit(t, node, jatah.Limit{Name: "dry", Rate: jatah.PerDay(10), DryRun: true})
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(1)})
+		for i := range room {
+			for j := range 2 * room {
+				dry.Take(t.Context(), fmt.Sprint(j), 1)
+			}
+			if d := l.Take(t.Context(), fmt.Sprint(i), 1); !d.OK {
+				t.Fatalf("key %d: %v", i, d)
+			}
+		}
+		dry.Take(t.Context(), "new", 1)
+		for i := range room {
+			if d := l.Take(t.Context(), fmt.Sprint(i), 1); d.OK || d.Err != nil {
+				t.Errorf("key %d was forgotten: %v", i, d)
+			}
+		}
+	})
+}

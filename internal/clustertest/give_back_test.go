@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
@@ -120,4 +121,28 @@ func TestCancelOfARequestThatHasDepartedFreesNoOtherPlace(t *testing.T) {
 			t.Errorf("the third request: %v", d)
 		}
 	})
+}
+
+func TestGrantedCreditDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
+	ctx := context.Background()
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 100_000} // too slow for standing credit
+	for way, fill := range map[string]func(*jatah.Limiter){
+		"reset":  func(l *jatah.Limiter) { l.Reset(ctx, "k") },
+		"refund": func(l *jatah.Limiter) { l.Refund(ctx, "k", 1000) },
+	} {
+		inBubble(t, 1, limit, 0, func(b *bubble) {
+			b.start(3)
+			for range 50 {
+				for _, h := range b.hosts {
+					h.life.Load().lim.Take(ctx, "k", 1)
+				}
+			}
+			fill(b.hosts[0].life.Load().lim)
+			for _, h := range b.hosts { // a look reports the credit of its node
+				if st, err := h.life.Load().lim.Peek(ctx, "k"); err != nil || st.Remaining != limit.Burst {
+					t.Errorf("after a %s, %s sees %d tokens; error %v", way, h.name, st.Remaining, err)
+				}
+			}
+		})
+	}
 }

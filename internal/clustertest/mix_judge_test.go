@@ -122,12 +122,14 @@ func (m *mix) judgeRefusal(parts []part, call span, d jatah.Decision) {
 		m.fail("refused within the limit")
 	}
 	if len(m.nodes) > 1 {
-		most += 2 * syncInterval.Seconds()
 		// A node that repeats a refusal does not know that another node has changed the plan of the key.
-		hasOldPlan := func(p part) bool { return pauses(p) && p.changedPlanSince(call.begin-2*syncInterval) }
-		if slices.ContainsFunc(parts, hasOldPlan) {
-			most = math.Inf(1)
+		for _, p := range parts {
+			if pauses(p) {
+				used := p.usedBeforeChangesOfPlan(call.begin - 2*syncInterval)
+				most = max(most, p.wait(used+tolerance, p.cost, call.begin))
+			}
 		}
+		most += 2 * syncInterval.Seconds()
 		// Only an owner knows what the other nodes have taken. A take-all may know only one of the limits that refuse.
 		knowsAll := isOneKey(parts) && d.Source == jatah.SourceOwner && !m.hasCredit(parts[0].limit)
 		if !knowsAll {
@@ -232,26 +234,9 @@ func (m *mix) judgeUndo(open *reserved, call span, tokens float64, d jatah.Decis
 	}
 }
 
-// mayHaveLostTrack says that the limiter need not know any more which tokens of a take have refilled.
+// mayHaveLostTrack says that the faster buckets of a key need not know any more which tokens of a take have refilled.
 func (m *mix) mayHaveLostTrack(p part, take *entry) bool {
-	refunded := 0
-	for i := slices.Index(p.history, take); i < len(p.history); i++ {
-		e := p.history[i]
-		// A plain refund may have given back the tokens of the take. That is clear only if the key is full.
-		leavesDoubt := e.verb == refunds && p.history[:i+1].mostUsed(e.end) > 0
-		if leavesDoubt || e.plan != take.plan {
-			return true
-		}
-		if e.verb != spends {
-			refunded++
-		}
-	}
-	severalBuckets := p.window == 0 && len(m.ratesOf(p)) > 1
-	if severalBuckets && p.latest() != take {
-		return true
-	}
-	mayBeEvicted := m.maxKeys > 0 && refunded > 0
-	return refunded > 7 || mayBeEvicted
+	return p.window == 0 && len(m.ratesOf(p)) > 1 && p.latest() != take
 }
 
 // judgeCause judges a refusal for ever of a cost that is within the burst. The answer must name the cause.

@@ -19,7 +19,7 @@ import (
 // keepRoom notes that a key needs room until it has refilled, with so many more tokens.
 // If the key has a backup, a refund or a reset does not free the room sooner.
 func (m *mix) keepRoom(p part, call span, more float64) {
-	if !p.hasBackup && !p.limit.DryRun { // the twin does not know what a dry run has counted
+	if !p.hasBackup {
 		p.roomUntil, more = 0, 0
 	}
 	var needed float64
@@ -29,7 +29,7 @@ func (m *mix) keepRoom(p part, call span, more float64) {
 	if used := p.mostUsed(call.end); used > tolerance {
 		needed = max(needed, p.latest().timeFor(used, call.end))
 	}
-	if m.hasCredit(p.limit) {
+	if m.hasCredit(p.limit) && p.rate >= 1 { // a slower limit grants no credit
 		needed += creditLife.Seconds()
 	}
 	if needed > 0 {
@@ -39,17 +39,19 @@ func (m *mix) keepRoom(p part, call span, more float64) {
 
 // mayLackRoom says that the key of p may be new at a node whose room is taken. parts are all parts of the call.
 func (m *mix) mayLackRoom(p part, parts []part, call span) bool {
+	if p.limit.DryRun { // the twin does not know what a dry run has counted
+		return true
+	}
 	keys := map[keyID]bool{}
 	for _, twin := range m.twins {
 		inCall := slices.ContainsFunc(parts, func(p part) bool { return p.keyTwin == twin })
 		needsRoom := inCall || twin.roomUntil > call.begin
-		if needsRoom && twin.home == p.home {
+		if needsRoom && twin.home == p.home && !m.limitNamed(twin.id.limit).DryRun {
 			keys[twin.id] = true
 		}
 	}
 	inUse := slices.ContainsFunc(m.ratesOf(p), func(t *keyTwin) bool { return t.leastUsed(call.end) >= tolerance })
-	// The owner hears of credit later, and the twin does not know what a dry run has counted.
-	isNew := !inUse || m.hasCredit(p.limit) || p.limit.DryRun
+	isNew := !inUse || m.hasCredit(p.limit) // the owner hears of credit later
 	return isNew && m.maxKeys > 0 && len(keys) > m.maxKeys
 }
 

@@ -29,9 +29,20 @@ func TestFeaturesAreRightTogether(t *testing.T) {
 	}
 }
 
-// In this schedule, a reset brings uses of standing credit to an owner that has no room for the key.
-func TestAResetNeedsNoRoom(t *testing.T) {
-	inBubble(t, 1472, perHour("unused", 1), 0, func(b *bubble) { newMix(b, features{}).run() })
+// These seeds have found faults, and lie beyond the usual ones.
+func TestRareMixes(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"a reset brings uses to an owner without room":         1472,
+		"a refund brings uses to an owner without room":        887,
+		"take-alls of one instant are undone":                  1947,
+		"a reservation changes the plan":                       562,
+		"a reservation changes the plan of a queue":            1489,
+		"the plan changes at some moment of a call that waits": 510,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, seed, perHour("unused", 1), 0, func(b *bubble) { newMix(b, features{}).run() })
+		})
+	}
 }
 
 // features are what only some seeds have. They do not change the draws of a seed that lacks them.

@@ -100,11 +100,16 @@ func (h history) leastUsed(now time.Duration) (used float64) {
 		if i+1 < len(h) {
 			until = h[i+1].begin
 		}
-		if e.window == 0 {
-			used = max(0, used-e.rate*(until-e.begin).Seconds())
-		} else if e.windowEnd(e.begin) <= until {
-			used = 0
+		if e.window > 0 {
+			if e.windowEnd(e.begin) <= until {
+				used = 0
+			}
+			continue
 		}
+		if i > 0 { // a faster plan may last until the call ends
+			used -= max(0, h[i-1].rate-e.rate) * (min(e.end, until) - e.begin).Seconds()
+		}
+		used = max(0, used-e.rate*(until-e.begin).Seconds())
 	}
 	return used
 }
@@ -124,25 +129,24 @@ func (h history) lots(now time.Duration) (all lots) {
 		case undoes:
 			all.undo(e)
 		case resets:
-			all = slices.DeleteFunc(all, func(l lot) bool { return !l.take.outlasts(e) })
+			all = nil
 		}
-		until := now
-		if i+1 < len(h) {
-			until = h[i+1].end
-		}
-		if e.window == 0 {
-			all.refill(e.rate, e.end, until)
-		} else {
-			all.expire(e.amounts, e.end, until)
+		switch isLast := i+1 == len(h); {
+		case e.window > 0 && isLast:
+			all.expire(e.amounts, e.end, now)
+		case e.window > 0:
+			all.expire(e.amounts, e.end, h[i+1].end)
+		case isLast:
+			all.refill(e.rate, e.end, now)
+		default: // a slower plan may begin when its call begins
+			next := h[i+1]
+			all.refill(e.rate, e.end, next.begin)
+			all.refill(min(e.rate, next.rate), max(e.end, next.begin), next.end)
 		}
 		all = slices.DeleteFunc(all, func(l lot) bool { return l.tokens == 0 })
 	}
 	return all
 }
-
-// outlasts says that a take may be counted only after a later call. Nodes keep their granted credit in such a call.
-// A limit grants credit only if it refills a token in a second.
-func (e *entry) outlasts(later *entry) bool { return e.rate >= 1 && e.end+e.late > later.end }
 
 // refundable returns what a refund gives back. While others wait in a queue, that is only a debt.
 func (e *entry) refundable(used float64) float64 {
@@ -224,11 +228,12 @@ func (h history) isLast(take *entry, now time.Duration) bool {
 
 func (h history) latest() *entry { return h[len(h)-1] }
 
-func (h history) changedPlanSince(t time.Duration) bool {
+// usedBeforeChangesOfPlan returns the most that the key had used just before a change of its plan, since the time t.
+func (h history) usedBeforeChangesOfPlan(t time.Duration) (used float64) {
 	for i := 1; i < len(h); i++ {
 		if h[i].end >= t && h[i].plan != h[i-1].plan {
-			return true
+			used = max(used, h[:i].mostUsed(max(t, h[i-1].end)))
 		}
 	}
-	return false
+	return used
 }

@@ -138,10 +138,12 @@ func (k *key) mostCredit(g *grant) int64 {
 	return most
 }
 
-func (k *key) recallAll() {
+// recallAll asks for the credit of all nodes, and says whether an answer may still come in time.
+func (k *key) recallAll() (coming bool) {
 	for i := range k.grants {
-		k.recall(&k.grants[i])
+		coming = k.recall(&k.grants[i]) || coming
 	}
+	return coming
 }
 
 // recall asks for one node's credit, and says whether the answer may still come in time.

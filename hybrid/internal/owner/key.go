@@ -3,6 +3,7 @@ package owner
 import (
 	"encoding/binary"
 	"math"
+	"math/bits"
 	"slices"
 	"sync"
 	"time"
@@ -89,6 +90,9 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		p.Delete(limit, name)
 		return true
 	}
+	if k.record.Rule == "" {
+		k.restoreMarks(p.ID())
+	}
 	k.buffer = k.encode(k.buffer[:0])
 	if k.record.Rule == k.terms.Text && p.Rewrite(k.now, expires, k.buffer) {
 		return true
@@ -134,6 +138,9 @@ const resetHead = -3
 // surplusHead is a varint that begins the head of a key with a surplus. Its tokens and its time follow.
 const surplusHead = -4
 
+// stretchHead is a varint that begins the head of a key whose marks are written with their stretch.
+const stretchHead = -5
+
 func (k *key) encodeHead(b []byte) []byte {
 	put := func(numbers ...int64) {
 		for _, n := range numbers {
@@ -142,6 +149,10 @@ func (k *key) encodeHead(b []byte) []byte {
 	}
 	if k.surplus.tokens > 0 {
 		put(surplusHead, k.surplus.tokens, k.surplus.since-k.now)
+	}
+	hasStretch := slices.ContainsFunc(k.marks, func(m mark) bool { return m.stretch != 0 })
+	if hasStretch {
+		put(stretchHead)
 	}
 	if k.resetAt != 0 {
 		put(resetHead, k.resetAt-k.now)
@@ -159,6 +170,9 @@ func (k *key) encodeHead(b []byte) []byte {
 	}
 	for _, m := range k.marks {
 		put(m.at-k.now, m.refilledAt-k.now, m.until-k.now)
+		if hasStretch {
+			put(int64(bits.ReverseBytes64(math.Float64bits(m.stretch)))) // round numbers are short then, as in gob
+		}
 	}
 	if len(k.grants) > 0 {
 		put(max(0, k.calmUntil-k.now), max(0, k.refusedUntil-k.now))
@@ -209,6 +223,10 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 		k.surplus = surplus{max(0, get()), at + get()}
 		counts = get()
 	}
+	hasStretch := counts == stretchHead
+	if hasStretch {
+		counts = get()
+	}
 	if counts == resetHead {
 		k.resetAt = at + get()
 		counts = get()
@@ -226,7 +244,11 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 	}
 	counts /= maxVersions + 1
 	for range counts % (maxMarks + 1) {
-		k.marks = append(k.marks, mark{at + get(), at + get(), at + get()})
+		m := mark{at: at + get(), refilledAt: at + get(), until: at + get()}
+		if hasStretch {
+			m.stretch = math.Float64frombits(bits.ReverseBytes64(uint64(get())))
+		}
+		k.marks = append(k.marks, m)
 	}
 	counts /= maxMarks + 1
 	if counts > 0 {

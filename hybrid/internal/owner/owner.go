@@ -2,8 +2,8 @@
 //
 // Owner.Decide reads the key's record, applies the limit's rule, and writes the record back. key.go has the record's
 // bytes. cell.go decides the takes of a key in recent use without a lock. standing.go counts what other nodes have
-// spent on standing credit. credit.go grants credit and recalls it. refund.go takes tokens back. permit.go lists
-// permits. merge.go joins the records of two owners.
+// spent on standing credit. credit.go grants credit and recalls it. refund.go takes tokens back, with the
+// help of mark.go. permit.go lists permits. merge.go joins the records of two owners.
 // All times are nanoseconds of this node's clock.
 package owner
 
@@ -62,12 +62,15 @@ type Owner struct {
 	cells    cells
 	survey   survey
 	refusals []refusals // by partition, under its lock; nil if no other node asks
+
+	evictedMarks evictedMarks
 }
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
 	o := &Owner{cfg: cfg, budget: store.Budget, saves: store.Saves, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
+	o.evictedMarks.until = make([]int64, store.Partitions)
 	if store.Send != nil {
 		o.refusals = make([]refusals, store.Partitions)
 	}
@@ -111,7 +114,9 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		o.trackRefusals(k.now, r, d)
 	}
 	noRoom := k.changed && !k.store(p, r.Terms.Limit, r.Key, d.ResetAfter, r.Force)
-	if noRoom && r.Op != Reset { // a key without a record is full, as a reset wants it
+	givesBack := r.Op == Reset || r.Op == Refund
+	madeFull := givesBack && d.ResetAfter == 0 // a key without a record is full too
+	if noRoom && !madeFull {
 		*d = Decision{Status: Full}
 	}
 	o.updateCell(cell, k, r, d)
@@ -175,6 +180,7 @@ func (k *key) convert(to *Terms) {
 	if to.Text == from.Text {
 		return
 	}
+	expected := k.after(from.Rule.Reset(k.state, k.now))
 	switch {
 	case from.Permits != to.Permits:
 		k.state.Data, k.permits, k.grants = k.state.Data[:0], k.permits[:0], k.grants[:0]
@@ -196,7 +202,12 @@ func (k *key) convert(to *Terms) {
 			k.state = to.Rule.Refund(k.state, k.now, more, bucket.Taken{})
 		}
 	}
-	k.marks, k.idle = k.marks[:0], 0
+	if from.Permits || to.Permits {
+		k.marks = k.marks[:0]
+	} else {
+		k.markConversion(from.Rule, to.Rule, expected)
+	}
+	k.idle = 0
 	k.terms, k.changed, k.record.Updated = to, true, max(k.record.Updated, to.Since)
 	k.recallAll() // the new terms may allow less than nodes hold
 }
@@ -204,6 +215,9 @@ func (k *key) convert(to *Terms) {
 // decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
 func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	awaitsRecall := k.keepBack(r)
+	if k.fillsUp(r) && k.recallAll() { // spent credit must be counted before, not after
+		awaitsRecall = true
+	}
 	switch {
 	case awaitsRecall:
 		d.Status = Retry
@@ -356,7 +370,7 @@ func (o *Owner) Expires(now int64, r *replica.Record) int64 {
 	if reset := k.terms.Rule.Reset(k.state, now); reset > 0 {
 		return k.after(reset)
 	}
-	if k.keepMarks() {
+	if k.keepMarks() && !k.handOverMarks() {
 		return now // the record of this full key stays, unless a new key needs the room
 	}
 	return 0

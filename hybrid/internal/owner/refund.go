@@ -1,42 +1,25 @@
 package owner
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// The tokens of a bucket refill in the order in which they were taken. A take knows when its tokens will have refilled,
-// and only the others come back in a refund. But each refund lets the later takes refill sooner than they know.
-// So the record keeps marks of its last refunds. Without them, tokens could come back that have refilled already.
-// A reset gives all tokens back, so it leaves a mark too, under every algorithm.
-
-// mark says that all tokens that were taken up to the time at have refilled at the time refilledAt.
-type mark struct {
-	at, refilledAt int64
-	until          int64 // from then on, those takes know themselves that they have refilled
-}
-
-// isReset says that a reset has given all tokens back, or a refund that names no take.
-func (m mark) isReset() bool { return m.refilledAt < m.at }
-
-// maxMarks bounds the size of a record. The oldest mark goes first.
-const maxMarks = 7
-
 // refund gives back n tokens that were taken at the time at, if that is known.
 // reset is how long the key needed to be full after that take. 0 means unknown.
 func (k *key) refund(n, at int64, reset time.Duration) {
 	var taken bucket.Taken
-	later := len(k.marks) // the first mark after the take
+	var later []mark
 	if at != 0 {
-		if i := slices.IndexFunc(k.marks, func(m mark) bool { return m.at >= at }); i >= 0 {
-			if slices.ContainsFunc(k.marks[i:], mark.isReset) {
-				return
-			}
-			later, reset = i, min(reset, time.Duration(k.marks[i].refilledAt-at))
+		later = k.marksAfter(n, at, reset)
+		var counts bool
+		if taken, counts = k.follow(later, n, at, reset); !counts {
+			return
 		}
-		taken = bucket.Taken{Ago: time.Duration(max(0, k.now-at)), Reset: reset}
 	}
 	rule := k.terms.Rule
 	before, fullAt := k.remaining(), k.after(rule.Reset(k.state, k.now))
@@ -44,17 +27,87 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 	k.spent, k.changed = k.spent-(k.remaining()-before), true
 	sooner := fullAt - k.after(rule.Reset(k.state, k.now))
 	isFull := fullAt-sooner == k.now
+	m := mark{at: k.now, refilledAt: fullAt - sooner, until: fullAt}
 	switch {
 	case sooner <= 0:
 	case isFull && at == 0:
 		k.markReset(fullAt)
 	case isFull && len(k.marks) == 0: // all other takes know that they have refilled
-	case rule.Linear() && !queues(rule.Spec()): // a queue takes back only its last places, so no other take moves
-		for i := later; i < len(k.marks); i++ {
-			k.marks[i].refilledAt = max(k.marks[i].at, k.marks[i].refilledAt-sooner)
+	case !isBucket(rule) || queues(rule.Spec()): // a queue takes back only its last places, so no other take moves
+	case at == 0:
+		m.stretch = 1
+		k.addMark(m)
+	default:
+		for i := range later {
+			later[i].refilledAt = max(later[i].at, later[i].refilledAt-sooner)
 		}
-		k.addMark(mark{k.now, fullAt - sooner, fullAt})
+		k.addMark(m)
 	}
+}
+
+// refillTime returns how long n tokens of a bucket need to refill, in ns.
+func (k *key) refillTime(n int64) int64 { return k.after(k.terms.Rule.ResetAfter(0, k.now, n)) - k.now }
+
+// marksAfter returns the marks of what has happened since a take.
+func (k *key) marksAfter(n, at int64, reset time.Duration) []mark {
+	first := len(k.marks)
+	for first > 0 && k.comesAfter(k.marks[first-1:], n, at, reset) {
+		first--
+	}
+	return k.marks[first:]
+}
+
+// comesAfter says that the first of some marks is later than a take. Within one instant, only the tokens show that.
+func (k *key) comesAfter(marks []mark, n, at int64, reset time.Duration) bool {
+	m := marks[0]
+	if m.at != at {
+		return m.at > at
+	}
+	if !m.touchesAll() && at < k.now { // in doubt, the take gets less back
+		return true
+	}
+	if m.changesRate() && slices.ContainsFunc(marks[1:], mark.changesRate) {
+		return endsAtFirstRate(marks) // a refund comes under the plan of its take
+	}
+	begins := stretchedByAll(marks[1:], at+int64(min(reset, math.MaxInt64/2))) - k.refillTime(n)
+	return max(at, begins)+k.refillTime(1)/2 < m.refilledAt
+}
+
+// follow describes a take as the rule must see it after the later marks. counts is false if no token may come back.
+func (k *key) follow(later []mark, n, at int64, reset time.Duration) (taken bucket.Taken, counts bool) {
+	rule := k.terms.Rule
+	if slices.ContainsFunc(later, mark.isReset) {
+		return taken, false
+	}
+	if !isBucket(rule) {
+		return bucket.Taken{Ago: time.Duration(max(0, k.now-at)), Reset: reset}, true
+	}
+	own := k.refillTime(n)
+	refilledAt := stretchedByAll(later, at+min(cmp.Or(int64(reset), own), math.MaxInt64/2))
+	if refilledAt < k.state.Updated && !queues(rule.Spec()) { // the key may have been full under a faster rule
+		return taken, false
+	}
+	alone := at + own // when the tokens would have refilled without any other take
+	for _, m := range later {
+		refilledAt = min(refilledAt, m.refilledAt)
+		if m.changesRate() {
+			alone = at
+		} else if m.touchesAll() {
+			alone = min(alone, m.refilledAt)
+		}
+	}
+	if slices.ContainsFunc(later, mark.touchesAll) {
+		// The rule gives back at least what a bucket with only this take would lack. That may be too much now.
+		// So the take counts from the time at which its tokens begin to refill.
+		refilledAt = max(refilledAt, alone)
+		at = min(refilledAt-own, k.now)
+		if !rule.Linear() { // the marks know only the slowest bucket, so the take must be too old for the others
+			at = min(at, k.now-own)
+		}
+	} else if reset == 0 {
+		refilledAt = at
+	}
+	return bucket.Taken{Ago: time.Duration(max(0, k.now-at)), Reset: time.Duration(refilledAt - at)}, true
 }
 
 // reset makes the key full. Its use may still be in the file of a node that starts later, so the record notes the time.
@@ -107,28 +160,6 @@ func (k *key) passSurplus(to *key, updated, most int64) int64 {
 	given := to.remaining() - before
 	k.surplus.tokens -= given
 	return given
-}
-
-// markReset notes that all tokens have come back now, although the takes expect that only at the time expected.
-// A take of the same instant counts as a later one.
-func (k *key) markReset(expected int64) { k.addMark(mark{k.now - 1, k.now - 2, expected}) }
-
-// addMark notes a refund. The new mark replaces those that say no more, so many refunds in a row need only one.
-func (k *key) addMark(m mark) {
-	const rounding = int64(time.Microsecond)
-	if len(k.marks) > 0 {
-		m.until = max(m.until, k.marks[len(k.marks)-1].until)
-	}
-	k.marks = slices.DeleteFunc(k.marks, func(old mark) bool { return old.refilledAt+rounding >= m.refilledAt })
-	k.marks = append(slices.Delete(k.marks, 0, max(0, len(k.marks)+1-maxMarks)), m)
-}
-
-// keepMarks drops the marks that are no longer needed. It says whether any are left.
-func (k *key) keepMarks() bool {
-	if len(k.marks) > 0 {
-		k.marks = slices.DeleteFunc(k.marks, func(m mark) bool { return m.until <= k.now })
-	}
-	return len(k.marks) > 0
 }
 
 // LongestPause is the longest time for which a waiting request believes a refusal before it asks again.

@@ -126,8 +126,14 @@ func (k *key) needsAllUses(r *Request) bool {
 		return r.N > 0 && k.available()-k.kept < r.N
 	case Report:
 		return r.Credit.Want > 0 && k.available() < k.kept
-	case Refund: // it would overfill the key, unless it is meant for such uses
-		return r.At == 0 && r.N > limit-k.remaining()
+	}
+	return k.fillsUp(r)
+}
+
+// fillsUp says that a request gives back more than the owner has counted. It is meant for unreported uses too.
+func (k *key) fillsUp(r *Request) bool {
+	if r.Op == Refund && r.At == 0 {
+		return r.N > k.terms.Rule.Limit()-k.remaining()
 	}
 	return r.Op == Reset
 }

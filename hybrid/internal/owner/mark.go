@@ -1,0 +1,180 @@
+package owner
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// The tokens of a bucket refill in the order in which they were taken. A take knows when its tokens will have refilled,
+// and only the others come back in a refund. But a refund or a change of the rate moves that time.
+// So the record keeps marks of these events. Without them, tokens could come back that have refilled already.
+// A reset gives all tokens back, so it leaves a mark too, under every algorithm.
+
+// mark says that all tokens that were taken up to the time at have refilled at the time refilledAt.
+type mark struct {
+	at, refilledAt int64
+	until          int64 // from then on, those takes know themselves that they have refilled
+
+	// stretch is how many times longer a token needs to refill after the mark. It is 1 after a refund of unknown tokens.
+	// It is 0 after the refund of a known take, which leaves the tokens of all other takes in the bucket.
+	stretch float64
+}
+
+// maxMarks bounds the size of a record.
+const maxMarks = 7
+
+// rounding is the error of times that are computed from tokens.
+const rounding = int64(time.Microsecond)
+
+// isReset says that all tokens have come back at once.
+func (m mark) isReset() bool { return m.refilledAt < m.at }
+
+// touchesAll says that the event may have changed the tokens of any earlier take.
+func (m mark) touchesAll() bool { return m.stretch != 0 || m.isReset() }
+
+func (m mark) changesRate() bool { return m.stretch != 0 && m.stretch != 1 }
+
+// stretched returns when tokens refill that were expected at the time t before the mark.
+func (m mark) stretched(t int64) int64 {
+	if !m.changesRate() || t <= m.at {
+		return t
+	}
+	return m.at + int64(min(float64(t-m.at)*m.stretch, math.MaxInt64/2))
+}
+
+func stretchedByAll(marks []mark, t int64) int64 {
+	for _, m := range marks {
+		t = m.stretched(t)
+	}
+	return t
+}
+
+// endsAtFirstRate says that the rate after the marks is the rate before them.
+func endsAtFirstRate(marks []mark) bool {
+	product := 1.0
+	for _, m := range marks {
+		product *= cmp.Or(m.stretch, 1)
+	}
+	return math.Abs(product-1) < 1e-9
+}
+
+// isBucket says that the tokens of a rule refill one after the other.
+func isBucket(rule *bucket.Rule) bool { return rule.Linear() || rule.Interval() > 0 }
+
+// markReset notes that all tokens have come back now, although the takes expect that only at the time expected.
+// A take of the same instant counts as a later one.
+func (k *key) markReset(expected int64) {
+	k.addMark(mark{at: k.now - 1, refilledAt: k.now - 2, until: expected})
+}
+
+// markConversion notes that the state has just changed from one rule to another.
+// The takes expect that the key is full at the time expected.
+func (k *key) markConversion(from, to *bucket.Rule, expected int64) {
+	at := k.state.Updated
+	fullAt := at + int64(min(to.Reset(k.state, at), math.MaxInt64/2))
+	m := mark{at: at, refilledAt: fullAt, until: max(expected, fullAt), stretch: from.PerSecond() / to.PerSecond()}
+	bothRefill := isBucket(from) && isBucket(to) && !from.DenyAll() && !to.DenyAll()
+	switch {
+	case !isBucket(from) && !isBucket(to): // windows and logs know the age of their tokens
+	case bothRefill && fullAt > at:
+		for i := range k.marks {
+			k.marks[i].refilledAt = m.stretched(k.marks[i].refilledAt)
+			k.marks[i].until = max(k.marks[i].until, fullAt)
+		}
+		k.addMark(m)
+	default:
+		k.addMark(mark{at: at - 1, refilledAt: at - 2, until: m.until})
+	}
+}
+
+// addMark notes an event. The new mark replaces those that say no more, so many refunds in a row need only one.
+func (k *key) addMark(m mark) {
+	for len(k.marks) > 0 {
+		last := k.marks[len(k.marks)-1]
+		m.until = max(m.until, last.until)
+		saysMore := last.refilledAt+rounding < m.refilledAt || last.changesRate() || m.changesRate()
+		if saysMore && !m.isReset() {
+			break
+		}
+		m.stretch = max(m.stretch, last.stretch)
+		k.marks = k.marks[:len(k.marks)-1]
+	}
+	if m.isReset() {
+		m.stretch = 0
+	}
+	k.marks = append(k.marks, m)
+	if len(k.marks) > maxMarks {
+		k.joinMarks()
+	}
+}
+
+// joinMarks makes one of the two neighbours that differ least. Some takes then get too little back, and none too much.
+func (k *key) joinMarks() {
+	gap := func(i int) int64 {
+		first, second := k.marks[i], k.marks[i+1]
+		loses := first.touchesAll() || second.touchesAll()
+		if loses && second.refilledAt > k.now {
+			return math.MaxInt64
+		}
+		return max(k.now, second.refilledAt) - max(k.now, first.refilledAt)
+	}
+	best := 0
+	for i := range len(k.marks) - 1 {
+		if gap(i) < gap(best) {
+			best = i
+		}
+	}
+	first, second := k.marks[best], &k.marks[best+1]
+	second.refilledAt = max(second.at, min(first.refilledAt, second.refilledAt))
+	if first.changesRate() {
+		second.refilledAt = second.at
+	}
+	if first.touchesAll() && !second.touchesAll() {
+		second.stretch = 1
+	}
+	k.marks = slices.Delete(k.marks, best, best+1)
+}
+
+// keepMarks drops the marks that are no longer needed. It says whether any are left.
+func (k *key) keepMarks() bool {
+	if len(k.marks) > 0 {
+		k.marks = slices.DeleteFunc(k.marks, func(m mark) bool { return m.until <= k.now })
+	}
+	return len(k.marks) > 0
+}
+
+// evictedMarks stands in for the marks of full keys that have given their room to new keys.
+// A key without a record is full. So a mark of a reset is true for each new record, and says all that the old ones did.
+type evictedMarks struct {
+	evicting atomic.Bool
+	until    []int64 // by partition, under its lock
+}
+
+// Evict drops the records of full keys, also those with marks. See replica.Store.Evict. Calls must not overlap.
+func (o *Owner) Evict(now int64, most int) (evicted int, due int64) {
+	o.evictedMarks.evicting.Store(true)
+	defer o.evictedMarks.evicting.Store(false)
+	return o.Store.Evict(now, most)
+}
+
+// handOverMarks says whether evictedMarks stands in for the marks of a full key. During Evict, it sees to that.
+func (k *key) handOverMarks() bool {
+	evicted, until := &k.owner.evictedMarks, k.marks[len(k.marks)-1].until
+	_, partition := k.owner.cfg.Place(k.record.Table, k.record.Key)
+	if evicted.evicting.Load() {
+		evicted.until[partition] = max(evicted.until[partition], until)
+	}
+	return until <= evicted.until[partition]
+}
+
+// restoreMarks is for a key that is about to get a record.
+func (k *key) restoreMarks(partition int) {
+	if until := k.owner.evictedMarks.until[partition]; until > k.now && !k.terms.Permits {
+		k.markReset(until)
+	}
+}
