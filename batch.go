@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/errs"
-	"github.com/jatah-io/jatah/internal/keys"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
 // Request is one take of [Node.Batch] or [Node.TakeAll].

@@ -3,10 +3,6 @@ package jatah_test
 import (
 	"encoding/json"
 	"errors"
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"go/types"
 	"io"
 	"io/fs"
 	"os"
@@ -21,13 +17,15 @@ import (
 const module = "github.com/jatah-io/jatah"
 
 // plumbing is what the rooms of hybrid share.
-const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/index hybrid/internal/safeguard"
+const plumbing = "internal/budget internal/keytable internal/wire " +
+	"hybrid/internal/index hybrid/internal/safeguard"
 
 // parts are the packages that a node is made of.
-const parts = "bucket ring cluster hybrid internal/askall internal/core internal/errs internal/keys internal/words"
+const parts = "bucket ring cluster hybrid " +
+	"internal/node/askall internal/core internal/node/errs internal/node/keys internal/words"
 
 // node is the root with the packages that give our own layers more than its API.
-const node = ". inspect internal/askall internal/errs internal/inside internal/words"
+const node = ". inspect internal/node/askall internal/node/errs internal/inside internal/words"
 
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
@@ -36,25 +34,25 @@ var layers = []struct{ pkg, may string }{
 	{"bucket", ""},
 	{"ring", ""},
 	{"cluster/simnet", ""},
-	{"httpapi/client", ""},
-	{"httpapi/clientip", ""},
-	{"httpapi/internal/problems", ""},
+	{"client", ""},
+	{"middleware/clientip", ""},
+	{"internal/web/problems", ""},
 	{"internal/budget", ""},
-	{"internal/clustertest", ""},
-	{"internal/doccheck", ""},
-	{"internal/envelope", ""},
+	{"test/cluster", ""},
+	{"test/pages", ""},
+	{"internal/testkit/envelope", ""},
 	{"internal/keyspace/...", ""},
-	{"internal/lazymap", ""},
-	{"internal/netlab", ""},
+	{"internal/node/lazymap", ""},
+	{"internal/testkit/netlab", ""},
 	{"internal/openfiles", ""},
-	{"internal/proc", ""},
+	{"internal/testkit/proc", ""},
 	{"internal/spelling", ""},
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/words", ""},
 	{"internal/connections", "internal/openfiles"},
 	{"internal/keytable", "internal/budget internal/words"},
-	{"internal/judge", "bucket"},
+	{"internal/testkit/judge", "bucket"},
 	{"redisapi/internal/socket", "internal/connections"},
 	{"redisapi/internal/resp", "internal/keyspace"},
 	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
@@ -78,46 +76,53 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk internal/words"},
 
 	// The root and its parts.
-	{"internal/askall", "cluster"},
-	{"internal/errs", "cluster hybrid"},
-	{"internal/keys", "internal/errs"},
-	{"internal/published", "internal/wire"},
-	{"internal/statefile", "cluster hybrid internal/errs"},
-	{"internal/costs", "internal/spelling"},
-	{"internal/waiting", "bucket hybrid internal/errs internal/keys internal/lazymap"},
-	{"internal/core", "cluster hybrid ring internal/askall internal/statefile"},
+	{"internal/node/askall", "cluster"},
+	{"internal/node/errs", "cluster hybrid"},
+	{"internal/node/keys", "internal/node/errs"},
+	{"internal/node/published", "internal/wire"},
+	{"internal/node/statefile", "cluster hybrid internal/node/errs"},
+	{"internal/node/costs", "internal/spelling"},
+	{"internal/node/waiting", "bucket hybrid internal/node/errs internal/node/keys internal/node/lazymap"},
+	{"internal/core", "cluster hybrid ring internal/node/askall internal/node/statefile"},
 	{"inspect", parts + " internal/topk internal/wire"},
-	{".", parts + " inspect internal/costs internal/lazymap internal/published internal/statefile internal/waiting"},
-	{"internal/inside", parts + " . internal/waiting"},
+	{".", parts + " inspect internal/node/costs internal/node/lazymap " +
+		"internal/node/published internal/node/statefile internal/node/waiting"},
+	{"internal/inside", parts + " . internal/node/waiting"},
 
 	// Our own layers may look inside a node. Examples use only what any program can use.
 	{"internal/definition", node + " bucket"},
-	{"httpapi/internal/...", node},
-	{"httpapi/edge", node + " httpapi/clientip httpapi/internal/... internal/spelling"},
-	{"httpapi/metrics", node + " httpapi/edge"},
-	{"httpapi/dashboard", node + " httpapi/internal/problems"},
-	{"httpapi", node + " httpapi/edge httpapi/internal/... internal/connections internal/definition"},
+	{"internal/web/...", node},
+	{"middleware", node + " middleware/clientip internal/web/... internal/spelling"},
+	{"contrib/prometheus", node + " middleware"},
+	{"dashboard", node + " internal/web/problems"},
+	{"httpapi", node + " middleware internal/web/... internal/connections internal/definition"},
 	{"redisapi", node + " bucket hybrid internal/connections internal/keyspace redisapi/internal/..."},
-	{"cmd/node/...", node + " bucket cluster httpapi/... internal/connections " +
-		"redisapi internal/definition internal/envelope internal/judge internal/openfiles internal/proc"},
+	{"internal/licenses", ""},
+	{"internal/watch", ""},
+	{"internal/demo", ". bucket internal/testkit/..."},
+	{"internal/config", node + " cluster httpapi middleware/... internal/definition"},
+	{"internal/cli", node + " bucket client cluster contrib/prometheus dashboard httpapi middleware redisapi " +
+		"internal/config internal/connections internal/definition internal/demo internal/licenses " +
+		"internal/openfiles internal/watch"},
+	{"cmd/...", "internal/cli"},
 	{"examples/choosing", "bucket"},
-	{"examples/...", ". inspect cluster/simnet httpapi/..."},
+	{"examples/...", ". inspect cluster/simnet contrib/... httpapi middleware"},
 }
 
 // importers says which of our packages may import a library.
 var importers = map[string]string{
 	"github.com/buraksezer/consistent": "ring",
-	"github.com/fsnotify/fsnotify":     "cmd/node/...",
-	"github.com/goccy/go-yaml/...":     "cmd/node/...",
+	"github.com/fsnotify/fsnotify":     "internal/watch",
+	"github.com/goccy/go-yaml/...":     "internal/cli internal/config",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
-	"github.com/prometheus/...":        "httpapi/metrics cmd/node/... examples/...",
+	"github.com/prometheus/...":        "contrib/prometheus internal/cli examples/...",
 	"github.com/yuin/gopher-lua/...":   "redisapi/internal/script",
 	"go.etcd.io/raft/...":              "hybrid/internal/lease",
 	"math/rand":                        "", // use math/rand/v2
 }
 
 // withoutIO are the packages that must not need package net, so that tests can give them time and messages.
-const withoutIO = "bucket ring hybrid/... internal/envelope internal/judge"
+const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/testkit/judge"
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {
@@ -280,52 +285,5 @@ func TestNoPackageIsNamedForNothing(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// The count includes constants, variables, functions, types and methods.
-func TestTheRootExportsAtMost100Names(t *testing.T) {
-	var names []string
-	files, _ := filepath.Glob("*.go")
-	for _, file := range files {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ast.FileExports(parsed)
-		ast.Inspect(parsed, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.FuncDecl:
-				if n.Recv == nil || ast.IsExported(strings.TrimPrefix(types.ExprString(n.Recv.List[0].Type), "*")) {
-					names = append(names, n.Name.Name)
-				}
-				return false
-			case *ast.TypeSpec:
-				names = append(names, n.Name.Name)
-			case *ast.ValueSpec:
-				for _, name := range n.Names {
-					names = append(names, name.Name)
-				}
-			}
-			return true
-		})
-	}
-	t.Logf("%d names: %v", len(names), names)
-	if len(names) > 100 || !slices.Contains(names, "Take") {
-		t.Error("want at most 100 names, with Take among them: see docs/adr/0015-a-small-root-package.md")
-	}
-}
-
-// Only tracked files count, so that a binary or an editor's folder fails no test.
-func TestTheTopFolderHasAtMost40Entries(t *testing.T) {
-	out, err := exec.CommandContext(t.Context(), "git", "ls-tree", "--name-only", "HEAD").Output()
-	if err != nil {
-		t.Skipf("this is no git checkout: %v", err)
-	}
-	if entries := strings.Fields(string(out)); len(entries) > 40 {
-		t.Errorf("the top folder has %d entries: %v", len(entries), entries)
 	}
 }

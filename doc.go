@@ -41,7 +41,7 @@
 //   - [Node.Publish] defines a limit on all nodes.
 //   - [Node.Inspect] shows members, counters and the busiest keys.
 //
-// Package [github.com/jatah-io/jatah/httpapi/edge] has middleware for net/http.
+// Package [github.com/jatah-io/jatah/middleware] has middleware for net/http.
 // Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.
 //
 // # Guarantees

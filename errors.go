@@ -3,7 +3,7 @@ package jatah
 import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // Match these errors with [errors.Is]. The text of an error has the details. A denial is not an error.

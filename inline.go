@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/node/costs"
 	"github.com/jatah-io/jatah/internal/words"
 )
 

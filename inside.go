@@ -6,8 +6,8 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/core"
-	"github.com/jatah-io/jatah/internal/costs"
-	"github.com/jatah-io/jatah/internal/waiting"
+	"github.com/jatah-io/jatah/internal/node/costs"
+	"github.com/jatah-io/jatah/internal/node/waiting"
 )
 
 // Our own layers call these functions through package internal/inside, so they need not be exported.

@@ -9,11 +9,11 @@ import (
 	"weak"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/costs"
-	"github.com/jatah-io/jatah/internal/errs"
-	"github.com/jatah-io/jatah/internal/keys"
-	"github.com/jatah-io/jatah/internal/lazymap"
-	"github.com/jatah-io/jatah/internal/waiting"
+	"github.com/jatah-io/jatah/internal/node/costs"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/lazymap"
+	"github.com/jatah-io/jatah/internal/node/waiting"
 )
 
 // Limiter decides the requests of one limit. Get it from [Node.Limit] or [Node.Lookup], and keep it: it follows all

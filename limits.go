@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/costs"
-	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/node/costs"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // Limit defines a limit on this node, and returns its Limiter. Define the same limit on all nodes, or use

@@ -15,10 +15,10 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/askall"
 	"github.com/jatah-io/jatah/internal/core"
-	"github.com/jatah-io/jatah/internal/errs"
-	"github.com/jatah-io/jatah/internal/statefile"
+	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/ring"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/errs"
-	"github.com/jatah-io/jatah/internal/keys"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
 // Permit is the right to run one request under a [Concurrency] limit. It ends when it is released, when it expires,

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/errs"
-	"github.com/jatah-io/jatah/internal/published"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/published"
 )
 
 // announceWait is how long Publish and Unpublish wait for the other members.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/errs"
-	"github.com/jatah-io/jatah/internal/published"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/published"
 )
 
 // begin starts a node alone with its state in dir.

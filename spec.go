@@ -10,7 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/node/costs"
 )
 
 var limitName = regexp.MustCompile(`^[A-Za-z0-9_.\-/:]{1,64}$`)

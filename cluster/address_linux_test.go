@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/netlab"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
 func TestAddressOfAHostWithDocker(t *testing.T) {

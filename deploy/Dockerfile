@@ -15,14 +15,14 @@ ARG VERSION=""
 ARG TARGETOS TARGETARCH
 # There is no .git here, so the version is stamped. Static: a scratch image has no C library.
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
-    go build -trimpath -buildvcs=false -ldflags "-s -w -X main.stamped=$VERSION" -o /out/jatah ./cmd/node
+    go build -trimpath -buildvcs=false -ldflags "-s -w -X github.com/jatah-io/jatah/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 RUN mkdir -p /out/state
 
 FROM scratch
 # Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the program.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/jatah /jatah
-COPY LICENSE cmd/node/internal/licenses/licenses.txt /licenses/
+COPY LICENSE internal/licenses/licenses.txt /licenses/
 COPY --from=build /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
 # A volume that is made new takes over owner and mode of this directory.
 COPY --from=build --chown=65532:65532 /out/state /var/lib/jatah

@@ -19,7 +19,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {

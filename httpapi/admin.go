@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // keyBody is the key of a query as JSON: one string, or the parts of an array.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/problems"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // api is a handler over a node of its own, called without a network.

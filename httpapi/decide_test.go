@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/errs"
 	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 func TestDecisionsByteForByte(t *testing.T) {

@@ -2,8 +2,8 @@
 // docs/reference/http-api.md lists the calls.
 //
 // A denial is a decision, not an error. Its status is 429, or 503 by fallback deny. Errors are called problems, and
-// have the format of RFC 9457. [Handler.SetEdge] turns on forward auth for proxies. Package httpapi/edge has the same
-// rules as middleware, and httpapi/metrics has the handler for Config.Metrics.
+// have the format of RFC 9457. [Handler.SetEdge] turns on forward auth for proxies. Package middleware has the same
+// rules as middleware, and contrib/prometheus has the handler for Config.Metrics.
 //
 // # Guarantees
 //

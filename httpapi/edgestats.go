@@ -5,12 +5,12 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // edges returns the edge of forward auth and the edges of the program's middleware.
-func (h *Handler) edges() []*edge.Edge {
-	all := []*edge.Edge{h.edge.Load()}
+func (h *Handler) edges() []*middleware.Edge {
+	all := []*middleware.Edge{h.edge.Load()}
 	if h.cfg.Edges != nil {
 		for _, e := range h.cfg.Edges() {
 			if !slices.Contains(all, e) {
@@ -18,7 +18,7 @@ func (h *Handler) edges() []*edge.Edge {
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(e *edge.Edge) bool { return e == nil })
+	return slices.DeleteFunc(all, func(e *middleware.Edge) bool { return e == nil })
 }
 
 type edgeBody struct {

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 const (
@@ -29,12 +29,12 @@ func forwardAuthPrefix(r *http.Request) string {
 	return ""
 }
 
-// SetEdge makes e decide forward auth from now on. nil turns forward auth off. The error wraps edge.ErrConfig if a rule
-// needs to see the end of a request.
+// SetEdge makes e decide forward auth from now on. nil turns forward auth off.
+// The error wraps middleware.ErrConfig if a rule needs to see the end of a request.
 //
 // SetEdge is safe to call while requests are served. The usage of limits belongs to the node and stays. Set
-// edge.Config.Before to keep pauses and counters too.
-func (h *Handler) SetEdge(e *edge.Edge) error {
+// middleware.Config.Before to keep pauses and counters too.
+func (h *Handler) SetEdge(e *middleware.Edge) error {
 	if e != nil {
 		if err := e.Ahead(); err != nil {
 			return err
@@ -45,7 +45,7 @@ func (h *Handler) SetEdge(e *edge.Edge) error {
 }
 
 // Edge returns the current edge, or nil.
-func (h *Handler) Edge() *edge.Edge { return h.edge.Load() }
+func (h *Handler) Edge() *middleware.Edge { return h.edge.Load() }
 
 // Proxies describe the client's request in these headers. Caddy and Traefik use X-Forwarded-*. nginx setups often use
 // X-Original-*.
@@ -83,7 +83,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	}
 	q.Only(asked.rules...)
 	v := e.Decide(r.Context(), q)
-	defer v.Settle(r.Context(), edge.Outcome{})
+	defer v.Settle(r.Context(), middleware.Outcome{})
 	if v.OK {
 		v.SetHeaders(w.Header())
 		w.WriteHeader(http.StatusOK)
@@ -121,7 +121,7 @@ type question struct {
 }
 
 // readQuestion reads the client's request from the headers, or from the request line if the proxy is Envoy.
-func readQuestion(e *edge.Edge, r *http.Request) (q question, p *problem) {
+func readQuestion(e *middleware.Edge, r *http.Request) (q question, p *problem) {
 	prefix := forwardAuthPrefix(r)
 	rest := r.URL.Path[len(prefix):]
 	if prefix == extAuthzPath || rest != "" && !hasAny(r, askedMethod) && !hasAny(r, askedTarget) {
@@ -243,7 +243,7 @@ func askedDeny(r *http.Request) (int, *problem) {
 }
 
 // askedRules parses the rule names in the path. nil means all rules. Unlike the query, this path comes from the proxy.
-func askedRules(e *edge.Edge, given string) ([]string, *problem) {
+func askedRules(e *middleware.Edge, given string) ([]string, *problem) {
 	if given == "" {
 		return nil, nil
 	}

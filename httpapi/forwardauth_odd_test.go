@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // nginx can be set to fail open on any status but 2xx, 401 and 403. A client must not be able to provoke such a status.
 func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
-	costly := edge.Rule{Name: "costly", When: []edge.Condition{edge.Path("/search/*")},
-		Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()},
-			Cost: edge.Query("rows").Per(500, edge.Bounds{})}}}
+	costly := middleware.Rule{Name: "costly", When: []middleware.Condition{middleware.Path("/search/*")},
+		Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()},
+			Cost: middleware.Query("rows").Per(500, middleware.Bounds{})}}}
 	a := gateAPI(t, Config{}, health, costly)
 	for _, target := range []string{
 		"/search/x?rows=1.5", "/search/x?rows=%zz", "/search/../health", "/search/x%2f..%2f..%2fhealth", "/search/x#y",
@@ -30,10 +30,14 @@ func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
 }
 
 // shopLogin refuses every POST to shop.example/login.
-var shopLogin = edge.Rule{
+var shopLogin = middleware.Rule{
 	Name: "login",
-	When: []edge.Condition{edge.Method("POST"), edge.Path("/login"), edge.HeaderIs("Host", "shop.example")},
-	Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}, Cost: edge.Fixed(3)}},
+	When: []middleware.Condition{
+		middleware.Method("POST"),
+		middleware.Path("/login"),
+		middleware.HeaderIs("Host", "shop.example"),
+	},
+	Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}, Cost: middleware.Fixed(3)}},
 }
 
 func TestAPathAndAURLAreComparedByMeaning(t *testing.T) {
@@ -104,7 +108,7 @@ func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 
 func TestForwardAuthCountsAFormAsTheMethodsThatItCouldHide(t *testing.T) {
 	erase := shopLogin
-	erase.When = []edge.Condition{edge.Method("DELETE")}
+	erase.When = []middleware.Condition{middleware.Method("DELETE")}
 	a := gateAPI(t, Config{}, erase)
 	for contentType, want := range map[string]int{"application/x-www-form-urlencoded": 429, "image/png": 200} {
 		head := []string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/a", "Content-Type", contentType}

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/clientip"
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
 // perHour returns a limit that hardly refills during a test.
@@ -28,7 +28,7 @@ func waits(w *httptest.ResponseRecorder) bool {
 }
 
 // gateAPI serves forward auth with the given rules. It trusts the peer address of httptest.
-func gateAPI(t *testing.T, cfg Config, rules ...edge.Rule) *api {
+func gateAPI(t *testing.T, cfg Config, rules ...middleware.Rule) *api {
 	t.Helper()
 	a := newAPI(t, cfg, perHour("api", 2), perHour("address", 3),
 		jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1},
@@ -37,7 +37,7 @@ func gateAPI(t *testing.T, cfg Config, rules ...edge.Rule) *api {
 	return a
 }
 
-func (a *api) newEdge(rules ...edge.Rule) *edge.Edge {
+func (a *api) newEdge(rules ...middleware.Rule) *middleware.Edge {
 	a.t.Helper()
 	proxies, err := clientip.ParseProxies([]string{"192.0.2.1"})
 	if err != nil {
@@ -47,8 +47,8 @@ func (a *api) newEdge(rules ...edge.Rule) *edge.Edge {
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	e, err := edge.New(a.node, edge.Config{
-		Rules: rules, Client: client, Account: edge.AccountFromHeader("X-User"), Logger: slog.New(slog.DiscardHandler),
+	e, err := middleware.New(a.node, middleware.Config{
+		Rules: rules, Client: client, Account: middleware.AccountFromHeader("X-User"), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		a.t.Fatal(err)
@@ -56,7 +56,7 @@ func (a *api) newEdge(rules ...edge.Rule) *edge.Edge {
 	return e
 }
 
-func (a *api) setEdge(rules ...edge.Rule) {
+func (a *api) setEdge(rules ...middleware.Rule) {
 	a.t.Helper()
 	if err := a.h.SetEdge(a.newEdge(rules...)); err != nil {
 		a.t.Fatal(err)
@@ -71,12 +71,18 @@ func (a *api) ask(target, client string, head ...string) *httptest.ResponseRecor
 }
 
 var (
-	known = edge.Rule{
-		Name: "known", When: []edge.Condition{edge.Authenticated()},
-		Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Account()}}},
+	known = middleware.Rule{
+		Name: "known", When: []middleware.Condition{middleware.Authenticated()},
+		Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Account()}}},
 	}
-	byAddress = edge.Rule{Name: "address", Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}}}}
-	health    = edge.Rule{Name: "health", When: []edge.Condition{edge.Path("/health"), edge.Method("GET")}}
+	byAddress = middleware.Rule{
+		Name: "address",
+		Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}},
+	}
+	health = middleware.Rule{
+		Name: "health",
+		When: []middleware.Condition{middleware.Path("/health"), middleware.Method("GET")},
+	}
 )
 
 func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
@@ -114,37 +120,37 @@ func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 }
 
 func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
-	one := func(c ...edge.Condition) edge.Rule {
+	one := func(c ...middleware.Condition) middleware.Rule {
 		// This cost never passes.
-		return edge.Rule{
+		return middleware.Rule{
 			Name: "one", When: c,
-			Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("all")}, Cost: edge.Fixed(3)}},
+			Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}, Cost: middleware.Fixed(3)}},
 		}
 	}
 	for _, test := range []struct {
 		name string
-		rule edge.Rule
+		rule middleware.Rule
 		head []string
 		want int
 	}{
-		{"path", one(edge.Path("/export/*")),
+		{"path", one(middleware.Path("/export/*")),
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/export/1?x=y"}, 429},
-		{"another path", one(edge.Path("/export/*")),
+		{"another path", one(middleware.Path("/export/*")),
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/exports"}, 200},
-		{"a path that is escaped", one(edge.Path("/export/*")),
+		{"a path that is escaped", one(middleware.Path("/export/*")),
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/%65xport/1"}, 429},
-		{"method", one(edge.Method("POST")), []string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/"}, 429},
-		{"another method", one(edge.Method("POST")),
+		{"method", one(middleware.Method("POST")), []string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/"}, 429},
+		{"another method", one(middleware.Method("POST")),
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/"}, 200},
-		{"a header", one(edge.HasHeader("X-Api-Key")),
+		{"a header", one(middleware.HasHeader("X-Api-Key")),
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "X-Api-Key", "k"}, 429},
-		{"a cookie", one(edge.HasCookie("sid")),
+		{"a cookie", one(middleware.HasCookie("sid")),
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "Cookie", "a=b; sid=c"}, 429},
-		{"nginx's names", one(edge.Path("/export/*"), edge.Method("POST")),
+		{"nginx's names", one(middleware.Path("/export/*"), middleware.Method("POST")),
 			[]string{"X-Original-Method", "POST", "X-Original-URI", "/export/1"}, 429},
-		{"the names of its ingress", one(edge.Path("/export/*")),
+		{"the names of its ingress", one(middleware.Path("/export/*")),
 			[]string{"X-Original-Method", "POST", "X-Original-URL", "https://shop.example/export/1"}, 429},
-		{"all names, of one opinion", one(edge.Path("/a")),
+		{"all names, of one opinion", one(middleware.Path("/a")),
 			[]string{"X-Forwarded-Method", "GET", "X-Original-Method", "GET", "X-Forwarded-Uri", "/a",
 				"X-Original-URI", "/a"}, 429},
 	} {
@@ -238,7 +244,7 @@ func TestARefusalNeverLooksLikeAFailure(t *testing.T) {
 		{"/v1/ext-authz/", 503, 429, "503"},
 		{"/v1/ext-authz/", 420, 420, ""},
 	} {
-		own := edge.Rule{Name: "own", Uses: byAddress.Uses, Answer: &edge.Answer{Status: c.rule}}
+		own := middleware.Rule{Name: "own", Uses: byAddress.Uses, Answer: &middleware.Answer{Status: c.rule}}
 		a := gateAPI(t, Config{}, own)
 		var w *httptest.ResponseRecorder
 		for range 4 {
@@ -286,20 +292,21 @@ func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 
 func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
 	a := gateAPI(t, Config{}, byAddress)
-	key := []edge.Part{edge.Address()}
+	key := []middleware.Part{middleware.Address()}
 	for name, test := range map[string]struct {
-		use  edge.Use
+		use  middleware.Use
 		want string
 	}{
-		"permits": {edge.Use{Limit: "jobs", Key: key}, "counts requests in flight"},
-		"counts": {edge.Use{Limit: "api", Key: key, Counts: func(status int) bool { return status >= 400 }},
+		"permits": {middleware.Use{Limit: "jobs", Key: key}, "counts requests in flight"},
+		"counts": {middleware.Use{Limit: "api", Key: key, Counts: func(status int) bool { return status >= 400 }},
 			"charges for the limit"},
-		"after": {edge.Use{Limit: "api", Key: key,
-			After: []edge.After{func(*edge.Request, edge.Outcome) int64 { return 1 }}}, "charges for the limit"},
-		"queue": {edge.Use{Limit: "mail", Key: key}, "has a queue"},
+		"after": {middleware.Use{Limit: "api", Key: key,
+			After: []middleware.After{func(*middleware.Request, middleware.Outcome) int64 { return 1 }}},
+			"charges for the limit"},
+		"queue": {middleware.Use{Limit: "mail", Key: key}, "has a queue"},
 	} {
-		err := a.h.SetEdge(a.newEdge(edge.Rule{Name: "r", Uses: []edge.Use{test.use}}))
-		if !errors.Is(err, edge.ErrConfig) || !strings.Contains(err.Error(), test.want) ||
+		err := a.h.SetEdge(a.newEdge(middleware.Rule{Name: "r", Uses: []middleware.Use{test.use}}))
+		if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), test.want) ||
 			!strings.Contains(err.Error(), `rule "r"`) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -366,13 +373,15 @@ func TestRulesAndCandidatesAreCounted(t *testing.T) {
 			t.Errorf("without an edge: got %s, want %s", got, want)
 		}
 		a.setEdge(
-			edge.Rule{
-				Name: "trial", When: []edge.Condition{edge.Path("/trial")}, DryRun: true,
-				Uses: []edge.Use{{Limit: "trial", Key: []edge.Part{edge.Address()}}},
+			middleware.Rule{
+				Name: "trial", When: []middleware.Condition{middleware.Path("/trial")}, DryRun: true,
+				Uses: []middleware.Use{{Limit: "trial", Key: []middleware.Part{middleware.Address()}}},
 			},
-			edge.Rule{
+			middleware.Rule{
 				Name: "address",
-				Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}, Candidates: []string{"five"}}},
+				Uses: []middleware.Use{
+					{Limit: "address", Key: []middleware.Part{middleware.Address()}, Candidates: []string{"five"}},
+				},
 			},
 		)
 		for range 8 {

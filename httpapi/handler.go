@@ -11,18 +11,18 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/edge"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
-	"github.com/jatah-io/jatah/httpapi/internal/refusals"
 	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/refusals"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // Config says how a [Handler] behaves. The zero value serves all endpoints but
 // /metrics, with all headers.
 type Config struct {
-	// Metrics serves GET /metrics; see httpapi/metrics. Nil: there is no such path.
+	// Metrics serves GET /metrics; see contrib/prometheus. Nil: there is no such path.
 	Metrics http.Handler
-	// Dashboard serves the page at / and its data; see httpapi/dashboard. Nil means no page.
+	// Dashboard serves the page at / and its data; see dashboard. Nil means no page.
 	Dashboard http.Handler
 
 	// OmitRateLimit leaves out the headers RateLimit and RateLimit-Policy.
@@ -45,14 +45,14 @@ type Config struct {
 
 	// Edges returns the current edges of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
 	// [Handler.SetEdge] instead. The function must be safe for concurrent use. It may be nil.
-	Edges func() []*edge.Edge
+	Edges func() []*middleware.Edge
 
 	// Access holds the first access rules. [Handler.SetAccess] changes them.
 	Access Access
 
 	// Decided is a hook for traces. It gets each decision, denial and undecided call before the answer is sent, so it
-	// delays the answer. It must be safe for concurrent use, and may be nil. Forward auth uses the hook of edge.Config
-	// instead.
+	// delays the answer. It must be safe for concurrent use, and may be nil.
+	// Forward auth uses the hook of middleware.Config instead.
 	Decided func(ctx context.Context, d *Decided)
 
 	// Logger gets warnings and admin calls, but not ordinary requests. Nil means slog.Default.
@@ -73,7 +73,7 @@ type Handler struct {
 	seed    maphash.Seed
 	start   time.Time // epoch of the times given to repeats
 	json    []string  // Content-Type, shared by all responses
-	edge    atomic.Pointer[edge.Edge]
+	edge    atomic.Pointer[middleware.Edge]
 	faces   fields.Kept[face]
 	take    http.HandlerFunc
 	strange occasion // paces the warning about untrusted proxies

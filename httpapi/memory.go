@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/internal/problems"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // These numbers estimate what a connection holds, in bytes.

@@ -14,13 +14,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // pausing pauses at the first refusal.
-var pausing = edge.Rule{
-	Name: "login", Pause: &edge.Pause{After: 1, Base: time.Minute},
-	Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Header("X-User"), edge.Text("x")}}},
+var pausing = middleware.Rule{
+	Name: "login", Pause: &middleware.Pause{After: 1, Base: time.Minute},
+	Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("X-User"), middleware.Text("x")}}},
 }
 
 // refuse has a user refused by a node's edge.
@@ -173,16 +173,23 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 // Login rules count failures, so they run in the program's middleware. The API must show their penalties too.
 func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var own *edge.Edge
-		a := newAPI(t, Config{Edges: func() []*edge.Edge { return []*edge.Edge{nil, own, own} }}, perHour("api", 2),
-			perHour("wrong", 2))
+		var own *middleware.Edge
+		a := newAPI(
+			t,
+			Config{Edges: func() []*middleware.Edge { return []*middleware.Edge{nil, own, own} }},
+			perHour("api", 2),
+			perHour("wrong", 2),
+		)
 		defer a.node.Close()
 		if b := a.penalties(""); len(b.Penalties) != 0 {
 			t.Errorf("without an edge: %+v", b)
 		}
-		login := edge.Rule{
-			Name: "passwords", Pause: &edge.Pause{After: 1, Base: time.Hour},
-			Uses: []edge.Use{{Limit: "wrong", Key: []edge.Part{edge.Text("bob")}, Counts: edge.Failures()}},
+		login := middleware.Rule{
+			Name:  "passwords",
+			Pause: &middleware.Pause{After: 1, Base: time.Hour},
+			Uses: []middleware.Use{
+				{Limit: "wrong", Key: []middleware.Part{middleware.Text("bob")}, Counts: middleware.Failures()},
+			},
 		}
 		own = a.newEdge(login)
 		if err := a.h.SetEdge(own); err == nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // underPlan returns the limiter of a plan.

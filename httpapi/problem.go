@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
-	"github.com/jatah-io/jatah/httpapi/internal/problems"
 	"github.com/jatah-io/jatah/internal/definition"
-	"github.com/jatah-io/jatah/internal/errs"
 	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // knownLimits bounds how many limits the detail of an unknown-limit problem lists.

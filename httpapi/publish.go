@@ -10,7 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/definition"
-	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // The values of the field origin.

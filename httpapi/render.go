@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
-	"github.com/jatah-io/jatah/httpapi/internal/problems"
 	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // face holds the parts of an answer that depend only on the limit. It never changes.

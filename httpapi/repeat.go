@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 const (

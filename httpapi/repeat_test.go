@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
+	"github.com/jatah-io/jatah/internal/web/fields"
 	"log/slog"
 	"net/http/httptest"
 	"reflect"

@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 // scratch is the memory of one request, reused by others once it was answered.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 // sfItem is a member of a structured-field list whose items are strings with

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 // decideAll makes the decision about all takes in s.in together. The answer's body is s.out.

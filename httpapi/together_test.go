@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // asked is how a request that takes of several limits was answered.
@@ -53,13 +53,13 @@ func (a *api) takeAll(costs map[string]int64, limits ...string) (got asked) {
 // throughEdge asks the same of a middleware with one rule.
 func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits ...string) func() asked {
 	t.Helper()
-	var rule edge.Rule
+	var rule middleware.Rule
 	for _, l := range limits {
-		rule.Uses = append(rule.Uses, edge.Use{
-			Limit: l, Key: []edge.Part{edge.Text("u")}, Cost: edge.Fixed(max(1, costs[l])),
+		rule.Uses = append(rule.Uses, middleware.Use{
+			Limit: l, Key: []middleware.Part{middleware.Text("u")}, Cost: middleware.Fixed(max(1, costs[l])),
 		})
 	}
-	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{rule}})
+	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,10 +195,12 @@ func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 				}
 			}
 			time.Sleep(c.pause)
-			rule := edge.Rule{
-				Uses: []edge.Use{{Limit: c.limit, Key: []edge.Part{edge.Text("u")}, Cost: edge.Fixed(c.cost)}},
+			rule := middleware.Rule{
+				Uses: []middleware.Use{
+					{Limit: c.limit, Key: []middleware.Part{middleware.Text("u")}, Cost: middleware.Fixed(c.cost)},
+				},
 			}
-			e, err := edge.New(a.node, edge.Config{Rules: []edge.Rule{rule}})
+			e, err := middleware.New(a.node, middleware.Config{Rules: []middleware.Rule{rule}})
 			if err != nil {
 				t.Fatal(err)
 			}

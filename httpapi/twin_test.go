@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/httpapi/internal/fields"
 	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 // twinDecision is appendDecision without anything prepared: each decision is written from its definition.

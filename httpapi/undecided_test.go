@@ -14,8 +14,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/httpapi/clientip"
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
 func memberAddr(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i) }
@@ -143,9 +143,14 @@ func failingOpen(t *testing.T, node *jatah.Node) *Handler {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e, err := edge.New(node, edge.Config{Client: proxies, FailOpen: true, Rules: []edge.Rule{{
-		Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text("k")}}}, Pause: &edge.Pause{After: 1},
-	}}})
+	e, err := middleware.New(node, middleware.Config{Client: proxies, FailOpen: true, Rules: []middleware.Rule{
+		{
+			Uses: []middleware.Use{
+				{Limit: "api", Key: []middleware.Part{middleware.Text("k")}},
+			},
+			Pause: &middleware.Pause{After: 1},
+		},
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}

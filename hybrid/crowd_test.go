@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/judge"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
 // More kinds of events, beside the faults of world_faults_test.go.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/judge"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
 // verifyEmpty checks that the living nodes keep nothing of any key.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/judge"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
 // twin is one exact bucket for a key of the world's limit. It sees each simNode.take.

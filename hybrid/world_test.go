@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/judge"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
 	"github.com/jatah-io/jatah/ring"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/node/askall"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

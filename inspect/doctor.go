@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/node/askall"
 )
 
 // doctorTime bounds Doctor where its context has no deadline.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/node/askall"
 )
 
 // review turns the checkups of all members into findings.

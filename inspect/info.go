@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/errs"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // States of a member.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/askall"
+	"github.com/jatah-io/jatah/internal/node/askall"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/errs"
-	"github.com/jatah-io/jatah/internal/keys"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/internal/words"

@@ -15,9 +15,9 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/askall"
 	"github.com/jatah-io/jatah/internal/core"
-	"github.com/jatah-io/jatah/internal/keys"
+	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 )

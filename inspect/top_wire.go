@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/askall"
-	"github.com/jatah-io/jatah/internal/keys"
+	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 )

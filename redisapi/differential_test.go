@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
 func TestASeedDrawsTheSameSchedule(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/client"
-	"github.com/jatah-io/jatah/internal/netlab"
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 	"github.com/jatah-io/jatah/ring"
 )
 

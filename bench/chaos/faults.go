@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/client"
-	"github.com/jatah-io/jatah/internal/netlab"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
 // breaker causes the faults. Its methods return an error if a promise is broken, or if the run cannot go on.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
 // finding is the judge's result for one limit.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/httpapi/client"
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
 // track is one key of a limit, of which every admission is recorded. Safe for concurrent use.

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/client"
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // stopPromise is how long a node may take to end after SIGTERM.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/ring"
 )
 

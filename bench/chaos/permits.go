@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/client"
 )
 
 // holding is when a permit was certainly held: from the answer that gave it until before it was asked to be released.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/client"
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
 // rule is a limit under test, and how it is loaded.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/client"
 )
 
 // rushRate has standing credit in up to 21 nodes. Hardly a token refills in a user's life, so the judge sees each one.

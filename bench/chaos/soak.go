@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/client"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/httpapi/client"
-	"github.com/jatah-io/jatah/internal/judge"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
 // quota is how many tokens a user has for a day. The plan "pro" has twice as many.

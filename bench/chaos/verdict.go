@@ -5,7 +5,7 @@ import (
 	"math"
 	"sync"
 
-	"github.com/jatah-io/jatah/internal/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
 // The thresholds of the second promise.

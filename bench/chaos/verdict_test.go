@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/client"
 )
 
 func TestTheVerdictOnUsers(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/client"
 )
 
 // walk takes from one key after the other, round after round, so that all stay in memory. took is of one goroutine.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/httpapi/client"
+	"github.com/jatah-io/jatah/client"
 )
 
 const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are asked in turn, over HTTP or at their

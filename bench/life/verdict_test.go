@@ -7,7 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/judge"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
 // verdict follows the decisions of one class. send and answer are safe for concurrent use.

@@ -12,7 +12,7 @@ import (
 	"github.com/gubernator-io/gubernator/v2"
 
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // withGubernator says that gubernator is measured too.

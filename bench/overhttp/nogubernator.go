@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // withGubernator is false: a build with this tag takes minutes less. So CI does.

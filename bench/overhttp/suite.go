@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 const doc = `One decision in one request, and 100 decisions in one request, with one process as users run it. ` + "`bare net/http`" + ` is a handler that sends

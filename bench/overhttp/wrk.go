@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // wrkProgram is the name of the load generator. It must be in PATH.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/internal/keyspace"
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // target is a group of servers, and the way in which clients ask it.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/examples/frameworks"
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // A dropped request gets no answer. With HTTP/2 it may get a refusal, but never a success.
@@ -28,10 +28,10 @@ func TestADroppedRequestIsNotServed(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			e, err := edge.New(node, edge.Config{
-				Answer: edge.Answer{Drop: &edge.Drop{After: 1, Within: time.Hour}},
-				Rules: []edge.Rule{{Name: "login",
-					Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Address()}}}}},
+			e, err := middleware.New(node, middleware.Config{
+				Answer: middleware.Answer{Drop: &middleware.Drop{After: 1, Within: time.Hour}},
+				Rules: []middleware.Rule{{Name: "login",
+					Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}}}}},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -74,8 +74,12 @@ func TestGinStreamsBehindTheEdge(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	use := edge.Use{Limit: "api", Key: []edge.Part{edge.Address()}, After: []edge.After{edge.ResponseBytes(1)}}
-	e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{use}}}})
+	use := middleware.Use{
+		Limit: "api",
+		Key:   []middleware.Part{middleware.Address()},
+		After: []middleware.After{middleware.ResponseBytes(1)},
+	}
+	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,14 +5,14 @@ import (
 
 	"github.com/labstack/echo/v5"
 
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // Echo returns echo middleware for an instance or a group: r.Use(frameworks.Echo(e)). Add it after middleware.Recover.
 //
 // echo.WrapMiddleware(e.Middleware) is enough if no rule has Counts or After. Those rules need the status. But echo
 // turns a handler's error into a response only after all middleware has returned.
-func Echo(e *edge.Edge) echo.MiddlewareFunc {
+func Echo(e *middleware.Edge) echo.MiddlewareFunc {
 	return func(next echo.HandlerFunc) echo.HandlerFunc {
 		return func(c *echo.Context) (err error) {
 			outer := c.Response()

@@ -18,14 +18,14 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/examples/frameworks"
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // site has the same routes in all frameworks. POST /login answers 401, or 200 with ?ok=1. GET /panic panics. /open has
 // no limit.
-type site func(e *edge.Edge, called func(r *http.Request)) http.Handler
+type site func(e *middleware.Edge, called func(r *http.Request)) http.Handler
 
-func ginSite(e *edge.Edge, called func(*http.Request)) http.Handler {
+func ginSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
 	gin.SetMode(gin.ReleaseMode)
 	r := gin.New()
 	r.Use(gin.CustomRecoveryWithWriter(io.Discard, func(c *gin.Context, _ any) {
@@ -45,7 +45,7 @@ func ginSite(e *edge.Edge, called func(*http.Request)) http.Handler {
 	return r
 }
 
-func echoSite(e *edge.Edge, called func(*http.Request)) http.Handler {
+func echoSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
 	r := echo.New()
 	r.Logger = slog.New(slog.DiscardHandler)
 	r.Use(echomiddleware.Recover())
@@ -62,7 +62,7 @@ func echoSite(e *edge.Edge, called func(*http.Request)) http.Handler {
 	return r
 }
 
-func chiSite(e *edge.Edge, called func(*http.Request)) http.Handler {
+func chiSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
 	r := chi.NewRouter()
 	r.Use(chimiddleware.Recoverer)
 	r.Get("/open", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "open") })
@@ -97,13 +97,13 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			key := []edge.Part{edge.Address()}
-			e, err := edge.New(node, edge.Config{Rules: []edge.Rule{
-				{Name: "login", When: []edge.Condition{edge.Path("/login")}, Uses: []edge.Use{
-					{Limit: "login", Key: key, Counts: edge.Failures()}, {Limit: "flight", Key: key},
+			key := []middleware.Part{middleware.Address()}
+			e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
+				{Name: "login", When: []middleware.Condition{middleware.Path("/login")}, Uses: []middleware.Use{
+					{Limit: "login", Key: key, Counts: middleware.Failures()}, {Limit: "flight", Key: key},
 				}},
-				{Name: "panic", When: []edge.Condition{edge.Path("/panic")},
-					Uses: []edge.Use{{Limit: "flight", Key: key}}},
+				{Name: "panic", When: []middleware.Condition{middleware.Path("/panic")},
+					Uses: []middleware.Use{{Limit: "flight", Key: key}}},
 			}})
 			if err != nil {
 				t.Fatal(err)
@@ -111,7 +111,7 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 			calls := 0
 			h := build(e, func(r *http.Request) {
 				calls++
-				if v := edge.FromContext(r.Context()); v == nil || v.Rule != "login" {
+				if v := middleware.FromContext(r.Context()); v == nil || v.Rule != "login" {
 					t.Errorf("the handler sees the verdict %+v", v)
 				}
 			})
@@ -155,12 +155,16 @@ func TestAllOfARouterIsLimited(t *testing.T) {
 	}
 	defer node.Close()
 	for name, build := range map[string]site{"gin": ginSite, "echo": echoSite, "chi": chiSite} {
-		none, err := edge.New(node, edge.Config{})
+		none, err := middleware.New(node, middleware.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		e, err := edge.New(node,
-			edge.Config{Rules: []edge.Rule{{Uses: []edge.Use{{Limit: "api", Key: []edge.Part{edge.Text(name)}}}}}})
+		e, err := middleware.New(
+			node,
+			middleware.Config{
+				Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text(name)}}}}},
+			},
+		)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -191,9 +195,9 @@ func TestRequestsWaitForATurnInAQueue(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			key := []edge.Part{edge.Address()}
-			uses := []edge.Use{{Limit: "total", Key: key}, {Limit: "queue", Key: key}}
-			e, err := edge.New(node, edge.Config{Rules: []edge.Rule{{Uses: uses}}})
+			key := []middleware.Part{middleware.Address()}
+			uses := []middleware.Use{{Limit: "total", Key: key}, {Limit: "queue", Key: key}}
+			e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: uses}}})
 			if err != nil {
 				t.Fatal(err)
 			}

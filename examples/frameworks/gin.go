@@ -5,11 +5,11 @@ import (
 
 	"github.com/gin-gonic/gin"
 
-	"github.com/jatah-io/jatah/httpapi/edge"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // Gin returns gin middleware for an engine or a group: r.Use(frameworks.Gin(e)). Add it after gin.Recovery.
-func Gin(e *edge.Edge) gin.HandlerFunc {
+func Gin(e *middleware.Edge) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		served := false
 		defer func() {
@@ -29,7 +29,7 @@ func Gin(e *edge.Edge) gin.HandlerFunc {
 			c.Request = r
 			c.Next()
 			// c.Writer sends the status late, so the edge's writer may not have seen it yet.
-			if v := edge.FromContext(r.Context()); v != nil {
+			if v := middleware.FromContext(r.Context()); v != nil {
 				v.Answered(c.Writer.Status(), int64(c.Writer.Size()))
 			}
 		})).ServeHTTP(c.Writer, c.Request)

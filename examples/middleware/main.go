@@ -26,9 +26,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/httpapi/edge"
-	"github.com/jatah-io/jatah/httpapi/metrics"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 // drainTime is how long running requests may take after a signal.
@@ -76,8 +76,8 @@ func run(cfg jatah.Config, addr, adminAddr string) (err error) {
 
 	// Operators see here who is limited or paused, what the rules did, and the metrics.
 	admin := httpapi.New(node, httpapi.Config{
-		Edges:   func() []*edge.Edge { return []*edge.Edge{e} },
-		Metrics: metrics.Handler(node, "1.0", metrics.NewEdgeCollector(func() *edge.Edge { return e })),
+		Edges:   func() []*middleware.Edge { return []*middleware.Edge{e} },
+		Metrics: jatahprom.Handler(node, "1.0", jatahprom.NewEdgeCollector(func() *middleware.Edge { return e })),
 	})
 	public := http.NewServeMux()
 	public.Handle("/", shop(e))
@@ -114,40 +114,40 @@ var limits = []jatah.Limit{
 }
 
 // userField names the account of a login, for the rules and for the handler.
-var userField = edge.Body("user")
+var userField = middleware.Body("user")
 
 // newEdge makes the rules that use the limits.
-func newEdge(node *jatah.Node) (*edge.Edge, error) {
+func newEdge(node *jatah.Node) (*middleware.Edge, error) {
 	user := userField.Part()
-	return edge.New(node, edge.Config{
-		Account: edge.AccountFromContext(account{}),
+	return middleware.New(node, middleware.Config{
+		Account: middleware.AccountFromContext(account{}),
 		// The first rule that matches a request decides.
-		Rules: []edge.Rule{
+		Rules: []middleware.Rule{
 			{
 				Name: "login",
-				When: []edge.Condition{edge.Method("POST"), edge.Path("/login")},
-				Uses: []edge.Use{
-					{Limit: "login", Key: []edge.Part{user, edge.Address()}, Counts: edge.Failures()},
-					{Limit: "login-address", Key: []edge.Part{edge.Address()}, Counts: edge.Failures()},
-					{Limit: "login-account", Key: []edge.Part{user}, Counts: edge.Failures()},
+				When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
+				Uses: []middleware.Use{
+					{Limit: "login", Key: []middleware.Part{user, middleware.Address()}, Counts: middleware.Failures()},
+					{Limit: "login-address", Key: []middleware.Part{middleware.Address()}, Counts: middleware.Failures()},
+					{Limit: "login-account", Key: []middleware.Part{user}, Counts: middleware.Failures()},
 				},
-				Pause: &edge.Pause{After: 10, Base: time.Second, Max: 15 * time.Minute},
+				Pause: &middleware.Pause{After: 10, Base: time.Second, Max: 15 * time.Minute},
 			},
 			{
 				Name: "export",
-				When: []edge.Condition{edge.Authenticated(), edge.Path("/export")},
-				Uses: []edge.Use{{
-					Limit: "export", Key: []edge.Part{edge.Account()},
-					Cost:  edge.Query("rows").Per(500, edge.Bounds{Max: 100, Missing: 2}),
-					After: []edge.After{edge.ResponseBytes(1 << 20)},
+				When: []middleware.Condition{middleware.Authenticated(), middleware.Path("/export")},
+				Uses: []middleware.Use{{
+					Limit: "export", Key: []middleware.Part{middleware.Account()},
+					Cost:  middleware.Query("rows").Per(500, middleware.Bounds{Max: 100, Missing: 2}),
+					After: []middleware.After{middleware.ResponseBytes(1 << 20)},
 				}},
 			},
 			{
 				Name: "known",
-				When: []edge.Condition{edge.Authenticated()},
-				Uses: []edge.Use{{Limit: "account", Key: []edge.Part{edge.Account()}}},
+				When: []middleware.Condition{middleware.Authenticated()},
+				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}},
 			},
-			{Name: "visitors", Uses: []edge.Use{{Limit: "address", Key: []edge.Part{edge.Address()}}}},
+			{Name: "visitors", Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
 		},
 	})
 }
@@ -168,7 +168,7 @@ func signedIn(next http.Handler) http.Handler {
 	})
 }
 
-func shop(e *edge.Edge) http.Handler {
+func shop(e *middleware.Edge) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
 		// Check the name that was counted. A second reading of the request could find another name.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/askall"
-	"github.com/jatah-io/jatah/internal/statefile"
+	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/ring"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/askall"
 	"github.com/jatah-io/jatah/internal/core"
-	"github.com/jatah-io/jatah/internal/keys"
-	"github.com/jatah-io/jatah/internal/waiting"
+	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/waiting"
 )
 
 // Bounds that the root package documents, in bytes.

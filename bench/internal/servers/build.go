@@ -17,7 +17,7 @@ func BuildNode(ctx context.Context, dir string, flags ...string) (string, error)
 		return "", fmt.Errorf("servers: where the module of the node is: %w; "+
 			"run this inside the module bench, with the go command in PATH", err)
 	}
-	return build(ctx, strings.TrimSpace(string(where)), dir, "jatah", "./cmd/node", flags...)
+	return build(ctx, strings.TrimSpace(string(where)), dir, "jatah", "./cmd/jatah", flags...)
 }
 
 // BuildHere builds a program of the module bench, or of one that its go.mod requires, and returns its path in dir.

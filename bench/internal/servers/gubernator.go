@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // GubernatorPackage is the program to build for Gubernator.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/proc"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 

@@ -1,0 +1,62 @@
+package client_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/client"
+)
+
+// A bubble starts on 1 January 2000, at the Unix time 946684800.
+func TestTheTransportWaitsAsRealRemotesAsk(t *testing.T) {
+	for _, c := range []struct {
+		status  int
+		headers string
+		wait    time.Duration // 0: the response is no refusal
+	}{
+		{429, "Retry-After: 2.997", 2997 * ms},
+		{503, "Retry-After: 2.5", 2500 * ms},
+		{403, "Retry-After: 3", 3000 * ms},
+		{529, "Retry-After: 3s", 3000 * ms},
+		{429, "Retry-After: 3 seconds", 3000 * ms},
+		{429, "Retry-After: 1|Retry-After: 3", 3000 * ms},
+		{429, "Retry-After: 946684803", 3000 * ms},
+		{429, "Retry-After: 946684802500", 2500 * ms},
+		{429, "Retry-After: 2000-01-01T00:00:03Z", 3000 * ms},
+		{429, "Retry-After: Sat, 1 Jan 2000 01:00:03 +0100", 3000 * ms},
+		{429, "Retry-After-Ms: 2500", 2500 * ms},
+		{403, "X-RateLimit-Remaining: 0|X-RateLimit-Reset: 946684803", 3000 * ms},
+		{429, "X-RateLimit-Remaining: 0.0|X-RateLimit-Reset: 3", 3000 * ms},
+		{429, `RateLimit: "day";r=7;t=900, "minute";r=0;t=3`, 3000 * ms},
+		{429, `Retry-After: 1|RateLimit: "api";r=0;t=60`, 1000 * ms},
+		{403, "X-RateLimit-Remaining: 9|X-RateLimit-Reset: 946684803", 0},
+		{403, "Retry-After: soon", 0},
+		{202, "Retry-After: 3", 0},
+	} {
+		t.Run(c.headers, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				refuse := func(w http.ResponseWriter, _ *http.Request) {
+					for line := range strings.SplitSeq(c.headers, "|") {
+						name, value, _ := strings.Cut(line, ": ")
+						w.Header().Add(name, value)
+					}
+					w.WriteHeader(c.status)
+				}
+				l := newLab(t)
+				l.serve("one", &script{steps: []http.HandlerFunc{refuse, yes}})
+				web, _ := paced(l, client.TransportConfig{})
+				began, want := time.Now(), 200
+				if c.wait == 0 {
+					want = c.status
+				}
+				status, err := get(t, web, t.Context(), "http://one/")
+				if took := time.Since(began); status != want || took < c.wait || took > c.wait+101*ms {
+					t.Errorf("%d, %v after %v; want %d after %v", status, err, took, want, c.wait)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,21 @@
+// Package jatahgrpc has gRPC interceptors that limit servers by the rules of [edge] and that pace clients.
+//
+// # A call as a request
+//
+// Rules see a call as POST /package.Service/Method, with the metadata as headers. So edge.Path("/shop.Orders/*")
+// matches a whole service. edge.AccountFromContext reads the account that an earlier interceptor has stored. Costs from
+// body fields do not work. A limit with a queue delays the call until its turn.
+//
+// # Answers
+//
+// A refusal is RESOURCE_EXHAUSTED. It has a RetryInfo detail if waiting helps. An undecided call is UNAVAILABLE, and a
+// bad request is INVALID_ARGUMENT. No answer reveals whether an account exists.
+//
+// The trailer has ratelimit and ratelimit-policy, and retry-after for a refusal. The header has these fields only if
+// the call sends a message or a header of its own. A header on a failed call would switch off the client's retries.
+//
+// # The end of a call
+//
+// A permit is held until the handler returns. Use.Counts and Use.After see the usual HTTP status for the code, such as
+// 401 for UNAUTHENTICATED. They see the size of the sent messages as bytes.
+package jatahgrpc

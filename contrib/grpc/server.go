@@ -1,0 +1,196 @@
+package jatahgrpc
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// UnaryServer limits the unary calls of a server.
+func UnaryServer(e *middleware.Edge) grpc.UnaryServerInterceptor {
+	return func(
+		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+	) (resp any, err error) {
+		v, fields, err := begin(ctx, e, info.FullMethod)
+		_ = grpc.SetTrailer(ctx, fields)
+		if err != nil {
+			return nil, err
+		}
+		done := false
+		defer func() { // also when the handler panics
+			o := middleware.Outcome{Status: statusOf(err), Failed: !done}
+			if m, ok := resp.(proto.Message); ok && done {
+				o.Bytes = int64(proto.Size(m))
+			}
+			v.Settle(ctx, o)
+		}()
+		resp, err = handler(middleware.NewContext(ctx, v), req)
+		done = true
+		if err == nil {
+			_ = grpc.SetHeader(ctx, fields) // fails if the handler has sent its header
+		}
+		return resp, err
+	}
+}
+
+// StreamServer limits the streams of a server: a stream counts once, when it begins.
+func StreamServer(e *middleware.Edge) grpc.StreamServerInterceptor {
+	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+		ctx := ss.Context()
+		v, fields, err := begin(ctx, e, info.FullMethod)
+		ss.SetTrailer(fields)
+		if err != nil {
+			return err
+		}
+		counted := &stream{ServerStream: ss, ctx: middleware.NewContext(ctx, v), fields: fields}
+		done := false
+		defer func() { v.Settle(ctx, middleware.Outcome{Status: statusOf(err), Bytes: counted.sent, Failed: !done}) }()
+		err = handler(srv, counted)
+		done = true
+		return err
+	}
+}
+
+// stream counts the bytes of the messages that are sent. gRPC allows one sender at a time.
+type stream struct {
+	grpc.ServerStream
+	ctx    context.Context
+	sent   int64
+	fields metadata.MD // for the header
+	added  sync.Once
+}
+
+func (s *stream) Context() context.Context { return s.ctx }
+
+// addFields runs only when the header is about to leave anyway. A client does not retry a call that has sent a header.
+func (s *stream) addFields() {
+	s.added.Do(func() { _ = s.SetHeader(s.fields) })
+}
+
+func (s *stream) SendHeader(md metadata.MD) error {
+	s.addFields()
+	return s.ServerStream.SendHeader(md)
+}
+
+func (s *stream) SendMsg(m any) error {
+	s.addFields()
+	err := s.ServerStream.SendMsg(m)
+	if p, ok := m.(proto.Message); ok && err == nil {
+		s.sent += int64(proto.Size(p))
+	}
+	return err
+}
+
+// begin decides a call and returns its rate limit fields. The error is the status of a refusal.
+func begin(ctx context.Context, e *middleware.Edge, method string) (*middleware.Verdict, metadata.MD, error) {
+	from := ""
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		from = p.Addr.String()
+	}
+	header, host := headerOf(ctx)
+	// Escape the name, because Describe unescapes it. A client can send any name to a handler for unknown methods.
+	target := (&url.URL{Path: method}).EscapedPath()
+	q, err := e.Describe(ctx, http.MethodPost, host, target, from, header)
+	if err != nil {
+		return nil, nil, status.Error(codes.InvalidArgument, "the name of the method is malformed")
+	}
+	v := e.Decide(ctx, q)
+	if v.OK {
+		return v, fieldsOf(v), nil
+	}
+	return v, fieldsOf(v), refusal(v)
+}
+
+// headerOf converts the metadata to headers, without pseudo-headers and binary values.
+func headerOf(ctx context.Context) (h http.Header, host string) {
+	md, _ := metadata.FromIncomingContext(ctx)
+	h = make(http.Header, len(md))
+	for name, values := range md {
+		switch {
+		case name == ":authority" && len(values) > 0:
+			host = values[0]
+		case name == "" || name[0] == ':' || len(name) > 4 && name[len(name)-4:] == "-bin":
+		default:
+			h[http.CanonicalHeaderKey(name)] = values
+		}
+	}
+	return h, host
+}
+
+// fieldsOf returns the rate limit headers as metadata.
+func fieldsOf(v *middleware.Verdict) metadata.MD {
+	h := http.Header{}
+	v.SetHeaders(h)
+	md := make(metadata.MD, len(h))
+	for name, values := range h {
+		md.Set(name, values...) // in lower case
+	}
+	return md
+}
+
+func refusal(v *middleware.Verdict) error {
+	switch {
+	case errors.Is(v.Err, middleware.ErrRequest):
+		return status.Error(codes.InvalidArgument, v.Err.Error())
+	case v.Undecided():
+		return status.Error(codes.Unavailable, "the call is undecided; try again")
+	}
+	st := status.New(codes.ResourceExhausted, "too many requests")
+	if v.RetryAfter == jatah.Never {
+		return st.Err()
+	}
+	retry := &errdetails.RetryInfo{RetryDelay: durationpb.New(roundUp(v.RetryAfter))}
+	if with, err := st.WithDetails(retry); err == nil {
+		st = with
+	}
+	return st.Err()
+}
+
+// roundUp rounds a wait up to milliseconds, so that the client does not retry too early.
+func roundUp(d time.Duration) time.Duration {
+	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
+}
+
+// statusOf is the HTTP status that the result of a call is commonly mapped to.
+func statusOf(err error) int {
+	switch status.Code(err) {
+	case codes.OK:
+		return http.StatusOK
+	case codes.Canceled:
+		return 499
+	case codes.InvalidArgument, codes.FailedPrecondition, codes.OutOfRange:
+		return http.StatusBadRequest
+	case codes.DeadlineExceeded:
+		return http.StatusGatewayTimeout
+	case codes.NotFound:
+		return http.StatusNotFound
+	case codes.AlreadyExists, codes.Aborted:
+		return http.StatusConflict
+	case codes.PermissionDenied:
+		return http.StatusForbidden
+	case codes.ResourceExhausted:
+		return http.StatusTooManyRequests
+	case codes.Unimplemented:
+		return http.StatusNotImplemented
+	case codes.Unavailable:
+		return http.StatusServiceUnavailable
+	case codes.Unauthenticated:
+		return http.StatusUnauthorized
+	}
+	return http.StatusInternalServerError
+}

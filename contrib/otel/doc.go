@@ -1,0 +1,42 @@
+// Package jatahotel reports a [jatah.Node] to OpenTelemetry: its counters as metrics, and its decisions as spans.
+//
+// The package is a module of its own, so other users of Jatah do not depend on OpenTelemetry.
+// Your program chooses the SDK and the exporters.
+//
+// # Metrics
+//
+//	registration, err := jatahotel.Metrics(node, provider)
+//	defer registration.Unregister()
+//
+// The instruments are read when your reader collects, so they add no cost to a decision. They use base units, and their
+// attributes never hold keys. They mirror the metrics of docs/reference/metrics.md, with a count and a sum in place of
+// each histogram:
+//
+//	jatah.decisions  jatah.decisions.waited  jatah.decisions.near_limit  jatah.decisions.dry_run_denied
+//	jatah.limit.keys  jatah.limit.permits  jatah.asks  jatah.asks.resent  jatah.ask.failures  jatah.ask.answers
+//	jatah.ask.duration  jatah.members  jatah.members.counted  jatah.members.silent  jatah.members.outside_table
+//	jatah.member_table.version  jatah.ready  jatah.leased  jatah.coordinator  jatah.coordinator.known
+//	jatah.lease.lapses  jatah.undecided  jatah.partitions.owned  jatah.hand_offs  jatah.debt  jatah.pauses
+//	jatah.panics
+//	jatah.network.packets  jatah.network.io  jatah.network.packets.dropped  jatah.table.entries
+//	jatah.table.evictions  jatah.table.overflows  jatah.syncs  jatah.sync.duration  jatah.state.writes
+//
+// # Traces
+//
+//	tracer := jatahotel.NewTracer(jatahotel.Config{})
+//	d := tracer.Take(ctx, api, "user:42", 1) // instead of api.Take
+//	h := httpapi.New(node, httpapi.Config{Decided: tracer.Decided})
+//	e, err := edge.New(node, edge.Config{Decided: tracer.Verdict, Rules: rules})
+//
+// A span is a child of the span in the context. Wrap your handler in otelhttp to continue the traces of callers.
+// A span has an error only if there was no decision: a refusal is not an error. Spans have these attributes:
+//
+//   - the request: jatah.limit, jatah.mode, jatah.cost, and jatah.rule for an edge.
+//   - the decision: jatah.allowed, jatah.source, jatah.remaining, jatah.retry_after in seconds, jatah.dry_run.
+//   - several takes in one call: jatah.takes and jatah.takes.allowed. The first 32 are events named jatah.take.
+//   - jatah.key, but only with [Config.Key], because keys are often personal data.
+//
+// The event jatah.ask shows that the request needed the key's owner. Its jatah.ask.outcome is answered or unanswered.
+//
+// A recorded span costs much more than a decision from memory, so sample your traces.
+package jatahotel

@@ -1,0 +1,2 @@
+// Package cli is the command line of the program jatah.
+package cli

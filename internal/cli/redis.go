@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/redisapi"
+)
+
+// redisPort is the Redis side of a node. Without a listener the node still runs the commands that other nodes send.
+type redisPort struct {
+	ln     net.Listener // nil: the port is off
+	server *redisapi.Server
+}
+
+// listenRedis binds the port, and writes the address that the members shall know into cfg.
+// The port's connections count against the bounds of pool.
+func listenRedis(cfg *config.Config, pool *connections.Pool) (*redisPort, error) {
+	if cfg.Redis.Address == "" {
+		return &redisPort{}, nil
+	}
+	ln, err := net.Listen("tcp", cfg.Redis.Address)
+	if err != nil {
+		return nil, bindError(err, cfg.Redis.Address, "--redis, JATAH_REDIS or redis in the file")
+	}
+	cfg.Node.Redis = cmp.Or(cfg.Redis.Advertise, ln.Addr().String())
+	return &redisPort{ln: pool.Listen(ln, connections.Redis)}, nil
+}
+
+// start begins to serve. certs is nil without TLS.
+func (p *redisPort) start(node *jatah.Node, cfg config.Config, certs *certificates, log *slog.Logger) {
+	var secure *tls.Config
+	if certs != nil {
+		secure = certs.config()
+	}
+	p.server = redisapi.New(node, redisapi.Config{
+		Strict: cfg.Redis.Strict, Auth: redisAuth(cfg.Tokens), TLS: secure, Logger: log,
+	})
+	if p.ln != nil {
+		log.Info("answering Redis", "redis", p.ln.Addr().String(), "tls", certs != nil)
+		go p.server.Serve(p.ln) // fails only if the listener is closed
+	}
+}
+
+func redisAuth(tokens *httpapi.Tokens) redisapi.Auth {
+	if tokens == nil {
+		return nil
+	}
+	return tokens.MayTakeAny
+}
+
+// prepare is a part of a reload.
+func (p *redisPort) prepare(next config.Config) (change func(), err error) {
+	return func() { p.server.SetAuth(redisAuth(next.Tokens)) }, nil
+}
+
+// close cuts all connections at once.
+func (p *redisPort) close() {
+	if p.server != nil {
+		ended, cancel := context.WithCancel(context.Background())
+		cancel()
+		p.server.Shutdown(ended)
+	}
+	if p.ln != nil {
+		p.ln.Close()
+	}
+}
+
+// describeRedis is what check says of the port.
+func describeRedis(w io.Writer, port config.Redis) {
+	if port.Address == "" {
+		return
+	}
+	mode := jatah.Hybrid
+	if port.Strict {
+		mode = jatah.Strict
+	}
+	fmt.Fprintf(w, "Redis port on %s, mode %s\n", port.Address, mode)
+}

@@ -1,0 +1,28 @@
+package cli
+
+import (
+	"bytes"
+	"log/slog"
+	"slices"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/config"
+)
+
+// changeSecrets applies new secrets in a reload. Turning encryption on or off needs a restart.
+func changeSecrets(node *jatah.Node, log *slog.Logger) part {
+	var now [][]byte // nil until the first change
+	return func(next config.Config) (func(), error) {
+		secrets := next.Node.Secrets
+		if len(secrets) == 0 || next.Node.Bind == "" || slices.EqualFunc(now, secrets, bytes.Equal) {
+			return func() {}, nil
+		}
+		return func() {
+			if err := node.SetSecrets(secrets...); err != nil {
+				log.Error("the secrets were not changed", "error", err)
+				return
+			}
+			now = secrets
+		}, nil
+	}
+}

@@ -1,0 +1,174 @@
+package demo
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
+)
+
+// phases are before the kill, while the node is gone, and after its return.
+const phases = 3
+
+func (f fault) phase(at time.Duration) int {
+	switch {
+	case at < f.killed:
+		return 0
+	case at < f.back:
+		return 1
+	}
+	return 2
+}
+
+// judgePromises ends the verdict with both promises, for each phase.
+func (v *verdict) judgePromises(s *show, records []record) {
+	var beyond [phases]int
+	var in innocents
+	for key, name := range users {
+		own := slices.DeleteFunc(slices.Clone(records), func(r record) bool { return r.key != key })
+		s.addExcess(&beyond, own)
+		v.judgeExcess(s, name, own)
+		if key == 0 {
+			continue
+		}
+		if err := in.add(s, own); err != nil {
+			v.broken("%s cannot be judged: %v", name, err)
+		}
+	}
+	if n := s.fault.pauses; n > 0 {
+		v.say("  this busy machine caused %s of nodes; each counts as a fault and may cost a burst", count(n, "pause"))
+	}
+	if in.wronged > 0 {
+		v.broken("%s within the limit got 429 though the owner answered", count(in.wronged, "request"))
+	}
+	const row = "  %-26s %12v %18v %12v"
+	v.say("")
+	v.say(row, "", "before", "while "+s.name(s.victim)+" was gone", "after")
+	v.say(row, "admitted beyond the limit", beyond[0], beyond[1], beyond[2])
+	v.say(row, "innocent requests refused", in.cell(0), in.cell(1), in.cell(2))
+	v.say("")
+	if v.kept && beyond != [phases]int{} {
+		v.say("The excess is within what this limit's fallback and overshoot allow.")
+	}
+	switch {
+	case !v.kept:
+		v.say("A promise was BROKEN.")
+	case s.Limit.Fallback == jatah.FallbackAllow:
+		v.say("Requests that fallback allow admits are not judged: it promises no limit.")
+	case in.unasked > 0:
+		v.say("The limit was kept. With no owner, nodes refused %s of innocent users.", count(in.unasked, "request"))
+	default:
+		v.say("Both promises were kept.")
+	}
+}
+
+func (v *verdict) broken(format string, args ...any) {
+	v.kept = false
+	v.say("  BROKEN: "+format, args...)
+}
+
+// whole drops the fraction of a token that the edge of an interval causes.
+func whole(e envelope.Excess) int { return int(max(e.Tokens, 0) + 1e-6) }
+
+// addExcess adds by how much one user's worst excess over b + r*t grew in each phase.
+func (s *show) addExcess(beyond *[phases]int, records []record) {
+	var sofar []envelope.Admission
+	before := 0
+	for phase := range phases {
+		for _, r := range records {
+			if r.outcome == admitted && s.fault.phase(r.done) == phase {
+				sofar = append(sofar, envelope.Admission{Sent: r.sent, Done: r.done})
+			}
+		}
+		worst := whole(envelope.WorstExcess(sofar, perSecond(s.Limit.Rate), float64(burst(s.Limit))))
+		beyond[phase] += worst - before
+		before = worst
+	}
+}
+
+// judgeExcess checks both bounds of an [envelope.Key] for one user.
+func (v *verdict) judgeExcess(s *show, name string, records []record) {
+	l, f := s.Limit, s.fault
+	shares := l.Fallback == jatah.FallbackShare && l.Mode != jatah.Split
+	var key envelope.Key
+	for _, r := range records {
+		if r.outcome != failed && !(r.elsewhere && l.Fallback == jatah.FallbackAllow) {
+			a := envelope.Admission{Sent: r.sent, Done: r.done}
+			key.Add(s.name(r.node), a, r.outcome == admitted, r.elsewhere && shares)
+		}
+	}
+	rate, b := perSecond(l.Rate), float64(burst(l))
+	kill := envelope.Allowance{From: f.killed, To: math.MaxInt64, Tokens: key.Uncopied(f.killed, f.killed, b)}
+	if l.Mode == jatah.Split { // K changes twice
+		kill.Tokens = 2 * b
+	} else if l.Fallback == jatah.FallbackWait { // the backup has confirmed each answer
+		kill.Tokens = 0
+	}
+	kill.Tokens += float64(f.pauses-f.pausesBefore) * b
+	for _, e := range []envelope.Excess{
+		envelope.WorstExcess(key.Owned, rate, b*(1+l.Overshoot+float64(f.pausesBefore)), kill),
+		key.BeyondShares(rate, b, nodes-1),
+	} {
+		if whole(e) > 0 {
+			v.broken("%s got %d more than promised, from %.3f s to %.3f s",
+				name, whole(e), e.From.Seconds(), e.To.Seconds())
+		}
+	}
+}
+
+// innocents counts the requests of users within their limit.
+type innocents struct {
+	sent, refused [phases]int
+	unasked       int // refused by a node that could not ask the owner
+	wronged       int // refused otherwise
+}
+
+func (in *innocents) cell(phase int) string {
+	return fmt.Sprintf("%d of %d", in.refused[phase], in.sent[phase])
+}
+
+// add plays one user's requests against an exact bucket. A request without an answer counts as charged.
+func (in *innocents) add(s *show, records []record) error {
+	exact, err := bucket.Compile(bucket.Spec{
+		Rates: []bucket.Rate{bucket.Per(s.Limit.Rate.Count, s.Limit.Rate.Per)}, Burst: burst(s.Limit),
+	})
+	if err != nil {
+		return err
+	}
+	type moment struct {
+		at     time.Duration
+		answer *record // nil: a request is sent
+	}
+	var moments []moment
+	for _, r := range records {
+		moments = append(moments, moment{r.sent, nil}, moment{r.done, &r})
+	}
+	slices.SortStableFunc(moments, func(a, b moment) int { return cmp.Compare(a.at, b.at) })
+	j := judge.Judge{Lag: 200 * time.Millisecond} // two ticks
+	key := j.Key("", exact)
+	for _, m := range moments {
+		now, served, turnedAway := s.journal.start.Add(m.at).UnixNano(), j.Served, j.Refused+j.Excused
+		switch r := m.answer; {
+		case r == nil:
+			key.Send(now, 1)
+		case r.outcome == admitted:
+			key.Admit(now, 1)
+		case r.outcome == refused && (r.elsewhere || s.Limit.Mode == jatah.Split):
+			key.Excuse(1)
+		case r.outcome == refused:
+			key.Refuse(now, 1, 0, "")
+		}
+		served, turnedAway = j.Served-served, j.Refused+j.Excused-turnedAway
+		in.sent[s.fault.phase(m.at)] += served + turnedAway
+		in.refused[s.fault.phase(m.at)] += turnedAway
+	}
+	in.unasked += j.Excused
+	in.wronged += j.Refused
+	return nil
+}

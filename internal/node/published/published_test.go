@@ -1,0 +1,180 @@
+package published_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/node/published"
+)
+
+// filled sets v to a random value that is not zero. It fails for a new kind of field, so that somebody checks it.
+func filled(t *testing.T, rng *rand.Rand, v reflect.Value) {
+	switch p := v.Addr().Interface().(type) {
+	case *jatah.Rate:
+		*p = jatah.Per(1+rng.Int64N(1000), time.Duration(1+rng.Int64N(100))*time.Second)
+		return
+	case *jatah.Mode:
+		*p = []jatah.Mode{jatah.Strict, jatah.Split}[rng.IntN(2)]
+		return
+	case *jatah.Fallback:
+		*p = []jatah.Fallback{jatah.FallbackWait, jatah.FallbackDeny, jatah.FallbackAllow}[rng.IntN(3)]
+		return
+	}
+	switch v.Kind() {
+	case reflect.String:
+		b := make([]byte, 1+rng.IntN(20)) // keys have any bytes
+		for i := range b {
+			b[i] = byte(rng.Uint32())
+		}
+		v.SetString(string(b))
+	case reflect.Int, reflect.Int64:
+		v.SetInt(1 + rng.Int64N(math.MaxInt64-1)>>rng.IntN(60) | 1)
+	case reflect.Float64:
+		v.SetFloat(1 - rng.Float64())
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.Struct:
+		for i := range v.NumField() {
+			filled(t, rng, v.Field(i))
+		}
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1+rng.IntN(3), 4))
+		for i := range v.Len() {
+			filled(t, rng, v.Index(i))
+		}
+	case reflect.Map:
+		v.Set(reflect.MakeMap(v.Type()))
+		for range 1 + rng.IntN(3) {
+			key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+			filled(t, rng, key)
+			filled(t, rng, value)
+			v.SetMapIndex(key, value)
+		}
+	default:
+		t.Fatalf("a definition has a %v, which this test does not know", v.Type())
+	}
+}
+
+// sameLimit reports whether two encodings mean the same limit. Their bytes may differ in the order of maps.
+func sameLimit(a, b []byte) bool {
+	x, err1 := published.Decode[jatah.Limit](a)
+	y, err2 := published.Decode[jatah.Limit](b)
+	return err1 == nil && err2 == nil && inside.Equal(x, y)
+}
+
+func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
+	t.Helper()
+	b, err := published.Encode(l)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := published.Decode[jatah.Limit](b)
+	if err != nil || !inside.Equal(got, l) || !sameLimit(b, b) {
+		t.Errorf("seed %d: %v\n%+v\n%+v", seed, err, got, l)
+	}
+}
+
+// Every field of a definition reaches the others, by itself and with all others.
+func TestPublishedLimitsKeepAllFields(t *testing.T) {
+	seed := rand.Uint64()
+	rng := rand.New(rand.NewPCG(seed, 0))
+	for range 200 {
+		var l jatah.Limit
+		filled(t, rng, reflect.ValueOf(&l).Elem())
+		roundTrip(t, seed, l)
+		v := reflect.ValueOf(&l).Elem()
+		for i := range v.NumField() {
+			var one jatah.Limit
+			filled(t, rng, reflect.ValueOf(&one).Elem().Field(i))
+			roundTrip(t, seed, one)
+		}
+	}
+	roundTrip(t, seed, jatah.Limit{})
+}
+
+// Nodes of different versions know the fields by these names. Renaming a field needs a new format. Add new fields to
+// this list.
+func TestPublishedLimitsKeepTheirNames(t *testing.T) {
+	names := func(v any) (ns []string) {
+		for f := range reflect.TypeOf(v).Fields() {
+			ns = append(ns, f.Name)
+		}
+		return ns
+	}
+	for _, c := range []struct {
+		of   any
+		want string
+	}{
+		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone Queue " +
+			"MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent Costs Max TTL"},
+		{jatah.Plan{}, "Rate Rates Burst"},
+		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst"},
+	} {
+		if got := strings.Join(names(c.of), " "); got != c.want {
+			t.Errorf("%T: %s", c.of, got)
+		}
+	}
+	b, err := published.Encode(jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Mode: jatah.Strict})
+	if want := "\x92\x01\x83\xa4Name\xa3api\xa4Rate\xc4\x055/min\xa4Mode\xc4\x06strict"; err != nil ||
+		string(b) != want {
+		t.Errorf("%v: %q, want %q", err, b, want)
+	}
+}
+
+func TestPublishedLimitsOfOtherVersions(t *testing.T) {
+	encode := func(v ...any) []byte {
+		var b bytes.Buffer
+		if err := msgpack.NewEncoder(&b).Encode(v); err != nil {
+			t.Fatal(err)
+		}
+		return b.Bytes()
+	}
+	for _, c := range []struct {
+		value []byte
+		want  string
+	}{
+		{encode(2, map[string]any{"Name": "a"}), "format is 2"},
+		{encode(1, map[string]any{"Name": "a", "Colour": "red"}), "Colour"},
+		{encode(1, map[string]any{"Name": "a", "Mode": "loose"}), "loose"},
+		{encode(1), "malformed"},
+		{append(encode(1, map[string]any{}), 0), "malformed"},
+		{[]byte{0x92, 1, 0x81, 0xa5, 'R', 'a', 't', 'e', 's', 0xdd, 0xff, 0xff, 0xff, 0xff}, "malformed"},
+		{nil, "malformed"},
+	} {
+		if l, err := published.Decode[jatah.Limit](c.value); !errors.Is(err, published.ErrUnreadable) ||
+			!strings.Contains(fmt.Sprint(err), c.want) || l.Name != "" {
+			t.Errorf("%x: %v, %+v, want %s", c.value, err, l, c.want)
+		}
+	}
+}
+
+func FuzzDecodePublishedLimit(f *testing.F) {
+	b, _ := published.Encode(jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(1)},
+		Plans: map[string]jatah.Plan{"p": {Burst: 1}}, Costs: map[string]int64{"/": 2},
+		Overrides: []jatah.Override{{Key: "k"}}})
+	f.Add(b)
+	f.Add(slices.Repeat([]byte{0x91}, 60000))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		l, err := published.Decode[jatah.Limit](b)
+		if err != nil {
+			return
+		}
+		_ = l.Validate()
+		again, err := published.Encode(l)
+		if err == nil && !sameLimit(b, again) {
+			t.Errorf("%q and %q", b, again)
+		}
+	})
+}

@@ -1,0 +1,324 @@
+// Package statefile keeps the keys and the published limits of a node on disk, so that they survive a stop of the
+// whole cluster.
+//
+// A file has three parts: a line of JSON that names the node, the payload, and the SHA-256 of both. A file is always
+// replaced as a whole, so a crash during a write leaves the previous file.
+//
+// Nodes may share a directory. Each locks its own files. orphans.go takes over the files that nobody has locked.
+package statefile
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/errs"
+)
+
+// Config says what a Dir keeps, and where.
+type Config struct {
+	Dir           string
+	Node, Cluster string        // the files of other clusters are refused
+	Interval      time.Duration // between two writes; 0: 5 s
+	SyncInterval  time.Duration // of the engine
+	Engine        *hybrid.Engine
+	Register      *cluster.Register // the published limits
+	Changes       <-chan struct{}   // signals that Register has changed
+	Restored      func()            // is told that an orphan has changed Register, after Open
+	Alone         bool              // the node has no cluster
+	Logger        *slog.Logger
+}
+
+// Dir has the locked files of one node. ChangeLimit and Counts are safe for concurrent use.
+type Dir struct {
+	cfg  Config
+	path string
+	lock *os.File
+	stop chan struct{}
+	done sync.WaitGroup
+
+	newName bool          // Open has found no file of this node
+	ready   chan struct{} // see Ready
+
+	writing  sync.Mutex
+	warned   time.Time       // guarded by writing
+	merged   []string        // guarded by writing: files that the next write replaces
+	unusable map[string]bool // guarded by writing: files of other nodes that the log has named
+	arrivals atomic.Uint64   // Engine.Arrivals at the start of the last write
+	failures atomic.Uint64
+	writes   atomic.Uint64
+
+	limits struct {
+		sync.Mutex           // guards these fields and the file of published limits
+		failed     time.Time // when a failure was last logged
+		due        bool      // the last write has failed
+		ended      bool
+	}
+}
+
+const (
+	stateFormat     = "jatah state"
+	stateVersion    = 2 // 1 had token buckets only
+	stateInterval   = 5 * time.Second
+	stateWarnEvery  = time.Minute
+	stateHeaderSize = 4096 // at most
+	arrivalTicks    = 10   // sync intervals between two looks at Engine.Arrivals
+)
+
+// stateHeader is the first line of a state file.
+type stateHeader struct {
+	Format  string `json:"format"`
+	Version int    `json:"version"`
+	Node    string `json:"node"`
+	Cluster string `json:"cluster"`
+	Alone   bool   `json:"alone,omitempty"`
+	Written string `json:"written"` // only for people; the snapshot has its own time
+}
+
+var errForeign = errors.New("not a state file of this node")
+
+// Open locks the node's files, and reads them into the engine and the register. It renames a damaged file, and goes on
+// without it. The error wraps jatah.ErrConfig.
+func Open(cfg Config) (*Dir, error) {
+	dir := cfg.Dir
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("%w: StateDir (state_dir): %w; name a directory that this process may write to",
+			cluster.ErrConfig, err)
+	}
+	name := filepath.Join(dir, stateName(cfg.Node))
+	lock, err := lockPatiently(name + ".lock")
+	switch {
+	case errors.Is(err, errLocked):
+		return nil, fmt.Errorf("%w: %s is in use by another process (%s says which); stop it, "+
+			"or give this node another name or StateDir (state_dir)", errs.ErrStateLocked, name, name+".lock")
+	case err != nil:
+		return nil, fmt.Errorf("%w: StateDir (state_dir): %w; name a directory that this process may write to",
+			cluster.ErrConfig, err)
+	}
+	d := &Dir{cfg: cfg, path: name + ".state", lock: lock, stop: make(chan struct{}), ready: make(chan struct{}),
+		unusable: map[string]bool{}}
+	if err := cmp.Or(d.load(), d.loadLimits(d.limitsPath(), d.limitsHeader())); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	d.firstOrphans()
+	return d, nil
+}
+
+// Abandon unlocks the directory without a last write. A node calls it when its start fails.
+func (d *Dir) Abandon() {
+	close(d.stop)
+	d.done.Wait()
+	d.lock.Close()
+}
+
+// Counts returns how often the state was written, and how often a write has failed.
+func (d *Dir) Counts() (writes, failures uint64) { return d.writes.Load(), d.failures.Load() }
+
+// load reads the file into the engine.
+func (d *Dir) load() error {
+	_, err := os.Stat(d.path)
+	d.newName = errors.Is(err, fs.ErrNotExist)
+	return d.loadKeys(d.path, d.header())
+}
+
+func (d *Dir) loadKeys(path string, want stateHeader) error {
+	return d.read(path, want, "keys start without their saved usage", func(payload []byte) error {
+		return d.cfg.Engine.Restore(time.Now(), payload)
+	})
+}
+
+// read passes the payload of a file to use, if the file exists. It renames a file that cannot be used. The text
+// without describes the consequence for the log.
+func (d *Dir) read(path string, want stateHeader, without string, use func(payload []byte) error) error {
+	data, err := os.ReadFile(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return fmt.Errorf("%w: StateDir (state_dir): %w; make the file readable or remove it", cluster.ErrConfig, err)
+	}
+	payload, err := readState(data, want)
+	if err == nil {
+		err = use(payload)
+	}
+	if err == nil {
+		d.cfg.Logger.Info("state read", "file", path, "bytes", len(data))
+		return nil
+	}
+	bad := fmt.Sprintf("%s.bad-%s", path, time.Now().UTC().Format("20060102T150405.000"))
+	if e := os.Rename(path, bad); e != nil {
+		return fmt.Errorf("%w: the state file %s cannot be used (%w), and cannot be renamed: %w; remove it",
+			cluster.ErrConfig, path, err, e)
+	}
+	d.cfg.Logger.Error("the state file cannot be used; it is set aside, and "+without, "file", path,
+		"set_aside_as", bad, "err", err)
+	return nil
+}
+
+func (d *Dir) header() stateHeader {
+	return stateHeader{Format: stateFormat, Version: stateVersion, Node: d.cfg.Node,
+		Cluster: cmp.Or(d.cfg.Cluster, "jatah"), Alone: d.cfg.Alone}
+}
+
+// readState checks a file, and returns the snapshot in it.
+func readState(data []byte, want stateHeader) ([]byte, error) {
+	line, rest, ok := bytes.Cut(data[:min(len(data), stateHeaderSize)], []byte("\n"))
+	var h stateHeader
+	if !ok || json.Unmarshal(line, &h) != nil || h.Format != want.Format {
+		return nil, fmt.Errorf("%w: its header is wrong", errForeign)
+	}
+	if h.Version != want.Version {
+		return nil, fmt.Errorf("%w: its format is version %d, this program reads version %d; "+
+			"use the program that wrote it, or continue without the saved state", errForeign, h.Version, want.Version)
+	}
+	body := len(data) - sha256.Size
+	if len(rest) == 0 || body <= len(line) {
+		return nil, fmt.Errorf("%w: it ends too early", errForeign)
+	}
+	if sum := sha256.Sum256(data[:body]); !bytes.Equal(sum[:], data[body:]) {
+		return nil, fmt.Errorf("%w: its checksum is wrong, so it is damaged or was changed", errForeign)
+	}
+	if h.Node != want.Node || h.Cluster != want.Cluster {
+		return nil, fmt.Errorf("%w: it belongs to node %q of cluster %q, this is %q of %q",
+			errForeign, h.Node, h.Cluster, want.Node, want.Cluster)
+	}
+	return data[len(line)+1 : body], nil
+}
+
+// Run writes the state now, and then in the background until Close or Abandon.
+func (d *Dir) Run() {
+	every := cmp.Or(d.cfg.Interval, stateInterval)
+	d.write() // the restored keys are in use from now on
+	d.done.Go(func() {
+		t := time.NewTicker(every)
+		defer t.Stop()
+		for {
+			select {
+			case <-d.stop:
+				return
+			case <-t.C:
+				d.write()
+			}
+		}
+	})
+	d.done.Go(func() { d.runLimits(every) })
+	if !d.cfg.Alone {
+		d.done.Go(d.runOrphans)
+		d.done.Go(d.runArrivals)
+	}
+}
+
+// runArrivals saves the keys that other nodes have handed over. Those nodes may forget them before the next interval.
+func (d *Dir) runArrivals() {
+	for d.sleep(arrivalTicks * d.cfg.SyncInterval) {
+		if d.cfg.Engine.Arrivals() != d.arrivals.Load() {
+			_ = d.write() // write logs the error
+		}
+	}
+}
+
+// Close writes for the last time, and unlocks the files. Close the engine first.
+func (d *Dir) Close() error {
+	close(d.stop)
+	d.done.Wait()
+	return errors.Join(d.write(), d.endLimits(), d.lock.Close())
+}
+
+// write saves the keys. A failure is counted and logged, and the node goes on.
+func (d *Dir) write() error {
+	d.writing.Lock()
+	defer d.writing.Unlock()
+	now := time.Now()
+	d.arrivals.Store(d.cfg.Engine.Arrivals())
+	err := replaceSealed(d.path, d.header(), now, func(w io.Writer) error { return d.cfg.Engine.WriteSnapshot(w, now) })
+	if err == nil {
+		d.writes.Add(1)
+		for _, path := range d.merged {
+			_ = os.Remove(path) // a file that stays is read once more
+		}
+		d.merged = nil
+		return nil
+	}
+	d.failures.Add(1)
+	if d.warned.IsZero() || now.Sub(d.warned) >= stateWarnEvery {
+		d.warned = now
+		d.cfg.Logger.Error("state not written; a stop of the whole cluster would forget the usage since the last write",
+			"file", d.path, "err", err)
+	}
+	return fmt.Errorf("jatah: state not written: %w", err)
+}
+
+// replaceSealed writes a file with a header, the payload and their checksum.
+func replaceSealed(path string, h stateHeader, now time.Time, payload func(io.Writer) error) error {
+	h.Written = now.UTC().Format(time.RFC3339Nano)
+	line, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	return replaceFile(path, func(f io.Writer) error {
+		sum := sha256.New()
+		w := bufio.NewWriterSize(io.MultiWriter(f, sum), 64<<10)
+		_, _ = w.Write(append(line, '\n')) // Flush returns the error
+		if err := cmp.Or(payload(w), w.Flush()); err != nil {
+			return err
+		}
+		_, err := f.Write(sum.Sum(nil))
+		return err
+	})
+}
+
+// replaceFile replaces a file atomically, even if the machine stops meanwhile.
+func replaceFile(path string, write func(io.Writer) error) error {
+	tmp := path + ".tmp"
+	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	err = write(f)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return errors.Join(err, os.Remove(tmp))
+	}
+	if err := os.Rename(tmp, path); err != nil {
+		return errors.Join(err, os.Remove(tmp))
+	}
+	return syncDir(filepath.Dir(path))
+}
+
+// stateName turns a node's name into a file name. It escapes all but letters, digits, -, _ and inner dots.
+func stateName(node string) string {
+	var b strings.Builder
+	for i := range len(node) {
+		c := node[i]
+		switch {
+		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9', c == '-', c == '_', c == '.' && i > 0:
+			b.WriteByte(c)
+		default:
+			fmt.Fprintf(&b, "%%%02X", c)
+		}
+	}
+	const most = 160 // leaves room for suffixes within 255 bytes
+	if b.Len() <= most {
+		return b.String()
+	}
+	sum := sha256.Sum256([]byte(node))
+	return b.String()[:most-33] + "%" + hex.EncodeToString(sum[:16])
+}

@@ -1,0 +1,320 @@
+package statefile_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/statefile"
+)
+
+var perDay = jatah.Limit{Name: "day", Rate: jatah.Per(100, 24*time.Hour), Burst: 100}
+
+// begin starts a node alone with its state in dir.
+func begin(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *bytes.Buffer) {
+	t.Helper()
+	log := &bytes.Buffer{}
+	n, err := jatah.Open(t.Context(),
+		jatah.Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.Close() })
+	l, err := n.Limit(perDay)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n, l, log
+}
+
+func remaining(t *testing.T, l *jatah.Limiter, key string) int64 {
+	t.Helper()
+	st, err := l.Peek(context.Background(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return st.Remaining
+}
+
+// written is a file that a node alone left behind, with 60 of 100 tokens for key k.
+func written(t *testing.T, name string) []byte {
+	t.Helper()
+	dir := t.TempDir()
+	n, l, _ := begin(t, dir, name)
+	l.Take(t.Context(), "k", 40)
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	data, err := os.ReadFile(filepath.Join(dir, statefile.Name(name)+".state"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+func TestStateOfOneNode(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "deep", "er")
+	for i, name := range []string{"n1", "n1", "n/2", "n1"} {
+		n, l, log := begin(t, dir, name)
+		want := int64(100 - 10*i) // a node with a new name takes the file over
+		if got := remaining(t, l, "k"); got != want {
+			t.Errorf("start %d: %d left, want %d; log:\n%s", i, got, want, log)
+		}
+		l.Take(t.Context(), "k", 10)
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+		if s := n.Inspect().Stats(); s.StateWrites != 2 || s.StateFailures != 0 {
+			t.Errorf("%d writes, %d failures", s.StateWrites, s.StateFailures)
+		}
+	}
+	for path, mode := range map[string]os.FileMode{dir: 0o700 | os.ModeDir, dir + "/n1.state": 0o600,
+		dir + "/n1.lock": 0o600} {
+		if st, err := os.Stat(path); err != nil || st.Mode() != mode {
+			t.Errorf("%s: %v, %v", path, st, err)
+		}
+	}
+	if left, _ := filepath.Glob(dir + "/*"); len(left) != 2 {
+		t.Errorf("left behind: %v", left)
+	}
+}
+
+func TestTheFileOfARunningNodeIsLeftAlone(t *testing.T) {
+	dir := t.TempDir()
+	n, l, _ := begin(t, dir, "n1")
+	l.Take(t.Context(), "k", 40)
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	begin(t, dir, "n1")
+	if _, l, _ := begin(t, dir, "n2"); remaining(t, l, "k") != 100 {
+		t.Error("n2 has read the file of n1")
+	}
+}
+
+func TestStateIsWrittenWhileTheNodeRuns(t *testing.T) {
+	dir := t.TempDir()
+	var saved []byte
+	synctest.Test(t, func(t *testing.T) {
+		n, l, _ := begin(t, dir, "n1")
+		l.Take(t.Context(), "k", 40)
+		time.Sleep(statefile.Interval + time.Second)
+		if s := n.Inspect().Stats(); s.StateWrites != 2 {
+			t.Errorf("%d writes", s.StateWrites)
+		}
+		var err error
+		if saved, err = os.ReadFile(dir + "/n1.state"); err != nil {
+			t.Fatal(err)
+		}
+		l.Take(t.Context(), "k", 7) // not on disk when the power goes
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	if err := os.WriteFile(dir+"/n1.state", saved, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) { // begins when the other bubble did: the clock went back
+		n, l, _ := begin(t, dir, "n1")
+		if got := remaining(t, l, "k"); got != 60 {
+			t.Errorf("%d left", got)
+		}
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestStateInUseIsRefused(t *testing.T) {
+	dir := t.TempDir()
+	n, _, _ := begin(t, dir, "n1")
+	_, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
+	if !errors.Is(err, errs.ErrStateLocked) || !strings.Contains(err.Error(), "n1.lock") {
+		t.Errorf("a second node on the same file: %v", err)
+	}
+	if err := n.Close(); err != nil {
+		t.Error(err)
+	}
+	begin(t, dir, "n1") // free again
+}
+
+func TestStateDirThatCannotBe(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) ||
+		!strings.Contains(err.Error(), "StateDir") {
+		t.Errorf("%v", err)
+	}
+	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: t.TempDir(),
+		StateInterval: time.Millisecond}); !errors.Is(err, jatah.ErrConfig) {
+		t.Errorf("%v", err)
+	}
+}
+
+// A damaged or foreign file is never read in part. It is set aside, and the log says why.
+func TestBadStateIsSetAside(t *testing.T) {
+	good := written(t, "n1")
+	later := bytes.Replace(good, []byte(`"version":2`), []byte(`"version":3`), 1)
+	earlier := bytes.Replace(good, []byte(`"version":2`), []byte(`"version":1`), 1)
+	flipped := bytes.Clone(good)
+	flipped[len(flipped)-40] ^= 4
+	for _, c := range []struct {
+		name string
+		data []byte
+		want string
+	}{
+		{"torn", good[:len(good)-5], "checksum"},
+		{"empty", nil, "its header is wrong"},
+		{"one bit", flipped, "checksum"},
+		{"another format", []byte("{}\n" + strings.Repeat("x", 100)), "its header is wrong"},
+		{"long and not ours", bytes.Repeat([]byte("x"), 1<<16), "its header is wrong"},
+		{"a header only", good[:bytes.IndexByte(good, '\n')+1], "too early"},
+		{"later version", later, "its format is version 3, this program reads version 2"},
+		{"earlier version", earlier, "its format is version 1, this program reads version 2"},
+		{"another node", written(t, "n2"), `belongs to node \"n2\"`},
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(dir+"/n1.state", c.data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n, l, log := begin(t, dir, "n1")
+		if got := remaining(t, l, "k"); got != 100 {
+			t.Errorf("%s: %d left", c.name, got)
+		}
+		if text := log.String(); !strings.Contains(text, c.want) || !strings.Contains(text, "set aside") {
+			t.Errorf("%s: the log says %s", c.name, text)
+		}
+		bad, _ := filepath.Glob(dir + "/n1.state.bad-*")
+		if len(bad) != 1 {
+			t.Errorf("%s: set aside as %v", c.name, bad)
+		} else if kept, err := os.ReadFile(bad[0]); err != nil || !bytes.Equal(kept, c.data) {
+			t.Errorf("%s: the file was changed: %v", c.name, err)
+		}
+		if err := n.Close(); err != nil {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
+
+func TestABadOrphanIsLogged(t *testing.T) {
+	good := written(t, "n2")
+	for name, data := range map[string][]byte{
+		"empty":         nil,
+		"torn header":   good[:20],
+		"torn":          good[:len(good)-5],
+		"later version": bytes.Replace(good, []byte(`"version":2`), []byte(`"version":3`), 1),
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(dir+"/n2.state", data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, log := begin(t, dir, "n1"); strings.Count(log.String(), "cannot be used") != 1 {
+			t.Errorf("%s: the log says %s", name, log)
+		}
+	}
+}
+
+// Every cut and every flipped bit of a file is noticed.
+func TestDamagedStateIsNoticed(t *testing.T) {
+	good, seed := written(t, "n1"), uint64(time.Now().UnixNano())
+	if _, err := statefile.Read(good); err != nil {
+		t.Fatal(err)
+	}
+	for n := range good {
+		if _, err := statefile.Read(good[:n]); !errors.Is(err, statefile.ErrForeign) {
+			t.Fatalf("%d of %d bytes: %v", n, len(good), err)
+		}
+		bad := bytes.Clone(good)
+		bad[n] ^= 1 << rand.New(rand.NewPCG(seed, uint64(n))).IntN(8)
+		if _, err := statefile.Read(bad); !errors.Is(err, statefile.ErrForeign) {
+			t.Fatalf("seed %d: byte %d changed: %v", seed, n, err)
+		}
+	}
+}
+
+func FuzzReadState(f *testing.F) {
+	f.Add([]byte(`{"format":"jatah state","version":2,"node":"n1","cluster":"jatah"}` + "\nx"))
+	f.Add([]byte{})
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if b, err := statefile.Read(data); err == nil && len(b) > len(data) {
+			t.Error("more than there was")
+		}
+	})
+}
+
+// Failed writes are counted, and logged once a minute. Decisions go on.
+func TestStateThatCannotBeWritten(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		n, l, log := begin(t, dir, "n1")
+		if err := os.Mkdir(dir+"/n1.state.tmp", 0o700); err != nil { // in the way, for root as well
+			t.Fatal(err)
+		}
+		time.Sleep(2*statefile.WarnEvery + time.Second)
+		if d := l.Take(t.Context(), "k", 1); !d.OK {
+			t.Errorf("%+v", d)
+		}
+		if got := n.Inspect().Stats().StateFailures; got != 24 {
+			t.Errorf("%d failures", got)
+		}
+		if got := strings.Count(log.String(), "state not written"); got != 2 {
+			t.Errorf("%d lines in the log:\n%s", got, log)
+		}
+		if err := n.Close(); err == nil || !strings.Contains(err.Error(), "state not written") {
+			t.Errorf("Close: %v", err)
+		}
+	})
+}
+
+func TestStateName(t *testing.T) {
+	seen := map[string]string{}
+	for name, want := range map[string]string{"n1": "n1", "host.example": "host.example", "..": "%2E.", "a/b": "a%2Fb",
+		"a%2Fb": "a%252Fb", "é": "%C3%A9",
+		strings.Repeat("/", 128): "", strings.Repeat("/", 127) + "a": ""} {
+		got := statefile.Name(name)
+		if want != "" && got != want || len(got) > 160 || strings.ContainsAny(got, `/\:`) || seen[got] != "" {
+			t.Errorf("%q became %q, want %q (also %q)", name, got, want, seen[got])
+		}
+		seen[got] = name
+	}
+}
+
+// Each bubble's clock begins at the same time, so the second process starts an hour before the first one ended.
+func TestAClockThatWentBackCostsOneWindow(t *testing.T) {
+	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow, jatah.SlidingLog} {
+		dir := t.TempDir()
+		process := func(start time.Duration, f func(*testing.T, *jatah.Limiter)) {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(start)
+				n, _, _ := begin(t, dir, "n1")
+				l, err := n.Limit(jatah.Limit{Name: "short", Algorithm: algorithm, Rate: jatah.Per(5, 5*time.Second)})
+				if err != nil {
+					t.Fatal(err)
+				}
+				f(t, l)
+			})
+		}
+		process(time.Hour, func(t *testing.T, l *jatah.Limiter) { l.Take(t.Context(), "k", 5) })
+		process(0, func(t *testing.T, l *jatah.Limiter) {
+			d := l.Take(t.Context(), "k", 1)
+			if d.OK || d.RetryAfter > 6*time.Second {
+				t.Fatalf("%s: %+v", algorithm, d)
+			}
+			if time.Sleep(d.RetryAfter); !l.Take(t.Context(), "k", 1).OK {
+				t.Errorf("%s: refused after the wait of %v", algorithm, d.RetryAfter)
+			}
+		})
+	}
+}

@@ -1,0 +1,263 @@
+package middleware
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/problems"
+)
+
+// Answer configures a rule's refusals and headers.
+type Answer struct {
+	// Status is the status of a refusal by a rate limit, from 400 to 599. The default is 429.
+	Status int
+	// PermitStatus is the status of a refusal by a concurrency limit, from 400 to 599. The default is 429.
+	PermitStatus int
+	// OmitRateLimit leaves out RateLimit and RateLimit-Policy, OmitXRateLimit the X-RateLimit-* headers. Legacy adds
+	// the older RateLimit-Limit, -Remaining and -Reset. ResetEpoch makes resets Unix times in seconds instead of
+	// seconds from now.
+	OmitRateLimit, OmitXRateLimit, Legacy, ResetEpoch bool
+	// Jitter is the longest random time added to Retry-After. It keeps refused clients from returning together.
+	Jitter time.Duration
+	// Page is the body of refusals. The default is problem+json, which undecided and bad requests always get.
+	// ContentType is the page's type, by default text/html; charset=utf-8.
+	Page        []byte
+	ContentType string
+	// Handler writes all refusals if it is set. It runs after the rate limit headers are set, and gets the verdict from
+	// [FromContext]. If it sets no status, the rule's status applies. It must set Access-Control-Allow-Origin itself.
+	Handler http.Handler
+	// Drop closes connections without a response while a key is refused far too often. It is optional.
+	Drop *Drop
+}
+
+// These problem types are stable, so clients may compare them.
+const (
+	slugLimited   = "rate-limited"
+	slugInFlight  = "too-many-in-flight"
+	slugUndecided = "undecided"
+	slugBad       = "bad-request"
+)
+
+func (a *Answer) check(where string) error {
+	for _, status := range []int{a.Status, a.PermitStatus} {
+		if status != 0 && (status < 400 || status > 599) {
+			return fmt.Errorf("%w: %s refuses with the status %d: give one from 400 to 599, or 0 for 429",
+				ErrConfig, where, status)
+		}
+	}
+	if a.Jitter < 0 {
+		return fmt.Errorf("%w: %s has a jitter of %v: give 0 or more", ErrConfig, where, a.Jitter)
+	}
+	return a.Drop.check(where)
+}
+
+func (a *Answer) fields() fields.Options {
+	return fields.Options{
+		OmitRateLimit: a.OmitRateLimit, OmitXRateLimit: a.OmitXRateLimit, Legacy: a.Legacy, ResetEpoch: a.ResetEpoch,
+	}
+}
+
+// compileAnswer checks how a rule answers.
+func (e *Edge) compileAnswer(c *rule) error {
+	if err := c.answer.check(fmt.Sprintf("rule %q", c.Name)); err != nil {
+		return err
+	}
+	c.pageType = []string{cmp.Or(c.answer.ContentType, "text/html; charset=utf-8")}
+	if c.answer.Drop != nil && e.drops == nil {
+		e.drops = newDrops()
+	}
+	return e.compileSoft(c)
+}
+
+// scratch is pooled memory for rendering an answer.
+type scratch struct {
+	set   fields.Set
+	items [4]fields.Item
+	body  []byte
+}
+
+// decided reports whether the limit was asked and answered. A rule stops at the first refused permit.
+func decided(d *jatah.Decision) bool { return d.Err == nil && (d.OK || d.RetryAfter > 0) }
+
+// render builds the values of the rate limit headers. A rule in dry run does not reveal its limits.
+func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Values {
+	s.set.Begin(length, wait)
+	o, items := v.rule.answer.fields(), s.items[:0]
+	var one *Taken
+	for i := 0; i < len(v.Takes) && !v.rule.DryRun; i++ {
+		if t := &v.Takes[i]; decided(&t.Decision) {
+			one = t
+			items = append(items, fields.Item{Limit: &t.terms().Limit, Decision: &t.Decision})
+		}
+	}
+	if len(items) == 1 && one.limiter != nil {
+		s.set.One(o, time.Now, v.edge.told.Of(one.terms(), fixedOf), &one.Decision)
+	} else {
+		s.set.Add(o, time.Now, items...)
+	}
+	return s.set.Values()
+}
+
+func fixedOf(t *inside.Terms) *fields.Fixed {
+	f := fields.FixedOf(&t.Limit)
+	return &f
+}
+
+// SetHeaders sets the rate limit headers, the soft header and, for a refusal, Retry-After. It exposes the rate limit
+// headers to pages of other origins. It appends to the lists of other limiters, and the tightest limit wins in the
+// other fields. Call it before the response is written. Refuse sets these headers itself.
+func (v *Verdict) SetHeaders(head http.Header) {
+	if v.rule == nil {
+		return
+	}
+	if v.near != "" {
+		head[v.rule.Soft.Header] = []string{v.near}
+	}
+	if len(v.Takes) == 0 || v.rule.DryRun {
+		return
+	}
+	wait := time.Duration(0)
+	if !v.OK {
+		wait = v.wait()
+	}
+	v.request.expose(head)
+	s := v.edge.borrow()
+	v.render(s, -1, wait).Merge(head, v.rule.answer.fields())
+	v.edge.giveBack(s)
+}
+
+// Refuse writes the refusal as the rule's Answer says. The verdict must not be OK. Refuse does not read the request's
+// body. For a request with an Origin it adds "Access-Control-Allow-Origin: *", unless a CORS handler has already run.
+//
+// The problem's type ends in rate-limited, too-many-in-flight, undecided or bad-request. "violated" names the limits.
+// "retry_after_ms" is the wait, or null if waiting does not help.
+func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
+	a, s := v.rule.answer, v.edge.borrow()
+	defer v.edge.giveBack(s)
+	status, wait := v.status(), v.wait()
+	head := w.Header()
+	head["Cache-Control"] = v.edge.noStore
+	for _, name := range ofAnotherBody {
+		delete(head, name)
+	}
+	v.request.expose(head)
+	if a.Handler != nil {
+		v.render(s, -1, wait).Merge(head, a.fields())
+		var answered writer
+		a.Handler.ServeHTTP(answered.wrap(w, status), r.WithContext(NewContext(r.Context(), v)))
+		if answered.status == 0 {
+			w.WriteHeader(status)
+		}
+		return
+	}
+	v.request.shareRefusal(head)
+	body := a.Page
+	if body != nil && v.Err == nil && !v.Undecided() {
+		head["Content-Type"] = v.rule.pageType
+	} else {
+		head["Content-Type"] = v.edge.problem
+		s.body = v.appendProblem(s.body[:0], status, wait)
+		body = s.body
+	}
+	v.render(s, len(body), wait).Merge(head, a.fields())
+	w.WriteHeader(status)
+	if r.Method != http.MethodHead {
+		_, _ = w.Write(body) // an error means that the client has left
+	}
+}
+
+// ofAnotherBody lists headers that an outer handler may have set for the normal response.
+var ofAnotherBody = [...]string{"Content-Encoding", "Etag", "Last-Modified"}
+
+// status returns the status of a refusal.
+func (v *Verdict) status() int {
+	switch {
+	case errors.Is(v.Err, ErrRequest):
+		return http.StatusBadRequest
+	case v.Undecided():
+		return http.StatusServiceUnavailable
+	case v.inFlight():
+		return cmp.Or(v.rule.answer.PermitStatus, http.StatusTooManyRequests)
+	}
+	return cmp.Or(v.rule.answer.Status, http.StatusTooManyRequests)
+}
+
+// inFlight says whether a concurrency limit refuses.
+func (v *Verdict) inFlight() bool {
+	for _, i := range v.rule.permits {
+		if d := &v.Takes[i].Decision; decided(d) && !d.OK {
+			return true
+		}
+	}
+	return false
+}
+
+// wait returns the value for Retry-After, which is never too short. 0 means no header.
+func (v *Verdict) wait() time.Duration {
+	switch {
+	case errors.Is(v.Err, ErrRequest):
+		return 0
+	case v.Err != nil:
+		return time.Second
+	}
+	wait := max(1, v.RetryAfter)
+	if jitter := v.rule.answer.Jitter; jitter > 0 && wait < jatah.Never-jitter {
+		wait += rand.N(jitter + 1)
+	}
+	return wait
+}
+
+// appendProblem writes the body of a refusal. The body reveals neither the client nor whether an account exists.
+func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte {
+	switch {
+	case errors.Is(v.Err, ErrRequest):
+		return append(problems.Append(b, slugBad, status, badDetail(v.Err)), "}\n"...)
+	case v.Undecided():
+		b = problems.Append(b, slugUndecided, status, "The request could not be decided; try again.")
+		return append(fields.AppendMillis(append(b, `,"retry_after_ms":`...), wait), "}\n"...)
+	case v.inFlight():
+		b = problems.Append(b, slugInFlight, status, "Too many requests are being served at once; "+
+			"try again when one of them has ended.")
+	case wait == jatah.Never:
+		b = problems.Append(b, slugLimited, status, "The limit does not allow this request, and waiting will not help.")
+	default:
+		b = problems.Append(b, slugLimited, status, "Too many requests; try again when retry_after_ms have passed.")
+	}
+	b = append(b, `,"violated":[`...)
+	for i, name := range v.Violated {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = problems.AppendString(b, name)
+	}
+	b = append(b, `],"retry_after_ms":`...)
+	b = fields.AppendMillis(b, wait)
+	return append(b, "}\n"...)
+}
+
+// badDetail says what is wrong with a request.
+func badDetail(err error) string {
+	const most = 200
+	text := strings.TrimPrefix(err.Error(), ErrRequest.Error())
+	text = strings.TrimPrefix(text, ": ")
+	if len(text) > most {
+		text = text[:most] + "..."
+	}
+	if text == "" {
+		return "Something in the request cannot be read."
+	}
+	return "The request cannot be read: " + text + "."
+}
+
+// borrow takes scratch memory; give it back when nothing refers to it any more.
+func (e *Edge) borrow() *scratch { return e.scratch.Get().(*scratch) }
+
+func (e *Edge) giveBack(s *scratch) { e.scratch.Put(s) }

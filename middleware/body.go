@@ -1,0 +1,137 @@
+package middleware
+
+import (
+	"io"
+	"mime"
+	"net/http"
+	"strings"
+	"sync/atomic"
+)
+
+// bodyPeek holds the part of a body that was read to find the cost.
+type bodyPeek struct {
+	data []byte
+	rest io.ReadCloser // the unread part
+	err  error         // the error that ended rest, including io.EOF; nil if there may be more
+}
+
+// peek reads the start of the body and puts it back for the handler. whole reports that data is the entire body, at
+// most bound bytes. Reading triggers "100 Continue". A body with a Content-Length above bound is not read.
+func (q *Request) peek(bound int64) (data []byte, whole bool) {
+	r := q.HTTP
+	switch {
+	case r.Body == nil || r.Body == http.NoBody:
+		return nil, true
+	case r.ContentLength > bound:
+		return nil, false
+	case q.body == nil:
+		q.body = &bodyPeek{rest: r.Body}
+		r.Body = &replay{peek: q.body}
+	}
+	b := q.body
+	if b.err == nil && int64(len(b.data)) <= bound {
+		more, err := io.ReadAll(io.LimitReader(b.rest, bound+1-int64(len(b.data))))
+		b.data = append(b.data, more...)
+		if err == nil && int64(len(b.data)) <= bound {
+			err = io.EOF
+		}
+		b.err = err
+	}
+	return b.data, b.err == io.EOF && int64(len(b.data)) <= bound
+}
+
+// replay returns the peeked bytes and then the rest of the body. As in net/http, Close may run concurrently with Read.
+type replay struct {
+	peek   *bodyPeek
+	off    int
+	closed atomic.Bool
+}
+
+func (r *replay) Read(p []byte) (int, error) {
+	if r.closed.Load() {
+		return 0, http.ErrBodyReadAfterClose
+	}
+	if r.off < len(r.peek.data) {
+		n := copy(p, r.peek.data[r.off:])
+		if r.off += n; r.off == len(r.peek.data) {
+			r.peek.data, r.off = nil, 0 // frees the buffer during a long request
+		}
+		return n, nil
+	}
+	if r.peek.err != nil {
+		return 0, r.peek.err
+	}
+	return r.peek.rest.Read(p)
+}
+
+func (r *replay) Close() error {
+	r.closed.Store(true)
+	return r.peek.rest.Close()
+}
+
+const (
+	formKind      = "application/x-www-form-urlencoded"
+	multipartKind = "multipart/form-data"
+	jsonKind      = "application/json"
+)
+
+// bodyKind returns the media type of the body. Like PHP, it accepts anything after the type.
+func (q *Request) bodyKind() string {
+	kind := strings.TrimSpace(q.Header.Get("Content-Type"))
+	if i := strings.IndexAny(kind, ";, \t"); i >= 0 {
+		kind = kind[:i]
+	}
+	return strings.ToLower(kind)
+}
+
+// parameterKind returns the media type as which a framework may read parameters from the body, or "" if none does.
+func (q *Request) parameterKind() string {
+	types := q.Header["Content-Type"]
+	switch kind := q.bodyKind(); {
+	case !q.mayHaveBody():
+		return ""
+	case kind == formKind || len(types) > 1:
+		return formKind
+	case strings.HasPrefix(kind, "multipart/"):
+		return multipartKind
+	case len(types) == 1 && mentionsJSON(types[0]):
+		return jsonKind
+	case kind == "" && q.served && q.isPost(): // Rack takes it for a form
+		return formKind
+	}
+	return ""
+}
+
+// mayHaveBody reports whether the request can have a body. Proxies do not tell forward auth its length, and many
+// clients send a Content-Type with every GET.
+func (q *Request) mayHaveBody() bool {
+	if q.served {
+		return q.HTTP.Body != nil && q.HTTP.Body != http.NoBody
+	}
+	return q.Method != http.MethodGet && q.Method != http.MethodHead
+}
+
+// mentionsJSON reports whether Laravel takes a Content-Type for JSON. It searches the parameters too.
+func mentionsJSON(contentType string) bool {
+	contentType = strings.ToLower(contentType)
+	return strings.Contains(contentType, "/json") || strings.Contains(contentType, "+json")
+}
+
+// opaqueBody reports whether an application may decode the body to something else than the edge sees.
+func (q *Request) opaqueBody() bool {
+	for _, coding := range q.Header.Values("Content-Encoding") {
+		if !strings.EqualFold(strings.TrimSpace(coding), "identity") {
+			return true
+		}
+	}
+	types := q.Header.Values("Content-Type")
+	if len(types) != 1 {
+		return len(types) > 1
+	}
+	_, params, _ := mime.ParseMediaType(types[0])
+	switch strings.ToLower(params["charset"]) {
+	case "", "utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252":
+		return false
+	}
+	return true // such as UTF-7, in which JSON stays valid
+}

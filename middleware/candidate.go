@@ -1,0 +1,178 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah"
+)
+
+// maxMeasuring bounds the concurrent calls to candidates. Further requests count as missed, so a silent owner costs
+// neither time nor memory.
+const maxMeasuring = 256
+
+// candidate is a limit that is measured beside the live limit.
+type candidate struct {
+	limit                           string
+	kept                            *jatah.Limiter // see rule.kept
+	requests, refused, live, missed atomic.Uint64
+}
+
+// CandidateReport counts a candidate's decisions since the edge was made. See Use.Candidates.
+type CandidateReport struct {
+	Rule, Limit string // the rule and its live limit
+	Candidate   string // the limit that is measured
+	Requests    uint64 // requests that were measured
+	Refused     uint64 // measured requests that the candidate would have refused
+	RefusedLive uint64 // measured requests that the live limit or its pause refused, also in dry run
+	Missed      uint64 // requests not measured, because the candidate failed or was too busy
+}
+
+// Percent returns the percentages of requests refused by the candidate and by the live limit.
+func (r CandidateReport) Percent() (candidate, live float64) {
+	if r.Requests == 0 {
+		return 0, 0
+	}
+	return 100 * float64(r.Refused) / float64(r.Requests), 100 * float64(r.RefusedLive) / float64(r.Requests)
+}
+
+// String compares the two percentages in one sentence.
+func (r CandidateReport) String() string {
+	candidate, live := r.Percent()
+	var b strings.Builder
+	fmt.Fprintf(&b, "rule %s: with %s %.1f %% of %d requests would have been refused; with %s it is %.1f %%",
+		r.Rule, r.Candidate, candidate, r.Requests, r.Limit, live)
+	if r.Missed > 0 {
+		fmt.Fprintf(&b, " (%d were not measured)", r.Missed)
+	}
+	return b.String()
+}
+
+// Candidates returns a report for each candidate, in the order of the rules.
+func (e *Edge) Candidates() (all []CandidateReport) {
+	for _, r := range e.rules {
+		for i, cs := range r.candidates {
+			for _, c := range cs {
+				all = append(all, CandidateReport{
+					Rule: r.Name, Limit: r.Uses[i].Limit, Candidate: c.limit, Requests: c.requests.Load(),
+					Refused:     c.refused.Load(),
+					RefusedLive: c.live.Load(), Missed: c.missed.Load(),
+				})
+			}
+		}
+	}
+	return all
+}
+
+// addCandidates checks the candidates of a rule's uses.
+func (e *Edge) addCandidates(r *rule) error {
+	for i := range r.Uses {
+		all, err := e.candidatesOf(r.Name, &r.Uses[i])
+		if err != nil {
+			return err
+		}
+		if r.candidates == nil && all != nil {
+			r.candidates = make([][]*candidate, len(r.Uses))
+		}
+		if all != nil {
+			r.candidates[i] = all
+		}
+	}
+	return nil
+}
+
+func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
+	bad := func(name, format string, args ...any) error {
+		return fmt.Errorf("%w: rule %q cannot measure %q beside the limit %q: %s",
+			ErrConfig, rule, name, u.Limit, fmt.Sprintf(format, args...))
+	}
+	live, _ := e.node.Lookup(u.Limit)
+	for _, name := range u.Candidates {
+		l, err := e.node.Resolve(name)
+		switch {
+		case errors.Is(err, jatah.ErrUnknownLimit):
+			return nil, bad(name, "it is not defined: define it on the node first")
+		case err != nil:
+			return nil, bad(name, "%v", err)
+		case l == live:
+			return nil, bad(name, "it is the limit that decides: name a different limit")
+		case slices.ContainsFunc(all, func(c *candidate) bool { return c.kept == l }):
+			return nil, bad(name, "it is named twice")
+		case l.Limit().Algorithm == jatah.Concurrency:
+			return nil, bad(name, "it counts requests in flight: use it in the rule and set it to dry_run")
+		case l.Limit().Parent != "":
+			return nil, bad(name, "it has a parent, so it would use up the parent's tokens: define it without a parent")
+		}
+		all = append(all, &candidate{limit: name, kept: l})
+	}
+	return all, nil
+}
+
+// late reports whether the final cost is known only when the request is over.
+func (u *Use) late() bool { return u.Counts != nil || len(u.After) > 0 }
+
+// measureNow asks the candidates if the request's cost is already final. Otherwise settleCosts asks them later.
+func (v *Verdict) measureNow(passed bool) {
+	if v.rule.candidates == nil || v.Err != nil {
+		return
+	}
+	if v.Paused && !v.priced { // the pause came before the cost
+		if !v.price() {
+			v.Err = nil
+			return
+		}
+	}
+	for _, i := range v.rule.tokens {
+		if !passed || !v.rule.Uses[i].late() {
+			v.measure(i, v.Takes[i].Cost)
+		}
+	}
+}
+
+// measure asks the candidates of a use in the background.
+func (v *Verdict) measure(i int, actual int64) {
+	t, e := &v.Takes[i], v.edge
+	live := t.refused || t.Decision.DryRun
+	for _, c := range v.rule.candidates[i] {
+		select {
+		case e.measuring <- struct{}{}:
+			go func(key, plan string, cost int64) {
+				defer func() { <-e.measuring }()
+				c.ask(e.node, key, plan, cost, actual, live)
+			}(t.Key, t.Plan, t.Cost)
+		default:
+			c.missed.Add(1)
+		}
+	}
+}
+
+// ask takes the request's estimate from the candidate, and then settles at the actual cost.
+func (c *candidate) ask(node *jatah.Node, key, plan string, cost, actual int64, live bool) {
+	l, ok := node.Lookup(c.limit)
+	if !ok {
+		c.missed.Add(1)
+		return
+	}
+	if of, err := l.Plan(plan); err == nil {
+		l = of
+	}
+	ctx := context.Background() // the request may be over
+	r, d := l.Reserve(ctx, key, cost)
+	if d.Err != nil {
+		c.missed.Add(1)
+		return
+	}
+	c.requests.Add(1)
+	if live {
+		c.live.Add(1)
+	}
+	if !d.OK || d.DryRun {
+		c.refused.Add(1)
+		return
+	}
+	r.Commit(ctx, actual)
+}

@@ -1,0 +1,98 @@
+package middleware_test
+
+import (
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+const shop = "https://shop.example"
+
+var threeAnHour = []jatah.Limit{{Name: "api", Rate: jatah.PerHour(3)}}
+
+func preflight(headers ...string) *http.Request {
+	headers = append(headers, "Origin", shop, "Access-Control-Request-Method", "PUT")
+	return request("OPTIONS", "/cart", someone, headers...)
+}
+
+func TestOnlyRealPreflightsAreFree(t *testing.T) {
+	when := func(c ...middleware.Condition) middleware.Rule {
+		return middleware.Rule{When: c, Uses: []middleware.Use{forAll("api")}}
+	}
+	keyedBy := func(header string) middleware.Rule {
+		return middleware.Rule{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header(header)}}}}
+	}
+	chunked, get := preflight(), preflight()
+	chunked.ContentLength, get.Method = -1, "GET"
+	for name, c := range map[string]struct {
+		rule middleware.Rule
+		r    *http.Request
+		pass int // of 10
+	}{
+		"a preflight":            {when(), preflight("Content-Length", "0"), 10},
+		"a rule for all but GET": {when(middleware.Not(middleware.Method("GET"))), preflight(), 10},
+		"counted by origin":      {keyedBy("origin"), preflight(), 10},
+		"counted by an address":  {keyedBy("X-Real-IP"), preflight("X-Real-IP", "192.0.2.7"), 10},
+		"a rule for OPTIONS":     {when(middleware.Method("OPTIONS")), preflight(), 3},
+		"a rule for the header":  {when(middleware.HasHeader("access-control-request-method")), preflight(), 3},
+		"a plain OPTIONS":        {when(), request("OPTIONS", "/", someone, "Origin", shop), 3},
+		"another method":         {when(), get, 3},
+		"a body":                 {when(), chunked, 3},
+		"a cookie":               {when(), preflight("Cookie", "sid=1"), 3},
+		"a token":                {when(), preflight("Authorization", "Bearer x"), 3},
+		"an account":             {when(), preflight("Test-Account", "ada"), 3},
+		"an API key":             {keyedBy("Shop-Key"), preflight("Shop-Key", "k"), 3},
+		"a method override":      {when(), preflight("X-HTTP-Method-Override", "POST"), 3},
+	} {
+		inBubble(t, threeAnHour, func(t *testing.T, node *jatah.Node) {
+			e, passed := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{c.rule}}), 0
+			for range 10 {
+				if decide(t, e, c.r).OK {
+					passed++
+				}
+			}
+			if passed != c.pass {
+				t.Errorf("%s: %d passed, want %d", name, passed, c.pass)
+			}
+		})
+	}
+}
+
+func TestAPageGetsItsWholeLimitAndReadsTheRefusal(t *testing.T) {
+	const allow = "Access-Control-Allow-Origin"
+	inBubble(t, threeAnHour, func(t *testing.T, node *jatah.Node) {
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{forAll("api")}}}})
+		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "6")
+			io.WriteString(w, "secret") // for any method
+		}))
+		for i, c := range []struct {
+			outer  http.Header // set by a CORS handler around the middleware
+			status int
+			origin string
+		}{
+			{nil, 200, ""}, {nil, 200, ""}, {nil, 200, ""}, {nil, 429, "*"},
+			{http.Header{allow: {shop}}, 429, shop},
+			{http.Header{"Vary": {"Origin"}}, 429, ""},
+		} {
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, preflight())
+			if w.Code != 200 || w.Body.Len() > 0 || w.Header().Get("Content-Length") != "" {
+				t.Errorf("preflight %d: %d %v %s", i, w.Code, w.Header(), w.Body)
+			}
+			w = httptest.NewRecorder()
+			maps.Copy(w.Header(), c.outer)
+			h.ServeHTTP(w, request("PUT", "/cart", someone, "Origin", shop))
+			exposed := w.Header().Get("Access-Control-Expose-Headers")
+			if w.Code != c.status || w.Header().Get(allow) != c.origin || !strings.Contains(exposed, "Retry-After") {
+				t.Errorf("request %d: %d %v", i, w.Code, w.Header())
+			}
+		}
+	})
+}

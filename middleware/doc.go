@@ -1,0 +1,34 @@
+// Package middleware limits incoming HTTP requests by rules.
+//
+// It offers middleware for net/http. Forward auth, gRPC and other frameworks use the same decisions through
+// [Edge.Decide].
+//
+// # Words
+//
+// A rule has conditions, uses and an answer. A use names a limit, a key and a cost. The first rule whose conditions
+// hold and whose key parts all exist decides. A rule without Uses exempts the request. Requests that match no rule are
+// allowed. A verdict is the decision on one request. It is settled when the request is over.
+//
+// # Readings
+//
+// Applications differ in how they read a request. To some, /LOGIN is /login, and a POST with _method=DELETE is a
+// DELETE. The edge cannot know, so it finds the rule and the keys for each such reading, and charges them all or none.
+// The earliest of these rules gives the verdict its name, its answer and its pause. A request is exempt only if it is
+// exempt in every reading. It pays the highest cost of any reading.
+//
+// A body that the edge cannot search could hide a method or a field. [Method] and [Query] say what it is charged.
+//
+// # CORS preflights
+//
+// Rules skip a browser's preflight unless they ask for it with Method("OPTIONS") or with a condition on the header
+// Access-Control-Request-Method. A preflight with credentials or a body is forged, and counts like any request.
+//
+// # Guarantees
+//
+//   - All uses of a rule are charged, or none.
+//   - A permit is held exactly as long as the handler runs, even if the handler panics or the client leaves.
+//   - A client cannot claim an identity. Only [Config].Account and trusted proxies identify clients.
+//   - Values from a request never become metric labels. A key that is too long is replaced by its hash.
+//   - A request that the node cannot decide gets 503, unless [Config].FailOpen is set. jatah.ErrUndecided always gets
+//     503.
+package middleware

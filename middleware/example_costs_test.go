@@ -1,0 +1,129 @@
+package middleware_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// start makes a node that is alone, with limits.
+func start(limits ...jatah.Limit) *jatah.Node {
+	node, err := jatah.Start(context.Background(), jatah.Config{Limits: limits})
+	if err != nil {
+		log.Fatal(err)
+	}
+	return node
+}
+
+// A report costs one token for every 500 requested rows, and one for every MiB, and is killed if it exceeds response.
+func Example_export() {
+	node := start(jatah.Limit{Name: "reports", Rate: jatah.PerHour(100)})
+	defer node.Close()
+	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{
+		Name: "reports", When: []middleware.Condition{middleware.Path("/reports/*")},
+		Uses: []middleware.Use{{
+			Limit: "reports", Key: []middleware.Part{middleware.Address()},
+			Cost:  middleware.Query("rows").Per(500, middleware.Bounds{Max: 40, Missing: 2}),
+			After: []middleware.After{middleware.ResponseBytes(1 << 20)},
+		}},
+	}}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	reports := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = w.Write(make([]byte, 64<<20))
+	}))
+	for _, query := range []string{"?rows=10000", "?rows=10000", "", "?rows=all"} {
+		w := httptest.NewRecorder()
+		reports.ServeHTTP(w, httptest.NewRequest("GET", "/reports/sales"+query, nil))
+		fmt.Println(w.Code, w.Header().Get("X-RateLimit-Remaining"))
+	}
+	// Output:
+	// 200 80
+	// 429 16
+	// 200 14
+	// 400
+}
+
+// Only wrong passwords count, by account and address. A client that keeps guessing is paused.
+func Example_login() {
+	node := start(
+		jatah.Limit{Name: "login", Rate: jatah.PerHour(5)},
+		jatah.Limit{Name: "login-address", Rate: jatah.PerHour(50)},
+		jatah.Limit{Name: "login-account", Rate: jatah.PerMinute(6), Burst: 100},
+	)
+	defer node.Close()
+	name := middleware.Body("user")
+	user := name.Part()
+	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{
+		Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
+		Uses: []middleware.Use{
+			{Limit: "login", Key: []middleware.Part{user, middleware.Address()}, Counts: middleware.Failures()},
+			{Limit: "login-address", Key: []middleware.Part{middleware.Address()}, Counts: middleware.Failures()},
+			{Limit: "login-account", Key: []middleware.Part{user}, Counts: middleware.Failures()},
+		},
+		Pause: &middleware.Pause{After: 3, Base: time.Hour, Max: 24 * time.Hour},
+	}}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	login := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if name.Value(r.Context()) != "alice" || r.PostFormValue("password") != "right" {
+			http.Error(w, "wrong name or password", http.StatusUnauthorized)
+		}
+	}))
+	try := func(address, password string) int {
+		form := url.Values{"user": {"alice"}, "password": {password}}
+		r := httptest.NewRequest("POST", "/login", strings.NewReader(form.Encode()))
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		r.RemoteAddr = address + ":1234"
+		w := httptest.NewRecorder()
+		login.ServeHTTP(w, r)
+		return w.Code
+	}
+	for range 9 {
+		fmt.Print(try("198.51.100.66", "guess"), " ")
+	}
+	fmt.Println(try("203.0.113.7", "right"))
+	for _, p := range e.Penalties("login", 10) {
+		fmt.Printf("%q paused for %v\n", p.Key, time.Until(p.Until).Round(time.Minute))
+		fmt.Println("lifted:", e.Lift(p.Rule, p.Key))
+	}
+	// Output:
+	// 401 401 401 401 401 429 429 429 429 200
+	// "\x00\x05alice\r198.51.100.66" paused for 1h0m0s
+	// lifted: true
+}
+
+// A limit of 50 is measured beside one of 100.
+func Example_candidate() {
+	node := start(jatah.Limit{Name: "api", Rate: jatah.PerHour(100)},
+		jatah.Limit{Name: "api-50", Rate: jatah.PerHour(50)})
+	defer node.Close()
+	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
+		{
+			Name: "api",
+			Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}, Candidates: []string{"api-50"}}},
+		},
+	}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	api := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for range 80 {
+		api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+	}
+	for e.Candidates()[0].Requests < 80 { // candidates are asked beside the requests
+		time.Sleep(time.Millisecond)
+	}
+	fmt.Println(e.Candidates()[0])
+	// Output: rule api: with api-50 37.5 % of 80 requests would have been refused; with api it is 0.0 %
+}

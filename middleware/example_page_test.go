@@ -1,0 +1,87 @@
+package middleware_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// account is the context key under which signedIn stores the user.
+type account struct{}
+
+// signedIn stands for the authentication of a service.
+func signedIn(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if name := r.Header.Get("Test-User"); name != "" {
+			r = r.WithContext(context.WithValue(r.Context(), account{}, name))
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// asShown is what docs/how-to/middleware.md shows.
+func asShown(ctx context.Context, addr string, mux http.Handler) error {
+	node, err := jatah.Start(ctx, jatah.Config{ // one node; set Bind and Join for a cluster
+		Limits: []jatah.Limit{
+			{Name: "account", Rate: jatah.PerHour(500)},
+			{Name: "address", Rate: jatah.PerHour(60)},
+		},
+	})
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	e, err := middleware.New(node, middleware.Config{
+		Account: middleware.AccountFromContext(account{}), // where your authentication puts it, as a string
+		Rules: []middleware.Rule{
+			{Name: "known", When: []middleware.Condition{middleware.Authenticated()},
+				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}}},
+			{Name: "visitors", Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
+		},
+	})
+	if err != nil {
+		return err
+	}
+	return http.ListenAndServe(addr, signedIn(e.Middleware(mux))) // your authentication, then the edge
+}
+
+// shownAddr is the environment variable that makes the test binary run the page's server.
+const shownAddr = "JATAH_TEST_SHOWN_ADDR"
+
+func TestThePagesShowWhatWorks(t *testing.T) {
+	held := httptest.NewServer(nil) // an address that is free a moment later
+	addr := held.Listener.Addr().String()
+	held.Close()
+	server := exec.CommandContext(t.Context(), os.Args[0])
+	server.Env = append(os.Environ(), shownAddr+"="+addr)
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Wait() }) // the context of the test is over by then
+	ask := func(user string) (left string) {
+		r, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+addr+"/", nil)
+		r.Header.Set("Test-User", user)
+		for range 3000 {
+			res, err := http.DefaultClient.Do(r)
+			if err == nil {
+				res.Body.Close()
+				return res.Header.Get("X-RateLimit-Remaining")
+			}
+			time.Sleep(10 * time.Millisecond) // until it listens
+		}
+		t.Fatal("nobody answers")
+		return ""
+	}
+	for _, c := range []struct{ user, left string }{{"", "59"}, {"", "58"}, {"ada", "499"}, {"bob", "499"}} {
+		if got := ask(c.user); got != c.left {
+			t.Errorf("%q has %s left, want %s", c.user, got, c.left)
+		}
+	}
+}

@@ -1,0 +1,19 @@
+package middleware_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"testing"
+
+	"go.uber.org/goleak"
+)
+
+// TestMain fails if the tests leave a goroutine running.
+func TestMain(m *testing.M) {
+	if addr := os.Getenv(shownAddr); addr != "" {
+		fmt.Fprintln(os.Stderr, asShown(context.Background(), addr, hello))
+		os.Exit(1)
+	}
+	goleak.VerifyTestMain(m)
+}

@@ -1,0 +1,148 @@
+package middleware
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// match is the rule of a request in one reading.
+type match struct {
+	rule  *rule   // nil: no rule matches
+	takes []Taken // one for each use, with its key
+	err   error   // why the rule cannot count the request; it wraps ErrRequest
+
+	byMethod bool // the rule names the method of the reading
+}
+
+// wantsHidden reports whether a POST with this match counts for hidden methods too. A rule that names POST says what
+// the operator wants for it, unless the rule is in dry run.
+func (m match) wantsHidden() bool { return !m.byMethod || m.rule.DryRun }
+
+// match finds the request's rule and keys.
+func (v *Verdict) match(rules []*rule) {
+	q := v.request
+	m := q.findFirst(rules, v.inline[:0])
+	if len(q.readings.questions) > 0 || q.mayHideMethod {
+		all := q.findAll(rules, m)
+		if q.mayHideMethod && slices.ContainsFunc(all, match.wantsHidden) {
+			all = append(all, q.hiddenMatches(rules)...)
+		}
+		m = q.strictest(all)
+	}
+	if m.rule == nil {
+		return
+	}
+	v.rule, v.Rule = m.rule, m.rule.Name
+	v.Takes, v.Err = m.takes, m.err
+}
+
+// findFirst is find for the first reading.
+func (q *Request) findFirst(rules []*rule, room []Taken) match {
+	q.readings = readings{}
+	return q.find(rules, room)
+}
+
+// find returns the first rule that matches in the current reading. It appends the rule's takes to room.
+func (q *Request) find(rules []*rule, room []Taken) match {
+	preflight := q.preflight()
+	for _, r := range rules {
+		if !q.asks(r) {
+			continue
+		}
+		q.free = preflight && len(r.Uses) > 0 // a condition or a key part may clear it
+		holds, err := q.meets(r)
+		if !holds {
+			continue
+		}
+		takes, complete := q.keys(r, room)
+		if !complete {
+			continue
+		}
+		if q.free {
+			q.spared = true
+			continue
+		}
+		if q.Account != "" && q.located && !q.named {
+			q.edge.warnAddress(r)
+		}
+		return match{rule: r, takes: takes, err: cmp.Or(err, q.unclear), byMethod: q.byMethod}
+	}
+	return match{}
+}
+
+// meets reports whether the rule's conditions hold. An unclear condition holds only for a rule that enforces. err is
+// then the reason to refuse the request.
+func (q *Request) meets(r *rule) (ok bool, err error) {
+	q.exempting = len(r.Uses) == 0
+	defer func() { q.exempting = false }()
+	q.byMethod = false
+	for _, condition := range r.When {
+		q.unclear = nil
+		holds := condition(q)
+		if q.unclear != nil {
+			holds, err = r.strictness() == enforces, q.unclear
+		}
+		if !holds {
+			return false, nil
+		}
+	}
+	return true, err
+}
+
+// keys appends a take for each use of the rule. complete is false if the request lacks a part of a key.
+func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
+	q.named, q.located = false, false
+	q.unclear = nil
+	for i := range r.Uses {
+		key, ok := keyOf(q, r.Uses[i].Key)
+		mustRefuse := q.unclear != nil && r.strictness() == enforces
+		if !ok && !mustRefuse {
+			return nil, false
+		}
+		takes = append(takes, Taken{Name: r.Uses[i].Limit, Key: key})
+	}
+	return takes, true
+}
+
+var errUnclearPath = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
+	"so it is unclear which limit applies", ErrRequest)
+
+// findAll returns the first match, and those of the readings after the first.
+func (q *Request) findAll(rules []*rule, first match) []match {
+	all := []match{first}
+	for q.readings.next() {
+		all = append(all, q.find(rules, nil))
+	}
+	q.readings.choose(0)
+	// No honest client needs a path whose rule depends on .. or %2F.
+	suspect := q.readings.bit(keepsDots) | q.readings.bit(keepsEncoded)
+	for i, m := range all {
+		if m.rule != all[i&^suspect].rule {
+			for k := range all {
+				all[k].err = errUnclearPath
+			}
+			break
+		}
+	}
+	return all
+}
+
+// strictest joins the matches of all readings. The request counts for all of them, so that a client can neither escape
+// a rule nor choose a more generous one.
+func (q *Request) strictest(all []match) match {
+	top := slices.MaxFunc(all, func(a, b match) int { return a.rule.strictness() - b.rule.strictness() })
+	level := top.rule.strictness()
+	if level == exempts {
+		return match{rule: top.rule}
+	}
+	all = slices.DeleteFunc(all, func(m match) bool { return m.rule.strictness() < level })
+	if len(all) == 1 {
+		return all[0]
+	}
+	if i := slices.IndexFunc(all, func(m match) bool { return m.err != nil }); i >= 0 {
+		return all[i]
+	}
+	slices.SortStableFunc(all, func(a, b match) int { return a.rule.position - b.rule.position })
+	return q.union(all)
+}

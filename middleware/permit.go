@@ -1,0 +1,85 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// held is a permit that is renewed as long as the handler runs, however long that is.
+type held struct {
+	limiter *jatah.Limiter
+
+	mu     sync.Mutex
+	permit *jatah.Permit // nil: given back
+	timer  *time.Timer
+}
+
+// hold keeps a permit of a limit.
+func hold(p *jatah.Permit, l *jatah.Limiter) *held {
+	h := &held{limiter: l, permit: p}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.timer = time.AfterFunc(h.pause(), h.renew)
+	return h
+}
+
+// pause returns the time to the next renewal, which leaves room for two more tries. It reads the current TTL, because
+// the limit may change while the handler runs.
+func (h *held) pause() time.Duration {
+	if ttl := h.limiter.Limit().TTL; ttl > 0 {
+		return max(ttl/3, time.Millisecond)
+	}
+	return time.Second // the limit counts tokens now, but may count permits again
+}
+
+func (h *held) renew() {
+	h.mu.Lock()
+	p := h.permit
+	h.mu.Unlock()
+	if p == nil {
+		return
+	}
+	// Renew does not revive a permit that was released meanwhile.
+	if _, err := p.Renew(context.Background(), 0); errors.Is(err, jatah.ErrPermit) {
+		return // the permit is lost for good
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.permit != nil {
+		h.timer.Reset(h.pause())
+	}
+}
+
+func (h *held) release(ctx context.Context) {
+	h.mu.Lock()
+	p := h.permit
+	h.permit = nil
+	h.timer.Stop()
+	h.mu.Unlock()
+	_ = p.Release(ctx) // an error says that it has expired; a nil permit holds nothing
+}
+
+// acquire takes the permit of a use. A limit in dry run may admit without a permit.
+func (v *Verdict) acquire(ctx context.Context, i int) bool {
+	t := &v.Takes[i]
+	p, d := t.limiter.Acquire(ctx, t.Key, 0)
+	t.Decision = d
+	if p != nil {
+		t.permit = hold(p, t.limiter)
+	}
+	return v.passed(t)
+}
+
+// giveBack releases the permits. It does not change Takes, which a handler abandoned by http.TimeoutHandler may still
+// read.
+func (v *Verdict) giveBack(ctx context.Context) {
+	for _, i := range v.rule.permits {
+		if t := &v.Takes[i]; t.permit != nil {
+			t.permit.release(ctx)
+		}
+	}
+}

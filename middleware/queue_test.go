@@ -1,0 +1,56 @@
+package middleware_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// The second client hangs up while it waits. It is not served, and the third one gets its place.
+func TestTheMiddlewareWaitsForATurnInAQueue(t *testing.T) {
+	limits := []jatah.Limit{{Name: "api", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 5}}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		e := mustNew(
+			t,
+			node,
+			middleware.Config{FailOpen: true, Rules: []middleware.Rule{{Uses: []middleware.Use{forAll("api")}}}},
+		)
+		began, served := time.Now(), []float64{}
+		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			served = append(served, time.Since(began).Seconds())
+		}))
+		for _, patience := range []time.Duration{time.Hour, time.Millisecond, time.Hour, time.Hour} {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+			cancel()
+		}
+		if !slices.Equal(served, []float64{0, 1, 2}) {
+			t.Errorf("served after %v seconds", served)
+		}
+	})
+}
+
+func TestASlowRequestGivesNothingToTheNextWindow(t *testing.T) {
+	limits := []jatah.Limit{{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerSecond(1)}}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		use := forAll("api")
+		use.Counts = func(int) bool { return false }
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
+		api, _ := node.Lookup("api")
+		var key string
+		e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			time.Sleep(time.Second)
+			key = middleware.FromContext(r.Context()).Takes[0].Key
+			api.Take(r.Context(), key, 1)
+		})).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
+		if d := api.Take(t.Context(), key, 1); d.OK || d.Err != nil {
+			t.Errorf("the second take of the window: %+v", d)
+		}
+	})
+}

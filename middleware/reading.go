@@ -1,0 +1,129 @@
+package middleware
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A question is a point on which applications differ, such as whether /LOGIN is /login. A reading of a request answers
+// each question with yes or no. Conditions and key parts ask only if the answer matters, so nearly all requests have
+// one reading.
+type question string
+
+const (
+	keepsDots       question = "keeps .."        // chi and gin do not clean paths
+	keepsEncoded    question = "keeps %2F"       // to http.ServeMux it is part of an element
+	turnsBackslash  question = "turns backslash" // IIS, and the URL parser of JavaScript
+	readsHost       question = "reads //host"    // the same parser takes //x/login for /login
+	dropsParameters question = "drops ;x"        // Java servers
+	ignoresCase     question = "ignores case"    // Express, ASP.NET
+	ignoresSuffix   question = "ignores .json"   // Rails
+	addsSlash       question = "adds a slash"    // most routers
+	raisesMethod    question = "takes post"      // Flask
+	obeysOverride   question = "obeys _method"   // Rails, Laravel, and middleware for most frameworks
+)
+
+// maxQuestions bounds the work for one request. Honest requests raise two or three.
+const maxQuestions = 5
+
+// maxReadBytes bounds the size of the target and the headers, times the number of readings.
+const maxReadBytes = 256 << 10
+
+// maxPathBytes bounds the size of the path, times the number of readings. Each reading rebuilds the path several times.
+// A path of any size may have two readings.
+const maxPathBytes = 8 << 10
+
+// readings counts through the readings of a request. The zero value is the first reading, which answers no to all.
+type readings struct {
+	questions []question // in the order in which they were first asked
+	current   int        // bit i is the answer to question i
+
+	path, exemptPath knownPath // in the current reading; see Request.exempting
+}
+
+// choose makes a reading the current one.
+func (r *readings) choose(reading int) { *r = readings{questions: r.questions, current: reading} }
+
+// next goes to the next reading. A new question gets a higher bit than all before it, so no reading is missed.
+func (r *readings) next() bool {
+	r.choose(r.current + 1)
+	return r.current < 1<<len(r.questions)
+}
+
+// bit returns the bit of a question, or 0 if it was not asked.
+func (r *readings) bit(about question) int {
+	if i := slices.Index(r.questions, about); i >= 0 {
+		return 1 << i
+	}
+	return 0
+}
+
+// suppose returns the current reading's answer to a question.
+func (q *Request) suppose(about question) bool {
+	r := &q.readings
+	if r.bit(about) == 0 {
+		if !q.affords(len(r.questions) + 1) {
+			q.unclear = errTooManyReadings
+			return false
+		}
+		r.questions = append(r.questions, about)
+	}
+	return r.current&r.bit(about) != 0
+}
+
+// affords reports whether the request is short enough for that many questions.
+func (q *Request) affords(questions int) bool {
+	readings := 1 << questions
+	pathFits := questions == 1 || len(q.Path) <= maxPathBytes/readings
+	return questions <= maxQuestions && pathFits && q.size() <= maxReadBytes/readings
+}
+
+var errTooManyReadings = fmt.Errorf("%w: it can be read in too many ways for its size: "+
+	"send a plain path, and each header once", ErrRequest)
+
+// size returns the bytes of the target and the headers.
+func (q *Request) size() int {
+	if q.bytes > 0 {
+		return q.bytes
+	}
+	q.bytes = len(q.Path) + len(q.rawQuery)
+	for name, lines := range q.Header {
+		for _, line := range lines {
+			q.bytes += len(name) + len(line)
+		}
+	}
+	return q.bytes
+}
+
+// oneOf returns the current reading's choice among the different values of a header, cookie or field. Some applications
+// take the first value, and others the last.
+func (q *Request) oneOf(kind, name string, values []string) string {
+	if len(values) == 0 {
+		return ""
+	}
+	if len(values) > 2 {
+		q.unclear = fmt.Errorf("%w: the %s %q has more than two values: send one", ErrRequest, kind, name)
+	}
+	if len(values) == 2 && q.suppose(question(kind+" "+name)) {
+		return values[1]
+	}
+	return values[0]
+}
+
+// appendNew collects different values for oneOf. It stops at three, because oneOf refuses that many.
+func appendNew(values []string, value string) []string {
+	if len(values) > 2 || slices.Contains(values, value) {
+		return values
+	}
+	return append(values, value)
+}
+
+// highest returns the highest cost of the path over all its readings.
+func (q *Request) highest(cost func(path string) int64) (most int64, err error) {
+	q.readings, q.unclear = readings{}, nil
+	for more := true; more; more = q.readings.next() {
+		most = max(most, cost(q.path()))
+	}
+	q.readings = readings{}
+	return most, q.unclear
+}

@@ -1,0 +1,135 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+)
+
+// Request is the view that rules have of a request from net/http, a proxy or another protocol. Rule functions must not
+// change or keep it. It is not safe for concurrent use.
+type Request struct {
+	Method string
+	Path   string // unescaped, as url.URL.Path
+	Host   string
+	Header http.Header
+
+	// HTTP is the original net/http request. It is nil in forward auth and for other protocols.
+	HTTP *http.Request
+
+	// Account is the result of Config.Account. It is "" for an anonymous request.
+	Account string
+
+	ctx      context.Context
+	edge     *Edge
+	only     []string // names of rules; empty: all
+	rawPath  string   // the escaped path if unescaping loses information, or ""
+	rawQuery string
+	query    url.Values // parsed from rawQuery when first asked for
+	peer     string
+	client   netip.Addr
+	resolved bool
+	named    bool // the current rule's keys contain the account
+	located  bool // they contain the address
+	served   bool // HTTP is the request itself, so that its body may be read
+	free     bool // the request is a preflight, and the rule being tried does not count it
+	spared   bool // a rule was skipped for that reason
+	body     *bodyPeek
+
+	readings  readings
+	unclear   error // why the condition, key or cost being tried cannot be read
+	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
+	byMethod  bool  // a Method condition of the rule being tried holds
+
+	hiddenMethod string // the method that the body is supposed to ask for; see hiddenMatches
+
+	// The following is read from the request once, when first needed.
+	hasOverrides  bool     // overrides is set
+	mayHideMethod bool     // the request is a POST whose body could have _method, and was not searched
+	hasAliases    bool     // aliases is set
+	overrides     []string // the methods that the request asks for in place of its own
+	aliases       []string // the names of headers that have an underscore or a dot
+	fields        []*keyField
+	bytes         int // see size
+}
+
+// RequestOf describes a request of a net/http server.
+func (e *Edge) RequestOf(r *http.Request) *Request {
+	q := new(Request)
+	e.describe(q, r)
+	return q
+}
+
+func (e *Edge) describe(q *Request, r *http.Request) {
+	*q = Request{
+		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), edge: e,
+		rawQuery: r.URL.RawQuery,
+		rawPath:  rawPath(r.URL),
+		peer:     r.RemoteAddr, served: true,
+	}
+	q.identify()
+}
+
+// Describe builds a Request for forward auth or another protocol. target is the path and query. peer is the
+// connection's host:port. The error means that target is invalid.
+func (e *Edge) Describe(ctx context.Context, method, host, target, peer string, header http.Header) (*Request, error) {
+	u, err := url.ParseRequestURI(target)
+	if err != nil {
+		return nil, err
+	}
+	if strings.Contains(target, "#") {
+		// Servers disagree on whether "#" ends the path. Honest clients never send it.
+		return nil, errors.New("it has a fragment")
+	}
+	if header == nil {
+		header = http.Header{}
+	}
+	q := &Request{
+		Method: method, Path: u.Path, Host: host, Header: header, ctx: ctx, edge: e, rawQuery: u.RawQuery, peer: peer,
+		rawPath: rawPath(u),
+	}
+	q.identify()
+	return q, nil
+}
+
+// rawPath is empty for nearly all requests.
+func rawPath(u *url.URL) string {
+	if u.RawPath == "" {
+		return ""
+	}
+	return u.EscapedPath() // ignores RawPath if Path was changed
+}
+
+func (q *Request) identify() {
+	if q.edge.cfg.Account != nil {
+		q.Account = q.edge.cfg.Account(q)
+	}
+}
+
+// Context is the request's context.
+func (q *Request) Context() context.Context { return q.ctx }
+
+// Client returns the client's address as Config.Client resolves it. The result is invalid if the address is unknown.
+func (q *Request) Client() netip.Addr {
+	if !q.resolved {
+		q.client, q.resolved = q.edge.client.AddrOf(q.peer, q.Header), true
+	}
+	return q.client
+}
+
+// FromProxy reports whether the direct peer is a trusted proxy.
+func (q *Request) FromProxy() bool { return q.edge.client.TrustedPeer(q.peer) }
+
+// Query returns the parsed query, without malformed pairs.
+func (q *Request) Query() url.Values {
+	if q.query == nil {
+		q.query, _ = url.ParseQuery(q.rawQuery)
+		if q.query == nil {
+			q.query = url.Values{}
+		}
+	}
+	return q.query
+}

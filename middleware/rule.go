@@ -1,0 +1,152 @@
+package middleware
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah"
+)
+
+// Rule selects requests, names their limits and configures their refusals.
+type Rule struct {
+	// Name appears in metrics, logs and reports. The default is the position, such as "rule-1".
+	Name string
+	// When lists conditions that must all hold. An empty list always holds.
+	When []Condition
+	// Uses lists the limits to charge, all or none. A rule without Uses exempts the request.
+	Uses []Use
+	// DryRun counts refusals but admits every request.
+	DryRun bool
+	// Pause is an optional, growing penalty for a key that keeps sending after refusals.
+	Pause *Pause
+	// Soft optionally warns the application before a limit is reached.
+	Soft *Soft
+	// Answer configures refusals. The default is Config.Answer.
+	Answer *Answer
+}
+
+// Use describes how a request is charged to one limit.
+type Use struct {
+	// Limit is the limit's name. It must be defined on the node before the edge is made.
+	Limit string
+	// Plan optionally returns the client's plan. For "" or an unknown plan, the limit's own amounts apply.
+	Plan func(*Request) string
+	// Key lists the parts of the key, at least one. If a request lacks a part, the rule does not match.
+	Key []Part
+	// Cost is taken before the request is served. The default is the path's entry in Limit.Costs, or 1. A concurrency
+	// limit has no cost.
+	Cost Cost
+	// Counts reports whether a response with this status counts. If not, the tokens are refunded. A panic always
+	// counts, and so does a client that hangs up before the result. If Counts is nil, every request counts.
+	Counts func(status int) bool
+	// After lists extra costs that are charged as debt when the request is over.
+	After []After
+	// Candidates names limits to measure beside Limit; see [Edge.Candidates]. They get the same keys and costs, and
+	// their decisions have no effect. They must be defined on the node, count tokens, have no parent and have no other
+	// use.
+	Candidates []string
+}
+
+// rule is a Rule that has been checked.
+type rule struct {
+	Rule
+	kept    []*jatah.Limiter // so that a flood of other definitions cannot take the room of the rule's own
+	tokens  []int            // the uses that take tokens
+	permits []int            // the uses that hold permits
+	// observed is true if a cost depends on the response.
+	observed bool
+	answer   *Answer
+	pageType []string // the Content-Type of Answer.Page
+	counts   *counters
+	pause    *pause
+	// candidates has a list for each use. It is nil if no use has candidates.
+	candidates [][]*candidate
+	warned     *atomic.Bool // warnAddress has logged
+	position   int          // in Config.Rules
+	// listsParents is true if Uses has the parents of its limits too, so that a take must not add them.
+	listsParents bool
+}
+
+// warnAddress warns once that a rule counts accounts by address. A whole office would then share one visitor's limit.
+func (e *Edge) warnAddress(r *rule) {
+	if r.warned.Swap(true) {
+		return
+	}
+	e.log.Warn("a rule counts logged-in users by address, so all users behind one address share one key: if that is "+
+		"not intended, put a rule for accounts before it, or give it the condition Anonymous (for: anonymous)", "rule",
+		r.Name)
+}
+
+func (e *Edge) compile(i int, r Rule) (*rule, error) {
+	c := &rule{Rule: r, answer: r.Answer, warned: new(atomic.Bool), position: i}
+	c.Uses = nil // add appends them
+	if c.Name == "" {
+		c.Name = fmt.Sprintf("rule-%d", i+1)
+	}
+	if c.answer == nil {
+		c.answer = &e.cfg.Answer
+	}
+	for _, u := range r.Uses {
+		l, err := e.node.Resolve(u.Limit)
+		if errors.Is(err, jatah.ErrUnknownLimit) {
+			return nil, fmt.Errorf("%w: rule %q uses the limit %q, which is not defined: define it on the node first",
+				ErrConfig, c.Name, u.Limit)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
+		}
+		if len(u.Key) == 0 {
+			return nil, fmt.Errorf("%w: rule %q has no key for the limit %q: say whose usage counts, "+
+				"for example Address()", ErrConfig, c.Name, u.Limit)
+		}
+		holdsPermit := l.Limit().Algorithm == jatah.Concurrency
+		if holdsPermit && slices.Contains(c.kept, l) {
+			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one use",
+				ErrConfig, c.Name, u.Limit)
+		}
+		needsTokens := u.Cost != nil || u.Counts != nil || u.After != nil || u.Plan != nil || u.Candidates != nil
+		if holdsPermit && needsTokens {
+			return nil, fmt.Errorf("%w: rule %q has a cost, plan or candidate for the limit %q, "+
+				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
+		}
+		c.add(u, l)
+	}
+	if err := e.compileAnswer(c); err != nil {
+		return nil, err
+	}
+	if err := e.addCandidates(c); err != nil {
+		return nil, err
+	}
+	return c, c.addPause()
+}
+
+// add appends a use of the limit l, without its candidates.
+func (r *rule) add(u Use, l *jatah.Limiter) {
+	if l.Limit().Algorithm == jatah.Concurrency {
+		r.permits = append(r.permits, len(r.Uses))
+	} else {
+		r.tokens = append(r.tokens, len(r.Uses))
+	}
+	r.Uses = append(r.Uses, u)
+	r.kept = append(r.kept, l)
+	r.observed = r.observed || u.late()
+}
+
+// The levels of strictness.
+const (
+	exempts = iota // also if no rule matches
+	observes
+	enforces
+)
+
+func (r *rule) strictness() int {
+	switch {
+	case r == nil || len(r.Uses) == 0:
+		return exempts
+	case r.DryRun:
+		return observes
+	}
+	return enforces
+}

@@ -1,0 +1,52 @@
+package middleware
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+// settleCosts corrects the takes to the request's final cost. gone means that the client has left. The client still
+// pays, so ctx must outlive the request.
+func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
+	if !v.OK || v.WouldRefuse || v.Err != nil {
+		return // nothing was taken
+	}
+	unsure := unproved(o, gone)
+	if o.Status == 0 {
+		o.Status = http.StatusOK
+	}
+	if o.Took == 0 && !v.began.IsZero() {
+		o.Took = time.Since(v.began)
+	}
+	for _, i := range v.rule.tokens {
+		u, t := &v.rule.Uses[i], &v.Takes[i]
+		if !u.late() {
+			continue
+		}
+		actual := t.Cost
+		if u.Counts != nil && !unsure && !u.Counts(o.Status) {
+			actual = 0
+		}
+		for _, after := range u.After {
+			actual = saturating(actual, max(0, after(v.request, o)))
+		}
+		t.commit(ctx, actual, time.Since(v.began)+v.waited)
+		if v.rule.candidates != nil {
+			v.measure(i, actual)
+		}
+	}
+}
+
+// unproved reports whether the status hides the real result. That is so after a panic, or if the client left and the
+// status is missing, 408, 499 or 5xx. Such a request counts. Otherwise a well-timed hang-up would give a free try.
+func unproved(o Outcome, gone bool) bool {
+	return o.Failed || gone && (o.Status == 0 || o.Status == http.StatusRequestTimeout || o.Status >= 499)
+}
+
+// commit settles a take at the actual cost, like jatah.Reservation.Commit. It also works for a take-all.
+func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
+	inside.Commit(ctx, inside.Ask{Limiter: t.limiter, Key: t.Key, Cost: t.Cost}, t.Decision, t.chain, actual, ago)
+}

@@ -1,0 +1,131 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/inside"
+)
+
+// Verdict is the decision on one request. It belongs to the goroutine that serves the request.
+type Verdict struct {
+	// OK is true if the request may be served.
+	OK bool
+	// WouldRefuse is true if the request passes only because the rule is in dry run.
+	WouldRefuse bool
+	// Soft is true if a limit has reached the rule's Soft threshold.
+	Soft bool
+	// Rule names the rule that decided. It is "" if no rule matched.
+	Rule string
+	// Takes has one entry for each use of the rule, also after a refusal. If the request has several readings, the
+	// entries for their other rules and keys follow. If these share a parent, the parents have entries too.
+	Takes []Taken
+	// Violated names the limits known to refuse.
+	Violated []string
+	// RetryAfter is the longest wait of the violated limits. jatah.Never means that waiting does not help.
+	RetryAfter time.Duration
+	// Paused is true if the key is in a [Pause]. RetryAfter then covers at least the rest of the pause.
+	Paused bool
+	// Err says why nothing could be decided, or what is wrong with the request (ErrRequest).
+	Err error
+
+	edge     *Edge
+	rule     *rule
+	request  *Request
+	waited   time.Duration // time spent in a queue
+	began    time.Time     // set if the rule is observed
+	settled  bool
+	answered Outcome   // set by Answered
+	priced   bool      // the costs are computed
+	near     string    // the limits that reached the Soft threshold
+	inline   [2]Taken  // memory for Takes, enough for most rules
+	names    [2]string // memory for Violated
+}
+
+// Taken describes a request's take from one limit.
+type Taken struct {
+	Name      string // the limit's name
+	Key, Plan string
+	Cost      int64 // in tokens; 1 for a permit
+	Decision  jatah.Decision
+
+	limiter *jatah.Limiter
+	chain   []inside.Receipt // nil without a parent
+	permit  *held
+	refused bool // by this limit, or because the key is paused
+}
+
+// Limit returns the definition that applies to the key. It is the zero value if the limit was not found.
+func (t *Taken) Limit() jatah.Limit {
+	l := t.terms().Limit
+	l.Rates = slices.Clone(l.Rates)
+	return l
+}
+
+// terms is Limit without a copy. The caller must not change the result.
+func (t *Taken) terms() *inside.Terms {
+	if t.limiter == nil {
+		return new(inside.Terms)
+	}
+	return inside.TermsOf(t.limiter, t.Key)
+}
+
+// Undecided reports whether the request could not be admitted although no limit is known to be reached. Either Err has
+// the cause, or the keys' owners are silent under jatah.FallbackDeny.
+func (v *Verdict) Undecided() bool {
+	if v.Err != nil {
+		return !errors.Is(v.Err, ErrRequest)
+	}
+	silent := false
+	for i := range v.Takes {
+		if t := &v.Takes[i]; t.refused {
+			if silent = t.unasked(); !silent {
+				return false
+			}
+		}
+	}
+	return silent
+}
+
+// unasked reports whether the limit refused only because the key's owner is silent.
+func (t *Taken) unasked() bool { return t.refused && t.Decision.Source == jatah.SourceDeny }
+
+// ErrRequest means that the request's path, method, key or cost cannot be read.
+var ErrRequest = errors.New("edge: bad request")
+
+// Outcome is how a request ended.
+type Outcome struct {
+	Status int           // the response's status; 0 means 200
+	Bytes  int64         // size of the response body
+	Took   time.Duration // time since the decision; if 0, Settle measures it
+	Failed bool          // the handler panicked; nothing is refunded, and After is charged
+}
+
+// Settle releases the request's permits and charges or refunds the final cost. It does nothing for a refusal or on a
+// second call. For each use it may wait as long as a take, even if ctx has ended.
+func (v *Verdict) Settle(ctx context.Context, o Outcome) {
+	if v.settled || v.rule == nil {
+		return
+	}
+	v.settled = true
+	gone := ctx.Err() != nil
+	ctx = context.Background() // a cancelled request still pays
+	v.giveBack(ctx)
+	v.settleCosts(ctx, o, gone)
+}
+
+type contextKey struct{}
+
+// NewContext returns a context that carries the verdict. [Edge.Middleware] does this for you.
+func NewContext(ctx context.Context, v *Verdict) context.Context {
+	return context.WithValue(ctx, contextKey{}, v)
+}
+
+// FromContext returns the verdict on the current request, or nil.
+func FromContext(ctx context.Context) *Verdict {
+	v, _ := ctx.Value(contextKey{}).(*Verdict)
+	return v
+}

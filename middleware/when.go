@@ -1,0 +1,113 @@
+package middleware
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/spelling"
+)
+
+// Condition reports whether a rule matches a request. It is called concurrently, and once for each reading of
+// the request.
+type Condition func(*Request) bool
+
+// Anonymous matches requests without an account.
+func Anonymous() Condition { return func(q *Request) bool { return q.Account == "" } }
+
+// Authenticated matches requests with an account.
+func Authenticated() Condition { return func(q *Request) bool { return q.Account != "" } }
+
+// HasHeader matches if the header is present and not empty.
+func HasHeader(name string) Condition {
+	name = http.CanonicalHeaderKey(name)
+	return func(q *Request) bool {
+		q.free = q.free && name != preflightHeader
+		return q.someLine(name, func(line string) bool { return line != "" })
+	}
+}
+
+// HeaderIs matches if a line of the header equals value. Unless the match exempts the request, it also ignores case,
+// and the port and a final dot of a host.
+func HeaderIs(name, value string) Condition {
+	name = http.CanonicalHeaderKey(name)
+	plain := plainValue(name, value)
+	return func(q *Request) bool {
+		holds := q.someLine(name, func(line string) bool {
+			if line == value {
+				return true
+			}
+			similar := !q.exempting && spelling.Same(plain, plainValue(name, line))
+			return similar && q.suppose(question("spelling of "+name))
+		})
+		if holds && name == preflightHeader {
+			q.free = false
+		}
+		return holds
+	}
+}
+
+// HasCookie matches if the cookie is present and not empty.
+func HasCookie(name string) Condition {
+	return func(q *Request) bool { return q.hasCookie(name) }
+}
+
+// Method matches the given methods. GET includes HEAD. With OPTIONS, the rule also counts CORS preflights.
+//
+// A request also counts under its method in capitals, and under a method override. An override is the header
+// X-HTTP-Method-Override, X-HTTP-Method or X-Method-Override, or the field _method in the query or in the body of a
+// POST. The edge reads a form or a JSON body of up to [BodyBytes] for that.
+//
+// A form or JSON body that the edge cannot search could ask for PUT, PATCH or DELETE. Such a POST also counts for the
+// rules that name these methods, unless its own rule names POST.
+func Method(methods ...string) Condition {
+	methods = slices.Clone(methods)
+	for i, m := range methods {
+		methods[i] = strings.ToUpper(m)
+	}
+	if slices.Contains(methods, http.MethodGet) {
+		methods = append(methods, http.MethodHead)
+	}
+	return func(q *Request) bool {
+		q.free = q.free && !slices.Contains(methods, http.MethodOptions)
+		holds := slices.Contains(methods, q.method())
+		q.byMethod = q.byMethod || holds
+		return holds
+	}
+}
+
+// Path matches the given patterns. /api/* matches /api and everything below it. Any other * matches one element.
+//
+// A rule that limits /login also counts /login/, //login, /LOGIN, /login;x and /login.json. A rule that exempts
+// /health exempts no such spelling, and neither does Not(Path("/health")) in a rule that limits.
+//
+// Servers disagree about ".." and the encoded slash %2F. If the choice of rule depends on how these are read, the
+// request gets 400. To allow encoded slashes, list both forms: Path("/projects/*/export", "/projects/*/*/export").
+func Path(patterns ...string) Condition {
+	return func(q *Request) bool {
+		p := q.path()
+		for _, pattern := range patterns {
+			if q.under(pattern, p) {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+// Not matches if the condition does not.
+func Not(c Condition) Condition {
+	return func(q *Request) bool {
+		q.exempting = !q.exempting
+		holds := c(q)
+		q.exempting = !q.exempting
+		return !holds
+	}
+}
+
+// Any matches if at least one condition does.
+func Any(cs ...Condition) Condition {
+	return func(q *Request) bool {
+		return slices.ContainsFunc(cs, func(c Condition) bool { return c(q) })
+	}
+}

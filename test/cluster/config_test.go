@@ -1,0 +1,79 @@
+package clustertest
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node/errs"
+)
+
+func TestConfigLimitsAreTheProgramsOwn(t *testing.T) {
+	all := jatah.Limit{Name: "all", Rate: jatah.PerDay(100)}
+	user := jatah.Limit{Name: "user", Rate: jatah.PerDay(10), Parent: "all"}
+	n, err := jatah.Start(t.Context(), jatah.Config{Limits: []jatah.Limit{user, all}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	if l, ok := n.Lookup("user"); !ok || !l.Take(t.Context(), "k", 10).OK {
+		t.Error("a limit that stands before its parent is not in use")
+	}
+	if _, err := n.Publish(t.Context(), all); !errors.Is(err, errs.ErrDefined) {
+		t.Errorf("Publish: %v", err)
+	}
+	if err := n.SetLimits(all); err != nil || len(n.Limits()) != 1 {
+		t.Errorf("SetLimits: %v, and left %v", err, n.Limits())
+	}
+}
+
+// The state directory also has a smaller published limit of the same name. That limit must not cut the restored key.
+func TestConfigLimitsGoOnFromTheStateFile(t *testing.T) {
+	cfg := jatah.Config{Node: "n", StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
+	run := func(f func(*jatah.Node)) {
+		n, err := jatah.Start(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		f(n)
+	}
+	run(func(n *jatah.Node) {
+		if _, err := n.Publish(t.Context(), jatah.Limit{Name: "api", Rate: jatah.PerDay(2)}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	cfg.Limits = []jatah.Limit{{Name: "api", Rate: jatah.PerDay(10)}}
+	for _, want := range []int64{7, 4} {
+		run(func(n *jatah.Node) {
+			l, _ := n.Lookup("api")
+			if d := l.Take(t.Context(), "k", 3); !d.OK || d.Remaining != want {
+				t.Errorf("%+v, want %d left", d, want)
+			}
+		})
+	}
+}
+
+func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
+	good := jatah.Limit{Name: "api", Rate: jatah.PerDay(10)}
+	inBubble(t, 1, good, 0, func(b *bubble) {
+		b.start(2)
+		for _, bad := range []jatah.Limit{good, {Name: "no rate"}, {Name: "orphan", Rate: good.Rate, Parent: "none"}} {
+			b.add(1)
+			h := b.hosts[len(b.hosts)-1]
+			b.tune = func(c *jatah.Config) { c.Limits = []jatah.Limit{good, bad} }
+			_, err := h.try()
+			var named *errs.LimitError
+			if !errors.Is(err, jatah.ErrLimit) || !errors.As(err, &named) || named.Limit != bad.Name {
+				b.t.Errorf("%s: %v", bad.Name, err)
+			}
+			b.net.Crash(h.addr)
+			time.Sleep(time.Second)
+			if members := b.hosts[0].node().Inspect().Info().Members; len(members) != 2 {
+				b.t.Errorf("%s: members %+v", bad.Name, members)
+			}
+		}
+	})
+}

@@ -1,0 +1,119 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// A door takes one token of a key at one node, under a limit of 100 in five minutes.
+type door func(key string) (ok bool)
+
+func openDoors(t *testing.T, node *jatah.Node) map[string]door {
+	ctx, rate := t.Context(), jatah.Per(100, 5*time.Minute)
+	define := func(l jatah.Limit) *jatah.Limiter {
+		limiter, err := node.Limit(l)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return limiter
+	}
+	api := define(jatah.Limit{Name: "api", Rate: rate})
+	define(jatah.Limit{Name: "site", Rate: jatah.PerMinute(100_000)})
+	child := define(jatah.Limit{Name: "child", Rate: rate, Parent: "site"})
+	throttle, err := inside.Engine(node).Values().Throttle(100, 100, 5*time.Minute, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	byHeader := []middleware.Part{middleware.Header("User")}
+	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{
+		{Limit: "api", Key: byHeader}, {Limit: "site", Key: byHeader}}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	overHTTP := func(h http.Handler) door {
+		return func(key string) bool {
+			r := httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"api","key":"`+key+`"}`))
+			r.Header.Set("Content-Type", "application/json")
+			r.Header.Set("User", key)
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, r)
+			return w.Code == http.StatusOK
+		}
+	}
+	batch := func(limit string) door {
+		return func(key string) bool {
+			return node.Batch(ctx, []jatah.Request{{Limit: limit, Key: key, Cost: 1}})[0].OK
+		}
+	}
+	return map[string]door{
+		"Take":           func(key string) bool { return api.Take(ctx, key, 1).OK },
+		"a parent":       func(key string) bool { return child.Take(ctx, key, 1).OK },
+		"Batch":          batch("api"),
+		"in the request": batch("100/5m"),
+		"CL.THROTTLE":    func(key string) bool { return throttle.Take(ctx, key, 1).OK },
+		"HTTP":           overHTTP(httpapi.New(node, httpapi.Config{})),
+		"middleware":     overHTTP(rules.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))),
+		"Wait": func(key string) bool {
+			soon, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_, err := api.Wait(soon, key, 1)
+			return err == nil
+		},
+	}
+}
+
+// At each door, the first request of a key waits for nobody, and a rush at all nodes gets exactly the limit.
+func TestEveryDoorHasStandingCredit(t *testing.T) {
+	inBubble(t, *firstSeed, jatah.Limit{Name: "unused", Rate: jatah.PerSecond(1)}, 0, func(b *bubble) {
+		b.start(5)
+		var all []map[string]door
+		for _, h := range b.hosts {
+			all = append(all, openDoors(b.t, h.node()))
+		}
+		for name := range all[0] {
+			visit := func(prefix string) time.Duration {
+				begin := time.Now()
+				for i := range 200 {
+					if !all[i%len(all)][name](fmt.Sprint(name, prefix, i)) {
+						b.problem("%s: a new key was refused", name)
+					}
+				}
+				return time.Since(begin)
+			}
+			for _, round := range []string{"a", "b", "c"} { // each node meets each owner
+				visit(round)
+				time.Sleep(200 * time.Millisecond)
+			}
+			if waited := visit("new"); waited > 0 {
+				b.problem("%s: new keys have waited for %v", name, waited)
+			}
+
+			var passed atomic.Int64
+			var rush sync.WaitGroup
+			for _, doors := range all {
+				rush.Go(func() {
+					for range 40 {
+						if doors[name]("rush of " + name) {
+							passed.Add(1)
+						}
+					}
+				})
+			}
+			if rush.Wait(); passed.Load() != 100 {
+				b.problem("%s: %d of a rush have passed, want 100", name, passed.Load())
+			}
+		}
+	})
+}

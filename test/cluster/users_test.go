@@ -1,0 +1,241 @@
+package clustertest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
+)
+
+// users send requests to a bubble's nodes, and a judge for each limit checks the answers.
+// bubble.mu guards the judges, the definitions and each user.
+type users struct {
+	b      *bubble
+	limits []*judged
+	// paused is the sum of all pauses. Tokens that are spent in a pause begin to refill when the owner hears of them.
+	paused time.Duration
+	quiet  atomic.Bool // send makes no requests
+}
+
+// judged is a limit with its judge.
+type judged struct {
+	def   jatah.Limit
+	judge judge.Judge
+	users map[string]*user
+}
+
+type user struct {
+	key      *judge.Key
+	plan     string
+	paused   time.Duration       // users.paused when the user came
+	waiting  int                 // requests without an answer
+	mostUsed float64             // of the exact bucket, at any time
+	shares   map[*life]*ownShare // one K-th of the limit for each process, charged with what its fallback let in
+}
+
+func (b *bubble) users(limits ...jatah.Limit) *users {
+	u := &users{b: b}
+	for _, l := range limits {
+		u.add(l)
+	}
+	return u
+}
+
+func (u *users) add(l jatah.Limit) {
+	j := judge.Judge{Lag: 300 * time.Millisecond} // a report comes with the next tick, and again to a new owner
+	u.limits = append(u.limits, &judged{def: l, judge: j, users: map[string]*user{}})
+}
+
+// configure gives the limits to a node that starts.
+func (u *users) configure(c *jatah.Config) {
+	for _, l := range u.limits {
+		c.Limits = append(c.Limits, l.def)
+	}
+}
+
+// rule is the exact rule of a plan.
+func (u *users) rule(l jatah.Limit, plan string) *bucket.Rule {
+	if plan != "" {
+		l.Rate, l.Burst = l.Plans[plan].Rate, l.Plans[plan].Burst
+	}
+	if len(l.Rates) == 0 {
+		l.Rates = []jatah.Rate{l.Rate}
+	}
+	l.Algorithm = cmp.Or(l.Algorithm, jatah.TokenBucket)
+	return ruleOf(u.b.t, l)
+}
+
+// ownShare is what one process has used of its share of a user's limit.
+type ownShare struct {
+	rule  *bucket.Rule
+	state bucket.State
+}
+
+func (s *ownShare) tokens() float64 { return s.rule.Tokens(s.state, time.Now().UnixNano()) }
+func (s *ownShare) charge(n int64)  { s.state = s.rule.Charge(s.state, time.Now().UnixNano(), n) }
+
+// share returns the twin of a node's own bucket for a user, and K. Called with bubble.mu held.
+func (u *users) share(at *life, l *judged, x *user) (*ownShare, float64) {
+	k := sharers(at.node.Inspect().Info())
+	share := &ownShare{rule: u.rule(l.def, x.plan).Share(int(k), 0)}
+	if old := x.shares[at]; old != nil {
+		share.state = share.rule.Convert(old.state, time.Now().UnixNano(), old.rule, false)
+	}
+	x.shares[at] = share
+	return share, k
+}
+
+// excused says whether a refusal by a ready node does not count. Only a node that cannot reach the owner is excused,
+// and with fallback share only after it has served its share. Called with bubble.mu held.
+func (u *users) excused(at *life, l *judged, key string, cost int64, d jatah.Decision) bool {
+	switch x := l.users[key]; {
+	case l.def.Fallback == jatah.FallbackWait:
+		return errors.Is(d.Err, jatah.ErrUndecided) && u.b.outOfReach(at.node, l.def.Name, key)
+	case d.Source != jatah.SourceShare || !u.b.outOfReach(at.node, l.def.Name, key):
+		return false
+	default: // a share begins with one K-th of the balance that the node heard last
+		share, k := u.share(at, l, x)
+		return share.tokens()-(x.mostUsed+perSecond(l.def)*l.judge.Lag.Seconds())/k < float64(cost)
+	}
+}
+
+// take sends one request and tells the judge. It sends nothing to a host that is down or lacks the limit.
+// A user keeps the plan while an earlier request has no answer.
+func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.Decision) {
+	b, at := u.b, h.life.Load()
+	if at == nil || h.paused.Load() {
+		return d
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	lim, ok := at.node.Lookup(l.def.Name)
+	if !ok {
+		return d
+	}
+	x, sent := l.users[key], time.Now()
+	if x == nil {
+		x = &user{key: l.judge.Key(key, u.rule(l.def, plan)), plan: plan, paused: u.paused,
+			shares: map[*life]*ownShare{}}
+		l.users[key] = x
+	}
+	ready := at.node.Ready() == nil
+	if x.plan != plan && x.waiting == 0 && ready && !b.outOfReach(at.node, l.def.Name, key) {
+		clear(x.shares)
+		x.plan = plan
+		x.key.Change(sent.UnixNano(), u.rule(l.def, plan), true)
+	}
+	lim, _ = lim.Plan(x.plan)
+	x.key.Send(sent.UnixNano(), cost)
+	x.waiting++
+	b.mu.Unlock()
+	d = lim.Take(context.Background(), key, cost)
+	b.mu.Lock()
+	x.waiting--
+	switch now := time.Now().UnixNano(); {
+	case d.OK:
+		x.key.Admit(now, cost)
+		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def, x.plan).Limit())-x.key.Room(now))
+		if d.Source == jatah.SourceShare {
+			share, _ := u.share(at, l, x)
+			share.charge(cost)
+		}
+	case errors.Is(d.Err, jatah.ErrClosed), !ready && errors.Is(d.Err, jatah.ErrUndecided),
+		u.excused(at, l, key, cost, d):
+		x.key.Excuse(cost)
+	default:
+		x.key.Refuse(now, cost, d.RetryAfter-(u.paused-x.paused),
+			fmt.Sprintf("after %v at %s (owner %s, source %v, took %v, error %v)",
+				b.now(), at.node.Name(), ownerOf(at.node, l.def.Name, key), d.Source, time.Since(sent), d.Err))
+	}
+	return d
+}
+
+// send makes requests at all hosts, one in each gap on average. Half of them come from new users, the others from
+// regulars. With greedy, requests cost up to a quarter of the limit, and some regulars go beyond it and change plans.
+func (u *users) send(gap time.Duration, greedy bool) {
+	b, hosts := u.b, slices.Clone(u.b.hosts)
+	rng := rand.New(rand.NewPCG(b.seed, 4))
+	go func() {
+		for i := 0; !b.done.Load(); i++ {
+			time.Sleep(time.Duration(rng.ExpFloat64() * float64(gap)))
+			l, key, plan, cost := u.limits[rng.IntN(len(u.limits))], fmt.Sprint("new-", i), "", int64(1)
+			if rng.IntN(2) == 0 {
+				key = fmt.Sprint("regular-", i/200+rng.IntN(6))
+			}
+			if greedy {
+				b.mu.Lock()
+				cost = max(1, l.def.Rate.Count/[]int64{1000, 100, 10, 4}[rng.IntN(4)])
+				if l.def.Plans != nil && i/300%2 == 1 {
+					plan = "pro"
+				}
+				b.mu.Unlock()
+			}
+			if h := hosts[rng.IntN(len(hosts))]; !u.quiet.Load() {
+				go u.take(h, l, key, plan, cost)
+			}
+		}
+	}()
+}
+
+// steady makes six users of each limit send evenly, at 50, 80 and 95 % of its rate. Each request goes to any node that
+// is ready.
+func (u *users) steady() {
+	b, hosts := u.b, slices.Clone(u.b.hosts)
+	for _, l := range u.limits {
+		for i := range 6 {
+			gap := time.Duration(float64(time.Second) / perSecond(l.def) / []float64{0.5, 0.8, 0.95}[i%3])
+			rng := rand.New(rand.NewPCG(b.seed, uint64(100+i)))
+			go func() {
+				for ; !b.done.Load(); time.Sleep(gap) {
+					for _, j := range rng.Perm(len(hosts)) {
+						if at := hosts[j].life.Load(); at != nil && at.node.Ready() == nil {
+							go u.take(hosts[j], l, fmt.Sprint("steady-", i), "", 1)
+							break
+						}
+					}
+				}
+			}()
+		}
+	}
+}
+
+// change gives a limit another rate, and calls define to tell the nodes. No request is under way meanwhile, so the
+// judge knows which definition decided each request.
+func (u *users) change(l *judged, rate jatah.Rate, define func(jatah.Limit)) {
+	u.quiet.Store(true)
+	defer u.quiet.Store(false)
+	time.Sleep(l.judge.Lag) // owners hear of the last requests
+	u.b.mu.Lock()
+	l.def.Rate = rate
+	for _, x := range l.users {
+		x.key.Change(time.Now().UnixNano(), u.rule(l.def, x.plan), false)
+		clear(x.shares)
+	}
+	u.b.mu.Unlock()
+	define(l.def)
+	time.Sleep(l.judge.Lag) // owners that have not defined the limit hear of the change
+}
+
+// check fails the test if an innocent user was refused or a wait was too long. If all changes were planned, any excess
+// fails it too.
+func (u *users) check(planned bool) {
+	b := u.b
+	b.t.Helper()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, l := range u.limits {
+		if j := &l.judge; j.Refused > 0 || j.LongWaits > 0 || planned && j.Excess > tolerance {
+			b.t.Errorf("seed %d: %s breaks a promise: %v", b.seed, l.def.Name, j)
+		} else {
+			b.t.Logf("%s: %v", l.def.Name, j)
+		}
+	}
+}

@@ -1,0 +1,23 @@
+// Package pages has only tests. They check the pages, the comments and the length of Go lines.
+//
+//	go test ./test/pages                    # all checks that start no server
+//	go test ./test/pages -run /metrics.md   # one page
+//	go test ./test/pages -shell             # also run the commands; needs Linux, root, curl and openssl
+//
+// A page begins with a title and a line "For ...". Its links must lead somewhere, and its lines must fit into 120
+// columns. Each fenced block names its language:
+//
+//   - go must compile. It is a file, declarations or statements. The test adds imports and common variables.
+//   - yaml must pass "jatah check", and json must parse.
+//   - sh must parse, and may name only files, jatah commands and flags that exist. With -shell, the blocks of a README,
+//     of a start page and of a page with the line <!-- run --> run in order, in a copy of the repository.
+//
+// Comments right above a block tell the test more:
+//
+//	<!-- go: var user string -->   declarations that the block needs
+//	<!-- from: path -->            the block is an excerpt of that file; "// ..." and "# ..." skip lines
+//	<!-- yaml: other -->           the block is no configuration of a node
+//	<!-- file: name -->            write the block to that file when the page runs
+//	<!-- skip: reason -->          do not run these commands
+//	<!-- output -->                the commands above must print each of these lines; "..." matches any text
+package pages

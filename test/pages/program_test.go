@@ -1,0 +1,104 @@
+package pages
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/goccy/go-yaml"
+)
+
+// binary is the path of the program jatah, once build has made it.
+var binary string
+
+var build = sync.OnceValues(func() ([]byte, error) {
+	cmd := exec.Command("go", "-C", root, "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/jatah")
+	return cmd.CombinedOutput()
+})
+
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "doccheck")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	binary = filepath.Join(dir, "jatah")
+	m.Run()
+}
+
+func needProgram(t *testing.T, name string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts programs")
+	}
+	if _, err := exec.LookPath(name); err != nil {
+		t.Skip(err)
+	}
+}
+
+// jatah runs the program without the user's JATAH_ variables. An error includes the output.
+func jatah(t *testing.T, args ...string) (string, error) {
+	t.Helper()
+	needProgram(t, "bash")
+	if out, err := build(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	cmd := exec.CommandContext(t.Context(), binary, args...)
+	cmd.Env = []string{}
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%w: %s", err, out)
+	}
+	return string(out), nil
+}
+
+func TestJSONParses(t *testing.T) {
+	eachBlock(t, "json", func(_ *testing.T, b block) error { return json.Unmarshal([]byte(b.text), new(any)) })
+}
+
+// namedFile matches the settings whose files the test supplies.
+var namedFile = regexp.MustCompile(`\b(secret_file|tokens_file|state_dir): [^\s,}]+`)
+
+func TestConfigurationsPassTheCheck(t *testing.T) {
+	eachBlock(t, "yaml", func(t *testing.T, b block) error {
+		if b.notes["yaml"] == "other" {
+			return yaml.Unmarshal([]byte(b.text), new(any))
+		}
+		dir, config := t.TempDir(), b.text
+		secret := base64.StdEncoding.EncodeToString([]byte("thirty-two bytes for this test.."))
+		tokens := fmt.Sprintf("tokens: [{name: test, role: admin, token: %q}]", secret)
+		if strings.HasPrefix(config, "tokens:") {
+			tokens, config = config, "tokens_file: tokens.yaml\n"
+		}
+		if !strings.Contains("\n"+config, "\nlimits:") {
+			config += "limits: [{name: api, rate: 100/min}]\n"
+		}
+		write(t, filepath.Join(dir, "secret_file"), secret)
+		write(t, filepath.Join(dir, "tokens_file"), tokens)
+		write(t, filepath.Join(dir, "jatah.yaml"), namedFile.ReplaceAllString(config, "$1: $1"))
+		_, err := jatah(t, "check", filepath.Join(dir, "jatah.yaml"))
+		return err
+	})
+}
+
+func TestTheReferenceListsEveryCommand(t *testing.T) {
+	help, err := jatah(t, "help")
+	commands := regexp.MustCompile(`(?m)^  ([a-z]+) `).FindAllStringSubmatch(help, -1)
+	if len(commands) == 0 {
+		t.Fatalf("jatah help lists no commands: %v", err)
+	}
+	const reference = "docs/reference/commands.md"
+	for _, m := range commands {
+		if !strings.Contains(read(t, reference), "`jatah "+m[1]) {
+			t.Errorf("%s lacks jatah %s", reference, m[1])
+		}
+	}
+}

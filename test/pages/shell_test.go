@@ -1,0 +1,173 @@
+package pages
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+var shell = flag.Bool("shell", false, "run the commands of the pages, each page in namespaces of its own")
+
+var (
+	// call matches jatah in the place of a command, with its subcommand and arguments.
+	call = regexp.MustCompile(
+		`(?m)(?:(?:^|[;|&(] ?|(?:until|do|sudo) )\s*(?:\w+=\S+ )*jatah|\./jatah|go run \./cmd/jatah) ` +
+			`([a-z]+)([^|;&#\n]*)`)
+	flagName = regexp.MustCompile(` --[a-z][a-z-]*`)
+	// ownPath matches a path into the repository, and otherDir a command that leaves its root.
+	ownPath  = regexp.MustCompile(`(?m)(?:^|[ =])(?:\./)?([\w.]+)((?:/[\w-]+(?:\.\w+)*)+)`)
+	otherDir = regexp.MustCompile(`(?:\bcd|go -C) ([\w/]+)`)
+)
+
+// checkCalls checks that jatah has the subcommands and flags that a script uses.
+func checkCalls(t *testing.T, script string) error {
+	for _, m := range call.FindAllStringSubmatch(strings.ReplaceAll(script, "\\\n", " "), -1) {
+		if m[1] == "help" {
+			continue
+		}
+		help, err := jatah(t, m[1], "-h")
+		if err != nil {
+			return err
+		}
+		for _, name := range flagName.FindAllString(m[2], -1) {
+			if !strings.Contains(help, name+" ") {
+				return fmt.Errorf("jatah %s has no flag%s", m[1], name)
+			}
+		}
+	}
+	return nil
+}
+
+func checkPaths(script string) error {
+	dir := "."
+	if m := otherDir.FindStringSubmatch(script); m != nil {
+		dir = m[1]
+	}
+	for _, m := range ownPath.FindAllStringSubmatch(script, -1) {
+		top, path := m[1], m[1]+m[2]
+		if strings.Trim(top, ".") != "" && exists(top) && !exists(path) && !exists(dir+"/"+path) {
+			return fmt.Errorf("%s does not exist", path)
+		}
+	}
+	return nil
+}
+
+func TestCommandsExist(t *testing.T) {
+	needProgram(t, "bash")
+	check := func(t *testing.T, b block) error {
+		if out, err := exec.CommandContext(t.Context(), "bash", "-n", "-c", b.text).CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return errors.Join(checkCalls(t, b.text), checkPaths(b.text))
+	}
+	for _, wrong := range []string{"if true", "jatah run", "./jatah serve \\\n --port 1", "go run ./examples/none"} {
+		if check(t, block{text: wrong}) == nil {
+			t.Errorf("the check accepts %q", wrong)
+		}
+	}
+	eachBlock(t, "sh", check)
+}
+
+func TestCommandsInProseExist(t *testing.T) {
+	eachPage(t, func(t *testing.T, p page) {
+		for _, span := range codeSpan.FindAllString(p.prose, -1) {
+			if err := checkCalls(t, strings.Trim(span, "`")); err != nil {
+				t.Errorf("%s: %s: %v", p.path, span, err)
+			}
+		}
+	})
+}
+
+// prelude mounts the copy $1 over the repository $2, because Go's build cache knows packages by their path.
+// Its curl waits until the port is open, as a reader does who has just started a server.
+const prelude = `set -e
+trap 'echo "failed: $BASH_COMMAND"' ERR
+ip link set lo up
+mount --bind "$1" "$2"
+cd "$2"
+curl() {
+	if [[ $* =~ //(127\.0\.0\.1|localhost):([0-9]+) ]]; then
+		until (: <"/dev/tcp/127.0.0.1/${BASH_REMATCH[2]}") 2>/dev/null; do sleep 0.1; done
+	fi
+	command curl "$@"
+}
+`
+
+const blockMark = "== commands of line "
+
+// script joins the page's commands and files.
+func (p page) script() string {
+	script := prelude
+	for _, b := range p.blocks {
+		if b.has("file") {
+			script += fmt.Sprintf("cat >%s <<'END_OF_BLOCK'\n%sEND_OF_BLOCK\n", b.notes["file"], b.text)
+		} else if b.language == "sh" && !b.has("skip") {
+			script += fmt.Sprintf("echo '%s%d'\n%s", blockMark, b.line, b.text)
+		}
+	}
+	return script
+}
+
+// run runs a script with a network of its own. The kernel ends all of its processes when the script ends.
+func run(t *testing.T, script string) (output string) {
+	if _, err := jatah(t, "version"); err != nil {
+		t.Fatal(err)
+	}
+	original, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	clone := t.TempDir()
+	for _, file := range files(t, "") {
+		write(t, filepath.Join(clone, file), read(t, file))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--mount-proc", "--kill-child",
+		"bash", "-c", script, "page", clone, original)
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "TMPDIR="+t.TempDir(),
+		"GOPROXY=off", "GOSUMDB=off", "no_proxy=*")
+	out, err := cmd.CombinedOutput()
+	t.Logf("%s", out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(out)
+}
+
+func TestCommandsRun(t *testing.T) {
+	if !*shell {
+		t.Skip("needs -shell")
+	}
+	eachPage(t, func(t *testing.T, p page) {
+		if !strings.HasPrefix(p.path, "README") && !strings.HasPrefix(p.path, "docs/start/") &&
+			!strings.Contains(p.text, "<!-- run -->") {
+			return
+		}
+		output, printed := run(t, p.script()), ""
+		for _, b := range p.blocks {
+			if b.language == "sh" {
+				_, printed, _ = strings.Cut(output, fmt.Sprintf("%s%d\n", blockMark, b.line))
+				printed, _, _ = strings.Cut(printed, blockMark)
+			}
+			if !b.has("output") {
+				continue
+			}
+			for line := range strings.Lines(b.text) {
+				pattern := regexp.QuoteMeta(strings.Join(strings.Fields(line), " "))
+				pattern = strings.NewReplacer(`\.\.\.`, ".*", " ", `\s+`).Replace(pattern)
+				if !regexp.MustCompile(pattern).MatchString(printed) {
+					t.Errorf("%s:%d: the commands did not print %q", p.path, b.line, line)
+				}
+			}
+		}
+	})
+}

@@ -1,0 +1,149 @@
+package pages
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+const maxLine = 120
+
+var (
+	// unbreakable matches a table row, and a line that is one link or URL.
+	unbreakable = regexp.MustCompile(`^\s*(\|.*|(// |- )?(\S*https?://\S+|!?\[[^]]*\]\(\S+\)[.,:]?))$`)
+	link        = regexp.MustCompile(`(?m)(?:\]\(|src="|^\[[^]]+\]: )([^)"\s]+)`)
+	codeSpan    = regexp.MustCompile("`[^`]*`")
+	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
+	audience    = regexp.MustCompile(`\A\s*# .*\n+(For|Untuk) `)
+	pageInCode  = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
+)
+
+func tooLong(line string) bool {
+	return utf8.RuneCountInString(line) > maxLine && !unbreakable.MatchString(line)
+}
+
+func TestPagesHaveTheirForm(t *testing.T) {
+	eachPage(t, func(t *testing.T, p page) {
+		if !strings.HasPrefix(p.path, "docs/adr/0") && !audience.MatchString(p.prose) {
+			t.Errorf(`%s: the first line under the title must say for whom the page is: "For ..."`, p.path)
+		}
+		for i, line := range strings.Split(p.text, "\n") {
+			if tooLong(line) {
+				t.Errorf("%s:%d: longer than %d characters", p.path, i+1, maxLine)
+			}
+		}
+		for _, b := range p.blocks {
+			if slices.Contains([]string{"", "bash", "shell", "console", "yml", "golang"}, b.language) {
+				t.Errorf("%s:%d: no test reads the language %q: use go, sh, yaml or text", p.path, b.line, b.language)
+			}
+		}
+	})
+}
+
+// links returns the targets of the page's links within the repository, as paths from its root.
+func (p page) links() (targets []string) {
+	for _, m := range link.FindAllStringSubmatch(codeSpan.ReplaceAllString(p.prose, ""), -1) {
+		if strings.HasPrefix(m[1], "#") {
+			targets = append(targets, p.path+m[1])
+		} else if !strings.Contains(m[1], ":") {
+			targets = append(targets, path.Join(path.Dir(p.path), m[1]))
+		}
+	}
+	return targets
+}
+
+// follow looks for the file and the heading that a link names. It makes anchors of headings as GitHub does.
+func follow(t *testing.T, target string) error {
+	file, anchor, _ := strings.Cut(target, "#")
+	if !exists(file) {
+		return fmt.Errorf("%s does not exist", file)
+	}
+	if anchor == "" {
+		return nil
+	}
+	for _, m := range heading.FindAllStringSubmatch(readPage(t, file).prose, -1) {
+		if anchor == strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s has no heading #%s", file, anchor)
+}
+
+func TestLinksLeadSomewhere(t *testing.T) {
+	eachPage(t, func(t *testing.T, p page) {
+		for _, target := range p.links() {
+			if err := follow(t, target); err != nil {
+				t.Errorf("%s: %v", p.path, err)
+			}
+		}
+	})
+}
+
+func TestCodeNamesPagesThatExist(t *testing.T) {
+	for _, file := range files(t, "") {
+		text := read(t, file)
+		if !strings.Contains(text, "docs/") {
+			continue
+		}
+		for _, target := range pageInCode.FindAllString(text, -1) {
+			if err := follow(t, target); err != nil {
+				t.Errorf("%s: %v", file, err)
+			}
+		}
+	}
+}
+
+func TestAnIndexListsEveryPage(t *testing.T) {
+	listed := []string{"docs/README.md"}
+	for _, file := range files(t, "/README.md") {
+		listed = append(listed, readPage(t, file).links()...)
+	}
+	for _, file := range files(t, ".md") {
+		if strings.HasPrefix(file, "docs/") && !slices.Contains(listed, file) {
+			t.Errorf("%s: link the page in docs/README.md, or in the README.md of its folder", file)
+		}
+	}
+}
+
+var gap = regexp.MustCompile(`(?m)^\s*(//|#) \.\.\.$`)
+
+func TestExcerptsAreInTheirFiles(t *testing.T) {
+	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	eachPage(t, func(t *testing.T, p page) {
+		for _, b := range p.blocks {
+			if !b.has("from") {
+				continue
+			}
+			rest := words(read(t, b.notes["from"]))
+			for _, part := range gap.Split(b.text, -1) {
+				var found bool
+				if _, rest, found = strings.Cut(rest, words(part)); !found {
+					t.Errorf("%s:%d: %s lacks these lines:\n%s", p.path, b.line, b.notes["from"], part)
+					break
+				}
+			}
+		}
+	})
+}
+
+// numbers matches the part of a page that quotes results, and the page of results that it links.
+var numbers = regexp.MustCompile(`(?s)<!-- numbers -->.*?(bench/results/\S+\.md).*<!-- end of numbers -->`)
+
+func TestQuotedNumbersWereMeasured(t *testing.T) {
+	for _, file := range []string{"README.md", "docs/why/performance.md"} {
+		m := numbers.FindStringSubmatch(read(t, file))
+		if m == nil {
+			t.Fatalf("%s quotes no page of results", file)
+		}
+		for line := range strings.Lines(m[0]) {
+			if strings.HasPrefix(line, "|") && !strings.Contains(read(t, m[1]), line) {
+				t.Errorf("%s: %s lacks the row %q", file, m[1], line)
+			}
+		}
+	}
+}
