@@ -16,84 +16,91 @@ type Request struct {
 	Cost  int64  // in tokens; 0 only checks the key
 	Plan  string // a name in Limit.Plans; "": the limit's own amounts
 
+	// Limiter may be set instead of Limit and Plan. That saves the look-up. It must belong to the same node.
+	Limiter *Limiter
+
 	// Refundable says that a part of the cost may be given back later. The take then uses no standing credit, as in
 	// [Limiter.Reserve]. Only [Node.TakeAll] looks at this field.
 	Refundable bool
+	// SkipParents leaves the parents of the limit out, for a caller who lists them as requests of their own.
+	// Only [Node.TakeAll] looks at this field.
+	SkipParents bool
 }
 
-// ask is the same type as inside.Ask.
-type ask = struct {
-	Limiter *Limiter
-	Key     string
-	Cost    int64
+// findLimit finds the limit and the plan of a request. With an unknown plan it returns the limit and the error.
+func (n *Node) findLimit(r *Request) (*hybrid.Limit, error) {
+	if r.Limiter != nil {
+		return r.Limiter.limit, nil
+	}
+	limiter, err := n.Resolve(r.Limit)
+	if err != nil {
+		return nil, err
+	}
+	return planOf(limiter.limit, r.Plan)
+}
+
+// checked returns the limit of a request, or the Decision that says what is wrong with the request.
+func (n *Node) checked(r *Request) (*hybrid.Limit, Decision) {
+	l, err := n.findLimit(r)
+	if l == nil {
+		return nil, Decision{Err: err}
+	}
+	if err == nil {
+		err = keys.Check(r.Key)
+	}
+	if err == nil && r.Cost < 0 {
+		err = fmt.Errorf("%w: %d", errs.ErrNegativeCost, r.Cost)
+	}
+	if err != nil {
+		return nil, badDecision(l, err)
+	}
+	return l, Decision{}
 }
 
 // Batch decides independent requests in their order, and returns one Decision for each. It waits for all owners at the
 // same time. Decision.Err may be an error of [Node.Resolve] or of [Limiter.Take].
 func (n *Node) Batch(ctx context.Context, reqs []Request) []Decision {
-	ds := make([]Decision, 0, len(reqs))
-	var waits []begun
-	for _, r := range reqs {
-		x, err := n.Resolve(r.Limit)
-		if err != nil {
-			ds = append(ds, Decision{Err: err})
-			continue
+	return n.AppendBatch(ctx, make([]Decision, 0, len(reqs)), reqs)
+}
+
+// AppendBatch is like [Node.Batch], but appends the decisions to ds. It allocates nothing if ds has room, the keys are
+// in use, no other node is asked, and no limit has a parent.
+func (n *Node) AppendBatch(ctx context.Context, ds []Decision, reqs []Request) []Decision {
+	var waiting []pendingTake
+	for i := range reqs {
+		r := &reqs[i]
+		l, d := n.checked(r)
+		index := len(ds)
+		ds = append(ds, d)
+		switch {
+		case l == nil:
+		case l.HasParent():
+			waiting = append(waiting, pendingTake{index: index, chain: l.BeginUnder(r.Key, r.Cost, hybrid.Plain)})
+		default:
+			if pending := l.Begin(&ds[index], r.Key, r.Cost, hybrid.InOrder); pending != nil {
+				waiting = append(waiting, pendingTake{index: index, limit: l, single: pending})
+			}
 		}
-		l, err := planOf(x.limit, r.Plan)
-		if err != nil {
-			ds = append(ds, badDecision(l, err))
-			continue
-		}
-		ds, waits = start(ds, waits, l, r.Key, r.Cost)
 	}
-	finish(ctx, ds, waits)
+	for _, take := range waiting {
+		ds[take.index] = take.finish(ctx)
+	}
 	return ds
 }
 
-// appendBatch is Batch for limits that are already looked up. It appends the decisions to ds.
-func appendBatch(ctx context.Context, ds []Decision, asks []ask) []Decision {
-	var waits []begun
-	for i := range asks {
-		a := &asks[i]
-		ds, waits = start(ds, waits, a.Limiter.limit, a.Key, a.Cost)
-	}
-	finish(ctx, ds, waits)
-	return ds
+// pendingTake is a take of a batch that waits for an owner.
+type pendingTake struct {
+	index  int // of its decision
+	limit  *hybrid.Limit
+	single *hybrid.Pending
+	chain  *hybrid.All // set instead of limit and single if the limit has a parent
 }
 
-// begun is a decision that waits for an owner.
-type begun struct {
-	i int // the index of the decision
-	l *hybrid.Limit
-	p *hybrid.Pending
-	x *hybrid.All // set instead of p if the limit has a parent
-}
-
-// start appends a decision to ds. If an owner must answer first, the decision stays empty and waits gets an entry.
-func start(ds []Decision, waits []begun, l *hybrid.Limit, key string, cost int64) ([]Decision, []begun) {
-	if err := keys.Check(key); err != nil {
-		return append(ds, badDecision(l, err)), waits
+func (t pendingTake) finish(ctx context.Context) Decision {
+	if t.chain != nil {
+		return t.chain.Finish(ctx).Decisions[0]
 	}
-	ds = append(ds, Decision{})
-	last := len(ds) - 1
-	if l.Parent() != nil {
-		return ds, append(waits, begun{last, l, nil, l.BeginUnder(key, cost, hybrid.Plain)})
-	}
-	if p := l.Begin(ds[last].raw(), key, cost, hybrid.InOrder); p != nil {
-		waits = append(waits, begun{last, l, p, nil})
-	}
-	ds[last].tidy()
-	return ds, waits
-}
-
-func finish(ctx context.Context, ds []Decision, waits []begun) {
-	for _, w := range waits {
-		if w.x != nil {
-			ds[w.i] = decisionOf(w.x.Finish(ctx).Decisions[0])
-			continue
-		}
-		ds[w.i] = decisionOf(w.l.Finish(ctx, w.p))
-	}
+	return t.limit.Finish(ctx, t.single)
 }
 
 // TakeAll charges all requests or none, even if their keys have different owners. It waits like [Limiter.Take], for
@@ -108,46 +115,34 @@ func finish(ctx context.Context, ds []Decision, waits []begun) {
 //
 // Result.Err may be an error of [Node.Resolve] or of Take.
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
-	result, _ := takeAll(ctx, n, reqs, false)
-	return result
-}
-
-// takeAll also returns the engine's take-all, which has the receipts. That is nil if a request is wrong.
-// alone is as in hybrid.Take.
-func takeAll(ctx context.Context, n *Node, reqs []Request, alone bool) (Result, *hybrid.All) {
+	var rejected Result
 	takes := make([]hybrid.Take, len(reqs))
-	var bad *Result
-	for i, r := range reqs {
-		d := Decision{}
-		var l *hybrid.Limit
-		x, unknown := n.Resolve(r.Limit)
-		if unknown == nil {
-			l, unknown = planOf(x.limit, r.Plan)
-		}
-		switch err := keys.Check(r.Key); {
-		case x == nil:
-			d.Err = unknown
-		case unknown != nil:
-			d = badDecision(l, unknown)
-		case err != nil:
-			d = badDecision(l, err)
-		case r.Cost < 0:
-			d = badDecision(l, fmt.Errorf("%w: %d", errs.ErrNegativeCost, r.Cost))
-		default:
-			takes[i] = hybrid.Take{Limit: l, Key: r.Key, Cost: r.Cost, Alone: alone}
-			if r.Refundable {
-				takes[i].Purpose = hybrid.Refundable
-			}
+	for i := range reqs {
+		r := &reqs[i]
+		l, d := n.checked(r)
+		if l == nil {
+			rejected.reject(i, d, len(reqs))
 			continue
 		}
-		if bad == nil {
-			bad = &Result{Err: d.Err, Decisions: make([]Decision, len(reqs))}
+		takes[i] = hybrid.Take{Limit: l, Key: r.Key, Cost: r.Cost, Alone: r.SkipParents}
+		if r.Refundable {
+			takes[i].Purpose = hybrid.Refundable
 		}
-		bad.Decisions[i] = d
 	}
-	if bad != nil {
-		return *bad, nil
+	if rejected.Err != nil {
+		return rejected
 	}
-	all := n.core.Engine.BeginAll(takes)
-	return resultOf(all.Finish(ctx)), all
+	all := n.parts.Engine.BeginAll(takes)
+	d := all.Finish(ctx)
+	return Result{OK: d.OK, Violated: d.Violated, RetryAfter: d.RetryAfter, Decisions: d.Decisions, Err: d.Err,
+		takes: takes, all: all}
+}
+
+// reject records the Decision of a wrong request. The first one gives the Result its error.
+func (r *Result) reject(i int, d Decision, requests int) {
+	if r.Err == nil {
+		r.Err = d.Err
+		r.Decisions = make([]Decision, requests)
+	}
+	r.Decisions[i] = d
 }

@@ -11,9 +11,11 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/core"
 	"github.com/jatah-io/jatah/ring"
 )
+
+// MinMemory is the smallest Config.MaxMemory, in bytes. Tables grow in blocks that are too large for less.
+const MinMemory = 8 << 20
 
 // Config configures a node. The zero value is one node without a network. For a cluster, set Bind, Join and Secret.
 // [Start] copies the Config.
@@ -153,9 +155,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Expect < 0 || c.MaxKeys < 0 {
 		return c, fmt.Errorf("%w: Expect and MaxKeys must not be negative", ErrConfig)
 	}
-	if c.MaxMemory != 0 && c.MaxMemory < core.MinMemory {
+	if c.MaxMemory != 0 && c.MaxMemory < MinMemory {
 		return c, fmt.Errorf("%w: MaxMemory is %d bytes; it must be at least %d (8 MiB), or 0 for no bound",
-			ErrConfig, c.MaxMemory, core.MinMemory)
+			ErrConfig, c.MaxMemory, MinMemory)
 	}
 	c.Overflow = cmp.Or(c.Overflow, "deny")
 	if _, err := hybrid.ParseOverflow(c.Overflow); err != nil {

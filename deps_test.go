@@ -22,10 +22,10 @@ const plumbing = "internal/budget internal/keytable internal/wire " +
 
 // parts are the packages that a node is made of.
 const parts = "bucket ring cluster hybrid " +
-	"internal/node/askall internal/core internal/node/errs internal/node/keys internal/words"
+	"cluster/askall internal/node internal/node/errs internal/node/keys internal/words"
 
 // node is the root with the packages that give our own layers more than its API.
-const node = ". inspect internal/node/askall internal/node/errs internal/inside internal/words"
+const node = ". inspect cluster/askall internal/node/errs internal/words"
 
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
@@ -76,18 +76,17 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk internal/words"},
 
 	// The root and its parts.
-	{"internal/node/askall", "cluster"},
+	{"cluster/askall", "cluster"},
 	{"internal/node/errs", "cluster hybrid"},
 	{"internal/node/keys", "internal/node/errs"},
 	{"internal/node/published", "internal/wire"},
 	{"internal/node/statefile", "cluster hybrid internal/node/errs"},
 	{"internal/node/costs", "internal/spelling"},
 	{"internal/node/waiting", "bucket hybrid internal/node/errs internal/node/keys internal/node/lazymap"},
-	{"internal/core", "cluster hybrid ring internal/node/askall internal/node/statefile"},
+	{"internal/node", "cluster hybrid ring cluster/askall internal/node/statefile"},
 	{"inspect", parts + " internal/topk internal/wire"},
 	{".", parts + " inspect internal/node/costs internal/node/lazymap " +
 		"internal/node/published internal/node/statefile internal/node/waiting"},
-	{"internal/inside", parts + " . internal/node/waiting"},
 
 	// Our own layers may look inside a node. Examples use only what any program can use.
 	{"internal/definition", node + " bucket"},

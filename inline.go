@@ -35,10 +35,10 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 	if l, ok := n.limiters.Load(limit); ok {
 		return l, nil
 	}
-	if l, ok := n.core.Engine.FindInline(limit).(*Limiter); ok {
+	if l, ok := n.parts.Engine.FindInline(limit).(*Limiter); ok {
 		return l, nil
 	}
-	return n.defineInline(limit, n.core.Engine.DefineInline)
+	return n.defineInline(limit, n.parts.Engine.DefineInline)
 }
 
 // Preview is like [Node.Resolve], but the node keeps nothing of a new definition. So a caller who may only look cannot
@@ -47,7 +47,7 @@ func (n *Node) Preview(limit string) (*Limiter, error) {
 	if l, ok := n.limiters.Load(limit); ok {
 		return l, nil
 	}
-	return n.defineInline(limit, n.core.Engine.PreviewInline)
+	return n.defineInline(limit, n.parts.Engine.PreviewInline)
 }
 
 // definer is hybrid.Engine.DefineInline or PreviewInline.
@@ -63,9 +63,9 @@ func (n *Node) defineInline(limit string, define definer) (*Limiter, error) {
 		return nil, err
 	}
 	handle, err := define(text, s, func(h *hybrid.Limit) any {
-		x := newLimiter(h, n.core.Engine.Now, n.cfg.slack())
+		x := newLimiter(h, n.parts.Engine.Now, n.cfg.slack())
 		x.costs.Store(costs.New(l.Costs))
-		if n.core.Leaving.Load() {
+		if n.parts.Leaving.Load() {
 			x.endWaits()
 		}
 		return x
@@ -76,13 +76,20 @@ func (n *Node) defineInline(limit string, define definer) (*Limiter, error) {
 
 // inlineSpecs lists the limits that recent requests have defined, in no order.
 func (n *Node) inlineSpecs() (specs []hybrid.Spec) {
-	for _, l := range n.core.Engine.InlineHandles() {
+	for _, l := range n.parts.Engine.InlineHandles() {
 		specs = append(specs, l.(*Limiter).limit.Spec())
 	}
 	return specs
 }
 
-// parseLimit reads a definition. The name of the result is the canonical spelling.
+// ParseLimit reads a definition such as "100/min,burst=20", as [Node.Resolve] does. The Name of the result is the
+// canonical spelling. The error wraps ErrLimit.
+func ParseLimit(text string) (Limit, error) {
+	l, _, err := parseLimit(text)
+	return l, err
+}
+
+// parseLimit is ParseLimit that also returns the definition for the engine.
 func parseLimit(text string) (l Limit, s hybrid.Spec, err error) {
 	bad := func(field, problem string) {
 		if err == nil {

@@ -14,6 +14,9 @@ import (
 // nodes wait without end.
 const Never = bucket.Never
 
+// MaxParents is the most limits that can be above a limit: see Limit.Parent.
+const MaxParents = hybrid.MaxParents
+
 // Rate is a number of tokens (Count) per duration (Per). It prints and marshals as text, such as "100/min".
 type Rate = bucket.Rate
 
@@ -190,7 +193,7 @@ func (l *Limit) capacity(i int, r Rate) int64 {
 		return 0
 	case i == 0 && l.Burst > 0:
 		return l.Burst
-	case l.queued():
+	case l.Queued():
 		return 1 + l.places(r)
 	case l.Algorithm == BurstAverage:
 		return 1
@@ -198,7 +201,8 @@ func (l *Limit) capacity(i int, r Rate) int64 {
 	return r.Count
 }
 
-func (l *Limit) queued() bool {
+// Queued reports whether the limit is a queue, whose decisions can have a Delay.
+func (l Limit) Queued() bool {
 	return l.Algorithm == LeakyBucket && (l.Queue > 0 || l.MaxWait > 0)
 }
 

@@ -33,7 +33,7 @@ type Limiter struct {
 	now     func() int64                       // the engine's clock
 	costs   atomic.Pointer[costs.Table]
 	waiters *waiting.Room
-	cache   termsCache
+	cache   keyLimitCache
 }
 
 func newLimiter(h *hybrid.Limit, now func() int64, slack time.Duration) *Limiter {
@@ -41,6 +41,9 @@ func newLimiter(h *hybrid.Limit, now func() int64, slack time.Duration) *Limiter
 	h.OnTokensBack(l.wake)
 	return l
 }
+
+// MaxKey is the length of the longest key, in bytes.
+const MaxKey = keys.Max
 
 // Key joins parts, such as a tenant and a user, into one key. Different lists of parts never give the same key.
 // A single part stays as it is, unless it begins with a zero byte. [inspect.SplitKey] returns the parts again.
@@ -78,18 +81,18 @@ func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64,
 		return nil
 	}
 	if l.limit.HasParent() {
-		all = l.takeUnderParent(ctx, d, key, cost, purpose)
-	} else if p := l.limit.Begin(d.raw(), key, cost, purpose); p != nil {
-		*d.raw() = l.limit.Finish(ctx, p)
+		return l.takeUnderParent(ctx, d, key, cost, purpose)
 	}
-	d.tidy()
-	return all
+	if pending := l.limit.Begin(d, key, cost, purpose); pending != nil {
+		*d = l.limit.Finish(ctx, pending)
+	}
+	return nil
 }
 
 func (l *Limiter) takeUnderParent(ctx context.Context, d *Decision, key string, cost int64,
 	purpose hybrid.Purpose) *hybrid.All {
 	all := l.limit.BeginUnder(key, cost, purpose)
-	*d.raw() = all.Finish(ctx).Decisions[0]
+	*d = all.Finish(ctx).Decisions[0]
 	return all
 }
 
@@ -107,21 +110,26 @@ func (l *Limiter) takeUnderParent(ctx context.Context, d *Decision, key string, 
 // owner answers or ctx ends. Each try counts as a decision in the node's counters.
 func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision, err error) {
 	var chain []hybrid.Receipt
-	*d.raw(), err = l.waiters.Admit(ctx, key, cost, &chain)
+	d, err = l.waiters.Admit(ctx, key, cost, &chain)
 	if err == nil && d.Delay > 0 {
 		at := l.now()
 		if err = l.waiters.Sleep(ctx, d.Delay); err != nil {
 			back := hybrid.Correction{Refund: true, N: cost, Ago: time.Duration(l.now() - at)}
-			correct(context.WithoutCancel(ctx), l, key, d, chain, back)
+			l.correct(context.WithoutCancel(ctx), key, d, chain, back)
 			d.RetryAfter = d.Delay
 		}
 	}
 	if err != nil {
 		d.OK, d.Err = false, err
-		d.tidy()
+		if d.RetryAfter == Never {
+			d.RetryAfter = 0
+		}
 	}
 	return d, err
 }
+
+// WaitedKeys returns the number of keys for which calls of [Limiter.Wait] are blocked now.
+func (l *Limiter) WaitedKeys() int { return l.waiters.Len() }
 
 // wake tells the waiters of a key, under each plan, that tokens have come back.
 func (l *Limiter) wake(key string) {
@@ -146,7 +154,7 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 	}
 	st, err := l.limit.Peek(ctx, key)
 	st.Plan = namedPlan(st.Plan)
-	return State(st), err
+	return st, err
 }
 
 // Refund gives n tokens back to a key and its parents, never above the burst. A silent owner is told later. The
@@ -155,14 +163,14 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 // Refund does not know when the tokens were taken, and frees no place in a queue while others wait. Use
 // [Limiter.Reserve] to undo one particular take.
 func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
-	d, _ := correct(ctx, l, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n})
+	d, _ := l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n})
 	return d
 }
 
 // Charge takes n tokens from a key and its parents for work that is already done. The key may go into debt. A silent
 // owner is told later. The Decision describes the key afterwards, and OK means that the charge counts.
 func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
-	d, _ := correct(ctx, l, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n})
+	d, _ := l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n})
 	return d
 }
 
@@ -181,6 +189,10 @@ func (l *Limiter) Reset(ctx context.Context, key string) error {
 // prefix. So "/search/*" matches "/search/" and "/search/a", but not "/search". Routes are compared byte for byte,
 // without cleaning or unescaping.
 func (l *Limiter) Cost(route string) int64 { return l.costs.Load().Of(route) }
+
+// HighestCost is [Limiter.Cost] for a URL path that a client has written. Unless the path itself is listed, it costs at
+// least as much as the routes that differ from it in case, in a trailing slash or in a suffix such as ".json".
+func (l *Limiter) HighestCost(path string) int64 { return l.costs.Load().Highest(path) }
 
 // Plan returns the Limiter for one of Limit.Plans. The name "" gives the limit itself. An unknown name gives
 // ErrInvalid. If the plan is removed later, its Limiter uses the limit's own amounts.

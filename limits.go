@@ -26,11 +26,11 @@ func (n *Node) Limit(l Limit) (*Limiter, error) {
 	}
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	if n.core.Leaving.Load() {
+	if n.parts.Leaving.Load() {
 		return nil, ErrClosed
 	}
 	if n.mustMakeWay(&s) {
-		if problems := n.core.Engine.CheckAll([]hybrid.Spec{s}, []string{s.Name}); problems != nil {
+		if problems := n.parts.Engine.CheckAll([]hybrid.Spec{s}, []string{s.Name}); problems != nil {
 			return nil, problems[0]
 		}
 		n.makeWay(s.Name)
@@ -42,14 +42,14 @@ func (n *Node) Limit(l Limit) (*Limiter, error) {
 
 // define gives a checked definition to the engine and to its Limiter. The caller holds n.defining.
 func (n *Node) define(s hybrid.Spec, routes map[string]int64) (*Limiter, error) {
-	h, err := n.core.Engine.Define(s)
+	h, err := n.parts.Engine.Define(s)
 	if err != nil {
 		return nil, err
 	}
 	x, ok := n.limiters.Load(s.Name)
 	if !ok {
-		x = newLimiter(h, n.core.Engine.Now, n.cfg.slack())
-		if n.core.Leaving.Load() {
+		x = newLimiter(h, n.parts.Engine.Now, n.cfg.slack())
+		if n.parts.Leaving.Load() {
 			x.endWaits()
 		}
 	}
@@ -74,7 +74,7 @@ func (n *Node) Lookup(name string) (*Limiter, bool) {
 // Limits returns the definitions of all limits, sorted by name.
 func (n *Node) Limits() []Limit {
 	var ls []Limit
-	for _, s := range n.core.Engine.Specs() {
+	for _, s := range n.parts.Engine.Specs() {
 		d := limitOf(s)
 		if l, ok := n.limiters.Load(s.Name); ok {
 			d.Costs = l.costs.Load().Map()
@@ -111,7 +111,7 @@ func (n *Node) release(name string) bool {
 
 // remove drops a limit, published or not. The caller holds n.defining.
 func (n *Node) remove(name string) bool {
-	ok := n.core.Engine.Remove(name)
+	ok := n.parts.Engine.Remove(name)
 	delete(n.own, name)
 	if l, had := n.limiters.LoadAndDelete(name); had {
 		l.endWaits()
@@ -132,7 +132,7 @@ func (n *Node) SetLimits(limits ...Limit) error {
 	}
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	if n.core.Leaving.Load() {
+	if n.parts.Leaving.Load() {
 		return ErrClosed
 	}
 	gone := n.notAmong(specs)
@@ -144,7 +144,7 @@ func (n *Node) SetLimits(limits ...Limit) error {
 			way = append(way, specs[i].Name)
 		}
 	}
-	if problems := n.core.Engine.CheckAll(specs, append(missing, way...)); problems != nil {
+	if problems := n.parts.Engine.CheckAll(specs, append(missing, way...)); problems != nil {
 		return joinLimits(limits, problems)
 	}
 	n.makeWay(way...)
@@ -242,4 +242,13 @@ func parentsFirst(specs []hybrid.Spec) []int {
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(depth[a], depth[b]) })
 	return order
+}
+
+// limitsByName returns the definitions for package inspect, which cannot name their type.
+func (n *Node) limitsByName() map[string]any {
+	byName := map[string]any{}
+	for _, l := range n.Limits() {
+		byName[l.Name] = l
+	}
+	return byName
 }

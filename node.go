@@ -13,10 +13,10 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/core"
-	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/ring"
@@ -26,9 +26,9 @@ import (
 // It is safe for concurrent use.
 type Node struct {
 	cfg     Config
-	core    *core.Node
+	parts   *node.Parts
 	inspect *inspect.Node
-	watch   core.Watcher
+	watch   node.Watcher
 
 	cause    atomic.Pointer[error] // the result of Err
 	done     chan struct{}         // closed when cause is set
@@ -76,7 +76,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 			return nil, err
 		}
 		n.runState()
-		n.core.Engine.Run()
+		n.parts.Engine.Run()
 		go n.watch.Run()
 		return n, nil
 	}
@@ -88,25 +88,25 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		// The engine is made only now, because the cluster that was found decides how keys are placed.
 		Ring: func(r ring.Config) error { return n.openEngine(net, r, smallMessage) },
 		Joining: func(c *cluster.Cluster) {
-			n.core.Cluster = c
-			n.core.Topics.Connect(c)
-			n.core.Engine.Fit(c.MaxMessage())
+			n.parts.Cluster = c
+			n.parts.Topics.Connect(c)
+			n.parts.Engine.Fit(c.MaxMessage())
 			n.runState()
 		},
 		View: func(v *cluster.View) {
 			if n.setView(v); v.Seq == 1 {
-				n.core.Engine.Run()
+				n.parts.Engine.Run()
 			}
 		},
-		Packet:  func(from string, msg []byte) { n.core.Engine.Receive(from, msg) },
-		Request: func(from string, msg []byte, reply func([]byte)) { n.core.Engine.Serve(from, msg, reply) },
-		Urgent:  func(from string, msg []byte) { n.core.Engine.ReceiveUrgent(from, msg) },
-		Call:    n.core.Topics.Serve,
+		Packet:  func(from string, msg []byte) { n.parts.Engine.Receive(from, msg) },
+		Request: func(from string, msg []byte, reply func([]byte)) { n.parts.Engine.Serve(from, msg, reply) },
+		Urgent:  func(from string, msg []byte) { n.parts.Engine.ReceiveUrgent(from, msg) },
+		Call:    n.parts.Topics.Serve,
 		Down:    n.end,
 	})
 	if err != nil {
-		if n.core.State != nil {
-			n.core.State.Abandon()
+		if n.parts.State != nil {
+			n.parts.State.Abandon()
 		}
 		return nil, err
 	}
@@ -116,13 +116,13 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 
 func newNode(cfg Config) *Node {
 	n := &Node{cfg: cfg, done: make(chan struct{}), limiters: xsync.NewMap[string, *Limiter](), own: map[string]bool{}}
-	n.core = &core.Node{
+	n.parts = &node.Parts{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
 		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
 		Ready: n.Ready, Limits: n.limitsByName, InlineSpecs: n.inlineSpecs, Published: n.isPublished,
 	}
-	n.core.Topics = askall.New(cfg.Node, n.core.Leaving.Load)
-	n.inspect, n.watch = inspect.New(n.core)
+	n.parts.Topics = askall.New(cfg.Node, n.parts.Leaving.Load)
+	n.inspect, n.watch = inspect.New(n.parts)
 	n.pub = newCatalog(n)
 	return n
 }
@@ -132,7 +132,7 @@ func newNode(cfg Config) *Node {
 func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) error {
 	e := hybrid.New(n.cfg.hybrid(net, r, maxMessage))
 	n.defining.Lock()
-	n.core.Engine, n.core.Ring = e, r
+	n.parts.Engine = e
 	n.defining.Unlock()
 	if err := n.SetLimits(n.cfg.Limits...); err != nil {
 		return err
@@ -142,9 +142,9 @@ func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) err
 
 func (n *Node) openState() (err error) {
 	if n.cfg.StateDir != "" {
-		n.core.State, err = statefile.Open(statefile.Config{
+		n.parts.State, err = statefile.Open(statefile.Config{
 			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
-			Engine: n.core.Engine, Register: n.pub.reg, Changes: n.pub.changes, Restored: n.adoptAll,
+			Engine: n.parts.Engine, Register: n.pub.reg, Changes: n.pub.changes, Restored: n.adoptAll,
 			SyncInterval: cmp.Or(n.cfg.SyncInterval, defaultSync), Alone: n.cfg.alone(), Logger: n.cfg.Logger,
 		})
 	}
@@ -154,8 +154,8 @@ func (n *Node) openState() (err error) {
 
 // runState starts the writing of the state file. Call it before the node decides.
 func (n *Node) runState() {
-	if n.core.State != nil {
-		n.core.State.Run()
+	if n.parts.State != nil {
+		n.parts.State.Run()
 	}
 }
 
@@ -165,16 +165,18 @@ type network struct {
 	ctx context.Context
 }
 
-func (w network) Send(to string, msg []byte) error { return w.n.core.Cluster.Send(to, msg) }
+func (w network) Send(to string, msg []byte) error { return w.n.parts.Cluster.Send(to, msg) }
 
-func (w network) SendUrgent(to string, msg []byte) error { return w.n.core.Cluster.SendUrgent(to, msg) }
+func (w network) SendUrgent(to string, msg []byte) error {
+	return w.n.parts.Cluster.SendUrgent(to, msg)
+}
 
 func (w network) Dead(name string, process uint64) bool {
-	return w.n.core.Cluster.Dead(w.ctx, name, process)
+	return w.n.parts.Cluster.Dead(w.ctx, name, process)
 }
 
 func (w network) Request(to string, msg []byte, done func([]byte, error)) error {
-	return w.n.core.Cluster.Request(to, msg, done)
+	return w.n.parts.Cluster.Request(to, msg, done)
 }
 
 func (n *Node) setView(v *cluster.View) {
@@ -185,7 +187,7 @@ func (n *Node) setView(v *cluster.View) {
 	for _, l := range v.Lost {
 		hv.Lost = append(hv.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
 	}
-	n.core.Engine.SetView(hv)
+	n.parts.Engine.SetView(hv)
 	n.watch.View(v, time.Now())
 }
 
@@ -194,10 +196,10 @@ func (n *Node) Name() string { return n.cfg.Node }
 
 // Addr returns the address that other nodes can put into Config.Join. It is empty if the node runs alone.
 func (n *Node) Addr() string {
-	if n.core.Cluster == nil {
+	if n.parts.Cluster == nil {
 		return ""
 	}
-	return n.core.Cluster.Addr().String()
+	return n.parts.Cluster.Addr().String()
 }
 
 // Ready returns nil if the node can decide. Otherwise the error says why not. Use it for a readiness probe.
@@ -205,14 +207,14 @@ func (n *Node) Ready() error {
 	switch down := n.Err(); {
 	case down != nil && !errors.Is(down, ErrClosed):
 		return fmt.Errorf("%w: %w", errs.ErrNotReady, down)
-	case n.core.Leaving.Load():
+	case n.parts.Leaving.Load():
 		return fmt.Errorf("%w: leaving the cluster", errs.ErrNotReady)
-	case n.core.Settled() && !n.restored():
+	case n.parts.Settled() && !n.restored():
 		return fmt.Errorf("%w: reading the state files of former nodes", errs.ErrNotReady)
-	case n.core.Settled():
+	case n.parts.Settled():
 		return nil
 	}
-	v := n.core.Cluster.View()
+	v := n.parts.Cluster.View()
 	switch {
 	case n.cfg.Expect >= 2*len(v.Members):
 		return fmt.Errorf("%w: %d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
@@ -226,10 +228,10 @@ func (n *Node) Ready() error {
 
 // restoredSignal returns a channel that is closed when the state files that the node starts with are in use.
 func (n *Node) restoredSignal() <-chan struct{} {
-	if n.core.State == nil {
-		return n.core.Engine.Ready()
+	if n.parts.State == nil {
+		return n.parts.Engine.Ready()
 	}
-	return n.core.State.Ready()
+	return n.parts.State.Ready()
 }
 
 func (n *Node) restored() bool {
@@ -244,7 +246,7 @@ func (n *Node) restored() bool {
 // WaitReady blocks until a node from [Open] is ready. It fails if the node or ctx ends first. The error says why the
 // node is not ready, and wraps the context's error if there is one.
 func (n *Node) WaitReady(ctx context.Context) error {
-	for _, ready := range []<-chan struct{}{n.core.Engine.Ready(), n.restoredSignal()} {
+	for _, ready := range []<-chan struct{}{n.parts.Engine.Ready(), n.restoredSignal()} {
 		select {
 		case <-ready:
 		case <-n.done:
@@ -284,6 +286,13 @@ func (n *Node) end(cause error) {
 // Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.
 func (n *Node) Inspect() *inspect.Node { return n.inspect }
 
+// Engine returns the engine that makes the node's decisions. A server for another protocol may need it, as package
+// redisapi does. The node runs and closes the engine. Define limits through the node.
+func (n *Node) Engine() *hybrid.Engine { return n.parts.Engine }
+
+// Topics lets a program put its own questions to all members of the cluster, and answer them.
+func (n *Node) Topics() *askall.Topics { return n.parts.Topics }
+
 // SetSecrets replaces Config.Secrets while the node runs.
 //
 // Change a secret in three steps, so that no packet is lost. Finish each step on all nodes before the next. First add
@@ -292,14 +301,14 @@ func (n *Node) Inspect() *inspect.Node { return n.inspect }
 //
 // The error is ErrClosed, or ErrConfig for a bad list. To turn encryption on or off, you must stop all nodes.
 func (n *Node) SetSecrets(secrets ...[]byte) error {
-	if n.core.Cluster == nil {
+	if n.parts.Cluster == nil {
 		if len(secrets) == 0 {
 			return nil
 		}
 		return fmt.Errorf("%w: this node is alone, and has nothing to encrypt", ErrConfig)
 	}
 	before := n.secrets()
-	if err := n.core.Cluster.SetSecrets(secrets); err != nil {
+	if err := n.parts.Cluster.SetSecrets(secrets); err != nil {
 		return err
 	}
 	if after := n.secrets(); fmt.Sprint(before) != fmt.Sprint(after) {
@@ -310,7 +319,7 @@ func (n *Node) SetSecrets(secrets ...[]byte) error {
 
 // secrets returns the fingerprints of this node's secrets.
 func (n *Node) secrets() (list []string) {
-	for _, s := range n.core.Cluster.Secrets() {
+	for _, s := range n.parts.Cluster.Secrets() {
 		list = append(list, cluster.Fingerprint(s))
 	}
 	return list
@@ -325,17 +334,17 @@ func (n *Node) Forget(_ context.Context, name string) error {
 	if name == n.cfg.Node {
 		return fmt.Errorf("%w: %q is this node", errs.ErrAlive, name)
 	}
-	if n.core.Cluster == nil {
+	if n.parts.Cluster == nil {
 		return fmt.Errorf("%w: %q; this node is alone", errs.ErrUnknownNode, name)
 	}
-	v := n.core.Cluster.View()
+	v := n.parts.Cluster.View()
 	if _, alive := v.Member(name); alive {
 		return fmt.Errorf("%w: %q; stop it first", errs.ErrAlive, name)
 	}
 	if !slices.ContainsFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == name }) {
 		return fmt.Errorf("%w: %q", errs.ErrUnknownNode, name)
 	}
-	return n.core.Cluster.Forget(name)
+	return n.parts.Cluster.Forget(name)
 }
 
 // leaveTimeout bounds Close: the hand-off and the announcement.
@@ -357,12 +366,12 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	n.close.Do(func() {
 		n.watch.Stop()
 		n.endWaits()
-		if n.core.Cluster != nil {
+		if n.parts.Cluster != nil {
 			n.closeErr = n.leave(ctx)
 		}
-		n.core.Engine.Close()
-		if n.core.State != nil {
-			n.closeErr = errors.Join(n.closeErr, n.core.State.Close())
+		n.parts.Engine.Close()
+		if n.parts.State != nil {
+			n.closeErr = errors.Join(n.closeErr, n.parts.State.Close())
 		}
 		n.end(ErrClosed)
 	})
@@ -373,22 +382,22 @@ func (n *Node) Shutdown(ctx context.Context) error {
 func (n *Node) endWaits() {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	n.core.Leaving.Store(true)
+	n.parts.Leaving.Store(true)
 	n.limiters.Range(func(_ string, l *Limiter) bool {
 		l.endWaits()
 		return true
 	})
-	for _, l := range n.core.Engine.InlineHandles() {
+	for _, l := range n.parts.Engine.InlineHandles() {
 		l.(*Limiter).endWaits()
 	}
 }
 
 // leave hands the keys over, and tells the other members.
 func (n *Node) leave(ctx context.Context) error {
-	n.core.Engine.Leave()
+	n.parts.Engine.Leave()
 	t := time.NewTicker(2 * time.Millisecond)
 	defer t.Stop()
-	for !n.core.Engine.Left() && ctx.Err() == nil && n.Err() == nil {
+	for !n.parts.Engine.Left() && ctx.Err() == nil && n.Err() == nil {
 		<-t.C
 	}
 	if ctx.Err() != nil {
@@ -396,8 +405,8 @@ func (n *Node) leave(ctx context.Context) error {
 	}
 	// Close the engine first. No owner answers a node that has left, so nobody would pay for its fallback's takes.
 	n.hangUp()
-	n.core.Engine.Close()
-	return errors.Join(n.core.Cluster.Leave(ctx), n.core.Cluster.Close())
+	n.parts.Engine.Close()
+	return errors.Join(n.parts.Cluster.Leave(ctx), n.parts.Cluster.Close())
 }
 
 // smallMessage fits into any packet. It is the bound until the cluster reports the real size.

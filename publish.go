@@ -44,7 +44,7 @@ func newCatalog(n *Node) *catalog {
 		changes: make(chan struct{}, 1)}
 	p.reg = cluster.NewRegister(func(names []string) {
 		n.defining.Lock()
-		if n.core.Engine != nil { // otherwise openState adopts all names later
+		if n.parts.Engine != nil { // otherwise openState adopts all names later
 			n.adopt(names...)
 		}
 		n.defining.Unlock()
@@ -87,7 +87,7 @@ func (n *Node) publish(s hybrid.Spec, l Limit, value []byte) (*Limiter, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	switch {
-	case n.core.Leaving.Load():
+	case n.parts.Leaving.Load():
 		return nil, ErrClosed
 	case n.own[name]:
 		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", errs.ErrDefined, name)
@@ -96,7 +96,7 @@ func (n *Node) publish(s hybrid.Spec, l Limit, value []byte) (*Limiter, error) {
 	if err := n.allowed(name, &definition{limit: l, spec: s}); err != nil {
 		return nil, err
 	}
-	if was == nil || was.err != nil || !was.limit.equal(l) {
+	if was == nil || was.err != nil || !was.limit.Equal(l) {
 		if err := n.roomToPublish(&l); err != nil {
 			return nil, err
 		}
@@ -120,7 +120,7 @@ func (n *Node) roomToPublish(l *Limit) error {
 	if n.cfg.MaxMemory == 0 || grows <= 0 {
 		return nil
 	}
-	room := n.core.Engine.Budget().ForPublished()
+	room := n.parts.Engine.Budget().ForPublished()
 	for _, d := range n.pub.defs {
 		room -= d.limit.bytes()
 	}
@@ -183,7 +183,7 @@ func (n *Node) unpublish(name string) error {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	switch {
-	case n.core.Leaving.Load():
+	case n.parts.Leaving.Load():
 		return ErrClosed
 	case n.own[name]:
 		return fmt.Errorf("%w: %q; remove it there", errs.ErrDefined, name)
@@ -209,10 +209,10 @@ func (n *Node) change(name string, value []byte) (err error) {
 		}
 		return n.pub.reg.Put(name, value)
 	}
-	if n.core.State == nil {
+	if n.parts.State == nil {
 		err = apply()
 	} else {
-		err = n.core.State.ChangeLimit(name, value, apply)
+		err = n.parts.State.ChangeLimit(name, value, apply)
 	}
 	if errors.Is(err, cluster.ErrFull) {
 		return fmt.Errorf("%w: %s", errs.ErrFull, strings.TrimPrefix(err.Error(), "jatah: "))
@@ -232,12 +232,12 @@ func (n *Node) isPublished(name string) bool {
 
 // announce tells the other members of a change.
 func (n *Node) announce(ctx context.Context, name string) {
-	if n.core.Cluster == nil {
+	if n.parts.Cluster == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, announceWait)
 	defer cancel()
-	if err := n.core.Cluster.Announce(ctx, name); err != nil {
+	if err := n.parts.Cluster.Announce(ctx, name); err != nil {
 		n.cfg.Logger.Info("a published limit is not known everywhere yet", "limit", name, "err", err)
 	}
 }
@@ -334,7 +334,7 @@ func (p *catalog) read(name string) {
 	if d.err == nil && d.limit.Name != name {
 		d.err = fmt.Errorf("%w: it is the definition of %q", published.ErrUnreadable, d.limit.Name)
 	}
-	if was := p.defs[name]; was != nil && was.err == nil && d.err == nil && was.limit.equal(d.limit) {
+	if was := p.defs[name]; was != nil && was.err == nil && d.err == nil && was.limit.Equal(d.limit) {
 		d = was
 	}
 	if p.defs[name] = d; d.err == nil && d.limit.Parent != "" {

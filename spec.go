@@ -206,8 +206,8 @@ func limitOf(s hybrid.Spec) Limit {
 	return l
 }
 
-// equal compares two definitions field by field. Nil costs equal empty costs.
-func (l Limit) equal(o Limit) bool {
+// Equal compares two definitions field by field. Nil costs equal empty costs.
+func (l Limit) Equal(o Limit) bool {
 	if !maps.Equal(l.Costs, o.Costs) {
 		return false
 	}

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const (
@@ -506,7 +505,7 @@ func TestAScopedTokenHearsOfItsLimitsOnly(t *testing.T) {
 // A look at a definition that the node does not know must not take one of the places for definitions.
 func TestALookLeavesNothingBehind(t *testing.T) {
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
-	before := inside.Engine(a.node).Stats()
+	before := a.node.Engine().Stats()
 	for _, r := range a.h.routes() {
 		if r.needs != RoleRead {
 			continue
@@ -515,7 +514,7 @@ func TestALookLeavesNothingBehind(t *testing.T) {
 			a.call(r.method, strings.Replace(r.path, "{name...}", "9/h", 1)+query, "", TokenHeader, readToken)
 		}
 	}
-	after := inside.Engine(a.node).Stats()
+	after := a.node.Engine().Stats()
 	if len(after.Limits) != len(before.Limits) || after.Memory.Used != before.Memory.Used {
 		t.Errorf("looks have left %+v, and %d bytes", after.Limits, after.Memory.Used-before.Memory.Used)
 	}

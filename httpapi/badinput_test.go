@@ -8,13 +8,12 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // badTakes are the bodies that take, refund and charge refuse, each with what
 // the detail has to say.
 func badTakes() []badTake {
-	long := strings.Repeat("k", inside.MaxKey+1)
+	long := strings.Repeat("k", jatah.MaxKey+1)
 	return []badTake{
 		{"empty body", ``, 400, "bad-body", "", "The body is empty"},
 		{"only white space", " \n\t", 400, "bad-body", "", "The body is empty"},

@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // batch decides many takes, each on its own.
@@ -43,11 +42,11 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	defer s.forget()
 	for i := range s.items {
 		if it := &s.items[i]; it.bad == nil {
-			s.asks = append(s.asks, inside.Ask{Limiter: it.limiter, Key: it.key, Cost: it.cost})
+			s.asks = append(s.asks, jatah.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost})
 		}
 	}
 	began := h.now()
-	s.decisions = inside.AppendBatch(r.Context(), s.decisions, s.asks)
+	s.decisions = h.node.AppendBatch(r.Context(), s.decisions, s.asks)
 	h.tellOfItems(r.Context(), "batch", began, s.items, s.decisions)
 	h.appendResults(s)
 	s.keepAnswer(r.Context())
@@ -113,7 +112,7 @@ func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
 		} else if it.limiter, it.bad = h.limiterOf(ctx, &it.take); it.bad != nil {
 			continue
 		}
-		if terms := inside.TermsOf(it.limiter, it.key); last != nil && last.face.Terms == terms {
+		if terms := it.limiter.LimitFor(it.key); last != nil && last.face.KeyLimit == terms {
 			it.face = last.face
 		} else {
 			it.face = h.faces.Of(terms, newFace)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // decider decides the request in s.in, and writes the answer's body to s.out. A denial has the status deny.
@@ -80,10 +79,11 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	case "charge":
 		d = limiter.Charge(ctx, t.key, t.cost)
 	case "refund":
-		d = inside.Undo(ctx, limiter, t.key, t.cost, jatah.Decision{ResetAfter: t.resetAfter, Delay: t.delay}, t.ago)
+		taken := jatah.Decision{ResetAfter: t.resetAfter, Delay: t.delay}
+		d = limiter.Settle(ctx, jatah.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
 	}
 	if h.cfg.Decided != nil {
-		h.tell(ctx, call, began, DecidedTake{inside.TermsOf(limiter, t.key).Name, t.key, t.cost, d})
+		h.tell(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, d})
 	}
 	if d.Err != nil {
 		return a, h.problemOf(d.Err, string(t.limit))

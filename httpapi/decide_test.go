@@ -16,7 +16,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
@@ -421,7 +420,7 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 
 func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
 	l, d := perMinute("api", 10, 10), jatah.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
-	got := string(appendDecision(nil, newFace(&inside.Terms{Limit: l}), &d, []byte(`"u"`), 1))
+	got := string(appendDecision(nil, newFace(&jatah.KeyLimit{Limit: l}), &d, []byte(`"u"`), 1))
 	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,` +
 		`"reset_after_ms":60000,"mode":"hybrid","source":"local","dry_run":true}`
 	if got != want {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/refusals"
 	"github.com/jatah-io/jatah/middleware"
@@ -111,7 +110,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	h.singles.most, h.batches.most = keptForSingle, keptForBatch
 	h.take = h.decision("take")
 	h.register()
-	inside.Topics(node).Answer(penaltiesTopic, h.answerPenalties)
+	node.Topics().Answer(penaltiesTopic, h.answerPenalties)
 	return h
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // limitBody is a definition in the terms of the configuration file. It omits fields that the algorithm does not use.
@@ -67,7 +66,7 @@ func bodyOf(l jatah.Limit) limitBody {
 func burstOf(l jatah.Limit) *int64 {
 	burst := l.Burst
 	switch {
-	case inside.Queued(l) || l.Algorithm == jatah.Concurrency || l.Algorithm == jatah.FixedWindow ||
+	case l.Queued() || l.Algorithm == jatah.Concurrency || l.Algorithm == jatah.FixedWindow ||
 		l.Algorithm == jatah.AnchoredWindow || l.Algorithm == jatah.SlidingWindow || l.Algorithm == jatah.SlidingLog:
 		return nil
 	case burst == 0 && len(l.Rates) > 0:

@@ -12,9 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/inside"
-	"github.com/jatah-io/jatah/internal/node/askall"
 )
 
 const (
@@ -84,7 +83,7 @@ func (h *Handler) askPenalties(
 	ctx, cancel := context.WithTimeout(ctx, penaltiesTime)
 	defer cancel()
 	answered, missing = []string{}, []string{} // not nil: an empty list is [], not null
-	for _, r := range inside.Topics(h.node).AskAll(ctx, penaltiesTopic, question) {
+	for _, r := range h.node.Topics().AskAll(ctx, penaltiesTopic, question) {
 		var a penaltyAnswer
 		if r.Err == nil {
 			r.Err = json.Unmarshal(r.Answer, &a)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // readPermit reads a request about permits, and finds its limit.
@@ -49,9 +48,9 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	began := h.now()
-	permit, d := inside.AcquireFor(r.Context(), l, b.key, b.ttl)
+	permit, d := l.AcquireDetached(r.Context(), b.key, b.ttl)
 	if h.cfg.Decided != nil {
-		h.tell(r.Context(), "acquire", began, DecidedTake{inside.TermsOf(l, b.key).Name, b.key, 1, d})
+		h.tell(r.Context(), "acquire", began, DecidedTake{l.LimitFor(b.key).Name, b.key, 1, d})
 	}
 	if d.Err != nil {
 		writeProblem(w, h.problemOf(d.Err, string(b.limit)))
@@ -94,7 +93,7 @@ func appendPermit(b []byte, id string, left time.Duration) []byte {
 }
 
 func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *jatah.Limiter, b *take) {
-	left, err := inside.Renew(r.Context(), l, b.key, b.permit, b.ttl)
+	left, err := l.Renew(r.Context(), b.key, b.permit, b.ttl)
 	if err != nil {
 		writeProblem(w, h.permitProblem(err, string(b.limit)))
 		return
@@ -121,7 +120,7 @@ func (h *Handler) release(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, p)
 		return
 	}
-	if err := inside.Release(r.Context(), l, b.key, b.permit); err != nil {
+	if err := l.Release(r.Context(), b.key, b.permit); err != nil {
 		writeProblem(w, h.permitProblem(err, string(b.limit)))
 		return
 	}

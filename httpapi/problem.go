@@ -12,7 +12,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/definition"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
@@ -67,7 +66,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, errs.ErrKeyEmpty):
 		return badField("key", "key must not be empty; say whose usage is counted, for example a user or an address.")
 	case errors.Is(err, errs.ErrKeyTooLong):
-		return badField("key", "key is longer than %d bytes; send a hash of it instead.", inside.MaxKey)
+		return badField("key", "key is longer than %d bytes; send a hash of it instead.", jatah.MaxKey)
 	case errors.Is(err, errs.ErrConcurrency):
 		return badField("limit", "The limit %s counts permits; use /v1/acquire and /v1/release.", quote(limit))
 	case errors.Is(err, errs.ErrNotConcurrency):

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func TestPutAndDeleteALimit(t *testing.T) {
@@ -172,7 +171,7 @@ func TestPutOfWhatGetReturned(t *testing.T) {
 		if w := a.call("PUT", "/v1/limits/x", body); w.Code != 200 || w.Body.String() != body {
 			t.Errorf("%d: %d %s, want %s", i, w.Code, w.Body, body)
 		}
-		if after := x.Limit(); !inside.Equal(after, before) {
+		if after := x.Limit(); !after.Equal(before) {
 			t.Errorf("%d: it changed from %+v to %+v", i, before, after)
 		}
 		// And on a node that does not have it, it makes the same.

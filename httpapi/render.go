@@ -8,21 +8,20 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // face holds the parts of an answer that depend only on the limit. It never changes.
 type face struct {
-	*inside.Terms
+	*jatah.KeyLimit
 	heads           fields.Fixed
 	beforeKey, cost string // constant pieces of JSON
 }
 
-func newFace(t *inside.Terms) *face {
+func newFace(t *jatah.KeyLimit) *face {
 	name := appendJSON([]byte(`,"limit":`), t.Name)
-	f := &face{Terms: t, heads: fields.FixedOf(&t.Limit), beforeKey: string(append(name, `,"key":`...)),
+	f := &face{KeyLimit: t, heads: fields.FixedOf(&t.Limit), beforeKey: string(append(name, `,"key":`...)),
 		cost: `,"cost":`}
 	if t.Plan != "" {
 		f.cost = string(appendJSON([]byte(`,"plan":`), t.Plan)) + f.cost
@@ -32,7 +31,7 @@ func newFace(t *inside.Terms) *face {
 
 // faceOf returns the face for a key's plan.
 func (h *Handler) faceOf(l *jatah.Limiter, key string) *face {
-	return h.faces.Of(inside.TermsOf(l, key), newFace)
+	return h.faces.Of(l.LimitFor(key), newFace)
 }
 
 // appendDecision appends a decision as JSON. echo is the key as JSON. An allowed request has no wait, even after a

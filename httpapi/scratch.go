@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -16,7 +15,7 @@ type scratch struct {
 
 	// For a batch or take-all.
 	items     []item
-	asks      []inside.Ask
+	asks      []jatah.Request
 	decisions []jatah.Decision
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -183,7 +183,7 @@ func (t *Token) covers(limit string) bool {
 // canonical returns the spelling of a definition that answers show. Any other text stays as it is.
 func canonical(limit string) string {
 	if words.MeantAsDefinition(limit) {
-		if l, _, err := inside.ParseLimit(limit); err == nil {
+		if l, err := jatah.ParseLimit(limit); err == nil {
 			return l.Name
 		}
 	}

@@ -246,3 +246,6 @@ func (e *Engine) Close() {
 	e.permits.drop(e.budget, func(*Permit) bool { return true })
 	e.loops.close()
 }
+
+// Ring returns the settings by which this engine places keys.
+func (e *Engine) Ring() ring.Config { return e.cfg.Ring }

@@ -51,6 +51,9 @@ func (d *Decision) under(parent Decision) {
 	}
 	d.Remaining = min(d.Remaining, parent.Remaining)
 	d.RetryAfter = max(d.RetryAfter, parent.RetryAfter)
+	if d.Err != nil {
+		d.RetryAfter = waitWithError(d.RetryAfter)
+	}
 	d.ResetAfter = max(d.ResetAfter, parent.ResetAfter)
 	d.Delay = max(d.Delay, parent.Delay)
 	if !d.OK { // a parent that queues holds back all that is under it

@@ -157,7 +157,7 @@ func (l *Limit) permitRequest(key, id string, op owner.Op, ttl time.Duration) (*
 		r.Permit, r.N = number(id), int64(min(cmp.Or(ttl, s.TTL), bucket.Never/2))
 		return r, ok
 	}
-	r.result.RetryAfter = bucket.Never
+	r.result.RetryAfter = 0
 	return r, false
 }
 

@@ -89,7 +89,7 @@ type Correction struct {
 
 // Correct returns the correction from the cost that was taken to the actual one. Neither is negative.
 func Correct(taken, actual int64, ago time.Duration) Correction {
-	return Correction{Refund: actual < taken, N: max(taken-actual, actual-taken), Ago: ago}
+	return Correction{Refund: actual <= taken, N: max(taken-actual, actual-taken), Ago: ago}
 }
 
 // Apply corrects the take of one receipt. A take that passed only by dry run has cost nothing, and stays so.

@@ -62,14 +62,14 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = ErrClosed
 	case def.Split && l.e.members.Routes().Since == 0:
 		r.fail(ErrUndecided)
-		return false
 	case def.spec.Rate.Count != 0 || op == owner.Peek || op == owner.Reset:
 		if op == owner.Take && (n == 0 || n > def.spec.Burst) {
 			r.Op = owner.Check
 		}
 		return true
+	default: // the limit denies everything
+		r.result.RetryAfter = bucket.Never
 	}
-	r.result.RetryAfter = bucket.Never
 	return false
 }
 

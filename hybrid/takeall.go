@@ -334,6 +334,9 @@ func (x *All) result() AllDecision {
 			}
 		}
 	}
+	if all.Err != nil {
+		all.RetryAfter = waitWithError(all.RetryAfter)
+	}
 	if all.Err == ErrUndecided {
 		x.e.stats.undecided.Add(1)
 	}

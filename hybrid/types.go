@@ -3,7 +3,6 @@ package hybrid
 import (
 	"errors"
 	"fmt"
-	"time"
 )
 
 // Errors that a [Decision] or a call of this package may carry.
@@ -122,39 +121,4 @@ func (f Fallback) MarshalText() ([]byte, error) { return []byte(f.String()), nil
 func (f *Fallback) UnmarshalText(b []byte) (err error) {
 	*f, err = ParseFallback(string(b))
 	return err
-}
-
-// Decision is the answer to one request. A denial is a Decision, not an error.
-// jatah.Decision must have the same fields.
-type Decision struct {
-	OK         bool
-	DryRun     bool // OK only because the limit is in dry run
-	Shared     bool // the key had no room, and a shared key has decided the take
-	Source     Source
-	Mode       Mode
-	Remaining  int64         // whole tokens left for the key, as far as known here
-	RetryAfter time.Duration // the shortest wait that helps, or bucket.Never; 0 when OK without DryRun
-	ResetAfter time.Duration // until the key is full again if nothing else comes
-	MaxExcess  int64         // tokens beyond the limit from overshoot, plus from the fallback if that has decided
-	Delay      time.Duration // OK, but the caller must wait for so long: a queue spaces its departures
-	Err        error         // the request could not be decided: bad cost, closed, context ended, table full
-	AsOf       int64         // when the owner last sent the balance, in Unix ns; 0: the balance is current
-}
-
-// State describes one key. The numbers come from its owner, if the owner answers.
-type State struct {
-	Limit, Key  string
-	Plan        string // the plan that the key has; "": the limit's own amounts
-	Owner       string
-	Mode        Mode
-	Source      Source
-	Balance     float64 // tokens at the owner; negative: debt
-	Burst       int64
-	Outstanding int64         // credit that nodes hold
-	Held        int64         // permits that are held, where the rule is concurrency
-	Credit      int64         // credit that this node holds
-	Remaining   int64         // whole tokens at the owner and out as credit, at least 0
-	RetryAfter  time.Duration // wait for one token
-	ResetAfter  time.Duration
-	Age         time.Duration // since this node last heard of the key's balance
 }

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/askall"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -35,11 +35,11 @@ type NodeStats struct {
 // Counters restart at 0 with each process, so compute differences for each node before you add them. An answer has
 // room for about 3000 limits.
 func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
-	if n.core.Leaving.Load() {
+	if n.parts.Leaving.Load() {
 		return ClusterStats{}, hybrid.ErrClosed
 	}
 	var c ClusterStats
-	for _, r := range n.core.Topics.AskAll(ctx, statsTopic, nil) {
+	for _, r := range n.parts.Topics.AskAll(ctx, statsTopic, nil) {
 		if r.Err == nil {
 			var s NodeStats
 			if s, r.Err = readStats(r.Node, r.Answer); r.Err == nil {
@@ -58,8 +58,8 @@ func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
 
 // NodeStats returns this node's entry of ClusterStats, with all fields.
 func (n *Node) NodeStats() NodeStats {
-	h := n.core.Engine.Info()
-	return NodeStats{Node: n.core.Name, Ready: n.core.Ready() == nil, K: h.K, Stats: n.Stats()}
+	h := n.parts.Engine.Info()
+	return NodeStats{Node: n.parts.Name, Ready: n.parts.Ready() == nil, K: h.K, Stats: n.Stats()}
 }
 
 // answerStats sends this node's counters. It ignores the question, which later versions may use.

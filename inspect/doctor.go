@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/askall"
 )
 
 // doctorTime bounds Doctor where its context has no deadline.
@@ -42,7 +42,7 @@ type Diagnosis struct {
 // Doctor waits until all have answered or ctx ends. Without a deadline it waits at most 5 s. The only error is
 // jatah.ErrClosed.
 func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
-	if n.core.Leaving.Load() {
+	if n.parts.Leaving.Load() {
 		return Diagnosis{}, hybrid.ErrClosed
 	}
 	if _, ok := ctx.Deadline(); !ok {
@@ -50,7 +50,7 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 		ctx, cancel = context.WithTimeout(ctx, doctorTime)
 		defer cancel()
 	}
-	replies := n.core.Topics.Members()
+	replies := n.parts.Topics.Members()
 	checkups := make([]*checkup, len(replies))
 	var wg sync.WaitGroup
 	for i := range replies {
@@ -59,13 +59,13 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 		}
 	}
 	wg.Wait()
-	w := review{asker: n.core.Name, info: n.Info(), expect: n.core.Expect,
-		specs: append(n.core.Engine.Specs(), n.core.InlineSpecs()...), waited: map[string]uint64{},
+	w := review{asker: n.parts.Name, info: n.Info(), expect: n.parts.Expect,
+		specs: append(n.parts.Engine.Specs(), n.parts.InlineSpecs()...), waited: map[string]uint64{},
 		reports: map[string]*checkup{}, missing: map[string]error{}}
-	for _, l := range n.core.Engine.Stats().Limits {
+	for _, l := range n.parts.Engine.Stats().Limits {
 		w.waited[l.Name] = l.Waited
 	}
-	d := Diagnosis{Node: n.core.Name}
+	d := Diagnosis{Node: n.parts.Name}
 	for i, r := range replies {
 		if r.Err != nil {
 			w.missing[r.Node] = r.Err
@@ -96,14 +96,14 @@ func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
 		err error
 	}
 	questions := [][]byte{{byPacket}, n.beyondPacket([]byte{byStream})}
-	if node == n.core.Name {
+	if node == n.parts.Name {
 		questions = questions[:1]
 	}
 	got := make(chan result, len(questions))
 	for _, q := range questions {
 		go func() {
 			sent := time.Now()
-			b, err := n.core.Topics.Ask(ctx, node, doctorTopic, q)
+			b, err := n.parts.Topics.Ask(ctx, node, doctorTopic, q)
 			if err != nil {
 				got <- result{err: err}
 				return
@@ -128,10 +128,10 @@ func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
 
 // beyondPacket pads b with spaces so that it fits no packet and goes over a stream.
 func (n *Node) beyondPacket(b []byte) []byte {
-	if n.core.Cluster == nil {
+	if n.parts.Cluster == nil {
 		return b
 	}
-	return append(b, bytes.Repeat([]byte{' '}, max(0, n.core.Cluster.MaxMessage()+1-len(b)))...)
+	return append(b, bytes.Repeat([]byte{' '}, max(0, n.parts.Cluster.MaxMessage()+1-len(b)))...)
 }
 
 // answerDoctor sends this node's checkup.

@@ -68,9 +68,9 @@ const mostProbes = 32
 
 // examine checks this node and its links to all other members.
 func (n *Node) examine(ctx context.Context) checkup {
-	c := checkup{Version: n.core.Version, Members: []string{n.core.Name}, Limits: map[string]string{},
+	c := checkup{Version: n.parts.Version, Members: []string{n.parts.Name}, Limits: map[string]string{},
 		Step: clockStep(n.began, time.Now())}
-	for name, l := range n.core.Limits() {
+	for name, l := range n.parts.Limits() {
 		c.Limits[name] = digestLimit(l)
 	}
 	c.Files, c.FilesMax = openFiles()
@@ -81,18 +81,18 @@ func (n *Node) examine(ctx context.Context) checkup {
 	s := n.Stats()
 	c.Asks, c.AsksTimedOut, c.StateFailures = s.Ask.Sent, s.Ask.TimedOut, s.StateFailures
 	c.Redis = s.Redis
-	if n.core.Cluster == nil {
+	if n.parts.Cluster == nil {
 		return c
 	}
 	c.Settings, c.Seat = n.shared(), n.seat()
-	c.Addr, c.PacketSize = n.core.Cluster.Addr().String(), n.core.Cluster.PacketSize()
-	if c.BufferWanted, c.BufferGiven = n.core.Cluster.ReceiveBuffer(); c.BufferWanted > 0 {
-		c.BufferDrops = droppedByKernel(n.core.Cluster.BoundPort())
+	c.Addr, c.PacketSize = n.parts.Cluster.Addr().String(), n.parts.Cluster.PacketSize()
+	if c.BufferWanted, c.BufferGiven = n.parts.Cluster.ReceiveBuffer(); c.BufferWanted > 0 {
+		c.BufferDrops = droppedByKernel(n.parts.Cluster.BoundPort())
 	}
-	v := n.core.Cluster.View()
+	v := n.parts.Cluster.View()
 	c.Members = c.Members[:0]
 	for _, m := range v.Members {
-		if c.Members = append(c.Members, m.Name); m.Name == n.core.Name {
+		if c.Members = append(c.Members, m.Name); m.Name == n.parts.Name {
 			c.Protocol = m.Protocol
 		}
 	}
@@ -103,8 +103,8 @@ func (n *Node) examine(ctx context.Context) checkup {
 func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
 	for _, m := range v.Members {
-		if m.Name != n.core.Name {
-			links = append(links, link{To: m.Name, Addr: m.Addr, Heard: n.core.Cluster.Heard(m.Name)})
+		if m.Name != n.parts.Name {
+			links = append(links, link{To: m.Name, Addr: m.Addr, Heard: n.parts.Cluster.Heard(m.Name)})
 		}
 	}
 	var wg sync.WaitGroup
@@ -114,19 +114,19 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			l := &links[i]
-			l.Reach, _ = n.core.Cluster.Probe(ctx, l.To) // an error leaves Reach empty
+			l.Reach, _ = n.parts.Cluster.Probe(ctx, l.To) // an error leaves Reach empty
 		})
 	}
 	wg.Wait()
 	silent := map[string]time.Duration{}
-	for _, m := range n.core.Engine.Info().Members {
+	for _, m := range n.parts.Engine.Info().Members {
 		if m.Silent {
 			silent[m.Name] = m.HeardAgo
 		}
 	}
 	for i := range links {
 		l := &links[i]
-		l.Heard, l.Silent = n.core.Cluster.Heard(l.To)-l.Heard, silent[l.To]
+		l.Heard, l.Silent = n.parts.Cluster.Heard(l.To)-l.Heard, silent[l.To]
 	}
 	return links
 }
@@ -140,13 +140,13 @@ func (n *Node) shared() map[string]string {
 		return "not set"
 	}
 	g := "never"
-	if n.core.Grace != bucket.Never {
-		g = cmp.Or(n.core.Grace, time.Minute).String()
+	if n.parts.Grace != bucket.Never {
+		g = cmp.Or(n.parts.Grace, time.Minute).String()
 	}
 	return map[string]string{
-		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.core.Expect),
-		"settle":    cmp.Or(n.core.Settle, 2*time.Second).String(),
-		"state_dir": yes(n.core.State != nil),
+		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.parts.Expect),
+		"settle":    cmp.Or(n.parts.Settle, 2*time.Second).String(),
+		"state_dir": yes(n.parts.State != nil),
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/askall"
 )
 
 // review turns the checkups of all members into findings.

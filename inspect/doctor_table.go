@@ -18,7 +18,7 @@ type seat struct {
 }
 
 func (n *Node) seat() *seat {
-	s := n.core.Engine.Health()
+	s := n.parts.Engine.Health()
 	return &seat{Coordinator: s.Coordinator, Table: s.Table, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began)}
 }

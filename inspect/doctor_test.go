@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/cluster/askall"
 )
 
 // well is a node with nothing wrong.

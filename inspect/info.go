@@ -58,22 +58,22 @@ type MemberInfo struct {
 
 // Info describes the cluster as this node sees it.
 func (n *Node) Info() Info {
-	h := n.core.Engine.Info()
-	i := Info{Node: n.core.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
+	h := n.parts.Engine.Info()
+	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
 		Lease: h.Lease, Settle: h.Settle, Grace: forever(h.Grace), Handing: h.Handing}
-	if err := n.core.Ready(); err != nil {
+	if err := n.parts.Ready(); err != nil {
 		i.Reason = strings.TrimPrefix(err.Error(), errs.ErrNotReady.Error()+": ")
 	} else {
 		i.Ready = true
 	}
-	if n.core.Cluster == nil {
-		i.Members = []MemberInfo{{Name: n.core.Name, HTTP: n.core.HTTP, Redis: n.core.Redis, Version: n.core.Version,
+	if n.parts.Cluster == nil {
+		i.Members = []MemberInfo{{Name: n.parts.Name, HTTP: n.parts.HTTP, Redis: n.parts.Redis, Version: n.parts.Version,
 			State: Alive, Self: true,
 			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InTable: true, Leased: true}}
-		i.Coordinator, i.Table, i.Lease = n.core.Name, 0, bucket.Never
+		i.Coordinator, i.Table, i.Lease = n.parts.Name, 0, bucket.Never
 		return i
 	}
-	v := n.core.Cluster.View()
+	v := n.parts.Cluster.View()
 	for _, m := range h.Members {
 		i.Members = append(i.Members, n.member(v, m))
 	}
@@ -82,7 +82,7 @@ func (n *Node) Info() Info {
 }
 
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
-	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.core.Name, Partitions: m.Partitions, Silent: m.Silent,
+	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions, Silent: m.Silent,
 		Heard: m.HeardAgo, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr, x.HTTP, x.Version, x.Incarnation = c.Addr, c.HTTP, c.Version, fmt.Sprintf("%016x", c.Incarnation)

@@ -1,29 +1,31 @@
 package inspect
 
 import (
+	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/core"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // Node shows one node and its cluster. Get it from jatah.Node.Inspect. It is safe for concurrent use.
 type Node struct {
-	core   *core.Node
+	parts  *node.Parts
 	began  time.Time
 	exams  exams
 	events eventLog
+	redis  atomic.Pointer[func() RedisStats]
 }
 
 // New is for package jatah only. Programs call jatah.Node.Inspect.
-func New(parts *core.Node) (*Node, core.Watcher) {
-	n := &Node{core: parts, began: time.Now()}
+func New(parts *node.Parts) (*Node, node.Watcher) {
+	n := &Node{parts: parts, began: time.Now()}
 	parts.Topics.Answer(topTopic, n.answerTop)
 	parts.Topics.Answer(doctorTopic, n.answerDoctor)
 	parts.Topics.Answer(statsTopic, n.answerStats)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
 	w := newWatcher(&n.events, parts.Logger)
-	return n, core.Watcher{View: w.view, Run: func() { w.run(n) }, Stop: w.stop}
+	return n, node.Watcher{View: w.view, Run: func() { w.run(n) }, Stop: w.stop}
 }
 
 // Published reports whether this node uses a published definition of the limit, and not one of its own program.
-func (n *Node) Published(limit string) bool { return n.core.Published(limit) }
+func (n *Node) Published(limit string) bool { return n.parts.Published(limit) }

@@ -18,9 +18,12 @@ type RedisStats struct {
 	Unknown     string            // the name of the last command that the port did not know
 }
 
+// SetRedisStats names the source of Stats.Redis. redisapi.New calls it. stats must be safe for concurrent use.
+func (n *Node) SetRedisStats(stats func() RedisStats) { n.redis.Store(&stats) }
+
 func (n *Node) redisStats() RedisStats {
-	if stats, ok := n.core.RedisStats.Load().(func() RedisStats); ok {
-		return stats()
+	if stats := n.redis.Load(); stats != nil {
+		return (*stats)()
 	}
 	return RedisStats{}
 }

@@ -83,7 +83,7 @@ type Histogram = hybrid.Histogram
 
 // Stats returns the counters.
 func (n *Node) Stats() Stats {
-	h := n.core.Engine.Stats()
+	h := n.parts.Engine.Stats()
 	s := Stats{Ask: AskStats{h.Asks, h.Resent, h.TimedOut, h.Silent, h.Canceled, h.InFlight, h.AskLatency}, Members: 1,
 		TrackedKeys: h.Busy + h.Owing, BusyKeys: h.Busy, OwnedKeys: h.Owned, LocalKeys: h.Local, Evictions: h.Evictions,
 		Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
@@ -105,16 +105,16 @@ func (n *Node) Stats() Stats {
 		s.Limits = append(s.Limits, x)
 	}
 	s.Redis = n.redisStats()
-	if n.core.State != nil {
-		s.StateWrites, s.StateFailures = n.core.State.Counts()
+	if n.parts.State != nil {
+		s.StateWrites, s.StateFailures = n.parts.State.Counts()
 	}
 	slices.SortFunc(s.Limits, func(a, b LimitStats) int { return strings.Compare(a.Name, b.Name) })
-	if n.core.Cluster == nil {
+	if n.parts.Cluster == nil {
 		return s
 	}
-	c := n.core.Cluster.Stats()
+	c := n.parts.Cluster.Stats()
 	s.Members = c.Members
-	for _, l := range n.core.Cluster.View().Lost {
+	for _, l := range n.parts.Cluster.View().Lost {
 		if !l.Left {
 			s.MembersFailed++
 		}

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/askall"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 

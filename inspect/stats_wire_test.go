@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/askall"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -99,12 +99,12 @@ func TestStatsThatCannotBe(t *testing.T) {
 // One member does not know the topic, and another sends an unreadable answer.
 func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 	n := alone(t)
-	n.core.Topics.Answer(statsTopic, nil)
+	n.parts.Topics.Answer(statsTopic, nil)
 	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || c.Missing != nil || len(c.Unknown) != 1 ||
 		c.Unknown[0] != "n1" {
 		t.Errorf("an earlier version: %+v, %v", c, err)
 	}
-	n.core.Topics.Answer(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
+	n.parts.Topics.Answer(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
 	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || len(c.Missing) != 1 || c.Unknown != nil {
 		t.Errorf("an answer that cannot be read: %+v, %v", c, err)
 	}
@@ -157,7 +157,7 @@ func TestStatsTakeNoMoreRoomThanTheyHave(t *testing.T) {
 func TestStatsAreBounded(t *testing.T) {
 	n := alone(t)
 	for i := range 6000 {
-		l, err := n.core.Engine.Define(hybrid.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i),
+		l, err := n.parts.Engine.Define(hybrid.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i),
 			Rate: bucket.Per(5, time.Hour), Burst: 5})
 		if err != nil {
 			t.Fatal(err)

@@ -63,12 +63,12 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	if count < 1 || count > MaxTop {
 		return Top{}, fmt.Errorf("%w: %d keys of each limit; ask for 1 to %d", hybrid.ErrInvalid, count, MaxTop)
 	}
-	if n.core.Leaving.Load() {
+	if n.parts.Leaving.Load() {
 		return Top{}, hybrid.ErrClosed
 	}
 	switch {
 	case limit == "" || limit == hybrid.InlineLimits || limit == hybrid.ThrottleLimit:
-	case slices.Contains(n.core.Engine.Names(), limit):
+	case slices.Contains(n.parts.Engine.Names(), limit):
 	case words.MeantAsDefinition(limit):
 		limit = hybrid.InlineLimits
 	default:
@@ -77,7 +77,7 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	q := wire.Marshal(&topQuestion{Limit: limit})
 	var t Top
 	used, refused := map[string][]topk.Summary{}, map[string][]topk.Summary{}
-	for _, r := range n.core.Topics.AskAll(ctx, topTopic, q) {
+	for _, r := range n.parts.Topics.AskAll(ctx, topTopic, q) {
 		var a topAnswer
 		if r.Err == nil {
 			a, r.Err = readTop(r.Answer, limit)
@@ -123,17 +123,17 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 		return nil, fmt.Errorf("the question cannot be read: %w", err)
 	}
 	var names []string
-	for _, name := range n.core.Engine.Names() {
+	for _, name := range n.parts.Engine.Names() {
 		if q.Limit == "" || name == q.Limit {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
-	n.core.Engine.CountAll()
+	n.parts.Engine.CountAll()
 	var a topAnswer
 	room, named := topBytes/max(1, 2*len(names)), 0
 	for _, name := range names {
-		l, ok := n.core.Engine.Lookup(name)
+		l, ok := n.parts.Engine.Lookup(name)
 		if named += len(name) + 50; !ok || named > topNames {
 			continue
 		}

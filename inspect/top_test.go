@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/core"
-	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -24,7 +24,7 @@ import (
 
 // alone returns the Node of a running engine without a cluster.
 func alone(t *testing.T) *Node {
-	parts := &core.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler), Ready: func() error { return nil }}
+	parts := &node.Parts{Name: "n1", Logger: slog.New(slog.DiscardHandler), Ready: func() error { return nil }}
 	parts.Topics = askall.New("n1", parts.Leaving.Load)
 	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
 	parts.Engine.Run()
@@ -110,7 +110,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		return a
 	}
 	fill := func(limit string) {
-		l, err := n.core.Engine.Define(hybrid.Spec{Name: limit, Rate: bucket.Per(5, time.Hour), Burst: 5})
+		l, err := n.parts.Engine.Define(hybrid.Spec{Name: limit, Rate: bucket.Per(5, time.Hour), Burst: 5})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,7 +124,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Keys), len(a.Limits[0].Refused.Keys))
 	}
 	for i := range 5000 {
-		if _, err := n.core.Engine.Define(hybrid.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i),
+		if _, err := n.parts.Engine.Define(hybrid.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i),
 			Rate: bucket.Per(5, time.Hour), Burst: 5}); err != nil {
 			t.Fatal(err)
 		}

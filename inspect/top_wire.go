@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"

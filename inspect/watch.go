@@ -53,10 +53,10 @@ func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
 
 // run looks every watchTime until stop.
 func (w *watcher) run(n *Node) {
-	t := time.NewTicker(max(watchTime, n.core.SyncInterval))
+	t := time.NewTicker(max(watchTime, n.parts.SyncInterval))
 	defer t.Stop()
 	for {
-		w.look(n.core.Engine.Health(), n.core.Settled(), time.Now())
+		w.look(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
 		select {
 		case <-w.done:
 			return

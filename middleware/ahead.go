@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Ahead returns nil if no rule needs to see the end of a request. Forward auth requires that. Otherwise the error wraps
@@ -15,7 +13,7 @@ func (e *Edge) Ahead() error {
 		for _, u := range r.Uses {
 			l, ok := e.node.Lookup(u.Limit)
 			switch {
-			case ok && inside.Queued(l.Limit()):
+			case ok && l.Limit().Queued():
 				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: "+
 					"use a limit without a queue", ErrConfig, r.Name, u.Limit)
 			case u.Counts != nil || len(u.After) > 0:

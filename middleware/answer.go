@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -106,7 +105,7 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 	return s.set.Values()
 }
 
-func fixedOf(t *inside.Terms) *fields.Fixed {
+func fixedOf(t *jatah.KeyLimit) *fields.Fixed {
 	f := fields.FixedOf(&t.Limit)
 	return &f
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/spelling"
 )
 
@@ -84,10 +83,10 @@ func ByPath(costs map[string]int64) Cost {
 
 // listedCost returns the highest cost that the limit's Costs have for any spelling of the path.
 func (q *Request) listedCost(l *jatah.Limiter) (int64, error) {
-	if len(inside.TermsOf(l, "").Costs) == 0 { // as for most limits, so the path need not be read
+	if len(l.LimitFor("").Costs) == 0 { // as for most limits, so the path need not be read
 		return 1, nil
 	}
-	return q.highest(func(p string) int64 { return inside.HighestCost(l, p) })
+	return q.highest(func(p string) int64 { return l.HighestCost(p) })
 }
 
 // Bounds limit the cost of [Field.Per]. All fields are in tokens.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 	"github.com/jatah-io/jatah/internal/web/refusals"
@@ -255,14 +254,14 @@ func (v *Verdict) take(ctx context.Context) bool {
 	for n, i := range tokens {
 		t := &v.Takes[i]
 		reqs[n] = jatah.Request{Limit: t.Name, Key: t.Key, Cost: t.Cost, Plan: t.Plan,
-			Refundable: v.rule.Uses[i].Counts != nil}
+			Refundable: v.rule.Uses[i].Counts != nil, SkipParents: v.rule.listsParents}
 	}
-	res, all := inside.TakeAll(ctx, v.edge.node, reqs, v.rule.listsParents)
+	res := v.edge.node.TakeAll(ctx, reqs)
 	for n, i := range tokens {
 		v.Takes[i].Decision = res.Decisions[n]
 		v.passed(&v.Takes[i])
 		if res.OK && v.Takes[i].hasParent() {
-			v.Takes[i].chain = all.Receipts(n)
+			v.Takes[i].receipt = new(res.Receipt(n))
 		}
 	}
 	if v.Err == nil {
@@ -271,10 +270,7 @@ func (v *Verdict) take(ctx context.Context) bool {
 	return res.OK
 }
 
-func (t *Taken) hasParent() bool {
-	limit, _ := inside.Limiter(t.limiter)
-	return limit.HasParent()
-}
+func (t *Taken) hasParent() bool { return t.terms().Parent != "" }
 
 // awaitTurn holds a request back until its queues let it depart. A request whose context ends first is refused.
 func (v *Verdict) awaitTurn(ctx context.Context) bool {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/spelling"
 )
 
@@ -93,7 +92,7 @@ func keyOf(q *Request, parts []Part) (key string, ok bool) {
 		}
 		key = jatah.Key(all...)
 	}
-	if len(key) > inside.MaxKey {
+	if len(key) > jatah.MaxKey {
 		sum := sha256.Sum256([]byte(key))
 		key = jatah.Key("sha256", hex.EncodeToString(sum[:]))
 	}

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah"
 )
 
 // settleCosts corrects the takes to the request's final cost. gone means that the client has left. The client still
@@ -48,5 +48,12 @@ func unproved(o Outcome, gone bool) bool {
 
 // commit settles a take at the actual cost, like jatah.Reservation.Commit. It also works for a take-all.
 func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
-	inside.Commit(ctx, inside.Ask{Limiter: t.limiter, Key: t.Key, Cost: t.Cost}, t.Decision, t.chain, actual, ago)
+	if actual == t.Cost {
+		return
+	}
+	receipt := jatah.Receipt{Key: t.Key, Cost: t.Cost, Decision: t.Decision}
+	if t.receipt != nil {
+		receipt = *t.receipt
+	}
+	t.limiter.Settle(ctx, receipt, actual, ago)
 }

@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // charge is a use with its key in one reading.
@@ -87,8 +86,8 @@ func (q *Request) withParents(charges []charge) []charge {
 	all := slices.Clip(charges)
 	for _, child := range charges {
 		c := child
-		for range inside.MaxParents {
-			name := inside.TermsOf(c.limiter, c.key).Parent
+		for range jatah.MaxParents {
+			name := c.limiter.LimitFor(c.key).Parent
 			if name == "" {
 				break
 			}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Verdict is the decision on one request. It belongs to the goroutine that serves the request.
@@ -53,7 +52,7 @@ type Taken struct {
 	Decision  jatah.Decision
 
 	limiter *jatah.Limiter
-	chain   []inside.Receipt // nil without a parent
+	receipt *jatah.Receipt // nil without a parent
 	permit  *held
 	refused bool // by this limit, or because the key is paused
 }
@@ -66,11 +65,11 @@ func (t *Taken) Limit() jatah.Limit {
 }
 
 // terms is Limit without a copy. The caller must not change the result.
-func (t *Taken) terms() *inside.Terms {
+func (t *Taken) terms() *jatah.KeyLimit {
 	if t.limiter == nil {
-		return new(inside.Terms)
+		return new(jatah.KeyLimit)
 	}
-	return inside.TermsOf(t.limiter, t.Key)
+	return t.limiter.LimitFor(t.Key)
 }
 
 // Undecided reports whether the request could not be admitted although no limit is known to be reached. Either Err has

@@ -8,10 +8,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
-const smallMemory = inside.MinMemory
+const smallMemory = jatah.MinMemory
 
 // inBoundedCluster is inCluster with bounds on each node.
 func inBoundedCluster(t *testing.T, nodes, maxKeys int, maxMemory int64, test func(*rig)) {
@@ -24,7 +23,7 @@ func inBoundedCluster(t *testing.T, nodes, maxKeys int, maxMemory int64, test fu
 	})
 }
 
-func (r *rig) memory(i int) hybrid.Memory { return inside.Engine(r.server(i).node).Memory() }
+func (r *rig) memory(i int) hybrid.Memory { return r.server(i).node.Engine().Memory() }
 
 // fill sends a command for new keys, until 30 in a row have found no room.
 func (r *rig) fill(format string) {

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
@@ -138,7 +137,7 @@ func (r *runner) command() {
 // survive undoes a command that has panicked. Otherwise the repeats of that command would end one owner after another.
 func (r *runner) survive(cmd *spec, savepoint, replyStart int) {
 	if cause := recover(); cause != nil {
-		inside.Engine(r.server.node).Recovered("the Redis command "+cmd.name, cause)
+		r.server.node.Engine().Recovered("the Redis command "+cmd.name, cause)
 		r.tx.Rollback(savepoint)
 		r.out.Buf = r.out.Buf[:replyStart]
 		r.out.Error("ERR the command hit a bug in Jatah and has changed nothing; see the log of the key's owner")

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/node/askall"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 

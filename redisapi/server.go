@@ -13,11 +13,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/internal/inside"
-	"github.com/jatah-io/jatah/internal/node/askall"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
@@ -72,23 +71,23 @@ type Server struct {
 func New(node *jatah.Node, cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	s := &Server{node: node, cfg: cfg, started: time.Now(), conns: map[*conn]struct{}{}}
-	s.values = inside.Engine(node).Values()
-	budget := inside.Engine(node).Budget()
+	s.values = node.Engine().Values()
+	budget := node.Engine().Budget()
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.stats = inspect.RedisStats{Serving: true, Errors: noErrors()}
 	s.idleCalls.New = func() any { return new(call) }
 	s.SetAuth(cfg.Auth)
-	s.scripts, s.topics = script.New(cfg.Logger, budget), inside.Topics(node)
+	s.scripts, s.topics = script.New(cfg.Logger, budget), node.Topics()
 	s.asking, s.longRun = make(chan struct{}, maxAsking), make(chan struct{}, 1)
 	s.shortRuns, s.longRuns = make(chan struct{}, budget.ShortRuns()), make(chan struct{}, 1)
-	s.scripts.OnPanic(func(cause any) { inside.Engine(node).Recovered("a script", cause) })
+	s.scripts.OnPanic(func(cause any) { node.Engine().Recovered("a script", cause) })
 	s.longReplies = make(chan struct{}, maxLongReplies)
 	s.ownPool = sync.OnceValue(func() *connections.Pool {
 		return connections.New(connections.Config{Logger: cfg.Logger})
 	})
 	s.shareScripts()
 	s.values.Serve(s.program)
-	inside.Node(node).RedisStats.Store(s.snapshot)
+	node.Inspect().SetRedisStats(s.snapshot)
 	return s
 }
 

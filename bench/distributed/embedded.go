@@ -14,7 +14,6 @@ import (
 	"github.com/sethvargo/go-limiter/memorystore"
 
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const embeddedDoc = `50 000 users have 100/min with a burst of 100. Together they send 6000 requests a second.
@@ -172,7 +171,7 @@ func named(ts []*target, name string) *target {
 // owner itself.
 func (e *embedded) waited() (sum uint64) {
 	for _, node := range e.nodes {
-		for _, l := range inside.Engine(node).Stats().Limits {
+		for _, l := range node.Engine().Stats().Limits {
 			sum += l.Waited
 		}
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -56,7 +55,7 @@ func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost in
 	defer span.End()
 	d, err := l.Wait(ctx, key, cost)
 	if span.IsRecording() {
-		span.SetAttributes(t.attributes(inside.TermsOf(l, key).Name, key, cost, &d)...)
+		span.SetAttributes(t.attributes(l.LimitFor(key).Name, key, cost, &d)...)
 		fail(span, err)
 	}
 	return d, err
@@ -122,7 +121,7 @@ func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *middleware.Ver
 
 func (t *Tracer) describe(span trace.Span, l *jatah.Limiter, key string, cost int64, d *jatah.Decision) {
 	if span.IsRecording() {
-		t.describeAll(span, []httpapi.DecidedTake{{Limit: inside.TermsOf(l, key).Name, Key: key, Cost: cost,
+		t.describeAll(span, []httpapi.DecidedTake{{Limit: l.LimitFor(key).Name, Key: key, Cost: cost,
 			Decision: *d}})
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // describeLimit describes a limit in one line, including its defaults.
@@ -35,7 +34,7 @@ func describeLimit(l jatah.Limit) string {
 	add(l.Algorithm == jatah.Concurrency, "each for at most %v unless renewed", cmp.Or(l.TTL, time.Minute))
 	add(l.MaxLog > 0, "log %d", l.MaxLog)
 	mode := l.Mode
-	if inside.Queued(l) && mode == jatah.Hybrid {
+	if l.Queued() && mode == jatah.Hybrid {
 		mode = jatah.Strict // the node does the same
 	}
 	add(true, "%s", mode)
@@ -50,7 +49,7 @@ func describeLimit(l jatah.Limit) string {
 func burstOf(l jatah.Limit) (burst int64, ok bool) {
 	switch l.Algorithm {
 	case "", jatah.TokenBucket, jatah.LeakyBucket:
-		return cmp.Or(l.Burst, rates(l)[0].Count), !inside.Queued(l)
+		return cmp.Or(l.Burst, rates(l)[0].Count), !l.Queued()
 	case jatah.BurstAverage:
 		return cmp.Or(l.Burst, 1), true
 	}

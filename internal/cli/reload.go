@@ -15,7 +15,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/config"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/watch"
 )
 
@@ -321,7 +320,7 @@ func compareLimits(before, after []jatah.Limit) (added, removed, changed []strin
 		switch delete(old, l.Name); {
 		case !known:
 			added = append(added, l.Name)
-		case !inside.Equal(was, l):
+		case !was.Equal(l):
 			changed = append(changed, l.Name)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/config"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // logBuffer is a log that can be read while it is written.
@@ -290,7 +290,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 				defined := g.node.Limits()
 				g.save("jatah.yaml", c.content)
 				g.reload("a test", g.read())
-				if got := g.node.Limits(); !slices.EqualFunc(got, defined, inside.Equal) {
+				if got := g.node.Limits(); !slices.EqualFunc(got, defined, jatah.Limit.Equal) {
 					t.Errorf("the limits are now %+v", got)
 				}
 				if g.counters.refused != 1 || g.counters.applied != 0 || g.counters.successful {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // defined lists limits in both forms, with the expected definitions.
@@ -61,7 +60,7 @@ func TestEveryAlgorithmCanBeDefinedInEveryPlace(t *testing.T) {
 			},
 		} {
 			got, err := merge()
-			if err != nil || len(got.Limits) != 1 || !inside.Equal(got.Limits[0], c.want) {
+			if err != nil || len(got.Limits) != 1 || !got.Limits[0].Equal(c.want) {
 				t.Errorf("%s: %s\n got %+v, %v\nwant %+v", source, c.yaml, got.Limits, err, c.want)
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
@@ -15,11 +14,11 @@ func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
 		"f.yaml", []byte("limits:\n  - name: jobs\n    algorithm: concurrency\n    max: 2\n    ttl: 30s\n"),
 	}
 	fromFile, err := Merge(file, nil, nil)
-	if err != nil || len(fromFile.Limits) != 1 || !inside.Equal(fromFile.Limits[0], want) {
+	if err != nil || len(fromFile.Limits) != 1 || !fromFile.Limits[0].Equal(want) {
 		t.Errorf("from a file: %+v, %v", fromFile.Limits, err)
 	}
 	fromVariable, err := Merge(nil, []string{"JATAH_LIMITS=jobs=algorithm=concurrency,max=2,ttl=30s"}, nil)
-	if err != nil || len(fromVariable.Limits) != 1 || !inside.Equal(fromVariable.Limits[0], want) {
+	if err != nil || len(fromVariable.Limits) != 1 || !fromVariable.Limits[0].Equal(want) {
 		t.Errorf("from a variable: %+v, %v", fromVariable.Limits, err)
 	}
 	for limit, says := range map[string]string{

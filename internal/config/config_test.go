@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 const wholeFile = `
@@ -88,11 +87,11 @@ func TestABurstIsJudgedByTheRateOfItsLimit(t *testing.T) {
 	want := jatah.Limit{Name: "api", Rate: mustRate(t, "1000000/s"), Burst: 5_000_000_000}
 	file := "limits: [{name: api, rate: 1000000/s, burst: 5000000000}]\n"
 	fromFile, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-	if err != nil || !slices.EqualFunc(fromFile.Limits, []jatah.Limit{want}, inside.Equal) {
+	if err != nil || !slices.EqualFunc(fromFile.Limits, []jatah.Limit{want}, jatah.Limit.Equal) {
 		t.Errorf("from a file: %+v, %v; want %+v", fromFile.Limits, err, want)
 	}
 	fromFlag, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1000000/s,burst=5000000000"}})
-	if err != nil || !slices.EqualFunc(fromFlag.Limits, []jatah.Limit{want}, inside.Equal) {
+	if err != nil || !slices.EqualFunc(fromFlag.Limits, []jatah.Limit{want}, jatah.Limit.Equal) {
 		t.Errorf("from a flag: %+v, %v; want %+v", fromFlag.Limits, err, want)
 	}
 	if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1/s,burst=5000000000"}}); err == nil ||

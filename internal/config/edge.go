@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/words"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
@@ -194,7 +193,7 @@ func (l *loader) limitOf(name string, at place, path string) (jatah.Limit, bool)
 		names = append(names, x.Name)
 	}
 	if words.MeantAsDefinition(name) {
-		limit, _, err := inside.ParseLimit(name)
+		limit, err := jatah.ParseLimit(name)
 		if err != nil {
 			l.problem(at, path, "%s", verdict(err, name))
 			return limit, false
@@ -221,7 +220,7 @@ func (l *loader) checkUse(u placedUse) {
 			"%q counts requests in flight, but forward auth does not see when a request ends: "+
 				"use a limit that has a rate, or the middleware in Go", u.Limit)
 		return
-	case inside.Queued(limit):
+	case limit.Queued():
 		l.problem(u.limit, u.path+".limit",
 			"%q has a queue, and a proxy does not wait: use a limit without a queue", u.Limit)
 		return

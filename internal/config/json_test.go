@@ -7,7 +7,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/definition"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // JSON is YAML too. So the same text is the same limit, or has the same mistakes, in a file and in the body of a call.
@@ -80,7 +79,7 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 		if ok {
 			good++
 			i := slices.IndexFunc(cfg.Limits, func(l jatah.Limit) bool { return l.Name == "api" })
-			if i < 0 || !inside.Equal(cfg.Limits[i], fromJSON) {
+			if i < 0 || !cfg.Limits[i].Equal(fromJSON) {
 				t.Errorf("%s\n as JSON %+v\n in file %+v", body, fromJSON, cfg.Limits)
 			}
 		}

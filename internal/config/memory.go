@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/jatah-io/jatah/internal/inside"
+	"github.com/jatah-io/jatah"
 )
 
 func setMaxKeys(c *Config, v []string) error {
@@ -21,8 +21,8 @@ func setMaxKeys(c *Config, v []string) error {
 
 func setMaxMemory(c *Config, v []string) error {
 	n, err := parseBytes(v[0])
-	if err == nil && n < inside.MinMemory {
-		err = fmt.Errorf("%s is too little: write at least %dMiB", v[0], inside.MinMemory>>20)
+	if err == nil && n < jatah.MinMemory {
+		err = fmt.Errorf("%s is too little: write at least %dMiB", v[0], jatah.MinMemory>>20)
 	}
 	c.Node.MaxMemory = n
 	return err

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func TestPlansAndOverrides(t *testing.T) {
@@ -46,7 +45,7 @@ limits:
 `
 	for name, doc := range map[string]string{"inline": inline, "block": block} {
 		cfg, err := Merge(&Document{"f.yaml", []byte(doc)}, nil, nil)
-		if err != nil || !inside.Equal(cfg.Limits[0], want) {
+		if err != nil || !cfg.Limits[0].Equal(want) {
 			t.Errorf("%s: %+v, %v; want\n%+v", name, cfg.Limits, err, want)
 		}
 	}

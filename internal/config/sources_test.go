@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // tree writes files below a directory; a content that begins with "-> " is a link. Names are written in their order.
@@ -160,7 +159,7 @@ func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(7)}, {Name: "login", Rate: jatah.PerSecond(8)}}
-	if !slices.EqualFunc(cfg.Limits, want, inside.Equal) {
+	if !slices.EqualFunc(cfg.Limits, want, jatah.Limit.Equal) {
 		t.Errorf("the limits are %+v, want %+v", cfg.Limits, want)
 	}
 	cfg, err = Read("", nil, []Setting{{"--limits-dir", "limits_dir", filepath.Join(dir, "e")}}).Config()

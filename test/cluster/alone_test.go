@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // These tests use one node without a network. A bubble's clock begins at 2000-01-01T00:00:00Z, which is the start of
@@ -204,7 +203,7 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 			}
 		}
 		// The last one does not wait after all, and gives the place back.
-		if d := inside.Undo(t.Context(), api, "u", 1, d, 0); !d.OK || d.Delay != 0 {
+		if d := api.Settle(t.Context(), jatah.Receipt{Key: "u", Cost: 1, Decision: d}, 0, 0); !d.OK || d.Delay != 0 {
 			t.Errorf("a place given back: %+v", d)
 		}
 		if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Minute {

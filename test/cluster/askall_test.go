@@ -15,9 +15,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/inside"
-	"github.com/jatah-io/jatah/internal/node/askall"
 )
 
 // said returns a short text for the replies.
@@ -60,29 +59,29 @@ func TestAskAllAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.Close()
-	inside.Topics(n).Answer("hello", greet(n))
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "other", nil), "n1: unknown topic")
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "", nil), "n1: unknown topic")
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", make([]byte, askall.MaxQuestion+1)),
+	n.Topics().Answer("hello", greet(n))
+	expectReplies(t, n.Topics().AskAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
+	expectReplies(t, n.Topics().AskAll(t.Context(), "other", nil), "n1: unknown topic")
+	expectReplies(t, n.Topics().AskAll(t.Context(), "", nil), "n1: unknown topic")
+	expectReplies(t, n.Topics().AskAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
+	expectReplies(t, n.Topics().AskAll(t.Context(), "hello", make([]byte, askall.MaxQuestion+1)),
 		"n1: the answer is an error")
-	inside.Topics(n).Answer("hello", nil)
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", nil), "n1: unknown topic")
-	inside.Topics(n).Answer("fails", func(context.Context, string, []byte) ([]byte, error) {
+	n.Topics().Answer("hello", nil)
+	expectReplies(t, n.Topics().AskAll(t.Context(), "hello", nil), "n1: unknown topic")
+	n.Topics().Answer("fails", func(context.Context, string, []byte) ([]byte, error) {
 		return nil, errors.New("no such file" + strings.Repeat("!", 5000))
 	})
-	rs := inside.Topics(n).AskAll(t.Context(), "fails", nil)
+	rs := n.Topics().AskAll(t.Context(), "fails", nil)
 	expectReplies(t, rs, "n1: the answer is an error")
 	if text := rs[0].Err.Error(); !strings.Contains(text, "no such file") || len(text) > 1200 {
 		t.Errorf("the error has %d bytes: %.100s", len(text), text)
 	}
-	inside.Topics(n).Answer("long", func(context.Context, string, []byte) ([]byte, error) {
+	n.Topics().Answer("long", func(context.Context, string, []byte) ([]byte, error) {
 		return make([]byte, askall.MaxAnswer+1), nil
 	})
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "long", nil), "n1: the answer is an error")
+	expectReplies(t, n.Topics().AskAll(t.Context(), "long", nil), "n1: the answer is an error")
 	n.Close()
-	expectReplies(t, inside.Topics(n).AskAll(t.Context(), "long", nil), "n1: no answer")
+	expectReplies(t, n.Topics().AskAll(t.Context(), "long", nil), "n1: no answer")
 }
 
 // All members answer small and large questions. Then one lacks the topic, one is slow and one is dead. AskAll still
@@ -93,28 +92,28 @@ func TestAskAllMembers(t *testing.T) {
 		asker := b.hosts[1].node()
 		for _, h := range b.hosts {
 			n := h.node()
-			inside.Topics(n).Answer("hello", greet(n))
-			inside.Topics(n).Answer("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
+			n.Topics().Answer("hello", greet(n))
+			n.Topics().Answer("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
 				return slices.Concat(q, q), nil
 			})
 		}
-		expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "hello", []byte("x")),
 			"n1: n1 hears x of n2, n2: n2 hears x of n2, n3: n3 hears x of n2, n4: n4 hears x of n2")
 		large := bytes.Repeat([]byte("x"), askall.MaxQuestion)
-		for _, r := range inside.Topics(asker).AskAll(b.t.Context(), "double", large) {
+		for _, r := range asker.Topics().AskAll(b.t.Context(), "double", large) {
 			if r.Err != nil || len(r.Answer) != 2*len(large) {
 				b.t.Errorf("%s: %d bytes, %v", r.Node, len(r.Answer), r.Err)
 			}
 		}
 
-		inside.Topics(b.hosts[0].node()).Answer("hello", nil)
-		inside.Topics(b.hosts[2].node()).Answer("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		b.hosts[0].node().Topics().Answer("hello", nil)
+		b.hosts[2].node().Topics().Answer("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})
 		b.hosts[3].crash()
 		begin := b.now()
-		expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "hello", []byte("x")),
 			"n1: unknown topic, n2: n2 hears x of n2, n3: no answer, n4: no answer")
 		if took := b.now() - begin; took > 2100*time.Millisecond {
 			b.t.Errorf("it took %v without a deadline", took)
@@ -122,7 +121,7 @@ func TestAskAllMembers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(b.t.Context(), 100*time.Millisecond)
 		defer cancel()
 		begin = b.now()
-		inside.Topics(asker).AskAll(ctx, "hello", nil)
+		asker.Topics().AskAll(ctx, "hello", nil)
 		if took := b.now() - begin; took > 110*time.Millisecond {
 			b.t.Errorf("it took %v with a deadline of 100ms", took)
 		}
@@ -132,14 +131,14 @@ func TestAskAllMembers(t *testing.T) {
 		})
 		// The dead member still has a Reply.
 		begin = b.now()
-		expectReplies(b.t, inside.Topics(b.hosts[0].node()).AskAll(b.t.Context(), "double", []byte("x")),
+		expectReplies(b.t, b.hosts[0].node().Topics().AskAll(b.t.Context(), "double", []byte("x")),
 			"n1: xx, n2: xx, n3: xx, n4: no answer")
 		if took := b.now() - begin; took > time.Second {
 			b.t.Errorf("%v were waited for a member known to have failed", took)
 		}
-		b.within(gossipTime, "its grace is over", func() bool { return len(inside.Topics(asker).Members()) == 3 })
+		b.within(gossipTime, "its grace is over", func() bool { return len(asker.Topics().Members()) == 3 })
 		b.hosts[2].leave()
-		expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
+		expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
 	})
 }
 
@@ -151,7 +150,7 @@ func TestAskAllIsBounded(t *testing.T) {
 		var running, most, runs atomic.Int64
 		for _, h := range b.hosts {
 			self := h.name
-			inside.Topics(h.node()).Answer("slow", func(context.Context, string, []byte) ([]byte, error) {
+			h.node().Topics().Answer("slow", func(context.Context, string, []byte) ([]byte, error) {
 				if self == "n2" {
 					most.Store(max(most.Load(), running.Add(1)))
 					defer running.Add(-1)
@@ -159,7 +158,7 @@ func TestAskAllIsBounded(t *testing.T) {
 				}
 				return []byte("ok"), nil
 			})
-			inside.Topics(h.node()).Answer("count", func(context.Context, string, []byte) ([]byte, error) {
+			h.node().Topics().Answer("count", func(context.Context, string, []byte) ([]byte, error) {
 				runs.Add(1)
 				return []byte("ok"), nil
 			})
@@ -168,7 +167,7 @@ func TestAskAllIsBounded(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {
-				switch r := inside.Topics(asker).AskAll(b.t.Context(), "slow", nil)[1]; {
+				switch r := asker.Topics().AskAll(b.t.Context(), "slow", nil)[1]; {
 				case r.Err == nil:
 					ok.Add(1)
 				case errors.Is(r.Err, askall.ErrNoAnswer) && strings.Contains(r.Err.Error(), "busy"):
@@ -185,7 +184,7 @@ func TestAskAllIsBounded(t *testing.T) {
 		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
 			Duplicate: 0.2})
 		for range 50 {
-			expectReplies(b.t, inside.Topics(asker).AskAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
+			expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
 		}
 		if runs.Load() != 100 {
 			b.t.Errorf("50 questions ran %d times on two nodes", runs.Load())
@@ -214,9 +213,9 @@ func TestAskAllOlderVersions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		inside.Topics(n).Answer("hello", greet(n))
+		n.Topics().Answer("hello", greet(n))
 		begin := time.Now()
-		expectReplies(t, inside.Topics(n).AskAll(t.Context(), "hello", []byte("x")),
+		expectReplies(t, n.Topics().AskAll(t.Context(), "hello", []byte("x")),
 			"new: new hears x of new, old: unknown topic")
 		if took := time.Since(begin); took > 500*time.Millisecond {
 			t.Errorf("it took %v", took)

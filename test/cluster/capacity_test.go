@@ -7,7 +7,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // onePerAlgorithm are definitions of every kind, with the largest cost that passes.
@@ -68,10 +67,10 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 				t.Errorf("%s: one more than its capacity: %+v", name, d)
 			}
 			if d := api.Take(t.Context(), name, row.capacity); row.capacity > 0 &&
-				(!d.OK || (d.Delay > 0) != (inside.Queued(row.limit))) {
+				(!d.OK || (d.Delay > 0) != (row.limit.Queued())) {
 				t.Errorf("%s: its capacity: %+v", name, d)
 			}
-			if again := api.Limit(); !inside.Equal(again, now) || again.Validate() != nil {
+			if again := api.Limit(); !again.Equal(now) || again.Validate() != nil {
 				t.Errorf("%s: the definition in use, %+v, is not valid: %v", name, again, again.Validate())
 			}
 			node.RemoveLimit("x")

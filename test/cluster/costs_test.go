@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func TestCostOfARoute(t *testing.T) {
@@ -118,12 +117,12 @@ func TestLimitsAreEqual(t *testing.T) {
 	} {
 		b := a
 		c.change(&b)
-		if inside.Equal(a, b) != c.want || inside.Equal(b, a) != c.want {
-			t.Errorf("%s: %v, want %v", c.name, inside.Equal(a, b), c.want)
+		if a.Equal(b) != c.want || b.Equal(a) != c.want {
+			t.Errorf("%s: %v, want %v", c.name, a.Equal(b), c.want)
 		}
 	}
 	none, empty := jatah.Limit{Name: "api"}, jatah.Limit{Name: "api", Costs: map[string]int64{}}
-	if !inside.Equal(none, empty) || !inside.Equal(empty, none) {
+	if !none.Equal(empty) || !empty.Equal(none) {
 		t.Error("no costs and an empty map are different")
 	}
 }

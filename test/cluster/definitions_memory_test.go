@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // withLoneNode runs a test in virtual time. grown returns the bytes by which the heap has grown since the start.
@@ -42,7 +41,7 @@ func TestRemovedPlansAndOverridesLeaveNothingBehind(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			inside.TermsOf(limit, name)
+			limit.LimitFor(name)
 			plan, _ = limit.Plan(name)
 			return limit, plan
 		}
@@ -79,10 +78,10 @@ func TestDefinitionsInRequestsKeepToTheirShare(t *testing.T) {
 			for i := 1; err == nil; i++ {
 				var l *jatah.Limiter
 				if l, err = node.Resolve(fmt.Sprintf(format, i)); err == nil {
-					inside.TermsOf(l, "k")
+					l.LimitFor("k")
 				}
 			}
-			n, counted := grown(), inside.Engine(node).Memory().Used
+			n, counted := grown(), node.Engine().Memory().Used
 			if !errors.Is(err, jatah.ErrOverflow) || counted > maxMemory/8 || counted < n*8/10 {
 				t.Errorf("%.20s: %d bytes, of which %d are counted; %v", format, n, counted, err)
 			}
@@ -97,7 +96,7 @@ func TestDefinitionsInRequestsKeepToTheirShare(t *testing.T) {
 func TestDifferentThrottlesKeepToTheirShare(t *testing.T) {
 	const maxMemory = 16 << 20
 	withLoneNode(t, jatah.Config{MaxMemory: maxMemory}, func(t *testing.T, node *jatah.Node, grown func() int64) {
-		engine := inside.Engine(node)
+		engine := node.Engine()
 		for burst := range int64(4000) {
 			l, _ := engine.Values().Throttle(burst+2, 1, time.Minute, false)
 			l.Take(t.Context(), fmt.Sprint(burst), 1)
@@ -122,14 +121,14 @@ func TestSharedKeysOfDefinitionsHaveABound(t *testing.T) {
 			l, _ := node.Resolve(fmt.Sprint(1+i%300, "/d"))
 			l.Take(t.Context(), fmt.Sprint(i), 1)
 		}
-		if keys := inside.Engine(node).Memory().Keys; keys > 1100 {
+		if keys := node.Engine().Memory().Keys; keys > 1100 {
 			t.Errorf("%d keys", keys)
 		}
 	})
 }
 
 func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
-	cfg := jatah.Config{MaxMemory: inside.MinMemory}
+	cfg := jatah.Config{MaxMemory: jatah.MinMemory}
 	withLoneNode(t, cfg, func(t *testing.T, node *jatah.Node, grown func() int64) {
 		publish := func(i int, rate int64) (*jatah.Limiter, error) {
 			return node.Publish(t.Context(), jatah.Limit{Name: fmt.Sprint("l", i), Rate: jatah.PerSecond(rate)})

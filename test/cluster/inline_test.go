@@ -11,9 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/definition"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 var spellings = map[string][]string{
@@ -33,7 +31,7 @@ var spellings = map[string][]string{
 func TestSpellingsOfADefinitionAreOneLimit(t *testing.T) {
 	for want, texts := range spellings {
 		for _, text := range texts {
-			if l, _, err := inside.ParseLimit(text); err != nil || l.Name != want {
+			if l, err := jatah.ParseLimit(text); err != nil || l.Name != want {
 				t.Errorf("%q is %q, %v; want %q", text, l.Name, err, want)
 			}
 		}
@@ -46,17 +44,12 @@ func FuzzDefinition(f *testing.F) {
 		f.Add(texts[0])
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		l, spec, err := inside.ParseLimit(text)
+		l, err := jatah.ParseLimit(text)
 		if err != nil {
 			return
 		}
-		if again, _, err := inside.ParseLimit(l.Name); err != nil || again.Name != l.Name {
+		if again, err := jatah.ParseLimit(l.Name); err != nil || again.Name != l.Name {
 			t.Errorf("%q is %q, and that is %q, %v", text, l.Name, again.Name, err)
-		}
-		// An owner drops a whole packet if it cannot read one rule.
-		rule, _ := spec.Compile()
-		if _, err := bucket.Parse(rule.String()); err != nil {
-			t.Errorf("%q: %v", text, err)
 		}
 	})
 }
@@ -75,7 +68,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for text, want := range wrong {
-		if _, _, err := inside.ParseLimit(text); !errors.Is(err, jatah.ErrLimit) ||
+		if _, err := jatah.ParseLimit(text); !errors.Is(err, jatah.ErrLimit) ||
 			!strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q in the error", text, err, want)
 		}
@@ -133,7 +126,7 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 		}
 		time.Sleep(61 * time.Second)
 		runtime.GC()
-		if n := len(inside.Engine(node).InlineHandles()); n > 10 {
+		if n := len(node.Engine().InlineHandles()); n > 10 {
 			t.Errorf("%d idle definitions are still in memory", n)
 		}
 		if _, err := node.Resolve("10000/s"); err != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -38,7 +37,7 @@ func TestLimitsComeBackAsTheyWereDefined(t *testing.T) {
 			t.Errorf("%s: %v", l.Name, err)
 			continue
 		}
-		if got := h.Limit(); !inside.Equal(got, l) {
+		if got := h.Limit(); !got.Equal(l) {
 			t.Errorf("%s came back as\n%+v, was\n%+v", l.Name, got, l)
 		}
 		if d := h.Take(t.Context(), "k", 1); !d.OK || d.Err != nil {

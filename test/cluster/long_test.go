@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // The longest names and keys fit into messages. They are decided, reported, backed up and handed over like all others.
@@ -16,7 +15,7 @@ func TestLongestNamesAndKeys(t *testing.T) {
 			limit := jatah.Limit{Name: strings.Repeat("n", 64), Rate: jatah.PerHour(1), Burst: 100, Mode: mode}
 			inBubble(t, 1, limit, 0, func(b *bubble) {
 				for _, c := range "abcdefghijkl" {
-					b.keys = append(b.keys, strings.Repeat(string(c), inside.MaxKey))
+					b.keys = append(b.keys, strings.Repeat(string(c), jatah.MaxKey))
 				}
 				loneSeed(b)
 				b.start(3)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -106,7 +105,7 @@ func newMix(b *bubble, f features) *mix {
 	for _, h := range m.hosts {
 		m.nodes, names = append(m.nodes, h.node()), append(names, h.name)
 	}
-	m.ring, _ = ring.New(inside.Node(m.nodes[0]).Ring, names)
+	m.ring, _ = ring.New(m.nodes[0].Engine().Ring(), names)
 	return m
 }
 

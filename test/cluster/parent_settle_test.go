@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // drain takes single tokens until the limit refuses, and returns how many passed.
@@ -33,7 +32,7 @@ var waysToCancel = map[string]func(context.Context, *jatah.Limiter, string) func
 	},
 	"described take": func(ctx context.Context, l *jatah.Limiter, key string) func() {
 		d, at := l.Take(ctx, key, 20), time.Now()
-		return func() { inside.Undo(ctx, l, key, 20, d, time.Since(at)) }
+		return func() { l.Settle(ctx, jatah.Receipt{Key: key, Cost: 20, Decision: d}, 0, time.Since(at)) }
 	},
 }
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -117,11 +116,11 @@ func TestPermitsExpireAndAreRenewed(t *testing.T) {
 			t.Errorf("a shorter life took away time: %v left, %v", left, err)
 		}
 		time.Sleep(9 * time.Second)
-		if err := inside.Release(ctx, jobs, "k", a.ID); err != nil {
+		if err := jobs.Release(ctx, "k", a.ID); err != nil {
 			t.Errorf("it was renewed: %v", err)
 		}
 		for _, id := range []string{a.ID, c.ID, "", "x", "x@nobody", strings.ToLower(a.ID)} {
-			if err := inside.Release(ctx, jobs, "k", id); !errors.Is(err, jatah.ErrPermit) {
+			if err := jobs.Release(ctx, "k", id); !errors.Is(err, jatah.ErrPermit) {
 				t.Errorf("%q: %v", id, err)
 			}
 		}
@@ -154,7 +153,7 @@ func TestPermitsAreNotTokens(t *testing.T) {
 	if _, d := api.Acquire(ctx, "k", 0); !errors.Is(d.Err, errs.ErrNotConcurrency) {
 		t.Errorf("%+v", d)
 	}
-	if err := inside.Release(ctx, api, "k", "x"); !errors.Is(err, errs.ErrNotConcurrency) {
+	if err := api.Release(ctx, "k", "x"); !errors.Is(err, errs.ErrNotConcurrency) {
 		t.Error(err)
 	}
 	var none *jatah.Permit
@@ -174,7 +173,7 @@ func TestPermitsAreNotTokens(t *testing.T) {
 			t.Errorf("%+v: %v, which does not say %q", l, err, says)
 		}
 	}
-	if l := jobs.Limit(); !inside.Equal(l, permits(2, time.Minute)) {
+	if l := jobs.Limit(); !l.Equal(permits(2, time.Minute)) {
 		t.Errorf("the definition came back as %+v", l)
 	}
 	p, _ := jobs.Acquire(ctx, "k", 0)
@@ -301,17 +300,17 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 				}
 				return d.OK
 			})
-			if left, err := inside.Renew(ctx, o.life.Load().lim, "k", p.ID, 20*time.Second); err != nil ||
+			if left, err := o.life.Load().lim.Renew(ctx, "k", p.ID, 20*time.Second); err != nil ||
 				left < 19*time.Second {
 				b.t.Errorf("renewed elsewhere: %v, %v", left, err)
 			}
-			if err := inside.Release(ctx, o.life.Load().lim, "other", p.ID); !errors.Is(err, jatah.ErrPermit) {
+			if err := o.life.Load().lim.Release(ctx, "other", p.ID); !errors.Is(err, jatah.ErrPermit) {
 				b.t.Errorf("under another key: %v", err)
 			}
 			var wg sync.WaitGroup
 			results := make([]error, 3)
 			for i, at := range b.hosts {
-				wg.Go(func() { results[i] = inside.Release(ctx, at.life.Load().lim, "k", p.ID) })
+				wg.Go(func() { results[i] = at.life.Load().lim.Release(ctx, "k", p.ID) })
 			}
 			wg.Wait()
 			done := 0

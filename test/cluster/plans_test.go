@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -41,7 +40,7 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 			{"", "vip", "pro", 20}, {"free", "vip", "pro", 20}, {"pro", "in:a", "", 50}, {"pro", "in:x", "", 10},
 		} {
 			l := plan(t, api, c.named)
-			got := inside.TermsOf(l, c.key)
+			got := l.LimitFor(c.key)
 			if got.Plan != c.plan || got.Burst != c.burst || got.Plans != nil || got.Overrides != nil ||
 				got.Name != "api" || got.Costs["/export"] != 15 {
 				t.Errorf("%+v: %q, %+v", c, got.Plan, got)
@@ -171,7 +170,7 @@ func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 		time.Sleep(ms(300))
 		n.RemoveLimit("api")
 		all.Wait()
-		if q := waitedKeys(pro); q != 0 {
+		if q := pro.WaitedKeys(); q != 0 {
 			t.Errorf("%d queues are left", q)
 		}
 	})

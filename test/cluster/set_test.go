@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -156,7 +155,7 @@ func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
 			if len(said) != len(c.want) {
 				t.Errorf("%s: %q, want only %q", c.name, said, c.want)
 			}
-			if got := node.Limits(); !slices.EqualFunc(got, defined, inside.Equal) {
+			if got := node.Limits(); !slices.EqualFunc(got, defined, jatah.Limit.Equal) {
 				t.Errorf("%s: the limits are now %+v, want %+v", c.name, got, defined)
 			}
 		}

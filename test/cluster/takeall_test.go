@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -237,7 +236,7 @@ func TestTakeAllTellsBadInput(t *testing.T) {
 	for want, bad := range map[error]jatah.Request{
 		jatah.ErrUnknownLimit: {Limit: "none", Key: "u", Cost: 1},
 		errs.ErrKeyEmpty:      {Limit: "api", Cost: 1},
-		errs.ErrKeyTooLong:    {Limit: "api", Key: string(make([]byte, inside.MaxKey+1)), Cost: 1},
+		errs.ErrKeyTooLong:    {Limit: "api", Key: string(make([]byte, jatah.MaxKey+1)), Cost: 1},
 		errs.ErrNegativeCost:  {Limit: "api", Key: "u", Cost: -1},
 	} {
 		r := n.TakeAll(t.Context(), []jatah.Request{good, bad})

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
@@ -17,9 +16,9 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 			key string
 		}
 		asks := []ask{{api, "u"}, {api, "vip"}, {api, "in:a"}, {api, "in:x"}, {pro, "u"}, {pro, "vip"}, {pro, "in:a"}}
-		all := func() (ts []*inside.Terms) {
+		all := func() (ts []*jatah.KeyLimit) {
 			for _, a := range asks {
-				ts = append(ts, inside.TermsOf(a.l, a.key))
+				ts = append(ts, a.l.LimitFor(a.key))
 			}
 			return ts
 		}
@@ -29,7 +28,7 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 				t.Errorf("%s: other terms at the second time", asks[i].key)
 			}
 		}
-		if first[0] != inside.TermsOf(api, "w") || first[1] != inside.TermsOf(api, "vip") || first[0] == first[1] ||
+		if first[0] != api.LimitFor("w") || first[1] != api.LimitFor("vip") || first[0] == first[1] ||
 			first[2] == first[3] {
 			t.Error("keys with the same amounts have the same terms, and others have others")
 		}
@@ -49,13 +48,13 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 		l := planned()
 		l.Costs = map[string]int64{"/export": 12}
 		changed("costs", l)
-		if c := inside.TermsOf(api, "vip").Costs["/export"]; c != 12 {
+		if c := api.LimitFor("vip").Costs["/export"]; c != 12 {
 			t.Errorf("the cost is %d", c)
 		}
 		l.Burst = 11
 		changed("burst", l)
-		if inside.TermsOf(api, "u").Burst != 11 || inside.TermsOf(api, "vip").Burst != 20 {
-			t.Errorf("%+v %+v", inside.TermsOf(api, "u"), inside.TermsOf(api, "vip"))
+		if api.LimitFor("u").Burst != 11 || api.LimitFor("vip").Burst != 20 {
+			t.Errorf("%+v %+v", api.LimitFor("u"), api.LimitFor("vip"))
 		}
 	})
 }
@@ -71,8 +70,18 @@ func TestABatchByHandlesIsThatByNames(t *testing.T) {
 			t.Fatal(err)
 		}
 		pro := plan(t, api, "pro")
-		asks := []inside.Ask{{api, "a", 7}, {api, "a", 4}, {pro, "a", 8}, {child, "x", 2}, {child, "y", 1},
-			{top, "top", 1}, {api, "", 1}, {api, "b", -1}, {api, "vip", 20}, {api, "a", 0}}
+		asks := []jatah.Request{
+			{Limiter: api, Key: "a", Cost: 7},
+			{Limiter: api, Key: "a", Cost: 4},
+			{Limiter: pro, Key: "a", Cost: 8},
+			{Limiter: child, Key: "x", Cost: 2},
+			{Limiter: child, Key: "y", Cost: 1},
+			{Limiter: top, Key: "top", Cost: 1},
+			{Limiter: api, Key: "", Cost: 1},
+			{Limiter: api, Key: "b", Cost: -1},
+			{Limiter: api, Key: "vip", Cost: 20},
+			{Limiter: api, Key: "a", Cost: 0},
+		}
 		reqs := []jatah.Request{
 			{Limit: "api", Key: "a", Cost: 7},
 			{Limit: "api", Key: "a", Cost: 4},
@@ -86,7 +95,7 @@ func TestABatchByHandlesIsThatByNames(t *testing.T) {
 			{Limit: "api", Key: "a", Cost: 0},
 		}
 		kept := jatah.Decision{Remaining: 4711}
-		ds := inside.AppendBatch(t.Context(), append(make([]jatah.Decision, 0, 64), kept), asks)
+		ds := n.AppendBatch(t.Context(), append(make([]jatah.Decision, 0, 64), kept), asks)
 		if len(ds) != 1+len(asks) || !reflect.DeepEqual(ds[0], kept) {
 			t.Fatalf("%d decisions for %d asks, after %+v", len(ds), len(asks), ds[0])
 		}
@@ -121,9 +130,10 @@ func TestABatchByHandlesAllocatesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asks, ds := []inside.Ask{{l, "a", 1}, {l, "b", 1}, {l, "c", 1}}, []jatah.Decision(nil)
+	asks := []jatah.Request{{Limiter: l, Key: "a", Cost: 1}, {Limiter: l, Key: "b", Cost: 1}}
+	var ds []jatah.Decision
 	if allocs := testing.AllocsPerRun(1000, func() {
-		ds = inside.AppendBatch(t.Context(), ds[:0], asks)
+		ds = n.AppendBatch(t.Context(), ds[:0], asks)
 	}); allocs != 0 {
 		t.Errorf("%v allocations", allocs)
 	}

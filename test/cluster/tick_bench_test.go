@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // BenchmarkTick is the processor time of a whole cluster on loopback for one sync interval. Its first node uses each
@@ -17,14 +16,14 @@ import (
 func BenchmarkTick(b *testing.B) {
 	for _, c := range []struct{ nodes, busy int }{{3, 0}, {10, 0}, {3, 3000}} {
 		b.Run(fmt.Sprintf("nodes=%d/busy=%d", c.nodes, c.busy), func(b *testing.B) {
-			_, l := loopbackCluster(b, c.nodes)
-			var asks []inside.Ask
+			node, l := loopbackCluster(b, c.nodes)
+			var asks []jatah.Request
 			for _, key := range benchKeys(c.busy) {
-				asks = append(asks, inside.Ask{Limiter: l, Key: key, Cost: 1})
+				asks = append(asks, jatah.Request{Limiter: l, Key: key, Cost: 1})
 			}
 			decisions, ticks := make([]jatah.Decision, 0, c.busy), time.Tick(100*time.Millisecond)
 			tick := func() {
-				inside.AppendBatch(b.Context(), decisions, asks)
+				node.AppendBatch(b.Context(), decisions, asks)
 				<-ticks
 			}
 			for range 20 {

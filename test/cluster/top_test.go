@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
@@ -150,7 +149,7 @@ func TestTopOfACluster(t *testing.T) {
 			}
 		}
 		time.Sleep(70 * time.Second)
-		asker := inside.Topics(b.hosts[0].node())
+		asker := b.hosts[0].node().Topics()
 		b.within(gossipTime, "the grace of n3 is over", func() bool { return len(asker.Members()) == 2 })
 		if top := topOf(b.t, b.hosts[0].node(), "api", 10); top.Missing != nil ||
 			top.Limits[0].Used != nil && top.Limits[0].Used[0].Used >= most(used) {

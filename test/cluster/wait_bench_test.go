@@ -62,7 +62,7 @@ func BenchmarkWaitRefused(b *testing.B) {
 	done := make(chan struct{})
 	go func() { _, _ = l.Wait(ctx, "k", 1); close(done) }()
 	defer func() { cancel(); <-done }()
-	for waitedKeys(l) == 0 {
+	for l.WaitedKeys() == 0 {
 		runtime.Gosched()
 	}
 	end, stop := context.WithTimeout(context.Background(), time.Hour)

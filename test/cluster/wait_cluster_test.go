@@ -48,7 +48,7 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 						if order[0] < 0 || !slices.IsSorted(order) {
 							b.problem("%s: passed at %v", h.name, order)
 						}
-						if q := waitedKeys(h.life.Load().lim); q != 0 {
+						if q := h.life.Load().lim.WaitedKeys(); q != 0 {
 							b.problem("%s: %d queues are left", h.name, q)
 						}
 					}()
@@ -136,7 +136,7 @@ func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
 			})
 		}
 		time.Sleep(300 * time.Millisecond)
-		if q := waitedKeys(other.life.Load().lim); q != 1 {
+		if q := other.life.Load().lim.WaitedKeys(); q != 1 {
 			b.problem("%d queues while the owner is silent, want one", q)
 		}
 		b.heal()

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -30,7 +29,7 @@ func alone(t *testing.T, limit jatah.Limit, f func(t *testing.T, n *jatah.Node, 
 		}
 		f(t, n, l)
 		synctest.Wait()
-		if q := waitedKeys(l); q != 0 {
+		if q := l.WaitedKeys(); q != 0 {
 			t.Errorf("%d keys have a queue though nobody waits", q)
 		}
 		if err := n.Close(); err != nil {
@@ -237,7 +236,7 @@ func TestWaitRefusesAtOnce(t *testing.T) {
 		{name: "rate 0", rate: jatah.PerSecond(0), cost: 1, want: jatah.ErrImpossible},
 		{name: "negative", cost: -1, want: errs.ErrNegativeCost},
 		{name: "no key", key: "-", cost: 1, want: errs.ErrKeyEmpty},
-		{name: "long key", key: string(make([]byte, inside.MaxKey+1)), cost: 1, want: errs.ErrKeyTooLong},
+		{name: "long key", key: string(make([]byte, jatah.MaxKey+1)), cost: 1, want: errs.ErrKeyTooLong},
 		{name: "an ended context", ctx: cancelled, cost: 1, want: context.Canceled},
 	} {
 		for _, busy := range []bool{false, true} {

@@ -15,7 +15,6 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/internal/node/published"
 )
 
@@ -71,7 +70,7 @@ func filled(t *testing.T, rng *rand.Rand, v reflect.Value) {
 func sameLimit(a, b []byte) bool {
 	x, err1 := published.Decode[jatah.Limit](a)
 	y, err2 := published.Decode[jatah.Limit](b)
-	return err1 == nil && err2 == nil && inside.Equal(x, y)
+	return err1 == nil && err2 == nil && x.Equal(y)
 }
 
 func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
@@ -81,7 +80,7 @@ func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 		t.Fatal(err)
 	}
 	got, err := published.Decode[jatah.Limit](b)
-	if err != nil || !inside.Equal(got, l) || !sameLimit(b, b) {
+	if err != nil || !got.Equal(l) || !sameLimit(b, b) {
 		t.Errorf("seed %d: %v\n%+v\n%+v", seed, err, got, l)
 	}
 }

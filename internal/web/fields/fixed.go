@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 )
 
 // Fixed holds the header values that depend only on a limit's definition. Use FixedOf. It is immutable.
@@ -45,12 +44,12 @@ const mostKept = 1024
 
 // Kept caches a value for each set of terms. The zero value is ready and safe for concurrent use.
 type Kept[T any] struct {
-	all sync.Map // of *inside.Terms to *T
+	all sync.Map // of *jatah.KeyLimit to *T
 	n   atomic.Int64
 }
 
 // Of returns the cached value for t. It calls from on a miss.
-func (k *Kept[T]) Of(t *inside.Terms, from func(*inside.Terms) *T) *T {
+func (k *Kept[T]) Of(t *jatah.KeyLimit, from func(*jatah.KeyLimit) *T) *T {
 	if x, ok := k.all.Load(t); ok {
 		return x.(*T)
 	}

@@ -2,25 +2,18 @@ package clustertest
 
 import (
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/inside"
 	"github.com/jatah-io/jatah/ring"
 )
-
-// waitedKeys is the number of keys that somebody waits for.
-func waitedKeys(l *jatah.Limiter) int {
-	_, room := inside.Limiter(l)
-	return room.Len()
-}
 
 // ownersOf returns the owner and the backup of a key by the node's table. Nobody is asked.
 func ownersOf(n *jatah.Node, limit, key string) (owner, backup string) {
 	var names []string
-	for _, m := range inside.Engine(n).Info().Members {
+	for _, m := range n.Engine().Info().Members {
 		if m.Partitions > 0 {
 			names = append(names, m.Name)
 		}
 	}
-	r, _ := ring.New(inside.Node(n).Ring, names)
+	r, _ := ring.New(n.Engine().Ring(), names)
 	p := r.Partition(r.Hash(limit, key))
 	owner, _ = r.Owner(p)
 	backup, _ = r.Backup(p)

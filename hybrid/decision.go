@@ -1,0 +1,106 @@
+package hybrid
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// Decision is the answer to one request. Let the request pass only if OK is true.
+// A denial by the limit has no Err. A request that could not be decided has one.
+type Decision struct {
+	// OK says that the request may pass.
+	OK bool
+	// DryRun says that OK is true only because the limit is in dry run. A parent in dry run does not set it.
+	DryRun bool
+	// Shared says that the key had no room, and that a shared key has decided the take: see Config.Overflow.
+	// A parent does not set it.
+	Shared bool
+	// Source says how the decision was made.
+	Source Source
+	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.
+	Mode Mode
+	// Remaining is the number of whole tokens that the key has left, as far as this node knows. On credit it is an
+	// estimate. On standing credit the node subtracts its own uses from the last balance that it heard, or from the
+	// burst, so the estimate may be too high. Remaining is the owner's number once the node learns that less than
+	// half of the burst is left. Mode Strict and a node alone are always exact.
+	Remaining int64
+	// RetryAfter is the shortest wait after which a denied request can pass. It is bucket.Never if the cost is
+	// above the burst, or the rate is 0. In mode Split, this node's share of the burst counts.
+	// It is 0 with an Err that waiting does not cure, so check Err before you retry.
+	RetryAfter time.Duration
+	// ResetAfter is the time until the key is full again, if no more requests come.
+	ResetAfter time.Duration
+	// MaxExcess is the number of tokens that Limit.Overshoot may add to the limit, at all nodes together. Overshoot
+	// adds none to a limit without standing credit. If a fallback has decided, the number includes the tokens that
+	// the fallback may add.
+	MaxExcess int64
+	// Delay is how long an allowed request must wait for its turn. Only a LeakyBucket with a queue sets it.
+	Delay time.Duration
+	// Err says why the request could not be decided.
+	Err error
+	// AsOf is the time of the balance that Remaining counts from, in Unix nanoseconds. It is 0 if the balance is
+	// current. It is never 0 if Remaining is an estimate on standing credit.
+	AsOf int64
+}
+
+// String describes the decision for people, such as "allowed, 19 left" or "denied, retry after 600ms".
+// If Err is set, String returns its text.
+func (d Decision) String() string {
+	switch {
+	case d.Err != nil:
+		return d.Err.Error()
+	case d.OK && d.DryRun:
+		return "allowed only by dry run"
+	case d.OK && d.Source == SourceAllow:
+		return "allowed without a check"
+	case d.OK && d.Delay > 0:
+		return fmt.Sprintf("allowed after %v, %d left", roundUp(d.Delay), d.Remaining)
+	case d.OK:
+		return fmt.Sprintf("allowed, %d left", d.Remaining)
+	case d.RetryAfter == bucket.Never && d.Mode == Split:
+		return "denied, waiting will not help: in mode split, the cost must fit this node's share of the burst"
+	case d.RetryAfter == bucket.Never:
+		return "denied, waiting will not help"
+	case d.Source == SourceDeny || d.Source == SourceShare:
+		return fmt.Sprintf("denied by fallback, retry after %v", roundUp(d.RetryAfter))
+	}
+	return fmt.Sprintf("denied, retry after %v", roundUp(d.RetryAfter))
+}
+
+// LogValue makes all handlers of [log/slog] write the text of [Decision.String].
+func (d Decision) LogValue() slog.Value { return slog.StringValue(d.String()) }
+
+// roundUp rounds a wait up to whole milliseconds, unless that overflows.
+func roundUp(d time.Duration) time.Duration {
+	return max(d, (d + time.Millisecond - 1).Truncate(time.Millisecond))
+}
+
+// waitWithError returns the RetryAfter of a request that has failed. Never would put a careless caller to sleep.
+func waitWithError(wait time.Duration) time.Duration {
+	if wait == bucket.Never {
+		return 0
+	}
+	return wait
+}
+
+// State describes one key. [Limit.Peek] returns it. Amounts are in tokens.
+// The amounts may lack what other nodes have spent on standing credit in the last 0.1 s (Config.Tick).
+type State struct {
+	Limit, Key  string
+	Plan        string        // the key's plan; "": the amounts of the limit, or of an override
+	Owner       string        // the node that owns the key
+	Mode        Mode          // the mode of the limit
+	Source      Source        // where these numbers come from
+	Balance     float64       // tokens at the owner; a negative balance is a debt
+	Burst       int64         // tokens of a full key
+	Outstanding int64         // granted credit that all nodes hold
+	Held        int64         // permits in use, for a Concurrency limit
+	Credit      int64         // granted credit that this node holds
+	Remaining   int64         // whole tokens at the owner plus all granted credit; at least 0
+	RetryAfter  time.Duration // the wait for one token
+	ResetAfter  time.Duration // the time until the key is full again
+	Age         time.Duration // the time since this node last heard the balance
+}

@@ -1,0 +1,60 @@
+package jatah
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/costs"
+)
+
+// KeyLimit is a limit as it applies to one key. Callers share it, and must not change it.
+type KeyLimit struct {
+	Limit        // has the key's amounts, and neither Plans nor Overrides
+	Plan  string // the plan of these amounts; "": they are the limit's own, or an override's
+}
+
+// LimitFor returns the definition that applies to a key. The key's override comes first, then the plan of l.
+//
+// LimitFor is cheap enough for each request. It returns the same pointer for all keys of a plan until the definition
+// changes, so the pointer can be the key of a cache.
+func (l *Limiter) LimitFor(key string) *KeyLimit {
+	plan := l.limit.For(key)
+	overridden := plan != l.limit
+	cached := l.cache.own.Load()
+	if overridden {
+		found, _ := l.cache.others.Load(plan)
+		cached, _ = found.(*cachedKeyLimit)
+	}
+	spec, routes := plan.Current(), l.costs.Load()
+	if cached != nil && cached.spec == spec && cached.costs == routes {
+		return cached.limit
+	}
+	cached = &cachedKeyLimit{limit: newKeyLimit(*spec, plan.PlanName(), routes), spec: spec, costs: routes}
+	if overridden {
+		l.cache.others.Store(plan, cached)
+	} else {
+		l.cache.own.Store(cached)
+	}
+	return cached.limit
+}
+
+func newKeyLimit(spec hybrid.Spec, plan string, routes *costs.Table) *KeyLimit {
+	spec.Plans, spec.Overrides = nil, nil
+	limit := limitOf(spec)
+	limit.Costs = routes.Map()
+	return &KeyLimit{Limit: limit, Plan: namedPlan(plan)}
+}
+
+// keyLimitCache remembers the results of LimitFor. The zero value is ready to use.
+type keyLimitCache struct {
+	own    atomic.Pointer[cachedKeyLimit] // for keys without an override
+	others sync.Map                       // *hybrid.Limit to *cachedKeyLimit
+}
+
+// cachedKeyLimit is a KeyLimit with the definition that it was made from.
+type cachedKeyLimit struct {
+	limit *KeyLimit // a pointer, so that a caller who keeps it does not keep all plans in memory
+	spec  *hybrid.Spec
+	costs *costs.Table
+}
