@@ -20,7 +20,7 @@ func TestConcurrentCellsAddUp(t *testing.T) {
 		l.Take(ctx, "k", 1)
 		l.Take(ctx, "k", 1)
 		hash, partition := l.e.place("api", "k")
-		if l.e.owner.Cell(&l.def.Load().Terms, partition, hash, "k") == nil {
+		if l.e.owner.Cell(&l.def.Load().Policy, partition, hash, "k") == nil {
 			t.Fatal("a key in use has no cell")
 		}
 		var passed atomic.Int64
@@ -67,7 +67,7 @@ func TestACrowdOfQuietKeysLeavesTheCellsToHotOnes(t *testing.T) {
 			time.Sleep(apart)
 			l.Take(t.Context(), key, 1)
 			hash, partition := l.e.place("api", key)
-			return l.e.owner.Cell(&l.def.Load().Terms, partition, hash, key) != nil
+			return l.e.owner.Cell(&l.def.Load().Policy, partition, hash, key) != nil
 		}
 		for i := range 17_000 {
 			useTwice(strconv.Itoa(i), 0)

@@ -86,8 +86,8 @@ type Engine struct {
 	owner    *owner.Owner // the keys that this node owns, and its backups
 	split    *owner.Owner // this node's shares in mode Split
 	near     *near.List   // of the keys that this node owns
-	standing *standing.Book
-	credit   *credit.Book
+	standing *standing.Table
+	credit   *credit.Cache
 	asks     *ask.Client
 	fallback *fallback.Table
 	budget   *budget.Budget
@@ -134,22 +134,22 @@ func New(cfg Config) *Engine {
 		Recovered: func(cause any) { e.Recovered("the election of the coordinator", cause) }})
 	recallWait := int64(cfg.AskTimeout) / 2
 	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: recallWait})
-	e.standing = standing.NewBook(standing.Config{Partitions: cfg.Ring.Partitions, Tick: tick,
+	e.standing = standing.NewTable(standing.Config{Partitions: cfg.Ring.Partitions, Tick: tick,
 		Lease: cfg.standingLease(), Budget: e.budget, Now: e.Now, MaxMessage: maxMessage, Send: e.callMember,
 		Wake: wake})
-	decide := owner.Config{Node: e.members, Terms: e.shareFor, Place: e.place, Tick: tick, CreditTTL: cfg.ttl(),
+	decide := owner.Config{Node: e.members, Policy: e.shareFor, Place: e.place, Tick: tick, CreditTTL: cfg.ttl(),
 		RecallWait: recallWait, RoomForThrottle: e.values.roomForThrottle, Off: cfg.off}
 	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Wake: wake, Off: cfg.off, HeardAt: e.members.HeardAt,
 		Saves: cfg.Saves && !e.alone(), Ending: func() bool { return e.leaving.Load() && e.members.Last() }}
 	e.split = owner.New(decide, store)
-	decide.Terms = e.termsFor
+	decide.Policy = e.policyFor
 	if !e.alone() {
 		store.Send, decide.Near = cfg.Network.Request, e.near
 	}
 	e.owner = owner.New(decide, store)
 	e.members.Store = e.owner.Store
-	e.credit = credit.NewBook(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget, Off: cfg.off})
+	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget, Off: cfg.off})
 	e.asks = ask.New(ask.Config{Members: e.members, Timeout: int64(cfg.AskTimeout), Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Send: e.call, Wake: wake})
 	e.fallback = fallback.New(cfg.Ring.Partitions, e.budget)

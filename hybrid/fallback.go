@@ -158,8 +158,8 @@ func (e *Engine) pay(now int64) {
 }
 
 func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
-	l := e.find(debt.Terms.Limit, debt.Terms.Plan, debt.Key)
-	if l == nil || l.def.Load().Permits != debt.Terms.Permits || e.cfg.off.Has(safeguard.Debt) {
+	l := e.find(debt.Policy.Limit, debt.Policy.Plan, debt.Key)
+	if l == nil || l.def.Load().Permits != debt.Policy.Permits || e.cfg.off.Has(safeguard.Debt) {
 		then(true)
 		return
 	}
@@ -169,7 +169,7 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		e.permits.describe(&r.Request, now)
 	} else if len(debt.Debt.Data) > 0 {
 		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
-		r.Debt = r.Terms.Rule.Convert(r.Debt, now, debt.Terms.Rule, true)
+		r.Debt = r.Policy.Rule.Convert(r.Debt, now, debt.Policy.Rule, true)
 	}
 	r.startThen(now, func(r *request) {
 		since := r.Request

@@ -46,26 +46,26 @@ func (e *Engine) serveForget(r *owner.Request) {
 	now := e.Now()
 	switch {
 	case r.Op != owner.Forget:
-	case r.Terms.Split: // only a reset is spread in this mode
+	case r.Policy.Split: // only a reset is spread in this mode
 		e.resetShare(r, now)
 	case r.N == 0: // the fallback must not refuse by an old balance
 		e.fallback.Heard(r, &owner.Decision{}, false, now)
 	}
-	if l, ok := e.Lookup(r.Terms.Limit); ok {
+	if l, ok := e.Lookup(r.Policy.Limit); ok {
 		l.forget(r.Key, e.Now())
 	}
 }
 
 // resetShare makes this node's share of a key full, after a reset at another node.
 func (e *Engine) resetShare(notice *owner.Request, now int64) {
-	l := e.find(notice.Terms.Limit, notice.Terms.Plan, notice.Key)
+	l := e.find(notice.Policy.Limit, notice.Policy.Plan, notice.Key)
 	if l == nil {
 		return
 	}
 	var r request
 	if r.init(l, strings.Clone(notice.Key), owner.Reset, 0) && r.def.Split {
 		r.start(now, func(*request) {})
-		e.noteShareReset(notice.Terms.Limit, notice.Key, now)
+		e.noteShareReset(notice.Policy.Limit, notice.Key, now)
 	}
 }
 
@@ -86,7 +86,7 @@ func (r *request) spread(ctx context.Context) {
 	if !concernsOthers || e.alone() {
 		return
 	}
-	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Terms: r.Terms, Key: strings.Clone(r.Key),
+	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition}
 	var acks []acknowledgement
 	for _, name := range e.members.Routes().Sharers {

@@ -34,14 +34,14 @@ type family struct {
 
 // definition is the compiled Spec of one plan. A change makes a new one, which ends all credit of the old one.
 type definition struct {
-	owner.Terms
+	owner.Policy
 	spec        Spec
-	limit       *Limit // keeps an inline limit alive while a debt points to these terms
+	limit       *Limit // keeps an inline limit alive while a debt points to this policy
 	parent      *Limit
-	private     bool                          // see Engine.placesPrivately
-	ownSource   Source                        // of a decision that this node makes as the key's owner
-	givesCredit bool                          // owners may grant credit for busy keys
-	shares      atomic.Pointer[[]owner.Terms] // in mode Split, by rank
+	private     bool                           // see Engine.placesPrivately
+	ownSource   Source                         // of a decision that this node makes as the key's owner
+	givesCredit bool                           // owners may grant credit for busy keys
+	shares      atomic.Pointer[[]owner.Policy] // in mode Split, by rank
 }
 
 // planTable says which plan holds for a key. It never changes.
@@ -111,24 +111,24 @@ func (l *Limit) define(plan string, s Spec) {
 		l.e.overflow.hadDryRun.Store(true)
 	}
 	rule, _ := s.Compile() // the definition has been checked
-	d := &definition{Terms: owner.NewTerms(s.Name, plan, rule), spec: s, limit: l}
+	d := &definition{Policy: owner.NewPolicy(s.Name, plan, rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)
 	if !l.e.alone() {
-		s.setStanding(&d.Terms)
+		s.setStanding(&d.Policy)
 	}
 	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
 	averages := s.Rule != nil && s.Rule.BurstTime > 0
 	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
 	tooSlow := d.Standing && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
 	d.givesCredit = s.Mode == Hybrid && !averages && !tooSlow
-	d.Careful = s.Fallback == FallbackWait && !l.e.alone()
+	d.NeedsBackup = s.Fallback == FallbackWait && !l.e.alone()
 	d.Split = l.e.splits(&s)
 	if s.Mode != Hybrid && !d.Split && !l.e.alone() {
 		d.ownSource = SourceOwner
 	}
 	d.parent, _ = l.e.Lookup(s.Parent)
 	if old := l.def.Load(); old != nil {
-		d.Replace(&old.Terms, l.e.Now())
+		d.Replace(&old.Policy, l.e.Now())
 	}
 	l.def.Store(d)
 }
@@ -211,12 +211,12 @@ func (e *Engine) find(limit, plan, key string) *Limit {
 	return nil
 }
 
-func (e *Engine) termsFor(limit, plan, key string) *owner.Terms {
-	if limit == ThrottleLimit { // its plans never change, so requests and records have the right terms
+func (e *Engine) policyFor(limit, plan, key string) *owner.Policy {
+	if limit == ThrottleLimit { // its plans never change, so requests and records have the right policy
 		return nil
 	}
 	if l := e.find(limit, plan, key); l != nil {
-		return &l.def.Load().Terms
+		return &l.def.Load().Policy
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 }
 
 // sharedKey is the key that stands in for one without room. It is an ordinary key, stored beyond the bounds.
-func sharedKey(hash uint64, t *owner.Terms) string {
+func sharedKey(hash uint64, t *owner.Policy) string {
 	key := sharedPrefix + strconv.Itoa(int(hash>>54))
 	if t.Plan != "" && t.Limit != ThrottleLimit { // callers can make any number of plans of a throttle
 		key += ":" + t.Plan
@@ -62,12 +62,12 @@ const sharedPrefix = "\x00overflow:"
 // Each inline limit has shared keys of its own, and callers can make any number of such limits.
 func (e *Engine) lacksSharedRoom(r *owner.Request) bool {
 	shared := r.Force && strings.HasPrefix(r.Key, sharedPrefix)
-	return shared && words.MeantAsDefinition(r.Terms.Limit) && e.budget.Overdrawn()
+	return shared && words.MeantAsDefinition(r.Policy.Limit) && e.budget.Overdrawn()
 }
 
 // onSharedKey says that a refund or a peek belongs to a shared key, because the takes of its key go there.
 func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
-	follows := (r.Op == owner.Refund || r.Op == owner.Peek) && !r.Force && !r.Terms.Permits
+	follows := (r.Op == owner.Refund || r.Op == owner.Peek) && !r.Force && !r.Policy.Permits
 	if !follows || e.cfg.Overflow != OverflowShared || e.overflow.lastAt.Load() == 0 || !e.budget.Tight() {
 		return false
 	}

@@ -23,7 +23,7 @@ func TestOverflowPolicies(t *testing.T) {
 					d = u.e.TakeAll(u.ctx(), []Take{u.wants(1)}).Decisions[0]
 				}
 				hash, _ := u.e.place("api", u.key)
-				shared := sharedKey(hash, &u.l.def.Load().Terms)
+				shared := sharedKey(hash, &u.l.def.Load().Policy)
 				uses[shared]++
 				u.check([]bool{
 					OverflowDeny:   !d.OK && d.Err == ErrOverflow && d.RetryAfter == u.e.cfg.Tick,

@@ -54,7 +54,7 @@ func (r *request) repeatable() bool {
 
 func (r *request) class() ask.Class {
 	switch {
-	case r.Terms.Confirmed():
+	case r.Policy.Confirmed():
 		return ask.Confirmed
 	case r.quiet && !r.returning:
 		return ask.Background

@@ -17,14 +17,14 @@ func (e *Engine) tickCredit(now int64) {
 
 // initReport prepares the report of a busy key. It returns false if the limit is gone.
 func (r *request) initReport(e *Engine, entry *credit.Entry) bool {
-	t := entry.Terms()
+	t := entry.Policy()
 	if t == nil {
 		return false
 	}
 	if r.limit = e.find(t.Limit, t.Plan, entry.Key); r.limit == nil {
 		return false
 	}
-	if r.def = r.limit.def.Load(); t != &r.def.Terms {
+	if r.def = r.limit.def.Load(); t != &r.def.Policy {
 		entry.Return(owner.Recall{})
 	}
 	r.locate(entry.Key)

@@ -73,7 +73,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	return false
 }
 
-// locate finds who decides for a key, and under which terms.
+// locate finds who decides for a key, and under which policy.
 func (r *request) locate(key string) {
 	r.Hash, r.Partition = r.def.place(key)
 	r.route(key)
@@ -85,9 +85,9 @@ func (r *request) route(key string) {
 	r.Key, r.From, r.Counter = key, e.members.Process(), r.def
 	r.entry = r.limit.credit.Find(key)
 	if r.def.Split {
-		r.Terms, r.to = e.share(r.def, r.Hash), e.members.Self
+		r.Policy, r.to = e.share(r.def, r.Hash), e.members.Self
 	} else {
-		r.Terms, r.to = &r.def.Terms, e.members.Routes().Owners[r.Partition]
+		r.Policy, r.to = &r.def.Policy, e.members.Routes().Owners[r.Partition]
 	}
 }
 
@@ -98,7 +98,7 @@ func (r *request) fail(err error) {
 // here says that this node can decide without waiting for another one.
 func (r *request) here() bool {
 	m := r.limit.e.members
-	return r.to == m.Self && (!r.Terms.Confirmed() || len(m.Routes().Sharers) == 1)
+	return r.to == m.Self && (!r.Policy.Confirmed() || len(m.Routes().Sharers) == 1)
 }
 
 // run decides a request, and returns it with its result.
@@ -169,7 +169,7 @@ func (r *request) noteAsk(busy int, now int64) {
 		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busy, now)
 	}
 	if r.entry != nil {
-		r.entry.Missed(&r.def.Terms, r.N, now)
+		r.entry.Missed(&r.def.Policy, r.N, now)
 	}
 }
 
@@ -192,7 +192,7 @@ func (r *request) wantsCredit() bool {
 	}
 	renews := r.Op == owner.Report && !r.returning
 	needsMore := r.Op == owner.Take || renews
-	return needsMore && r.entry.Terms() == &r.def.Terms
+	return needsMore && r.entry.Policy() == &r.def.Policy
 }
 
 // decideHere asks this node's own owner. It returns false if the request has to wait after all.
@@ -221,7 +221,7 @@ func (r *request) neverFits(now int64) bool {
 
 // onCredit spends granted credit for a take that is counted later.
 func (r *request) onCredit(now int64) bool {
-	if r.Op != owner.Take || r.entry == nil || r.entry.Terms() != &r.def.Terms {
+	if r.Op != owner.Take || r.entry == nil || r.entry.Policy() != &r.def.Policy {
 		return false
 	}
 	left, ok := r.entry.SpendUncounted(r.N, now)
@@ -242,7 +242,7 @@ func (r *request) hear(d *owner.Decision, sent, now int64) {
 		e.standing.Heard(&r.Request, d, sent)
 	}
 	if r.entry != nil {
-		r.entry.Apply(&r.def.Terms, &r.Request, d, sent, now)
+		r.entry.Apply(&r.def.Policy, &r.Request, d, sent, now)
 		if d.Status == owner.OK && r.Op != owner.Report && r.Op != owner.Peek && r.Op != owner.Check {
 			r.entry.Forget(r.Op)
 		}
@@ -272,7 +272,7 @@ func (r *request) conclude(now int64) {
 		r.result.Delay = d.Wait
 	case d.Status == owner.Refused && r.Op == owner.Take && r.entry != nil:
 		pace := !r.def.Split && len(e.members.Routes().Sharers) > 1
-		r.result.RetryAfter = r.entry.Refuse(&r.def.Terms, r.N, d, pace, r.sent, now)
+		r.result.RetryAfter = r.entry.Refuse(&r.def.Policy, r.N, d, pace, r.sent, now)
 	case d.Status == owner.Refused:
 		r.result.RetryAfter = d.Wait
 	}
@@ -286,7 +286,7 @@ func (r *request) decision() Decision {
 }
 
 func (r *request) moveToSharedKey() {
-	r.locate(sharedKey(r.Hash, &r.def.Terms))
+	r.locate(sharedKey(r.Hash, &r.def.Policy))
 	r.Force, r.Credit, r.shared = true, owner.Credit{}, true
 }
 
@@ -294,18 +294,18 @@ func (r *request) moveToSharedKey() {
 func (r *request) overflow(now int64) (again bool) {
 	e := r.limit.e
 	if r.pinned { // the key is full, and the tokens of a shared key belong to other takes
-		r.answer = owner.Decision{Status: owner.OK, Free: r.Terms.Rule.Limit()}
+		r.answer = owner.Decision{Status: owner.OK, Free: r.Policy.Rule.Limit()}
 		r.conclude(now)
 		return false
 	}
-	policy := e.cfg.Overflow
+	choice := e.cfg.Overflow
 	if r.def.Permits || r.Force || r.Op == owner.Report {
-		policy = OverflowDeny
+		choice = OverflowDeny
 	}
-	e.stats.overflowed[policy].Add(1)
+	e.stats.overflowed[choice].Add(1)
 	e.overflow.lastAt.Store(now)
 	r.answer.Status = owner.Retry
-	switch policy {
+	switch choice {
 	case OverflowShared:
 		r.moveToSharedKey()
 		return true

@@ -130,20 +130,20 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			}
 			return
 		}
-		r.Hash, r.Partition = e.place(r.Terms.Limit, r.Key)
+		r.Hash, r.Partition = e.place(r.Policy.Limit, r.Key)
 		if r.Op == owner.Forget {
 			e.serveForget(r)
 			d.Status = owner.OK
 			return
 		}
-		confirm := r.Terms.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
+		confirm := r.Policy.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
 		if confirm && store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout) {
 			confirm = false
-			if r.Terms.Careful && (r.Op != owner.Peek || r.Credit.ID != 0) {
+			if r.Policy.NeedsBackup && (r.Op != owner.Peek || r.Credit.ID != 0) {
 				return
 			}
 		}
-		e.useOwnTerms(r, now)
+		e.useOwnPolicy(r, now)
 		for e.decide(now, r, d) && d.Status == owner.Retry {
 			continue
 		}
@@ -154,8 +154,8 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			d.Status == owner.Refused && r.Op == owner.Release // the backup may lack an earlier attempt
 		if confirm && (changed || d.Granted > r.Credit.Granted) {
 			missing.Add(1)
-			store.Confirm(r.Partition, r.Terms.Limit, strings.Clone(r.Key), release)
-		} else if r.Op == owner.Release && d.Status == owner.OK && r.Terms.Confirmed() {
+			store.Confirm(r.Partition, r.Policy.Limit, strings.Clone(r.Key), release)
+		} else if r.Op == owner.Release && d.Status == owner.OK && r.Policy.Confirmed() {
 			e.releaseAgain(*r, now)
 		}
 	})
@@ -165,17 +165,17 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 	release()
 }
 
-// useOwnTerms replaces the request's terms by this node's, if it defines a limit of the same kind.
-func (e *Engine) useOwnTerms(r *owner.Request, now int64) {
-	own := e.termsFor(r.Terms.Limit, r.Terms.Plan, r.Key)
-	if own == nil || own.Permits != r.Terms.Permits || own.Split || r.Terms.Split {
+// useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.
+func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
+	own := e.policyFor(r.Policy.Limit, r.Policy.Plan, r.Key)
+	if own == nil || own.Permits != r.Policy.Permits || own.Split || r.Policy.Split {
 		return
 	}
-	if len(r.Debt.Data) > 0 && own.Text != r.Terms.Text {
+	if len(r.Debt.Data) > 0 && own.Text != r.Policy.Text {
 		r.Debt.Data = slices.Clone(r.Debt.Data)
-		r.Debt = own.Rule.Convert(r.Debt, now, r.Terms.Rule, true)
+		r.Debt = own.Rule.Convert(r.Debt, now, r.Policy.Rule, true)
 	}
-	r.Terms = own
+	r.Policy = own
 }
 
 // releaseAgain repeats a release that a silent backup has missed, once another member has the record.
@@ -183,14 +183,14 @@ func (e *Engine) useOwnTerms(r *owner.Request, now int64) {
 func (e *Engine) releaseAgain(r owner.Request, now int64) {
 	if store := e.owner.Store; store.Lag(r.Partition, now) < owner.SettleWithin {
 		r.Key, r.Debt.Data = strings.Clone(r.Key), nil
-		store.Confirm(r.Partition, r.Terms.Limit, r.Key, func() { e.fallback.Owe(r, e.Now()) })
+		store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.fallback.Owe(r, e.Now()) })
 	}
 }
 
 // decide lets this node's owner decide. It returns true if credit has come back, so that a retry is worth it at once.
 func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again bool) {
 	o := e.owner
-	if r.Terms.Split {
+	if r.Policy.Split {
 		o = e.split
 	}
 	shared := e.onSharedKey(o, r, now)
@@ -201,7 +201,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 	}
 	recalls := o.Decide(now, r, d)
 	if d.Status == owner.Full {
-		e.makeRoom(e.searchFor(r.Terms.Limit), func() bool {
+		e.makeRoom(e.searchFor(r.Policy.Limit), func() bool {
 			recalls = o.Decide(e.Now(), r, d)
 			return d.Status != owner.Full
 		})
@@ -221,14 +221,14 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (again b
 		case nil:
 		case e.members.Self:
 			// After a change of mode the credit goes back to the other store, so a retry would find nothing new.
-			own, ok := e.Lookup(r.Terms.Limit)
-			if ok && e.recalled(now, r.Terms.Limit, r.Key, recall) && own.def.Load().Split == r.Terms.Split {
+			own, ok := e.Lookup(r.Policy.Limit)
+			if ok && e.recalled(now, r.Policy.Limit, r.Key, recall) && own.def.Load().Split == r.Policy.Split {
 				again = true
 			}
 		default:
 			var w wire.Writer
 			w.Uint(kindRecall)
-			w.String(r.Terms.Limit)
+			w.String(r.Policy.Limit)
 			w.String(r.Key)
 			w.Uint(recall.Holder)
 			w.Uint(recall.ID)

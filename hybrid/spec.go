@@ -81,9 +81,9 @@ func (s *Spec) StandingCredit(nodes int) (tokens int64, eligible bool) {
 	if err != nil {
 		return 0, false
 	}
-	terms := owner.NewTerms(s.Name, "", rule)
-	s.setStanding(&terms)
-	return terms.Allowance(nodes), terms.Standing
+	policy := owner.NewPolicy(s.Name, "", rule)
+	s.setStanding(&policy)
+	return policy.Allowance(nodes), policy.Standing
 }
 
 // anyStanding says that the limit or one of its plans is eligible for standing credit.
@@ -99,8 +99,8 @@ func (s *Spec) anyStanding() bool {
 	return eligible
 }
 
-// setStanding says in the terms whether nodes get standing credit, and how much beyond the limit.
-func (s *Spec) setStanding(t *owner.Terms) {
+// setStanding says in the policy whether nodes get standing credit, and how much beyond the limit.
+func (s *Spec) setStanding(t *owner.Policy) {
 	t.Standing = s.Mode == Hybrid && s.Fallback != FallbackWait && owner.AllowsStanding(t.Rule)
 	if t.Standing {
 		t.Overshoot = int64(s.Overshoot * float64(s.Burst))

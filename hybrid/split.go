@@ -45,7 +45,7 @@ func (l *Limit) followMembers() {
 	}
 }
 
-func (e *Engine) shareFor(limit, plan, key string) *owner.Terms {
+func (e *Engine) shareFor(limit, plan, key string) *owner.Policy {
 	if l := e.find(limit, plan, key); l != nil {
 		hash, _ := e.place(limit, key)
 		return e.share(l.def.Load(), hash)
@@ -54,11 +54,11 @@ func (e *Engine) shareFor(limit, plan, key string) *owner.Terms {
 }
 
 // share returns this node's part of a limit in mode Split. The hash of the key says which nodes get the odd tokens.
-func (e *Engine) share(d *definition, hash uint64) *owner.Terms {
+func (e *Engine) share(d *definition, hash uint64) *owner.Policy {
 	routes, shares := e.members.Routes(), d.shares.Load()
 	k := len(routes.Sharers)
 	if shares == nil || len(*shares) != k {
-		shares = new(make([]owner.Terms, k))
+		shares = new(make([]owner.Policy, k))
 		for rank := range k {
 			(*shares)[rank] = d.Share(k, rank, routes.Since)
 		}

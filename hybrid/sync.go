@@ -48,10 +48,10 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 			counted(r, &owner.Decision{Status: owner.Retry})
 			return
 		}
-		r.Hash, r.Partition = e.place(r.Terms.Limit, r.Key)
-		named := r.Terms
-		e.useOwnTerms(r, now)
-		if r.Terms.Text != named.Text {
+		r.Hash, r.Partition = e.place(r.Policy.Limit, r.Key)
+		named := r.Policy
+		e.useOwnPolicy(r, now)
+		if r.Policy.Text != named.Text {
 			r.Uses.Former = named
 		}
 		e.decide(now, r, &d)
@@ -66,7 +66,7 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	sync := e.countUses(now, in, true, func(r *owner.Request, d *owner.Decision) {
 		count := standing.Count{OK: d.Status == owner.OK, Used: d.Used, ResetAfter: d.ResetAfter}
 		reply.Counts = append(reply.Counts, count)
-		if d.Status == owner.Full && r.Terms.Limit != ThrottleLimit { // a full Redis port ends only its own credit
+		if d.Status == owner.Full && r.Policy.Limit != ThrottleLimit { // a full Redis port ends only its own credit
 			hasRoom = false
 		}
 	})
@@ -77,7 +77,7 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	if hasRoom && !e.budget.Tight() && e.owner.Store.Leased(now) {
 		reply.News, complete, reply.Leased = e.near.Renew(now, sync.Table, sync.From, sync.Cursor)
 	}
-	for _, t := range sync.Terms {
+	for _, t := range sync.Policy {
 		reply.Accepted = append(reply.Accepted, complete && e.accepts(t))
 	}
 	if start, _ := e.near.Start(); start > reply.News.End { // the list has restarted since the news
@@ -86,8 +86,8 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	return encoded(reply.Write)
 }
 
-// accepts says that this node keeps enough tokens back for another node's standing credit under some terms.
-func (e *Engine) accepts(t *owner.Terms) bool {
+// accepts says that this node keeps enough tokens back for another node's standing credit under some policy.
+func (e *Engine) accepts(t *owner.Policy) bool {
 	if !t.Standing || e.near.Suspended(t.Limit) {
 		return false
 	}
@@ -98,7 +98,7 @@ func (e *Engine) accepts(t *owner.Terms) bool {
 	if ok {
 		l, ok = l.Plan(t.Plan)
 	}
-	if !ok { // this node decides by the terms that requests bring
+	if !ok { // this node decides by the policy that requests bring
 		e.acceptedUnknown.Store(true)
 		return true
 	}

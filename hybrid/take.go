@@ -43,11 +43,11 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	def := l.For(key).def.Load()
 	hash, partition := def.place(key)
 	if cost > 0 && cost <= def.spec.Burst && !l.gone.Load() && !e.closed() {
-		o, terms := e.owner, &def.Terms
+		o, policy := e.owner, &def.Policy
 		if def.Split {
-			o, terms = e.split, e.share(def, hash)
+			o, policy = e.split, e.share(def, hash)
 		}
-		if cell := o.Cell(terms, partition, hash, key); cell != nil {
+		if cell := o.Cell(policy, partition, hash, key); cell != nil {
 			if out, ok := o.Take(cell, cost, now); ok {
 				d.OK, d.RetryAfter, d.Source = out.OK, out.Wait, def.ownSource
 				def.describe(d, credit.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
@@ -59,7 +59,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 			def.countUnusual(d)
 			return nil
 		}
-		if def.decidesAlone(key) && def.takeAlone(d, terms, key, hash, partition, cost, now) {
+		if def.decidesAlone(key) && def.takeAlone(d, policy, key, hash, partition, cost, now) {
 			return nil
 		}
 	}
@@ -73,10 +73,10 @@ func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partit
 		return def.takeBusy(d, key, cost, now)
 	}
 	book := def.limit.e.standing
-	if def.spend(d, book.Find(&def.Terms, partition, hash, key), cost, now) || def.takeBusy(d, key, cost, now) {
+	if def.spend(d, book.Find(&def.Policy, partition, hash, key), cost, now) || def.takeBusy(d, key, cost, now) {
 		return true
 	}
-	k := standing.Key{Terms: &def.Terms, Name: key, Hash: hash, Partition: partition, Counter: def}
+	k := standing.Key{Policy: &def.Policy, Name: key, Hash: hash, Partition: partition, Counter: def}
 	return def.spend(d, book.Open(&k, cost, now), cost, now)
 }
 
@@ -96,7 +96,7 @@ func (def *definition) spend(d *Decision, account *standing.Account, cost, now i
 // takeBusy decides a take of a busy key by granted credit, or by the owner's last refusal.
 func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
 	entry := def.limit.credit.Find(key)
-	if entry == nil || entry.Terms() != &def.Terms {
+	if entry == nil || entry.Policy() != &def.Policy {
 		return false
 	}
 	if left, ok := entry.Spend(cost, now); ok {
@@ -128,10 +128,10 @@ func (def *definition) decidesAlone(key string) bool {
 
 // takeAlone decides and counts a take under the lock of its partition. It saves a fifth of the time of a request.
 // It returns false if the key finds no room.
-func (def *definition) takeAlone(d *Decision, terms *owner.Terms, key string, hash uint64, partition int,
+func (def *definition) takeAlone(d *Decision, policy *owner.Policy, key string, hash uint64, partition int,
 	cost, now int64) bool {
 	l := def.limit
-	r := &owner.Request{Op: owner.Take, N: cost, Terms: terms, Key: key, Hash: hash, Partition: partition,
+	r := &owner.Request{Op: owner.Take, N: cost, Policy: policy, Key: key, Hash: hash, Partition: partition,
 		From: l.e.members.Process(), Counter: def}
 	var answer owner.Decision
 	l.e.decide(now, r, &answer)

@@ -198,7 +198,7 @@ func (x *All) findCredit(now int64) {
 }
 
 func (p *part) hasGrant() bool {
-	return p.Op == owner.Take && p.entry != nil && p.entry.Terms() == &p.def.Terms && p.entry.Left() >= p.N
+	return p.Op == owner.Take && p.entry != nil && p.entry.Policy() == &p.def.Policy && p.entry.Left() >= p.N
 }
 
 // look describes each part by what this node knows, and takes nothing.
@@ -217,7 +217,7 @@ func (x *All) look(now int64) {
 			p.decided = p.neverFits(now)
 		default:
 			p.describeKnown(p.known(now), now)
-			if p.entry != nil && p.entry.Terms() == &p.def.Terms {
+			if p.entry != nil && p.entry.Policy() == &p.def.Policy {
 				p.result.RetryAfter, _ = p.entry.Refused(p.N, now)
 			}
 			p.result.OK, p.decided = p.result.RetryAfter == 0, p.result.RetryAfter > 0

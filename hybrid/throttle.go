@@ -38,9 +38,9 @@ type throttle struct {
 }
 
 // anyThrottle stands in requests whose outcome does not depend on any amounts.
-var anyThrottle = func() *owner.Terms {
+var anyThrottle = func() *owner.Policy {
 	rule, _ := bucket.Parse("1/s")
-	return new(owner.NewTerms(ThrottleLimit, "", rule))
+	return new(owner.NewPolicy(ThrottleLimit, "", rule))
 }()
 
 // Throttle returns a token bucket that holds burst tokens, and gains count in each period. Its keys are at the owners
@@ -108,7 +108,7 @@ func (v *Values) Deleted(key string) {
 
 // throttleRequest is a look at the throttle of a key.
 func (v *Values) throttleRequest(key string) owner.Request {
-	r := owner.Request{Terms: anyThrottle, Key: key, Op: owner.Peek}
+	r := owner.Request{Policy: anyThrottle, Key: key, Op: owner.Peek}
 	r.Hash, r.Partition = v.e.place(ThrottleLimit, key)
 	return r
 }

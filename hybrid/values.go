@@ -169,7 +169,7 @@ func (p *pendingCall) askForCredit(now int64) {
 
 func (p *pendingCall) send(now int64) {
 	e := p.values.e
-	p.envelope = owner.Request{Op: owner.Run, Terms: anyThrottle, Body: encoded(p.request.Write),
+	p.envelope = owner.Request{Op: owner.Run, Policy: anyThrottle, Body: encoded(p.request.Write),
 		Partition: value.Partition(p.request.Slot, e.cfg.Ring.Partitions)}
 	// No fallback can stand in for a value, so the call outlasts a fail-over. In a longer outage it ends at once.
 	patience := p.values.patience()

@@ -248,7 +248,7 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 		return true
 	}
 	// A hand-off takes longer than an answer, and a careful limit has no fallback that lets in.
-	if m := c.cfg.Members; a.Request.Terms.Careful && m.Started() {
+	if m := c.cfg.Members; a.Request.Policy.NeedsBackup && m.Started() {
 		if now < min(m.Routes().Since, a.Began)+m.Patience() || now < m.MovingAt.Load()+m.Patience()/3 {
 			return true
 		}

@@ -94,7 +94,7 @@ func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
 
 func (l *lane) pop() { l.queue[0], l.queue = nil, l.queue[1:] }
 
-// write fills a message, so that it and its reply fit into a packet each. Terms are written at their first use.
+// write fills a message, so that it and its reply fit into a packet each. Policy is written at their first use.
 func (c *Client) write(l *lane, now int64) *call {
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
@@ -106,7 +106,7 @@ func (c *Client) write(l *lane, now int64) *call {
 	w.Uint(c.cfg.Members.Process())
 	w.Int(now)
 	x := &call{lane: l, msg: w, asks: make([]*Ask, 0, min(len(l.queue), 2*fullPacket))}
-	terms := make([]*owner.Terms, 0, 8)
+	policy := make([]*owner.Policy, 0, 8)
 	room := c.cfg.MaxMessage()
 	if l.ordered {
 		room *= window / fullPacket
@@ -116,11 +116,11 @@ func (c *Client) write(l *lane, now int64) *call {
 		if a.index < 0 {
 			continue
 		}
-		i := slices.Index(terms, a.Request.Terms)
+		i := slices.Index(policy, a.Request.Policy)
 		w.Int(int64(i))
 		if i < 0 {
-			terms = append(terms, a.Request.Terms)
-			a.Request.Terms.Write(w)
+			policy = append(policy, a.Request.Policy)
+			a.Request.Policy.Write(w)
 		}
 		a.Request.Write(w, now)
 		if reply += a.Request.DecisionSize(); max(w.Len(), reply) > room && len(x.asks) > 0 {
@@ -142,21 +142,21 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 	ageKnown := peer == m.Self || peer.ClockKnown()
 	sent := peer.OwnTime(in.Int(), now)
 	reply.Int(now)
-	terms := make([]*owner.Terms, 0, 8)
+	policy := make([]*owner.Policy, 0, 8)
 	var r owner.Request
 	var d owner.Decision
 	for in.More() {
 		i := in.Int()
 		if i < 0 {
-			i, terms = int64(len(terms)), append(terms, owner.ReadTerms(in))
-		} else if i >= int64(len(terms)) {
-			in.Fail(errors.New("ask: a request without terms"))
+			i, policy = int64(len(policy)), append(policy, owner.ReadPolicy(in))
+		} else if i >= int64(len(policy)) {
+			in.Fail(errors.New("ask: a request without policy"))
 		}
 		r.Read(in, sent)
 		if in.Err() != nil {
 			return
 		}
-		r.Terms, r.From, d = terms[i], from, owner.Decision{}
+		r.Policy, r.From, d = policy[i], from, owner.Decision{}
 		if !ageKnown { // the uses may be of a window that is long over. A sync will bring them.
 			r.Uses = owner.Uses{}
 		}

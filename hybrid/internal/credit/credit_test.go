@@ -17,7 +17,7 @@ const start, tick = int64(time.Hour), int64(100 * time.Millisecond)
 // busyKey is a book with one entry, and the statistics of that entry.
 type busyKey struct {
 	*Entry
-	book                     *Book
+	book                     *Cache
 	allowed, tokens, refused int64
 }
 
@@ -26,18 +26,18 @@ func newBusyKey(t *testing.T) *busyKey {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &busyKey{book: NewBook(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
+	k := &busyKey{book: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
 	k.Entry = k.book.Add(&Table{Count: func(_ string, allowed, tokens, denied int64) {
 		k.allowed, k.tokens, k.refused = k.allowed+allowed, k.tokens+tokens, k.refused+denied
 	}}, "k", start)
-	k.Missed(new(owner.NewTerms("api", "", rule)), 1, start)
+	k.Missed(new(owner.NewPolicy("api", "", rule)), 1, start)
 	return k
 }
 
 // grant answers a report with the owner's counter.
 func (k *busyKey) grant(granted, sent, now int64) {
-	r := owner.Request{Terms: k.Terms(), Credit: k.Report(true, sent)}
-	k.Apply(k.Terms(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
+	r := owner.Request{Policy: k.Policy(), Credit: k.Report(true, sent)}
+	k.Apply(k.Policy(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
 }
 
 // Takes, grants, recalls and ticks race. Each token is spent or returned once, and each decision is counted once.
@@ -92,7 +92,7 @@ func TestWhatIsLeftOfACreditOfTen(t *testing.T) {
 		"a tick within the TTL":      {func(k *busyKey) { k.tick(start + 4*tick) }, 10},
 		"the last tick before it":    {func(k *busyKey) { k.tick(start + 4*tick + 1) }, 0},
 		"a negative cost":            {func(k *busyKey) { k.Spend(-1, start) }, 10},
-		"other terms":                {func(k *busyKey) { k.Missed(new(owner.Terms), 1, start) }, 0},
+		"other policy":               {func(k *busyKey) { k.Missed(new(owner.Policy), 1, start) }, 0},
 		"a recall of a former entry": {func(k *busyKey) { k.Return(owner.Recall{ID: k.id + 1}) }, 10},
 		"a late answer after a fresh one": {func(k *busyKey) {
 			k.grant(10, start+5*tick, start+5*tick)
@@ -127,9 +127,9 @@ func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
 			t.Fatal(err)
 		}
 		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Refused, Wait: time.Millisecond}
-		k.Missed(new(owner.NewTerms("api", "", rule)), 1, start)
-		first := k.Refuse(k.Terms(), 1, refused, true, start, start)
-		second := k.Refuse(k.Terms(), 1, refused, true, start, start)
+		k.Missed(new(owner.NewPolicy("api", "", rule)), 1, start)
+		first := k.Refuse(k.Policy(), 1, refused, true, start, start)
+		second := k.Refuse(k.Policy(), 1, refused, true, start, start)
 		if first != refused.Wait || second != c.want {
 			t.Errorf("%+v: the waits are %v and %v", c, first, second)
 		}
@@ -137,7 +137,7 @@ func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
 }
 
 func TestKeysThatShareASlotBothBecomeBusy(t *testing.T) {
-	b, busy := NewBook(Config{}), map[uint64]bool{}
+	b, busy := NewCache(Config{}), map[uint64]bool{}
 	for i := range int64(40) {
 		hash := uint64(1+i%2) << 40
 		busy[hash] = busy[hash] || b.Use(hash, start+i, 2) == 2

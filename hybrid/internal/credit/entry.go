@@ -24,10 +24,10 @@ type Entry struct {
 	Key     string
 	short   [24]byte // holds a short Key, which saves Find a cache miss
 	word    atomic.Uint64
-	terms   atomic.Pointer[owner.Terms] // credit and refusal hold for these terms only
-	free    atomic.Int64                // tokens at the owner, by its last answer
-	reset   atomic.Int64                // until the key is full, once all credit is spent
-	step    atomic.Uint64               // a float64: the time that one token needs to refill; 0 in windows
+	policy  atomic.Pointer[owner.Policy] // credit and refusal hold for this policy only
+	free    atomic.Int64                 // tokens at the owner, by its last answer
+	reset   atomic.Int64                 // until the key is full, once all credit is spent
+	step    atomic.Uint64                // a float64: the time that one token needs to refill; 0 in windows
 	heardAt atomic.Int64
 	until   atomic.Int64 // the credit has ended by then, even if this process has missed its ticks
 	refusal atomic.Pointer[refusal]
@@ -57,8 +57,8 @@ type Balance struct {
 	AsOf       int64
 }
 
-// Terms returns the terms of the key's last request, or nil.
-func (e *Entry) Terms() *owner.Terms { return e.terms.Load() }
+// Policy returns the policy of the key's last request, or nil.
+func (e *Entry) Policy() *owner.Policy { return e.policy.Load() }
 
 // Left returns the credit.
 func (e *Entry) Left() int64 { return int64(e.word.Load() >> takeBits) }
@@ -113,14 +113,14 @@ func (e *Entry) Unreported() int64 {
 }
 
 // Missed notes a request of n tokens that the credit did not cover. The rest of the credit goes back with it.
-func (e *Entry) Missed(t *owner.Terms, n, now int64) {
+func (e *Entry) Missed(t *owner.Policy, n, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.terms.Load() != t {
+	if e.policy.Load() != t {
 		e.drain()
 		e.refusal.Store(nil)
-		e.step.Store(0) // until the next answer under the new terms
-		e.terms.Store(t)
+		e.step.Store(0) // until the next answer under the new policy
+		e.policy.Store(t)
 	} else if e.Left() < n {
 		e.drain()
 	}
@@ -143,15 +143,15 @@ func (e *Entry) Report(more bool, now int64) owner.Credit {
 	return c
 }
 
-// Reported ends a report that Book.Tick asked for, answered or not.
+// Reported ends a report that Cache.Tick asked for, answered or not.
 func (e *Entry) Reported() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.reporting = false
 }
 
-// Apply takes in the owner's answer to a request that was made under the terms t, and left at the time sent.
-func (e *Entry) Apply(t *owner.Terms, r *owner.Request, d *owner.Decision, sent, now int64) {
+// Apply takes in the owner's answer to a request that was made under the policy t, and left at the time sent.
+func (e *Entry) Apply(t *owner.Policy, r *owner.Request, d *owner.Decision, sent, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if r.Credit.ID == e.id {
@@ -165,16 +165,16 @@ func (e *Entry) Apply(t *owner.Terms, r *owner.Request, d *owner.Decision, sent,
 	}
 	more := max(0, d.Granted-e.granted)
 	// A late answer may come from a former owner. Newer answers have renewed only the credit that their owner knows.
-	stale := e.terms.Load() != t || e.ends(sent, now)
+	stale := e.policy.Load() != t || e.ends(sent, now)
 	if d.Recall || stale && more > 0 || e.expired(now) || e.Left()+more > owner.MaxCredit {
 		e.giveUp(d.Granted)
 		more = 0
 	}
-	if e.terms.Load() != t {
+	if e.policy.Load() != t {
 		return
 	}
 	var step float64
-	if rule := r.Terms.Rule; rule.Linear() && rule.PerSecond() > 0 {
+	if rule := r.Policy.Rule; rule.Linear() && rule.PerSecond() > 0 {
 		step = float64(time.Second) / rule.PerSecond()
 	}
 	e.step.Store(math.Float64bits(step))

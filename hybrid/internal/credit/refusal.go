@@ -24,10 +24,10 @@ type refusal struct {
 
 // Refuse remembers a refusal of n tokens that were asked for at the time sent, and returns the wait to name.
 // With pace, a node that is refused again and again makes a pause before it asks again.
-func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, sent, now int64) time.Duration {
+func (e *Entry) Refuse(t *owner.Policy, n int64, d *owner.Decision, pace bool, sent, now int64) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.terms.Load() != t || sent < e.invalidatedAt || max(d.Wait, d.ResetAfter) > longest {
+	if e.policy.Load() != t || sent < e.invalidatedAt || max(d.Wait, d.ResetAfter) > longest {
 		return d.Wait
 	}
 	r := &refusal{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
@@ -42,7 +42,7 @@ func (e *Entry) Refuse(t *owner.Terms, n int64, d *owner.Decision, pace bool, se
 
 // longestPause returns how long a node may refuse a flood without asking, in ns. A bucket keeps the tokens that refill
 // meanwhile. A sliding window loses those that become free just before its end, so other rules get a shorter pause.
-func longestPause(t *owner.Terms) float64 {
+func longestPause(t *owner.Policy) float64 {
 	refill := float64(t.Rule.Limit()) / t.Rule.PerSecond() * float64(time.Second)
 	if t.Rule.Linear() {
 		return refill / 4

@@ -21,7 +21,7 @@ import (
 // maxEntries bounds the work of a tick. Further busy keys ask their owners.
 const maxEntries = 1 << 16
 
-// Config is what a Book needs.
+// Config is what a Cache needs.
 type Config struct {
 	Tick   int64
 	TTL    int64 // of credit, from the request that brought or renewed it
@@ -29,8 +29,8 @@ type Config struct {
 	Off    safeguard.Set
 }
 
-// Book has the entries of all limits of a node. It is safe for concurrent use.
-type Book struct {
+// Cache has the entries of all limits of a node. It is safe for concurrent use.
+type Cache struct {
 	cfg    Config
 	recent [1 << 14]atomic.Uint64 // see Use
 
@@ -39,8 +39,8 @@ type Book struct {
 	lastID  uint64
 }
 
-// NewBook returns an empty book.
-func NewBook(cfg Config) *Book { return &Book{cfg: cfg} }
+// NewCache returns an empty book.
+func NewCache(cfg Config) *Cache { return &Cache{cfg: cfg} }
 
 // Table finds the entries of one limit. It is safe for concurrent use.
 type Table struct {
@@ -65,7 +65,7 @@ func (t *Table) Find(key string) *Entry {
 func hashOf(key string) uint64 { return uint64(keytable.HashOf(key)) }
 
 // Close ends all credit of a table. The next tick drops the entries.
-func (b *Book) Close(t *Table) {
+func (b *Cache) Close(t *Table) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t.closed.Store(true)
@@ -76,7 +76,7 @@ func (b *Book) Close(t *Table) {
 
 // Use notes a use of the key with this hash, and returns the number of its uses within about a second.
 // The count starts anew when it reaches busy, which is below 256. It may be too low, because keys share slots.
-func (b *Book) Use(hash uint64, now int64, busy int) int {
+func (b *Cache) Use(hash uint64, now int64, busy int) int {
 	// A slot has 24 bits of the hash, 8 of the count, and 32 of the time of the first use.
 	const tagShift, one, timeShift = 40, 1 << 32, 20
 	slot := &b.recent[hash>>16%uint64(len(b.recent))]
@@ -101,7 +101,7 @@ func (b *Book) Use(hash uint64, now int64, busy int) int {
 }
 
 // Add returns the entry of a key, and makes one if there is none. It returns nil if there is no room.
-func (b *Book) Add(t *Table, key string, now int64) *Entry {
+func (b *Cache) Add(t *Table, key string, now int64) *Entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if t.index.Get(hashOf(key)) != nil || t.closed.Load() {
@@ -127,7 +127,7 @@ func size(key string) int64 {
 }
 
 // Entries returns all entries. The caller must not change the slice.
-func (b *Book) Entries() []*Entry {
+func (b *Cache) Entries() []*Entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.entries
@@ -135,7 +135,7 @@ func (b *Book) Entries() []*Entry {
 
 // Tick ends credit that is idle or was not renewed, and drops the entries of quiet keys.
 // It calls report for each entry whose owner must hear of it. The caller then calls Entry.Reported once.
-func (b *Book) Tick(now int64, report func(*Entry)) {
+func (b *Cache) Tick(now int64, report func(*Entry)) {
 	dropped := false
 	for _, e := range b.Entries() {
 		if e.tick(now) {

@@ -49,23 +49,23 @@ func (b Balance) Wait(n, now int64) time.Duration {
 func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	if x := p.debts[name{r.Terms.Limit, r.Key}]; x != nil {
+	if x := p.debts[name{r.Policy.Limit, r.Key}]; x != nil {
 		x.share = share{}
 	}
-	halfUsed := d.Used > r.Terms.Rule.Limit()/2
+	halfUsed := d.Used > r.Policy.Rule.Limit()/2
 	matters := halfUsed || busy
 	if d.Used <= 0 || !matters || !t.budget.RoomForBalance() {
-		p.balances.Delete(r.Terms.Limit, r.Key)
+		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
 	}
-	if budget.OfRedis(r.Terms.Limit) && !t.budget.RoomForRedis(budget.Credit, 0, 0) {
-		p.balances.Delete(r.Terms.Limit, r.Key)
+	if budget.OfRedis(r.Policy.Limit) && !t.budget.RoomForRedis(budget.Credit, 0, 0) {
+		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
 	}
 	var data [16]byte
 	binary.LittleEndian.PutUint64(data[:], uint64(d.Used))
 	binary.LittleEndian.PutUint64(data[8:], uint64(d.Next))
-	p.balances.Put(&keytable.Record{Table: r.Terms.Limit, Key: r.Key, Rule: r.Terms.Text,
+	p.balances.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
 		Updated: now, Expires: now + int64(min(d.ResetAfter, math.MaxInt64/2)), Data: data[:]}, false)
 }
 
@@ -73,12 +73,12 @@ func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64)
 func (t *Table) Balance(r *owner.Request, now int64) Balance {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	b := Balance{Rule: r.Terms.Rule, Free: r.Terms.Rule.Limit()}
+	b := Balance{Rule: r.Policy.Rule, Free: r.Policy.Rule.Limit()}
 	var known keytable.Record
-	if p.balances.Get(r.Terms.Limit, r.Key, &known) && now < known.Expires {
+	if p.balances.Get(r.Policy.Limit, r.Key, &known) && now < known.Expires {
 		b.At, b.ResetAfter = known.Updated, time.Duration(known.Expires-known.Updated)
 		b.Free -= int64(binary.LittleEndian.Uint64(known.Data))
-		if known.Rule == r.Terms.Text {
+		if known.Rule == r.Policy.Text {
 			b.Next = time.Duration(binary.LittleEndian.Uint64(known.Data[8:]))
 		}
 	}

@@ -16,9 +16,9 @@ const maxLater = 1 << 12
 
 // debt is what the owner of one key has not heard yet. It is paid one request at a time, so the order is kept.
 type debt struct {
-	terms *owner.Terms
-	key   string
-	share share
+	policy *owner.Policy
+	key    string
+	share  share
 
 	tokens int64        // let in, and not sent yet
 	state  bucket.State // the same tokens under the whole limit, where they refill
@@ -35,11 +35,11 @@ func size(key string) int64 {
 // Debts returns the number of keys whose owners have something to hear.
 func (t *Table) Debts() int { return int(t.debts.Load()) }
 
-// debt finds or makes the debt of a request's key, under the request's terms. It returns nil if there is no room.
+// debt finds or makes the debt of a request's key, under the request's policy. It returns nil if there is no room.
 func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
-	if x := p.debts[name{r.Terms.Limit, r.Key}]; x != nil {
-		if from, to := x.terms, r.Terms; from.Text != to.Text {
-			x.terms, x.state = to, to.Rule.Convert(x.state, now, from.Rule, true)
+	if x := p.debts[name{r.Policy.Limit, r.Key}]; x != nil {
+		if from, to := x.policy, r.Policy; from.Text != to.Text {
+			x.policy, x.state = to, to.Rule.Convert(x.state, now, from.Rule, true)
 			if x.share.rule != nil {
 				x.share.convert(to.Rule, x.share.k, from.Plan != to.Plan, now)
 			}
@@ -56,8 +56,8 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	if p.debts == nil {
 		p.debts = map[name]*debt{}
 	}
-	x := &debt{terms: r.Terms, key: strings.Clone(r.Key), since: now}
-	p.debts[name{x.terms.Limit, x.key}], p.due = x, append(p.due, x)
+	x := &debt{policy: r.Policy, key: strings.Clone(r.Key), since: now}
+	p.debts[name{x.policy.Limit, x.key}], p.due = x, append(p.due, x)
 	return x
 }
 
@@ -89,7 +89,7 @@ func (x *debt) add(n, now int64) {
 		x.since = now
 	}
 	x.tokens += min(n, math.MaxInt64/4-x.unpaid())
-	x.state = x.terms.Rule.Charge(x.state, now, n)
+	x.state = x.policy.Rule.Charge(x.state, now, n)
 }
 
 // Owe keeps a charge, a refund or news of a permit for the key's owner. It returns false if there is no room.
@@ -128,7 +128,7 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	return p.debts[name{r.Terms.Limit, r.Key}].cancel(r, unused, now)
+	return p.debts[name{r.Policy.Limit, r.Key}].cancel(r, unused, now)
 }
 
 func (x *debt) cancel(r *owner.Request, unused bool, now int64) bool {
@@ -139,7 +139,7 @@ func (x *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	if r.At != 0 {
 		taken = bucket.Taken{Ago: time.Duration(max(0, now-r.At)), Reset: r.Reset}
 	}
-	x.tokens, x.state = x.tokens-r.N, x.terms.Rule.Refund(x.state, now, r.N, taken)
+	x.tokens, x.state = x.tokens-r.N, x.policy.Rule.Refund(x.state, now, r.N, taken)
 	if s := &x.share; unused && s.rule != nil {
 		s.state, s.taken = s.rule.Refund(s.state, now, r.N, taken), s.taken-r.N
 	}
@@ -150,8 +150,8 @@ func (x *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	if x := p.debts[name{r.Terms.Limit, r.Key}]; x != nil {
-		return x.terms.Rule.Wait(x.state, now, r.N)
+	if x := p.debts[name{r.Policy.Limit, r.Key}]; x != nil {
+		return x.policy.Rule.Wait(x.state, now, r.N)
 	}
 	return 0
 }
@@ -170,7 +170,7 @@ func (t *Table) Next(partition int) (r owner.Request, ok bool) {
 		return r, true
 	}
 	// A charge of no tokens is sent too. Its answer shows that the share is no longer needed.
-	r = owner.Request{Terms: x.terms, Key: x.key, Partition: partition, Op: owner.Charge, Force: true,
+	r = owner.Request{Policy: x.policy, Key: x.key, Partition: partition, Op: owner.Charge, Force: true,
 		N: x.tokens, At: x.since, Debt: x.state}
 	x.paying, x.tokens, x.state = x.tokens, 0, bucket.State{}
 	return r, true
@@ -180,11 +180,11 @@ func (t *Table) Next(partition int) (r owner.Request, ok bool) {
 func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	x := p.debts[name{r.Terms.Limit, r.Key}]
+	x := p.debts[name{r.Policy.Limit, r.Key}]
 	x.paying = 0
 	switch {
 	case done && x.tokens == 0 && len(x.later) == 0:
-		if delete(p.debts, name{r.Terms.Limit, r.Key}); len(p.debts) == 0 {
+		if delete(p.debts, name{r.Policy.Limit, r.Key}); len(p.debts) == 0 {
 			p.debts, p.due = nil, nil
 		}
 		t.debts.Add(-1)
@@ -193,8 +193,8 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 		return
 	case done:
 	case r.Op == owner.Charge:
-		rule := x.terms.Rule
-		x.state = rule.Add(rule.Convert(r.Debt, now, r.Terms.Rule, true), x.state, now, x.tokens)
+		rule := x.policy.Rule
+		x.state = rule.Add(rule.Convert(r.Debt, now, r.Policy.Rule, true), x.state, now, x.tokens)
 		x.tokens, x.since = x.tokens+r.N, min(x.since, r.At)
 	default:
 		x.later = append([]owner.Request{*r}, x.later...)

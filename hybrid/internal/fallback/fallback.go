@@ -66,7 +66,7 @@ type share struct {
 func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Decision) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	x := p.debts[name{r.Terms.Limit, r.Key}]
+	x := p.debts[name{r.Policy.Limit, r.Key}]
 	if wait := b.Wait(r.N+x.unpaid(), now); wait > 0 {
 		return owner.Decision{Status: owner.Refused, Wait: wait, Free: b.Free - x.unpaid(), ResetAfter: b.Reset(now)}
 	}
@@ -88,7 +88,7 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 
 // shareOf returns the share for k nodes. A new share begins with 1/k of the last known balance.
 func (x *debt) shareOf(b Balance, k int, now int64) *share {
-	s, whole := &x.share, x.terms.Rule
+	s, whole := &x.share, x.policy.Rule
 	switch {
 	case s.rule == nil || k == 1 && s.k > 1:
 		*s = share{rule: whole.Share(k, 0), k: k}
@@ -113,7 +113,7 @@ func (t *Table) Drop(limit string) {
 		p := t.lock(i)
 		p.balances.Drop(limit)
 		for _, x := range p.due {
-			if x.terms.Limit == limit {
+			if x.policy.Limit == limit {
 				x.tokens, x.state, x.share, x.later = 0, bucket.State{}, share{}, nil
 			}
 		}

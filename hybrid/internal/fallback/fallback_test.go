@@ -15,7 +15,7 @@ const now = int64(time.Hour)
 // silentKey is a key of 30 tokens an hour at one of three nodes. The table has room for one debt.
 type silentKey struct {
 	*Table
-	terms owner.Terms
+	policy owner.Policy
 }
 
 func newSilentKey(t *testing.T) *silentKey {
@@ -23,11 +23,11 @@ func newSilentKey(t *testing.T) *silentKey {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &silentKey{New(1, budget.New(1, 0)), owner.NewTerms("api", "", rule)}
+	return &silentKey{New(1, budget.New(1, 0)), owner.NewPolicy("api", "", rule)}
 }
 
 func (k *silentKey) request(op owner.Op, n int64) *owner.Request {
-	return &owner.Request{Terms: &k.terms, Key: "k", Op: op, N: n}
+	return &owner.Request{Policy: &k.policy, Key: "k", Op: op, N: n}
 }
 
 // drain returns the tokens that requests of one cost get.
@@ -75,7 +75,7 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 		t.Errorf("2 unused tokens went back into the share, and %d came out", got)
 	}
 	k.Owe(*k.request(owner.Refund, 9), now) // more than the debt
-	if k.Owe(owner.Request{Terms: &k.terms, Key: "other", Op: owner.Charge, N: 1}, now) {
+	if k.Owe(owner.Request{Policy: &k.policy, Key: "other", Op: owner.Charge, N: 1}, now) {
 		t.Error("a second debt has found room")
 	}
 	var sent []int64
@@ -87,7 +87,7 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 		if _, ok := k.Next(0); ok {
 			t.Fatal("two payments of one key are under way")
 		}
-		if left := k.terms.Rule.Remaining(r.Debt, now); r.Op == owner.Charge && left != 30-r.N {
+		if left := k.policy.Rule.Remaining(r.Debt, now); r.Op == owner.Charge && left != 30-r.N {
 			t.Errorf("a debt of %d leaves %d of 30", r.N, left)
 		}
 		sent = append(sent, r.N)

@@ -47,7 +47,7 @@ type Cell struct {
 	*cellDetails
 
 	tat       atomic.Uint64 // see bucket.GCRA
-	terms     *Terms
+	policy    *Policy
 	origin    int64         // of tat
 	until     int64         // from then on the cell decides nothing
 	takes     atomic.Uint32 // since the last count
@@ -97,16 +97,16 @@ func cellSize(key string) int64 {
 // findCell returns the cell of a key, or nil.
 func (o *Owner) findCell(partition int, hash uint64, limit, key string) *Cell {
 	c := o.cells.byPartition[partition].Get(hash)
-	if c == nil || c.terms.Limit != limit || c.key != key {
+	if c == nil || c.policy.Limit != limit || c.key != key {
 		return nil
 	}
 	return c
 }
 
-// Cell returns the cell of a key, if the key has one under these terms. It takes no lock.
-func (o *Owner) Cell(t *Terms, partition int, hash uint64, key string) *Cell {
+// Cell returns the cell of a key, if the key has one under this policy. It takes no lock.
+func (o *Owner) Cell(t *Policy, partition int, hash uint64, key string) *Cell {
 	c := o.cells.byPartition[partition].Get(hash)
-	if c == nil || c.terms != t || !c.hasKey(key) {
+	if c == nil || c.policy != t || !c.hasKey(key) {
 		return nil
 	}
 	return c
@@ -123,8 +123,8 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 			return out, false
 		}
 		var next uint64
-		next, out = c.terms.gcra.Take(tat, max(0, now-c.origin), n)
-		leavesReserve := out.OK && out.Remaining >= c.terms.reserve()
+		next, out = c.policy.gcra.Take(tat, max(0, now-c.origin), n)
+		leavesReserve := out.OK && out.Remaining >= c.policy.reserve()
 		switch {
 		case c.keepsBack && !leavesReserve:
 			return out, false
@@ -193,13 +193,13 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 	if tat == c.folded {
 		return decisions
 	}
-	t, k := c.terms, o.newKey(now)
+	t, k := c.policy, o.newKey(now)
 	defer k.free()
 	if p.Get(t.Limit, c.key, &k.record) && k.decode(t) {
 		k.writeOff() // the cell has these tokens already, but the record may still have their grants
 	}
-	k.terms = t
-	if current := o.cfg.Terms(t.Limit, t.Plan, c.key); current != nil && current.Text != t.Text {
+	k.policy = t
+	if current := o.cfg.Policy(t.Limit, t.Plan, c.key); current != nil && current.Text != t.Text {
 		// The limit has changed. The next request converts the record as of that moment.
 		k.now = min(k.now, max(current.Since, k.record.Updated, c.origin))
 	}
@@ -229,15 +229,15 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 	}
 	possible := k.fitsCell(d)
 	if c != nil {
-		outdated := k.terms.Text != c.terms.Text || k.now >= c.until
-		suitsTake := c.terms == r.Terms && c.keepsBack == (k.kept > 0)
+		outdated := k.policy.Text != c.policy.Text || k.now >= c.until
+		suitsTake := c.policy == r.Policy && c.keepsBack == (k.kept > 0)
 		unsuitable := ownTake && !suitsTake
 		if possible && !outdated && !unsuitable && c.thaw(k) {
 			return
 		}
 		o.removeCell(r.Partition, c)
 	}
-	if ownTake && possible && !r.Terms.Transient {
+	if ownTake && possible && !r.Policy.Transient {
 		o.openCell(k, r)
 	}
 }
@@ -253,7 +253,7 @@ func (o *Owner) worthCell(k *key, d *Decision) bool {
 
 // fitsCell says that one number is all that a take needs to know of the key. d is the key's last decision.
 func (k *key) fitsCell(d *Decision) bool {
-	if !k.terms.hasGCRA || k.terms.Confirmed() {
+	if !k.policy.hasGCRA || k.policy.Confirmed() {
 		return false
 	}
 	// A cell cannot put its key on the list of near keys. So it must stop at the reserve, or the key must be listed.
@@ -272,7 +272,7 @@ func (k *key) fitsCell(d *Decision) bool {
 
 // thaw gives a frozen cell the state of k. It returns false if the state does not fit.
 func (c *Cell) thaw(k *key) bool {
-	tat, ok := c.terms.gcra.TAT(k.state, c.origin, k.now)
+	tat, ok := c.policy.gcra.TAT(k.state, c.origin, k.now)
 	if ok {
 		c.folded = tat
 		c.tat.Store(tat)
@@ -286,9 +286,9 @@ func (o *Owner) openCell(k *key, r *Request) {
 	if o.cells.open.Load() >= maxCells || all.Get(r.Hash) != nil || o.budget.Tight() {
 		return
 	}
-	c := &Cell{terms: r.Terms, origin: k.now, keepsBack: k.kept > 0}
+	c := &Cell{policy: r.Policy, origin: k.now, keepsBack: k.kept > 0}
 	c.cellDetails = &cellDetails{hash: r.Hash, counter: r.Counter, usedAt: k.now}
-	c.until = k.after(r.Terms.gcra.Horizon())
+	c.until = k.after(r.Policy.gcra.Horizon())
 	if k.kept == 0 && k.listedUntil != 0 { // other nodes have standing credit again from then on
 		c.until = min(c.until, k.listedUntil)
 	}
@@ -356,7 +356,7 @@ func (o *Owner) cellExpires(now int64, r *replica.Record) int64 {
 		return 0
 	}
 	tat := c.tat.Load()
-	fullAt := c.origin + int64(c.terms.gcra.FullAt(tat, 0))
+	fullAt := c.origin + int64(c.policy.gcra.FullAt(tat, 0))
 	if fullAt > now || !c.tat.CompareAndSwap(tat, frozen) {
 		return max(fullAt, now+1)
 	}

@@ -71,7 +71,7 @@ func (k *key) writeOff() {
 		if k.now > g.ends && g.out() > 0 {
 			g.state = writtenOff
 			if !k.off(safeguard.WriteOff) {
-				k.state = k.terms.Rule.Charge(k.state, g.ends, g.rest())
+				k.state = k.policy.Rule.Charge(k.state, g.ends, g.rest())
 			}
 		}
 		if k.now <= g.ends || g.state == writtenOff && k.now <= g.ends+SettleWithin {
@@ -84,7 +84,7 @@ func (k *key) writeOff() {
 // report takes in what a request says of its node's credit. It returns that node's grant, or nil.
 func (k *key) report(r *Request) *grant {
 	c := &r.Credit
-	if c.ID == 0 || k.terms.Permits {
+	if c.ID == 0 || k.policy.Permits {
 		return nil
 	}
 	i := slices.IndexFunc(k.grants, func(g grant) bool { return g.holder == r.From && g.id == c.ID })
@@ -118,7 +118,7 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 		return
 	}
 	idle := r.Op == Report && r.Credit.Used == r.Credit.Counted && g.out() > 0
-	if d.Status == OK && !idle && g.state == held && k.now >= k.calmUntil && k.terms.Plan == r.Terms.Plan {
+	if d.Status == OK && !idle && g.state == held && k.now >= k.calmUntil && k.policy.Plan == r.Policy.Plan {
 		if target := min(r.Credit.Want, k.mostCredit(g)); target >= r.N {
 			g.granted += max(0, target-g.out())
 		}
@@ -131,8 +131,8 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 // dies takes its credit along. So a limit of 1000 a day gives none.
 func (k *key) mostCredit(g *grant) int64 {
 	part := (k.available() - k.kept + g.out()) / int64(len(k.grants)+1)
-	most := min(MaxCredit, part, int64(k.terms.Rule.PerSecond()+1e-9))
-	if k.kept > 0 && most <= k.terms.Allowance(k.owner.cfg.Near.Nodes()) {
+	most := min(MaxCredit, part, int64(k.policy.Rule.PerSecond()+1e-9))
+	if k.kept > 0 && most <= k.policy.Allowance(k.owner.cfg.Near.Nodes()) {
 		return 0 // standing credit does as much, without reports of its own
 	}
 	return most
@@ -171,8 +171,8 @@ func (k *key) awaitsCredit() (coming bool) {
 	if len(k.grants) == 0 || k.off(safeguard.Recall) {
 		return false
 	}
-	small := float64(k.out()) <= k.terms.Rule.PerSecond()*time.Duration(2*cfg.Tick).Seconds()
-	mayKeep := small && k.now < k.refusedUntil && k.terms.Interval > 0
+	small := float64(k.out()) <= k.policy.Rule.PerSecond()*time.Duration(2*cfg.Tick).Seconds()
+	mayKeep := small && k.now < k.refusedUntil && k.policy.Interval > 0
 	for i := range k.grants {
 		if g := &k.grants[i]; !mayKeep || g.holder == cfg.Node.Process() {
 			coming = k.recall(g) || coming
@@ -183,7 +183,7 @@ func (k *key) awaitsCredit() (coming bool) {
 
 // refuse returns how long n tokens must be waited for. Credit that is still out is taken to be spent now.
 func (k *key) refuse(n int64) time.Duration {
-	rule, cfg := k.terms.Rule, &k.owner.cfg
+	rule, cfg := k.policy.Rule, &k.owner.cfg
 	if n > rule.Limit() {
 		return rule.Wait(k.state, k.now, n)
 	}
@@ -209,5 +209,5 @@ func (k *key) withCreditSpent() bucket.State {
 	}
 	spent := k.state
 	spent.Data = append(k.buffer[:0], spent.Data...)
-	return k.terms.Rule.Charge(spent, k.now, k.out())
+	return k.policy.Rule.Charge(spent, k.now, k.out())
 }

@@ -27,7 +27,7 @@ type key struct {
 	kept        int64 // tokens that stay back for the standing credit of other nodes
 	listedUntil int64 // the key stays on the list of near keys until then; 0: not known
 
-	terms        *Terms
+	policy       *Policy
 	state        bucket.State
 	permits      permits // in the place of state
 	fullAt       int64   // when the key was last full
@@ -79,7 +79,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		k.count(tenure, serial)
 		// The record outlives its older copies. Otherwise one of them could undo a reset or a refund.
 		expires = max(expires, k.record.Expires)
-	} else if k.versions = k.versions[:0]; !k.terms.Permits {
+	} else if k.versions = k.versions[:0]; !k.policy.Permits {
 		k.fullAt, k.idle, k.resetAt = k.now, maxIdle, 0 // only late charges and merges need them, and this saves bytes
 		k.surplus = surplus{}
 	}
@@ -94,7 +94,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		k.restoreMarks(p.ID())
 	}
 	k.buffer = k.encode(k.buffer[:0])
-	if k.record.Rule == k.terms.Text && p.Rewrite(k.now, expires, k.buffer) {
+	if k.record.Rule == k.policy.Text && p.Rewrite(k.now, expires, k.buffer) {
 		return true
 	}
 	if isNew := k.record.Rule == ""; isNew && limit == budget.ThrottleTable && !force {
@@ -104,10 +104,10 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		force = true // the Redis port has some room even if the limits have taken all
 	}
 	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() { // a known key is always stored, but need not grow
-		k.state = k.terms.Rule.Shrink(k.state)
+		k.state = k.policy.Rule.Shrink(k.state)
 		k.buffer = k.encode(k.buffer[:0])
 	}
-	return p.Put(&replica.Record{Table: limit, Key: name, Rule: k.terms.Text,
+	return p.Put(&replica.Record{Table: limit, Key: name, Rule: k.policy.Text,
 		Updated: k.now, Expires: expires, Data: k.buffer}, force)
 }
 
@@ -120,7 +120,7 @@ func (k *key) encode(b []byte) []byte {
 	} else {
 		b = k.encodeHead(b)
 	}
-	if k.terms.Permits {
+	if k.policy.Permits {
 		return append(b, k.permits...)
 	}
 	return append(b, k.state.Data...)
@@ -186,8 +186,8 @@ func (k *key) encodeHead(b []byte) []byte {
 	return b
 }
 
-// decode unpacks k.record, and parses its terms unless they equal likely. A damaged record counts as none.
-func (k *key) decode(likely *Terms) (ok bool) {
+// decode unpacks k.record, and parses its policy unless they equal likely. A damaged record counts as none.
+func (k *key) decode(likely *Policy) (ok bool) {
 	b, at, ok := k.record.Data, k.record.Updated, true
 	k.now = max(k.now, at) // another goroutine may have read the clock later, and got the lock earlier
 	if len(b) > 0 && b[0] == bare {
@@ -195,15 +195,15 @@ func (k *key) decode(likely *Terms) (ok bool) {
 	} else {
 		b, ok = k.decodeHead(b, at)
 	}
-	k.terms = likely
+	k.policy = likely
 	if likely == nil || likely.Text != k.record.Rule {
-		k.terms, _ = parse(k.record.Rule)
+		k.policy, _ = parse(k.record.Rule)
 	}
 	switch {
-	case !ok || k.terms == nil:
+	case !ok || k.policy == nil:
 		k.clear()
 		return false
-	case k.terms.Permits:
+	case k.policy.Permits:
 		k.permits = append(k.permits, b[:len(b)-len(b)%permitSize]...)
 	default:
 		k.state.Data = append(k.state.Data, b...)

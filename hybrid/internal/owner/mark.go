@@ -174,7 +174,7 @@ func (k *key) handOverMarks() bool {
 
 // restoreMarks is for a key that is about to get a record.
 func (k *key) restoreMarks(partition int) {
-	if until := k.owner.evictedMarks.until[partition]; until > k.now && !k.terms.Permits {
+	if until := k.owner.evictedMarks.until[partition]; until > k.now && !k.policy.Permits {
 		k.markReset(until)
 	}
 }

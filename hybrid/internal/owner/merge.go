@@ -105,7 +105,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if !k.decode(nil) {
 		return older
 	}
-	if !other.decode(k.terms) {
+	if !other.decode(k.policy) {
 		return newer
 	}
 	if k.resetAt > older.Updated {
@@ -118,9 +118,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if own, _, _ := k.beyond(other); related && len(own) == 0 {
 		return older // it only looks older, because ages are not exact
 	}
-	other.convert(k.terms)
+	other.convert(k.policy)
 	if k.missedReset(other) {
-		k.state = k.terms.Rule.Add(other.state, k.state, k.now, k.spentSince(other))
+		k.state = k.policy.Rule.Add(other.state, k.state, k.now, k.spentSince(other))
 		k.resetAt = other.resetAt
 	} else {
 		k.addUse(other, older.Updated)
@@ -138,7 +138,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 // Both must have all their entries, because only those tell the use after the reset.
 func (k *key) missedReset(other *key) bool {
 	complete := len(k.versions) > 0 && len(k.versions) < maxVersions && len(other.versions) < maxVersions
-	return complete && !k.terms.Permits && other.resetAt > k.resetAt+k.owner.cfg.Tick
+	return complete && !k.policy.Permits && other.resetAt > k.resetAt+k.owner.cfg.Tick
 }
 
 // spentSince returns the tokens that only k has counted, without those of owners that ended before other's reset.
@@ -165,9 +165,9 @@ func (k *key) addUse(other *key, updated int64) {
 		k.passSurplus(other, updated, math.MaxInt64)
 	}
 	twice := k.takeRecounted() + other.takeRecounted()
-	switch rule := k.terms.Rule; {
+	switch rule := k.policy.Rule; {
 	case k.off(safeguard.Merge):
-	case k.terms.Permits:
+	case k.policy.Permits:
 		if !related { // a related record would bring released permits back
 			k.addPermits(other)
 		}
@@ -181,7 +181,7 @@ func (k *key) addUse(other *key, updated int64) {
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
 	missing := !other.apart(k) && (!related || len(k.versions) < maxVersions || ahead[0] == other.versions[0])
-	if missing && !k.terms.Permits && other.remaining() < k.remaining() {
+	if missing && !k.policy.Permits && other.remaining() < k.remaining() {
 		k.state, other.state = other.state, k.state
 	}
 }

@@ -26,7 +26,7 @@ var fivePermits = bucket.Spec{Algorithm: "concurrency", Max: 5}
 // life is one key, which goes from owner to owner. It is also the Node of these owners.
 type life struct {
 	testing.TB
-	terms  Terms
+	policy Policy
 	now    int64
 	tables uint64
 }
@@ -41,12 +41,12 @@ func newLife(t testing.TB, s bucket.Spec) *life {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &life{TB: t, terms: NewTerms("api", "", rule), now: int64(480_000 * time.Hour)}
+	return &life{TB: t, policy: NewPolicy("api", "", rule), now: int64(480_000 * time.Hour)}
 }
 
 // owner returns a new owner of the key, which has merged these records. Nil records are skipped.
 func (l *life) owner(records ...*replica.Record) *Owner {
-	o := New(Config{Node: l, Terms: func(_, _, _ string) *Terms { return nil },
+	o := New(Config{Node: l, Policy: func(_, _, _ string) *Policy { return nil },
 		Tick: 100 * ms, CreditTTL: 500 * ms, RecallWait: 25 * ms},
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
 	l.tables++
@@ -66,7 +66,7 @@ func (l *life) owner(records ...*replica.Record) *Owner {
 
 func (l *life) decide(o *Owner, r Request) (d Decision, recalls []Recall) {
 	l.now += ms
-	r.Terms, r.Key = &l.terms, "k"
+	r.Policy, r.Key = &l.policy, "k"
 	recalls = o.Decide(l.now, &r, &d)
 	return d, recalls
 }
@@ -92,7 +92,7 @@ func (l *life) mergeTo(name string, used int64, a, b *replica.Record) {
 	l.Helper()
 	for i, records := range [][]*replica.Record{{a, b}, {b, a}, {a, b, a, b}, {b, a, b, a}} {
 		if d, _ := l.decide(l.owner(records...), Request{Op: Peek}); d.Status != OK || d.Used != used {
-			l.Errorf("%v, %s, order %d: %d are used, want %d", l.terms.Rule, name, i, d.Used, used)
+			l.Errorf("%v, %s, order %d: %d are used, want %d", l.policy.Rule, name, i, d.Used, used)
 		}
 	}
 }
@@ -141,7 +141,7 @@ func FuzzRecord(f *testing.F) {
 	rules := append([]bucket.Spec{fivePermits, tenASecond}, hundreds...)
 	use := Request{N: 1, From: 2, Credit: Credit{ID: 1, Want: 5}, Permit: 1}
 	good := func(l *life) *replica.Record {
-		if l.terms.Permits {
+		if l.policy.Permits {
 			return l.after(nil, Request{Op: Acquire, Permit: 1, N: 1000 * ms})
 		}
 		return l.after(nil, use, use)

@@ -38,7 +38,7 @@ type Node interface {
 // Config is what an Owner needs.
 type Config struct {
 	Node       Node
-	Terms      func(limit, plan, key string) *Terms // as this node defines them; nil if it does not
+	Policy     func(limit, plan, key string) *Policy // as this node defines them; nil if it does not
 	Place      func(limit, key string) (hash uint64, partition int)
 	Near       *near.List // nil: no other node has standing credit
 	Tick       int64
@@ -91,7 +91,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	if o.awaitsRestart(now, r) {
 		return nil
 	}
-	cell := o.findCell(r.Partition, r.Hash, r.Terms.Limit, r.Key)
+	cell := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key)
 	if cell != nil {
 		now = o.freeze(p, cell)
 	}
@@ -103,7 +103,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	k.countUses(r)
 	g := k.report(r)
 	d.Status = OK
-	if r.Terms.Permits {
+	if r.Policy.Permits {
 		k.decidePermit(r, d)
 		if r.Op == Release && p.LostAt() != 0 {
 			// A lost list may come back with this permit. It must find a newer one.
@@ -113,7 +113,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		k.decideTokens(g, r, d)
 		o.trackRefusals(k.now, r, d)
 	}
-	noRoom := k.changed && !k.store(p, r.Terms.Limit, r.Key, d.ResetAfter, r.Force)
+	noRoom := k.changed && !k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, r.Force)
 	givesBack := r.Op == Reset || r.Op == Refund
 	madeFull := givesBack && d.ResetAfter == 0 // a key without a record is full too
 	if noRoom && !madeFull {
@@ -125,12 +125,12 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 
 // lost says that the owner must let nothing in, because the key's record may have been lost.
 func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
-	if p.LostAt() == 0 || !r.Terms.Confirmed() {
+	if p.LostAt() == 0 || !r.Policy.Confirmed() {
 		return false
 	}
 	ago, grace := time.Duration(now-p.LostAt()), o.cfg.Node.Grace()
-	counts := ago < r.Terms.Rule.Memory()
-	if r.Terms.Permits { // the holders tell a new owner of their permits, if they can reach it
+	counts := ago < r.Policy.Rule.Memory()
+	if r.Policy.Permits { // the holders tell a new owner of their permits, if they can reach it
 		counts = int64(ago) < 2*o.cfg.CreditTTL || o.cfg.Node.Outsiders()
 	}
 	return counts && (grace < 0 || ago < grace)
@@ -144,21 +144,21 @@ func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool
 // load returns the state of a key. A key has the plan of the last request that used it.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
-	hash := keytable.HashOf(r.Key).In(r.Terms.NameHash)
-	if !p.GetHashed(hash, r.Terms.Limit, r.Key, &k.record) || !k.decode(r.Terms) {
-		k.terms = cmp.Or(r.Uses.Former, r.Terms)
+	hash := keytable.HashOf(r.Key).In(r.Policy.NameHash)
+	if !p.GetHashed(hash, r.Policy.Limit, r.Key, &k.record) || !k.decode(r.Policy) {
+		k.policy = cmp.Or(r.Uses.Former, r.Policy)
 		return k
 	}
 	k.writeOff()
-	if former := r.Uses.Former; former != nil && former.Text == k.terms.Text {
+	if former := r.Uses.Former; former != nil && former.Text == k.policy.Text {
 		return k // all uses from before a change of the limit count before that change
 	}
-	if k.terms.Plan != r.Terms.Plan {
-		k.convert(o.cfg.Terms(r.Terms.Limit, k.terms.Plan, r.Key))
+	if k.policy.Plan != r.Policy.Plan {
+		k.convert(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key))
 	}
 	uses := r.Op == Take || r.Op == Check || r.Op == Refund || r.Op == Charge && (r.At == 0 || r.N > 0)
-	if uses || k.hasLatestUse(r) || k.terms.Plan == r.Terms.Plan || k.terms.Permits != r.Terms.Permits {
-		k.convert(r.Terms)
+	if uses || k.hasLatestUse(r) || k.policy.Plan == r.Policy.Plan || k.policy.Permits != r.Policy.Permits {
+		k.convert(r.Policy)
 	}
 	if r.Op == Check && r.Credit.ID == 0 {
 		k.changed, k.recalls = false, nil
@@ -166,17 +166,17 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	return k
 }
 
-// convert brings the key under other terms. So a change of a limit need not look at any key.
-func (k *key) convert(to *Terms) {
-	if to == nil || to == k.terms && to.Since <= k.record.Updated {
+// convert brings the key under other policy. So a change of a limit need not look at any key.
+func (k *key) convert(to *Policy) {
+	if to == nil || to == k.policy && to.Since <= k.record.Updated {
 		return
 	}
 	for i := range to.earlier {
-		if t := &to.earlier[i]; t.Since > k.record.Updated && t.Plan == k.terms.Plan {
+		if t := &to.earlier[i]; t.Since > k.record.Updated && t.Plan == k.policy.Plan {
 			k.convert(t)
 		}
 	}
-	from := k.terms
+	from := k.policy
 	if to.Text == from.Text {
 		return
 	}
@@ -208,8 +208,8 @@ func (k *key) convert(to *Terms) {
 		k.markConversion(from.Rule, to.Rule, expected)
 	}
 	k.idle = 0
-	k.terms, k.changed, k.record.Updated = to, true, max(k.record.Updated, to.Since)
-	k.recallAll() // the new terms may allow less than nodes hold
+	k.policy, k.changed, k.record.Updated = to, true, max(k.record.Updated, to.Since)
+	k.recallAll() // the new policy may allow less than nodes hold
 }
 
 // decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
@@ -229,12 +229,12 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 		k.answerCredit(g, r, d)
 		k.describe(r, d)
 	}
-	d.Unconfirmed = k.announce(r.Terms.Limit, r.Hash)
+	d.Unconfirmed = k.announce(r.Policy.Limit, r.Hash)
 }
 
 // take decides a take of a key for which no credit is granted.
 func (k *key) take(r *Request, d *Decision) {
-	out, wasFull := k.terms.Rule.Take(&k.state, k.now, r.N)
+	out, wasFull := k.policy.Rule.Take(&k.state, k.now, r.N)
 	d.Wait = out.Wait
 	k.describeAs(r, d, out.Remaining, out.Reset)
 	if !out.OK {
@@ -249,7 +249,7 @@ func (k *key) take(r *Request, d *Decision) {
 
 // decide carries out any operation on tokens. It takes granted credit into account.
 func (k *key) decide(r *Request, d *Decision) {
-	rule := k.terms.Rule
+	rule := k.policy.Rule
 	switch r.Op {
 	case Take, Check:
 		switch {
@@ -281,23 +281,23 @@ func (k *key) decide(r *Request, d *Decision) {
 	}
 }
 
-func (k *key) remaining() int64 { return k.terms.Rule.Remaining(k.state, k.now) }
+func (k *key) remaining() int64 { return k.policy.Rule.Remaining(k.state, k.now) }
 
 func (k *key) charge(n int64) {
 	if n == 0 {
 		return
 	}
-	if k.terms.Rule.Reset(k.state, k.now) == 0 {
+	if k.policy.Rule.Reset(k.state, k.now) == 0 {
 		k.noteFull(k.record.Expires, k.now)
 	}
-	k.state = k.terms.Rule.Charge(k.state, k.now, n)
+	k.state = k.policy.Rule.Charge(k.state, k.now, n)
 	k.spent, k.changed = k.spent+min(n, 1<<53), true
 }
 
 // chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
 // Otherwise a user within the limit would pay for a long outage all at once, and be refused.
 func (k *key) chargeDebt(r *Request) {
-	rule, before := k.terms.Rule, k.remaining()
+	rule, before := k.policy.Rule, k.remaining()
 	if rule.Reset(k.state, k.now) == 0 {
 		k.noteFull(k.record.Expires, k.now)
 	}
@@ -313,17 +313,17 @@ func (k *key) chargeDebt(r *Request) {
 
 // describe tells how the key stands after a request.
 func (k *key) describe(r *Request, d *Decision) {
-	k.describeAs(r, d, k.remaining(), k.terms.Rule.Reset(k.state, k.now))
+	k.describeAs(r, d, k.remaining(), k.policy.Rule.Reset(k.state, k.now))
 }
 
 func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Duration) {
-	rule := k.terms.Rule
+	rule := k.policy.Rule
 	d.Free, d.Used, d.ResetAfter = remaining-k.out(), rule.Limit()-remaining, reset
 	if d.Used > 0 && (r.Op == Peek || r.From != k.owner.cfg.Node.Process()) {
 		d.Next = rule.Wait(k.state, k.now, max(0, remaining)+1)
 	}
 	if r.Op == Peek {
-		d.Plan, d.Burst, d.Balance = k.terms.Plan, rule.Limit(), rule.Tokens(k.state, k.now)
+		d.Plan, d.Burst, d.Balance = k.policy.Plan, rule.Limit(), rule.Tokens(k.state, k.now)
 	}
 }
 
@@ -332,7 +332,7 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	p, _ := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
-	if c := o.findCell(r.Partition, r.Hash, r.Terms.Limit, r.Key); c != nil {
+	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil {
 		o.fold(p, c, c.tat.Load(), o.now())
 	}
 	if r.Op != Peek { // a peek keeps the plan of the key
@@ -342,7 +342,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	k := o.load(p, 0, &r)
 	defer k.free()
 	r.Op, at = Peek, k.now
-	if r.Terms.Permits {
+	if r.Policy.Permits {
 		k.now = max(k.now, now)
 		k.decidePermit(&r, &d)
 	} else {
@@ -367,7 +367,7 @@ func (o *Owner) Expires(now int64, r *replica.Record) int64 {
 	if !k.readCurrent(r) {
 		return 0
 	}
-	if reset := k.terms.Rule.Reset(k.state, now); reset > 0 {
+	if reset := k.policy.Rule.Reset(k.state, now); reset > 0 {
 		return k.after(reset)
 	}
 	if k.keepMarks() && !k.handOverMarks() {
@@ -376,17 +376,17 @@ func (o *Owner) Expires(now int64, r *replica.Record) int64 {
 	return 0
 }
 
-// readCurrent unpacks a record of tokens, under the terms that this node has for it now.
+// readCurrent unpacks a record of tokens, under the policy that this node has for it now.
 func (k *key) readCurrent(r *replica.Record) (ok bool) {
 	k.record = *r
-	if !k.decode(nil) || k.terms.Permits {
+	if !k.decode(nil) || k.policy.Permits {
 		return false
 	}
 	k.writeOff()
-	current := k.owner.cfg.Terms(r.Table, k.terms.Plan, r.Key)
+	current := k.owner.cfg.Policy(r.Table, k.policy.Plan, r.Key)
 	if current != nil && !current.Permits {
 		k.convert(current)
-		k.terms = current
+		k.policy = current
 	}
 	return current == nil || !current.Permits
 }

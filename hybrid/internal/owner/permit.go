@@ -36,7 +36,7 @@ func (ps permits) without(i int) permits {
 
 // decidePermit carries out an operation on permits.
 func (k *key) decidePermit(r *Request, d *Decision) {
-	most, now := k.terms.Rule.Limit(), k.now-k.fullAt
+	most, now := k.policy.Rule.Limit(), k.now-k.fullAt
 	p, found, last := k.takeOut(r.Permit)
 	ends := k.after(time.Duration(r.N)) - k.fullAt
 	switch {

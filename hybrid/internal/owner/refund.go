@@ -21,7 +21,7 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 			return
 		}
 	}
-	rule := k.terms.Rule
+	rule := k.policy.Rule
 	before, fullAt := k.remaining(), k.after(rule.Reset(k.state, k.now))
 	k.state = rule.Refund(k.state, k.now, n, taken)
 	k.spent, k.changed = k.spent-(k.remaining()-before), true
@@ -46,7 +46,9 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 }
 
 // refillTime returns how long n tokens of a bucket need to refill, in ns.
-func (k *key) refillTime(n int64) int64 { return k.after(k.terms.Rule.ResetAfter(0, k.now, n)) - k.now }
+func (k *key) refillTime(n int64) int64 {
+	return k.after(k.policy.Rule.ResetAfter(0, k.now, n)) - k.now
+}
 
 // marksAfter returns the marks of what has happened since a take.
 func (k *key) marksAfter(n, at int64, reset time.Duration) []mark {
@@ -75,7 +77,7 @@ func (k *key) comesAfter(marks []mark, n, at int64, reset time.Duration) bool {
 
 // follow describes a take as the rule must see it after the later marks. counts is false if no token may come back.
 func (k *key) follow(later []mark, n, at int64, reset time.Duration) (taken bucket.Taken, counts bool) {
-	rule := k.terms.Rule
+	rule := k.policy.Rule
 	if slices.ContainsFunc(later, mark.isReset) {
 		return taken, false
 	}
@@ -112,7 +114,7 @@ func (k *key) follow(later []mark, n, at int64, reset time.Duration) (taken buck
 
 // reset makes the key full. Its use may still be in the file of a node that starts later, so the record notes the time.
 func (k *key) reset() {
-	if wait := k.terms.Rule.Reset(k.state, k.now); wait > 0 {
+	if wait := k.policy.Rule.Reset(k.state, k.now); wait > 0 {
 		k.markReset(k.after(wait))
 	}
 	k.state.Data = k.state.Data[:0]
@@ -124,7 +126,7 @@ func (k *key) reset() {
 // awaitFiles keeps the record for as long as the use in a state file may count.
 func (k *key) awaitFiles() {
 	if k.owner.saves && !k.owner.budget.Tight() {
-		k.record.Expires = max(k.record.Expires, k.after(k.terms.Rule.Memory()))
+		k.record.Expires = max(k.record.Expires, k.after(k.policy.Rule.Memory()))
 	}
 }
 
@@ -136,7 +138,7 @@ type surplus struct {
 
 // refundUnnamed is refund for n tokens of no certain take. It keeps the surplus.
 func (k *key) refundUnnamed(n int64, reset time.Duration) {
-	rule := k.terms.Rule
+	rule := k.policy.Rule
 	extra := min(n, rule.Limit()) - max(0, rule.Limit()-k.remaining())
 	k.refund(n, 0, reset)
 	if extra <= 0 || !k.owner.saves {
@@ -152,7 +154,7 @@ func (k *key) refundUnnamed(n int64, reset time.Duration) {
 // passSurplus refunds up to most tokens of k's surplus to a record from before those refunds. It returns how many.
 func (k *key) passSurplus(to *key, updated, most int64) int64 {
 	n := min(k.surplus.tokens, most)
-	if n <= 0 || k.terms.Permits || k.surplus.since <= updated {
+	if n <= 0 || k.policy.Permits || k.surplus.since <= updated {
 		return 0
 	}
 	before := to.remaining()

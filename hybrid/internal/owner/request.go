@@ -31,7 +31,7 @@ const (
 
 // Request is one operation on one key.
 type Request struct {
-	Terms     *Terms
+	Policy    *Policy
 	Key       string
 	Hash      uint64 // of the key, by Config.Place; not sent
 	Partition int    // not sent
@@ -70,13 +70,13 @@ type Uses struct {
 	Total     int64
 	Confirmed int64 // the part of Total that an owner has confirmed
 
-	// RefilledAt is when the tokens would have refilled, one in each Terms.Interval, if nobody else used the key.
+	// RefilledAt is when the tokens would have refilled, one in each Policy.Interval, if nobody else used the key.
 	// For a window that is the time of the last use.
 	RefilledAt int64
 	Sent       int64 // no use is later; not sent
 
-	// Former are the terms under which the tokens were spent, if the owner has other ones by now; not sent.
-	Former *Terms
+	// Former are the policy under which the tokens were spent, if the owner has other ones by now; not sent.
+	Former *Policy
 }
 
 // Write appends the uses.
@@ -153,7 +153,7 @@ func flag(bit uint64, set bool) uint64 {
 	return 0
 }
 
-// Write appends the request without its Terms.
+// Write appends the request without its Policy.
 func (r *Request) Write(w *wire.Writer, now int64) {
 	w.Uint(uint64(r.Op) | flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
 		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0))

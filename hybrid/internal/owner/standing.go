@@ -42,7 +42,7 @@ func (k *key) unseen(r *Request) int64 {
 
 // spentAt returns the time as of which the last n tokens of a request's uses count.
 func (k *key) spentAt(r *Request, n int64) int64 {
-	refill := min(float64(n)*float64(r.Terms.Interval), float64(longestRefill))
+	refill := min(float64(n)*float64(r.Policy.Interval), float64(longestRefill))
 	return min(k.now, r.Uses.Sent, r.Uses.RefilledAt-int64(refill))
 }
 
@@ -55,10 +55,10 @@ func (k *key) hasLatestUse(r *Request) bool {
 // countUses charges the uses of a request as of their time. So a late report costs the key no refill.
 func (k *key) countUses(r *Request) {
 	n := k.unseen(r)
-	if n == 0 || k.terms.Permits {
+	if n == 0 || k.policy.Permits {
 		return
 	}
-	rule, at := k.terms.Rule, k.spentAt(r, n)
+	rule, at := k.policy.Rule, k.spentAt(r, n)
 	inOrder := len(k.state.Data) == 0 || at > k.state.Updated
 	if inOrder && rule.Reset(k.state, at) == 0 {
 		k.noteFull(k.record.Expires, at)
@@ -85,7 +85,7 @@ func (k *key) countUses(r *Request) {
 // noteFull notes that the key was full between two times, and is used again at the second one.
 func (k *key) noteFull(from, to int64) {
 	k.fullAt = to
-	if k.terms.Standing {
+	if k.policy.Standing {
 		k.idle = min(max(0, to-from), maxIdle)
 	}
 }
@@ -93,7 +93,7 @@ func (k *key) noteFull(from, to int64) {
 // hasStanding says that other nodes may have standing credit for the key, while it is not near its limit.
 func (k *key) hasStanding() bool {
 	list := k.owner.cfg.Near
-	return list != nil && k.terms.Allowance(list.Nodes()) > 0
+	return list != nil && k.policy.Allowance(list.Nodes()) > 0
 }
 
 // keepBack sets k.kept. A request that needs these tokens puts the key on the list of near keys. It gets the tokens
@@ -102,13 +102,13 @@ func (k *key) keepBack(r *Request) (wait bool) {
 	if !k.hasStanding() {
 		return false
 	}
-	k.kept = k.terms.reserve()
-	if !r.Terms.Standing || !k.needsAllUses(r) {
+	k.kept = k.policy.reserve()
+	if !r.Policy.Standing || !k.needsAllUses(r) {
 		return false
 	}
 	list := k.owner.cfg.Near
 	var position near.Position
-	position, k.listedUntil = list.Add(k.now, r.Terms.Limit, r.Hash, k.now+2*k.owner.cfg.Tick)
+	position, k.listedUntil = list.Add(k.now, r.Policy.Limit, r.Hash, k.now+2*k.owner.cfg.Tick)
 	if list.Await(k.now, position, r.Partition) {
 		return r.Op != Report
 	}
@@ -118,7 +118,7 @@ func (k *key) keepBack(r *Request) (wait bool) {
 
 // needsAllUses says that the outcome of a request depends on uses that other nodes have not reported yet.
 func (k *key) needsAllUses(r *Request) bool {
-	limit := k.terms.Rule.Limit()
+	limit := k.policy.Rule.Limit()
 	switch r.Op {
 	case Take, Check:
 		return r.N <= limit && k.available()-k.kept < r.N
@@ -133,17 +133,17 @@ func (k *key) needsAllUses(r *Request) bool {
 // fillsUp says that a request gives back more than the owner has counted. It is meant for unreported uses too.
 func (k *key) fillsUp(r *Request) bool {
 	if r.Op == Refund && r.At == 0 {
-		return r.N > k.terms.Rule.Limit()-k.remaining()
+		return r.N > k.policy.Rule.Limit()-k.remaining()
 	}
 	return r.Op == Reset
 }
 
 // announce says whether the key has less than its reserve. It then lists the key until three quarters have refilled.
 func (k *key) announce(limit string, hash uint64) (isNear bool) {
-	if !k.hasStanding() || k.available() >= k.terms.reserve() {
+	if !k.hasStanding() || k.available() >= k.policy.reserve() {
 		return false
 	}
-	cfg, rule := &k.owner.cfg, k.terms.Rule
+	cfg, rule := &k.owner.cfg, k.policy.Rule
 	until := k.after(rule.Wait(k.withCreditSpent(), k.now, rule.Limit()-rule.Limit()/4))
 	if k.out() > 0 {
 		until += 2 * cfg.CreditTTL // granted credit may be spent later
@@ -159,7 +159,7 @@ func (o *Owner) awaitsRestart(now int64, r *Request) bool {
 		return false
 	}
 	start, _ := list.Start()
-	mayBeHeld := r.Terms.Standing || r.Terms.hadStanding
+	mayBeHeld := r.Policy.Standing || r.Policy.hadStanding
 	return mayBeHeld && list.Await(now, start, r.Partition)
 }
 
@@ -264,7 +264,7 @@ func (o *Owner) Imported(now int64, r *replica.Record) {
 	}
 	k := o.newKey(now)
 	defer k.free()
-	if k.readCurrent(r) && k.terms.Standing {
+	if k.readCurrent(r) && k.policy.Standing {
 		hash, _ := o.cfg.Place(r.Table, r.Key)
 		k.announce(r.Table, hash)
 	}

@@ -24,7 +24,7 @@ type Account struct {
 	refilledAt atomic.Int64 // see owner.Uses
 	windowEnd  atomic.Int64 // all unconfirmed uses lie in the window that ends then
 	takes      atomic.Int64 // that the statistics do not have
-	terms      *owner.Terms
+	policy     *owner.Policy
 	key        string
 	link       *link
 	allowance  int64
@@ -34,7 +34,7 @@ type Account struct {
 	heardUsed    atomic.Int64 // the part of used that free has
 	heardAt      atomic.Int64 // 0: the key is taken to be full
 
-	stacked atomic.Bool // in Book.spent
+	stacked atomic.Bool // in Table.spent
 	next    *Account    // below it in that stack
 
 	// Under the lock of the book.
@@ -84,7 +84,7 @@ func (a *Account) spend(n, now int64) (used int64, ok bool) {
 	// The time comes first, so that no report has the tokens without it. A time that is too late only delays refill.
 	for {
 		old := a.refilledAt.Load()
-		if a.refilledAt.CompareAndSwap(old, max(old, now)+n*int64(a.terms.Interval)) {
+		if a.refilledAt.CompareAndSwap(old, max(old, now)+n*int64(a.policy.Interval)) {
 			break
 		}
 	}
@@ -117,11 +117,11 @@ func (a *Account) half() int64 { return max(2, (a.allowance+1)/2) }
 
 // balance estimates the key: the last balance that this node has heard, plus refill, minus this node's uses since.
 func (a *Account) balance(used, now int64) credit.Balance {
-	rule := a.terms.Rule
+	rule := a.policy.Rule
 	free, reset := a.free.Load(), time.Duration(max(0, a.fullAt.Load()-now))
 	if reset == 0 {
 		free = rule.Limit()
-	} else if a.terms.Interval > 0 {
+	} else if a.policy.Interval > 0 {
 		free = max(free, rule.Limit()-int64(math.Ceil(reset.Seconds()*rule.PerSecond()-1e-6)))
 	}
 	unheard := max(0, used-a.heardUsed.Load())

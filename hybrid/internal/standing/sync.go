@@ -16,7 +16,7 @@ import (
 const (
 	// maxFlying is how many syncs may be on their way to one owner. Each fills one packet at most.
 	maxFlying = 16
-	// maxAccepted bounds the terms that a link remembers, and maxWanted those that it is about to ask for.
+	// maxAccepted bounds the policy that a link remembers, and maxWanted those that it is about to ask for.
 	maxAccepted = 2048
 	maxWanted   = 8
 	// keepLeases is for how many leases after its last use a link renews its lease. So a key that a node sees only
@@ -29,15 +29,15 @@ type link struct {
 	until    atomic.Int64 // the end of the lease
 	hurried  atomic.Bool  // the next sync should not wait for the tick
 	accounts index.Index[Account]
-	book     *Book
+	book     *Table
 	owner    replica.Member
 
 	// Under the lock of the book.
 	near      map[uint64]bool // the owner's list, by hash
 	cursor    near.Position   // of that list
-	restarted near.Position   // of the last whole list: the owner has accepted no terms before that
-	accepted  map[termsID]bool
-	wanted    []*owner.Terms
+	restarted near.Position   // of the last whole list: the owner has accepted no policy before that
+	accepted  map[policyID]bool
+	wanted    []*owner.Policy
 	wantedAt  int64
 	revokedAt int64      // when the owner last refused a lease
 	usedAt    int64      // when standing credit was last spent or missed
@@ -46,20 +46,20 @@ type link struct {
 	flying    int        // syncs
 }
 
-// termsID is what decides how much standing credit a node has.
-type termsID struct {
+// policyID is what decides how much standing credit a node has.
+type policyID struct {
 	limit, text string
 	overshoot   int64
 }
 
-func idOf(t *owner.Terms) termsID { return termsID{t.Limit, t.Text, t.Overshoot} }
+func idOf(t *owner.Policy) policyID { return policyID{t.Limit, t.Text, t.Overshoot} }
 
-func newLink(b *Book, m replica.Member) *link {
-	return &link{book: b, owner: m, near: map[uint64]bool{}, accepted: map[termsID]bool{}}
+func newLink(b *Table, m replica.Member) *link {
+	return &link{book: b, owner: m, near: map[uint64]bool{}, accepted: map[policyID]bool{}}
 }
 
-// want makes the next sync ask for a lease under some terms. Once in a tick, that sync leaves at once.
-func (l *link) want(t *owner.Terms, now int64) {
+// want makes the next sync ask for a lease under some policy. Once in a tick, that sync leaves at once.
+func (l *link) want(t *owner.Policy, now int64) {
 	if len(l.wanted) < maxWanted && !slices.Contains(l.wanted, t) {
 		l.wanted = append(l.wanted, t)
 	}
@@ -119,7 +119,7 @@ func (l *link) pruneClosed() {
 }
 
 // hurry lets the next sync of a link leave without waiting for the tick.
-func (b *Book) hurry(l *link) {
+func (b *Table) hurry(l *link) {
 	l.hurried.Store(true)
 	if !b.hurried.Swap(true) {
 		b.cfg.Wake()
@@ -127,7 +127,7 @@ func (b *Book) hurry(l *link) {
 }
 
 // Tick sends each owner the uses of its keys. A quiet link sends nothing.
-func (b *Book) Tick(now int64) {
+func (b *Table) Tick(now int64) {
 	b.sync(now, everyLink)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -141,7 +141,7 @@ func (b *Book) Tick(now int64) {
 }
 
 // Poll sends the syncs that should not wait for the tick.
-func (b *Book) Poll(now int64) {
+func (b *Table) Poll(now int64) {
 	if b.hurried.Swap(false) {
 		b.sync(now, func(l *link) bool { return l.hurried.Load() })
 	}
@@ -150,7 +150,7 @@ func (b *Book) Poll(now int64) {
 func everyLink(*link) bool { return true }
 
 // sync sends what the chosen links have to say.
-func (b *Book) sync(now int64, chosen func(*link) bool) {
+func (b *Table) sync(now int64, chosen func(*link) bool) {
 	var flights []*flight
 	b.mu.Lock()
 	b.collect(now)
@@ -180,7 +180,7 @@ func (b *Book) sync(now int64, chosen func(*link) bool) {
 }
 
 // pack fills a sync from the queue of a link. It returns nil if the link has nothing to say.
-func (b *Book) pack(routes *routes, l *link, now int64) *flight {
+func (b *Table) pack(routes *routes, l *link, now int64) *flight {
 	// An ask may have brought the uses to the owner already.
 	l.queue = slices.DeleteFunc(l.queue, func(a *Account) bool {
 		a.queued = !a.dropped && a.unconfirmed() > 0
@@ -191,7 +191,7 @@ func (b *Book) pack(routes *routes, l *link, now int64) *flight {
 	}
 	f := newFlight(routes, l, now)
 	for _, t := range l.wanted {
-		f.addTerms(t)
+		f.addPolicy(t)
 	}
 	l.wanted = nil
 	packed := 0
@@ -205,7 +205,7 @@ func (b *Book) pack(routes *routes, l *link, now int64) *flight {
 }
 
 // landed takes in the reply to a sync. reply is empty if none will come.
-func (b *Book) landed(f *flight, reply []byte) {
+func (b *Table) landed(f *flight, reply []byte) {
 	r, ok := readReply(reply, f)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -226,7 +226,7 @@ func (b *Book) landed(f *flight, reply []byte) {
 			continue
 		}
 		a, count := use.account, r.Counts[i]
-		a.hear(use.total, a.terms.Rule.Limit()-count.Used, count.ResetAfter, f.sent)
+		a.hear(use.total, a.policy.Rule.Limit()-count.Used, count.ResetAfter, f.sent)
 		a.confirm(use.total)
 	}
 	if !ok || !r.Leased {
@@ -238,7 +238,7 @@ func (b *Book) landed(f *flight, reply []byte) {
 	l.renew(f, &r)
 }
 
-// renew takes in the lease of a reply, and the terms that the owner accepts.
+// renew takes in the lease of a reply, and the policy that the owner accepts.
 func (l *link) renew(f *flight, r *Reply) {
 	if f.sent < l.revokedAt {
 		return // a refusal has overtaken this reply
@@ -250,7 +250,7 @@ func (l *link) renew(f *flight, r *Reply) {
 	if len(l.accepted) >= maxAccepted {
 		clear(l.accepted)
 	}
-	for i, t := range f.terms {
+	for i, t := range f.policy {
 		if r.Accepted[i] {
 			l.accepted[idOf(t)] = true
 		} else if t.Limit == budget.ThrottleTable { // the owner's Redis port is full
@@ -261,7 +261,7 @@ func (l *link) renew(f *flight, r *Reply) {
 
 // Recalled answers a recall of which the kind has been read. from is the name of the owner.
 // The answer is a sync with the uses of all keys that have lost their standing credit. It gets no reply.
-func (b *Book) Recalled(now int64, from string, in *wire.Reader) (answer []byte) {
+func (b *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte) {
 	table, news := readRecall(in)
 	if in.Err() != nil {
 		return nil
@@ -295,7 +295,7 @@ func (b *Book) Recalled(now int64, from string, in *wire.Reader) (answer []byte)
 
 // pauseFor ends all standing credit if an owner has a table that this node is about to get.
 // The pause ends with that table, or when all leases of this moment are over.
-func (b *Book) pauseFor(table replica.TableID, now int64) {
+func (b *Table) pauseFor(table replica.TableID, now int64) {
 	routes := b.routes.Load()
 	if older := table.Cluster == routes.table.Cluster && table.Version < routes.table.Version; older {
 		return

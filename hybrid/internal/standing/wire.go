@@ -15,11 +15,11 @@ import (
 // The first field of a message.
 const (
 	KindSync   = 'S' // from a node to an owner; see ReadSync
-	KindRecall = 'N' // from an owner to a node; see Book.Recalled
+	KindRecall = 'N' // from an owner to a node; see Table.Recalled
 )
 
-// newTerms begins an item of a sync that names terms. Any other item begins with the number of its terms.
-const newTerms = -1
+// newPolicy begins an item of a sync that names policy. Any other item begins with the number of its policy.
+const newPolicy = -1
 
 var (
 	writers = sync.Pool{New: func() any { return new(wire.Writer) }}
@@ -32,7 +32,7 @@ type flight struct {
 	link   *link
 	sent   int64
 	msg    *wire.Writer
-	terms  []*owner.Terms
+	policy []*owner.Policy
 	uses   []use
 	more   bool // not all uses of the link fit
 }
@@ -63,28 +63,28 @@ func readTable(in *wire.Reader) replica.TableID {
 	return replica.TableID{Cluster: in.Uint(), Version: in.Uint()}
 }
 
-// addTerms returns the number of some terms in the sync. The reply says whether the owner accepts them.
-func (f *flight) addTerms(t *owner.Terms) int {
-	if i := slices.Index(f.terms, t); i >= 0 {
+// addPolicy returns the number of some policy in the sync. The reply says whether the owner accepts them.
+func (f *flight) addPolicy(t *owner.Policy) int {
+	if i := slices.Index(f.policy, t); i >= 0 {
 		return i
 	}
-	f.msg.Int(newTerms)
+	f.msg.Int(newPolicy)
 	t.Write(f.msg)
-	f.terms = append(f.terms, t)
-	return len(f.terms) - 1
+	f.policy = append(f.policy, t)
+	return len(f.policy) - 1
 }
 
 // addUses adds the uses of an account, unless the sync would exceed room bytes. The first uses always fit.
 func (f *flight) addUses(a *Account, room int) bool {
-	size, terms := f.msg.Len(), len(f.terms)
-	number := f.addTerms(a.terms)
+	size, policy := f.msg.Len(), len(f.policy)
+	number := f.addPolicy(a.policy)
 	f.msg.Int(int64(number))
 	f.msg.String(a.key)
 	uses := a.report(f.sent)
 	uses.Write(f.msg, f.sent)
 	if f.msg.Len() > room && len(f.uses) > 0 {
 		f.msg.Truncate(size)
-		f.terms = f.terms[:terms]
+		f.policy = f.policy[:policy]
 		return false
 	}
 	f.uses = append(f.uses, use{a, uses.Total})
@@ -96,7 +96,7 @@ type Sync struct {
 	From   uint64 // the process
 	Table  replica.TableID
 	Cursor near.Position
-	Terms  []*owner.Terms // under which the node wants standing credit
+	Policy []*owner.Policy // under which the node wants standing credit
 }
 
 // ReadSync reads a sync of which the kind has been read. It calls count for the uses of each key. The request is good
@@ -108,15 +108,15 @@ func ReadSync(in *wire.Reader, ownTime func(process uint64, t int64) int64, coun
 	var r owner.Request
 	for in.More() {
 		number := in.Int()
-		if number == newTerms {
-			s.Terms = append(s.Terms, owner.ReadTerms(in))
+		if number == newPolicy {
+			s.Policy = append(s.Policy, owner.ReadPolicy(in))
 			continue
 		}
-		if number < 0 || number >= int64(len(s.Terms)) {
-			in.Fail(errors.New("standing: uses without terms"))
+		if number < 0 || number >= int64(len(s.Policy)) {
+			in.Fail(errors.New("standing: uses without policy"))
 			break
 		}
-		r = owner.Request{Op: owner.Report, From: s.From, Terms: s.Terms[number], Key: in.View()}
+		r = owner.Request{Op: owner.Report, From: s.From, Policy: s.Policy[number], Key: in.View()}
 		r.Uses.Read(in, sent)
 		if in.Err() == nil {
 			count(&r)
@@ -128,7 +128,7 @@ func ReadSync(in *wire.Reader, ownTime func(process uint64, t int64) int64, coun
 // Reply is an owner's reply to a sync.
 type Reply struct {
 	Counts   []Count // for each key of the sync
-	Accepted []bool  // for each of Sync.Terms
+	Accepted []bool  // for each of Sync.Policy
 	Leased   bool
 	News     near.News // as of a time after the uses were counted
 }
@@ -162,7 +162,7 @@ func readReply(reply []byte, f *flight) (r Reply, ok bool) {
 	for i := range r.Counts {
 		r.Counts[i] = Count{OK: in.Bool(), Used: in.Int(), ResetAfter: time.Duration(max(0, in.Int()))}
 	}
-	for range f.terms {
+	for range f.policy {
 		r.Accepted = append(r.Accepted, in.Bool())
 	}
 	r.Leased = in.Bool()
@@ -170,7 +170,7 @@ func readReply(reply []byte, f *flight) (r Reply, ok bool) {
 	return r, in.Err() == nil
 }
 
-// WriteRecall writes a message for Book.Recalled.
+// WriteRecall writes a message for Table.Recalled.
 func WriteRecall(w *wire.Writer, r *near.Recall) {
 	w.Uint(KindRecall)
 	writeTable(w, r.Table)

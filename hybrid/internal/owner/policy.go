@@ -14,21 +14,21 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Terms are what an owner must know of one plan of a limit. They never change.
-// Requests carry their terms, so an owner can decide for a limit that its own program has not defined.
-type Terms struct {
+// Policy is what an owner must know of one plan of a limit. They never change.
+// Requests carry their policy, so an owner can decide for a limit that its own program has not defined.
+type Policy struct {
 	Limit, Plan string
 	Rule        *bucket.Rule
-	Text        string  // rule and plan, as records and messages name them
-	Permits     bool    // the limit counts permits, not tokens
-	Careful     bool    // fallback wait: no answer is better than one that a crash could undo
-	Split       bool    // the rule is a node's own share
-	Standing    bool    // nodes may spend some tokens of each key without asking: see Allowance
-	Transient   bool    // made for one request; no cell, account or credit may keep them in memory
-	Overshoot   int64   // tokens of standing credit that the owner does not keep back
-	Since       int64   // when these terms replaced others on this node; 0: they are the first
-	earlier     []Terms // the last changes before these, the oldest first
-	hadStanding bool    // earlier terms were Standing
+	Text        string   // rule and plan, as records and messages name them
+	Permits     bool     // the limit counts permits, not tokens
+	NeedsBackup bool     // fallback wait: no answer is better than one that a crash could undo
+	Split       bool     // the rule is a node's own share
+	Standing    bool     // nodes may spend some tokens of each key without asking: see Allowance
+	Transient   bool     // made for one request; no cell, account or credit may keep them in memory
+	Overshoot   int64    // tokens of standing credit that the owner does not keep back
+	Since       int64    // when this policy replaced others on this node; 0: they are the first
+	earlier     []Policy // the last changes before these, the oldest first
+	hadStanding bool     // earlier policy were Standing
 
 	Interval time.Duration // see bucket.Rule.Interval
 	NameHash keytable.Hash // of Limit
@@ -36,16 +36,16 @@ type Terms struct {
 	hasGCRA  bool
 }
 
-// NewTerms returns the terms of a plan. The plan "" is the limit itself.
-func NewTerms(limit, plan string, rule *bucket.Rule) Terms {
-	t := Terms{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
+// NewPolicy returns the policy of a plan. The plan "" is the limit itself.
+func NewPolicy(limit, plan string, rule *bucket.Rule) Policy {
+	t := Policy{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
 		Permits: rule.Spec().Algorithm == "concurrency", Interval: rule.Interval(), NameHash: keytable.HashOf(limit)}
 	t.gcra, t.hasGCRA = rule.GCRA()
 	return t
 }
 
 // Replace notes that t takes the place of old now. An idle key goes through the last changes when it is used again.
-func (t *Terms) Replace(old *Terms, now int64) {
+func (t *Policy) Replace(old *Policy, now int64) {
 	const remembered = 8
 	t.hadStanding = old.Standing || old.hadStanding
 	if t.Text == old.Text {
@@ -54,12 +54,12 @@ func (t *Terms) Replace(old *Terms, now int64) {
 	}
 	last := *old
 	last.earlier = nil
-	t.Since, t.earlier = now, slices.Concat(old.earlier[max(0, len(old.earlier)-remembered):], []Terms{last})
+	t.Since, t.earlier = now, slices.Concat(old.earlier[max(0, len(old.earlier)-remembered):], []Policy{last})
 }
 
-// Share returns the terms of one of k nodes in mode split. since is when k came about.
-func (t *Terms) Share(k, rank int, since int64) Terms {
-	share := NewTerms(t.Limit, t.Plan, t.Rule.Share(k, rank))
+// Share returns the policy of one of k nodes in mode split. since is when k came about.
+func (t *Policy) Share(k, rank int, since int64) Policy {
+	share := NewPolicy(t.Limit, t.Plan, t.Rule.Share(k, rank))
 	share.Split, share.Since = true, max(t.Since, since)
 	for i := range t.earlier {
 		share.earlier = append(share.earlier, t.earlier[i].Share(k, rank, 0))
@@ -84,11 +84,11 @@ func AllowsStanding(rule *bucket.Rule) bool {
 func queues(s bucket.Spec) bool { return s.Queue > 0 || s.MaxWait > 0 }
 
 // reserve is the part of each key that the owner keeps back for the standing credit of other nodes.
-func (t *Terms) reserve() int64 { return t.Rule.Limit() / 2 }
+func (t *Policy) reserve() int64 { return t.Rule.Limit() / 2 }
 
 // Allowance is the standing credit of one node in a cluster of so many nodes. The node may have spent that many tokens
 // of a key which the owner has not confirmed.
-func (t *Terms) Allowance(nodes int) int64 {
+func (t *Policy) Allowance(nodes int) int64 {
 	if !t.Standing || nodes < 2 {
 		return 0
 	}
@@ -96,20 +96,20 @@ func (t *Terms) Allowance(nodes int) int64 {
 }
 
 // Confirmed says that answers wait until the backup has the record.
-func (t *Terms) Confirmed() bool { return (t.Careful || t.Permits) && !t.Split }
+func (t *Policy) Confirmed() bool { return (t.NeedsBackup || t.Permits) && !t.Split }
 
-// Write appends the terms.
-func (t *Terms) Write(w *wire.Writer) {
+// Write appends the policy.
+func (t *Policy) Write(w *wire.Writer) {
 	w.String(t.Limit)
 	w.String(t.Text)
-	w.Bool(t.Careful)
+	w.Bool(t.NeedsBackup)
 	w.Bool(t.Split)
 	w.Bool(t.Standing)
 	w.Int(t.Overshoot)
 }
 
-// ReadTerms reads what Write wrote.
-func ReadTerms(in *wire.Reader) *Terms {
+// ReadPolicy reads what Write wrote.
+func ReadPolicy(in *wire.Reader) *Policy {
 	limit := in.String()
 	known, err := parse(in.View())
 	if err != nil {
@@ -118,7 +118,7 @@ func ReadTerms(in *wire.Reader) *Terms {
 	}
 	t := *known
 	t.Limit, t.NameHash = limit, keytable.HashOf(limit)
-	t.Careful, t.Split = in.Bool(), in.Bool()
+	t.NeedsBackup, t.Split = in.Bool(), in.Bool()
 	t.Standing = in.Bool() && known.Standing
 	t.Overshoot = min(natural(in), known.Overshoot)
 	return &t
@@ -128,7 +128,7 @@ func ReadTerms(in *wire.Reader) *Terms {
 const maxParsed = 1 << 12
 
 // parsed is the cache of parse.
-var parsed = xsync.NewMap[string, *Terms]()
+var parsed = xsync.NewMap[string, *Policy]()
 
 // Costly says that the rule of a record must be parsed before the record can be read.
 func (o *Owner) Costly(r *replica.Record) bool {
@@ -136,8 +136,8 @@ func (o *Owner) Costly(r *replica.Record) bool {
 	return !known && r.Table != value.Table
 }
 
-// parse reads Terms.Text. The text does not say how much standing credit nodes get, so the terms assume the most.
-func parse(text string) (*Terms, error) {
+// parse reads Policy.Text. The text does not say how much standing credit nodes get, so the policy assume the most.
+func parse(text string) (*Policy, error) {
 	if t, ok := parsed.Load(text); ok {
 		return t, nil
 	}
@@ -149,7 +149,7 @@ func parse(text string) (*Terms, error) {
 	if parsed.Size() >= maxParsed {
 		parsed.Clear()
 	}
-	t := NewTerms("", plan, rule)
+	t := NewPolicy("", plan, rule)
 	t.Standing, t.Overshoot = AllowsStanding(rule), rule.Limit()
 	parsed.Store(t.Text, &t)
 	return &t, nil

@@ -2,10 +2,10 @@
 // Package near is the owner's side. docs/why/protocol.md explains why both promises hold.
 //
 // This is the escrow method of databases (O'Neil, 1986), with one standing grant for all keys. A node may have
-// owner.Terms.Allowance tokens of a key spent and not yet confirmed, while all of this is true:
+// owner.Policy.Allowance tokens of a key spent and not yet confirmed, while all of this is true:
 //
 //   - It has a lease from the key's owner, under the present member table.
-//   - The owner has accepted the terms of the limit.
+//   - The owner has accepted the policy of the limit.
 //   - The key is not on the owner's list of keys near their limits.
 //
 // account.go spends and counts the tokens of one key. sync.go sends the uses to the owners, and applies their replies.
@@ -36,7 +36,7 @@ const (
 	sweepTicks = 10
 )
 
-// Config is what a Book needs.
+// Config is what a Table needs.
 type Config struct {
 	Partitions int
 	Tick       int64
@@ -48,8 +48,8 @@ type Config struct {
 	Wake       func()                                                                        // asks for Poll
 }
 
-// Book has the standing credit of one node. It is safe for concurrent use.
-type Book struct {
+// Table has the standing credit of one node. It is safe for concurrent use.
+type Table struct {
 	cfg     Config
 	routes  atomic.Pointer[routes]
 	spent   atomic.Pointer[Account] // a stack of the accounts that were used since the last look
@@ -69,7 +69,7 @@ type routes struct {
 	nodes       int
 	links       []*link
 	byPartition []*link // nil: the partition has no owner
-	pausedUntil int64   // see Book.pauseFor; under the lock of the book
+	pausedUntil int64   // see Table.pauseFor; under the lock of the book
 }
 
 // otherOwner returns the link to the owner of a partition, if that is another node.
@@ -80,36 +80,36 @@ func (r *routes) otherOwner(partition int) *link {
 	return nil
 }
 
-// NewBook returns a book without credit.
-func NewBook(cfg Config) *Book {
-	b := &Book{cfg: cfg}
+// NewTable returns a book without credit.
+func NewTable(cfg Config) *Table {
+	b := &Table{cfg: cfg}
 	b.routes.Store(&routes{byPartition: make([]*link, cfg.Partitions)})
 	return b
 }
 
-// Find returns the account of a key, if the key has one under these terms. It takes no lock.
-func (b *Book) Find(t *owner.Terms, partition int, hash uint64, key string) *Account {
-	if a := b.findHash(partition, hash); a != nil && a.terms == t && a.key == key {
+// Find returns the account of a key, if the key has one under this policy. It takes no lock.
+func (b *Table) Find(t *owner.Policy, partition int, hash uint64, key string) *Account {
+	if a := b.findHash(partition, hash); a != nil && a.policy == t && a.key == key {
 		return a
 	}
 	return nil
 }
 
-func (b *Book) findHash(partition int, hash uint64) *Account {
+func (b *Table) findHash(partition int, hash uint64) *Account {
 	if l := b.routes.Load().byPartition[partition]; l != nil {
 		return l.accounts.Get(hash)
 	}
 	return nil
 }
 
-// lockAccount returns the account of a request's key under any terms, with the book locked.
+// lockAccount returns the account of a request's key under any policy, with the book locked.
 // It returns nil, and does not lock, if the key has no account.
-func (b *Book) lockAccount(r *owner.Request) *Account {
+func (b *Table) lockAccount(r *owner.Request) *Account {
 	if b.findHash(r.Partition, r.Hash) == nil {
 		return nil
 	}
 	b.mu.Lock()
-	if a := b.findHash(r.Partition, r.Hash); a != nil && a.terms.Limit == r.Terms.Limit && a.key == r.Key {
+	if a := b.findHash(r.Partition, r.Hash); a != nil && a.policy.Limit == r.Policy.Limit && a.key == r.Key {
 		return a
 	}
 	b.mu.Unlock()
@@ -119,7 +119,7 @@ func (b *Book) lockAccount(r *owner.Request) *Account {
 // Key is the part of an owner.Request that an account needs. The whole request would make the stack of a new goroutine
 // grow, which costs more than the take.
 type Key struct {
-	Terms     *owner.Terms
+	Policy    *owner.Policy
 	Name      string
 	Hash      uint64
 	Partition int
@@ -127,12 +127,12 @@ type Key struct {
 }
 
 func keyOf(r *owner.Request) *Key {
-	return &Key{Terms: r.Terms, Name: r.Key, Hash: r.Hash, Partition: r.Partition, Counter: r.Counter}
+	return &Key{Policy: r.Policy, Name: r.Key, Hash: r.Hash, Partition: r.Partition, Counter: r.Counter}
 }
 
 // Open returns the account for a take of n tokens, or nil. If the key has no standing credit now, the account is
 // closed, and the book tries to get credit for the next take.
-func (b *Book) Open(k *Key, n, now int64) *Account {
+func (b *Table) Open(k *Key, n, now int64) *Account {
 	if b.routes.Load().otherOwner(k.Partition) == nil {
 		return nil
 	}
@@ -142,7 +142,7 @@ func (b *Book) Open(k *Key, n, now int64) *Account {
 }
 
 // Take is Open and Account.Spend for a caller that counts the decision itself. Cancel can undo it.
-func (b *Book) Take(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
+func (b *Table) Take(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	a := b.open(keyOf(r), r.N, now)
@@ -159,7 +159,7 @@ func (b *Book) Take(r *owner.Request, now int64) (balance credit.Balance, ok boo
 }
 
 // Covers says whether Take would pass now, and describes the key before that take.
-func (b *Book) Covers(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
+func (b *Table) Covers(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	a := b.open(keyOf(r), r.N, now)
@@ -169,9 +169,9 @@ func (b *Book) Covers(r *owner.Request, now int64) (balance credit.Balance, ok b
 	return a.balance(a.total(), now), true
 }
 
-func (b *Book) open(k *Key, n, now int64) *Account {
+func (b *Table) open(k *Key, n, now int64) *Account {
 	routes := b.routes.Load()
-	l, allowance := routes.otherOwner(k.Partition), k.Terms.Allowance(routes.nodes)
+	l, allowance := routes.otherOwner(k.Partition), k.Policy.Allowance(routes.nodes)
 	if l == nil {
 		return nil
 	}
@@ -184,26 +184,26 @@ func (b *Book) open(k *Key, n, now int64) *Account {
 	}
 	a.returned = a.returned || now >= a.openedAt+b.cfg.Tick
 	a.usedAt, l.usedAt = now, now
-	accepted := l.accepted[idOf(k.Terms)]
+	accepted := l.accepted[idOf(k.Policy)]
 	if !accepted || now >= l.until.Load()-b.cfg.Lease/2 {
-		l.want(k.Terms, now)
+		l.want(k.Policy, now)
 	}
 	if accepted && !l.near[k.Hash] {
 		a.used.And(^int64(closed))
 	}
 	if a.unconfirmed() == 0 {
-		a.windowEnd.Store(k.Terms.Rule.WindowEnd(now))
+		a.windowEnd.Store(k.Policy.Rule.WindowEnd(now))
 	}
 	return a
 }
 
-// account finds or makes the account of a key under its terms. It may return nil.
-func (b *Book) account(l *link, k *Key, allowance, now int64) *Account {
+// account finds or makes the account of a key under its policy. It may return nil.
+func (b *Table) account(l *link, k *Key, allowance, now int64) *Account {
 	if old := l.accounts.Get(k.Hash); old != nil {
-		if old.terms == k.Terms && old.key == k.Name {
+		if old.policy == k.Policy && old.key == k.Name {
 			return old
 		}
-		// The key has other terms now, or another key has the same hash. The uses so far must be confirmed first.
+		// The key has other policy now, or another key has the same hash. The uses so far must be confirmed first.
 		old.close()
 		if old.unconfirmed() > 0 {
 			return nil
@@ -216,7 +216,7 @@ func (b *Book) account(l *link, k *Key, allowance, now int64) *Account {
 	}
 	b.bytes += size
 	b.lastID++
-	a := &Account{id: b.lastID, terms: k.Terms, key: strings.Clone(k.Name), hash: k.Hash, partition: k.Partition,
+	a := &Account{id: b.lastID, policy: k.Policy, key: strings.Clone(k.Name), hash: k.Hash, partition: k.Partition,
 		counter: k.Counter, link: l, allowance: allowance, openedAt: now}
 	a.used.Store(closed)
 	a.ceiling.Store(allowance)
@@ -225,7 +225,7 @@ func (b *Book) account(l *link, k *Key, allowance, now int64) *Account {
 }
 
 // drop forgets an account, with the uses that it may still have.
-func (b *Book) drop(a *Account) {
+func (b *Table) drop(a *Account) {
 	a.used.Or(closed)
 	a.count()
 	a.dropped = true
@@ -235,7 +235,7 @@ func (b *Book) drop(a *Account) {
 }
 
 // Cancel undoes a Take, and says whether it could. It cannot once an owner may have heard of the tokens.
-func (b *Book) Cancel(r *owner.Request) bool {
+func (b *Table) Cancel(r *owner.Request) bool {
 	a := b.lockAccount(r)
 	if a == nil {
 		return false
@@ -245,13 +245,13 @@ func (b *Book) Cancel(r *owner.Request) bool {
 		return false
 	}
 	a.used.Add(-r.N)
-	a.refilledAt.Add(-r.N * int64(a.terms.Interval))
+	a.refilledAt.Add(-r.N * int64(a.policy.Interval))
 	a.counted -= r.N
 	return true
 }
 
 // Report returns the unconfirmed uses of a request's key, so that the owner counts them before it decides.
-func (b *Book) Report(r *owner.Request, now int64) owner.Uses {
+func (b *Table) Report(r *owner.Request, now int64) owner.Uses {
 	a := b.lockAccount(r)
 	if a == nil {
 		return owner.Uses{}
@@ -264,7 +264,7 @@ func (b *Book) Report(r *owner.Request, now int64) owner.Uses {
 }
 
 // Heard takes in the owner's decision on a request that left at the time sent.
-func (b *Book) Heard(r *owner.Request, d *owner.Decision, sent int64) {
+func (b *Table) Heard(r *owner.Request, d *owner.Decision, sent int64) {
 	a := b.lockAccount(r)
 	if a == nil {
 		return
@@ -274,7 +274,7 @@ func (b *Book) Heard(r *owner.Request, d *owner.Decision, sent int64) {
 	if r.Uses.Account == a.id {
 		used = r.Uses.Total
 	}
-	a.hear(used, a.terms.Rule.Limit()-d.Used, d.ResetAfter, sent)
+	a.hear(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
 	if !d.Unconfirmed { // otherwise a sync confirms the uses, together with the owner's list
 		a.confirm(used)
 	}
@@ -290,7 +290,7 @@ type Known struct {
 }
 
 // Known returns what the account of a request's key knows. Without an account, all numbers are 0.
-func (b *Book) Known(r *owner.Request, now int64) Known {
+func (b *Table) Known(r *owner.Request, now int64) Known {
 	a := b.lockAccount(r)
 	if a == nil {
 		return Known{}
@@ -299,15 +299,15 @@ func (b *Book) Known(r *owner.Request, now int64) Known {
 	at := a.heardAt.Load()
 	known := Known{At: at, Free: a.free.Load(), ResetAfter: time.Duration(a.fullAt.Load() - at)}
 	spent := max(0, a.total()-a.heardUsed.Load())
-	spentAt := min(now, a.refilledAt.Load()-spent*int64(a.terms.Interval))
-	if now < spentAt+int64(a.terms.Rule.ResetAfter(0, spentAt, spent)) {
+	spentAt := min(now, a.refilledAt.Load()-spent*int64(a.policy.Interval))
+	if now < spentAt+int64(a.policy.Rule.ResetAfter(0, spentAt, spent)) {
 		known.Spent, known.SpentAt = spent, spentAt
 	}
 	return known
 }
 
 // Forget drops the uses and the balance of a request's key, because the key was deleted.
-func (b *Book) Forget(r *owner.Request) {
+func (b *Table) Forget(r *owner.Request) {
 	if a := b.lockAccount(r); a != nil {
 		defer b.mu.Unlock()
 		b.drop(a)
@@ -315,18 +315,18 @@ func (b *Book) Forget(r *owner.Request) {
 }
 
 // Drop forgets all keys of a limit.
-func (b *Book) Drop(limit string) {
+func (b *Table) Drop(limit string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for a := range b.accounts {
-		if a.terms.Limit == limit {
+		if a.policy.Limit == limit {
 			b.drop(a)
 		}
 	}
 }
 
 // accounts yields all accounts, in no order. The loop may drop the account that it has got.
-func (b *Book) accounts(yield func(*Account) bool) {
+func (b *Table) accounts(yield func(*Account) bool) {
 	for _, l := range b.routes.Load().links {
 		for a := range l.accounts.All {
 			if !yield(a) {
@@ -337,7 +337,7 @@ func (b *Book) accounts(yield func(*Account) bool) {
 }
 
 // push puts an account on the stack of spent ones, without a lock (Treiber, 1986).
-func (b *Book) push(a *Account) {
+func (b *Table) push(a *Account) {
 	for {
 		a.next = b.spent.Load()
 		if b.spent.CompareAndSwap(a.next, a) {
@@ -347,7 +347,7 @@ func (b *Book) push(a *Account) {
 }
 
 // collect empties the stack of spent accounts. It counts their decisions and queues them for their owners.
-func (b *Book) collect(now int64) {
+func (b *Table) collect(now int64) {
 	for a := b.spent.Swap(nil); a != nil; {
 		next := a.next
 		a.next = nil
@@ -361,14 +361,14 @@ func (b *Book) collect(now int64) {
 }
 
 // Count brings the statistics up to date.
-func (b *Book) Count() {
+func (b *Table) Count() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.collect(b.cfg.Now())
 }
 
 // sweep drops the accounts that are of no use. While the book is crowded, it also drops those of keys that came once.
-func (b *Book) sweep(now int64) {
+func (b *Table) sweep(now int64) {
 	crowded := b.bytes > maxBytes/4 || b.cfg.Budget.Tight()
 	for a := range b.accounts {
 		// The owner's receipt may be gone after that time, so the uses could be counted twice.
@@ -395,7 +395,7 @@ func (b *Book) sweep(now int64) {
 
 // SetTable ends all standing credit, because the members have changed. Unconfirmed uses go to the new owners.
 // nodes is the number of members.
-func (b *Book) SetTable(c *replica.Change, nodes int) {
+func (b *Table) SetTable(c *replica.Change, nodes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	next := &routes{table: c.Table, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, b.cfg.Partitions)}
@@ -428,9 +428,9 @@ func (b *Book) SetTable(c *replica.Change, nodes int) {
 func byAge(a, b *Account) int { return cmp.Compare(a.id, b.id) }
 
 // move continues a dropped account under a new link.
-func (b *Book) move(old *Account, l *link, nodes int) {
-	a := &Account{id: old.id, terms: old.terms, key: old.key, hash: old.hash, partition: old.partition,
-		counter: old.counter, link: l, allowance: old.terms.Allowance(nodes), openedAt: old.openedAt, usedAt: old.usedAt,
+func (b *Table) move(old *Account, l *link, nodes int) {
+	a := &Account{id: old.id, policy: old.policy, key: old.key, hash: old.hash, partition: old.partition,
+		counter: old.counter, link: l, allowance: old.policy.Allowance(nodes), openedAt: old.openedAt, usedAt: old.usedAt,
 		confirmed: old.confirmed, sent: old.sent, counted: old.counted, unconfirmedSince: old.unconfirmedSince}
 	a.used.Store(old.used.Load())
 	a.ceiling.Store(min(a.confirmed+a.allowance, maxCeiling))
@@ -446,7 +446,7 @@ func (b *Book) move(old *Account, l *link, nodes int) {
 }
 
 // Stop ends all standing credit for good, and sends the last uses.
-func (b *Book) Stop(now int64) {
+func (b *Table) Stop(now int64) {
 	b.mu.Lock()
 	b.stopped = true
 	for _, l := range b.routes.Load().links {
@@ -457,7 +457,7 @@ func (b *Book) Stop(now int64) {
 }
 
 // Settled says that the owners have confirmed all uses.
-func (b *Book) Settled() bool {
+func (b *Table) Settled() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for a := range b.accounts {
