@@ -193,7 +193,9 @@ func (v *vdso) clear() (bool, error) {
 		}
 		fields := strings.Fields(string(text))
 		pc, err := strconv.ParseUint(strings.TrimPrefix(fields[len(fields)-1], "0x"), 16, 64)
-		if err != nil || v.begin <= pc && pc < v.end { // "running": not halted yet
+		running := err != nil // a thread that has not halted yet shows "running" instead of a number
+		inVDSO := v.begin <= pc && pc < v.end
+		if running || inVDSO {
 			return false, nil
 		}
 	}

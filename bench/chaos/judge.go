@@ -167,7 +167,9 @@ func (r *run) machinePaused(from, to time.Duration, nodes ...int) bool {
 	r.watch.mu.Lock()
 	defer r.watch.mu.Unlock()
 	return slices.ContainsFunc(r.watch.paused, func(p event) bool {
-		return p.from <= to && from <= p.to && (len(nodes) == 0 || slices.Contains(nodes, p.nodes[0]))
+		overlaps := p.from <= to && from <= p.to
+		asked := len(nodes) == 0 || slices.Contains(nodes, p.nodes[0])
+		return overlaps && asked
 	})
 }
 

@@ -39,8 +39,9 @@ var ErrOptions = errors.New("chaos: bad options")
 
 // check returns an error if the options are invalid.
 func (o Options) check() error {
+	tooShort := o.Soak == 0 && o.Duration < 10*time.Second
 	switch {
-	case o.Soak < 0 || o.Soak == 0 && o.Duration < 10*time.Second:
+	case o.Soak < 0 || tooShort:
 		return fmt.Errorf("%w: a run of %v shows nothing; take at least 10s", ErrOptions, max(o.Soak, o.Duration))
 	case o.Nodes < 3 || o.Nodes > 50:
 		return fmt.Errorf("%w: %d nodes; take 3 to 50", ErrOptions, o.Nodes)

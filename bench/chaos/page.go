@@ -150,7 +150,9 @@ func useTable(w io.Writer, findings []finding) {
 		"Limits that spend ahead repay that first.\n\n| limit | in all | in the worst | at | decided by |\n"+
 		"|---|---|---|---|---|\n")
 	for _, f := range findings {
-		if f.rule.offered > 0 && f.rule.offered < 1 || f.rule.offered == 0 && f.rule.name != "all-b" {
+		belowLimit := f.rule.offered > 0 && f.rule.offered < 1
+		withoutLoad := f.rule.offered == 0 && f.rule.name != "all-b" // take-alls of another limit load this one
+		if belowLimit || withoutLoad {
 			continue
 		}
 		fmt.Fprintf(w, "| %s | %s | %s | %.1f s | %s |\n",
@@ -187,7 +189,8 @@ func (r *run) errorTable(w io.Writer, wrong []failure) {
 			machine = " (the machine had paused this node)"
 		}
 		line := fmt.Sprintf("%.0f s, %s: %s%s", f.at.Seconds(), nodeName(f.node), f.text, machine)
-		if lines[line]++; lines[line] == 1 {
+		lines[line]++
+		if lines[line] == 1 {
 			order = append(order, line)
 		}
 	}
@@ -409,10 +412,11 @@ func (r *run) keepLogs(dir string) error {
 		// An unusable state file shows a fault in the process that wrote it.
 		bad, _ := filepath.Glob(filepath.Join(n.state(), "*.bad-*"))
 		for _, name := range bad {
-			if text, err = os.ReadFile(name); err == nil {
-				err = os.WriteFile(filepath.Join(dir, filepath.Base(name)), text, 0o644)
-			}
+			content, err := os.ReadFile(name)
 			if err != nil {
+				return err
+			}
+			if err := os.WriteFile(filepath.Join(dir, filepath.Base(name)), content, 0o644); err != nil {
 				return err
 			}
 		}

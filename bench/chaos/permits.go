@@ -83,7 +83,8 @@ func most(held []holding, excused func(time.Duration) bool) (n int, at time.Dura
 	slices.SortFunc(edges, func(a, b edge) int { return cmp.Or(cmp.Compare(a.at, b.at), a.by-b.by) })
 	now := 0
 	for _, e := range edges {
-		if now += e.by; now > n && !excused(e.at) {
+		now += e.by
+		if now > n && !excused(e.at) {
 			n, at = now, e.at
 		}
 	}

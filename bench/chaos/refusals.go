@@ -120,7 +120,9 @@ func (s *share) refill(now time.Duration) {
 // The first request may take the whole balance.
 func (s *share) decided(when span, cost float64, allowed bool) (due bool) {
 	s.refill(when.from)
-	due = cost+tolerance <= s.tokens-s.lost || !s.used && s.lost == 0 && cost+tolerance <= s.known
+	fitsShare := cost+tolerance <= s.tokens-s.lost
+	fitsAsFirst := !s.used && s.lost == 0 && cost+tolerance <= s.known
+	due = fitsShare || fitsAsFirst
 	s.refill(when.to)
 	if allowed {
 		s.tokens -= cost

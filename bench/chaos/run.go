@@ -141,7 +141,7 @@ func (r *run) possible() (all []Kind) {
 			r.left = append(r.left, fmt.Sprintf("%s: needs root and network namespaces", k))
 		case k == Disk && !r.c.disks:
 			r.left = append(r.left, fmt.Sprintf("%s: needs root and the right to mount", k))
-		case k == Clock && (!canStep || r.c.lab == nil):
+		case k == Clock && !canStep, k == Clock && r.c.lab == nil:
 			r.left = append(r.left, fmt.Sprintf("%s: needs root, on Linux and amd64", k))
 		default:
 			all = append(all, k)

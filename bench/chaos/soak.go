@@ -85,7 +85,8 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 	after := "the start"
 	for n := 1; ; n++ {
 		for all := r.walk.walked.Load() + int64(r.o.Keys); r.walk.walked.Load() < all; {
-			if pause(ctx, time.Second); ctx.Err() != nil {
+			pause(ctx, time.Second)
+			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 			if r.load.now() > end {
@@ -93,7 +94,8 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 			}
 		}
 		from := r.load.now()
-		if pause(ctx, restTime); ctx.Err() != nil {
+		pause(ctx, restTime)
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		r.rest(from, after)
@@ -102,7 +104,8 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 		}
 		s := Step{Number: n, Nodes: order[(n-1)%r.o.Nodes:][:1], For: time.Duration(rng.IntN(5000)) * time.Millisecond}
 		// A node stops in the same way in each turn. A leave and a kill leave different memory behind.
-		if s.Kind = Kill; s.Nodes[0]%2 == 1 {
+		s.Kind = Kill
+		if s.Nodes[0]%2 == 1 {
 			s.Kind = Restart
 		}
 		if last := len(r.steps) - 1; last >= 0 {

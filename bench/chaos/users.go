@@ -106,7 +106,8 @@ func (u *user) answered(now int64, a answer, owner int) {
 		return
 	}
 	before := u.verdict.Excused
-	if u.key.Excuse(a.Cost); u.verdict.Excused > before { // the user is innocent
+	u.key.Excuse(a.Cost)
+	if u.verdict.Excused > before { // the user is innocent
 		u.refusals = append(u.refusals, refusal{a.span, u.request.Limit, a.node, owner, why,
 			fmt.Sprintf("%s has %.1f left, owner %s%s", u.request.Key, u.key.Room(now), nodeName(owner), u.trail(6))})
 	}

@@ -105,11 +105,13 @@ func (r *run) nobodyInnocent() string {
 	byLimit := make(map[string]int)
 	for _, f := range t.refusals {
 		ruling := r.ruling(f)
-		if sums[ruling][f.cause]++; ruling != counted {
+		sums[ruling][f.cause]++
+		if ruling != counted {
 			continue
 		}
 		// Each limit has its own examples, so that one fault does not hide another.
-		if byLimit[f.limit]++; byLimit[f.limit] <= mostExamples {
+		byLimit[f.limit]++
+		if byLimit[f.limit] <= mostExamples {
 			t.examples = append(t.examples, r.describe(f))
 		}
 	}

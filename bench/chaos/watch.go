@@ -88,7 +88,7 @@ func (w *watch) one(ctx context.Context, n *node) {
 	if !known {
 		before.at = s.at - time.Second
 	}
-	if known && s.values[mPauses] > before.values[mPauses] || !known && s.values[mPauses] > 0 {
+	if s.values[mPauses] > before.values[mPauses] {
 		// A pause is noticed when it is over, so it began some time before.
 		w.paused = append(w.paused, event{
 			from: before.at - patience, to: s.at + time.Second, kind: Pause,

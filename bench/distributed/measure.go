@@ -90,7 +90,9 @@ func timed(ctx context.Context, t *target, length time.Duration) (*report.Histog
 		a, err := c.call(ctx)
 		h.Add(time.Since(before))
 		s.add(a, err)
-		if at := before.Sub(start); at > length && s.decisions() > 0 || at > length+patience {
+		elapsed := before.Sub(start)
+		done := elapsed > length && s.decisions() > 0
+		if done || elapsed > length+patience {
 			return h, s, s.check(t)
 		}
 	}
@@ -117,7 +119,10 @@ func together(ctx context.Context, t *target, callers int, length time.Duration)
 	for i, c := range cs {
 		wg.Go(func() {
 			var s tally // of its own, so that callers share no cache line
-			for !stop.Load() || s.decisions() == 0 && ctx.Err() == nil && time.Since(start) < length+patience {
+			awaitsFirst := func() bool {
+				return s.decisions() == 0 && ctx.Err() == nil && time.Since(start) < length+patience
+			}
+			for !stop.Load() || awaitsFirst() {
 				s.add(c.call(ctx))
 			}
 			seen[i] = s

@@ -183,7 +183,8 @@ func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*stor
 		return nil, err
 	}
 	t := target{name: onceHTTP, note: g.Note, clients: len(clients), batch: batch, procs: g.Procs}
-	if t.take = httpBatch(clients, "daily"); batch == 1 {
+	t.take = httpBatch(clients, "daily")
+	if batch == 1 {
 		t.take = httpTake(clients, "daily")
 	}
 	return &store{t, func() (float64, error) { return countedByNodes(g) }}, nil

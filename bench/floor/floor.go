@@ -107,7 +107,11 @@ func (t *Table) find(h uint64, key string) *slot {
 	for i := h & t.mask; ; i = (i + 1) & t.mask {
 		s := &t.slots[i]
 		ref := s.ref.Load()
-		if ref == 0 || ref&^(1<<placeBits-1) == want && string(t.at(ref&(1<<placeBits-1))) == key {
+		if ref == 0 {
+			return s
+		}
+		const placeMask = 1<<placeBits - 1
+		if ref&^placeMask == want && string(t.at(ref&placeMask)) == key {
 			return s
 		}
 	}

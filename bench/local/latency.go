@@ -93,7 +93,10 @@ func timeEach(ctx context.Context, length time.Duration, do func(i int)) *report
 		start := time.Now()
 		do(i)
 		h.Add(time.Since(start))
-		if i&0xff == 0 && (!start.Before(end) || ctx.Err() != nil) {
+		if i%256 != 0 {
+			continue
+		}
+		if !start.Before(end) || ctx.Err() != nil {
 			return h
 		}
 	}

@@ -134,7 +134,9 @@ func (s *subject) some(d *draws, at int) (allowed int64) {
 
 // expect checks that the peer allowed all requests or none, depending on the limit.
 func (c cost) expect(q quota) error {
-	if q == ample && c.allowed != c.ops || q == spent && c.allowed != 0 {
+	deniedWrongly := q == ample && c.allowed != c.ops
+	allowedWrongly := q == spent && c.allowed != 0
+	if deniedWrongly || allowedWrongly {
 		return fmt.Errorf("%w: %d of %d allowed, limit %d per %v", ErrWrongAnswers, c.allowed, c.ops, q.tokens, q.per)
 	}
 	return nil

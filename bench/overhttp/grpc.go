@@ -54,7 +54,8 @@ func (r *rpc) measure(ctx context.Context, length time.Duration) (measurement, e
 	start := time.Now()
 	for i := range connections {
 		wg.Go(func() {
-			for at := i; failed[i] == nil && (time.Since(start) < length || seen[i].Count() == 0); at++ {
+			unfinished := func() bool { return time.Since(start) < length || seen[i].Count() == 0 }
+			for at := i; failed[i] == nil && unfinished(); at++ {
 				asked := time.Now()
 				failed[i] = r.ask(ctx, r.asks[at%len(r.asks)])
 				seen[i].Add(time.Since(asked))

@@ -99,13 +99,12 @@ func parseWrk(out string) (m measurement, requests int64, err error) {
 		return ""
 	}
 	// wrk writes its times as Go does, but for minutes and hours, which no answer here takes.
-	if m.perSecond, err = strconv.ParseFloat(field(wrkPerSecond), 64); err == nil {
-		if m.p50, err = time.ParseDuration(field(wrkP50)); err == nil {
-			if m.p99, err = time.ParseDuration(field(wrkP99)); err == nil {
-				requests, err = strconv.ParseInt(field(wrkRequests), 10, 64)
-			}
-		}
-	}
+	var errs [4]error
+	m.perSecond, errs[0] = strconv.ParseFloat(field(wrkPerSecond), 64)
+	m.p50, errs[1] = time.ParseDuration(field(wrkP50))
+	m.p99, errs[2] = time.ParseDuration(field(wrkP99))
+	requests, errs[3] = strconv.ParseInt(field(wrkRequests), 10, 64)
+	err = errors.Join(errs[:]...)
 	if err == nil && requests == 0 {
 		err = errors.New("no request was answered")
 	}

@@ -57,7 +57,7 @@ func runClient(ctx context.Context, args []string) (rate, p99 float64, err error
 	}
 	start := max(0, bytes.Index(out, []byte(`"test"`))) // a cluster client lists the nodes first
 	table, err := csv.NewReader(bytes.NewReader(out[start:])).ReadAll()
-	if err != nil || len(table) != 2 || len(table[0]) < 7 || table[0][1] != "rps" || table[0][6] != "p99_latency_ms" {
+	if err != nil || len(table) != 2 || !knownHeader(table[0]) {
 		return 0, 0, fmt.Errorf("%s printed an unknown table: %s", client, out)
 	}
 	rate, errRate := strconv.ParseFloat(table[1][1], 64)
@@ -74,4 +74,9 @@ func (t *target) cpu() (sum time.Duration, err error) {
 		sum += used
 	}
 	return sum, nil
+}
+
+// knownHeader reports whether a table of redis-benchmark has the rate and the p99 in the expected columns.
+func knownHeader(columns []string) bool {
+	return len(columns) >= 7 && columns[1] == "rps" && columns[6] == "p99_latency_ms"
 }

@@ -58,7 +58,8 @@ func rows(t *targets) (all []*row) {
 	add := func(name, variant, command string, peers ...target) {
 		for _, load := range [][2]int{{1, 1}, {1, 16}, {50, 1}, {50, 16}} {
 			for _, peer := range peers {
-				if load[0] == 1 && (len(peer.addrs) > 1 || peer.cluster || name == "script") {
+				onlyManyConnections := len(peer.addrs) > 1 || peer.cluster || name == "script"
+				if load[0] == 1 && onlyManyConnections {
 					continue
 				}
 				all = append(all, &row{name: name, peer: peer.name + variant, target: peer, command: command,
@@ -103,7 +104,8 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", r.name, r.peer, err)
 			}
-			if r.rate = m.rate; round > 0 {
+			r.rate = m.rate
+			if round > 0 {
 				emit(r.sample("calls/s", m.rate))
 				emit(r.sample("p99 µs", m.p99))
 				emit(r.sample("server cpu µs/call", m.cpu))

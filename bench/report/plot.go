@@ -121,7 +121,9 @@ func (t table) drawCurves(file string) error {
 		one, ok := t.cells[[2]string{t.cases[0], peer}]
 		var at plotter.XYs
 		for _, point := range one.Points {
-			if (!logX || point.X > 0) && (!logY || point.Y > 0) {
+			fitsX := !logX || point.X > 0
+			fitsY := !logY || point.Y > 0
+			if fitsX && fitsY {
 				at = append(at, plotter.XY(point))
 			}
 		}

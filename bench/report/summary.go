@@ -36,7 +36,8 @@ func (s Summary) write(b *strings.Builder, set Set, suite string) {
 		row, measured := "", false
 		for _, c := range s.Columns {
 			median, ok := set.Median(suite, c.Case, c.Unit, peer)
-			row, measured = row+" "+number(median)+" |", measured || ok
+			row += " " + number(median) + " |"
+			measured = measured || ok
 		}
 		if measured {
 			fmt.Fprintf(b, "| %s |%s\n", peer, row)

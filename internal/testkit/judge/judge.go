@@ -117,11 +117,13 @@ func (k *Key) Refuse(now, cost int64, wait time.Duration, where string) {
 	exact := k.rule.Wait(k.rule.Charge(after, now, k.pending), now, cost)
 	count := &j.Refused
 	if k.guilty {
-		if count = &j.LongWaits; wait-j.Lag <= exact {
+		count = &j.LongWaits
+		if wait-j.Lag <= exact {
 			return
 		}
 	}
-	if *count++; *count <= 4 {
+	*count++
+	if *count <= 4 {
 		j.Examples = append(j.Examples, fmt.Sprintf(
 			"%s: %s has used %d and has %.2f left; a cost of %d was told to wait %v, the exact bucket says %v",
 			where, k.name, k.admitted, room, cost, wait, exact))
