@@ -1,0 +1,29 @@
+# Runs the same checks as a contributor does. The steps are in .ci/run, and nowhere else.
+name: ci
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  run:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: golang:1.26 # Debian and root, as .ci/run expects
+      # The tests make network namespaces and mount small disks. They also need an init that reaps killed processes.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the step apidiff compares with the last release
+          persist-credentials: false
+      - run: .ci/run
