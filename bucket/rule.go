@@ -242,6 +242,24 @@ func (r *Rule) Refund(s State, now, n int64, t Taken) State {
 	return State{now, r.algorithm.refund(s, now, min(max(n, 0), maxAmount), t)}
 }
 
+// RefundEach is Refund with one number of tokens for each rate, in the order of Used.
+func (r *Rule) RefundEach(s State, now int64, n []int64, t Taken) State {
+	now = s.clock(now)
+	t = Taken{max(t.Ago, 0), max(t.Reset, 0)}
+	return State{now, r.rates.rewrite(s, r.rates, func(i int, part State) []byte {
+		return r.rates[i].refund(part, now, min(max(n[i], 0), maxAmount), t)
+	})}
+}
+
+// Used returns the tokens that each rate lacks to be full, rounded up.
+func (r *Rule) Used(s State, now int64) []int64 {
+	used := make([]int64, len(r.rates))
+	for i, a := range r.rates {
+		used[i] = capacity(a) - a.level(r.rates.part(s, i), s.clock(now)).whole
+	}
+	return used
+}
+
 // Add charges s with what still counts in another state of the same rule, rate by rate. It adds at most the newest
 // `most` tokens, and they keep their ages. The two states must not share memory.
 func (r *Rule) Add(s, other State, now, most int64) State {

@@ -146,3 +146,28 @@ func TestGrantedCreditDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
 		})
 	}
 }
+
+func TestRefundAndCancelGiveNoTokenOfAWindowBackTwice(t *testing.T) {
+	day, twoRates := jatah.PerDay(20), []jatah.Rate{jatah.PerHour(20), jatah.PerDay(100)}
+	for name, limit := range map[string]jatah.Limit{
+		"fixed":     {Algorithm: jatah.FixedWindow, Rate: day},
+		"sliding":   {Algorithm: jatah.SlidingWindow, Rate: day},
+		"log":       {Algorithm: jatah.SlidingLog, Rate: day},
+		"two rates": {Algorithm: jatah.FixedWindow, Rates: twoRates},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inAlone(t, func(node *jatah.Node) {
+				ctx, l := t.Context(), mustLimit(t, node, limit)
+				first, _ := l.Reserve(ctx, "k", 5)
+				second, _ := l.Reserve(ctx, "k", 5)
+				time.Sleep(time.Second)
+				l.Refund(ctx, "k", 3)
+				time.Sleep(time.Second)
+				l.Take(ctx, "k", 6)
+				second.Cancel(ctx)
+				first.Cancel(ctx)
+				wantRemaining(t, l, "k", 14)
+			})
+		})
+	}
+}

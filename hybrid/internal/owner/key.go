@@ -141,6 +141,9 @@ const surplusHead = -4
 // stretchHead is a varint that begins the head of a key whose marks are written with their stretch.
 const stretchHead = -5
 
+// usedHead is a varint that begins the head of a key whose marks are written with their used tokens.
+const usedHead = -6
+
 func (k *key) encodeHead(b []byte) []byte {
 	put := func(numbers ...int64) {
 		for _, n := range numbers {
@@ -153,6 +156,10 @@ func (k *key) encodeHead(b []byte) []byte {
 	hasStretch := slices.ContainsFunc(k.marks, func(m mark) bool { return m.stretch != 0 })
 	if hasStretch {
 		put(stretchHead)
+	}
+	hasUsed := slices.ContainsFunc(k.marks, func(m mark) bool { return m.used != nil })
+	if hasUsed {
+		put(usedHead)
 	}
 	if k.resetAt != 0 {
 		put(resetHead, k.resetAt-k.now)
@@ -172,6 +179,10 @@ func (k *key) encodeHead(b []byte) []byte {
 		put(m.at-k.now, m.refilledAt-k.now, m.until-k.now)
 		if hasStretch {
 			put(int64(bits.ReverseBytes64(math.Float64bits(m.stretch)))) // round numbers are short then, as in gob
+		}
+		if hasUsed {
+			put(int64(len(m.used)))
+			put(m.used...)
 		}
 	}
 	if len(k.grants) > 0 {
@@ -227,6 +238,10 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 	if hasStretch {
 		counts = get()
 	}
+	hasUsed := counts == usedHead
+	if hasUsed {
+		counts = get()
+	}
 	if counts == resetHead {
 		k.resetAt = at + get()
 		counts = get()
@@ -247,6 +262,11 @@ func (k *key) decodeHead(b []byte, at int64) (rest []byte, ok bool) {
 		m := mark{at: at + get(), refilledAt: at + get(), until: at + get()}
 		if hasStretch {
 			m.stretch = math.Float64frombits(bits.ReverseBytes64(uint64(get())))
+		}
+		if hasUsed {
+			for n := get(); n > 0 && ok; n-- {
+				m.used = append(m.used, get())
+			}
 		}
 		k.marks = append(k.marks, m)
 	}

@@ -23,6 +23,10 @@ type mark struct {
 	// stretch is how many times longer a token needs to refill after the mark. It is 1 after a refund of unknown tokens.
 	// It is 0 after the refund of a known take, which leaves the tokens of all other takes in the bucket.
 	stretch float64
+
+	// used is only set after a refund of unknown tokens in a window. It has the tokens that stayed used, rate by rate.
+	// The earlier takes together get no more back.
+	used []int64
 }
 
 // maxMarks bounds the size of a record.
@@ -138,6 +142,36 @@ func (k *key) joinMarks() {
 		second.stretch = 1
 	}
 	k.marks = slices.Delete(k.marks, best, best+1)
+}
+
+// markWindowRefund notes what a refund of unknown tokens has left in a window that ends at the time until.
+func (k *key) markWindowRefund(until int64) {
+	m := mark{at: k.now, refilledAt: k.now, until: until, used: k.policy.Rule.Used(k.state, k.now)}
+	for len(k.marks) > 0 {
+		last := k.marks[len(k.marks)-1]
+		m.until = max(m.until, last.until)
+		if last.used == nil || !slices.Equal(last.bound(slices.Clone(m.used)), m.used) {
+			break
+		}
+		k.marks = k.marks[:len(k.marks)-1] // the new mark says more
+	}
+	k.marks = append(k.marks, m)
+	if len(k.marks) > maxMarks { // only the first mark can be a reset
+		k.marks[1].bound(k.marks[2].used)
+		k.marks = slices.Delete(k.marks, 1, 2)
+	}
+}
+
+// bound lowers the tokens of each rate to what the mark has left, and returns them.
+func (m mark) bound(tokens []int64) []int64 {
+	for i := range tokens {
+		if len(m.used) == len(tokens) {
+			tokens[i] = min(tokens[i], m.used[i])
+		} else if len(m.used) > 0 { // the rates have changed
+			tokens[i] = min(tokens[i], slices.Min(m.used))
+		}
+	}
+	return tokens
 }
 
 // keepMarks drops the marks that are no longer needed. It says whether any are left.

@@ -23,12 +23,18 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 	}
 	rule := k.policy.Rule
 	before, fullAt := k.remaining(), k.after(rule.Reset(k.state, k.now))
-	k.state = rule.Refund(k.state, k.now, n, taken)
+	if len(later) > 0 && !isBucket(rule) {
+		k.refundWindow(n, taken, later)
+	} else {
+		k.state = rule.Refund(k.state, k.now, n, taken)
+	}
 	k.spent, k.changed = k.spent-(k.remaining()-before), true
 	sooner := fullAt - k.after(rule.Reset(k.state, k.now))
 	isFull := fullAt-sooner == k.now
 	m := mark{at: k.now, refilledAt: fullAt - sooner, until: fullAt}
 	switch {
+	case at == 0 && !isFull && !isBucket(rule):
+		k.markWindowRefund(fullAt)
 	case sooner <= 0:
 	case isFull && at == 0:
 		k.markReset(fullAt)
@@ -42,6 +48,23 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 			later[i].refilledAt = max(later[i].at, later[i].refilledAt-sooner)
 		}
 		k.addMark(m)
+	}
+}
+
+// refundWindow gives back the tokens of a take that later refunds have left in a window.
+func (k *key) refundWindow(n int64, taken bucket.Taken, later []mark) {
+	rule := k.policy.Rule
+	before := rule.Used(k.state, k.now)
+	tokens := slices.Repeat([]int64{n}, len(before))
+	for _, m := range later {
+		m.bound(tokens)
+	}
+	k.state = rule.RefundEach(k.state, k.now, tokens, taken)
+	after := rule.Used(k.state, k.now)
+	for _, m := range later {
+		for i := range min(len(m.used), len(after)) {
+			m.used[i] = max(0, m.used[i]-(before[i]-after[i]))
+		}
 	}
 }
 
@@ -64,6 +87,9 @@ func (k *key) comesAfter(marks []mark, n, at int64, reset time.Duration) bool {
 	m := marks[0]
 	if m.at != at {
 		return m.at > at
+	}
+	if m.used != nil { // a window does not show the order, and in doubt the take gets less back
+		return true
 	}
 	if !m.touchesAll() && at < k.now { // in doubt, the take gets less back
 		return true
