@@ -235,6 +235,9 @@ func (r *request) onCredit(now int64) bool {
 // hear takes in what an answer says of the key, even if the answer is late.
 func (r *request) hear(d *owner.Decision, sent, now int64) {
 	e := r.limit.e
+	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so an earlier refusal is no longer true
+		r.entry.Invalidate(now)
+	}
 	if d.Status != owner.OK && d.Status != owner.Refused {
 		return
 	}

@@ -37,6 +37,10 @@ func TestRareMixes(t *testing.T) {
 		"a reservation changes the plan":                       562,
 		"a reservation changes the plan of a queue":            1489,
 		"the plan changes at some moment of a call that waits": 510,
+		"a key loses its room after a refusal":                 2632,
+		"a refund of a part brings uses without room":          2310,
+		"a reset meets uses that have found no room":           2512,
+		"a look brings uses to an owner without room":          3355,
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, seed, perHour("unused", 1), 0, func(b *bubble) { newMix(b, features{}).run() })

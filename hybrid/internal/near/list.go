@@ -126,6 +126,14 @@ func (l *List) Add(now int64, limit string, hash uint64, until int64) (Position,
 	return e.added, e.until
 }
 
+// Has says that a key is on the list.
+func (l *List) Has(hash uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, listed := l.keys[hash]
+	return listed
+}
+
 // overflow suspends the limit that has most keys in the list. If no limit stands out, it suspends all.
 func (l *List) overflow(now int64) {
 	counts := map[string]int{}

@@ -102,6 +102,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	}
 	k.countUses(r)
 	g := k.report(r)
+	force := r.Force || k.mustStoreUses(r)
 	d.Status = OK
 	if r.Policy.Permits {
 		k.decidePermit(r, d)
@@ -113,7 +114,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		k.decideTokens(g, r, d)
 		o.trackRefusals(k.now, r, d)
 	}
-	noRoom := k.changed && !k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, r.Force)
+	noRoom := k.changed && !k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, force)
 	givesBack := r.Op == Reset || r.Op == Refund
 	madeFull := givesBack && d.ResetAfter == 0 // a key without a record is full too
 	if noRoom && !madeFull {
@@ -121,6 +122,20 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	}
 	o.updateCell(cell, k, r, d)
 	return k.recalls
+}
+
+// mustStoreUses says that a key gets a record beyond the bounds, for the spent credit that a request has brought.
+// A look or a refund must not fail for lack of room. And a reset must not end before the earlier uses are counted.
+func (k *key) mustStoreUses(r *Request) bool {
+	b, list := k.owner.budget, k.owner.cfg.Near
+	isNew := k.spent > 0 && k.record.Rule == ""
+	if !isNew || b == nil || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
+		return false
+	}
+	if r.Op == Report {
+		return list != nil && b.Tight() && list.Has(r.Hash) // a reset lists its key while it waits for the reports
+	}
+	return r.Op == Peek || r.Op == Check || r.Op == Refund
 }
 
 // lost says that the owner must let nothing in, because the key's record may have been lost.
