@@ -120,7 +120,8 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	}
 	other.convert(k.policy)
 	if k.missedReset(other) {
-		k.state = k.policy.Rule.Add(other.state, k.state, k.now, k.spentSince(other))
+		k.state, other.state = other.state, k.state // two keys of the pool must never share the memory of a state
+		k.state = k.policy.Rule.Add(k.state, other.state, k.now, k.spentSince(other))
 		k.resetAt = other.resetAt
 	} else {
 		k.addUse(other, older.Updated)
