@@ -149,30 +149,34 @@ func TestStatisticsNameTheLastUnknownCommand(t *testing.T) {
 	})
 }
 
-func TestCreditDecidesBusyKeysAndKeepsTheOrder(t *testing.T) {
+func TestCreditDecidesABusyThrottle(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *rig) {
-		const increx = "INCREX busy UBOUND 1000000 EX 600 ENX"
 		for i := range 3 {
 			c := r.dial(i)
-			for _, command := range []string{"CL.THROTTLE hot 999999 1000000 1", increx} {
-				atOnce := 0
-				for range 500 {
-					time.Sleep(time.Millisecond)
-					began := time.Now()
-					if c.do(command); time.Since(began) == 0 {
-						atOnce++
-					}
-				}
-				if atOnce < 400 {
-					t.Errorf("node %d decided %d of 500 in its own memory: %s", i, atOnce, command)
+			atOnce := 0
+			for range 500 {
+				time.Sleep(time.Millisecond)
+				began := time.Now()
+				c.do("CL.THROTTLE hot 999999 1000000 1")
+				if time.Since(began) == 0 {
+					atOnce++
 				}
 			}
-			c.expect(`
-				GETSET busy 999999 -> 500
-				` + increx + ` -> [1000000 1]
-				` + increx + ` -> [1000000 0]
-				DEL busy -> 1`)
-			time.Sleep(5 * time.Second)
+			if atOnce < 400 {
+				t.Errorf("node %d decided %d of 500 in its own memory", i, atOnce)
+			}
+		}
+	})
+}
+
+func TestIncrexIsExactOnABusyKey(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		clients := []*client{r.dial(0), r.dial(1), r.dial(2)}
+		for n := 1; n <= 300; n++ {
+			clients[n%3].expect(fmt.Sprintf("INCREX busy UBOUND 300 EX 600 ENX -> [%d 1]", n))
+		}
+		for _, c := range clients {
+			c.expect("INCREX busy UBOUND 300 EX 600 ENX -> [300 0]")
 		}
 	})
 }
@@ -181,9 +185,7 @@ func TestStrictRepliesAreExact(t *testing.T) {
 	inCluster(t, 3, Config{Strict: true}, func(r *rig) {
 		clients := []*client{r.dial(0), r.dial(1), r.dial(2)}
 		for n := 1; n <= 600; n++ {
-			clients[n%3].expect(fmt.Sprintf(`
-				INCREX a UBOUND 100000 EX 600 ENX -> [%d 1]
-				CL.THROTTLE b 99999 1 600 -> [0 100000 %d -1 ...`, n, 100000-n))
+			clients[n%3].expect(fmt.Sprintf("CL.THROTTLE b 99999 1 600 -> [0 100000 %d -1 ...", 100000-n))
 		}
 	})
 }

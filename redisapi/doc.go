@@ -3,7 +3,7 @@
 // Every node answers for every key. A command takes one of three ways:
 //
 //  1. The connection answers a command without keys, such as HELLO or CLUSTER SLOTS.
-//  2. The node decides INCREX and CL.THROTTLE in its own memory, if it has credit for the key.
+//  2. The node decides CL.THROTTLE in its own memory, if it has credit for the key.
 //  3. Every other command runs at the owner of its slot.
 //
 // Replies come in the order of the commands. The commands of one connection take effect in their order within a

@@ -103,7 +103,7 @@ func (c *conn) eval(args [][]byte) {
 		c.fail(errLargeRequest)
 		return
 	}
-	c.forward(slot, encoded, keyspace.Increment{})
+	c.forward(slot, encoded)
 	if hasBody(args) { // a short EVALSHA must not hold a large script that the cache has dropped
 		p.gaps[len(p.gaps)-1].script = sc.Body
 		p.sources += len(sc.Body)

@@ -9,34 +9,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/keyspace"
-	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
-
-// increx decides INCREX from credit if it can, and otherwise asks the owner.
-func (c *conn) increx(args [][]byte) {
-	inc, lendable := command.Increment(args)
-	if !lendable || c.server.cfg.Strict {
-		inc = keyspace.Increment{}
-	} else if !c.pipeline.waitsFor(inc.Key) && c.incrementOnCredit(inc) {
-		return
-	}
-	c.forward(keyspace.Slot(view(args[1])), resp.AppendCommand(c.pipeline.scratch, args...), inc)
-}
-
-func (c *conn) incrementOnCredit(inc keyspace.Increment) bool {
-	value, added, ok := c.server.values.OnCredit(inc)
-	if !ok {
-		return false
-	}
-	if !added {
-		inc.N = 0
-	}
-	c.out.Array(2)
-	c.out.Int(value)
-	c.out.Int(inc.N)
-	return true
-}
 
 func throttleKeys(args [][]byte) ([][]byte, string) {
 	switch {

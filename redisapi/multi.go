@@ -75,7 +75,7 @@ func (c *conn) exec([][]byte) {
 	case t.mixed || t.count == 0:
 		c.execMixed()
 	default:
-		c.forward(t.slot, appendTransaction(c.pipeline.scratch, t.count, t.queue), keyspace.Increment{})
+		c.forward(t.slot, appendTransaction(c.pipeline.scratch, t.count, t.queue))
 	}
 	c.multi.end()
 }
@@ -120,7 +120,7 @@ func (c *conn) execAtOwner(queue []byte) (replies []byte) {
 		throttled = throttled || cmd.name == "cl.throttle"
 		queue = queue[n:]
 	}
-	send := func() { c.forward(c.multi.slot, appendTransaction(nil, count, commands), keyspace.Increment{}) }
+	send := func() { c.forward(c.multi.slot, appendTransaction(nil, count, commands)) }
 	c.gather(send, func(reply []byte) {
 		if isError(reply) {
 			replies = bytes.Repeat(reply, count)

@@ -91,7 +91,7 @@ func (c *conn) route(cmd *spec, keys, args [][]byte) {
 	}
 	switch {
 	case len(keys) < 2 || allIn(slot, keys[1:]):
-		c.forward(slot, resp.AppendCommand(c.pipeline.scratch, args...), keyspace.Increment{})
+		c.forward(slot, resp.AppendCommand(c.pipeline.scratch, args...))
 	case cmd.flags&splits != 0:
 		c.split(cmd, args)
 	default:
@@ -111,8 +111,7 @@ func (c *conn) encode(request []byte, cmd *spec, args [][]byte) []byte {
 }
 
 // forward adds a command or a transaction to the call of its slot. The memory of encoded becomes pipeline.scratch.
-// busy is the increment that the command amounts to, if credit is welcome.
-func (c *conn) forward(slot int, encoded []byte, busy keyspace.Increment) {
+func (c *conn) forward(slot int, encoded []byte) {
 	p := &c.pipeline
 	p.scratch = reuse(encoded, keptBuffer)
 	if len(encoded) >= keyspace.MaxMessage {
@@ -129,11 +128,8 @@ func (c *conn) forward(slot int, encoded []byte, busy keyspace.Increment) {
 		to = earlier.call
 	} else {
 		to = c.server.idleCalls.Get().(*call)
-		to.Slot, to.Busy = slot, busy
+		to.Slot = slot
 		p.calls = append(p.calls, to)
-	}
-	if to.Busy != busy {
-		to.Busy = keyspace.Increment{}
 	}
 	p.gaps = append(p.gaps, gap{at: len(c.out.Buf), slot: slot, call: to, from: len(to.units)})
 	to.units = append(to.units, encoded...)
@@ -224,7 +220,7 @@ func (c *conn) settle() {
 			c.server.noteDeleted(to.units)
 		}
 		to.units, to.Reply = reuse(to.units, keptForCall), reuse(to.Reply, keptForCall)
-		to.Request, to.unread, to.Busy = reuse(to.Request, keptForCall), nil, keyspace.Increment{}
+		to.Request, to.unread = reuse(to.Request, keptForCall), nil
 		c.server.idleCalls.Put(to)
 	}
 	clear(p.gaps)

@@ -22,7 +22,7 @@ import (
 
 // Config configures a Server. The zero value serves clients on this machine, without TLS.
 type Config struct {
-	// Strict lets the owner decide every INCREX and CL.THROTTLE, so that the numbers in all replies are exact.
+	// Strict lets the owner decide every CL.THROTTLE, so that the numbers in all replies are exact.
 	Strict bool
 	// Auth checks the passwords of clients. With nil, clients need no password but must be on this machine.
 	Auth Auth

@@ -15,7 +15,7 @@ func (c *conn) split(cmd *spec, args [][]byte) {
 	c.gather(func() {
 		for i := 0; i < len(keys) && all.failure == nil; i++ {
 			one := resp.AppendCommand(c.pipeline.scratch, args[0], keys[i])
-			c.forward(keyspace.Slot(view(keys[i])), one, keyspace.Increment{})
+			c.forward(keyspace.Slot(view(keys[i])), one)
 		}
 	}, all.add)
 	switch {

@@ -41,7 +41,6 @@ func init() {
 	for _, cmd := range command.All() {
 		table[cmd.Name] = storedSpec(cmd)
 	}
-	table["increx"].here = (*conn).increx
 	table["mget"].flags |= splits
 	table["exists"].flags |= splits
 	table["del"].flags |= splits | deletes

@@ -18,13 +18,13 @@ const (
 type Redis struct {
 	Address   string // host:port to listen on; "": the port is off
 	Advertise string // host:port that cluster clients are sent to; "": Address
-	Strict    bool   // the owner decides every INCREX and CL.THROTTLE
+	Strict    bool   // the owner decides every CL.THROTTLE
 }
 
 var redisFields = []*field{
 	{redisPath, "redis", word, "an address for clients of Redis, such as 127.0.0.1:6379",
 		setAddress(func(c *Config) *string { return &c.Redis.Address })},
-	{redisModePath, "redis-mode", word, "hybrid, or strict for exact numbers from INCREX and CL.THROTTLE",
+	{redisModePath, "redis-mode", word, "hybrid, or strict for exact numbers from CL.THROTTLE",
 		setRedisMode},
 	{redisAdvertisePath, "redis-advertise", word,
 		"the address that Redis cluster clients dial, such as n1.example:6379",

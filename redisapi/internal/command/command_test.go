@@ -89,33 +89,6 @@ func TestManyArguments(t *testing.T) {
 	expect(t, tx, "ZRANGE log 0 1", "*2 $13 0000000000001 $13 0000000019999")
 }
 
-// lending is a transaction in which every counter is lent, and stands at 7.
-type lending struct{ keyspacetest.Tx }
-
-func (*lending) AddBesideCredit(inc keyspace.Increment) (int64, bool, bool) {
-	return 7, inc.Bound > 7, true
-}
-
-func TestCreditDecidesOnlyOneForm(t *testing.T) {
-	got, ok := Increment(words("increx k enx px 1500 ubound 9 byint 2"))
-	if want := (keyspace.Increment{Key: "k", N: 2, Bound: 9, Window: 1500 * time.Millisecond}); !ok || got != want {
-		t.Errorf("got %+v, %v", got, ok)
-	}
-	const form = "INCREX k UBOUND 9 EX 1 ENX"
-	expect(t, new(lending), form+" BYINT 2", "*2 :7 :2")
-	expect(t, new(lending), "INCREX k UBOUND 7 EX 1 ENX", "*2 :7 :0")
-	expect(t, new(lending), form+" SATURATE", "*2 :1 :1")
-	for _, line := range []string{
-		form + " BYINT 0", form + " BYFLOAT 1", form + " LBOUND 0", form + " SATURATE", form + " ENX",
-		"INCREX k UBOUND 9 EX 1", "INCREX k EX 1 ENX", "INCREX k UBOUND 9 ENX", "INCREX k UBOUND 9 EXAT 1 ENX",
-		"INCREX k UBOUND 9 EX 0 ENX", "INCREX k UBOUND 9 EX 9999999999 ENX", "INCREX", "DEL k UBOUND 9 EX 1 ENX",
-	} {
-		if _, ok := Increment(words(line)); ok {
-			t.Errorf("credit may decide %s", line)
-		}
-	}
-}
-
 // frozen is a transaction that drops what is stored, so that it allocates nothing itself.
 type frozen struct{ keyspacetest.Tx }
 
@@ -127,7 +100,6 @@ func TestCountersDoNotAllocate(t *testing.T) {
 	for _, line := range []string{"INCR k", "GET k", "INCREX k UBOUND 9999 EX 1 ENX", "EXPIRE k 1", "SET k 1 EX 1"} {
 		args, buf := words(line), make([]byte, 0, 64)
 		if n := testing.AllocsPerRun(1000, func() {
-			Increment(args)
 			cmd := Lookup(args[0])
 			cmd.Check(args)
 			cmd.Run(tx, args, &resp.Writer{Buf: buf})

@@ -3,10 +3,8 @@ package command
 import (
 	"math"
 	"math/big"
-	"time"
 
 	"github.com/jatah-io/jatah/internal/keyspace"
-	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
 const errBounds = "ERR LBOUND can't be greater than UBOUND"
@@ -44,38 +42,6 @@ func (o *increxOptions) read(a *arguments) {
 	}
 }
 
-// Increment recognises the form of INCREX that credit may decide:
-//
-//	INCREX key [BYINT n] UBOUND u EX s|PX ms ENX
-//
-// n and u must be positive, and the window at most keyspace.MaxIdle. args may be any command.
-// The Key of the result shares the memory of args[1].
-func Increment(args [][]byte) (keyspace.Increment, bool) {
-	a := arguments{rest: args}
-	if !a.accept("increx") {
-		return keyspace.Increment{}, false
-	}
-	key := view(a.next())
-	var o increxOptions
-	o.read(&a)
-	inc, ok := o.increment(key)
-	return inc, ok && !a.failed()
-}
-
-func (o *increxOptions) increment(key string) (inc keyspace.Increment, ok bool) {
-	unit := o.expiry.unit
-	if o.byFloat != nil || o.byInt <= 0 || o.lower != nil || o.saturate || !o.enx || unit == nil || unit.absolute {
-		return inc, false
-	}
-	bound, hasBound := resp.ParseInt(o.upper)
-	amount, hasAmount := resp.ParseInt(o.expiry.amount)
-	if !hasBound || bound <= 0 || !hasAmount || amount <= 0 || amount > keyspace.MaxIdle.Milliseconds()/unit.ms {
-		return inc, false
-	}
-	window := time.Duration(amount*unit.ms) * time.Millisecond
-	return keyspace.Increment{Key: key, N: o.byInt, Bound: bound, Window: window}, true
-}
-
 // INCREX key [BYINT n | BYFLOAT x] [LBOUND l] [UBOUND u] [SATURATE] [EX s | PX ms | EXAT s | PXAT ms | PERSIST] [ENX]
 //
 // The reply is the new value and the increment that was applied.
@@ -87,27 +53,11 @@ func increx(c *call) {
 	c.w.Array(2)
 	if o.byFloat != nil {
 		o.addFloat(c)
-	} else if !o.addBesideCredit(c) {
+	} else {
 		o.addInt(c)
 	}
 }
 
-func (o *increxOptions) addBesideCredit(c *call) (decided bool) {
-	inc, ok := o.increment(c.key)
-	if !ok {
-		return false
-	}
-	value, added, ok := c.tx.AddBesideCredit(inc)
-	if !ok {
-		return false
-	}
-	if !added {
-		inc.N = 0
-	}
-	c.w.Int(value)
-	c.w.Int(inc.N)
-	return true
-}
 
 func (o *increxOptions) addInt(c *call) {
 	var lower, upper int64 = math.MinInt64, math.MaxInt64
