@@ -41,7 +41,7 @@ var layers = []struct{ pkg, may string }{
 	{"test/cluster", ""},
 	{"test/pages", ""},
 	{"internal/testkit/envelope", ""},
-	{"internal/keyspace/...", ""},
+	{"redisapi/internal/keyspace/...", ""},
 	{"internal/node/lazymap", ""},
 	{"internal/testkit/netlab", ""},
 	{"internal/openfiles", ""},
@@ -54,9 +54,11 @@ var layers = []struct{ pkg, may string }{
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/testkit/judge", "bucket"},
 	{"redisapi/internal/socket", "internal/connections"},
-	{"redisapi/internal/resp", "internal/keyspace"},
-	{"redisapi/internal/command", "internal/keyspace redisapi/internal/resp"},
-	{"redisapi/internal/script", "internal/budget internal/keyspace redisapi/internal/command redisapi/internal/resp"},
+	{"redisapi/internal/resp", "redisapi/internal/keyspace"},
+	{"redisapi/internal/command", "redisapi/internal/keyspace redisapi/internal/resp"},
+	{"redisapi/internal/script", "ring internal/budget " +
+		"redisapi/internal/keyspace redisapi/internal/command redisapi/internal/resp"},
+	{"redisapi/internal/store", "hybrid ring redisapi/internal/keyspace"},
 
 	// cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring internal/connections internal/openfiles internal/wire"},
@@ -65,7 +67,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/replica", plumbing + " ring"},
 	{"hybrid/internal/near", plumbing + " hybrid/internal/replica"},
-	{"hybrid/internal/value", plumbing + " internal/keyspace hybrid/internal/replica"},
+	{"hybrid/internal/value", plumbing + " hybrid/internal/replica"},
 	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},
 	{"hybrid/internal/members", plumbing + " ring hybrid/internal/lease hybrid/internal/replica"},
 	{"hybrid/internal/credit", plumbing + " hybrid/internal/owner"},
@@ -73,7 +75,7 @@ var layers = []struct{ pkg, may string }{
 		" hybrid/internal/credit hybrid/internal/near hybrid/internal/owner hybrid/internal/replica"},
 	{"hybrid/internal/fallback", plumbing + " bucket hybrid/internal/owner"},
 	{"hybrid/internal/ask", plumbing + " hybrid/internal/members hybrid/internal/owner"},
-	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/keyspace internal/topk internal/words"},
+	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/topk internal/words"},
 
 	// The root and its parts.
 	{"cluster/askall", "cluster"},
@@ -95,7 +97,7 @@ var layers = []struct{ pkg, may string }{
 	{"contrib/prometheus", node + " middleware"},
 	{"dashboard", node + " internal/web/problems"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/definition"},
-	{"redisapi", node + " bucket hybrid internal/connections internal/keyspace redisapi/internal/..."},
+	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
 	{"internal/licenses", ""},
 	{"internal/watch", ""},
 	{"internal/demo", ". bucket internal/testkit/..."},

@@ -26,7 +26,7 @@
 //   - index: the table in which a take finds a cell or an account without a lock.
 //   - ask: requests on their way to an owner.
 //   - owner: a key at its owner. It applies a rule of package bucket, keeps the cells, and grants credit.
-//   - value: the values of the Redis port at their owner, and credit for its counters. values.go leads there.
+//   - value: records of opaque bytes at their owner. [Values] runs operations on them.
 //   - replica: the records of keys, and their way to the backup, the next owner and the state file.
 //   - fallback: this node's share of a key while the owner is silent, and the debt.
 //   - members: who owns a partition, and whether that node answers.

@@ -21,7 +21,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -153,8 +152,7 @@ func New(cfg Config) *Engine {
 	e.asks = ask.New(ask.Config{Members: e.members, Timeout: int64(cfg.AskTimeout), Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Send: e.call, Wake: wake})
 	e.fallback = fallback.New(cfg.Ring.Partitions, e.budget)
-	e.values = Values{e: e, credit: value.NewBook()}
-	e.values.throttles.plans = xsync.NewMap[throttle, *recentLimit]()
+	e.values.init(e)
 	return e
 }
 
@@ -167,8 +165,8 @@ func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
-	if limit == ThrottleLimit || limit == value.Table { // clients of a Redis cluster find the owner by the slot
-		return ring.Hash(e.cfg.Ring.Seed, limit, key), value.Partition(keyspace.Slot(key), e.cfg.Ring.Partitions)
+	if limit == ThrottleLimit || limit == value.Table { // a Call finds the owner of these keys by their slot
+		return ring.Hash(e.cfg.Ring.Seed, limit, key), ring.SlotPartition(ring.Slot(key), e.cfg.Ring.Partitions)
 	}
 	if e.placesPrivately(limit) {
 		hash = keytable.HashOf(key).In(keytable.HashOf(limit))

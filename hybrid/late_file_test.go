@@ -96,7 +96,7 @@ func TestTheFileOfANodeAloneUndoesNoLaterChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w, saved := savingWorld(t)
 			lone := loneUser(t, w.spec, Config{})
-			lone.e.Values().Serve(counterProgram)
+			serveCounters(lone.e)
 			lone.w.keys = w.keys
 			lone.useAll()
 			saved["n2"] = lone.e.Snapshot(time.Unix(0, worldEpoch))
@@ -124,7 +124,7 @@ func TestAnOldFileUndoesNothingAtANodeAlone(t *testing.T) {
 				w.nodes[0].changeAll(c.change)
 				saved.write(w.nodes[:2]...)
 				lone := loneUser(t, w.spec, Config{})
-				lone.e.Values().Serve(counterProgram)
+				serveCounters(lone.e)
 				lone.w.keys, lone.w.now, lone.w.queue = w.keys, w.now, nil
 				for _, node := range order {
 					err := lone.e.Restore(time.Unix(0, worldEpoch+w.now), saved[node])

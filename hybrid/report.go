@@ -49,7 +49,6 @@ func (e *Engine) recalled(now int64, limit, key string, recall owner.Recall) boo
 func (e *Engine) returnCredit() {
 	e.leaving.Store(true)
 	e.standing.Stop(e.Now())
-	e.values.tick(e.Now())
 	for _, entry := range e.credit.Entries() {
 		e.giveBack(entry, owner.Recall{}, e.Now())
 	}

@@ -13,15 +13,13 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
-	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // The kinds of messages that the engine writes itself. Packages ask, replica and members have their own.
 const (
 	kindRecall        = 'C'
-	kindRecallCounter = 'D'
-	kindDeleted       = 'E'
+	kindThrottleReset = 'E'
 	kindPermit        = 'P'
 	kindRelease       = 'F'
 )
@@ -53,10 +51,8 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.serveSync(now, in)
 	case standing.KindRecall:
 		answer = e.standing.Recalled(now, from, in)
-	case kindRecallCounter:
-		e.values.giveBack(e.values.credit.Find(in.View()), now)
-	case kindDeleted:
-		e.values.Deleted(in.View())
+	case kindThrottleReset:
+		e.values.ForgetThrottle(in.View())
 	case replica.Kind:
 		peer := e.members.Peer(from)
 		answer = e.owner.Store.Receive(now, from, in, func(sent int64) int64 { return peer.OwnTime(sent, now) })
@@ -95,7 +91,7 @@ func (e *Engine) call(to *members.Peer, msg []byte, done func([]byte, error)) er
 	return nil
 }
 
-// servePrograms is serveAsks on a goroutine of its own. A script may be slow, and other packets must not wait for it.
+// servePrograms is serveAsks on a goroutine of its own. A Handler may be slow, and other packets must not wait for it.
 func (e *Engine) servePrograms(msg []byte, reply func([]byte)) {
 	e.cfg.spawn(func() {
 		ok := decoded(msg, func(in *wire.Reader) {
@@ -125,7 +121,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			return // the request has hung in a cut or a pause. Its node asks again if it still wants an answer.
 		}
 		if r.Op == owner.Run {
-			if w.Len() < keyspace.MaxMessage { // else the node asks again: the size of a reply is bounded
+			if w.Len() < MaxCallBytes { // else the node asks again: the size of a reply is bounded
 				e.values.serve(r, d)
 			}
 			return

@@ -10,7 +10,7 @@ import (
 // files are the state files of a world's nodes, by name.
 type files map[string][]byte
 
-// savingWorld has three nodes that run counterProgram, and start from their files.
+// savingWorld has three nodes that serve counters, and start from their files.
 func savingWorld(t *testing.T) (*world, files) {
 	w, saved := newWorld(t, *firstSeed, 3, slow(100), 12), files{}
 	w.cfg.Saves, w.onBoot = true, saved.restorer(w)
@@ -19,7 +19,7 @@ func savingWorld(t *testing.T) (*world, files) {
 
 func (f files) restorer(w *world) func(*Engine) {
 	return func(e *Engine) {
-		e.Values().Serve(counterProgram)
+		serveCounters(e)
 		if file := f[e.cfg.Node]; file != nil {
 			if err := e.Restore(time.Unix(0, worldEpoch+w.now), file); err != nil {
 				w.t.Fatal(err)

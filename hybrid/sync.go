@@ -66,7 +66,7 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	sync := e.countUses(now, in, true, func(r *owner.Request, d *owner.Decision) {
 		count := standing.Count{OK: d.Status == owner.OK, Used: d.Used, ResetAfter: d.ResetAfter}
 		reply.Counts = append(reply.Counts, count)
-		if d.Status == owner.Full && r.Policy.Limit != ThrottleLimit { // a full Redis port ends only its own credit
+		if d.Status == owner.Full && r.Policy.Limit != ThrottleLimit { // full throttles end only their own credit
 			hasRoom = false
 		}
 	})

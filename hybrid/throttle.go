@@ -21,8 +21,8 @@ const ThrottleLimit = budget.ThrottleTable
 // throttleBytes is about what a throttle takes in the cache.
 const throttleBytes = 1536
 
-// throttles are the token buckets that requests of the Redis port bring along. All are plans of one limit.
-// So a key keeps what it has used when a client names other amounts, and deleting the key resets it under all of them.
+// throttles are the token buckets whose amounts come with each request. All are plans of one limit.
+// So a key keeps what it has used when a client names other amounts, and a reset of the key holds under all of them.
 //
 // A throttle that finds no room in the cache is transient: the owner decides each take. Its keys lose nothing.
 type throttles struct {
@@ -46,7 +46,8 @@ var anyThrottle = func() *owner.Policy {
 // Throttle returns a token bucket that holds burst tokens, and gains count in each period. Its keys are at the owners
 // of their slots. With strict, the owner decides each take. The error wraps ErrSpec.
 func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool) (*Limit, error) {
-	t, all := throttle{burst, count, period, Hybrid}, &v.throttles
+	all := &v.throttles
+	t := throttle{burst: burst, count: count, period: period, mode: Hybrid}
 	if strict {
 		t.mode = Strict
 	}
@@ -60,7 +61,8 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked
 	l := &Limit{family: all.limit.family}
 	l.define(fmt.Sprintf("%d %d %d %d", burst, count, period, t.mode), s)
-	if int64(all.plans.Size())*throttleBytes >= v.e.budget.ForThrottles() {
+	cacheFull := int64(all.plans.Size())*throttleBytes >= v.e.budget.ForThrottles()
+	if cacheFull {
 		l.def.Load().Transient = true
 		return l, nil
 	}
@@ -89,20 +91,26 @@ func (v *Values) findThrottle(plan string) *Limit {
 		plan = rest
 		return n
 	}
-	l, _ := v.Throttle(next(), next(), time.Duration(next()), Mode(next()) == Strict)
+	burst := next()
+	count := next()
+	period := time.Duration(next())
+	mode := Mode(next())
+	l, _ := v.Throttle(burst, count, period, mode == Strict)
 	return l
 }
 
-// Deleted tells this node that a call has deleted a key. So the node drops what it remembers of the key's throttle.
+// ForgetThrottle drops what this node remembers of a key's throttle. Call it when a Call has reset that throttle.
 // The owner tells all nodes too, but its message may be late or lost. A refusal then lasts one more tick at most.
-func (v *Values) Deleted(key string) {
-	if l, ok := v.e.Lookup(ThrottleLimit); ok {
-		r := v.throttleRequest(key)
-		v.e.standing.Forget(&r)
-		if entry := l.credit.Find(key); entry != nil {
-			entry.Forget(owner.Reset)
-			v.e.giveBack(entry, owner.Recall{}, v.e.Now())
-		}
+func (v *Values) ForgetThrottle(key string) {
+	l, ok := v.e.Lookup(ThrottleLimit)
+	if !ok {
+		return
+	}
+	r := v.throttleRequest(key)
+	v.e.standing.Forget(&r)
+	if entry := l.credit.Find(key); entry != nil {
+		entry.Forget(owner.Reset)
+		v.e.giveBack(entry, owner.Recall{}, v.e.Now())
 	}
 }
 
@@ -113,29 +121,34 @@ func (v *Values) throttleRequest(key string) owner.Request {
 	return r
 }
 
-// throttled is value.Config.Throttled.
-func (v *Values) throttled(key string, reset bool) bool {
+// throttleInUse is value.Config.ThrottleInUse.
+func (v *Values) throttleInUse(key string) bool {
 	r := v.throttleRequest(key)
-	if reset {
-		r.Op = owner.Reset
-	}
 	var d owner.Decision
 	v.e.owner.Decide(v.e.Now(), &r, &d)
-	if reset {
-		v.announceDeleted(key)
-	}
 	return d.Used > 0
 }
 
-// announceDeleted makes every member call Deleted.
-func (v *Values) announceDeleted(key string) {
+// resetThrottle is value.Config.ResetThrottle.
+func (v *Values) resetThrottle(key string) {
+	r := v.throttleRequest(key)
+	r.Op = owner.Reset
+	var d owner.Decision
+	v.e.owner.Decide(v.e.Now(), &r, &d)
+	v.announceReset(key)
+}
+
+// announceReset makes every member call ForgetThrottle.
+func (v *Values) announceReset(key string) {
 	var w wire.Writer
-	w.Uint(kindDeleted)
+	w.Uint(kindThrottleReset)
 	w.String(key)
 	for _, name := range v.e.members.Routes().Sharers {
 		if name == v.e.members.Self.Name {
-			v.Deleted(key)
-		} else if v.e.cfg.Network.Send(name, w.Bytes()) != nil {
+			v.ForgetThrottle(key)
+			continue
+		}
+		if err := v.e.cfg.Network.Send(name, w.Bytes()); err != nil {
 			v.e.stats.unsent.Add(1)
 		}
 	}

@@ -103,7 +103,6 @@ func (e *Engine) tick(now int64) {
 	e.noticePause(now)
 	e.foldCells(now)
 	e.tickCredit(now)
-	e.values.tick(now)
 	e.tickPermits(now)
 	if !e.alone() {
 		e.tickStanding(now)

@@ -9,17 +9,19 @@ import (
 )
 
 // A backup stores all that it gets, and clients can choose keys that have the same backup.
-// So each owner keeps to its part of the backup's room for the Redis port. It assumes that all nodes have its budget.
+// So each owner keeps to its part of the backup's room for values and throttles.
+// It assumes that all nodes have its budget.
 
 // backupGroup is the partitions that have the same backup.
 type backupGroup struct {
-	size  int64
-	owned []int // by this node
+	size  int64 // the number of partitions
+	owned []int // the partitions among them that this node owns
 }
 
 // setTable groups the partitions by their backups.
 func (v *Values) setTable(c *replica.Change) {
-	byPartition, byBackup := make([]*backupGroup, v.e.cfg.Ring.Partitions), map[replica.Member]*backupGroup{}
+	byPartition := make([]*backupGroup, v.e.cfg.Ring.Partitions)
+	byBackup := map[replica.Member]*backupGroup{}
 	for p := range byPartition {
 		backup := c.Backup(p)
 		if byBackup[backup] == nil {
@@ -32,13 +34,13 @@ func (v *Values) setTable(c *replica.Change) {
 		}
 		byPartition[p] = group
 	}
-	v.backedUp.Store(&byPartition)
+	v.backupGroups.Store(&byPartition)
 }
 
 // freeAtBackup returns the bytes that this node may still send to the backup of a partition, and all that it may send.
 func (v *Values) freeAtBackup(partition int) (free, all int64) {
 	all = v.e.budget.ForRedis(v.part())
-	groups := v.backedUp.Load()
+	groups := v.backupGroups.Load()
 	if groups == nil || len((*groups)[partition].owned) == 0 { // without a backup, or not this node's to decide
 		return all, all
 	}
@@ -46,7 +48,7 @@ func (v *Values) freeAtBackup(partition int) (free, all int64) {
 	all = all / group.size * int64(len(group.owned))
 	free = all
 	for _, p := range group.owned {
-		free -= v.e.owner.Store.RedisBytes(p)
+		free -= v.e.owner.Store.ValueBytes(p)
 	}
 	return free, all
 }
@@ -59,15 +61,15 @@ func (v *Values) part() budget.Part {
 	return budget.Owned
 }
 
-// fits says whether the Redis port may store so many more keys and bytes in a partition. It takes no lock.
+// fits says whether values and throttles may store so many more keys and bytes in a partition. It takes no lock.
 func (v *Values) fits(partition, keys, bytes int) bool {
 	size := keytable.Size(keys, bytes)
 	free, _ := v.freeAtBackup(partition)
 	return size <= free && v.e.budget.RoomForRedis(v.part(), int64(keys), size)
 }
 
-// room is value.Config.Room.
-func (v *Values) room(partition, keys, bytes int, now int64) bool {
+// hasRoom is value.Config.HasRoom.
+func (v *Values) hasRoom(partition, keys, bytes int, now int64) bool {
 	e := v.e
 	if !e.withRoom(func() bool { return v.fits(partition, keys, bytes) }) {
 		e.overflow.lastAt.Store(now)
@@ -92,8 +94,11 @@ func (v *Values) roomForThrottle(partition, bytes int, now int64) bool {
 	return fits
 }
 
+// throttlesFullFor is how long the throttles count as full after a key has found no room.
+const throttlesFullFor = int64(10 * time.Second)
+
 // throttlesFull says that keys of throttles have lately found no room. Their uses on standing credit would be lost.
 func (v *Values) throttlesFull(now int64) bool {
 	at := v.throttlesFullAt.Load()
-	return at != 0 && now < at+int64(10*time.Second)
+	return at != 0 && now < at+throttlesFullFor
 }

@@ -9,40 +9,50 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/value"
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/ring"
 )
 
-// counterProgram knows "get KEY", "del KEY", "add KEY BOUND WINDOW" and "fill KEY BYTES".
-// The answer to an add is the new value, or "no".
-func counterProgram(tx keyspace.Tx, request, reply []byte) []byte {
-	words := append(strings.Fields(string(request)), "0", "0")
-	key, bound, window := words[1], integer(words[2]), integer(words[3])
-	switch words[0] {
-	case "get":
-		v, _ := tx.Get(key)
-		return append(reply, v.Data...)
-	case "del":
-		return fmt.Append(reply, tx.Delete(key))
-	case "fill":
-		return fmt.Append(reply, tx.Set(key, keyspace.Value{Data: make([]byte, bound)}))
-	}
-	n, added, ok := tx.AddBesideCredit(keyspace.Increment{Key: key, N: 1, Bound: bound})
-	if !ok {
-		v, found := tx.Get(key)
-		if !found {
-			v.Expires = (tx.Now() + window) / ms
-		}
-		n = integer(string(v.Data)) + 1
-		added = n <= bound && tx.Set(key, keyspace.Value{Data: fmt.Append(nil, n), Expires: v.Expires})
-	}
-	return append(reply, addAnswer(n, added)...)
+// serveCounters gives an engine a handler that knows "get KEY", "del KEY", "add KEY BOUND WINDOW" and
+// "fill KEY BYTES". The answer to an add is the new value, or "no".
+func serveCounters(e *Engine) {
+	e.Values().Serve(func(slot int, request, reply []byte) ([]byte, bool) {
+		var r Records
+		e.Values().Begin(&r, slot)
+		answer, changes := runCounter(&r, append(strings.Fields(string(request)), "0", "0"))
+		return fmt.Append(reply, answer), r.Commit(changes)
+	})
 }
 
-func addAnswer(n int64, added bool) string {
-	if !added {
-		return "no"
+func runCounter(r *Records, words []string) (answer any, changes []Change) {
+	key, bound, window := words[1], integer(words[2]), integer(words[3])
+	record, size := r.Read(key, nil)
+	hasRoom := func(bytes int) bool { return size > 0 || r.HasRoom(1, len(key)+bytes) }
+	c := Change{Key: key, Record: record}
+	switch words[0] {
+	case "get":
+		return string(record.Data), nil
+	case "del":
+		c.Clear()
+		c.Deleted = true
+		c.ResetThrottle = r.ThrottleInUse(key)
+		return record.Exists || c.ResetThrottle, []Change{c}
+	case "fill":
+		if !hasRoom(int(bound)) {
+			return false, nil
+		}
+		c.Set(0, make([]byte, bound), 0, r.Now())
+		return true, []Change{c}
 	}
-	return strconv.FormatInt(n, 10)
+	n := integer(string(record.Data)) + 1
+	digits := fmt.Append(nil, n)
+	if n > bound || !hasRoom(len(digits)) {
+		return "no", nil
+	}
+	if !record.Exists {
+		record.Expires = (r.Now() + window) / ms
+	}
+	c.Set(0, digits, record.Expires, r.Now())
+	return n, []Change{c}
 }
 
 func integer(s string) int64 {
@@ -50,10 +60,10 @@ func integer(s string) int64 {
 	return n
 }
 
-// valueWorld has three nodes that run counterProgram, and a spare one.
+// valueWorld has three nodes that serve counters, and a spare one.
 func valueWorld(t *testing.T, seed uint64) *world {
 	w := newWorld(t, seed, 4, slow(1), 1)
-	w.onBoot = func(e *Engine) { e.Values().Serve(counterProgram) }
+	w.onBoot = serveCounters
 	return w.start(3)
 }
 
@@ -63,22 +73,11 @@ func (w *world) around(key string) (home, a, b *simNode) {
 	return home, w.nodes[(home.id+1)%3], w.nodes[(home.id+2)%3]
 }
 
-// send starts a request of counterProgram as the Redis port would. then is not called if the node dies.
+// send starts a request for serveCounters. then is not called if the node dies.
 func (n *simNode) send(request string, then func(answer string, err error)) {
 	words := strings.Fields(request)
-	c := &Call{Slot: keyspace.Slot(words[1]), Request: []byte(request)}
-	if words[0] == "add" {
-		c.Busy = keyspace.Increment{
-			Key: words[1], N: 1, Bound: integer(words[2]), Window: time.Duration(integer(words[3])),
-		}
-		if value, added, ok := n.e.Values().OnCredit(c.Busy); ok {
-			then(addAnswer(value, added), nil)
-			return
-		}
-	}
-	if !n.e.Values().Start(c) {
-		n.w.waited++
-	}
+	c := &Call{Slot: ring.Slot(words[1]), Request: []byte(request)}
+	n.e.Values().Start(c)
 	n.settle()
 	var look func()
 	look = func() {
@@ -110,63 +109,48 @@ func (n *simNode) answers(want any, words ...any) {
 	}
 }
 
-func TestOneNodeCountsExactlyOnCredit(t *testing.T) {
-	w := valueWorld(t, *firstSeed)
-	home, a, b := w.around("k")
-	for i := 1; i <= 20_000; i++ {
-		if i <= 10_000 {
-			a.answers(i, "add k 10000", 10*sec)
-		} else {
-			a.answers("no", "add k 10000", 10*sec)
-		}
-		if i == 5000 {
-			b.answers(i, "get k")
-		}
-	}
-	if w.waited > 300 {
-		t.Errorf("%d of 20000 increments waited for the owner", w.waited)
-	}
-	b.answers(10_001, "add k 10001", 10*sec)
-	home.answers(true, "del k")
-	a.answers(1, "add k 10000", 10*sec)
-}
-
 func TestAllNodesTogetherAddExactlyTheBound(t *testing.T) {
 	w := valueWorld(t, *firstSeed)
 	w.loss = 0.02
-	for range 3 {
+	for range 2 {
 		began := w.now
-		for i := range 3300 {
-			if answer := w.nodes[w.rng.IntN(3)].do("add k 3000", 5*sec); (integer(answer) > 0) != (i < 3000) {
-				t.Fatalf("increment %d got %q", i+1, answer)
+		for i := 1; i <= 110; i++ {
+			n := w.nodes[w.rng.IntN(3)]
+			if i <= 100 {
+				n.answers(i, "add k 100", 5*sec)
+			} else {
+				n.answers("no", "add k 100", 5*sec)
 			}
 		}
-		w.run(began + 5*sec + 50*ms)
-	}
-	if w.waited > 1500 {
-		t.Errorf("%d of 9900 increments waited for the owner", w.waited)
+		w.run(began + 5*sec + 200*ms)
 	}
 }
 
-func TestCreditOfACounterEndsWithItsWindow(t *testing.T) {
+// Values reach a node without a handler as a backup. That node takes them over, and later hands them back.
+func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 	w := valueWorld(t, *firstSeed)
-	_, a, _ := w.around("k")
-	for i := 1; i < 50; i++ {
-		a.answers(i, "add k 100000", 200*ms)
-	}
-	w.run(210 * ms)
-	a.answers(1, "add k 100000", 200*ms)
+	home, a, b := w.around("k")
+	a.e.values.handler.Store(nil)
+	b.e.values.handler.Store(nil)
+	a.answers(1, "add k 100", 1000*sec)
+	w.sleep(2 * tick)
+	home.kill()
+	w.sleep(10 * sec)
+	a.answers(ErrNoHandler, "get k")
+	w.revive(home)
+	w.sleep(10 * sec)
+	a.answers(1, "get k")
 }
 
-// Six counters get 100 increments a second each, far below their bound. Half are large enough to give credit.
+// Six counters get 100 increments a second each, far below their bound.
 func TestCountersOutliveAFault(t *testing.T) {
 	for _, row := range []struct {
-		fault      rune
-		lost, over int64 // increments of one counter: forgotten, and credit that a dead node took along
-		errors     int   // of all counters
+		fault  rune
+		lost   int64 // increments of one counter
+		errors int   // of all counters
 	}{
-		{faultRolling, 0, 0, 0}, {faultJoin, 0, 0, 0}, {faultLeave, 0, 0, 0}, {faultRumour, 0, 0, 0},
-		{faultCrash, 12, 100, 0}, {faultRestart, 12, 100, 0}, {faultHost, 12, 100, 200}, {faultPause, 12, 100, 200},
+		{faultRolling, 0, 0}, {faultJoin, 0, 0}, {faultLeave, 0, 0}, {faultRumour, 0, 0},
+		{faultCrash, 12, 0}, {faultRestart, 12, 0}, {faultHost, 12, 200}, {faultPause, 12, 200},
 	} {
 		for seed := *firstSeed; seed < *firstSeed+2; seed++ {
 			t.Run(fmt.Sprintf("%c/%d", row.fault, seed), func(t *testing.T) {
@@ -177,7 +161,7 @@ func TestCountersOutliveAFault(t *testing.T) {
 					for i := range sent {
 						if n := w.nodes[w.rng.IntN(3)]; n.serves() && w.now < 14*sec {
 							sent[i]++
-							n.send(fmt.Sprintln("add", i, 2000+i%2*1e6, 1000*sec), func(answer string, err error) {
+							n.send(fmt.Sprintln("add", i, 2000, 1000*sec), func(answer string, err error) {
 								if answer == "no" {
 									t.Errorf("counter %d refuses below its bound", i)
 								} else if err != nil {
@@ -193,7 +177,7 @@ func TestCountersOutliveAFault(t *testing.T) {
 				w.strike(row.fault, 3)
 				w.run(20 * sec)
 				for i := range sent {
-					least, most := added[i]-row.lost, sent[i]+int64(i%2)*row.over
+					least, most := added[i]-row.lost, sent[i]
 					if got := integer(w.alive()[0].do("get", i)); got < least || got > most {
 						t.Errorf("counter %d is %d, want %d to %d", i, got, least, most)
 					}
@@ -228,8 +212,8 @@ func TestAFormerOwnerBringsNoOldValueBack(t *testing.T) {
 
 func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
 	u := loneUser(t, slow(1), Config{MaxMemory: 1 << 20, spawn: func(f func()) { f() }})
-	u.answers(ErrNoProgram, "get k")
-	u.e.Values().Serve(counterProgram)
+	u.answers(ErrNoHandler, "get k")
+	serveCounters(u.e)
 	u.answers(1, "add k 1000", 1000*sec)
 	for size := 50_000; size > 0; size /= 10 {
 		for i := 0; u.do("fill", fmt.Sprint(size, "-", i), size) == "true"; i++ {
@@ -240,10 +224,10 @@ func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
 		u.answers(i, "add k 1000", 1000*sec)
 	}
 	for after, want := range map[time.Duration][2]int{
-		time.Minute: {3, 50_000}, time.Hour: {0, 50_000}, keyspace.MaxIdle + time.Second: {0, 0},
+		time.Minute: {3, 50_000}, time.Hour: {0, 50_000}, value.MaxIdle + time.Second: {0, 0},
 	} {
 		next, now := loneUser(t, slow(1), Config{}), time.Now()
-		next.e.Values().Serve(counterProgram)
+		serveCounters(next.e)
 		err := next.e.Restore(now.Add(after), u.e.Snapshot(now))
 		got := [2]int{len(next.do("get k")), len(next.do("get 50000-0"))}
 		u.check(err == nil && got == want, "after %v: lengths %v, want %v; %v", after, got, want, err)
@@ -267,7 +251,7 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 		t.Errorf("the owner of the slot has %d keys", keys)
 	}
 	b.answers(true, "del k")
-	b.e.Values().Deleted("k")
+	b.e.Values().ForgetThrottle("k")
 	b.answers(false, "del k")
 	throttled(b, 7).passes(7)
 	if _, err := a.e.Values().Throttle(0, 1, time.Hour, false); !errors.Is(err, ErrSpec) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/ring"
 )
 
 var clusterCommands = subcommands{
@@ -19,7 +19,7 @@ var clusterCommands = subcommands{
 	"nodes":   {2, (*conn).clusterNodes},
 	"info":    {2, (*conn).clusterInfo},
 	"myid":    {2, func(c *conn, _ [][]byte) { c.reply(nodeID(c.server.node.Name())) }},
-	"keyslot": {3, func(c *conn, args [][]byte) { c.reply(keyspace.Slot(view(args[2]))) }},
+	"keyslot": {3, func(c *conn, args [][]byte) { c.reply(ring.Slot(view(args[2]))) }},
 }
 
 // shard is a node as a cluster client sees it: a master without replicas.
@@ -45,21 +45,35 @@ func nodeID(name string) string {
 func (c *conn) shards() (all []*shard, ranges []slotRange) {
 	node := c.server.node
 	all = reachable(node.Name(), c.socket.LocalAddr().String(), node.Inspect().Info().Members)
-	owners := make([]uint16, keyspace.Slots) // indexes of all
-	for _, r := range c.server.values.Owners() {
-		i := slices.IndexFunc(all, func(s *shard) bool { return s.name == r.Node })
-		for slot := r.First; slot <= r.Last; slot++ {
-			owners[slot] = uint16(max(0, i))
-		}
-	}
+	owners := ownersOfSlots(all, c.server.values.Owners())
 	first := 0
-	for slot, i := range owners {
-		if slot+1 == len(owners) || owners[slot+1] != i {
-			r := slotRange{first, slot, all[i]}
-			ranges, r.shard.ranges, first = append(ranges, r), append(r.shard.ranges, r), slot+1
+	for slot, owner := range owners {
+		endsRange := slot+1 == len(owners) || owners[slot+1] != owner
+		if endsRange {
+			r := slotRange{first, slot, all[owner]}
+			ranges = append(ranges, r)
+			r.shard.ranges = append(r.shard.ranges, r)
+			first = slot + 1
 		}
 	}
 	return all, ranges
+}
+
+// ownersOfSlots returns an index of shards for each slot. The first shard stands in for an owner that is no shard.
+func ownersOfSlots(shards []*shard, ownersOfPartitions []string) []uint16 {
+	owners := make([]uint16, ring.Slots)
+	if len(ownersOfPartitions) == 0 {
+		return owners
+	}
+	indexes := make([]uint16, len(ownersOfPartitions))
+	for partition, name := range ownersOfPartitions {
+		i := slices.IndexFunc(shards, func(s *shard) bool { return s.name == name })
+		indexes[partition] = uint16(max(0, i))
+	}
+	for slot := range owners {
+		owners[slot] = indexes[ring.SlotPartition(slot, len(indexes))]
+	}
+	return owners
 }
 
 // reachable lists the members whose ports a client can reach. The client has reached the node self at dialed.
@@ -154,7 +168,7 @@ func (c *conn) clusterInfo([][]byte) {
 		state = "ok"
 	}
 	c.out.Verbatim(pairs{
-		"cluster_state", state, "cluster_slots_assigned", keyspace.Slots, "cluster_slots_ok", keyspace.Slots,
+		"cluster_state", state, "cluster_slots_assigned", ring.Slots, "cluster_slots_ok", ring.Slots,
 		"cluster_slots_pfail", 0, "cluster_slots_fail", 0, "cluster_known_nodes", len(all), "cluster_size", len(all),
 		"cluster_current_epoch", info.Table, "cluster_my_epoch", info.Table,
 	}.lines())

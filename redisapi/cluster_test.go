@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/ring"
 )
 
 func TestClusterSlotsLeadToTheOwners(t *testing.T) {
@@ -31,12 +31,12 @@ func TestClusterSlotsLeadToTheOwners(t *testing.T) {
 				t.Fatalf("CLUSTER NODES lacks %s", line)
 			}
 		}
-		if len(owners) != keyspace.Slots {
+		if len(owners) != ring.Slots {
 			t.Fatalf("%d slots have an owner", len(owners))
 		}
 		began := time.Now()
 		for i := range 200 {
-			owners[keyspace.Slot(fmt.Sprint(i))].expect(fmt.Sprint("INCR ", i, " -> 1"))
+			owners[ring.Slot(fmt.Sprint(i))].expect(fmt.Sprint("INCR ", i, " -> 1"))
 		}
 		if took := time.Since(began); took != 0 {
 			t.Errorf("commands went over the network for %v", took)

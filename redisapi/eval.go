@@ -4,9 +4,10 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // A script runs at the owner of its keys, in up to two stages.
@@ -86,7 +87,7 @@ func (c *conn) eval(args [][]byte) {
 	keys, _ := evalKeys(args)
 	slot := 0
 	if len(keys) > 0 {
-		slot = keyspace.Slot(view(keys[0]))
+		slot = ring.Slot(view(keys[0]))
 	}
 	if len(keys) > 1 && !allIn(slot, keys[1:]) {
 		c.fail(errCrossSlot)

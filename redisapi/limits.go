@@ -8,8 +8,9 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/ring"
 )
 
 func throttleKeys(args [][]byte) ([][]byte, string) {
@@ -73,7 +74,7 @@ func (c *conn) throttle(args [][]byte) {
 	} else {
 		c.server.values.WaitForStart()
 		if pending := limit.Begin(&d, key, t.quantity, hybrid.Plain); pending != nil {
-			g := gap{at: len(c.out.Buf), slot: keyspace.Slot(key), limit: limit, pending: pending, burst: t.burst}
+			g := gap{at: len(c.out.Buf), slot: ring.Slot(key), limit: limit, pending: pending, burst: t.burst}
 			p.gaps = append(p.gaps, g)
 			return
 		}
@@ -111,7 +112,7 @@ func (s *Server) noteDeleted(units []byte) {
 		args, n, _ := resp.Parse(units, nil)
 		if lookup(args[0]).flags&deletes != 0 {
 			for _, key := range args[1:] {
-				s.values.Deleted(view(key))
+				s.values.ForgetThrottle(view(key))
 			}
 		}
 		units = units[n:]

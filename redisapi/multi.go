@@ -3,8 +3,9 @@ package redisapi
 import (
 	"bytes"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // transaction is the state between MULTI and EXEC.
@@ -51,7 +52,7 @@ func (c *conn) reject(text string) {
 func (c *conn) enqueue(cmd *spec, keys, args [][]byte) {
 	t := &c.multi
 	if len(keys) > 0 && !t.hasKeys {
-		t.slot, t.hasKeys = keyspace.Slot(view(keys[0])), true
+		t.slot, t.hasKeys = ring.Slot(view(keys[0])), true
 	}
 	t.crossSlot = t.crossSlot || !allIn(t.slot, keys)
 	t.mixed = t.mixed || cmd.atOwner == nil

@@ -6,8 +6,9 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/ring"
 )
 
 const (
@@ -80,14 +81,14 @@ func (p *pipeline) find(slot int) *gap {
 
 // waitsFor reports whether an earlier command in the slot of key has not been carried out yet.
 func (p *pipeline) waitsFor(key string) bool {
-	return len(p.gaps) > 0 && p.find(keyspace.Slot(key)) != nil
+	return len(p.gaps) > 0 && p.find(ring.Slot(key)) != nil
 }
 
 // route sends a command to the owner of its keys. A command without keys runs in slot 0.
 func (c *conn) route(cmd *spec, keys, args [][]byte) {
 	slot := 0
 	if len(keys) > 0 {
-		slot = keyspace.Slot(view(keys[0]))
+		slot = ring.Slot(view(keys[0]))
 	}
 	switch {
 	case len(keys) < 2 || allIn(slot, keys[1:]):
@@ -100,7 +101,7 @@ func (c *conn) route(cmd *spec, keys, args [][]byte) {
 }
 
 func allIn(slot int, keys [][]byte) bool {
-	return !slices.ContainsFunc(keys, func(key []byte) bool { return keyspace.Slot(view(key)) != slot })
+	return !slices.ContainsFunc(keys, func(key []byte) bool { return ring.Slot(view(key)) != slot })
 }
 
 func (c *conn) encode(request []byte, cmd *spec, args [][]byte) []byte {

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
@@ -43,7 +43,7 @@ type runner struct {
 
 var idleRunners = sync.Pool{New: func() any { return new(runner) }}
 
-// program is the keyspace.Program of the port. It runs at the owner of a slot.
+// program is the store.Program of the port. It runs at the owner of a slot.
 func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	if len(request) < 2 {
 		return reply

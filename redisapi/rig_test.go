@@ -81,8 +81,8 @@ func (r *rig) waitForAll() {
 	deadline := time.Now().Add(2 * time.Minute)
 	for i := 0; i < len(r.servers); time.Sleep(100 * time.Millisecond) {
 		owners := map[string]bool{}
-		for _, slots := range r.server(i).values.Owners() {
-			owners[slots.Node] = true
+		for _, name := range r.server(i).values.Owners() {
+			owners[name] = true
 		}
 		if len(owners) == len(r.servers) && r.server(i).node.Ready() == nil {
 			i++

@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
+	"github.com/jatah-io/jatah/redisapi/internal/store"
 )
 
 // Config configures a Server. The zero value serves clients on this machine, without TLS.
@@ -86,7 +87,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 		return connections.New(connections.Config{Logger: cfg.Logger})
 	})
 	s.shareScripts()
-	s.values.Serve(s.program)
+	s.values.Serve(store.New(s.values, s.program).Handle)
 	node.Inspect().SetRedisStats(s.snapshot)
 	return s
 }

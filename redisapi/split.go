@@ -4,8 +4,9 @@ import (
 	"bytes"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // split runs MGET, DEL, UNLINK or EXISTS once for each key, and joins the replies. The whole is not atomic.
@@ -15,7 +16,7 @@ func (c *conn) split(cmd *spec, args [][]byte) {
 	c.gather(func() {
 		for i := 0; i < len(keys) && all.failure == nil; i++ {
 			one := resp.AppendCommand(c.pipeline.scratch, args[0], keys[i])
-			c.forward(keyspace.Slot(view(keys[i])), one)
+			c.forward(ring.Slot(view(keys[i])), one)
 		}
 	}, all.add)
 	switch {

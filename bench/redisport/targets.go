@@ -11,8 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
-	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // target is a group of servers, and the way in which clients ask it.
@@ -118,7 +118,7 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 	three := t.cluster.group
 	t.oneOfThree = target{name: "one of three", group: three, addrs: three.Redis[:1]}
 	t.allThree = target{name: "all three", group: three, addrs: three.Redis}
-	for i := 0; i == 0 || keyspace.Slot(t.elsewhere) != slots[three.Redis[1]]; i++ {
+	for i := 0; i == 0 || ring.Slot(t.elsewhere) != slots[three.Redis[1]]; i++ {
 		t.elsewhere = fmt.Sprintf("{%d}", i)
 	}
 	return nil

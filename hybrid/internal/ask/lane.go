@@ -25,7 +25,7 @@ const (
 	Plain        Class = iota // the owner answers at once
 	Confirmed                 // their answers wait for the backup
 	Background                // reports and debts: nobody waits for them
-	Programs                  // commands of the Redis port
+	Programs                  // operations on values
 	SlowPrograms              // those that are known to run long
 )
 

@@ -101,7 +101,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		if !k.owner.cfg.RoomForThrottle(p.ID(), len(name)+len(k.buffer), k.now) {
 			return false
 		}
-		force = true // the Redis port has some room even if the limits have taken all
+		force = true // throttles have some room even if the limits have taken all
 	}
 	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() { // a known key is always stored, but need not grow
 		k.state = k.policy.Rule.Shrink(k.state)

@@ -46,7 +46,7 @@ type Config struct {
 	RecallWait int64 // how long a request waits for recalled credit
 	Off        safeguard.Set
 
-	// RoomForThrottle says whether the Redis port has room for a new key. It runs under the lock of the partition.
+	// RoomForThrottle says whether the throttles have room for a new key. It runs under the lock of the partition.
 	RoomForThrottle func(partition, bytes int, now int64) bool
 }
 

@@ -24,7 +24,7 @@ const (
 	Hold              // the same, free or not: its holder has it already
 	Renew             // the permit lives for N ns from now
 	Release
-	Run    // the Body is a request of package value
+	Run    // the Body is a call for the handler of values
 	Forget // not for an owner: any node drops its refusals of the key. N tokens are still used.
 	numOps
 )

@@ -222,7 +222,7 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, ste
 	return o.surveyPart(now, p, step), true
 }
 
-// surveyPart looks at the next records of a partition. Clients of the Redis port can put all keys into one,
+// surveyPart looks at the next records of a partition. Callers of a throttle can put all keys into one,
 // each with a rule that must be parsed. Requests must not wait for all of that. A key that comes later lists itself.
 func (o *Owner) surveyPart(now int64, p *replica.Partition, step int) (looked int) {
 	const parseWeight = 100 // parsing a rule takes about as long as so many records

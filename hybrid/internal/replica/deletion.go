@@ -31,7 +31,7 @@ const (
 func isDeletion(table string) bool { return table == deletedKeys || table == deletedTables }
 
 func deletionKey(table, key string) string {
-	if budget.OfRedis(table) { // DEL removes a value and a throttle alike
+	if budget.OfRedis(table) { // one deletion covers the value and the throttle of a key
 		table = budget.ValueTable
 	}
 	return string(binary.LittleEndian.AppendUint64(nil, ring.Hash(0, table, key)))

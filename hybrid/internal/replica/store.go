@@ -139,8 +139,8 @@ func (s *Store) Leased(now int64) bool {
 	return s.alone() || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease)
 }
 
-// RedisBytes estimates the memory for the records of the Redis port in a partition. It takes no lock.
-func (s *Store) RedisBytes(partition int) int64 { return s.parts[partition].RedisBytes() }
+// ValueBytes estimates the memory for the values and throttles in a partition. It takes no lock.
+func (s *Store) ValueBytes(partition int) int64 { return s.parts[partition].RedisBytes() }
 
 // ID returns the number of the partition.
 func (p *Partition) ID() int { return p.id }

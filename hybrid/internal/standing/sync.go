@@ -253,7 +253,7 @@ func (l *link) renew(f *flight, r *Reply) {
 	for i, t := range f.policy {
 		if r.Accepted[i] {
 			l.accepted[idOf(t)] = true
-		} else if t.Limit == budget.ThrottleTable { // the owner's Redis port is full
+		} else if t.Limit == budget.ThrottleTable { // the owner has no room for throttles
 			delete(l.accepted, idOf(t))
 		}
 	}

@@ -7,11 +7,13 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keyspace"
 )
 
 // Table is the table of all values in a replica.Store. No limit can have this name.
 const Table = budget.ValueTable
+
+// MaxIdle is how long a value without an expiry lives after its last change. A monthly quota fits in.
+const MaxIdle = 35 * 24 * time.Hour
 
 const (
 	ms = int64(time.Millisecond)
@@ -21,98 +23,131 @@ const (
 	ageError = 100 * ms
 )
 
-// The first byte of a record has the kind of the value, and these flags.
+// A stored record is one byte with the tag and these flags, the version, the life in ms, and the data.
+// The numbers are varints. A record with flagDeleted ends after the version.
 const (
-	flagDeleted = 64 << iota
-	flagCredit
+	tagMask     = 1<<6 - 1
+	flagDeleted = 1 << 6
+	flagGrants  = 1 << 7 // only in older state files: see skipGrants
+
+	noExpiry = -1 // as the life
 )
 
-// state is the record of one key, unpacked.
-type state struct {
-	keyspace.Value
-	exists  bool
-	changes int64 // orders two records of about the same age
+// Record is the state of one key. The engine reads neither Tag nor Data.
+type Record struct {
+	Exists  bool
+	Tag     byte // below 64
+	Data    []byte
+	Expires int64 // Unix time in ms, after which the value is gone; 0: MaxIdle after its last change
 
-	grants    []grant // never changed in place, because savepoints share them
-	bound     int64   // the Increment.Bound of all grants
-	calmUntil int64   // nobody gets credit before
+	version   int64 // counts the changes; it orders two records of about the same age
+	keepUntil int64 // see outliveExpiring
 }
 
-// encode appends the data of a record. Times are counted from now, so the bytes mean the same on every node.
-func (s *state) encode(b []byte, now int64) []byte {
-	if !s.exists {
-		return binary.AppendVarint(append(b, flagDeleted), s.changes)
+// Set replaces the value at the time now. A value that has expired already removes the old one.
+func (r *Record) Set(tag byte, data []byte, expires, now int64) {
+	r.Exists = true
+	r.Tag = tag
+	r.Data = data
+	r.Expires = expires
+	if now >= r.goneAt(now) {
+		r.Clear()
 	}
-	head, life := s.Kind, int64(-1)
-	if len(s.grants) > 0 || s.calmUntil > now {
-		head |= flagCredit
-	}
-	if s.Expires != 0 {
-		life = s.Expires - now/ms
-	}
-	b = appendInts(append(b, head), s.changes, life)
-	if head&flagCredit != 0 {
-		b = appendInts(b, s.bound, max(0, s.calmUntil-now), int64(len(s.grants)))
-		for _, g := range s.grants {
-			b = appendInts(b, int64(g.holder), int64(g.id), g.amount, g.ends-now)
-		}
-	}
-	return append(b, s.Data...)
 }
 
-func appendInts(b []byte, numbers ...int64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendVarint(b, n)
-	}
-	return b
-}
-
-// decode unpacks a record. Data then points into it. An expired or damaged value does not exist.
-func (s *state) decode(r *replica.Record, now int64) {
-	head, b, ok := r.Data[0], r.Data[1:], true
-	next := func() int64 {
-		n, size := binary.Varint(b)
-		b, ok = b[max(0, size):], ok && size > 0
-		return n
-	}
-	*s = state{changes: next(), exists: true}
-	if life, at := next(), r.Updated/ms; life >= 0 {
-		s.Expires = at + min(life, math.MaxInt64-at)
-	}
-	if head&flagCredit != 0 {
-		s.bound, s.calmUntil = next(), r.Updated+next()
-		for n := next(); n > 0 && ok; n-- {
-			s.grants = append(s.grants, grant{uint64(next()), uint64(next()), next(), r.Updated + next()})
-		}
-	}
-	s.Kind, s.Data = head%flagDeleted, b
-	if !ok || head&flagDeleted != 0 || now >= s.goneAt(r.Updated) {
-		*s = state{changes: s.changes}
-	}
-}
+// Clear removes the value.
+func (r *Record) Clear() { *r = Record{version: r.version, keepUntil: r.keepUntil} }
 
 // goneAt returns the end of a value that was last changed at the time updated.
-func (s *state) goneAt(updated int64) int64 {
+func (r *Record) goneAt(updated int64) int64 {
 	switch {
-	case !s.exists:
+	case !r.Exists:
 		return updated
-	case s.Expires == 0:
-		return updated + int64(keyspace.MaxIdle)
+	case r.Expires == 0:
+		return updated + int64(MaxIdle)
 	}
-	return (min(max(0, s.Expires), longest/ms) + 1) * ms
+	lastMillisecond := min(max(0, r.Expires), longest/ms)
+	return (lastMillisecond + 1) * ms
+}
+
+// encode appends the record. The life is counted from now, so the bytes mean the same on every node.
+func (r *Record) encode(b []byte, now int64) []byte {
+	if !r.Exists {
+		b = append(b, flagDeleted)
+		return binary.AppendVarint(b, r.version)
+	}
+	life := int64(noExpiry)
+	if r.Expires != 0 {
+		life = r.Expires - now/ms
+	}
+	b = append(b, r.Tag)
+	b = binary.AppendVarint(b, r.version)
+	b = binary.AppendVarint(b, life)
+	return append(b, r.Data...)
+}
+
+// decode unpacks a stored record. Data then points into it. An expired or damaged value does not exist.
+func (r *Record) decode(stored *replica.Record, now int64) {
+	head := stored.Data[0]
+	in := varints{rest: stored.Data[1:]}
+	*r = Record{Exists: true, Tag: head & tagMask, version: in.next()}
+	if life := in.next(); life >= 0 {
+		updated := stored.Updated / ms
+		r.Expires = updated + min(life, math.MaxInt64-updated)
+	}
+	if head&flagGrants != 0 {
+		in.skipGrants()
+	}
+	r.Data = in.rest
+	deleted := head&flagDeleted != 0
+	expired := now >= r.goneAt(stored.Updated)
+	if in.damaged || deleted || expired {
+		r.Clear()
+	}
+}
+
+// varints reads the numbers at the start of a record.
+type varints struct {
+	rest    []byte
+	damaged bool
+}
+
+func (in *varints) next() int64 {
+	n, size := binary.Varint(in.rest)
+	if size <= 0 {
+		in.damaged = true
+		return 0
+	}
+	in.rest = in.rest[size:]
+	return n
+}
+
+// skipGrants skips the credit that earlier versions gave for a value: a bound, a time, and a list of grants.
+func (in *varints) skipGrants() {
+	const numbersInGrant = 4
+	in.next()
+	in.next()
+	for grants := in.next(); grants > 0 && !in.damaged; grants-- {
+		for range numbersInGrant {
+			in.next()
+		}
+	}
 }
 
 // Merge chooses between two records of one value: the later change counts. Values cannot be added up as tokens can.
 func Merge(mine, theirs *replica.Record) *replica.Record {
 	ahead := theirs.Updated - mine.Updated
-	if max(ahead, -ahead) < ageError {
-		var m, t state
-		m.decode(mine, 0)
-		t.decode(theirs, 0)
-		ahead = t.changes - m.changes
+	aboutTheSameAge := -ageError < ahead && ahead < ageError
+	if aboutTheSameAge {
+		ahead = versionOf(theirs) - versionOf(mine)
 	}
 	if ahead > 0 {
 		return theirs
 	}
 	return mine
+}
+
+func versionOf(stored *replica.Record) int64 {
+	in := varints{rest: stored.Data[1:]}
+	return in.next()
 }

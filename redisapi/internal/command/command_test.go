@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
-	"github.com/jatah-io/jatah/internal/keyspace/keyspacetest"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace/keyspacetest"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 

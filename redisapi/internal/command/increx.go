@@ -4,7 +4,7 @@ import (
 	"math"
 	"math/big"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 const errBounds = "ERR LBOUND can't be greater than UBOUND"
@@ -57,7 +57,6 @@ func increx(c *call) {
 		o.addInt(c)
 	}
 }
-
 
 func (o *increxOptions) addInt(c *call) {
 	var lower, upper int64 = math.MinInt64, math.MaxInt64

@@ -5,7 +5,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 // timeUnit is one of the four ways to name an expiry.

@@ -3,7 +3,7 @@ package command
 import (
 	"math"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 // GET key

@@ -7,7 +7,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 const (
@@ -166,9 +166,4 @@ func (t *meteredTx) Set(key string, v keyspace.Value) bool {
 	const stepsPerWrite = 50
 	t.budget.steps += stepsPerWrite + len(v.Data)/bytesPerStep
 	return t.Tx.Set(key, v)
-}
-
-// AddBesideCredit declines: a script must see exact values, and its changes must be easy to undo.
-func (t *meteredTx) AddBesideCredit(keyspace.Increment) (value int64, added, ok bool) {
-	return 0, false, false
 }

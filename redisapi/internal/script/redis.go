@@ -11,9 +11,9 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/ring"
 )
 
 var redisLibrary = map[string]builtin{
@@ -107,7 +107,7 @@ func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem str
 	}
 	for _, key := range cmd.Keys(args) {
 		m.spend(len(key) / 8)
-		if !m.hasKeys || keyspace.Slot(string(key)) != m.tx.Slot() {
+		if !m.hasKeys || ring.Slot(string(key)) != m.tx.Slot() {
 			return fmt.Sprintf("ERR Script attempted to access a non local key in a cluster node: "+
 				"pass '%.100s' in KEYS, and give all keys of the script the same {tag}", key)
 		}

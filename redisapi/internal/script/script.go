@@ -21,7 +21,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 

@@ -11,9 +11,10 @@ import (
 	"time"
 
 	memory "github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/keyspace"
-	"github.com/jatah-io/jatah/internal/keyspace/keyspacetest"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace/keyspacetest"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
+	"github.com/jatah-io/jatah/ring"
 )
 
 var (
@@ -26,7 +27,7 @@ var (
 // newCache has room for 5 MiB.
 func newCache() *Cache { return New(quiet, memory.New(0, 80<<20)) }
 
-func newTx() *keyspacetest.Tx { return &keyspacetest.Tx{Time: 1e18, InSlot: keyspace.Slot("k")} }
+func newTx() *keyspacetest.Tx { return &keyspacetest.Tx{Time: 1e18, InSlot: ring.Slot("k")} }
 
 // eval returns the reply of a script in RESP3.
 func eval(tx keyspace.Tx, body string) string {

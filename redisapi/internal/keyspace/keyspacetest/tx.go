@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 // Tx is a transaction that never ends. It accepts keys of any slot. The zero value is empty and ready.
@@ -71,11 +71,6 @@ func (tx *Tx) Delete(key string) bool {
 	tx.undo = append(tx.undo, change{strings.Clone(key), old, found})
 	delete(tx.Values, key)
 	return found
-}
-
-// AddBesideCredit decides nothing, because no credit is lent.
-func (tx *Tx) AddBesideCredit(keyspace.Increment) (value int64, added, ok bool) {
-	return 0, false, false
 }
 
 // Savepoint names the present state.

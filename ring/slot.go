@@ -1,9 +1,15 @@
-package keyspace
+package ring
 
 import "strings"
 
+// A slot is a second way from a key to its partition. It needs no seed, so clients can compute it too.
+// A caller can also put several keys into one slot, and so at one owner.
+
 // Slots is the number of slots.
 const Slots = 16384
+
+// SlotPartition returns the partition of a slot. Neighbours stay together, so each owner has few ranges of slots.
+func SlotPartition(slot, partitions int) int { return slot * partitions / Slots }
 
 // Slot returns the slot of a key, as the specification of Redis Cluster defines it.
 // If the key has a {tag} that is not empty, only the tag counts.
@@ -25,7 +31,8 @@ var crcTable = func() (table [256]uint16) {
 	for i := range table {
 		crc := uint16(i) << 8
 		for range 8 {
-			crc = crc<<1 ^ crc>>15*0x1021
+			highBit := crc >> 15
+			crc = (crc << 1) ^ (highBit * 0x1021)
 		}
 		table[i] = crc
 	}

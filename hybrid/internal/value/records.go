@@ -1,0 +1,172 @@
+// Package value keeps values at their owners. A value is opaque bytes with an expiry, under a key.
+//
+// Values are records in the same store as the keys of limits. So every node backs them up, hands them off, saves them
+// and lets them expire, also a node that runs no operation on them. record.go has their encoding.
+// An operation reads and changes the values of one partition through Records.
+//
+// Times are nanoseconds of this node's clock, unless a comment says otherwise.
+package value
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+)
+
+// A record must outlive its older copies, or one of them could bring a deleted value back. These are the bounds on that
+// for a copy with an expiry, and for one without. Most counters begin without, so the second bound is short.
+const (
+	outliveExpiring = int64(time.Hour)
+	outliveLasting  = int64(30 * time.Second)
+)
+
+// Config is what Records need from the engine.
+type Config struct {
+	Store *replica.Store
+	Now   func() int64
+	Lease int64 // how long the lease of an owner lasts
+
+	// HasRoom says whether so many more keys and bytes may be stored in a partition.
+	HasRoom func(partition, keys, bytes int, now int64) bool
+	// Crowded says that room is scarce, so deleted and expired values must not hold it for long.
+	Crowded func(partition int) bool
+	// BackUpNow sends a key to its backup before the next tick.
+	BackUpNow func(partition int, key string)
+	// ThrottleInUse says whether a throttle has counted the key.
+	ThrottleInUse func(key string) bool
+	// ResetThrottle makes the throttles forget the key.
+	ResetThrottle func(key string)
+}
+
+// Records gives one operation the values of one partition. The operation reads, and then commits once.
+//
+// Records holds no lock between its calls, so a slow operation stops no limit and no backup.
+// The caller must keep operations on the same key apart. Records is not safe for concurrent use.
+type Records struct {
+	cfg       *Config
+	partition int
+	now       int64
+	epoch     uint32 // of this node as the partition's owner; see replica.Partition.Write
+	moved     bool   // this node may not decide for the partition, or has not owned it without a break
+	buffer    []byte
+}
+
+// Begin prepares r for a new operation. It uses the memory of an earlier operation again.
+func Begin(r *Records, cfg *Config, partition int) {
+	*r = Records{cfg: cfg, partition: partition, now: cfg.Now(), buffer: r.buffer}
+}
+
+// Now is the time at which the operation began.
+func (r *Records) Now() int64 { return r.now }
+
+// lock locks the partition, and notes whether this node has owned it since the operation's first read.
+func (r *Records) lock() *replica.Partition {
+	p, decides := r.cfg.Store.Lock(r.partition, r.now)
+	epoch, _ := p.Write()
+	ownerChanged := r.epoch != 0 && r.epoch != epoch
+	if !decides || ownerChanged {
+		r.moved = true
+	}
+	r.epoch = epoch
+	return p
+}
+
+// Read returns the record of a key, and the bytes that it takes in the store. size is 0 if the store has no record.
+// The record's Data is a copy. It uses the capacity of spare if it fits there.
+func (r *Records) Read(key string, spare []byte) (record Record, size int) {
+	p := r.lock()
+	defer p.Unlock()
+	var stored replica.Record
+	if !p.Get(Table, key, &stored) {
+		return Record{}, 0
+	}
+	record.decode(&stored, r.now)
+	record.Data = append(spare[:0], record.Data...)
+	if record.Exists && record.Expires == 0 {
+		record.keepUntil = r.now + outliveLasting
+	} else {
+		record.keepUntil = min(stored.Expires, r.now+outliveExpiring)
+	}
+	return record, len(stored.Data)
+}
+
+// HasRoom says whether so many more keys and bytes may be stored. Commit itself stores all that it gets.
+func (r *Records) HasRoom(keys, bytes int) bool {
+	return r.cfg.HasRoom(r.partition, keys, bytes, r.now)
+}
+
+// ThrottleInUse says whether a throttle has counted the key.
+func (r *Records) ThrottleInUse(key string) bool { return r.cfg.ThrottleInUse(key) }
+
+// Change is the new state of one key.
+type Change struct {
+	Key string
+	// Record must come from Records.Read of the same key, in the same operation.
+	Record
+
+	Deleted       bool // a state file that arrives late must not bring an earlier value back
+	Urgent        bool // the backup should get the change at once
+	ResetThrottle bool // the throttles forget the key too
+}
+
+// Commit stores all changes or none, and keeps nothing of their memory. It returns false if this node may not decide.
+// What the operation has read is then void too. So an operation without changes must also commit.
+func (r *Records) Commit(changes []Change) bool {
+	if !r.writeAll(changes) {
+		return false
+	}
+	for i := range changes {
+		c := &changes[i]
+		if c.ResetThrottle {
+			r.cfg.ResetThrottle(c.Key)
+		}
+		if c.Urgent && r.hasCopies() {
+			r.cfg.BackUpNow(r.partition, c.Key)
+		}
+	}
+	return true
+}
+
+// hasCopies says that other nodes may have copies of the partition's records.
+func (r *Records) hasCopies() bool { return r.epoch != 0 }
+
+func (r *Records) writeAll(changes []Change) bool {
+	p := r.lock()
+	defer p.Unlock()
+	leased := r.cfg.Store.Leased(r.cfg.Now()) // the operation may have taken long
+	if r.moved || !leased {
+		return false
+	}
+	for i := range changes {
+		r.write(p, &changes[i])
+	}
+	return true
+}
+
+func (r *Records) write(p *replica.Partition, c *Change) {
+	if c.Deleted {
+		r.cfg.Store.NoteDeletion(p, r.now, Table, c.Key)
+	}
+	expires := r.neededUntil(&c.Record)
+	if expires <= r.now {
+		p.Delete(Table, c.Key)
+		return
+	}
+	c.version++
+	r.buffer = c.encode(r.buffer[:0], r.now)
+	p.Put(&replica.Record{Table: Table, Key: c.Key, Updated: r.now, Expires: expires, Data: r.buffer}, true)
+}
+
+// neededUntil returns when the store may drop a record that is written now.
+func (r *Records) neededUntil(record *Record) int64 {
+	gone := record.goneAt(r.now)
+	olderCopiesLiveLonger := r.hasCopies() && gone < record.keepUntil
+	if !olderCopiesLiveLonger {
+		return gone
+	}
+	keepUntil := record.keepUntil
+	if r.cfg.Crowded(r.partition) { // the record stays just long enough for the backup to get it
+		keepUntil = min(keepUntil, r.now+2*r.cfg.Lease)
+	}
+	return max(gone, keepUntil)
+}

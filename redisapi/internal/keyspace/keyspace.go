@@ -1,0 +1,44 @@
+// Package keyspace is what commands and scripts see of the keys: values and transactions.
+//
+// Package store has the real transaction, and keyspacetest has one for tests.
+package keyspace
+
+const (
+	// MaxKey is the longest key, in bytes.
+	MaxKey = 1024
+	// MaxValue is the longest Value.Data, in bytes.
+	MaxValue = 512 << 10
+	// MaxMessage bounds a request to an owner, and its reply, in bytes. It is hybrid.MaxCallBytes.
+	MaxMessage = 2 << 20
+)
+
+// Value is what a key holds.
+type Value struct {
+	Kind    byte // String, or a number below 64 that package command chooses
+	Data    []byte
+	Expires int64 // Unix time in ms, after which the key is gone; 0: no expiry
+}
+
+// String is the Kind of a value whose Data is the string itself. A counter is a string of decimal digits.
+const String = 0
+
+// Tx is a transaction on the keys of one slot, at their owner. The caller must name no key of another slot.
+// Tx copies the keys and the data that it keeps. It is not safe for concurrent use.
+type Tx interface {
+	// Slot is the slot of all keys.
+	Slot() int
+	// Now is the time of the transaction, in Unix ns. It stands still.
+	Now() int64
+	// Get returns a value that has not expired. Data is good until the transaction ends, and must not be changed.
+	Get(key string) (v Value, found bool)
+	// Set stores a value. It returns false, and changes nothing, if the key is new or grows and the memory is full.
+	Set(key string, v Value) bool
+	// Delete removes a key, and says whether it was there.
+	Delete(key string) bool
+	// Work adds up the sizes of the values that Get, Set and Delete have found, in bytes.
+	// The time and the memory of a transaction grow with this sum, so the caller must bound it.
+	Work() int
+	// Savepoint names the present state, and Rollback undoes all changes since then.
+	Savepoint() int
+	Rollback(savepoint int)
+}
