@@ -85,29 +85,43 @@ func reachable(self, dialed string, members []inspect.MemberInfo) []*shard {
 		own = members[i]
 	}
 	ownMachine, _ := splitAddress(own.Addr)
+	ownHost, _ := splitAddress(own.Redis)
+	// This node advertises a loopback address, but the client has come in elsewhere. So its ports are forwarded.
+	portsForwarded := isLoopback(ownHost) && !isLoopback(dialedHost)
+
 	for _, m := range members {
-		machine, _ := splitAddress(m.Addr)
-		host, port := splitAddress(m.Redis)
-		if host == "" || net.ParseIP(host).IsUnspecified() {
-			host = machine
-			if machine == "" || isLoopback(machine) {
-				host = dialedHost
-			}
+		host, port := portOf(&m, dialedHost)
+		if port == 0 {
+			continue
 		}
-		// A loopback address is good on this machine, or if it was advertised for a port that is forwarded.
-		sameMachine := machine == ownMachine || isLoopback(machine)
-		ownHost, _ := splitAddress(own.Redis)
-		forwarded := isLoopback(ownHost) && !isLoopback(dialedHost)
-		switch {
-		case port == 0:
-		case m.Self:
+		if m.Self {
 			all[0].host, all[0].port = host, port
-		case m.State != inspect.Alive || m.Leaving:
-		case !isLoopback(host) || forwarded || sameMachine && isLoopback(dialedHost):
+			continue
+		}
+		machine, _ := splitAddress(m.Addr)
+		onThisMachine := machine == ownMachine || isLoopback(machine)
+		onClientsMachine := onThisMachine && isLoopback(dialedHost)
+		canBeDialed := !isLoopback(host) || portsForwarded || onClientsMachine
+		serves := m.State == inspect.Alive && !m.Leaving
+		if serves && canBeDialed {
 			all = append(all, &shard{name: m.Name, host: host, port: port})
 		}
 	}
 	return all
+}
+
+// portOf returns where the Redis port of a member is. port is 0 if the member has none.
+func portOf(m *inspect.MemberInfo, dialedHost string) (host string, port int) {
+	host, port = splitAddress(m.Redis)
+	listensEverywhere := host == "" || net.ParseIP(host).IsUnspecified()
+	if !listensEverywhere {
+		return host, port
+	}
+	machine, _ := splitAddress(m.Addr)
+	if machine == "" || isLoopback(machine) {
+		return dialedHost, port
+	}
+	return machine, port
 }
 
 // splitAddress returns zero values for a text that is no address.
@@ -163,7 +177,8 @@ func (c *conn) clusterNodes([][]byte) {
 
 func (c *conn) clusterInfo([][]byte) {
 	all, _ := c.shards()
-	info, state := c.server.node.Inspect().Info(), "fail"
+	info := c.server.node.Inspect().Info()
+	state := "fail"
 	if info.Ready {
 		state = "ok"
 	}

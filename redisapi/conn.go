@@ -70,20 +70,15 @@ func (c *conn) serve() {
 	defer c.hold.Set(0)
 	defer c.socket.Finish()
 	c.readUntil(time.Now().Add(authTime))
-	if config := c.server.cfg.TLS; config != nil {
-		c.socket.BeginHandshake()
-		c.socket.MeterInput(handshakeWeight, maxHandshake)
-		secure := tls.Server(c.socket, config)
-		err := secure.Handshake()
-		c.socket.EndHandshake()
+	if c.server.cfg.TLS != nil {
+		secure, err := c.handshake()
 		if err != nil {
 			if !errors.Is(err, io.EOF) {
 				c.warn("a TLS handshake on the Redis port failed", "error", fmt.Sprintf("%.1024v", err))
 			}
 			return
 		}
-		c.socket.MeterInput(0, 0)
-		defer secure.CloseWrite()
+		defer secure.CloseWrite() //nolint:errcheck // the connection ends anyway
 		c.stream = secure
 	}
 	defer c.tellOfEviction()
@@ -91,29 +86,47 @@ func (c *conn) serve() {
 	c.flush()
 	for reads := 1; !c.closing; reads++ {
 		n, err := c.stream.Read(c.room())
-		if !c.received(n) || err != nil {
+		goesOn := c.received(n)
+		if !goesOn || err != nil {
 			return
 		}
-		if reads%busyReads == 0 && c.authorized && c.server.cfg.TLS == nil {
+		mayPump := c.authorized && c.server.cfg.TLS == nil
+		if mayPump && reads%busyReads == 0 {
 			c.pump()
 		}
 	}
 }
 
+// handshake begins TLS. The input of the handshake counts against the memory of the connection.
+func (c *conn) handshake() (*tls.Conn, error) {
+	c.socket.BeginHandshake()
+	c.socket.MeterInput(handshakeWeight, maxHandshake)
+	secure := tls.Server(c.socket, c.server.cfg.TLS)
+	err := secure.Handshake()
+	c.socket.EndHandshake()
+	if err != nil {
+		return nil, err
+	}
+	c.socket.MeterInput(0, 0)
+	return secure, nil
+}
+
 // pump serves a busy connection for a while with fewer system calls.
 func (c *conn) pump() {
 	c.readUntil(time.Now().Add(pumpTime))
-	if err := c.socket.Pump(c.room, c.received); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+	err := c.socket.Pump(c.room, c.received)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.closing = true
 	}
 	c.readUntil(time.Time{})
 }
 
 // readUntil sets the deadline of reads. It never undoes the deadline of Shutdown or of an eviction.
+// It ignores errors: the connection is then closed, and the next read fails.
 func (c *conn) readUntil(deadline time.Time) {
-	c.socket.SetReadDeadline(deadline)
+	_ = c.socket.SetReadDeadline(deadline)
 	if c.server.stopping.Err() != nil || c.socket.Err() != nil {
-		c.socket.SetReadDeadline(time.Now())
+		_ = c.socket.SetReadDeadline(time.Now())
 	}
 }
 
@@ -125,65 +138,77 @@ func (c *conn) room() []byte { return c.in[len(c.in):cap(c.in)] }
 func (c *conn) received(n int) bool {
 	c.checkAccess()
 	c.in = c.in[:len(c.in)+n]
-	rest, count := c.in, uint64(0)
+	rest := c.in
+	var count uint64
 	for len(rest) > 0 && !c.closing {
 		args, size, err := resp.Parse(rest, c.args)
 		if err != nil {
 			c.drop("ERR " + err.Error())
 		}
-		if c.args = args; size == 0 || !c.charge() {
+		c.args = args
+		if incomplete := size == 0; incomplete {
 			break
 		}
-		if rest = rest[size:]; len(args) > 0 {
+		if !c.countMemory() {
+			break
+		}
+		rest = rest[size:]
+		if len(args) > 0 {
 			c.dispatch(args)
-			c.pipeline.joined = 0
+			c.pipeline.joinedBytes = 0
 			count++
 		}
 		c.flushIfLong()
 	}
-	c.settle()
-	c.pipeline.deletes = c.pipeline.deletes && c.multi.open
+	c.drain()
+	if !c.multi.open { // an open transaction may hold a DEL that has not run yet
+		c.pipeline.deletes = false
+	}
 	if count > 0 {
 		c.commands.Add(count)
 		c.socket.Used()
 	}
 	c.flush()
-	c.keep(rest)
-	c.flush() // keep may add an error
-	c.charge()
+	c.keepInput(rest)
+	c.flush() // keepInput may add an error
+	c.countMemory()
 	return !c.closing
 }
 
-// keep moves an unfinished command to the start of the input buffer, and fits the buffer to the client's needs.
-func (c *conn) keep(rest []byte) {
+// keepInput moves an unfinished command to the start of the input buffer, and fits the buffer to the client.
+func (c *conn) keepInput(rest []byte) {
 	size := cap(c.in)
+	commandFillsBuffer := len(rest) == size
+	readFilledSmallBuffer := c.authorized && len(c.in) == size && size < keptBuffer
 	switch {
 	case c.closing:
 		return
-	case !c.authorized && len(rest) == size:
+	case commandFillsBuffer && !c.authorized:
 		c.drop(errNoAuth)
-	case len(rest) == size, c.authorized && len(c.in) == size && size < keptBuffer:
+	case commandFillsBuffer || readFilledSmallBuffer:
 		size *= 2 // resp.Parse bounds a command
 	case len(rest) < keptBuffer:
 		size = min(size, keptBuffer)
 	}
 	c.growing = max(0, size-cap(c.in))
-	fits := c.charge()
+	fits := c.countMemory()
 	c.growing = 0
 	if !fits {
 		return
 	}
 	if size != cap(c.in) || cap(c.args) > keptArgs {
-		c.in, c.args = make([]byte, 0, size), nil
+		c.in = make([]byte, 0, size)
+		c.args = nil // they point into the old buffer
 	}
 	c.in = append(c.in[:0], rest...)
 }
 
-// charge counts the buffers of the connection against its pool. It returns false if the pool has evicted the
-// connection, which then runs no more commands.
-func (c *conn) charge() bool {
+// countMemory counts the buffers of the connection against its pool.
+// It returns false if the pool has evicted the connection, which then runs no more commands.
+func (c *conn) countMemory() bool {
 	input := cap(c.in) + c.growing + argBytes*cap(c.args) + c.multi.size()
-	if c.hold.Set(input+c.pipeline.size()+cap(c.out.Buf)) != nil {
+	total := input + c.pipeline.size() + cap(c.out.Buf)
+	if err := c.hold.Set(total); err != nil {
 		c.closing = true
 		return false
 	}
@@ -198,12 +223,12 @@ func (c *conn) tellOfEviction() {
 	}
 }
 
-// flush sends the replies. No reply before them may be missing: see settle.
+// flush sends the replies. No reply before them may be missing: see drain.
 func (c *conn) flush() {
 	if len(c.out.Buf) == 0 {
 		return
 	}
-	c.charge()
+	c.countMemory()
 	if _, err := c.stream.Write(c.out.Buf); err != nil {
 		c.closing = true
 	}
@@ -216,7 +241,7 @@ func (c *conn) flush() {
 // flushIfLong keeps the output of a long pipeline bounded.
 func (c *conn) flushIfLong() {
 	if len(c.out.Buf) > keptBuffer/2 {
-		c.settle()
+		c.drain()
 		c.flush()
 	}
 }

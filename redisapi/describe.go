@@ -134,7 +134,8 @@ func (c *conn) commandInfo(args [][]byte) {
 	c.out.Array(len(args[2:]))
 	for _, name := range args[2:] {
 		c.reply(describe(lookup(name)))
-		if c.flushIfLong(); c.closing {
+		c.flushIfLong()
+		if c.closing {
 			return
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // A script runs at the owner of its keys, in up to two stages.
@@ -27,7 +26,7 @@ const (
 
 func evalSpec(name string, f flags) *spec {
 	return &spec{name: name, arity: -3, flags: f, keys: evalKeys,
-		here: (*conn).eval, encode: encodeWithBody, atOwner: (*runner).eval}
+		atEntry: (*conn).eval, encode: encodeWithBody, atOwner: (*runner).eval}
 }
 
 func evalKeys(args [][]byte) (keys [][]byte, errorText string) {
@@ -46,6 +45,7 @@ func evalKeys(args [][]byte) (keys [][]byte, errorText string) {
 // hasBody tells EVAL and EVAL_RO from EVALSHA and EVALSHA_RO.
 func hasBody(args [][]byte) bool { return is(args[0], "eval") || is(args[0], "eval_ro") }
 
+// isReadOnly tells EVAL_RO and EVALSHA_RO from EVAL and EVALSHA.
 func isReadOnly(args [][]byte) bool { return strings.Contains(view(args[0]), "_") }
 
 // appendEval encodes a command like args, but with another name and another first argument.
@@ -66,7 +66,8 @@ func appendEval(request []byte, args [][]byte, name, first string) []byte {
 // scriptOf returns the script that a client's command names or brings.
 func (s *Server) scriptOf(args [][]byte) (sc *script.Script, errorText string) {
 	if !hasBody(args) {
-		if sc = s.findScript(args[1]); sc == nil {
+		sc = s.findScript(args[1])
+		if sc == nil {
 			return nil, errNoScript
 		}
 		sc.Keep()
@@ -85,11 +86,8 @@ func (s *Server) scriptOf(args [][]byte) (sc *script.Script, errorText string) {
 // eval sends a script's name to the owner of its keys. A script without keys runs in slot 0.
 func (c *conn) eval(args [][]byte) {
 	keys, _ := evalKeys(args)
-	slot := 0
-	if len(keys) > 0 {
-		slot = ring.Slot(view(keys[0]))
-	}
-	if len(keys) > 1 && !allIn(slot, keys[1:]) {
+	slot, shared := slotOf(keys)
+	if !shared {
 		c.fail(errCrossSlot)
 		return
 	}
@@ -107,7 +105,7 @@ func (c *conn) eval(args [][]byte) {
 	c.forward(slot, encoded)
 	if hasBody(args) { // a short EVALSHA must not hold a large script that the cache has dropped
 		p.gaps[len(p.gaps)-1].script = sc.Body
-		p.sources += len(sc.Body)
+		p.scriptBytes += len(sc.Body)
 	}
 }
 
@@ -121,7 +119,7 @@ func encodeWithBody(s *Server, request []byte, args [][]byte) []byte {
 
 // runLong asks for a long run of the script or the transaction of a gap, and waits for the reply.
 func (c *conn) runLong(g *gap) {
-	c.askAgain(g.call, c.withBody(g), optionLongReply|optionLongRun, c.server.longRun)
+	c.askAgain(g.call, c.withBody(g), optionLongReply|optionLongRun, c.server.longCalls)
 }
 
 // withBody returns the units from a gap on. If the gap is for a script, it returns one EVAL with the script's body.

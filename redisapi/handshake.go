@@ -25,15 +25,19 @@ func (c *conn) checkAccess() {
 	}
 	lackedToken := c.auth != nil && !c.authorized
 	c.auth = auth
+	if check := *auth; check != nil {
+		if c.authorized && check(c.password) != nil {
+			c.drop(errNoAuth) // clients send their password only when they connect
+		}
+		return
+	}
 	switch {
-	case *auth == nil && lackedToken: // client certificates may have taken the place of the tokens
+	case lackedToken: // client certificates may have taken the place of the tokens
 		c.drop(errNoAuth)
-	case *auth == nil && !c.isLocal():
+	case !c.isLocal():
 		c.drop("DENIED This port has no tokens, so it serves only clients on its own machine. Set tokens_file.")
-	case *auth == nil:
+	default:
 		c.authorize()
-	case c.authorized && (*auth)(c.password) != nil:
-		c.drop(errNoAuth) // clients send their password only when they connect
 	}
 }
 
@@ -71,8 +75,10 @@ func (c *conn) authCommand(args [][]byte) {
 	case len(args) == 2 && *c.auth == nil:
 		c.fail("ERR AUTH <password> called without any password configured for the default user. " +
 			"Are you sure your configuration is correct?")
-	case c.login(args[len(args)-1]):
-		c.ok(nil)
+	default:
+		if c.login(args[len(args)-1]) {
+			c.ok(nil)
+		}
 	}
 }
 
@@ -86,19 +92,22 @@ func parseHello(args [][]byte) (g greeting, errorText string) {
 	if len(args) == 1 {
 		return g, ""
 	}
-	var ok bool
-	if g.version, ok = resp.ParseInt(args[1]); !ok {
+	version, ok := resp.ParseInt(args[1])
+	if !ok {
 		return g, "ERR Protocol version is not an integer or out of range"
 	}
+	g.version = version
 	if g.version != 2 && g.version != 3 {
 		return g, "NOPROTO unsupported protocol version"
 	}
 	for rest := args[2:]; len(rest) > 0; {
 		switch {
 		case is(rest[0], "auth") && len(rest) >= 3:
-			g.password, rest = rest[2], rest[3:]
+			g.password = rest[2]
+			rest = rest[3:]
 		case is(rest[0], "setname") && len(rest) >= 2:
-			g.name, rest = rest[1], rest[2:]
+			g.name = rest[1]
+			rest = rest[2:]
 		default:
 			return g, fmt.Sprintf("ERR Syntax error in HELLO option '%.64s'", rest[0])
 		}
@@ -108,13 +117,16 @@ func parseHello(args [][]byte) (g greeting, errorText string) {
 
 func (c *conn) hello(args [][]byte) {
 	g, text := parseHello(args)
-	switch {
-	case text != "":
+	if text != "" {
 		c.fail(text)
 		return
-	case g.password != nil && !c.login(g.password):
-		return
-	case !c.authorized:
+	}
+	if g.password != nil {
+		if !c.login(g.password) {
+			return
+		}
+	}
+	if !c.authorized {
 		c.fail("NOAUTH HELLO must be called with the client already authenticated. Send HELLO 3 AUTH default TOKEN.")
 		return
 	}
@@ -138,14 +150,17 @@ func (c *conn) protocol() int {
 }
 
 func (c *conn) setRESP3(on bool) {
-	c.settle() // earlier commands are answered in the old protocol
+	c.drain() // earlier commands are answered in the old protocol
 	c.out.RESP3 = on
 }
 
 func (c *conn) reset([][]byte) {
 	c.setRESP3(false)
 	c.multi.end()
-	c.name, c.password, c.authorized, c.wouldCache = "", "", *c.auth == nil, false
+	c.name = ""
+	c.password = ""
+	c.authorized = *c.auth == nil
+	c.wouldCache = false
 	c.out.Status("RESET")
 }
 
@@ -198,7 +213,9 @@ var clientCommands = subcommands{
 
 // tracking accepts the modes in which a client caches nothing by default. rueidis and valkey-go connect with OPTIN.
 func (c *conn) tracking(args [][]byte) {
-	if len(args) == 3 && is(args[2], "off") || len(args) == 4 && is(args[2], "on") && is(args[3], "optin") {
+	off := len(args) == 3 && is(args[2], "off")
+	optIn := len(args) == 4 && is(args[2], "on") && is(args[3], "optin")
+	if off || optIn {
 		c.ok(nil)
 		return
 	}

@@ -32,7 +32,7 @@ type throttleArgs struct {
 }
 
 func parseThrottle(args [][]byte) (t throttleArgs, errorText string) {
-	numbers := [4]int64{3: 1}
+	numbers := [4]int64{0, 0, 0, 1} // the quantity is 1 by default
 	for i, arg := range args[2:] {
 		n, ok := resp.ParseInt(arg)
 		if !ok || n < 0 {
@@ -40,14 +40,18 @@ func parseThrottle(args [][]byte) (t throttleArgs, errorText string) {
 		}
 		numbers[i] = n
 	}
-	maxBurst, count, seconds, quantity := numbers[0], numbers[1], numbers[2], numbers[3]
+	maxBurst := numbers[0]
+	count := numbers[1]
+	seconds := numbers[2]
+	overflows := maxBurst == math.MaxInt64 || seconds > int64(math.MaxInt64/time.Second)
 	switch {
-	case maxBurst == math.MaxInt64 || count == 0 || seconds > int64(math.MaxInt64/time.Second):
+	case overflows || count == 0:
 		return t, errInteger
 	case seconds == 0:
 		return t, "ERR zero rates are not supported"
 	}
-	return throttleArgs{maxBurst + 1, count, time.Duration(seconds) * time.Second, quantity}, ""
+	period := time.Duration(seconds) * time.Second
+	return throttleArgs{burst: maxBurst + 1, count: count, period: period, quantity: numbers[3]}, ""
 }
 
 // throttle decides CL.THROTTLE as a take of a token bucket.
@@ -63,14 +67,16 @@ func (c *conn) throttle(args [][]byte) {
 		return
 	}
 	// Two takes that are under way could overtake each other when a packet is lost. And the first may bring credit.
-	key, p := view(args[1]), &c.pipeline
+	key := view(args[1])
+	p := &c.pipeline
 	if p.waitsFor(key) || len(p.gaps) == maxGaps {
-		c.settle()
+		c.drain()
 	}
 	var d hybrid.Decision
 	if t.quantity > t.burst { // it never passes, but the reply describes the key
 		d = limit.Take(context.Background(), key, 0)
-		d.OK, d.RetryAfter = false, bucket.Never
+		d.OK = false
+		d.RetryAfter = bucket.Never
 	} else {
 		c.server.values.WaitForStart()
 		if pending := limit.Begin(&d, key, t.quantity, hybrid.Plain); pending != nil {
@@ -87,7 +93,8 @@ func (c *conn) throttleReply(burst int64, d *hybrid.Decision) {
 		c.fail(errEngine(d.Err))
 		return
 	}
-	limited, retryAfter := int64(0), int64(-1)
+	limited := int64(0)
+	retryAfter := int64(-1)
 	if !d.OK {
 		limited = 1
 		if d.RetryAfter != bucket.Never {

@@ -52,12 +52,14 @@ func (c *conn) reject(text string) {
 func (c *conn) enqueue(cmd *spec, keys, args [][]byte) {
 	t := &c.multi
 	if len(keys) > 0 && !t.hasKeys {
-		t.slot, t.hasKeys = ring.Slot(view(keys[0])), true
+		t.slot = ring.Slot(view(keys[0]))
+		t.hasKeys = true
 	}
 	t.crossSlot = t.crossSlot || !allIn(t.slot, keys)
 	t.mixed = t.mixed || cmd.atOwner == nil
 	t.count++
-	if t.queue = c.encode(t.queue, cmd, args); transactionHeader+len(t.queue) >= keyspace.MaxMessage {
+	t.queue = c.encode(t.queue, cmd, args)
+	if transactionHeader+len(t.queue) >= keyspace.MaxMessage {
 		t.queue = nil
 		c.reject(errLargeRequest)
 		return
@@ -66,7 +68,8 @@ func (c *conn) enqueue(cmd *spec, keys, args [][]byte) {
 }
 
 func (c *conn) exec([][]byte) {
-	switch t := &c.multi; {
+	t := &c.multi
+	switch {
 	case !t.open:
 		c.fail("ERR EXEC without MULTI")
 	case t.rejected:
@@ -89,7 +92,7 @@ func (c *conn) execMixed() {
 	for rest := c.multi.queue; len(rest) > 0 && !c.closing; {
 		args, n, _ := resp.Parse(rest, nil)
 		if cmd := lookup(args[0]); cmd.atOwner == nil {
-			cmd.here(c, args)
+			cmd.atEntry(c, args)
 		} else {
 			if len(replies) == 0 {
 				replies = c.execAtOwner(rest)
@@ -107,7 +110,8 @@ func (c *conn) execMixed() {
 // It stops before a DEL or UNLINK that follows CL.THROTTLE, because that pair must keep its order.
 func (c *conn) execAtOwner(queue []byte) (replies []byte) {
 	var commands []byte
-	count, throttled := 0, false
+	count := 0
+	throttled := false
 	for len(queue) > 0 {
 		args, n, _ := resp.Parse(queue, nil)
 		cmd := lookup(args[0])

@@ -25,19 +25,21 @@ const (
 
 // pipeline holds the commands that were read together and need an owner.
 //
-// Other replies go straight to conn.out. A command that needs an owner leaves a gap there, and settle fills the gaps.
+// Other replies go straight to conn.out. A command that needs an owner leaves a gap there, and drain fills the gaps.
 // The order within a slot rests on one rule: the gaps of a slot belong to one call, or to one CL.THROTTLE.
-// A command that would break the rule settles the pipeline first. Credit is not used in a slot with gaps.
+// A command that would break the rule drains the pipeline first. Credit is not used in a slot with gaps.
 type pipeline struct {
-	gaps    []gap
-	calls   []*call
-	bytes   int                // in the requests of calls
-	replies int                // bytes in the replies of calls
-	sources int                // bytes in the scripts of gaps
-	joined  int                // bytes that collect has got for the present command
+	gaps  []gap
+	calls []*slotCall
+
+	requestBytes int // in the requests of calls
+	replyBytes   int // in the replies of calls
+	scriptBytes  int // in the scripts of gaps
+	joinedBytes  int // that collect has got for the present command
+
 	deletes bool               // the calls may have a DEL or UNLINK
 	scratch []byte             // for encoding one command
-	between []byte             // the replies between the gaps, during settle
+	between []byte             // the replies between the gaps, during drain
 	collect func(reply []byte) // if not nil, it gets the replies of calls in place of the client
 }
 
@@ -46,27 +48,50 @@ type gap struct {
 	at   int // in conn.out
 	slot int
 
-	call   *call  // nil: the gap is for CL.THROTTLE
-	from   int    // where the command starts in call.units
-	script string // the source, if the command is an EVAL
+	call   *slotCall // nil: the gap is for CL.THROTTLE
+	from   int       // where the command starts in slotCall.units
+	script string    // the source, if the command is an EVAL
 
 	limit   *hybrid.Limit
 	pending *hybrid.Pending
 	burst   int64
 }
 
-// call brings the commands of one slot to the owner.
-type call struct {
+// slotCall brings the commands of one slot to the owner.
+type slotCall struct {
 	hybrid.Call
 	units   []byte // all commands and transactions; see program
 	waiting bool
 	unread  []byte // the rest of Reply
 }
 
+// reset empties a call for its next use.
+func (call *slotCall) reset() {
+	call.units = reuse(call.units, keptForCall)
+	call.Request = reuse(call.Request, keptForCall)
+	call.Reply = reuse(call.Reply, keptForCall)
+	call.unread = nil
+}
+
+// lacksReply says that the owner has stopped before the next unit.
+func (call *slotCall) lacksReply() bool { return call.Err == nil && len(call.unread) == 0 }
+
+// reset forgets all gaps and calls.
+func (p *pipeline) reset() {
+	clear(p.gaps)
+	clear(p.calls)
+	p.gaps = p.gaps[:0]
+	p.calls = p.calls[:0]
+	p.between = reuse(p.between, keptBuffer)
+	p.requestBytes = 0
+	p.replyBytes = 0
+	p.scriptBytes = 0
+}
+
 // size estimates the bytes that the pipeline holds.
 func (p *pipeline) size() int {
-	calls := gapBytes*len(p.gaps) + requestWeight*p.bytes + p.sources + p.replies
-	return calls + p.joined + cap(p.scratch) + cap(p.between)
+	calls := gapBytes*len(p.gaps) + requestWeight*p.requestBytes + p.scriptBytes + p.replyBytes
+	return calls + p.joinedBytes + cap(p.scratch) + cap(p.between)
 }
 
 // find returns a gap of the slot, or nil.
@@ -84,20 +109,26 @@ func (p *pipeline) waitsFor(key string) bool {
 	return len(p.gaps) > 0 && p.find(ring.Slot(key)) != nil
 }
 
-// route sends a command to the owner of its keys. A command without keys runs in slot 0.
+// route sends a command to the owner of its keys.
 func (c *conn) route(cmd *spec, keys, args [][]byte) {
-	slot := 0
-	if len(keys) > 0 {
-		slot = ring.Slot(view(keys[0]))
-	}
+	slot, shared := slotOf(keys)
 	switch {
-	case len(keys) < 2 || allIn(slot, keys[1:]):
+	case shared:
 		c.forward(slot, resp.AppendCommand(c.pipeline.scratch, args...))
 	case cmd.flags&splits != 0:
 		c.split(cmd, args)
 	default:
 		c.fail(errCrossSlot)
 	}
+}
+
+// slotOf returns the slot of the first key, and whether all keys share it. A command without keys runs in slot 0.
+func slotOf(keys [][]byte) (slot int, shared bool) {
+	if len(keys) == 0 {
+		return 0, true
+	}
+	slot = ring.Slot(view(keys[0]))
+	return slot, allIn(slot, keys[1:])
 }
 
 func allIn(slot int, keys [][]byte) bool {
@@ -120,116 +151,125 @@ func (c *conn) forward(slot int, encoded []byte) {
 		return
 	}
 	earlier := p.find(slot)
-	if earlier != nil && earlier.call == nil || len(p.gaps) == maxGaps || p.bytes+len(encoded) >= keyspace.MaxMessage {
-		c.settle()
+	followsThrottle := earlier != nil && earlier.call == nil
+	full := len(p.gaps) == maxGaps || p.requestBytes+len(encoded) >= keyspace.MaxMessage
+	if followsThrottle || full {
+		c.drain()
 		earlier = nil
 	}
-	var to *call
+	var call *slotCall
 	if earlier != nil {
-		to = earlier.call
+		call = earlier.call
 	} else {
-		to = c.server.idleCalls.Get().(*call)
-		to.Slot = slot
-		p.calls = append(p.calls, to)
+		call = c.server.idleCalls.Get().(*slotCall)
+		call.Slot = slot
+		p.calls = append(p.calls, call)
 	}
-	p.gaps = append(p.gaps, gap{at: len(c.out.Buf), slot: slot, call: to, from: len(to.units)})
-	to.units = append(to.units, encoded...)
-	p.bytes += len(encoded)
+	p.gaps = append(p.gaps, gap{at: len(c.out.Buf), slot: slot, call: call, from: len(call.units)})
+	call.units = append(call.units, encoded...)
+	p.requestBytes += len(encoded)
 }
 
 // start sends units of a call to the owner, unless the connection is evicted.
-func (c *conn) start(to *call, units []byte, options byte) {
-	if !c.charge() {
-		to.Err = connections.ErrEvicted
+func (c *conn) start(call *slotCall, units []byte, options byte) {
+	if !c.countMemory() {
+		call.Err = connections.ErrEvicted
 		return
 	}
 	if c.out.RESP3 {
 		options |= optionRESP3
 	}
-	to.Request = append(append(to.Request[:0], options), units...)
-	to.Slow = options&optionLongRun != 0
-	c.pipeline.replies -= len(to.Reply)
-	if to.waiting = !c.server.values.Start(&to.Call); !to.waiting {
-		c.arrived(to)
+	call.Request = append(call.Request[:0], options)
+	call.Request = append(call.Request, units...)
+	call.Slow = options&optionLongRun != 0
+	c.pipeline.replyBytes -= len(call.Reply)
+	done := c.server.values.Start(&call.Call)
+	call.waiting = !done
+	if done {
+		c.arrived(call)
 	}
 }
 
 // wait returns when a call has its reply.
-func (c *conn) wait(to *call) {
-	if to.waiting {
-		to.Wait()
-		to.waiting = false
-		c.arrived(to)
+func (c *conn) wait(call *slotCall) {
+	if call.waiting {
+		call.Wait()
+		call.waiting = false
+		c.arrived(call)
 	}
 }
 
-func (c *conn) arrived(to *call) {
-	if cap(to.Reply) > len(to.Reply)+keptForCall { // a command that was undone has left its long reply there
-		to.Reply = append([]byte(nil), to.Reply...)
+// arrived counts the reply of a call against the memory of the connection.
+func (c *conn) arrived(call *slotCall) {
+	if cap(call.Reply) > len(call.Reply)+keptForCall { // a command that was undone has left its long reply there
+		call.Reply = append([]byte(nil), call.Reply...)
 	}
-	to.unread = to.Reply
-	c.pipeline.replies += len(to.Reply)
-	c.charge()
+	call.unread = call.Reply
+	c.pipeline.replyBytes += len(call.Reply)
+	c.countMemory()
 }
 
-// askAgain sends units of a call when the semaphore has room, and waits for the reply.
-func (c *conn) askAgain(to *call, units []byte, options byte, semaphore chan struct{}) {
+// askAgain sends units of a call when turns has room, and waits for the reply.
+func (c *conn) askAgain(call *slotCall, units []byte, options byte, turns semaphore) {
 	var stopping <-chan struct{}
 	if options&optionLongRun != 0 { // a stop does not wait for a queue of long runs
 		stopping = c.server.stopping.Done()
 	}
 	select {
 	case <-stopping:
-		to.Err = hybrid.ErrUndecided
-	case semaphore <- struct{}{}:
-		c.start(to, units, options)
-		c.wait(to)
-		<-semaphore
+		call.Err = hybrid.ErrUndecided
+	case turns <- struct{}{}:
+		c.start(call, units, options)
+		c.wait(call)
+		<-turns
 	case <-c.socket.Evicted():
-		to.Err = connections.ErrEvicted
+		call.Err = connections.ErrEvicted
 	}
 }
 
-// settle starts all calls, so that they travel together, and then fills the gaps in their order.
-func (c *conn) settle() {
+// drain starts all calls, so that they travel together, and then fills the gaps in their order.
+func (c *conn) drain() {
 	p := &c.pipeline
 	if len(p.gaps) == 0 {
 		return
 	}
-	for _, to := range p.calls {
-		c.start(to, to.units, 0)
+	for _, call := range p.calls {
+		c.start(call, call.units, 0)
 	}
-	for _, to := range p.calls {
-		c.wait(to) // all replies must count before a flush waits for the client
+	for _, call := range p.calls {
+		c.wait(call) // all replies must count before a flush waits for the client
 	}
-	at := p.gaps[0].at
-	p.between = append(p.between, c.out.Buf[at:]...)
-	c.out.Buf = c.out.Buf[:at]
-	rest := p.between
+	c.fillGaps()
+	for _, call := range p.calls {
+		if p.deletes {
+			c.server.noteDeleted(call.units)
+		}
+		call.reset()
+		c.server.idleCalls.Put(call)
+	}
+	p.reset()
+}
+
+// fillGaps writes the output again from the first gap on, with the missing replies in their places.
+func (c *conn) fillGaps() {
+	p := &c.pipeline
+	first := p.gaps[0].at
+	p.between = append(p.between, c.out.Buf[first:]...)
+	c.out.Buf = c.out.Buf[:first]
+	copied := 0 // of p.between
 	for i := range p.gaps {
 		g := &p.gaps[i]
-		c.out.Buf = append(c.out.Buf, rest[:g.at-at]...)
-		rest, at = rest[g.at-at:], g.at
+		c.out.Buf = append(c.out.Buf, p.between[copied:g.at-first]...)
+		copied = g.at - first
 		c.fill(g)
 		if len(c.out.Buf) > keptBuffer/2 {
 			c.flush()
 		}
 	}
-	c.out.Buf = append(c.out.Buf, rest...)
-	for _, to := range p.calls {
-		if p.deletes {
-			c.server.noteDeleted(to.units)
-		}
-		to.units, to.Reply = reuse(to.units, keptForCall), reuse(to.Reply, keptForCall)
-		to.Request, to.unread = reuse(to.Request, keptForCall), nil
-		c.server.idleCalls.Put(to)
-	}
-	clear(p.gaps)
-	clear(p.calls)
-	p.replies, p.sources = 0, 0
-	p.gaps, p.calls, p.bytes, p.between = p.gaps[:0], p.calls[:0], 0, reuse(p.between, keptBuffer)
+	c.out.Buf = append(c.out.Buf, p.between[copied:]...)
 }
 
+// fill writes the reply of one gap.
 func (c *conn) fill(g *gap) {
 	switch {
 	case g.call == nil:
@@ -237,7 +277,7 @@ func (c *conn) fill(g *gap) {
 		c.throttleReply(g.burst, &d)
 	case c.pipeline.collect != nil:
 		reply := c.await(g)
-		c.pipeline.joined = min(c.pipeline.joined+len(reply), keyspace.MaxMessage)
+		c.pipeline.joinedBytes = min(c.pipeline.joinedBytes+len(reply), keyspace.MaxMessage)
 		c.pipeline.collect(reply)
 	default:
 		c.relay(c.await(g))
@@ -246,24 +286,25 @@ func (c *conn) fill(g *gap) {
 
 // await returns the reply for a gap. If the owner stopped before the gap's command, await sends the rest again.
 func (c *conn) await(g *gap) []byte {
-	to := g.call
-	if to.Err == nil && len(to.unread) == 0 {
-		c.askAgain(to, to.units[g.from:], optionLongReply, c.server.longReplies)
+	call := g.call
+	if call.lacksReply() {
+		c.askAgain(call, call.units[g.from:], optionLongReply, c.server.longReplies)
 	}
-	if to.Err == nil && len(to.unread) == 0 {
+	if call.lacksReply() {
 		c.runLong(g)
 	}
-	if to.Err != nil {
-		return errorReply(errEngine(to.Err))
+	if call.Err != nil {
+		return errorReply(errEngine(call.Err))
 	}
-	n := resp.ReplyLen(to.unread)
+	n := resp.ReplyLen(call.unread)
 	if n <= 0 {
 		return errorReply("ERR the owner of the key sent a broken reply")
 	}
-	reply := to.unread[:n]
-	if to.unread = to.unread[n:]; len(to.unread) == 0 && cap(to.Reply) > keptForCall {
-		c.pipeline.replies -= len(to.Reply) // or a pipeline of long replies would keep them all
-		to.Reply, to.unread = nil, nil
+	reply := call.unread[:n]
+	call.unread = call.unread[n:]
+	if len(call.unread) == 0 && cap(call.Reply) > keptForCall {
+		c.pipeline.replyBytes -= len(call.Reply) // or a pipeline of long replies would keep them all
+		call.Reply, call.unread = nil, nil
 	}
 	return reply
 }
@@ -276,12 +317,12 @@ func (c *conn) relay(reply []byte) {
 	c.out.Buf = append(c.out.Buf, reply...)
 }
 
-// gather gives the replies to the commands that send forwards to collect, and not to the client.
+// gather calls send, which forwards commands. Their replies go to collect, and not to the client.
 func (c *conn) gather(send func(), collect func(reply []byte)) {
-	c.settle()
+	c.drain()
 	c.pipeline.collect = collect
 	send()
-	c.settle()
+	c.drain()
 	c.pipeline.collect = nil
 }
 

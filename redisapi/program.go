@@ -53,15 +53,19 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	if options&optionLongReply != 0 {
 		room = keyspace.MaxMessage
 	}
+	isLongRun := options&optionLongRun != 0
 	runs := s.shortRuns
-	if options&optionLongRun != 0 {
+	if isLongRun {
 		runs = s.longRuns
 	}
 	runs <- struct{}{}
 	defer func() { <-runs }()
 	r := idleRunners.Get().(*runner)
-	r.server, r.tx, r.rest, r.out = s, tx, request[1:], resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
-	if options&optionLongRun != 0 {
+	r.server = s
+	r.tx = tx
+	r.rest = request[1:]
+	r.out = resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
+	if isLongRun {
 		r.oneUnit(room)
 	} else {
 		r.shortUnits(room)
@@ -75,11 +79,14 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 // shortUnits runs units until one needs more room, work or steps, or the body of a script. That unit is undone.
 func (r *runner) shortUnits(room int) {
 	r.steps = shortRun
-	for start := len(r.out.Buf); len(r.rest) > 0 && len(r.out.Buf)-start < room/2; {
-		savepoint, before := r.tx.Savepoint(), len(r.out.Buf)
-		if r.unit(start+room, shortWork) != "" || r.steps < 0 || r.lacksScript {
-			r.tx.Rollback(savepoint)
-			r.out.Buf = r.out.Buf[:before]
+	start := len(r.out.Buf)
+	for len(r.rest) > 0 && len(r.out.Buf)-start < room/2 {
+		savepoint := r.tx.Savepoint()
+		before := len(r.out.Buf)
+		errorText := r.unit(start+room, shortWork)
+		needsMore := errorText != "" || r.steps < 0 || r.lacksScript
+		if needsMore {
+			r.undo(savepoint, before)
 			return
 		}
 	}
@@ -88,26 +95,34 @@ func (r *runner) shortUnits(room int) {
 // oneUnit runs the first unit, and always answers it.
 func (r *runner) oneUnit(room int) {
 	r.steps = script.MaxSteps
-	savepoint, start := r.tx.Savepoint(), len(r.out.Buf)
+	savepoint := r.tx.Savepoint()
+	start := len(r.out.Buf)
 	if text := r.unit(start+room, longWork); text != "" {
-		r.tx.Rollback(savepoint)
-		r.out.Buf = r.out.Buf[:start]
+		r.undo(savepoint, start)
 		r.out.Error(text)
 	}
+}
+
+// undo takes back the changes since a savepoint, and the output from replyStart on.
+func (r *runner) undo(savepoint, replyStart int) {
+	r.tx.Rollback(savepoint)
+	r.out.Buf = r.out.Buf[:replyStart]
 }
 
 // unit runs a command or a transaction. It gives up at either bound, and the caller must then undo it.
 func (r *runner) unit(maxOutput, maxWork int) (errorText string) {
 	count := 1
 	if r.rest[0] == transactionMark && len(r.rest) >= transactionHeader {
-		count, r.rest = int(binary.BigEndian.Uint32(r.rest[1:])), r.rest[transactionHeader:]
+		count = int(binary.BigEndian.Uint32(r.rest[1:]))
+		r.rest = r.rest[transactionHeader:]
 		r.out.Array(count)
 	}
 	for range count {
 		if r.tx.Work() > maxWork {
 			return errMuchWork
 		}
-		if r.command(); len(r.out.Buf) > maxOutput {
+		r.command()
+		if len(r.out.Buf) > maxOutput {
 			return errLargeReply
 		}
 	}
@@ -122,24 +137,26 @@ func (r *runner) command() {
 		r.rest = nil
 		return
 	}
-	r.args, r.rest = args, r.rest[n:]
+	r.args = args
+	r.rest = r.rest[n:]
 	cmd := lookup(args[0])
 	if cmd == nil || cmd.atOwner == nil {
 		r.out.Error(errUnknown(args[0]))
-	} else if _, text := cmd.check(args); text != "" {
-		r.out.Error(text)
-	} else {
-		defer r.survive(cmd, r.tx.Savepoint(), len(r.out.Buf))
-		cmd.atOwner(r, args)
+		return
 	}
+	if _, text := cmd.check(args); text != "" {
+		r.out.Error(text)
+		return
+	}
+	defer r.undoPanic(cmd, r.tx.Savepoint(), len(r.out.Buf))
+	cmd.atOwner(r, args)
 }
 
-// survive undoes a command that has panicked. Otherwise the repeats of that command would end one owner after another.
-func (r *runner) survive(cmd *spec, savepoint, replyStart int) {
+// undoPanic undoes a command that has panicked. Otherwise its repeats would end one owner after another.
+func (r *runner) undoPanic(cmd *spec, savepoint, replyStart int) {
 	if cause := recover(); cause != nil {
 		r.server.node.Engine().Recovered("the Redis command "+cmd.name, cause)
-		r.tx.Rollback(savepoint)
-		r.out.Buf = r.out.Buf[:replyStart]
+		r.undo(savepoint, replyStart)
 		r.out.Error("ERR the command hit a bug in Jatah and has changed nothing; see the log of the key's owner")
 	}
 }

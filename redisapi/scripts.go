@@ -42,10 +42,12 @@ func (s *Server) shareScripts() {
 	})
 }
 
+// answer carries out a question of another node.
 func (s *Server) answer(topic string, question []byte) []byte {
 	switch topic {
 	case topicAdd, topicKeep:
-		if sc, err := s.scripts.Add(question); err == nil && topic == topicKeep {
+		sc, err := s.scripts.Add(question)
+		if err == nil && topic == topicKeep {
 			sc.Keep()
 		}
 	case topicBody:
@@ -75,7 +77,10 @@ func (s *Server) askAll(topic string, question []byte) []askall.Reply {
 
 // findScript returns the script with this name if any node has it, else nil.
 func (s *Server) findScript(name []byte) *script.Script {
-	if sc := s.scripts.Find(name); sc != nil || len(name) != script.SHALen {
+	if len(name) != script.SHALen {
+		return nil
+	}
+	if sc := s.scripts.Find(name); sc != nil {
 		return sc
 	}
 	for _, reply := range s.askAll(topicBody, name) {
@@ -99,7 +104,8 @@ func (c *conn) scriptLoad(args [][]byte) {
 		c.fail(err.Error())
 		return
 	}
-	if sc.Keep(); isNew {
+	sc.Keep()
+	if isNew {
 		c.server.askAll(topicKeep, args[2])
 	}
 	c.out.String(sc.SHA)
@@ -108,7 +114,7 @@ func (c *conn) scriptLoad(args [][]byte) {
 func (c *conn) scriptExists(args [][]byte) {
 	c.out.Array(len(args) - 2)
 	for _, name := range args[2:] {
-		if !c.charge() { // each name may take long, and an evicted connection must end
+		if !c.countMemory() { // each name may take long, and an evicted connection must end
 			return
 		}
 		if c.server.findScript(name) != nil {
@@ -120,11 +126,12 @@ func (c *conn) scriptExists(args [][]byte) {
 }
 
 func (c *conn) scriptFlush(args [][]byte) {
-	if len(args) > 3 || len(args) == 3 && !is(args[2], "sync") && !is(args[2], "async") {
+	badOption := len(args) == 3 && !is(args[2], "sync") && !is(args[2], "async")
+	if len(args) > 3 || badOption {
 		c.fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
 	}
-	c.settle() // an earlier EVAL would bring its script back
+	c.drain() // an earlier EVAL would bring its script back
 	c.server.scripts.Flush()
 	c.server.askAll(topicFlush, nil)
 	c.ok(nil)

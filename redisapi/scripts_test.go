@@ -104,7 +104,7 @@ func TestOneNodeWithTheScriptIsEnough(t *testing.T) {
 func TestOthersGoOnBesideHostileScripts(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *rig) {
 		var hostile sync.WaitGroup
-		r.server(0).longRun <- struct{}{} // as if a long run were under way
+		r.server(0).longCalls <- struct{}{} // as if a long run were under way
 		for i, body := range []string{
 			endless,
 			"redis.call('del',KEYS[1])string.rep('x',1e9)",
@@ -121,7 +121,7 @@ func TestOthersGoOnBesideHostileScripts(t *testing.T) {
 		for n := 1; n <= 60; n++ {
 			r.dial(n % 3).expect(fmt.Sprintf("EVAL %s 1 k -> %d", incr, n))
 			if n == 30 {
-				<-r.server(0).longRun
+				<-r.server(0).longCalls
 			}
 		}
 		hostile.Wait()

@@ -47,16 +47,17 @@ type Server struct {
 
 	scripts *script.Cache
 	topics  *askall.Topics
-	asking  chan struct{} // has an element for each question to all nodes that is under way
-	longRun chan struct{} // has an element while this node waits for a long run
+	ownPool func() *connections.Pool // for connections whose listener has no pool
 
-	// These have an element for each request that runs here, at the owner. They bound the memory of all runs.
-	shortRuns, longRuns chan struct{}
+	// These bound what this node asks of others.
+	asking      semaphore // questions to all nodes
+	longCalls   semaphore // calls that ask for a long run
+	longReplies semaphore // other calls that may get a long reply
 
-	longReplies chan struct{}            // has an element for each other call that may get a long reply
-	ownPool     func() *connections.Pool // for connections whose listener has no pool
+	// These bound the requests that run here, at the owner, and so their memory.
+	shortRuns, longRuns semaphore
 
-	idleCalls sync.Pool       // of *call
+	idleCalls sync.Pool       // of *slotCall
 	stopping  context.Context // ends when Shutdown begins
 	stop      context.CancelFunc
 	running   sync.WaitGroup // the goroutines of the connections, and of shareScripts
@@ -67,25 +68,36 @@ type Server struct {
 	stats inspect.RedisStats // without the commands of open connections
 }
 
+// semaphore has one element for each task that is under way.
+type semaphore chan struct{}
+
 // New makes the server of a node. From then on the node runs commands for the keys that it owns.
 // So call New once on every node of a cluster, also on nodes that do not call Serve.
 func New(node *jatah.Node, cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
-	s := &Server{node: node, cfg: cfg, started: time.Now(), conns: map[*conn]struct{}{}}
-	s.values = node.Engine().Values()
-	budget := node.Engine().Budget()
+	engine := node.Engine()
+	s := &Server{
+		node:        node,
+		values:      engine.Values(),
+		cfg:         cfg,
+		started:     time.Now(),
+		scripts:     script.New(cfg.Logger, engine.Budget()),
+		topics:      node.Topics(),
+		asking:      make(semaphore, maxAsking),
+		longCalls:   make(semaphore, 1),
+		longReplies: make(semaphore, maxLongReplies),
+		shortRuns:   make(semaphore, engine.Budget().ShortRuns()),
+		longRuns:    make(semaphore, 1),
+		conns:       map[*conn]struct{}{},
+		stats:       inspect.RedisStats{Serving: true, Errors: noErrors()},
+	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.stats = inspect.RedisStats{Serving: true, Errors: noErrors()}
-	s.idleCalls.New = func() any { return new(call) }
-	s.SetAuth(cfg.Auth)
-	s.scripts, s.topics = script.New(cfg.Logger, budget), node.Topics()
-	s.asking, s.longRun = make(chan struct{}, maxAsking), make(chan struct{}, 1)
-	s.shortRuns, s.longRuns = make(chan struct{}, budget.ShortRuns()), make(chan struct{}, 1)
-	s.scripts.OnPanic(func(cause any) { node.Engine().Recovered("a script", cause) })
-	s.longReplies = make(chan struct{}, maxLongReplies)
+	s.idleCalls.New = func() any { return new(slotCall) }
 	s.ownPool = sync.OnceValue(func() *connections.Pool {
 		return connections.New(connections.Config{Logger: cfg.Logger})
 	})
+	s.SetAuth(cfg.Auth)
+	s.scripts.OnPanic(func(cause any) { engine.Recovered("a script", cause) })
 	s.shareScripts()
 	s.values.Serve(store.New(s.values, s.program).Handle)
 	node.Inspect().SetRedisStats(s.snapshot)
@@ -102,7 +114,8 @@ const acceptPause = 50 * time.Millisecond
 // The connections count against the bounds of an httpapi.Listener. Any other listener gets its default bounds.
 func (s *Server) Serve(ln net.Listener) error {
 	defer ln.Close()
-	defer context.AfterFunc(s.stopping, func() { ln.Close() })()
+	stopWatching := context.AfterFunc(s.stopping, func() { ln.Close() })
+	defer stopWatching()
 	for {
 		nc, err := ln.Accept()
 		switch {
@@ -148,11 +161,11 @@ func (s *Server) open(nc net.Conn) {
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	s.eachConn(func(c *conn) { c.readUntil(time.Now()) })
-	inTime := context.AfterFunc(ctx, func() {
+	cancelCut := context.AfterFunc(ctx, func() {
 		s.eachConn(func(c *conn) { go c.socket.Close() }) // Close waits for a command that is running
 	})
 	s.running.Wait()
-	if !inTime() {
+	if inTime := cancelCut(); !inTime {
 		return ctx.Err()
 	}
 	return nil
@@ -168,7 +181,8 @@ func (s *Server) eachConn(f func(*conn)) {
 
 // warn logs at most one line a second, because any client can cause warnings.
 func (s *Server) warn(message string, args ...any) {
-	if now := time.Now().Unix(); s.warned.Swap(now) != now {
+	now := time.Now().Unix()
+	if last := s.warned.Swap(now); last != now {
 		s.cfg.Logger.Warn(message, args...)
 	}
 }

@@ -13,12 +13,15 @@ import (
 func (c *conn) split(cmd *spec, args [][]byte) {
 	var all joined
 	keys := args[1:]
-	c.gather(func() {
-		for i := 0; i < len(keys) && all.failure == nil; i++ {
-			one := resp.AppendCommand(c.pipeline.scratch, args[0], keys[i])
-			c.forward(ring.Slot(view(keys[i])), one)
+	forwardEach := func() {
+		for _, key := range keys {
+			if all.failure != nil {
+				return
+			}
+			c.forward(ring.Slot(view(key)), resp.AppendCommand(c.pipeline.scratch, args[0], key))
 		}
-	}, all.add)
+	}
+	c.gather(forwardEach, all.add)
 	switch {
 	case all.failure != nil && cmd.flags&writes != 0: // other keys may be gone, so TRYAGAIN would promise too much
 		c.fail(errEngine(hybrid.ErrUnreachable))

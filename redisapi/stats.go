@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
 // errorCodes are counted apart. A script can invent more codes, and those count as ERR.
@@ -41,8 +42,9 @@ func (s *Server) countError(text string) {
 // unknownName returns a copy of the name that an error calls unknown, or "".
 // A script runs at the owner, so the client's node knows only the text of the script's error.
 func unknownName(errorText string) string {
-	switch start, rest, _ := strings.Cut(errorText, " '"); start {
-	case "ERR unknown command", "ERR unknown subcommand", "ERR Unknown Redis command called from script:":
+	start, rest, _ := strings.Cut(errorText, " '")
+	switch start {
+	case unknownCommand, unknownSubcommand, script.UnknownCommand:
 		name, _, _ := strings.Cut(rest, "'")
 		return fmt.Sprintf("%.32s", name)
 	}
@@ -55,7 +57,9 @@ func (s *Server) snapshot() inspect.RedisStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stats := s.stats
-	stats.Connections, stats.Keys, stats.Errors = uint64(len(s.conns)), keys, maps.Clone(stats.Errors)
+	stats.Connections = uint64(len(s.conns))
+	stats.Keys = keys
+	stats.Errors = maps.Clone(stats.Errors)
 	for c := range s.conns {
 		stats.Commands += c.commands.Load()
 	}

@@ -16,8 +16,9 @@ type spec struct {
 
 	// keys returns the keys of the command, or the text of an error. nil: the command has no keys.
 	keys func(args [][]byte) (keys [][]byte, errorText string)
-	// here answers at the client's node. nil: the command is forwarded. If atOwner is set too, MULTI uses atOwner.
-	here func(c *conn, args [][]byte)
+	// atEntry answers at the node that the client has called. nil: the command is forwarded.
+	// If atOwner is set too, MULTI uses atOwner.
+	atEntry func(c *conn, args [][]byte)
 	// encode appends the command to a transaction. nil: the owner gets the command as it is.
 	encode func(s *Server, request []byte, args [][]byte) []byte
 	// atOwner runs the command at the owner of its slot, and writes one reply.
@@ -46,40 +47,40 @@ func init() {
 	table["del"].flags |= splits | deletes
 	table["unlink"].flags |= splits | deletes
 	for _, cmd := range []*spec{
-		{name: "auth", arity: -2, flags: beforeAuth, here: (*conn).authCommand},
-		{name: "hello", arity: -1, flags: beforeAuth, here: (*conn).hello},
-		{name: "quit", arity: -1, flags: beforeAuth | notQueued, here: (*conn).quit},
-		{name: "reset", arity: 1, flags: beforeAuth | notQueued, here: (*conn).reset},
-		{name: "client", arity: -2, here: clientCommands.run},
-		{name: "ping", arity: -1, here: (*conn).ping},
-		{name: "echo", arity: 2, here: (*conn).ping},
-		{name: "select", arity: 2, here: (*conn).selectCommand},
-		{name: "time", arity: 1, here: (*conn).time},
-		{name: "info", arity: -1, here: (*conn).info},
-		{name: "config", arity: -2, here: configCommands.run},
-		{name: "command", arity: -1, here: (*conn).command},
-		{name: "cluster", arity: -2, here: clusterCommands.run},
-		{name: "readonly", arity: 1, here: (*conn).ok},
-		{name: "readwrite", arity: 1, here: (*conn).ok},
-		{name: "asking", arity: 1, here: (*conn).ok},
-		{name: "multi", arity: 1, flags: notQueued, here: (*conn).multiCommand},
-		{name: "exec", arity: 1, flags: notQueued, here: (*conn).exec},
-		{name: "discard", arity: 1, flags: notQueued, here: (*conn).discard},
-		{name: "script", arity: -2, here: scriptCommands.run},
+		{name: "auth", arity: -2, flags: beforeAuth, atEntry: (*conn).authCommand},
+		{name: "hello", arity: -1, flags: beforeAuth, atEntry: (*conn).hello},
+		{name: "quit", arity: -1, flags: beforeAuth | notQueued, atEntry: (*conn).quit},
+		{name: "reset", arity: 1, flags: beforeAuth | notQueued, atEntry: (*conn).reset},
+		{name: "client", arity: -2, atEntry: clientCommands.run},
+		{name: "ping", arity: -1, atEntry: (*conn).ping},
+		{name: "echo", arity: 2, atEntry: (*conn).ping},
+		{name: "select", arity: 2, atEntry: (*conn).selectCommand},
+		{name: "time", arity: 1, atEntry: (*conn).time},
+		{name: "info", arity: -1, atEntry: (*conn).info},
+		{name: "config", arity: -2, atEntry: configCommands.run},
+		{name: "command", arity: -1, atEntry: (*conn).command},
+		{name: "cluster", arity: -2, atEntry: clusterCommands.run},
+		{name: "readonly", arity: 1, atEntry: (*conn).ok},
+		{name: "readwrite", arity: 1, atEntry: (*conn).ok},
+		{name: "asking", arity: 1, atEntry: (*conn).ok},
+		{name: "multi", arity: 1, flags: notQueued, atEntry: (*conn).multiCommand},
+		{name: "exec", arity: 1, flags: notQueued, atEntry: (*conn).exec},
+		{name: "discard", arity: 1, flags: notQueued, atEntry: (*conn).discard},
+		{name: "script", arity: -2, atEntry: scriptCommands.run},
 		evalSpec("eval", writes),
 		evalSpec("evalsha", writes),
 		evalSpec("eval_ro", 0),
 		evalSpec("evalsha_ro", 0),
 		{name: "cl.throttle", arity: -5, firstKey: 1, lastKey: 1, step: 1, flags: writes,
-			keys: throttleKeys, here: (*conn).throttle},
+			keys: throttleKeys, atEntry: (*conn).throttle},
 	} {
 		table[cmd.name] = cmd
 	}
 }
 
+// storedSpec describes a command of package command, which runs at the owner.
 func storedSpec(cmd *command.Command) *spec {
-	s := &spec{name: cmd.Name, arity: cmd.Arity}
-	s.firstKey, s.lastKey, s.step = cmd.FirstKey, cmd.LastKey, cmd.Step
+	s := &spec{name: cmd.Name, arity: cmd.Arity, firstKey: cmd.FirstKey, lastKey: cmd.LastKey, step: cmd.Step}
 	if cmd.Writes {
 		s.flags = writes
 	}
@@ -111,16 +112,12 @@ func lookup(name []byte) *spec {
 // check returns the keys of a command, or the text of an error.
 func (cmd *spec) check(args [][]byte) (keys [][]byte, errorText string) {
 	switch {
-	case !fits(cmd.arity, args):
+	case !command.HasArity(args, cmd.arity):
 		return nil, errArity(cmd.name)
 	case cmd.keys == nil:
 		return nil, ""
 	}
 	return cmd.keys(args)
-}
-
-func fits(arity int, args [][]byte) bool {
-	return len(args) == arity || arity < 0 && len(args) >= -arity
 }
 
 // dispatch takes one command of a client.
@@ -131,7 +128,8 @@ func (c *conn) dispatch(args [][]byte) {
 		c.closing = true
 		return
 	}
-	if !c.authorized && (cmd == nil || cmd.flags&beforeAuth == 0) {
+	needsAuth := cmd == nil || cmd.flags&beforeAuth == 0
+	if needsAuth && !c.authorized {
 		c.fail(errNoAuth)
 		return
 	}
@@ -139,8 +137,11 @@ func (c *conn) dispatch(args [][]byte) {
 		c.reject(errUnknown(args[0]))
 		return
 	}
-	c.pipeline.deletes = c.pipeline.deletes || cmd.flags&deletes != 0
-	switch keys, text := cmd.check(args); {
+	if cmd.flags&deletes != 0 {
+		c.pipeline.deletes = true
+	}
+	keys, text := cmd.check(args)
+	switch {
 	case text != "":
 		c.reject(text)
 	case c.wouldCache && len(keys) > 0:
@@ -148,8 +149,8 @@ func (c *conn) dispatch(args [][]byte) {
 		c.reject(errCaching)
 	case c.multi.open && cmd.flags&notQueued == 0:
 		c.enqueue(cmd, keys, args)
-	case cmd.here != nil:
-		cmd.here(c, args)
+	case cmd.atEntry != nil:
+		cmd.atEntry(c, args)
 	default:
 		c.route(cmd, keys, args)
 	}
@@ -158,9 +159,11 @@ func (c *conn) dispatch(args [][]byte) {
 // isHTTP recognises the lines of an HTTP request that come before its body.
 // Any web page can make a browser post to this port, and the lines of the body would run as commands.
 func isHTTP(args [][]byte) bool {
-	return is(args[0], "post") || is(args[0], "host:") || len(args) == 3 && strings.HasPrefix(view(args[2]), "HTTP/")
+	isRequestLine := len(args) == 3 && strings.HasPrefix(view(args[2]), "HTTP/")
+	return isRequestLine || is(args[0], "post") || is(args[0], "host:")
 }
 
+// is compares an argument with a word, in any case.
 func is(arg []byte, word string) bool { return strings.EqualFold(view(arg), word) }
 
 // subcommands are the second words of a command such as CLIENT, in lower case.
@@ -173,8 +176,8 @@ func (all subcommands) run(c *conn, args [][]byte) {
 	name := strings.ToLower(view(args[1]))
 	switch sub, known := all[name]; {
 	case !known:
-		c.fail(fmt.Sprintf("ERR unknown subcommand '%.64s'. %s", args[1], purpose))
-	case !fits(sub.arity, args):
+		c.fail(fmt.Sprintf("%s '%.64s'. %s", unknownSubcommand, args[1], purpose))
+	case !command.HasArity(args, sub.arity):
 		c.fail(errArity(strings.ToLower(view(args[0])) + "|" + name))
 	default:
 		sub.run(c, args)

@@ -38,7 +38,8 @@ func (a *arguments) more() bool { return len(a.rest) > 0 && !a.failed() }
 // next takes an argument. The result is never nil, so nil can stand for an option that was not given.
 func (a *arguments) next() (arg []byte) {
 	if !a.failIf(len(a.rest) == 0, errSyntax) {
-		arg, a.rest = a.rest[0], a.rest[1:]
+		arg = a.rest[0]
+		a.rest = a.rest[1:]
 	}
 	if arg == nil {
 		return []byte{}
@@ -63,18 +64,26 @@ func (a *arguments) accept(word string) bool {
 // flag is like accept, and sets *given if the word was there.
 func (a *arguments) flag(word string, given *bool) bool {
 	found := a.accept(word)
-	*given = *given || found
+	if found {
+		*given = true
+	}
 	return found
 }
 
+// flagOnce is like flag, but does not take the word a second time.
+func (a *arguments) flagOnce(word string, given *bool) bool { return !*given && a.flag(word, given) }
+
 func (a *arguments) nextInt() int64 { return a.integer(a.next(), errInteger) }
 
-// nextCount takes the number of entries to pop.
-func (a *arguments) nextCount() int64 {
+// optionalCount takes the number of entries to pop, which is 1 by default.
+func (a *arguments) optionalCount() (count int64, given bool) {
+	if !a.more() {
+		return 1, false
+	}
 	const errCount = "ERR value is out of range, must be positive"
 	n := a.integer(a.next(), errCount)
 	a.failIf(n < 0, errCount)
-	return max(n, 0)
+	return max(n, 0), true
 }
 
 func (a *arguments) integer(text []byte, errorText string) int64 {

@@ -72,16 +72,19 @@ func (c *call) getAny() (v keyspace.Value, found bool) {
 // get returns the key's value, which must be of the given kind. A missing key gives an empty value of that kind.
 func (c *call) get(kind byte) (v keyspace.Value, found bool) {
 	v, found = c.getAny()
-	if !found || c.failIf(v.Kind != kind, errWrongType) {
+	c.failIf(found && v.Kind != kind, errWrongType)
+	if !found || c.failed() {
 		return keyspace.Value{Kind: kind}, false
 	}
 	return v, true
 }
 
 func (c *call) set(v keyspace.Value) {
-	if !c.failIf(len(v.Data) > keyspace.MaxValue, errValueSize) {
-		c.failIf(!c.tx.Set(c.key, v), errMemory)
+	if c.failIf(len(v.Data) > keyspace.MaxValue, errValueSize) {
+		return
 	}
+	stored := c.tx.Set(c.key, v)
+	c.failIf(!stored, errMemory)
 }
 
 // setUntil stores v with a new expiry in Unix ms. If that time has come, the key is deleted.

@@ -38,7 +38,8 @@ func (c *call) load(kind byte) *collection {
 		var name, value []byte
 		name, rest = cutSized(rest)
 		value, rest = cutSized(rest)
-		if value == nil || kind == sortedSet && len(value) != scoreSize {
+		badScore := kind == sortedSet && len(value) != scoreSize
+		if value == nil || badScore {
 			c.fail("ERR the stored value is damaged: delete the key")
 			break
 		}
@@ -65,10 +66,12 @@ func appendSized(data, text []byte) []byte {
 func (c *call) store(entries []entry) {
 	data := c.scratch[:0]
 	for i := range entries {
-		data = appendSized(appendSized(data, entries[i].name), entries[i].value)
+		data = appendSized(data, entries[i].name)
+		data = appendSized(data, entries[i].value)
 	}
 	c.scratch = data
-	switch v := c.collection.stored; {
+	v := c.collection.stored
+	switch {
 	case bytes.Equal(data, v.Data): // the backup needs no update
 	case len(entries) == 0:
 		c.delete()
@@ -82,7 +85,8 @@ func (c *call) store(entries []entry) {
 // arguments does not take quadratic time.
 func (s *collection) find(name []byte) (i int, found bool) {
 	const searchesWithoutIndex = 16
-	if s.searches++; s.searches <= searchesWithoutIndex {
+	s.searches++
+	if s.searches <= searchesWithoutIndex {
 		i = slices.IndexFunc(s.entries, func(e entry) bool { return bytes.Equal(e.name, name) })
 		return i, i >= 0
 	}
@@ -117,13 +121,15 @@ func (s *collection) put(name, value []byte) {
 
 // span turns an inclusive range of positions into the bounds of a slice. Negative positions count from the end.
 func (s *collection) span(first, last int64) (from, to int) {
-	first, last = max(s.position(first), 0), min(s.position(last), int64(len(s.entries)-1))
+	first = max(s.position(first), 0)
+	last = min(s.position(last), int64(len(s.entries)-1))
 	if first > last {
 		return 0, 0
 	}
 	return int(first), int(last) + 1
 }
 
+// position counts a negative i from the end.
 func (s *collection) position(i int64) int64 {
 	if i < 0 {
 		return i + int64(len(s.entries))

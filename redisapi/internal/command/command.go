@@ -143,9 +143,17 @@ func Lookup(name []byte) *Command {
 // All returns every command. The caller must not change the commands.
 func All() []*Command { return slices.Clone(all) }
 
+// HasArity says whether the number of args agrees with an arity such as Command.Arity.
+func HasArity(args [][]byte, arity int) bool {
+	if arity < 0 {
+		return len(args) >= -arity
+	}
+	return len(args) == arity
+}
+
 // Check returns an error reply if the number of arguments is wrong or a key is too long. Otherwise it returns "".
 func (cmd *Command) Check(args [][]byte) (errorText string) {
-	if cmd.Arity > 0 && len(args) != cmd.Arity || len(args) < -cmd.Arity {
+	if !HasArity(args, cmd.Arity) {
 		return errArity(cmd.Name)
 	}
 	for _, key := range cmd.Keys(args) {
@@ -162,10 +170,13 @@ func (cmd *Command) Keys(args [][]byte) (keys [][]byte) {
 	if cmd.LastKey < 0 {
 		end = len(args)
 	}
-	if cmd.Step == 1 {
+	switch cmd.Step {
+	case 0:
+		return nil
+	case 1:
 		return args[cmd.FirstKey:end:end]
 	}
-	for i := cmd.FirstKey; cmd.Step > 0 && i < end; i += cmd.Step {
+	for i := cmd.FirstKey; i < end; i += cmd.Step {
 		keys = append(keys, args[i])
 	}
 	return keys
@@ -176,7 +187,9 @@ func (cmd *Command) Keys(args [][]byte) (keys [][]byte) {
 func (cmd *Command) Run(tx keyspace.Tx, args [][]byte, w *resp.Writer) {
 	c := calls.Get().(*call)
 	c.arguments = arguments{command: cmd.Name, rest: args[1:]}
-	c.tx, c.w, c.replyStart = tx, *w, len(w.Buf)
+	c.tx = tx
+	c.w = *w
+	c.replyStart = len(w.Buf)
 	if cmd.LastKey > 0 {
 		c.key = view(c.next())
 	}

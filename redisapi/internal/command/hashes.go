@@ -56,7 +56,8 @@ func (c *call) putFields() (added int) {
 	s := c.load(hash)
 	before := len(s.entries)
 	for c.more() {
-		s.put(c.next(), c.next())
+		field := c.next()
+		s.put(field, c.next())
 	}
 	c.store(s.entries)
 	return len(s.entries) - before
@@ -64,7 +65,8 @@ func (c *call) putFields() (added int) {
 
 // HSETNX key field value
 func hsetnx(c *call) {
-	s, field := c.load(hash), c.next()
+	s := c.load(hash)
+	field := c.next()
 	_, found := s.find(field)
 	if !found {
 		s.put(field, c.next())
@@ -75,9 +77,11 @@ func hsetnx(c *call) {
 
 // HINCRBY key field n
 func hincrby(c *call) {
-	field, n := c.next(), c.nextInt()
+	field := c.next()
+	n := c.nextInt()
 	s := c.load(hash)
-	sum := c.sum(c.integer(orZero(s.get(field)), "ERR hash value is not an integer"), n)
+	old := c.integer(orZero(s.get(field)), "ERR hash value is not an integer")
+	sum := c.sum(old, n)
 	s.put(field, strconv.AppendInt(nil, sum, 10))
 	c.store(s.entries)
 	c.w.Int(sum)
@@ -85,10 +89,12 @@ func hincrby(c *call) {
 
 // HINCRBYFLOAT key field x
 func hincrbyfloat(c *call) {
-	field, x := c.next(), c.long(c.next(), errFloat)
+	field := c.next()
+	x := c.long(c.next(), errFloat)
 	c.failIf(x.IsInf(), "ERR value is NaN or Infinity")
 	s := c.load(hash)
-	sum := c.sumOfLongs(c.long(orZero(s.get(field)), "ERR hash value is not a float"), x)
+	old := c.long(orZero(s.get(field)), "ERR hash value is not a float")
+	sum := c.sumOfLongs(old, x)
 	s.put(field, sum)
 	c.store(s.entries)
 	c.w.Bulk(sum)

@@ -20,11 +20,12 @@ type increxOptions struct {
 
 func (o *increxOptions) read(a *arguments) {
 	o.byInt = 1
-	for hasAmount := false; a.more(); {
+	hasAmount := false
+	for a.more() {
 		switch {
-		case !hasAmount && a.flag("byint", &hasAmount):
+		case a.flagOnce("byint", &hasAmount):
 			o.byInt = a.integer(a.next(), "ERR Increment is not an integer or out of range")
-		case !hasAmount && a.flag("byfloat", &hasAmount):
+		case a.flagOnce("byfloat", &hasAmount):
 			o.byFloat = a.long(a.next(), "ERR Increment is not a valid float")
 			a.failIf(o.byFloat.IsInf(), "ERR BYFLOAT increment cannot be Infinity")
 		case o.upper == nil && a.accept("ubound"):
@@ -32,13 +33,14 @@ func (o *increxOptions) read(a *arguments) {
 		case o.lower == nil && a.accept("lbound"):
 			o.lower = a.next()
 		case o.expiry.unit == nil && a.acceptExpiry(&o.expiry):
-		case !o.enx && a.flag("enx", &o.enx):
-		case !o.saturate && a.flag("saturate", &o.saturate):
-		case !o.persist && a.flag("persist", &o.persist):
+		case a.flagOnce("enx", &o.enx):
+		case a.flagOnce("saturate", &o.saturate):
+		case a.flagOnce("persist", &o.persist):
 		default:
 			a.fail(errSyntax)
 		}
-		a.failIf(o.persist && (o.enx || o.expiry.unit != nil), errSyntax)
+		wantsExpiry := o.enx || o.expiry.unit != nil
+		a.failIf(o.persist && wantsExpiry, errSyntax)
 	}
 }
 
@@ -47,7 +49,8 @@ func (o *increxOptions) read(a *arguments) {
 // The reply is the new value and the increment that was applied.
 func increx(c *call) {
 	var o increxOptions
-	if o.read(&c.arguments); c.failed() {
+	o.read(&c.arguments)
+	if c.failed() {
 		return
 	}
 	c.w.Array(2)
@@ -71,14 +74,16 @@ func (o *increxOptions) addInt(c *call) {
 	v, found := c.get(keyspace.String)
 	old := c.integer(orZero(v.Data, found), errInteger)
 
-	sum, overflow := old+o.byInt, overflows(old, o.byInt)
+	sum := old + o.byInt
+	overflow := overflows(old, o.byInt)
 	value := min(max(sum, lower), upper)
 	if overflow && o.byInt > 0 {
 		value = upper
 	} else if overflow {
 		value = lower
 	}
-	if o.saturate || value == sum && !overflow {
+	inBounds := value == sum && !overflow
+	if o.saturate || inBounds {
 		c.failIf(overflows(old, value-old), "ERR applied increment would overflow")
 		v.Data = c.digits(value)
 		o.store(c, v, expires)
@@ -105,7 +110,8 @@ func (o *increxOptions) addFloat(c *call) {
 		return
 	}
 
-	value, inBounds := newLong().Add(old, o.byFloat), false
+	value := newLong().Add(old, o.byFloat)
+	inBounds := false
 	switch {
 	case value.Cmp(upper) > 0 || value.Cmp(longMax) > 0:
 		value = upper
@@ -135,7 +141,8 @@ func (o *increxOptions) store(c *call, v keyspace.Value, expires int64) {
 	if o.persist {
 		v.Expires = 0
 	}
-	if expires == 0 || o.enx && v.Expires != 0 {
+	keepsExpiry := o.enx && v.Expires != 0
+	if expires == 0 || keepsExpiry {
 		c.set(v)
 	} else {
 		c.setUntil(v, expires)

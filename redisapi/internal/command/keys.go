@@ -31,8 +31,12 @@ type expiry struct {
 // acceptExpiry takes an expiry if one comes next. A repeated expiry must have the same unit.
 func (a *arguments) acceptExpiry(e *expiry) bool {
 	for _, unit := range [...]*timeUnit{seconds, millis, unixSeconds, unixMillis} {
-		if (e.unit == nil || e.unit == unit) && a.accept(unit.option) {
-			e.unit, e.amount = unit, a.next()
+		if e.unit != nil && e.unit != unit {
+			continue
+		}
+		if a.accept(unit.option) {
+			e.unit = unit
+			e.amount = a.next()
 			return true
 		}
 	}
@@ -51,7 +55,8 @@ func (c *call) deadline(e expiry) int64 {
 
 func (c *call) toUnixMillis(amount int64, unit *timeUnit) int64 {
 	ms := amount * unit.ms
-	c.checkTime(ms/unit.ms == amount && !overflows(ms, c.origin(unit)))
+	productFits := ms/unit.ms == amount
+	c.checkTime(productFits && !overflows(ms, c.origin(unit)))
 	return ms + c.origin(unit)
 }
 
@@ -69,29 +74,54 @@ func (c *call) checkTime(valid bool) {
 	}
 }
 
+// expireOptions are the conditions of EXPIRE: the key has no expiry, has one, an earlier one, a later one.
+type expireOptions struct{ nx, xx, gt, lt bool }
+
+func (o *expireOptions) read(a *arguments) {
+	for a.more() {
+		switch {
+		case a.flag("nx", &o.nx):
+		case a.flag("xx", &o.xx):
+		case a.flag("gt", &o.gt):
+		case a.flag("lt", &o.lt):
+		default:
+			a.fail(fmt.Sprintf("ERR Unsupported option %.128s", a.next()))
+		}
+	}
+	otherCondition := o.xx || o.gt || o.lt
+	a.failIf(o.nx && otherCondition, "ERR NX and XX, GT or LT options at the same time are not compatible")
+	a.failIf(o.gt && o.lt, "ERR GT and LT options at the same time are not compatible")
+}
+
+// allow says whether the expiry may change from old to wanted. An old of 0 means "never", which is the latest.
+func (o *expireOptions) allow(old, wanted int64) bool {
+	switch {
+	case old == 0:
+		return !o.xx && !o.gt
+	case o.nx:
+		return false
+	case o.gt:
+		return wanted > old
+	case o.lt:
+		return wanted < old
+	}
+	return true
+}
+
 // EXPIRE key time [NX | XX] [GT | LT]
 func expire(unit *timeUnit) func(*call) {
 	return func(c *call) {
 		amount := c.next()
-		var nx, xx, gt, lt bool
-		for c.flag("nx", &nx) || c.flag("xx", &xx) || c.flag("gt", &gt) || c.flag("lt", &lt) {
-		}
-		if c.more() {
-			c.fail(fmt.Sprintf("ERR Unsupported option %.128s", c.next()))
-		}
-		c.failIf(nx && (xx || gt || lt), "ERR NX and XX, GT or LT options at the same time are not compatible")
-		c.failIf(gt && lt, "ERR GT and LT options at the same time are not compatible")
+		var o expireOptions
+		o.read(&c.arguments)
 		expires := c.toUnixMillis(c.integer(amount, errInteger), unit)
 
 		v, found := c.getAny()
-		refused := xx || gt // no time is later than "never"
-		if v.Expires != 0 {
-			refused = nx || gt && expires <= v.Expires || lt && expires >= v.Expires
-		}
-		if found && !refused {
+		changes := found && o.allow(v.Expires, expires)
+		if changes {
 			c.setUntil(v, expires)
 		}
-		c.replyFlag(found && !refused)
+		c.replyFlag(changes)
 	}
 }
 
@@ -113,8 +143,9 @@ func ttl(unit *timeUnit) func(*call) {
 
 // PERSIST key
 func persist(c *call) {
-	v, found := c.getAny()
-	c.replyFlag(found && c.dropExpiry(v))
+	v, _ := c.getAny() // a missing key has no expiry
+	hadOne := c.dropExpiry(v)
+	c.replyFlag(hadOne)
 }
 
 func (c *call) dropExpiry(v keyspace.Value) (hadOne bool) {

@@ -29,10 +29,7 @@ func push(dir direction) func(*call) {
 func pop(dir direction) func(*call) {
 	return func(c *call) {
 		c.checkArity(len(c.rest) <= 1)
-		count, hasCount := int64(1), c.more()
-		if hasCount {
-			count = c.nextCount()
-		}
+		count, hasCount := c.optionalCount()
 		s := c.load(list)
 		taken, left := s.pop(count, dir)
 		switch {
@@ -93,7 +90,8 @@ func ltrim(c *call) {
 }
 
 func (c *call) listRange() []entry {
-	first, last := c.nextInt(), c.nextInt()
+	first := c.nextInt()
+	last := c.nextInt()
 	s := c.load(list)
 	from, to := s.span(first, last)
 	return s.entries[from:to]
@@ -103,16 +101,19 @@ func (c *call) listRange() []entry {
 //
 // A negative count removes from the end. A count of 0 removes every match.
 func lrem(c *call) {
-	count, element := c.nextInt(), c.next()
+	count := c.nextInt()
+	element := c.next()
 	c.failIf(count == math.MinInt64,
 		"ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
 	entries := c.load(list).entries
 	if count < 0 {
 		slices.Reverse(entries)
 	}
-	left, removed := entries[:0], int64(0)
+	left := entries[:0]
+	var removed int64
 	for _, e := range entries {
-		if bytes.Equal(e.name, element) && (count == 0 || removed < max(count, -count)) {
+		mayRemove := count == 0 || removed < max(count, -count)
+		if mayRemove && bytes.Equal(e.name, element) {
 			removed++
 		} else {
 			left = append(left, e)

@@ -31,7 +31,8 @@ func fitsLong(f *big.Float) bool { return !f.IsInf() && f.MantExp(nil) <= longMa
 // parseFloat reads a number in the syntax of C. NaN is not accepted.
 // outOfRange says that the number was rounded to infinity or to zero.
 func parseFloat(text []byte) (f float64, outOfRange, ok bool) {
-	s, exponent := strings.ToLower(view(text)), "e"
+	s := strings.ToLower(view(text))
+	exponent := "e"
 	if strings.Contains(s, "x") {
 		exponent = "p"
 		if !strings.Contains(s, "p") {
@@ -43,7 +44,9 @@ func parseFloat(text []byte) (f float64, outOfRange, ok bool) {
 		return 0, false, false
 	}
 	mantissa, _, _ := strings.Cut(s, exponent)
-	return f, err != nil || f == 0 && strings.Trim(mantissa, "+-0.x") != "", true
+	tooLarge := err != nil
+	tooSmall := f == 0 && strings.Trim(mantissa, "+-0.x") != ""
+	return f, tooLarge || tooSmall, true
 }
 
 // long reads a long double, which may be infinite. After an error the result is zero.
@@ -52,11 +55,16 @@ func (a *arguments) long(text []byte, errorText string) *big.Float {
 	if a.failIf(!ok || len(text) > longMaxText, errorText) {
 		return newLong()
 	}
-	if !outOfRange && (short == 0 || math.IsInf(short, 0)) {
+	zeroOrInfinite := short == 0 || math.IsInf(short, 0)
+	if zeroOrInfinite && !outOfRange {
 		return newLong().SetFloat64(short)
 	}
 	f, _, err := newLong().Parse(view(text), 0)
-	if a.failIf(err != nil || !fitsLong(f) || f.Sign() == 0 || f.MantExp(nil) < longMinExp, errorText) {
+	if a.failIf(err != nil, errorText) {
+		return newLong()
+	}
+	tooSmall := f.Sign() == 0 || f.MantExp(nil) < longMinExp
+	if a.failIf(tooSmall || !fitsLong(f), errorText) {
 		return newLong()
 	}
 	return f
@@ -90,7 +98,7 @@ func (a *arguments) sum(x, y int64) int64 {
 	return x + y
 }
 
-// overflows says whether x + y is outside int64.
+// overflows says whether x + y is outside int64. Without an overflow, only a negative y makes the sum less than x.
 func overflows(x, y int64) bool { return (x+y < x) != (y < 0) }
 
 // orZero returns the digits of a counter. A missing counter is zero.

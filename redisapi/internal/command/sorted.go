@@ -40,20 +40,46 @@ type member struct {
 	name  []byte
 }
 
-func (o *zaddOptions) read(a *arguments) {
-	for a.flag("nx", &o.nx) || a.flag("xx", &o.xx) || a.flag("gt", &o.gt) || a.flag("lt", &o.lt) ||
-		a.flag("ch", &o.ch) || a.flag("incr", &o.incr) {
+func (o *zaddOptions) readFlags(a *arguments) {
+	for {
+		switch {
+		case a.flag("nx", &o.nx):
+		case a.flag("xx", &o.xx):
+		case a.flag("gt", &o.gt):
+		case a.flag("lt", &o.lt):
+		case a.flag("ch", &o.ch):
+		case a.flag("incr", &o.incr):
+		default:
+			return
+		}
 	}
+}
+
+func (o *zaddOptions) read(a *arguments) {
+	const errConflict = "ERR GT, LT, and/or NX options at the same time are not compatible"
+	o.readFlags(a)
 	a.failIf(len(a.rest) == 0 || len(a.rest)%2 != 0, errSyntax)
 	a.failIf(o.nx && o.xx, "ERR XX and NX options at the same time are not compatible")
-	a.failIf(o.nx && (o.gt || o.lt) || o.gt && o.lt,
-		"ERR GT, LT, and/or NX options at the same time are not compatible")
+	a.failIf(o.nx && o.gt, errConflict)
+	a.failIf(o.nx && o.lt, errConflict)
+	a.failIf(o.gt && o.lt, errConflict)
 	a.failIf(o.incr && len(a.rest) > 2, "ERR INCR option supports a single increment-element pair")
 	for a.more() {
 		score, outOfRange, ok := parseFloat(a.next())
 		a.failIf(!ok || outOfRange, errFloat)
 		o.members = append(o.members, member{score, a.next()})
 	}
+}
+
+// keepsScore says that GT or LT forbids the change of a score.
+func (o *zaddOptions) keepsScore(old, wanted float64) bool {
+	switch {
+	case o.gt:
+		return wanted <= old
+	case o.lt:
+		return wanted >= old
+	}
+	return false
 }
 
 // ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member]...
@@ -63,21 +89,27 @@ func zadd(c *call) {
 	o := zaddOptions{incr: c.command == "zincrby"}
 	o.read(&c.arguments)
 	s := c.load(sortedSet)
-	count, applied := 0, false
+	count := 0 // of new members; with CH also of changed ones
+	applied := false
 	for i := range o.members {
 		m := &o.members[i]
 		value, found := s.get(m.name)
-		if o.nx && found || o.xx && !found {
+		if refuses(o.nx, o.xx, found) {
 			continue
 		}
-		if found && o.incr {
-			m.score += decodeScore(value)
-			c.failIf(math.IsNaN(m.score), "ERR resulting score is not a number (NaN)")
-		}
-		if found && (o.gt && m.score <= decodeScore(value) || o.lt && m.score >= decodeScore(value)) {
-			continue
-		}
-		if !found || o.ch && m.score != decodeScore(value) {
+		if found {
+			old := decodeScore(value)
+			if o.incr {
+				m.score += old
+				c.failIf(math.IsNaN(m.score), "ERR resulting score is not a number (NaN)")
+			}
+			if o.keepsScore(old, m.score) {
+				continue
+			}
+			if o.ch && m.score != old {
+				count++
+			}
+		} else {
 			count++
 		}
 		s.put(m.name, encodeScore(m.score))
@@ -108,7 +140,8 @@ func zscore(c *call) {
 func zrank(dir direction) func(*call) {
 	return func(c *call) {
 		c.checkArity(len(c.rest) <= 2)
-		name, withScore := c.next(), c.accept("withscore")
+		name := c.next()
+		withScore := c.accept("withscore")
 		c.failIf(c.more(), errSyntax)
 		s := c.load(sortedSet)
 		if dir == fromEnd {
@@ -133,10 +166,7 @@ func zrank(dir direction) func(*call) {
 func zpop(dir direction) func(*call) {
 	return func(c *call) {
 		c.failIf(len(c.rest) > 1, errSyntax)
-		count, hasCount := int64(1), c.more()
-		if hasCount {
-			count = c.nextCount()
-		}
+		count, hasCount := c.optionalCount()
 		taken, left := c.load(sortedSet).pop(count, dir)
 		c.replyScored(taken, hasCount && c.w.RESP3)
 		c.store(left)

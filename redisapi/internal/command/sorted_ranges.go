@@ -18,6 +18,10 @@ const (
 // boundary is an end of a range. It says whether an entry is above that end.
 type boundary func(entry) bool
 
+// endIsAbove says whether an entry exactly at an end counts as above that end.
+// That is so at a closed lower end, where the range begins with it, and at an open upper end, which leaves it out.
+func endIsAbove(isLower, open bool) bool { return isLower != open }
+
 // scoreBoundary reads an end such as "5" or "-inf". "(5" leaves 5 out of the range.
 func (a *arguments) scoreBoundary(text []byte, isLower bool) boundary {
 	text, open := bytes.CutPrefix(text, []byte("("))
@@ -25,7 +29,10 @@ func (a *arguments) scoreBoundary(text []byte, isLower bool) boundary {
 	a.failIf(!ok && len(text) > 0, "ERR min or max is not a float")
 	return func(e entry) bool {
 		score := decodeScore(e.value)
-		return score > limit || score == limit && isLower != open
+		if score == limit {
+			return endIsAbove(isLower, open)
+		}
+		return score > limit
 	}
 }
 
@@ -42,16 +49,21 @@ func (a *arguments) nameBoundary(text []byte, isLower bool) boundary {
 	}
 	return func(e entry) bool {
 		order := bytes.Compare(e.name, limit)
-		return order > 0 || order == 0 && isLower != open
+		if order == 0 {
+			return endIsAbove(isLower, open)
+		}
+		return order > 0
 	}
 }
 
 // loadRange reads the sorted set. The range is entries[from:to]. With fromEnd, first names the upper end.
 func (c *call) loadRange(kind rangeKind, dir direction, first, last []byte) (entries []entry, from, to int) {
 	if kind == byRank {
-		first, last := c.integer(first, errInteger), c.integer(last, errInteger)
+		firstRank := c.integer(first, errInteger)
+		lastRank := c.integer(last, errInteger)
 		s := c.load(sortedSet)
-		if from, to = s.span(first, last); dir == fromEnd {
+		from, to = s.span(firstRank, lastRank)
+		if dir == fromEnd {
 			from, to = len(s.entries)-to, len(s.entries)-from
 		}
 		return s.entries, from, to
@@ -63,7 +75,8 @@ func (c *call) loadRange(kind rangeKind, dir direction, first, last []byte) (ent
 	if kind == byName {
 		read = c.nameBoundary
 	}
-	lower, upper := read(first, true), read(last, false)
+	lower := read(first, true)
+	upper := read(last, false)
 	entries = c.load(sortedSet).entries
 	from = sort.Search(len(entries), func(i int) bool { return lower(entries[i]) })
 	to = sort.Search(len(entries), func(i int) bool { return upper(entries[i]) })
@@ -101,7 +114,8 @@ func (o *zrangeOptions) read(a *arguments) {
 		switch {
 		case a.flag("withscores", &o.withScores):
 		case len(a.rest) > 2 && a.accept("limit"):
-			o.offset, o.count = a.nextInt(), a.nextInt()
+			o.offset = a.nextInt()
+			o.count = a.nextInt()
 		case mayChoose && o.dir == fromStart && a.accept("rev"):
 			o.dir = fromEnd
 		case mayChoose && o.kind == byRank && a.accept("byscore"):
@@ -132,11 +146,13 @@ func (o *zrangeOptions) limit(entries []entry) []entry {
 // ZRANGE key first last [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]
 func zrange(kind rangeKind, dir direction) func(*call) {
 	return func(c *call) {
-		first, last := c.next(), c.next()
+		first := c.next()
+		last := c.next()
 		o := zrangeOptions{kind: kind, dir: dir, count: -1}
 		o.read(&c.arguments)
 		entries, from, to := c.loadRange(o.kind, o.dir, first, last)
-		if entries = entries[from:to]; o.dir == fromEnd {
+		entries = entries[from:to]
+		if o.dir == fromEnd {
 			slices.Reverse(entries)
 		}
 		if o.withScores {

@@ -31,9 +31,15 @@ func getdel(c *call) {
 func getex(c *call) {
 	var e expiry
 	var persist bool
-	for c.acceptExpiry(&e) || c.flag("persist", &persist) {
+	for c.more() {
+		switch {
+		case c.acceptExpiry(&e):
+		case c.flag("persist", &persist):
+		default:
+			c.fail(errSyntax)
+		}
 	}
-	c.failIf(c.more() || persist && e.unit != nil, errSyntax)
+	c.failIf(persist && e.unit != nil, errSyntax)
 	v, found := c.get(keyspace.String)
 	c.replyFound(v.Data, found)
 	if found && e.unit != nil {
@@ -49,28 +55,54 @@ func getset(c *call) {
 	c.set(keyspace.Value{Data: c.next()})
 }
 
+// setOptions are the arguments of SET after the value.
+type setOptions struct {
+	expiry                  expiry
+	nx, xx, getOld, keepTTL bool
+}
+
+func (o *setOptions) read(a *arguments) {
+	for a.more() {
+		switch {
+		case a.acceptExpiry(&o.expiry):
+		case a.flag("keepttl", &o.keepTTL):
+		case a.flag("nx", &o.nx):
+		case a.flag("xx", &o.xx):
+		case a.flag("get", &o.getOld):
+		default:
+			a.fail(errSyntax)
+		}
+	}
+	a.failIf(o.nx && o.xx, errSyntax)
+	a.failIf(o.keepTTL && o.expiry.unit != nil, errSyntax)
+}
+
+// refuses applies the options NX, which wants something new, and XX, which wants something that exists.
+func refuses(nx, xx, found bool) bool {
+	if found {
+		return nx
+	}
+	return xx
+}
+
 // SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
 func set(c *call) {
 	v := keyspace.Value{Data: c.next()}
-	var e expiry
-	var nx, xx, getOld, keep bool
-	for c.acceptExpiry(&e) || c.flag("keepttl", &keep) ||
-		c.flag("nx", &nx) || c.flag("xx", &xx) || c.flag("get", &getOld) {
-	}
-	c.failIf(c.more() || nx && xx || keep && e.unit != nil, errSyntax)
-	expires := c.deadline(e)
+	var o setOptions
+	o.read(&c.arguments)
+	expires := c.deadline(o.expiry)
 
 	old, found := c.getAny()
-	refused := nx && found || xx && !found
+	refused := refuses(o.nx, o.xx, found)
 	switch {
-	case getOld:
+	case o.getOld:
 		get(c)
 	case refused:
 		c.w.Null()
 	default:
 		c.w.Status("OK")
 	}
-	if keep && found {
+	if o.keepTTL && found {
 		v.Expires = old.Expires
 	}
 	switch {
@@ -112,7 +144,8 @@ func mset(c *call) {
 
 func (c *call) incrBy(n int64) {
 	v, found := c.get(keyspace.String)
-	sum := c.sum(c.integer(orZero(v.Data, found), errInteger), n)
+	old := c.integer(orZero(v.Data, found), errInteger)
+	sum := c.sum(old, n)
 	v.Data = c.digits(sum)
 	c.set(v)
 	c.w.Int(sum)
@@ -128,7 +161,9 @@ func decrby(c *call) {
 // INCRBYFLOAT key x
 func incrbyfloat(c *call) {
 	v, found := c.get(keyspace.String)
-	v.Data = c.sumOfLongs(c.long(orZero(v.Data, found), errFloat), c.long(c.next(), errFloat))
+	old := c.long(orZero(v.Data, found), errFloat)
+	x := c.long(c.next(), errFloat)
+	v.Data = c.sumOfLongs(old, x)
 	c.set(v)
 	c.w.Bulk(v.Data)
 }

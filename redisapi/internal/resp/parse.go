@@ -63,7 +63,8 @@ func Parse(buf []byte, args [][]byte) (cmd [][]byte, n int, err error) {
 		if !ok {
 			size, used, ok = header(buf[n:])
 		}
-		if !ok || size < 0 || size > int64(MaxCommand-n-used-2) {
+		room := MaxCommand - n - used - len("\r\n")
+		if !ok || size < 0 || size > int64(room) {
 			return cmd[:0], 0, errLength
 		}
 		end := n + used + int(size)
@@ -89,7 +90,8 @@ func shortHeader(buf []byte) (number int64, n int, ok bool) {
 
 // header reads a line such as "$12\r\n". An incomplete line gives 0, 0, true.
 func header(buf []byte) (number int64, n int, ok bool) {
-	if number, n, ok = shortHeader(buf); ok {
+	number, n, ok = shortHeader(buf)
+	if ok {
 		return number, n, true
 	}
 	for i := 2; i < min(len(buf), maxHeader); i++ {
@@ -103,11 +105,15 @@ func header(buf []byte) (number int64, n int, ok bool) {
 
 // ParseInt reads an integer as strictly as Redis does: without spaces, a plus sign or leading zeros.
 func ParseInt(text []byte) (n int64, ok bool) {
-	digits, negative := text, len(text) > 0 && text[0] == '-'
+	digits := text
+	negative := len(text) > 0 && text[0] == '-'
 	if negative {
 		digits = text[1:]
 	}
-	if len(digits) == 0 || len(digits) > 19 || digits[0] == '0' && len(text) > 1 {
+	if len(digits) == 0 || len(digits) > 19 {
+		return 0, false
+	}
+	if digits[0] == '0' && len(text) > 1 { // a leading zero, or -0
 		return 0, false
 	}
 	var sum uint64 // 19 digits fit
@@ -142,7 +148,8 @@ func parseInline(buf []byte, cmd [][]byte) ([][]byte, int, error) {
 		line = line[size:]
 		if !endsWord(line) {
 			var ok bool
-			if word, line, ok = appendQuoted(word, line); !ok {
+			word, line, ok = appendQuoted(word, line)
+			if !ok {
 				return cmd[:0], 0, errQuotes
 			}
 		}
@@ -161,12 +168,21 @@ func appendQuoted(word, line []byte) (longer, rest []byte, ok bool) {
 		if c == quote {
 			return word, rest[1:], endsWord(rest[1:])
 		}
-		if c == '\\' && len(rest) > 1 && (quote == '"' || rest[1] == quote) {
+		if startsEscape(rest, quote) {
 			c, n = unescape(rest)
 		}
-		word, rest = append(word, c), rest[n:]
+		word = append(word, c)
+		rest = rest[n:]
 	}
 	return nil, nil, false
+}
+
+// startsEscape says whether text begins with an escape. Between single quotes, only the quote itself can be escaped.
+func startsEscape(text []byte, quote byte) bool {
+	if len(text) < 2 || text[0] != '\\' {
+		return false
+	}
+	return quote == '"' || text[1] == quote
 }
 
 // unescape reads a backslash and the characters that belong to it.

@@ -18,7 +18,8 @@ type Reply struct {
 // The texts of the reply point into buf.
 func ParseReply(buf []byte) (r Reply, n int, err error) {
 	// Memory is allocated only for items that have arrived.
-	if n, err = measure(buf); n == 0 {
+	n, err = measure(buf)
+	if n == 0 {
 		return Reply{}, 0, err
 	}
 	return build(buf, 0)
@@ -31,6 +32,7 @@ func ReplyLen(buf []byte) int {
 	return n
 }
 
+// measure returns the length of the first reply, or 0 if it is incomplete or malformed.
 func measure(buf []byte) (n int, err error) {
 	var r Reply
 	for missing := 1; missing > 0; missing-- {
@@ -55,7 +57,8 @@ func build(buf []byte, depth int) (r Reply, n int, err error) {
 	}
 	for i := range r.Items {
 		var used int
-		if r.Items[i], used, err = build(buf[n:], depth+1); err != nil {
+		r.Items[i], used, err = build(buf[n:], depth+1)
+		if err != nil {
 			return Reply{}, 0, err
 		}
 		n += used
@@ -73,7 +76,8 @@ func (r *Reply) readHead(buf []byte) (items, n int, err error) {
 		return 0, 0, errReply
 	}
 	r.Type = buf[0]
-	line, ok := buf[1:n-2:n-2], true
+	line := buf[1 : n-2 : n-2]
+	ok := true
 	switch r.Type {
 	case '+', '-', ',', '(':
 		r.Text = line

@@ -143,7 +143,9 @@ func AppendFloat(b []byte, f float64) []byte {
 	_, fraction, _ := bytes.Cut(mantissa, []byte("."))
 	first, _ := strconv.Atoi(string(power)) // the powers of ten of the first and the last digit
 	last := first - len(fraction)
-	if -7 < last && last < 8 || -4 < first && first < 4 {
+	endsNearThePoint := -7 < last && last < 8
+	beginsNearThePoint := -4 < first && first < 4
+	if endsNearThePoint || beginsNearThePoint {
 		return strconv.AppendFloat(b, f, 'f', -1, 64)
 	}
 	b = append(append(b, mantissa...), 'e', power[0])

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 
@@ -152,7 +153,8 @@ func tonumber(m *machine) int {
 	if base == 16 {
 		digits = strings.TrimPrefix(digits, "0x")
 	}
-	if n, err := strconv.ParseUint(digits, base, 64); err == nil || n > 0 { // too large gives the largest, as in C
+	n, err := strconv.ParseUint(digits, base, 64)
+	if err == nil || errors.Is(err, strconv.ErrRange) { // too large gives the largest, as in C
 		return m.results(lua.LNumber(n))
 	}
 	return m.results(lua.LNil)
@@ -168,7 +170,8 @@ func tostring(m *machine) int {
 
 func unpack(m *machine) int {
 	t := m.CheckTable(1)
-	first, last := m.intArgOr(2, 1), m.intArgOr(3, t.Len())
+	first := m.intArgOr(2, 1)
+	last := m.intArgOr(3, t.Len())
 	n := m.payForResults(last - first + 1)
 	for i := range n {
 		m.Push(m.rawGet(t, lua.LNumber(first+i)))

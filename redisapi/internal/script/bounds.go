@@ -51,6 +51,7 @@ const (
 )
 
 // The clock ends a run whose steps are unusually slow, such as #t of a large list that was emptied.
+// A lap is the steps between two readings of the clock.
 const (
 	// timePerStep makes MaxSteps last 100 ms at most.
 	timePerStep = 100 * time.Nanosecond
@@ -94,14 +95,17 @@ func (b *budget) spend(steps int) {
 func (b *budget) endLap() {
 	now := time.Now()
 	switch lap := now.Sub(b.lapStart); {
-	case b.lapEnd == 0:
+	case b.lapEnd == 0: // the first lap begins
 		b.lapSteps = stepsPerLap
 	case lap < maxLap:
-		b.elapsed, b.lapSteps = b.elapsed+lap, min(b.lapSteps+1, stepsPerLap)
+		b.elapsed += lap
+		b.lapSteps = min(b.lapSteps+1, stepsPerLap)
 	default:
-		b.elapsed, b.lapSteps = b.elapsed+maxLap, stepsPerShortLap
+		b.elapsed += maxLap
+		b.lapSteps = stepsPerShortLap
 	}
-	b.lapStart, b.lapEnd = now, b.steps-freeSteps+b.lapSteps
+	b.lapStart = now
+	b.lapEnd = b.steps - freeSteps + b.lapSteps
 	b.check()
 }
 

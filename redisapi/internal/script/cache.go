@@ -69,7 +69,8 @@ func (c *Cache) read(body []byte) (s *Script, isNew bool, err error) {
 	}
 	s = &Script{SHA: string(sha[:]), Body: string(body), log: &c.log, size: scriptBytes}
 	s.size += textBytes(s.Body)
-	if s.source, err = s.readShebang(); err != nil {
+	s.source, err = s.readShebang()
+	if err != nil {
 		return nil, false, err
 	}
 	return s, true, nil
@@ -87,7 +88,7 @@ func (c *Cache) Compile(s *Script) error {
 	defer c.mu.Unlock()
 	s.size += size
 	switch i := slices.Index(c.byAge, s); {
-	case i < 0:
+	case i < 0: // the script is not stored yet, or has been dropped
 	case err != nil:
 		c.drop(i)
 	default:

@@ -63,8 +63,10 @@ func (m *machine) packValue(e *msgpack.Encoder, out *bytes.Buffer, v lua.LValue,
 func msgpackUnpack(m *machine) (n int) {
 	in := strings.NewReader(m.stringArg(1))
 	m.spendBytes(2 * in.Len())
-	for d := msgpack.NewDecoder(in); in.Len() > 0; n++ {
+	d := msgpack.NewDecoder(in)
+	for in.Len() > 0 {
 		m.Push(m.unpackValue(d, in, 0))
+		n++
 	}
 	return n
 }
@@ -106,7 +108,9 @@ func (m *machine) unpackValue(d *msgpack.Decoder, in *strings.Reader, depth int)
 	case msgpcode.IsFixedMap(code) || code == msgpcode.Map16 || code == msgpcode.Map32:
 		t := m.newTable(0, 0)
 		for range length(d.DecodeMapLen()) {
-			m.rawSet(t, m.unpackValue(d, in, depth+1), m.unpackValue(d, in, depth+1))
+			key := m.unpackValue(d, in, depth+1)
+			value := m.unpackValue(d, in, depth+1)
+			m.rawSet(t, key, value)
 		}
 		return t
 	}

@@ -16,9 +16,13 @@ func compact(code *lua.FunctionProto) (size int64) {
 		functionBytes = int64(unsafe.Sizeof(*code)) + 32*16 // that list begins with room for 32 strings
 	)
 	size = functionBytes + constantBytes*int64(len(code.Constants)) + localBytes*int64(len(code.DbgLocals))
-	size += shrink(&code.Code) + shrink(&code.Constants) + shrink(&code.FunctionPrototypes)
-	size += shrink(&code.DbgSourcePositions) + shrink(&code.DbgLocals)
-	size += shrink(&code.DbgCalls) + shrink(&code.DbgUpvalues)
+	size += shrink(&code.Code)
+	size += shrink(&code.Constants)
+	size += shrink(&code.FunctionPrototypes)
+	size += shrink(&code.DbgSourcePositions)
+	size += shrink(&code.DbgLocals)
+	size += shrink(&code.DbgCalls)
+	size += shrink(&code.DbgUpvalues)
 	for _, constant := range code.Constants {
 		text, _ := constant.(lua.LString)
 		size += textBytes(string(text))

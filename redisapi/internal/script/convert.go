@@ -103,18 +103,25 @@ func (m *machine) writeReply(w *resp.Writer, v lua.LValue, end, depth int) {
 func writeTagged(w *resp.Writer, t *lua.LTable) bool {
 	if text, ok := t.RawGetString("err").(lua.LString); ok {
 		w.Error(string(text))
-	} else if text, ok := t.RawGetString("ok").(lua.LString); ok {
-		w.Status(string(text))
-	} else if x, ok := t.RawGetString("double").(lua.LNumber); ok {
-		w.Double(float64(x))
-	} else if digits, ok := t.RawGetString("big_number").(lua.LString); ok {
-		writeBigNumber(w, string(digits))
-	} else if verbatim, ok := t.RawGetString("verbatim_string").(*lua.LTable); ok {
-		w.Verbatim(plainText(verbatim.RawGetString("string")))
-	} else {
-		return false
+		return true
 	}
-	return true
+	if text, ok := t.RawGetString("ok").(lua.LString); ok {
+		w.Status(string(text))
+		return true
+	}
+	if x, ok := t.RawGetString("double").(lua.LNumber); ok {
+		w.Double(float64(x))
+		return true
+	}
+	if digits, ok := t.RawGetString("big_number").(lua.LString); ok {
+		writeBigNumber(w, string(digits))
+		return true
+	}
+	if verbatim, ok := t.RawGetString("verbatim_string").(*lua.LTable); ok {
+		w.Verbatim(plainText(verbatim.RawGetString("string")))
+		return true
+	}
+	return false
 }
 
 func writeBigNumber(w *resp.Writer, digits string) {

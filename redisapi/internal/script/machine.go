@@ -94,8 +94,10 @@ func newMachine() *machine {
 
 	guard := m.library(map[string]builtin{"__newindex": refuseChange})
 	guard.RawSetString("__index", m.globals)
-	m.guardedEnv, m.openEnv = m.library(operators), m.library(operators)
-	m.guardedEnv.Metatable, m.openEnv.Metatable = guard, guard
+	m.guardedEnv = m.library(operators)
+	m.guardedEnv.Metatable = guard
+	m.openEnv = m.library(operators)
+	m.openEnv.Metatable = guard
 	m.globals.ForEach(m.openEnv.RawSet)
 	return m
 }
@@ -145,7 +147,8 @@ type failure struct {
 func (f *failure) reply(sha string) string {
 	text := "ERR " + plainText(f.value)
 	if t, ok := f.value.(*lua.LTable); ok {
-		if text, ok = toString(t.RawGetString("err")); !ok {
+		text, ok = toString(t.RawGetString("err"))
+		if !ok {
 			text = "ERR unknown error"
 		}
 	}
@@ -208,7 +211,8 @@ func (m *machine) protect(f func()) (failed *failure) {
 		m.LState = caller
 		if cause := recover(); cause != nil {
 			m.threads[m.depth] = nil
-			if failed, _ = cause.(*failure); failed == nil {
+			failed, _ = cause.(*failure)
+			if failed == nil {
 				m.script.log.recovered(cause)
 				failed = &failure{value: lua.LString(fmt.Sprint("the interpreter failed: ", cause)), fatal: true}
 			}
@@ -221,7 +225,8 @@ func (m *machine) protect(f func()) (failed *failure) {
 // call calls a Lua function, and returns its first result.
 func (m *machine) call(f lua.LValue, args ...lua.LValue) lua.LValue {
 	m.Push(f)
-	m.Call(m.results(args...), 1)
+	pushed := m.results(args...)
+	m.Call(pushed, 1)
 	result := m.Get(-1)
 	m.Pop(1)
 	return result

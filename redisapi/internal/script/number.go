@@ -173,9 +173,11 @@ func random(m *machine) int {
 	if m.GetTop() == 0 {
 		return m.results(lua.LNumber(x))
 	}
-	low, high := 1.0, math.Trunc(m.numberArg(1))
+	low := 1.0
+	high := math.Trunc(m.numberArg(1))
 	if m.GetTop() > 1 {
-		low, high = high, math.Trunc(m.numberArg(2))
+		low = high
+		high = math.Trunc(m.numberArg(2))
 	}
 	if low > high {
 		m.ArgError(m.GetTop(), "interval is empty")
@@ -222,9 +224,11 @@ func shift(f func(a uint32, n int) uint32) builtin {
 }
 
 func tohex(m *machine) int {
-	digits, n := fmt.Sprintf("%08x", toBits(m.numberArg(1))), m.intArgOr(2, 8)
+	digits := fmt.Sprintf("%08x", toBits(m.numberArg(1)))
+	n := m.intArgOr(2, 8)
 	if n < 0 {
-		digits, n = strings.ToUpper(digits), -n
+		digits = strings.ToUpper(digits)
+		n = -n
 	}
 	return m.results(lua.LString(digits[8-min(n, 8):]))
 }

@@ -140,9 +140,12 @@ func assign(m *machine) int {
 	object, key, value := m.Get(1), m.Get(2), m.Get(3)
 	for range maxNesting {
 		handler := m.indexHandler(object, "__newindex")
-		if t, ok := object.(*lua.LTable); ok && (handler == lua.LNil || m.rawGet(t, key) != lua.LNil) {
-			m.rawSet(t, key, value)
-			return 0
+		if t, isTable := object.(*lua.LTable); isTable {
+			bypassesHandler := handler == lua.LNil || m.rawGet(t, key) != lua.LNil // __newindex is only for new keys
+			if bypassesHandler {
+				m.rawSet(t, key, value)
+				return 0
+			}
 		}
 		if handler.Type() == lua.LTFunction {
 			m.call(handler, object, key, value)

@@ -36,7 +36,8 @@ func (m *machine) newMatcher(subject, pattern string) *matcher {
 func (p *matcher) search(from int) bool {
 	p.captures = p.captures[:0]
 	for p.start = from; p.start <= len(p.subject); p.start++ {
-		if found := p.match(p.start, p.pattern, 0); found || p.anchored {
+		found := p.match(p.start, p.pattern, 0)
+		if found || p.anchored {
 			return found
 		}
 	}
@@ -98,18 +99,23 @@ func (p *matcher) match(at int, rest string, depth int) bool {
 	return false
 }
 
+// repeat matches a class several times, and then the rest. The quantifier - tries few times first, the others many.
 func (p *matcher) repeat(at int, class string, quantifier byte, rest string, depth int) bool {
 	if quantifier == '-' {
-		for ; !p.match(at, rest, depth); at++ {
+		for !p.match(at, rest, depth) {
 			if !p.accepts(at, class) {
 				return false
 			}
+			at++
 		}
 		return true
 	}
 	end := at
-	for (quantifier != '?' || end == at) && p.accepts(end, class) {
+	for p.accepts(end, class) {
 		end++
+		if quantifier == '?' {
+			break
+		}
 	}
 	if quantifier == '+' {
 		at++
@@ -154,6 +160,7 @@ func (p *matcher) close(at int, rest string, depth int) bool {
 	panic(p.m.errorf("invalid pattern capture"))
 }
 
+// captureAgain matches the text of capture i, as %1 to %9 do.
 func (p *matcher) captureAgain(at, i int) (end int, ok bool) {
 	if i < 0 || i >= len(p.captures) || p.captures[i].end == stillOpen {
 		panic(p.m.errorf("invalid capture index"))
@@ -248,11 +255,14 @@ func inSet(c byte, set string) bool {
 	for set != "" && !found {
 		switch {
 		case len(set) > 1 && set[0] == '%':
-			found, set = inClass(c, set[1]), set[2:]
+			found = inClass(c, set[1])
+			set = set[2:]
 		case len(set) > 2 && set[1] == '-':
-			found, set = set[0] <= c && c <= set[2], set[3:]
+			found = set[0] <= c && c <= set[2]
+			set = set[3:]
 		default:
-			found, set = c == set[0], set[1:]
+			found = c == set[0]
+			set = set[1:]
 		}
 	}
 	return found != negated

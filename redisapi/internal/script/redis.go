@@ -79,7 +79,8 @@ func (m *machine) command() resp.Reply {
 }
 
 func (m *machine) commandArgs() (args [][]byte, ok bool) {
-	m.text, m.args = m.text[:0], m.args[:0]
+	m.text = m.text[:0]
+	m.args = m.args[:0]
 	for i := range m.GetTop() {
 		start := len(m.text)
 		switch arg := m.Get(i + 1).(type) {
@@ -99,7 +100,7 @@ func (m *machine) commandArgs() (args [][]byte, ok bool) {
 }
 
 func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem string) {
-	if cmd.Arity > 0 && len(args) != cmd.Arity || len(args) < -cmd.Arity {
+	if !command.HasArity(args, cmd.Arity) {
 		return "ERR Wrong number of args calling Redis command from script"
 	}
 	if cmd.Writes && m.readOnly {
@@ -115,18 +116,22 @@ func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem str
 	return cmd.Check(args)
 }
 
+// UnknownCommand begins the error for a command that scripts do not have. The name follows in quotes.
+const UnknownCommand = "ERR Unknown Redis command called from script:"
+
 // withoutData answers the commands that package command does not have.
 func withoutData(args [][]byte) resp.Reply {
 	name := strings.ToLower(fmt.Sprintf("%.32s", args[0]))
+	echoes := name == "ping" || name == "echo"
 	switch {
 	case name == "ping" && len(args) == 1:
 		return resp.Reply{Type: '+', Text: []byte("PONG")}
-	case (name == "ping" || name == "echo") && len(args) == 2:
+	case echoes && len(args) == 2:
 		return resp.Reply{Type: '$', Text: args[1]}
 	case name == "select" && len(args) == 2 && string(args[1]) == "0":
 		return resp.Reply{Type: '+', Text: []byte("OK")}
 	}
-	return refusal("ERR Unknown Redis command called from script: '" + name +
+	return refusal(UnknownCommand + " '" + name +
 		"'. Scripts on this port have the commands for counters, hashes, lists and sorted sets")
 }
 
@@ -176,8 +181,12 @@ func redisLog(m *machine) int {
 	if level < 0 || level >= len(logLevels) {
 		panic(m.failure(lua.LString("Invalid log level.")))
 	}
-	ctx, log := context.Background(), m.script.log
-	if !log.to.Enabled(ctx, logLevels[level]) || !log.allow(m.tx.Now()) {
+	ctx := context.Background()
+	log := m.script.log
+	if !log.to.Enabled(ctx, logLevels[level]) {
+		return 0
+	}
+	if !log.allow(m.tx.Now()) {
 		return 0
 	}
 	var text string
@@ -218,7 +227,8 @@ func (l *scriptLog) allow(now int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if second := now / int64(time.Second); second > l.second {
-		l.second, l.lines = second, 0
+		l.second = second
+		l.lines = 0
 	}
 	l.lines++
 	return l.lines <= logLinesPerSecond

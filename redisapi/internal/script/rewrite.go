@@ -25,7 +25,8 @@ func compile(source string, log *scriptLog) (code *lua.FunctionProto, err error)
 	block, err := parse.Parse(strings.NewReader(source), sourceName) // does not recurse
 	if bad, ok := errors.AsType[*parse.Error](err); ok {
 		if bad.Pos.Line == parse.EOF {
-			bad.Pos.Line, bad.Token = 1+strings.Count(source, "\n"), "<eof>"
+			bad.Pos.Line = 1 + strings.Count(source, "\n")
+			bad.Token = "<eof>"
 		}
 		err = fmt.Errorf("%s:%d: %s near '%s'", sourceName, bad.Pos.Line, bad.Message, bad.Token)
 	}
@@ -33,7 +34,8 @@ func compile(source string, log *scriptLog) (code *lua.FunctionProto, err error)
 		return nil, err
 	}
 	r := rewriter{constants: make(map[string]bool)}
-	if code, err = lua.Compile(r.block(block), sourceName); err != nil {
+	code, err = lua.Compile(r.block(block), sourceName)
+	if err != nil {
 		return nil, err
 	}
 	dropArgTables(code)
@@ -90,6 +92,7 @@ func variable(old ast.PositionHolder, name string) ast.Expr {
 	return at(old, &ast.IdentExpr{Value: name})
 }
 
+// operator makes a call of one of the operators.
 func operator(old ast.PositionHolder, name string, args ...ast.Expr) *ast.FuncCallExpr {
 	oneValue(args[len(args)-1])
 	return at(old, &ast.FuncCallExpr{Func: variable(old, name), Args: args, AdjustRet: true})
@@ -166,11 +169,15 @@ func (r *rewriter) statement(s ast.Stmt) []ast.Stmt {
 		s.Stmts = r.block(s.Stmts)
 	case *ast.WhileStmt:
 		test := at(s, &ast.IfStmt{Condition: s.Condition, Else: []ast.Stmt{at(s, &ast.BreakStmt{})}})
-		s.Condition, s.Stmts = at(s, &ast.TrueExpr{}), r.loopBody(s, append([]ast.Stmt{test}, s.Stmts...))
+		s.Condition = at(s, &ast.TrueExpr{})
+		s.Stmts = r.loopBody(s, append([]ast.Stmt{test}, s.Stmts...))
 	case *ast.RepeatStmt:
-		s.Condition, s.Stmts = r.expression(s.Condition), r.loopBody(s, s.Stmts)
+		s.Condition = r.expression(s.Condition)
+		s.Stmts = r.loopBody(s, s.Stmts)
 	case *ast.IfStmt:
-		s.Condition, s.Then, s.Else = r.expression(s.Condition), r.block(s.Then), r.block(s.Else)
+		s.Condition = r.expression(s.Condition)
+		s.Then = r.block(s.Then)
+		s.Else = r.block(s.Else)
 	case *ast.NumberForStmt:
 		for _, e := range []*ast.Expr{&s.Init, &s.Limit, &s.Step} {
 			if *e != nil {
@@ -181,7 +188,8 @@ func (r *rewriter) statement(s ast.Stmt) []ast.Stmt {
 	case *ast.GenericForStmt:
 		// gopher-lua does not fill up to three values with nil, as in "for k in next, t".
 		declaration, three := temporaries(s, 3, r.expressions(s.Exprs))
-		s.Exprs, s.Stmts = three, r.loopBody(s, s.Stmts)
+		s.Exprs = three
+		s.Stmts = r.loopBody(s, s.Stmts)
 		return []ast.Stmt{at(s, &ast.DoBlockStmt{Stmts: []ast.Stmt{declaration, s}})}
 	case *ast.ReturnStmt:
 		r.expressions(s.Exprs)
@@ -260,7 +268,8 @@ func (r *rewriter) expression(e ast.Expr) ast.Expr {
 		e.Value = strconv.FormatFloat(x, 'g', -1, 64) // gopher-lua reads 0010 as octal, and 1e999 as NaN
 		r.constants[e.Value] = true
 	case *ast.AttrGetExpr:
-		e.Object, e.Key = r.expression(e.Object), r.expression(e.Key)
+		e.Object = r.expression(e.Object)
+		e.Key = r.expression(e.Key)
 		if !isSmallKey(e.Key) {
 			return operator(e, "(get)", e.Object, e.Key)
 		}
@@ -268,19 +277,25 @@ func (r *rewriter) expression(e ast.Expr) ast.Expr {
 		return r.table(e)
 	case *ast.FuncCallExpr:
 		r.constants[e.Method] = true
-		e.Func, e.Receiver = r.expression(e.Func), r.expression(e.Receiver)
+		e.Func = r.expression(e.Func)
+		e.Receiver = r.expression(e.Receiver)
 		r.expressions(e.Args)
 	case *ast.LogicalOpExpr:
-		e.Lhs, e.Rhs = r.expression(e.Lhs), r.expression(e.Rhs)
+		e.Lhs = r.expression(e.Lhs)
+		e.Rhs = r.expression(e.Rhs)
 	case *ast.RelationalOpExpr:
-		e.Lhs, e.Rhs = r.expression(e.Lhs), r.expression(e.Rhs)
-		if _, withNumber := e.Rhs.(*ast.NumberExpr); !withNumber && strings.ContainsAny(e.Operator, "<>") {
+		e.Lhs = r.expression(e.Lhs)
+		e.Rhs = r.expression(e.Rhs)
+		_, withNumber := e.Rhs.(*ast.NumberExpr)
+		mayOrderStrings := !withNumber && strings.ContainsAny(e.Operator, "<>")
+		if mayOrderStrings {
 			e.Lhs = operator(e, "(compared)", e.Lhs)
 		}
 	case *ast.StringConcatOpExpr:
 		return operator(e, "(..)", r.expressions(concatenated(e))...)
 	case *ast.ArithmeticOpExpr:
-		e.Lhs, e.Rhs = r.expression(e.Lhs), r.expression(e.Rhs)
+		e.Lhs = r.expression(e.Lhs)
+		e.Rhs = r.expression(e.Rhs)
 		if e.Operator == "%" {
 			return operator(e, "(%)", e.Lhs, e.Rhs)
 		}
@@ -305,7 +320,8 @@ func concatenated(e ast.Expr) (operands []ast.Expr) {
 		if !ok {
 			return append(operands, e)
 		}
-		operands, e = append(operands, pair.Lhs), pair.Rhs
+		operands = append(operands, pair.Lhs)
+		e = pair.Rhs
 	}
 }
 
@@ -328,7 +344,8 @@ func (r *rewriter) table(e *ast.TableExpr) ast.Expr {
 	var rest []ast.Expr
 	for i, f := range e.Fields {
 		f.Value = r.expression(f.Value)
-		if f.Key == nil && i == len(e.Fields)-1 && hasManyValues(f.Value) {
+		isLastItem := f.Key == nil && i == len(e.Fields)-1
+		if isLastItem && hasManyValues(f.Value) {
 			rest = append(rest, f.Value)
 			e.Fields = e.Fields[:i]
 			break

@@ -59,7 +59,8 @@ func (s *Script) compile() (size int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("ERR Error compiling script (new function): %.300s", err)
 	}
-	if size = compact(code); size > maxCode {
+	size = compact(code)
+	if size > maxCode {
 		return 0, fmt.Errorf("ERR the compiled script takes %d bytes, but at most %d are allowed", size, maxCode)
 	}
 	s.setsGlobal = setsGlobal(code)
@@ -121,16 +122,19 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 	m := machines.Get().(*machine)
 	m.run = run{script: s, tx: meteredTx{tx, &m.budget}, hasKeys: len(c.Keys) > 0, readOnly: c.ReadOnly || s.noWrites}
 	m.allowed = c.Steps
-	savepoint, start := tx.Savepoint(), len(w.Buf)
+	savepoint := tx.Savepoint()
+	start := len(w.Buf)
 
 	failed := m.protect(func() {
 		m.keys = m.setList("KEYS", m.keys, c.Keys)
 		m.argv = m.setList("ARGV", m.argv, c.Args)
-		m.main.Proto, m.main.Env = s.code.Load(), m.openEnv
+		m.main.Proto = s.code.Load()
+		m.main.Env = m.openEnv
 		if s.setsGlobal {
 			m.main.Env = m.guardedEnv
 		}
-		m.writeReply(w, m.call(&m.main), start+maxReply, 0)
+		result := m.call(&m.main)
+		m.writeReply(w, result, start+maxReply, 0)
 	})
 	if failed != nil {
 		m.steps += threadBytes / bytesPerStep
@@ -140,7 +144,8 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 	}
 	stepsLeft = m.left()
 	if m.steps <= keptSteps {
-		m.run, m.main.Proto = run{}, nil
+		m.run = run{}
+		m.main.Proto = nil
 		machines.Put(m)
 	}
 	return stepsLeft

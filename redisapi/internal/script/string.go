@@ -36,7 +36,8 @@ func position(s string, i int) int {
 
 func substring(s string, first, last int) string {
 	end := min(position(s, last), len(s))
-	return s[min(max(position(s, first)-1, 0), end):end]
+	start := min(max(position(s, first)-1, 0), end)
+	return s[start:end]
 }
 
 func stringSub(m *machine) int {
@@ -65,8 +66,10 @@ func stringChar(m *machine) int {
 }
 
 func stringRep(m *machine) int {
-	s, n := m.stringArg(1), max(0, m.intArg(2))
-	checkLength(int(min(int64(len(s))*int64(n), maxString+1)))
+	s := m.stringArg(1)
+	n := max(0, m.intArg(2))
+	length := int64(len(s)) * int64(n) // an int may have only 32 bits
+	checkLength(int(min(length, maxString+1)))
 	m.spendBytes(len(s) * n)
 	return m.results(lua.LString(strings.Repeat(s, n)))
 }
@@ -97,13 +100,15 @@ var escapeForLua = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r",
 func stringFormat(m *machine) int {
 	format := m.stringArg(1)
 	m.text = m.text[:0]
-	for arg := 2; ; {
+	arg := 2
+	for {
 		literal, rest, found := strings.Cut(format, "%")
 		m.text = m.grow(m.text, literal)
 		if !found {
 			return m.results(lua.LString(m.text))
 		}
-		if format, found = strings.CutPrefix(rest, "%"); found {
+		if strings.HasPrefix(rest, "%") {
+			format = rest[1:]
 			m.text = m.grow(m.text, "%")
 			continue
 		}
@@ -155,13 +160,17 @@ func (m *machine) formatArg(arg int, flags, width, precision, verb string) strin
 }
 
 // startArg returns the offset at which find and match begin.
-func (m *machine) startArg(s string) int { return min(max(position(s, m.intArgOr(3, 1))-1, 0), len(s)) }
+func (m *machine) startArg(s string) int {
+	offset := position(s, m.intArgOr(3, 1)) - 1
+	return min(max(offset, 0), len(s))
+}
 
 func stringFind(m *machine) int {
 	s, pattern := m.stringArg(1), m.stringArg(2)
 	from := m.startArg(s)
 	m.spendBytes(len(pattern))
-	if m.ToBool(4) || !strings.ContainsAny(pattern, "^$*+?.([%-") {
+	isPlain := m.ToBool(4) || !strings.ContainsAny(pattern, "^$*+?.([%-")
+	if isPlain {
 		before, _, found := strings.Cut(s[from:], pattern)
 		m.spendBytes(len(before))
 		if !found {
@@ -174,7 +183,9 @@ func stringFind(m *machine) int {
 	if !p.search(from) {
 		return m.results(lua.LNil)
 	}
-	return m.results(lua.LNumber(p.start+1), lua.LNumber(p.end)) + m.results(p.values()[:len(p.captures)]...)
+	n := m.results(lua.LNumber(p.start+1), lua.LNumber(p.end))
+	captures := p.values()[:len(p.captures)]
+	return n + m.results(captures...)
 }
 
 func stringMatch(m *machine) int {
@@ -206,11 +217,15 @@ func stringGsub(m *machine) int {
 		most = min(most, 1)
 	}
 	var text []byte
-	var n, copied int
-	for from := 0; n < most && p.search(from); n++ {
+	var n, copied, from int
+	for ; n < most; n++ {
+		if !p.search(from) {
+			break
+		}
 		text = m.grow(text, p.subject[copied:p.start])
 		text = m.appendReplacement(text, p, m.Get(3))
-		copied, from = p.end, max(p.end, p.start+1)
+		copied = p.end
+		from = max(p.end, p.start+1) // an empty match must not repeat
 	}
 	return m.results(lua.LString(m.grow(text, p.subject[copied:])), lua.LNumber(n))
 }

@@ -32,12 +32,25 @@ func (f structField) shift(i int) int {
 	return 8 * i
 }
 
+// takesSize says whether an option may have this size after it, as in "i3".
+func takesSize(kind byte, size int) bool {
+	switch kind {
+	case 'c':
+		return size <= maxString
+	case 'i', 'I':
+		return size <= 8
+	}
+	return false
+}
+
+// structFields yields the options of a format.
 func (m *machine) structFields(format string) iter.Seq[structField] {
 	m.spend(4 * len(format))
 	return func(yield func(structField) bool) {
 		var f structField
 		for format != "" {
-			f.kind, format = format[0], format[1:]
+			f.kind = format[0]
+			format = format[1:]
 			switch f.kind {
 			case ' ':
 				continue
@@ -48,13 +61,14 @@ func (m *machine) structFields(format string) iter.Seq[structField] {
 			size, ok := structSizes[f.kind]
 			if rest := strings.TrimLeft(format, "0123456789"); len(rest) < len(format) {
 				size, _ = strconv.Atoi(format[:len(format)-len(rest)]) // too large gives the largest
-				ok = f.kind == 'c' && size <= maxString || (f.kind == 'i' || f.kind == 'I') && size <= 8
+				ok = takesSize(f.kind, size)
 				format = rest
 			}
 			if !ok {
 				panic(m.errorf("invalid format option '%c'", f.kind))
 			}
-			if f.size = size; !yield(f) {
+			f.size = size
+			if !yield(f) {
 				return
 			}
 		}
@@ -133,7 +147,9 @@ func (f structField) unpackNumber(data string) lua.LNumber {
 
 // structUnpack returns the values, and then the position of the first byte that it has not read.
 func structUnpack(m *machine) int {
-	format, data, at := m.stringArg(1), m.stringArg(2), m.intArgOr(3, 1)-1
+	format := m.stringArg(1)
+	data := m.stringArg(2)
+	at := m.intArgOr(3, 1) - 1
 	take := func(n int) string {
 		if at < 0 || n < 0 || n > len(data)-at {
 			m.ArgError(2, "data string too short")
@@ -142,7 +158,7 @@ func structUnpack(m *machine) int {
 		at += n
 		return data[at-n : at]
 	}
-	take(0)
+	take(0) // checks the position
 	m.SetTop(0)
 	for f := range m.structFields(format) {
 		switch f.kind {

@@ -26,7 +26,9 @@ func (m *machine) storedKey(key lua.LValue) lua.LValue {
 
 // listIndex returns the key as an int if tables keep it in their slice, else 0.
 func listIndex(key lua.LValue) int {
-	if x, ok := key.(lua.LNumber); ok && x >= 1 && x <= maxList && x == lua.LNumber(int(x)) {
+	x, _ := key.(lua.LNumber)
+	inRange := 1 <= x && x <= maxList
+	if inRange && x == lua.LNumber(int(x)) {
 		return int(x)
 	}
 	return 0
@@ -51,15 +53,15 @@ func (m *machine) rawSet(t *lua.LTable, key, value lua.LValue) {
 	m.changing(t)
 	key = m.storedKey(key)
 	switch i := listIndex(key); {
-	case t.RawGet(key) != lua.LNil:
-	case value == lua.LNil && key != lua.LNil:
+	case t.RawGet(key) != lua.LNil: // the key has its room
+	case value == lua.LNil && key != lua.LNil: // nothing to remove
 		return
-	case i == 1 || t.RawGetInt(i-1) != lua.LNil:
+	case i == 1 || t.RawGetInt(i-1) != lua.LNil: // the list grows by one
 		checkItems(i)
 		m.spendBytes(itemBytes)
 	case i > 0:
 		m.spendBytes(max(0, i-t.Len()) * itemBytes) // gopher-lua fills the gap
-	case t != m.lastGrown:
+	case t != m.lastGrown: // this may be the first field
 		m.lastGrown = t
 		m.spendBytes(fieldMapBytes)
 	default:
@@ -91,7 +93,9 @@ func (m *machine) entries(t *lua.LTable) iter.Seq2[lua.LValue, lua.LValue] {
 func (m *machine) shape(t *lua.LTable) (entries int, last int64) {
 	for key := range m.entries(t) {
 		entries++
-		if x, _ := key.(lua.LNumber); x >= 1 && x == lua.LNumber(int64(x)) && last >= 0 {
+		x, _ := key.(lua.LNumber)
+		isPosition := x >= 1 && x == lua.LNumber(int64(x))
+		if isPosition && last >= 0 {
 			last = max(last, int64(x))
 		} else {
 			last = -1
@@ -110,12 +114,15 @@ var tableLibrary = map[string]builtin{
 }
 
 func tableConcat(m *machine) int {
-	t, separator := m.CheckTable(1), ""
+	t := m.CheckTable(1)
+	separator := ""
 	if m.Get(2) != lua.LNil {
 		separator = m.stringArg(2)
 	}
 	m.text = m.text[:0]
-	for i, last := m.intArgOr(3, 1), m.intArgOr(4, t.Len()); i <= last; i++ {
+	first := m.intArgOr(3, 1)
+	last := m.intArgOr(4, t.Len())
+	for i := first; i <= last; i++ {
 		item := m.rawGet(t, lua.LNumber(i))
 		s, ok := toString(item)
 		if !ok {
@@ -172,7 +179,8 @@ func tableMaxn(m *machine) int {
 }
 
 func tableSort(m *machine) int {
-	t, less := m.changing(m.CheckTable(1)), m.OptFunction(2, nil)
+	t := m.changing(m.CheckTable(1))
+	less := m.OptFunction(2, nil)
 	items := make([]lua.LValue, t.Len())
 	for i := range items {
 		items[i] = t.RawGetInt(i + 1)

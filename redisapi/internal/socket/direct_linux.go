@@ -29,8 +29,9 @@ func (d *direct) tryWrite(b []byte) int {
 	if d.raw == nil {
 		return 0
 	}
-	d.out, d.written = b, 0
-	d.raw.Control(d.send)
+	d.out = b
+	d.written = 0
+	_ = d.raw.Control(d.send)
 	d.out = nil
 	return d.written
 }
@@ -60,6 +61,8 @@ func (c *Conn) Pump(room func() []byte, received func(n int) bool) error {
 		if n == 0 {
 			return errno != syscall.EAGAIN
 		}
-		return !received(n) || n == len(b)
+		goesOn := received(n)
+		mayHaveMore := n == len(b)
+		return !goesOn || mayHaveMore
 	})
 }

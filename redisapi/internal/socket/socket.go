@@ -104,7 +104,8 @@ func (c *Conn) send() {
 	defer c.mu.Unlock()
 	for len(c.queue) > 0 {
 		b := c.queue[0]
-		c.queue[0], c.queue = nil, c.queue[1:]
+		c.queue[0] = nil
+		c.queue = c.queue[1:]
 		if c.err == nil {
 			c.mu.Unlock()
 			err := c.writeInTime(b)
@@ -116,10 +117,11 @@ func (c *Conn) send() {
 	}
 }
 
+// writeInTime ignores the errors of deadlines: they mean a closed connection, which Write reports too.
 func (c *Conn) writeInTime(b []byte) error {
-	c.Conn.SetWriteDeadline(time.Now().Add(writeTime))
+	_ = c.Conn.SetWriteDeadline(time.Now().Add(writeTime))
 	_, err := c.Conn.Write(b)
-	c.Conn.SetWriteDeadline(time.Time{})
+	_ = c.Conn.SetWriteDeadline(time.Time{})
 	if err != nil {
 		go c.Close() // Close waits for Pump, which may be waiting in Write for this goroutine
 	}
@@ -145,8 +147,12 @@ func (c *Conn) Finish() {
 	}
 	c.mu.Unlock()
 	// Closing with unread input resets the connection, and the client would lose the last replies.
-	if tcp, ok := c.Unwrap().(*net.TCPConn); ok && tcp.CloseWrite() == nil {
-		c.SetReadDeadline(time.Now().Add(lingerTime))
-		io.Copy(io.Discard, c.Conn)
+	tcp, ok := c.Unwrap().(*net.TCPConn)
+	if !ok {
+		return
+	}
+	if err := tcp.CloseWrite(); err == nil {
+		_ = c.SetReadDeadline(time.Now().Add(lingerTime))
+		_, _ = io.Copy(io.Discard, c.Conn) // until the client closes, or the deadline
 	}
 }

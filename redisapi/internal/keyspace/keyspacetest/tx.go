@@ -53,13 +53,15 @@ func (tx *Tx) Work() int { return tx.work }
 // Set stores a copy of the value.
 func (tx *Tx) Set(key string, v keyspace.Value) bool {
 	old, found := tx.Get(key)
-	if tx.Full && (!found || len(v.Data) > len(old.Data)) {
+	needsRoom := !found || len(v.Data) > len(old.Data)
+	if tx.Full && needsRoom {
 		return false
 	}
 	if tx.Values == nil {
 		tx.Values = make(map[string]keyspace.Value)
 	}
-	key, v.Data = strings.Clone(key), bytes.Clone(v.Data)
+	key = strings.Clone(key)
+	v.Data = bytes.Clone(v.Data)
 	tx.undo = append(tx.undo, change{key, old, found})
 	tx.Values[key] = v
 	return true
