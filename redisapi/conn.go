@@ -67,7 +67,7 @@ func newConn(s *Server, pooled *connections.Conn, id int64) *conn {
 }
 
 func (c *conn) serve() {
-	defer c.hold.Set(0)
+	defer func() { _ = c.hold.Set(0) }() // an eviction does not matter any more
 	defer c.socket.Finish()
 	c.readUntil(time.Now().Add(authTime))
 	if c.server.cfg.TLS != nil {

@@ -140,7 +140,7 @@ func (s *Server) open(nc net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping.Err() != nil {
-		pooled.Close()
+		_ = pooled.Close()
 		return
 	}
 	s.stats.Accepted++
@@ -162,7 +162,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	s.eachConn(func(c *conn) { c.readUntil(time.Now()) })
 	cancelCut := context.AfterFunc(ctx, func() {
-		s.eachConn(func(c *conn) { go c.socket.Close() }) // Close waits for a command that is running
+		s.eachConn(func(c *conn) { c.socket.Cut() })
 	})
 	s.running.Wait()
 	if inTime := cancelCut(); !inTime {

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"reflect"
@@ -42,7 +43,7 @@ func TestParse(t *testing.T) {
 			t.Errorf("%q: got %s after %d bytes, want %s", c.sent, got, n, c.want)
 		}
 	}
-	if _, _, err := Parse(make([]byte, maxInline), nil); err != errInline {
+	if _, _, err := Parse(make([]byte, maxInline), nil); !errors.Is(err, errInline) {
 		t.Errorf("an endless line: %v", err)
 	}
 }

@@ -108,18 +108,21 @@ func (w *Writer) header(kind byte, n int64) {
 		return
 	}
 	b := strconv.AppendInt(append(w.Buf, kind), n, 10)
-	w.Buf = append(b, "\r\n"...)
+	b = append(b, "\r\n"...)
+	w.Buf = b
 }
 
 func (w *Writer) line(kind byte, text string) {
-	b := append(w.Buf, kind)
+	b := w.Buf
+	b = append(b, kind)
 	for _, c := range []byte(text) {
 		if c == '\r' || c == '\n' {
 			c = ' '
 		}
 		b = append(b, c)
 	}
-	w.Buf = append(b, "\r\n"...)
+	b = append(b, "\r\n"...)
+	w.Buf = b
 }
 
 func bulk[T string | []byte](w *Writer, kind byte, text T) {

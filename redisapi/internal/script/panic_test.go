@@ -8,9 +8,12 @@ import (
 )
 
 // faultyTx dereferences nil in each read.
-type faultyTx struct{ keyspace.Tx }
+type faultyTx struct {
+	keyspace.Tx
+	missing keyspace.Tx // always nil
+}
 
-func (faultyTx) Get(key string) (keyspace.Value, bool) { return keyspace.Tx(nil).Get(key) }
+func (tx faultyTx) Get(key string) (keyspace.Value, bool) { return tx.missing.Get(key) }
 
 func TestOnlyABugOfTheInterpreterIsReported(t *testing.T) {
 	cache, reported := newCache(), 0
@@ -19,7 +22,7 @@ func TestOnlyABugOfTheInterpreterIsReported(t *testing.T) {
 		reported = 0
 		var w resp.Writer
 		if s, _, err := cache.Load([]byte(body)); err == nil {
-			s.Run(faultyTx{newTx()}, testCall, &w)
+			s.Run(faultyTx{Tx: newTx()}, testCall, &w)
 		}
 		if reported != want {
 			t.Errorf("%s: %d reports, want %d; reply %q", body, reported, want, w.Buf)

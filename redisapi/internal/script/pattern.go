@@ -89,7 +89,8 @@ func (p *matcher) match(at int, rest string, depth int) bool {
 		default:
 			var class string
 			class, rest = p.cutClass(rest)
-			if rest != "" && strings.Contains("*+-?", rest[:1]) {
+			hasQuantifier := rest != "" && strings.ContainsAny(rest[:1], "*+-?")
+			if hasQuantifier {
 				return p.repeat(at, class, rest[0], rest[1:], depth+1)
 			}
 			ok = p.accepts(at, class)

@@ -359,7 +359,7 @@ func (r *rewriter) table(e *ast.TableExpr) ast.Expr {
 		}
 	}
 	if len(items) >= lua.FieldsPerFlush {
-		e.Fields = append(fields, items...)
+		e.Fields = slices.Concat(fields, items)
 	}
 	call := operator(e, "(table)", e, at(e, &ast.NumberExpr{Value: strconv.Itoa(len(items))}))
 	call.Args = append(call.Args, rest...)

@@ -57,7 +57,7 @@ func (s *Script) Keep() {
 func (s *Script) compile() (size int64, err error) {
 	code, err := compile(s.source, s.log)
 	if err != nil {
-		return 0, fmt.Errorf("ERR Error compiling script (new function): %.300s", err)
+		return 0, fmt.Errorf("ERR Error compiling script (new function): %.300s", err.Error())
 	}
 	size = compact(code)
 	if size > maxCode {

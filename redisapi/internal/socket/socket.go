@@ -123,7 +123,7 @@ func (c *Conn) writeInTime(b []byte) error {
 	_, err := c.Conn.Write(b)
 	_ = c.Conn.SetWriteDeadline(time.Time{})
 	if err != nil {
-		go c.Close() // Close waits for Pump, which may be waiting in Write for this goroutine
+		c.Cut() // Pump may be waiting in Write for this goroutine
 	}
 	return err
 }
@@ -138,9 +138,14 @@ func (c *Conn) Backlog() int {
 	return c.backlog
 }
 
+// Cut closes the connection in the background. Close itself waits for Pump, and so for a command that is running.
+func (c *Conn) Cut() {
+	go func() { _ = c.Close() }()
+}
+
 // Finish sends the backlog and closes the connection.
 func (c *Conn) Finish() {
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	c.mu.Lock()
 	for c.backlog > 0 {
 		c.sent.Wait()
