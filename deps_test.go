@@ -91,19 +91,20 @@ var layers = []struct{ pkg, may string }{
 		"internal/node/published internal/node/statefile internal/node/waiting"},
 
 	// Our own layers may look inside a node. Examples use only what any program can use.
-	{"internal/definition", node + " bucket"},
+	{"internal/decode", "bucket internal/words"},
+	{"internal/limitspec", node + " bucket internal/decode"},
 	{"internal/web/...", node},
 	{"middleware", node + " middleware/clientip internal/web/... internal/spelling"},
 	{"contrib/prometheus", node + " middleware"},
 	{"dashboard", node + " internal/web/problems"},
-	{"httpapi", node + " middleware internal/web/... internal/connections internal/definition"},
+	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec"},
 	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
 	{"internal/licenses", ""},
 	{"internal/watch", ""},
 	{"internal/demo", ". bucket internal/testkit/..."},
-	{"internal/config", node + " cluster httpapi middleware/... internal/definition"},
+	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec"},
 	{"internal/cli", node + " bucket client cluster contrib/prometheus dashboard httpapi middleware redisapi " +
-		"internal/config internal/connections internal/definition internal/demo internal/licenses " +
+		"internal/config internal/connections internal/decode internal/demo internal/licenses " +
 		"internal/openfiles internal/watch"},
 	{"cmd/...", "internal/cli"},
 	{"examples/choosing", "bucket"},

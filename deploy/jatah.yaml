@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../jatah.schema.json
 # One of three nodes on 10.0.0.1 to 10.0.0.3. First make the secret file, the same on all nodes.
 # Then run: jatah check jatah.yaml
 # Every field is also an environment variable, such as JATAH_CLUSTER_BIND, which beats the file.

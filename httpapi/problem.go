@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
@@ -102,7 +103,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 	_, err := h.node.Resolve(name)
 	if errors.Is(err, errs.ErrTooManyInline) {
-		return undecided("There is no room for the limit %s: %s.", quote(name), definition.Plain(err))
+		return undecided("There is no room for the limit %s: %s.", quote(name), decode.Plain(err))
 	}
 	token := scopeOf(ctx)
 	if token == nil || errors.Is(err, jatah.ErrLimit) {
@@ -119,7 +120,7 @@ func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
 // unknownLimit says why a name or a definition leads to no limit.
 func (h *Handler) unknownLimit(name string) *problem {
 	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrLimit) {
-		return badField("limit", "%s is not a valid limit: %s.", quote(name), definition.Verdict(err, name))
+		return badField("limit", "%s is not a valid limit: %s.", quote(name), limitspec.Verdict(err, name))
 	}
 	return unknownAmong(name, h.limitNames())
 }

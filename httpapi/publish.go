@@ -9,7 +9,8 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -67,11 +68,11 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	if p := exchangeOf(r.Context()).keep(s.size() + treeSize(s.in)); p != nil {
 		return limit, p
 	}
-	v, err := definition.FromJSON(s.in)
+	v, err := decode.FromJSON(s.in)
 	switch {
 	case err != nil:
 		return limit, badBody("The body cannot be read: %v.", err)
-	case v.Shape != definition.Group:
+	case v.Shape != decode.Group:
 		return limit,
 			badBody(`The body is %s; send the fields of the limit, for example {"rate":"100/min","burst":20}.`,
 				v.Describe())
@@ -81,7 +82,7 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	}
 	var mistakes []*problem // at most mostMistakes
 	found := 0
-	reader := definition.Reader{Place: definition.PlaceIn(s.in), Problem: func(_ definition.Value, path, text string) {
+	reader := limitspec.Reader{Place: decode.PlaceIn(s.in), Problem: func(_ decode.Value, path, text string) {
 		if found++; found > mostMistakes {
 			return
 		}
@@ -99,19 +100,19 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 }
 
 // withoutAddress sets the name from the path, and removes the field origin that GET adds.
-func withoutAddress(v definition.Value, name string) (definition.Value, *problem) {
+func withoutAddress(v decode.Value, name string) (decode.Value, *problem) {
 	named := false
-	members := make([]definition.Member, 0, len(v.Members)+1)
+	members := make([]decode.Member, 0, len(v.Members)+1)
 	for _, m := range v.Members {
 		switch m.Name.Text {
 		case "name":
-			if named = true; m.Value.Shape != definition.String || m.Value.Text != name {
+			if named = true; m.Value.Shape != decode.String || m.Value.Text != name {
 				return v, badField("name",
 					"name is %s, but the URL names %s; make them the same, or leave name out.", m.Value.Describe(),
 					quote(name))
 			}
 		case "origin":
-			if m.Value.Shape != definition.String || m.Value.Text != originAPI && m.Value.Text != originLocal {
+			if m.Value.Shape != decode.String || m.Value.Text != originAPI && m.Value.Text != originLocal {
 				return v, badField("origin", "origin says where a limit comes from and cannot be set; leave it out.")
 			}
 			continue
@@ -120,10 +121,10 @@ func withoutAddress(v definition.Value, name string) (definition.Value, *problem
 	}
 	if !named {
 		at := v.At // the added name has no place of its own
-		text := func(s string) definition.Value {
-			return definition.Value{Shape: definition.String, Text: s, At: at}
+		text := func(s string) decode.Value {
+			return decode.Value{Shape: decode.String, Text: s, At: at}
 		}
-		members = append(members, definition.Member{Name: text("name"), Value: text(name)})
+		members = append(members, decode.Member{Name: text("name"), Value: text(name)})
 	}
 	v.Members = members
 	return v, nil
@@ -192,7 +193,7 @@ func publishProblem(err error, name string) *problem {
 			quote(name))
 	case errors.Is(err, errs.ErrNotSaved):
 		return &problem{slug: "not-saved", status: http.StatusInsufficientStorage,
-			detail: "Nothing was changed, because this node could not save the change (" + definition.Plain(err) +
+			detail: "Nothing was changed, because this node could not save the change (" + decode.Plain(err) +
 				"). Make room in its state_dir, or ask another node."}
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,

@@ -92,12 +92,12 @@ func (q *Request) listedCost(l *jatah.Limiter) (int64, error) {
 // Bounds limit the cost of [Field.Per]. All fields are in tokens.
 type Bounds struct {
 	// Min is the lowest cost. The default is 1.
-	Min int64
+	Min int64 `yaml:"min" min:"1"`
 	// Max is the highest cost. It also applies if the body is too long or unavailable. With 0 there is no maximum, and
 	// such a request gets 400. Your handler should reject numbers above the maximum.
-	Max int64
+	Max int64 `yaml:"max" min:"1"`
 	// Missing is the cost if the number is absent or 0, where many programs use a default. The default is Min.
-	Missing int64
+	Missing int64 `yaml:"missing" min:"1"`
 }
 
 // Per charges one token for every started group of units. Query("rows").Per(500, Bounds{Max: 100}) costs 3 for

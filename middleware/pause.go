@@ -16,16 +16,18 @@ import (
 type Pause struct {
 	// Limit names the use whose refusals count and whose key is paused. The default is the first use. Its key should
 	// contain the address or a verified account, so that attackers cannot pause other people.
-	Limit string
+	Limit string `yaml:"limit,nonempty" want:"the name of one of the limits of the rule"`
 	// After is the number of refusals before each pause. The default is 10.
-	After int
-	// Base is the first pause, by default a second. Max is the longest, by default 15 minutes.
-	Base, Max time.Duration
+	After int `yaml:"after" min:"1" want:"how many refusals make a pause, such as 10"`
+	// Base is the first pause, by default a second.
+	Base time.Duration `yaml:"base" min:"1ms"`
+	// Max is the longest pause, by default 15 minutes.
+	Max time.Duration `yaml:"max" min:"1ms"`
 	// Factor multiplies the pause at each step. It is at least 1, and the default is 2.
-	Factor float64
+	Factor float64 `yaml:"factor" min:"1" want:"a factor such as 2"`
 	// Forget is the quiet time after which the refusals are forgotten and the next pause is one step shorter. A key is
 	// quiet while it is neither refused nor paused. The default is Max.
-	Forget time.Duration
+	Forget time.Duration `yaml:"forget" min:"1ms"`
 }
 
 // pause is a Pause that has been checked.

@@ -18,10 +18,10 @@ const SoftHeader = "Jatah-Soft"
 type Soft struct {
 	// From is the used fraction of a limit at which the warning starts, above 0 and below 1. It includes the current
 	// request. Any limit of the rule can trigger the warning, unless the limit is in dry run.
-	From float64
+	From float64 `yaml:"from,required" want:"a fraction of the limit, such as 0.8"`
 	// Header is set on the response and on the handler's request. Its value names the limits. The middleware removes a
 	// client's header of this name. The default is SoftHeader.
-	Header string
+	Header string `yaml:"header"`
 	// Hook is optional. It is called concurrently, before the handler. It must not keep the verdict.
 	Hook func(*Request, *Verdict)
 }

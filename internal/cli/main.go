@@ -16,7 +16,7 @@ import (
 	"time"
 	_ "time/tzdata" // calendars need zones, also in a container without any files
 
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -197,7 +197,7 @@ func (d *durationFlag) String() string { return time.Duration(*d).String() }
 
 // Set implements flag.Value.
 func (d *durationFlag) Set(s string) error {
-	parsed, err := definition.ParseDuration(s, 0)
+	parsed, err := decode.ParseDuration(s, 0)
 	*d = durationFlag(parsed)
 	return err
 }

@@ -16,7 +16,7 @@ type Listener struct{ Field, Address string }
 
 // Listeners returns the addresses that the node listens on.
 func (c *Config) Listeners() (listeners []Listener) {
-	for _, l := range []Listener{{"http", c.HTTP}, {"cluster.bind", c.Node.Bind}, {redisPath, c.Redis.Address}} {
+	for _, l := range []Listener{{"http", c.HTTP}, {bindPath, c.Node.Bind}, {redisPath, c.Redis.Address}} {
 		if l.Address != "" {
 			listeners = append(listeners, l)
 		}
@@ -24,15 +24,10 @@ func (c *Config) Listeners() (listeners []Listener) {
 	return listeners
 }
 
-// setAddress sets an address to listen on. An empty host means all interfaces.
-func setAddress(at func(*Config) *string) func(*Config, []string) error {
-	return func(c *Config, v []string) error {
-		if _, _, err := splitAddress(v[0]); err != nil {
-			return err
-		}
-		*at(c) = v[0]
-		return nil
-	}
+// checkListen checks an address to listen on. An empty host means all interfaces.
+func checkListen(s string) error {
+	_, _, err := splitAddress(s)
+	return err
 }
 
 // hostName matches labels with dots between them. The last label is no number, so 10.0.0.256 does not match.
@@ -48,13 +43,16 @@ func splitAddress(s string) (host string, port uint64, err error) {
 	if port, err = strconv.ParseUint(digits, 10, 16); err != nil {
 		return "", 0, fmt.Errorf("%q has no port from 0 to 65535 after the colon", s)
 	}
-	switch ip, _ := netip.ParseAddr(host); {
+	ip, _ := netip.ParseAddr(host)
+	isName := len(host) <= 254 && hostName.MatchString(host)
+	inBrackets := strings.HasPrefix(s, "[")
+	switch {
 	case host == "*":
 		err = fmt.Errorf("%q is not an address: write 0.0.0.0:%d to listen on all interfaces", s, port)
 	case ip.IsMulticast():
 		err = fmt.Errorf("%q is a multicast address: write the address of one machine", s)
 	case ip.IsValid():
-	case strings.HasPrefix(s, "["), len(host) > 254, host != "" && !hostName.MatchString(host):
+	case inBrackets, host != "" && !isName:
 		err = fmt.Errorf("%q is not an address: write an IP address or a host name before the port", s)
 	}
 	return host, port, err
@@ -68,28 +66,29 @@ func splitPeer(s string) (host string, port uint64, err error) {
 	return splitAddress(s)
 }
 
-func setAdvertise(c *Config, v []string) error {
-	host, _, err := splitPeer(v[0])
-	if ip, _ := netip.ParseAddr(v[0]); ip.Is6() { // without a port it needs no brackets
-		host, _, err = splitPeer("[" + v[0] + "]")
+func checkAdvertise(s string) error {
+	if s == "" {
+		return nil
 	}
-	if v[0] != "" && (err != nil || everywhere(host)) {
-		return fmt.Errorf("%q is not an address: write host or host:port, as the other nodes reach this one", v[0])
+	address := s
+	if ip, _ := netip.ParseAddr(s); ip.Is6() { // without a port it needs no brackets
+		address = "[" + s + "]"
 	}
-	c.Node.Advertise = v[0]
+	host, _, err := splitPeer(address)
+	if err != nil || isWildcard(host) {
+		return fmt.Errorf("%q is not an address: write host or host:port, as the other nodes reach this one", s)
+	}
 	return nil
 }
 
-func setJoin(c *Config, v []string) error {
-	for _, s := range v {
-		if name, ok := strings.CutPrefix(s, "dns+srv://"); ok && hostName.MatchString(name) {
-			continue
-		}
-		if host, port, err := splitPeer(s); err != nil || host == "" || port == 0 {
-			return fmt.Errorf("%q is not an address: write host:port, a host name, or dns+srv://name", s)
-		}
+func checkJoin(s string) error {
+	if name, ok := strings.CutPrefix(s, "dns+srv://"); ok && hostName.MatchString(name) {
+		return nil
 	}
-	c.Node.Join = v
+	host, port, err := splitPeer(s)
+	if err != nil || host == "" || port == 0 {
+		return fmt.Errorf("%q is not an address: write host:port, a host name, or dns+srv://name", s)
+	}
 	return nil
 }
 
@@ -99,7 +98,7 @@ func (l *loader) checkAddresses() {
 	for i := range all {
 		for j := range i {
 			one, other := all[i], all[j]
-			if _, given := l.at[one.Field]; !given {
+			if _, given := l.at[one.Field]; !given { // a default has no place to report
 				one, other = other, one
 			}
 			if overlap(one.Address, other.Address) {
@@ -109,7 +108,7 @@ func (l *loader) checkAddresses() {
 		}
 	}
 	if n := &l.cfg.Node; isLoopback(n.Advertise) && !isLoopback(n.Bind) {
-		l.problem(l.at["cluster.advertise"], "cluster.advertise",
+		l.problem(l.at[advertisePath], advertisePath,
 			"%s is a loopback address, but bind is %s: write an address that other nodes reach", n.Advertise, n.Bind)
 	}
 }
@@ -118,11 +117,13 @@ func (l *loader) checkAddresses() {
 func overlap(a, b string) bool {
 	hostA, portA, _ := splitAddress(strings.Replace(a, "localhost:", "127.0.0.1:", 1))
 	hostB, portB, _ := splitAddress(strings.Replace(b, "localhost:", "127.0.0.1:", 1))
-	return portA != 0 && portA == portB && (hostA == hostB || everywhere(hostA) || everywhere(hostB))
+	samePort := portA != 0 && portA == portB
+	sameInterface := hostA == hostB || isWildcard(hostA) || isWildcard(hostB)
+	return samePort && sameInterface
 }
 
-// everywhere reports whether a host stands for all interfaces.
-func everywhere(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+// isWildcard reports whether a host stands for all interfaces.
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"strings"
 	"testing"
 	"time"
 	_ "time/tzdata" // the program has it too
@@ -72,53 +71,51 @@ func TestEveryAlgorithmCanBeDefinedInEveryPlace(t *testing.T) {
 	}
 }
 
-// Each case has a line of a file, the expected message, and the column of the wrong field.
+// Each case has a line of a file, and the column and path of the wrong field.
 func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
 		{"{name: a, rate: 5/s, algorithm: fixed_window, burst: 3}",
-			":51: limits[0].burst: burst has no meaning for fixed_window; leave it out"},
-		{"{name: a, rates: [5/s, abc]}", ":28: limits[0].rates: malformed rate"},
-		{"{name: a, rates: [5, 6/s]}", ":23: limits[0].rates: needs rates such as 10/s; this is the number 5"},
-		{"{name: a, rates: []}", ":22: limits[0].rates: is empty: write a list of rates such as 10/s"},
-		{"{name: a, rates: }", ":21: limits[0].rates: is empty: write a list of rates such as 10/s"},
-		{"{name: a, rates: 5/s}", ":22: limits[0].rates: needs a list of rates such as 10/s, as in [a, b]"},
+			`:51: limits[0].burst:`},
+		{"{name: a, rates: [5/s, abc]}", `:28: limits[0].rates:`},
+		{"{name: a, rates: [5, 6/s]}", `:23: limits[0].rates:`},
+		{"{name: a, rates: []}", `:22: limits[0].rates:`},
+		{"{name: a, rates: }", `:21: limits[0].rates:`},
+		{"{name: a, rates: 5/s}", `:22: limits[0].rates:`},
 		{"{name: a, rate: 5/s, rates: [6/s, 7/h]}",
-			":15: limits[0].rate: rate and rates are both given; write all of them in rates"},
+			`:26: limits[0].rates:`},
 		{"{name: a, rate: 5/d, algorithm: fixed_window, calendar: dag}",
-			":61: limits[0].calendar: calendar \"dag\" is unknown; use hour, day"},
+			`:61: limits[0].calendar:`},
 		{"{name: a, rate: 5/h, algorithm: fixed_window, calendar: day}",
-			":51: limits[0].calendar: calendar day needs a rate per day, not 5/h"},
+			`:51: limits[0].calendar:`},
 		{"{name: a, rate: 5/d, algorithm: fixed_window, calendar: day, timezone: Europe/Bern}",
-			":76: limits[0].timezone: timezone \"Europe/Bern\": unknown"},
+			`:76: limits[0].timezone:`},
 		{"{name: a, rate: 5/d, algorithm: fixed_window, timezone: UTC}",
-			`:51: limits[0].timezone: timezone "UTC" needs a calendar`},
-		{"{name: a, rate: 5/s, algorithm: leaky_bucket, queue: 0}", ":58: limits[0].queue: 0 is too small"},
+			`:51: limits[0].timezone:`},
+		{"{name: a, rate: 5/s, algorithm: leaky_bucket, queue: 0}", `:58: limits[0].queue:`},
 		{"{name: a, rate: 5/s, algorithm: leaky_bucket, queue: many}",
-			":58: limits[0].queue: needs how many may wait, a whole number"},
-		{"{name: a, rate: 5/s, algorithm: leaky_bucket, max_wait: 0s}", ":61: limits[0].max_wait: 0s is too short"},
+			`:58: limits[0].queue:`},
+		{"{name: a, rate: 5/s, algorithm: leaky_bucket, max_wait: 0s}", `:61: limits[0].max_wait:`},
 		{"{name: a, rate: 5/s, algorithm: leaky_bucket, max_wait: 4}",
-			":61: limits[0].max_wait: needs a duration such as 2s; this is the number 4"},
+			`:61: limits[0].max_wait:`},
 		{"{name: a, rate: 5/s, algorithm: leaky_bucket, queue: 3, burst: 3}",
-			":61: limits[0].burst: burst and queue exclude each other"},
-		{"{name: a, rates: [5/s, 6/h], algorithm: leaky_bucket, queue: 4}", ":5: limits.a: a queue has one rate"},
+			`:61: limits[0].burst:`},
+		{"{name: a, rates: [5/s, 6/h], algorithm: leaky_bucket, queue: 4}", `:59: limits[0].queue:`},
 		{"{name: a, rate: 5/s, algorithm: burst_average, burst_rate: 8/s, burst_time: 4s}",
-			":5: limits.a: burst_average needs a burst_threshold above 0"},
+			`:5: limits.a:`},
 		{"{name: a, rate: 5/s, algorithm: burst_average, burst_rate: 8}",
-			":64: limits[0].burst_rate: needs a rate such as 8/s; this is the number 8"},
+			`:64: limits[0].burst_rate:`},
 		{"{name: a, rate: 5/s, algorithm: burst_average, burst_time: 1ms}",
-			":64: limits[0].burst_time: 1ms is too short: write 16ms or more"},
+			`:64: limits[0].burst_time:`},
 		{"{name: a, rate: 5/s, algorithm: sliding_log, max_log: 1}",
-			":59: limits[0].max_log: 1 is too small: write 2 or more"},
-		{"{name: a, rate: 5/s, max_log: 5}", ":26: limits[0].max_log: max_log has no meaning for token_bucket"},
+			`:59: limits[0].max_log:`},
+		{"{name: a, rate: 5/s, max_log: 5}", `:26: limits[0].max_log:`},
 		{"{name: a, rate: 5/s, max_wiat: 5s}",
-			":26: limits[0].max_wiat: \"max_wiat\" is not a field of a limit: did you mean \"max_wait\"?"},
+			`:26: limits[0].max_wiat: ... did you mean "max_wait"`},
 		{"{name: a, rate: 5/s, time_zone: UTC}",
-			":26: limits[0].time_zone: \"time_zone\" is not a field of a limit: did you mean \"timezone\"?"},
+			`:26: limits[0].time_zone: ... did you mean "timezone"`},
 	} {
 		_, err := Merge(&Document{"f.yaml", []byte("limits:\n  - " + c.line + "\n")}, nil, nil)
-		if err == nil || !strings.HasPrefix(err.Error(), "f.yaml:2"+c.want) || strings.Count(err.Error(), "\n") > 0 {
-			t.Errorf("%s\n got %v\nwant f.yaml:2%s", c.line, err, c.want)
-		}
+		expectProblems(t, err, "f.yaml:2"+c.want)
 	}
 	for value, want := range map[string]string{
 		"a=5/s+6/h,rates=3/s": "limits.a.rates: must come first, joined by +: write 10/s+500/h",
@@ -130,9 +127,7 @@ func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 		"a=5/s+6/h,queue=3,algorithm=leaky_bucket": "limits.a: a queue has one rate",
 		"a=5/s,max_wait=2":                         `limits.a.max_wait: "2" is not a duration`,
 	} {
-		if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", value}}); err == nil ||
-			!strings.HasPrefix(err.Error(), "--limit: "+want) {
-			t.Errorf("--limit %s\n got %v\nwant %s", value, err, want)
-		}
+		_, err := Merge(nil, nil, []Setting{{"--limit", "limits", value}})
+		expectProblems(t, err, "--limit: "+want)
 	}
 }

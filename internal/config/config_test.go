@@ -195,8 +195,8 @@ func TestLinksOfAServiceCalledJatahAreNoSettings(t *testing.T) {
 	environ := []string{"JATAH_SERVICE_HOST=10.0.0.1", "JATAH_SERVICE_PORT=80", "JATAH_SERVICE_PORT_HTTP=80",
 		"JATAH_PORT=tcp://10.0.0.1:80", "JATAH_PORT_80_TCP=tcp://10.0.0.1:80", "JATAH_PORT_80_TCP_ADDR=10.0.0.1",
 		"JATAH_HEADLESS_SERVICE_HOST=10.0.0.2", "JATAH_HEADLESS_PORT_7946_UDP_PROTO=udp"}
-	if _, err := Merge(nil, environ, nil); err != nil {
-		t.Error(err)
+	if cfg, err := Merge(nil, environ, nil); err != nil || cfg.Warnings != nil {
+		t.Error(cfg.Warnings, err)
 	}
 }
 

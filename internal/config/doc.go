@@ -5,9 +5,15 @@
 // (cluster.sync_interval), a variable (JATAH_CLUSTER_SYNC_INTERVAL) and usually a flag. A place says where a value was
 // written.
 //
+// The tagged structs in settings.go and edge.go define the fields. The YAML library parses a file, and package decode
+// fills the structs. Variables, flags and jatah.schema.json come from the same structs. To add a field, add it to its
+// struct and to docs/reference/configuration.md, and run go generate.
+//
 // One mistake makes the whole configuration invalid. The package reports every mistake with its place and with advice.
-// It refuses unknown fields and variables, repeated keys, wrong types, aliases and a second document. A secret never
-// appears in a message.
+// It refuses unknown fields, repeated keys, wrong types and a second document. An unknown variable is only a warning. A
+// secret never appears in a message.
 //
 // The package does not test whether this machine can bind or reach an address.
 package config
+
+//go:generate go test . -run TestSchemasAreUpToDate -update

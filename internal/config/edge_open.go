@@ -2,7 +2,6 @@ package config
 
 import (
 	"log/slog"
-	"math"
 	"strings"
 
 	"github.com/jatah-io/jatah"
@@ -24,7 +23,9 @@ func (e *Edge) Open(
 	if err != nil {
 		return nil, err
 	}
-	cfg := middleware.Config{Client: client, FailOpen: e.FailOpen, Before: before, Logger: log, LogRefusals: logRefusals}
+	cfg := middleware.Config{
+		Client: client, FailOpen: e.FailOpen, Before: before, Logger: log, LogRefusals: logRefusals,
+	}
 	if e.AccountHeader != "" {
 		cfg.Account = middleware.AccountFromHeader(e.AccountHeader)
 	}
@@ -38,14 +39,7 @@ func (e *Edge) Open(
 }
 
 func (r *EdgeRule) rule() middleware.Rule {
-	out := middleware.Rule{Name: r.Name, DryRun: r.DryRun, Answer: r.Answer.answer()}
-	if s := r.Soft; s != nil {
-		out.Soft = &middleware.Soft{From: s.From, Header: s.Header}
-	}
-	if p := r.Pause; p != nil {
-		out.Pause = &middleware.Pause{Limit: p.Limit, After: int(min(p.After, math.MaxInt32)), Base: p.Base, Max: p.Max,
-			Factor: p.Factor, Forget: p.Forget}
-	}
+	out := middleware.Rule{Name: r.Name, DryRun: r.DryRun, Soft: r.Soft, Pause: r.Pause, Answer: r.Answer.answer()}
 	switch r.For {
 	case "anonymous":
 		out.When = append(out.When, middleware.Anonymous())
@@ -59,7 +53,7 @@ func (r *EdgeRule) rule() middleware.Rule {
 	for _, u := range r.Use {
 		use := middleware.Use{Limit: u.Limit, Plan: u.plan(), Cost: u.Cost.cost(), Candidates: u.Candidates}
 		for _, part := range u.Key {
-			use.Key = append(use.Key, partOf(part))
+			use.Key = append(use.Key, keyPart(part))
 		}
 		out.Uses = append(out.Uses, use)
 	}
@@ -74,32 +68,36 @@ func (m *EdgeMatch) conditions() (all []middleware.Condition) {
 	if len(m.Method) > 0 {
 		all = append(all, middleware.Method(m.Method...))
 	}
-	var some []middleware.Condition
-	for _, h := range m.Header {
-		if name, value, is := strings.Cut(h, "="); is {
-			some = append(some, middleware.HeaderIs(name, value))
-		} else {
-			some = append(some, middleware.HasHeader(name))
-		}
+	if len(m.Header) > 0 {
+		all = append(all, anyOf(m.Header, headerCondition))
 	}
-	if len(some) > 0 {
-		all = append(all, middleware.Any(some...))
-	}
-	some = nil
-	for _, name := range m.Cookie {
-		some = append(some, middleware.HasCookie(name))
-	}
-	if len(some) > 0 {
-		all = append(all, middleware.Any(some...))
+	if len(m.Cookie) > 0 {
+		all = append(all, anyOf(m.Cookie, middleware.HasCookie))
 	}
 	return all
+}
+
+func anyOf(texts []string, condition func(string) middleware.Condition) middleware.Condition {
+	var conditions []middleware.Condition
+	for _, text := range texts {
+		conditions = append(conditions, condition(text))
+	}
+	return middleware.Any(conditions...)
+}
+
+// headerCondition reads NAME or NAME=VALUE.
+func headerCondition(text string) middleware.Condition {
+	if name, value, hasValue := strings.Cut(text, "="); hasValue {
+		return middleware.HeaderIs(name, value)
+	}
+	return middleware.HasHeader(text)
 }
 
 func (u *EdgeUse) plan() func(*middleware.Request) string {
 	if u.Plan == "" {
 		return nil
 	}
-	if name, ok := strings.CutPrefix(u.Plan, "header:"); ok {
+	if name, ok := strings.CutPrefix(u.Plan, planHeaderPrefix); ok {
 		return middleware.AccountFromHeader(name) // only a trusted proxy may name a plan
 	}
 	return func(*middleware.Request) string { return u.Plan }
@@ -117,12 +115,12 @@ func (c *EdgeCost) cost() middleware.Cost {
 		field = field.Only()
 	}
 	if c.Per > 0 {
-		return field.Per(c.Per, middleware.Bounds{Min: c.Min, Max: c.Max, Missing: c.Missing})
+		return field.Per(c.Per, c.Bounds)
 	}
 	return field.Table(c.Values)
 }
 
-func partOf(s string) middleware.Part {
+func keyPart(s string) middleware.Part {
 	kind, name, _ := strings.Cut(s, ":")
 	switch kind {
 	case "account":
@@ -150,8 +148,16 @@ func (a *EdgeAnswer) answer() *middleware.Answer {
 		page = []byte(a.Page)
 	}
 	return &middleware.Answer{
-		Page: page, ContentType: a.PageType,
-		Status: a.Status, OmitRateLimit: a.NoRateLimit, OmitXRateLimit: a.NoXRateLimit, Legacy: a.Legacy,
-		ResetEpoch: a.Epoch, Jitter: a.Jitter,
+		Status:         a.Status,
+		OmitRateLimit:  isFalse(a.RateLimit),
+		OmitXRateLimit: isFalse(a.XRateLimit),
+		Legacy:         a.Legacy,
+		ResetEpoch:     a.Reset == "epoch",
+		Jitter:         a.Jitter,
+		Page:           page,
+		ContentType:    a.ContentType,
 	}
 }
+
+// isFalse reports whether a switch that is on by default has been turned off.
+func isFalse(b *bool) bool { return b != nil && !*b }

@@ -18,7 +18,7 @@ func TestQueryOnlyLetsACostIgnoreTheBody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := EdgeCost{Query: "rows", QueryOnly: only, Per: 1, Max: 9}
+		c := EdgeCost{Query: "rows", QueryOnly: only, Per: 1, Bounds: middleware.Bounds{Max: 9}}
 		if got, err := c.cost()(q); got != want || err != nil {
 			t.Errorf("query_only %v: cost %d, error %v, want %d", only, got, err, want)
 		}

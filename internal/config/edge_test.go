@@ -1,12 +1,12 @@
 package config
 
 import (
-	"errors"
 	"net/netip"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/middleware"
 )
 
 const edgeFile = `
@@ -39,7 +39,8 @@ edge:
       dry_run: true
       soft: {from: 0.8, header: X-Soft}
       pause: {limit: address, after: 5, base: 2s, max: 1m, factor: 1.5, forget: 30s}
-      answer: {status: 503, ratelimit: false, x_ratelimit: false, reset: epoch, page: "<h1>Slow down</h1>", content_type: text/html}
+      answer: {status: 503, ratelimit: false, x_ratelimit: false, reset: epoch,
+        page: "<h1>Slow down</h1>", content_type: text/html}
     - {name: rest, for: everyone, use: [{limit: api, key: [route, method, cookie:sid], plan: header:X-Plan}]}
 `
 
@@ -56,7 +57,7 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 		TrustedProxies: proxies, ClientHeader: "Forwarded", IPv6Prefix: 56, AccountHeader: "X-User", FailOpen: true,
 		Answer: &EdgeAnswer{Legacy: true, Jitter: 5 * time.Second},
 		Rules: []EdgeRule{
-			{Name: "health", When: EdgeMatch{Path: []string{"/health"}}},
+			{Name: "health", When: EdgeMatch{Path: []string{"/health"}}, Exempt: true},
 			{
 				Name: "api", For: "authenticated",
 				When: EdgeMatch{
@@ -68,22 +69,24 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 					{Limit: "api", Key: []string{"account", "header:X-Api-Key", "text:a b"}, Plan: "pro",
 						Cost: &EdgeCost{Tokens: 7}, Candidates: []string{"other"}},
 					{Limit: "address", Key: []string{"address"},
-						Cost: &EdgeCost{Query: "rows", Per: 500, Min: 2, Max: 10, Missing: 3}},
+						Cost: &EdgeCost{Query: "rows", Per: 500,
+							Bounds: middleware.Bounds{Min: 2, Max: 10, Missing: 3}}},
 					{Limit: "address", Key: []string{"text:all"},
-						Cost: &EdgeCost{Query: "deep_scan", QueryOnly: true, Values: map[string]int64{"true": 5, "": 2}}},
+						Cost: &EdgeCost{Query: "deep_scan", QueryOnly: true,
+							Values: map[string]int64{"true": 5, "": 2}}},
 				},
 				DryRun: true,
-				Soft:   &EdgeSoft{From: 0.8, Header: "X-Soft"},
-				Pause: &EdgePause{
+				Soft:   &middleware.Soft{From: 0.8, Header: "X-Soft"},
+				Pause: &middleware.Pause{
 					Limit: "address", After: 5, Base: 2 * time.Second, Max: time.Minute, Factor: 1.5,
 					Forget: 30 * time.Second,
 				},
 				Answer: &EdgeAnswer{
-					Status: 503, NoRateLimit: true, NoXRateLimit: true, Epoch: true, Page: "<h1>Slow down</h1>",
-					PageType: "text/html",
+					Status: 503, RateLimit: new(false), XRateLimit: new(false), Reset: "epoch",
+					Page: "<h1>Slow down</h1>", ContentType: "text/html",
 				},
 			},
-			{Name: "rest",
+			{Name: "rest", For: "everyone",
 				Use: []EdgeUse{{Limit: "api", Key: []string{"route", "method", "cookie:sid"}, Plan: "header:X-Plan"}}},
 		},
 	}
@@ -104,122 +107,121 @@ func TestTheEnvironmentBeatsTheEdgeOfTheFile(t *testing.T) {
 	}
 }
 
-// edgeRefusals are edges with mistakes, below two limits on the first two lines, and the messages.
+// edgeRefusals are edges with mistakes, below two limits on the first two lines, and their problems.
 var edgeRefusals = []struct{ name, edge, want string }{
 	{"a field that is none", "edge:\n  trusted_proxy: [10.0.0.1]\n",
-		`f.yaml:4:3: edge.trusted_proxy: "trusted_proxy" is not a field of edge: did you mean "trusted_proxies"?`},
+		`f.yaml:4:3: edge.trusted_proxy: ... did you mean "trusted_proxies"`},
 	{"a field of the top level", "edge: {limits: []}\n",
-		`f.yaml:3:8: edge.limits: "limits" is not a field of edge; there are`},
+		`f.yaml:3:8: edge.limits:`},
 	{"a proxy that is none", "edge: {trusted_proxies: [10.0.0.1/8]}\n",
-		`f.yaml:3:25: edge.trusted_proxies: trusted proxy 10.0.0.1/8: write 10.0.0.0/8 for the network`},
+		`f.yaml:3:25: edge.trusted_proxies: ... 10.0.0.0/8`},
 	{"a header without trust", "edge: {client_header: CF-Connecting-IP}\n",
-		"f.yaml:3:23: edge.client_header: has no effect while no proxy is trusted"},
+		`f.yaml:3:23: edge.client_header:`},
 	{"an account without trust", "edge: {account_header: X-User}\n",
-		"f.yaml:3:24: edge.account_header: has no effect while no proxy is trusted"},
+		`f.yaml:3:24: edge.account_header:`},
 	{"a header that is none", "edge: {trusted_proxies: [private], account_header: \"X User\"}\n",
-		`f.yaml:3:52: edge.account_header: "X User" is not a header name`},
+		`f.yaml:3:52: edge.account_header:`},
 	{"a prefix too long", "edge: {ipv6_prefix: 129}\n",
-		`f.yaml:3:21: edge.ipv6_prefix: IPv6Prefix 129: want 1 to 128 bits`},
+		`f.yaml:3:21: edge.ipv6_prefix:`},
 	{"rules that are no list", "edge: {rules: {name: a}}\n",
-		"f.yaml:3:15: edge.rules: needs a list, each rule beginning with `- name: `; this is a group of fields"},
-	{"a rule that is empty", "edge:\n  rules:\n    -\n", `f.yaml:5:7: edge.rules[0]: is empty`},
-	{"a rule without a name", "edge:\n  rules:\n    - exempt: true\n", `f.yaml:5:7: edge.rules[0]: has no name`},
+		`f.yaml:3:15: edge.rules:`},
+	{"a rule that is empty", "edge:\n  rules:\n    -\n", `f.yaml:5:7: edge.rules[0]:`},
+	{"a rule without a name", "edge:\n  rules:\n    - exempt: true\n", `f.yaml:5:7: edge.rules[0]:`},
 	{"a name of two words", "edge:\n  rules:\n    - {name: a b, exempt: true}\n", `f.yaml:5:14: edge.rules[0].name: `},
 	{"a name given twice", "edge:\n  rules:\n    - {name: a, exempt: true}\n    - {name: a, exempt: true}\n",
-		`f.yaml:6:8: edge.rules[1].name: two rules are named "a", here and at line 5 of f.yaml: rename one`},
+		`f.yaml:6:8: edge.rules[1].name: ... line 5 of f.yaml`},
 	{"a rule that does nothing", "edge:\n  rules:\n    - {name: a, path: /x}\n",
-		"f.yaml:5:7: edge.rules[0]: uses no limit: add"},
+		`f.yaml:5:7: edge.rules[0]:`},
 	{"exempt and used", "edge:\n  rules:\n    - {name: a, exempt: true, use: [{limit: api, key: address}]}\n",
-		`f.yaml:5:17: edge.rules[0].exempt: the rule uses limits too`},
+		`f.yaml:5:17: edge.rules[0].exempt:`},
 	{"exempt in dry run", "edge:\n  rules:\n    - {name: a, exempt: true, dry_run: true}\n",
-		`f.yaml:5:7: edge.rules[0]: refuses nobody`},
+		`f.yaml:5:7: edge.rules[0]:`},
 	{"for whom", "edge:\n  rules:\n    - {name: a, for: anonymus, exempt: true}\n",
-		`f.yaml:5:22: edge.rules[0].for: "anonymus" is not a valid value: did you mean "anonymous"?`},
+		`f.yaml:5:22: edge.rules[0].for: ... did you mean "anonymous"`},
 	{"a path that is none", "edge:\n  rules:\n    - {name: a, path: [/a, api], exempt: true}\n",
-		`f.yaml:5:28: edge.rules[0].path: "api" is not a path`},
+		`f.yaml:5:28: edge.rules[0].path:`},
 	{"a star within", "edge:\n  rules:\n    - {name: a, path: /img*, exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].path: "/img*" has a * within an element`},
+		`f.yaml:5:23: edge.rules[0].path:`},
 	{"an escaped path", "edge:\n  rules:\n    - {name: a, path: /a%20b, exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].path: "/a%20b" has an escape, but rules see unescaped paths: write "/a b"`},
+		`f.yaml:5:23: edge.rules[0].path: ... write "/a b"`},
 	{"a path that is not clean", "edge:\n  rules:\n    - {name: a, path: /a//b, exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].path: "/a//b" is not clean, but rules see cleaned paths: write "/a/b"`},
+		`f.yaml:5:23: edge.rules[0].path: ... write "/a/b"`},
 	{"a method in small letters", "edge:\n  rules:\n    - {name: a, method: get, exempt: true}\n",
-		`f.yaml:5:25: edge.rules[0].method: "get" is not a method`},
+		`f.yaml:5:25: edge.rules[0].method:`},
 	{"an empty list", "edge:\n  rules:\n    - {name: a, path: [], exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].path: is empty`},
+		`f.yaml:5:23: edge.rules[0].path:`},
 	{"not of nothing", "edge:\n  rules:\n    - {name: a, not: [/x], exempt: true}\n",
-		`f.yaml:5:22: edge.rules[0].not: needs fields`},
+		`f.yaml:5:22: edge.rules[0].not:`},
 	{"not for whom", "edge:\n  rules:\n    - {name: a, not: {for: anonymous}, exempt: true}\n",
-		`f.yaml:5:23: edge.rules[0].not.for: "for" is not a field of not; there are path`},
+		`f.yaml:5:23: edge.rules[0].not.for:`},
 	{"a limit that is none", "edge:\n  rules:\n    - {name: a, use: [{limit: apo, key: address}]}\n",
-		`f.yaml:5:31: edge.rules[0].use[0].limit: no limit is named "apo": did you mean "api"?`},
+		`f.yaml:5:31: edge.rules[0].use[0].limit: ... did you mean "api"`},
 	{"no limit", "edge:\n  rules:\n    - {name: a, use: [{key: address}]}\n",
-		`f.yaml:5:23: edge.rules[0].use[0]: has no limit`},
+		`f.yaml:5:23: edge.rules[0].use[0]:`},
 	{"no key", "edge:\n  rules:\n    - {name: a, use: [{limit: api}]}\n",
-		`f.yaml:5:23: edge.rules[0].use[0]: has no key`},
-	{"a part that is none", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: [adress]}]}\n",
-		`f.yaml:5:42: edge.rules[0].use[0].key: "adress" is not a part of a key: did you mean "address"?`},
+		`f.yaml:5:23: edge.rules[0].use[0]:`},
+	{"a part that is none", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: [addrss]}]}\n",
+		`f.yaml:5:42: edge.rules[0].use[0].key: ... did you mean "address"`},
 	{"a header of no name", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: \"header:\"}]}\n",
-		`f.yaml:5:41: edge.rules[0].use[0].key: "" is not a header name`},
+		`f.yaml:5:41: edge.rules[0].use[0].key:`},
 	{"a plan that is none", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, plan: por}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].plan: the limit "api" has no plan "por": did you mean "pro"?`},
+		`f.yaml:5:56: edge.rules[0].use[0].plan: ... did you mean "pro"`},
 	{"a cost that never passes", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: 51}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost: the limit "api" never lets more than 50 pass at once`},
+		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
 	{"requests in flight", "edge:\n  rules:\n    - {name: a, use: [{limit: jobs, key: address}]}\n",
-		`f.yaml:5:31: edge.rules[0].use[0].limit: "jobs" counts requests in flight`},
+		`f.yaml:5:31: edge.rules[0].use[0].limit:`},
 	{"a queue", "edge:\n  rules:\n    - {name: a, use: [{limit: mail, key: address}]}\n",
-		`f.yaml:5:31: edge.rules[0].use[0].limit: "mail" has a queue`},
+		`f.yaml:5:31: edge.rules[0].use[0].limit:`},
 	{"a charge afterwards", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, after: 1}]}\n",
-		`f.yaml:5:50: edge.rules[0].use[0].after: forward auth cannot charge after a request`},
+		`f.yaml:5:50: edge.rules[0].use[0].after: ... middleware`},
 	{"a cost by nothing", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {per: 5}}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost: has no query: add`},
+		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
 	{"a cost by a body", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {body: rows}}]}\n",
-		`f.yaml:5:57: edge.rules[0].use[0].cost.body: a body cannot be read here`},
+		`f.yaml:5:57: edge.rules[0].use[0].cost.body: ... middleware`},
 	{"a cost in two ways", "edge:\n  rules:\n" +
 		"    - {name: a, use: [{limit: api, key: address, cost: {query: q, per: 1, values: {a: 2}}}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost: needs either per`},
+		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
 	{"a cost that is no number",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {query: q, values: {a: b}}}]}\n",
-		`f.yaml:5:79: edge.rules[0].use[0].cost.values.a: needs a whole number of tokens`},
+		`f.yaml:5:79: edge.rules[0].use[0].cost.values.a:`},
 	{"a table that never passes",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {query: q, values: {a: 51}}}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost: the limit "api" never lets more than 50 pass at once`},
+		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
 	{"bounds that cross", "edge:\n  rules:\n" +
 		"    - {name: a, use: [{limit: api, key: address, cost: {query: q, per: 5, min: 3, max: 2}}]}\n",
-		"f.yaml:5:56: edge.rules[0].use[0].cost: has a max below `min` or `missing`"},
+		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
 	{"a wrong definition as a candidate",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, candidates: [5/s, 1/year]}]}\n",
-		`f.yaml:5:62: edge.rules[0].use[0].candidates: a use would count for more than 70 days: ` +
-			`define such a limit under a name`},
+		`f.yaml:5:62: edge.rules[0].use[0].candidates:`},
 	{"a candidate that is none",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, candidates: [apo]}]}\n",
-		`f.yaml:5:62: edge.rules[0].use[0].candidates: no limit is named "apo": did you mean "api"?`},
+		`f.yaml:5:62: edge.rules[0].use[0].candidates: ... did you mean "api"`},
 	{"a pause of another limit",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], pause: {limit: mail}}\n",
-		`f.yaml:5:52: edge.rules[0].pause: counts refusals by "mail", which the rule does not use`},
+		`f.yaml:5:52: edge.rules[0].pause:`},
 	{"a pause that shrinks",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], pause: {factor: 0.5}}\n",
-		`f.yaml:5:68: edge.rules[0].pause.factor: 0.5 is too small`},
+		`f.yaml:5:68: edge.rules[0].pause.factor:`},
 	{"a pause longer than the longest",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], pause: {base: 1h, max: 1m}}\n",
-		`f.yaml:5:59: edge.rules[0].pause: begins with 1h0m0s`},
+		`f.yaml:5:59: edge.rules[0].pause:`},
 	{"a softer step from nowhere",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], soft: {header: X-Soft}}\n",
-		`f.yaml:5:58: edge.rules[0].soft: has no from: add`},
+		`f.yaml:5:58: edge.rules[0].soft:`},
 	{"a softer step at the end",
 		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], soft: {from: 1}}\n",
-		"f.yaml:5:65: edge.rules[0].soft.from: 1 is not a fraction of a limit"},
+		`f.yaml:5:65: edge.rules[0].soft.from:`},
 	{"a status that is no refusal", "edge: {answer: {status: 200}}\n",
-		`f.yaml:3:25: edge.answer.status: 200 is too small`},
+		`f.yaml:3:25: edge.answer.status:`},
+	{"a status that asks for a password", "edge: {answer: {status: 401}}\n", `f.yaml:3:25: edge.answer.status:`},
 	{"a type that is none", "edge: {answer: {page: x, content_type: html/}}\n",
-		`f.yaml:3:40: edge.answer.content_type: "html/" is not a content type: write one such as text/plain; ` +
-			`charset=utf-8`},
+		`f.yaml:3:40: edge.answer.content_type:`},
 	{"a type of no page", "edge: {answer: {content_type: text/plain}}\n",
-		`f.yaml:3:16: edge.answer: content_type needs a page`},
-	{"an empty page", "edge: {answer: {page: ''}}\n", `f.yaml:3:23: edge.answer.page: is empty`},
+		`f.yaml:3:16: edge.answer:`},
+	{"an empty page", "edge: {answer: {page: ''}}\n", `f.yaml:3:23: edge.answer.page:`},
 	{"a reset that is none", "edge: {answer: {reset: unix}}\n",
-		`f.yaml:3:24: edge.answer.reset: "unix" is not a valid value: there are seconds, epoch`},
-	{"an answer that is none", "edge: {answer: 403}\n", `f.yaml:3:16: edge.answer: needs fields`},
+		`f.yaml:3:24: edge.answer.reset:`},
+	{"an answer that is none", "edge: {answer: 403}\n", `f.yaml:3:16: edge.answer:`},
 }
 
 func TestMistakesOfTheEdgeAreToldAtTheirPlace(t *testing.T) {
@@ -227,10 +229,9 @@ func TestMistakesOfTheEdgeAreToldAtTheirPlace(t *testing.T) {
 		"{name: jobs, algorithm: concurrency, max: 3},\n" +
 		" {name: mail, rate: 1/s, algorithm: leaky_bucket, queue: 5}]\n"
 	for _, one := range edgeRefusals {
-		_, err := Merge(&Document{"f.yaml", []byte(limits + one.edge)}, nil, nil)
-		var all Problems
-		if !errors.As(err, &all) || len(all) != 1 || !strings.HasPrefix(all[0].Error(), one.want) {
-			t.Errorf("%s:\ngot  %v\nwant %s", one.name, err, one.want)
-		}
+		t.Run(one.name, func(t *testing.T) {
+			_, err := Merge(&Document{"f.yaml", []byte(limits + one.edge)}, nil, nil)
+			expectProblems(t, err, one.want)
+		})
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 const variablePrefix = "JATAH_"
@@ -14,7 +16,7 @@ func Variable(path string) string {
 }
 
 // serviceLink matches the variables that Kubernetes and Docker set for a service named jatah or jatah-something. A node
-// must ignore them, or it could not start there.
+// ignores them without a warning.
 var serviceLink = regexp.MustCompile(
 	`^JATAH_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
@@ -28,7 +30,7 @@ const (
 	ClientKey       = variablePrefix + "KEY"
 )
 
-var ofClients = []string{ClientAddr, ClientToken, ClientTokenFile, ClientCA, ClientCert, ClientKey}
+var clientVariables = []string{ClientAddr, ClientToken, ClientTokenFile, ClientCA, ClientCert, ClientKey}
 
 // readEnvironment reads the JATAH_ variables in alphabetical order. An empty variable counts as not set, because
 // templates omit values that way.
@@ -50,37 +52,37 @@ func (l *loader) readEnvironment(environ []string) {
 		switch {
 		case known:
 			l.setText(at, path, value)
-		case slices.Contains(ofClients, name):
-			l.mistakable = l.mistakable || name == ClientTokenFile
-		case serviceLink.MatchString(name):
+		case name == ClientTokenFile:
+			l.hasClientTokenFile = true
+		case slices.Contains(clientVariables, name), serviceLink.MatchString(name):
 		default:
-			l.problem(at, "", "%s", unknownVariable(name, names))
+			l.warn("%s is not a setting and is ignored: %s", name, suggestVariable(name, names))
 		}
 	}
 }
 
-// checkTokenNames refuses JATAH_TOKEN_FILE without tokens_file. The user may have meant JATAH_TOKENS_FILE, and the node
-// would be open.
-func (l *loader) checkTokenNames() {
-	if l.mistakable && l.cfg.TokensFile == "" {
+// checkTokenVariables refuses JATAH_TOKEN_FILE without tokens_file. The user may have meant JATAH_TOKENS_FILE, and the
+// node would be open.
+func (l *loader) checkTokenVariables() {
+	if l.hasClientTokenFile && l.cfg.TokensFile == "" {
 		l.problem(place{layer: inEnvironment, source: ClientTokenFile}, "", "is the token that commands such as "+
 			"`jatah take` send: unset it here, and use %s for the tokens that a node accepts", Variable(tokensFilePath))
 	}
 }
 
-func unknownVariable(name string, known []string) string {
+func suggestVariable(name string, known []string) string {
 	// The common prefix says nothing about how much of the word is right.
 	trimmed := make([]string, len(known))
 	for i, k := range known {
 		trimmed[i] = strings.TrimPrefix(k, variablePrefix)
 	}
 	word := strings.TrimPrefix(name, variablePrefix)
-	if near := nearest(word, trimmed); near != "" {
-		return "is not a setting: did you mean " + variablePrefix + near + "?"
+	if near := words.Nearest(word, trimmed); near != "" {
+		return "did you mean " + variablePrefix + near + "?"
 	}
 	// JATAH_JOIN for JATAH_CLUSTER_JOIN.
 	if slices.Contains(trimmed, "CLUSTER_"+word) {
-		return "is not a setting: did you mean " + variablePrefix + "CLUSTER_" + word + "?"
+		return "did you mean " + variablePrefix + "CLUSTER_" + word + "?"
 	}
-	return "is not a setting; there are " + strings.Join(known, ", ")
+	return "docs/reference/configuration.md lists the variables"
 }

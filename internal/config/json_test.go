@@ -1,12 +1,14 @@
 package config
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/limitspec"
 )
 
 // JSON is YAML too. So the same text is the same limit, or has the same mistakes, in a file and in the body of a call.
@@ -48,12 +50,12 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 			`"overrides":[{"key":"x","rate":"1/s","burst":7}]}`,
 	} {
 		var texts []string
-		v, err := definition.FromJSON([]byte(body))
+		v, err := decode.FromJSON([]byte(body))
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := definition.Reader{Place: definition.PlaceIn([]byte(body)),
-			Problem: func(_ definition.Value, path, text string) {
+		r := limitspec.Reader{Place: decode.PlaceIn([]byte(body)),
+			Problem: func(_ decode.Value, path, text string) {
 				texts = append(texts, path+": "+text)
 			}}
 		fromJSON, ok := r.Limit(v, "")
@@ -61,7 +63,7 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 		cfg, fileErr := Merge(&Document{Name: "f.yaml",
 			Data: []byte("limits:\n- " + body + "\n- {name: total, rate: 1/s}\n")}, nil, nil)
 		var inFile []string
-		ps, _ := fileErr.(Problems)
+		ps, _ := errors.AsType[Problems](fileErr)
 		for _, p := range ps {
 			path := strings.TrimPrefix(strings.TrimPrefix(p.Field, "limits[0]"), ".")
 			if path == "limits.api" || path == "limits.a b" {

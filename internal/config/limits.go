@@ -1,88 +1,166 @@
 package config
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// addLimit defines a limit whose fields are already set. It replaces one of
-// the same name from a lower layer and refuses a second one in the same layer.
-func (l *loader) addLimit(at place, limit jatah.Limit) {
-	path := limitsPath + "." + limit.Name
-	if err := limit.Validate(); err != nil {
-		l.problem(at, path, "%s", verdict(err, limit.Name))
-		return
+// limitsFile is a file of limits_dir.
+type limitsFile struct {
+	Limits []limitspec.Spec `yaml:"limits" noun:"a limit" format:"limits"`
+}
+
+var limitsFileFields = decode.Compile[limitsFile]("this file", formats())
+
+// Advice implements [decode.Adviser].
+func (*limitsFile) Advice(string) string {
+	return "a file of limits_dir has only `limits:`; move the node's settings to the configuration file"
+}
+
+// readLimitsFile reads a file of limits_dir. The file must have a list. A half-written file may lack it, and must not
+// remove its limits.
+func (l *loader) readLimitsFile(file Document) {
+	before := len(l.problems)
+	defer l.sortProblemsFrom(before)
+	root := l.parseYAML(file)
+	var content limitsFile
+	if root.Given() {
+		root.Decode(limitsFileFields, &content)
 	}
+	list := root.Field(limitsPath)
+	switch {
+	case list.Shape == decode.Null:
+		list.ReportName("is empty: write a list, or `limits: []` for no limits")
+	case !list.Given() && len(l.problems) == before:
+		l.problem(startOf(file.Name), limitsPath,
+			"is missing: write a list of limits under `limits:`, `limits: []` for no limits, or remove the file")
+	}
+	l.addLimits(content.Limits, list)
+}
+
+// addLimits adds the specs that have been read from list without a mistake.
+func (l *loader) addLimits(specs []limitspec.Spec, list decode.Node) {
+	for i := range specs {
+		if item := list.Item(i); item.Valid() {
+			l.addLimit(placeOf(item.Value), specs[i].Limit())
+		}
+	}
+}
+
+// addLimit adds a valid limit. It replaces a limit of the same name from a lower layer, and refuses a second one in the
+// same layer.
+func (l *loader) addLimit(at place, limit jatah.Limit) {
 	first, known := l.limitAt[limit.Name]
 	if known && first.layer == at.layer {
-		l.problem(at, path, "the limit %q is defined twice, here and at %s: rename one or remove it", limit.Name, first)
+		l.problem(at, limitPath(limit.Name), "the limit %q is defined twice, here and at %s: rename one or remove it",
+			limit.Name, first)
 		return
 	}
 	l.limitAt[limit.Name] = at
-	same := func(other jatah.Limit) bool { return other.Name == limit.Name }
-	if i := slices.IndexFunc(l.cfg.Limits, same); i >= 0 {
-		l.cfg.Limits[i] = limit
+	if known {
+		l.limits[l.limitIndex(limit.Name)] = limit
 		return
 	}
-	l.cfg.Limits = append(l.cfg.Limits, limit)
+	l.limits = append(l.limits, limit)
 }
 
-// setCompactLimits reads the form of variables and flags:
+// limitIndex returns the index in l.limits, or -1.
+func (l *loader) limitIndex(name string) int {
+	return slices.IndexFunc(l.limits, func(limit jatah.Limit) bool { return limit.Name == name })
+}
+
+func limitPath(name string) string { return limitsPath + "." + name }
+
+// addCompactLimits reads the form of variables and flags:
 // "api=100/min,burst=20;login=5/min,mode=strict;sms=2/min+20/d;jobs=algorithm=concurrency,max=10".
-func (l *loader) setCompactLimits(at place, value string) {
-	for _, one := range words.List(value, ";") {
-		before := len(l.problems)
-		if limit := l.compactLimit(at, one); len(l.problems) == before {
-			l.addLimit(at, limit)
-		}
+func (l *loader) addCompactLimits(at place, value string) {
+	for _, text := range words.List(value, ";") {
+		l.addCompactLimit(at, text)
 	}
 }
 
-func (l *loader) compactLimit(at place, s string) jatah.Limit {
-	var limit jatah.Limit
-	name, rest, ok := strings.Cut(s, "=")
+func (l *loader) addCompactLimit(at place, text string) {
+	name, options, _ := strings.Cut(text, "=")
 	name = strings.TrimSpace(name)
-	if !ok || name == "" || strings.Trim(rest, ", ") == "" {
-		l.problem(at, limitsPath, "%q is not a limit: write NAME=RATE, such as api=100/min or api=100/min,burst=20", s)
-		return limit
+	if name == "" || strings.Trim(options, ", ") == "" {
+		l.problem(at, limitsPath, "%q is not a limit: write NAME=RATE, such as api=100/min or api=100/min,burst=20",
+			text)
+		return
 	}
-	l.setLimit(at, &limit, definition.FieldOf("name"), name)
-	problem := func(field, text string) {
-		l.problem(at, strings.TrimSuffix(limitsPath+"."+name+"."+field, "."), "%s", text)
-	}
-	for _, o := range words.Options(rest, definition.FieldNames(), problem) {
-		l.setLimit(at, &limit, definition.FieldOf(o.Name), o.Value)
-	}
-	return limit
-}
-
-func (l *loader) setLimit(at place, limit *jatah.Limit, f *definition.Field, value string) {
-	if err := inText(limit, f, value); err != nil {
-		path := limitsPath + "." + f.Name
-		if limit.Name != "" && f.Name != "name" {
-			path = limitsPath + "." + limit.Name + "." + f.Name
+	before := len(l.problems)
+	limit := limitspec.ReadCompact(name, options, func(field, text string) {
+		path := limitPath(name)
+		if field != "" {
+			path += "." + field
 		}
-		l.problem(at, path, "%s", plain(err))
+		l.problem(at, path, "%s", text)
+	})
+	if len(l.problems) > before {
+		return
+	}
+	if err := limit.Validate(); err != nil {
+		l.problem(at, limitPath(name), "%s", limitspec.Verdict(err, name))
+		return
+	}
+	l.addLimit(at, limit)
+}
+
+// checkParents reports each parent that a node would refuse, at the place of its child.
+func (l *loader) checkParents() {
+	for _, err := range splitErrors(jatah.CheckLimits(l.limits...)) {
+		refused, ok := errors.AsType[*errs.LimitError](err)
+		if !ok {
+			continue
+		}
+		child := l.limits[l.limitIndex(refused.Limit)]
+		text := limitspec.Verdict(err, child.Name)
+		if _, known := l.limitAt[child.Parent]; !known {
+			text = fmt.Sprintf("no limit is named %q: %s", words.Shorten(child.Parent), l.suggestParent(child))
+		}
+		l.problem(l.limitAt[child.Name], limitPath(child.Name)+".parent", "%s", text)
 	}
 }
 
-// inText sets a field from a variable or flag. costs is the only table that can be written there.
-func inText(limit *jatah.Limit, f *definition.Field, value string) (err error) {
-	switch {
-	case f.Set != nil:
-		return f.Set(limit, value)
-	case f.Name == definition.Costs:
-		limit.Costs, err = words.Costs(value)
-		return err
+func (l *loader) suggestParent(child jatah.Limit) string {
+	names := slices.Sorted(maps.Keys(l.limitAt))
+	others := slices.DeleteFunc(names, func(name string) bool { return name == child.Name })
+	if len(others) == 0 {
+		return "define it too"
 	}
-	example := map[string]string{
-		definition.Plans:     "plans: {pro: {rate: 10/s, burst: 50}}",
-		definition.Overrides: "overrides: [{key: vip, plan: pro}]",
-	}[f.Name]
-	return fmt.Errorf("cannot be written here: define the limit in a file, with %s, and give it with --config", example)
+	if near := words.Nearest(child.Parent, others); near != "" {
+		return fmt.Sprintf("did you mean %q?", near)
+	}
+	return fmt.Sprintf("there are %s; define it too", strings.Join(others, ", "))
+}
+
+// Blame turns the errors of [jatah.Node.SetLimits] into [Problems] with the places of the limits. It returns other
+// errors unchanged. Call Config first.
+func (s *Sources) Blame(err error) error {
+	var problems Problems
+	for _, one := range splitErrors(err) {
+		refused, ok := errors.AsType[*errs.LimitError](one)
+		if !ok {
+			return err
+		}
+		at := s.limitAt[refused.Limit]
+		problems = append(problems, at.problem(limitPath(refused.Limit), limitspec.Verdict(refused.Err, refused.Limit)))
+	}
+	return problems
+}
+
+// splitErrors undoes errors.Join. Any other error, even nil, is the only element of the result.
+func splitErrors(err error) []error {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return joined.Unwrap()
+	}
+	return []error{err}
 }

@@ -2,37 +2,25 @@ package config
 
 import (
 	"fmt"
-	"math"
 	"regexp"
-	"slices"
 	"strconv"
 
 	"github.com/jatah-io/jatah"
 )
 
-func setMaxKeys(c *Config, v []string) error {
-	n, err := parseWhole(v[0], 1)
-	if err == nil && n > math.MaxInt32 {
-		err = fmt.Errorf("%d keys are more than a node can have", n)
-	}
-	c.Node.MaxKeys = int(n)
-	return err
-}
+// memory is a bound for memory, in bytes.
+type memory int64
 
-func setMaxMemory(c *Config, v []string) error {
-	n, err := parseBytes(v[0])
-	if err == nil && n < jatah.MinMemory {
-		err = fmt.Errorf("%s is too little: write at least %dMiB", v[0], jatah.MinMemory>>20)
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (m *memory) UnmarshalText(text []byte) error {
+	bytes, ok := parseBytes(string(text))
+	if !ok {
+		return fmt.Errorf("%.40q is not an amount of memory: write one such as 512MiB or 2GiB", text)
 	}
-	c.Node.MaxMemory = n
-	return err
-}
-
-func setOverflow(c *Config, v []string) error {
-	if !slices.Contains([]string{"deny", "allow", "shared"}, v[0]) {
-		return fmt.Errorf("%q is not valid: write deny, allow or shared", v[0])
+	if bytes < jatah.MinMemory {
+		return fmt.Errorf("%s is too little: write at least %dMiB", text, jatah.MinMemory>>20)
 	}
-	c.Node.Overflow = v[0]
+	*m = memory(bytes)
 	return nil
 }
 
@@ -45,12 +33,15 @@ var units = map[string]float64{
 var amountOfMemory = regexp.MustCompile(`^([\d.]+(?:e\+?\d+)?) ?([kKMGT]i?)?B?$`)
 
 // parseBytes reads an amount of memory, such as 512MiB, 1.2Gi, 2GB or 536870912. It rounds down to whole bytes.
-func parseBytes(s string) (int64, error) {
-	if m := amountOfMemory.FindStringSubmatch(s); m != nil && units[m[2]] != 0 {
-		n, err := strconv.ParseFloat(m[1], 64)
-		if n *= units[m[2]]; err == nil && n < 1<<62 {
-			return int64(n), nil
-		}
+func parseBytes(s string) (bytes int64, ok bool) {
+	match := amountOfMemory.FindStringSubmatch(s)
+	if match == nil {
+		return 0, false
 	}
-	return 0, fmt.Errorf("%.40q is not an amount of memory: write one such as 512MiB or 2GiB", s)
+	count, err := strconv.ParseFloat(match[1], 64)
+	unit, known := units[match[2]]
+	if err != nil || !known || count*unit >= 1<<62 {
+		return 0, false
+	}
+	return int64(count * unit), true
 }

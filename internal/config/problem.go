@@ -34,8 +34,8 @@ func (p Problem) Error() string {
 	return b.String()
 }
 
-// Problems are all mistakes of one configuration, in the order of the
-// layers, then of the lines. It is an error, one line for each mistake.
+// Problems are all mistakes of one configuration, in the order of the layers, then of the lines. Mistakes that involve
+// several layers come last.
 type Problems []Problem
 
 // Error returns one line for each mistake.
@@ -56,6 +56,13 @@ type place struct {
 	source string
 	line   int
 	column int
+}
+
+// startOf is the place of a mistake that concerns a whole file.
+func startOf(file string) place { return place{layer: inFile, source: file, line: 1, column: 1} }
+
+func (p place) problem(field, text string) Problem {
+	return Problem{Source: p.source, Line: p.line, Column: p.column, Field: field, Text: text}
 }
 
 func (p place) String() string {

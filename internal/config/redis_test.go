@@ -16,7 +16,7 @@ func TestRedisPort(t *testing.T) {
 		"redis: 127.0.0.1:8080":                "needs the same port as http",
 		"redis: redis://127.0.0.1:6379":        "is not host:port",
 		"redis: {mode: strict}":                "needs the address of the port",
-		"redis: {adress: localhost:1}":         `did you mean`,
+		"redis: {addrss: localhost:1}":         `did you mean`,
 
 		"redis: {address: localhost:1, mode: strict, advertise: n1:2}": "{localhost:1 n1:2 true} <nil>",
 		"redis: {address: localhost:1, mode: split}":                   "write hybrid or strict",

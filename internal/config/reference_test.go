@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/limitspec"
 )
 
 func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
@@ -19,7 +19,8 @@ func TestTheReferenceListsExactlyTheSettings(t *testing.T) {
 	for _, f := range nodeFields {
 		want = append(want, strings.TrimSuffix(f.path+" "+Variable(f.path)+" --"+f.flag, " --"))
 	}
-	for section, names := range map[string][]string{"Limits": definition.FieldNames(), "Tokens": tokenFields} {
+	tokenFields := tokensFileFields.Field("tokens").Elem.Names()
+	for section, names := range map[string][]string{"Limits": limitspec.FieldNames(), "Tokens": tokenFields} {
 		for _, name := range names {
 			want = append(want, section+": "+name)
 		}

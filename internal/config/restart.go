@@ -27,8 +27,8 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"max_memory", a.MaxMemory == b.MaxMemory},
 		{"overflow", cmp.Or(a.Overflow, "deny") == cmp.Or(b.Overflow, "deny")},
 		{"cluster.name", a.Cluster == b.Cluster},
-		{"cluster.bind", a.Bind == b.Bind},
-		{"cluster.advertise", a.Advertise == b.Advertise},
+		{bindPath, a.Bind == b.Bind},
+		{advertisePath, a.Advertise == b.Advertise},
 		{"cluster.join", slices.Equal(a.Join, b.Join)},
 		{secretPath, (len(a.Secrets) == 0) == (len(b.Secrets) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},
@@ -53,7 +53,8 @@ func Reloaded(running, next Config) (applied Config, held []string) {
 	if sameTLS && running.HTTP == next.HTTP && running.Redis.Address == next.Redis.Address {
 		return next, nil
 	}
-	next.HTTP, next.Redis = running.HTTP, running.Redis
+	next.HTTP = running.HTTP
+	next.Redis = running.Redis
 	if running.Tokens != nil && next.Tokens == nil {
 		next.Tokens = running.Tokens
 		held = append(held, tokensFilePath)
@@ -73,9 +74,11 @@ func Reloaded(running, next Config) (applied Config, held []string) {
 		next.TLS = kept
 	}
 	if next.Edge != nil {
-		old, edge := cmp.Or(running.Edge, &Edge{}), *next.Edge
+		old := cmp.Or(running.Edge, &Edge{})
+		edge := *next.Edge
 		if !covers(old.TrustedProxies, edge.TrustedProxies) {
-			edge.TrustedProxies, edge.ClientHeader = old.TrustedProxies, old.ClientHeader
+			edge.TrustedProxies = old.TrustedProxies
+			edge.ClientHeader = old.ClientHeader
 			held = append(held, "edge.trusted_proxies")
 		}
 		next.Edge = &edge
@@ -88,12 +91,13 @@ func keepClientRules(running *TLS, next TLS) *TLS {
 	next.MinVersion = max(next.MinVersion, running.MinVersion)
 	if running.requiresCertificate() {
 		next.ClientAuth = running.ClientAuth
-		next.ClientCAs, next.ClientCAsUntil = running.ClientCAs, running.ClientCAsUntil
+		next.ClientCAs = running.ClientCAs
+		next.ClientCAsUntil = running.ClientCAsUntil
 	}
 	return &next
 }
 
-// covers says that each of the inner networks lies within one of the outer ones.
+// covers reports whether each of the inner networks lies within one of the outer ones.
 func covers(outer, inner []netip.Prefix) bool {
 	for _, p := range inner {
 		contains := func(o netip.Prefix) bool { return o.Bits() <= p.Bits() && o.Contains(p.Addr()) }

@@ -5,27 +5,31 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah/cluster"
 )
 
-func setSecret(c *Config, v []string) error {
-	if v[0] == "" {
-		c.Node.Secrets = nil
-		return nil
+// secret is a key of the cluster, written in base64. An empty text means no secret.
+type secret []byte
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (s *secret) UnmarshalText(text []byte) (err error) {
+	if len(text) > 0 {
+		*s, err = decodeSecret(string(text))
 	}
-	secret, err := decodeSecret(v[0])
-	c.Node.Secrets = [][]byte{secret}
 	return err
 }
 
-func setSecrets(c *Config, v []string) error {
-	c.Node.Secrets = nil
-	for i, text := range v {
-		if err := addSecret(&c.Node.Secrets, text); err != nil {
+// keyring holds secrets. The first encrypts, and all decrypt.
+type keyring [][]byte
+
+// UnmarshalList implements decode.ListUnmarshaler.
+func (k *keyring) UnmarshalList(texts []string) error {
+	*k = nil
+	for i, text := range texts {
+		if err := k.add(text); err != nil {
 			return fmt.Errorf("secret %d %w", i+1, err)
 		}
 	}
@@ -34,15 +38,17 @@ func setSecrets(c *Config, v []string) error {
 
 // ParseSecrets reads a secret file, which has one secret in base64 on each line. It skips empty lines and # comments.
 // An error names the line, but never shows its content.
-func ParseSecrets(data []byte) (secrets [][]byte, err error) {
+func ParseSecrets(data []byte) ([][]byte, error) {
+	var secrets keyring
 	line := 0
 	for text := range bytes.Lines(data) {
 		line++
-		text, _, _ := bytes.Cut(text, []byte("#"))
-		if text = bytes.TrimSpace(text); len(text) == 0 {
+		text, _, _ = bytes.Cut(text, []byte("#"))
+		text = bytes.TrimSpace(text)
+		if len(text) == 0 {
 			continue
 		}
-		if err := addSecret(&secrets, string(text)); err != nil {
+		if err := secrets.add(string(text)); err != nil {
 			return nil, fmt.Errorf("line %d %w", line, err)
 		}
 	}
@@ -52,17 +58,17 @@ func ParseSecrets(data []byte) (secrets [][]byte, err error) {
 	return secrets, nil
 }
 
-func addSecret(secrets *[][]byte, text string) error {
+func (k *keyring) add(text string) error {
 	secret, err := decodeSecret(text)
 	switch {
 	case err != nil:
 		return err
-	case slices.ContainsFunc(*secrets, func(o []byte) bool { return bytes.Equal(o, secret) }):
+	case slices.ContainsFunc(*k, func(o []byte) bool { return bytes.Equal(o, secret) }):
 		return errors.New("repeats an earlier secret: keep one of them")
-	case len(*secrets) == cluster.MaxSecrets:
+	case len(*k) == cluster.MaxSecrets:
 		return fmt.Errorf("is one secret too many: at most %d are accepted at once", cluster.MaxSecrets)
 	}
-	*secrets = append(*secrets, secret)
+	*k = append(*k, secret)
 	return nil
 }
 
@@ -80,69 +86,66 @@ func decodeSecret(s string) ([]byte, error) {
 	return nil, fmt.Errorf("has %d bytes: it must be %s", len(secret), want)
 }
 
-// secretFrom returns the secret field of the highest layer, or "". second is another secret field in that layer, which
+// secretField returns the secret field of the highest layer, or "". rival is another secret field in that layer, which
 // is a mistake.
-func (l *loader) secretFrom() (path, second string) {
-	for _, p := range []string{secretPath, secretsPath, secretFilePath} {
-		at, ok := l.at[p]
+func (l *loader) secretField() (path, rival string) {
+	for _, candidate := range []string{secretPath, secretsPath, secretFilePath} {
+		at, set := l.at[candidate]
 		switch {
-		case !ok:
-		case path == "" || at.layer > l.at[path].layer:
-			path, second = p, ""
+		case !set:
+		case at.layer > l.at[path].layer:
+			path = candidate
+			rival = ""
 		case at.layer == l.at[path].layer:
-			second = p
+			rival = candidate
 		}
 	}
-	return path, second
+	return path, rival
 }
 
-// checkSecret chooses the source of the secrets. It refuses a cluster port beyond loopback without a secret.
-func (l *loader) checkSecret() {
-	path, second := l.secretFrom()
-	if second != "" {
-		l.problem(l.at[second], second, "%s is given too, at %s: keep one of the two", path, l.at[path])
+// chooseSecrets takes the secrets, or the name of their file, from the highest layer that has one of the three fields.
+func (l *loader) chooseSecrets() {
+	given := &l.settings.Cluster
+	path, rival := l.secretField()
+	switch {
+	case rival != "": // checkSecrets reports it
+	case path == secretPath && given.Secret != nil:
+		l.cfg.Node.Secrets = [][]byte{given.Secret}
+	case path == secretsPath:
+		l.cfg.Node.Secrets = given.Secrets
+	case path == secretFilePath:
+		l.cfg.SecretFile = given.SecretFile
 	}
-	if path != secretFilePath {
-		l.cfg.SecretFile = ""
-	} else if !l.secretRead {
-		l.cfg.Node.Secrets = nil
+}
+
+// checkSecrets refuses two sources of secrets in one layer, and a cluster port beyond loopback without a secret.
+func (l *loader) checkSecrets() {
+	if path, rival := l.secretField(); rival != "" {
+		l.problem(l.at[rival], rival, "%s is given too, at %s: keep one of the two", path, l.at[path])
 	}
-	if l.cfg.Node.Insecure || len(l.cfg.Node.Secrets) > 0 || l.cfg.SecretFile != "" {
+	hasSecret := len(l.cfg.Node.Secrets) > 0 || l.cfg.SecretFile != ""
+	aboutSecret := func(p Problem) bool { return strings.HasPrefix(p.Field, secretPath) }
+	secretRefused := slices.ContainsFunc(l.problems, aboutSecret)
+	if hasSecret || secretRefused || l.cfg.Node.Insecure {
 		return
 	}
-	for _, one := range [][2]string{{"cluster.bind", l.cfg.Node.Bind}, {"cluster.advertise", l.cfg.Node.Advertise}} {
-		field, address := one[0], one[1]
-		at, ok := l.at[field]
-		if !ok || address == "" || isLoopback(address) {
+	for _, port := range []Listener{{bindPath, l.cfg.Node.Bind}, {advertisePath, l.cfg.Node.Advertise}} {
+		if port.Address == "" || isLoopback(port.Address) {
 			continue
 		}
-		l.problem(at, field, "%s can be reached from the network, where anyone could join: "+
+		l.problem(l.at[port.Field], port.Field, "%s can be reached from the network, where anyone could join: "+
 			"set cluster.secret (make one with: jatah key new) or cluster.secret_file, "+
-			"use 127.0.0.1, or say insecure: true under cluster", address)
+			"use 127.0.0.1, or say insecure: true under cluster", port.Address)
 		return // one message is enough
 	}
 }
 
-// secretFile returns the path of the secret file in use, or "". A relative path starts at the configuration file, so
-// the working directory does not matter.
-func (l *loader) secretFile() string {
-	if path, second := l.secretFrom(); path != secretFilePath || second != "" {
-		return ""
-	}
-	path, at := l.cfg.SecretFile, l.at[secretFilePath]
-	if at.layer == inFile && path != "" && !filepath.IsAbs(path) {
-		path = filepath.Join(filepath.Dir(at.source), path)
-	}
-	return path
-}
-
-// readSecret reads the file of secrets.
-func (l *loader) readSecret(read func(path string) ([]byte, error)) {
-	path := l.secretFile()
+// readSecretFile sets the secrets from cfg.SecretFile, if there is one. read returns the file's content.
+func (l *loader) readSecretFile(read func(path string) ([]byte, error)) {
+	path := l.cfg.SecretFile
 	if path == "" {
 		return
 	}
-	l.cfg.SecretFile = path
 	at := l.at[secretFilePath]
 	data, err := read(path)
 	if err != nil {
@@ -150,27 +153,8 @@ func (l *loader) readSecret(read func(path string) ([]byte, error)) {
 			ifAbsent(err, "copy it from another node, or make the first with: (umask 077; jatah key new > "+path+")"))
 		return
 	}
-	secrets, err := ParseSecrets(data)
+	l.cfg.Node.Secrets, err = ParseSecrets(data)
 	if err != nil {
 		l.problem(at, secretFilePath, "%s: %v", path, err)
-		return
 	}
-	l.cfg.Node.Secrets, l.secretRead = secrets, true
 }
-
-// readSecretFile reads the secret file, unless it is a stream such as a pipe.
-func (s *Sources) readSecretFile() {
-	s.secret, s.secretErr = nil, nil
-	if s.secretFile == "" || s.secretFile == s.streams.secret || !s.streams.ended && isStream(s.secretFile) {
-		return
-	}
-	s.secret, s.secretErr = readFile(s.secretFile)
-}
-
-// secretWatched says whether the file of secrets is one that may change.
-func (s *Sources) secretWatched() bool {
-	return s.secretFile != "" && s.secretFile != s.streams.secret && !isStream(s.secretFile)
-}
-
-// hidden reports whether messages must not show the field's value.
-func hidden(path string) bool { return strings.HasPrefix(path, secretPath) && path != secretFilePath }

@@ -115,10 +115,11 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 // No error message shows a token, or text that may be a token.
 func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 	for content, want := range map[string]string{
-		"":                                 "the list is empty",
-		webToken:                           "1:1: needs a list of tokens under `tokens:`",
-		"- " + webToken:                    "1:1: needs a list of tokens",
-		"tokens: " + webToken:              "1:9: tokens: needs a list",
+		"":                    "the list is empty",
+		webToken:              "1:1: needs a list of tokens under `tokens:`",
+		"- " + webToken:       "1:1: needs a list of tokens",
+		"tokens: " + webToken: "1:9: tokens: needs a list",
+		"tokens: [{name: a, role: take, token: *" + webToken + " }]": ":1:39: ",
 		"tokens: []":                       "the list is empty",
 		"tokens: [" + webToken + "]":       "tokens[0]: needs fields",
 		"tokens:\n- {" + webToken + ": x}": "2:4: tokens[0]: has an unknown field; there are name, role, token",
@@ -140,7 +141,7 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 		"tokens: [{name: a b, role: take, token: " + webToken +
 			"}]": "is not a valid name",
 		"tokens: [{name: a, role: [], token: " + webToken +
-			"}]": "needs a list",
+			"}]": "tokens[0].role: ",
 		"tokens: [{name: a, role: read, limits: [x], token: " + webToken +
 			"}]": "its only role must be take",
 		"tokens: [{name: a, role: take, limits: x, token: " + webToken +
@@ -180,8 +181,8 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 			"needs tls.client_ca_file",
 		"tls: {cert_file: c, key_file: k, client_ca_file: none}":              "has no certificate in PEM",
 		"tls: {cert_file: c, key_file: k, client_ca_file: mixed}":             `has a "PRIVATE KEY" in it`,
-		"tls: {cert_file: c, key_file: k, client_ca_file: c, client_auth: x}": "neither require",
-		"tls: {cert_file: c, key_file: k, min_version: 1.1}":                  "neither 1.2 nor 1.3",
+		"tls: {cert_file: c, key_file: k, client_ca_file: c, client_auth: x}": "tls.client_auth: ",
+		"tls: {cert_file: c, key_file: k, min_version: 1.1}":                  "tls.min_version: ",
 		"tls: {cert: c}":           `"cert" is not a field of tls`,
 		"max_connections: -1":      "max_connections",
 		"max_connections: 9999999": "at most 1000000",

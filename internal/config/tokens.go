@@ -1,164 +1,143 @@
 package config
 
 import (
+	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
-	"slices"
+	"errors"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/decode"
 )
 
-var tokenFields = []string{"name", "role", "token", "sha256", "limits"}
+const tokenForm = `{name: web, role: take, token: "..."}`
 
-// readTokens reads a tokens file. plain reports a token in clear text. Messages never quote the file, because a token
-// may stand in the wrong field.
-func (l *loader) readTokens(name string, data []byte) (tokens *httpapi.Tokens, plain bool) {
-	var all []httpapi.Token
-	var at ast.Node
-	before := len(l.problems)
-	l.readYAML(name, data, func(w *walker, body ast.Node) { all, at, plain = w.tokensFile(body) })
-	if len(l.problems) > before {
-		return nil, plain
+// tokensFile is the file that tokens_file names.
+type tokensFile struct {
+	Tokens []tokenEntry `yaml:"tokens" noun:"a token" format:"tokens"`
+}
+
+// tokenEntry has either Token or SHA256.
+type tokenEntry struct {
+	Name   string       `yaml:"name,required" format:"short_name" want:"a name for the caller in the log"`
+	Roles  []string     `yaml:"role,required,single,nonempty" format:"role"`
+	Token  *clearToken  `yaml:"token" want:"24 to 256 letters and digits"`
+	SHA256 *tokenDigest `yaml:"sha256" want:"64 hexadecimal digits"`
+	Limits []string     `yaml:"limits,nonempty" want:"names of limits"`
+}
+
+// tokensFileFields makes the whole file secret, because a token may stand in the wrong field.
+var tokensFileFields = func() *decode.Field {
+	root := decode.Compile[tokensFile]("", formats())
+	root.Secret = true
+	root.Want = "a list of tokens under `tokens:`, each as in - " + tokenForm
+	return root
+}()
+
+// Check implements [decode.Checker].
+func (*tokenEntry) Check(n decode.Node) {
+	if n.Valid() && n.Has("token") == n.Has("sha256") {
+		n.Report("needs either `token: ` or `sha256: ` with its digest")
 	}
-	tokens, err := httpapi.NewTokens(all...)
+}
+
+func checkRole(name string) error {
+	if _, known := httpapi.RoleOf(name); !known {
+		return errors.New("must be take, read or admin, or a list of them")
+	}
+	return nil
+}
+
+// clearToken is the digest of a token that is written in clear text.
+type clearToken [sha256.Size]byte
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (t *clearToken) UnmarshalText(text []byte) error {
+	digest, err := httpapi.DigestToken(string(text))
 	if err != nil {
-		where := place{inFile, name, 1, 1}
-		if at != nil {
-			where = (&walker{loader: l, name: name}).place(at)
-		}
-		l.problem(where, "tokens", "%s", plainToken(err))
+		return errors.New(tokenErrorText(err))
 	}
-	return tokens, plain
+	*t = digest
+	return nil
 }
 
-const tokenForm = `- {name: web, role: take, token: "..."}`
+// tokenDigest is the digest of a token that is written in hexadecimal.
+type tokenDigest [sha256.Size]byte
 
-func (w *walker) tokensFile(body ast.Node) (all []httpapi.Token, at ast.Node, plain bool) {
-	if !isMapping(body) {
-		w.problem(body, "", "needs a list of tokens under `tokens:`, each as in %s", tokenForm)
-		return nil, nil, false
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *tokenDigest) UnmarshalText(text []byte) error {
+	digest, err := hex.DecodeString(string(text))
+	if err != nil || len(digest) != len(d) {
+		return errors.New("must be 64 hexadecimal digits: printf %s TOKEN | sha256sum")
 	}
-	for _, e := range w.entries(body, "") {
-		if e.key != "tokens" {
-			w.problem(e.node, "", "has an unknown field: a tokens file has only a list under `tokens:`")
-			continue
-		}
-		at = e.node
-		seq, ok := e.value.(*ast.SequenceNode)
-		if !ok {
-			w.problem(e.value, "tokens", "needs a list, each as in %s", tokenForm)
-			continue
-		}
-		for i, item := range seq.Values {
-			one, secret := w.token(item, fmt.Sprintf("tokens[%d]", i))
-			all, plain = append(all, one), plain || secret
-		}
-	}
-	return all, at, plain
+	*d = tokenDigest(digest)
+	return nil
 }
 
-// token reads one entry. secret reports a token in clear text.
-func (w *walker) token(n ast.Node, path string) (t httpapi.Token, secret bool) {
-	if !isMapping(n) {
-		w.problem(n, path, "needs fields, as in %s", tokenForm)
-		return t, false
+// token converts a valid entry.
+func (e *tokenEntry) token() httpapi.Token {
+	token := httpapi.Token{Name: e.Name, Limits: e.Limits}
+	if e.Token != nil {
+		token.Digest = *e.Token
+	} else {
+		token.Digest = *e.SHA256
 	}
-	given := map[string]bool{}
-	for _, e := range w.entries(n, path) {
-		at := under(path, e.key)
-		if !slices.Contains(tokenFields, e.key) {
-			w.problem(e.node, path, "has an unknown field; there are %s", strings.Join(tokenFields, ", "))
-			continue
-		}
-		given[e.key] = true
-		if e.key == "limits" {
-			t.Limits = w.texts(e, at)
-			continue
-		}
-		if e.key == "role" {
-			w.roles(e, at, &t.Roles)
-			continue
-		}
-		value, ok := scalar(e.value, text)
-		if !ok {
-			w.problem(e.value, at, "must be a text: put it in quotes")
-			continue
-		}
-		var err error
-		switch e.key {
-		case "name":
-			err = checkTokenName(value)
-			t.Name = value
-		case "token":
-			secret = true
-			t.Digest, err = httpapi.DigestToken(value)
-		case "sha256":
-			var digest []byte
-			if digest, err = hex.DecodeString(value); err != nil || len(digest) != len(t.Digest) {
-				err = fmt.Errorf("must be 64 hexadecimal digits: printf %%s TOKEN | sha256sum")
-			}
-			copy(t.Digest[:], digest)
-		}
-		if err != nil {
-			w.problem(e.value, at, "%s", plainToken(err))
-		}
+	for _, name := range e.Roles {
+		role, _ := httpapi.RoleOf(name) // checkRole has checked it
+		token.Roles |= role
 	}
-	switch {
-	case !given["name"]:
-		w.problem(n, path, "has no name: add `name: ` to identify the caller in the log")
-	case !given["role"]:
-		w.problem(n, path, "has no role: add `role: ` with take, read or admin, or several in a list")
-	case given["token"] == given["sha256"]:
-		w.problem(n, path, "needs either `token: ` or `sha256: ` with its digest")
-	}
-	return t, secret
+	return token
 }
 
-func checkTokenName(s string) error {
-	var c Config
-	return setName(64, func(*Config) *string { return new(string) })(&c, []string{s})
-}
-
-// roles reads one role, or a list.
-func (w *walker) roles(e entry, path string, to *httpapi.Role) {
-	names := []string{}
-	if one, ok := scalar(e.value, text); ok {
-		names = append(names, one)
-	} else if names = w.texts(e, path); names == nil {
+// readTokens sets cfg.Tokens from the content of tokens_file.
+func (l *loader) readTokens(file credentialFile) {
+	name := l.cfg.TokensFile
+	if file.err != nil {
+		remedy := ifAbsent(file.err, "create it with tokens: ["+tokenForm+"]")
+		l.problem(l.at[tokensFilePath], tokensFilePath, "%v%s", file.err, remedy)
 		return
 	}
-	for _, name := range names {
-		role, ok := httpapi.RoleOf(name)
-		if !ok {
-			w.problem(e.value, path, "must be take, read or admin, or a list of them")
-			return
-		}
-		*to |= role
+	before := len(l.problems)
+	root := l.parseYAML(Document{Name: name, Data: file.data})
+	var content tokensFile
+	if root.Given() {
+		root.Decode(tokensFileFields, &content)
+	}
+	if len(l.problems) > before {
+		return
+	}
+	var tokens []httpapi.Token
+	hasClearText := false
+	for _, entry := range content.Tokens {
+		tokens = append(tokens, entry.token())
+		hasClearText = hasClearText || entry.Token != nil
+	}
+	if hasClearText && file.worldReadable {
+		l.warn("%s: every user of this machine can read the tokens in it: run chmod o-r, or store only their sha256",
+			name)
+	}
+	var err error
+	l.cfg.Tokens, err = httpapi.NewTokens(tokens...)
+	list := root.Field("tokens")
+	switch {
+	case err == nil:
+	case list.Given():
+		list.ReportName("%s", tokenErrorText(err))
+	default:
+		l.problem(startOf(name), "tokens", "%s", tokenErrorText(err))
 	}
 }
 
-// texts reads a list of strings that must not be empty.
-func (w *walker) texts(e entry, path string) (out []string) {
-	seq, ok := e.value.(*ast.SequenceNode)
-	if !ok || len(seq.Values) == 0 {
-		w.problem(e.value, path, "needs a list, as in [a, b], or remove the line")
-		return nil
-	}
-	for _, item := range seq.Values {
-		one, ok := scalar(item, text)
-		if !ok || one == "" {
-			w.problem(item, path, "needs a list of texts")
-			return nil
-		}
-		out = append(out, one)
-	}
-	return out
-}
-
-// plainToken removes the package's prefix from an error.
-func plainToken(err error) string {
+// tokenErrorText returns an error's text without the prefix of package httpapi.
+func tokenErrorText(err error) string {
 	return strings.TrimPrefix(err.Error(), httpapi.ErrToken.Error()+": ")
+}
+
+// Access returns the access rules of the HTTP API.
+func (c *Config) Access() httpapi.Access {
+	return httpapi.Access{
+		Tokens:             c.Tokens,
+		InsecureAdmin:      c.InsecureAdmin,
+		RequireCertificate: c.TLS.requiresCertificate(),
+	}
 }

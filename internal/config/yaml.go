@@ -1,109 +1,137 @@
 package config
 
 import (
+	"bytes"
+	"errors"
+	"unicode/utf8"
+
+	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/parser"
 	"github.com/goccy/go-yaml/token"
 
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/decode"
 )
 
-// Package definition reads limits. This file converts YAML nodes into its values.
+// byteOrderMark is what some editors put before UTF-8. YAML allows it.
+const byteOrderMark = "\ufeff"
 
-type kind = definition.Kind
-
-const (
-	text     = definition.Text
-	word     = definition.Word
-	integer  = definition.Integer
-	number   = definition.Number
-	boolean  = definition.Boolean
-	duration = definition.Duration
-	list     = definition.List
-)
-
-// reader returns a Reader that reports mistakes to the loader.
-func (w *walker) reader() definition.Reader {
-	return definition.Reader{
-		Problem: func(at definition.Value, path, text string) { w.problem(nodeOf(at), path, "%s", text) },
-		Place:   func(at definition.Value) string { return w.place(nodeOf(at)).String() },
+// parseYAML returns the one document of a file. The node is absent if the file is empty or is not YAML. The node
+// reports its mistakes to the loader.
+func (l *loader) parseYAML(file Document) decode.Node {
+	body := l.parseBody(file)
+	if body == nil {
+		return decode.Node{}
 	}
+	c := converter{file: file.Name, anchors: map[string]anchor{}}
+	value := c.convert(body)
+	if c.problem != nil {
+		l.problems = append(l.problems, *c.problem)
+		return decode.Node{}
+	}
+	doc := &decode.Document{
+		Problem: func(at decode.Value, path, text string) { l.problem(placeOf(at), path, "%s", text) },
+		Place:   func(at decode.Value) string { return placeOf(at).String() },
+	}
+	return doc.Root(value, "")
 }
 
-func nodeOf(v definition.Value) ast.Node { return v.At.(ast.Node) }
-
-// valueOf converts a node with its children.
-func valueOf(n ast.Node) definition.Value {
-	v := shallow(n)
-	switch n := n.(type) {
-	case *ast.SequenceNode:
-		for _, item := range n.Values {
-			v.Items = append(v.Items, valueOf(item))
+// parseBody returns the syntax tree of the file's document, or nil.
+func (l *loader) parseBody(file Document) (body ast.Node) {
+	if i := invalidUTF8(file.Data); i >= 0 {
+		before := file.Data[:i]
+		line := 1 + bytes.Count(before, []byte("\n"))
+		column := i - bytes.LastIndexByte(before, '\n')
+		l.problem(place{inFile, file.Name, line, column}, "", "the file is not UTF-8 text: save it as UTF-8")
+		return nil
+	}
+	data := bytes.TrimPrefix(file.Data, []byte(byteOrderMark))
+	if line := tooDeep(data); line > 0 {
+		l.problem(place{inFile, file.Name, line, 1}, "",
+			"more than %d lists and groups are nested: check that this is the right file", maxDepth)
+		return nil
+	}
+	// Package decode finds repeated keys, and names both places.
+	parsed, err := parser.ParseBytes(data, 0, parser.AllowDuplicateMapKey())
+	if err != nil {
+		l.syntaxProblem(file.Name, err)
+		return nil
+	}
+	for _, doc := range parsed.Docs {
+		switch {
+		case doc.Body == nil:
+		case body == nil:
+			body = doc.Body
+		default:
+			l.problem(nodePlace(file.Name, doc.Body), "", "a second document begins here: keep one, without a line ---")
+			return body
 		}
-	case *ast.MappingNode:
-		for _, m := range n.Values {
-			v.Members = append(v.Members, definition.Member{Name: shallow(m.Key), Value: valueOf(m.Value)})
+	}
+	return body
+}
+
+func (l *loader) syntaxProblem(file string, err error) {
+	if syntax, ok := errors.AsType[yaml.Error](err); ok {
+		l.problem(tokenPlace(file, syntax.GetToken()), "", "this is not YAML: %s", syntax.GetMessage())
+		return
+	}
+	l.problem(startOf(file), "", "this is not YAML: %v", err)
+}
+
+// maxDepth bounds the depth of lists and groups. The parser's time grows with the square of the depth. A few megabytes
+// of opening brackets would keep it busy for hours.
+const maxDepth = 1000
+
+// tooDeep returns the line that exceeds maxDepth, or 0. It counts all brackets, even in strings and comments. It also
+// counts the list and key markers at the start of a line.
+func tooDeep(data []byte) int {
+	var brackets, number int
+	for line := range bytes.Lines(data) {
+		number++
+		content := bytes.TrimLeft(line, "-? \t")
+		indent := line[:len(line)-len(content)]
+		markers := bytes.Count(indent, []byte("-")) + bytes.Count(indent, []byte("?"))
+		if markers > maxDepth {
+			return number
 		}
-	case *ast.MappingValueNode:
-		v.Members = []definition.Member{{Name: shallow(n.Key), Value: valueOf(n.Value)}}
+		for _, c := range content {
+			switch c {
+			case '[', '{':
+				brackets++
+			case ']', '}':
+				brackets = max(0, brackets-1)
+			}
+			if brackets > maxDepth {
+				return number
+			}
+		}
 	}
-	return v
+	return 0
 }
 
-// shallow converts a node without its children.
-func shallow(n ast.Node) definition.Value {
-	v := definition.Value{At: n, Text: "something else"}
-	switch n := n.(type) {
-	case *ast.NullNode:
-		v.Shape = definition.Null
-	case *ast.StringNode:
-		v.Shape, v.Text = definition.String, n.Value
-	case *ast.LiteralNode:
-		v.Shape, v.Text = definition.Lines, n.Value.Value
-	case *ast.IntegerNode:
-		v.Shape, v.Text = definition.Whole, n.Token.Value
-	case *ast.FloatNode:
-		v.Shape, v.Text = definition.Fraction, n.Token.Value
-	case *ast.InfinityNode, *ast.NanNode:
-		v.Shape, v.Text = definition.NotNumber, n.GetToken().Value
-	case *ast.BoolNode:
-		v.Shape, v.Text = definition.Bool, n.Token.Value
-	case *ast.SequenceNode:
-		v.Shape = definition.Sequence
-	case *ast.MappingNode, *ast.MappingValueNode:
-		v.Shape = definition.Group
-		v.Joined, _ = unsplit(n)
-	case *ast.AnchorNode, *ast.AliasNode, *ast.MergeKeyNode:
-		v.Text = "an anchor or alias, which is not supported: write the value out"
-	case *ast.TagNode:
-		v.Text = "a tag, which is not supported: write the value alone"
+// invalidUTF8 returns the offset of the first byte that is not UTF-8, or -1.
+func invalidUTF8(data []byte) int {
+	for i := 0; i < len(data); {
+		r, size := utf8.DecodeRune(data[i:])
+		if r == utf8.RuneError && size == 1 {
+			return i
+		}
+		i += size
 	}
-	return v
+	return -1
 }
 
-// unsplit repairs host:port in {join: [10.0.0.1:7946]}. The parser reads it as a key and a value, although YAML
-// requires white space after a key's colon.
-func unsplit(n ast.Node) (string, bool) {
-	m, ok := n.(*ast.MappingNode)
-	if !ok || m.IsFlowStyle || len(m.Values) != 1 {
-		return "", false
+// nodePlace returns where a node begins. A mapping without braces begins at its first key.
+func nodePlace(file string, n ast.Node) place {
+	if mapping, ok := n.(*ast.MappingNode); ok && !mapping.IsFlowStyle && len(mapping.Values) > 0 {
+		n = mapping.Values[0].Key
 	}
-	key, colon, value := m.Values[0].Key.GetToken(), m.Values[0].Start, m.Values[0].Value.GetToken()
-	if key.Position.Line != value.Position.Line || key.Type != token.StringType ||
-		colon.Position.Column != key.Position.Column+len(key.Value) ||
-		value.Position.Column != colon.Position.Column+1 {
-		return "", false
-	}
-	switch m.Values[0].Value.(type) {
-	case *ast.StringNode, *ast.IntegerNode:
-		return key.Value + ":" + value.Value, true
-	}
-	return "", false
+	return tokenPlace(file, n.GetToken())
 }
 
-func scalar(n ast.Node, k kind) (string, bool) { return shallow(n).Scalar(k) }
-
-func quoteHint(n ast.Node, k kind) string { return shallow(n).Hint(k) }
-
-func describe(n ast.Node) string { return shallow(n).Describe() }
-
-func isMapping(n ast.Node) bool { return shallow(n).Shape == definition.Group }
+func tokenPlace(file string, t *token.Token) place {
+	if t == nil || t.Position == nil {
+		return startOf(file)
+	}
+	return place{inFile, file, max(1, t.Position.Line), max(1, t.Position.Column)}
+}

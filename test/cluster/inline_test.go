@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/definition"
+	"github.com/jatah-io/jatah/internal/limitspec"
 )
 
 var spellings = map[string][]string{
@@ -62,7 +62,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		"5/s,parent=7/h": "name of another limit", "5/S": "rate: malformed",
 		strings.Repeat("9/d+", 9): "more than 8", "9e9/d,costs=/" + strings.Repeat("a", 240) + ":2": "in full",
 	}
-	for _, name := range definition.FieldNames() { // each field of the file is an option too
+	for _, name := range limitspec.FieldNames() { // each field of the file is an option too
 		if !strings.Contains("name rates plans overrides", name) {
 			wrong["5/s,"+name+"="] = "the value is missing"
 		}

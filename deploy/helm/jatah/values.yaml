@@ -9,6 +9,7 @@ image:
 
 # The content of jatah.yaml: see docs/reference/configuration.md. The chart sets http, node, state_dir, max_memory, tls
 # and tokens_file. Under cluster it sets bind, join, advertise, expect and secret_file.
+# Helm checks the names and types of the fields. "jatah check" checks more.
 # Changed limits apply a minute or two after the upgrade. Other changes restart the pods one by one.
 config:
   cluster:

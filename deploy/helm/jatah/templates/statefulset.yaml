@@ -26,7 +26,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      enableServiceLinks: false # The node would refuse a service's variables, such as JATAH_PORT.
+      enableServiceLinks: false # The node needs none of a service's variables, such as JATAH_PORT.
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 20 }}
       {{- with .Values.image.pullSecrets }}

@@ -1,7 +1,6 @@
-package definition
+package decode
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -49,26 +48,5 @@ func TestFromJSON(t *testing.T) {
 		if _, err := FromJSON([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%.20q: %v, want %s", text, err, want)
 		}
-	}
-}
-
-func TestFieldsGivenTwiceAreToldWithBothPlaces(t *testing.T) {
-	text := []byte("{\"name\":\"é\",\n \"rate\":\"1/s\", \"rate\":\"2/s\"}")
-	v, err := FromJSON(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got []string
-	r := Reader{Place: PlaceIn(text), Problem: func(at Value, path, text string) {
-		got = append(got, PlaceIn([]byte("x"))(at)+" "+path+" "+text)
-	}}
-	entries := r.Entries(v, "")
-	if len(entries) != 2 || len(got) != 1 ||
-		!strings.HasSuffix(got[0], "rate is given twice, here and at line 2, column 7: keep one") {
-		t.Errorf("%d entries, %q", len(entries), got)
-	}
-	if names := FieldNames(); !slices.Contains(names, "rate") || FieldOf("none") != nil ||
-		FieldOf("rate").Kind != Word {
-		t.Errorf("%q", names)
 	}
 }

@@ -1,0 +1,74 @@
+package config
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+)
+
+const anchoredFile = `
+limits:
+  - &api
+    name: api
+    rate: &slow 5/min
+    mode: strict
+    plans: &plans {pro: {rate: 10/s}}
+  - <<: *api
+    name: login
+    mode: split
+  - {name: search, <<: [{rate: 9/s}, *api]}
+  - {name: export, rate: *slow, plans: *plans}
+edge:
+  rules:
+    - name: a
+      path: &paths
+        - /a
+        - /b
+      use: [&use {limit: api, key: address}]
+    - {name: b, not: {path: *paths}, use: [{<<: *use, limit: login}, *use]}
+`
+
+func TestAnchorsMeanTheSameAsTheirValuesWrittenOut(t *testing.T) {
+	const writtenOut = `
+limits:
+  - {name: api, rate: 5/min, mode: strict, plans: {pro: {rate: 10/s}}}
+  - {name: login, rate: 5/min, mode: split, plans: {pro: {rate: 10/s}}}
+  - {name: search, rate: 9/s, mode: strict, plans: {pro: {rate: 10/s}}}
+  - {name: export, rate: 5/min, plans: {pro: {rate: 10/s}}}
+edge:
+  rules:
+    - {name: a, path: [/a, /b], use: [{limit: api, key: address}]}
+    - {name: b, not: {path: [/a, /b]}, use: [{limit: login, key: address}, {limit: api, key: address}]}
+`
+	want, err := Merge(&Document{"f.yaml", []byte(writtenOut)}, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := Merge(&Document{"f.yaml", []byte(anchoredFile)}, nil, nil)
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got  %+v, %v\nwant %+v", got, err, want)
+	}
+}
+
+func TestMistakesWithAnchorsHaveTheirPlace(t *testing.T) {
+	for name, c := range map[string]struct{ file, want string }{
+		"no anchor":            {"node: *a\n", "f.yaml:1:7: "},
+		"a value in itself":    {"limits: &a [*a]\n", "f.yaml:1:13: "},
+		"a merge of no group":  {"node: &a n1\ncluster: {<<: *a}\n", "f.yaml:2:15: "},
+		"a wrong type":         {"node: &a n1\nmax_keys: *a\n", "f.yaml:2:11: max_keys:"},
+		"a merged wrong field": {"cluster: &a {name: c}\ntls: {<<: *a}\n", "f.yaml:1:14: tls.name:"},
+		"one limit twice": {"limits:\n- &a {name: a, rate: 1/s}\n- *a\n",
+			"f.yaml:3:3: limits.a: ... line 2 of f.yaml"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := Merge(&Document{"f.yaml", []byte(c.file)}, nil, nil)
+			expectProblems(t, err, c.want)
+		})
+	}
+}
+
+func TestAliasesCannotMakeAFileHuge(t *testing.T) {
+	file := "a: &a [x]\n" + strings.Repeat("a: &a [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]\n", 100)
+	_, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
+	expectProblems(t, err, "f.yaml:8:")
+}

@@ -1,0 +1,250 @@
+package config
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/words"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// adviseOnGoOnly explains the fields that only a rule in Go can have.
+func adviseOnGoOnly(name string) string {
+	switch name {
+	case "after":
+		return "forward auth cannot charge after a request, because it does not see when the request ends; " +
+			"use the middleware in Go, or POST /v1/charge"
+	case "counts", "status":
+		return "forward auth cannot count by the response, because it does not see the response; " +
+			"use the middleware in Go, or POST /v1/refund"
+	case "body":
+		return "a body cannot be read here, as proxies do not send it; take a parameter of the query, " +
+			"or use the middleware in Go"
+	}
+	return ""
+}
+
+// Advice implements [decode.Adviser].
+func (*Edge) Advice(unknown string) string { return adviseOnSection(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*EdgeRule) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*EdgeUse) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*EdgeCost) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
+
+// Check implements [decode.Checker]. It refuses two rules of one name.
+func (e *Edge) Check(n decode.Node) {
+	first := map[string]decode.Node{}
+	for i, r := range e.Rules {
+		rule := n.Field("rules").Item(i)
+		if !rule.Valid() {
+			continue
+		}
+		if earlier, repeated := first[r.Name]; repeated {
+			rule.Field("name").ReportName("two rules are named %q, here and at %s: rename one", r.Name, earlier.Place())
+			continue
+		}
+		first[r.Name] = rule
+	}
+}
+
+// Check implements [decode.Checker].
+func (r *EdgeRule) Check(n decode.Node) {
+	if !n.Valid() {
+		return
+	}
+	shapesRefusals := n.Has("dry_run") || n.Has("soft") || n.Has("pause") || n.Has("answer")
+	switch {
+	case r.Exempt && n.Has("use"):
+		n.Field("exempt").ReportName("the rule uses limits too: keep either exempt or use")
+	case !r.Exempt && !n.Has("use"):
+		n.Report("uses no limit: add `use: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
+	case r.Exempt && shapesRefusals:
+		n.Report("refuses nobody, because it is exempt: remove dry_run, soft, pause and answer")
+	default:
+		r.checkSoft(n.Field("soft"))
+		r.checkPause(n.Field("pause"))
+	}
+}
+
+func (r *EdgeRule) checkSoft(n decode.Node) {
+	if r.Soft == nil {
+		return
+	}
+	if r.Soft.From <= 0 || r.Soft.From >= 1 {
+		n.Field("from").Report("%g is not a fraction of a limit: write more than 0 and less than 1, such as 0.8",
+			r.Soft.From)
+	}
+	if header := n.Field("header"); header.Given() {
+		if err := checkHeader(r.Soft.Header); err != nil {
+			header.Report("%v", err)
+		}
+	}
+}
+
+func (r *EdgeRule) checkPause(n decode.Node) {
+	p := r.Pause
+	if p == nil {
+		return
+	}
+	if p.Max > 0 && p.Base > p.Max {
+		n.Report("begins with %v, which is longer than its max of %v", p.Base, p.Max)
+	}
+	used := slices.ContainsFunc(r.Use, func(u EdgeUse) bool { return u.Limit == p.Limit })
+	if p.Limit != "" && !used {
+		n.ReportName("counts refusals by %q, which the rule does not use: name one of its limits",
+			words.Shorten(p.Limit))
+	}
+}
+
+// Check implements [decode.Checker].
+func (c *EdgeCost) Check(n decode.Node) {
+	bounded := c.Bounds != middleware.Bounds{}
+	switch {
+	case !n.Valid():
+	case n.Has("per") == n.Has("values"):
+		n.Report(`needs either per, as in {query: rows, per: 500}, ` +
+			`or values, as in {query: deep_scan, values: {"true": 5}}`)
+	case n.Has("values") && bounded:
+		n.Report(`has values, so min, max and missing have no effect: remove them; ` +
+			`the value "" sets the cost of a request without the parameter`)
+	case c.Max > 0 && c.Max < max(c.Min, c.Missing):
+		n.Report("has a max below `min` or `missing`: raise max")
+	}
+}
+
+// Check implements [decode.Checker].
+func (a *EdgeAnswer) Check(n decode.Node) {
+	if a.Status == http.StatusUnauthorized {
+		n.Field("status").Report("401 is not a status for refusals: write 429, or another status from 400 to 599")
+	}
+	if a.ContentType != "" && !n.Has("page") {
+		n.Report("content_type needs a page: add page, or remove content_type")
+	}
+}
+
+// edge returns the section edge, or nil if no layer sets any of it.
+func (l *loader) edge() *Edge {
+	edge := l.settings.Edge
+	_, hasField := l.lastInSection(edgePath)
+	if hasField || edge.Answer != nil || edge.Rules != nil {
+		return &edge
+	}
+	return nil
+}
+
+// checkEdge checks what depends on all layers: the proxies, and the limits that the rules use.
+func (l *loader) checkEdge() {
+	edge := l.cfg.Edge
+	if edge == nil {
+		return
+	}
+	for _, path := range []string{"edge.client_header", "edge.account_header"} {
+		if at, set := l.at[path]; set && len(edge.TrustedProxies) == 0 {
+			l.problem(at, path,
+				"has no effect while no proxy is trusted: name your proxies in trusted_proxies, or remove it")
+		}
+	}
+	for i, rule := range edge.Rules {
+		uses := l.rules.Item(i).Field("use")
+		for j, use := range rule.Use {
+			if n := uses.Item(j); n.Valid() {
+				l.checkUse(use, n)
+			}
+		}
+	}
+}
+
+func (l *loader) checkUse(use EdgeUse, n decode.Node) {
+	for _, name := range use.Candidates {
+		l.findLimit(name, n.Field("candidates"))
+	}
+	limit, found := l.findLimit(use.Limit, n.Field("limit"))
+	switch {
+	case !found:
+		return
+	case limit.Algorithm == jatah.Concurrency:
+		n.Field("limit").Report("%q counts requests in flight, but forward auth does not see when a request ends: "+
+			"use a limit that has a rate, or the middleware in Go", use.Limit)
+		return
+	case limit.Queued():
+		n.Field("limit").Report("%q has a queue, and a proxy does not wait: use a limit without a queue", use.Limit)
+		return
+	}
+	namesPlan := use.Plan != "" && !strings.HasPrefix(use.Plan, planHeaderPrefix)
+	if _, exists := limit.Plans[use.Plan]; namesPlan && !exists {
+		plans := slices.Sorted(maps.Keys(limit.Plans))
+		n.Field("plan").Report("the limit %q has no plan %q: %s",
+			use.Limit, words.Shorten(use.Plan), suggest(use.Plan, plans, "it has no plans"))
+	}
+	if capacity := largestCapacity(limit); use.Cost != nil && use.Cost.highest() > capacity {
+		n.Field("cost").Report("the limit %q never lets more than %d pass at once: write that or less",
+			use.Limit, capacity)
+	}
+}
+
+// findLimit finds a limit by its name, or parses its definition. Otherwise it reports a mistake at n.
+func (l *loader) findLimit(name string, n decode.Node) (jatah.Limit, bool) {
+	if i := l.limitIndex(name); i >= 0 {
+		return l.limits[i], true
+	}
+	missing := name
+	if words.MeantAsDefinition(name) {
+		limit, err := jatah.ParseLimit(name)
+		if err != nil {
+			n.Report("%s", limitspec.Verdict(err, name))
+			return jatah.Limit{}, false
+		}
+		if limit.Parent == "" || l.limitIndex(limit.Parent) >= 0 {
+			return limit, true
+		}
+		missing = limit.Parent
+	}
+	var names []string
+	for _, limit := range l.limits {
+		names = append(names, limit.Name)
+	}
+	n.Report("no limit is named %q: %s", words.Shorten(missing), suggest(missing, names, "define it under limits"))
+	return jatah.Limit{}, false
+}
+
+// highest returns the highest configured cost, or 0 if only the request decides.
+func (c *EdgeCost) highest() (highest int64) {
+	switch {
+	case c.Query == "":
+		return c.Tokens
+	case c.Per > 0:
+		return max(c.Min, c.Max)
+	}
+	for _, cost := range c.Values {
+		highest = max(highest, cost)
+	}
+	return highest
+}
+
+// largestCapacity returns the largest cost that can pass under any plan or override.
+func largestCapacity(limit jatah.Limit) int64 {
+	plans := slices.Collect(maps.Values(limit.Plans))
+	for _, o := range limit.Overrides {
+		if o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 {
+			plans = append(plans, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
+		}
+	}
+	largest := limit.Capacity()
+	for _, plan := range plans {
+		limit.Rate = plan.Rate
+		limit.Rates = plan.Rates
+		limit.Burst = plan.Burst
+		largest = max(largest, limit.Capacity())
+	}
+	return largest
+}

@@ -1,0 +1,107 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"runtime"
+	"syscall"
+)
+
+// maxFile bounds the size of a configuration file. Ten thousand limits fit.
+const maxFile = 4 << 20
+
+// readFile reads a regular file. It refuses other files, because a pipe may block for ever.
+func readFile(path string) ([]byte, error) {
+	// Without O_NONBLOCK, opening a pipe blocks until it has a writer. A pipe may replace the file at any time, so
+	// check the type after opening.
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, &fs.PathError{Op: "read", Path: path, Err: errIrregular}
+	}
+	return readBounded(f, path)
+}
+
+var errIrregular = errors.New(
+	"it is not a regular file; only the configuration and the secret may be pipes, and only at the start")
+
+// readStream reads a file of any kind, once.
+func readStream(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return readBounded(f, path)
+}
+
+func readBounded(f *os.File, path string) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > maxFile {
+		return nil, fmt.Errorf("%s is larger than %d MiB: is it the right file?", path, maxFile>>20)
+	}
+	return data, nil
+}
+
+// isStream reports whether a file exists and can be read only once, as a pipe can.
+func isStream(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
+}
+
+// credentialFile is the content of a file with tokens, certificates or a key.
+type credentialFile struct {
+	data          []byte
+	err           error
+	worldReadable bool
+}
+
+func readCredentialFile(path string) (file credentialFile) {
+	file.data, file.err = readFile(path)
+	if info, err := os.Stat(path); err == nil && runtime.GOOS != "windows" {
+		file.worldReadable = info.Mode().Perm()&0o004 != 0
+	}
+	return file
+}
+
+// credentialFiles returns the paths of the token and TLS files that are set, by field.
+func (c *Config) credentialFiles() map[string]*string {
+	paths := map[string]*string{tokensFilePath: &c.TokensFile}
+	if t := c.TLS; t != nil {
+		paths[certPath] = &t.CertFile
+		paths[keyPath] = &t.KeyFile
+		paths[clientCAPath] = &t.ClientCAFile
+	}
+	for field, path := range paths {
+		if *path == "" {
+			delete(paths, field)
+		}
+	}
+	return paths
+}
+
+// ifAbsent returns the remedy if the file does not exist, and "" for other errors.
+func ifAbsent(err error, remedy string) string {
+	if errors.Is(err, fs.ErrNotExist) {
+		return "; " + remedy
+	}
+	return ""
+}
+
+// isOutOfResources reports whether the process lacks file descriptors or memory.
+func isOutOfResources(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
+}

@@ -1,0 +1,174 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"mime"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+// formats returns what the tags format refer to: checks, and descriptions that are too long for a tag.
+func formats() map[string]decode.Format {
+	all := map[string]decode.Format{
+		"listen":     {Check: checkListen},
+		"short_name": {Check: checkName(64)},
+		"node":       {Check: checkName(128), Want: "a name that no other node of the cluster has, such as n1"},
+		"state_dir":  {Want: "a directory that keeps usage over restarts, such as /var/lib/jatah"},
+		"limits_dir": {Want: "a directory with files of limits, such as /etc/jatah/limits.d"},
+		"limits":     {Want: "a list, each limit beginning with `- name: `"},
+		"max_keys":   {Want: "the most keys that this node owns, such as 1000000"},
+		"overflow":   {Want: "the answer to a new key when memory is full: deny, allow or shared"},
+
+		"redis":      {Check: checkListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
+		"redis_mode": {Want: "hybrid, or strict for exact numbers from CL.THROTTLE"},
+		"redis_advertise": {Check: checkRedisAdvertise,
+			Want: "the address that Redis cluster clients dial, such as n1.example:6379"},
+
+		"join":   {Check: checkJoin},
+		"expect": {Want: "the number of nodes the cluster is meant to have, such as 3"},
+		"advertise": {Check: checkAdvertise,
+			Want: "the address at which the others reach this node, such as 10.0.0.5:7946"},
+		"secret_file": {
+			Want: "the name of a file with a secret in base64 on each line: the first is used, all are accepted"},
+
+		"connections":    {Want: "the most connections of clients, such as 10000"},
+		"per_ip":         {Want: "the most connections from one address, such as 100; 0 for any number"},
+		"cert_file":      {Want: "the name of a file with the certificate of the HTTP API, in PEM"},
+		"client_ca_file": {Want: "the name of a file with the CAs that sign client certificates, in PEM"},
+		"role":           {Check: checkRole, Want: "roles (take, read or admin)"},
+		"tokens":         {Want: "a list of tokens, each as in - " + tokenForm},
+
+		"proxies":      {Want: "addresses of your proxies, such as 10.0.0.0/8, 192.0.2.1, loopback or private"},
+		"rules":        {Want: "a list, each rule beginning with `- name: `"},
+		"header":       {Check: checkHeader, Want: "the name of a header, such as X-Api-Key"},
+		"path":         {Check: checkPath, Want: "paths such as /api/*"},
+		"method":       {Check: checkMethod, Want: "methods such as POST"},
+		"header_match": {Check: checkHeaderMatch, Want: "headers such as X-Api-Key, or X-Env=test for one value"},
+		"cookie":       {Check: checkCookie, Want: "names of cookies such as sid"},
+		"key":          {Check: checkKeyPart, Want: "parts of a key such as account, address or header:X-Api-Key"},
+		"plan":         {Check: checkPlan, Want: "the name of a plan, or header:X-Plan"},
+		"content_type": {Check: checkContentType, Want: "the type of the page, such as text/plain; charset=utf-8"},
+	}
+	maps.Copy(all, limitspec.Formats())
+	return all
+}
+
+// checkName accepts only the names of nodes and clusters that the protocol allows.
+func checkName(maxBytes int) func(string) error {
+	invisible := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
+	return func(name string) error {
+		if name == "" || len(name) > maxBytes || strings.ContainsFunc(name, invisible) {
+			return fmt.Errorf("%.40q is not a valid name: write 1 to %d bytes without spaces", name, maxBytes)
+		}
+		return nil
+	}
+}
+
+// checkPath refuses a pattern that middleware.Path would misread.
+func checkPath(s string) error {
+	shown := words.Shorten(s)
+	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
+		return fmt.Errorf("%q is not a path: it must begin with / and have no query", shown)
+	}
+	if unescaped, err := url.PathUnescape(s); err == nil && unescaped != s {
+		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shown, words.Shorten(unescaped))
+	}
+	if clean := path.Clean(s); s != clean && s != clean+"/" {
+		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shown, words.Shorten(clean))
+	}
+	for element := range strings.SplitSeq(s[1:], "/") {
+		if element != "*" && strings.Contains(element, "*") {
+			return fmt.Errorf("%q has a * within an element: a * matches one whole element, "+
+				"and a final * matches the rest of the path", shown)
+		}
+	}
+	return nil
+}
+
+func checkMethod(s string) error {
+	if !isHTTPToken(s) || s != strings.ToUpper(s) {
+		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", words.Shorten(s))
+	}
+	return nil
+}
+
+func checkHeader(s string) error {
+	if !isHTTPToken(s) {
+		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", words.Shorten(s))
+	}
+	return nil
+}
+
+// checkHeaderMatch accepts NAME and NAME=VALUE.
+func checkHeaderMatch(s string) error {
+	name, _, _ := strings.Cut(s, "=")
+	return checkHeader(name)
+}
+
+func checkCookie(s string) error {
+	if !isHTTPToken(s) {
+		return fmt.Errorf("%q is not a cookie name: write one such as sid", words.Shorten(s))
+	}
+	return nil
+}
+
+var (
+	plainKeyParts = []string{"account", "address", "route", "method"}
+	namedKeyParts = []string{"header:NAME", "cookie:NAME", "text:WORD"}
+)
+
+func checkKeyPart(s string) error {
+	kind, name, named := strings.Cut(s, ":")
+	switch {
+	case slices.Contains(plainKeyParts, s):
+		return nil
+	case named && kind == "header":
+		return checkHeader(name)
+	case named && kind == "cookie":
+		return checkCookie(name)
+	case kind == "text" && name != "":
+		return nil
+	}
+	known := slices.Concat(plainKeyParts, namedKeyParts)
+	return fmt.Errorf("%q is not a part of a key: %s", words.Shorten(s), suggest(s, known, ""))
+}
+
+// checkPlan checks the form header:NAME. A plan's name is checked once the limits are known.
+func checkPlan(s string) error {
+	if header, ok := strings.CutPrefix(s, planHeaderPrefix); ok {
+		return checkHeader(header)
+	}
+	return nil
+}
+
+func checkContentType(s string) error {
+	if _, _, err := mime.ParseMediaType(s); err != nil {
+		return fmt.Errorf("%q is not a content type: write one such as text/plain; charset=utf-8", words.Shorten(s))
+	}
+	return nil
+}
+
+// isHTTPToken reports whether a word can be the name of a header, a cookie or a method.
+func isHTTPToken(s string) bool {
+	forbidden := func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r) }
+	return s != "" && !strings.ContainsFunc(s, forbidden)
+}
+
+// suggest offers known names for an unknown one. It returns ifNone if no name is known.
+func suggest(name string, known []string, ifNone string) string {
+	if len(known) == 0 {
+		return ifNone
+	}
+	if near := words.Nearest(name, known); near != "" {
+		return fmt.Sprintf("did you mean %q?", near)
+	}
+	return "there are " + strings.Join(known, ", ")
+}

@@ -1,0 +1,149 @@
+package config
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+// loader gathers values and mistakes from all layers.
+type loader struct {
+	settings settings // what the layers have written
+	cfg      Config   // the result; merge fills it from settings
+
+	at      map[string]place // where each field was last set
+	limitAt map[string]place // where each limit was last defined
+	limits  []jatah.Limit    // in the order of their first definition
+	rules   decode.Node      // edge.rules in the file
+
+	problems Problems
+	warnings []string
+
+	hasClientTokenFile bool // the variable ClientTokenFile is set
+}
+
+// merge reads all layers. limitFiles are the files of limits_dir, which belong to the file's layer.
+func merge(file *Document, environ []string, flags []Setting, limitFiles ...Document) *loader {
+	l := &loader{
+		settings: settings{HTTP: DefaultHTTP},
+		at:       map[string]place{},
+		limitAt:  map[string]place{},
+	}
+	if file != nil {
+		l.readConfigFile(*file)
+	}
+	for _, limitFile := range limitFiles {
+		l.readLimitsFile(limitFile)
+	}
+	l.readEnvironment(environ)
+	for _, flag := range flags {
+		l.setText(place{layer: inFlags, source: flag.Flag}, flag.Field, flag.Value)
+	}
+
+	l.cfg = l.settings.config()
+	l.cfg.Limits = l.limits
+	l.cfg.Edge = l.edge()
+	l.chooseSecrets()
+	return l
+}
+
+func (l *loader) problem(at place, field, format string, args ...any) {
+	l.problems = append(l.problems, at.problem(field, fmt.Sprintf(format, args...)))
+}
+
+func (l *loader) warn(format string, args ...any) {
+	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
+}
+
+// sortProblemsFrom puts the problems of one file into the order of their lines. start is the index of the first.
+func (l *loader) sortProblemsFrom(start int) {
+	slices.SortStableFunc(l.problems[start:], func(a, b Problem) int { return a.Line - b.Line })
+}
+
+func (l *loader) readConfigFile(file Document) {
+	defer l.sortProblemsFrom(len(l.problems))
+	root := l.parseYAML(file)
+	if !root.Given() {
+		return
+	}
+	root.Decode(fileFields, &l.settings)
+	for _, f := range nodeFields {
+		if value := f.find(root); value.Valid() && value.Shape != decode.Null {
+			l.at[f.path] = placeOf(value.Value)
+		}
+	}
+	l.addLimits(l.settings.Limits, root.Field(limitsPath))
+	l.rules = root.Field(edgePath).Field("rules")
+}
+
+// setText gives a field the value of a variable or flag.
+func (l *loader) setText(at place, path, value string) {
+	if path == limitsPath {
+		l.addCompactLimits(at, value)
+		return
+	}
+	f, known := fieldByPath(path)
+	if !known {
+		l.problem(at, path, "is no field")
+		return
+	}
+	texts := []string{value}
+	if f.Kind == decode.List {
+		texts = words.List(value, ",")
+	}
+	if err := f.set(&l.settings, texts); err != nil {
+		l.problem(at, path, "%s", decode.Plain(err))
+		return
+	}
+	l.at[path] = at
+}
+
+// lastInSection returns the place of the section's last field that is set.
+func (l *loader) lastInSection(section string) (last place, found bool) {
+	for _, f := range nodeFields {
+		if at, set := l.at[f.path]; set && f.inSection(section) {
+			last = at
+			found = true
+		}
+	}
+	return last, found
+}
+
+// finish applies the rules that concern more than one field.
+func (l *loader) finish() (Config, error) {
+	if _, clustered := l.lastInSection(clusterPath); clustered && l.cfg.Node.Bind == "" {
+		l.cfg.Node.Bind = DefaultBind
+	}
+	l.checkAddresses()
+	l.checkSecrets()
+	l.checkTLS()
+	l.checkRedis()
+	l.checkTokenVariables()
+	l.checkParents()
+	l.checkEdge()
+	if len(l.problems) > 0 {
+		return Config{}, l.problems
+	}
+	l.cfg.Warnings = l.warnings
+	return l.cfg, nil
+}
+
+// resolvePaths makes the relative paths of a configuration file start at that file's directory. So the working
+// directory does not matter.
+func (l *loader) resolvePaths() {
+	paths := l.cfg.credentialFiles()
+	paths["state_dir"] = &l.cfg.Node.StateDir
+	paths[limitsDirPath] = &l.cfg.LimitsDir
+	paths[secretFilePath] = &l.cfg.SecretFile
+	for field, path := range paths {
+		at := l.at[field]
+		relative := *path != "" && !filepath.IsAbs(*path)
+		if at.layer == inFile && relative {
+			*path = filepath.Join(filepath.Dir(at.source), *path)
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package config
+
+import (
+	"crypto/tls"
+	"fmt"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/limitspec"
+)
+
+// Package decode explains the tags. The tag flag names a field's flag. The comments of the fields are the descriptions
+// in jatah.schema.json.
+
+// settings is the configuration file as it is written. Variables and flags overwrite its fields.
+type settings struct {
+	// The address of the HTTP API. Port 0 takes a free port. The default is 127.0.0.1:8080.
+	HTTP string `yaml:"http" flag:"http" format:"listen" want:"an address such as 127.0.0.1:8080"`
+	// A name that is unique in the cluster. The default is the host name.
+	Node string `yaml:"node" flag:"node" format:"node"`
+	// A directory that keeps usage and published limits over a stop of all nodes.
+	StateDir string `yaml:"state_dir" flag:"state-dir" format:"state_dir"`
+	// A directory of *.yaml or *.yml files, each with only the field limits.
+	LimitsDir string `yaml:"limits_dir" flag:"limits-dir" format:"limits_dir"`
+	// Logs refused keys, at most one line a second for each limit.
+	LogRefusals bool `yaml:"log_refusals" flag:"log-refusals"`
+	// The most keys that this node owns. The default is 1048576, or no bound with max_memory.
+	MaxKeys int `yaml:"max_keys" flag:"max-keys" min:"1" max:"2147483647" format:"max_keys"`
+	// The most memory for keys, such as 512MiB. It must be at least 8MiB.
+	MaxMemory memory `yaml:"max_memory" flag:"max-memory" want:"the most memory for keys, such as 512MiB"`
+	// The answer to a new key when there is no room for it. The default is deny.
+	Overflow string `yaml:"overflow" flag:"overflow" enum:"deny,allow,shared" format:"overflow"`
+	// The Redis port: its address, or a section. The port is off by default.
+	Redis redisSettings `yaml:"redis"`
+	// A file with the tokens of callers.
+	TokensFile string `yaml:"tokens_file" flag:"tokens-file" want:"the name of a file with the tokens of callers"`
+	// Without tokens, opens admin calls to everybody.
+	InsecureAdmin bool `yaml:"insecure_admin" flag:"insecure-admin"`
+	// The most connections of clients, on all ports together. The default is 10000.
+	MaxConnections int `yaml:"max_connections" flag:"max-connections" max:"1000000" format:"connections"`
+	// The most connections from one IPv4 address or IPv6 /64. The default 0 allows any number.
+	PerAddress int `yaml:"max_connections_per_address" flag:"max-connections-per-address" max:"1000000" format:"per_ip"`
+	// The cluster. A node runs alone unless one of these fields is set.
+	Cluster clusterSettings `yaml:"cluster"`
+	// TLS for the HTTP API and the Redis port.
+	TLS tlsSettings `yaml:"tls"`
+	// The limits that this node knows by name.
+	Limits []limitspec.Spec `yaml:"limits" noun:"a limit" format:"limits"`
+	// Trusted proxies, and the rules of forward auth.
+	Edge Edge `yaml:"edge"`
+}
+
+type redisSettings struct {
+	// The address of the Redis port. Beyond loopback, it needs tokens_file.
+	Address string `yaml:"address,short" flag:"redis" format:"redis"`
+	// strict makes the replies of CL.THROTTLE exact. The default is hybrid.
+	Mode string `yaml:"mode" flag:"redis-mode" enum:"hybrid,strict" format:"redis_mode"`
+	// The address that cluster clients dial. The default is the address of the port.
+	Advertise string `yaml:"advertise" flag:"redis-advertise" format:"redis_advertise"`
+}
+
+// clusterSettings has no flag for a secret, because every user of the machine can read flags.
+type clusterSettings struct {
+	// Nodes of other clusters are ignored. The default is jatah.
+	Name string `yaml:"name" flag:"cluster" format:"short_name" want:"the cluster's name, such as jatah"`
+	// The address for UDP and TCP between nodes. The default is 127.0.0.1:7946.
+	Bind string `yaml:"bind" flag:"bind" format:"listen" want:"an address such as 127.0.0.1:7946"`
+	// The address that other nodes dial. It must lead only to this process.
+	Advertise string `yaml:"advertise" flag:"advertise" format:"advertise"`
+	// Other nodes: host:port, host or dns+srv://name.
+	Join []string `yaml:"join" flag:"join" format:"join" want:"addresses of other nodes, such as 10.0.0.6:7946"`
+	// 16, 24 or 32 bytes in base64, from "jatah key new".
+	Secret secret `yaml:"secret,secret" want:"16, 24 or 32 bytes in base64"`
+	// Up to 8 secrets. The first encrypts, and all decrypt.
+	Secrets keyring `yaml:"secrets,secret" want:"secrets, each 16, 24 or 32 bytes in base64"`
+	// A file with up to 8 secrets, one a line.
+	SecretFile string `yaml:"secret_file" flag:"secret-file" format:"secret_file"`
+	// Allows a cluster beyond loopback without a secret.
+	Insecure bool `yaml:"insecure" flag:"insecure"`
+	// The time between reports to owners. It must be equal on all nodes. The default is 100ms.
+	Sync time.Duration `yaml:"sync_interval" flag:"sync-interval" min:"10ms" max:"1m" want:"a duration such as 100ms"`
+	// How long a decision waits for an owner. The default is 50ms.
+	AskTimeout time.Duration `yaml:"ask_timeout" flag:"ask-timeout" min:"1ms" want:"a duration such as 50ms"`
+	// The planned number of nodes. A new cluster needs more than half of them.
+	Expect int `yaml:"expect" flag:"expect" max:"100000" format:"expect"`
+	// Nodes without a majority wait this long before they start a new cluster. It may be never. The default is 60s.
+	Grace grace `yaml:"grace" flag:"grace" want:"a duration such as 60s, or never"`
+}
+
+type tlsSettings struct {
+	// A file with the certificate and its chain, in PEM.
+	CertFile string `yaml:"cert_file" flag:"tls-cert" format:"cert_file"`
+	// A file with the certificate's key, in PEM.
+	KeyFile string `yaml:"key_file" flag:"tls-key" want:"the name of a file with the key of that certificate, in PEM"`
+	// A file with the CAs that sign client certificates, in PEM.
+	ClientCAFile string `yaml:"client_ca_file" flag:"tls-client-ca" format:"client_ca_file"`
+	// With client_ca_file, request also admits clients without a certificate. The default is require.
+	ClientAuth string `yaml:"client_auth" flag:"tls-client-auth" enum:"require,request"`
+	// The oldest allowed version of TLS. The default is 1.2.
+	MinVersion string `yaml:"min_version" flag:"tls-min-version" enum:"1.2,1.3"`
+}
+
+// Advice implements [decode.Adviser].
+func (*settings) Advice(unknown string) string { return adviseOnSection(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*clusterSettings) Advice(unknown string) string { return adviseOnSection(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*redisSettings) Advice(unknown string) string { return adviseOnSection(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*tlsSettings) Advice(unknown string) string { return adviseOnSection(unknown) }
+
+// config converts the settings. It leaves out the limits, the secrets and the edge, which depend on the layers.
+func (s *settings) config() Config {
+	return Config{
+		HTTP: s.HTTP,
+		Redis: Redis{
+			Address:   s.Redis.Address,
+			Advertise: s.Redis.Advertise,
+			Strict:    s.Redis.Mode == "strict",
+		},
+		Node: jatah.Config{
+			Node:         s.Node,
+			StateDir:     s.StateDir,
+			MaxKeys:      s.MaxKeys,
+			MaxMemory:    int64(s.MaxMemory),
+			Overflow:     s.Overflow,
+			Cluster:      s.Cluster.Name,
+			Bind:         s.Cluster.Bind,
+			Advertise:    s.Cluster.Advertise,
+			Join:         s.Cluster.Join,
+			Insecure:     s.Cluster.Insecure,
+			SyncInterval: s.Cluster.Sync,
+			AskTimeout:   s.Cluster.AskTimeout,
+			Expect:       s.Cluster.Expect,
+			Grace:        time.Duration(s.Cluster.Grace),
+		},
+		LimitsDir:                s.LimitsDir,
+		LogRefusals:              s.LogRefusals,
+		TLS:                      s.TLS.config(),
+		TokensFile:               s.TokensFile,
+		InsecureAdmin:            s.InsecureAdmin,
+		MaxConnections:           s.MaxConnections,
+		MaxConnectionsPerAddress: s.PerAddress,
+	}
+}
+
+// config returns nil if the section sets nothing.
+func (s tlsSettings) config() *TLS {
+	if s == (tlsSettings{}) {
+		return nil
+	}
+	t := &TLS{CertFile: s.CertFile, KeyFile: s.KeyFile, ClientCAFile: s.ClientCAFile}
+	switch {
+	case s.ClientAuth == "request":
+		t.ClientAuth = tls.VerifyClientCertIfGiven
+	case s.ClientAuth == "require", s.ClientCAFile != "":
+		t.ClientAuth = RequireCertificate
+	}
+	switch s.MinVersion {
+	case "1.2":
+		t.MinVersion = tls.VersionTLS12
+	case "1.3":
+		t.MinVersion = tls.VersionTLS13
+	}
+	return t
+}
+
+// grace is a duration, or the word never.
+type grace time.Duration
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (g *grace) UnmarshalText(text []byte) error {
+	if string(text) == "never" {
+		*g = grace(jatah.Never)
+		return nil
+	}
+	d, err := decode.ParseDuration(string(text), time.Second)
+	if err != nil {
+		return fmt.Errorf("%w, or never", err)
+	}
+	*g = grace(d)
+	return nil
+}

@@ -1,0 +1,30 @@
+// Package decode fills tagged structs from a parsed YAML or JSON document, and reports every mistake with its place.
+//
+// A parser turns a document into a tree of [Value]. [Compile] turns a struct type into a tree of [Field].
+// [Node.Decode] walks both trees. It refuses unknown fields, repeated fields and wrong types.
+//
+// The decoders of the YAML and JSON libraries cannot do this job. They stop at the first mistake, and they keep no
+// places for later checks. The YAML decoder also converts silently, for example 2.5 into the whole number 2.
+//
+// # Tags
+//
+// Only a field with the tag yaml is read. That tag has the field's name, and then these options:
+//
+//	required  the field must be given
+//	nonempty  an empty value, text or list is a mistake
+//	single    one value may stand for a list of one
+//	short     this field's value may stand for the whole struct
+//	inline    the fields of this struct belong to the outer struct
+//	secret    messages show nothing that is written in this field or below it
+//
+// The other tags describe the value. For a list or a map, they describe each element.
+//
+//	want:"a rate such as 100/min"  what to write, for messages
+//	noun:"a limit"                 what messages call a struct; the default is the field's name
+//	min:"1" max:"10"               the bounds of a number or duration
+//	enum:"deny,allow"              the allowed words
+//	format:"address"               the name of a [Format]
+//
+// A type can read itself with encoding.TextUnmarshaler or [ListUnmarshaler]. A struct can implement [Checker] and
+// [Adviser].
+package decode

@@ -1,0 +1,204 @@
+package limitspec
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+// Check implements [decode.Checker].
+func (s *Spec) Check(n decode.Node) {
+	overridesValid := s.checkOverrides(n)
+	if !n.Valid() || !overridesValid {
+		return
+	}
+	if !hasRate(n) && s.Algorithm != jatah.Concurrency {
+		n.Report(noRate)
+		return
+	}
+	if err := s.Limit().Validate(); err != nil {
+		s.blame(n, err)
+	}
+}
+
+const noRate = "has no rate: add `rate: ` with a rate such as 100/min"
+
+func hasRate(n decode.Node) bool { return n.Has("rate") || n.Has("rates") }
+
+// Check implements [decode.Checker].
+func (*Plan) Check(n decode.Node) {
+	if n.Valid() && !hasRate(n) {
+		n.ReportName(noRate)
+	}
+}
+
+// Check implements [decode.Checker].
+func (*Override) Check(n decode.Node) {
+	hasAmounts := hasRate(n) || n.Has("burst")
+	switch {
+	case !n.Valid():
+	case !n.Has("key") && !n.Has("prefix"):
+		n.Report("has neither key nor prefix: add one of them, as in {key: vip, plan: pro}")
+	case n.Has("key") && n.Has("prefix"):
+		n.Field("prefix").ReportName("the override also has a key: keep one of the two, or write two overrides")
+	case n.Has("plan") && hasAmounts:
+		n.Field("plan").ReportName("the override also has its own amounts: keep the plan, or the amounts")
+	case n.Has("burst") && !hasRate(n):
+		n.Field("burst").ReportName("needs a rate beside it: add `rate: ` with a rate such as 100/min")
+	}
+}
+
+// Advice implements [decode.Adviser].
+func (*Plan) Advice(unknown string) string { return adviseOnLimitField(unknown) }
+
+// Advice implements [decode.Adviser].
+func (*Override) Advice(unknown string) string { return adviseOnLimitField(unknown) }
+
+func adviseOnLimitField(name string) string {
+	if specFields.Field(name) == nil {
+		return ""
+	}
+	return "it belongs under the limit itself"
+}
+
+// checkOverrides reports overrides that name an unknown plan, and two overrides for the same keys.
+func (s *Spec) checkOverrides(n decode.Node) (ok bool) {
+	type target struct{ key, prefix string }
+	first := map[target]decode.Node{}
+	plans := planNames(n)
+	overrides := n.Field("overrides")
+	ok = true
+	for i, o := range s.Overrides {
+		item := overrides.Item(i)
+		if !item.Valid() {
+			continue
+		}
+		keys := item.Field("key")
+		if !keys.Given() {
+			keys = item.Field("prefix")
+		}
+		earlier, repeated := first[target{o.Key, o.Prefix}]
+		_, planExists := slices.BinarySearch(plans, o.Plan)
+		switch {
+		case o.Plan != "" && !planExists:
+			item.Field("plan").Report("%s", noPlan(o.Plan, plans))
+			ok = false
+		case repeated:
+			keys.ReportName("%q is overridden twice, here and at %s: keep one",
+				words.Shorten(keys.Text), earlier.Place())
+			ok = false
+		default:
+			first[target{o.Key, o.Prefix}] = keys
+		}
+	}
+	return ok
+}
+
+// planNames returns the sorted names of all written plans, even of invalid ones.
+func planNames(limit decode.Node) (names []string) {
+	for _, m := range limit.Field("plans").Members {
+		names = append(names, m.Name.Text)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func noPlan(name string, known []string) string {
+	text := fmt.Sprintf("there is no plan %q", words.Shorten(name))
+	if len(known) == 0 {
+		return text + ": define it under plans, or write the amounts here"
+	}
+	if near := words.Nearest(name, known); near != "" {
+		return fmt.Sprintf("%s: did you mean %q?", text, near)
+	}
+	return text + "; there are " + strings.Join(known, ", ")
+}
+
+// blame reports the error of an invalid limit as near to its cause as possible. Validate does not name a field. So
+// blame validates smaller limits to find the cause.
+func (s *Spec) blame(n decode.Node, err error) {
+	bare := *s
+	bare.Costs = nil
+	bare.Plans = nil
+	bare.Overrides = nil
+	if bareErr := bare.Limit().Validate(); bareErr != nil {
+		err = bareErr
+		if field := bare.fieldTooMany(n); field.Given() {
+			field.ReportName("%s", Verdict(err, s.Name))
+			return
+		}
+	} else if s.blameAmounts(n, bare.Limit()) || s.blameCosts(n) {
+		return
+	}
+	if list, _, inList := strings.Cut(n.Path, "["); inList { // the name says more than the index
+		n.Path = decode.Under(list, s.Name)
+	}
+	n.Report("%s", Verdict(err, s.Name))
+}
+
+// fieldTooMany returns the last written field without which the limit would be valid, or an absent node.
+func (s *Spec) fieldTooMany(n decode.Node) decode.Node {
+	for i := range slices.Backward(n.Members) {
+		member := n.Member(i)
+		if member.Name() == "algorithm" { // the user has chosen it, and the other fields must suit it
+			continue
+		}
+		without := *s
+		reflect.ValueOf(&without).Elem().FieldByIndex(specFields.Field(member.Name()).Go.Index).SetZero()
+		if without.Limit().Validate() == nil {
+			return member
+		}
+	}
+	return decode.Node{}
+}
+
+// blameAmounts reports each plan or override that does not suit the bare limit, which has no plans and overrides.
+func (s *Spec) blameAmounts(n decode.Node, bare jatah.Limit) (found bool) {
+	try := func(at decode.Node, candidate jatah.Limit) {
+		if err := candidate.Validate(); err != nil {
+			at.ReportName("%s", Verdict(err, s.Name))
+			found = true
+		}
+	}
+	whole := s.Limit()
+	plans := n.Field("plans")
+	for i := range plans.Members {
+		plan := plans.Member(i)
+		candidate := bare
+		candidate.Plans = map[string]jatah.Plan{plan.Name(): whole.Plans[plan.Name()]}
+		try(plan, candidate)
+	}
+	overrides := n.Field("overrides")
+	for i, o := range whole.Overrides {
+		if o.Plan == "" {
+			candidate := bare
+			candidate.Overrides = []jatah.Override{o}
+			try(overrides.Item(i), candidate)
+		}
+	}
+	return found
+}
+
+// blameCosts reports each cost that has a bad route, or that can never pass.
+func (s *Spec) blameCosts(n decode.Node) (found bool) {
+	candidate := s.Limit()
+	candidate.Costs = nil
+	if candidate.Validate() != nil {
+		return false
+	}
+	costs := n.Field("costs")
+	for i := range costs.Members {
+		cost := costs.Member(i)
+		candidate.Costs = map[string]int64{cost.Name(): s.Costs[cost.Name()]}
+		if err := candidate.Validate(); err != nil {
+			cost.Report("%s", Verdict(err, s.Name))
+			found = true
+		}
+	}
+	return found
+}
