@@ -115,6 +115,7 @@ var layers = []struct{ pkg, may string }{
 var importers = map[string]string{
 	"github.com/buraksezer/consistent": "ring",
 	"github.com/fsnotify/fsnotify":     "internal/watch",
+	"github.com/getkin/...":            "", // for tests only
 	"github.com/goccy/go-yaml/...":     "internal/cli internal/config",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
 	"github.com/prometheus/...":        "contrib/prometheus internal/cli examples/...",

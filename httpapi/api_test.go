@@ -44,7 +44,7 @@ func newAPI(t testing.TB, cfg Config, limits ...jatah.Limit) *api {
 	return &api{t: t, node: node, h: New(node, cfg)}
 }
 
-// call sends one request; head is names and values in turn.
+// call sends one request, and checks the exchange against openapi.yaml. head is names and values in turn.
 func (a *api) call(method, target, body string, head ...string) *httptest.ResponseRecorder {
 	a.t.Helper()
 	r := httptest.NewRequestWithContext(a.t.Context(), method, target, strings.NewReader(body))
@@ -53,6 +53,7 @@ func (a *api) call(method, target, body string, head ...string) *httptest.Respon
 	}
 	w := httptest.NewRecorder()
 	a.h.ServeHTTP(w, r)
+	checkAgainstSpec(a.t, r, body, w)
 	return w
 }
 

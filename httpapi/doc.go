@@ -1,5 +1,5 @@
 // Package httpapi serves the decisions of a [jatah.Node] over HTTP as JSON.
-// docs/reference/http-api.md lists the calls.
+// docs/reference/http-api.md lists the calls, and openapi.yaml describes them for programs.
 //
 // A denial is a decision, not an error. Its status is 429, or 503 by fallback deny. Errors are called problems, and
 // have the format of RFC 9457. [Handler.SetEdge] turns on forward auth for proxies. Package middleware has the same
@@ -16,6 +16,8 @@
 //   - [MaxBody] bounds a body, Config.MaxBatch a batch, and [Listener] the connections.
 //   - The handler does not read the body of a caller without the needed role. It compares tokens in constant time,
 //     and never logs them.
+//   - /debug/pprof/ shows the Go profiles of the whole process, but only to [RoleAdmin]. The package adds nothing to
+//     http.DefaultServeMux.
 //
 // # No guarantees
 //

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -79,6 +80,8 @@ type Handler struct {
 	gate    gatekeeper
 	visits  visits
 	names   atomic.Pointer[nameCache]
+
+	profiling sync.Mutex // held while a profile is taken and sent
 }
 
 // New makes the handler for a node. The node must outlive it.
@@ -177,6 +180,9 @@ func (h *Handler) routes() []route {
 		{"DELETE", "/v1/penalties", RoleAdmin, h.liftPenalty},
 		{"GET", "/healthz", open, h.healthy},
 		{"GET", "/readyz", open, h.ready},
+		{"GET", "/openapi.yaml", open, serveOpenAPI},
+		{"GET", "/debug/pprof/{$}", RoleAdmin, listProfiles},
+		{"GET", "/debug/pprof/{profile}", RoleAdmin, h.watched(RoleAdmin, h.profile)},
 	}
 	if h.cfg.Metrics != nil {
 		all = append(all, route{"GET", "/metrics", RoleRead, report(h.cfg.Metrics.ServeHTTP)})

@@ -45,7 +45,7 @@ func TestTheReferenceListsExactlyTheCalls(t *testing.T) {
 	a := newAPI(t, Config{Metrics: http.NotFoundHandler(), Dashboard: http.NotFoundHandler()})
 	calls := []string{forwardAuthPath + " take", extAuthzPath + " take"}
 	for _, r := range a.h.routes() {
-		call := r.method + " " + strings.NewReplacer("...", "", "{$}", "").Replace(r.path)
+		call := r.method + " " + specPath(r.path)
 		if r.needs != open {
 			call += " " + r.needs.String()
 		}

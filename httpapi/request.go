@@ -124,3 +124,19 @@ func oneOf(query url.Values, name string) (string, *problem) {
 		return v[0], nil
 	}
 }
+
+// numberIn returns the value of an optional parameter, which must be a whole number from least to most.
+func numberIn(query url.Values, name string, least, most, fallback int) (int, *problem) {
+	if !query.Has(name) {
+		return fallback, nil
+	}
+	given, p := oneOf(query, name)
+	if p != nil {
+		return 0, p
+	}
+	n, err := strconv.Atoi(given)
+	if err != nil || n < least || n > most {
+		return 0, badQuery(name, "%s must be a whole number from %d to %d.", name, least, most)
+	}
+	return n, nil
+}

@@ -32,7 +32,7 @@ const (
 	RoleTake Role = 1 << iota
 	// RoleRead may look at everything.
 	RoleRead
-	// RoleAdmin includes the other roles. It may also change limits, forget members and reset keys.
+	// RoleAdmin includes the other roles. It may also change limits, forget members, reset keys and take profiles.
 	RoleAdmin
 )
 

@@ -1,0 +1,1102 @@
+openapi: 3.0.3
+info:
+  title: Jatah HTTP API
+  version: "1"
+  description: |
+    Jatah is a distributed rate limiter. Every node answers every call.
+
+    A denial is a decision and not an error. Errors are problems in the format of RFC 9457.
+    Waits are rounded up: to milliseconds in bodies, and to seconds in headers.
+    Answers may get more fields in later versions. Requests with unknown fields are refused.
+
+    `x-role` names the role that a call needs. The role `admin` includes the others.
+    A node without tokens lets everybody take and read, and accepts admin calls only from its own machine.
+  license:
+    name: Apache-2.0
+externalDocs:
+  url: https://github.com/jatah-io/jatah/blob/main/docs/reference/http-api.md
+servers:
+  - url: /
+security:
+  - bearer: []
+  - tokenHeader: []
+  - {}
+tags:
+  - {name: decisions, description: Take and return tokens and permits.}
+  - {name: proxies, description: Decide the requests of a proxy by rules.}
+  - {name: limits, description: Read and change limits and keys.}
+  - {name: operations, description: Watch and repair a cluster.}
+  - {name: dashboard, description: The dashboard and its data.}
+
+paths:
+  /v1/take:
+    post:
+      operationId: take
+      summary: Decide one request
+      tags: [decisions]
+      x-role: take
+      parameters:
+        - $ref: "#/components/parameters/DenyStatus"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody: {$ref: "#/components/requestBodies/Take"}
+      responses:
+        "200": {$ref: "#/components/responses/Decision"}
+        "429": {$ref: "#/components/responses/Denial"}
+        2XX: {$ref: "#/components/responses/Denial"}
+        default: {$ref: "#/components/responses/DenialOrProblem"}
+  /v1/take-all:
+    post:
+      operationId: takeAll
+      summary: Charge several keys, all or none
+      description: One bad take fails the whole call. The headers describe the tightest decision.
+      tags: [decisions]
+      x-role: take
+      parameters:
+        - $ref: "#/components/parameters/DenyStatus"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody: {$ref: "#/components/requestBodies/Takes"}
+      responses:
+        "200": {$ref: "#/components/responses/TakeAll"}
+        "429": {$ref: "#/components/responses/TakeAll"}
+        2XX: {$ref: "#/components/responses/TakeAll"}
+        default:
+          description: A problem, or a denial by fallback `deny` or with `deny_status`.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/TakeAllResult"}
+            application/problem+json:
+              schema: {$ref: "#/components/schemas/Problem"}
+  /v1/batch:
+    post:
+      operationId: batch
+      summary: Decide many independent requests
+      description: The takes are decided in order. A bad take gets an error, and the others are decided.
+      tags: [decisions]
+      x-role: take
+      requestBody: {$ref: "#/components/requestBodies/Takes"}
+      responses:
+        "200":
+          description: One result for each take.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/BatchResult"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/refund:
+    post:
+      operationId: refund
+      summary: Give tokens back
+      description: A refund never fills a key above its burst.
+      tags: [decisions]
+      x-role: take
+      parameters:
+        - $ref: "#/components/parameters/DenyStatus"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Refund"}
+      responses:
+        "200": {$ref: "#/components/responses/Decision"}
+        default: {$ref: "#/components/responses/DenialOrProblem"}
+  /v1/charge:
+    post:
+      operationId: charge
+      summary: Charge a cost afterwards
+      description: The charge is made even if the tokens are not there. Takes are denied until the debt is repaid.
+      tags: [decisions]
+      x-role: take
+      parameters:
+        - $ref: "#/components/parameters/DenyStatus"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody: {$ref: "#/components/requestBodies/Take"}
+      responses:
+        "200": {$ref: "#/components/responses/Decision"}
+        default: {$ref: "#/components/responses/DenialOrProblem"}
+  /v1/acquire:
+    post:
+      operationId: acquire
+      summary: Take or renew a permit
+      tags: [decisions]
+      x-role: take
+      parameters:
+        - $ref: "#/components/parameters/DenyStatus"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Acquire"}
+      responses:
+        "200":
+          description: A decision with a permit, or the renewal of the permit that the request has named.
+          content:
+            application/json:
+              schema:
+                anyOf:
+                  - $ref: "#/components/schemas/Decision"
+                  - $ref: "#/components/schemas/Renewal"
+        "429": {$ref: "#/components/responses/Denial"}
+        2XX: {$ref: "#/components/responses/Denial"}
+        default: {$ref: "#/components/responses/DenialOrProblem"}
+  /v1/release:
+    post:
+      operationId: release
+      summary: Return a permit
+      tags: [decisions]
+      x-role: take
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Release"}
+      responses:
+        "200":
+          description: The permit is free.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [released]
+                properties:
+                  released: {type: boolean, enum: [true]}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /v1/forward-auth:
+    get:
+      operationId: forwardAuth
+      summary: Answer a proxy
+      description: |
+        The call may have any method. Only trusted proxies may ask, and only `Jatah-Token` carries their token.
+        `X-Original-Method`, `X-Original-URI` and `X-Original-URL` may replace the `X-Forwarded` headers.
+      tags: [proxies]
+      x-role: take
+      security: [{tokenHeader: []}, {}]
+      parameters:
+        - $ref: "#/components/parameters/ProxyDenyStatus"
+        - $ref: "#/components/parameters/ForwardedMethod"
+        - $ref: "#/components/parameters/ForwardedURI"
+        - $ref: "#/components/parameters/ForwardedHost"
+      responses:
+        "200": {$ref: "#/components/responses/Admission"}
+        default: {$ref: "#/components/responses/Refusal"}
+  /v1/forward-auth/{rules}:
+    get:
+      operationId: forwardAuthByRules
+      summary: Answer a proxy by some rules only
+      description: The call is like `/v1/forward-auth`. Without the headers, it is read like `/v1/ext-authz`.
+      tags: [proxies]
+      x-role: take
+      security: [{tokenHeader: []}, {}]
+      parameters:
+        - name: rules
+          in: path
+          required: true
+          description: Names of rules, with commas between them.
+          schema: {type: string}
+        - $ref: "#/components/parameters/ProxyDenyStatus"
+        - $ref: "#/components/parameters/ForwardedMethod"
+        - $ref: "#/components/parameters/ForwardedURI"
+        - $ref: "#/components/parameters/ForwardedHost"
+      responses:
+        "200": {$ref: "#/components/responses/Admission"}
+        default: {$ref: "#/components/responses/Refusal"}
+  /v1/ext-authz/{path}:
+    get:
+      operationId: extAuthz
+      summary: Answer Envoy
+      description: The call has the method, host, query and headers of the client's request.
+      tags: [proxies]
+      x-role: take
+      security: [{tokenHeader: []}, {}]
+      parameters:
+        - name: path
+          in: path
+          required: true
+          description: The client's path. It may be empty or contain slashes.
+          schema: {type: string}
+      responses:
+        "200": {$ref: "#/components/responses/Admission"}
+        default: {$ref: "#/components/responses/Refusal"}
+  /v1/edge:
+    get:
+      operationId: getRuleCounters
+      summary: Show this node's counters of rules
+      tags: [proxies]
+      x-role: read
+      responses:
+        "200":
+          description: The counters since the start.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/RuleCounters"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/penalties:
+    get:
+      operationId: listPenalties
+      summary: List the paused and refused keys of all nodes
+      tags: [proxies]
+      x-role: read
+      parameters:
+        - name: rule
+          in: query
+          description: Only the keys of this rule.
+          schema: {type: string}
+        - name: n
+          in: query
+          description: The most keys to list.
+          schema: {type: integer, minimum: 1, maximum: 500, default: 100}
+      responses:
+        "200":
+          description: The keys, the longest pause first.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Penalties"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      operationId: liftPenalty
+      summary: End the pause of a key on all nodes
+      tags: [proxies]
+      x-role: admin
+      parameters:
+        - {name: rule, in: query, required: true, schema: {type: string}}
+        - $ref: "#/components/parameters/Key"
+      responses:
+        "200":
+          description: At least one node has ended the pause.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [lifted, missing]
+                properties:
+                  lifted: {$ref: "#/components/schemas/Names"}
+                  missing: {$ref: "#/components/schemas/Names"}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /v1/peek:
+    get:
+      operationId: peek
+      summary: Show a key as its owner sees it
+      tags: [limits]
+      x-role: read
+      parameters:
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Key"
+        - $ref: "#/components/parameters/Plan"
+      responses:
+        "200":
+          description: The state of the key. The call has changed nothing.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/KeyState"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/keys:
+    delete:
+      operationId: resetKey
+      summary: Refill a key
+      tags: [limits]
+      x-role: admin
+      parameters:
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Key"
+        - $ref: "#/components/parameters/Plan"
+      responses:
+        "204": {description: The key is full.}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/limits:
+    get:
+      operationId: listLimits
+      summary: List all definitions
+      tags: [limits]
+      x-role: read
+      responses:
+        "200":
+          description: The definitions, sorted by name.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [limits]
+                properties:
+                  limits:
+                    type: array
+                    items: {$ref: "#/components/schemas/Limit"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/limits/{name}:
+    parameters:
+      - name: name
+        in: path
+        required: true
+        description: The name of the limit. It may contain slashes.
+        schema: {type: string}
+    get:
+      operationId: getLimit
+      summary: Show a definition
+      tags: [limits]
+      x-role: read
+      responses:
+        "200": {$ref: "#/components/responses/Limit"}
+        default: {$ref: "#/components/responses/Problem"}
+    put:
+      operationId: putLimit
+      summary: Define a limit on all nodes
+      description: The body replaces the whole definition. The status is 201 if the limit is new.
+      tags: [limits]
+      x-role: admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Limit"}
+            example: {rate: 100/min, burst: 20}
+      responses:
+        "200": {$ref: "#/components/responses/Limit"}
+        "201": {$ref: "#/components/responses/Limit"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      operationId: deleteLimit
+      summary: Remove a limit and its keys on all nodes
+      tags: [limits]
+      x-role: admin
+      responses:
+        "204": {description: The limit is removed.}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /v1/cluster:
+    get:
+      operationId: getCluster
+      summary: Show the members
+      tags: [operations]
+      x-role: read
+      responses:
+        "200":
+          description: The cluster as this node sees it.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Cluster"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/forget:
+    post:
+      operationId: forget
+      summary: Declare a failed member dead
+      description: Use this call only if the member's process is really gone.
+      tags: [operations]
+      x-role: admin
+      parameters:
+        - {name: node, in: query, required: true, schema: {type: string}}
+      responses:
+        "204": {description: The cluster no longer waits for the member.}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/top:
+    get:
+      operationId: getTop
+      summary: List the busiest keys of the cluster
+      tags: [operations]
+      x-role: read
+      parameters:
+        - name: limit
+          in: query
+          description: Only the keys of this limit.
+          allowEmptyValue: true
+          schema: {type: string}
+        - name: n
+          in: query
+          description: The most keys in each list.
+          allowEmptyValue: true
+          schema: {type: integer, minimum: 1, maximum: 100, default: 10}
+      responses:
+        "200":
+          description: The keys that use most, and those that are refused most.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Top"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/doctor:
+    get:
+      operationId: getDiagnosis
+      summary: Find problems in the cluster
+      tags: [operations]
+      x-role: read
+      responses:
+        "200":
+          description: The findings of all members that answered.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Diagnosis"}
+        default: {$ref: "#/components/responses/Problem"}
+  /healthz:
+    get:
+      operationId: getHealth
+      summary: Tell that the process runs
+      tags: [operations]
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/Status"}
+        default: {$ref: "#/components/responses/Problem"}
+  /readyz:
+    get:
+      operationId: getReadiness
+      summary: Tell whether the node can decide
+      description: The status is 503 while the node joins or leaves.
+      tags: [operations]
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/Status"}
+        default: {$ref: "#/components/responses/Problem"}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Serve the metrics
+      tags: [operations]
+      x-role: read
+      responses:
+        "200": {description: The metrics in a format of Prometheus.}
+        default: {$ref: "#/components/responses/Problem"}
+  /openapi.yaml:
+    get:
+      operationId: getOpenAPI
+      summary: Serve this description
+      tags: [operations]
+      security: []
+      responses:
+        "200":
+          description: The description of this node's version.
+          content:
+            application/yaml: {}
+        default: {$ref: "#/components/responses/Problem"}
+  /debug/pprof/:
+    get:
+      operationId: listProfiles
+      summary: List the Go profiles of the process
+      tags: [operations]
+      x-role: admin
+      responses:
+        "200":
+          description: One name on each line.
+          content:
+            text/plain:
+              schema: {type: string}
+        default: {$ref: "#/components/responses/Problem"}
+  /debug/pprof/{profile}:
+    get:
+      operationId: getProfile
+      summary: Take a Go profile of the process
+      description: A node takes one profile at a time. Another call gets 409 meanwhile.
+      tags: [operations]
+      x-role: admin
+      parameters:
+        - name: profile
+          in: path
+          required: true
+          description: A name from the list. `profile` is the use of the processors.
+          schema: {type: string, example: heap}
+        - name: seconds
+          in: query
+          description: Only for `profile`. The time to measure.
+          schema: {type: integer, minimum: 1, maximum: 25, default: 10}
+        - name: debug
+          in: query
+          description: Not for `profile`. 1 and 2 give text instead of the format of pprof.
+          schema: {type: integer, minimum: 0, maximum: 2, default: 0}
+        - name: gc
+          in: query
+          description: Not for `profile`. 1 collects the garbage first.
+          schema: {type: integer, minimum: 0, maximum: 1, default: 0}
+      responses:
+        "200":
+          description: The profile.
+          content:
+            application/octet-stream:
+              schema: {type: string, format: binary}
+            text/plain:
+              schema: {type: string}
+        default: {$ref: "#/components/responses/Problem"}
+
+  /:
+    get:
+      operationId: getDashboard
+      summary: Serve the dashboard
+      tags: [dashboard]
+      security: []
+      responses:
+        "200": {description: The page. It holds no data.}
+        "304": {description: The page has not changed.}
+        default: {$ref: "#/components/responses/Problem"}
+  /dashboard/{file}:
+    get:
+      operationId: getDashboardFile
+      summary: Serve a file of the dashboard
+      tags: [dashboard]
+      security: []
+      parameters:
+        - {name: file, in: path, required: true, schema: {type: string}}
+      responses:
+        "200": {description: The file.}
+        "304": {description: The file has not changed.}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/dashboard/{data}:
+    get:
+      operationId: getDashboardData
+      summary: Feed the dashboard
+      tags: [dashboard]
+      x-role: read
+      parameters:
+        - {name: data, in: path, required: true, schema: {type: string, enum: [stream, history]}}
+        - {name: scope, in: query, schema: {type: string, enum: [node, cluster], default: node}}
+        - {name: limit, in: query, schema: {type: string}}
+        - {name: find, in: query, description: Only for `stream`. A part of a limit's name., schema: {type: string}}
+      responses:
+        "200": {description: "Server-sent events for `stream`, and JSON for `history`. The format may change."}
+        default: {$ref: "#/components/responses/Problem"}
+
+components:
+  securitySchemes:
+    bearer: {type: http, scheme: bearer}
+    tokenHeader: {type: apiKey, in: header, name: Jatah-Token}
+
+  parameters:
+    DenyStatus:
+      name: deny_status
+      in: query
+      description: The status of a denial, 2xx or 4xx. With 204 and 205 the answer has no body.
+      schema: {type: integer, minimum: 200, maximum: 499, default: 429}
+    IdempotencyKey:
+      name: Idempotency-Key
+      in: header
+      description: A repeat at the same node within a minute gets the first answer, and is not charged.
+      schema: {type: string, minLength: 1, maxLength: 255}
+    Limit:
+      name: limit
+      in: query
+      required: true
+      description: The name of a limit, or its definition.
+      schema: {type: string}
+    Key:
+      name: key
+      in: query
+      required: true
+      description: The key. Repeat the parameter for each part of an array.
+      schema:
+        type: array
+        items: {type: string}
+    Plan:
+      name: plan
+      in: query
+      description: The key's plan.
+      schema: {type: string}
+    ProxyDenyStatus:
+      name: deny_status
+      in: query
+      description: The status of every refusal.
+      schema: {type: integer, minimum: 400, maximum: 499}
+    ForwardedMethod:
+      name: X-Forwarded-Method
+      in: header
+      description: The method of the client's request.
+      schema: {type: string}
+    ForwardedURI:
+      name: X-Forwarded-Uri
+      in: header
+      description: The path and query of the client's request.
+      schema: {type: string}
+    ForwardedHost:
+      name: X-Forwarded-Host
+      in: header
+      description: The host of the client's request.
+      schema: {type: string}
+
+  requestBodies:
+    Take:
+      required: true
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Take"}
+          example: {limit: api, key: u1}
+    Takes:
+      required: true
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            required: [takes]
+            properties:
+              takes:
+                type: array
+                maxItems: 1000
+                items: {$ref: "#/components/schemas/Take"}
+
+  headers:
+    RetryAfter:
+      description: The seconds to wait. The header is absent if waiting will not help.
+      schema: {type: integer, format: int64, minimum: 1}
+    RateLimit:
+      description: The tokens left, and the seconds until the key is full.
+      schema: {type: string, example: '"api";r=19;t=1'}
+    RateLimitPolicy:
+      description: The burst and the seconds to refill it, with one item for each rate.
+      schema: {type: string, example: '"api";q=20;w=12'}
+    XRateLimitLimit:
+      description: The burst.
+      schema: {type: integer, format: int64}
+    XRateLimitRemaining:
+      description: The tokens left.
+      schema: {type: integer, format: int64}
+    XRateLimitReset:
+      description: The seconds until the key is full, or that moment as a Unix time if the node is set up so.
+      schema: {type: integer, format: int64}
+
+  responses:
+    Decision:
+      description: The request is allowed, or it is denied and `deny_status` is 200.
+      headers: &rateLimitHeaders
+        Retry-After: {$ref: "#/components/headers/RetryAfter"}
+        RateLimit: {$ref: "#/components/headers/RateLimit"}
+        RateLimit-Policy: {$ref: "#/components/headers/RateLimitPolicy"}
+        X-RateLimit-Limit: {$ref: "#/components/headers/XRateLimitLimit"}
+        X-RateLimit-Remaining: {$ref: "#/components/headers/XRateLimitRemaining"}
+        X-RateLimit-Reset: {$ref: "#/components/headers/XRateLimitReset"}
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Decision"}
+    Denial:
+      description: The request is denied. The status is 429 unless `deny_status` sets another.
+      headers: *rateLimitHeaders
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Decision"}
+    DenialOrProblem:
+      description: A problem, or a denial by fallback `deny` (503) or with `deny_status`.
+      headers: *rateLimitHeaders
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Decision"}
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+    TakeAll:
+      description: The decision about all takes. The status is that of a take.
+      headers: *rateLimitHeaders
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/TakeAllResult"}
+    Admission:
+      description: The client's request may pass.
+      headers: *rateLimitHeaders
+    Refusal:
+      description: A refusal for the client, by default 429, or a problem. A rule may have its own status and page.
+      headers: *rateLimitHeaders
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+        "*/*": {}
+    Limit:
+      description: The definition.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Limit"}
+    Status:
+      description: The node is well.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [status]
+            properties:
+              status: {type: string, enum: [ok, ready]}
+    Problem:
+      description: An error. Nothing was charged, except perhaps after `undecided`.
+      headers:
+        Retry-After: {$ref: "#/components/headers/RetryAfter"}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
+
+  schemas:
+    LimitName:
+      type: string
+      description: The name of a limit, or its definition such as `100/min,burst=20`.
+    Key:
+      description: Whose usage is counted, at most 1024 bytes. Different arrays never collide, and `["a"]` equals `"a"`.
+      oneOf:
+        - type: string
+        - type: array
+          minItems: 1
+          items: {type: string}
+    Cost:
+      type: integer
+      format: int64
+      minimum: 0
+      description: Whole tokens, 1 by default. A cost of 0 passes unless the key is in debt.
+    Route:
+      type: string
+      description: A route in the costs of the limit. It replaces `cost`.
+    Count: {type: integer, format: int64, minimum: 0}
+    Millis: {type: integer, format: int64, minimum: 0, description: A time in milliseconds.}
+    Wait:
+      type: integer
+      format: int64
+      minimum: 0
+      nullable: true
+      description: A time in milliseconds. `null` means never or unknown.
+    Mode: {type: string, enum: [hybrid, strict, split]}
+    Rate: {type: string, example: 100/min}
+    Rates:
+      type: array
+      description: Several rates instead of `rate`. All must allow a request.
+      items: {$ref: "#/components/schemas/Rate"}
+    Duration: {type: string, example: 30s}
+    Names:
+      type: array
+      items: {type: string}
+
+    Take:
+      type: object
+      additionalProperties: false
+      required: [limit, key]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        cost: {$ref: "#/components/schemas/Cost"}
+        route: {$ref: "#/components/schemas/Route"}
+        plan: {type: string}
+    Refund:
+      type: object
+      description: |
+        `ago_ms` is the time since the answer to the take. `reset_after_ms` and `delay_ms` come from that answer.
+        With these fields, only tokens that still count come back.
+      additionalProperties: false
+      required: [limit, key]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        cost: {$ref: "#/components/schemas/Cost"}
+        route: {$ref: "#/components/schemas/Route"}
+        plan: {type: string}
+        ago_ms: {$ref: "#/components/schemas/Millis"}
+        reset_after_ms: {$ref: "#/components/schemas/Millis"}
+        delay_ms: {$ref: "#/components/schemas/Millis"}
+    Acquire:
+      type: object
+      additionalProperties: false
+      required: [limit, key]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        ttl_ms: {type: integer, format: int64, minimum: 1, description: The limit's `ttl` is the default and maximum.}
+        permit: {type: string, minLength: 1, description: The permit to renew.}
+    Release:
+      type: object
+      additionalProperties: false
+      required: [limit, key, permit]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        permit: {type: string, minLength: 1}
+
+    Decision:
+      type: object
+      required: [allowed, limit, key, cost, remaining, retry_after_ms, reset_after_ms, mode, source]
+      properties:
+        allowed: {type: boolean}
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        plan: {type: string, description: The plan that was used.}
+        cost: {$ref: "#/components/schemas/Count"}
+        remaining:
+          type: integer
+          format: int64
+          minimum: 0
+          description: The whole tokens that are left. On standing credit this is an estimate, which may be too high.
+        retry_after_ms: {$ref: "#/components/schemas/Wait"}
+        reset_after_ms: {$ref: "#/components/schemas/Wait"}
+        delay_ms:
+          type: integer
+          format: int64
+          minimum: 1
+          description: Only for a place in a queue. The caller must wait this long before it goes on.
+        mode: {$ref: "#/components/schemas/Mode"}
+        source: {type: string, enum: [local, owner, share, deny, allow]}
+        dry_run: {type: boolean, description: A dry run has turned a denial into an admission.}
+        reason: {type: string, description: Why waiting will not help.}
+        permit: {type: string, description: Only from acquire.}
+        expires_in_ms: {$ref: "#/components/schemas/Millis"}
+    Renewal:
+      type: object
+      required: [limit, key, permit, expires_in_ms]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        permit: {type: string}
+        expires_in_ms: {$ref: "#/components/schemas/Millis"}
+    TakeAllResult:
+      type: object
+      required: [allowed, violated, results]
+      properties:
+        allowed: {type: boolean}
+        violated: {$ref: "#/components/schemas/Names"}
+        results:
+          type: array
+          items: {$ref: "#/components/schemas/Decision"}
+    BatchResult:
+      type: object
+      required: [results]
+      properties:
+        results:
+          type: array
+          items:
+            oneOf:
+              - $ref: "#/components/schemas/Decision"
+              - $ref: "#/components/schemas/BatchError"
+    BatchError:
+      type: object
+      required: [error]
+      properties:
+        error: {$ref: "#/components/schemas/Problem"}
+    KeyState:
+      type: object
+      required:
+        [limit, key, owner, mode, burst, remaining, balance, outstanding, credit, retry_after_ms, reset_after_ms,
+         age_ms]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        plan: {type: string}
+        owner: {type: string, description: The node that has answered for the key.}
+        mode: {$ref: "#/components/schemas/Mode"}
+        burst: {$ref: "#/components/schemas/Count"}
+        remaining: {$ref: "#/components/schemas/Count"}
+        balance: {type: number, description: The tokens at the owner. A debt is negative.}
+        outstanding: {type: integer, format: int64, description: The tokens that nodes hold as granted credit.}
+        credit: {type: integer, format: int64, description: This node's part of `outstanding`.}
+        held: {type: integer, format: int64, description: The permits that are held.}
+        retry_after_ms: {$ref: "#/components/schemas/Wait"}
+        reset_after_ms: {$ref: "#/components/schemas/Wait"}
+        age_ms: {$ref: "#/components/schemas/Millis"}
+
+    Limit:
+      type: object
+      description: A definition as in the configuration file. A field that the algorithm does not use is an error.
+      properties:
+        name: {type: string, description: A request may leave the name out.}
+        algorithm:
+          type: string
+          enum:
+            [token_bucket, fixed_window, anchored_window, sliding_window, sliding_log, leaky_bucket, burst_average,
+             concurrency]
+        rate: {$ref: "#/components/schemas/Rate"}
+        rates: {$ref: "#/components/schemas/Rates"}
+        burst: {$ref: "#/components/schemas/Count"}
+        mode: {$ref: "#/components/schemas/Mode"}
+        fallback: {type: string, enum: [share, wait, deny, allow]}
+        overshoot: {type: number, minimum: 0, maximum: 1}
+        dry_run: {type: boolean}
+        parent: {type: string, description: A limit that each take also charges.}
+        origin:
+          type: string
+          enum: [local, api]
+          description: "`local` means the node's file, flags or program. PUT ignores the field."
+        calendar: {type: string, enum: [hour, day, week, month, year]}
+        timezone: {type: string, example: Europe/Berlin}
+        queue: {$ref: "#/components/schemas/Count"}
+        max_wait: {$ref: "#/components/schemas/Duration"}
+        burst_rate: {$ref: "#/components/schemas/Rate"}
+        burst_threshold: {$ref: "#/components/schemas/Rate"}
+        burst_time: {$ref: "#/components/schemas/Duration"}
+        max_log: {$ref: "#/components/schemas/Count"}
+        max: {$ref: "#/components/schemas/Count"}
+        ttl: {$ref: "#/components/schemas/Duration"}
+        costs:
+          type: object
+          description: Tokens by route.
+          additionalProperties: {$ref: "#/components/schemas/Count"}
+        plans:
+          type: object
+          additionalProperties: {$ref: "#/components/schemas/Plan"}
+        overrides:
+          type: array
+          items: {$ref: "#/components/schemas/Override"}
+    Plan:
+      type: object
+      properties:
+        rate: {$ref: "#/components/schemas/Rate"}
+        rates: {$ref: "#/components/schemas/Rates"}
+        burst: {$ref: "#/components/schemas/Count"}
+    Override:
+      type: object
+      description: An override has a key or a prefix. It has a plan, or amounts, or neither.
+      properties:
+        key: {type: string}
+        prefix: {type: string}
+        plan: {type: string}
+        rate: {$ref: "#/components/schemas/Rate"}
+        rates: {$ref: "#/components/schemas/Rates"}
+        burst: {$ref: "#/components/schemas/Count"}
+
+    Cluster:
+      type: object
+      required: [node, ready, k, coordinator, table, lease_ms, partitions, settle_ms, grace_ms, handing, members]
+      properties:
+        node: {type: string, description: The node that has answered.}
+        ready: {type: boolean}
+        reason: {type: string, description: Why the node is not ready.}
+        k: {type: integer, description: The size of the member table.}
+        coordinator: {type: string, description: The member that gives leases. It is empty if unknown.}
+        table: {type: integer, format: int64, description: The version of the member table.}
+        lease_ms: {$ref: "#/components/schemas/Wait"}
+        partitions: {type: integer}
+        settle_ms: {$ref: "#/components/schemas/Millis"}
+        grace_ms: {$ref: "#/components/schemas/Wait"}
+        handing: {type: integer, description: The partitions that this node is handing over.}
+        members:
+          type: array
+          items: {$ref: "#/components/schemas/Member"}
+    Member:
+      type: object
+      required:
+        [name, addr, http, version, state, incarnation, self, partitions, in_table, voter, leaving, leased, silent,
+         heard_ms]
+      properties:
+        name: {type: string}
+        addr: {type: string}
+        http: {type: string}
+        redis: {type: string}
+        version: {type: string}
+        state: {type: string, enum: [alive, failed, left]}
+        incarnation: {type: string}
+        self: {type: boolean}
+        since: {type: string, format: date-time, description: When the member failed or left.}
+        partitions: {type: integer, description: The partitions that the member owns.}
+        in_table: {type: boolean}
+        voter: {type: boolean}
+        leaving: {type: boolean}
+        leased: {type: boolean}
+        silent: {type: boolean, description: The member has stopped answering.}
+        heard_ms: {$ref: "#/components/schemas/Millis"}
+        protocol: {type: integer, description: The newest protocol that both nodes speak.}
+        secrets: {$ref: "#/components/schemas/Names"}
+    Top:
+      type: object
+      required: [limits, answered, missing]
+      properties:
+        limits:
+          type: array
+          items: {$ref: "#/components/schemas/TopLimit"}
+        answered: {$ref: "#/components/schemas/Names"}
+        missing: {$ref: "#/components/schemas/Names"}
+    TopLimit:
+      type: object
+      required: [limit, span_ms, sample, used, refused]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        span_ms: {$ref: "#/components/schemas/Millis"}
+        sample: {type: integer, description: "Above 1, the counts are estimates."}
+        used:
+          type: array
+          items: {$ref: "#/components/schemas/TopKey"}
+        refused:
+          type: array
+          items: {$ref: "#/components/schemas/TopKey"}
+    TopKey:
+      type: object
+      description: A true count may be higher by its error.
+      required: [key, used, used_per_second, used_error, refused, refused_per_second, refused_error]
+      properties:
+        key: {$ref: "#/components/schemas/Key"}
+        used: {$ref: "#/components/schemas/Count"}
+        used_per_second: {type: number}
+        used_error: {$ref: "#/components/schemas/Count"}
+        refused: {$ref: "#/components/schemas/Count"}
+        refused_per_second: {type: number}
+        refused_error: {$ref: "#/components/schemas/Count"}
+    Diagnosis:
+      type: object
+      required: [node, answered, missing, findings]
+      properties:
+        node: {type: string}
+        answered: {$ref: "#/components/schemas/Names"}
+        missing: {$ref: "#/components/schemas/Names"}
+        findings:
+          type: array
+          items: {$ref: "#/components/schemas/Finding"}
+    Finding:
+      type: object
+      required: [check, level, nodes, problem, advice]
+      properties:
+        check: {type: string}
+        level: {type: string, enum: [problem, note]}
+        nodes: {$ref: "#/components/schemas/Names"}
+        problem: {type: string}
+        advice: {type: string}
+    RuleCounters:
+      type: object
+      required: [rules, candidates]
+      properties:
+        rules:
+          type: array
+          items: {$ref: "#/components/schemas/RuleCounts"}
+        candidates:
+          type: array
+          items: {$ref: "#/components/schemas/CandidateCounts"}
+    RuleCounts:
+      type: object
+      required: [rule, admitted, refused, would_refuse, undecided, bad_requests, soft, paused, dropped]
+      properties:
+        rule: {type: string}
+        admitted: {$ref: "#/components/schemas/Count"}
+        refused: {$ref: "#/components/schemas/Count"}
+        would_refuse: {$ref: "#/components/schemas/Count"}
+        undecided: {$ref: "#/components/schemas/Count"}
+        bad_requests: {$ref: "#/components/schemas/Count"}
+        soft: {$ref: "#/components/schemas/Count"}
+        paused: {$ref: "#/components/schemas/Count"}
+        dropped: {$ref: "#/components/schemas/Count"}
+    CandidateCounts:
+      type: object
+      description: A candidate is a limit that is measured beside the live limit.
+      required: [rule, limit, candidate, requests, refused, refused_percent, refused_live, refused_live_percent, missed]
+      properties:
+        rule: {type: string}
+        limit: {type: string}
+        candidate: {type: string}
+        requests: {$ref: "#/components/schemas/Count"}
+        refused: {$ref: "#/components/schemas/Count"}
+        refused_percent: {type: number}
+        refused_live: {$ref: "#/components/schemas/Count"}
+        refused_live_percent: {type: number}
+        missed: {$ref: "#/components/schemas/Count"}
+    Penalties:
+      type: object
+      required: [penalties, answered, missing]
+      properties:
+        penalties:
+          type: array
+          items: {$ref: "#/components/schemas/Penalty"}
+        answered: {$ref: "#/components/schemas/Names"}
+        missing: {$ref: "#/components/schemas/Names"}
+    Penalty:
+      type: object
+      required: [rule, key, node, left_ms, level, refusals]
+      properties:
+        rule: {type: string}
+        key: {$ref: "#/components/schemas/Key"}
+        node: {type: string}
+        left_ms: {$ref: "#/components/schemas/Millis"}
+        level: {type: integer, description: The steps that the pause has grown.}
+        refusals: {type: integer, description: The refusals since the last pause.}
+
+    Problem:
+      type: object
+      required: [type, title, status, detail]
+      properties:
+        type:
+          type: string
+          pattern: "^urn:jatah:problem:[a-z-]+$"
+          description: A stable name. The reference of the HTTP API lists all types.
+          example: "urn:jatah:problem:unknown-limit"
+        title: {type: string}
+        status: {type: integer}
+        detail: {type: string, description: What to do. The text may change.}
+        field: {type: string, description: The wrong field or parameter.}
+        reason: {type: string, description: "`no-owner` means that the request must not pass."}
+        violated: {$ref: "#/components/schemas/Names"}
+        retry_after_ms: {$ref: "#/components/schemas/Wait"}

@@ -1,0 +1,105 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const gzipMagic = "\x1f\x8b" // the format of pprof begins with it
+
+func TestOnlyAdminsGetProfiles(t *testing.T) {
+	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
+	for _, path := range []string{"/debug/pprof/", "/debug/pprof/goroutine"} {
+		for token, want := range map[string]int{"": 401, takeToken: 403, readToken: 403, adminToken: 200} {
+			if w := a.call("GET", path, "", TokenHeader, token); w.Code != want {
+				t.Errorf("%s with the token %q: %d, want %d", path, token, w.Code, want)
+			}
+		}
+	}
+	a.h.SetAccess(Access{}) // the requests of httptest come from another machine
+	wantProblem(t, a.call("GET", "/debug/pprof/heap", ""), 403, "admin-is-local", "", "")
+}
+
+func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
+	a := newAPI(t, Config{})
+	for target, prefix := range map[string]string{
+		"":                  "profile\nallocs\n",
+		"heap?gc=1":         gzipMagic,
+		"goroutine?debug=1": "goroutine profile:",
+		"profile?seconds=1": gzipMagic,
+	} {
+		w := a.call("GET", "/debug/pprof/"+target, "")
+		if w.Code != 200 || !strings.HasPrefix(w.Body.String(), prefix) {
+			t.Errorf("%s: %d %.60q", target, w.Code, w.Body)
+		}
+	}
+	wantProblem(t, a.call("GET", "/debug/pprof/cmdline", ""), 404, "unknown-path", "", "")
+	wantProblem(t, a.call("GET", "/debug/pprof/heap?seconds=5", ""), 400, "bad-query", "seconds", "")
+}
+
+func TestAProfileMustEndBeforeTheWriteTimeout(t *testing.T) {
+	a := newAPI(t, Config{})
+	for seconds, server := range map[int]*http.Server{
+		26: NewServer(a.h, nil),
+		6:  {WriteTimeout: 6 * time.Second},
+		60: {},
+	} {
+		ctx := context.WithValue(t.Context(), http.ServerContextKey, server)
+		r := httptest.NewRequestWithContext(ctx, "GET", fmt.Sprint("/debug/pprof/profile?seconds=", seconds), nil)
+		w := httptest.NewRecorder()
+		a.h.ServeHTTP(w, r)
+		wantProblem(t, w, 400, "bad-query", "seconds", "")
+	}
+}
+
+// stalledWriter is a client that reads nothing until resume is closed.
+type stalledWriter struct {
+	http.ResponseWriter
+	resume chan struct{}
+}
+
+func (w stalledWriter) Write(b []byte) (int, error) {
+	<-w.resume
+	return len(b), nil
+}
+
+func TestProfilesDoNotPileUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		slow := stalledWriter{httptest.NewRecorder(), make(chan struct{})}
+		go a.h.ServeHTTP(slow, httptest.NewRequest("GET", "/debug/pprof/goroutine", nil))
+		synctest.Wait()
+		for _, name := range []string{"heap", "profile"} {
+			wantProblem(t, a.call("GET", "/debug/pprof/"+name, ""), 409, "profile-running", "", "")
+		}
+		close(slow.resume)
+		synctest.Wait()
+		if w := a.call("GET", "/debug/pprof/heap", ""); w.Code != 200 {
+			t.Errorf("after the first profile: %d %s", w.Code, w.Body)
+		}
+	})
+}
+
+func TestAProfileEndsWithItsRequest(t *testing.T) {
+	a := newAPI(t, Config{})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 2 { // the second call would get 409 if the first had left the profiler on
+		w := httptest.NewRecorder()
+		a.h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/debug/pprof/profile?seconds=25", nil))
+		wantProblem(t, w, 503, "undecided", "", "")
+	}
+}
+
+func TestTheDefaultMuxGetsNoProfiles(t *testing.T) {
+	newAPI(t, Config{})
+	if _, pattern := http.DefaultServeMux.Handler(httptest.NewRequest("GET", "/debug/pprof/", nil)); pattern != "" {
+		t.Errorf("http.DefaultServeMux serves %s", pattern)
+	}
+}
