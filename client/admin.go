@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // Limit is a limit's definition, written as in the configuration file: rates like 100/min, durations like 30s. Empty
@@ -122,31 +124,9 @@ type Member struct {
 	Secrets                   []string      // fingerprints of the accepted secrets, the active one first; may be empty
 }
 
-type memberBody struct {
-	Name, Addr, HTTP, Version, State, Incarnation string
-	Self, Silent                                  bool
-	Since                                         time.Time
-	Partitions                                    int
-	InTable                                       bool `json:"in_table"`
-	Voter, Leaving, Leased                        bool
-	HeardMS                                       int64 `json:"heard_ms"`
-	Protocol                                      int
-	Secrets                                       []string
-}
-
 // UnmarshalJSON reads the answer to GET /v1/cluster.
 func (v *Cluster) UnmarshalJSON(data []byte) error {
-	var b struct {
-		Node, Reason           string
-		Ready                  bool
-		K, Partitions, Handing int
-		Coordinator            string
-		Table                  uint64
-		SettleMS               int64  `json:"settle_ms"`
-		LeaseMS                *int64 `json:"lease_ms"`
-		GraceMS                *int64 `json:"grace_ms"`
-		Members                []memberBody
-	}
+	var b bodies.Cluster
 	if err := json.Unmarshal(data, &b); err != nil {
 		return err
 	}
@@ -159,8 +139,7 @@ func (v *Cluster) UnmarshalJSON(data []byte) error {
 	for i, m := range b.Members {
 		v.Members[i] = Member{
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, State: m.State, Incarnation: m.Incarnation,
-			Self:  m.Self,
-			Since: m.Since, Partitions: m.Partitions, Silent: m.Silent,
+			Self: m.Self, Since: m.Since, Partitions: m.Partitions, Silent: m.Silent,
 			InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
 			Heard: wait(&m.HeardMS), Protocol: m.Protocol, Secrets: m.Secrets,
 		}

@@ -1,5 +1,5 @@
 // Package client calls Jatah nodes over HTTP, for services that do not embed a node. It also has a [Transport] that
-// paces calls to other APIs. It imports only the standard library.
+// paces calls to other APIs. It needs no other module.
 //
 // # Words
 //

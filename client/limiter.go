@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // Limiter calls the client's methods for one limit and, optionally, one plan. Get it from [Client.Limiter]. It may be
@@ -157,24 +159,19 @@ type State struct {
 
 // Peek returns the exact state of a key and changes nothing. It uses only Limit, Key and Plan of the request.
 func (c *Client) Peek(ctx context.Context, r Request) (State, error) {
-	var b struct {
-		Limit, Plan, Owner, Mode              string
-		Burst, Remaining, Outstanding, Credit int64
-		Held                                  int64
-		Balance                               float64
-		RetryAfterMS                          *int64 `json:"retry_after_ms"`
-		ResetAfterMS                          *int64 `json:"reset_after_ms"`
-		AgeMS                                 int64  `json:"age_ms"`
-	}
+	var b bodies.Peek
 	if err := c.get(ctx, "/v1/peek?"+keyQuery(r.Limit, r.Key, r.Plan), "the state of a key", &b); err != nil {
 		return State{}, err
 	}
-	return State{
+	state := State{
 		Limit: b.Limit, Key: r.Key, Plan: b.Plan, Owner: b.Owner, Mode: b.Mode,
 		Burst: b.Burst, Remaining: b.Remaining, Balance: b.Balance, Outstanding: b.Outstanding, Credit: b.Credit,
-		Held:       b.Held,
 		RetryAfter: wait(b.RetryAfterMS), ResetAfter: wait(b.ResetAfterMS), Age: wait(&b.AgeMS),
-	}, nil
+	}
+	if b.Held != nil {
+		state.Held = *b.Held
+	}
+	return state, nil
 }
 
 // Reset makes a key full again.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // keyBody is the key of a query as JSON: one string, or the parts of an array.
@@ -52,23 +53,6 @@ func (h *Handler) limiterAndKey(r *http.Request) (l *jatah.Limiter, parts []stri
 	return l, parts, nil
 }
 
-type peekBody struct {
-	Limit        string  `json:"limit"`
-	Key          any     `json:"key"`
-	Plan         string  `json:"plan,omitempty"` // "": the amounts of the limit or of an override
-	Owner        string  `json:"owner"`
-	Mode         string  `json:"mode"`
-	Burst        int64   `json:"burst"`
-	Remaining    int64   `json:"remaining"`
-	Balance      float64 `json:"balance"`        // tokens at the owner; negative: debt
-	Outstanding  int64   `json:"outstanding"`    // tokens out as granted credit
-	Credit       int64   `json:"credit"`         // of these, with this node
-	Held         *int64  `json:"held,omitempty"` // permits, where the limit counts them
-	RetryAfterMS *int64  `json:"retry_after_ms"`
-	ResetAfterMS *int64  `json:"reset_after_ms"`
-	AgeMS        int64   `json:"age_ms"` // since this node last heard of the balance
-}
-
 // peek shows one key as its owner sees it, and changes nothing.
 func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 	l, parts, p := h.limiterAndKey(r)
@@ -89,7 +73,7 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 	if l.Limit().Algorithm == jatah.Concurrency {
 		held = &st.Held
 	}
-	writeJSON(w, peekBody{
+	writeJSON(w, bodies.Peek{
 		Held:  held,
 		Limit: l.Limit().Name, Key: keyBody(parts), Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
@@ -139,11 +123,11 @@ func (h *Handler) listLimits(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	limits := h.node.Limits()
-	bodies := make([]limitBody, len(limits)) // not nil: an empty list is [], not null
+	all := make([]bodies.Limit, len(limits)) // not nil: an empty list is [], not null
 	for i, l := range limits {
-		bodies[i] = h.bodyOf(l)
+		all[i] = h.bodyOf(l)
 	}
-	writeJSON(w, map[string]any{"limits": bodies})
+	writeJSON(w, map[string]any{"limits": all})
 }
 
 func (h *Handler) getLimit(w http.ResponseWriter, r *http.Request) {

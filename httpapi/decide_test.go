@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -345,7 +346,7 @@ func TestDefinitionsClusterAndHealth(t *testing.T) {
 func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 	a := newAPI(t, Config{})
 	w := a.call("GET", "/v1/cluster", "")
-	var got clusterBody
+	var got bodies.Cluster
 	dec := json.NewDecoder(w.Body)
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&got); err != nil || w.Code != 200 {

@@ -7,25 +7,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // doctorTime bounds the wait for the members. They probe each other for a second, and a stream may take another.
 const doctorTime = 4 * time.Second
-
-type doctorBody struct {
-	Node     string        `json:"node"`
-	Answered []string      `json:"answered"`
-	Missing  []string      `json:"missing"` // members that did not answer
-	Findings []findingBody `json:"findings"`
-}
-
-type findingBody struct {
-	Check   string   `json:"check"`
-	Level   string   `json:"level"` // problem or note
-	Nodes   []string `json:"nodes"` // the members concerned
-	Problem string   `json:"problem"`
-	Advice  string   `json:"advice"`
-}
 
 // doctor asks all members how they are and whom they reach.
 func (h *Handler) doctor(w http.ResponseWriter, r *http.Request) {
@@ -83,11 +69,11 @@ func (v *visits) join(ctx context.Context, look func(context.Context) (inspect.D
 	}
 }
 
-func doctorOf(d *inspect.Diagnosis) doctorBody {
-	b := doctorBody{Node: d.Node, Answered: append([]string{}, d.Answered...),
-		Missing: append([]string{}, d.Missing...), Findings: make([]findingBody, len(d.Findings))}
+func doctorOf(d *inspect.Diagnosis) bodies.Diagnosis {
+	b := bodies.Diagnosis{Node: d.Node, Answered: append([]string{}, d.Answered...),
+		Missing: append([]string{}, d.Missing...), Findings: make([]bodies.Finding, len(d.Findings))}
 	for i, f := range d.Findings {
-		b.Findings[i] = findingBody{Check: f.Check, Level: "problem", Nodes: append([]string{}, f.Nodes...),
+		b.Findings[i] = bodies.Finding{Check: f.Check, Level: "problem", Nodes: append([]string{}, f.Nodes...),
 			Problem: f.Problem, Advice: f.Advice}
 		if f.Note {
 			b.Findings[i].Level = "note"

@@ -12,17 +12,18 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 func TestDoctor(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
 	w := a.call("GET", "/v1/doctor", "")
-	var b doctorBody
+	var b bodies.Diagnosis
 	if err := json.Unmarshal(w.Body.Bytes(), &b); err != nil || w.Code != http.StatusOK {
 		t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 	}
 	if len(b.Answered) != 1 || b.Answered[0] != b.Node || b.Missing == nil || b.Findings == nil ||
-		slices.ContainsFunc(b.Findings, func(f findingBody) bool { return f.Level != "note" }) {
+		slices.ContainsFunc(b.Findings, func(f bodies.Finding) bool { return f.Level != "note" }) {
 		t.Errorf("%s", w.Body)
 	}
 	if w := a.call("GET", "/v1/doctor?all=1", ""); w.Code != http.StatusBadRequest {

@@ -5,42 +5,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// limitBody is a definition in the terms of the configuration file. It omits fields that the algorithm does not use.
-type limitBody struct {
-	Name      string   `json:"name"`
-	Rate      string   `json:"rate,omitempty"`
-	Rates     []string `json:"rates,omitempty"` // instead of rate
-	Burst     *int64   `json:"burst,omitempty"`
-	Algorithm string   `json:"algorithm"`
-	Mode      string   `json:"mode"`
-	Overshoot float64  `json:"overshoot"`
-	Fallback  string   `json:"fallback"`
-	DryRun    bool     `json:"dry_run"`
-	Origin    string   `json:"origin"`
-	Parent    string   `json:"parent,omitempty"`
-
-	Calendar       string `json:"calendar,omitempty"`
-	Timezone       string `json:"timezone,omitempty"`
-	Queue          int64  `json:"queue,omitempty"`
-	MaxWait        string `json:"max_wait,omitempty"`
-	BurstRate      string `json:"burst_rate,omitempty"`
-	BurstThreshold string `json:"burst_threshold,omitempty"`
-	BurstTime      string `json:"burst_time,omitempty"`
-	MaxLog         int    `json:"max_log,omitempty"`
-
-	Max int64  `json:"max,omitempty"` // concurrency
-	TTL string `json:"ttl,omitempty"` // concurrency
-
-	Costs map[string]int64 `json:"costs,omitempty"`
-
-	Plans     map[string]amountsBody `json:"plans,omitempty"`
-	Overrides []overrideBody         `json:"overrides,omitempty"`
-}
-
-func bodyOf(l jatah.Limit) limitBody {
-	b := limitBody{
+// bodyOf writes a definition as in the configuration file. It leaves Origin empty.
+func bodyOf(l jatah.Limit) bodies.Limit {
+	b := bodies.Limit{
 		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
 		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun,
 		Parent:   l.Parent,
@@ -51,23 +21,64 @@ func bodyOf(l jatah.Limit) limitBody {
 	}
 	switch {
 	case b.Algorithm == jatah.Concurrency:
-		b.Max, b.TTL = l.Max, spanOf(l.TTL)
+		b.Max = l.Max
+		b.TTL = spanOf(l.TTL)
 	case len(l.Rates) == 0:
 		b.Rate = l.Rate.String()
 	}
 	for _, r := range l.Rates {
 		b.Rates = append(b.Rates, r.String())
 	}
-	b.addPlans(l)
+	b.Plans = plansOf(l)
+	b.Overrides = overridesOf(l)
 	return b
+}
+
+func plansOf(l jatah.Limit) map[string]bodies.Plan {
+	plans := make(map[string]bodies.Plan, len(l.Plans))
+	for name, p := range l.Plans {
+		plans[name] = amountsOf(l, p)
+	}
+	return plans
+}
+
+func overridesOf(l jatah.Limit) (all []bodies.Override) {
+	for _, o := range l.Overrides {
+		override := bodies.Override{Key: o.Key, Prefix: o.Prefix, PlanName: o.Plan}
+		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0
+		if hasAmounts {
+			override.Plan = amountsOf(l, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
+		}
+		all = append(all, override)
+	}
+	return all
+}
+
+// amountsOf returns the amounts of the limit l under a plan, with the default burst of l's algorithm.
+func amountsOf(l jatah.Limit, p jatah.Plan) bodies.Plan {
+	l.Rate = p.Rate
+	l.Rates = p.Rates
+	l.Burst = p.Burst
+	l.Plans = nil
+	l.Overrides = nil
+	b := bodyOf(l)
+	return bodies.Plan{Rate: b.Rate, Rates: b.Rates, Burst: b.Burst}
+}
+
+// hasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.
+func hasBurst(l jatah.Limit) bool {
+	switch l.Algorithm {
+	case jatah.Concurrency, jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow, jatah.SlidingLog:
+		return false
+	}
+	return !l.Queued()
 }
 
 // burstOf returns the given or default burst, or nil if the algorithm has none.
 func burstOf(l jatah.Limit) *int64 {
 	burst := l.Burst
 	switch {
-	case l.Queued() || l.Algorithm == jatah.Concurrency || l.Algorithm == jatah.FixedWindow ||
-		l.Algorithm == jatah.AnchoredWindow || l.Algorithm == jatah.SlidingWindow || l.Algorithm == jatah.SlidingLog:
+	case !hasBurst(l):
 		return nil
 	case burst == 0 && len(l.Rates) > 0:
 		burst = l.Rates[0].Count

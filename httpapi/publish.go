@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // The values of the field origin.
@@ -20,7 +21,7 @@ const (
 	originAPI   = "api"   // PUT, here or at another node
 )
 
-func (h *Handler) bodyOf(l jatah.Limit) limitBody {
+func (h *Handler) bodyOf(l jatah.Limit) bodies.Limit {
 	b := bodyOf(l)
 	if b.Origin = originLocal; h.node.Inspect().Published(l.Name) {
 		b.Origin = originAPI

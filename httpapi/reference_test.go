@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const referencePage = "../docs/reference/http-api.md"
@@ -70,7 +72,7 @@ func TestTheReferenceListsExactlyTheProblems(t *testing.T) {
 
 func TestTheReferenceNamesTheFields(t *testing.T) {
 	names := slices.Clone(fieldNames)
-	for _, body := range []any{peekBody{}, clusterBody{}, memberBody{}} {
+	for _, body := range []any{bodies.Peek{}, bodies.Cluster{}, bodies.Member{}} {
 		for field := range reflect.TypeOf(body).Fields() {
 			names = append(names, strings.TrimSuffix(field.Tag.Get("json"), ",omitempty"))
 		}

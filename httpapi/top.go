@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const (
@@ -18,32 +19,6 @@ const (
 	// topTime bounds the wait for the members.
 	topTime = time.Second
 )
-
-type topBody struct {
-	Limits   []topLimitBody `json:"limits"`
-	Answered []string       `json:"answered"`
-	Missing  []string       `json:"missing"` // members whose counts are not in it
-}
-
-type topLimitBody struct {
-	Limit  string `json:"limit"`
-	SpanMS int64  `json:"span_ms"` // the time that the counts cover
-	Sample int64  `json:"sample"`  // 1: everything was counted; n: one in n, n times
-
-	Used    []topKeyBody `json:"used"`
-	Refused []topKeyBody `json:"refused"`
-}
-
-// topKeyBody is one key. A true count may be higher by at most its error.
-type topKeyBody struct {
-	Key          any     `json:"key"`
-	Used         int64   `json:"used"`
-	UsedRate     float64 `json:"used_per_second"`
-	UsedError    int64   `json:"used_error"`
-	Refused      int64   `json:"refused"`
-	RefusedRate  float64 `json:"refused_per_second"`
-	RefusedError int64   `json:"refused_error"`
-}
 
 // top shows which keys use most and which are refused most, in the whole cluster.
 func (h *Handler) top(w http.ResponseWriter, r *http.Request) {
@@ -95,21 +70,24 @@ func atMostOne(query url.Values, name string) (string, *problem) {
 	return oneOf(query, name)
 }
 
-func topOf(t *inspect.Top) topBody {
-	b := topBody{Limits: make([]topLimitBody, len(t.Limits)), Answered: append([]string{}, t.Answered...),
+func topOf(t *inspect.Top) bodies.Top {
+	b := bodies.Top{Limits: make([]bodies.TopLimit, len(t.Limits)), Answered: append([]string{}, t.Answered...),
 		Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
-		b.Limits[i] = topLimitBody{Limit: l.Limit, SpanMS: ceilDiv(l.Span, time.Millisecond), Sample: l.Sample,
+		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: ceilDiv(l.Span, time.Millisecond), Sample: l.Sample,
 			Used: topKeysOf(l.Used), Refused: topKeysOf(l.Refused)}
 	}
 	return b
 }
 
-func topKeysOf(ks []inspect.TopKey) []topKeyBody {
-	bs := make([]topKeyBody, len(ks)) // not nil: an empty list is [], not null
+func topKeysOf(ks []inspect.TopKey) []bodies.TopKey {
+	bs := make([]bodies.TopKey, len(ks)) // not nil: an empty list is [], not null
 	for i, k := range ks {
-		bs[i] = topKeyBody{keyBody(inspect.SplitKey(k.Key)), k.Used, thousandths(k.UsedRate), k.UsedError, k.Refused,
-			thousandths(k.RefusedRate), k.RefusedError}
+		bs[i] = bodies.TopKey{
+			Key:  keyBody(inspect.SplitKey(k.Key)),
+			Used: k.Used, UsedRate: thousandths(k.UsedRate), UsedError: k.UsedError,
+			Refused: k.Refused, RefusedRate: thousandths(k.RefusedRate), RefusedError: k.RefusedError,
+		}
 	}
 	return bs
 }

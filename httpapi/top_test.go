@@ -9,9 +9,10 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-func (a *api) top(query string) (b topBody) {
+func (a *api) top(query string) (b bodies.Top) {
 	a.t.Helper()
 	w := a.call("GET", "/v1/top"+query, "")
 	if w.Code != 200 || w.Header().Get("Content-Type") != "application/json" ||
