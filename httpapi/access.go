@@ -10,7 +10,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // TokenHeader carries a token without the word "Bearer". It wins over Authorization. Forward auth needs it, because
@@ -49,8 +50,9 @@ type gatekeeper struct {
 	watching map[*func()]struct{} // to be called when access has changed
 
 	missing, unknown, forbidden, notLocal, crossSite atomic.Uint64
-	said                                             atomic.Int64 // when a refusal was last logged, in Unix seconds
-	unsaid                                           atomic.Int64 // refusals since
+
+	refusalLog rate.Sometimes
+	unlogged   atomic.Int64 // refusals since the last line of the log
 }
 
 // SetAccess replaces the access rules. It ends the dashboard streams of callers that have lost their access.
@@ -82,7 +84,7 @@ func (h *Handler) guard(need Role, serve http.HandlerFunc) http.HandlerFunc {
 func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*http.Request, bool) {
 	token, p := h.gate.check(r, need)
 	if p != nil {
-		h.gate.note(r, p)
+		h.gate.logRefusal(r, p)
 		if h.gate.access.Load().RequireCertificate && !hasCertificate(r) {
 			w.Header().Set("Connection", "close") // a client shows its certificate only in a new handshake
 		}
@@ -284,13 +286,16 @@ func (h *Handler) outOfScope(ctx context.Context, limit []byte) *problem {
 			strings.Join(token.Limits, ", ") + "."}
 }
 
-// note logs a refused call. It writes at most one line a second, so that an attacker cannot fill the disk.
-func (g *gatekeeper) note(r *http.Request, p *problem) {
-	now, last := time.Now().Unix(), g.said.Load()
-	if now == last || !g.said.CompareAndSwap(last, now) {
-		g.unsaid.Add(1)
-		return
+// logRefusal logs a refused call. It writes at most one line a second, so that an attacker cannot fill the disk.
+func (g *gatekeeper) logRefusal(r *http.Request, p *problem) {
+	logged := false
+	g.refusalLog.Do(func() {
+		logged = true
+		others := g.unlogged.Swap(0)
+		g.log.Warn("call refused", "reason", p.slug, "call", r.Method+" "+quote(r.URL.Path), "peer", r.RemoteAddr,
+			"others", others)
+	})
+	if !logged {
+		g.unlogged.Add(1)
 	}
-	g.log.Warn("call refused", "reason", p.slug, "call", r.Method+" "+quote(r.URL.Path), "peer", r.RemoteAddr, "others",
-		g.unsaid.Swap(0))
 }

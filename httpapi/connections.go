@@ -4,8 +4,9 @@ import (
 	"log/slog"
 	"net"
 	"strings"
-	"sync"
-	"time"
+	"sync/atomic"
+
+	"golang.org/x/time/rate"
 
 	"github.com/jatah-io/jatah/internal/connections"
 )
@@ -66,31 +67,24 @@ const longestError = 4 << 10
 type errorLog struct {
 	log *slog.Logger
 
-	mu     sync.Mutex
-	second int64
-	lines  int
-	unsaid int
+	lines   *rate.Limiter
+	skipped atomic.Int64 // lines since the last one that was logged
+}
+
+func newErrorLog(log *slog.Logger) *errorLog {
+	return &errorLog{log: log, lines: rate.NewLimiter(mostErrors, mostErrors)}
 }
 
 // Write takes one line.
 func (e *errorLog) Write(line []byte) (int, error) {
-	e.mu.Lock()
-	now := time.Now().Unix()
-	if now != e.second {
-		e.second, e.lines = now, 0
-	}
-	e.lines++
-	if e.lines > mostErrors {
-		e.unsaid++
-		e.mu.Unlock()
+	if !e.lines.Allow() {
+		e.skipped.Add(1)
 		return len(line), nil
 	}
-	unsaid := e.unsaid
-	e.unsaid = 0
-	e.mu.Unlock()
+	skipped := e.skipped.Swap(0)
 	text := strings.TrimRight(string(line[:min(len(line), longestError)]), "\n")
-	if unsaid > 0 {
-		e.log.Warn(text, "others", unsaid)
+	if skipped > 0 {
+		e.log.Warn(text, "others", skipped)
 	} else {
 		e.log.Warn(text)
 	}

@@ -154,12 +154,8 @@ func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scr
 func (h *Handler) lead(r *http.Request, e *repeat, decide decider, s *scratch, deny int) (a answer, p *problem) {
 	var kept *answer
 	defer func() { // runs after a panic too, or the repeats would wait for ever
-		now := time.Since(h.start)
-		h.repeats.finish(now, e, kept)
-		if n := h.repeats.droppedEarly(now); n > 0 {
-			h.cfg.Logger.Warn("stored answers were forgotten in less than a minute; "+
-				"raise the bounds for idempotency keys", "answers", n)
-		}
+		h.repeats.finish(time.Since(h.start), e, kept)
+		h.logEvictions()
 	}()
 	// A client that hangs up is likely to repeat. So finish the decision and remember it. The limiter bounds the time.
 	a, p = decide(context.WithoutCancel(r.Context()), s, deny)
@@ -167,6 +163,18 @@ func (h *Handler) lead(r *http.Request, e *repeat, decide decider, s *scratch, d
 		kept = &answer{status: a.status, head: a.head, body: bytes.Clone(a.body)}
 	}
 	return a, p
+}
+
+// logEvictions warns if answers were forgotten before their time.
+func (h *Handler) logEvictions() {
+	if h.repeats.evicted.Load() == 0 {
+		return
+	}
+	h.evictionLog.Do(func() {
+		answers := h.repeats.evicted.Swap(0)
+		h.cfg.Logger.Warn("stored answers were forgotten in less than a minute; "+
+			"raise the bounds for idempotency keys", "answers", answers)
+	})
 }
 
 // fingerprint tells requests apart; the seed is random, so nobody can make two alike.

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -99,10 +97,10 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 // untrusted answers an untrusted peer with an error that the operator will notice. Treating the peer as the client
 // would silently give all its visitors one key.
 func (h *Handler) untrusted(w http.ResponseWriter, r *http.Request) {
-	if h.strange.comes(time.Now()) {
+	h.untrustedLog.Do(func() {
 		h.cfg.Logger.Warn("forward auth was called by a peer that is not trusted: if it is a proxy of yours, "+
 			"add it to trusted_proxies", "peer", r.RemoteAddr)
-	}
+	})
 	// Proxies would take 401 or 403 for a denial.
 	writeProblem(w, &problem{
 		slug: "untrusted-proxy", status: http.StatusBadRequest,
@@ -274,12 +272,4 @@ func (d *denying) WriteHeader(status int) {
 		d.Header().Set("Jatah-Status", strconv.Itoa(status))
 	}
 	d.ResponseWriter.WriteHeader(told)
-}
-
-// occasion fires at most once a minute. The zero value is ready and safe for concurrent use.
-type occasion struct{ last atomic.Int64 } // in Unix seconds
-
-func (o *occasion) comes(now time.Time) bool {
-	last := o.last.Load()
-	return now.Unix()-last >= 60 && o.last.CompareAndSwap(last, now.Unix())
 }

@@ -348,19 +348,6 @@ func TestWhatCannotBeDecidedIsNoDenial(t *testing.T) {
 	}
 }
 
-func TestAnOccasionComesOnceAMinute(t *testing.T) {
-	var o occasion
-	start := time.Unix(1000, 0)
-	for _, step := range []struct {
-		after time.Duration
-		want  bool
-	}{{0, true}, {time.Second, false}, {59 * time.Second, false}, {time.Minute, true}, {61 * time.Second, false}} {
-		if got := o.comes(start.Add(step.after)); got != step.want {
-			t.Errorf("after %v: %v", step.after, got)
-		}
-	}
-}
-
 func TestRulesAndCandidatesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("address", 3), perHour("five", 5), perHour("trial", 1))

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/refusals"
@@ -76,12 +78,13 @@ type Handler struct {
 	edge    atomic.Pointer[middleware.Edge]
 	faces   fields.Kept[face]
 	take    http.HandlerFunc
-	strange occasion // paces the warning about untrusted proxies
 	gate    gatekeeper
 	visits  visits
 	names   atomic.Pointer[nameCache]
 
-	profiling sync.Mutex // held while a profile is taken and sent
+	profiling    sync.Mutex     // held while a profile is taken and sent
+	untrustedLog rate.Sometimes // for the warning about untrusted proxies
+	evictionLog  rate.Sometimes // for the warning about forgotten answers
 }
 
 // New makes the handler for a node. The node must outlive it.
@@ -108,6 +111,9 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	if cfg.LogRefusals {
 		h.refused = refusals.New(cfg.Logger, 0)
 	}
+	h.untrustedLog.Interval = time.Minute
+	h.evictionLog.Interval = time.Minute
+	h.gate.refusalLog.Interval = time.Second
 	h.gate.log = cfg.Logger
 	h.SetAccess(cfg.Access)
 	h.singles.most, h.batches.most = keptForSingle, keptForBatch

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/web/fields"
@@ -42,12 +43,12 @@ func (a *answer) size() int {
 type repeats struct {
 	maxEntries, maxBytes int
 
-	mu           sync.Mutex
-	entries      map[repeatID]*repeat
-	answered     map[string]*answerList // by token; no list is empty
-	bytes        int                    // of answered entries
-	early        uint64                 // answers dropped before their time
-	nextEarlyLog time.Duration
+	mu       sync.Mutex
+	entries  map[repeatID]*repeat
+	answered map[string]*answerList // by token; no list is empty
+	bytes    int                    // of answered entries
+
+	evicted atomic.Uint64 // answers dropped before their time, since the last warning
 }
 
 // repeatID names a request. It includes the path, so that a take and the charge after it may have the same key.
@@ -152,7 +153,7 @@ func (m *repeats) evict() {
 			largest = l
 		}
 	}
-	m.early++
+	m.evicted.Add(1)
 	m.dropFirst(largest)
 }
 
@@ -165,18 +166,6 @@ func (m *repeats) dropFirst(l *answerList) {
 	l.bytes -= e.size
 	m.bytes -= e.size
 	delete(m.entries, e.id)
-}
-
-// droppedEarly returns and resets the number of evicted answers, at most once a minute.
-func (m *repeats) droppedEarly(now time.Duration) uint64 {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.early == 0 || now < m.nextEarlyLog {
-		return 0
-	}
-	n := m.early
-	m.early, m.nextEarlyLog = 0, now+time.Minute
-	return n
 }
 
 // repeatKey returns the Idempotency-Key of a request, ok false if it has none.

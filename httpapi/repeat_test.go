@@ -253,8 +253,8 @@ func TestRepeatsExpireAMinuteAfterTheirAnswer(t *testing.T) {
 			t.Errorf("%v %s: role %d, want %d", step.now, step.key, got, step.want)
 		}
 	}
-	if m.bytes != 0 || m.early != 0 {
-		t.Errorf("%d bytes, %d early", m.bytes, m.early)
+	if m.bytes != 0 || m.evicted.Load() != 0 {
+		t.Errorf("%d bytes, %d early", m.bytes, m.evicted.Load())
 	}
 }
 

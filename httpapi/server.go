@@ -34,7 +34,7 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 			// The defaults are 1 MiB each, which any stranger could make a connection allocate.
 			MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 64 << 10, MaxReceiveBufferPerStream: 64 << 10,
 		},
-		ErrorLog: stdlog.New(&errorLog{log: log}, "", 0),
+		ErrorLog: stdlog.New(newErrorLog(log), "", 0),
 	}
 }
 
