@@ -27,6 +27,9 @@ const parts = "bucket ring cluster hybrid " +
 // node is the root with the packages that give our own layers more than its API.
 const node = ". inspect cluster/askall internal/node/errs internal/words"
 
+// public is the API of a node that any program has.
+const public = ". inspect"
+
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
@@ -91,11 +94,13 @@ var layers = []struct{ pkg, may string }{
 	{".", parts + " inspect internal/node/costs internal/node/lazymap " +
 		"internal/node/published internal/node/statefile internal/node/waiting"},
 
-	// Our own layers may look inside a node. Examples use only what any program can use.
+	// The middleware and its helpers use only the public API. See TestTheMiddlewareUsesOnlyThePublicAPI.
+	{"internal/web/...", public},
+	{"middleware", public + " middleware/clientip internal/web/... internal/spelling"},
+
+	// Our other layers may look inside a node. Examples use only what any program can use.
 	{"internal/decode", "bucket internal/words"},
 	{"internal/limitspec", node + " bucket internal/decode"},
-	{"internal/web/...", node},
-	{"middleware", node + " middleware/clientip internal/web/... internal/spelling"},
 	{"contrib/prometheus", node + " middleware"},
 	{"dashboard", node + " internal/web/problems"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec"},
@@ -217,6 +222,27 @@ func TestImportsGoOneWay(t *testing.T) {
 			t.Errorf("%q needs package testing, which does not belong in a program", name)
 		}
 	}
+}
+
+// Anybody must be able to write another middleware. So ours reaches a node only through the public API, even by way of
+// its helpers.
+func TestTheMiddlewareUsesOnlyThePublicAPI(t *testing.T) {
+	_, all := listPackages(t)
+	var visit func(pkg string)
+	visit = func(pkg string) {
+		for _, path := range all[pkg].Imports {
+			name, ours := short(path)
+			if !ours || matches(public, name) {
+				continue
+			}
+			if slices.Contains(all[module].Deps, path) {
+				t.Errorf("%s imports %q, which is a part of the node", pkg, name)
+				continue
+			}
+			visit(path)
+		}
+	}
+	visit(module + "/middleware")
 }
 
 // modules finds the modules that our code imports itself, tests included, with their versions. It does not

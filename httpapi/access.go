@@ -96,7 +96,8 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 		if need == RoleAdmin {
 			h.gate.log.Info("admin call", "call", r.Method+" "+r.URL.Path, "token", token.Name, "peer", r.RemoteAddr)
 		}
-		if len(token.Limits) > 0 || r.Header["Idempotency-Key"] != nil {
+		neededLater := len(token.Limits) > 0 || r.Header["Idempotency-Key"] != nil
+		if neededLater {
 			r = r.WithContext(context.WithValue(r.Context(), tokenKey{}, token))
 		}
 	}
@@ -107,73 +108,76 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 	// Another site can make a local browser send requests. Forward auth is exempt, because its headers belong to the
 	// proxy's client.
-	asked := forwardAuthPrefix(r) != ""
-	if !asked {
-		if err := g.sites.Check(r); err != nil {
-			g.crossSite.Add(1)
-			return nil, &problem{slug: "cross-site", status: http.StatusForbidden,
-				detail: "A browser sent this call from a page of another site. Send changes from a program, " +
-					"or from a page of this node."}
-		}
+	fromProxy := forwardAuthPrefix(r) != ""
+	if !fromProxy && g.sites.Check(r) != nil {
+		g.crossSite.Add(1)
+		return nil, &problem{slug: "cross-site", status: http.StatusForbidden,
+			detail: "A browser sent this call from a page of another site. Send changes from a program, " +
+				"or from a page of this node."}
 	}
 	a := g.access.Load()
 	if a.RequireCertificate && !hasCertificate(r) {
 		g.missing.Add(1)
 		p := &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
 			detail: "This node requires a client certificate now. Connect again, and show one."}
-		return nil, p.forProxy(asked)
+		return nil, p.forProxy(fromProxy)
 	}
-	if a.Tokens == nil {
-		if need != RoleAdmin || a.InsecureAdmin {
-			return nil, nil
-		}
-		if p := notLocal(r); p != nil {
-			g.notLocal.Add(1)
-			return nil, p
-		}
+	if a.Tokens != nil {
+		return g.checkToken(r, a.Tokens, need, fromProxy)
+	}
+	if need != RoleAdmin || a.InsecureAdmin {
 		return nil, nil
 	}
-	sent, p := presented(r, asked)
+	p := notLocal(r)
+	if p != nil {
+		g.notLocal.Add(1)
+	}
+	return nil, p
+}
+
+// checkToken finds the request's token, and checks its role.
+func (g *gatekeeper) checkToken(r *http.Request, tokens *Tokens, need Role, fromProxy bool) (*Token, *problem) {
+	sent, p := sentToken(r, fromProxy)
 	if p != nil {
 		g.missing.Add(1)
-		return nil, p.forProxy(asked)
+		return nil, p.forProxy(fromProxy)
 	}
-	token := a.Tokens.find(sent)
+	token := tokens.find(sent)
 	switch {
 	case token == nil:
 		g.unknown.Add(1)
-		p := &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
+		p = &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
 			challenge: challenge + `, error="invalid_token"`,
 			detail:    "This node knows no such token; it may have been replaced. Send one that is in its tokens_file."}
-		return nil, p.forProxy(asked)
 	case !token.Roles.may(need):
 		g.forbidden.Add(1)
-		p := &problem{slug: "forbidden", status: http.StatusForbidden,
+		p = &problem{slug: "forbidden", status: http.StatusForbidden,
 			challenge: challenge + `, error="insufficient_scope", scope="` + need.String() + `"`,
 			detail: "This call needs a token with the role " + need.String() + "; that of " + quote(token.Name) +
 				" has " + token.Roles.String() + "."}
-		return nil, p.forProxy(asked)
-	case asked && len(token.Limits) > 0:
+	case fromProxy && len(token.Limits) > 0:
 		g.forbidden.Add(1)
-		return nil, (&problem{slug: "forbidden", status: http.StatusForbidden,
+		p = &problem{slug: "forbidden", status: http.StatusForbidden,
 			detail: "Forward auth may use any limit, but this token is restricted to some limits. " +
-				"Use a token without limits."}).forProxy(asked)
+				"Use a token without limits."}
+	default:
+		return token, nil
 	}
-	return token, nil
+	return nil, p.forProxy(fromProxy)
 }
 
 func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 }
 
 const challenge = `Bearer realm="jatah"`
 
-// presented returns the token of a request. It refuses a repeated header, because a proxy may have checked the other
+// sentToken returns the token of a request. It refuses a repeated header, because a proxy may have checked the other
 // value.
-func presented(r *http.Request, asked bool) (string, *problem) {
+func sentToken(r *http.Request, fromProxy bool) (string, *problem) {
 	own := r.Header[TokenHeader]
 	if len(own) == 1 && own[0] != "" {
 		return own[0], nil
 	}
-	if asked {
+	if fromProxy {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized,
 			detail: "This node requires a token with the role take: let the proxy set it in the header " + TokenHeader +
 				"."}
@@ -182,10 +186,11 @@ func presented(r *http.Request, asked bool) (string, *problem) {
 		return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized, challenge: challenge,
 			detail: "There are several headers " + TokenHeader + ": send one, with one token."}
 	}
-	const scheme = "Bearer "
-	if given := r.Header["Authorization"]; len(given) == 1 && len(given[0]) > len(scheme) &&
-		strings.EqualFold(given[0][:len(scheme)], scheme) {
-		return strings.TrimLeft(given[0][len(scheme):], " "), nil
+	if given := r.Header["Authorization"]; len(given) == 1 {
+		scheme, token, _ := strings.Cut(given[0], " ")
+		if token != "" && strings.EqualFold(scheme, "Bearer") {
+			return strings.TrimLeft(token, " "), nil
+		}
 	}
 	return "", &problem{slug: "unauthenticated", status: http.StatusUnauthorized, challenge: challenge,
 		detail: "This node requires a token. Send the header Authorization: Bearer TOKEN, " +
@@ -193,15 +198,16 @@ func presented(r *http.Request, asked bool) (string, *problem) {
 }
 
 // forProxy changes the status to 400 for forward auth. A proxy would read 401 or 403 as a denial of its client.
-func (p *problem) forProxy(asked bool) *problem {
-	if asked {
-		p.status, p.challenge = http.StatusBadRequest, ""
+func (p *problem) forProxy(fromProxy bool) *problem {
+	if fromProxy {
+		p.status = http.StatusBadRequest
+		p.challenge = ""
 	}
 	return p
 }
 
-// passedOn lists the headers that reveal a proxy.
-var passedOn = []string{
+// proxyHeaders lists the headers that reveal a proxy.
+var proxyHeaders = []string{
 	"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via",
 	"True-Client-Ip", "Cf-Connecting-Ip",
 }
@@ -209,18 +215,20 @@ var passedOn = []string{
 // notLocal refuses an admin call that may come from elsewhere. The check of Host stops DNS rebinding, where an
 // attacker's name resolves to 127.0.0.1.
 func notLocal(r *http.Request) *problem {
+	name, _, _ := strings.Cut(strings.ToLower(hostOf(r.Host)), "%") // without the zone of an IPv6 address
+	isLocalhost := name == "localhost" || strings.HasSuffix(name, ".localhost")
 	why := ""
-	switch name, _, _ := strings.Cut(strings.ToLower(hostOf(r.Host)), "%"); {
+	switch {
 	case !isLoopback(hostOf(r.RemoteAddr)):
 		why = "it comes from another machine"
-	case name != "localhost" && !strings.HasSuffix(name, ".localhost") && !isAddress(name):
+	case !isLocalhost && !isAddress(name):
 		why = "it asks for the name " + quote(name) + " and not for an address or localhost"
 	case !r.ProtoAtLeast(1, 1):
 		why = "it uses HTTP/1.0, as the proxy_pass of nginx does"
 	case fromAnotherUser(r):
 		why = "the caller is neither root nor the node's user, so it may be a proxy (try sudo)"
 	}
-	for _, name := range passedOn {
+	for _, name := range proxyHeaders {
 		if len(r.Header[name]) > 0 {
 			why = "a proxy has passed it on (" + name + ")"
 		}

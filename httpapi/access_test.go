@@ -218,11 +218,11 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 	} {
 		wantProblem(t, send(c.peer, c.host), 403, "admin-is-local", "", c.why)
 	}
-	for _, name := range passedOn {
+	for _, name := range proxyHeaders {
 		wantProblem(t, send("127.0.0.1:9", "localhost", name, "127.0.0.1"), 403, "admin-is-local", "",
 			"a proxy has passed it on ("+name+")")
 	}
-	if n := a.h.AccessStats().NotLocal; n != 7+uint64(len(passedOn)) {
+	if n := a.h.AccessStats().NotLocal; n != 7+uint64(len(proxyHeaders)) {
 		t.Errorf("%d counted", n)
 	}
 	if w := a.take(`{"limit":"api","key":"u"}`); w.Code != 200 { // of 192.0.2.1, as httptest has it
@@ -474,7 +474,7 @@ func TestAStreamThatBeginsWithoutItsTokenEndsAtOnce(t *testing.T) {
 		a.h.SetAccess(Access{Tokens: left})
 		r := httptest.NewRequestWithContext(t.Context(), "GET", "/v1/dashboard/stream", nil)
 		r.Header.Set("Authorization", "Bearer "+readToken)
-		a.h.watched(RoleRead, func(_ http.ResponseWriter, r *http.Request) {
+		a.h.revocable(RoleRead, func(_ http.ResponseWriter, r *http.Request) {
 			if over := r.Context().Err() != nil; over != (name == "gone") {
 				t.Errorf("its token is %s: ended %v", name, over)
 			}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -105,13 +104,12 @@ func millis(d time.Duration) *int64 {
 // resetKey makes one key full again.
 func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) {
 	l, parts, p := h.limiterAndKey(r)
-	if p == nil {
-		if err := l.Reset(r.Context(), jatah.Key(parts...)); err != nil {
-			p = h.problemOf(err, l.Limit().Name)
-		}
-	}
 	if p != nil {
 		writeProblem(w, p)
+		return
+	}
+	if err := l.Reset(r.Context(), jatah.Key(parts...)); err != nil {
+		writeProblem(w, h.problemOf(err, l.Limit().Name))
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -172,7 +170,7 @@ func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) {
 	if err := h.node.Ready(); err != nil {
 		writeProblem(w, &problem{
 			slug: "not-ready", status: http.StatusServiceUnavailable, retry: time.Second,
-			detail: "This node is not ready: " + strings.TrimPrefix(err.Error(), errs.ErrNotReady.Error()+": ") + ".",
+			detail: "This node is not ready: " + detailOf(err, errs.ErrNotReady) + ".",
 		})
 		return
 	}
@@ -188,7 +186,7 @@ func writeJSONAs(w http.ResponseWriter, status int, v any) {
 	w.WriteHeader(status)
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)
-	enc.Encode(v) // fails only if the client is gone
+	_ = enc.Encode(v) // fails only if the client is gone
 }
 
 // finite replaces NaN and infinity by 0, because JSON has neither.

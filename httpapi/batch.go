@@ -39,7 +39,7 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	if p = h.readTakes(r.Context(), s); p != nil {
 		return p
 	}
-	defer s.forget()
+	defer s.clearItems()
 	for i := range s.items {
 		if it := &s.items[i]; it.bad == nil {
 			s.asks = append(s.asks, jatah.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost})
@@ -47,9 +47,9 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	}
 	began := h.now()
 	s.decisions = h.node.AppendBatch(r.Context(), s.decisions, s.asks)
-	h.tellOfItems(r.Context(), "batch", began, s.items, s.decisions)
+	h.reportItems(r.Context(), "batch", began, s.items, s.decisions)
 	h.appendResults(s)
-	s.keepAnswer(r.Context())
+	s.countAnswer(r.Context())
 	return nil
 }
 
@@ -67,12 +67,12 @@ func (h *Handler) appendResults(s *scratch) {
 			decisions = decisions[1:]
 			if d.Err == nil {
 				if !d.OK {
-					h.refused.Note(it.face.Name, it.key, d.RetryAfter)
+					h.logRefusedKey(it.text, it.key, d)
 				}
-				s.out = appendDecision(s.out, it.face, d, it.echo, it.cost)
+				s.out = appendDecision(s.out, it.text, d, it.echo, it.cost)
 				continue
 			}
-			it.bad = h.problemOf(d.Err, it.face.Name)
+			it.bad = h.problemOf(d.Err, it.text.Name)
 		}
 		s.out = append(s.out, `{"error":`...)
 		s.out = append(appendProblem(s.out, it.bad), '}')
@@ -80,11 +80,11 @@ func (h *Handler) appendResults(s *scratch) {
 	s.out = append(s.out, "]}\n"...)
 }
 
-// item is one take of several. bad says why it cannot be decided; limiter and face are nil then.
+// item is one take of several. bad says why it cannot be decided; limiter and text are nil then.
 type item struct {
 	take
 	limiter *jatah.Limiter
-	face    *face
+	text    *limitText
 	bad     *problem
 }
 
@@ -97,32 +97,45 @@ func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
 		return p
 	}
 	s.items = items
-	if p := exchangeOf(ctx).keep(s.size()); p != nil {
+	if p := exchangeOf(ctx).reserve(s.size()); p != nil {
 		s.items = nil
 		return p
 	}
-	var last *item
+	var last *item // the last valid take
 	for i := range items {
 		it := &items[i]
-		if it.bad != nil {
-			continue
+		if it.bad == nil {
+			it.bad = h.resolve(ctx, it, last)
 		}
-		if last != nil && it.likely(last) {
-			it.limiter = last.limiter
-		} else if it.limiter, it.bad = h.limiterOf(ctx, &it.take); it.bad != nil {
-			continue
+		if it.bad == nil {
+			last = it
 		}
-		if terms := it.limiter.LimitFor(it.key); last != nil && last.face.KeyLimit == terms {
-			it.face = last.face
-		} else {
-			it.face = h.faces.Of(terms, newFace)
-		}
-		last = it
 	}
 	return nil
 }
 
-// likely reports whether a take can reuse the limit of the take before it. Most takes of a batch can.
-func (it *item) likely(last *item) bool {
-	return len(it.plan) == 0 && len(last.plan) == 0 && it.route == nil && bytes.Equal(it.limit, last.limit)
+// resolve sets the limiter and the text of a take. It reuses those of last if it can. last may be nil.
+func (h *Handler) resolve(ctx context.Context, it, last *item) *problem {
+	if last != nil && it.sameLimitAs(last) {
+		it.limiter = last.limiter
+	} else {
+		limiter, p := h.limiterOf(ctx, &it.take)
+		if p != nil {
+			return p
+		}
+		it.limiter = limiter
+	}
+	limit := it.limiter.LimitFor(it.key)
+	if last != nil && last.text.KeyLimit == limit {
+		it.text = last.text
+	} else {
+		it.text = h.texts.Of(limit, newLimitText)
+	}
+	return nil
+}
+
+// sameLimitAs reports whether a take can reuse the limiter of the take before it. Most takes of a batch can.
+func (it *item) sameLimitAs(last *item) bool {
+	withoutPlans := len(it.plan) == 0 && len(last.plan) == 0
+	return withoutPlans && it.route == nil && bytes.Equal(it.limit, last.limit)
 }

@@ -57,8 +57,8 @@ func (l *Listener) Stats() ConnectionStats {
 // Accept returns the next connection that is within the bounds.
 func (l *Listener) Accept() (net.Conn, error) { return l.Listener.Accept() }
 
-// mostErrors is how many lines a second net/http may log: anybody who can connect can cause them.
-const mostErrors = 10
+// maxErrorLines is how many lines a second net/http may log: anybody who can connect can cause them.
+const maxErrorLines = 10
 
 // longestError bounds a line, in bytes. An error of TLS can quote a whole hello. The top of a panic's stack fits.
 const longestError = 4 << 10
@@ -72,7 +72,7 @@ type errorLog struct {
 }
 
 func newErrorLog(log *slog.Logger) *errorLog {
-	return &errorLog{log: log, lines: rate.NewLimiter(mostErrors, mostErrors)}
+	return &errorLog{log: log, lines: rate.NewLimiter(maxErrorLines, maxErrorLines)}
 }
 
 // Write takes one line.

@@ -220,7 +220,7 @@ func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 		for range 1000 {
 			srv.ErrorLog.Print("http: TLS handshake error")
 		}
-		if n := strings.Count(log.String(), "\n"); n != mostErrors {
+		if n := strings.Count(log.String(), "\n"); n != maxErrorLines {
 			t.Errorf("%d lines", n)
 		}
 		log.Reset()

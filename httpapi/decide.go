@@ -83,33 +83,45 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 		d = limiter.Settle(ctx, jatah.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
 	}
 	if h.cfg.Decided != nil {
-		h.tell(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, d})
+		h.reportDecided(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, d})
 	}
 	if d.Err != nil {
 		return a, h.problemOf(d.Err, string(t.limit))
 	}
-	f := h.faceOf(limiter, t.key)
+	f := h.textOf(limiter, t.key)
 	s.out = append(appendDecision(s.out[:0], f, &d, t.echo, t.cost), '\n')
 	h.cfg.decisionHeads(&s.heads, f, &d, len(s.out), time.Now)
 	a = answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !d.OK {
-		a.status = deniedAs(deny, &d)
-		h.refused.Note(f.Name, t.key, d.RetryAfter)
+		a.status = denialStatus(deny, &d)
+		h.logRefusedKey(f, t.key, &d)
 	}
 	return a, nil
 }
 
-// deniedAs returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody has
+// logRefusedKey logs a denial if Config.LogRefusals is set.
+func (h *Handler) logRefusedKey(limit *limitText, key string, d *jatah.Decision) {
+	if limit.inline {
+		h.refused.NoteInline(limit.Name, key, d.RetryAfter)
+		return
+	}
+	h.refused.Note(limit.Name, key, d.RetryAfter)
+}
+
+// denialStatus returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody has
 // used too much. Another deny_status stays as it is.
-func deniedAs(deny int, ds ...*jatah.Decision) int {
-	silent := false
+func denialStatus(deny int, ds ...*jatah.Decision) int {
+	byFallback := false
 	for _, d := range ds {
-		if !d.OK && d.Source != jatah.SourceDeny {
+		if d.OK {
+			continue
+		}
+		if d.Source != jatah.SourceDeny {
 			return deny
 		}
-		silent = silent || !d.OK
+		byFallback = true
 	}
-	if silent && deny == http.StatusTooManyRequests {
+	if byFallback && deny == http.StatusTooManyRequests {
 		return http.StatusServiceUnavailable
 	}
 	return deny
@@ -122,10 +134,10 @@ func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scr
 	if token := tokenOf(r.Context()); token != nil {
 		id.token = token.Name
 	}
-	print := h.fingerprint(r.URL.RawQuery, s.in)
+	digest := h.fingerprint(r.URL.RawQuery, s.in)
 	for {
-		e, role := h.repeats.begin(time.Since(h.start), id, print)
-		switch role {
+		e, action := h.repeats.begin(time.Since(h.start), id, digest)
+		switch action {
 		case lead:
 			return h.lead(r, e, decide, s, deny)
 		case conflict:
@@ -135,9 +147,8 @@ func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scr
 					"use a new key for a new request.",
 			}
 		case crowded:
-			p := undecided(
+			return answer{}, undecided(
 				"Too many requests with an Idempotency-Key are in flight; try again, or leave the header out.")
-			return answer{}, p
 		}
 		select {
 		case <-e.done:
@@ -220,7 +231,7 @@ func (h *Handler) limiterOf(ctx context.Context, t *take) (*jatah.Limiter, *prob
 	}
 	l, ok := h.node.Lookup(string(t.limit))
 	if !ok {
-		return nil, h.unknownTo(ctx, string(t.limit))
+		return nil, h.unknownLimitForCaller(ctx, string(t.limit))
 	}
 	if t.route != nil {
 		t.cost = l.Cost(string(t.route))

@@ -22,7 +22,7 @@ type DecidedTake struct {
 	Decision jatah.Decision
 }
 
-func (h *Handler) tell(ctx context.Context, call string, began time.Time, takes ...DecidedTake) {
+func (h *Handler) reportDecided(ctx context.Context, call string, began time.Time, takes ...DecidedTake) {
 	h.cfg.Decided(ctx, &Decided{Call: call, Began: began, Takes: takes})
 }
 
@@ -34,16 +34,16 @@ func (h *Handler) now() (t time.Time) {
 	return t
 }
 
-// tellOfItems reports a batch or take-all to Config.Decided. ds are the decisions of the valid items.
-func (h *Handler) tellOfItems(ctx context.Context, call string, began time.Time, items []item, ds []jatah.Decision) {
+// reportItems reports a batch or take-all to Config.Decided. ds are the decisions of the valid items.
+func (h *Handler) reportItems(ctx context.Context, call string, began time.Time, items []item, ds []jatah.Decision) {
 	if h.cfg.Decided == nil {
 		return
 	}
 	takes := make([]DecidedTake, 0, len(ds))
 	for i := range items {
 		if it := &items[i]; it.bad == nil && len(takes) < len(ds) {
-			takes = append(takes, DecidedTake{it.face.Name, it.key, it.cost, ds[len(takes)]})
+			takes = append(takes, DecidedTake{it.text.Name, it.key, it.cost, ds[len(takes)]})
 		}
 	}
-	h.tell(ctx, call, began, takes...)
+	h.reportDecided(ctx, call, began, takes...)
 }

@@ -89,20 +89,30 @@ func decodeBatch(body []byte, items []item, most int) ([]item, *problem) {
 				return
 			}
 			items = append(items, item{})
-			it, start := &items[len(items)-1], s.i
-			if s.take(&it.take, takeShape); s.bad != nil {
-				it.bad, s.bad, s.i = s.bad, nil, start
-				s.skip()
-			}
+			s.batchItem(&items[len(items)-1])
 		}
 	})
 	if seen == 0 {
 		s.fail(badField("takes", "takes is missing; send %s.", batchShape.example))
 	}
-	if s.end(); s.bad != nil {
+	s.end()
+	if s.bad != nil {
 		return nil, cmp.Or(checkJSON(body), s.bad)
 	}
 	return items, nil
+}
+
+// batchItem reads one take of a batch. It moves a problem into the item, and goes on after that take.
+func (s *scanner) batchItem(it *item) {
+	start := s.i
+	s.take(&it.take, takeShape)
+	if s.bad == nil {
+		return
+	}
+	it.bad = s.bad
+	s.bad = nil
+	s.i = start
+	s.skip()
 }
 
 // checkJSON says where a body is not JSON. It leaves an empty body to the scanner.
@@ -138,7 +148,8 @@ func (s *scanner) take(t *take, of *shape) {
 			t.plan = s.text("plan", "plan must be a string, the name of one of the plans of the limit.")
 		case fieldPermit:
 			const must = "permit must be the string that /v1/acquire gave."
-			if t.permit = string(s.text("permit", must)); t.permit == "" {
+			t.permit = string(s.text("permit", must))
+			if t.permit == "" {
 				s.fail(badField("permit", must))
 			}
 		case fieldTTL:
@@ -158,8 +169,7 @@ func (s *scanner) take(t *take, of *shape) {
 	case seen&fieldKey == 0:
 		s.fail(badField("key", "key is missing; say whose usage is counted, for example a user or an address."))
 	case seen&fieldCost != 0 && seen&fieldRoute != 0:
-		s.fail(badField("route",
-			"cost and route are both set; send only one of them."))
+		s.fail(badField("route", "cost and route are both set; send only one of them."))
 	}
 }
 
@@ -178,7 +188,8 @@ func (s *scanner) key(t *take) {
 	start := s.i
 	switch {
 	case !s.accept('['):
-		if t.key = string(s.text("key", must+".")); strings.HasPrefix(t.key, "\x00") {
+		t.key = string(s.text("key", must+"."))
+		if strings.HasPrefix(t.key, "\x00") {
 			t.key = jatah.Key(t.key) // or it could pass for a joined array
 		}
 	case s.accept(']'):
@@ -249,7 +260,9 @@ func (s *scanner) more(closing byte) bool {
 
 // text reads the value of a field that must be a string.
 func (s *scanner) text(field, must string) []byte {
-	if c := s.peek(); c != '"' && strings.IndexByte("{[tfn-0123456789", c) >= 0 {
+	c := s.peek()
+	otherType := c != '"' && strings.IndexByte("{[tfn-0123456789", c) >= 0
+	if otherType {
 		s.fail(badField(field, "%s", must))
 	}
 	return s.str()
@@ -258,18 +271,23 @@ func (s *scanner) text(field, must string) []byte {
 // number reads the value of a field that must be a number, and returns it as it is written.
 func (s *scanner) number(field, must string) []byte {
 	first := s.peek()
-	start, usual := s.i, first != '0'
+	start := s.i
+	onlyDigits := true
 	for ; s.i < len(s.b); s.i++ {
-		if c := s.b[s.i]; c == '-' || c == '+' || c == '.' || c == 'e' || c == 'E' {
-			usual = false
-		} else if c < '0' || c > '9' {
+		c := s.b[s.i]
+		if '0' <= c && c <= '9' {
+			continue
+		}
+		if !isNumberSign(c) {
 			break
 		}
+		onlyDigits = false
 	}
 	text := s.b[start:s.i]
+	plainInteger := onlyDigits && len(text) > 0 && first != '0' // the usual case needs no further check
 	switch {
-	case usual && len(text) > 0 || json.Valid(text):
-	case strings.IndexByte(`"{[tfn`, first) >= 0:
+	case plainInteger || json.Valid(text):
+	case strings.IndexByte(`"{[tfn`, first) >= 0: // a value of another type begins
 		s.fail(badField(field, "%s", must))
 	default:
 		s.i = start
@@ -278,21 +296,33 @@ func (s *scanner) number(field, must string) []byte {
 	return text
 }
 
+// isNumberSign reports whether c is one of the characters that a number may have beside its digits.
+func isNumberSign(c byte) bool {
+	switch c {
+	case '-', '+', '.', 'e', 'E':
+		return true
+	}
+	return false
+}
+
 // str reads a string. The result is a part of the body if the string has no escapes.
 func (s *scanner) str() (val []byte) {
 	if !s.accept('"') {
 		s.malformed("a string")
 	}
 	for s.bad == nil {
-		rest, n := s.b[s.i:], 0
+		rest := s.b[s.i:]
+		n := 0 // bytes that stand for themselves
 		for n < len(rest) && rest[n] != '"' && rest[n] != '\\' && rest[n] >= ' ' {
 			n++
 		}
-		switch s.i += n; {
+		s.i += n
+		switch {
 		case n == len(rest):
 			s.malformed("the end of a string")
 		case rest[n] == '"':
-			if s.i++; val == nil {
+			s.i++
+			if val == nil {
 				return rest[:n]
 			}
 			return append(val, rest[:n]...)
@@ -310,14 +340,16 @@ func (s *scanner) escape(val []byte) []byte {
 	if r := unicodeEscape(s.b[s.i:]); r >= 0 {
 		s.i += 6
 		if pair := utf16.DecodeRune(r, unicodeEscape(s.b[s.i:])); pair != utf8.RuneError {
-			r, s.i = pair, s.i+6
+			r = pair
+			s.i += 6
 		}
 		if utf16.IsSurrogate(r) { // Half a pair is no character, but it makes a key of its own.
 			return append(val, byte(0xe0|r>>12), byte(0x80|r>>6&0x3f), byte(0x80|r&0x3f))
 		}
 		return utf8.AppendRune(val, r)
 	}
-	if s.i++; s.i < len(s.b) {
+	s.i++
+	if s.i < len(s.b) {
 		if i := strings.IndexByte(`"\/bfnrt`, s.b[s.i]); i >= 0 {
 			s.i++
 			return append(val, "\"\\/\b\f\n\r\t"[i])
@@ -349,12 +381,14 @@ func (s *scanner) skip() {
 // peek skips white space and returns the next byte, or 0 at the end.
 func (s *scanner) peek() byte {
 	for ; s.i < len(s.b); s.i++ {
-		if c := s.b[s.i]; c > ' ' || c != ' ' && c != '\t' && c != '\n' && c != '\r' {
+		if c := s.b[s.i]; c > ' ' || !isSpace(c) { // the first test is only for speed
 			return c
 		}
 	}
 	return 0
 }
+
+func isSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\n' || c == '\r' }
 
 // accept consumes c if it comes next.
 func (s *scanner) accept(c byte) bool {
@@ -366,7 +400,8 @@ func (s *scanner) accept(c byte) bool {
 }
 
 func (s *scanner) end() {
-	if s.peek(); s.i < len(s.b) {
+	s.peek()
+	if s.i < len(s.b) {
 		s.fail(badBody("There is something after the JSON object, at byte %d; send one object only.", s.i+1))
 	}
 }

@@ -19,7 +19,7 @@ func (h *Handler) doctor(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	e := h.visits.join(r.Context(), h.node.Inspect().Doctor)
+	e := h.doctors.join(r.Context(), h.node.Inspect().Doctor)
 	if e == nil {
 		return // nobody waits for the answer
 	}
@@ -30,32 +30,34 @@ func (h *Handler) doctor(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, doctorOf(&e.found))
 }
 
-// visits lets concurrent callers share one round of doctor. Members would refuse many rounds at once. The zero value is
-// ready.
-type visits struct {
-	mu  sync.Mutex
-	now *visit // nil: none is under way
+// doctorRounds lets concurrent callers share one round of doctor. Members would refuse many rounds at once.
+// The zero value is ready.
+type doctorRounds struct {
+	mu      sync.Mutex
+	running *doctorRound // nil: none
 }
 
-type visit struct {
+type doctorRound struct {
 	done  chan struct{}
 	found inspect.Diagnosis // set when done is closed, as is err
 	err   error
 }
 
 // join waits for the running round, or starts one. It returns nil if ctx ends first.
-func (v *visits) join(ctx context.Context, look func(context.Context) (inspect.Diagnosis, error)) *visit {
+func (v *doctorRounds) join(
+	ctx context.Context, diagnose func(context.Context) (inspect.Diagnosis, error),
+) *doctorRound {
 	v.mu.Lock()
-	e := v.now
+	e := v.running
 	if e == nil {
-		e = &visit{done: make(chan struct{})}
-		v.now = e
+		e = &doctorRound{done: make(chan struct{})}
+		v.running = e
 		go func() { // the round must outlive its first caller
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), doctorTime)
 			defer cancel()
-			e.found, e.err = look(ctx)
+			e.found, e.err = diagnose(ctx)
 			v.mu.Lock()
-			v.now = nil
+			v.running = nil
 			v.mu.Unlock()
 			close(e.done)
 		}()

@@ -52,7 +52,7 @@ func TestFindingsOverHTTP(t *testing.T) {
 
 func TestThoseWhoAskAtOnceShareARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var v visits
+		var v doctorRounds
 		var rounds atomic.Int32
 		look := func(ctx context.Context) (inspect.Diagnosis, error) {
 			rounds.Add(1)

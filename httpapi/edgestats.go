@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// edges returns the edge of forward auth and the edges of the program's middleware.
+// edges returns the rules of forward auth and those of the program's middleware.
 func (h *Handler) edges() []*middleware.Edge {
 	all := []*middleware.Edge{h.edge.Load()}
 	if h.cfg.Edges != nil {
@@ -71,9 +71,12 @@ func (h *Handler) edgeStats(w http.ResponseWriter, r *http.Request) {
 				Live: c.RefusedLive, Missed: c.Missed,
 			}
 			refused, live := c.Percent()
-			one.RefusedPercent, one.LivePercent = math.Round(refused*100)/100, math.Round(live*100)/100
+			one.RefusedPercent = hundredths(refused)
+			one.LivePercent = hundredths(live)
 			b.Candidates = append(b.Candidates, one)
 		}
 	}
 	writeJSON(w, b)
 }
+
+func hundredths(f float64) float64 { return math.Round(100*f) / 100 }

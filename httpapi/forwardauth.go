@@ -20,7 +20,11 @@ const (
 // forwardAuthPrefix returns the forward auth path that the request is for, or "".
 func forwardAuthPrefix(r *http.Request) string {
 	for _, prefix := range [...]string{forwardAuthPath, extAuthzPath} {
-		if rest, ok := strings.CutPrefix(r.URL.Path, prefix); ok && (rest == "" || rest[0] == '/') {
+		rest, ok := strings.CutPrefix(r.URL.Path, prefix)
+		if !ok {
+			continue
+		}
+		if rest == "" || rest[0] == '/' {
 			return prefix
 		}
 	}
@@ -42,15 +46,15 @@ func (h *Handler) SetEdge(e *middleware.Edge) error {
 	return nil
 }
 
-// Edge returns the current edge, or nil.
+// Edge returns the current rules of forward auth, or nil.
 func (h *Handler) Edge() *middleware.Edge { return h.edge.Load() }
 
 // Proxies describe the client's request in these headers. Caddy and Traefik use X-Forwarded-*. nginx setups often use
 // X-Original-*.
 var (
-	askedMethod = []string{"X-Forwarded-Method", "X-Original-Method"}
-	askedTarget = []string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
-	askedHost   = []string{"X-Forwarded-Host"}
+	methodHeaders = []string{"X-Forwarded-Method", "X-Original-Method"}
+	targetHeaders = []string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
+	hostHeaders   = []string{"X-Forwarded-Host"}
 )
 
 // forwardAuth tells a proxy whether a request may pass. It answers 200, or the refusal for the client.
@@ -75,7 +79,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	}
 	q, err := e.Describe(r.Context(), asked.method, asked.host, asked.target, r.RemoteAddr, r.Header)
 	if err != nil {
-		name := askedTarget[0]
+		name := targetHeaders[0]
 		writeProblem(w, asked.denial(name, "%s is %s, which is not a path with a query.", name, quote(asked.target)))
 		return
 	}
@@ -91,7 +95,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		v.Refuse(w, r) // 503, whatever deny_status says
 		return
 	}
-	v.Refuse(&denying{ResponseWriter: w, status: asked.deny, envoy: asked.envoy}, r)
+	v.Refuse(&statusRewriter{ResponseWriter: w, status: asked.deny, envoy: asked.envoy}, r)
 }
 
 // untrusted answers an untrusted peer with an error that the operator will notice. Treating the peer as the client
@@ -122,7 +126,8 @@ type question struct {
 func readQuestion(e *middleware.Edge, r *http.Request) (q question, p *problem) {
 	prefix := forwardAuthPrefix(r)
 	rest := r.URL.Path[len(prefix):]
-	if prefix == extAuthzPath || rest != "" && !hasAny(r, askedMethod) && !hasAny(r, askedTarget) {
+	pathIsAppended := rest != "" && !hasAny(r, methodHeaders) && !hasAny(r, targetHeaders)
+	if prefix == extAuthzPath || pathIsAppended {
 		// The client wrote the path and the query, so they name neither rules nor a status.
 		_, target, _ := strings.Cut(cmp.Or(r.RequestURI, r.URL.RequestURI()), prefix)
 		return question{method: r.Method, host: r.Host, target: target, envoy: true}, nil
@@ -133,20 +138,21 @@ func readQuestion(e *middleware.Edge, r *http.Request) (q question, p *problem) 
 	if q.deny, p = askedDeny(r); p != nil {
 		return q, p
 	}
-	for _, names := range [...][]string{askedMethod, askedTarget} {
+	for _, names := range [...][]string{methodHeaders, targetHeaders} {
 		if !hasAny(r, names) {
 			return q, badQuestion(names[0], "%s is missing: let the proxy describe the original request in %s.",
 				names[0], strings.Join(names, " or "))
 		}
 	}
-	if q.method, p = q.agreed(r, askedMethod, func(a, b string) bool { return a == b }); p != nil {
+	if q.method, p = q.consistent(r, methodHeaders, func(a, b string) bool { return a == b }); p != nil {
 		return q, p
 	}
-	if q.target, p = q.agreed(r, askedTarget, sameTarget); p != nil {
+	if q.target, p = q.consistent(r, targetHeaders, sameTarget); p != nil {
 		return q, p
 	}
 	_, q.target = splitURL(q.target)
-	if q.host, p = q.agreed(r, askedHost, strings.EqualFold); q.host == "" {
+	q.host, p = q.consistent(r, hostHeaders, strings.EqualFold)
+	if q.host == "" {
 		q.host, _ = splitURL(r.Header.Get("X-Original-Url"))
 	}
 	return q, p
@@ -169,9 +175,9 @@ func (q *question) denial(field, format string, args ...any) *problem {
 	return p
 }
 
-// agreed reads a value that has several header names. The proxy sets some of them and a client can send the others,
+// consistent reads a value that has several header names. The proxy sets some of them and a client can send the others,
 // so all must mean the same.
-func (q *question) agreed(r *http.Request, names []string, same func(a, b string) bool) (string, *problem) {
+func (q *question) consistent(r *http.Request, names []string, same func(a, b string) bool) (string, *problem) {
 	var value, from string
 	for _, name := range names {
 		for _, v := range r.Header[name] {
@@ -233,8 +239,8 @@ func askedDeny(r *http.Request) (int, *problem) {
 	if !ok {
 		return 0, nil
 	}
-	code, err := strconv.Atoi(given[0])
-	if len(given) != 1 || err != nil || len(given[0]) != 3 || code/100 != 4 {
+	code := parseStatus(given)
+	if code/100 != 4 {
 		return 0, badQuery("deny_status", "deny_status must be one status from 400 to 499, for example 403.")
 	}
 	return code, nil
@@ -245,7 +251,8 @@ func askedRules(e *middleware.Edge, given string) ([]string, *problem) {
 	if given == "" {
 		return nil, nil
 	}
-	rules, known := strings.Split(given, ","), e.Rules()
+	rules := strings.Split(given, ",")
+	known := e.Rules()
 	for _, name := range rules {
 		if !slices.Contains(known, name) {
 			return nil, &problem{slug: "unknown-rule", status: http.StatusNotFound,
@@ -255,21 +262,21 @@ func askedRules(e *middleware.Edge, given string) ([]string, *problem) {
 	return rules, nil
 }
 
-// denying gives a refusal a status that the proxy takes for a denial. A proxy that fails open would admit a request
+// statusRewriter gives a refusal a status that the proxy takes for a denial. A proxy that fails open would admit a request
 // that a rule refuses with 503, or with the 400 that a client can provoke. Jatah-Status keeps the replaced status.
-type denying struct {
+type statusRewriter struct {
 	http.ResponseWriter
 	status int  // deny_status, or 0
 	envoy  bool // Envoy cannot send deny_status, and takes every 5xx for a failure of the node
 }
 
-func (d *denying) WriteHeader(status int) {
-	told := cmp.Or(d.status, status)
-	if d.envoy && told >= http.StatusInternalServerError {
-		told = http.StatusTooManyRequests
+func (d *statusRewriter) WriteHeader(status int) {
+	sent := cmp.Or(d.status, status)
+	if d.envoy && sent >= http.StatusInternalServerError {
+		sent = http.StatusTooManyRequests
 	}
-	if told != status {
+	if sent != status {
 		d.Header().Set("Jatah-Status", strconv.Itoa(status))
 	}
-	d.ResponseWriter.WriteHeader(told)
+	d.ResponseWriter.WriteHeader(sent)
 }

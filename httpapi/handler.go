@@ -45,7 +45,7 @@ type Config struct {
 	RepeatEntries int
 	RepeatBytes   int
 
-	// Edges returns the current edges of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
+	// Edges returns the current rules of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
 	// [Handler.SetEdge] instead. The function must be safe for concurrent use. It may be nil.
 	Edges func() []*middleware.Edge
 
@@ -76,10 +76,10 @@ type Handler struct {
 	start   time.Time // epoch of the times given to repeats
 	json    []string  // Content-Type, shared by all responses
 	edge    atomic.Pointer[middleware.Edge]
-	faces   fields.Kept[face]
+	texts   fields.Cache[limitText]
 	take    http.HandlerFunc
 	gate    gatekeeper
-	visits  visits
+	doctors doctorRounds
 	names   atomic.Pointer[nameCache]
 
 	profiling    sync.Mutex     // held while a profile is taken and sent
@@ -116,7 +116,8 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	h.gate.refusalLog.Interval = time.Second
 	h.gate.log = cfg.Logger
 	h.SetAccess(cfg.Access)
-	h.singles.most, h.batches.most = keptForSingle, keptForBatch
+	h.singles.most = maxPooledSingle
+	h.batches.most = maxPooledBatch
 	h.take = h.decision("take")
 	h.register()
 	node.Topics().Answer(penaltiesTopic, h.answerPenalties)
@@ -173,31 +174,31 @@ func (h *Handler) routes() []route {
 		{"POST", "/v1/batch", RoleTake, h.batch},
 		{"GET", "/v1/peek", RoleRead, h.peek},
 		{"DELETE", "/v1/keys", RoleAdmin, h.resetKey},
-		{"GET", "/v1/limits", RoleRead, report(h.listLimits)},
-		{"GET", "/v1/limits/{name...}", RoleRead, report(h.getLimit)}, // a name may have slashes
+		{"GET", "/v1/limits", RoleRead, fewAtOnce(h.listLimits)},
+		{"GET", "/v1/limits/{name...}", RoleRead, fewAtOnce(h.getLimit)}, // a name may have slashes
 		{"PUT", "/v1/limits/{name...}", RoleAdmin, h.putLimit},
 		{"DELETE", "/v1/limits/{name...}", RoleAdmin, h.deleteLimit},
-		{"GET", "/v1/cluster", RoleRead, report(h.cluster)},
-		{"GET", "/v1/top", RoleRead, report(h.top)},
-		{"GET", "/v1/doctor", RoleRead, report(h.doctor)},
+		{"GET", "/v1/cluster", RoleRead, fewAtOnce(h.cluster)},
+		{"GET", "/v1/top", RoleRead, fewAtOnce(h.top)},
+		{"GET", "/v1/doctor", RoleRead, fewAtOnce(h.doctor)},
 		{"POST", "/v1/forget", RoleAdmin, h.forget},
-		{"GET", "/v1/edge", RoleRead, report(h.edgeStats)},
-		{"GET", "/v1/penalties", RoleRead, report(h.listPenalties)},
+		{"GET", "/v1/edge", RoleRead, fewAtOnce(h.edgeStats)},
+		{"GET", "/v1/penalties", RoleRead, fewAtOnce(h.listPenalties)},
 		{"DELETE", "/v1/penalties", RoleAdmin, h.liftPenalty},
 		{"GET", "/healthz", open, h.healthy},
 		{"GET", "/readyz", open, h.ready},
 		{"GET", "/openapi.yaml", open, serveOpenAPI},
 		{"GET", "/debug/pprof/{$}", RoleAdmin, listProfiles},
-		{"GET", "/debug/pprof/{profile}", RoleAdmin, h.watched(RoleAdmin, h.profile)},
+		{"GET", "/debug/pprof/{profile}", RoleAdmin, h.revocable(RoleAdmin, h.profile)},
 	}
 	if h.cfg.Metrics != nil {
-		all = append(all, route{"GET", "/metrics", RoleRead, report(h.cfg.Metrics.ServeHTTP)})
+		all = append(all, route{"GET", "/metrics", RoleRead, fewAtOnce(h.cfg.Metrics.ServeHTTP)})
 	}
 	if page := h.cfg.Dashboard; page != nil {
 		all = append(all,
 			route{"GET", "/{$}", open, page.ServeHTTP},
 			route{"GET", "/dashboard/{file...}", open, page.ServeHTTP}, // the page's files
-			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.watched(RoleRead, dashboardData(page))})
+			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.revocable(RoleRead, dashboardData(page))})
 	}
 	return all
 }

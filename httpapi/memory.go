@@ -109,21 +109,30 @@ func (e *exchange) activate(nc net.Conn) {
 	if secure, ok := nc.(*tls.Conn); ok && secure.ConnectionState().NegotiatedProtocol == "h2" {
 		e.http2 = true
 		e.conn.AddFixed(http2Bytes)
-	} else if e.conn.Err() != nil { // no handler runs for an unfinished header, so the answer is written here
-		p := overloaded()
-		body := append(appendProblem(nil, p), '\n')
-		answer := http.Response{StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true,
-			Header: http.Header{"Content-Type": {problems.ContentType}, "Retry-After": {"1"}},
-			Body:   io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body))}
-		var whole bytes.Buffer
-		answer.Write(&whole)
-		nc.Write(whole.Bytes())
-		nc.Close()
+		return
+	}
+	if e.conn.Err() != nil {
+		closeOverloaded(nc)
 	}
 }
 
-// counted lets each request count while next serves it.
-func counted(next http.Handler) http.Handler {
+// closeOverloaded answers 503 on a raw connection, and closes it. No handler runs for an unfinished header.
+func closeOverloaded(nc net.Conn) {
+	p := overloaded()
+	body := append(appendProblem(nil, p), '\n')
+	answer := http.Response{
+		StatusCode: p.status, ProtoMajor: 1, ProtoMinor: 1, Close: true,
+		Header: http.Header{"Content-Type": {problems.ContentType}, "Retry-After": {"1"}},
+		Body:   io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
+	}
+	var whole bytes.Buffer
+	_ = answer.Write(&whole)       // a buffer does not fail
+	_, _ = nc.Write(whole.Bytes()) // the connection ends either way
+	_ = nc.Close()
+}
+
+// metered lets each request count while next serves it.
+func metered(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		e := exchangeOf(r.Context())
 		if e == nil {
@@ -143,7 +152,7 @@ func counted(next http.Handler) http.Handler {
 		e.conn.Used()
 		e.conn.Consume(text)
 		defer e.hold.Set(0)
-		if p := e.keep(0); p != nil {
+		if p := e.reserve(0); p != nil {
 			refuse(w, r, p)
 			return
 		}
@@ -156,11 +165,12 @@ func counted(next http.Handler) http.Handler {
 // body, or of a body in HTTP/2. In HTTP/1, net/http would also wait for the rest before it answers.
 func (e *exchange) discardBody(r *http.Request) {
 	leftToLibrary := r.ProtoMajor == 1 && r.ContentLength > 0 // see forgetBody
-	awaitsInvitation := len(r.Header["Expect"]) > 0           // net/http closes such a connection
-	if e.bodyEnded || r.ContentLength == 0 || leftToLibrary || awaitsInvitation {
+	awaitsContinue := len(r.Header["Expect"]) > 0             // net/http closes such a connection
+	nothingLeft := e.bodyEnded || r.ContentLength == 0
+	if nothingLeft || leftToLibrary || awaitsContinue {
 		return
 	}
-	e.keep(0)
+	e.reserve(0)
 	buffer := make([]byte, 4<<10)
 	for discarded := 0; discarded < MaxBody && !e.bodyEnded; {
 		n, _ := e.read(r.Body, buffer)
@@ -180,9 +190,12 @@ func headerSize(r *http.Request) (text, fields int) {
 	return text, fields
 }
 
-// keep says how many bytes the request holds for its body and its answer. They count until the handler returns.
-func (e *exchange) keep(bytes int) *problem {
-	if e != nil && e.hold.Set(e.head+bytes) != nil {
+// reserve says how many bytes the request holds for its body and its answer. They count until the handler returns.
+func (e *exchange) reserve(bytes int) *problem {
+	if e == nil {
+		return nil
+	}
+	if err := e.hold.Set(e.head + bytes); err != nil {
 		return overloaded()
 	}
 	return nil
@@ -223,9 +236,9 @@ func overloaded() *problem {
 // reportsAtOnce is how many answers of one kind a node builds at once.
 const reportsAtOnce = 2
 
-// report wraps a call whose answer grows with the node's limits or keys, and not with the request. The size is known
+// fewAtOnce wraps a call whose answer grows with the node's limits or keys, and not with the request. The size is known
 // only afterwards. So few such calls run at once, and a client that reads slowly holds only the finished answer.
-func report(serve http.HandlerFunc) http.HandlerFunc {
+func fewAtOnce(serve http.HandlerFunc) http.HandlerFunc {
 	building := make(chan struct{}, reportsAtOnce)
 	build := func(w *bufferedWriter, r *http.Request) *problem {
 		select {
@@ -235,7 +248,7 @@ func report(serve http.HandlerFunc) http.HandlerFunc {
 			return overloaded()
 		}
 		serve(w, r)
-		return exchangeOf(r.Context()).keep(w.body.Cap())
+		return exchangeOf(r.Context()).reserve(w.body.Cap())
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		answer := bufferedWriter{header: w.Header(), status: http.StatusOK}
@@ -251,7 +264,7 @@ func report(serve http.HandlerFunc) http.HandlerFunc {
 
 // dashboardData serves the data of the dashboard. Its streams have their own bound.
 func dashboardData(page http.Handler) http.HandlerFunc {
-	history := report(page.ServeHTTP)
+	history := fewAtOnce(page.ServeHTTP)
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.PathValue("data") == "history" {
 			history(w, r)

@@ -26,7 +26,9 @@ func fromAnotherUser(r *http.Request) bool {
 		return ok && own.State == unix.BPF_TCP_LISTEN
 	}
 	// A socket that its process has closed has no inode, and may seem to belong to root.
-	return socket.Inode == 0 || socket.UID != 0 && socket.UID != uint32(os.Geteuid())
+	closed := socket.Inode == 0
+	trustedUser := socket.UID == 0 || socket.UID == uint32(os.Geteuid())
+	return closed || !trustedUser
 }
 
 // socketID is struct inet_diag_sockid of sock_diag(7). Ports and addresses are in network byte order.

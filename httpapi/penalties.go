@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -44,17 +43,20 @@ type penaltyItem struct {
 	Refusals int           `json:"refusals"`
 }
 
-// answerPenalties answers a penaltyQuestion for the edges of this node.
+// answerPenalties answers a penaltyQuestion for all rules of this node.
 func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) ([]byte, error) {
 	var q penaltyQuestion
 	if err := json.Unmarshal(question, &q); err != nil {
 		return nil, err
 	}
 	var a penaltyAnswer
-	n, now := min(max(1, q.N), maxPenalties), time.Now()
+	n := min(max(1, q.N), maxPenalties)
+	now := time.Now()
 	for _, e := range h.edges() {
 		if q.Lift {
-			a.Lifted = e.Lift(q.Rule, string(q.Key)) || a.Lifted
+			if e.Lift(q.Rule, string(q.Key)) {
+				a.Lifted = true
+			}
 			continue
 		}
 		for _, p := range e.Penalties(q.Rule, n) {
@@ -72,7 +74,7 @@ func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) 
 	return json.Marshal(a)
 }
 
-// askPenalties asks all nodes. A node without an API has no edge, and so nothing to say.
+// askPenalties asks all nodes. A node without an API has no rules, and so nothing to say.
 func (h *Handler) askPenalties(
 	ctx context.Context, q penaltyQuestion, each func(node string, a penaltyAnswer),
 ) (answered, missing []string) {
@@ -140,20 +142,8 @@ func readPenalties(r *http.Request) (q penaltyQuestion, p *problem) {
 			return q, p
 		}
 	}
-	q.N = penaltiesN
-	if query.Has("n") {
-		given, p := oneOf(query, "n")
-		if p != nil {
-			return q, p
-		}
-		n, err := strconv.Atoi(given)
-		if err != nil || n < 1 || n > maxPenalties {
-			return q,
-				badQuery("n", "n must be a whole number from 1 to %d. It is the number of keys to list.", maxPenalties)
-		}
-		q.N = n
-	}
-	return q, nil
+	q.N, p = numberIn(query, "n", 1, maxPenalties, penaltiesN)
+	return q, p
 }
 
 // liftPenalty ends the pause of ?rule=&key= at all nodes; more than one key makes an array, as in a body.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"time"
@@ -24,7 +25,7 @@ func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l 
 	}
 	l, ok := h.node.Lookup(string(b.limit))
 	if !ok {
-		return b, nil, h.unknownTo(r.Context(), string(b.limit))
+		return b, nil, h.unknownLimitForCaller(r.Context(), string(b.limit))
 	}
 	return b, l, nil
 }
@@ -34,11 +35,11 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 	s := h.singles.borrow()
 	defer h.singles.giveBack(s)
 	deny, p := denyStatus(r)
-	var b take
-	var l *jatah.Limiter
-	if p == nil {
-		b, l, p = h.readPermit(r, s, acquireShape)
+	if p != nil {
+		refuse(w, r, p)
+		return
 	}
+	b, l, p := h.readPermit(r, s, acquireShape)
 	if p != nil {
 		refuse(w, r, p)
 		return
@@ -50,7 +51,7 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 	began := h.now()
 	permit, d := l.AcquireDetached(r.Context(), b.key, b.ttl)
 	if h.cfg.Decided != nil {
-		h.tell(r.Context(), "acquire", began, DecidedTake{l.LimitFor(b.key).Name, b.key, 1, d})
+		h.reportDecided(r.Context(), "acquire", began, DecidedTake{l.LimitFor(b.key).Name, b.key, 1, d})
 	}
 	if d.Err != nil {
 		writeProblem(w, h.problemOf(d.Err, string(b.limit)))
@@ -61,26 +62,21 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, undecided("The request ended before it was answered."))
 		return
 	}
-	limit := h.faceOf(l, b.key)
+	limit := h.textOf(l, b.key)
 	s.out = appendDecision(s.out[:0], limit, &d, b.echo, 1)
-	a := answer{status: deniedAs(deny, &d)}
+	a := answer{status: denialStatus(deny, &d)}
 	if d.OK {
 		a.status = http.StatusOK
-		s.out = appendPermit(s.out[:len(s.out)-1], permit.ID, life(b.ttl, limit.TTL))
+		unclosed := s.out[:len(s.out)-1] // without the brace that ends the decision
+		s.out = appendPermit(unclosed, permit.ID, cmp.Or(b.ttl, limit.TTL))
 	} else {
-		h.refused.Note(limit.Name, b.key, d.RetryAfter)
+		h.logRefusedKey(limit, b.key, &d)
 	}
 	s.out = append(s.out, '\n')
 	h.cfg.decisionHeads(&s.heads, limit, &d, len(s.out), time.Now)
-	a.head, a.body = s.heads.Values(), s.out
+	a.head = s.heads.Values()
+	a.body = s.out
 	h.write(w, a)
-}
-
-func life(asked, most time.Duration) time.Duration {
-	if asked == 0 {
-		return most
-	}
-	return asked
 }
 
 // appendPermit appends a permit and closes the object. It rounds the time down, so the permit lives at least that long.
@@ -107,12 +103,11 @@ func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *jatah.Limiter
 func (h *Handler) release(w http.ResponseWriter, r *http.Request) {
 	s := h.singles.borrow()
 	defer h.singles.giveBack(s)
-	_, p := readQuery(r)
-	var b take
-	var l *jatah.Limiter
-	if p == nil {
-		b, l, p = h.readPermit(r, s, releaseShape)
+	if _, p := readQuery(r); p != nil {
+		refuse(w, r, p)
+		return
 	}
+	b, l, p := h.readPermit(r, s, releaseShape)
 	if p == nil && b.permit == "" {
 		p = badField("permit", "permit is missing; send the one that /v1/acquire gave.")
 	}

@@ -28,8 +28,8 @@ func underPlan(l *jatah.Limiter, name string) (*jatah.Limiter, *problem) {
 		return nil,
 			unknownPlan("The limit %s has no plan %s. It has no plans at all; leave plan out, or define the plan.",
 				quote(d.Name), quote(name))
-	case len(names) > knownLimits:
-		names = append(names[:knownLimits], fmt.Sprintf("and %d more", len(names)-knownLimits))
+	case len(names) > maxListedNames:
+		names = append(names[:maxListedNames], fmt.Sprintf("and %d more", len(names)-maxListedNames))
 	}
 	return nil, unknownPlan("The limit %s has no plan %s; it has %s.", quote(d.Name), quote(name),
 		strings.Join(names, ", "))

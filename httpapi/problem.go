@@ -18,8 +18,8 @@ import (
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
-// knownLimits bounds how many limits the detail of an unknown-limit problem lists.
-const knownLimits = 10
+// maxListedNames bounds how many limits the detail of an unknown-limit problem lists.
+const maxListedNames = 10
 
 // problem is an error as the client sees it. It is not a Go error, so that a
 // nil *problem cannot become a non-nil error by accident.
@@ -99,8 +99,8 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	return undecided("The request could not be decided: %v.", err)
 }
 
-// unknownTo is unknownLimit for a call that takes. It lists only the limits of the caller's token.
-func (h *Handler) unknownTo(ctx context.Context, name string) *problem {
+// unknownLimitForCaller is unknownLimit for a call that takes. It lists only the limits of the caller's token.
+func (h *Handler) unknownLimitForCaller(ctx context.Context, name string) *problem {
 	_, err := h.node.Resolve(name)
 	if errors.Is(err, errs.ErrTooManyInline) {
 		return undecided("There is no room for the limit %s: %s.", quote(name), decode.Plain(err))
@@ -128,7 +128,7 @@ func (h *Handler) unknownLimit(name string) *problem {
 func unknownAmong(name string, limits []string) *problem {
 	var known strings.Builder
 	for i, l := range limits {
-		if i == knownLimits {
+		if i == maxListedNames {
 			fmt.Fprintf(&known, " and %d more", len(limits)-i)
 			break
 		}
@@ -162,10 +162,15 @@ func (h *Handler) limitNames() (names []string) {
 	for _, l := range h.node.Limits() {
 		names = append(names, l.Name)
 	}
-	if len(names) > knownLimits {
+	if len(names) > maxListedNames {
 		h.names.Store(&nameCache{names, time.Now().Add(time.Second)})
 	}
 	return names
+}
+
+// detailOf returns what an error's text adds to the text of the class that it wraps.
+func detailOf(err, class error) string {
+	return strings.TrimPrefix(err.Error(), class.Error()+": ")
 }
 
 // quote shows a piece of the request in a detail, cut to a bounded length.

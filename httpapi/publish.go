@@ -23,7 +23,8 @@ const (
 
 func (h *Handler) bodyOf(l jatah.Limit) bodies.Limit {
 	b := bodyOf(l)
-	if b.Origin = originLocal; h.node.Inspect().Published(l.Name) {
+	b.Origin = originLocal
+	if h.node.Inspect().Published(l.Name) {
 		b.Origin = originAPI
 	}
 	return b
@@ -37,21 +38,22 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	was, err := h.node.Preview(name)
+	current, err := h.node.Preview(name)
 	known := err == nil
-	if !known || !h.node.Inspect().Published(name) || !reflect.DeepEqual(bodyOf(was.Limit()), bodyOf(limit)) {
-		now, err := h.node.Publish(r.Context(), limit)
+	published := known && h.node.Inspect().Published(name)
+	unchanged := published && reflect.DeepEqual(bodyOf(current.Limit()), bodyOf(limit))
+	if !unchanged {
+		current, err = h.node.Publish(r.Context(), limit)
 		if err != nil {
 			writeProblem(w, publishProblem(err, name))
 			return
 		}
-		was = now
 	}
 	status := http.StatusOK
 	if !known {
 		status = http.StatusCreated
 	}
-	writeJSONAs(w, status, h.bodyOf(was.Limit()))
+	writeJSONAs(w, status, h.bodyOf(current.Limit()))
 }
 
 // readLimit reads the body of a PUT, in which the name may be left out.
@@ -66,7 +68,7 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	if p := readBody(r, &s); p != nil {
 		return limit, p
 	}
-	if p := exchangeOf(r.Context()).keep(s.size() + treeSize(s.in)); p != nil {
+	if p := exchangeOf(r.Context()).reserve(s.size() + treeSize(s.in)); p != nil {
 		return limit, p
 	}
 	v, err := decode.FromJSON(s.in)
@@ -78,16 +80,18 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 			badBody(`The body is %s; send the fields of the limit, for example {"rate":"100/min","burst":20}.`,
 				v.Describe())
 	}
-	if v, p = withoutAddress(v, name); p != nil {
+	if v, p = withNameFromPath(v, name); p != nil {
 		return limit, p
 	}
-	var mistakes []*problem // at most mostMistakes
+	var mistakes []*problem // at most maxMistakes
 	found := 0
 	reader := limitspec.Reader{Place: decode.PlaceIn(s.in), Problem: func(_ decode.Value, path, text string) {
-		if found++; found > mostMistakes {
+		found++
+		if found > maxMistakes {
 			return
 		}
-		path, text = cut(path, longestPath), cut(text, longestText)
+		path = cut(path, longestPath)
+		text = cut(text, longestText)
 		if path != "" {
 			text = path + ": " + text
 		}
@@ -97,23 +101,24 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p 
 	if ok {
 		return limit, nil
 	}
-	return limit, joined(mistakes, found)
+	return limit, mergeMistakes(mistakes, found)
 }
 
-// withoutAddress sets the name from the path, and removes the field origin that GET adds.
-func withoutAddress(v decode.Value, name string) (decode.Value, *problem) {
+// withNameFromPath sets the name from the path, and removes the field origin that GET adds.
+func withNameFromPath(v decode.Value, name string) (decode.Value, *problem) {
 	named := false
 	members := make([]decode.Member, 0, len(v.Members)+1)
 	for _, m := range v.Members {
 		switch m.Name.Text {
 		case "name":
-			if named = true; m.Value.Shape != decode.String || m.Value.Text != name {
+			named = true
+			if !isString(m.Value, name) {
 				return v, badField("name",
 					"name is %s, but the URL names %s; make them the same, or leave name out.", m.Value.Describe(),
 					quote(name))
 			}
 		case "origin":
-			if m.Value.Shape != decode.String || m.Value.Text != originAPI && m.Value.Text != originLocal {
+			if !isString(m.Value, originAPI) && !isString(m.Value, originLocal) {
 				return v, badField("origin", "origin says where a limit comes from and cannot be set; leave it out.")
 			}
 			continue
@@ -131,10 +136,14 @@ func withoutAddress(v decode.Value, name string) (decode.Value, *problem) {
 	return v, nil
 }
 
+func isString(v decode.Value, text string) bool {
+	return v.Shape == decode.String && v.Text == text
+}
+
 const (
-	mostMistakes = 5   // in one problem
-	longestPath  = 200 // bytes of a field's path, which the client chooses
-	longestText  = 600 // bytes of a message, which may quote a value
+	maxMistakes = 5   // in one problem
+	longestPath = 200 // bytes of a field's path, which the client chooses
+	longestText = 600 // bytes of a message, which may quote a value
 )
 
 func cut(s string, most int) string {
@@ -144,11 +153,11 @@ func cut(s string, most int) string {
 	return strings.ToValidUTF8(s[:most], "") + "..."
 }
 
-// joined merges the reported mistakes into one problem. found is the number of all mistakes.
-func joined(told []*problem, found int) *problem {
-	p := *told[0]
-	texts := make([]string, 0, mostMistakes+1)
-	for _, one := range told {
+// mergeMistakes merges the reported mistakes into one problem. found is the number of all mistakes.
+func mergeMistakes(mistakes []*problem, found int) *problem {
+	p := *mistakes[0]
+	texts := make([]string, 0, maxMistakes+1)
+	for _, one := range mistakes {
 		texts = append(texts, one.detail)
 	}
 	if more := found - len(texts); more > 0 {
@@ -165,7 +174,8 @@ func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("name")
-	switch err := h.node.Unpublish(r.Context(), name); {
+	err := h.node.Unpublish(r.Context(), name)
+	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		writeProblem(w, h.unknownLimit(name))
 	case err != nil:
@@ -187,7 +197,7 @@ func publishProblem(err error, name string) *problem {
 			"The limit %s is defined by the file or the program of this node; change it there.", quote(name))
 	case errors.Is(err, errs.ErrParent):
 		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.",
-			quote(name), strings.TrimPrefix(err.Error(), errs.ErrParent.Error()+": "))
+			quote(name), detailOf(err, errs.ErrParent))
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return conflict("changed-meanwhile",
 			"The limit %s was removed at another node at the same time; send it again if you still need it.",
@@ -198,8 +208,7 @@ func publishProblem(err error, name string) *problem {
 				"). Make room in its state_dir, or ask another node."}
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
-			detail: "There is no room for the limit: " + strings.TrimPrefix(err.Error(),
-				errs.ErrFull.Error()+": ") + "."}
+			detail: "There is no room for the limit: " + detailOf(err, errs.ErrFull) + "."}
 	case errors.Is(err, jatah.ErrLimit): // the limit alone is valid
 		return badField("parent", "The limit conflicts with other limits: %s.", text)
 	case errors.Is(err, jatah.ErrClosed):

@@ -10,33 +10,40 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
-// face holds the parts of an answer that depend only on the limit. It never changes.
-type face struct {
+// limitText holds the parts of an answer that depend only on the limit. It never changes.
+type limitText struct {
 	*jatah.KeyLimit
-	heads           fields.Fixed
-	beforeKey, cost string // constant pieces of JSON
+	heads      fields.Fixed
+	beforeKey  string // the JSON between "allowed" and the key
+	beforeCost string // the JSON between the key and the cost
+	inline     bool   // a request has defined the limit
 }
 
-func newFace(t *jatah.KeyLimit) *face {
-	name := appendJSON([]byte(`,"limit":`), t.Name)
-	f := &face{KeyLimit: t, heads: fields.FixedOf(&t.Limit), beforeKey: string(append(name, `,"key":`...)),
-		cost: `,"cost":`}
-	if t.Plan != "" {
-		f.cost = string(appendJSON([]byte(`,"plan":`), t.Plan)) + f.cost
+func newLimitText(l *jatah.KeyLimit) *limitText {
+	f := &limitText{
+		KeyLimit:   l,
+		heads:      fields.FixedOf(&l.Limit),
+		beforeKey:  `,"limit":` + string(appendJSON(nil, l.Name)) + `,"key":`,
+		beforeCost: `,"cost":`,
+		inline:     words.MeantAsDefinition(l.Name),
+	}
+	if l.Plan != "" {
+		f.beforeCost = `,"plan":` + string(appendJSON(nil, l.Plan)) + f.beforeCost
 	}
 	return f
 }
 
-// faceOf returns the face for a key's plan.
-func (h *Handler) faceOf(l *jatah.Limiter, key string) *face {
-	return h.faces.Of(l.LimitFor(key), newFace)
+// textOf returns the limitText for a key's plan.
+func (h *Handler) textOf(l *jatah.Limiter, key string) *limitText {
+	return h.texts.Of(l.LimitFor(key), newLimitText)
 }
 
 // appendDecision appends a decision as JSON. echo is the key as JSON. An allowed request has no wait, even after a
 // charge into debt.
-func appendDecision(b []byte, f *face, d *jatah.Decision, echo []byte, cost int64) []byte {
+func appendDecision(b []byte, f *limitText, d *jatah.Decision, echo []byte, cost int64) []byte {
 	retry := d.RetryAfter
 	if d.OK {
 		retry = 0
@@ -46,7 +53,7 @@ func appendDecision(b []byte, f *face, d *jatah.Decision, echo []byte, cost int6
 	}
 	b = append(b, f.beforeKey...)
 	b = appendEcho(b, echo)
-	b = append(b, f.cost...)
+	b = append(b, f.beforeCost...)
 	b = strconv.AppendInt(b, cost, 10)
 	b = append(b, `,"remaining":`...)
 	b = strconv.AppendInt(b, d.Remaining, 10)
@@ -116,12 +123,10 @@ func appendEcho(b, echo []byte) []byte {
 func appendJSON(b []byte, s string) []byte { return problems.AppendString(b, s) }
 
 // decisionHeads writes the header values of a decision. wall is when it was made.
-func (c *Config) decisionHeads(v *fields.Set, f *face, d *jatah.Decision, length int, wall func() time.Time) {
-	retry := d.RetryAfter
-	if d.OK {
-		retry = 0
-	} else {
-		retry = max(1, retry)
+func (c *Config) decisionHeads(v *fields.Set, f *limitText, d *jatah.Decision, length int, wall func() time.Time) {
+	var retry time.Duration
+	if !d.OK {
+		retry = max(1, d.RetryAfter)
 	}
 	v.Begin(length, retry)
 	v.One(c.fields(), wall, &f.heads, d)

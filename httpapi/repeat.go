@@ -64,7 +64,7 @@ type answerList struct {
 
 type repeat struct {
 	id      repeatID
-	print   uint64        // hash of the request, to tell another request with the same key
+	digest  uint64        // hash of the request, to tell another request with the same key
 	done    chan struct{} // closed once answered or given up
 	answer  *answer       // valid after done; nil: given up, nothing was charged
 	expires time.Duration
@@ -72,14 +72,14 @@ type repeat struct {
 	next    *repeat
 }
 
-// role says how to handle a request with an Idempotency-Key.
-type role uint8
+// repeatAction says how to handle a request with an Idempotency-Key.
+type repeatAction uint8
 
 const (
-	lead     role = iota // decide, then call finish
-	follow               // wait for done, then use the answer or begin again
-	conflict             // refuse: the key belongs to another request
-	crowded              // refuse: too many first requests are in flight
+	lead     repeatAction = iota // decide, then call finish
+	follow                       // wait for done, then use the answer or begin again
+	conflict                     // refuse: the key belongs to another request
+	crowded                      // refuse: too many first requests are in flight
 )
 
 func newRepeats(entries, bytes int) *repeats {
@@ -90,12 +90,12 @@ func newRepeats(entries, bytes int) *repeats {
 }
 
 // begin finds or makes the entry of a key.
-func (m *repeats) begin(now time.Duration, id repeatID, print uint64) (*repeat, role) {
+func (m *repeats) begin(now time.Duration, id repeatID, digest uint64) (*repeat, repeatAction) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.expire(now)
 	if e := m.entries[id]; e != nil {
-		if e.print != print {
+		if e.digest != digest {
 			return nil, conflict
 		}
 		return e, follow
@@ -106,7 +106,7 @@ func (m *repeats) begin(now time.Duration, id repeatID, print uint64) (*repeat, 
 		}
 		m.evict()
 	}
-	e := &repeat{id: id, print: print, done: make(chan struct{})}
+	e := &repeat{id: id, digest: digest, done: make(chan struct{})}
 	m.entries[id] = e
 	return e, lead
 }
@@ -120,7 +120,9 @@ func (m *repeats) finish(now time.Duration, e *repeat, a *answer) {
 		delete(m.entries, e.id)
 		return
 	}
-	e.answer, e.expires, e.size = a, now+repeatFor, repeatOverhead+len(e.id.path)+len(e.id.key)+a.size()
+	e.answer = a
+	e.expires = now + repeatFor
+	e.size = repeatOverhead + len(e.id.path) + len(e.id.key) + a.size()
 	l := m.answered[e.id.token]
 	if l == nil {
 		l = &answerList{first: e}
@@ -159,7 +161,8 @@ func (m *repeats) evict() {
 
 func (m *repeats) dropFirst(l *answerList) {
 	e := l.first
-	if l.first = e.next; l.first == nil {
+	l.first = e.next
+	if l.first == nil {
 		delete(m.answered, e.id.token)
 	}
 	e.next = nil // a follower may still hold e; it must not hold the list

@@ -196,19 +196,19 @@ func anAnswer(n int) *answer {
 func TestRepeatsAreBoundedInNumberAndBytes(t *testing.T) {
 	m := newRepeats(100, 50*(repeatOverhead+4+100))
 	for i := range 1000 {
-		e, role := m.begin(0, repeatID{key: fmt.Sprintf("%04d", i)}, 1)
-		if role != lead {
-			t.Fatalf("entry %d: role %d", i, role)
+		e, action := m.begin(0, repeatID{key: fmt.Sprintf("%04d", i)}, 1)
+		if action != lead {
+			t.Fatalf("entry %d: action %d", i, action)
 		}
 		m.finish(0, e, anAnswer(100))
 		if len(m.entries) != min(i+1, 50) || m.bytes > m.maxBytes {
 			t.Fatalf("after %d: %d entries, %d bytes", i+1, len(m.entries), m.bytes)
 		}
 	}
-	if _, role := m.begin(0, repeatID{key: "0950"}, 1); role != follow {
+	if _, action := m.begin(0, repeatID{key: "0950"}, 1); action != follow {
 		t.Error("the newest 50 are not all there")
 	}
-	if _, role := m.begin(0, repeatID{key: "0949"}, 1); role != lead {
+	if _, action := m.begin(0, repeatID{key: "0949"}, 1); action != lead {
 		t.Error("the 51st newest is still there")
 	}
 	e, _ := m.begin(0, repeatID{key: "huge"}, 1)
@@ -226,12 +226,12 @@ func TestRepeatsInFlightAreBounded(t *testing.T) {
 	m := newRepeats(2, 1<<20)
 	a, _ := m.begin(0, repeatID{key: "a"}, 1)
 	m.begin(0, repeatID{key: "b"}, 1)
-	if _, role := m.begin(0, repeatID{key: "c"}, 1); role != crowded {
-		t.Errorf("role %d, want crowded", role)
+	if _, action := m.begin(0, repeatID{key: "c"}, 1); action != crowded {
+		t.Errorf("action %d, want crowded", action)
 	}
 	m.finish(0, a, nil)
-	if _, role := m.begin(0, repeatID{key: "c"}, 1); role != lead {
-		t.Errorf("role %d, want lead", role)
+	if _, action := m.begin(0, repeatID{key: "c"}, 1); action != lead {
+		t.Errorf("action %d, want lead", action)
 	}
 }
 
@@ -244,13 +244,13 @@ func TestRepeatsExpireAMinuteAfterTheirAnswer(t *testing.T) {
 	for _, step := range []struct {
 		now  time.Duration
 		key  string
-		want role
+		want repeatAction
 	}{
 		{61*time.Second - 1, "b", follow}, {61 * time.Second, "b", lead}, {90*time.Second - 1, "a", follow},
 		{90 * time.Second, "a", lead},
 	} {
 		if _, got := m.begin(step.now, repeatID{key: step.key}, 1); got != step.want {
-			t.Errorf("%v %s: role %d, want %d", step.now, step.key, got, step.want)
+			t.Errorf("%v %s: action %d, want %d", step.now, step.key, got, step.want)
 		}
 	}
 	if m.bytes != 0 || m.evicted.Load() != 0 {

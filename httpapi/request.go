@@ -30,7 +30,7 @@ func readBody(r *http.Request, s *scratch) *problem {
 		if len(s.in) == size {
 			size = min(max(firstRead, 2*size), MaxBody+1)
 		}
-		if p := e.keep(s.size() + bodyWeight*(size-cap(s.in))); p != nil {
+		if p := e.reserve(s.size() + bodyWeight*(size-cap(s.in))); p != nil {
 			return p
 		}
 		if size > cap(s.in) {
@@ -45,7 +45,7 @@ func readBody(r *http.Request, s *scratch) *problem {
 			return nil
 		case err != nil:
 			early := badBody("The body ended early, after %d bytes: send it whole.", len(s.in))
-			return cmp.Or(e.keep(s.size()), early)
+			return cmp.Or(e.reserve(s.size()), early)
 		}
 	}
 }
@@ -62,8 +62,7 @@ func checkType(head http.Header) *problem {
 		return nil
 	}
 	media, _, err := mime.ParseMediaType(types[0])
-	if err == nil && (media == "application/json" || strings.HasPrefix(media, "application/") &&
-		strings.HasSuffix(media, "+json")) {
+	if err == nil && isJSON(media) {
 		return nil
 	}
 	return &problem{
@@ -71,6 +70,23 @@ func checkType(head http.Header) *problem {
 		detail: "The Content-Type is " + quote(types[0]) +
 			"; send application/json, or none (with curl: --json instead of -d).",
 	}
+}
+
+func isJSON(media string) bool {
+	hasSuffix := strings.HasPrefix(media, "application/") && strings.HasSuffix(media, "+json")
+	return media == "application/json" || hasSuffix
+}
+
+// parseStatus reads the values of a parameter as one HTTP status. It returns 0 if they are anything else.
+func parseStatus(given []string) int {
+	if len(given) != 1 || len(given[0]) != 3 {
+		return 0
+	}
+	code, err := strconv.Atoi(given[0])
+	if err != nil {
+		return 0
+	}
+	return code
 }
 
 // denyStatus reads the query of a decision: the status of a denial.
@@ -87,8 +103,8 @@ func denyStatus(r *http.Request) (int, *problem) {
 	if !ok {
 		return http.StatusTooManyRequests, nil
 	}
-	code, err := strconv.Atoi(given[0])
-	if len(given) != 1 || err != nil || len(given[0]) != 3 || code/100 != 2 && code/100 != 4 {
+	code := parseStatus(given)
+	if class := code / 100; class != 2 && class != 4 {
 		return 0, badQuery(name,
 			"deny_status must be one status from 200 to 299 or from 400 to 499, for example 200 or 403.")
 	}

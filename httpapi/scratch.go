@@ -19,25 +19,27 @@ type scratch struct {
 	decisions []jatah.Decision
 }
 
-// forget clears the entries of the last request. The rest of each slice is already clear.
-func (s *scratch) forget() {
+// clearItems clears the entries of the last request. The rest of each slice is already clear.
+func (s *scratch) clearItems() {
 	clear(s.items)
 	clear(s.asks)
 	clear(s.decisions)
-	s.items, s.asks, s.decisions = s.items[:0], s.asks[:0], s.decisions[:0]
+	s.items = s.items[:0]
+	s.asks = s.asks[:0]
+	s.decisions = s.decisions[:0]
 }
 
 // size estimates the bytes that a request with this scratch holds.
 func (s *scratch) size() int { return bodyWeight*cap(s.in) + cap(s.out) + itemBytes*cap(s.items) }
 
-// keepAnswer counts s.out until it is sent. The decision is made, so even an evicted connection tries to send it.
-func (s *scratch) keepAnswer(ctx context.Context) { _ = exchangeOf(ctx).keep(s.size()) }
+// countAnswer counts s.out until it is sent. The decision is made, so even an evicted connection tries to send it.
+func (s *scratch) countAnswer(ctx context.Context) { _ = exchangeOf(ctx).reserve(s.size()) }
 
 // These are the largest sizes that return to a pool. A batch of 1000 takes fits. Single calls have their own pool,
 // or the buffers of somebody's batch would count against a quiet caller.
 const (
-	keptForSingle = 32 << 10
-	keptForBatch  = 2 << 20
+	maxPooledSingle = 32 << 10
+	maxPooledBatch  = 2 << 20
 )
 
 // scratchPool keeps scratch memory for reuse. It is safe for concurrent use.

@@ -21,7 +21,7 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 	}
 	meter := new(meter)
 	return &http.Server{
-		Handler:           counted(handler),
+		Handler:           metered(handler),
 		ConnContext:       meter.open,
 		ConnState:         meter.changed,
 		ReadHeaderTimeout: 5 * time.Second,  // also for the first request of a new connection

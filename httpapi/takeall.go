@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -15,7 +16,7 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 	if p = h.readTakes(ctx, s); p != nil {
 		return a, p
 	}
-	defer s.forget()
+	defer s.clearItems()
 	items := s.items
 	if len(items) == 0 {
 		return a, badField("takes", "takes is empty; name at least one limit and key.")
@@ -26,37 +27,37 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 		if it.bad != nil {
 			return a, inItem(i, it.bad)
 		}
-		asks[i] = jatah.Request{Limit: it.face.Name, Key: it.key, Cost: it.cost, Plan: string(it.plan)}
+		asks[i] = jatah.Request{Limit: it.text.Name, Key: it.key, Cost: it.cost, Plan: string(it.plan)}
 	}
 	began := h.now()
 	r := h.node.TakeAll(ctx, asks)
-	h.tellOfItems(ctx, "take-all", began, items, r.Decisions)
+	h.reportItems(ctx, "take-all", began, items, r.Decisions)
 	if r.Err != nil {
 		return a, h.problemOfAll(r, items)
 	}
 	s.out = appendAll(s.out[:0], &r, items)
-	s.keepAnswer(ctx)
+	s.countAnswer(ctx)
 	i := tightest(&r, items)
-	h.cfg.decisionHeads(&s.heads, items[i].face, &r.Decisions[i], len(s.out), time.Now)
+	h.cfg.decisionHeads(&s.heads, items[i].text, &r.Decisions[i], len(s.out), time.Now)
 	a = answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !r.OK {
 		all := make([]*jatah.Decision, len(r.Decisions))
 		for i := range r.Decisions {
 			d := &r.Decisions[i]
-			if all[i] = d; !d.OK {
-				h.refused.Note(items[i].face.Name, items[i].key, d.RetryAfter)
+			all[i] = d
+			if !d.OK {
+				h.logRefusedKey(items[i].text, items[i].key, d)
 			}
 		}
-		a.status = deniedAs(deny, all...)
+		a.status = denialStatus(deny, all...)
 	}
 	return a, nil
 }
 
 func appendAll(b []byte, r *jatah.Result, items []item) []byte {
-	b = append(b, `{"allowed":false,"violated":[`...)
-	if r.OK {
-		b = append(b[:0], `{"allowed":true,"violated":[`...)
-	}
+	b = append(b, `{"allowed":`...)
+	b = strconv.AppendBool(b, r.OK)
+	b = append(b, `,"violated":[`...)
 	for i, name := range r.Violated {
 		if i > 0 {
 			b = append(b, ',')
@@ -68,14 +69,14 @@ func appendAll(b []byte, r *jatah.Result, items []item) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendDecision(b, items[i].face, &r.Decisions[i], items[i].echo, items[i].cost)
+		b = appendDecision(b, items[i].text, &r.Decisions[i], items[i].echo, items[i].cost)
 	}
 	return append(b, "]}\n"...)
 }
 
 // tightest picks the decision for the headers: the longest refusal, or else the fewest tokens left.
 func tightest(r *jatah.Result, items []item) (at int) {
-	of := func(i int) fields.Item { return fields.Item{Limit: &items[i].face.Limit, Decision: &r.Decisions[i]} }
+	of := func(i int) fields.Item { return fields.Item{Limit: &items[i].text.Limit, Decision: &r.Decisions[i]} }
 	for i := range r.Decisions {
 		if of(i).Tighter(of(at)) {
 			at = i
@@ -88,7 +89,7 @@ func tightest(r *jatah.Result, items []item) (at int) {
 func (h *Handler) problemOfAll(r jatah.Result, items []item) *problem {
 	for i, d := range r.Decisions {
 		if d.Err != nil {
-			return inItem(i, h.problemOf(d.Err, items[i].face.Name))
+			return inItem(i, h.problemOf(d.Err, items[i].text.Name))
 		}
 	}
 	return h.problemOf(r.Err, "")
@@ -96,7 +97,8 @@ func (h *Handler) problemOfAll(r jatah.Result, items []item) *problem {
 
 // inItem adds the position of a take to its problem.
 func inItem(i int, p *problem) *problem {
-	q, where := *p, fmt.Sprintf("takes[%d]", i)
+	q := *p
+	where := fmt.Sprintf("takes[%d]", i)
 	switch {
 	case q.status == http.StatusServiceUnavailable:
 		return p // the problem concerns the node

@@ -97,7 +97,11 @@ func DigestToken(token string) ([sha256.Size]byte, error) {
 
 // tokenRune reports whether RFC 6750 allows r in a bearer token.
 func tokenRune(r rune) bool {
-	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-._~+/=", r)
+	switch {
+	case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9':
+		return true
+	}
+	return strings.ContainsRune("-._~+/=", r)
 }
 
 // Tokens is an immutable set of tokens, safe for concurrent use. Make it with [NewTokens].
@@ -118,22 +122,8 @@ func NewTokens(all ...Token) (*Tokens, error) {
 	}
 	t := &Tokens{}
 	for _, one := range all {
-		switch same := slices.IndexFunc(t.all,
-			func(o Token) bool { return o.Name == one.Name || o.Digest == one.Digest }); {
-		case one.Name == "":
-			return nil, fmt.Errorf("%w: a token has no name", ErrToken)
-		case one.Roles == 0 || one.Roles > RoleTake|RoleRead|RoleAdmin:
-			return nil, fmt.Errorf("%w: %q has no role; give it take, read or admin", ErrToken, one.Name)
-		case len(one.Limits) > 0 && one.Roles != RoleTake:
-			return nil, fmt.Errorf("%w: %q is restricted to some limits, so its only role must be take",
-				ErrToken, one.Name)
-		case slices.Contains(one.Limits, ""):
-			return nil, fmt.Errorf("%w: %q has a limit without a name", ErrToken, one.Name)
-		case same >= 0 && t.all[same].Name == one.Name:
-			return nil, fmt.Errorf("%w: two tokens are named %q", ErrToken, one.Name)
-		case same >= 0:
-			return nil, fmt.Errorf("%w: %q and %q are the same secret; make another one", ErrToken, t.all[same].Name,
-				one.Name)
+		if err := t.checkNew(one); err != nil {
+			return nil, err
 		}
 		one.Limits = slices.Clone(one.Limits)
 		for _, limit := range one.Limits {
@@ -143,9 +133,33 @@ func NewTokens(all ...Token) (*Tokens, error) {
 			}
 		}
 		t.scoped = t.scoped || len(one.Limits) > 0
-		t.all, t.digests = append(t.all, one), append(t.digests, one.Digest)
+		t.all = append(t.all, one)
+		t.digests = append(t.digests, one.Digest)
 	}
 	return t, nil
+}
+
+// checkNew returns an error if a token is invalid, or repeats the name or the secret of one in the set.
+func (t *Tokens) checkNew(one Token) error {
+	switch {
+	case one.Name == "":
+		return fmt.Errorf("%w: a token has no name", ErrToken)
+	case one.Roles == 0 || one.Roles > RoleTake|RoleRead|RoleAdmin:
+		return fmt.Errorf("%w: %q has no role; give it take, read or admin", ErrToken, one.Name)
+	case len(one.Limits) > 0 && one.Roles != RoleTake:
+		return fmt.Errorf("%w: %q is restricted to some limits, so its only role must be take", ErrToken, one.Name)
+	case slices.Contains(one.Limits, ""):
+		return fmt.Errorf("%w: %q has a limit without a name", ErrToken, one.Name)
+	}
+	for _, other := range t.all {
+		if other.Name == one.Name {
+			return fmt.Errorf("%w: two tokens are named %q", ErrToken, one.Name)
+		}
+		if other.Digest == one.Digest {
+			return fmt.Errorf("%w: %q and %q are the same secret; make another one", ErrToken, other.Name, one.Name)
+		}
+	}
+	return nil
 }
 
 // Len returns the number of tokens.
@@ -157,7 +171,8 @@ func (t *Tokens) find(presented string) *Token {
 		return nil
 	}
 	var buf [MaxToken]byte
-	sum := sha256.Sum256(buf[:copy(buf[:], presented)])
+	n := copy(buf[:], presented) // a conversion to []byte would allocate
+	sum := sha256.Sum256(buf[:n])
 	found := 0 // the index plus 1
 	for i := range t.digests {
 		same := subtle.ConstantTimeCompare(sum[:], t.digests[i][:])
@@ -171,13 +186,22 @@ func (t *Tokens) find(presented string) *Token {
 
 // covers says whether the token is for this limit.
 func (t *Token) covers(limit string) bool {
-	return len(t.Limits) == 0 || slices.ContainsFunc(t.Limits, func(pattern string) bool {
-		if head, ok := strings.CutSuffix(pattern, "*"); ok {
-			// A prefix covers no options, because a definition could name any limit as its parent.
-			return head == "" || strings.HasPrefix(limit, head) && !strings.Contains(limit, "=")
-		}
+	if len(t.Limits) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(t.Limits, func(pattern string) bool { return patternCovers(pattern, limit) })
+}
+
+func patternCovers(pattern, limit string) bool {
+	if pattern == "*" {
+		return true
+	}
+	prefix, isPrefix := strings.CutSuffix(pattern, "*")
+	if !isPrefix {
 		return limit == pattern
-	})
+	}
+	// A prefix covers no options, because a definition could name any limit as its parent.
+	return strings.HasPrefix(limit, prefix) && !strings.Contains(limit, "=")
 }
 
 // canonical returns the spelling of a definition that answers show. Any other text stays as it is.

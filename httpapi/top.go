@@ -64,7 +64,9 @@ func readTop(r *http.Request) (limit string, n int, p *problem) {
 
 // atMostOne returns the single value of a parameter, "" if it is not there.
 func atMostOne(query url.Values, name string) (string, *problem) {
-	if !query.Has(name) || len(query[name]) == 1 && query[name][0] == "" {
+	values := query[name]
+	empty := len(values) == 1 && values[0] == ""
+	if len(values) == 0 || empty {
 		return "", nil
 	}
 	return oneOf(query, name)

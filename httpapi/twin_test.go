@@ -115,21 +115,21 @@ func TestPreparedAnswersAreThoseOfTheTwin(t *testing.T) {
 	wall := func() time.Time { return time.Unix(1_000_000, 1) }
 	var s fields.Set // used again, as in a handler
 	for range 30_000 {
-		terms, d := anyTerms(rng), anyDecision(rng)
-		f, echo, cost := newFace(terms), []byte(echoes[rng.IntN(len(echoes))]),
+		keyLimit, d := anyTerms(rng), anyDecision(rng)
+		f, echo, cost := newLimitText(keyLimit), []byte(echoes[rng.IntN(len(echoes))]),
 			anyOf[int64](rng, 0, 1, 2, math.MaxInt64)
-		got, want := appendDecision([]byte("x"), f, d, echo, cost), twinDecision([]byte("x"), terms, d, echo, cost)
+		got, want := appendDecision([]byte("x"), f, d, echo, cost), twinDecision([]byte("x"), keyLimit, d, echo, cost)
 		if string(got) != string(want) {
-			t.Fatalf("%+v\ngot  %s\nwant %s", terms, got, want)
+			t.Fatalf("%+v\ngot  %s\nwant %s", keyLimit, got, want)
 		}
 		flip := func() bool { return rng.IntN(3) == 0 }
 		c := Config{OmitRateLimit: flip(), OmitXRateLimit: flip(), Legacy: flip(), ResetEpoch: flip()}
 		c.decisionHeads(&s, f, d, len(got), wall)
 		head, twin := http.Header{}, http.Header{}
 		s.Values().Put(head, c.fields())
-		twinHeads(&c, terms, d, len(got), wall).Put(twin, c.fields())
+		twinHeads(&c, keyLimit, d, len(got), wall).Put(twin, c.fields())
 		if !reflect.DeepEqual(head, twin) {
-			t.Fatalf("%+v\n%+v %+v\ngot  %v\nwant %v", c, terms, d, head, twin)
+			t.Fatalf("%+v\n%+v %+v\ngot  %v\nwant %v", c, keyLimit, d, head, twin)
 		}
 	}
 }

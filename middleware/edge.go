@@ -70,7 +70,7 @@ type Edge struct {
 	drops       *drops   // nil: no rule drops
 	flights     sync.Pool
 	scratch     sync.Pool
-	told        fields.Kept[fields.Fixed] // cached header values of limits
+	told        fields.Cache[fields.Fixed] // cached header values of limits
 	noStore     []string                  // values of headers that all refusals share
 	problem     []string
 }

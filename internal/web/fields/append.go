@@ -50,7 +50,8 @@ func resets(d *jatah.Decision) bool {
 	if d.ResetAfter == jatah.Never {
 		return false
 	}
-	return d.ResetAfter > 0 || d.OK && d.Remaining > 0 && d.RetryAfter != jatah.Never
+	usableNow := d.OK && d.Remaining > 0 && d.RetryAfter != jatah.Never
+	return d.ResetAfter > 0 || usableNow
 }
 
 // AppendPolicy writes a limit's RateLimit-Policy list, with one member for each rate. The first member has the limit's
@@ -81,7 +82,8 @@ func AppendPolicy(b []byte, l *jatah.Limit) []byte {
 func appendPolicyItem(b []byte, name string, r jatah.Rate, burst int64) []byte {
 	b = append(appendSFString(b, name), ";q="...)
 	b = appendSFInt(b, burst)
-	if r.Count > 0 && float64(burst)*float64(r.Per) >= float64(r.Count)*float64(time.Second) {
+	takesASecond := float64(burst)*float64(r.Per) >= float64(r.Count)*float64(time.Second)
+	if r.Count > 0 && takesASecond {
 		b = append(b, ";w="...)
 		b = appendSFInt(b, fillSeconds(r, burst))
 	}

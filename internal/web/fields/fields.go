@@ -74,7 +74,8 @@ func (s *Set) Values() *Values {
 	from := 0
 	for i, end := range s.end {
 		if end > from {
-			vals[i], from = all[from:end], end
+			vals[i] = all[from:end]
+			from = end
 		}
 	}
 	if s.policy != "" {
@@ -150,7 +151,7 @@ func (s *Set) left(o Options, wall func() time.Time, d *jatah.Decision) {
 }
 
 func (s *Set) lists(items []Item) {
-	for n, field := range [...]int{RateLimit, Policy} {
+	for _, field := range [...]int{RateLimit, Policy} {
 		first := true
 		for i := range items {
 			if hidden(items, i) {
@@ -161,7 +162,7 @@ func (s *Set) lists(items []Item) {
 			}
 			first = false
 			l := items[i].Limit
-			if n == 0 {
+			if field == RateLimit {
 				s.b = appendLimitItem(s.b, l.Name, items[i].Decision)
 			} else {
 				s.b = AppendPolicy(s.b, l)

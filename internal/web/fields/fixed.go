@@ -39,26 +39,26 @@ func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *jatah.Decision)
 	s.left(o, wall, d)
 }
 
-// mostKept bounds the cache. It is far above a node's usual number of plans.
-const mostKept = 1024
+// maxCached bounds a Cache. It is far above a node's usual number of plans.
+const maxCached = 1024
 
-// Kept caches a value for each set of terms. The zero value is ready and safe for concurrent use.
-type Kept[T any] struct {
+// Cache holds a value for each definition. The zero value is ready and safe for concurrent use.
+type Cache[T any] struct {
 	all sync.Map // of *jatah.KeyLimit to *T
 	n   atomic.Int64
 }
 
-// Of returns the cached value for t. It calls from on a miss.
-func (k *Kept[T]) Of(t *jatah.KeyLimit, from func(*jatah.KeyLimit) *T) *T {
-	if x, ok := k.all.Load(t); ok {
+// Of returns the cached value for a definition. It calls build on a miss.
+func (c *Cache[T]) Of(l *jatah.KeyLimit, build func(*jatah.KeyLimit) *T) *T {
+	if x, ok := c.all.Load(l); ok {
 		return x.(*T)
 	}
-	// The cache never learns that terms were replaced, so it drops everything when it is full.
-	if k.n.Add(1) > mostKept {
-		k.all.Clear()
-		k.n.Store(1)
+	// The cache never learns that a definition was replaced, so it drops everything when it is full.
+	if c.n.Add(1) > maxCached {
+		c.all.Clear()
+		c.n.Store(1)
 	}
-	x := from(t)
-	k.all.Store(t, x)
+	x := build(l)
+	c.all.Store(l, x)
 	return x
 }

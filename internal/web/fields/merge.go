@@ -12,16 +12,21 @@ import (
 // RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
 // Retry-After, because only the last limiter refuses.
 func (v *Values) Merge(head http.Header, o Options) {
-	if head[Names[RateLimit]] == nil && head[Names[Policy]] == nil && head[XNames[1]] == nil &&
-		head[LegacyNames[1]] == nil {
+	hasLists := head[Names[RateLimit]] != nil || head[Names[Policy]] != nil
+	hasRemaining := head[XNames[Remaining-Limit]] != nil || head[LegacyNames[Remaining-Limit]] != nil
+	if !hasLists && !hasRemaining {
 		v.Put(head, o)
 		return
 	}
 	rest := *v
 	rest[RateLimit], rest[Policy] = "", ""
 	other := o
-	other.OmitXRateLimit = o.OmitXRateLimit || !rest.leastLeft(head, &XNames)
-	other.Legacy = o.Legacy && rest.leastLeft(head, &LegacyNames)
+	if !o.OmitXRateLimit {
+		other.OmitXRateLimit = !rest.clearIfTighter(head, &XNames)
+	}
+	if o.Legacy {
+		other.Legacy = rest.clearIfTighter(head, &LegacyNames)
+	}
 	rest.Put(head, other)
 
 	replaced := map[string]bool{}
@@ -32,11 +37,13 @@ func (v *Values) Merge(head http.Header, o Options) {
 	mergeList(head, Names[Policy], v[Policy], func(name, _, _ string) bool { return replaced[name] })
 }
 
-// leastLeft reports whether v has less left than the header, or the same and refuses. If so, it deletes the old fields.
-func (v *Values) leastLeft(head http.Header, names *[Num - Limit]string) bool {
+// clearIfTighter deletes the named fields if v has less left than they say, or the same and refuses. It reports
+// whether it has done so.
+func (v *Values) clearIfTighter(head http.Header, names *[Num - Limit]string) bool {
 	if there := head[names[Remaining-Limit]]; len(there) > 0 {
 		ours, theirs := number(v[Remaining]), number(there[0])
-		if theirs < ours || theirs == ours && v[RetryAfter] == "" {
+		losesTie := theirs == ours && v[RetryAfter] == ""
+		if theirs < ours || losesTie {
 			return false
 		}
 	}
@@ -51,7 +58,8 @@ func mergeList(head http.Header, field, list string, better func(name, ours, the
 	if list == "" {
 		return
 	}
-	lines, fresh := head[field], []string(nil)
+	lines := head[field]
+	var fresh []string
 	for name, ours := range members(list) {
 		theirs, ok := find(lines, name)
 		if ok && !better(name, ours, theirs) {
@@ -98,7 +106,10 @@ func without(lines []string, name string) []string {
 // lessLeft reports whether our member has fewer units left, or as many and a longer wait.
 func lessLeft(ours, theirs string) bool {
 	r, than := param(ours, ";r="), param(theirs, ";r=")
-	return r < than || r == than && param(ours, ";t=") > param(theirs, ";t=")
+	if r != than {
+		return r < than
+	}
+	return param(ours, ";t=") > param(theirs, ";t=")
 }
 
 // param returns a member's parameter, or math.MaxInt64 if it is missing.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Interval is the default time between two lines of one limit.
@@ -52,17 +51,25 @@ func New(logger *slog.Logger, every time.Duration) *Log {
 
 // Note records a refusal. Each limit name takes memory for an interval, so limit must name an existing limit. retry is
 // Decision.RetryAfter.
-func (l *Log) Note(limit, key string, retry time.Duration) {
+func (l *Log) Note(limit, key string, retry time.Duration) { l.note(limit, key, retry, false) }
+
+// NoteInline is Note for a limit that the request has defined. Such limits share one line when there are many.
+func (l *Log) NoteInline(limit, key string, retry time.Duration) { l.note(limit, key, retry, true) }
+
+func (l *Log) note(limit, key string, retry time.Duration, inline bool) {
 	if l == nil {
 		return
 	}
 	l.mu.Lock()
-	if len(l.recent) >= manyLimits && l.recent[limit] == nil && words.MeantAsDefinition(limit) {
+	noRoom := len(l.recent) >= manyLimits && l.recent[limit] == nil
+	if inline && noRoom {
 		limit = "(inline)"
 	}
 	if r := l.recent[limit]; r != nil {
-		if r.n++; r.n == 1 {
-			r.key, r.retry = show(key), retry
+		r.n++
+		if r.n == 1 {
+			r.key = show(key)
+			r.retry = retry
 		}
 		l.mu.Unlock()
 		return
@@ -124,7 +131,8 @@ func show(key string) string {
 func escape(s string, most int) string {
 	end := ""
 	if len(s) > most {
-		s, end = s[:most], "..."
+		s = s[:most]
+		end = "..."
 	}
 	q := strconv.Quote(s)
 	return q[1:len(q)-1] + end

@@ -152,7 +152,7 @@ func TestAFloodOfDefinitionsSharesOneLine(t *testing.T) {
 		p, logger := newPage()
 		log := New(logger, 0)
 		for i := range 100 {
-			log.Note(fmt.Sprint(i, "/h"), "k", time.Second)
+			log.NoteInline(fmt.Sprint(i, "/h"), "k", time.Second)
 		}
 		log.Note("api", "k", time.Second)
 		time.Sleep(3 * Interval)

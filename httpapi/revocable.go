@@ -5,34 +5,35 @@ import (
 	"net/http"
 )
 
-// watched wraps a long-running handler. Its context ends when the caller loses access.
-func (h *Handler) watched(need Role, serve http.HandlerFunc) http.HandlerFunc {
+// revocable wraps a long-running handler. Its context ends when the caller loses access.
+func (h *Handler) revocable(need Role, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
-		look := func() {
+		recheck := func() {
 			if _, p := h.gate.check(r, need); p != nil {
 				cancel()
 			}
 		}
-		defer h.gate.watch(&look)()
-		look() // access may have changed since the request was admitted
+		stop := h.gate.watch(&recheck)
+		defer stop()
+		recheck() // access may have changed since the request was admitted
 		serve(w, r.WithContext(ctx))
 	}
 }
 
-// watch calls look after each change of the access rules, until stop is called.
-func (g *gatekeeper) watch(look *func()) (stop func()) {
+// watch calls recheck after each change of the access rules, until stop is called.
+func (g *gatekeeper) watch(recheck *func()) (stop func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.watching == nil {
 		g.watching = make(map[*func()]struct{})
 	}
-	g.watching[look] = struct{}{}
+	g.watching[recheck] = struct{}{}
 	return func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		delete(g.watching, look)
+		delete(g.watching, recheck)
 	}
 }
 
@@ -44,7 +45,7 @@ func (g *gatekeeper) set(a Access) {
 	g.access.Store(&a)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for look := range g.watching {
-		(*look)()
+	for recheck := range g.watching {
+		(*recheck)()
 	}
 }
