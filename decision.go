@@ -51,7 +51,11 @@ type Result struct {
 // Receipt returns the receipt of the i-th request, for [Limiter.Settle]. The Result must be OK.
 func (r *Result) Receipt(i int) Receipt {
 	take := &r.takes[i]
-	return Receipt{Key: take.Key, Cost: take.Cost, Decision: r.Decisions[i], chain: r.all.Receipts(i)}
+	chain := r.all.Receipts(i)
+	if take.Alone { // without a chain, Settle would also correct the parents, which this take has not charged
+		chain = []hybrid.Receipt{{Limit: take.Limit, Key: take.Key, Decision: r.Decisions[i]}}
+	}
+	return Receipt{Key: take.Key, Cost: take.Cost, Decision: r.Decisions[i], chain: chain}
 }
 
 // State describes one key: its balance, its owner and its plan. [Limiter.Peek] returns it. [hybrid.State] describes
