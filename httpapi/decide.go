@@ -108,8 +108,8 @@ func (h *Handler) logRefusedKey(limit *limitText, key string, d *jatah.Decision)
 	h.refused.Note(limit.Name, key, d.RetryAfter)
 }
 
-// denialStatus returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody has
-// used too much. Another deny_status stays as it is.
+// denialStatus returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody
+// has used too much. Another deny_status stays as it is.
 func denialStatus(deny int, ds ...*jatah.Decision) int {
 	byFallback := false
 	for _, d := range ds {

@@ -262,8 +262,9 @@ func askedRules(e *middleware.Edge, given string) ([]string, *problem) {
 	return rules, nil
 }
 
-// statusRewriter gives a refusal a status that the proxy takes for a denial. A proxy that fails open would admit a request
-// that a rule refuses with 503, or with the 400 that a client can provoke. Jatah-Status keeps the replaced status.
+// statusRewriter gives a refusal a status that the proxy takes for a denial. A proxy that fails open would admit a
+// request that a rule refuses with 503, or with the 400 that a client can provoke. Jatah-Status keeps the replaced
+// status.
 type statusRewriter struct {
 	http.ResponseWriter
 	status int  // deny_status, or 0

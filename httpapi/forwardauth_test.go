@@ -48,7 +48,10 @@ func (a *api) newEdge(rules ...middleware.Rule) *middleware.Edge {
 		a.t.Fatal(err)
 	}
 	e, err := middleware.New(a.node, middleware.Config{
-		Rules: rules, Client: client, Account: middleware.AccountFromHeader("X-User"), Logger: slog.New(slog.DiscardHandler),
+		Rules:   rules,
+		Client:  client,
+		Account: middleware.AccountFromHeader("X-User"),
+		Logger:  slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		a.t.Fatal(err)
@@ -123,8 +126,11 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 	one := func(c ...middleware.Condition) middleware.Rule {
 		// This cost never passes.
 		return middleware.Rule{
-			Name: "one", When: c,
-			Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}, Cost: middleware.Fixed(3)}},
+			Name: "one",
+			When: c,
+			Uses: []middleware.Use{
+				{Limit: "api", Key: []middleware.Part{middleware.Text("all")}, Cost: middleware.Fixed(3)},
+			},
 		}
 	}
 	for _, test := range []struct {

@@ -74,7 +74,8 @@ func TestTheReferenceNamesTheFields(t *testing.T) {
 	names := slices.Clone(fieldNames)
 	for _, body := range []any{bodies.Peek{}, bodies.Cluster{}, bodies.Member{}} {
 		for field := range reflect.TypeOf(body).Fields() {
-			names = append(names, strings.TrimSuffix(field.Tag.Get("json"), ",omitempty"))
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			names = append(names, name)
 		}
 	}
 	page := readText(t, referencePage)
