@@ -47,7 +47,8 @@ const (
 
 func (a *Answer) check(where string) error {
 	for _, status := range []int{a.Status, a.PermitStatus} {
-		if status != 0 && (status < 400 || status > 599) {
+		isError := 400 <= status && status <= 599
+		if status != 0 && !isError {
 			return fmt.Errorf("%w: %s refuses with the status %d: give one from 400 to 599, or 0 for 429",
 				ErrConfig, where, status)
 		}
@@ -84,21 +85,28 @@ type scratch struct {
 }
 
 // decided reports whether the limit was asked and answered. A rule stops at the first refused permit.
-func decided(d *jatah.Decision) bool { return d.Err == nil && (d.OK || d.RetryAfter > 0) }
+func decided(d *jatah.Decision) bool {
+	asked := d.OK || d.RetryAfter > 0
+	return asked && d.Err == nil
+}
 
 // render builds the values of the rate limit headers. A rule in dry run does not reveal its limits.
 func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Values {
 	s.set.Begin(length, wait)
-	o, items := v.rule.answer.fields(), s.items[:0]
+	if v.rule.DryRun {
+		return s.set.Values()
+	}
+	o := v.rule.answer.fields()
+	items := s.items[:0]
 	var one *Taken
-	for i := 0; i < len(v.Takes) && !v.rule.DryRun; i++ {
+	for i := range v.Takes {
 		if t := &v.Takes[i]; decided(&t.Decision) {
 			one = t
-			items = append(items, fields.Item{Limit: &t.terms().Limit, Decision: &t.Decision})
+			items = append(items, fields.Item{Limit: &t.keyLimit().Limit, Decision: &t.Decision})
 		}
 	}
 	if len(items) == 1 && one.limiter != nil {
-		s.set.One(o, time.Now, v.edge.told.Of(one.terms(), fixedOf), &one.Decision)
+		s.set.One(o, time.Now, v.edge.headerCache.Of(one.keyLimit(), fixedOf), &one.Decision)
 	} else {
 		s.set.Add(o, time.Now, items...)
 	}
@@ -139,12 +147,14 @@ func (v *Verdict) SetHeaders(head http.Header) {
 // The problem's type ends in rate-limited, too-many-in-flight, undecided or bad-request. "violated" names the limits.
 // "retry_after_ms" is the wait, or null if waiting does not help.
 func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
-	a, s := v.rule.answer, v.edge.borrow()
+	a := v.rule.answer
+	s := v.edge.borrow()
 	defer v.edge.giveBack(s)
-	status, wait := v.status(), v.wait()
+	status := v.status()
+	wait := v.wait()
 	head := w.Header()
 	head["Cache-Control"] = v.edge.noStore
-	for _, name := range ofAnotherBody {
+	for _, name := range staleHeaders {
 		delete(head, name)
 	}
 	v.request.expose(head)
@@ -173,8 +183,8 @@ func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// ofAnotherBody lists headers that an outer handler may have set for the normal response.
-var ofAnotherBody = [...]string{"Content-Encoding", "Etag", "Last-Modified"}
+// staleHeaders lists headers that an outer handler may have set for the normal response.
+var staleHeaders = [...]string{"Content-Encoding", "Etag", "Last-Modified"}
 
 // status returns the status of a refusal.
 func (v *Verdict) status() int {

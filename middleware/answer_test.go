@@ -115,7 +115,8 @@ func TestHeadersCanBeChosen(t *testing.T) {
 			{middleware.Answer{}, `"api";r=1;t=1|"api";q=2;w=1|2|1||`},
 			{middleware.Answer{OmitRateLimit: true}, `||2|1||`},
 			{middleware.Answer{OmitXRateLimit: true, Legacy: true}, `"api";r=1;t=1|"api";q=2;w=1|||2|1`},
-			{middleware.Answer{Legacy: true, ResetEpoch: true}, `"api";r=1;t=1|"api";q=2;w=1|2|` + epoch + `|2|` + epoch},
+			{middleware.Answer{Legacy: true, ResetEpoch: true},
+				`"api";r=1;t=1|"api";q=2;w=1|2|` + epoch + `|2|` + epoch},
 			{middleware.Answer{OmitRateLimit: true, OmitXRateLimit: true}, `|||||`},
 		} {
 			w := httptest.NewRecorder()
@@ -139,7 +140,11 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{When: []middleware.Condition{middleware.Path("/exempt")}},
-			{When: []middleware.Condition{middleware.Path("/dry")}, Uses: []middleware.Use{forAll("api")}, DryRun: true},
+			{
+				When:   []middleware.Condition{middleware.Path("/dry")},
+				Uses:   []middleware.Use{forAll("api")},
+				DryRun: true,
+			},
 			{When: []middleware.Condition{middleware.Path("/api", "/silent")}, Uses: []middleware.Use{forAll("api")}},
 		}})
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -294,7 +299,8 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 			t.Errorf("200 waits were of %d lengths only", len(seen))
 		}
 		w := httptest.NewRecorder()
-		limiting(t, node, middleware.Answer{Jitter: time.Minute}, "closed")(hello).ServeHTTP(w, request("GET", "/", someone))
+		limited := limiting(t, node, middleware.Answer{Jitter: time.Minute}, "closed")(hello)
+		limited.ServeHTTP(w, request("GET", "/", someone))
 		if got := w.Header()["Retry-After"]; w.Code != 429 || got != nil {
 			t.Errorf("%d, Retry-After %q where waiting will not help", w.Code, got)
 		}
@@ -365,7 +371,8 @@ func TestWrongAnswersAreRefused(t *testing.T) {
 			{"soft threshold of 0:", middleware.Answer{}, &middleware.Soft{}},
 			{`the header "a b"`, middleware.Answer{}, &middleware.Soft{From: 0.5, Header: "a b"}},
 		} {
-			_, err := middleware.New(node, middleware.Config{Answer: c.a, Rules: []middleware.Rule{{Name: "r", Soft: c.soft}}})
+			_, err := middleware.New(node,
+				middleware.Config{Answer: c.a, Rules: []middleware.Rule{{Name: "r", Soft: c.soft}}})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), c.want) ||
 				!strings.Contains(err.Error(), `rule "r"`) {
 				t.Errorf("%v, want ... %s", err, c.want)

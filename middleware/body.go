@@ -53,8 +53,10 @@ func (r *replay) Read(p []byte) (int, error) {
 	}
 	if r.off < len(r.peek.data) {
 		n := copy(p, r.peek.data[r.off:])
-		if r.off += n; r.off == len(r.peek.data) {
-			r.peek.data, r.off = nil, 0 // frees the buffer during a long request
+		r.off += n
+		if r.off == len(r.peek.data) {
+			r.peek.data = nil // frees the buffer during a long request
+			r.off = 0
 		}
 		return n, nil
 	}
@@ -96,7 +98,7 @@ func (q *Request) parameterKind() string {
 		return multipartKind
 	case len(types) == 1 && mentionsJSON(types[0]):
 		return jsonKind
-	case kind == "" && q.served && q.isPost(): // Rack takes it for a form
+	case kind == "" && q.hasHTTP && q.isPost(): // Rack takes it for a form
 		return formKind
 	}
 	return ""
@@ -105,7 +107,7 @@ func (q *Request) parameterKind() string {
 // mayHaveBody reports whether the request can have a body. Proxies do not tell forward auth its length, and many
 // clients send a Content-Type with every GET.
 func (q *Request) mayHaveBody() bool {
-	if q.served {
+	if q.hasHTTP {
 		return q.HTTP.Body != nil && q.HTTP.Body != http.NoBody
 	}
 	return q.Method != http.MethodGet && q.Method != http.MethodHead
@@ -117,7 +119,7 @@ func mentionsJSON(contentType string) bool {
 	return strings.Contains(contentType, "/json") || strings.Contains(contentType, "+json")
 }
 
-// opaqueBody reports whether an application may decode the body to something else than the edge sees.
+// opaqueBody reports whether an application may decode the body to something else than the middleware sees.
 func (q *Request) opaqueBody() bool {
 	for _, coding := range q.Header.Values("Content-Encoding") {
 		if !strings.EqualFold(strings.TrimSpace(coding), "identity") {

@@ -18,11 +18,11 @@ const maxMeasuring = 256
 // candidate is a limit that is measured beside the live limit.
 type candidate struct {
 	limit                           string
-	kept                            *jatah.Limiter // see rule.kept
+	limiter                         *jatah.Limiter // see rule.limiters
 	requests, refused, live, missed atomic.Uint64
 }
 
-// CandidateReport counts a candidate's decisions since the edge was made. See Use.Candidates.
+// CandidateReport counts a candidate's decisions since [New]. See Use.Candidates.
 type CandidateReport struct {
 	Rule, Limit string // the rule and its live limit
 	Candidate   string // the limit that is measured
@@ -75,12 +75,13 @@ func (e *Edge) addCandidates(r *rule) error {
 		if err != nil {
 			return err
 		}
-		if r.candidates == nil && all != nil {
+		if all == nil {
+			continue
+		}
+		if r.candidates == nil {
 			r.candidates = make([][]*candidate, len(r.Uses))
 		}
-		if all != nil {
-			r.candidates[i] = all
-		}
+		r.candidates[i] = all
 	}
 	return nil
 }
@@ -100,20 +101,20 @@ func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
 			return nil, bad(name, "%v", err)
 		case l == live:
 			return nil, bad(name, "it is the limit that decides: name a different limit")
-		case slices.ContainsFunc(all, func(c *candidate) bool { return c.kept == l }):
+		case slices.ContainsFunc(all, func(c *candidate) bool { return c.limiter == l }):
 			return nil, bad(name, "it is named twice")
 		case l.Limit().Algorithm == jatah.Concurrency:
 			return nil, bad(name, "it counts requests in flight: use it in the rule and set it to dry_run")
 		case l.Limit().Parent != "":
 			return nil, bad(name, "it has a parent, so it would use up the parent's tokens: define it without a parent")
 		}
-		all = append(all, &candidate{limit: name, kept: l})
+		all = append(all, &candidate{limit: name, limiter: l})
 	}
 	return all, nil
 }
 
-// late reports whether the final cost is known only when the request is over.
-func (u *Use) late() bool { return u.Counts != nil || len(u.After) > 0 }
+// settlesLate reports whether the final cost is known only when the request is over.
+func (u *Use) settlesLate() bool { return u.Counts != nil || len(u.After) > 0 }
 
 // measureNow asks the candidates if the request's cost is already final. Otherwise settleCosts asks them later.
 func (v *Verdict) measureNow(passed bool) {
@@ -127,7 +128,7 @@ func (v *Verdict) measureNow(passed bool) {
 		}
 	}
 	for _, i := range v.rule.tokens {
-		if !passed || !v.rule.Uses[i].late() {
+		if !passed || !v.rule.Uses[i].settlesLate() {
 			v.measure(i, v.Takes[i].Cost)
 		}
 	}
@@ -135,7 +136,8 @@ func (v *Verdict) measureNow(passed bool) {
 
 // measure asks the candidates of a use in the background.
 func (v *Verdict) measure(i int, actual int64) {
-	t, e := &v.Takes[i], v.edge
+	t := &v.Takes[i]
+	e := v.edge
 	live := t.refused || t.Decision.DryRun
 	for _, c := range v.rule.candidates[i] {
 		select {

@@ -91,7 +91,8 @@ func TestACandidateIsSettled(t *testing.T) {
 			t.Errorf("%v tokens of the candidate are left, want 10-1-5", got)
 		}
 		one(middleware.Outcome{Status: 200, Bytes: 12}) // into debt
-		one(middleware.Outcome{Status: 200, Bytes: 1})  // the candidate would have refused it, so it does not owe for it
+		// The candidate would have refused the next request, so it does not owe for it.
+		one(middleware.Outcome{Status: 200, Bytes: 1})
 		if got, live := left(t, node, "other", "203.0.113.7"), left(t, node, "api", "203.0.113.7"); got != -8 ||
 			live != 20-6-12-1 {
 			t.Errorf("%v tokens of the candidate are left and %v of the limit", got, live)
@@ -155,7 +156,8 @@ func TestWrongCandidatesAreRefused(t *testing.T) {
 func TestAnotherSpellingOfTheLiveLimitIsNoCandidate(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
 		for candidate, want := range map[string]error{"4/h": nil, "5/60m": middleware.ErrConfig} {
-			_, err := middleware.New(node, aUse(func(u *middleware.Use) { u.Limit, u.Candidates = "5/h", []string{candidate} }))
+			_, err := middleware.New(node,
+				aUse(func(u *middleware.Use) { u.Limit, u.Candidates = "5/h", []string{candidate} }))
 			if !errors.Is(err, want) {
 				t.Errorf("%s: %v, want %v", candidate, err, want)
 			}

@@ -22,7 +22,9 @@ func (q *Request) preflight() bool {
 		return false
 	}
 	length := q.Header.Get("Content-Length")
-	if q.Account != "" || length != "" && length != "0" || q.HTTP != nil && q.HTTP.ContentLength != 0 {
+	declaresBody := length != "" && length != "0"
+	sendsBody := q.HTTP != nil && q.HTTP.ContentLength != 0
+	if q.Account != "" || declaresBody || sendsBody {
 		return false
 	}
 	if len(q.methodOverrides()) > 0 {

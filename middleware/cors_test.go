@@ -26,7 +26,9 @@ func TestOnlyRealPreflightsAreFree(t *testing.T) {
 		return middleware.Rule{When: c, Uses: []middleware.Use{forAll("api")}}
 	}
 	keyedBy := func(header string) middleware.Rule {
-		return middleware.Rule{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header(header)}}}}
+		return middleware.Rule{
+			Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header(header)}}},
+		}
 	}
 	chunked, get := preflight(), preflight()
 	chunked.ContentLength, get.Method = -1, "GET"

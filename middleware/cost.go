@@ -22,7 +22,7 @@ func Fixed(tokens int64) Cost {
 
 // Sum adds costs. The result saturates at math.MaxInt64, which no limit admits.
 func Sum(costs ...Cost) Cost {
-	return join(costs, saturating)
+	return join(costs, saturatingAdd)
 }
 
 // Max is the largest of several costs.
@@ -45,8 +45,8 @@ func join(costs []Cost, with func(a, b int64) int64) Cost {
 	}
 }
 
-// saturating adds two non-negative numbers without overflow.
-func saturating(a, b int64) int64 {
+// saturatingAdd adds two non-negative numbers without overflow.
+func saturatingAdd(a, b int64) int64 {
 	if a > math.MaxInt64-b {
 		return math.MaxInt64
 	}
@@ -107,10 +107,8 @@ type Bounds struct {
 // non-negative number gets 400. A number that overflows costs Max, or more than any limit admits. If the application
 // may overlook the field, as with ?ROWS=1, the request costs at least Missing.
 func (f Field) Per(units int64, b Bounds) Cost {
-	units, b.Min = max(1, units), max(0, b.Min)
-	if b.Min == 0 {
-		b.Min = 1
-	}
+	units = max(1, units)
+	b.Min = max(1, b.Min)
 	if b.Missing <= 0 {
 		b.Missing = b.Min
 	}
@@ -131,9 +129,9 @@ func (f Field) Per(units int64, b Bounds) Cost {
 	return func(q *Request) (int64, error) {
 		v := f.read(q, leaf)
 		switch {
-		case v.unseen && b.Max > 0:
+		case v.unsearched && b.Max > 0:
 			return b.Max, nil
-		case v.unseen || v.odd:
+		case v.unsearched || v.malformed:
 			return 0, f.unreadable(v, "sets the cost", "a whole number, 0 or more")
 		case !v.certain:
 			return bounded(max(v.cost, b.Missing)), nil
@@ -146,7 +144,8 @@ func (f Field) Per(units int64, b Bounds) Cost {
 // surrounding spaces. The entry "" is the cost without the field, by default 1. An unknown value has the table's
 // highest cost, because programs also read 1, on and yes as true. So does a body that is too long or unavailable.
 func (f Field) Table(costs map[string]int64) Cost {
-	table, most := make(map[string]int64, len(costs)), int64(1)
+	table := make(map[string]int64, len(costs))
+	most := int64(1)
 	for value, cost := range costs {
 		value = folded(value)
 		table[value] = max(table[value], cost)
@@ -164,9 +163,9 @@ func (f Field) Table(costs map[string]int64) Cost {
 	return func(q *Request) (int64, error) {
 		v := f.read(q, leaf)
 		switch {
-		case v.unseen:
+		case v.unsearched:
 			return most, nil
-		case v.odd:
+		case v.malformed:
 			return 0, f.unreadable(v, "sets the cost", "one value")
 		case !v.certain:
 			return max(v.cost, table[""]), nil

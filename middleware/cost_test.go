@@ -278,7 +278,8 @@ func TestCostsAreJoined(t *testing.T) {
 		{"sum", middleware.Sum(middleware.Fixed(3), rows), 13},
 		{"sum of none", middleware.Sum(), 0},
 		{"sum with one below zero", middleware.Sum(middleware.Fixed(3), minus), 3},
-		{"sum too large", middleware.Sum(middleware.Fixed(math.MaxInt64), middleware.Fixed(math.MaxInt64)), math.MaxInt64},
+		{"sum too large", middleware.Sum(middleware.Fixed(math.MaxInt64), middleware.Fixed(math.MaxInt64)),
+			math.MaxInt64},
 		{"max", middleware.Max(middleware.Fixed(3), rows, minus), 10},
 		{"max of those below zero", middleware.Max(minus), 0},
 		{"bad", middleware.Sum(middleware.Fixed(1), bad), refused},
@@ -313,7 +314,9 @@ func TestTheCostsOfALimitHoldForCleanedPaths(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100), Costs: map[string]int64{"/export": 60}}},
 		func(t *testing.T, node *jatah.Node) {
 			e := mustNew(t, node, middleware.Config{
-				Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}}}}},
+				Rules: []middleware.Rule{
+					{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}}}},
+				},
 			})
 			r := request("GET", "/", someone)
 			r.URL.Path = "//export"

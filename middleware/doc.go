@@ -1,9 +1,11 @@
 // Package middleware limits incoming HTTP requests by rules.
 //
 // It offers middleware for net/http. Forward auth, gRPC and other frameworks use the same decisions through
-// [Edge.Decide].
+// [Edge.Decide]. The package uses only the public API of a node, so you can write another middleware in the same way.
 //
 // # Words
+//
+// An [Edge] holds the rules, like the section edge of the configuration file.
 //
 // A rule has conditions, uses and an answer. A use names a limit, a key and a cost. The first rule whose conditions
 // hold and whose key parts all exist decides. A rule without Uses exempts the request. Requests that match no rule are
@@ -12,11 +14,11 @@
 // # Readings
 //
 // Applications differ in how they read a request. To some, /LOGIN is /login, and a POST with _method=DELETE is a
-// DELETE. The edge cannot know, so it finds the rule and the keys for each such reading, and charges them all or none.
+// DELETE. The middleware finds the rule and the keys for each such reading, and charges them all or none.
 // The earliest of these rules gives the verdict its name, its answer and its pause. A request is exempt only if it is
 // exempt in every reading. It pays the highest cost of any reading.
 //
-// A body that the edge cannot search could hide a method or a field. [Method] and [Query] say what it is charged.
+// A body that the middleware cannot search could hide a method or a field. [Method] and [Query] say what it is charged.
 //
 // # CORS preflights
 //

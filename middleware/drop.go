@@ -18,7 +18,10 @@ type Drop struct {
 }
 
 func (d *Drop) check(where string) error {
-	if d != nil && (d.After < 1 || d.Within <= 0 || int64(d.Within) < int64(d.After)) {
+	if d == nil {
+		return nil
+	}
+	if d.After < 1 || d.Within <= 0 || int64(d.Within) < int64(d.After) {
 		return fmt.Errorf("%w: %s drops connections after %d refusals within %v: give a number and a time above 0, "+
 			"such as 100 within a minute",
 			ErrConfig, where, d.After, d.Within)
@@ -37,9 +40,14 @@ func (v *Verdict) drops() bool {
 	if d == nil || v.Err != nil {
 		return false
 	}
-	now, tooMany := time.Now(), false
+	now := time.Now()
+	tooMany := false
 	for i := range v.Takes {
-		if t := &v.Takes[i]; t.refused && !t.unasked() && v.edge.drops.refused(t.Name, t.Key, d, now) {
+		t := &v.Takes[i]
+		if !t.refused || t.ownerSilent() {
+			continue
+		}
+		if v.edge.drops.refused(t.Name, t.Key, d, now) {
 			tooMany = true
 		}
 	}
@@ -91,7 +99,8 @@ func (s *dropSet) refused(sum uint64, d *Drop, now time.Duration) bool {
 		}
 	}
 	if s.hash[at] != sum {
-		s.hash[at], s.until[at] = sum, 0
+		s.hash[at] = sum
+		s.until[at] = 0
 	}
 	each := d.Within / time.Duration(d.After)
 	most := each * time.Duration(d.After) // Within, rounded down by the division

@@ -111,7 +111,9 @@ func Example_candidate() {
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
 		{
 			Name: "api",
-			Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}, Candidates: []string{"api-50"}}},
+			Uses: []middleware.Use{
+				{Limit: "api", Key: []middleware.Part{middleware.Address()}, Candidates: []string{"api-50"}},
+			},
 		},
 	}})
 	if err != nil {

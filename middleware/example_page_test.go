@@ -43,7 +43,10 @@ func asShown(ctx context.Context, addr string, mux http.Handler) error {
 		Rules: []middleware.Rule{
 			{Name: "known", When: []middleware.Condition{middleware.Authenticated()},
 				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}}},
-			{Name: "visitors", Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
+			{
+				Name: "visitors",
+				Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}},
+			},
 		},
 	})
 	if err != nil {

@@ -40,7 +40,7 @@ const BodyBytes = 64 << 10
 // Body is a field of a JSON body, such as "options.rows", or the form field with that whole name. Array elements are
 // added up, so "queries.rows" is the sum over all queries. Any other kind of body gets 400.
 //
-// The edge reads up to [BodyBytes] before it decides. The handler gets the body unchanged. A longer body is not
+// The middleware reads up to [BodyBytes] before it decides. The handler gets the body unchanged. A longer body is not
 // searched, because its unread part could repeat the field. A compressed body is not searched either. Forward auth and
 // gRPC have no body.
 func Body(path string) Field {
@@ -59,8 +59,8 @@ func (f Field) Within(n int64) Field {
 	return f
 }
 
-// Only says that the application reads the field in its own place only. The edge then ignores the body for a [Query],
-// and the query for a [Body].
+// Only says that the application reads the field in its own place only. The middleware then ignores the body for a
+// [Query], and the query for a [Body].
 func (f Field) Only() Field {
 	f.only = true
 	return f
@@ -68,11 +68,11 @@ func (f Field) Only() Field {
 
 // finding is the result of looking for a field.
 type finding struct {
-	cost    int64
-	found   bool
-	certain bool // every application finds the field, because it has its exact name and place
-	odd     bool // the field is present but unreadable
-	unseen  bool // the body cannot be searched
+	cost       int64
+	found      bool
+	certain    bool // every application finds the field, because it has its exact name and place
+	malformed  bool // the field is present but unreadable
+	unsearched bool // the body cannot be searched
 }
 
 // larger keeps the more expensive finding of a repeated field.
@@ -80,13 +80,13 @@ func (r *finding) larger(o finding) {
 	r.cost = max(r.cost, o.cost)
 	r.found = r.found || o.found
 	r.certain = r.certain || o.certain
-	r.odd = r.odd || o.odd
-	r.unseen = r.unseen || o.unseen
+	r.malformed = r.malformed || o.malformed
+	r.unsearched = r.unsearched || o.unsearched
 }
 
 // plus adds the finding of another element.
 func (r *finding) plus(o finding) {
-	o.cost = saturating(r.cost, o.cost)
+	o.cost = saturatingAdd(r.cost, o.cost)
 	r.larger(o)
 }
 
@@ -101,7 +101,7 @@ type leaf func(text string) (cost int64, ok bool)
 
 func (l leaf) of(text string) finding {
 	cost, ok := l(text)
-	return finding{cost: cost, found: true, certain: true, odd: !ok}
+	return finding{cost: cost, found: true, certain: true, malformed: !ok}
 }
 
 // read looks for the field in the query and in the body.
@@ -133,12 +133,12 @@ func (f Field) elsewhere(q *Request, l leaf, placed bool) finding {
 		return finding{}
 	}
 	r := f.ofBody(q, kind, l)
-	if r.odd && !r.found { // the application's parser may be more lenient
-		r = finding{unseen: true}
+	if r.malformed && !r.found { // the application's parser may be more lenient
+		r = finding{unsearched: true}
 	}
 	// Honest uploads are long, and not all are well-formed. Request.FormValue prefers the query to an upload.
-	if placed && q.served && kind == multipartKind {
-		r.unseen = false
+	if placed && q.hasHTTP && kind == multipartKind {
+		r.unsearched = false
 	}
 	return r
 }
@@ -157,7 +157,7 @@ func (f Field) ofPairs(raw string, l leaf) (r finding) {
 			}
 			text, err := url.QueryUnescape(value)
 			if err != nil {
-				r.larger(finding{found: true, odd: true})
+				r.larger(finding{found: true, malformed: true})
 				continue
 			}
 			r.larger(l.of(text).certainIf(name == f.name && pair == group))
@@ -189,10 +189,10 @@ func (f Field) isNamed(name string) bool {
 
 // ofBody looks for the field in the body, which it reads as the given media type.
 func (f Field) ofBody(q *Request, kind string, l leaf) (r finding) {
-	if !q.served {
-		return finding{unseen: true}
+	if !q.hasHTTP {
+		return finding{unsearched: true}
 	}
-	// A handler before the edge may have read a form already.
+	// A handler before the middleware may have read a form already.
 	for name, values := range q.HTTP.PostForm {
 		if f.isNamed(name) {
 			for _, text := range values {
@@ -208,7 +208,7 @@ func (f Field) ofBody(q *Request, kind string, l leaf) (r finding) {
 	case whole && len(data) == 0:
 		return finding{}
 	case !whole || q.opaqueBody():
-		return finding{unseen: true}
+		return finding{unsearched: true}
 	}
 	switch kind {
 	case multipartKind:
@@ -233,7 +233,7 @@ var bom = []byte("\xef\xbb\xbf")
 
 func (f Field) ofJSON(data []byte, valid bool, l leaf) finding {
 	if !valid {
-		return finding{odd: true}
+		return finding{malformed: true}
 	}
 	w := walk{b: data}
 	return w.value(f.path, l)
@@ -253,7 +253,7 @@ func (f Field) ofParts(data []byte, boundary string, l leaf) (r finding) {
 		}
 		switch {
 		case err != nil:
-			r.odd = true
+			r.malformed = true
 			return r
 		case f.isNamed(p.FormName()):
 			r.larger(l.of(string(text)).certainIf(p.FormName() == f.name && p.FileName() == ""))
@@ -267,11 +267,11 @@ func (f Field) unreadable(r finding, purpose, want string) error {
 	if f.body {
 		where = "the field of the body"
 	}
-	if r.unseen && !f.body {
+	if r.unsearched && !f.body {
 		return fmt.Errorf("%w: %s %q %s, and the body could repeat it but cannot be searched: "+
 			"send no such body, or let the rule read the query only", ErrRequest, where, f.name, purpose)
 	}
-	if r.unseen {
+	if r.unsearched {
 		return fmt.Errorf("%w: %s %q %s, so the body must be uncompressed UTF-8 of at most %d bytes",
 			ErrRequest, where, f.name, purpose, f.bound)
 	}

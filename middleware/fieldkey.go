@@ -35,11 +35,11 @@ func (f Field) Part() Part {
 }
 
 // Value returns the value that [Field.Part] has counted, in lower case and without surrounding spaces. ctx is the
-// context of a request inside the middleware. Value is "" if the field is missing, or if no edge has read it.
+// context of a request inside the middleware. Value is "" if the field is missing, or if no rule has read it.
 //
-// A handler that looks up this value cannot be tricked into checking another account than the edge has counted.
+// A handler that looks up this value cannot be tricked into checking another account than the rule has counted.
 func (f Field) Value(ctx context.Context) string {
-	for v := FromContext(ctx); v != nil; v = FromContext(v.request.ctx) { // from the inner edge to the outer
+	for v := FromContext(ctx); v != nil; v = FromContext(v.request.ctx) { // from the inner middleware to the outer
 		if k := v.request.keyField(f); k != nil {
 			return k.first
 		}
@@ -50,7 +50,9 @@ func (f Field) Value(ctx context.Context) string {
 // keyField returns what was read of a field, or nil.
 func (q *Request) keyField(f Field) *keyField {
 	for _, k := range q.fields {
-		if k.field.name == f.name && k.field.body == f.body && k.field.only == f.only && k.field.bound == f.bound {
+		samePlace := k.field.name == f.name && k.field.body == f.body
+		sameOptions := k.field.only == f.only && k.field.bound == f.bound
+		if samePlace && sameOptions {
 			return k
 		}
 	}
@@ -69,9 +71,9 @@ func (f Field) readKey(q *Request) *keyField {
 			return 0, true
 		})
 		placed = r.certain
-		bodyless := f.body && !q.served // without the middleware, no client can show a field of the body
-		hidden := r.unseen && !bodyless
-		if times > 1 || r.odd || hidden {
+		bodyless := f.body && !q.hasHTTP // without the middleware, no client can show a field of the body
+		hidden := r.unsearched && !bodyless
+		if times > 1 || r.malformed || hidden {
 			return &keyField{field: f, err: f.unreadable(r, "is a part of the key", "one value")}
 		}
 		if value != "" {

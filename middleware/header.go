@@ -98,7 +98,10 @@ func (q *Request) cookies(name string) iter.Seq[string] {
 		for _, line := range q.Header["Cookie"] {
 			for pair := range strings.SplitSeq(line, ";") {
 				have, value, _ := strings.Cut(pair, "=")
-				if q.isCookie(name, strings.TrimSpace(have)) && !yield(plainCookie(value)) {
+				if !q.isCookie(name, strings.TrimSpace(have)) {
+					continue
+				}
+				if !yield(plainCookie(value)) {
 					return
 				}
 			}

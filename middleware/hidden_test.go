@@ -88,7 +88,10 @@ func TestAHiddenMethodCountsOnlyForRulesThatNameIt(t *testing.T) {
 		byRoute := []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Route()}}}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{When: []middleware.Condition{middleware.Path("/a"), middleware.Method("DELETE")}, Uses: byRoute},
-			{When: []middleware.Condition{middleware.Path("/b"), middleware.Not(middleware.Method("POST"))}, Uses: byRoute},
+			{
+				When: []middleware.Condition{middleware.Path("/b"), middleware.Not(middleware.Method("POST"))},
+				Uses: byRoute,
+			},
 			{When: []middleware.Condition{middleware.Path("/c")}, Uses: byRoute},
 		}})
 		chargesAhead(t, e, keyText, map[string]string{
@@ -99,11 +102,8 @@ func TestAHiddenMethodCountsOnlyForRulesThatNameIt(t *testing.T) {
 
 func TestAStreamIsNotReadForItsMethod(t *testing.T) {
 	inBubble(t, perDay(1000, "erase"), func(t *testing.T, node *jatah.Node) {
-		e := mustNew(
-			t,
-			node,
-			middleware.Config{Rules: []middleware.Rule{ruleFor("erase", middleware.Method(http.MethodDelete))}},
-		)
+		e := mustNew(t, node,
+			middleware.Config{Rules: []middleware.Rule{ruleFor("erase", middleware.Method(http.MethodDelete))}})
 		r := spelled("POST /|Content-Type: application/connect+json")
 		stream := io.NopCloser(iotest.ErrReader(errors.New("the client waits")))
 		r.Body, r.ContentLength = stream, -1

@@ -17,7 +17,7 @@ type walk struct {
 func (w *walk) value(path []string, l leaf) (r finding) {
 	switch c := w.peek(); {
 	case c == '{':
-		r.odd = len(path) == 0
+		r.malformed = len(path) == 0
 		for w.more('}') {
 			name := w.text()
 			w.accept(':')
@@ -105,7 +105,8 @@ func (w *walk) skip() {
 				return
 			}
 		}
-		if w.i++; depth == 0 {
+		w.i++
+		if depth == 0 {
 			return
 		}
 	}

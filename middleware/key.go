@@ -16,7 +16,7 @@ type Part func(*Request) (part string, ok bool)
 // Account is the authenticated account. Anonymous requests do not have this part.
 func Account() Part {
 	return func(q *Request) (string, bool) {
-		q.named = true
+		q.keyHasAccount = true
 		return q.Account, q.Account != ""
 	}
 }
@@ -25,7 +25,7 @@ func Account() Part {
 // key.
 func Address() Part {
 	return func(q *Request) (string, bool) {
-		q.located = true
+		q.keyHasAddress = true
 		return q.edge.client.Key(q.Client()), true
 	}
 }
@@ -39,7 +39,7 @@ func Header(name string) Part {
 	name = http.CanonicalHeaderKey(name)
 	return func(q *Request) (string, bool) {
 		v := q.headerValue(name)
-		q.free = q.free && !mayBeCredential(name, v)
+		q.freePreflight = q.freePreflight && !mayBeCredential(name, v)
 		return v, v != ""
 	}
 }
@@ -86,7 +86,8 @@ func keyOf(q *Request, parts []Part) (key string, ok bool) {
 	} else {
 		all := make([]string, len(parts))
 		for i, part := range parts {
-			if all[i], ok = part(q); !ok {
+			all[i], ok = part(q)
+			if !ok {
 				return "", false
 			}
 		}

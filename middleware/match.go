@@ -33,8 +33,10 @@ func (v *Verdict) match(rules []*rule) {
 	if m.rule == nil {
 		return
 	}
-	v.rule, v.Rule = m.rule, m.rule.Name
-	v.Takes, v.Err = m.takes, m.err
+	v.rule = m.rule
+	v.Rule = m.rule.Name
+	v.Takes = m.takes
+	v.Err = m.err
 }
 
 // findFirst is find for the first reading.
@@ -47,11 +49,11 @@ func (q *Request) findFirst(rules []*rule, room []Taken) match {
 func (q *Request) find(rules []*rule, room []Taken) match {
 	preflight := q.preflight()
 	for _, r := range rules {
-		if !q.asks(r) {
+		if !q.allows(r) {
 			continue
 		}
-		q.free = preflight && len(r.Uses) > 0 // a condition or a key part may clear it
-		holds, err := q.meets(r)
+		q.freePreflight = preflight && len(r.Uses) > 0 // a condition or a key part may clear it
+		holds, err := q.conditionsHold(r)
 		if !holds {
 			continue
 		}
@@ -59,11 +61,11 @@ func (q *Request) find(rules []*rule, room []Taken) match {
 		if !complete {
 			continue
 		}
-		if q.free {
-			q.spared = true
+		if q.freePreflight {
+			q.skippedRule = true
 			continue
 		}
-		if q.Account != "" && q.located && !q.named {
+		if q.Account != "" && q.keyHasAddress && !q.keyHasAccount {
 			q.edge.warnAddress(r)
 		}
 		return match{rule: r, takes: takes, err: cmp.Or(err, q.unclear), byMethod: q.byMethod}
@@ -71,9 +73,9 @@ func (q *Request) find(rules []*rule, room []Taken) match {
 	return match{}
 }
 
-// meets reports whether the rule's conditions hold. An unclear condition holds only for a rule that enforces. err is
-// then the reason to refuse the request.
-func (q *Request) meets(r *rule) (ok bool, err error) {
+// conditionsHold reports whether the rule's conditions hold. An unclear condition holds only for a rule that enforces.
+// err is then the reason to refuse the request.
+func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 	q.exempting = len(r.Uses) == 0
 	defer func() { q.exempting = false }()
 	q.byMethod = false
@@ -81,7 +83,8 @@ func (q *Request) meets(r *rule) (ok bool, err error) {
 		q.unclear = nil
 		holds := condition(q)
 		if q.unclear != nil {
-			holds, err = r.strictness() == enforces, q.unclear
+			holds = r.strictness() == enforces
+			err = q.unclear
 		}
 		if !holds {
 			return false, nil
@@ -92,7 +95,8 @@ func (q *Request) meets(r *rule) (ok bool, err error) {
 
 // keys appends a take for each use of the rule. complete is false if the request lacks a part of a key.
 func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
-	q.named, q.located = false, false
+	q.keyHasAccount = false
+	q.keyHasAddress = false
 	q.unclear = nil
 	for i := range r.Uses {
 		key, ok := keyOf(q, r.Uses[i].Key)
@@ -118,7 +122,8 @@ func (q *Request) findAll(rules []*rule, first match) []match {
 	// No honest client needs a path whose rule depends on .. or %2F.
 	suspect := q.readings.bit(keepsDots) | q.readings.bit(keepsEncoded)
 	for i, m := range all {
-		if m.rule != all[i&^suspect].rule {
+		plainReading := i &^ suspect // the same reading, with no to both questions
+		if m.rule != all[plainReading].rule {
 			for k := range all {
 				all[k].err = errUnclearPath
 			}

@@ -43,7 +43,8 @@ func (q *Request) methodOverrides() []string {
 	q.hasOverrides = true
 	note := func(list string) (int64, bool) {
 		for m := range strings.SplitSeq(list, ",") {
-			if m = strings.TrimSpace(m); m != "" {
+			m = strings.TrimSpace(m)
+			if m != "" {
 				q.overrides = appendNew(q.overrides, strings.ToUpper(m))
 			}
 		}
@@ -56,7 +57,7 @@ func (q *Request) methodOverrides() []string {
 	}
 	overrideField.inPlace(q, note)
 	if q.isPost() {
-		q.mayHideMethod = q.mayStream() || overrideField.elsewhere(q, note, false).unseen
+		q.mayHideMethod = q.mayStream() || overrideField.elsewhere(q, note, false).unsearched
 	}
 	return q.overrides
 }
@@ -66,7 +67,7 @@ func (q *Request) isPost() bool { return strings.EqualFold(q.Method, http.Method
 // mayStream reports whether the client may wait for a response before it ends a body with parameters. To read such a
 // body would block both sides. Declared forms are no streams.
 func (q *Request) mayStream() bool {
-	if !q.served || q.HTTP.ContentLength >= 0 {
+	if !q.hasHTTP || q.HTTP.ContentLength >= 0 {
 		return false
 	}
 	kind := q.bodyKind()

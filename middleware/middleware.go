@@ -6,22 +6,22 @@ import (
 	"net/http"
 )
 
-// flight is the middleware's memory for one request. It is reused only if no handler has seen it, because a handler may
-// leave goroutines behind.
-type flight struct {
+// requestState is the middleware's memory for one request. It is reused only if no handler has seen it, because a
+// handler may leave goroutines behind.
+type requestState struct {
 	request Request
 	verdict Verdict
 	writer  writer
-	ctx     carrier
+	ctx     verdictContext
 }
 
-// carrier is the request's context plus the verdict.
-type carrier struct {
+// verdictContext is the request's context plus the verdict.
+type verdictContext struct {
 	context.Context
 	verdict *Verdict
 }
 
-func (c *carrier) Value(key any) any {
+func (c *verdictContext) Value(key any) any {
 	if _, ok := key.(contextKey); ok {
 		return c.verdict
 	}
@@ -37,23 +37,23 @@ func (c *carrier) Value(key any) any {
 // If next panics, the middleware releases the permits and lets the panic continue. Put your recovery outside, so that
 // the middleware sees the panic. For a [Drop], the middleware itself panics with http.ErrAbortHandler.
 //
-// You can nest the middleware of several edges. Each adds its limits to the headers.
+// You can nest several middlewares. Each adds its limits to the headers.
 func (e *Edge) Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if clean := e.withoutSoft(r); clean != r {
-			defer handBack(r, clean)
+			defer copyBack(r, clean)
 			r = clean
 		}
-		f := e.flights.Get().(*flight)
+		f := e.statePool.Get().(*requestState)
 		e.describe(&f.request, r)
 		v := &f.verdict
 		e.decide(r.Context(), v, &f.request)
-		if f.request.spared && len(v.Takes) == 0 {
+		if f.request.skippedRule && len(v.Takes) == 0 {
 			w = &bodyless{ResponseWriter: w}
 		}
 		switch {
 		case v.rule == nil:
-			e.flights.Put(f)
+			e.statePool.Put(f)
 			next.ServeHTTP(w, r)
 		case v.OK:
 			f.serve(next, w, r)
@@ -63,7 +63,7 @@ func (e *Edge) Middleware(next http.Handler) http.Handler {
 				v.Refuse(w, r)
 			}
 			if v.rule.answer.Handler == nil {
-				e.flights.Put(f)
+				e.statePool.Put(f)
 			}
 			if drop {
 				panic(http.ErrAbortHandler)
@@ -73,30 +73,31 @@ func (e *Edge) Middleware(next http.Handler) http.Handler {
 }
 
 // serve lets the handler serve an admitted request, and settles.
-func (f *flight) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
+func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	v := &f.verdict
 	v.SetHeaders(w.Header())
-	f.ctx = carrier{r.Context(), v}
+	f.ctx = verdictContext{r.Context(), v}
 	served := r.WithContext(&f.ctx)
 	if v.near != "" {
 		served.Header = maps.Clone(r.Header)
 		served.Header[v.rule.Soft.Header] = []string{v.near}
 	}
-	if v.rule.observed {
+	if v.rule.needsResponse {
 		w = f.writer.wrap(w, 0)
 	}
 	done := false
 	defer func() {
-		handBack(r, served)
+		copyBack(r, served)
 		o := v.answered
 		if o.Status == 0 {
-			o.Status, o.Bytes = f.writer.status, f.writer.bytes
+			o.Status = f.writer.status
+			o.Bytes = f.writer.bytes
 		}
 		if r.Method == http.MethodHead {
 			o.Bytes = 0 // the server sends no body
 		}
 		o.Failed = !done
-		if o.Failed && v.rule.observed && o.Status == 0 {
+		if o.Failed && v.rule.needsResponse && o.Status == 0 {
 			o.Status = http.StatusInternalServerError // nothing was answered, and nothing will be
 		}
 		v.Settle(r.Context(), o)
@@ -111,9 +112,9 @@ func (v *Verdict) Answered(status int, bytes int64) {
 	v.answered = Outcome{Status: status, Bytes: max(0, bytes)}
 }
 
-// handBack copies results from the handler's request to the original. Outer handlers read the pattern there, and the
+// copyBack copies results from the handler's request to the original. Outer handlers read the pattern there, and the
 // server removes the form's temporary files.
-func handBack(r, from *http.Request) {
+func copyBack(r, from *http.Request) {
 	r.Pattern = from.Pattern
 	if r.MultipartForm == nil {
 		r.MultipartForm = from.MultipartForm

@@ -173,7 +173,9 @@ func TestAVerdictStaysWithItsRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := mustNew(t, node, middleware.Config{
-		Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}}},
+		Rules: []middleware.Rule{
+			{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}},
+		},
 	})
 	var left sync.WaitGroup
 	over := make(chan struct{})
@@ -275,7 +277,9 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(1000)}}, func(t *testing.T, node *jatah.Node) {
 		var got middleware.Outcome
 		use := forAll("api")
-		use.After = []middleware.After{func(_ *middleware.Request, o middleware.Outcome) int64 { got = o; return o.Bytes }}
+		use.After = []middleware.After{
+			func(_ *middleware.Request, o middleware.Outcome) int64 { got = o; return o.Bytes },
+		}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
 		var h http.HandlerFunc
 		s := serveHTTP(t, e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h(w, r) })))

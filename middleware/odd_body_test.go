@@ -12,7 +12,8 @@ import (
 // A handler may decode the first JSON value, whatever the Content-Type says and whatever follows.
 func TestJSONThatIsSentAsSomethingElseIsNotCheap(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
+		e := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
 		const form, parts = "application/x-www-form-urlencoded", "multipart/form-data; boundary=x"
 		for _, c := range []struct {
 			kind, body string

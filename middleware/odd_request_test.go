@@ -14,7 +14,8 @@ import (
 
 func TestAHEADRequestIsNotChargedForBytesThatAreNotSent(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.ResponseBytes(10)} }))
+		e := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.ResponseBytes(10)} }))
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(make([]byte, 100))
 		}))
@@ -74,11 +75,8 @@ func TestAHandlerMayAskForCloseNotify(t *testing.T) {
 
 func TestAnAccountThatIsNamedTwiceIsNobodys(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(
-			t,
-			node,
-			middleware.Config{Account: middleware.AccountFromHeader("x-user"), Client: trusting(t, "10.0.0.0/8")},
-		)
+		e := mustNew(t, node,
+			middleware.Config{Account: middleware.AccountFromHeader("x-user"), Client: trusting(t, "10.0.0.0/8")})
 		for _, c := range []struct {
 			headers []string
 			account string
@@ -111,16 +109,10 @@ func TestADescribedTargetWithAFragmentIsNone(t *testing.T) {
 
 func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000)}}, func(t *testing.T, node *jatah.Node) {
-		query := mustNew(
-			t,
-			node,
-			aUse(func(u *middleware.Use) { u.Cost = middleware.Query("rows").Per(1, middleware.Bounds{}) }),
-		)
-		body := mustNew(
-			t,
-			node,
-			aUse(func(u *middleware.Use) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }),
-		)
+		query := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.Cost = middleware.Query("rows").Per(1, middleware.Bounds{}) }))
+		body := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
 		for text, cost := range map[string]int64{
 			"rows[]=500": 500, "rows%5B%5D=500": 500, "Rows[0]=5&rows[1]=500": 500, "rows=1&rows[a][b]=500": 500,
 			"a[rows]=500": 1, "rowsx[]=500": 1, "=5": 1,

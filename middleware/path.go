@@ -28,7 +28,8 @@ func (q *Request) path() string {
 		before := q.unclear
 		q.unclear = nil
 		known.path = q.readPath()
-		known.unclear, known.set = q.unclear, true
+		known.unclear = q.unclear
+		known.set = true
 		q.unclear = before
 	}
 	if known.unclear != nil {
@@ -147,7 +148,8 @@ func cleaned(p string) string {
 		return p
 	}
 	c := path.Clean("/" + p)
-	if c != "/" && (strings.HasSuffix(p, "/") || strings.HasSuffix(p, "/.") || strings.HasSuffix(p, "/..")) {
+	namesDirectory := strings.HasSuffix(p, "/") || strings.HasSuffix(p, "/.") || strings.HasSuffix(p, "/..")
+	if namesDirectory && c != "/" {
 		c += "/"
 	}
 	return c

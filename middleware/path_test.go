@@ -26,7 +26,12 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 			{Name: "search", When: []middleware.Condition{middleware.Path("/search/*")}, Uses: use("search")},
 			{Name: "login", When: []middleware.Condition{middleware.Path("/login/")}, Uses: use("login")},
 			{Name: "export", When: []middleware.Condition{middleware.Path("/v1/*/export")}, Uses: use("login")},
-			{Name: "tried", When: []middleware.Condition{middleware.Path("/tried/*")}, DryRun: true, Uses: use("login")},
+			{
+				Name:   "tried",
+				When:   []middleware.Condition{middleware.Path("/tried/*")},
+				DryRun: true,
+				Uses:   use("login"),
+			},
 			{Name: "rest", When: []middleware.Condition{middleware.Not(middleware.Path("/free/*"))}, Uses: use("rest")},
 		}})
 		for _, c := range []struct {

@@ -1,8 +1,10 @@
 package middleware
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -46,58 +48,50 @@ func (r *rule) addPause() error {
 	if r.Pause == nil {
 		return nil
 	}
-	p := r.Pause
+	p := r.Pause.withDefaults()
+	use := slices.IndexFunc(r.Uses, func(u Use) bool { return p.Limit == "" || u.Limit == p.Limit })
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("%w: the pause of rule %q %s", ErrConfig, r.Name, fmt.Sprintf(format, args...))
-	}
-	c := &pause{use: -1, after: int32(min(p.After, math.MaxInt32)), forget: int64(p.Forget)}
-	for i, u := range r.Uses {
-		if c.use < 0 && (p.Limit == "" || u.Limit == p.Limit) {
-			c.use = i
-		}
-	}
-	base, most, factor := p.Base, p.Max, p.Factor
-	if base == 0 {
-		base = time.Second
-	}
-	if most == 0 {
-		most = max(15*time.Minute, base)
-	}
-	if factor == 0 {
-		factor = 2
-	}
-	if c.after == 0 {
-		c.after = 10
-	}
-	if c.forget == 0 {
-		c.forget = int64(most)
 	}
 	switch {
 	case len(r.Uses) == 0:
 		return bad("has nothing to count: the rule has no limit that could refuse")
-	case c.use < 0:
+	case use < 0:
 		return bad("counts refusals by the limit %q, which the rule does not use: name one of its limits", p.Limit)
-	case c.after < 0 || base < 0 || most < 0 || c.forget < 0:
+	case p.After < 0 || p.Base < 0 || p.Max < 0 || p.Forget < 0:
 		return bad("has a number below 0: After, Base, Max and Forget must be positive, or 0 for the default")
-	case base > most:
-		return bad("begins with %v, which is longer than its Max of %v", base, most)
-	case !(factor >= 1):
-		return bad("has the factor %v; it must be 1 or more", factor)
+	case p.Base > p.Max:
+		return bad("begins with %v, which is longer than its Max of %v", p.Base, p.Max)
+	case p.Factor < 1 || math.IsNaN(p.Factor):
+		return bad("has the factor %v; it must be 1 or more", p.Factor)
 	}
-	r.pause = c
-	for length := float64(base); length < float64(most) && len(c.lengths) < maxLevels; length *= factor {
-		c.lengths = append(c.lengths, int64(length))
-		if factor == 1 {
-			return nil
+	r.pause = &pause{use: use, after: int32(min(p.After, math.MaxInt32)), lengths: p.lengths(), forget: int64(p.Forget)}
+	return nil
+}
+
+func (p Pause) withDefaults() Pause {
+	p.After = cmp.Or(p.After, 10)
+	p.Base = cmp.Or(p.Base, time.Second)
+	p.Max = cmp.Or(p.Max, max(15*time.Minute, p.Base))
+	p.Factor = cmp.Or(p.Factor, 2)
+	p.Forget = cmp.Or(p.Forget, p.Max)
+	return p
+}
+
+// lengths returns the pause of each step, in nanoseconds.
+func (p Pause) lengths() (all []int64) {
+	for length := float64(p.Base); length < float64(p.Max) && len(all) < maxLevels; length *= p.Factor {
+		all = append(all, int64(length))
+		if p.Factor == 1 {
+			return all
 		}
 	}
-	c.lengths = append(c.lengths, int64(most))
-	return nil
+	return append(all, int64(p.Max))
 }
 
 // penalty is the pause state of one key.
 type penalty struct {
-	p        *pause
+	settings *pause
 	until    int64 // end of the last pause
 	opens    int64 // when the limit would admit the last refused request
 	quiet    int64 // start of the quiet time: the last refusal or the end of the pause
@@ -106,89 +100,99 @@ type penalty struct {
 }
 
 // age lowers the penalty by the quiet time that has passed.
-func (y *penalty) age(now int64) {
-	steps := (now - y.quiet) / y.p.forget
+func (pen *penalty) age(now int64) {
+	steps := (now - pen.quiet) / pen.settings.forget
 	if steps < 1 {
 		return // also during a pause, when quiet is in the future
 	}
-	y.refusals = 0
-	y.level -= int32(min(steps, int64(y.level)))
-	y.quiet += steps * y.p.forget
+	pen.refusals = 0
+	pen.level -= int32(min(steps, int64(pen.level)))
+	pen.quiet += steps * pen.settings.forget
 }
 
 // over reports whether the entry can be deleted.
-func (y *penalty) over(now int64) bool { return y.level == 0 && y.refusals == 0 && y.until <= now }
+func (pen *penalty) over(now int64) bool {
+	return pen.level == 0 && pen.refusals == 0 && pen.until <= now
+}
 
 // refuse notes a refusal by the limit, and returns the rest of the pause, 0 if there is none.
-func (y *penalty) refuse(now int64) int64 {
-	if y.until > now {
-		return y.until - now // decided before the pause began
+func (pen *penalty) refuse(now int64) int64 {
+	if pen.until > now {
+		return pen.until - now // decided before the pause began
 	}
-	y.age(now)
-	y.refusals++
-	y.quiet = now
-	if y.refusals < y.p.after {
+	pen.age(now)
+	pen.refusals++
+	pen.quiet = now
+	if pen.refusals < pen.settings.after {
 		return 0
 	}
-	rest := y.p.lengths[min(int(y.level), len(y.p.lengths)-1)]
-	y.refusals, y.until = 0, now+rest
-	y.quiet = y.until
-	y.level = min(y.level+1, int32(max(1, len(y.p.lengths)-1)))
+	rest := pen.settings.lengths[min(int(pen.level), len(pen.settings.lengths)-1)]
+	pen.refusals = 0
+	pen.until = now + rest
+	pen.quiet = pen.until
+	pen.level = min(pen.level+1, int32(max(1, len(pen.settings.lengths)-1)))
 	return rest
 }
 
-// less reports whether y should be evicted before o. Keys that are not paused go first, ordered by steps, refusals and
-// age. Among paused keys, the shorter pause goes first.
-func (y *penalty) less(o *penalty, now int64) bool {
-	if a, b := max(0, y.until-now), max(0, o.until-now); a != b {
+// less reports whether pen should be evicted before o. Keys that are not paused go first, ordered by steps, refusals
+// and age. Among paused keys, the shorter pause goes first.
+func (pen *penalty) less(o *penalty, now int64) bool {
+	if a, b := max(0, pen.until-now), max(0, o.until-now); a != b {
 		return a < b
 	}
-	if y.level != o.level {
-		return y.level < o.level
+	if pen.level != o.level {
+		return pen.level < o.level
 	}
-	if y.refusals != o.refusals {
-		return y.refusals < o.refusals
+	if pen.refusals != o.refusals {
+		return pen.refusals < o.refusals
 	}
-	return y.quiet < o.quiet
+	return pen.quiet < o.quiet
 }
 
-// paused refuses a request of a key that is paused.
-func (v *Verdict) paused() bool {
+// refuseIfPaused refuses the request if its key is paused, and reports whether it has done so.
+func (v *Verdict) refuseIfPaused() bool {
 	p := v.rule.pause
 	if p == nil {
 		return false
 	}
-	t, e := &v.Takes[p.use], v.edge
+	t := &v.Takes[p.use]
+	e := v.edge
 	rest, opens := e.penalties.rest(e.since(), v.Rule, t.Key)
 	if rest == 0 {
 		return false
 	}
 	wait := time.Duration(max(rest, opens)) // the client must not return before the limit admits it
-	v.Paused, v.RetryAfter = true, wait
-	v.Violated, t.refused = append(v.Violated, t.Name), true
+	v.Paused = true
+	v.RetryAfter = wait
+	v.Violated = append(v.Violated, t.Name)
+	t.refused = true
 	t.Decision = jatah.Decision{RetryAfter: wait, ResetAfter: wait}
 	if l, ok := e.node.Lookup(t.Name); ok {
-		t.limiter, t.Decision.Mode = l, l.Limit().Mode
+		t.limiter = l
+		t.Decision.Mode = l.Limit().Mode
 	}
 	return true
 }
 
-// punish counts a refusal by the limit whose key can be paused.
-func (v *Verdict) punish() {
+// countRefusal counts a refusal by the limit whose key can be paused.
+func (v *Verdict) countRefusal() {
 	p := v.rule.pause
 	if p == nil || v.Err != nil || v.Paused {
 		return
 	}
-	t, e := &v.Takes[p.use], v.edge
-	if !t.refused || t.unasked() {
+	t := &v.Takes[p.use]
+	e := v.edge
+	if !t.refused || t.ownerSilent() {
 		return // another limit refused, or the request is undecided
 	}
 	wait := t.Decision.RetryAfter
 	if wait == jatah.Never {
 		wait = 0 // a cheaper request may pass
 	}
-	if rest := e.penalties.refuse(e.since(), v.Rule, t.Key, int64(wait), p); rest > 0 {
-		v.Paused, v.RetryAfter = true, max(v.RetryAfter, time.Duration(rest))
+	rest := e.penalties.refuse(e.since(), v.Rule, t.Key, int64(wait), p)
+	if rest > 0 {
+		v.Paused = true
+		v.RetryAfter = max(v.RetryAfter, time.Duration(rest))
 	}
 }
 

@@ -195,8 +195,8 @@ func TestPausesAreWhatATwinSays(t *testing.T) {
 			if !reflect.DeepEqual(listed, want) {
 				t.Fatalf("seed %d at %d: listed are %v, the twin has %v", seed, w.now, listed, want)
 			}
-			if int(all.kept.Load()) != len(listed) {
-				t.Fatalf("seed %d at %d: %d are kept and %d listed", seed, w.now, all.kept.Load(), len(listed))
+			if int(all.entries.Load()) != len(listed) {
+				t.Fatalf("seed %d at %d: %d are kept and %d listed", seed, w.now, all.entries.Load(), len(listed))
 			}
 		}
 	}
@@ -226,7 +226,7 @@ func TestAFloodOfKeysForgetsNoneThatIsPaused(t *testing.T) {
 		if all.refuse(now+int64(i), "r", key, 0, p) > 0 {
 			paused[key] = true // came back often enough
 		}
-		if n := all.kept.Load(); n > 640 {
+		if n := all.entries.Load(); n > 640 {
 			t.Fatalf("seed %d: %d keys are kept", seed, n)
 		}
 	}

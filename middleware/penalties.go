@@ -28,10 +28,10 @@ const meanPenaltyKey = 128
 
 // penalties are the keys that were refused, in bounded memory.
 type penalties struct {
-	seed   maphash.Seed
-	most   int          // capacity of each shard
-	kept   atomic.Int64 // total entries; while it is 0, no request takes a lock
-	shards [penaltyShards]penaltyShard
+	seed    maphash.Seed
+	most    int          // capacity of each shard
+	entries atomic.Int64 // total entries; while it is 0, no request takes a lock
+	shards  [penaltyShards]penaltyShard
 }
 
 type penaltyShard struct {
@@ -61,18 +61,18 @@ func (t *penalties) shard(k penaltyKey) *penaltyShard {
 
 // rest returns the rest of the key's pause, and the time until the limit would admit the last refused request.
 func (t *penalties) rest(now int64, rule, key string) (rest, opens int64) {
-	if t.kept.Load() == 0 {
+	if t.entries.Load() == 0 {
 		return 0, 0
 	}
 	k := penaltyKey{rule, key}
 	s := t.shard(k)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	y := s.keys[k]
-	if y == nil {
+	pen := s.keys[k]
+	if pen == nil {
 		return 0, 0
 	}
-	return max(0, y.until-now), max(0, y.opens-now)
+	return max(0, pen.until-now), max(0, pen.opens-now)
 }
 
 // refuse records a refusal by the limit. It returns the rest of the key's pause, or 0.
@@ -81,20 +81,20 @@ func (t *penalties) refuse(now int64, rule, key string, wait int64, p *pause) in
 	s := t.shard(k)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	y := s.keys[k]
-	if y == nil {
+	pen := s.keys[k]
+	if pen == nil {
 		for t.full(s, key) {
 			t.makeRoom(s, key, now)
 		}
-		y = &penalty{p: p, quiet: now}
+		pen = &penalty{settings: p, quiet: now}
 		k.key = strings.Clone(key) // it may be part of a large header
-		s.keys[k] = y
+		s.keys[k] = pen
 		s.bytes += len(key)
-		t.kept.Add(1)
+		t.entries.Add(1)
 	}
-	y.opens = saturating(now, wait)
-	y.p = p // a reload may have changed the settings
-	return y.refuse(now)
+	pen.opens = saturatingAdd(now, wait)
+	pen.settings = p // a reload may have changed the settings
+	return pen.refuse(now)
 }
 
 // full says that a shard has no room for a new key. An empty shard has room for any key.
@@ -107,11 +107,12 @@ func (t *penalties) full(s *penaltyShard, key string) bool {
 func (t *penalties) makeRoom(s *penaltyShard, key string, now int64) {
 	var least penaltyKey
 	var worst *penalty
-	for k, y := range s.keys {
-		if y.age(now); y.over(now) {
+	for k, pen := range s.keys {
+		pen.age(now)
+		if pen.over(now) {
 			t.drop(s, k)
-		} else if worst == nil || y.less(worst, now) {
-			least, worst = k, y
+		} else if worst == nil || pen.less(worst, now) {
+			least, worst = k, pen
 		}
 	}
 	if t.full(s, key) {
@@ -122,7 +123,7 @@ func (t *penalties) makeRoom(s *penaltyShard, key string, now int64) {
 func (t *penalties) drop(s *penaltyShard, k penaltyKey) {
 	delete(s.keys, k)
 	s.bytes -= len(k.key)
-	t.kept.Add(-1)
+	t.entries.Add(-1)
 }
 
 // lift forgets a key, and says whether there was anything to forget.
@@ -131,13 +132,13 @@ func (t *penalties) lift(now int64, rule, key string) bool {
 	s := t.shard(k)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	y := s.keys[k]
-	if y == nil {
+	pen := s.keys[k]
+	if pen == nil {
 		return false
 	}
-	y.age(now)
+	pen.age(now)
 	t.drop(s, k)
-	return !y.over(now)
+	return !pen.over(now)
 }
 
 // list returns the penalties of a rule, the longest pauses first. "" means all rules.
@@ -145,17 +146,18 @@ func (t *penalties) list(now int64, rule string, at func(int64) time.Time) (all 
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
-		for k, y := range s.keys {
-			if y.age(now); y.over(now) {
+		for k, pen := range s.keys {
+			pen.age(now)
+			if pen.over(now) {
 				t.drop(s, k)
 				continue
 			}
 			if rule != "" && rule != k.rule {
 				continue
 			}
-			p := Penalty{Rule: k.rule, Key: k.key, Level: int(y.level), Refusals: int(y.refusals)}
-			if y.until > now {
-				p.Until = at(y.until)
+			p := Penalty{Rule: k.rule, Key: k.key, Level: int(pen.level), Refusals: int(pen.refusals)}
+			if pen.until > now {
+				p.Until = at(pen.until)
 			}
 			all = append(all, p)
 		}
@@ -168,7 +170,7 @@ func (t *penalties) list(now int64, rule string, at func(int64) time.Time) (all 
 	return all
 }
 
-// Penalties returns up to n keys that this edge has paused or refused, the longest pauses first. The rule "" means all
+// Penalties returns up to n keys that e has paused or refused, the longest pauses first. The rule "" means all
 // rules. An n of 0 or less means all keys.
 func (e *Edge) Penalties(rule string, n int) []Penalty {
 	all := e.penalties.list(e.since(), rule, func(ns int64) time.Time {
@@ -180,6 +182,6 @@ func (e *Edge) Penalties(rule string, n int) []Penalty {
 	return all
 }
 
-// Lift ends a key's pause at this edge and forgets its refusals. It reports whether there were any. It returns no
+// Lift ends a key's pause at e and forgets its refusals. It reports whether there were any. It returns no
 // tokens; use jatah.Limiter.Reset for that.
 func (e *Edge) Lift(rule, key string) bool { return e.penalties.lift(e.since(), rule, key) }

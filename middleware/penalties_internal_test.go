@@ -11,7 +11,7 @@ func TestLongKeysTakeTheRoomOfSeveralPenalties(t *testing.T) {
 	for i := range DefaultPenalties / 2 {
 		all.refuse(0, "rule", fmt.Sprintf("%01024d", i), 1, p)
 	}
-	if n := all.kept.Load(); n != DefaultPenalties*meanPenaltyKey/1024 {
+	if n := all.entries.Load(); n != DefaultPenalties*meanPenaltyKey/1024 {
 		t.Errorf("%d keys of 1 KiB are kept", n)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// held is a permit that is renewed as long as the handler runs, however long that is.
-type held struct {
+// heldPermit is a permit that is renewed as long as the handler runs, however long that is.
+type heldPermit struct {
 	limiter *jatah.Limiter
 
 	mu     sync.Mutex
@@ -19,24 +19,24 @@ type held struct {
 }
 
 // hold keeps a permit of a limit.
-func hold(p *jatah.Permit, l *jatah.Limiter) *held {
-	h := &held{limiter: l, permit: p}
+func hold(p *jatah.Permit, l *jatah.Limiter) *heldPermit {
+	h := &heldPermit{limiter: l, permit: p}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.timer = time.AfterFunc(h.pause(), h.renew)
+	h.timer = time.AfterFunc(h.renewIn(), h.renew)
 	return h
 }
 
-// pause returns the time to the next renewal, which leaves room for two more tries. It reads the current TTL, because
+// renewIn returns the time to the next renewal, which leaves room for two more tries. It reads the current TTL, because
 // the limit may change while the handler runs.
-func (h *held) pause() time.Duration {
+func (h *heldPermit) renewIn() time.Duration {
 	if ttl := h.limiter.Limit().TTL; ttl > 0 {
 		return max(ttl/3, time.Millisecond)
 	}
 	return time.Second // the limit counts tokens now, but may count permits again
 }
 
-func (h *held) renew() {
+func (h *heldPermit) renew() {
 	h.mu.Lock()
 	p := h.permit
 	h.mu.Unlock()
@@ -50,11 +50,11 @@ func (h *held) renew() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.permit != nil {
-		h.timer.Reset(h.pause())
+		h.timer.Reset(h.renewIn())
 	}
 }
 
-func (h *held) release(ctx context.Context) {
+func (h *heldPermit) release(ctx context.Context) {
 	h.mu.Lock()
 	p := h.permit
 	h.permit = nil
@@ -71,12 +71,12 @@ func (v *Verdict) acquire(ctx context.Context, i int) bool {
 	if p != nil {
 		t.permit = hold(p, t.limiter)
 	}
-	return v.passed(t)
+	return v.record(t)
 }
 
-// giveBack releases the permits. It does not change Takes, which a handler abandoned by http.TimeoutHandler may still
+// releasePermits does not change Takes, which a handler abandoned by http.TimeoutHandler may still
 // read.
-func (v *Verdict) giveBack(ctx context.Context) {
+func (v *Verdict) releasePermits(ctx context.Context) {
 	for _, i := range v.rule.permits {
 		if t := &v.Takes[i]; t.permit != nil {
 			t.permit.release(ctx)

@@ -42,7 +42,10 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 				}
 			})
 			both := middleware.Rule{
-				When: []middleware.Condition{middleware.Path("/closed")}, Uses: []middleware.Use{forAll("flight"), forAll("none")},
+				When: []middleware.Condition{
+					middleware.Path("/closed"),
+				},
+				Uses: []middleware.Use{forAll("flight"), forAll("none")},
 			}
 			inner := http.Handler(work)
 			if nested {
@@ -50,8 +53,13 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 				inner = mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{When: both.When,
 					Uses: []middleware.Use{forAll("none")}}}}).Middleware(work)
 			}
-			s := serveHTTP(t, mustNew(t, node,
-				middleware.Config{Rules: []middleware.Rule{both, {Uses: []middleware.Use{forAll("flight")}}}}).Middleware(inner))
+			s := serveHTTP(t, mustNew(
+				t,
+				node,
+				middleware.Config{
+					Rules: []middleware.Rule{both, {Uses: []middleware.Use{forAll("flight")}}},
+				},
+			).Middleware(inner))
 
 			if _, err := s.try("GET", "/panic", nil); err == nil {
 				t.Error("a handler that panics answers")

@@ -120,7 +120,8 @@ func appendNew(values []string, value string) []string {
 
 // highest returns the highest cost of the path over all its readings.
 func (q *Request) highest(cost func(path string) int64) (most int64, err error) {
-	q.readings, q.unclear = readings{}, nil
+	q.readings = readings{}
+	q.unclear = nil
 	for more := true; more; more = q.readings.next() {
 		most = max(most, cost(q.path()))
 	}

@@ -152,7 +152,12 @@ func TestNoSpellingWidensAnExemption(t *testing.T) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{When: []middleware.Condition{middleware.Method("GET"), middleware.Path("/health", "/static/*")}},
 			{When: []middleware.Condition{middleware.HeaderIs("X-Env", "test")}},
-			{When: []middleware.Condition{middleware.HeaderIs("Host", "inner"), middleware.Not(middleware.Path("/admin"))}},
+			{
+				When: []middleware.Condition{
+					middleware.HeaderIs("Host", "inner"),
+					middleware.Not(middleware.Path("/admin")),
+				},
+			},
 			{When: []middleware.Condition{middleware.HasCookie("staff")}},
 			ruleFor("rest", middleware.Not(middleware.Path("/free"))),
 		}})
@@ -206,7 +211,9 @@ func TestAllSpellingsOfARouteShareItsLimit(t *testing.T) {
 	inBubble(t, perDay(3, "api"), func(t *testing.T, node *jatah.Node) {
 		e, passed := keyedBy(t, node, middleware.Route()), 0
 		for _, method := range []string{"GET", "HEAD", "get"} {
-			for _, path := range []string{"/a/b", "/a/b/", "/a//b", "/A/%62", "/a/b.json", "/a;1/b", "/a/b;2", "/a%5Cb"} {
+			for _, path := range []string{
+				"/a/b", "/a/b/", "/a//b", "/A/%62", "/a/b.json", "/a;1/b", "/a/b;2", "/a%5Cb",
+			} {
 				if decide(t, e, spelled(method+" "+path)).OK {
 					passed++
 				}
@@ -253,7 +260,12 @@ func TestAllSpellingsOfAValueShareItsKey(t *testing.T) {
 			"GET /|Cookie: sid=|Cookie: sid=ab":  "ab",
 			"GET /|Cookie: sid=x; sid=ab; sid=y": "400",
 		})
-		charges(t, keyedBy(t, node, middleware.MethodPart()), keyText, map[string]string{"head /": "GET", "X1 /": "OTHER"})
+		charges(
+			t,
+			keyedBy(t, node, middleware.MethodPart()),
+			keyText,
+			map[string]string{"head /": "GET", "X1 /": "OTHER"},
+		)
 	})
 }
 
@@ -343,7 +355,8 @@ func TestTheRulesOfAllReadingsAreChargedOnceOrNotAtAll(t *testing.T) {
 		key := []middleware.Part{middleware.Text("k")}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{Name: "export", When: []middleware.Condition{middleware.Path("/export")}, Uses: []middleware.Use{
-				{Limit: "export", Key: key}, {Limit: "api", Key: key, Cost: middleware.Fixed(2), Counts: middleware.Failures()},
+				{Limit: "export", Key: key},
+				{Limit: "api", Key: key, Cost: middleware.Fixed(2), Counts: middleware.Failures()},
 			}},
 			{Uses: []middleware.Use{{Limit: "api", Key: key, Cost: middleware.Fixed(10)}, {Limit: "flight", Key: key}}},
 		}})
@@ -370,11 +383,8 @@ func TestTheReadingsOfARequestAreBounded(t *testing.T) {
 		count := func(*middleware.Request) bool { calls++; return true }
 		tried := ruleFor("tried", middleware.Method("PUT"))
 		tried.DryRun = true
-		e := mustNew(
-			t,
-			node,
-			middleware.Config{Rules: []middleware.Rule{tried, ruleFor("login", count, middleware.Path("/a/login"))}},
-		)
+		e := mustNew(t, node,
+			middleware.Config{Rules: []middleware.Rule{tried, ruleFor("login", count, middleware.Path("/a/login"))}})
 		charges(t, e, limitName, map[string]string{"post //h/a%5CLOGIN.json;x?_method=get": "400"})
 		if calls > 32 {
 			t.Errorf("%d readings were tried", calls)

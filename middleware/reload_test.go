@@ -27,15 +27,18 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 			build := func() {
 				e, err := middleware.New(node,
 					middleware.Config{FailOpen: rng.IntN(2) == 0, Before: current.Load(), MaxPenalties: 64,
-						Rules: []middleware.Rule{{
-							Name: "r", Pause: &middleware.Pause{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
-							Soft: &middleware.Soft{From: 0.5},
-							Uses: []middleware.Use{
-								{Limit: "a", Key: []middleware.Part{middleware.Text("all")}},
-								{Limit: "b", Key: key, Candidates: []string{"c"}},
+						Rules: []middleware.Rule{
+							{
+								Name:  "r",
+								Pause: &middleware.Pause{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
+								Soft:  &middleware.Soft{From: 0.5},
+								Uses: []middleware.Use{
+									{Limit: "a", Key: []middleware.Part{middleware.Text("all")}},
+									{Limit: "b", Key: key, Candidates: []string{"c"}},
+								},
+								Answer: &middleware.Answer{Drop: &middleware.Drop{After: 3, Within: time.Second}},
 							},
-							Answer: &middleware.Answer{Drop: &middleware.Drop{After: 3, Within: time.Second}},
-						}}, Logger: quiet()})
+						}, Logger: quiet()})
 				if err == nil { // else a is not there, or b has become something that it cannot be
 					current.Store(e)
 				}

@@ -23,21 +23,21 @@ type Request struct {
 	// Account is the result of Config.Account. It is "" for an anonymous request.
 	Account string
 
-	ctx      context.Context
-	edge     *Edge
-	only     []string // names of rules; empty: all
-	rawPath  string   // the escaped path if unescaping loses information, or ""
-	rawQuery string
-	query    url.Values // parsed from rawQuery when first asked for
-	peer     string
-	client   netip.Addr
-	resolved bool
-	named    bool // the current rule's keys contain the account
-	located  bool // they contain the address
-	served   bool // HTTP is the request itself, so that its body may be read
-	free     bool // the request is a preflight, and the rule being tried does not count it
-	spared   bool // a rule was skipped for that reason
-	body     *bodyPeek
+	ctx           context.Context
+	edge          *Edge
+	only          []string // names of rules; empty: all
+	rawPath       string   // the escaped path if unescaping loses information, or ""
+	rawQuery      string
+	query         url.Values // parsed from rawQuery when first asked for
+	peer          string
+	client        netip.Addr
+	resolved      bool
+	keyHasAccount bool // the current rule's keys contain the account
+	keyHasAddress bool // they contain the address
+	hasHTTP       bool // HTTP is the request itself, so that its body may be read
+	freePreflight bool // the request is a preflight, and the rule being tried does not count it
+	skippedRule   bool // a rule was skipped for that reason
+	body          *bodyPeek
 
 	readings  readings
 	unclear   error // why the condition, key or cost being tried cannot be read
@@ -68,7 +68,7 @@ func (e *Edge) describe(q *Request, r *http.Request) {
 		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), edge: e,
 		rawQuery: r.URL.RawQuery,
 		rawPath:  rawPath(r.URL),
-		peer:     r.RemoteAddr, served: true,
+		peer:     r.RemoteAddr, hasHTTP: true,
 	}
 	q.identify()
 }
@@ -115,7 +115,8 @@ func (q *Request) Context() context.Context { return q.ctx }
 // Client returns the client's address as Config.Client resolves it. The result is invalid if the address is unknown.
 func (q *Request) Client() netip.Addr {
 	if !q.resolved {
-		q.client, q.resolved = q.edge.client.AddrOf(q.peer, q.Header), true
+		q.client = q.edge.client.AddrOf(q.peer, q.Header)
+		q.resolved = true
 	}
 	return q.client
 }

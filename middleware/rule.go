@@ -29,7 +29,7 @@ type Rule struct {
 
 // Use describes how a request is charged to one limit.
 type Use struct {
-	// Limit is the limit's name. It must be defined on the node before the edge is made.
+	// Limit is the limit's name. It must be defined on the node before [New] is called.
 	Limit string
 	// Plan optionally returns the client's plan. For "" or an unknown plan, the limit's own amounts apply.
 	Plan func(*Request) string
@@ -52,15 +52,16 @@ type Use struct {
 // rule is a Rule that has been checked.
 type rule struct {
 	Rule
-	kept    []*jatah.Limiter // so that a flood of other definitions cannot take the room of the rule's own
-	tokens  []int            // the uses that take tokens
-	permits []int            // the uses that hold permits
-	// observed is true if a cost depends on the response.
-	observed bool
-	answer   *Answer
-	pageType []string // the Content-Type of Answer.Page
-	counts   *counters
-	pause    *pause
+	// limiters has the limit of each use. While a rule holds them, a flood of other definitions cannot evict them.
+	limiters []*jatah.Limiter
+	tokens   []int // the uses that take tokens
+	permits  []int // the uses that hold permits
+	// needsResponse is true if a cost depends on the response.
+	needsResponse bool
+	answer        *Answer
+	pageType      []string // the Content-Type of Answer.Page
+	counts        *counters
+	pause         *pause
 	// candidates has a list for each use. It is nil if no use has candidates.
 	candidates [][]*candidate
 	warned     *atomic.Bool // warnAddress has logged
@@ -102,11 +103,12 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 				"for example Address()", ErrConfig, c.Name, u.Limit)
 		}
 		holdsPermit := l.Limit().Algorithm == jatah.Concurrency
-		if holdsPermit && slices.Contains(c.kept, l) {
+		if holdsPermit && slices.Contains(c.limiters, l) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one use",
 				ErrConfig, c.Name, u.Limit)
 		}
-		needsTokens := u.Cost != nil || u.Counts != nil || u.After != nil || u.Plan != nil || u.Candidates != nil
+		hasCost := u.Cost != nil || u.Counts != nil || u.After != nil
+		needsTokens := hasCost || u.Plan != nil || u.Candidates != nil
 		if holdsPermit && needsTokens {
 			return nil, fmt.Errorf("%w: rule %q has a cost, plan or candidate for the limit %q, "+
 				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
@@ -130,8 +132,17 @@ func (r *rule) add(u Use, l *jatah.Limiter) {
 		r.tokens = append(r.tokens, len(r.Uses))
 	}
 	r.Uses = append(r.Uses, u)
-	r.kept = append(r.kept, l)
-	r.observed = r.observed || u.late()
+	r.limiters = append(r.limiters, l)
+	r.needsResponse = r.needsResponse || u.settlesLate()
+}
+
+// clearUses removes all uses, with their candidates.
+func (r *rule) clearUses() {
+	r.Uses = nil
+	r.limiters = nil
+	r.tokens = nil
+	r.permits = nil
+	r.candidates = nil
 }
 
 // The levels of strictness.

@@ -14,7 +14,7 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 	if !v.OK || v.WouldRefuse || v.Err != nil {
 		return // nothing was taken
 	}
-	unsure := unproved(o, gone)
+	unsure := resultUnknown(o, gone)
 	if o.Status == 0 {
 		o.Status = http.StatusOK
 	}
@@ -22,8 +22,9 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 		o.Took = time.Since(v.began)
 	}
 	for _, i := range v.rule.tokens {
-		u, t := &v.rule.Uses[i], &v.Takes[i]
-		if !u.late() {
+		u := &v.rule.Uses[i]
+		t := &v.Takes[i]
+		if !u.settlesLate() {
 			continue
 		}
 		actual := t.Cost
@@ -31,7 +32,7 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 			actual = 0
 		}
 		for _, after := range u.After {
-			actual = saturating(actual, max(0, after(v.request, o)))
+			actual = saturatingAdd(actual, max(0, after(v.request, o)))
 		}
 		t.commit(ctx, actual, time.Since(v.began)+v.waited)
 		if v.rule.candidates != nil {
@@ -40,10 +41,14 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 	}
 }
 
-// unproved reports whether the status hides the real result. That is so after a panic, or if the client left and the
-// status is missing, 408, 499 or 5xx. Such a request counts. Otherwise a well-timed hang-up would give a free try.
-func unproved(o Outcome, gone bool) bool {
-	return o.Failed || gone && (o.Status == 0 || o.Status == http.StatusRequestTimeout || o.Status >= 499)
+// resultUnknown reports whether the status hides the real result. That is so after a panic, or if the client left and
+// the status is missing, 408, 499 or 5xx. Such a request counts. Otherwise a well-timed hang-up would give a free try.
+func resultUnknown(o Outcome, gone bool) bool {
+	if o.Failed {
+		return true
+	}
+	aborted := o.Status == 0 || o.Status == http.StatusRequestTimeout || o.Status >= 499
+	return gone && aborted
 }
 
 // commit settles a take at the actual cost, like jatah.Reservation.Commit. It also works for a take-all.

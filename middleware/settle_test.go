@@ -97,11 +97,8 @@ func TestWhatARequestHasCostInTheEnd(t *testing.T) {
 
 func TestTheTimeOfAHandlerIsMeasured(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(
-			t,
-			node,
-			aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.HandlerTime(time.Second)} }),
-		)
+		e := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.HandlerTime(time.Second)} }))
 		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			time.Sleep(4500 * time.Millisecond)
 		}))
@@ -153,7 +150,8 @@ func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 
 func TestARefusalSettlesNothing(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(5)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(4) }))
+		e := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(4) }))
 		decide := func() *middleware.Verdict { return e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))) }
 		first, second := decide(), decide()
 		second.Settle(t.Context(), middleware.Outcome{Status: 200})
@@ -201,11 +199,8 @@ func TestHeavyExportsDoNotPassAsRequests(t *testing.T) {
 	if _, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(100)}); err != nil {
 		t.Fatal(err)
 	}
-	e := mustNew(
-		t,
-		node,
-		aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.ResponseBytes(1 << 10)} }),
-	)
+	e := mustNew(t, node,
+		aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.ResponseBytes(1 << 10)} }))
 	heavy := make([]byte, 30<<10)
 	s := httptest.NewServer(e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -454,8 +449,10 @@ func TestAParentInDryRunChangesNoSettlement(t *testing.T) {
 		{Name: "dry", Rate: jatah.PerDay(1), DryRun: true}, {Name: "api", Rate: jatah.PerDay(12), Parent: "dry"},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
-		e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))).Settle(t.Context(), middleware.Outcome{Status: 200})
+		e := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
+		e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))).
+			Settle(t.Context(), middleware.Outcome{Status: 200})
 		if got := left(t, node, "api", "203.0.113.7"); got != 12 {
 			t.Errorf("%v tokens are left, want 12", got)
 		}
@@ -467,7 +464,8 @@ func TestASettlementGivesAParentNothingThatHasRefilled(t *testing.T) {
 		{Name: "all", Rate: jatah.PerSecond(10)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "all"},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
+		e := mustNew(t, node,
+			aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
 		slow := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
 		time.Sleep(500 * time.Millisecond)
 		all, _ := node.Lookup("all")

@@ -33,14 +33,15 @@ func (e *Edge) compileSoft(c *rule) error {
 	}
 	soft := *c.Soft
 	c.Soft = &soft
-	if !(soft.From > 0 && soft.From < 1) {
+	isFraction := soft.From > 0 && soft.From < 1 // false for NaN too
+	if !isFraction {
 		return fmt.Errorf("%w: rule %q has a soft threshold of %v: give a number between 0 and 1, such as 0.8",
 			ErrConfig, c.Name, soft.From)
 	}
 	if soft.Header == "" {
 		soft.Header = SoftHeader
 	}
-	if !token(soft.Header) {
+	if !isHeaderName(soft.Header) {
 		return fmt.Errorf(
 			"%w: rule %q has a soft threshold with the header %q: give a name of letters, digits and dashes",
 			ErrConfig, c.Name, soft.Header)
@@ -52,11 +53,10 @@ func (e *Edge) compileSoft(c *rule) error {
 	return nil
 }
 
-// token says whether s can be the name of a header.
-func token(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z') && r != '-' && r != '_'
-	})
+// isHeaderName reports whether s consists of letters, digits, dashes and underscores.
+func isHeaderName(s string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
+	return s != "" && strings.Trim(s, allowed) == ""
 }
 
 // withoutSoft returns the request without forged soft headers. It does not change the caller's request.
@@ -75,8 +75,8 @@ func (e *Edge) withoutSoft(r *http.Request) *http.Request {
 	return r
 }
 
-// soften warns if a limit is nearly used up. A rule in dry run only counts the warning.
-func (v *Verdict) soften(ctx context.Context) {
+// warnIfNear warns if a limit is nearly used up. A rule in dry run only counts the warning.
+func (v *Verdict) warnIfNear(ctx context.Context) {
 	soft := v.rule.Soft
 	if soft == nil {
 		return
@@ -84,12 +84,7 @@ func (v *Verdict) soften(ctx context.Context) {
 	var near []string
 	for i := range v.Takes {
 		t := &v.Takes[i]
-		if t.terms().DryRun {
-			continue
-		}
-		most := t.terms().Capacity()
-		if decided(&t.Decision) && most > 0 && float64(most-t.Decision.Remaining) >= soft.From*float64(most) &&
-			!slices.Contains(near, t.Name) {
+		if t.hasUsed(soft.From) && !slices.Contains(near, t.Name) {
 			near = append(near, t.Name)
 		}
 	}
@@ -113,4 +108,15 @@ func (v *Verdict) soften(ctx context.Context) {
 	}()
 	soft.Hook(v.request, v)
 	done = true
+}
+
+// hasUsed reports whether the key has used at least that fraction of an enforced limit.
+func (t *Taken) hasUsed(fraction float64) bool {
+	limit := t.keyLimit()
+	if limit.DryRun || !decided(&t.Decision) {
+		return false
+	}
+	capacity := limit.Capacity()
+	used := capacity - t.Decision.Remaining
+	return capacity > 0 && float64(used) >= fraction*float64(capacity)
 }

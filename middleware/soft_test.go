@@ -30,8 +30,15 @@ func TestASofterStepBeforeRefusal(t *testing.T) {
 			hooked.Add(1)
 		}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{Name: "login", When: []middleware.Condition{middleware.Path("/login")},
-				Uses: []middleware.Use{forAll("login"), forAll("daily")}, Soft: &middleware.Soft{From: 0.7, Hook: hook}},
+			{
+				Name: "login",
+				When: []middleware.Condition{middleware.Path("/login")},
+				Uses: []middleware.Use{
+					forAll("login"),
+					forAll("daily"),
+				},
+				Soft: &middleware.Soft{From: 0.7, Hook: hook},
+			},
 			{Name: "exempt", When: []middleware.Condition{middleware.Path("/exempt")}},
 		}})
 		h := e.Middleware(seen("Jatah-Soft"))
@@ -100,7 +107,9 @@ func TestAHookThatPanicsReleasesPermits(t *testing.T) {
 		func(t *testing.T, node *jatah.Node) {
 			hook := func(*middleware.Request, *middleware.Verdict) { panic("hook") }
 			e := mustNew(t, node, middleware.Config{
-				Rules: []middleware.Rule{{Uses: []middleware.Use{forAll("flight")}, Soft: &middleware.Soft{From: 0.5, Hook: hook}}},
+				Rules: []middleware.Rule{
+					{Uses: []middleware.Use{forAll("flight")}, Soft: &middleware.Soft{From: 0.5, Hook: hook}},
+				},
 			})
 			if got := panicOf(func() {
 				e.Middleware(hello).ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone))

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// RuleStats holds the counters of one rule. They continue across edges that are linked by Config.Before.
+// RuleStats holds the counters of one rule. They continue after a reload that sets Config.Before.
 type RuleStats struct {
 	Rule        string
 	Admitted    uint64 // includes requests admitted by a dry run or FailOpen
@@ -24,7 +24,7 @@ type counters struct {
 
 func (c *counters) note(v *Verdict) {
 	switch {
-	case v.Err == nil && v.OK && !v.rule.DryRun:
+	case v.Err == nil && v.OK && !v.rule.DryRun: // the usual case needs no further test
 	case errors.Is(v.Err, ErrRequest):
 		c.bad.Add(1)
 	case v.Undecided():

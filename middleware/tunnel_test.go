@@ -31,8 +31,11 @@ func behindTunnel(t *testing.T, client *clientip.Resolver, log *slog.Logger) str
 		t.Fatal(err)
 	}
 	e := mustNew(t, node, middleware.Config{
-		Client: client, Logger: log,
-		Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}}},
+		Client: client,
+		Logger: log,
+		Rules: []middleware.Rule{
+			{Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
+		},
 	})
 	app := httptest.NewServer(e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	t.Cleanup(app.Close)

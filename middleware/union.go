@@ -20,7 +20,7 @@ func (q *Request) union(all []match) match {
 	charges, shared := q.mergeWithParents(readings)
 	first := all[0].rule
 	r := *first
-	r.Uses, r.kept, r.tokens, r.permits, r.candidates = nil, nil, nil, nil, nil
+	r.clearUses()
 	r.listsParents = shared
 	takes := make([]Taken, len(charges))
 	for i, c := range charges {
@@ -44,7 +44,7 @@ func (q *Request) charges(all []match) [][]charge {
 			u := &m.rule.Uses[i]
 			l, ok := q.edge.node.Lookup(u.Limit)
 			if !ok {
-				l = m.rule.kept[i] // price will report that the limit is gone
+				l = m.rule.limiters[i] // price will report that the limit is gone
 			}
 			if costs[u] == nil {
 				costs[u] = q.costOnce(u.Cost, l)
@@ -91,7 +91,9 @@ func (q *Request) withParents(charges []charge) []charge {
 			if name == "" {
 				break
 			}
-			c.use.Limit, c.use.Plan, c.key = name, nil, name
+			c.use.Limit = name
+			c.use.Plan = nil
+			c.key = name // the key of a parent is its name
 			parent, ok := q.edge.node.Lookup(name)
 			if !ok {
 				all = append(all, c) // price will report that the limit is gone

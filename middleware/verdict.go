@@ -35,7 +35,7 @@ type Verdict struct {
 	rule     *rule
 	request  *Request
 	waited   time.Duration // time spent in a queue
-	began    time.Time     // set if the rule is observed
+	began    time.Time     // set if the rule needs the response
 	settled  bool
 	answered Outcome   // set by Answered
 	priced   bool      // the costs are computed
@@ -53,19 +53,19 @@ type Taken struct {
 
 	limiter *jatah.Limiter
 	receipt *jatah.Receipt // nil without a parent
-	permit  *held
+	permit  *heldPermit
 	refused bool // by this limit, or because the key is paused
 }
 
 // Limit returns the definition that applies to the key. It is the zero value if the limit was not found.
 func (t *Taken) Limit() jatah.Limit {
-	l := t.terms().Limit
+	l := t.keyLimit().Limit
 	l.Rates = slices.Clone(l.Rates)
 	return l
 }
 
-// terms is Limit without a copy. The caller must not change the result.
-func (t *Taken) terms() *jatah.KeyLimit {
+// keyLimit is Limit without a copy. The caller must not change the result.
+func (t *Taken) keyLimit() *jatah.KeyLimit {
 	if t.limiter == nil {
 		return new(jatah.KeyLimit)
 	}
@@ -80,20 +80,23 @@ func (v *Verdict) Undecided() bool {
 	}
 	silent := false
 	for i := range v.Takes {
-		if t := &v.Takes[i]; t.refused {
-			if silent = t.unasked(); !silent {
-				return false
-			}
+		t := &v.Takes[i]
+		if !t.refused {
+			continue
 		}
+		if !t.ownerSilent() {
+			return false
+		}
+		silent = true
 	}
 	return silent
 }
 
-// unasked reports whether the limit refused only because the key's owner is silent.
-func (t *Taken) unasked() bool { return t.refused && t.Decision.Source == jatah.SourceDeny }
+// ownerSilent reports whether the limit refused only because the key's owner is silent.
+func (t *Taken) ownerSilent() bool { return t.refused && t.Decision.Source == jatah.SourceDeny }
 
 // ErrRequest means that the request's path, method, key or cost cannot be read.
-var ErrRequest = errors.New("edge: bad request")
+var ErrRequest = errors.New("middleware: bad request")
 
 // Outcome is how a request ended.
 type Outcome struct {
@@ -112,7 +115,7 @@ func (v *Verdict) Settle(ctx context.Context, o Outcome) {
 	v.settled = true
 	gone := ctx.Err() != nil
 	ctx = context.Background() // a cancelled request still pays
-	v.giveBack(ctx)
+	v.releasePermits(ctx)
 	v.settleCosts(ctx, o, gone)
 }
 

@@ -22,7 +22,7 @@ func Authenticated() Condition { return func(q *Request) bool { return q.Account
 func HasHeader(name string) Condition {
 	name = http.CanonicalHeaderKey(name)
 	return func(q *Request) bool {
-		q.free = q.free && name != preflightHeader
+		q.freePreflight = q.freePreflight && name != preflightHeader
 		return q.someLine(name, func(line string) bool { return line != "" })
 	}
 }
@@ -41,7 +41,7 @@ func HeaderIs(name, value string) Condition {
 			return similar && q.suppose(question("spelling of "+name))
 		})
 		if holds && name == preflightHeader {
-			q.free = false
+			q.freePreflight = false
 		}
 		return holds
 	}
@@ -56,9 +56,9 @@ func HasCookie(name string) Condition {
 //
 // A request also counts under its method in capitals, and under a method override. An override is the header
 // X-HTTP-Method-Override, X-HTTP-Method or X-Method-Override, or the field _method in the query or in the body of a
-// POST. The edge reads a form or a JSON body of up to [BodyBytes] for that.
+// POST. The middleware reads a form or a JSON body of up to [BodyBytes] for that.
 //
-// A form or JSON body that the edge cannot search could ask for PUT, PATCH or DELETE. Such a POST also counts for the
+// A form or JSON body that cannot be searched could ask for PUT, PATCH or DELETE. Such a POST also counts for the
 // rules that name these methods, unless its own rule names POST.
 func Method(methods ...string) Condition {
 	methods = slices.Clone(methods)
@@ -69,7 +69,7 @@ func Method(methods ...string) Condition {
 		methods = append(methods, http.MethodHead)
 	}
 	return func(q *Request) bool {
-		q.free = q.free && !slices.Contains(methods, http.MethodOptions)
+		q.freePreflight = q.freePreflight && !slices.Contains(methods, http.MethodOptions)
 		holds := slices.Contains(methods, q.method())
 		q.byMethod = q.byMethod || holds
 		return holds

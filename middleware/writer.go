@@ -8,11 +8,13 @@ import (
 )
 
 // writer records a handler's status and bytes. wrap keeps the abilities of the underlying writer.
+//
+// The library httpsnoop does the same, but it allocates for each request and does not look through Unwrap.
 type writer struct {
 	http.ResponseWriter
-	status  int // the final status; 0 until it is written
-	unnamed int // the status if the handler sets none; 0 means 200
-	bytes   int64
+	status        int // the final status; 0 until it is written
+	defaultStatus int // the status if the handler sets none; 0 means 200
+	bytes         int64
 }
 
 // Handlers test for Flush and Hijack by type assertion, so each combination has its own type. A struct of one pointer
@@ -34,9 +36,10 @@ func (w flushingHijacker) FlushError() error                            { return
 func (w flushingHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) { return w.hijack() }
 
 // wrap resets w to write to below. The result is valid as long as w is.
-func (w *writer) wrap(below http.ResponseWriter, unnamed int) http.ResponseWriter {
-	*w = writer{ResponseWriter: below, unnamed: unnamed}
-	flusher, hijacker := is[http.Flusher](below), is[http.Hijacker](below)
+func (w *writer) wrap(below http.ResponseWriter, defaultStatus int) http.ResponseWriter {
+	*w = writer{ResponseWriter: below, defaultStatus: defaultStatus}
+	_, flusher := findWriter[http.Flusher](below)
+	_, hijacker := findWriter[http.Hijacker](below)
 	switch {
 	case flusher && hijacker:
 		return flushingHijacker{w}
@@ -48,13 +51,11 @@ func (w *writer) wrap(below http.ResponseWriter, unnamed int) http.ResponseWrite
 	return w
 }
 
-// is says whether a writer, or one below it, is a T.
-func is[T any](w http.ResponseWriter) bool { _, ok := as[T](w); return ok }
-
-func as[T any](w http.ResponseWriter) (t T, ok bool) {
+// findWriter returns the first writer that is a T. It begins with w, and follows Unwrap.
+func findWriter[T any](w http.ResponseWriter) (t T, ok bool) {
 	for {
-		if t, ok = w.(T); ok {
-			return t, true
+		if found, ok := w.(T); ok {
+			return found, true
 		}
 		above, more := w.(interface{ Unwrap() http.ResponseWriter })
 		if !more {
@@ -69,7 +70,8 @@ func (w *writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader notes the status, if it is the final one.
 func (w *writer) WriteHeader(status int) {
-	if w.status == 0 && (status >= http.StatusOK || status == http.StatusSwitchingProtocols) {
+	final := status >= http.StatusOK || status == http.StatusSwitchingProtocols
+	if final && w.status == 0 {
 		w.status = status
 	}
 	w.ResponseWriter.WriteHeader(status)
@@ -79,8 +81,8 @@ func (w *writer) WriteHeader(status int) {
 func (w *writer) begin() {
 	switch {
 	case w.status != 0:
-	case w.unnamed != 0:
-		w.WriteHeader(w.unnamed)
+	case w.defaultStatus != 0:
+		w.WriteHeader(w.defaultStatus)
 	default:
 		w.status = http.StatusOK
 	}
@@ -115,7 +117,7 @@ func (w *writer) ReadFrom(r io.Reader) (n int64, err error) {
 
 // Push forwards an HTTP/2 push.
 func (w *writer) Push(target string, opts *http.PushOptions) error {
-	if p, ok := as[http.Pusher](w.ResponseWriter); ok {
+	if p, ok := findWriter[http.Pusher](w.ResponseWriter); ok {
 		return p.Push(target, opts)
 	}
 	return http.ErrNotSupported
@@ -123,7 +125,7 @@ func (w *writer) Push(target string, opts *http.PushOptions) error {
 
 // CloseNotify is obsolete, but gin requires it. The channel never fires if the underlying writer lacks the method.
 func (w *writer) CloseNotify() <-chan bool {
-	if n, ok := as[interface{ CloseNotify() <-chan bool }](w.ResponseWriter); ok {
+	if n, ok := findWriter[interface{ CloseNotify() <-chan bool }](w.ResponseWriter); ok {
 		return n.CloseNotify()
 	}
 	return make(chan bool, 1)

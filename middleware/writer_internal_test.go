@@ -16,12 +16,12 @@ import (
 )
 
 // through serves one request with a wrapped writer. It returns the response and the writer's record.
-func through(t *testing.T, unnamed int, h http.HandlerFunc) (res *http.Response, body string, noted writer) {
+func through(t *testing.T, defaultStatus int, h http.HandlerFunc) (res *http.Response, body string, noted writer) {
 	t.Helper()
 	done := make(chan struct{})
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer close(done)
-		h(noted.wrap(w, unnamed), r)
+		h(noted.wrap(w, defaultStatus), r)
 	}))
 	defer srv.Close()
 	res, err := srv.Client().Get(srv.URL)

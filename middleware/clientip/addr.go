@@ -37,8 +37,9 @@ func readHost(host string) (netip.Addr, bool) {
 		host = host[1 : len(host)-1]
 	}
 	// Remove the zone before parsing. netip interns every zone, and clients could fill that table.
-	if i := strings.IndexByte(host, '%'); i >= 0 && i < len(host)-1 && strings.IndexByte(host[:i], ':') >= 0 {
-		host = host[:i]
+	address, zone, _ := strings.Cut(host, "%")
+	if zone != "" && strings.Contains(address, ":") {
+		host = address
 	}
 	a, err := netip.ParseAddr(host)
 	return plain(a), err == nil

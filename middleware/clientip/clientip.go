@@ -83,7 +83,7 @@ func New(c Config) (*Resolver, error) {
 		}
 		r.bits = c.IPv6Prefix
 	}
-	if (r.header == forwardedFor || r.header == forwarded) && proxies.hasEverybody() {
+	if r.readsList() && proxies.hasEverybody() {
 		r.warn.everybody(r.header)
 	}
 	return r, nil
@@ -109,7 +109,7 @@ func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 		return addr
 	}
 	var unread string
-	if r.header == forwardedFor || r.header == forwarded {
+	if r.readsList() {
 		addr, unread = r.walk(addr, lines)
 	} else if client, ok := r.read(trim(lines[0])); ok && len(lines) == 1 {
 		addr = client
@@ -120,6 +120,9 @@ func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 	}
 	return addr
 }
+
+// readsList reports whether the header is a list of hops, and not one address.
+func (r *Resolver) readsList() bool { return r.header == forwardedFor || r.header == forwarded }
 
 // lastOf returns the right-most entry of a header, or "". It looks at a bounded tail, because clients write the text.
 func (r *Resolver) lastOf(lines []string) string {
@@ -164,17 +167,22 @@ func (r *Resolver) TrustedPeer(peer string) bool {
 func (r *Resolver) trustsAnybody() bool { return r.unix || len(r.proxies) > 0 }
 
 func (r *Resolver) trusts(peer string, addr netip.Addr) bool {
-	return addr.IsValid() && r.proxies.has(addr) || r.unix && isUnix(peer)
+	if addr.IsValid() && r.proxies.has(addr) {
+		return true
+	}
+	return r.unix && isUnix(peer)
 }
 
 // walk reads a list from the right up to the first untrusted address. unread is the text to the left of that address.
 func (r *Resolver) walk(peer netip.Addr, lines []string) (client netip.Addr, unread string) {
-	last, hops := peer, 0
+	last := peer
+	hops := 0
 	for i := len(lines) - 1; i >= 0; i-- {
 		for rest, more := lines[i], true; more; {
 			var entry string
 			rest, entry, more = r.cut(rest)
-			if entry = trim(entry); entry == "" {
+			entry = trim(entry)
+			if entry == "" {
 				continue
 			}
 			addr, ok := r.read(entry)
@@ -182,7 +190,8 @@ func (r *Resolver) walk(peer netip.Addr, lines []string) (client netip.Addr, unr
 				return last, ""
 			}
 			last = addr
-			if hops++; hops == maxHops || !r.proxies.has(addr) {
+			hops++
+			if hops == maxHops || !r.proxies.has(addr) {
 				if rest == "" && i > 0 {
 					rest = lines[i-1]
 				}

@@ -44,7 +44,8 @@ func readElement(s string) (addr netip.Addr, ok bool) {
 				if ok { // a repeated name is malformed
 					return netip.Addr{}, false
 				}
-				if addr, ok = readNode(value); !ok {
+				addr, ok = readNode(value)
+				if !ok {
 					return netip.Addr{}, false
 				}
 			}
@@ -71,7 +72,8 @@ func cutValue(s string) (value, rest string, ok bool) {
 		case c == '"':
 			return s[:i+1], s[i+1:], true
 		case c == '\\':
-			if i++; i == len(s) || isControl(s[i]) {
+			i++
+			if i == len(s) || isControl(s[i]) {
 				return "", "", false
 			}
 		case isControl(c):
@@ -144,7 +146,17 @@ func tokenLen(s string) int {
 func isToken(s string) bool { return s != "" && tokenLen(s) == len(s) }
 
 func isAlphanumeric(c byte) bool {
-	return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	switch {
+	case '0' <= c && c <= '9', 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z':
+		return true
+	}
+	return false
 }
 
-func isControl(c byte) bool { return c < ' ' && c != '\t' || c == 0x7f }
+// isControl reports whether a quoted string forbids c. A tab is allowed.
+func isControl(c byte) bool {
+	if c == '\t' {
+		return false
+	}
+	return c < ' ' || c == 0x7f
+}

@@ -54,7 +54,8 @@ func (w *warnings) hiddenProxy(client netip.Addr, behind string) {
 		t.hiddenScore++
 	}
 	if t.hiddenScore >= hiddenClients && !t.hiddenLogged {
-		t.hiddenLogged, t.sameLogged = true, true
+		t.hiddenLogged = true
+		t.sameLogged = true // the other warning would have the same cause
 		w.log("a client address forwards for others, so these visitors share one key: add it to trusted_proxies, "+
 			"but only if it is your load balancer or CDN", "address", client.String())
 	}
@@ -67,8 +68,12 @@ func (w *warnings) oneClient(client netip.Addr, header string) {
 	defer t.mu.Unlock()
 	if client == t.client {
 		t.sameScore = min(t.sameScore+1, sameClient)
-	} else if t.sameScore -= otherClient; t.sameScore <= 0 {
-		t.client, t.sameScore = client, 1
+	} else {
+		t.sameScore -= otherClient
+	}
+	if t.sameScore <= 0 {
+		t.client = client
+		t.sameScore = 1
 	}
 	if t.sameScore == sameClient && !t.sameLogged && !client.IsLoopback() {
 		t.sameLogged = true

@@ -26,19 +26,24 @@ func (w *warnings) log(text string, args ...any) {
 // carrier is the shared address space of RFC 6598. Clouds and overlay networks use it internally.
 var carrier = netip.MustParsePrefix("100.64.0.0/10")
 
+func isInternal(a netip.Addr) bool {
+	return a.IsLoopback() || a.IsPrivate() || a.IsLinkLocalUnicast() || carrier.Contains(a)
+}
+
 // untrusted warns about an untrusted peer with an internal address, which is most likely a proxy or tunnel. If other
 // proxies are trusted, the peer may be an internal client. Then only a forwarding header triggers the warning.
 func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 	if w.untrustedOnce.Load() {
 		return
 	}
-	inside := !peer.IsValid() || peer.IsLoopback() || peer.IsPrivate() || peer.IsLinkLocalUnicast() ||
-		carrier.Contains(peer)
-	if !inside {
+	if peer.IsValid() && !isInternal(peer) {
 		return
 	}
 	header := forwardingHeader(h)
-	if others && header == "" || !w.untrustedOnce.CompareAndSwap(false, true) {
+	if others && header == "" {
+		return
+	}
+	if !w.untrustedOnce.CompareAndSwap(false, true) {
 		return
 	}
 	switch {
@@ -63,7 +68,10 @@ func (w *warnings) missing(peer netip.Addr, header string, h http.Header) {
 		return
 	}
 	other := forwardingHeader(h)
-	if other == "" || !w.missingOnce.CompareAndSwap(false, true) {
+	if other == "" {
+		return
+	}
+	if !w.missingOnce.CompareAndSwap(false, true) {
 		return
 	}
 	w.log("a trusted proxy does not send the header that names its clients, so they share one key: "+

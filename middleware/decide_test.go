@@ -86,7 +86,10 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 			{Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
 				Uses: []middleware.Use{{Limit: "login", Key: []middleware.Part{middleware.Address()}}}},
 			// This rule applies only to requests with the header.
-			{Name: "key", Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Header("X-Api-Key")}}}},
+			{
+				Name: "key",
+				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Header("X-Api-Key")}}},
+			},
 			{Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}}},
 			{Uses: []middleware.Use{{Limit: "anonymous", Key: []middleware.Part{middleware.Address()}}},
 				When: []middleware.Condition{middleware.Anonymous(), middleware.Not(middleware.Path("/open/*"))}},
@@ -293,7 +296,9 @@ func TestKeysAreBounded(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{
-			Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}}},
+			Rules: []middleware.Rule{
+				{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}},
+			},
 		})
 		long := strings.Repeat("x", 5000)
 		first := decide(t, e, request("GET", "/", someone, "Key", long))
@@ -316,7 +321,8 @@ func TestWrongRulesAreRefused(t *testing.T) {
 			want  string
 			rules []middleware.Rule
 		}{
-			{`the limit "nope", which is not defined`, []middleware.Rule{{Uses: []middleware.Use{{Limit: "nope", Key: key}}}}},
+			{`the limit "nope", which is not defined`,
+				[]middleware.Rule{{Uses: []middleware.Use{{Limit: "nope", Key: key}}}}},
 			{`no key for the limit "api"`, []middleware.Rule{{Uses: []middleware.Use{{Limit: "api"}}}}},
 			{`two rules are named "a"`, []middleware.Rule{{Name: "a"}, {Name: "a"}}},
 			{`in flight: remove it`,
@@ -419,11 +425,8 @@ func TestAnEmptyPartIsAKey(t *testing.T) {
 	empty := func(*middleware.Request) (string, bool) { return "", true }
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for name, key := range map[string][]middleware.Part{"one": {empty}, "two": {empty, empty}} {
-			e := mustNew(
-				t,
-				node,
-				middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: key}}}}},
-			)
+			e := mustNew(t, node,
+				middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: key}}}}})
 			first, second := decide(t, e, request("GET", "/", someone)), decide(t, e, request("GET", "/", someone))
 			if !first.OK || first.Rule == "" || second.OK {
 				t.Errorf("%s: %v by %q, then %v; want one of two to pass", name, first.OK, first.Rule, second.OK)

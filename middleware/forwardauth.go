@@ -45,4 +45,4 @@ func (e *Edge) Rules() []string {
 // Only restricts the request to the named rules. They keep their order. Without names, all rules apply.
 func (q *Request) Only(names ...string) { q.only = names }
 
-func (q *Request) asks(r *rule) bool { return len(q.only) == 0 || slices.Contains(q.only, r.Name) }
+func (q *Request) allows(r *rule) bool { return len(q.only) == 0 || slices.Contains(q.only, r.Name) }

@@ -1,0 +1,237 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/refusals"
+)
+
+// Decide finds the request's rule and takes its cost. It may wait like [jatah.Limiter.Take], once for all tokens and
+// once for each permit. If a limit has a queue, Decide also waits for the request's turn. If the verdict is OK, call
+// its Settle when the request is over. [Edge.Middleware] does all of this.
+func (e *Edge) Decide(ctx context.Context, q *Request) *Verdict {
+	v := new(Verdict)
+	e.decide(ctx, v, q)
+	return v
+}
+
+// decide is Decide with a verdict that the caller has allocated.
+func (e *Edge) decide(ctx context.Context, v *Verdict, q *Request) {
+	*v = Verdict{OK: true, edge: e, request: q}
+	v.Violated = v.names[:0]
+	v.match(e.rules)
+	if v.rule == nil {
+		return
+	}
+	var began time.Time
+	if e.cfg.Decided != nil {
+		began = time.Now()
+	}
+	v.decide(ctx)
+	if v.rule.needsResponse {
+		v.began = time.Now()
+	}
+	v.rule.counts.note(v)
+	if e.refusals != nil && !v.OK {
+		v.log(e.refusals)
+	}
+	if v.OK {
+		v.warnIfNear(ctx)
+	}
+	if e.cfg.Decided != nil {
+		e.cfg.Decided(ctx, began, v)
+	}
+}
+
+// decide applies the rule that has matched.
+func (v *Verdict) decide(ctx context.Context) {
+	if v.admit(ctx) {
+		v.measureNow(true)
+		return
+	}
+	v.releasePermits(ctx)
+	v.countRefusal()
+	v.measureNow(false)
+	if v.rule.DryRun {
+		v.WouldRefuse = v.Err == nil && !v.Undecided()
+		return
+	}
+	v.OK = v.failsOpen()
+}
+
+// admit goes through the steps of a decision, and stops at the first that fails.
+// It takes permits first. A permit can always be returned, but tokens of an ended window cannot.
+func (v *Verdict) admit(ctx context.Context) bool {
+	if v.Err != nil {
+		return false
+	}
+	if v.refuseIfPaused() {
+		return false
+	}
+	if !v.price() {
+		return false
+	}
+	for _, i := range v.rule.permits {
+		if !v.acquire(ctx, i) {
+			return false
+		}
+	}
+	if !v.take(ctx) {
+		return false
+	}
+	return v.awaitTurn(ctx)
+}
+
+// failsOpen reports whether Config.FailOpen admits the request in spite of its error.
+func (v *Verdict) failsOpen() bool {
+	if v.Err == nil || !v.edge.cfg.FailOpen {
+		return false
+	}
+	return !errors.Is(v.Err, ErrRequest) && !errors.Is(v.Err, jatah.ErrUndecided)
+}
+
+// price looks up the limits and computes the request's costs.
+func (v *Verdict) price() bool {
+	v.priced = true
+	for i := range v.Takes {
+		u := &v.rule.Uses[i]
+		t := &v.Takes[i]
+		l, ok := v.edge.node.Lookup(u.Limit)
+		if !ok {
+			v.Err = fmt.Errorf("%w: %q", jatah.ErrUnknownLimit, u.Limit)
+			return false
+		}
+		t.limiter = l
+		t.Cost = 1
+		if slices.Contains(v.rule.permits, i) {
+			continue
+		}
+		if u.Plan != nil {
+			t.selectPlan(u.Plan(v.request))
+		}
+		t.Cost, v.Err = v.request.price(u.Cost, t.limiter)
+		if v.Err != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// log records a refusal.
+func (v *Verdict) log(to *refusals.Log) {
+	for i := range v.Takes {
+		if t := &v.Takes[i]; t.refused {
+			to.Note(t.Name, t.Key, v.RetryAfter)
+		}
+	}
+}
+
+// selectPlan selects a plan, if the limit has it.
+func (t *Taken) selectPlan(plan string) {
+	if plan == "" {
+		return
+	}
+	if l, err := t.limiter.Plan(plan); err == nil {
+		t.limiter = l
+		t.Plan = plan
+	}
+}
+
+// price returns the result of cost. Without one, it returns the cost that the limit lists for the path.
+func (q *Request) price(cost Cost, l *jatah.Limiter) (int64, error) {
+	if cost == nil {
+		return q.listedCost(l)
+	}
+	tokens, err := cost(q)
+	if err == nil && tokens < 0 {
+		err = fmt.Errorf("%w: a cost of %d", ErrRequest, tokens)
+	}
+	return tokens, err
+}
+
+// take takes the tokens of all uses, or none.
+func (v *Verdict) take(ctx context.Context) bool {
+	tokens := v.rule.tokens
+	switch {
+	case len(tokens) == 0:
+		return true
+	case len(tokens) == 1 && !v.Takes[tokens[0]].hasParent(): // under a parent, only a take-all gives receipts
+		t := &v.Takes[tokens[0]]
+		if v.rule.Uses[tokens[0]].Counts != nil { // the answer may undo the take
+			_, t.Decision = t.limiter.Reserve(ctx, t.Key, t.Cost)
+		} else {
+			t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
+		}
+		return v.record(t)
+	}
+	reqs := make([]jatah.Request, len(tokens))
+	for n, i := range tokens {
+		t := &v.Takes[i]
+		reqs[n] = jatah.Request{Limit: t.Name, Key: t.Key, Cost: t.Cost, Plan: t.Plan,
+			Refundable: v.rule.Uses[i].Counts != nil, SkipParents: v.rule.listsParents}
+	}
+	res := v.edge.node.TakeAll(ctx, reqs)
+	for n, i := range tokens {
+		v.Takes[i].Decision = res.Decisions[n]
+		v.record(&v.Takes[i])
+		if res.OK && v.Takes[i].hasParent() {
+			v.Takes[i].receipt = new(res.Receipt(n))
+		}
+	}
+	if v.Err == nil {
+		v.Err = res.Err
+	}
+	return res.OK
+}
+
+func (t *Taken) hasParent() bool { return t.keyLimit().Parent != "" }
+
+// awaitTurn holds a request back until its queues let it depart. A request whose context ends first is refused.
+func (v *Verdict) awaitTurn(ctx context.Context) bool {
+	if v.rule.DryRun {
+		return true
+	}
+	var slowest *Taken
+	for _, i := range v.rule.tokens {
+		if t := &v.Takes[i]; t.Decision.Delay > v.waited {
+			slowest = t
+			v.waited = t.Decision.Delay
+		}
+	}
+	if slowest == nil {
+		return true
+	}
+	began := time.Now()
+	select {
+	case <-time.After(v.waited):
+		return true
+	case <-ctx.Done():
+	}
+	for _, i := range v.rule.tokens {
+		v.Takes[i].commit(context.WithoutCancel(ctx), 0, time.Since(began))
+	}
+	slowest.Decision.OK = false
+	slowest.Decision.RetryAfter = v.waited
+	return v.record(slowest)
+}
+
+// record notes a take's refusal or error in the verdict. It reports whether the take was allowed.
+func (v *Verdict) record(t *Taken) bool {
+	switch d := &t.Decision; {
+	case d.Err != nil:
+		if !errors.Is(v.Err, jatah.ErrUndecided) { // FailOpen would let a later error pass
+			v.Err = d.Err
+		}
+		return false
+	case !d.OK:
+		t.refused = true
+		v.RetryAfter = max(v.RetryAfter, d.RetryAfter)
+		v.Violated = append(v.Violated, t.Name)
+	}
+	return t.Decision.OK
+}
