@@ -147,19 +147,6 @@ func (v *Cluster) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// UnmarshalJSON reads the answer to a take, refund or charge.
-func (d *Decision) UnmarshalJSON(data []byte) error {
-	var b decisionBody
-	if err := json.Unmarshal(data, &b); err != nil {
-		return err
-	}
-	if b.Allowed == nil {
-		return fmt.Errorf("%w: it is not a decision", ErrAnswer)
-	}
-	*d = b.decision(b.Key)
-	return nil
-}
-
 // Cluster asks the current node how it sees the cluster.
 func (c *Client) Cluster(ctx context.Context) (v Cluster, err error) {
 	err = c.get(ctx, "/v1/cluster", "a view of the cluster", &v)

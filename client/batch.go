@@ -35,9 +35,9 @@ type batcher struct {
 	c          *Client
 	max, calls int
 
-	mu      sync.Mutex
-	flying  int     // requests under way
-	waiting []*item // in order of arrival; includes takes whose callers have left
+	mu       sync.Mutex
+	inFlight int     // requests under way
+	waiting  []*item // in order of arrival; includes takes whose callers have left
 }
 
 // item is one take that waits to be sent with others.
@@ -48,21 +48,22 @@ type item struct {
 
 	// The batcher's lock guards the following fields.
 
-	gone   bool    // its caller no longer waits
-	flight *flight // the request that carries the take; nil until it is sent
+	gone    bool           // its caller no longer waits
+	request *sharedRequest // the request that carries the take; nil until it is sent
 }
 
-// flight is a shared request. It is cancelled when its last caller leaves.
-type flight struct {
+// sharedRequest carries several takes. It is cancelled when its last caller leaves.
+type sharedRequest struct {
 	cancel context.CancelFunc
 	left   int // callers that wait
 }
 
 func newBatcher(c *Client, cfg Batch) (*batcher, error) {
+	callsWithoutMax := cfg.Calls > 0 && cfg.Max == 0
 	switch {
 	case cfg.Max < 0 || cfg.Max > maxItems:
 		return nil, fmt.Errorf("%w: Batch.Max: %d is not from 0 to %d", ErrConfig, cfg.Max, maxItems)
-	case cfg.Calls < 0 || cfg.Calls > 0 && cfg.Max == 0:
+	case cfg.Calls < 0 || callsWithoutMax:
 		return nil, fmt.Errorf("%w: Batch.Calls: %d; it must not be negative, and needs Batch.Max",
 			ErrConfig, cfg.Calls)
 	case cfg.Max == 0:
@@ -77,8 +78,8 @@ func (b *batcher) take(ctx context.Context, r Request) (Decision, error) {
 	if err != nil {
 		return Decision{}, err
 	}
-	k := &call{method: http.MethodPost, path: "/v1/take", body: body, once: b.c.onceKey(), denies: true}
-	t := b.c.persist(ctx, k, func(at int, stay bool) try {
+	k := b.c.chargingCall("/v1/take", body)
+	t := b.c.withRetries(ctx, k, func(at int, stay bool) try {
 		if stay { // it was sent alone, and a repeat must be the same request
 			return b.c.round(ctx, k, at, stay)
 		}
@@ -97,10 +98,10 @@ func (b *batcher) take(ctx context.Context, r Request) (Decision, error) {
 // round sends a take at once, or queues it for the next shared request.
 func (b *batcher) round(ctx context.Context, k *call, at int) try {
 	b.mu.Lock()
-	if b.flying < b.calls {
-		b.flying++
+	if b.inFlight < b.calls {
+		b.inFlight++
 		b.mu.Unlock()
-		defer b.landed()
+		defer b.finished()
 		return b.c.round(ctx, k, at, false)
 	}
 	it := &item{ctx: ctx, k: k, result: make(chan try, 1)}
@@ -124,67 +125,71 @@ func (b *batcher) leave(it *item, at int) try {
 	default:
 	}
 	it.gone = true
-	t := try{fate: unsent, at: at, shared: true, err: fmt.Errorf("client: no answer: %w", it.ctx.Err())}
-	if f := it.flight; f != nil {
-		t.fate = unknown
-		if f.left--; f.left == 0 {
+	t := try{outcome: unsent, at: at, shared: true, err: fmt.Errorf("client: no answer: %w", it.ctx.Err())}
+	if f := it.request; f != nil {
+		t.outcome = unknown
+		f.left--
+		if f.left == 0 {
 			f.cancel()
 		}
 	}
 	return t
 }
 
-// landed records that a request has returned. It sends the next request if takes are waiting.
-func (b *batcher) landed() {
+// finished records that a request has returned. It sends the next request if takes are waiting.
+func (b *batcher) finished() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.flying--
+	b.inFlight--
 	group := b.group()
 	if len(group) == 0 {
 		return
 	}
-	b.flying++
+	b.inFlight++
 	if len(group) == 1 {
-		group[0].flight = &flight{cancel: func() {}, left: 1} // its own context ends it
-		go b.flyAlone(group[0])
+		group[0].request = &sharedRequest{cancel: func() {}, left: 1} // its own context ends it
+		go b.sendAlone(group[0])
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background()) // no single caller may cancel the request
-	f := &flight{cancel, len(group)}
+	f := &sharedRequest{cancel, len(group)}
 	for _, it := range group {
-		it.flight = f
+		it.request = f
 	}
-	go b.fly(ctx, f, group)
+	go b.sendGroup(ctx, f, group)
 }
 
 // group removes the takes for the next request from the queue.
 func (b *batcher) group() (group []*item) {
-	size, i := len(`{"takes":[]}`), 0
+	size := len(`{"takes":[]}`)
+	i := 0
 	for ; i < len(b.waiting) && len(group) < b.max; i++ {
 		it := b.waiting[i]
 		b.waiting[i] = nil
 		if it.gone {
 			continue
 		}
-		if size += len(it.k.body) + 1; size > maxBody && len(group) > 0 {
+		size += len(it.k.body) + 1
+		if size > maxBody && len(group) > 0 {
 			b.waiting[i] = it
 			break
 		}
 		group = append(group, it)
 	}
-	if b.waiting = b.waiting[i:]; len(b.waiting) == 0 {
+	b.waiting = b.waiting[i:]
+	if len(b.waiting) == 0 {
 		b.waiting = nil
 	}
 	return group
 }
 
-func (b *batcher) flyAlone(it *item) {
-	defer b.landed()
+func (b *batcher) sendAlone(it *item) {
+	defer b.finished()
 	it.result <- b.c.round(it.ctx, it.k, int(b.c.at.Load()), false)
 }
 
-func (b *batcher) fly(ctx context.Context, f *flight, group []*item) {
-	defer b.landed()
+func (b *batcher) sendGroup(ctx context.Context, f *sharedRequest, group []*item) {
+	defer b.finished()
 	defer f.cancel()
 	bodies := make([][]byte, len(group))
 	for i, it := range group {
@@ -194,8 +199,9 @@ func (b *batcher) fly(ctx context.Context, f *flight, group []*item) {
 	t := b.c.round(ctx, k, int(b.c.at.Load()), false)
 	t.shared = true
 	var results []json.RawMessage
-	if t.fate == done && t.err == nil {
-		if results, t.err = readResults(t.answer, len(group)); t.err != nil {
+	if t.outcome == done && t.err == nil {
+		results, t.err = readResults(t.answer, len(group))
+		if t.err != nil {
 			t.err = fmt.Errorf("%w: %w", ErrUncertain, t.err)
 		}
 	}
@@ -203,14 +209,14 @@ func (b *batcher) fly(ctx context.Context, f *flight, group []*item) {
 		own := t
 		if results != nil {
 			own.answer.body = results[i]
-			own.judgeItem()
+			own.classifyItem()
 		}
 		it.result <- own
 	}
 }
 
-// judgeItem says what the answer to one item means.
-func (t *try) judgeItem() {
+// classifyItem says what the answer to one item means.
+func (t *try) classifyItem() {
 	if !bytes.HasPrefix(t.answer.body, []byte(`{"error"`)) {
 		return // a decision, which its caller reads
 	}
@@ -219,11 +225,13 @@ func (t *try) judgeItem() {
 		return
 	}
 	p := parseProblem(b.Error)
-	switch p.Addr, t.err = t.answer.addr, p; {
+	p.Addr = t.answer.addr
+	t.err = p
+	switch {
 	case p.noOwner():
-		t.fate = unsent
+		t.outcome = unsent
 	case p.Is(ErrUndecided):
-		t.fate = unknown
+		t.outcome = unknown
 	}
 }
 
@@ -260,7 +268,7 @@ func readResults(a answer, n int) ([]json.RawMessage, error) {
 		return nil, err
 	}
 	if len(b.Results) != n {
-		return nil, notAn(a.addr, "a batch with one result for each take", nil)
+		return nil, unexpected(a.addr, "a batch with one result for each take", nil)
 	}
 	return b.Results, nil
 }
@@ -298,10 +306,15 @@ func chunk(rs []Request, results []Result) (n int, body []byte) {
 	size := len(`{"takes":[]}`)
 	for i := range rs {
 		b, err := appendRequest(nil, &rs[i])
-		if err != nil && i == 0 {
-			results[0].Err = err
+		if err != nil {
+			if i == 0 { // a later one gets its error when it begins a chunk
+				results[0].Err = err
+			}
+			break
 		}
-		if size += len(b) + 1; err != nil || i == maxItems || size > maxBody && i > 0 {
+		size += len(b) + 1
+		tooLarge := size > maxBody && i > 0
+		if i == maxItems || tooLarge {
 			break
 		}
 		bodies = append(bodies, b)
@@ -319,16 +332,24 @@ func (c *Client) batch(ctx context.Context, body []byte, rs []Request, results [
 		return fmt.Errorf("%w: %w", ErrUncertain, err)
 	}
 	for i := range rs {
-		t := try{answer: answer{addr: a.addr, body: all[i]}}
-		if t.judgeItem(); t.err == nil {
-			var d decisionBody
-			if d, t.err = readDecision(t.answer); t.err == nil {
-				results[i].Decision = d.decision(rs[i].Key)
-			}
-		}
-		if results[i].Err = t.err; t.fate == unknown {
-			results[i].Err = fmt.Errorf("%w: %w", ErrUncertain, t.err)
-		}
+		results[i] = resultOf(answer{addr: a.addr, body: all[i]}, rs[i].Key)
 	}
 	return nil
+}
+
+// resultOf reads the answer to one item of a batch.
+func resultOf(a answer, key Key) Result {
+	t := try{answer: a}
+	t.classifyItem()
+	if t.outcome == unknown {
+		return Result{Err: fmt.Errorf("%w: %w", ErrUncertain, t.err)}
+	}
+	if t.err != nil {
+		return Result{Err: t.err}
+	}
+	d, err := readDecision(a)
+	if err != nil {
+		return Result{Err: err}
+	}
+	return Result{Decision: d.decision(key)}
 }

@@ -63,7 +63,8 @@ func New(cfg Config) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.addrs, c.shown = append(c.addrs, base), append(c.shown, shown)
+		c.addrs = append(c.addrs, base)
+		c.shown = append(c.shown, shown)
 	}
 	switch {
 	case c.timeout < 0:
@@ -105,11 +106,16 @@ func baseOf(addr string) (base, shown string, err error) {
 		base = "http://" + base
 	}
 	u, err := url.Parse(base)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" || u.Fragment != "" {
+	if err != nil || !isBaseURL(u) {
 		return "", "", fmt.Errorf("%w: Addrs: %q is not the address of a node; write it as http://127.0.0.1:8080",
 			ErrConfig, addr)
 	}
 	return strings.TrimRight(base, "/"), strings.TrimRight(u.Redacted(), "/"), nil
+}
+
+func isBaseURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Host != "" && u.RawQuery == "" && u.Fragment == ""
 }
 
 // newPool tunes http.DefaultTransport for few hosts and many callers. secure may be nil.
@@ -158,7 +164,7 @@ func (c *Client) decide(ctx context.Context, path string, r Request) (Decision, 
 	if err != nil {
 		return Decision{}, err
 	}
-	a, err := c.do(ctx, &call{method: http.MethodPost, path: path, body: body, once: c.onceKey(), denies: true})
+	a, err := c.do(ctx, c.chargingCall(path, body))
 	if err != nil {
 		return Decision{}, err
 	}
@@ -182,9 +188,7 @@ func (c *Client) TakeAll(ctx context.Context, rs []Request) (All, error) {
 	if err != nil {
 		return All{}, err
 	}
-	a, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/take-all", body: body, once: c.onceKey(), denies: true,
-	})
+	a, err := c.do(ctx, c.chargingCall("/v1/take-all", body))
 	if err != nil {
 		return All{}, err
 	}
@@ -198,24 +202,25 @@ func (c *Client) TakeAll(ctx context.Context, rs []Request) (All, error) {
 		return All{}, err
 	}
 	if len(b.Results) != len(rs) {
-		return All{}, notAn(a.addr, what, nil)
+		return All{}, unexpected(a.addr, what, nil)
 	}
 	all := All{b.Allowed, b.Violated, make([]Decision, len(rs))}
 	for i := range rs {
 		if b.Results[i].Allowed == nil {
-			return All{}, notAn(a.addr, what, nil)
+			return All{}, unexpected(a.addr, what, nil)
 		}
 		all.Decisions[i] = b.Results[i].decision(rs[i].Key)
 	}
 	return all, nil
 }
 
-// onceKey returns an Idempotency-Key for one call, or "" if retries are off.
-func (c *Client) onceKey() string {
-	if c.retry.Attempts == 1 {
-		return ""
+// chargingCall returns a call that changes a key's tokens. It has an Idempotency-Key unless retries are off.
+func (c *Client) chargingCall(path string, body []byte) *call {
+	k := &call{method: http.MethodPost, path: path, body: body, denies: true}
+	if c.retry.Attempts > 1 {
+		k.idempotencyKey = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 	}
-	return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
+	return k
 }
 
 // Response is a node's raw answer. It may be a denial.
@@ -269,11 +274,11 @@ func (c *Client) Ready(ctx context.Context) error {
 	for range c.addrs {
 		at := int(c.at.Load())
 		t := c.try(ctx, k, at)
-		if t.fate == done && t.err == nil {
+		if t.outcome == done && t.err == nil {
 			return nil
 		}
 		all = append(all, t.err)
-		c.leave(at)
+		c.moveOn(at)
 	}
 	return errors.Join(all...)
 }

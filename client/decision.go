@@ -36,7 +36,21 @@ type Decision struct {
 
 // final reports whether a denial is permanent. A fallback's denial ends when the owner answers again.
 func (d *Decision) final() bool {
-	return d.RetryAfter == Never && (d.Source == "local" || d.Source == "owner")
+	byLimit := d.Source == "local" || d.Source == "owner"
+	return byLimit && d.RetryAfter == Never
+}
+
+// UnmarshalJSON reads the answer to a take, refund or charge.
+func (d *Decision) UnmarshalJSON(data []byte) error {
+	var b decisionBody
+	if err := json.Unmarshal(data, &b); err != nil {
+		return err
+	}
+	if b.Allowed == nil {
+		return fmt.Errorf("%w: it is not a decision", ErrAnswer)
+	}
+	*d = b.decision(b.Key)
+	return nil
 }
 
 type decisionBody struct {
@@ -76,21 +90,24 @@ func wait(ms *int64) time.Duration {
 
 // readDecision decodes an answer that must be a decision.
 func readDecision(a answer) (b decisionBody, err error) {
-	if err = a.read("a decision", &b); err == nil && b.Allowed == nil {
-		err = notAn(a.addr, "a decision", nil)
+	if err := a.read("a decision", &b); err != nil {
+		return b, err
 	}
-	return b, err
+	if b.Allowed == nil {
+		return b, unexpected(a.addr, "a decision", nil)
+	}
+	return b, nil
 }
 
 // read decodes an answer. what names the expected content in errors.
 func (a *answer) read(what string, into any) error {
 	if err := json.Unmarshal(a.body, into); err != nil {
-		return notAn(a.addr, what, err)
+		return unexpected(a.addr, what, err)
 	}
 	return nil
 }
 
-func notAn(addr, what string, err error) error {
+func unexpected(addr, what string, err error) error {
 	if err == nil {
 		return fmt.Errorf("%w: the answer of %s is not %s", ErrAnswer, addr, what)
 	}

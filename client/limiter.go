@@ -87,9 +87,10 @@ func (l Limiter) Waiter() Waiter {
 func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
 	for n := 0; ; n++ {
 		d, err := c.Take(ctx, r)
-		var p *Problem
+		p, isProblem := errors.AsType[*Problem](err)
+		mayRepeat := !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrDeadline)
 		switch {
-		case errors.As(err, &p) && p.noOwner() && !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrDeadline):
+		case isProblem && p.noOwner() && mayRepeat:
 			// An item of a batch has no Retry-After.
 			if err := c.retry.pause(ctx, max(p.RetryAfter, time.Second), n, p); err != nil {
 				return d, err
@@ -116,7 +117,8 @@ var errDenied = errors.New("client: denied")
 
 // delayed waits for the request's turn in a queue. If it cannot wait that long, it gives the place back.
 func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, error) {
-	began, err := time.Now(), error(nil)
+	began := time.Now()
+	var err error
 	if end, ends := ctx.Deadline(); ends && time.Until(end) < d.Delay {
 		err = tooLate(d.Delay, time.Until(end), errQueue)
 	} else if d.Delay > 0 {
@@ -125,10 +127,12 @@ func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, 
 	if err == nil {
 		return d, nil
 	}
-	r.Cost, r.Route = d.Cost, ""
+	r.Cost = d.Cost
+	r.Route = ""
 	r.take = fmt.Sprintf(`,"ago_ms":%d,"reset_after_ms":%d,"delay_ms":%d`,
 		time.Since(began).Milliseconds(), d.ResetAfter.Milliseconds(), d.Delay.Milliseconds())
-	d.Allowed, d.RetryAfter = false, d.Delay
+	d.Allowed = false
+	d.RetryAfter = d.Delay
 	if _, failed := c.Refund(context.WithoutCancel(ctx), r); failed != nil {
 		err = fmt.Errorf("%w; its place in the queue could not be given back: %w", err, failed)
 	}

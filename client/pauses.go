@@ -30,7 +30,7 @@ func newPauses(retry *Retry, most int) *pauses {
 }
 
 // longest returns the longest pause that a request waits for, including the backoff.
-func (p *pauses) longest() time.Duration { return saturate(p.retry.MaxRetryAfter, p.retry.Max) }
+func (p *pauses) longest() time.Duration { return saturatingAdd(p.retry.MaxRetryAfter, p.retry.Max) }
 
 // refused pauses a key and returns the length of the pause. A request that was sent before the pause began does not
 // raise the backoff, but its Retry-After can extend the pause.
@@ -47,7 +47,7 @@ func (p *pauses) refused(key string, sent, now time.Time, after time.Duration) t
 	if e.strikes == 0 || !sent.Before(e.begin) {
 		e.strikes++
 		e.begin = now
-		after = saturate(after, p.retry.backoff(e.strikes-1))
+		after = saturatingAdd(after, p.retry.backoff(e.strikes-1))
 	}
 	if until := now.Add(after); until.After(e.until) {
 		e.until = until
@@ -104,15 +104,16 @@ func (p *pauses) wait(ctx context.Context, key string) error {
 		if most := p.longest(); left > most {
 			return fmt.Errorf("%w: %q for %v, which is longer than the client may wait", ErrPaused, key, left)
 		}
-		if end, ends := ctx.Deadline(); ends && time.Until(end) <= left {
-			return fmt.Errorf("%w: the remote paused %q for %v, but only %v remain",
-				ErrDeadline, key, left, max(0, time.Until(end)))
-		} else if ends {
-			left += min(random(p.retry.Base), (time.Until(end)-left)/2)
-		} else {
-			left += random(p.retry.Base)
+		jitter := random(p.retry.Base)
+		if end, ends := ctx.Deadline(); ends {
+			remaining := time.Until(end)
+			if remaining <= left {
+				return fmt.Errorf("%w: the remote paused %q for %v, but only %v remain",
+					ErrDeadline, key, left, max(0, remaining))
+			}
+			jitter = min(jitter, (remaining-left)/2) // leaves time for the request
 		}
-		if err := sleep(ctx, left); err != nil {
+		if err := sleep(ctx, left+jitter); err != nil {
 			return fmt.Errorf("client: waiting while %q is paused: %w", key, err)
 		}
 	}

@@ -49,7 +49,7 @@ func (c *Client) Acquire(ctx context.Context, limit string, key Key, ttl time.Du
 		return nil, d, nil
 	}
 	if b.Permit == "" {
-		return nil, Decision{}, notAn(a.addr, "a permit", nil)
+		return nil, Decision{}, unexpected(a.addr, "a permit", nil)
 	}
 	p := &Permit{c: c, limit: limit, key: key, id: b.Permit}
 	p.expires.Store(sent.Add(wait(&b.ExpiresInMS)).UnixNano())
@@ -94,7 +94,10 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, e
 // Release gives the permit back, even if ctx has ended. The error is ErrUnknownPermit if the permit had expired. You
 // may call Release again after an error.
 func (p *Permit) Release(ctx context.Context) error {
-	if p == nil || p.released.Swap(true) {
+	if p == nil {
+		return nil
+	}
+	if already := p.released.Swap(true); already {
 		return nil
 	}
 	if ctx.Err() != nil {

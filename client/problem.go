@@ -104,7 +104,8 @@ func (p *Problem) noOwner() bool { return p.Is(ErrUndecided) && p.Reason == "no-
 // problemOf decodes an error response.
 func problemOf(addr string, status int, head http.Header, body []byte) *Problem {
 	p := parseProblem(body)
-	p.Addr, p.Status = addr, status // the status of the body is advisory
+	p.Addr = addr
+	p.Status = status // the status of the body is advisory
 	p.RetryAfter, _ = retryAfter(head, time.Now())
 	return p
 }
@@ -114,8 +115,8 @@ func parseProblem(body []byte) *Problem {
 		Type, Title, Detail, Field, Reason string
 		Status                             int
 	}
-	if json.Unmarshal(body, &b) != nil { // the page of a proxy: show how it begins
-		b.Type, b.Title, b.Field, b.Detail = "", "", "", excerpt(body)
+	if err := json.Unmarshal(body, &b); err != nil { // the page of a proxy: show how it begins
+		return &Problem{Status: b.Status, Detail: excerpt(body), Reason: b.Reason}
 	}
 	return &Problem{Status: b.Status, Type: b.Type, Title: b.Title, Detail: b.Detail, Field: b.Field, Reason: b.Reason}
 }

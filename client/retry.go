@@ -83,7 +83,7 @@ func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause err
 		}
 		backoff = min(backoff, (left-after)/2) // leaves time for the next try
 	}
-	if err := sleep(ctx, saturate(after, backoff)); err != nil {
+	if err := sleep(ctx, saturatingAdd(after, backoff)); err != nil {
 		return fmt.Errorf("client: waiting for the next try: %w; the last one: %w", err, cause)
 	}
 	return nil
@@ -109,7 +109,7 @@ func tooLate(needs, left time.Duration, cause error) error {
 	return fmt.Errorf("%w: it needs at least %v, but only %v remain: %w", ErrDeadline, needs, max(0, left), cause)
 }
 
-func saturate(a, b time.Duration) time.Duration {
+func saturatingAdd(a, b time.Duration) time.Duration {
 	if a > math.MaxInt64-b {
 		return math.MaxInt64
 	}

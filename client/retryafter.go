@@ -43,7 +43,8 @@ func quotaReset(head http.Header, now time.Time) (wait time.Duration, told bool)
 		}
 	}
 	for item := range strings.SplitSeq(strings.Join(head["Ratelimit"], ","), ",") {
-		if item = strings.ReplaceAll(item, " ", "") + ";"; strings.Contains(item, ";r=0;") {
+		item = strings.ReplaceAll(item, " ", "") + ";"
+		if strings.Contains(item, ";r=0;") {
 			_, reset, _ := strings.Cut(item, ";t=")
 			reset, _, _ = strings.Cut(reset, ";")
 			values = append(values, reset)
@@ -59,7 +60,8 @@ func longestWait(values []string, head http.Header, now time.Time) (longest time
 	}
 	for _, value := range values {
 		if wait, ok := parseWait(strings.Trim(value, " \t\""), now); ok {
-			longest, told = max(longest, wait), true
+			longest = max(longest, wait)
+			told = true
 		}
 	}
 	return longest, told
@@ -86,7 +88,8 @@ func parseWait(text string, now time.Time) (time.Duration, bool) {
 // number counts seconds. The result is rounded up to milliseconds.
 func numberAsWait(n float64, now time.Time) time.Duration {
 	const year = 365 * 24 * 3600 * 1000.0
-	millis, epoch := n*1000, float64(now.UnixMilli())
+	millis := n * 1000
+	epoch := float64(now.UnixMilli())
 	switch {
 	case math.Abs(millis-epoch) < year:
 		millis -= epoch

@@ -18,8 +18,8 @@ const (
 	tokenAge = time.Minute
 	// maxTokenFile bounds the size of a token file, in bytes.
 	maxTokenFile = 4096
-	// mostRedirects is the same bound as in net/http.
-	mostRedirects = 10
+	// maxRedirects is the same bound as in net/http.
+	maxRedirects = 10
 )
 
 // credential is the token that a client sends. Safe for concurrent use.
@@ -81,7 +81,7 @@ func (c *credential) header() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now := time.Now(); c.file != "" && now.Sub(c.read) >= tokenAge {
-		c.again(now)
+		c.reload(now)
 	}
 	return c.head
 }
@@ -91,13 +91,13 @@ func (c *credential) renewed(refused []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.file != "" && c.head[0] == refused[0] {
-		c.again(time.Now())
+		c.reload(time.Now())
 	}
 	return c.head[0] != refused[0]
 }
 
-// again reads the file again. If that fails, the old token stays.
-func (c *credential) again(now time.Time) {
+// reload reads the file again. If that fails, the old token stays.
+func (c *credential) reload(now time.Time) {
 	c.read = now
 	if head, err := readToken(c.file); err == nil && head[0] != c.head[0] {
 		c.head = head
@@ -115,7 +115,8 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: CAFile: %w", ErrConfig, err)
 		}
-		if t.RootCAs = x509.NewCertPool(); !t.RootCAs.AppendCertsFromPEM(data) {
+		t.RootCAs = x509.NewCertPool()
+		if !t.RootCAs.AppendCertsFromPEM(data) {
 			return nil, fmt.Errorf("%w: CAFile: %s has no certificate in PEM", ErrConfig, cfg.CAFile)
 		}
 	}
@@ -138,15 +139,17 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 
 // withoutLeaks returns a client that follows no redirect to another host or out of TLS. That protects the token.
 func withoutLeaks(c *http.Client) *http.Client {
-	own, then := *c, c.CheckRedirect
+	own := *c
+	then := c.CheckRedirect
 	own.CheckRedirect = func(r *http.Request, via []*http.Request) error {
 		from := via[0].URL
+		leavesTLS := from.Scheme == "https" && r.URL.Scheme != "https"
 		switch {
-		case r.URL.Host != from.Host || from.Scheme == "https" && r.URL.Scheme != "https":
+		case r.URL.Host != from.Host || leavesTLS:
 			return http.ErrUseLastResponse
 		case then != nil:
 			return then(r, via)
-		case len(via) >= mostRedirects:
+		case len(via) >= maxRedirects:
 			return errors.New("stopped after 10 redirects")
 		}
 		return nil

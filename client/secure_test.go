@@ -203,16 +203,28 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
+// alertError returns the error that crypto/tls gives when the server sends an alert.
+func alertError(t *testing.T, alert tls.AlertError) error {
+	near, far := net.Pipe()
+	defer near.Close()
+	defer far.Close()
+	go io.Copy(io.Discard, far)
+	go far.Write([]byte{21, 3, 3, 0, 2, 2, byte(alert)}) // a record with a fatal alert
+	return tls.Client(near, &tls.Config{ServerName: "n1"}).HandshakeContext(t.Context())
+}
+
 // In TLS 1.3, a client learns of a rejected certificate after it has written its request. The server has not read that
 // request.
 func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
-	for text, uncertain := range map[string]bool{
-		"tls: certificate required": false, "tls: bad certificate": false, "tls: unknown certificate authority": false,
-		"tls: bad record MAC": true,
+	for alert, uncertain := range map[tls.AlertError]bool{
+		116: false, // certificate required
+		42:  false, // bad certificate
+		48:  false, // unknown certificate authority
+		20:  true,  // bad record MAC
 	} {
 		fails := roundTrip(func(r *http.Request) (*http.Response, error) {
 			httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
-			return nil, &net.OpError{Op: "remote error", Err: errors.New(text)}
+			return nil, alertError(t, alert)
 		})
 		c, err := client.New(client.Config{
 			Addrs: []string{"https://n1"}, HTTP: &http.Client{Transport: fails}, Retry: client.Retry{Attempts: 1},
@@ -221,7 +233,7 @@ func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := c.Take(t.Context(), one); err == nil || errors.Is(err, client.ErrUncertain) != uncertain {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("%v: %v", alert, err)
 		}
 	}
 }

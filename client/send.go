@@ -11,7 +11,8 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
-	"strings"
+	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -19,18 +20,18 @@ import (
 // maxAnswer bounds an answer, in bytes. Batches of long keys have the largest answers.
 const maxAnswer = 16 << 20
 
-// onceFor is how long the client relies on an Idempotency-Key. Nodes keep answers for a minute, and the last try needs
-// some time. A later retry could be carried out twice.
-const onceFor = 50 * time.Second
+// idempotencyWindow is how long the client relies on an Idempotency-Key. Nodes keep answers for a minute, and the last
+// try needs some time. A later retry could be carried out twice.
+const idempotencyWindow = 50 * time.Second
 
 // call is one call of the API, however many tries it takes.
 type call struct {
-	method, path string // path with the query
-	body         []byte // nil: none
-	once         string // Idempotency-Key; "": none
-	safe         bool   // the call may be repeated at any node
-	denies       bool   // 429 or 503 may be a decision
-	already      error  // the error that a repeat of a successful try gets, if any
+	method, path   string // path with the query
+	body           []byte // nil: none
+	idempotencyKey string // "": none
+	safe           bool   // the call may be repeated at any node
+	denies         bool   // 429 or 503 may be a decision
+	already        error  // the error that a repeat of a successful try gets, if any
 }
 
 // answer is a response that was read.
@@ -41,39 +42,42 @@ type answer struct {
 	body   []byte
 }
 
-// fate classifies the outcome of a try.
-type fate uint8
+// outcome says what has become of a try.
+type outcome uint8
 
 const (
-	done    fate = iota // a final result or error
-	unsent              // no node got the request; another may be asked at once
-	refused             // the node did nothing; a later try may succeed
-	unknown             // it may have been carried out
+	done    outcome = iota // a final result or error
+	unsent                 // no node got the request; another may be asked at once
+	refused                // the node did nothing; a later try may succeed
+	unknown                // it may have been carried out
 )
 
 // try is one request and its outcome.
 type try struct {
-	fate   fate
-	at     int // index of the address
-	answer answer
-	err    error         // nil if there is a result
-	after  time.Duration // the response's Retry-After, or 0
-	shared bool          // sent with other calls, so it cannot be repeated
+	outcome outcome
+	at      int // index of the address
+	answer  answer
+	err     error         // nil if there is a result
+	after   time.Duration // the response's Retry-After, or 0
+	shared  bool          // sent with other calls, so it cannot be repeated
 }
 
 // do makes a call.
 func (c *Client) do(ctx context.Context, k *call) (answer, error) {
-	t := c.persist(ctx, k, func(at int, stay bool) try { return c.round(ctx, k, at, stay) })
+	t := c.withRetries(ctx, k, func(at int, stay bool) try { return c.round(ctx, k, at, stay) })
 	return t.answer, t.err
 }
 
-// persist calls round until there is an answer or no try is left. round starts at the address at and may move on to
+// withRetries calls round until there is an answer or no try is left. round starts at the address at and may move on to
 // others.
-func (c *Client) persist(ctx context.Context, k *call, round func(at int, stay bool) try) try {
-	at, begin := int(c.at.Load()), time.Now()
-	lost, unsure := false, false // an answer was lost; the call may have been carried out
+func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, stay bool) try) try {
+	at := int(c.at.Load())
+	begin := time.Now()
+	lost := false   // an answer was lost
+	unsure := false // the call may have been carried out, and only the same node would notice a repeat
 	fail := func(t try, err error) try {
-		if t.err = err; unsure {
+		t.err = err
+		if unsure {
 			t.err = fmt.Errorf("%w: %w", ErrUncertain, err)
 		}
 		return t
@@ -81,35 +85,36 @@ func (c *Client) persist(ctx context.Context, k *call, round func(at int, stay b
 	for n := 0; ; n++ {
 		t := round(at, unsure)
 		at = t.at
-		if t.fate == done && lost && k.already != nil && errors.Is(t.err, k.already) {
+		earlierTryWorked := lost && k.already != nil && errors.Is(t.err, k.already)
+		if t.outcome == done && earlierTryWorked {
 			t.err = nil
 		}
-		if t.fate == done && t.err == nil {
+		if t.outcome == done && t.err == nil {
 			return t
 		}
-		lost = lost || t.fate == unknown
+		lost = lost || t.outcome == unknown
 		unsure = lost && !k.safe
 		switch {
-		case t.fate == done:
+		case t.outcome == done:
 			return fail(t, t.err)
 		case ctx.Err() != nil:
 			if !errors.Is(t.err, ctx.Err()) {
 				t.err = fmt.Errorf("client: %w; the last try: %w", ctx.Err(), t.err)
 			}
 			return fail(t, t.err)
-		case t.fate == unknown && !k.safe && (k.once == "" || t.shared), n+1 >= c.retry.Attempts:
+		case !k.mayRepeat(t), n+1 >= c.retry.Attempts:
 			return fail(t, t.err)
 		case t.after > c.retry.MaxRetryAfter:
 			return fail(t, fmt.Errorf("%w for %v, which is longer than the client may wait: %w",
 				ErrPaused, t.after, t.err))
 		}
-		if unsure && t.after > onceFor-time.Since(begin) {
+		if unsure && t.after > idempotencyWindow-time.Since(begin) {
 			return fail(t, t.err)
 		}
 		if err := c.retry.pause(ctx, t.after, n, t.err); err != nil {
 			return fail(t, err)
 		}
-		if unsure && time.Since(begin) > onceFor {
+		if unsure && time.Since(begin) > idempotencyWindow {
 			return fail(t, t.err)
 		}
 		if k.safe {
@@ -118,22 +123,30 @@ func (c *Client) persist(ctx context.Context, k *call, round func(at int, stay b
 	}
 }
 
+// mayRepeat reports whether another try after t cannot carry out the call twice.
+func (k *call) mayRepeat(t try) bool {
+	if k.safe || t.outcome != unknown {
+		return true
+	}
+	return k.idempotencyKey != "" && !t.shared
+}
+
 // round tries the addresses in turn until one is reached. With stay it tries only the first, which may have carried out
 // the call.
 func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) {
 	for range c.addrs {
 		if err := ctx.Err(); err != nil { // net/http would not say that nothing was sent
-			return try{fate: unsent, at: at, err: fmt.Errorf("client: %w", err)}
+			return try{outcome: unsent, at: at, err: fmt.Errorf("client: %w", err)}
 		}
 		t = c.try(ctx, k, at)
-		if t.fate == done || t.fate == refused || ctx.Err() == context.Canceled {
+		if t.outcome == done || t.outcome == refused || errors.Is(ctx.Err(), context.Canceled) {
 			return t
 		}
 		next := at
-		if silent := t.answer.status == 0; silent || t.fate == unsent || k.safe {
-			next = c.leave(at) // later calls benefit, even if this one has no time left
+		if silent := t.answer.status == 0; silent || t.outcome == unsent || k.safe {
+			next = c.moveOn(at) // later calls benefit, even if this one has no time left
 		}
-		if stay || t.fate == unknown || ctx.Err() != nil {
+		if stay || t.outcome == unknown || ctx.Err() != nil {
 			return t
 		}
 		at = next
@@ -141,8 +154,8 @@ func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) 
 	return t
 }
 
-// leave moves on from an address that does not answer, and returns the next one.
-func (c *Client) leave(at int) (next int) {
+// moveOn leaves an address that does not answer, and returns the next one.
+func (c *Client) moveOn(at int) (next int) {
 	next = (at + 1) % len(c.addrs)
 	c.at.CompareAndSwap(int32(at), int32(next)) // fails if another call has moved on already
 	return next
@@ -166,13 +179,13 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	t := try{at: at, answer: answer{addr: c.shown[at]}}
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	var w wire
+	var w connTrace
 	var body io.Reader
 	if k.body != nil {
 		body = bytes.NewReader(k.body)
 	}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(limited, w.trace()), k.method, c.addrs[at]+k.path,
-		body)
+	traced := httptrace.WithClientTrace(limited, w.trace())
+	req, err := http.NewRequestWithContext(traced, k.method, c.addrs[at]+k.path, body)
 	if err != nil {
 		t.err = fmt.Errorf("client: %w", err)
 		return t
@@ -184,12 +197,12 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	if k.body != nil {
 		req.Header["Content-Type"] = jsonType
 	}
-	if k.once != "" {
-		req.Header["Idempotency-Key"] = []string{k.once}
+	if k.idempotencyKey != "" {
+		req.Header["Idempotency-Key"] = []string{k.idempotencyKey}
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		t.fate = w.fateOf(err)
+		t.outcome = w.outcomeOf(err)
 		if limited.Err() != nil && ctx.Err() == nil { // the try's timeout, not the caller's deadline
 			t.err = fmt.Errorf("client: no answer from %s within %v", t.answer.addr, c.timeout)
 		} else {
@@ -198,45 +211,51 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 		return t
 	}
 	defer resp.Body.Close()
-	t.answer.status, t.answer.head = resp.StatusCode, resp.Header
+	t.answer.status = resp.StatusCode
+	t.answer.head = resp.Header
 	t.answer.body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	switch {
 	case err != nil:
-		t.fate, t.err = unknown, fmt.Errorf("client: the answer of %s was cut off: %w", t.answer.addr, err)
+		t.outcome = unknown
+		t.err = fmt.Errorf("client: the answer of %s was cut off: %w", t.answer.addr, err)
 	case len(t.answer.body) > maxAnswer:
 		t.err = fmt.Errorf("%w: the answer of %s is larger than 16 MiB", ErrAnswer, t.answer.addr)
 	default:
-		t.judge(k)
+		t.classify(k)
 	}
 	return t
 }
 
 var jsonType = []string{"application/json"}
 
-// judge says what an answer means.
-func (t *try) judge(k *call) {
+// classify says what an answer means.
+func (t *try) classify(k *call) {
 	a := &t.answer
+	if a.status/100 == 2 {
+		return
+	}
 	// Fallback deny answers 503 while the owner is silent.
 	denial := a.status == http.StatusTooManyRequests || a.status == http.StatusServiceUnavailable
-	if a.status/100 == 2 || denial && k.denies && isDecision(a.body) {
+	if denial && k.denies && isDecision(a.body) {
 		return
 	}
 	p := problemOf(a.addr, a.status, a.head, a.body)
-	t.err, t.after = p, p.RetryAfter
+	t.err = p
+	t.after = p.RetryAfter
 	switch a.status {
 	case http.StatusTooManyRequests: // from a proxy
-		t.fate = refused
+		t.outcome = refused
 	case http.StatusServiceUnavailable:
 		switch {
 		case p.Is(ErrNotReady), p.noOwner():
-			t.fate = unsent
+			t.outcome = unsent
 		case p.Is(ErrUndecided):
-			t.fate = unknown
+			t.outcome = unknown
 		default: // from a proxy that reaches no node
-			t.fate = refused
+			t.outcome = refused
 		}
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
-		t.fate = unknown
+		t.outcome = unknown
 	}
 }
 
@@ -245,33 +264,54 @@ func isDecision(body []byte) bool {
 	return bytes.HasPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("{")) && bytes.Contains(body, []byte(`"allowed":`))
 }
 
-// wire sees whether a request got a connection.
-type wire struct{ asked, got atomic.Bool }
+// connTrace sees whether a request got a connection.
+type connTrace struct{ asked, got atomic.Bool }
 
-func (w *wire) trace() *httptrace.ClientTrace {
+func (w *connTrace) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
 		GetConn: func(string) { w.asked.Store(true) },
 		GotConn: func(httptrace.GotConnInfo) { w.got.Store(true) },
 	}
 }
 
-// fateOf classifies an error of net/http. A custom transport may not report connections. Then only a dial error proves
-// that nothing was sent.
-func (w *wire) fateOf(err error) fate {
-	if w.asked.Load() && !w.got.Load() {
-		return unsent
-	}
-	var op *net.OpError
-	var dns *net.DNSError
-	if !w.got.Load() && (errors.As(err, &dns) || errors.As(err, &op) && (op.Op == "dial" || op.Op == "proxyconnect")) {
+// outcomeOf classifies an error of net/http. A custom transport may not report connections. Then only a dial error
+// proves that nothing was sent.
+func (w *connTrace) outcomeOf(err error) outcome {
+	neededConnection := w.asked.Load() || isDialError(err)
+	if neededConnection && !w.got.Load() {
 		return unsent
 	}
 	// In TLS 1.3, a client learns of a rejected certificate at its first read. The server has not read the request
 	// then.
-	if errors.As(err, &op) && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate") {
+	if rejectsCertificate(err) {
 		return unsent
 	}
 	return unknown
+}
+
+func isDialError(err error) bool {
+	if _, ok := errors.AsType[*net.DNSError](err); ok {
+		return true
+	}
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok {
+		return false
+	}
+	return op.Op == "dial" || op.Op == "proxyconnect"
+}
+
+// certificateAlerts are the TLS alerts about a certificate (RFC 8446, section 6): bad, unsupported, revoked, expired,
+// unknown, unknown authority, unobtainable, bad status, bad hash, and required.
+var certificateAlerts = []uint64{42, 43, 44, 45, 46, 48, 111, 113, 114, 116}
+
+// rejectsCertificate reports whether the server has sent an alert about the client's certificate.
+func rejectsCertificate(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || op.Op != "remote error" {
+		return false
+	}
+	alert := reflect.ValueOf(op.Err) // crypto/tls does not export the type, which is a number
+	return alert.CanUint() && slices.Contains(certificateAlerts, alert.Uint())
 }
 
 // noAnswer removes the URL from an error of net/http, because the query may contain the key.

@@ -96,7 +96,8 @@ func hostOf(r *http.Request) string { return strings.ToLower(r.URL.Host) }
 
 // RoundTrip waits for the request's turn, sends it, and retries after a refusal if it can.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	key, cost := t.cfg.Key(r), t.cfg.Cost(r)
+	key := t.cfg.Key(r)
+	cost := t.cfg.Cost(r)
 	for n := 1; ; n++ {
 		if err := t.admit(r.Context(), key, cost); err != nil {
 			closeBody(r)
@@ -133,8 +134,10 @@ func (t *Transport) note(key string, sent time.Time, resp *http.Response) (pause
 
 // worthWaiting says whether a request may wait for so long.
 func (t *Transport) worthWaiting(ctx context.Context, pause time.Duration) bool {
-	end, ends := ctx.Deadline()
-	return pause <= t.pauses.longest() && (!ends || time.Until(end) > pause) && ctx.Err() == nil
+	if end, ends := ctx.Deadline(); ends && time.Until(end) <= pause {
+		return false
+	}
+	return pause <= t.pauses.longest() && ctx.Err() == nil
 }
 
 // admit waits for the key's pause and for the limit.
