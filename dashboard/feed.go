@@ -10,38 +10,38 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// calm is the weight of a new sample in a smoothed rate. Smoothing keeps the digits readable. The history is not
-// smoothed.
-const calm = 0.4
+// sampleWeight is the weight of a new sample in a smoothed rate. Smoothing keeps the digits readable. The history is
+// not smoothed.
+const sampleWeight = 0.4
 
 // feed turns counters into rates, for one scope. Its lock is held for moments only.
 type feed struct {
-	mu    sync.Mutex
-	past  *history
-	last  map[string]*counted // by node
-	rates map[string]*use     // by limit, smoothed
-	nodes []inspect.NodeStats // of the last sample
-	state totals
-	asks  []float64       // a histogram of the latencies of about the last ten seconds
-	under []time.Duration // the bounds of asks
-	at    time.Time       // of the last sample; zero: none yet
-	next  chan struct{}   // closed by the next sample
-	n     int             // samples so far
+	mu     sync.Mutex
+	past   *history
+	last   map[string]*nodeCounts // by node
+	rates  map[string]*traffic    // by limit, smoothed
+	nodes  []inspect.NodeStats    // of the last sample
+	state  totals
+	asks   []float64       // a histogram of the latencies of about the last ten seconds
+	bounds []time.Duration // the bounds of asks
+	at     time.Time       // of the last sample; zero: none yet
+	next   chan struct{}   // closed by the next sample
+	n      int             // samples so far
 }
 
-// counted holds the counters from a node's last answer.
-type counted struct {
+// nodeCounts holds the counters from a node's last answer.
+type nodeCounts struct {
 	at     time.Time
 	limits map[string]inspect.LimitStats
 	stats  inspect.Stats
 	rate   rate // smoothed, for the table of members
 
-	again   bool // the node has answered twice, so it has a rate
+	hasRate bool // the node has answered twice, so it has a rate
 	partial bool // the answer left out some limits
 }
 
-// use is the traffic of one limit.
-type use struct {
+// traffic is the traffic of one limit.
+type traffic struct {
 	now     rate // in the last sample
 	smooth  rate
 	dry     float64 // requests per second that only a dry run allowed
@@ -64,7 +64,12 @@ type totals struct {
 }
 
 func newFeed() *feed {
-	return &feed{past: newHistory(), last: map[string]*counted{}, rates: map[string]*use{}, next: make(chan struct{})}
+	return &feed{
+		past:  newHistory(),
+		last:  map[string]*nodeCounts{},
+		rates: map[string]*traffic{},
+		next:  make(chan struct{}),
+	}
 }
 
 // wait returns a channel that the next sample closes.
@@ -87,28 +92,25 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	defer f.mu.Unlock()
 	before := f.state
 	f.state = totals{}
-	first, second := f.n == 0, f.n == 1 // Rates begin with the second sample, and smoothing with the third.
+	// Rates begin with the second sample, and smoothing with the third.
+	first := f.n == 0
+	second := f.n == 1
 	f.n++
 	for i := range f.asks {
 		f.asks[i] *= 0.9
 	}
-	fresh := map[string]*use{}
+	fresh := map[string]*traffic{}
 	for i := range nodes {
 		f.node(now, &nodes[i], fresh)
 	}
-	for name := range f.last {
-		if !slices.ContainsFunc(nodes, func(n inspect.NodeStats) bool { return n.Node == name }) &&
-			now.Sub(f.last[name].at) > time.Minute {
-			delete(f.last, name) // An average over so long a gap would say little.
-		}
-	}
+	f.forgetAbsent(now, nodes)
 	active := map[string]rate{}
 	var total rate
 	for name, u := range fresh {
-		if was := f.rates[name]; second {
+		if second {
 			u.blend(nil)
 		} else {
-			u.blend(was)
+			u.blend(f.rates[name])
 		}
 		if u.now != (rate{}) {
 			active[name] = u.now
@@ -123,20 +125,39 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	if !first {
 		f.past.add(now, total, active)
 	}
-	f.rates, f.nodes, f.at = fresh, nodes, now
+	f.rates = fresh
+	f.nodes = nodes
+	f.at = now
 	close(f.next)
 	f.next = make(chan struct{})
 }
 
+// forgetAbsent drops the counters of nodes that have not answered for a minute. An average over so long a gap would
+// say little.
+func (f *feed) forgetAbsent(now time.Time, nodes []inspect.NodeStats) {
+	for name, last := range f.last {
+		answered := slices.ContainsFunc(nodes, func(n inspect.NodeStats) bool { return n.Node == name })
+		if !answered && now.Sub(last.at) > time.Minute {
+			delete(f.last, name)
+		}
+	}
+}
+
 // node adds a node's counts since its last answer.
-func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) {
-	s, t := &n.Stats, &f.state
+func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traffic) {
+	s := &n.Stats
+	t := &f.state
 	t.keys += s.OwnedKeys + s.LocalKeys
 	t.overflow += s.Overflows
 	t.redis.Connections += s.Redis.Connections
 	was := f.last[n.Node]
-	is := &counted{at: now, limits: make(map[string]inspect.LimitStats, len(s.Limits)), stats: *s, again: was != nil,
-		partial: n.Omitted > 0}
+	is := &nodeCounts{
+		at:      now,
+		limits:  make(map[string]inspect.LimitStats, len(s.Limits)),
+		stats:   *s,
+		hasRate: was != nil,
+		partial: n.Omitted > 0,
+	}
 	perSecond := func(uint64, uint64) float64 { return 0 }
 	if was != nil && now.After(was.at) {
 		span := now.Sub(was.at).Seconds()
@@ -156,7 +177,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) 
 		is.limits[l.Name] = l
 		u := fresh[l.Name]
 		if u == nil {
-			u = &use{sources: map[jatah.Source]*rate{}, mode: l.Mode}
+			u = &traffic{sources: map[jatah.Source]*rate{}, mode: l.Mode}
 			fresh[l.Name] = u
 		}
 		var before inspect.LimitStats
@@ -165,10 +186,11 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) 
 			before, known = was.limits[l.Name]
 		}
 		// A new limit began at 0, unless the node's last answer may have left it out.
-		u.add(&l, &before, known || was != nil && !was.partial, perSecond, &sum)
+		wasComplete := was != nil && !was.partial
+		u.add(&l, &before, known || wasComplete, perSecond, &sum)
 	}
 	is.rate = sum
-	if was != nil && was.again {
+	if was != nil && was.hasRate {
 		is.rate = rate{smooth(was.rate.allowed, sum.allowed), smooth(was.rate.refused, sum.refused)}
 	}
 	is.stats.Limits = nil // they are in is.limits
@@ -176,7 +198,9 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*use) 
 }
 
 // add adds one node's decisions since before, both to u and to the node's sum.
-func (u *use) add(l, before *inspect.LimitStats, known bool, perSecond func(now, before uint64) float64, sum *rate) {
+func (u *traffic) add(
+	l, before *inspect.LimitStats, known bool, perSecond func(now, before uint64) float64, sum *rate,
+) {
 	u.keys += l.Keys
 	u.permits += l.Permits
 	known = known && decisions(l) >= decisions(before) // Lower counts mean a restart.
@@ -214,9 +238,9 @@ func (u *use) add(l, before *inspect.LimitStats, known bool, perSecond func(now,
 		u.waited += perSecond(l.Waited, before.Waited)
 	}
 	// The counters list a dry run's denials as refused, but these requests passed.
-	let := min(l.DryRun, u.refused)
-	u.allowed += let
-	u.refused -= let
+	passed := min(l.DryRun, u.refused)
+	u.allowed += passed
+	u.refused -= passed
 	if known {
 		dry := min(perSecond(l.DryRun, before.DryRun), u.now.refused, sum.refused)
 		u.dry += dry
@@ -236,14 +260,14 @@ func decisions(l *inspect.LimitStats) (n uint64) {
 }
 
 func smooth(before, now float64) float64 {
-	if v := before + calm*(now-before); v > 0.005 {
+	if v := before + sampleWeight*(now-before); v > 0.005 {
 		return v
 	}
 	return 0
 }
 
 // blend smooths the new sample with the previous one, which may be nil.
-func (u *use) blend(before *use) {
+func (u *traffic) blend(before *traffic) {
 	u.smooth = u.now
 	if before == nil {
 		return
@@ -259,7 +283,7 @@ func (u *use) blend(before *use) {
 }
 
 // partWaited returns the part of the recent decisions that waited for another node, from 0 to 1.
-func (u *use) partWaited() float64 {
+func (u *traffic) partWaited() float64 {
 	all := u.smooth.allowed + u.smooth.refused
 	if all == 0 {
 		return 0
@@ -269,10 +293,11 @@ func (u *use) partWaited() float64 {
 
 // latencies adds the asks that a node made since before. Nodes with other bounds than the first are left out.
 func (f *feed) latencies(now, before *inspect.Histogram) {
-	if f.under == nil {
-		f.under, f.asks = now.Bounds, make([]float64, len(now.Counts))
+	if f.bounds == nil {
+		f.bounds = now.Bounds
+		f.asks = make([]float64, len(now.Counts))
 	}
-	if !slices.Equal(f.under, now.Bounds) || len(now.Counts) != len(f.asks) || len(before.Counts) != len(f.asks) {
+	if !slices.Equal(f.bounds, now.Bounds) || len(now.Counts) != len(f.asks) || len(before.Counts) != len(f.asks) {
 		return
 	}
 	for i, n := range now.Counts {
@@ -292,16 +317,17 @@ func (f *feed) quantile(q float64) (time.Duration, bool) {
 	if all < 0.5 {
 		return 0, false
 	}
-	want, low := q*all, time.Duration(0)
+	want := q * all
+	var low time.Duration
 	for i, n := range f.asks {
-		if i == len(f.under) {
+		if i == len(f.bounds) {
 			break
 		}
 		if want <= n {
-			return low + time.Duration(want/n*float64(f.under[i]-low)), true
+			return low + time.Duration(want/n*float64(f.bounds[i]-low)), true
 		}
 		want -= n
-		low = f.under[i]
+		low = f.bounds[i]
 	}
 	return low, true
 }

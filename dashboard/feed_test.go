@@ -133,11 +133,11 @@ func TestDigitsAreCalm(t *testing.T) {
 func TestHistoryIsBounded(t *testing.T) {
 	h, now := newHistory(), time.Unix(1e9, 0)
 	busy := map[string]rate{}
-	for i := range mostSeries + 50 {
+	for i := range maxSeries + 50 {
 		busy[fmt.Sprint("l", i)] = rate{1, 2}
 	}
 	h.add(now, rate{5, 6}, busy)
-	if len(h.limits) != mostSeries {
+	if len(h.limits) != maxSeries {
 		t.Errorf("%d limits are recorded", len(h.limits))
 	}
 	if p := h.of("another"); p.Recorded || len(p.Times) != 1 || p.Allowed[0] != 0 {

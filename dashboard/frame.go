@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// mostLimits is how many limits a frame has; the page finds the others by name.
-const mostLimits = 200
+// maxLimits is how many limits a frame has; the page finds the others by name.
+const maxLimits = 200
 
 // frame holds the page's data for one second. Rates are per second, and times are Unix milliseconds.
 type frame struct {
@@ -50,7 +50,7 @@ type rateBody struct {
 	Refused float64 `json:"refused"`
 }
 
-func (r rate) body() rateBody { return rateBody{tidy(r.allowed), tidy(r.refused)} }
+func (r rate) body() rateBody { return rateBody{roundRate(r.allowed), roundRate(r.refused)} }
 
 type redisBody struct {
 	Connections uint64  `json:"connections"`
@@ -118,8 +118,8 @@ type event struct {
 	Warn bool   `json:"warn"`
 }
 
-// tidy rounds a rate to thousandths. NaN and infinity become 0, because JSON lacks them.
-func tidy(f float64) float64 {
+// roundRate rounds a rate to thousandths. NaN and infinity become 0, because JSON lacks them.
+func roundRate(f float64) float64 {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return 0
 	}
@@ -128,8 +128,8 @@ func tidy(f float64) float64 {
 
 func millis(d time.Duration) int64 { return int64((d + time.Millisecond - 1) / time.Millisecond) }
 
-// orNever returns milliseconds, or nil for jatah.Never.
-func orNever(d time.Duration) *int64 {
+// millisOrNil returns milliseconds, or nil for jatah.Never.
+func millisOrNil(d time.Duration) *int64 {
 	if d == jatah.Never {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	in := h.node.Inspect().Info()
 	fr = frame{
 		Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
-		Coordinator: in.Coordinator, LeaseMS: orNever(in.Lease),
+		Coordinator: in.Coordinator, LeaseMS: millisOrNil(in.Lease),
 		Missing: append([]string{}, who.missing...), Unknown: append([]string{}, who.unknown...),
 		Members: []member{}, Limits: []limit{}, Events: []event{},
 	}
@@ -158,7 +158,8 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	if f.at.IsZero() {
 		return fr, false
 	}
-	fr.Time, fr.First = f.at.UnixMilli(), f.n < 2
+	fr.Time = f.at.UnixMilli()
+	fr.First = f.n < 2
 	for _, m := range in.Members {
 		if m.Self {
 			fr.Version = m.Version
@@ -166,11 +167,13 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 		fr.Members = append(fr.Members, h.member(f, &m, v, &who))
 	}
 	s := &f.state
-	fr.Now, fr.Fallback = s.now.body(), tidy(f.byFallback())
-	fr.Ask = askBody{TimedOut: tidy(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
-	fr.Keys, fr.Overflows = s.keys, s.overflow
+	fr.Now = s.now.body()
+	fr.Fallback = roundRate(f.byFallback())
+	fr.Ask = askBody{TimedOut: roundRate(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
+	fr.Keys = s.keys
+	fr.Overflows = s.overflow
 	if slices.ContainsFunc(in.Members, func(m inspect.MemberInfo) bool { return m.Redis != "" }) {
-		fr.Redis = &redisBody{s.redis.Connections, tidy(s.redis.Commands), tidy(s.redis.Errors)}
+		fr.Redis = &redisBody{s.redis.Connections, roundRate(s.redis.Commands), roundRate(s.redis.Errors)}
 	}
 	h.addLimits(&fr, f, v)
 	return fr, true
@@ -181,7 +184,7 @@ func (f *feed) quantileMS(q float64) *float64 {
 	if !ok {
 		return nil
 	}
-	ms := tidy(d.Seconds() * 1000)
+	ms := roundRate(d.Seconds() * 1000)
 	return &ms
 }
 
@@ -197,7 +200,8 @@ func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) m
 	}
 	if i := slices.IndexFunc(f.nodes, func(n inspect.NodeStats) bool { return n.Node == m.Name }); i >= 0 {
 		r := f.last[m.Name].rate.body()
-		x.Rates, x.K = &r, f.nodes[i].K
+		x.Rates = &r
+		x.K = f.nodes[i].K
 	}
 	if v.scope == scopeCluster {
 		switch {
@@ -220,7 +224,8 @@ func (h *Handler) addLimits(fr *frame, f *feed, v view) {
 		if v.find != "" && !strings.Contains(strings.ToLower(name), v.find) {
 			continue
 		}
-		if fr.Matching++; len(names) < mostLimits {
+		fr.Matching++
+		if len(names) < maxLimits {
 			names = append(names, name)
 		}
 	}
@@ -233,14 +238,18 @@ func (h *Handler) addLimits(fr *frame, f *feed, v view) {
 	}
 }
 
-func (h *Handler) limit(name string, u *use) limit {
-	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: tidy(u.dry),
+func (h *Handler) limit(name string, u *traffic) limit {
+	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: roundRate(u.dry),
 		Allowed: u.allowed, Refused: u.refused, Keys: u.keys, Permits: u.permits, Sources: []source{},
 		Waited: u.partWaited()}
 	if x, err := h.node.Preview(name); err == nil {
 		d := x.Limit()
-		l.Known, l.DryRun, l.Burst = true, d.DryRun, d.Burst
-		l.Algorithm, l.Mode, l.Fallback = cmp.Or(d.Algorithm, jatah.TokenBucket), d.Mode.String(), d.Fallback.String()
+		l.Known = true
+		l.DryRun = d.DryRun
+		l.Burst = d.Burst
+		l.Algorithm = cmp.Or(d.Algorithm, jatah.TokenBucket)
+		l.Mode = d.Mode.String()
+		l.Fallback = d.Fallback.String()
 		switch {
 		case d.Algorithm == jatah.Concurrency:
 			l.Burst = d.Max

@@ -53,12 +53,12 @@ type Handler struct {
 // /v1/top of package httpapi at the same address.
 func New(node *jatah.Node) *Handler {
 	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), assets: readAssets(),
-		slots: make(chan struct{}, mostStreams), closed: make(chan struct{})}
+		slots: make(chan struct{}, maxStreams), closed: make(chan struct{})}
 	h.mux.HandleFunc("GET "+Page, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, "index.html") })
 	h.mux.HandleFunc("GET "+Assets, func(w http.ResponseWriter, r *http.Request) { h.asset(w, r, r.PathValue("file")) })
-	h.mux.HandleFunc("GET "+Stream, data(h.stream))
-	h.mux.HandleFunc("GET "+History, data(h.history))
-	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { nothing(w) })
+	h.mux.HandleFunc("GET "+Stream, uncached(h.stream))
+	h.mux.HandleFunc("GET "+History, uncached(h.history))
+	h.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { notFound(w) })
 	return h
 }
 
@@ -78,16 +78,17 @@ func readAssets() map[string]asset {
 		".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8"}
 	all := map[string]asset{}
 	files, err := fs.ReadDir(embedded, "assets")
-	for _, f := range files {
-		var b []byte
-		if b, err = embedded.ReadFile("assets/" + f.Name()); err != nil {
-			break
-		}
-		sum := sha256.Sum256(b)
-		all[f.Name()] = asset{kinds[path.Ext(f.Name())], `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`, b}
-	}
 	if err != nil {
 		panic(err) // Embedded files are always readable.
+	}
+	for _, f := range files {
+		body, err := embedded.ReadFile("assets/" + f.Name())
+		if err != nil {
+			panic(err)
+		}
+		sum := sha256.Sum256(body)
+		tag := `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
+		all[f.Name()] = asset{kind: kinds[path.Ext(f.Name())], tag: tag, body: body}
 	}
 	return all
 }
@@ -95,12 +96,13 @@ func readAssets() map[string]asset {
 // asset serves one file. Browsers must revalidate it, so they get the new page after an upgrade.
 func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
 	a, ok := h.assets[name]
-	if !ok || name == "index.html" && r.URL.Path != "/" {
-		nothing(w)
+	misplacedPage := name == "index.html" && r.URL.Path != "/" // the page has one address
+	if !ok || misplacedPage {
+		notFound(w)
 		return
 	}
 	head := w.Header()
-	secure(head)
+	setSecurityHeaders(head)
 	head.Set("Content-Type", a.kind)
 	head.Set("Content-Security-Policy", policy)
 	head.Set("Cross-Origin-Opener-Policy", "same-origin")
@@ -115,22 +117,22 @@ func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
 	_, _ = w.Write(a.body) // An error means that the client is gone.
 }
 
-func secure(head http.Header) {
+func setSecurityHeaders(head http.Header) {
 	head.Set("X-Content-Type-Options", "nosniff")
 	head.Set("Referrer-Policy", "no-referrer")
 	head.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
 
-// data wraps a handler whose answers must not be cached.
-func data(serve http.HandlerFunc) http.HandlerFunc {
+// uncached wraps a handler whose answers must not be cached.
+func uncached(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		secure(w.Header())
+		setSecurityHeaders(w.Header())
 		w.Header().Set("Cache-Control", "no-store")
 		serve(w, r)
 	}
 }
 
-func nothing(w http.ResponseWriter) {
+func notFound(w http.ResponseWriter) {
 	refuse(w, "unknown-path", http.StatusNotFound, "There is no such part of the dashboard; the page is at /.")
 }
 

@@ -108,7 +108,7 @@ func TestAssets(t *testing.T) {
 func TestBadQueries(t *testing.T) {
 	_, h := lone(t)
 	for _, q := range []string{"?scope=all", "?scope=node&scope=node", "?other=1", "?limit=" +
-		strings.Repeat("x", mostName+1)} {
+		strings.Repeat("x", maxName+1)} {
 		for _, path := range []string{Stream, History} {
 			w := call(h, "GET", path+q)
 			if w.Code != 400 || w.Header().Get("Content-Type") != "application/problem+json" ||
@@ -227,7 +227,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, h := lone(t)
 		var ends []context.CancelFunc
-		for range mostStreams {
+		for range maxStreams {
 			r, end := watch(t, h, "")
 			r.next("history", &past{})
 			ends = append(ends, end)
@@ -309,9 +309,9 @@ func TestStreamOfACluster(t *testing.T) {
 			t.Errorf("without n3: missing %v, %+v", f.Missing, f.Members[2])
 		}
 		end()
-		time.Sleep(lingers + 2*time.Second)
+		time.Sleep(lingerTime + 2*time.Second)
 		h.sampler.mu.Lock()
-		if h.sampler.whole != nil || h.sampler.watchers != 0 {
+		if h.sampler.cluster != nil || h.sampler.watchers != 0 {
 			t.Errorf("%d watch, and the members are asked still", h.sampler.watchers)
 		}
 		h.sampler.mu.Unlock()

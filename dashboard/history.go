@@ -5,14 +5,19 @@ import "time"
 const (
 	// samples is the length of a history: five minutes.
 	samples = 300
-	// mostSeries is how many limits can have a history.
-	mostSeries = 1000
+	// maxSeries is how many limits can have a history.
+	maxSeries = 1000
 )
 
 // series is the rate of admissions and refusals, per second, in a ring.
 type series struct {
 	allowed, refused [samples]float32
 	used             int // the last sample with traffic
+}
+
+func (s *series) set(at int, r rate) {
+	s.allowed[at] = float32(r.allowed)
+	s.refused[at] = float32(r.refused)
 }
 
 // history keeps the rates of the last samples. It is not safe for concurrent use.
@@ -33,7 +38,7 @@ type rate struct{ allowed, refused float64 }
 func (h *history) add(now time.Time, total rate, limits map[string]rate) {
 	at := h.n % samples
 	h.times[at] = now
-	h.total.allowed[at], h.total.refused[at] = float32(total.allowed), float32(total.refused)
+	h.total.set(at, total)
 	for name, s := range h.limits {
 		if _, used := limits[name]; used {
 			continue
@@ -43,19 +48,20 @@ func (h *history) add(now time.Time, total rate, limits map[string]rate) {
 			h.full = false
 			continue
 		}
-		s.allowed[at], s.refused[at] = 0, 0
+		s.set(at, rate{})
 	}
 	for name, r := range limits {
 		s := h.limits[name]
 		if s == nil {
-			if len(h.limits) >= mostSeries {
+			if len(h.limits) >= maxSeries {
 				h.full = true
 				continue
 			}
 			s = new(series)
 			h.limits[name] = s
 		}
-		s.allowed[at], s.refused[at], s.used = float32(r.allowed), float32(r.refused), h.n
+		s.set(at, r)
+		s.used = h.n
 	}
 	h.n++
 }
@@ -73,15 +79,18 @@ func (h *history) of(limit string) past {
 	p := past{Limit: limit, Times: []int64{}, Allowed: []float32{}, Refused: []float32{}, Recorded: true}
 	s := &h.total
 	if limit != "" {
-		var known bool
-		if s, known = h.limits[limit]; !known {
-			s, p.Recorded = new(series), !h.full
-		}
+		s = h.limits[limit]
+	}
+	if s == nil {
+		s = new(series)
+		p.Recorded = !h.full
 	}
 	for i := max(0, h.n-samples); i < h.n; i++ {
 		at := h.times[i%samples].UnixMilli()
 		if n := len(p.Times); n > 0 && at <= p.Times[n-1] { // The clock was set back, so drop the older samples.
-			p.Times, p.Allowed, p.Refused = p.Times[:0], p.Allowed[:0], p.Refused[:0]
+			p.Times = p.Times[:0]
+			p.Allowed = p.Allowed[:0]
+			p.Refused = p.Refused[:0]
 		}
 		p.Times = append(p.Times, at)
 		p.Allowed = append(p.Allowed, s.allowed[i%samples])

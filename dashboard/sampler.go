@@ -16,10 +16,10 @@ const (
 	// sampleTime is the time between two samples. answerTime is the longest wait for a member.
 	sampleTime = time.Second
 	answerTime = 800 * time.Millisecond
-	// costly bounds the cost of sampling: reading counters takes at most 1/costly of the time.
-	costly = 20
-	// lingers is how long sampling goes on after the last page is closed, so a reloaded page keeps its history.
-	lingers = time.Minute
+	// samplingShare bounds the cost of sampling: reading counters takes at most 1/samplingShare of the time.
+	samplingShare = 20
+	// lingerTime is how long sampling goes on after the last page is closed, so a reloaded page keeps its history.
+	lingerTime = time.Minute
 )
 
 // answers lists the members whose counters are missing from a sample.
@@ -34,7 +34,7 @@ type sampler struct {
 	running sync.WaitGroup
 
 	mu       sync.Mutex
-	whole    *feed // nil: nobody watches the cluster
+	cluster  *feed // nil: nobody watches the cluster
 	watchers int   // of the cluster
 	since    time.Time
 	who      answers
@@ -58,7 +58,7 @@ func (s *sampler) stop() {
 // pause waits for the next sample, and waits longer after a slow one. It returns false after stop.
 func (s *sampler) pause(begun time.Time) bool {
 	took := time.Since(begun)
-	t := time.NewTimer(max(sampleTime-took, costly*took-took))
+	t := time.NewTimer(max(sampleTime-took, samplingShare*took-took))
 	defer t.Stop()
 	select {
 	case <-s.ctx.Done():
@@ -79,8 +79,8 @@ func (s *sampler) runOwn() {
 	}
 }
 
-// runWhole asks the members until nobody has watched for a while.
-func (s *sampler) runWhole(f *feed) {
+// runCluster asks the members until nobody has watched for a while.
+func (s *sampler) runCluster(f *feed) {
 	for s.wanted(f) {
 		begun := time.Now()
 		ctx, cancel := context.WithTimeout(s.ctx, answerTime)
@@ -106,11 +106,12 @@ func (s *sampler) runWhole(f *feed) {
 func (s *sampler) wanted(f *feed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ctx.Err() == nil && (s.watchers > 0 || time.Since(s.since) < lingers) {
+	watched := s.watchers > 0 || time.Since(s.since) < lingerTime
+	if watched && s.ctx.Err() == nil {
 		return true
 	}
-	if s.whole == f {
-		s.whole = nil
+	if s.cluster == f {
+		s.cluster = nil
 	}
 	return false
 }
@@ -122,15 +123,16 @@ func (s *sampler) watch(scope string) (f *feed, done func()) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.whole == nil {
-		s.whole, s.who = newFeed(), answers{}
+	if s.cluster == nil {
+		s.cluster = newFeed()
+		s.who = answers{}
 		if s.ctx.Err() == nil {
-			f := s.whole
-			s.running.Go(func() { s.runWhole(f) })
+			f := s.cluster
+			s.running.Go(func() { s.runCluster(f) })
 		}
 	}
 	s.watchers++
-	return s.whole, func() {
+	return s.cluster, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.watchers--

@@ -5,20 +5,21 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
 const (
-	// mostStreams is how many pages can watch at once.
-	mostStreams = 32
+	// maxStreams is how many pages can watch at once.
+	maxStreams = 32
 	// writeTime bounds the write of one event. A page that stops reading loses its stream.
 	writeTime = 10 * time.Second
 	// heartbeat keeps proxies from closing a quiet stream.
 	heartbeat = 5 * time.Second
-	// mostName bounds the length of a query value, in bytes.
-	mostName = 128
+	// maxName bounds the length of a query value, in bytes.
+	maxName = 128
 )
 
 // stream sends server-sent events: "history" first, then a "frame" each second, and "end" when the node stops.
@@ -33,7 +34,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-h.slots }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		refuse(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(mostStreams)+
+		refuse(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(maxStreams)+
 			" dashboards open at this node; close some, or use another node.")
 		return
 	}
@@ -51,9 +52,10 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	}
 	f, done := h.sampler.watch(v.scope)
 	defer done()
-	if send(out, w, "history", f.pastOf("")) == nil {
-		h.follow(out, w, r, f, v)
+	if err := send(out, w, "history", f.pastOf("")); err != nil {
+		return
 	}
+	h.follow(out, w, r, f, v)
 }
 
 // follow sends new frames until the page or the handler is closed.
@@ -128,14 +130,10 @@ func readView(r *http.Request, may ...string) (v view, wrong string) {
 	v.scope = scopeNode
 	query := r.URL.Query()
 	for name, values := range query {
-		known := false
-		for _, m := range may {
-			known = known || m == name
-		}
 		switch {
-		case !known || len(values) != 1:
+		case !slices.Contains(may, name) || len(values) != 1:
 			return v, "The query allows only these parameters, each once: " + strings.Join(may, ", ") + "."
-		case len(values[0]) > mostName:
+		case len(values[0]) > maxName:
 			return v, name + " is longer than the name of any limit."
 		}
 	}
@@ -145,6 +143,7 @@ func readView(r *http.Request, may ...string) (v view, wrong string) {
 	if v.scope != scopeNode && v.scope != scopeCluster {
 		return v, "scope must be node or cluster."
 	}
-	v.find, v.limit = strings.ToLower(query.Get("find")), query.Get("limit")
+	v.find = strings.ToLower(query.Get("find"))
+	v.limit = query.Get("limit")
 	return v, ""
 }

@@ -1,10 +1,10 @@
-// Package jatahgrpc has gRPC interceptors that limit servers by the rules of [edge] and that pace clients.
+// Package jatahgrpc has gRPC interceptors that limit servers by the rules of [middleware] and that pace clients.
 //
 // # A call as a request
 //
-// Rules see a call as POST /package.Service/Method, with the metadata as headers. So edge.Path("/shop.Orders/*")
-// matches a whole service. edge.AccountFromContext reads the account that an earlier interceptor has stored. Costs from
-// body fields do not work. A limit with a queue delays the call until its turn.
+// Rules see a call as POST /package.Service/Method, with the metadata as headers. So middleware.Path("/shop.Orders/*")
+// matches a whole service. middleware.AccountFromContext reads the account that an earlier interceptor has stored.
+// Costs from body fields do not work. A limit with a queue delays the call until its turn.
 //
 // # Answers
 //

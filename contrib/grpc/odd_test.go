@@ -20,7 +20,8 @@ func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
 		path = q.Path
 		return false
 	}
-	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{When: []middleware.Condition{notePath}}}})
+	e, err := middleware.New(node,
+		middleware.Config{Rules: []middleware.Rule{{When: []middleware.Condition{notePath}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,9 @@ func TestCallsAndStreamsWaitForATurnInAQueue(t *testing.T) {
 				t,
 				node,
 				s,
-				[]middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}}},
+				[]middleware.Rule{
+					{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}},
+				},
 			)
 			if side == "client" {
 				api, _ := node.Lookup("api")

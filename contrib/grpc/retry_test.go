@@ -63,7 +63,9 @@ func TestClientsStillRetry(t *testing.T) {
 				return ss.Send(&healthpb.HealthCheckResponse{})
 			}
 			node := startNode(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: c.burst})
-			rules := []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}}}
+			rules := []middleware.Rule{
+				{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}},
+			}
 			client := serve(t, node, s, rules, grpc.WithDefaultServiceConfig(retryPolicy))
 			for i := range 2 {
 				if header, err := c.call(t.Context(), client); err != nil || len(header.Get("ratelimit")) != 1 {

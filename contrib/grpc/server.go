@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
@@ -124,13 +125,15 @@ func headerOf(ctx context.Context) (h http.Header, host string) {
 		switch {
 		case name == ":authority" && len(values) > 0:
 			host = values[0]
-		case name == "" || name[0] == ':' || len(name) > 4 && name[len(name)-4:] == "-bin":
+		case name == "", name[0] == ':', isBinary(name):
 		default:
 			h[http.CanonicalHeaderKey(name)] = values
 		}
 	}
 	return h, host
 }
+
+func isBinary(name string) bool { return name != "-bin" && strings.HasSuffix(name, "-bin") }
 
 // fieldsOf returns the rate limit headers as metadata.
 func fieldsOf(v *middleware.Verdict) metadata.MD {

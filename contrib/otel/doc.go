@@ -26,12 +26,12 @@
 //	tracer := jatahotel.NewTracer(jatahotel.Config{})
 //	d := tracer.Take(ctx, api, "user:42", 1) // instead of api.Take
 //	h := httpapi.New(node, httpapi.Config{Decided: tracer.Decided})
-//	e, err := edge.New(node, edge.Config{Decided: tracer.Verdict, Rules: rules})
+//	e, err := middleware.New(node, middleware.Config{Decided: tracer.Verdict, Rules: rules})
 //
 // A span is a child of the span in the context. Wrap your handler in otelhttp to continue the traces of callers.
 // A span has an error only if there was no decision: a refusal is not an error. Spans have these attributes:
 //
-//   - the request: jatah.limit, jatah.mode, jatah.cost, and jatah.rule for an edge.
+//   - the request: jatah.limit, jatah.mode, jatah.cost, and jatah.rule if a rule has decided.
 //   - the decision: jatah.allowed, jatah.source, jatah.remaining, jatah.retry_after in seconds, jatah.dry_run.
 //   - several takes in one call: jatah.takes and jatah.takes.allowed. The first 32 are events named jatah.take.
 //   - jatah.key, but only with [Config.Key], because keys are often personal data.

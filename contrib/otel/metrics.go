@@ -23,12 +23,13 @@ func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registrati
 		provider = otel.GetMeterProvider()
 	}
 	i := &instruments{meter: provider.Meter(scope)}
-	observe := append(i.ofStats(), i.ofInfo()...)
+	observe := []observer{i.ofLimits(), i.ofAsks(), i.ofMemory(), i.ofCluster(), i.ofNetwork(), i.ofMembers()}
 	if i.err != nil {
 		return nil, i.err
 	}
 	return i.meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		s, info := node.Inspect().Stats(), node.Inspect().Info()
+		s := node.Inspect().Stats()
+		info := node.Inspect().Info()
 		for _, f := range observe {
 			f(o, &s, &info)
 		}
@@ -36,7 +37,7 @@ func Metrics(node *jatah.Node, provider metric.MeterProvider) (metric.Registrati
 	}, i.all...)
 }
 
-// observer reports the value of one instrument.
+// observer reports the values of a group of instruments.
 type observer func(o metric.Observer, s *inspect.Stats, i *inspect.Info)
 
 type instruments struct {
@@ -45,29 +46,35 @@ type instruments struct {
 	err   error
 }
 
+// add records a new instrument, and the error of its creation.
+func (i *instruments) add(instrument metric.Observable, err error) {
+	i.all = append(i.all, instrument)
+	i.err = errors.Join(i.err, err)
+}
+
 func (i *instruments) counter(name, unit, help string) metric.Int64ObservableCounter {
 	c, err := i.meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(help))
-	i.all, i.err = append(i.all, c), errors.Join(i.err, err)
+	i.add(c, err)
 	return c
 }
 
 func (i *instruments) seconds(name, help string) metric.Float64ObservableCounter {
 	c, err := i.meter.Float64ObservableCounter(name, metric.WithUnit("s"), metric.WithDescription(help))
-	i.all, i.err = append(i.all, c), errors.Join(i.err, err)
+	i.add(c, err)
 	return c
 }
 
 // sum makes an instrument whose value goes up and down, and can be added over nodes.
 func (i *instruments) sum(name, unit, help string) metric.Int64ObservableUpDownCounter {
 	c, err := i.meter.Int64ObservableUpDownCounter(name, metric.WithUnit(unit), metric.WithDescription(help))
-	i.all, i.err = append(i.all, c), errors.Join(i.err, err)
+	i.add(c, err)
 	return c
 }
 
 // gauge makes an instrument whose value cannot be added over nodes.
 func (i *instruments) gauge(name, unit, help string) metric.Float64ObservableGauge {
 	c, err := i.meter.Float64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(help))
-	i.all, i.err = append(i.all, c), errors.Join(i.err, err)
+	i.add(c, err)
 	return c
 }
 
@@ -80,7 +87,12 @@ func with(pairs ...string) metric.MeasurementOption {
 	return metric.WithAttributes(all...)
 }
 
-func (i *instruments) ofStats() []observer {
+// count observes a whole number. pairs are the attributes, as for with.
+func count(o metric.Observer, c metric.Int64Observable, n uint64, pairs ...string) {
+	o.ObserveInt64(c, int64(n), with(pairs...))
+}
+
+func (i *instruments) ofLimits() observer {
 	decisions := i.counter("jatah.decisions", "{decision}", "Decisions, by result and source.")
 	waited := i.counter("jatah.decisions.waited", "{decision}", "Decisions that waited for another node.")
 	near := i.counter("jatah.decisions.near_limit", "{decision}",
@@ -89,77 +101,97 @@ func (i *instruments) ofStats() []observer {
 		"Requests that passed only because the limit is in dry run.")
 	keys := i.sum("jatah.limit.keys", "{key}", "Keys whose records the node owns.")
 	permits := i.sum("jatah.limit.permits", "{permit}", "Permits from the node that are held now.")
+
+	return func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
+		for _, l := range s.Limits {
+			for _, d := range decisionsOf(&l) {
+				count(o, decisions, d.Count, "limit", l.Name, "result", result(d.Allowed), "source", d.Source.String())
+			}
+			count(o, waited, l.Waited, "limit", l.Name)
+			count(o, near, l.Near, "limit", l.Name)
+			count(o, dryRun, l.DryRun, "limit", l.Name)
+			count(o, keys, uint64(l.Keys), "limit", l.Name)
+			count(o, permits, uint64(l.Permits), "limit", l.Name)
+		}
+	}
+}
+
+func (i *instruments) ofAsks() observer {
 	asks := i.counter("jatah.asks", "{request}", "Requests that waited for the owner of a key.")
 	resent := i.counter("jatah.asks.resent", "{request}", "Retries of requests that no owner could decide.")
 	failures := i.counter("jatah.ask.failures", "{request}", "Requests that their owner did not answer.")
 	answers := i.counter("jatah.ask.answers", "{request}", "Requests that their owner answered.")
 	waiting := i.seconds("jatah.ask.duration",
 		"Total time that requests waited for an owner's answer: divide by jatah.ask.answers.")
+
+	return func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
+		count(o, asks, s.Ask.Sent)
+		count(o, resent, s.Ask.Resent)
+		count(o, failures, s.Ask.TimedOut, "reason", "timeout")
+		count(o, failures, s.Ask.Silent, "reason", "silent")
+		count(o, failures, s.Ask.Canceled, "reason", "canceled")
+		count(o, answers, s.Ask.Latency.Count)
+		o.ObserveFloat64(waiting, s.Ask.Latency.Sum.Seconds())
+	}
+}
+
+func (i *instruments) ofMemory() observer {
 	entries := i.sum("jatah.table.entries", "{key}", "Keys in memory.")
 	evictions := i.counter("jatah.table.evictions", "{key}", "Records and backups of refilled keys that were dropped.")
 	overflows := i.counter("jatah.table.overflows", "{request}",
 		"Requests of new keys that were refused because the memory for keys was full.")
+
+	return func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
+		count(o, entries, uint64(s.TrackedKeys), "kind", "account")
+		count(o, entries, uint64(s.BusyKeys), "kind", "active")
+		count(o, entries, uint64(s.OwnedKeys), "kind", "ledger")
+		count(o, entries, uint64(s.LocalKeys), "kind", "bucket")
+		count(o, evictions, s.Evictions)
+		count(o, overflows, s.Overflows)
+	}
+}
+
+func (i *instruments) ofCluster() observer {
 	debt := i.counter("jatah.debt", "{token}", "Tokens that the node, as owner, counted after they were spent.")
 	pauses := i.counter("jatah.pauses", "{pause}", "Times that the node noticed that it had been paused.")
 	panics := i.counter("jatah.panics", "{panic}", "Panics that the node has survived. The log has their stacks.")
 	lapses := i.counter("jatah.lease.lapses", "{lapse}", "Times that the node's lease ran out.")
 	undecided := i.counter("jatah.undecided", "{request}", "Requests that were refused because no owner could decide.")
 	handOffs := i.counter("jatah.hand_offs", "{hand_off}", "Partitions that were handed over between nodes.")
-	packets := i.counter("jatah.network.packets", "{packet}", "Packets between nodes.")
-	bytes := i.counter("jatah.network.io", "By", "Bytes in packets between nodes.")
-	dropped := i.counter("jatah.network.packets.dropped", "{packet}", "Packets that were not used.")
 	ticks := i.counter("jatah.syncs", "{sync}", "Syncs.")
 	ticking := i.seconds("jatah.sync.duration", "Total time of syncs: divide by jatah.syncs.")
 	writes := i.counter("jatah.state.writes", "{write}", "Attempts to write the state file, by result.")
 
-	return []observer{func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
-		count := func(c metric.Int64Observable, n uint64, pairs ...string) {
-			o.ObserveInt64(c, int64(n), with(pairs...))
-		}
-		for _, l := range s.Limits {
-			for _, d := range decisionsOf(&l) {
-				count(decisions, d.Count, "limit", l.Name, "result", result(d.Allowed), "source", d.Source.String())
-			}
-			count(waited, l.Waited, "limit", l.Name)
-			count(near, l.Near, "limit", l.Name)
-			count(dryRun, l.DryRun, "limit", l.Name)
-			count(keys, uint64(l.Keys), "limit", l.Name)
-			count(permits, uint64(l.Permits), "limit", l.Name)
-		}
-		count(asks, s.Ask.Sent)
-		count(resent, s.Ask.Resent)
-		count(failures, s.Ask.TimedOut, "reason", "timeout")
-		count(failures, s.Ask.Silent, "reason", "silent")
-		count(failures, s.Ask.Canceled, "reason", "canceled")
-		count(answers, s.Ask.Latency.Count)
-		o.ObserveFloat64(waiting, s.Ask.Latency.Sum.Seconds())
-		for kind, n := range map[string]int{"account": s.TrackedKeys, "active": s.BusyKeys, "ledger": s.OwnedKeys,
-			"bucket": s.LocalKeys} {
-			count(entries, uint64(n), "kind", kind)
-		}
-		count(evictions, s.Evictions)
-		count(overflows, s.Overflows)
-		count(debt, s.Debt)
-		count(pauses, s.Pauses)
-		count(panics, s.Panics)
-		count(lapses, s.LeaseLapses)
-		count(undecided, s.Undecided)
-		for result, n := range map[string]uint64{"received": s.HandOffsIn, "sent": s.HandOffsOut,
-			"lost": s.HandOffsLost} {
-			count(handOffs, n, "result", result)
-		}
-		count(packets, s.PacketsIn, "direction", "in")
-		count(packets, s.PacketsOut, "direction", "out")
-		count(bytes, s.BytesIn, "direction", "in")
-		count(bytes, s.BytesOut, "direction", "out")
-		for reason, n := range s.Dropped {
-			count(dropped, n, "reason", reason)
-		}
-		count(ticks, s.Ticks.Count)
+	return func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
+		count(o, debt, s.Debt)
+		count(o, pauses, s.Pauses)
+		count(o, panics, s.Panics)
+		count(o, lapses, s.LeaseLapses)
+		count(o, undecided, s.Undecided)
+		count(o, handOffs, s.HandOffsIn, "result", "received")
+		count(o, handOffs, s.HandOffsOut, "result", "sent")
+		count(o, handOffs, s.HandOffsLost, "result", "lost")
+		count(o, ticks, s.Ticks.Count)
 		o.ObserveFloat64(ticking, s.Ticks.Sum.Seconds())
-		count(writes, s.StateWrites, "result", "ok")
-		count(writes, s.StateFailures, "result", "failed")
-	}}
+		count(o, writes, s.StateWrites, "result", "ok")
+		count(o, writes, s.StateFailures, "result", "failed")
+	}
+}
+
+func (i *instruments) ofNetwork() observer {
+	packets := i.counter("jatah.network.packets", "{packet}", "Packets between nodes.")
+	bytes := i.counter("jatah.network.io", "By", "Bytes in packets between nodes.")
+	dropped := i.counter("jatah.network.packets.dropped", "{packet}", "Packets that were not used.")
+
+	return func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
+		count(o, packets, s.PacketsIn, "direction", "in")
+		count(o, packets, s.PacketsOut, "direction", "out")
+		count(o, bytes, s.BytesIn, "direction", "in")
+		count(o, bytes, s.BytesOut, "direction", "out")
+		for reason, n := range s.Dropped {
+			count(o, dropped, n, "reason", reason)
+		}
+	}
 }
 
 // decisionsOf returns the counts of all results and sources, including zeros. A rate would miss the first decision of a
@@ -168,7 +200,8 @@ func decisionsOf(l *inspect.LimitStats) []inspect.DecisionCount {
 	const sources = int(jatah.SourceAllow) + 1
 	all := make([]inspect.DecisionCount, 2*sources)
 	for n := range all {
-		all[n].Allowed, all[n].Source = n%2 == 0, jatah.Source(n/2)
+		all[n].Allowed = n%2 == 0
+		all[n].Source = jatah.Source(n / 2)
 	}
 	for _, d := range l.Decisions {
 		n := 2 * int(d.Source)
@@ -189,7 +222,7 @@ func result(allowed bool) string {
 	return "denied"
 }
 
-func (i *instruments) ofInfo() []observer {
+func (i *instruments) ofMembers() observer {
 	members := i.gauge("jatah.members", "{node}", "Members as the node sees them.")
 	counted := i.gauge("jatah.members.counted", "{node}", "Members in the member table.")
 	silent := i.gauge("jatah.members.silent", "{node}", "Members that have not answered the node for three syncs.")
@@ -201,7 +234,7 @@ func (i *instruments) ofInfo() []observer {
 	leased := i.gauge("jatah.leased", "1", "1: the node has a lease, so it decides for the keys that it owns.")
 	owned := i.sum("jatah.partitions.owned", "{partition}", "Partitions whose keys the node owns.")
 
-	return []observer{func(o metric.Observer, s *inspect.Stats, info *inspect.Info) {
+	return func(o metric.Observer, s *inspect.Stats, info *inspect.Info) {
 		var quiet, out float64
 		var own int
 		for _, m := range info.Members {
@@ -222,7 +255,7 @@ func (i *instruments) ofInfo() []observer {
 		o.ObserveFloat64(known, oneIf(info.Coordinator != ""))
 		o.ObserveFloat64(leased, oneIf(info.Lease > 0))
 		o.ObserveInt64(owned, int64(own))
-	}}
+	}
 }
 
 func oneIf(b bool) float64 {

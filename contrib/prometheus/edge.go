@@ -6,7 +6,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// EdgeCollector exports the counters of an [middleware.Edge]. Make it with [NewEdgeCollector].
+// EdgeCollector exports the counters of a [middleware.Edge]. Make it with [NewEdgeCollector].
 // It is safe for concurrent use.
 type EdgeCollector struct {
 	current                              func() *middleware.Edge
@@ -14,7 +14,7 @@ type EdgeCollector struct {
 }
 
 // NewEdgeCollector makes a collector that calls current at each scrape. If current returns nil, there are no series.
-// The labels are names of rules and limits. When an edge replaces another, the counters of rules continue, and the
+// The labels are names of rules and limits. After a reload of the rules, the counters of rules continue, and the
 // counters of candidates restart.
 func NewEdgeCollector(current func() *middleware.Edge) *EdgeCollector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
@@ -61,7 +61,9 @@ func (c *EdgeCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, r := range e.Candidates() {
 		name := [2]string{r.Rule, r.Candidate}
 		sum := sums[name]
-		sum.Requests, sum.Refused, sum.Missed = sum.Requests+r.Requests, sum.Refused+r.Refused, sum.Missed+r.Missed
+		sum.Requests += r.Requests
+		sum.Refused += r.Refused
+		sum.Missed += r.Missed
 		sums[name] = sum
 	}
 	for name, r := range sums {

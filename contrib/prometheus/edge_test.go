@@ -33,7 +33,11 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 		e, err := middleware.New(node, middleware.Config{Before: before, Rules: []middleware.Rule{
 			{Name: "first", Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")},
 				Candidates: []string{"api-1"}}}},
-			{Name: "rest", DryRun: true, Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}},
+			{
+				Name:   "rest",
+				DryRun: true,
+				Uses:   []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}},
+			},
 		}})
 		if err != nil {
 			t.Fatal(err)
@@ -87,11 +91,14 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 func TestRequestsMakeNoSeries(t *testing.T) {
 	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
 		jatah.Limit{Name: "address", Rate: jatah.PerSecond(1000)})
-	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Name: "known", Pause: &middleware.Pause{},
-		Soft: &middleware.Soft{From: 0.5}, Uses: []middleware.Use{
-			{Limit: "api", Key: []middleware.Part{middleware.Header("Key"), middleware.Route()}},
-			{Limit: "address", Key: []middleware.Part{middleware.Address()}},
-		}}}})
+	e, err := middleware.New(
+		node,
+		middleware.Config{Rules: []middleware.Rule{{Name: "known", Pause: &middleware.Pause{},
+			Soft: &middleware.Soft{From: 0.5}, Uses: []middleware.Use{
+				{Limit: "api", Key: []middleware.Part{middleware.Header("Key"), middleware.Route()}},
+				{Limit: "address", Key: []middleware.Part{middleware.Address()}},
+			}}}},
+	)
 	if err != nil {
 		t.Fatal(err)
 	}

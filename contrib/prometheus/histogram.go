@@ -13,13 +13,14 @@ import (
 // fineSchema is the schema of native histograms that matches the buckets of inspect.Histogram.Fine.
 const fineSchema = 3
 
-// both is a histogram with classic and native buckets. Only scrapers that ask for protobuf get the native ones.
-type both struct{ classic, native prometheus.Metric }
+// dualHistogram is a histogram with classic and native buckets. Only scrapers that ask for protobuf get the native
+// ones.
+type dualHistogram struct{ classic, native prometheus.Metric }
 
-func (b both) Desc() *prometheus.Desc { return b.classic.Desc() }
+func (b dualHistogram) Desc() *prometheus.Desc { return b.classic.Desc() }
 
 // Write puts both forms into one message, as client_golang's own histograms do.
-func (b both) Write(m *dto.Metric) error {
+func (b dualHistogram) Write(m *dto.Metric) error {
 	var classic dto.Metric
 	if err := b.classic.Write(&classic); err != nil {
 		return err
@@ -34,7 +35,8 @@ func (b both) Write(m *dto.Metric) error {
 
 // histogram converts plain counts into Prometheus' cumulative counts.
 func histogram(desc *prometheus.Desc, h inspect.Histogram) prometheus.Metric {
-	cumulative, sum := make(map[float64]uint64, len(h.Bounds)), uint64(0)
+	cumulative := make(map[float64]uint64, len(h.Bounds))
+	var sum uint64
 	for i, bound := range h.Bounds {
 		sum += h.Counts[i]
 		cumulative[bound.Seconds()] = sum
@@ -43,7 +45,8 @@ func histogram(desc *prometheus.Desc, h inspect.Histogram) prometheus.Metric {
 	if len(h.Fine) == 0 {
 		return classic
 	}
-	fine, count := map[int]int64{}, h.Fine[0]
+	fine := map[int]int64{}
+	count := h.Fine[0]
 	for i, n := range h.Fine[1:] {
 		if n > 0 {
 			fine[h.FineFirst+1+i] = int64(n)
@@ -51,6 +54,7 @@ func histogram(desc *prometheus.Desc, h inspect.Histogram) prometheus.Metric {
 		}
 	}
 	zero := math.Exp2(float64(h.FineFirst) / (1 << fineSchema))
-	return both{classic, prometheus.MustNewConstNativeHistogram(desc, count, h.Sum.Seconds(), fine, nil, h.Fine[0],
-		fineSchema, zero, time.Time{})}
+	native := prometheus.MustNewConstNativeHistogram(desc, count, h.Sum.Seconds(), fine, nil, h.Fine[0],
+		fineSchema, zero, time.Time{})
+	return dualHistogram{classic, native}
 }

@@ -42,11 +42,7 @@ func (d *memoryDescs) collect(ch chan<- prometheus.Metric, m *inspect.MemoryStat
 	gauge(d.limit, float64(m.Limit))
 	gauge(d.keys, float64(m.Keys))
 	gauge(d.keyLimit, float64(m.MaxKeys))
-	full := 0.0
-	if m.Full {
-		full = 1
-	}
-	gauge(d.full, full)
+	gauge(d.full, oneIf(m.Full))
 	for policy, n := range m.Overflowed {
 		ch <- prometheus.MustNewConstMetric(d.overflowed, prometheus.CounterValue, float64(n),
 			[...]string{"deny", "allow", "shared"}[policy])
