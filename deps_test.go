@@ -30,6 +30,9 @@ const node = ". inspect cluster/askall internal/node/errs internal/words"
 // public is the API of a node that any program has.
 const public = ". inspect"
 
+// middlewareHelpers are the packages that the middleware may use beside the public API.
+const middlewareHelpers = "middleware/clientip internal/web/... internal/spelling"
+
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
@@ -96,7 +99,7 @@ var layers = []struct{ pkg, may string }{
 
 	// The middleware and its helpers use only the public API. See TestTheMiddlewareUsesOnlyThePublicAPI.
 	{"internal/web/...", public},
-	{"middleware", public + " middleware/clientip internal/web/... internal/spelling"},
+	{"middleware", public + " " + middlewareHelpers},
 
 	// Our other layers may look inside a node. Examples use only what any program can use.
 	{"internal/decode", "bucket internal/words"},
@@ -235,8 +238,8 @@ func TestTheMiddlewareUsesOnlyThePublicAPI(t *testing.T) {
 			if !ours || matches(public, name) {
 				continue
 			}
-			if slices.Contains(all[module].Deps, path) {
-				t.Errorf("%s imports %q, which is a part of the node", pkg, name)
+			if !matches(middlewareHelpers, name) {
+				t.Errorf("%s imports %q, which is neither public nor a helper of the middleware", pkg, name)
 				continue
 			}
 			visit(path)
