@@ -132,7 +132,7 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 				if i == 0 {
 					want = 10 * ms
 				}
-				if _, err := take1(c, t.Context()); err != nil || time.Since(begin) != want {
+				if _, err := take1(t.Context(), c); err != nil || time.Since(begin) != want {
 					t.Errorf("%d: after %v, %v", i, time.Since(begin), err)
 				}
 			})
@@ -142,7 +142,7 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 			t.Errorf("%v, %d", s.calls, s.most)
 		}
 		for range 3 {
-			take1(c, t.Context())
+			take1(t.Context(), c)
 		}
 		if s.calls["/v1/take"] != 4 {
 			t.Errorf("takes in turn are no batches: %v", s.calls)
@@ -154,7 +154,7 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 func group(t *testing.T, c *client.Client, ctxs ...context.Context) []error {
 	errs := make([]error, len(ctxs))
 	var wg sync.WaitGroup
-	wg.Go(func() { take1(c, t.Context()) })
+	wg.Go(func() { take1(t.Context(), c) })
 	synctest.Wait()
 	for i, ctx := range ctxs {
 		wg.Go(func() {
@@ -250,8 +250,8 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 				errs := group(t, l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1"), t.Context(), t.Context())
 				for i, err := range errs {
 					var p *client.Problem
-					if c.want[i] == errProblem && !errors.As(err, &p) ||
-						c.want[i] != errProblem && !errors.Is(err, c.want[i]) {
+					if errors.Is(c.want[i], errProblem) && !errors.As(err, &p) ||
+						!errors.Is(c.want[i], errProblem) && !errors.Is(err, c.want[i]) {
 						t.Errorf("%d: %v, want %v", i, err, c.want[i])
 					}
 				}
@@ -269,7 +269,7 @@ func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 		l := newLab(t)
 		s := &script{steps: []http.HandlerFunc{cut, yes}}
 		l.serve("n1", s)
-		if _, err := take1(l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1"), t.Context()); err != nil {
+		if _, err := take1(t.Context(), l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1")); err != nil {
 			t.Error(err)
 		}
 		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].repeat == "" ||

@@ -27,7 +27,7 @@ func benchmarkTake(b *testing.B, callers int, cfg client.Config) {
 	for range callers {
 		wg.Go(func() {
 			for left.Add(-1) >= 0 {
-				if d, err := take1(c, context.Background()); err != nil || !d.Allowed {
+				if d, err := take1(context.Background(), c); err != nil || !d.Allowed {
 					b.Errorf("%+v, %v", d, err)
 					return
 				}

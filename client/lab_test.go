@@ -212,7 +212,7 @@ func cut(w http.ResponseWriter, _ *http.Request) {
 // silent answers when it is too late.
 func silent(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
-func take1(c *client.Client, ctx context.Context) (client.Decision, error) {
+func take1(ctx context.Context, c *client.Client) (client.Decision, error) {
 	return c.Take(ctx, client.Request{Limit: "api", Key: client.Key{"u1"}, Cost: 1})
 }
 

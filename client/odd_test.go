@@ -89,7 +89,7 @@ func TestARefusalWithoutEndIsNotReadToItsEnd(t *testing.T) {
 		c, _ := paced(l, client.TransportConfig{})
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		status, err := get(t, c, ctx, "http://one/")
+		status, err := get(ctx, t, c, "http://one/")
 		if status != 200 || err != nil {
 			t.Errorf("%d, %v", status, err)
 		}

@@ -75,9 +75,10 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 				l := newLab(t)
 				s := &script{steps: c.steps}
 				l.serve("n1", s)
-				_, err := take1(l.client(client.Config{Retry: c.retry}, "n1"), t.Context())
+				_, err := take1(t.Context(), l.client(client.Config{Retry: c.retry}, "n1"))
 				var p *client.Problem
-				if c.fails == errProblem && !errors.As(err, &p) || c.fails != errProblem && !errors.Is(err, c.fails) {
+				if errors.Is(c.fails, errProblem) && !errors.As(err, &p) ||
+					!errors.Is(c.fails, errProblem) && !errors.Is(err, c.fails) {
 					t.Errorf("%v, want %v", err, c.fails)
 				}
 				got := s.requests()
@@ -137,7 +138,7 @@ func (d *deaf) WriteHeader(int)             {}
 func (d *deaf) Write(b []byte) (int, error) { return len(b), nil }
 
 func TestAnotherNodeIsAskedOnlyIfNothingWasSent(t *testing.T) {
-	charging := func(c *client.Client, ctx context.Context) error { _, err := take1(c, ctx); return err }
+	charging := func(c *client.Client, ctx context.Context) error { _, err := take1(ctx, c); return err }
 	looking := func(c *client.Client, ctx context.Context) error { _, err := c.Limits(ctx); return err }
 	acquiring := func(c *client.Client, ctx context.Context) error {
 		_, _, err := c.Acquire(ctx, "api", key("u"), 0)
@@ -226,13 +227,13 @@ func TestANodeThatHangsIsLeft(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
 		defer cancel()
 		begin := time.Now()
-		if _, err := take1(c, ctx); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUncertain) {
+		if _, err := take1(ctx, c); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUncertain) {
 			t.Error(err)
 		}
 		if d := time.Since(begin); d != 100*ms {
 			t.Errorf("it took %v", d)
 		}
-		if _, err := take1(c, t.Context()); err != nil || len(works.requests()) != 1 || len(hangs.requests()) != 1 {
+		if _, err := take1(t.Context(), c); err != nil || len(works.requests()) != 1 || len(hangs.requests()) != 1 {
 			t.Errorf("%v: %d, %d", err, len(hangs.requests()), len(works.requests()))
 		}
 	})
@@ -248,7 +249,7 @@ func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 1500*ms)
 			defer cancel()
 			begin := time.Now()
-			_, err := take1(c, ctx)
+			_, err := take1(ctx, c)
 			took := time.Since(begin)
 			var p *client.Problem
 			if retryAfter == "2" && (!errors.Is(err, client.ErrDeadline) || !errors.As(err, &p) ||
@@ -270,7 +271,7 @@ func TestAContextThatEndsEndsTheWait(t *testing.T) {
 		ctx, cancel := testContext(t)
 		time.AfterFunc(time.Second, cancel)
 		begin := time.Now()
-		_, err := take1(c, ctx)
+		_, err := take1(ctx, c)
 		var p *client.Problem
 		if !errors.Is(err, context.Canceled) || !errors.As(err, &p) || errors.Is(err, client.ErrUncertain) ||
 			time.Since(begin) != time.Second {
@@ -287,7 +288,7 @@ func TestNothingIsSentWhenTheContextHasEnded(t *testing.T) {
 		ended, cancel := testContext(t)
 		cancel()
 		for _, cfg := range []client.Config{{}, {Batch: client.Batch{Max: 9}}} {
-			_, err := take1(l.client(cfg, "n1"), ended)
+			_, err := take1(ended, l.client(cfg, "n1"))
 			if !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUncertain) || len(s.requests()) != 0 {
 				t.Errorf("%v, %d requests", err, len(s.requests()))
 			}

@@ -52,7 +52,7 @@ func TestTheTransportWaitsAsRealRemotesAsk(t *testing.T) {
 				if c.wait == 0 {
 					want = c.status
 				}
-				status, err := get(t, web, t.Context(), "http://one/")
+				status, err := get(t.Context(), t, web, "http://one/")
 				if took := time.Since(began); status != want || took < c.wait || took > c.wait+101*ms {
 					t.Errorf("%d, %v after %v; want %d after %v", status, err, took, want, c.wait)
 				}

@@ -26,7 +26,7 @@ func paced(l *lab, cfg client.TransportConfig) (*http.Client, *client.Transport)
 	return &http.Client{Transport: tr}, tr
 }
 
-func get(t *testing.T, c *http.Client, ctx context.Context, url string) (int, error) {
+func get(ctx context.Context, t *testing.T, c *http.Client, url string) (int, error) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(ctx, "GET", url, nil)
 	if err != nil {
@@ -64,7 +64,7 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 				var wg sync.WaitGroup
 				for _, url := range []string{"http://one/a", "http://ONE/b", "http://one/c", "http://two/"} {
 					wg.Go(func() {
-						if status, err := get(t, c, t.Context(), url); status != 200 {
+						if status, err := get(t.Context(), t, c, url); status != 200 {
 							t.Errorf("%s: %d, %v", url, status, err)
 						}
 					})
@@ -77,7 +77,7 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
 				defer cancel()
 				begin := time.Now()
-				if _, err := get(t, c, ctx, "http://one/"); !errors.Is(err, client.ErrDeadline) &&
+				if _, err := get(ctx, t, c, "http://one/"); !errors.Is(err, client.ErrDeadline) &&
 					!errors.Is(err, jatah.ErrDeadline) || time.Since(begin) != 0 {
 					t.Errorf("%v after %v", err, time.Since(begin))
 				}
@@ -101,10 +101,10 @@ func TestCostAndKeyAreToChoose(t *testing.T) {
 		Key:  func(r *http.Request) string { return r.URL.Path },
 		Cost: func(r *http.Request) int64 { return int64(len(r.URL.Path)) },
 	})
-	if status, err := get(t, c, t.Context(), "http://one/a"); status != 200 {
+	if status, err := get(t.Context(), t, c, "http://one/a"); status != 200 {
 		t.Error(status, err)
 	}
-	if _, err := get(t, c, t.Context(), "http://one/abc"); !errors.Is(err, io.ErrNoProgress) {
+	if _, err := get(t.Context(), t, c, "http://one/abc"); !errors.Is(err, io.ErrNoProgress) {
 		t.Error(err)
 	}
 	if strings.Join(got, ",") != "/a 2,/abc 4" {
@@ -136,7 +136,7 @@ func TestARefusalPausesTheHost(t *testing.T) {
 				for i := range 5 {
 					wg.Go(func() {
 						time.Sleep(time.Duration(i) * time.Second)
-						if status, err := get(t, c, t.Context(), "http://one/"); status != 200 {
+						if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
 							t.Errorf("%d: %d, %v", i, status, err)
 						}
 						if took := time.Since(begin); took < 30*time.Second || took > 30200*ms {
@@ -145,7 +145,7 @@ func TestARefusalPausesTheHost(t *testing.T) {
 					})
 				}
 				time.Sleep(2500 * ms)
-				if status, err := get(t, c, t.Context(), "http://two/"); status != 200 || time.Since(begin) != 2500*ms {
+				if status, err := get(t.Context(), t, c, "http://two/"); status != 200 || time.Since(begin) != 2500*ms {
 					t.Errorf("%d, %v after %v", status, err, time.Since(begin))
 				}
 				if client.Paused(tr) != 1 {
@@ -153,13 +153,13 @@ func TestARefusalPausesTheHost(t *testing.T) {
 				}
 				late, cancel := context.WithTimeout(t.Context(), 27*time.Second)
 				defer cancel()
-				if _, err := get(t, c, late, "http://one/"); !errors.Is(err, client.ErrDeadline) ||
+				if _, err := get(late, t, c, "http://one/"); !errors.Is(err, client.ErrDeadline) ||
 					!strings.Contains(err.Error(), `paused "one"`) || time.Since(begin) != 2500*ms {
 					t.Errorf("%v after %v", err, time.Since(begin))
 				}
 				gone, cancel := testContext(t)
 				time.AfterFunc(time.Second, cancel)
-				if _, err := get(t, c, gone, "http://one/"); !errors.Is(err, context.Canceled) ||
+				if _, err := get(gone, t, c, "http://one/"); !errors.Is(err, context.Canceled) ||
 					time.Since(begin) != 3500*ms {
 					t.Errorf("%v after %v", err, time.Since(begin))
 				}
@@ -187,7 +187,7 @@ func TestTheLimitHoldsAfterAPause(t *testing.T) {
 			var wg sync.WaitGroup
 			for range 40 {
 				wg.Go(func() {
-					if status, err := get(t, c, t.Context(), "http://one/"); status != 200 {
+					if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
 						t.Errorf("%d, %v", status, err)
 					}
 				})
@@ -271,15 +271,15 @@ func TestALongPauseFailsAtOnce(t *testing.T) {
 		s := &script{steps: []http.HandlerFunc{says(429, "", "Retry-After", "99999999999999999999"), yes}}
 		l.serve("one", s)
 		c, _ := paced(l, client.TransportConfig{})
-		if status, err := get(t, c, t.Context(), "http://one/"); status != 429 {
+		if status, err := get(t.Context(), t, c, "http://one/"); status != 429 {
 			t.Error(status, err)
 		}
-		if _, err := get(t, c, t.Context(), "http://one/"); !errors.Is(err, client.ErrPaused) ||
+		if _, err := get(t.Context(), t, c, "http://one/"); !errors.Is(err, client.ErrPaused) ||
 			len(s.requests()) != 1 {
 			t.Error(err)
 		}
 		time.Sleep(24*time.Hour + time.Minute)
-		if status, err := get(t, c, t.Context(), "http://one/"); status != 200 {
+		if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
 			t.Errorf("a day later: %d, %v", status, err)
 		}
 	})
@@ -296,7 +296,7 @@ func TestPausesGrow(t *testing.T) {
 			Retry: client.Retry{Attempts: 9, Base: time.Second, Max: 6 * time.Second, Jitter: client.EqualJitter},
 		})
 		for range 2 {
-			if status, err := get(t, c, t.Context(), "http://one/"); status != 200 {
+			if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
 				t.Error(status, err)
 			}
 		}
@@ -326,7 +326,7 @@ func TestRefusalsTogetherAreOne(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 10 {
 			wg.Go(func() {
-				if status, err := get(t, c, t.Context(), "http://one/"); status != 200 || time.Since(begin) > 2011*ms {
+				if status, err := get(t.Context(), t, c, "http://one/"); status != 200 || time.Since(begin) > 2011*ms {
 					t.Errorf("%d, %v after %v", status, err, time.Since(begin))
 				}
 			})
@@ -344,7 +344,7 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 			MaxKeys: 8, Key: func(r *http.Request) string { return r.URL.Path }, Retry: client.Retry{Attempts: 1},
 		})
 		for i := range 40 {
-			get(t, c, t.Context(), fmt.Sprintf("http://one/%d", i))
+			get(t.Context(), t, c, fmt.Sprintf("http://one/%d", i))
 			if n := client.Paused(tr); n > 8 {
 				t.Fatalf("%d keys", n)
 			}
@@ -355,11 +355,11 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := get(t, c, ctx, "http://one/39"); !errors.Is(err, client.ErrDeadline) {
+		if _, err := get(ctx, t, c, "http://one/39"); !errors.Is(err, client.ErrDeadline) {
 			t.Errorf("the last is not paused: %v", err)
 		}
 		time.Sleep(time.Hour)
-		get(t, c, t.Context(), "http://one/new")
+		get(t.Context(), t, c, "http://one/new")
 		if n := client.Paused(tr); n != 1 {
 			t.Errorf("%d keys are remembered, most of them of pauses that are over", n)
 		}
@@ -388,7 +388,7 @@ func TestBodiesAreClosed(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp, err := tr.RoundTrip(r)
-			if (err != nil) != (c.want != nil) || c.want != errAny && !errors.Is(err, c.want) {
+			if (err != nil) != (c.want != nil) || !errors.Is(c.want, errAny) && !errors.Is(err, c.want) {
 				t.Errorf("%s: %v", name, err)
 			}
 			if err == nil {

@@ -40,7 +40,7 @@ type nodeCounts struct {
 	partial bool // the answer left out some limits
 }
 
-// traffic is the traffic of one limit.
+// traffic holds the rates and counts of one limit.
 type traffic struct {
 	now     rate // in the last sample
 	smooth  rate

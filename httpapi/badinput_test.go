@@ -119,7 +119,7 @@ func TestBadBodyOfUnknownLengthIsBounded(t *testing.T) {
 	w, r := newChunked(t, "/v1/take", endless)
 	a.h.ServeHTTP(w, r)
 	wantProblem(t, w, 413, "body-too-large", "", "larger than 1 MiB")
-	if read := int64(endless.Size()) - int64(endless.Len()); read > 2*MaxBody {
+	if read := endless.Size() - int64(endless.Len()); read > 2*MaxBody {
 		t.Errorf("%d bytes were read", read)
 	}
 	if w.Header().Get("Connection") != "close" {

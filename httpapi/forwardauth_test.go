@@ -292,8 +292,8 @@ func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 			t.Errorf("%+v: %d %v", test, w.Code, w.Header())
 		}
 	}
-	wantProblem(t, ask("addres", ""), 404, "unknown-rule", "",
-		`There is no rule "addres"; there are health, known, address.`)
+	wantProblem(t, ask("addr", ""), 404, "unknown-rule", "",
+		`There is no rule "addr"; there are health, known, address.`)
 }
 
 func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {

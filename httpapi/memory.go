@@ -151,7 +151,7 @@ func metered(next http.Handler) http.Handler {
 		e.bodyEnded = false
 		e.conn.Used()
 		e.conn.Consume(text)
-		defer e.hold.Set(0)
+		defer e.release()
 		if p := e.reserve(0); p != nil {
 			refuse(w, r, p)
 			return
@@ -199,6 +199,11 @@ func (e *exchange) reserve(bytes int) *problem {
 		return overloaded()
 	}
 	return nil
+}
+
+// release stops counting the request.
+func (e *exchange) release() {
+	_ = e.hold.Set(0) // an error means that the connection was evicted, which no longer matters
 }
 
 // read reads from the body of the request. Those bytes no longer count as input of the connection.

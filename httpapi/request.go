@@ -41,7 +41,7 @@ func readBody(r *http.Request, s *scratch) *problem {
 		switch {
 		case len(s.in) > MaxBody:
 			return tooLarge()
-		case err == io.EOF:
+		case err == io.EOF: //nolint:errorlint // only a bare io.EOF is the proper end of a body
 			return nil
 		case err != nil:
 			early := badBody("The body ended early, after %d bytes: send it whole.", len(s.in))

@@ -65,7 +65,7 @@ func Serve(ctx context.Context, srv *http.Server, ln net.Listener, drain time.Du
 	if err != nil {
 		err = fmt.Errorf("httpapi: requests were cut off after %v: %w", drain, errors.Join(err, srv.Close()))
 	}
-	<-failed
+	<-failed //nolint:errcheck // after Shutdown, it is always http.ErrServerClosed
 	return err
 }
 

@@ -37,7 +37,8 @@ func (q *Request) peek(bound int64) (data []byte, whole bool) {
 		}
 		b.err = err
 	}
-	return b.data, b.err == io.EOF && int64(len(b.data)) <= bound
+	ended := b.err == io.EOF //nolint:errorlint // only a bare io.EOF is the proper end of a body
+	return b.data, ended && int64(len(b.data)) <= bound
 }
 
 // replay returns the peeked bytes and then the rest of the body. As in net/http, Close may run concurrently with Read.

@@ -43,16 +43,14 @@ func asShown(ctx context.Context, addr string, mux http.Handler) error {
 		Rules: []middleware.Rule{
 			{Name: "known", When: []middleware.Condition{middleware.Authenticated()},
 				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}}},
-			{
-				Name: "visitors",
-				Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}},
-			},
+			{Name: "visitors",
+				Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
 		},
 	})
 	if err != nil {
 		return err
 	}
-	return http.ListenAndServe(addr, signedIn(e.Middleware(mux))) // your authentication, then the edge
+	return http.ListenAndServe(addr, signedIn(e.Middleware(mux))) // your authentication, then the limits
 }
 
 // shownAddr is the environment variable that makes the test binary run the page's server.

@@ -244,7 +244,7 @@ func (f Field) ofParts(data []byte, boundary string, l leaf) (r finding) {
 	parts := multipart.NewReader(bytes.NewReader(data), boundary)
 	for {
 		p, err := parts.NextPart()
-		if err == io.EOF {
+		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF means that the form was cut off
 			return r
 		}
 		var text []byte

@@ -121,7 +121,10 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 	if err := e.addCandidates(c); err != nil {
 		return nil, err
 	}
-	return c, c.addPause()
+	if err := c.addPause(); err != nil {
+		return nil, err
+	}
+	return c, nil
 }
 
 // add appends a use of the limit l, without its candidates.
