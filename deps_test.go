@@ -17,8 +17,7 @@ import (
 const module = "github.com/jatah-io/jatah"
 
 // plumbing is what the rooms of hybrid share.
-const plumbing = "internal/budget internal/keytable internal/wire " +
-	"hybrid/internal/index hybrid/internal/safeguard"
+const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/index"
 
 // parts are the packages that a node is made of.
 const parts = "bucket ring cluster hybrid " +
@@ -70,7 +69,6 @@ var layers = []struct{ pkg, may string }{
 	// cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring internal/connections internal/openfiles internal/wire"},
 	{"hybrid/internal/lease", "internal/wire"},
-	{"hybrid/internal/safeguard", ""},
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/replica", plumbing + " ring"},
 	{"hybrid/internal/near", plumbing + " hybrid/internal/replica"},

@@ -17,7 +17,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
@@ -58,7 +57,6 @@ type Config struct {
 	// For tests in virtual time.
 	clock func() int64
 	spawn func(func())
-	off   safeguard.Set
 }
 
 func (c Config) withDefaults() Config {
@@ -137,9 +135,9 @@ func New(cfg Config) *Engine {
 		Lease: cfg.standingLease(), Budget: e.budget, Now: e.Now, MaxMessage: maxMessage, Send: e.callMember,
 		Wake: wake})
 	decide := owner.Config{Node: e.members, Policy: e.shareFor, Place: e.place, Tick: tick, CreditTTL: cfg.ttl(),
-		RecallWait: recallWait, RoomForThrottle: e.values.roomForThrottle, Off: cfg.off}
+		RecallWait: recallWait, RoomForThrottle: e.values.roomForThrottle}
 	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
-		MaxMessage: maxMessage, Wake: wake, Off: cfg.off, HeardAt: e.members.HeardAt,
+		MaxMessage: maxMessage, Wake: wake, HeardAt: e.members.HeardAt,
 		Saves: cfg.Saves && !e.alone(), Ending: func() bool { return e.leaving.Load() && e.members.Last() }}
 	e.split = owner.New(decide, store)
 	decide.Policy = e.policyFor
@@ -148,7 +146,7 @@ func New(cfg Config) *Engine {
 	}
 	e.owner = owner.New(decide, store)
 	e.members.Store = e.owner.Store
-	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget, Off: cfg.off})
+	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget})
 	e.asks = ask.New(ask.Config{Members: e.members, Timeout: int64(cfg.AskTimeout), Tick: tick, Now: e.Now,
 		MaxMessage: maxMessage, Send: e.call, Wake: wake})
 	e.fallback = fallback.New(cfg.Ring.Partitions, e.budget)

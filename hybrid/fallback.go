@@ -9,7 +9,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/fallback"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 )
 
 // pairPatience is how long one of two members goes without a lease before it uses the whole limit.
@@ -61,12 +60,12 @@ func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
 	case f == FallbackWait || !e.members.Started():
 		d.Source, d.RetryAfter, d.Err = SourceDeny, e.cfg.Tick, ErrUndecided
 		return
-	case f == FallbackDeny || e.cfg.off.Has(safeguard.Share):
+	case f == FallbackDeny:
 		d.Source, d.RetryAfter = SourceDeny, e.cfg.Tick
 		return
 	}
 	k := len(e.members.Routes().Sharers)
-	if k == 2 && e.members.WithoutLease(now) >= pairPatience && !e.cfg.off.Has(safeguard.Pair) {
+	if k == 2 && e.members.WithoutLease(now) >= pairPatience {
 		k = 1
 	}
 	if r.def.Permits {
@@ -159,7 +158,7 @@ func (e *Engine) pay(now int64) {
 
 func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 	l := e.find(debt.Policy.Limit, debt.Policy.Plan, debt.Key)
-	if l == nil || l.def.Load().Permits != debt.Policy.Permits || e.cfg.off.Has(safeguard.Debt) {
+	if l == nil || l.def.Load().Permits != debt.Policy.Permits {
 		then(true)
 		return
 	}

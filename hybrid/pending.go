@@ -7,7 +7,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 )
 
 // Pending is a request that waits for an owner. The answer, the timeout and the caller's context race to end it.
@@ -141,7 +140,7 @@ func (p *Pending) late(d *owner.Decision, now int64) {
 	e, next := p.limit.e, p.Request
 	next.Force = true
 	switch {
-	case p.Op == owner.Take && d.Status == owner.OK && !e.cfg.off.Has(safeguard.Undo):
+	case p.Op == owner.Take && d.Status == owner.OK:
 		if p.def.spec.Fallback == FallbackShare && e.fallback.Cancel(&next, false, now) {
 			return // the fallback has let the request in, and now the owner has counted it
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -132,7 +131,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			d.Status = owner.OK
 			return
 		}
-		confirm := r.Policy.Confirmed() && !e.cfg.off.Has(safeguard.Confirm)
+		confirm := r.Policy.Confirmed()
 		if confirm && store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout) {
 			confirm = false
 			if r.Policy.NeedsBackup && (r.Op != owner.Peek || r.Credit.ID != 0) {

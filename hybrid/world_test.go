@@ -67,9 +67,6 @@ func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world 
 	if spec.Rule == nil {                 // only windows need the time of day
 		w.skew = 1000 * sec
 	}
-	if s, ok := t.(*sabotage); ok {
-		w.cfg.off = s.off
-	}
 	for i := range keys {
 		w.keys = append(w.keys, fmt.Sprint("key-", i))
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 )
 
 const (
@@ -70,7 +69,7 @@ func (e *Entry) Heard() bool { return e != nil && e.heardAt.Load() != 0 }
 func (e *Entry) Spend(n, now int64) (left int64, ok bool) { return e.spend(n, now, 1) }
 
 func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
-	if now >= e.until.Load() && !e.cfg.Off.Has(safeguard.Expire) {
+	if now >= e.until.Load() {
 		return 0, false
 	}
 	for {
@@ -157,7 +156,7 @@ func (e *Entry) Apply(t *owner.Policy, r *owner.Request, d *owner.Decision, sent
 	if r.Credit.ID == e.id {
 		e.answered.used = max(e.answered.used, r.Credit.Used)
 		e.answered.returned = max(e.answered.returned, r.Credit.Returned)
-		if now >= e.until.Load() && !e.cfg.Off.Has(safeguard.Expire) {
+		if now >= e.until.Load() {
 			e.drain() // a renewal must not bring back credit that has ended
 		}
 		e.renewedAt = max(e.renewedAt, sent)
@@ -190,7 +189,7 @@ func (e *Entry) expired(now int64) bool { return e.dropped.Load() || e.ends(e.re
 
 // ends is expired for the credit of a request that left at the time sent.
 func (e *Entry) ends(sent, now int64) bool {
-	return now+e.cfg.Tick > sent+e.cfg.TTL && !e.cfg.Off.Has(safeguard.Expire)
+	return now+e.cfg.Tick > sent+e.cfg.TTL
 }
 
 // giveUp is drain, also for credit that the owner has granted and that has not arrived.

@@ -13,7 +13,6 @@ import (
 	"unsafe"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
@@ -26,7 +25,6 @@ type Config struct {
 	Tick   int64
 	TTL    int64 // of credit, from the request that brought or renewed it
 	Budget *budget.Budget
-	Off    safeguard.Set
 }
 
 // Cache has the entries of all limits of a node. It is safe for concurrent use.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 )
 
 const (
@@ -58,9 +57,6 @@ func (k *key) out() (sum int64) {
 
 // available is what the owner can give away.
 func (k *key) available() int64 {
-	if k.off(safeguard.Reserve) {
-		return k.remaining()
-	}
 	return k.remaining() - k.out()
 }
 
@@ -70,9 +66,7 @@ func (k *key) writeOff() {
 	for _, g := range k.grants {
 		if k.now > g.ends && g.out() > 0 {
 			g.state = writtenOff
-			if !k.off(safeguard.WriteOff) {
-				k.state = k.policy.Rule.Charge(k.state, g.ends, g.rest())
-			}
+			k.state = k.policy.Rule.Charge(k.state, g.ends, g.rest())
 		}
 		if k.now <= g.ends || g.state == writtenOff && k.now <= g.ends+SettleWithin {
 			kept = append(kept, g)
@@ -168,7 +162,7 @@ func (k *key) recall(g *grant) (coming bool) {
 // Only a bucket makes up for that soon. In a window, the request would have to wait for the next window.
 func (k *key) awaitsCredit() (coming bool) {
 	cfg := &k.owner.cfg
-	if len(k.grants) == 0 || k.off(safeguard.Recall) {
+	if len(k.grants) == 0 {
 		return false
 	}
 	small := float64(k.out()) <= k.policy.Rule.PerSecond()*time.Duration(2*cfg.Tick).Seconds()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -63,8 +62,6 @@ func (k *key) clear() {
 }
 
 func (k *key) free() { keys.Put(k) }
-
-func (k *key) off(s safeguard.Set) bool { return k.owner.cfg.Off.Has(s) }
 
 // after returns the time in d from now, without overflow.
 func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.MaxInt64/2)) }

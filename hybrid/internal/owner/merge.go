@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 )
 
@@ -167,7 +166,6 @@ func (k *key) addUse(other *key, updated int64) {
 	}
 	twice := k.takeRecounted() + other.takeRecounted()
 	switch rule := k.policy.Rule; {
-	case k.off(safeguard.Merge):
 	case k.policy.Permits:
 		if !related { // a related record would bring released permits back
 			k.addPermits(other)

@@ -17,7 +17,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
@@ -44,7 +43,6 @@ type Config struct {
 	Tick       int64
 	CreditTTL  int64 // how long a node may spend credit that was not renewed
 	RecallWait int64 // how long a request waits for recalled credit
-	Off        safeguard.Set
 
 	// RoomForThrottle says whether the throttles have room for a new key. It runs under the lock of the partition.
 	RoomForThrottle func(partition, bytes int, now int64) bool
@@ -280,7 +278,7 @@ func (k *key) decide(r *Request, d *Decision) {
 		}
 	case Charge:
 		k.owner.Charged.Add(uint64(min(r.N, math.MaxUint32)))
-		if r.At == 0 || k.off(safeguard.Refilled) {
+		if r.At == 0 {
 			k.charge(r.N)
 		} else if r.N > 0 {
 			k.chargeDebt(r)

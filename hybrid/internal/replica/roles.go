@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -109,9 +108,7 @@ func (s *Store) Adopt(now int64, c Change) {
 			if !was.owned || !c.Stayed {
 				s.takeOver(p, now, &c)
 			}
-			if !s.cfg.Off.Has(safeguard.Backup) {
-				to = c.Backup(p.id)
-			}
+			to = c.Backup(p.id)
 		case p.handing:
 			p.CountAs(budget.Backups)
 			to, p.told = owner, false
@@ -134,9 +131,6 @@ func (s *Store) takeOver(p *Partition, now int64, c *Change) {
 	p.tenure = uint32(((c.Self.Process^c.Table.Cluster>>1)*mix+c.Table.Version)*mix>>32) | 1
 	if c.Founded { // only a node that had a lease in a former cluster misses anything
 		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
-	}
-	if s.cfg.Off.Has(safeguard.Former) {
-		p.former, p.waiting, p.lostAt = "", false, 0
 	}
 }
 

@@ -15,7 +15,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/jatah-io/jatah/hybrid/internal/safeguard"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
@@ -52,7 +51,6 @@ type Config struct {
 	MaxMessage func() int                                                            // bytes of a packet
 	Send       func(to string, msg []byte, done func(reply []byte, err error)) error // to the member's Store.Receive
 	Wake       func()                                                                // asks for Open and Flush
-	Off        safeguard.Set
 
 	HeardAt func(member string) int64 // when the member last answered
 	Ending  func() bool               // all members leave, so nobody needs this node to take more partitions
@@ -136,7 +134,7 @@ func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
 
 // Leased says that this node may decide for the partitions that are open. It takes no lock.
 func (s *Store) Leased(now int64) bool {
-	return s.alone() || now < s.leaseEnd.Load() || s.cfg.Off.Has(safeguard.Lease)
+	return s.alone() || now < s.leaseEnd.Load()
 }
 
 // ValueBytes estimates the memory for the values and throttles in a partition. It takes no lock.

@@ -1,0 +1,140 @@
+package hybrid
+
+import "testing"
+
+// Each test of this file shows one rule of the protocol at work. TestMutants checks that it fails without the rule.
+
+// A newcomer is asked for keys whose records are still on their way.
+func TestANewOwnerWaitsForTheRecords(t *testing.T) {
+	w := usedWorld(t, 3, slow(90).in(Hybrid, FallbackWait))
+	w.holdRecords()
+	w.revive(w.nodes[3])
+	w.until(2*sec, "the join", func() bool { return w.nodes[3].e.Info().Lease > 0 })
+	for _, key := range w.keys {
+		w.nodes[3].take(key, 90, func(Decision) {})
+	}
+	w.sleep(10 * ms)
+	w.mend()
+	w.sleep(sec)
+	w.verify(0)
+	w.verifyQuotas()
+}
+
+// An owner is asked at the moment at which the others have replaced it.
+func TestAnOwnerWithoutALeaseDecidesNothing(t *testing.T) {
+	w := quiet(t, 3, 0, slow(90).in(Hybrid, FallbackDeny))
+	o, backup, _ := w.roles("k")
+	w.isolate(o)
+	w.sleep(2 * sec)
+	expect(t, "passed at the new owner and the old", []int{backup.takes("k", 100), o.takes("k", 100)}, 90, 0)
+}
+
+func TestAConfirmedTakeOutlivesItsOwner(t *testing.T) {
+	w := quiet(t, 3, 0, slow(90).in(Hybrid, FallbackWait))
+	w.owner("k").ask("k", 60)
+	w.owner("k").kill()
+	w.sleep(sec)
+	w.verifyQuotas()
+}
+
+// borrowed is a world in which the returned node has credit for "k". That node is neither owner nor backup.
+func borrowed(t testing.TB, s Spec) (*world, *simNode) {
+	w := quiet(t, 3, 0, s)
+	_, _, n := w.roles("k")
+	n.borrow("k")
+	w.sleep(2 * tick)
+	return w, n
+}
+
+// The owner is asked for all that a key has left, while another node holds some of it.
+func TestCreditElsewhereIsReservedAndRecalled(t *testing.T) {
+	w, n := borrowed(t, creditQuota())
+	if d := w.owner("k").ask("k", w.spec.Burst-w.twin("k").used); !d.OK {
+		t.Errorf("the rest was refused: %+v", d)
+	}
+	n.takes("k", 100)
+	w.verify(0)
+}
+
+// The holder dies after it has spent its credit, and before it has said so.
+func TestTheCreditOfADeadNodeCountsAsUsed(t *testing.T) {
+	w, n := borrowed(t, creditQuota())
+	n.ask("k", n.credit("k"))
+	n.kill()
+	w.sleep(2 * sec)
+	w.verifyQuotas()
+}
+
+// The holder is asked when the tokens behind its credit have refilled and gone to others.
+func TestCreditEndsUnlessItIsRenewed(t *testing.T) {
+	w, n := borrowed(t, testSpec(100, 100).in(Hybrid, FallbackDeny))
+	w.mute(n)
+	w.sleep(sec + 3*tick)
+	expect(t, "passed at the owner and the holder", []int{w.owner("k").takes("k", 100), n.takes("k", 100)}, 100, 0)
+}
+
+// The share refills at a third of the rate, up to a third of the burst.
+func TestAShareRefills(t *testing.T) {
+	w, n := outage(t, testSpec(30, 30), 0)
+	first, steady := n.takes("k", 30), n.paced("k", 205, 10*ms)
+	w.sleep(5 * sec)
+	expect(t, "passed at first, in 2 s, and after a rest", []int{first, steady, n.takes("k", 30)}, 10, 20, 10)
+}
+
+// The survivor uses the whole limit after three seconds without a lease, and half of it before.
+func TestOneOfTwoUsesTheWholeLimit(t *testing.T) {
+	w := quiet(t, 2, 0, testSpec(20, 20))
+	dead := w.named(w.nodes[0].e.Info().Coordinator)
+	dead.kill()
+	dead.hostDown = true
+	w.sleep(sec)
+	n := w.alive()[0]
+	half := n.paced("k", 205, 10*ms)
+	w.sleep(sec)
+	expect(t, "passed in 2 s, early and late", []int{half, n.paced("k", 203, 10*ms)}, 30, 60)
+}
+
+// The key has used the whole limit at the owner, and a share beside it.
+func TestAGreedyKeyPaysItsDebt(t *testing.T) {
+	w, n := outage(t, testSpec(30, 30).in(Strict, FallbackShare), 0)
+	w.after(5*sec, w.mend)
+	passed := 0
+	for end := w.now + 10*sec; w.now < end; w.sleep(20 * ms) {
+		passed += w.owner("k").takes("k", 100) + n.takes("k", 100)
+	}
+	if debt := w.owner("k").e.Stats().Debt; debt < 55 || passed < 325 || passed > 330 {
+		t.Errorf("%d passed in 10 s, %d of them as a debt; the limit allows 330", passed, debt)
+	}
+}
+
+// What the key used in a long outage has refilled.
+func TestAModestKeyPaysNothing(t *testing.T) {
+	for _, rule := range []string{"30/s", "30/s,algorithm=fixed_window", "30/s+3000/h"} {
+		w, n := outage(t, ruledBy(rule), 0)
+		w.after(10*sec, w.mend)
+		expect(t, rule+": passed at 8/s", []int{n.paced("k", 100, sec/8)}, 100)
+	}
+}
+
+// The owner has counted the take, but its answer comes seconds late.
+func TestAnUndecidedTakeCostsNothing(t *testing.T) {
+	w := quiet(t, 3, 0, slow(100).in(Hybrid, FallbackWait))
+	o, _, n := w.roles("k")
+	w.cut[[2]int{o.id, n.id}] = true
+	if d := n.ask("k", 40); d.Err != ErrUndecided {
+		t.Fatalf("got %+v, want ErrUndecided", d)
+	}
+	w.isolate(n)
+	w.sleep(2 * sec)
+	w.mend()
+	w.sleep(3 * sec)
+	w.verifyQuotas()
+}
+
+func TestTheBackupKeepsBalancesThroughACrash(t *testing.T) {
+	keepsBalances(t, slow(90), changes["crash"])
+}
+
+func TestALateHandOffIsMerged(t *testing.T) {
+	keepsBalances(t, slow(90), changes["late hand-off"])
+}
