@@ -69,38 +69,31 @@ func (n *Node) AppendBatch(ctx context.Context, ds []Decision, reqs []Request) [
 	var waiting []pendingTake
 	for i := range reqs {
 		r := &reqs[i]
-		l, d := n.checked(r)
 		index := len(ds)
-		ds = append(ds, d)
+		ds = append(ds, Decision{})
+		l, err := n.findLimit(r)
 		switch {
 		case l == nil:
-		case l.HasParent():
-			waiting = append(waiting, pendingTake{index: index, chain: l.BeginUnder(r.Key, r.Cost, hybrid.Plain)})
+			ds[index].Err = err
+		case err != nil:
+			ds[index] = badDecision(l, err)
 		default:
 			if pending := l.Begin(&ds[index], r.Key, r.Cost, hybrid.InOrder); pending != nil {
-				waiting = append(waiting, pendingTake{index: index, limit: l, single: pending})
+				waiting = append(waiting, pendingTake{index: index, limit: l, pending: pending})
 			}
 		}
 	}
 	for _, take := range waiting {
-		ds[take.index] = take.finish(ctx)
+		ds[take.index] = take.limit.Finish(ctx, take.pending)
 	}
 	return ds
 }
 
 // pendingTake is a take of a batch that waits for an owner.
 type pendingTake struct {
-	index  int // of its decision
-	limit  *hybrid.Limit
-	single *hybrid.Pending
-	chain  *hybrid.All // set instead of limit and single if the limit has a parent
-}
-
-func (t pendingTake) finish(ctx context.Context) Decision {
-	if t.chain != nil {
-		return t.chain.Finish(ctx).Decisions[0]
-	}
-	return t.limit.Finish(ctx, t.single)
+	index   int // of its decision
+	limit   *hybrid.Limit
+	pending *hybrid.Pending
 }
 
 // TakeAll charges all requests or none, even if their keys have different owners. It waits like [Limiter.Take], for

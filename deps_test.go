@@ -85,7 +85,7 @@ var layers = []struct{ pkg, may string }{
 	// The root and its parts.
 	{"cluster/askall", "cluster"},
 	{"internal/node/errs", "cluster hybrid"},
-	{"internal/node/keys", "internal/node/errs"},
+	{"internal/node/keys", "hybrid internal/node/errs"},
 	{"internal/node/published", "internal/wire"},
 	{"internal/node/statefile", "cluster hybrid internal/node/errs"},
 	{"internal/node/costs", "internal/spelling"},

@@ -68,32 +68,10 @@ func (l *Limiter) Limit() Limit {
 // Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
 // the context's error, or ErrLimit if the Parent was removed.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	l.take(ctx, &d, key, cost, hybrid.Plain)
+	if pending := l.limit.Begin(&d, key, cost, hybrid.Plain); pending != nil {
+		return l.limit.Finish(ctx, pending)
+	}
 	return d
-}
-
-// take writes the decision to d, which must be zero. To return it would cost a tenth of the time of a take.
-// all is nil unless the limit has a parent.
-func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64,
-	purpose hybrid.Purpose) (all *hybrid.All) {
-	if err := keys.Check(key); err != nil {
-		*d = l.bad(err)
-		return nil
-	}
-	if l.limit.HasParent() {
-		return l.takeUnderParent(ctx, d, key, cost, purpose)
-	}
-	if pending := l.limit.Begin(d, key, cost, purpose); pending != nil {
-		*d = l.limit.Finish(ctx, pending)
-	}
-	return nil
-}
-
-func (l *Limiter) takeUnderParent(ctx context.Context, d *Decision, key string, cost int64,
-	purpose hybrid.Purpose) *hybrid.All {
-	all := l.limit.BeginUnder(key, cost, purpose)
-	*d = all.Finish(ctx).Decisions[0]
-	return all
 }
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The error is nil exactly if the request may

@@ -37,12 +37,15 @@ func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Res
 
 // reserve is apart from Reserve, so that the compiler can keep the Reservation on the caller's stack.
 func (l *Limiter) reserve(ctx context.Context, r *Reservation) (*Reservation, Decision) {
-	all := l.take(ctx, &r.d, r.Key, r.Estimate, hybrid.Refundable)
+	pending := l.limit.Begin(&r.d, r.Key, r.Estimate, hybrid.Refundable)
+	if pending != nil {
+		r.d = l.limit.Finish(ctx, pending)
+	}
 	if !r.d.OK || r.d.Err != nil {
 		return nil, r.d
 	}
-	if all != nil {
-		r.chain = all.Receipts(0)
+	if pending != nil {
+		r.chain = pending.Receipts()
 	}
 	r.at = l.now()
 	return r, r.d

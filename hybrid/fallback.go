@@ -18,7 +18,7 @@ const pairPatience = int64(3 * time.Second)
 // fallBack decides a request without its owner.
 func (r *request) fallBack(now int64) {
 	e := r.limit.e
-	if r.quiet || r.onCredit(now) {
+	if r.background || r.takeGranted(now) {
 		return
 	}
 	if e.closed() || r.limit.gone.Load() {
@@ -162,7 +162,7 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		then(true)
 		return
 	}
-	r := &request{Request: debt, limit: l, def: l.def.Load(), quiet: true}
+	r := &request{Request: debt, limit: l, def: l.def.Load(), background: true}
 	r.locate(debt.Key)
 	if r.Op == owner.Hold {
 		e.permits.describe(&r.Request, now)
@@ -177,11 +177,4 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		}
 		then(!mustBeTold(r.Op, r.answer.Status) && since.Op == r.Op)
 	})
-}
-
-// startThen starts a request, and calls then with the result, at once or later.
-func (r *request) startThen(now int64, then func(*request)) {
-	if r.start(now, then) == nil {
-		then(r)
-	}
 }

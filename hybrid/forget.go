@@ -69,10 +69,10 @@ func (e *Engine) resetShare(notice *owner.Request, now int64) {
 	}
 }
 
-// spread makes the nodes forget their refusals after a reset or a refund. It waits for them as for an owner.
+// clearRefusals makes the nodes forget their refusals after a reset or a refund. It waits for them as for an owner.
 // The owner forgets by itself, so a refund needs no message unless the owner has lately refused another node.
 // In mode Split, a reset also fills the share of each node.
-func (r *request) spread(ctx context.Context) {
+func (r *request) clearRefusals(ctx context.Context) {
 	if r.answer.Status != owner.OK || r.result.Err != nil {
 		return
 	}

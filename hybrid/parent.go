@@ -26,13 +26,8 @@ func (l *Limit) Parent() *Limit {
 	return p
 }
 
-// HasParent says that Parent is not nil. It is cheap enough for each take.
-func (l *Limit) HasParent() bool { return l.def.Load().parent != nil }
-
-// BeginUnder starts a take of a limit that has a parent. Both are charged, or none. Finish gives one Decision.
-func (l *Limit) BeginUnder(key string, cost int64, purpose Purpose) *All {
-	return l.e.BeginAll([]Take{{Limit: l, Key: key, Cost: cost, Purpose: purpose}})
-}
+// hasParent says that Parent is not nil. It is cheap enough for each take.
+func (l *Limit) hasParent() bool { return l.def.Load().parent != nil }
 
 // under merges the decision of a parent into d. The parent is not in dry run.
 func (d *Decision) under(parent Decision) {

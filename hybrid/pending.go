@@ -9,41 +9,60 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// Pending is a request that waits for an owner. The answer, the timeout and the caller's context race to end it.
-type Pending struct {
+// sentRequest is a request that waits for an owner. The answer, the timeout and the caller's context race to end it.
+type sentRequest struct {
 	request
-	ask   ask.Ask
-	ended atomic.Bool
-	then  func(*request) // gets the result; if nil, done gets it
-	done  chan *request
+	ask     ask.Ask
+	ended   atomic.Bool
+	then    func(*request) // gets the result; if nil, done gets it
+	done    chan *request
+	pending Pending
+}
+
+func (s *sentRequest) asPending() *Pending {
+	s.pending.single = s
+	return &s.pending
 }
 
 // ask sends a copy of r to its owner. It returns nil if no owner is available.
-func (r *request) ask(now int64, then func(*request)) *Pending {
+func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	e := r.limit.e
 	if r.def.Split || e.members.Available(r.to, now) {
 		r.report(now)
-		p := &Pending{request: *r, then: then}
-		p.waited = true
-		if r.Op != owner.Report {
-			p.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
-		}
-		if then == nil {
-			p.done = make(chan *request, 1)
-		}
-		f := r.def.spec.Fallback
-		p.ask = ask.Ask{Request: &p.Request, Caller: (*caller)(p), Class: r.class(), Ordered: r.purpose == InOrder,
-			Heard: r.entry.Heard(), Patient: f == FallbackWait || f == FallbackDeny, Lasting: r.quiet && r.repeatable()}
-		if r.def.Split {
-			p.ask.To = r.to
-		}
-		if e.asks.Start(&p.ask, now) {
+		s := r.copyToSend(then)
+		if e.asks.Start(&s.ask, now) {
 			r.countIn(&e.stats.asks)
-			return p
+			return s
 		}
 	}
 	r.countIn(&e.stats.silent)
 	return nil
+}
+
+// copyToSend returns a copy of r that may outlive the call.
+func (r *request) copyToSend(then func(*request)) *sentRequest {
+	s := &sentRequest{request: *r, then: then}
+	s.waited = true
+	if r.Op != owner.Report {
+		s.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
+	}
+	if then == nil {
+		s.done = make(chan *request, 1)
+	}
+	fallback := r.def.spec.Fallback
+	s.ask = ask.Ask{
+		Request: &s.Request,
+		Caller:  s,
+		Class:   r.class(),
+		Ordered: r.purpose == InOrder,
+		Heard:   r.entry.Heard(),
+		Patient: fallback == FallbackWait || fallback == FallbackDeny,
+		Lasting: r.background && r.repeatable(),
+	}
+	if r.def.Split {
+		s.ask.To = r.to
+	}
+	return s
 }
 
 // repeatable says that the request may be carried out twice. So it need not wait for an owner that may be dead.
@@ -51,104 +70,123 @@ func (r *request) repeatable() bool {
 	return r.Op == owner.Report || r.Op == owner.Hold || r.Op == owner.Release
 }
 
+// class says with which other requests this one may share a message.
 func (r *request) class() ask.Class {
 	switch {
 	case r.Policy.Confirmed():
 		return ask.Confirmed
-	case r.quiet && !r.returning:
+	case r.background && !r.returning:
 		return ask.Background
 	}
 	return ask.Plain
 }
 
+// claimEnd returns true for the first caller. Only that caller delivers a result.
+func (s *sentRequest) claimEnd() bool { return !s.ended.Swap(true) }
+
 // wait returns the request with its result.
-func (p *Pending) wait(ctx context.Context) *request {
+func (s *sentRequest) wait(ctx context.Context) *request {
 	select {
-	case r := <-p.done:
+	case r := <-s.done:
 		return r
 	case <-ctx.Done():
 	}
-	if p.ended.Swap(true) {
-		return <-p.done
+	if !s.claimEnd() {
+		return <-s.done
 	}
-	p.limit.e.stats.canceled.Add(1)
-	d := Decision{Mode: p.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
-	return &request{limit: p.limit, def: p.def, result: d}
+	s.limit.e.stats.canceled.Add(1)
+	d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
+	return &request{limit: s.limit, def: s.def, result: d}
 }
 
-// end delivers the result that r has.
-func (p *Pending) end(r *request, now int64) {
-	deliver := p.then
+// end delivers the result that r has. A key without room may go on to a shared key first.
+func (s *sentRequest) end(r *request, now int64) {
+	deliver := s.then
 	if deliver == nil {
-		deliver = p.deliver
+		deliver = s.deliver
 	}
-	if r.answer.Status != owner.Full || !r.overflow(now) || r.start(now, deliver) == nil {
-		deliver(r)
+	if r.answer.Status == owner.Full {
+		if moved := r.overflow(now); moved {
+			r.startThen(now, deliver)
+			return
+		}
 	}
+	deliver(r)
 }
 
-func (p *Pending) deliver(r *request) { p.done <- r }
+func (s *sentRequest) deliver(r *request) { s.done <- r }
 
-// caller is a Pending as package ask sees it.
-type caller Pending
-
-// Answered takes in the outcome of an attempt.
-func (c *caller) Answered(d *owner.Decision, now int64) {
-	p, e := (*Pending)(c), c.limit.e
-	p.hear(d, p.ask.Sent, now)
-	// A refund that may have been carried out is not repeated. Giving it twice would let too much in.
-	repeat := d.Status == owner.Retry || d.Status == owner.Unknown && p.Op != owner.Refund
-	if repeat && !p.ended.Load() && e.asks.Again(&p.ask, now) {
+// Answered takes in the outcome of an attempt. Package ask calls it.
+func (s *sentRequest) Answered(d *owner.Decision, now int64) {
+	e := s.limit.e
+	s.learn(d, s.ask.Sent, now)
+	if s.worthRepeating(d.Status) && e.asks.Again(&s.ask, now) {
 		return
 	}
-	if p.ended.Swap(true) {
-		p.late(d, now)
+	if !s.claimEnd() {
+		s.correctLate(d, now)
 		return
 	}
-	r := &p.request
+	r := &s.request
 	r.answer = *d
-	r.sent, r.at = p.ask.Sent, p.ask.Decided
+	r.sent, r.at = s.ask.Sent, s.ask.Decided
 	switch {
 	case d.Status == owner.Retry || d.Status == owner.Unknown:
 		r.countIn(&e.stats.timedOut)
 		r.fallBack(now)
-	case d.Status == owner.Refused && r.onCredit(now): // another answer has brought credit meanwhile
+	case d.Status == owner.Refused && r.takeGranted(now): // another answer has brought credit meanwhile
 	default:
 		r.conclude(now)
-		if !r.quiet {
-			e.stats.asking.note(now - p.ask.Began)
+		if !r.background {
+			e.stats.asking.note(now - s.ask.Began)
 		}
 	}
-	p.end(r, now)
+	s.end(r, now)
 }
 
-// TimedOut lets the fallback decide, although the owner may still carry the request out.
-func (c *caller) TimedOut(now int64) {
-	p := (*Pending)(c)
-	if p.quiet && !p.repeatable() || p.ended.Swap(true) {
+// worthRepeating says that an attempt has decided nothing, and that the request still waits.
+func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
+	if s.ended.Load() {
+		return false
+	}
+	if outcome == owner.Unknown {
+		return s.Op != owner.Refund // it may have been carried out, and a second refund would let too much in
+	}
+	return outcome == owner.Retry
+}
+
+// TimedOut lets the fallback decide, although the owner may still carry the request out. Package ask calls it.
+func (s *sentRequest) TimedOut(now int64) {
+	needsAnswer := s.background && !s.repeatable() // a debt must not be paid twice
+	if needsAnswer || !s.claimEnd() {
 		return
 	}
-	r := p.request // Answered may read the original meanwhile
+	r := s.request // Answered may read the original meanwhile
 	r.countIn(&r.limit.e.stats.timedOut)
 	r.underWay = !r.repeatable()
 	r.fallBack(now)
-	p.end(&r, now)
+	s.end(&r, now)
 }
 
-// late corrects the owner's count after an outcome that nobody waits for any more.
-func (p *Pending) late(d *owner.Decision, now int64) {
-	e, next := p.limit.e, p.Request
+// correctLate corrects the owner's count after an outcome that nobody waits for any more.
+func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
+	e := s.limit.e
+	next := s.Request
 	next.Force = true
+	wantedPermit := s.Op == owner.Acquire || s.Op == owner.Hold
+	mayBeCounted := d.Status == owner.OK || d.Status == owner.Unknown
 	switch {
-	case p.Op == owner.Take && d.Status == owner.OK:
-		if p.def.spec.Fallback == FallbackShare && e.fallback.Cancel(&next, false, now) {
+	case s.Op == owner.Take && d.Status == owner.OK:
+		if s.def.spec.Fallback == FallbackShare && e.fallback.Cancel(&next, false, now) {
 			return // the fallback has let the request in, and now the owner has counted it
 		}
-		next.Op, next.At, next.Reset = owner.Refund, p.ask.Decided, d.ResetAfter
-	case (p.Op == owner.Acquire || p.Op == owner.Hold) && (d.Status == owner.OK || d.Status == owner.Unknown):
+		next.Op = owner.Refund
+		next.At = s.ask.Decided
+		next.Reset = d.ResetAfter
+	case wantedPermit && mayBeCounted:
 		next.Op = owner.Hold // see Engine.payOne: it becomes a release unless the fallback has given the permit
-	case p.Op == owner.Release: // its owner may have been replaced meanwhile
-	case !mustBeTold(p.Op, d.Status):
+	case s.Op == owner.Release: // its owner may have been replaced meanwhile
+	case !mustBeTold(s.Op, d.Status):
 		return
 	}
 	e.fallback.Owe(next, now)

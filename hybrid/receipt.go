@@ -39,7 +39,7 @@ func (x *All) Receipts(take int) (chain []Receipt) {
 
 // Chain returns receipts of an unknown take, for a key and its present parents. It returns nil without a parent.
 func (l *Limit) Chain(key string) (chain []Receipt) {
-	if !l.HasParent() {
+	if !l.hasParent() {
 		return nil
 	}
 	chain = append(chain, Receipt{Limit: l, Key: key})

@@ -28,7 +28,7 @@ func (r *request) initReport(e *Engine, entry *credit.Entry) bool {
 		entry.Return(owner.Recall{})
 	}
 	r.locate(entry.Key)
-	r.Op, r.Force, r.entry, r.quiet = owner.Report, true, entry, true
+	r.Op, r.Force, r.entry, r.background = owner.Report, true, entry, true
 	return true
 }
 

@@ -26,7 +26,7 @@ type request struct {
 	entry      *credit.Entry // nil: the key is not busy
 	onStanding bool          // it has passed on standing credit
 	purpose    Purpose       // of a take
-	quiet      bool          // nobody waits for the result
+	background bool          // nobody waits for the result
 	waited     bool          // it was sent to an owner, and did not get its answer at once
 	underWay   bool          // its time is over, but the owner may still answer
 	returning  bool          // it gives credit back, and the owner may be waiting for that
@@ -53,22 +53,25 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.Op, r.N = op, n
 	r.result.Mode = def.spec.Mode
 	r.route(key)
+	needsTokens := op < owner.Acquire && op != owner.Peek
+	needsRate := op != owner.Peek && op != owner.Reset
 	switch {
-	case def.Permits && op < owner.Acquire && op != owner.Peek:
+	case def.Permits && needsTokens:
 		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
 	case n < 0:
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
 		r.result.Err = ErrClosed
-	case def.Split && l.e.members.Routes().Since == 0:
+	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUndecided)
-	case def.spec.Rate.Count != 0 || op == owner.Peek || op == owner.Reset:
-		if op == owner.Take && (n == 0 || n > def.spec.Burst) {
+	case needsRate && def.spec.Rate.Count == 0: // the limit denies everything
+		r.result.RetryAfter = bucket.Never
+	default:
+		takesNothing := n == 0 || n > def.spec.Burst
+		if op == owner.Take && takesNothing {
 			r.Op = owner.Check
 		}
 		return true
-	default: // the limit denies everything
-		r.result.RetryAfter = bucket.Never
 	}
 	return false
 }
@@ -82,15 +85,20 @@ func (r *request) locate(key string) {
 // route is locate for a request that has its Hash and Partition.
 func (r *request) route(key string) {
 	e := r.limit.e
-	r.Key, r.From, r.Counter = key, e.members.Process(), r.def
+	r.Key = key
+	r.From = e.members.Process()
+	r.Counter = r.def
 	r.entry = r.limit.credit.Find(key)
 	if r.def.Split {
-		r.Policy, r.to = e.share(r.def, r.Hash), e.members.Self
+		r.Policy = e.share(r.def, r.Hash)
+		r.to = e.members.Self
 	} else {
-		r.Policy, r.to = &r.def.Policy, e.members.Routes().Owners[r.Partition]
+		r.Policy = &r.def.Policy
+		r.to = e.members.Routes().Owners[r.Partition]
 	}
 }
 
+// fail ends a request with an error.
 func (r *request) fail(err error) {
 	r.result = Decision{Mode: r.def.spec.Mode, RetryAfter: r.limit.e.cfg.Tick, Err: err}
 }
@@ -98,20 +106,24 @@ func (r *request) fail(err error) {
 // here says that this node can decide without waiting for another one.
 func (r *request) here() bool {
 	m := r.limit.e.members
-	return r.to == m.Self && (!r.Policy.Confirmed() || len(m.Routes().Sharers) == 1)
+	if r.to != m.Self {
+		return false
+	}
+	waitsForBackup := r.Policy.Confirmed() && len(m.Routes().Sharers) != 1
+	return !waitsForBackup
 }
 
 // run decides a request, and returns it with its result.
 func (r *request) run(ctx context.Context) *request {
-	if p := r.start(r.limit.e.Now(), nil); p != nil {
-		return p.wait(ctx)
+	if sent := r.start(r.limit.e.Now(), nil); sent != nil {
+		return sent.wait(ctx)
 	}
 	return r
 }
 
-// start is the way of a request that credit has not decided. It returns nil if r has its result.
-// Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use Pending.wait.
-func (r *request) start(now int64, then func(*request)) *Pending {
+// start lets the owner of the key decide a request. It returns nil if r has its result.
+// Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use sentRequest.wait.
+func (r *request) start(now int64, then func(*request)) *sentRequest {
 	here := r.here()
 	if r.Op == owner.Take && !here {
 		r.noteAsk(busyElsewhere, now)
@@ -123,17 +135,28 @@ func (r *request) start(now int64, then func(*request)) *Pending {
 				r.noteAsk(busyHere, now)
 			}
 			r.conclude(now)
-		case !here && r.neverFits(now):
+		case !here && r.neverFits():
+			r.refuseForEver(now)
 		default:
-			if p := r.ask(now, then); p != nil {
-				return p
+			if sent := r.ask(now, then); sent != nil {
+				return sent
 			}
 			r.fallBack(now)
 		}
-		if r.answer.Status != owner.Full || !r.overflow(now) {
+		if r.answer.Status != owner.Full {
 			return nil
 		}
-		here = r.here()
+		if moved := r.overflow(now); !moved {
+			return nil
+		}
+		here = r.here() // the shared key may have another owner
+	}
+}
+
+// startThen starts a request, and calls then with the result, at once or later.
+func (r *request) startThen(now int64, then func(*request)) {
+	if sent := r.start(now, then); sent == nil {
+		then(r)
 	}
 }
 
@@ -149,7 +172,9 @@ func (r *request) takeStanding(now int64) bool {
 	}
 	balance, ok := r.limit.e.standing.Take(&r.Request, now)
 	if ok {
-		r.result, r.at, r.onStanding = Decision{OK: true}, now, true
+		r.result = Decision{OK: true}
+		r.at = now
+		r.onStanding = true
 		r.def.describe(&r.result, balance)
 	}
 	return ok
@@ -157,7 +182,10 @@ func (r *request) takeStanding(now int64) bool {
 
 // entryIfBusy counts an ask. When that makes the key busy, it returns a new entry for granted credit and refusals.
 func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *credit.Entry {
-	if l.def.Load().Transient || l.e.credit.Use(hash, now, busy) != busy {
+	if l.def.Load().Transient {
+		return nil
+	}
+	if uses := l.e.credit.Use(hash, now, busy); uses != busy {
 		return nil
 	}
 	return l.e.credit.Add(&l.credit, key, now)
@@ -199,41 +227,46 @@ func (r *request) wantsCredit() bool {
 func (r *request) decideHere(now int64) bool {
 	for {
 		r.report(now)
-		if again := r.limit.e.decide(now, &r.Request, &r.answer); r.answer.Status != owner.Retry {
-			r.hear(&r.answer, now, now)
+		creditCameBack := r.limit.e.decide(now, &r.Request, &r.answer)
+		if r.answer.Status != owner.Retry {
+			r.learn(&r.answer, now, now)
 			r.sent, r.at = now, now
 			return true
-		} else if !again {
+		}
+		if !creditCameBack {
 			return false
 		}
 	}
 }
 
-// neverFits refuses a take that costs more than the burst, without asking.
-func (r *request) neverFits(now int64) bool {
-	if r.Op != owner.Check || r.N <= r.def.spec.Burst {
-		return false
-	}
+// neverFits says that a take costs more than the burst.
+func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.Burst }
+
+// refuseForEver refuses a take that never fits, without asking the owner.
+func (r *request) refuseForEver(now int64) {
 	r.describeKnown(r.known(now), now)
 	r.result.RetryAfter = bucket.Never
-	return true
 }
 
-// onCredit spends granted credit for a take that is counted later.
-func (r *request) onCredit(now int64) bool {
-	if r.Op != owner.Take || r.entry == nil || r.entry.Policy() != &r.def.Policy {
+// hasCurrentEntry says that the key is busy, and that its credit and refusal come from the present definition.
+func (r *request) hasCurrentEntry() bool { return r.entry != nil && r.entry.Policy() == &r.def.Policy }
+
+// takeGranted spends granted credit for a take that is counted later.
+func (r *request) takeGranted(now int64) bool {
+	if r.Op != owner.Take || !r.hasCurrentEntry() {
 		return false
 	}
 	left, ok := r.entry.SpendUncounted(r.N, now)
 	if ok {
-		r.result, r.at = Decision{OK: true}, now
+		r.result = Decision{OK: true}
+		r.at = now
 		r.def.describe(&r.result, r.entry.Balance(left))
 	}
 	return ok
 }
 
-// hear takes in what an answer says of the key, even if the answer is late.
-func (r *request) hear(d *owner.Decision, sent, now int64) {
+// learn takes in what an answer says of the key, even if the answer is late.
+func (r *request) learn(d *owner.Decision, sent, now int64) {
 	e := r.limit.e
 	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so an earlier refusal is no longer true
 		r.entry.Invalidate(now)
@@ -246,11 +279,12 @@ func (r *request) hear(d *owner.Decision, sent, now int64) {
 	}
 	if r.entry != nil {
 		r.entry.Apply(&r.def.Policy, &r.Request, d, sent, now)
-		if d.Status == owner.OK && r.Op != owner.Report && r.Op != owner.Peek && r.Op != owner.Check {
+		if d.Status == owner.OK && r.Op != owner.Report && !onlyReads(r.Op) {
 			r.entry.Forget(r.Op)
 		}
 	}
-	if r.to != e.members.Self || e.fallback.Debts() > 0 && !r.def.Split {
+	mayOwe := !r.def.Split && e.fallback.Debts() > 0
+	if r.to != e.members.Self || mayOwe {
 		heard := *d
 		if r.def.Permits {
 			heard.Used = r.heldByOthers(d)
@@ -259,42 +293,51 @@ func (r *request) hear(d *owner.Decision, sent, now int64) {
 	}
 }
 
+// onlyReads says that an operation takes and gives nothing.
+func onlyReads(op owner.Op) bool { return op == owner.Peek || op == owner.Check }
+
 // conclude turns the owner's answer into the result.
 func (r *request) conclude(now int64) {
-	e, d, own := r.limit.e, &r.answer, int64(0)
+	d := &r.answer
+	remaining := d.Free
 	if r.entry != nil {
-		own = r.entry.Left()
+		remaining += r.entry.Left()
 	}
-	r.result = Decision{OK: d.Status == owner.OK, Source: SourceOwner}
-	r.def.describe(&r.result, credit.Balance{Remaining: d.Free + own, ResetAfter: d.ResetAfter})
+	r.result = Decision{}
+	r.result.OK = d.Status == owner.OK
+	r.result.Source = SourceOwner
 	if r.def.Split || r.here() {
 		r.result.Source = r.def.ownSource
 	}
+	r.def.describe(&r.result, credit.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	switch {
 	case d.Status == owner.OK && r.Op == owner.Take:
 		r.result.Delay = d.Wait
 	case d.Status == owner.Refused && r.Op == owner.Take && r.entry != nil:
-		pace := !r.def.Split && len(e.members.Routes().Sharers) > 1
-		r.result.RetryAfter = r.entry.Refuse(&r.def.Policy, r.N, d, pace, r.sent, now)
+		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Sharers) > 1
+		r.result.RetryAfter = r.entry.Refuse(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
 	case d.Status == owner.Refused:
 		r.result.RetryAfter = d.Wait
 	}
 }
 
-// decision returns the result of a take.
-func (r *request) decision() Decision {
-	d := r.result
+// finish counts the result of a take, and writes it to d.
+func (r *request) finish(d *Decision) {
+	r.count()
+	*d = r.result
 	d.Shared = r.shared
-	return d
 }
 
+// moveToSharedKey turns the request into one for the key that stands in for its own.
 func (r *request) moveToSharedKey() {
 	r.locate(sharedKey(r.Hash, &r.def.Policy))
-	r.Force, r.Credit, r.shared = true, owner.Credit{}, true
+	r.Force = true
+	r.Credit = owner.Credit{}
+	r.shared = true
 }
 
 // overflow decides a request whose key has found no room. It returns true if r must start anew, on a shared key.
-func (r *request) overflow(now int64) (again bool) {
+func (r *request) overflow(now int64) (moved bool) {
 	e := r.limit.e
 	if r.pinned { // the key is full, and the tokens of a shared key belong to other takes
 		r.answer = owner.Decision{Status: owner.OK, Free: r.Policy.Rule.Limit()}

@@ -72,9 +72,9 @@ func (def *definition) excuses(err error) bool {
 	return err == nil || err == ErrUndecided || err == ErrOverflow
 }
 
-// countUnusual is for a decision that took no lock, and is counted as allowed or denied later.
-// It counts what only few decisions have, and applies dry run.
-func (def *definition) countUnusual(d *Decision) {
+// countLockFree applies dry run to a decision that took no lock, and counts what only few decisions have.
+// The next tick counts the decision as allowed or denied.
+func (def *definition) countLockFree(d *Decision) {
 	if !d.OK {
 		def.limit.stats.passDryRun(def, d)
 	} else if def.near(d.Remaining) {
@@ -126,7 +126,7 @@ func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int
 
 // countIn counts a request that somebody waits for.
 func (r *request) countIn(counter *atomic.Uint64) {
-	if !r.quiet {
+	if !r.background {
 		counter.Add(1)
 	}
 }

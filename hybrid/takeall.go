@@ -50,6 +50,12 @@ type All struct {
 	missing atomic.Int32 // results of the present step
 	state   atomic.Int32
 	done    chan struct{}
+	pending Pending
+}
+
+func (x *All) asPending() *Pending {
+	x.pending.chain = x
+	return &x.pending
 }
 
 // The states of an All.
@@ -214,7 +220,10 @@ func (x *All) look(now int64) {
 				p.result, p.decided = check.result, !check.result.OK
 			}
 		case p.N > p.def.spec.Burst:
-			p.decided = p.neverFits(now)
+			if p.neverFits() {
+				p.refuseForEver(now)
+				p.decided = true
+			}
 		default:
 			p.describeKnown(p.known(now), now)
 			if p.entry != nil && p.entry.Policy() == &p.def.Policy {
@@ -233,7 +242,7 @@ func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 		x.arrived(next)
 	}
 	now := x.e.Now()
-	decided := r.takeStanding(now) || r.onCredit(now)
+	decided := r.takeStanding(now) || r.takeGranted(now)
 	waits = !decided && r.start(now, then) != nil
 	if !waits {
 		then(r)
@@ -261,7 +270,7 @@ func (x *All) take(pick func(*part) bool, next func()) {
 
 func (p *part) took(r *request) {
 	p.request, p.decided = *r, true
-	p.result = r.decision()
+	p.result.Shared = r.shared
 	p.taken = r.result.OK && r.Op == owner.Take && r.result.Source != SourceAllow
 }
 

@@ -11,6 +11,10 @@ var (
 	ErrInvalid = errors.New("jatah: invalid request")
 	// ErrNegativeCost says that a cost, refund or charge was below zero.
 	ErrNegativeCost = fmt.Errorf("%w: the cost must not be negative", ErrInvalid)
+	// ErrKeyEmpty says that a key has no bytes.
+	ErrKeyEmpty = fmt.Errorf("%w: the key is empty", ErrInvalid)
+	// ErrKeyTooLong says that a key has more than MaxKey bytes.
+	ErrKeyTooLong = fmt.Errorf("%w: the key is longer than %d bytes", ErrInvalid, MaxKey)
 	// ErrClosed says that the engine has been closed.
 	ErrClosed = errors.New("jatah: the node is closed")
 	// ErrSpec is wrapped by every error about the definition of a limit.
@@ -34,8 +38,8 @@ const (
 	Split              // a node's own share, without talking to anybody
 )
 
-// Fallback says how a request is decided that finds no credit while the
-// owner of its key is silent. The zero value is FallbackShare.
+// Fallback says how a node decides when it has no credit and the owner of the key is silent.
+// The zero value is FallbackShare.
 type Fallback uint8
 
 // The fallbacks of a limit.
@@ -112,7 +116,10 @@ func ParseFallback(s string) (Fallback, error) {
 func (m Mode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
 // UnmarshalText reads what ParseMode reads.
-func (m *Mode) UnmarshalText(b []byte) (err error) { *m, err = ParseMode(string(b)); return err }
+func (m *Mode) UnmarshalText(b []byte) (err error) {
+	*m, err = ParseMode(string(b))
+	return err
+}
 
 // MarshalText writes the fallback's name.
 func (f Fallback) MarshalText() ([]byte, error) { return []byte(f.String()), nil }

@@ -355,12 +355,13 @@ func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
 		then(d)
 	} else {
 		n.w.waited++
-		p.then = func(r *request) {
+		sent := p.single
+		sent.then = func(r *request) {
 			r.count()
 			then(r.result)
 		}
-		if len(p.done) > 0 { // this node has answered itself
-			p.then(<-p.done)
+		if len(sent.done) > 0 { // this node has answered itself
+			sent.then(<-sent.done)
 		}
 	}
 	n.settle()

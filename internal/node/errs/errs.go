@@ -23,8 +23,8 @@ var (
 
 // These causes wrap jatah.ErrInvalid.
 var (
-	ErrKeyEmpty       = fmt.Errorf("%w: the key is empty", hybrid.ErrInvalid)
-	ErrKeyTooLong     = fmt.Errorf("%w: the key is longer than 1024 bytes", hybrid.ErrInvalid)
+	ErrKeyEmpty       = hybrid.ErrKeyEmpty
+	ErrKeyTooLong     = hybrid.ErrKeyTooLong
 	ErrUnknownPlan    = fmt.Errorf("%w: unknown plan", hybrid.ErrInvalid)
 	ErrSettled        = fmt.Errorf("%w: the reservation is settled", hybrid.ErrInvalid)
 	ErrUnknownNode    = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)

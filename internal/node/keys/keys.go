@@ -5,11 +5,11 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/hybrid"
 )
 
 // Max is the longest key in bytes.
-const Max = 1024
+const Max = hybrid.MaxKey
 
 // Join implements jatah.Key. A joined key is a zero byte, and then each part with its length before it.
 func Join(parts ...string) string {
@@ -51,12 +51,4 @@ func Split(key string) []string {
 }
 
 // Check returns an error if the key is empty or too long.
-func Check(key string) error {
-	switch {
-	case key == "":
-		return errs.ErrKeyEmpty
-	case len(key) > Max:
-		return errs.ErrKeyTooLong
-	}
-	return nil
-}
+func Check(key string) error { return hybrid.CheckKey(key) }

@@ -14,7 +14,6 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/lazymap"
 )
 
@@ -73,9 +72,6 @@ func (r *Room) bad(err error) hybrid.Decision {
 // Admit blocks until the limit allows the request. jatah.Limiter.Wait lists the errors.
 // If the request must be delayed under a parent, Admit writes its receipts to chain.
 func (r *Room) Admit(ctx context.Context, key string, cost int64, chain *[]hybrid.Receipt) (hybrid.Decision, error) {
-	if err := keys.Check(key); err != nil {
-		return r.bad(err), err
-	}
 	if err := ctx.Err(); err != nil {
 		return r.bad(err), err
 	}
@@ -111,16 +107,15 @@ func (r *Room) Admit(ctx context.Context, key string, cost int64, chain *[]hybri
 // begin asks the limiter without waiting for another node.
 func (r *Room) begin(ctx context.Context, key string, cost int64,
 	chain *[]hybrid.Receipt) (d hybrid.Decision, p *hybrid.Pending) {
-	if r.limit.Parent() != nil {
-		all := r.limit.BeginUnder(key, cost, hybrid.Plain)
-		d = all.Finish(ctx).Decisions[0]
-		if d.Delay > 0 {
-			*chain = all.Receipts(0)
-		}
-		return d, nil
-	}
 	p = r.limit.Begin(&d, key, cost, hybrid.Plain)
-	return d, p
+	if p == nil || !p.HasReceipts() {
+		return d, p
+	}
+	d = r.limit.Finish(ctx, p)
+	if d.Delay > 0 {
+		*chain = p.Receipts()
+	}
+	return d, nil
 }
 
 // until converts a deadline to the engine's clock. The result is never too early.

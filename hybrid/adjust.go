@@ -1,0 +1,115 @@
+package hybrid
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// Refund gives n tokens back to a key, never above the burst. An owner that cannot be reached now is told later.
+func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
+	return l.undo(ctx, key, n, bucket.Taken{}, Decision{})
+}
+
+// undo is Refund for the tokens of a known take. Tokens that no longer count against the key do not come back.
+// If the decision of the take is known, it says whether the key itself or a shared key has paid.
+func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, take Decision) Decision {
+	var r request
+	if !r.init(l, key, owner.Refund, n) {
+		return r.corrected()
+	}
+	if take.Shared {
+		r.moveToSharedKey()
+	} else {
+		r.pinned = take.OK && l.e.cfg.Overflow == OverflowShared
+	}
+	if taken != (bucket.Taken{}) {
+		r.At = l.e.Now() - int64(taken.Ago)
+		r.Reset = taken.Reset
+	}
+	done := r.run(ctx)
+	done.clearRefusals(ctx)
+	return done.corrected()
+}
+
+// Charge takes n tokens of a key after the fact, whether they are there or not. Otherwise it is like Refund.
+func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
+	var r request
+	if !r.init(l, key, owner.Charge, n) {
+		return r.corrected()
+	}
+	done := r.run(ctx)
+	if done.result.OK {
+		l.stats.used.Note(key, min(n, maxBurst))
+	}
+	return done.corrected()
+}
+
+// corrected returns the result of a refund or a charge. A limit in dry run refuses neither.
+func (r *request) corrected() Decision {
+	d := r.result
+	if !d.OK && r.def.excuses(d.Err) {
+		d.OK, d.DryRun = true, true
+		d.Err = nil
+	}
+	return d
+}
+
+// Reset makes a key full again. The owner recalls all credit first. The error may be ErrUnreachable.
+func (l *Limit) Reset(ctx context.Context, key string) error {
+	var r request
+	if !r.init(l, key, owner.Reset, 0) {
+		return r.result.Err
+	}
+	done := r.run(ctx)
+	done.clearRefusals(ctx)
+	return done.result.Err
+}
+
+// Peek looks at a key at its owner. With ErrUnreachable, the State says what this node knew last.
+func (l *Limit) Peek(ctx context.Context, key string) (State, error) {
+	r := new(request)
+	if r.init(l, key, owner.Peek, 0) {
+		r = r.run(ctx)
+	}
+	return r.state(key), r.result.Err
+}
+
+// state describes the answer to a peek.
+func (r *request) state(key string) State {
+	d := &r.answer
+	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Plan, Burst: r.def.spec.Burst,
+		Source: r.result.Source}
+	if r.to != nil {
+		st.Owner = r.to.Name
+	}
+	if d.Status != owner.OK {
+		return st
+	}
+	st.Plan = d.Plan
+	if !r.def.Split {
+		st.Burst = d.Burst
+	}
+	unused := d.Burst - d.Used
+	st.Remaining = max(0, unused)
+	st.Outstanding = unused - d.Free
+	st.ResetAfter = d.ResetAfter
+	st.Balance = d.Balance - float64(st.Outstanding)
+	if st.Remaining == 0 {
+		st.RetryAfter = cmp.Or(d.Next, bucket.Never)
+	}
+	if r.def.Permits && d.Used > 0 {
+		st.Held = d.Used
+		st.ResetAfter = bucket.Never
+	}
+	if r.entry != nil {
+		st.Credit = r.entry.Left()
+	}
+	if r.result.AsOf != 0 {
+		st.Age = time.Duration(r.limit.e.Now() - r.result.AsOf)
+	}
+	return st
+}
