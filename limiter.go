@@ -68,10 +68,19 @@ func (l *Limiter) Limit() Limit {
 // Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
 // the context's error, or ErrLimit if the Parent was removed.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	if pending := l.limit.Begin(&d, key, cost, hybrid.Plain); pending != nil {
-		return l.limit.Finish(ctx, pending)
-	}
+	l.take(ctx, &d, key, cost, hybrid.Plain)
 	return d
+}
+
+// take writes the decision to d, which must be zero. To return it would cost a tenth of the time of a take.
+// hybrid.Limit.Begin tells the way of a take. The result has the receipts, unless it is nil.
+func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64,
+	purpose hybrid.Purpose) *hybrid.Pending {
+	pending := l.limit.Begin(d, key, cost, purpose)
+	if pending != nil {
+		*d = l.limit.Finish(ctx, pending)
+	}
+	return pending
 }
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The error is nil exactly if the request may

@@ -37,10 +37,7 @@ func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Res
 
 // reserve is apart from Reserve, so that the compiler can keep the Reservation on the caller's stack.
 func (l *Limiter) reserve(ctx context.Context, r *Reservation) (*Reservation, Decision) {
-	pending := l.limit.Begin(&r.d, r.Key, r.Estimate, hybrid.Refundable)
-	if pending != nil {
-		r.d = l.limit.Finish(ctx, pending)
-	}
+	pending := l.take(ctx, &r.d, r.Key, r.Estimate, hybrid.Refundable)
 	if !r.d.OK || r.d.Err != nil {
 		return nil, r.d
 	}

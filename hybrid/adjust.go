@@ -43,6 +43,7 @@ func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
 	}
 	done := r.run(ctx)
 	if done.result.OK {
+		l.catchUp()
 		l.stats.used.Note(key, min(n, maxBurst))
 	}
 	return done.corrected()

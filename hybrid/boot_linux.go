@@ -13,7 +13,7 @@ type bootClock struct {
 
 func clock(id int32) time.Duration {
 	var t unix.Timespec
-	if unix.ClockGettime(id, &t) != nil {
+	if err := unix.ClockGettime(id, &t); err != nil {
 		return 0
 	}
 	return time.Duration(t.Nano())
@@ -22,13 +22,15 @@ func clock(id int32) time.Duration {
 // newBootClock reads both clocks as close together as it can. A gap between the readings would look like sleep.
 func newBootClock() *bootClock {
 	const near, tries = 100 * time.Microsecond, 10
-	c, apart := &bootClock{}, time.Duration(0)
+	c := &bootClock{}
+	var apart time.Duration // the gap of the best try
 	for i := range tries {
 		before := clock(unix.CLOCK_MONOTONIC)
 		boot := clock(unix.CLOCK_BOOTTIME)
 		mono := clock(unix.CLOCK_MONOTONIC)
 		if d := mono - before; i == 0 || d < apart {
-			*c, apart = bootClock{boot, mono}, d
+			*c = bootClock{boot: boot, mono: mono}
+			apart = d
 		}
 		if apart < near {
 			break

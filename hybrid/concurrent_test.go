@@ -119,7 +119,7 @@ func mixedTake(t *testing.T, l *Limit, i int) bool {
 // Many take-alls want two keys of one node, and one key runs out. Those that it refuses must not hold the tokens of
 // the other key, not even for a moment. Otherwise that key refuses too, and names a wait of a day.
 func TestConcurrentTakeAllsAreRefusedOnlyByTheEmptyKey(t *testing.T) {
-	e := New(Config{clock: func() int64 {
+	e := newEngine(Config{}, &simDriver{clock: func() int64 {
 		runtime.Gosched() // other goroutines run between any two steps
 		return 1e18
 	}})

@@ -5,16 +5,33 @@
 //
 // # The way of a take
 //
-// A take begins in [Limit.Begin] (take.go). For a key in recent use, the first two steps take no lock.
+// [Limit.Begin] in take.go tells it in seven steps. Read that function first.
+// A node alone owns all keys. In mode [Split] each node owns its share of every key. Both go the same way.
 //
-//  1. This node owns the key, and the key has a cell. One compare-and-swap decides.
-//  2. Another node owns the key. This node spends standing credit from the key's account, or granted credit of a busy
-//     key. The next tick tells the owner, in a sync (sync.go) or a report (report.go).
-//  3. request.start (request.go) gets all other takes. It lets the key's owner decide.
-//     [Limit.Finish] waits (pending.go) if the owner is another node (serve.go).
-//  4. request.fallBack (fallback.go). If no answer comes in time, the limit's [Fallback] decides.
+// # The files
 //
-// A node alone owns all keys. In mode [Split] each node owns its share of every key. Both use the steps above.
+// A request, from the caller to the owner and back:
+//
+//   - take.go: a take. adjust.go: a refund, a charge, a reset and a peek. permit.go, permit_held.go: permits.
+//   - takeall.go, takeall_result.go: several takes as one. parent.go and receipt.go: limits under a parent.
+//   - request.go: an operation that needs the owner. pending.go: the wait for an owner on another node.
+//   - serve.go: the messages of other nodes. decide.go: this node decides as the owner.
+//   - fallback.go: a decision without the owner. debt.go: the owner is told of it later.
+//   - forget.go: the nodes forget their refusals after a reset or a refund.
+//   - decision.go and types.go: what callers get.
+//
+// The work between requests:
+//
+//   - engine.go makes the parts. tick.go lists the periodic work, loops.go runs it, and idle.go lets it sleep.
+//   - report.go reports granted credit. sync.go counts the standing credit that other nodes have spent.
+//   - overflow.go: eviction, and new keys without room. snapshot.go: the contents of the state file.
+//   - counts.go and durations.go count. stats.go reports the counts.
+//
+// Limits, and what else an engine stores:
+//
+//   - spec.go and check.go: a definition. limit.go and plans.go: a limit in use. inline.go: limits in requests.
+//   - split.go, split_resets.go: mode Split.
+//   - values.go, values_room.go, throttle.go: values and throttles, for the Redis port.
 //
 // # The parts
 //
@@ -32,6 +49,7 @@
 //   - members: who owns a partition, and whether that node answers.
 //   - lease: the member table and the right to decide.
 //
-// The engine has no I/O but its [Network], and one clock. So tests play whole clusters from a seed.
+// The engine has no I/O but its [Network]. A driver gives it time and goroutines.
+// So tests play whole clusters from a seed.
 // Messages are trusted: the network must keep strangers out.
 package hybrid

@@ -37,7 +37,8 @@ type durations struct {
 }
 
 func (d *durations) init(bounds ...time.Duration) {
-	d.bounds, d.counts = bounds, make([]atomic.Uint64, len(bounds)+1)
+	d.bounds = bounds
+	d.counts = make([]atomic.Uint64, len(bounds)+1)
 }
 
 // note counts one duration. The fine count comes first and is read last, so that it never lacks one that the other has.

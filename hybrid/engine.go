@@ -53,15 +53,14 @@ type Config struct {
 	Overflow   Overflow      // what a new key gets when there is no room
 	Saves      bool          // nodes have state files, which hold keys without room and may arrive late
 	Logger     *slog.Logger  // nil: discards
-
-	// For tests in virtual time.
-	clock func() int64
-	spawn func(func())
 }
 
 func (c Config) withDefaults() Config {
-	c.Tick, c.AskTimeout = cmp.Or(c.Tick, 100*time.Millisecond), cmp.Or(c.AskTimeout, 50*time.Millisecond)
-	c.Settle, c.Grace = cmp.Or(c.Settle, 2*time.Second), cmp.Or(c.Grace, time.Minute)
+	c.Tick = cmp.Or(c.Tick, 100*time.Millisecond)
+	c.AskTimeout = cmp.Or(c.AskTimeout, 50*time.Millisecond)
+	c.Settle = cmp.Or(c.Settle, 2*time.Second)
+	c.Grace = cmp.Or(c.Grace, time.Minute)
+	c.MaxMessage = cmp.Or(c.MaxMessage, 1200)
 	c.Ring.Partitions = cmp.Or(c.Ring.Partitions, ring.DefaultPartitions)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.MaxMemory == 0 {
@@ -76,9 +75,13 @@ func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 // standingLease is how long a node may use standing credit without an answer of the owner, in ns: 2 s by default.
 func (c *Config) standingLease() int64 { return 4 * c.ttl() }
 
+// recallWait is how long a request waits for recalled credit, in ns.
+func (c *Config) recallWait() int64 { return int64(c.AskTimeout) / 2 }
+
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
 type Engine struct {
 	cfg      Config
+	loops    driver
 	members  *members.Members
 	owner    *owner.Owner // the keys that this node owns, and its backups
 	split    *owner.Owner // this node's shares in mode Split
@@ -101,7 +104,8 @@ type Engine struct {
 	payments  payments
 	overflow  overflowState
 	stats     counts
-	loops     loops
+	idle      idleState
+	lastTick  int64 // only the tick uses it
 
 	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
 
@@ -112,46 +116,108 @@ type Engine struct {
 }
 
 // New makes an engine. Run starts its loops. Until SetView is called it has no members.
-func New(cfg Config) *Engine {
+func New(cfg Config) *Engine { return newEngine(cfg, newLoops()) }
+
+func newEngine(cfg Config, loops driver) *Engine {
 	cfg = cfg.withDefaults()
-	e := &Engine{cfg: cfg, limits: xsync.NewMap[string, *Limit](),
-		budget: budget.New(int64(cfg.MaxKeys), cfg.MaxMemory)}
-	e.loops.init()
-	e.started = e.Now()
+	e := &Engine{
+		cfg:     cfg,
+		loops:   loops,
+		started: loops.now(),
+		limits:  xsync.NewMap[string, *Limit](),
+		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
+	}
+	e.idle.wakeUp = make(chan struct{}, 1)
 	e.stats.init()
 	e.inline.init()
-	e.Fit(cmp.Or(cfg.MaxMessage, 1200))
-	if cfg.spawn == nil {
-		e.cfg.spawn = e.loops.spawn
+	e.Fit(cfg.MaxMessage)
+	e.initMembers()
+	e.initOwners()
+	e.initAskers()
+	e.values.init(e)
+	return e
+}
+
+func (e *Engine) initMembers() {
+	cfg := &e.cfg
+	e.members = members.New(members.Config{
+		Node:      cfg.Node,
+		Process:   rand.Uint64()>>24 | 1, // 40 bits, and never 0
+		Network:   cfg.Network,
+		Ring:      cfg.Ring,
+		Tick:      cfg.Tick,
+		Settle:    cfg.Settle,
+		Grace:     cfg.Grace,
+		Expect:    cfg.Expect,
+		Log:       cfg.Logger,
+		Now:       e.loops.now,
+		Spawn:     e.loops.spawn,
+		Wake:      e.loops.wake,
+		OnTable:   e.onTable,
+		Recovered: func(cause any) { e.Recovered("the election of the coordinator", cause) },
+	})
+}
+
+// initOwners makes the parts that decide for the keys of this node.
+func (e *Engine) initOwners() {
+	cfg, tick := &e.cfg, int64(e.cfg.Tick)
+	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: cfg.recallWait()})
+	decide := owner.Config{
+		Node:            e.members,
+		Policy:          e.shareFor,
+		Place:           e.place,
+		Tick:            tick,
+		CreditTTL:       cfg.ttl(),
+		RecallWait:      cfg.recallWait(),
+		RoomForThrottle: e.values.roomForThrottle,
 	}
-	tick, wake, maxMessage := int64(cfg.Tick), e.loops.wake, func() int { return int(e.maxMessage.Load()) }
-	e.members = members.New(members.Config{Node: cfg.Node, Process: rand.Uint64()>>24 | 1, Network: cfg.Network,
-		Ring: cfg.Ring, Tick: cfg.Tick, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect, Log: cfg.Logger,
-		Now: e.Now, Spawn: e.cfg.spawn, Wake: wake, OnTable: e.onTable,
-		Recovered: func(cause any) { e.Recovered("the election of the coordinator", cause) }})
-	recallWait := int64(cfg.AskTimeout) / 2
-	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: recallWait})
-	e.standing = standing.NewTable(standing.Config{Partitions: cfg.Ring.Partitions, Tick: tick,
-		Lease: cfg.standingLease(), Budget: e.budget, Now: e.Now, MaxMessage: maxMessage, Send: e.callMember,
-		Wake: wake})
-	decide := owner.Config{Node: e.members, Policy: e.shareFor, Place: e.place, Tick: tick, CreditTTL: cfg.ttl(),
-		RecallWait: recallWait, RoomForThrottle: e.values.roomForThrottle}
-	store := replica.Config{Partitions: cfg.Ring.Partitions, Budget: e.budget, Tick: tick, Now: e.Now,
-		MaxMessage: maxMessage, Wake: wake, HeardAt: e.members.HeardAt,
-		Saves: cfg.Saves && !e.alone(), Ending: func() bool { return e.leaving.Load() && e.members.Last() }}
+	store := replica.Config{
+		Partitions: cfg.Ring.Partitions,
+		Budget:     e.budget,
+		Tick:       tick,
+		Now:        e.loops.now,
+		MaxMessage: e.messageSize,
+		Wake:       e.loops.wake,
+		HeardAt:    e.members.HeardAt,
+		Saves:      cfg.Saves && !e.alone(),
+		Ending:     func() bool { return e.leaving.Load() && e.members.Last() },
+	}
 	e.split = owner.New(decide, store)
+
+	// Unlike a share, an owned key has the whole limit, a backup, and credit at other nodes.
 	decide.Policy = e.policyFor
 	if !e.alone() {
-		store.Send, decide.Near = cfg.Network.Request, e.near
+		decide.Near = e.near
+		store.Send = cfg.Network.Request
 	}
 	e.owner = owner.New(decide, store)
 	e.members.Store = e.owner.Store
+}
+
+// initAskers makes the parts that decide for the keys of other nodes.
+func (e *Engine) initAskers() {
+	cfg, tick := &e.cfg, int64(e.cfg.Tick)
+	e.standing = standing.NewTable(standing.Config{
+		Partitions: cfg.Ring.Partitions,
+		Tick:       tick,
+		Lease:      cfg.standingLease(),
+		Budget:     e.budget,
+		Now:        e.loops.now,
+		MaxMessage: e.messageSize,
+		Send:       e.callMember,
+		Wake:       e.loops.wake,
+	})
 	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget})
-	e.asks = ask.New(ask.Config{Members: e.members, Timeout: int64(cfg.AskTimeout), Tick: tick, Now: e.Now,
-		MaxMessage: maxMessage, Send: e.call, Wake: wake})
+	e.asks = ask.New(ask.Config{
+		Members:    e.members,
+		Timeout:    int64(cfg.AskTimeout),
+		Tick:       tick,
+		Now:        e.loops.now,
+		MaxMessage: e.messageSize,
+		Send:       e.call,
+		Wake:       e.loops.wake,
+	})
 	e.fallback = fallback.New(cfg.Ring.Partitions, e.budget)
-	e.values.init(e)
-	return e
 }
 
 // Budget returns the account of this node's memory.
@@ -175,12 +241,12 @@ func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 }
 
 // place is Engine.place for a key of this limit.
-func (d *definition) place(key string) (hash uint64, partition int) {
-	e := d.limit.e
-	if !d.private {
-		return e.place(d.Limit, key)
+func (def *definition) place(key string) (hash uint64, partition int) {
+	e := def.limit.e
+	if !def.private {
+		return e.place(def.Limit, key)
 	}
-	hash = keytable.HashOf(key).In(d.NameHash)
+	hash = keytable.HashOf(key).In(def.NameHash)
 	return hash, e.privatePartition(hash)
 }
 
@@ -197,6 +263,8 @@ func (e *Engine) privatePartition(hash uint64) int {
 
 // Fit sets the largest message that fits into a packet, in bytes.
 func (e *Engine) Fit(maxMessage int) { e.maxMessage.Store(int64(maxMessage)) }
+
+func (e *Engine) messageSize() int { return int(e.maxMessage.Load()) }
 
 // SetView takes in what gossip knows. The engine keeps v. Call it from one goroutine at a time.
 func (e *Engine) SetView(v View) { e.members.SetView(v) }
@@ -218,15 +286,17 @@ func (e *Engine) Leave() {
 // New takes then end with ErrClosed. Those under way get their answers first, and debts are paid.
 func (e *Engine) Left() bool {
 	now := e.Now()
-	if e.members.Left() && e.closedAt.CompareAndSwap(0, now) {
-		e.returnCredit()
-		e.pay(now)
+	if e.members.Left() {
+		if first := e.closedAt.CompareAndSwap(0, now); first {
+			e.returnCredit()
+			e.pay(now)
+		}
 	}
-	patience := max(e.cfg.AskTimeout, 3*e.cfg.Tick)
 	if !e.closed() {
 		return false
 	}
-	settled := e.asks.Waiting()+e.fallback.Debts() == 0 && e.standing.Settled()
+	settled := e.asks.Waiting() == 0 && e.fallback.Debts() == 0 && e.standing.Settled()
+	patience := max(e.cfg.AskTimeout, 3*e.cfg.Tick)
 	return settled || now > e.closedAt.Load()+int64(patience)
 }
 

@@ -3,7 +3,6 @@ package hybrid
 import (
 	"cmp"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
@@ -18,7 +17,10 @@ const pairPatience = int64(3 * time.Second)
 // fallBack decides a request without its owner.
 func (r *request) fallBack(now int64) {
 	e := r.limit.e
-	if r.background || r.takeGranted(now) {
+	if r.background {
+		return
+	}
+	if r.takeGranted(now) { // an answer has brought credit meanwhile
 		return
 	}
 	if e.closed() || r.limit.gone.Load() {
@@ -34,56 +36,92 @@ func (r *request) fallBack(now int64) {
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.fallback.Wait(&r.Request, now))
 		r.result.OK = r.result.RetryAfter == 0
 	case owner.Charge, owner.Refund, owner.Release:
-		r.result.OK, r.result.Source = true, SourceShare
-		owes := !r.underWay && mustBeTold(r.Op, r.answer.Status)
-		if owes && !e.withRoom(func() bool { return e.fallback.Owe(r.Request, now) }) {
-			r.answer.Status = owner.Full
-		}
+		r.tellLater(now)
 	default:
-		r.result.Err, r.result.Source = ErrUnreachable, SourceShare
-		burst := known.Rule.Limit()
-		r.answer = owner.Decision{Status: owner.OK, Plan: r.def.Plan, Burst: burst, Free: known.Free,
-			Used: burst - known.Free, Balance: float64(known.Free), Next: known.Next, ResetAfter: known.Reset(now)}
+		r.failUnreachable(known, now)
 	}
+}
+
+// tellLater accepts a charge, a refund or a release, and keeps it as a debt for the owner.
+func (r *request) tellLater(now int64) {
+	e := r.limit.e
+	r.result.OK = true
+	r.result.Source = SourceShare
+	if r.underWay || !mustBeTold(r.Op, r.answer.Status) {
+		return
+	}
+	if kept := e.withRoom(func() bool { return e.fallback.Owe(r.Request, now) }); !kept {
+		r.answer.Status = owner.Full
+	}
+}
+
+// failUnreachable ends a request that only the owner can carry out. The answer has what this node knows, for a peek.
+func (r *request) failUnreachable(known fallback.Balance, now int64) {
+	r.result.Err = ErrUnreachable
+	r.result.Source = SourceShare
+	burst := known.Rule.Limit()
+	r.answer = owner.Decision{Status: owner.OK, Plan: r.def.Plan, Burst: burst, Free: known.Free,
+		Used: burst - known.Free, Balance: float64(known.Free), Next: known.Next, ResetAfter: known.Reset(now)}
 }
 
 // takeWithoutOwner applies the limit's Fallback.
 func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
-	e, d, f := r.limit.e, &r.result, r.def.spec.Fallback
-	if e.members.Started() {
+	e, d := r.limit.e, &r.result
+	started := e.members.Started()
+	if started {
 		e.stats.fallbacks.Add(1)
 	}
-	switch {
-	case f == FallbackAllow:
-		d.OK, d.Source, d.MaxExcess = true, SourceAllow, math.MaxInt64
-		return
-	case f == FallbackWait || !e.members.Started():
-		d.Source, d.RetryAfter, d.Err = SourceDeny, e.cfg.Tick, ErrUndecided
-		return
-	case f == FallbackDeny:
-		d.Source, d.RetryAfter = SourceDeny, e.cfg.Tick
-		return
+	switch choice := r.def.spec.Fallback; {
+	case choice == FallbackAllow:
+		d.OK = true
+		d.Source = SourceAllow
+		d.MaxExcess = math.MaxInt64
+	case choice == FallbackWait || !started:
+		d.Source = SourceDeny
+		d.RetryAfter = e.cfg.Tick
+		d.Err = ErrUndecided
+	case choice == FallbackDeny:
+		d.Source = SourceDeny
+		d.RetryAfter = e.cfg.Tick
+	default:
+		r.takeFromShare(known, now)
 	}
-	k := len(e.members.Routes().Sharers)
-	if k == 2 && e.members.WithoutLease(now) >= pairPatience {
-		k = 1
-	}
+}
+
+// takeFromShare decides by this node's share of the limit. What it lets in is a debt.
+func (r *request) takeFromShare(known fallback.Balance, now int64) {
+	e, d := r.limit.e, &r.result
+	nodes := e.sharers(now)
 	if r.def.Permits {
-		r.answer = e.permits.share(r, min((r.def.spec.Burst+int64(k)-1)/int64(k), known.Free))
+		share := (r.def.spec.Burst + int64(nodes) - 1) / int64(nodes) // rounded up
+		r.answer = e.permits.share(r, min(share, known.Free))
 	} else {
 		e.withRoom(func() bool {
-			r.answer = e.fallback.Take(&r.Request, known, k, now)
+			r.answer = e.fallback.Take(&r.Request, known, nodes, now)
 			return r.answer.Status != owner.Full
 		})
 	}
-	d.Source, d.MaxExcess = SourceShare, d.MaxExcess+r.def.spec.Burst
-	d.OK, d.Remaining, d.ResetAfter = r.answer.Status == owner.OK, max(0, r.answer.Free), r.answer.ResetAfter
-	r.owed, r.at = d.OK, now
+	d.OK = r.answer.Status == owner.OK
+	d.Source = SourceShare
+	d.MaxExcess += r.def.spec.Burst
+	d.Remaining = max(0, r.answer.Free)
+	d.ResetAfter = r.answer.ResetAfter
 	if d.OK {
 		d.Delay = r.answer.Wait
 	} else {
 		d.RetryAfter = r.answer.Wait
 	}
+	r.owed = d.OK
+	r.at = now
+}
+
+// sharers returns among how many nodes the fallback divides a limit.
+func (e *Engine) sharers(now int64) int {
+	nodes := len(e.members.Routes().Sharers)
+	if nodes == 2 && e.members.WithoutLease(now) >= pairPatience {
+		return 1
+	}
+	return nodes
 }
 
 // known returns the last balance that this node knows of the key: from an answer, or from a record that it has.
@@ -94,11 +132,17 @@ func (r *request) known(now int64) fallback.Balance {
 		if r.def.Permits {
 			d.Used -= e.permits.count(r)
 		}
-		b.At, b.Free, b.Next, b.ResetAfter = at, b.Rule.Limit()-max(0, d.Used), d.Next, d.ResetAfter
+		b.At = at
+		b.Free = b.Rule.Limit() - max(0, d.Used)
+		b.Next = d.Next
+		b.ResetAfter = d.ResetAfter
 	}
 	account := e.standing.Known(&r.Request, now)
 	if account.At > b.At && now < account.At+int64(account.ResetAfter) {
-		b.At, b.Free, b.Next, b.ResetAfter = account.At, account.Free, 0, account.ResetAfter
+		b.At = account.At
+		b.Free = account.Free
+		b.Next = 0
+		b.ResetAfter = account.ResetAfter
 	}
 	if account.Spent > 0 {
 		b.At = cmp.Or(b.At, account.SpentAt)
@@ -110,71 +154,8 @@ func (r *request) known(now int64) fallback.Balance {
 	return b
 }
 
+// describeKnown begins the result anew, with the numbers of a known balance.
 func (r *request) describeKnown(b fallback.Balance, now int64) {
 	r.result = Decision{}
 	r.def.describe(&r.result, credit.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At})
-}
-
-// maxPayments bounds the debts that are on their way to one owner, so that new requests get through too.
-const maxPayments = 128
-
-// payments is the state of Engine.pay.
-type payments struct {
-	mu   sync.Mutex
-	turn int // the partition that is served first
-}
-
-// pay tells owners what this node has decided without them.
-func (e *Engine) pay(now int64) {
-	s := &e.payments
-	if e.fallback.Debts() == 0 || !s.mu.TryLock() {
-		return
-	}
-	defer s.mu.Unlock()
-	owners := e.members.Routes().Owners
-	for n, left := 0, 16*maxPayments; n < len(owners) && left > 0; n++ {
-		s.turn = (s.turn + 1) % len(owners)
-		// A late answer may still show that the owner has counted a part of the debt.
-		to := owners[s.turn]
-		if !e.members.Available(to, now) || e.asks.Overdue(to) {
-			continue
-		}
-		for ; left > 0 && to.Paying.Load() < maxPayments; left-- {
-			debt, ok := e.fallback.Next(s.turn)
-			if !ok {
-				break
-			}
-			to.Paying.Add(1)
-			e.payOne(debt, now, func(done bool) {
-				e.fallback.Paid(&debt, done, e.Now())
-				to.Paying.Add(-1)
-				if done {
-					e.loops.wake()
-				}
-			})
-		}
-	}
-}
-
-func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
-	l := e.find(debt.Policy.Limit, debt.Policy.Plan, debt.Key)
-	if l == nil || l.def.Load().Permits != debt.Policy.Permits {
-		then(true)
-		return
-	}
-	r := &request{Request: debt, limit: l, def: l.def.Load(), background: true}
-	r.locate(debt.Key)
-	if r.Op == owner.Hold {
-		e.permits.describe(&r.Request, now)
-	} else if len(debt.Debt.Data) > 0 {
-		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
-		r.Debt = r.Policy.Rule.Convert(r.Debt, now, debt.Policy.Rule, true)
-	}
-	r.startThen(now, func(r *request) {
-		since := r.Request
-		if r.Op == owner.Hold {
-			e.permits.describe(&since, e.Now()) // a release may have overtaken the news
-		}
-		then(!mustBeTold(r.Op, r.answer.Status) && since.Op == r.Op)
-	})
 }

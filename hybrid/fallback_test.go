@@ -131,7 +131,8 @@ func TestDryRunPassesWithoutAnOwner(t *testing.T) {
 		if d := n.ask("k", 1); !d.OK || !d.DryRun || d.Err != nil {
 			t.Errorf("%v: %+v", f, d)
 		}
-		if all := n.e.TakeAll(n.ctx(), []Take{{Limit: n.limit, Key: "k", Cost: 1}}); !all.OK || !all.Decisions[0].DryRun {
+		all := n.e.TakeAll(n.ctx(), []Take{{Limit: n.limit, Key: "k", Cost: 1}})
+		if !all.OK || !all.Decisions[0].DryRun {
 			t.Errorf("%v, a take-all: %+v", f, all)
 		}
 	}

@@ -20,8 +20,12 @@ func (l *Limit) OnTokensBack(f func(key string)) { l.onTokensBack.Store(&f) }
 
 // ParentEasedSince says whether a parent has got tokens back or a new definition, at the given time or later.
 func (l *Limit) ParentEasedSince(at int64) bool {
-	for depth, p := 0, l.Parent(); p != nil && depth < MaxParents; depth, p = depth+1, p.Parent() {
-		if p.easedAt.Load() >= at {
+	for range MaxParents {
+		l = l.Parent()
+		if l == nil {
+			return false
+		}
+		if l.easedAt.Load() >= at {
 			return true
 		}
 	}
@@ -45,8 +49,8 @@ func (l *Limit) forget(key string, now int64) {
 func (e *Engine) serveForget(r *owner.Request) {
 	now := e.Now()
 	switch {
-	case r.Op != owner.Forget:
-	case r.Policy.Split: // only a reset is spread in this mode
+	case r.Op != owner.Forget: // a refund that this node has decided as the owner
+	case r.Policy.Split: // in this mode, only a reset is sent to other nodes
 		e.resetShare(r, now)
 	case r.N == 0: // the fallback must not refuse by an old balance
 		e.fallback.Heard(r, &owner.Decision{}, false, now)
@@ -63,7 +67,8 @@ func (e *Engine) resetShare(notice *owner.Request, now int64) {
 		return
 	}
 	var r request
-	if r.init(l, strings.Clone(notice.Key), owner.Reset, 0) && r.def.Split {
+	ok := r.init(l, strings.Clone(notice.Key), owner.Reset, 0)
+	if ok && r.def.Split {
 		r.start(now, func(*request) {})
 		e.noteShareReset(notice.Policy.Limit, notice.Key, now)
 	}
@@ -88,6 +93,11 @@ func (r *request) clearRefusals(ctx context.Context) {
 	}
 	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition}
+	e.tellAll(ctx, notice, now)
+}
+
+// tellAll sends a notice to the other members that answer, and waits until each has answered or timed out.
+func (e *Engine) tellAll(ctx context.Context, notice *owner.Request, now int64) {
 	var acks []acknowledgement
 	for _, name := range e.members.Routes().Sharers {
 		peer := e.members.Peer(name)

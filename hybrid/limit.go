@@ -49,7 +49,7 @@ type planTable struct {
 	byName, byKey map[string]*Limit
 	prefixes      []Override // the longest first
 
-	gone []string                       // the names in byName of plans that the definition no longer has, the oldest first
+	gone []string                       // the plans in byName that the definition no longer has, the oldest first
 	held map[string]weak.Pointer[Limit] // older plans that are gone, while a caller has their handles
 }
 
@@ -75,7 +75,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 		defer e.near.Restart()
 	}
 	l.define("", s)
-	if len(s.Plans)+len(s.Overrides) > 0 || l.plans.Load() != nil {
+	if len(s.Plans) > 0 || len(s.Overrides) > 0 || l.plans.Load() != nil {
 		l.definePlans(s)
 	}
 	l.easedAt.Store(e.Now())
@@ -99,7 +99,8 @@ func (e *Engine) changesStanding(s *Spec) bool {
 
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
 	l := &Limit{family: &family{e: e, stats: stats}}
-	l.root, l.credit.Count = l, stats.countLocal
+	l.root = l
+	l.credit.Count = stats.countLocal
 	return l
 }
 
@@ -131,6 +132,7 @@ func (l *Limit) define(plan string, s Spec) {
 		d.Replace(&old.Policy, l.e.Now())
 	}
 	l.def.Store(d)
+	l.e.noteUse() // the tick forgets inline limits and throttles again
 }
 
 // Lookup finds a limit that was defined on this node.
@@ -203,14 +205,21 @@ func (e *Engine) find(limit, plan, key string) *Limit {
 	if limit == ThrottleLimit {
 		return e.values.findThrottle(plan)
 	}
-	if l, ok := e.Lookup(limit); ok {
-		if l, ok = l.Plan(plan); ok {
-			return l.For(key)
-		}
+	if l, ok := e.lookupPlan(limit, plan); ok {
+		return l.For(key)
 	}
 	return nil
 }
 
+func (e *Engine) lookupPlan(limit, plan string) (*Limit, bool) {
+	l, ok := e.Lookup(limit)
+	if !ok {
+		return nil, false
+	}
+	return l.Plan(plan)
+}
+
+// policyFor returns this node's policy for a key under a named plan, or nil.
 func (e *Engine) policyFor(limit, plan, key string) *owner.Policy {
 	if limit == ThrottleLimit { // its plans never change, so requests and records have the right policy
 		return nil
@@ -253,6 +262,7 @@ func (e *Engine) Remove(name string) bool {
 		e.standing.Drop(name)
 		e.removed = append(e.removed, removal{name, e.Now()})
 	}
+	e.noteUse()
 	return true
 }
 
@@ -262,13 +272,25 @@ func (e *Engine) tickLimits(now int64) {
 		l.tickStats(now)
 	}
 	e.boundTop(now)
+	e.dropRemoved(now)
+}
+
+// maxDropsPerTick bounds the work of dropRemoved.
+const maxDropsPerTick = 100
+
+// dropRemoved drops the records of removed limits once more, because other nodes may have handed some over meanwhile.
+func (e *Engine) dropRemoved(now int64) {
 	if !e.defining.TryLock() { // a large definition takes long, and the tick must not wait for it
 		return
 	}
 	defer e.defining.Unlock()
-	for n := 0; n < 100 && len(e.removed) > 0 && now >= e.removed[0].at+removalSpreads; n++ {
-		if _, again := e.Lookup(e.removed[0].name); !again {
-			e.owner.Store.Drop(now, e.removed[0].name, e.removed[0].at)
+	for range min(len(e.removed), maxDropsPerTick) {
+		oldest := e.removed[0]
+		if now < oldest.at+removalSpreads {
+			return
+		}
+		if _, definedAgain := e.Lookup(oldest.name); !definedAgain {
+			e.owner.Store.Drop(now, oldest.name, oldest.at)
 		}
 		e.removed = e.removed[1:]
 	}

@@ -10,12 +10,47 @@ import (
 	"testing"
 )
 
-var withMutants = flag.Bool("mutants", false, "check that tests fail without the rules of standing credit")
+var withMutants = flag.Bool("mutants", false, "check that tests fail without the rules of the protocol")
 
 // A mutant is the source without one rule, and a test that must notice that.
 type mutant struct{ rule, file, old, new, test string }
 
 var mutants = []mutant{
+	// Owners and their backups.
+	{"a new owner waits for the records", "internal/replica/roles.go",
+		"p.owned && p.handedOver() && merged", "p.owned && (merged || true)", "TestANewOwnerWaitsForTheRecords"},
+	{"an owner needs a lease", "internal/replica/store.go",
+		"now < s.leaseEnd.Load()", "true", "TestAnOwnerWithoutALeaseDecidesNothing"},
+	{"the backup gets the records", "internal/replica/roles.go",
+		"to = c.Backup(p.id)", "", "TestTheBackupKeepsBalancesThroughACrash"},
+	{"an answer waits for the backup", "serve.go",
+		"confirm = r.Policy.Confirmed()", "", "TestAConfirmedTakeOutlivesItsOwner"},
+	{"a late record is merged", "internal/owner/merge.go",
+		"case k.policy.Permits:", "case true:\ncase k.policy.Permits:", "TestALateHandOffIsMerged"},
+
+	// Granted credit.
+	{"credit is reserved", "internal/owner/credit.go",
+		"k.remaining() - k.out()", "k.remaining()", "TestCreditElsewhereIsReservedAndRecalled"},
+	{"the owner recalls granted credit", "internal/owner/credit.go",
+		"len(k.grants) == 0", "true", "TestCreditElsewhereIsReservedAndRecalled"},
+	{"the credit of a silent node is written off", "internal/owner/credit.go",
+		"g.ends, g.rest())", "g.ends, 0)", "TestTheCreditOfADeadNodeCountsAsUsed"},
+	{"credit ends", "engine.go",
+		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", "TestCreditEndsUnlessItIsRenewed"},
+
+	// The fallback.
+	{"a share lets in", "fallback.go",
+		"choice == FallbackDeny", "true", "TestAShareRefills"},
+	{"one of two uses the whole limit", "fallback.go",
+		"nodes == 2", "false", "TestOneOfTwoUsesTheWholeLimit"},
+	{"a debt is paid", "debt.go",
+		"if obsolete {", "if obsolete || true {", "TestAGreedyKeyPaysItsDebt"},
+	{"a debt refills", "internal/owner/owner.go",
+		"k.chargeDebt(r)", "k.charge(r.N)", "TestAModestKeyPaysNothing"},
+	{"a late take is undone", "pending.go",
+		"s.Op == owner.Take && d.Status == owner.OK", "false", "TestAnUndecidedTakeCostsNothing"},
+
+	// Standing credit.
 	{"unconfirmed uses are bounded", "internal/owner/policy.go",
 		"/int64(nodes-1)", "/int64(max(1, nodes-2))", "TestUnconfirmedUsesAreBounded"},
 	{"a quiet link stops renewing", "internal/standing/sync.go",
@@ -32,7 +67,7 @@ var mutants = []mutant{
 	{"a silent node is not waited for", "internal/near/holders.go",
 		"wait || now < h.recalledAt+l.cfg.RecallWait", "true", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt"},
 	{"the owner compares definitions", "sync.go",
-		" && own.Text == t.Text", "", "TestAnOwnerAcceptsOnlyItsOwnDefinition"},
+		" && own.Text == theirs.Text", "", "TestAnOwnerAcceptsOnlyItsOwnDefinition"},
 	{"a change of the limit restarts the list", "limit.go",
 		"if e.changesStanding(&s) {", "if false {", "TestAChangeOfTheLimitEndsStandingCredit"},
 	{"a new owner assumes credit", "internal/near/holders.go",
@@ -50,7 +85,8 @@ var mutants = []mutant{
 	{"the list is bounded", "internal/near/list.go",
 		"l.overflow(now)", "", "TestAFullListSuspendsTheLimit"},
 	{"uses count as of their time", "internal/owner/standing.go",
-		"rule, at := k.policy.Rule, k.spentAt(r, n)", "rule, at := k.policy.Rule, k.now", "TestALateReportCostsNoRefill"},
+		"rule, at := k.policy.Rule, k.spentAt(r, n)", "rule, at := k.policy.Rule, k.now",
+		"TestALateReportCostsNoRefill"},
 	{"a report has one window", "internal/standing/account.go",
 		" && now < a.windowEnd.Load()", "", "TestALateReportCountsInItsOwnWindow"},
 	{"uses of unknown age wait", "sync.go",
@@ -64,6 +100,7 @@ func TestMutants(t *testing.T) {
 	}
 	for _, m := range mutants {
 		t.Run(m.rule, func(t *testing.T) {
+			t.Parallel()
 			out, _ := exec.Command(os.Args[0], "-test.v", "-test.run=^"+m.test+"$").CombinedOutput()
 			if !strings.Contains(string(out), "--- PASS: "+m.test+" ") {
 				t.Fatalf("%s does not pass with the rule:\n%s", m.test, out)
@@ -77,6 +114,13 @@ func TestMutants(t *testing.T) {
 				t.Errorf("the mutant does not build or run: %v\n%s", err, out)
 			}
 		})
+	}
+}
+
+// A change of the source must not leave a mutant behind. This is quick, so it runs without the flag.
+func TestEachMutantFitsTheSource(t *testing.T) {
+	for _, m := range mutants {
+		t.Run(m.rule, func(t *testing.T) { m.overlay(t) })
 	}
 }
 

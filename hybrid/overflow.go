@@ -24,12 +24,12 @@ const (
 	numOverflows
 )
 
-// Overflows is the number of different policies, for tables indexed by Overflow.
+// Overflows is the number of different choices, for tables indexed by Overflow.
 const Overflows = int(numOverflows)
 
 var overflowNames = [...]string{OverflowDeny: "deny", OverflowAllow: "allow", OverflowShared: "shared"}
 
-// String returns the name of the policy.
+// String returns the name of the choice.
 func (o Overflow) String() string { return name(overflowNames[:], int(o)) }
 
 // ParseOverflow reads "deny", "allow" or "shared".
@@ -38,7 +38,7 @@ func ParseOverflow(s string) (Overflow, error) {
 	return Overflow(i), err
 }
 
-// MarshalText writes the policy's name.
+// MarshalText writes the name of the choice.
 func (o Overflow) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 
 // UnmarshalText reads what ParseOverflow reads.
@@ -48,27 +48,33 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 }
 
 // sharedKey is the key that stands in for one without room. It is an ordinary key, stored beyond the bounds.
-func sharedKey(hash uint64, t *owner.Policy) string {
-	key := sharedPrefix + strconv.Itoa(int(hash>>54))
-	if t.Plan != "" && t.Limit != ThrottleLimit { // callers can make any number of plans of a throttle
-		key += ":" + t.Plan
+func sharedKey(hash uint64, policy *owner.Policy) string {
+	key := sharedPrefix + strconv.Itoa(int(hash>>(64-sharedKeyBits)))
+	if policy.Plan != "" && policy.Limit != ThrottleLimit { // callers can make any number of plans of a throttle
+		key += ":" + policy.Plan
 	}
 	return key
 }
 
-const sharedPrefix = "\x00overflow:"
+const (
+	sharedPrefix  = "\x00overflow:"
+	sharedKeyBits = 10 // 1024 keys
+)
 
 // lacksSharedRoom says that a new shared key must not be stored beyond the bounds.
 // Each inline limit has shared keys of its own, and callers can make any number of such limits.
 func (e *Engine) lacksSharedRoom(r *owner.Request) bool {
-	shared := r.Force && strings.HasPrefix(r.Key, sharedPrefix)
-	return shared && words.MeantAsDefinition(r.Policy.Limit) && e.budget.Overdrawn()
+	return strings.HasPrefix(r.Key, sharedPrefix) && words.MeantAsDefinition(r.Policy.Limit) && e.budget.Overdrawn()
 }
 
 // onSharedKey says that a refund or a peek belongs to a shared key, because the takes of its key go there.
 func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
-	follows := (r.Op == owner.Refund || r.Op == owner.Peek) && !r.Force && !r.Policy.Permits
-	if !follows || e.cfg.Overflow != OverflowShared || e.overflow.lastAt.Load() == 0 || !e.budget.Tight() {
+	followsTakes := r.Op == owner.Refund || r.Op == owner.Peek
+	if !followsTakes || r.Force || r.Policy.Permits {
+		return false
+	}
+	overflows := e.overflow.lastAt.Load() != 0 && e.budget.Tight()
+	if !overflows {
 		return false
 	}
 	look := *r
@@ -93,6 +99,15 @@ type overflowState struct {
 
 	refused   uint64 // replica.Store.Refused at the last warning; only the tick uses this and refusedAt
 	refusedAt int64
+}
+
+// hasNews says that the tick has a lack of room to watch or to log.
+func (o *overflowState) hasNews() bool { return o.lastAt.Load() != 0 || o.dryRunDropped.Load() }
+
+// resumeSearches ends the pauses after searches in vain.
+func (o *overflowState) resumeSearches() {
+	o.enforced.retryAt.Store(0)
+	o.dryRun.retryAt.Store(0)
 }
 
 // search is the state of the searches for room of one kind of keys.
@@ -132,7 +147,10 @@ const (
 // withRoom calls store, and evicts full keys for as long as store finds no room. It returns what store said last.
 // The caller must hold no lock of a table.
 func (e *Engine) withRoom(store func() bool) bool {
-	return store() || e.makeRoom(&e.overflow.enforced, store)
+	if store() {
+		return true
+	}
+	return e.makeRoom(&e.overflow.enforced, store)
 }
 
 // makeRoom is withRoom after the first call of store has failed.
@@ -148,7 +166,11 @@ func (e *Engine) makeRoom(s *search, store func() bool) bool {
 		if store() {
 			return true
 		}
-		if now := e.Now(); now < s.retryAt.Load() || !e.evict(s, now) {
+		now := e.Now()
+		if now < s.retryAt.Load() {
+			break
+		}
+		if found := e.evict(s, now); !found {
 			break
 		}
 	}
@@ -164,8 +186,10 @@ func (e *Engine) evict(s *search, now int64) bool {
 	if owned+split > 0 {
 		return true
 	}
-	if s == &e.overflow.enforced && e.dropDryRuns() {
-		return true
+	if s == &e.overflow.enforced {
+		if dropped := e.dropDryRuns(); dropped {
+			return true
+		}
 	}
 	s.retryAt.Store(min(now+searchPause, ownedDue, splitDue))
 	return false
@@ -185,39 +209,71 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 				o.Store.Drop(e.Now(), limit, 0)
 				dropped = true
 				e.overflow.dryRunDropped.Store(true)
+				e.noteUse()
 			}
 		}
 	}
 	return dropped
 }
 
-// tickMemory evicts keys that have been full for a while. It logs a lack of room, at most once a minute, and its end.
+// tickMemory evicts keys that have been full for a while, and logs a lack of room.
 func (e *Engine) tickMemory(now int64) {
 	// A pass takes a second. To look at all records in each tick would cost more than the decisions do.
-	ticks := max(1, int(time.Second/e.cfg.Tick))
+	e.evictFull(now, max(1, int(time.Second/e.cfg.Tick)))
 	e.fallback.Evict(now-keepFull, evictPerTick)
-	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick, ticks)
-	e.split.Store.EvictSome(now, now-keepFull, evictPerTick, ticks)
+	e.logRefusedPartitions(now)
+	e.logDroppedDryRuns(now)
+	e.logOverflow(now)
+}
+
+// evictFull evicts keys that have been full for the time keepFull. It needs so many calls to visit all partitions.
+func (e *Engine) evictFull(now int64, calls int) {
+	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick, calls)
+	e.split.Store.EvictSome(now, now-keepFull, evictPerTick, calls)
+}
+
+const (
+	// warnEvery is the shortest time between two warnings of one kind.
+	warnEvery = int64(time.Minute)
+	// overflowEndsAfter is for how long all new keys must find room, before a lack of room counts as over.
+	overflowEndsAfter = int64(10 * time.Second)
+)
+
+func (e *Engine) logRefusedPartitions(now int64) {
 	o := &e.overflow
-	if n := e.owner.Store.Refused.Load(); n != o.refused && now-o.refusedAt >= int64(time.Minute) {
-		o.refused, o.refusedAt = n, now
-		e.cfg.Logger.Warn("no room for more partitions: some keys have no backup, or are only in the state file of a "+
-			"node that has left; start more nodes, or raise max_memory", "bytes", e.budget.Bytes())
+	refused := e.owner.Store.Refused.Load()
+	if refused == o.refused || now-o.refusedAt < warnEvery {
+		return
 	}
-	if now >= o.dryRunLogAt && o.dryRunDropped.Swap(false) {
-		o.dryRunLogAt = now + int64(time.Minute)
+	o.refused, o.refusedAt = refused, now
+	e.cfg.Logger.Warn("no room for more partitions: some keys have no backup, or are only in the state file of a "+
+		"node that has left; start more nodes, or raise max_memory", "bytes", e.budget.Bytes())
+}
+
+func (e *Engine) logDroppedDryRuns(now int64) {
+	o := &e.overflow
+	if now < o.dryRunLogAt {
+		return
+	}
+	if dropped := o.dryRunDropped.Swap(false); dropped {
+		o.dryRunLogAt = now + warnEvery
 		e.cfg.Logger.Warn("limits in dry run have forgotten their keys, because enforced limits need the room; " +
 			"raise max_keys or max_memory")
 	}
+}
+
+// logOverflow logs that new keys find no room, and that they do again.
+func (e *Engine) logOverflow(now int64) {
+	o := &e.overflow
 	switch last := o.lastAt.Load(); {
 	case last == 0:
-	case now-last >= int64(10*time.Second) && !e.budget.Tight():
+	case now-last >= overflowEndsAfter && !e.budget.Tight():
 		o.lastAt.Store(0)
 		if o.logged {
 			e.cfg.Logger.Info("there is room for new keys again", "keys", e.budget.Keys(), "bytes", e.budget.Bytes())
 		}
 		o.logged = false
-	case !o.logged && now-o.loggedAt >= int64(time.Minute):
+	case !o.logged && now-o.loggedAt >= warnEvery:
 		o.logged, o.loggedAt = true, now
 		m := e.Memory()
 		e.cfg.Logger.Warn("no room for new keys: no stored key has refilled yet; raise max_keys or max_memory, "+

@@ -32,14 +32,20 @@ func (l *Limit) hasParent() bool { return l.def.Load().parent != nil }
 // under merges the decision of a parent into d. The parent is not in dry run.
 func (d *Decision) under(parent Decision) {
 	if d.DryRun && !parent.OK { // only the parent refuses, so only its wait counts
-		d.DryRun, d.RetryAfter = false, 0
+		d.DryRun = false
+		d.RetryAfter = 0
 	}
+	parentIsStricter := d.OK || parent.RetryAfter > d.RetryAfter
 	switch {
 	case d.Err != nil:
 	case parent.Err != nil:
-		d.OK, d.Err = false, parent.Err
-	case !parent.OK && (d.OK || parent.RetryAfter > d.RetryAfter):
-		d.OK, d.Source, d.AsOf, d.MaxExcess = false, parent.Source, parent.AsOf, parent.MaxExcess
+		d.OK = false
+		d.Err = parent.Err
+	case !parent.OK && parentIsStricter:
+		d.OK = false
+		d.Source = parent.Source
+		d.AsOf = parent.AsOf
+		d.MaxExcess = parent.MaxExcess
 		if parent.Mode == Split && parent.RetryAfter == bucket.Never {
 			d.Mode = Split // the cost may be within the burst, so the answer must name the cause
 		}
@@ -74,7 +80,8 @@ func CheckParents(s *Spec, spec func(name string) *Spec) (depth int, err error) 
 	path := func() string { return `"` + strings.Join(chain, `" under "`) + `"` }
 	for child := s; child.Parent != ""; depth++ {
 		name := child.Parent
-		parent, circle := spec(name), slices.Contains(chain, name)
+		parent := spec(name)
+		circle := slices.Contains(chain, name)
 		chain = append(chain, name)
 		switch {
 		case name == s.Name:

@@ -53,8 +53,8 @@ func (p *Permit) ID() string {
 	return p.id
 }
 
-// number is the short form of a permit's id, which the owner keeps.
-func number(id string) uint64 { return xxhash.Sum64String(id) | 1 }
+// permitNumber is the short form of a permit's id, which the owner keeps.
+func permitNumber(id string) uint64 { return xxhash.Sum64String(id) | 1 }
 
 // Release gives the permit back, also when ctx has ended. The error is ErrPermit if it was not held any more.
 func (p *Permit) Release(ctx context.Context) error {
@@ -104,7 +104,7 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 		return p, r, false
 	}
 	r.Bound = bound
-	if !e.withRoom(func() bool { return e.permits.add(e.budget, p) }) {
+	if added := e.withRoom(func() bool { return e.permits.add(e.budget, p) }); !added {
 		r.fail(ErrOverflow)
 		return p, r, false
 	}
@@ -117,7 +117,8 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	if d.OK {
 		e.permits.list(p)
 	}
-	if d.OK && (d.Source == SourceShare || d.Source == SourceAllow) {
+	withoutOwner := d.Source == SourceShare || d.Source == SourceAllow
+	if d.OK && withoutOwner {
 		p.tellOwner()
 	}
 	if d.Err == nil {
@@ -128,7 +129,7 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	}
 	r.count()
 	if !d.OK {
-		e.permits.update(e.budget, number(p.id), 0, 0)
+		e.permits.end(e.budget, permitNumber(p.id))
 		return nil, *d
 	}
 	return p, *d
@@ -154,7 +155,8 @@ func (l *Limit) permitRequest(key, id string, op owner.Op, ttl time.Duration) (*
 			"%w: %v; ask for more than 0 and at most the %v of the limit, and renew the permit to hold it longer",
 			ErrTTL, ttl, s.TTL)
 	default:
-		r.Permit, r.N = number(id), int64(min(cmp.Or(ttl, s.TTL), bucket.Never/2))
+		r.Permit = permitNumber(id)
+		r.N = int64(min(cmp.Or(ttl, s.TTL), bucket.Never/2)) // the end of the permit must not overflow
 		return r, ok
 	}
 	r.result.RetryAfter = 0
@@ -179,34 +181,39 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	e, now := l.e, l.e.Now()
 	r, ok := l.permitRequest(key, id, op, ttl)
 	_, node, _ := strings.Cut(id, "@")
-	giver := e.members.Peer(node)
+	giver := e.members.Peer(node) // the node that gave the permit; nil: it has gone
 	if r.def.Split {
 		r.to = giver
 	}
-	if r.result.Err == ErrClosed && giver == e.members.Self || ok && r.def.Split && giver == nil {
+	endedWithThisNode := giver == e.members.Self && errors.Is(r.result.Err, ErrClosed)
+	endedWithItsGiver := ok && r.def.Split && giver == nil
+	if endedWithThisNode || endedWithItsGiver {
 		return 0, ErrPermit
-	} else if !ok {
+	}
+	if !ok {
 		return 0, r.result.Err
 	}
 	left, listed := e.permits.look(e.budget, r, now)
-	if left > 0 && !listed { // of a dry run
+	if left > 0 && !listed { // it has passed only by dry run, so no owner knows it
 		if op == owner.Renew {
 			e.permits.update(e.budget, r.Permit, now, r.N)
 		}
 		return time.Duration(r.N), nil
 	}
 	r = r.run(ctx)
-	answered := r.result.Source != SourceShare
-	if op == owner.Release && r.answer.Status != owner.OK && giver != nil && giver != e.members.Self {
-		e.releaseAtGiver(giver, l.Current().Name, key, number(id))
+	givenElsewhere := giver != nil && giver != e.members.Self
+	if op == owner.Release && r.answer.Status != owner.OK && givenElsewhere {
+		e.releaseAtGiver(giver, l.Current().Name, key, permitNumber(id))
 	}
+	answered := r.result.Source != SourceShare
+	ownerMayLag := !answered || e.fallback.Debts() > 0 // it may not have heard of the permit yet
 	switch {
 	case answered && r.result.Err != nil:
 		return 0, r.result.Err
 	case answered && r.result.OK:
 		e.tellGiver(giver, r.Permit, now, r.answer.Wait)
 		return r.answer.Wait, nil
-	case left > 0 && (!answered || e.fallback.Debts() > 0): // the owner may not have heard of the permit yet
+	case left > 0 && ownerMayLag:
 		return left, nil
 	case answered:
 		return 0, ErrPermit
@@ -240,11 +247,9 @@ func (e *Engine) releaseAtGiver(giver *members.Peer, limit, key string, permit u
 
 // releasedElsewhere is the other side of releaseAtGiver.
 func (e *Engine) releasedElsewhere(limit, key string, permit uint64) {
-	e.permits.mu.Lock()
-	p := e.permits.byNumber[permit]
-	e.permits.mu.Unlock()
+	p := e.permits.find(permit)
 	if p != nil && p.key == key && p.l.Current().Name == limit {
-		e.permits.update(e.budget, permit, 0, 0)
+		e.permits.end(e.budget, permit)
 		p.tellOwner()
 		e.loops.wake()
 	}

@@ -36,21 +36,34 @@ func (p *Permit) size() int64 {
 func (h *heldPermits) add(b *budget.Budget, p *Permit) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if int64(len(h.byNumber)) >= b.MaxKeys() || !b.Take(budget.Permits, p.size()) {
+	if int64(len(h.byNumber)) >= b.MaxKeys() {
+		return false
+	}
+	if !b.Take(budget.Permits, p.size()) {
 		return false
 	}
 	if h.byNumber == nil {
-		h.byNumber, h.byKey = map[uint64]*Permit{}, map[limitKey]int64{}
+		h.byNumber = map[uint64]*Permit{}
+		h.byKey = map[limitKey]int64{}
 	}
-	h.byNumber[number(p.id)], h.due = p, min(h.due, p.ends)
+	h.byNumber[permitNumber(p.id)] = p
+	h.due = min(h.due, p.ends)
 	p.l.stats.permits.Add(1)
 	return true
 }
 
+// firstEnd returns a time before which no permit ends.
+func (h *heldPermits) firstEnd() int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.due
+}
+
+// list notes that a permit has been given.
 func (h *heldPermits) list(p *Permit) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.listLocked(h.byNumber[number(p.id)])
+	h.listLocked(h.byNumber[permitNumber(p.id)])
 }
 
 func (h *heldPermits) listLocked(p *Permit) {
@@ -60,24 +73,40 @@ func (h *heldPermits) listLocked(p *Permit) {
 	}
 }
 
+// remove forgets a permit. The caller holds h.mu.
 func (h *heldPermits) remove(b *budget.Budget, p *Permit) {
-	delete(h.byNumber, number(p.id))
+	delete(h.byNumber, permitNumber(p.id))
 	b.Add(budget.Permits, -p.size())
 	p.l.stats.permits.Add(-1)
-	if k := (limitKey{p.l.family, p.key}); p.listed {
-		if h.byKey[k]--; h.byKey[k] == 0 {
-			delete(h.byKey, k)
-		}
+	if !p.listed {
+		return
+	}
+	k := limitKey{p.l.family, p.key}
+	h.byKey[k]--
+	if h.byKey[k] == 0 {
+		delete(h.byKey, k)
 	}
 }
+
+// find returns the permit of a number, or nil.
+func (h *heldPermits) find(permit uint64) *Permit {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.byNumber[permit]
+}
+
+// end forgets a permit.
+func (h *heldPermits) end(b *budget.Budget, permit uint64) { h.update(b, permit, 0, 0) }
 
 // update lets a permit live for so long from now. A life of 0 ends it.
 func (h *heldPermits) update(b *budget.Budget, permit uint64, now, life int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p := h.byNumber[permit]; p != nil && life <= 0 {
+	switch p := h.byNumber[permit]; {
+	case p == nil:
+	case life <= 0:
 		h.remove(b, p)
-	} else if p != nil {
+	default:
 		p.ends = max(p.ends, now+life)
 	}
 }
@@ -101,7 +130,8 @@ func (h *heldPermits) describe(r *owner.Request, now int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if p := h.byNumber[r.Permit]; p != nil && p.listed && p.ends > now {
-		r.N, r.Bound = p.ends-now, p.bound
+		r.N = p.ends - now
+		r.Bound = p.bound
 	} else {
 		r.Op = owner.Release
 	}
@@ -152,9 +182,11 @@ func (h *heldPermits) drop(b *budget.Budget, over func(*Permit) bool) {
 // tickPermits forgets expired permits. After a change of members it tells the owners of the permits that end with
 // this process: they may have taken the process for dead, or lost their lists.
 func (e *Engine) tickPermits(now int64) {
-	h, table := &e.permits, e.members.Routes().Since
+	h := &e.permits
+	table := e.members.Routes().Since
 	h.mu.Lock()
-	due, changed := now >= h.due, h.table != table
+	due := now >= h.due
+	changed := h.table != table
 	h.table = table
 	h.mu.Unlock()
 	if !due && !changed {

@@ -59,7 +59,8 @@ func Attribute(chain []Receipt, merged Decision) {
 	for i := range chain {
 		r := &chain[i]
 		def := r.definition()
-		if i > 0 && def.spec.DryRun {
+		isParent := i > 0
+		if isParent && def.spec.DryRun { // such a parent has no part in the merged decision
 			continue
 		}
 		if def.Rule.Memory() > merged.ResetAfter-rounding {
@@ -71,7 +72,8 @@ func Attribute(chain []Receipt, merged Decision) {
 	}
 	if len(queues) == 1 { // a queue is empty one departure after its delay
 		rate := queues[0].definition().spec.Rate
-		queues[0].Decision.ResetAfter = min(merged.ResetAfter, merged.Delay+rate.Per/time.Duration(rate.Count))
+		departure := rate.Per / time.Duration(rate.Count)
+		queues[0].Decision.ResetAfter = min(merged.ResetAfter, merged.Delay+departure)
 	}
 	if len(slow) == 1 {
 		slow[0].Decision.ResetAfter = merged.ResetAfter
@@ -89,7 +91,10 @@ type Correction struct {
 
 // Correct returns the correction from the cost that was taken to the actual one. Neither is negative.
 func Correct(taken, actual int64, ago time.Duration) Correction {
-	return Correction{Refund: actual <= taken, N: max(taken-actual, actual-taken), Ago: ago}
+	if actual <= taken {
+		return Correction{Refund: true, N: taken - actual, Ago: ago}
+	}
+	return Correction{N: actual - taken, Ago: ago}
 }
 
 // Apply corrects the take of one receipt. A take that passed only by dry run has cost nothing, and stays so.
@@ -103,7 +108,8 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 	case r.Decision.Source == SourceAllow:
 		return r.Decision
 	}
-	return r.Limit.undo(ctx, r.Key, c.N, bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter}, r.Decision)
+	taken := bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter}
+	return r.Limit.undo(ctx, r.Key, c.N, taken, r.Decision)
 }
 
 // ApplyAll corrects a take at all limits of its chain at the same time. failed has the receipts that gave an error.

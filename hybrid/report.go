@@ -9,40 +9,59 @@ import (
 func (e *Engine) tickCredit(now int64) {
 	e.credit.Tick(now, func(entry *credit.Entry) {
 		var r request
-		if !r.initReport(e, entry) || r.start(now, func(r *request) { r.entry.Reported() }) == nil {
+		if !r.initReport(e, entry) {
 			entry.Reported()
+			return
 		}
+		r.startThen(now, func(r *request) { r.entry.Reported() })
 	})
 }
 
 // initReport prepares the report of a busy key. It returns false if the limit is gone.
 func (r *request) initReport(e *Engine, entry *credit.Entry) bool {
-	t := entry.Policy()
-	if t == nil {
+	policy := entry.Policy()
+	if policy == nil {
 		return false
 	}
-	if r.limit = e.find(t.Limit, t.Plan, entry.Key); r.limit == nil {
+	r.limit = e.find(policy.Limit, policy.Plan, entry.Key)
+	if r.limit == nil {
 		return false
 	}
-	if r.def = r.limit.def.Load(); t != &r.def.Policy {
+	r.def = r.limit.def.Load()
+	if policy != &r.def.Policy { // the limit has changed, and that ends its credit
 		entry.Return(owner.Recall{})
 	}
 	r.locate(entry.Key)
-	r.Op, r.Force, r.entry, r.background = owner.Report, true, entry, true
+	r.Op = owner.Report
+	r.Force = true
+	r.entry = entry
+	r.background = true
 	return true
 }
 
-// giveBack returns the credit of a key to its owner. It says whether the owner has it already.
+// giveBack returns the credit of a key to its owner. It says whether the owner has it already. entry may be nil.
 func (e *Engine) giveBack(entry *credit.Entry, recall owner.Recall, now int64) bool {
+	if entry == nil {
+		return false
+	}
+	if mustReport := entry.Return(recall); !mustReport {
+		return false
+	}
 	r := request{returning: true}
-	return entry != nil && entry.Return(recall) && r.initReport(e, entry) &&
-		r.start(now, func(*request) {}) == nil && r.answer.Status == owner.OK
+	if !r.initReport(e, entry) {
+		return false
+	}
+	sent := r.start(now, func(*request) {})
+	return sent == nil && r.answer.Status == owner.OK
 }
 
 // recalled answers an owner's recall, like giveBack.
 func (e *Engine) recalled(now int64, limit, key string, recall owner.Recall) bool {
 	l, ok := e.Lookup(limit)
-	return ok && recall.Holder == e.members.Process() && e.giveBack(l.credit.Find(key), recall, now)
+	if !ok || recall.Holder != e.members.Process() {
+		return false
+	}
+	return e.giveBack(l.credit.Find(key), recall, now)
 }
 
 // returnCredit gives back all credit. The node asks for none from now on.

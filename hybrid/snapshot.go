@@ -29,7 +29,7 @@ type placement struct {
 }
 
 func (e *Engine) placement() placement {
-	return placement{uint64(e.cfg.Ring.Partitions), e.cfg.Ring.Seed, e.alone()}
+	return placement{partitions: uint64(e.cfg.Ring.Partitions), seed: e.cfg.Ring.Seed, private: e.alone()}
 }
 
 // WriteSnapshot writes all records of this node, for Restore. wall is the time of day now. Requests go on meanwhile.
@@ -57,13 +57,16 @@ func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
 func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	var in wire.Reader
 	in.Reset(snapshot)
-	version, now := in.Uint(), e.Now()
-	at := now - min(now, max(0, wall.UnixNano()-in.Int()))
+	now := e.Now()
+	version := in.Uint()
+	writtenAt := in.Int()
+	age := max(0, wall.UnixNano()-writtenAt)
+	at := max(0, now-age) // of the snapshot, by the engine's clock
 	var saved placement
 	var owned, shares []replica.Copy
 	switch version {
 	case snapshotVersion:
-		saved = placement{in.Uint(), in.Uint(), in.Bool()}
+		saved = placement{partitions: in.Uint(), seed: in.Uint(), private: in.Bool()}
 		partitions := int(min(saved.partitions, math.MaxInt32))
 		owned = replica.ReadCopies(&in, at, partitions)
 		shares = replica.ReadCopies(&in, at, partitions)
@@ -80,11 +83,11 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 		_, partition := e.place(r.Table, r.Key)
 		return partition
 	}
-	if !e.owner.Restored.Swap(true) {
+	if first := !e.owner.Restored.Swap(true); first {
 		e.split.Store.RestoreRecords(now, shares, place, 0)
 	}
 	switch {
-	case saved.private:
+	case saved.private: // a node alone has no history, so the checksum tells its snapshots apart
 		sum := sha256.Sum256(snapshot)
 		e.owner.Store.RestoreRecords(now, owned, place, binary.LittleEndian.Uint64(sum[:]))
 	case saved == e.placement():
@@ -92,6 +95,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	default:
 		e.owner.Store.RestoreRecords(now, owned, place, 0)
 	}
+	e.noteUse()
 	return nil
 }
 

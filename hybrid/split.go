@@ -17,7 +17,7 @@ func (e *Engine) splits(s *Spec) bool {
 // followMembers defines anew the limits for which a new member table has changed the answer of splits.
 func (e *Engine) followMembers() {
 	since := e.members.Routes().Since
-	if e.followed.Swap(since) == since {
+	if before := e.followed.Swap(since); before == since {
 		return
 	}
 	e.inline.mu.Lock()
@@ -45,6 +45,7 @@ func (l *Limit) followMembers() {
 	}
 }
 
+// shareFor is policyFor for this node's share in mode Split.
 func (e *Engine) shareFor(limit, plan, key string) *owner.Policy {
 	if l := e.find(limit, plan, key); l != nil {
 		hash, _ := e.place(limit, key)
@@ -54,17 +55,18 @@ func (e *Engine) shareFor(limit, plan, key string) *owner.Policy {
 }
 
 // share returns this node's part of a limit in mode Split. The hash of the key says which nodes get the odd tokens.
-func (e *Engine) share(d *definition, hash uint64) *owner.Policy {
-	routes, shares := e.members.Routes(), d.shares.Load()
-	k := len(routes.Sharers)
-	if shares == nil || len(*shares) != k {
-		shares = new(make([]owner.Policy, k))
-		for rank := range k {
-			(*shares)[rank] = d.Share(k, rank, routes.Since)
+func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
+	routes := e.members.Routes()
+	nodes := len(routes.Sharers)
+	shares := def.shares.Load()
+	if shares == nil || len(*shares) != nodes {
+		shares = new(make([]owner.Policy, nodes))
+		for rank := range nodes {
+			(*shares)[rank] = def.Share(nodes, rank, routes.Since)
 		}
-		d.shares.Store(shares)
+		def.shares.Store(shares)
 	}
-	if k == 1 {
+	if nodes == 1 {
 		return &(*shares)[0]
 	}
 	return &(*shares)[ring.Rank(routes.Sharers, e.cfg.Node, hash)]

@@ -24,6 +24,7 @@ type resetTransfer struct {
 	notBefore int64
 }
 
+// setTable plans a transfer to each member that is new to this node.
 func (s *shareResets) setTable(c *replica.Change, members []replica.Member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,7 +50,7 @@ func (s *shareResets) take(now int64) (ready []resetTransfer, next int64) {
 	var later []resetTransfer
 	for _, t := range s.due {
 		switch {
-		case !slices.Contains(s.members, t.to):
+		case !slices.Contains(s.members, t.to): // the member has gone
 		case now < t.notBefore:
 			later = append(later, t)
 			next = earliest(next, t.notBefore)

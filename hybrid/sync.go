@@ -44,7 +44,7 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 	}
 	var d owner.Decision
 	return standing.ReadSync(in, ownTime, func(r *owner.Request) {
-		if needsAge && r.From != e.members.Process() && !e.members.Running(r.From).ClockKnown() {
+		if needsAge && !e.knowsClockOf(r.From) {
 			counted(r, &owner.Decision{Status: owner.Retry})
 			return
 		}
@@ -57,6 +57,11 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 		e.decide(now, r, &d)
 		counted(r, &d)
 	})
+}
+
+// knowsClockOf says that this node can convert the times of a process to its own clock.
+func (e *Engine) knowsClockOf(process uint64) bool {
+	return process == e.members.Process() || e.members.Running(process).ClockKnown()
 }
 
 // serveSync counts the uses of a sync, and renews the standing credit of the node that has sent it.
@@ -77,8 +82,8 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	if hasRoom && !e.budget.Tight() && e.owner.Store.Leased(now) {
 		reply.News, complete, reply.Leased = e.near.Renew(now, sync.Table, sync.From, sync.Cursor)
 	}
-	for _, t := range sync.Policy {
-		reply.Accepted = append(reply.Accepted, complete && e.accepts(t))
+	for _, policy := range sync.Policy {
+		reply.Accepted = append(reply.Accepted, complete && e.accepts(policy))
 	}
 	if start, _ := e.near.Start(); start > reply.News.End { // the list has restarted since the news
 		clear(reply.Accepted)
@@ -86,24 +91,21 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	return encoded(reply.Write)
 }
 
-// accepts says that this node keeps enough tokens back for another node's standing credit under some policy.
-func (e *Engine) accepts(t *owner.Policy) bool {
-	if !t.Standing || e.near.Suspended(t.Limit) {
+// accepts says that this node keeps enough tokens back for another node's standing credit under their policy.
+func (e *Engine) accepts(theirs *owner.Policy) bool {
+	if !theirs.Standing || e.near.Suspended(theirs.Limit) {
 		return false
 	}
-	if t.Limit == ThrottleLimit {
+	if theirs.Limit == ThrottleLimit {
 		return !e.values.throttlesFull(e.Now())
 	}
-	l, ok := e.Lookup(t.Limit)
-	if ok {
-		l, ok = l.Plan(t.Plan)
-	}
+	l, ok := e.lookupPlan(theirs.Limit, theirs.Plan)
 	if !ok { // this node decides by the policy that requests bring
 		e.acceptedUnknown.Store(true)
 		return true
 	}
 	own := l.def.Load()
-	return own.Standing && own.Text == t.Text && own.Overshoot >= t.Overshoot
+	return own.Standing && own.Text == theirs.Text && own.Overshoot >= theirs.Overshoot
 }
 
 // sendRecalls sends the recalls of standing credit that are due.
@@ -111,7 +113,7 @@ func (e *Engine) sendRecalls() {
 	for _, recall := range e.near.Recalls() {
 		msg := encoded(func(w *wire.Writer) { standing.WriteRecall(w, &recall) })
 		done := func(answer []byte, _ error) { e.recallAnswered(&recall, answer) }
-		if e.callMember(recall.To, msg, done) != nil {
+		if err := e.callMember(recall.To, msg, done); err != nil {
 			e.near.Failed(&recall)
 		}
 	}
@@ -120,7 +122,7 @@ func (e *Engine) sendRecalls() {
 // recallAnswered counts the uses in the answer to a recall. The answer is empty if none will come.
 func (e *Engine) recallAnswered(recall *near.Recall, answer []byte) {
 	var sync standing.Sync
-	var behind []int
+	var behind []int // the partitions whose uses this node could not count
 	ok := decoded(answer, func(in *wire.Reader) {
 		in.Uint() // the kind
 		sync = e.countUses(e.Now(), in, false, func(r *owner.Request, d *owner.Decision) {
@@ -145,8 +147,10 @@ func (e *Engine) recallAnswered(recall *near.Recall, answer []byte) {
 // survey goes on completing the list of near keys. It returns when it wants to be called again, or 0.
 // While it waits for something else, the tick calls it again.
 func (e *Engine) survey(now int64) (next int64) {
-	if e.near.Nodes() > 0 && e.owner.Survey(now, surveyStep) {
-		next = now + int64(time.Millisecond)
+	if e.near.Nodes() > 0 {
+		if more := e.owner.Survey(now, surveyStep); more {
+			next = now + int64(time.Millisecond)
+		}
 	}
 	e.sendRecalls()
 	return next

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"context"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
@@ -47,7 +48,7 @@ func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 // Begin is the way of every take. It never waits for another node, so a caller can begin many takes at once.
 // Begin returns nil if it has written the decision to d, which must be zero. Otherwise pass the result to Finish.
 //
-// To return the decision would cost a tenth of the time of a take.
+// An ordinary take ends at step 4 or 5, without a lock and without an allocation.
 func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pending {
 	// 1. Check the key. A throttle has the keys of the Redis port, which may have any length.
 	if err := CheckKey(key); err != nil && l.Current().Name != ThrottleLimit {
@@ -66,18 +67,28 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	def := l.For(key).def.Load()
 	hash, partition := def.place(key)
 
-	// 4. Decide a key in recent use without a lock and without an allocation. A key of this node has a cell.
-	// For a key of another node, this node spends credit, and the next tick tells the owner.
 	if def.isOrdinary(cost) {
-		decided := def.takeFromCell(d, key, hash, partition, cost, now) ||
-			def.takeOnCredit(d, key, hash, partition, cost, purpose, now)
-		if decided {
+		// 4. A key of this node that is in recent use has a cell. One compare-and-swap decides.
+		o, policy := l.e.owner, &def.Policy
+		if def.Split {
+			o, policy = l.e.split, l.e.share(def, hash)
+		}
+		if cell := o.Cell(policy, partition, hash, key); cell != nil {
+			if out, decided := o.Take(cell, cost, now); decided {
+				def.describeCell(d, &out)
+				def.countLockFree(d)
+				return nil
+			}
+		}
+
+		// 5. For a key of another node, spend credit. The next tick tells the owner.
+		if def.takeOnCredit(d, key, hash, partition, cost, purpose, now) {
 			def.countLockFree(d)
 			return nil
 		}
 	}
 
-	// 5. Let the owner decide. If this node is the owner, it decides now, under the lock of the partition.
+	// 6. Let the owner decide. If this node is the owner, it decides now, under the lock of the partition.
 	// Another owner gets a message, and Finish waits. If the owner is silent, the limit's Fallback decides.
 	var r request
 	r.purpose = purpose
@@ -88,7 +99,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 		}
 	}
 
-	// 6. Count the decision. A limit in dry run turns a denial into an admission here.
+	// 7. Count the decision. A limit in dry run turns a denial into an admission here.
 	r.finish(d)
 	return nil
 }
@@ -127,26 +138,12 @@ func (def *definition) isOrdinary(cost int64) bool {
 	return cost > 0 && cost <= def.spec.Burst && !l.gone.Load() && !l.e.closed()
 }
 
-// takeFromCell decides a take with one compare-and-swap, if the key has a cell at this node.
-func (def *definition) takeFromCell(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {
-	e := def.limit.e
-	o, policy := e.owner, &def.Policy
-	if def.Split {
-		o, policy = e.split, e.share(def, hash)
-	}
-	cell := o.Cell(policy, partition, hash, key)
-	if cell == nil {
-		return false
-	}
-	out, decided := o.Take(cell, cost, now)
-	if !decided {
-		return false
-	}
+// describeCell writes the outcome of a cell to a decision.
+func (def *definition) describeCell(d *Decision, out *bucket.Outcome) {
 	d.OK = out.OK
 	d.RetryAfter = out.Wait
 	d.Source = def.ownSource
 	def.describe(d, credit.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
-	return true
 }
 
 // takeOnCredit decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/bits"
@@ -16,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 is a look, which is
+// Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
 // refused if the key is in debt.
 type Take struct {
 	Limit   *Limit
@@ -37,7 +38,7 @@ type AllDecision struct {
 
 // All is a take-all that BeginAll has started. Call Finish once. It goes through four steps:
 //
-//  1. look: if this node knows that a key refuses, nobody is asked.
+//  1. precheck: if this node knows that a key refuses, nobody is asked.
 //  2. askOwners: the keys that need another node are taken, all at once.
 //  3. takeHere: the rest is taken from credit, or from this node's own keys.
 //  4. undo: if a key has refused, the others get their tokens back.
@@ -47,7 +48,7 @@ type All struct {
 	parts   []part
 	order   []*part // by hash, so that two take-alls do not each hold a key that the other needs
 	links   []link
-	missing atomic.Int32 // results of the present step
+	missing atomic.Int32 // results that the present step still waits for
 	state   atomic.Int32
 	done    chan struct{}
 	pending Pending
@@ -97,11 +98,8 @@ func (e *Engine) BeginAll(takes []Take) *All {
 	for i, t := range takes {
 		x.addChain(i, t, index)
 	}
-	for _, k := range x.links {
-		// A parent was removed just now. Its child may have got another one before.
-		if p := &x.parts[k.part]; p.result.Err == ErrClosed && !e.closed() && !takes[k.take].Limit.gone.Load() {
-			return e.BeginAll(takes)
-		}
+	if x.lostParent(takes) {
+		return e.BeginAll(takes) // the child may have got another parent before
 	}
 	for i := range x.parts {
 		x.order = append(x.order, &x.parts[i])
@@ -111,14 +109,25 @@ func (e *Engine) BeginAll(takes []Take) *All {
 	keys := x.ownKeys()
 	e.takingAll.each(keys, (*sync.Mutex).Lock)
 	defer e.takingAll.each(keys, (*sync.Mutex).Unlock)
-	x.look(e.Now())
+	x.precheck(e.Now())
 	x.askOwners()
 	return x
 }
 
+// lostParent says that a parent was removed while its part was added.
+func (x *All) lostParent(takes []Take) bool {
+	return slices.ContainsFunc(x.links, func(k link) bool {
+		partGone := errors.Is(x.parts[k.part].result.Err, ErrClosed)
+		return partGone && !x.e.closed() && !takes[k.take].Limit.gone.Load()
+	})
+}
+
 // keyLocks let the take-alls of a node use its own keys one after the other. Without them, many take-alls could pass
-// the look at an almost empty key. Until they were undone, they would hold all tokens of their other keys.
-type keyLocks [64]sync.Mutex
+// the precheck of an almost empty key. Until they were undone, they would hold all tokens of their other keys.
+type keyLocks [1 << keyLockBits]sync.Mutex
+
+// keyLockBits is how many bits of a key's hash choose its lock. So a set of locks fits into a uint64.
+const keyLockBits = 6
 
 // each calls f for the locks whose bits are set, always in the same order.
 func (l *keyLocks) each(set uint64, f func(*sync.Mutex)) {
@@ -134,7 +143,7 @@ func (x *All) ownKeys() (set uint64) {
 		switch {
 		case p.decided || p.covered:
 		case p.here():
-			set |= 1 << (p.Hash >> 58)
+			set |= 1 << (p.Hash >> (64 - keyLockBits))
 		default:
 			return 0
 		}
@@ -144,24 +153,11 @@ func (x *All) ownKeys() (set uint64) {
 
 // addChain adds a take on its limit and on the parents of that limit.
 func (x *All) addChain(take int, t Take, index map[limitKey]int) {
-	for l, key, depth := t.Limit, strings.Clone(t.Key), 0; ; depth++ {
-		i, ok := index[limitKey{l.family, key}]
-		if !ok {
-			i, x.parts = len(x.parts), append(x.parts, part{})
-			index[limitKey{l.family, key}] = i
-		}
-		x.links = append(x.links, link{take, i, key})
-		p, parent := &x.parts[i], l.Parent()
-		if t.Cost < 0 || p.result.Err == nil {
-			cost := t.Cost
-			if cost >= 0 {
-				cost += min(p.N, math.MaxInt64-cost)
-			}
-			if t.Purpose == Refundable {
-				p.purpose = Refundable
-			}
-			p.decided = !p.init(cmp.Or(p.limit, l), key, owner.Take, cost)
-		}
+	l, key := t.Limit, strings.Clone(t.Key)
+	for depth := 0; ; depth++ {
+		p := x.link(take, limitKey{l.family, key}, index)
+		parent := l.Parent()
+		p.addCost(l, key, &t)
 		if parent != nil && parent.gone.Load() {
 			parent = l.Parent() // the limit may have got another parent just before
 		}
@@ -169,18 +165,50 @@ func (x *All) addChain(take int, t Take, index map[limitKey]int) {
 		case parent == nil || t.Alone:
 			return
 		case parent.gone.Load():
-			p.fail(fmt.Errorf("%w: %q under %q", ErrParent, p.def.Limit, parent.Current().Name))
+			p.reject(fmt.Errorf("%w: %q under %q", ErrParent, p.def.Limit, parent.Current().Name))
+			return
 		case depth == MaxParents:
-			p.fail(fmt.Errorf("%w %q: it has more than %d parents", ErrSpec, t.Limit.Current().Name, MaxParents))
-		default:
-			l, key = parent, parent.Current().Name
-			continue
+			p.reject(fmt.Errorf("%w %q: it has more than %d parents", ErrSpec, t.Limit.Current().Name, MaxParents))
+			return
 		}
-		p.decided = true
-		return
+		l, key = parent, parent.Current().Name
 	}
 }
 
+// link notes that a take needs a key, and returns the part of that key. index has the places of the parts.
+func (x *All) link(take int, k limitKey, index map[limitKey]int) *part {
+	i, known := index[k]
+	if !known {
+		i = len(x.parts)
+		x.parts = append(x.parts, part{})
+		index[k] = i
+	}
+	x.links = append(x.links, link{take: take, part: i, key: k.key})
+	return &x.parts[i]
+}
+
+// addCost adds the cost of a take to the part. A negative cost replaces the sum, so that the part fails.
+func (p *part) addCost(l *Limit, key string, t *Take) {
+	cost := t.Cost
+	if cost >= 0 {
+		if p.result.Err != nil {
+			return
+		}
+		cost += min(p.N, math.MaxInt64-cost)
+	}
+	if t.Purpose == Refundable {
+		p.purpose = Refundable
+	}
+	needsState := p.init(cmp.Or(p.limit, l), key, owner.Take, cost)
+	p.decided = !needsState
+}
+
+func (p *part) reject(err error) {
+	p.fail(err)
+	p.decided = true
+}
+
+// failed says that the whole cannot pass any more.
 func (x *All) failed() bool {
 	return slices.ContainsFunc(x.order, (*part).refused) || x.state.Load() == abandoned
 }
@@ -192,7 +220,8 @@ func (x *All) findCredit(now int64) {
 		switch {
 		case p.decided:
 		case p.hasGrant():
-			balance, p.covered = p.entry.Balance(p.entry.Left()), true
+			balance = p.entry.Balance(p.entry.Left())
+			p.covered = true
 		case p.mayUseStanding():
 			balance, p.covered = x.e.standing.Covers(&p.Request, now)
 		}
@@ -204,34 +233,47 @@ func (x *All) findCredit(now int64) {
 }
 
 func (p *part) hasGrant() bool {
-	return p.Op == owner.Take && p.entry != nil && p.entry.Policy() == &p.def.Policy && p.entry.Left() >= p.N
+	return p.Op == owner.Take && p.hasCurrentEntry() && p.entry.Left() >= p.N
 }
 
-// look describes each part by what this node knows, and takes nothing.
-func (x *All) look(now int64) {
+// precheck describes each part by what this node knows, and takes nothing. It decides the parts that would refuse.
+func (x *All) precheck(now int64) {
 	for i := range x.parts {
 		switch p := &x.parts[i]; {
 		case p.decided || p.covered:
 		case p.here():
-			check := p.request
-			check.Op, p.result.OK = owner.Check, true
-			if check.decideHere(now) && check.answer.Status != owner.Full {
-				check.conclude(now)
-				p.result, p.decided = check.result, !check.result.OK
-			}
-		case p.N > p.def.spec.Burst:
-			if p.neverFits() {
-				p.refuseForEver(now)
-				p.decided = true
-			}
+			p.checkHere(now)
+		case p.neverFits():
+			p.refuseForEver(now)
+			p.decided = true
 		default:
-			p.describeKnown(p.known(now), now)
-			if p.entry != nil && p.entry.Policy() == &p.def.Policy {
-				p.result.RetryAfter, _ = p.entry.Refused(p.N, now)
-			}
-			p.result.OK, p.decided = p.result.RetryAfter == 0, p.result.RetryAfter > 0
+			p.checkLastRefusal(now)
 		}
 	}
+}
+
+// checkHere asks this node's owner whether the take would pass.
+func (p *part) checkHere(now int64) {
+	check := p.request
+	check.Op = owner.Check
+	p.result.OK = true
+	answered := check.decideHere(now)
+	if !answered || check.answer.Status == owner.Full {
+		return
+	}
+	check.conclude(now)
+	p.result = check.result
+	p.decided = !check.result.OK
+}
+
+// checkLastRefusal refuses the part if the owner's last refusal still holds.
+func (p *part) checkLastRefusal(now int64) {
+	p.describeKnown(p.known(now), now)
+	if p.hasCurrentEntry() {
+		p.result.RetryAfter, _ = p.entry.Refused(p.N, now)
+	}
+	p.result.OK = p.result.RetryAfter == 0
+	p.decided = p.result.RetryAfter > 0
 }
 
 // run starts a request of the present step. The last result to arrive calls next.
@@ -242,12 +284,14 @@ func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 		x.arrived(next)
 	}
 	now := x.e.Now()
-	decided := r.takeStanding(now) || r.takeGranted(now)
-	waits = !decided && r.start(now, then) != nil
-	if !waits {
-		then(r)
+	onCredit := r.takeStanding(now) || r.takeGranted(now)
+	if !onCredit {
+		if sent := r.start(now, then); sent != nil {
+			return true
+		}
 	}
-	return waits
+	then(r)
+	return false
 }
 
 // arrived is called for each request of a step, and once more when all have been started.
@@ -260,17 +304,25 @@ func (x *All) arrived(next func()) {
 
 // take starts the takes of the parts that pick chooses, until one is refused at once.
 func (x *All) take(pick func(*part) bool, next func()) {
-	for i, stop := 0, x.failed(); i < len(x.order) && !stop; i++ {
-		if p := x.order[i]; !p.decided && pick(p) {
-			r := p.request
-			stop = !x.run(&r, p.took, next) && p.refused()
+	if x.failed() {
+		return
+	}
+	for _, p := range x.order {
+		if p.decided || !pick(p) {
+			continue
+		}
+		r := p.request
+		if waits := x.run(&r, p.took, next); !waits && p.refused() {
+			return
 		}
 	}
 }
 
+// took takes in the result of the part's take.
 func (p *part) took(r *request) {
-	p.request, p.decided = *r, true
+	p.request = *r
 	p.result.Shared = r.shared
+	p.decided = true
 	p.taken = r.result.OK && r.Op == owner.Take && r.result.Source != SourceAllow
 }
 
@@ -287,22 +339,32 @@ func (x *All) takeHere() {
 // undo gives the tokens back unless all parts have passed. The caller waits for that, so its next request finds them.
 func (x *All) undo() {
 	end := func() { close(x.done) }
-	if x.failed() || !x.state.CompareAndSwap(running, passed) {
+	if !x.failed() {
+		x.state.CompareAndSwap(running, passed) // it fails if the caller has given up just now
+	}
+	if x.state.Load() != passed {
 		for i := range x.parts {
-			p := &x.parts[i]
-			if !p.taken {
-				continue
-			}
-			back := p.request
-			back.Op, back.At, back.Reset = owner.Refund, p.at, p.result.ResetAfter
-			back.answer, back.underWay = owner.Decision{}, false
-			p.result.Remaining, p.result.Delay = min(p.result.Remaining+p.N, p.def.spec.Burst), 0
-			if !x.cancelHere(&back) {
-				x.run(&back, func(r *request) { p.result.ResetAfter = r.result.ResetAfter }, end)
+			if p := &x.parts[i]; p.taken {
+				x.refund(p, end)
 			}
 		}
 	}
 	x.arrived(end)
+}
+
+// refund gives the tokens of a part back, and describes its key as if they had not been taken.
+func (x *All) refund(p *part, next func()) {
+	back := p.request
+	back.Op = owner.Refund
+	back.At = p.at
+	back.Reset = p.result.ResetAfter
+	back.answer = owner.Decision{}
+	back.underWay = false
+	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.Burst)
+	p.result.Delay = 0
+	if canceled := x.cancelHere(&back); !canceled {
+		x.run(&back, func(r *request) { p.result.ResetAfter = r.result.ResetAfter }, next)
+	}
 }
 
 // cancelHere undoes a take that no owner has heard of yet, and says whether it could.
@@ -310,61 +372,8 @@ func (x *All) cancelHere(r *request) bool {
 	if r.onStanding {
 		return x.e.standing.Cancel(&r.Request)
 	}
-	return r.owed && x.e.fallback.Cancel(&r.Request, true, x.e.Now())
-}
-
-// Finish waits for the result. If ctx ends first, nothing is taken.
-func (x *All) Finish(ctx context.Context) AllDecision {
-	select {
-	case <-x.done:
-		return x.result()
-	default:
+	if r.owed {
+		return x.e.fallback.Cancel(&r.Request, true, x.e.Now())
 	}
-	select {
-	case <-x.done:
-	case <-ctx.Done():
-		if x.state.CompareAndSwap(running, abandoned) {
-			x.e.stats.canceled.Add(1)
-			gaveUp := []Decision{{Source: SourceDeny, Err: ctx.Err()}}
-			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(gaveUp, x.takes)}
-		}
-	}
-	return x.result()
-}
-
-// result counts and describes what was decided. In a refusal, a part that would have passed counts as nothing.
-func (x *All) result() AllDecision {
-	all := AllDecision{OK: x.state.Load() == passed, Decisions: make([]Decision, x.takes)}
-	for i := range x.parts {
-		if p := &x.parts[i]; p.refused() {
-			all.RetryAfter, all.Err = max(all.RetryAfter, p.result.RetryAfter), cmp.Or(all.Err, p.result.Err)
-			if !slices.Contains(all.Violated, p.def.Limit) {
-				all.Violated = append(all.Violated, p.def.Limit)
-			}
-		}
-	}
-	if all.Err != nil {
-		all.RetryAfter = waitWithError(all.RetryAfter)
-	}
-	if all.Err == ErrUndecided {
-		x.e.stats.undecided.Add(1)
-	}
-	for i := range x.parts {
-		if p := &x.parts[i]; all.Err != nil {
-			all.Violated, p.result.OK = nil, false
-			if p.advisory() {
-				p.result.Err = nil
-			}
-		} else if all.OK || !p.result.OK {
-			p.count()
-		}
-	}
-	for i, k := range x.links {
-		if p := &x.parts[k.part]; i == 0 || x.links[i-1].take != k.take {
-			all.Decisions[k.take] = p.result
-		} else if !p.advisory() {
-			all.Decisions[k.take].under(p.result)
-		}
-	}
-	return all
+	return false
 }

@@ -22,9 +22,10 @@ func (n *simNode) user(key string) user { return user{n, n.limit, key} }
 func loneUser(t testing.TB, s Spec, cfg Config) user {
 	n := newWorld(t, *firstSeed, 1, s, 0).nodes[0]
 	n.boot()
-	cfg.Node, cfg.Ring, cfg.clock = n.name, n.w.cfg.Ring, func() int64 { return worldEpoch + n.w.now }
+	cfg.Node, cfg.Ring = n.name, n.w.cfg.Ring
 	cfg.Ring.Seed = *firstSeed
-	n.e = New(cfg)
+	n.driver = &simDriver{clock: func() int64 { return worldEpoch + n.w.now }}
+	n.e = newEngine(cfg, n.driver)
 	n.limit = n.define(s)
 	return n.user("k")
 }

@@ -63,6 +63,7 @@ func (v *Values) init(e *Engine) {
 		Lease:         e.cfg.ttl(),
 		HasRoom:       v.hasRoom,
 		Crowded:       v.crowded,
+		Committed:     e.noteUse,
 		BackUpNow:     v.backUpNow,
 		ThrottleInUse: v.throttleInUse,
 		ResetThrottle: v.resetThrottle,

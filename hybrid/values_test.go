@@ -211,7 +211,7 @@ func TestAFormerOwnerBringsNoOldValueBack(t *testing.T) {
 }
 
 func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
-	u := loneUser(t, slow(1), Config{MaxMemory: 1 << 20, spawn: func(f func()) { f() }})
+	u := loneUser(t, slow(1), Config{MaxMemory: 1 << 20})
 	u.answers(ErrNoHandler, "get k")
 	serveCounters(u.e)
 	u.answers(1, "add k 1000", 1000*sec)

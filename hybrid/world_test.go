@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -256,6 +257,7 @@ type simNode struct {
 	id            int
 	name          string
 	e             *Engine
+	driver        *simDriver
 	limit         *Limit
 	alive, paused bool
 	hostDown      bool // of a dead node: its address is silent, so there is no proof
@@ -268,6 +270,18 @@ type simNode struct {
 	pollAt        int64            // by the engine's clock; 0: no poll is due
 }
 
+// simDriver runs nothing by itself. The test calls tick and poll.
+type simDriver struct {
+	clock func() int64
+	woken atomic.Bool
+}
+
+func (d *simDriver) now() int64     { return d.clock() }
+func (d *simDriver) wake()          { d.woken.Store(true) }
+func (d *simDriver) spawn(f func()) { f() }
+func (d *simDriver) run(*Engine)    {}
+func (d *simDriver) close()         {}
+
 // boot begins a process.
 func (n *simNode) boot() {
 	w, cfg := n.w, n.w.cfg
@@ -275,8 +289,8 @@ func (n *simNode) boot() {
 	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
 	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
 	cfg.Node, cfg.Network = n.name, n
-	cfg.clock, cfg.spawn = func() int64 { return worldEpoch + w.now + n.skew }, func(f func()) { f() }
-	n.e = New(cfg)
+	n.driver = &simDriver{clock: func() int64 { return worldEpoch + w.now + n.skew }}
+	n.e = newEngine(cfg, n.driver)
 	if n.limit = n.define(w.spec); w.onBoot != nil {
 		w.onBoot(n.e)
 	}
@@ -308,8 +322,7 @@ func (n *simNode) repeat(d int64, f func() (next int64)) { n.after(d, func() { n
 
 // settle lets the engine poll if it has asked for that. Call it after each direct call of the engine.
 func (n *simNode) settle() {
-	if len(n.e.loops.kick) > 0 {
-		<-n.e.loops.kick
+	if n.driver.woken.Swap(false) {
 		n.pollBy(n.e.Now())
 	}
 }

@@ -51,8 +51,12 @@ func newWatcher(events *eventLog, logger *slog.Logger) *watcher {
 
 func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
 
-// run looks every watchTime until stop.
+// run looks every watchTime until stop. A node alone gets one look, because its health never changes.
 func (w *watcher) run(n *Node) {
+	if n.parts.Cluster == nil {
+		w.look(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
+		return
+	}
 	t := time.NewTicker(max(watchTime, n.parts.SyncInterval))
 	defer t.Stop()
 	for {

@@ -84,6 +84,9 @@ func (r *Recent) Tick(now int64) {
 	r.left = Budget
 }
 
+// Sampling reports whether Note records only a sample at present.
+func (r *Recent) Sampling() bool { return r.every.Load() > 1 }
+
 // Bytes returns about the memory that the counts take.
 func (r *Recent) Bytes() int64 {
 	r.mu.Lock()

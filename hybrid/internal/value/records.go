@@ -30,6 +30,8 @@ type Config struct {
 	HasRoom func(partition, keys, bytes int, now int64) bool
 	// Crowded says that room is scarce, so deleted and expired values must not hold it for long.
 	Crowded func(partition int) bool
+	// Committed follows each commit. It wakes an idle node, which must evict the values later.
+	Committed func()
 	// BackUpNow sends a key to its backup before the next tick.
 	BackUpNow func(partition int, key string)
 	// ThrottleInUse says whether a throttle has counted the key.
@@ -115,6 +117,7 @@ func (r *Records) Commit(changes []Change) bool {
 	if !r.writeAll(changes) {
 		return false
 	}
+	r.cfg.Committed()
 	for i := range changes {
 		c := &changes[i]
 		if c.ResetThrottle {

@@ -1,0 +1,88 @@
+package hybrid
+
+import (
+	"sync"
+
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+const (
+	// maxPayments bounds the debts that are on their way to one owner, so that new requests get through too.
+	maxPayments = 128
+	// maxPaymentsAtOnce bounds the work of one call of Engine.pay.
+	maxPaymentsAtOnce = 16 * maxPayments
+)
+
+// payments is the state of Engine.pay.
+type payments struct {
+	mu   sync.Mutex
+	turn int // the partition that was served last
+}
+
+// pay tells owners what this node has decided without them.
+func (e *Engine) pay(now int64) {
+	s := &e.payments
+	if e.fallback.Debts() == 0 {
+		return
+	}
+	if !s.mu.TryLock() {
+		return
+	}
+	defer s.mu.Unlock()
+	owners := e.members.Routes().Owners
+	left := maxPaymentsAtOnce
+	for n := 0; n < len(owners) && left > 0; n++ {
+		s.turn = (s.turn + 1) % len(owners)
+		to := owners[s.turn]
+		// While an ask is overdue, its late answer may still show that the owner has counted a part of the debt.
+		if e.members.Available(to, now) && !e.asks.Overdue(to) {
+			left -= e.payPartition(s.turn, to, left, now)
+		}
+	}
+}
+
+// payPartition sends at most so many debts of a partition to its owner. It returns how many it has sent.
+func (e *Engine) payPartition(partition int, to *members.Peer, most int, now int64) (sent int) {
+	for ; sent < most && to.Paying.Load() < maxPayments; sent++ {
+		debt, ok := e.fallback.Next(partition)
+		if !ok {
+			break
+		}
+		to.Paying.Add(1)
+		e.payOne(debt, now, func(done bool) {
+			e.fallback.Paid(&debt, done, e.Now())
+			to.Paying.Add(-1)
+			if done {
+				e.loops.wake()
+			}
+		})
+	}
+	return sent
+}
+
+// payOne sends one debt. then learns whether the debt is settled, or must be sent again.
+func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
+	l := e.find(debt.Policy.Limit, debt.Policy.Plan, debt.Key)
+	obsolete := l == nil || l.def.Load().Permits != debt.Policy.Permits
+	if obsolete {
+		then(true)
+		return
+	}
+	r := &request{Request: debt, limit: l, def: l.def.Load(), background: true}
+	r.locate(debt.Key)
+	if r.Op == owner.Hold {
+		e.permits.describe(&r.Request, now)
+	} else if len(debt.Debt.Data) > 0 {
+		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
+		r.Debt = r.Policy.Rule.Convert(r.Debt, now, debt.Policy.Rule, true)
+	}
+	r.startThen(now, func(r *request) {
+		current := r.Request
+		if r.Op == owner.Hold {
+			e.permits.describe(&current, e.Now()) // a release may have overtaken the news
+		}
+		told := !mustBeTold(r.Op, r.answer.Status)
+		then(told && current.Op == r.Op)
+	})
+}

@@ -1,0 +1,80 @@
+package hybrid
+
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// decide lets this node's owner decide a request of any node. It makes room for a new key, and sends the recalls.
+// It returns true if credit has come back, so that a retry is worth it at once.
+func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditCameBack bool) {
+	o := e.owner
+	if r.Policy.Split {
+		o = e.split
+	}
+	shared := e.cfg.Overflow == OverflowShared && e.onSharedKey(o, r, now)
+	if r.Force && e.lacksSharedRoom(r) {
+		unforced := *r
+		unforced.Force = false
+		r = &unforced
+	}
+	recalls := o.Decide(now, r, d)
+	if d.Status == owner.Full {
+		e.makeRoom(e.searchFor(r.Policy.Limit), func() bool {
+			recalls = o.Decide(e.Now(), r, d)
+			return d.Status != owner.Full
+		})
+	}
+	if r.Op == owner.Refund || r.Op == owner.Reset {
+		e.overflow.resumeSearches() // the key may be full before its time
+	}
+	if d.Status == owner.Full {
+		e.overflow.lastAt.Store(now)
+	} else if shared && d.Status == owner.OK {
+		d.Status = owner.Full // the request goes on to the shared key
+	}
+	e.noteUse()
+	if !e.alone() {
+		e.sendRecalls()
+	}
+	for _, recall := range recalls {
+		if e.recallGrant(now, r, recall) {
+			creditCameBack = true
+		}
+	}
+	return creditCameBack
+}
+
+// recallGrant asks the holder of granted credit to return it. It says whether the credit is back already.
+func (e *Engine) recallGrant(now int64, r *owner.Request, recall owner.Recall) (back bool) {
+	holder := e.members.Running(recall.Holder)
+	if holder == nil {
+		return false
+	}
+	if holder != e.members.Self {
+		e.sendGrantRecall(holder, r, recall)
+		return false
+	}
+	own, ok := e.Lookup(r.Policy.Limit)
+	if !ok {
+		return false
+	}
+	back = e.recalled(now, r.Policy.Limit, r.Key, recall)
+	// After a change of mode the credit goes back to the other store, so a retry would find nothing new.
+	sameStore := own.def.Load().Split == r.Policy.Split
+	return back && sameStore
+}
+
+func (e *Engine) sendGrantRecall(holder *members.Peer, r *owner.Request, recall owner.Recall) {
+	var w wire.Writer
+	w.Uint(kindRecall)
+	w.String(r.Policy.Limit)
+	w.String(r.Key)
+	w.Uint(recall.Holder)
+	w.Uint(recall.ID)
+	w.Int(recall.Granted)
+	if err := e.cfg.Network.Send(holder.Name, w.Bytes()); err != nil {
+		e.stats.unsent.Add(1)
+	}
+}

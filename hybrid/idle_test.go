@@ -1,0 +1,127 @@
+package hybrid
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+const day = 24 * time.Hour
+
+// runAlone runs a node alone with default settings in a bubble.
+func runAlone(t *testing.T, s Spec, test func(*testing.T, *Engine, *Limit)) {
+	synctest.Test(t, func(t *testing.T) {
+		e := New(Config{})
+		l, err := e.Define(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e.Run()
+		defer e.Close()
+		test(t, e, l)
+	})
+}
+
+func wantTicksAtMost(t *testing.T, e *Engine, most uint64) {
+	t.Helper()
+	if ticks := e.Stats().Ticks.Count; ticks > most {
+		t.Errorf("%d ticks, want at most %d", ticks, most)
+	}
+}
+
+func TestAnIdleNodeTicksOnceAnHour(t *testing.T) {
+	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limit) {
+		time.Sleep(30 * day)
+		wantTicksAtMost(t, e, 30*24+20)
+	})
+}
+
+func TestANodeSleepsBetweenTakesOfAQuota(t *testing.T) {
+	quota := Spec{Name: "api", Rate: bucket.Per(1000, 30*day), Burst: 1000}
+	runAlone(t, quota, func(t *testing.T, e *Engine, l *Limit) {
+		const rounds = 30 * 24
+		for range rounds {
+			for _, key := range []string{"ada", "bob", "eve"} {
+				l.Take(t.Context(), key, 1)
+			}
+			time.Sleep(time.Hour)
+		}
+		wantTicksAtMost(t, e, 20*rounds)
+		if allowed := e.Stats().Limits[0].Allowed[SourceLocal]; allowed != 3*rounds {
+			t.Errorf("%d takes were counted, want %d", allowed, 3*rounds)
+		}
+	})
+}
+
+// The key is full again after ten minutes. It must go within a second after keepFull, as if the node had ticked.
+func TestASleepingNodeEvictsOnTime(t *testing.T) {
+	s := Spec{Name: "api", Rate: bucket.Per(1, 10*time.Minute), Burst: 5}
+	runAlone(t, s, func(t *testing.T, e *Engine, l *Limit) {
+		time.Sleep(90 * time.Minute)
+		l.Take(t.Context(), "k", 1)
+		time.Sleep(10*time.Minute + time.Duration(keepFull) - time.Millisecond)
+		before := e.Budget().Keys()
+		time.Sleep(1200 * time.Millisecond)
+		if after := e.Budget().Keys(); before != 1 || after != 0 {
+			t.Errorf("%d keys before the time, and %d after it; want 1 and 0", before, after)
+		}
+		wantTicksAtMost(t, e, 30)
+	})
+}
+
+// Takes without a lock do not wake the tick. So it must not sleep while they are possible.
+func TestANodeStaysAwakeWhileAKeyHasACell(t *testing.T) {
+	runAlone(t, slow(1000), func(t *testing.T, e *Engine, l *Limit) {
+		time.Sleep(90 * time.Minute)
+		for range 100 {
+			l.Take(t.Context(), "k", 1)
+			time.Sleep(time.Second)
+		}
+		if counted := l.stats.allowed[SourceLocal].Load(); counted != 100 {
+			t.Errorf("the ticks have counted %d takes, want 100", counted)
+		}
+		time.Sleep(day)
+		wantTicksAtMost(t, e, 1100)
+	})
+}
+
+func TestTheTakeThatWakesANodeIsATopKey(t *testing.T) {
+	runAlone(t, slow(10), func(t *testing.T, _ *Engine, l *Limit) {
+		time.Sleep(90 * time.Minute)
+		l.Take(t.Context(), "k", 3)
+		time.Sleep(time.Second)
+		if used, _ := l.Top(); len(used.Items) != 1 || used.Items[0].Count != 3 {
+			t.Errorf("the top keys are %+v, want k with 3 tokens", used.Items)
+		}
+	})
+}
+
+func TestASleepingNodeForgetsPermitsOnTime(t *testing.T) {
+	runAlone(t, atOnce(2), func(t *testing.T, _ *Engine, l *Limit) {
+		time.Sleep(90 * time.Minute)
+		if _, d := l.Acquire(t.Context(), "k", 20*time.Second); !d.OK {
+			t.Fatal(d)
+		}
+		time.Sleep(20*time.Second + 200*time.Millisecond)
+		if held := l.stats.permits.Load(); held != 0 {
+			t.Errorf("%d permits are held, want 0", held)
+		}
+	})
+}
+
+func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
+	runAlone(t, slow(1), func(t *testing.T, e *Engine, _ *Limit) {
+		time.Sleep(90 * time.Minute)
+		s := testSpec(7, 7)
+		s.Name = "7/s"
+		if _, err := e.DefineInline(s.Name, s, func(l *Limit) any { return l }); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2*time.Duration(inlineSweep) + time.Second)
+		if e.FindInline(s.Name) != nil {
+			t.Error("the limit is still known")
+		}
+	})
+}

@@ -1,0 +1,131 @@
+package hybrid
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A driver gives an engine its time and its goroutines. The engine itself starts no timer and no goroutine.
+// So a simulation can drive whole clusters on one goroutine.
+type driver interface {
+	// now is the time in ns since 1970. It never goes back.
+	now() int64
+	// run begins to call Engine.tick, Engine.poll and the tick of the lease, until close.
+	run(*Engine)
+	// wake asks for a call of Engine.poll.
+	wake()
+	// spawn runs a function that may block.
+	spawn(func())
+	close()
+}
+
+// loops is the driver for real time.
+type loops struct {
+	epoch      time.Time
+	anchor     atomic.Int64 // the Unix time of epoch, plus the time for which the machine was suspended
+	clockStale atomic.Bool  // no loop looks for a suspension of the machine at present
+
+	bootMu sync.Mutex
+	boot   *bootClock
+
+	pollNow chan struct{}
+
+	mu      sync.Mutex
+	closed  bool
+	done    chan struct{}
+	running sync.WaitGroup
+}
+
+func newLoops() *loops {
+	l := &loops{epoch: time.Now(), boot: newBootClock(), pollNow: make(chan struct{}, 1), done: make(chan struct{})}
+	l.anchor.Store(l.epoch.UnixNano())
+	return l
+}
+
+func (l *loops) now() int64 {
+	if l.clockStale.Load() {
+		l.addSuspension()
+	}
+	return l.anchor.Load() + int64(time.Since(l.epoch))
+}
+
+// addSuspension moves the clock on by the time for which the machine was suspended.
+func (l *loops) addSuspension() {
+	l.bootMu.Lock()
+	defer l.bootMu.Unlock()
+	l.anchor.Add(int64(l.boot.suspended()))
+}
+
+func (l *loops) run(e *Engine) {
+	l.repeat(e.cfg.Tick, e.idle.wakeUp, func() time.Duration {
+		l.addSuspension()
+		l.clockStale.Store(false)
+		took := e.timedTick()
+		if sleep := e.fallAsleep(); sleep > 0 {
+			l.clockStale.Store(true)
+			return sleep
+		}
+		return e.cfg.Tick - took
+	})
+	l.repeat(0, l.pollNow, func() time.Duration {
+		now := l.now()
+		if next := e.poll(now); next != 0 {
+			return time.Duration(next - now)
+		}
+		return longestSleep
+	})
+	if e.alone() {
+		return
+	}
+	// The lease has its own goroutine, so it is renewed on time while the node is busy.
+	l.repeat(0, nil, func() time.Duration {
+		l.addSuspension()
+		return e.members.TickLease()
+	})
+}
+
+// repeat calls f after the time first, and then after the time that f returns, or when woken.
+func (l *loops) repeat(first time.Duration, woken <-chan struct{}, f func() time.Duration) {
+	t := time.NewTimer(first)
+	l.spawn(func() {
+		for {
+			select {
+			case <-l.done:
+				return
+			case <-woken:
+			case <-t.C:
+			}
+			t.Reset(f())
+		}
+	})
+}
+
+func (l *loops) wake() { signal(l.pollNow) }
+
+// signal puts a value into a channel of capacity 1, unless one is there already.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// spawn runs f on a goroutine that close waits for. After close it does nothing.
+func (l *loops) spawn(f func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closed {
+		l.running.Go(f)
+	}
+}
+
+func (l *loops) close() {
+	l.mu.Lock()
+	if !l.closed {
+		close(l.done)
+	}
+	l.closed = true
+	l.mu.Unlock()
+	l.running.Wait()
+}
