@@ -1,0 +1,3 @@
+// Package handlers tests an HTTP handler under a monthly quota, in virtual time.
+// docs/how-to/test-your-handlers.md explains the test.
+package handlers
