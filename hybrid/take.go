@@ -3,7 +3,6 @@ package hybrid
 import (
 	"context"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
@@ -63,19 +62,24 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	}
 
 	// 3. Find the plan of the key, and its partition. The partition says which node owns the key.
-	now := l.e.Now()
+	e := l.e
+	now := e.Now()
 	def := l.For(key).def.Load()
 	hash, partition := def.place(key)
 
-	if def.isOrdinary(cost) {
+	fitsBurst := cost > 0 && cost <= def.spec.Burst
+	if fitsBurst && !l.gone.Load() && !e.closed() {
 		// 4. A key of this node that is in recent use has a cell. One compare-and-swap decides.
-		o, policy := l.e.owner, &def.Policy
+		o, policy := e.owner, &def.Policy
 		if def.Split {
-			o, policy = l.e.split, l.e.share(def, hash)
+			o, policy = e.split, e.share(def, hash)
 		}
 		if cell := o.Cell(policy, partition, hash, key); cell != nil {
 			if out, decided := o.Take(cell, cost, now); decided {
-				def.describeCell(d, &out)
+				d.OK = out.OK
+				d.RetryAfter = out.Wait
+				d.Source = def.ownSource
+				def.describe(d, credit.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
 				def.countLockFree(d)
 				return nil
 			}
@@ -130,20 +134,6 @@ func (p *Pending) Receipts() []Receipt {
 		return nil
 	}
 	return p.chain.Receipts(0)
-}
-
-// isOrdinary says that the limit is in use, and that a key with enough tokens would allow the cost.
-func (def *definition) isOrdinary(cost int64) bool {
-	l := def.limit
-	return cost > 0 && cost <= def.spec.Burst && !l.gone.Load() && !l.e.closed()
-}
-
-// describeCell writes the outcome of a cell to a decision.
-func (def *definition) describeCell(d *Decision, out *bucket.Outcome) {
-	d.OK = out.OK
-	d.RetryAfter = out.Wait
-	d.Source = def.ownSource
-	def.describe(d, credit.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
 }
 
 // takeOnCredit decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
