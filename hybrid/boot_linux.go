@@ -20,16 +20,16 @@ func clock(id int32) time.Duration {
 }
 
 // newBootClock reads both clocks as close together as it can. A gap between the readings would look like sleep.
-func newBootClock() *bootClock {
+func newBootClock() bootClock {
 	const near, tries = 100 * time.Microsecond, 10
-	c := &bootClock{}
+	var c bootClock
 	var apart time.Duration // the gap of the best try
 	for i := range tries {
 		before := clock(unix.CLOCK_MONOTONIC)
 		boot := clock(unix.CLOCK_BOOTTIME)
 		mono := clock(unix.CLOCK_MONOTONIC)
 		if d := mono - before; i == 0 || d < apart {
-			*c = bootClock{boot: boot, mono: mono}
+			c = bootClock{boot: boot, mono: mono}
 			apart = d
 		}
 		if apart < near {
@@ -43,7 +43,7 @@ func newBootClock() *bootClock {
 func (c *bootClock) suspended() time.Duration {
 	now := newBootClock()
 	slept := (now.boot - c.boot) - (now.mono - c.mono)
-	*c = *now
+	*c = now
 	if slept < 10*time.Millisecond { // the noise of reading two clocks
 		return 0
 	}

@@ -127,7 +127,6 @@ func newEngine(cfg Config, loops driver) *Engine {
 		limits:  xsync.NewMap[string, *Limit](),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
-	e.idle.wakeUp = make(chan struct{}, 1)
 	e.stats.init()
 	e.inline.init()
 	e.Fit(cfg.MaxMessage)

@@ -23,7 +23,6 @@ const longestSleep = time.Hour
 type idleState struct {
 	used   atomic.Bool // since the last tick
 	asleep atomic.Bool // until the end of the next tick
-	wakeUp chan struct{}
 }
 
 // noteUse keeps the tick awake, or wakes it. Call it after each change that may give the tick work.
@@ -35,7 +34,7 @@ func (e *Engine) noteUse() {
 	}
 	s.used.Store(true)
 	if s.asleep.Load() {
-		signal(s.wakeUp)
+		e.loops.resume()
 	}
 }
 

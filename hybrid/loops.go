@@ -15,6 +15,8 @@ type driver interface {
 	run(*Engine)
 	// wake asks for a call of Engine.poll.
 	wake()
+	// resume asks for a call of Engine.tick, after Engine.fallAsleep has let the ticks pause.
+	resume()
 	// spawn runs a function that may block.
 	spawn(func())
 	close()
@@ -27,9 +29,9 @@ type loops struct {
 	clockStale atomic.Bool  // no loop looks for a suspension of the machine at present
 
 	bootMu sync.Mutex
-	boot   *bootClock
+	boot   bootClock
 
-	pollNow chan struct{}
+	tickNow, pollNow chan struct{}
 
 	mu      sync.Mutex
 	closed  bool
@@ -38,7 +40,13 @@ type loops struct {
 }
 
 func newLoops() *loops {
-	l := &loops{epoch: time.Now(), boot: newBootClock(), pollNow: make(chan struct{}, 1), done: make(chan struct{})}
+	l := &loops{
+		epoch:   time.Now(),
+		boot:    newBootClock(),
+		tickNow: make(chan struct{}, 1),
+		pollNow: make(chan struct{}, 1),
+		done:    make(chan struct{}),
+	}
 	l.anchor.Store(l.epoch.UnixNano())
 	return l
 }
@@ -58,7 +66,7 @@ func (l *loops) addSuspension() {
 }
 
 func (l *loops) run(e *Engine) {
-	l.repeat(e.cfg.Tick, e.idle.wakeUp, func() time.Duration {
+	l.repeat(e.cfg.Tick, l.tickNow, func() time.Duration {
 		l.addSuspension()
 		l.clockStale.Store(false)
 		took := e.timedTick()
@@ -102,6 +110,11 @@ func (l *loops) repeat(first time.Duration, woken <-chan struct{}, f func() time
 }
 
 func (l *loops) wake() { signal(l.pollNow) }
+
+func (l *loops) resume() {
+	l.clockStale.Store(false) // the next takes must be quick, even if the tick has to wait for a processor
+	signal(l.tickNow)
+}
 
 // signal puts a value into a channel of capacity 1, unless one is there already.
 func signal(c chan<- struct{}) {

@@ -18,7 +18,7 @@ type mutant struct{ rule, file, old, new, test string }
 var mutants = []mutant{
 	// Owners and their backups.
 	{"a new owner waits for the records", "internal/replica/roles.go",
-		"p.owned && p.handedOver() && merged", "p.owned && (merged || true)", "TestANewOwnerWaitsForTheRecords"},
+		"if c.Founded {", `if p.former, p.waiting, p.lostAt = "", false, 0; false {`, "TestANewOwnerWaitsForTheRecords"},
 	{"an owner needs a lease", "internal/replica/store.go",
 		"now < s.leaseEnd.Load()", "true", "TestAnOwnerWithoutALeaseDecidesNothing"},
 	{"the backup gets the records", "internal/replica/roles.go",

@@ -280,6 +280,7 @@ func (d *simDriver) now() int64     { return d.clock() }
 func (d *simDriver) wake()          { d.woken.Store(true) }
 func (d *simDriver) spawn(f func()) { f() }
 func (d *simDriver) run(*Engine)    {}
+func (d *simDriver) resume()        {}
 func (d *simDriver) close()         {}
 
 // boot begins a process.
