@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -162,7 +163,7 @@ func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {
 		for g := range 4 {
 			wg.Go(func() {
 				for i := range 3000 {
-					if l.Take(ctx, fmt.Sprint(g, i, strings.Repeat("x", i%300)), 1).Err == ErrOverflow {
+					if errors.Is(l.Take(ctx, fmt.Sprint(g, i, strings.Repeat("x", i%300)), 1).Err, ErrOverflow) {
 						overflowed.Add(1)
 					}
 				}

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -34,7 +35,8 @@ func TestSilentOwner(t *testing.T) {
 			}
 			w.sleep(tick)
 		}
-		if all := n.e.TakeAll(n.ctx(), []Take{n.user("k").wants(1)}); all.OK != want.OK || all.Err != want.Err {
+		if all := n.e.TakeAll(n.ctx(), []Take{n.user("k").wants(1)}); all.OK != want.OK ||
+			!errors.Is(all.Err, want.Err) {
 			t.Errorf("%v, a take-all: %+v", f, all)
 		}
 		w.mend()

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"testing"
@@ -54,7 +55,7 @@ func (n *simNode) takeCrowded(key string) {
 	r.startThen(n.e.Now(), func(r *request) {
 		switch d, x := r.result, w.twin(r.Key); {
 		case d.Source == SourceAllow && w.cfg.Overflow != OverflowAllow,
-			d.Err == ErrOverflow && w.cfg.Overflow != OverflowDeny:
+			errors.Is(d.Err, ErrOverflow) && w.cfg.Overflow != OverflowDeny:
 			w.t.Errorf("overflow %v gave %+v", w.cfg.Overflow, d)
 		case d.OK && d.Source != SourceAllow:
 			x.all = append(x.all, judge.Admission{Asked: asked, Answered: worldEpoch + w.now, Cost: 1})

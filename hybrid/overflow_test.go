@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -26,7 +27,7 @@ func TestOverflowPolicies(t *testing.T) {
 				shared := sharedKey(hash, &u.l.def.Load().Policy)
 				uses[shared]++
 				u.check([]bool{
-					OverflowDeny:   !d.OK && d.Err == ErrOverflow && d.RetryAfter == u.e.cfg.Tick,
+					OverflowDeny:   !d.OK && errors.Is(d.Err, ErrOverflow) && d.RetryAfter == u.e.cfg.Tick,
 					OverflowAllow:  d.OK && d.Source == SourceAllow,
 					OverflowShared: d.Err == nil && d.OK == (uses[shared] <= 2),
 				}[policy], "%v, key %d: %+v", policy, i, d)
@@ -60,7 +61,7 @@ func TestOnlyFullKeysAreEvicted(t *testing.T) {
 		}
 		u.key = fmt.Sprint(w.rng.IntN(120))
 		d, next := u.try(cost), max(fullAt[u.key], w.now)+cost*sec
-		if d.Err == ErrOverflow {
+		if errors.Is(d.Err, ErrOverflow) {
 			overflowed++
 			u.check(inUse >= 40 && fullAt[u.key] <= w.now, "no room beside %d keys", inUse)
 		} else if u.check(d.OK == (next <= w.now+10*sec) && u.e.budget.Keys() <= 40, "%+v", d); d.OK {

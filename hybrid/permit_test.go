@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -27,7 +28,7 @@ func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 			p, _ := giver.l.AcquireFor(giver.ctx(), "k", time.Second/2)
 			life, err := u.l.Renew(u.ctx(), "k", p.ID(), 2*time.Second)
 			u.check(life == 2*time.Second && err == nil, "renewed for %v: %v", life, err)
-			u.check(u.l.Release(u.ctx(), "other", p.ID()) == ErrPermit, "released under another key")
+			u.check(errors.Is(u.l.Release(u.ctx(), "other", p.ID()), ErrPermit), "released under another key")
 			w.sleep(sec)
 			held(1)
 			u.check(u.l.Release(u.ctx(), "k", p.ID()) == nil, "not released")
@@ -35,7 +36,8 @@ func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 			held(0)
 			for _, id := range []string{p.ID(), "", "x@nobody"} {
 				_, err = u.l.Renew(u.ctx(), "k", id, 0)
-				u.check(err == ErrPermit && u.l.Release(u.ctx(), "k", id) == ErrPermit, "%q is held: %v", id, err)
+				u.check(errors.Is(err, ErrPermit) &&
+					errors.Is(u.l.Release(u.ctx(), "k", id), ErrPermit), "%q is held: %v", id, err)
 			}
 		}
 	}

@@ -1,6 +1,9 @@
 package hybrid
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 // Each test of this file shows one rule of the protocol at work. TestMutants checks that it fails without the rule.
 
@@ -121,7 +124,7 @@ func TestAnUndecidedTakeCostsNothing(t *testing.T) {
 	w := quiet(t, 3, 0, slow(100).in(Hybrid, FallbackWait))
 	o, _, n := w.roles("k")
 	w.cut[[2]int{o.id, n.id}] = true
-	if d := n.ask("k", 40); d.Err != ErrUndecided {
+	if d := n.ask("k", 40); !errors.Is(d.Err, ErrUndecided) {
 		t.Fatalf("got %+v, want ErrUndecided", d)
 	}
 	w.isolate(n)

@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -99,7 +100,8 @@ func TestBacklogAtAnOwner(t *testing.T) {
 			for _, u := range users {
 				a.take(u.key, 1, func(d Decision) {
 					decided++
-					u.check(d.OK && (d.Source == SourceOwner || !c.all) || !c.all && d.Err == ErrUndecided, "%+v", d)
+					u.check(d.OK && (d.Source == SourceOwner || !c.all) || !c.all &&
+						errors.Is(d.Err, ErrUndecided), "%+v", d)
 				})
 			}
 			a.check(seen.asks < 20, "%d messages have left before the first answer", seen.asks)

@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -59,7 +60,7 @@ func (n *simNode) offer(key string, cost int64) func(Decision) {
 	return func(d Decision) {
 		now, byOwner := worldEpoch+w.now, d.Err == nil && d.Source <= SourceOwner
 		w.sources[d.Source]++
-		if w.slowest = max(w.slowest, now-asked); d.Err == ErrUndecided {
+		if w.slowest = max(w.slowest, now-asked); errors.Is(d.Err, ErrUndecided) {
 			w.undecided++
 		}
 		switch a := (judge.Admission{Asked: asked, Answered: now, Cost: cost}); {
