@@ -4,6 +4,19 @@
 // knows neither keys nor the ring. It has no I/O, goroutines, locks or clock, so a seed replays a run.
 // The times below are those of the default tick, 100 ms.
 //
+// # Words
+//
+//   - process: one start of a node. A member is a process in the table.
+//   - incarnation: how often a process has begun anew. Raft takes each incarnation for another node.
+//   - coordinator: the leader of Raft. It gives the leases and proposes the tables.
+//   - voter: a member that takes part in Raft. The others learn the table from the coordinator's answers.
+//   - question, answer: the two messages outside Raft. Each tells the whole status of its sender.
+//   - confirmed: a majority of the voters has said that the coordinator still leads (ReadIndex in Raft).
+//   - beat: a quarter of a tick. The caller calls [Member.Tick] at each beat.
+//
+// member.go has the calls, and contact.go the questions and answers. voter.go runs Raft. coordinator.go gives leases,
+// and changes.go proposes tables and voters. found.go founds and joins clusters, and quorum.go gives them up.
+//
 // # Leases
 //
 // A member asks the coordinator every tick. The answer counts for 0.5 s from the moment of the question, on the
@@ -54,5 +67,5 @@
 // other side with new processes. [Config.Expect] keeps a minority from founding a cluster. It does not stop a cluster
 // that has shrunk to a minority step by step.
 //
-// A member that hears of an elder living cluster joins it as a newcomer. So two clusters become one.
+// A member that hears of an older living cluster joins it as a newcomer. So two clusters become one.
 package lease

@@ -34,75 +34,66 @@ type Status struct {
 	Coordinator string // empty if unknown
 	Voters      []string
 	Adopted     bool // all members have acknowledged Table
-	Calm        bool // and none has hand-offs to deliver
+	HandedOff   bool // and none has hand-offs to deliver
 	Left        bool // after Leave: the process may stop
 }
-
-// rule names a precaution. Tests switch one off to show that it is needed.
-type rule int
-
-const (
-	ruleOneChange rule = iota + 1
-	ruleConfirm
-	ruleWaitForLease
-	ruleOldLeases
-	ruleReached
-	ruleLastLeased
-	ruleLastWaits
-)
 
 // origin is the inner clock at New. It is so late that a time of zero means long ago.
 const origin = int64(1) << 56
 
 // Member is the part of one process. It is not safe for concurrent use. Times are ns of the own monotonic clock.
 type Member struct {
-	cfg                       Config
-	beat, tick, ttl, patience int64
-	expiry                    int64 // after so long a lease is over on every clock
-	rng                       *rand.Rand
-	wire                      *codec
-	off                       rule
+	cfg  Config
+	rng  *rand.Rand
+	wire *codec
 
-	now, offset int64 // the inner clock, and by how much it is ahead of the caller's
-	woke        int64 // when the last stall of this process ended
-	seq         uint64
-	turn        int // whom to ask next
-	swept       int64
+	tick       int64
+	beat       int64 // a quarter of a tick
+	ttl        int64 // the length of a lease
+	expiry     int64 // after so long a lease is over on every clock
+	foundAfter int64 // how long a process looks for a cluster before it founds one
+
+	now, offset int64  // the inner clock, and by how much it is ahead of the caller's
+	resumedAt   int64  // when the last stall of this process ended
+	seq         uint64 // of the last message
+	turn        int    // whom to ask next
+	sweptAt     int64  // see sweep
 
 	view      View
-	reachedAt int64
-	strangers []Peer // in the view, but not in the table
+	reachedAt int64  // when view.Reached became true
+	outsiders []Peer // in the view, but not in the table
 	contacts  map[Peer]*contact
 
 	status  Status
-	acked   *Table
-	moving  bool
-	leaveAt int64
+	acked   *Table // see Ack
+	moving  bool   // see Ack
+	leaveAt int64  // when Leave was called; 0: it was not
 
 	membership
 }
 
 // membership is all that a process forgets when it begins anew. It belongs to one cluster at most.
 type membership struct {
-	self  Entry
-	began int64
-	alive int64 // the last sign of a cluster that gives leases
+	self          Entry
+	beganAt       int64 // the start of this incarnation
+	clusterSeenAt int64 // the last sign of a cluster that gives leases
 
-	founder uint64  // whom this process would follow
-	former  []Entry // the members of the cluster that it gave up
-	waited  bool    // it gave that cluster up after the time of grace
+	founder     uint64  // whom this process would follow
+	former      []Entry // the members of the cluster that it gave up
+	waitedGrace bool    // it gave that cluster up after the time of grace
 
 	known         *state // nil without a cluster
 	admitted      bool   // it has been in a table
-	lead          Peer
-	term          uint64
-	until         int64
-	asked, served int64 // the last question to the coordinator, and the last one that was answered
-	looked        int64 // the last question to anybody else
-	lastSince     int64 // since when it knows that all others are dead
+	lead          Peer   // the coordinator in term
+	term          uint64 // the newest term of Raft that the process has heard of
+	leaseEnd      int64  // the end of the lease
+	askedAt       int64  // the last question to the coordinator
+	answeredAt    int64  // the last such question that was answered
+	askedOthersAt int64  // the last question to anybody else
+	aloneSince    int64  // since when it knows that all others are dead
 
-	voter  *voter  // if it has ever been one
-	office *office // while it coordinates
+	voter      *voter      // if it has ever been one
+	leadership *leadership // while it coordinates
 }
 
 // New returns a Member without a cluster.
@@ -110,10 +101,10 @@ func New(cfg Config, now int64) *Member {
 	tick := int64(max(cfg.Tick, 100*time.Millisecond))
 	m := &Member{
 		cfg: cfg, beat: tick / 4, tick: tick, ttl: 5 * tick, expiry: 5*tick + 5*tick/100,
-		patience: max(int64(1500*time.Millisecond), tick),
-		wire:     new(codec), now: origin, offset: origin - now,
+		foundAfter: max(int64(1500*time.Millisecond), tick),
+		wire:       new(codec), now: origin, offset: origin - now,
 		view: View{Grace: -1}, contacts: make(map[Peer]*contact),
-		membership: membership{self: newEntry(cfg.Self, 0), began: origin, alive: origin},
+		membership: membership{self: newEntry(cfg.Self, 0), beganAt: origin, clusterSeenAt: origin},
 	}
 	m.rng = rand.New(rand.NewPCG(cfg.Self.Process, m.self.id))
 	m.turn = m.rng.IntN(1 << 16)
@@ -126,10 +117,10 @@ func (m *Member) Beat() time.Duration { return time.Duration(m.beat) }
 // Status returns what the Member knew at the end of the last call. It does not allocate.
 func (m *Member) Status() Status {
 	s := m.status
-	if m.until != 0 {
-		s.Until = m.until - m.offset
+	if m.leaseEnd != 0 {
+		s.Until = m.leaseEnd - m.offset
 	}
-	if m.since(m.alive) < m.ttl {
+	if m.since(m.clusterSeenAt) < m.ttl {
 		s.Coordinator = m.lead.Name
 	}
 	return s
@@ -142,12 +133,12 @@ func (m *Member) Tick(now int64) {
 		m.tickVoter()
 	}
 	if m.known == nil {
-		m.seek()
+		m.seekCluster()
 	}
 	m.react(true)
 	if m.known != nil {
 		m.renew()
-		m.survive()
+		m.watchQuorum()
 	}
 	m.sweep()
 }
@@ -163,7 +154,7 @@ func (m *Member) SetView(now int64, v View) {
 	v.Peers = slices.DeleteFunc(slices.Clone(v.Peers), func(p Peer) bool { return p.Name == m.self.Name })
 	slices.SortFunc(v.Peers, order)
 	m.view = v
-	m.findStrangers()
+	m.findOutsiders()
 	for _, p := range v.Peers {
 		if i, ok := slices.BinarySearchFunc(old, p, order); !ok || old[i] != p {
 			m.ask(p)
@@ -175,21 +166,23 @@ func (m *Member) SetView(now int64, v View) {
 func (m *Member) Died(now int64, p Peer) {
 	m.advance(now)
 	c := m.contact(p)
-	if p == m.self.Peer || c.died != 0 {
+	if p == m.self.Peer || c.diedAt != 0 {
 		return
 	}
-	c.died = m.now
+	c.diedAt = m.now
 	if p == m.lead && m.voter != nil {
 		m.hurryElection()
 	}
-	if m.react(true); m.known != nil {
-		m.survive()
+	m.react(true)
+	if m.known != nil {
+		m.watchQuorum()
 	}
 }
 
 // Ack reports that the caller has adopted t, and whether it still has hand-offs to deliver.
 func (m *Member) Ack(now int64, t *Table, moving bool) {
-	if m.advance(now); t != m.acked || moving != m.moving {
+	m.advance(now)
+	if t != m.acked || moving != m.moving {
 		m.acked, m.moving = t, moving
 		m.ask(m.lead)
 		m.react(true)
@@ -198,17 +191,19 @@ func (m *Member) Ack(now int64, t *Table, moving bool) {
 
 // Leave begins to leave the cluster. Status.Left tells the end.
 func (m *Member) Leave(now int64) {
-	if m.advance(now); m.leaveAt == 0 {
+	m.advance(now)
+	if m.leaveAt == 0 {
 		m.leaveAt = m.now
 		m.ask(m.lead)
 		m.react(true)
 	}
 }
 
+// advance sets the inner clock, and notices if the process has stood still.
 func (m *Member) advance(now int64) {
 	now += m.offset
 	if now-m.now > 2*m.tick {
-		m.woke = now
+		m.resumedAt = now
 	}
 	m.now = max(m.now, now)
 }
@@ -228,11 +223,15 @@ func (m *Member) react(news bool) {
 	}
 }
 
+// mayStop says that a leaving process has handed over all that it can.
 func (m *Member) mayStop() bool {
-	switch st := m.known; {
+	st := m.known
+	triedEnough := m.since(m.leaveAt) >= int64(time.Second)
+	cutOff := m.since(m.leaseEnd) >= int64(time.Second/2)
+	switch {
 	case st == nil:
 		return true
-	case m.since(m.leaveAt) >= int64(time.Second) && m.since(m.until) >= int64(time.Second/2):
+	case triedEnough && cutOff:
 		return true
 	case st.has(m.self):
 		return len(st.Members) == 1
@@ -243,51 +242,69 @@ func (m *Member) mayStop() bool {
 
 // learn takes an agreed state of the own cluster, if it is news.
 func (m *Member) learn(st *state) {
-	if st == nil || m.known != nil && st.index <= m.known.index {
+	if st == nil {
+		return
+	}
+	if m.known != nil && st.index <= m.known.index {
 		return
 	}
 	m.known = st
 	if st.has(m.self) {
 		m.admitted = true
 	} else {
-		m.until = 0
+		m.leaseEnd = 0
 	}
 	m.status.Voters = st.voterNames()
-	if t := m.status.Table; t == nil && m.admitted || t != nil && (t.Cluster != st.Cluster || t.Version < st.Version) {
-		m.status.Table, m.status.Adopted, m.status.Calm = st.Table, false, false
+	if m.replacesTable(st.Table) {
+		m.status.Table = st.Table
+		m.status.Adopted = false
+		m.status.HandedOff = false
 	}
-	m.findStrangers()
+	m.findOutsiders()
 }
 
-func (m *Member) findStrangers() {
-	if m.strangers = m.strangers[:0]; m.known == nil {
+// replacesTable says that the caller must get t. The caller's first table is one that has this process.
+func (m *Member) replacesTable(t *Table) bool {
+	old := m.status.Table
+	if old == nil {
+		return m.admitted
+	}
+	return old.Cluster != t.Cluster || old.Version < t.Version
+}
+
+func (m *Member) findOutsiders() {
+	m.outsiders = m.outsiders[:0]
+	if m.known == nil {
 		return
 	}
 	for _, p := range m.view.Peers {
 		if i, ok := search(m.known.Members, p.Name); !ok || m.known.Members[i].Peer != p {
-			m.strangers = append(m.strangers, p)
+			m.outsiders = append(m.outsiders, p)
 		}
 	}
 }
 
 // renew asks the coordinator for a lease. It also asks others, who may know a newer coordinator or another cluster.
 func (m *Member) renew() {
-	silence := m.since(m.served)
-	if m.due(m.asked, m.tick) || m.served < m.asked && silence < 2*m.ttl {
+	silence := m.since(m.answeredAt)
+	retry := m.answeredAt < m.askedAt && silence < 2*m.ttl // an unanswered question is repeated at each beat, for a while
+	if retry || m.due(m.askedAt, m.tick) {
 		m.ask(m.lead)
 	}
-	others, period := m.strangers, 2*m.tick
+	others, period := m.outsiders, 2*m.tick
 	if silence > 2*m.tick {
 		others, period = m.view.Peers, m.tick
 	}
-	if len(others) > 0 && m.due(m.looked, period) {
-		m.looked, m.turn = m.now, (m.turn+1)%len(others)
+	if len(others) > 0 && m.due(m.askedOthersAt, period) {
+		m.askedOthersAt = m.now
+		m.turn = (m.turn + 1) % len(others)
 		m.ask(others[m.turn])
 	}
 }
 
-func (m *Member) extend(until int64) {
-	if until > m.until {
-		m.until, m.alive = until, m.now
+// extend makes the lease longer. It never shortens it.
+func (m *Member) extend(leaseEnd int64) {
+	if leaseEnd > m.leaseEnd {
+		m.leaseEnd, m.clusterSeenAt = leaseEnd, m.now
 	}
 }

@@ -75,7 +75,7 @@ func TestMemberWithoutAnswersStaysOutAndLearnsTables(t *testing.T) {
 		lead, p, v := w.coordinator(), w.other(), w.version()
 		w.cut(6*sec, func(from, to *process) bool { return from == lead && to == p })
 		w.run(6*sec - ms)
-		if w.version() != v+1 || !slices.Equal(p.table.Lapsed, []string{p.Name}) || !p.Status().Calm || w.gap > 650*ms {
+		if w.version() != v+1 || !slices.Equal(p.table.Lapsed, []string{p.Name}) || !p.Status().HandedOff || w.gap > 650*ms {
 			t.Errorf("want one table without %s, known to all; gap %v\n%v", p.Name, w.gap, w)
 		}
 		w.await("the return", 300*ms, w.whole)
@@ -128,7 +128,7 @@ func TestJoinsWaitForHandOffsAndRemovalsDoNot(t *testing.T) {
 	first := w.start("")
 	w.await("the first join", 300*ms, func() bool { return first.Status().Adopted })
 	second := w.start("")
-	if w.run(900 * ms); second.table != nil || first.Status().Calm {
+	if w.run(900 * ms); second.table != nil || first.Status().HandedOff {
 		t.Fatalf("the hand-off was not awaited\n%v", w)
 	}
 	w.await("the second join", 200*ms, func() bool { return w.leased(second) })

@@ -5,18 +5,17 @@ import (
 	"testing"
 )
 
-// Each schedule finds two deciders when its rule is switched off, and none with the rule.
+// Each schedule would have two deciders without the rule that it names. The mutants of package hybrid show that.
 var needs = []struct {
 	name  string
-	rule  rule
 	nodes int
 	do    func(w *world)
 }{
-	{"a new owner waits for the former one", ruleFormerOwner, 3, func(w *world) {
+	{"a new owner waits for the former one", 3, func(w *world) {
 		w.isolate(sec, w.other())
 		w.start("")
 	}},
-	{"one change at a time", ruleOneChange, 5, func(w *world) {
+	{"one change at a time", 5, func(w *world) {
 		// The first change takes a partition from a member that does not hear of it. The second forgets that member.
 		others := w.others()
 		w.isolate(sec, others[0])
@@ -24,14 +23,14 @@ var needs = []struct {
 		w.await("the join", sec, func() bool { return p.table != nil })
 		w.kill(others[1])
 	}},
-	{"leases need a confirmation", ruleConfirm, 5, func(w *world) { w.isolate(2*sec, w.coordinator(), w.other()) }},
-	{"a removal waits for the lease", ruleWaitForLease, 3, func(w *world) { w.isolate(sec, w.other()) }},
-	{"a new coordinator waits for old leases", ruleOldLeases, 5, func(w *world) {
+	{"leases need a confirmation", 5, func(w *world) { w.isolate(2*sec, w.coordinator(), w.other()) }},
+	{"a removal waits for the lease", 3, func(w *world) { w.isolate(sec, w.other()) }},
+	{"a new coordinator waits for old leases", 5, func(w *world) {
 		w.isolate(sec, w.other())
 		w.kill(w.coordinator())
 	}},
-	{"a founder must have reached most hosts", ruleReached, 3, func(w *world) { w.isolate(3*sec, w.start("")) }},
-	{"the last one needs a lease", ruleLastLeased, 2, func(w *world) {
+	{"a founder must have reached most hosts", 3, func(w *world) { w.isolate(3*sec, w.start("")) }},
+	{"the last one needs a lease", 2, func(w *world) {
 		// The cluster moves on to members of whom the cut one has never heard.
 		first, cut := w.coordinator(), w.other()
 		w.cut(9*sec, func(p, q *process) bool { return p != q && (p == cut || q == cut) && !p.dead && !q.dead })
@@ -40,7 +39,7 @@ var needs = []struct {
 		w.run(2 * sec)
 		w.kill(first)
 	}},
-	{"the last one waits for leases", ruleLastWaits, 2, func(w *world) {
+	{"the last one waits for leases", 2, func(w *world) {
 		// A newcomer gets a lease and partitions. The coordinator dies before the other member hears of that.
 		first, last := w.coordinator(), w.other()
 		w.cut(sec, func(p, q *process) bool { return p != q && (p == last || q == last) && !p.dead && !q.dead })
@@ -50,29 +49,17 @@ var needs = []struct {
 	}},
 }
 
-func TestEachRuleIsNeeded(t *testing.T) {
+func TestOneDecider(t *testing.T) {
 	skipIfLight(t)
 	for _, need := range needs {
 		t.Run(need.name, func(t *testing.T) {
-			twoDecide := func(seed uint64, off rule) bool {
+			for seed := range max(*seeds, 4) {
 				w := newWorld(t, seed, setup{nodes: need.nodes}).settle()
-				w.off = off
-				for _, p := range w.live {
-					p.off = off
-				}
 				need.do(w)
 				w.run(3 * sec)
-				return w.twice+w.apart > 0
-			}
-			found := false
-			for seed := range max(*seeds, 4) {
-				if twoDecide(seed, 0) {
-					t.Errorf("seed %d: two deciders in spite of the rule", seed)
+				if w.twice+w.apart > 0 {
+					t.Errorf("seed %d: two deciders", seed)
 				}
-				found = found || twoDecide(seed, need.rule)
-			}
-			if !found {
-				t.Error("no schedule has two deciders without the rule")
 			}
 		})
 	}

@@ -18,15 +18,15 @@ type Entry struct {
 	Peer
 	Leaving bool // the member owns nothing any more
 
-	life uint64 // how often the process had begun anew
-	id   uint64 // for Raft; it follows from Peer and life
+	incarnation uint64 // how often the process had begun anew
+	id          uint64 // for Raft; it follows from Peer and life
 }
 
-func newEntry(p Peer, life uint64) Entry {
+func newEntry(p Peer, incarnation uint64) Entry {
 	var d xxhash.Digest
-	d.ResetWithSeed(p.Process + life<<40)
+	d.ResetWithSeed(p.Process + incarnation<<40)
 	_, _ = d.WriteString(p.Name)
-	return Entry{Peer: p, life: life, id: d.Sum64()>>2 + 1} // Raft reserves zero and the highest numbers
+	return Entry{Peer: p, incarnation: incarnation, id: d.Sum64()>>2 + 1} // Raft reserves zero and the highest numbers
 }
 
 // Table says who the members are. It never changes; a change makes the next version.
@@ -46,7 +46,7 @@ func search(sorted []Entry, name string) (int, bool) {
 	return slices.BinarySearchFunc(sorted, Entry{Peer: Peer{Name: name}}, byName)
 }
 
-// has says whether e is a member, in this very life.
+// has says whether e is a member, in this very incarnation.
 func (t *Table) has(e Entry) bool {
 	i, ok := search(t.Members, e.Name)
 	return ok && t.Members[i].id == e.id

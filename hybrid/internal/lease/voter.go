@@ -18,20 +18,22 @@ const (
 // voter is the library with its log, which lives in memory.
 type voter struct {
 	*raft.RawNode
-	log           *raft.MemoryStorage
-	conf          *raftpb.ConfState
-	agreed        *state // nil before the first snapshot
-	applied, term uint64
-	caller        Entry // the sender of the last message; the log may not know it yet
+	log     *raft.MemoryStorage
+	conf    *raftpb.ConfState
+	agreed  *state // nil before the first snapshot
+	applied uint64 // the index of the last entry that agreed includes
+	term    uint64
+	caller  Entry // the sender of the last message; the log may not know it yet
 
 	// The library draws its timeouts from crypto/rand, so the election timer is our own. It counts beats, and so it
 	// stands still while the machine does.
-	countdown     int
-	idle, ballots int  // beats, and elections in which it stood, since it last heard a coordinator
-	yields        bool // it leaves this campaign to a rival
+	countdown int  // beats until the next campaign
+	idle      int  // beats since it last heard a coordinator
+	campaigns int  // elections in which it has stood since then
+	yields    bool // it leaves this campaign to a rival
 
-	// vouched is the latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
-	vouched int64
+	// confirmedLeaderAt is the latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
+	confirmedLeaderAt int64
 }
 
 // quiet drops the library's log without formatting it. Panics remain.
@@ -55,9 +57,10 @@ func decodeTime(b []byte) int64 {
 
 // startVoter starts the library. A founder has a first state; all others get a snapshot from the coordinator.
 func (m *Member) startVoter(first *state) {
-	v := &voter{log: raft.NewMemoryStorage(), agreed: first, vouched: m.now, countdown: 2 * electionBeats}
+	v := &voter{log: raft.NewMemoryStorage(), agreed: first, confirmedLeaderAt: m.now, countdown: 2 * electionBeats}
 	if first != nil {
-		v.conf, v.applied = &raftpb.ConfState{Voters: []uint64{m.self.id}}, first.index
+		v.conf = &raftpb.ConfState{Voters: []uint64{m.self.id}}
+		v.applied = first.index
 		at := &raftpb.SnapshotMetadata{ConfState: v.conf, Index: new(first.index), Term: new(uint64(1))}
 		check(v.log.ApplySnapshot(&raftpb.Snapshot{Data: first.encoded, Metadata: at}))
 	}
@@ -73,7 +76,7 @@ func (m *Member) startVoter(first *state) {
 }
 
 // drive calls the library and then does what it asks for. The library panics when a message contradicts its log.
-// The log is worthless then, so the process begins anew: callers must expect that voter and office are gone.
+// The log is worthless then, so the process begins anew: callers must expect that voter and leadership are gone.
 func (m *Member) drive(call func()) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -87,19 +90,23 @@ func (m *Member) drive(call func()) {
 	}
 }
 
+// handle does what the library asks for: store, send and apply.
 func (m *Member) handle(rd raft.Ready) {
 	v := m.voter
 	v.term = max(v.term, rd.HardState.GetTerm())
 	if rd.SoftState != nil {
-		if m.office = nil; rd.RaftState == raft.StateCandidate {
-			v.ballots++
+		m.leadership = nil
+		if rd.RaftState == raft.StateCandidate {
+			v.campaigns++
 			m.resetElection()
 		}
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
 		check(v.log.ApplySnapshot(rd.Snapshot))
 		at := rd.Snapshot.GetMetadata()
-		v.conf, v.applied, v.agreed = at.GetConfState(), at.GetIndex(), m.mustOpen(rd.Snapshot.GetData())
+		v.conf = at.GetConfState()
+		v.applied = at.GetIndex()
+		v.agreed = m.mustDecode(rd.Snapshot.GetData())
 	}
 	check(v.log.Append(rd.Entries))
 	for _, msg := range rd.Messages {
@@ -115,23 +122,24 @@ func (m *Member) handle(rd raft.Ready) {
 			v.ReportSnapshot(msg.GetTo(), raft.SnapshotFailure)
 		}
 	}
-	if o := m.office; o != nil {
+	if l := m.leadership; l != nil {
 		for _, read := range rd.ReadStates {
-			o.confirmed = max(o.confirmed, decodeTime(read.RequestCtx))
+			l.confirmedAt = max(l.confirmedAt, decodeTime(read.RequestCtx))
 		}
 	} else if rd.SoftState != nil && rd.RaftState == raft.StateLeader {
-		m.takeOffice(v.term)
+		m.becomeLeader(v.term)
 	}
 }
 
-func (m *Member) mustOpen(b []byte) *state {
-	st := m.wire.open(b, m.known.Cluster)
+func (m *Member) mustDecode(b []byte) *state {
+	st := m.wire.decodeState(b, m.known.Cluster)
 	if st == nil {
-		panic("lease: the log holds an unsound state")
+		panic("lease: the log holds an invalid state")
 	}
 	return st
 }
 
+// apply takes in a committed entry: a change of the voters or a new table.
 func (m *Member) apply(e *raftpb.Entry) {
 	v := m.voter
 	v.applied = e.GetIndex()
@@ -141,11 +149,12 @@ func (m *Member) apply(e *raftpb.Entry) {
 		change := new(raftpb.ConfChangeV2)
 		check(proto.Unmarshal(e.GetData(), change))
 		v.conf = v.ApplyConfChange(change)
-		next.voters, next.outgoing = v.entries(v.conf.GetVoters()), v.entries(v.conf.GetVotersOutgoing())
-		v.agreed = m.wire.seal(next)
+		next.voters = v.entries(v.conf.GetVoters())
+		next.outgoing = v.entries(v.conf.GetVotersOutgoing())
+		v.agreed = m.wire.encodeState(next)
 	} else if len(e.GetData()) > 0 {
-		next.Table = m.mustOpen(e.GetData()).Table
-		v.agreed = m.wire.seal(next)
+		next.Table = m.mustDecode(e.GetData()).Table
+		v.agreed = m.wire.encodeState(next)
 	}
 	// The snapshot is always up to date, because a new voter drops one from before it was a voter.
 	_, err := v.log.CreateSnapshot(v.applied, v.conf, v.agreed.encoded)
@@ -169,17 +178,21 @@ func (v *voter) busy() bool {
 	return v.applied < last || len(v.agreed.outgoing) > 0
 }
 
+// post sends a message of the library, and notes what this voter promises with it.
 func (m *Member) post(msg *raftpb.Message) {
 	v := m.voter
 	switch msg.GetType() {
 	case raftpb.MsgHeartbeatResp, raftpb.MsgAppResp:
-		v.vouched = m.now
+		v.confirmedLeaderAt = m.now
 	case raftpb.MsgVoteResp:
-		if msg.Context = encodeTime(m.since(v.vouched)); !msg.GetReject() {
+		msg.Context = encodeTime(m.since(v.confirmedLeaderAt)) // a new coordinator counts the old leases from then
+		if !msg.GetReject() {
 			m.resetElection()
 		}
 	case raftpb.MsgPreVoteResp: // two who campaign in the same moment would split the votes
-		v.yields = v.yields || !msg.GetReject() && msg.GetTo() < m.self.id
+		if !msg.GetReject() && msg.GetTo() < m.self.id {
+			v.yields = true
+		}
 	}
 	to, ok := v.caller, v.caller.id == msg.GetTo()
 	if !ok && v.agreed != nil {
@@ -195,10 +208,15 @@ func (m *Member) post(msg *raftpb.Message) {
 // step gives the library a message of another voter. It reports whether a coordinator has news.
 func (m *Member) step(from Entry, body []byte) bool {
 	msg := new(raftpb.Message)
-	if proto.Unmarshal(body, msg) != nil || msg.GetTo() != m.self.id || msg.GetFrom() != from.id || msg.GetTerm() == 0 {
+	if err := proto.Unmarshal(body, msg); err != nil {
 		return false
 	}
-	known, confirmed := m.known, m.office != nil && m.since(m.office.confirmed) < 2*m.tick
+	addressed := msg.GetTo() == m.self.id && msg.GetFrom() == from.id
+	if !addressed || msg.GetTerm() == 0 { // the library takes a message without a term for a local one
+		return false
+	}
+	known := m.known
+	confirmed := m.leadership != nil && m.since(m.leadership.confirmedAt) < 2*m.tick
 	m.drive(func() {
 		if m.voter == nil {
 			m.startVoter(nil)
@@ -211,14 +229,15 @@ func (m *Member) step(from Entry, body []byte) bool {
 				return
 			}
 		case raftpb.MsgVoteResp:
-			v.vouched = max(v.vouched, m.now-decodeTime(msg.GetContext()))
+			v.confirmedLeaderAt = max(v.confirmedLeaderAt, m.now-decodeTime(msg.GetContext()))
 		case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap:
 			if msg.GetTerm() >= v.term {
-				v.idle, v.ballots = 0, 0
+				v.idle, v.campaigns = 0, 0
 				m.resetElection()
 			}
 			if msg.GetTerm() > m.term {
-				m.term, m.lead = msg.GetTerm(), from.Peer
+				m.term = msg.GetTerm()
+				m.lead = from.Peer
 			}
 		}
 		_ = v.Step(msg) // it refuses answers of former voters
@@ -228,7 +247,7 @@ func (m *Member) step(from Entry, body []byte) bool {
 
 // resetElection winds up the timer. Failed elections make it longer, so that a slow network can finish one.
 func (m *Member) resetElection() {
-	m.voter.countdown = electionBeats + 1 + m.rng.IntN(4*min(max(m.voter.ballots-1, 1), 5))
+	m.voter.countdown = electionBeats + 1 + m.rng.IntN(4*min(max(m.voter.campaigns-1, 1), 5))
 }
 
 // hurryElection ends the wait for a coordinator that is dead.
@@ -239,20 +258,26 @@ func (m *Member) hurryElection() {
 }
 
 func (m *Member) tickVoter() {
-	v, o := m.voter, m.office
+	v, l := m.voter, m.leadership
 	switch {
-	case o != nil && o.confirmed != 0 && v.agreed.onlyVoter(m.self):
-	case o != nil:
-		if m.due(o.asked, m.tick/2) {
-			m.drive(func() { m.confirm(); v.Tick() })
+	case l != nil && l.confirmedAt != 0 && v.agreed.onlyVoter(m.self): // it confirms itself: see grant
+	case l != nil:
+		if m.due(l.askedAt, m.tick/2) {
+			m.drive(func() {
+				m.confirm()
+				v.Tick()
+			})
 		}
 	default:
-		if v.idle++; v.idle == electionBeats { // from now on it votes for others
+		v.idle++
+		if v.idle == electionBeats { // from now on it votes for others
 			_ = v.ForgetLeader()
 		}
-		if v.countdown--; v.countdown <= 0 && m.known.votes(m.self) {
+		v.countdown--
+		if v.countdown <= 0 && m.known.votes(m.self) {
 			// A campaign begins with a poll that disturbs nobody, so the first ones are repeated soon.
-			v.countdown, v.yields = 2+m.rng.IntN(3)+min(v.idle/10, 2*electionBeats), false
+			v.countdown = 2 + m.rng.IntN(3) + min(v.idle/10, 2*electionBeats)
+			v.yields = false
 			m.drive(func() { _ = v.Campaign() })
 		}
 	}

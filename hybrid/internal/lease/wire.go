@@ -19,29 +19,34 @@ const smallState = 1000
 
 // message is what members say to each other. Questions and answers both tell all about their sender.
 type message struct {
-	kind          uint64
-	process, life uint64 // of the sender
-	to            uint64 // the receiver's process
-	cluster       uint64 // zero if the sender has none
-	body          []byte // a message of Raft, or the sender's state if the receiver lacks it
+	kind                 uint64
+	process, incarnation uint64 // of the sender
+	to                   uint64 // the receiver's process
+	cluster              uint64 // zero if the sender has none
+	body                 []byte // a message of Raft, or the sender's state if the receiver lacks it
 
 	seq         uint64 // orders the messages of a process
 	clock, echo int64  // the sender's clock, and the last clock that it has heard from the receiver
 
-	coordinates, living bool // living: the sender's cluster gives leases
-	leaving, moving     bool
-	adopted, calm       bool
-	reached             bool
+	coordinates bool // the sender is the coordinator
+	givesLeases bool // the sender's cluster gives leases
+	leaving     bool // see Member.Leave
+	moving      bool // the sender has hand-offs to deliver
+	adopted     bool // see Status
+	handedOff   bool // see Status
+	reached     bool // see Member.reached
 
 	// From a sender without a cluster:
-	started int64
+	started int64  // see Config.Started
 	founder uint64 // whom it would follow
 
 	// From a sender with a cluster:
-	index, version, acked uint64
-	term                  uint64
-	lead                  Peer  // named only to those who are a term behind
-	lease                 int64 // counts from echo
+	index   uint64 // of its state
+	version uint64 // of the table in that state
+	acked   uint64 // the version that its caller has adopted
+	term    uint64
+	lead    Peer  // named only to those who are a term behind
+	lease   int64 // counts from echo
 }
 
 // codec reads or writes fields, so that one function describes a format in both directions.
@@ -63,6 +68,7 @@ func (w *codec) write() {
 
 func (w *codec) bad() bool { return w.in.Err() != nil }
 
+// require fails the reading unless ok. It says whether all is well so far.
 func (w *codec) require(ok bool) bool {
 	if !ok {
 		w.in.Fail(wire.ErrMalformed)
@@ -87,7 +93,8 @@ func (w *codec) flags(fields ...*bool) {
 			bits |= 1 << i
 		}
 	}
-	if numbers(w, &bits); w.reading {
+	numbers(w, &bits)
+	if w.reading {
 		for i, f := range fields {
 			*f = bits>>i&1 == 1
 		}
@@ -122,12 +129,13 @@ func list[T any](w *codec, items *[]T, each func(*T)) {
 }
 
 func (w *codec) message(n *message) {
-	numbers(w, &n.kind, &n.process, &n.life, &n.to, &n.cluster)
-	if w.bytes(&n.body); n.kind == kindRaft {
+	numbers(w, &n.kind, &n.process, &n.incarnation, &n.to, &n.cluster)
+	w.bytes(&n.body)
+	if n.kind == kindRaft {
 		return
 	}
 	w.require(n.kind == kindQuestion || n.kind == kindAnswer)
-	w.flags(&n.coordinates, &n.living, &n.leaving, &n.moving, &n.adopted, &n.calm, &n.reached)
+	w.flags(&n.coordinates, &n.givesLeases, &n.leaving, &n.moving, &n.adopted, &n.handedOff, &n.reached)
 	numbers(w, &n.seq, &n.founder, &n.index, &n.version, &n.acked, &n.term, &n.lead.Process)
 	numbers(w, &n.clock, &n.echo, &n.started, &n.lease)
 	w.name(&n.lead.Name)
@@ -135,9 +143,10 @@ func (w *codec) message(n *message) {
 
 func (w *codec) entry(e *Entry) {
 	w.name(&e.Name)
-	numbers(w, &e.Process, &e.life)
-	if w.flags(&e.Leaving); w.reading {
-		e.id = newEntry(e.Peer, e.life).id
+	numbers(w, &e.Process, &e.incarnation)
+	w.flags(&e.Leaving)
+	if w.reading {
+		e.id = newEntry(e.Peer, e.incarnation).id
 	}
 }
 
@@ -148,7 +157,8 @@ func (w *codec) delta(entries *[]Entry, members []Entry) {
 		if i, ok := search(members, e.Name); ok && members[i] == *e {
 			place = i + 1
 		}
-		if numbers(w, &place); place == 0 {
+		numbers(w, &place)
+		if place == 0 {
 			w.entry(e)
 		} else if w.reading && w.require(place > 0 && place <= len(members)) {
 			*e = members[place-1]
@@ -166,27 +176,30 @@ func (w *codec) state(st *state) {
 	w.delta(&st.outgoing, st.Members)
 }
 
-// seal encodes a state, which must not change afterwards.
-func (w *codec) seal(st state) *state {
+// encodeState encodes a state, which must not change afterwards.
+func (w *codec) encodeState(st state) *state {
 	w.write()
 	w.state(&st)
 	st.encoded = bytes.Clone(w.out.Bytes())
 	return &st
 }
 
-// open decodes a state and keeps b. It returns nil unless b is a sound state of that cluster.
-func (w *codec) open(b []byte, cluster uint64) *state {
+// decodeState decodes a state and keeps b. It returns nil unless b is a valid state of that cluster.
+func (w *codec) decodeState(b []byte, cluster uint64) *state {
 	st := &state{Table: new(Table), encoded: b}
 	w.read(b)
 	w.state(st)
 	w.require(cluster != 0 && st.Cluster == cluster && st.Version > 0 && len(st.voters) > 0)
-	if !w.require(sound(st.Members) && (len(st.Before) == 0 || sound(st.Before))) {
+	w.require(validMembers(st.Members))
+	w.require(len(st.Before) == 0 || validMembers(st.Before))
+	if w.bad() {
 		return nil
 	}
 	return st
 }
 
-func sound(members []Entry) bool {
+// validMembers says that the names are sorted and unique, and that some member stays.
+func validMembers(members []Entry) bool {
 	last := ""
 	for _, e := range members {
 		if e.Name <= last || e.Process == 0 {

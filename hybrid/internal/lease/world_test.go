@@ -14,8 +14,6 @@ const (
 	ms    = time.Millisecond
 	sec   = time.Second
 	parts = 16
-
-	ruleFormerOwner rule = -1 // the caller's rule: a new owner waits for the former one
 )
 
 type event struct {
@@ -60,7 +58,6 @@ type world struct {
 	tap    func(from, to *process, msg []byte)
 	trace  uint32 // a checksum of all messages
 
-	off      rule
 	tolerant bool // messages are forged: only a panic or an unsound table is a failure
 
 	covered      [parts]time.Duration // when somebody last decided
@@ -130,8 +127,8 @@ func (w *world) String() string {
 	text := fmt.Sprintln("at", w.now)
 	for _, p := range w.live {
 		s := p.Status()
-		text += fmt.Sprintf("%v life %d, lease %v, coordinator %q in term %d, voters %v, calm %v",
-			p.Peer, p.self.life, w.leased(p), p.lead.Name, p.term, s.Voters, s.Calm)
+		text += fmt.Sprintf("%v incarnation %d, lease %v, coordinator %q in term %d, voters %v, handed off %v",
+			p.Peer, p.self.incarnation, w.leased(p), p.lead.Name, p.term, s.Voters, s.HandedOff)
 		if t := s.Table; t != nil {
 			text += fmt.Sprintf(", table %x/%d of %d", t.Cluster, t.Version, len(t.Members))
 		}
@@ -158,7 +155,7 @@ func (w *world) start(name string) *process {
 		Probe:     func(q Peer) { w.probe(p, q) },
 		Recovered: func(any) { p.panics++ },
 	}, w.clock(p))
-	p.off, p.rng = w.off, rand.New(rand.NewPCG(w.rng.Uint64(), 1))
+	p.rng = rand.New(rand.NewPCG(w.rng.Uint64(), 1))
 	w.all, w.live = append(w.all, p), append(w.live, p)
 	var beat func(int64)
 	beat = func(now int64) {
@@ -271,7 +268,7 @@ func (w *world) engine(p *process) {
 	}
 	for p.Status().Table != p.table {
 		t := p.Status().Table
-		if old := p.table; !sound(t.Members) || !w.tolerant && old != nil && old.Cluster == t.Cluster &&
+		if old := p.table; !validMembers(t.Members) || !w.tolerant && old != nil && old.Cluster == t.Cluster &&
 			(t.Version <= old.Version || t.Version == old.Version+1 && !slices.Equal(t.Before, old.Members)) {
 			w.t.Fatalf("%v got %+v after %+v", p.Peer, t, old)
 		}
@@ -294,7 +291,7 @@ func (w *world) engine(p *process) {
 func (w *world) released(p *process, part int) bool {
 	former := p.before[part]
 	i, ok := search(p.table.Members, former.Name)
-	if !ok || p.table.Members[i].Peer != former || p.Status().Adopted || w.off == ruleFormerOwner {
+	if !ok || p.table.Members[i].Peer != former || p.Status().Adopted {
 		return true
 	}
 	q := w.all[former.Process-1]
@@ -304,13 +301,13 @@ func (w *world) released(p *process, part int) bool {
 
 // judge notes until when p decides. A paused process counts as a second decider: it may wake at any moment.
 func (w *world) judge(p *process) {
-	until := time.Duration(float64(p.Status().Until-p.skew) / p.rate)
+	leaseEnd := time.Duration(float64(p.Status().Until-p.skew) / p.rate)
 	if len(p.table.Members) == 1 {
-		until = 1 << 62
+		leaseEnd = 1 << 62
 	}
 	w.withdraw(p)
 	for i, owner := range p.owner {
-		if owner != p.Peer || until <= w.now || !w.released(p, i) {
+		if owner != p.Peer || leaseEnd <= w.now || !w.released(p, i) {
 			continue
 		}
 		for _, q := range w.live {
@@ -321,22 +318,22 @@ func (w *world) judge(p *process) {
 				w.apart++
 			}
 		}
-		w.gap, p.claims[i] = max(w.gap, w.now-w.covered[i]), until
+		w.gap, p.claims[i] = max(w.gap, w.now-w.covered[i]), leaseEnd
 	}
 }
 
 func (w *world) withdraw(p *process) {
-	for i, until := range p.claims {
-		w.covered[i], p.claims[i] = max(w.covered[i], min(until, w.now)), 0
+	for i, leaseEnd := range p.claims {
+		w.covered[i], p.claims[i] = max(w.covered[i], min(leaseEnd, w.now)), 0
 	}
 }
 
-// whole says that all processes are in one calm table, with leases, and that as many vote as should.
+// whole says that all processes are in one table, without hand-offs, with leases, and that as many vote as should.
 func (w *world) whole() bool {
 	n := len(w.live)
 	return n > 0 && !slices.ContainsFunc(w.live, func(p *process) bool {
 		s, first := p.Status(), w.live[0].table
-		return !w.leased(p) || !s.Calm || s.Table.Cluster != first.Cluster || s.Table.Version != first.Version ||
+		return !w.leased(p) || !s.HandedOff || s.Table.Cluster != first.Cluster || s.Table.Version != first.Version ||
 			len(s.Table.Members) != n || len(s.Voters) != min(n-1+n%2, maxVoters) || len(p.known.outgoing) > 0
 	})
 }

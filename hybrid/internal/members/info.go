@@ -65,14 +65,17 @@ func (m *Members) Info(now, longest int64) Info {
 			x.InTable, x.Leaving = true, table[j].Leaving
 		}
 		if p != m.Self {
-			x.Silent, x.Leased = m.silent(p, now), x.InTable && m.Available(p, now)
+			x.Silent = m.silent(p, now)
+			x.Leased = x.InTable && m.Available(p, now)
 			x.HeardAgo = time.Duration(max(0, now-p.heardAt.Load()))
 		}
 		byName[name] = x
 	}
 	for _, l := range m.view.Lost {
 		x := byName[l.Name]
-		x.Name, x.Lost, x.Left = l.Name, true, l.Left
+		x.Name = l.Name
+		x.Lost = true
+		x.Left = l.Left
 		byName[l.Name] = x
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {

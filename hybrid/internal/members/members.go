@@ -1,13 +1,13 @@
 // Package members tells the rest of the engine who owns a partition, and whether that owner answers.
 //
-// It runs package lease, puts the ring over each new member table (table.go), gives the store its roles, and exchanges
-// heartbeats with the other nodes (peer.go). All times are nanoseconds of this node's clock.
+// It runs package lease (lease.go), puts the ring over each new member table (table.go), gives the store its roles,
+// and exchanges heartbeats with the other nodes (peer.go). All times are nanoseconds of this node's clock.
+//
+// A peer is any process that gossip or the table names. A member is a peer in the table. Only members own partitions.
 package members
 
 import (
 	"log/slog"
-	"maps"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -79,17 +79,17 @@ type Members struct {
 
 	soleOwner atomic.Bool // it is set before the store has the table, unlike the routes
 
-	mu        sync.Mutex
-	member    *lease.Member // nil before the first view and after Close
-	closed    bool
-	suspects  []lease.Peer // to be probed when the lock is released
-	view      View
-	status    lease.Status
-	ring      *ring.Ring
-	ended     []uint64 // processes that are proven dead, and that gossip still shows
-	progress  replica.Progress
-	lapsed    bool
-	leaseLost bool // the log says so
+	mu          sync.Mutex
+	member      *lease.Member // nil before the first view and after Close
+	closed      bool
+	suspects    []lease.Peer // to be probed when the lock is released
+	view        View
+	status      lease.Status
+	ring        *ring.Ring // of status.Table
+	ended       []uint64   // processes that are proven dead, and that gossip still shows
+	progress    replica.Progress
+	lapsed      bool // Lapses has counted the end of the last lease
+	lapseLogged bool // the log has reported that end
 }
 
 // Routes is what requests need to know of the cluster. It never changes, so they read it without a lock.
@@ -171,150 +171,4 @@ func (m *Members) WithoutLease(now int64) int64 {
 		return 0
 	}
 	return max(0, now-m.leaseEnd.Load())
-}
-
-// SetView takes in what gossip knows. It keeps v.
-func (m *Members) SetView(v View) {
-	m.mu.Lock()
-	m.view = v
-	m.publish(*m.Routes())
-	if now := m.cfg.Now(); m.member == nil && !m.closed {
-		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
-			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease repeats what is lost
-			Probe:     func(p lease.Peer) { m.suspects = append(m.suspects, p) },
-			Recovered: m.cfg.Recovered,
-		}, now)
-	}
-	m.mu.Unlock()
-	lv := lease.View{Reached: v.Reached, Grace: m.Grace()}
-	for _, name := range slices.Sorted(maps.Keys(v.Alive)) {
-		if name != m.cfg.Node {
-			lv.Peers = append(lv.Peers, lease.Peer{Name: name, Process: v.Alive[name]})
-		}
-	}
-	m.with(func(l *lease.Member, now int64) { l.SetView(now, lv) })
-}
-
-func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Process: m.Process()} }
-
-// with calls f, and then follows the status of the lease.
-func (m *Members) with(f func(l *lease.Member, now int64)) {
-	m.mu.Lock()
-	if m.member != nil {
-		now := m.cfg.Now()
-		for f(m.member, now); m.follow(now); {
-			m.member.Ack(now, m.status.Table, m.progress.Awaited > 0)
-		}
-	}
-	suspects := m.suspects
-	m.suspects = nil
-	m.mu.Unlock()
-	for _, p := range suspects {
-		m.cfg.Spawn(func() {
-			if m.cfg.Network.Dead(p.Name, p.Process) {
-				m.with(func(l *lease.Member, now int64) { l.Died(now, p) })
-			}
-		})
-	}
-}
-
-// follow takes in the newest status. It returns true if the coordinator must hear what this node has done with it.
-func (m *Members) follow(now int64) (ack bool) {
-	s, old := m.member.Status(), m.status
-	if has(s.Table, m.self()) && len(s.Table.Members) == 1 {
-		s.Until = math.MaxInt64 // nobody can remove the only member
-	}
-	m.status = s
-	if s.Coordinator != old.Coordinator && s.Coordinator != "" {
-		m.cfg.Log.Debug("the cluster has a new coordinator", "coordinator", s.Coordinator)
-	}
-	if s.Table != old.Table {
-		m.Store.SetLease(min(s.Until, old.Until)) // a lease holds for one table only
-		m.adopt(old.Table, now)
-	}
-	m.Store.SetLease(s.Until)
-	if s.Table != old.Table {
-		m.progress = m.open(now, s, m.settle())
-	} else if s.Adopted != old.Adopted || s.Calm != old.Calm {
-		m.cfg.Wake()
-	}
-	if now < s.Until {
-		if s.Adopted && (!s.Calm || !old.Calm) {
-			m.MovingAt.Store(now)
-		}
-		m.leaseEnd.Store(s.Until)
-		m.Self.unleased.Store(false)
-		m.lapsed = false
-		if m.progress.Closed == 0 && !m.Started() {
-			close(m.ready)
-		}
-	} else if end := m.leaseEnd.Load(); end != 0 && !m.lapsed {
-		m.leaseEnd.Store(min(end, now))
-		m.lapsed = true
-		m.Lapses.Add(1)
-	}
-	return s.Table != old.Table
-}
-
-func (m *Members) settle() time.Duration { return max(m.view.Settle, m.cfg.Settle) }
-
-func (m *Members) open(now int64, s lease.Status, settle time.Duration) replica.Progress {
-	id := replica.TableID{Cluster: s.Table.Cluster, Version: s.Table.Version}
-	return m.Store.Open(now, id, s.Adopted, s.Calm, int64(settle))
-}
-
-// Poll takes in what has become of hand-offs. Call it from one goroutine at a time.
-// It asks the store without the lock, because the store is busy then and the lease must not wait.
-func (m *Members) Poll() {
-	m.mu.Lock()
-	s, before, settle := m.status, m.progress, m.settle()
-	m.mu.Unlock()
-	if before == (replica.Progress{}) {
-		return
-	}
-	progress := m.open(m.cfg.Now(), s, settle)
-	m.with(func(l *lease.Member, now int64) {
-		if m.status.Table != s.Table {
-			return
-		}
-		m.progress = progress
-		if (before.Awaited > 0) != (progress.Awaited > 0) {
-			l.Ack(now, s.Table, progress.Awaited > 0)
-		}
-	})
-}
-
-// ReceiveUrgent takes in what a member sent with Network.SendUrgent.
-func (m *Members) ReceiveUrgent(from string, msg []byte) {
-	m.with(func(l *lease.Member, now int64) { l.Receive(now, from, msg) })
-}
-
-// TickLease renews the lease, and returns when it wants to be called again.
-func (m *Members) TickLease() (next time.Duration) {
-	next = m.cfg.Tick
-	m.with(func(l *lease.Member, now int64) {
-		l.Tick(now)
-		next = l.Beat()
-		if m.progress != (replica.Progress{}) {
-			m.cfg.Wake()
-		}
-	})
-	return next
-}
-
-// Leave asks the coordinator to give this node's partitions to others.
-func (m *Members) Leave() { m.with((*lease.Member).Leave) }
-
-// Left says that the node has handed over its keys and its vote after Leave, or that nobody can take them.
-func (m *Members) Left() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.member == nil || m.status.Left && m.progress.Awaited == 0
-}
-
-// Close ends this node's part.
-func (m *Members) Close() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.member, m.closed = nil, true
 }

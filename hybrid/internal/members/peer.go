@@ -23,9 +23,9 @@ type Peer struct {
 
 	missed   atomic.Int32 // own ticks since heardAt
 	heardAt  atomic.Int64 // the last proof that both directions work
-	listedAt atomic.Int64
-	unleased atomic.Bool
-	probing  atomic.Bool
+	listedAt atomic.Int64 // see welcome
+	unleased atomic.Bool  // the peer says that it has no lease
+	probing  atomic.Bool  // a heartbeat is on its way as a request
 	admitted atomic.Bool  // it has been in a member table
 	sent     atomic.Int64 // the peer's clock in its last heartbeat
 	offset   atomic.Int64 // the own clock less the peer's
@@ -69,6 +69,7 @@ func (p *Peer) ClockKnown() bool { return p != nil && p.sent.Load() != 0 }
 // Patience is for how long a node may be quiet. A short tick does not shorten the pauses of a busy processor.
 func (m *Members) Patience() int64 { return silentTicks * int64(max(m.cfg.Tick, 100*time.Millisecond)) }
 
+// silent says that a peer has not answered for a while, although this node has been sending.
 func (m *Members) silent(p *Peer, now int64) bool {
 	if p == m.Self || now-p.heardAt.Load() < m.Patience() {
 		return false
@@ -98,20 +99,27 @@ func (m *Members) Tick(now int64, leaving bool) {
 		w.Int(p.sent.Load())
 		w.Bool(m.Self.unleased.Load())
 		p.missed.Add(1)
-		if now-p.heardAt.Load() < int64(m.cfg.Tick)*3/2 || p.probing.Swap(true) {
-			_ = m.cfg.Network.Send(name, w.Bytes()) // the next tick sends another
-			continue
+		m.sendHeartbeat(p, w.Bytes(), now)
+	}
+}
+
+// sendHeartbeat sends one way while the peer answers. Otherwise it sends a request, one at a time.
+// A request is repeated, so a few lost packets do not make the peer silent.
+func (m *Members) sendHeartbeat(p *Peer, msg []byte, now int64) {
+	overdue := now-p.heardAt.Load() >= int64(m.cfg.Tick)*3/2
+	probes := overdue && p.probing.CompareAndSwap(false, true)
+	if !probes {
+		_ = m.cfg.Network.Send(p.Name, msg) // the next tick sends another
+		return
+	}
+	done := func(_ []byte, err error) {
+		p.probing.Store(false)
+		if err == nil {
+			p.Heard(m.cfg.Now())
 		}
-		// A request is repeated, so a few lost packets do not make the peer silent.
-		done := func(_ []byte, err error) {
-			p.probing.Store(false)
-			if err == nil {
-				p.Heard(m.cfg.Now())
-			}
-		}
-		if err := m.cfg.Network.Request(name, w.Bytes(), done); err != nil {
-			done(nil, err)
-		}
+	}
+	if err := m.cfg.Network.Request(p.Name, msg, done); err != nil {
+		done(nil, err)
 	}
 }
 
@@ -121,34 +129,42 @@ func (m *Members) tickSelf(now int64, leaving bool) {
 	defer m.mu.Unlock()
 	if m.WithoutLease(now) == 0 {
 		m.Self.Heard(now)
-		if m.leaseLost {
+		if m.lapseLogged {
 			m.cfg.Log.Info("this node has a lease again")
 		}
-		m.leaseLost = false
+		m.lapseLogged = false
 		return
 	}
 	missed := m.Self.missed.Add(1)
 	m.Self.unleased.Store(missed > silentTicks)
-	if missed > 1 && !m.leaseLost && !leaving {
+	if missed > 1 && !m.lapseLogged && !leaving {
 		m.cfg.Log.Warn("this node has no lease, because no coordinator answers; the fallback decides for its keys")
-		m.leaseLost = true
+		m.lapseLogged = true
 	}
 }
 
 // Receive takes in a heartbeat, of which the kind has been read.
 func (m *Members) Receive(now int64, r *wire.Reader) {
-	p, sent, echo, unleased := m.Running(r.Uint()), r.Int(), r.Int(), r.Bool()
-	if r.Err() != nil || p == nil || p == m.Self || sent <= p.sent.Load() {
+	p := m.Running(r.Uint())
+	sent := r.Int()
+	echo := r.Int()
+	unleased := r.Bool()
+	if r.Err() != nil || p == nil || p == m.Self {
+		return
+	}
+	if sent <= p.sent.Load() { // a later heartbeat has overtaken this one
 		return
 	}
 	// The heartbeat left between echo and now. It may have hung too, so the offset grows only as clocks can drift.
 	offset := now - sent
 	if last := p.sent.Load(); last != 0 {
-		offset = min(offset, max(echo-sent, p.offset.Load()+(sent-last)/1000))
+		drift := (sent - last) / 1000
+		offset = min(offset, max(echo-sent, p.offset.Load()+drift))
 	}
 	p.offset.Store(offset)
 	p.sent.Store(sent)
-	p.unleased.Store(unleased && now-p.listedAt.Load() >= m.Patience())
+	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
+	p.unleased.Store(unleased && !newcomer)
 	if echo > p.echoed.Load() && echo <= now {
 		p.echoed.Store(echo)
 		p.Heard(now)

@@ -22,42 +22,14 @@ func has(t *lease.Table, p lease.Peer) bool {
 
 // adopt gives the partitions to the owners that the present table names.
 func (m *Members) adopt(old *lease.Table, now int64) {
-	t, oldRing, before := m.status.Table, m.ring, m.ring
-	c := replica.Change{Table: replica.TableID{Cluster: t.Cluster, Version: t.Version}, Self: replica.Member(m.self()),
-		Founded: len(t.Before) == 0, LeaseEnd: m.leaseEnd.Load()}
-	c.Stayed = has(old, m.self()) && has(t, m.self()) && old.Cluster == t.Cluster && old.Version == t.Version-1
-	c.Leaving = slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == m.self() && e.Leaving })
+	t, oldRing := m.status.Table, m.ring
 	m.ring = m.ringOf(t.Members)
-	if !c.Stayed {
-		before = m.ringOf(t.Before)
-	}
-	members, stay, crashed := map[string]replica.Member{}, map[string]string{}, map[string]bool{}
+	c := m.describeChange(old, oldRing)
+	m.noteDeaths(old, &c)
 	var all []replica.Member
 	for _, e := range t.Members {
-		members[e.Name] = replica.Member(e.Peer)
 		all = append(all, replica.Member(e.Peer))
 	}
-	for _, e := range t.Before {
-		if has(t, e.Peer) && e.Peer != m.self() {
-			stay[e.Name] = e.Name
-		}
-	}
-	for _, e := range entries(old) {
-		lapsed := slices.Contains(t.Lapsed, e.Name)
-		crashed[e.Name] = !has(t, e.Peer) && (lapsed || !e.Leaving)
-		if crashed[e.Name] && !lapsed && (c.Stayed || c.Founded) {
-			m.ended = append(m.ended, e.Process)
-			if p := m.Running(e.Process); p != nil && c.Stayed {
-				p.Dead.Store(true)
-			}
-		}
-	}
-	name := func(name string, _ bool) string { return name }
-	c.Owner = func(p int) replica.Member { return members[name(m.ring.Owner(p))] }
-	c.Backup = func(p int) replica.Member { return members[name(m.ring.Backup(p))] }
-	c.Former = func(p int) string { return stay[name(before.Owner(p))] }
-	c.Crashed = func(p int) bool { return old != nil && crashed[name(oldRing.Owner(p))] }
-	c.BackupCrashed = func(p int) bool { return old != nil && crashed[name(oldRing.Backup(p))] }
 	m.soleOwner.Store(slices.Equal(m.ring.Members(), []string{m.cfg.Node}))
 	m.cfg.OnTable(now, &c, all)
 	m.Store.Adopt(now, c)
@@ -74,6 +46,68 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	m.cfg.Log.Debug("new member table", "version", t.Version, "members", len(t.Members), "owners", m.ring.Members(),
 		"removed_for_silence", t.Lapsed)
 	m.cfg.Wake()
+}
+
+// describeChange describes the step from the table old to the present one. old and its ring are nil at the first step.
+func (m *Members) describeChange(old *lease.Table, oldRing *ring.Ring) replica.Change {
+	t, self := m.status.Table, m.self()
+	isNext := old != nil && old.Cluster == t.Cluster && old.Version == t.Version-1
+	c := replica.Change{
+		Table:    replica.TableID{Cluster: t.Cluster, Version: t.Version},
+		Self:     replica.Member(self),
+		Stayed:   isNext && has(old, self) && has(t, self),
+		Founded:  len(t.Before) == 0,
+		Leaving:  slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
+		LeaseEnd: m.leaseEnd.Load(),
+	}
+	previousRing := oldRing
+	if !c.Stayed { // this node may have missed tables
+		previousRing = m.ringOf(t.Before)
+	}
+	members := map[string]replica.Member{}
+	for _, e := range t.Members {
+		members[e.Name] = replica.Member(e.Peer)
+	}
+	staying := map[string]string{} // the other members of both tables; any other name gives ""
+	for _, e := range t.Before {
+		if has(t, e.Peer) && e.Peer != self {
+			staying[e.Name] = e.Name
+		}
+	}
+	crashed := map[string]bool{}
+	for _, e := range entries(old) {
+		crashed[e.Name] = wentWithoutHandOff(t, e)
+	}
+	name := func(name string, _ bool) string { return name }
+	c.Owner = func(p int) replica.Member { return members[name(m.ring.Owner(p))] }
+	c.Backup = func(p int) replica.Member { return members[name(m.ring.Backup(p))] }
+	c.Former = func(p int) string { return staying[name(previousRing.Owner(p))] }
+	c.Crashed = func(p int) bool { return old != nil && crashed[name(oldRing.Owner(p))] }
+	c.BackupCrashed = func(p int) bool { return old != nil && crashed[name(oldRing.Backup(p))] }
+	return c
+}
+
+// wentWithoutHandOff says that a member of an earlier table is not in t, and did not leave in good order.
+func wentWithoutHandOff(t *lease.Table, e lease.Entry) bool {
+	leftInOrder := e.Leaving && !slices.Contains(t.Lapsed, e.Name)
+	return !has(t, e.Peer) && !leftInOrder
+}
+
+// noteDeaths remembers the members that the present table has removed on a proof of death.
+func (m *Members) noteDeaths(old *lease.Table, c *replica.Change) {
+	if !c.Stayed && !c.Founded { // a table that this node has missed may have removed them for silence
+		return
+	}
+	t := m.status.Table
+	for _, e := range entries(old) {
+		if !wentWithoutHandOff(t, e) || slices.Contains(t.Lapsed, e.Name) {
+			continue
+		}
+		m.ended = append(m.ended, e.Process)
+		if p := m.Running(e.Process); p != nil && c.Stayed {
+			p.Dead.Store(true)
+		}
+	}
 }
 
 // ringOf is the ring over the members that do not leave.
@@ -98,8 +132,11 @@ func (m *Members) publish(r Routes) {
 	if m.member == nil {
 		r.process = m.view.Alive[m.cfg.Node]
 	}
-	r.grace, r.Sharers, m.ended = cmp.Or(m.view.Grace, m.cfg.Grace), nil, nil
-	r.peers, r.alive = map[string]*Peer{m.cfg.Node: m.Self}, map[uint64]*Peer{r.process: m.Self}
+	r.grace = cmp.Or(m.view.Grace, m.cfg.Grace)
+	r.Sharers = nil
+	m.ended = nil
+	r.peers = map[string]*Peer{m.cfg.Node: m.Self}
+	r.alive = map[uint64]*Peer{r.process: m.Self}
 	add := func(name string, process uint64) {
 		if name == m.cfg.Node {
 			return
@@ -112,7 +149,8 @@ func (m *Members) publish(r Routes) {
 		r.peers[name], r.alive[process] = p, p
 	}
 	for name, process := range m.view.Alive {
-		if slices.Contains(ended, process) && !has(m.status.Table, lease.Peer{Name: name, Process: process}) {
+		provenDead := slices.Contains(ended, process) && !has(m.status.Table, lease.Peer{Name: name, Process: process})
+		if provenDead {
 			m.ended = append(m.ended, process)
 		} else {
 			add(name, process)
@@ -126,9 +164,11 @@ func (m *Members) publish(r Routes) {
 		r.Sharers = append(r.Sharers, m.cfg.Node)
 	}
 	r.Owners = make([]*Peer, len(r.Owners))
-	for i := 0; i < len(r.Owners) && m.ring != nil; i++ {
-		name, _ := m.ring.Owner(i)
-		r.Owners[i] = r.peers[name]
+	if m.ring != nil {
+		for i := range r.Owners {
+			name, _ := m.ring.Owner(i)
+			r.Owners[i] = r.peers[name]
+		}
 	}
 	m.routes.Store(&r)
 }

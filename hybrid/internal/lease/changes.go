@@ -1,0 +1,149 @@
+package lease
+
+import (
+	"cmp"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// changeTable proposes the next table if one is due, and reports whether it did.
+func (m *Member) changeTable(r review) bool {
+	l, st := m.leadership, m.known
+	if !r.ready { // only two versions may be in use
+		return false
+	}
+	// Removals cannot wait. Joins and leaves wait for the hand-offs, unless the coordinator itself must join.
+	admits := r.handedOff || m.since(l.changedAt) >= handOffWait || !st.has(m.self)
+	requested := r.leaves || len(l.joiners) > 0
+	admissionsDue := admits && requested
+	if !m.removalsDue() && !admissionsDue {
+		return false
+	}
+	members := slices.Clone(l.staying)
+	if admits {
+		members = m.admit(members)
+	}
+	own, ok := search(members, m.self.Name)
+	if !ok {
+		return false
+	}
+	if len(members) == 1 && !st.onlyVoter(members[0]) { // nobody must be able to remove an only member
+		return false
+	}
+	if !slices.ContainsFunc(members, stays) { // somebody must own the keys, best one who has some already
+		if i := slices.IndexFunc(l.staying, stays); i >= 0 && m.isLeaving() {
+			own, _ = search(members, l.staying[i].Name)
+		}
+		members[own].Leaving = false
+	}
+	if slices.Equal(members, st.Members) {
+		return false
+	}
+	next := *st
+	next.Table = &Table{Cluster: st.Cluster, Version: st.Version + 1, Members: members, Before: st.Members,
+		Lapsed: r.lapsed}
+	m.drive(func() {
+		if m.voter.Propose(m.wire.encodeState(next).encoded) == nil {
+			l.proposed = next.Table
+		}
+	})
+	return true
+}
+
+// admit marks the members that want to leave and adds the applicants. A name is free only after a table without it.
+func (m *Member) admit(members []Entry) []Entry {
+	for i, e := range members {
+		members[i].Leaving = e.Leaving || m.contact(e.Peer).last.leaving
+	}
+	for _, e := range m.leadership.joiners {
+		last := &m.contact(e.Peer).last
+		_, held := search(m.known.Members, e.Name)
+		i, taken := search(members, e.Name)
+		nameFree := !held && !taken
+		upToDate := last.version == m.known.Version
+		wantsIn := !last.leaving || e == m.self // a coordinator must be in its table, even to leave
+		if nameFree && upToDate && wantsIn {
+			members = slices.Insert(members, i, e)
+		}
+	}
+	return members
+}
+
+// isLeaving says that this member is Leaving, or that another process has its name in the table.
+func (m *Member) isLeaving() bool {
+	i, ok := search(m.known.Members, m.self.Name)
+	return ok && m.known.Members[i] != m.self
+}
+
+// candidates returns the other members that may vote, the best first: those that ask on time, and of these the voters.
+func (m *Member) candidates() []Entry {
+	var voters, others, late []Entry
+	for _, e := range m.leadership.staying {
+		votes := m.known.votes(e)
+		onTime := m.onTime(m.contact(e.Peer))
+		switch {
+		case e.Leaving || e.Name == m.self.Name:
+		case votes && onTime:
+			voters = append(voters, e)
+		case onTime:
+			others = append(others, e)
+		case votes:
+			late = append(late, e)
+		}
+	}
+	// If one voter too many is left after a crash, the one that was heard longest ago may be dead too.
+	slices.SortStableFunc(voters, func(a, b Entry) int {
+		return cmp.Compare(m.contact(b.Peer).renewedAt, m.contact(a.Peer).renewedAt)
+	})
+	// Ids are random. A deployment would end neighbours by name or age together.
+	slices.SortFunc(others, func(a, b Entry) int { return cmp.Compare(a.id, b.id) })
+	return slices.Concat(voters, others, late)
+}
+
+// changeVoters lets an odd number of members vote, and hands over the leadership of a coordinator that leaves.
+// It reports whether it called the library.
+func (m *Member) changeVoters(r review) bool {
+	l, st := m.leadership, m.known
+	unchanged := l.balanced == st && !m.removalsDue()
+	if !r.ready || unchanged {
+		return false
+	}
+
+	want := append([]Entry{m.self}, m.candidates()...)
+	switch {
+	case !m.isLeaving() || len(want) == 1:
+		want = want[:voterCount(len(want))]
+	case st.votes(want[1]):
+		m.drive(func() { m.voter.TransferLeader(want[1].id) })
+		return true
+	default: // the successor must be a voter first, and the voters must be odd without this member
+		want = want[:1+voterCount(len(want)-1)]
+	}
+	add := missing(want, st.voters, raftpb.ConfChangeAddNode)
+	remove := missing(st.voters, want, raftpb.ConfChangeRemoveNode)
+	if len(add)+len(remove) == 0 {
+		if len(want) == voterCount(len(st.Members)) && !m.isLeaving() {
+			l.balanced = st
+		}
+		return false
+	}
+	if len(add) > 0 && !r.adopted { // a member with a lease must know all who may vote
+		return false
+	}
+	m.drive(func() { _ = m.voter.ProposeConfChange(&raftpb.ConfChangeV2{Changes: append(add, remove...)}) })
+	return true
+}
+
+// voterCount returns how many of n candidates should vote: the largest odd number that fits.
+func voterCount(n int) int { return min(n-1+n%2, maxVoters) }
+
+// missing returns a change for each of the entries that others lacks.
+func missing(entries, others []Entry, kind raftpb.ConfChangeType) (changes []*raftpb.ConfChangeSingle) {
+	for _, e := range entries {
+		if _, ok := withID(e.id, others); !ok {
+			changes = append(changes, &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(e.id)})
+		}
+	}
+	return changes
+}

@@ -1,0 +1,93 @@
+package lease
+
+import "slices"
+
+// watchQuorum looks for proofs of death while no leases come, and gives up a cluster that has ended.
+func (m *Member) watchQuorum() {
+	silence := m.since(m.answeredAt)
+	leadDead := m.lead != m.self.Peer && m.contact(m.lead).diedAt != 0
+	answerLate := silence > m.tick+m.beat
+	leased := m.now < m.leaseEnd
+	if leased && !answerLate && !leadDead {
+		m.aloneSince = 0
+		return
+	}
+	if answerLate {
+		m.probe(m.lead)
+	}
+	if leadDead || silence > 2*m.tick {
+		m.probeSome(m.known.voters)
+		m.probeSome(m.known.outgoing)
+	}
+	lost := m.majorityLost()
+	if lost {
+		m.probeSome(m.known.Members)
+	}
+	isLast := lost && m.othersDead()
+	if !isLast {
+		m.aloneSince = 0
+	} else if m.aloneSince == 0 && leased {
+		m.aloneSince = m.now // the lease shows that there is no voter of whom this member does not know
+	}
+	switch {
+	case m.aloneSince != 0:
+		m.goOnAlone()
+	case m.since(max(m.clusterSeenAt, m.resumedAt)) < m.ttl: // the cluster gave leases a moment ago
+	case lost || !m.admitted:
+		m.beginAnew()
+		m.clusterSeenAt -= m.ttl // that time counts as waiting for another cluster
+	case m.graceOver():
+		m.beginAnew()
+		m.waitedGrace = true
+	}
+}
+
+// goOnAlone lets the last member found a cluster of its own. It waits first: an unknown newcomer may have had a lease.
+func (m *Member) goOnAlone() {
+	if m.since(m.aloneSince) <= m.expiry {
+		return
+	}
+	m.beginAnew()
+	m.found([]Entry{m.self})
+	m.react(true)
+}
+
+// probeSome probes the silent ones among eight entries. The next tick takes the next eight.
+func (m *Member) probeSome(entries []Entry) {
+	const batch = 8
+	n := int64(len(entries))
+	for i := range min(batch, n) {
+		p := entries[(m.now/m.tick*batch+i)%n].Peer
+		if m.since(m.contact(p).heardAt) > m.tick {
+			m.probe(p)
+		}
+	}
+}
+
+// majorityLost says that the voters can never agree again.
+func (m *Member) majorityLost() bool {
+	lost := func(voters []Entry) bool {
+		n := 0
+		for _, e := range voters {
+			if m.ended(e) {
+				n++
+			}
+		}
+		return n > 0 && 2*n >= len(voters)
+	}
+	st := m.known
+	if lost(st.voters) || lost(st.outgoing) {
+		return true
+	}
+	// The own log may lag behind what the member was told, and an election goes by the log.
+	v := m.voter
+	if v == nil || v.agreed == nil || !st.votes(m.self) {
+		return false
+	}
+	return lost(v.agreed.voters) || lost(v.agreed.outgoing)
+}
+
+func (m *Member) othersDead() bool {
+	lives := func(e Entry) bool { return e.Peer != m.self.Peer && m.contact(e.Peer).diedAt == 0 }
+	return !slices.ContainsFunc(slices.Concat(m.known.Members, m.known.voters, m.known.outgoing), lives)
+}
