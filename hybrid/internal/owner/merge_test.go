@@ -52,9 +52,10 @@ func (l *life) owner(records ...*replica.Record) *Owner {
 	l.tables++
 	self := replica.Member{Name: "self"}
 	o.Store.Adopt(l.now, replica.Change{Table: replica.TableID{Version: l.tables}, Self: self,
-		Owner:  func(int) replica.Member { return self },
-		Backup: func(int) replica.Member { return replica.Member{} },
-		Former: func(int) string { return "" }})
+		Owner:   func(int) replica.Member { return self },
+		Backup:  func(int) replica.Member { return replica.Member{} },
+		Former:  func(int) string { return "" },
+		Crashed: func(int) bool { return false }})
 	o.Store.Open(l.now, replica.TableID{Version: l.tables}, true, true, 0)
 	for _, r := range records {
 		if r != nil {

@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"encoding/binary"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -150,7 +149,7 @@ func (s *Store) Deletions(now int64, first int) (msg []byte, next int) {
 	w.Int(now)
 	empty := w.Len()
 	for next = first; next < len(s.parts) && w.Len() < bulkBytes; next++ {
-		e := &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
+		e := newUnboundedEncoder(now)
 		p, _ := s.Lock(next, now)
 		if p.Has(deletedKeys) || p.Has(deletedTables) {
 			p.Each(func(r *Record) {

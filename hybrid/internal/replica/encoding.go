@@ -18,8 +18,8 @@ const (
 	tagRecord           // and above: a record. The tag numbers its table and rule, which follow at their first use.
 )
 
-// longest bounds ages and lifetimes, so that sums of times cannot overflow.
-const longest = math.MaxInt64 / 2
+// maxAge bounds ages and lifetimes, so that sums of times cannot overflow.
+const maxAge = math.MaxInt64 / 2
 
 type names struct{ table, rule string }
 
@@ -33,6 +33,12 @@ type encoder struct {
 
 var encoders = sync.Pool{New: func() any { return &encoder{tags: map[names]uint64{}} }}
 
+// newUnboundedEncoder returns an encoder into which every record fits.
+func newUnboundedEncoder(now int64) *encoder {
+	return &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
+}
+
+// newEncoder returns an encoder for a message of size bytes. The caller puts it back into encoders.
 func newEncoder(now int64, size int) *encoder {
 	const spare = 20 // for the tags of a partition
 	e := encoders.Get().(*encoder)
@@ -100,7 +106,7 @@ func (e *encoder) record(r *Record) bool {
 	}
 	e.String(r.Key)
 	e.Int(e.now - r.Updated)
-	e.Int(min(r.Expires-r.Updated, longest))
+	e.Int(min(r.Expires-r.Updated, maxAge))
 	e.Blob(r.Data)
 	return first || e.fits(start)
 }
@@ -111,8 +117,11 @@ type decoder struct {
 	names []names
 }
 
+// end reads what encoder.end wrote, up to the history.
 func (d *decoder) end() (newest bool, lostAt int64) {
-	if newest, lostAt = d.Bool(), d.Int(); lostAt != 0 && lostAt != unknown {
+	newest = d.Bool()
+	lostAt = d.Int()
+	if lostAt != 0 && lostAt != unknown {
 		lostAt = max(1, d.at-max(0, lostAt))
 	}
 	return newest && lostAt != unknown, lostAt
@@ -127,10 +136,13 @@ func (d *decoder) record(tag uint64, r *Record) bool {
 		d.Fail(errors.New("replica: a record of no table"))
 		return false
 	}
-	r.Table, r.Rule, r.Key = d.names[i].table, d.names[i].rule, d.View()
+	r.Table = d.names[i].table
+	r.Rule = d.names[i].rule
+	r.Key = d.View()
 	r.Updated = max(1, d.at-max(0, d.Int()))
-	r.Expires = r.Updated + min(max(0, d.Int()), longest)
-	if r.Data = d.Blob(); len(r.Data) == 0 {
+	r.Expires = r.Updated + min(max(0, d.Int()), maxAge)
+	r.Data = d.Blob()
+	if len(r.Data) == 0 {
 		d.Fail(errors.New("replica: a record without data"))
 	}
 	return d.Err() == nil

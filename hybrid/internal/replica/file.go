@@ -2,9 +2,7 @@ package replica
 
 import (
 	"bytes"
-	"errors"
 	"io"
-	"math"
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/wire"
@@ -22,7 +20,7 @@ type Copy struct {
 // It locks and buffers one partition at a time. So requests go on, and the node does not grow.
 func (s *Store) Save(now int64, to io.Writer) error {
 	var w wire.Writer
-	e := &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
+	e := newUnboundedEncoder(now)
 	for i := range s.parts {
 		for _, c := range s.copiesOf(&s.parts[i], e) {
 			w.Reset()
@@ -56,7 +54,7 @@ func (s *Store) copiesOf(p *Partition, e *encoder) (copies []Copy) {
 		}
 	})
 	if e.Len() > 0 || len(p.history) > 0 { // a history says that the missing keys are gone
-		copies = append(copies, Copy{p.id, slices.Clone(p.history), e.now, e.Bytes()})
+		copies = append(copies, Copy{partition: p.id, history: slices.Clone(p.history), at: e.now, records: e.Bytes()})
 	}
 	return copies
 }
@@ -79,7 +77,7 @@ func (c *Copy) writeHead(w *wire.Writer, now int64) {
 func readHead(in *wire.Reader, at int64, partitions int) Copy {
 	partition := in.Uint()
 	if partition >= uint64(partitions) {
-		in.Fail(errors.New("replica: no such partition"))
+		in.Fail(errNoPartition)
 		return Copy{}
 	}
 	return Copy{partition: int(partition), at: max(1, at-max(0, in.Int())), history: readHistory(in, at)}
@@ -91,7 +89,7 @@ func ReadCopies(in *wire.Reader, at int64, partitions int) (copies []Copy) {
 	for in.Bool() {
 		c := readHead(in, at, partitions)
 		c.records = in.Blob()
-		if err := c.each(func(*Record) {}); err != nil {
+		if err := c.check(); err != nil {
 			in.Fail(err)
 		}
 		copies = append(copies, c)
@@ -102,7 +100,7 @@ func ReadCopies(in *wire.Reader, at int64, partitions int) (copies []Copy) {
 // ReadRecords is ReadCopies for the previous format, which has the records of all partitions in one row.
 func ReadRecords(in *wire.Reader, at int64) []Copy {
 	c := Copy{at: at, records: in.Blob()}
-	if err := c.each(func(*Record) {}); err != nil {
+	if err := c.check(); err != nil {
 		in.Fail(err)
 	}
 	return []Copy{c}
@@ -112,11 +110,18 @@ func ReadRecords(in *wire.Reader, at int64) []Copy {
 func (c *Copy) each(f func(*Record)) error {
 	d := decoder{Reader: new(wire.Reader), at: c.at}
 	var r Record
-	for d.Reset(c.records); d.More() && d.record(d.Uint(), &r); {
+	d.Reset(c.records)
+	for d.More() {
+		if !d.record(d.Uint(), &r) {
+			break
+		}
 		f(&r)
 	}
 	return d.Err()
 }
+
+// check says whether all records of the copy can be read.
+func (c *Copy) check() error { return c.each(func(*Record) {}) }
 
 // RestoreCopies takes in copies that have the partitions of this store. The store must have a network.
 // Each copy goes to the owner of its partition.
@@ -152,7 +157,7 @@ func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int
 				i = place(r)
 			}
 			if sorted[i] == nil {
-				sorted[i] = &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
+				sorted[i] = newUnboundedEncoder(now)
 			}
 			sorted[i].record(r)
 		})

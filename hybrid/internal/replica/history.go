@@ -38,6 +38,7 @@ type span struct {
 	since, until  int64 // both ends by this node's clock
 }
 
+// touches says that two spans share a table, so that they can be joined without a gap.
 func (s span) touches(t span) bool {
 	return s.cluster == t.cluster && s.from <= t.to.version && t.from <= s.to.version
 }
@@ -95,6 +96,7 @@ func (h history) seen(s span) (until int64, all bool) {
 			return min(s.until, t.until) - ageError, t.to.compare(s.to) >= 0
 		}
 	}
+	// A full history has forgotten its oldest spans. What is older than all that it has counts as seen.
 	dropped := len(h) == maxSpans && s.until < h[0].since
 	return 0, dropped
 }

@@ -13,55 +13,92 @@ const taken, notTaken = "\xc3", "\xc2"
 // Records are taken only from a member with the same table, so both sides agree on their roles.
 func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int64) int64) (reply []byte) {
 	sent := r.Int()
-	d := decoder{Reader: r, at: ownTime(sent)}
-	table := TableID{r.Uint(), r.Uint()}
-	var p *Partition
-	var record, scratch Record
-	var answer wire.Writer
-	answer.Bool(true)
-	agreed, refused := table != TableID{}, false
-	withRole := func(f func()) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		agreed = p.under(table, f)
-	}
+	x := receiver{s: s, now: now, from: from, in: decoder{Reader: r, at: ownTime(sent)}}
+	x.table = TableID{r.Uint(), r.Uint()}
+	x.sent = position{x.table.Version, sent}
+	x.answer.Bool(true)
+	agreed := x.table != TableID{}
 	for agreed && r.More() && r.Err() == nil {
-		tag, id := r.Uint(), int64(offer)
-		if tag == tagPartition {
-			id = r.Int()
-		}
-		switch {
-		case id >= 0 && id < int64(len(s.parts)):
-			p, refused = &s.parts[id], false
-			withRole(func() { s.beginSection(p, now, position{table.Version, sent}, d.at) })
-		case p != nil && id == drop:
-			name := r.View()
-			agreed = p.under(table, func() {
-				if !p.open {
-					p.Drop(name)
-				}
-			})
-		case p == nil, id != offer:
-			r.Fail(errors.New("replica: no such partition"))
-		case tag == tagPartition:
-			withRole(func() { refused = s.refuses(p) })
-			if refused {
-				answer.Int(int64(p.id))
-			}
-		case tag == tagEnd:
-			newest, lostAt := d.end()
-			h := readHistory(r, d.at)
-			if r.Err() == nil && !refused {
-				withRole(func() { s.gotAll(p, from, newest, lostAt, h) })
-			}
-		case d.record(tag, &record) && !refused: // without s.mu, or the lease would wait for large messages
-			agreed = p.under(table, func() { s.put(p, now, &record, &scratch) })
-		}
+		agreed = x.item()
 	}
 	if !agreed || r.Err() != nil {
 		return []byte(notTaken)
 	}
-	return answer.Bytes()
+	return x.answer.Bytes()
+}
+
+// receiver reads the items of one message.
+type receiver struct {
+	s      *Store
+	now    int64
+	from   string
+	table  TableID // of the sender
+	sent   position
+	in     decoder
+	answer wire.Writer
+
+	p               *Partition // that the next items belong to
+	refused         bool       // this node does not take the further items of p
+	record, scratch Record
+}
+
+var errNoPartition = errors.New("replica: no such partition")
+
+// item takes in the next item. It returns false if the item's partition has its role from another table.
+func (x *receiver) item() (agreed bool) {
+	tag := x.in.Uint()
+	switch {
+	case tag == tagPartition:
+		return x.partitionItem(x.in.Int())
+	case x.p == nil:
+		x.in.Fail(errNoPartition)
+		return true
+	case tag == tagEnd:
+		newest, lostAt := x.in.end()
+		h := readHistory(x.in.Reader, x.in.at)
+		if x.in.Err() != nil || x.refused {
+			return true
+		}
+		return x.withRole(func() { x.s.gotAll(x.p, x.from, newest, lostAt, h) })
+	}
+	valid := x.in.record(tag, &x.record)
+	if !valid || x.refused {
+		return true
+	}
+	// Records are stored without Store.mu, or the lease would wait for large messages.
+	return x.p.under(x.table, func() { x.s.put(x.p, x.now, &x.record, &x.scratch) })
+}
+
+// partitionItem takes in an item with tagPartition, like item. id is the number of a partition, offer or drop.
+func (x *receiver) partitionItem(id int64) (agreed bool) {
+	switch {
+	case id >= 0 && id < int64(len(x.s.parts)):
+		x.p = &x.s.parts[id]
+		x.refused = false
+		return x.withRole(func() { x.s.beginSection(x.p, x.now, x.sent, x.in.at) })
+	case x.p != nil && id == drop:
+		name := x.in.View()
+		return x.p.under(x.table, func() {
+			if !x.p.open {
+				x.p.Drop(name)
+			}
+		})
+	case x.p != nil && id == offer:
+		agreed = x.withRole(func() { x.refused = x.s.refuses(x.p) })
+		if x.refused {
+			x.answer.Int(int64(x.p.id))
+		}
+		return agreed
+	}
+	x.in.Fail(errNoPartition)
+	return true
+}
+
+// withRole is Partition.under for a function that reads or changes the role.
+func (x *receiver) withRole(f func()) bool {
+	x.s.mu.Lock()
+	defer x.s.mu.Unlock()
+	return x.p.under(x.table, f)
 }
 
 // beginSection notes that records of a partition arrive. They were sent at a position, which was at the time sentAt.

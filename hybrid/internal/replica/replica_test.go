@@ -41,14 +41,14 @@ func (letters) Merge(_ int64, mine, theirs *Record) *Record {
 // trio is the stores a, b and c. Their network reorders messages, and loses a fifth of the messages and replies.
 type trio struct {
 	*testing.T
-	stores  map[string]*Store
-	rng     *rand.Rand
-	now     int64
-	version uint64
-	owner   string
-	flying  []func()
-	largest int // message
-	bytes   int // of all messages
+	stores   map[string]*Store
+	rng      *rand.Rand
+	now      int64
+	version  uint64
+	owner    string
+	inFlight []func()
+	largest  int // message
+	bytes    int // of all messages
 }
 
 // newTrio makes a the owner of all partitions, and b the backup.
@@ -61,7 +61,7 @@ func newTrio(t *testing.T) *trio {
 			Send: func(to string, msg []byte, done func([]byte, error)) error {
 				msg, c.largest = bytes.Clone(msg), max(c.largest, len(msg))
 				c.bytes += len(msg)
-				c.flying = append(c.flying, func() { done(c.deliver(name, to, msg)) })
+				c.inFlight = append(c.inFlight, func() { done(c.deliver(name, to, msg)) })
 				return nil
 			}})
 		c.stores[name].SetLease(math.MaxInt64)
@@ -116,10 +116,10 @@ func (c *trio) run(ticks int) {
 			c.stores[name].Tick(c.now)
 			c.stores[name].MoveCopies(c.now)
 		}
-		for len(c.flying) > 0 {
-			i := c.rng.IntN(len(c.flying))
-			land := c.flying[i]
-			c.flying = slices.Delete(c.flying, i, i+1)
+		for len(c.inFlight) > 0 {
+			i := c.rng.IntN(len(c.inFlight))
+			land := c.inFlight[i]
+			c.inFlight = slices.Delete(c.inFlight, i, i+1)
 			land()
 		}
 	}
@@ -279,9 +279,9 @@ func TestADeliveredCopyIsKeptWhenItsOwnerChanges(t *testing.T) {
 func (c *trio) roundTrip() {
 	c.now += tick
 	c.stores["a"].Flush(c.now)
-	flying := c.flying
-	c.flying = nil
-	for _, land := range flying {
+	inFlight := c.inFlight
+	c.inFlight = nil
+	for _, land := range inFlight {
 		land()
 	}
 }

@@ -23,12 +23,12 @@ const (
 // restored is a copy on its way to the owner.
 type restored struct {
 	Copy
-	sent      int // bytes that the owner has
-	flying    bool
+	sent      int  // bytes that the owner has
+	inFlight  bool // a fragment waits for its reply
 	retryAt   int64
 	wanted    bool // the owner has taken the last fragment
 	refused   bool // the owner has no room
-	delivered bool
+	delivered bool // the owner has all fragments
 	resent    bool // a former owner has got it
 	idleTicks int  // since it was delivered
 }
@@ -118,12 +118,13 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 		if j < 0 || p.owner == (Member{}) {
 			continue
 		}
-		switch r := p.restored[j]; {
+		r := p.restored[j]
+		switch {
 		case now < r.retryAt:
 			next = now + s.cfg.Tick/4
 		case p.owned && p.handedOver():
 			mergeable = p
-		case !p.owned && !r.flying && s.copiesFlying < copyWindow:
+		case !p.owned && !r.inFlight && s.copiesInFlight < copyWindow:
 			sends = append(sends, s.packCopy(p, r, now))
 		}
 	}
@@ -149,8 +150,8 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 	}
 	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
 	to, table, offset := p.owner.Name, p.table, r.sent
-	r.flying = true
-	s.copiesFlying++
+	r.inFlight = true
+	s.copiesInFlight++
 	return func() {
 		var w wire.Writer
 		writeHeader(&w, KindCopy, now, table)
@@ -162,7 +163,7 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 			if err != nil {
 				reply = nil
 			}
-			s.copyLanded(r, len(fragment), string(reply))
+			s.finishFragment(r, len(fragment), string(reply))
 		}
 		if err := s.cfg.Send(to, w.Bytes(), done); err != nil {
 			done(nil, err)
@@ -170,14 +171,15 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 	}
 }
 
-func (s *Store) copyLanded(r *restored, size int, reply string) {
+func (s *Store) finishFragment(r *restored, size int, reply string) {
 	now := s.cfg.Now()
 	defer s.cfg.Wake()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.copiesFlying--
-	r.flying = false
-	r.wanted, r.refused = reply == taken, reply == noRoom
+	s.copiesInFlight--
+	r.inFlight = false
+	r.wanted = reply == taken
+	r.refused = reply == noRoom
 	switch reply {
 	case taken:
 		r.sent += size
@@ -191,9 +193,11 @@ func (s *Store) copyLanded(r *restored, size int, reply string) {
 		}
 		s.movedAt = now
 	case noRoom:
-		r.sent, r.retryAt = 0, now+10*s.cfg.Tick
+		r.sent = 0
+		r.retryAt = now + 10*s.cfg.Tick
 	default:
-		r.sent, r.retryAt = 0, now+s.cfg.Tick/4
+		r.sent = 0
+		r.retryAt = now + s.cfg.Tick/4
 	}
 }
 
@@ -202,7 +206,9 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 	at := ownTime(in.Int())
 	table := TableID{in.Uint(), in.Uint()}
 	c := readHead(in, at, len(s.parts))
-	offset, size, fragment := in.Uint(), in.Uint(), in.Blob()
+	offset := in.Uint()
+	size := in.Uint()
+	fragment := in.Blob()
 	p := &s.parts[c.partition]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,8 +218,10 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 		c.records = s.arriving[arrival{from, p.id}]
 	}
 	delete(s.arriving, arrival{from, p.id})
+	isOwner := p.table == table && p.owned
+	inOrder := offset == uint64(len(c.records))
 	switch {
-	case in.Err() != nil, p.table != table, !p.owned, offset != uint64(len(c.records)):
+	case in.Err() != nil || !isOwner || !inOrder:
 		return []byte(notTaken)
 	case p.history.includes(c.history):
 		return []byte(nothingNew)
@@ -224,13 +232,14 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 	s.movedAt = now
 	if uint64(len(c.records)) < size {
 		s.arriving[arrival{from, p.id}] = c.records
-	} else if err := c.each(func(*Record) {}); err != nil {
+		return []byte(taken)
+	}
+	if err := c.check(); err != nil {
 		in.Fail(err)
 		return []byte(notTaken)
-	} else {
-		s.keep(p, c, now)
-		s.cfg.Wake()
 	}
+	s.keep(p, c, now)
+	s.cfg.Wake()
 	return []byte(taken)
 }
 
@@ -251,7 +260,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 	defer p.mu.Unlock()
 	if r != nil {
 		s.dropCopies(p, func(other *restored) bool { return other == r })
-		p.told = false // the backup needs the new history
+		p.toldAll = false // the backup needs the new history
 		s.Arrivals.Add(1)
 		s.movedAt = now
 	}
@@ -266,7 +275,8 @@ func (s *Store) nextCopy(p *Partition, now int64) *restored {
 	}
 	if s.beyondBound(s.cfg.Budget.Part(budget.Owned)) {
 		for _, r := range p.restored {
-			r.refused, r.retryAt = true, now+10*s.cfg.Tick
+			r.refused = true
+			r.retryAt = now + 10*s.cfg.Tick
 		}
 		return nil
 	}
@@ -279,7 +289,8 @@ func (s *Store) nextCopy(p *Partition, now int64) *restored {
 func (s *Store) merge(p *Partition, now int64, c *Copy) {
 	s.cfg.Contents.Flush(p)
 	s.takeDeletions(p, c)
-	seenHere, seenThere := p.history.knows(c.history), c.history.knows(p.history)
+	seenHere := p.history.knows(c.history)
+	seenThere := c.history.knows(p.history)
 	outdated := p.find(func(r *Record) bool { return seenThere(r) || p.deletedLater(r) })
 	var scratch Record
 	_ = c.each(func(r *Record) { // the copy was checked when it was read

@@ -44,12 +44,13 @@ type Change struct {
 
 // role is what this node has to do for a partition.
 type role struct {
-	id            int
-	table         TableID // that gave the role
-	owner         Member
-	owned, backup bool
-	current       bool // the records here are as new as the owner's last copies
-	idleTicks     int  // since the records here were last needed
+	id        int
+	table     TableID // that gave the role
+	owner     Member
+	owned     bool // this node is the owner
+	backup    bool // this node gets the owner's changes
+	current   bool // the records here are as new as the owner's last copies
+	idleTicks int  // since the records here were last needed
 
 	// A new owner waits for two things.
 	former  string // this member may still decide
@@ -63,7 +64,7 @@ type role struct {
 	to      *stream // nil: nobody gets the records
 	queued  bool    // in to.queue
 	flight  *flight // one message at a time, so that records arrive in order
-	told    bool    // the receiver knows that it has got all
+	toldAll bool    // the receiver knows that it has got all
 	whole   bool    // the receiver gets all records, and not only the last changes
 	refused bool    // the receiver has no room for them
 	waiters []waiter
@@ -71,6 +72,9 @@ type role struct {
 
 	restored []*restored
 }
+
+// merges says that the records here may have uses that no other member has. So arriving records must not overwrite.
+func (r *role) merges() bool { return r.owned || r.handing }
 
 // Adopt gives each partition its role under a new table. Call Flush afterwards.
 func (s *Store) Adopt(now int64, c Change) {
@@ -82,53 +86,97 @@ func (s *Store) Adopt(now int64, c Change) {
 		s.cfg.Contents.Flush(p)
 		s.endTable(p, now, &c)
 		s.table, p.table = c.Table, c.Table
-		was, owner := p.role, c.Owner(p.id)
-		p.redirectCopies(owner)
-		p.owner = owner
-		holds := was.owned || p.lostAt != unknown || p.Len() > 0
-		p.former = "" // there is a new table only when all members have the last one
-		p.owned, p.current = owner == c.Self, was.current && c.Stayed
-		p.backup = !p.owned && holds && c.Backup(p.id) == c.Self
-		p.newest = c.Stayed && (was.handing && was.newest || p.current && (was.owned || c.Crashed(p.id)))
-		p.handing = !p.owned && holds && (was.owned || was.handing || c.Crashed(p.id))
-		p.current = p.current && (p.owned || p.backup)
-		if !c.Stayed && !c.Founded && !was.owned && !was.handing {
-			p.lostAt = unknown // the owner had another backup meanwhile
-		}
-		// The records of a former backup are complete only together with the changes that the next backup got.
-		former := holds && !was.owned && !was.current && !(was.handing && was.newest)
-		if former && (c.BackupCrashed(p.id) || was.handing && c.Crashed(p.id)) {
-			p.lostAt = unknown
-		}
-		var to Member
-		switch {
-		case p.owned:
-			start := position{version: c.Table.Version}
-			p.history = p.history.with(span{c.Table.Cluster, start.version, start, now, now})
-			if !was.owned || !c.Stayed {
-				s.takeOver(p, now, &c)
-			}
-			to = c.Backup(p.id)
-		case p.handing:
-			p.CountAs(budget.Backups)
-			to, p.told = owner, false
-		}
-		if !p.owned {
-			p.since = now
-		}
-		// A backup that stays, or becomes the owner, needs only the last changes.
-		if !was.owned || !c.Stayed || p.to == nil || p.to.member != to {
-			s.sendAllTo(p, to)
-		}
+		was := p.role
+		p.changeRole(&was, &c)
+		s.beginRole(p, &was, now, &c)
 		p.update()
 	})
 }
 
+// changeRole works out the role under the new table, and what the records here are worth under it.
+func (p *Partition) changeRole(was *role, c *Change) {
+	owner := c.Owner(p.id)
+	p.redirectCopies(owner)
+	p.owner = owner
+	p.owned = owner == c.Self
+	p.former = "" // there is a new table only when all members have the last one
+
+	holdsRecords := was.owned || p.lostAt != unknown || p.Len() > 0
+	holdsForOthers := holdsRecords && !p.owned
+	ownerCrashed := c.Crashed(p.id)
+	p.backup = holdsForOthers && c.Backup(p.id) == c.Self
+
+	// The last owner has the newest records. After its crash, its backup has them.
+	// A node that has missed a table knows nothing of the changes under it.
+	stillCurrent := was.current && c.Stayed
+	noOtherOwnerLives := was.owned || ownerCrashed
+	becomesNewest := stillCurrent && noOtherOwnerLives
+	wasHandingNewest := was.handing && was.newest
+	staysNewest := wasHandingNewest && c.Stayed
+	p.newest = becomesNewest || staysNewest
+
+	ownerMayLackRecords := was.merges() || ownerCrashed
+	p.handing = holdsForOthers && ownerMayLackRecords
+	getsChanges := p.owned || p.backup
+	p.current = stillCurrent && getsChanges
+
+	// The owner had another backup while this node was no member.
+	missedChanges := !c.Stayed && !c.Founded && !was.merges()
+	if missedChanges {
+		p.lostAt = unknown
+	}
+	// The records of a former backup are complete only together with the changes that the next backup got.
+	formerBackup := holdsRecords && !was.owned && !was.current && !wasHandingNewest
+	if formerBackup {
+		receiverCrashed := was.handing && ownerCrashed
+		if receiverCrashed || c.BackupCrashed(p.id) {
+			p.lostAt = unknown
+		}
+	}
+}
+
+// beginRole starts the work of a new role: the owner sends to the backup, and a node that hands off sends to the owner.
+func (s *Store) beginRole(p *Partition, was *role, now int64, c *Change) {
+	ownedUntilNow := was.owned && c.Stayed
+	var to Member
+	switch {
+	case p.owned:
+		start := position{version: c.Table.Version}
+		p.history = p.history.with(span{cluster: c.Table.Cluster, from: start.version, to: start, since: now, until: now})
+		if !ownedUntilNow {
+			s.takeOver(p, now, c)
+		}
+		to = c.Backup(p.id)
+	case p.handing:
+		p.CountAs(budget.Backups)
+		to = p.owner
+		p.toldAll = false
+	}
+	if !p.owned {
+		p.since = now
+	}
+	// A backup that stays, or becomes the owner, needs only the last changes.
+	sameReceiver := p.to != nil && p.to.member == to
+	if !ownedUntilNow || !sameReceiver {
+		s.sendAllTo(p, to)
+	}
+}
+
+// epoch names the time as an owner that begins with this change. It is a hash of process and table, and never 0.
+func (c *Change) epoch() uint32 {
+	const mix = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
+	hash := (c.Self.Process ^ (c.Table.Cluster >> 1)) * mix
+	hash = (hash + c.Table.Version) * mix
+	return uint32(hash>>32) | 1
+}
+
+// takeOver makes this node the new owner. The partition stays closed until update finds nothing to wait for.
 func (s *Store) takeOver(p *Partition, now int64, c *Change) {
 	p.CountAs(budget.Owned)
-	p.former, p.waiting, p.since = c.Former(p.id), !p.newest, now
-	const mix = 0x9e3779b97f4a7c15
-	p.tenure = uint32(((c.Self.Process^c.Table.Cluster>>1)*mix+c.Table.Version)*mix>>32) | 1
+	p.former = c.Former(p.id)
+	p.waiting = !p.newest
+	p.since = now
+	p.epoch = c.epoch()
 	if c.Founded { // only a node that had a lease in a former cluster misses anything
 		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
 	}
@@ -157,9 +205,9 @@ type Progress struct {
 }
 
 // Open ends the waits of a new owner when nothing more is to be expected. adopted says that all members have the
-// table, and calm that none has records to hand over. settle is the longest wait while no records move.
+// table, and handedOff that none has records to hand over. settle is the longest wait while no records move.
 // Open changes nothing if the store has another table by now.
-func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64) (n Progress) {
+func (s *Store) Open(now int64, table TableID, adopted, handedOff bool, settle int64) (n Progress) {
 	s.each(func(p *Partition) {
 		stalled := now >= max(p.since, s.movedAt)+settle
 		sendsCopy := !p.owned && p.awaitsCopy()
@@ -173,10 +221,14 @@ func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64)
 		if !p.owned || p.open || p.table != table {
 			return
 		}
-		if !adopted {
-			p.since = now
-		} else if p.former = ""; calm || stalled {
-			p.waiting, p.lostAt = false, min(p.lostAt, now)
+		if adopted { // so the former owner has stopped
+			p.former = ""
+			if handedOff || stalled { // no more records will come: those that are missing are lost
+				p.waiting = false
+				p.lostAt = min(p.lostAt, now)
+			}
+		} else {
+			p.since = now // the wait for records has not begun
 		}
 		p.update()
 		if !p.open {
@@ -191,14 +243,14 @@ func (s *Store) Open(now int64, table TableID, adopted, calm bool, settle int64)
 
 // gotAll takes in that a member has sent all its records of a partition.
 func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h history) {
-	if p.owned || p.handing { // the records were merged
+	if p.merges() {
 		h = p.history.with(h...)
 	}
 	p.history = h
 	s.Arrivals.Add(1)
-	p.told = p.told && !p.owned
+	p.toldAll = p.toldAll && !p.owned
 	if lostAt < p.lostAt {
-		p.lostAt, p.told = lostAt, false
+		p.lostAt, p.toldAll = lostAt, false
 	}
 	if !p.owned {
 		p.current = true
@@ -219,7 +271,9 @@ func (s *Store) Tick(now int64) {
 		s.tickCopies(p)
 		// A node without a lease cannot know its role. A node that leaves keeps all for its state file.
 		p.idleTicks++
-		if p.owned || p.backup || p.handing || s.leaving || now >= s.leaseEnd.Load() {
+		hasRole := p.owned || p.backup || p.handing
+		leased := now < s.leaseEnd.Load()
+		if hasRole || !leased || s.leaving {
 			p.idleTicks = 0
 		}
 		if p.idleTicks == keepBackupTicks {
@@ -240,19 +294,28 @@ func (s *Store) Tick(now int64) {
 func (s *Store) sendAllTo(p *Partition, m Member) {
 	if old := p.to; old != nil {
 		old.queue = slices.DeleteFunc(old.queue, func(q *Partition) bool { return q == p })
-		if old.users--; old.users == 0 {
+		old.users--
+		if old.users == 0 {
 			s.streams = slices.DeleteFunc(s.streams, func(t *stream) bool { return t == old })
 		}
 	}
-	p.to, p.queued, p.flight, p.told = nil, false, nil, false
-	p.whole, p.refused, p.drops = true, false, nil
-	if p.Track(m != Member{}); m == (Member{}) {
+	p.to = nil
+	p.queued = false
+	p.flight = nil
+	p.toldAll = false
+	p.whole = true
+	p.refused = false
+	p.drops = nil
+	hasReceiver := m != Member{}
+	p.Track(hasReceiver)
+	if !hasReceiver {
 		s.confirm(p, len(p.waiters))
 		return
 	}
 	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m })
 	if i < 0 {
-		i, s.streams = len(s.streams), append(s.streams, &stream{member: m})
+		i = len(s.streams)
+		s.streams = append(s.streams, &stream{member: m})
 	}
 	p.to = s.streams[i]
 	p.to.users++

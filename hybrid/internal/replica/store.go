@@ -4,6 +4,14 @@
 // A node sends the records of a partition to one member at most. The owner sends them to the backup. Any other node
 // sends them to the owner, if the owner may lack some: that is a hand-off. The backup overwrites, the owner merges.
 //
+// # Words
+//
+//   - role: what a node does for a partition under one member table. It is the owner, the backup, or neither.
+//   - open: the owner may decide, because the former owner has stopped and the newest records have arrived.
+//   - epoch: one node's time as the owner of a partition.
+//   - copy: the records of a partition from a state file.
+//   - history: the member tables whose changes the records of a partition include.
+//
 // roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
 // the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
@@ -79,8 +87,8 @@ type Store struct {
 	confirmed []waiter // to be told by the next Flush
 	leaving   bool     // a table has marked this node
 
-	copiesFlying int
-	arriving     map[arrival][]byte
+	copiesInFlight int                // fragments that wait for a reply
+	arriving       map[arrival][]byte // the fragments so far
 }
 
 // Partition is the records of one slot of the ring. Use it between Store.Lock and Unlock.
@@ -90,8 +98,8 @@ type Partition struct {
 	mu     sync.Mutex
 	open   bool   // this node owns the partition and waits for nobody
 	lostAt int64  // see LostAt; changed under both locks
-	tenure uint32 // see Write
-	writes uint64
+	epoch  uint32 // see Write
+	writes uint64 // see Write
 
 	history history
 
@@ -105,9 +113,12 @@ func New(cfg Config) *Store {
 		p := &s.parts[i]
 		p.id = i
 		if s.alone() {
-			p.Table, p.open, p.owned = keytable.New(cfg.Budget, budget.Records), true, true
+			p.Table = keytable.New(cfg.Budget, budget.Records)
+			p.open = true
+			p.owned = true
 		} else {
-			p.Table, p.lostAt = keytable.New(cfg.Budget, budget.Backups), unknown
+			p.Table = keytable.New(cfg.Budget, budget.Backups)
+			p.lostAt = unknown
 		}
 	}
 	return s
@@ -152,11 +163,11 @@ func (p *Partition) Unlock() { p.mu.Unlock() }
 // LostAt returns when records were lost, because owner and backup failed together. 0 means that none are missing.
 func (p *Partition) LostAt() int64 { return p.lostAt }
 
-// Write numbers a change. tenure names one node's time as the partition's owner, and serial grows within that time.
-// tenure is 0 in a store that no other node knows.
-func (p *Partition) Write() (tenure uint32, serial uint64) {
+// Write numbers a change. epoch names one node's time as the partition's owner, and serial grows within that time.
+// epoch is 0 in a store that no other node knows.
+func (p *Partition) Write() (epoch uint32, serial uint64) {
 	p.writes++
-	return p.tenure, p.writes
+	return p.epoch, p.writes
 }
 
 // each calls f for every partition, under both locks.
@@ -191,7 +202,8 @@ func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due
 	costly := 0
 	check := func(r *Record) int64 {
 		if s.cfg.Contents.Costly(r) {
-			if costly++; costly > maxCostly {
+			costly++
+			if costly > maxCostly {
 				return before + 1 // left for a later sweep
 			}
 		}
@@ -204,7 +216,8 @@ func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due
 		looked, gone := p.Sweep(before, check)
 		due = min(due, p.Earliest())
 		p.Unlock()
-		most, evicted = most-looked, evicted+gone
+		most -= looked
+		evicted += gone
 	}
 	s.swept.Store(at)
 	s.Evicted.Add(uint64(evicted))
@@ -215,7 +228,8 @@ func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due
 // since before the time since. A backup waits for its owner, which may still use the table.
 func (s *Store) Drop(now int64, table string, since int64) {
 	s.each(func(p *Partition) {
-		ownedBefore, follows := p.owned && p.since < since, p.backup && p.current
+		ownedBefore := p.owned && p.since < since
+		follows := p.backup && p.current
 		if ownedBefore || follows {
 			return
 		}
@@ -267,8 +281,9 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if p.open {
 		s.cfg.Contents.Flush(p)
 	}
-	if (p.owned || p.handing) && p.Get(r.Table, r.Key, scratch) {
-		if r = s.cfg.Contents.Merge(now, scratch, r); r == scratch {
+	if p.merges() && p.Get(r.Table, r.Key, scratch) {
+		r = s.cfg.Contents.Merge(now, scratch, r)
+		if r == scratch { // the record brings nothing new
 			return
 		}
 	}

@@ -23,7 +23,7 @@ type stream struct {
 	member   Member
 	users    int          // partitions
 	queue    []*Partition // those that have something to send
-	flying   int          // packets, at most
+	inFlight int          // packets, at most
 	bulks    int          // of these, the large ones
 	busyAt   int64        // since when the member owes an answer; 0: it owes none
 	pause    int64        // after the last failure
@@ -63,12 +63,14 @@ func (s *Store) Confirm(partition int, table, key string, done func()) {
 	defer s.mu.Unlock()
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
-	if p.waiters = append(p.waiters, waiter{table, key, done}); p.to == nil {
+	p.waiters = append(p.waiters, waiter{table, key, done})
+	if p.to == nil {
 		s.confirm(p, len(p.waiters))
 	}
 	p.enqueue()
 }
 
+// confirm lets the next Flush tell the first n waiters of a partition.
 func (s *Store) confirm(p *Partition, n int) {
 	s.confirmed = append(s.confirmed, p.waiters[:n]...)
 	p.waiters = slices.Delete(p.waiters, 0, n)
@@ -89,25 +91,31 @@ func (p *Partition) enqueue() {
 	if p.to == nil || p.queued || p.flight != nil {
 		return
 	}
-	complete, hasNews := p.open || p.handing, !p.told || p.Unsent()
-	sendsRecords := complete && hasNews
+	hasNews := !p.toldAll || p.Unsent()
+	sendsRecords := p.complete() && hasNews
 	if len(p.waiters) > 0 || len(p.drops) > 0 || sendsRecords {
-		p.to.queue, p.queued = append(p.to.queue, p), true
+		p.to.queue = append(p.to.queue, p)
+		p.queued = true
 	}
 }
+
+// complete says that this node waits for no further records of the partition, so it may tell a receiver "that is all".
+func (p *Partition) complete() bool { return p.open || p.handing }
 
 // Flush sends as much as the members take. It returns when it wants to be called again, or 0.
 func (s *Store) Flush(now int64) (next int64) {
 	var flights []*flight
 	s.mu.Lock()
 	for _, t := range s.streams {
-		if now < t.resumeAt && (next == 0 || t.resumeAt < next) {
+		paused := now < t.resumeAt
+		earliest := next == 0 || t.resumeAt < next
+		if paused && earliest {
 			next = t.resumeAt
 		}
-		for now >= t.resumeAt && t.flying < window && len(t.queue) > 0 {
+		for now >= t.resumeAt && t.inFlight < window && len(t.queue) > 0 {
 			flights = append(flights, s.pack(t, now))
 		}
-		if t.flying == 0 && len(t.queue) == 0 {
+		if t.inFlight == 0 && len(t.queue) == 0 {
 			t.busyAt = 0
 		}
 	}
@@ -118,7 +126,10 @@ func (s *Store) Flush(now int64) (next int64) {
 		w.done()
 	}
 	for _, f := range flights {
-		done := func(reply []byte, err error) { s.landed(f, err == nil && f.readReply(reply)) }
+		done := func(reply []byte, err error) {
+			ok := err == nil && f.readReply(reply)
+			s.finish(f, ok)
+		}
 		if err := s.cfg.Send(f.stream.member.Name, f.encoder.Bytes(), done); err != nil {
 			done(nil, err)
 		}
@@ -131,8 +142,9 @@ func (s *Store) Flush(now int64) (next int64) {
 func (s *Store) pack(t *stream, now int64) *flight {
 	f := &flight{stream: t, table: s.table, packets: 1}
 	size := s.cfg.MaxMessage()
-	if t.flying+bulk <= window && !slices.ContainsFunc(t.queue, (*Partition).urgent) {
-		f.packets, size = bulk, bulk*size*15/16 // each packet has a header
+	if t.inFlight+bulk <= window && !slices.ContainsFunc(t.queue, (*Partition).urgent) {
+		f.packets = bulk // each packet has a header
+		size = bulk * size * 15 / 16
 	}
 	f.encoder = newEncoder(now, size)
 	writeHeader(&f.encoder.Writer, Kind, now, s.table)
@@ -143,24 +155,28 @@ func (s *Store) pack(t *stream, now int64) *flight {
 			f.bulk, f.encoder.room = true, bulkBytes
 			t.bulks++
 		}
-		t.queue, p.queued, p.flight = slices.Delete(t.queue, i, i+1), false, f
+		t.queue = slices.Delete(t.queue, i, i+1)
+		p.queued = false
+		p.flight = f
 		f.sections = append(f.sections, s.packSection(p, f))
 	}
-	t.flying += f.packets
+	t.inFlight += f.packets
 	if t.busyAt == 0 {
 		t.busyAt = now
 	}
 	return f
 }
 
+// bulky says that a large partition goes as a whole, and that nobody waits for one of its records.
 func (p *Partition) bulky() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.told && !p.refused && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
+	return !p.toldAll && !p.refused && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
 }
 
 func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
 
+// packSection writes the dropped tables, then the records that somebody waits for, then all other changes.
 func (s *Store) packSection(p *Partition, f *flight) section {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,7 +198,9 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 		return twice || e.record(r)
 	}
 	for _, w := range p.waiters {
-		if r := new(Record); p.Get(w.table, w.key, r) && !write(r) {
+		r := new(Record)
+		found := p.Get(w.table, w.key, r)
+		if found && !write(r) {
 			break
 		}
 		sec.waiters++
@@ -197,10 +215,10 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	}
 	p.Collect(write)
 	sec.more = p.Unsent()
-	complete := p.open || p.handing
-	if complete && !p.told && !sec.more {
+	if p.complete() && !p.toldAll && !sec.more {
 		s.updateHistory(p, e.now, s.leaseEnd.Load())
-		sec.last = e.end(p.newest, p.lostAt, p.history, len(f.sections) == 0 && len(e.tags) == 0)
+		nothingElse := len(f.sections) == 0 && len(e.tags) == 0
+		sec.last = e.end(p.newest, p.lostAt, p.history, nothingElse)
 	}
 	return sec
 }
@@ -221,14 +239,14 @@ func (f *flight) readReply(reply []byte) bool {
 	return ok && in.Err() == nil
 }
 
-// landed takes in what became of a message, and sends the next ones.
-func (s *Store) landed(f *flight, ok bool) {
+// finish takes in what became of a message, and sends the next ones.
+func (s *Store) finish(f *flight, ok bool) {
 	now, t := s.cfg.Now(), f.stream
 	s.mu.Lock()
 	if f.bulk {
 		t.bulks--
 	}
-	t.flying -= f.packets
+	t.inFlight -= f.packets
 	if ok {
 		t.pause, t.busyAt = 0, now
 	} else if now >= t.resumeAt {
@@ -242,14 +260,15 @@ func (s *Store) landed(f *flight, ok bool) {
 				s.movedAt = now
 			}
 			sec.last = sec.last && f.table == s.table
-			s.landedSection(sec, ok)
+			s.finishSection(sec, ok)
 		}
 	}
 	s.mu.Unlock()
 	s.Flush(now)
 }
 
-func (s *Store) landedSection(sec section, ok bool) {
+// finishSection takes in what became of one partition's part of a message, and ends a hand-off that is complete.
+func (s *Store) finishSection(sec section, ok bool) {
 	p := sec.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -261,17 +280,17 @@ func (s *Store) landedSection(sec section, ok bool) {
 		p.drops = p.drops[sec.drops:]
 	}
 	if ok && sec.last && !sec.refused {
-		p.told, p.whole = true, false
+		p.toldAll, p.whole = true, false
 	}
 	switch {
 	case p.refused && len(p.waiters) == 0: // the tick asks again
 		s.cfg.Wake()
-	case p.handing && p.told && len(p.drops) == 0:
+	case p.handing && p.toldAll && len(p.drops) == 0:
 		p.handing = false
 		s.sendAllTo(p, Member{})
 		s.HandOffsOut.Add(1)
 		s.cfg.Wake()
-	case !ok || sec.more || !p.told || len(p.waiters) > 0: // other changes wait for the tick
+	case !ok, sec.more, !p.toldAll, len(p.waiters) > 0: // other changes wait for the tick
 		p.enqueue()
 	}
 }
