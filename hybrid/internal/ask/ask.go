@@ -2,6 +2,9 @@
 //
 // A lone request leaves at once. Under load, the requests for one owner gather and share a packet (lane.go).
 // Numbers, repeats and "once only" are left to the network. All times are nanoseconds of this node's clock.
+//
+// An ask is one request, with all its attempts. A lane is the queue of one class of asks for one owner.
+// A call is one message with the asks in it.
 package ask
 
 import (
@@ -42,7 +45,7 @@ type Ask struct {
 	Lasting bool          // once sent, it waits for busyTimeouts, unless the owner changes or falls silent
 	Until   int64         // if set, the ask waits until then, also while its key has no owner that answers
 
-	Began         int64
+	Began         int64 // when Start was called
 	Sent, Decided int64 // of the last attempt
 
 	deadline  int64
@@ -50,9 +53,9 @@ type Ask struct {
 	tries     int
 	index     int // in Client.waiting; -1: it has timed out
 	lane      *lane
-	flying    bool
-	crowded   bool // it has found its owner busy
-	prolonged bool
+	inFlight  bool // an attempt waits for its reply
+	inBacklog bool // it has found its owner busy
+	prolonged bool // it has got more time once, because this node stood still
 }
 
 // Config is what a Client needs.
@@ -67,7 +70,7 @@ type Config struct {
 
 // Client has the asks of one node. It is safe for concurrent use.
 type Client struct {
-	Repeated atomic.Uint64
+	Repeated atomic.Uint64 // attempts after the first
 	cfg      Config
 
 	mu      sync.Mutex
@@ -90,7 +93,8 @@ func (c *Client) Waiting() int {
 
 // Start sends an ask. It returns false, and calls nothing, if no owner is available.
 func (c *Client) Start(a *Ask, now int64) bool {
-	a.Began, a.deadline = now, cmp.Or(a.Until, now+c.cfg.Timeout)
+	a.Began = now
+	a.deadline = cmp.Or(a.Until, now+c.cfg.Timeout)
 	if a.Class == Confirmed {
 		a.deadline += c.cfg.Timeout // for the way to the backup
 	}
@@ -115,7 +119,7 @@ func (c *Client) Start(a *Ask, now int64) bool {
 func (c *Client) Again(a *Ask, now int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if a.index < 0 || c.closed {
+	if a.timedOut() || c.closed {
 		return false
 	}
 	c.Repeated.Add(1)
@@ -126,6 +130,7 @@ func (c *Client) Again(a *Ask, now int64) bool {
 	return true
 }
 
+// pollBy asks for a Poll at that time or earlier.
 func (c *Client) pollBy(at int64) {
 	if c.pollAt == 0 || at < c.pollAt {
 		c.pollAt = at
@@ -133,71 +138,83 @@ func (c *Client) pollBy(at int64) {
 	}
 }
 
-func (c *Client) add(a *Ask) { a.index, c.waiting = len(c.waiting), append(c.waiting, a) }
+func (c *Client) add(a *Ask) {
+	a.index = len(c.waiting)
+	c.waiting = append(c.waiting, a)
+}
 
+// remove takes an ask out of c.waiting. The last ask takes its place.
 func (c *Client) remove(a *Ask) {
 	n := len(c.waiting) - 1
 	last := c.waiting[n]
-	c.waiting[a.index], last.index = last, a.index
-	c.waiting[n], c.waiting = nil, c.waiting[:n]
+	last.index = a.index
+	c.waiting[a.index] = last
+	c.waiting[n] = nil
+	c.waiting = c.waiting[:n]
+}
+
+func (a *Ask) timedOut() bool { return a.index < 0 }
+
+// owner returns the present owner of an ask's key, or nil.
+func (c *Client) owner(a *Ask) *members.Peer {
+	return c.cfg.Members.Routes().Owners[a.Request.Partition]
+}
+
+// mayWaitFor says that an ask may wait for a node. An ask that names its node has no other choice.
+func (c *Client) mayWaitFor(a *Ask, to *members.Peer, now int64) bool {
+	return a.To != nil || c.cfg.Members.Available(to, now)
 }
 
 // enqueue puts an ask into the lane of its present owner, if that one is available.
 // It returns false if the ask must end.
 func (c *Client) enqueue(a *Ask, now int64) bool {
-	to := cmp.Or(a.To, c.cfg.Members.Routes().Owners[a.Request.Partition])
-	id := laneID{to, a.Class, a.Ordered, a.Heard && !a.Ordered}
-	if c.closed || a.To == nil && !c.cfg.Members.Available(id.to, now) {
+	to := cmp.Or(a.To, c.owner(a))
+	id := laneID{to: to, class: a.Class, ordered: a.Ordered, heard: a.Heard && !a.Ordered}
+	if c.closed || !c.mayWaitFor(a, to, now) {
 		a.retryAt = now + pollEvery
 		return a.Until != 0 && !c.closed
 	}
 	l := c.byPeer[id]
 	if l == nil {
 		l = &lane{laneID: id}
-		c.byPeer[id], c.lanes = l, append(c.lanes, l)
+		c.byPeer[id] = l
+		c.lanes = append(c.lanes, l)
 	}
-	a.lane, a.retryAt, a.crowded = l, 0, l.busy(a)
+	a.lane = l
+	a.retryAt = 0
+	a.inBacklog = l.busy(a)
 	l.queue = append(l.queue, a)
 	return true
 }
 
 // Poll repeats asks, and ends those that have waited too long. It returns when it wants to be called again, or 0.
 func (c *Client) Poll(now int64) (next int64) {
-	var unsent, flying []*Ask
-	var calls, dead []*call
+	var unsent, inFlight []*Ask
+
 	c.mu.Lock()
 	stoodStill := c.pollAt != 0 && now-c.pollAt > c.cfg.Timeout/2
 	next = now + min(pollEvery, c.cfg.Timeout)
 	for i := 0; i < len(c.waiting); {
 		a := c.waiting[i]
 		if stoodStill && !a.prolonged { // the owner is not to blame: its answer may be in the socket
-			a.deadline, a.prolonged = max(a.deadline, now+c.cfg.Timeout), true
+			a.deadline = max(a.deadline, now+c.cfg.Timeout)
+			a.prolonged = true
 		}
-		if c.goesOn(a, now) {
+		if c.keepsWaiting(a, now) {
 			next = min(next, a.deadline, cmp.Or(a.retryAt, next))
 			i++
 			continue
 		}
 		c.remove(a)
-		if a.flying {
+		if a.inFlight {
 			a.lane.overdue++
-			flying = append(flying, a)
+			inFlight = append(inFlight, a)
 		} else {
 			unsent = append(unsent, a)
 		}
 		a.index = -1
 	}
-	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
-		calls = c.pack(calls, l, now)
-		if l.to.Dead.Load() {
-			dead = append(dead, l.calls...)
-		}
-		idle := len(l.calls) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
-		if idle {
-			delete(c.byPeer, l.laneID)
-		}
-		return idle
-	})
+	calls, dead := c.pollLanes(now)
 	// Each Poll looks at all asks, so there are fewer polls when there are many asks.
 	next = max(next, now+min(pollEvery, int64(len(c.waiting))*int64(time.Microsecond)))
 	if len(c.waiting) == 0 {
@@ -206,7 +223,7 @@ func (c *Client) Poll(now int64) (next int64) {
 	c.pollAt = next
 	c.mu.Unlock()
 	c.send(calls)
-	for _, a := range flying {
+	for _, a := range inFlight {
 		a.Caller.TimedOut(now)
 	}
 	for _, x := range dead {
@@ -218,25 +235,44 @@ func (c *Client) Poll(now int64) (next int64) {
 	return next
 }
 
-// goesOn repeats an ask if that is due, and says whether it may go on waiting.
-func (c *Client) goesOn(a *Ask, now int64) bool {
+// pollLanes returns the calls that may leave now, and those that wait for a dead owner. It drops idle lanes.
+func (c *Client) pollLanes(now int64) (calls, dead []*call) {
+	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
+		calls = c.pack(calls, l, now)
+		if l.to.Dead.Load() {
+			dead = append(dead, l.calls...)
+		}
+		idle := len(l.calls) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
+		if idle {
+			delete(c.byPeer, l.laneID)
+		}
+		return idle
+	})
+	return calls, dead
+}
+
+// keepsWaiting repeats an ask if that is due, and says whether it may go on waiting.
+func (c *Client) keepsWaiting(a *Ask, now int64) bool {
 	if now >= a.deadline && a.Until == 0 && c.worthWaiting(a, now) {
 		a.deadline = now + pollEvery
 	}
+	inLane := a.retryAt == 0
 	switch {
 	case c.closed || now >= a.deadline:
 		return false
-	case a.retryAt == 0 && a.Until != 0 && c.mayHearOf(a):
+	case inLane && a.Until != 0 && c.mayHearOf(a):
 		return true
-	case a.retryAt == 0:
-		return a.To != nil || c.cfg.Members.Available(a.lane.to, now)
+	case inLane:
+		return c.mayWaitFor(a, a.lane.to, now)
+	case now < a.retryAt:
+		return true
 	}
-	return now < a.retryAt || c.enqueue(a, now)
+	return c.enqueue(a, now)
 }
 
 // mayHearOf says that the outcome of an ask may still become known, although its owner is silent. See abandon.
 func (c *Client) mayHearOf(a *Ask) bool {
-	return a.lane.to == c.cfg.Members.Routes().Owners[a.Request.Partition] || a.lane.to.Dead.Load()
+	return a.lane.to == c.owner(a) || a.lane.to.Dead.Load()
 }
 
 // worthWaiting says that an ask stays beyond its timeout.
@@ -244,17 +280,30 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if now >= a.Began+busyTimeouts*c.cfg.Timeout {
 		return false
 	}
-	if a.Lasting && a.flying && a.lane.to == c.cfg.Members.Routes().Owners[a.Request.Partition] {
+	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
 		return true
 	}
-	// A hand-off takes longer than an answer, and a careful limit has no fallback that lets in.
-	if m := c.cfg.Members; a.Request.Policy.NeedsBackup && m.Started() {
-		if now < min(m.Routes().Since, a.Began)+m.Patience() || now < m.MovingAt.Load()+m.Patience()/3 {
-			return true
-		}
+	// A hand-off takes longer than an answer, and a limit that needs the backup has no fallback that lets in.
+	if a.Request.Policy.NeedsBackup && c.handOffLikely(a, now) {
+		return true
 	}
-	a.crowded = a.crowded || a.lane.busy(a)
-	return a.crowded && a.tries == 0 && (a.Patient || now < a.lane.answeredAt+c.cfg.Timeout)
+	a.inBacklog = a.inBacklog || a.lane.busy(a)
+	if !a.inBacklog || a.tries > 0 {
+		return false
+	}
+	ownerMakesProgress := now < a.lane.answeredAt+c.cfg.Timeout
+	return a.Patient || ownerMakesProgress
+}
+
+// handOffLikely says that the key of an ask may be on its way to a new owner.
+func (c *Client) handOffLikely(a *Ask, now int64) bool {
+	m := c.cfg.Members
+	if !m.Started() {
+		return false
+	}
+	newTable := now < min(m.Routes().Since, a.Began)+m.Patience()
+	recordsMove := now < m.MovingAt.Load()+m.Patience()/3
+	return newTable || recordsMove
 }
 
 // Overdue says that a node may still answer asks whose time is over.

@@ -50,15 +50,18 @@ type lane struct {
 	laneID
 	queue              []*Ask
 	calls              []*call // on their way
-	flying             int     // asks in them
+	inFlight           int     // asks in them
 	overdue            int     // of these asks, those that have timed out
 	sentAt, answeredAt int64
 }
 
 // busy says that an ask is part of a backlog. For new keys a shorter line counts as one.
 func (l *lane) busy(a *Ask) bool {
-	n := l.flying - l.overdue + len(l.queue)
-	return n >= window || n >= window/4 && !a.Heard
+	n := l.inFlight - l.overdue + len(l.queue)
+	if a.Heard {
+		return n >= window
+	}
+	return n >= window/4
 }
 
 // call is one message and the asks in it.
@@ -76,25 +79,30 @@ var (
 // pack appends the messages that may leave now.
 func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
 	for {
-		for len(l.queue) > 0 && l.queue[0].index < 0 {
+		for len(l.queue) > 0 && l.queue[0].timedOut() {
 			l.pop()
 		}
 		gather := len(l.calls) >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
 		if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
 			gather = len(l.calls) > 0 && now < l.sentAt+c.cfg.Timeout/4
 		}
-		if len(l.queue) == 0 || l.flying >= window || gather {
+		if len(l.queue) == 0 || l.inFlight >= window || gather {
 			return calls
 		}
 		x := c.write(l, now)
-		l.calls, l.flying, l.sentAt = append(l.calls, x), l.flying+len(x.asks), now
+		l.calls = append(l.calls, x)
+		l.inFlight += len(x.asks)
+		l.sentAt = now
 		calls = append(calls, x)
 	}
 }
 
-func (l *lane) pop() { l.queue[0], l.queue = nil, l.queue[1:] }
+func (l *lane) pop() {
+	l.queue[0] = nil
+	l.queue = l.queue[1:]
+}
 
-// write fills a message, so that it and its reply fit into a packet each. Policy is written at their first use.
+// write fills a message, so that it and its reply fit into a packet each. A policy is written at its first use.
 func (c *Client) write(l *lane, now int64) *call {
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
@@ -106,28 +114,31 @@ func (c *Client) write(l *lane, now int64) *call {
 	w.Uint(c.cfg.Members.Process())
 	w.Int(now)
 	x := &call{lane: l, msg: w, asks: make([]*Ask, 0, min(len(l.queue), 2*fullPacket))}
-	policy := make([]*owner.Policy, 0, 8)
+	policies := make([]*owner.Policy, 0, 8)
 	room := c.cfg.MaxMessage()
 	if l.ordered {
 		room *= window / fullPacket
 	}
-	for reply := w.Len(); len(l.queue) > 0; l.pop() {
+	replySize := w.Len()
+	for ; len(l.queue) > 0; l.pop() {
 		a, start := l.queue[0], w.Len()
-		if a.index < 0 {
+		if a.timedOut() {
 			continue
 		}
-		i := slices.Index(policy, a.Request.Policy)
+		i := slices.Index(policies, a.Request.Policy)
 		w.Int(int64(i))
 		if i < 0 {
-			policy = append(policy, a.Request.Policy)
+			policies = append(policies, a.Request.Policy)
 			a.Request.Policy.Write(w)
 		}
 		a.Request.Write(w, now)
-		if reply += a.Request.DecisionSize(); max(w.Len(), reply) > room && len(x.asks) > 0 {
+		replySize += a.Request.DecisionSize()
+		tooLarge := max(w.Len(), replySize) > room
+		if tooLarge && len(x.asks) > 0 { // the first ask always goes
 			w.Truncate(start)
 			break
 		}
-		a.flying, a.Sent = true, now
+		a.inFlight, a.Sent = true, now
 		x.asks = append(x.asks, a)
 	}
 	return x
@@ -142,21 +153,24 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 	ageKnown := peer == m.Self || peer.ClockKnown()
 	sent := peer.OwnTime(in.Int(), now)
 	reply.Int(now)
-	policy := make([]*owner.Policy, 0, 8)
+	policies := make([]*owner.Policy, 0, 8)
 	var r owner.Request
 	var d owner.Decision
 	for in.More() {
 		i := in.Int()
 		if i < 0 {
-			i, policy = int64(len(policy)), append(policy, owner.ReadPolicy(in))
-		} else if i >= int64(len(policy)) {
+			i = int64(len(policies))
+			policies = append(policies, owner.ReadPolicy(in))
+		} else if i >= int64(len(policies)) {
 			in.Fail(errors.New("ask: a request without policy"))
 		}
 		r.Read(in, sent)
 		if in.Err() != nil {
 			return
 		}
-		r.Policy, r.From, d = policy[i], from, owner.Decision{}
+		r.Policy = policies[i]
+		r.From = from
+		d = owner.Decision{}
 		if !ageKnown { // the uses may be of a window that is long over. A sync will bring them.
 			r.Uses = owner.Uses{}
 		}
@@ -168,16 +182,16 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 
 func (c *Client) send(calls []*call) {
 	for _, x := range calls {
-		done := func(reply []byte, _ error) { c.landed(x, reply, owner.Unknown) }
-		if c.cfg.Send(x.lane.to, x.msg.Bytes(), done) != nil {
-			c.landed(x, nil, owner.Retry)
+		done := func(reply []byte, _ error) { c.finish(x, reply, owner.Unknown) }
+		if err := c.cfg.Send(x.lane.to, x.msg.Bytes(), done); err != nil {
+			c.finish(x, nil, owner.Retry)
 		}
 		writers.Put(x.msg)
 	}
 }
 
-// landed hands out the decisions of a reply. Without a reply, all asks get the status failure.
-func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
+// finish hands out the decisions of a reply. Without a reply, all asks get the status failure.
+func (c *Client) finish(x *call, reply []byte, failure owner.Status) {
 	now, l := c.cfg.Now(), x.lane
 	c.mu.Lock()
 	i, overdue := slices.Index(l.calls, x), 0
@@ -186,14 +200,15 @@ func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 		return
 	}
 	for _, a := range x.asks {
-		a.flying = false
-		if a.index < 0 {
+		a.inFlight = false
+		if a.timedOut() {
 			overdue++
 		} else {
 			c.remove(a)
 		}
 	}
-	l.calls, l.flying = slices.Delete(l.calls, i, i+1), l.flying-len(x.asks)
+	l.calls = slices.Delete(l.calls, i, i+1)
+	l.inFlight -= len(x.asks)
 	if len(reply) > 0 {
 		l.answeredAt = now
 	}
@@ -210,7 +225,8 @@ func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 	}
 	var d owner.Decision
 	for _, a := range x.asks {
-		if d = (owner.Decision{Status: failure}); len(reply) > 0 {
+		d = owner.Decision{Status: failure}
+		if len(reply) > 0 {
 			d.Read(in, a.Request.Op)
 		}
 		a.Decided = max(a.Sent, decided)
@@ -228,8 +244,8 @@ func (c *Client) landed(x *call, reply []byte, failure owner.Status) {
 // of a request without an answer. With confirmed answers the order is the other way round.
 func (c *Client) abandon(x *call) {
 	if x.lane.class == Confirmed {
-		c.landed(x, nil, owner.Unknown)
+		c.finish(x, nil, owner.Unknown)
 	} else {
-		c.landed(x, nil, owner.Retry)
+		c.finish(x, nil, owner.Retry)
 	}
 }

@@ -21,14 +21,14 @@ const (
 // Entry is one busy key. It is safe for concurrent use.
 type Entry struct {
 	Key     string
-	short   [24]byte // holds a short Key, which saves Find a cache miss
-	word    atomic.Uint64
+	short   [24]byte                     // holds a short Key, which saves Find a cache miss
+	word    atomic.Uint64                // the credit and the count of takes: see takeBits
 	policy  atomic.Pointer[owner.Policy] // credit and refusal hold for this policy only
 	free    atomic.Int64                 // tokens at the owner, by its last answer
 	reset   atomic.Int64                 // until the key is full, once all credit is spent
 	step    atomic.Uint64                // a float64: the time that one token needs to refill; 0 in windows
-	heardAt atomic.Int64
-	until   atomic.Int64 // the credit has ended by then, even if this process has missed its ticks
+	heardAt atomic.Int64                 // of the owner's last answer
+	until   atomic.Int64                 // the credit has ended by then, even if this process has missed its ticks
 	refusal atomic.Pointer[refusal]
 
 	table   *Table
@@ -37,16 +37,17 @@ type Entry struct {
 	dropped atomic.Bool
 
 	mu                sync.Mutex
-	granted, returned int64 // the rest of granted is credit, or is used
-	answered          struct{ used, returned int64 }
-	denied            atomic.Int64 // not under mu; it is here to be on another cache line than what a refusal reads
-	counted           int64        // used tokens that the statistics have
-	renewedAt, usedAt int64
+	granted, returned int64                          // the rest of granted is credit, or is used
+	answered          struct{ used, returned int64 } // the sums that the owner has confirmed
+	denied            atomic.Int64                   // not under mu; it is here to be on another cache line than what a refusal reads
+	counted           int64                          // used tokens that the statistics have
+	renewedAt         int64                          // when the last request left that renewed the credit
+	usedAt            int64
 	refusedAt         int64
-	invalidatedAt     int64
+	invalidatedAt     int64 // see Invalidate
 	cost              int64 // of the last request that went to the owner
 	demand, peak      int64 // tokens asked for in this tick, and the fading maximum of earlier ticks
-	reporting         bool
+	reporting         bool  // a report is on its way
 }
 
 // Balance describes a key after a local decision.
@@ -74,11 +75,14 @@ func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
 	}
 	for {
 		w := e.word.Load()
-		if uint64(n-1) >= w>>takeBits || w&maxTakes == maxTakes {
+		credit := w >> takeBits
+		tooLittle := uint64(n-1) >= credit // also true for n <= 0
+		countFull := w&maxTakes == maxTakes
+		if tooLittle || countFull {
 			return 0, false
 		}
-		if e.word.CompareAndSwap(w, w-uint64(n)<<takeBits+takes) {
-			return int64(w>>takeBits) - n, true
+		if e.word.CompareAndSwap(w, w-(uint64(n)<<takeBits)+takes) {
+			return int64(credit) - n, true
 		}
 	}
 }
@@ -87,8 +91,10 @@ func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
 func (e *Entry) SpendUncounted(n, now int64) (left int64, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if left, ok = e.spend(n, now, 0); ok {
-		e.counted, e.demand = e.counted+n, e.demand+n
+	left, ok = e.spend(n, now, 0)
+	if ok {
+		e.counted += n
+		e.demand += n
 	}
 	return left, ok
 }
@@ -96,11 +102,14 @@ func (e *Entry) SpendUncounted(n, now int64) (left int64, ok bool) {
 // Balance describes the key when so much credit is left.
 func (e *Entry) Balance(left int64) Balance {
 	reset := e.reset.Load() - int64(float64(left)*math.Float64frombits(e.step.Load()))
-	return Balance{e.free.Load() + left, time.Duration(max(0, reset)), e.heardAt.Load()}
+	return Balance{Remaining: e.free.Load() + left, ResetAfter: time.Duration(max(0, reset)), AsOf: e.heardAt.Load()}
 }
 
 // drain counts all credit as returned.
-func (e *Entry) drain() { e.returned += int64(e.word.And(maxTakes) >> takeBits) }
+func (e *Entry) drain() {
+	old := e.word.And(maxTakes)
+	e.returned += int64(old >> takeBits)
+}
 
 func (e *Entry) used() int64 { return e.granted - e.returned - e.Left() }
 
@@ -112,18 +121,19 @@ func (e *Entry) Unreported() int64 {
 }
 
 // Missed notes a request of n tokens that the credit did not cover. The rest of the credit goes back with it.
-func (e *Entry) Missed(t *owner.Policy, n, now int64) {
+func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.policy.Load() != t {
+	if e.policy.Load() != policy {
 		e.drain()
 		e.refusal.Store(nil)
 		e.step.Store(0) // until the next answer under the new policy
-		e.policy.Store(t)
+		e.policy.Store(policy)
 	} else if e.Left() < n {
 		e.drain()
 	}
-	e.cost, e.usedAt = min(n, owner.MaxCredit), now
+	e.cost = min(n, owner.MaxCredit)
+	e.usedAt = now
 	e.demand += e.cost
 }
 
@@ -149,8 +159,8 @@ func (e *Entry) Reported() {
 	e.reporting = false
 }
 
-// Apply takes in the owner's answer to a request that was made under the policy t, and left at the time sent.
-func (e *Entry) Apply(t *owner.Policy, r *owner.Request, d *owner.Decision, sent, now int64) {
+// Apply takes in the owner's answer to a request that was made under a policy, and left at the time sent.
+func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision, sent, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if r.Credit.ID == e.id {
@@ -164,12 +174,14 @@ func (e *Entry) Apply(t *owner.Policy, r *owner.Request, d *owner.Decision, sent
 	}
 	more := max(0, d.Granted-e.granted)
 	// A late answer may come from a former owner. Newer answers have renewed only the credit that their owner knows.
-	stale := e.policy.Load() != t || e.ends(sent, now)
-	if d.Recall || stale && more > 0 || e.expired(now) || e.Left()+more > owner.MaxCredit {
+	stale := e.policy.Load() != policy || e.ends(sent, now)
+	staleGrant := stale && more > 0
+	tooMuch := e.Left()+more > owner.MaxCredit // for the bits of e.word
+	if d.Recall || staleGrant || tooMuch || e.expired(now) {
 		e.giveUp(d.Granted)
 		more = 0
 	}
-	if e.policy.Load() != t {
+	if e.policy.Load() != policy {
 		return
 	}
 	var step float64
@@ -178,7 +190,7 @@ func (e *Entry) Apply(t *owner.Policy, r *owner.Request, d *owner.Decision, sent
 	}
 	e.step.Store(math.Float64bits(step))
 	e.free.Store(max(0, d.Free))
-	e.reset.Store(int64(min(d.ResetAfter, longest)) + int64(float64(e.Left()+more)*step))
+	e.reset.Store(int64(min(d.ResetAfter, maxWait)) + int64(float64(e.Left()+more)*step))
 	e.heardAt.Store(now)
 	e.granted += more
 	e.word.Add(uint64(more) << takeBits)
@@ -195,7 +207,8 @@ func (e *Entry) ends(sent, now int64) bool {
 // giveUp is drain, also for credit that the owner has granted and that has not arrived.
 func (e *Entry) giveUp(granted int64) {
 	more := max(0, granted-e.granted)
-	e.granted, e.returned = e.granted+more, e.returned+more
+	e.granted += more
+	e.returned += more
 	e.drain()
 }
 
@@ -213,10 +226,15 @@ func (e *Entry) Return(r owner.Recall) (mustReport bool) {
 	return !e.settled()
 }
 
+// idle says that the key has not been used for so long that its credit goes back.
 func (e *Entry) idle(now int64) bool {
-	return now >= e.usedAt+idleAfter || e.counted == 0 && now >= e.usedAt+idleAtFirst
+	if e.counted == 0 {
+		return now >= e.usedAt+idleAtFirst
+	}
+	return now >= e.usedAt+idleAfter
 }
 
+// settled says that the owner knows of each granted token that it was used or returned.
 func (e *Entry) settled() bool { return e.answered.used+e.answered.returned == e.granted }
 
 // Count brings the statistics up to date.
@@ -230,9 +248,11 @@ func (e *Entry) count() {
 	if e.word.Load()&maxTakes == 0 && e.denied.Load() == 0 {
 		return
 	}
-	w, denied := e.word.And(^uint64(maxTakes)), e.denied.Swap(0)
+	w := e.word.And(^uint64(maxTakes))
+	denied := e.denied.Swap(0)
 	tokens := e.granted - e.returned - int64(w>>takeBits) - e.counted
-	e.counted, e.demand = e.counted+tokens, e.demand+tokens+min(denied*e.cost, owner.MaxCredit)
+	e.counted += tokens
+	e.demand += tokens + min(denied*e.cost, owner.MaxCredit)
 	e.table.Count(e.Key, int64(w&maxTakes), tokens, denied)
 }
 
@@ -244,18 +264,24 @@ func (e *Entry) tick(now int64) bool {
 	if e.demand > 0 {
 		e.usedAt = now
 	}
-	e.peak, e.demand = max(e.demand, e.peak*3/4), 0
+	e.peak = max(e.demand, e.peak*3/4)
+	e.demand = 0
 	idle := e.idle(now)
 	if idle || e.expired(now) {
 		e.drain()
 	}
-	if e.table.closed.Load() || idle && (e.settled() || now >= e.usedAt+owner.SettleWithin) {
+	nothingToTell := e.settled() || now >= e.usedAt+owner.SettleWithin // after that time the owner has forgotten the grant
+	finished := idle && nothingToTell
+	if finished || e.table.closed.Load() {
 		e.count()
 		e.dropped.Store(true)
 		return false
 	}
+	if e.reporting {
+		return false
+	}
 	news := e.used() != e.answered.used || e.returned != e.answered.returned
-	due := !e.reporting && (news || e.Left() > 0 && now-e.renewedAt > e.cfg.TTL*3/10)
-	e.reporting = e.reporting || due
-	return due
+	renewalDue := e.Left() > 0 && now-e.renewedAt > e.cfg.TTL*3/10
+	e.reporting = news || renewalDue
+	return e.reporting
 }

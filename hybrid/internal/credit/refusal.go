@@ -8,32 +8,37 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// longest is a wait that can be added to a time.
-const longest = time.Duration(math.MaxInt64 / 4)
+// maxWait is a wait that can be added to a time.
+const maxWait = time.Duration(math.MaxInt64 / 4)
 
 // refusal is the owner's last refusal. The node repeats it for about a tick, so a flood is refused in memory.
 type refusal struct {
-	cost, remaining int64
-	step            float64 // see Entry.step
-	at, stale       int64
-	fitsAt, fullAt  int64
-	pacedUntil      int64        // the node does not ask again before
-	renewing        atomic.Bool  // one request has gone to the owner since stale
-	asked           atomic.Int64 // tokens of a flood that have been asked for since at
+	cost       int64        // of the refused request
+	remaining  int64        // tokens at the owner
+	step       float64      // see Entry.step
+	at         int64        // when the answer came
+	stale      int64        // from then on the owner should be asked again
+	fitsAt     int64        // when cost tokens will be there
+	fullAt     int64        // when the key will be full
+	pacedUntil int64        // the node does not ask again before
+	renewing   atomic.Bool  // one request has gone to the owner since stale
+	asked      atomic.Int64 // tokens of a flood that have been asked for since at
 }
 
 // Refuse remembers a refusal of n tokens that were asked for at the time sent, and returns the wait to name.
 // With pace, a node that is refused again and again makes a pause before it asks again.
-func (e *Entry) Refuse(t *owner.Policy, n int64, d *owner.Decision, pace bool, sent, now int64) time.Duration {
+func (e *Entry) Refuse(policy *owner.Policy, n int64, d *owner.Decision, pace bool, sent, now int64) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.policy.Load() != t || sent < e.invalidatedAt || max(d.Wait, d.ResetAfter) > longest {
+	outdated := e.policy.Load() != policy || sent < e.invalidatedAt
+	if outdated || max(d.Wait, d.ResetAfter) > maxWait {
 		return d.Wait
 	}
 	r := &refusal{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
 		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.Wait), fullAt: now + int64(d.ResetAfter)}
-	if pace && now < e.refusedAt+2*e.cfg.Tick {
-		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), longestPause(t)))
+	refusedAgain := now < e.refusedAt+2*e.cfg.Tick
+	if pace && refusedAgain {
+		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), longestPause(policy)))
 	}
 	e.refusedAt = now
 	e.refusal.Store(r)
@@ -42,9 +47,9 @@ func (e *Entry) Refuse(t *owner.Policy, n int64, d *owner.Decision, pace bool, s
 
 // longestPause returns how long a node may refuse a flood without asking, in ns. A bucket keeps the tokens that refill
 // meanwhile. A sliding window loses those that become free just before its end, so other rules get a shorter pause.
-func longestPause(t *owner.Policy) float64 {
-	refill := float64(t.Rule.Limit()) / t.Rule.PerSecond() * float64(time.Second)
-	if t.Rule.Linear() {
+func longestPause(policy *owner.Policy) float64 {
+	refill := float64(policy.Rule.Limit()) / policy.Rule.PerSecond() * float64(time.Second)
+	if policy.Rule.Linear() {
 		return refill / 4
 	}
 	return refill / 32
@@ -52,7 +57,12 @@ func longestPause(t *owner.Policy) float64 {
 
 // Forget drops the refusal, because the key has changed. It stays after a take that refusal.asked has counted.
 func (e *Entry) Forget(op owner.Op) {
-	if r := e.refusal.Load(); r != nil && (op != owner.Take || r.asked.Load() == 0 || r.step == 0) {
+	r := e.refusal.Load()
+	if r == nil {
+		return
+	}
+	counted := op == owner.Take && r.asked.Load() != 0 && r.step != 0
+	if !counted {
 		e.refusal.Store(nil)
 	}
 }
@@ -71,17 +81,18 @@ func (e *Entry) Refusing() bool { return e.refusal.Load() != nil }
 // Refused returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
 func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 	r := e.refusal.Load()
-	// In a flood, only one request renews the refusal. The others are refused while that request is under way.
-	if r == nil || n <= r.remaining || now >= r.stale && (now >= r.stale+e.cfg.Tick/4 || !r.renewing.Swap(true)) {
+	if r == nil || n <= r.remaining {
 		return 0, Balance{}
 	}
-	// In a window only the owner knows the wait of another cost. A flood of dearer requests gets the shorter wait.
-	if r.step == 0 && (n < r.cost || n > r.cost && r.pacedUntil == 0) {
+	if now >= r.stale && r.claimRenewal(now, e.cfg.Tick) {
+		return 0, Balance{}
+	}
+	if !r.knowsWaitOf(n) {
 		return 0, Balance{}
 	}
 	until := r.fitsAt
 	if more := n - r.cost + r.asked.Load(); more != 0 {
-		until += int64(min(math.Ceil(float64(more)*r.step), float64(longest)))
+		until += int64(min(math.Ceil(float64(more)*r.step), float64(maxWait)))
 	}
 	if until > r.at && n >= r.cost {
 		until = max(until, r.pacedUntil)
@@ -89,7 +100,24 @@ func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 	if until <= now && r.pacedUntil != 0 {
 		r.asked.Add(n)
 	}
-	return time.Duration(max(0, until-now)), Balance{r.remaining, time.Duration(max(0, r.fullAt-now)), r.at}
+	balance := Balance{Remaining: r.remaining, ResetAfter: time.Duration(max(0, r.fullAt-now)), AsOf: r.at}
+	return time.Duration(max(0, until-now)), balance
+}
+
+// claimRenewal says whether a request that finds the refusal stale must ask the owner. In a flood only the first one
+// does. The others are refused while that request is under way, for a quarter of a tick at most.
+func (r *refusal) claimRenewal(now, tick int64) bool {
+	return now >= r.stale+tick/4 || !r.renewing.Swap(true)
+}
+
+// knowsWaitOf says that the refusal tells how long n tokens must wait. In a window only the owner knows the wait of
+// another cost. But a flood of requests that cost more gets the shorter wait.
+func (r *refusal) knowsWaitOf(n int64) bool {
+	if r.step != 0 || n == r.cost {
+		return true
+	}
+	flood := r.pacedUntil != 0
+	return flood && n > r.cost
 }
 
 // Deny counts a request that Refused has decided.

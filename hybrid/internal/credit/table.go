@@ -1,7 +1,11 @@
 // Package credit holds what a node may decide by itself for the busy keys that standing credit cannot serve: tokens
 // that the key's owner has granted, and the owner's last refusal. Entry.Spend and Entry.Refused take no lock.
 //
-// A key that is not busy has no entry. All times are nanoseconds of this node's clock.
+// A key that is not busy has no entry. A [Table] finds the entries of one limit, and the [Cache] has those of all.
+// Each granted token is left (it is credit), used or returned. A report tells the owner these sums, and renews the
+// credit. An entry is settled when the owner knows what has become of all tokens.
+//
+// All times are nanoseconds of this node's clock.
 package credit
 
 import (
@@ -37,7 +41,7 @@ type Cache struct {
 	lastID  uint64
 }
 
-// NewCache returns an empty book.
+// NewCache returns an empty cache.
 func NewCache(cfg Config) *Cache { return &Cache{cfg: cfg} }
 
 // Table finds the entries of one limit. It is safe for concurrent use.
@@ -45,7 +49,7 @@ type Table struct {
 	// Count is told of decisions that were made without a lock, at each tick.
 	Count func(key string, allowed, tokens, denied int64)
 
-	index  index.Index[Entry] // under the lock of the book
+	index  index.Index[Entry] // under the lock of the cache
 	closed atomic.Bool
 }
 
@@ -63,59 +67,76 @@ func (t *Table) Find(key string) *Entry {
 func hashOf(key string) uint64 { return uint64(keytable.HashOf(key)) }
 
 // Close ends all credit of a table. The next tick drops the entries.
-func (b *Cache) Close(t *Table) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (c *Cache) Close(t *Table) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	t.closed.Store(true)
 	for e := range t.index.All {
 		t.index.Delete(hashOf(e.Key))
 	}
 }
 
+// A slot of Cache.recent has 24 bits of the hash, 8 of the count, and 32 of the time of the first use.
+const (
+	tagShift   = 40
+	countShift = 32
+	oneUse     = 1 << countShift
+	timeShift  = 20 // the time counts in units of about a millisecond
+)
+
 // Use notes a use of the key with this hash, and returns the number of its uses within about a second.
 // The count starts anew when it reaches busy, which is below 256. It may be too low, because keys share slots.
-func (b *Cache) Use(hash uint64, now int64, busy int) int {
-	// A slot has 24 bits of the hash, 8 of the count, and 32 of the time of the first use.
-	const tagShift, one, timeShift = 40, 1 << 32, 20
-	slot := &b.recent[hash>>16%uint64(len(b.recent))]
-	old, at := slot.Load(), uint32(now>>timeShift)
-	uses, fresh := int(uint8(old>>32)), at-uint32(old) <= uint32(time.Second>>timeShift)
-	first := hash>>tagShift<<tagShift | one | uint64(at)
-	dice := (hash ^ uint64(now)) * 0x9e3779b97f4a7c15 >> 61 // 0 to 7
-	switch same := old>>tagShift == hash>>tagShift; {
-	case fresh && same && uses+1 >= busy:
+func (c *Cache) Use(hash uint64, now int64, busy int) int {
+	slot := &c.recent[(hash>>16)%uint64(len(c.recent))]
+	old := slot.Load()
+	at := uint32(now >> timeShift)
+	first := (hash>>tagShift)<<tagShift | oneUse | uint64(at)
+	uses := int(uint8(old >> countShift))
+	age := at - uint32(old)
+	if age > uint32(time.Second>>timeShift) {
 		slot.Store(first)
-		return busy
-	case fresh && same:
-		slot.Store(old + one)
+		return 1
+	}
+	if sameKey := old>>tagShift == hash>>tagShift; sameKey {
+		if uses+1 >= busy {
+			slot.Store(first)
+			return busy
+		}
+		slot.Store(old + oneUse)
 		return uses + 1
-	case !fresh || uses < 2 && dice < 4:
+	}
+	dice := ((hash ^ uint64(now)) * 0x9e3779b97f4a7c15) >> 61 // 0 to 7
+	switch {
+	case uses < 2 && dice < 4:
 		// A coin decides between two new keys. Otherwise keys that take turns would push each other out for ever.
 		slot.Store(first)
 	case dice == 0: // a busy key wears down a quiet one that has its slot
-		slot.Store(old - one)
+		slot.Store(old - oneUse)
 	}
 	return 1
 }
 
 // Add returns the entry of a key, and makes one if there is none. It returns nil if there is no room.
-func (b *Cache) Add(t *Table, key string, now int64) *Entry {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (c *Cache) Add(t *Table, key string, now int64) *Entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if t.index.Get(hashOf(key)) != nil || t.closed.Load() {
 		return t.Find(key)
 	}
-	if int64(len(b.entries)) >= min(maxEntries, b.cfg.Budget.MaxKeys()) ||
-		!b.cfg.Budget.Take(budget.Credit, size(key)) {
+	if int64(len(c.entries)) >= min(maxEntries, c.cfg.Budget.MaxKeys()) {
 		return nil
 	}
-	b.lastID++
-	e := &Entry{Key: strings.Clone(key), table: t, cfg: &b.cfg, id: b.lastID, usedAt: now}
+	if !c.cfg.Budget.Take(budget.Credit, size(key)) {
+		return nil
+	}
+	c.lastID++
+	e := &Entry{Key: strings.Clone(key), table: t, cfg: &c.cfg, id: c.lastID, usedAt: now}
 	if len(key) <= len(e.short) {
-		e.Key = unsafe.String(&e.short[0], copy(e.short[:], key))
+		copy(e.short[:], key)
+		e.Key = unsafe.String(&e.short[0], len(key))
 	}
 	t.index.Put(hashOf(key), e)
-	b.entries = append(b.entries, e)
+	c.entries = append(c.entries, e)
 	return e
 }
 
@@ -125,17 +146,17 @@ func size(key string) int64 {
 }
 
 // Entries returns all entries. The caller must not change the slice.
-func (b *Cache) Entries() []*Entry {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.entries
+func (c *Cache) Entries() []*Entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries
 }
 
 // Tick ends credit that is idle or was not renewed, and drops the entries of quiet keys.
 // It calls report for each entry whose owner must hear of it. The caller then calls Entry.Reported once.
-func (b *Cache) Tick(now int64, report func(*Entry)) {
+func (c *Cache) Tick(now int64, report func(*Entry)) {
 	dropped := false
-	for _, e := range b.Entries() {
+	for _, e := range c.Entries() {
 		if e.tick(now) {
 			report(e)
 		}
@@ -144,14 +165,14 @@ func (b *Cache) Tick(now int64, report func(*Entry)) {
 	if !dropped {
 		return
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.entries = slices.DeleteFunc(slices.Clone(b.entries), func(e *Entry) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entries = slices.DeleteFunc(slices.Clone(c.entries), func(e *Entry) bool {
 		if !e.dropped.Load() {
 			return false
 		}
 		e.table.index.Delete(hashOf(e.Key))
-		b.cfg.Budget.Add(budget.Credit, -size(e.Key))
+		c.cfg.Budget.Add(budget.Credit, -size(e.Key))
 		return true
 	})
 }

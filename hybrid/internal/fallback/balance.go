@@ -14,15 +14,17 @@ import (
 // Balance is what an owner last said of a key.
 type Balance struct {
 	Rule       *bucket.Rule
-	At         int64 // 0: nothing is known, so the key counts as full
-	Free       int64 // tokens, with the credit that was out
-	Next       time.Duration
-	ResetAfter time.Duration
+	At         int64         // 0: nothing is known, so the key counts as full
+	Free       int64         // tokens, with the credit that was out
+	Next       time.Duration // from At until one more token is there
+	ResetAfter time.Duration // from At until the key is full
 }
 
 // Remaining estimates the tokens now, if nobody has used the key since.
 func (b Balance) Remaining(now int64) int64 {
-	n := b.Rule.Remaining(b.Rule.Charge(bucket.State{}, b.At, max(0, b.Rule.Limit()-b.Free)), now)
+	used := max(0, b.Rule.Limit()-b.Free)
+	state := b.Rule.Charge(bucket.State{}, b.At, used)
+	n := b.Rule.Remaining(state, now)
 	if b.Next > 0 && time.Duration(now-b.At) >= b.Next {
 		n = max(n, max(0, b.Free)+1)
 	}
@@ -49,8 +51,8 @@ func (b Balance) Wait(n, now int64) time.Duration {
 func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	if x := p.debts[name{r.Policy.Limit, r.Key}]; x != nil {
-		x.share = share{}
+	if owing := p.debts[nameOf(r)]; owing != nil {
+		owing.share = share{}
 	}
 	halfUsed := d.Used > r.Policy.Rule.Limit()/2
 	matters := halfUsed || busy
@@ -76,7 +78,8 @@ func (t *Table) Balance(r *owner.Request, now int64) Balance {
 	b := Balance{Rule: r.Policy.Rule, Free: r.Policy.Rule.Limit()}
 	var known keytable.Record
 	if p.balances.Get(r.Policy.Limit, r.Key, &known) && now < known.Expires {
-		b.At, b.ResetAfter = known.Updated, time.Duration(known.Expires-known.Updated)
+		b.At = known.Updated
+		b.ResetAfter = time.Duration(known.Expires - known.Updated)
 		b.Free -= int64(binary.LittleEndian.Uint64(known.Data))
 		if known.Rule == r.Policy.Text {
 			b.Next = time.Duration(binary.LittleEndian.Uint64(known.Data[8:]))

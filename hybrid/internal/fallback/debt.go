@@ -20,9 +20,9 @@ type debt struct {
 	key    string
 	share  share
 
-	tokens int64        // let in, and not sent yet
-	state  bucket.State // the same tokens under the whole limit, where they refill
-	since  int64
+	tokens int64           // let in, and not sent yet
+	state  bucket.State    // the same tokens under the whole limit, where they refill
+	since  int64           // when the first of them was let in
 	paying int64           // tokens on their way to the owner
 	later  []owner.Request // refunds, and news of permits
 }
@@ -37,14 +37,15 @@ func (t *Table) Debts() int { return int(t.debts.Load()) }
 
 // debt finds or makes the debt of a request's key, under the request's policy. It returns nil if there is no room.
 func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
-	if x := p.debts[name{r.Policy.Limit, r.Key}]; x != nil {
-		if from, to := x.policy, r.Policy; from.Text != to.Text {
-			x.policy, x.state = to, to.Rule.Convert(x.state, now, from.Rule, true)
-			if x.share.rule != nil {
-				x.share.convert(to.Rule, x.share.k, from.Plan != to.Plan, now)
+	if owing := p.debts[nameOf(r)]; owing != nil {
+		if from, to := owing.policy, r.Policy; from.Text != to.Text {
+			owing.policy = to
+			owing.state = to.Rule.Convert(owing.state, now, from.Rule, true)
+			if owing.share.rule != nil {
+				owing.share.convert(to.Rule, owing.share.k, from.Plan != to.Plan, now)
 			}
 		}
-		return x
+		return owing
 	}
 	if r.Force {
 		t.budget.Add(budget.Credit, size(r.Key))
@@ -56,9 +57,9 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	if p.debts == nil {
 		p.debts = map[name]*debt{}
 	}
-	x := &debt{policy: r.Policy, key: strings.Clone(r.Key), since: now}
-	p.debts[name{x.policy.Limit, x.key}], p.due = x, append(p.due, x)
-	return x
+	owing := &debt{policy: r.Policy, key: strings.Clone(r.Key), since: now}
+	p.debts[name{owing.policy.Limit, owing.key}], p.due = owing, append(p.due, owing)
+	return owing
 }
 
 // takeRoom takes the bytes of a new debt from the budget, or else from a reserve.
@@ -77,49 +78,57 @@ func (t *Table) takeRoom(bytes int64) bool {
 	return true
 }
 
-func (x *debt) unpaid() int64 {
-	if x == nil {
+// unpaid returns the tokens that the owner has not confirmed. The debt may be nil.
+func (owing *debt) unpaid() int64 {
+	if owing == nil {
 		return 0
 	}
-	return x.tokens + x.paying
+	return owing.tokens + owing.paying
 }
 
-func (x *debt) add(n, now int64) {
-	if x.tokens == 0 {
-		x.since = now
+func (owing *debt) add(n, now int64) {
+	if owing.tokens == 0 {
+		owing.since = now
 	}
-	x.tokens += min(n, math.MaxInt64/4-x.unpaid())
-	x.state = x.policy.Rule.Charge(x.state, now, n)
+	owing.tokens += min(n, math.MaxInt64/4-owing.unpaid())
+	owing.state = owing.policy.Rule.Charge(owing.state, now, n)
 }
 
 // Owe keeps a charge, a refund or news of a permit for the key's owner. It returns false if there is no room.
 func (t *Table) Owe(r owner.Request, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	x := t.debt(p, &r, now)
-	switch {
-	case x == nil:
+	owing := t.debt(p, &r, now)
+	if owing == nil {
 		return false
-	case r.Op == owner.Charge:
-		x.add(r.N, now)
-		if s := &x.share; s.rule != nil {
+	}
+	if r.Op == owner.Charge {
+		owing.add(r.N, now)
+		if s := &owing.share; s.rule != nil {
 			s.state = s.rule.Charge(s.state, now, r.N)
 		}
 		return true
-	case r.Op == owner.Refund && (r.At == 0 || r.At >= x.since) && x.cancel(&r, true, now):
-		return true
 	}
-	r.Key, r.Credit, r.Uses = x.key, owner.Credit{}, owner.Uses{}
-	for i := range x.later {
-		if old := &x.later[i]; r.Permit != 0 && old.Permit == r.Permit {
+	// The owner need not hear of a refund if the take is still in the debt.
+	takenSinceDebt := r.At == 0 || r.At >= owing.since
+	if r.Op == owner.Refund && takenSinceDebt {
+		if owing.cancel(&r, true, now) {
+			return true
+		}
+	}
+	r.Key = owing.key
+	r.Credit = owner.Credit{}
+	r.Uses = owner.Uses{}
+	for i := range owing.later {
+		if old := &owing.later[i]; r.Permit != 0 && old.Permit == r.Permit {
 			*old = r // only the newest word on a permit counts
 			return true
 		}
 	}
-	if len(x.later) >= maxLater {
+	if len(owing.later) >= maxLater {
 		return false
 	}
-	x.later = append(x.later, r)
+	owing.later = append(owing.later, r)
 	return true
 }
 
@@ -128,20 +137,22 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	return p.debts[name{r.Policy.Limit, r.Key}].cancel(r, unused, now)
+	return p.debts[nameOf(r)].cancel(r, unused, now)
 }
 
-func (x *debt) cancel(r *owner.Request, unused bool, now int64) bool {
-	if x == nil || x.tokens < r.N {
+func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
+	if owing == nil || owing.tokens < r.N {
 		return false
 	}
 	var taken bucket.Taken
 	if r.At != 0 {
 		taken = bucket.Taken{Ago: time.Duration(max(0, now-r.At)), Reset: r.Reset}
 	}
-	x.tokens, x.state = x.tokens-r.N, x.policy.Rule.Refund(x.state, now, r.N, taken)
-	if s := &x.share; unused && s.rule != nil {
-		s.state, s.taken = s.rule.Refund(s.state, now, r.N, taken), s.taken-r.N
+	owing.tokens -= r.N
+	owing.state = owing.policy.Rule.Refund(owing.state, now, r.N, taken)
+	if s := &owing.share; unused && s.rule != nil {
+		s.state = s.rule.Refund(s.state, now, r.N, taken)
+		s.taken -= r.N
 	}
 	return true
 }
@@ -150,8 +161,8 @@ func (x *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	if x := p.debts[name{r.Policy.Limit, r.Key}]; x != nil {
-		return x.policy.Rule.Wait(x.state, now, r.N)
+	if owing := p.debts[nameOf(r)]; owing != nil {
+		return owing.policy.Rule.Wait(owing.state, now, r.N)
 	}
 	return 0
 }
@@ -163,16 +174,20 @@ func (t *Table) Next(partition int) (r owner.Request, ok bool) {
 	if len(p.due) == 0 {
 		return r, false
 	}
-	x := p.due[0]
-	p.due[0], p.due = nil, p.due[1:]
-	if x.tokens == 0 && len(x.later) > 0 {
-		r, x.later = x.later[0], x.later[1:]
+	owing := p.due[0]
+	p.due[0] = nil
+	p.due = p.due[1:]
+	if owing.tokens == 0 && len(owing.later) > 0 {
+		r = owing.later[0]
+		owing.later = owing.later[1:]
 		return r, true
 	}
 	// A charge of no tokens is sent too. Its answer shows that the share is no longer needed.
-	r = owner.Request{Policy: x.policy, Key: x.key, Partition: partition, Op: owner.Charge, Force: true,
-		N: x.tokens, At: x.since, Debt: x.state}
-	x.paying, x.tokens, x.state = x.tokens, 0, bucket.State{}
+	r = owner.Request{Policy: owing.policy, Key: owing.key, Partition: partition, Op: owner.Charge, Force: true,
+		N: owing.tokens, At: owing.since, Debt: owing.state}
+	owing.paying = owing.tokens
+	owing.tokens = 0
+	owing.state = bucket.State{}
 	return r, true
 }
 
@@ -180,24 +195,26 @@ func (t *Table) Next(partition int) (r owner.Request, ok bool) {
 func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	x := p.debts[name{r.Policy.Limit, r.Key}]
-	x.paying = 0
+	owing := p.debts[nameOf(r)]
+	owing.paying = 0
 	switch {
-	case done && x.tokens == 0 && len(x.later) == 0:
-		if delete(p.debts, name{r.Policy.Limit, r.Key}); len(p.debts) == 0 {
+	case done && owing.tokens == 0 && len(owing.later) == 0:
+		delete(p.debts, nameOf(r))
+		if len(p.debts) == 0 {
 			p.debts, p.due = nil, nil
 		}
 		t.debts.Add(-1)
-		t.bytes.Add(-size(x.key))
-		t.budget.Add(budget.Credit, -size(x.key))
+		t.bytes.Add(-size(owing.key))
+		t.budget.Add(budget.Credit, -size(owing.key))
 		return
 	case done:
 	case r.Op == owner.Charge:
-		rule := x.policy.Rule
-		x.state = rule.Add(rule.Convert(r.Debt, now, r.Policy.Rule, true), x.state, now, x.tokens)
-		x.tokens, x.since = x.tokens+r.N, min(x.since, r.At)
+		rule := owing.policy.Rule
+		owing.state = rule.Add(rule.Convert(r.Debt, now, r.Policy.Rule, true), owing.state, now, owing.tokens)
+		owing.tokens += r.N
+		owing.since = min(owing.since, r.At)
 	default:
-		x.later = append([]owner.Request{*r}, x.later...)
+		owing.later = append([]owner.Request{*r}, owing.later...)
 	}
-	p.due = append(p.due, x)
+	p.due = append(p.due, owing)
 }

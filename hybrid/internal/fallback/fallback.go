@@ -35,7 +35,10 @@ type partition struct {
 	due      []*debt // to be paid, the oldest first
 }
 
+// name identifies a key among those of all limits.
 type name struct{ limit, key string }
+
+func nameOf(r *owner.Request) name { return name{r.Policy.Limit, r.Key} }
 
 // New returns an empty table.
 func New(partitions int, b *budget.Budget) *Table {
@@ -55,46 +58,62 @@ func (t *Table) lock(partition int) *partition {
 // share is a node's own bucket for one key.
 type share struct {
 	rule  *bucket.Rule // nil: the owner has answered since the last use
-	k     int
+	k     int          // the rule is one k-th of the limit
 	state bucket.State
 	first int64 // the most that the first request may cost
-	taken int64
+	taken int64 // tokens since the share began
 }
 
-// Take decides a take from one k-th of the limit. A request that is too dear for that share passes if it is the first
-// one and the key had room for it, or if the share is full. The share is in debt then.
+// Take decides a take from one k-th of the limit. A request that costs too much for that share may pass too: see admits.
 func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Decision) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	x := p.debts[name{r.Policy.Limit, r.Key}]
-	if wait := b.Wait(r.N+x.unpaid(), now); wait > 0 {
-		return owner.Decision{Status: owner.Refused, Wait: wait, Free: b.Free - x.unpaid(), ResetAfter: b.Reset(now)}
+	owing := p.debts[nameOf(r)]
+	if wait := b.Wait(r.N+owing.unpaid(), now); wait > 0 {
+		return owner.Decision{Status: owner.Refused, Wait: wait, Free: b.Free - owing.unpaid(), ResetAfter: b.Reset(now)}
 	}
-	if x = t.debt(p, r, now); x == nil {
+	owing = t.debt(p, r, now)
+	if owing == nil {
 		return owner.Decision{Status: owner.Full}
 	}
-	s := x.shareOf(b, k, now)
-	if r.N <= s.rule.Remaining(s.state, now) || s.taken == 0 && r.N <= s.first || s.rule.Reset(s.state, now) == 0 {
-		s.state, s.taken = s.rule.Charge(s.state, now, r.N), s.taken+r.N
-		x.add(r.N, now)
-		d.Status, d.Wait = owner.OK, s.rule.Delay(s.state, now)
+	s := owing.shareOf(b, k, now)
+	if s.admits(r.N, now) {
+		s.state = s.rule.Charge(s.state, now, r.N)
+		s.taken += r.N
+		owing.add(r.N, now)
+		d.Status = owner.OK
+		d.Wait = s.rule.Delay(s.state, now)
 	} else {
 		d.Status = owner.Refused
 		d.Wait = max(1, min(s.rule.Wait(s.state, now, r.N), s.rule.Reset(s.state, now), ownerBackIn))
 	}
-	d.Free, d.ResetAfter = s.rule.Remaining(s.state, now), s.rule.Reset(s.state, now)
+	d.Free = s.rule.Remaining(s.state, now)
+	d.ResetAfter = s.rule.Reset(s.state, now)
 	return d
 }
 
+// admits says whether n tokens pass. More tokens than the share has pass if they are its first and the key had room for
+// them, or if the share is full. The share is in debt then. Otherwise a costly request would never pass.
+func (s *share) admits(n, now int64) bool {
+	if n <= s.rule.Remaining(s.state, now) {
+		return true
+	}
+	fitsAsFirst := s.taken == 0 && n <= s.first
+	return fitsAsFirst || s.rule.Reset(s.state, now) == 0
+}
+
 // shareOf returns the share for k nodes. A new share begins with 1/k of the last known balance.
-func (x *debt) shareOf(b Balance, k int, now int64) *share {
-	s, whole := &x.share, x.policy.Rule
+func (owing *debt) shareOf(b Balance, k int, now int64) *share {
+	s, whole := &owing.share, owing.policy.Rule
+	leftAlone := k == 1 && s.k > 1 // all that the key has left is this node's now
 	switch {
-	case s.rule == nil || k == 1 && s.k > 1:
+	case s.rule == nil || leftAlone:
 		*s = share{rule: whole.Share(k, 0), k: k}
-		s.first = b.Remaining(now) - x.paying - (whole.Limit() - whole.Remaining(x.state, now))
+		unpaid := owing.paying + whole.Limit() - whole.Remaining(owing.state, now)
+		s.first = b.Remaining(now) - unpaid
 		if s.first < whole.Limit() {
-			s.state = s.rule.Charge(s.state, now, max(0, s.rule.Limit()-max(0, s.first)/int64(k)))
+			own := max(0, s.first) / int64(k)
+			s.state = s.rule.Charge(s.state, now, max(0, s.rule.Limit()-own))
 		}
 	case s.k != k:
 		s.convert(whole, k, false, now)
@@ -102,9 +121,11 @@ func (x *debt) shareOf(b Balance, k int, now int64) *share {
 	return s
 }
 
+// convert carries the share over to another limit or another number of nodes.
 func (s *share) convert(whole *bucket.Rule, k int, keepUsed bool, now int64) {
 	to := whole.Share(k, 0)
-	s.rule, s.k, s.state = to, k, to.Convert(s.state, now, s.rule, keepUsed)
+	s.state = to.Convert(s.state, now, s.rule, keepUsed)
+	s.rule, s.k = to, k
 }
 
 // Drop forgets the balances and the debts of a limit.
@@ -112,9 +133,12 @@ func (t *Table) Drop(limit string) {
 	for i := range t.parts {
 		p := t.lock(i)
 		p.balances.Drop(limit)
-		for _, x := range p.due {
-			if x.policy.Limit == limit {
-				x.tokens, x.state, x.share, x.later = 0, bucket.State{}, share{}, nil
+		for _, owing := range p.due {
+			if owing.policy.Limit == limit {
+				owing.tokens = 0
+				owing.state = bucket.State{}
+				owing.share = share{}
+				owing.later = nil
 			}
 		}
 		p.mu.Unlock()

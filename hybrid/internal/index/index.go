@@ -21,7 +21,7 @@ type Index[T any] struct {
 // table never changes its size. To grow or shrink, an index gets a new table.
 type table[T any] struct {
 	slots []slot[T] // a power of two, at most two thirds of them used
-	shift int
+	shift int       // leaves of 64 bits as many as number the slots
 }
 
 // slot belongs to its first hash for good. So a reader never gets the value of another hash.
@@ -78,7 +78,11 @@ func (x *Index[T]) Delete(hash uint64) {
 	if t == nil {
 		return
 	}
-	if s, found := t.find(hash); !found || s.value.Swap(nil) == nil {
+	s, found := t.find(hash)
+	if !found {
+		return
+	}
+	if old := s.value.Swap(nil); old == nil {
 		return
 	}
 	x.live--

@@ -19,7 +19,7 @@ type holder struct {
 
 	recalledAt int64 // 0: the member owes no answer
 	due        bool  // a recall has to be sent
-	flying     bool  // a recall is on its way
+	inFlight   bool  // a recall is on its way
 }
 
 // leaseEnd is when a lease that begins now has ended for the owner. The last uses need a tick or two to arrive.
@@ -38,6 +38,7 @@ func (l *List) SetTable(now int64, table replica.TableID, members []replica.Memb
 	l.restart()
 }
 
+// holder returns the member with a process, or nil if there is none under that table.
 func (l *List) holder(table replica.TableID, process uint64) *holder {
 	i := slices.IndexFunc(l.holders, func(h *holder) bool { return h.Process == process })
 	if i < 0 || table != l.table {
@@ -59,9 +60,12 @@ func (l *List) Renew(now int64, table replica.TableID, process uint64, cursor Po
 		return news, false, false
 	}
 	if now >= h.until { // it holds nothing, and gets the list together with the lease
-		h.settled, h.behind, h.recalledAt = l.end, nil, 0
+		h.settled = l.end
+		h.behind = nil
+		h.recalledAt = 0
 	}
-	if !h.flying && !h.due { // its last recall may have failed, but it answers again
+	recalling := h.inFlight || h.due
+	if !recalling { // its last recall may have failed, but it answers again
 		h.recalledAt = 0
 	}
 	h.until = l.leaseEnd(now)
@@ -82,7 +86,7 @@ func (l *List) Await(now int64, position Position, partition int) (wait bool) {
 		if h.recalledAt == 0 {
 			h.recalledAt = now
 		}
-		if !h.flying {
+		if !h.inFlight {
 			h.due = true
 			l.recallDue.Store(true)
 		}
@@ -108,7 +112,7 @@ func (l *List) Recalls() (recalls []Recall) {
 	l.recallDue.Store(false)
 	for _, h := range l.holders {
 		if h.due {
-			h.due, h.flying = false, true
+			h.due, h.inFlight = false, true
 			recalls = append(recalls, Recall{To: h.Member, Table: l.table, News: l.news(h.cursor)})
 		}
 	}
@@ -122,8 +126,9 @@ func (l *List) Answered(r *Recall, cursor Position, behind []int) {
 	defer l.mu.Unlock()
 	if h := l.holder(r.Table, r.To.Process); h != nil {
 		h.cursor = max(h.cursor, cursor)
-		h.settled, h.behind = max(h.settled, r.News.End), behind
-		h.flying, h.recalledAt = false, 0
+		h.settled = max(h.settled, r.News.End)
+		h.behind = behind
+		h.inFlight, h.recalledAt = false, 0
 	}
 }
 
@@ -132,6 +137,6 @@ func (l *List) Failed(r *Recall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if h := l.holder(r.Table, r.To.Process); h != nil {
-		h.flying = false
+		h.inFlight = false
 	}
 }

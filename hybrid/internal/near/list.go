@@ -4,6 +4,8 @@
 // has less is near its limit. This package lists such keys, and knows which nodes have heard of the list (holders.go).
 // The owner gives away the other half of a key only when all have.
 //
+// A holder is a member that may have standing credit. A recall tells a holder of the list, and asks for its uses.
+//
 // The list restarts when the members or a limit change. That ends all standing credit of this owner. The owner then
 // looks through its records, and gives standing credit again when the list is complete.
 //
@@ -62,8 +64,8 @@ type List struct {
 // entry stands for all keys with one hash.
 type entry struct {
 	limit string
-	added Position
-	until int64
+	added Position // a node that has heard of this position knows the key
+	until int64    // when it leaves the list
 }
 
 // New returns a list that is not complete.
@@ -111,7 +113,7 @@ func (l *List) Add(now int64, limit string, hash uint64, until int64) (Position,
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e, listed := l.keys[hash]
-	if !listed && len(l.keys) >= min(maxKeys, maxKeysOfAll/max(1, l.Nodes())) {
+	if !listed && len(l.keys) >= l.capacity() {
 		l.overflow(now)
 	}
 	if end, ok := l.suspendedUntil(limit); ok {
@@ -133,6 +135,9 @@ func (l *List) Has(hash uint64) bool {
 	_, listed := l.keys[hash]
 	return listed
 }
+
+// capacity is how many keys the list may have.
+func (l *List) capacity() int { return min(maxKeys, maxKeysOfAll/max(1, l.Nodes())) }
 
 // overflow suspends the limit that has most keys in the list. If no limit stands out, it suspends all.
 func (l *List) overflow(now int64) {
@@ -198,7 +203,8 @@ func (l *List) Expire(now int64) {
 // news returns what a node lacks that has heard of the position cursor.
 func (l *List) news(cursor Position) News {
 	first := l.end - Position(len(l.log))
-	if first <= cursor && cursor <= l.end {
+	inLog := first <= cursor && cursor <= l.end
+	if inLog {
 		return News{End: l.end, Changes: l.log[cursor-first:]}
 	}
 	n := News{End: l.end, Whole: true}

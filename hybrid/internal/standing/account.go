@@ -34,20 +34,23 @@ type Account struct {
 	heardUsed    atomic.Int64 // the part of used that free has
 	heardAt      atomic.Int64 // 0: the key is taken to be full
 
-	stacked atomic.Bool // in Table.spent
+	onStack atomic.Bool // in Table.spent
 	next    *Account    // below it in that stack
 
-	// Under the lock of the book.
-	id                 uint64
-	hash               uint64
-	partition          int
-	counter            owner.Counter
-	confirmed, sent    int64 // parts of used: by an owner, and to an owner
-	counted            int64 // the part of used that the statistics have
-	openedAt, usedAt   int64
-	unconfirmedSince   int64 // when the oldest unconfirmed use was first sent; 0: none was
-	queued, dropped    bool
-	inClosed, returned bool // in link.closed; used again after its first tick
+	// Under the lock of the table.
+	id               uint64
+	hash             uint64
+	partition        int
+	counter          owner.Counter
+	confirmed        int64 // the part of used that an owner has counted
+	sent             int64 // the part of used that an owner may have heard of
+	counted          int64 // the part of used that the statistics have
+	openedAt, usedAt int64
+	unconfirmedSince int64 // when the oldest unconfirmed use was first sent; 0: none was
+	queued           bool  // in link.queue
+	inClosed         bool  // in link.closed
+	dropped          bool  // no longer in link.accounts
+	reused           bool  // used again after its first tick
 }
 
 func accountSize(key string) int64 {
@@ -62,16 +65,17 @@ func (a *Account) unconfirmed() int64 { return a.total() - a.confirmed }
 
 // Spend takes n > 0 tokens of standing credit, and counts the decision. It takes no lock and allocates nothing.
 // If ok is false, nothing has happened.
-func (a *Account) Spend(n, now int64) (b credit.Balance, ok bool) {
+func (a *Account) Spend(n, now int64) (balance credit.Balance, ok bool) {
 	used, ok := a.spend(n, now)
 	if !ok {
-		return b, false
+		return balance, false
 	}
 	a.takes.Add(1)
 	a.announce(used, n)
 	return a.balance(used, now), true
 }
 
+// covers says that n more tokens fit under the ceiling, that the lease runs, and that the window is the same.
 func (a *Account) covers(used, n, now int64) bool {
 	return n <= a.ceiling.Load()-used && now < a.link.until.Load() && now < a.windowEnd.Load()
 }
@@ -102,27 +106,31 @@ func (a *Account) spend(n, now int64) (used int64, ok bool) {
 // announce makes the next sync carry the last n tokens of used. The sync leaves at once if they complete half of the
 // allowance. Then the confirmation may arrive before the other half is spent.
 func (a *Account) announce(used, n int64) {
-	book := a.link.book
-	if !a.stacked.Load() && !a.stacked.Swap(true) {
-		book.push(a)
+	table := a.link.table
+	if !a.onStack.Load() && !a.onStack.Swap(true) {
+		table.push(a)
 	}
 	unconfirmed := used - (a.ceiling.Load() - a.allowance)
-	if half := a.half(); unconfirmed >= half && unconfirmed-n < half {
-		book.hurry(a.link)
+	half := a.halfAllowance()
+	reachesHalf := unconfirmed >= half && unconfirmed-n < half
+	if reachesHalf {
+		table.hurry(a.link)
 	}
 }
 
-// half is at least 2, because a sync for every single use would cost as many packets as asking does.
-func (a *Account) half() int64 { return max(2, (a.allowance+1)/2) }
+// halfAllowance is at least 2, because a sync for every single use would cost as many packets as asking does.
+func (a *Account) halfAllowance() int64 { return max(2, (a.allowance+1)/2) }
 
 // balance estimates the key: the last balance that this node has heard, plus refill, minus this node's uses since.
 func (a *Account) balance(used, now int64) credit.Balance {
 	rule := a.policy.Rule
-	free, reset := a.free.Load(), time.Duration(max(0, a.fullAt.Load()-now))
+	free := a.free.Load()
+	reset := time.Duration(max(0, a.fullAt.Load()-now))
 	if reset == 0 {
 		free = rule.Limit()
 	} else if a.policy.Interval > 0 {
-		free = max(free, rule.Limit()-int64(math.Ceil(reset.Seconds()*rule.PerSecond()-1e-6)))
+		toRefill := int64(math.Ceil(reset.Seconds()*rule.PerSecond() - 1e-6)) // a rounding error must not add a token
+		free = max(free, rule.Limit()-toRefill)
 	}
 	unheard := max(0, used-a.heardUsed.Load())
 	return credit.Balance{Remaining: free - unheard, ResetAfter: rule.ResetAfter(reset, now, unheard),
@@ -155,8 +163,9 @@ func (a *Account) confirm(used int64) {
 	}
 	a.confirmed, a.unconfirmedSince = used, 0
 	a.ceiling.Store(min(used+a.allowance, maxCeiling))
-	if a.total()-a.sent > 0 && a.unconfirmed() >= a.half() {
-		a.link.book.hurry(a.link)
+	hasUnsent := a.total() > a.sent
+	if hasUnsent && a.unconfirmed() >= a.halfAllowance() {
+		a.link.table.hurry(a.link)
 	}
 }
 
@@ -186,6 +195,11 @@ func (a *Account) close() {
 		a.link.closed = append(a.link.closed, a)
 	}
 }
+
+// reopen lets spends pass again.
+func (a *Account) reopen() { a.used.And(^int64(closed)) }
+
+func (a *Account) isClosed() bool { return a.used.Load()&closed != 0 }
 
 // enqueue lets the next sync carry the account's uses.
 func (a *Account) enqueue() {

@@ -18,7 +18,7 @@ const (
 	KindRecall = 'N' // from an owner to a node; see Table.Recalled
 )
 
-// newPolicy begins an item of a sync that names policy. Any other item begins with the number of its policy.
+// newPolicy begins an item of a sync that names a policy. Any other item begins with the number of its policy.
 const newPolicy = -1
 
 var (
@@ -28,13 +28,13 @@ var (
 
 // flight is one sync on its way.
 type flight struct {
-	routes *routes
-	link   *link
-	sent   int64
-	msg    *wire.Writer
-	policy []*owner.Policy
-	uses   []use
-	more   bool // not all uses of the link fit
+	routes   *routes
+	link     *link
+	sent     int64
+	msg      *wire.Writer
+	policies []*owner.Policy
+	uses     []use
+	more     bool // not all uses of the link fit
 }
 
 // use says how many tokens of an account a sync reports.
@@ -54,29 +54,29 @@ func newFlight(r *routes, l *link, now int64) *flight {
 	return &flight{routes: r, link: l, sent: now, msg: w}
 }
 
-func writeTable(w *wire.Writer, t replica.TableID) {
-	w.Uint(t.Cluster)
-	w.Uint(t.Version)
+func writeTable(w *wire.Writer, id replica.TableID) {
+	w.Uint(id.Cluster)
+	w.Uint(id.Version)
 }
 
 func readTable(in *wire.Reader) replica.TableID {
 	return replica.TableID{Cluster: in.Uint(), Version: in.Uint()}
 }
 
-// addPolicy returns the number of some policy in the sync. The reply says whether the owner accepts them.
-func (f *flight) addPolicy(t *owner.Policy) int {
-	if i := slices.Index(f.policy, t); i >= 0 {
+// addPolicy returns the number of a policy in the sync. The reply says whether the owner accepts the policy.
+func (f *flight) addPolicy(policy *owner.Policy) int {
+	if i := slices.Index(f.policies, policy); i >= 0 {
 		return i
 	}
 	f.msg.Int(newPolicy)
-	t.Write(f.msg)
-	f.policy = append(f.policy, t)
-	return len(f.policy) - 1
+	policy.Write(f.msg)
+	f.policies = append(f.policies, policy)
+	return len(f.policies) - 1
 }
 
 // addUses adds the uses of an account, unless the sync would exceed room bytes. The first uses always fit.
 func (f *flight) addUses(a *Account, room int) bool {
-	size, policy := f.msg.Len(), len(f.policy)
+	size, policies := f.msg.Len(), len(f.policies)
 	number := f.addPolicy(a.policy)
 	f.msg.Int(int64(number))
 	f.msg.String(a.key)
@@ -84,7 +84,7 @@ func (f *flight) addUses(a *Account, room int) bool {
 	uses.Write(f.msg, f.sent)
 	if f.msg.Len() > room && len(f.uses) > 0 {
 		f.msg.Truncate(size)
-		f.policy = f.policy[:policy]
+		f.policies = f.policies[:policies]
 		return false
 	}
 	f.uses = append(f.uses, use{a, uses.Total})
@@ -101,10 +101,11 @@ type Sync struct {
 
 // ReadSync reads a sync of which the kind has been read. It calls count for the uses of each key. The request is good
 // during that call. ownTime converts a time of the sender's clock.
-func ReadSync(in *wire.Reader, ownTime func(process uint64, t int64) int64, count func(*owner.Request)) Sync {
+func ReadSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, count func(*owner.Request)) Sync {
 	s := Sync{From: in.Uint()}
 	sent := ownTime(s.From, in.Int())
-	s.Table, s.Cursor = readTable(in), near.Position(in.Uint())
+	s.Table = readTable(in)
+	s.Cursor = near.Position(in.Uint())
 	var r owner.Request
 	for in.More() {
 		number := in.Int()
@@ -162,7 +163,7 @@ func readReply(reply []byte, f *flight) (r Reply, ok bool) {
 	for i := range r.Counts {
 		r.Counts[i] = Count{OK: in.Bool(), Used: in.Int(), ResetAfter: time.Duration(max(0, in.Int()))}
 	}
-	for range f.policy {
+	for range f.policies {
 		r.Accepted = append(r.Accepted, in.Bool())
 	}
 	r.Leased = in.Bool()
