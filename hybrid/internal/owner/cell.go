@@ -104,9 +104,9 @@ func (o *Owner) findCell(partition int, hash uint64, limit, key string) *Cell {
 }
 
 // Cell returns the cell of a key, if the key has one under this policy. It takes no lock.
-func (o *Owner) Cell(t *Policy, partition int, hash uint64, key string) *Cell {
+func (o *Owner) Cell(policy *Policy, partition int, hash uint64, key string) *Cell {
 	c := o.cells.byPartition[partition].Get(hash)
-	if c == nil || c.policy != t || !c.hasKey(key) {
+	if c == nil || c.policy != policy || !c.hasKey(key) {
 		return nil
 	}
 	return c
@@ -126,27 +126,29 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 		next, out = c.policy.gcra.Take(tat, max(0, now-c.origin), n)
 		leavesReserve := out.OK && out.Remaining >= c.policy.reserve()
 		switch {
-		case c.keepsBack && !leavesReserve:
+		case c.keepsBack && !leavesReserve: // only Decide can recall standing credit
 			return out, false
 		case out.OK && c.tat.CompareAndSwap(tat, next):
 			if n > 1 {
 				c.extra.Add(n - 1)
 			}
 			c.takes.Add(1)
-		case out.OK:
+		case out.OK: // another take has changed the TAT first
 			backOff()
 			now = o.now()
-			tat, timeIsFresh = c.tat.Load(), false
+			tat = c.tat.Load()
+			timeIsFresh = false
 			continue
-		case c.refusedOne.Load() == tat:
+		case c.refusedOne.Load() == tat: // refused, as before
 			c.denied.Add(1)
-		case timeIsFresh:
+		case timeIsFresh: // refused
 			if n == 1 {
 				c.refusedOne.Store(tat)
 			}
 			c.denied.Add(1)
-		default:
-			now, timeIsFresh = o.now(), true
+		default: // try again with a fresh time
+			now = o.now()
+			timeIsFresh = true
 			continue
 		}
 		if c.tat.Load() == frozen { // the cell may have been counted for the last time
@@ -170,7 +172,8 @@ func (c *Cell) count() (decisions, tokens int64) {
 	if !c.uncounted() {
 		return 0, 0
 	}
-	takes, denied := int64(c.takes.Swap(0)), c.denied.Swap(0)
+	takes := int64(c.takes.Swap(0))
+	denied := c.denied.Swap(0)
 	tokens = takes + c.extra.Swap(0)
 	c.counter.Count(c.key, takes, tokens, denied)
 	return takes + denied, tokens
@@ -193,25 +196,27 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 	if tat == c.folded {
 		return decisions
 	}
-	t, k := c.policy, o.newKey(now)
+	policy := c.policy
+	k := o.newKey(now)
 	defer k.free()
-	if p.Get(t.Limit, c.key, &k.record) && k.decode(t) {
+	if p.Get(policy.Limit, c.key, &k.record) && k.decode(policy) {
 		k.writeOff() // the cell has these tokens already, but the record may still have their grants
 	}
-	k.policy = t
-	if current := o.cfg.Policy(t.Limit, t.Plan, c.key); current != nil && current.Text != t.Text {
+	k.policy = policy
+	if current := o.cfg.Policy(policy.Limit, policy.Plan, c.key); current != nil && current.Text != policy.Text {
 		// The limit has changed. The next request converts the record as of that moment.
 		k.now = min(k.now, max(current.Since, k.record.Updated, c.origin))
 	}
 	// If the TAT has grown by more than the tokens explain, the bucket was full in between.
-	before, after := t.gcra.FullAt(c.folded, 0), t.gcra.FullAt(tat, tokens)
+	before := policy.gcra.FullAt(c.folded, 0)
+	after := policy.gcra.FullAt(tat, tokens)
 	if after > before {
 		k.noteFull(c.origin+int64(before), min(k.now, c.origin+int64(after)))
 	}
-	k.state = t.gcra.State(k.state.Data, tat, c.origin, k.now)
+	k.state = policy.gcra.State(k.state.Data, tat, c.origin, k.now)
 	k.spent = tokens
-	k.announce(t.Limit, c.hash)
-	k.store(p, t.Limit, c.key, max(1, t.Rule.Reset(k.state, k.now)), true) // a key with a cell keeps its record
+	k.listIfNear(policy.Limit, c.hash)
+	k.store(p, policy.Limit, c.key, max(1, policy.Rule.Reset(k.state, k.now)), true) // a key with a cell keeps its record
 	c.folded = tat
 	return decisions
 }
@@ -232,8 +237,10 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 		outdated := k.policy.Text != c.policy.Text || k.now >= c.until
 		suitsTake := c.policy == r.Policy && c.keepsBack == (k.kept > 0)
 		unsuitable := ownTake && !suitsTake
-		if possible && !outdated && !unsuitable && c.thaw(k) {
-			return
+		if possible && !outdated && !unsuitable {
+			if thawed := c.thaw(k); thawed {
+				return
+			}
 		}
 		o.removeCell(r.Partition, c)
 	}
@@ -266,7 +273,7 @@ func (k *key) fitsCell(d *Decision) bool {
 			return false
 		}
 	}
-	untouched := !k.changed && k.record.Rule != ""
+	untouched := !k.changed && k.hasRecord()
 	return d.ResetAfter > 0 || untouched // otherwise the key may have no record
 }
 
@@ -298,11 +305,15 @@ func (o *Owner) openCell(k *key, r *Request) {
 	} else {
 		c.key = strings.Clone(r.Key)
 	}
-	if c.thaw(k) && o.budget.Take(budget.Credit, cellSize(c.key)) {
-		all.Put(c.hash, c)
-		if o.cells.open.Add(1) >= manyCells {
-			o.cells.crowdedAt.Store(k.now)
-		}
+	if thawed := c.thaw(k); !thawed {
+		return
+	}
+	if !o.budget.Take(budget.Credit, cellSize(c.key)) {
+		return
+	}
+	all.Put(c.hash, c)
+	if open := o.cells.open.Add(1); open >= manyCells {
+		o.cells.crowdedAt.Store(k.now)
 	}
 }
 
@@ -335,8 +346,9 @@ func (o *Owner) Fold(now int64) {
 			if tat := c.tat.Load(); tat != c.folded || c.uncounted() {
 				decisions = o.fold(p, c, tat, o.now())
 			}
-			yields := crowded && decisions < 2
-			if yields || now >= min(c.until, c.usedAt+recentUse) {
+			tooQuiet := crowded && decisions < 2
+			idle := now >= c.usedAt+recentUse
+			if tooQuiet || idle || now >= c.until {
 				o.freeze(p, c)
 				o.removeCell(i, c)
 			}
@@ -357,8 +369,11 @@ func (o *Owner) cellExpires(now int64, r *replica.Record) int64 {
 	}
 	tat := c.tat.Load()
 	fullAt := c.origin + int64(c.policy.gcra.FullAt(tat, 0))
-	if fullAt > now || !c.tat.CompareAndSwap(tat, frozen) {
-		return max(fullAt, now+1)
+	if fullAt > now {
+		return fullAt
+	}
+	if !c.tat.CompareAndSwap(tat, frozen) { // a take has come in between
+		return now + 1
 	}
 	c.count()
 	o.removeCell(partition, c)

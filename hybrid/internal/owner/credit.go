@@ -16,7 +16,8 @@ const (
 
 // grant is what the owner knows of one node's credit. See Credit for the counters.
 type grant struct {
-	holder, id              uint64
+	holder                  uint64 // the process
+	id                      uint64 // see Credit.ID
 	granted, used, returned int64
 	recounted               int64 // the part of used that a lost owner had counted too
 	ends                    int64 // unless a report renews it
@@ -38,37 +39,40 @@ type Recall struct {
 	Granted    int64
 }
 
+// rest is the tokens of which the holder has not said what became of them.
 func (g *grant) rest() int64 { return max(0, g.granted-g.used-g.returned) }
 
-// out is what the holder may still spend.
-func (g *grant) out() int64 {
+// outstanding is what the holder may still spend.
+func (g *grant) outstanding() int64 {
 	if g.state == writtenOff {
 		return 0
 	}
 	return g.rest()
 }
 
-func (k *key) out() (sum int64) {
+// outstanding is what all holders together may still spend.
+func (k *key) outstanding() (sum int64) {
 	for i := range k.grants {
-		sum += k.grants[i].out()
+		sum += k.grants[i].outstanding()
 	}
 	return sum
 }
 
 // available is what the owner can give away.
 func (k *key) available() int64 {
-	return k.remaining() - k.out()
+	return k.remaining() - k.outstanding()
 }
 
 // writeOff counts credit as used from the moment at which it ended, and forgets old grants.
 func (k *key) writeOff() {
 	kept := k.grants[:0]
 	for _, g := range k.grants {
-		if k.now > g.ends && g.out() > 0 {
+		if k.now > g.ends && g.outstanding() > 0 {
 			g.state = writtenOff
 			k.state = k.policy.Rule.Charge(k.state, g.ends, g.rest())
 		}
-		if k.now <= g.ends || g.state == writtenOff && k.now <= g.ends+SettleWithin {
+		mayStillSettle := g.state == writtenOff && k.now <= g.ends+SettleWithin
+		if k.now <= g.ends || mayStillSettle {
 			kept = append(kept, g)
 		}
 	}
@@ -83,19 +87,24 @@ func (k *key) report(r *Request) *grant {
 	}
 	i := slices.IndexFunc(k.grants, func(g grant) bool { return g.holder == r.From && g.id == c.ID })
 	if i < 0 { // the credit is new, or a crash has lost the grant
-		i, k.grants = len(k.grants), append(k.grants, grant{holder: r.From, id: c.ID, used: c.Counted})
+		i = len(k.grants)
+		k.grants = append(k.grants, grant{holder: r.From, id: c.ID, used: c.Counted})
 	}
 	g := &k.grants[i]
 	used := max(0, c.Used-g.used)
 	g.recounted += max(0, c.Counted-g.used)
 	k.changed = k.changed || g.rest() > 0
-	if g.state == writtenOff {
+	if g.state == writtenOff { // the whole rest was charged, so the part that the holder has not used comes back
 		counted := min(used, g.rest())
 		k.refund(g.rest()-counted, g.ends, 0)
-		used, g.state, g.recalledAt = used-counted, recalled, k.now
+		used -= counted
+		g.state = recalled
+		g.recalledAt = k.now
 	}
 	k.charge(used)
-	g.granted, g.used, g.returned = max(g.granted, c.Granted), max(g.used, c.Used), max(g.returned, c.Returned)
+	g.granted = max(g.granted, c.Granted)
+	g.used = max(g.used, c.Used)
+	g.returned = max(g.returned, c.Returned)
 	if g.rest() == 0 {
 		g.state = held
 	}
@@ -105,26 +114,34 @@ func (k *key) report(r *Request) *grant {
 
 // answerCredit fills up the credit of the node that asks.
 func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
-	if k.out() > 0 && k.available() < 0 && d.Status == OK {
+	if k.outstanding() > 0 && k.available() < 0 && d.Status == OK {
 		k.recallAll() // a charge has used the tokens behind the credit
 	}
 	if g == nil {
 		return
 	}
-	idle := r.Op == Report && r.Credit.Used == r.Credit.Counted && g.out() > 0
-	if d.Status == OK && !idle && g.state == held && k.now >= k.calmUntil && k.policy.Plan == r.Policy.Plan {
+	if d.Status == OK && k.mayGrant(g, r) {
 		if target := min(r.Credit.Want, k.mostCredit(g)); target >= r.N {
-			g.granted += max(0, target-g.out())
+			g.granted += max(0, target-g.outstanding())
 		}
 	}
-	d.Granted, d.Recall = g.granted, g.state == recalled
-	k.changed = k.changed || g.out() > 0
+	d.Granted = g.granted
+	d.Recall = g.state == recalled
+	k.changed = k.changed || g.outstanding() > 0
+}
+
+// mayGrant says whether the node that asks may get more credit.
+func (k *key) mayGrant(g *grant, r *Request) bool {
+	idle := r.Op == Report && r.Credit.Used == r.Credit.Counted && g.outstanding() > 0 // it does not use what it has
+	recalling := g.state != held || k.now < k.noCreditUntil
+	samePlan := k.policy.Plan == r.Policy.Plan
+	return samePlan && !idle && !recalling
 }
 
 // mostCredit is a node's part of the available tokens. It is at most what refills in a second, because a node that
 // dies takes its credit along. So a limit of 1000 a day gives none.
 func (k *key) mostCredit(g *grant) int64 {
-	part := (k.available() - k.kept + g.out()) / int64(len(k.grants)+1)
+	part := (k.available() - k.kept + g.outstanding()) / int64(len(k.grants)+1)
 	most := min(MaxCredit, part, int64(k.policy.Rule.PerSecond()+1e-9))
 	if k.kept > 0 && most <= k.policy.Allowance(k.owner.cfg.Near.Nodes()) {
 		return 0 // standing credit does as much, without reports of its own
@@ -143,16 +160,20 @@ func (k *key) recallAll() (coming bool) {
 // recall asks for one node's credit, and says whether the answer may still come in time.
 // The call is repeated with each request that waits, because it may be lost.
 func (k *key) recall(g *grant) (coming bool) {
-	if g.out() == 0 {
+	if g.outstanding() == 0 {
 		return false
 	}
 	wait := k.owner.cfg.RecallWait
 	if g.state == held {
-		// Without calmUntil, busy nodes would have the tokens again before the waiting request comes back.
-		g.state, g.recalledAt, k.calmUntil, k.changed = recalled, k.now, k.now+wait, true
+		// Without noCreditUntil, busy nodes would have the tokens again before the waiting request comes back.
+		g.state = recalled
+		g.recalledAt = k.now
+		k.noCreditUntil = k.now + wait
+		k.changed = true
 	}
-	if coming = k.now < g.recalledAt+wait; coming {
-		k.recalls = append(k.recalls, Recall{g.holder, g.id, g.granted})
+	coming = k.now < g.recalledAt+wait
+	if coming {
+		k.recalls = append(k.recalls, Recall{Holder: g.holder, ID: g.id, Granted: g.granted})
 	}
 	return coming
 }
@@ -165,8 +186,11 @@ func (k *key) awaitsCredit() (coming bool) {
 	if len(k.grants) == 0 {
 		return false
 	}
-	small := float64(k.out()) <= k.policy.Rule.PerSecond()*time.Duration(2*cfg.Tick).Seconds()
-	mayKeep := small && k.now < k.refusedUntil && k.policy.Interval > 0
+	refillOfTwoTicks := k.policy.Rule.PerSecond() * time.Duration(2*cfg.Tick).Seconds()
+	small := float64(k.outstanding()) <= refillOfTwoTicks
+	overloaded := k.now < k.refusedUntil
+	refillsSteadily := k.policy.Interval > 0
+	mayKeep := small && overloaded && refillsSteadily
 	for i := range k.grants {
 		if g := &k.grants[i]; !mayKeep || g.holder == cfg.Node.Process() {
 			coming = k.recall(g) || coming
@@ -184,9 +208,11 @@ func (k *key) refuse(n int64) time.Duration {
 	overloaded := k.available() < 1 // a cost that is only too large says nothing of smaller requests
 	hasGranted := slices.ContainsFunc(k.grants, func(g grant) bool { return g.granted > 0 })
 	if overloaded && hasGranted && k.now >= k.refusedUntil {
-		k.refusedUntil, k.calmUntil, k.changed = k.now+cfg.Tick, 0, true
+		k.refusedUntil = k.now + cfg.Tick
+		k.noCreditUntil = 0
+		k.changed = true
 	}
-	if k.out() == 0 {
+	if k.outstanding() == 0 {
 		return rule.Wait(k.state, k.now, n)
 	}
 	wait := rule.Wait(k.withCreditSpent(), k.now, n)
@@ -198,10 +224,10 @@ func (k *key) refuse(n int64) time.Duration {
 
 // withCreditSpent returns the state that the key would have if all granted credit were spent now.
 func (k *key) withCreditSpent() bucket.State {
-	if k.out() == 0 {
+	if k.outstanding() == 0 {
 		return k.state
 	}
 	spent := k.state
 	spent.Data = append(k.buffer[:0], spent.Data...)
-	return k.policy.Rule.Charge(spent, k.now, k.out())
+	return k.policy.Rule.Charge(spent, k.now, k.outstanding())
 }

@@ -41,6 +41,7 @@ func (m mark) isReset() bool { return m.refilledAt < m.at }
 // touchesAll says that the event may have changed the tokens of any earlier take.
 func (m mark) touchesAll() bool { return m.stretch != 0 || m.isReset() }
 
+// changesRate says that tokens refill at another speed after the mark.
 func (m mark) changesRate() bool { return m.stretch != 0 && m.stretch != 1 }
 
 // stretched returns when tokens refill that were expected at the time t before the mark.
@@ -73,8 +74,11 @@ func isBucket(rule *bucket.Rule) bool { return rule.Linear() || rule.Interval() 
 // markReset notes that all tokens have come back now, although the takes expect that only at the time expected.
 // A take of the same instant counts as a later one.
 func (k *key) markReset(expected int64) {
-	k.addMark(mark{at: k.now - 1, refilledAt: k.now - 2, until: expected})
+	k.addMark(resetMark(k.now, expected))
 }
+
+// resetMark returns a mark for which isReset is true. It concerns the takes before the time at.
+func resetMark(at, until int64) mark { return mark{at: at - 1, refilledAt: at - 2, until: until} }
 
 // markConversion notes that the state has just changed from one rule to another.
 // The takes expect that the key is full at the time expected.
@@ -91,8 +95,8 @@ func (k *key) markConversion(from, to *bucket.Rule, expected int64) {
 			k.marks[i].until = max(k.marks[i].until, fullAt)
 		}
 		k.addMark(m)
-	default:
-		k.addMark(mark{at: at - 1, refilledAt: at - 2, until: m.until})
+	default: // no earlier take can tell what has become of its tokens
+		k.addMark(resetMark(at, m.until))
 	}
 }
 
@@ -150,7 +154,8 @@ func (k *key) markWindowRefund(until int64) {
 	for len(k.marks) > 0 {
 		last := k.marks[len(k.marks)-1]
 		m.until = max(m.until, last.until)
-		if last.used == nil || !slices.Equal(last.bound(slices.Clone(m.used)), m.used) {
+		replacesLast := last.used != nil && slices.Equal(last.bound(slices.Clone(m.used)), m.used)
+		if !replacesLast {
 			break
 		}
 		k.marks = k.marks[:len(k.marks)-1] // the new mark says more
@@ -198,7 +203,8 @@ func (o *Owner) Evict(now int64, most int) (evicted int, due int64) {
 
 // handOverMarks says whether evictedMarks stands in for the marks of a full key. During Evict, it sees to that.
 func (k *key) handOverMarks() bool {
-	evicted, until := &k.owner.evictedMarks, k.marks[len(k.marks)-1].until
+	evicted := &k.owner.evictedMarks
+	until := k.marks[len(k.marks)-1].until
 	_, partition := k.owner.cfg.Place(k.record.Table, k.record.Key)
 	if evicted.evicting.Load() {
 		evicted.until[partition] = max(evicted.until[partition], until)

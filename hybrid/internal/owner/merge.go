@@ -15,7 +15,7 @@ import (
 
 // version is what one owner has done to a record. See replica.Partition.Write.
 type version struct {
-	tenure uint32
+	epoch  uint32 // names the owner
 	serial uint64 // of the last change
 	spent  int64  // tokens
 	first  int64  // the time of the first change
@@ -25,22 +25,24 @@ type version struct {
 // maxVersions bounds the size of a record. The oldest entry goes first.
 const maxVersions = 7
 
-func (k *key) version(tenure uint32) int {
-	return slices.IndexFunc(k.versions, func(v version) bool { return v.tenure == tenure })
+// version returns the place of an owner's entry in the vector, or -1.
+func (k *key) version(epoch uint32) int {
+	return slices.IndexFunc(k.versions, func(v version) bool { return v.epoch == epoch })
 }
 
-// count notes a change in the vector.
-func (k *key) count(tenure uint32, serial uint64) {
-	v := version{tenure, serial, k.spent, k.now, k.now}
-	if i := k.version(tenure); i >= 0 {
-		v.spent, v.first = v.spent+k.versions[i].spent, k.versions[i].first
+// noteChange notes a change in the vector.
+func (k *key) noteChange(epoch uint32, serial uint64) {
+	v := version{epoch: epoch, serial: serial, spent: k.spent, first: k.now, at: k.now}
+	if i := k.version(epoch); i >= 0 {
+		v.spent = v.spent + k.versions[i].spent
+		v.first = k.versions[i].first
 	}
 	k.setVersion(v)
 }
 
 // setVersion keeps the vector in the order of time.
 func (k *key) setVersion(v version) {
-	if i := k.version(v.tenure); i >= 0 {
+	if i := k.version(v.epoch); i >= 0 {
 		k.versions[i] = v
 	} else {
 		k.versions = append(k.versions, v)
@@ -55,26 +57,36 @@ func (k *key) setVersion(v version) {
 // mayHaveDropped says that k may include the changes of v without an entry for them. A node alone writes no vector.
 // Ages are not exact, so there is a margin.
 func (k *key) mayHaveDropped(v version) bool {
-	return len(k.versions) == 0 || len(k.versions) == maxVersions && v.first <= k.versions[0].at+k.owner.cfg.Tick
+	if len(k.versions) == 0 {
+		return true
+	}
+	if len(k.versions) < maxVersions {
+		return false
+	}
+	return v.first <= k.versions[0].at+k.owner.cfg.Tick // v began before the oldest entry that is left
 }
 
-// apart says that k has all its entries, and that other cannot have dropped any of them.
-func (k *key) apart(other *key) bool {
-	return len(k.versions) > 0 && len(k.versions) < maxVersions &&
-		!slices.ContainsFunc(k.versions, other.mayHaveDropped)
+// hasAllVersions says that k has a vector, and has dropped no entry of it.
+func (k *key) hasAllVersions() bool { return len(k.versions) > 0 && len(k.versions) < maxVersions }
+
+// fullyComparable says that k has all its entries, and that other cannot have dropped any of them.
+// So an entry that other lacks is use that other has never counted.
+func (k *key) fullyComparable(other *key) bool {
+	return k.hasAllVersions() && !slices.ContainsFunc(k.versions, other.mayHaveDropped)
 }
 
-// beyond returns the entries in which k is ahead of other, and their tokens. related says that both have one origin.
-func (k *key) beyond(other *key) (ahead []version, spent int64, related bool) {
+// aheadOf returns the entries in which k is ahead of other, and their tokens. related says that both have one origin.
+func (k *key) aheadOf(other *key) (ahead []version, spent int64, related bool) {
 	for _, v := range k.versions {
 		var known version
-		if i := other.version(v.tenure); i >= 0 {
+		if i := other.version(v.epoch); i >= 0 {
 			known, related = other.versions[i], true
 		} else if other.mayHaveDropped(v) {
 			continue
 		}
 		if v.serial > known.serial {
-			ahead, spent = append(ahead, v), spent+v.spent-known.spent
+			ahead = append(ahead, v)
+			spent = spent + v.spent - known.spent
 		}
 	}
 	return ahead, spent, related
@@ -83,7 +95,8 @@ func (k *key) beyond(other *key) (ahead []version, spent int64, related bool) {
 // takeRecounted returns the spent credit that two owners have counted, and forgets it.
 func (k *key) takeRecounted() (sum int64) {
 	for i := range k.grants {
-		sum, k.grants[i].recounted = sum+k.grants[i].recounted, 0
+		sum += k.grants[i].recounted
+		k.grants[i].recounted = 0
 	}
 	return sum
 }
@@ -107,14 +120,14 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if !other.decode(k.policy) {
 		return newer
 	}
-	if k.resetAt > older.Updated {
+	if k.resetAt > older.Updated { // a reset has undone all that the older record knows
 		return newer
 	}
-	ahead, _, related := other.beyond(k)
-	if related && len(ahead) == 0 {
+	ahead, _, related := other.aheadOf(k)
+	if related && len(ahead) == 0 { // the older record is a copy of an earlier state
 		return newer
 	}
-	if own, _, _ := k.beyond(other); related && len(own) == 0 {
+	if own, _, _ := k.aheadOf(other); related && len(own) == 0 {
 		return older // it only looks older, because ages are not exact
 	}
 	other.convert(k.policy)
@@ -129,7 +142,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		k.setVersion(v)
 	}
 	merged := *newer
-	merged.Key, merged.Updated, merged.Data = theirs.Key, k.now, k.encode(nil)
+	merged.Key = theirs.Key
+	merged.Updated = k.now
+	merged.Data = k.encode(nil)
 	merged.Expires = max(mine.Expires, theirs.Expires) // Owner.Expires corrects it
 	return &merged
 }
@@ -137,19 +152,20 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 // missedReset says that other was reset, and that k was used afterwards without that knowledge.
 // Both must have all their entries, because only those tell the use after the reset.
 func (k *key) missedReset(other *key) bool {
-	complete := len(k.versions) > 0 && len(k.versions) < maxVersions && len(other.versions) < maxVersions
-	return complete && !k.policy.Permits && other.resetAt > k.resetAt+k.owner.cfg.Tick
+	complete := k.hasAllVersions() && len(other.versions) < maxVersions
+	laterReset := other.resetAt > k.resetAt+k.owner.cfg.Tick
+	return complete && laterReset && !k.policy.Permits
 }
 
 // spentSince returns the tokens that only k has counted, without those of owners that ended before other's reset.
 func (k *key) spentSince(other *key) (spent int64) {
-	ahead, _, _ := k.beyond(other)
+	ahead, _, _ := k.aheadOf(other)
 	for _, v := range ahead {
 		if v.at+k.owner.cfg.Tick < other.resetAt {
 			continue
 		}
 		spent += v.spent
-		if i := other.version(v.tenure); i >= 0 {
+		if i := other.version(v.epoch); i >= 0 {
 			spent -= other.versions[i].spent
 		}
 	}
@@ -158,29 +174,48 @@ func (k *key) spentSince(other *key) (spent int64) {
 
 // addUse adds the use that only other knows. updated is the time of other's last change.
 func (k *key) addUse(other *key, updated int64) {
-	ahead, spent, related := other.beyond(k)
+	ahead, spent, related := other.aheadOf(k)
 	if related {
 		spent -= k.passSurplus(other, updated, spent)
 	} else {
 		k.passSurplus(other, updated, math.MaxInt64)
 	}
 	twice := k.takeRecounted() + other.takeRecounted()
-	switch rule := k.policy.Rule; {
+	rule := k.policy.Rule
+	switch {
 	case k.policy.Permits:
 		if !related { // a related record would bring released permits back
 			k.addPermits(other)
 		}
-	case related && spent < 0:
+	case related && spent < 0: // other has seen refunds
 		k.refund(-spent, 0, 0)
-	case related:
+	case related: // the vectors say how much only other has counted
 		k.state = rule.Add(k.state, other.state, k.now, max(0, spent-twice))
-	case k.apart(other), other.apart(k):
+	case k.fullyComparable(other), other.fullyComparable(k): // the records share no use, so all of it adds up
 		k.state = rule.Add(k.state, other.state, k.now, math.MaxInt64)
 		k.refund(twice, 0, 0)
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
-	missing := !other.apart(k) && (!related || len(k.versions) < maxVersions || ahead[0] == other.versions[0])
-	if missing && !k.policy.Permits && other.remaining() < k.remaining() {
+	// So the record with fewer tokens counts.
+	if k.policy.Permits || !k.mayLackUseOf(other, ahead, related) {
+		return
+	}
+	if other.remaining() < k.remaining() {
 		k.state, other.state = other.state, k.state
 	}
+}
+
+// mayLackUseOf says that other may have use that the vectors do not show. ahead and related are from other.aheadOf(k).
+func (k *key) mayLackUseOf(other *key, ahead []version, related bool) bool {
+	if other.fullyComparable(k) {
+		return false
+	}
+	if !related { // no common entry shows where the records parted
+		return true
+	}
+	if k.hasAllVersions() { // so the vector of other is full, and it may have dropped entries that k never had
+		return true
+	}
+	// If even the oldest entry of other is news to k, the entries that other has dropped may be news too.
+	return ahead[0] == other.versions[0]
 }

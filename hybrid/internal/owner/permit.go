@@ -19,15 +19,19 @@ type permit struct {
 func (ps permits) len() int { return len(ps) / permitSize }
 
 func (ps permits) at(i int) permit {
-	b, le := ps[i*permitSize:][:permitSize], binary.LittleEndian
-	return permit{le.Uint64(b), le.Uint64(b[8:]), int64(le.Uint64(b[16:]))}
+	le := binary.LittleEndian
+	b := ps[i*permitSize:][:permitSize]
+	return permit{id: le.Uint64(b), holder: le.Uint64(b[8:]), ends: int64(le.Uint64(b[16:]))}
 }
 
 func (ps permits) with(p permit) permits {
 	le := binary.LittleEndian
-	return le.AppendUint64(le.AppendUint64(le.AppendUint64(ps, p.id), p.holder), uint64(p.ends))
+	ps = le.AppendUint64(ps, p.id)
+	ps = le.AppendUint64(ps, p.holder)
+	return le.AppendUint64(ps, uint64(p.ends))
 }
 
+// without removes a permit. The last one takes its place.
 func (ps permits) without(i int) permits {
 	last := len(ps) - permitSize
 	copy(ps[i*permitSize:], ps[last:])
@@ -36,38 +40,50 @@ func (ps permits) without(i int) permits {
 
 // decidePermit carries out an operation on permits.
 func (k *key) decidePermit(r *Request, d *Decision) {
-	most, now := k.policy.Rule.Limit(), k.now-k.fullAt
+	most := k.policy.Rule.Limit()
+	now := k.now - k.fullAt // as permit.ends counts
 	p, found, last := k.takeOut(r.Permit)
 	ends := k.after(time.Duration(r.N)) - k.fullAt
+	acquires := r.Op == Acquire && int64(k.permits.len()) < most
 	switch {
 	case r.Op == Peek:
 	case found && r.Op == Release:
 		k.changed = true
-	case found, r.Op == Hold, r.Op == Acquire && int64(k.permits.len()) < most:
-		p.id, p.ends = r.Permit, max(p.ends, ends)
+	case found, r.Op == Hold, acquires:
+		p.id = r.Permit
+		p.ends = max(p.ends, ends)
 		if r.Bound {
 			p.holder = r.From
 		}
-		k.permits, k.changed, last = k.permits.with(p), true, max(last, p.ends)
+		k.permits = k.permits.with(p)
+		k.changed = true
+		last = max(last, p.ends)
 		d.Wait = time.Duration(p.ends - now)
 	default:
 		d.Status = Refused
 	}
-	d.Used, d.ResetAfter = int64(k.permits.len()), time.Duration(max(0, last-now))
-	d.Free, d.Burst, d.Balance = most-d.Used, most, float64(most-d.Used)
+	d.Used = int64(k.permits.len())
+	d.ResetAfter = time.Duration(max(0, last-now))
+	d.Free = most - d.Used
+	d.Burst = most
+	d.Balance = float64(most - d.Used)
 }
 
 // takeOut removes the permit id, and all permits that are over. last is when the others end.
 func (k *key) takeOut(id uint64) (wanted permit, found bool, last int64) {
 	var alive uint64 // the holder that was checked last
 	for i := k.permits.len() - 1; i >= 0; i-- {
-		switch p := k.permits.at(i); {
-		case p.ends <= k.now-k.fullAt, p.holder != 0 && p.holder != alive && !k.owner.cfg.Node.Alive(p.holder):
+		p := k.permits.at(i)
+		expired := p.ends <= k.now-k.fullAt
+		unchecked := p.holder != 0 && p.holder != alive
+		switch {
+		case expired, unchecked && !k.owner.cfg.Node.Alive(p.holder):
 			k.changed = true // or the permit would be back when its process is
 		case p.id == id:
 			wanted, found = p, true
 		default:
-			alive, last = p.holder, max(last, p.ends)
+			alive = p.holder
+			last = max(last, p.ends)
 			continue
 		}
 		k.permits = k.permits.without(i)

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Policy is what an owner must know of one plan of a limit. They never change.
+// Policy is what an owner must know of one plan of a limit. It never changes.
 // Requests carry their policy, so an owner can decide for a limit that its own program has not defined.
 type Policy struct {
 	Limit, Plan string
@@ -26,9 +26,9 @@ type Policy struct {
 	Standing    bool     // nodes may spend some tokens of each key without asking: see Allowance
 	Transient   bool     // made for one request; no cell, account or credit may keep them in memory
 	Overshoot   int64    // tokens of standing credit that the owner does not keep back
-	Since       int64    // when this policy replaced others on this node; 0: they are the first
-	earlier     []Policy // the last changes before these, the oldest first
-	hadStanding bool     // earlier policy were Standing
+	Since       int64    // when this policy replaced another on this node; 0: it is the first
+	earlier     []Policy // the last policies before this one, the oldest first
+	hadStanding bool     // an earlier policy was Standing
 
 	Interval time.Duration // see bucket.Rule.Interval
 	NameHash keytable.Hash // of Limit
@@ -38,31 +38,36 @@ type Policy struct {
 
 // NewPolicy returns the policy of a plan. The plan "" is the limit itself.
 func NewPolicy(limit, plan string, rule *bucket.Rule) Policy {
-	t := Policy{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
+	p := Policy{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
 		Permits: rule.Spec().Algorithm == "concurrency", Interval: rule.Interval(), NameHash: keytable.HashOf(limit)}
-	t.gcra, t.hasGCRA = rule.GCRA()
-	return t
+	p.gcra, p.hasGCRA = rule.GCRA()
+	return p
 }
 
-// Replace notes that t takes the place of old now. An idle key goes through the last changes when it is used again.
-func (t *Policy) Replace(old *Policy, now int64) {
+// Replace notes that p takes the place of old now. An idle key goes through the last changes when it is used again.
+func (p *Policy) Replace(old *Policy, now int64) {
 	const remembered = 8
-	t.hadStanding = old.Standing || old.hadStanding
-	if t.Text == old.Text {
-		t.Rule, t.Since, t.earlier = old.Rule, old.Since, old.earlier
+	p.hadStanding = old.Standing || old.hadStanding
+	if p.Text == old.Text {
+		p.Rule = old.Rule
+		p.Since = old.Since
+		p.earlier = old.earlier
 		return
 	}
 	last := *old
 	last.earlier = nil
-	t.Since, t.earlier = now, slices.Concat(old.earlier[max(0, len(old.earlier)-remembered):], []Policy{last})
+	recent := old.earlier[max(0, len(old.earlier)-remembered):]
+	p.earlier = slices.Concat(recent, []Policy{last})
+	p.Since = now
 }
 
 // Share returns the policy of one of k nodes in mode split. since is when k came about.
-func (t *Policy) Share(k, rank int, since int64) Policy {
-	share := NewPolicy(t.Limit, t.Plan, t.Rule.Share(k, rank))
-	share.Split, share.Since = true, max(t.Since, since)
-	for i := range t.earlier {
-		share.earlier = append(share.earlier, t.earlier[i].Share(k, rank, 0))
+func (p *Policy) Share(k, rank int, since int64) Policy {
+	share := NewPolicy(p.Limit, p.Plan, p.Rule.Share(k, rank))
+	share.Split = true
+	share.Since = max(p.Since, since)
+	for i := range p.earlier {
+		share.earlier = append(share.earlier, p.earlier[i].Share(k, rank, 0))
 	}
 	return share
 }
@@ -84,28 +89,33 @@ func AllowsStanding(rule *bucket.Rule) bool {
 func queues(s bucket.Spec) bool { return s.Queue > 0 || s.MaxWait > 0 }
 
 // reserve is the part of each key that the owner keeps back for the standing credit of other nodes.
-func (t *Policy) reserve() int64 { return t.Rule.Limit() / 2 }
+func (p *Policy) reserve() int64 { return p.Rule.Limit() / 2 }
 
 // Allowance is the standing credit of one node in a cluster of so many nodes. The node may have spent that many tokens
 // of a key which the owner has not confirmed.
-func (t *Policy) Allowance(nodes int) int64 {
-	if !t.Standing || nodes < 2 {
+func (p *Policy) Allowance(nodes int) int64 {
+	if !p.Standing || nodes < 2 {
 		return 0
 	}
-	return min((t.reserve()+t.Overshoot)/int64(nodes-1), t.Rule.Limit(), MaxCredit)
+	return min((p.reserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxCredit)
 }
 
 // Confirmed says that answers wait until the backup has the record.
-func (t *Policy) Confirmed() bool { return (t.NeedsBackup || t.Permits) && !t.Split }
+func (p *Policy) Confirmed() bool {
+	if p.Split { // a share has no backup
+		return false
+	}
+	return p.NeedsBackup || p.Permits
+}
 
 // Write appends the policy.
-func (t *Policy) Write(w *wire.Writer) {
-	w.String(t.Limit)
-	w.String(t.Text)
-	w.Bool(t.NeedsBackup)
-	w.Bool(t.Split)
-	w.Bool(t.Standing)
-	w.Int(t.Overshoot)
+func (p *Policy) Write(w *wire.Writer) {
+	w.String(p.Limit)
+	w.String(p.Text)
+	w.Bool(p.NeedsBackup)
+	w.Bool(p.Split)
+	w.Bool(p.Standing)
+	w.Int(p.Overshoot)
 }
 
 // ReadPolicy reads what Write wrote.
@@ -116,12 +126,13 @@ func ReadPolicy(in *wire.Reader) *Policy {
 		in.Fail(err)
 		return nil
 	}
-	t := *known
-	t.Limit, t.NameHash = limit, keytable.HashOf(limit)
-	t.NeedsBackup, t.Split = in.Bool(), in.Bool()
-	t.Standing = in.Bool() && known.Standing
-	t.Overshoot = min(natural(in), known.Overshoot)
-	return &t
+	p := *known
+	p.Limit = limit
+	p.NameHash = keytable.HashOf(limit)
+	p.NeedsBackup, p.Split = in.Bool(), in.Bool()
+	p.Standing = in.Bool() && known.Standing
+	p.Overshoot = min(natural(in), known.Overshoot)
+	return &p
 }
 
 // maxParsed bounds the cache of parse. Callers can bring any number of rules, and each takes about 1 KiB.
@@ -136,10 +147,10 @@ func (o *Owner) Costly(r *replica.Record) bool {
 	return !known && r.Table != value.Table
 }
 
-// parse reads Policy.Text. The text does not say how much standing credit nodes get, so the policy assume the most.
+// parse reads Policy.Text. The text does not say how much standing credit nodes get, so the policy assumes the most.
 func parse(text string) (*Policy, error) {
-	if t, ok := parsed.Load(text); ok {
-		return t, nil
+	if p, ok := parsed.Load(text); ok {
+		return p, nil
 	}
 	words, plan, _ := strings.Cut(strings.Clone(text), "\n")
 	rule, err := bucket.Parse(words)
@@ -149,8 +160,9 @@ func parse(text string) (*Policy, error) {
 	if parsed.Size() >= maxParsed {
 		parsed.Clear()
 	}
-	t := NewPolicy("", plan, rule)
-	t.Standing, t.Overshoot = AllowsStanding(rule), rule.Limit()
-	parsed.Store(t.Text, &t)
-	return &t, nil
+	p := NewPolicy("", plan, rule)
+	p.Standing = AllowsStanding(rule)
+	p.Overshoot = rule.Limit()
+	parsed.Store(p.Text, &p)
+	return &p, nil
 }

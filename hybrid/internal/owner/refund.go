@@ -17,30 +17,40 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 	if at != 0 {
 		later = k.marksAfter(n, at, reset)
 		var counts bool
-		if taken, counts = k.follow(later, n, at, reset); !counts {
+		taken, counts = k.followMarks(later, n, at, reset)
+		if !counts {
 			return
 		}
 	}
 	rule := k.policy.Rule
-	before, fullAt := k.remaining(), k.after(rule.Reset(k.state, k.now))
+	before := k.remaining()
+	fullAt := k.after(rule.Reset(k.state, k.now))
 	if len(later) > 0 && !isBucket(rule) {
 		k.refundWindow(n, taken, later)
 	} else {
 		k.state = rule.Refund(k.state, k.now, n, taken)
 	}
-	k.spent, k.changed = k.spent-(k.remaining()-before), true
+	k.spent = k.spent - (k.remaining() - before)
+	k.changed = true
+	k.markRefund(at != 0, later, fullAt)
+}
+
+// markRefund leaves the mark of a refund that has just been made, if later refunds need one. named says that the take
+// was known, and later are the marks since that take. Without the refund, the key would be full at the time fullAt.
+func (k *key) markRefund(named bool, later []mark, fullAt int64) {
+	rule := k.policy.Rule
 	sooner := fullAt - k.after(rule.Reset(k.state, k.now))
 	isFull := fullAt-sooner == k.now
 	m := mark{at: k.now, refilledAt: fullAt - sooner, until: fullAt}
 	switch {
-	case at == 0 && !isFull && !isBucket(rule):
+	case !named && !isFull && !isBucket(rule):
 		k.markWindowRefund(fullAt)
-	case sooner <= 0:
-	case isFull && at == 0:
+	case sooner <= 0: // no other take is affected
+	case isFull && !named:
 		k.markReset(fullAt)
 	case isFull && len(k.marks) == 0: // all other takes know that they have refilled
 	case !isBucket(rule) || queues(rule.Spec()): // a queue takes back only its last places, so no other take moves
-	case at == 0:
+	case !named:
 		m.stretch = 1
 		k.addMark(m)
 	default:
@@ -97,12 +107,14 @@ func (k *key) comesAfter(marks []mark, n, at int64, reset time.Duration) bool {
 	if m.changesRate() && slices.ContainsFunc(marks[1:], mark.changesRate) {
 		return endsAtFirstRate(marks) // a refund comes under the plan of its take
 	}
-	begins := stretchedByAll(marks[1:], at+int64(min(reset, math.MaxInt64/2))) - k.refillTime(n)
+	// The take came first if its tokens began to refill before the marked ones had refilled. Half a token is the margin.
+	ends := stretchedByAll(marks[1:], at+int64(min(reset, math.MaxInt64/2)))
+	begins := ends - k.refillTime(n)
 	return max(at, begins)+k.refillTime(1)/2 < m.refilledAt
 }
 
-// follow describes a take as the rule must see it after the later marks. counts is false if no token may come back.
-func (k *key) follow(later []mark, n, at int64, reset time.Duration) (taken bucket.Taken, counts bool) {
+// followMarks describes a take as the rule must see it after the later marks. counts is false if no token may come back.
+func (k *key) followMarks(later []mark, n, at int64, reset time.Duration) (taken bucket.Taken, counts bool) {
 	rule := k.policy.Rule
 	if slices.ContainsFunc(later, mark.isReset) {
 		return taken, false
@@ -111,7 +123,8 @@ func (k *key) follow(later []mark, n, at int64, reset time.Duration) (taken buck
 		return bucket.Taken{Ago: time.Duration(max(0, k.now-at)), Reset: reset}, true
 	}
 	own := k.refillTime(n)
-	refilledAt := stretchedByAll(later, at+min(cmp.Or(int64(reset), own), math.MaxInt64/2))
+	expected := at + min(cmp.Or(int64(reset), own), math.MaxInt64/2) // when the take thought its tokens would refill
+	refilledAt := stretchedByAll(later, expected)
 	if refilledAt < k.state.Updated && !queues(rule.Spec()) { // the key may have been full under a faster rule
 		return taken, false
 	}
@@ -170,7 +183,8 @@ func (k *key) refundUnnamed(n int64, reset time.Duration) {
 	if extra <= 0 || !k.owner.saves {
 		return
 	}
-	if k.surplus.tokens == 0 || time.Duration(k.now-k.surplus.since) > rule.Memory() {
+	outdated := time.Duration(k.now-k.surplus.since) > rule.Memory()
+	if k.surplus.tokens == 0 || outdated {
 		k.surplus = surplus{since: k.now}
 	}
 	k.surplus.tokens += min(extra, rule.Limit()-k.surplus.tokens)

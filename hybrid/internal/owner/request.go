@@ -75,7 +75,7 @@ type Uses struct {
 	RefilledAt int64
 	Sent       int64 // no use is later; not sent
 
-	// Former are the policy under which the tokens were spent, if the owner has other ones by now; not sent.
+	// Former is the policy under which the tokens were spent, if the owner has another one by now; not sent.
 	Former *Policy
 }
 
@@ -146,6 +146,13 @@ const (
 	flagUses
 )
 
+// The head of a decision has two flags, and the Status above them.
+const (
+	flagRecall      = 1
+	flagUnconfirmed = 2
+	statusShift     = 2
+)
+
 func flag(bit uint64, set bool) uint64 {
 	if set {
 		return bit
@@ -184,6 +191,7 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 
 var errRange = errors.New("owner: a number is out of range")
 
+// natural reads a number that must not be negative.
 func natural(in *wire.Reader) int64 {
 	n := in.Int()
 	if n < 0 {
@@ -198,10 +206,12 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	*r = Request{Op: Op(flags % flagForce), Force: flags&flagForce != 0, Bound: flags&flagBound != 0,
 		Key: in.View(), N: natural(in)}
 	if flags&flagCredit != 0 {
-		r.Credit = Credit{in.Uint(), natural(in), natural(in), natural(in), natural(in), natural(in)}
+		r.Credit = Credit{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),
+			Counted: natural(in), Want: natural(in)}
 	}
 	if flags&flagAt != 0 {
-		r.At, r.Reset = max(1, sent-natural(in)), time.Duration(natural(in))
+		r.At = max(1, sent-natural(in))
+		r.Reset = time.Duration(natural(in))
 		r.Debt = bucket.State{Updated: max(0, sent-natural(in)), Data: in.Blob()}
 	}
 	if flags&flagPermit != 0 {
@@ -220,7 +230,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 
 // Write appends the decision on a request for op.
 func (d *Decision) Write(w *wire.Writer, op Op) {
-	w.Uint(uint64(d.Status)<<2 | flag(1, d.Recall) | flag(2, d.Unconfirmed))
+	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
 		w.Int(n)
 	}
@@ -237,11 +247,14 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 // Read reads what Write wrote. Bad bytes give the status Unknown.
 func (d *Decision) Read(in *wire.Reader, op Op) {
 	head := in.Uint()
-	*d = Decision{Status: Status(head >> 2), Recall: head&1 != 0, Unconfirmed: head&2 != 0,
-		Free: in.Int(), Used: in.Int(), Granted: natural(in),
+	*d = Decision{Status: Status(head >> statusShift), Recall: head&flagRecall != 0,
+		Unconfirmed: head&flagUnconfirmed != 0,
+		Free:        in.Int(), Used: in.Int(), Granted: natural(in),
 		Wait: time.Duration(natural(in)), Next: time.Duration(natural(in)), ResetAfter: time.Duration(natural(in))}
 	if op == Peek {
-		d.Plan, d.Burst, d.Balance = in.String(), in.Int(), in.Float()
+		d.Plan = in.String()
+		d.Burst = in.Int()
+		d.Balance = in.Float()
 	}
 	if op == Run {
 		d.Body = in.Blob()

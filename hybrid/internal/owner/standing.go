@@ -16,9 +16,10 @@ import (
 // receipt says up to where a node's uses of a key are counted. It travels with the record. So a node may report the
 // same uses again, to this owner or to the next.
 type receipt struct {
-	holder, account uint64
-	total           int64
-	at              int64
+	holder  uint64 // the process
+	account uint64 // see Uses.Account
+	total   int64  // see Uses.Total
+	at      int64  // when they were counted
 }
 
 // maxIdle bounds key.idle. Only a fault makes uses later than that.
@@ -74,12 +75,13 @@ func (k *key) countUses(r *Request) {
 	// What is left of the idle time counts as its earliest part. So no later report can use the same refill again.
 	k.fullAt -= int64(used)
 	k.idle = max(0, k.idle-int64(used))
-	k.spent, k.changed = k.spent+min(n, 1<<53), true
+	k.spent = k.spent + min(n, maxSpent)
+	k.changed = true
 
 	// The record stays for a while even if the tokens have refilled by now, because it says which refill is used up.
 	k.record.Expires = max(k.record.Expires, k.now+1)
 	k.receipts = slices.DeleteFunc(k.receipts, func(x receipt) bool { return x.holder == r.From })
-	k.receipts = append(k.receipts, receipt{r.From, r.Uses.Account, r.Uses.Total, k.now})
+	k.receipts = append(k.receipts, receipt{holder: r.From, account: r.Uses.Account, total: r.Uses.Total, at: k.now})
 }
 
 // noteFull notes that the key was full between two times, and is used again at the second one.
@@ -110,9 +112,9 @@ func (k *key) keepBack(r *Request) (wait bool) {
 	var position near.Position
 	position, k.listedUntil = list.Add(k.now, r.Policy.Limit, r.Hash, k.now+2*k.owner.cfg.Tick)
 	if list.Await(k.now, position, r.Partition) {
-		return r.Op != Report
+		return r.Op != Report // a report brings the uses that others wait for
 	}
-	k.kept = 0
+	k.kept = 0 // no node has unreported uses or standing credit any more
 	return false
 }
 
@@ -138,14 +140,14 @@ func (k *key) fillsUp(r *Request) bool {
 	return r.Op == Reset
 }
 
-// announce says whether the key has less than its reserve. It then lists the key until three quarters have refilled.
-func (k *key) announce(limit string, hash uint64) (isNear bool) {
+// listIfNear says whether the key has less than its reserve. It then lists the key until three quarters have refilled.
+func (k *key) listIfNear(limit string, hash uint64) (isNear bool) {
 	if !k.hasStanding() || k.available() >= k.policy.reserve() {
 		return false
 	}
 	cfg, rule := &k.owner.cfg, k.policy.Rule
 	until := k.after(rule.Wait(k.withCreditSpent(), k.now, rule.Limit()-rule.Limit()/4))
-	if k.out() > 0 {
+	if k.outstanding() > 0 {
 		until += 2 * cfg.CreditTTL // granted credit may be spent later
 	}
 	_, k.listedUntil = cfg.Near.Add(k.now, limit, hash, max(until, k.now+2*cfg.Tick))
@@ -266,6 +268,6 @@ func (o *Owner) Imported(now int64, r *replica.Record) {
 	defer k.free()
 	if k.readCurrent(r) && k.policy.Standing {
 		hash, _ := o.cfg.Place(r.Table, r.Key)
-		k.announce(r.Table, hash)
+		k.listIfNear(r.Table, hash)
 	}
 }

@@ -1,0 +1,70 @@
+package owner
+
+import "github.com/jatah-io/jatah/bucket"
+
+// convert brings the key under another policy. So a change of a limit need not look at any key.
+// The key goes through each change that it has missed. to may be nil.
+func (k *key) convert(to *Policy) {
+	if to == nil {
+		return
+	}
+	if to == k.policy && to.Since <= k.record.Updated {
+		return
+	}
+	for i := range to.earlier {
+		step := &to.earlier[i]
+		missed := step.Since > k.record.Updated
+		if missed && step.Plan == k.policy.Plan {
+			k.convert(step)
+		}
+	}
+	from := k.policy
+	if to.Text == from.Text {
+		return
+	}
+	expected := k.after(from.Rule.Reset(k.state, k.now))
+	switch {
+	case from.Permits != to.Permits: // tokens are not permits, so the key begins anew
+		k.state.Data = k.state.Data[:0]
+		k.permits = k.permits[:0]
+		k.grants = k.grants[:0]
+		k.marks = k.marks[:0]
+	case to.Permits: // held permits stay
+		k.marks = k.marks[:0]
+	default:
+		k.state = k.convertedState(from, to)
+		k.markConversion(from.Rule, to.Rule, expected)
+	}
+	k.idle = 0
+	k.policy = to
+	k.changed = true
+	k.record.Updated = max(k.record.Updated, to.Since)
+	k.recallAll() // the new policy may allow less than nodes hold
+}
+
+// convertedState returns the key's tokens under another policy. The old rate holds until the moment of the change.
+func (k *key) convertedState(from, to *Policy) bucket.State {
+	if from.Plan != to.Plan {
+		return to.Rule.Convert(k.state, k.now, from.Rule, true)
+	}
+	if to.Since != 0 { // this node has seen the change
+		at := min(k.now, max(to.Since, k.record.Updated))
+		return to.Rule.Convert(k.state, at, from.Rule, false)
+	}
+	fromAnotherMember := len(k.versions) > 0 && !k.owner.Restored.Load()
+	if fromAnotherMember { // the limit changed before this member came. When is not known, so the faster rate counts.
+		at := k.now
+		if to.Rule.PerSecond() > from.Rule.PerSecond() {
+			at = k.record.Updated
+		}
+		return to.Rule.Convert(k.state, at, from.Rule, false)
+	}
+	// The record may come from a state file. Used tokens stay used, but a lower burst makes no debt.
+	debt := min(0, from.Rule.Remaining(k.state, k.now))
+	state := to.Rule.Convert(k.state, k.now, from.Rule, true)
+	newDebt := debt - to.Rule.Remaining(state, k.now)
+	if newDebt > 0 && to.Rule.Linear() {
+		state = to.Rule.Refund(state, k.now, newDebt, bucket.Taken{})
+	}
+	return state
+}

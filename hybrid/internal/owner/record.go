@@ -1,0 +1,267 @@
+package owner
+
+import (
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"slices"
+)
+
+// The data of a record is a head of signed varints, and then the rule's own bytes or the permits.
+// Times count from Record.Updated, so the bytes mean the same on every node. State files have these bytes too.
+//
+// The head is tagBare alone, or else these parts in this order. A part in brackets may be missing.
+//
+//	[tagSurplus tokens since]
+//	[tagStretch]
+//	[tagUsed]
+//	[tagReset resetAt]
+//	[tagStanding maxIdle-idle n, and n receipts]
+//	lengths fullAt state.Updated
+//	versions
+//	marks
+//	[noCreditUntil refusedUntil, and the grants]
+//
+// Tags are negative and lengths is not, so a reader can tell them apart.
+const (
+	tagBare     = -1 // all numbers are 0, as those of a node alone usually are
+	tagStanding = -2
+	tagReset    = -3
+	tagSurplus  = -4
+	tagStretch  = -5 // each mark is written with its stretch
+	tagUsed     = -6 // each mark is written with its used tokens
+
+	bareByte = -2*tagBare - 1 // tagBare as a varint
+)
+
+// lengths are the numbers of versions, marks and grants. One varint holds them as its digits, with mixed bases.
+type lengths struct{ versions, marks, grants int64 }
+
+const versionBase, markBase = maxVersions + 1, maxMarks + 1
+
+func (l lengths) pack() int64 { return (l.grants*markBase+l.marks)*versionBase + l.versions }
+
+func unpackLengths(n int64) lengths {
+	return lengths{versions: n % versionBase, marks: n / versionBase % markBase, grants: n / versionBase / markBase}
+}
+
+// markFormat says which optional fields all marks of a record have.
+type markFormat struct{ stretch, used bool }
+
+// encode appends the data of the key's record, as of k.now.
+func (k *key) encode(b []byte) []byte {
+	hasLists := len(k.grants)+len(k.marks)+len(k.versions)+len(k.receipts) > 0
+	hasTimes := k.fullAt != k.now || k.state.Updated != k.now
+	if hasLists || hasTimes {
+		b = k.encodeHead(b)
+	} else {
+		b = append(b, bareByte)
+	}
+	if k.policy.Permits {
+		return append(b, k.permits...)
+	}
+	return append(b, k.state.Data...)
+}
+
+func appendVarints(b []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendVarint(b, n)
+	}
+	return b
+}
+
+func (k *key) encodeHead(b []byte) []byte {
+	format := markFormat{
+		stretch: slices.ContainsFunc(k.marks, func(m mark) bool { return m.stretch != 0 }),
+		used:    slices.ContainsFunc(k.marks, func(m mark) bool { return m.used != nil }),
+	}
+	b = k.encodeTags(b, format)
+	n := lengths{versions: int64(len(k.versions)), marks: int64(len(k.marks)), grants: int64(len(k.grants))}
+	b = appendVarints(b, n.pack(), k.fullAt-k.now, k.state.Updated-k.now)
+	for _, v := range k.versions {
+		b = appendVarints(b, int64(v.epoch), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
+	}
+	for i := range k.marks {
+		b = k.marks[i].encode(b, format, k.now)
+	}
+	if len(k.grants) > 0 {
+		b = appendVarints(b, max(0, k.noCreditUntil-k.now), max(0, k.refusedUntil-k.now))
+	}
+	for i := range k.grants {
+		b = k.grants[i].encode(b, k.now)
+	}
+	return b
+}
+
+// encodeTags appends the parts of the head that begin with a tag.
+func (k *key) encodeTags(b []byte, format markFormat) []byte {
+	if k.surplus.tokens > 0 {
+		b = appendVarints(b, tagSurplus, k.surplus.tokens, k.surplus.since-k.now)
+	}
+	if format.stretch {
+		b = appendVarints(b, tagStretch)
+	}
+	if format.used {
+		b = appendVarints(b, tagUsed)
+	}
+	if k.resetAt != 0 {
+		b = appendVarints(b, tagReset, k.resetAt-k.now)
+	}
+	if len(k.receipts) > 0 || k.idle != maxIdle {
+		b = appendVarints(b, tagStanding, maxIdle-k.idle, int64(len(k.receipts)))
+		for _, x := range k.receipts {
+			b = appendVarints(b, int64(x.holder), int64(x.account), x.total, x.at-k.now)
+		}
+	}
+	return b
+}
+
+func (m *mark) encode(b []byte, format markFormat, now int64) []byte {
+	b = appendVarints(b, m.at-now, m.refilledAt-now, m.until-now)
+	if format.stretch { // with the bytes reversed, round numbers are short, as in gob
+		b = appendVarints(b, int64(bits.ReverseBytes64(math.Float64bits(m.stretch))))
+	}
+	if format.used {
+		b = appendVarints(b, int64(len(m.used)))
+		b = appendVarints(b, m.used...)
+	}
+	return b
+}
+
+func (g *grant) encode(b []byte, now int64) []byte {
+	b = appendVarints(b, int64(g.holder), int64(g.id), g.granted, g.used, g.returned, g.recounted)
+	b = appendVarints(b, g.ends-now, int64(g.state))
+	if g.state == recalled {
+		b = appendVarints(b, g.recalledAt-now)
+	}
+	return b
+}
+
+// decode unpacks k.record, and parses its policy unless that equals likely. A damaged record counts as none.
+func (k *key) decode(likely *Policy) (ok bool) {
+	in := headReader{rest: k.record.Data, updated: k.record.Updated}
+	k.now = max(k.now, in.updated) // another goroutine may have read the clock later, and got the lock earlier
+	if len(in.rest) > 0 && in.rest[0] == bareByte {
+		in.rest = in.rest[1:]
+		k.fullAt, k.state.Updated = in.updated, in.updated
+	} else {
+		k.decodeHead(&in)
+	}
+	k.policy = likely
+	if likely == nil || likely.Text != k.record.Rule {
+		k.policy, _ = parse(k.record.Rule)
+	}
+	switch {
+	case in.damaged || k.policy == nil:
+		k.clear()
+		return false
+	case k.policy.Permits:
+		whole := len(in.rest) - len(in.rest)%permitSize
+		k.permits = append(k.permits, in.rest[:whole]...)
+	default:
+		k.state.Data = append(k.state.Data, in.rest...)
+	}
+	return true
+}
+
+func (k *key) decodeHead(in *headReader) {
+	n, format := k.decodeTags(in)
+	k.fullAt = in.time()
+	k.state.Updated = in.time()
+	for range n.versions {
+		k.versions = append(k.versions, in.version())
+	}
+	for range n.marks {
+		k.marks = append(k.marks, in.mark(format))
+	}
+	if n.grants > 0 {
+		k.noCreditUntil = in.time()
+		k.refusedUntil = in.time()
+	}
+	for i := int64(0); i < n.grants && !in.damaged; i++ {
+		k.grants = append(k.grants, in.grant())
+	}
+}
+
+// decodeTags reads what encodeTags wrote, and the lengths after it.
+func (k *key) decodeTags(in *headReader) (lengths, markFormat) {
+	var format markFormat
+	next := in.number()
+	if next == tagSurplus {
+		k.surplus = surplus{tokens: max(0, in.number()), since: in.time()}
+		next = in.number()
+	}
+	if next == tagStretch {
+		format.stretch = true
+		next = in.number()
+	}
+	if next == tagUsed {
+		format.used = true
+		next = in.number()
+	}
+	if next == tagReset {
+		k.resetAt = in.time()
+		next = in.number()
+	}
+	if next == tagStanding {
+		k.idle = maxIdle - min(max(0, in.number()), maxIdle)
+		for n := in.number(); n > 0 && !in.damaged; n-- {
+			k.receipts = append(k.receipts, in.receipt())
+		}
+		next = in.number()
+	}
+	return unpackLengths(next), format
+}
+
+// headReader reads the varints of a head. A missing or malformed one is 0, and sets damaged.
+type headReader struct {
+	rest    []byte
+	updated int64 // see Record.Updated
+	damaged bool
+}
+
+func (in *headReader) number() int64 {
+	n, size := binary.Varint(in.rest)
+	if size <= 0 {
+		in.damaged = true
+		return 0
+	}
+	in.rest = in.rest[size:]
+	return n
+}
+
+func (in *headReader) time() int64 { return in.updated + in.number() }
+
+func (in *headReader) receipt() receipt {
+	return receipt{holder: uint64(in.number()), account: uint64(in.number()), total: in.number(), at: in.time()}
+}
+
+func (in *headReader) version() version {
+	return version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
+		first: in.time(), at: in.time()}
+}
+
+func (in *headReader) mark(format markFormat) mark {
+	m := mark{at: in.time(), refilledAt: in.time(), until: in.time()}
+	if format.stretch {
+		m.stretch = math.Float64frombits(bits.ReverseBytes64(uint64(in.number())))
+	}
+	if format.used {
+		for n := in.number(); n > 0 && !in.damaged; n-- {
+			m.used = append(m.used, in.number())
+		}
+	}
+	return m
+}
+
+func (in *headReader) grant() grant {
+	g := grant{
+		holder: uint64(in.number()), id: uint64(in.number()),
+		granted: in.number(), used: in.number(), returned: in.number(), recounted: in.number(),
+		ends: in.time(), state: grantState(in.number()),
+	}
+	if g.state == recalled {
+		g.recalledAt = in.time()
+	}
+	return g
+}

@@ -1,0 +1,149 @@
+package owner
+
+import (
+	"math"
+	"time"
+)
+
+// decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
+func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
+	awaitsRecall := k.keepBack(r)
+	if k.fillsUp(r) { // spent credit must be counted before, not after
+		creditComing := k.recallAll()
+		awaitsRecall = awaitsRecall || creditComing
+	}
+	switch {
+	case awaitsRecall:
+		d.Status = Retry
+		k.describe(r, d)
+	case r.Op == Take && len(k.grants) == 0:
+		k.take(r, d)
+	default:
+		k.decide(r, d)
+		k.answerCredit(g, r, d)
+		k.describe(r, d)
+	}
+	d.Unconfirmed = k.listIfNear(r.Policy.Limit, r.Hash)
+}
+
+// take decides a take of a key for which no credit is granted.
+func (k *key) take(r *Request, d *Decision) {
+	out, wasFull := k.policy.Rule.Take(&k.state, k.now, r.N)
+	d.Wait = out.Wait
+	k.describeAs(r, d, out.Remaining, out.Reset)
+	if !out.OK {
+		d.Status = Refused
+		return
+	}
+	if wasFull {
+		k.noteFull(k.record.Expires, k.now)
+	}
+	k.spent += r.N
+	k.changed = true
+}
+
+// decide carries out any operation on tokens. It takes granted credit into account.
+func (k *key) decide(r *Request, d *Decision) {
+	switch r.Op {
+	case Take, Check:
+		k.takeBesideCredit(r, d)
+	case Charge:
+		k.owner.Charged.Add(uint64(min(r.N, math.MaxUint32)))
+		if r.At == 0 {
+			k.charge(r.N)
+		} else if r.N > 0 {
+			k.chargeDebt(r)
+		}
+	case Refund:
+		if r.At == 0 {
+			k.refundUnnamed(r.N, r.Reset)
+		} else {
+			k.refund(r.N, r.At, r.Reset)
+		}
+	case Reset:
+		k.reset()
+	}
+}
+
+// takeBesideCredit decides a Take or a Check. It gives away no token that a node may still spend as granted credit.
+func (k *key) takeBesideCredit(r *Request, d *Decision) {
+	rule := k.policy.Rule
+	freeOfCost := r.N == 0 && k.remaining() >= 0 // it passes unless the key is in debt
+	if freeOfCost || k.available() >= r.N {
+		if r.Op == Take {
+			k.charge(r.N)
+			d.Wait = rule.Delay(k.state, k.now)
+		}
+		return
+	}
+	if r.N <= rule.Limit() {
+		if coming := k.awaitsCredit(); coming {
+			d.Status = Retry
+			return
+		}
+	}
+	d.Status = Refused
+	d.Wait = k.refuse(r.N)
+}
+
+// remaining is the tokens of the key, with those that are out as credit.
+func (k *key) remaining() int64 { return k.policy.Rule.Remaining(k.state, k.now) }
+
+// maxSpent bounds what one charge adds to key.spent, so that sums do not overflow.
+const maxSpent = 1 << 53
+
+// charge counts n tokens as used now, whether the key has them or not.
+func (k *key) charge(n int64) {
+	if n == 0 {
+		return
+	}
+	if k.policy.Rule.Reset(k.state, k.now) == 0 {
+		k.noteFull(k.record.Expires, k.now)
+	}
+	k.state = k.policy.Rule.Charge(k.state, k.now, n)
+	k.spent = k.spent + min(n, maxSpent)
+	k.changed = true
+}
+
+// chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
+// Otherwise a user within the limit would pay for a long outage all at once, and be refused.
+func (k *key) chargeDebt(r *Request) {
+	rule, before := k.policy.Rule, k.remaining()
+	if rule.Reset(k.state, k.now) == 0 {
+		k.noteFull(k.record.Expires, k.now)
+	}
+	// Refill can have gone unused only until the key was last full.
+	unused := time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
+	due := float64(r.N) - unused
+	dueAtLeast := float64(rule.Limit() - rule.Remaining(r.Debt, k.now)) // if nobody else had used the key
+	if rule.Linear() && due >= dueAtLeast {
+		k.charge(r.N - int64(unused))
+		return
+	}
+	k.state = rule.Add(k.state, r.Debt, k.now, r.N)
+	k.spent = k.spent + before - k.remaining()
+	k.changed = true
+}
+
+// describe tells how the key stands after a request.
+func (k *key) describe(r *Request, d *Decision) {
+	k.describeAs(r, d, k.remaining(), k.policy.Rule.Reset(k.state, k.now))
+}
+
+func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Duration) {
+	rule := k.policy.Rule
+	d.Free = remaining - k.outstanding()
+	d.Used = rule.Limit() - remaining
+	d.ResetAfter = reset
+	if d.Used > 0 && k.wantsNext(r) {
+		d.Next = rule.Wait(k.state, k.now, max(0, remaining)+1)
+	}
+	if r.Op == Peek {
+		d.Plan = k.policy.Plan
+		d.Burst = rule.Limit()
+		d.Balance = rule.Tokens(k.state, k.now)
+	}
+}
+
+// wantsNext says that somebody reads Decision.Next: a person, or another node for its fallback.
+func (k *key) wantsNext(r *Request) bool { return r.Op == Peek || r.From != k.owner.cfg.Node.Process() }
