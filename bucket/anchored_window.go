@@ -27,14 +27,16 @@ func (a *anchoredWindow) memory() time.Duration { return time.Duration(a.length)
 func (a *anchoredWindow) read(s State, now int64) (used, rest int64) {
 	in := varints(s.Data)
 	rest = int64(min(in.next(), uint64(a.length))) - (now - max(s.Updated, 0))
-	if used = in.amount(); used == 0 || rest <= 0 {
+	used = in.amount()
+	if used == 0 || rest <= 0 {
 		return 0, a.length
 	}
 	return used, rest
 }
 
 func (a *anchoredWindow) write(data []byte, used, rest int64) []byte {
-	return appendAmount(appendAmount(data[:0], max(rest, 0)), used)
+	data = appendAmount(data[:0], max(rest, 0))
+	return appendAmount(data, used)
 }
 
 func (a *anchoredWindow) level(s State, now int64) level {
@@ -60,7 +62,8 @@ func (a *anchoredWindow) refund(s State, now, n int64, t Taken) []byte {
 	used, rest := a.read(s, now)
 	// A hand-off moves a window a little, so the take that began the window may seem to lie before it.
 	slack := min(a.length/100, int64(100*time.Millisecond))
-	if over := t.Reset > 0 && t.Ago >= t.Reset; !over && int64(t.Ago)-slack <= a.length-rest {
+	inThisWindow := int64(t.Ago)-slack <= a.length-rest
+	if inThisWindow && !t.over() {
 		used = max(used-n, 0)
 	}
 	return a.write(s.Data, used, rest)
@@ -70,7 +73,8 @@ func (a *anchoredWindow) refund(s State, now, n int64, t Taken) []byte {
 func (a *anchoredWindow) add(s, other State, now, most int64) []byte {
 	used, rest := a.read(s, now)
 	if more, otherRest := a.read(other, now); most > 0 {
-		used, rest = deepen(used, min(more, most), a.most), min(rest, otherRest)
+		used = deepen(used, min(more, most), a.most)
+		rest = min(rest, otherRest)
 	}
 	return a.write(s.Data, used, rest)
 }

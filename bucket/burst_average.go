@@ -72,7 +72,8 @@ func compileAverage(s Spec, r Rate) (algorithm, error) {
 		threshold: mul(uint64(slice*sliceCount), uint64(s.BurstThreshold.Count)).ceil(uint64(s.BurstThreshold.Per)),
 	}
 	// With a common unit, a change of speed rounds nothing. The bound leaves room for shares.
-	if unit := mul(a.slow.unit/gcd(a.slow.unit, a.fast.unit), a.fast.unit); unit.less(uint128{lo: 1 << 56}) {
+	unit := mul(a.slow.unit/gcd(a.slow.unit, a.fast.unit), a.fast.unit)
+	if unit.less(uint128{lo: 1 << 56}) {
 		a.slow.refine(unit.lo)
 		a.fast.refine(unit.lo)
 	}
@@ -103,7 +104,10 @@ func (a *burstAverage) read(s State, now int64) average {
 	for i := range v.used {
 		v.used[i] = in.amount()
 	}
-	for v.end <= now && a.step(&v) {
+	for v.end <= now {
+		if stepped := a.step(&v); !stepped {
+			break
+		}
 	}
 	v.refill(now)
 	if v.end <= now {
@@ -135,22 +139,30 @@ func (v *average) total() (sum int64) {
 
 func (v *average) refill(until int64) {
 	if until > v.now {
-		v.deficit, v.now = v.deficit.sub(v.bucket.refill(until-v.now)), until
+		v.deficit = v.deficit.sub(v.bucket.refill(until - v.now))
+		v.now = until
 	}
+}
+
+// switchTo goes on at the speed of another bucket, with the same tokens.
+func (v *average) switchTo(b *tokenBucket) {
+	v.deficit = v.deficit.scale(b.unit, v.bucket.unit)
+	v.bucket = b
 }
 
 // step begins the next slice. The 16 slices before it decide the speed.
 // step does nothing and returns false if the speed will not change any more.
 func (a *burstAverage) step(v *average) bool {
 	total, next := v.total(), a.slow
-	if total == 0 && v.bucket == a.fast || v.end == math.MaxInt64 {
+	atRest := total == 0 && v.bucket == a.fast
+	if atRest || v.end == math.MaxInt64 {
 		return false
 	}
 	if total < a.threshold {
 		next = a.fast
 	}
 	v.refill(v.end)
-	v.deficit, v.bucket = v.deficit.scale(next.unit, v.bucket.unit), next
+	v.switchTo(next)
 	v.end = plus(v.end, a.slices.length)
 	copy(v.used[1:], v.used[:])
 	v.used[0] = 0
@@ -163,17 +175,21 @@ func (a *burstAverage) level(s State, now int64) level {
 }
 
 func (a *burstAverage) wait(s State, now, n int64) time.Duration {
-	for v := a.read(s, now); ; {
-		t := plus(v.now, int64(v.bucket.waitFor(v.deficit, n)))
-		if t <= v.end || !a.step(&v) {
-			return until(t, now)
+	v := a.read(s, now)
+	for {
+		fitsAt := plus(v.now, int64(v.bucket.waitFor(v.deficit, n))) // at the speed of this slice
+		if fitsAt <= v.end {
+			return until(fitsAt, now)
+		}
+		if stepped := a.step(&v); !stepped {
+			return until(fitsAt, now)
 		}
 	}
 }
 
 func (a *burstAverage) reset(s State, now int64) time.Duration {
 	v := a.read(s, now)
-	for a.step(&v) {
+	for a.step(&v) { // until the average is empty
 	}
 	return until(plus(v.now, int64(v.bucket.timeFor(v.deficit))), now)
 }
@@ -199,9 +215,10 @@ func (a *burstAverage) refund(s State, now, n int64, t Taken) []byte {
 func (a *burstAverage) add(s, other State, now, most int64) []byte {
 	v, o := a.read(s, now), a.read(other, now)
 	if o.bucket == a.slow {
-		v.deficit, v.bucket = v.deficit.scale(a.slow.unit, v.bucket.unit), a.slow
+		v.switchTo(a.slow)
 	}
-	v.deficit = v.bucket.deepen(v.deficit, o.deficit.scale(v.bucket.unit, o.bucket.unit).min(v.bucket.units(most)))
+	more := o.deficit.scale(v.bucket.unit, o.bucket.unit).min(v.bucket.units(most))
+	v.deficit = v.bucket.deepen(v.deficit, more)
 	for i, n := range o.used {
 		n = min(n, most)
 		v.used[i] += n
@@ -216,6 +233,7 @@ func (a *burstAverage) adopt(s State, now int64, from *burstAverage) []byte {
 	if v.bucket == from.fast {
 		next = a.fast
 	}
-	v.deficit, v.bucket = next.keepTokens(v.deficit, v.bucket), next
+	v.deficit = next.keepTokens(v.deficit, v.bucket)
+	v.bucket = next
 	return a.write(s.Data[:0], &v)
 }

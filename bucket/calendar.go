@@ -85,8 +85,9 @@ func (c calendar) end(now int64) int64 {
 func (c calendar) next(y int, m time.Month, d int) time.Time {
 	switch c.unit {
 	case "week":
-		d -= (int(time.Date(y, m, d, 12, 0, 0, 0, time.UTC).Weekday()) + 6) % 7
-		return midnight(y, m, d+7, c.zone)
+		weekday := time.Date(y, m, d, 12, 0, 0, 0, time.UTC).Weekday()
+		sinceMonday := (int(weekday) + 6) % 7
+		return midnight(y, m, d-sinceMonday+7, c.zone)
 	case "month":
 		return midnight(y, m+1, 1, c.zone)
 	case "year":
@@ -117,7 +118,8 @@ func midnight(y int, m time.Month, d int, zone *time.Location) time.Time {
 // bounds returns a span around t, up to a day each way, in which the clocks do not change: from <= t < to.
 // Time.ZoneBounds says for the last day of leap years that the span is over (seen up to Go 1.26).
 func bounds(t time.Time) (from, to time.Time) {
-	from, to = t.Add(-day), t.Add(day)
+	from = t.Add(-day)
+	to = t.Add(day)
 	start, end := t.ZoneBounds()
 	if start.After(from) && !start.After(t) {
 		from = start
@@ -132,5 +134,6 @@ func bounds(t time.Time) (from, to time.Time) {
 func endOfHour(t time.Time) int64 {
 	_, minute, second := t.Clock()
 	_, change := bounds(t)
-	return min((t.Unix()+int64(3600-60*minute-second))*int64(time.Second), change.UnixNano())
+	fullHour := t.Unix() + int64(3600-60*minute-second)
+	return min(fullHour*int64(time.Second), change.UnixNano())
 }

@@ -36,7 +36,8 @@ func convert(s State, at int64, from, to algorithm, keepUsed bool) []byte {
 	switch to := to.(type) {
 	case *tokenBucket:
 		old, same := from.(*tokenBucket)
-		switch keepUsed = keepUsed && !to.queue; {
+		keepUsed = keepUsed && !to.queue // a queue has no room for a debt
+		switch {
 		case same && keepUsed:
 			return writeDeficit(s.Data, old.deficit(s, at).scale(to.unit, old.unit))
 		case same:

@@ -74,7 +74,7 @@ func parseDuration(written, rest string) (time.Duration, error) {
 		return 0, fmt.Errorf("%.40q is negative: write a duration such as 100ms, 1.5h or 1d", written)
 	}
 	total := new(big.Rat)
-	for more := true; more; more = rest != "" {
+	for {
 		part := durationPart.FindStringSubmatch(rest)
 		if part == nil {
 			return 0, fmt.Errorf("%.40q is not a duration: write a number with its unit, such as 100ms, 1.5h or 1d",
@@ -88,6 +88,9 @@ func parseDuration(written, rest string) (time.Duration, error) {
 		n, _ := new(big.Rat).SetString(part[1]) // the pattern has checked it
 		total.Add(total, n.Mul(n, big.NewRat(int64(size), 1)))
 		rest = rest[len(part[0]):]
+		if rest == "" {
+			break
+		}
 	}
 	ns, ok := roundUp(total)
 	if !ok {

@@ -54,7 +54,8 @@ func (f *fixedWindow) memory() time.Duration {
 // read returns what is used, and until when. Both are 0 if nothing counts any more.
 func (f *fixedWindow) read(s State, now int64) (used, end int64) {
 	in := varints(s.Data)
-	end, used = f.windows.read(in.next(), s.Updated), in.amount()
+	end = f.windows.read(in.next(), s.Updated)
+	used = in.amount()
 	if used == 0 || end <= now {
 		return 0, 0
 	}
@@ -102,8 +103,10 @@ func (f *fixedWindow) take(s *State, now, n int64) (o Outcome, wasNew bool) {
 
 func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
 	used, end := f.read(s, now)
-	over := t.Reset > 0 && t.Ago >= t.Reset // also if Ago is a little short, and points into the next window
-	if t.Ago == 0 || !over && f.windows.end(now-int64(t.Ago)) == end {
+	// A take that is over does not come back, even if Ago is a little short and points into the present window.
+	unknown := t.Ago == 0
+	inThisWindow := !unknown && !t.over() && f.windows.end(now-int64(t.Ago)) == end
+	if unknown || inThisWindow {
 		used = max(used-n, 0)
 	}
 	return f.write(s.Data, now, used, end)
@@ -118,7 +121,8 @@ func (f *fixedWindow) add(s, other State, now, most int64) []byte {
 // adopt counts what another rule has used in the present window of this one.
 func (f *fixedWindow) adopt(s State, now int64, from *fixedWindow) []byte {
 	used, end := from.read(s, now)
-	if f.windows.end(now) != from.windows.end(now) || f.windows.length != from.windows.length {
+	sameWindow := f.windows.end(now) == from.windows.end(now) && f.windows.length == from.windows.length
+	if !sameWindow {
 		end = 0
 	}
 	return f.write(s.Data, now, used, end)

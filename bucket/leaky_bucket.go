@@ -52,6 +52,7 @@ func (b *tokenBucket) lastInQueue(deficit uint128, n int64, t Taken) bool {
 	}
 	// A later take has moved the end of the queue by a token or more. Less than that is the error of t.Ago.
 	// Both ends count from the time of the take, because its own end may have passed.
-	own, present := b.refill(int64(t.Reset)), deficit.add(b.refill(int64(t.Ago)))
+	own := b.refill(int64(t.Reset))
+	present := deficit.add(b.refill(int64(t.Ago)))
 	return !own.add(uint128{lo: b.unit / 2}).less(present)
 }

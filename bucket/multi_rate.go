@@ -61,7 +61,7 @@ func (m multiRate) level(s State, now int64) level {
 	least := level{whole: math.MaxInt64}
 	for i, a := range m {
 		l := a.level(m.part(s, i), now)
-		if l.whole < least.whole || l.whole == least.whole && l.fraction() < least.fraction() {
+		if l.less(least) {
 			least = l
 		}
 	}

@@ -24,16 +24,20 @@ func mul(a, b uint64) uint128 {
 func (x uint128) add(y uint128) uint128 {
 	lo, carry := bits.Add64(x.lo, y.lo, 0)
 	hi, carry := bits.Add64(x.hi, y.hi, carry)
-	return uint128{hi | -carry, lo | -carry}
+	return uint128{hi | -carry, lo | -carry} // -carry has all bits set after an overflow
 }
 
 func (x uint128) sub(y uint128) uint128 {
 	lo, borrow := bits.Sub64(x.lo, y.lo, 0)
 	hi, borrow := bits.Sub64(x.hi, y.hi, borrow)
-	return uint128{hi &^ -borrow, lo &^ -borrow}
+	return uint128{hi &^ -borrow, lo &^ -borrow} // -borrow has all bits set if y is larger
 }
 
-func (x uint128) less(y uint128) bool { return x.hi < y.hi || x.hi == y.hi && x.lo < y.lo }
+func (x uint128) less(y uint128) bool {
+	_, borrow := bits.Sub64(x.lo, y.lo, 0)
+	_, borrow = bits.Sub64(x.hi, y.hi, borrow)
+	return borrow != 0
+}
 
 func (x uint128) min(y uint128) uint128 {
 	if x.less(y) {

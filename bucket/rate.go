@@ -62,7 +62,8 @@ func (r Rate) Validate() error {
 // The rate is validated. Errors match ErrRateSyntax or ErrRateRange.
 func ParseRate(s string) (Rate, error) {
 	count, per, found := strings.Cut(s, "/")
-	count, per = strings.TrimSpace(count), strings.TrimSpace(per)
+	count = strings.TrimSpace(count)
+	per = strings.TrimSpace(per)
 	if !found || count == "" || per == "" {
 		return Rate{}, fmt.Errorf("%w %.80q: want tokens per duration, such as 100/min or 5/10s", ErrRateSyntax, s)
 	}
@@ -134,8 +135,8 @@ func (r Rate) String() string {
 // formatPer returns the shortest of: the bare unit, a multiple of one unit, a sum of units.
 func formatPer(d time.Duration) string {
 	best, sum, rest := "", "", d
-	for i, all := 0, units(); i < len(all); i++ {
-		u := all[i]
+	all := units()
+	for i, u := range all {
 		if i > 0 && u.size == all[i-1].size {
 			continue
 		}

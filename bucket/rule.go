@@ -29,6 +29,9 @@ type Taken struct {
 	Reset time.Duration // what Rule.Reset said just after that
 }
 
+// over says that the tokens of the take count no longer, by what the take was told.
+func (t Taken) over() bool { return t.Reset > 0 && t.Ago >= t.Reset }
+
 // algorithm is the arithmetic behind the methods of Rule with the same names.
 // Rule sees to it that now is not before s.Updated, and that nobody waits for more than the limit.
 // The methods that return bytes return the Data as of now, and may write over s.Data.
@@ -52,6 +55,13 @@ type level struct {
 }
 
 func (l level) fraction() float64 { return float64(l.part) / float64(max(l.unit, 1)) }
+
+func (l level) less(other level) bool {
+	if l.whole != other.whole {
+		return l.whole < other.whole
+	}
+	return l.fraction() < other.fraction()
+}
 
 // capacity returns the tokens of a new key.
 func capacity(a algorithm) int64 { return a.level(State{}, 0).whole }
@@ -81,7 +91,8 @@ func (r *Rule) finish() *Rule {
 	if !r.denyAll {
 		r.limit = capacity(r.algorithm)
 	}
-	r.perSecond, r.text = r.slowest(), r.format()
+	r.perSecond = r.slowest()
+	r.text = r.format()
 	return r
 }
 
@@ -226,10 +237,10 @@ func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
 	left := r.Remaining(*s, now)
 	wasNew = left == r.limit && r.Reset(*s, now) == 0
 	if left < n {
-		return Outcome{false, left, r.Wait(*s, now, n), r.Reset(*s, now)}, wasNew
+		return Outcome{Remaining: left, Wait: r.Wait(*s, now, n), Reset: r.Reset(*s, now)}, wasNew
 	}
 	*s = r.Charge(*s, now, n)
-	return Outcome{true, r.Remaining(*s, now), r.Delay(*s, now), r.Reset(*s, now)}, wasNew
+	return Outcome{OK: true, Remaining: r.Remaining(*s, now), Wait: r.Delay(*s, now), Reset: r.Reset(*s, now)}, wasNew
 }
 
 // Refund gives back n tokens of a take, as far as they still count. Tokens of a window that is over do not come back,

@@ -94,7 +94,8 @@ func (l *slidingLog) memory() time.Duration { return time.Duration(l.period) }
 
 // read returns a view of s.Data.
 func (l *slidingLog) read(s State, now int64) events {
-	e, elapsed := events{marks: s.Data}, uint64(now-s.Updated)
+	e := events{marks: s.Data}
+	elapsed := uint64(now - s.Updated)
 	last := e.len() - 1
 	if last < 1 || elapsed >= uint64(l.period) {
 		return events{marks: s.Data[:0]}
@@ -146,7 +147,8 @@ func (l *slidingLog) expiry(e *events, i int) time.Duration {
 // charge counts the new tokens in full even at the bound of debts, because they last longest. The oldest tokens go.
 func (l *slidingLog) charge(s State, now, n int64) []byte {
 	e := l.read(s, now)
-	if n > 0 && e.len() > 0 && e.age(e.len()-1) > 0 {
+	addsEvent := n > 0 && e.len() > 0 && e.age(e.len()-1) > 0 // tokens of the same instant share an event
+	if addsEvent {
 		l.coalesce(&e, l.maxEvents-1)
 	}
 	most := max(l.most, e.from(0))
@@ -167,7 +169,8 @@ func (e *events) cut(lo, hi int64) {
 	rest := events{marks: e.marks[:0]}
 	for i := range e.len() {
 		first, end := e.from(i+1), e.from(i)
-		rest.push(e.age(i), end-first-max(min(end, hi)-max(first, lo), 0))
+		dropped := max(min(end, hi)-max(first, lo), 0)
+		rest.push(e.age(i), end-first-dropped)
 	}
 	*e = rest
 }
@@ -177,7 +180,8 @@ func (l *slidingLog) refund(s State, now, n int64, t Taken) []byte {
 	e := l.read(s, now)
 	if ago := uint64(t.Ago); ago < uint64(l.period) {
 		i := e.younger(ago + 1)
-		if i > 0 && e.age(i-1)-ago < ago-e.age(i) {
+		olderIsNearer := i > 0 && e.age(i-1)-ago < ago-e.age(i)
+		if olderIsNearer {
 			i--
 		}
 		hi := max(e.from(i), n)
@@ -190,7 +194,11 @@ func (l *slidingLog) add(s, other State, now, most int64) []byte {
 	e, o := l.read(s, now), l.read(other, now)
 	sum := events{marks: s.Data[len(s.Data):]}
 	for i, j := 0, 0; i < e.len() || j < o.len(); {
-		if j == o.len() || i < e.len() && e.age(i) >= o.age(j) {
+		ownIsNext := i < e.len()
+		if ownIsNext && j < o.len() {
+			ownIsNext = e.age(i) >= o.age(j) // the older event comes first
+		}
+		if ownIsNext {
 			sum.push(e.age(i), e.from(i)-e.from(i+1))
 			i++
 		} else {

@@ -44,14 +44,17 @@ func (w *slidingWindow) read(s State, now int64) counters {
 }
 
 func (w *slidingWindow) write(data []byte, c counters) []byte {
-	return appendAmount(appendAmount(w.windows.write(data[:0], c.end), c.current), c.previous)
+	data = w.windows.write(data[:0], c.end)
+	data = appendAmount(data, c.current)
+	return appendAmount(data, c.previous)
 }
 
 func (w *slidingWindow) level(s State, now int64) level { return w.levelOf(w.read(s, now), now) }
 
 func (w *slidingWindow) levelOf(c counters, now int64) level {
 	period := w.windows.length
-	faded, part := mul(uint64(c.previous), uint64(max(period-(c.end-now), 0))).div(uint64(period))
+	elapsed := max(period-(c.end-now), 0)
+	faded, part := mul(uint64(c.previous), uint64(elapsed)).div(uint64(period))
 	return level{w.tokens - c.current - c.previous + faded, part, uint64(period)}
 }
 
@@ -98,7 +101,9 @@ func (w *slidingWindow) refund(s State, now, n int64, t Taken) []byte {
 	c := w.read(s, now)
 	switch w.windows.since(now, t) {
 	case 0:
-		c.current, c.previous = max(c.current-n, 0), max(c.previous-max(n-c.current, 0), 0)
+		rest := max(n-c.current, 0) // what the current window cannot give back
+		c.current = max(c.current-n, 0)
+		c.previous = max(c.previous-rest, 0)
 	case 1:
 		c.previous = max(c.previous-n, 0)
 	}

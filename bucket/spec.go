@@ -88,7 +88,8 @@ func Compile(s Spec) (*Rule, error) {
 	}
 	f := families()[i]
 	rates := s.Rates
-	switch permits := s.Algorithm == "concurrency"; {
+	permits := s.Algorithm == "concurrency"
+	switch {
 	case permits && len(rates) > 0:
 		return nil, specError("rate has no meaning for %s, which has a max; leave it out", f.name)
 	case permits:

@@ -61,7 +61,9 @@ func checkBurst(burst int64) error {
 // refine changes to a unit that is a multiple of the present one.
 func (b *tokenBucket) refine(unit uint64) {
 	b.speed *= unit / b.unit
-	b.full, b.most, b.unit = b.full.scale(unit, b.unit), b.most.scale(unit, b.unit), unit
+	b.full = b.full.scale(unit, b.unit)
+	b.most = b.most.scale(unit, b.unit)
+	b.unit = unit
 }
 
 func (b *tokenBucket) share(k, rank int64) algorithm { return b.divide(k, rank) }
@@ -93,7 +95,8 @@ func (b *tokenBucket) refill(ns int64) uint128    { return mul(uint64(ns), b.spe
 
 // timeFor returns how long so many units take to refill.
 func (b *tokenBucket) timeFor(units uint128) time.Duration {
-	if units.hi == 0 && (b.speed == 1 || units.lo == 0) { // most rates need no division
+	needsNoDivision := b.speed == 1 || units.lo == 0 // true for most rates
+	if units.hi == 0 && needsNoDivision {
 		return time.Duration(min(units.lo, math.MaxInt64))
 	}
 	return time.Duration(units.ceil(b.speed))
@@ -155,14 +158,16 @@ func (b *tokenBucket) take(s *State, now, n int64) (o Outcome, wasNew bool) {
 	before := b.deficit(*s, now)
 	after := before.add(b.units(n))
 	if b.full.less(after) {
-		return Outcome{false, b.levelOf(before).whole, b.waitFor(before, n), b.timeFor(before)}, false
+		return Outcome{Remaining: b.levelOf(before).whole, Wait: b.waitFor(before, n), Reset: b.timeFor(before)}, false
 	}
-	s.Updated, s.Data = now, writeDeficit(s.Data, after)
-	return Outcome{true, b.levelOf(after).whole, 0, b.timeFor(after)}, before == uint128{}
+	s.Updated = now
+	s.Data = writeDeficit(s.Data, after)
+	return Outcome{OK: true, Remaining: b.levelOf(after).whole, Reset: b.timeFor(after)}, before == uint128{}
 }
 
 func (b *tokenBucket) refund(s State, now, n int64, t Taken) []byte {
-	deficit, back := b.deficit(s, now), b.refundable(s, now, n, t)
+	deficit := b.deficit(s, now)
+	back := b.refundable(s, now, n, t)
 	if b.queue && !b.lastInQueue(deficit, n, t) {
 		back = back.min(deficit.sub(b.full)) // a debt is nobody's place
 	}
@@ -185,7 +190,9 @@ func (b *tokenBucket) add(s, other State, now, most int64) []byte {
 func (b *tokenBucket) keepTokens(deficit uint128, from *tokenBucket) uint128 {
 	l := from.levelOf(deficit)
 	part, _ := mul(l.part, b.unit).div(l.unit)
-	deficit = b.full.add(b.units(max(-l.whole, 0))).sub(b.units(max(l.whole, 0))).sub(uint128{lo: uint64(part)})
+	debt := b.units(max(-l.whole, 0))
+	held := b.units(max(l.whole, 0))
+	deficit = b.full.add(debt).sub(held).sub(uint128{lo: uint64(part)})
 	if b.speed == 0 {
 		return deficit
 	}

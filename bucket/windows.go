@@ -64,7 +64,9 @@ func (w windows) write(b []byte, end int64) []byte {
 // that time, so that a wrong clock cannot stop the key.
 func (w windows) read(number uint64, updated int64) int64 {
 	end := mul(number, w.grain()).min(uint128{lo: uint64(Never)})
-	if int64(end.lo)-w.length > plus(updated, max(maxSkew, w.length/8)) {
+	start := int64(end.lo) - w.length
+	farAhead := start > plus(updated, max(maxSkew, w.length/8))
+	if farAhead {
 		return w.end(updated)
 	}
 	return int64(end.lo)

@@ -45,7 +45,9 @@ func Rank(members []string, member string, hash uint64) int {
 			continue
 		}
 		// Equal scores are next to impossible, but two nodes must not both be right.
-		if s := score(other, hash); s > mine || s == mine && other < member {
+		theirs := score(other, hash)
+		winsTie := theirs == mine && other < member
+		if theirs > mine || winsTie {
 			rank++
 		}
 	}
