@@ -16,6 +16,25 @@ var withMutants = flag.Bool("mutants", false, "check that tests fail without the
 type mutant struct{ rule, file, old, new, test string }
 
 var mutants = []mutant{
+	// Members and their leases.
+	{"one change at a time", "internal/lease/coordinator.go",
+		"r.ready = r.ready && acked", "", "TestOneDecider/one_change_at_a_time"},
+	{"leases need a confirmation", "internal/lease/coordinator.go",
+		"max(0, m.ttl-m.since(l.confirmedAt))", "m.ttl", "TestOneDecider/leases_need_a_confirmation"},
+	{"a removal waits for the lease", "internal/lease/coordinator.go",
+		"l.inheritedAt)) > m.expiry", "l.inheritedAt)) > 3*m.tick",
+		"TestOneDecider/a_removal_waits_for_the_lease"},
+	{"a new coordinator waits for old leases", "internal/lease/coordinator.go",
+		", inheritedAt: m.voter.confirmedLeaderAt", "", "TestOneDecider/a_new_coordinator_waits_for_old_leases"},
+	{"a founder must have reached most hosts", "internal/lease/found.go",
+		"|| m.graceOver()", "|| true", "TestOneDecider/a_founder_must_have_reached_most_hosts"},
+	{"the last one needs a lease", "internal/lease/quorum.go",
+		"m.aloneSince == 0 && leased", "m.aloneSince == 0", "TestOneDecider/the_last_one_needs_a_lease"},
+	{"the last one waits for leases", "internal/lease/quorum.go",
+		"m.since(m.aloneSince) <= m.expiry", "false", "TestOneDecider/the_last_one_waits_for_leases"},
+	{"a new owner waits for the former one", "internal/lease/world_test.go",
+		"p.Status().Adopted {", "true {", "TestOneDecider/a_new_owner_waits_for_the_former_one"},
+
 	// Owners and their backups.
 	{"a new owner waits for the records", "internal/replica/roles.go",
 		"if c.Founded {", `if p.former, p.waiting, p.lostAt = "", false, 0; false {`, "TestANewOwnerWaitsForTheRecords"},
@@ -30,7 +49,7 @@ var mutants = []mutant{
 
 	// Granted credit.
 	{"credit is reserved", "internal/owner/credit.go",
-		"k.remaining() - k.out()", "k.remaining()", "TestCreditElsewhereIsReservedAndRecalled"},
+		"k.remaining() - k.outstanding()", "k.remaining()", "TestCreditElsewhereIsReservedAndRecalled"},
 	{"the owner recalls granted credit", "internal/owner/credit.go",
 		"len(k.grants) == 0", "true", "TestCreditElsewhereIsReservedAndRecalled"},
 	{"the credit of a silent node is written off", "internal/owner/credit.go",
@@ -45,7 +64,7 @@ var mutants = []mutant{
 		"nodes == 2", "false", "TestOneOfTwoUsesTheWholeLimit"},
 	{"a debt is paid", "debt.go",
 		"if obsolete {", "if obsolete || true {", "TestAGreedyKeyPaysItsDebt"},
-	{"a debt refills", "internal/owner/owner.go",
+	{"a debt refills", "internal/owner/tokens.go",
 		"k.chargeDebt(r)", "k.charge(r.N)", "TestAModestKeyPaysNothing"},
 	{"a late take is undone", "pending.go",
 		"s.Op == owner.Take && d.Status == owner.OK", "false", "TestAnUndecidedTakeCostsNothing"},
@@ -53,11 +72,11 @@ var mutants = []mutant{
 	// Standing credit.
 	{"unconfirmed uses are bounded", "internal/owner/policy.go",
 		"/int64(nodes-1)", "/int64(max(1, nodes-2))", "TestUnconfirmedUsesAreBounded"},
-	{"a quiet link stops renewing", "internal/standing/sync.go",
+	{"a quiet link stops renewing", "internal/standing/link.go",
 		" && now < l.usedAt+keepLeases*cfg.Lease", "", "TestAQuietLinkRenewsForAWhileAndThenSendsNothing"},
 	{"a near key is listed", "internal/owner/standing.go",
 		"!k.hasStanding() || k.available() >= k.policy.reserve()", "true", "TestAConfirmationDoesNotRenewANearKey"},
-	{"an answer does not confirm a near key", "internal/standing/table.go",
+	{"an answer does not confirm a near key", "internal/standing/report.go",
 		"if !d.Unconfirmed {", "if true {", "TestAConfirmationDoesNotRenewANearKey"},
 	{"the owner recalls", "internal/owner/standing.go",
 		"if list.Await(k.now, position, r.Partition) {", "if position == 0 {",
@@ -101,12 +120,11 @@ func TestMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.rule, func(t *testing.T) {
 			t.Parallel()
-			out, _ := exec.Command(os.Args[0], "-test.v", "-test.run=^"+m.test+"$").CombinedOutput()
+			out, _ := m.goTest("-v")
 			if !strings.Contains(string(out), "--- PASS: "+m.test+" ") {
 				t.Fatalf("%s does not pass with the rule:\n%s", m.test, out)
 			}
-			out, err := exec.Command("go", "test", "-vet=off", "-count=1", "-overlay", m.overlay(t),
-				"-run=^"+m.test+"$", ".").CombinedOutput()
+			out, err := m.goTest("-overlay=" + m.overlay(t))
 			switch {
 			case err == nil:
 				t.Errorf("%s passes without the rule", m.test)
@@ -122,6 +140,15 @@ func TestEachMutantFitsTheSource(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.rule, func(t *testing.T) { m.overlay(t) })
 	}
+}
+
+// goTest runs the mutant's test. Package lease has a world of its own, so it tests its own rules.
+func (m mutant) goTest(option string) ([]byte, error) {
+	pkg := "."
+	if strings.HasPrefix(m.file, "internal/lease/") {
+		pkg = "./internal/lease"
+	}
+	return exec.Command("go", "test", "-vet=off", "-count=1", option, "-run=^"+m.test+"$", pkg).CombinedOutput()
 }
 
 // overlay writes the changed copy of the file, and returns the argument for go test -overlay.
