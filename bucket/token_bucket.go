@@ -95,9 +95,10 @@ func (b *tokenBucket) refill(ns int64) uint128    { return mul(uint64(ns), b.spe
 
 // timeFor returns how long so many units take to refill.
 func (b *tokenBucket) timeFor(units uint128) time.Duration {
-	needsNoDivision := b.speed == 1 || units.lo == 0 // true for most rates
-	if units.hi == 0 && needsNoDivision {
-		return time.Duration(min(units.lo, math.MaxInt64))
+	if units.hi == 0 {
+		if b.speed == 1 || units.lo == 0 { // most rates need no division
+			return time.Duration(min(units.lo, math.MaxInt64))
+		}
 	}
 	return time.Duration(units.ceil(b.speed))
 }

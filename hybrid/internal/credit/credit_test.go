@@ -14,10 +14,10 @@ import (
 
 const start, tick = int64(time.Hour), int64(100 * time.Millisecond)
 
-// busyKey is a book with one entry, and the statistics of that entry.
+// busyKey is a cache with one entry, and the statistics of that entry.
 type busyKey struct {
 	*Entry
-	book                     *Cache
+	cache                    *Cache
 	allowed, tokens, refused int64
 }
 
@@ -26,8 +26,8 @@ func newBusyKey(t *testing.T) *busyKey {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &busyKey{book: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
-	k.Entry = k.book.Add(&Table{Count: func(_ string, allowed, tokens, denied int64) {
+	k := &busyKey{cache: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
+	k.Entry = k.cache.Add(&Table{Count: func(_ string, allowed, tokens, denied int64) {
 		k.allowed, k.tokens, k.refused = k.allowed+allowed, k.tokens+tokens, k.refused+denied
 	}}, "k", start)
 	k.Missed(new(owner.NewPolicy("api", "", rule)), 1, start)
@@ -60,7 +60,7 @@ func TestConcurrentUseOfCredit(t *testing.T) {
 				case 0:
 					k.Return(owner.Recall{ID: k.id, Granted: granted.Load()})
 				case 20:
-					k.book.Tick(start, (*Entry).Reported)
+					k.cache.Tick(start, (*Entry).Reported)
 					runtime.Gosched()
 				case 40:
 					if _, ok := k.SpendUncounted(1, start); ok {

@@ -39,7 +39,7 @@ type Entry struct {
 	mu                sync.Mutex
 	granted, returned int64                          // the rest of granted is credit, or is used
 	answered          struct{ used, returned int64 } // the sums that the owner has confirmed
-	denied            atomic.Int64                   // not under mu; it is here to be on another cache line than what a refusal reads
+	denied            atomic.Int64                   // not under mu; it keeps off the cache line of refusal
 	counted           int64                          // used tokens that the statistics have
 	renewedAt         int64                          // when the last request left that renewed the credit
 	usedAt            int64
@@ -69,20 +69,19 @@ func (e *Entry) Heard() bool { return e != nil && e.heardAt.Load() != 0 }
 // Spend takes n tokens of credit, and counts the decision.
 func (e *Entry) Spend(n, now int64) (left int64, ok bool) { return e.spend(n, now, 1) }
 
+// spend takes n tokens, and adds takes to the count. It is on the hot path, and just small enough to be inlined.
 func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
 	if now >= e.until.Load() {
 		return 0, false
 	}
 	for {
 		w := e.word.Load()
-		credit := w >> takeBits
-		tooLittle := uint64(n-1) >= credit // also true for n <= 0
-		countFull := w&maxTakes == maxTakes
-		if tooLittle || countFull {
+		// The credit is too small, n is not positive, or the count of takes would overflow into the credit.
+		if uint64(n-1) >= w>>takeBits || w&maxTakes == maxTakes {
 			return 0, false
 		}
 		if e.word.CompareAndSwap(w, w-(uint64(n)<<takeBits)+takes) {
-			return int64(credit) - n, true
+			return int64(w>>takeBits) - n, true
 		}
 	}
 }
@@ -270,7 +269,8 @@ func (e *Entry) tick(now int64) bool {
 	if idle || e.expired(now) {
 		e.drain()
 	}
-	nothingToTell := e.settled() || now >= e.usedAt+owner.SettleWithin // after that time the owner has forgotten the grant
+	// After SettleWithin, the owner has forgotten the grant.
+	nothingToTell := e.settled() || now >= e.usedAt+owner.SettleWithin
 	finished := idle && nothingToTell
 	if finished || e.table.closed.Load() {
 		e.count()

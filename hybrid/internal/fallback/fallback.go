@@ -64,13 +64,14 @@ type share struct {
 	taken int64 // tokens since the share began
 }
 
-// Take decides a take from one k-th of the limit. A request that costs too much for that share may pass too: see admits.
+// Take decides a take from one k-th of the limit. A request that costs more may pass too: see admits.
 func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Decision) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	owing := p.debts[nameOf(r)]
 	if wait := b.Wait(r.N+owing.unpaid(), now); wait > 0 {
-		return owner.Decision{Status: owner.Refused, Wait: wait, Free: b.Free - owing.unpaid(), ResetAfter: b.Reset(now)}
+		free := b.Free - owing.unpaid()
+		return owner.Decision{Status: owner.Refused, Wait: wait, Free: free, ResetAfter: b.Reset(now)}
 	}
 	owing = t.debt(p, r, now)
 	if owing == nil {

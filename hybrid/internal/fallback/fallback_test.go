@@ -47,7 +47,7 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 		cost, want int64
 	}{
 		"a new key":                   {cost: 1, want: 10},
-		"dearer than the share":       {cost: 25, want: 25},
+		"costlier than the share":     {cost: 25, want: 25},
 		"little use is not kept":      {used: 15, cost: 1, want: 10},
 		"unless the key is busy":      {used: 15, busy: true, cost: 1, want: 5},
 		"much use is kept":            {used: 24, cost: 1, want: 2},

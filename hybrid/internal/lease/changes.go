@@ -7,6 +7,20 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
+// propose proposes one change at most.
+// Removals are urgent. Otherwise the voters go first, so that a row of joins cannot keep them few.
+func (m *Member) propose(r review) {
+	if m.removalsDue() {
+		if proposed := m.changeTable(r); !proposed {
+			m.changeVoters(r)
+		}
+		return
+	}
+	if proposed := m.changeVoters(r); !proposed {
+		m.changeTable(r)
+	}
+}
+
 // changeTable proposes the next table if one is due, and reports whether it did.
 func (m *Member) changeTable(r review) bool {
 	l, st := m.leadership, m.known

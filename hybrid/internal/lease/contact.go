@@ -174,9 +174,11 @@ func (m *Member) Receive(now int64, from string, msg []byte) {
 		*c = contact{Entry: newEntry(c.Peer, n.incarnation), diedAt: c.diedAt, usedAt: m.now}
 	}
 	if n.kind != kindRaft {
-		m.react(m.hear(c, &n))
+		news := m.hear(c, &n)
+		m.react(news)
 	} else if m.known != nil && n.cluster == m.known.Cluster {
-		m.react(m.step(c.Entry, n.body))
+		news := m.step(c.Entry, n.body)
+		m.react(news)
 	}
 }
 

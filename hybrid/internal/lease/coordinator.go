@@ -31,7 +31,6 @@ type leadership struct {
 // becomeLeader begins a term. The member coordinates only after the first confirmation.
 func (m *Member) becomeLeader(term uint64) {
 	m.leadership = &leadership{electedAt: m.now, inheritedAt: m.voter.confirmedLeaderAt}
-
 	if term >= m.term {
 		m.term, m.lead = term, m.self.Peer
 	}
@@ -108,15 +107,7 @@ func (m *Member) coordinate() bool {
 	if m.voter.busy() || m.status.Left || cutOff {
 		return false
 	}
-	// Removals are urgent. Otherwise the voters go first, so that a row of joins cannot keep them few.
-	first := (*Member).changeVoters
-	second := (*Member).changeTable
-	if m.removalsDue() {
-		first, second = second, first
-	}
-	if proposed := first(m, r); !proposed {
-		second(m, r)
-	}
+	m.propose(r)
 	return m.known != st
 }
 

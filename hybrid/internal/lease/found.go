@@ -60,7 +60,7 @@ func (m *Member) chooseFounder() uint64 {
 	return oldest.id
 }
 
-// firstMembers returns the members of a first table, and whether enough is known of all others to found a cluster.
+// firstMembers returns the members of a first table. ok says that enough is known of all others to found a cluster.
 func (m *Member) firstMembers() (members []Entry, ok bool) {
 	members = []Entry{m.self}
 	reached, silent := m.reached(), 0
@@ -111,7 +111,8 @@ func (m *Member) beginAnew() {
 	if m.admitted {
 		former = m.known.Members
 	}
-	m.membership = membership{self: newEntry(m.self.Peer, m.self.incarnation+1), beganAt: m.now, clusterSeenAt: m.now, former: former}
+	self := newEntry(m.self.Peer, m.self.incarnation+1)
+	m.membership = membership{self: self, beganAt: m.now, clusterSeenAt: m.now, former: former}
 	m.status.Voters = nil
 }
 

@@ -287,7 +287,8 @@ func (m *Member) findOutsiders() {
 // renew asks the coordinator for a lease. It also asks others, who may know a newer coordinator or another cluster.
 func (m *Member) renew() {
 	silence := m.since(m.answeredAt)
-	retry := m.answeredAt < m.askedAt && silence < 2*m.ttl // an unanswered question is repeated at each beat, for a while
+	// An unanswered question is repeated at each beat, for a while.
+	retry := m.answeredAt < m.askedAt && silence < 2*m.ttl
 	if retry || m.due(m.askedAt, m.tick) {
 		m.ask(m.lead)
 	}

@@ -75,7 +75,8 @@ func TestMemberWithoutAnswersStaysOutAndLearnsTables(t *testing.T) {
 		lead, p, v := w.coordinator(), w.other(), w.version()
 		w.cut(6*sec, func(from, to *process) bool { return from == lead && to == p })
 		w.run(6*sec - ms)
-		if w.version() != v+1 || !slices.Equal(p.table.Lapsed, []string{p.Name}) || !p.Status().HandedOff || w.gap > 650*ms {
+		lapsed := slices.Equal(p.table.Lapsed, []string{p.Name})
+		if w.version() != v+1 || !lapsed || !p.Status().HandedOff || w.gap > 650*ms {
 			t.Errorf("want one table without %s, known to all; gap %v\n%v", p.Name, w.gap, w)
 		}
 		w.await("the return", 300*ms, w.whole)

@@ -32,7 +32,7 @@ type voter struct {
 	campaigns int  // elections in which it has stood since then
 	yields    bool // it leaves this campaign to a rival
 
-	// confirmedLeaderAt is the latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
+	// The latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
 	confirmedLeaderAt int64
 }
 

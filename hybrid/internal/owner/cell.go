@@ -216,7 +216,8 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 	k.state = policy.gcra.State(k.state.Data, tat, c.origin, k.now)
 	k.spent = tokens
 	k.listIfNear(policy.Limit, c.hash)
-	k.store(p, policy.Limit, c.key, max(1, policy.Rule.Reset(k.state, k.now)), true) // a key with a cell keeps its record
+	reset := max(1, policy.Rule.Reset(k.state, k.now)) // a key with a cell keeps its record
+	k.store(p, policy.Limit, c.key, reset, true)
 	c.folded = tat
 	return decisions
 }

@@ -107,13 +107,15 @@ func (k *key) comesAfter(marks []mark, n, at int64, reset time.Duration) bool {
 	if m.changesRate() && slices.ContainsFunc(marks[1:], mark.changesRate) {
 		return endsAtFirstRate(marks) // a refund comes under the plan of its take
 	}
-	// The take came first if its tokens began to refill before the marked ones had refilled. Half a token is the margin.
+	// The take came first if its tokens began to refill before the marked ones had refilled.
+	// Half a token is the margin.
 	ends := stretchedByAll(marks[1:], at+int64(min(reset, math.MaxInt64/2)))
 	begins := ends - k.refillTime(n)
 	return max(at, begins)+k.refillTime(1)/2 < m.refilledAt
 }
 
-// followMarks describes a take as the rule must see it after the later marks. counts is false if no token may come back.
+// followMarks describes a take as the rule must see it after the later marks.
+// counts is false if no token may come back.
 func (k *key) followMarks(later []mark, n, at int64, reset time.Duration) (taken bucket.Taken, counts bool) {
 	rule := k.policy.Rule
 	if slices.ContainsFunc(later, mark.isReset) {

@@ -142,7 +142,8 @@ func (s *Store) beginRole(p *Partition, was *role, now int64, c *Change) {
 	switch {
 	case p.owned:
 		start := position{version: c.Table.Version}
-		p.history = p.history.with(span{cluster: c.Table.Cluster, from: start.version, to: start, since: now, until: now})
+		begun := span{cluster: c.Table.Cluster, from: start.version, to: start, since: now, until: now}
+		p.history = p.history.with(begun)
 		if !ownedUntilNow {
 			s.takeOver(p, now, c)
 		}

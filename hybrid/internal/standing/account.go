@@ -37,7 +37,7 @@ type Account struct {
 	onStack atomic.Bool // in Table.spent
 	next    *Account    // below it in that stack
 
-	// Under the lock of the table.
+	// Under the lock of the Table.
 	id               uint64
 	hash             uint64
 	partition        int

@@ -19,7 +19,7 @@ type link struct {
 	table    *Table
 	owner    replica.Member
 
-	// Under the lock of the table.
+	// Under the lock of the Table.
 	near      map[uint64]bool   // the owner's list, by hash
 	cursor    near.Position     // of that list
 	restarted near.Position     // of the last whole list: the owner has accepted no policy before that
@@ -122,7 +122,7 @@ func (l *link) renew(f *flight, r *Reply) {
 	for i, policy := range f.policies {
 		if r.Accepted[i] {
 			l.accepted[idOf(policy)] = true
-		} else if policy.Limit == budget.ThrottleTable { // the owner's Redis port is full
+		} else if policy.Limit == budget.ThrottleTable { // the owner has no room for throttles
 			delete(l.accepted, idOf(policy))
 		}
 	}

@@ -75,7 +75,7 @@ type routes struct {
 	nodes       int     // members of the table
 	links       []*link // one for each owner
 	byPartition []*link // nil: the partition has no owner
-	pausedUntil int64   // see Table.pauseFor; under the lock of the table
+	pausedUntil int64   // see Table.pauseFor; under the lock of the Table
 }
 
 // otherOwner returns the link to the owner of a partition, if that is another node.
