@@ -87,7 +87,7 @@ func TestAFullLogMergesEventsOnTheSafeSide(t *testing.T) {
 	a := mustCompile(t, s)
 	m := &key{rule: a}
 	var log []int64
-	now := int64(t0)
+	now := t0
 	passed := 0
 	for range 5000 {
 		now += rnd.Int64N(2 * second)

@@ -34,7 +34,7 @@ func (k *key) version(epoch uint32) int {
 func (k *key) noteChange(epoch uint32, serial uint64) {
 	v := version{epoch: epoch, serial: serial, spent: k.spent, first: k.now, at: k.now}
 	if i := k.version(epoch); i >= 0 {
-		v.spent = v.spent + k.versions[i].spent
+		v.spent += k.versions[i].spent
 		v.first = k.versions[i].first
 	}
 	k.setVersion(v)

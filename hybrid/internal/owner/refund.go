@@ -30,7 +30,7 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 	} else {
 		k.state = rule.Refund(k.state, k.now, n, taken)
 	}
-	k.spent = k.spent - (k.remaining() - before)
+	k.spent -= k.remaining() - before
 	k.changed = true
 	k.markRefund(at != 0, later, fullAt)
 }

@@ -75,7 +75,7 @@ func (k *key) countUses(r *Request) {
 	// What is left of the idle time counts as its earliest part. So no later report can use the same refill again.
 	k.fullAt -= int64(used)
 	k.idle = max(0, k.idle-int64(used))
-	k.spent = k.spent + min(n, maxSpent)
+	k.spent += min(n, maxSpent)
 	k.changed = true
 
 	// The record stays for a while even if the tokens have refilled by now, because it says which refill is used up.

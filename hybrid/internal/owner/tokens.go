@@ -101,7 +101,7 @@ func (k *key) charge(n int64) {
 		k.noteFull(k.record.Expires, k.now)
 	}
 	k.state = k.policy.Rule.Charge(k.state, k.now, n)
-	k.spent = k.spent + min(n, maxSpent)
+	k.spent += min(n, maxSpent)
 	k.changed = true
 }
 
@@ -121,7 +121,7 @@ func (k *key) chargeDebt(r *Request) {
 		return
 	}
 	k.state = rule.Add(k.state, r.Debt, k.now, r.N)
-	k.spent = k.spent + before - k.remaining()
+	k.spent += before - k.remaining()
 	k.changed = true
 }
 
