@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/ring"
 )
 
 const day = 24 * time.Hour
@@ -122,6 +123,23 @@ func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
 		time.Sleep(2*time.Duration(inlineSweep) + time.Second)
 		if e.FindInline(s.Name) != nil {
 			t.Error("the limit is still known")
+		}
+	})
+}
+
+func TestASleepingNodeEvictsValuesOnTime(t *testing.T) {
+	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limit) {
+		time.Sleep(90 * time.Minute)
+		var r Records
+		e.Values().Begin(&r, ring.Slot("k"))
+		change := Change{Key: "k"}
+		change.Set(0, []byte("1"), (r.Now()+sec)/ms, r.Now())
+		if !r.Commit([]Change{change}) || e.Values().Len() != 1 {
+			t.Fatal("the value is not stored")
+		}
+		time.Sleep(time.Minute)
+		if n := e.Values().Len(); n != 0 {
+			t.Errorf("%d values are left after their expiry", n)
 		}
 	})
 }
