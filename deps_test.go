@@ -58,6 +58,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/words", ""},
 	{"internal/connections", "internal/openfiles"},
 	{"internal/keytable", "internal/budget internal/words"},
+	{"internal/costs", "internal/spelling"},
 	{"internal/testkit/judge", "bucket"},
 	{"redisapi/internal/socket", "internal/connections"},
 	{"redisapi/internal/resp", "redisapi/internal/keyspace"},
@@ -88,11 +89,10 @@ var layers = []struct{ pkg, may string }{
 	{"internal/node/keys", "hybrid internal/node/errs"},
 	{"internal/node/published", "internal/wire"},
 	{"internal/node/statefile", "cluster hybrid internal/node/errs"},
-	{"internal/node/costs", "internal/spelling"},
 	{"internal/node/waiting", "bucket hybrid internal/node/errs internal/node/keys internal/node/lazymap"},
 	{"internal/node", "cluster hybrid ring cluster/askall internal/node/statefile"},
 	{"inspect", parts + " internal/topk internal/wire"},
-	{".", parts + " inspect internal/node/costs internal/node/lazymap " +
+	{".", parts + " inspect internal/costs internal/node/lazymap " +
 		"internal/node/published internal/node/statefile internal/node/waiting"},
 
 	// The middleware and its helpers use only the public API. See TestTheMiddlewareUsesOnlyThePublicAPI.

@@ -4,8 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/costs"
+	"github.com/jatah-io/jatah/internal/costs"
 )
 
 // KeyLimit is a limit as it applies to one key. Callers share it, and must not change it.
@@ -26,7 +25,7 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 		found, _ := l.cache.others.Load(plan)
 		cached, _ = found.(*cachedKeyLimit)
 	}
-	spec, routes := plan.Current(), l.costs.Load()
+	spec, routes := plan.Current(), l.limit.Costs()
 	if cached != nil && cached.spec == spec && cached.costs == routes {
 		return cached.limit
 	}
@@ -39,9 +38,8 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	return cached.limit
 }
 
-func newKeyLimit(spec hybrid.Spec, plan string, routes *costs.Table) *KeyLimit {
-	spec.Plans, spec.Overrides = nil, nil
-	limit := limitOf(spec)
+func newKeyLimit(limit Limit, plan string, routes *costs.Table) *KeyLimit {
+	limit.Plans, limit.Overrides = nil, nil
 	limit.Costs = routes.Map()
 	return &KeyLimit{Limit: limit, Plan: namedPlan(plan)}
 }
@@ -55,6 +53,6 @@ type keyLimitCache struct {
 // cachedKeyLimit is a KeyLimit with the definition that it was made from.
 type cachedKeyLimit struct {
 	limit *KeyLimit // a pointer, so that a caller who keeps it does not keep all plans in memory
-	spec  *hybrid.Spec
+	spec  *Limit
 	costs *costs.Table
 }

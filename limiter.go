@@ -3,13 +3,10 @@ package jatah
 import (
 	"context"
 	"fmt"
-	"strings"
-	"sync/atomic"
 	"time"
 	"weak"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/costs"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/lazymap"
@@ -31,14 +28,17 @@ type Limiter struct {
 	plans   lazymap.Map[*Limiter]
 	removed lazymap.Map[weak.Pointer[Limiter]] // the Limiters of removed plans, while callers have them
 	now     func() int64                       // the engine's clock
-	costs   atomic.Pointer[costs.Table]
 	waiters *waiting.Room
 	cache   keyLimitCache
 }
 
-func newLimiter(h *hybrid.Limit, now func() int64, slack time.Duration) *Limiter {
-	l := &Limiter{limit: h, now: now, waiters: waiting.New(h, now, slack)}
-	h.OnTokensBack(l.wake)
+func (n *Node) newLimiter(limit *hybrid.Limit) *Limiter {
+	now := n.parts.Engine.Now
+	l := &Limiter{limit: limit, now: now, waiters: waiting.New(limit, now, n.cfg.slack())}
+	limit.OnTokensBack(l.wake)
+	if n.parts.Leaving.Load() {
+		l.endWaits()
+	}
 	return l
 }
 
@@ -49,12 +49,8 @@ const MaxKey = keys.Max
 // A single part stays as it is, unless it begins with a zero byte. [inspect.SplitKey] returns the parts again.
 func Key(parts ...string) string { return keys.Join(parts...) }
 
-// Limit returns the current definition.
-func (l *Limiter) Limit() Limit {
-	d := limitOf(l.limit.Spec())
-	d.Costs = l.costs.Load().Map()
-	return d
-}
+// Limit returns the current definition, with its defaults.
+func (l *Limiter) Limit() Limit { return l.limit.Spec() }
 
 // Take takes cost tokens from a key, or denies the request and takes nothing. A cost of 0 only checks the key. The key
 // has 1 to 1024 bytes. If the limit has a Parent, Take charges both.
@@ -129,7 +125,7 @@ func (l *Limiter) endWaits() { l.each(func(x *Limiter) { x.waiters.Close() }) }
 func (l *Limiter) bad(err error) Decision { return badDecision(l.limit, err) }
 
 func badDecision(l *hybrid.Limit, err error) Decision {
-	return Decision{Mode: l.Spec().Mode, Err: err}
+	return Decision{Mode: l.Current().Mode, Err: err}
 }
 
 // Peek asks the owner for the state of a key, and changes nothing. The State may lack what other nodes have let in
@@ -137,7 +133,7 @@ func badDecision(l *hybrid.Limit, err error) Decision {
 // numbers that this node knew, and their Age.
 func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 	if err := keys.Check(key); err != nil {
-		return State{Limit: l.limit.Spec().Name, Key: key}, err
+		return State{Limit: l.limit.Current().Name, Key: key}, err
 	}
 	st, err := l.limit.Peek(ctx, key)
 	st.Plan = namedPlan(st.Plan)
@@ -175,11 +171,11 @@ func (l *Limiter) Reset(ctx context.Context, key string) error {
 // Cost returns the cost of a route by Limit.Costs, or 1 if no entry matches. An exact entry wins, then the longest
 // prefix. So "/search/*" matches "/search/" and "/search/a", but not "/search". Routes are compared byte for byte,
 // without cleaning or unescaping.
-func (l *Limiter) Cost(route string) int64 { return l.costs.Load().Of(route) }
+func (l *Limiter) Cost(route string) int64 { return l.limit.Costs().Of(route) }
 
 // HighestCost is [Limiter.Cost] for a URL path that a client has written. Unless the path itself is listed, it costs at
 // least as much as the routes that differ from it in case, in a trailing slash or in a suffix such as ".json".
-func (l *Limiter) HighestCost(path string) int64 { return l.costs.Load().Highest(path) }
+func (l *Limiter) HighestCost(path string) int64 { return l.limit.Costs().Highest(path) }
 
 // Plan returns the Limiter for one of Limit.Plans. The name "" gives the limit itself. An unknown name gives
 // ErrInvalid. If the plan is removed later, its Limiter uses the limit's own amounts.
@@ -202,23 +198,18 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 		if x := removed.Value(); x != nil {
 			return x, false
 		}
-		x := &Limiter{limit: p, root: l, now: l.now, waiters: l.waiters.ForPlan(p)}
-		x.costs.Store(l.costs.Load())
-		return x, false
+		return &Limiter{limit: p, root: l, now: l.now, waiters: l.waiters.ForPlan(p)}, false
 	})
 	return x, nil
 }
 
 // namedPlan returns the name of a plan, or "" for the hidden plan of an override.
 func namedPlan(name string) string {
-	if ownPlan(name) {
+	if hybrid.IsOverridePlan(name) {
 		return ""
 	}
 	return name
 }
-
-// ownPlan reports whether a plan is the hidden plan of an override. Only these have a colon in their name.
-func ownPlan(name string) bool { return strings.Contains(name, ":") }
 
 // each calls f for l and for the limiters of its plans.
 func (l *Limiter) each(f func(*Limiter)) {
@@ -255,8 +246,8 @@ func planOf(l *hybrid.Limit, name string) (*hybrid.Limit, error) {
 	if name == "" {
 		return l, nil
 	}
-	s := l.Spec()
-	if _, ok := s.Plans[name]; ok && !ownPlan(name) {
+	s := l.Current()
+	if _, ok := s.Plans[name]; ok {
 		if p, ok := l.Plan(name); ok {
 			return p, nil
 		}

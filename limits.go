@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/costs"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -20,8 +19,7 @@ import (
 // keeps the tokens that it has left, up to the new Burst. A key of a window keeps its count. Only a change to or from
 // mode Split resets the keys, so one more burst may pass. On this node, the definition wins over a published one.
 func (n *Node) Limit(l Limit) (*Limiter, error) {
-	s, err := l.spec()
-	if err != nil {
+	if err := l.Validate(); err != nil {
 		return nil, err
 	}
 	n.defining.Lock()
@@ -29,39 +27,40 @@ func (n *Node) Limit(l Limit) (*Limiter, error) {
 	if n.parts.Leaving.Load() {
 		return nil, ErrClosed
 	}
-	if n.mustMakeWay(&s) {
-		if problems := n.parts.Engine.CheckAll([]hybrid.Spec{s}, []string{s.Name}); problems != nil {
+	if n.mustDropPublished(&l) {
+		if problems := n.parts.Engine.CheckAll([]Limit{l}, []string{l.Name}); problems != nil {
 			return nil, problems[0]
 		}
-		n.makeWay(s.Name)
+		n.dropPublished(l.Name)
 	}
-	x, err := n.define(s, l.Costs)
-	n.adopt(s.Name)
-	return x, err
+	limiter, err := n.defineOwn(l)
+	n.syncPublished(l.Name)
+	return limiter, err
 }
 
-// define gives a checked definition to the engine and to its Limiter. The caller holds n.defining.
-func (n *Node) define(s hybrid.Spec, routes map[string]int64) (*Limiter, error) {
-	h, err := n.parts.Engine.Define(s)
+// defineOwn defines a limit of this program. The caller holds n.defining.
+func (n *Node) defineOwn(l Limit) (*Limiter, error) {
+	limiter, err := n.define(l)
+	if err == nil {
+		n.own[l.Name] = true
+	}
+	return limiter, err
+}
+
+// define gives a valid definition to the engine, and tells its Limiter. The caller holds n.defining.
+func (n *Node) define(l Limit) (*Limiter, error) {
+	handle, err := n.parts.Engine.Define(l)
 	if err != nil {
 		return nil, err
 	}
-	x, ok := n.limiters.Load(s.Name)
+	limiter, ok := n.limiters.Load(l.Name)
 	if !ok {
-		x = newLimiter(h, n.parts.Engine.Now, n.cfg.slack())
-		if n.parts.Leaving.Load() {
-			x.endWaits()
-		}
+		limiter = n.newLimiter(handle)
+		n.limiters.Store(l.Name, limiter)
 	}
-	x.forgetRemoved()
-	table := costs.New(routes)
-	x.each(func(x *Limiter) { x.costs.Store(table) })
-	if !ok {
-		n.limiters.Store(s.Name, x)
-	}
-	x.each(func(x *Limiter) { x.waiters.Redefined() })
-	n.own[s.Name] = true
-	return x, nil
+	limiter.forgetRemoved()
+	limiter.each(func(plan *Limiter) { plan.waiters.Redefined() })
+	return limiter, nil
 }
 
 // Lookup returns the Limiter of a limit, or false if the node has no limit of this name.
@@ -71,18 +70,11 @@ func (n *Node) Lookup(name string) (*Limiter, bool) {
 	return l, err == nil
 }
 
-// Limits returns the definitions of all limits, sorted by name.
+// Limits returns the definitions of all limits with their defaults, sorted by name.
 func (n *Node) Limits() []Limit {
-	var ls []Limit
-	for _, s := range n.parts.Engine.Specs() {
-		d := limitOf(s)
-		if l, ok := n.limiters.Load(s.Name); ok {
-			d.Costs = l.costs.Load().Map()
-		}
-		ls = append(ls, d)
-	}
-	slices.SortFunc(ls, func(a, b Limit) int { return strings.Compare(a.Name, b.Name) })
-	return ls
+	limits := n.parts.Engine.Specs()
+	slices.SortFunc(limits, func(a, b Limit) int { return strings.Compare(a.Name, b.Name) })
+	return limits
 }
 
 // RemoveLimit removes a limit that this program has defined, and reports whether there was one.
@@ -94,29 +86,29 @@ func (n *Node) Limits() []Limit {
 func (n *Node) RemoveLimit(name string) bool {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	return n.release(name)
+	return n.removeOwn(name)
 }
 
-// release does the work of RemoveLimit. The caller holds n.defining.
-func (n *Node) release(name string) bool {
+// removeOwn does the work of RemoveLimit. The caller holds n.defining.
+func (n *Node) removeOwn(name string) bool {
 	if !n.own[name] {
 		return false
 	}
 	delete(n.own, name)
-	if n.adopt(name); n.pub.used[name] == nil {
+	n.syncPublished(name)
+	if n.catalog.inUse[name] == nil {
 		n.remove(name)
 	}
 	return true
 }
 
 // remove drops a limit, published or not. The caller holds n.defining.
-func (n *Node) remove(name string) bool {
-	ok := n.parts.Engine.Remove(name)
+func (n *Node) remove(name string) {
+	n.parts.Engine.Remove(name)
 	delete(n.own, name)
-	if l, had := n.limiters.LoadAndDelete(name); had {
-		l.endWaits()
+	if limiter, ok := n.limiters.LoadAndDelete(name); ok {
+		limiter.endWaits()
 	}
-	return ok
 }
 
 // SetLimits replaces all limits that this program has defined, for example after reloading a file. It works like
@@ -126,8 +118,7 @@ func (n *Node) remove(name string) bool {
 // If any limit is wrong, nothing changes. The error then joins one ErrLimit for each wrong limit. A closed node
 // returns ErrClosed.
 func (n *Node) SetLimits(limits ...Limit) error {
-	specs, err := specsOf(limits)
-	if err != nil {
+	if err := validateAll(limits); err != nil {
 		return err
 	}
 	n.defining.Lock()
@@ -135,69 +126,75 @@ func (n *Node) SetLimits(limits ...Limit) error {
 	if n.parts.Leaving.Load() {
 		return ErrClosed
 	}
-	gone := n.notAmong(specs)
-	// A limit is not missing if a published one takes its place.
-	missing := slices.DeleteFunc(slices.Clone(gone), func(name string) bool { return n.pub.defs[name] != nil })
-	var way []string
-	for i := range specs {
-		if n.mustMakeWay(&specs[i]) {
-			way = append(way, specs[i].Name)
+	omitted := n.ownLimitsNotIn(limits)
+	// A limit does not vanish if a published one takes its place.
+	isPublished := func(name string) bool { return n.catalog.entries[name] != nil }
+	vanishing := slices.DeleteFunc(slices.Clone(omitted), isPublished)
+	var displaced []string // published limits
+	for i := range limits {
+		if n.mustDropPublished(&limits[i]) {
+			displaced = append(displaced, limits[i].Name)
 		}
 	}
-	if problems := n.parts.Engine.CheckAll(specs, append(missing, way...)); problems != nil {
-		return joinLimits(limits, problems)
+	if problems := n.parts.Engine.CheckAll(limits, slices.Concat(vanishing, displaced)); problems != nil {
+		return joinProblems(limits, problems)
 	}
-	n.makeWay(way...)
-	for _, i := range parentsFirst(specs) {
-		if _, err := n.define(specs[i], limits[i].Costs); err != nil {
-			return &errs.LimitError{Limit: limits[i].Name, Err: err}
+	for _, name := range displaced {
+		n.dropPublished(name)
+	}
+	for _, l := range parentsFirst(limits) {
+		if _, err := n.defineOwn(l); err != nil {
+			return &errs.LimitError{Limit: l.Name, Err: err}
 		}
 	}
 	// Remove limits last, because one of them may have been a parent until now.
-	for _, name := range gone {
-		n.release(name)
+	for _, name := range omitted {
+		n.removeOwn(name)
 	}
-	n.adopt(slices.Collect(maps.Keys(n.own))...)
+	n.syncPublished(slices.Collect(maps.Keys(n.own))...)
 	return nil
 }
 
 // CheckLimits returns the error that [Start] would return for these limits, without starting a node. In addition to
-// [Limit.Validate], it finds repeated names and bad parents.
+// Limit.Validate, it finds repeated names and bad parents.
 func CheckLimits(limits ...Limit) error {
-	specs, err := specsOf(limits)
-	if err != nil {
+	if err := validateAll(limits); err != nil {
 		return err
 	}
-	byName, problems := make(map[string]*hybrid.Spec, len(specs)), make([]error, len(specs))
-	for i := range specs {
-		byName[specs[i].Name] = &specs[i]
+	find := finderOf(limits)
+	problems := make([]error, len(limits))
+	for i := range limits {
+		_, problems[i] = hybrid.CheckParents(&limits[i], find)
 	}
-	for i := range specs {
-		_, problems[i] = hybrid.CheckParents(&specs[i], func(name string) *hybrid.Spec { return byName[name] })
-	}
-	return joinLimits(limits, problems)
+	return joinProblems(limits, problems)
 }
 
-func specsOf(limits []Limit) ([]hybrid.Spec, error) {
-	specs, problems := make([]hybrid.Spec, len(limits)), make([]error, len(limits))
+// finderOf returns a function that finds one of the limits by its name, or returns nil.
+func finderOf(limits []Limit) func(name string) *Limit {
+	byName := make(map[string]*Limit, len(limits))
+	for i := range limits {
+		byName[limits[i].Name] = &limits[i]
+	}
+	return func(name string) *Limit { return byName[name] }
+}
+
+// validateAll checks each limit by itself, and that no name is repeated.
+func validateAll(limits []Limit) error {
+	problems := make([]error, len(limits))
 	seen := make(map[string]bool, len(limits))
-	bad := false
 	for i, l := range limits {
-		if specs[i], problems[i] = l.spec(); problems[i] == nil && seen[l.Name] {
+		problems[i] = l.Validate()
+		if problems[i] == nil && seen[l.Name] {
 			problems[i] = fmt.Errorf("%w %q: the name is given twice; rename or remove one of the limits",
 				ErrLimit, l.Name)
 		}
 		seen[l.Name] = true
-		bad = bad || problems[i] != nil
 	}
-	if bad {
-		return nil, joinLimits(limits, problems)
-	}
-	return specs, nil
+	return joinProblems(limits, problems)
 }
 
-// joinLimits joins the errors of several limits, each with the limit's name.
-func joinLimits(limits []Limit, problems []error) error {
+// joinProblems joins the errors of several limits, each with the limit's name. It returns nil if all are nil.
+func joinProblems(limits []Limit, problems []error) error {
 	var all []error
 	for i, err := range problems {
 		if err != nil {
@@ -207,48 +204,26 @@ func joinLimits(limits []Limit, problems []error) error {
 	return errors.Join(all...)
 }
 
-// notAmong returns the sorted names of this program's limits that are not in specs.
-func (n *Node) notAmong(specs []hybrid.Spec) (gone []string) {
-	stay := make(map[string]bool, len(specs))
-	for i := range specs {
-		stay[specs[i].Name] = true
+// ownLimitsNotIn returns the sorted names of this program's limits that the list lacks.
+func (n *Node) ownLimitsNotIn(limits []Limit) []string {
+	omitted := maps.Clone(n.own)
+	for i := range limits {
+		delete(omitted, limits[i].Name)
 	}
-	for name := range n.own {
-		if !stay[name] {
-			gone = append(gone, name)
-		}
-	}
-	slices.Sort(gone)
-	return gone
+	return slices.Sorted(maps.Keys(omitted))
 }
 
-// parentsFirst returns the indexes of specs, with each parent before its children. Defining limits in this order never
-// creates a cycle of parents on the way from the old set to the new one.
-func parentsFirst(specs []hybrid.Spec) []int {
-	index := make(map[string]int, len(specs))
-	for i := range specs {
-		index[specs[i].Name] = i
-	}
-	order, depth := make([]int, len(specs)), make([]int, len(specs))
-	for i := range specs {
-		order[i] = i
-		for up := i; depth[i] <= len(specs); depth[i]++ {
-			parent, ok := index[specs[up].Parent]
-			if !ok {
-				break
-			}
-			up = parent
+// parentsFirst returns the limits with each parent before its children. Defining limits in this order never creates a
+// cycle of parents on the way from the old set to the new one. The limits must not form a cycle themselves.
+func parentsFirst(limits []Limit) []Limit {
+	find := finderOf(limits)
+	depth := make(map[string]int, len(limits))
+	for _, l := range limits {
+		for parent := find(l.Parent); parent != nil; parent = find(parent.Parent) {
+			depth[l.Name]++
 		}
 	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(depth[a], depth[b]) })
-	return order
-}
-
-// limitsByName returns the definitions for package inspect, which cannot name their type.
-func (n *Node) limitsByName() map[string]any {
-	byName := map[string]any{}
-	for _, l := range n.Limits() {
-		byName[l.Name] = l
-	}
-	return byName
+	sorted := slices.Clone(limits)
+	slices.SortStableFunc(sorted, func(a, b Limit) int { return cmp.Compare(depth[a.Name], depth[b.Name]) })
+	return sorted
 }

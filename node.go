@@ -36,10 +36,10 @@ type Node struct {
 	closeErr error
 	hangUp   context.CancelFunc // ends the engine's probes
 
-	defining sync.Mutex // allows one change of limits at a time, and guards own and pub
+	defining sync.Mutex // allows one change of limits at a time, and guards own and catalog
 	limiters *xsync.Map[string, *Limiter]
 	own      map[string]bool // the limits that Config.Limits, Limit and SetLimits have defined
-	pub      *catalog
+	catalog  *catalog
 }
 
 // Start makes a node, joins its cluster, and returns when the node is ready to decide. ctx bounds only the start.
@@ -67,7 +67,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := specsOf(cfg.Limits); err != nil { // fail now, and not after the seeds have answered
+	if err := validateAll(cfg.Limits); err != nil { // fail now, and not after the seeds have answered
 		return nil, err
 	}
 	n := newNode(cfg)
@@ -81,7 +81,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return n, nil
 	}
 	cc := cfg.cluster()
-	cc.Register = n.pub.reg
+	cc.Register = n.catalog.register
 	net := network{n: n}
 	net.ctx, n.hangUp = context.WithCancel(context.Background())
 	_, err = cluster.Start(ctx, cc, cluster.Events{
@@ -119,11 +119,12 @@ func newNode(cfg Config) *Node {
 	n.parts = &node.Parts{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
 		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
-		Ready: n.Ready, Limits: n.limitsByName, InlineSpecs: n.inlineSpecs, Published: n.isPublished,
+		Ready: n.Ready,
 	}
 	n.parts.Topics = askall.New(cfg.Node, n.parts.Leaving.Load)
 	n.inspect, n.watch = inspect.New(n.parts)
-	n.pub = newCatalog(n)
+	n.catalog = newCatalog(n)
+	n.parts.Published = n.catalog.Published
 	return n
 }
 
@@ -144,11 +145,11 @@ func (n *Node) openState() (err error) {
 	if n.cfg.StateDir != "" {
 		n.parts.State, err = statefile.Open(statefile.Config{
 			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
-			Engine: n.parts.Engine, Register: n.pub.reg, Changes: n.pub.changes, Restored: n.adoptAll,
+			Engine: n.parts.Engine, Register: n.catalog.register, Changes: n.catalog.changes, Restored: n.syncAllPublished,
 			SyncInterval: cmp.Or(n.cfg.SyncInterval, defaultSync), Alone: n.cfg.alone(), Logger: n.cfg.Logger,
 		})
 	}
-	n.adoptAll()
+	n.syncAllPublished()
 	return err
 }
 
@@ -388,7 +389,7 @@ func (n *Node) endWaits() {
 		return true
 	})
 	for _, l := range n.parts.Engine.InlineHandles() {
-		l.(*Limiter).endWaits()
+		limiterOf(l).endWaits()
 	}
 }
 

@@ -232,16 +232,16 @@ func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 func arrive(t *testing.T, n *Node, change func(r *cluster.Register)) {
 	t.Helper()
 	r := cluster.NewRegister(nil)
-	if err := r.Restore(n.pub.reg.Encode()); err != nil {
+	if err := r.Restore(n.catalog.register.Encode()); err != nil {
 		t.Fatal(err)
 	}
 	change(r)
-	if err := n.pub.reg.Restore(r.Encode()); err != nil {
+	if err := n.catalog.register.Restore(r.Encode()); err != nil {
 		t.Fatal(err)
 	}
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	n.adopt(r.Names()...)
+	n.syncPublished(r.Names()...)
 }
 
 func put(t *testing.T, r *cluster.Register, ls ...Limit) {
@@ -373,10 +373,10 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	if _, ok := n.Lookup("new"); ok || strings.Count(log.String(), "this version cannot read") != 2 {
 		t.Errorf("%v: %s", ok, log)
 	}
-	n.pub.changed()
+	n.catalog.requestSave()
 	n.Close()
 	n, log = begin(t, dir, "n1")
-	if b, _ := n.pub.reg.Get("new"); string(b) != string(odd) {
+	if b, _ := n.catalog.register.Get("new"); string(b) != string(odd) {
 		t.Errorf("kept as %q", b)
 	}
 	if strings.Count(log.String(), "cannot read") != 2 {
@@ -394,7 +394,7 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 	n, _ := begin(t, dir, "n1")
 	x := mustPublish(t, n, hourly("api", 10))
 	mustPublish(t, n, hourly("gone", 10))
-	old := n.pub.reg.Encode()
+	old := n.catalog.register.Encode()
 	if err := n.Unpublish(t.Context(), "gone"); err != nil {
 		t.Fatal(err)
 	}
@@ -413,10 +413,10 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 	if !ok || !n.Inspect().Published("api") || remaining(t, x, "k") != 7 {
 		t.Fatalf("after a restart: %v", ok)
 	}
-	if err := n.pub.reg.Restore(old); err != nil {
+	if err := n.catalog.register.Restore(old); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := n.pub.reg.Get("gone"); ok {
+	if _, ok := n.catalog.register.Get("gone"); ok {
 		t.Error("a removed limit is back")
 	}
 	n.Close()
@@ -448,7 +448,7 @@ func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
 				t.Fatal(err)
 			}
 			arrive(t, n, func(r *cluster.Register) { put(t, r, hourly("other", 10)) })
-			n.pub.changed()
+			n.catalog.requestSave()
 			time.Sleep(2*stateInterval + time.Second)
 			synctest.Wait()
 			if !strings.Contains(log.String(), "published limits not written") {
@@ -468,7 +468,7 @@ func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
 				t.Fatal(err)
 			}
 			next, _ := begin(t, copied, "n1")
-			if names := next.pub.reg.Names(); strings.Join(names, " ") != "api other" {
+			if names := next.catalog.register.Names(); strings.Join(names, " ") != "api other" {
 				t.Errorf("ended %v: %q", ended, names)
 			}
 		})

@@ -1,9 +1,177 @@
 package hybrid
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/costs"
 )
+
+// maxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.
+const maxBurst = 1 << 50
+
+var (
+	limitNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.\-/:]{1,64}$`)
+	planNamePattern  = regexp.MustCompile(`^[A-Za-z0-9_.\-]{1,64}$`)
+)
+
+// Validate returns an error that wraps ErrSpec (jatah.ErrLimit) if the definition is wrong. It cannot see the other
+// limits: jatah.CheckLimits also checks the chain of parents.
+func (s Spec) Validate() error {
+	if !limitNamePattern.MatchString(s.Name) {
+		return fmt.Errorf("%w: the name %.80q must be 1 to 64 characters out of letters, "+
+			"digits and _.-/: without spaces", ErrSpec, s.Name)
+	}
+	if isRate(s.Name) {
+		return fmt.Errorf("%w: the name %q reads as a rate; choose another name, "+
+			"or use this text in requests without defining it", ErrSpec, s.Name)
+	}
+	return s.validateSettings()
+}
+
+func isRate(text string) bool {
+	_, err := bucket.ParseRate(text)
+	return err == nil
+}
+
+// errorf returns an error that wraps ErrSpec and names the limit.
+func (s *Spec) errorf(format string, args ...any) error {
+	return fmt.Errorf("%w %q: %w", ErrSpec, s.Name, fmt.Errorf(format, args...))
+}
+
+// validateSettings is Validate for a limit of any name. Inline limits and throttles have names that no user can give.
+func (s Spec) validateSettings() error {
+	if err := s.validateOwn(); err != nil {
+		return err
+	}
+	if err := s.validatePlanNames(); err != nil {
+		return err
+	}
+	if err := s.validateOverrides(); err != nil {
+		return err
+	}
+	largest := s.Capacity()
+	plans := s.PlanSpecs()
+	for _, name := range slices.Sorted(maps.Keys(plans)) {
+		if err := plans[name].validateOwn(); err != nil {
+			return fmt.Errorf("%w (in plan %q)", err, name)
+		}
+		largest = max(largest, plans[name].Capacity())
+	}
+	if err := costs.Check(s.Costs, largest); err != nil {
+		return s.errorf("%w", err)
+	}
+	return nil
+}
+
+// validateOwn checks all fields but Name, Plans, Overrides and Costs.
+func (s Spec) validateOwn() error {
+	s = s.withOwnDefaults()
+	if err := cmp.Or(s.validateAmounts(), s.validateParent()); err != nil {
+		return err
+	}
+	if _, err := s.compile(); err != nil {
+		return s.errorf("%w", err)
+	}
+	isFraction := s.Overshoot >= 0 && s.Overshoot <= 1 // false for NaN
+	switch {
+	case int(s.Mode) >= len(modeNames):
+		return s.errorf("mode %d does not exist", s.Mode)
+	case int(s.Fallback) >= len(fallbackNames):
+		return s.errorf("fallback %d does not exist", s.Fallback)
+	case !isFraction:
+		return s.errorf("overshoot is %v; it must be a fraction of the burst, from 0 to 1", s.Overshoot)
+	case !s.permits() && s.TTL != 0:
+		return s.errorf("ttl is %v; only the algorithm concurrency has a ttl, so leave it out", s.TTL)
+	case s.permits() && s.TTL < time.Millisecond:
+		return s.errorf("ttl is %v; a permit lives for at least 1ms", s.TTL)
+	case s.permits() && s.Overshoot != 0:
+		return s.errorf("overshoot has no meaning for concurrency; leave it out")
+	}
+	return nil
+}
+
+// validateAmounts finds the common mistakes in rates and burst, for which it has better advice than package bucket.
+func (s *Spec) validateAmounts() error {
+	rates := s.rates()
+	deniesAll := slices.ContainsFunc(rates, func(rate bucket.Rate) bool { return rate.Count == 0 })
+	switch {
+	case len(rates) == 0 && !s.permits():
+		return s.errorf("the rate is missing; set one, or a rate of 0 per second to deny all")
+	case deniesAll && s.Burst > 0:
+		return s.errorf("a rate of 0 denies everything, so the burst of %d is never used; "+
+			"leave the burst out to deny all, or give a quota a slow rate such as %d/year", s.Burst, s.Burst)
+	case len(s.Rates) > 0 && s.Rate != (bucket.Rate{}):
+		return s.errorf("rate and rates are both given; write all of them in rates")
+	case !s.isPlainBucket():
+		return nil
+	}
+	if err := s.Rate.Validate(); err != nil {
+		return s.errorf("%w", err)
+	}
+	switch {
+	case !deniesAll && s.Burst < 1:
+		return s.errorf("burst is %d; it must be at least 1", s.Burst)
+	case s.Burst < 0 || s.Burst > maxBurst:
+		return s.errorf("burst is %d; it must be between 0 and %d", s.Burst, int64(maxBurst))
+	}
+	return nil
+}
+
+func (s *Spec) validateParent() error {
+	if s.Parent == "" {
+		return nil
+	}
+	if s.permits() {
+		return s.errorf("a limit of algorithm concurrency has no parent: permits are not tokens")
+	}
+	isName := limitNamePattern.MatchString(s.Parent) && !isRate(s.Parent)
+	if !isName || s.Parent == s.Name {
+		return s.errorf("the parent %.80q must be the name of another limit", s.Parent)
+	}
+	return nil
+}
+
+func (s *Spec) validatePlanNames() error {
+	if s.permits() && len(s.Plans)+len(s.Overrides) > 0 {
+		return s.errorf("a limit of algorithm concurrency has neither plans nor overrides; " +
+			"define separate limits instead")
+	}
+	for name := range s.Plans {
+		if !planNamePattern.MatchString(name) {
+			return s.errorf("the plan name %.80q must be 1 to 64 characters out of letters, digits and _.-", name)
+		}
+	}
+	return nil
+}
+
+// validateOverrides checks all fields of the overrides but their amounts.
+func (s *Spec) validateOverrides() error {
+	type target struct{ key, prefix string }
+	seen := make(map[target]bool, len(s.Overrides))
+	for _, o := range s.Overrides {
+		hasKey, hasPrefix := o.Key != "", o.Prefix != ""
+		_, planExists := s.Plans[o.Plan]
+		text := cmp.Or(o.Key, o.Prefix)
+		switch {
+		case hasKey == hasPrefix:
+			return s.errorf("an override is for a key or for a prefix; give one of them")
+		case seen[target{o.Key, o.Prefix}]:
+			return s.errorf("two overrides for %q", text)
+		case o.Plan != "" && o.hasAmounts():
+			return s.errorf("the override for %q has a plan and amounts; give one of them", text)
+		case o.Plan != "" && !planExists:
+			return s.errorf("the override of key %q names plan %q, which does not exist", text, o.Plan)
+		}
+		seen[target{o.Key, o.Prefix}] = true
+	}
+	return nil
+}
 
 // CheckAll returns the errors that Define would give if all specs were defined and the limits in gone removed.
 // It returns nil if all are good, and otherwise one entry for each. A name in both lists is removed first.
@@ -16,7 +184,7 @@ func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
 	for i := range specs {
 		next[specs[i].Name] = &specs[i]
 	}
-	after := func(name string) *Spec {
+	find := func(name string) *Spec {
 		if s, ok := next[name]; ok {
 			return s
 		}
@@ -28,7 +196,7 @@ func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
 		if slices.Contains(gone, specs[i].Name) {
 			old = nil
 		}
-		if err := check(&specs[i], old, after); err != nil {
+		if err := check(&specs[i], old, find); err != nil {
 			if errs == nil {
 				errs = make([]error, len(specs))
 			}
@@ -38,25 +206,15 @@ func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
 	return errs
 }
 
-// check validates s, which replaces old if that is not nil. after finds the other definitions.
-func check(s, old *Spec, after func(name string) *Spec) error {
-	if err := s.Validate(); err != nil {
+// check validates s, which replaces old if that is not nil. find returns the other definitions.
+func check(s, old *Spec, find func(name string) *Spec) error {
+	if err := s.validateSettings(); err != nil {
 		return err
 	}
-	if old != nil {
-		if err := checkChange(old, s); err != nil {
-			return err
-		}
+	if old != nil && old.permits() != s.permits() {
+		return s.errorf("the algorithm cannot change to or from concurrency while the limit is in use; " +
+			"remove it first, or give the new one another name")
 	}
-	_, err := CheckParents(s, after)
+	_, err := CheckParents(s, find)
 	return err
-}
-
-// checkChange refuses to change a limit between permits and tokens while it is in use.
-func checkChange(old, next *Spec) error {
-	if old.permits() != next.permits() {
-		return fmt.Errorf("%w %q: the algorithm cannot change to or from concurrency while the limit is in use; "+
-			"remove it first, or give the new one another name", ErrSpec, next.Name)
-	}
-	return nil
 }

@@ -50,11 +50,9 @@ type visitor struct {
 func dayLimits() []Spec {
 	const day = 24 * time.Hour
 	rule := func(algorithm string) Spec {
-		rate := bucket.Per(100, day)
-		rule := &bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}}
-		return Spec{Name: algorithm, Rate: rate, Burst: 100, Rule: rule}
+		return Spec{Name: algorithm, Rate: bucket.Per(100, day), Algorithm: algorithm}
 	}
-	pro := map[string]Amounts{"pro": {Rate: bucket.Per(60, day), Burst: 60}}
+	pro := map[string]Plan{"pro": {Rate: bucket.Per(60, day), Burst: 60}}
 	return []Spec{
 		{Name: "api", Rate: bucket.Per(1000, day), Burst: 1000},
 		{Name: "plans", Rate: bucket.Per(20, day), Burst: 20, Plans: pro},
@@ -145,7 +143,7 @@ func (c *crowd) arrive() {
 	c.after(int64(c.rng.ExpFloat64()*float64(30*ms)), c.arrive)
 	u := c.newUser(c.rng.IntN(len(c.specs)))
 	s := c.specs[u.spec]
-	costs := []int64{1, max(1, s.Burst/int64(1+c.rng.IntN(6)))}
+	costs := []int64{1, max(1, s.Capacity()/int64(1+c.rng.IntN(6)))}
 	var at int64
 	for range 1 + c.rng.IntN(8) {
 		c.after(at, func() { c.request(u, costs[c.rng.IntN(2)]) })
@@ -223,7 +221,7 @@ func (c *crowd) stranded(u *visitor, cost, dearest int64) bool {
 	}
 	if c.specs[u.spec].Rate.Per == time.Second {
 		end += sec // until it has refilled
-		dearest = max(dearest, c.specs[u.spec].Burst/2)
+		dearest = max(dearest, c.specs[u.spec].Capacity()/2)
 	}
 	return c.late > 0 && c.now < end && u.Room(worldEpoch+c.now) < float64(cost+max(dearest, u.unanswered))
 }

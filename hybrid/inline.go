@@ -10,7 +10,9 @@ import (
 
 	"github.com/puzpuzpuz/xsync/v4"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/costs"
 )
 
 // InlineLimits is the name under which statistics count all limits of DefineInline. No other limit can have it.
@@ -60,11 +62,12 @@ func (r *recentLimit) use() *Limit {
 	return r.limit
 }
 
-// inlineBytes is about what an inline limit takes, with its handle. A long name stands for many rates or costs.
+// inlineBytes is about what an inline limit takes, with its wrapper. A long name stands for many rates or costs.
 func inlineBytes(name string) int64 { return 2048 + 32*int64(len(name)) }
 
 func (i *inlineLimits) init() {
-	i.recent, i.alive = xsync.NewMap[string, *recentLimit](), xsync.NewMap[string, weak.Pointer[Limit]]()
+	i.recent = xsync.NewMap[string, *recentLimit]()
+	i.alive = xsync.NewMap[string, weak.Pointer[Limit]]()
 }
 
 func (i *inlineLimits) find(name string) *Limit {
@@ -72,37 +75,38 @@ func (i *inlineLimits) find(name string) *Limit {
 	return p.Value()
 }
 
-// FindInline returns the handle that DefineInline has lately returned for a text, or nil.
-func (e *Engine) FindInline(text string) (handle any) {
+// Wrapper returns what the function wrap of DefineInline has made for the limit. It is nil for a named limit.
+func (l *Limit) Wrapper() any { return l.handle }
+
+// FindInline returns the limit that DefineInline has lately returned for a text.
+func (e *Engine) FindInline(text string) (*Limit, bool) {
 	recent, ok := e.inline.recent.Load(text)
 	if !ok {
-		return nil
+		return nil, false
 	}
-	return recent.use().handle
+	return recent.use(), true
 }
 
-// DefineInline returns the handle on a limit whose name is its definition. text is one spelling of that definition.
-// wrap makes the handle if the limit is new. The error wraps ErrSpec, or is ErrTooManyInline.
-func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handle any, err error) {
+// DefineInline returns a limit whose name is its definition. s is the result of ParseSpec for the text.
+// The error wraps ErrSpec, or is ErrTooManyInline.
+//
+// If the limit is new, wrap makes the caller's own object for it. The limit keeps that object alive: see Wrapper.
+func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (*Limit, error) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
-	l, size := e.inline.find(s.Name), inlineBytes(s.Name)
+	size := inlineBytes(s.Name)
 	full := e.inline.recent.Size() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
+	l := e.inline.find(s.Name)
 	if l == nil {
 		if full {
-			if !e.inline.warned {
-				e.inline.warned = true
-				e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
-					"or define limits under names", "definitions", e.inline.recent.Size(), "refused", s.Name)
-			}
+			e.warnInlineFull(s.Name)
 			return nil, ErrTooManyInline
 		}
-		// All count together, or each definition would add series to the metrics.
-		all, _ := e.Define(Spec{Name: InlineLimits}) // a limit without a rate is valid
-		if l, err = e.newInline(s, all.stats); err != nil {
+		var err error
+		l, err = e.newInline(s, e.inlineCounts(), wrap)
+		if err != nil {
 			return nil, err
 		}
-		l.handle = wrap(l)
 		e.inline.alive.Store(s.Name, weak.Make(l))
 		// A permit may keep the limit long after its last request, so the limit counts until it is really gone.
 		e.budget.Add(budget.Definitions, size)
@@ -112,44 +116,67 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (handl
 		e.inline.recent.Store(text, &recentLimit{limit: l})
 		e.inline.bytes += size
 	}
-	return l.handle, nil
+	return l, nil
+}
+
+// warnInlineFull logs the first refusal since the last sweep. The caller holds e.inline.mu.
+func (e *Engine) warnInlineFull(refused string) {
+	if e.inline.warned {
+		return
+	}
+	e.inline.warned = true
+	e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
+		"or define limits under names", "definitions", e.inline.recent.Size(), "refused", refused)
+}
+
+// inlineCounts returns the counters that all inline limits share. Otherwise each would add series to the metrics.
+func (e *Engine) inlineCounts() *limitCounts {
+	all, _ := e.Define(Spec{Name: InlineLimits, Rate: bucket.Per(0, time.Second)}) // this definition is valid
+	return all.stats
 }
 
 // PreviewInline is like DefineInline, but the engine keeps nothing of a limit that is new.
-func (e *Engine) PreviewInline(_ string, s Spec, wrap func(*Limit) any) (handle any, err error) {
+func (e *Engine) PreviewInline(s Spec, wrap func(*Limit) any) (*Limit, error) {
 	if l := e.inline.find(s.Name); l != nil {
-		return l.handle, nil
+		return l, nil
 	}
 	counts := new(limitCounts)
 	counts.init(e.Now())
-	l, err := e.newInline(s, counts)
-	if err != nil {
-		return nil, err
-	}
-	return wrap(l), nil
+	return e.newInline(s, counts, wrap)
 }
 
-func (e *Engine) newInline(s Spec, counts *limitCounts) (*Limit, error) {
+func (e *Engine) newInline(s Spec, counts *limitCounts, wrap func(*Limit) any) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
 	if err := check(&s, nil, e.specOf); err != nil {
 		return nil, err
 	}
 	l := e.newLimit(counts)
+	l.costs.Store(costs.New(s.Costs))
+	s.Costs = nil
 	l.define("", s)
+	l.handle = wrap(l)
 	return l, nil
 }
 
-// InlineHandles returns the handles on all inline limits that may still be in use.
-func (e *Engine) InlineHandles() (handles []any) {
+// InlineHandles returns all inline limits that may still be in use, in no order.
+func (e *Engine) InlineHandles() (limits []*Limit) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
 	for _, p := range e.inline.alive.Range {
 		if l := p.Value(); l != nil {
-			handles = append(handles, l.handle)
+			limits = append(limits, l)
 		}
 	}
-	return handles
+	return limits
+}
+
+// InlineSpecs returns the definitions of InlineHandles.
+func (e *Engine) InlineSpecs() (specs []Spec) {
+	for _, l := range e.InlineHandles() {
+		specs = append(specs, l.Spec())
+	}
+	return specs
 }
 
 // tickInline forgets the idle limits and throttles that requests have brought along.
@@ -163,11 +190,12 @@ func (e *Engine) tickInline(now int64) {
 func (i *inlineLimits) sweep(now int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.sweptAt, i.warned = now, false
-	for text, s := range i.recent.Range {
-		if s.idle.Swap(true) {
+	i.sweptAt = now
+	i.warned = false
+	for text, recent := range i.recent.Range {
+		if wasIdle := recent.idle.Swap(true); wasIdle {
 			i.recent.Delete(text)
-			i.bytes -= inlineBytes(s.limit.Current().Name)
+			i.bytes -= inlineBytes(recent.limit.Current().Name)
 		}
 	}
 	for name, p := range i.alive.Range {

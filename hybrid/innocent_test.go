@@ -59,7 +59,7 @@ func TestNewLimitsAndPlansStartFull(t *testing.T) {
 		check("new limit", "", 90)
 		s.Burst = 200
 		check("raised limit", "", 200)
-		s.Plans = map[string]Amounts{"pro": {Rate: s.Rate, Burst: 300}}
+		s.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: 300}}
 		check("new plan", "pro", 300)
 	}
 }

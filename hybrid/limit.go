@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"reflect"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/costs"
 )
 
 // Limit is a handle on one limit of an engine, or on one of its plans. It stays valid while the definition changes.
@@ -27,6 +27,7 @@ type family struct {
 	gone   atomic.Bool
 	stats  *limitCounts
 	handle any // see DefineInline
+	costs  atomic.Pointer[costs.Table]
 
 	onTokensBack atomic.Pointer[func(key string)]
 	easedAt      atomic.Int64 // see ParentEasedSince
@@ -35,7 +36,7 @@ type family struct {
 // definition is the compiled Spec of one plan. A change makes a new one, which ends all credit of the old one.
 type definition struct {
 	owner.Policy
-	spec        Spec
+	spec        compiledSpec
 	limit       *Limit // keeps an inline limit alive while a debt points to this policy
 	parent      *Limit
 	private     bool                           // see Engine.placesPrivately
@@ -47,7 +48,7 @@ type definition struct {
 // planTable says which plan holds for a key. It never changes.
 type planTable struct {
 	byName, byKey map[string]*Limit
-	prefixes      []Override // the longest first
+	prefixes      []prefixOverride // the longest first
 
 	gone []string                       // the plans in byName that the definition no longer has, the oldest first
 	held map[string]weak.Pointer[Limit] // older plans that are gone, while a caller has their handles
@@ -61,11 +62,16 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	if err := check(&s, e.specOf(s.Name), e.specOf); err != nil {
 		return nil, err
 	}
-	l, ok := e.Lookup(s.Name)
-	if !ok {
+	s = s.withDefaults()
+	l, exists := e.Lookup(s.Name)
+	if !exists {
 		l = e.newLimit(new(limitCounts))
 		l.stats.init(e.Now())
-	} else if d := l.def.Load(); reflect.DeepEqual(d.spec, s) && d.parent == l.Parent() {
+	}
+	// The costs are kept apart, so that a change of costs alone ends no credit.
+	l.costs.Store(costs.New(s.Costs))
+	s.Costs = nil
+	if d := l.def.Load(); exists && d.spec.Equal(s) && d.parent == l.Parent() {
 		return l, nil
 	}
 	if e.changesStanding(&s) {
@@ -104,21 +110,19 @@ func (e *Engine) newLimit(stats *limitCounts) *Limit {
 	return l
 }
 
-func (l *Limit) define(plan string, s Spec) {
-	if s.queues() && s.Mode == Hybrid {
-		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
-	}
+func (l *Limit) define(plan string, spec Spec) {
+	s, _ := spec.compile() // the definition has been checked
 	if s.DryRun {
 		l.e.overflow.hadDryRun.Store(true)
 	}
-	rule, _ := s.Compile() // the definition has been checked
+	rule := s.rule
 	d := &definition{Policy: owner.NewPolicy(s.Name, plan, rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)
 	if !l.e.alone() {
 		s.setStanding(&d.Policy)
 	}
 	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
-	averages := s.Rule != nil && s.Rule.BurstTime > 0
+	averages := s.BurstTime > 0
 	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
 	tooSlow := d.Standing && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
 	d.givesCredit = s.Mode == Hybrid && !averages && !tooSlow
@@ -162,11 +166,22 @@ func (e *Engine) Specs() (specs []Spec) {
 	return specs
 }
 
-// Spec is the limit's present definition.
-func (l *Limit) Spec() Spec { return *l.Current() }
+// Spec returns the limit's present definition, with its defaults.
+func (l *Limit) Spec() Spec {
+	s := l.Current().clone()
+	s.Costs = l.Costs().Map()
+	return s
+}
 
-// Current is Spec without the copy. The caller must not change it. Another pointer means another definition.
-func (l *Limit) Current() *Spec { return &l.def.Load().spec }
+// Current is Spec without the copy, and without Costs. The caller must not change it. Another pointer means another
+// definition.
+func (l *Limit) Current() *Spec { return &l.def.Load().spec.Spec }
+
+// Costs returns the present costs of routes. Another pointer may mean other costs.
+func (l *Limit) Costs() *costs.Table { return l.costs.Load() }
+
+// Capacity is Spec.Capacity of the present definition.
+func (l *Limit) Capacity() int64 { return l.def.Load().spec.Burst }
 
 // PlanName is the name of the plan that this handle is for. "" is the limit itself.
 func (l *Limit) PlanName() string { return l.def.Load().Plan }
@@ -193,8 +208,8 @@ func (t *planTable) pick(l *Limit, key string) *Limit {
 		return plan
 	}
 	for _, o := range t.prefixes {
-		if strings.HasPrefix(key, o.Key) {
-			return t.byName[o.Plan]
+		if strings.HasPrefix(key, o.prefix) {
+			return t.byName[o.plan]
 		}
 	}
 	return l

@@ -71,7 +71,7 @@ func TestAnotherAlgorithmKeepsWhatWasUsed(t *testing.T) {
 
 func TestALowerLimitTakesCreditBack(t *testing.T) {
 	s := testSpec(1000, 1e6) // too large for standing credit
-	s.Plans = map[string]Amounts{"free": {Rate: slow(2).Rate, Burst: 2}}
+	s.Plans = map[string]Plan{"free": {Rate: slow(2).Rate, Burst: 2}}
 	for first := range 3 {
 		for _, c := range []struct {
 			next Spec
@@ -109,9 +109,9 @@ func TestRecallDuringAChangeOfMode(t *testing.T) {
 // withPlans has 10 tokens, and 200 in the plan pro.
 func withPlans(algorithm string) Spec {
 	s, pro := yearly(algorithm, 10), yearly(algorithm, 200)
-	s.Plans = map[string]Amounts{"pro": {pro.Rate, pro.Burst, pro.Rule}}
-	s.Overrides = []Override{{Key: "vip", Plan: "pro"}, {Key: "in:", Prefix: true, Plan: "pro"}, {Key: "in:x"},
-		{Key: "in:test:", Prefix: true}}
+	s.Plans = map[string]Plan{"pro": pro.amounts()}
+	s.Overrides = []Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Plan: "pro"}, {Key: "in:x"},
+		{Prefix: "in:test:"}}
 	return s
 }
 
@@ -148,11 +148,11 @@ func TestPlansChangeLive(t *testing.T) {
 	everywhere(t, withPlans("token_bucket"), func(t *testing.T, u user) {
 		pro, s := u.as("pro"), withPlans("token_bucket")
 		pro.passes(180)
-		for _, s.Plans = range []map[string]Amounts{nil, {"pro": {Rate: s.Rate, Burst: -1}}} {
+		for _, s.Plans = range []map[string]Plan{nil, {"pro": {Rate: s.Rate, Burst: -1}}} {
 			_, err := u.e.Define(s)
 			u.check(errors.Is(err, ErrSpec), "the plans %v: %v", s.Plans, err)
 		}
-		s.Plans = map[string]Amounts{"pro": {Rate: s.Rate, Burst: 50}}
+		s.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: 50}}
 		u.change(s)
 		pro.has(20)
 		u.change(slow(10))
@@ -187,7 +187,7 @@ func TestAnOwnerDecidesForALimitThatItLacks(t *testing.T) {
 func TestADeploymentAddsAPlan(t *testing.T) {
 	s := withPlans("token_bucket")
 	for _, s.Fallback = range []Fallback{FallbackShare, FallbackWait} {
-		_, a, _ := threeUsers(t, s.with(Amounts{s.Rate, s.Burst, s.Rule}))
+		_, a, _ := threeUsers(t, s.with(s.amounts()))
 		a.under("api", s).as("pro").passes(120)
 		a.w.spec = s
 		a.w.roll(0, 3)

@@ -5,13 +5,10 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/bucket"
 )
 
 func permitSpec(most int64, ttl time.Duration) Spec {
-	return Spec{Name: "api", Rate: bucket.Per(1, time.Second), Burst: most, TTL: ttl,
-		Rule: &bucket.Spec{Algorithm: "concurrency", Max: most}}
+	return Spec{Name: "api", Algorithm: Concurrency, Max: most, TTL: ttl}
 }
 
 // impatient is the context of a caller that does not wait. Its request goes on without it.
@@ -23,7 +20,7 @@ func impatient() context.Context {
 
 // acquires takes permits until the first refusal, and returns their number.
 func (n *simNode) acquires(key string) (got int) {
-	for ; int64(got) <= n.w.spec.Burst; got++ {
+	for ; int64(got) <= n.w.spec.Max; got++ {
 		if p, _ := n.limit.Acquire(n.ctx(), key, 0); p == nil {
 			break
 		}
@@ -64,8 +61,8 @@ func (j *jobs) count() {
 		forgot := func(o *simNode) bool { return o.view[n.id] == 0 }
 		if !n.alive || p.l.e != n.e || n.e.closed() || slices.ContainsFunc(alive, forgot) {
 			delete(j.held, p)
-		} else if held[p.key]++; held[p.key] > j.spec.Burst {
-			j.t.Fatalf("at %d ms more than %d permits of %s are held", j.now/ms, j.spec.Burst, p.key)
+		} else if held[p.key]++; held[p.key] > j.spec.Max {
+			j.t.Fatalf("at %d ms more than %d permits of %s are held", j.now/ms, j.spec.Max, p.key)
 		}
 		j.peak = max(j.peak, held[p.key])
 	}

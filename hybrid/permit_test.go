@@ -4,13 +4,10 @@ import (
 	"errors"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/bucket"
 )
 
 func atOnce(permits int64) Spec {
-	return Spec{Name: "api", Rate: bucket.Per(1, time.Second), Burst: permits, TTL: time.Minute,
-		Rule: &bucket.Spec{Algorithm: "concurrency", Max: permits}}
+	return Spec{Name: "api", Algorithm: Concurrency, Max: permits, TTL: time.Minute}
 }
 
 func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
@@ -43,9 +40,8 @@ func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 	}
 }
 
-func TestPermitsOfAnOverride(t *testing.T) {
-	s := atOnce(1)
-	s.Plans, s.Overrides = map[string]Amounts{"pro": {s.Rate, 2, atOnce(2).Rule}}, []Override{{Key: "k", Plan: "pro"}}
+func TestPermitsInDryRun(t *testing.T) {
+	s := atOnce(2)
 	s.DryRun = true
 	everywhere(t, s, func(t *testing.T, u user) {
 		for i := range 3 {

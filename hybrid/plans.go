@@ -4,34 +4,36 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"weak"
 )
 
-// keptGone is how many plans a limit remembers that earlier changes have removed. It also remembers all that the last
-// change has removed. The key of a remembered plan changes its amounts as of the removal, and keeps the tokens it has
-// left. The key of a forgotten plan changes them at its next use, and keeps what it has used.
-const keptGone = 64
+// maxRemovedPlans is how many plans a limit remembers that earlier changes have removed. The limit also remembers all
+// plans that the last change has removed. The key of a remembered plan changes its amounts as of the removal, and
+// keeps the tokens it has left. The key of a forgotten plan changes them at its next use, and keeps what it has used.
+const maxRemovedPlans = 64
+
+// prefixOverride names the plan of all keys with a prefix.
+type prefixOverride struct{ prefix, plan string }
 
 // definePlans defines the plans of s. A plan that is gone gets the limit's own amounts.
 func (l *Limit) definePlans(s Spec) {
 	old := cmp.Or(l.plans.Load(), &planTable{})
 	t := &planTable{byName: map[string]*Limit{"": l}, byKey: map[string]*Limit{}}
-	for name, amounts := range s.Plans {
+	for name, spec := range s.PlanSpecs() {
 		t.byName[name] = cmp.Or(old.find(name), &Limit{family: l.family})
-		t.byName[name].define(name, s.with(amounts))
+		t.byName[name].define(name, spec)
 	}
 	for name, plan := range t.inherit(old) {
-		plan.define(name, s.with(Amounts{s.Rate, s.Burst, s.Rule}))
+		plan.define(name, s.with(s.amounts()))
 	}
 	for _, o := range s.Overrides {
-		if o.Prefix {
-			t.prefixes = append(t.prefixes, o)
+		if o.Prefix != "" {
+			t.prefixes = append(t.prefixes, prefixOverride{prefix: o.Prefix, plan: o.planName()})
 		} else {
-			t.byKey[o.Key] = t.byName[o.Plan]
+			t.byKey[o.Key] = t.byName[o.planName()]
 		}
 	}
-	slices.SortStableFunc(t.prefixes, func(a, b Override) int { return len(b.Key) - len(a.Key) })
+	slices.SortStableFunc(t.prefixes, func(a, b prefixOverride) int { return len(b.prefix) - len(a.prefix) })
 	l.plans.Store(t)
 }
 
@@ -44,29 +46,38 @@ func (t *planTable) find(name string) *Limit {
 }
 
 // inherit adds the plans of an older table that t lacks and that are still of use. It returns them.
-func (t *planTable) inherit(old *planTable) (gone map[string]*Limit) {
-	isBack := func(name string) bool { return t.byName[name] != nil }
-	earlier := slices.DeleteFunc(slices.Clone(old.gone), isBack)
-	forget := max(0, len(earlier)-keptGone)
+func (t *planTable) inherit(old *planTable) (inherited map[string]*Limit) {
+	isDefined := func(name string) bool { return t.byName[name] != nil }
+	removedEarlier := slices.DeleteFunc(slices.Clone(old.gone), isDefined)
+	excess := max(0, len(removedEarlier)-maxRemovedPlans)
+	forgotten, remembered := removedEarlier[:excess], removedEarlier[excess:]
+	inherited = map[string]*Limit{}
 
-	gone, t.held = map[string]*Limit{}, map[string]weak.Pointer[Limit]{}
-	for _, name := range slices.AppendSeq(slices.Clone(earlier[:forget]), maps.Keys(old.held)) {
-		if plan := old.find(name); plan != nil && !isBack(name) && !isOwnPlan(name) {
-			gone[name], t.held[name] = plan, weak.Make(plan)
+	// A forgotten plan lives on while a caller has its handle. No caller has that of an override.
+	t.held = map[string]weak.Pointer[Limit]{}
+	for _, name := range slices.AppendSeq(slices.Clone(forgotten), maps.Keys(old.held)) {
+		plan := old.find(name)
+		if plan == nil || isDefined(name) || IsOverridePlan(name) {
+			continue
 		}
+		t.held[name] = weak.Make(plan)
+		inherited[name] = plan
 	}
-	now := maps.Clone(old.byName) // the plans that this change removes
-	for _, name := range old.gone {
-		delete(now, name)
-	}
-	t.gone = slices.Concat(earlier[forget:], slices.DeleteFunc(slices.Sorted(maps.Keys(now)), isBack))
+
+	removedNow := slices.DeleteFunc(old.definedNames(), isDefined)
+	t.gone = slices.Concat(remembered, removedNow)
 	for _, name := range t.gone {
-		gone[name], t.byName[name] = old.byName[name], old.byName[name]
+		t.byName[name] = old.byName[name]
+		inherited[name] = old.byName[name]
 	}
-	return gone
+	return inherited
 }
 
-// isOwnPlan says that a name comes from Override.Own. No caller has a handle on such a plan.
-func isOwnPlan(name string) bool {
-	return strings.HasPrefix(name, "key:") || strings.HasPrefix(name, "prefix:")
+// definedNames returns the sorted names of the plans that are not gone.
+func (t *planTable) definedNames() []string {
+	defined := maps.Clone(t.byName)
+	for _, name := range t.gone {
+		delete(defined, name)
+	}
+	return slices.Sorted(maps.Keys(defined))
 }

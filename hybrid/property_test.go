@@ -75,7 +75,7 @@ func (s schedule) play(t testing.TB, seed uint64, extra float64) {
 	if w.loss = s.loss; s.forever {
 		w.cfg.Grace = -1
 	}
-	if r := s.spec.Rule; r != nil && r.BurstTime > 0 {
+	if r := s.spec; r.BurstTime > 0 {
 		// A token that is counted a moment later can move the end of a burst by one of the 16 slices.
 		slice := (float64(r.BurstRate.Count) - rate) * r.BurstTime.Seconds() / 16
 		extra, w.judge.Lag = extra+slice, time.Duration((slice+5)/rate*float64(sec))
@@ -100,9 +100,9 @@ func (s schedule) perLoss(rate float64) float64 {
 	case s.loss <= 0.05 && strings.Trim(s.faults, "jlRw") == "":
 		return 0
 	case strings.Trim(s.faults, "chrjlRw") == "":
-		return min(float64(s.spec.Burst), 4*rate*0.5)
+		return min(float64(s.spec.Capacity()), 4*rate*0.5)
 	}
-	return float64(s.spec.Burst)
+	return float64(s.spec.Capacity())
 }
 
 // TestNothingAboveTheLimit is the first promise. With fallback wait, owners keep to burst + rate*t. With fallback
@@ -122,7 +122,7 @@ func TestExcessOfOvershoot(t *testing.T) {
 		eachSeed(t, faults, func(t *testing.T, seed uint64) {
 			s := variant((seed+uint64(i))%4, faults, FallbackWait)
 			s.spec.Overshoot = 0.3
-			s.play(t, seed, 0.3*float64(s.spec.Burst))
+			s.play(t, seed, 0.3*float64(s.spec.Capacity()))
 		})
 	}
 }
@@ -172,7 +172,7 @@ func TestRulesAreUsedUp(t *testing.T) {
 			w := quiet(t, 3, 0, ruledBy(rule).in(mode, FallbackShare))
 			w.load(4*w.rule(w.spec).PerSecond(), 3, func() bool { return true })
 			w.run(20 * sec)
-			if got := w.judge.Utilization(); got < cmp.Or(least[w.spec.Rule.Algorithm], 0.98) {
+			if got := w.judge.Utilization(); got < cmp.Or(least[w.spec.Algorithm], 0.98) {
 				t.Errorf("%s, %v: %.3f of the limit was used", rule, mode, got)
 			}
 			w.verify(0)
@@ -241,7 +241,7 @@ func oneCrash(t testing.TB, seed uint64, s Spec) {
 	}
 	w.sleep(4 * sec)
 	// The dead node takes its credit along, and the tokens of the answers that it had not sent.
-	least := s.Burst - int64(w.rule(s).PerSecond()) - 20
+	least := s.Capacity() - int64(w.rule(s).PerSecond()) - 20
 	if got := w.excess(); got > 1e-6 || x.used < least {
 		t.Errorf("%d tokens passed, %.2f of them beyond the limit; want at least %d and none", x.used, got, least)
 	}

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -32,8 +31,7 @@ func TestCreditBeginsWithTheSecondUseInASecond(t *testing.T) {
 }
 
 func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
-	twoRates, strict := testSpec(1000, 1000), lending()
-	twoRates.Rule = &bucket.Spec{Rates: []bucket.Rate{twoRates.Rate, bucket.Per(7200, time.Hour)}}
+	twoRates, strict := ruledBy("1000/s+7200/h"), lending()
 	strict.Mode = Strict
 	wants := map[*Spec]int64{new(slow(1000)): 0, new(testSpec(50, 1e5)): 50, &twoRates: 2, &strict: 0}
 	for s, want := range wants {

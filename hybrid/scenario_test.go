@@ -23,8 +23,10 @@ func ruledBy(text string) Spec {
 	if err != nil {
 		panic(err)
 	}
-	spec := rule.Spec()
-	return Spec{Name: "api", Rate: spec.Rates[0], Burst: rule.Limit(), Rule: &spec}
+	r := rule.Spec()
+	return Spec{Name: "api", Algorithm: r.Algorithm, Rates: r.Rates, Burst: r.Burst, Calendar: r.Calendar,
+		Timezone: r.Timezone, Queue: r.Queue, MaxWait: r.MaxWait, MaxLog: r.MaxLog,
+		BurstRate: r.BurstRate, BurstThreshold: r.BurstThreshold, BurstTime: r.BurstTime}.withDefaults()
 }
 
 // eachQuota runs a test for limits of 90 tokens that gain next to nothing meanwhile, one of each kind.
@@ -128,7 +130,7 @@ func (w *world) verifyQuotas() {
 		if got := w.counted(key); got != used {
 			w.t.Fatalf("%s has used %d, and %s counts %d", key, used, w.owner(key).name, got)
 		}
-		if rest := w.spec.Burst - used; rest > 0 && !n.ask(key, rest).OK || n.ask(key, 1).OK {
+		if rest := w.spec.Capacity() - used; rest > 0 && !n.ask(key, rest).OK || n.ask(key, 1).OK {
 			w.t.Fatalf("%s does not get exactly the %d that it has left", key, rest)
 		}
 	}

@@ -47,7 +47,7 @@ func TestAsksShareMessagesThatFitAPacket(t *testing.T) {
 		_, a, _ := threeUsers(t, s)
 		seen := a.spy()
 		for i, u := range a.neighbours(200) {
-			a.take(u.key, s.Burst/2, func(Decision) {})
+			a.take(u.key, s.Capacity()/2, func(Decision) {})
 			a.check(i > 0 || seen.asks == 1 && len(seen.sent[0]) < 100, "a lone ask has left as %q", seen.sent)
 		}
 		a.w.sleep(2 * roundTrip)

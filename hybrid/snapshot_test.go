@@ -48,7 +48,7 @@ func TestWhatASavedKeyHasLeft(t *testing.T) {
 func TestEveryRuleOutlivesItsProcess(t *testing.T) {
 	hourly := func(n int64) bucket.Rate { return bucket.Per(n, time.Hour) }
 	rates := []bucket.Rate{hourly(50)}
-	for _, rule := range []bucket.Spec{
+	for _, s := range []Spec{
 		{Rates: []bucket.Rate{hourly(50), bucket.Per(100, 5*time.Hour)}},
 		{Algorithm: "fixed_window", Rates: rates, Calendar: "hour", Timezone: "Asia/Kolkata"},
 		{Algorithm: "sliding_window", Rates: rates},
@@ -57,8 +57,8 @@ func TestEveryRuleOutlivesItsProcess(t *testing.T) {
 		{Algorithm: "burst_average", Rates: rates, Burst: 50, BurstRate: hourly(200), BurstThreshold: hourly(25),
 			BurstTime: 4 * time.Hour},
 	} {
-		s := Spec{Name: "api", Rate: rates[0], Rule: &rule, Plans: map[string]Amounts{"pro": {hourly(99), 99, nil}}}
-		s.Burst = (&world{t: t}).rule(s).Limit()
+		s.Name = "api"
+		s.Plans = map[string]Plan{"pro": {Rate: hourly(99)}}
 		twin, u := loneUser(t, s, Config{}), loneUser(t, s, Config{})
 		for i := range 60 {
 			pause, cost, plan := twin.w.uniform(600*sec), 1+twin.w.rng.Int64N(20), []string{"", "pro"}[i/20%2]

@@ -1,166 +1,239 @@
 package hybrid
 
 import (
-	"fmt"
+	"maps"
+	"math"
+	"math/bits"
+	"reflect"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// Spec is the definition of one limit. It is a plain value.
+// The values of Spec.Algorithm. If you are not sure, use TokenBucket.
+const (
+	TokenBucket    = "token_bucket"    // Burst at once, and Rate over time; the default
+	FixedWindow    = "fixed_window"    // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
+	AnchoredWindow = "anchored_window" // like FixedWindow, but a window begins with the key's first use
+	SlidingWindow  = "sliding_window"  // like FixedWindow, but the previous window counts in part
+	SlidingLog     = "sliding_log"     // exactly Rate.Count in any Rate.Per; remembers each request
+	LeakyBucket    = "leaky_bucket"    // like TokenBucket; with Queue or MaxWait it spaces requests out
+	Concurrency    = "concurrency"     // Max permits held at once; no rate
+	BurstAverage   = "burst_average"   // BurstRate while the average is below BurstThreshold, then Rate
+)
+
+// Spec defines one limit. Programs know it as jatah.Limit, and the methods that its fields name are those of package
+// jatah. Most limits need only Name, Rate and Burst. Fields of other algorithms must be zero.
+//
+// Do not change the slices and maps of a Spec that you gave to a node, or got from one.
 type Spec struct {
-	Name      string
-	Rate      bucket.Rate  // tokens per duration; count 0 denies everything
-	Burst     int64        // tokens that a full key holds: the largest cost
-	Rule      *bucket.Spec // nil: a token bucket. Otherwise Rate is the rule's first rate, and Burst its capacity.
-	Mode      Mode
-	Fallback  Fallback
-	Overshoot float64       // the part of the burst that may be exceeded to save waiting; 0 to 1
-	TTL       time.Duration // of a permit: the longest life without being renewed
-	DryRun    bool          // count what would be denied, deny nothing
-
-	Plans     map[string]Amounts // other amounts, which a caller names, or an override
-	Overrides []Override
-	Parent    string // each take also takes from the one key of this limit; "": none
-}
-
-// Amounts are the tokens of one plan of a limit. The fields mean what they mean in Spec.
-type Amounts struct {
-	Rate  bucket.Rate
+	// Name has 1 to 64 characters: letters, digits and _ . - / :
+	Name string
+	// Rate is how fast a key gains tokens. PerSecond(0) denies everything, and allows no Burst.
+	Rate bucket.Rate
+	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
+	Rates []bucket.Rate
+	// Burst is the number of tokens in a full key, for the first rate. Default: the count of that rate.
 	Burst int64
-	Rule  *bucket.Spec
+	// Algorithm says how tokens come back over time. Default TokenBucket.
+	Algorithm string
+	// Mode says which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
+	Mode Mode
+	// Overshoot adds this part of Burst, 0 to 1, to the standing credit of all nodes together. It saves waits if Burst
+	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them.
+	// Overshoot has no effect on a limit that cannot get standing credit: see the documentation of package jatah.
+	Overshoot float64
+	// Fallback says how to decide while the key's owner is silent. Default FallbackShare.
+	Fallback Fallback
+	// DryRun allows every request without delay, and counts the ones that the limit would deny. A parent in dry run
+	// has no part in the decisions of its children.
+	DryRun bool
+
+	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.
+	Calendar string
+	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
+	Timezone string
+
+	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
+	Queue int64
+	// MaxWait makes a LeakyBucket a queue with this longest wait. Set Queue, MaxWait or both.
+	MaxWait time.Duration
+
+	// BurstRate is the rate of a BurstAverage limit during a burst.
+	BurstRate bucket.Rate
+	// BurstThreshold is the average rate at which that burst ends.
+	BurstThreshold bucket.Rate
+	// BurstTime is the time over which the average is taken.
+	BurstTime time.Duration
+
+	// Plans are other amounts for groups of users, such as "free" and "pro". Choose one with Limiter.Plan. A key has
+	// the plan of its last request. Used tokens stay used when the plan changes.
+	Plans map[string]Plan
+	// Overrides give some keys other amounts, whatever plan the caller chooses.
+	Overrides []Override
+
+	// MaxLog is how many requests a SlidingLog remembers per key. Beyond that it merges neighbours. Default 1024.
+	MaxLog int
+	// Parent names a limit that caps all keys together. Each take then charges both limits, or neither. All children
+	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
+	Parent string
+	// Costs maps routes to tokens, for Limiter.Cost. A route has at most 1024 bytes, and a last "*" makes it a prefix.
+	// A cost is 0 to the largest burst of the limit and its plans.
+	Costs map[string]int64
+
+	// Max is how many permits of a Concurrency limit a key may hold at once, in the whole cluster.
+	Max int64
+	// TTL is the longest life of a permit that is not renewed. Default one minute.
+	TTL time.Duration
 }
 
-// Override names the plan that holds for some keys, whatever plan a caller names.
+// Plan has the amounts for one group of users. The fields mean the same as in [Spec]. All other settings come from
+// the limit.
+type Plan struct {
+	Rate  bucket.Rate
+	Rates []bucket.Rate
+	Burst int64
+}
+
+// Override gives one key, or all keys with a prefix, a fixed plan or their own amounts. With neither, the keys have
+// the limit's amounts. A Key wins over a Prefix, and a longer prefix over a shorter one.
 type Override struct {
-	Key    string
-	Prefix bool // for all keys that begin with Key. A whole key counts first, then the longest prefix.
-	Plan   string
+	Key    string // exactly this key
+	Prefix string // instead of Key: all keys that begin with this text
+	Plan   string // a name in Spec.Plans; or set the amounts below
+	Rate   bucket.Rate
+	Rates  []bucket.Rate
+	Burst  int64
 }
 
-// Own is the name of a plan for the keys of this override alone; no other plan can have it.
-func (o Override) Own() string {
-	if o.Prefix {
-		return "prefix:" + o.Key
+// Capacity returns the largest cost that can ever pass, in tokens. That is the burst of a bucket, the count of a
+// window, or the length of a queue plus one. With several rates it is the smallest of them. It is 0 if the limit
+// denies everything. The definition must be valid.
+func (s Spec) Capacity() int64 {
+	if s.permits() {
+		return s.Max
+	}
+	if len(s.Rates) == 0 {
+		return s.capacity(0, s.Rate)
+	}
+	least := int64(math.MaxInt64)
+	for i, rate := range s.Rates {
+		least = min(least, s.capacity(i, rate))
+	}
+	return least
+}
+
+// capacity returns the capacity of the i-th rate. Burst applies to the first rate only.
+func (s *Spec) capacity(i int, rate bucket.Rate) int64 {
+	switch {
+	case rate.Count == 0:
+		return 0
+	case i == 0 && s.Burst > 0:
+		return s.Burst
+	case s.queues():
+		return 1 + s.queueLength(rate)
+	case s.Algorithm == BurstAverage:
+		return 1
+	}
+	return rate.Count
+}
+
+// queueLength returns how many whole tokens may wait in the queue.
+func (s *Spec) queueLength(rate bucket.Rate) int64 {
+	length := int64(math.MaxInt64 - 1)
+	if s.Queue > 0 {
+		length = s.Queue
+	}
+	if s.MaxWait <= 0 || rate.Per <= 0 {
+		return length
+	}
+	hi, lo := bits.Mul64(uint64(s.MaxWait), uint64(rate.Count))
+	if hi >= uint64(rate.Per) { // the quotient has more than 64 bits
+		return length
+	}
+	withinMaxWait, _ := bits.Div64(hi, lo, uint64(rate.Per))
+	return int64(min(uint64(length), withinMaxWait))
+}
+
+// Queued reports whether the limit is a queue, whose decisions can have a Delay.
+func (s Spec) Queued() bool { return s.queues() }
+
+// queues is Queued without a copy of s.
+func (s *Spec) queues() bool {
+	bounded := s.Queue > 0 || s.MaxWait > 0
+	return bounded && s.Algorithm == LeakyBucket
+}
+
+// permits reports whether the limit counts permits, and not tokens.
+func (s *Spec) permits() bool { return s.Algorithm == Concurrency }
+
+// Equal compares two definitions field by field. Nil costs equal empty costs.
+func (s Spec) Equal(other Spec) bool {
+	if !maps.Equal(s.Costs, other.Costs) {
+		return false
+	}
+	s.Costs, other.Costs = nil, nil
+	return reflect.DeepEqual(s, other)
+}
+
+// clone returns a copy that shares only Costs with s.
+func (s Spec) clone() Spec {
+	s.Rates = slices.Clone(s.Rates)
+	s.Plans = maps.Clone(s.Plans)
+	for name, plan := range s.Plans {
+		plan.Rates = slices.Clone(plan.Rates)
+		s.Plans[name] = plan
+	}
+	s.Overrides = slices.Clone(s.Overrides)
+	for i, o := range s.Overrides {
+		s.Overrides[i].Rates = slices.Clone(o.Rates)
+	}
+	return s
+}
+
+// PlanSpecs returns a definition for each plan, by name. An override with its own amounts counts as a plan with the
+// name "key:KEY" or "prefix:PREFIX". The results have no plans, overrides or costs.
+func (s Spec) PlanSpecs() map[string]Spec {
+	specs := make(map[string]Spec, len(s.Plans))
+	for name, plan := range s.Plans {
+		specs[name] = s.with(plan)
+	}
+	for _, o := range s.Overrides {
+		if o.hasAmounts() {
+			specs[o.planName()] = s.with(o.amounts())
+		}
+	}
+	return specs
+}
+
+// with returns the definition of one plan.
+func (s Spec) with(plan Plan) Spec {
+	s.Rate, s.Rates, s.Burst = plan.Rate, plan.Rates, plan.Burst
+	s.Plans, s.Overrides, s.Costs = nil, nil, nil
+	return s
+}
+
+// amounts returns the limit's own amounts.
+func (s *Spec) amounts() Plan { return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst} }
+
+func (o *Override) amounts() Plan { return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst} }
+
+func (o *Override) hasAmounts() bool {
+	return o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0
+}
+
+// planName returns the name of the plan that holds for the keys of the override. "" is the limit itself.
+func (o *Override) planName() string {
+	switch {
+	case !o.hasAmounts():
+		return o.Plan
+	case o.Prefix != "":
+		return "prefix:" + o.Prefix
 	}
 	return "key:" + o.Key
 }
 
-// with is the definition of one plan.
-func (s Spec) with(a Amounts) Spec {
-	s.Rate, s.Burst, s.Rule = a.Rate, a.Burst, a.Rule
-	s.Plans, s.Overrides = nil, nil
-	return s
-}
-
-// permits reports whether this is a concurrency limit.
-func (s *Spec) permits() bool { return s.Rule != nil && s.Rule.Algorithm == "concurrency" }
-
-// queues reports whether the limit delays requests.
-func (s *Spec) queues() bool {
-	if s.Rule == nil {
-		return false
-	}
-	return s.Rule.Queue > 0 || s.Rule.MaxWait > 0
-}
-
-// Compile returns the arithmetic of the limit's own amounts.
-func (s *Spec) Compile() (*bucket.Rule, error) {
-	if s.Rule != nil {
-		return bucket.Compile(*s.Rule)
-	}
-	return bucket.Compile(bucket.Spec{Rates: []bucket.Rate{s.Rate}, Burst: s.Burst})
-}
-
-// StandingCredit returns the tokens of a key that each of so many nodes may spend without asking the key's owner.
-// The tokens are 0 if the burst is too small for the number of nodes. eligible is false if the limit has no standing
-// credit with any burst. Plans are not looked at.
-func (s *Spec) StandingCredit(nodes int) (tokens int64, eligible bool) {
-	rule, err := s.Compile()
-	if err != nil {
-		return 0, false
-	}
-	policy := owner.NewPolicy(s.Name, "", rule)
-	s.setStanding(&policy)
-	return policy.Allowance(nodes), policy.Standing
-}
-
-// anyStanding says that the limit or one of its plans is eligible for standing credit.
-func (s *Spec) anyStanding() bool {
-	_, eligible := s.StandingCredit(0)
-	for _, a := range s.Plans {
-		if eligible {
-			break
-		}
-		plan := s.with(a)
-		_, eligible = plan.StandingCredit(0)
-	}
-	return eligible
-}
-
-// setStanding says in the policy whether nodes get standing credit, and how much beyond the limit.
-func (s *Spec) setStanding(t *owner.Policy) {
-	t.Standing = s.Mode == Hybrid && s.Fallback != FallbackWait && owner.AllowsStanding(t.Rule)
-	if t.Standing {
-		t.Overshoot = int64(s.Overshoot * float64(s.Burst))
-	}
-}
-
-// maxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.
-const maxBurst = 1 << 50
-
-// Validate says what is wrong with a definition.
-func (s Spec) Validate() error {
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%w %q: %s", ErrSpec, s.Name, fmt.Sprintf(format, args...))
-	}
-	if err := s.Rate.Validate(); err != nil {
-		return bad("%v", err)
-	}
-	switch {
-	case s.Rate.Count > 0 && s.Burst < 1:
-		return bad("burst is %d; it must be at least 1", s.Burst)
-	case s.Burst < 0 || s.Burst > maxBurst:
-		return bad("burst is %d; it must be between 0 and %d", s.Burst, int64(maxBurst))
-	case int(s.Mode) >= len(modeNames):
-		return bad("mode %d does not exist", s.Mode)
-	case int(s.Fallback) >= len(fallbackNames):
-		return bad("fallback %d does not exist", s.Fallback)
-	case !(s.Overshoot >= 0 && s.Overshoot <= 1):
-		return bad("overshoot is %v; it must be a fraction of the burst, from 0 to 1", s.Overshoot)
-	case s.TTL != 0 && !s.permits():
-		return bad("ttl is %v; only the algorithm concurrency has a ttl, so leave it out", s.TTL)
-	}
-	switch rule, err := s.Compile(); {
-	case err != nil:
-		return bad("%v", err)
-	case s.permits() && s.TTL < time.Millisecond:
-		return bad("ttl is %v; a permit lives for at least 1ms", s.TTL)
-	case s.permits() && s.Overshoot != 0:
-		return bad("overshoot has no meaning for concurrency; leave it out")
-	case rule.DenyAll() != (s.Rate.Count == 0) || !rule.DenyAll() && s.Burst != rule.Limit():
-		return bad("rate and burst are %v and %d; they must be the rule's first rate and its capacity %d",
-			s.Rate, s.Burst, rule.Limit())
-	}
-	return s.validatePlans()
-}
-
-// validatePlans says what is wrong with the plans of a definition.
-func (s Spec) validatePlans() error {
-	for name, a := range s.Plans {
-		if name == "" {
-			return fmt.Errorf("%w %q: a plan without a name", ErrSpec, s.Name)
-		}
-		if err := s.with(a).Validate(); err != nil {
-			return fmt.Errorf("plan %q: %w", name, err)
-		}
-	}
-	for _, o := range s.Overrides {
-		if _, ok := s.Plans[o.Plan]; !ok && o.Plan != "" {
-			return fmt.Errorf("%w %q: the override of key %q names plan %q, which does not exist",
-				ErrSpec, s.Name, o.Key, o.Plan)
-		}
-	}
-	return nil
-}
+// IsOverridePlan reports whether a plan stands for the own amounts of an override. No caller can choose such a plan.
+func IsOverridePlan(name string) bool { return strings.Contains(name, ":") }

@@ -7,7 +7,7 @@ import (
 
 // splits says that each node decides on its own share of a limit. A limit in mode Split with fewer tokens than nodes
 // works like mode Strict. Otherwise some nodes would admit nothing, or all together more than the burst.
-func (e *Engine) splits(s *Spec) bool {
+func (e *Engine) splits(s *compiledSpec) bool {
 	if s.Mode != Split || e.alone() {
 		return false
 	}
@@ -41,7 +41,7 @@ func (e *Engine) followMembers() {
 
 func (l *Limit) followMembers() {
 	if def := l.def.Load(); def.Split != l.e.splits(&def.spec) {
-		l.define(def.Plan, def.spec)
+		l.define(def.Plan, def.spec.Spec)
 	}
 }
 

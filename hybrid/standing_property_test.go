@@ -43,7 +43,7 @@ func rushWorld(t testing.TB, seed uint64, rule string, leastNodes int) (w *world
 // rush sends requests of mixed costs to all nodes within one tick, or in one moment.
 // A greedy user asks for twice the limit. Any other asks for just what an innocent user may have.
 func (w *world) rush(key string, greedy bool) {
-	tokens := 2 * w.spec.Burst
+	tokens := 2 * w.spec.Capacity()
 	if !greedy {
 		lag := w.judge.Lag.Seconds() * w.rule(w.spec).PerSecond()
 		tokens = int64(w.twin(key).Room(worldEpoch+w.now)) - int64(lag)
@@ -135,7 +135,7 @@ func TestRushesUnderFaults(t *testing.T) {
 			}
 			w.sleep(12 * sec)
 			allowance, _ := w.spec.StandingCredit(nodes)
-			w.verifyFaults(float64(int64(silent)*allowance), float64(w.spec.Burst))
+			w.verifyFaults(float64(int64(silent)*allowance), float64(w.spec.Capacity()))
 		})
 	}
 }

@@ -343,7 +343,7 @@ func TestAnOwnerWithoutRoomNeitherConfirmsNorRenews(t *testing.T) {
 
 func TestAChangeOfPlanAddsAtMostHalfTheNewBurst(t *testing.T) {
 	s, pro := perMinute(100), perMinute(1000)
-	s.Plans = map[string]Amounts{"pro": {pro.Rate, pro.Burst, pro.Rule}}
+	s.Plans = map[string]Plan{"pro": pro.amounts()}
 	home, a, b := leasedUsers(t, s)
 	home.as("pro").passes(100)
 	passed := 0

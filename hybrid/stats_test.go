@@ -54,7 +54,7 @@ func TestEachDecisionOfABusyKeyIsCounted(t *testing.T) {
 func TestALogThatIsTooSmallIsReportedOnce(t *testing.T) {
 	var log strings.Builder
 	s := yearly("sliding_log", 100)
-	s.Rule.MaxLog = 8
+	s.MaxLog = 8
 	u := loneUser(t, s, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	for range 20 {
 		u.passes(1)

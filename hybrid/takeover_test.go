@@ -111,7 +111,7 @@ func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
 func TestLostKeysAreUndecided(t *testing.T) {
 	w := quiet(t, 5, 0, creditQuota().in(Hybrid, FallbackWait))
 	o, backup, n := w.roles("k")
-	n.ask("k", w.spec.Burst-50)
+	n.ask("k", w.spec.Capacity()-50)
 	n.borrow("k")
 	o.kill()
 	backup.kill()

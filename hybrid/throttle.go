@@ -55,7 +55,10 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 		return recent.use(), nil
 	}
 	s := Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
-	if err := s.Validate(); err != nil {
+	if burst < 1 { // in a Spec, 0 would mean the default
+		return nil, s.errorf("burst is %d; it must be at least 1", burst)
+	}
+	if err := s.validateSettings(); err != nil {
 		return nil, err
 	}
 	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked

@@ -29,11 +29,11 @@ type twin struct {
 }
 
 func (w *world) rule(s Spec) *bucket.Rule {
-	rule, err := s.Compile()
+	compiled, err := s.compile()
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return rule
+	return compiled.rule
 }
 
 func (w *world) twin(key string) *twin {
@@ -100,9 +100,9 @@ func (x *twin) noteShare(n *simNode, key string, cost int64) {
 	if s.heardAt != heardAt || s.k != k {
 		s = shareTwin{heardAt: heardAt, k: k}
 	}
-	rate := w.spec.Rate
-	perNs, burst := float64(rate.Count)/float64(rate.Per)/k, math.Ceil(float64(w.spec.Burst)/k)
-	if r := w.spec.Rule; r != nil { // two windows may touch, and each is rounded up
+	rate := w.spec.rates()[0]
+	perNs, burst := float64(rate.Count)/float64(rate.Per)/k, math.Ceil(float64(w.spec.Capacity())/k)
+	if r := w.spec; r.Algorithm != "" { // two windows may touch, and each is rounded up
 		perNs, burst = max(perNs+1/float64(rate.Per), float64(r.BurstRate.Count)/float64(sec)/k), 2*burst
 	}
 	s.used, s.last = max(0, s.used-float64(w.now-s.last)*perNs)+float64(cost), w.now

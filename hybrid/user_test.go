@@ -58,9 +58,7 @@ var plainAlgorithms = []string{"token_bucket", "leaky_bucket", "fixed_window", "
 	"sliding_window", "sliding_log"}
 
 func limitOf(algorithm string, count int64, per time.Duration) Spec {
-	rate := bucket.Per(count, per)
-	return Spec{Name: "api", Rate: rate, Burst: count,
-		Rule: &bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{rate}}}
+	return Spec{Name: "api", Rate: bucket.Per(count, per), Algorithm: algorithm}
 }
 
 // yearly gains next to nothing in a test.

@@ -65,7 +65,7 @@ func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world 
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec,
 		twins: map[string]*twin{}, cfg: Config{Ring: ring.Config{Partitions: 5}, Grace: 20 * time.Second}}
 	w.judge.Lag = time.Duration(3 * tick) // a report comes with the next tick, and again if the owner has changed
-	if spec.Rule == nil {                 // only windows need the time of day
+	if spec.Algorithm == "" {             // only windows need the time of day
 		w.skew = 1000 * sec
 	}
 	for i := range keys {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 )
 
@@ -52,23 +52,23 @@ func smallBursts(limit hybrid.Spec, nodes int) (found []smallBurst) {
 		}
 	}
 	check(limit, "")
-	for _, plan := range slices.Sorted(maps.Keys(limit.Plans)) {
-		s, amounts := limit, limit.Plans[plan]
-		s.Rate, s.Burst, s.Rule = amounts.Rate, amounts.Burst, amounts.Rule
-		check(s, plan)
+	plans := limit.PlanSpecs()
+	for _, plan := range slices.Sorted(maps.Keys(plans)) {
+		check(plans[plan], plan)
 	}
 	return found
 }
 
 func (b *smallBurst) problem(nodes int) string {
 	subject := "The limit " + b.spec.Name
-	if strings.Contains(b.plan, ":") { // see hybrid.Override.Own
+	if hybrid.IsOverridePlan(b.plan) {
 		subject = fmt.Sprintf("The override %.80q of the limit %s", b.plan, b.spec.Name)
 	} else if b.plan != "" {
 		subject = fmt.Sprintf("The plan %s of the limit %s", b.plan, b.spec.Name)
 	}
 	return fmt.Sprintf("%s has a burst of %d, which is too small for %d nodes. "+
-		"The nodes get no standing credit, so most decisions wait for the key's owner.", subject, b.spec.Burst, nodes)
+		"The nodes get no standing credit, so most decisions wait for the key's owner.",
+		subject, b.spec.Capacity(), nodes)
 }
 
 // advice names the least settings that give each node one token of standing credit.
@@ -77,7 +77,7 @@ func (b *smallBurst) advice(nodes int) string {
 	overshoot, overshootHelps := leastOvershoot(b.spec, nodes)
 	raise := fmt.Sprintf("Raise %s to %d.", burstSetting(&b.spec), burst)
 	exceed := fmt.Sprintf("overshoot to %g: a key may then exceed the limit by %s, which the refill pays back.",
-		overshoot, tokensText(int64(overshoot*float64(b.spec.Burst))))
+		overshoot, tokensText(int64(overshoot*float64(b.spec.Capacity()))))
 	const ignore = " Change nothing if the limit is small on purpose, as for logins."
 	switch {
 	case burstHelps && overshootHelps:
@@ -111,7 +111,7 @@ func leastOvershoot(s hybrid.Spec, nodes int) (overshoot float64, helps bool) {
 // and the burst is one that is enough at a higher rate.
 func leastBurst(s hybrid.Spec, nodes int) (burst int64, helps bool) {
 	enough := 2 * int64(nodes-1) // Half of this burst has a token for each node but the owner.
-	for burst = s.Burst + 1; burst <= enough; burst++ {
+	for burst = s.Capacity() + 1; burst <= enough; burst++ {
 		if hasStandingCredit(withBurst(s, burst), nodes) {
 			return burst, true
 		}
@@ -121,27 +121,25 @@ func leastBurst(s hybrid.Spec, nodes int) (burst int64, helps bool) {
 
 // withBurst returns the definition after the change that burstSetting names.
 func withBurst(s hybrid.Spec, burst int64) hybrid.Spec {
-	s.Burst = burst
-	if s.Rule == nil {
-		return s
+	rates := slices.Clone(s.Rates)
+	if len(rates) == 0 {
+		rates = []bucket.Rate{s.Rate}
 	}
-	rule := *s.Rule
-	rule.Rates = slices.Clone(rule.Rates)
-	for i, rate := range rule.Rates {
+	for i, rate := range rates {
 		if i == 0 && isBucket(&s) {
-			rule.Burst = max(burst, cmp.Or(rule.Burst, rate.Count))
+			s.Burst = max(burst, cmp.Or(s.Burst, rate.Count))
 		} else {
-			rule.Rates[i].Count = max(burst, rate.Count)
+			rates[i].Count = max(burst, rate.Count)
 		}
 	}
-	s.Rule = &rule
+	s.Rate, s.Rates = bucket.Rate{}, rates
 	return s
 }
 
 // burstSetting names what sets the burst. Only the first rate of a bucket has the setting burst.
 // The burst of each other rate is its count.
 func burstSetting(s *hybrid.Spec) string {
-	severalRates := s.Rule != nil && len(s.Rule.Rates) > 1
+	severalRates := len(s.Rates) > 1
 	switch {
 	case isBucket(s) && severalRates:
 		return "burst, and the count of each further rate, at least"
@@ -154,7 +152,7 @@ func burstSetting(s *hybrid.Spec) string {
 }
 
 func isBucket(s *hybrid.Spec) bool {
-	return s.Rule == nil || s.Rule.Algorithm == "token_bucket" || s.Rule.Algorithm == "leaky_bucket"
+	return s.Algorithm == "" || s.Algorithm == hybrid.TokenBucket || s.Algorithm == hybrid.LeakyBucket
 }
 
 func tokensText(n int64) string {

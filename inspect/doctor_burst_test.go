@@ -16,9 +16,8 @@ func perMinute(count, burst int64) hybrid.Spec {
 
 // withRule returns a limit whose smallest count is 10.
 func withRule(algorithm string, more ...bucket.Rate) hybrid.Spec {
-	s := perMinute(10, 10)
-	s.Rule = &bucket.Spec{Algorithm: algorithm, Rates: append([]bucket.Rate{s.Rate}, more...)}
-	return s
+	rates := append([]bucket.Rate{bucket.Per(10, time.Minute)}, more...)
+	return hybrid.Spec{Name: "api", Algorithm: algorithm, Rates: rates}
 }
 
 func burstFindings(nodes int, waited map[string]uint64, specs ...hybrid.Spec) []Finding {
@@ -35,9 +34,9 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 	overshoots := perMinute(100, 10)
 	overshoots.Overshoot = 0.25
 	plans, override := perMinute(100, 100), perMinute(100, 100)
-	small := hybrid.Amounts{Rate: bucket.Per(10, time.Minute), Burst: 10}
-	plans.Plans = map[string]hybrid.Amounts{"free": small, "pro": {Rate: plans.Rate, Burst: 500}}
-	override.Plans = map[string]hybrid.Amounts{hybrid.Override{Key: "ada"}.Own(): small}
+	small := hybrid.Plan{Rate: bucket.Per(10, time.Minute), Burst: 10}
+	plans.Plans = map[string]hybrid.Plan{"free": small, "pro": {Rate: plans.Rate, Burst: 500}}
+	override.Overrides = []hybrid.Override{{Key: "ada", Rate: small.Rate}}
 	for _, c := range []struct {
 		name  string
 		nodes int

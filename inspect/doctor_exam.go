@@ -70,8 +70,8 @@ const mostProbes = 32
 func (n *Node) examine(ctx context.Context) checkup {
 	c := checkup{Version: n.parts.Version, Members: []string{n.parts.Name}, Limits: map[string]string{},
 		Step: clockStep(n.began, time.Now())}
-	for name, l := range n.parts.Limits() {
-		c.Limits[name] = digestLimit(l)
+	for _, l := range n.parts.Engine.Specs() {
+		c.Limits[l.Name] = digestLimit(l)
 	}
 	c.Files, c.FilesMax = openFiles()
 	c.MemoryUsed, c.MemoryMax = goMemory(), memoryBound()

@@ -27,10 +27,8 @@ type Parts struct {
 	Topics  *askall.Topics
 	Leaving atomic.Bool // set when the node begins to close
 
-	Ready       func() error            // jatah.Node.Ready
-	Limits      func() map[string]any   // each jatah.Limit by name
-	InlineSpecs func() []hybrid.Spec    // the limits that recent requests have defined
-	Published   func(limit string) bool // whether the definition in use was published
+	Ready     func() error            // jatah.Node.Ready
+	Published func(limit string) bool // whether the definition in use was published
 }
 
 // Settled reports whether the node is ready, or has been ready before.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -16,8 +17,8 @@ const version = 1
 var ErrUnreadable = errors.New("jatah: this version cannot read a published limit, and passes it on unchanged. " +
 	"Use the version that published it, or publish it again")
 
-// Encode returns the bytes of a jatah.Limit.
-func Encode[Limit any](l Limit) ([]byte, error) {
+// Encode returns the bytes of a limit.
+func Encode(l hybrid.Spec) ([]byte, error) {
 	var w wire.Writer
 	w.Array(2)
 	w.Int(version)
@@ -27,17 +28,20 @@ func Encode[Limit any](l Limit) ([]byte, error) {
 	return w.Bytes(), nil
 }
 
-// Decode reads a jatah.Limit. The error wraps ErrUnreadable.
-func Decode[Limit any](value []byte) (l Limit, err error) {
+// Decode reads the result of Encode. The error wraps ErrUnreadable.
+func Decode(value []byte) (hybrid.Spec, error) {
 	var r wire.Reader
-	if r.Reset(value); r.Array() != 2 {
+	r.Reset(value)
+	if r.Array() != 2 {
 		r.Fail(wire.ErrMalformed)
 	}
 	if format := r.Int(); format != version {
 		r.Fail(fmt.Errorf("its format is %d, this version reads %d", format, version))
 	}
-	if r.Named(&l); r.Err() != nil {
-		return *new(Limit), fmt.Errorf("%w: %w", ErrUnreadable, r.Err())
+	var l hybrid.Spec
+	r.Named(&l)
+	if err := r.Err(); err != nil {
+		return hybrid.Spec{}, fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
 	return l, nil
 }

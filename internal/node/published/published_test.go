@@ -68,8 +68,8 @@ func filled(t *testing.T, rng *rand.Rand, v reflect.Value) {
 
 // sameLimit reports whether two encodings mean the same limit. Their bytes may differ in the order of maps.
 func sameLimit(a, b []byte) bool {
-	x, err1 := published.Decode[jatah.Limit](a)
-	y, err2 := published.Decode[jatah.Limit](b)
+	x, err1 := published.Decode(a)
+	y, err2 := published.Decode(b)
 	return err1 == nil && err2 == nil && x.Equal(y)
 }
 
@@ -79,7 +79,7 @@ func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := published.Decode[jatah.Limit](b)
+	got, err := published.Decode(b)
 	if err != nil || !got.Equal(l) || !sameLimit(b, b) {
 		t.Errorf("seed %d: %v\n%+v\n%+v", seed, err, got, l)
 	}
@@ -152,7 +152,7 @@ func TestPublishedLimitsOfOtherVersions(t *testing.T) {
 		{[]byte{0x92, 1, 0x81, 0xa5, 'R', 'a', 't', 'e', 's', 0xdd, 0xff, 0xff, 0xff, 0xff}, "malformed"},
 		{nil, "malformed"},
 	} {
-		if l, err := published.Decode[jatah.Limit](c.value); !errors.Is(err, published.ErrUnreadable) ||
+		if l, err := published.Decode(c.value); !errors.Is(err, published.ErrUnreadable) ||
 			!strings.Contains(fmt.Sprint(err), c.want) || l.Name != "" {
 			t.Errorf("%x: %v, %+v, want %s", c.value, err, l, c.want)
 		}
@@ -166,7 +166,7 @@ func FuzzDecodePublishedLimit(f *testing.F) {
 	f.Add(b)
 	f.Add(slices.Repeat([]byte{0x91}, 60000))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		l, err := published.Decode[jatah.Limit](b)
+		l, err := published.Decode(b)
 		if err != nil {
 			return
 		}

@@ -68,15 +68,12 @@ type pace struct {
 }
 
 func (r *Room) pace() pace {
-	s := r.limit.Spec()
-	if s.Rule != nil && len(s.Rule.Rates) > 1 || s.Plans != nil || s.Overrides != nil || r.plan || s.Parent != "" {
-		return pace{algorithm: "several"} // no estimate is possible
+	s := r.limit.Current()
+	amountsVary := r.plan || len(s.Plans) > 0 || len(s.Overrides) > 0
+	if amountsVary || len(s.Rates) > 1 || s.Parent != "" {
+		return pace{} // no estimate is possible
 	}
-	algorithm := tokenBucket
-	if s.Rule != nil {
-		algorithm = s.Rule.Algorithm
-	}
-	return pace{uint64(s.Rate.Count), uint64(s.Rate.Per), uint64(s.Burst), algorithm}
+	return pace{uint64(s.Rate.Count), uint64(s.Rate.Per), uint64(s.Capacity()), s.Algorithm}
 }
 
 // soonest returns a lower bound for the time at which a waiter can pass. The head passes at since or later. behind is

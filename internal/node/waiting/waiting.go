@@ -164,11 +164,14 @@ func (t *try) soonest() int64 {
 
 // possible returns an error for a request that can never pass.
 func (r *Room) possible(key string, cost int64) (hybrid.Decision, error) {
-	switch s := r.limit.For(key).Spec(); {
+	plan := r.limit.For(key)
+	capacity := plan.Capacity()
+	neverPasses := capacity == 0 || cost > capacity
+	switch {
 	case cost < 0:
 		err := fmt.Errorf("%w: %d", errs.ErrNegativeCost, cost)
 		return r.bad(err), err
-	case (cost > s.Burst || s.Rate.Count == 0) && !s.DryRun:
+	case neverPasses && !plan.Current().DryRun:
 		return r.bad(errs.ErrImpossible), errs.ErrImpossible
 	}
 	return hybrid.Decision{}, nil

@@ -1,4 +1,4 @@
-package jatah
+package hybrid
 
 import (
 	"testing"
@@ -14,12 +14,12 @@ func FuzzRuleOfADefinition(f *testing.F) {
 	f.Add("10/s,algorithm=leaky_bucket,max_wait=2s")
 	f.Add("algorithm=concurrency,max=3,ttl=5s")
 	f.Fuzz(func(t *testing.T, text string) {
-		_, spec, err := parseLimit(text)
+		spec, err := ParseSpec(text)
 		if err != nil {
 			return
 		}
-		rule, _ := spec.Compile()
-		if _, err := bucket.Parse(rule.String()); err != nil {
+		c, _ := spec.compile()
+		if _, err := bucket.Parse(c.rule.String()); err != nil {
 			t.Errorf("%q: %v", text, err)
 		}
 	})

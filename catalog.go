@@ -1,0 +1,247 @@
+package jatah
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/published"
+)
+
+// catalog has the published limits. The limits in use depend only on the register and on this node's own limits, never
+// on the order of changes. So all nodes agree.
+type catalog struct {
+	register *cluster.Register
+	changes  chan struct{} // capacity 1; signals that the register must be saved
+	logger   *slog.Logger
+
+	mu       *sync.Mutex              // Node.defining, which guards the maps
+	entries  map[string]*catalogEntry // all definitions in the register
+	children map[string]bool          // the names in entries that have a parent
+	inUse    map[string]*catalogEntry // the definitions in use on this node
+	warnings map[string]string        // the last warning about each limit
+}
+
+// catalogEntry is a decoded published limit. It never changes.
+type catalogEntry struct {
+	limit Limit
+	err   error // why this version cannot use the limit
+}
+
+// defines reports whether the entry is valid, and equal to l. The entry may be nil.
+func (e *catalogEntry) defines(l Limit) bool { return e != nil && e.err == nil && e.limit.Equal(l) }
+
+func newCatalog(n *Node) *catalog {
+	return &catalog{
+		register: cluster.NewRegister(n.registerChanged),
+		changes:  make(chan struct{}, 1),
+		logger:   n.cfg.Logger,
+		mu:       &n.defining,
+		entries:  map[string]*catalogEntry{},
+		children: map[string]bool{},
+		inUse:    map[string]*catalogEntry{},
+		warnings: map[string]string{},
+	}
+}
+
+// Published reports whether this node uses a published definition of the name.
+func (c *catalog) Published(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.inUse[name] != nil
+}
+
+// load updates one entry from the register.
+func (c *catalog) load(name string) {
+	delete(c.children, name)
+	encoded, ok := c.register.Get(name)
+	if !ok {
+		delete(c.entries, name)
+		return
+	}
+	limit, err := decodePublished(name, encoded)
+	unchanged := err == nil && c.entries[name].defines(limit)
+	if !unchanged { // another pointer means another definition
+		c.entries[name] = &catalogEntry{limit: limit, err: err}
+	}
+	if err == nil && limit.Parent != "" {
+		c.children[name] = true
+	}
+}
+
+// decodePublished reads and checks an entry of the register.
+func decodePublished(name string, encoded []byte) (Limit, error) {
+	limit, err := published.Decode(encoded)
+	if err != nil {
+		return limit, err
+	}
+	if err := limit.Validate(); err != nil {
+		return limit, err
+	}
+	if limit.Name != name {
+		return limit, fmt.Errorf("%w: it is the definition of %q", published.ErrUnreadable, limit.Name)
+	}
+	return limit, nil
+}
+
+// The warnings about a published limit.
+const (
+	notInUse = "a published limit is not in use on this node"
+	shadowed = "this node defines a limit that is also published; the node uses its own definition"
+)
+
+// warn logs a warning about a limit, unless the last warning was the same.
+func (c *catalog) warn(name, text string, err error) {
+	if warning := text + err.Error(); c.warnings[name] != warning {
+		c.warnings[name] = warning
+		c.logger.Warn(text, "limit", name, "err", err)
+	}
+}
+
+// requestSave asks for the register to be saved soon.
+func (c *catalog) requestSave() {
+	select {
+	case c.changes <- struct{}{}:
+	default: // a signal is already pending
+	}
+}
+
+// registerChanged puts the changes of other members into use, and asks for the register to be saved.
+func (n *Node) registerChanged(names []string) {
+	n.defining.Lock()
+	if n.parts.Engine != nil { // otherwise openState reads all names later
+		n.syncPublished(names...)
+	}
+	n.defining.Unlock()
+	n.catalog.requestSave()
+}
+
+// syncAllPublished is syncPublished after a state file has changed the register.
+func (n *Node) syncAllPublished() {
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	names := slices.AppendSeq(n.catalog.register.Names(), maps.Keys(n.catalog.entries))
+	n.syncPublished(names...)
+}
+
+// syncPublished updates the limits in use after these names have changed, in the register or in this program.
+// The caller holds n.defining.
+func (n *Node) syncPublished(names ...string) {
+	affected := make(map[string]bool, len(names)+len(n.catalog.children))
+	for _, name := range names {
+		n.catalog.load(name)
+		affected[name] = true
+	}
+	maps.Copy(affected, n.catalog.children) // any change may break or mend a chain of parents
+
+	var outdated []string
+	depths := map[string]int{}
+	for name := range affected {
+		depth, usable := n.reviewPublished(name)
+		if usable && n.catalog.inUse[name] != n.catalog.entries[name] {
+			outdated = append(outdated, name)
+			depths[name] = depth
+		}
+	}
+	// Define parents before their children.
+	slices.SortFunc(outdated, func(a, b string) int {
+		return cmp.Or(cmp.Compare(depths[a], depths[b]), strings.Compare(a, b))
+	})
+	for _, name := range outdated {
+		if err := n.usePublished(n.catalog.entries[name]); err != nil {
+			n.catalog.warn(name, notInUse, err)
+		}
+	}
+}
+
+// reviewPublished reports whether this node can use the published definition of a name, and how many parents that has.
+// It drops a published limit that must no longer be used, and logs why.
+func (n *Node) reviewPublished(name string) (depth int, usable bool) {
+	c := n.catalog
+	entry := c.entries[name]
+	if n.own[name] {
+		delete(c.inUse, name) // the program's definition has taken over the keys
+	}
+	switch {
+	case entry == nil:
+		delete(c.warnings, name)
+		n.dropIfPublished(name)
+		return 0, false
+	case n.own[name]:
+		c.warn(name, shadowed, errs.ErrDefined)
+		return 0, false
+	case entry.err != nil:
+		c.warn(name, notInUse, entry.err) // the old definition stays in use
+		return 0, false
+	}
+	depth, err := hybrid.CheckParents(&entry.limit, n.findParent)
+	if err != nil {
+		c.warn(name, notInUse, err)
+		n.dropIfPublished(name)
+		return 0, false
+	}
+	delete(c.warnings, name)
+	return depth, true
+}
+
+// findParent returns the definition that a published limit gets as its parent, or nil. The program's own one wins.
+func (n *Node) findParent(name string) *Limit {
+	if limiter, ok := n.limiters.Load(name); ok && n.own[name] {
+		return limiter.limit.Current()
+	}
+	if entry := n.catalog.entries[name]; entry != nil && entry.err == nil {
+		return &entry.limit
+	}
+	return nil
+}
+
+// usePublished puts a published limit into use. The caller holds n.defining.
+func (n *Node) usePublished(entry *catalogEntry) error {
+	name := entry.limit.Name
+	if n.changesUnit(&entry.limit) {
+		n.remove(name)
+	}
+	if _, err := n.define(entry.limit); err != nil {
+		n.dropPublished(name)
+		return err
+	}
+	n.catalog.inUse[name] = entry
+	return nil
+}
+
+// changesUnit reports whether l would change a limit between tokens and permits. The engine cannot do that.
+func (n *Node) changesUnit(l *Limit) bool {
+	limiter, ok := n.limiters.Load(l.Name)
+	if !ok {
+		return false
+	}
+	hasPermits := limiter.limit.Current().Algorithm == Concurrency
+	wantsPermits := l.Algorithm == Concurrency
+	return hasPermits != wantsPermits
+}
+
+// mustDropPublished reports whether a published limit must be dropped before l can replace it. Drop it only when l can
+// no longer fail. The caller holds n.defining.
+func (n *Node) mustDropPublished(l *Limit) bool {
+	return n.catalog.inUse[l.Name] != nil && n.changesUnit(l)
+}
+
+// dropPublished removes a published limit and its keys from this node. The caller holds n.defining.
+func (n *Node) dropPublished(name string) {
+	n.remove(name)
+	delete(n.catalog.inUse, name)
+}
+
+// dropIfPublished is dropPublished, unless the name is unknown or belongs to the program.
+func (n *Node) dropIfPublished(name string) {
+	if n.catalog.inUse[name] != nil {
+		n.dropPublished(name)
+	}
+}
