@@ -119,6 +119,7 @@ type Config struct {
 // alone says that the configuration is for one node without a network.
 func (c Config) alone() bool { return c.Bind == "" && c.Transport == nil }
 
+// withDefaults returns a checked copy. The packages that use the other fields know their defaults.
 func (c Config) withDefaults() (Config, error) {
 	if c.Node == "" {
 		host, err := os.Hostname()
@@ -130,49 +131,59 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
+	c.Overflow = cmp.Or(c.Overflow, "deny")
+	return c, c.validate()
+}
+
+// validate checks the fields that package cluster does not check.
+func (c Config) validate() error {
 	if c.alone() && len(c.Join) > 0 {
-		return c, fmt.Errorf("%w: Join is set but Bind is not; set Bind to the address for the cluster's traffic, "+
+		return fmt.Errorf("%w: Join is set but Bind is not; set Bind to the address for the cluster's traffic, "+
 			"such as 127.0.0.1:7946", ErrConfig)
 	}
-	for _, d := range []struct {
-		name string
-		v    time.Duration
-		min  time.Duration
-	}{
-		{"SyncInterval", c.SyncInterval, 10 * time.Millisecond}, {"AskTimeout", c.AskTimeout, time.Millisecond},
-		{"Settle", c.Settle, 100 * time.Millisecond}, {"Grace", c.Grace, time.Second},
-		{"StateInterval", c.StateInterval, 100 * time.Millisecond},
-	} {
-		if d.v != 0 && d.v < d.min {
-			return c, fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default",
-				ErrConfig, d.name, d.v, d.min)
-		}
+	if err := cmp.Or(
+		checkDuration("SyncInterval", c.SyncInterval, 10*time.Millisecond),
+		checkDuration("AskTimeout", c.AskTimeout, time.Millisecond),
+		checkDuration("Settle", c.Settle, 100*time.Millisecond),
+		checkDuration("Grace", c.Grace, time.Second),
+		checkDuration("StateInterval", c.StateInterval, 100*time.Millisecond),
+	); err != nil {
+		return err
 	}
 	if len(c.Secret) > 0 && len(c.Secrets) > 0 {
-		return c, fmt.Errorf("%w: Secret and Secrets are both set; put Secret first in Secrets, and leave Secret empty",
+		return fmt.Errorf("%w: Secret and Secrets are both set; put Secret first in Secrets, and leave Secret empty",
 			ErrConfig)
 	}
 	if c.Expect < 0 || c.MaxKeys < 0 {
-		return c, fmt.Errorf("%w: Expect and MaxKeys must not be negative", ErrConfig)
+		return fmt.Errorf("%w: Expect and MaxKeys must not be negative", ErrConfig)
 	}
 	if c.MaxMemory != 0 && c.MaxMemory < MinMemory {
-		return c, fmt.Errorf("%w: MaxMemory is %d bytes; it must be at least %d (8 MiB), or 0 for no bound",
+		return fmt.Errorf("%w: MaxMemory is %d bytes; it must be at least %d (8 MiB), or 0 for no bound",
 			ErrConfig, c.MaxMemory, MinMemory)
 	}
-	c.Overflow = cmp.Or(c.Overflow, "deny")
 	if _, err := hybrid.ParseOverflow(c.Overflow); err != nil {
-		return c, fmt.Errorf("%w: Overflow %q does not exist; use deny, allow or shared", ErrConfig, c.Overflow)
+		return fmt.Errorf("%w: Overflow %q does not exist; use deny, allow or shared", ErrConfig, c.Overflow)
 	}
-	return c, nil
+	return nil
+}
+
+func checkDuration(field string, value, least time.Duration) error {
+	if value != 0 && value < least {
+		return fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default", ErrConfig, field, value, least)
+	}
+	return nil
 }
 
 func (c Config) cluster() cluster.Config {
-	return cluster.Config{Name: c.Node, ClusterName: c.Cluster, Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
-		Insecure: c.Insecure, Profile: c.Profile, PacketSize: c.PacketSize, HTTP: c.HTTP, Redis: c.Redis,
-		Version:      c.Version,
-		SyncInterval: c.SyncInterval, Settle: c.Settle, Grace: c.Grace, Resolver: c.Resolver, Transport: c.Transport,
-		Logger:  c.Logger,
-		Secrets: c.secrets(), SecretSeed: true}
+	return cluster.Config{
+		Name: c.Node, ClusterName: c.Cluster,
+		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
+		Secrets: c.secrets(), SecretSeed: true, Insecure: c.Insecure,
+		Profile: c.Profile, PacketSize: c.PacketSize,
+		HTTP: c.HTTP, Redis: c.Redis, Version: c.Version,
+		SyncInterval: c.SyncInterval, Settle: c.Settle, Grace: c.Grace,
+		Resolver: c.Resolver, Transport: c.Transport, Logger: c.Logger,
+	}
 }
 
 // secrets returns Secret or Secrets as a list.
@@ -183,16 +194,19 @@ func (c Config) secrets() [][]byte {
 	return c.Secrets
 }
 
-func (c Config) hybrid(n hybrid.Network, r ring.Config, maxMessage int) hybrid.Config {
-	overflow, _ := hybrid.ParseOverflow(c.Overflow) // withDefaults has checked it
-	return hybrid.Config{Node: c.Node, Network: n, Ring: r, Tick: c.SyncInterval, AskTimeout: c.AskTimeout,
-		Settle: c.Settle, Grace: grace(c.Grace),
-		Expect: c.Expect, MaxMessage: maxMessage, MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
-		Saves: c.StateDir != "", Logger: c.Logger}
+func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid.Config {
+	overflow, _ := hybrid.ParseOverflow(c.Overflow) // validate has checked it
+	return hybrid.Config{
+		Node: c.Node, Network: net, Ring: r, MaxMessage: maxMessage,
+		Tick: c.SyncInterval, AskTimeout: c.AskTimeout,
+		Settle: c.Settle, Grace: engineGrace(c.Grace), Expect: c.Expect,
+		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
+		Saves: c.StateDir != "", Logger: c.Logger,
+	}
 }
 
-// grace turns Never into the engine's value for "no end".
-func grace(d time.Duration) time.Duration {
+// engineGrace turns Never into the engine's value for "no end".
+func engineGrace(d time.Duration) time.Duration {
 	if d == Never {
 		return -1
 	}
@@ -202,13 +216,10 @@ func grace(d time.Duration) time.Duration {
 // slack returns the most by which a denial may overstate the wait. A node alone is exact. In a cluster, a node repeats
 // a denial for up to one sync interval, and the denial may already be that old.
 func (c Config) slack() time.Duration {
-	switch {
-	case c.alone():
+	if c.alone() {
 		return 0
-	case c.SyncInterval == 0:
-		return 2 * defaultSync
 	}
-	return 2 * c.SyncInterval
+	return 2 * cmp.Or(c.SyncInterval, defaultSync)
 }
 
 // defaultSync is the default of Config.SyncInterval.

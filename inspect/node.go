@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
@@ -24,8 +25,18 @@ func New(parts *node.Parts) (*Node, node.Watcher) {
 	parts.Topics.Answer(statsTopic, n.answerStats)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
 	w := newWatcher(&n.events, parts.Logger)
-	return n, node.Watcher{View: w.view, Run: func() { w.run(n) }, Stop: w.stop}
+	return n, nodeWatcher{watcher: w, node: n}
 }
+
+// nodeWatcher implements node.Watcher.
+type nodeWatcher struct {
+	watcher *watcher
+	node    *Node
+}
+
+func (w nodeWatcher) View(v *cluster.View, now time.Time) { w.watcher.view(v, now) }
+func (w nodeWatcher) Run()                                { w.watcher.run(w.node) }
+func (w nodeWatcher) Stop()                               { w.watcher.stop() }
 
 // Published reports whether this node uses a published definition of the limit, and not one of its own program.
 func (n *Node) Published(limit string) bool { return n.parts.Published(limit) }

@@ -24,7 +24,7 @@ import (
 
 // alone returns the Node of a running engine without a cluster.
 func alone(t *testing.T) *Node {
-	parts := &node.Parts{Name: "n1", Logger: slog.New(slog.DiscardHandler), Ready: func() error { return nil }}
+	parts := &node.Parts{Name: "n1", Logger: slog.New(slog.DiscardHandler)}
 	parts.Topics = askall.New("n1", parts.Leaving.Load)
 	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
 	parts.Engine.Run()

@@ -3,6 +3,8 @@
 package node
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 )
 
@@ -25,25 +28,84 @@ type Parts struct {
 	Cluster *cluster.Cluster // nil: the node runs alone
 	State   *statefile.Dir   // nil: nothing is kept on disk
 	Topics  *askall.Topics
-	Leaving atomic.Bool // set when the node begins to close
+	Catalog
 
-	Ready     func() error            // jatah.Node.Ready
-	Published func(limit string) bool // whether the definition in use was published
+	Leaving atomic.Bool           // set when the node begins to close
+	cause   atomic.Pointer[error] // the result of Err
+}
+
+// Catalog knows the published limits of a node.
+type Catalog interface {
+	// Published reports whether the definition in use was published.
+	Published(limit string) bool
+}
+
+// Watcher turns the changes of a node into events. Package inspect implements it, and the root package drives it.
+type Watcher interface {
+	// View takes in a new list of members.
+	View(v *cluster.View, now time.Time)
+	// Run watches the engine until Stop is called.
+	Run()
+	Stop()
+}
+
+// End records why the node has ended. Only the first call counts, and it returns true.
+func (p *Parts) End(cause error) (first bool) { return p.cause.CompareAndSwap(nil, &cause) }
+
+// Err returns why the node has ended, or nil while it runs.
+func (p *Parts) Err() error {
+	if cause := p.cause.Load(); cause != nil {
+		return *cause
+	}
+	return nil
 }
 
 // Settled reports whether the node is ready, or has been ready before.
-func (p *Parts) Settled() bool {
+func (p *Parts) Settled() bool { return isClosed(p.Engine.Ready()) }
+
+// Restored returns a channel that is closed when the state files that the node starts with are in use.
+func (p *Parts) Restored() <-chan struct{} {
+	if p.State == nil {
+		return p.Engine.Ready()
+	}
+	return p.State.Ready()
+}
+
+// Ready returns nil if the node can decide. Otherwise the error wraps errs.ErrNotReady, and says why not.
+func (p *Parts) Ready() error {
+	cause := p.Err()
+	switch {
+	case cause != nil && !errors.Is(cause, hybrid.ErrClosed):
+		return fmt.Errorf("%w: %w", errs.ErrNotReady, cause)
+	case p.Leaving.Load():
+		return fmt.Errorf("%w: leaving the cluster", errs.ErrNotReady)
+	case !p.Settled():
+		return p.whyNotSettled()
+	case !isClosed(p.Restored()):
+		return fmt.Errorf("%w: reading the state files of former nodes", errs.ErrNotReady)
+	}
+	return nil
+}
+
+// whyNotSettled says what a new member is waiting for.
+func (p *Parts) whyNotSettled() error {
+	v := p.Cluster.View()
+	switch {
+	case p.Expect >= 2*len(v.Members):
+		return fmt.Errorf("%w: %d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
+			errs.ErrNotReady, len(v.Members), p.Expect)
+	case !v.Reached:
+		return fmt.Errorf("%w: most seeds do not answer yet; start the other nodes, or correct Config.Join "+
+			"(cluster.join). Without an answer this node starts its own cluster after Config.Grace", errs.ErrNotReady)
+	}
+	return fmt.Errorf("%w: waiting for a place in the member table", errs.ErrNotReady)
+}
+
+func isClosed(signal <-chan struct{}) bool {
 	select {
-	case <-p.Engine.Ready():
+	case <-signal:
 		return true
 	default:
 		return false
 	}
-}
-
-// Watcher turns the changes of a node into events. Package inspect makes it, and the root package drives it.
-type Watcher struct {
-	View func(*cluster.View, time.Time) // takes in a new list of members
-	Run  func()                         // watches the engine until Stop is called
-	Stop func()
 }

@@ -1,0 +1,181 @@
+package jatah
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/statefile"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// smallMessage is a size in bytes that fits into any packet. It is the bound until the cluster reports the real one.
+const smallMessage = 600
+
+// Start makes a node, joins its cluster, and returns when the node is ready to decide. ctx bounds only the start.
+//
+// A node alone is ready at once. Joining a running cluster takes a moment. A new cluster needs about two seconds.
+// If most hosts of Config.Join are silent, Start waits for up to Config.Grace.
+//
+// The error is ErrConfig, ErrLimit, an error of the network, or the context's error.
+func Start(ctx context.Context, cfg Config) (*Node, error) {
+	n, err := Open(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.WaitReady(ctx); err != nil {
+		_ = n.Close()
+		return nil, err
+	}
+	return n, nil
+}
+
+// Open is like [Start], but does not wait until the node is ready. Use it to answer health checks meanwhile. Requests
+// may end with ErrUndecided until [Node.Ready] returns nil.
+func Open(ctx context.Context, cfg Config) (*Node, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	if err := validateAll(cfg.Limits); err != nil { // fail now, and not after the seeds have answered
+		return nil, err
+	}
+	n := newNode(cfg)
+	if cfg.alone() {
+		err = n.runAlone()
+	} else {
+		err = n.joinCluster(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	go n.watcher.Run()
+	return n, nil
+}
+
+func newNode(cfg Config) *Node {
+	n := &Node{cfg: cfg, done: make(chan struct{}), limiters: xsync.NewMap[string, *Limiter](), own: map[string]bool{}}
+	n.catalog = newCatalog(n)
+	n.parts = &node.Parts{
+		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
+		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
+		Catalog: n.catalog,
+	}
+	n.parts.Topics = askall.New(cfg.Node, n.parts.Leaving.Load)
+	n.inspect, n.watcher = inspect.New(n.parts)
+	return n
+}
+
+// runAlone starts a node without a network.
+func (n *Node) runAlone() error {
+	if err := n.openEngine(nil, ring.Config{}, 0); err != nil {
+		return err
+	}
+	n.runState()
+	n.parts.Engine.Run()
+	return nil
+}
+
+// joinCluster starts a node as a member, and connects the events of the cluster to the engine.
+func (n *Node) joinCluster(ctx context.Context) error {
+	cfg := n.cfg.cluster()
+	cfg.Register = n.catalog.register
+	net := network{n: n}
+	net.probes, n.cancelProbes = context.WithCancel(context.Background())
+	_, err := cluster.Start(ctx, cfg, cluster.Events{
+		// The engine is made only now, because the cluster that was found decides how keys are placed.
+		Ring: func(r ring.Config) error { return n.openEngine(net, r, smallMessage) },
+		Joining: func(c *cluster.Cluster) {
+			n.parts.Cluster = c
+			n.parts.Topics.Connect(c)
+			n.parts.Engine.Fit(c.MaxMessage())
+			n.runState()
+		},
+		View:    n.setView,
+		Packet:  func(from string, msg []byte) { n.parts.Engine.Receive(from, msg) },
+		Request: func(from string, msg []byte, reply func([]byte)) { n.parts.Engine.Serve(from, msg, reply) },
+		Urgent:  func(from string, msg []byte) { n.parts.Engine.ReceiveUrgent(from, msg) },
+		Call:    n.parts.Topics.Serve,
+		Down:    n.end,
+	})
+	if err != nil && n.parts.State != nil {
+		n.parts.State.Abandon()
+	}
+	return err
+}
+
+// openEngine makes the engine before the node is a member. The engine gets Config.Limits, the state file and the
+// published limits. Config.Limits come first, or a published limit of the same name would resize the restored keys.
+func (n *Node) openEngine(net hybrid.Network, r ring.Config, maxMessage int) error {
+	e := hybrid.New(n.cfg.hybrid(net, r, maxMessage))
+	n.defining.Lock()
+	n.parts.Engine = e
+	n.defining.Unlock()
+	if err := n.SetLimits(n.cfg.Limits...); err != nil {
+		return err
+	}
+	return n.openState()
+}
+
+// openState reads the state files if there are any, and puts the published limits into use.
+func (n *Node) openState() (err error) {
+	if n.cfg.StateDir != "" {
+		n.parts.State, err = statefile.Open(statefile.Config{
+			Dir: n.cfg.StateDir, Node: n.cfg.Node, Cluster: n.cfg.Cluster, Interval: n.cfg.StateInterval,
+			Engine: n.parts.Engine, Register: n.catalog.register, Changes: n.catalog.changes, Restored: n.syncAllPublished,
+			SyncInterval: cmp.Or(n.cfg.SyncInterval, defaultSync), Alone: n.cfg.alone(), Logger: n.cfg.Logger,
+		})
+	}
+	n.syncAllPublished()
+	return err
+}
+
+// runState starts the writing of the state file. Call it before the node decides.
+func (n *Node) runState() {
+	if n.parts.State != nil {
+		n.parts.State.Run()
+	}
+}
+
+// network carries the engine's messages over the cluster. The cluster is set before the engine knows any member.
+type network struct {
+	n      *Node
+	probes context.Context // ends when the node leaves
+}
+
+func (w network) Send(to string, msg []byte) error { return w.n.parts.Cluster.Send(to, msg) }
+
+func (w network) SendUrgent(to string, msg []byte) error {
+	return w.n.parts.Cluster.SendUrgent(to, msg)
+}
+
+func (w network) Dead(name string, process uint64) bool {
+	return w.n.parts.Cluster.Dead(w.probes, name, process)
+}
+
+func (w network) Request(to string, msg []byte, done func([]byte, error)) error {
+	return w.n.parts.Cluster.Request(to, msg, done)
+}
+
+// setView tells the engine and the watcher about the members. The first view starts the engine.
+func (n *Node) setView(v *cluster.View) {
+	view := hybrid.View{Alive: map[string]uint64{}, Reached: v.Reached, Settle: v.Settle, Grace: engineGrace(v.Grace)}
+	for _, m := range v.Members {
+		view.Alive[m.Name] = m.Process()
+	}
+	for _, l := range v.Lost {
+		view.Lost = append(view.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
+	}
+	n.parts.Engine.SetView(view)
+	n.watcher.View(v, time.Now())
+	if v.Seq == 1 {
+		n.parts.Engine.Run()
+	}
+}
