@@ -28,7 +28,7 @@ type Limiter struct {
 	plans   lazymap.Map[*Limiter]
 	removed lazymap.Map[weak.Pointer[Limiter]] // the Limiters of removed plans, while callers have them
 	now     func() int64                       // the engine's clock
-	waiters *waiting.Room
+	waiters *waiting.Queues
 	cache   keyLimitCache
 }
 
@@ -193,7 +193,7 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 	if x, ok := l.plans.Load(name); ok {
 		return x, nil
 	}
-	x, _ := l.plans.Made().LoadOrCompute(name, func() (*Limiter, bool) {
+	x, _ := l.plans.Writable().LoadOrCompute(name, func() (*Limiter, bool) {
 		removed, _ := l.removed.Load(name)
 		if x := removed.Value(); x != nil {
 			return x, false
@@ -230,13 +230,13 @@ func (l *Limiter) forgetRemoved() {
 	l.each(func(x *Limiter) { x.cache.others.Clear() })
 	for name, x := range l.plans.Range {
 		if _, ok := l.limit.Current().Plans[name]; !ok {
-			l.removed.Made().Store(name, weak.Make(x))
-			l.plans.Made().Delete(name)
+			l.removed.Writable().Store(name, weak.Make(x))
+			l.plans.Writable().Delete(name)
 		}
 	}
 	for name, removed := range l.removed.Range {
 		if removed.Value() == nil {
-			l.removed.Made().Delete(name)
+			l.removed.Writable().Delete(name)
 		}
 	}
 }

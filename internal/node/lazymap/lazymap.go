@@ -12,8 +12,8 @@ type Map[V any] struct {
 	m atomic.Pointer[xsync.Map[string, V]]
 }
 
-// Made returns the map for writing.
-func (l *Map[V]) Made() *xsync.Map[string, V] {
+// Writable returns the map for writing. The first call makes it.
+func (l *Map[V]) Writable() *xsync.Map[string, V] {
 	if l.m.Load() == nil {
 		l.m.CompareAndSwap(nil, xsync.NewMap[string, V]())
 	}
@@ -26,6 +26,14 @@ func (l *Map[V]) Load(key string) (v V, ok bool) {
 		return m.Load(key)
 	}
 	return v, false
+}
+
+// Len returns the number of entries.
+func (l *Map[V]) Len() int {
+	if m := l.m.Load(); m != nil {
+		return m.Size()
+	}
+	return 0
 }
 
 // Range calls f for each entry until f returns false.

@@ -2,8 +2,8 @@ package waiting
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,7 +31,7 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := pace{uint64(rate.Count), uint64(rate.Per), uint64(max(spec.Burst, rate.Count)), spec.Algorithm}
+			p := estimator{uint64(rate.Count), uint64(rate.Per), uint64(max(spec.Burst, rate.Count)), spec.Algorithm}
 			if spec.Burst > 0 {
 				p.burst = uint64(spec.Burst)
 			}
@@ -68,7 +68,7 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 					if !pass(c) {
 						t.Fatalf("seed %d: denied when it was told to come back", seed)
 					}
-					at := p.soonest(since, uint64(head), behind)
+					at := p.earliest(since, uint64(head), behind)
 					if at > now {
 						t.Fatalf("seed %d: %d tokens behind a head of %v at %d passed %v later; told not before %v",
 							seed, behind, head, since, time.Duration(now-since), time.Duration(at-since))
@@ -89,12 +89,12 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 }
 
 // Estimates near the end of int64 do not wrap around.
-func TestSoonestSaturates(t *testing.T) {
+func TestEarliestSaturates(t *testing.T) {
 	const far = 1<<63 - 1
-	slow := pace{1, uint64(1 << 62), 1 << 50, tokenBucket}
-	fast := pace{uint64(bucket.MaxPerSecond), uint64(time.Second), 1 << 50, tokenBucket}
+	slow := estimator{1, uint64(1 << 62), 1 << 50, hybrid.TokenBucket}
+	fast := estimator{uint64(bucket.MaxPerSecond), uint64(time.Second), 1 << 50, hybrid.TokenBucket}
 	for _, c := range []struct {
-		p            pace
+		p            estimator
 		since        int64
 		head, behind uint64
 		want         int64
@@ -105,9 +105,9 @@ func TestSoonestSaturates(t *testing.T) {
 		{slow, 5, 1, 1 << 62, far},
 		{fast, 1 << 40, 1, 0, 1 << 40},
 		{fast, far, 1, 1, far},
-		{pace{0, 1, 0, tokenBucket}, 5, 0, 1, far},
+		{estimator{0, 1, 0, hybrid.TokenBucket}, 5, 0, 1, far},
 	} {
-		if got := c.p.soonest(c.since, c.head, c.behind); got != c.want {
+		if got := c.p.earliest(c.since, c.head, c.behind); got != c.want {
 			t.Errorf("%+v: %d, want %d", c, got, c.want)
 		}
 	}
@@ -115,9 +115,9 @@ func TestSoonestSaturates(t *testing.T) {
 
 // The error matches ErrDeadline, and says how much time was needed.
 func TestTooLateIsErrDeadline(t *testing.T) {
-	err := tooLate(hybrid.Decision{RetryAfter: time.Second}, int64(time.Millisecond))
-	if !errors.Is(err, errs.ErrDeadline) ||
-		fmt.Sprint(err) != errs.ErrDeadline.Error()+": it needs at least 1s, but only 1ms remain" {
+	err := missedDeadline(hybrid.Decision{RetryAfter: time.Second}, int64(time.Millisecond))
+	hasTimes := strings.Contains(err.Error(), " 1s") && strings.Contains(err.Error(), " 1ms")
+	if !errors.Is(err, errs.ErrDeadline) || !hasTimes {
 		t.Error(err)
 	}
 }

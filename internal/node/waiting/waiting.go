@@ -22,36 +22,71 @@ const (
 	minPause = 200 * time.Microsecond
 	// maxPause is the longest. The news of a refund on another node may be lost.
 	maxPause = hybrid.LongestPause
+	// noDeadline is the deadline of a context that has none.
+	noDeadline = math.MaxInt64
 )
 
-// Room has the queues of one limit, or of one of its plans. It is safe for concurrent use.
-type Room struct {
+// Queues has a queue for each key with waiters, under one limit or one of its plans. It is safe for concurrent use.
+type Queues struct {
 	limit  *hybrid.Limit
-	plan   bool                // limit is the handle of a plan
-	now    func() int64        // the engine's clock, in ns
-	slack  int64               // see New; in ns
-	shut   chan struct{}       // closed by Close; plans share it with their limit
-	queues lazymap.Map[*queue] // by key
+	plan   bool          // limit is the handle of a plan
+	now    func() int64  // the engine's clock, in ns
+	slack  int64         // see New; in ns
+	closed chan struct{} // closed by Close; plans share it with their limit
+	byKey  lazymap.Map[*queue]
 }
 
-// New returns an empty room. now is the engine's clock. slack is the most by which a denial may overstate the wait.
+// New returns empty queues. now is the engine's clock. slack is the most by which a denial may overstate the wait.
 // It is 0 exactly if the node runs alone.
-func New(limit *hybrid.Limit, now func() int64, slack time.Duration) *Room {
-	return &Room{limit: limit, now: now, slack: int64(slack), shut: make(chan struct{})}
+func New(limit *hybrid.Limit, now func() int64, slack time.Duration) *Queues {
+	return &Queues{limit: limit, now: now, slack: int64(slack), closed: make(chan struct{})}
 }
 
-// ForPlan returns an empty room for a plan of r's limit. It takes no new waiters once r is closed.
-func (r *Room) ForPlan(plan *hybrid.Limit) *Room {
-	return &Room{limit: plan, plan: true, now: r.now, slack: r.slack, shut: r.shut}
+// ForPlan returns empty queues for a plan of the limit. They take no new waiters once qs is closed.
+func (qs *Queues) ForPlan(plan *hybrid.Limit) *Queues {
+	return &Queues{limit: plan, plan: true, now: qs.now, slack: qs.slack, closed: qs.closed}
 }
 
 // Len returns the number of keys that have waiters.
-func (r *Room) Len() int { return r.queues.Made().Size() }
+func (qs *Queues) Len() int { return qs.byKey.Len() }
+
+// Wake makes the first waiter of a key try again now. Call it when the key has got tokens back.
+func (qs *Queues) Wake(key string) {
+	if q, ok := qs.byKey.Load(key); ok {
+		q.retry(false)
+	}
+}
+
+// Redefined makes the head of each queue try again. Call it when the definition of the limit has changed.
+func (qs *Queues) Redefined() {
+	for _, q := range qs.byKey.Range {
+		q.retry(true)
+	}
+}
+
+// Close ends all present and future waits with ErrClosed. Calls of Close for a limit and its plans must not overlap.
+func (qs *Queues) Close() {
+	if !qs.isClosed() {
+		close(qs.closed)
+	}
+	for _, q := range qs.byKey.Range {
+		q.close()
+	}
+}
+
+func (qs *Queues) isClosed() bool {
+	select {
+	case <-qs.closed:
+		return true
+	default:
+		return false
+	}
+}
 
 // Sleep waits for the delay of an admitted request. It fails at once if the deadline of ctx comes earlier.
-func (r *Room) Sleep(ctx context.Context, delay time.Duration) error {
-	if end, ends := ctx.Deadline(); ends && time.Until(end) < delay {
-		return &tooLateError{delay, max(0, time.Until(end))}
+func (qs *Queues) Sleep(ctx context.Context, delay time.Duration) error {
+	if end, hasDeadline := ctx.Deadline(); hasDeadline && time.Until(end) < delay {
+		return &deadlineError{delay, max(0, time.Until(end))}
 	}
 	t := time.NewTimer(delay)
 	defer t.Stop()
@@ -60,88 +95,90 @@ func (r *Room) Sleep(ctx context.Context, delay time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-r.shut:
+	case <-qs.closed:
 		return hybrid.ErrClosed
 	}
 }
 
-func (r *Room) bad(err error) hybrid.Decision {
-	return hybrid.Decision{Mode: r.limit.Current().Mode, Err: err}
+// failed returns the decision of a request that ends with an error.
+func (qs *Queues) failed(err error) hybrid.Decision {
+	return hybrid.Decision{Mode: qs.limit.Current().Mode, Err: err}
 }
 
 // Admit blocks until the limit allows the request. jatah.Limiter.Wait lists the errors.
 // If the request must be delayed under a parent, Admit writes its receipts to chain.
-func (r *Room) Admit(ctx context.Context, key string, cost int64, chain *[]hybrid.Receipt) (hybrid.Decision, error) {
+func (qs *Queues) Admit(ctx context.Context, key string, cost int64, chain *[]hybrid.Receipt) (hybrid.Decision, error) {
 	if err := ctx.Err(); err != nil {
-		return r.bad(err), err
+		return qs.failed(err), err
 	}
-	end, ends := ctx.Deadline()
-	var first try
-	if _, busy := r.queues.Load(key); busy {
-		if d, err := r.possible(key, cost); err != nil {
-			return d, err
+	end, hasDeadline := ctx.Deadline()
+	var first attempt
+	if _, othersWait := qs.byKey.Load(key); othersWait {
+		if err := qs.checkCost(key, cost); err != nil {
+			return qs.failed(err), err
 		}
-		return r.queueUp(ctx, key, cost, r.until(end, ends), first, chain)
+		return qs.wait(ctx, key, cost, qs.deadline(end, hasDeadline), first, chain)
 	}
-	if ends { // without a deadline, the fast path need not read the clock
-		first.at = r.now()
+	if hasDeadline { // without a deadline, the fast path need not read the clock
+		first.at = qs.now()
 	}
-	if first.d, first.pending = r.begin(ctx, key, cost, chain); first.pending != nil {
-		if !ends { // this is still before the owner's answer
-			first.at = r.now()
+	first.decision, first.pending = qs.begin(ctx, key, cost, chain)
+	if first.pending != nil {
+		if !hasDeadline { // this is still before the owner's answer
+			first.at = qs.now()
 		}
-		return r.queueUp(ctx, key, cost, r.until(end, ends), first, chain)
+		return qs.wait(ctx, key, cost, qs.deadline(end, hasDeadline), first, chain)
 	}
-	if final, err := verdict(first.d); final {
-		return first.d, err
+	if final, err := outcome(first.decision); final {
+		return first.decision, err
 	}
-	until := r.until(end, ends)
-	if !ends { // the time of the denial is unknown, so it must not be used to refuse other waiters
-		first = try{}
-	} else if first.soonest() > until {
-		return first.d, tooLate(first.d, until-first.at)
+	deadline := qs.deadline(end, hasDeadline)
+	if !hasDeadline { // the time of the denial is unknown, so it must not be used to refuse other waiters
+		first = attempt{}
+	} else if first.earliest() > deadline {
+		return first.decision, missedDeadline(first.decision, deadline-first.at)
 	}
-	return r.queueUp(ctx, key, cost, until, first, chain)
+	return qs.wait(ctx, key, cost, deadline, first, chain)
 }
 
 // begin asks the limiter without waiting for another node.
-func (r *Room) begin(ctx context.Context, key string, cost int64,
+func (qs *Queues) begin(ctx context.Context, key string, cost int64,
 	chain *[]hybrid.Receipt) (d hybrid.Decision, p *hybrid.Pending) {
-	p = r.limit.Begin(&d, key, cost, hybrid.Plain)
+	p = qs.limit.Begin(&d, key, cost, hybrid.Plain)
 	if p == nil || !p.HasReceipts() {
 		return d, p
 	}
-	d = r.limit.Finish(ctx, p)
+	d = qs.limit.Finish(ctx, p)
 	if d.Delay > 0 {
 		*chain = p.Receipts()
 	}
 	return d, nil
 }
 
-// until converts a deadline to the engine's clock. The result is never too early.
-func (r *Room) until(end time.Time, ends bool) int64 {
-	if !ends {
-		return math.MaxInt64
+// deadline converts the result of Context.Deadline to the engine's clock. The result is never too early.
+func (qs *Queues) deadline(end time.Time, hasDeadline bool) int64 {
+	if !hasDeadline {
+		return noDeadline
 	}
 	left := time.Until(end)
-	return saturating(r.now(), int64(left))
+	return saturatingAdd(qs.now(), int64(left))
 }
 
-// try is one request to the limiter: decided, or pending, or not made yet.
-type try struct {
-	at      int64 // the engine's clock before the try; 0: there was no try
-	d       hybrid.Decision
-	pending *hybrid.Pending
+// attempt is one request to the limit: decided, or pending, or not made yet.
+type attempt struct {
+	at       int64 // the engine's clock before the attempt; 0: it was not made yet
+	decision hybrid.Decision
+	pending  *hybrid.Pending
 }
 
-// verdict says whether a decision ends the wait, and with which error.
-func verdict(d hybrid.Decision) (final bool, err error) {
+// outcome says whether a decision ends the wait, and with which error.
+func outcome(d hybrid.Decision) (final bool, err error) {
 	switch {
 	case d.Err != nil && !errors.Is(d.Err, hybrid.ErrUndecided): // an owner may answer the next try
 		return true, d.Err
 	case d.OK:
 		return true, nil
-	case d.RetryAfter != bucket.Never || !sure(d):
+	case d.RetryAfter != bucket.Never || !byTokens(d):
 		return false, nil
 	case d.Mode == hybrid.Split:
 		return true, errs.ErrAboveShare
@@ -149,118 +186,104 @@ func verdict(d hybrid.Decision) (final bool, err error) {
 	return true, errs.ErrImpossible
 }
 
-// sure reports whether a denial comes from the key's tokens. A denial by fallback may end at any time.
-func sure(d hybrid.Decision) bool {
+// byTokens reports whether a denial comes from the key's tokens. A denial by fallback may end at any time.
+func byTokens(d hybrid.Decision) bool {
 	return d.Source == hybrid.SourceLocal || d.Source == hybrid.SourceOwner
 }
 
-// soonest returns the earliest time at which a denied request can pass.
-func (t *try) soonest() int64 {
-	if !sure(t.d) {
-		return t.at
+// earliest returns the earliest time at which a denied request can pass.
+func (a *attempt) earliest() int64 {
+	if !byTokens(a.decision) {
+		return a.at
 	}
-	return saturating(t.at, int64(t.d.RetryAfter))
+	return saturatingAdd(a.at, int64(a.decision.RetryAfter))
 }
 
-// possible returns an error for a request that can never pass.
-func (r *Room) possible(key string, cost int64) (hybrid.Decision, error) {
-	plan := r.limit.For(key)
+// checkCost returns an error for a request that can never pass.
+func (qs *Queues) checkCost(key string, cost int64) error {
+	if cost < 0 {
+		return fmt.Errorf("%w: %d", errs.ErrNegativeCost, cost)
+	}
+	plan := qs.limit.For(key)
 	capacity := plan.Capacity()
 	neverPasses := capacity == 0 || cost > capacity
-	switch {
-	case cost < 0:
-		err := fmt.Errorf("%w: %d", errs.ErrNegativeCost, cost)
-		return r.bad(err), err
-	case neverPasses && !plan.Current().DryRun:
-		return r.bad(errs.ErrImpossible), errs.ErrImpossible
+	if neverPasses && !plan.Current().DryRun {
+		return errs.ErrImpossible
 	}
-	return hybrid.Decision{}, nil
+	return nil
 }
 
-// tooLateError is ErrDeadline with numbers. Its text is made on demand, so a flood of such errors is cheap.
-type tooLateError struct{ needs, left time.Duration }
+// deadlineError is ErrDeadline with numbers. Its text is made on demand, so a flood of such errors is cheap.
+type deadlineError struct{ needs, left time.Duration }
 
-func (e *tooLateError) Error() string {
+func (e *deadlineError) Error() string {
 	return fmt.Sprintf("%v: it needs at least %v, but only %v remain", errs.ErrDeadline, e.needs, e.left)
 }
 
-func (e *tooLateError) Unwrap() error { return errs.ErrDeadline }
+func (e *deadlineError) Unwrap() error { return errs.ErrDeadline }
 
-func tooLate(d hybrid.Decision, left int64) error {
-	return &tooLateError{d.RetryAfter, time.Duration(max(0, left))}
+func missedDeadline(d hybrid.Decision, left int64) error {
+	return &deadlineError{d.RetryAfter, time.Duration(max(0, left))}
 }
 
-// queueUp waits until the request is the head of the key's queue, and then until the limit allows it.
-func (r *Room) queueUp(ctx context.Context, key string, cost, until int64, first try,
+// wait waits until the request is the head of the key's queue, and then until the limit allows it.
+func (qs *Queues) wait(ctx context.Context, key string, cost, deadline int64, first attempt,
 	chain *[]hybrid.Receipt) (hybrid.Decision, error) {
-	w := &waiter{cost: cost, until: until}
-	q, leads, err := r.join(key, w)
+	w := &waiter{cost: cost, deadline: deadline}
+	q, isHead, err := qs.join(key, w)
 	if err != nil {
-		return r.refused(w, err)
+		return qs.refused(w, err)
 	}
-	if first.pending != nil { // this try began before the others came, so it may pass first
-		first.d, first.pending = r.limit.Finish(ctx, first.pending), nil
-		if final, err := verdict(first.d); final {
-			q.leave(w)
-			return first.d, err
+	defer q.leave(w)
+	if first.pending != nil { // this attempt began before the others came, so it may pass first
+		first.decision = qs.limit.Finish(ctx, first.pending)
+		if final, err := outcome(first.decision); final {
+			return first.decision, err
 		}
 	}
-	if !leads {
+	if !isHead {
 		select {
 		case <-w.wake:
 		case <-ctx.Done():
-			q.leave(w)
-			return r.bad(ctx.Err()), ctx.Err()
+			return qs.failed(ctx.Err()), ctx.Err()
 		}
-		first = try{} // the first try is out of date
-		if d, err := r.ended(q, w); err != nil {
-			return d, err
+		if err := q.removalCause(w); err != nil {
+			return qs.refused(w, err)
 		}
+		first = attempt{} // the first attempt is out of date
 	}
-	return r.lead(ctx, key, q, w, first, chain)
-}
-
-// ended returns an error if the waiter was removed from the queue.
-func (r *Room) ended(q *queue, w *waiter) (hybrid.Decision, error) {
-	if err := q.fate(w); err != nil {
-		return r.refused(w, err)
-	}
-	return hybrid.Decision{}, nil
+	return qs.retryAsHead(ctx, q, w, first, chain)
 }
 
 // refused describes a request that the queue has refused or removed.
-func (r *Room) refused(w *waiter, err error) (hybrid.Decision, error) {
-	d := r.bad(err)
-	if w.late > 0 {
-		d.RetryAfter = w.late
-		err = tooLate(d, w.until-r.now())
+func (qs *Queues) refused(w *waiter, err error) (hybrid.Decision, error) {
+	d := qs.failed(err)
+	if w.needs > 0 {
+		d.RetryAfter = w.needs
+		err = missedDeadline(d, w.deadline-qs.now())
 	}
 	return d, err
 }
 
-// lead repeats the head's request until it passes or gives up. Then the head leaves the queue.
-func (r *Room) lead(ctx context.Context, key string, q *queue, w *waiter, t try,
+// retryAsHead repeats the head's request until it passes or gives up. last is a denial, or the zero attempt.
+func (qs *Queues) retryAsHead(ctx context.Context, q *queue, w *waiter, last attempt,
 	chain *[]hybrid.Receipt) (hybrid.Decision, error) {
-	defer q.leave(w)
 	var timer *time.Timer
 	for {
-		if t.at == 0 {
+		if last.at == 0 {
 			if err := ctx.Err(); err != nil {
-				return r.bad(err), err
+				return qs.failed(err), err
 			}
-			t.at = r.now()
-			if t.d, t.pending = r.begin(ctx, key, w.cost, chain); t.pending != nil {
-				t.d = r.limit.Finish(ctx, t.pending)
-			}
-			if final, err := verdict(t.d); final {
-				return t.d, err
+			last = qs.try(ctx, q.key, w.cost, chain)
+			if final, err := outcome(last.decision); final {
+				return last.decision, err
 			}
 		}
-		if t.soonest() > w.until {
-			return t.d, tooLate(t.d, w.until-t.at)
+		if last.earliest() > w.deadline {
+			return last.decision, missedDeadline(last.decision, w.deadline-last.at)
 		}
-		q.denied(w, r.pace(), max(1, t.soonest()-r.slack), sure(t.d))
-		pause := min(max(t.d.RetryAfter, minPause), maxPause)
+		q.headDenied(w, qs.newEstimator(), max(1, last.earliest()-qs.slack), byTokens(last.decision))
+		pause := min(max(last.decision.RetryAfter, minPause), maxPause)
 		if timer == nil {
 			timer = time.NewTimer(pause)
 			defer timer.Stop()
@@ -270,8 +293,8 @@ func (r *Room) lead(ctx context.Context, key string, q *queue, w *waiter, t try,
 		select {
 		case <-timer.C:
 		case <-w.wake:
-			if d, err := r.ended(q, w); err != nil {
-				return d, err
+			if err := q.removalCause(w); err != nil {
+				return qs.refused(w, err)
 			}
 			timer.Reset(minPause) // frequent wake-ups must not make the loop spin
 			select {
@@ -279,15 +302,18 @@ func (r *Room) lead(ctx context.Context, key string, q *queue, w *waiter, t try,
 			case <-ctx.Done():
 			}
 		case <-ctx.Done():
-			return t.d, ctx.Err()
+			return last.decision, ctx.Err()
 		}
-		t = try{}
+		last = attempt{}
 	}
 }
 
-func saturating(a, b int64) int64 {
-	if b > math.MaxInt64-a {
-		return math.MaxInt64
+// try asks the limit once, and waits for the decision.
+func (qs *Queues) try(ctx context.Context, key string, cost int64, chain *[]hybrid.Receipt) attempt {
+	at := qs.now()
+	d, pending := qs.begin(ctx, key, cost, chain)
+	if pending != nil {
+		d = qs.limit.Finish(ctx, pending)
 	}
-	return a + b
+	return attempt{at: at, decision: d}
 }
