@@ -16,14 +16,14 @@ type Request struct {
 	Cost  int64  // in tokens; 0 only checks the key
 	Plan  string // a name in Limit.Plans; "": the limit's own amounts
 
-	// Limiter may be set instead of Limit and Plan. That saves the look-up. It must belong to the same node.
+	// Limiter saves the look-up. If it is set, Limit and Plan are ignored. It must belong to the same node.
 	Limiter *Limiter
 
 	// Refundable says that a part of the cost may be given back later. The take then uses no standing credit, as in
 	// [Limiter.Reserve]. Only [Node.TakeAll] looks at this field.
 	Refundable bool
 	// SkipParents leaves the parents of the limit out, for a caller who lists them as requests of their own.
-	// Only [Node.TakeAll] looks at this field.
+	// The request's Receipt then settles no parent either. Only [Node.TakeAll] looks at this field.
 	SkipParents bool
 }
 
@@ -106,7 +106,8 @@ type pendingTake struct {
 // TakeAll takes from all keys, and gives back if one denies. So two calls that want the same last tokens may both be
 // denied.
 //
-// Result.Err may be an error of [Node.Resolve] or of Take.
+// Result.Err may be an error of [Node.Resolve] or of Take. To correct a cost later, pass [Result.Receipt] to
+// [Limiter.Settle].
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 	var rejected Result
 	takes := make([]hybrid.Take, len(reqs))

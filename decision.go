@@ -48,14 +48,14 @@ type Result struct {
 	all   *hybrid.All
 }
 
-// Receipt returns the receipt of the i-th request, for [Limiter.Settle]. The Result must be OK.
+// Receipt returns the receipt of the i-th request, for [Limiter.Settle]. If the Result is not OK, nothing was taken.
+// The receipt is then the zero value, which Settle refuses.
 func (r *Result) Receipt(i int) Receipt {
-	take := &r.takes[i]
-	chain := r.all.Receipts(i)
-	if take.Alone { // without a chain, Settle would also correct the parents, which this take has not charged
-		chain = []hybrid.Receipt{{Limit: take.Limit, Key: take.Key, Decision: r.Decisions[i]}}
+	if !r.OK {
+		return Receipt{}
 	}
-	return Receipt{Key: take.Key, Cost: take.Cost, Decision: r.Decisions[i], chain: chain}
+	take := &r.takes[i]
+	return Receipt{Key: take.Key, Cost: take.Cost, Decision: r.Decisions[i], chain: r.all.Receipts(i), knowsChain: true}
 }
 
 // State describes one key: its balance, its owner and its plan. [Limiter.Peek] returns it. [hybrid.State] describes

@@ -44,6 +44,18 @@
 // Package [github.com/jatah-io/jatah/middleware] has middleware for net/http.
 // Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.
 //
+// # Your own middleware or server
+//
+// Our middleware uses only this API, so you can write one like it. The example of [Limiter.Settle] shows how.
+//
+//   - [Node.Resolve] finds a limit by its name or definition. [ParseLimit] only reads a definition.
+//   - [Limiter.LimitFor] returns the amounts of one key, for example for response headers.
+//   - [Limiter.HighestCost] finds the cost of a path that a client has written.
+//   - [Result.Receipt] and [Limiter.Settle] correct the costs of a TakeAll after the work is done.
+//   - [Node.AppendBatch] and Request.Limiter decide many requests without allocating.
+//   - [Limiter.AcquireDetached], [Limiter.Renew] and [Limiter.Release] hold permits for other processes.
+//   - [Node.Topics] asks all members your own questions. [Node.Engine] is for servers of other protocols.
+//
 // # Guarantees
 //
 //   - In any interval t, all nodes together allow at most Burst + Rate*t tokens for a key. This also holds while

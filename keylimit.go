@@ -22,16 +22,17 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	overridden := plan != l.limit
 	cached := l.cache.own.Load()
 	if overridden {
-		found, _ := l.cache.others.Load(plan)
+		found, _ := l.cache.overrides.Load(plan)
 		cached, _ = found.(*cachedKeyLimit)
 	}
-	spec, routes := plan.Current(), l.limit.Costs()
+	spec := plan.Current()
+	routes := l.limit.Costs()
 	if cached != nil && cached.spec == spec && cached.costs == routes {
 		return cached.limit
 	}
 	cached = &cachedKeyLimit{limit: newKeyLimit(*spec, plan.PlanName(), routes), spec: spec, costs: routes}
 	if overridden {
-		l.cache.others.Store(plan, cached)
+		l.cache.overrides.Store(plan, cached)
 	} else {
 		l.cache.own.Store(cached)
 	}
@@ -46,8 +47,8 @@ func newKeyLimit(limit Limit, plan string, routes *costs.Table) *KeyLimit {
 
 // keyLimitCache remembers the results of LimitFor. The zero value is ready to use.
 type keyLimitCache struct {
-	own    atomic.Pointer[cachedKeyLimit] // for keys without an override
-	others sync.Map                       // *hybrid.Limit to *cachedKeyLimit
+	own       atomic.Pointer[cachedKeyLimit] // for keys without an override
+	overrides sync.Map                       // *hybrid.Limit to *cachedKeyLimit
 }
 
 // cachedKeyLimit is a KeyLimit with the definition that it was made from.

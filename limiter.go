@@ -2,12 +2,10 @@ package jatah
 
 import (
 	"context"
-	"fmt"
 	"time"
 	"weak"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/lazymap"
 	"github.com/jatah-io/jatah/internal/node/waiting"
@@ -95,15 +93,17 @@ func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision,
 	var chain []hybrid.Receipt
 	d, err = l.waiters.Admit(ctx, key, cost, &chain)
 	if err == nil && d.Delay > 0 {
-		at := l.now()
-		if err = l.waiters.Sleep(ctx, d.Delay); err != nil {
-			back := hybrid.Correction{Refund: true, N: cost, Ago: time.Duration(l.now() - at)}
-			l.correct(context.WithoutCancel(ctx), key, d, chain, back)
+		admittedAt := l.now()
+		err = l.waiters.Sleep(ctx, d.Delay)
+		if err != nil {
+			refund := hybrid.Correction{Refund: true, N: cost, Ago: time.Duration(l.now() - admittedAt)}
+			l.correct(context.WithoutCancel(ctx), key, d, chain, refund)
 			d.RetryAfter = d.Delay
 		}
 	}
 	if err != nil {
-		d.OK, d.Err = false, err
+		d.OK = false
+		d.Err = err
 		if d.RetryAfter == Never {
 			d.RetryAfter = 0
 		}
@@ -111,17 +111,19 @@ func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision,
 	return d, err
 }
 
-// WaitedKeys returns the number of keys for which calls of [Limiter.Wait] are blocked now.
+// WaitedKeys returns the number of keys for which calls of [Limiter.Wait] are blocked now. The Limiter of each plan
+// counts its own.
 func (l *Limiter) WaitedKeys() int { return l.waiters.Len() }
 
 // wake tells the waiters of a key, under each plan, that tokens have come back.
 func (l *Limiter) wake(key string) {
-	l.each(func(x *Limiter) { x.waiters.Wake(key) })
+	l.each(func(limiter *Limiter) { limiter.waiters.Wake(key) })
 }
 
 // endWaits ends all present and future calls of Wait with ErrClosed. The caller holds Node.defining.
-func (l *Limiter) endWaits() { l.each(func(x *Limiter) { x.waiters.Close() }) }
+func (l *Limiter) endWaits() { l.each(func(limiter *Limiter) { limiter.waiters.Close() }) }
 
+// bad returns the Decision of a wrong call.
 func (l *Limiter) bad(err error) Decision { return badDecision(l.limit, err) }
 
 func badDecision(l *hybrid.Limit, err error) Decision {
@@ -135,9 +137,9 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 	if err := keys.Check(key); err != nil {
 		return State{Limit: l.limit.Current().Name, Key: key}, err
 	}
-	st, err := l.limit.Peek(ctx, key)
-	st.Plan = namedPlan(st.Plan)
-	return st, err
+	state, err := l.limit.Peek(ctx, key)
+	state.Plan = namedPlan(state.Plan)
+	return state, err
 }
 
 // Refund gives n tokens back to a key and its parents, never above the burst. A silent owner is told later. The
@@ -176,81 +178,3 @@ func (l *Limiter) Cost(route string) int64 { return l.limit.Costs().Of(route) }
 // HighestCost is [Limiter.Cost] for a URL path that a client has written. Unless the path itself is listed, it costs at
 // least as much as the routes that differ from it in case, in a trailing slash or in a suffix such as ".json".
 func (l *Limiter) HighestCost(path string) int64 { return l.limit.Costs().Highest(path) }
-
-// Plan returns the Limiter for one of Limit.Plans. The name "" gives the limit itself. An unknown name gives
-// ErrInvalid. If the plan is removed later, its Limiter uses the limit's own amounts.
-func (l *Limiter) Plan(name string) (*Limiter, error) {
-	if l.root != nil {
-		l = l.root
-	}
-	p, err := planOf(l.limit, name)
-	if err != nil {
-		return nil, err
-	}
-	if name == "" {
-		return l, nil
-	}
-	if x, ok := l.plans.Load(name); ok {
-		return x, nil
-	}
-	x, _ := l.plans.Writable().LoadOrCompute(name, func() (*Limiter, bool) {
-		removed, _ := l.removed.Load(name)
-		if x := removed.Value(); x != nil {
-			return x, false
-		}
-		return &Limiter{limit: p, root: l, now: l.now, waiters: l.waiters.ForPlan(p)}, false
-	})
-	return x, nil
-}
-
-// namedPlan returns the name of a plan, or "" for the hidden plan of an override.
-func namedPlan(name string) string {
-	if hybrid.IsOverridePlan(name) {
-		return ""
-	}
-	return name
-}
-
-// each calls f for l and for the limiters of its plans.
-func (l *Limiter) each(f func(*Limiter)) {
-	f(l)
-	l.plans.Range(func(_ string, x *Limiter) bool {
-		f(x)
-		return true
-	})
-	for _, removed := range l.removed.Range {
-		if x := removed.Value(); x != nil {
-			f(x)
-		}
-	}
-}
-
-// forgetRemoved lets go of the plans and overrides that the definition no longer has. The caller holds Node.defining.
-func (l *Limiter) forgetRemoved() {
-	l.each(func(x *Limiter) { x.cache.others.Clear() })
-	for name, x := range l.plans.Range {
-		if _, ok := l.limit.Current().Plans[name]; !ok {
-			l.removed.Writable().Store(name, weak.Make(x))
-			l.plans.Writable().Delete(name)
-		}
-	}
-	for name, removed := range l.removed.Range {
-		if removed.Value() == nil {
-			l.removed.Writable().Delete(name)
-		}
-	}
-}
-
-// planOf finds a plan by the name that a caller gives. It does not find removed or hidden plans.
-func planOf(l *hybrid.Limit, name string) (*hybrid.Limit, error) {
-	if name == "" {
-		return l, nil
-	}
-	s := l.Current()
-	if _, ok := s.Plans[name]; ok {
-		if p, ok := l.Plan(name); ok {
-			return p, nil
-		}
-	}
-	return l, fmt.Errorf("%w: limit %q has no plan %.80q", errs.ErrUnknownPlan, s.Name, name)
-}

@@ -26,24 +26,29 @@ type Permit struct {
 // While the owner is silent, FallbackShare may give up to Limit.Max more permits, and FallbackAllow any number.
 // The other fallbacks give none. Decision.Err has the errors of [Limiter.Take].
 func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
-	return l.acquire(key, func() (*hybrid.Permit, Decision) { return l.limit.Acquire(ctx, key, ttl) })
+	if err := keys.Check(key); err != nil {
+		return nil, l.bad(err)
+	}
+	held, d := l.limit.Acquire(ctx, key, ttl)
+	return newPermit(key, held), d
 }
 
 // AcquireDetached is [Limiter.Acquire] for work that runs in another process. The permit outlives this node, except in
 // mode Split. Its holder passes the ID to [Limiter.Release] and [Limiter.Renew], at any node.
 func (l *Limiter) AcquireDetached(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
-	return l.acquire(key, func() (*hybrid.Permit, Decision) { return l.limit.AcquireFor(ctx, key, ttl) })
-}
-
-func (l *Limiter) acquire(key string, get func() (*hybrid.Permit, Decision)) (*Permit, Decision) {
 	if err := keys.Check(key); err != nil {
 		return nil, l.bad(err)
 	}
-	held, d := get()
+	held, d := l.limit.AcquireFor(ctx, key, ttl)
+	return newPermit(key, held), d
+}
+
+// newPermit returns nil if the engine has given no permit.
+func newPermit(key string, held *hybrid.Permit) *Permit {
 	if held == nil {
-		return nil, d
+		return nil
 	}
-	return &Permit{Key: key, ID: held.ID(), held: held}, d
+	return &Permit{Key: key, ID: held.ID(), held: held}
 }
 
 // Release gives the permit back, even if ctx has ended. It returns ErrPermit if the permit was no longer held.
@@ -65,8 +70,8 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, e
 	return p.held.Renew(ctx, ttl)
 }
 
-// Release gives back a permit by its ID. It works at any node. The error is ErrPermit if the permit is not held.
-// With ErrUnreachable, this node tells the key's owner later.
+// Release gives back a permit by its Key and ID. It works at any node. The error is ErrPermit if the permit is not
+// held, and ErrInvalid for a bad key or another algorithm. With ErrUnreachable, this node tells the key's owner later.
 func (l *Limiter) Release(ctx context.Context, key, id string) error {
 	if err := keys.Check(key); err != nil {
 		return err

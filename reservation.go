@@ -62,7 +62,7 @@ func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
 	if actual < 0 {
 		return r.l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, actual))
 	}
-	if !r.settled.CompareAndSwap(false, true) {
+	if wasSettled := r.settled.Swap(true); wasSettled {
 		return r.l.bad(errs.ErrSettled)
 	}
 	if actual == r.Estimate {
@@ -81,30 +81,37 @@ func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
 // Cancel is Commit with a cost of 0. After a Commit it changes nothing, so you can defer it.
 func (r *Reservation) Cancel(ctx context.Context) Decision { return r.Commit(ctx, 0) }
 
-// Receipt describes a take that has passed. [Result.Receipt] returns one. A caller may also fill one in from the
-// Decision of a take. Under a parent, such a receipt may give fewer tokens back: it lacks the state of each limit.
+// Receipt describes a take that has passed. [Result.Receipt] returns one.
+//
+// A caller may also fill one in from the Decision of a take. Such a receipt stands for the limit and all its present
+// parents. It may give fewer tokens back to them, because it lacks the state of each limit.
 type Receipt struct {
-	Key      string
+	Key      string   // the key that was charged
 	Cost     int64    // the tokens that were taken
 	Decision Decision // the answer to the take
 
-	chain []hybrid.Receipt // nil without a parent, or if only the Decision is known
+	chain      []hybrid.Receipt // nil if the take has charged no parent
+	knowsChain bool             // false if a caller has filled the receipt in
 }
 
-// Settle corrects a take to its actual cost, in tokens, by the rules of [Reservation.Commit]. ago is the time since
-// the receipt was made. Unlike Commit, Settle keeps no state: call it once for each take, with a ctx that has not
-// ended. Use it for the takes of [Node.TakeAll], or for a take that another process has made.
+// Settle corrects a take to its actual cost, in tokens, by the rules of [Reservation.Commit]. Use it for the takes of
+// [Node.TakeAll], or for a take that another process has made. l must be the Limiter of that take.
+// ago is the time since the receipt was made. A negative time counts as 0.
 //
-// The Decision describes the key afterwards. Decision.Err is ErrInvalid for a negative cost.
+// Unlike Commit, Settle keeps no state, and trusts its caller. Call it at most once for each take, and only if the take
+// has passed. Otherwise the key gets back tokens that it has not paid. Settle may fail if ctx has ended, so a handler
+// passes [context.WithoutCancel] of the request's context.
+//
+// The Decision describes the key afterwards. Decision.Err is ErrInvalid for a bad key or a negative cost.
 func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) Decision {
 	if least := min(r.Cost, actual); least < 0 {
 		return l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
 	}
-	if r.chain == nil {
+	if !r.knowsChain {
 		r.chain = l.limit.Chain(r.Key)
 		hybrid.Attribute(r.chain, r.Decision)
 	}
-	d, _ := l.correct(ctx, r.Key, r.Decision, r.chain, hybrid.Correct(r.Cost, actual, ago))
+	d, _ := l.correct(ctx, r.Key, r.Decision, r.chain, hybrid.Correct(r.Cost, actual, max(0, ago)))
 	return d
 }
 

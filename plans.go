@@ -1,0 +1,86 @@
+package jatah
+
+import (
+	"fmt"
+	"weak"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/errs"
+)
+
+// Plan returns the Limiter for one of Limit.Plans. The name "" gives the limit itself. An unknown name gives
+// ErrInvalid. If the plan is removed later, its Limiter uses the limit's own amounts.
+func (l *Limiter) Plan(name string) (*Limiter, error) {
+	if l.root != nil {
+		l = l.root
+	}
+	plan, err := planOf(l.limit, name)
+	if err != nil {
+		return nil, err
+	}
+	if name == "" {
+		return l, nil
+	}
+	if limiter, ok := l.plans.Load(name); ok {
+		return limiter, nil
+	}
+	limiter, _ := l.plans.Writable().LoadOrCompute(name, func() (*Limiter, bool) {
+		removed, _ := l.removed.Load(name) // a plan that comes back keeps its Limiter
+		if limiter := removed.Value(); limiter != nil {
+			return limiter, false
+		}
+		return &Limiter{limit: plan, root: l, now: l.now, waiters: l.waiters.ForPlan(plan)}, false
+	})
+	return limiter, nil
+}
+
+// namedPlan returns the name of a plan, or "" for the hidden plan of an override.
+func namedPlan(name string) string {
+	if hybrid.IsOverridePlan(name) {
+		return ""
+	}
+	return name
+}
+
+// each calls f for l and for the limiters of its plans.
+func (l *Limiter) each(f func(*Limiter)) {
+	f(l)
+	for _, limiter := range l.plans.Range {
+		f(limiter)
+	}
+	for _, removed := range l.removed.Range {
+		if limiter := removed.Value(); limiter != nil {
+			f(limiter)
+		}
+	}
+}
+
+// forgetRemoved lets go of the plans and overrides that the definition no longer has. The caller holds Node.defining.
+func (l *Limiter) forgetRemoved() {
+	l.each(func(limiter *Limiter) { limiter.cache.overrides.Clear() })
+	for name, limiter := range l.plans.Range {
+		if _, ok := l.limit.Current().Plans[name]; !ok {
+			l.removed.Writable().Store(name, weak.Make(limiter))
+			l.plans.Writable().Delete(name)
+		}
+	}
+	for name, removed := range l.removed.Range {
+		if removed.Value() == nil {
+			l.removed.Writable().Delete(name)
+		}
+	}
+}
+
+// planOf finds a plan by the name that a caller gives. It does not find removed or hidden plans.
+func planOf(l *hybrid.Limit, name string) (*hybrid.Limit, error) {
+	if name == "" {
+		return l, nil
+	}
+	s := l.Current()
+	if _, ok := s.Plans[name]; ok {
+		if p, ok := l.Plan(name); ok {
+			return p, nil
+		}
+	}
+	return l, fmt.Errorf("%w: limit %q has no plan %.80q", errs.ErrUnknownPlan, s.Name, name)
+}
