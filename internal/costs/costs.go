@@ -21,6 +21,7 @@ type Table struct {
 	folded  index // of the routes in lower case; exact routes have no trailing slash
 }
 
+// index has routes in a form that is quick to search.
 type index struct {
 	exact    map[string]int64
 	prefixes map[string]int64 // without the star
@@ -94,24 +95,26 @@ func (t *Table) Of(route string) int64 {
 // Highest is Of for a path that a client has spelled. Unless the path itself is listed, it costs at least as much as
 // the routes that differ from it in case, in a trailing slash or in a suffix.
 func (t *Table) Highest(path string) int64 {
-	most := t.Of(path)
+	highest := t.Of(path)
 	if _, listed := t.literal.exact[path]; listed || len(t.costs) == 0 {
-		return most
+		return highest
 	}
 	path = spelling.Fold(path)
 	stem := spelling.Stem(path)
 	whole := strings.TrimSuffix(path, "/")
-	most = max(most, t.folded.exact[whole])
-	for end := len(stem); end < min(len(whole), t.longest+1); end++ { // a route may have a suffix of its own
-		if strings.IndexByte(spelling.SuffixStarts, whole[end]) >= 0 {
-			most = max(most, t.folded.exact[whole[:end]])
+	highest = max(highest, t.folded.exact[whole])
+	// A route may have a suffix of its own, so cut the path before each suffix.
+	lastCut := min(len(whole)-1, t.longest)
+	for end := len(stem); end <= lastCut; end++ {
+		if startsSuffix := strings.IndexByte(spelling.SuffixStarts, whole[end]) >= 0; startsSuffix {
+			highest = max(highest, t.folded.exact[whole[:end]])
 		}
 	}
 	for _, route := range [...]string{path, stem + "/"} {
 		c, _ := t.folded.byPrefix(route)
-		most = max(most, c)
+		highest = max(highest, c)
 	}
-	return most
+	return highest
 }
 
 // Check returns an error for the first bad cost, in the order of routes. burst is the largest burst of the limit and

@@ -11,9 +11,12 @@ import (
 
 // MeantAsDefinition says that a text looks more like the definition of a limit than like a name. It may be wrong.
 func MeantAsDefinition(text string) bool {
-	count, _, rate := strings.Cut(text, "/")
-	return strings.ContainsAny(text, ",=") ||
-		rate && strings.ContainsAny(count, "0123456789") && strings.Trim(count, "0123456789.eEr+-_ ") == ""
+	if hasOptions := strings.ContainsAny(text, ",="); hasOptions {
+		return true
+	}
+	count, _, hasSlash := strings.Cut(text, "/")
+	looksLikeNumber := strings.ContainsAny(count, "0123456789") && strings.Trim(count, "0123456789.eEr+-_ ") == ""
+	return hasSlash && looksLikeNumber
 }
 
 // Option is one field of a limit in one line. The field "rates" has an Option for each rate.
@@ -22,14 +25,18 @@ type Option struct{ Name, Value string }
 // Options splits a limit in one line. The rates come first, with + between them. known are the names of the fields.
 // A mistake is reported to problem, with the name of its field or "", and is left out of the result.
 func Options(text string, known []string, problem func(field, text string)) (options []Option) {
-	parts, seen := List(text, ","), map[string]bool{"name": true}
+	parts := List(text, ",")
+	seen := map[string]bool{"name": true} // the name stands before the text, so it is never an option
 	if len(parts) > 0 && !strings.Contains(parts[0], "=") {
-		options, parts = rates(parts[0]), parts[1:]
-		seen["rate"], seen["rates"] = true, true
+		options = rates(parts[0])
+		parts = parts[1:]
+		seen["rate"] = true
+		seen["rates"] = true
 	}
 	for _, part := range parts {
 		name, value, ok := strings.Cut(part, "=")
-		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
+		name = strings.TrimSpace(name)
+		value = strings.TrimSpace(value)
 		switch {
 		case !ok:
 			problem("", fmt.Sprintf("%q is not an option: write option=value, such as burst=20", part))
@@ -52,6 +59,7 @@ func Options(text string, known []string, problem func(field, text string)) (opt
 // signedExponent matches the middle of 1e+06, where the plus separates nothing.
 var signedExponent = regexp.MustCompile(`(\d[eE])\+`)
 
+// rates returns the option "rate", or one option "rates" for each of several rates.
 func rates(text string) (options []Option) {
 	all := List(signedExponent.ReplaceAllString(text, "$1"), "+")
 	if len(all) < 2 {
@@ -66,16 +74,16 @@ func rates(text string) (options []Option) {
 // Costs reads the costs of routes, such as "/export:100|/search/*:5". A cost comes after the last colon.
 func Costs(text string) (map[string]int64, error) {
 	costs := map[string]int64{}
-	for _, one := range List(text, "|") {
-		colon := strings.LastIndexByte(one, ':')
+	for _, entry := range List(text, "|") {
+		colon := strings.LastIndexByte(entry, ':')
 		if colon < 0 {
-			return nil, fmt.Errorf("%q is not a cost: write ROUTE:COST, such as /export:100, separated by |", one)
+			return nil, fmt.Errorf("%q is not a cost: write ROUTE:COST, such as /export:100, separated by |", entry)
 		}
-		route := strings.TrimSpace(one[:colon])
+		route := strings.TrimSpace(entry[:colon])
 		if _, twice := costs[route]; twice {
 			return nil, fmt.Errorf("the route %q is given twice: keep one", route)
 		}
-		cost, err := ParseWhole(strings.TrimSpace(one[colon+1:]), 0)
+		cost, err := ParseWhole(strings.TrimSpace(entry[colon+1:]), 0)
 		if err != nil {
 			return nil, fmt.Errorf("the cost of route %q: %w", route, err)
 		}
@@ -87,7 +95,8 @@ func Costs(text string) (map[string]int64, error) {
 // List splits a text at a separator. It drops empty elements, and the spaces around the others.
 func List(text, separator string) (elements []string) {
 	for part := range strings.SplitSeq(text, separator) {
-		if part = strings.TrimSpace(part); part != "" {
+		part = strings.TrimSpace(part)
+		if part != "" {
 			elements = append(elements, part)
 		}
 	}

@@ -6,34 +6,38 @@ import (
 	"strings"
 )
 
-// Nearest finds the known word that a misspelt one was meant to be, or "".
-// At most a third of the letters may differ, so that a word which means
-// something else is not offered.
+// Nearest finds the known word that a misspelt one was meant to be, or "". At most a third of the letters may differ,
+// so that a word which means something else is not offered.
 func Nearest(word string, known []string) string {
-	best, bestDistance := "", max(1, len(word)/3)+1
-	for _, k := range known {
-		if d := distance(word, k); d < bestDistance {
-			best, bestDistance = k, d
+	best := ""
+	bestDistance := max(1, len(word)/3) + 1
+	for _, candidate := range known {
+		if d := distance(word, candidate); d < bestDistance {
+			best = candidate
+			bestDistance = d
 		}
 	}
 	return best
 }
 
-// distance is the number of letters to insert, delete, replace or swap with
-// the neighbour (optimal string alignment) to make b of a.
+// longestWord bounds the work of distance, which grows with the product of two lengths that a file can choose.
+const longestWord = 64
+
+// distance is the optimal string alignment distance. It counts the letters to insert, delete, replace or swap with a
+// neighbour, to turn a into b.
 func distance(a, b string) int {
-	// A long word is no misspelling of a short one, and the table below would
-	// cost a product of lengths that a file can choose.
-	if max(len(a), len(b)) > 64 {
-		return max(len(a), len(b))
+	if longer := max(len(a), len(b)); longer > longestWord {
+		return longer
 	}
-	var before, previous []int
+	// These are the last three rows of the table. current[j] is the distance between a[:i] and b[:j].
+	var beforePrevious, previous []int
 	current := make([]int, len(b)+1)
 	for j := range current {
 		current[j] = j
 	}
 	for i := 1; i <= len(a); i++ {
-		before, previous = previous, slices.Clone(current)
+		beforePrevious = previous
+		previous = slices.Clone(current)
 		current[0] = i
 		for j := 1; j <= len(b); j++ {
 			replace := previous[j-1]
@@ -41,8 +45,9 @@ func distance(a, b string) int {
 				replace++
 			}
 			current[j] = min(replace, previous[j]+1, current[j-1]+1)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				current[j] = min(current[j], before[j-2]+1)
+			swapped := i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]
+			if swapped {
+				current[j] = min(current[j], beforePrevious[j-2]+1)
 			}
 		}
 	}

@@ -16,11 +16,11 @@ func Join(parts ...string) string {
 	if len(parts) == 1 && !strings.HasPrefix(parts[0], "\x00") {
 		return parts[0]
 	}
-	n := 1
+	size := 1
 	for _, p := range parts {
-		n += binary.MaxVarintLen16 + len(p)
+		size += binary.MaxVarintLen16 + len(p)
 	}
-	b := make([]byte, 1, n) // begins with the zero byte
+	b := make([]byte, 1, size) // begins with the zero byte
 	for _, p := range parts {
 		b = binary.AppendUvarint(b, uint64(len(p)))
 		b = append(b, p...)
@@ -36,15 +36,16 @@ func Split(key string) []string {
 	}
 	var parts []string
 	for rest != "" {
-		var size [binary.MaxVarintLen16]byte
-		n, used := binary.Uvarint(size[:copy(size[:], rest)])
-		if used <= 0 || n > uint64(len(rest)-used) {
+		head := rest[:min(len(rest), binary.MaxVarintLen16)]
+		length, lengthBytes := binary.Uvarint([]byte(head))
+		if lengthBytes <= 0 || length > uint64(len(rest)-lengthBytes) {
 			return []string{key}
 		}
-		parts = append(parts, rest[used:used+int(n)])
-		rest = rest[used+int(n):]
+		rest = rest[lengthBytes:]
+		parts = append(parts, rest[:length])
+		rest = rest[length:]
 	}
-	if Join(parts...) != key {
+	if Join(parts...) != key { // Join writes each list in one way only
 		return []string{key}
 	}
 	return parts

@@ -35,7 +35,7 @@ func (d *Dir) loadLimits(path string, want stateHeader) error {
 func (d *Dir) ChangeLimit(name string, value []byte, apply func() error) error {
 	d.limits.Lock() // held until apply returns, or another write would drop the change from the file
 	defer d.limits.Unlock()
-	if d.limits.ended {
+	if d.limits.closed {
 		return hybrid.ErrClosed
 	}
 	data, err := d.cfg.Register.Preview(name, value)
@@ -46,7 +46,7 @@ func (d *Dir) ChangeLimit(name string, value []byte, apply func() error) error {
 		return err
 	}
 	err = apply()
-	d.limits.due = err != nil
+	d.limits.dirty = err != nil
 	return err
 }
 
@@ -57,32 +57,32 @@ func (d *Dir) writeLimits() error {
 	return d.replaceLimits(d.cfg.Register.Encode())
 }
 
-// replaceLimits writes the file. A failure is counted and logged, and makes the file due. The caller holds d.limits.
+// replaceLimits writes the file. A failure is counted and logged, and makes the file dirty. The caller holds d.limits.
 func (d *Dir) replaceLimits(data []byte) error {
 	now := time.Now()
-	err := replaceSealed(d.limitsPath(), d.limitsHeader(), now, func(w io.Writer) error {
+	err := writeWithChecksum(d.limitsPath(), d.limitsHeader(), now, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
 	})
 	if err == nil {
-		d.limits.due = false
+		d.limits.dirty = false
 		return nil
 	}
-	d.limits.due = true
+	d.limits.dirty = true
 	d.failures.Add(1)
-	if d.limits.failed.IsZero() || now.Sub(d.limits.failed) >= stateWarnEvery {
-		d.limits.failed = now
+	if d.limits.warnedAt.IsZero() || now.Sub(d.limits.warnedAt) >= stateWarnEvery {
+		d.limits.warnedAt = now
 		d.cfg.Logger.Error("published limits not written; a stop of the whole cluster would forget what changed",
 			"file", d.limitsPath(), "err", err)
 	}
 	return fmt.Errorf("%w: %w", errs.ErrNotSaved, err)
 }
 
-// limitsDue says whether the last attempt to write the file has failed.
-func (d *Dir) limitsDue() bool {
+// limitsDirty reports whether the file must be written again.
+func (d *Dir) limitsDirty() bool {
 	d.limits.Lock()
 	defer d.limits.Unlock()
-	return d.limits.due
+	return d.limits.dirty
 }
 
 // runLimits writes after each change, and repeats a failed write at every interval.
@@ -95,7 +95,7 @@ func (d *Dir) runLimits(every time.Duration) {
 			return
 		case <-d.cfg.Changes:
 		case <-t.C:
-			if !d.limitsDue() {
+			if !d.limitsDirty() {
 				continue
 			}
 		}
@@ -103,19 +103,19 @@ func (d *Dir) runLimits(every time.Duration) {
 	}
 }
 
-// endLimits writes unsaved changes, and prevents later writes.
-func (d *Dir) endLimits() (err error) {
-	due := d.limitsDue()
+// closeLimits writes unsaved changes, and prevents later writes.
+func (d *Dir) closeLimits() (err error) {
+	dirty := d.limitsDirty()
 	select {
 	case <-d.cfg.Changes:
-		due = true
+		dirty = true
 	default:
 	}
-	if due {
+	if dirty {
 		err = d.writeLimits()
 	}
 	d.limits.Lock()
-	d.limits.ended = true
+	d.limits.closed = true
 	d.limits.Unlock()
 	return err
 }

@@ -35,6 +35,7 @@ func lockFile(path string) (*os.File, error) {
 	return f, nil
 }
 
+// isAt reports whether the path still leads to the open file.
 func isAt(f *os.File, path string) bool {
 	opened, err := f.Stat()
 	if err != nil {

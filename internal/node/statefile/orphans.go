@@ -26,8 +26,10 @@ const (
 	orphanDelay = time.Minute
 	// orphanPoll is how often a node looks whether the records of an orphan have reached their owners.
 	orphanPoll = 10 * time.Millisecond
-	// orphanPatience bounds the wait for that, for each orphan.
-	orphanPatience = 30 * time.Second
+	// orphanTimeout bounds the wait for that, for each orphan.
+	orphanTimeout = 30 * time.Second
+	// lockRetries is how often a node tries to get its own lock, with orphanPoll between two tries.
+	lockRetries = 50
 )
 
 // stateFile is a file in the directory that may be an orphan.
@@ -41,15 +43,18 @@ type stateFile struct {
 // Ready is closed when the node has read the files that it starts with, and their records have reached their owners.
 func (d *Dir) Ready() <-chan struct{} { return d.ready }
 
-// firstOrphans takes the orphans over that the node needs before it joins. In a cluster that is one file for a node
+// takeFirstOrphans takes the orphans over that the node needs before it joins. In a cluster that is one file for a node
 // with a new name. The node would grow beyond its size if it read all files before their keys can go to other nodes.
-func (d *Dir) firstOrphans() {
-	needsFile := d.newName
+func (d *Dir) takeFirstOrphans() {
+	needsFile := d.hasNewName
 	for _, f := range d.otherFiles() {
-		replacesCluster := d.cfg.Alone && d.newName && !f.header.Alone
+		replacesCluster := d.cfg.Alone && d.hasNewName && !f.header.Alone
 		interrupted := d.cfg.Alone && d.holds(f)
 		wanted := needsFile || replacesCluster || interrupted
-		if wanted && d.takeOver(f) {
+		if !wanted {
+			continue
+		}
+		if taken := d.takeOver(f); taken {
 			needsFile = false
 		}
 	}
@@ -65,10 +70,10 @@ func (d *Dir) runOrphans() {
 		return
 	case <-d.cfg.Engine.Ready():
 	}
-	if d.newName {
+	if d.hasNewName {
 		d.eachOrphan(d.takeOver)
 	} else {
-		d.eachOrphan(d.borrow)
+		d.eachOrphan(d.readInPlace)
 	}
 	close(d.ready)
 	for d.sleep(orphanDelay) {
@@ -85,7 +90,10 @@ func (d *Dir) eachOrphan(read func(stateFile) bool) (done bool) {
 		if d.inUse(f) {
 			continue
 		}
-		if !d.awaitOwners() || !d.await(d.cfg.Engine.RoomForSnapshot) {
+		if !d.awaitOwners() {
+			return false
+		}
+		if !d.await(d.cfg.Engine.RoomForSnapshot) {
 			return false
 		}
 		if read(f) {
@@ -93,7 +101,10 @@ func (d *Dir) eachOrphan(read func(stateFile) bool) (done bool) {
 			d.cfg.Restored()
 		}
 	}
-	return !taken || d.awaitOwners()
+	if !taken {
+		return true
+	}
+	return d.awaitOwners()
 }
 
 // awaitOwners waits until the records that were read have reached their owners, and says whether all have.
@@ -106,11 +117,14 @@ func (d *Dir) awaitOwners() bool {
 	return arrived && !waiting
 }
 
-// await waits until done returns true. It returns false after orphanPatience, or if the node stops.
+// await waits until done returns true. It returns false after orphanTimeout, or if the node stops.
 func (d *Dir) await(done func() bool) bool {
-	deadline := time.Now().Add(orphanPatience)
+	deadline := time.Now().Add(orphanTimeout)
 	for !done() {
-		if !time.Now().Before(deadline) || !d.sleep(orphanPoll) {
+		if !time.Now().Before(deadline) {
+			return false
+		}
+		if running := d.sleep(orphanPoll); !running {
 			return false
 		}
 	}
@@ -139,7 +153,8 @@ func (d *Dir) otherFiles() (files []stateFile) {
 		name, isState := strings.CutSuffix(e.Name(), ".state")
 		holder, _, _ := strings.Cut(name, "@")
 		f := stateFile{path: filepath.Join(d.cfg.Dir, e.Name()), holder: filepath.Join(d.cfg.Dir, holder)}
-		if !isState || !e.Type().IsRegular() || f.path == d.path || slices.Contains(d.merged, f.path) {
+		alreadyRead := f.path == d.path || slices.Contains(d.merged, f.path)
+		if !isState || !e.Type().IsRegular() || alreadyRead {
 			continue
 		}
 		f.header = peekHeader(f.path)
@@ -148,7 +163,7 @@ func (d *Dir) otherFiles() (files []stateFile) {
 		switch {
 		case f.header.Format != own.Format:
 			d.logUnusable(f, "its header is unreadable or damaged")
-		case f.header.Cluster != own.Cluster:
+		case f.header.Cluster != own.Cluster: // another cluster may share the directory
 		case f.header.Version != own.Version:
 			d.logUnusable(f, fmt.Sprintf("its format is version %d, this program reads version %d",
 				f.header.Version, own.Version))
@@ -163,7 +178,10 @@ func (d *Dir) otherFiles() (files []stateFile) {
 // logUnusable names a file once. The file stays, because it may belong to another cluster or program.
 // The caller holds d.writing.
 func (d *Dir) logUnusable(f stateFile, reason string) {
-	if _, err := os.Stat(f.path); err != nil || d.unusable[f.path] { // another node may have taken the file over
+	if d.unusable[f.path] {
+		return
+	}
+	if _, err := os.Stat(f.path); err != nil { // another node may have taken the file over
 		return
 	}
 	d.unusable[f.path] = true
@@ -212,9 +230,11 @@ func (d *Dir) lockHolder(f stateFile) (unlock func(), err error) {
 	}, nil
 }
 
-// borrow reads an orphan and leaves it in its place.
-func (d *Dir) borrow(f stateFile) bool {
-	if err := errors.Join(d.loadKeys(f.path, f.header), d.loadLimitsOf(f)); err != nil {
+// readInPlace reads an orphan and leaves it in its place.
+func (d *Dir) readInPlace(f stateFile) bool {
+	keysErr := d.loadKeys(f.path, f.header)
+	limitsErr := d.loadLimitsOf(f)
+	if err := errors.Join(keysErr, limitsErr); err != nil {
 		d.cfg.Logger.Error("the state file of a former node cannot be read", "file", f.path, "err", err)
 	}
 	return true
@@ -222,7 +242,8 @@ func (d *Dir) borrow(f stateFile) bool {
 
 // loadLimitsOf reads the published limits of the node that has a file.
 func (d *Dir) loadLimitsOf(f stateFile) error {
-	path, want := f.holder+".limits", d.limitsHeader()
+	path := f.holder + ".limits"
+	want := d.limitsHeader()
 	want.Node = peekHeader(path).Node
 	return d.loadLimits(path, want)
 }
@@ -254,24 +275,37 @@ func (d *Dir) claim(f stateFile, path string) error {
 		return err
 	}
 	defer unlock()
-	if err := os.Rename(f.path, path); err != nil || d.holds(f) {
+	if err := os.Rename(f.path, path); err != nil {
 		return err
+	}
+	if d.holds(f) { // an earlier takeover by this node was interrupted
+		return nil
 	}
 	_ = os.Remove(f.holder + ".state.tmp") // a crash may have left it
 	if err := d.loadLimitsOf(f); err != nil {
 		return err
 	}
-	if _, err := os.Stat(f.holder + ".limits"); err == nil && d.writeLimits() == nil {
-		_ = os.Remove(f.holder + ".limits") // nobody reads it again
-	}
+	d.retireLimitsOf(f)
 	return nil
 }
 
-// lockPatiently is lockFile for the node's own lock. Another node holds that lock for a moment while it takes the
+// retireLimitsOf removes the published limits of a former node, once this node has saved them in its own file.
+func (d *Dir) retireLimitsOf(f stateFile) {
+	path := f.holder + ".limits"
+	if _, err := os.Stat(path); err != nil {
+		return
+	}
+	if err := d.writeLimits(); err == nil { // writeLimits logs the error
+		_ = os.Remove(path) // nobody reads it again
+	}
+}
+
+// lockWithRetries is lockFile for the node's own lock. Another node holds that lock for a moment while it takes the
 // node's file for an orphan.
-func lockPatiently(path string) (lock *os.File, err error) {
-	for range 50 {
-		if lock, err = lockFile(path); !errors.Is(err, errLocked) {
+func lockWithRetries(path string) (lock *os.File, err error) {
+	for range lockRetries {
+		lock, err = lockFile(path)
+		if !errors.Is(err, errLocked) {
 			break
 		}
 		time.Sleep(orphanPoll)

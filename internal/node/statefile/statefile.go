@@ -53,11 +53,11 @@ type Dir struct {
 	stop chan struct{}
 	done sync.WaitGroup
 
-	newName bool          // Open has found no file of this node
-	ready   chan struct{} // see Ready
+	hasNewName bool          // Open has found no file of this node
+	ready      chan struct{} // see Ready
 
 	writing  sync.Mutex
-	warned   time.Time       // guarded by writing
+	warnedAt time.Time       // guarded by writing: when a failure was last logged
 	merged   []string        // guarded by writing: files that the next write replaces
 	unusable map[string]bool // guarded by writing: files of other nodes that the log has named
 	arrivals atomic.Uint64   // Engine.Arrivals at the start of the last write
@@ -66,9 +66,9 @@ type Dir struct {
 
 	limits struct {
 		sync.Mutex           // guards these fields and the file of published limits
-		failed     time.Time // when a failure was last logged
-		due        bool      // the last write has failed
-		ended      bool
+		warnedAt   time.Time // when a failure was last logged
+		dirty      bool      // the file may differ from the register, because a write or a change has failed
+		closed     bool
 	}
 }
 
@@ -96,28 +96,30 @@ var errForeign = errors.New("not a state file of this node")
 // Open locks the node's files, and reads them into the engine and the register. It renames a damaged file, and goes on
 // without it. The error wraps jatah.ErrConfig.
 func Open(cfg Config) (*Dir, error) {
-	dir := cfg.Dir
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("%w: StateDir (state_dir): %w; name a directory that this process may write to",
-			cluster.ErrConfig, err)
+	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
+		return nil, notWritable(err)
 	}
-	name := filepath.Join(dir, stateName(cfg.Node))
-	lock, err := lockPatiently(name + ".lock")
+	name := filepath.Join(cfg.Dir, stateName(cfg.Node))
+	lock, err := lockWithRetries(name + ".lock")
 	switch {
 	case errors.Is(err, errLocked):
 		return nil, fmt.Errorf("%w: %s is in use by another process (%s says which); stop it, "+
 			"or give this node another name or StateDir (state_dir)", errs.ErrStateLocked, name, name+".lock")
 	case err != nil:
-		return nil, fmt.Errorf("%w: StateDir (state_dir): %w; name a directory that this process may write to",
-			cluster.ErrConfig, err)
+		return nil, notWritable(err)
 	}
 	d := &Dir{cfg: cfg, path: name + ".state", lock: lock, stop: make(chan struct{}), ready: make(chan struct{}),
 		unusable: map[string]bool{}}
-	if err := cmp.Or(d.load(), d.loadLimits(d.limitsPath(), d.limitsHeader())); err != nil {
+	if err := d.load(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	d.firstOrphans()
+	d.takeFirstOrphans()
 	return d, nil
+}
+
+func notWritable(cause error) error {
+	return fmt.Errorf("%w: StateDir (state_dir): %w; name a directory that this process may write to",
+		cluster.ErrConfig, cause)
 }
 
 // Abandon unlocks the directory without a last write. A node calls it when its start fails.
@@ -130,11 +132,14 @@ func (d *Dir) Abandon() {
 // Counts returns how often the state was written, and how often a write has failed.
 func (d *Dir) Counts() (writes, failures uint64) { return d.writes.Load(), d.failures.Load() }
 
-// load reads the file into the engine.
+// load reads the node's own files.
 func (d *Dir) load() error {
 	_, err := os.Stat(d.path)
-	d.newName = errors.Is(err, fs.ErrNotExist)
-	return d.loadKeys(d.path, d.header())
+	d.hasNewName = errors.Is(err, fs.ErrNotExist)
+	if err := d.loadKeys(d.path, d.header()); err != nil {
+		return err
+	}
+	return d.loadLimits(d.limitsPath(), d.limitsHeader())
 }
 
 func (d *Dir) loadKeys(path string, want stateHeader) error {
@@ -143,9 +148,9 @@ func (d *Dir) loadKeys(path string, want stateHeader) error {
 	})
 }
 
-// read passes the payload of a file to use, if the file exists. It renames a file that cannot be used. The text
-// without describes the consequence for the log.
-func (d *Dir) read(path string, want stateHeader, without string, use func(payload []byte) error) error {
+// read passes the payload of a file to use, if the file exists. It renames a file that cannot be used. consequence
+// tells the log what follows from that.
+func (d *Dir) read(path string, want stateHeader, consequence string, use func(payload []byte) error) error {
 	data, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -162,11 +167,11 @@ func (d *Dir) read(path string, want stateHeader, without string, use func(paylo
 		return nil
 	}
 	bad := fmt.Sprintf("%s.bad-%s", path, time.Now().UTC().Format("20060102T150405.000"))
-	if e := os.Rename(path, bad); e != nil {
+	if renameErr := os.Rename(path, bad); renameErr != nil {
 		return fmt.Errorf("%w: the state file %s cannot be used (%w), and cannot be renamed: %w; remove it",
-			cluster.ErrConfig, path, err, e)
+			cluster.ErrConfig, path, err, renameErr)
 	}
-	d.cfg.Logger.Error("the state file cannot be used; it is set aside, and "+without, "file", path,
+	d.cfg.Logger.Error("the state file cannot be used; it is set aside, and "+consequence, "file", path,
 		"set_aside_as", bad, "err", err)
 	return nil
 }
@@ -180,47 +185,51 @@ func (d *Dir) header() stateHeader {
 func readState(data []byte, want stateHeader) ([]byte, error) {
 	line, rest, ok := bytes.Cut(data[:min(len(data), stateHeaderSize)], []byte("\n"))
 	var h stateHeader
-	if !ok || json.Unmarshal(line, &h) != nil || h.Format != want.Format {
+	err := json.Unmarshal(line, &h)
+	if !ok || err != nil || h.Format != want.Format {
 		return nil, fmt.Errorf("%w: its header is wrong", errForeign)
 	}
 	if h.Version != want.Version {
 		return nil, fmt.Errorf("%w: its format is version %d, this program reads version %d; "+
 			"use the program that wrote it, or continue without the saved state", errForeign, h.Version, want.Version)
 	}
-	body := len(data) - sha256.Size
-	if len(rest) == 0 || body <= len(line) {
+	bodyEnd := len(data) - sha256.Size
+	if len(rest) == 0 || bodyEnd <= len(line) {
 		return nil, fmt.Errorf("%w: it ends too early", errForeign)
 	}
-	if sum := sha256.Sum256(data[:body]); !bytes.Equal(sum[:], data[body:]) {
+	if sum := sha256.Sum256(data[:bodyEnd]); !bytes.Equal(sum[:], data[bodyEnd:]) {
 		return nil, fmt.Errorf("%w: its checksum is wrong, so it is damaged or was changed", errForeign)
 	}
 	if h.Node != want.Node || h.Cluster != want.Cluster {
 		return nil, fmt.Errorf("%w: it belongs to node %q of cluster %q, this is %q of %q",
 			errForeign, h.Node, h.Cluster, want.Node, want.Cluster)
 	}
-	return data[len(line)+1 : body], nil
+	return data[len(line)+1 : bodyEnd], nil
 }
 
 // Run writes the state now, and then in the background until Close or Abandon.
 func (d *Dir) Run() {
 	every := cmp.Or(d.cfg.Interval, stateInterval)
-	d.write() // the restored keys are in use from now on
-	d.done.Go(func() {
-		t := time.NewTicker(every)
-		defer t.Stop()
-		for {
-			select {
-			case <-d.stop:
-				return
-			case <-t.C:
-				d.write()
-			}
-		}
-	})
+	_ = d.write() // the restored keys are in use from now on; write logs the error
+	d.done.Go(func() { d.runKeys(every) })
 	d.done.Go(func() { d.runLimits(every) })
 	if !d.cfg.Alone {
 		d.done.Go(d.runOrphans)
 		d.done.Go(d.runArrivals)
+	}
+}
+
+// runKeys saves the keys at every interval.
+func (d *Dir) runKeys(every time.Duration) {
+	t := time.NewTicker(every)
+	defer t.Stop()
+	for {
+		select {
+		case <-d.stop:
+			return
+		case <-t.C:
+			_ = d.write() // write logs the error
+		}
 	}
 }
 
@@ -237,7 +246,9 @@ func (d *Dir) runArrivals() {
 func (d *Dir) Close() error {
 	close(d.stop)
 	d.done.Wait()
-	return errors.Join(d.write(), d.endLimits(), d.lock.Close())
+	keysErr := d.write()
+	limitsErr := d.closeLimits()
+	return errors.Join(keysErr, limitsErr, d.lock.Close())
 }
 
 // write saves the keys. A failure is counted and logged, and the node goes on.
@@ -246,7 +257,9 @@ func (d *Dir) write() error {
 	defer d.writing.Unlock()
 	now := time.Now()
 	d.arrivals.Store(d.cfg.Engine.Arrivals())
-	err := replaceSealed(d.path, d.header(), now, func(w io.Writer) error { return d.cfg.Engine.WriteSnapshot(w, now) })
+	err := writeWithChecksum(d.path, d.header(), now, func(w io.Writer) error {
+		return d.cfg.Engine.WriteSnapshot(w, now)
+	})
 	if err == nil {
 		d.writes.Add(1)
 		for _, path := range d.merged {
@@ -256,16 +269,16 @@ func (d *Dir) write() error {
 		return nil
 	}
 	d.failures.Add(1)
-	if d.warned.IsZero() || now.Sub(d.warned) >= stateWarnEvery {
-		d.warned = now
+	if d.warnedAt.IsZero() || now.Sub(d.warnedAt) >= stateWarnEvery {
+		d.warnedAt = now
 		d.cfg.Logger.Error("state not written; a stop of the whole cluster would forget the usage since the last write",
 			"file", d.path, "err", err)
 	}
 	return fmt.Errorf("jatah: state not written: %w", err)
 }
 
-// replaceSealed writes a file with a header, the payload and their checksum.
-func replaceSealed(path string, h stateHeader, now time.Time, payload func(io.Writer) error) error {
+// writeWithChecksum writes a file with a header, the payload and their checksum.
+func writeWithChecksum(path string, h stateHeader, now time.Time, payload func(io.Writer) error) error {
 	h.Written = now.UTC().Format(time.RFC3339Nano)
 	line, err := json.Marshal(h)
 	if err != nil {
@@ -275,7 +288,10 @@ func replaceSealed(path string, h stateHeader, now time.Time, payload func(io.Wr
 		sum := sha256.New()
 		w := bufio.NewWriterSize(io.MultiWriter(f, sum), 64<<10)
 		_, _ = w.Write(append(line, '\n')) // Flush returns the error
-		if err := cmp.Or(payload(w), w.Flush()); err != nil {
+		if err := payload(w); err != nil {
+			return err
+		}
+		if err := w.Flush(); err != nil {
 			return err
 		}
 		_, err := f.Write(sum.Sum(nil))
@@ -294,7 +310,8 @@ func replaceFile(path string, write func(io.Writer) error) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return errors.Join(err, os.Remove(tmp))
 	}
 	if err := os.Rename(tmp, path); err != nil {
@@ -305,13 +322,14 @@ func replaceFile(path string, write func(io.Writer) error) error {
 
 // stateName turns a node's name into a file name. It escapes all but letters, digits, -, _ and inner dots.
 func stateName(node string) string {
+	const plainBytes = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 	var b strings.Builder
 	for i := range len(node) {
 		c := node[i]
-		switch {
-		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9', c == '-', c == '_', c == '.' && i > 0:
+		isInnerDot := c == '.' && i > 0
+		if isInnerDot || strings.IndexByte(plainBytes, c) >= 0 {
 			b.WriteByte(c)
-		default:
+		} else {
 			fmt.Fprintf(&b, "%%%02X", c)
 		}
 	}
@@ -320,5 +338,6 @@ func stateName(node string) string {
 		return b.String()
 	}
 	sum := sha256.Sum256([]byte(node))
-	return b.String()[:most-33] + "%" + hex.EncodeToString(sum[:16])
+	suffix := "%" + hex.EncodeToString(sum[:16])
+	return b.String()[:most-len(suffix)] + suffix
 }
