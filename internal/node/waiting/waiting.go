@@ -268,7 +268,12 @@ func (qs *Queues) refused(w *waiter, err error) (hybrid.Decision, error) {
 // retryAsHead repeats the head's request until it passes or gives up. last is a denial, or the zero attempt.
 func (qs *Queues) retryAsHead(ctx context.Context, q *queue, w *waiter, last attempt,
 	chain *[]hybrid.Receipt) (hybrid.Decision, error) {
-	var timer *time.Timer
+	var timer *time.Timer // made at the first pause, because many heads pass without one
+	defer func() {
+		if timer != nil {
+			timer.Stop()
+		}
+	}()
 	for {
 		if last.at == 0 {
 			if err := ctx.Err(); err != nil {
@@ -286,7 +291,6 @@ func (qs *Queues) retryAsHead(ctx context.Context, q *queue, w *waiter, last att
 		pause := min(max(last.decision.RetryAfter, minPause), maxPause)
 		if timer == nil {
 			timer = time.NewTimer(pause)
-			defer timer.Stop()
 		} else {
 			timer.Reset(pause)
 		}
