@@ -121,7 +121,7 @@ func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2*time.Duration(inlineSweep) + time.Second)
-		if e.FindInline(s.Name) != nil {
+		if _, found := e.FindInline(s.Name); found {
 			t.Error("the limit is still known")
 		}
 	})

@@ -52,7 +52,7 @@ func borrowed(t testing.TB, s Spec) (*world, *simNode) {
 // The owner is asked for all that a key has left, while another node holds some of it.
 func TestCreditElsewhereIsReservedAndRecalled(t *testing.T) {
 	w, n := borrowed(t, creditQuota())
-	if d := w.owner("k").ask("k", w.spec.Burst-w.twin("k").used); !d.OK {
+	if d := w.owner("k").ask("k", w.spec.Capacity()-w.twin("k").used); !d.OK {
 		t.Errorf("the rest was refused: %+v", d)
 	}
 	n.takes("k", 100)
