@@ -88,23 +88,31 @@ func chooseAddress(h host, bind, current netip.Addr, seeds []netip.Addr) (netip.
 	own := h.addrs()
 	best := announceable(bind, filter(own, func(a netip.Addr) bool { return slices.Contains(seeds, a) })...)
 	if len(best) == 0 {
-		seeds = slices.SortedFunc(slices.Values(seeds), netip.Addr.Compare) // name servers shuffle their answers
-		for _, s := range seeds {
-			if from := h.source(s); from.IsValid() {
-				if best = append(best, from); len(best) == maxRoutes {
-					break
-				}
-			}
-		}
-		best = announceable(bind, best...)
+		best = announceable(bind, routeSources(h, seeds)...)
 	}
 	switch {
-	case slices.Contains(best, current), len(best) == 0 && slices.Contains(own, current):
+	case slices.Contains(best, current):
 		return current, nil
 	case len(best) > 0:
 		return best[0], nil
+	case slices.Contains(own, current):
+		return current, nil
 	}
 	return guessAddress(h, bind, own)
+}
+
+// routeSources lists the own addresses from which packets to the seeds would come.
+func routeSources(h host, seeds []netip.Addr) (sources []netip.Addr) {
+	seeds = slices.SortedFunc(slices.Values(seeds), netip.Addr.Compare) // name servers shuffle their answers
+	for _, s := range seeds {
+		if from := h.source(s); from.IsValid() {
+			sources = append(sources, from)
+		}
+		if len(sources) == maxRoutes {
+			break
+		}
+	}
+	return sources
 }
 
 // guessAddress is for a node without seeds. A private address goes before a public one, then the default route decides.
@@ -205,7 +213,9 @@ func (c *Cluster) noteMove(name string, t *trace, m *meta) {
 		c.log.Info("cluster: a member has a new address", "node", name, "was", t.addr(), "address", to)
 	}
 	t.at.Store(&to)
-	t.moves, t.since, t.died = m.extra.Moves, time.Now(), time.Time{}
+	t.moves = m.extra.Moves
+	t.since = time.Now()
+	t.died = time.Time{}
 	c.tr.moved.Store(wire, to.String())
 	c.poke()
 }

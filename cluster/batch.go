@@ -36,9 +36,12 @@ type batcher struct {
 
 // add queues one frame, and sends it unless another caller is sending. It copies the body.
 func (b *batcher) add(k kind, id uint64, body []byte) error {
+	f := frame{kind: k, id: id, body: body}
 	b.mu.Lock()
-	switch f, n := (frame{k, id, body}), len(b.queue); {
-	case n > 0 && b.queue[n-1].Len()+frameOverhead+len(body) <= headOverhead+b.space:
+	n := len(b.queue)
+	fitsLastPacket := n > 0 && b.queue[n-1].Len()+frameOverhead+len(body) <= headOverhead+b.space
+	switch {
+	case fitsLastPacket:
 		f.write(&b.queue[n-1].Writer)
 	case n*b.space < maxQueued:
 		b.queue = append(b.queue, newPacket(b.from, b.to, f))
@@ -50,7 +53,10 @@ func (b *batcher) add(k kind, id uint64, body []byte) error {
 	idle := !b.sending
 	b.sending = true
 	b.mu.Unlock()
-	if idle && !b.flush(maxTurns) {
+	if !idle {
+		return nil
+	}
+	if emptied := b.flush(maxTurns); !emptied {
 		b.spawn(func() { b.flush(math.MaxInt) })
 	}
 	return nil

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/internal/connections"
-
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -118,22 +117,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{
-		cfg: cfg, ev: ev, log: cfg.Logger,
-		announce: make(lock, 1), rekey: make(lock, 1), leave: make(lock, 1), ended: make(chan struct{}),
-		signal: make(chan struct{}, 1), first: make(chan struct{}), strangers: make(chan uint64, 1),
-		peers: make(map[uint64]*peer), gone: make(map[uint64]*peer), lost: make(map[string]lostMember),
-		forgotten: make(map[string]uint64), warned: make(map[string]time.Time),
-		traces: make(map[string]*trace), places: make(map[netip.AddrPort]*place),
-		search: make(chan struct{}, 1), progress: make(chan struct{}, 1), choosing: make(lock, 1),
-		newView: make(chan struct{}, 1), merging: make(lock, 1),
-	}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.snap.Store(&snapshot{view: &View{Self: cfg.Name}})
-	for _, s := range cfg.Join {
-		parsed, _ := parseSeed(s) // checked by withDefaults
-		c.lookups = append(c.lookups, &lookup{seed: parsed})
-	}
+	c := newCluster(cfg, ev)
 	if err := c.create(ctx); err != nil {
 		c.cancel()
 		return nil, err
@@ -156,6 +140,44 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.spawn(c.addressLoop)
 	c.catchUp(ctx)
 	return c, nil
+}
+
+// newCluster returns a cluster that has neither sockets nor goroutines yet. cfg has passed withDefaults.
+func newCluster(cfg Config, ev Events) *Cluster {
+	c := &Cluster{
+		cfg: cfg,
+		ev:  ev,
+		log: cfg.Logger,
+
+		signal:    make(chan struct{}, 1),
+		search:    make(chan struct{}, 1),
+		progress:  make(chan struct{}, 1),
+		newView:   make(chan struct{}, 1),
+		strangers: make(chan uint64, 1),
+		first:     make(chan struct{}),
+		ended:     make(chan struct{}),
+
+		peers:     make(map[uint64]*peer),
+		gone:      make(map[uint64]*peer),
+		lost:      make(map[string]lostMember),
+		forgotten: make(map[string]uint64),
+		traces:    make(map[string]*trace),
+		places:    make(map[netip.AddrPort]*place),
+		warned:    make(map[string]time.Time),
+
+		announce: make(lock, 1),
+		rekey:    make(lock, 1),
+		choosing: make(lock, 1),
+		merging:  make(lock, 1),
+		leave:    make(lock, 1),
+	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.snap.Store(&snapshot{view: &View{Self: cfg.Name}})
+	for _, s := range cfg.Join {
+		parsed, _ := parseSeed(s) // checked by withDefaults
+		c.lookups = append(c.lookups, &lookup{seed: parsed})
+	}
+	return c
 }
 
 // create opens the transport and starts memberlist. Other nodes can reach this one from then on.
@@ -186,7 +208,10 @@ func (c *Cluster) create(ctx context.Context) error {
 	m.AdvertiseAddr, m.AdvertisePort = m.BindAddr, m.BindPort
 	m.Logger = logger
 	d := &delegate{c}
-	m.Delegate, m.Events, m.Alive, m.Merge = d, d, d, d
+	m.Delegate = d
+	m.Events = d
+	m.Alive = d
+	m.Merge = d
 	if len(c.cfg.Secrets) > 0 {
 		if m.Keyring, err = memberlist.NewKeyring(c.cfg.Secrets, c.cfg.Secrets[0]); err != nil {
 			_ = tr.Shutdown()
@@ -244,13 +269,13 @@ func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, 
 	if err != nil {
 		return want, fmt.Errorf("%w: advertise: %w", ErrConfig, err)
 	}
-	own, ok := netip.AddrFromSlice(ip)
-	if own = own.Unmap(); !want.IsValid() {
-		want = netip.AddrPortFrom(own, uint16(port))
+	if !want.IsValid() {
+		own, _ := netip.AddrFromSlice(ip) // a malformed address is not valid
+		want = netip.AddrPortFrom(own.Unmap(), uint16(port))
 	} else if want.Port() == 0 {
 		want = netip.AddrPortFrom(want.Addr(), uint16(port))
 	}
-	if !ok && !want.IsValid() || want.Addr().IsUnspecified() {
+	if !want.IsValid() || want.Addr().IsUnspecified() {
 		return want,
 			fmt.Errorf("%w: the transport advertises %v:%d: set advertise to an address that other nodes can reach",
 				ErrConfig, ip, port)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,27 +123,13 @@ type Config struct {
 func (c Config) withDefaults() (Config, error) {
 	c.Join = slices.Clone(c.Join)
 	c.Secrets = cloneSecrets(c.Secrets)
-	def := func(s *string, v string) {
-		if *s == "" {
-			*s = v
-		}
-	}
-	dur := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	def(&c.ClusterName, "jatah")
-	def(&c.Bind, fmt.Sprintf("127.0.0.1:%d", DefaultPort))
-	dur(&c.SyncInterval, 100*time.Millisecond)
-	dur(&c.Settle, 2*time.Second)
-	dur(&c.Grace, time.Minute)
-	if c.PacketSize == 0 {
-		c.PacketSize = 1400
-	}
-	if c.Ring.Partitions == 0 {
-		c.Ring.Partitions = ring.DefaultPartitions
-	}
+	c.ClusterName = cmp.Or(c.ClusterName, "jatah")
+	c.Bind = cmp.Or(c.Bind, fmt.Sprintf("127.0.0.1:%d", DefaultPort))
+	c.SyncInterval = cmp.Or(c.SyncInterval, 100*time.Millisecond)
+	c.Settle = cmp.Or(c.Settle, 2*time.Second)
+	c.Grace = cmp.Or(c.Grace, time.Minute)
+	c.PacketSize = cmp.Or(c.PacketSize, 1400)
+	c.Ring.Partitions = cmp.Or(c.Ring.Partitions, ring.DefaultPartitions)
 	if c.Ring.Load == 0 {
 		c.Ring.Load = ring.DefaultLoad
 	}
@@ -191,8 +178,8 @@ func (c Config) validate() error {
 			"at most 200 and 64",
 			ErrConfig, len(c.HTTP)+len(c.Redis), len(c.Version))
 	}
-	for name, d := range map[string]time.Duration{"sync interval": c.SyncInterval, "settle": c.Settle,
-		"grace": c.Grace} {
+	durations := map[string]time.Duration{"sync interval": c.SyncInterval, "settle": c.Settle, "grace": c.Grace}
+	for name, d := range durations {
 		if d < time.Millisecond {
 			return fmt.Errorf("%w: %s %v, want at least 1ms", ErrConfig, name, d)
 		}

@@ -41,16 +41,22 @@ func (t *trace) dead() bool           { return !t.died.IsZero() }
 func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	c.mu.Lock()
 	t := c.traces[wireName(name, process)]
-	f, forgotten := c.forgotten[name]
-	if ended := forgotten && f == process || t != nil && t.left; ended || t == nil {
+	forgottenProc, nameForgotten := c.forgotten[name]
+	forgotten := nameForgotten && forgottenProc == process
+	left := t != nil && t.left
+	if forgotten || left {
 		c.mu.Unlock()
-		return ended
+		return true
+	}
+	if t == nil {
+		c.mu.Unlock()
+		return false
 	}
 	addr := t.addr()
 	c.mu.Unlock()
 
 	dead := make(chan bool, 1)
-	if !c.spawn(func() {
+	started := c.spawn(func() {
 		k := c.knock(addr, proofWait)
 		c.mu.Lock()
 		if k.outcome == refused {
@@ -59,7 +65,8 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 		dead <- t.dead()
 		c.mu.Unlock()
 		c.follow(k)
-	}) {
+	})
+	if !started {
 		return false
 	}
 	select {
@@ -74,7 +81,10 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
 	var last *trace
 	for _, t := range c.traces {
-		if t.addr() == a && (last == nil || t.since.After(last.since)) {
+		if t.addr() != a {
+			continue
+		}
+		if last == nil || t.since.After(last.since) {
 			last = t
 		}
 	}
@@ -97,7 +107,8 @@ type knocked struct {
 // knock asks which process listens at an address, and records any proof of death.
 func (c *Cluster) knock(a netip.AddrPort, timeout time.Duration) knocked {
 	k := knocked{addr: a, began: time.Now()}
-	if k.outcome, k.proc = c.tr.knock(a, timeout); k.outcome == answered {
+	k.outcome, k.proc = c.tr.knock(a, timeout)
+	if k.outcome == answered {
 		c.mu.Lock()
 		c.prove(k)
 		c.mu.Unlock()
@@ -109,12 +120,13 @@ func (c *Cluster) knock(a netip.AddrPort, timeout time.Duration) knocked {
 func (c *Cluster) prove(k knocked) {
 	for _, t := range c.traces {
 		switch {
-		case t.addr() != k.addr, t.since.After(k.began): // the process may have started after the knock
+		case t.addr() != k.addr:
+		case t.since.After(k.began): // The process may have started after the knock.
 		case t.proc != k.proc && !t.dead():
 			t.died = time.Now()
 			c.hurry()
 			c.poke()
-		case t.proc == k.proc && t.dead() && !t.died.After(k.began):
+		case t.proc == k.proc && t.dead() && !t.died.After(k.began): // It has answered after its supposed death.
 			t.died = time.Time{}
 			c.poke()
 		}
@@ -138,20 +150,27 @@ func (c *Cluster) traceOf(name string, proc uint64, addr netip.AddrPort) *trace 
 		return t
 	}
 	if len(c.traces) >= len(c.peers)+maxTraces {
-		var oldest string
-		for w, t := range c.traces {
-			unused := c.peers[t.proc] == nil && c.gone[t.proc] == nil
-			if unused && (oldest == "" || t.since.Before(c.traces[oldest].since)) {
-				oldest = w
-			}
-		}
-		delete(c.traces, oldest)
-		c.tr.moved.Delete(oldest)
+		c.dropOldestTrace()
 	}
 	t := &trace{proc: proc, since: time.Now()}
 	t.at.Store(&addr)
 	c.traces[wire] = t
 	return t
+}
+
+// dropOldestTrace drops the oldest trace that no peer uses. Called with mu held.
+func (c *Cluster) dropOldestTrace() {
+	var oldest string
+	for wire, t := range c.traces {
+		if inUse := c.peers[t.proc] != nil || c.gone[t.proc] != nil; inUse {
+			continue
+		}
+		if oldest == "" || t.since.Before(c.traces[oldest].since) {
+			oldest = wire
+		}
+	}
+	delete(c.traces, oldest)
+	c.tr.moved.Delete(oldest)
 }
 
 // locate finds the trace of a process that gossip names, with its present address. Called with mu held.

@@ -53,11 +53,11 @@ func (in *intake) take(b []byte) bool {
 		if len(in.queue) == 0 {
 			break
 		}
-		b, in.queue[0], in.queue = in.queue[0], nil, in.queue[1:]
-		in.bytes -= len(b)
+		b = in.pop()
 	}
 	stays := !in.relieved
-	in.busy, in.relieved = false, false
+	in.busy = false
+	in.relieved = false
 	in.mu.Unlock()
 	return stays
 }
@@ -72,6 +72,15 @@ func (in *intake) push(b []byte) {
 	in.bytes += len(b)
 }
 
+// pop takes the oldest datagram from the queue. Called with mu held.
+func (in *intake) pop() []byte {
+	b := in.queue[0]
+	in.queue[0] = nil
+	in.queue = in.queue[1:]
+	in.bytes -= len(b)
+	return b
+}
+
 // lookAgain sets the timer. Called with mu held.
 func (in *intake) lookAgain() {
 	in.watching = true
@@ -82,8 +91,8 @@ func (in *intake) lookAgain() {
 	in.watch.Reset(relieveAfter)
 }
 
-// look runs on a timer while there is traffic. It starts another reader if the present one is in the handler. Many
-// short calls delay an urgent datagram as much as one long call, so look treats both alike.
+// look runs on a timer while there is traffic. It starts another reader if the present one is in the handler.
+// Many short calls delay an urgent datagram as much as one long call, so both are treated alike.
 func (in *intake) look() {
 	in.mu.Lock()
 	defer in.mu.Unlock()

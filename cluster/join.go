@@ -14,7 +14,7 @@ import (
 const (
 	// compareEvery is how often a node compares views with some member. Jitter adds up to half of it.
 	compareEvery = 3 * time.Second
-	// greetsAtOnce bounds the streams that greet has open.
+	// greetsAtOnce bounds the streams that pushPullAll has open.
 	greetsAtOnce = 32
 	// joinWait bounds how long Start waits while most seeds are silent.
 	joinWait = 4 * time.Second
@@ -30,7 +30,7 @@ func (c *Cluster) patience() time.Duration {
 	return stragglerWait
 }
 
-// join contacts the seeds, greets the members, then claims the name.
+// join contacts the seeds, exchanges states with the members, then claims the name.
 func (c *Cluster) join(ctx context.Context) error {
 	for _, l := range c.lookups {
 		c.spawn(func() { c.lookupLoop(l) })
@@ -57,27 +57,32 @@ func (c *Cluster) join(ctx context.Context) error {
 }
 
 // greet exchanges states with every known process, and with those that it learns of on the way. A process drops the
-// packets of a stranger. After greet, one packet from introduce changes each view, so all views change together.
+// packets of an unknown sender. Afterwards one packet from introduce changes each view, so all views change together.
 //
-// The seeds are greeted too: two newcomers that contacted a seed at the same moment find each other that way.
-// greet waits no longer than wait, because a member may be dead.
+// The seeds are included: two newcomers that contacted a seed at the same moment find each other that way.
+// The call takes no longer than wait, because a member may be dead.
 func (c *Cluster) greet(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	greeted := map[netip.AddrPort]bool{c.Addr(): true}
+	contacted := map[netip.AddrPort]bool{c.Addr(): true}
 	done := make(chan error, greetsAtOnce)
-	for open := 0; ; open-- {
+	running := 0
+	for {
 		for _, p := range c.staying() {
-			if !greeted[p.addr()] && open < greetsAtOnce && c.spawn(func() { done <- c.contact(p.addr()) }) {
-				greeted[p.addr()] = true
-				open++
+			if contacted[p.addr()] || running >= greetsAtOnce {
+				continue
+			}
+			if c.spawn(func() { done <- c.contact(p.addr()) }) {
+				contacted[p.addr()] = true
+				running++
 			}
 		}
-		if open == 0 {
+		if running == 0 {
 			return
 		}
 		select {
 		case <-done:
+			running--
 		case <-ctx.Done():
 			return
 		}
@@ -87,13 +92,15 @@ func (c *Cluster) greet(ctx context.Context, wait time.Duration) {
 // awaitSeeds waits until the search has tried all seeds. It stops waiting for slow seeds once a member or most hosts
 // have answered. Silent seeds are not an error, but a seed with incompatible settings is.
 func (c *Cluster) awaitSeeds(ctx context.Context) error {
-	soon, latest := time.After(c.patience()), time.After(joinWait)
+	stragglerTimer := time.After(c.patience())
+	joinTimer := time.After(joinWait)
+	var stragglersLate, timedOut bool
 	for {
 		s := c.seedResults()
 		if errors.Is(s.err, ErrMismatch) {
 			return s.err
 		}
-		if latest == nil || !s.exchanging && (!s.waiting || soon == nil && s.enough) {
+		if timedOut || s.complete(stragglersLate) {
 			if s.met {
 				return nil
 			}
@@ -104,10 +111,10 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 		}
 		select {
 		case <-c.progress:
-		case <-soon:
-			soon = nil
-		case <-latest:
-			latest = nil
+		case <-stragglerTimer:
+			stragglersLate = true
+		case <-joinTimer:
+			timedOut = true
 		case <-ctx.Done():
 			return fmt.Errorf("jatah: joining: %w", ctx.Err())
 		}
@@ -124,22 +131,42 @@ type seedResults struct {
 	err        error // ErrMismatch, else ErrSecret, if a seed says so
 }
 
+// complete reports whether Start can go on. stragglersLate says that slow seeds have had their time.
+func (s seedResults) complete(stragglersLate bool) bool {
+	switch {
+	case s.exchanging:
+		return false
+	case s.waiting:
+		return stragglersLate && s.enough
+	}
+	return true
+}
+
 func (c *Cluster) seedResults() seedResults {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := seedResults{met: len(c.peers) > 0, enough: c.reached()}
 	for _, p := range c.peers {
-		s.enough = s.enough || p.stays() && p.meta.State == active
+		if p.stays() && p.meta.State == active {
+			s.enough = true
+		}
 	}
 	for _, l := range c.lookups {
 		s.waiting = s.waiting || l.asOf.IsZero()
 	}
 	for _, a := range c.seedAddrs() {
 		pl := c.placeAt(a)
-		s.waiting = s.waiting || pl.outcome == untried
-		s.exchanging = s.exchanging || pl.exchanges > 0 && pl.outcome == untried
-		s.missed += btoi(pl.outcome != answered)
-		if errors.Is(pl.err, ErrMismatch) || s.err == nil && errors.Is(pl.err, ErrSecret) {
+		if pl.outcome == untried {
+			s.waiting = true
+			s.exchanging = s.exchanging || pl.exchanges > 0
+		}
+		if pl.outcome != answered {
+			s.missed++
+		}
+		switch {
+		case errors.Is(pl.err, ErrMismatch):
+			s.err = pl.err
+		case errors.Is(pl.err, ErrSecret) && s.err == nil:
 			s.err = pl.err
 		}
 	}
@@ -152,7 +179,12 @@ func (c *Cluster) contact(a netip.AddrPort) error {
 	if err == nil {
 		return nil
 	}
-	// memberlist does not wrap its errors, so only the text can be matched.
+	return classifyJoinError(a, err)
+}
+
+// classifyJoinError turns an error of memberlist's Join into one that errors.Is can match.
+// It has to read the text: Join formats its causes with %v, and a remote error arrives only as text.
+func classifyJoinError(a netip.AddrPort, err error) error {
 	text := err.Error()
 	if _, rest, ok := strings.Cut(text, ErrMismatch.Error()); ok {
 		return fmt.Errorf("%w%s", ErrMismatch, strings.TrimSpace(rest))

@@ -74,11 +74,14 @@ func (t *transport) answerKnocks(proc uint64) {
 	}
 }
 
+// siftStream answers a knock, and passes any other stream to memberlist.
 func (t *transport) siftStream(conn net.Conn, reply []byte) {
-	defer context.AfterFunc(t.ctx, func() { _ = conn.Close() })()
+	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
+	defer stop()
 	_ = conn.SetDeadline(time.Now().Add(firstByteWait))
 	first := make([]byte, 1)
-	switch _, err := io.ReadFull(conn, first); {
+	_, err := io.ReadFull(conn, first)
+	switch {
 	case err != nil:
 	case first[0] == knockByte:
 		_, _ = conn.Write(reply)

@@ -40,7 +40,8 @@ func (l *logBridge) Write(b []byte) (int, error) {
 	more := 0
 	if level > slog.LevelDebug {
 		var ok bool
-		if more, ok = l.allow(lineClass(text), time.Now()); !ok {
+		more, ok = l.allow(lineClass(text), time.Now())
+		if !ok {
 			return len(b), nil
 		}
 	}

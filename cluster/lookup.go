@@ -27,6 +27,9 @@ type lookup struct {
 	absent time.Time        // since when DNS lacks the name; zero: it exists, or is unknown
 }
 
+// longAbsent reports whether DNS has lacked the name for at least absentWait.
+func (l *lookup) longAbsent() bool { return !l.absent.IsZero() && time.Since(l.absent) >= absentWait }
+
 // seedAddrs lists the distinct addresses of Join, without the one that this node announces. Called with mu held.
 func (c *Cluster) seedAddrs() []netip.AddrPort {
 	var all []netip.AddrPort
@@ -43,11 +46,13 @@ func (c *Cluster) lookupLoop(l *lookup) {
 	for {
 		c.mu.Lock()
 		pause := searchEvery
-		if len(l.addrs) == 0 && (l.absent.IsZero() || time.Since(l.absent) < absentWait) {
+		if len(l.addrs) == 0 && !l.longAbsent() {
 			pause = lookupSoon
 		}
 		// A member that was just lost may come back under this name at another address.
-		due := len(l.addrs) == 0 || l.failed || time.Since(c.hurried) < lookupEvery || time.Since(last) >= lookupEvery
+		recentLoss := time.Since(c.hurried) < lookupEvery
+		unresolved := len(l.addrs) == 0 || l.failed
+		due := unresolved || recentLoss || time.Since(last) >= lookupEvery
 		c.mu.Unlock()
 		if due {
 			last = time.Now()
@@ -62,6 +67,7 @@ func (c *Cluster) lookupLoop(l *lookup) {
 	}
 }
 
+// lookUp resolves one entry of Join once, and records the result.
 func (c *Cluster) lookUp(l *lookup) {
 	began := time.Now()
 	addrs, err := l.resolve(c.ctx, c.cfg.Resolver)
@@ -71,11 +77,16 @@ func (c *Cluster) lookUp(l *lookup) {
 	usable := c.usable(addrs)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ctx.Err() != nil || began.Before(l.asOf) && (err != nil || !l.failed) {
+	// Look-ups overlap. An older one counts only if it has succeeded where the newer one has failed.
+	repairsFailure := err == nil && l.failed
+	outdated := began.Before(l.asOf) && !repairsFailure
+	if c.ctx.Err() != nil || outdated {
 		return
 	}
-	l.asOf, l.failed = began, err != nil
-	if exists := len(addrs) > 0 || err != nil && !allNotFound(err); exists {
+	l.asOf = began
+	l.failed = err != nil
+	mayExist := err != nil && !allNotFound(err)
+	if len(addrs) > 0 || mayExist {
 		l.absent = time.Time{}
 	} else if l.absent.IsZero() {
 		l.absent = began

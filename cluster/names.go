@@ -32,10 +32,12 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 		done := false
 		c.setMeta(func(m *meta) {
 			// A rival that appeared during the pings must be pinged too.
-			if now, high := c.rivalsLocked(); !subset(now, rivals) {
+			rivalsNow, highestNow := c.rivalsLocked()
+			if !subset(rivalsNow, rivals) {
 				return
-			} else if highest = max(highest, high); len(now) > 0 || m.State == joining {
-				m.Claim = highest + 1
+			}
+			if len(rivalsNow) > 0 || m.State == joining {
+				m.Claim = max(highest, highestNow) + 1
 			}
 			m.State = active
 			done = true
@@ -120,7 +122,8 @@ func (c *Cluster) helpers(r *peer) []*peer {
 	defer c.mu.Unlock()
 	var hs []*peer
 	for _, p := range c.peers { // The order of a map is random enough.
-		if p.name != r.name && p.addr() != r.addr() && p.stays() && len(hs) < vouchers {
+		independent := p.name != r.name && p.addr() != r.addr()
+		if independent && p.stays() && len(hs) < vouchers {
 			hs = append(hs, p)
 		}
 	}
@@ -141,10 +144,11 @@ func (c *Cluster) ping(wire, addr string) bool {
 	defer tick.Stop()
 	try := func() {
 		tries++
-		if !c.spawn(func() {
+		started := c.spawn(func() {
 			_, err := c.ml.Ping(wire, pingAddr(addr))
 			results <- err == nil
-		}) {
+		})
+		if !started {
 			results <- false
 		}
 	}

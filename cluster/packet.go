@@ -50,7 +50,11 @@ func (f frame) write(w *wire.Writer) {
 
 // readFrame does not copy the body.
 func readFrame(r *wire.Reader) frame {
-	return frame{kind(min(r.Uint(), uint64(kindEnd))), r.Uint(), r.Blob()}
+	var f frame
+	f.kind = kind(min(r.Uint(), uint64(kindEnd)))
+	f.id = r.Uint()
+	f.body = r.Blob()
+	return f
 }
 
 // packet is a packet that is being written.
@@ -103,9 +107,12 @@ func (c *Cluster) stream(p *peer, w *packet) bool {
 
 // datagram takes one of our datagrams, which it may change. It does not block.
 func (c *Cluster) datagram(b []byte) {
-	if b, ok := c.sealing.open(b); !ok {
+	b, ok := c.sealing.open(b)
+	if !ok {
 		c.n.dropForeign.Add(1)
-	} else if from := c.receive(b); from != nil {
+		return
+	}
+	if from := c.receive(b); from != nil {
 		from.heard.Add(1)
 	}
 }
@@ -117,7 +124,9 @@ func (c *Cluster) receive(b []byte) *peer {
 	r := readers.Get().(*wire.Reader)
 	defer readers.Put(r)
 	r.Reset(b)
-	sender, receiver, s := process(r.Uint()), r.Uint(), c.snap.Load()
+	sender := process(r.Uint())
+	receiver := r.Uint()
+	s := c.snap.Load()
 	from := s.byProc[sender]
 	switch {
 	case r.Err() != nil:
@@ -136,7 +145,8 @@ func (c *Cluster) receive(b []byte) *peer {
 		c.spoke(from)
 	}
 	for r.More() {
-		if f := readFrame(r); r.Err() != nil {
+		f := readFrame(r)
+		if r.Err() != nil {
 			c.n.dropMalformed.Add(1)
 		} else {
 			c.dispatch(from, holder, f)
@@ -148,7 +158,9 @@ func (c *Cluster) receive(b []byte) *peer {
 // dispatch acts on a frame. holder is the member that has the sender's name, if there is one.
 func (c *Cluster) dispatch(from, holder *peer, f frame) {
 	// A request may overtake the news that its sender has joined, or follow the news that it has left.
-	between := f.kind == kindRequest && holder == nil && from.name != c.cfg.Name
+	joiningOrLeft := holder == nil && from.name != c.cfg.Name
+	earlyOrLateRequest := f.kind == kindRequest && joiningOrLeft
+	accepted := holder == from || earlyOrLateRequest
 	switch {
 	case f.kind >= kindEnd:
 		c.n.dropNewer.Add(1)
@@ -164,7 +176,7 @@ func (c *Cluster) dispatch(from, holder *peer, f frame) {
 		}
 	case f.kind == kindControl:
 		c.serve(from, f)
-	case !c.ready.Load(), holder != from && !between: // the kinds below are for members
+	case !c.ready.Load(), !accepted: // the kinds below are for members
 		c.n.dropUnknown.Add(1)
 	case f.kind == kindRequest, f.kind == kindCall:
 		c.serve(from, f)

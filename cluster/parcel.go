@@ -35,26 +35,41 @@ func (c *Cluster) ship(p *peer, m *parcel) {
 	case p.fits(m.body):
 		_ = p.out.add(m.kind, m.id, m.body)
 	case m.split && len(m.body) <= maxSplit:
-		size := c.MaxMessage() - pieceHead
-		b := []byte{byte(m.kind), 0, byte((len(m.body) + size - 1) / size)}
-		for piece := range slices.Chunk(m.body, size) {
-			b = append(b[:pieceHead], piece...)
-			_ = p.out.add(kindPiece, m.id, b)
-			b[1]++
-		}
-	case m.streaming.CompareAndSwap(false, true):
-		c.spawn(func() {
-			pause := streamPause
-			if c.stream(p, newPacket(c.inc, p.inc, m.frame)) {
-				m.streams++
-				pause <<= min(m.streams, 4) // the bytes may still be on their way
-			}
-			time.AfterFunc(pause, func() { m.streaming.Store(false) })
-		})
+		c.sendFragments(p, m)
+	default:
+		c.sendOverStream(p, m)
 	}
 }
 
-// assembler joins the pieces that one process sends. The pieces of a parcel may come from different repeats.
+func (c *Cluster) sendFragments(p *peer, m *parcel) {
+	size := c.MaxMessage() - pieceHead
+	count := (len(m.body) + size - 1) / size
+	var b []byte
+	index := 0
+	for fragment := range slices.Chunk(m.body, size) {
+		b = append(b[:0], byte(m.kind), byte(index), byte(count))
+		b = append(b, fragment...)
+		_ = p.out.add(kindPiece, m.id, b)
+		index++
+	}
+}
+
+// sendOverStream does nothing while an earlier stream has the same message.
+func (c *Cluster) sendOverStream(p *peer, m *parcel) {
+	if !m.streaming.CompareAndSwap(false, true) {
+		return
+	}
+	c.spawn(func() {
+		pause := streamPause
+		if c.stream(p, newPacket(c.inc, p.inc, m.frame)) {
+			m.streams++
+			pause <<= min(m.streams, 4) // the bytes may still be on their way
+		}
+		time.AfterFunc(pause, func() { m.streaming.Store(false) })
+	})
+}
+
+// assembler joins the pieces that one process sends. The pieces of a message may come from different repeats.
 type assembler struct {
 	mu      sync.Mutex
 	partial map[partialKey]*partial
@@ -77,7 +92,9 @@ func (a *assembler) add(f frame) (whole frame, ok bool) {
 	if len(f.body) <= pieceHead {
 		return whole, false
 	}
-	key, i, count := partialKey{kind(f.body[0]), f.id % maxSlots}, int(f.body[1]), int(f.body[2])
+	key := partialKey{kind: kind(f.body[0]), slot: f.id % maxSlots}
+	i := int(f.body[1])
+	count := int(f.body[2])
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	m := a.partial[key]
@@ -91,8 +108,10 @@ func (a *assembler) add(f frame) (whole frame, ok bool) {
 	if m.id != f.id || i >= len(m.pieces) || m.pieces[i] != nil {
 		return whole, false
 	}
-	m.pieces[i], m.touched = bytes.Clone(f.body[pieceHead:]), time.Now()
-	if m.missing--; m.missing > 0 {
+	m.pieces[i] = bytes.Clone(f.body[pieceHead:])
+	m.touched = time.Now()
+	m.missing--
+	if m.missing > 0 {
 		return whole, false
 	}
 	delete(a.partial, key)

@@ -152,7 +152,8 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 // update merges metadata that may be out of date. That is safe, because the changing fields only grow. Called with
 // Cluster.mu held.
 func (p *peer) update(m meta) {
-	m.State, m.Claim = max(m.State, p.meta.State), max(m.Claim, p.meta.Claim)
+	m.State = max(m.State, p.meta.State)
+	m.Claim = max(m.Claim, p.meta.Claim)
 	p.meta = m
 	p.left = p.left || m.State == leaving
 }
@@ -185,7 +186,9 @@ func (c *Cluster) alive(n *memberlist.Node) {
 	proc := process(m.Incarnation)
 	p := c.peers[proc]
 	if p == nil {
-		if p = c.gone[proc]; p == nil || !p.node.Addr.Equal(n.Addr) || p.node.Port != n.Port {
+		p = c.gone[proc]
+		cameBack := p != nil && p.node.Addr.Equal(n.Addr) && p.node.Port == n.Port
+		if !cameBack {
 			p = c.newPeer(n, name, m)
 		}
 		delete(c.gone, proc)

@@ -17,10 +17,16 @@ type Reach struct {
 	RoundTrip time.Duration // of the small packet; 0 if no packet answered it
 }
 
-// probeStep is how long a probe waits for an answer in packets, and then again for one over a stream.
+// probeStep is how long an echo request waits for an answer in packets, and then again for one over a stream.
 const probeStep = 500 * time.Millisecond
 
-// Probe tests the links to a member with a small packet, a full packet and a stream. It asks for each answer in a
+// The ways in which an echo request asks to be answered.
+const (
+	answerInPacket = iota
+	answerOverStream
+)
+
+// Probe tests the link to a member with a small packet, a full packet and a stream. It asks for each answer in a
 // packet first, and then over a stream. So it can tell the two directions apart, and UDP from TCP. It repeats lost
 // packets and takes at most a second. Errors: ErrUnknownMember, ErrClosed.
 func (c *Cluster) Probe(ctx context.Context, to string) (Reach, error) {
@@ -40,7 +46,7 @@ func (c *Cluster) Probe(ctx context.Context, to string) (Reach, error) {
 	return r, nil
 }
 
-// fullProbe is the padding with which a probe just fits a packet.
+// fullProbe is the padding with which an echo request just fits a packet.
 func (c *Cluster) fullProbe() int {
 	const some = 300 // Lengths from 256 to 65535 have the same encoded size.
 	b := wire.Marshal(&control{Op: opProbe, Data: make([]byte, some)})
@@ -49,13 +55,13 @@ func (c *Cluster) fullProbe() int {
 
 // probeOne sends one padded request. It asks for the answer in a packet first, and then over a stream.
 func (c *Cluster) probeOne(ctx context.Context, p *peer, padding int) (arrived bool, took time.Duration) {
-	for answer := range uint64(2) {
+	for _, answer := range []uint64{answerInPacket, answerOverStream} {
 		step, cancel := context.WithTimeout(ctx, probeStep)
 		begin := time.Now()
 		_, err := c.tell(step, p, control{Op: opProbe, Proc: answer, Data: make([]byte, padding)})
 		cancel()
 		if err == nil {
-			if answer == 0 {
+			if answer == answerInPacket {
 				took = max(1, time.Since(begin))
 			}
 			return true, took
@@ -79,7 +85,8 @@ func (c *Cluster) ReceiveBuffer() (wanted, given int) {
 	if c.tr.sockets == nil {
 		return 0, 0
 	}
-	if given = receiveBufferOf(c.tr.sockets.udp.UDPConn); given == 0 {
+	given = receiveBufferOf(c.tr.sockets.udp.UDPConn)
+	if given == 0 {
 		return 0, 0
 	}
 	return receiveBuffer, given

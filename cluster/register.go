@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -94,7 +95,10 @@ func (r *Register) Put(name string, value []byte) error {
 func (r *Register) Delete(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.records[name].live() && r.write(&record{Name: name, Gone: true}) == nil
+	if !r.records[name].live() {
+		return false
+	}
+	return r.write(&record{Name: name, Gone: true}) == nil
 }
 
 // write stores a record of this node. Called with mu held.
@@ -114,23 +118,27 @@ func (r *Register) prepare(w *record) error {
 		return fmt.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(w.Value), MaxValue)
 	}
 	clock := max(r.clock, uint64(max(0, time.Now().UnixMilli())))
-	w.Version, w.Origin = clock+1, r.origin
 	if was := r.records[w.Name]; was != nil {
-		if w.Version = max(clock, was.Version) + 1; w.Version == 0 {
-			return fmt.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
-		}
+		clock = max(clock, was.Version)
 	}
+	if clock == math.MaxUint64 {
+		return fmt.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
+	}
+	w.Version = clock + 1
+	w.Origin = r.origin
 	return nil
 }
 
 // room returns ErrFull if a record would make the register exceed the bounds. Called with mu held.
 func (r *Register) room(w *record, names, size int) error {
-	was, growth := r.records[w.Name], len(w.Value)
+	was := r.records[w.Name]
+	addsName := w.live() && !was.live()
+	growth := len(w.Value)
 	if was != nil {
 		growth -= len(was.Value)
 	}
 	switch {
-	case w.live() && !was.live() && len(r.records)-len(r.gone) >= names:
+	case addsName && len(r.records)-len(r.gone) >= names:
 		return fmt.Errorf("%w: %d names; remove some", ErrFull, names)
 	case growth > 0 && r.bytes+growth > size:
 		return fmt.Errorf("%w: %d bytes in all; remove some", ErrFull, size)
@@ -152,7 +160,8 @@ func (r *Register) store(w *record, names, size int) error {
 	r.sums[w.shard()] += w.hash()
 	if w.Gone {
 		i, _ := slices.BinarySearchFunc(r.gone, w, (*record).compare)
-		if r.gone = slices.Insert(r.gone, i, w); len(r.gone) > maxGone {
+		r.gone = slices.Insert(r.gone, i, w)
+		if len(r.gone) > maxGone {
 			r.drop(r.gone[0]) // the same one on all nodes
 		}
 	}

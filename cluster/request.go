@@ -100,7 +100,8 @@ func (c *Cluster) ask(ctx context.Context, p *peer, k kind, body []byte) (reply 
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(ctx, func() { c.giveUp(p, id, ctx.Err()) })()
+	stop := context.AfterFunc(ctx, func() { c.giveUp(p, id, ctx.Err()) })
+	defer stop()
 	err = <-ended
 	return reply, err
 }
@@ -111,7 +112,9 @@ func (c *Cluster) begin(p *peer, k kind, body []byte, done func([]byte, error)) 
 		return 0, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
 	}
 	r := &call{done: done, began: time.Now()}
-	r.kind, r.body, r.split = k, bytes.Clone(body), k == kindRequest
+	r.kind = k
+	r.body = bytes.Clone(body)
+	r.split = k == kindRequest
 	if err := c.occupy(p, r); err != nil {
 		return 0, err
 	}
@@ -133,7 +136,8 @@ func (c *Cluster) occupy(p *peer, r *call) error {
 			c.n.dropBusy.Add(1)
 			return ErrBusy
 		}
-		s.free, s.slots = append(s.free, len(s.slots)), append(s.slots, nil)
+		s.free = append(s.free, len(s.slots))
+		s.slots = append(s.slots, nil)
 	}
 	r.wait = p.resendAfter()
 	r.due = r.began.Add(r.wait)
@@ -142,27 +146,31 @@ func (c *Cluster) occupy(p *peer, r *call) error {
 		if !c.spawn(func() { c.resendLoop(p, timer) }) {
 			return ErrClosed
 		}
-		s.timer, s.due = timer, r.due
+		s.timer = timer
+		s.due = r.due
 	} else if r.due.Before(s.due) {
 		s.timer.Reset(r.wait)
 		s.due = r.due
 	}
 	slot := s.free[len(s.free)-1]
-	s.free, s.slots[slot] = s.free[:len(s.free)-1], r
+	s.free = s.free[:len(s.free)-1]
+	s.slots[slot] = r
 	r.id = c.lastID.Add(maxSlots) + uint64(slot)
 	return nil
 }
 
 // release frees the slot of a request. Only the first caller gets the request, and must call its done.
 func (p *peer) release(id uint64, answered bool) *call {
-	s, slot := &p.calls, int(id%maxSlots)
+	s := &p.calls
+	slot := int(id % maxSlots)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if slot >= len(s.slots) || s.slots[slot] == nil || s.slots[slot].id != id {
 		return nil
 	}
 	r := s.slots[slot]
-	s.free, s.slots[slot] = append(s.free, slot), nil
+	s.slots[slot] = nil
+	s.free = append(s.free, slot)
 	if answered && len(r.body) <= maxSplit {
 		p.measure(r)
 	}
@@ -174,8 +182,9 @@ func (p *peer) answered(f frame) {
 	if !p.fits(f.body) {
 		_ = p.out.add(kindSettled, f.id, nil) // too large to be kept until the slot is used again
 	}
-	switch r := p.release(f.id, true); {
-	case r == nil:
+	r := p.release(f.id, true)
+	switch {
+	case r == nil: // The request has ended already.
 	case f.kind == kindError:
 		r.done(nil, fmt.Errorf("%w: %s: %s", ErrRemote, p.name, f.body))
 	default:
@@ -197,30 +206,41 @@ func (c *Cluster) giveUp(p *peer, id uint64, err error) {
 
 // resendLoop repeats and ends the requests to one process. It runs until Close, or until it has long been idle.
 func (c *Cluster) resendLoop(p *peer, timer *time.Timer) {
-	for last := false; !last; {
+	for {
 		slept := time.Now()
 		select {
 		case <-timer.C:
 		case <-c.ctx.Done():
 		}
-		var due []*call
-		due, last = p.overdue(c.ctx.Err() != nil, time.Since(slept) > requestTimeout/2)
+		closed := c.ctx.Err() != nil
+		idle := time.Since(slept) > requestTimeout/2
+		due, last := p.overdue(closed, idle)
 		for _, r := range due {
-			if err := c.hopeless(p, r); err != nil {
-				c.giveUp(p, r.id, err)
-				continue
-			}
-			c.n.resends.Add(1)
-			if c.ship(p, &r.parcel); !p.fits(r.body) {
-				_ = p.out.add(kindPoll, r.id, nil) // perhaps only the answer was lost
-			}
+			c.resend(p, r)
 		}
+		if last {
+			return
+		}
+	}
+}
+
+// resend repeats a request, or ends it if no answer can come.
+func (c *Cluster) resend(p *peer, r *call) {
+	if err := c.hopeless(p, r); err != nil {
+		c.giveUp(p, r.id, err)
+		return
+	}
+	c.n.resends.Add(1)
+	c.ship(p, &r.parcel)
+	if !p.fits(r.body) {
+		_ = p.out.add(kindPoll, r.id, nil) // perhaps only the answer was lost
 	}
 }
 
 // overdue lists the requests whose time has come, and sets the timer. last says that resendLoop must end.
 func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
-	s, now := &p.calls, time.Now()
+	s := &p.calls
+	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.due = now.Add(requestTimeout)
@@ -230,14 +250,16 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 		}
 		if closed || !r.due.After(now) {
 			r.wait = min(2*r.wait, max(maxResend, p.firstResend))
-			r.due, r.resent = now.Add(r.wait), true
+			r.due = now.Add(r.wait)
+			r.resent = true
 			due = append(due, r)
 		}
 		if r.due.Before(s.due) {
 			s.due = r.due
 		}
 	}
-	if closed || idle && len(s.free) == len(s.slots) {
+	unused := idle && len(s.free) == len(s.slots)
+	if closed || unused {
 		s.timer = nil
 		return due, true
 	}
@@ -247,8 +269,10 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 
 // hopeless returns the reason to give up a request, or nil.
 func (c *Cluster) hopeless(p *peer, r *call) error {
-	s, age := c.snap.Load(), time.Since(r.began)
-	switch holder := s.byName[p.name]; {
+	s := c.snap.Load()
+	holder := s.byName[p.name]
+	age := time.Since(r.began)
+	switch {
 	case c.ctx.Err() != nil:
 		return ErrClosed
 	case age >= requestTimeout:

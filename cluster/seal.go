@@ -38,7 +38,12 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ours says whether a datagram is one of this package's.
-func ours(b []byte) bool { return len(b) > 0 && (b[0] == plainDatagram || b[0] == sealedDatagram) }
+func ours(b []byte) bool {
+	if len(b) == 0 {
+		return false
+	}
+	return b[0] == plainDatagram || b[0] == sealedDatagram
+}
 
 // sealing encrypts and decrypts the datagrams of one process. It is safe for concurrent use.
 type sealing struct {
@@ -155,7 +160,8 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 		return nil, false
 	}
 	salt := [saltSize]byte(b[1:])
-	nonce, sealed := b[sealedHead-nonceSize:sealedHead], b[sealedHead:]
+	nonce := b[sealedHead-nonceSize : sealedHead]
+	sealed := b[sealedHead:]
 	if aead := s.readers[salt]; aead != nil {
 		packet, err := aead.Open(sealed[:0], nonce, sealed, nil)
 		return packet, err == nil
@@ -181,7 +187,11 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 
 func (s *sealing) openPlain(b []byte) ([]byte, bool) {
 	head := s.head()
-	if len(b) < head || b[0] != plainDatagram || int(b[1]) != len(s.label) || string(b[2:2+len(s.label)]) != s.label {
+	if len(b) < head || b[0] != plainDatagram {
+		return nil, false
+	}
+	sameLabel := int(b[1]) == len(s.label) && string(b[2:2+len(s.label)]) == s.label
+	if !sameLabel {
 		return nil, false
 	}
 	return b[head:], binary.BigEndian.Uint32(b[head-crc32.Size:]) == crc32.Checksum(b[head:], castagnoli)

@@ -70,19 +70,26 @@ func (c *Cluster) searchLoop() {
 		due := c.due(time.Now(), every)
 		c.mu.Unlock()
 		for _, a := range due {
-			c.spawn(func() {
-				again := c.ready.Load()
-				if found := c.follow(c.knock(a, knockWait)); again {
-					c.n.rejoins.Add(1)
-					c.n.rejoinErrors.Add(int64(btoi(!found)))
-				}
-			})
+			c.spawn(func() { c.searchAt(a) })
 		}
 		timer.Reset(every)
 	}
 }
 
-// due lists the addresses to knock at now, and drops the places that are of no more interest. Called with mu held.
+// searchAt looks for a process at one address. After the start, that counts as an attempt to rejoin.
+func (c *Cluster) searchAt(a netip.AddrPort) {
+	rejoining := c.ready.Load()
+	found := c.follow(c.knock(a, knockWait))
+	if !rejoining {
+		return
+	}
+	c.n.rejoins.Add(1)
+	if !found {
+		c.n.rejoinErrors.Add(1)
+	}
+}
+
+// due lists the addresses to knock now, and drops the endpoints that are of no more interest. Called with mu held.
 func (c *Cluster) due(now time.Time, every time.Duration) (due []netip.AddrPort) {
 	if c.meta.State == leaving {
 		return nil
@@ -139,16 +146,18 @@ func (c *Cluster) knows(proc uint64) bool {
 	return c.peers[proc] != nil || proc == process(c.inc)
 }
 
-// follow exchanges states with a stranger that a knock has found. It then records the outcome, so a view in
-// which a seed has answered also shows the members that the seed knows. It says whether a process was found.
+// follow exchanges states with an unknown process that a knock has found. It then records the outcome.
+// So a view in which a seed has answered also shows the members that the seed knows.
+// It reports whether a process was found.
 func (c *Cluster) follow(k knocked) bool {
-	stranger := k.outcome == garbled || k.outcome == answered && !c.knows(k.proc)
+	unknownAnswered := k.outcome == answered && !c.knows(k.proc)
+	needsExchange := unknownAnswered || k.outcome == garbled
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer wake(c.progress)
 	pl := c.placeAt(k.addr)
 	var err error
-	if stranger {
+	if needsExchange {
 		if time.Since(pl.exchanged) < exchangeEvery {
 			return false
 		}
@@ -160,16 +169,20 @@ func (c *Cluster) follow(k knocked) bool {
 	if k.began.Before(pl.asOf) {
 		return k.outcome == answered
 	}
-	if pl.outcome != k.outcome || k.proc != 0 && pl.proc != k.proc {
+	otherProcess := k.proc != 0 && pl.proc != k.proc
+	if otherProcess || pl.outcome != k.outcome {
 		c.poke()
 	}
-	if pl.outcome, pl.err, pl.asOf = k.outcome, err, k.began; k.proc != 0 {
+	pl.outcome = k.outcome
+	pl.err = err
+	pl.asOf = k.began
+	if otherProcess {
 		pl.proc = k.proc
 	}
 	return k.outcome == answered
 }
 
-// exchange contacts the stranger at a place. Called with mu held, which it releases meanwhile.
+// exchange exchanges states with the unknown process at an endpoint. Called with mu held, which it releases meanwhile.
 func (c *Cluster) exchange(k knocked, pl *place) error {
 	pl.exchanged = time.Now()
 	pl.exchanges++
@@ -181,10 +194,11 @@ func (c *Cluster) exchange(k knocked, pl *place) error {
 	}
 	c.mu.Lock()
 	pl.exchanges--
+	misconfigured := errors.Is(err, ErrMismatch) || errors.Is(err, ErrSecret)
 	switch {
 	case err == nil:
 		pl.exchanged = time.Time{}
-	case c.ready.Load() && (errors.Is(err, ErrMismatch) || errors.Is(err, ErrSecret)):
+	case misconfigured && c.ready.Load():
 		c.warn("rejoin "+k.addr.String(), "cluster: cannot join", "address", k.addr, "error", err)
 	default:
 		c.log.Debug("cluster: cannot join", "address", k.addr, "error", err)
@@ -200,17 +214,18 @@ func (c *Cluster) reached() bool {
 		case len(l.addrs) > 0:
 		case l.absent.IsZero():
 			return false
-		case time.Since(l.absent) < absentWait:
-			unheard++
-		default:
+		case l.longAbsent():
 			heard++
+		default:
+			unheard++
 		}
 	}
 	// Addresses at which the same process has answered belong to one host.
 	hosts := map[uint64]bool{process(c.inc): true}
 	for _, a := range c.seedAddrs() {
 		pl := c.placeAt(a)
-		switch ok := pl.outcome == answered || pl.outcome == refused || c.forgottenAt(a); {
+		ok := pl.outcome == answered || pl.outcome == refused || c.forgottenAt(a)
+		switch {
 		case pl.proc != 0:
 			hosts[pl.proc] = hosts[pl.proc] || ok
 		case ok:
@@ -220,7 +235,11 @@ func (c *Cluster) reached() bool {
 		}
 	}
 	for _, ok := range hosts {
-		heard, unheard = heard+btoi(ok), unheard+btoi(!ok)
+		if ok {
+			heard++
+		} else {
+			unheard++
+		}
 	}
 	return heard > unheard
 }

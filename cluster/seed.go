@@ -16,7 +16,7 @@ import (
 // always been alone yields first, so one wrong clock cannot stop a whole cluster. Otherwise the younger seed yields.
 // Wrong clocks may pick the wrong side, but all nodes pick the same side, and that is enough.
 
-// apart reports that two processes cannot share a view, because their seeds differ or one has no seed yet.
+// apart reports that two processes cannot share a view: their seeds differ, or one has no seed yet.
 func (m *meta) apart(o *meta) bool { return m.Seed != o.Seed || m.extra.Seeking || o.extra.Seeking }
 
 // yields reports whether this side must stop when two clusters with different seeds meet.
@@ -37,19 +37,30 @@ func (c *Cluster) decideSeed() {
 	}
 	made := hashSeed(c.cfg.Secrets[0], c.cfg.ClusterName)
 	c.setMeta(func(m *meta) {
-		var found *meta
-		for _, p := range c.peers {
-			if o := &p.meta; !p.left && !o.extra.Seeking && (found == nil || found.yields(o)) {
-				found = o
-			}
-		}
-		if m.extra.Seeking = false; found != nil {
-			m.Seed, m.extra.Born = found.Seed, found.extra.Born
+		m.extra.Seeking = false
+		if found := c.prevailingSeed(); found != nil {
+			m.Seed = found.Seed
+			m.extra.Born = found.extra.Born
 		} else {
-			m.Seed, m.extra.Born, m.extra.Lonely = made, uint64(max(1, time.Now().UnixMilli())), true
+			m.Seed = made
+			m.extra.Born = uint64(max(1, time.Now().UnixMilli()))
+			m.extra.Lonely = true
 		}
 		c.cfg.Ring.Seed = m.Seed
 	})
+}
+
+// prevailingSeed returns the metadata of the peer to whose seed all others yield, or nil. Called with mu held.
+func (c *Cluster) prevailingSeed() (found *meta) {
+	for _, p := range c.peers {
+		if p.left || p.meta.extra.Seeking {
+			continue
+		}
+		if found == nil || found.yields(&p.meta) {
+			found = &p.meta
+		}
+	}
+	return found
 }
 
 // ApartError means that the node has stopped because it met an older cluster with another hash seed. Start the node
@@ -73,8 +84,9 @@ func (e *ApartError) Unwrap() error { return ErrMismatch }
 // into the log. Called with mu held.
 func (c *Cluster) sameSeed(name, addr string, theirs *meta) error {
 	ours := &c.meta
+	theirsUndecided := theirs.extra.Seeking && theirs.State == joining
 	switch {
-	case ours.extra.Seeking, theirs.extra.Seeking && theirs.State == joining, theirs.Seed == ours.Seed:
+	case ours.extra.Seeking, theirsUndecided, theirs.Seed == ours.Seed:
 		return nil
 	case !c.cfg.SecretSeed || !ours.yields(theirs):
 		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
@@ -82,7 +94,8 @@ func (c *Cluster) sameSeed(name, addr string, theirs *meta) error {
 	}
 	err := &ApartError{Node: name, Addr: addr}
 	// A process that is joining or leaving may be gone before this node could join it.
-	if theirs.State == active && c.ready.Load() && c.yielding.CompareAndSwap(false, true) {
+	bothMembers := theirs.State == active && c.ready.Load()
+	if bothMembers && c.yielding.CompareAndSwap(false, true) {
 		wire := wireName(name, process(theirs.Incarnation))
 		c.spawn(func() {
 			if c.ping(wire, addr) {
@@ -102,8 +115,8 @@ func (c *Cluster) notLonely() {
 	}
 }
 
-// older adopts an earlier creation time of the same seed from another process. All holders of a seed so agree on its
-// age, and they yield together or not at all. Called with mu held.
+// older adopts an earlier creation time of the same seed from another process.
+// All holders of a seed so agree on its age, and they yield together or not at all. Called with mu held.
 func (c *Cluster) older(theirs *meta) {
 	born := theirs.extra.Born
 	if !c.cfg.SecretSeed || theirs.apart(&c.meta) || born >= c.meta.extra.Born {

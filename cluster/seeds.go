@@ -55,26 +55,22 @@ func parseSeed(s string) (seed, error) {
 
 // splitHostPort is net.SplitHostPort with a default port, and with errors that say what to write.
 func splitHostPort(setting, s string) (string, uint16, error) {
-	rest := s
-	var host string
+	var host, rest string // rest is empty, or a colon and the port
 	switch {
 	case strings.HasPrefix(s, "["):
-		h, after, ok := strings.Cut(s[1:], "]")
-		if _, err := netip.ParseAddr(h); !ok || err != nil || after != "" && after[0] != ':' {
+		var closed bool
+		host, rest, closed = strings.Cut(s[1:], "]")
+		_, err := netip.ParseAddr(host)
+		portOrNothing := rest == "" || rest[0] == ':'
+		if !closed || err != nil || !portOrNothing {
 			return "", 0, fmt.Errorf("%w: %s %q: want [address]:port", ErrConfig, setting, s)
 		}
-		host, rest = h, after
 	case strings.Count(s, ":") > 1:
 		return "", 0, fmt.Errorf("%w: %s %q is ambiguous: write an IPv6 address in brackets, as in [::1]:%d",
 			ErrConfig, setting, s, DefaultPort)
 	default:
-		var after string
-		var ok bool
-		if host, after, ok = strings.Cut(s, ":"); ok {
-			rest = ":" + after
-		} else {
-			rest = ""
-		}
+		host, _, _ = strings.Cut(s, ":")
+		rest = s[len(host):]
 	}
 	if strings.ContainsAny(host, "/ \t\n") {
 		return "", 0, fmt.Errorf("%w: %s %q: %q is not a host name or address", ErrConfig, setting, s, host)
@@ -120,7 +116,8 @@ func (s seed) resolve(ctx context.Context, r Resolver) ([]netip.AddrPort, error)
 	var errs []error
 	for _, rec := range records {
 		addrs, err := lookupHost(ctx, r, strings.TrimSuffix(rec.Target, "."), rec.Port)
-		all, errs = append(all, addrs...), append(errs, err)
+		all = append(all, addrs...)
+		errs = append(errs, err)
 	}
 	if len(all) > 0 {
 		return all, nil
@@ -242,19 +239,14 @@ func oneAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrP
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("%w: %s %q: %w", ErrConfig, setting, s, err)
 	}
-	// A name such as "localhost" has both IP families. Choose the one that all nodes can reach.
-	slices.SortStableFunc(addrs, func(a, b netip.AddrPort) int {
-		return btoi(b.Addr().Is4()) - btoi(a.Addr().Is4())
-	})
 	if len(addrs) == 0 {
 		return netip.AddrPort{}, fmt.Errorf("%w: %s %q has no address", ErrConfig, setting, s)
 	}
-	return addrs[0], nil
-}
-
-func btoi(b bool) int {
-	if b {
-		return 1
+	// A name such as "localhost" has both IP families. Choose the one that all nodes can reach.
+	for _, a := range addrs {
+		if a.Addr().Is4() {
+			return a, nil
+		}
 	}
-	return 0
+	return addrs[0], nil
 }

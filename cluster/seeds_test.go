@@ -70,7 +70,12 @@ func FuzzParseSeed(f *testing.F) {
 			}
 			return
 		}
-		kinds := btoi(s.addr.IsValid()) + btoi(s.host != "") + btoi(s.srv != "")
+		kinds := 0
+		for _, set := range []bool{s.addr.IsValid(), s.host != "", s.srv != ""} {
+			if set {
+				kinds++
+			}
+		}
 		if kinds != 1 || s.srv == "" && !s.addr.IsValid() && s.port == 0 {
 			t.Errorf("%q: %+v", in, s)
 		}

@@ -44,7 +44,8 @@ func (s *served) sweep() {
 	defer s.mu.Unlock()
 	for i := range s.slots {
 		slot := &s.slots[i]
-		if slot.sweeps++; slot.sweeps > int(requestTimeout/compareEvery) {
+		slot.sweeps++
+		if slot.sweeps > int(requestTimeout/compareEvery) {
 			slot.answer = nil
 		}
 	}
@@ -73,7 +74,8 @@ func (c *Cluster) admit(from *peer, f frame) bool {
 // serve gives a new request to its handler. It does not block.
 func (c *Cluster) serve(from *peer, f frame) {
 	if f.kind == kindRequest && c.ev.Request != nil {
-		if id := f.id; c.admit(from, f) {
+		if c.admit(from, f) {
+			id := f.id // The closure keeps only the id, not the body.
 			c.ev.Request(from.name, f.body, func(b []byte) { c.reply(from, kindRequest, id, b, nil) })
 		}
 		return
@@ -112,7 +114,8 @@ func (c *Cluster) reply(to *peer, asked kind, id uint64, body []byte, err error)
 	}
 	k := kindAnswer
 	if err != nil {
-		k, body = kindError, []byte(err.Error())
+		k = kindError
+		body = []byte(err.Error())
 	}
 	answer := &parcel{frame: frame{kind: k, id: id, body: bytes.Clone(body)}, split: asked == kindRequest}
 	if to.served.keep(id, answer) {

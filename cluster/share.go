@@ -27,7 +27,7 @@ const (
 	opPing                 // ping the process with wire name Name at Addr; the answer is one byte, 1 for alive
 	opPush                 // Data has records of the register
 	opPull                 // Data has the sums of the sender's register; the answer has records
-	opProbe                // the answer needs a stream if Proc is 1; Data is padding
+	opProbe                // Proc is answerInPacket or answerOverStream; Data is padding
 )
 
 // control is the body of a kindControl frame.
@@ -96,8 +96,8 @@ func (c *Cluster) introduce() {
 	c.mu.Unlock()
 }
 
-// compare asks a random process for its digest of living processes. If the digests differ, the two exchange states.
-// Gossip sometimes misses a node, and compare finds that within seconds. It costs two small packets every few seconds.
+// compare asks a random process for its digest of living processes. If they differ, the two exchange states.
+// Gossip sometimes misses a node, and this finds it within seconds. It costs two small packets every few seconds.
 func (c *Cluster) compare() {
 	all := c.staying()
 	if len(all) == 0 {
@@ -157,18 +157,7 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 		c.poke()
 		return nil, nil
 	case opMeta:
-		name, told, err := decodeMeta(from.wire, m.Data)
-		if err != nil || name != from.name {
-			return nil, fmt.Errorf("%w: control: metadata", wire.ErrMalformed)
-		}
-		if err := c.compatible(name, &from.node, &told); err != nil {
-			return nil, err
-		}
-		c.mu.Lock()
-		from.update(told)
-		c.mu.Unlock()
-		c.poke()
-		return nil, nil
+		return nil, c.takeMeta(from, m.Data)
 	case opDigest:
 		return binary.BigEndian.AppendUint64(nil, c.digest()), nil
 	case opPing:
@@ -185,9 +174,28 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 	case opPull:
 		return c.answerPull(m.Data)
 	case opProbe:
-		return make([]byte, btoi(m.Proc != 0)*c.space), nil
+		if m.Proc == answerInPacket {
+			return nil, nil
+		}
+		return make([]byte, c.space), nil // too large for a packet
 	}
 	return nil, fmt.Errorf("%w: control: operation %d", wire.ErrMalformed, m.Op)
+}
+
+// takeMeta applies the metadata that a process has sent directly.
+func (c *Cluster) takeMeta(from *peer, encoded []byte) error {
+	name, m, err := decodeMeta(from.wire, encoded)
+	if err != nil || name != from.name {
+		return fmt.Errorf("%w: control: metadata", wire.ErrMalformed)
+	}
+	if err := c.compatible(name, &from.node, &m); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	from.update(m)
+	c.mu.Unlock()
+	c.poke()
+	return nil
 }
 
 // forgetTimeout is how long Forget goes on telling one member.
@@ -295,11 +303,15 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 		p.left = true // memberlist lists it as alive until gossip has brought its farewell
 	}
 	addr, err := netip.ParseAddrPort(l.Addr)
-	if checkName(l.Name) != nil || err != nil || l.Age < 0 || c.forgotten[l.Name] == proc ||
-		c.aliveLocked(proc) || l.Name == c.cfg.Name && proc == process(c.meta.Incarnation) {
+	malformed := err != nil || checkName(l.Name) != nil || l.Age < 0
+	forgotten := c.forgotten[l.Name] == proc
+	self := l.Name == c.cfg.Name && proc == process(c.meta.Incarnation)
+	alive := self || c.aliveLocked(proc)
+	if malformed || forgotten || alive {
 		return
 	}
-	if t := c.traceOf(l.Name, proc, addr); l.Left {
+	t := c.traceOf(l.Name, proc, addr)
+	if l.Left {
 		t.left = true
 	}
 	got := lostMember{addr: addr, inc: l.Incarnation, claim: l.Claim, since: now.Add(-l.Age), left: l.Left}

@@ -64,7 +64,8 @@ func listen(
 	var err error
 	for range tries {
 		var t *sockets
-		if t, err = open(bind, pool, logger, handle, drop); err == nil {
+		t, err = open(bind, pool, logger, handle, drop)
+		if err == nil {
 			return t, nil
 		}
 	}
@@ -92,17 +93,26 @@ func open(
 		_ = tcp.Close()
 		return nil, err
 	}
-	for size := receiveBuffer; size >= 64<<10 && udp.SetReadBuffer(size) != nil; size /= 2 {
-	}
+	growReceiveBuffer(udp)
 	t := &sockets{
 		udp: newUDPSocket(udp), tcp: tcp, four: family == "4", pool: pool, logger: logger,
 		packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
-	t.in.handle, t.in.drop = handle, drop
+	t.in.handle = handle
+	t.in.drop = drop
 	t.in.read = func() { t.wg.Go(t.readPackets) } // The old reader still counts in wg, so Wait has not returned.
 	t.wg.Go(t.readPackets)
 	t.wg.Go(t.acceptStreams)
 	return t, nil
+}
+
+// growReceiveBuffer asks for receiveBuffer bytes, and for less on systems that refuse so much.
+func growReceiveBuffer(udp *net.UDPConn) {
+	for size := receiveBuffer; size >= maxDatagram; size /= 2 {
+		if err := udp.SetReadBuffer(size); err == nil {
+			return
+		}
+	}
 }
 
 func (t *sockets) port() uint16 { return t.tcp.Addr().(*net.TCPAddr).AddrPort().Port() }

@@ -49,7 +49,8 @@ func (c *Cluster) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, pullEvery)
 	defer cancel()
 	met := c.others()
-	if c.pull(met, pullsAtOnce, cancel); len(met) > 0 {
+	c.pull(met, pullsAtOnce, cancel) // The first answer ends the wait.
+	if len(met) > 0 {
 		<-ctx.Done()
 	}
 	c.spawn(func() { c.pullLoop(met) })

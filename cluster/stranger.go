@@ -25,7 +25,7 @@ func (c *Cluster) stranger(proc uint64) {
 	}
 }
 
-// strangerLoop runs the exchanges that stranger requests.
+// strangerLoop runs the exchanges that noteUnknownSender requests.
 func (c *Cluster) strangerLoop() {
 	for {
 		select {
@@ -45,8 +45,8 @@ func (c *Cluster) strangerLoop() {
 	}
 }
 
-// whoKnows returns an address at which to ask about a stranger. That is the stranger's own address if it was a member
-// before. Otherwise it is any member's address, because a member must have told the stranger about this node.
+// whoKnows returns an address at which to ask about an unknown sender. That is the sender's own address if it was a
+// member before. Otherwise it is any member's address, because a member must have told the sender about this node.
 func (c *Cluster) whoKnows(proc uint64) (netip.AddrPort, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,14 +56,14 @@ func (c *Cluster) whoKnows(proc uint64) (netip.AddrPort, bool) {
 	if p := c.gone[proc]; p != nil {
 		return p.addr(), true
 	}
-	var any []netip.AddrPort
+	var addrs []netip.AddrPort
 	for _, p := range c.peers {
 		if p.stays() {
-			any = append(any, p.addr())
+			addrs = append(addrs, p.addr())
 		}
 	}
-	if len(any) == 0 {
+	if len(addrs) == 0 {
 		return netip.AddrPort{}, false
 	}
-	return any[rand.IntN(len(any))], true
+	return addrs[rand.IntN(len(addrs))], true
 }

@@ -69,7 +69,8 @@ func (s udpSocket) ReadFromUDPAddrPort(b []byte) (n int, from netip.AddrPort, er
 	c.data = b
 	if err := s.raw.Read(c.receive); err != nil {
 		return 0, from, err
-	} else if c.errno != 0 {
+	}
+	if c.errno != 0 {
 		return 0, from, c.errno
 	}
 	ip := netip.AddrFrom16(c.addr.Addr)
@@ -83,16 +84,22 @@ func (s udpSocket) ReadFromUDPAddrPort(b []byte) (n int, from netip.AddrPort, er
 
 // WriteToUDPAddrPort is like that of net.UDPConn, to which it leaves zones, full buffers and errors.
 func (s udpSocket) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
-	c, ip := udpCalls.Get().(*udpCall), to.Addr()
+	ip := to.Addr()
+	if !ip.IsValid() || ip.Zone() != "" {
+		return s.UDPConn.WriteToUDPAddrPort(b, to)
+	}
+	c := udpCalls.Get().(*udpCall)
 	defer c.free()
-	c.data, c.size = b, syscall.SizeofSockaddrInet6 // Linux takes an address that is longer than needed
+	c.data = b
+	c.size = syscall.SizeofSockaddrInet6 // Linux takes an address that is longer than needed
 	if ip.Is4() {
 		*c.addr4() = syscall.RawSockaddrInet4{Family: syscall.AF_INET, Addr: ip.As4()}
 	} else {
 		c.addr = syscall.RawSockaddrInet6{Family: syscall.AF_INET6, Addr: ip.As16()}
 	}
 	binary.BigEndian.PutUint16(c.port(), to.Port())
-	if ip.IsValid() && ip.Zone() == "" && s.raw.Control(c.send) == nil && c.errno == 0 {
+	err := s.raw.Control(c.send)
+	if err == nil && c.errno == 0 {
 		return len(b), nil
 	}
 	return s.UDPConn.WriteToUDPAddrPort(b, to)

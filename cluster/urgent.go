@@ -33,10 +33,11 @@ func (c *Cluster) SendUrgent(to string, msg []byte) error {
 		c.n.dropBusy.Add(1)
 		return ErrBusy
 	}
-	if !c.spawn(func() {
+	started := c.spawn(func() {
 		defer p.urgent.Add(-1)
 		c.stream(p, w)
-	}) {
+	})
+	if !started {
 		return ErrClosed
 	}
 	return nil

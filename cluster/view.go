@@ -88,6 +88,14 @@ type lostMember struct {
 	left  bool
 }
 
+// dropsBefore says which of two lost members is forgotten first: one that has left, and then the older one.
+func (l lostMember) dropsBefore(other lostMember) bool {
+	if l.left != other.left {
+		return l.left
+	}
+	return l.since.Before(other.since)
+}
+
 // View returns the current view.
 func (c *Cluster) View() *View { return c.snap.Load().view }
 
@@ -146,7 +154,8 @@ func (c *Cluster) rebuild() bool {
 	if contested && ready {
 		c.contest()
 	}
-	if !ready || old.view.Seq > 0 && sameView(old.view, v) {
+	unchanged := old.view.Seq > 0 && sameView(old.view, v)
+	if !ready || unchanged {
 		s.view = old.view
 		c.snap.Store(s)
 		return false
@@ -165,7 +174,9 @@ func (c *Cluster) chooseHolders(s *snapshot) (contested bool) {
 			continue
 		}
 		if p.name == c.cfg.Name {
-			contested = contested || c.meta.State == active && p.meta.outranks(&c.meta)
+			if c.meta.State == active && p.meta.outranks(&c.meta) {
+				contested = true
+			}
 			continue
 		}
 		if holder := s.byName[p.name]; holder == nil || p.replaces(holder) {
@@ -207,7 +218,7 @@ func (c *Cluster) boundLost(now time.Time) {
 	for len(c.lost) > maxLost {
 		var oldest string
 		for name, l := range c.lost {
-			if o := c.lost[oldest]; oldest == "" || l.left && !o.left || l.left == o.left && l.since.Before(o.since) {
+			if oldest == "" || l.dropsBefore(c.lost[oldest]) {
 				oldest = name
 			}
 		}
@@ -234,7 +245,8 @@ func (c *Cluster) fill(v *View, s *snapshot) {
 	}
 	slices.SortFunc(v.Members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	for _, m := range v.Members {
-		v.Settle, v.Grace = max(v.Settle, m.Settle), max(v.Grace, m.Grace)
+		v.Settle = max(v.Settle, m.Settle)
+		v.Grace = max(v.Grace, m.Grace)
 		if m.Settle != c.cfg.Settle || m.Grace != c.cfg.Grace {
 			c.warn("agree "+m.Name, "cluster: settle or grace differs between nodes, the longest counts",
 				"node", m.Name, "settle", m.Settle, "grace", m.Grace,
@@ -251,6 +263,7 @@ func (c *Cluster) fill(v *View, s *snapshot) {
 }
 
 func sameView(a, b *View) bool {
-	return a.Reached == b.Reached && a.Settle == b.Settle && a.Grace == b.Grace &&
-		slices.Equal(a.Members, b.Members) && slices.Equal(a.Lost, b.Lost)
+	sameTimes := a.Settle == b.Settle && a.Grace == b.Grace
+	sameMembers := slices.Equal(a.Members, b.Members) && slices.Equal(a.Lost, b.Lost)
+	return a.Reached == b.Reached && sameTimes && sameMembers
 }

@@ -195,11 +195,14 @@ func encodeQuestion(topic string, question []byte) []byte {
 }
 
 func decodeQuestion(b []byte) (topic string, question []byte, ok bool) {
-	if len(b) < 2 || b[0] != askVersion || len(b) < 2+int(b[1]) || len(b) > 2+int(b[1])+MaxQuestion {
+	if len(b) < 2 || b[0] != askVersion {
 		return "", nil, false
 	}
-	end := 2 + int(b[1])
-	return string(b[2:end]), b[end:], true
+	topicEnd := 2 + int(b[1])
+	if len(b) < topicEnd || len(b) > topicEnd+MaxQuestion {
+		return "", nil, false
+	}
+	return string(b[2:topicEnd]), b[topicEnd:], true
 }
 
 func decodeAnswer(topic string, b []byte) ([]byte, error) {

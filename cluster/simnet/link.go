@@ -113,9 +113,10 @@ func (l *link) draw(c Conditions) fate {
 
 func (c Conditions) delay(r *rand.Rand) time.Duration {
 	d := between(r, c.DelayMin, c.DelayMax)
-	late, by := r.Float64() < c.Straggle, between(r, c.StraggleMin, c.StraggleMax)
+	late := r.Float64() < c.Straggle
+	extra := between(r, c.StraggleMin, c.StraggleMax) // always drawn: see draw
 	if late {
-		d += by
+		d += extra
 	}
 	return d
 }

@@ -264,7 +264,7 @@ func (n *Network) open(l *link) bool {
 	if l.cut {
 		return false
 	}
-	return len(n.isolated) == 0 || !n.isolated[l.From] && !n.isolated[l.To]
+	return !n.isolated[l.From] && !n.isolated[l.To]
 }
 
 // path says whether streams make progress between two addresses: both ways must be open.
@@ -273,8 +273,11 @@ func (n *Network) path(a, b string) bool {
 		return true
 	}
 	ab, ba := n.link(a, b), n.link(b, a)
-	return n.open(ab) && n.open(ba) && n.conditions(ab).Loss < 1 && n.conditions(ba).Loss < 1
+	return n.delivers(ab) && n.delivers(ba)
 }
+
+// delivers says whether at least some packets of a link arrive.
+func (n *Network) delivers(l *link) bool { return n.open(l) && n.conditions(l).Loss < 1 }
 
 func (n *Network) conditions(l *link) Conditions {
 	if l.own != nil {

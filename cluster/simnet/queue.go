@@ -24,7 +24,12 @@ type queue struct {
 	seq  uint64
 }
 
-func (e *event) before(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
+func (e *event) before(o *event) bool {
+	if e.at != o.at {
+		return e.at < o.at
+	}
+	return e.seq < o.seq
+}
 
 func (q *queue) push(e event) {
 	q.seq++
@@ -43,8 +48,10 @@ func (q *queue) push(e event) {
 
 func (q *queue) pop() event {
 	h := q.heap
-	first, last := h[0], len(h)-1
-	h[0], h[last] = h[last], event{} // let go of the buffer
+	first := h[0]
+	last := len(h) - 1
+	h[0] = h[last]
+	h[last] = event{} // let go of the buffer
 	h = h[:last]
 	for i := 0; ; {
 		least := i

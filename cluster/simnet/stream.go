@@ -94,7 +94,8 @@ func (n *Network) pump(p *pipe) {
 		delete(n.pipes, p)
 		return
 	}
-	now, moved := n.now(), 0
+	now := n.now()
+	moved := 0
 	for _, s := range p.flight {
 		if s.at > now {
 			break // Later segments wait too, because bytes stay in order.

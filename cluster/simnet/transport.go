@@ -189,7 +189,8 @@ func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	n, to := t.net, ap.String()
+	n := t.net
+	to := ap.String()
 	fail := func(err error) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Source: net.TCPAddrFromAddrPort(t.ap),
 			Addr: net.TCPAddrFromAddrPort(ap), Err: err}
@@ -240,10 +241,10 @@ func (t *Transport) handshake(to string) (rtt time.Duration, sent bool) {
 	}
 	there, back := n.link(t.addr, to), n.link(to, t.addr)
 	ct, cb := n.conditions(there), n.conditions(back)
-	lost := there.stream.Float64() < ct.Loss
-	lost = back.stream.Float64() < cb.Loss || lost
+	lostThere := there.stream.Float64() < ct.Loss
+	lostBack := back.stream.Float64() < cb.Loss
 	rtt = between(there.stream, ct.DelayMin, ct.DelayMax) + between(back.stream, cb.DelayMin, cb.DelayMax)
-	return rtt, !lost
+	return rtt, !lostThere && !lostBack
 }
 
 // connect makes the two ends of a stream. It returns neither an end nor an error if the answer was lost.
