@@ -193,17 +193,17 @@ func (c *Cluster) move(to netip.AddrPort) {
 	c.setMeta(func(m *meta) {
 		m.extra.Moves++
 		m.extra.Addr = to.String()
-		c.hurry()
+		c.speedUpSearch()
 	})
 	if c.ready.Load() {
 		c.log.Warn("cluster: this node's address has changed, announcing the new one", "was", *old, "address", to)
-		c.introduce()
+		c.broadcastMeta()
 	}
 }
 
 // noteMove takes a process's new address from its metadata, unless a later address is known. A proof of death from the
 // old address no longer counts. Called with mu held.
-func (c *Cluster) noteMove(name string, t *trace, m *meta) {
+func (c *Cluster) noteMove(name string, t *processInfo, m *meta) {
 	to, _ := netip.ParseAddrPort(m.extra.Addr)
 	if m.extra.Moves <= t.moves || !to.IsValid() {
 		return
@@ -216,6 +216,6 @@ func (c *Cluster) noteMove(name string, t *trace, m *meta) {
 	t.moves = m.extra.Moves
 	t.since = time.Now()
 	t.died = time.Time{}
-	c.tr.moved.Store(wire, to.String())
-	c.poke()
+	c.transport.moved.Store(wire, to.String())
+	c.refreshView()
 }

@@ -14,9 +14,9 @@ const (
 	// maxQueued is how many bytes may wait for one member: a few milliseconds on a fast network. A longer queue would
 	// not help, because the protocol repeats its messages every 100 ms.
 	maxQueued = 1 << 20
-	// maxTurns is how many packets a caller sends for other callers. Then a new goroutine takes over, so the call
+	// maxFlushed is how many packets a caller sends for other callers. Then a new goroutine takes over, so the call
 	// returns even under constant load.
-	maxTurns = 4
+	maxFlushed = 4
 )
 
 // batcher packs the frames for one member into packets. A caller that finds it idle sends at once. Frames that arrive
@@ -39,7 +39,7 @@ func (b *batcher) add(k kind, id uint64, body []byte) error {
 	f := frame{kind: k, id: id, body: body}
 	b.mu.Lock()
 	n := len(b.queue)
-	fitsLastPacket := n > 0 && b.queue[n-1].Len()+frameOverhead+len(body) <= headOverhead+b.space
+	fitsLastPacket := n > 0 && b.queue[n-1].Len()+frameOverhead+len(body) <= headerOverhead+b.space
 	switch {
 	case fitsLastPacket:
 		f.write(&b.queue[n-1].Writer)
@@ -56,7 +56,7 @@ func (b *batcher) add(k kind, id uint64, body []byte) error {
 	if !idle {
 		return nil
 	}
-	if emptied := b.flush(maxTurns); !emptied {
+	if emptied := b.flush(maxFlushed); !emptied {
 		b.spawn(func() { b.flush(math.MaxInt) })
 	}
 	return nil

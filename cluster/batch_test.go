@@ -44,7 +44,7 @@ func (s *sent) write(w *packet) {
 	if !bytes.Equal(copied, encoded) {
 		s.t.Error("the bytes changed during the write")
 	}
-	if len(encoded) > headOverhead+s.space {
+	if len(encoded) > headerOverhead+s.space {
 		s.t.Errorf("a packet of %d bytes, at most %d fit", len(encoded), s.space)
 	}
 	var r wire.Reader

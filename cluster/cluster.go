@@ -52,48 +52,48 @@ const maxHandlers = 1024
 
 // Cluster is one node's part in a cluster. Make it with Start. Safe for concurrent use.
 type Cluster struct {
-	cfg     Config
-	ev      Events
-	log     *slog.Logger
-	ml      *memberlist.Memberlist
-	tr      *transport
-	sealing *sealing
-	keyring *memberlist.Keyring            // memberlist's; nil without secrets
-	wire    string                         // this process's name in memberlist
-	addr    atomic.Pointer[netip.AddrPort] // the announced address
-	bind    netip.Addr                     // not valid with Config.Transport
-	lookups []*lookup                      // one for each entry of Config.Join
-	space   int                            // bytes of frames in a packet, after all headers
-	probe   time.Duration
+	cfg         Config
+	events      Events
+	log         *slog.Logger
+	ml          *memberlist.Memberlist
+	transport   *transport
+	sealing     *sealing
+	keyring     *memberlist.Keyring            // memberlist's; nil without secrets
+	wire        string                         // this process's name in memberlist
+	addr        atomic.Pointer[netip.AddrPort] // the announced address
+	bind        netip.Addr                     // not valid with Config.Transport
+	lookups     []*lookup                      // one for each entry of Config.Join
+	space       int                            // bytes of frames in a packet, after all headers
+	pingTimeout time.Duration
 
-	ctx    context.Context // ended by Close
-	cancel context.CancelFunc
-	inc    Incarnation
-	lastID atomic.Uint64 // the id of the last request
-	snap   atomic.Pointer[snapshot]
-	ready  atomic.Bool
-	n      counters
+	ctx      context.Context // ended by Close
+	cancel   context.CancelFunc
+	inc      Incarnation
+	lastID   atomic.Uint64 // the id of the last request
+	snap     atomic.Pointer[snapshot]
+	ready    atomic.Bool
+	counters counters
 
-	handlers  atomic.Int32  // handlers that run on their own goroutines
-	signal    chan struct{} // room for one: the view may have changed
-	search    chan struct{} // room for one: there may be an address to knock at
-	progress  chan struct{} // room for one: a look-up or a knock has ended
-	newView   chan struct{} // room for one: pullLoop has not seen the view
-	first     chan struct{} // closed when the first view is out
-	strangers chan uint64   // room for one: the process that spoke
+	handlers       atomic.Int32  // handlers that run on their own goroutines
+	viewStale      chan struct{} // room for one: the view may have changed
+	search         chan struct{} // room for one: there may be an address to probe
+	progress       chan struct{} // room for one: a look-up or a probe has ended
+	newView        chan struct{} // room for one: pullLoop has not seen the view
+	firstView      chan struct{} // closed when the first view is out
+	unknownSenders chan uint64   // room for one: the process that spoke
 
-	mu         sync.Mutex // guards the fields below; never held during a call to memberlist
-	meta       meta
-	metaBytes  []byte
-	peers      map[uint64]*peer // by process: all others that memberlist sees alive
-	gone       map[uint64]*peer // former peers, kept in case they come back
-	lost       map[string]lostMember
-	forgotten  map[string]uint64 // processes, by name
-	traces     map[string]*trace // by wire name
-	places     map[netip.AddrPort]*place
-	hurried    time.Time // see hurry
-	contesting bool      // a goroutine is finding out who holds our name
-	warned     map[string]time.Time
+	mu            sync.Mutex // guards the fields below; never held during a call to memberlist
+	meta          meta
+	metaBytes     []byte
+	peers         map[uint64]*peer // by process: all others that memberlist sees alive
+	gone          map[uint64]*peer // former peers, kept in case they come back
+	lost          map[string]lostMember
+	forgotten     map[string]uint64       // processes, by name
+	processes     map[string]*processInfo // by wire name
+	endpoints     map[netip.AddrPort]*endpoint
+	fastSearchAt  time.Time // see speedUpSearch
+	resolvingName bool      // a goroutine is finding out who holds our name
+	warned        map[string]time.Time
 
 	announce lock // held while memberlist gets new metadata
 	rekey    lock // held while the secrets change
@@ -132,11 +132,11 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 		return nil, err
 	}
 	c.ready.Store(true)
-	c.poke()
-	<-c.first
-	c.introduce() // Members hand keys over at once, so the handlers must have a view first.
-	c.spawn(c.compareLoop)
-	c.spawn(c.strangerLoop)
+	c.refreshView()
+	<-c.firstView
+	c.broadcastMeta() // Members hand keys over at once, so the handlers must have a view first.
+	c.spawn(c.antiEntropyLoop)
+	c.spawn(c.unknownSenderLoop)
 	c.spawn(c.addressLoop)
 	c.catchUp(ctx)
 	return c, nil
@@ -145,24 +145,24 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 // newCluster returns a cluster that has neither sockets nor goroutines yet. cfg has passed withDefaults.
 func newCluster(cfg Config, ev Events) *Cluster {
 	c := &Cluster{
-		cfg: cfg,
-		ev:  ev,
-		log: cfg.Logger,
+		cfg:    cfg,
+		events: ev,
+		log:    cfg.Logger,
 
-		signal:    make(chan struct{}, 1),
-		search:    make(chan struct{}, 1),
-		progress:  make(chan struct{}, 1),
-		newView:   make(chan struct{}, 1),
-		strangers: make(chan uint64, 1),
-		first:     make(chan struct{}),
-		ended:     make(chan struct{}),
+		viewStale:      make(chan struct{}, 1),
+		search:         make(chan struct{}, 1),
+		progress:       make(chan struct{}, 1),
+		newView:        make(chan struct{}, 1),
+		unknownSenders: make(chan uint64, 1),
+		firstView:      make(chan struct{}),
+		ended:          make(chan struct{}),
 
 		peers:     make(map[uint64]*peer),
 		gone:      make(map[uint64]*peer),
 		lost:      make(map[string]lostMember),
 		forgotten: make(map[string]uint64),
-		traces:    make(map[string]*trace),
-		places:    make(map[netip.AddrPort]*place),
+		processes: make(map[string]*processInfo),
+		endpoints: make(map[netip.AddrPort]*endpoint),
 		warned:    make(map[string]time.Time),
 
 		announce: make(lock, 1),
@@ -196,10 +196,10 @@ func (c *Cluster) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.tr = tr
+	c.transport = tr
 	c.addr.Store(&tr.advertise)
-	tr.sifting.Go(func() { tr.answerKnocks(process(c.inc)) })
-	c.tellBuffer()
+	tr.routers.Go(func() { tr.acceptStreams(process(c.inc)) })
+	c.logSmallBuffer()
 
 	m := c.cfg.memberlistConfig()
 	m.Name = c.wire
@@ -219,8 +219,8 @@ func (c *Cluster) create(ctx context.Context) error {
 		}
 		c.keyring = m.Keyring
 	}
-	c.space = c.cfg.PacketSize - c.sealing.head() - c.sealing.tail() - headOverhead
-	c.probe = m.ProbeTimeout
+	c.space = c.cfg.PacketSize - c.sealing.headerSize() - c.sealing.trailerSize() - headerOverhead
+	c.pingTimeout = m.ProbeTimeout
 	if c.ml, err = memberlist.Create(m); err != nil {
 		_ = tr.Shutdown()
 		return fmt.Errorf("jatah: %w", err)
@@ -242,7 +242,7 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 		if err != nil {
 			return nil, err
 		}
-		return wrapTransport(given, adv, c.datagram, func() { c.n.dropBusy.Add(1) }), nil
+		return wrapTransport(given, adv, c.receiveDatagram, func() { c.counters.dropBusy.Add(1) }), nil
 	}
 	a, err := findAddresses(ctx, c.cfg)
 	if err != nil {
@@ -252,7 +252,8 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 	if c.cfg.Profile == "" && a.loopback() {
 		c.cfg.Profile = Local
 	}
-	t, err := listen(a.bind, connections.FromContext(ctx, c.log), logger, c.datagram, func() { c.n.dropBusy.Add(1) })
+	pool := connections.FromContext(ctx, c.log)
+	t, err := listen(a.bind, pool, logger, c.receiveDatagram, func() { c.counters.dropBusy.Add(1) })
 	if err != nil {
 		return nil, fmt.Errorf("jatah: bind %s: %w", c.cfg.Bind, err)
 	}
@@ -294,7 +295,7 @@ func (c *Cluster) setMeta(change func(*meta)) {
 	change(&c.meta)
 	c.metaBytes = c.meta.encode()
 	c.mu.Unlock()
-	c.poke()
+	c.refreshView()
 	// UpdateNode queues the broadcast first. There is no need to wait until it has spread.
 	_ = c.ml.UpdateNode(time.Nanosecond)
 }
@@ -361,8 +362,8 @@ func (c *Cluster) fail(err error) {
 	c.log.Error("cluster: going down", "error", err)
 	go func() { // Not spawn: Close would wait for its own goroutine.
 		_ = c.Close()
-		if c.ev.Down != nil && c.ready.Load() {
-			c.ev.Down(err)
+		if c.events.Down != nil && c.ready.Load() {
+			c.events.Down(err)
 		}
 	}()
 }
@@ -383,7 +384,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	c.setMeta(func(m *meta) { m.State = leaving })
-	err := c.tellAll(ctx, c.staying(), control{Op: opLeave})
+	err := c.sendControlAll(ctx, c.livePeers(), control{Op: opLeave})
 	// The direct messages make the leave reliable. memberlist's own Leave stops the probes, and reaches processes that
 	// have just joined. It waits for some rounds of gossip: 0.8 s with one other member. Those rounds never end if the
 	// others leave too, so a timeout is not an error.

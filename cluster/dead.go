@@ -12,15 +12,15 @@ import (
 const (
 	// proofWait is how long Dead waits for an answer.
 	proofWait = 300 * time.Millisecond
-	// lastWords is how long packets of a dead process may still arrive. A later packet shows that the proof was false.
-	lastWords = 500 * time.Millisecond
-	// maxTraces bounds the traces of processes that gossip does not list as alive.
-	maxTraces = 1024
+	// maxPacketDelay is how long packets of a dead process may still arrive. A later packet refutes the proof.
+	maxPacketDelay = 500 * time.Millisecond
+	// maxProcessInfos bounds the records of processes that gossip does not list as alive.
+	maxProcessInfos = 1024
 )
 
-// trace holds the facts that Dead needs about a process. It is kept after gossip has forgotten the process. Guarded by
-// Cluster.mu.
-type trace struct {
+// processInfo holds the facts that Dead needs about a process. It is kept after gossip has forgotten the process.
+// Guarded by Cluster.mu.
+type processInfo struct {
 	proc  uint64
 	at    atomic.Pointer[netip.AddrPort] // its own address; may be read without the lock
 	moves uint32                         // metaExtra.Moves of that address
@@ -29,8 +29,8 @@ type trace struct {
 	left  bool                           // it said that it leaves
 }
 
-func (t *trace) addr() netip.AddrPort { return *t.at.Load() }
-func (t *trace) dead() bool           { return !t.died.IsZero() }
+func (t *processInfo) addr() netip.AddrPort { return *t.at.Load() }
+func (t *processInfo) dead() bool           { return !t.died.IsZero() }
 
 // Dead says whether the death of a process is proven: its own address refuses a connection, another process answers
 // there, it said that it left, or it was forgotten with Forget. Silence proves nothing, nor does a new process of that
@@ -40,7 +40,7 @@ func (t *trace) dead() bool           { return !t.died.IsZero() }
 // A dead member is lost in this node's next view. The proof stands until the process is heard from again.
 func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	c.mu.Lock()
-	t := c.traces[wireName(name, process)]
+	t := c.processes[wireName(name, process)]
 	forgottenProc, nameForgotten := c.forgotten[name]
 	forgotten := nameForgotten && forgottenProc == process
 	left := t != nil && t.left
@@ -57,14 +57,14 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 
 	dead := make(chan bool, 1)
 	started := c.spawn(func() {
-		k := c.knock(addr, proofWait)
+		k := c.probe(addr, proofWait)
 		c.mu.Lock()
 		if k.outcome == refused {
-			c.prove(k)
+			c.recordDeaths(k)
 		}
 		dead <- t.dead()
 		c.mu.Unlock()
-		c.follow(k)
+		c.handleProbe(k)
 	})
 	if !started {
 		return false
@@ -79,8 +79,8 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 
 // forgottenAt says that the last process at an address was forgotten with Forget. Called with mu held.
 func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
-	var last *trace
-	for _, t := range c.traces {
+	var last *processInfo
+	for _, t := range c.processes {
 		if t.addr() != a {
 			continue
 		}
@@ -96,87 +96,87 @@ func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
 	return false
 }
 
-// knocked is a knock that has ended.
-type knocked struct {
+// probeResult is a probe that has ended.
+type probeResult struct {
 	addr    netip.AddrPort
 	began   time.Time
 	outcome outcome
 	proc    uint64 // the process that answered
 }
 
-// knock asks which process listens at an address, and records any proof of death.
-func (c *Cluster) knock(a netip.AddrPort, timeout time.Duration) knocked {
-	k := knocked{addr: a, began: time.Now()}
-	k.outcome, k.proc = c.tr.knock(a, timeout)
+// probe asks which process listens at an address, and records any proof of death.
+func (c *Cluster) probe(a netip.AddrPort, timeout time.Duration) probeResult {
+	k := probeResult{addr: a, began: time.Now()}
+	k.outcome, k.proc = c.transport.probe(a, timeout)
 	if k.outcome == answered {
 		c.mu.Lock()
-		c.prove(k)
+		c.recordDeaths(k)
 		c.mu.Unlock()
 	}
 	return k
 }
 
-// prove marks all processes of an address as dead, except the one that has answered. Called with mu held.
-func (c *Cluster) prove(k knocked) {
-	for _, t := range c.traces {
+// recordDeaths marks all processes of an address as dead, except the one that has answered. Called with mu held.
+func (c *Cluster) recordDeaths(k probeResult) {
+	for _, t := range c.processes {
 		switch {
 		case t.addr() != k.addr:
-		case t.since.After(k.began): // The process may have started after the knock.
+		case t.since.After(k.began): // The process may have started after the probe.
 		case t.proc != k.proc && !t.dead():
 			t.died = time.Now()
-			c.hurry()
-			c.poke()
+			c.speedUpSearch()
+			c.refreshView()
 		case t.proc == k.proc && t.dead() && !t.died.After(k.began): // It has answered after its supposed death.
 			t.died = time.Time{}
-			c.poke()
+			c.refreshView()
 		}
 	}
 }
 
-// spoke withdraws the proof of death of a process that still sends packets.
-func (c *Cluster) spoke(p *peer) {
+// revokeDeath withdraws the proof of death of a process that still sends packets.
+func (c *Cluster) revokeDeath(p *peer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p.dead() && time.Since(p.died) > lastWords {
+	if p.dead() && time.Since(p.died) > maxPacketDelay {
 		p.died = time.Time{}
-		c.poke()
+		c.refreshView()
 	}
 }
 
-// traceOf finds the trace of a process, or begins one at addr. Called with mu held.
-func (c *Cluster) traceOf(name string, proc uint64, addr netip.AddrPort) *trace {
+// processInfoOf finds the record of a process, or begins one at addr. Called with mu held.
+func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort) *processInfo {
 	wire := wireName(name, proc)
-	if t := c.traces[wire]; t != nil {
+	if t := c.processes[wire]; t != nil {
 		return t
 	}
-	if len(c.traces) >= len(c.peers)+maxTraces {
-		c.dropOldestTrace()
+	if len(c.processes) >= len(c.peers)+maxProcessInfos {
+		c.dropOldestProcessInfo()
 	}
-	t := &trace{proc: proc, since: time.Now()}
+	t := &processInfo{proc: proc, since: time.Now()}
 	t.at.Store(&addr)
-	c.traces[wire] = t
+	c.processes[wire] = t
 	return t
 }
 
-// dropOldestTrace drops the oldest trace that no peer uses. Called with mu held.
-func (c *Cluster) dropOldestTrace() {
+// dropOldestProcessInfo drops the oldest record that no peer uses. Called with mu held.
+func (c *Cluster) dropOldestProcessInfo() {
 	var oldest string
-	for wire, t := range c.traces {
+	for wire, t := range c.processes {
 		if inUse := c.peers[t.proc] != nil || c.gone[t.proc] != nil; inUse {
 			continue
 		}
-		if oldest == "" || t.since.Before(c.traces[oldest].since) {
+		if oldest == "" || t.since.Before(c.processes[oldest].since) {
 			oldest = wire
 		}
 	}
-	delete(c.traces, oldest)
-	c.tr.moved.Delete(oldest)
+	delete(c.processes, oldest)
+	c.transport.moved.Delete(oldest)
 }
 
-// locate finds the trace of a process that gossip names, with its present address. Called with mu held.
-func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *trace {
+// locate finds the record of a process that gossip names, with its present address. Called with mu held.
+func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *processInfo {
 	ip, _ := netip.AddrFromSlice(n.Addr)
-	t := c.traceOf(name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))
+	t := c.processInfoOf(name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))
 	c.noteMove(name, t, m)
 	return t
 }

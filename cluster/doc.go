@@ -10,7 +10,7 @@
 //   - process: one run of a member. Each has an [Incarnation], drawn at the start.
 //   - view: the set of members as this node sees it. Immutable.
 //   - lost: a member that failed, or that left in good order, and is still remembered.
-//   - knock: a short stream that asks which process listens at an address. It proves deaths and finds members.
+//   - probe: a short stream that asks which process listens at an address. It proves deaths and finds members.
 //   - seed: an address from Config.Join. Not the hash seed, by which keys and partitions are placed (seed.go).
 //
 // # Guarantees
@@ -43,7 +43,7 @@
 //   - [Cluster.Send] may lose, double, delay and reorder. An error from [Cluster.Call] leaves
 //     open whether the call was executed.
 //   - A proof of death can be false. A firewall may refuse connections, or a process may lose its address to another
-//     host before it has announced a new one. The secret covers neither refusals nor knocks.
+//     host before it has announced a new one. The secret covers neither refusals nor probes.
 //   - Without a secret anyone who can send a packet to the port can be a member.
 //
 // # How messages travel

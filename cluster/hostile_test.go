@@ -47,7 +47,7 @@ func (t *tap) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error)
 func (t *tap) recorded(own bool, most int) []sentDatagram {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := slices.DeleteFunc(slices.Clone(t.sent), func(d sentDatagram) bool { return ours(d.b) != own })
+	all := slices.DeleteFunc(slices.Clone(t.sent), func(d sentDatagram) bool { return isOurs(d.b) != own })
 	var some []sentDatagram
 	for i := 0; i < len(all); i += 1 + len(all)/most {
 		some = append(some, all[i])
@@ -188,7 +188,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 							continue
 						}
 						c := bytes.Clone(d.b)
-						if c[i] ^= 1 << bit; ours(c) {
+						if c[i] ^= 1 << bit; isOurs(c) {
 							h.inject(c, d.to)
 							sent++
 						}
@@ -203,7 +203,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 			for _, d := range tap.recorded(false, 10) { // memberlist's: label, version, nonce and ciphertext
 				for i := range d.b {
 					c := bytes.Clone(d.b)
-					if c[i] ^= 1 << (i % 8); !ours(c) {
+					if c[i] ^= 1 << (i % 8); !isOurs(c) {
 						h.inject(c, d.to)
 					}
 					h.inject(d.b[:i], d.to)

@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	// compareEvery is how often a node compares views with some member. Jitter adds up to half of it.
-	compareEvery = 3 * time.Second
-	// greetsAtOnce bounds the streams that pushPullAll has open.
-	greetsAtOnce = 32
+	// antiEntropyEvery is how often a node compares views with some member. Jitter adds up to half of it.
+	antiEntropyEvery = 3 * time.Second
+	// maxPushPulls bounds the streams that pushPullAll has open.
+	maxPushPulls = 32
 	// joinWait bounds how long Start waits while most seeds are silent.
 	joinWait = 4 * time.Second
 	// stragglerWait is how long Start waits for the last seeds and members, which may be dead.
 	stragglerWait = 200 * time.Millisecond
 )
 
-// patience is stragglerWait, or more where nodes are far apart.
-func (c *Cluster) patience() time.Duration {
+// stragglerTimeout is stragglerWait, or more where nodes are far apart.
+func (c *Cluster) stragglerTimeout() time.Duration {
 	if c.cfg.Profile == WAN {
-		return c.probe
+		return c.pingTimeout
 	}
 	return stragglerWait
 }
@@ -41,38 +41,39 @@ func (c *Cluster) join(ctx context.Context) error {
 	}
 	// rivals sees the new processes at once. The view loop must see them too, so that this node can ask them to ping a
 	// rival.
-	c.poke()
-	c.greet(ctx, c.patience())
+	c.refreshView()
+	c.pushPullAll(ctx, c.stragglerTimeout())
 	c.decideSeed()
-	if c.ev.Ring != nil {
-		if err := c.ev.Ring(c.cfg.Ring); err != nil {
+	if c.events.Ring != nil {
+		if err := c.events.Ring(c.cfg.Ring); err != nil {
 			return err
 		}
 	}
 	return c.claim(ctx, sync.OnceFunc(func() {
-		if c.ev.Joining != nil {
-			c.ev.Joining(c)
+		if c.events.Joining != nil {
+			c.events.Joining(c)
 		}
 	}))
 }
 
-// greet exchanges states with every known process, and with those that it learns of on the way. A process drops the
-// packets of an unknown sender. Afterwards one packet from introduce changes each view, so all views change together.
+// pushPullAll exchanges states with every known process, and with those that it learns of on the way.
+// That is needed, because a process drops the packets of an unknown sender.
+// Afterwards one packet from broadcastMeta changes each view, so all views change together.
 //
 // The seeds are included: two newcomers that contacted a seed at the same moment find each other that way.
 // The call takes no longer than wait, because a member may be dead.
-func (c *Cluster) greet(ctx context.Context, wait time.Duration) {
+func (c *Cluster) pushPullAll(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	contacted := map[netip.AddrPort]bool{c.Addr(): true}
-	done := make(chan error, greetsAtOnce)
+	done := make(chan error, maxPushPulls)
 	running := 0
 	for {
-		for _, p := range c.staying() {
-			if contacted[p.addr()] || running >= greetsAtOnce {
+		for _, p := range c.livePeers() {
+			if contacted[p.addr()] || running >= maxPushPulls {
 				continue
 			}
-			if c.spawn(func() { done <- c.contact(p.addr()) }) {
+			if c.spawn(func() { done <- c.pushPull(p.addr()) }) {
 				contacted[p.addr()] = true
 				running++
 			}
@@ -92,7 +93,7 @@ func (c *Cluster) greet(ctx context.Context, wait time.Duration) {
 // awaitSeeds waits until the search has tried all seeds. It stops waiting for slow seeds once a member or most hosts
 // have answered. Silent seeds are not an error, but a seed with incompatible settings is.
 func (c *Cluster) awaitSeeds(ctx context.Context) error {
-	stragglerTimer := time.After(c.patience())
+	stragglerTimer := time.After(c.stragglerTimeout())
 	joinTimer := time.After(joinWait)
 	var stragglersLate, timedOut bool
 	for {
@@ -123,7 +124,7 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 
 // seedResults says how far the search has come.
 type seedResults struct {
-	waiting    bool  // for a first look-up or knock
+	waiting    bool  // for a first look-up or probe
 	exchanging bool  // with a seed that has answered
 	met        bool  // another process is known
 	enough     bool  // a member is known, or most hosts have answered or refused
@@ -147,7 +148,7 @@ func (c *Cluster) seedResults() seedResults {
 	defer c.mu.Unlock()
 	s := seedResults{met: len(c.peers) > 0, enough: c.reached()}
 	for _, p := range c.peers {
-		if p.stays() && p.meta.State == active {
+		if p.live() && p.meta.State == active {
 			s.enough = true
 		}
 	}
@@ -155,7 +156,7 @@ func (c *Cluster) seedResults() seedResults {
 		s.waiting = s.waiting || l.asOf.IsZero()
 	}
 	for _, a := range c.seedAddrs() {
-		pl := c.placeAt(a)
+		pl := c.endpointAt(a)
 		if pl.outcome == untried {
 			s.waiting = true
 			s.exchanging = s.exchanging || pl.exchanges > 0
@@ -173,8 +174,8 @@ func (c *Cluster) seedResults() seedResults {
 	return s
 }
 
-// contact exchanges states with the process at an address.
-func (c *Cluster) contact(a netip.AddrPort) error {
+// pushPull exchanges states with the process at an address. memberlist calls that a push/pull.
+func (c *Cluster) pushPull(a netip.AddrPort) error {
 	_, err := c.ml.Join([]string{a.String()})
 	if err == nil {
 		return nil
@@ -196,16 +197,16 @@ func classifyJoinError(a netip.AddrPort, err error) error {
 	return fmt.Errorf("jatah: %s: %w", a, err)
 }
 
-// compareLoop repairs views that gossip has missed, until the node leaves.
-func (c *Cluster) compareLoop() {
-	for c.sleep(compareEvery + rand.N(compareEvery/2)) {
+// antiEntropyLoop repairs views that gossip has missed, until the node leaves.
+func (c *Cluster) antiEntropyLoop() {
+	for c.sleep(antiEntropyEvery + rand.N(antiEntropyEvery/2)) {
 		c.mu.Lock()
 		gone := c.meta.State == leaving
 		c.mu.Unlock()
 		if gone {
 			return
 		}
-		c.compare()
+		c.compareDigests()
 		c.sweep()
 	}
 }
@@ -215,12 +216,12 @@ func (c *Cluster) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
-		p.served.sweep()
-		p.pieces.sweep()
+		p.replies.sweep()
+		p.fragments.sweep()
 	}
 	for _, p := range c.gone {
-		p.served.sweep()
-		p.pieces.sweep()
+		p.replies.sweep()
+		p.fragments.sweep()
 	}
-	c.poke()
+	c.refreshView()
 }

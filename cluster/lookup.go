@@ -50,7 +50,7 @@ func (c *Cluster) lookupLoop(l *lookup) {
 			pause = lookupSoon
 		}
 		// A member that was just lost may come back under this name at another address.
-		recentLoss := time.Since(c.hurried) < lookupEvery
+		recentLoss := time.Since(c.fastSearchAt) < lookupEvery
 		unresolved := len(l.addrs) == 0 || l.failed
 		due := unresolved || recentLoss || time.Since(last) >= lookupEvery
 		c.mu.Unlock()
@@ -92,18 +92,18 @@ func (c *Cluster) lookUp(l *lookup) {
 		l.absent = began
 	}
 	if err != nil {
-		c.n.lookupErrors.Add(1)
+		c.counters.lookupErrors.Add(1)
 		c.warn("lookup "+l.text, "cluster: looking up seeds", "join", l.text, "error", err)
 	} else {
 		if len(l.addrs) == 0 && len(addrs) > 0 {
-			c.hurry()
+			c.speedUpSearch()
 			if len(usable) == 0 {
 				c.log.Warn("cluster: a seed is left out: this node does not use its IP version", "join", l.text)
 			}
 		}
 		l.addrs, l.usable = addrs, usable
 	}
-	c.poke()
+	c.refreshView()
 	wake(c.progress)
 }
 

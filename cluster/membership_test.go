@@ -264,7 +264,7 @@ func TestForgottenBeforeItIsLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.crash(n2)
-		if _, err := n3.tell(t.Context(), n3.snap.Load().byName["n1"],
+		if _, err := n3.sendControl(t.Context(), n3.snap.Load().byName["n1"],
 			control{Op: opForget, Name: "n2", Proc: process(n2.inc)}); err != nil {
 			t.Fatal(err)
 		}

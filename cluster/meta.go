@@ -62,11 +62,11 @@ type meta struct {
 
 // metaExtra follows meta. A later version may add fields at its end.
 type metaExtra struct {
-	Protocol uint8  // the newest version that the process speaks
-	Born     uint64 // when the hash seed was made, in Unix ms; 0: not from a secret
-	Seeking  bool   // the process is joining and has no hash seed yet
-	Secrets  string // fingerprints of the accepted secrets, the one in use first
-	Lonely   bool   // the process made its own hash seed and has met no member since
+	Protocol    uint8  // the newest version that the process speaks
+	SeedCreated uint64 // when the hash seed was made, in Unix ms; 0: not from a secret
+	SeedPending bool   // the process is joining and has no hash seed yet
+	Secrets     string // fingerprints of the accepted secrets, the one in use first
+	AlwaysAlone bool   // the process made its own hash seed and has met no member since
 
 	Moves uint32 // how often its address has changed
 	Addr  string // the present address, if it has changed
@@ -84,7 +84,7 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 		Sync: c.SyncInterval, Settle: c.Settle, Grace: c.Grace,
 	}
 	m.extra.Protocol = cmp.Or(c.newest, Protocol)
-	m.extra.Seeking = c.SecretSeed && len(c.Secrets) > 0
+	m.extra.SeedPending = c.SecretSeed && len(c.Secrets) > 0
 	m.extra.Secrets = fingerprints(c.Secrets)
 	m.extra.Redis = c.Redis
 	return m
@@ -109,9 +109,9 @@ func decodeMeta(known string, b []byte) (name string, m meta, err error) {
 	return name, m, nil
 }
 
-// differs names the first shared setting in which two nodes differ.
-func (m *meta) differs(o *meta) error {
-	if m.speaks(o) == 0 {
+// checkSettings names the first shared setting in which two nodes differ.
+func (m *meta) checkSettings(o *meta) error {
+	if m.commonProtocol(o) == 0 {
 		return fmt.Errorf("%w: protocol is %s here and %s there, so the nodes cannot talk: upgrade the older node, "+
 			"one release at a time",
 			ErrMismatch, m.protocols(), o.protocols())
@@ -150,16 +150,17 @@ func (m *meta) outranks(o *meta) bool {
 // member returns the Member that a view shows for this metadata.
 func (m *meta) member(name, addr string, to *meta) Member {
 	return Member{
-		Name: name, Addr: addr, Incarnation: m.Incarnation, HTTP: m.HTTP, Version: m.Version, Protocol: m.speaks(to),
-		Redis: m.extra.Redis, Settle: m.Settle, Grace: m.Grace, secrets: m.extra.Secrets,
+		Name: name, Addr: addr, Incarnation: m.Incarnation,
+		HTTP: m.HTTP, Redis: m.extra.Redis, Version: m.Version, Protocol: m.commonProtocol(to),
+		Settle: m.Settle, Grace: m.Grace, secrets: m.extra.Secrets,
 	}
 }
 
 // newest is the highest protocol that a process speaks.
 func (m *meta) newest() uint8 { return max(m.Protocol, m.extra.Protocol) }
 
-// speaks returns the newest protocol that two processes share, or 0.
-func (m *meta) speaks(o *meta) uint8 {
+// commonProtocol returns the newest protocol that two processes share, or 0.
+func (m *meta) commonProtocol(o *meta) uint8 {
 	if both := min(m.newest(), o.newest()); both >= max(m.Protocol, o.Protocol) {
 		return both
 	}

@@ -9,9 +9,9 @@ import (
 
 const (
 	// A rival gets several pings. With 20 % packet loss, all six fail in 2 of 1000 cases, so other members ping it too.
-	pings    = 6
-	pingGap  = 150 * time.Millisecond
-	vouchers = 3 // members that ping a rival for us
+	pings         = 6
+	pingGap       = 150 * time.Millisecond
+	indirectPings = 3 // members that ping a rival for us
 )
 
 // claim makes this process the holder of its name. It fails with ErrNameTaken if another process of that name answers.
@@ -20,7 +20,7 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 	for {
 		rivals, highest := c.rivals()
 		for _, r := range rivals {
-			if c.answers(ctx, r) {
+			if c.answersPing(ctx, r) {
 				return fmt.Errorf("%w: %q is held by the process at %s, give this node another name",
 					ErrNameTaken, r.name, r.addr())
 			}
@@ -73,28 +73,28 @@ func subset(a, b []*peer) bool {
 	return !slices.ContainsFunc(a, func(p *peer) bool { return !slices.Contains(b, p) })
 }
 
-// answers reports whether a process is alive. Only that process answers a ping to its wire name. Other members ping it
-// too, because only this node's link to it may be broken.
-func (c *Cluster) answers(ctx context.Context, r *peer) bool {
+// answersPing reports whether a process is alive. Only that process answers a ping to its wire name.
+// Other members ping it too, because only this node's link to it may be broken.
+func (c *Cluster) answersPing(ctx context.Context, r *peer) bool {
 	if r.addr() == c.Addr() {
 		return false // its port is ours now
 	}
 	// A firewall may refuse streams to a living rival. So it still gets a moment to answer a ping.
 	dead := make(chan struct{})
 	c.spawn(func() {
-		if c.Dead(ctx, r.name, r.proc) && c.sleep(c.patience()/2) {
+		if c.Dead(ctx, r.name, r.proc) && c.sleep(c.stragglerTimeout()/2) {
 			close(dead)
 		}
 	})
-	helpers := c.helpers(r)
+	helpers := c.indirectPingers(r)
 	results := make(chan bool, 1+len(helpers))
 	c.spawn(func() { results <- c.ping(r.wire, r.addr().String()) })
 	ask := control{Op: opPing, Name: r.wire, Addr: r.addr().String()}
-	wait, cancel := context.WithTimeout(ctx, (pings+2)*pingGap+c.probe)
+	wait, cancel := context.WithTimeout(ctx, (pings+2)*pingGap+c.pingTimeout)
 	defer cancel()
 	for _, h := range helpers {
 		ok := c.spawn(func() {
-			got, err := c.tell(wait, h, ask)
+			got, err := c.sendControl(wait, h, ask)
 			results <- err == nil && len(got) == 1 && got[0] == 1
 		})
 		if !ok {
@@ -116,14 +116,14 @@ func (c *Cluster) answers(ctx context.Context, r *peer) bool {
 	return false
 }
 
-// helpers picks a few other processes. They need not be members.
-func (c *Cluster) helpers(r *peer) []*peer {
+// indirectPingers picks a few other processes. They need not be members.
+func (c *Cluster) indirectPingers(r *peer) []*peer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var hs []*peer
 	for _, p := range c.peers { // The order of a map is random enough.
 		independent := p.name != r.name && p.addr() != r.addr()
-		if independent && p.stays() && len(hs) < vouchers {
+		if independent && p.live() && len(hs) < indirectPings {
 			hs = append(hs, p)
 		}
 	}
@@ -171,27 +171,27 @@ func (c *Cluster) ping(wire, addr string) bool {
 	return false
 }
 
-// contest checks in the background whether a process that outranks this one is alive. If it is, this node stops. If it
-// has died unnoticed, this node makes a higher claim. Only one check runs at a time.
-func (c *Cluster) contest() {
+// resolveNameConflict checks in the background whether a process that outranks this one is alive.
+// If it is, this node stops. If it has died unnoticed, this node makes a higher claim. Only one check runs at a time.
+func (c *Cluster) resolveNameConflict() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.contesting || c.meta.State != active {
+	if c.resolvingName || c.meta.State != active {
 		return
 	}
-	c.contesting = true
+	c.resolvingName = true
 	c.spawn(func() {
 		err := c.claim(c.ctx, func() {})
 		if err == nil {
-			c.introduce()
+			c.broadcastMeta()
 		}
 		c.mu.Lock()
-		c.contesting = false
+		c.resolvingName = false
 		c.mu.Unlock()
 		if err != nil && c.ctx.Err() == nil {
 			c.fail(err)
 			return
 		}
-		c.poke() // Another rival may have appeared meanwhile.
+		c.refreshView() // Another rival may have appeared meanwhile.
 	})
 }

@@ -14,25 +14,25 @@ import (
 type kind uint8
 
 const (
-	kindMsg     kind = iota + 1 // to Events.Packet
-	kindUrgent                  // to Events.Urgent
-	kindRequest                 // to Events.Request; answered
-	kindCall                    // to Events.Call; answered
-	kindControl                 // to this package; answered
-	kindAnswer                  // has the id of its request
-	kindError                   // an answer whose body is the text of an error
-	kindPoll                    // asks again for the answer to a request that is larger than a packet
-	kindSettled                 // the caller has the answer
-	kindPiece                   // a part of a request or an answer
+	kindMsg      kind = iota + 1 // to Events.Packet
+	kindUrgent                   // to Events.Urgent
+	kindRequest                  // to Events.Request; answered
+	kindCall                     // to Events.Call; answered
+	kindControl                  // to this package; answered
+	kindAnswer                   // has the id of its request
+	kindError                    // an answer whose body is the text of an error
+	kindPoll                     // asks again for the answer to a request that is larger than a packet
+	kindAck                      // the caller has the answer
+	kindFragment                 // a part of a request or an answer
 	kindEnd
 )
 
 const (
-	// headOverhead is the most that the two incarnations take.
-	headOverhead = 9 + 9
+	// headerOverhead is the most that the two incarnations take.
+	headerOverhead = 9 + 9
 	// frameOverhead is the most that kind, id and length add to a body in a datagram.
 	frameOverhead = 1 + 9 + 3
-	// firstID makes all ids take 9 bytes, so that Probe can fill a packet exactly.
+	// firstID makes all ids take 9 bytes, so that CheckLink can fill a packet exactly.
 	firstID = 1 << 32
 )
 
@@ -77,39 +77,39 @@ func newPacket(from, to Incarnation, first frame) *packet {
 	return w
 }
 
-// post seals a packet, and writes it to the socket after a prefix. The packet must not be used afterwards.
-func (c *Cluster) post(p *peer, w *packet, prefix ...byte) {
+// sendPacket seals a packet, and writes it to the socket after a prefix. The packet must not be used afterwards.
+func (c *Cluster) sendPacket(p *peer, w *packet, prefix ...byte) {
 	defer packets.Put(w)
-	head := len(prefix) + c.sealing.head()
-	size := head + w.Len() + c.sealing.tail()
+	head := len(prefix) + c.sealing.headerSize()
+	size := head + w.Len() + c.sealing.trailerSize()
 	w.sealed = slices.Grow(w.sealed[:0], size)[:size]
 	copy(w.sealed, prefix)
 	copy(w.sealed[head:], w.Bytes())
-	c.sealing.seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the tail has room
-	if err := c.tr.post(w.sealed, p.addr(), p.dest); err != nil {
-		c.n.sendErrors.Add(1)
+	c.sealing.seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the trailer has room
+	if err := c.transport.sendDatagram(w.sealed, p.addr(), p.dest); err != nil {
+		c.counters.sendErrors.Add(1)
 		return
 	}
-	c.n.packetsOut.Add(1)
-	c.n.bytesOut.Add(int64(w.Len()))
+	c.counters.packetsOut.Add(1)
+	c.counters.bytesOut.Add(int64(w.Len()))
 }
 
-// stream sends a packet over a stream of its own, and says whether it was written. It blocks meanwhile.
-func (c *Cluster) stream(p *peer, w *packet) bool {
+// sendStream sends a packet over a stream of its own, and says whether it was written. It blocks meanwhile.
+func (c *Cluster) sendStream(p *peer, w *packet) bool {
 	if err := c.ml.SendReliable(&p.node, w.Bytes()); err != nil {
-		c.n.sendErrors.Add(1)
+		c.counters.sendErrors.Add(1)
 		return false
 	}
-	c.n.streamsOut.Add(1)
-	c.n.bytesOut.Add(int64(w.Len()))
+	c.counters.streamsOut.Add(1)
+	c.counters.bytesOut.Add(int64(w.Len()))
 	return true
 }
 
-// datagram takes one of our datagrams, which it may change. It does not block.
-func (c *Cluster) datagram(b []byte) {
+// receiveDatagram takes one of our datagrams, which it may change. It does not block.
+func (c *Cluster) receiveDatagram(b []byte) {
 	b, ok := c.sealing.open(b)
 	if !ok {
-		c.n.dropForeign.Add(1)
+		c.counters.dropForeign.Add(1)
 		return
 	}
 	if from := c.receive(b); from != nil {
@@ -119,8 +119,8 @@ func (c *Cluster) datagram(b []byte) {
 
 // receive takes a packet. It returns the sender, or nil if it has dropped the packet. It does not block.
 func (c *Cluster) receive(b []byte) *peer {
-	c.n.packetsIn.Add(1)
-	c.n.bytesIn.Add(int64(len(b)))
+	c.counters.packetsIn.Add(1)
+	c.counters.bytesIn.Add(int64(len(b)))
 	r := readers.Get().(*wire.Reader)
 	defer readers.Put(r)
 	r.Reset(b)
@@ -130,24 +130,24 @@ func (c *Cluster) receive(b []byte) *peer {
 	from := s.byProc[sender]
 	switch {
 	case r.Err() != nil:
-		c.n.dropMalformed.Add(1)
+		c.counters.dropMalformed.Add(1)
 		return nil
 	case from == nil:
-		c.n.dropUnknown.Add(1)
-		c.stranger(sender)
+		c.counters.dropUnknown.Add(1)
+		c.noteUnknownSender(sender)
 		return nil
 	case receiver != c.inc:
-		c.n.dropStale.Add(1)
+		c.counters.dropStale.Add(1)
 		return nil
 	}
 	holder := s.byName[from.name]
 	if holder != from {
-		c.spoke(from)
+		c.revokeDeath(from)
 	}
 	for r.More() {
 		f := readFrame(r)
 		if r.Err() != nil {
-			c.n.dropMalformed.Add(1)
+			c.counters.dropMalformed.Add(1)
 		} else {
 			c.dispatch(from, holder, f)
 		}
@@ -163,26 +163,26 @@ func (c *Cluster) dispatch(from, holder *peer, f frame) {
 	accepted := holder == from || earlyOrLateRequest
 	switch {
 	case f.kind >= kindEnd:
-		c.n.dropNewer.Add(1)
+		c.counters.dropNewer.Add(1)
 	case f.kind == kindAnswer, f.kind == kindError:
 		from.answered(f)
 	case f.kind == kindPoll:
 		c.admit(from, f)
-	case f.kind == kindSettled:
-		from.served.keep(f.id, nil)
-	case f.kind == kindPiece:
-		if whole, ok := from.pieces.add(f); ok && whole.kind != kindPiece {
+	case f.kind == kindAck:
+		from.replies.keep(f.id, nil)
+	case f.kind == kindFragment:
+		if whole, ok := from.fragments.add(f); ok && whole.kind != kindFragment {
 			c.dispatch(from, holder, whole)
 		}
 	case f.kind == kindControl:
 		c.serve(from, f)
 	case !c.ready.Load(), !accepted: // the kinds below are for members
-		c.n.dropUnknown.Add(1)
+		c.counters.dropUnknown.Add(1)
 	case f.kind == kindRequest, f.kind == kindCall:
 		c.serve(from, f)
-	case f.kind == kindMsg && c.ev.Packet != nil:
-		c.ev.Packet(from.name, f.body)
-	case f.kind == kindUrgent && c.ev.Urgent != nil:
-		c.ev.Urgent(from.name, f.body)
+	case f.kind == kindMsg && c.events.Packet != nil:
+		c.events.Packet(from.name, f.body)
+	case f.kind == kindUrgent && c.events.Urgent != nil:
+		c.events.Urgent(from.name, f.body)
 	}
 }

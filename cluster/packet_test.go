@@ -9,7 +9,7 @@ import (
 
 // listener is a cluster of incarnation 1 that knows the process of incarnation 1<<40. It has no network.
 func listener(ev Events) *Cluster {
-	c := &Cluster{ev: ev, inc: 1, space: 1000, closed: true}
+	c := &Cluster{events: ev, inc: 1, space: 1000, closed: true}
 	p := &peer{name: "n2", out: &batcher{space: c.space, write: func(*packet) {}}}
 	c.snap.Store(&snapshot{byName: map[string]*peer{"n2": p}, byProc: map[uint64]*peer{process(1 << 40): p}})
 	c.ready.Store(true)
@@ -24,9 +24,9 @@ func FuzzPacket(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		ran := map[uint64]bool{}
 		c := listener(Events{})
-		c.ev.Request = func(_ string, msg []byte, reply func([]byte)) {
+		c.events.Request = func(_ string, msg []byte, reply func([]byte)) {
 			var sum uint64 // changes with each new request
-			for _, slot := range c.others()[0].served.slots {
+			for _, slot := range c.others()[0].replies.slots {
 				sum += mix(slot.id)
 			}
 			if ran[sum] {
@@ -48,22 +48,22 @@ func TestPacketsThatAreDropped(t *testing.T) {
 	for n := range whole {
 		c.receive(whole[:n])
 	}
-	if n := int(c.n.dropMalformed.Load()); got != nil || n != len(whole)-1 { // the head alone is a packet
+	if n := int(c.counters.dropMalformed.Load()); got != nil || n != len(whole)-1 { // the head alone is a packet
 		t.Errorf("cut: got %q, dropped %d", got, n)
 	}
-	if c.receive(newPacket(1<<40, 2, msg).Bytes()); got != nil || c.n.dropStale.Load() != 1 {
+	if c.receive(newPacket(1<<40, 2, msg).Bytes()); got != nil || c.counters.dropStale.Load() != 1 {
 		t.Errorf("for another process: got %q", got)
 	}
 	w := newPacket(1<<40, 1, frame{kindEnd + 3, 2, []byte("new")})
 	msg.write(&w.Writer)
-	if c.receive(w.Bytes()); len(got) != 1 || got[0] != "body" || c.n.dropNewer.Load() != 1 {
+	if c.receive(w.Bytes()); len(got) != 1 || got[0] != "body" || c.counters.dropNewer.Load() != 1 {
 		t.Errorf("after a frame of a newer version: got %q", got)
 	}
 }
 
 func TestFullFrameFillsAPacket(t *testing.T) {
 	w := newPacket(newIncarnation(), newIncarnation(), frame{kindControl, firstID, make([]byte, 900)})
-	if w.Len() != headOverhead+frameOverhead+900 {
+	if w.Len() != headerOverhead+frameOverhead+900 {
 		t.Errorf("%d bytes", w.Len())
 	}
 }
@@ -103,7 +103,7 @@ func TestMetaFitsMemberlist(t *testing.T) {
 	n := newMeta(c, 1<<63, time.Unix(0, 0))
 	n.Claim, n.Started = m.Claim, m.Started
 	n.extra.Moves, n.extra.Addr = 1<<31, "[fd00:1111:2222:3333:4444:5555:6666:7777]:17946"
-	n.extra.Born, n.extra.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
+	n.extra.SeedCreated, n.extra.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
 	n.Sync, n.Settle = Never, Never
 	b := n.encode()
 	if len(b) > 512 {

@@ -19,7 +19,7 @@ type peer struct {
 	dest memberlist.Address
 
 	meta meta // guarded by Cluster.mu
-	*trace
+	*processInfo
 
 	inc         Incarnation
 	firstResend time.Duration
@@ -27,16 +27,16 @@ type peer struct {
 	urgent      atomic.Int32  // streams of SendUrgent under way
 	out         *batcher
 	calls       calls
-	served      served
-	pieces      assembler
+	replies     replyCache
+	fragments   reassembler
 }
 
-// stays says that the process has neither left nor been proven dead. Called with Cluster.mu held.
-func (p *peer) stays() bool { return !p.left && !p.dead() }
+// live says that the process has neither left nor been proven dead. Called with Cluster.mu held.
+func (p *peer) live() bool { return !p.left && !p.dead() }
 
 // newPeer is called with mu held.
 func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
-	p := &peer{name: name, wire: n.Name, meta: m, node: *n, trace: c.locate(name, n, &m), dest: n.FullAddress()}
+	p := &peer{name: name, wire: n.Name, meta: m, node: *n, processInfo: c.locate(name, n, &m), dest: n.FullAddress()}
 	p.node.Addr = slices.Clone(n.Addr)
 	p.node.Meta = nil
 	p.inc = m.Incarnation
@@ -50,8 +50,8 @@ func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
 	}
 	p.out = &batcher{
 		from: c.inc, to: p.inc, space: c.space, spawn: c.spawn,
-		write: func(w *packet) { c.post(p, w) },
-		drop:  func() { c.n.dropBusy.Add(1) },
+		write: func(w *packet) { c.sendPacket(p, w) },
+		drop:  func() { c.counters.dropBusy.Add(1) },
 	}
 	return p
 }
@@ -108,9 +108,9 @@ func (c *Cluster) compatible(name string, n *memberlist.Node, theirs *meta) erro
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	addr := c.locate(name, n, theirs).addr().String()
-	err := c.meta.differs(theirs)
+	err := c.meta.checkSettings(theirs)
 	if err == nil {
-		err = c.sameSeed(name, addr, theirs)
+		err = c.checkSeed(name, addr, theirs)
 	}
 	if err != nil {
 		err = fmt.Errorf("%w (node %q at %s)", err, name, addr)
@@ -146,7 +146,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 		}
 	}
 	c.mu.Unlock()
-	c.poke()
+	c.refreshView()
 }
 
 // update merges metadata that may be out of date. That is safe, because the changing fields only grow. Called with
@@ -198,8 +198,8 @@ func (c *Cluster) alive(n *memberlist.Node) {
 		}
 	}
 	p.update(m)
-	c.older(&m)
-	c.poke()
+	c.adoptSeedAge(&m)
+	c.refreshView()
 }
 
 func (d *delegate) LocalState(bool) []byte            { return d.c.localState() }

@@ -1,113 +1,104 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
-	"sync"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"syscall"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Reach says which kinds of traffic from this node arrive at a member. A kind counts only if the member's answer came
-// back.
-type Reach struct {
-	Packet    bool          // a small UDP packet
-	Full      bool          // a UDP packet of Config.PacketSize
-	Stream    bool          // a TCP stream
-	RoundTrip time.Duration // of the small packet; 0 if no packet answered it
-}
-
-// probeStep is how long an echo request waits for an answer in packets, and then again for one over a stream.
-const probeStep = 500 * time.Millisecond
-
-// The ways in which an echo request asks to be answered.
+// A probe asks which process listens at an address. The caller opens a stream and writes probeByte. The listener
+// answers with probeReply and its process in eight bytes. memberlist never sees the stream.
+//
+// Probes are not sealed. An attacker who can forge the answer can also forge a refusal, which proves as much.
 const (
-	answerInPacket = iota
-	answerOverStream
+	probeByte  = 0xb8
+	probeReply = "\xb8jatah"
+	// firstByteWait is how long a stream that was accepted may stay silent.
+	firstByteWait = 5 * time.Second
 )
 
-// Probe tests the link to a member with a small packet, a full packet and a stream. It asks for each answer in a
-// packet first, and then over a stream. So it can tell the two directions apart, and UDP from TCP. It repeats lost
-// packets and takes at most a second. Errors: ErrUnknownMember, ErrClosed.
-func (c *Cluster) Probe(ctx context.Context, to string) (Reach, error) {
-	p, err := c.peer(to)
-	if err != nil {
-		return Reach{}, err
+// outcome is the result of a probe.
+type outcome uint8
+
+const (
+	untried  outcome = iota
+	silent           // no answer in time, or no route
+	refused          // the host says that nobody listens
+	garbled          // something listens that does not know probes, such as another version
+	answered         // a process has named itself
+)
+
+// probe returns the outcome, and the process if one has answered.
+func (t *transport) probe(a netip.AddrPort, timeout time.Duration) (outcome, uint64) {
+	deadline := time.Now().Add(timeout)
+	conn, err := t.DialTimeout(a.String(), timeout)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return refused, 0
+	} else if err != nil {
+		return silent, 0
 	}
-	var r Reach
-	var wg sync.WaitGroup
-	wg.Go(func() { r.Packet, r.RoundTrip = c.probeOne(ctx, p, 0) })
-	wg.Go(func() { r.Full, _ = c.probeOne(ctx, p, c.fullProbe()) })
-	wg.Go(func() { r.Stream, _ = c.probeOne(ctx, p, c.space) })
-	wg.Wait()
-	if c.ctx.Err() != nil {
-		return Reach{}, ErrClosed
+	defer conn.Close()
+	_ = conn.SetDeadline(deadline)
+	_, _ = conn.Write([]byte{probeByte}) // if it fails, so does the read
+	b := make([]byte, len(probeReply)+8)
+	_, err = io.ReadFull(conn, b)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return silent, 0
 	}
-	return r, nil
+	if proc, ok := bytes.CutPrefix(b, []byte(probeReply)); ok && err == nil {
+		return answered, binary.BigEndian.Uint64(proc)
+	}
+	return garbled, 0
 }
 
-// fullProbe is the padding with which an echo request just fits a packet.
-func (c *Cluster) fullProbe() int {
-	const some = 300 // Lengths from 256 to 65535 have the same encoded size.
-	b := wire.Marshal(&control{Op: opProbe, Data: make([]byte, some)})
-	return c.space - frameOverhead - (len(b) - some)
-}
+// StreamCh gives memberlist all streams except probes.
+func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// probeOne sends one padded request. It asks for the answer in a packet first, and then over a stream.
-func (c *Cluster) probeOne(ctx context.Context, p *peer, padding int) (arrived bool, took time.Duration) {
-	for _, answer := range []uint64{answerInPacket, answerOverStream} {
-		step, cancel := context.WithTimeout(ctx, probeStep)
-		begin := time.Now()
-		_, err := c.tell(step, p, control{Op: opProbe, Proc: answer, Data: make([]byte, padding)})
-		cancel()
-		if err == nil {
-			if answer == answerInPacket {
-				took = max(1, time.Since(begin))
-			}
-			return true, took
+// acceptStreams takes all streams until Shutdown.
+func (t *transport) acceptStreams(proc uint64) {
+	reply := binary.BigEndian.AppendUint64([]byte(probeReply), proc)
+	for {
+		select {
+		case conn := <-t.Transport.StreamCh():
+			t.routers.Go(func() { t.routeStream(conn, reply) })
+		case <-t.ctx.Done():
+			return
 		}
 	}
-	return false, 0
 }
 
-// Heard returns how many packets have arrived from a member's process, not counting streams. It is 0 for an unknown
-// name.
-func (c *Cluster) Heard(name string) uint64 {
-	if p := c.snap.Load().byName[name]; p != nil {
-		return p.heard.Load()
+// routeStream answers a probe, and passes any other stream to memberlist.
+func (t *transport) routeStream(conn net.Conn, reply []byte) {
+	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
+	defer stop()
+	_ = conn.SetDeadline(time.Now().Add(firstByteWait))
+	first := make([]byte, 1)
+	_, err := io.ReadFull(conn, first)
+	switch {
+	case err != nil:
+	case first[0] == probeByte:
+		_, _ = conn.Write(reply)
+	default:
+		select {
+		case t.streams <- peekedConn{conn, io.MultiReader(bytes.NewReader(first), conn)}:
+			return
+		case <-t.ctx.Done():
+		}
 	}
-	return 0
+	_ = conn.Close()
 }
 
-// ReceiveBuffer returns the requested and the actual size of the UDP receive buffer, in bytes. Both are 0 if the size
-// is unknown, as with a Transport.
-func (c *Cluster) ReceiveBuffer() (wanted, given int) {
-	if c.tr.sockets == nil {
-		return 0, 0
-	}
-	given = receiveBufferOf(c.tr.sockets.udp.UDPConn)
-	if given == 0 {
-		return 0, 0
-	}
-	return receiveBuffer, given
+// peekedConn is a stream whose first byte was read and put back.
+type peekedConn struct {
+	net.Conn
+	whole io.Reader
 }
 
-// tellBuffer logs once if the receive buffer is smaller than requested.
-func (c *Cluster) tellBuffer() {
-	if wanted, given := c.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
-		c.log.Info("cluster: the kernel gives a smaller receive buffer than requested, "+
-			"so packets may be lost and sent again; raise the sysctl net.core.rmem_max",
-			"wanted", wanted, "given", given)
-	}
-}
-
-// PacketSize is the largest UDP payload that this node sends, in bytes.
-func (c *Cluster) PacketSize() int { return c.cfg.PacketSize }
-
-// BoundPort returns the port of this node's sockets, or 0 with a Transport. Advertise may give Addr another port.
-func (c *Cluster) BoundPort() uint16 {
-	if c.tr.sockets == nil {
-		return 0
-	}
-	return c.tr.sockets.port()
-}
+func (c peekedConn) Read(b []byte) (int, error) { return c.whole.Read(b) }

@@ -24,7 +24,8 @@ func TestWhichProtocolTwoSpeak(t *testing.T) {
 		{2, 2, 2, 2, 2}, {2, 3, 2, 2, 2}, {2, 3, 2, 3, 3}, {3, 4, 2, 3, 3}, {3, 4, 2, 2, 0}, {4, 5, 2, 3, 0},
 		{3, 3, 2, 3, 3}, {1, 1, 2, 3, 0},
 	} {
-		for _, got := range []uint8{of(c.a, c.b).speaks(of(c.c, c.d)), of(c.c, c.d).speaks(of(c.a, c.b))} {
+		one, other := of(c.a, c.b), of(c.c, c.d)
+		for _, got := range []uint8{one.commonProtocol(other), other.commonProtocol(one)} {
 			if got != c.want {
 				t.Errorf("%d to %d and %d to %d: %d, want %d", c.a, c.b, c.c, c.d, got, c.want)
 			}
@@ -35,7 +36,7 @@ func TestWhichProtocolTwoSpeak(t *testing.T) {
 func TestMetadataOfNewerVersions(t *testing.T) {
 	cfg := Config{Secrets: [][]byte{secret('a', 16)}, SecretSeed: true, Register: NewRegister(nil)}
 	m := newMeta(cfg, 7<<24, time.Unix(1, 0))
-	m.extra.Born = 1 << 40
+	m.extra.SeedCreated = 1 << 40
 	b := m.encode()
 	array := wire.Marshal(&m)
 	for more := range 5 {
@@ -63,7 +64,7 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		n1 := w.start(1, cfg)
 		far := n1.meta
 		far.Protocol, far.extra.Protocol = 2, 3
-		err := n1.meta.differs(&far)
+		err := n1.meta.checkSettings(&far)
 		const want = "protocol is 9 here and 2 to 3 there, so the nodes cannot talk: upgrade the older node, " +
 			"one release at a time"
 		if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), want) {

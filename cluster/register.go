@@ -19,12 +19,12 @@ import (
 // Bounds of a [Register]. The two sides of a partition may each fill theirs, so a register takes twice MaxNames and
 // maxValues from other nodes. Even then all of it fits into one message.
 const (
-	MaxValue  = 64 << 10 // bytes of one value
-	MaxNames  = 10_000   // names that have a value
-	maxName   = 128      // bytes
-	maxValues = 5 << 20  // bytes of all values
-	maxGone   = 10_000   // removals that are remembered
-	maxClock  = 1 << 56  // keeps one absurd version from using up the versions of all names
+	MaxValue      = 64 << 10 // bytes of one value
+	MaxNames      = 10_000   // names that have a value
+	maxName       = 128      // bytes
+	maxValues     = 5 << 20  // bytes of all values
+	maxTombstones = 10_000   // removals that are remembered
+	maxClock      = 1 << 56  // keeps one absurd version from using up the versions of all names
 )
 
 // shards is the number of parts that two registers compare. Their sums fit into the smallest packet.
@@ -45,12 +45,12 @@ type Register struct {
 	changed func(names []string)
 	origin  uint64 // random
 
-	mu      sync.Mutex
-	clock   uint64 // the highest version seen
-	records map[string]*record
-	gone    []*record      // the removals among them, oldest first
-	bytes   int            // of all values
-	sums    [shards]uint64 // equal on nodes that have the same records in that shard
+	mu         sync.Mutex
+	clock      uint64 // the highest version seen
+	records    map[string]*record
+	tombstones []*record      // the removals among them, oldest first
+	bytes      int            // of all values
+	sums       [shards]uint64 // equal on nodes that have the same records in that shard
 }
 
 // record is the last write of a name, in memory, in messages and on disk. It never changes.
@@ -138,7 +138,7 @@ func (r *Register) room(w *record, names, size int) error {
 		growth -= len(was.Value)
 	}
 	switch {
-	case addsName && len(r.records)-len(r.gone) >= names:
+	case addsName && len(r.records)-len(r.tombstones) >= names:
 		return fmt.Errorf("%w: %d names; remove some", ErrFull, names)
 	case growth > 0 && r.bytes+growth > size:
 		return fmt.Errorf("%w: %d bytes in all; remove some", ErrFull, size)
@@ -159,10 +159,10 @@ func (r *Register) store(w *record, names, size int) error {
 	r.bytes += len(w.Value)
 	r.sums[w.shard()] += w.hash()
 	if w.Gone {
-		i, _ := slices.BinarySearchFunc(r.gone, w, (*record).compare)
-		r.gone = slices.Insert(r.gone, i, w)
-		if len(r.gone) > maxGone {
-			r.drop(r.gone[0]) // the same one on all nodes
+		i, _ := slices.BinarySearchFunc(r.tombstones, w, (*record).compare)
+		r.tombstones = slices.Insert(r.tombstones, i, w)
+		if len(r.tombstones) > maxTombstones {
+			r.drop(r.tombstones[0]) // the same one on all nodes
 		}
 	}
 	return nil
@@ -172,8 +172,8 @@ func (r *Register) drop(w *record) {
 	delete(r.records, w.Name)
 	r.bytes -= len(w.Value)
 	r.sums[w.shard()] -= w.hash()
-	if i, ok := slices.BinarySearchFunc(r.gone, w, (*record).compare); ok {
-		r.gone = slices.Delete(r.gone, i, i+1)
+	if i, ok := slices.BinarySearchFunc(r.tombstones, w, (*record).compare); ok {
+		r.tombstones = slices.Delete(r.tombstones, i, i+1)
 	}
 }
 

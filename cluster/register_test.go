@@ -54,8 +54,8 @@ func TestRegisterAlone(t *testing.T) {
 		t.Errorf("%s", content(r))
 	}
 	put(t, r, "a", "4")
-	if got := content(r); got != "a=4 b=2" || len(r.gone) != 0 || r.bytes != 2 {
-		t.Errorf("%s, %d removals, %d bytes", got, len(r.gone), r.bytes)
+	if got := content(r); got != "a=4 b=2" || len(r.tombstones) != 0 || r.bytes != 2 {
+		t.Errorf("%s, %d removals, %d bytes", got, len(r.tombstones), r.bytes)
 	}
 }
 
@@ -86,8 +86,8 @@ func TestRegisterBounds(t *testing.T) {
 		put(t, r, fmt.Sprint("x", i%100), fmt.Sprint(i))
 		r.Delete(fmt.Sprint("x", i%100))
 	}
-	if len(r.gone) > maxGone || len(r.records) > MaxNames+maxGone {
-		t.Errorf("%d removals are remembered in %d records", len(r.gone), len(r.records))
+	if len(r.tombstones) > maxTombstones || len(r.records) > MaxNames+maxTombstones {
+		t.Errorf("%d removals are remembered in %d records", len(r.tombstones), len(r.records))
 	}
 	for i := 0; r.bytes+MaxValue <= maxValues; i++ {
 		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
@@ -106,7 +106,8 @@ func TestRegisterBounds(t *testing.T) {
 	}
 	r = NewRegister(nil)
 	err := r.Restore(wire.Marshal(ws))
-	if size := len(r.Encode()); !errors.Is(err, ErrFull) || len(r.records) != 2*MaxNames+maxGone || size > MaxTransfer {
+	size := len(r.Encode())
+	if !errors.Is(err, ErrFull) || len(r.records) != 2*MaxNames+maxTombstones || size > MaxTransfer {
 		t.Errorf("%d records of %d bytes, %v", len(r.records), size, err)
 	}
 	if !r.Delete(ws[1].Name) {
@@ -166,7 +167,7 @@ func TestRemovalsAreRemembered(t *testing.T) {
 	a.Delete("first")
 	a.Delete("second")
 	early := a.Encode()
-	for i := range maxGone - 1 {
+	for i := range maxTombstones - 1 {
 		put(t, a, fmt.Sprint(i), "v")
 		a.Delete(fmt.Sprint(i))
 	}
@@ -243,7 +244,7 @@ func FuzzRegisterMessages(f *testing.F) {
 			}
 			_, _ = n.answerPull(b)
 			n.mergeState(b)
-			_, _ = n.control(&peer{name: "other", wire: "other/0000000001"}, b)
+			_, _ = n.handleControl(&peer{name: "other", wire: "other/0000000001"}, b)
 			for _, w := range cfg.Register.records {
 				if !w.valid() {
 					t.Errorf("%+v was taken", w)

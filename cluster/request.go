@@ -52,7 +52,7 @@ type calls struct {
 }
 
 type call struct {
-	parcel
+	message
 	done       func([]byte, error)
 	began, due time.Time
 	wait       time.Duration // before due
@@ -72,7 +72,7 @@ type call struct {
 func (c *Cluster) Request(to string, msg []byte, done func(reply []byte, err error)) error {
 	p, err := c.peer(to)
 	if err == nil {
-		_, err = c.begin(p, kindRequest, msg, done)
+		_, err = c.startRequest(p, kindRequest, msg, done)
 	}
 	return err
 }
@@ -84,16 +84,16 @@ func (c *Cluster) Call(ctx context.Context, to string, req []byte) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	return c.ask(ctx, p, kindCall, req)
+	return c.roundTrip(ctx, p, kindCall, req)
 }
 
-// ask begins a request and waits for its end.
-func (c *Cluster) ask(ctx context.Context, p *peer, k kind, body []byte) (reply []byte, err error) {
+// roundTrip begins a request and waits for its end.
+func (c *Cluster) roundTrip(ctx context.Context, p *peer, k kind, body []byte) (reply []byte, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("jatah: call to %s: %w", p.name, err)
 	}
 	ended := make(chan error, 1)
-	id, err := c.begin(p, k, body, func(b []byte, err error) {
+	id, err := c.startRequest(p, k, body, func(b []byte, err error) {
 		reply = bytes.Clone(b)
 		ended <- err
 	})
@@ -106,25 +106,25 @@ func (c *Cluster) ask(ctx context.Context, p *peer, k kind, body []byte) (reply 
 	return reply, err
 }
 
-// begin puts a request into a slot and sends it.
-func (c *Cluster) begin(p *peer, k kind, body []byte, done func([]byte, error)) (id uint64, err error) {
+// startRequest puts a request into a slot and sends it.
+func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, error)) (id uint64, err error) {
 	if len(body) > MaxTransfer {
 		return 0, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
 	}
 	r := &call{done: done, began: time.Now()}
 	r.kind = k
 	r.body = bytes.Clone(body)
-	r.split = k == kindRequest
-	if err := c.occupy(p, r); err != nil {
+	r.fragmentable = k == kindRequest
+	if err := c.takeSlot(p, r); err != nil {
 		return 0, err
 	}
-	c.n.calls.Add(1)
-	c.ship(p, &r.parcel)
+	c.counters.calls.Add(1)
+	c.transmit(p, &r.message)
 	return r.id, nil
 }
 
-// occupy gives r a slot and an id, and schedules its repeat.
-func (c *Cluster) occupy(p *peer, r *call) error {
+// takeSlot gives r a slot and an id, and schedules its repeat.
+func (c *Cluster) takeSlot(p *peer, r *call) error {
 	s := &p.calls
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *Cluster) occupy(p *peer, r *call) error {
 	}
 	if len(s.free) == 0 {
 		if len(s.slots) == maxSlots {
-			c.n.dropBusy.Add(1)
+			c.counters.dropBusy.Add(1)
 			return ErrBusy
 		}
 		s.free = append(s.free, len(s.slots))
@@ -171,7 +171,7 @@ func (p *peer) release(id uint64, answered bool) *call {
 	r := s.slots[slot]
 	s.slots[slot] = nil
 	s.free = append(s.free, slot)
-	if answered && len(r.body) <= maxSplit {
+	if answered && len(r.body) <= maxFragmented {
 		p.measure(r)
 	}
 	return r
@@ -180,7 +180,7 @@ func (p *peer) release(id uint64, answered bool) *call {
 // answered takes an answer or a remote error.
 func (p *peer) answered(f frame) {
 	if !p.fits(f.body) {
-		_ = p.out.add(kindSettled, f.id, nil) // too large to be kept until the slot is used again
+		_ = p.out.add(kindAck, f.id, nil) // too large to be kept until the slot is used again
 	}
 	r := p.release(f.id, true)
 	switch {
@@ -199,7 +199,7 @@ func (c *Cluster) giveUp(p *peer, id uint64, err error) {
 		return
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		c.n.timeouts.Add(1)
+		c.counters.timeouts.Add(1)
 	}
 	r.done(nil, fmt.Errorf("jatah: call to %s: %w", p.name, err))
 }
@@ -226,12 +226,12 @@ func (c *Cluster) resendLoop(p *peer, timer *time.Timer) {
 
 // resend repeats a request, or ends it if no answer can come.
 func (c *Cluster) resend(p *peer, r *call) {
-	if err := c.hopeless(p, r); err != nil {
+	if err := c.reasonToGiveUp(p, r); err != nil {
 		c.giveUp(p, r.id, err)
 		return
 	}
-	c.n.resends.Add(1)
-	c.ship(p, &r.parcel)
+	c.counters.resends.Add(1)
+	c.transmit(p, &r.message)
 	if !p.fits(r.body) {
 		_ = p.out.add(kindPoll, r.id, nil) // perhaps only the answer was lost
 	}
@@ -267,8 +267,8 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 	return due, false
 }
 
-// hopeless returns the reason to give up a request, or nil.
-func (c *Cluster) hopeless(p *peer, r *call) error {
+// reasonToGiveUp returns the reason to give up a request, or nil.
+func (c *Cluster) reasonToGiveUp(p *peer, r *call) error {
 	s := c.snap.Load()
 	holder := s.byName[p.name]
 	age := time.Since(r.began)

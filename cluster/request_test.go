@@ -48,7 +48,7 @@ func (n *node) ranOnce(t *testing.T, requests int) {
 
 // kept is how many bytes of answers n keeps for a member.
 func (n *node) kept(member string) (size int) {
-	s := &n.snap.Load().byName[member].served
+	s := &n.snap.Load().byName[member].replies
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, slot := range s.slots {
@@ -85,7 +85,8 @@ func TestRequestsRunOnceOnABadNetwork(t *testing.T) {
 func TestRequestsOfSomeKilobytesNeedNoStream(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
-		for _, size := range []int{n1.MaxMessage(), n1.MaxMessage() + 1, 2 * (n1.MaxMessage() - pieceHead), maxSplit} {
+		twoFragments := 2 * (n1.MaxMessage() - fragmentHeader)
+		for _, size := range []int{n1.MaxMessage(), n1.MaxMessage() + 1, twoFragments, maxFragmented} {
 			msg := "echo " + strings.Repeat("x", size-5)
 			if r := <-n1.request("n2", msg); r.reply != msg || r.took > time.Millisecond {
 				t.Errorf("%d bytes: %d came back after %v, %v", size, len(r.reply), r.took, r.err)

@@ -37,8 +37,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ours says whether a datagram is one of this package's.
-func ours(b []byte) bool {
+// isOurs says whether a datagram is one of this package's.
+func isOurs(b []byte) bool {
 	if len(b) == 0 {
 		return false
 	}
@@ -52,9 +52,9 @@ type sealing struct {
 	secrets atomic.Pointer[[][]byte]
 	writer  atomic.Pointer[sealer]
 
-	reading sync.Mutex // guards the fields below
-	readers map[[saltSize]byte]cipher.AEAD
-	made    *[][]byte // the secrets from which readers were derived
+	reading     sync.Mutex // guards the fields below
+	readers     map[[saltSize]byte]cipher.AEAD
+	readersFrom *[][]byte // the secrets from which readers were derived
 }
 
 // sealer makes datagrams under one salt.
@@ -109,25 +109,26 @@ func (s *sealing) key(secret, salt []byte) (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-// head is how many bytes come before the packet in a datagram, and tail how many after it.
-func (s *sealing) head() int {
+// headerSize is how many bytes come before the packet in a datagram.
+func (s *sealing) headerSize() int {
 	if !s.plain {
 		return sealedHead
 	}
 	return 1 + 1 + len(s.label) + crc32.Size
 }
 
-func (s *sealing) tail() int {
+// trailerSize is how many bytes come after the packet in a datagram.
+func (s *sealing) trailerSize() int {
 	if !s.plain {
 		return tagSize
 	}
 	return 0
 }
 
-// seal turns b into a datagram. b holds head spare bytes and then the packet. seal works in place, but may reallocate b
-// to append the tail.
+// seal turns b into a datagram. b holds spare bytes for the header, and then the packet.
+// It works in place, but may reallocate b to append the trailer.
 func (s *sealing) seal(b []byte) []byte {
-	head := s.head()
+	head := s.headerSize()
 	w := s.writer.Load()
 	if w == nil {
 		b[0], b[1] = plainDatagram, byte(len(s.label))
@@ -152,9 +153,9 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	secrets := s.secrets.Load()
-	if secrets != s.made {
+	if secrets != s.readersFrom {
 		clear(s.readers) // Some keys may come from a removed secret.
-		s.made = secrets
+		s.readersFrom = secrets
 	}
 	if len(b) < sealedHead+tagSize || b[0] != sealedDatagram {
 		return nil, false
@@ -186,7 +187,7 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 }
 
 func (s *sealing) openPlain(b []byte) ([]byte, bool) {
-	head := s.head()
+	head := s.headerSize()
 	if len(b) < head || b[0] != plainDatagram {
 		return nil, false
 	}

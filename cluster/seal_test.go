@@ -22,7 +22,7 @@ func newSealingFor(t testing.TB, label string, secrets ...[]byte) *sealing {
 
 // sealed is a datagram with this packet.
 func (s *sealing) sealed(packet []byte) []byte {
-	return s.seal(append(make([]byte, s.head()), packet...))
+	return s.seal(append(make([]byte, s.headerSize()), packet...))
 }
 
 func TestDatagramsAreReadWhereTheyAreMeantToBe(t *testing.T) {
@@ -52,7 +52,7 @@ func TestDatagramsAreReadWhereTheyAreMeantToBe(t *testing.T) {
 			for _, size := range []int{0, 1, 100, 1400} {
 				packet := bytes.Repeat([]byte("p"), size)
 				d := w.sealed(packet)
-				if len(d) != w.head()+size+w.tail() || !ours(d) {
+				if len(d) != w.headerSize()+size+w.trailerSize() || !isOurs(d) {
 					t.Errorf("%s: %d bytes became %d", c.name, size, len(d))
 				}
 				if size > 4 && bytes.Contains(d, packet) != (len(c.writes) == 0) {
@@ -154,7 +154,7 @@ func TestKeptKeysAreBounded(t *testing.T) {
 func TestSealingDoesNotAllocate(t *testing.T) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}} {
 		s := newSealingFor(t, "jatah", secrets...)
-		b := make([]byte, s.head()+100, s.head()+100+s.tail())
+		b := make([]byte, s.headerSize()+100, s.headerSize()+100+s.trailerSize())
 		s.open(s.seal(bytes.Clone(b))) // the key of the sender
 		if n := testing.AllocsPerRun(100, func() {
 			if _, ok := s.open(s.seal(b)); !ok {
@@ -253,7 +253,7 @@ func BenchmarkSeal(b *testing.B) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}, {secret('a', 32)}} {
 		b.Run(fmt.Sprintf("secrets=%d", len(bytes.Join(secrets, nil))), func(b *testing.B) {
 			s := newSealingFor(b, "jatah", secrets...)
-			d := make([]byte, s.head()+200, s.head()+200+s.tail())
+			d := make([]byte, s.headerSize()+200, s.headerSize()+200+s.trailerSize())
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, ok := s.open(s.seal(d)); !ok {

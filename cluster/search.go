@@ -9,16 +9,16 @@ import (
 )
 
 // A node searches for seeds and lost members for as long as it runs. memberlist does not: it forgets a dead node after
-// half a minute, so a longer split would never heal. The search knocks, and exchanges states with any unknown process
-// that answers. Knocks overlap, because TCP repeats a lost attempt only after a second or more.
+// half a minute, so a longer split would never heal. The search probes, and exchanges states with any unknown process
+// that answers. Probes overlap, because TCP repeats a lost attempt only after a second or more.
 
 const (
 	// searchEvery is how often a missing seed is tried. A seed that restarts without Join must be found before it
 	// founds a cluster of its own.
 	searchEvery = 500 * time.Millisecond
-	// hurryEvery replaces searchEvery for hurryFor after the start and after the loss of a member.
-	hurryEvery = 100 * time.Millisecond
-	hurryFor   = 2 * time.Second
+	// fastSearchEvery replaces searchEvery for fastSearchFor after the start and after the loss of a member.
+	fastSearchEvery = 100 * time.Millisecond
+	fastSearchFor   = 2 * time.Second
 	// aliasEvery is how often an address is tried that leads to a known process but is not its own: a second address
 	// of its host, or a load balancer.
 	aliasEvery = time.Minute
@@ -26,29 +26,29 @@ const (
 	// minutes heals within a second even without seeds, and dead addresses cost little.
 	lostDivisor = 240
 	lostEvery   = 5 * time.Minute
-	// knocksAtOnce bounds one round. The other addresses have their turn in the next rounds.
-	knocksAtOnce = 32
-	// knockWait is how long the search waits for an answer.
-	knockWait = 2 * time.Second
+	// maxProbes bounds one round. The other addresses have their turn in the next rounds.
+	maxProbes = 32
+	// probeTimeout is how long the search waits for an answer.
+	probeTimeout = 2 * time.Second
 	// exchangeEvery is the time before an exchange of states is repeated that has failed or has not ended.
 	exchangeEvery = time.Second
 )
 
-// place holds the search's results for one address. Guarded by Cluster.mu.
-type place struct {
+// endpoint holds the search's results for one address. Guarded by Cluster.mu.
+type endpoint struct {
 	outcome outcome   // silent also if the exchange of states failed
 	err     error     // of that exchange
-	asOf    time.Time // when the knock with this outcome began
+	asOf    time.Time // when the probe with this outcome began
 	proc    uint64    // the last process that has answered here
 
-	tried     time.Time // the last knock of the search
+	tried     time.Time // the last probe of the search
 	exchanged time.Time // the last exchange, unless it has succeeded
 	exchanges int       // under way
 }
 
-// hurry makes the search knock more often for a while. Called with mu held.
-func (c *Cluster) hurry() {
-	c.hurried = time.Now()
+// speedUpSearch makes the search probe more often for a while. Called with mu held.
+func (c *Cluster) speedUpSearch() {
+	c.fastSearchAt = time.Now()
 	wake(c.search)
 }
 
@@ -64,10 +64,10 @@ func (c *Cluster) searchLoop() {
 		}
 		c.mu.Lock()
 		every := searchEvery
-		if time.Since(c.hurried) < hurryFor {
-			every = hurryEvery
+		if time.Since(c.fastSearchAt) < fastSearchFor {
+			every = fastSearchEvery
 		}
-		due := c.due(time.Now(), every)
+		due := c.dueAddresses(time.Now(), every)
 		c.mu.Unlock()
 		for _, a := range due {
 			c.spawn(func() { c.searchAt(a) })
@@ -79,18 +79,18 @@ func (c *Cluster) searchLoop() {
 // searchAt looks for a process at one address. After the start, that counts as an attempt to rejoin.
 func (c *Cluster) searchAt(a netip.AddrPort) {
 	rejoining := c.ready.Load()
-	found := c.follow(c.knock(a, knockWait))
+	found := c.handleProbe(c.probe(a, probeTimeout))
 	if !rejoining {
 		return
 	}
-	c.n.rejoins.Add(1)
+	c.counters.rejoins.Add(1)
 	if !found {
-		c.n.rejoinErrors.Add(1)
+		c.counters.rejoinErrors.Add(1)
 	}
 }
 
-// due lists the addresses to knock now, and drops the endpoints that are of no more interest. Called with mu held.
-func (c *Cluster) due(now time.Time, every time.Duration) (due []netip.AddrPort) {
+// dueAddresses lists the addresses to probe now, and drops the endpoints of no more interest. Called with mu held.
+func (c *Cluster) dueAddresses(now time.Time, every time.Duration) (due []netip.AddrPort) {
 	if c.meta.State == leaving {
 		return nil
 	}
@@ -104,15 +104,15 @@ func (c *Cluster) due(now time.Time, every time.Duration) (due []netip.AddrPort)
 		waits[a] = every
 	}
 	delete(waits, c.Addr())
-	maps.DeleteFunc(c.places, func(a netip.AddrPort, _ *place) bool { return waits[a] == 0 })
+	maps.DeleteFunc(c.endpoints, func(a netip.AddrPort, _ *endpoint) bool { return waits[a] == 0 })
 	living := map[uint64]netip.AddrPort{process(c.inc): c.Addr()}
 	for _, p := range c.peers {
-		if p.stays() {
+		if p.live() {
 			living[p.proc] = p.addr()
 		}
 	}
 	for a, wait := range waits {
-		pl := c.placeAt(a)
+		pl := c.endpointAt(a)
 		if own, ok := living[pl.proc]; ok && pl.outcome == answered {
 			if own == a {
 				continue
@@ -123,20 +123,20 @@ func (c *Cluster) due(now time.Time, every time.Duration) (due []netip.AddrPort)
 			due = append(due, a)
 		}
 	}
-	slices.SortFunc(due, func(a, b netip.AddrPort) int { return c.places[a].tried.Compare(c.places[b].tried) })
-	due = due[:min(len(due), knocksAtOnce)]
+	slices.SortFunc(due, func(a, b netip.AddrPort) int { return c.endpoints[a].tried.Compare(c.endpoints[b].tried) })
+	due = due[:min(len(due), maxProbes)]
 	for _, a := range due {
-		c.places[a].tried = now
+		c.endpoints[a].tried = now
 	}
 	return due
 }
 
-// placeAt is called with mu held.
-func (c *Cluster) placeAt(a netip.AddrPort) *place {
-	if c.places[a] == nil {
-		c.places[a] = &place{}
+// endpointAt is called with mu held.
+func (c *Cluster) endpointAt(a netip.AddrPort) *endpoint {
+	if c.endpoints[a] == nil {
+		c.endpoints[a] = &endpoint{}
 	}
-	return c.places[a]
+	return c.endpoints[a]
 }
 
 // knows says whether a process is this one, or alive to memberlist.
@@ -146,16 +146,16 @@ func (c *Cluster) knows(proc uint64) bool {
 	return c.peers[proc] != nil || proc == process(c.inc)
 }
 
-// follow exchanges states with an unknown process that a knock has found. It then records the outcome.
+// handleProbe exchanges states with an unknown process that a probe has found. It then records the outcome.
 // So a view in which a seed has answered also shows the members that the seed knows.
 // It reports whether a process was found.
-func (c *Cluster) follow(k knocked) bool {
+func (c *Cluster) handleProbe(k probeResult) bool {
 	unknownAnswered := k.outcome == answered && !c.knows(k.proc)
 	needsExchange := unknownAnswered || k.outcome == garbled
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer wake(c.progress)
-	pl := c.placeAt(k.addr)
+	pl := c.endpointAt(k.addr)
 	var err error
 	if needsExchange {
 		if time.Since(pl.exchanged) < exchangeEvery {
@@ -171,7 +171,7 @@ func (c *Cluster) follow(k knocked) bool {
 	}
 	otherProcess := k.proc != 0 && pl.proc != k.proc
 	if otherProcess || pl.outcome != k.outcome {
-		c.poke()
+		c.refreshView()
 	}
 	pl.outcome = k.outcome
 	pl.err = err
@@ -183,14 +183,14 @@ func (c *Cluster) follow(k knocked) bool {
 }
 
 // exchange exchanges states with the unknown process at an endpoint. Called with mu held, which it releases meanwhile.
-func (c *Cluster) exchange(k knocked, pl *place) error {
+func (c *Cluster) exchange(k probeResult, pl *endpoint) error {
 	pl.exchanged = time.Now()
 	pl.exchanges++
 	c.mu.Unlock()
-	err := c.contact(k.addr)
+	err := c.pushPull(k.addr)
 	if err == nil && !c.knows(k.proc) {
 		// The first exchange has told the process that it counts as dead. The second one brings its denial.
-		err = c.contact(k.addr)
+		err = c.pushPull(k.addr)
 	}
 	c.mu.Lock()
 	pl.exchanges--
@@ -223,7 +223,7 @@ func (c *Cluster) reached() bool {
 	// Addresses at which the same process has answered belong to one host.
 	hosts := map[uint64]bool{process(c.inc): true}
 	for _, a := range c.seedAddrs() {
-		pl := c.placeAt(a)
+		pl := c.endpointAt(a)
 		ok := pl.outcome == answered || pl.outcome == refused || c.forgottenAt(a)
 		switch {
 		case pl.proc != 0:

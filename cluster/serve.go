@@ -7,28 +7,28 @@ import (
 	"sync"
 )
 
-// served has the last request in each slot of one process.
-type served struct {
+// replyCache has the last request in each slot of one process.
+type replyCache struct {
 	mu    sync.Mutex
-	slots []servedSlot
+	slots []replySlot
 }
 
-type servedSlot struct {
+type replySlot struct {
 	id     uint64
-	answer *parcel // nil while the handler runs, and when the caller needs it no more
-	sweeps int     // since the request came
+	answer *message // nil while the handler runs, and when the caller needs it no more
+	sweeps int      // since the request came
 }
 
 // slot is called with mu held.
-func (s *served) slot(id uint64) *servedSlot {
+func (s *replyCache) slot(id uint64) *replySlot {
 	for len(s.slots) <= int(id%maxSlots) {
-		s.slots = append(s.slots, servedSlot{})
+		s.slots = append(s.slots, replySlot{})
 	}
 	return &s.slots[id%maxSlots]
 }
 
 // keep sets the answer of a request. It is false if the slot has gone to another request.
-func (s *served) keep(id uint64, answer *parcel) bool {
+func (s *replyCache) keep(id uint64, answer *message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	slot := s.slot(id)
@@ -39,13 +39,13 @@ func (s *served) keep(id uint64, answer *parcel) bool {
 }
 
 // sweep frees the answers whose callers have given up by now. The ids stay, so a replay is never carried out.
-func (s *served) sweep() {
+func (s *replyCache) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.slots {
 		slot := &s.slots[i]
 		slot.sweeps++
-		if slot.sweeps > int(requestTimeout/compareEvery) {
+		if slot.sweeps > int(requestTimeout/antiEntropyEvery) {
 			slot.answer = nil
 		}
 	}
@@ -53,35 +53,35 @@ func (s *served) sweep() {
 
 // admit says whether a request is new and must be carried out. It answers a repeat or a poll itself.
 func (c *Cluster) admit(from *peer, f frame) bool {
-	from.served.mu.Lock()
-	slot := from.served.slot(f.id)
+	from.replies.mu.Lock()
+	slot := from.replies.slot(f.id)
 	last := *slot
 	fresh := f.id > last.id && f.kind != kindPoll
 	if fresh {
-		*slot = servedSlot{id: f.id}
+		*slot = replySlot{id: f.id}
 	}
-	from.served.mu.Unlock()
+	from.replies.mu.Unlock()
 
 	if f.id <= last.id {
-		c.n.duplicates.Add(1)
+		c.counters.duplicates.Add(1)
 	}
 	if f.id == last.id && last.answer != nil {
-		c.ship(from, last.answer)
+		c.transmit(from, last.answer)
 	}
 	return fresh
 }
 
 // serve gives a new request to its handler. It does not block.
 func (c *Cluster) serve(from *peer, f frame) {
-	if f.kind == kindRequest && c.ev.Request != nil {
+	if f.kind == kindRequest && c.events.Request != nil {
 		if c.admit(from, f) {
 			id := f.id // The closure keeps only the id, not the body.
-			c.ev.Request(from.name, f.body, func(b []byte) { c.reply(from, kindRequest, id, b, nil) })
+			c.events.Request(from.name, f.body, func(b []byte) { c.reply(from, kindRequest, id, b, nil) })
 		}
 		return
 	}
 	if c.handlers.Load() >= maxHandlers {
-		c.n.dropBusy.Add(1) // it will come again
+		c.counters.dropBusy.Add(1) // it will come again
 		return
 	}
 	if !c.admit(from, f) {
@@ -100,9 +100,9 @@ func (c *Cluster) serve(from *peer, f frame) {
 func (c *Cluster) handle(from *peer, k kind, body []byte) ([]byte, error) {
 	switch {
 	case k == kindControl:
-		return c.control(from, body)
-	case k == kindCall && c.ev.Call != nil:
-		return c.ev.Call(c.ctx, from.name, body)
+		return c.handleControl(from, body)
+	case k == kindCall && c.events.Call != nil:
+		return c.events.Call(c.ctx, from.name, body)
 	}
 	return nil, errors.New("this node does not answer such requests")
 }
@@ -117,8 +117,8 @@ func (c *Cluster) reply(to *peer, asked kind, id uint64, body []byte, err error)
 		k = kindError
 		body = []byte(err.Error())
 	}
-	answer := &parcel{frame: frame{kind: k, id: id, body: bytes.Clone(body)}, split: asked == kindRequest}
-	if to.served.keep(id, answer) {
-		c.ship(to, answer)
+	answer := &message{frame: frame{kind: k, id: id, body: bytes.Clone(body)}, fragmentable: asked == kindRequest}
+	if to.replies.keep(id, answer) {
+		c.transmit(to, answer)
 	}
 }

@@ -42,7 +42,7 @@ type sockets struct {
 	udp     udpSocket
 	tcp     *net.TCPListener
 	four    bool // the UDP socket is IPv4 only
-	in      intake
+	in      receiveQueue
 	pool    *connections.Pool
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -100,7 +100,7 @@ func open(
 	}
 	t.in.handle = handle
 	t.in.drop = drop
-	t.in.read = func() { t.wg.Go(t.readPackets) } // The old reader still counts in wg, so Wait has not returned.
+	t.in.startReader = func() { t.wg.Go(t.readPackets) } // The old reader still counts in wg, so Wait has not returned.
 	t.wg.Go(t.readPackets)
 	t.wg.Go(t.acceptStreams)
 	return t, nil
@@ -117,7 +117,7 @@ func growReceiveBuffer(udp *net.UDPConn) {
 
 func (t *sockets) port() uint16 { return t.tcp.Addr().(*net.TCPAddr).AddrPort().Port() }
 
-// readBuffers are reused, because under load one reader relieves another every few milliseconds.
+// readBuffers are reused, because under load one reader hands over to another every few milliseconds.
 var readBuffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
 
 func (t *sockets) readPackets() {
@@ -137,10 +137,10 @@ func (t *sockets) readPackets() {
 		}
 		switch {
 		case n == 0:
-		case urgent(buf[:n]):
+		case isUrgent(buf[:n]):
 			t.in.handle(buf[1:n])
-		case ours(buf[:n]):
-			if !t.in.take(buf[:n]) {
+		case isOurs(buf[:n]):
+			if !t.in.deliver(buf[:n]) {
 				return
 			}
 		case len(t.packets)*n > packetQueueBytes:
@@ -157,7 +157,7 @@ func (t *sockets) readPackets() {
 }
 
 func (t *sockets) acceptStreams() {
-	streams := &incoming{most: min(maxIncoming, openfiles.ForCluster())}
+	streams := &streamLimiter{most: min(maxIncoming, openfiles.ForCluster())}
 	for {
 		tcp, err := t.tcp.AcceptTCP()
 		if err == nil {

@@ -22,7 +22,7 @@ type Stats struct {
 	Duplicates               int64 // requests that came again and were not run again
 
 	Rejoins, RejoinErrors int64 // attempts to reach seeds and lost members after the start
-	Strangers             int64 // exchanges of states because an unknown process, or one thought dead, spoke
+	UnknownSenders        int64 // exchanges of states because an unknown process, or one thought dead, spoke
 	LookupErrors          int64 // of Config.Join
 }
 
@@ -30,34 +30,34 @@ type counters struct {
 	packetsIn, packetsOut, streamsOut, bytesIn, bytesOut, sendErrors        atomic.Int64
 	dropUnknown, dropStale, dropMalformed, dropForeign, dropBusy, dropNewer atomic.Int64
 	calls, resends, timeouts, duplicates                                    atomic.Int64
-	rejoins, rejoinErrors, strangers, lookupErrors                          atomic.Int64
+	rejoins, rejoinErrors, unknownSenders, lookupErrors                     atomic.Int64
 }
 
 // Stats reads the counters.
 func (c *Cluster) Stats() Stats {
 	v := c.View()
-	n := &c.n
+	n := &c.counters
 	return Stats{
 		Members: len(v.Members), Lost: len(v.Lost),
-		PacketsIn:     n.packetsIn.Load(),
-		PacketsOut:    n.packetsOut.Load(),
-		StreamsOut:    n.streamsOut.Load(),
-		BytesIn:       n.bytesIn.Load(),
-		BytesOut:      n.bytesOut.Load(),
-		SendErrors:    n.sendErrors.Load(),
-		DropUnknown:   n.dropUnknown.Load(),
-		DropStale:     n.dropStale.Load(),
-		DropMalformed: n.dropMalformed.Load(),
-		DropForeign:   n.dropForeign.Load(),
-		DropBusy:      n.dropBusy.Load(),
-		DropNewer:     n.dropNewer.Load(),
-		Calls:         n.calls.Load(),
-		Resends:       n.resends.Load(),
-		Timeouts:      n.timeouts.Load(),
-		Duplicates:    n.duplicates.Load(),
-		Rejoins:       n.rejoins.Load(),
-		RejoinErrors:  n.rejoinErrors.Load(),
-		Strangers:     n.strangers.Load(),
-		LookupErrors:  n.lookupErrors.Load(),
+		PacketsIn:      n.packetsIn.Load(),
+		PacketsOut:     n.packetsOut.Load(),
+		StreamsOut:     n.streamsOut.Load(),
+		BytesIn:        n.bytesIn.Load(),
+		BytesOut:       n.bytesOut.Load(),
+		SendErrors:     n.sendErrors.Load(),
+		DropUnknown:    n.dropUnknown.Load(),
+		DropStale:      n.dropStale.Load(),
+		DropMalformed:  n.dropMalformed.Load(),
+		DropForeign:    n.dropForeign.Load(),
+		DropBusy:       n.dropBusy.Load(),
+		DropNewer:      n.dropNewer.Load(),
+		Calls:          n.calls.Load(),
+		Resends:        n.resends.Load(),
+		Timeouts:       n.timeouts.Load(),
+		Duplicates:     n.duplicates.Load(),
+		Rejoins:        n.rejoins.Load(),
+		RejoinErrors:   n.rejoinErrors.Load(),
+		UnknownSenders: n.unknownSenders.Load(),
+		LookupErrors:   n.lookupErrors.Load(),
 	}
 }

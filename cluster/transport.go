@@ -23,7 +23,7 @@ type transport struct {
 	sockets   *sockets                      // the wrapped transport, if it is our sockets
 	packets   chan *memberlist.Packet       // memberlist's packets, if sockets is nil
 	streams   chan net.Conn                 // memberlist's streams
-	sifting   sync.WaitGroup
+	routers   sync.WaitGroup
 	advertise netip.AddrPort // at the start
 	moved     sync.Map       // wire name to "host:port", for processes with a new address
 
@@ -37,9 +37,9 @@ func wrapTransport(t memberlist.Transport, advertise netip.AddrPort, handle func
 	w := newTransport(t, advertise)
 	w.aware, _ = t.(memberlist.NodeAwareTransport)
 	w.packets = make(chan *memberlist.Packet)
-	queue := make(chan []byte, siftQueue)
-	w.sifting.Go(func() { w.sift(queue, handle, drop) })
-	w.sifting.Go(func() {
+	queue := make(chan []byte, datagramQueue)
+	w.routers.Go(func() { w.routePackets(queue, handle, drop) })
+	w.routers.Go(func() {
 		for b := range queue {
 			handle(b)
 		}
@@ -59,20 +59,20 @@ func newTransport(t memberlist.Transport, advertise netip.AddrPort) *transport {
 	return w
 }
 
-// siftQueue is how many datagrams of a given transport wait for their handler.
-const siftQueue = 2048
+// datagramQueue is how many datagrams of a given transport wait for their handler.
+const datagramQueue = 2048
 
-// sift handles urgent datagrams itself, queues our other ones, and passes the rest to memberlist.
-func (t *transport) sift(queue chan<- []byte, handle func([]byte), drop func()) {
+// routePackets handles urgent datagrams itself, queues our other ones, and passes the rest to memberlist.
+func (t *transport) routePackets(queue chan<- []byte, handle func([]byte), drop func()) {
 	defer close(queue)
 	for {
 		select {
 		case p := <-t.Transport.PacketCh():
-			if urgent(p.Buf) {
+			if isUrgent(p.Buf) {
 				handle(p.Buf[1:])
 				continue
 			}
-			if ours(p.Buf) {
+			if isOurs(p.Buf) {
 				select {
 				case queue <- p.Buf:
 				default:
@@ -99,8 +99,8 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet {
 	return t.packets
 }
 
-// post sends one of our datagrams and does not keep b.
-func (t *transport) post(b []byte, to netip.AddrPort, node memberlist.Address) error {
+// sendDatagram sends one of our datagrams and does not keep b.
+func (t *transport) sendDatagram(b []byte, to netip.AddrPort, node memberlist.Address) error {
 	if t.sockets != nil {
 		return t.sockets.write(b, to)
 	}
@@ -158,7 +158,7 @@ func (t *transport) Shutdown() error {
 	t.once.Do(func() {
 		t.cancel()
 		err = t.Transport.Shutdown()
-		t.sifting.Wait()
+		t.routers.Wait()
 	})
 	return err
 }

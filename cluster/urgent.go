@@ -9,7 +9,7 @@ const (
 	urgentStreams = 4
 )
 
-func urgent(b []byte) bool { return len(b) > 0 && b[0] == urgentDatagram }
+func isUrgent(b []byte) bool { return len(b) > 0 && b[0] == urgentDatagram }
 
 // SendUrgent sends a message to a member's Events.Urgent, in a packet of its own. The message does not wait behind
 // those of Send, here or there. It may be lost, doubled or reordered. A message that is too large for a packet goes
@@ -25,17 +25,17 @@ func (c *Cluster) SendUrgent(to string, msg []byte) error {
 	}
 	w := newPacket(c.inc, p.inc, frame{kind: kindUrgent, body: msg})
 	if len(msg) < c.MaxMessage() {
-		c.post(p, w, urgentDatagram)
+		c.sendPacket(p, w, urgentDatagram)
 		return nil
 	}
 	if p.urgent.Add(1) > urgentStreams {
 		p.urgent.Add(-1)
-		c.n.dropBusy.Add(1)
+		c.counters.dropBusy.Add(1)
 		return ErrBusy
 	}
 	started := c.spawn(func() {
 		defer p.urgent.Add(-1)
-		c.stream(p, w)
+		c.sendStream(p, w)
 	})
 	if !started {
 		return ErrClosed

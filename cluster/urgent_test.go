@@ -60,10 +60,10 @@ func TestLargeUrgentMessagesAreBounded(t *testing.T) {
 
 func TestSteadilyBusyReaderIsRelieved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in := &intake{handle: func([]byte) { time.Sleep(70 * time.Microsecond) }, read: func() {}}
+		in := &receiveQueue{handle: func([]byte) { time.Sleep(70 * time.Microsecond) }, startReader: func() {}}
 		defer in.close()
-		for begin := time.Now(); in.take([]byte{1}); {
-			if time.Since(begin) > 2*relieveAfter {
+		for begin := time.Now(); in.deliver([]byte{1}); {
+			if time.Since(begin) > 2*handOverAfter {
 				t.Fatal("nobody else reads")
 			}
 		}

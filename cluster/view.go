@@ -74,9 +74,9 @@ type snapshot struct {
 }
 
 const (
-	maxLost  = 256 // lost members that are remembered; nodes may get a new name at each start
-	leftFor  = 10 * time.Minute
-	maxNamed = 1024 // forgotten names
+	maxLost      = 256 // lost members that are remembered; nodes may get a new name at each start
+	leftFor      = 10 * time.Minute
+	maxForgotten = 1024 // forgotten names
 )
 
 // lostMember is a Lost with the fields that other nodes need.
@@ -99,8 +99,8 @@ func (l lostMember) dropsBefore(other lostMember) bool {
 // View returns the current view.
 func (c *Cluster) View() *View { return c.snap.Load().view }
 
-// poke makes the view loop look again.
-func (c *Cluster) poke() { wake(c.signal) }
+// refreshView makes the view loop look again.
+func (c *Cluster) refreshView() { wake(c.viewStale) }
 
 // wake signals a channel that has room for one.
 func wake(ch chan<- struct{}) {
@@ -114,7 +114,7 @@ func wake(ch chan<- struct{}) {
 func (c *Cluster) viewLoop() {
 	for {
 		select {
-		case <-c.signal:
+		case <-c.viewStale:
 		case <-c.ctx.Done():
 			return
 		}
@@ -123,15 +123,15 @@ func (c *Cluster) viewLoop() {
 			continue
 		}
 		wake(c.newView)
-		if c.ev.View != nil {
-			c.ev.View(c.View())
+		if c.events.View != nil {
+			c.events.View(c.View())
 		}
 		if before.Seq == 0 {
-			close(c.first)
+			close(c.firstView)
 		}
 		// A node that started alone, such as the only seed, was found by one member. The others must hear of it too.
 		if len(before.Members) == 1 && len(c.View().Members) > 1 {
-			c.spawn(func() { c.greet(c.ctx, c.probe) })
+			c.spawn(func() { c.pushPullAll(c.ctx, c.pingTimeout) })
 		}
 	}
 }
@@ -148,11 +148,11 @@ func (c *Cluster) rebuild() bool {
 	s.byProc = maps.Clone(c.peers)
 	contested := c.chooseHolders(s)
 	c.noteLost(old, s, time.Now())
-	c.fill(v, s)
+	c.fillView(v, s)
 	c.mu.Unlock()
 
 	if contested && ready {
-		c.contest()
+		c.resolveNameConflict()
 	}
 	unchanged := old.view.Seq > 0 && sameView(old.view, v)
 	if !ready || unchanged {
@@ -170,7 +170,7 @@ func (c *Cluster) rebuild() bool {
 // name. Called with mu held.
 func (c *Cluster) chooseHolders(s *snapshot) (contested bool) {
 	for _, p := range c.peers {
-		if !p.stays() || p.meta.State != active || p.meta.apart(&c.meta) {
+		if !p.live() || p.meta.State != active || p.meta.seedDiffers(&c.meta) {
 			continue
 		}
 		if p.name == c.cfg.Name {
@@ -200,7 +200,7 @@ func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	for name, p := range old.byName {
 		if s.byName[name] == nil && c.forgotten[name] != p.proc {
 			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc, claim: p.meta.Claim, since: now, left: p.left}
-			c.hurry()
+			c.speedUpSearch()
 		}
 	}
 	for name := range s.byName {
@@ -226,18 +226,18 @@ func (c *Cluster) boundLost(now time.Time) {
 		delete(c.lost, oldest)
 	}
 	for name := range c.forgotten {
-		if len(c.forgotten) <= maxNamed {
+		if len(c.forgotten) <= maxForgotten {
 			break
 		}
 		delete(c.forgotten, name)
 	}
 }
 
-// fill writes the members, the lost members and the agreed times into v. Called with mu held.
-func (c *Cluster) fill(v *View, s *snapshot) {
+// fillView writes the members, the lost members and the agreed times into v. Called with mu held.
+func (c *Cluster) fillView(v *View, s *snapshot) {
 	v.Reached = c.reached()
 	if len(s.byName) > 0 {
-		c.notLonely()
+		c.markMet()
 	}
 	v.Members = append(v.Members, c.meta.member(c.cfg.Name, c.Addr().String(), &c.meta))
 	for name, p := range s.byName {

@@ -114,7 +114,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			l := &links[i]
-			l.Reach, _ = n.parts.Cluster.Probe(ctx, l.To) // an error leaves Reach empty
+			l.Reach, _ = n.parts.Cluster.CheckLink(ctx, l.To) // an error leaves Reach empty
 		})
 	}
 	wg.Wait()

@@ -78,7 +78,7 @@ type Network struct {
 	mu       sync.Mutex
 	hosts    map[string]*Transport
 	links    map[Link]*link
-	weather  Conditions
+	defaults Conditions
 	isolated map[string]bool
 	pipes    map[*pipe]struct{} // directions of open streams
 	queue    queue
@@ -96,7 +96,7 @@ func New(seed uint64) *Network {
 		epoch:    time.Now(),
 		hosts:    make(map[string]*Transport),
 		links:    make(map[Link]*link),
-		weather:  Conditions{DelayMin: DefaultDelay, DelayMax: DefaultDelay},
+		defaults: Conditions{DelayMin: DefaultDelay, DelayMax: DefaultDelay},
 		isolated: make(map[string]bool),
 		pipes:    make(map[*pipe]struct{}),
 		timerAt:  idle,
@@ -132,8 +132,8 @@ func (n *Network) Set(c Conditions) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.weather = c
-	n.pumpAll()
+	n.defaults = c
+	n.advanceAll()
 	return nil
 }
 
@@ -145,7 +145,7 @@ func (n *Network) SetLink(from, to string, c Conditions) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.link(from, to).own = &c
-	n.pumpAll()
+	n.advanceAll()
 	return nil
 }
 
@@ -154,7 +154,7 @@ func (n *Network) UnsetLink(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.link(from, to).own = nil
-	n.pumpAll()
+	n.advanceAll()
 }
 
 // Cut drops all packets in one direction, including those in flight, until [Network.Mend] or [Network.Heal]. Packets in
@@ -171,7 +171,7 @@ func (n *Network) Mend(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.link(from, to).cut = false
-	n.pumpAll()
+	n.advanceAll()
 }
 
 // Partition cuts both directions between all addresses of different groups. Existing cuts stay. An address in no group
@@ -203,7 +203,7 @@ func (n *Network) Reconnect(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.isolated, canonical(addr))
-	n.pumpAll()
+	n.advanceAll()
 }
 
 // Heal undoes every Cut, Partition and Isolate. Conditions and pauses stay.
@@ -214,7 +214,7 @@ func (n *Network) Heal() {
 		l.cut = false
 	}
 	clear(n.isolated)
-	n.pumpAll()
+	n.advanceAll()
 }
 
 // Pause makes a host look like a stopped process. Packets for it wait in its bounded socket buffer, and its streams
@@ -259,16 +259,16 @@ func (n *Network) Close() error {
 	return nil
 }
 
-// open says whether packets pass from one address to the other. The lock is held.
-func (n *Network) open(l *link) bool {
+// linkOpen says whether packets pass from one address to the other. The lock is held.
+func (n *Network) linkOpen(l *link) bool {
 	if l.cut {
 		return false
 	}
 	return !n.isolated[l.From] && !n.isolated[l.To]
 }
 
-// path says whether streams make progress between two addresses: both ways must be open.
-func (n *Network) path(a, b string) bool {
+// pathOpen says whether streams make progress between two addresses: both ways must be open.
+func (n *Network) pathOpen(a, b string) bool {
 	if a == b {
 		return true
 	}
@@ -277,13 +277,13 @@ func (n *Network) path(a, b string) bool {
 }
 
 // delivers says whether at least some packets of a link arrive.
-func (n *Network) delivers(l *link) bool { return n.open(l) && n.conditions(l).Loss < 1 }
+func (n *Network) delivers(l *link) bool { return n.linkOpen(l) && n.conditions(l).Loss < 1 }
 
 func (n *Network) conditions(l *link) Conditions {
 	if l.own != nil {
 		return *l.own
 	}
-	return n.weather
+	return n.defaults
 }
 
 // link finds or makes the state of one direction.

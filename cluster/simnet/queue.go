@@ -105,7 +105,7 @@ func (n *Network) run() {
 	now := n.now()
 	for len(n.queue.heap) > 0 && n.queue.heap[0].at <= now {
 		if e := n.queue.pop(); e.pipe != nil {
-			n.pump(e.pipe)
+			n.advance(e.pipe)
 		} else {
 			e.link.stats.InFlight--
 			n.arrive(e.link, e.buf)
@@ -119,7 +119,7 @@ func (n *Network) run() {
 func (n *Network) arrive(l *link, buf []byte) {
 	t := n.hosts[l.To]
 	switch {
-	case l.From != l.To && !n.open(l):
+	case l.From != l.To && !n.linkOpen(l):
 		l.stats.Cut++
 	case t == nil:
 		l.stats.Nobody++

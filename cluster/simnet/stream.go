@@ -21,17 +21,17 @@ const (
 // guarded by the network's mutex. net.Pipe would hold a mutex of its own while it waits for
 // the other end, and in a bubble a second writer that waits for that mutex stops the clock.
 type pipe struct {
-	net      *Network
-	from, to string
-	back     *pipe // the other direction
-	flight   []segment
-	ready    []byte
-	size     int           // bytes in flight and ready
-	eof      bool          // the writer closed and all has arrived
-	reset    bool          // the writer's end is gone without closing
-	deaf     bool          // the reader's end is gone
-	dead     bool          // a reset that the reader cannot hear while the path is cut
-	changed  chan struct{} // closed and replaced at each change; nil while nobody waits
+	net          *Network
+	from, to     string
+	back         *pipe // the other direction
+	flight       []segment
+	ready        []byte
+	size         int           // bytes in flight and ready
+	eof          bool          // the writer closed and all has arrived
+	reset        bool          // the writer's end is gone without closing
+	readerClosed bool          // the reader's end is gone
+	resetPending bool          // a reset that the reader cannot hear while the path is cut
+	changed      chan struct{} // closed and replaced at each change; nil while nobody waits
 }
 
 type segment struct {
@@ -67,7 +67,7 @@ func (p *pipe) wait(deadline time.Time) {
 	}
 }
 
-// put sends a segment. Its delay may be shorter than an earlier segment's, but pump keeps the order.
+// put sends a segment. Its delay may be shorter than an earlier segment's, but advance keeps the order.
 func (p *pipe) put(s segment) {
 	n := p.net
 	s.at = n.now()
@@ -81,12 +81,12 @@ func (p *pipe) put(s segment) {
 	n.schedule(event{at: s.at, pipe: p})
 }
 
-// pump makes arrived segments readable. While the path is cut, they stay in flight until pumpAll runs.
-func (n *Network) pump(p *pipe) {
-	if !n.path(p.from, p.to) {
+// advance makes arrived segments readable. While the path is cut, they stay in flight until advanceAll runs.
+func (n *Network) advance(p *pipe) {
+	if !n.pathOpen(p.from, p.to) {
 		return
 	}
-	if p.dead {
+	if p.resetPending {
 		p.reset = true
 		p.flight = nil
 		p.wake()
@@ -109,15 +109,15 @@ func (n *Network) pump(p *pipe) {
 	}
 	p.flight = p.flight[moved:]
 	p.wake()
-	if p.eof && p.deaf {
+	if p.eof && p.readerClosed {
 		delete(n.pipes, p)
 	}
 }
 
-// pumpAll lets all streams go on after a change of the network.
-func (n *Network) pumpAll() {
+// advanceAll lets all streams go on after a change of the network.
+func (n *Network) advanceAll() {
 	for p := range n.pipes {
-		n.pump(p)
+		n.advance(p)
 		p.wake() // A writer may be waiting for the path too.
 	}
 }
@@ -199,7 +199,7 @@ func (c *conn) Write(b []byte) (int, error) {
 		case c.host.paused:
 		case c.in.reset:
 			return written, c.fail("write", syscall.ECONNRESET)
-		case p.deaf && n.path(p.from, p.to):
+		case p.readerClosed && n.pathOpen(p.from, p.to):
 			return written, c.fail("write", syscall.EPIPE)
 		case written == len(b):
 			return written, nil
@@ -230,16 +230,16 @@ func (c *conn) Close() error {
 // abort resets the stream. The other end reads ECONNRESET as soon as the path is open.
 func (c *conn) abort() {
 	c.closed = true
-	c.out.dead = true
+	c.out.resetPending = true
 	c.gone()
-	c.host.net.pump(c.out)
+	c.host.net.advance(c.out)
 	delete(c.host.net.pipes, c.in)
 }
 
 // gone tells the other end, and all waiting calls, that this end has closed.
 func (c *conn) gone() {
 	delete(c.host.conns, c)
-	c.in.deaf = true
+	c.in.readerClosed = true
 	c.in.size -= len(c.in.ready)
 	c.in.ready = nil
 	c.in.wake()

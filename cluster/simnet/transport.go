@@ -106,7 +106,7 @@ func (t *Transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	case t.paused:
 		l.stats.Muted++
 		return now, nil
-	case !n.open(l):
+	case !n.linkOpen(l):
 		l.stats.Cut++
 		return now, nil
 	case f.lost:
@@ -233,7 +233,7 @@ func (t *Transport) handshake(to string) (rtt time.Duration, sent bool) {
 	n := t.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if t.paused || !n.path(t.addr, to) {
+	if t.paused || !n.pathOpen(t.addr, to) {
 		return 0, false
 	}
 	if t.addr == to {
@@ -256,7 +256,7 @@ func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 	switch {
 	case t.closed:
 		return nil, ErrClosed
-	case !n.path(t.addr, to):
+	case !n.pathOpen(t.addr, to):
 		return nil, nil
 	case peer == nil:
 		return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)

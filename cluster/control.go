@@ -27,7 +27,7 @@ const (
 	opPing                 // ping the process with wire name Name at Addr; the answer is one byte, 1 for alive
 	opPush                 // Data has records of the register
 	opPull                 // Data has the sums of the sender's register; the answer has records
-	opProbe                // Proc is answerInPacket or answerOverStream; Data is padding
+	opEcho                 // Proc is answerInPacket or answerOverStream; Data is padding
 )
 
 // control is the body of a kindControl frame.
@@ -39,17 +39,17 @@ type control struct {
 	Data []byte
 }
 
-// tell sends a control message to one process and waits for the answer.
-func (c *Cluster) tell(ctx context.Context, p *peer, m control) ([]byte, error) {
-	return c.ask(ctx, p, kindControl, wire.Marshal(&m))
+// sendControl sends a control message to one process and waits for the answer.
+func (c *Cluster) sendControl(ctx context.Context, p *peer, m control) ([]byte, error) {
+	return c.roundTrip(ctx, p, kindControl, wire.Marshal(&m))
 }
 
-// staying lists the processes that have neither left nor been proven dead.
-func (c *Cluster) staying() []*peer {
+// livePeers lists the processes that have neither left nor been proven dead.
+func (c *Cluster) livePeers() []*peer {
 	c.mu.Lock()
 	var all []*peer
 	for _, p := range c.peers {
-		if p.stays() {
+		if p.live() {
 			all = append(all, p)
 		}
 	}
@@ -57,13 +57,14 @@ func (c *Cluster) staying() []*peer {
 	return all
 }
 
-// tellAll sends a control message to some processes and waits for all answers. It returns the errors of members only.
-func (c *Cluster) tellAll(ctx context.Context, all []*peer, m control) error {
+// sendControlAll sends a control message to some processes and waits for all answers.
+// It returns the errors of members only.
+func (c *Cluster) sendControlAll(ctx context.Context, all []*peer, m control) error {
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
 	for i, p := range all {
 		wg.Go(func() {
-			if _, err := c.tell(ctx, p, m); err != nil && c.snap.Load().byName[p.name] == p {
+			if _, err := c.sendControl(ctx, p, m); err != nil && c.snap.Load().byName[p.name] == p {
 				errs[i] = err
 			}
 		})
@@ -72,44 +73,44 @@ func (c *Cluster) tellAll(ctx context.Context, all []*peer, m control) error {
 	return errors.Join(errs...)
 }
 
-// introduceTimeout is how long introduce waits for a process before it contacts that process like a seed.
-const introduceTimeout = 2 * time.Second
+// controlTimeout is how long a process may take to answer, before this node exchanges states with it instead.
+const controlTimeout = 2 * time.Second
 
-// introduce tells all processes that this one is now a member. Gossip alone sometimes misses a node, which would then
-// wait 15 seconds or more for an exchange of states. A process that does not know this one gets such an exchange at
-// once.
-func (c *Cluster) introduce() {
+// broadcastMeta tells all processes that this one is now a member.
+// Gossip alone sometimes misses a node, which would then wait 15 seconds or more for an exchange of states.
+// A process that does not know this one gets such an exchange at once.
+func (c *Cluster) broadcastMeta() {
 	c.mu.Lock()
 	m := control{Op: opMeta, Data: c.metaBytes}
 	for _, p := range c.peers {
-		if !p.stays() {
+		if !p.live() {
 			continue
 		}
 		c.spawn(func() {
-			ctx, cancel := context.WithTimeout(c.ctx, introduceTimeout)
+			ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
 			defer cancel()
-			if _, err := c.tell(ctx, p, m); err != nil && c.ctx.Err() == nil {
-				_ = c.contact(p.addr())
+			if _, err := c.sendControl(ctx, p, m); err != nil && c.ctx.Err() == nil {
+				_ = c.pushPull(p.addr())
 			}
 		})
 	}
 	c.mu.Unlock()
 }
 
-// compare asks a random process for its digest of living processes. If they differ, the two exchange states.
+// compareDigests asks a random process for its digest of living processes. If they differ, the two exchange states.
 // Gossip sometimes misses a node, and this finds it within seconds. It costs two small packets every few seconds.
-func (c *Cluster) compare() {
-	all := c.staying()
+func (c *Cluster) compareDigests() {
+	all := c.livePeers()
 	if len(all) == 0 {
 		return
 	}
 	p := all[rand.IntN(len(all))]
-	ctx, cancel := context.WithTimeout(c.ctx, introduceTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
 	defer cancel()
-	theirs, err := c.tell(ctx, p, control{Op: opDigest})
+	theirs, err := c.sendControl(ctx, p, control{Op: opDigest})
 	same := err == nil && len(theirs) == 8 && binary.BigEndian.Uint64(theirs) == c.digest()
 	if !same && c.ctx.Err() == nil { // no answer: it may not know us
-		_ = c.contact(p.addr())
+		_ = c.pushPull(p.addr())
 	}
 }
 
@@ -137,8 +138,8 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// control acts on a control message.
-func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
+// handleControl acts on a control message.
+func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 	var m control
 	if err := wire.Unmarshal(b, &m); err != nil {
 		return nil, err
@@ -148,13 +149,13 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 		c.mu.Lock()
 		from.left = true
 		c.mu.Unlock()
-		c.poke()
+		c.refreshView()
 		return nil, nil
 	case opForget:
 		c.mu.Lock()
 		c.forget(m.Name, m.Proc)
 		c.mu.Unlock()
-		c.poke()
+		c.refreshView()
 		return nil, nil
 	case opMeta:
 		return nil, c.takeMeta(from, m.Data)
@@ -173,7 +174,7 @@ func (c *Cluster) control(from *peer, b []byte) ([]byte, error) {
 		return nil, nil
 	case opPull:
 		return c.answerPull(m.Data)
-	case opProbe:
+	case opEcho:
 		if m.Proc == answerInPacket {
 			return nil, nil
 		}
@@ -194,7 +195,7 @@ func (c *Cluster) takeMeta(from *peer, encoded []byte) error {
 	c.mu.Lock()
 	from.update(m)
 	c.mu.Unlock()
-	c.poke()
+	c.refreshView()
 	return nil
 }
 
@@ -215,12 +216,12 @@ func (c *Cluster) Forget(name string) error {
 	}
 	c.forget(name, process(l.inc))
 	c.mu.Unlock()
-	c.poke()
+	c.refreshView()
 	c.spawn(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, forgetTimeout)
 		defer cancel()
 		// A member that misses this message learns the news from its next exchange of states.
-		_ = c.tellAll(ctx, c.staying(), control{Op: opForget, Name: name, Proc: process(l.inc)})
+		_ = c.sendControlAll(ctx, c.livePeers(), control{Op: opForget, Name: name, Proc: process(l.inc)})
 	})
 	return nil
 }
@@ -277,7 +278,7 @@ func (c *Cluster) localState() []byte {
 func (c *Cluster) mergeState(b []byte) {
 	var s sharedState
 	if err := wire.Unmarshal(b, &s); err != nil {
-		c.n.dropMalformed.Add(1)
+		c.counters.dropMalformed.Add(1)
 		return
 	}
 	now := time.Now()
@@ -292,7 +293,7 @@ func (c *Cluster) mergeState(b []byte) {
 	}
 	c.boundLost(now)
 	c.mu.Unlock()
-	c.poke()
+	c.refreshView()
 }
 
 // mergeLost merges another node's report of a lost member. A known loss keeps its time, or repeated reports would keep
@@ -300,7 +301,7 @@ func (c *Cluster) mergeState(b []byte) {
 func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	proc := process(l.Incarnation)
 	if p := c.peers[proc]; p != nil && l.Left {
-		p.left = true // memberlist lists it as alive until gossip has brought its farewell
+		p.left = true // memberlist lists it as alive until gossip has brought its leave
 	}
 	addr, err := netip.ParseAddrPort(l.Addr)
 	malformed := err != nil || checkName(l.Name) != nil || l.Age < 0
@@ -310,7 +311,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	if malformed || forgotten || alive {
 		return
 	}
-	t := c.traceOf(l.Name, proc, addr)
+	t := c.processInfoOf(l.Name, proc, addr)
 	if l.Left {
 		t.left = true
 	}
@@ -320,7 +321,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	case !ok, known.claim < got.claim:
 		c.lost[l.Name] = got
 	case process(known.inc) == proc && got.left && !known.left:
-		known.left = true // its farewell reached others and not us
+		known.left = true // its leave reached others and not us
 		c.lost[l.Name] = known
 	}
 }
@@ -329,5 +330,5 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 // from the lost members.
 func (c *Cluster) aliveLocked(proc uint64) bool {
 	p := c.peers[proc]
-	return p != nil && p.stays()
+	return p != nil && p.live()
 }

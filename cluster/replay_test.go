@@ -26,7 +26,7 @@ func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		time.Sleep(10 * time.Minute)
-		ghost := 0
+		revived := 0
 		for range 3 {
 			for _, d := range record {
 				h.inject(d.b, d.to)
@@ -34,11 +34,11 @@ func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 			for range 100 {
 				time.Sleep(100 * time.Millisecond)
 				if !alive("n1 n2", h.nodes...) {
-					ghost++
+					revived++
 				}
 			}
 		}
-		t.Logf("a ghost was a member for about %v of 30 s", time.Duration(ghost)*100*time.Millisecond)
+		t.Logf("the dead process was a member for about %v of 30 s", time.Duration(revived)*100*time.Millisecond)
 		w.within(time.Minute, "only those that live are members", func() bool { return alive("n1 n2", h.nodes...) })
 		time.Sleep(5 * time.Second)
 		if !alive("n1 n2", h.nodes...) {

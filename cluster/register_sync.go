@@ -30,7 +30,7 @@ func (c *Cluster) Announce(ctx context.Context, name string) error {
 	if w == nil {
 		return nil
 	}
-	if err := c.tellAll(ctx, c.others(), control{Op: opPush, Data: wire.Marshal([]*record{w})}); err != nil {
+	if err := c.sendControlAll(ctx, c.others(), control{Op: opPush, Data: wire.Marshal([]*record{w})}); err != nil {
 		return fmt.Errorf("jatah: not all members have received %q yet: %w", name, err)
 	}
 	return nil
@@ -81,7 +81,7 @@ func (c *Cluster) pull(from []*peer, n int, merged func()) {
 		c.spawn(func() {
 			ctx, cancel := context.WithTimeout(c.ctx, pullTimeout)
 			defer cancel()
-			if records, err := c.tell(ctx, p, question); err == nil {
+			if records, err := c.sendControl(ctx, p, question); err == nil {
 				c.takeRecords(p, records)
 				merged()
 			}
@@ -104,7 +104,7 @@ func (c *Cluster) takeRecords(from *peer, records []byte) {
 	r := c.cfg.Register
 	names, err := r.merge(records)
 	if err != nil {
-		c.n.dropMalformed.Add(1)
+		c.counters.dropMalformed.Add(1)
 		c.mu.Lock()
 		c.warn("register "+from.name, "cluster: entries of the register were rejected", "from", from.name, "error", err)
 		c.mu.Unlock()

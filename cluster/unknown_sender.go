@@ -11,43 +11,43 @@ import (
 // suspected members, and it does not correct a death that was reported with an old incarnation. So the first packet
 // from such a process makes this node exchange states at once.
 
-// strangerEvery is the least time between two exchanges for this reason.
-const strangerEvery = time.Second
+// unknownSenderEvery is the least time between two exchanges for this reason.
+const unknownSenderEvery = time.Second
 
-// stranger requests an exchange of states after a packet from an unknown process. It does not block.
-func (c *Cluster) stranger(proc uint64) {
+// noteUnknownSender requests an exchange of states after a packet from an unknown process. It does not block.
+func (c *Cluster) noteUnknownSender(proc uint64) {
 	if !c.ready.Load() || proc == process(c.inc) {
 		return
 	}
 	select {
-	case c.strangers <- proc:
+	case c.unknownSenders <- proc:
 	default: // A request is already waiting.
 	}
 }
 
-// strangerLoop runs the exchanges that noteUnknownSender requests.
-func (c *Cluster) strangerLoop() {
+// unknownSenderLoop runs the exchanges that noteUnknownSender requests.
+func (c *Cluster) unknownSenderLoop() {
 	for {
 		select {
-		case proc := <-c.strangers:
-			if a, ok := c.whoKnows(proc); ok {
-				c.n.strangers.Add(1)
-				if err := c.contact(a); err != nil {
+		case proc := <-c.unknownSenders:
+			if a, ok := c.addressToAsk(proc); ok {
+				c.counters.unknownSenders.Add(1)
+				if err := c.pushPull(a); err != nil {
 					c.log.Debug("cluster: asking about an unknown sender", "process", proc, "address", a, "error", err)
 				}
 			}
 		case <-c.ctx.Done():
 			return
 		}
-		if !c.sleep(strangerEvery) {
+		if !c.sleep(unknownSenderEvery) {
 			return
 		}
 	}
 }
 
-// whoKnows returns an address at which to ask about an unknown sender. That is the sender's own address if it was a
+// addressToAsk returns an address at which to ask about an unknown sender. That is the sender's own address if it was a
 // member before. Otherwise it is any member's address, because a member must have told the sender about this node.
-func (c *Cluster) whoKnows(proc uint64) (netip.AddrPort, bool) {
+func (c *Cluster) addressToAsk(proc uint64) (netip.AddrPort, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.meta.State == leaving || c.peers[proc] != nil {
@@ -58,7 +58,7 @@ func (c *Cluster) whoKnows(proc uint64) (netip.AddrPort, bool) {
 	}
 	var addrs []netip.AddrPort
 	for _, p := range c.peers {
-		if p.stays() {
+		if p.live() {
 			addrs = append(addrs, p.addr())
 		}
 	}

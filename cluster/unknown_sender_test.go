@@ -7,7 +7,7 @@ import (
 
 // A packet from an unknown process makes the node ask a member. A flood of such packets causes at most one question a
 // second.
-func TestStrangerIsAskedAbout(t *testing.T) {
+func TestUnknownSenderIsAskedAbout(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
 		stray := newPacket(newIncarnation(), n1.inc, frame{kind: kindMsg}).Bytes()
@@ -16,11 +16,11 @@ func TestStrangerIsAskedAbout(t *testing.T) {
 			n1.receive(stray)
 			time.Sleep(3 * time.Millisecond)
 		}
-		if got := n1.Stats().Strangers; got < 3 || got > 4 {
-			t.Errorf("%d exchanges of states in three seconds of a stranger's packets, want one a second", got)
+		if got := n1.Stats().UnknownSenders; got < 3 || got > 4 {
+			t.Errorf("%d exchanges of states in three seconds of unknown packets, want one a second", got)
 		}
-		if n2.Stats().StreamsOut != before || n2.Stats().Strangers != 0 {
-			t.Error("a node that heard no stranger asked about one")
+		if n2.Stats().StreamsOut != before || n2.Stats().UnknownSenders != 0 {
+			t.Error("a node that heard no unknown sender asked about one")
 		}
 	})
 }
@@ -31,14 +31,14 @@ func TestDeadThatSpeaksIsAskedItself(t *testing.T) {
 		n1, n2, n3 := w.three()
 		w.crash(n3)
 		w.within(30*time.Second, "n3 is lost", func() bool { return alive("n1 n2", n1, n2) })
-		a, ok := n1.whoKnows(process(n3.inc))
+		a, ok := n1.addressToAsk(process(n3.inc))
 		if !ok || a.String() != at(3) {
 			t.Errorf("asks %v, %v about the dead n3, want its own address %s", a, ok, at(3))
 		}
-		if a, ok := n1.whoKnows(9); !ok || a.String() != at(2) {
+		if a, ok := n1.addressToAsk(9); !ok || a.String() != at(2) {
 			t.Errorf("asks %v, %v about a process it never knew, want the other member %s", a, ok, at(2))
 		}
-		if _, ok := n1.whoKnows(process(n2.inc)); ok {
+		if _, ok := n1.addressToAsk(process(n2.inc)); ok {
 			t.Error("asks about a member that is alive")
 		}
 	})

@@ -16,35 +16,37 @@ import (
 // always been alone yields first, so one wrong clock cannot stop a whole cluster. Otherwise the younger seed yields.
 // Wrong clocks may pick the wrong side, but all nodes pick the same side, and that is enough.
 
-// apart reports that two processes cannot share a view: their seeds differ, or one has no seed yet.
-func (m *meta) apart(o *meta) bool { return m.Seed != o.Seed || m.extra.Seeking || o.extra.Seeking }
+// seedDiffers reports that two processes cannot share a view: their seeds differ, or one has no seed yet.
+func (m *meta) seedDiffers(o *meta) bool {
+	return m.Seed != o.Seed || m.extra.SeedPending || o.extra.SeedPending
+}
 
 // yields reports whether this side must stop when two clusters with different seeds meet.
 func (m *meta) yields(o *meta) bool {
-	if m.extra.Lonely != o.extra.Lonely {
-		return m.extra.Lonely
+	if m.extra.AlwaysAlone != o.extra.AlwaysAlone {
+		return m.extra.AlwaysAlone
 	}
-	return cmp.Or(cmp.Compare(m.extra.Born, o.extra.Born), cmp.Compare(m.Seed, o.Seed)) > 0
+	return cmp.Or(cmp.Compare(m.extra.SeedCreated, o.extra.SeedCreated), cmp.Compare(m.Seed, o.Seed)) > 0
 }
 
 // decideSeed takes the seed of the processes that this one has met, or makes a new seed.
 func (c *Cluster) decideSeed() {
 	c.mu.Lock()
-	seeking := c.meta.extra.Seeking
+	seeking := c.meta.extra.SeedPending
 	c.mu.Unlock()
 	if !seeking {
 		return
 	}
 	made := hashSeed(c.cfg.Secrets[0], c.cfg.ClusterName)
 	c.setMeta(func(m *meta) {
-		m.extra.Seeking = false
+		m.extra.SeedPending = false
 		if found := c.prevailingSeed(); found != nil {
 			m.Seed = found.Seed
-			m.extra.Born = found.extra.Born
+			m.extra.SeedCreated = found.extra.SeedCreated
 		} else {
 			m.Seed = made
-			m.extra.Born = uint64(max(1, time.Now().UnixMilli()))
-			m.extra.Lonely = true
+			m.extra.SeedCreated = uint64(max(1, time.Now().UnixMilli()))
+			m.extra.AlwaysAlone = true
 		}
 		c.cfg.Ring.Seed = m.Seed
 	})
@@ -53,7 +55,7 @@ func (c *Cluster) decideSeed() {
 // prevailingSeed returns the metadata of the peer to whose seed all others yield, or nil. Called with mu held.
 func (c *Cluster) prevailingSeed() (found *meta) {
 	for _, p := range c.peers {
-		if p.left || p.meta.extra.Seeking {
+		if p.left || p.meta.extra.SeedPending {
 			continue
 		}
 		if found == nil || found.yields(&p.meta) {
@@ -79,14 +81,14 @@ func (e *ApartError) Error() string {
 // Unwrap returns ErrMismatch.
 func (e *ApartError) Unwrap() error { return ErrMismatch }
 
-// sameSeed returns an error for a process with another seed. If this node must yield, it stops, but only after the
+// checkSeed returns an error for a process with another seed. If this node must yield, it stops, but only after the
 // other process has answered: the metadata may be old or replayed. The error does not show the seeds, because it goes
 // into the log. Called with mu held.
-func (c *Cluster) sameSeed(name, addr string, theirs *meta) error {
+func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 	ours := &c.meta
-	theirsUndecided := theirs.extra.Seeking && theirs.State == joining
+	theirsUndecided := theirs.extra.SeedPending && theirs.State == joining
 	switch {
-	case ours.extra.Seeking, theirsUndecided, theirs.Seed == ours.Seed:
+	case ours.extra.SeedPending, theirsUndecided, theirs.Seed == ours.Seed:
 		return nil
 	case !c.cfg.SecretSeed || !ours.yields(theirs):
 		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
@@ -108,19 +110,19 @@ func (c *Cluster) sameSeed(name, addr string, theirs *meta) error {
 	return err
 }
 
-// notLonely records that this process has met another member. Called with mu held.
-func (c *Cluster) notLonely() {
-	if c.meta.extra.Lonely {
-		c.spawn(func() { c.setMeta(func(m *meta) { m.extra.Lonely = false }) })
+// markMet records that this process has met another member. Called with mu held.
+func (c *Cluster) markMet() {
+	if c.meta.extra.AlwaysAlone {
+		c.spawn(func() { c.setMeta(func(m *meta) { m.extra.AlwaysAlone = false }) })
 	}
 }
 
-// older adopts an earlier creation time of the same seed from another process.
+// adoptSeedAge adopts an earlier creation time of the same seed from another process.
 // All holders of a seed so agree on its age, and they yield together or not at all. Called with mu held.
-func (c *Cluster) older(theirs *meta) {
-	born := theirs.extra.Born
-	if !c.cfg.SecretSeed || theirs.apart(&c.meta) || born >= c.meta.extra.Born {
+func (c *Cluster) adoptSeedAge(theirs *meta) {
+	born := theirs.extra.SeedCreated
+	if !c.cfg.SecretSeed || theirs.seedDiffers(&c.meta) || born >= c.meta.extra.SeedCreated {
 		return
 	}
-	c.spawn(func() { c.setMeta(func(m *meta) { m.extra.Born = min(m.extra.Born, born) }) })
+	c.spawn(func() { c.setMeta(func(m *meta) { m.extra.SeedCreated = min(m.extra.SeedCreated, born) }) })
 }

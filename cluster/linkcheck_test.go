@@ -29,7 +29,7 @@ func (s *sieve) WriteToAddress(b []byte, to memberlist.Address) (time.Time, erro
 }
 
 // Probe distinguishes the two directions, small and full packets, and streams.
-func TestProbeTellsTheWaysApart(t *testing.T) {
+func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 	all := Reach{Packet: true, Full: true, Stream: true}
 	for _, c := range []struct {
 		name        string
@@ -72,11 +72,11 @@ func TestProbeTellsTheWaysApart(t *testing.T) {
 				c.fault(w, s)
 				heard := n1.Heard("n2")
 				begin := time.Now()
-				there, err := n1.Probe(t.Context(), "n2")
+				there, err := n1.CheckLink(t.Context(), "n2")
 				if err != nil {
 					t.Fatal(err)
 				}
-				back, err := n2.Probe(t.Context(), "n1")
+				back, err := n2.CheckLink(t.Context(), "n1")
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -86,14 +86,14 @@ func TestProbeTellsTheWaysApart(t *testing.T) {
 				if there.RoundTrip, back.RoundTrip = 0, 0; there != c.there || back != c.back {
 					t.Errorf("there %+v, back %+v; want %+v and %+v", there, back, c.there, c.back)
 				}
-				if took := time.Since(begin); took > 2*2*probeStep {
+				if took := time.Since(begin); took > 2*2*echoTimeout {
 					t.Errorf("it took %v", took)
 				}
 				if n1.Heard("n2") == heard || n1.Heard("n3") != 0 {
 					t.Errorf("n1 heard %d packets of n2, before %d, and %d of n3",
 						n1.Heard("n2"), heard, n1.Heard("n3"))
 				}
-				if _, err := n1.Probe(t.Context(), "n3"); err == nil {
+				if _, err := n1.CheckLink(t.Context(), "n3"); err == nil {
 					t.Error("a process that is not there was probed")
 				}
 			})
@@ -101,11 +101,11 @@ func TestProbeTellsTheWaysApart(t *testing.T) {
 	}
 }
 
-// TestFullProbeFillsAPacket: one byte more would not fit.
-func TestFullProbeFillsAPacket(t *testing.T) {
+// TestFullEchoFillsAPacket: one byte more would not fit.
+func TestFullEchoFillsAPacket(t *testing.T) {
 	for _, size := range []int{1000, 1400, 65000} {
 		c := &Cluster{space: size - 60}
-		b := wire.Marshal(&control{Op: opProbe, Data: make([]byte, c.fullProbe())})
+		b := wire.Marshal(&control{Op: opEcho, Data: make([]byte, c.fullEchoPadding())})
 		if len(b)+frameOverhead != c.space {
 			t.Errorf("packets of %d: a frame of %d bytes, want %d", size, len(b)+frameOverhead, c.space)
 		}

@@ -18,7 +18,7 @@ func TestReadingGoesOnWhileAHandlerIsHeldUp(t *testing.T) {
 		var got []int
 		handling := false
 		var readers, started atomic.Int32
-		in := &intake{drop: func() { t.Error("one is dropped") }}
+		in := &receiveQueue{drop: func() { t.Error("one is dropped") }}
 		in.handle = func(b []byte) {
 			if handling {
 				t.Error("two at once")
@@ -36,13 +36,13 @@ func TestReadingGoesOnWhileAHandlerIsHeldUp(t *testing.T) {
 			buf := make([]byte, 2)
 			for i := range came {
 				buf[0], buf[1] = byte(i>>8), byte(i)
-				if !in.take(buf) {
+				if !in.deliver(buf) {
 					break
 				}
 			}
 			readers.Add(-1)
 		}
-		in.read = func() { go read() }
+		in.startReader = func() { go read() }
 		go read()
 		for i := range 2000 {
 			select {
@@ -70,17 +70,17 @@ func TestWhatWaitsForAHandlerIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		free := make(chan struct{})
 		handled, dropped, reads := 0, 0, 0
-		in := &intake{drop: func() { dropped++ }, read: func() { reads++ }}
+		in := &receiveQueue{drop: func() { dropped++ }, startReader: func() { reads++ }}
 		in.handle = func([]byte) {
 			<-free
 			handled++
 		}
 		stays := make(chan bool, 1)
-		go func() { stays <- in.take(make([]byte, 1000)) }()
+		go func() { stays <- in.deliver(make([]byte, 1000)) }()
 		time.Sleep(time.Second)
-		const n = 2 * maxTaken / 1000
+		const n = 2 * maxQueuedInput / 1000
 		for range n { // as the second reader does
-			if !in.take(make([]byte, 1000)) {
+			if !in.deliver(make([]byte, 1000)) {
 				t.Fatal("the second reader is told to stop")
 			}
 		}
@@ -88,7 +88,7 @@ func TestWhatWaitsForAHandlerIsBounded(t *testing.T) {
 		if <-stays {
 			t.Error("the first reader goes on, beside the second")
 		}
-		if handled+dropped != n+1 || handled-1 != maxTaken/1000 || reads != 1 {
+		if handled+dropped != n+1 || handled-1 != maxQueuedInput/1000 || reads != 1 {
 			t.Errorf("%d handled, %d dropped of %d; %d more readers", handled, dropped, n+1, reads)
 		}
 		in.close()
@@ -98,15 +98,15 @@ func TestWhatWaitsForAHandlerIsBounded(t *testing.T) {
 // At rest there is no timer, and with quick handlers no second reader.
 func TestQuickHandlersAreLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in := &intake{handle: func([]byte) {}, drop: func() {}, read: func() { t.Error("a second reader") }}
+		in := &receiveQueue{handle: func([]byte) {}, drop: func() {}, startReader: func() { t.Error("a second reader") }}
 		for range 1000 {
-			if !in.take([]byte{1}) {
+			if !in.deliver([]byte{1}) {
 				t.Fatal("the reader is told to stop")
 			}
 			time.Sleep(time.Millisecond)
 			synctest.Wait() // the timer may be due too
 		}
-		time.Sleep(3 * relieveAfter)
+		time.Sleep(3 * handOverAfter)
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		if in.watching {
