@@ -216,6 +216,6 @@ func (c *Cluster) noteMove(name string, t *processInfo, m *meta) {
 	t.moves = m.extra.Moves
 	t.since = time.Now()
 	t.died = time.Time{}
-	c.transport.moved.Store(wire, to.String())
+	c.transport.AddRedirect(wire, to)
 	c.refreshView()
 }

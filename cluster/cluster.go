@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"log"
 	"log/slog"
 	"net/netip"
 	"sync"
@@ -12,7 +11,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/transport"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -56,8 +56,8 @@ type Cluster struct {
 	events      Events
 	log         *slog.Logger
 	ml          *memberlist.Memberlist
-	transport   *transport
-	sealing     *sealing
+	transport   *transport.Transport
+	sealer      *seal.Sealer
 	keyring     *memberlist.Keyring            // memberlist's; nil without secrets
 	wire        string                         // this process's name in memberlist
 	addr        atomic.Pointer[netip.AddrPort] // the announced address
@@ -189,7 +189,8 @@ func (c *Cluster) create(ctx context.Context) error {
 	c.metaBytes = c.meta.encode()
 	var err error
 	logger := newLogBridge(c.log)
-	if c.sealing, err = newSealing(c.cfg.ClusterName, c.cfg.Secrets); err != nil {
+	c.sealer, err = seal.New(c.cfg.ClusterName, c.cfg.Secrets)
+	if err != nil {
 		return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
 	}
 	tr, err := c.openTransport(ctx, logger)
@@ -197,8 +198,9 @@ func (c *Cluster) create(ctx context.Context) error {
 		return err
 	}
 	c.transport = tr
-	c.addr.Store(&tr.advertise)
-	tr.routers.Go(func() { tr.acceptStreams(process(c.inc)) })
+	advertised := tr.Advertised()
+	c.addr.Store(&advertised)
+	tr.Serve(process(c.inc))
 	c.logSmallBuffer()
 
 	m := c.cfg.memberlistConfig()
@@ -219,69 +221,13 @@ func (c *Cluster) create(ctx context.Context) error {
 		}
 		c.keyring = m.Keyring
 	}
-	c.space = c.cfg.PacketSize - c.sealing.headerSize() - c.sealing.trailerSize() - headerOverhead
+	c.space = c.cfg.PacketSize - c.sealer.HeaderSize() - c.sealer.TrailerSize() - headerOverhead
 	c.pingTimeout = m.ProbeTimeout
 	if c.ml, err = memberlist.Create(m); err != nil {
 		_ = tr.Shutdown()
 		return fmt.Errorf("jatah: %w", err)
 	}
 	return nil
-}
-
-// openTransport decides on the addresses and opens the sockets, unless a transport was given.
-func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*transport, error) {
-	if given := c.cfg.Transport; given != nil {
-		var want netip.AddrPort
-		if c.cfg.Advertise != "" {
-			var err error
-			if want, err = parseAdvertise(ctx, c.cfg.Resolver, c.cfg.Advertise); err != nil {
-				return nil, err
-			}
-		}
-		adv, err := finalAddress(given, want)
-		if err != nil {
-			return nil, err
-		}
-		return wrapTransport(given, adv, c.receiveDatagram, func() { c.counters.dropBusy.Add(1) }), nil
-	}
-	a, err := findAddresses(ctx, c.cfg)
-	if err != nil {
-		return nil, err
-	}
-	c.bind = a.bind.Addr()
-	if c.cfg.Profile == "" && a.loopback() {
-		c.cfg.Profile = Local
-	}
-	pool := connections.FromContext(ctx, c.log)
-	t, err := listen(a.bind, pool, logger, c.receiveDatagram, func() { c.counters.dropBusy.Add(1) })
-	if err != nil {
-		return nil, fmt.Errorf("jatah: bind %s: %w", c.cfg.Bind, err)
-	}
-	port := a.advertise.Port()
-	if port == 0 {
-		port = t.port()
-	}
-	return wrapSockets(t, netip.AddrPortFrom(a.advertise.Addr(), port)), nil
-}
-
-// finalAddress asks a given transport for the address to advertise.
-func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, error) {
-	ip, port, err := t.FinalAdvertiseAddr("", 0)
-	if err != nil {
-		return want, fmt.Errorf("%w: advertise: %w", ErrConfig, err)
-	}
-	if !want.IsValid() {
-		own, _ := netip.AddrFromSlice(ip) // a malformed address is not valid
-		want = netip.AddrPortFrom(own.Unmap(), uint16(port))
-	} else if want.Port() == 0 {
-		want = netip.AddrPortFrom(want.Addr(), uint16(port))
-	}
-	if !want.IsValid() || want.Addr().IsUnspecified() {
-		return want,
-			fmt.Errorf("%w: the transport advertises %v:%d: set advertise to an address that other nodes can reach",
-				ErrConfig, ip, port)
-	}
-	return want, nil
 }
 
 // Addr is the address this node advertises. It can change: see Config.Advertise.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
 const (
@@ -59,7 +61,7 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	started := c.spawn(func() {
 		k := c.probe(addr, proofWait)
 		c.mu.Lock()
-		if k.outcome == refused {
+		if k.outcome == transport.Refused {
 			c.recordDeaths(k)
 		}
 		dead <- t.dead()
@@ -100,15 +102,15 @@ func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
 type probeResult struct {
 	addr    netip.AddrPort
 	began   time.Time
-	outcome outcome
+	outcome transport.Outcome
 	proc    uint64 // the process that answered
 }
 
 // probe asks which process listens at an address, and records any proof of death.
 func (c *Cluster) probe(a netip.AddrPort, timeout time.Duration) probeResult {
 	k := probeResult{addr: a, began: time.Now()}
-	k.outcome, k.proc = c.transport.probe(a, timeout)
-	if k.outcome == answered {
+	k.outcome, k.proc = c.transport.Probe(a, timeout)
+	if k.outcome == transport.Answered {
 		c.mu.Lock()
 		c.recordDeaths(k)
 		c.mu.Unlock()
@@ -170,7 +172,7 @@ func (c *Cluster) dropOldestProcessInfo() {
 		}
 	}
 	delete(c.processes, oldest)
-	c.transport.moved.Delete(oldest)
+	c.transport.RemoveRedirect(oldest)
 }
 
 // locate finds the record of a process that gossip names, with its present address. Called with mu held.

@@ -11,7 +11,37 @@
 //   - view: the set of members as this node sees it. Immutable.
 //   - lost: a member that failed, or that left in good order, and is still remembered.
 //   - probe: a short stream that asks which process listens at an address. It proves deaths and finds members.
-//   - seed: an address from Config.Join. Not the hash seed, by which keys and partitions are placed (seed.go).
+//     It is not one of memberlist's pings.
+//   - exchange of states: memberlist's push/pull. Two processes tell each other of all processes that they know.
+//   - seed: an address from Config.Join. Not the hash seed, by which keys and partitions are placed.
+//
+// # Files
+//
+// cluster.go has Start, Leave and Close, and config.go the settings. The other files answer five questions.
+//
+// Who is alive?
+//
+//   - peer.go takes memberlist's news, and meta.go is what each process tells of itself by gossip.
+//   - view.go makes views of that news. lost.go remembers the members that are gone, and dead.go proves deaths.
+//   - antientropy.go and unknown_sender.go repair views that gossip has missed.
+//
+// How does a node join?
+//
+//   - join.go tells the steps. names.go claims the name, and hashseed.go decides on the hash seed.
+//   - seeds.go parses Config.Join, and lookup.go resolves it. search.go probes seeds and lost members.
+//   - bind.go opens the port, and address.go chooses the address to announce.
+//
+// How does a message reach a member?
+//
+//   - packet.go has the format and the dispatch. batch.go fills packets, urgent.go bypasses that queue, and
+//     fragment.go splits large messages.
+//   - request.go repeats a request until it is answered, and serve.go carries it out at most once.
+//     control.go has the requests that this package sends for itself.
+//   - internal/seal encrypts datagrams with the keys of secrets.go. internal/transport has the sockets.
+//
+// What do the members share? register.go is a replicated map, and register_sync.go brings it to all members.
+//
+// What can an operator see? stats.go counts, linkcheck.go tests a link, and log.go translates memberlist's log.
 //
 // # Guarantees
 //
@@ -51,7 +81,6 @@
 // The goroutine that sends a message writes it to the UDP socket, and the goroutine that reads it runs the handler.
 // Messages that come during a write share the next packet (packet.go). A Request of up to 64 KiB travels as several
 // packets, and so does its answer. Anything else that exceeds a packet takes a TCP stream of memberlist.
-// request.go explains repeats, seal.go encryption, and spread.go how the register reaches all members.
 //
 // Gossip carries the metadata of each process (meta.go): its protocols, the constants that must agree, the hash seed
 // and fingerprints of its secrets. SECURITY.md says what an attacker on the network can do.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/jatah-io/jatah/cluster/internal/seal"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -47,7 +48,7 @@ func (t *tap) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error)
 func (t *tap) recorded(own bool, most int) []sentDatagram {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := slices.DeleteFunc(slices.Clone(t.sent), func(d sentDatagram) bool { return isOurs(d.b) != own })
+	all := slices.DeleteFunc(slices.Clone(t.sent), func(d sentDatagram) bool { return seal.IsDatagram(d.b) != own })
 	var some []sentDatagram
 	for i := 0; i < len(all); i += 1 + len(all)/most {
 		some = append(some, all[i])
@@ -179,16 +180,17 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 		h.talk(1)
 		before := h.state()
 		was, _ := h.dropped()
+		header := newSealer(t, "jatah", secret('a', 16)).HeaderSize()
 		sent := int64(0)
 		for _, tap := range h.taps {
 			for _, d := range tap.recorded(true, 4) {
 				for i := range d.b { // each bit of the head, one of each byte after it
 					for bit := range 8 {
-						if i >= sealedHead && bit != i%8 {
+						if i >= header && bit != i%8 {
 							continue
 						}
 						c := bytes.Clone(d.b)
-						if c[i] ^= 1 << bit; isOurs(c) {
+						if c[i] ^= 1 << bit; seal.IsDatagram(c) {
 							h.inject(c, d.to)
 							sent++
 						}
@@ -203,7 +205,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 			for _, d := range tap.recorded(false, 10) { // memberlist's: label, version, nonce and ciphertext
 				for i := range d.b {
 					c := bytes.Clone(d.b)
-					if c[i] ^= 1 << (i % 8); !isOurs(c) {
+					if c[i] ^= 1 << (i % 8); !seal.IsDatagram(c) {
 						h.inject(c, d.to)
 					}
 					h.inject(d.b[:i], d.to)
@@ -213,9 +215,9 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 		}
 		leave := wire.Marshal(&control{Op: opLeave})
 		packet := newPacket(h.nodes[0].inc, h.nodes[1].inc, frame{kindControl, 1 << 40, leave}).Bytes()
-		for _, s := range []*sealing{newSealingFor(t, "jatah"), newSealingFor(t, "jatah", secret('b', 16)),
-			newSealingFor(t, "other", secret('a', 16))} {
-			h.inject(s.sealed(packet), at(2))
+		for _, s := range []*seal.Sealer{newSealer(t, "jatah"), newSealer(t, "jatah", secret('b', 16)),
+			newSealer(t, "other", secret('a', 16))} {
+			h.inject(sealed(s, packet), at(2))
 			sent++
 		}
 		time.Sleep(20 * time.Second)

@@ -4,16 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
 const (
-	// antiEntropyEvery is how often a node compares views with some member. Jitter adds up to half of it.
-	antiEntropyEvery = 3 * time.Second
 	// maxPushPulls bounds the streams that pushPullAll has open.
 	maxPushPulls = 32
 	// joinWait bounds how long Start waits while most seeds are silent.
@@ -157,11 +156,11 @@ func (c *Cluster) seedResults() seedResults {
 	}
 	for _, a := range c.seedAddrs() {
 		pl := c.endpointAt(a)
-		if pl.outcome == untried {
+		if pl.outcome == transport.Untried {
 			s.waiting = true
 			s.exchanging = s.exchanging || pl.exchanges > 0
 		}
-		if pl.outcome != answered {
+		if pl.outcome != transport.Answered {
 			s.missed++
 		}
 		switch {
@@ -195,33 +194,4 @@ func classifyJoinError(a netip.AddrPort, err error) error {
 			ErrSecret, a)
 	}
 	return fmt.Errorf("jatah: %s: %w", a, err)
-}
-
-// antiEntropyLoop repairs views that gossip has missed, until the node leaves.
-func (c *Cluster) antiEntropyLoop() {
-	for c.sleep(antiEntropyEvery + rand.N(antiEntropyEvery/2)) {
-		c.mu.Lock()
-		gone := c.meta.State == leaving
-		c.mu.Unlock()
-		if gone {
-			return
-		}
-		c.compareDigests()
-		c.sweep()
-	}
-}
-
-// sweep drops answers that are no longer needed, and members that left long ago.
-func (c *Cluster) sweep() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, p := range c.peers {
-		p.replies.sweep()
-		p.fragments.sweep()
-	}
-	for _, p := range c.gone {
-		p.replies.sweep()
-		p.fragments.sweep()
-	}
-	c.refreshView()
 }

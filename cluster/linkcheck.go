@@ -81,16 +81,7 @@ func (c *Cluster) Heard(name string) uint64 {
 
 // ReceiveBuffer returns the requested and the actual size of the UDP receive buffer, in bytes. Both are 0 if the size
 // is unknown, as with a Transport.
-func (c *Cluster) ReceiveBuffer() (wanted, given int) {
-	if c.transport.sockets == nil {
-		return 0, 0
-	}
-	given = receiveBufferOf(c.transport.sockets.udp.UDPConn)
-	if given == 0 {
-		return 0, 0
-	}
-	return receiveBuffer, given
-}
+func (c *Cluster) ReceiveBuffer() (wanted, given int) { return c.transport.ReceiveBuffer() }
 
 // logSmallBuffer logs once if the receive buffer is smaller than requested.
 func (c *Cluster) logSmallBuffer() {
@@ -105,9 +96,4 @@ func (c *Cluster) logSmallBuffer() {
 func (c *Cluster) PacketSize() int { return c.cfg.PacketSize }
 
 // BoundPort returns the port of this node's sockets, or 0 with a Transport. Advertise may give Addr another port.
-func (c *Cluster) BoundPort() uint16 {
-	if c.transport.sockets == nil {
-		return 0
-	}
-	return c.transport.sockets.port()
-}
+func (c *Cluster) BoundPort() uint16 { return c.transport.BoundPort() }

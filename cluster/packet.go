@@ -80,13 +80,13 @@ func newPacket(from, to Incarnation, first frame) *packet {
 // sendPacket seals a packet, and writes it to the socket after a prefix. The packet must not be used afterwards.
 func (c *Cluster) sendPacket(p *peer, w *packet, prefix ...byte) {
 	defer packets.Put(w)
-	head := len(prefix) + c.sealing.headerSize()
-	size := head + w.Len() + c.sealing.trailerSize()
+	head := len(prefix) + c.sealer.HeaderSize()
+	size := head + w.Len() + c.sealer.TrailerSize()
 	w.sealed = slices.Grow(w.sealed[:0], size)[:size]
 	copy(w.sealed, prefix)
 	copy(w.sealed[head:], w.Bytes())
-	c.sealing.seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the trailer has room
-	if err := c.transport.sendDatagram(w.sealed, p.addr(), p.dest); err != nil {
+	c.sealer.Seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the trailer has room
+	if err := c.transport.SendDatagram(w.sealed, p.addr(), p.dest); err != nil {
 		c.counters.sendErrors.Add(1)
 		return
 	}
@@ -107,7 +107,7 @@ func (c *Cluster) sendStream(p *peer, w *packet) bool {
 
 // receiveDatagram takes one of our datagrams, which it may change. It does not block.
 func (c *Cluster) receiveDatagram(b []byte) {
-	b, ok := c.sealing.open(b)
+	b, ok := c.sealer.Open(b)
 	if !ok {
 		c.counters.dropForeign.Add(1)
 		return

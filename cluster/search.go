@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
 // A node searches for seeds and lost members for as long as it runs. memberlist does not: it forgets a dead node after
@@ -36,10 +38,10 @@ const (
 
 // endpoint holds the search's results for one address. Guarded by Cluster.mu.
 type endpoint struct {
-	outcome outcome   // silent also if the exchange of states failed
-	err     error     // of that exchange
-	asOf    time.Time // when the probe with this outcome began
-	proc    uint64    // the last process that has answered here
+	outcome transport.Outcome // silent also if the exchange of states failed
+	err     error             // of that exchange
+	asOf    time.Time         // when the probe with this outcome began
+	proc    uint64            // the last process that has answered here
 
 	tried     time.Time // the last probe of the search
 	exchanged time.Time // the last exchange, unless it has succeeded
@@ -113,7 +115,7 @@ func (c *Cluster) dueAddresses(now time.Time, every time.Duration) (due []netip.
 	}
 	for a, wait := range waits {
 		pl := c.endpointAt(a)
-		if own, ok := living[pl.proc]; ok && pl.outcome == answered {
+		if own, ok := living[pl.proc]; ok && pl.outcome == transport.Answered {
 			if own == a {
 				continue
 			}
@@ -150,8 +152,8 @@ func (c *Cluster) knows(proc uint64) bool {
 // So a view in which a seed has answered also shows the members that the seed knows.
 // It reports whether a process was found.
 func (c *Cluster) handleProbe(k probeResult) bool {
-	unknownAnswered := k.outcome == answered && !c.knows(k.proc)
-	needsExchange := unknownAnswered || k.outcome == garbled
+	unknownAnswered := k.outcome == transport.Answered && !c.knows(k.proc)
+	needsExchange := unknownAnswered || k.outcome == transport.Garbled
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer wake(c.progress)
@@ -161,13 +163,13 @@ func (c *Cluster) handleProbe(k probeResult) bool {
 		if time.Since(pl.exchanged) < exchangeEvery {
 			return false
 		}
-		k.outcome = answered
+		k.outcome = transport.Answered
 		if err = c.exchange(k, pl); err != nil {
-			k.outcome = silent
+			k.outcome = transport.Silent
 		}
 	}
 	if k.began.Before(pl.asOf) {
-		return k.outcome == answered
+		return k.outcome == transport.Answered
 	}
 	otherProcess := k.proc != 0 && pl.proc != k.proc
 	if otherProcess || pl.outcome != k.outcome {
@@ -179,7 +181,7 @@ func (c *Cluster) handleProbe(k probeResult) bool {
 	if otherProcess {
 		pl.proc = k.proc
 	}
-	return k.outcome == answered
+	return k.outcome == transport.Answered
 }
 
 // exchange exchanges states with the unknown process at an endpoint. Called with mu held, which it releases meanwhile.
@@ -224,7 +226,7 @@ func (c *Cluster) reached() bool {
 	hosts := map[uint64]bool{process(c.inc): true}
 	for _, a := range c.seedAddrs() {
 		pl := c.endpointAt(a)
-		ok := pl.outcome == answered || pl.outcome == refused || c.forgottenAt(a)
+		ok := pl.outcome == transport.Answered || pl.outcome == transport.Refused || c.forgottenAt(a)
 		switch {
 		case pl.proc != 0:
 			hosts[pl.proc] = hosts[pl.proc] || ok

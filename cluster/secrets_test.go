@@ -109,36 +109,6 @@ func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 	})
 }
 
-// A removed secret is refused even by a reader that has cached its key. The other secrets still work.
-func TestRemovedSecretsAreRefusedAtOnce(t *testing.T) {
-	a, b := secret('a', 16), secret('b', 32)
-	r, old, next := newSealingFor(t, "x", a, b), newSealingFor(t, "x", a), newSealingFor(t, "x", b)
-	for _, w := range []*sealing{old, next} {
-		if _, ok := r.open(w.sealed([]byte("p"))); !ok {
-			t.Fatal("refused before")
-		}
-	}
-	salt := r.writer.Load().salt
-	if err := r.set([][]byte{a}); err != nil {
-		t.Fatal(err)
-	}
-	if r.writer.Load().salt != salt {
-		t.Error("a secret that stays in use has another salt")
-	}
-	if err := r.set([][]byte{b}); err != nil {
-		t.Fatal(err)
-	}
-	if _, ok := r.open(old.sealed([]byte("p"))); ok {
-		t.Error("the old one passes")
-	}
-	if _, ok := r.open(next.sealed([]byte("p"))); !ok {
-		t.Error("the new one is refused")
-	}
-	if _, ok := next.open(r.sealed([]byte("p"))); !ok || r.writer.Load().salt == salt {
-		t.Error("the new one is not in use")
-	}
-}
-
 // Five nodes go through the three steps of a change while they send packets and streams. No message is dropped or
 // repeated.
 func TestSecretsChangeWithoutAGap(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -184,4 +185,57 @@ func BenchmarkSendRoundTrip(b *testing.B) {
 		case <-time.After(time.Second): // lost
 		}
 	}
+}
+
+// BenchmarkFlood sends 20 000 packets a second and counts the lost ones. In the case "held", the receiver stops for 30
+// ms of every 100 ms.
+func BenchmarkFlood(b *testing.B) {
+	for _, secrets := range [][][]byte{nil, {secret('a', 16)}} {
+		for _, held := range []time.Duration{0, 30 * time.Millisecond} {
+			name := "plain"
+			if secrets != nil {
+				name = "encrypted"
+			}
+			b.Run(fmt.Sprintf("%s/held=%v", name, held), func(b *testing.B) { flood(b, secrets, held) })
+		}
+	}
+}
+
+func flood(b *testing.B, secrets [][]byte, held time.Duration) {
+	const perMs = 20
+	var got atomic.Int64
+	stopped := time.Now()
+	x := startReal(b, Config{Name: "x", Bind: "127.0.0.1:0", Secrets: secrets}, Events{})
+	y := startReal(b, Config{Name: "y", Bind: "127.0.0.1:0", Secrets: secrets, Join: []string{x.Addr().String()}},
+		Events{
+			Packet: func(string, []byte) {
+				got.Add(1)
+				if held > 0 && time.Since(stopped) > 100*time.Millisecond {
+					time.Sleep(held)
+					stopped = time.Now()
+				}
+			},
+		})
+	until(b, "two members", func() bool { return len(x.View().Members) == 2 && len(y.View().Members) == 2 })
+	msg := make([]byte, 200)
+	packets := x.Stats().PacketsOut
+	b.ReportAllocs()
+	b.ResetTimer()
+	begin := time.Now()
+	for i := range b.N {
+		if i%perMs == 0 {
+			time.Sleep(time.Until(begin.Add(time.Duration(i/perMs) * time.Millisecond)))
+		}
+		if err := x.Send("y", msg); err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.StopTimer()
+	rate := float64(b.N) / time.Since(begin).Seconds()
+	for last := int64(-1); last != got.Load(); time.Sleep(300 * time.Millisecond) {
+		last = got.Load()
+	}
+	b.ReportMetric(float64(int64(b.N)-got.Load()), "lost")
+	b.ReportMetric(rate, "packets/s")
+	b.ReportMetric(float64(x.Stats().PacketsOut-packets)/float64(b.N), "packets/msg")
 }

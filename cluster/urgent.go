@@ -1,15 +1,13 @@
 package cluster
 
-import "fmt"
+import (
+	"fmt"
 
-const (
-	// urgentDatagram stands before an ordinary datagram, so that the reader can tell it apart without opening it.
-	urgentDatagram = 0xb7
-	// urgentStreams bounds the large urgent messages that are on their way to one member.
-	urgentStreams = 4
+	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
-func isUrgent(b []byte) bool { return len(b) > 0 && b[0] == urgentDatagram }
+// urgentStreams bounds the large urgent messages that are on their way to one member.
+const urgentStreams = 4
 
 // SendUrgent sends a message to a member's Events.Urgent, in a packet of its own. The message does not wait behind
 // those of Send, here or there. It may be lost, doubled or reordered. A message that is too large for a packet goes
@@ -25,7 +23,7 @@ func (c *Cluster) SendUrgent(to string, msg []byte) error {
 	}
 	w := newPacket(c.inc, p.inc, frame{kind: kindUrgent, body: msg})
 	if len(msg) < c.MaxMessage() {
-		c.sendPacket(p, w, urgentDatagram)
+		c.sendPacket(p, w, transport.UrgentPrefix)
 		return nil
 	}
 	if p.urgent.Add(1) > urgentStreams {

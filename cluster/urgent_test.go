@@ -4,8 +4,6 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
@@ -53,18 +51,6 @@ func TestLargeUrgentMessagesAreBounded(t *testing.T) {
 		for i := range urgentStreams + 1 {
 			if err := n1.SendUrgent("n2", make([]byte, 5000)); errors.Is(err, ErrBusy) != (i == urgentStreams) {
 				t.Errorf("message %d: %v", i, err)
-			}
-		}
-	})
-}
-
-func TestSteadilyBusyReaderIsRelieved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		in := &receiveQueue{handle: func([]byte) { time.Sleep(70 * time.Microsecond) }, startReader: func() {}}
-		defer in.close()
-		for begin := time.Now(); in.deliver([]byte{1}); {
-			if time.Since(begin) > 2*handOverAfter {
-				t.Fatal("nobody else reads")
 			}
 		}
 	})

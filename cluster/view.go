@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"maps"
-	"net/netip"
 	"slices"
 	"time"
 )
@@ -71,29 +70,6 @@ type snapshot struct {
 	view   *View
 	byName map[string]*peer // the process that holds each other member's name
 	byProc map[uint64]*peer // all processes alive, members or not
-}
-
-const (
-	maxLost      = 256 // lost members that are remembered; nodes may get a new name at each start
-	leftFor      = 10 * time.Minute
-	maxForgotten = 1024 // forgotten names
-)
-
-// lostMember is a Lost with the fields that other nodes need.
-type lostMember struct {
-	addr  netip.AddrPort
-	inc   Incarnation
-	claim uint64
-	since time.Time
-	left  bool
-}
-
-// dropsBefore says which of two lost members is forgotten first: one that has left, and then the older one.
-func (l lostMember) dropsBefore(other lostMember) bool {
-	if l.left != other.left {
-		return l.left
-	}
-	return l.since.Before(other.since)
 }
 
 // View returns the current view.
@@ -193,44 +169,6 @@ func (p *peer) replaces(o *peer) bool {
 		return p.meta.Started > o.meta.Started
 	}
 	return p.meta.outranks(&o.meta)
-}
-
-// noteLost remembers members that are gone and forgets those that are back. Called with mu held.
-func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
-	for name, p := range old.byName {
-		if s.byName[name] == nil && c.forgotten[name] != p.proc {
-			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc, claim: p.meta.Claim, since: now, left: p.left}
-			c.speedUpSearch()
-		}
-	}
-	for name := range s.byName {
-		delete(c.lost, name)
-	}
-	if c.meta.State == active {
-		delete(c.lost, c.cfg.Name) // it was kept for its claim
-	}
-	c.boundLost(now)
-}
-
-// boundLost drops members that left long ago, and the oldest ones beyond maxLost. Called with mu held.
-func (c *Cluster) boundLost(now time.Time) {
-	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool { return l.left && now.Sub(l.since) > leftFor })
-	for len(c.lost) > maxLost {
-		var oldest string
-		for name, l := range c.lost {
-			if oldest == "" || l.dropsBefore(c.lost[oldest]) {
-				oldest = name
-			}
-		}
-		c.log.Warn("cluster: too many lost members, forgetting the oldest", "node", oldest)
-		delete(c.lost, oldest)
-	}
-	for name := range c.forgotten {
-		if len(c.forgotten) <= maxForgotten {
-			break
-		}
-		delete(c.forgotten, name)
-	}
 }
 
 // fillView writes the members, the lost members and the agreed times into v. Called with mu held.

@@ -1,6 +1,6 @@
 //go:build !linux || 386
 
-package cluster
+package transport
 
 import "net"
 

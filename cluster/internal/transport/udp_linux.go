@@ -1,6 +1,6 @@
 //go:build !386
 
-package cluster
+package transport
 
 import (
 	"encoding/binary"

@@ -1,4 +1,15 @@
-package cluster
+// Package seal turns the packets of a cluster into datagrams, with encryption or with a checksum.
+//
+// Our packets share a socket with memberlist's and never enter its queues. The first byte tells them apart. In
+// memberlist's packets it is 244 with a label, and below 20 without one.
+//
+//	plain:  0xb5, length of the label, label, CRC-32C of the packet, packet
+//	sealed: 0xb6, salt (16), nonce (12), packet under AES-GCM, tag (16)
+//
+// The key is HKDF-SHA256 of the secret, the salt and the label. So only a cluster with the same name and secret can
+// read the packet, and our nonces cannot collide with memberlist's. Each process draws its own salt. A nonce is a
+// counter and 32 random bits. Only those bits protect a virtual machine that is cloned while it runs.
+package seal
 
 import (
 	"bytes"
@@ -13,15 +24,6 @@ import (
 	"sync/atomic"
 )
 
-// Our packets share a socket with memberlist's and never enter its queues. The first byte tells them apart. In
-// memberlist's packets it is 244 with a label, and below 20 without one.
-//
-//	plain:  0xb5, length of the label, label, CRC-32C of the packet, packet
-//	sealed: 0xb6, salt (16), nonce (12), packet under AES-GCM, tag (16)
-//
-// The key is HKDF-SHA256 of the secret, the salt and the label. So only a cluster with the same name and secret can
-// read the packet, and our nonces cannot collide with memberlist's. Each process draws its own salt. A nonce is a
-// counter and 32 random bits. Only those bits protect a virtual machine that is cloned while it runs.
 const (
 	plainDatagram  = 0xb5
 	sealedDatagram = 0xb6
@@ -37,40 +39,41 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// isOurs says whether a datagram is one of this package's.
-func isOurs(b []byte) bool {
+// IsDatagram says whether a datagram is one of this package's.
+func IsDatagram(b []byte) bool {
 	if len(b) == 0 {
 		return false
 	}
 	return b[0] == plainDatagram || b[0] == sealedDatagram
 }
 
-// sealing encrypts and decrypts the datagrams of one process. It is safe for concurrent use.
-type sealing struct {
+// Sealer encrypts and decrypts the datagrams of one process. It is safe for concurrent use.
+type Sealer struct {
 	label   string
 	plain   bool // there is no secret; never changes
 	secrets atomic.Pointer[[][]byte]
-	writer  atomic.Pointer[sealer]
+	writer  atomic.Pointer[sendKey]
 
 	reading     sync.Mutex // guards the fields below
 	readers     map[[saltSize]byte]cipher.AEAD
 	readersFrom *[][]byte // the secrets from which readers were derived
 }
 
-// sealer makes datagrams under one salt.
-type sealer struct {
+// sendKey makes datagrams under one salt.
+type sendKey struct {
 	salt  [saltSize]byte
 	aead  cipher.AEAD
 	count atomic.Uint64
 }
 
-func newSealing(label string, secrets [][]byte) (*sealing, error) {
-	s := &sealing{label: label, plain: len(secrets) == 0, readers: make(map[[saltSize]byte]cipher.AEAD)}
-	return s, s.set(secrets)
+// New returns the sealer of a cluster with this name. Without secrets it adds only a checksum.
+func New(label string, secrets [][]byte) (*Sealer, error) {
+	s := &Sealer{label: label, plain: len(secrets) == 0, readers: make(map[[saltSize]byte]cipher.AEAD)}
+	return s, s.SetSecrets(secrets)
 }
 
-// set changes the secrets. Calls must not overlap. A removed secret is refused from the next datagram on.
-func (s *sealing) set(secrets [][]byte) error {
+// SetSecrets changes the secrets. Calls must not overlap. A removed secret is refused from the next datagram on.
+func (s *Sealer) SetSecrets(secrets [][]byte) error {
 	before := s.secrets.Load()
 	s.secrets.Store(&secrets)
 	if before != nil && len(secrets) > 0 && bytes.Equal((*before)[0], secrets[0]) {
@@ -79,25 +82,25 @@ func (s *sealing) set(secrets [][]byte) error {
 	return s.renew()
 }
 
-// accepted returns the secrets. The caller must not change them.
-func (s *sealing) accepted() [][]byte { return *s.secrets.Load() }
+// Secrets returns the secrets. The caller must not change them.
+func (s *Sealer) Secrets() [][]byte { return *s.secrets.Load() }
 
 // renew begins to seal under another salt.
-func (s *sealing) renew() error {
+func (s *Sealer) renew() error {
 	if s.plain {
 		return nil
 	}
-	w := &sealer{}
+	w := &sendKey{}
 	_, _ = rand.Read(w.salt[:]) // never fails, see crypto/rand
 	var err error
-	if w.aead, err = s.key(s.accepted()[0], w.salt[:]); err != nil {
+	if w.aead, err = s.key(s.Secrets()[0], w.salt[:]); err != nil {
 		return err
 	}
 	s.writer.Store(w)
 	return nil
 }
 
-func (s *sealing) key(secret, salt []byte) (cipher.AEAD, error) {
+func (s *Sealer) key(secret, salt []byte) (cipher.AEAD, error) {
 	key, err := hkdf.Key(sha256.New, secret, salt, "jatah datagram\x00"+s.label, len(secret))
 	if err != nil {
 		return nil, err
@@ -109,26 +112,26 @@ func (s *sealing) key(secret, salt []byte) (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-// headerSize is how many bytes come before the packet in a datagram.
-func (s *sealing) headerSize() int {
+// HeaderSize is how many bytes come before the packet in a datagram.
+func (s *Sealer) HeaderSize() int {
 	if !s.plain {
 		return sealedHead
 	}
 	return 1 + 1 + len(s.label) + crc32.Size
 }
 
-// trailerSize is how many bytes come after the packet in a datagram.
-func (s *sealing) trailerSize() int {
+// TrailerSize is how many bytes come after the packet in a datagram.
+func (s *Sealer) TrailerSize() int {
 	if !s.plain {
 		return tagSize
 	}
 	return 0
 }
 
-// seal turns b into a datagram. b holds spare bytes for the header, and then the packet.
+// Seal turns b into a datagram. b holds spare bytes for the header, and then the packet.
 // It works in place, but may reallocate b to append the trailer.
-func (s *sealing) seal(b []byte) []byte {
-	head := s.headerSize()
+func (s *Sealer) Seal(b []byte) []byte {
+	head := s.HeaderSize()
 	w := s.writer.Load()
 	if w == nil {
 		b[0], b[1] = plainDatagram, byte(len(s.label))
@@ -144,9 +147,9 @@ func (s *sealing) seal(b []byte) []byte {
 	return w.aead.Seal(b[:head], nonce, b[head:], nil)
 }
 
-// open returns the packet in a datagram, and overwrites the datagram. It returns false if the datagram is damaged, or
+// Open returns the packet in a datagram, and overwrites the datagram. It returns false if the datagram is damaged, or
 // has another cluster name or an unknown secret.
-func (s *sealing) open(b []byte) ([]byte, bool) {
+func (s *Sealer) Open(b []byte) ([]byte, bool) {
 	if s.plain {
 		return s.openPlain(b)
 	}
@@ -186,8 +189,8 @@ func (s *sealing) open(b []byte) ([]byte, bool) {
 	return nil, false
 }
 
-func (s *sealing) openPlain(b []byte) ([]byte, bool) {
-	head := s.headerSize()
+func (s *Sealer) openPlain(b []byte) ([]byte, bool) {
+	head := s.HeaderSize()
 	if len(b) < head || b[0] != plainDatagram {
 		return nil, false
 	}

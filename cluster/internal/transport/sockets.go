@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/jatah-io/jatah/cluster/internal/seal"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/openfiles"
 )
@@ -51,8 +52,7 @@ type sockets struct {
 	wg      sync.WaitGroup
 }
 
-// listen opens the sockets of bind. Our datagrams go to handle, one at a time except for urgent ones.
-// handle may use and change b during the call. drop counts what found no room.
+// listen opens the sockets of bind.
 // With port 0 the kernel chooses a port for TCP. That port may be taken for UDP, so listen tries a few times.
 func listen(
 	bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func(b []byte), drop func(),
@@ -139,7 +139,7 @@ func (t *sockets) readPackets() {
 		case n == 0:
 		case isUrgent(buf[:n]):
 			t.in.handle(buf[1:n])
-		case isOurs(buf[:n]):
+		case seal.IsDatagram(buf[:n]):
 			if !t.in.deliver(buf[:n]) {
 				return
 			}

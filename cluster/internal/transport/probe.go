@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"bytes"
@@ -24,25 +24,26 @@ const (
 	firstByteWait = 5 * time.Second
 )
 
-// outcome is the result of a probe.
-type outcome uint8
+// Outcome is the result of a probe.
+type Outcome uint8
 
+// The outcomes.
 const (
-	untried  outcome = iota
-	silent           // no answer in time, or no route
-	refused          // the host says that nobody listens
-	garbled          // something listens that does not know probes, such as another version
-	answered         // a process has named itself
+	Untried  Outcome = iota
+	Silent           // no answer in time, or no route
+	Refused          // the host says that nobody listens
+	Garbled          // something listens that does not know probes, such as another version
+	Answered         // a process has named itself
 )
 
-// probe returns the outcome, and the process if one has answered.
-func (t *transport) probe(a netip.AddrPort, timeout time.Duration) (outcome, uint64) {
+// Probe asks which process listens at an address. It returns the outcome, and the process if one answers.
+func (t *Transport) Probe(a netip.AddrPort, timeout time.Duration) (Outcome, uint64) {
 	deadline := time.Now().Add(timeout)
 	conn, err := t.DialTimeout(a.String(), timeout)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return refused, 0
+		return Refused, 0
 	} else if err != nil {
-		return silent, 0
+		return Silent, 0
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(deadline)
@@ -50,19 +51,23 @@ func (t *transport) probe(a netip.AddrPort, timeout time.Duration) (outcome, uin
 	b := make([]byte, len(probeReply)+8)
 	_, err = io.ReadFull(conn, b)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return silent, 0
+		return Silent, 0
 	}
 	if proc, ok := bytes.CutPrefix(b, []byte(probeReply)); ok && err == nil {
-		return answered, binary.BigEndian.Uint64(proc)
+		return Answered, binary.BigEndian.Uint64(proc)
 	}
-	return garbled, 0
+	return Garbled, 0
 }
 
 // StreamCh gives memberlist all streams except probes.
-func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
+func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// acceptStreams takes all streams until Shutdown.
-func (t *transport) acceptStreams(proc uint64) {
+// Serve begins to accept streams, until Shutdown. It answers probes with the process proc. Call it once.
+func (t *Transport) Serve(proc uint64) {
+	t.routers.Go(func() { t.acceptStreams(proc) })
+}
+
+func (t *Transport) acceptStreams(proc uint64) {
 	reply := binary.BigEndian.AppendUint64([]byte(probeReply), proc)
 	for {
 		select {
@@ -75,7 +80,7 @@ func (t *transport) acceptStreams(proc uint64) {
 }
 
 // routeStream answers a probe, and passes any other stream to memberlist.
-func (t *transport) routeStream(conn net.Conn, reply []byte) {
+func (t *Transport) routeStream(conn net.Conn, reply []byte) {
 	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
 	defer stop()
 	_ = conn.SetDeadline(time.Now().Add(firstByteWait))

@@ -1,0 +1,178 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"net/netip"
+	"strings"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/cluster/internal/transport"
+	"github.com/jatah-io/jatah/internal/connections"
+)
+
+// addresses holds the address that a node listens on and the one that it announces.
+type addresses struct {
+	bind      netip.AddrPort
+	advertise netip.AddrPort // port 0: that of bind
+}
+
+// loopback reports that no other machine can reach either address.
+func (a addresses) loopback() bool {
+	return a.bind.Addr().IsLoopback() && a.advertise.Addr().IsLoopback()
+}
+
+// CheckAddresses returns the error that a start with c would give about its settings and about the addresses of this
+// host. It opens no socket for listening.
+func CheckAddresses(ctx context.Context, c Config) error {
+	c, err := c.withDefaults()
+	if err == nil {
+		_, err = findAddresses(ctx, c)
+	}
+	return err
+}
+
+// findAddresses chooses the addresses to bind and to advertise.
+func findAddresses(ctx context.Context, c Config) (addresses, error) {
+	var a addresses
+	var err error
+	if a.bind, err = oneAddress(ctx, c.Resolver, "bind", c.Bind); err != nil {
+		return a, err
+	}
+	everywhere := a.bind.Addr().IsUnspecified()
+	switch {
+	case c.Advertise != "":
+		a.advertise, err = parseAdvertise(ctx, c.Resolver, c.Advertise)
+		if err != nil {
+			return a, err
+		}
+		if a.advertise.Addr().IsLoopback() && !a.bind.Addr().IsLoopback() {
+			return a, fmt.Errorf("%w: advertise %s is a loopback address but bind is %s: "+
+				"set advertise to an address others can reach",
+				ErrConfig, c.Advertise, c.Bind)
+		}
+	case everywhere:
+		ip, err := firstAddress(c, a.bind.Addr())
+		if err != nil {
+			return a, fmt.Errorf("%w: bind is %s and %w: set advertise to an address that other nodes can reach",
+				ErrConfig, c.Bind, err)
+		}
+		a.advertise = netip.AddrPortFrom(ip, 0)
+	default:
+		a.advertise = netip.AddrPortFrom(a.bind.Addr(), 0)
+	}
+	if !a.loopback() && len(c.Secrets) == 0 && !c.Insecure {
+		return a, fmt.Errorf("%w: bind %s can be reached from other machines: set a secret (16, 24 or 32 bytes), "+
+			"or set insecure to run without one",
+			ErrConfig, c.Bind)
+	}
+	return a, nil
+}
+
+// parseAdvertise reads "host" or "host:port". The default port is the bound one.
+func parseAdvertise(ctx context.Context, r Resolver, s string) (netip.AddrPort, error) {
+	if ip, err := netip.ParseAddr(s); err == nil { // A bare address has no port, even if it has colons.
+		return checkAdvertise(netip.AddrPortFrom(ip.Unmap(), 0), s)
+	}
+	if !strings.Contains(s, ":") || strings.HasSuffix(s, "]") {
+		s += ":0"
+	}
+	a, err := oneAddress(ctx, r, "advertise", s)
+	if err != nil {
+		return a, err
+	}
+	return checkAdvertise(a, s)
+}
+
+func checkAdvertise(a netip.AddrPort, s string) (netip.AddrPort, error) {
+	if ip := a.Addr(); ip.IsUnspecified() || ip.IsMulticast() {
+		return a, fmt.Errorf("%w: advertise %s is not the address of a single node: "+
+			"set advertise to an address that other nodes can reach", ErrConfig, s)
+	}
+	return a, nil
+}
+
+// oneAddress reads "host:port" where host may be a name; an empty host is all interfaces.
+func oneAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrPort, error) {
+	host, port, err := splitHostPort(setting, s)
+	if err != nil {
+		return netip.AddrPort{}, err
+	}
+	if host == "" {
+		if setting != "bind" {
+			return netip.AddrPort{}, fmt.Errorf("%w: %s %q has no host", ErrConfig, setting, s)
+		}
+		return netip.AddrPortFrom(netip.IPv4Unspecified(), port), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	addrs, err := lookupHost(ctx, r, host, port)
+	if err != nil {
+		return netip.AddrPort{}, fmt.Errorf("%w: %s %q: %w", ErrConfig, setting, s, err)
+	}
+	if len(addrs) == 0 {
+		return netip.AddrPort{}, fmt.Errorf("%w: %s %q has no address", ErrConfig, setting, s)
+	}
+	// A name such as "localhost" has both IP families. Choose the one that all nodes can reach.
+	for _, a := range addrs {
+		if a.Addr().Is4() {
+			return a, nil
+		}
+	}
+	return addrs[0], nil
+}
+
+// openTransport decides on the addresses and opens the sockets, unless a transport was given.
+func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*transport.Transport, error) {
+	countDrop := func() { c.counters.dropBusy.Add(1) }
+	if given := c.cfg.Transport; given != nil {
+		var want netip.AddrPort
+		if c.cfg.Advertise != "" {
+			var err error
+			if want, err = parseAdvertise(ctx, c.cfg.Resolver, c.cfg.Advertise); err != nil {
+				return nil, err
+			}
+		}
+		adv, err := finalAddress(given, want)
+		if err != nil {
+			return nil, err
+		}
+		return transport.Wrap(given, adv, c.receiveDatagram, countDrop), nil
+	}
+	a, err := findAddresses(ctx, c.cfg)
+	if err != nil {
+		return nil, err
+	}
+	c.bind = a.bind.Addr()
+	if c.cfg.Profile == "" && a.loopback() {
+		c.cfg.Profile = Local
+	}
+	pool := connections.FromContext(ctx, c.log)
+	t, err := transport.Listen(a.bind, a.advertise, pool, logger, c.receiveDatagram, countDrop)
+	if err != nil {
+		return nil, fmt.Errorf("jatah: bind %s: %w", c.cfg.Bind, err)
+	}
+	return t, nil
+}
+
+// finalAddress asks a given transport for the address to advertise.
+func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, error) {
+	ip, port, err := t.FinalAdvertiseAddr("", 0)
+	if err != nil {
+		return want, fmt.Errorf("%w: advertise: %w", ErrConfig, err)
+	}
+	if !want.IsValid() {
+		own, _ := netip.AddrFromSlice(ip) // a malformed address is not valid
+		want = netip.AddrPortFrom(own.Unmap(), uint16(port))
+	} else if want.Port() == 0 {
+		want = netip.AddrPortFrom(want.Addr(), uint16(port))
+	}
+	if !want.IsValid() || want.Addr().IsUnspecified() {
+		return want,
+			fmt.Errorf("%w: the transport advertises %v:%d: set advertise to an address that other nodes can reach",
+				ErrConfig, ip, port)
+	}
+	return want, nil
+}

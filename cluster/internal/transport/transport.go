@@ -1,0 +1,237 @@
+// Package transport moves the datagrams and streams of a cluster, over sockets or over a given memberlist.Transport.
+//
+// memberlist and package cluster share one port. This package tells their traffic apart by the first byte.
+// It passes the cluster's datagrams to a handler, answers probes itself, and gives everything else to memberlist.
+// It knows nothing of members, and does not look into datagrams.
+package transport
+
+import (
+	"bytes"
+	"context"
+	"log"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/internal/connections"
+)
+
+// streamTimeout bounds the life of a stream we dialled. memberlist sets no deadline when it
+// sends a message over one, and a peer that stops reading would hold the sender for ever.
+const streamTimeout = 30 * time.Second
+
+// UrgentPrefix stands before a datagram that must not wait behind others. The handler gets the datagram without it.
+const UrgentPrefix = 0xb7
+
+func isUrgent(b []byte) bool { return len(b) > 0 && b[0] == UrgentPrefix }
+
+// Transport wraps the real transport and adds three things. Our datagrams bypass memberlist. The caller chooses the
+// advertised address. Shutdown does not wait for running dials and writes. It is safe for concurrent use.
+type Transport struct {
+	memberlist.Transport
+	aware     memberlist.NodeAwareTransport // the wrapped transport, if it takes names of nodes
+	sockets   *sockets                      // the wrapped transport, if it is our sockets
+	packets   chan *memberlist.Packet       // memberlist's packets, if sockets is nil
+	streams   chan net.Conn                 // memberlist's streams
+	routers   sync.WaitGroup
+	advertise netip.AddrPort // at the start
+	moved     sync.Map       // wire name to "host:port", for processes with a new address
+
+	ctx    context.Context // ended by Shutdown
+	cancel context.CancelFunc
+	once   sync.Once
+}
+
+// Wrap wraps a given transport. It takes out our datagrams before they reach memberlist's queue.
+// handle and drop are as for Listen.
+func Wrap(t memberlist.Transport, advertise netip.AddrPort, handle func([]byte), drop func()) *Transport {
+	w := newTransport(t, advertise)
+	w.aware, _ = t.(memberlist.NodeAwareTransport)
+	w.packets = make(chan *memberlist.Packet)
+	queue := make(chan []byte, datagramQueue)
+	w.routers.Go(func() { w.routePackets(queue, handle, drop) })
+	w.routers.Go(func() {
+		for b := range queue {
+			handle(b)
+		}
+	})
+	return w
+}
+
+// Listen opens the sockets of bind. If advertise has port 0, the bound port is advertised.
+//
+// Our datagrams go to handle, one at a time except for urgent ones. handle may use and change b during the call.
+// drop is called for each datagram that finds no room.
+func Listen(
+	bind, advertise netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func(b []byte), drop func(),
+) (*Transport, error) {
+	s, err := listen(bind, pool, logger, handle, drop)
+	if err != nil {
+		return nil, err
+	}
+	if advertise.Port() == 0 {
+		advertise = netip.AddrPortFrom(advertise.Addr(), s.port())
+	}
+	t := newTransport(s, advertise)
+	t.sockets = s
+	return t, nil
+}
+
+func newTransport(t memberlist.Transport, advertise netip.AddrPort) *Transport {
+	w := &Transport{Transport: t, advertise: advertise, streams: make(chan net.Conn)}
+	w.ctx, w.cancel = context.WithCancel(context.Background())
+	return w
+}
+
+// datagramQueue is how many datagrams of a given transport wait for their handler.
+const datagramQueue = 2048
+
+// routePackets handles urgent datagrams itself, queues our other ones, and passes the rest to memberlist.
+func (t *Transport) routePackets(queue chan<- []byte, handle func([]byte), drop func()) {
+	defer close(queue)
+	for {
+		select {
+		case p := <-t.Transport.PacketCh():
+			if isUrgent(p.Buf) {
+				handle(p.Buf[1:])
+				continue
+			}
+			if seal.IsDatagram(p.Buf) {
+				select {
+				case queue <- p.Buf:
+				default:
+					drop()
+				}
+				continue
+			}
+			select {
+			case t.packets <- p:
+			case <-t.ctx.Done():
+				return
+			}
+		case <-t.ctx.Done():
+			return
+		}
+	}
+}
+
+// PacketCh returns the packets for memberlist.
+func (t *Transport) PacketCh() <-chan *memberlist.Packet {
+	if t.packets == nil {
+		return t.Transport.PacketCh()
+	}
+	return t.packets
+}
+
+// SendDatagram sends one of our datagrams and does not keep b.
+func (t *Transport) SendDatagram(b []byte, to netip.AddrPort, node memberlist.Address) error {
+	if t.sockets != nil {
+		return t.sockets.write(b, to)
+	}
+	_, err := t.WriteToAddress(bytes.Clone(b), node)
+	return err
+}
+
+// Advertised returns the address that was advertised at the start.
+func (t *Transport) Advertised() netip.AddrPort { return t.advertise }
+
+// BoundPort returns the port of the sockets, or 0 for a given transport.
+func (t *Transport) BoundPort() uint16 {
+	if t.sockets == nil {
+		return 0
+	}
+	return t.sockets.port()
+}
+
+// ReceiveBuffer returns the requested and the actual size of the UDP receive buffer, in bytes.
+// Both are 0 if the size is unknown.
+func (t *Transport) ReceiveBuffer() (wanted, given int) {
+	if t.sockets == nil {
+		return 0, 0
+	}
+	given = receiveBufferOf(t.sockets.udp.UDPConn)
+	if given == 0 {
+		return 0, 0
+	}
+	return receiveBuffer, given
+}
+
+// FinalAdvertiseAddr gives memberlist the advertised address.
+func (t *Transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
+}
+
+// AddRedirect sends all traffic for the process with this memberlist name to a new address.
+func (t *Transport) AddRedirect(name string, to netip.AddrPort) { t.moved.Store(name, to.String()) }
+
+// RemoveRedirect undoes AddRedirect.
+func (t *Transport) RemoveRedirect(name string) { t.moved.Delete(name) }
+
+// redirect gives the present address of a process.
+func (t *Transport) redirect(to memberlist.Address) memberlist.Address {
+	if addr, ok := t.moved.Load(to.Name); ok {
+		to.Addr = addr.(string)
+	}
+	return to
+}
+
+// WriteToAddress sends a datagram to the present address of a process.
+func (t *Transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	to = t.redirect(to)
+	if t.aware != nil {
+		return t.aware.WriteToAddress(b, to)
+	}
+	return t.Transport.WriteTo(b, to.Addr)
+}
+
+// DialTimeout opens a stream to an address.
+func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
+	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
+}
+
+// DialAddressTimeout opens a stream to the present address of a process. Shutdown closes the stream.
+func (t *Transport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	to = t.redirect(to)
+	var conn net.Conn
+	var err error
+	switch {
+	case t.sockets != nil:
+		d := net.Dialer{Timeout: timeout}
+		conn, err = d.DialContext(t.ctx, "tcp", to.Addr)
+	case t.aware != nil:
+		conn, err = t.aware.DialAddressTimeout(to, timeout)
+	default:
+		conn, err = t.Transport.DialTimeout(to.Addr, timeout)
+	}
+	if err != nil {
+		return nil, err
+	}
+	_ = conn.SetDeadline(time.Now().Add(streamTimeout))
+	return &trackedConn{conn, context.AfterFunc(t.ctx, func() { _ = conn.Close() })}, nil
+}
+
+// Shutdown is safe to call twice. After a failed start, both memberlist and the cluster call it.
+func (t *Transport) Shutdown() error {
+	var err error
+	t.once.Do(func() {
+		t.cancel()
+		err = t.Transport.Shutdown()
+		t.routers.Wait()
+	})
+	return err
+}
+
+// trackedConn is a stream that Shutdown can end.
+type trackedConn struct {
+	net.Conn
+	untrack func() bool
+}
+
+func (c *trackedConn) Close() error {
+	c.untrack()
+	return c.Conn.Close()
+}

@@ -1,0 +1,210 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// ErrAlive means that Forget was called for a living member.
+var ErrAlive = errors.New("jatah: member is alive")
+
+const (
+	maxLost      = 256 // lost members that are remembered; nodes may get a new name at each start
+	leftFor      = 10 * time.Minute
+	maxForgotten = 1024 // forgotten names
+)
+
+// lostMember is a Lost with the fields that other nodes need.
+type lostMember struct {
+	addr  netip.AddrPort
+	inc   Incarnation
+	claim uint64
+	since time.Time
+	left  bool
+}
+
+// dropsBefore says which of two lost members is forgotten first: one that has left, and then the older one.
+func (l lostMember) dropsBefore(other lostMember) bool {
+	if l.left != other.left {
+		return l.left
+	}
+	return l.since.Before(other.since)
+}
+
+// noteLost remembers members that are gone and forgets those that are back. Called with mu held.
+func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
+	for name, p := range old.byName {
+		if s.byName[name] == nil && c.forgotten[name] != p.proc {
+			c.lost[name] = lostMember{addr: p.addr(), inc: p.inc, claim: p.meta.Claim, since: now, left: p.left}
+			c.speedUpSearch()
+		}
+	}
+	for name := range s.byName {
+		delete(c.lost, name)
+	}
+	if c.meta.State == active {
+		delete(c.lost, c.cfg.Name) // it was kept for its claim
+	}
+	c.boundLost(now)
+}
+
+// boundLost drops members that left long ago, and the oldest ones beyond maxLost. Called with mu held.
+func (c *Cluster) boundLost(now time.Time) {
+	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool { return l.left && now.Sub(l.since) > leftFor })
+	for len(c.lost) > maxLost {
+		var oldest string
+		for name, l := range c.lost {
+			if oldest == "" || l.dropsBefore(c.lost[oldest]) {
+				oldest = name
+			}
+		}
+		c.log.Warn("cluster: too many lost members, forgetting the oldest", "node", oldest)
+		delete(c.lost, oldest)
+	}
+	for name := range c.forgotten {
+		if len(c.forgotten) <= maxForgotten {
+			break
+		}
+		delete(c.forgotten, name)
+	}
+}
+
+// forgetTimeout is how long Forget goes on telling one member.
+const forgetTimeout = 5 * time.Second
+
+// Forget drops a lost member, here at once and at the other members as they hear of it.
+// That counts as proof of its death: see Dead. Errors: ErrAlive, ErrUnknownMember if it is not lost.
+func (c *Cluster) Forget(name string) error {
+	c.mu.Lock()
+	l, ok := c.lost[name]
+	if !ok || name == c.cfg.Name {
+		c.mu.Unlock()
+		if _, ok := c.View().Member(name); ok {
+			return fmt.Errorf("%w: %q", ErrAlive, name)
+		}
+		return fmt.Errorf("%w: %q is not lost", ErrUnknownMember, name)
+	}
+	c.forget(name, process(l.inc))
+	c.mu.Unlock()
+	c.refreshView()
+	c.spawn(func() {
+		ctx, cancel := context.WithTimeout(c.ctx, forgetTimeout)
+		defer cancel()
+		// A member that misses this message learns the news from its next exchange of states.
+		_ = c.sendControlAll(ctx, c.livePeers(), control{Op: opForget, Name: name, Proc: process(l.inc)})
+	})
+	return nil
+}
+
+// forget drops a lost process, and keeps other nodes' reports from bringing it back. If this node notices the failure
+// only later, the process does not count as lost then. Called with mu held.
+func (c *Cluster) forget(name string, proc uint64) {
+	if checkName(name) != nil {
+		return
+	}
+	if l, ok := c.lost[name]; ok && process(l.inc) == proc {
+		delete(c.lost, name)
+	}
+	c.forgotten[name] = proc
+}
+
+// sharedState travels with memberlist's exchange of states. It tells a newcomer about lost and forgotten members.
+type sharedState struct {
+	Lost      []sharedLost
+	Forgotten []sharedName
+}
+
+type sharedLost struct {
+	Name        string
+	Addr        string
+	Incarnation Incarnation
+	Claim       uint64
+	Age         time.Duration // not a time of day, because clocks differ
+	Left        bool
+}
+
+type sharedName struct {
+	Name string
+	Proc uint64
+}
+
+func (c *Cluster) localState() []byte {
+	now := time.Now()
+	var s sharedState
+	c.mu.Lock()
+	for name, l := range c.lost {
+		s.Lost = append(s.Lost, sharedLost{
+			Name: name, Addr: l.addr.String(), Incarnation: l.inc, Claim: l.claim, Age: now.Sub(l.since), Left: l.left,
+		})
+	}
+	for name, proc := range c.forgotten {
+		s.Forgotten = append(s.Forgotten, sharedName{Name: name, Proc: proc})
+	}
+	c.mu.Unlock()
+	return wire.Marshal(&s)
+}
+
+// mergeState merges another node's sharedState. memberlist calls it without its lock.
+func (c *Cluster) mergeState(b []byte) {
+	var s sharedState
+	if err := wire.Unmarshal(b, &s); err != nil {
+		c.counters.dropMalformed.Add(1)
+		return
+	}
+	now := time.Now()
+	c.mu.Lock()
+	for _, f := range s.Forgotten {
+		if !c.aliveLocked(f.Proc) {
+			c.forget(f.Name, f.Proc)
+		}
+	}
+	for _, l := range s.Lost {
+		c.mergeLost(l, now)
+	}
+	c.boundLost(now)
+	c.mu.Unlock()
+	c.refreshView()
+}
+
+// mergeLost merges another node's report of a lost member. A known loss keeps its time, or repeated reports would keep
+// it young for ever. Called with mu held.
+func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
+	proc := process(l.Incarnation)
+	if p := c.peers[proc]; p != nil && l.Left {
+		p.left = true // memberlist lists it as alive until gossip has brought its leave
+	}
+	addr, err := netip.ParseAddrPort(l.Addr)
+	malformed := err != nil || checkName(l.Name) != nil || l.Age < 0
+	forgotten := c.forgotten[l.Name] == proc
+	self := l.Name == c.cfg.Name && proc == process(c.meta.Incarnation)
+	alive := self || c.aliveLocked(proc)
+	if malformed || forgotten || alive {
+		return
+	}
+	t := c.processInfoOf(l.Name, proc, addr)
+	if l.Left {
+		t.left = true
+	}
+	got := lostMember{addr: addr, inc: l.Incarnation, claim: l.Claim, since: now.Add(-l.Age), left: l.Left}
+	known, ok := c.lost[l.Name]
+	switch {
+	case !ok, known.claim < got.claim:
+		c.lost[l.Name] = got
+	case process(known.inc) == proc && got.left && !known.left:
+		known.left = true // its leave reached others and not us
+		c.lost[l.Name] = known
+	}
+}
+
+// aliveLocked reports whether a process is alive. If a later process holds its name, the next rebuild drops the name
+// from the lost members.
+func (c *Cluster) aliveLocked(proc uint64) bool {
+	p := c.peers[proc]
+	return p != nil && p.live()
+}
