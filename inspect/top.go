@@ -88,8 +88,8 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 		}
 		t.Answered = append(t.Answered, r.Node)
 		for _, l := range a.Limits {
-			used[l.Name] = append(used[l.Name], l.Used.summary())
-			refused[l.Name] = append(refused[l.Name], l.Refused.summary())
+			used[l.Name] = append(used[l.Name], l.Used)
+			refused[l.Name] = append(refused[l.Name], l.Refused)
 		}
 	}
 	for name := range used {
@@ -107,8 +107,12 @@ func mergeTop(name string, used, refused []topk.Summary, count int) LimitTop {
 			if x.Count == 0 || len(ks) == count {
 				break
 			}
-			a, b := u.Find(x.Key), r.Find(x.Key)
-			ks = append(ks, TopKey{x.Key, a.Count, a.Rate, a.Error, b.Count, b.Rate, b.Error})
+			use, refusals := u.Find(x.Key), r.Find(x.Key)
+			ks = append(ks, TopKey{
+				Key:  x.Key,
+				Used: use.Count, UsedRate: use.Rate, UsedError: use.Error,
+				Refused: refusals.Count, RefusedRate: refusals.Rate, RefusedError: refusals.Error,
+			})
 		}
 		return ks
 	}
@@ -131,16 +135,19 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 	slices.Sort(names)
 	n.parts.Engine.CountAll()
 	var a topAnswer
-	room, named := topBytes/max(1, 2*len(names)), 0
+	const limitOverhead = 50 // bytes of a topLimit, without its name and its keys
+	bytesPerList := topBytes / max(1, 2*len(names))
+	nameBytes := 0
 	for _, name := range names {
 		l, ok := n.parts.Engine.Lookup(name)
-		if named += len(name) + 50; !ok || named > topNames {
+		nameBytes += len(name) + limitOverhead
+		if !ok || nameBytes > topNames {
 			continue
 		}
 		used, refused := l.Top()
-		used.Cut(math.MaxInt, room)
-		refused.Cut(math.MaxInt, room)
-		a.Limits = append(a.Limits, topLimit{name, countsOf(&used), countsOf(&refused)})
+		used.Cut(math.MaxInt, bytesPerList)
+		refused.Cut(math.MaxInt, bytesPerList)
+		a.Limits = append(a.Limits, topLimit{Name: name, Used: used, Refused: refused})
 	}
 	return wire.Marshal(&a), nil
 }

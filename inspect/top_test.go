@@ -36,8 +36,9 @@ func alone(t *testing.T) *Node {
 // Any answer is refused or merged, and never makes a count negative.
 func FuzzTopAnswer(f *testing.F) {
 	for _, a := range []topAnswer{{},
-		{Limits: []topLimit{{Name: "api", Used: topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 1, 2}}},
-			Refused: topCounts{Span: 1e9, Sample: 1}}}}} {
+		{Limits: []topLimit{{Name: "api",
+			Used:    topk.Summary{Span: 1e9, Sample: 1, Items: []topk.Item{{Key: "a", Count: 1, Error: 2}}},
+			Refused: topk.Summary{Span: 1e9, Sample: 1}}}}} {
 		b := wire.Marshal(&a)
 		f.Add(b)
 	}
@@ -50,8 +51,8 @@ func FuzzTopAnswer(f *testing.F) {
 			return
 		}
 		for _, l := range a.Limits {
-			s := l.Used.summary()
-			top := mergeTop(l.Name, []topk.Summary{s, s}, []topk.Summary{l.Refused.summary()}, MaxTop)
+			s := l.Used
+			top := mergeTop(l.Name, []topk.Summary{s, s}, []topk.Summary{l.Refused}, MaxTop)
 			for _, x := range append(top.Used, top.Refused...) {
 				if x.Used < 0 || x.UsedError < 0 || x.Refused < 0 || x.RefusedError < 0 || !(x.UsedRate >= 0) {
 					t.Errorf("%+v", x)
@@ -63,23 +64,23 @@ func FuzzTopAnswer(f *testing.F) {
 
 func TestTopAnswersThatCannotBe(t *testing.T) {
 	good := func() topAnswer {
-		c := topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 1, 2}}}
-		return topAnswer{Limits: []topLimit{{Name: "api", Used: c, Refused: topCounts{Span: 1e9, Sample: 1}}}}
+		c := topk.Summary{Span: 1e9, Sample: 1, Items: []topk.Item{{Key: "a", Count: 1, Error: 2}}}
+		return topAnswer{Limits: []topLimit{{Name: "api", Used: c, Refused: topk.Summary{Span: 1e9, Sample: 1}}}}
 	}
 	for name, spoil := range map[string]func(a *topAnswer){
 		"twice":        func(a *topAnswer) { a.Limits = append(a.Limits, a.Limits[0]) },
 		"other":        func(a *topAnswer) { a.Limits[0].Name = "other" },
 		"no name":      func(a *topAnswer) { a.Limits[0].Name = "" },
 		"span":         func(a *topAnswer) { a.Limits[0].Used.Span = 0 },
-		"long span":    func(a *topAnswer) { a.Limits[0].Refused.Span = int64(topk.Window) + 1 },
+		"long span":    func(a *topAnswer) { a.Limits[0].Refused.Span = topk.Window + 1 },
 		"sample":       func(a *topAnswer) { a.Limits[0].Used.Sample = 0 },
 		"floor":        func(a *topAnswer) { a.Limits[0].Used.Floor = -1 },
-		"count":        func(a *topAnswer) { a.Limits[0].Used.Keys[0].Count = -1 },
-		"error":        func(a *topAnswer) { a.Limits[0].Used.Keys[0].Error = -1 },
-		"empty key":    func(a *topAnswer) { a.Limits[0].Used.Keys[0].Key = "" },
-		"long key":     func(a *topAnswer) { a.Limits[0].Used.Keys[0].Key = strings.Repeat("x", keys.Max+1) },
-		"key twice":    func(a *topAnswer) { a.Limits[0].Used.Keys = slices.Repeat(a.Limits[0].Used.Keys, 2) },
-		"many keys":    func(a *topAnswer) { a.Limits[0].Used.Keys = make([]topCount, 2*topk.Keys+1) },
+		"count":        func(a *topAnswer) { a.Limits[0].Used.Items[0].Count = -1 },
+		"error":        func(a *topAnswer) { a.Limits[0].Used.Items[0].Error = -1 },
+		"empty key":    func(a *topAnswer) { a.Limits[0].Used.Items[0].Key = "" },
+		"long key":     func(a *topAnswer) { a.Limits[0].Used.Items[0].Key = strings.Repeat("x", keys.Max+1) },
+		"key twice":    func(a *topAnswer) { a.Limits[0].Used.Items = slices.Repeat(a.Limits[0].Used.Items, 2) },
+		"many keys":    func(a *topAnswer) { a.Limits[0].Used.Items = make([]topk.Item, 2*topk.Keys+1) },
 		"nothing done": nil,
 	} {
 		a := good()
@@ -120,8 +121,8 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		}
 	}
 	fill("api")
-	if a := ask("api"); len(a.Limits[0].Used.Keys) < 200 || len(a.Limits[0].Refused.Keys) < 200 {
-		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Keys), len(a.Limits[0].Refused.Keys))
+	if a := ask("api"); len(a.Limits[0].Used.Items) < 200 || len(a.Limits[0].Refused.Items) < 200 {
+		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Items), len(a.Limits[0].Refused.Items))
 	}
 	for i := range 5000 {
 		if _, err := n.parts.Engine.Define(hybrid.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i),
@@ -191,7 +192,8 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 		More: map[string][]string{"x": {"y", "z"}, "y": nil}}
 	l := limit{Name: "api", Used: c, Refused: c, More: []byte("more")}
 	b := wire.Marshal(&answer{Limits: []limit{l}, More: []limit{l}})
-	known := topCounts{Span: 1e9, Sample: 1, Keys: []topCount{{"a", 3, 2}, {"b", 2, 0}}}
+	known := topk.Summary{Span: 1e9, Sample: 1,
+		Items: []topk.Item{{Key: "a", Count: 3, Error: 2, Rate: 3}, {Key: "b", Count: 2, Rate: 2}}}
 	want := topAnswer{Limits: []topLimit{{"api", known, known}}}
 	if a, err := readTop(b, "api"); err != nil || !reflect.DeepEqual(a, want) {
 		t.Errorf("%+v, %v", a, err)

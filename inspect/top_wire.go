@@ -3,7 +3,6 @@ package inspect
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/internal/node/keys"
@@ -30,36 +29,7 @@ type topAnswer struct {
 
 type topLimit struct {
 	Name          string
-	Used, Refused topCounts
-}
-
-type topCounts struct {
-	Span   int64 // ns
-	Sample int64
-	Floor  int64
-	Keys   []topCount
-}
-
-type topCount struct {
-	Key          string
-	Count, Error int64
-}
-
-func countsOf(s *topk.Summary) topCounts {
-	c := topCounts{Span: int64(s.Span), Sample: s.Sample, Floor: s.Floor}
-	for _, x := range s.Items {
-		c.Keys = append(c.Keys, topCount{x.Key, x.Count, x.Error})
-	}
-	return c
-}
-
-func (c *topCounts) summary() topk.Summary {
-	s := topk.Summary{Span: time.Duration(c.Span), Sample: c.Sample, Floor: c.Floor}
-	for _, x := range c.Keys {
-		s.Items = append(s.Items,
-			topk.Item{Key: x.Key, Count: x.Count, Error: x.Error, Rate: float64(x.Count) / s.Span.Seconds()})
-	}
-	return s
+	Used, Refused topk.Summary
 }
 
 var errTop = errors.New("its list of top keys cannot be read")
@@ -72,21 +42,30 @@ func readTop(b []byte, limit string) (a topAnswer, err error) {
 	seen := map[string]bool{}
 	for i := range a.Limits {
 		l := &a.Limits[i]
-		if seen[l.Name] || l.Name == "" || limit != "" && l.Name != limit || !l.Used.valid() || !l.Refused.valid() {
+		askedFor := limit == "" || l.Name == limit
+		validName := askedFor && l.Name != "" && !seen[l.Name]
+		if !validName || !validSummary(&l.Used) || !validSummary(&l.Refused) {
 			return a, fmt.Errorf("%w: %w", askall.ErrAnswer, errTop)
 		}
 		seen[l.Name] = true
+		l.Used.SetRates()
+		l.Refused.SetRates()
 	}
 	return a, nil
 }
 
-func (c *topCounts) valid() bool {
-	if c.Span <= 0 || c.Span > int64(topk.Window) || c.Sample < 1 || c.Floor < 0 || len(c.Keys) > 2*topk.Keys {
+// validSummary reports whether an honest member could have sent s.
+func validSummary(s *topk.Summary) bool {
+	if s.Span <= 0 || s.Span > topk.Window {
+		return false
+	}
+	if s.Sample < 1 || s.Floor < 0 || len(s.Items) > 2*topk.Keys {
 		return false
 	}
 	seen := map[string]bool{}
-	for _, x := range c.Keys {
-		if x.Key == "" || len(x.Key) > keys.Max || seen[x.Key] || x.Count < 0 || x.Error < 0 {
+	for _, x := range s.Items {
+		validKey := x.Key != "" && len(x.Key) <= keys.Max && !seen[x.Key]
+		if !validKey || x.Count < 0 || x.Error < 0 {
 			return false
 		}
 		seen[x.Key] = true

@@ -27,12 +27,12 @@ const (
 type Recent struct {
 	every atomic.Int64 // N of the sampling, a power of two; notes of at least N are always recorded
 
-	mu        sync.Mutex
-	left      int // of the budget
-	sampled   [2]int64
-	this, was *Sketch // this window and the one before
-	start     int64   // of this window
-	born      int64
+	mu                sync.Mutex
+	left              int // of the budget
+	sampled           [2]int64
+	current, previous *Sketch // this window and the one before
+	start             int64   // of this window
+	born              int64
 }
 
 // NewRecent returns an empty Recent that starts at now.
@@ -53,16 +53,17 @@ func (r *Recent) Note(key string, n int64) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.this == nil {
-		r.this = NewSketch(Keys)
+	if r.current == nil {
+		r.current = NewSketch(Keys)
 	}
-	r.this.Add(key, n)
+	r.current.Add(key, n)
 	r.spend()
 }
 
 // spend takes one note off the budget.
 func (r *Recent) spend() {
-	if r.left--; r.left <= 0 {
+	r.left--
+	if r.left <= 0 {
 		r.left = Budget / 2
 		r.setEvery(min(2*r.every.Load(), maxEvery))
 	}
@@ -77,7 +78,7 @@ func (r *Recent) setEvery(n int64) {
 func (r *Recent) Tick(now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.turn(now)
+	r.rotate(now)
 	if every := r.every.Load(); every > 1 && r.left > Budget/2 {
 		r.every.Store(every / 2) // at the higher rate about half of the budget would have been used
 	}
@@ -91,26 +92,30 @@ func (r *Recent) Sampling() bool { return r.every.Load() > 1 }
 func (r *Recent) Bytes() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.this.bytes() + r.was.bytes()
+	return r.current.bytes() + r.previous.bytes()
 }
 
 // Restart forgets all counts. Summaries then cover the time since now.
 func (r *Recent) Restart(now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.this, r.was, r.start, r.born = nil, nil, now, now
+	r.current, r.previous = nil, nil
+	r.start, r.born = now, now
 }
 
-// turn begins new windows up to now.
-func (r *Recent) turn(now int64) {
+// rotate begins new windows up to now.
+func (r *Recent) rotate(now int64) {
 	if now-r.start < int64(Window) {
 		return
 	}
-	far := now-r.start >= 2*int64(Window)
-	r.this, r.was = nil, r.this
+	missedWindow := now-r.start >= 2*int64(Window)
+	r.previous = r.current
+	r.current = nil
 	r.sampled = [2]int64{r.every.Load(), r.sampled[0]}
-	if r.start += int64(Window); far { // nobody ticked for long
-		r.start, r.was = now, nil
+	r.start += int64(Window)
+	if missedWindow { // nobody ticked for long
+		r.start = now
+		r.previous = nil
 	}
 }
 
@@ -119,35 +124,36 @@ func (r *Recent) turn(now int64) {
 func (r *Recent) Summary(now int64) Summary {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.turn(now)
+	r.rotate(now)
 	part := min(max(1-float64(now-r.start)/float64(Window), 0), 1)
 	s := Summary{
 		Span:   min(max(time.Duration(now-r.born), time.Second), Window),
 		Sample: max(r.sampled[0], r.every.Load(), 1),
-		Floor:  add(r.this.Floor(), ceil(part, r.was.Floor())),
+		Floor:  add(r.current.Floor(), ceil(part, r.previous.Floor())),
 	}
-	if r.was != nil && len(r.was.slots) > 0 {
+	if r.previous != nil && len(r.previous.slots) > 0 {
 		s.Sample = max(s.Sample, r.sampled[1])
 	}
-	one := func(key string) {
-		least, most := r.this.bounds(key)
-		before, atMost := r.was.bounds(key)
-		least, most = add(least, int64(part*float64(before))), add(most, ceil(part, atMost))
+	addItem := func(key string) {
+		least, most := r.current.bounds(key)
+		before, atMost := r.previous.bounds(key)
+		least = add(least, int64(part*float64(before)))
+		most = add(most, ceil(part, atMost))
 		s.Items = append(s.Items, Item{Key: key, Count: least, Error: max(most-least, 0)})
 	}
-	if r.this != nil {
-		for i := range r.this.slots {
-			one(r.this.slots[i].key)
+	if r.current != nil {
+		for i := range r.current.slots {
+			addItem(r.current.slots[i].key)
 		}
 	}
-	if r.was != nil && part > 0 {
-		for i := range r.was.slots {
-			if key := r.was.slots[i].key; r.this == nil || !r.this.has(key) {
-				one(key)
+	if r.previous != nil && part > 0 {
+		for i := range r.previous.slots {
+			if key := r.previous.slots[i].key; r.current == nil || !r.current.has(key) {
+				addItem(key)
 			}
 		}
 	}
-	s.rate()
+	s.SetRates()
 	s.sort()
 	return s
 }

@@ -29,22 +29,20 @@ func NewSketch(k int) *Sketch {
 
 // Add adds n to a key in O(log k), and ignores n below 1. It keeps a copy of the key.
 func (s *Sketch) Add(key string, n int64) {
-	if i, ok := s.index[key]; ok || n <= 0 {
-		s.more(i, n)
+	if n <= 0 {
 		return
 	}
-	s.insert(strings.Clone(key), n) // its bytes may belong to a request
-}
-
-// more adds n to a kept key, and ignores n below 1.
-func (s *Sketch) more(i uint32, n int64) {
-	if n > 0 {
-		x := &s.slots[i]
-		x.count = add(x.count, n)
-		s.down(x.pos)
+	i, kept := s.index[key]
+	if !kept {
+		s.insert(strings.Clone(key), n) // its bytes may belong to a request
+		return
 	}
+	x := &s.slots[i]
+	x.count = add(x.count, n)
+	s.down(x.pos)
 }
 
+// insert adds a new key. In a full sketch it replaces the smallest key, and inherits its count.
 func (s *Sketch) insert(key string, n int64) {
 	if len(s.slots) < s.k {
 		i := uint32(len(s.slots))
@@ -60,7 +58,9 @@ func (s *Sketch) insert(key string, n int64) {
 	s.keyBytes += len(key) - len(x.key)
 	delete(s.index, x.key)
 	s.index[key] = i
-	x.key, x.inherited, x.count = key, x.count, add(x.count, n)
+	x.key = key
+	x.inherited = x.count
+	x.count = add(x.count, n)
 	s.down(0)
 }
 

@@ -216,8 +216,8 @@ func TestFloodOfKeys(t *testing.T) {
 		}
 	}
 	s := r.Summary(now)
-	if len(s.Items) > Keys || len(r.this.index) > Keys || cap(r.this.slots) > 2*Keys {
-		t.Errorf("%d keys are listed, %d kept, room for %d", len(s.Items), len(r.this.index), cap(r.this.slots))
+	if len(s.Items) > Keys || len(r.current.index) > Keys || cap(r.current.slots) > 2*Keys {
+		t.Errorf("%d keys are listed, %d kept, room for %d", len(s.Items), len(r.current.index), cap(r.current.slots))
 	}
 	if x := s.Items[0]; x.Key != "attacker" || x.Count < int64(n/100) || x.Count > int64(n/33) {
 		t.Errorf("first comes %.20q with %d; the attacker had %d", x.Key, x.Count, n/50)

@@ -8,6 +8,7 @@ import (
 )
 
 // Summary holds the counts of a span of time that ends now.
+// It travels between nodes as it is, so a new field must come last, here and in Item.
 type Summary struct {
 	Span   time.Duration // the time that the counts cover, at most Window
 	Sample int64         // 1: exact. N: one in N was recorded, so a count is off by about sqrt(count*N)
@@ -19,11 +20,11 @@ type Summary struct {
 type Item struct {
 	Key          string
 	Count, Error int64
-	Rate         float64 // Count per second
+	Rate         float64 `msgpack:"-"` // Count per second
 }
 
-// rate computes the rates from the counts and the span.
-func (s *Summary) rate() {
+// SetRates computes the rates from the counts and the span. Rates are not sent, so the receiver calls it too.
+func (s *Summary) SetRates() {
 	for i := range s.Items {
 		s.Items[i].Rate = float64(s.Items[i].Count) / s.Span.Seconds()
 	}
@@ -40,7 +41,8 @@ func (s *Summary) sort() {
 func (s *Summary) Cut(n, limit int) {
 	keep := 0
 	for size := 0; keep < min(n, len(s.Items)); keep++ {
-		if size += s.Items[keep].Size(); size > limit {
+		size += s.Items[keep].Size()
+		if size > limit {
 			break
 		}
 	}
@@ -73,15 +75,20 @@ func Merge(all []Summary) Summary {
 	}
 	sums := map[string]*sum{}
 	for _, s := range all {
-		m.Span, m.Sample, m.Floor = max(m.Span, s.Span), max(m.Sample, s.Sample), add(m.Floor, max(s.Floor, 0))
+		floor := max(s.Floor, 0)
+		m.Span = max(m.Span, s.Span)
+		m.Sample = max(m.Sample, s.Sample)
+		m.Floor = add(m.Floor, floor)
 		for _, x := range s.Items {
 			y := sums[x.Key]
 			if y == nil {
 				y = &sum{Item: Item{Key: x.Key}}
 				sums[x.Key] = y
 			}
-			y.Count, y.Error, y.Rate = add(y.Count, x.Count), add(y.Error, x.Error), y.Rate+x.Rate
-			y.listed = add(y.listed, max(s.Floor, 0))
+			y.Count = add(y.Count, x.Count)
+			y.Error = add(y.Error, x.Error)
+			y.Rate += x.Rate
+			y.listed = add(y.listed, floor)
 		}
 	}
 	for _, y := range sums {

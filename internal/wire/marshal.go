@@ -11,7 +11,8 @@ import (
 )
 
 // Marshal encodes a message that is not hot. A struct becomes the array of its exported fields, so a later version may
-// add fields at its end. v must consist of structs, slices, strings, numbers and booleans.
+// add fields at its end. A field with the tag `msgpack:"-"` is left out.
+// v must consist of structs, slices, strings, numbers and booleans.
 func Marshal(v any) []byte {
 	var w Writer
 	e := w.encoder()
@@ -39,30 +40,37 @@ func (r *Reader) value(v reflect.Value) {
 	switch kind := v.Kind(); {
 	case r.err != nil:
 	case kind == reflect.Struct:
-		n := r.Array()
-		for i := range v.NumField() {
-			if v.Field(i).CanSet() {
-				n--
-				r.value(v.Field(i))
-			}
-		}
-		if n < 0 {
-			r.malformed(fmt.Errorf("%v lacks %d fields", v.Type(), -n))
-		}
-		r.skip(n)
+		r.fields(v)
 	case kind == reflect.String:
 		v.SetString(r.String())
 	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
 		v.SetBytes(bytes.Clone(r.Blob()))
 	case kind == reflect.Slice:
-		for i, n := 0, r.Array(); i < n && r.err == nil; i++ {
-			v.Grow(1)
+		n := r.Array()
+		for i := 0; i < n && r.err == nil; i++ {
+			v.Grow(1) // one at a time, because n may be a lie
 			v.SetLen(i + 1)
 			r.value(v.Index(i))
 		}
 	default:
 		r.malformed(r.dec.DecodeValue(v))
 	}
+}
+
+// fields reads a struct, and skips the fields that a later version has added.
+func (r *Reader) fields(v reflect.Value) {
+	unread := r.Array()
+	for i := range v.NumField() {
+		field := v.Type().Field(i)
+		if field.IsExported() && field.Tag.Get("msgpack") != "-" {
+			unread--
+			r.value(v.Field(i))
+		}
+	}
+	if unread < 0 {
+		r.malformed(fmt.Errorf("%v lacks %d fields", v.Type(), -unread))
+	}
+	r.skip(unread)
 }
 
 // skip passes over n values. It needs no stack, however deep they are.
@@ -93,7 +101,8 @@ func (w *Writer) Named(v any) error {
 // Named reads what Writer.Named wrote, which must end the input. A field that v lacks is an error.
 func (r *Reader) Named(v any) {
 	rest := r.all[len(r.all)-r.src.Len():]
-	if r.skip(1); r.More() { // this pass proves all lengths
+	r.skip(1) // this pass proves all lengths
+	if r.More() {
 		r.malformed(errors.New("bytes after the end"))
 	}
 	if r.err == nil {

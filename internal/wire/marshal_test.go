@@ -36,6 +36,22 @@ func TestFieldsOfLaterVersionsAreSkipped(t *testing.T) {
 	}
 }
 
+func TestTaggedFieldsAreLeftOut(t *testing.T) {
+	type tagged struct {
+		First   int
+		Derived int `msgpack:"-"`
+		Last    int
+	}
+	b := Marshal(tagged{1, 2, 3})
+	if want := Marshal([]int{1, 3}); !bytes.Equal(b, want) {
+		t.Errorf("wrote %x, want %x", b, want)
+	}
+	var got tagged
+	if err := Unmarshal(b, &got); err != nil || got != (tagged{1, 0, 3}) {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
 func FuzzUnmarshal(f *testing.F) {
 	f.Add(Marshal(message{Items: []item{{"a", 1, []byte("d")}}}))
 	f.Add([]byte{0x92, 0xdd, 0xff, 0xff, 0xff, 0xff})
