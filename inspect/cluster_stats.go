@@ -1,10 +1,8 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
@@ -40,16 +38,17 @@ func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
 	}
 	var c ClusterStats
 	for _, r := range n.parts.Topics.AskAll(ctx, statsTopic, nil) {
-		if r.Err == nil {
-			var s NodeStats
-			if s, r.Err = readStats(r.Node, r.Answer); r.Err == nil {
-				c.Nodes = append(c.Nodes, s)
-				continue
-			}
+		var s NodeStats
+		err := r.Err
+		if err == nil {
+			s, err = readStats(r.Node, r.Answer)
 		}
-		if errors.Is(r.Err, askall.ErrUnknownTopic) {
+		switch {
+		case err == nil:
+			c.Nodes = append(c.Nodes, s)
+		case errors.Is(err, askall.ErrUnknownTopic):
 			c.Unknown = append(c.Unknown, r.Node)
-		} else {
+		default:
 			c.Missing = append(c.Missing, r.Node)
 		}
 	}
@@ -66,25 +65,6 @@ func (n *Node) NodeStats() NodeStats {
 func (n *Node) answerStats(context.Context, string, []byte) ([]byte, error) {
 	s := n.NodeStats()
 	a := wireOf(&s)
-	busy := func(l *wireLimit) (all uint64) {
-		for _, c := range l.Counts {
-			all += c
-		}
-		return all
-	}
-	size := 0
-	for i := range a.Limits {
-		size += a.Limits[i].size()
-	}
-	if size > statsBytes {
-		slices.SortStableFunc(a.Limits, func(x, y wireLimit) int { return cmp.Compare(busy(&y), busy(&x)) })
-		size = 0
-		for i := range a.Limits {
-			if size += a.Limits[i].size(); size > statsBytes {
-				a.Omitted, a.Limits = len(a.Limits)-i, a.Limits[:i]
-				break
-			}
-		}
-	}
+	a.omitIdlestLimits()
 	return wire.Marshal(&a), nil
 }

@@ -95,7 +95,7 @@ func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
 		c   *checkup
 		err error
 	}
-	questions := [][]byte{{byPacket}, n.beyondPacket([]byte{byStream})}
+	questions := [][]byte{{byPacket}, n.padForStream([]byte{byStream})}
 	if node == n.parts.Name {
 		questions = questions[:1]
 	}
@@ -126,8 +126,8 @@ func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
 	return nil, first
 }
 
-// beyondPacket pads b with spaces so that it fits no packet and goes over a stream.
-func (n *Node) beyondPacket(b []byte) []byte {
+// padForStream pads b with spaces so that it fits no packet and goes over a stream.
+func (n *Node) padForStream(b []byte) []byte {
 	if n.parts.Cluster == nil {
 		return b
 	}
@@ -142,13 +142,14 @@ func (n *Node) answerDoctor(ctx context.Context, _ string, question []byte) ([]b
 		return nil, err
 	}
 	now := time.Now()
-	c.Wall, c.Took = now.UnixNano(), now.Sub(begin)
+	c.Wall = now.UnixNano()
+	c.Took = now.Sub(begin)
 	b, err := json.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("jatah: doctor: %w", err)
 	}
 	if len(question) > 0 && question[0] == byStream {
-		b = n.beyondPacket(b)
+		b = n.padForStream(b)
 	}
 	return b, nil
 }
@@ -215,20 +216,19 @@ func ordered(all []Finding) []Finding {
 		return cmp.Compare(a.Check, b.Check)
 	})
 	var out []Finding
-	for i := 0; i < len(all); {
-		j := i
-		for j < len(all) && all[j].Check == all[i].Check && all[j].Note == all[i].Note {
-			j++
+	for len(all) > 0 {
+		first := all[0]
+		end := slices.IndexFunc(all, func(f Finding) bool { return f.Check != first.Check || f.Note != first.Note })
+		if end < 0 {
+			end = len(all)
 		}
-		some := all[i:min(j, i+mostFindings)]
-		out = append(out, some...)
-		if more := j - i - len(some); more > 0 {
-			f := Finding{Check: all[i].Check, Note: all[i].Note,
+		out = append(out, all[:min(end, mostFindings)]...)
+		if more := end - mostFindings; more > 0 {
+			out = append(out, Finding{Check: first.Check, Note: first.Note,
 				Problem: fmt.Sprintf("There are %d more findings of this kind.", more),
-				Advice:  "Fix these first, then ask again."}
-			out = append(out, f)
+				Advice:  "Fix these first, then ask again."})
 		}
-		i = j
+		all = all[end:]
 	}
 	return out
 }

@@ -28,7 +28,7 @@ type checkup struct {
 	Settings map[string]string // settings that should be the same on all nodes
 	Links    []link            // to each other member; sorted
 
-	Seat *seat // nil: it runs alone
+	TableStatus *tableStatus `json:"Seat"` // nil: it runs alone. Older members know only the tag
 
 	Wall int64         // Unix time of the answer, ns
 	Took time.Duration // from the question to the answer
@@ -45,7 +45,7 @@ type checkup struct {
 	StateFailures             uint64
 	Redis                     RedisStats
 
-	ahead, unsure time.Duration // how far its clock is ahead of the asker's, and the uncertainty
+	ahead, uncertainty time.Duration // how far its clock is ahead of the asker's, and the uncertainty
 }
 
 // link is one member as another member sees it.
@@ -59,12 +59,12 @@ type link struct {
 
 // compareClock estimates the offset of the member's clock. It assumes that both directions take equally long.
 func (c *checkup) compareClock(sent, got time.Time) {
-	c.unsure = max(0, got.Sub(sent)-c.Took) / 2
-	c.ahead = time.Unix(0, c.Wall).Sub(got.Round(0)) + c.unsure
+	c.uncertainty = max(0, got.Sub(sent)-c.Took) / 2
+	c.ahead = time.Unix(0, c.Wall).Sub(got.Round(0)) + c.uncertainty
 }
 
-// mostProbes is how many members are probed at a time.
-const mostProbes = 32
+// maxLinkChecks is how many links are checked at a time.
+const maxLinkChecks = 32
 
 // examine checks this node and its links to all other members.
 func (n *Node) examine(ctx context.Context) checkup {
@@ -74,25 +74,32 @@ func (n *Node) examine(ctx context.Context) checkup {
 		c.Limits[l.Name] = digestLimit(l)
 	}
 	c.Files, c.FilesMax = openFiles()
-	c.MemoryUsed, c.MemoryMax = goMemory(), memoryBound()
+	c.MemoryUsed = goMemory()
+	c.MemoryMax = memoryBound()
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
 		c.MemoryGo = uint64(limit)
 	}
 	s := n.Stats()
-	c.Asks, c.AsksTimedOut, c.StateFailures = s.Ask.Sent, s.Ask.TimedOut, s.StateFailures
+	c.Asks = s.Ask.Sent
+	c.AsksTimedOut = s.Ask.TimedOut
+	c.StateFailures = s.StateFailures
 	c.Redis = s.Redis
 	if n.parts.Cluster == nil {
 		return c
 	}
-	c.Settings, c.Seat = n.shared(), n.seat()
-	c.Addr, c.PacketSize = n.parts.Cluster.Addr().String(), n.parts.Cluster.PacketSize()
-	if c.BufferWanted, c.BufferGiven = n.parts.Cluster.ReceiveBuffer(); c.BufferWanted > 0 {
+	c.Settings = n.sharedSettings()
+	c.TableStatus = n.tableStatus()
+	c.Addr = n.parts.Cluster.Addr().String()
+	c.PacketSize = n.parts.Cluster.PacketSize()
+	c.BufferWanted, c.BufferGiven = n.parts.Cluster.ReceiveBuffer()
+	if c.BufferWanted > 0 {
 		c.BufferDrops = droppedByKernel(n.parts.Cluster.BoundPort())
 	}
 	v := n.parts.Cluster.View()
 	c.Members = c.Members[:0]
 	for _, m := range v.Members {
-		if c.Members = append(c.Members, m.Name); m.Name == n.parts.Name {
+		c.Members = append(c.Members, m.Name)
+		if m.Name == n.parts.Name {
 			c.Protocol = m.Protocol
 		}
 	}
@@ -108,7 +115,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 		}
 	}
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, mostProbes)
+	slots := make(chan struct{}, maxLinkChecks)
 	for i := range links {
 		wg.Go(func() {
 			slots <- struct{}{}
@@ -126,13 +133,15 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	}
 	for i := range links {
 		l := &links[i]
-		l.Heard, l.Silent = n.parts.Cluster.Heard(l.To)-l.Heard, silent[l.To]
+		heardBefore := l.Heard
+		l.Heard = n.parts.Cluster.Heard(l.To) - heardBefore
+		l.Silent = silent[l.To]
 	}
 	return links
 }
 
-// shared returns the settings that should be the same on all nodes, by their names in the configuration file.
-func (n *Node) shared() map[string]string {
+// sharedSettings returns the settings that should be the same on all nodes, by their names in the configuration file.
+func (n *Node) sharedSettings() map[string]string {
 	yes := func(b bool) string {
 		if b {
 			return "set"
@@ -172,7 +181,8 @@ func dropZero(fields map[string]any) {
 	for name, v := range fields {
 		switch v := v.(type) {
 		case map[string]any:
-			if dropZero(v); len(v) == 0 {
+			dropZero(v)
+			if len(v) == 0 {
 				delete(fields, name)
 			}
 		case []any:

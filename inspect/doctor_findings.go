@@ -107,85 +107,21 @@ func (w *review) checkMembers() {
 // checkViews looks for members that some see and others do not.
 func (w *review) checkViews() {
 	for _, name := range w.names() {
-		var blind []string
+		var missedBy []string
 		for _, by := range w.names() {
 			if _, found := slices.BinarySearch(w.reports[by].Members, name); !found {
-				blind = append(blind, by)
+				missedBy = append(missedBy, by)
 			}
 		}
-		if len(blind) > 0 {
-			both := append(slices.Clone(blind), name)
+		if len(missedBy) > 0 {
+			both := append(slices.Clone(missedBy), name)
 			slices.Sort(both)
 			w.problem("views", both, fmt.Sprintf("%s is not seen as a member by %s, though others see it.",
-				name, list(blind)),
+				name, list(missedBy)),
 				"This is normal for a few seconds after a start or a network fault. If it lasts, "+
 					"open TCP and UDP between them, and see their logs.")
 		}
 	}
-}
-
-// link returns the report of member from about member to, or nil.
-func (w *review) link(from, to string) *link {
-	if r := w.reports[from]; r != nil {
-		if i := slices.IndexFunc(r.Links, func(l link) bool { return l.To == to }); i >= 0 {
-			return &r.Links[i]
-		}
-	}
-	return nil
-}
-
-// checkLink checks one direction between two members. A firewall may block only one direction.
-func (w *review) checkLink(from string, l *link) {
-	back := w.link(l.To, from)
-	packets := l.Reach.Packet || back != nil && back.Heard > 0
-	both := []string{from, l.To}
-	slices.Sort(both)
-	addr := l.Addr
-	if r := w.reports[l.To]; r != nil && r.Addr != "" {
-		addr = r.Addr
-	}
-	switch {
-	case !packets && !l.Reach.Stream && back != nil && (back.Reach.Packet || l.Heard > 0):
-		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s; the other direction works.", from, l.To),
-			fmt.Sprintf("Open UDP and TCP from %s to %s in firewalls and network policies.", w.at(from), addr))
-	case !packets && !l.Reach.Stream && back == nil:
-		w.problem("packets", both,
-			fmt.Sprintf("%s gets no answer from %s over UDP or TCP. It is unknown which direction fails.", from, l.To),
-			fmt.Sprintf("Open UDP and TCP from %s to %s and back, if %s runs.", w.at(from), addr, l.To))
-	case !packets && !l.Reach.Stream:
-		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s.", from, l.To),
-			fmt.Sprintf("Open UDP and TCP from %s to %s.", w.at(from), addr))
-	case !packets:
-		w.problem("packets", both, fmt.Sprintf("UDP packets from %s do not arrive at %s; TCP does.", from, l.To),
-			fmt.Sprintf("Open UDP from %s to %s in firewalls, network policies and security groups. In Kubernetes, "+
-				"list the port with protocol UDP too.", w.at(from), addr))
-	case l.Reach.Packet && !l.Reach.Full:
-		size := w.reports[from].PacketSize
-		w.problem("full_packets", both,
-			fmt.Sprintf("UDP packets of %d bytes from %s do not arrive at %s; small ones do.", size, from, l.To),
-			fmt.Sprintf(`The network path silently drops packets above its MTU. Give its tunnel or interface an MTU `+
-				`of %d or more, let ICMP "fragmentation needed" through, or embed with a smaller Config.PacketSize.`,
-				size+ipUDP))
-	case l.Reach.Packet && !l.Reach.Stream:
-		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),
-			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", w.at(from), addr))
-	case l.Reach.Packet && l.Silent > 0 && (back == nil || back.Reach.Packet):
-		w.problem("silence", both, fmt.Sprintf("%s has answered no report of %s for %v, though packets pass both ways.",
-			l.To, from, l.Silent.Round(100*time.Millisecond)),
-			fmt.Sprintf("If it lasts, %s is overloaded or was paused: check its CPU usage, "+
-				"its CPU limit and jatah_pauses_total.", l.To))
-	}
-}
-
-// ipUDP is the size of the IPv6 and UDP headers, in bytes.
-const ipUDP = 48
-
-// at returns the address of a member, or its name if it did not answer.
-func (w *review) at(name string) string {
-	if r := w.reports[name]; r != nil && r.Addr != "" {
-		return r.Addr
-	}
-	return name
 }
 
 // grouped groups nodes by their value. The text has the form "n1 and n2: a; n3: b".
@@ -278,102 +214,5 @@ func (w *review) checkVersions() {
 	if groups, text := grouped(said); groups > 1 {
 		w.note("versions", w.names(), fmt.Sprintf("The nodes run different versions: %s.", text),
 			"That is normal during an upgrade. Finish the upgrade.")
-	}
-}
-
-const (
-	// clockApart is how much clocks may differ. NTP keeps them within milliseconds.
-	clockApart = 500 * time.Millisecond
-	// clockStepped is the smallest jump of a clock that is reported.
-	clockStepped = time.Second
-)
-
-func (w *review) checkClock(name string, r *checkup) {
-	if off := r.ahead.Abs() - r.unsure; off > clockApart {
-		word := "ahead of"
-		if r.ahead < 0 {
-			word = "behind"
-		}
-		w.problem("clock", []string{name}, fmt.Sprintf("The clock of %s is %v %s that of %s.",
-			name, r.ahead.Abs().Round(10*time.Millisecond), word, w.asker),
-			"Synchronize both clocks with NTP. Only clock and calendar windows are affected: "+
-				"their starts differ by that much.")
-	}
-	if r.Step.Abs() > clockStepped {
-		word := "forward"
-		if r.Step < 0 {
-			word = "back"
-		}
-		w.note("clock", []string{name},
-			fmt.Sprintf("The clock of %s was set %s by %v since the node started, or the machine slept.",
-				name, word, r.Step.Abs().Round(time.Millisecond)),
-			"If the clock was wrong before, restart the node: its windows still follow the old clock.")
-	}
-}
-
-// checkResources checks the buffers, files, memory and disk of a node.
-func (w *review) checkResources(name string, r *checkup) {
-	who := []string{name}
-	const sysctl = "Set the sysctl net.core.rmem_max to the requested size (deploy/sysctl-jatah.conf) and " +
-		"restart the node."
-	if r.BufferGiven < r.BufferWanted {
-		text := fmt.Sprintf("%s asked for a UDP receive buffer of %d KiB and got %d KiB",
-			name, r.BufferWanted>>10, r.BufferGiven>>10)
-		if r.BufferDrops > 0 {
-			w.problem("buffer", who, fmt.Sprintf("%s; the kernel has dropped %d packets for it since it started.",
-				text, r.BufferDrops), sysctl)
-		} else {
-			w.note("buffer", who, text+"; no packet has been dropped yet.",
-				sysctl+" Small clusters do not need this.")
-		}
-	} else if r.BufferDrops > 0 {
-		w.note("buffer", who, fmt.Sprintf("The kernel has dropped %d packets for %s since it started: "+
-			"it did not read them in time.", r.BufferDrops, name), "If the number grows, give the node more CPU time.")
-	}
-	if r.FilesMax > 0 && r.Files > r.FilesMax/5*4 {
-		w.problem("files", who, fmt.Sprintf("%s has %d files and connections open, of at most %d.", name, r.Files,
-			r.FilesMax),
-			"Raise LimitNOFILE of its service (ulimit -n), or find the client that keeps so many connections.")
-	}
-	w.checkMemory(name, r)
-	if r.Asks > 1000 && r.AsksTimedOut > r.Asks/20 {
-		w.note("asks", who, fmt.Sprintf("Owners answered %s too late for %d of %d requests since it started.",
-			name, r.AsksTimedOut, r.Asks),
-			"Packets are lost or owners are slow: look for findings about packets and buffers, "+
-				"and at the processor time of all nodes.")
-	}
-	if r.StateFailures > 0 {
-		w.problem("state", who, fmt.Sprintf("%s could not write its state %d times since it started.",
-			name, r.StateFailures),
-			"The node's log says why. Check the free space and the permissions of state_dir, then restart the node.")
-	}
-}
-
-func (w *review) checkMemory(name string, r *checkup) {
-	if r.MemoryMax == 0 {
-		return
-	}
-	who := []string{name}
-	// Go's limit leaves out the program's code, and what a flood allocates during one collection.
-	margin := min(max(r.MemoryMax/10, 40<<20), r.MemoryMax/2)
-	advised := fmt.Sprintf("Set GOMEMLIMIT in the node's environment somewhat below its memory limit: %dMiB.",
-		(r.MemoryMax-margin)>>20)
-	switch {
-	case r.MemoryGo == 0 && r.MemoryUsed < r.MemoryMax/2:
-		w.note("memory", who, fmt.Sprintf("%s is killed if it uses more than %d MiB, "+
-			"but Go does not know this limit: GOMEMLIMIT is not set.", name, r.MemoryMax>>20), advised)
-	case r.MemoryGo == 0:
-		w.problem("memory", who,
-			fmt.Sprintf(
-				"%s is killed if it uses more than %d MiB, but Go does not know this limit: GOMEMLIMIT is not set.",
-				name, r.MemoryMax>>20), advised)
-	case r.MemoryGo > r.MemoryMax:
-		w.problem("memory", who,
-			fmt.Sprintf("GOMEMLIMIT of %s, %d MiB, is above its memory limit of %d MiB.",
-				name, r.MemoryGo>>20, r.MemoryMax>>20), advised)
-	}
-	if r.MemoryUsed > r.MemoryMax/20*19 {
-		w.problem("memory", who, fmt.Sprintf("%s uses %d MiB, and is killed if it exceeds %d MiB.",
-			name, r.MemoryUsed>>20, r.MemoryMax>>20), "Give the node more memory, or set max_memory or max_keys.")
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// seat is a node's view of the member table, the coordinator and its own lease.
-type seat struct {
+// tableStatus is a node's view of the member table, the coordinator and its own lease.
+type tableStatus struct {
 	Coordinator string   // "": unknown
 	Table       uint64   // version; 0: none
 	Members     []string // of the table, sorted
@@ -17,9 +17,9 @@ type seat struct {
 	Uptime      time.Duration
 }
 
-func (n *Node) seat() *seat {
+func (n *Node) tableStatus() *tableStatus {
 	s := n.parts.Engine.Health()
-	return &seat{Coordinator: s.Coordinator, Table: s.Table, Members: slices.Sorted(slices.Values(s.Members)),
+	return &tableStatus{Coordinator: s.Coordinator, Table: s.Table, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began)}
 }
 
@@ -63,15 +63,15 @@ func (w *review) checkAddresses() {
 func (w *review) checkTables() {
 	const advice = "This is normal for a few seconds after a node joins or leaves. If it lasts, " +
 		"open UDP and TCP between all nodes, and see their logs."
-	var newest seat
+	var newest tableStatus // the one with the highest version of the table
 	for _, name := range w.names() {
-		if s := w.reports[name].Seat; s != nil && s.Table > newest.Table {
+		if s := w.reports[name].TableStatus; s != nil && s.Table > newest.Table {
 			newest = *s
 		}
 	}
 	tables := map[string]string{}
 	for _, name := range w.names() {
-		switch s := w.reports[name].Seat; {
+		switch s := w.reports[name].TableStatus; {
 		case s == nil:
 		case !s.Leased && !slices.Contains(newest.Members, name):
 			w.problem("table", []string{name}, name+" is alive but not in the member table, so it owns no keys.",
@@ -96,7 +96,7 @@ const (
 func (w *review) checkLeases() {
 	var leaderless []string
 	for _, name := range w.names() {
-		switch s := w.reports[name].Seat; {
+		switch s := w.reports[name].TableStatus; {
 		case s == nil || s.Table == 0:
 		case s.Coordinator == "":
 			leaderless = append(leaderless, name)

@@ -17,7 +17,7 @@ import (
 // well is a node with nothing wrong.
 func well() *checkup {
 	return &checkup{Version: "v1", Addr: "10.0.0.1:7946", Protocol: 2, Members: []string{"n1", "n2"}, PacketSize: 1400,
-		Seat: &seat{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true,
+		TableStatus: &tableStatus{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true,
 			Uptime: time.Minute},
 		BufferWanted: 4 << 20, BufferGiven: 4 << 20, Files: 30, FilesMax: 1024, MemoryUsed: 100 << 20,
 		MemoryMax: 500 << 20, MemoryGo: 450 << 20}
@@ -35,10 +35,10 @@ func TestFindingsOfANode(t *testing.T) {
 	}{
 		{"well", func(*review, *checkup) {}, "", false, ""},
 		{"clock", func(_ *review, c *checkup) {
-			c.ahead, c.unsure = -3*time.Second, 100*time.Millisecond
+			c.ahead, c.uncertainty = -3*time.Second, 100*time.Millisecond
 		}, "clock", false, "The clock of n2 is 3s behind that of n1."},
 		{"clock, as far as can be told", func(_ *review, c *checkup) {
-			c.ahead, c.unsure = 900*time.Millisecond, 450*time.Millisecond
+			c.ahead, c.uncertainty = 900*time.Millisecond, 450*time.Millisecond
 		}, "", false, ""},
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
 		{"small buffer", func(_ *review, c *checkup) {
@@ -82,16 +82,18 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "silence", false, "n1 has answered no report of n2 for 4s"},
 		{"not ready", func(w *review, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false,
 			"not ready to decide: leaving"},
-		{"no coordinator", func(_ *review, c *checkup) { c.Seat.Coordinator, c.Seat.Leased = "", false },
+		{"no coordinator", func(_ *review, c *checkup) { c.TableStatus.Coordinator, c.TableStatus.Leased = "", false },
 			"coordinator", false, "No coordinator is known to n2."},
-		{"no lease", func(_ *review, c *checkup) { c.Seat.Leased = false },
+		{"no lease", func(_ *review, c *checkup) { c.TableStatus.Leased = false },
 			"lease", false, "n2 has no lease from the coordinator n1"},
-		{"lapses", func(_ *review, c *checkup) { c.Seat.Lapses = 5 }, "lease", true, "lapsed 5 times in 1m0s"},
-		{"few lapses", func(_ *review, c *checkup) { c.Seat.Lapses = 4 }, "", false, ""},
-		{"rare lapses", func(_ *review, c *checkup) { c.Seat.Lapses, c.Seat.Uptime = 9, 24*time.Hour }, "", false, ""},
-		{"outside", func(w *review, c *checkup) { w.reports["n1"].Seat.Members, c.Seat = []string{"n1"}, &seat{} },
+		{"lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 5 }, "lease", true, "lapsed 5 times in 1m0s"},
+		{"few lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 4 }, "", false, ""},
+		{"rare lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses, c.TableStatus.Uptime = 9, 24*time.Hour }, "", false, ""},
+		{"outside", func(w *review, c *checkup) {
+			w.reports["n1"].TableStatus.Members, c.TableStatus = []string{"n1"}, &tableStatus{}
+		},
 			"table", false, "n2 is alive but not in the member table"},
-		{"tables", func(_ *review, c *checkup) { c.Seat.Table, c.Seat.Members = 1, []string{"n2"} },
+		{"tables", func(_ *review, c *checkup) { c.TableStatus.Table, c.TableStatus.Members = 1, []string{"n2"} },
 			"table", false, "n1: version 4 (n1 and n2); n2: version 1 (n2)"},
 		{"two nodes", func(w *review, _ *checkup) { w.info.Table = 4 }, "two_nodes", true, "Start a third node"},
 		{"one address", func(w *review, _ *checkup) { w.info.Members[0].Addr, w.info.Members[1].Addr = "a:1", "a:1" },
@@ -180,8 +182,8 @@ func TestClocksAreComparedAtTheMiddle(t *testing.T) {
 	sent := time.Now()
 	c := checkup{Took: 2 * time.Second, Wall: sent.Add(2*time.Second + 50*time.Millisecond + time.Minute).UnixNano()}
 	c.compareClock(sent, sent.Add(2*time.Second+100*time.Millisecond))
-	if off := (c.ahead - time.Minute).Abs(); off > time.Millisecond || c.unsure != 50*time.Millisecond {
-		t.Errorf("%v ahead, give or take %v", c.ahead, c.unsure)
+	if off := (c.ahead - time.Minute).Abs(); off > time.Millisecond || c.uncertainty != 50*time.Millisecond {
+		t.Errorf("%v ahead, give or take %v", c.ahead, c.uncertainty)
 	}
 }
 

@@ -63,11 +63,14 @@ type eventLog struct {
 }
 
 func (l *eventLog) note(e Event) {
-	e.Kind, e.Node, e.Text = cutText(e.Kind, maxEventWord), cutText(e.Node, maxEventWord), cutText(e.Text, MaxEventText)
+	e.Kind = cutText(e.Kind, maxEventWord)
+	e.Node = cutText(e.Node, maxEventWord)
+	e.Text = cutText(e.Text, MaxEventText)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last++
-	e.Seq, e.Time = l.last, time.Now()
+	e.Seq = l.last
+	e.Time = time.Now()
 	if len(l.ring) < MaxEvents {
 		l.ring = append(l.ring, e)
 		return

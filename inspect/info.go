@@ -60,7 +60,7 @@ type MemberInfo struct {
 func (n *Node) Info() Info {
 	h := n.parts.Engine.Info()
 	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
-		Lease: h.Lease, Settle: h.Settle, Grace: forever(h.Grace), Handing: h.Handing}
+		Lease: h.Lease, Settle: h.Settle, Grace: neverIfNegative(h.Grace), Handing: h.Handing}
 	if err := n.parts.Ready(); err != nil {
 		i.Reason = strings.TrimPrefix(err.Error(), errs.ErrNotReady.Error()+": ")
 	} else {
@@ -70,7 +70,9 @@ func (n *Node) Info() Info {
 		i.Members = []MemberInfo{{Name: n.parts.Name, HTTP: n.parts.HTTP, Redis: n.parts.Redis, Version: n.parts.Version,
 			State: Alive, Self: true,
 			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InTable: true, Leased: true}}
-		i.Coordinator, i.Table, i.Lease = n.parts.Name, 0, bucket.Never
+		i.Coordinator = n.parts.Name
+		i.Table = 0
+		i.Lease = bucket.Never
 		return i
 	}
 	v := n.parts.Cluster.View()
@@ -85,8 +87,13 @@ func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
 	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions, Silent: m.Silent,
 		Heard: m.HeardAgo, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
 	if c, ok := v.Member(m.Name); ok {
-		x.Addr, x.HTTP, x.Version, x.Incarnation = c.Addr, c.HTTP, c.Version, fmt.Sprintf("%016x", c.Incarnation)
-		x.Redis, x.Protocol, x.Secrets = c.Redis, int(c.Protocol), c.Secrets()
+		x.Addr = c.Addr
+		x.HTTP = c.HTTP
+		x.Redis = c.Redis
+		x.Version = c.Version
+		x.Incarnation = fmt.Sprintf("%016x", c.Incarnation)
+		x.Protocol = int(c.Protocol)
+		x.Secrets = c.Secrets()
 	}
 	if m.Lost {
 		x.State = Failed
@@ -94,14 +101,16 @@ func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
 			x.State = Left
 		}
 		if j := slices.IndexFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == m.Name }); j >= 0 {
-			x.Addr, x.Since, x.Incarnation = v.Lost[j].Addr, v.Lost[j].Since,
-				fmt.Sprintf("%016x", v.Lost[j].Incarnation)
+			lost := v.Lost[j]
+			x.Addr = lost.Addr
+			x.Since = lost.Since
+			x.Incarnation = fmt.Sprintf("%016x", lost.Incarnation)
 		}
 	}
 	return x
 }
 
-func forever(d time.Duration) time.Duration {
+func neverIfNegative(d time.Duration) time.Duration {
 	if d < 0 {
 		return bucket.Never
 	}

@@ -35,7 +35,8 @@ func (l *outageLog) owners(silent []string, now time.Time) {
 	maps.DeleteFunc(l.warnedAt, func(_ string, at time.Time) bool { return now.Sub(at) >= silencePace })
 	for _, name := range silent {
 		if _, recently := l.warnedAt[name]; !recently && !l.silent[name] {
-			l.warnedAt[name], l.silent[name] = now, true
+			l.warnedAt[name] = now
+			l.silent[name] = true
 			l.logger.Warn("cannot reach the owner of some keys", "member", name)
 		}
 	}
@@ -56,5 +57,6 @@ func (l *outageLog) fallback(total uint64, now time.Time) {
 		return
 	}
 	l.logger.Warn("deciding by fallback", "requests", total-l.fallbacks, "reason", "no owner answered in time")
-	l.fallbacks, l.fallbackAt = total, now
+	l.fallbacks = total
+	l.fallbackAt = now
 }

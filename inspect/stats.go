@@ -84,23 +84,28 @@ type Histogram = hybrid.Histogram
 // Stats returns the counters.
 func (n *Node) Stats() Stats {
 	h := n.parts.Engine.Stats()
-	s := Stats{Ask: AskStats{h.Asks, h.Resent, h.TimedOut, h.Silent, h.Canceled, h.InFlight, h.AskLatency}, Members: 1,
-		TrackedKeys: h.Busy + h.Owing, BusyKeys: h.Busy, OwnedKeys: h.Owned, LocalKeys: h.Local, Evictions: h.Evictions,
-		Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
-		Debt: h.Debt, Pauses: h.Pauses, HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut,
-		HandOffsLost: h.HandOffsLost, Tick: h.Tick, Ticks: h.Ticks,
-		LeaseLapses: h.LeaseLapses, Undecided: h.Undecided, Panics: h.Panics,
-		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent}}
+	s := Stats{
+		Ask: AskStats{
+			Sent: h.Asks, Resent: h.Resent, TimedOut: h.TimedOut, Silent: h.Silent, Canceled: h.Canceled,
+			InFlight: h.InFlight, Latency: h.AskLatency,
+		},
+		Members: 1,
+
+		TrackedKeys: h.Busy + h.Owing, BusyKeys: h.Busy, OwnedKeys: h.Owned, LocalKeys: h.Local,
+		Evictions: h.Evictions, Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
+
+		Debt: h.Debt, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Undecided: h.Undecided,
+		HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut, HandOffsLost: h.HandOffsLost,
+
+		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent},
+		Tick:    h.Tick, Ticks: h.Ticks,
+	}
 	for _, l := range h.Limits {
 		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.Near, Waited: l.Waited, Keys: l.Keys,
 			Merged: l.Merged, Permits: l.Permits}
 		for src := range hybrid.Sources {
-			for _, d := range []DecisionCount{{true, hybrid.Source(src), l.Allowed[src]},
-				{false, hybrid.Source(src), l.Denied[src]}} {
-				if d.Count > 0 {
-					x.Decisions = append(x.Decisions, d)
-				}
-			}
+			x.addDecisions(true, hybrid.Source(src), l.Allowed[src])
+			x.addDecisions(false, hybrid.Source(src), l.Denied[src])
 		}
 		s.Limits = append(s.Limits, x)
 	}
@@ -109,9 +114,21 @@ func (n *Node) Stats() Stats {
 		s.StateWrites, s.StateFailures = n.parts.State.Counts()
 	}
 	slices.SortFunc(s.Limits, func(a, b LimitStats) int { return strings.Compare(a.Name, b.Name) })
-	if n.parts.Cluster == nil {
-		return s
+	if n.parts.Cluster != nil {
+		n.addClusterStats(&s)
 	}
+	return s
+}
+
+// addDecisions lists the decisions of one kind, if there were any.
+func (l *LimitStats) addDecisions(allowed bool, source hybrid.Source, count uint64) {
+	if count > 0 {
+		l.Decisions = append(l.Decisions, DecisionCount{Allowed: allowed, Source: source, Count: count})
+	}
+}
+
+// addClusterStats adds the counters of members and packets.
+func (n *Node) addClusterStats(s *Stats) {
 	c := n.parts.Cluster.Stats()
 	s.Members = c.Members
 	for _, l := range n.parts.Cluster.View().Lost {
@@ -119,14 +136,17 @@ func (n *Node) Stats() Stats {
 			s.MembersFailed++
 		}
 	}
-	s.PacketsIn, s.PacketsOut, s.BytesIn, s.BytesOut = uint64(c.PacketsIn), uint64(c.PacketsOut), uint64(c.BytesIn),
-		uint64(c.BytesOut)
-	s.Rejoins, s.RejoinErrors, s.LookupErrors = uint64(c.Rejoins), uint64(c.RejoinErrors), uint64(c.LookupErrors)
+	s.PacketsIn = uint64(c.PacketsIn)
+	s.PacketsOut = uint64(c.PacketsOut)
+	s.BytesIn = uint64(c.BytesIn)
+	s.BytesOut = uint64(c.BytesOut)
+	s.Rejoins = uint64(c.Rejoins)
+	s.RejoinErrors = uint64(c.RejoinErrors)
+	s.LookupErrors = uint64(c.LookupErrors)
 	s.Dropped["unknown"] = uint64(c.DropUnknown)
 	s.Dropped["stale"] += uint64(c.DropStale)
 	s.Dropped["malformed"] += uint64(c.DropMalformed)
 	s.Dropped["foreign"] = uint64(c.DropForeign)
 	s.Dropped["busy"] = uint64(c.DropBusy)
 	s.Dropped["newer"] = uint64(c.DropNewer)
-	return s
 }

@@ -14,15 +14,18 @@ import (
 )
 
 // This file encodes counters for other members. A reader skips fields that it does not know.
+//
+// Stats does not travel as it is. Fields are matched by position, so each new counter would break a rolling upgrade.
+// With their names, the answer would soon exceed a packet, and each refresh of a dashboard would open streams.
 
 const (
 	statsTopic = "jatah.stats"
 	// statsBytes is the room for limits in an answer.
 	statsBytes = askall.MaxAnswer * 3 / 4
-	// mostCounted bounds each counter, so that sums over many members do not overflow.
-	mostCounted = 1 << 54
-	// mostLists bounds the length of lists of counters.
-	mostLists = 64
+	// maxCounter bounds each counter, so that sums over many members do not overflow.
+	maxCounter = 1 << 54
+	// maxListLength bounds the length of lists of counters.
+	maxListLength = 64
 )
 
 type statsAnswer struct {
@@ -47,6 +50,37 @@ type wireLimit struct {
 
 // size returns an upper bound of the encoded size, in bytes.
 func (l *wireLimit) size() int { return len(l.Name) + 2 + 9*(len(l.Counts)+7) }
+
+// decisions returns the number of all decisions.
+func (l *wireLimit) decisions() (all uint64) {
+	for _, c := range l.Counts {
+		all += c
+	}
+	return all
+}
+
+// fitting returns how many of the first limits have room in an answer.
+func fitting(limits []wireLimit) int {
+	size := 0
+	for i := range limits {
+		size += limits[i].size()
+		if size > statsBytes {
+			return i
+		}
+	}
+	return len(limits)
+}
+
+// omitIdlestLimits drops the limits with the fewest decisions until the others fit.
+func (a *statsAnswer) omitIdlestLimits() {
+	if fitting(a.Limits) == len(a.Limits) {
+		return
+	}
+	slices.SortStableFunc(a.Limits, func(x, y wireLimit) int { return cmp.Compare(y.decisions(), x.decisions()) })
+	keep := fitting(a.Limits)
+	a.Omitted = len(a.Limits) - keep
+	a.Limits = a.Limits[:keep]
+}
 
 type wireAsk struct {
 	Sent, Resent, TimedOut, InFlight, Sum uint64
@@ -101,19 +135,23 @@ func wireOf(n *NodeStats) statsAnswer {
 // valid reports whether all numbers are in range.
 func (a *statsAnswer) valid() bool {
 	for _, l := range a.Limits {
-		if !counted(l.Counts...) || !counted(uint64(l.Mode), l.DryRun, l.Keys, l.Merged, l.Held, l.Waited) {
+		if !inRange(l.Counts...) || !inRange(uint64(l.Mode), l.DryRun, l.Keys, l.Merged, l.Held, l.Waited) {
 			return false
 		}
 	}
 	ask := &a.Ask
-	return counted(uint64(a.K), uint64(a.Omitted), ask.Sent, ask.Resent, ask.TimedOut, ask.InFlight) &&
-		counted(a.Gauges...) && counted(ask.Bounds...) && counted(ask.Counts...) &&
-		ask.Sum <= math.MaxInt64 && len(ask.Counts) == len(ask.Bounds)+1 && slices.IsSorted(ask.Bounds)
+	numbersFit := inRange(uint64(a.K), uint64(a.Omitted), ask.Sent, ask.Resent, ask.TimedOut, ask.InFlight)
+	listsFit := inRange(a.Gauges...) && inRange(ask.Bounds...) && inRange(ask.Counts...)
+	isHistogram := ask.Sum <= math.MaxInt64 && len(ask.Counts) == len(ask.Bounds)+1 && slices.IsSorted(ask.Bounds)
+	return numbersFit && listsFit && isHistogram
 }
 
-// counted says that sums of these numbers do not overflow.
-func counted(list ...uint64) bool {
-	return len(list) == 0 || len(list) <= mostLists && slices.Max(list) <= mostCounted
+// inRange says that sums of these numbers do not overflow.
+func inRange(list ...uint64) bool {
+	if len(list) == 0 {
+		return true
+	}
+	return len(list) <= maxListLength && slices.Max(list) <= maxCounter
 }
 
 var errStats = errors.New("its counters cannot be read")
@@ -154,13 +192,15 @@ func readStats(node string, b []byte) (NodeStats, error) {
 	for _, v := range gaugesOf(s) {
 		*v = next()
 	}
-	return n, n.readLimits(a.Limits)
+	err := n.readLimits(a.Limits)
+	return n, err
 }
 
 func (n *NodeStats) readLimits(limits []wireLimit) error {
 	slices.SortFunc(limits, func(x, y wireLimit) int { return cmp.Compare(x.Name, y.Name) })
 	for i, l := range limits {
-		if l.Name == "" || len(l.Name) > maxEventWord || i > 0 && l.Name == limits[i-1].Name {
+		repeated := i > 0 && l.Name == limits[i-1].Name
+		if l.Name == "" || len(l.Name) > maxEventWord || repeated {
 			return fmt.Errorf("%w: %w: limit %.80q", askall.ErrAnswer, errStats, l.Name)
 		}
 		x := LimitStats{Name: l.Name, Mode: hybrid.Mode(l.Mode), DryRun: l.DryRun, Waited: l.Waited,

@@ -83,7 +83,7 @@ func TestStatsThatCannotBe(t *testing.T) {
 		"negative":      func(a *statsAnswer) { a.K = -1 },
 		"much":          func(a *statsAnswer) { a.Limits[0].Counts[0] = 1 << 60 },
 		"many waits":    func(a *statsAnswer) { a.Limits[0].Waited = 1 << 60 },
-		"many counters": func(a *statsAnswer) { a.Gauges = make([]uint64, mostLists+1) },
+		"many counters": func(a *statsAnswer) { a.Gauges = make([]uint64, maxListLength+1) },
 		"bounds":        func(a *statsAnswer) { a.Ask.Bounds = []uint64{20, 10} },
 		"no bounds":     func(a *statsAnswer) { a.Ask.Bounds = nil },
 	} {

@@ -29,24 +29,24 @@ type watcher struct {
 	done   chan struct{}
 	end    sync.Once
 
-	mu      sync.Mutex
-	seq     uint64 // of the view seen last
-	alive   map[string]cluster.Incarnation
-	lost    map[string]bool      // by name; true: the member has left in good order
-	trouble map[string]time.Time // since when each member has been failed or silent
-	cut     bool                 // a partition was suspected, and is not over
-	outages *outageLog
+	mu          sync.Mutex
+	seq         uint64 // of the view seen last
+	alive       map[string]cluster.Incarnation
+	lost        map[string]bool      // by name; true: the member has left in good order
+	unreachable map[string]time.Time // since when each member has been failed or silent
+	partitioned bool                 // a partition was suspected, and is not over
+	outages     *outageLog
 
 	// Only the loop uses these.
-	health   hybrid.Health
-	ready    bool
-	doubtful map[string]bool // silent at the last look, perhaps only because of a lost packet
-	silent   map[string]bool
+	health    hybrid.Health
+	ready     bool
+	suspected map[string]bool // silent at the last look, perhaps only because of a lost packet
+	silent    map[string]bool
 }
 
 func newWatcher(events *eventLog, logger *slog.Logger) *watcher {
 	return &watcher{events: events, logger: logger, outages: newOutageLog(logger), done: make(chan struct{}),
-		trouble: map[string]time.Time{}, doubtful: map[string]bool{}, silent: map[string]bool{}}
+		unreachable: map[string]time.Time{}, suspected: map[string]bool{}, silent: map[string]bool{}}
 }
 
 func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
@@ -76,7 +76,8 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 	if v.Seq <= w.seq {
 		return // views may arrive out of order
 	}
-	alive, lost := make(map[string]cluster.Incarnation, len(v.Members)), make(map[string]bool, len(v.Lost))
+	alive := make(map[string]cluster.Incarnation, len(v.Members))
+	lost := make(map[string]bool, len(v.Lost))
 	for _, m := range v.Members {
 		alive[m.Name] = m.Incarnation
 	}
@@ -84,8 +85,10 @@ func (w *watcher) view(v *cluster.View, now time.Time) {
 		lost[l.Name] = l.Left
 	}
 	w.compare(v.Self, alive, lost, now)
-	w.seq, w.alive, w.lost = v.Seq, alive, lost
-	w.judge(now)
+	w.seq = v.Seq
+	w.alive = alive
+	w.lost = lost
+	w.notePartition(now)
 }
 
 // change is something that happens to a member, with its event and its log line.
@@ -138,21 +141,21 @@ func (w *watcher) changes(self string, alive map[string]cluster.Incarnation, los
 func (w *watcher) compare(self string, alive map[string]cluster.Incarnation, lost map[string]bool, now time.Time) {
 	all := w.changes(self, alive, lost)
 	for _, c := range []change{joined, cameBack, left, failed, forgotten} {
-		w.members(c.kind, all[c], c.text, c.level == slog.LevelWarn)
+		w.noteMembers(c.kind, all[c], c.text, c.level == slog.LevelWarn)
 		for _, name := range all[c] {
 			w.logger.Log(context.Background(), c.level, c.line, "member", name, "alive", len(alive))
 			w.outages.drop(name)
 			if c != failed {
-				delete(w.trouble, name)
-			} else if _, already := w.trouble[name]; !already {
-				w.trouble[name] = now
+				delete(w.unreachable, name)
+			} else if _, already := w.unreachable[name]; !already {
+				w.unreachable[name] = now
 			}
 		}
 	}
 }
 
-// members notes one event for each of a few members, or one for all.
-func (w *watcher) members(kind string, names []string, what string, warn bool) {
+// noteMembers notes one event for each of a few members, or one for all.
+func (w *watcher) noteMembers(kind string, names []string, what string, warn bool) {
 	slices.Sort(names)
 	if len(names) > 3 {
 		w.events.note(Event{Kind: kind,
@@ -165,12 +168,12 @@ func (w *watcher) members(kind string, names []string, what string, warn bool) {
 	}
 }
 
-// judge notes the start and the end of a suspected network partition: several members are lost at once. The caller
-// holds w.mu.
-func (w *watcher) judge(now time.Time) {
+// notePartition notes the start and the end of a suspected network partition: several members are lost at once.
+// The caller holds w.mu.
+func (w *watcher) notePartition(now time.Time) {
 	var fresh []string
 	members := len(w.alive)
-	for name, since := range w.trouble {
+	for name, since := range w.unreachable {
 		if _, alive := w.alive[name]; !alive {
 			members++
 		}
@@ -179,13 +182,13 @@ func (w *watcher) judge(now time.Time) {
 		}
 	}
 	switch {
-	case !w.cut && len(fresh) >= 2:
-		w.cut = true
+	case !w.partitioned && len(fresh) >= 2:
+		w.partitioned = true
 		w.events.note(Event{Kind: EventPartition, Warn: true,
 			Text: fmt.Sprintf("%d of %d members are out of reach since about the same time (%s): "+
 				"the network may be cut", len(fresh), members, someNames(fresh))})
-	case w.cut && len(w.trouble) == 0:
-		w.cut = false
+	case w.partitioned && len(w.unreachable) == 0:
+		w.partitioned = false
 		w.events.note(Event{Kind: EventHealed, Text: "no member is out of reach any more"})
 	}
 }
@@ -206,16 +209,16 @@ func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
 		w.events.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
 	}
 	if in := s.HandOffsIn - before.HandOffsIn; in > 0 {
-		w.events.note(Event{Kind: EventHandOff, Text: "took over the records of " + parts(in)})
+		w.events.note(Event{Kind: EventHandOff, Text: "took over the records of " + partitionsText(in)})
 	}
 	if out := s.HandOffsOut - before.HandOffsOut; out > 0 {
-		w.events.note(Event{Kind: EventHandOff, Text: "handed over the records of " + parts(out)})
+		w.events.note(Event{Kind: EventHandOff, Text: "handed over the records of " + partitionsText(out)})
 	}
 	if lost := s.HandOffsLost - before.HandOffsLost; lost > 0 {
-		w.events.note(Event{Kind: EventHandOff, Text: "the hand-off of " + parts(lost) + " is a minute late",
+		w.events.note(Event{Kind: EventHandOff, Text: "the hand-off of " + partitionsText(lost) + " is a minute late",
 			Warn: true})
 	}
-	w.listen(s.Silent, paused, now)
+	w.noteSilence(s.Silent, paused, now)
 	w.logOutages(&s, paused, now)
 }
 
@@ -240,7 +243,8 @@ func (w *watcher) noteTable(before, s *hybrid.Health) {
 		w.events.note(Event{Kind: EventCoordinator, Node: s.Coordinator, Text: s.Coordinator +
 			" is the coordinator now"})
 	}
-	if s.Table != 0 && (s.Table != before.Table || !slices.Equal(s.Members, before.Members)) {
+	changed := s.Table != before.Table || !slices.Equal(s.Members, before.Members)
+	if s.Table != 0 && changed {
 		names := someNames(slices.Clone(s.Members))
 		w.events.note(Event{Kind: EventTable, Text: "the keys are spread over " + names})
 	}
@@ -258,41 +262,41 @@ func (w *watcher) noteLease(before, s *hybrid.Health) {
 	}
 }
 
-func parts(n uint64) string {
+func partitionsText(n uint64) string {
 	if n == 1 {
 		return "1 partition"
 	}
 	return fmt.Sprintf("%d partitions", n)
 }
 
-// listen notes the members that have fallen silent, or answer again.
-func (w *watcher) listen(silent []string, paused bool, now time.Time) {
-	doubtful := make(map[string]bool, len(silent))
+// noteSilence notes the members that have fallen silent, or answer again.
+func (w *watcher) noteSilence(silent []string, paused bool, now time.Time) {
+	suspected := make(map[string]bool, len(silent))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var fell, answer []string
 	for _, name := range silent {
-		doubtful[name] = true
-		if w.doubtful[name] && !w.silent[name] && !paused { // a paused node could not hear anybody
+		suspected[name] = true
+		if w.suspected[name] && !w.silent[name] && !paused { // a paused node could not hear anybody
 			w.silent[name] = true
 			fell = append(fell, name)
-			if _, already := w.trouble[name]; !already {
-				w.trouble[name] = now
+			if _, already := w.unreachable[name]; !already {
+				w.unreachable[name] = now
 			}
 		}
 	}
 	for name := range maps.Clone(w.silent) {
-		if doubtful[name] {
+		if suspected[name] {
 			continue
 		}
 		delete(w.silent, name)
 		if _, alive := w.alive[name]; alive {
-			delete(w.trouble, name)
+			delete(w.unreachable, name)
 			answer = append(answer, name)
 		}
 	}
-	w.doubtful = doubtful
-	w.members(EventSilent, fell, "does not answer this node", true)
-	w.members(EventAnswers, answer, "answers again", false)
-	w.judge(now)
+	w.suspected = suspected
+	w.noteMembers(EventSilent, fell, "does not answer this node", true)
+	w.noteMembers(EventAnswers, answer, "answers again", false)
+	w.notePartition(now)
 }

@@ -76,7 +76,10 @@ func (b *Budget) Add(p Part, n int64) {
 
 // TakeKey takes room for a key if there is any. Only the keys of Records and Owned count.
 func (b *Budget) TakeKey(p Part) bool {
-	return b == nil || !p.hasKeys() || take(&b.keys, 1, b.keyBound())
+	if b == nil || !p.hasKeys() {
+		return true
+	}
+	return take(&b.keys, 1, b.keyBound())
 }
 
 // AddKeys takes room for n keys without asking. A negative n gives room back.

@@ -284,7 +284,8 @@ func (c *Conn) release() {
 		p.count(c, p.leave(c))
 	}
 	if c.port != Cluster {
-		if p.byAddress[c.address]--; p.byAddress[c.address] == 0 {
+		p.byAddress[c.address]--
+		if p.byAddress[c.address] == 0 {
 			delete(p.byAddress, c.address)
 		}
 	}

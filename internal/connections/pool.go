@@ -165,7 +165,9 @@ func (p *Pool) Stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := p.stats
-	s.Open, s.Bytes, s.MaxBytes = int(p.clients()), p.total.bytes, p.maxBytes
+	s.Open = int(p.clients())
+	s.Bytes = p.total.bytes
+	s.MaxBytes = p.maxBytes
 	for _, closing := range p.closing {
 		s.Bytes += closing.bytes
 	}
@@ -243,7 +245,8 @@ func (p *Pool) join(c *Conn) {
 		of.addresses[c.address] = new(usage)
 	}
 	of.conns[c] = struct{}{}
-	c.caller, c.ofAddress = of, of.addresses[c.address]
+	c.caller = of
+	c.ofAddress = of.addresses[c.address]
 }
 
 // leave takes c from its caller, and returns what c has held there.
@@ -320,7 +323,12 @@ func (p *Pool) largest(last Port, measure func(*usage) int64, addressStep int64)
 	var victim *Conn
 	var highest rank
 	for c := range most.conns {
-		r := rank{measure(c.ofAddress) / addressStep, (c.held.bytes - c.fixed) / connBytesStep, c.used.Load(), c.born}
+		r := rank{
+			address: measure(c.ofAddress) / addressStep,
+			own:     (c.held.bytes - c.fixed) / connBytesStep,
+			used:    c.used.Load(),
+			born:    c.born,
+		}
 		if victim == nil || r.above(highest) {
 			victim, highest = c, r
 		}
@@ -353,7 +361,8 @@ func (p *Pool) evict(c *Conn, bound string) {
 
 // warn logs at most one line a second, because anybody who can connect can cause warnings.
 func (p *Pool) warn(message string, c *Conn, args ...any) {
-	if now := time.Now().Unix(); p.warned.Swap(now) != now {
+	now := time.Now().Unix()
+	if last := p.warned.Swap(now); last != now {
 		p.log.Warn(message, append(args, "port", c.port.String(), "peer", c.RemoteAddr().String())...)
 	}
 }

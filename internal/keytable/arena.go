@@ -46,9 +46,12 @@ func (c *contents) find(hash uint64, table, key string) (int, entry) {
 	if len(c.index) == 0 {
 		return 0, nil
 	}
-	slot, hole := c.firstSlot(hash), -1
+	slot := c.firstSlot(hash)
+	hole := -1
 	for c.index[slot] != 0 {
-		if word := c.index[slot]; word^uint32(hash) <= c.placeMask {
+		word := c.index[slot]
+		hashMatches := word^uint32(hash) <= c.placeMask // the bits above the place are equal
+		if hashMatches {
 			e := c.at(word & c.placeMask)
 			if !c.alive(e) {
 				hole = slot
@@ -101,7 +104,8 @@ func (c *contents) allocate(slot int, hash uint64, size int, kind uint32) entry 
 func (c *contents) count(kind uint32, records, bytes int) {
 	c.records += records
 	c.liveBytes += bytes
-	k, kindBytes := &c.kinds.all[kind], 0
+	k := &c.kinds.all[kind]
+	kindBytes := 0
 	if k.records == 0 {
 		kindBytes += int(k.size)
 	}
@@ -125,16 +129,19 @@ func (c *contents) hasManyDeadKinds() bool {
 
 // makeRoom prepares the table for a new entry. It returns false if the budget is against that.
 func (t *Table) makeRoom(r *Record, rule storedRule, force bool) bool {
-	need, forKind := entrySize(r, rule.inEntry), 0
+	need := entrySize(r, rule.inEntry)
+	forKind := 0
 	if _, known := t.kinds.find(r.Table, rule.inKind); !known {
 		forKind = sizeOfKind(r.Table, rule.inKind)
 	}
-	if t.freeSlots > 0 && len(t.arena)+need <= cap(t.arena) && !t.hasManyDeadKinds() {
+	fits := t.freeSlots > 0 && len(t.arena)+need <= cap(t.arena)
+	if fits && !t.hasManyDeadKinds() {
 		return force || t.reserve(forKind)
 	}
 	for _, spare := range [...]int{roomy, tight} {
 		bytes, slots := t.sizeFor(need, spare)
-		if force || t.reserve(forKind+bytes-cap(t.arena)+4*(slots-len(t.index))) {
+		growth := bytes - cap(t.arena) + 4*(slots-len(t.index))
+		if force || t.reserve(forKind+growth) {
 			t.rebuild(bytes, slots)
 			return true
 		}
@@ -156,7 +163,10 @@ func (c *contents) sizeFor(need, spare int) (bytes, slots int) {
 func (t *Table) shrink() {
 	if t.records == 0 && t.arena != nil {
 		t.Clear()
-	} else if cap(t.arena) > t.liveBytes+max(t.liveBytes/2, 2*min(t.liveBytes, smallTable)) || t.hasManyDeadKinds() {
+		return
+	}
+	maxUnused := max(t.liveBytes/2, 2*min(t.liveBytes, smallTable))
+	if cap(t.arena) > t.liveBytes+maxUnused || t.hasManyDeadKinds() {
 		t.rebuild(t.sizeFor(0, roomy))
 		t.settle()
 	}

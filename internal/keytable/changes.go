@@ -41,7 +41,8 @@ func (t *Table) Collect(take func(*Record) bool) {
 
 // Sent ends the flight. Without ok, its records are unsent again.
 func (t *Table) Sent(ok bool) {
-	c, again := &t.changes, 0
+	c := &t.changes
+	again := 0
 	if !ok {
 		for _, place := range c.queue[:c.inFlight] {
 			if e := t.at(place); !e.is(unsent) {
@@ -51,7 +52,8 @@ func (t *Table) Sent(ok bool) {
 			}
 		}
 	}
-	c.queue, c.inFlight = slices.Delete(c.queue, again, c.inFlight), 0
+	c.queue = slices.Delete(c.queue, again, c.inFlight)
+	c.inFlight = 0
 	if cap(c.queue) > 4*len(c.queue)+256 {
 		c.queue = append([]uint32(nil), c.queue...)
 		t.settle()

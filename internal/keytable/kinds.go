@@ -63,7 +63,9 @@ type storedRule struct{ inKind, inEntry string }
 // place says where the rule of a record goes.
 func (d *dictionary) place(r *Record) storedRule {
 	n := d.newest[r.Table]
-	if n == 0 || d.all[n-1].rank < maxRules || len(r.Key)+ruleSize(r.Rule) > MaxKey {
+	fewRules := n == 0 || d.all[n-1].rank < maxRules
+	tooLongForEntry := len(r.Key)+ruleSize(r.Rule) > MaxKey
+	if fewRules || tooLongForEntry {
 		return storedRule{inKind: r.Rule}
 	}
 	if _, known := d.find(r.Table, r.Rule); known {
@@ -86,7 +88,8 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 		d.newest = map[string]uint32{}
 	}
 	table := n.Value().table
-	older, rank := d.newest[table], int32(1)
+	older := d.newest[table]
+	rank := int32(1)
 	if older > 0 {
 		rank += d.all[older-1].rank
 	}

@@ -129,7 +129,8 @@ func (t *Table) admit(r *Record, rule storedRule, known, force bool) bool {
 	if len(r.Key) > MaxKey {
 		return false
 	}
-	if force = force || known; force {
+	force = force || known // A record that only moves is never refused.
+	if force {
 		t.budget.AddKeys(t.part, 1)
 	} else if !t.budget.TakeKey(t.part) {
 		return false
@@ -179,7 +180,8 @@ func (t *Table) Drop(table string) {
 // Clear forgets all records and frees their memory. Tracking stays on or off.
 func (t *Table) Clear() {
 	t.budget.AddKeys(t.part, -t.records)
-	t.contents, t.view = contents{}, Record{}
+	t.contents = contents{}
+	t.view = Record{}
 	t.settle()
 }
 
@@ -200,7 +202,8 @@ func (t *Table) Each(f func(*Record)) {
 // none is due. If keep is not nil, it sees each due record first. A result above before becomes the new Expires.
 func (t *Table) Sweep(before int64, keep func(*Record) (expires int64)) (looked, evicted int) {
 	if t.earliest <= before {
-		looked, t.earliest = t.records, math.MaxInt64
+		looked = t.records
+		t.earliest = math.MaxInt64
 		for _, e := range t.entries {
 			if e.expires() <= before && keep != nil {
 				e.setExpires(keep(t.show(e)))
@@ -222,8 +225,11 @@ func (t *Table) Earliest() int64 { return t.earliest }
 
 // read fills all of r but the key.
 func (t *Table) read(e entry, r *Record) {
-	r.Table, r.Rule = t.kinds.name(e.kind()).table, t.ruleOf(e)
-	r.Updated, r.Expires, r.Data = e.updated(), e.expires(), e.data()
+	r.Table = t.kinds.name(e.kind()).table
+	r.Rule = t.ruleOf(e)
+	r.Updated = e.updated()
+	r.Expires = e.expires()
+	r.Data = e.data()
 }
 
 // show returns an entry as a callback sees it.

@@ -1,0 +1,77 @@
+package inspect
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// link returns the report of member from about member to, or nil.
+func (w *review) link(from, to string) *link {
+	if r := w.reports[from]; r != nil {
+		if i := slices.IndexFunc(r.Links, func(l link) bool { return l.To == to }); i >= 0 {
+			return &r.Links[i]
+		}
+	}
+	return nil
+}
+
+// checkLink checks one direction between two members. A firewall may block only one direction.
+func (w *review) checkLink(from string, l *link) {
+	back := w.link(l.To, from)
+	heardThere := back != nil && back.Heard > 0
+	packets := l.Reach.Packet || heardThere
+	nothingArrives := !packets && !l.Reach.Stream
+	packetsBack := back != nil && back.Reach.Packet
+	heardHere := back != nil && l.Heard > 0
+	backWorks := packetsBack || heardHere
+	backMayWork := packetsBack || back == nil
+	both := []string{from, l.To}
+	slices.Sort(both)
+	addr := l.Addr
+	if r := w.reports[l.To]; r != nil && r.Addr != "" {
+		addr = r.Addr
+	}
+	switch {
+	case nothingArrives && backWorks:
+		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s; the other direction works.", from, l.To),
+			fmt.Sprintf("Open UDP and TCP from %s to %s in firewalls and network policies.", w.addressOf(from), addr))
+	case nothingArrives && back == nil:
+		w.problem("packets", both,
+			fmt.Sprintf("%s gets no answer from %s over UDP or TCP. It is unknown which direction fails.", from, l.To),
+			fmt.Sprintf("Open UDP and TCP from %s to %s and back, if %s runs.", w.addressOf(from), addr, l.To))
+	case nothingArrives:
+		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s.", from, l.To),
+			fmt.Sprintf("Open UDP and TCP from %s to %s.", w.addressOf(from), addr))
+	case !packets:
+		w.problem("packets", both, fmt.Sprintf("UDP packets from %s do not arrive at %s; TCP does.", from, l.To),
+			fmt.Sprintf("Open UDP from %s to %s in firewalls, network policies and security groups. In Kubernetes, "+
+				"list the port with protocol UDP too.", w.addressOf(from), addr))
+	case l.Reach.Packet && !l.Reach.Full:
+		size := w.reports[from].PacketSize
+		w.problem("full_packets", both,
+			fmt.Sprintf("UDP packets of %d bytes from %s do not arrive at %s; small ones do.", size, from, l.To),
+			fmt.Sprintf(`The network path silently drops packets above its MTU. Give its tunnel or interface an MTU `+
+				`of %d or more, let ICMP "fragmentation needed" through, or embed with a smaller Config.PacketSize.`,
+				size+ipUDP))
+	case l.Reach.Packet && !l.Reach.Stream:
+		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),
+			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", w.addressOf(from), addr))
+	case l.Reach.Packet && l.Silent > 0 && backMayWork:
+		w.problem("silence", both, fmt.Sprintf("%s has answered no report of %s for %v, though packets pass both ways.",
+			l.To, from, l.Silent.Round(100*time.Millisecond)),
+			fmt.Sprintf("If it lasts, %s is overloaded or was paused: check its CPU usage, "+
+				"its CPU limit and jatah_pauses_total.", l.To))
+	}
+}
+
+// ipUDP is the size of the IPv6 and UDP headers, in bytes.
+const ipUDP = 48
+
+// addressOf returns the address of a member, or its name if it did not answer.
+func (w *review) addressOf(name string) string {
+	if r := w.reports[name]; r != nil && r.Addr != "" {
+		return r.Addr
+	}
+	return name
+}
