@@ -130,12 +130,6 @@ func (c Config) withDefaults() (Config, error) {
 	c.Grace = cmp.Or(c.Grace, time.Minute)
 	c.PacketSize = cmp.Or(c.PacketSize, 1400)
 	c.Ring.Partitions = cmp.Or(c.Ring.Partitions, ring.DefaultPartitions)
-	if c.Ring.Load == 0 {
-		c.Ring.Load = ring.DefaultLoad
-	}
-	if c.Ring.Replication == 0 {
-		c.Ring.Replication = ring.DefaultReplication
-	}
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/internal/wire"
+	"github.com/jatah-io/jatah/ring"
 )
 
 // Incarnation names one process. It is drawn at the start, and is never 0.
@@ -80,7 +81,7 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m := meta{
 		Format: metaVersion, State: joining, Incarnation: inc, Started: now.UnixMilli(),
 		Protocol: cmp.Or(c.oldest, Protocol), HTTP: c.HTTP, Version: c.Version,
-		Partitions: c.Ring.Partitions, Seed: c.Ring.Seed, Load: c.Ring.Load, Replication: c.Ring.Replication,
+		Partitions: c.Ring.Partitions, Seed: c.Ring.Seed, Load: ring.Load, Replication: ring.Replication,
 		Sync: c.SyncInterval, Settle: c.Settle, Grace: c.Grace,
 	}
 	m.extra.Protocol = cmp.Or(c.newest, Protocol)

@@ -98,7 +98,7 @@ func TestMetaFitsMemberlist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Ring.Seed, c.Ring.Partitions, c.Ring.Replication = 1<<63, 1<<20, 1<<12
+	c.Ring.Seed, c.Ring.Partitions = 1<<63, 1<<20
 	m := meta{Claim: 1 << 63, Started: 1 << 62}
 	n := newMeta(c, 1<<63, time.Unix(0, 0))
 	n.Claim, n.Started = m.Claim, m.Started

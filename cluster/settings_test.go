@@ -13,12 +13,24 @@ import (
 	"time"
 )
 
+// Another build may have other constants in package ring.
+func TestConstantsOfTheRingMustAgree(t *testing.T) {
+	ours := newMeta(Config{}, 1<<32, time.Time{})
+	otherLoad, otherReplication := ours, ours
+	otherLoad.Load++
+	otherReplication.Replication++
+	for _, theirs := range []meta{otherLoad, otherReplication} {
+		if err := ours.checkSettings(&theirs); !errors.Is(err, ErrMismatch) {
+			t.Errorf("load %v, replication %d: %v", theirs.Load, theirs.Replication, err)
+		}
+	}
+}
+
 func TestConstantsMustAgree(t *testing.T) {
 	for field, change := range map[string]func(*Config){
 		"partitions is 101 here and 271 there":        func(c *Config) { c.Ring.Partitions = 101 },
 		"hash seed differs, because the two clusters": func(c *Config) { c.Ring.Seed = 7 },
 		"sync interval is 50ms here and 100ms there":  func(c *Config) { c.SyncInterval = 50 * time.Millisecond },
-		"load is 2 here and 1.25 there":               func(c *Config) { c.Ring.Load = 2 },
 	} {
 		t.Run(field, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {

@@ -91,7 +91,7 @@ func TestStartNamesTheWrongSetting(t *testing.T) {
 		"packet size":     func(c *Config) { c.PacketSize = 100 },
 		"HTTP address":    func(c *Config) { c.HTTP = strings.Repeat("h", 300) },
 		"sync interval":   func(c *Config) { c.SyncInterval = -1 },
-		"load":            func(c *Config) { c.Ring.Load = 0.5 },
+		"partitions":      func(c *Config) { c.Ring.Partitions = -1 },
 		`join "::1:7946"`: func(c *Config) { c.Join = []string{"::1:7946"} },
 		"set a secret":    func(c *Config) { c.Bind = "0.0.0.0:0"; c.Advertise = "10.0.0.1" },
 	} {

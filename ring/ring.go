@@ -3,34 +3,31 @@ package ring
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync"
 
 	"github.com/buraksezer/consistent"
 )
 
-// The defaults for zero fields of [Config].
-const (
-	DefaultPartitions  = 271  // a prime; with 100 members still 2 to 4 partitions each
-	DefaultLoad        = 1.25 // at most a quarter more than the fair part
-	DefaultReplication = 20   // points per member: 2000 for 100 members
-)
+// DefaultPartitions is the default of Config.Partitions. It is a prime. With 100 members, each still has 2 to 4.
+const DefaultPartitions = 271
 
-// Upper bounds that keep a mistyped setting from eating the memory of every node.
+// maxPartitions keeps a mistyped setting from eating the memory of every node.
+const maxPartitions = 1 << 20
+
+// These constants decide who owns a partition, so nodes compare them before they join.
 const (
-	maxPartitions  = 1 << 20
-	maxReplication = 1 << 12
+	// Load bounds the partitions of one member, as a multiple of Partitions/members.
+	// A value nearer to 1 would balance better, but move more partitions on a change.
+	Load = 1.25
+	// Replication is the number of points that each member has on the circle. More would be slower to build.
+	Replication = 20
 )
 
 // Errors of [New] and [Config.Validate], to be matched with errors.Is.
 var (
-	// ErrLoad: the bound on a member's partitions would leave some partition without an owner.
-	ErrLoad = errors.New("ring: load bound leaves no room")
 	// ErrPartitions: the number of partitions is out of range.
 	ErrPartitions = errors.New("ring: bad number of partitions")
-	// ErrReplication: the number of points per member is out of range.
-	ErrReplication = errors.New("ring: bad replication")
 	// ErrMember: a member has no name.
 	ErrMember = errors.New("ring: bad member")
 )
@@ -41,25 +38,13 @@ type Config struct {
 	// Partitions is the number of groups that keys are hashed into, 1 to 2^20; 0 means 271.
 	// More partitions balance better and cost more at each change of the members.
 	Partitions int
-	// Load bounds the partitions of one member, as a multiple of Partitions/members. Default 1.25. It must be at least
-	// 1, or some partition would find no owner. A value near 1 balances best, but moves most on a change.
-	Load float64
 	// Seed is mixed into every hash: of keys, partitions and members. Any value, also 0.
 	Seed uint64
-	// Replication is the number of points each member has on the circle, 1 to 4096;
-	// 0 means 20. Higher is smoother and slower to build.
-	Replication int
 }
 
 func (c Config) withDefaults() Config {
 	if c.Partitions == 0 {
 		c.Partitions = DefaultPartitions
-	}
-	if c.Load == 0 {
-		c.Load = DefaultLoad
-	}
-	if c.Replication == 0 {
-		c.Replication = DefaultReplication
 	}
 	return c
 }
@@ -70,14 +55,6 @@ func (c Config) Validate() error {
 	c = c.withDefaults()
 	if c.Partitions < 1 || c.Partitions > maxPartitions {
 		return fmt.Errorf("%w: %d, want 1 to %d", ErrPartitions, c.Partitions, maxPartitions)
-	}
-	// Some loads below 1 fit for some numbers of members, because of rounding. They are refused too, because the next
-	// join could break the ring. A load of 1 always fits: members * ceil(Partitions/members) >= Partitions.
-	if !(c.Load >= 1) || math.IsInf(c.Load, 1) {
-		return fmt.Errorf("%w: load %v, want a number of at least 1 (such as %v)", ErrLoad, c.Load, DefaultLoad)
-	}
-	if c.Replication < 1 || c.Replication > maxReplication {
-		return fmt.Errorf("%w: %d points per member, want 1 to %d", ErrReplication, c.Replication, maxReplication)
 	}
 	return nil
 }
@@ -138,8 +115,8 @@ func assign(cfg Config, members []string, skip int) []int32 {
 	c := consistent.New(points, consistent.Config{
 		Hasher:            seeded(cfg.Seed),
 		PartitionCount:    cfg.Partitions,
-		ReplicationFactor: cfg.Replication,
-		Load:              cfg.Load,
+		ReplicationFactor: Replication,
+		Load:              Load,
 	})
 	table := make([]int32, cfg.Partitions)
 	for p := range table {

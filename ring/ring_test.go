@@ -49,7 +49,7 @@ func check(t testing.TB, r *Ring) {
 		return
 	}
 	cfg := r.cfg
-	bound := math.Ceil(float64(cfg.Partitions) / float64(r.Len()) * cfg.Load)
+	bound := math.Ceil(float64(cfg.Partitions) / float64(r.Len()) * Load)
 	for member, load := range loads {
 		if float64(load) > bound {
 			t.Fatalf("%s of %d members has %d of %d partitions, want at most %v",
@@ -75,12 +75,7 @@ func random(t testing.TB) *rand.Rand {
 
 // randomRing draws a configuration and members, with names that are prefixes of each other.
 func randomRing(r *rand.Rand) (Config, []string) {
-	cfg := Config{
-		Partitions:  1 + r.IntN(60),
-		Load:        1 + r.Float64()*float64(r.IntN(3)),
-		Seed:        r.Uint64(),
-		Replication: 1 + r.IntN(30),
-	}
+	cfg := Config{Partitions: 1 + r.IntN(60), Seed: r.Uint64()}
 	prefix := []string{"node", "n", "10.0.0.", "1", "ü"}[r.IntN(5)]
 	members := make([]string, r.IntN(40))
 	for i := range members {
@@ -102,15 +97,13 @@ func TestMembersComeAndGo(t *testing.T) {
 
 func TestMoreMembersThanPartitions(t *testing.T) {
 	for _, c := range []struct{ partitions, members int }{{1, 1}, {1, 16}, {7, 16}, {7, 7}, {7, 8}, {3, 200}} {
-		for _, load := range []float64{1, 1.25, 100} {
-			r := mustNew(t, Config{Partitions: c.partitions, Load: load}, names("n", c.members)...)
-			check(t, r)
-			for p := range c.partitions {
-				owner, _ := r.Owner(p)
-				backup, ok := r.Backup(p)
-				if ok != (c.members > 1) || backup == owner || ok && !r.Has(backup) {
-					t.Errorf("%+v: backup of partition %d is %q, %v, and its owner %q", c, p, backup, ok, owner)
-				}
+		r := mustNew(t, Config{Partitions: c.partitions}, names("n", c.members)...)
+		check(t, r)
+		for p := range c.partitions {
+			owner, _ := r.Owner(p)
+			backup, ok := r.Backup(p)
+			if ok != (c.members > 1) || backup == owner || ok && !r.Has(backup) {
+				t.Errorf("%+v: backup of partition %d is %q, %v, and its owner %q", c, p, backup, ok, owner)
 			}
 		}
 	}
@@ -160,18 +153,10 @@ func TestAWrongConfigurationIsAnError(t *testing.T) {
 		cfg  Config
 		want error
 	}{
-		{Config{Load: 0.99}, ErrLoad},
-		{Config{Load: -1}, ErrLoad},
-		{Config{Load: math.NaN()}, ErrLoad},
-		{Config{Load: math.Inf(1)}, ErrLoad},
-		{Config{Load: math.Inf(-1)}, ErrLoad},
 		{Config{Partitions: -1}, ErrPartitions},
 		{Config{Partitions: 1<<20 + 1}, ErrPartitions},
-		{Config{Replication: -1}, ErrReplication},
-		{Config{Replication: 1 << 20}, ErrReplication},
 		{Config{}, nil},
-		{Config{Partitions: 1, Load: 1, Replication: 1}, nil},
-		{Config{Load: math.MaxFloat64}, nil},
+		{Config{Partitions: 1}, nil},
 	} {
 		if err := c.cfg.Validate(); !errors.Is(err, c.want) {
 			t.Errorf("Validate of %+v: %v, want %v", c.cfg, err, c.want)
