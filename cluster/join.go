@@ -65,14 +65,18 @@ func (c *Cluster) pushPullAll(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	contacted := map[netip.AddrPort]bool{c.Addr(): true}
-	done := make(chan error, maxPushPulls)
+	done := make(chan struct{}, maxPushPulls)
 	running := 0
 	for {
 		for _, p := range c.livePeers() {
 			if contacted[p.addr()] || running >= maxPushPulls {
 				continue
 			}
-			if c.spawn(func() { done <- c.pushPull(p.addr()) }) {
+			started := c.spawn(func() {
+				_ = c.pushPull(p.addr()) // The process may be dead. Gossip repairs any other failure.
+				done <- struct{}{}
+			})
+			if started {
 				contacted[p.addr()] = true
 				running++
 			}

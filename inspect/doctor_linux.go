@@ -16,7 +16,7 @@ func openFiles() (open, most uint64) {
 	}
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err == nil {
-		most = uint64(r.Cur)
+		most = r.Cur
 	}
 	return open, most
 }
@@ -74,7 +74,7 @@ func dropsIn(table string, port uint16) (drops uint64) {
 			continue
 		}
 		_, hex, ok := strings.Cut(f[1], ":")
-		if p, err := strconv.ParseUint(hex, 16, 16); !ok || err != nil || uint16(p) != port {
+		if p, err := strconv.ParseUint(hex, 16, 16); !ok || err != nil || p != uint64(port) {
 			continue
 		}
 		if n, err := strconv.ParseUint(f[len(f)-1], 10, 64); err == nil {

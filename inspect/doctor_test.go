@@ -88,7 +88,9 @@ func TestFindingsOfANode(t *testing.T) {
 			"lease", false, "n2 has no lease from the coordinator n1"},
 		{"lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 5 }, "lease", true, "lapsed 5 times in 1m0s"},
 		{"few lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 4 }, "", false, ""},
-		{"rare lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses, c.TableStatus.Uptime = 9, 24*time.Hour }, "", false, ""},
+		{"rare lapses", func(_ *review, c *checkup) {
+			c.TableStatus.Lapses, c.TableStatus.Uptime = 9, 24*time.Hour
+		}, "", false, ""},
 		{"outside", func(w *review, c *checkup) {
 			w.reports["n1"].TableStatus.Members, c.TableStatus = []string{"n1"}, &tableStatus{}
 		},

@@ -206,7 +206,7 @@ func (n *NodeStats) readLimits(limits []wireLimit) error {
 		x := LimitStats{Name: l.Name, Mode: hybrid.Mode(l.Mode), DryRun: l.DryRun, Waited: l.Waited,
 			Keys: int(min(l.Keys, math.MaxInt32)), Merged: l.Merged, Permits: int(min(l.Held, math.MaxInt32))}
 		for j, c := range l.Counts {
-			if c > 0 && j < 2*int(hybrid.Sources) { // skip the sources of later versions
+			if c > 0 && j < 2*hybrid.Sources { // skip the sources of later versions
 				x.Decisions = append(x.Decisions,
 					DecisionCount{Allowed: j%2 == 0, Source: hybrid.Source(j / 2), Count: c})
 			}

@@ -34,7 +34,8 @@ func (e *event) before(o *event) bool {
 func (q *queue) push(e event) {
 	q.seq++
 	e.seq = q.seq
-	h := append(q.heap, e)
+	q.heap = append(q.heap, e)
+	h := q.heap
 	for i := len(h) - 1; i > 0; {
 		up := (i - 1) / 2
 		if !h[i].before(&h[up]) {
@@ -43,7 +44,6 @@ func (q *queue) push(e event) {
 		h[i], h[up] = h[up], h[i]
 		i = up
 	}
-	q.heap = h
 }
 
 func (q *queue) pop() event {

@@ -86,11 +86,11 @@ func (c *Conn) Err() error {
 // interrupt is called with Pool.mu held, so it must not wait. Close and log may wait, and run later.
 func (c *Conn) interrupt(log func()) {
 	c.isOut.Store(true)
-	c.Conn.SetDeadline(time.Unix(1, 0))
+	_ = c.Conn.SetDeadline(time.Unix(1, 0))
 	close(c.evicted)
 	c.turns().cancel(c)
 	time.AfterFunc(grace, func() {
-		c.Close()
+		_ = c.Close()
 		log()
 	})
 }
@@ -259,7 +259,7 @@ func (c *Conn) readMetered(b []byte) (int, error) {
 func (c *Conn) Write(b []byte) (int, error) {
 	c.endTurn()
 	if c.Err() != nil {
-		c.Conn.SetWriteDeadline(time.Time{})
+		_ = c.Conn.SetWriteDeadline(time.Time{})
 	}
 	return c.Conn.Write(b)
 }

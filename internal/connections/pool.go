@@ -201,7 +201,7 @@ func (p *Pool) Admit(nc net.Conn, port Port) *Conn {
 	c := newConn(p, nc, port)
 	if !p.admit(c) {
 		p.warn("a connection was refused, because its address has too many", c, "most", p.perAddress)
-		nc.Close()
+		_ = nc.Close()
 		return nil
 	}
 	return c

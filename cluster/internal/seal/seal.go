@@ -69,7 +69,10 @@ type sendKey struct {
 // New returns the sealer of a cluster with this name. Without secrets it adds only a checksum.
 func New(label string, secrets [][]byte) (*Sealer, error) {
 	s := &Sealer{label: label, plain: len(secrets) == 0, readers: make(map[[saltSize]byte]cipher.AEAD)}
-	return s, s.SetSecrets(secrets)
+	if err := s.SetSecrets(secrets); err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 // SetSecrets changes the secrets. Calls must not overlap. A removed secret is refused from the next datagram on.

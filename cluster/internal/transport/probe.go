@@ -45,7 +45,7 @@ func (t *Transport) Probe(a netip.AddrPort, timeout time.Duration) (Outcome, uin
 	} else if err != nil {
 		return Silent, 0
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	_ = conn.SetDeadline(deadline)
 	_, _ = conn.Write([]byte{probeByte}) // if it fails, so does the read
 	b := make([]byte, len(probeReply)+8)
