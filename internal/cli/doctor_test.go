@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
 func writeText(t *testing.T, path, text string, mode os.FileMode) string {
@@ -198,9 +200,9 @@ func TestDoctorIsToldNothing(t *testing.T) {
 
 // A node that refuses the doctor is still running, so its ports are in use. The finding says what the node requires.
 func TestDoctorOfANodeThatWantsMore(t *testing.T) {
-	a := newAuthority(t, t.TempDir(), "ca.pem")
-	a.sign("n1", time.Now().Add(time.Hour))
-	pair, err := tls.LoadX509KeyPair(filepath.Join(a.dir, "n1.pem"), filepath.Join(a.dir, "n1-key.pem"))
+	a := testca.New(t, t.TempDir(), "ca.pem")
+	a.Sign("n1", time.Now().Add(time.Hour))
+	pair, err := tls.LoadX509KeyPair(filepath.Join(a.Dir, "n1.pem"), filepath.Join(a.Dir, "n1-key.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +218,7 @@ func TestDoctorOfANodeThatWantsMore(t *testing.T) {
 		"token": {401, `{"detail":"This node wants a token."}`, false, nil, exitFailed,
 			"give a token with --token-file"},
 		"authority": {200, well, true, nil, exitFailed, "with --ca"},
-		"TLS": {200, well, true, []string{"JATAH_CA=" + filepath.Join(a.dir, "ca.pem")}, 0,
+		"TLS": {200, well, true, []string{"JATAH_CA=" + filepath.Join(a.Dir, "ca.pem")}, 0,
 			"asked n1 at https://127.0.0.1:"},
 		"not a diagnosis": {200, `hello`, false, nil, exitFailed, "is not a diagnosis"},
 	} {
@@ -230,7 +232,7 @@ func TestDoctorOfANodeThatWantsMore(t *testing.T) {
 		} else {
 			server.Start()
 		}
-		path := writeText(t, filepath.Join(a.dir, "jatah.yaml"), text, 0o600)
+		path := writeText(t, filepath.Join(a.Dir, "jatah.yaml"), text, 0o600)
 		code, out, errOut := runCommand(c.environ, "doctor", "--config", path)
 		if code != c.code || !strings.Contains(out, c.want) || strings.Contains(out, "No node answers") ||
 			strings.Contains(out, "listens on") {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
 // logBuffer is a log that can be read while it is written.
@@ -516,12 +517,12 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 		{"the same port", public + tokens, public + open, "insecure", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a := newAuthority(t, t.TempDir(), "ca.pem")
-			a.sign("n1", time.Now().Add(time.Hour))
-			files := &reloadRig{t: t, dir: a.dir}
+			a := testca.New(t, t.TempDir(), "ca.pem")
+			a.Sign("n1", time.Now().Add(time.Hour))
+			files := &reloadRig{t: t, dir: a.Dir}
 			files.save("tokens", "tokens: [{name: ops, role: admin, token: 0123456789abcdef0123456789}]\n")
 			files.save("jatah.yaml", c.before+oneLimit)
-			g := newReloadRig(t, a.dir)
+			g := newReloadRig(t, a.Dir)
 			var got string
 			g.parts = []part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
 			g.save("jatah.yaml", c.after+twoLimits)
@@ -572,4 +573,18 @@ func TestARefusedReloadQuotesNoFileInItsEvent(t *testing.T) {
 			}
 		}
 	})
+}
+
+// wait polls a condition until it holds.
+func wait(t *testing.T, what string, condition func() bool) {
+	t.Helper()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.After(30 * time.Second); !condition(); {
+		select {
+		case <-tick.C:
+		case <-end:
+			t.Fatalf("waited %v for %s", 30*time.Second, what)
+		}
+	}
 }

@@ -2,16 +2,9 @@ package cli
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -27,98 +20,32 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
-// authority signs certificates for tests.
-type authority struct {
-	t      *testing.T
-	dir    string
-	cert   *x509.Certificate
-	key    *ecdsa.PrivateKey
-	serial int64
-}
-
-func newAuthority(t *testing.T, dir, file string) *authority {
-	a := &authority{t: t, dir: dir, serial: 1}
-	form := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: file},
-		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(1000 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true}
-	a.key = a.newKey()
-	der, err := x509.CreateCertificate(rand.Reader, form, form, &a.key.PublicKey, a.key)
-	if err == nil {
-		a.cert, err = x509.ParseCertificate(der)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.write(file, "CERTIFICATE", der)
-	return a
-}
-
-func (a *authority) newKey() *ecdsa.PrivateKey {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return key
-}
-
-func (a *authority) write(file, kind string, der []byte) {
-	err := os.WriteFile(filepath.Join(a.dir, file), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-}
-
-// sign writes name.pem and name-key.pem.
-func (a *authority) sign(name string, until time.Time) (serial int64) {
-	a.serial++
-	form := &x509.Certificate{SerialNumber: big.NewInt(a.serial), Subject: pkix.Name{CommonName: name},
-		NotBefore: time.Unix(0, 0), NotAfter: until,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	key := a.newKey()
-	der, err := x509.CreateCertificate(rand.Reader, form, a.cert, &key.PublicKey, a.key)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	raw, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	a.write(name+".pem", "CERTIFICATE", der)
-	a.write(name+"-key.pem", "PRIVATE KEY", raw)
-	return a.serial
-}
-
-func (a *authority) pool() *x509.CertPool {
-	pool := x509.NewCertPool()
-	pool.AddCert(a.cert)
-	return pool
-}
-
 // load reads a configuration in the folder of the authority.
-func (a *authority) load(yaml string) (config.Config, error) {
-	file := filepath.Join(a.dir, "jatah.yaml")
+func load(t *testing.T, a *testca.Authority, yaml string) (config.Config, error) {
+	file := filepath.Join(a.Dir, "jatah.yaml")
 	if err := os.WriteFile(file, []byte(yaml), 0o600); err != nil {
-		a.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return config.Read(file, nil, nil).Config()
 }
 
-func (a *authority) mustLoad(yaml string) config.Config {
-	a.t.Helper()
-	cfg, err := a.load(yaml)
+func mustLoad(t *testing.T, a *testca.Authority, yaml string) config.Config {
+	t.Helper()
+	cfg, err := load(t, a, yaml)
 	if err != nil {
-		a.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return cfg
 }
 
 func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
-	a := newAuthority(t, t.TempDir(), "ca.pem")
+	a := testca.New(t, t.TempDir(), "ca.pem")
 	const yaml = "tls: {cert_file: n1.pem, key_file: n1-key.pem}\n"
-	first := a.sign("n1", time.Now().Add(time.Hour))
-	c := newCertificates(a.mustLoad(yaml).TLS, slog.New(slog.DiscardHandler))
+	first := a.Sign("n1", time.Now().Add(time.Hour))
+	c := newCertificates(mustLoad(t, a, yaml).TLS, slog.New(slog.DiscardHandler))
 	srv := httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter,
 		r *http.Request) {
 		io.WriteString(w, r.Proto)
@@ -145,15 +72,15 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 		return resp.TLS.PeerCertificates[0].SerialNumber.Int64()
 	}
 	pool := func() *http.Transport {
-		return &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.pool()}, ForceAttemptHTTP2: true}
+		return &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, ForceAttemptHTTP2: true}
 	}
 	old := pool()
 	defer old.CloseIdleConnections()
 	if got := ask(old); got != first {
 		t.Fatalf("serial %d, want %d", got, first)
 	}
-	second := a.sign("n1", time.Now().Add(2*time.Hour))
-	change, err := c.prepare(a.mustLoad(yaml))
+	second := a.Sign("n1", time.Now().Add(2*time.Hour))
+	change, err := c.prepare(mustLoad(t, a, yaml))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,34 +97,34 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 		t.Errorf("the old connection was not kept: serial %d", got)
 	}
 	for _, v := range []uint16{tls.VersionTLS10, tls.VersionTLS11} {
-		conn, err := tls.Dial("tcp", ln.Addr().String(), &tls.Config{RootCAs: a.pool(), MinVersion: v, MaxVersion: v})
+		conn, err := tls.Dial("tcp", ln.Addr().String(), &tls.Config{RootCAs: a.Pool(), MinVersion: v, MaxVersion: v})
 		if err == nil {
 			conn.Close()
 			t.Errorf("%s is spoken", tls.VersionName(v))
 		}
 	}
 	// A pair that does not fit together is refused before it gets here.
-	if err := os.Rename(filepath.Join(a.dir, "ca.pem"), filepath.Join(a.dir, "n1.pem")); err != nil {
+	if err := os.Rename(filepath.Join(a.Dir, "ca.pem"), filepath.Join(a.Dir, "n1.pem")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.load(yaml); err == nil || !strings.Contains(err.Error(), "not a matching certificate and key") {
+	if _, err := load(t, a, yaml); err == nil || !strings.Contains(err.Error(), "not a matching certificate and key") {
 		t.Errorf("a broken pair: %v", err)
 	}
 }
 
 func TestCertificatesOfClients(t *testing.T) {
 	dir := t.TempDir()
-	a, other := newAuthority(t, dir, "ca.pem"), newAuthority(t, dir, "other.pem")
-	a.sign("n1", time.Now().Add(time.Hour))
-	a.sign("good", time.Now().Add(time.Hour))
-	a.sign("old", time.Unix(1000, 0))
-	other.sign("bad", time.Now().Add(time.Hour))
+	a, other := testca.New(t, dir, "ca.pem"), testca.New(t, dir, "other.pem")
+	a.Sign("n1", time.Now().Add(time.Hour))
+	a.Sign("good", time.Now().Add(time.Hour))
+	a.Sign("old", time.Unix(1000, 0))
+	other.Sign("bad", time.Now().Add(time.Hour))
 	for auth, want := range map[string]map[string]bool{
 		"":                       {"": false, "good": true, "bad": false, "old": false},
 		", client_auth: require": {"": false, "good": true, "bad": false, "old": false},
 		", client_auth: request": {"": true, "good": true, "bad": false, "old": false},
 	} {
-		c := newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem"+auth+
+		c := newCertificates(mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem"+auth+
 			"}\n").TLS, slog.New(slog.DiscardHandler))
 		srv := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		srv.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
@@ -205,7 +132,7 @@ func TestCertificatesOfClients(t *testing.T) {
 		srv.StartTLS()
 		for client, may := range want {
 			t.Run(auth+client, func(t *testing.T) {
-				cfg := &tls.Config{RootCAs: a.pool(), ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+				cfg := &tls.Config{RootCAs: a.Pool(), ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 				if client != "" {
 					pair, err := tls.LoadX509KeyPair(filepath.Join(dir, client+".pem"),
 						filepath.Join(dir, client+"-key.pem"))
@@ -240,11 +167,11 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		var log logBuffer
-		a := newAuthority(t, dir, "ca.pem")
+		a := testca.New(t, dir, "ca.pem")
 		begin := time.Now()
 		until := begin.Add(15*24*time.Hour + time.Hour)
-		a.sign("n1", until)
-		c := newCertificates(a.mustLoad("tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS,
+		a.Sign("n1", until)
+		c := newCertificates(mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS,
 			slog.New(slog.NewTextHandler(&log, nil)))
 		done := make(chan struct{})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -303,9 +230,9 @@ func TestAdviceOnWhoMayCall(t *testing.T) {
 }
 
 // secured is a node's API behind TLS with tokens, in this process.
-func secured(t *testing.T, a *authority, yaml string) (url string, api *httpapi.Handler) {
+func secured(t *testing.T, a *testca.Authority, yaml string) (url string, api *httpapi.Handler) {
 	t.Helper()
-	cfg := a.mustLoad(yaml)
+	cfg := mustLoad(t, a, yaml)
 	quiet := slog.New(slog.DiscardHandler)
 	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet})
 	if err != nil {
@@ -325,12 +252,12 @@ func secured(t *testing.T, a *authority, yaml string) (url string, api *httpapi.
 }
 
 func TestCommandsSendTokensAndSayWhatHelps(t *testing.T) {
-	a := newAuthority(t, t.TempDir(), "ca.pem")
-	a.sign("n1", time.Now().Add(time.Hour))
-	a.sign("me", time.Now().Add(time.Hour))
+	a := testca.New(t, t.TempDir(), "ca.pem")
+	a.Sign("n1", time.Now().Add(time.Hour))
+	a.Sign("me", time.Now().Add(time.Hour))
 	const web, ops = "web-0123456789abcdef0123456789", "ops-0123456789abcdef0123456789"
 	file := func(name, content string) string {
-		path := filepath.Join(a.dir, name)
+		path := filepath.Join(a.Dir, name)
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -343,7 +270,7 @@ func TestCommandsSendTokensAndSayWhatHelps(t *testing.T) {
 		"tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\ntokens_file: tokens\n")
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
-	ca, cert, key := filepath.Join(a.dir, "ca.pem"), filepath.Join(a.dir, "me.pem"), filepath.Join(a.dir, "me-key.pem")
+	ca, cert, key := filepath.Join(a.Dir, "ca.pem"), filepath.Join(a.Dir, "me.pem"), filepath.Join(a.Dir, "me-key.pem")
 	env := func(more ...string) []string { return append([]string{"JATAH_ADDR=" + url, "JATAH_CA=" + ca}, more...) }
 	for _, c := range []struct {
 		environ []string

@@ -1,0 +1,193 @@
+package process
+
+import (
+	"context"
+	"crypto/tls"
+	endian "encoding/binary"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"time"
+)
+
+// assault is one way to make a node hold memory. Each of its connections sends the payload and reads nothing.
+type assault struct {
+	conns   int
+	address string
+	speaks  string // the protocol on top of TLS, if the node has TLS; "" sends the bytes as they are
+	payload string
+}
+
+// flood runs all assaults at once until ctx ends.
+func (s *siege) flood(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for _, all := range [][]assault{s.httpAssaults(), s.tlsAssaults(), s.redisAssaults(), s.clusterAssaults()} {
+		for _, a := range all {
+			payload := []byte(a.payload)
+			for range a.conns {
+				running.Go(func() {
+					for rest(ctx, rand.N(3*time.Second)) {
+						s.hold(ctx, a, payload)
+					}
+				})
+			}
+		}
+	}
+	running.Go(func() { s.floodUDP(ctx) })
+}
+
+// hold keeps one connection open for some seconds. Errors are expected.
+func (s *siege) hold(ctx context.Context, a assault, payload []byte) {
+	ctx, cancel := context.WithTimeout(ctx, 8*time.Second)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", a.address)
+	if err != nil {
+		return
+	}
+	context.AfterFunc(ctx, func() { conn.Close() })
+	conn.(*net.TCPConn).SetReadBuffer(4 << 10)
+	var stream io.Writer = conn
+	if s.secure != nil && a.speaks != "" {
+		config := s.secure.Clone()
+		config.NextProtos = []string{a.speaks}
+		stream = tls.Client(conn, config)
+	}
+	stream.Write(payload)
+	<-ctx.Done()
+}
+
+func (s *siege) httpAssaults() []assault {
+	const token = "Host: x\r\nJatah-Token: " + attackerToken + "\r\n"
+	var fields strings.Builder
+	for i := range 9000 {
+		fmt.Fprintf(&fields, "%x:\r\n", i)
+	}
+	post := func(path, header, body string, missing int) string {
+		return fmt.Sprintf("POST %s HTTP/1.1\r\n%sContent-Length: %d\r\n\r\n%s", path, header, len(body)+missing, body)
+	}
+	get := func(path, header string) string {
+		return strings.Repeat("GET "+path+" HTTP/1.1\r\n"+header+"\r\n", 200)
+	}
+	with := func(conns int, payload string) assault { return assault{conns, s.nodes[0].http, "http/1.1", payload} }
+	longKey := `{"limit":"quiet","key":"` + strings.Repeat("k", 1000) + `","cost":0}`
+	batchOf := func(take string) string { return `{"takes":[` + strings.Repeat(take+",", 999) + take + `]}` }
+	var repeatable strings.Builder
+	for i := range 2000 {
+		repeatable.WriteString(post("/v1/take", fmt.Sprintf("%sIdempotency-Key: %d\r\n", token, i), longKey, 0))
+	}
+	return []assault{
+		{1500, s.nodes[0].http, "", ""},
+		with(600, "POST /v1/take HTTP/1.1\r\nHost: x\r\n"+fields.String()),
+		with(100, "GET /v1/forward-auth HTTP/1.1\r\n"+token+fields.String()),
+		with(100, post("/v1/take", token+fields.String(), "", 100)),
+		with(300, post("/v1/batch", token, strings.Repeat(" ", 1047000), 1000)),
+		with(20, strings.Repeat(post("/v1/batch", token, batchOf(`{}`), 0), 50)),
+		with(20, strings.Repeat(post("/v1/batch", token, batchOf(strings.Replace(longKey, "quiet", "none", 1)), 0), 5)),
+		with(20, post("/v1/take-all", token, batchOf(`{"limit":"api","key":"a"}`), 0)),
+		with(2, repeatable.String()),
+		with(20, "PUT"+post("/v1/limits/x", token, "["+strings.Repeat("0,", 400_000)+"0]", 0)[len("POST"):]),
+		with(10, get("/metrics", token)),
+		with(10, get("/v1/top?n=100", token)),
+		with(50, get("/v1/dashboard/stream", token)),
+		with(100, get("/dashboard/uplot.js", "Host: x\r\n")),
+	}
+}
+
+func (s *siege) tlsAssaults() []assault {
+	if s.secure == nil {
+		return nil
+	}
+	record := func(text string) string { return "\x16\x03\x01\x3e\x80" + text + strings.Repeat("x", 16000-len(text)) }
+	hello := record("\x01\x00\xff\xff") + record("") + record("") + record("") // most of a ClientHello of 64 KiB
+
+	const data, headers, settings, ping, endHeaders = 0, 1, 4, 6, 4
+	frame := func(kind, flags byte, stream int, payload string) string {
+		head := endian.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
+		return string(endian.BigEndian.AppendUint32(append(head, flags), uint32(stream))) + payload
+	}
+	literal := func(text string) string { return string([]byte{byte(len(text))}) + text }
+	preface := "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(settings, 0, 0, "")
+	// In HPACK, one byte names a whole field of the static table: POST, https, and a thousand times accept-encoding.
+	block := "\x83\x87\x04" + literal("/v1/batch") + "\x01" + literal("x") +
+		"\x00" + literal("jatah-token") + literal(attackerToken) + strings.Repeat("\x90", 1000)
+	streams := preface
+	for stream := 1; stream < 256; stream += 2 {
+		streams += frame(headers, endHeaders, stream, block) + frame(data, 0, stream, strings.Repeat(" ", 400))
+	}
+	api := s.nodes[0].http
+	return []assault{
+		{300, api, "", hello},
+		{300, s.redis, "", hello},
+		{60, api, "h2", streams},
+		{200, api, "h2", preface + frame(headers, 0, 1, block)},
+		{200, api, "h2", preface + "\x0f\xff\xff\x00\x00\x00\x00\x00\x01"}, // announces a frame of 1 MiB
+		{10, api, "h2", preface + strings.Repeat(frame(ping, 0, 0, "12345678"), 20_000)},
+	}
+}
+
+func inRESP(args ...string) string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "*%d\r\n", len(args))
+	for _, arg := range args {
+		fmt.Fprintf(&text, "$%d\r\n%s\r\n", len(arg), arg)
+	}
+	return text.String()
+}
+
+func (s *siege) redisAssaults() []assault {
+	with := func(conns int, payload string) assault {
+		return assault{conns, s.redis, "http/1.1", inRESP("AUTH", "default", attackerToken) + payload}
+	}
+	long := strings.Repeat("x", 500_000)
+	all := []assault{
+		{1000, s.redis, "", ""},
+		with(500, ""),
+		with(100, "*2\r\n$4\r\nECHO\r\n$2000000\r\n"+strings.Repeat(long, 3)),
+		with(50, "*65000\r\n"+strings.Repeat("$0\r\n\r\n", 64_000)),
+		with(100, "MULTI\r\n"+strings.Repeat(inRESP("SET", "a", long), 3)),
+		with(30, strings.Repeat(inRESP("ECHO", long), 40)),
+		with(10, inRESP(strings.Fields("COMMAND INFO"+strings.Repeat(" evalsha", 60_000))...)),
+		with(20, inRESP("EVAL", "while true do end", "0")),
+	}
+	var scripts, values strings.Builder // what stays after its connection
+	for i := range 30 {
+		source := fmt.Sprint("local t={", strings.Repeat("function()end,", 4600), i, "}")
+		scripts.WriteString(inRESP("SCRIPT", "LOAD", source))
+	}
+	for i := range 400 {
+		const store = "return redis.call('set',KEYS[1],string.rep('x',500000))"
+		values.WriteString(inRESP("EVAL", store, "1", fmt.Sprint(i)))
+	}
+	all = append(all, with(2, scripts.String()), with(2, values.String()))
+	for _, key := range []string{"a", "b", "c", "d"} { // at several owners
+		all = append(all,
+			with(30, strings.Repeat(inRESP("EVAL", "return string.rep('x', 1000000)", "1", key), 20)),
+			with(10, strings.Repeat(inRESP("GET", "{"+key+"}"+long[:1000]), 1000)))
+	}
+	return all
+}
+
+// clusterAssaults need no secret: a sealed stream of memberlist begins with the cluster's name and its own length.
+func (s *siege) clusterAssaults() []assault {
+	const start = "\xf4\x05jatah\x0a\x01\x30\x00\x00"
+	return []assault{
+		{1000, s.nodes[0].bind, "", start},
+		{30, s.nodes[0].bind, "", start + strings.Repeat("x", 19_000_000)},
+	}
+}
+
+func (s *siege) floodUDP(ctx context.Context) {
+	conn, err := net.Dial("udp", s.nodes[0].bind)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	packet := []byte("\xf4\x05jatah\x01" + strings.Repeat("x", 65_000))
+	for rest(ctx, 2*time.Millisecond) {
+		conn.Write(packet)
+	}
+}

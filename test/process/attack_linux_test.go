@@ -1,0 +1,254 @@
+package process
+
+import (
+	"context"
+	"crypto/tls"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/testca"
+)
+
+var (
+	attacking  = flag.Bool("attack", false, "run TestAttack, which loads the machine for about two minutes")
+	attackTime = flag.Duration("attack-time", 20*time.Second, "how long each attack of TestAttack lasts")
+)
+
+const (
+	attackerToken = "attacker-0123456789abcdef0123456789"
+	quietToken    = "quiet-0123456789abcdef0123456789abc"
+)
+
+// The nodes have the settings of the Helm chart. An attacker fills their memory for keys, and then floods all ports
+// of one node at once. No node may outgrow its container, and a quiet user and the probes must be served throughout.
+func TestAttack(t *testing.T) {
+	if !*attacking {
+		t.Skip("needs -attack")
+	}
+	needProcesses(t)
+	for name, s := range map[string]*siege{
+		"tokens":    {size: 1, tokens: true},
+		"TLS":       {size: 1, tokens: true, secure: new(tls.Config)},
+		"no tokens": {size: 1},
+		"cluster":   {size: 3, tokens: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s.start(t)
+			quiet := s.quietUser(t)
+			quiet.visit() // a full node has no room for a new key
+			ctx, cancel := context.WithCancel(t.Context())
+			var running sync.WaitGroup
+			defer running.Wait()
+			defer cancel()
+			running.Go(func() { quiet.visitUntil(ctx) })
+			s.fillKeys(t)
+			t.Logf("before the flood, the target has had %d MiB", peakOf(t, s.nodes[0]))
+			flooding, stop := context.WithTimeout(ctx, *attackTime)
+			defer stop()
+			s.flood(flooding)
+			cancel()
+			running.Wait()
+			t.Logf("the quiet user and the probes made %d calls; the slowest took %v", quiet.calls, quiet.slowest)
+			s.judge(t)
+		})
+	}
+}
+
+// siege is a cluster under attack. The first node is the target.
+type siege struct {
+	size   int
+	tokens bool
+	secure *tls.Config // of clients; nil without TLS
+
+	nodes []*server
+	redis string
+}
+
+// chartValue returns the number of MiB that a pattern finds in the values of the Helm chart.
+func chartValue(t *testing.T, pattern string) int {
+	return numberIn(t, "../../deploy/helm/jatah/values.yaml", pattern)
+}
+
+func numberIn(t *testing.T, path, pattern string) int {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	found := regexp.MustCompile(pattern).FindSubmatch(text)
+	if found == nil {
+		t.Fatalf("%s has no %s: %v", path, pattern, err)
+	}
+	n, _ := strconv.Atoi(string(found[1]))
+	return n
+}
+
+func (s *siege) start(t *testing.T) {
+	a := testca.New(t, t.TempDir(), "ca.pem")
+	file := func(name, content string) string {
+		path := filepath.Join(a.Dir, name)
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	file("secret", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=")
+	settings := fmt.Sprintf("max_memory: %dMiB\n", chartValue(t, `(?m)^maxMemory: (\d+)MiB`)) +
+		"http: 127.0.0.1:0\nredis: 127.0.0.1:0\ncluster: {secret_file: secret}\n" +
+		"limits: [{name: quiet, rate: 1/day, burst: 10000}, {name: api, rate: 1/day}]\n"
+	if s.tokens {
+		file("tokens", "tokens: [{name: attacker, role: admin, token: "+attackerToken+"}, "+
+			"{name: quiet, role: take, token: "+quietToken+"}]")
+		settings += "tokens_file: tokens\n"
+	}
+	if s.secure != nil {
+		a.Sign("n", time.Now().Add(time.Hour))
+		s.secure.RootCAs, s.secure.ServerName = a.Pool(), "127.0.0.1"
+		settings += "tls: {cert_file: n.pem, key_file: n-key.pem}\n"
+	}
+	soft := fmt.Sprintf("GOMEMLIMIT=%dMiB", chartValue(t, `(?m)^goMemLimit: (\d+)MiB`))
+	path, binds := file("jatah.yaml", settings), lastingPorts(t, s.size)
+	for i, bind := range binds {
+		node := launchCommand(t, exec.Command("env", soft, binary, "serve", "--log-format", "json", "--config", path,
+			"--expect", fmt.Sprint(s.size),
+			"--node", fmt.Sprint("n", i+1), "--bind", bind, "--join", binds[0], "--state-dir", t.TempDir()))
+		node.http, node.bind = node.waitLog("answering HTTP")["http"].(string), bind
+		s.nodes = append(s.nodes, node)
+	}
+	for _, node := range s.nodes {
+		node.waitLog("ready")
+	}
+	s.redis = s.nodes[0].waitLog("answering Redis")["redis"].(string)
+}
+
+// client returns an HTTP client on a loopback address.
+func (s *siege) client(t *testing.T, from string, keepAlive bool) *http.Client {
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+	transport := &http.Transport{DialContext: dialer.DialContext, TLSClientConfig: s.secure.Clone(),
+		DisableKeepAlives: !keepAlive}
+	t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport, Timeout: patience}
+}
+
+// call returns the body of the target's answer. A status other than 200 is an error.
+func (s *siege) call(c *http.Client, token, method, path, body string) (string, error) {
+	scheme := "http://"
+	if s.secure != nil {
+		scheme = "https://"
+	}
+	r, err := http.NewRequest(method, scheme+s.nodes[0].http+path, strings.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	r.Header.Set("Jatah-Token", token)
+	answer, err := c.Do(r)
+	if err != nil {
+		return "", err
+	}
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	if answer.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("%s: %s: %s", path, answer.Status, text)
+	}
+	return string(text), err
+}
+
+// quietUser takes on a lasting connection and on new ones, and sends the probes of Kubernetes.
+type quietUser struct {
+	t              *testing.T
+	siege          *siege
+	lasting, fresh *http.Client
+	calls          int
+	slowest        time.Duration
+}
+
+func (s *siege) quietUser(t *testing.T) *quietUser {
+	// A token or an address must tell the user from the attacker. A new connection has shown no token yet.
+	const attackers, own = "127.0.0.1", "127.0.0.2"
+	lastingFrom := own
+	if s.tokens {
+		lastingFrom = attackers
+	}
+	return &quietUser{t: t, siege: s, lasting: s.client(t, lastingFrom, true), fresh: s.client(t, own, false)}
+}
+
+func (q *quietUser) visit() {
+	call := func(c *http.Client, method, path, body string) {
+		began := time.Now()
+		if _, err := q.siege.call(c, quietToken, method, path, body); err != nil {
+			q.t.Errorf("call %d of the quiet user: %v", q.calls, err)
+		}
+		q.calls++
+		q.slowest = max(q.slowest, time.Since(began))
+	}
+	const take = `{"limit":"quiet","key":"u"}`
+	call(q.lasting, "POST", "/v1/take", take)
+	call(q.fresh, "POST", "/v1/take", take)
+	call(q.fresh, "GET", "/healthz", "")
+}
+
+func (q *quietUser) visitUntil(ctx context.Context) {
+	for rest(ctx, 100*time.Millisecond) {
+		q.visit()
+	}
+}
+
+// rest waits, and reports whether ctx goes on.
+func rest(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}
+
+// fillKeys sends long keys until the nodes have no room for most of a batch.
+func (s *siege) fillKeys(t *testing.T) {
+	const size = 500
+	c, padding := s.client(t, "127.0.0.1", true), strings.Repeat("k", 1000)
+	for batch := range 2000 {
+		takes := make([]string, size)
+		for i := range takes {
+			takes[i] = fmt.Sprintf(`{"limit":"api","key":"%d-%d%s"}`, batch, i, padding)
+		}
+		answer, err := s.call(c, attackerToken, "POST", "/v1/batch", `{"takes":[`+strings.Join(takes, ",")+`]}`)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Count(answer, `"error"`) > size*9/10 {
+			t.Logf("the nodes are full after %d keys", batch*size)
+			return
+		}
+	}
+	t.Fatal("the nodes take keys without end")
+}
+
+// peakOf returns the highest resident memory of a process so far, in MiB.
+func peakOf(t *testing.T, node *server) int {
+	return numberIn(t, fmt.Sprintf("/proc/%d/status", node.cmd.Process.Pid), `VmHWM:\s*(\d+) kB`) >> 10
+}
+
+// judge checks the highest memory of each node, and that the attack has reached the bound.
+func (s *siege) judge(t *testing.T) {
+	most := chartValue(t, `limits: {memory: (\d+)Mi}`)
+	for i, node := range s.nodes {
+		peak := peakOf(t, node)
+		ticks := numberIn(t, fmt.Sprintf("/proc/%d/stat", node.cmd.Process.Pid), `\)(?: \S+){11} (\d+)`)
+		t.Logf("n%d had at most %d MiB, and ran for %d s in user mode", i+1, peak, ticks/100)
+		if peak > most {
+			t.Errorf("n%d has outgrown its container of %d MiB", i+1, most)
+		}
+	}
+	if s.nodes[0].findLog("connections are at their bound") == nil {
+		t.Error("the attack was too weak to show anything")
+	}
+}

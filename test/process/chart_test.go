@@ -1,0 +1,102 @@
+package process
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/goccy/go-yaml"
+)
+
+// renderShop renders a chart that has ours as a dependency. It returns the objects.
+func renderShop(t *testing.T, release, dependencies, values string) (objects []map[string]any) {
+	t.Helper()
+	if _, err := exec.LookPath("helm"); err != nil {
+		t.Skip("helm is not installed; .ci/run tools installs it")
+	}
+	dir := t.TempDir()
+	if err := os.CopyFS(filepath.Join(dir, "charts"), os.DirFS("../../deploy/helm")); err != nil {
+		t.Fatal(err)
+	}
+	chart := "{apiVersion: v2, name: shop, version: 1.0.0, dependencies: [" + dependencies + "]}"
+	for name, content := range map[string]string{"Chart.yaml": chart, "values.yaml": values} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var complaints strings.Builder
+	helm := exec.Command("helm", "template", release, dir, "--kube-version", "1.30.0")
+	helm.Stderr = &complaints
+	out, err := helm.Output()
+	if err != nil {
+		t.Fatalf("%v: %s", err, &complaints)
+	}
+	for doc := range strings.SplitSeq(string(out), "\n---\n") {
+		var o map[string]any
+		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
+			t.Fatalf("%v in %s", err, doc)
+		}
+		if o != nil {
+			objects = append(objects, o)
+		}
+	}
+	return objects
+}
+
+func nameOf(o map[string]any) string {
+	name, _ := o["metadata"].(map[string]any)["name"].(string)
+	return name
+}
+
+const ourChart = `{name: jatah, version: "*", condition: jatah.enabled}`
+
+func TestTheChartIsADependency(t *testing.T) {
+	besideOthers(t)
+	if got := renderShop(t, "shop", ourChart, "jatah: {enabled: false}"); len(got) != 0 {
+		t.Errorf("%d objects of a chart that is not enabled", len(got))
+	}
+	const values = "{global: {region: eu}, jatah: {enabled: true, existingSecret: s}, Log_Ins: {existingSecret: s}}"
+	seen := map[[2]any]bool{}
+	for _, o := range renderShop(t, "shop", ourChart+`, {name: jatah, version: "*", alias: Log_Ins}`, values) {
+		seen[[2]any{o["kind"], nameOf(o)}] = true
+	}
+	if len(seen) != 12 || !seen[[2]any{"Service", "shop-jatah"}] || !seen[[2]any{"Service", "log-ins-shop-jatah"}] {
+		t.Errorf("want six objects for each of two clusters: %v", seen)
+	}
+}
+
+// Every name in these values is a text that YAML reads as the number 4711 without quotes.
+const numbersAsNames = `jatah:
+  secret: AAAAAAAAAAAAAAAAAAAAAA==
+  secretKey: "4711"
+  image: {tag: "4711", pullSecrets: ["4711"]}
+  tls: {secretName: "4711", clientCA: true, clientAuth: require}
+  tokens: {secretName: "4711", key: "4711"}
+  persistence: {storageClass: "4711"}
+  priorityClassName: "4711"
+  serviceMonitor: {enabled: true, tokenSecret: {name: "4711", key: "4711"}}
+`
+
+func TestTheChartTakesOddNames(t *testing.T) {
+	besideOthers(t)
+	serviceName := regexp.MustCompile(`^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$`)
+	unquoted := regexp.MustCompile(`(?m)^.*\s4711(:.*)?$`)
+	for release, values := range map[string]string{
+		"4711":                         numbersAsNames,
+		"v1.2":                         `jatah: {existingSecret: "4711"}`,
+		strings.Repeat("1.", 26) + "1": `jatah: {existingSecret: s}`,
+	} {
+		for _, o := range renderShop(t, release, ourChart, values) {
+			if !serviceName.MatchString(nameOf(o)) {
+				t.Errorf("release %s: a %s is named %q", release, o["kind"], nameOf(o))
+			}
+			text, err := yaml.Marshal(o)
+			if line := unquoted.Find(text); line != nil || err != nil {
+				t.Errorf("release %s: a %s has a number for a name: %s, %v", release, o["kind"], line, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,228 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
+)
+
+// rule is a limit under test.
+type rule struct {
+	name           string
+	rate, burst    int
+	mode, fallback string
+}
+
+func (r rule) flag() string {
+	return fmt.Sprintf("%s=%d/s,burst=%d,mode=%s,fallback=%s", r.name, r.rate, r.burst, r.mode, r.fallback)
+}
+
+// flood is the result of many requests for one key.
+type flood struct {
+	mu        sync.Mutex
+	admitted  []envelope.Admission
+	refused   int
+	errors    []error
+	first     time.Duration // when the first was sent
+	last      time.Duration // when the last was answered
+	slowest   time.Duration
+	sources   map[string]int
+	undecided int
+	parts     envelope.Key
+}
+
+// run sends requests for a key to all servers, from several workers each with
+// a pause between two, until done says so. All times count from start.
+func (f *flood) run(servers []*server, limit, key string, start time.Time, done func() bool) {
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16, IdleConnTimeout: spareTime}}
+	defer client.CloseIdleConnections()
+	f.mu.Lock()
+	f.first, f.sources = time.Since(start), map[string]int{}
+	f.mu.Unlock()
+	var workers sync.WaitGroup
+	for _, s := range servers {
+		for range 3 {
+			workers.Go(func() {
+				// 3 workers with 10 ms between requests offer up to 300 a second at each
+				// node: several times each limit here, and little for the machine.
+				for pace := time.NewTicker(10 * time.Millisecond); !done(); <-pace.C {
+					sent := time.Since(start)
+					d, err := s.ask(client, limit, key)
+					f.add(s, envelope.Admission{Sent: sent, Done: time.Since(start)}, d, err)
+				}
+			})
+		}
+	}
+	workers.Wait()
+}
+
+func (f *flood) add(at *server, a envelope.Admission, d decision, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.last = max(f.last, a.Done)
+	if errors.Is(err, errUnavailable) {
+		f.undecided++
+		return
+	}
+	if err != nil {
+		f.errors = append(f.errors, err)
+		return
+	}
+	f.slowest = max(f.slowest, a.Done-a.Sent)
+	f.sources[d.Source]++
+	f.parts.Add(at.http, a, d.Allowed, byShare(d))
+	if d.Allowed {
+		f.admitted = append(f.admitted, a)
+	} else {
+		f.refused++
+	}
+}
+
+func lasting(d time.Duration) func() bool {
+	end := time.Now().Add(d)
+	return func() bool { return time.Now().After(end) }
+}
+
+// untilRefused ends a flood after d, or later if a slow machine has not emptied the bucket by then.
+func (f *flood) untilRefused(d time.Duration) func() bool {
+	over, hopeless := lasting(d), lasting(d+patience)
+	return func() bool { return over() && f.wasRefused() || hopeless() }
+}
+
+func (f *flood) wasRefused() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.refused > 0
+}
+
+// paused counts the stalls of the machine that the servers have noticed. Each stall is a fault that the test cannot
+// prevent. It may waste tokens, or let one more burst pass.
+func paused(servers []*server) int {
+	n := 0
+	for _, s := range servers {
+		n += strings.Count(s.text(), "this node was paused")
+	}
+	return n
+}
+
+// byShare reports whether the fallback share decided. On a busy machine that happens without a fault.
+func byShare(d decision) bool { return d.Source == "share" && d.Mode != "split" }
+
+// spentAhead returns the excess that a decision may cause: one token if the owner did not answer in time.
+func spentAhead(d decision) int {
+	if d.Allowed && byShare(d) {
+		return 1
+	}
+	return 0
+}
+
+// loss says between which moments a node was killed, stopped or cut off.
+type loss struct{ from, to time.Duration }
+
+// judgeExcess checks both bounds of an [envelope.Key]. Nobody knows when the machine paused a node, so each of
+// these pauses allows the burst.
+func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses int, losses []loss) {
+	t.Helper()
+	for _, err := range f.errors[:min(len(f.errors), 3)] {
+		t.Errorf("%s: no decision: %v (%d such)", l.name, err, len(f.errors))
+	}
+	excess(t, fault, l, f.admitted, (f.last - f.first).Seconds(), fmt.Sprintf(
+		"refused %d, undecided %d, slowest %v, decided by %v, %d pauses of the machine",
+		f.refused, f.undecided, f.slowest.Round(time.Millisecond), f.sources, pauses))
+	if l.fallback == "share" && f.undecided > 0 || l.fallback == "wait" && f.sources["share"]+f.sources["deny"] > 0 {
+		t.Errorf("%s, %s: without an owner, share must decide and wait must answer 503", fault, l.name)
+	}
+	rate, burst := float64(l.rate), float64(l.burst)
+	bound := 1 + float64(pauses)*burst
+	for _, lost := range losses {
+		if l.fallback != "wait" { // there the backup confirms each answer
+			bound += f.parts.Uncopied(lost.from, lost.to, burst)
+		}
+	}
+	if e := envelope.WorstExcess(f.parts.Owned, rate, burst); e.Tokens > bound {
+		t.Errorf("%s, %s: owners admitted too much: %+v, want at most %.0f", fault, l.name, e, bound)
+	}
+	if e := f.parts.BeyondShares(rate, burst, nodes-1); e.Tokens > 1 { // the table may lack one node
+		t.Errorf("%s, %s: a node admitted more than its share: %+v", fault, l.name, e)
+	}
+}
+
+// excess logs one line of a table, and returns the worst excess.
+func excess(t *testing.T, fault string, l rule, admitted []envelope.Admission, seconds float64,
+	more string) envelope.Excess {
+	t.Helper()
+	worst := envelope.WorstExcess(admitted, float64(l.rate), float64(l.burst))
+	allowed := float64(l.burst) + float64(l.rate)*seconds
+	t.Logf("| %s | %s | %s | admitted %d | allowed %.1f | used %.1f %% | worst excess %.2f | %s",
+		fault, l.mode, l.fallback,
+		len(admitted), allowed, 100*float64(len(admitted))/allowed, worst.Tokens, more)
+	return worst
+}
+
+// judge checks a flood without faults. The limit must be used, unless the machine made a node late.
+func (f *flood) judge(t *testing.T, servers []*server, l rule) {
+	t.Helper()
+	f.judgeExcess(t, "no fault", l, len(servers), paused(servers), nil)
+	if f.refused == 0 {
+		t.Error("nothing was refused: the load was too small to show anything")
+	}
+	allowed := float64(l.burst) + float64(l.rate)*(f.last-f.first).Seconds()
+	if paused(servers) > 0 || l.mode != "split" && f.sources["share"] > 0 {
+		t.Log("this machine is too busy to tell how much of the limit is used")
+	} else if float64(len(f.admitted)) < 0.97*allowed {
+		t.Errorf("admitted %d, less than 97 %% of %.1f", len(f.admitted), allowed)
+	}
+}
+
+func (f *flood) count(source string) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sources[source]
+}
+
+// admittedInLast is how much was admitted in the time before the last answer.
+func (f *flood) admittedInLast(d time.Duration) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n := 0
+	for _, a := range f.admitted {
+		if a.Done > f.last-d {
+			n++
+		}
+	}
+	return n
+}
+
+// stalls is how long this machine did not run a goroutine of the test that was due.
+type stalls struct{ longest atomic.Int64 }
+
+// watchStalls looks for stalls until the test ends.
+func watchStalls(t *testing.T) *stalls {
+	s, done := &stalls{}, make(chan struct{})
+	t.Cleanup(func() { close(done) })
+	go func() {
+		const pace = 5 * time.Millisecond
+		tick := time.NewTicker(pace)
+		defer tick.Stop()
+		for last := time.Now(); ; {
+			select {
+			case <-done:
+				return
+			case <-tick.C:
+			}
+			now := time.Now()
+			s.longest.Store(max(s.longest.Load(), int64(now.Sub(last)-pace)))
+			last = now
+		}
+	}()
+	return s
+}
+
+func (s *stalls) worst() time.Duration { return time.Duration(s.longest.Load()) }

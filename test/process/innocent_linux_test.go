@@ -1,0 +1,187 @@
+package process
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/judge"
+)
+
+// perUser is the limit of a crowd. It has the default mode and the default fallback.
+var perUser = rule{"api", 20, 20, "hybrid", "share"}
+
+// A crowd may get up to mostRefused refusals within afterKill of a kill, and none at other times.
+const (
+	afterKill   = 3 * time.Second
+	mostRefused = 0.02
+)
+
+// crowd is 18 users at 50, 80 and 95 % of perUser. Each asks the nodes in turn and skips those that are down.
+// Beside them one greedy user for each node asks for several times the limit.
+type crowd struct {
+	rig     *rig
+	greedy  []*stream
+	ended   atomic.Bool
+	workers sync.WaitGroup
+
+	mu      sync.Mutex
+	verdict judge.Judge
+	sent    int
+	kills   []*aftermath
+}
+
+// aftermath counts the requests that were under way at a kill, or were sent within afterKill.
+type aftermath struct {
+	at            time.Time
+	sent, refused int
+}
+
+func (r *rig) crowd() *crowd {
+	exact, err := bucket.Compile(bucket.Spec{
+		Rates: []bucket.Rate{bucket.Per(int64(perUser.rate), time.Second)}, Burst: int64(perUser.burst),
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	c := &crowd{rig: r}
+	r.t.Cleanup(c.stop)
+	for i := range r.nodes {
+		c.greedy = append(c.greedy, r.load(perUser, r.keyOf(perUser, i), pressure{3, time.Second / 8}, r.every()...))
+	}
+	for i := range 18 {
+		percent := []int{50, 80, 95}[i%3]
+		name := fmt.Sprintf("user-%d-at-%d", i, percent)
+		key := c.verdict.Key(name, exact)
+		c.workers.Go(func() { c.play(name, key, i/3, 100*time.Second/time.Duration(percent*perUser.rate)) })
+	}
+	sleep(time.Second)
+	return c
+}
+
+// play sends one user's requests at a steady pace. At most four are under way at once. So a machine that stalls
+// cannot press them into a burst, and the user stays innocent.
+func (c *crowd) play(name string, key *judge.Key, first int, pace time.Duration) {
+	tick := time.NewTicker(pace)
+	defer tick.Stop()
+	slots := make(chan struct{}, 4)
+	for turn := first; !c.ended.Load(); turn++ {
+		<-tick.C
+		slots <- struct{}{}
+		c.workers.Go(func() {
+			c.request(name, key, turn)
+			<-slots
+		})
+	}
+}
+
+func (c *crowd) request(name string, key *judge.Key, turn int) {
+	c.mu.Lock()
+	sent := time.Now()
+	key.Send(sent.UnixNano(), 1)
+	c.sent++
+	c.mu.Unlock()
+
+	var d decision
+	var err error
+	var at *server
+	for i := range c.rig.nodes {
+		if m := c.rig.nodes[(turn+i)%len(c.rig.nodes)]; !m.isDown() {
+			at = m.server()
+			if d, err = at.ask(c.rig.web, perUser.name, name); err == nil || !m.isDown() {
+				break
+			}
+		}
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var kill *aftermath
+	if n := len(c.kills); n > 0 && sent.Sub(c.kills[n-1].at) < afterKill {
+		kill = c.kills[n-1]
+		kill.sent++
+	}
+	switch now := time.Now().UnixNano(); {
+	case d.Allowed:
+		key.Admit(now, 1)
+	case kill != nil:
+		key.Excuse(1)
+		kill.refused++
+	default:
+		where := fmt.Sprintf("%s at %s, source %q, error %v", sent.Format(time.StampMilli), at.http, d.Source, err)
+		key.Refuse(now, 1, d.RetryAfter, where)
+	}
+}
+
+// kill kills node i. The channel tells when five seconds have passed.
+func (c *crowd) kill(i int) <-chan time.Time {
+	c.mu.Lock()
+	c.kills = append(c.kills, &aftermath{at: time.Now()})
+	c.mu.Unlock()
+	c.rig.kill(i)
+	return time.After(5 * time.Second)
+}
+
+func (c *crowd) stop() {
+	c.ended.Store(true)
+	c.workers.Wait()
+}
+
+// judge stops the crowd and checks both promises.
+func (c *crowd) judge(fault string) {
+	t := c.rig.t
+	t.Helper()
+	c.stop()
+	for _, s := range c.greedy {
+		s.judge(fault)
+	}
+	for i, k := range c.kills {
+		t.Logf("kill %d: %d of %d requests refused in the first %v", i+1, k.refused, k.sent, afterKill)
+		if float64(k.refused) > mostRefused*float64(k.sent) {
+			t.Errorf("kill %d: more than %v %% were refused", i+1, 100*mostRefused)
+		}
+	}
+	t.Logf("%s: %v", fault, &c.verdict)
+	if n := c.sent - c.verdict.Served - c.verdict.Excused; n > 0 || c.sent == 0 {
+		t.Errorf("%s: %d of %d requests within the limit were not served", fault, n, c.sent)
+	}
+}
+
+// The victim is the coordinator, because its death costs most.
+func TestInnocentsWhenANodeIsKilledForGood(t *testing.T) {
+	besideOthers(t)
+	r := startRig(t, 3, 3, []rule{perUser})
+	c := r.crowd()
+	<-c.kill(r.coordinator())
+	c.judge("one of three killed for good")
+}
+
+func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
+	besideOthers(t)
+	r := startRig(t, 3, 3, []rule{perUser})
+	c := r.crowd()
+	for i, m := range r.nodes {
+		next := c.kill(i)
+		m.name += "-new"
+		r.bringBack(i, 2)
+		<-next
+	}
+	c.judge("each of three killed and replaced")
+}
+
+func TestInnocentsWhenEachOfTwoNodesIsKilled(t *testing.T) {
+	besideOthers(t)
+	r := startRig(t, 2, 2, []rule{perUser})
+	c := r.crowd()
+	first := r.coordinator()
+	for _, i := range []int{1 - first, first} { // so one dies as a member, and one as the coordinator
+		next := c.kill(i)
+		sleep(time.Second)
+		r.bringBack(i, 1)
+		<-next
+	}
+	c.judge("each of two killed and back")
+}

@@ -1,0 +1,117 @@
+package process
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
+	besideOthers(t)
+	s := launchCommand(t, exec.Command("sh", "-c", `ulimit -n 64 && exec "$@"`, "sh", binary, "serve",
+		"--log-format", "json", "--http", "127.0.0.1:0", "--bind", "127.0.0.1:0", "--state-dir", t.TempDir()))
+	api, peers := s.waitLog("answering HTTP")["http"].(string), s.waitLog("joined")["cluster"].(string)
+	s.waitLog("max_connections is lowered")
+	send := func(conn net.Conn, request string) string {
+		io.WriteString(conn, request)
+		answer := make([]byte, 4096)
+		n, err := conn.Read(answer)
+		if os.IsTimeout(err) {
+			t.Fatal("a client is neither served nor refused")
+		}
+		return string(answer[:n])
+	}
+	dial := func(address string) net.Conn {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { conn.Close() })
+		conn.SetDeadline(time.Now().Add(patience))
+		return conn
+	}
+	const probe = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"
+	var all []net.Conn
+	for i := range 100 {
+		dial(peers)
+		all = append(all, dial(api))
+		if send(all[i], probe) == "" {
+			t.Fatalf("newcomer %d is not served", i)
+		}
+	}
+	served := slices.DeleteFunc(all, func(conn net.Conn) bool { return send(conn, probe) == "" })
+	if len(served) != 32 {
+		t.Fatalf("%d clients are still served, want 32", len(served))
+	}
+	const put = "PUT /v1/limits/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n" + `{"rate":"1/s"}`
+	if answer := send(served[0], put); !strings.HasPrefix(answer, "HTTP/1.1 201") {
+		t.Errorf("a change that needs a file: %s", answer)
+	}
+	if strings.Contains(s.text(), "too many open files") {
+		t.Error("the node has run out of files")
+	}
+}
+
+func TestIdleRedisClientsDoNotLockOutProbes(t *testing.T) {
+	besideOthers(t)
+	s := startServer(t, "--bind", "127.0.0.1:0", "--max-connections", "8", "--redis", "127.0.0.1:0")
+	address := s.waitLog("answering Redis")["redis"].(string)
+	for range 20 {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		io.WriteString(conn, "PING\r\n")
+		conn.Read(make([]byte, 16))
+	}
+	if status := s.status("/healthz"); status != http.StatusOK {
+		t.Errorf("/healthz: %d", status)
+	}
+}
+
+func TestANodeOutlivesTheReaderOfItsLog(t *testing.T) {
+	besideOthers(t)
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader.Close()
+	defer writer.Close()
+	address := lastingPorts(t, 1)[0]
+	cmd := exec.CommandContext(t.Context(), binary, "serve", "--http", address)
+	cmd.Env, cmd.Stderr = withoutSettings(os.Environ()), writer
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cmd.Wait() })
+	wait(t, "the node is ready", func() bool {
+		answer, err := http.Head("http://" + address + "/readyz")
+		return err == nil && answer.StatusCode == http.StatusOK
+	})
+}
+
+func TestSIGHUPDuringTheStart(t *testing.T) {
+	besideOthers(t)
+	path := filepath.Join(t.TempDir(), "pipe") // holds the node while it reads its configuration
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := launch(t, "--config", path, "--limits-dir", t.TempDir())
+	pipe, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.signal(syscall.SIGHUP)
+	pipe.WriteString("http: 127.0.0.1:0")
+	pipe.Close()
+	s.waitLog("ready")
+}

@@ -1,0 +1,203 @@
+package process
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
+	besideOthers(t)
+	s := startServer(t, "--node", "n1", "--limit", "api=1/h,burst=2")
+	s.waitReady()
+	if got := s.status("/healthz"); got != http.StatusOK {
+		t.Errorf("/healthz answers %d", got)
+	}
+	for i, want := range []struct {
+		code int
+		text string
+	}{{0, "allowed: api u1, cost 1; 1 left"}, {0, "allowed: api u1, cost 1; 0 left"}, {
+		exitDenied, "denied: api u1, cost 1; 0 left, retry in ",
+	}} {
+		code, out, err := program(t, "take", "--addr", s.http, "api", "u1")
+		if code != want.code || !strings.Contains(out, want.text) {
+			t.Errorf("take %d: code %d, %q %q; want %d, %q", i+1, code, out, err, want.code, want.text)
+		}
+	}
+	if code, out, err := program(t, "cluster", "--addr", s.http); code != 0 || !strings.Contains(out, "n1 *") {
+		t.Errorf("cluster: code %d, %q %q", code, out, err)
+	}
+	if code, _, err := program(t, "forget", "--addr", s.http, "n9"); code != exitFailed ||
+		!strings.Contains(err, "n9") {
+		t.Errorf("forget of nobody: code %d, %q", code, err)
+	}
+	resp, err := http.Get("http://" + s.http + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	page, err := io.ReadAll(resp.Body)
+	if err != nil || !strings.Contains(string(page), "\njatah_") || strings.Contains(string(page), "u1") {
+		t.Errorf("metrics: error %v, page of %d bytes lacks jatah_ or names a key", err, len(page))
+	}
+	terminate(t, s)
+	s.waitLog("stopped")
+}
+
+func TestReadyzSaysSoWhileTheNodeStops(t *testing.T) {
+	besideOthers(t)
+	s := startServer(t, "--node", "n1", "--limit", "api=1/h")
+	s.waitReady()
+	// A request that never ends holds the process in its last seconds.
+	conn, err := net.Dial("tcp", s.http)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprintf(conn, "POST /v1/take HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n{")
+	s.signal(syscall.SIGTERM)
+	s.waitLog("stopping")
+	// /readyz turns to 503 before the port closes. A caller may miss the 503, but must not see 200.
+	if got := s.status("/readyz"); got == http.StatusOK {
+		t.Errorf("/readyz answers %d while the node stops", got)
+	}
+	s.signal(syscall.SIGTERM)
+	if code := s.exitCode(); code != exitFailed {
+		t.Errorf("second SIGTERM: exit code %d, want %d at once", code, exitFailed)
+	}
+}
+
+func TestBadConfigurationEndsWith1AndBadUseWith2(t *testing.T) {
+	besideOthers(t)
+	dir := t.TempDir()
+	file := func(name, content string) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	notARate := file("rate.yaml", "limits:\n  - {name: api, rate: 50/min}\n  - {name: other, rate: abc}\n")
+	twice := file("twice.yaml", "limits:\n  - {name: api, rate: 50/min}\n  - {name: api, rate: 60/min}\n")
+	twoRates := file("rates.yaml", "limits:\n  - name: api\n    rate: 5/s\n    rate: 10/s\n")
+	good := file("good.yaml", "limits:\n  - {name: api, rate: 50/min}\n")
+	used, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer used.Close()
+	for _, c := range []struct {
+		args []string
+		code int
+		want []string
+	}{
+		{[]string{"serve", "--config", notARate}, 1, []string{notARate + ":3:25: ", "rate"}},
+		{[]string{"check", notARate}, 1, []string{notARate + ":3:25: ", "rate"}},
+		{[]string{"serve", "--config", twice}, 1, []string{twice + ":3:", `"api" is defined twice`, "line 2"}},
+		{[]string{"serve", "--config", twoRates}, 1, []string{twoRates + ":4:5: ", "is given twice", "line 3"}},
+		{[]string{"check", good}, 0, []string{"ok", "limit api: 50/min"}},
+		{[]string{"serve", "--config", dir + "/absent.yaml"}, 1, []string{"absent.yaml", "no such file"}},
+		{[]string{"serve", "--http", used.Addr().String()}, 1,
+			[]string{used.Addr().String(), "another process", "--http"}},
+		{[]string{"serve", "--http", "127.0.0.1:0", "--bind", used.Addr().String()}, 1,
+			[]string{used.Addr().String(), "--bind"}},
+		{[]string{"serve", "--colour", "red"}, 2, []string{"colour", "serve -h"}},
+		{[]string{"sevre"}, 2, []string{"sevre", "did you mean serve?"}},
+		{nil, 2, []string{"usage:"}},
+	} {
+		code, out, errs := program(t, c.args...)
+		if code != c.code {
+			t.Errorf("%q: exit code %d, want %d (%s%s)", c.args, code, c.code, out, errs)
+		}
+		for _, w := range c.want {
+			if !strings.Contains(out+errs, w) {
+				t.Errorf("%q: says %q, want %q", c.args, out+errs, w)
+			}
+		}
+	}
+}
+
+func TestASecondNodeOfTheSameNameIsRefused(t *testing.T) {
+	besideOthers(t)
+	first := startServer(t, "--node", "twin", "--bind", "127.0.0.1:0")
+	first.waitReady()
+	second := launch(t, "--http", "127.0.0.1:0", "--node", "twin", "--bind", "127.0.0.1:0", "--join", first.bind)
+	if code := second.exitCode(); code != exitFailed || !strings.Contains(second.text(), "twin") {
+		t.Errorf("exit code %d, said %q; want %d and the name", code, second.text(), exitFailed)
+	}
+	first.waitReady()
+	terminate(t, first)
+}
+
+func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
+	besideOthers(t)
+	servers := startCluster(t, 3, "--limit", "api=50/s,burst=200,mode=strict")
+	var f flood
+	f.run(servers, "api", "user", time.Now(), f.untilRefused(4*time.Second))
+	f.judge(t, servers, rule{"api", 50, 200, "strict", "share"})
+	for _, s := range servers {
+		terminate(t, s)
+	}
+}
+
+func TestOneNodeAloneAdmitsItsThirdInSplitMode(t *testing.T) {
+	besideOthers(t)
+	servers := startCluster(t, 3, "--limit", "api=60/s,burst=300,mode=split")
+	var f flood
+	f.run(servers[:1], "api", "user", time.Now(), f.untilRefused(4*time.Second))
+	f.judge(t, servers, rule{"api", 20, 100, "split", "share"})
+}
+
+func TestDemoKeepsThePromiseAndLeavesNothingBehind(t *testing.T) {
+	besideOthers(t)
+	cmd := exec.Command(binary, "demo", "--duration", "8s", "--limit", "api=100/s,burst=100")
+	// The nodes of this demo are known by a mark in their environment.
+	mark := fmt.Sprintf("DEMO_TEST_MARK=%d-%d", os.Getpid(), time.Now().UnixNano())
+	cmd.Env = append(withoutSettings(os.Environ()), mark)
+	out, err := cmd.CombinedOutput()
+	text := string(out)
+	if err != nil || !strings.Contains(text, "Both promises were kept.") ||
+		!strings.Contains(text, "kill -9 n") || !strings.Contains(text, "ready and gets requests again") {
+		t.Errorf("demo: %v\n%s", err, text)
+	}
+	if strings.Contains(text, "\x1b") {
+		t.Error("escape codes in a pipe")
+	}
+	if left := processesWith(mark); len(left) > 0 {
+		t.Errorf("processes left behind: %v", left)
+	}
+	t.Log(text[strings.Index(text, "verdict")+len("verdict"):])
+}
+
+func TestDemoTakesItsNodesWithItWhenInterrupted(t *testing.T) {
+	besideOthers(t)
+	mark := fmt.Sprintf("DEMO_TEST_MARK=%d-%d", os.Getpid(), time.Now().UnixNano())
+	cmd := exec.Command(binary, "demo")
+	cmd.Env = append(withoutSettings(os.Environ()), mark)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer cmd.Process.Kill()
+	if _, err := os.Stat("/proc/self/environ"); err != nil {
+		t.Skip("needs /proc to count processes")
+	}
+	wait(t, "the demo and three nodes", func() bool { return len(processesWith(mark)) == 4 })
+	if err := cmd.Process.Signal(os.Interrupt); err != nil {
+		t.Fatal(err)
+	}
+	cmd.Wait()
+	if code := cmd.ProcessState.ExitCode(); code != exitFailed {
+		t.Errorf("exit code %d, want %d", code, exitFailed)
+	}
+	if left := processesWith(mark); len(left) > 0 {
+		t.Errorf("processes left behind: %v", left)
+	}
+}
