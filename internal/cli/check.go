@@ -12,10 +12,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/config"
 	"github.com/jatah-io/jatah/internal/openfiles"
+	"github.com/jatah-io/jatah/internal/server"
 )
 
 const checkHelp = `Reads the file, the variables and the flags as serve does. It prints the settings, or every mistake.
@@ -64,7 +67,7 @@ func checkMachine(ctx context.Context, cfg *config.Config) error {
 		host, _, _ := net.SplitHostPort(l.Address)
 		ln, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0")) // a node may have the port
 		if err != nil {
-			return bindError(err, l.Address, l.Field)
+			return server.ExplainListen(err, l.Address, l.Field)
 		}
 		ln.Close()
 	}
@@ -142,4 +145,37 @@ func describeCluster(cfg config.Config) string {
 		return fmt.Sprintf("%s, encrypted, %d secrets accepted", text, n)
 	}
 	return text + ", not encrypted"
+}
+
+// describeAccess prints the TLS settings, the number of tokens and the warnings.
+func describeAccess(w io.Writer, cfg config.Config) {
+	if t := cfg.TLS; t != nil {
+		clients := ""
+		if t.ClientCAs != nil {
+			clients = ", clients may show a certificate"
+			if t.ClientAuth == config.RequireCertificate {
+				clients = ", clients need a certificate"
+			}
+		}
+		fmt.Fprintf(w, "TLS with a certificate until %s%s\n", t.Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339),
+			clients)
+	}
+	if cfg.Tokens != nil {
+		fmt.Fprintf(w, "callers need one of %d tokens\n", cfg.Tokens.Len())
+	}
+	for _, text := range server.Warnings(cfg) {
+		fmt.Fprintf(w, "warning: %s\n", text)
+	}
+}
+
+// describeRedis is what check says of the port.
+func describeRedis(w io.Writer, port config.Redis) {
+	if port.Address == "" {
+		return
+	}
+	mode := jatah.Hybrid
+	if port.Strict {
+		mode = jatah.Strict
+	}
+	fmt.Fprintf(w, "Redis port on %s, mode %s\n", port.Address, mode)
 }

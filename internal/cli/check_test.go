@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -110,5 +111,35 @@ edge:
 				t.Errorf("%s %s: %s", command, text, err)
 			}
 		}
+	}
+}
+
+func TestCheckReadsTheDirectoryToo(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "jatah.yaml")
+	write := func(path, content string) {
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	limits := filepath.Join(dir, "d")
+	write(file, "limits_dir: d\n"+"limits:\n  - name: api\n    rate: 5/min\n")
+	write(filepath.Join(limits, "README"), "")
+	if code, out, text := runCommand(nil, "check", file); code != 0 ||
+		!strings.Contains(out, "limits also from "+limits+": no files yet\n") {
+		t.Errorf("code %d, %q, %q", code, out, text)
+	}
+	write(filepath.Join(limits, "a.yaml"), "limits: [{name: a, rate: 1/s}]\n")
+	write(filepath.Join(limits, "b.yml"), "limits: []\n")
+	if code, out, text := runCommand(nil, "check", file); code != 0 ||
+		!strings.Contains(out, "limits also from "+limits+": a.yaml, b.yml\n") ||
+		!strings.Contains(out, "limit a: 1/s") {
+		t.Errorf("code %d, %q, %q", code, out, text)
+	}
+	write(filepath.Join(limits, "b.yml"), "limits:\n  - name: api\n    rate: 5/min\n")
+	if code, _, text := runCommand(nil, "check", file); code != exitFailed || !strings.Contains(text, "b.yml:2:5: ") ||
+		!strings.Contains(text, "line 3 of "+file) {
+		t.Errorf("code %d, %q", code, text)
 	}
 }

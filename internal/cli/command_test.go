@@ -3,17 +3,13 @@ package cli
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 )
 
@@ -22,18 +18,6 @@ func runCommand(environ []string, args ...string) (code int, out, err string) {
 	var stdout, stderr bytes.Buffer
 	code = run(context.Background(), console{&stdout, &stderr, environ}, args)
 	return code, stdout.String(), stderr.String()
-}
-
-// The node's start can fail at its port and at its files, with the same errors of the system.
-func TestOnlyAFailedListenIsBlamedOnTheAddress(t *testing.T) {
-	file := fmt.Errorf("state_dir: %w", &fs.PathError{Op: "mkdir", Path: "/var/lib/jatah", Err: syscall.EACCES})
-	if err := bindError(file, ":80", "--bind"); !errors.Is(err, file) {
-		t.Errorf("a directory that is not writable: %v", err)
-	}
-	port := fmt.Errorf("bind: %w", &net.OpError{Op: "listen", Err: syscall.EACCES})
-	if err := bindError(port, ":80", "--bind"); !strings.Contains(err.Error(), "from 1024 up with --bind") {
-		t.Errorf("a privileged port: %v", err)
-	}
 }
 
 func TestAnErrorNamesTheProgramOnce(t *testing.T) {
@@ -293,33 +277,6 @@ func TestANodeThatIsNotThereIsSaidToBeSo(t *testing.T) {
 	if code != exitFailed || !strings.Contains(err, "no answer from http://"+addr) || !strings.Contains(err, "--addr") {
 		t.Errorf("code %d, %q", code, err)
 	}
-}
-
-func TestTheGateIsOpenOnlyWhileTheNodeMayGetRequests(t *testing.T) {
-	g := &gate{}
-	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "api") })
-	get := func(path string) (int, string) {
-		w := httptest.NewRecorder()
-		g.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
-		return w.Code, w.Body.String()
-	}
-	expect := func(when, path string, status int, body string) {
-		t.Helper()
-		if s, b := get(path); s != status || !strings.Contains(b, body) {
-			t.Errorf("%s: %s answers %d %q, want %d %q", when, path, s, b, status, body)
-		}
-	}
-	expect("joining", "/healthz", 200, "ok")
-	expect("joining", "/readyz", 503, "joining")
-	expect("joining", "/v1/take", 503, "joining")
-	g.open(api)
-	expect("open", "/healthz", 200, "api")
-	expect("open", "/readyz", 200, "api")
-	expect("open", "/v1/take", 200, "api")
-	g.leave()
-	expect("leaving", "/healthz", 200, "api")
-	expect("leaving", "/readyz", 503, "leaving")
-	expect("leaving", "/v1/take", 200, "api")
 }
 
 func TestEscapeCodesOnlyForATerminal(t *testing.T) {

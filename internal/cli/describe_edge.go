@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/server"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -137,7 +138,7 @@ func checkEdge(w io.Writer, cfg config.Config) error {
 	for _, line := range describeEdge(cfg) {
 		fmt.Fprintln(w, line)
 	}
-	return tryEdge(cfg, slog.New(warnings{w}))
+	return server.TryEdge(cfg, slog.New(warnings{w}))
 }
 
 // warnings is a slog.Handler that prints the text of warnings.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/server"
 )
 
 // dialTime is how long a seed may take to answer a connection.
@@ -65,7 +66,7 @@ func portFindings(network, address, setting string) []finding {
 			"%s listens on %s (%s), but does not answer as a Jatah node.", who, address, network)}
 	}
 	// The error has its own advice.
-	what, advice, ok := strings.Cut(bindError(err, address, setting).Error(), "; choose ")
+	what, advice, ok := strings.Cut(server.ExplainListen(err, address, setting).Error(), "; choose ")
 	if advice = "Choose " + advice + "."; !ok {
 		advice = "Choose another address with " + setting + "."
 	}

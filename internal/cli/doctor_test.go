@@ -296,7 +296,7 @@ func TestHealth(t *testing.T) {
 	status := http.StatusOK
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/readyz" && status != http.StatusOK {
-			notReady(w, "This node is joining the cluster.")
+			http.Error(w, `{"detail":"This node is joining the cluster."}`, status)
 		}
 	}))
 	defer server.Close()

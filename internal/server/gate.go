@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"encoding/json"
@@ -39,8 +39,8 @@ func notReady(w http.ResponseWriter, detail string) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.Header().Set("Retry-After", "1")
 	w.WriteHeader(http.StatusServiceUnavailable)
-	json.NewEncoder(w).Encode(map[string]any{
+	_ = json.NewEncoder(w).Encode(map[string]any{
 		"type": "urn:jatah:problem:not-ready", "title": http.StatusText(http.StatusServiceUnavailable),
 		"status": http.StatusServiceUnavailable, "detail": detail,
-	})
+	}) // fails only if the caller is gone
 }

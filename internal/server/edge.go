@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"context"
@@ -18,36 +18,37 @@ type edgePart struct {
 	log  *slog.Logger
 
 	logRefusals bool
-	now         *config.Edge // the rules in use, or nil
+	current     *config.Edge // the rules in use, or nil
 }
 
 // set builds the rules and puts them to use. After an error, nothing has changed.
 func (p *edgePart) set(e *config.Edge) error {
 	if e == nil {
-		p.now = nil
+		p.current = nil
 		return p.api.SetEdge(nil)
 	}
 	made, err := e.Open(p.node, p.api.Edge(), p.log, p.logRefusals)
-	if err == nil {
-		err = p.api.SetEdge(made)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		p.now = e
+	if err := p.api.SetEdge(made); err != nil {
+		return err
 	}
-	return err
+	p.current = e
+	return nil
 }
 
 // prepare checks the new rules and returns a function that applies them. Call that function once the node has the new
 // limits. A rule that keeps its name keeps its pauses and counters. Candidates start again.
 func (p *edgePart) prepare(next config.Config) (change func(), err error) {
-	if err := tryEdge(next, slog.New(slog.DiscardHandler)); err != nil {
+	if err := TryEdge(next, slog.New(slog.DiscardHandler)); err != nil {
 		return nil, err
 	}
 	return func() {
-		if reflect.DeepEqual(p.now, next.Edge) {
+		if reflect.DeepEqual(p.current, next.Edge) {
 			return
 		}
-		if err := p.set(next.Edge); err != nil { // unlikely, because tryEdge has succeeded
+		if err := p.set(next.Edge); err != nil { // unlikely, because TryEdge has succeeded
 			p.log.Error("the rules of the edge were not changed", "error", err)
 			return
 		}
@@ -55,8 +56,8 @@ func (p *edgePart) prepare(next config.Config) (change func(), err error) {
 	}, nil
 }
 
-// tryEdge builds the rules on a temporary node without a network. Warnings go to log.
-func tryEdge(cfg config.Config, log *slog.Logger) error {
+// TryEdge builds the rules of the edge on a temporary node without a network. Warnings go to log.
+func TryEdge(cfg config.Config, log *slog.Logger) error {
 	if cfg.Edge == nil {
 		return nil
 	}

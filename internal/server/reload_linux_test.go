@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"strings"
@@ -35,8 +35,6 @@ func TestWithoutDescriptorsNothingIsRefused(t *testing.T) {
 			g.running()
 			time.Sleep(time.Second)
 			withoutDescriptors(t, func() {
-				time.Sleep(time.Minute)
-				g.tell()
 				time.Sleep(time.Minute)
 			})
 			g.expect("nothing was read", 0, 0, "api=5/min")

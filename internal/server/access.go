@@ -1,13 +1,10 @@
-package cli
+package server
 
 import (
-	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -16,31 +13,29 @@ import (
 	"github.com/jatah-io/jatah/internal/connections"
 )
 
-// accessPart applies new tokens in a reload. Only one goroutine uses it.
-type accessPart struct {
-	api *httpapi.Handler
-	log *slog.Logger
+// changeAccess applies new tokens in a reload. The tokens were read and checked before.
+func changeAccess(api *httpapi.Handler, log *slog.Logger) part {
+	return func(next config.Config) (func(), error) {
+		return func() {
+			api.SetAccess(next.Access())
+			logWarnings(next, log)
+		}, nil
+	}
 }
 
-// prepare is a part of a reload. The tokens were read and checked before.
-func (p *accessPart) prepare(next config.Config) (change func(), err error) {
-	return func() {
-		p.api.SetAccess(next.Access())
-		advise(next, p.log)
-	}, nil
-}
-
-// advise logs the warnings about a valid configuration.
-func advise(cfg config.Config, log *slog.Logger) {
-	for _, text := range advice(cfg) {
+func logWarnings(cfg config.Config, log *slog.Logger) {
+	for _, text := range Warnings(cfg) {
 		log.Warn(text)
 	}
 }
 
-func advice(cfg config.Config) []string {
+// Warnings returns the risks of a valid configuration. A node logs them at its start and at each reload.
+func Warnings(cfg config.Config) []string {
 	all := slices.Clone(cfg.Warnings)
+	if !beyondLoopback(cfg.HTTP) {
+		return all
+	}
 	switch {
-	case !beyondLoopback(cfg.HTTP):
 	case cfg.Tokens == nil && cfg.InsecureAdmin:
 		all = append(all,
 			"insecure_admin: whoever reaches "+cfg.HTTP+" may change limits, reset keys and forget members")
@@ -56,32 +51,14 @@ func advice(cfg config.Config) []string {
 // beyondLoopback says whether other machines may reach an address.
 func beyondLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
-	if err != nil || host == "localhost" {
-		return err != nil
+	if err != nil {
+		return true
+	}
+	if host == "localhost" {
+		return false
 	}
 	ip, err := netip.ParseAddr(host)
 	return err != nil || !ip.Unmap().IsLoopback()
-}
-
-// describeAccess prints the TLS settings, the number of tokens and the warnings.
-func describeAccess(w io.Writer, cfg config.Config) {
-	if t := cfg.TLS; t != nil {
-		clients := ""
-		if t.ClientCAs != nil {
-			clients = ", clients may show a certificate"
-			if t.ClientAuth == config.RequireCertificate {
-				clients = ", clients need a certificate"
-			}
-		}
-		fmt.Fprintf(w, "TLS with a certificate until %s%s\n", t.Certificate.Leaf.NotAfter.UTC().Format(time.RFC3339),
-			clients)
-	}
-	if cfg.Tokens != nil {
-		fmt.Fprintf(w, "callers need one of %d tokens\n", cfg.Tokens.Len())
-	}
-	for _, text := range advice(cfg) {
-		fmt.Fprintf(w, "warning: %s\n", text)
-	}
 }
 
 // accessMetrics show connections and calls that were refused.
@@ -123,7 +100,8 @@ func (m *accessMetrics) Collect(ch chan<- prometheus.Metric) {
 	count := func(desc *prometheus.Desc, n uint64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), labels...)
 	}
-	c, a := m.pool.Stats(), m.api().AccessStats()
+	c := m.pool.Stats()
+	a := m.api().AccessStats()
 	ch <- prometheus.MustNewConstMetric(m.open, prometheus.GaugeValue, float64(c.Open))
 	ch <- prometheus.MustNewConstMetric(m.bytes, prometheus.GaugeValue, float64(c.Bytes))
 	ch <- prometheus.MustNewConstMetric(m.maxBytes, prometheus.GaugeValue, float64(c.MaxBytes))

@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"context"
@@ -92,9 +92,8 @@ func (c *certificates) remind(now time.Time) {
 			c.log.Error("a certificate has expired, so clients refuse it: replace the file, and the node reloads it",
 				"certificate", what, "expired", until)
 		case left < soon:
-			c.log.Warn("a certificate expires soon: replace the file, and the node reloads it", "certificate",
-				what, "expires",
-				until, "left", left.Round(time.Hour).String())
+			c.log.Warn("a certificate expires soon: replace the file, and the node reloads it",
+				"certificate", what, "expires", until, "left", left.Round(time.Hour).String())
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"sync"
@@ -21,20 +21,20 @@ type reloadCounters struct {
 func newReloadCounters(started time.Time) *reloadCounters {
 	return &reloadCounters{successful: true, at: started,
 		reloads: prometheus.NewDesc("jatah_config_reloads_total",
-			"Reloads of the configuration, by result.", []string{"result"},
-			nil),
+			"Reloads of the configuration, by result.", []string{"result"}, nil),
 		last: prometheus.NewDesc("jatah_config_last_reload_successful",
-			"1: the last configuration was applied. 0: it was refused, and the previous one stays in force.", nil,
-			nil),
+			"1: the last configuration was applied. 0: it was refused, and the previous one stays in force.",
+			nil, nil),
 		when: prometheus.NewDesc("jatah_config_last_reload_success_timestamp_seconds",
 			"When the configuration that is in force was read, in Unix time.", nil, nil),
 	}
 }
 
-func (c *reloadCounters) note(now time.Time, successful bool) {
+func (c *reloadCounters) record(now time.Time, successful bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.successful = successful; !successful {
+	c.successful = successful
+	if !successful {
 		c.refused++
 		return
 	}

@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"context"
@@ -37,15 +37,21 @@ func limitMemory(keys int64, log *slog.Logger) {
 // paceCollector lowers GOGC while the node holds many keys, until ctx ends. It does nothing if the environment sets
 // GOGC. By default the heap doubles between collections. Records have no pointers, so more collections cost little.
 func paceCollector(ctx context.Context) {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
-	for last := 100; os.Getenv("GOGC") == ""; {
+	last := 100
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(time.Second):
 		}
 		metrics.Read(heap)
-		if percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64()); percent != last {
+		live := heap[0].Value.Uint64()
+		scanned := heap[1].Value.Uint64()
+		if percent := gcPercent(live, scanned); percent != last {
 			debug.SetGCPercent(percent)
 			last = percent
 		}
@@ -54,5 +60,7 @@ func paceCollector(ctx context.Context) {
 
 // gcPercent allows as much garbage as the collector has to scan, and 8 MiB more. It goes in steps from 20 to 100.
 func gcPercent(live, scanned uint64) int {
-	return 10 * int(min(10, max(2, 10*(scanned+8<<20)/max(1, live))))
+	garbage := scanned + 8<<20
+	tenths := 10 * garbage / max(1, live)
+	return 10 * int(min(10, max(2, tenths)))
 }

@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"bytes"
@@ -45,7 +45,6 @@ type reloadRig struct {
 	t       *testing.T
 	dir     string
 	text    *logBuffer
-	changed chan struct{}
 	signals chan os.Signal
 }
 
@@ -69,16 +68,14 @@ func newReloadRig(t *testing.T, dir string) *reloadRig {
 			t.Log(text)
 		}
 	})
-	g := &reloadRig{newReloader(node, sources, cfg, log), t, dir, text, make(chan struct{}, 1), make(chan os.Signal, 1)}
-	g.hangup = g.signals
-	return g
+	return &reloadRig{newReloader(node, sources, cfg, log), t, dir, text, make(chan os.Signal, 1)}
 }
 
 // running runs the reloader until the test ends.
 func (g *reloadRig) running() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
-	done.Go(func() { g.run(ctx, g.changed, pollTime) })
+	done.Go(func() { g.run(ctx, g.signals) })
 	g.t.Cleanup(func() {
 		cancel()
 		done.Wait()
@@ -92,14 +89,6 @@ func (g *reloadRig) save(name, content string) {
 	g.t.Helper()
 	if err := os.WriteFile(g.file(name), []byte(content), 0o644); err != nil {
 		g.t.Fatal(err)
-	}
-}
-
-// tell says that something has changed, as the system does.
-func (g *reloadRig) tell() {
-	select {
-	case g.changed <- struct{}{}:
-	default:
 	}
 }
 
@@ -161,14 +150,13 @@ func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
 func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
 		g.running()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second + time.Millisecond) // no step of the test coincides with a poll
 		g.expect("nothing has changed", 0, 0, "api=5/min")
 		for _, step := range []string{
 			"", "limits:\n  - name: api\n    rate: 50/m", "limits:\n  - name: ap", twoLimits,
 		} {
 			g.save("jatah.yaml", step)
-			g.tell()
-			time.Sleep(150 * time.Millisecond)
+			time.Sleep(pollTime * 9 / 10)
 		}
 		time.Sleep(time.Minute)
 		g.expect("a save in four steps", 1, 0, "api=50/min", "other=7/min")
@@ -180,7 +168,6 @@ func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
 		for range 20 {
 			g.save("jatah.yaml", twoLimits) // the same again
 			g.save("jatah.yaml.swp", "x")
-			g.tell()
 			time.Sleep(130 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
@@ -188,12 +175,13 @@ func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
 	})
 }
 
-func TestChangesAreFoundWithoutBeingTold(t *testing.T) {
+func TestAChangeIsFoundWithinTwoPolls(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
 		g.running()
 		g.save("jatah.yaml", twoLimits)
-		time.Sleep(pollTime + time.Second)
-		g.expect("a change of which nobody tells", 1, 0, "api=50/min", "other=7/min")
+		time.Sleep(2 * pollTime)
+		synctest.Wait()
+		g.expect("after two polls", 1, 0, "api=50/min", "other=7/min")
 	})
 }
 
@@ -202,15 +190,14 @@ func TestChangesAreFoundWithoutBeingTold(t *testing.T) {
 func TestAFileThatIsMissing(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
 		g.running()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second + time.Millisecond) // no step of the test coincides with a poll
 		remove := func() {
 			if err := os.Remove(g.file("jatah.yaml")); err != nil {
 				t.Fatal(err)
 			}
-			g.tell()
 		}
 		remove()
-		time.Sleep(quietTime + quietTime/2)
+		time.Sleep(pollTime * 9 / 10)
 		g.save("jatah.yaml", oneLimit)
 		time.Sleep(time.Minute)
 		g.expect("deleted and made anew", 0, 0, "api=5/min")
@@ -222,7 +209,6 @@ func TestAFileThatIsMissing(t *testing.T) {
 			t.Error("the log does not name the missing file")
 		}
 		g.save("jatah.yaml", oneLimit)
-		g.tell()
 		time.Sleep(time.Minute)
 		g.expect("back", 1, 1, "api=5/min")
 	})
@@ -231,7 +217,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
 		g.running()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second + time.Millisecond) // no step of the test coincides with a poll
 		g.signals <- os.Interrupt
 		synctest.Wait()
 		g.expect("nothing has changed", 1, 0, "api=5/min")
@@ -241,11 +227,10 @@ func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
 		g.expect("at once", 2, 0, "api=50/min", "other=7/min")
 		// A signal also works while the node waits for the files. The sender must know that the files are complete.
 		g.save("jatah.yaml", oneLimit)
-		g.tell()
-		time.Sleep(quietTime / 2)
+		time.Sleep(pollTime * 11 / 10)
 		g.signals <- os.Interrupt
 		synctest.Wait()
-		g.expect("in the quiet time", 3, 0, "api=5/min")
+		g.expect("between two polls", 3, 0, "api=5/min")
 		time.Sleep(time.Minute)
 		g.expect("which ends with nothing to do", 3, 0, "api=5/min")
 		// Files that change without end are taken as they are, and signals are still heard.
@@ -254,8 +239,7 @@ func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
 			if err := os.Rename(g.file("new"), g.file("jatah.yaml")); err != nil { // nobody may find half of it
 				t.Fatal(err)
 			}
-			g.tell()
-			time.Sleep(quietTime / 2)
+			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
 		applied, refused := g.outcomes()
@@ -282,15 +266,15 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 		{"a field of the node", "htp: x\n" + twoLimits, []string{`jatah.yaml:1:1: htp: `}},
 		{"permits that become tokens", twoLimits + "  - name: jobs\n    rate: 5/s\n",
 			[]string{`jatah.yaml:6:5: limits.jobs: the algorithm cannot change to or from concurrency`}},
-		{"many mistakes", "limits:\n" + strings.Repeat("  - {name: a, rate: 5}\n", mostNames+7), append(slices.Repeat(
-			[]string{"limits[0].rate: "}, mostNames), "error=\"7 more mistakes; `jatah check` shows all")},
+		{"many mistakes", "limits:\n" + strings.Repeat("  - {name: a, rate: 5}\n", maxLogged+7), append(slices.Repeat(
+			[]string{"limits[0].rate: "}, maxLogged), "error=\"7 more mistakes; `jatah check` shows all")},
 		{"a directory that is not there", twoLimits + "limits_dir: none\n", []string{`jatah.yaml:6:13: limits_dir: `}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inReloadRig(t, start, func(t *testing.T, g *reloadRig) {
 				defined := g.node.Limits()
 				g.save("jatah.yaml", c.content)
-				g.reload("a test", g.read())
+				g.reload("a test", g.last.Again())
 				if got := g.node.Limits(); !slices.EqualFunc(got, defined, jatah.Limit.Equal) {
 					t.Errorf("the limits are now %+v", got)
 				}
@@ -306,7 +290,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 					t.Errorf("%d mistakes are told, want %d", n, len(c.want))
 				}
 				g.save("jatah.yaml", start+"  - {name: api, rate: 1/s}\n")
-				g.reload("a test", g.read())
+				g.reload("a test", g.last.Again())
 				var events []string
 				for _, e := range g.node.Inspect().Events(0) {
 					if strings.HasPrefix(e.Kind, "reload") {
@@ -328,7 +312,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
 	inReloadRig(t, "http: 127.0.0.1:1\n"+oneLimit, func(t *testing.T, g *reloadRig) {
 		g.save("jatah.yaml", "http: 127.0.0.1:2\ncluster: {grace: 5s, bind: 127.0.0.1:0}\n"+twoLimits)
-		g.reload("a test", g.read())
+		g.reload("a test", g.last.Again())
 		g.expect("the limits count", 1, 0, "api=50/min", "other=7/min")
 		if !strings.Contains(g.text.String(), "level=WARN") ||
 			!strings.Contains(g.text.String(), `settings="[http cluster.bind cluster.grace]"`) {
@@ -336,7 +320,7 @@ func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
 		}
 		warned := strings.Count(g.text.String(), "level=WARN")
 		g.save("jatah.yaml", "http: 127.0.0.1:1\n"+twoLimits)
-		g.reload("a test", g.read())
+		g.reload("a test", g.last.Again())
 		if strings.Count(g.text.String(), "level=WARN") != warned {
 			t.Error("it is warned of settings that are again what they were")
 		}
@@ -359,13 +343,13 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 			}, verdict
 		}}
 		g.save("jatah.yaml", twoLimits)
-		g.reload("a test", g.read())
+		g.reload("a test", g.last.Again())
 		g.expect("a part refuses", 0, 1, "api=5/min", "old=1/s")
 		if present != "" || !strings.Contains(g.text.String(), refuse.Error()) {
 			t.Errorf("a part that refused has changed: %q", present)
 		}
 		verdict = nil
-		g.reload("a test", g.read())
+		g.reload("a test", g.last.Again())
 		g.expect("a part agrees", 1, 1, "api=50/min", "other=7/min")
 		if present != "api old other " {
 			t.Errorf("when the part changed there were %q", present)
@@ -383,107 +367,11 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 	}
 	inReloadRig(t, chain(1)+"  - {name: leaf, rate: 1/s, parent: c0}\n", func(t *testing.T, g *reloadRig) {
 		g.save("jatah.yaml", chain(8))
-		g.reload("a test", g.read())
+		g.reload("a test", g.last.Again())
 		if g.counters.applied != 1 || len(g.node.Limits()) != 9 {
 			t.Errorf("counted as %+v, with the limits %+v", g.counters, g.node.Limits())
 		}
 	})
-}
-
-// This test uses real notifications from a directory, and saves files in the steps that editors use.
-func TestEditorsSaveOnceForOneReload(t *testing.T) {
-	dir := t.TempDir()
-	must := func(errs ...error) {
-		t.Helper()
-		for _, err := range errs {
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	file := func(name string) string { return filepath.Join(dir, "d", name) }
-	write := func(name, content string) { must(os.WriteFile(file(name), []byte(content), 0o644)) }
-	must(os.WriteFile(filepath.Join(dir, "jatah.yaml"), []byte("limits_dir: d\n"), 0o644),
-		os.Mkdir(filepath.Join(dir, "d"), 0o755))
-	write("limits.yaml", oneLimit)
-	write("README", "limits: [")
-	g := newReloadRig(t, dir)
-	defer g.start(t.Context(), g.signals)()
-	for i, save := range []struct {
-		name string
-		do   func(content string)
-	}{
-		{"by writing over", func(content string) { write("limits.yaml", content) }},
-		{"by a backup and a new file", func(content string) {
-			write("4913", "")
-			must(os.Remove(file("4913")))
-			write(".limits.yaml.swp", "swap")
-			must(os.Rename(file("limits.yaml"), file("limits.yaml~")))
-			write("limits.yaml", "")
-			write("limits.yaml", content[:len(content)/2])
-			write("limits.yaml", content)
-			must(os.Chmod(file("limits.yaml"), 0o600), os.Remove(file("limits.yaml~")),
-				os.Remove(file(".limits.yaml.swp")))
-		}},
-		{"by a temporary file", func(content string) {
-			write("limits.yaml.tmp", content)
-			must(os.Symlink("me@host.1:2", file(".#limits.yaml")),
-				os.Rename(file("limits.yaml.tmp"), file("limits.yaml")), os.Remove(file(".#limits.yaml")))
-		}},
-	} {
-		for attempt := 0; ; attempt++ {
-			rate := fmt.Sprintf("%d/min", 10+i+100*attempt)
-			applied, refused := g.outcomes()
-			begin := time.Now()
-			save.do("limits:\n  - name: api\n    rate: " + rate + "\n")
-			took := time.Since(begin)
-			wait(t, "the new limit, saved "+save.name, func() bool {
-				l, ok := g.node.Lookup("api")
-				return ok && l.Limit().Rate.String() == rate
-			})
-			before, _ := g.outcomes()
-			g.signals <- os.Interrupt // whatever came before it is done
-			wait(t, "the reload", func() bool { n, _ := g.outcomes(); return n > before })
-			if took >= quietTime { // On a busy machine the node may have seen each step.
-				continue
-			}
-			if n, no := g.outcomes(); n != applied+2 || no != refused {
-				t.Errorf("saved %s: %d reloads and %d refusals, want one, and one by the signal",
-					save.name, n-applied, no-refused)
-			}
-			break
-		}
-	}
-}
-
-func TestCheckReadsTheDirectoryToo(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "jatah.yaml")
-	write := func(path, content string) {
-		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644))
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	limits := filepath.Join(dir, "d")
-	write(file, "limits_dir: d\n"+oneLimit)
-	write(filepath.Join(limits, "README"), "")
-	if code, out, text := runCommand(nil, "check", file); code != 0 ||
-		!strings.Contains(out, "limits also from "+limits+": no files yet\n") {
-		t.Errorf("code %d, %q, %q", code, out, text)
-	}
-	write(filepath.Join(limits, "a.yaml"), "limits: [{name: a, rate: 1/s}]\n")
-	write(filepath.Join(limits, "b.yml"), "limits: []\n")
-	if code, out, text := runCommand(nil, "check", file); code != 0 ||
-		!strings.Contains(out, "limits also from "+limits+": a.yaml, b.yml\n") ||
-		!strings.Contains(out, "limit a: 1/s") {
-		t.Errorf("code %d, %q, %q", code, out, text)
-	}
-	write(filepath.Join(limits, "b.yml"), oneLimit)
-	if code, _, text := runCommand(nil, "check", file); code != exitFailed || !strings.Contains(text, "b.yml:2:5: ") ||
-		!strings.Contains(text, "line 3 of "+file) {
-		t.Errorf("code %d, %q", code, text)
-	}
 }
 
 func (g *reloadRig) outcomes() (applied, refused uint64) {
@@ -527,7 +415,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 			g.parts = []part{func(next config.Config) (func(), error) { return func() { got = rulesOf(next) }, nil }}
 			g.save("jatah.yaml", c.after+twoLimits)
 			for range 2 { // the second reload must not take the first one's ports for open
-				g.reload("a test", g.read())
+				g.reload("a test", g.last.Again())
 				if got != c.want {
 					t.Errorf("the rules are %q, want %q", got, c.want)
 				}
@@ -565,7 +453,7 @@ func rulesOf(cfg config.Config) string {
 func TestARefusedReloadQuotesNoFileInItsEvent(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
 		g.save("jatah.yaml", oneLimit+"hunter2: pasted into the wrong window\n")
-		g.reload("a test", g.read())
+		g.reload("a test", g.last.Again())
 		g.expect("an unknown field", 0, 1, "api=5/min")
 		for _, e := range g.node.Inspect().Events(0) {
 			if strings.Contains(e.Text, "hunter2") {
@@ -573,18 +461,4 @@ func TestARefusedReloadQuotesNoFileInItsEvent(t *testing.T) {
 			}
 		}
 	})
-}
-
-// wait polls a condition until it holds.
-func wait(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.After(30 * time.Second); !condition(); {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("waited %v for %s", 30*time.Second, what)
-		}
-	}
 }

@@ -1,11 +1,9 @@
-package cli
+package server
 
 import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"fmt"
-	"io"
 	"log/slog"
 	"net"
 
@@ -18,22 +16,24 @@ import (
 
 // redisPort is the Redis side of a node. Without a listener the node still runs the commands that other nodes send.
 type redisPort struct {
-	ln     net.Listener // nil: the port is off
-	server *redisapi.Server
+	ln         net.Listener // nil if the port is off
+	advertised string       // the address that the members shall know
+	server     *redisapi.Server
 }
 
-// listenRedis binds the port, and writes the address that the members shall know into cfg.
-// The port's connections count against the bounds of pool.
-func listenRedis(cfg *config.Config, pool *connections.Pool) (*redisPort, error) {
-	if cfg.Redis.Address == "" {
+// listenRedis binds the port. Its connections count against the bounds of pool.
+func listenRedis(cfg config.Redis, pool *connections.Pool) (*redisPort, error) {
+	if cfg.Address == "" {
 		return &redisPort{}, nil
 	}
-	ln, err := net.Listen("tcp", cfg.Redis.Address)
+	ln, err := net.Listen("tcp", cfg.Address)
 	if err != nil {
-		return nil, bindError(err, cfg.Redis.Address, "--redis, JATAH_REDIS or redis in the file")
+		return nil, ExplainListen(err, cfg.Address, "--redis, JATAH_REDIS or redis in the file")
 	}
-	cfg.Node.Redis = cmp.Or(cfg.Redis.Advertise, ln.Addr().String())
-	return &redisPort{ln: pool.Listen(ln, connections.Redis)}, nil
+	return &redisPort{
+		ln:         pool.Listen(ln, connections.Redis),
+		advertised: cmp.Or(cfg.Advertise, ln.Addr().String()),
+	}, nil
 }
 
 // start begins to serve. certs is nil without TLS.
@@ -47,7 +47,7 @@ func (p *redisPort) start(node *jatah.Node, cfg config.Config, certs *certificat
 	})
 	if p.ln != nil {
 		log.Info("answering Redis", "redis", p.ln.Addr().String(), "tls", certs != nil)
-		go p.server.Serve(p.ln) // fails only if the listener is closed
+		go func() { _ = p.server.Serve(p.ln) }() // fails only if the listener is closed
 	}
 }
 
@@ -68,21 +68,9 @@ func (p *redisPort) close() {
 	if p.server != nil {
 		ended, cancel := context.WithCancel(context.Background())
 		cancel()
-		p.server.Shutdown(ended)
+		_ = p.server.Shutdown(ended) // the error says only that connections were cut
 	}
 	if p.ln != nil {
 		p.ln.Close()
 	}
-}
-
-// describeRedis is what check says of the port.
-func describeRedis(w io.Writer, port config.Redis) {
-	if port.Address == "" {
-		return
-	}
-	mode := jatah.Hybrid
-	if port.Strict {
-		mode = jatah.Strict
-	}
-	fmt.Fprintf(w, "Redis port on %s, mode %s\n", port.Address, mode)
 }

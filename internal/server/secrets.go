@@ -1,4 +1,4 @@
-package cli
+package server
 
 import (
 	"bytes"
@@ -11,10 +11,11 @@ import (
 
 // changeSecrets applies new secrets in a reload. Turning encryption on or off needs a restart.
 func changeSecrets(node *jatah.Node, log *slog.Logger) part {
-	var now [][]byte // nil until the first change
+	var current [][]byte // nil until the first change
 	return func(next config.Config) (func(), error) {
 		secrets := next.Node.Secrets
-		if len(secrets) == 0 || next.Node.Bind == "" || slices.EqualFunc(now, secrets, bytes.Equal) {
+		encrypted := len(secrets) > 0 && next.Node.Bind != ""
+		if !encrypted || slices.EqualFunc(current, secrets, bytes.Equal) {
 			return func() {}, nil
 		}
 		return func() {
@@ -22,7 +23,7 @@ func changeSecrets(node *jatah.Node, log *slog.Logger) part {
 				log.Error("the secrets were not changed", "error", err)
 				return
 			}
-			now = secrets
+			current = secrets
 		}, nil
 	}
 }

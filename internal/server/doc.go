@@ -1,0 +1,5 @@
+// Package server runs the node of `jatah serve`.
+//
+// [Run] opens the HTTP port and the Redis port, joins the cluster, reloads the configuration, and stops gracefully.
+// The package knows no flags: internal/cli reads the command line, and internal/config reads the files.
+package server
