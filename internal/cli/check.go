@@ -6,18 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/config"
-	"github.com/jatah-io/jatah/internal/openfiles"
+	"github.com/jatah-io/jatah/internal/doctor"
 	"github.com/jatah-io/jatah/internal/server"
 )
 
@@ -46,68 +41,17 @@ func check(ctx context.Context, c console, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := checkMachine(ctx, &cfg); err != nil {
+	warnings, err := doctor.Preflight(ctx, cfg)
+	if err != nil {
 		return err
 	}
+	cfg.Warnings = append(cfg.Warnings, warnings...)
 	var description strings.Builder
 	if err := describeConfig(&description, sources, cfg); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.out, "%s: ok\n%s", cmp.Or(path, "variables and flags"), &description)
 	return nil
-}
-
-// checkMachine tries the settings that depend on the machine, and adds to cfg.Warnings.
-// What depends on the user is only a warning, because a node often runs as another user.
-func checkMachine(ctx context.Context, cfg *config.Config) error {
-	warn := func(format string, args ...any) { cfg.Warnings = append(cfg.Warnings, fmt.Sprintf(format, args...)) }
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
-	defer cancel()
-	for _, l := range cfg.Listeners() {
-		host, _, _ := net.SplitHostPort(l.Address)
-		ln, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0")) // a node may have the port
-		if err != nil {
-			return server.ExplainListen(err, l.Address, l.Field)
-		}
-		ln.Close()
-	}
-	if host := seedHost(cfg.Node.Advertise); host != "" {
-		if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
-			return fmt.Errorf("cluster.advertise: %w; write an address, or a name that resolves here", err)
-		}
-	}
-	if n := cfg.Node; n.Bind != "" { // only a warning, because files are also checked on hosts without a network
-		c := cluster.Config{Name: n.Node, Bind: n.Bind, Advertise: n.Advertise, Join: n.Join, Insecure: true}
-		if err := cluster.CheckAddresses(ctx, c); err != nil {
-			warn("serve would fail on this host: %v", err)
-		}
-	}
-	if room := openfiles.ForClients(); cfg.MaxConnections > room {
-		warn("max_connections: the limit of open files allows only %d here; raise ulimit -n or LimitNOFILE", room)
-	}
-	dir := cfg.Node.StateDir
-	if dir == "" {
-		return nil
-	}
-	switch f, err := os.CreateTemp(existingPart(dir), ".jatah-check-*"); {
-	case errors.Is(err, fs.ErrPermission):
-		warn("serve would fail for this user: state_dir: cannot write to %s", dir)
-		return nil
-	case err != nil:
-		return fmt.Errorf("state_dir: cannot write to %s: %w; name a writable directory", dir, reason(err))
-	default:
-		return errors.Join(f.Close(), os.Remove(f.Name()))
-	}
-}
-
-// existingPart returns the path, or its nearest parent that exists. A node creates the rest.
-func existingPart(path string) string {
-	for {
-		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
-			return path
-		}
-		path = filepath.Dir(path)
-	}
 }
 
 // describeConfig prints the settings. It fails if the rules of the edge cannot be built.

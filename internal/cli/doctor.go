@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/doctor"
 )
 
 // errFindings makes doctor exit with exitFailed. The findings are already printed.
@@ -24,34 +25,17 @@ type cannotRun struct{ error }
 
 func (c cannotRun) Unwrap() error { return c.error }
 
-// finding has the format of the HTTP API. Level is "problem" or "note".
-type finding struct {
-	Check   string   `json:"check"`
-	Level   string   `json:"level"`
-	Nodes   []string `json:"nodes"`
-	Problem string   `json:"problem"`
-	Advice  string   `json:"advice"`
-}
-
-func problemOf(check, advice, format string, args ...any) finding {
-	return finding{check, "problem", []string{}, fmt.Sprintf(format, args...), advice}
-}
-
-func noteOf(check, advice, format string, args ...any) finding {
-	return finding{check, "note", []string{}, fmt.Sprintf(format, args...), advice}
-}
-
 // visit is the result of one run of doctor.
 type visit struct {
-	Config   string    `json:"config,omitempty"` // the file that was looked at
-	Addr     string    `json:"addr"`             // of the node that was asked
-	Node     string    `json:"node,omitempty"`   // that answered; "": none did
-	Answered []string  `json:"answered"`
-	Missing  []string  `json:"missing"`
-	Findings []finding `json:"findings"`
+	Config   string           `json:"config,omitempty"` // the file that was looked at
+	Addr     string           `json:"addr"`             // of the node that was asked
+	Node     string           `json:"node,omitempty"`   // that answered; "": none did
+	Answered []string         `json:"answered"`
+	Missing  []string         `json:"missing"`
+	Findings []doctor.Finding `json:"findings"`
 }
 
-func doctor(ctx context.Context, c console, args []string) error {
+func runDoctor(ctx context.Context, c console, args []string) error {
 	flags := newFlags("doctor", "Finds problems in a cluster, and says how to fix them.\n"+
 		"With --config it also checks a file and this machine.\n"+
 		"The exit code is 0 without problems, 1 with problems, and 2 if nothing could be checked.")
@@ -65,7 +49,7 @@ func doctor(ctx context.Context, c console, args []string) error {
 	given := false
 	flags.Visit(func(f *flag.Flag) { given = given || f.Name == "addr" })
 	given = given || node.base != defaultAddr
-	v := visit{Config: *path, Answered: []string{}, Missing: []string{}, Findings: []finding{}}
+	v := visit{Config: *path, Answered: []string{}, Missing: []string{}, Findings: []doctor.Finding{}}
 	var cfg *config.Config
 	if *path != "" {
 		var err error
@@ -88,14 +72,14 @@ func doctor(ctx context.Context, c console, args []string) error {
 	case *path == "" || given:
 		return cannotRun{err}
 	case errors.As(err, &there): // so its ports are in use, as they should be
-		v.Findings = append(v.Findings, problemOf("members",
+		v.Findings = append(v.Findings, doctor.Problemf("members",
 			"Check --token-file, --ca, --cert, --key and --addr, and try again.",
 			"The node at %s is running but did not report its health: %v.", node.base, err))
 	default:
-		v.Findings = append(v.Findings, noteOf("members", "Start it, and ask again.",
+		v.Findings = append(v.Findings, doctor.Notef("members", "Start it, and ask again.",
 			"No node answers at %s, so only the file and this machine were checked.", node.base))
 		if cfg != nil {
-			v.Findings = append(v.Findings, machineFindings(ctx, cfg)...)
+			v.Findings = append(v.Findings, doctor.Machine(ctx, cfg)...)
 		}
 	}
 	return v.tell(c.out, *raw)
@@ -110,15 +94,10 @@ func (v *visit) readConfig(path string, environ []string) (*config.Config, error
 	case errors.As(err, &missing) && missing.Path == path:
 		return nil, cannotRun{err}
 	case err != nil:
-		for line := range strings.Lines(err.Error()) {
-			if line = strings.TrimSpace(line); line != "" {
-				v.Findings = append(v.Findings,
-					problemOf("config", "Correct the configuration, and verify it with jatah check.", "%s", line))
-			}
-		}
+		v.Findings = append(v.Findings, doctor.Mistakes(err)...)
 		return nil, nil
 	}
-	v.Findings = append(v.Findings, configFindings(sources, &cfg)...)
+	v.Findings = append(v.Findings, doctor.Config(sources, &cfg)...)
 	return &cfg, nil
 }
 
@@ -127,7 +106,7 @@ func (v *visit) ask(ctx context.Context, node *api) error {
 	status, answer, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
 	switch {
 	case status == http.StatusServiceUnavailable:
-		v.Findings = append(v.Findings, problemOf("members", "Wait until /readyz says 200, and ask again.",
+		v.Findings = append(v.Findings, doctor.Problemf("members", "Wait until /readyz says 200, and ask again.",
 			"The node at %s is starting or stopping: %v.", node.base, err))
 		return nil
 	case status == http.StatusNotFound:

@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -88,74 +87,6 @@ func TestDoctorTellsWhatTheClusterSays(t *testing.T) {
 	if code, _, err := runCommand(nil, "doctor", "--addr", freeAddress(t)); code != exitUsage ||
 		!strings.Contains(err, "no answer") {
 		t.Errorf("nobody there: code %d, %s", code, err)
-	}
-}
-
-// TestDoctorLooksAtAFile that a node would start with, each risk by itself.
-func TestDoctorLooksAtAFile(t *testing.T) {
-	dir := t.TempDir()
-	secret := writeText(t, filepath.Join(dir, "secret"), "MDEyMzQ1Njc4OWFiY2RlZg==", 0o600)
-	open := writeText(t, filepath.Join(dir, "open"), "MDEyMzQ1Njc4OWFiY2RlZg==", 0o644)
-	http := freeAddress(t)
-	head := "http: " + http + "\nnode: n1\n"
-	inCluster := func(more string) string {
-		return head + "cluster:\n  bind: " + freeAddress(t) + "\n  join: [127.0.0.1:1, 127.0.0.1:2]\n" + more
-	}
-	const limit = "limits: [{name: api, rate: 100/min}]\n"
-	for _, c := range []struct {
-		name, text string
-		code       int
-		want       string // "": nothing is found but that no node answers
-	}{
-		{"well", inCluster("  secret_file: "+secret+"\n") + limit, 0, ""},
-		{"mistakes", "https: x\nlimits: [{name: api}]\n", exitFailed, "problem (config): "},
-		{"open secret", inCluster("  secret_file: "+open+"\n") + limit, exitFailed,
-			"Every user of this machine can read " + open},
-		{"insecure", inCluster("  insecure: true\n") + limit, exitFailed, "cluster.insecure is set"},
-		{"insecure and encrypted",
-			inCluster("  insecure: true\n  secrets: [MDEyMzQ1Njc4OWFiY2RlZg==]\n") + limit, 0, ""},
-		{"short grace", inCluster("  grace: 5s\n") + limit, exitFailed, "grace is 5s"},
-		{"long ask", inCluster("  ask_timeout: 3s\n") + limit, exitFailed, "ask_timeout is 3s"},
-		{"expect", inCluster("  expect: 1\n") + limit, exitFailed, "join lists 2 addresses and expect is 1"},
-		{"no name", "http: " + http + "\nstate_dir: " + dir + "\n" + limit, 0, ""},
-		{"no such name", head + "cluster:\n  bind: 127.0.0.1:0\n  join: [nobody.invalid, 127.0.0.1:1]\n" + limit,
-			exitFailed, "nobody.invalid in join cannot be looked up"},
-		{"allow", head + "limits: [{name: api, rate: 1/s, fallback: allow}]\n", exitFailed, "all requests pass"},
-		{"split", inCluster("") + "limits: [{name: api, rate: 1/s, mode: split}]\n", exitFailed,
-			"some of the 2 nodes get no tokens"},
-		{"dry run", head + "limits: [{name: api, rate: 1/s, dry_run: true}]\n", 0,
-			"is in dry run: it counts requests but refuses nothing"},
-		{"deny all", head + "limits: [{name: api, rate: 0/s}]\n", 0, "it refuses everything"},
-		{"quota", head + "limits: [{name: api, rate: 9/d}]\n", 0, "counts over 24h0m0s and state_dir is not set"},
-		{"no limits", head, 0, "There are no limits"},
-		{"state", head + "state_dir: " + filepath.Join(dir, "not", "yet") + "\n" + limit, 0, ""},
-	} {
-		if runtime.GOOS == "windows" && c.name == "open secret" {
-			continue
-		}
-		path := writeText(t, filepath.Join(dir, "jatah.yaml"), c.text, 0o600)
-		code, out, err := runCommand(nil, "doctor", "--config", path)
-		out = cutFinding(out, "net.core.rmem_max") // of the machine that runs the test
-		findings := strings.Count(out, "\nnote (") + strings.Count(out, "\nproblem (")
-		most := 2 // with that no node answers
-		if c.want == "" {
-			most = 1
-		}
-		if c.name == "mistakes" {
-			most = 4
-		}
-		// After a mistake, doctor asks the default address, where any program may listen.
-		if code != c.code || !strings.Contains(out, c.want) || findings > most || err != "" ||
-			c.name != "mistakes" && !strings.Contains(out, "No node answers") {
-			t.Errorf("%s: code %d, want %d and %q:\n%s%s", c.name, code, c.code, c.want, out, err)
-		}
-	}
-	if code, _, err := runCommand(nil, "doctor", "--config", filepath.Join(dir, "none.yaml")); code != exitUsage ||
-		!strings.Contains(err, "none.yaml") {
-		t.Errorf("no file: code %d, %s", code, err)
-	}
-	if names, err := filepath.Glob(filepath.Join(dir, ".jatah-doctor-*")); err != nil || len(names) > 0 {
-		t.Errorf("left behind: %v", names)
 	}
 }
 
@@ -239,56 +170,6 @@ func TestDoctorOfANodeThatWantsMore(t *testing.T) {
 			t.Errorf("%s: code %d, want %d and %q:\n%s%s", name, code, c.code, c.want, out, errOut)
 		}
 		server.Close()
-	}
-}
-
-// cutFinding removes the finding that has the words.
-func cutFinding(out, words string) string {
-	parts := strings.Split(out, "\n\n")
-	var kept []string
-	for _, p := range parts {
-		if !strings.Contains(p, words) {
-			kept = append(kept, p)
-		}
-	}
-	return strings.Join(kept, "\n\n")
-}
-
-// TestDoctorSaysWhoHasThePorts where a node is to start.
-func TestDoctorSaysWhoHasThePorts(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	go func() {
-		for {
-			conn, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			conn.Close() // not a node
-		}
-	}()
-	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer udp.Close()
-	path := writeText(t, filepath.Join(t.TempDir(), "jatah.yaml"),
-		"http: "+ln.Addr().String()+"\ncluster: {bind: '"+udp.LocalAddr().String()+
-			"', join: [127.0.0.1:1, 127.0.0.1:2]}\nlimits: [{name: a, rate: 1/s}]\n", 0o600)
-	code, out, errOut := runCommand(nil, "doctor", "--config", path)
-	who := "another process"
-	if runtime.GOOS == "linux" {
-		who = "(process " // this one
-	}
-	for _, w := range []string{
-		"listens on " + ln.Addr().String() + " (tcp)", "listens on " + udp.LocalAddr().String() + " (udp)", who,
-	} {
-		if code != exitFailed || !strings.Contains(out, w) {
-			t.Errorf("code %d, want %q in:\n%s%s", code, w, out, errOut)
-		}
 	}
 }
 

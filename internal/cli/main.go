@@ -60,7 +60,7 @@ func commands() []command {
 		{"cluster", "", "show the members as a node sees them", showCluster},
 		{"top", "", "show the busiest and the most refused keys", top},
 		{"limits", "", "show the limits of a node, or change one on all nodes", limits},
-		{"doctor", "", "find problems in a cluster, a configuration or this machine", doctor},
+		{"doctor", "", "find problems in a cluster, a configuration or this machine", runDoctor},
 		{"health", "", "ask whether a node is ready: for containers", health},
 		{"forget", "NODE", "stop waiting for a member that will not come back", forget},
 		{"key", "new | list | rotate", "make and change the secrets that nodes encrypt with", key},
