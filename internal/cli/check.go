@@ -3,12 +3,14 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/config"
@@ -20,23 +22,37 @@ const checkHelp = `Reads the file, the variables and the flags as serve does. It
 Run it where the node will run, because it tries the addresses and the state directory.
 For advice on a valid configuration, run: jatah doctor --config FILE`
 
-func check(ctx context.Context, c console, args []string) error {
-	flags := newFlags("check", checkHelp)
+func checkCommand() *cobra.Command {
 	var given settings
-	given.register(flags)
-	named := flags.String("config", "", "configuration `file`, as for serve")
-	if err := flags.parse(c, args, optionalArgument); err != nil {
-		return err
+	var path string
+	cmd := &cobra.Command{
+		Use:   "check [FILE]",
+		Short: "check a configuration: file, variables and flags",
+		Long:  checkHelp,
+		Args:  cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if path != "" {
+				args = append(args, path)
+			}
+			if len(args) > 1 {
+				return usagef("name one file, as an argument or with --config")
+			}
+			return check(cmd.Context(), cmd.OutOrStdout(), cmp.Or(args...), given)
+		},
 	}
-	path := cmp.Or(flags.Arg(0), *named)
-	ours := func(variable string) bool { return strings.HasPrefix(variable, "JATAH_") }
-	switch {
-	case flags.NArg() == 1 && *named != "":
-		return usageError{"check", errors.New("name one file, as an argument or with --config")}
-	case path == "" && len(given.given) == 0 && !slices.ContainsFunc(c.environ, ours):
-		return usageError{"check", errors.New("nothing to check: name a FILE, or set JATAH_ variables or flags")}
+	given.register(cmd.Flags())
+	cmd.Flags().StringVar(&path, "config", "", "configuration `file`, as for serve")
+	return cmd
+}
+
+// isSetting reports whether an entry of the environment is one of our variables.
+func isSetting(entry string) bool { return strings.HasPrefix(entry, "JATAH_") }
+
+func check(ctx context.Context, w io.Writer, path string, flags settings) error {
+	if path == "" && len(flags.given) == 0 && !slices.ContainsFunc(os.Environ(), isSetting) {
+		return usagef("nothing to check: name a FILE, or set JATAH_ variables or flags")
 	}
-	sources := config.Read(path, c.environ, given.given)
+	sources := config.Read(path, os.Environ(), flags.given)
 	cfg, err := sources.Config()
 	if err != nil {
 		return err
@@ -50,7 +66,7 @@ func check(ctx context.Context, c console, args []string) error {
 	if err := describeConfig(&description, sources, cfg); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.out, "%s: ok\n%s", cmp.Or(path, "variables and flags"), &description)
+	fmt.Fprintf(w, "%s: ok\n%s", cmp.Or(path, "variables and flags"), &description)
 	return nil
 }
 

@@ -10,37 +10,67 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/config"
 	"github.com/jatah-io/jatah/internal/demo"
 )
 
-func runDemo(ctx context.Context, c console, args []string) error {
-	flags := newFlags("demo", "Starts three nodes on this machine, and sends far more than the limit allows.\n"+
-		"It kills one node, restarts it, and prints its measurements.\n"+
-		"The exit code is 1 if too much was admitted, or if a user within the limit was wrongly refused.")
-	limitText := flags.String("limit", "api=200/s,burst=200", "the `limit`, for each user")
-	mode := flags.String("mode", "hybrid", "hybrid, strict or split; `mode`")
-	length := flags.Duration("duration", 20*time.Second, "`time` of the load, at least 5s")
-	plain := flags.Bool("plain", false, "print plain lines instead of an animation")
-	if err := flags.parse(c, args, 0); err != nil {
-		return err
+const demoHelp = `Starts three nodes on this machine, and sends far more than the limit allows.
+It kills one node, restarts it, and prints its measurements.
+The exit code is 1 if too much was admitted, or if a user within the limit was wrongly refused.`
+
+// shortestDemo leaves time to kill a node and to bring it back.
+const shortestDemo = 5 * time.Second
+
+type demoFlags struct {
+	limit, mode string
+	duration    time.Duration
+	plain       bool
+}
+
+func demoCommand() *cobra.Command {
+	f := demoFlags{duration: 20 * time.Second}
+	cmd := &cobra.Command{
+		Use:               "demo",
+		Short:             "run three nodes under load, and kill one",
+		Long:              demoHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.run(cmd.Context(), cmd.OutOrStdout())
+		},
 	}
-	limit, err := demoLimit(*limitText, *mode)
+	flags := cmd.Flags()
+	flags.StringVar(&f.limit, "limit", "api=200/s,burst=200", "the `limit`, for each user")
+	flags.StringVar(&f.mode, "mode", "hybrid", "the limit's `mode`: hybrid, strict or split")
+	flags.Var((*durationFlag)(&f.duration), "duration", "time of the load, at least 5s")
+	flags.BoolVar(&f.plain, "plain", false, "print plain lines instead of an animation")
+	completeWith(cmd, "mode", "hybrid", "strict", "split")
+	return cmd
+}
+
+func (f *demoFlags) run(ctx context.Context, w io.Writer) error {
+	limit, err := demoLimit(f.limit, f.mode)
 	if err != nil {
-		return usageError{"demo", err}
+		return usageError{err}
 	}
-	if *length < 5*time.Second {
-		return usageError{"demo",
-			fmt.Errorf("--duration %v is too short to kill a node and bring it back: use 5s or more", *length)}
+	if f.duration < shortestDemo {
+		return usagef("--duration %v is too short to kill a node and bring it back: use %v or more",
+			f.duration, shortestDemo)
 	}
 	executable, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("demo: finding this program's file to run it as a node: %w", err)
 	}
 	kept, err := demo.Run(ctx, demo.Options{
-		Limit: limit, Duration: *length, Executable: executable, Environ: withoutSettings(c.environ),
-		Out: c.out, Terminal: !*plain && isTerminal(c.out, c.environ),
+		Limit:      limit,
+		Duration:   f.duration,
+		Executable: executable,
+		Environ:    slices.DeleteFunc(os.Environ(), isSetting), // the nodes must not read the shell's settings
+		Out:        w,
+		Terminal:   !f.plain && isTerminal(w),
 	})
 	switch {
 	case err != nil:
@@ -63,28 +93,22 @@ func demoLimit(text, mode string) (jatah.Limit, error) {
 	if len(cfg.Limits) != 1 {
 		return jatah.Limit{}, fmt.Errorf("--limit has %d limits: the demo shows one", len(cfg.Limits))
 	}
-	if l := cfg.Limits[0]; l.Algorithm != "" && l.Algorithm != jatah.TokenBucket || len(l.Rates) > 0 {
-		return l, errors.New("--limit is not a plain token_bucket: the demo checks only one rate and a burst; " +
+	l := cfg.Limits[0]
+	isTokenBucket := l.Algorithm == "" || l.Algorithm == jatah.TokenBucket
+	if !isTokenBucket || len(l.Rates) > 0 {
+		return jatah.Limit{}, errors.New("--limit is not a plain token_bucket: the demo checks only one rate and a burst; " +
 			"try other limits with `jatah serve --limit ...`")
 	}
-	if cfg.Limits[0].Rate.Count == 0 {
+	if l.Rate.Count == 0 {
 		return jatah.Limit{}, errors.New("--limit has the rate 0, which admits nothing: there would be nothing to see")
 	}
-	return cfg.Limits[0], nil
-}
-
-// withoutSettings removes the shell's JATAH_ variables, so that the nodes of the demo do not read them.
-func withoutSettings(environ []string) []string {
-	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool { return strings.HasPrefix(e, "JATAH_") })
+	return l, nil
 }
 
 // isTerminal says whether escape codes are welcome; see https://no-color.org.
-func isTerminal(out io.Writer, environ []string) bool {
-	for _, e := range environ {
-		if name, value, _ := strings.Cut(e, "="); name == "NO_COLOR" && value != "" ||
-			name == "TERM" && value == "dumb" {
-			return false
-		}
+func isTerminal(out io.Writer) bool {
+	if os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb" {
+		return false
 	}
 	f, ok := out.(*os.File)
 	if !ok {

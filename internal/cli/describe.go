@@ -17,31 +17,44 @@ func describeLimit(l jatah.Limit) string {
 	if l.Algorithm == jatah.Concurrency {
 		parts[0] = fmt.Sprintf("at most %d at once", l.Max)
 	}
-	add := func(is bool, format string, args ...any) {
-		if is {
-			parts = append(parts, fmt.Sprintf(format, args...))
-		}
-	}
+	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
 	if burst, ok := burstOf(l); ok {
-		add(true, "burst %d", burst)
+		add("burst %d", burst)
 	}
-	add(true, "%s", cmp.Or(l.Algorithm, jatah.TokenBucket))
-	add(l.Calendar != "", "calendar %s in %s", l.Calendar, cmp.Or(l.Timezone, "UTC"))
-	add(l.Queue > 0, "queue %d", l.Queue)
-	add(l.MaxWait > 0, "longest wait %v", l.MaxWait)
-	add(l.Algorithm == jatah.BurstAverage, "%s while the average of %v is below %s", l.BurstRate, l.BurstTime,
-		l.BurstThreshold)
-	add(l.Algorithm == jatah.Concurrency, "each for at most %v unless renewed", cmp.Or(l.TTL, time.Minute))
-	add(l.MaxLog > 0, "log %d", l.MaxLog)
+	add("%s", cmp.Or(l.Algorithm, jatah.TokenBucket))
+	if l.Calendar != "" {
+		add("calendar %s in %s", l.Calendar, cmp.Or(l.Timezone, "UTC"))
+	}
+	if l.Queue > 0 {
+		add("queue %d", l.Queue)
+	}
+	if l.MaxWait > 0 {
+		add("longest wait %v", l.MaxWait)
+	}
+	if l.Algorithm == jatah.BurstAverage {
+		add("%s while the average of %v is below %s", l.BurstRate, l.BurstTime, l.BurstThreshold)
+	}
+	if l.Algorithm == jatah.Concurrency {
+		add("each for at most %v unless renewed", cmp.Or(l.TTL, time.Minute))
+	}
+	if l.MaxLog > 0 {
+		add("log %d", l.MaxLog)
+	}
 	mode := l.Mode
 	if l.Queued() && mode == jatah.Hybrid {
 		mode = jatah.Strict // the node does the same
 	}
-	add(true, "%s", mode)
-	add(true, "fallback %s", l.Fallback)
-	add(l.Overshoot > 0, "overshoot %g", l.Overshoot)
-	add(l.DryRun, "dry run")
-	add(l.Parent != "", "under %s", l.Parent)
+	add("%s", mode)
+	add("fallback %s", l.Fallback)
+	if l.Overshoot > 0 {
+		add("overshoot %g", l.Overshoot)
+	}
+	if l.DryRun {
+		add("dry run")
+	}
+	if l.Parent != "" {
+		add("under %s", l.Parent)
+	}
 	return strings.Join(parts, ", ")
 }
 
@@ -60,7 +73,9 @@ func burstOf(l jatah.Limit) (burst int64, ok bool) {
 func describeParts(l jatah.Limit) (lines []string) {
 	amounts := func(p jatah.Plan) string {
 		one := l
-		one.Rate, one.Rates, one.Burst = p.Rate, p.Rates, p.Burst
+		one.Rate = p.Rate
+		one.Rates = p.Rates
+		one.Burst = p.Burst
 		if burst, ok := burstOf(one); ok {
 			return fmt.Sprintf("%s, burst %d", describeRates(one), burst)
 		}
@@ -70,10 +85,11 @@ func describeParts(l jatah.Limit) (lines []string) {
 		lines = append(lines, "plan "+name+": "+amounts(l.Plans[name]))
 	}
 	for _, o := range l.Overrides {
-		whom, what := fmt.Sprintf("key %q", o.Key), "the limit's own"
+		whom := fmt.Sprintf("key %q", o.Key)
 		if o.Prefix != "" {
 			whom = fmt.Sprintf("keys that begin with %q", o.Prefix)
 		}
+		what := "the limit's own"
 		switch {
 		case o.Plan != "":
 			what = "plan " + o.Plan

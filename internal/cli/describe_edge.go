@@ -75,10 +75,11 @@ func describeUses(r *config.EdgeRule, limits []jatah.Limit) string {
 	var uses []string
 	for _, u := range r.Use {
 		cost := "1"
-		switch i := slices.IndexFunc(limits, func(l jatah.Limit) bool { return l.Name == u.Limit }); {
+		hasCosts := func(l jatah.Limit) bool { return l.Name == u.Limit && len(l.Costs) > 0 }
+		switch {
 		case u.Cost != nil:
 			cost = describeCost(u.Cost)
-		case i >= 0 && len(limits[i].Costs) > 0:
+		case slices.ContainsFunc(limits, hasCosts):
 			cost = "the cost of the path"
 		}
 		text := fmt.Sprintf("%s from limit %s per %s", cost, u.Limit, strings.Join(u.Key, " and "))
@@ -150,7 +151,10 @@ func (h warnings) WithGroup(string) slog.Handler                { return h }
 
 func (h warnings) Handle(_ context.Context, r slog.Record) error {
 	fmt.Fprintf(h.w, "  warning: %s", r.Message)
-	r.Attrs(func(a slog.Attr) bool { fmt.Fprintf(h.w, " %s=%q", a.Key, a.Value); return true })
+	r.Attrs(func(a slog.Attr) bool {
+		fmt.Fprintf(h.w, " %s=%q", a.Key, a.Value)
+		return true
+	})
 	_, err := fmt.Fprintln(h.w)
 	return err
 }

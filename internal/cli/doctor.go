@@ -1,186 +1,224 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"io/fs"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"unicode"
+
+	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/internal/config"
 	"github.com/jatah-io/jatah/internal/doctor"
 )
 
-// errFindings makes doctor exit with exitFailed. The findings are already printed.
-var errFindings = errors.New("problems were found")
+const doctorHelp = `Finds problems in a cluster, and says how to fix them.
+With --config it also checks a file and this machine.
+The exit code is 0 without problems, 1 with problems, and 2 if nothing could be checked.`
 
-// cannotRun makes doctor exit with exitUsage, because it could not check anything.
-type cannotRun struct{ error }
+type doctorFlags struct {
+	node      api
+	addrGiven bool
+	config    string
+	asJSON    bool
+}
 
-func (c cannotRun) Unwrap() error { return c.error }
+func doctorCommand() *cobra.Command {
+	var f doctorFlags
+	cmd := &cobra.Command{
+		Use:               "doctor",
+		Short:             "find problems in a cluster, a configuration or this machine",
+		Long:              doctorHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			f.addrGiven = cmd.Flags().Changed("addr") || f.node.base != defaultAddr
+			return f.run(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
+	f.node.register(cmd)
+	cmd.Flags().StringVar(&f.config, "config", "",
+		"also check this configuration `file`, the variables and this machine")
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the findings as JSON")
+	return cmd
+}
 
-// visit is the result of one run of doctor.
-type visit struct {
-	Config   string           `json:"config,omitempty"` // the file that was looked at
-	Addr     string           `json:"addr"`             // of the node that was asked
-	Node     string           `json:"node,omitempty"`   // that answered; "": none did
+func (f *doctorFlags) run(ctx context.Context, w io.Writer) error {
+	d, err := f.examine(ctx)
+	if err != nil {
+		return exitError{code: exitUsage, err: err}
+	}
+	if !f.asJSON {
+		d.print(w)
+	} else if err := json.NewEncoder(w).Encode(d); err != nil {
+		return exitError{code: exitUsage, err: err}
+	}
+	if problems, _ := d.byLevel(); len(problems) > 0 {
+		return exitError{code: exitFailed}
+	}
+	return nil
+}
+
+// examine checks the file, and asks the node. If no node runs there, it checks the machine instead. An error means
+// that it could not check what it was asked to.
+func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
+	d := &diagnosis{Config: f.config, Answered: []string{}, Missing: []string{}, Findings: []doctor.Finding{}}
+	var cfg *config.Config
+	if f.config != "" {
+		var err error
+		if cfg, err = d.readConfig(f.config); err != nil {
+			return nil, err
+		}
+	}
+	if cfg != nil && !f.addrGiven {
+		f.node.base = cmp.Or(localURL(cfg), f.node.base)
+	}
+	d.Addr = f.node.base
+	err := d.ask(ctx, &f.node)
+	var running runningError
+	switch {
+	case err == nil:
+	case f.config == "" || f.addrGiven:
+		return nil, err
+	case errors.As(err, &running): // so its ports are in use, as they should be
+		d.add(doctor.Problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
+			"The node at %s is running but did not report its health: %v.", d.Addr, err))
+	default:
+		d.add(doctor.Notef("members", "Start it, and ask again.",
+			"No node answers at %s, so only the file and this machine were checked.", d.Addr))
+		if cfg != nil {
+			d.add(doctor.Machine(ctx, cfg)...)
+		}
+	}
+	return d, nil
+}
+
+// localURL returns where this machine reaches the node of a configuration. It returns "" for an unknown port.
+func localURL(cfg *config.Config) string {
+	host, port, err := net.SplitHostPort(cfg.HTTP)
+	if err != nil || port == "0" || port == "" {
+		return ""
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	if cfg.TLS != nil {
+		return "https://" + net.JoinHostPort(host, port)
+	}
+	return "http://" + net.JoinHostPort(host, port)
+}
+
+// diagnosis is the result of one run of doctor.
+type diagnosis struct {
+	Config   string           `json:"config,omitempty"` // the file that was checked
+	Addr     string           `json:"addr"`             // the address that was asked
+	Node     string           `json:"node,omitempty"`   // the node that answered there, or ""
 	Answered []string         `json:"answered"`
 	Missing  []string         `json:"missing"`
 	Findings []doctor.Finding `json:"findings"`
 }
 
-func runDoctor(ctx context.Context, c console, args []string) error {
-	flags := newFlags("doctor", "Finds problems in a cluster, and says how to fix them.\n"+
-		"With --config it also checks a file and this machine.\n"+
-		"The exit code is 0 without problems, 1 with problems, and 2 if nothing could be checked.")
-	var node api
-	node.register(flags)
-	path := flags.String("config", "", "also check this configuration `file`, the variables and this machine")
-	raw := flags.Bool("json", false, "print the findings as JSON")
-	if err := flags.parse(c, args, 0); err != nil {
-		return err
-	}
-	given := false
-	flags.Visit(func(f *flag.Flag) { given = given || f.Name == "addr" })
-	given = given || node.base != defaultAddr
-	v := visit{Config: *path, Answered: []string{}, Missing: []string{}, Findings: []doctor.Finding{}}
-	var cfg *config.Config
-	if *path != "" {
-		var err error
-		if cfg, err = v.readConfig(*path, c.environ); err != nil {
-			return err
+func (d *diagnosis) add(findings ...doctor.Finding) { d.Findings = append(d.Findings, findings...) }
+
+// byLevel sorts the findings. A level that only a newer node knows counts as a problem.
+func (d *diagnosis) byLevel() (problems, notes []doctor.Finding) {
+	for _, f := range d.Findings {
+		if f.Level == doctor.Note {
+			notes = append(notes, f)
+		} else {
+			problems = append(problems, f)
 		}
 	}
-	if cfg != nil && !given {
-		if addr := localAddress(cfg.HTTP); addr != "" {
-			node.base = "http://" + addr
-			if cfg.TLS != nil {
-				node.base = "https://" + addr
-			}
-		}
-	}
-	v.Addr = node.base
-	var there answered
-	switch err := v.ask(ctx, &node); {
-	case err == nil:
-	case *path == "" || given:
-		return cannotRun{err}
-	case errors.As(err, &there): // so its ports are in use, as they should be
-		v.Findings = append(v.Findings, doctor.Problemf("members",
-			"Check --token-file, --ca, --cert, --key and --addr, and try again.",
-			"The node at %s is running but did not report its health: %v.", node.base, err))
-	default:
-		v.Findings = append(v.Findings, doctor.Notef("members", "Start it, and ask again.",
-			"No node answers at %s, so only the file and this machine were checked.", node.base))
-		if cfg != nil {
-			v.Findings = append(v.Findings, doctor.Machine(ctx, cfg)...)
-		}
-	}
-	return v.tell(c.out, *raw)
+	return problems, notes
 }
 
 // readConfig checks the file. If it has mistakes, readConfig adds them as findings and returns nil.
-func (v *visit) readConfig(path string, environ []string) (*config.Config, error) {
-	sources := config.Read(path, environ, nil)
+func (d *diagnosis) readConfig(path string) (*config.Config, error) {
+	sources := config.Read(path, os.Environ(), nil)
 	cfg, err := sources.Config()
-	var missing *fs.PathError
+	var unreadable *fs.PathError
 	switch {
-	case errors.As(err, &missing) && missing.Path == path:
-		return nil, cannotRun{err}
+	case errors.As(err, &unreadable) && unreadable.Path == path:
+		return nil, err
 	case err != nil:
-		v.Findings = append(v.Findings, doctor.Mistakes(err)...)
+		d.add(doctor.Mistakes(err)...)
 		return nil, nil
 	}
-	v.Findings = append(v.Findings, doctor.Config(sources, &cfg)...)
+	d.add(doctor.Config(sources, &cfg)...)
 	return &cfg, nil
 }
 
 // ask adds the findings of the cluster.
-func (v *visit) ask(ctx context.Context, node *api) error {
+func (d *diagnosis) ask(ctx context.Context, node *api) error {
 	status, answer, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
 	switch {
 	case status == http.StatusServiceUnavailable:
-		v.Findings = append(v.Findings, doctor.Problemf("members", "Wait until /readyz says 200, and ask again.",
-			"The node at %s is starting or stopping: %v.", node.base, err))
+		d.add(doctor.Problemf("members", "Wait until /readyz says 200, and ask again.",
+			"The node at %s is starting or stopping: %d.", node.base, err))
 		return nil
 	case status == http.StatusNotFound:
-		return answered{
+		return runningError{
 			fmt.Errorf("the server at %s does not support doctor: check the address, or update the node", node.base),
 		}
 	case err != nil && status != 0:
-		return answered{err}
+		return runningError{err}
 	case err != nil:
 		return err
 	}
-	var said visit
+	var said diagnosis
 	if err := json.Unmarshal(answer, &said); err != nil || said.Node == "" {
-		return answered{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
+		return runningError{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
 	}
-	v.Node, v.Answered, v.Missing = said.Node, append(v.Answered, said.Answered...), append(v.Missing, said.Missing...)
-	v.Findings = append(v.Findings, said.Findings...)
+	d.Node = said.Node
+	d.Answered = append(d.Answered, said.Answered...)
+	d.Missing = append(d.Missing, said.Missing...)
+	d.add(said.Findings...)
 	return nil
 }
 
-func (v *visit) tell(w io.Writer, raw bool) error {
-	problems := 0
-	for _, f := range v.Findings {
-		if f.Level != "note" {
-			problems++
-		}
+func (d *diagnosis) print(w io.Writer) {
+	if d.Config != "" {
+		fmt.Fprintf(w, "looked at %s and this machine\n", d.Config)
 	}
-	if raw {
-		b, err := json.Marshal(v)
-		if err != nil {
-			return cannotRun{err}
-		}
-		fmt.Fprintln(w, string(b))
-	} else {
-		v.print(w, problems)
-	}
-	if problems > 0 {
-		return errFindings
-	}
-	return nil
-}
-
-func (v *visit) print(w io.Writer, problems int) {
-	if v.Config != "" {
-		fmt.Fprintf(w, "looked at %s and this machine\n", v.Config)
-	}
-	if v.Node != "" {
-		fmt.Fprintf(w, "asked %s at %s; %d of %d nodes answered", printable(v.Node), v.Addr, len(v.Answered),
-			len(v.Answered)+len(v.Missing))
-		if len(v.Missing) > 0 {
-			fmt.Fprintf(w, ", not %s", printable(strings.Join(v.Missing, ", ")))
+	if d.Node != "" {
+		fmt.Fprintf(w, "asked %s at %s; %d of %d nodes answered", printable(d.Node), d.Addr, len(d.Answered),
+			len(d.Answered)+len(d.Missing))
+		if len(d.Missing) > 0 {
+			fmt.Fprintf(w, ", not %s", printable(strings.Join(d.Missing, ", ")))
 		}
 		fmt.Fprintln(w)
 	}
-	for _, level := range []string{"problem", "note"} {
-		for _, f := range v.Findings {
-			if (f.Level == "note") == (level == "note") {
-				fmt.Fprintf(w, "\n%s (%s): %s\n  %s\n", level, f.Check, printable(f.Problem), printable(f.Advice))
-			}
-		}
-	}
-	if len(v.Findings) > 0 {
+	problems, notes := d.byLevel()
+	printFindings(w, doctor.Problem, problems)
+	printFindings(w, doctor.Note, notes)
+	if len(d.Findings) > 0 {
 		fmt.Fprintln(w)
 	}
-	switch notes := len(v.Findings) - problems; {
-	case problems > 0:
-		fmt.Fprintf(w, "%s, %s\n", count(problems, "problem"), count(notes, "note"))
-	case notes > 0:
-		fmt.Fprintf(w, "no problem, %s\n", count(notes, "note"))
+	switch {
+	case len(problems) > 0:
+		fmt.Fprintf(w, "%s, %s\n", count(len(problems), "problem"), count(len(notes), "note"))
+	case len(notes) > 0:
+		fmt.Fprintf(w, "no problem, %s\n", count(len(notes), "note"))
 	default:
 		fmt.Fprintln(w, "all is well")
 	}
 }
 
+func printFindings(w io.Writer, level string, findings []doctor.Finding) {
+	for _, f := range findings {
+		fmt.Fprintf(w, "\n%s (%s): %s\n  %s\n", level, printable(f.Check), printable(f.Problem), printable(f.Advice))
+	}
+}
+
+// count formats a number with a noun in singular or plural.
 func count(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
@@ -197,36 +235,4 @@ func printable(s string) string {
 		}
 		return r
 	}, s)
-}
-
-// localAddress turns a listening address into one that this machine can dial. It returns "" for an unknown port.
-func localAddress(listen string) string {
-	host, port, err := net.SplitHostPort(listen)
-	if err != nil || port == "0" || port == "" {
-		return ""
-	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host = "127.0.0.1"
-	}
-	return net.JoinHostPort(host, port)
-}
-
-func health(ctx context.Context, c console, args []string) error {
-	flags := newFlags("health", "Asks a node whether it is ready. Use it as the health check of a container.\n"+
-		"The exit code is 0 if the node is ready, and 1 if not.")
-	var node api
-	node.register(flags)
-	live := flags.Bool("live", false, "ask only whether the process runs")
-	if err := flags.parse(c, args, 0); err != nil {
-		return err
-	}
-	path, word := "/readyz", "ready"
-	if *live {
-		path, word = "/healthz", "alive"
-	}
-	if _, _, err := node.call(ctx, http.MethodGet, path, nil, http.StatusOK); err != nil {
-		return err
-	}
-	fmt.Fprintln(c.out, word)
-	return nil
 }

@@ -2,9 +2,9 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,72 +14,97 @@ import (
 	"text/tabwriter"
 
 	"github.com/goccy/go-yaml"
+	"github.com/spf13/cobra"
 )
 
 // maxDefinition bounds the file of one limit. The node's own bound is lower.
 const maxDefinition = 1 << 20
 
-func limits(ctx context.Context, c console, args []string) error {
-	flags := newFlags("limits", "Shows the limits of a node, or changes a limit on all nodes.\n"+
-		"If a configuration file defines the limit, edit that file instead.")
-	var node api
-	node.register(flags)
-	file := flags.String("put", "", "define or change the limit in this YAML or JSON `file`; - is standard input")
-	name := flags.String("delete", "", "remove the limit of this `name`")
-	raw := flags.Bool("json", false, "print the node's answer as JSON")
-	if err := flags.parse(c, args, 0); err != nil {
-		return err
+const limitsHelp = `Shows the limits of a node, or changes a limit on all nodes.
+If a configuration file defines the limit, edit that file instead.`
+
+type limitsFlags struct {
+	node        api
+	put, delete string
+	asJSON      bool
+}
+
+func limitsCommand() *cobra.Command {
+	var f limitsFlags
+	cmd := &cobra.Command{
+		Use:               "limits",
+		Short:             "show the limits of a node, or change one on all nodes",
+		Long:              limitsHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case f.put != "" && f.delete != "":
+				return usagef("--put and --delete are both set: give one of them")
+			case f.put != "":
+				return f.putLimit(cmd.Context(), cmd.OutOrStdout())
+			case f.delete != "":
+				return f.deleteLimit(cmd.Context(), cmd.OutOrStdout())
+			}
+			return f.list(cmd.Context(), cmd.OutOrStdout())
+		},
 	}
-	switch {
-	case *file != "" && *name != "":
-		return usageError{flags.cmd.name, errors.New("--put and --delete are both set: give one of them")}
-	case *file != "":
-		return node.putLimit(ctx, c, *file, *raw)
-	case *name != "":
-		if _, _, err := node.call(ctx, http.MethodDelete, limitPath(*name), nil, http.StatusNoContent); err != nil {
-			return err
-		}
-		fmt.Fprintf(c.out, "removed %s on all reachable nodes; the others follow when they reconnect\n",
-			*name)
-		return nil
-	}
-	_, answer, err := node.call(ctx, http.MethodGet, "/v1/limits", nil, http.StatusOK)
+	f.node.register(cmd)
+	cmd.Flags().StringVar(&f.put, "put", "",
+		"define or change the limit in this YAML or JSON `file`; - is standard input")
+	cmd.Flags().StringVar(&f.delete, "delete", "", "remove the limit of this `name`")
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
+	return cmd
+}
+
+func (f *limitsFlags) list(ctx context.Context, w io.Writer) error {
+	answer, err := f.node.get(ctx, "/v1/limits")
 	if err != nil {
 		return err
 	}
-	if *raw {
-		fmt.Fprintln(c.out, strings.TrimSpace(string(answer)))
+	if f.asJSON {
+		printAnswer(w, answer)
 		return nil
 	}
 	var list struct{ Limits []limitView }
-	if err := json.Unmarshal(answer, &list); err != nil {
-		return fmt.Errorf("the answer of %s is not a list of limits: %w", node.base, err)
+	if err := f.node.decode(answer, "a list of limits", &list); err != nil {
+		return err
 	}
-	printLimits(c.out, list.Limits)
+	printLimits(w, list.Limits)
 	return nil
 }
 
 func limitPath(name string) string { return "/v1/limits/" + url.PathEscape(name) }
 
+func printChange(w io.Writer, verb, name string) {
+	fmt.Fprintf(w, "%s %s on all reachable nodes; the others follow when they reconnect\n", verb, name)
+}
+
+func (f *limitsFlags) deleteLimit(ctx context.Context, w io.Writer) error {
+	if _, _, err := f.node.call(ctx, http.MethodDelete, limitPath(f.delete), nil, http.StatusNoContent); err != nil {
+		return err
+	}
+	printChange(w, "removed", f.delete)
+	return nil
+}
+
 // putLimit sends the limit in a file. The node reports any mistakes.
-func (a *api) putLimit(ctx context.Context, c console, file string, raw bool) error {
-	body, name, err := readDefinition(file)
+func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer) error {
+	body, name, err := readDefinition(f.put)
 	if err != nil {
 		return err
 	}
-	status, answer, err := a.call(ctx, http.MethodPut, limitPath(name), json.RawMessage(body), http.StatusOK,
-		http.StatusCreated)
+	status, answer, err := f.node.call(ctx, http.MethodPut, limitPath(name), json.RawMessage(body),
+		http.StatusOK, http.StatusCreated)
 	switch {
 	case err != nil:
 		return err
-	case raw:
-		fmt.Fprintln(c.out, strings.TrimSpace(string(answer)))
+	case f.asJSON:
+		printAnswer(w, answer)
 	case status == http.StatusCreated:
-		fmt.Fprintf(c.out, "defined %s on all reachable nodes; the others follow when they reconnect\n",
-			name)
+		printChange(w, "defined", name)
 	default:
-		fmt.Fprintf(c.out, "changed %s on all reachable nodes; the others follow when they reconnect\n",
-			name)
+		printChange(w, "changed", name)
 	}
 	return nil
 }
@@ -101,7 +126,8 @@ func readDefinition(file string) (body []byte, name string, err error) {
 		return nil, "", fmt.Errorf("%s is larger than 1 MiB: it must hold only one limit", file)
 	}
 	// JSON is sent unchanged, so that the places in errors are right.
-	if body = bytes.TrimSpace(data); !json.Valid(body) {
+	body = bytes.TrimSpace(data)
+	if !json.Valid(body) {
 		if body, err = yaml.YAMLToJSON(data); err != nil {
 			return nil, "", fmt.Errorf("%s is neither YAML nor JSON: %w", file, err)
 		}
@@ -110,7 +136,8 @@ func readDefinition(file string) (body []byte, name string, err error) {
 		Name   string          `json:"name"`
 		Limits json.RawMessage `json:"limits"`
 	}
-	switch err := json.Unmarshal(body, &named); {
+	err = json.Unmarshal(body, &named)
+	switch {
 	case named.Limits != nil:
 		return nil, "",
 			fmt.Errorf("%s is a configuration; give a file with the fields of one limit, "+
@@ -132,24 +159,22 @@ func printLimits(w io.Writer, all []limitView) {
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tab, "NAME\tRATE\tBURST\tALGORITHM\tPARENT\tDEFINED BY")
 	for _, l := range all {
-		rate, burst := l.Rate, "-"
+		rate := l.Rate
 		if len(l.Rates) > 0 {
 			rate = strings.Join(l.Rates, " + ")
 		}
 		if l.Max > 0 {
 			rate = fmt.Sprintf("max %d", l.Max)
 		}
+		burst := "-"
 		if l.Burst > 0 {
 			burst = fmt.Sprint(l.Burst)
 		}
-		parent, by := "-", "this node's file or flags"
-		if l.Parent != "" {
-			parent = l.Parent
-		}
+		by := "this node's file or flags"
 		if l.Origin == "api" {
 			by = "the API, on all nodes"
 		}
-		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", l.Name, rate, burst, l.Algorithm, parent, by)
+		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", l.Name, rate, burst, l.Algorithm, cmp.Or(l.Parent, "-"), by)
 	}
 	tab.Flush()
 }

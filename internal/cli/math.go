@@ -1,17 +1,20 @@
 package cli
 
 import (
-	"context"
+	"cmp"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math"
 	"math/big"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
@@ -40,96 +43,92 @@ type mathFlags struct {
 	rate, arrivals, threshold, burstRate jatah.Rate
 	within, burstTime                    time.Duration
 
-	given map[string]bool
+	given func(flag string) bool
 }
 
-func (m *mathFlags) register(f *flagSet) {
+func (m *mathFlags) register(f *pflag.FlagSet) {
 	f.Int64Var(&m.burst, "burst", 0, "`tokens` of a full bucket")
-	f.rate(&m.rate, "rate", "how fast it refills, such as 10/s or 100/min; `rate`")
-	f.rate(&m.arrivals, "arrivals", "how fast requests come; `rate`")
+	f.Var((*rateFlag)(&m.rate), "rate", "how fast it refills, such as 10/s or 100/min")
+	f.Var((*rateFlag)(&m.arrivals), "arrivals", "how fast requests come")
 	f.Int64Var(&m.cost, "cost", 0, "`tokens` of one request")
 	f.Int64Var(&m.held, "held", 0, "`tokens` in the bucket now, 0 if not given; a negative number is debt")
 	f.Int64Var(&m.requests, "requests", 0, "`count` of requests that must pass")
-	f.DurationVar(&m.within, "within", 0, "`time` from the first request to the last; all at once if not given")
-	f.rate(&m.threshold, "threshold", "burst_threshold of a limit; `rate`")
-	f.rate(&m.burstRate, "burst-rate", "burst_rate of a limit; `rate`")
-	f.DurationVar(&m.burstTime, "burst-time", 0, "burst_time of a limit, such as 16s; `time`")
+	f.Var((*durationFlag)(&m.within), "within", "time from the first request to the last; all at once if not given")
+	f.Var((*rateFlag)(&m.threshold), "threshold", "burst_threshold of a limit")
+	f.Var((*rateFlag)(&m.burstRate), "burst-rate", "burst_rate of a limit")
+	f.Var((*durationFlag)(&m.burstTime), "burst-time", "burst_time of a limit, such as 16s")
+	m.given = f.Changed
 }
 
-// rate defines a flag that is a rate.
-func (f *flagSet) rate(at *jatah.Rate, name, usage string) {
-	f.Func(name, usage, func(s string) (err error) {
-		*at, err = bucket.ParseRate(s)
-		if err != nil { // drop the package's prefix
-			return errors.New(strings.TrimPrefix(err.Error(), "bucket: "))
-		}
-		return nil
-	})
-}
-
-func work(_ context.Context, c console, args []string) error {
-	flags := newFlags("math", mathHelp)
-	m := mathFlags{given: map[string]bool{}}
-	m.register(flags)
-	asJSON := flags.Bool("json", false, "print the results as JSON")
-	if err := flags.parse(c, args, 0); err != nil {
-		return err
-	}
-	flags.Visit(func(one *flag.Flag) { m.given[one.Name] = true })
-	if err := m.check(); err != nil {
-		return usageError{"math", err}
-	}
-	found := m.answers()
-	if *asJSON {
-		return printJSON(c.out, found)
-	}
-	tab := tabwriter.NewWriter(c.out, 0, 0, 3, ' ', 0)
-	for _, a := range found {
-		fmt.Fprintf(tab, "%s\t%s\t%s\n", a.name, a.text(), a.formula)
-	}
-	return tab.Flush()
-}
-
-type companions struct{ flag, needs string }
-
-// company lists the other flags that each flag needs.
-func company() []companions {
-	return []companions{
-		{"burst", "rate"}, {"arrivals", "burst rate"},
-		{"cost", "rate"}, {"held", "cost rate"},
-		{"requests", "rate"}, {"within", "requests rate"},
-		{"threshold", "burst-rate burst-time"}, {"burst-rate", "threshold burst-time"},
-		{"burst-time", "threshold burst-rate"},
-	}
-}
-
-// check refuses impossible numbers, and flags that would be ignored.
-func (m *mathFlags) check() error {
-	for _, x := range company() {
-		if !m.given[x.flag] {
-			continue
-		}
-		for _, need := range strings.Fields(x.needs) {
-			if !m.given[need] {
-				return fmt.Errorf("--%s needs --%s too", x.flag, strings.ReplaceAll(x.needs, " ", " and --"))
+func mathCommand() *cobra.Command {
+	var m mathFlags
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:               "math",
+		Short:             "compute bursts and waits",
+		Long:              mathHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cmp.Or(m.checkComplete(), m.checkValues()); err != nil {
+				return usageError{err}
 			}
+			if asJSON {
+				return printResultsAsJSON(cmd.OutOrStdout(), m.results())
+			}
+			return printResults(cmd.OutOrStdout(), m.results())
+		},
+	}
+	m.register(cmd.Flags())
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the results as JSON")
+	return cmd
+}
+
+// flagNeeds lists the other flags that each flag needs.
+var flagNeeds = []struct {
+	flag  string
+	needs []string
+}{
+	{"burst", []string{"rate"}},
+	{"arrivals", []string{"burst", "rate"}},
+	{"cost", []string{"rate"}},
+	{"held", []string{"cost", "rate"}},
+	{"requests", []string{"rate"}},
+	{"within", []string{"requests", "rate"}},
+	{"threshold", []string{"burst-rate", "burst-time"}},
+	{"burst-rate", []string{"threshold", "burst-time"}},
+	{"burst-time", []string{"threshold", "burst-rate"}},
+}
+
+// checkComplete refuses flags that would be ignored.
+func (m *mathFlags) checkComplete() error {
+	missing := func(flag string) bool { return !m.given(flag) }
+	for _, x := range flagNeeds {
+		if m.given(x.flag) && slices.ContainsFunc(x.needs, missing) {
+			return fmt.Errorf("--%s needs --%s too", x.flag, strings.Join(x.needs, " and --"))
 		}
 	}
 	switch {
-	case !m.given["burst"] && !m.given["cost"] && !m.given["requests"] && !m.given["threshold"]:
-		if m.given["rate"] {
-			return errors.New("--rate alone is not enough: add --burst, --cost or --requests")
-		}
-		return errors.New("nothing to compute: try --burst 100 --rate 10/s --arrivals 50/s")
-	case m.given["burst"] && m.burst < 1:
+	case slices.ContainsFunc([]string{"burst", "cost", "requests", "threshold"}, m.given):
+		return nil
+	case m.given("rate"):
+		return errors.New("--rate alone is not enough: add --burst, --cost or --requests")
+	}
+	return errors.New("nothing to compute: try --burst 100 --rate 10/s --arrivals 50/s")
+}
+
+// checkValues refuses impossible numbers.
+func (m *mathFlags) checkValues() error {
+	switch {
+	case m.given("burst") && m.burst < 1:
 		return fmt.Errorf("--burst %d: a bucket holds 1 token or more", m.burst)
-	case m.given["cost"] && m.cost < 0:
+	case m.given("cost") && m.cost < 0:
 		return fmt.Errorf("--cost %d is negative", m.cost)
-	case m.given["burst"] && m.held > m.burst:
+	case m.given("burst") && m.held > m.burst:
 		return fmt.Errorf("--held %d is more than --burst %d, which is all that a bucket can hold", m.held, m.burst)
-	case m.given["requests"] && m.requests < 1:
+	case m.given("requests") && m.requests < 1:
 		return fmt.Errorf("--requests %d: ask for 1 or more", m.requests)
-	case !m.given["threshold"]:
+	case !m.given("threshold"):
 		return nil
 	case m.burstTime <= 0:
 		return fmt.Errorf("--burst-time %v: the time must be above 0", m.burstTime)
@@ -137,7 +136,7 @@ func (m *mathFlags) check() error {
 		return fmt.Errorf(
 			"--threshold %s is not slower than --burst-rate %s: the burst would never end, so such a limit is invalid",
 			m.threshold, m.burstRate)
-	case m.given["rate"] && !faster(m.burstRate, m.rate):
+	case m.given("rate") && !faster(m.burstRate, m.rate):
 		return fmt.Errorf(
 			"--burst-rate %s is not faster than --rate %s: there would be no burst, so such a limit is invalid",
 			m.burstRate, m.rate)
@@ -154,8 +153,8 @@ func faster(a, b jatah.Rate) bool {
 // denies replaces a formula for the rate 0. Such a limit denies everything, even the first burst.
 const denies = "a limit with a rate of 0 denies everything, whatever its burst"
 
-// answer is one result: a duration or a count.
-type answer struct {
+// result is a duration or a count.
+type result struct {
 	key, name, formula string
 
 	count   bool
@@ -164,33 +163,35 @@ type answer struct {
 	endless string        // if set, the text to print instead of a number
 }
 
-func (m *mathFlags) answers() []answer {
-	var found []answer
-	if m.given["arrivals"] {
-		found = append(found, m.burstAnswers()...)
+func (m *mathFlags) results() []result {
+	var found []result
+	if m.given("arrivals") {
+		found = append(found, m.burstResults()...)
 	}
-	if m.given["burst"] {
-		a := answer{key: "recovery_s", name: "from empty to full", d: bucket.Recovery(m.burst, m.rate)}
+	if m.given("burst") {
+		a := result{key: "recovery_s", name: "from empty to full", d: bucket.Recovery(m.burst, m.rate)}
 		a.formula = fmt.Sprintf("b / r = %d / %s", m.burst, m.rate)
 		if m.rate.Count == 0 {
-			a.endless, a.formula = "never", denies
+			a.endless = "never"
+			a.formula = denies
 		}
 		found = append(found, a)
 	}
-	if m.given["cost"] {
-		found = append(found, m.retryAnswer())
+	if m.given("cost") {
+		found = append(found, m.retryResult())
 	}
-	if m.given["requests"] {
-		a := answer{key: "burst_needed", name: "burst needed", count: true,
+	if m.given("requests") {
+		a := result{key: "burst_needed", name: "burst needed", count: true,
 			n: bucket.BurstNeeded(m.requests, m.within, m.rate)}
 		a.formula = fmt.Sprintf("n - r * within = %d - %s * %v, rounded up, at least 1", m.requests, m.rate, m.within)
 		if m.rate.Count == 0 {
-			a.endless, a.formula = "none helps", denies
+			a.endless = "none helps"
+			a.formula = denies
 		}
 		found = append(found, a)
 	}
-	if m.given["threshold"] {
-		a := answer{key: "average_burst_s", name: "burst by average lasts",
+	if m.given("threshold") {
+		a := result{key: "average_burst_s", name: "burst by average lasts",
 			d: bucket.AverageBurst(m.threshold, m.burstRate, m.burstTime)}
 		a.formula = fmt.Sprintf("T = threshold * burst_time / burst_rate = %s * %v / %s", m.threshold, m.burstTime,
 			m.burstRate)
@@ -199,34 +200,39 @@ func (m *mathFlags) answers() []answer {
 	return found
 }
 
-func (m *mathFlags) burstAnswers() []answer {
-	lasts := answer{key: "burst_duration_s", name: "burst lasts", d: bucket.BurstDuration(m.burst, m.rate, m.arrivals)}
-	serves := answer{key: "burst_requests", name: "requests in it", count: true,
+func (m *mathFlags) burstResults() []result {
+	lasts := result{key: "burst_duration_s", name: "burst lasts", d: bucket.BurstDuration(m.burst, m.rate, m.arrivals)}
+	serves := result{key: "burst_requests", name: "requests in it", count: true,
 		n: bucket.BurstRequests(m.burst, m.rate, m.arrivals)}
 	switch {
 	case m.rate.Count == 0:
-		lasts.d, lasts.formula = 0, denies
-		serves.n, serves.formula = 0, denies
-		return []answer{lasts, serves}
+		lasts.d = 0
+		lasts.formula = denies
+		serves.n = 0
+		serves.formula = denies
+		return []result{lasts, serves}
 	case !faster(m.arrivals, m.rate):
-		lasts.endless, serves.endless = "for ever", "unlimited"
+		lasts.endless = "for ever"
+		serves.endless = "unlimited"
 		lasts.formula = fmt.Sprintf("R <= r: %s is no faster than %s", m.arrivals, m.rate)
 		serves.formula = "all pass"
-		return []answer{lasts, serves}
+		return []result{lasts, serves}
 	}
 	lasts.formula = fmt.Sprintf("T = b / (R - r) = %d / (%s - %s)", m.burst, m.arrivals, m.rate)
 	serves.formula = fmt.Sprintf("n = b * R / (R - r) = %d * %s / (%s - %s)", m.burst, m.arrivals, m.arrivals, m.rate)
-	return []answer{lasts, serves}
+	return []result{lasts, serves}
 }
 
-func (m *mathFlags) retryAnswer() answer {
-	a := answer{key: "retry_after_s", name: "wait", d: bucket.RetryAfter(m.cost, m.held, m.rate)}
+func (m *mathFlags) retryResult() result {
+	a := result{key: "retry_after_s", name: "wait", d: bucket.RetryAfter(m.cost, m.held, m.rate)}
 	a.formula = fmt.Sprintf("(cost - held) / r = (%d - %s) / %s", m.cost, bracketed(m.held), m.rate)
 	switch {
-	case m.given["burst"] && m.cost > m.burst:
-		a.endless, a.formula = "never", fmt.Sprintf("a cost of %d is above the burst of %d", m.cost, m.burst)
+	case m.given("burst") && m.cost > m.burst:
+		a.endless = "never"
+		a.formula = fmt.Sprintf("a cost of %d is above the burst of %d", m.cost, m.burst)
 	case m.rate.Count == 0:
-		a.endless, a.formula = "never", denies
+		a.endless = "never"
+		a.formula = denies
 	case m.cost <= m.held:
 		a.formula = fmt.Sprintf("the bucket already holds the cost of %d", m.cost)
 	}
@@ -241,16 +247,24 @@ func bracketed(n int64) string {
 	return fmt.Sprint(n)
 }
 
+// overflows reports whether the value is too large for its type.
+func (a result) overflows() bool {
+	if a.count {
+		return a.n == math.MaxInt64
+	}
+	return a.d == jatah.Never
+}
+
 // text is the value for people.
-func (a answer) text() string {
+func (a result) text() string {
 	switch {
 	case a.endless != "":
 		return a.endless
-	case a.count && a.n == math.MaxInt64:
+	case a.count && a.overflows():
 		return fmt.Sprintf("above %d", a.n)
 	case a.count:
 		return fmt.Sprint(a.n)
-	case a.d == jatah.Never:
+	case a.overflows():
 		return "more than 292 years"
 	case a.d >= 48*time.Hour:
 		return fmt.Sprintf("%v (%.1f days)", a.d, a.d.Hours()/24)
@@ -259,9 +273,9 @@ func (a answer) text() string {
 }
 
 // value is the value for programs.
-func (a answer) value() any {
+func (a result) value() any {
 	switch {
-	case a.endless != "", a.count && a.n == math.MaxInt64, !a.count && a.d == jatah.Never:
+	case a.endless != "", a.overflows():
 		return nil
 	case a.count:
 		return a.n
@@ -269,7 +283,15 @@ func (a answer) value() any {
 	return a.d.Seconds()
 }
 
-func printJSON(w io.Writer, found []answer) error {
+func printResults(w io.Writer, found []result) error {
+	tab := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	for _, a := range found {
+		fmt.Fprintf(tab, "%s\t%s\t%s\n", a.name, a.text(), a.formula)
+	}
+	return tab.Flush()
+}
+
+func printResultsAsJSON(w io.Writer, found []result) error {
 	object := make(map[string]any, len(found))
 	for _, a := range found {
 		object[a.key] = a.value()

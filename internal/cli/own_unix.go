@@ -14,7 +14,10 @@ func ownAs(f *os.File, path string) error {
 		return err
 	}
 	was, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || int(was.Uid) == os.Geteuid() && int(was.Gid) == os.Getegid() {
+	if !ok {
+		return nil
+	}
+	if int(was.Uid) == os.Geteuid() && int(was.Gid) == os.Getegid() {
 		return nil
 	}
 	return f.Chown(int(was.Uid), int(was.Gid))

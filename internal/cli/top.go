@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/spf13/cobra"
 )
 
 // leastWatch is the shortest interval of --watch. Each refresh asks all nodes.
@@ -38,56 +39,74 @@ type topKey struct {
 	RefusedError int64           `json:"refused_error"`
 }
 
-func top(ctx context.Context, c console, args []string) error {
-	flags := newFlags("top", "Shows the busiest and the most refused keys of the last minute, in the whole cluster.\n"+
-		"A count of 7+3 means at least 7 and at most 10.")
-	var node api
-	node.register(flags)
-	limit := flags.String("limit", "", "show only this limit; `name`")
-	n := flags.Int("n", 10, "keys to show, at most 100; `count`")
-	raw := flags.Bool("json", false, "print the node's answer as JSON")
-	every := flags.Duration("watch", 0, "refresh after this `time`, such as 2s, until interrupted")
-	if err := flags.parse(c, args, 0); err != nil {
-		return err
-	}
-	if *every != 0 && *every < leastWatch {
-		return usageError{"top", fmt.Errorf("--watch %v is too short: write %v or more", *every, leastWatch)}
-	}
-	path := "/v1/top?n=" + strconv.Itoa(*n)
-	if *limit != "" {
-		path += "&limit=" + url.QueryEscape(*limit)
-	}
-	for {
-		if err := node.showTop(ctx, c.out, path, *raw); err != nil {
-			if *every > 0 && ctx.Err() != nil {
-				return nil // interrupted
+const topHelp = `Shows the busiest and the most refused keys of the last minute, in the whole cluster.
+A count of 7+3 means at least 7 and at most 10.`
+
+type topFlags struct {
+	node   api
+	limit  string
+	n      int
+	watch  time.Duration
+	asJSON bool
+}
+
+func topCommand() *cobra.Command {
+	var f topFlags
+	cmd := &cobra.Command{
+		Use:               "top",
+		Short:             "show the busiest and the most refused keys",
+		Long:              topHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case f.watch == 0:
+				return f.show(cmd.Context(), cmd.OutOrStdout())
+			case f.watch < leastWatch:
+				return usagef("--watch %v is too short: write %v or more", f.watch, leastWatch)
 			}
+			return f.showRepeatedly(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
+	f.node.register(cmd)
+	cmd.Flags().StringVar(&f.limit, "limit", "", "show only the limit of this `name`")
+	cmd.Flags().IntVarP(&f.n, "n", "n", 10, "`count` of keys to show, at most 100")
+	cmd.Flags().Var((*durationFlag)(&f.watch), "watch", "refresh after this time, such as 2s, until interrupted")
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
+	return cmd
+}
+
+// showRepeatedly refreshes until ctx ends. That end is no failure.
+func (f *topFlags) showRepeatedly(ctx context.Context, w io.Writer) error {
+	for {
+		if err := f.show(ctx, w); err != nil && ctx.Err() == nil {
 			return err
-		}
-		if *every == 0 {
-			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(*every):
-			fmt.Fprintln(c.out)
+		case <-time.After(f.watch):
+			fmt.Fprintln(w)
 		}
 	}
 }
 
-func (a *api) showTop(ctx context.Context, w io.Writer, path string, raw bool) error {
-	_, answer, err := a.call(ctx, http.MethodGet, path, nil, http.StatusOK)
+func (f *topFlags) show(ctx context.Context, w io.Writer) error {
+	path := "/v1/top?n=" + strconv.Itoa(f.n)
+	if f.limit != "" {
+		path += "&limit=" + url.QueryEscape(f.limit)
+	}
+	answer, err := f.node.get(ctx, path)
 	if err != nil {
 		return err
 	}
-	if raw {
-		fmt.Fprintln(w, strings.TrimSpace(string(answer)))
+	if f.asJSON {
+		printAnswer(w, answer)
 		return nil
 	}
 	var v topView
-	if err := json.Unmarshal(answer, &v); err != nil {
-		return fmt.Errorf("the answer of %s is not a list of top keys: %w", a.base, err)
+	if err := f.node.decode(answer, "a list of top keys", &v); err != nil {
+		return err
 	}
 	v.print(w)
 	return nil

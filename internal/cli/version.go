@@ -1,9 +1,11 @@
 package cli
 
 import (
-	"context"
 	"fmt"
+	"io"
 	"runtime/debug"
+
+	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/internal/licenses"
 )
@@ -50,23 +52,34 @@ func readVersion() build {
 // short cuts the version to the 64 bytes that other members accept.
 func (b build) short() string { return b.version[:min(len(b.version), 64)] }
 
-func version(_ context.Context, c console, args []string) error {
-	flags := newFlags("version", "Prints the version, the revision it was built from, and the version of Go.")
-	withLicenses := flags.Bool("licenses", false, "also print the licences of everything in this program")
-	if err := flags.parse(c, args, 0); err != nil {
-		return err
-	}
-	b := readVersion()
-	fmt.Fprintf(c.out, "jatah %s", b.version)
+// print writes one line.
+func (b build) print(w io.Writer) {
+	fmt.Fprintf(w, "jatah %s", b.version)
 	if b.revision != "" {
-		fmt.Fprintf(c.out, ", revision %.12s of %s", b.revision, b.time)
+		fmt.Fprintf(w, ", revision %.12s of %s", b.revision, b.time)
 		if b.modified {
-			fmt.Fprint(c.out, " with changes")
+			fmt.Fprint(w, " with changes")
 		}
 	}
-	fmt.Fprintf(c.out, ", %s\n", b.goVersion)
-	if *withLicenses {
-		fmt.Fprint(c.out, "\n", licenses.Text)
+	fmt.Fprintf(w, ", %s\n", b.goVersion)
+}
+
+func versionCommand() *cobra.Command {
+	var withLicenses bool
+	cmd := &cobra.Command{
+		Use:               "version",
+		Short:             "print the version",
+		Long:              "Prints the version, the revision it was built from, and the version of Go.",
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			readVersion().print(cmd.OutOrStdout())
+			if withLicenses {
+				fmt.Fprint(cmd.OutOrStdout(), "\n", licenses.Text)
+			}
+			return nil
+		},
 	}
-	return nil
+	cmd.Flags().BoolVar(&withLicenses, "licenses", false, "also print the licences of everything in this program")
+	return cmd
 }

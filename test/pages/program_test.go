@@ -91,7 +91,7 @@ func TestConfigurationsPassTheCheck(t *testing.T) {
 
 func TestTheReferenceListsEveryCommand(t *testing.T) {
 	help, err := jatah(t, "help")
-	commands := regexp.MustCompile(`(?m)^  ([a-z]+) `).FindAllStringSubmatch(help, -1)
+	commands := regexp.MustCompile(`(?m)^  ([a-z]+)  `).FindAllStringSubmatch(help, -1)
 	if len(commands) == 0 {
 		t.Fatalf("jatah help lists no commands: %v", err)
 	}

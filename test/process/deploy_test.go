@@ -200,7 +200,7 @@ func TestTheImageIsAskedForItsHealthByACommandThatExists(t *testing.T) {
 		t.Fatal("no health check")
 	}
 	if code, out, _ := program(t, string(m[1]), "-h"); code != 0 ||
-		!strings.Contains(out, "usage: jatah "+string(m[1])) {
+		!strings.Contains(out, "jatah "+string(m[1])) {
 		t.Errorf("%s: code %d, %s", m[1], code, out)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -72,56 +71,6 @@ func TestReadyzSaysSoWhileTheNodeStops(t *testing.T) {
 	s.signal(syscall.SIGTERM)
 	if code := s.exitCode(); code != exitFailed {
 		t.Errorf("second SIGTERM: exit code %d, want %d at once", code, exitFailed)
-	}
-}
-
-func TestBadConfigurationEndsWith1AndBadUseWith2(t *testing.T) {
-	besideOthers(t)
-	dir := t.TempDir()
-	file := func(name, content string) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	notARate := file("rate.yaml", "limits:\n  - {name: api, rate: 50/min}\n  - {name: other, rate: abc}\n")
-	twice := file("twice.yaml", "limits:\n  - {name: api, rate: 50/min}\n  - {name: api, rate: 60/min}\n")
-	twoRates := file("rates.yaml", "limits:\n  - name: api\n    rate: 5/s\n    rate: 10/s\n")
-	good := file("good.yaml", "limits:\n  - {name: api, rate: 50/min}\n")
-	used, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer used.Close()
-	for _, c := range []struct {
-		args []string
-		code int
-		want []string
-	}{
-		{[]string{"serve", "--config", notARate}, 1, []string{notARate + ":3:25: ", "rate"}},
-		{[]string{"check", notARate}, 1, []string{notARate + ":3:25: ", "rate"}},
-		{[]string{"serve", "--config", twice}, 1, []string{twice + ":3:", `"api" is defined twice`, "line 2"}},
-		{[]string{"serve", "--config", twoRates}, 1, []string{twoRates + ":4:5: ", "is given twice", "line 3"}},
-		{[]string{"check", good}, 0, []string{"ok", "limit api: 50/min"}},
-		{[]string{"serve", "--config", dir + "/absent.yaml"}, 1, []string{"absent.yaml", "no such file"}},
-		{[]string{"serve", "--http", used.Addr().String()}, 1,
-			[]string{used.Addr().String(), "another process", "--http"}},
-		{[]string{"serve", "--http", "127.0.0.1:0", "--bind", used.Addr().String()}, 1,
-			[]string{used.Addr().String(), "--bind"}},
-		{[]string{"serve", "--colour", "red"}, 2, []string{"colour", "serve -h"}},
-		{[]string{"sevre"}, 2, []string{"sevre", "did you mean serve?"}},
-		{nil, 2, []string{"usage:"}},
-	} {
-		code, out, errs := program(t, c.args...)
-		if code != c.code {
-			t.Errorf("%q: exit code %d, want %d (%s%s)", c.args, code, c.code, out, errs)
-		}
-		for _, w := range c.want {
-			if !strings.Contains(out+errs, w) {
-				t.Errorf("%q: says %q, want %q", c.args, out+errs, w)
-			}
-		}
 	}
 }
 

@@ -1,0 +1,136 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/client"
+)
+
+const clusterHelp = `Shows the members, their partitions and leases, and the coordinator.
+This is the view of one node.`
+
+func clusterCommand() *cobra.Command {
+	var node api
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:               "cluster",
+		Short:             "show the members as a node sees them",
+		Long:              clusterHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return showCluster(cmd.Context(), cmd.OutOrStdout(), &node, asJSON)
+		},
+	}
+	node.register(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the node's answer as JSON")
+	return cmd
+}
+
+func showCluster(ctx context.Context, w io.Writer, node *api, asJSON bool) error {
+	answer, err := node.get(ctx, "/v1/cluster")
+	if err != nil {
+		return err
+	}
+	if asJSON {
+		printAnswer(w, answer)
+		return nil
+	}
+	var v client.Cluster
+	if err := node.decode(answer, "a view of the cluster", &v); err != nil {
+		return err
+	}
+	printCluster(w, v)
+	return nil
+}
+
+func printCluster(w io.Writer, v client.Cluster) {
+	grace := "never"
+	if v.Grace != client.Never {
+		grace = v.Grace.String()
+	}
+	state := "ready"
+	if !v.Ready {
+		state = "not ready: " + v.Reason
+	}
+	fmt.Fprintf(w, "as %s sees it (%s): %s, grace %s\n\n", v.Node, state, tableOf(v), grace)
+	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tab, "NODE\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tROLE\tLEASE\tVERSION")
+	for _, m := range v.Members {
+		name := m.Name
+		if m.Self {
+			name += " *"
+		}
+		state := m.State
+		if !m.Since.IsZero() && m.State != "alive" {
+			state += " since " + m.Since.Format(time.RFC3339)
+		}
+		lease := "no"
+		if m.Leased {
+			lease = "yes"
+		}
+		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
+			name, state, m.Addr, m.HTTP, m.Partitions, roleOf(m, v.Coordinator), lease, m.Version)
+	}
+	tab.Flush()
+}
+
+// tableOf describes the member table and its coordinator.
+func tableOf(v client.Cluster) string {
+	switch {
+	case v.Lease == client.Never:
+		return "it runs alone"
+	case v.Table == 0:
+		return "it is in no member table"
+	}
+	members := count(v.K, "member")
+	return fmt.Sprintf("%s in table %d, %s coordinates", members, v.Table, cmp.Or(v.Coordinator, "nobody"))
+}
+
+func roleOf(m client.Member, coordinator string) string {
+	switch {
+	case !m.InTable:
+		return "not in the table"
+	case m.Leaving:
+		return "leaving"
+	case m.Name == coordinator:
+		return "coordinator"
+	case m.Voter:
+		return "voter"
+	}
+	return "member"
+}
+
+const forgetHelp = `Tells the cluster that a failed member is dead.
+Nodes without a majority then need not wait for grace. Use it only if the process is really gone.`
+
+func forgetCommand() *cobra.Command {
+	var node api
+	cmd := &cobra.Command{
+		Use:               "forget NODE",
+		Short:             "stop waiting for a member that will not come back",
+		Long:              forgetHelp,
+		Args:              exactly("NODE"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			path := "/v1/forget?node=" + url.QueryEscape(args[0])
+			_, _, err := node.call(cmd.Context(), http.MethodPost, path, nil, http.StatusOK, http.StatusNoContent)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "forgot %s\n", args[0])
+			return nil
+		},
+	}
+	node.register(cmd)
+	return cmd
+}

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/decode"
+)
+
+// noArguments checks that a command was given only flags.
+func noArguments(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) == 0:
+		return nil
+	case cmd.Flags().Lookup("config") != nil:
+		return usagef("takes no arguments, was given %q; use --config to name a configuration file", args)
+	}
+	return usagef("takes no arguments, was given %q", args)
+}
+
+// exactly checks that a command was given one argument for each name.
+func exactly(names ...string) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		if len(args) != len(names) {
+			return usagef("needs exactly: %s", strings.Join(names, " "))
+		}
+		return nil
+	}
+}
+
+// explainFlagError turns an error of package pflag into advice.
+func explainFlagError(cmd *cobra.Command, err error) error {
+	var (
+		unknown *pflag.NotExistError
+		missing *pflag.ValueRequiredError
+		invalid *pflag.InvalidValueError
+	)
+	switch {
+	case errors.As(err, &unknown):
+		return unknownFlag(cmd, unknown)
+	case errors.As(err, &missing):
+		return usagef("--%s needs a value after it", missing.GetFlag().Name)
+	case errors.As(err, &invalid):
+		return invalidValue(invalid)
+	}
+	return usageError{err}
+}
+
+func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
+	given := "--" + err.GetSpecifiedName()
+	if letters := err.GetSpecifiedShortnames(); letters != "" {
+		given = "-" + letters
+	}
+	var known []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, "--"+f.Name) })
+	hint := didYouMean(given, known)
+	takesArguments := cmd.Use != cmd.Name()
+	if hint == "" && takesArguments {
+		hint = "; write -- before an argument that begins with a dash"
+	}
+	return usagef("there is no flag %s%s", given, hint)
+}
+
+func invalidValue(err *pflag.InvalidValueError) error {
+	flag := err.GetFlag()
+	switch flag.Value.Type() {
+	case "int", "int64":
+		return usagef("--%s: %q is not valid: write a whole number, such as 10", flag.Name, err.GetValue())
+	case "bool":
+		return usagef("--%s: %q is not valid: write true or false", flag.Name, err.GetValue())
+	}
+	return usagef("--%s: %w", flag.Name, err.Unwrap()) // our own types explain themselves
+}
+
+// completeWith makes the shell offer the values for a flag of the command.
+func completeWith(cmd *cobra.Command, flag string, values ...string) {
+	offer := cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
+	cobra.CheckErr(cmd.RegisterFlagCompletionFunc(flag, offer)) // fails only if the command has no such flag
+}
+
+// durationFlag is a flag with the duration grammar of the configuration. The grammar of package pflag has no days.
+type durationFlag time.Duration
+
+// Type implements pflag.Value.
+func (*durationFlag) Type() string { return "time" }
+
+// String implements pflag.Value. It returns "" for 0, so that the help shows no default.
+func (d *durationFlag) String() string {
+	if *d == 0 {
+		return ""
+	}
+	return time.Duration(*d).String()
+}
+
+// Set implements pflag.Value.
+func (d *durationFlag) Set(s string) error {
+	parsed, err := decode.ParseDuration(s, 0)
+	*d = durationFlag(parsed)
+	return err
+}
+
+// rateFlag is a flag such as 100/min. It has no default.
+type rateFlag jatah.Rate
+
+// Type implements pflag.Value.
+func (*rateFlag) Type() string { return "rate" }
+
+// String implements pflag.Value.
+func (*rateFlag) String() string { return "" }
+
+// Set implements pflag.Value.
+func (r *rateFlag) Set(s string) error {
+	parsed, err := bucket.ParseRate(s)
+	if err != nil {
+		return errors.New(strings.TrimPrefix(err.Error(), "bucket: "))
+	}
+	*r = rateFlag(parsed)
+	return nil
+}

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+)
+
+const healthHelp = `Asks a node whether it is ready. Use it as the health check of a container.
+The exit code is 0 if the node is ready, and 1 if not.`
+
+func healthCommand() *cobra.Command {
+	var node api
+	var live bool
+	cmd := &cobra.Command{
+		Use:               "health",
+		Short:             "ask whether a node is ready: for containers",
+		Long:              healthHelp,
+		Args:              noArguments,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			path, word := "/readyz", "ready"
+			if live {
+				path, word = "/healthz", "alive"
+			}
+			if _, err := node.get(cmd.Context(), path); err != nil {
+				return err
+			}
+			fmt.Fprintln(cmd.OutOrStdout(), word)
+			return nil
+		},
+	}
+	node.register(cmd)
+	cmd.Flags().BoolVar(&live, "live", false, "ask only whether the process runs")
+	return cmd
+}
