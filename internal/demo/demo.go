@@ -2,6 +2,7 @@ package demo
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -33,8 +34,8 @@ const (
 	afterReturn  = 0.10 // the least fraction that remains after the node's return
 )
 
-// show is one run of the demo.
-type show struct {
+// scenario is one run of the demo.
+type scenario struct {
 	Options
 	logs      string // a directory for the logs of the nodes
 	processes []*process
@@ -54,12 +55,13 @@ type show struct {
 
 // fault records the times of the victim's events, and how often a busy machine paused a node.
 type fault struct {
-	killed, back         time.Duration
-	pausesBefore, pauses int
+	killed, back time.Duration
+	pausesBefore int // until the kill
+	pauses       int // in the whole run
 }
 
 // countPauses adds up the pauses of all nodes.
-func (s *show) countPauses() int {
+func (s *scenario) countPauses() int {
 	n := 0
 	for _, p := range s.processes {
 		n += p.pauses()
@@ -70,7 +72,11 @@ func (s *show) countPauses() int {
 // The first user sends more than the limit allows. The other users stay below the limit.
 var users = []string{"ada", "ben", "cleo", "dan", "eva", "finn"}
 
-const hotShare = 0.7 // of all requests
+// These parts of all requests go to the hot key and to the busy node.
+const (
+	hotShare  = 0.7
+	busyShare = 0.9
+)
 
 // offeredPerSecond returns five times the limit, so the hot key gets 3.5 times. A lower bound keeps slow limits
 // interesting. An upper bound fits two cores.
@@ -86,11 +92,10 @@ func burst(l jatah.Limit) int64 {
 	return l.Burst
 }
 
-// Run shows the demo and reports whether both promises were kept. It returns early,
-// with an error, when ctx ends or a node does not start; all processes are gone
-// when it returns.
+// Run shows the demo and reports whether both promises were kept. It returns an error if ctx ends early or a node does
+// not start. All processes are gone when it returns.
 func Run(ctx context.Context, o Options) (kept bool, err error) {
-	s := &show{Options: o, screen: newScreen(o.Out, o.Terminal)}
+	s := &scenario{Options: o, screen: newScreen(o.Out, o.Terminal)}
 	defer s.screen.close()
 	if s.logs, err = os.MkdirTemp("", "jatah-demo-"); err != nil {
 		return false, fmt.Errorf("demo: %w", err)
@@ -103,7 +108,7 @@ func Run(ctx context.Context, o Options) (kept bool, err error) {
 	if err := s.startAll(ctx); err != nil {
 		return false, err
 	}
-	if err := s.perform(ctx); err != nil {
+	if err := s.runLoad(ctx); err != nil {
 		return false, err
 	}
 	s.fault.pauses += s.countPauses()
@@ -115,7 +120,7 @@ func Run(ctx context.Context, o Options) (kept bool, err error) {
 }
 
 // startAll starts a service for each node, and the nodes.
-func (s *show) startAll(ctx context.Context) error {
+func (s *scenario) startAll(ctx context.Context) error {
 	s.journal = newJournal(users)
 	// The services take their ports first, so that they cannot take a port that was chosen for a node.
 	for i := range nodes {
@@ -140,7 +145,8 @@ func (s *show) startAll(ctx context.Context) error {
 				p.spec.Args = append(p.spec.Args, "--join", addresses[nodes+j])
 			}
 		}
-		s.processes, s.services[i].api = append(s.processes, p), "http://"+p.http
+		s.processes = append(s.processes, p)
+		s.services[i].api = "http://" + p.http
 		if err := p.start(ctx); err != nil {
 			return fmt.Errorf("demo: %w", err)
 		}
@@ -161,7 +167,7 @@ func compact(l jatah.Limit) string {
 }
 
 // choose picks the victim and the busy node. The victim owns the hot key, because that crash hurts most.
-func (s *show) choose(ctx context.Context) error {
+func (s *scenario) choose(ctx context.Context) error {
 	owner, err := s.services[0].owner(ctx, users[0])
 	if err != nil {
 		return fmt.Errorf("demo: %w", err)
@@ -175,13 +181,13 @@ func (s *show) choose(ctx context.Context) error {
 	return nil
 }
 
-// perform offers the load and stages the fault.
-func (s *show) perform(ctx context.Context) error {
+// runLoad offers the load, and causes the fault meanwhile.
+func (s *scenario) runLoad(ctx context.Context) error {
 	s.load = &load{services: s.services, perSec: offeredPerSecond(perSecond(s.Limit.Rate)), names: users}
 	for i := range nodes {
-		p := 0.05
+		p := (1 - busyShare) / (nodes - 1)
 		if i == s.busy {
-			p = 0.9
+			p = busyShare
 		}
 		s.load.nodes = append(s.load.nodes, p)
 	}
@@ -202,32 +208,32 @@ func (s *show) perform(ctx context.Context) error {
 	var parts sync.WaitGroup
 	parts.Go(func() { s.load.run(run, rand.New(rand.NewPCG(1, 2))) })
 	parts.Go(func() { s.draw(run) })
-	staged := s.stage(run)
+	err := s.killAndRestart(run)
 	s.length = s.journal.now()
 	end()
 	parts.Wait()
 	if ctx.Err() != nil {
-		return fmt.Errorf("demo: stopped early")
+		return errors.New("demo: stopped early")
 	}
-	return staged
+	return err
 }
 
-func (s *show) name(i int) string { return s.processes[i].name }
+func (s *scenario) name(i int) string { return s.processes[i].name }
 
-// stage kills the victim and brings it back. It returns at the end of the run, or when ctx ends.
-func (s *show) stage(ctx context.Context) error {
+// killAndRestart kills the victim and brings it back. It returns at the end of the run, or when ctx ends.
+func (s *scenario) killAndRestart(ctx context.Context) error {
 	if !sleep(ctx, time.Duration(killAfter*float64(s.Duration))) {
 		return nil
 	}
 	p := s.processes[s.victim]
-	before, ofVictim := s.countPauses(), p.pauses()
+	pausesOfAll := s.countPauses()
+	pausesOfVictim := p.pauses() // its counters die with it
 	killed := s.journal.now()
 	if err := p.Kill(); err != nil {
 		return fmt.Errorf("demo: %w", err)
 	}
 	s.mu.Lock()
-	// The victim's counters die with it, so save them.
-	s.fault.killed, s.fault.pausesBefore, s.fault.pauses = killed, before, ofVictim
+	s.fault = fault{killed: killed, pausesBefore: pausesOfAll, pauses: pausesOfVictim}
 	s.mu.Unlock()
 	s.setState(s.victim, "killed")
 	s.load.down[s.victim].Store(true)
@@ -256,6 +262,7 @@ func (s *show) stage(ctx context.Context) error {
 	return nil
 }
 
+// sleep returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -267,14 +274,14 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func (s *show) setState(node int, state string) {
+func (s *scenario) setState(node int, state string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.states[node] = state
 }
 
 // cleanUp stops all services and processes.
-func (s *show) cleanUp() {
+func (s *scenario) cleanUp() {
 	for _, service := range s.services {
 		service.close()
 	}

@@ -17,8 +17,8 @@ const second = time.Second
 
 // played is a run of ten seconds with a kill at 4 s and a return at 8 s, in
 // which the hot key was admitted perSecond tokens a second after the burst.
-func played(fallback jatah.Fallback, admittedPerSecond int, extra ...record) *show {
-	s := &show{Options: Options{
+func played(fallback jatah.Fallback, admittedPerSecond int, extra ...record) *scenario {
+	s := &scenario{Options: Options{
 		Limit: jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10, Mode: jatah.Strict,
 			Fallback: fallback},
 		Duration: 10 * second,
@@ -73,7 +73,7 @@ func TestVerdictCountsBothPromisesInEachPhase(t *testing.T) {
 		return slices.Repeat([]record{r}, n)
 	}
 	const share, wait, allow = jatah.FallbackShare, jatah.FallbackWait, jatah.FallbackAllow
-	byFallback, no := record{node: 1, elsewhere: true}, record{key: 1, outcome: refused}
+	byFallback, no := record{node: 1, byFallback: true}, record{key: 1, outcome: refused}
 	for name, c := range map[string]struct {
 		fallback jatah.Fallback
 		extra    []record
@@ -89,7 +89,7 @@ func TestVerdictCountsBothPromisesInEachPhase(t *testing.T) {
 		"all is forgotten":  {wait, at(5*second, 10, record{}), false, "beyond the limit 0 10 0"},
 		"an innocent":       {share, at(9*second, 1, no), false, "refused 0 of 0 0 of 0 1 of 1"},
 		"not innocent":      {share, append(at(0, 10, record{key: 1}), at(1, 1, no)...), true, "refused 0 of 8 0"},
-		"undecided": {wait, at(5*second, 1, record{key: 1, outcome: refused, elsewhere: true}), true,
+		"undecided": {wait, at(5*second, 1, record{key: 1, outcome: refused, byFallback: true}), true,
 			"1 request of innocent users"},
 	} {
 		if v := conclude(played(c.fallback, 10, c.extra...)); v.kept != c.kept || !strings.Contains(words(v), c.want) {

@@ -74,6 +74,8 @@ func summarize(records []record, want func(record) bool) summary {
 	}
 	slices.Sort(took)
 	at := func(percent int) time.Duration { return took[min(len(took)-1, len(took)*percent/100)] }
-	s.p50, s.p99, s.slowest = at(50), at(99), took[len(took)-1]
+	s.p50 = at(50)
+	s.p99 = at(99)
+	s.slowest = took[len(took)-1]
 	return s
 }

@@ -53,14 +53,16 @@ func (l *load) run(ctx context.Context, rng *rand.Rand) {
 
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	start, sent := time.Now(), 0
+	start := time.Now()
+	sent := 0
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		for due := int(l.perSec * time.Since(start).Seconds()); sent < due; sent++ {
+		due := int(l.perSec * time.Since(start).Seconds())
+		for ; sent < due; sent++ {
 			select {
 			case jobs <- l.pick(rng):
 			default:
@@ -71,18 +73,19 @@ func (l *load) run(ctx context.Context, rng *rand.Rand) {
 }
 
 func (l *load) pick(rng *rand.Rand) job {
-	j := job{draw(rng, l.nodes), draw(rng, l.keys)}
+	j := job{node: pickIndex(rng, l.nodes), key: pickIndex(rng, l.keys)}
 	for l.down[j.node].Load() {
 		j.node = (j.node + 1) % len(l.services)
 	}
 	return j
 }
 
-// draw picks an index with the given probabilities.
-func draw(rng *rand.Rand, probabilities []float64) int {
+// pickIndex picks an index with the given probabilities.
+func pickIndex(rng *rand.Rand, probabilities []float64) int {
 	x := rng.Float64()
 	for i, p := range probabilities {
-		if x -= p; x < 0 {
+		x -= p
+		if x < 0 {
 			return i
 		}
 	}
@@ -94,6 +97,6 @@ func (l *load) send(client *http.Client, j job) {
 	if err != nil {
 		return // the service counts its own failures
 	}
-	io.Copy(io.Discard, resp.Body)
+	_, _ = io.Copy(io.Discard, resp.Body) // so that the connection can be reused
 	resp.Body.Close()
 }

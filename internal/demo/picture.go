@@ -8,7 +8,7 @@ import (
 )
 
 // draw shows the state until ctx ends, and then updates the picture once more.
-func (s *show) draw(ctx context.Context) {
+func (s *scenario) draw(ctx context.Context) {
 	interval := time.Second // a line each time
 	if s.Terminal {
 		interval = 200 * time.Millisecond
@@ -54,7 +54,7 @@ type gauge struct {
 	rate       string
 }
 
-func (s *show) picture() picture {
+func (s *scenario) picture() picture {
 	now := s.journal.now()
 	from := max(0, now-time.Second)
 	recent := s.journal.since(from)
@@ -75,11 +75,11 @@ func (s *show) picture() picture {
 				r.note = ""
 			}
 		}
-		r.last = summarize(recent, func(r record) bool { return r.node == i && inLast(r) })
+		r.last = summarize(recent, func(rec record) bool { return rec.node == i && inLast(rec) })
 		pic.rows = append(pic.rows, r)
 	}
 	for _, r := range recent {
-		if inLast(r) && r.elsewhere {
+		if inLast(r) && r.byFallback {
 			pic.fallbacks++
 		}
 	}

@@ -27,7 +27,7 @@ func (f fault) phase(at time.Duration) int {
 }
 
 // judgePromises ends the verdict with both promises, for each phase.
-func (v *verdict) judgePromises(s *show, records []record) {
+func (v *verdict) judgePromises(s *scenario, records []record) {
 	var beyond [phases]int
 	var in innocents
 	for key, name := range users {
@@ -44,8 +44,8 @@ func (v *verdict) judgePromises(s *show, records []record) {
 	if n := s.fault.pauses; n > 0 {
 		v.say("  this busy machine caused %s of nodes; each counts as a fault and may cost a burst", count(n, "pause"))
 	}
-	if in.wronged > 0 {
-		v.broken("%s within the limit got 429 though the owner answered", count(in.wronged, "request"))
+	if in.unexcused > 0 {
+		v.broken("%s within the limit got 429 though the owner answered", count(in.unexcused, "request"))
 	}
 	const row = "  %-26s %12v %18v %12v"
 	v.say("")
@@ -61,8 +61,8 @@ func (v *verdict) judgePromises(s *show, records []record) {
 		v.say("A promise was BROKEN.")
 	case s.Limit.Fallback == jatah.FallbackAllow:
 		v.say("Requests that fallback allow admits are not judged: it promises no limit.")
-	case in.unasked > 0:
-		v.say("The limit was kept. With no owner, nodes refused %s of innocent users.", count(in.unasked, "request"))
+	case in.excused > 0:
+		v.say("The limit was kept. With no owner, nodes refused %s of innocent users.", count(in.excused, "request"))
 	default:
 		v.say("Both promises were kept.")
 	}
@@ -73,37 +73,40 @@ func (v *verdict) broken(format string, args ...any) {
 	v.say("  BROKEN: "+format, args...)
 }
 
-// whole drops the fraction of a token that the edge of an interval causes.
-func whole(e envelope.Excess) int { return int(max(e.Tokens, 0) + 1e-6) }
+// wholeTokens drops the fraction of a token that the edge of an interval causes.
+func wholeTokens(e envelope.Excess) int { return int(max(e.Tokens, 0) + 1e-6) }
 
 // addExcess adds by how much one user's worst excess over b + r*t grew in each phase.
-func (s *show) addExcess(beyond *[phases]int, records []record) {
-	var sofar []envelope.Admission
+func (s *scenario) addExcess(beyond *[phases]int, records []record) {
+	var admissions []envelope.Admission
 	before := 0
 	for phase := range phases {
 		for _, r := range records {
 			if r.outcome == admitted && s.fault.phase(r.done) == phase {
-				sofar = append(sofar, envelope.Admission{Sent: r.sent, Done: r.done})
+				admissions = append(admissions, envelope.Admission{Sent: r.sent, Done: r.done})
 			}
 		}
-		worst := whole(envelope.WorstExcess(sofar, perSecond(s.Limit.Rate), float64(burst(s.Limit))))
+		worst := wholeTokens(envelope.WorstExcess(admissions, perSecond(s.Limit.Rate), float64(burst(s.Limit))))
 		beyond[phase] += worst - before
 		before = worst
 	}
 }
 
 // judgeExcess checks both bounds of an [envelope.Key] for one user.
-func (v *verdict) judgeExcess(s *show, name string, records []record) {
-	l, f := s.Limit, s.fault
+func (v *verdict) judgeExcess(s *scenario, name string, records []record) {
+	l := s.Limit
+	f := s.fault
 	shares := l.Fallback == jatah.FallbackShare && l.Mode != jatah.Split
 	var key envelope.Key
 	for _, r := range records {
-		if r.outcome != failed && !(r.elsewhere && l.Fallback == jatah.FallbackAllow) {
+		unlimited := r.byFallback && l.Fallback == jatah.FallbackAllow
+		if r.outcome != failed && !unlimited {
 			a := envelope.Admission{Sent: r.sent, Done: r.done}
-			key.Add(s.name(r.node), a, r.outcome == admitted, r.elsewhere && shares)
+			key.Add(s.name(r.node), a, r.outcome == admitted, r.byFallback && shares)
 		}
 	}
-	rate, b := perSecond(l.Rate), float64(burst(l))
+	rate := perSecond(l.Rate)
+	b := float64(burst(l))
 	kill := envelope.Allowance{From: f.killed, To: math.MaxInt64, Tokens: key.Uncopied(f.killed, f.killed, b)}
 	if l.Mode == jatah.Split { // K changes twice
 		kill.Tokens = 2 * b
@@ -115,9 +118,9 @@ func (v *verdict) judgeExcess(s *show, name string, records []record) {
 		envelope.WorstExcess(key.Owned, rate, b*(1+l.Overshoot+float64(f.pausesBefore)), kill),
 		key.BeyondShares(rate, b, nodes-1),
 	} {
-		if whole(e) > 0 {
+		if wholeTokens(e) > 0 {
 			v.broken("%s got %d more than promised, from %.3f s to %.3f s",
-				name, whole(e), e.From.Seconds(), e.To.Seconds())
+				name, wholeTokens(e), e.From.Seconds(), e.To.Seconds())
 		}
 	}
 }
@@ -125,8 +128,8 @@ func (v *verdict) judgeExcess(s *show, name string, records []record) {
 // innocents counts the requests of users within their limit.
 type innocents struct {
 	sent, refused [phases]int
-	unasked       int // refused by a node that could not ask the owner
-	wronged       int // refused otherwise
+	excused       int // refused by a node that could not ask the owner
+	unexcused     int // refused otherwise
 }
 
 func (in *innocents) cell(phase int) string {
@@ -134,7 +137,7 @@ func (in *innocents) cell(phase int) string {
 }
 
 // add plays one user's requests against an exact bucket. A request without an answer counts as charged.
-func (in *innocents) add(s *show, records []record) error {
+func (in *innocents) add(s *scenario, records []record) error {
 	exact, err := bucket.Compile(bucket.Spec{
 		Rates: []bucket.Rate{bucket.Per(s.Limit.Rate.Count, s.Limit.Rate.Per)}, Burst: burst(s.Limit),
 	})
@@ -153,22 +156,27 @@ func (in *innocents) add(s *show, records []record) error {
 	j := judge.Judge{Lag: 200 * time.Millisecond} // two ticks
 	key := j.Key("", exact)
 	for _, m := range moments {
-		now, served, turnedAway := s.journal.start.Add(m.at).UnixNano(), j.Served, j.Refused+j.Excused
+		now := s.journal.start.Add(m.at).UnixNano()
+		servedBefore := j.Served
+		refusedBefore := j.Refused + j.Excused
 		switch r := m.answer; {
 		case r == nil:
 			key.Send(now, 1)
+		case r.outcome == failed: // stays charged
 		case r.outcome == admitted:
 			key.Admit(now, 1)
-		case r.outcome == refused && (r.elsewhere || s.Limit.Mode == jatah.Split):
+		case r.byFallback, s.Limit.Mode == jatah.Split:
 			key.Excuse(1)
-		case r.outcome == refused:
+		default:
 			key.Refuse(now, 1, 0, "")
 		}
-		served, turnedAway = j.Served-served, j.Refused+j.Excused-turnedAway
-		in.sent[s.fault.phase(m.at)] += served + turnedAway
-		in.refused[s.fault.phase(m.at)] += turnedAway
+		newlyServed := j.Served - servedBefore
+		newlyRefused := j.Refused + j.Excused - refusedBefore
+		phase := s.fault.phase(m.at)
+		in.sent[phase] += newlyServed + newlyRefused
+		in.refused[phase] += newlyRefused
 	}
-	in.unasked += j.Excused
-	in.wronged += j.Refused
+	in.excused += j.Excused
+	in.unexcused += j.Refused
 	return nil
 }

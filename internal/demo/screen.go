@@ -52,8 +52,8 @@ func (s *plainScreen) show(p picture) {
 	s.note(b.String())
 }
 
-// terminalScreen redraws the picture in place, below the lines that stay. It
-// uses the normal screen, so that all of it is still there afterwards.
+// terminalScreen redraws the picture in place, below the lines that stay. It uses the normal screen, so that all of it
+// is still there afterwards.
 type terminalScreen struct {
 	mu    sync.Mutex
 	out   io.Writer
@@ -77,7 +77,8 @@ const (
 func (s *terminalScreen) settle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last, s.drawn = "", 0
+	s.last = ""
+	s.drawn = 0
 }
 
 func (s *terminalScreen) close() {
@@ -101,7 +102,8 @@ func (s *terminalScreen) show(p picture) {
 	text := strings.Join(lines, clearLine+"\n") + clearLine + "\n"
 	// One write for the whole picture, or a terminal may show half of it.
 	io.WriteString(s.out, hideCursor+s.up()+text)
-	s.last, s.drawn = text, len(lines)
+	s.last = text
+	s.drawn = len(lines)
 }
 
 // up moves the cursor to where the picture began.
@@ -140,7 +142,7 @@ func drawPicture(p picture) []string {
 		fmt.Sprintf("%stime%s %s %.0f of %.0f s%s", faint, normal+faint, bar(p.elapsed.Seconds()/p.total.Seconds(), 40),
 			p.elapsed.Seconds(), p.total.Seconds(), normal),
 	)
-	fallback, lost := "", "" // always there, so that the picture keeps its height
+	var fallback, lost string // always there, so that the picture keeps its height
 	if p.fallbacks > 0 {
 		fallback = fmt.Sprintf("%s%d decisions of the last second without the owner (fallback)%s", yellow, p.fallbacks,
 			normal)

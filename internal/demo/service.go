@@ -28,7 +28,7 @@ type record struct {
 	sent, done time.Duration
 	node, key  int
 	outcome    outcome
-	elsewhere  bool // not decided by credit or owner but by a fallback
+	byFallback bool // neither credit nor the owner has decided
 }
 
 // service is a small web application in front of one node. It greets users who are within the limit.
@@ -54,7 +54,7 @@ func startService(node int, limit string, log *journal) (*service, error) {
 		client: newClient(),
 	}
 	s.server = &http.Server{Handler: s, ReadHeaderTimeout: 5 * time.Second}
-	go s.server.Serve(ln)
+	go func() { _ = s.server.Serve(ln) }() // fails only when the service is closed
 	return s, nil
 }
 
@@ -82,7 +82,7 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		fmt.Fprintf(w, "hello %s, %d left\n", user, d.Remaining)
 	}
-	rec.elsewhere = err == nil && d.Source != "local" && d.Source != "owner"
+	rec.byFallback = err == nil && d.Source != "local" && d.Source != "owner"
 	s.log.add(rec)
 }
 
@@ -107,7 +107,8 @@ func (s *service) take(ctx context.Context, key string) (decision, error) {
 	var d decision
 	status, err := s.ask(req, &d)
 	d.undecided = status == http.StatusServiceUnavailable
-	if err == nil && !d.undecided && status != http.StatusOK && status != http.StatusTooManyRequests {
+	decided := status == http.StatusOK || status == http.StatusTooManyRequests
+	if err == nil && !decided && !d.undecided {
 		err = fmt.Errorf("the node answered with status %d", status)
 	}
 	return d, err
@@ -141,6 +142,6 @@ func (s *service) ask(req *http.Request, answer any) (int, error) {
 		return 0, err
 	}
 	// Read the final line feed, so that the connection can be reused.
-	io.Copy(io.Discard, resp.Body)
+	_, _ = io.Copy(io.Discard, resp.Body)
 	return resp.StatusCode, nil
 }

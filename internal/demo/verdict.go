@@ -17,7 +17,7 @@ func (v *verdict) say(format string, args ...any) {
 }
 
 // conclude computes the verdict from the journal. The two promises come last.
-func conclude(s *show) verdict {
+func conclude(s *scenario) verdict {
 	records := s.journal.all()
 	v := verdict{kept: true}
 	v.say("")
@@ -33,8 +33,9 @@ func hotIn(from, to time.Duration) func(record) bool {
 }
 
 // judgeHotKey compares the hot key's admissions with b + r*t.
-func (v *verdict) judgeHotKey(s *show, records []record, f fault, end time.Duration) {
-	r, b := perSecond(s.Limit.Rate), float64(burst(s.Limit))
+func (v *verdict) judgeHotKey(s *scenario, records []record, f fault, end time.Duration) {
+	r := perSecond(s.Limit.Rate)
+	b := float64(burst(s.Limit))
 	last := end
 	for _, rec := range records {
 		last = max(last, rec.done)
@@ -56,7 +57,7 @@ func (v *verdict) judgeHotKey(s *show, records []record, f fault, end time.Durat
 
 // usedOf divides the hot key's admissions in a part of the run by r*t plus an allowance. ok is false if there were no
 // requests.
-func (s *show) usedOf(records []record, from, to time.Duration, extra float64) (part float64, ok bool) {
+func (s *scenario) usedOf(records []record, from, to time.Duration, extra float64) (part float64, ok bool) {
 	hot := summarize(records, hotIn(from, to))
 	allowed := extra + perSecond(s.Limit.Rate)*(to-from).Seconds()
 	if to <= from || hot.offered() == 0 {
@@ -74,22 +75,22 @@ func count(n int, thing string) string {
 }
 
 // describeFault describes the effect of the crash on the callers.
-func (v *verdict) describeFault(s *show, records []record, f fault, end time.Duration) {
-	calm := summarize(records, func(r record) bool { return r.done < f.killed })
-	v.say("  decision time without faults: p50 %s, p99 %s", short(calm.p50), short(calm.p99))
-	until, lost := f.back, 0
+func (v *verdict) describeFault(s *scenario, records []record, f fault, end time.Duration) {
+	steady := summarize(records, func(r record) bool { return r.done < f.killed })
+	v.say("  decision time without faults: p50 %s, p99 %s", short(steady.p50), short(steady.p99))
+	lost := 0
 	for _, r := range records {
 		if r.outcome == failed {
 			lost++
 		}
 	}
-	down := summarize(records, func(r record) bool { return r.sent >= f.killed-time.Second/10 && r.sent < until })
+	down := summarize(records, func(r record) bool { return r.sent >= f.killed-time.Second/10 && r.sent < f.back })
 	v.say("  while %s was gone: p50 %s, p99 %s, slowest decision %s", s.name(s.victim), short(down.p50),
 		short(down.p99), short(down.slowest))
 	v.say("  requests without a decision: %d, at %s when it died", lost, s.name(s.victim))
 	v.say("  decided by fallback: %d before, %d while %s was gone, %d after",
-		fallbacks(records, 0, f.killed), fallbacks(records, f.killed, until), s.name(s.victim),
-		fallbacks(records, until, end+time.Hour))
+		fallbacks(records, 0, f.killed), fallbacks(records, f.killed, f.back), s.name(s.victim),
+		fallbacks(records, f.back, end+time.Hour))
 	if n := s.load.lost.Load(); n > 0 {
 		v.say("  %d more requests were planned, but this machine was too busy", n)
 	}
@@ -98,7 +99,7 @@ func (v *verdict) describeFault(s *show, records []record, f fault, end time.Dur
 func fallbacks(records []record, from, to time.Duration) int {
 	n := 0
 	for _, r := range records {
-		if r.elsewhere && r.done >= from && r.done < to {
+		if r.byFallback && r.done >= from && r.done < to {
 			n++
 		}
 	}
