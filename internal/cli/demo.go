@@ -96,8 +96,8 @@ func demoLimit(text, mode string) (jatah.Limit, error) {
 	l := cfg.Limits[0]
 	isTokenBucket := l.Algorithm == "" || l.Algorithm == jatah.TokenBucket
 	if !isTokenBucket || len(l.Rates) > 0 {
-		return jatah.Limit{}, errors.New("--limit is not a plain token_bucket: the demo checks only one rate and a burst; " +
-			"try other limits with `jatah serve --limit ...`")
+		return jatah.Limit{}, errors.New("--limit is not a plain token_bucket: " +
+			"the demo checks only one rate and a burst; try other limits with `jatah serve --limit ...`")
 	}
 	if l.Rate.Count == 0 {
 		return jatah.Limit{}, errors.New("--limit has the rate 0, which admits nothing: there would be nothing to see")

@@ -93,28 +93,17 @@ Then run one node:      jatah serve --limit api=100/min,burst=20`
 // newRoot returns the program with all its commands.
 func newRoot() *cobra.Command {
 	cobra.EnableCommandSorting = false
-	var showVersion bool
 	root := &cobra.Command{
 		Use:           "jatah",
 		Long:          rootHelp,
 		Args:          cobra.ArbitraryArgs,
 		SilenceErrors: true, // report prints them
 		SilenceUsage:  true,
-		// After a misspelt command, its flags are unknown too. The command is the mistake to report.
-		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case len(args) > 0:
-				return unknownCommand(cmd, args[0])
-			case showVersion:
-				readVersion().print(cmd.OutOrStdout())
-				return nil
-			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s\n\n%s", rootHelp, cmd.UsageString())
-			return exitError{code: exitUsage}
-		},
+		// After a misspelt command, the command is the mistake to report. Parsed flags would hide it, even -h.
+		DisableFlagParsing: true,
+		RunE:               runRoot,
 	}
-	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
+	root.Flags().Bool("version", false, "print the version")
 	root.SetFlagErrorFunc(explainFlagError)
 	root.SetHelpCommand(helpCommand())
 	root.AddCommand(
@@ -124,4 +113,20 @@ func newRoot() *cobra.Command {
 		mathCommand(), demoCommand(), versionCommand(), completionCommand(),
 	)
 	return root
+}
+
+// runRoot handles a command line that names no known command.
+func runRoot(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s\n\n%s", rootHelp, cmd.UsageString())
+		return exitError{code: exitUsage}
+	}
+	switch args[0] {
+	case "-h", "-help", "--help":
+		return cmd.Help()
+	case "-version", "--version":
+		readVersion().print(cmd.OutOrStdout())
+		return nil
+	}
+	return unknownCommand(cmd, args[0])
 }

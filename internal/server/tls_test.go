@@ -123,8 +123,11 @@ func TestCertificatesOfClients(t *testing.T) {
 		", client_auth: require": {"": false, "good": true, "bad": false, "old": false},
 		", client_auth: request": {"": true, "good": true, "bad": false, "old": false},
 	} {
-		c := newCertificates(mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem"+auth+
-			"}\n").TLS, slog.New(slog.DiscardHandler))
+		c := newCertificates(
+			mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem"+auth+
+				"}\n").TLS,
+			slog.New(slog.DiscardHandler),
+		)
 		srv := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		srv.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 		srv.TLS = c.config()
@@ -170,8 +173,10 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 		begin := time.Now()
 		until := begin.Add(15*24*time.Hour + time.Hour)
 		a.Sign("n1", until)
-		c := newCertificates(mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS,
-			slog.New(slog.NewTextHandler(&log, nil)))
+		c := newCertificates(
+			mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS,
+			slog.New(slog.NewTextHandler(&log, nil)),
+		)
 		done := make(chan struct{})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer func() { cancel(); <-done }()
