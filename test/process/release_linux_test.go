@@ -45,7 +45,7 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 const releaseSandbox = `
 mkdir -p bin db/index internal/licenses
 cp -r "$REPOSITORY/.ci" .
-ln -s "$REPOSITORY/httpapi" .
+ln -s "$REPOSITORY/dashboard" .
 touch LICENSE db/index/db.json internal/licenses/licenses.txt
 cat >bin/go <<'END'
 #!/bin/sh
