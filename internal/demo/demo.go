@@ -100,7 +100,7 @@ func Run(ctx context.Context, o Options) (kept bool, err error) {
 	if s.logs, err = os.MkdirTemp("", "jatah-demo-"); err != nil {
 		return false, fmt.Errorf("demo: %w", err)
 	}
-	defer os.RemoveAll(s.logs)
+	defer func() { _ = os.RemoveAll(s.logs) }() // a leftover temporary directory does not spoil the demo
 	defer s.cleanUp()
 	s.screen.note(fmt.Sprintf("three nodes on this machine, limit %s: %s per user, burst %d, %s",
 		o.Limit.Name, o.Limit.Rate, burst(o.Limit), o.Limit.Mode))

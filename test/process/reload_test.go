@@ -157,7 +157,7 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 // placeConfigMap creates or updates a mounted config map as Kubernetes does, by renaming a link.
 func placeConfigMap(t *testing.T, dir, content string) {
 	t.Helper()
-	folder, err := os.MkdirTemp(dir, "..2026_01_01_")
+	folder, err := os.MkdirTemp(dir, "..2026_01_01_") //nolint:usetesting // it must lie in dir, as in Kubernetes
 	if err != nil {
 		t.Fatal(err)
 	}
