@@ -6,7 +6,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
 // Request is one take of [Node.Batch] or [Node.TakeAll].
@@ -46,7 +45,7 @@ func (n *Node) checked(r *Request) (*hybrid.Limit, Decision) {
 		return nil, Decision{Err: err}
 	}
 	if err == nil {
-		err = keys.Check(r.Key)
+		err = hybrid.CheckKey(r.Key)
 	}
 	if err == nil && r.Cost < 0 {
 		err = fmt.Errorf("%w: %d", errs.ErrNegativeCost, r.Cost)

@@ -16,14 +16,13 @@ import (
 
 const module = "github.com/jatah-io/jatah"
 
-// plumbing is what the rooms of hybrid share.
-const plumbing = "internal/budget internal/keytable internal/wire hybrid/internal/index"
+// blocks are the building blocks that the parts of hybrid share.
+const blocks = "internal/budget internal/keytable internal/wire hybrid/internal/index"
 
-// parts are the packages that a node is made of.
-const parts = "bucket ring cluster hybrid " +
-	"cluster/askall internal/node internal/node/errs internal/node/keys internal/words"
+// engine is what a node is made of.
+const engine = "bucket ring cluster cluster/askall hybrid"
 
-// node is the root with the packages that give our own layers more than its API.
+// node is the public API with the exact causes of its errors, for our own servers and the program.
 const node = ". inspect cluster/askall internal/node/errs internal/words"
 
 // public is the API of a node that any program has.
@@ -35,31 +34,58 @@ const middlewareHelpers = "middleware/clientip internal/web/... internal/spellin
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
-	// Leaves can be understood and used without the rest.
+	// Floor 1: building blocks. They know nothing of a node.
 	{"bucket", ""},
 	{"ring", ""},
-	{"cluster/simnet", ""},
-	{"client", "internal/web/bodies"},
-	{"internal/web/bodies", ""},
-	{"middleware/clientip", ""},
-	{"internal/web/problems", ""},
 	{"internal/budget", ""},
-	{"test/cluster", ""},
-	{"test/pages", ""},
-	{"internal/testkit/envelope", ""},
-	{"redisapi/internal/keyspace/...", ""},
-	{"internal/node/lazymap", ""},
-	{"internal/testkit/netlab", ""},
+	{"internal/connections", "internal/openfiles"},
+	{"internal/costs", "internal/spelling"},
+	{"internal/decode", "bucket internal/words"},
+	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/openfiles", ""},
-	{"internal/testkit/proc", ""},
 	{"internal/spelling", ""},
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/words", ""},
-	{"internal/connections", "internal/openfiles"},
-	{"internal/keytable", "internal/budget internal/words"},
-	{"internal/costs", "internal/spelling"},
-	{"internal/testkit/judge", "bucket"},
+
+	// Floor 2: cluster carries bytes and hybrid decides. Neither knows the other.
+	{"cluster", "ring cluster/internal/... internal/connections internal/wire"},
+	{"cluster/askall", "cluster"},
+	{"cluster/internal/seal", ""},
+	{"cluster/internal/transport", "cluster/internal/seal internal/connections internal/openfiles"},
+	{"cluster/simnet", ""},
+	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/topk internal/words"},
+	{"hybrid/internal/index", ""},
+	{"hybrid/internal/lease", "internal/wire"},
+	{"hybrid/internal/replica", blocks + " ring"},
+	{"hybrid/internal/near", blocks + " hybrid/internal/replica"},
+	{"hybrid/internal/value", blocks + " hybrid/internal/replica"},
+	{"hybrid/internal/owner", blocks + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},
+	{"hybrid/internal/members", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
+	{"hybrid/internal/credit", blocks + " hybrid/internal/owner"},
+	{"hybrid/internal/standing", blocks +
+		" hybrid/internal/credit hybrid/internal/near hybrid/internal/owner hybrid/internal/replica"},
+	{"hybrid/internal/fallback", blocks + " bucket hybrid/internal/owner"},
+	{"hybrid/internal/ask", blocks + " hybrid/internal/members hybrid/internal/owner"},
+
+	// Floor 3: the node.
+	{"internal/node/...", engine + " internal/wire"},
+	{"inspect", engine + " internal/node/... internal/topk internal/wire internal/words"},
+	{".", engine + " inspect internal/node/... internal/costs internal/words"},
+
+	// Floor 4: the ways to a node. The middleware and its helpers use only the public API.
+	{"client", "internal/web/bodies"},
+	{"internal/web/bodies", ""},
+	{"internal/web/problems", ""},
+	{"internal/web/...", public},
+	{"middleware/clientip", ""},
+	{"middleware", public + " " + middlewareHelpers},
+	{"contrib/prometheus", public + " middleware"},
+	{"dashboard", public + " internal/web/problems"},
+	{"internal/limitspec", node + " bucket internal/decode"},
+	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec"},
+	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
+	{"redisapi/internal/keyspace/...", ""},
 	{"redisapi/internal/socket", "internal/connections"},
 	{"redisapi/internal/resp", "redisapi/internal/keyspace"},
 	{"redisapi/internal/command", "redisapi/internal/keyspace redisapi/internal/resp"},
@@ -67,65 +93,32 @@ var layers = []struct{ pkg, may string }{
 		"redisapi/internal/keyspace redisapi/internal/command redisapi/internal/resp"},
 	{"redisapi/internal/store", "hybrid ring redisapi/internal/keyspace"},
 
-	// cluster carries bytes and hybrid decides. Neither knows the other.
-	{"cluster", "ring internal/connections internal/openfiles internal/wire"},
-	{"hybrid/internal/lease", "internal/wire"},
-	{"hybrid/internal/index", ""},
-	{"hybrid/internal/replica", plumbing + " ring"},
-	{"hybrid/internal/near", plumbing + " hybrid/internal/replica"},
-	{"hybrid/internal/value", plumbing + " hybrid/internal/replica"},
-	{"hybrid/internal/owner", plumbing + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},
-	{"hybrid/internal/members", plumbing + " ring hybrid/internal/lease hybrid/internal/replica"},
-	{"hybrid/internal/credit", plumbing + " hybrid/internal/owner"},
-	{"hybrid/internal/standing", plumbing +
-		" hybrid/internal/credit hybrid/internal/near hybrid/internal/owner hybrid/internal/replica"},
-	{"hybrid/internal/fallback", plumbing + " bucket hybrid/internal/owner"},
-	{"hybrid/internal/ask", plumbing + " hybrid/internal/members hybrid/internal/owner"},
-	{"hybrid", plumbing + " hybrid/internal/... bucket ring internal/topk internal/words"},
-
-	// The root and its parts.
-	{"cluster/askall", "cluster"},
-	{"internal/node/errs", "cluster hybrid"},
-	{"internal/node/keys", "hybrid internal/node/errs"},
-	{"internal/node/published", "internal/wire"},
-	{"internal/node/statefile", "cluster hybrid internal/node/errs"},
-	{"internal/node/waiting", "bucket hybrid internal/node/errs internal/node/keys internal/node/lazymap"},
-	{"internal/node", "cluster hybrid ring cluster/askall internal/node/statefile"},
-	{"inspect", parts + " internal/topk internal/wire"},
-	{".", parts + " inspect internal/costs internal/node/lazymap " +
-		"internal/node/published internal/node/statefile internal/node/waiting"},
-
-	// The middleware and its helpers use only the public API. See TestTheMiddlewareUsesOnlyThePublicAPI.
-	{"internal/web/...", public},
-	{"middleware", public + " " + middlewareHelpers},
-
-	// Our other layers may look inside a node. Examples use only what any program can use.
-	{"internal/decode", "bucket internal/words"},
-	{"internal/limitspec", node + " bucket internal/decode"},
-	{"contrib/prometheus", node + " middleware"},
-	{"dashboard", node + " internal/web/problems"},
-	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec"},
-	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
+	// Floor 5: the program.
 	{"internal/licenses", ""},
-	{"internal/watch", ""},
-	{"internal/demo", ". bucket internal/testkit/..."},
 	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec"},
-	{"internal/cli", node + " bucket client cluster contrib/prometheus dashboard httpapi middleware redisapi " +
-		"internal/config internal/connections internal/decode internal/demo internal/licenses " +
-		"internal/openfiles internal/watch"},
+	{"internal/server", node + " cluster contrib/prometheus dashboard httpapi middleware redisapi " +
+		"internal/config internal/connections"},
+	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server"},
+	{"internal/demo", ". bucket internal/testkit/..."},
+	{"internal/cli", node + " bucket client cluster middleware internal/config internal/decode internal/demo " +
+		"internal/doctor internal/licenses internal/server internal/web/bodies"},
 	{"cmd/...", "internal/cli"},
+
+	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
+	{"internal/testkit/...", "bucket"},
+	{"test/...", ""},
 	{"examples/choosing", "bucket"},
-	{"examples/...", ". inspect cluster/simnet contrib/... httpapi middleware"},
+	{"examples/...", public + " cluster/simnet contrib/... httpapi middleware"},
 }
 
 // importers says which of our packages may import a library.
 var importers = map[string]string{
 	"github.com/buraksezer/consistent": "ring",
-	"github.com/fsnotify/fsnotify":     "internal/watch",
 	"github.com/getkin/...":            "", // for tests only
-	"github.com/goccy/go-yaml/...":     "internal/cli internal/config",
+	"github.com/goccy/go-yaml/...":     "internal/config",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
-	"github.com/prometheus/...":        "contrib/prometheus internal/cli examples/...",
+	"github.com/prometheus/...":        "contrib/prometheus internal/server examples/...",
+	"github.com/spf13/...":             "internal/cli",
 	"github.com/yuin/gopher-lua/...":   "redisapi/internal/script",
 	"go.etcd.io/raft/...":              "hybrid/internal/lease",
 	"math/rand":                        "", // use math/rand/v2

@@ -41,7 +41,7 @@ func (n *Node) newLimiter(limit *hybrid.Limit) *Limiter {
 }
 
 // MaxKey is the length of the longest key, in bytes.
-const MaxKey = keys.Max
+const MaxKey = hybrid.MaxKey
 
 // Key joins parts, such as a tenant and a user, into one key. Different lists of parts never give the same key.
 // A single part stays as it is, unless it begins with a zero byte. [inspect.SplitKey] returns the parts again.
@@ -134,7 +134,7 @@ func badDecision(l *hybrid.Limit, err error) Decision {
 // during the last 0.1 s. If the owner does not answer in time, the error is ErrUnreachable. The State then has the last
 // numbers that this node knew, and their Age.
 func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
-	if err := keys.Check(key); err != nil {
+	if err := hybrid.CheckKey(key); err != nil {
 		return State{Limit: l.limit.Current().Name, Key: key}, err
 	}
 	state, err := l.limit.Peek(ctx, key)
@@ -164,7 +164,7 @@ func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 //
 // When Reset or Refund returns, no node that has answered in time repeats an earlier denial of the key.
 func (l *Limiter) Reset(ctx context.Context, key string) error {
-	if err := keys.Check(key); err != nil {
+	if err := hybrid.CheckKey(key); err != nil {
 		return err
 	}
 	return l.limit.Reset(ctx, key)

@@ -74,7 +74,7 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 // and start a new one. The cases are:
 //
 //   - Another process holds the node's name after a network partition.
-//   - The node has met an older cluster that began with another first secret: see [cluster.ApartError].
+//   - The node has met an older cluster that began with another first secret: see [cluster.HashSeedError].
 func (n *Node) Err() error { return n.parts.Err() }
 
 // end records the first reason why the node has ended.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
 // Permit is the right to run one request under a [Concurrency] limit. It ends when it is released, when it expires,
@@ -26,7 +25,7 @@ type Permit struct {
 // While the owner is silent, FallbackShare may give up to Limit.Max more permits, and FallbackAllow any number.
 // The other fallbacks give none. Decision.Err has the errors of [Limiter.Take].
 func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
-	if err := keys.Check(key); err != nil {
+	if err := hybrid.CheckKey(key); err != nil {
 		return nil, l.bad(err)
 	}
 	held, d := l.limit.Acquire(ctx, key, ttl)
@@ -36,7 +35,7 @@ func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*
 // AcquireDetached is [Limiter.Acquire] for work that runs in another process. The permit outlives this node, except in
 // mode Split. Its holder passes the ID to [Limiter.Release] and [Limiter.Renew], at any node.
 func (l *Limiter) AcquireDetached(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {
-	if err := keys.Check(key); err != nil {
+	if err := hybrid.CheckKey(key); err != nil {
 		return nil, l.bad(err)
 	}
 	held, d := l.limit.AcquireFor(ctx, key, ttl)
@@ -73,7 +72,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) (time.Duration, e
 // Release gives back a permit by its Key and ID. It works at any node. The error is ErrPermit if the permit is not
 // held, and ErrInvalid for a bad key or another algorithm. With ErrUnreachable, this node tells the key's owner later.
 func (l *Limiter) Release(ctx context.Context, key, id string) error {
-	if err := keys.Check(key); err != nil {
+	if err := hybrid.CheckKey(key); err != nil {
 		return err
 	}
 	return l.limit.Release(ctx, key, id)
@@ -81,7 +80,7 @@ func (l *Limiter) Release(ctx context.Context, key, id string) error {
 
 // Renew is [Permit.Renew] by the permit's ID. It works at any node. The error may also be ErrUnreachable.
 func (l *Limiter) Renew(ctx context.Context, key, id string, ttl time.Duration) (time.Duration, error) {
-	if err := keys.Check(key); err != nil {
+	if err := hybrid.CheckKey(key); err != nil {
 		return 0, err
 	}
 	return l.limit.Renew(ctx, key, id, ttl)

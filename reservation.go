@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
 // Reservation is a take whose real cost is known only later. Settle it once, with Commit or Cancel. If you never do,
@@ -119,7 +118,7 @@ func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.
 // failed has the receipts of the chain that gave an error.
 func (l *Limiter) correct(ctx context.Context, key string, take Decision, chain []hybrid.Receipt,
 	c hybrid.Correction) (d Decision, failed []hybrid.Receipt) {
-	if err := keys.Check(key); err != nil {
+	if err := hybrid.CheckKey(key); err != nil {
 		return l.bad(err), nil
 	}
 	if chain == nil {

@@ -43,7 +43,7 @@ type Events struct {
 	// again. ctx ends when the cluster is closed. The caller gets only the text of an error.
 	Call func(ctx context.Context, from string, req []byte) ([]byte, error)
 	// Down is called once if the node stops by itself. Either another process now holds its name (ErrNameTaken), or it
-	// has met an older cluster with another hash seed (*ApartError). The node is already closing then.
+	// has met an older cluster with another hash seed (*HashSeedError). The node is already closing then.
 	Down func(error)
 }
 

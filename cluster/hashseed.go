@@ -65,21 +65,21 @@ func (c *Cluster) prevailingSeed() (found *meta) {
 	return found
 }
 
-// ApartError means that the node has stopped because it met an older cluster with another hash seed. Start the node
+// HashSeedError means that the node has stopped because it met an older cluster with another hash seed. Start the node
 // again with Addr in Config.Join to join that cluster. The error matches ErrMismatch.
-type ApartError struct {
+type HashSeedError struct {
 	Node, Addr string // a member of the older cluster
 }
 
 // Error names the older cluster and says how to join it.
-func (e *ApartError) Error() string {
+func (e *HashSeedError) Error() string {
 	return fmt.Sprintf("%v: this node started separately from the older cluster of %q at %s, "+
 		"so the hash seeds differ; add that address to the seeds and restart this node",
 		ErrMismatch, e.Node, e.Addr)
 }
 
 // Unwrap returns ErrMismatch.
-func (e *ApartError) Unwrap() error { return ErrMismatch }
+func (e *HashSeedError) Unwrap() error { return ErrMismatch }
 
 // checkSeed returns an error for a process with another seed. If this node must yield, it stops, but only after the
 // other process has answered: the metadata may be old or replayed. The error does not show the seeds, because it goes
@@ -94,7 +94,7 @@ func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
 			ErrMismatch)
 	}
-	err := &ApartError{Node: name, Addr: addr}
+	err := &HashSeedError{Node: name, Addr: addr}
 	// A process that is joining or leaving may be gone before this node could join it.
 	bothMembers := theirs.State == active && c.ready.Load()
 	if bothMembers && c.yielding.CompareAndSwap(false, true) {

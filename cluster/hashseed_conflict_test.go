@@ -10,11 +10,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// gone returns the ApartError that stopped a node, or nil.
-func gone(n *node) *ApartError {
+// gone returns the HashSeedError that stopped a node, or nil.
+func gone(n *node) *HashSeedError {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var e *ApartError
+	var e *HashSeedError
 	errors.As(n.down, &e)
 	return e
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// again is a node that restarts after each ApartError, as the program does.
+// again is a node that restarts after each HashSeedError, as the program does.
 type again struct {
 	w       *world
 	i       int
@@ -49,7 +49,7 @@ func (a *again) run(stop <-chan struct{}) {
 			down := n.down
 			n.mu.Unlock()
 			if down != nil {
-				var apart *ApartError
+				var apart *HashSeedError
 				_ = n.Close()
 				if errors.As(down, &apart) && !slices.Contains(a.cfg.Join, apart.Addr) {
 					a.cfg.Join = append(slices.Clone(a.cfg.Join), apart.Addr)

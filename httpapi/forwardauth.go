@@ -38,7 +38,7 @@ func forwardAuthPrefix(r *http.Request) string {
 // middleware.Config.Before to keep pauses and counters too.
 func (h *Handler) SetEdge(e *middleware.Edge) error {
 	if e != nil {
-		if err := e.Ahead(); err != nil {
+		if err := e.CheckForwardAuth(); err != nil {
 			return err
 		}
 	}

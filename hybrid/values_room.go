@@ -39,7 +39,7 @@ func (v *Values) setTable(c *replica.Change) {
 
 // freeAtBackup returns the bytes that this node may still send to the backup of a partition, and all that it may send.
 func (v *Values) freeAtBackup(partition int) (free, all int64) {
-	all = v.e.budget.ForRedis(v.part())
+	all = v.e.budget.ForValues(v.part())
 	groups := v.backupGroups.Load()
 	if groups == nil || len((*groups)[partition].owned) == 0 { // without a backup, or not this node's to decide
 		return all, all
@@ -65,7 +65,7 @@ func (v *Values) part() budget.Part {
 func (v *Values) fits(partition, keys, bytes int) bool {
 	size := keytable.Size(keys, bytes)
 	free, _ := v.freeAtBackup(partition)
-	return size <= free && v.e.budget.RoomForRedis(v.part(), int64(keys), size)
+	return size <= free && v.e.budget.RoomForValues(v.part(), int64(keys), size)
 }
 
 // hasRoom is value.Config.HasRoom.
@@ -82,7 +82,7 @@ func (v *Values) hasRoom(partition, keys, bytes int, now int64) bool {
 // crowded is value.Config.Crowded.
 func (v *Values) crowded(partition int) bool {
 	free, all := v.freeAtBackup(partition)
-	return free < all/2 || v.e.budget.CrowdedForRedis(v.part())
+	return free < all/2 || v.e.budget.CrowdedForValues(v.part())
 }
 
 // roomForThrottle is owner.Config.RoomForThrottle.

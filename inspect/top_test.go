@@ -17,7 +17,6 @@ import (
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -78,7 +77,7 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 		"count":        func(a *topAnswer) { a.Limits[0].Used.Items[0].Count = -1 },
 		"error":        func(a *topAnswer) { a.Limits[0].Used.Items[0].Error = -1 },
 		"empty key":    func(a *topAnswer) { a.Limits[0].Used.Items[0].Key = "" },
-		"long key":     func(a *topAnswer) { a.Limits[0].Used.Items[0].Key = strings.Repeat("x", keys.Max+1) },
+		"long key":     func(a *topAnswer) { a.Limits[0].Used.Items[0].Key = strings.Repeat("x", hybrid.MaxKey+1) },
 		"key twice":    func(a *topAnswer) { a.Limits[0].Used.Items = slices.Repeat(a.Limits[0].Used.Items, 2) },
 		"many keys":    func(a *topAnswer) { a.Limits[0].Used.Items = make([]topk.Item, 2*topk.Keys+1) },
 		"nothing done": nil,
@@ -116,8 +115,8 @@ func TestTopAnswersAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 300 {
-			l.Take(t.Context(), fmt.Sprintf("%0*d", keys.Max, i), 5)
-			l.Take(t.Context(), fmt.Sprintf("%0*d", keys.Max, i), 5)
+			l.Take(t.Context(), fmt.Sprintf("%0*d", hybrid.MaxKey, i), 5)
+			l.Take(t.Context(), fmt.Sprintf("%0*d", hybrid.MaxKey, i), 5)
 		}
 	}
 	fill("api")

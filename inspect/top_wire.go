@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/cluster/askall"
-	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -64,7 +64,7 @@ func validSummary(s *topk.Summary) bool {
 	}
 	seen := map[string]bool{}
 	for _, x := range s.Items {
-		validKey := x.Key != "" && len(x.Key) <= keys.Max && !seen[x.Key]
+		validKey := x.Key != "" && len(x.Key) <= hybrid.MaxKey && !seen[x.Key]
 		if !validKey || x.Count < 0 || x.Error < 0 {
 			return false
 		}

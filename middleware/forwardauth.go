@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Ahead returns nil if no rule needs to see the end of a request. Forward auth requires that. Otherwise the error wraps
+// CheckForwardAuth returns nil if no rule needs to see the end of a request. Otherwise the error wraps
 // ErrConfig and names a rule that holds permits, has a queue, or charges or refunds afterwards.
-func (e *Edge) Ahead() error {
+func (e *Edge) CheckForwardAuth() error {
 	for _, r := range e.rules {
 		for _, u := range r.Uses {
 			l, ok := e.node.Lookup(u.Limit)

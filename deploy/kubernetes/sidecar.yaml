@@ -52,7 +52,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: shop}
     spec:
-      enableServiceLinks: false # The node would refuse a service's variables, such as JATAH_PORT.
+      enableServiceLinks: false # The node would warn of a service's variables, such as JATAH_PORT.
       terminationGracePeriodSeconds: 45 # the application's preStop and end, then 10 seconds for the node
       securityContext:
         fsGroup: 65532

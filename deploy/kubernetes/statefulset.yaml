@@ -15,7 +15,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: jatah}
     spec:
-      # Kubernetes would set JATAH_PORT for a service named jatah, and the node refuses unknown variables.
+      # Kubernetes would set JATAH_PORT for a service named jatah, and the node warns of unknown variables.
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30 # preStop, and 10 seconds to hand over and leave

@@ -17,8 +17,8 @@ const (
 	ThrottleTable = "(CL.THROTTLE)"
 )
 
-// OfRedis says whether the records of a table belong to the Redis port.
-func OfRedis(table string) bool { return table == ValueTable || table == ThrottleTable }
+// OfValues says whether the records of a table belong to the Redis port.
+func OfValues(table string) bool { return table == ValueTable || table == ThrottleTable }
 
 // redisUse is the part of the keys and bytes that belongs to the Redis port.
 type redisUse struct {
@@ -50,8 +50,8 @@ func (b *Budget) share(n int64) int64 {
 	return b.maxBytes / n
 }
 
-// ForRedis returns the bytes that the records of the Redis port may take in one part.
-func (b *Budget) ForRedis(p Part) int64 {
+// ForValues returns the bytes that the records of the Redis port may take in one part.
+func (b *Budget) ForValues(p Part) int64 {
 	switch p {
 	case Records: // they have no backups
 		return b.share(2)
@@ -61,8 +61,8 @@ func (b *Budget) ForRedis(p Part) int64 {
 	return b.share(32)
 }
 
-// RoomForRedis says whether the Redis port may store so many more keys and bytes in a part. It takes nothing.
-func (b *Budget) RoomForRedis(p Part, keys, bytes int64) bool {
+// RoomForValues says whether the Redis port may store so many more keys and bytes in a part. It takes nothing.
+func (b *Budget) RoomForValues(p Part, keys, bytes int64) bool {
 	if keys > 0 && p.hasKeys() {
 		own := b.redis.keys.Load() + keys
 		free := b.Keys()+keys <= b.maxKeys || own <= b.maxKeys/16
@@ -72,12 +72,12 @@ func (b *Budget) RoomForRedis(p Part, keys, bytes int64) bool {
 	}
 	own := b.redis.parts[p].Load() + bytes
 	free := b.Bytes()+bytes <= b.maxBytes || own <= b.maxBytes/16
-	return free && own <= b.ForRedis(p)
+	return free && own <= b.ForValues(p)
 }
 
-// CrowdedForRedis says that the Redis port has used half of its room in a part, or that half of all room is used.
-func (b *Budget) CrowdedForRedis(p Part) bool {
-	return !b.RoomForRedis(p, b.maxKeys/4, b.ForRedis(p)/2) || b.Keys() > b.maxKeys/2 || b.Bytes() > b.maxBytes/2
+// CrowdedForValues says that the Redis port has used half of its room in a part, or that half of all room is used.
+func (b *Budget) CrowdedForValues(p Part) bool {
+	return !b.RoomForValues(p, b.maxKeys/4, b.ForValues(p)/2) || b.Keys() > b.maxKeys/2 || b.Bytes() > b.maxBytes/2
 }
 
 // ForScripts returns the bytes that the part Scripts may take.

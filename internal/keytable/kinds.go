@@ -95,7 +95,7 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 	}
 	size := sizeOfKind(table, n.Value().rule)
 	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: older,
-		rank: rank, size: int32(size), ofRedis: budget.OfRedis(table)})
+		rank: rank, size: int32(size), ofRedis: budget.OfValues(table)})
 	d.bytes += size
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)

@@ -69,7 +69,7 @@ func TryEdge(cfg config.Config, log *slog.Logger) error {
 	}
 	made, err := cfg.Edge.Open(node, nil, log, false)
 	if err == nil {
-		err = made.Ahead()
+		err = made.CheckForwardAuth()
 	}
 	return errors.Join(err, node.Close())
 }

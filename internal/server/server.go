@@ -57,7 +57,7 @@ func Run(ctx context.Context, o Options) error {
 	for {
 		s := &server{Options: o, extraSeeds: seeds}
 		err := s.run(ctx)
-		var apart *cluster.ApartError
+		var apart *cluster.HashSeedError
 		if !errors.As(err, &apart) || ctx.Err() != nil {
 			return err
 		}

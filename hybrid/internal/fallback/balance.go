@@ -60,7 +60,7 @@ func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64)
 		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
 	}
-	if budget.OfRedis(r.Policy.Limit) && !t.budget.RoomForRedis(budget.Credit, 0, 0) {
+	if budget.OfValues(r.Policy.Limit) && !t.budget.RoomForValues(budget.Credit, 0, 0) {
 		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
 	}

@@ -149,7 +149,7 @@ func (s *Store) Leased(now int64) bool {
 }
 
 // ValueBytes estimates the memory for the values and throttles in a partition. It takes no lock.
-func (s *Store) ValueBytes(partition int) int64 { return s.parts[partition].RedisBytes() }
+func (s *Store) ValueBytes(partition int) int64 { return s.parts[partition].ValueBytes() }
 
 // ID returns the number of the partition.
 func (p *Partition) ID() int { return p.id }

@@ -1,15 +1,10 @@
-// Package keys joins, splits and checks the keys of limits.
+// Package keys joins and splits the keys of limits.
 package keys
 
 import (
 	"encoding/binary"
 	"strings"
-
-	"github.com/jatah-io/jatah/hybrid"
 )
-
-// Max is the longest key in bytes.
-const Max = hybrid.MaxKey
 
 // Join implements jatah.Key. A joined key is a zero byte, and then each part with its length before it.
 func Join(parts ...string) string {
@@ -50,6 +45,3 @@ func Split(key string) []string {
 	}
 	return parts
 }
-
-// Check returns an error if the key is empty or too long.
-func Check(key string) error { return hybrid.CheckKey(key) }

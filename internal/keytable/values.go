@@ -18,8 +18,8 @@ func Size(records, bytes int) int64 {
 	return usage{records: records, bytes: records*(headerSize+align) + bytes + min(bytes/8, records*maxSlack)}.size()
 }
 
-// RedisBytes estimates the memory for the records of the Redis port. Unlike other methods, it may run at any time.
-func (t *Table) RedisBytes() int64 { return t.redisBytes.Load() }
+// ValueBytes estimates the memory for the records of the Redis port. Unlike other methods, it may run at any time.
+func (t *Table) ValueBytes() int64 { return t.redisBytes.Load() }
 
 // settleRedis tells the budget what the records of the Redis port take.
 func (t *Table) settleRedis() { t.countRedis(t.redis) }
