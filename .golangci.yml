@@ -1,5 +1,4 @@
-# golangci-lint v2. It checks more than .ci/run does; run it before a review:
-#   go run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0 run
+# The linters of golangci-lint v2. Run them with: .ci/run lint
 version: "2"
 
 run:
