@@ -115,7 +115,7 @@ var layers = []struct{ pkg, may string }{
 var importers = map[string]string{
 	"github.com/buraksezer/consistent": "ring",
 	"github.com/getkin/...":            "", // for tests only
-	"github.com/goccy/go-yaml/...":     "internal/config",
+	"github.com/goccy/go-yaml/...":     "internal/cli internal/config",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
 	"github.com/prometheus/...":        "contrib/prometheus internal/server examples/...",
 	"github.com/spf13/...":             "internal/cli",
