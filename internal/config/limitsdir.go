@@ -15,7 +15,7 @@ type limitsDir struct {
 	at   place  // where the path was set
 
 	files    []Document // in the order of their names
-	entries  []string   // the paths of all YAML files, for the watcher
+	entries  []string   // the paths of all YAML files, for Sources.Paths
 	problems Problems   // about files that cannot be read
 	starved  error      // a lack of resources that kept a file from being read
 }

@@ -73,7 +73,7 @@ func (s *Sources) Again() *Sources {
 	next := *s
 	next.limitAt = nil
 	next.fieldAt = nil
-	if s.mainWatched() {
+	if s.mainMayChange() {
 		next.readMain()
 	}
 	if !bytes.Equal(next.content(), s.content()) { // reading YAML is more work than reading files
@@ -259,20 +259,20 @@ func (s *Sources) Starved() error {
 	return nil
 }
 
-// mainWatched reports whether there is a configuration file that may change.
-func (s *Sources) mainWatched() bool { return s.path != "" && !s.mainOnce }
+// mainMayChange reports whether there is a configuration file that may change.
+func (s *Sources) mainMayChange() bool { return s.path != "" && !s.mainOnce }
 
-// secretWatched reports whether there is a secret file that may change.
-func (s *Sources) secretWatched() bool {
+// secretMayChange reports whether there is a secret file that may change.
+func (s *Sources) secretMayChange() bool {
 	return s.secretFile != "" && s.secretFile != s.streams.secretPath && !isStream(s.secretFile)
 }
 
-// Paths returns the files and the directory to watch. They need not exist.
+// Paths returns the files and the directory that a reload reads again. They need not exist.
 func (s *Sources) Paths() (paths []string) {
-	if s.mainWatched() {
+	if s.mainMayChange() {
 		paths = append(paths, s.path)
 	}
-	if s.secretWatched() {
+	if s.secretMayChange() {
 		paths = append(paths, s.secretFile)
 	}
 	if s.limitsDir.path != "" {
