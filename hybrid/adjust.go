@@ -82,7 +82,7 @@ func (l *Limit) Peek(ctx context.Context, key string) (State, error) {
 // state describes the answer to a peek.
 func (r *request) state(key string) State {
 	d := &r.answer
-	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Plan, Burst: r.def.spec.Burst,
+	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Plan, Burst: r.def.spec.capacity,
 		Source: r.result.Source}
 	if r.to != nil {
 		st.Owner = r.to.Name

@@ -83,7 +83,7 @@ func (def *definition) countLockFree(d *Decision) {
 }
 
 // near says that less than a fifth of the burst is left.
-func (def *definition) near(remaining int64) bool { return remaining*5 < def.spec.Burst }
+func (def *definition) near(remaining int64) bool { return remaining*5 < def.spec.capacity }
 
 // count counts the result of a take or an acquire, and applies dry run.
 func (r *request) count() {

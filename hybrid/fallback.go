@@ -93,7 +93,7 @@ func (r *request) takeFromShare(known fallback.Balance, now int64) {
 	e, d := r.limit.e, &r.result
 	nodes := e.sharers(now)
 	if r.def.Permits {
-		share := (r.def.spec.Burst + int64(nodes) - 1) / int64(nodes) // rounded up
+		share := (r.def.spec.capacity + int64(nodes) - 1) / int64(nodes) // rounded up
 		r.answer = e.permits.share(r, min(share, known.Free))
 	} else {
 		e.withRoom(func() bool {
@@ -103,7 +103,7 @@ func (r *request) takeFromShare(known fallback.Balance, now int64) {
 	}
 	d.OK = r.answer.Status == owner.OK
 	d.Source = SourceShare
-	d.MaxExcess += r.def.spec.Burst
+	d.MaxExcess += r.def.spec.capacity
 	d.Remaining = max(0, r.answer.Free)
 	d.ResetAfter = r.answer.ResetAfter
 	if d.OK {

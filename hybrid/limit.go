@@ -181,7 +181,7 @@ func (l *Limit) Current() *Spec { return &l.def.Load().spec.Spec }
 func (l *Limit) Costs() *costs.Table { return l.costs.Load() }
 
 // Capacity is Spec.Capacity of the present definition.
-func (l *Limit) Capacity() int64 { return l.def.Load().spec.Burst }
+func (l *Limit) Capacity() int64 { return l.def.Load().spec.capacity }
 
 // PlanName is the name of the plan that this handle is for. "" is the limit itself.
 func (l *Limit) PlanName() string { return l.def.Load().Plan }

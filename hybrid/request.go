@@ -64,10 +64,10 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = ErrClosed
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUndecided)
-	case needsRate && def.spec.Rate.Count == 0: // the limit denies everything
+	case needsRate && def.spec.firstRate.Count == 0: // the limit denies everything
 		r.result.RetryAfter = bucket.Never
 	default:
-		takesNothing := n == 0 || n > def.spec.Burst
+		takesNothing := n == 0 || n > def.spec.capacity
 		if op == owner.Take && takesNothing {
 			r.Op = owner.Check
 		}
@@ -240,7 +240,7 @@ func (r *request) decideHere(now int64) bool {
 }
 
 // neverFits says that a take costs more than the burst.
-func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.Burst }
+func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.capacity }
 
 // refuseForEver refuses a take that never fits, without asking the owner.
 func (r *request) refuseForEver(now int64) {

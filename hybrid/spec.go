@@ -116,17 +116,17 @@ func (s Spec) Capacity() int64 {
 		return s.Max
 	}
 	if len(s.Rates) == 0 {
-		return s.capacity(0, s.Rate)
+		return s.rateCapacity(0, s.Rate)
 	}
 	least := int64(math.MaxInt64)
 	for i, rate := range s.Rates {
-		least = min(least, s.capacity(i, rate))
+		least = min(least, s.rateCapacity(i, rate))
 	}
 	return least
 }
 
-// capacity returns the capacity of the i-th rate. Burst applies to the first rate only.
-func (s *Spec) capacity(i int, rate bucket.Rate) int64 {
+// rateCapacity returns the capacity of the i-th rate. Burst applies to the first rate only.
+func (s *Spec) rateCapacity(i int, rate bucket.Rate) int64 {
 	switch {
 	case rate.Count == 0:
 		return 0

@@ -8,13 +8,13 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// compiledSpec is a Spec with what the engine derives from it. Its Rate and Burst hide the fields of the Spec, which
-// are zero for some algorithms.
+// compiledSpec is a Spec with what the engine derives from it.
+// Read firstRate and capacity, because Spec.Rate and Spec.Burst are zero for some algorithms.
 type compiledSpec struct {
-	Rate  bucket.Rate // the first rate; the count is 0 exactly if the limit denies everything
-	Burst int64       // the largest cost that can pass, under any algorithm
-	Spec              // with its defaults
-	rule  *bucket.Rule
+	firstRate bucket.Rate // the count is 0 exactly if the limit denies everything
+	capacity  int64       // the largest cost that can pass, under any algorithm
+	Spec                  // with its defaults
+	rule      *bucket.Rule
 }
 
 // compile prepares the arithmetic of the limit's own amounts. The error comes from package bucket.
@@ -31,14 +31,14 @@ func (s Spec) compile() (compiledSpec, error) {
 	if err != nil {
 		return compiledSpec{}, err
 	}
-	c := compiledSpec{Burst: rule.Limit(), Spec: s, rule: rule}
+	c := compiledSpec{capacity: rule.Limit(), Spec: s, rule: rule}
 	switch {
 	case s.permits():
-		c.Rate = bucket.Per(1, time.Second) // only says that the limit does not deny everything
+		c.firstRate = bucket.Per(1, time.Second) // only says that the limit does not deny everything
 	case rule.DenyAll():
-		c.Rate = bucket.Per(0, rates[0].Per)
+		c.firstRate = bucket.Per(0, rates[0].Per)
 	default:
-		c.Rate = rates[0]
+		c.firstRate = rates[0]
 	}
 	return c, nil
 }
@@ -132,6 +132,6 @@ func (s *Spec) anyStanding() bool {
 func (c *compiledSpec) setStanding(policy *owner.Policy) {
 	policy.Standing = c.Mode == Hybrid && c.Fallback != FallbackWait && owner.AllowsStanding(policy.Rule)
 	if policy.Standing {
-		policy.Overshoot = int64(c.Overshoot * float64(c.Burst))
+		policy.Overshoot = int64(c.Overshoot * float64(c.capacity))
 	}
 }

@@ -11,7 +11,7 @@ func (e *Engine) splits(s *compiledSpec) bool {
 	if s.Mode != Split || e.alone() {
 		return false
 	}
-	return s.Rate.Count == 0 || s.Burst >= int64(len(e.members.Routes().Sharers))
+	return s.firstRate.Count == 0 || s.capacity >= int64(len(e.members.Routes().Sharers))
 }
 
 // followMembers defines anew the limits for which a new member table has changed the answer of splits.

@@ -67,7 +67,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	def := l.For(key).def.Load()
 	hash, partition := def.place(key)
 
-	fitsBurst := cost > 0 && cost <= def.spec.Burst
+	fitsBurst := cost > 0 && cost <= def.spec.capacity
 	if fitsBurst && !l.gone.Load() && !e.closed() {
 		// 4. A key of this node that is in recent use has a cell. One compare-and-swap decides.
 		o, policy := e.owner, &def.Policy
@@ -191,7 +191,7 @@ func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
 func (def *definition) describe(d *Decision, b credit.Balance) {
 	d.Mode = def.spec.Mode
 	d.MaxExcess = def.Overshoot
-	d.Remaining = min(max(0, b.Remaining), def.spec.Burst)
+	d.Remaining = min(max(0, b.Remaining), def.spec.capacity)
 	d.ResetAfter = b.ResetAfter
 	d.AsOf = b.AsOf
 }

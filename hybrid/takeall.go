@@ -360,7 +360,7 @@ func (x *All) refund(p *part, next func()) {
 	back.Reset = p.result.ResetAfter
 	back.answer = owner.Decision{}
 	back.underWay = false
-	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.Burst)
+	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
 	p.result.Delay = 0
 	if canceled := x.cancelHere(&back); !canceled {
 		x.run(&back, func(r *request) { p.result.ResetAfter = r.result.ResetAfter }, next)
