@@ -49,7 +49,7 @@ type family struct {
 	compile func(s Spec, r Rate) (algorithm, error)
 }
 
-// families is the table: an algorithm is a file and a line here.
+// families is the table of algorithms. CONTRIBUTING.md lists what else a new one needs.
 func families() []family {
 	return []family{
 		{"token_bucket", "burst", compileTokenBucket},

@@ -5,6 +5,17 @@
 // have the format of RFC 9457. [Handler.SetEdge] turns on forward auth for proxies. Package middleware has the same
 // rules as middleware, and contrib/prometheus has the handler for Config.Metrics.
 //
+// # Files
+//
+// Begin with the table of routes in handler.go, and then read decide.go.
+//
+//   - Before a call: server.go and connections.go accept, access.go and tokens.go check the role, and memory.go counts.
+//   - A decision: request.go and decode.go read it, repeat.go knows repeats, decide.go decides, and render.go answers.
+//     batch.go, takeall.go, permits.go and forwardauth.go are the other ways to ask.
+//   - Calls for operators: admin.go, publish.go, cluster.go, top.go, doctor.go, edgestats.go, penalties.go
+//     and profiles.go.
+//   - problem.go has the errors. The bodies that the client shares are in internal/web/bodies.
+//
 // # Guarantees
 //
 //   - A request that ends in a problem was not charged. Only after "undecided" is that unknown.

@@ -23,15 +23,17 @@
 // The work between requests:
 //
 //   - engine.go makes the parts. tick.go lists the periodic work, loops.go runs it, and idle.go lets it sleep.
+//     boot_linux.go tells the clock how long the machine was suspended.
 //   - report.go reports granted credit. sync.go counts the standing credit that other nodes have spent.
 //   - overflow.go: eviction, and new keys without room. snapshot.go: the contents of the state file.
 //   - counts.go and durations.go count. stats.go reports the counts.
 //
 // Limits, and what else an engine stores:
 //
-//   - spec.go and check.go: a definition. limit.go and plans.go: a limit in use. inline.go: limits in requests.
+//   - spec.go: a definition. check.go validates it, spec_compile.go makes its rule, and spec_text.go parses it.
+//   - limit.go and plans.go: a limit in use. inline.go: limits in requests.
 //   - split.go, split_resets.go: mode Split.
-//   - values.go, values_room.go, throttle.go: values and throttles, for the Redis port.
+//   - values.go, values_call.go, values_room.go, throttle.go: values and throttles, for the Redis port.
 //
 // # The parts
 //

@@ -25,6 +25,13 @@
 // Rules skip a browser's preflight unless they ask for it with Method("OPTIONS") or with a condition on the header
 // Access-Control-Request-Method. A preflight with credentials or a body is forged, and counts like any request.
 //
+// # Files
+//
+// middleware.go takes a request, and calls decide.go. That finds the rule with match.go, and asks the node.
+// answer.go writes the response, and settle.go corrects the costs afterwards.
+// edge.go and rule.go compile the rules. when.go has the conditions, key.go the keys, and cost.go the costs.
+// reading.go lists the readings of a request, and union.go joins their charges.
+//
 // # Guarantees
 //
 //   - All uses of a rule are charged, or none.

@@ -15,8 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/config"
 )
 
-// calendars need zones, also in a container without any files
-
+// The exit codes.
 const (
 	exitFailed = 1
 	exitUsage  = 2

@@ -16,6 +16,7 @@
 //
 // member.go has the calls, and contact.go the questions and answers. voter.go runs Raft. coordinator.go gives leases,
 // and changes.go proposes tables and voters. found.go founds and joins clusters, and quorum.go gives them up.
+// table.go has the table, and wire.go the messages.
 //
 // # Leases
 //
