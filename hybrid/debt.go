@@ -10,18 +10,18 @@ import (
 const (
 	// maxPayments bounds the debts that are on their way to one owner, so that new requests get through too.
 	maxPayments = 128
-	// maxPaymentsAtOnce bounds the work of one call of Engine.pay.
+	// maxPaymentsAtOnce bounds the work of one call of Engine.payDebts.
 	maxPaymentsAtOnce = 16 * maxPayments
 )
 
-// payments is the state of Engine.pay.
+// payments is the state of Engine.payDebts.
 type payments struct {
 	mu   sync.Mutex
 	turn int // the partition that was served last
 }
 
-// pay tells owners what this node has decided without them.
-func (e *Engine) pay(now int64) {
+// payDebts tells owners what this node has decided without them.
+func (e *Engine) payDebts(now int64) {
 	s := &e.payments
 	if e.fallback.Debts() == 0 {
 		return

@@ -288,7 +288,7 @@ func (e *Engine) Left() bool {
 	if e.members.Left() {
 		if first := e.closedAt.CompareAndSwap(0, now); first {
 			e.returnCredit()
-			e.pay(now)
+			e.payDebts(now)
 		}
 	}
 	if !e.closed() {

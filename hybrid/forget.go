@@ -52,7 +52,7 @@ func (e *Engine) serveForget(r *owner.Request) {
 	case r.Op != owner.Forget: // a refund that this node has decided as the owner
 	case r.Policy.Split: // in this mode, only a reset is sent to other nodes
 		e.resetShare(r, now)
-	case r.N == 0: // the fallback must not refuse by an old balance
+	case r.N == 0: // the key is full now, so the fallback must not refuse by an old balance
 		e.fallback.Heard(r, &owner.Decision{}, false, now)
 	}
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
@@ -81,7 +81,8 @@ func (r *request) clearRefusals(ctx context.Context) {
 	if r.answer.Status != owner.OK || r.result.Err != nil {
 		return
 	}
-	e, now := r.limit.e, r.limit.e.Now()
+	e := r.limit.e
+	now := e.Now()
 	r.limit.forget(r.Key, now)
 	if r.Op == owner.Reset && r.def.Split {
 		e.noteShareReset(r.def.Limit, r.Key, now)

@@ -53,7 +53,7 @@ func (t *planTable) inherit(old *planTable) (inherited map[string]*Limit) {
 	forgotten, remembered := removedEarlier[:excess], removedEarlier[excess:]
 	inherited = map[string]*Limit{}
 
-	// A forgotten plan lives on while a caller has its handle. No caller has that of an override.
+	// A forgotten plan lives on while a caller has its handle. The plan of an override has no handle.
 	t.held = map[string]weak.Pointer[Limit]{}
 	for _, name := range slices.AppendSeq(slices.Clone(forgotten), maps.Keys(old.held)) {
 		plan := old.find(name)

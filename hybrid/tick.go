@@ -31,7 +31,7 @@ func (e *Engine) tick(now int64) {
 		e.tickStanding(now)
 		e.members.Tick(now, e.leaving.Load())
 		e.owner.Store.Tick(now)
-		e.pay(now)
+		e.payDebts(now)
 	}
 	e.tickLimits(now)
 	e.tickMemory(now)
@@ -45,11 +45,11 @@ func (e *Engine) foldCells(now int64) {
 
 // noticePause logs a gap between two ticks that is long enough to end credit and leases.
 func (e *Engine) noticePause(now int64) {
-	away := now - cmp.Or(e.lastTick, now)
+	gap := now - cmp.Or(e.lastTick, now)
 	e.lastTick = now
-	late := away - int64(e.cfg.Tick)
+	late := gap - int64(e.cfg.Tick)
 	if late > e.cfg.ttl()/2 && len(e.members.Routes().Sharers) > 1 {
-		e.cfg.Logger.Warn("this node was paused", "for", time.Duration(away))
+		e.cfg.Logger.Warn("this node was paused", "for", time.Duration(gap))
 		e.stats.pauses.Add(1)
 	}
 }
@@ -62,7 +62,7 @@ func (e *Engine) poll(now int64) int64 {
 	records := e.owner.Store.Flush(now)
 	e.standing.Poll(now)
 	survey := e.survey(now)
-	e.pay(now)
+	e.payDebts(now)
 	asks := e.asks.Poll(now)
 	resets := e.sendShareResets(now)
 	return earliest(records, copies, survey, asks, resets)

@@ -34,15 +34,15 @@ const (
 	window = 256
 	// While eagerCalls are on their way, asks gather until an answer comes, a packet is full, or gatherFor is over.
 	eagerCalls = 2
-	fullPacket = 28
+	fullPacket = 28 // about how many asks fill a packet
 	gatherFor  = int64(2 * time.Millisecond)
 )
 
 type laneID struct {
 	to      *members.Peer
 	class   Class
-	ordered bool
-	heard   bool // new keys come in floods, and busy keys must not wait behind them
+	ordered bool // see Ask.Ordered
+	heard   bool // see Ask.Heard. New keys come in floods, and busy keys must not wait behind them.
 }
 
 // lane is the asks of one class for one owner.
@@ -82,11 +82,7 @@ func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
 		for len(l.queue) > 0 && l.queue[0].timedOut() {
 			l.pop()
 		}
-		gather := len(l.calls) >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
-		if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
-			gather = len(l.calls) > 0 && now < l.sentAt+c.cfg.Timeout/4
-		}
-		if len(l.queue) == 0 || l.inFlight >= window || gather {
+		if len(l.queue) == 0 || l.inFlight >= window || c.gathers(l, now) {
 			return calls
 		}
 		x := c.write(l, now)
@@ -95,6 +91,14 @@ func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
 		l.sentAt = now
 		calls = append(calls, x)
 	}
+}
+
+// gathers says that the queued asks of a lane wait for more asks, or for an answer.
+func (c *Client) gathers(l *lane, now int64) bool {
+	if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
+		return len(l.calls) > 0 && now < l.sentAt+c.cfg.Timeout/4
+	}
+	return len(l.calls) >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
 }
 
 func (l *lane) pop() {
@@ -117,16 +121,17 @@ func (c *Client) write(l *lane, now int64) *call {
 	policies := make([]*owner.Policy, 0, 8)
 	room := c.cfg.MaxMessage()
 	if l.ordered {
-		room *= window / fullPacket
+		room *= window / fullPacket // one message carries a whole window
 	}
 	replySize := w.Len()
 	for ; len(l.queue) > 0; l.pop() {
-		a, start := l.queue[0], w.Len()
+		a := l.queue[0]
 		if a.timedOut() {
 			continue
 		}
+		start := w.Len()
 		i := slices.Index(policies, a.Request.Policy)
-		w.Int(int64(i))
+		w.Int(int64(i)) // -1 says that a new policy follows
 		if i < 0 {
 			policies = append(policies, a.Request.Policy)
 			a.Request.Policy.Write(w)
@@ -138,14 +143,15 @@ func (c *Client) write(l *lane, now int64) *call {
 			w.Truncate(start)
 			break
 		}
-		a.inFlight, a.Sent = true, now
+		a.inFlight = true
+		a.Sent = now
 		x.asks = append(x.asks, a)
 	}
 	return x
 }
 
-// Read reads a message, of which the kind has been read, and calls decide for each request. The request is good
-// during that call. Read appends the decisions to reply.
+// Read is the owner's side of a call. It reads a message after its first field, and calls decide for each request.
+// The request is valid only during that call. Read appends the decisions to reply.
 func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 	decide func(r *owner.Request, d *owner.Decision, sent int64)) {
 	from := in.Uint()
@@ -190,15 +196,17 @@ func (c *Client) send(calls []*call) {
 	}
 }
 
-// finish hands out the decisions of a reply. Without a reply, all asks get the status failure.
+// finish ends a call, and sends the next ones. Without a reply, each ask gets failure as its status.
 func (c *Client) finish(x *call, reply []byte, failure owner.Status) {
-	now, l := c.cfg.Now(), x.lane
+	now := c.cfg.Now()
+	l := x.lane
 	c.mu.Lock()
-	i, overdue := slices.Index(l.calls, x), 0
-	if i < 0 { // see abandon
+	i := slices.Index(l.calls, x)
+	if i < 0 { // the call has ended already: see abandon
 		c.mu.Unlock()
 		return
 	}
+	overdue := 0
 	for _, a := range x.asks {
 		a.inFlight = false
 		if a.timedOut() {
@@ -216,6 +224,17 @@ func (c *Client) finish(x *call, reply []byte, failure owner.Status) {
 	c.mu.Unlock()
 	c.send(calls)
 
+	c.deliver(x, reply, failure, now)
+	if overdue > 0 {
+		c.mu.Lock()
+		l.overdue -= overdue
+		c.mu.Unlock()
+	}
+}
+
+// deliver gives each caller its decision. It is called without mu.
+func (c *Client) deliver(x *call, reply []byte, failure owner.Status, now int64) {
+	l := x.lane
 	in := readers.Get().(*wire.Reader)
 	in.Reset(reply)
 	decided := in.Int()
@@ -233,15 +252,10 @@ func (c *Client) finish(x *call, reply []byte, failure owner.Status) {
 		a.Caller.Answered(&d, now)
 	}
 	readers.Put(in)
-	if overdue > 0 {
-		c.mu.Lock()
-		l.overdue -= overdue
-		c.mu.Unlock()
-	}
 }
 
-// abandon ends a call to a dead owner. An answer leaves before the copy for the backup, so the next owner knows nothing
-// of a request without an answer. With confirmed answers the order is the other way round.
+// abandon ends a call to a dead owner. An owner answers first, and tells its backup later. So the next owner has not
+// counted an unanswered request, and a retry is safe. In the class Confirmed the backup hears first, and may have it.
 func (c *Client) abandon(x *call) {
 	if x.lane.class == Confirmed {
 		c.finish(x, nil, owner.Unknown)

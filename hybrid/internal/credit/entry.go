@@ -39,7 +39,7 @@ type Entry struct {
 	mu                sync.Mutex
 	granted, returned int64                          // the rest of granted is credit, or is used
 	answered          struct{ used, returned int64 } // the sums that the owner has confirmed
-	denied            atomic.Int64                   // not under mu; it keeps off the cache line of refusal
+	denied            atomic.Int64                   // local denials; not under mu. Here it is far from refusal.
 	counted           int64                          // used tokens that the statistics have
 	renewedAt         int64                          // when the last request left that renewed the credit
 	usedAt            int64
@@ -136,13 +136,13 @@ func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	e.demand += e.cost
 }
 
-// Report returns what the owner must know. With more, it asks for what the node needs in three ticks.
-func (e *Entry) Report(more bool, now int64) owner.Credit {
+// Report returns what the owner must know. With wantsMore, it asks for what the node needs in three ticks.
+func (e *Entry) Report(wantsMore bool, now int64) owner.Credit {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.count()
 	c := owner.Credit{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
-	if more && !e.idle(now) && !e.dropped.Load() {
+	if wantsMore && !e.idle(now) && !e.dropped.Load() {
 		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
 	}
 	if c.Want > 0 || !e.settled() {
@@ -173,7 +173,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	}
 	more := max(0, d.Granted-e.granted)
 	// A late answer may come from a former owner. Newer answers have renewed only the credit that their owner knows.
-	stale := e.policy.Load() != policy || e.ends(sent, now)
+	stale := e.policy.Load() != policy || e.endsBeforeNextTick(sent, now)
 	staleGrant := stale && more > 0
 	tooMuch := e.Left()+more > owner.MaxCredit // for the bits of e.word
 	if d.Recall || staleGrant || tooMuch || e.expired(now) {
@@ -183,10 +183,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	if e.policy.Load() != policy {
 		return
 	}
-	var step float64
-	if rule := r.Policy.Rule; rule.Linear() && rule.PerSecond() > 0 {
-		step = float64(time.Second) / rule.PerSecond()
-	}
+	step := refillStep(r.Policy)
 	e.step.Store(math.Float64bits(step))
 	e.free.Store(max(0, d.Free))
 	e.reset.Store(int64(min(d.ResetAfter, maxWait)) + int64(float64(e.Left()+more)*step))
@@ -195,11 +192,21 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	e.word.Add(uint64(more) << takeBits)
 }
 
-// expired says that the credit would end before the next tick. It goes back now, while the owner still expects that.
-func (e *Entry) expired(now int64) bool { return e.dropped.Load() || e.ends(e.renewedAt, now) }
+// refillStep returns the nanoseconds in which one token refills, or 0 if the tokens do not refill evenly.
+func refillStep(policy *owner.Policy) float64 {
+	if rule := policy.Rule; rule.Linear() && rule.PerSecond() > 0 {
+		return float64(time.Second) / rule.PerSecond()
+	}
+	return 0
+}
 
-// ends is expired for the credit of a request that left at the time sent.
-func (e *Entry) ends(sent, now int64) bool {
+// expired says that the credit must go back now, while the owner still expects that.
+func (e *Entry) expired(now int64) bool {
+	return e.dropped.Load() || e.endsBeforeNextTick(e.renewedAt, now)
+}
+
+// endsBeforeNextTick is about the credit of a request that left at the time sent.
+func (e *Entry) endsBeforeNextTick(sent, now int64) bool {
 	return now+e.cfg.Tick > sent+e.cfg.TTL
 }
 
@@ -220,7 +227,8 @@ func (e *Entry) Return(r owner.Recall) (mustReport bool) {
 	}
 	e.giveUp(r.Granted)
 	if r.ID != 0 {
-		e.answered.returned = -1 // after a crash the owner may know less than its predecessor did
+		// No true sum is -1, so a report follows. After a crash the owner may know less than its predecessor did.
+		e.answered.returned = -1
 	}
 	return !e.settled()
 }
@@ -243,6 +251,7 @@ func (e *Entry) Count() {
 	e.count()
 }
 
+// count moves the takes and denials since its last call into the statistics and the demand. Called with mu held.
 func (e *Entry) count() {
 	if e.word.Load()&maxTakes == 0 && e.denied.Load() == 0 {
 		return
@@ -255,7 +264,7 @@ func (e *Entry) count() {
 	e.table.Count(e.Key, int64(w&maxTakes), tokens, denied)
 }
 
-// tick says whether a report is due.
+// tick returns idle credit, drops a finished entry, and says whether a report is due.
 func (e *Entry) tick(now int64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 )
 
 // propose proposes one change at most.
-// Removals are urgent. Otherwise the voters go first, so that a row of joins cannot keep them few.
+// Removals are urgent. Otherwise the voters go first, so that many joins cannot delay new voters.
 func (m *Member) propose(r review) {
 	if m.removalsDue() {
 		if proposed := m.changeTable(r); !proposed {
@@ -42,14 +42,15 @@ func (m *Member) changeTable(r review) bool {
 	if !ok {
 		return false
 	}
-	if len(members) == 1 && !st.onlyVoter(members[0]) { // nobody must be able to remove an only member
+	if len(members) == 1 && !st.onlyVoter(members[0]) { // other voters could remove the only member
 		return false
 	}
-	if !slices.ContainsFunc(members, stays) { // somebody must own the keys, best one who has some already
-		if i := slices.IndexFunc(l.staying, stays); i >= 0 && m.isLeaving() {
-			own, _ = search(members, l.staying[i].Name)
+	if !slices.ContainsFunc(members, stays) { // All want to leave, but somebody must own the keys.
+		keeper := own
+		if i := slices.IndexFunc(l.staying, stays); i >= 0 && m.isLeaving() { // prefer one that has keys already
+			keeper, _ = search(members, l.staying[i].Name)
 		}
-		members[own].Leaving = false
+		members[keeper].Leaving = false
 	}
 	if slices.Equal(members, st.Members) {
 		return false
@@ -65,7 +66,7 @@ func (m *Member) changeTable(r review) bool {
 	return true
 }
 
-// admit marks the members that want to leave and adds the applicants. A name is free only after a table without it.
+// admit marks the members that want to leave and adds the joiners. A name is free only after a table without it.
 func (m *Member) admit(members []Entry) []Entry {
 	for i, e := range members {
 		members[i].Leaving = e.Leaving || m.contact(e.Peer).last.leaving
@@ -90,14 +91,15 @@ func (m *Member) isLeaving() bool {
 	return ok && m.known.Members[i] != m.self
 }
 
-// candidates returns the other members that may vote, the best first: those that ask on time, and of these the voters.
+// candidates returns the other members that may vote, the best first.
+// The order is: voters that ask on time, other members that ask on time, late voters.
 func (m *Member) candidates() []Entry {
 	var voters, others, late []Entry
 	for _, e := range m.leadership.staying {
 		votes := m.known.votes(e)
 		onTime := m.onTime(m.contact(e.Peer))
 		switch {
-		case e.Leaving || e.Name == m.self.Name:
+		case e.Leaving || e.Name == m.self.Name: // no candidate
 		case votes && onTime:
 			voters = append(voters, e)
 		case onTime:
@@ -110,7 +112,7 @@ func (m *Member) candidates() []Entry {
 	slices.SortStableFunc(voters, func(a, b Entry) int {
 		return cmp.Compare(m.contact(b.Peer).renewedAt, m.contact(a.Peer).renewedAt)
 	})
-	// Ids are random. A deployment would end neighbours by name or age together.
+	// Sort by the random id. A deployment stops members of similar name or age together, and must not hit all voters.
 	slices.SortFunc(others, func(a, b Entry) int { return cmp.Compare(a.id, b.id) })
 	return slices.Concat(voters, others, late)
 }

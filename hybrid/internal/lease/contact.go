@@ -47,7 +47,7 @@ func (m *Member) sweep() {
 		keep = slices.Concat(st.Members, st.voters, st.outgoing)
 	}
 	for _, e := range keep {
-		m.contact(e.Peer)
+		m.contact(e.Peer) // marks the contact as used
 	}
 	maps.DeleteFunc(m.contacts, func(_ Peer, c *contact) bool { return c.usedAt < m.sweptAt })
 	m.sweptAt = m.now
@@ -79,36 +79,36 @@ func (m *Member) probe(p Peer) {
 // describe returns what this process tells of itself.
 func (m *Member) describe(kind uint64) message {
 	m.seq++
-	n := message{kind: kind, seq: m.seq, clock: m.now, leaving: m.leaveAt != 0, moving: m.moving}
+	msg := message{kind: kind, seq: m.seq, clock: m.now, leaving: m.leaveAt != 0, moving: m.moving}
 	st := m.known
 	if st == nil {
-		n.started = m.cfg.Started
-		n.founder = m.founder
-		n.reached = m.reached()
-		return n
+		msg.started = m.cfg.Started
+		msg.founder = m.founder
+		msg.reached = m.reached()
+		return msg
 	}
-	n.cluster = st.Cluster
-	n.index = st.index
-	n.version = st.Version
-	n.term = m.term
-	n.coordinates = m.coordinates()
-	n.givesLeases = m.now < m.leaseEnd && m.since(m.answeredAt) < 3*m.tick
-	n.adopted, n.handedOff = m.status.Adopted, m.status.HandedOff
+	msg.cluster = st.Cluster
+	msg.index = st.index
+	msg.version = st.Version
+	msg.term = m.term
+	msg.coordinates = m.coordinates()
+	msg.givesLeases = m.now < m.leaseEnd && m.since(m.answeredAt) < 3*m.tick
+	msg.adopted, msg.handedOff = m.status.Adopted, m.status.HandedOff
 	if m.acked != nil && m.acked.Cluster == st.Cluster {
-		n.acked = m.acked.Version
+		msg.acked = m.acked.Version
 	}
-	return n
+	return msg
 }
 
-func (m *Member) send(to Peer, n *message) {
+func (m *Member) send(to Peer, msg *message) {
 	if to.Name == m.self.Name {
 		return
 	}
-	n.process = m.self.Process
-	n.incarnation = m.self.incarnation
-	n.to = to.Process
-	m.wire.write()
-	m.wire.message(n)
+	msg.process = m.self.Process
+	msg.incarnation = m.self.incarnation
+	msg.to = to.Process
+	m.wire.write() // from now on, the codec encodes
+	m.wire.message(msg)
 	m.cfg.Send(to.Name, bytes.Clone(m.wire.out.Bytes()))
 }
 
@@ -120,145 +120,146 @@ func (m *Member) ask(p Peer) {
 	if p == m.lead {
 		m.askedAt = m.now
 	}
-	n := m.describe(kindQuestion)
-	n.echo = m.contact(p).last.clock
-	m.send(p, &n)
+	msg := m.describe(kindQuestion)
+	msg.echo = m.contact(p).last.clock
+	m.send(p, &msg)
 }
 
 // answer sends c what it lacks: a lease, the coordinator's name, the state.
 func (m *Member) answer(c *contact) {
-	n := m.describe(kindAnswer)
-	n.echo = c.last.clock
-	if n.coordinates && c.renewalClock == n.echo {
-		n.lease = m.grant(c.Entry)
+	msg := m.describe(kindAnswer)
+	msg.echo = c.last.clock
+	if msg.coordinates && c.renewalClock == msg.echo {
+		msg.lease = m.grant(c.Entry)
 	}
-	sameCluster := c.last.cluster == n.cluster
-	if !sameCluster || c.last.term < n.term {
-		n.lead = m.lead
+	sameCluster := c.last.cluster == msg.cluster
+	if !sameCluster || c.last.term < msg.term {
+		msg.lead = m.lead
 	}
-	behind := sameCluster && c.last.index < n.index
-	mayJoin := !sameCluster && n.givesLeases
+	behind := sameCluster && c.last.index < msg.index
+	mayJoin := !sameCluster && msg.givesLeases
 	if behind || mayJoin {
-		n.body = m.known.encoded
+		msg.body = m.known.encoded
 	}
-	if len(n.body) > smallState {
-		short := n // the lease must not wait for a stream
+	if len(msg.body) > smallState {
+		short := msg // the lease must not wait for a stream
 		short.body = nil
 		m.send(c.Peer, &short)
-		justSent := c.sentIndex == n.index && m.since(c.sentAt) < 2*m.tick
+		justSent := c.sentIndex == msg.index && m.since(c.sentAt) < 2*m.tick
 		if justSent {
 			return
 		}
-		c.sentIndex, c.sentAt = n.index, m.now
+		c.sentIndex, c.sentAt = msg.index, m.now
 	}
-	m.send(c.Peer, &n)
+	m.send(c.Peer, &msg)
 }
 
-// Receive takes a message of another Member. It keeps nothing of msg, and ignores what it cannot read.
-func (m *Member) Receive(now int64, from string, msg []byte) {
+// Receive takes a message of another Member. It keeps nothing of data, and ignores what it cannot read.
+func (m *Member) Receive(now int64, from string, data []byte) {
 	m.advance(now)
-	var n message
-	m.wire.read(msg)
-	m.wire.message(&n)
+	var msg message
+	m.wire.read(data) // from now on, the codec decodes
+	m.wire.message(&msg)
 	m.wire.in.Reset(nil)
-	forThisProcess := n.to == m.self.Process && n.echo <= m.now
-	fromAnotherNode := n.process != 0 && from != "" && from != m.self.Name
+	forThisProcess := msg.to == m.self.Process && msg.echo <= m.now
+	fromAnotherNode := msg.process != 0 && from != "" && from != m.self.Name
 	if m.wire.bad() || !forThisProcess || !fromAnotherNode {
 		return
 	}
-	c := m.contact(Peer{from, n.process})
+	c := m.contact(Peer{from, msg.process})
 	switch {
-	case n.incarnation < c.incarnation:
+	case msg.incarnation < c.incarnation:
 		return
-	case n.incarnation > c.incarnation:
-		*c = contact{Entry: newEntry(c.Peer, n.incarnation), diedAt: c.diedAt, usedAt: m.now}
+	case msg.incarnation > c.incarnation:
+		*c = contact{Entry: newEntry(c.Peer, msg.incarnation), diedAt: c.diedAt, usedAt: m.now}
 	}
-	if n.kind != kindRaft {
-		news := m.hear(c, &n)
+	if msg.kind != kindRaft {
+		news := m.hear(c, &msg)
 		m.react(news)
-	} else if m.known != nil && n.cluster == m.known.Cluster {
-		news := m.step(c.Entry, n.body)
+	} else if m.known != nil && msg.cluster == m.known.Cluster {
+		news := m.step(c.Entry, msg.body)
 		m.react(news)
 	}
 }
 
 // hear takes a question or an answer. It reports whether a coordinator would find news in it.
-func (m *Member) hear(c *contact, n *message) (news bool) {
+func (m *Member) hear(c *contact, msg *message) (news bool) {
 	// A fresh message repeats a recent clock of this incarnation. That proves that both directions work.
-	fresh := n.echo >= m.beganAt && m.since(n.echo) < m.ttl
-	newest := n.seq > c.last.seq
+	fresh := msg.echo >= m.beganAt && m.since(msg.echo) < m.ttl
+	newest := msg.seq > c.last.seq
 	wasSilent := m.since(c.heardAt) > 3*m.tick
-	ledThisTerm := c.last.coordinates && n.term <= c.last.term
-	justElected := newest && n.coordinates && !ledThisTerm
+	ledThisTerm := c.last.coordinates && msg.term <= c.last.term
+	justElected := newest && msg.coordinates && !ledThisTerm
 	if fresh {
 		c.heardAt, c.probes = m.now, 0
 	}
-	if n.echo > c.diedAt { // it has heard this process after the proof, so the proof was wrong
+	if msg.echo > c.diedAt { // it has heard this process after the proof, so the proof was wrong
 		c.diedAt = 0
 	}
 	if newest {
-		news = wasSilent || n.changedSince(&c.last)
-		c.last = *n
+		news = wasSilent || msg.changedSince(&c.last)
+		c.last = *msg
 		c.last.body = nil
 	}
 	known, term := m.known, m.term
-	if n.givesLeases && fresh && c.diedAt == 0 {
-		m.meet(n)
+	if msg.givesLeases && fresh && c.diedAt == 0 {
+		m.meet(msg)
 	}
-	sameCluster := m.known != nil && n.cluster == m.known.Cluster
+	sameCluster := m.known != nil && msg.cluster == m.known.Cluster
 	if sameCluster {
-		m.follow(c, n)
+		m.follow(c, msg)
 	}
-	if n.kind == kindQuestion {
-		mayEarnLease := sameCluster && fresh && n.seq == c.last.seq
+	if msg.kind == kindQuestion {
+		mayEarnLease := sameCluster && fresh && msg.seq == c.last.seq
 		if mayEarnLease && m.leadership != nil {
-			news = m.register(c) || news
+			if hasNews := m.register(c); hasNews {
+				news = true
+			}
 		}
 		m.answer(c)
 	}
 	learned := m.known != known || m.term != term
 	isBack := fresh && wasSilent
+	fromLead := c.Peer == m.lead
 	switch {
-	case learned:
+	case learned, fromLead && isBack, fromLead && justElected:
 		m.ask(m.lead)
-	case c.Peer == m.lead && isBack, c.Peer == m.lead && justElected:
-		m.ask(m.lead)
-	case m.known == nil && n.givesLeases && n.kind == kindQuestion: // the answer brings the state of that cluster
+	case m.known == nil && msg.givesLeases && msg.kind == kindQuestion: // the answer brings the state of that cluster
 		m.ask(c.Peer)
 	}
 	return news
 }
 
 // changedSince says that the sender has changed in a way that concerns the coordinator's plans.
-func (n *message) changedSince(old *message) bool {
-	progressed := n.index != old.index || n.acked != old.acked || n.term != old.term
-	return progressed || n.moving != old.moving || n.leaving != old.leaving
+func (msg *message) changedSince(old *message) bool {
+	progressed := msg.index != old.index || msg.acked != old.acked || msg.term != old.term
+	return progressed || msg.moving != old.moving || msg.leaving != old.leaving
 }
 
 // follow takes what a member of the same cluster says.
-func (m *Member) follow(c *contact, n *message) {
-	if n.body != nil && n.index > m.known.index {
-		m.learn(m.wire.decodeState(n.body, n.cluster))
+func (m *Member) follow(c *contact, msg *message) {
+	if msg.body != nil && msg.index > m.known.index {
+		m.learn(m.wire.decodeState(msg.body, msg.cluster))
 	}
-	if n.coordinates {
-		n.lead = c.Peer
+	if msg.coordinates {
+		msg.lead = c.Peer
 	}
-	if n.term > m.term && n.lead.Process != 0 {
-		m.term, m.lead = n.term, n.lead
+	if msg.term > m.term && msg.lead.Process != 0 {
+		m.term, m.lead = msg.term, msg.lead
 	}
-	fromCoordinator := n.coordinates && n.term == m.term
-	if fromCoordinator && n.kind == kindAnswer && n.echo >= m.beganAt {
-		m.answeredAt = max(m.answeredAt, n.echo)
+	fromCoordinator := msg.coordinates && msg.term == m.term
+	if fromCoordinator && msg.kind == kindAnswer && msg.echo >= m.beganAt {
+		m.answeredAt = max(m.answeredAt, msg.echo)
 		// The member is in the coordinator's table. If it is in the one before too, it was not removed in between.
-		if n.lease > 0 && m.known.has(m.self) && m.known.Version+1 >= n.version {
-			m.extend(n.echo + min(n.lease, m.ttl))
+		if msg.lease > 0 && m.known.has(m.self) && m.known.Version+1 >= msg.version {
+			m.extend(msg.echo + min(msg.lease, m.ttl))
 		}
 	}
 	t := m.status.Table
-	sameTable := t != nil && t.Version == n.version
+	sameTable := t != nil && t.Version == msg.version
 	// A member with a lease believes only the coordinator. A member without one may not reach the coordinator.
 	believed := fromCoordinator || m.now >= m.leaseEnd
-	if n.adopted && sameTable && n.seq == c.last.seq && believed {
-		m.status.Adopted, m.status.HandedOff = true, n.handedOff
+	if msg.adopted && sameTable && msg.seq == c.last.seq && believed {
+		m.status.Adopted, m.status.HandedOff = true, msg.handedOff
 	}
 }

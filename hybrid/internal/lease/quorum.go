@@ -27,7 +27,7 @@ func (m *Member) watchQuorum() {
 	if !isLast {
 		m.aloneSince = 0
 	} else if m.aloneSince == 0 && leased {
-		m.aloneSince = m.now // the lease shows that there is no voter of whom this member does not know
+		m.aloneSince = m.now // the lease proves that this member knows all voters
 	}
 	switch {
 	case m.aloneSince != 0:
@@ -56,8 +56,9 @@ func (m *Member) goOnAlone() {
 func (m *Member) probeSome(entries []Entry) {
 	const batch = 8
 	n := int64(len(entries))
+	first := m.now / m.tick * batch
 	for i := range min(batch, n) {
-		p := entries[(m.now/m.tick*batch+i)%n].Peer
+		p := entries[(first+i)%n].Peer
 		if m.since(m.contact(p).heardAt) > m.tick {
 			m.probe(p)
 		}
@@ -79,7 +80,7 @@ func (m *Member) majorityLost() bool {
 	if lost(st.voters) || lost(st.outgoing) {
 		return true
 	}
-	// The own log may lag behind what the member was told, and an election goes by the log.
+	// This member's log may be older than m.known, and an election uses the voters of the log.
 	v := m.voter
 	if v == nil || v.agreed == nil || !st.votes(m.self) {
 		return false
@@ -87,6 +88,7 @@ func (m *Member) majorityLost() bool {
 	return lost(v.agreed.voters) || lost(v.agreed.outgoing)
 }
 
+// othersDead says that each other member and voter has a proof of death.
 func (m *Member) othersDead() bool {
 	lives := func(e Entry) bool { return e.Peer != m.self.Peer && m.contact(e.Peer).diedAt == 0 }
 	return !slices.ContainsFunc(slices.Concat(m.known.Members, m.known.voters, m.known.outgoing), lives)

@@ -15,15 +15,15 @@ const (
 	keptEntries   = 8 // a voter that lags further behind gets a snapshot
 )
 
-// voter is the library with its log, which lives in memory.
+// voter is a Raft node with its log, which lives in memory.
 type voter struct {
 	*raft.RawNode
-	log     *raft.MemoryStorage
-	conf    *raftpb.ConfState
-	agreed  *state // nil before the first snapshot
-	applied uint64 // the index of the last entry that agreed includes
-	term    uint64
-	caller  Entry // the sender of the last message; the log may not know it yet
+	log        *raft.MemoryStorage
+	conf       *raftpb.ConfState
+	agreed     *state // nil before the first snapshot
+	applied    uint64 // the index of the last entry that agreed includes
+	term       uint64
+	lastSender Entry // of a Raft message; the log may not know it yet
 
 	// The library draws its timeouts from crypto/rand, so the election timer is our own. It counts beats, and so it
 	// stands still while the machine does.
@@ -41,7 +41,7 @@ type quiet struct{ *raft.DefaultLogger }
 
 func (quiet) Infof(string, ...any) {}
 
-// check is for errors that only a broken log can cause. It may be called only below drive.
+// check panics on an error that only a broken log can cause. Call it only inside drive, which recovers.
 func check(err error) {
 	if err != nil {
 		panic(err)
@@ -72,7 +72,8 @@ func (m *Member) startVoter(first *state) {
 		Logger: quiet{&raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}},
 	})
 	check(err)
-	v.RawNode, m.voter = node, v
+	v.RawNode = node
+	m.voter = v
 }
 
 // drive calls the library and then does what it asks for. The library panics when a message contradicts its log.
@@ -194,19 +195,27 @@ func (m *Member) post(msg *raftpb.Message) {
 			v.yields = true
 		}
 	}
-	to, ok := v.caller, v.caller.id == msg.GetTo()
-	if !ok && v.agreed != nil {
-		to, ok = withID(msg.GetTo(), v.agreed.voters, v.agreed.outgoing)
-	}
-	if ok {
+	if to, ok := v.recipient(msg.GetTo()); ok {
 		body, err := proto.Marshal(msg)
 		check(err)
 		m.send(to.Peer, &message{kind: kindRaft, cluster: m.known.Cluster, body: body})
 	}
 }
 
-// step gives the library a message of another voter. It reports whether a coordinator has news.
-func (m *Member) step(from Entry, body []byte) bool {
+// recipient finds the process that has a Raft id.
+func (v *voter) recipient(id uint64) (Entry, bool) {
+	if v.lastSender.id == id {
+		return v.lastSender, true
+	}
+	if v.agreed == nil {
+		return Entry{}, false
+	}
+	return withID(id, v.agreed.voters, v.agreed.outgoing)
+}
+
+// step gives the library a message of another voter.
+// There is no news if the state is the same, and this member is a coordinator with a recent confirmation.
+func (m *Member) step(from Entry, body []byte) (news bool) {
 	msg := new(raftpb.Message)
 	if err := proto.Unmarshal(body, msg); err != nil {
 		return false
@@ -222,7 +231,7 @@ func (m *Member) step(from Entry, body []byte) bool {
 			m.startVoter(nil)
 		}
 		v := m.voter
-		v.caller = from
+		v.lastSender = from
 		switch msg.GetType() {
 		case raftpb.MsgPreVoteResp:
 			if v.yields && !msg.GetReject() {
@@ -245,9 +254,10 @@ func (m *Member) step(from Entry, body []byte) bool {
 	return m.known != known || !confirmed
 }
 
-// resetElection winds up the timer. Failed elections make it longer, so that a slow network can finish one.
+// resetElection restarts the election timer. Failed elections make it longer, so that a slow network can finish one.
 func (m *Member) resetElection() {
-	m.voter.countdown = electionBeats + 1 + m.rng.IntN(4*min(max(m.voter.campaigns-1, 1), 5))
+	backoff := min(max(m.voter.campaigns-1, 1), 5)
+	m.voter.countdown = electionBeats + 1 + m.rng.IntN(4*backoff)
 }
 
 // hurryElection ends the wait for a coordinator that is dead.
@@ -257,6 +267,7 @@ func (m *Member) hurryElection() {
 	m.drive(func() { _ = v.ForgetLeader() })
 }
 
+// tickVoter runs at each beat. A coordinator asks for a confirmation, and another voter counts down to its campaign.
 func (m *Member) tickVoter() {
 	v, l := m.voter, m.leadership
 	switch {
@@ -275,7 +286,7 @@ func (m *Member) tickVoter() {
 		}
 		v.countdown--
 		if v.countdown <= 0 && m.known.votes(m.self) {
-			// A campaign begins with a poll that disturbs nobody, so the first ones are repeated soon.
+			// A campaign begins with a pre-vote that disturbs nobody, so the first ones are repeated soon.
 			v.countdown = 2 + m.rng.IntN(3) + min(v.idle/10, 2*electionBeats)
 			v.yields = false
 			m.drive(func() { _ = v.Campaign() })

@@ -1,6 +1,6 @@
 // Package members tells the rest of the engine who owns a partition, and whether that owner answers.
 //
-// It runs package lease (lease.go), puts the ring over each new member table (table.go), gives the store its roles,
+// It runs package lease (lease.go), builds the ring for each new member table (table.go), gives the store its roles,
 // and exchanges heartbeats with the other nodes (peer.go). All times are nanoseconds of this node's clock.
 //
 // A peer is any process that gossip or the table names. A member is a peer in the table. Only members own partitions.
@@ -23,8 +23,8 @@ type View struct {
 	Alive   map[string]uint64 // for each name the number of its process, not 0; includes this node
 	Lost    []Lost
 	Reached bool          // most seeds have answered or refused, so this node may found a cluster
-	Settle  time.Duration // the longest of all nodes; 0: as configured
-	Grace   time.Duration // the same
+	Settle  time.Duration // the longest Config.Settle of all nodes; 0: that of this node
+	Grace   time.Duration // likewise for Config.Grace
 }
 
 // Lost is a node that gossip no longer sees alive.
@@ -77,7 +77,7 @@ type Members struct {
 	leaseEnd atomic.Int64 // when the last lease ends or ended
 	ready    chan struct{}
 
-	soleOwner atomic.Bool // it is set before the store has the table, unlike the routes
+	soleOwner atomic.Bool // see Last. Unlike the routes, it is set before the store has the table.
 
 	mu          sync.Mutex
 	member      *lease.Member // nil before the first view and after Close

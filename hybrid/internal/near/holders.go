@@ -30,7 +30,8 @@ func (l *List) leaseEnd(now int64) int64 { return now + l.cfg.Lease + 2*l.cfg.Ti
 func (l *List) SetTable(now int64, table replica.TableID, members []replica.Member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.table, l.holders = table, nil
+	l.table = table
+	l.holders = nil
 	for _, m := range members {
 		l.holders = append(l.holders, &holder{Member: m, until: l.leaseEnd(now)})
 	}
@@ -48,7 +49,7 @@ func (l *List) holder(table replica.TableID, process uint64) *holder {
 }
 
 // Renew gives a process a lease, which the process must not use before it has applied the news.
-// cursor is the position that the process has heard of. complete is as of the news.
+// cursor is the position that the process has heard of. complete is List.Complete at the time of the news.
 // ok is false, and there is no lease, if the process is no member or has another table.
 func (l *List) Renew(now int64, table replica.TableID, process uint64, cursor Position) (
 	news News, complete, ok bool,
@@ -112,14 +113,15 @@ func (l *List) Recalls() (recalls []Recall) {
 	l.recallDue.Store(false)
 	for _, h := range l.holders {
 		if h.due {
-			h.due, h.inFlight = false, true
+			h.due = false
+			h.inFlight = true
 			recalls = append(recalls, Recall{To: h.Member, Table: l.table, News: l.news(h.cursor)})
 		}
 	}
 	return recalls
 }
 
-// Answered says that the uses in the answer to a recall are counted, but for those of the partitions in behind.
+// Answered says that the uses in the answer to a recall are counted, except for those of the partitions in behind.
 // cursor is the position that the holder has heard of.
 func (l *List) Answered(r *Recall, cursor Position, behind []int) {
 	l.mu.Lock()
@@ -128,7 +130,8 @@ func (l *List) Answered(r *Recall, cursor Position, behind []int) {
 		h.cursor = max(h.cursor, cursor)
 		h.settled = max(h.settled, r.News.End)
 		h.behind = behind
-		h.inFlight, h.recalledAt = false, 0
+		h.inFlight = false
+		h.recalledAt = 0
 	}
 }
 

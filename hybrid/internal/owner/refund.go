@@ -9,7 +9,9 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// refund gives back n tokens that were taken at the time at, if that is known.
+// A take that is refunded late may have refilled in part. Marks (mark.go) record what has happened to the key since.
+
+// refund gives back n tokens that were taken at the time at. With at 0, the refund names no take: it is unnamed.
 // reset is how long the key needed to be full after that take. 0 means unknown.
 func (k *key) refund(n, at int64, reset time.Duration) {
 	var taken bucket.Taken
@@ -159,7 +161,8 @@ func (k *key) reset() {
 		k.markReset(k.after(wait))
 	}
 	k.state.Data = k.state.Data[:0]
-	k.resetAt, k.changed = k.now, true
+	k.resetAt = k.now
+	k.changed = true
 	k.surplus = surplus{}
 	k.awaitFiles()
 }
@@ -177,7 +180,7 @@ type surplus struct {
 	since  int64 // the time of the first of these refunds
 }
 
-// refundUnnamed is refund for n tokens of no certain take. It keeps the surplus.
+// refundUnnamed refunds n tokens without naming their take. It keeps the surplus.
 func (k *key) refundUnnamed(n int64, reset time.Duration) {
 	rule := k.policy.Rule
 	extra := min(n, rule.Limit()) - max(0, rule.Limit()-k.remaining())
@@ -213,12 +216,12 @@ const LongestPause = time.Second
 // Keys share the slots, so a refund may notify the nodes without need.
 type refusals [16]int64
 
-// trackRefusals notes the refusal of another node, and tells a refund of it.
+// trackRefusals notes that another node was refused. The answer to a refund then says how long that refusal may last.
 func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
 	if o.refusals == nil {
 		return
 	}
-	until := &o.refusals[r.Partition][r.Hash>>60]
+	until := &o.refusals[r.Partition][r.Hash>>60] // four bits for 16 slots
 	switch {
 	case d.Status == Refused && r.From != o.cfg.Node.Process():
 		*until = max(*until, now+int64(min(d.Wait, LongestPause))+2*o.cfg.Tick)

@@ -23,9 +23,9 @@ const (
 	Acquire           // a permit for N ns, if one is free
 	Hold              // the same, free or not: its holder has it already
 	Renew             // the permit lives for N ns from now
-	Release
-	Run    // the Body is a call for the handler of values
-	Forget // not for an owner: any node drops its refusals of the key. N tokens are still used.
+	Release           // the permit ends
+	Run               // the Body is a call for the handler of values
+	Forget            // not for an owner: any node drops its refusals of the key. N tokens are still used.
 	numOps
 )
 
@@ -112,7 +112,7 @@ const (
 type Decision struct {
 	Status      Status
 	Recall      bool          // the node must return its credit
-	Unconfirmed bool          // the answer renews no standing credit, as a rule because the key is near its limit
+	Unconfirmed bool          // the answer renews no standing credit, usually because the key is near its limit
 	Free        int64         // neither used nor out as credit; below 0 a debt
 	Used        int64         // missing from a full key, without the credit that is out
 	Granted     int64         // the counter of the request's Credit
@@ -136,9 +136,12 @@ func (r *Request) DecisionSize() int {
 	return 40
 }
 
+// opLimit is above every Op. The first number of a request is its Op plus its flags.
+const opLimit = 16
+
 // Flags of a request, above its Op. The last four say which fields follow.
 const (
-	flagForce = 16 << iota
+	flagForce = opLimit << iota
 	flagBound
 	flagCredit
 	flagAt
@@ -203,8 +206,9 @@ func natural(in *wire.Reader) int64 {
 // Read reads what Write wrote at the time sent. The request then points into the message.
 func (r *Request) Read(in *wire.Reader, sent int64) {
 	flags := in.Uint()
-	*r = Request{Op: Op(flags % flagForce), Force: flags&flagForce != 0, Bound: flags&flagBound != 0,
-		Key: in.View(), N: natural(in)}
+	*r = Request{Op: Op(flags % opLimit), Force: flags&flagForce != 0, Bound: flags&flagBound != 0}
+	r.Key = in.View()
+	r.N = natural(in)
 	if flags&flagCredit != 0 {
 		r.Credit = Credit{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),
 			Counted: natural(in), Want: natural(in)}
@@ -247,10 +251,15 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 // Read reads what Write wrote. Bad bytes give the status Unknown.
 func (d *Decision) Read(in *wire.Reader, op Op) {
 	head := in.Uint()
-	*d = Decision{Status: Status(head >> statusShift), Recall: head&flagRecall != 0,
-		Unconfirmed: head&flagUnconfirmed != 0,
-		Free:        in.Int(), Used: in.Int(), Granted: natural(in),
-		Wait: time.Duration(natural(in)), Next: time.Duration(natural(in)), ResetAfter: time.Duration(natural(in))}
+	*d = Decision{Status: Status(head >> statusShift)}
+	d.Recall = head&flagRecall != 0
+	d.Unconfirmed = head&flagUnconfirmed != 0
+	d.Free = in.Int()
+	d.Used = in.Int()
+	d.Granted = natural(in)
+	d.Wait = time.Duration(natural(in))
+	d.Next = time.Duration(natural(in))
+	d.ResetAfter = time.Duration(natural(in))
 	if op == Peek {
 		d.Plan = in.String()
 		d.Burst = in.Int()

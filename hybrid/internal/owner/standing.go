@@ -25,14 +25,14 @@ type receipt struct {
 // maxIdle bounds key.idle. Only a fault makes uses later than that.
 const maxIdle = int64(time.Second)
 
-// unseen returns the tokens of a request's uses that the record does not have.
+// unseen returns how many of the tokens that a request reports are not counted in the record yet.
 func (k *key) unseen(r *Request) int64 {
 	u := &r.Uses
 	counted := u.Confirmed
 	for _, x := range k.receipts {
 		switch {
-		case x.holder != r.From:
-		case x.account > u.Account: // the request is a straggler
+		case x.holder != r.From: // the receipt of another node
+		case x.account > u.Account: // the request is older than the receipt
 			return 0
 		case x.account == u.Account:
 			counted = max(counted, x.total)
@@ -98,8 +98,8 @@ func (k *key) hasStanding() bool {
 	return list != nil && k.policy.Allowance(list.Nodes()) > 0
 }
 
-// keepBack sets k.kept. A request that needs these tokens puts the key on the list of near keys. It gets the tokens
-// when all nodes have heard of that and have reported their uses. keepBack says whether the request must wait for it.
+// keepBack sets k.kept, the tokens that are reserved for standing credit. A request that needs them puts the key on the
+// list of near keys. The request must wait until all nodes have heard of that, and have reported their uses.
 func (k *key) keepBack(r *Request) (wait bool) {
 	if !k.hasStanding() {
 		return false
@@ -132,7 +132,7 @@ func (k *key) needsAllUses(r *Request) bool {
 	return k.fillsUp(r)
 }
 
-// fillsUp says that a request gives back more than the owner has counted. It is meant for unreported uses too.
+// fillsUp says that a request gives back more than the owner has counted. So it also gives back unreported uses.
 func (k *key) fillsUp(r *Request) bool {
 	if r.Op == Refund && r.At == 0 {
 		return r.N > k.policy.Rule.Limit()-k.remaining()
@@ -146,7 +146,8 @@ func (k *key) listIfNear(limit string, hash uint64) (isNear bool) {
 		return false
 	}
 	cfg, rule := &k.owner.cfg, k.policy.Rule
-	until := k.after(rule.Wait(k.withCreditSpent(), k.now, rule.Limit()-rule.Limit()/4))
+	threeQuarters := rule.Limit() - rule.Limit()/4
+	until := k.after(rule.Wait(k.withCreditSpent(), k.now, threeQuarters))
 	if k.outstanding() > 0 {
 		until += 2 * cfg.CreditTTL // granted credit may be spent later
 	}
@@ -174,28 +175,28 @@ type survey struct {
 
 type recordName struct{ table, key string }
 
-// Survey completes the list of near keys after a restart. It stops when it has looked at about most records, and then
-// returns true. It returns false when it is done, or waits for a partition or a holder.
+// Survey completes the list of near keys after a restart. It returns true when it has used up its budget, which is
+// a number of records. It returns false when it is done, or waits for a partition or a holder.
 // Call it from one goroutine at a time, and send the list's recalls afterwards.
-func (o *Owner) Survey(now int64, most int) (more bool) {
+func (o *Owner) Survey(now int64, budget int) (more bool) {
 	list, s := o.cfg.Near, &o.survey
 	if list.Complete() {
 		return false
 	}
 	start, table := list.Start()
-	step := max(1, most/8)
+	step := max(1, budget/8)
 	if s.start != start {
 		*s = survey{start: start}
 	}
 	for s.next < len(o.cells.byPartition) {
-		if most <= 0 {
+		if budget <= 0 {
 			return true
 		}
 		looked, done := o.surveyPartition(now, table, s.next, step)
 		if !done {
 			return false
 		}
-		most -= looked
+		budget -= looked
 		if len(s.rest) == 0 {
 			s.next++
 		}
@@ -221,12 +222,13 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, ste
 		o.survey.rest = nil
 		return 0, true
 	}
-	return o.surveyPart(now, p, step), true
+	return o.surveyRecords(now, p, step), true
 }
 
-// surveyPart looks at the next records of a partition. Callers of a throttle can put all keys into one,
-// each with a rule that must be parsed. Requests must not wait for all of that. A key that comes later lists itself.
-func (o *Owner) surveyPart(now int64, p *replica.Partition, step int) (looked int) {
+// surveyRecords looks at the next records of a partition. It works in steps, because requests wait for the lock.
+// Callers of a throttle can put all keys into one partition, each with a rule that must be parsed.
+// A key that is added between two steps lists itself.
+func (o *Owner) surveyRecords(now int64, p *replica.Partition, step int) (looked int) {
 	const parseWeight = 100 // parsing a rule takes about as long as so many records
 	s := &o.survey
 	look := func(r *replica.Record) {

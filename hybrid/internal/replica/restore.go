@@ -26,7 +26,7 @@ type restored struct {
 	sent      int  // bytes that the owner has
 	inFlight  bool // a fragment waits for its reply
 	retryAt   int64
-	wanted    bool // the owner has taken the last fragment
+	wanted    bool // the owner has accepted the previous fragment
 	refused   bool // the owner has no room
 	delivered bool // the owner has all fragments
 	resent    bool // a former owner has got it
@@ -59,7 +59,7 @@ func (s *Store) dropCopies(p *Partition, drop func(*restored) bool) {
 	s.copies.Add(int64(len(p.restored) - before))
 }
 
-// redirectCopies lets the copies of a partition begin their way anew, under a new table.
+// redirectCopies restarts the sending of copies under a new table, except for those that the same owner has got.
 func (p *Partition) redirectCopies(owner Member) {
 	for i, r := range p.restored {
 		if !r.delivered || owner != p.owner {
@@ -140,7 +140,10 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 }
 
 // The replies to a fragment of a copy, besides taken and notTaken.
-const nothingNew, noRoom = "\x01", "\x02"
+const (
+	nothingNew = "\x01"
+	noRoom     = "\x02"
+)
 
 // packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
 func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
@@ -149,7 +152,9 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 		size = bulkBytes
 	}
 	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
-	to, table, offset := p.owner.Name, p.table, r.sent
+	to := p.owner.Name
+	table := p.table
+	offset := r.sent
 	r.inFlight = true
 	s.copiesInFlight++
 	return func() {
@@ -171,6 +176,7 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 	}
 }
 
+// finishFragment takes in the reply to a fragment. The reply is empty if the call has failed.
 func (s *Store) finishFragment(r *restored, size int, reply string) {
 	now := s.cfg.Now()
 	defer s.cfg.Wake()

@@ -42,7 +42,7 @@ type Contents interface {
 	Expires(now int64, r *Record) int64
 	// Costly says that Expires would take far longer for this record than for most.
 	Costly(r *Record) bool
-	// Flush writes all that the records of a partition lack. Until the lock is released, the records are all there is.
+	// Flush writes the state that is kept outside the records into them. They stay complete until the lock is released.
 	Flush(p *Partition)
 	// Imported is told of each record that another member has changed in a partition for which this node decides.
 	Imported(now int64, r *Record)
@@ -78,7 +78,7 @@ type Store struct {
 	parts    []Partition
 	leaseEnd atomic.Int64
 	swept    atomic.Uint32 // the partition at which eviction goes on
-	copies   atomic.Int64  // in role.restored of all partitions
+	copies   atomic.Int64  // how many copies all partitions have in role.restored
 
 	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
 	table     TableID
@@ -130,7 +130,8 @@ func (s *Store) alone() bool { return s.cfg.Send == nil }
 // New keys end at the bound on memory. The margin is for their backups, and for partitions that move.
 func (s *Store) beyondBound(bytes int64) bool {
 	bound := s.cfg.Budget.MaxBytes()
-	return bytes-bound/4 > bound
+	margin := bound / 4
+	return bytes-margin > bound
 }
 
 // SetLease says until when this node may decide for the partitions that it owns.
@@ -182,22 +183,24 @@ func (s *Store) each(f func(p *Partition)) {
 	}
 }
 
-// Evict drops records that have expired. It stops when it has looked at about most records.
+// Evict drops records that have expired. It stops when it has looked at about maxRecords records.
 // due is when the next record expires, in the partitions that Evict has visited. It is later than now.
-func (s *Store) Evict(now int64, most int) (evicted int, due int64) {
-	return s.sweep(now, now, most, len(s.parts))
+func (s *Store) Evict(now int64, maxRecords int) (evicted int, due int64) {
+	return s.sweep(now, now, maxRecords, len(s.parts))
 }
 
 // EvictSome is Evict for the next few partitions, so that all have their turn within so many calls.
-func (s *Store) EvictSome(now, before int64, most, calls int) {
-	s.sweep(now, before, most, (len(s.parts)+calls-1)/calls)
+// It drops only records that have expired by the time before.
+func (s *Store) EvictSome(now, before int64, maxRecords, calls int) {
+	partitions := (len(s.parts) + calls - 1) / calls // rounded up
+	s.sweep(now, before, maxRecords, partitions)
 }
 
 // maxCostly bounds the costly records that one sweep checks. A caller can let all of them expire at once, in one
 // partition, and the tick must not wait for that.
 const maxCostly = 1000
 
-func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due int64) {
+func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted int, due int64) {
 	due = math.MaxInt64
 	costly := 0
 	check := func(r *Record) int64 {
@@ -210,13 +213,13 @@ func (s *Store) sweep(now, before int64, most, partitions int) (evicted int, due
 		return s.cfg.Contents.Expires(now, r)
 	}
 	at := s.swept.Load() // a concurrent sweep must not make this one skip partitions
-	for n := 0; n < partitions && most > 0; n++ {
+	for n := 0; n < partitions && maxRecords > 0; n++ {
 		at++
 		p, _ := s.Lock(int(at%uint32(len(s.parts))), now)
 		looked, gone := p.Sweep(before, check)
 		due = min(due, p.Earliest())
 		p.Unlock()
-		most -= looked
+		maxRecords -= looked
 		evicted += gone
 	}
 	s.swept.Store(at)

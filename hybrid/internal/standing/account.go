@@ -23,7 +23,7 @@ type Account struct {
 	ceiling    atomic.Int64 // the most that used may become: the confirmed tokens plus the allowance
 	refilledAt atomic.Int64 // see owner.Uses
 	windowEnd  atomic.Int64 // all unconfirmed uses lie in the window that ends then
-	takes      atomic.Int64 // that the statistics do not have
+	takes      atomic.Int64 // decisions that the statistics do not have yet
 	policy     *owner.Policy
 	key        string
 	link       *link
@@ -31,7 +31,7 @@ type Account struct {
 
 	// The owner's last word on the key. It serves only to describe decisions, so it need not change in one step.
 	free, fullAt atomic.Int64
-	heardUsed    atomic.Int64 // the part of used that free has
+	heardUsed    atomic.Int64 // the part of used that is subtracted from free already
 	heardAt      atomic.Int64 // 0: the key is taken to be full
 
 	onStack atomic.Bool // in Table.spent
@@ -161,7 +161,8 @@ func (a *Account) confirm(used int64) {
 	if used <= a.confirmed {
 		return
 	}
-	a.confirmed, a.unconfirmedSince = used, 0
+	a.confirmed = used
+	a.unconfirmedSince = 0
 	a.ceiling.Store(min(used+a.allowance, maxCeiling))
 	hasUnsent := a.total() > a.sent
 	if hasUnsent && a.unconfirmed() >= a.halfAllowance() {
@@ -180,7 +181,8 @@ func (a *Account) report(now int64) owner.Uses {
 
 // count brings the statistics up to date.
 func (a *Account) count() {
-	takes, total := a.takes.Swap(0), a.total()
+	takes := a.takes.Swap(0)
+	total := a.total()
 	if takes > 0 || total > a.counted {
 		a.counter.Count(a.key, takes, total-a.counted, 0)
 		a.counted = total
