@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"log"
 	"log/slog"
 	"net/netip"
 	"sync"
@@ -74,7 +75,9 @@ type Cluster struct {
 	ready    atomic.Bool
 	counters counters
 
-	handlers       atomic.Int32  // handlers that run on their own goroutines
+	handlers atomic.Int32 // handlers that run on their own goroutines
+
+	// These channels wake a loop. "Room for one" is their capacity.
 	viewStale      chan struct{} // room for one: the view may have changed
 	search         chan struct{} // room for one: there may be an address to probe
 	progress       chan struct{} // room for one: a look-up or a probe has ended
@@ -88,18 +91,18 @@ type Cluster struct {
 	peers         map[uint64]*peer // by process: all others that memberlist sees alive
 	gone          map[uint64]*peer // former peers, kept in case they come back
 	lost          map[string]lostMember
-	forgotten     map[string]uint64       // processes, by name
+	forgotten     map[string]uint64       // by name: the process that an operator has told this node to forget
 	processes     map[string]*processInfo // by wire name
 	endpoints     map[netip.AddrPort]*endpoint
-	fastSearchAt  time.Time // see speedUpSearch
-	resolvingName bool      // a goroutine is finding out who holds our name
-	warned        map[string]time.Time
+	fastSearchAt  time.Time            // see speedUpSearch
+	resolvingName bool                 // a goroutine is finding out who holds our name
+	warned        map[string]time.Time // see warn
 
-	announce lock // held while memberlist gets new metadata
-	rekey    lock // held while the secrets change
-	choosing lock // held while the address is chosen
-	merging  lock // held while records enter the register
-	yielding atomic.Bool
+	announce lock        // held while memberlist gets new metadata
+	rekey    lock        // held while the secrets change
+	choosing lock        // held while the address is chosen
+	merging  lock        // held while records enter the register
+	yielding atomic.Bool // this node is about to stop for a cluster with another hash seed
 
 	life   sync.RWMutex // guards closed against spawn
 	closed bool
@@ -203,9 +206,18 @@ func (c *Cluster) create(ctx context.Context) error {
 	tr.Serve(process(c.inc))
 	c.logSmallBuffer()
 
+	if err := c.startMemberlist(logger); err != nil {
+		_ = tr.Shutdown()
+		return err
+	}
+	return nil
+}
+
+// startMemberlist starts memberlist on the open transport.
+func (c *Cluster) startMemberlist(logger *log.Logger) (err error) {
 	m := c.cfg.memberlistConfig()
 	m.Name = c.wire
-	m.Transport = tr
+	m.Transport = c.transport
 	m.BindAddr, m.BindPort = c.Addr().Addr().String(), int(c.Addr().Port())
 	m.AdvertiseAddr, m.AdvertisePort = m.BindAddr, m.BindPort
 	m.Logger = logger
@@ -216,7 +228,6 @@ func (c *Cluster) create(ctx context.Context) error {
 	m.Merge = d
 	if len(c.cfg.Secrets) > 0 {
 		if m.Keyring, err = memberlist.NewKeyring(c.cfg.Secrets, c.cfg.Secrets[0]); err != nil {
-			_ = tr.Shutdown()
 			return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
 		}
 		c.keyring = m.Keyring
@@ -224,7 +235,6 @@ func (c *Cluster) create(ctx context.Context) error {
 	c.space = c.cfg.PacketSize - c.sealer.HeaderSize() - c.sealer.TrailerSize() - headerOverhead
 	c.pingTimeout = m.ProbeTimeout
 	if c.ml, err = memberlist.Create(m); err != nil {
-		_ = tr.Shutdown()
 		return fmt.Errorf("jatah: %w", err)
 	}
 	return nil

@@ -60,7 +60,9 @@ func (c *Cluster) sendControlAll(ctx context.Context, all []*peer, m control) er
 	var wg sync.WaitGroup
 	for i, p := range all {
 		wg.Go(func() {
-			if _, err := c.sendControl(ctx, p, m); err != nil && c.snap.Load().byName[p.name] == p {
+			_, err := c.sendControl(ctx, p, m)
+			isMember := c.snap.Load().byName[p.name] == p
+			if err != nil && isMember {
 				errs[i] = err
 			}
 		})

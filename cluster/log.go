@@ -22,9 +22,10 @@ type logBridge struct {
 	seen map[string]*repeats
 }
 
+// repeats says when a class of lines was last logged, and how many lines were left out since.
 type repeats struct {
-	at   time.Time
-	more int
+	at         time.Time
+	suppressed int
 }
 
 func newLogBridge(to *slog.Logger) *log.Logger {
@@ -37,16 +38,16 @@ func (l *logBridge) Write(b []byte) (int, error) {
 	if !l.to.Enabled(context.Background(), level) {
 		return len(b), nil
 	}
-	more := 0
+	suppressed := 0
 	if level > slog.LevelDebug {
 		var ok bool
-		more, ok = l.allow(lineClass(text), time.Now())
+		suppressed, ok = l.allow(lineClass(text), time.Now())
 		if !ok {
 			return len(b), nil
 		}
 	}
-	if more > 0 {
-		l.to.Log(context.Background(), level, text, "like_it_since", more)
+	if suppressed > 0 {
+		l.to.Log(context.Background(), level, text, "like_it_since", suppressed)
 	} else {
 		l.to.Log(context.Background(), level, text)
 	}
@@ -54,7 +55,7 @@ func (l *logBridge) Write(b []byte) (int, error) {
 }
 
 // allow says whether a line of this class may be logged now, and how many were kept back.
-func (l *logBridge) allow(class string, now time.Time) (more int, ok bool) {
+func (l *logBridge) allow(class string, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.seen[class]
@@ -66,12 +67,12 @@ func (l *logBridge) allow(class string, now time.Time) (more int, ok bool) {
 		l.seen[class] = &repeats{at: now}
 		return 0, true
 	case now.Sub(r.at) < quietFor:
-		r.more++
+		r.suppressed++
 		return 0, false
 	}
-	more = r.more
+	suppressed = r.suppressed
 	*r = repeats{at: now}
-	return more, true
+	return suppressed, true
 }
 
 // expected lists prefixes of memberlist's warnings that are normal during a restart, a leave or a partition. They

@@ -59,7 +59,7 @@ func (c *Cluster) lookupLoop(l *lookup) {
 			c.spawn(func() { c.lookUp(l) })
 		}
 		if l.addr.IsValid() {
-			pause = lookupEvery // only the host's families can change
+			pause = lookupEvery // the entry is an address, so only the host's IP families can change
 		}
 		if !c.sleep(pause) {
 			return
@@ -71,7 +71,8 @@ func (c *Cluster) lookupLoop(l *lookup) {
 func (c *Cluster) lookUp(l *lookup) {
 	began := time.Now()
 	addrs, err := l.resolve(c.ctx, c.cfg.Resolver)
-	if len(addrs) > 0 && !l.addr.IsValid() && c.choosesAddress() {
+	isName := !l.addr.IsValid()
+	if len(addrs) > 0 && isName && c.choosesAddress() {
 		c.checkAddress(addrs)
 	}
 	usable := c.usable(addrs)
@@ -95,16 +96,23 @@ func (c *Cluster) lookUp(l *lookup) {
 		c.counters.lookupErrors.Add(1)
 		c.warn("lookup "+l.text, "cluster: looking up seeds", "join", l.text, "error", err)
 	} else {
-		if len(l.addrs) == 0 && len(addrs) > 0 {
-			c.speedUpSearch()
-			if len(usable) == 0 {
-				c.log.Warn("cluster: a seed is left out: this node does not use its IP version", "join", l.text)
-			}
-		}
-		l.addrs, l.usable = addrs, usable
+		c.setAddrs(l, addrs, usable)
 	}
 	c.refreshView()
 	wake(c.progress)
+}
+
+// setAddrs records the addresses of a successful look-up. Called with mu held.
+func (c *Cluster) setAddrs(l *lookup, addrs, usable []netip.AddrPort) {
+	appeared := len(l.addrs) == 0 && len(addrs) > 0
+	if appeared {
+		c.speedUpSearch()
+		if len(usable) == 0 {
+			c.log.Warn("cluster: a seed is left out: this node does not use its IP version", "join", l.text)
+		}
+	}
+	l.addrs = addrs
+	l.usable = usable
 }
 
 // usable picks one family from the addresses of a name, so that a host with IPv4 and IPv6 counts once. It prefers the
@@ -112,7 +120,8 @@ func (c *Cluster) lookUp(l *lookup) {
 func (c *Cluster) usable(addrs []netip.AddrPort) []netip.AddrPort {
 	four := c.Addr().Addr().Is4()
 	own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return a.Addr().Is4() != four })
-	if len(own) > 0 || len(addrs) == 0 || c.bind != netip.IPv6Unspecified() {
+	dualStack := c.bind == netip.IPv6Unspecified()
+	if len(own) > 0 || len(addrs) == 0 || !dualStack {
 		return own
 	}
 	if addrs[0].Addr().IsLoopback() || hasFamily(c.cfg.host, !four) {

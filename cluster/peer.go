@@ -14,7 +14,7 @@ import (
 // peer is another process that memberlist sees alive, member or not.
 type peer struct {
 	name string
-	wire string
+	wire string          // its name in memberlist
 	node memberlist.Node // a copy: memberlist changes its own under its lock
 	dest memberlist.Address
 
@@ -22,7 +22,7 @@ type peer struct {
 	*processInfo
 
 	inc         Incarnation
-	firstResend time.Duration
+	firstResend time.Duration // the wait before a request is first repeated
 	heard       atomic.Uint64 // packets taken in, without streams
 	urgent      atomic.Int32  // streams of SendUrgent under way
 	out         *batcher
@@ -161,7 +161,7 @@ func (p *peer) update(m meta) {
 // keepGone remembers a process that memberlist has dropped. The process may return after a partition, and its repeated
 // requests must not run twice. Called with mu held.
 func (c *Cluster) keepGone(p *peer) {
-	for proc := range c.gone {
+	for proc := range c.gone { // make room: any entry may go
 		if len(c.gone) < maxLost {
 			break
 		}

@@ -129,8 +129,8 @@ func (r *Register) prepare(w *record) error {
 	return nil
 }
 
-// room returns ErrFull if a record would make the register exceed the bounds. Called with mu held.
-func (r *Register) room(w *record, names, size int) error {
+// checkRoom returns ErrFull if a record would make the register exceed the bounds. Called with mu held.
+func (r *Register) checkRoom(w *record, names, size int) error {
 	was := r.records[w.Name]
 	addsName := w.live() && !was.live()
 	growth := len(w.Value)
@@ -148,7 +148,7 @@ func (r *Register) room(w *record, names, size int) error {
 
 // store replaces the record of a name, unless the register would grow beyond the bounds. Called with mu held.
 func (r *Register) store(w *record, names, size int) error {
-	if err := r.room(w, names, size); err != nil {
+	if err := r.checkRoom(w, names, size); err != nil {
 		return err
 	}
 	if was := r.records[w.Name]; was != nil {
@@ -263,7 +263,7 @@ func (r *Register) Preview(name string, value []byte) ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w := &record{Name: name, Value: value, Gone: value == nil}
-	if err := cmp.Or(r.prepare(w), r.room(w, MaxNames, maxValues)); err != nil {
+	if err := cmp.Or(r.prepare(w), r.checkRoom(w, MaxNames, maxValues)); err != nil {
 		return nil, err
 	}
 	return r.encode(w), nil // Restore keeps the newer one of two records
@@ -276,7 +276,7 @@ func (r *Register) encode(extra ...*record) []byte {
 	out.Grow(r.bytes + 48*len(r.records))
 	out.Array(len(all))
 	for _, w := range all {
-		out.Array(5)
+		out.Array(5) // the fields of a record
 		out.String(w.Name)
 		out.Uint(w.Version)
 		out.Uint(w.Origin)

@@ -16,10 +16,10 @@ type replyCache struct {
 type replySlot struct {
 	id     uint64
 	answer *message // nil while the handler runs, and when the caller needs it no more
-	sweeps int      // since the request came
+	sweeps int      // calls of sweep since the request came
 }
 
-// slot is called with mu held.
+// slot returns the slot of a request, and makes it if needed. Called with mu held.
 func (s *replyCache) slot(id uint64) *replySlot {
 	for len(s.slots) <= int(id%maxSlots) {
 		s.slots = append(s.slots, replySlot{})

@@ -79,7 +79,8 @@ func New(label string, secrets [][]byte) (*Sealer, error) {
 func (s *Sealer) SetSecrets(secrets [][]byte) error {
 	before := s.secrets.Load()
 	s.secrets.Store(&secrets)
-	if before != nil && len(secrets) > 0 && bytes.Equal((*before)[0], secrets[0]) {
+	sameSendingSecret := before != nil && len(secrets) > 0 && bytes.Equal((*before)[0], secrets[0])
+	if sameSendingSecret {
 		return nil
 	}
 	return s.renew()

@@ -27,10 +27,10 @@ type receiveQueue struct {
 	busy       bool     // a goroutine is in handle, or between two of its calls
 	handedOver bool     // another goroutine has taken over the reading
 	queue      [][]byte // datagrams that wait for the handler
-	bytes      int
+	bytes      int      // in queue
 
 	watchdog *time.Timer
-	watching bool
+	watching bool // the watchdog is armed
 	closed   bool
 }
 
@@ -56,14 +56,14 @@ func (in *receiveQueue) deliver(b []byte) bool {
 		}
 		b = in.pop()
 	}
-	stays := !in.handedOver
+	keepsReading := !in.handedOver
 	in.busy = false
 	in.handedOver = false
 	in.mu.Unlock()
-	return stays
+	return keepsReading
 }
 
-// push is called with mu held.
+// push queues a copy of a datagram, or drops the datagram if the queue is full. Called with mu held.
 func (in *receiveQueue) push(b []byte) {
 	if in.bytes+len(b) > maxQueuedInput {
 		in.drop()
