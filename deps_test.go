@@ -31,6 +31,9 @@ const public = ". inspect"
 // middlewareHelpers are the packages that the middleware may use beside the public API.
 const middlewareHelpers = "middleware/clientip internal/web/... internal/spelling"
 
+// testNode starts nodes for tests. It is the only package that may need package testing.
+const testNode = "internal/testkit/testnode"
+
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
@@ -105,6 +108,7 @@ var layers = []struct{ pkg, may string }{
 	{"cmd/...", "internal/cli"},
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
+	{testNode, ". cluster/simnet"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
 	{"examples/choosing", "bucket"},
@@ -212,7 +216,7 @@ func TestImportsGoOneWay(t *testing.T) {
 		if matches(withoutIO, name) && slices.Contains(p.Deps, "net") {
 			t.Errorf("%q needs package net, but must do no I/O", name)
 		}
-		if slices.Contains(p.Deps, "testing") {
+		if name != testNode && slices.Contains(p.Deps, "testing") {
 			t.Errorf("%q needs package testing, which does not belong in a program", name)
 		}
 	}

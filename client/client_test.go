@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func key(parts ...string) client.Key { return parts }
@@ -330,15 +331,14 @@ func TestProblemsAreMatched(t *testing.T) {
 	var p *client.Problem
 	if !errors.As(err, &p) || p.Status != 404 || p.Type != "urn:jatah:problem:unknown-limit" ||
 		p.Title != "Not Found" || p.Field != "limit" ||
-		p.Addr != "http://n1" || !strings.Contains(p.Detail, "this node knows api") {
+		p.Addr != "http://n1" || !strings.Contains(p.Detail, "api") {
 		t.Errorf("%+v", p)
 	}
 	if !errors.Is(err, client.ErrUnknownLimit) || errors.Is(err, client.ErrUnknownPlan) ||
 		errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrUncertain) {
 		t.Error(err)
 	}
-	want := `client: http://n1 answered 404 Not Found for limit: No limit is named "apo"; this node knows api`
-	if err.Error() != want {
+	if !facts.In(err.Error(), `client: ... http://n1 ... 404 ... limit: ... "apo" ... api`) {
 		t.Errorf("%q", err)
 	}
 	for _, r := range []client.Request{

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // lab is a network in memory, so that tests with waits run in synctest bubbles.
@@ -121,17 +122,7 @@ func (l *lab) client(cfg client.Config, hosts ...string) *client.Client {
 // node is a real node, alone.
 func node(t testing.TB, limits ...jatah.Limit) *jatah.Node {
 	t.Helper()
-	n, err := jatah.Start(t.Context(), jatah.Config{Node: "n1", Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.Close() })
-	for _, l := range limits {
-		if _, err := n.Limit(l); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return n
+	return testnode.Start(t, jatah.Config{Node: "n1"}, limits...)
 }
 
 func api(n *jatah.Node) http.Handler {

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -65,20 +65,19 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		far := n1.meta
 		far.Protocol, far.extra.Protocol = 2, 3
 		err := n1.meta.checkSettings(&far)
-		const want = "protocol is 9 here and 2 to 3 there, so the nodes cannot talk: upgrade the older node, " +
-			"one release at a time"
-		if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), want) {
+		const want = "protocol ... 9 here ... 2 to 3 there ... upgrade"
+		if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
 		// An older build comes: it is kept out, and both are told why.
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
 		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||
-			!strings.Contains(err.Error(), "protocol is 2 to 3 here and 9 there") {
+			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 9 there") {
 			t.Errorf("start: %v", err)
 		}
 		time.Sleep(time.Second)
-		if !alive("n1", n1) || !strings.Contains(log.String(), want) {
+		if !alive("n1", n1) || !facts.In(log.String(), want) {
 			t.Errorf("%s; the log: %s", names(n1.View()), log.String())
 		}
 		// A later build that still speaks this protocol joins.

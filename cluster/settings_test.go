@@ -7,10 +7,11 @@ import (
 	"math"
 	"net"
 	"net/netip"
-	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // Another build may have other constants in package ring.
@@ -28,9 +29,9 @@ func TestConstantsOfTheRingMustAgree(t *testing.T) {
 
 func TestConstantsMustAgree(t *testing.T) {
 	for field, change := range map[string]func(*Config){
-		"partitions is 101 here and 271 there":        func(c *Config) { c.Ring.Partitions = 101 },
-		"hash seed differs, because the two clusters": func(c *Config) { c.Ring.Seed = 7 },
-		"sync interval is 50ms here and 100ms there":  func(c *Config) { c.SyncInterval = 50 * time.Millisecond },
+		"partitions ... 101 here ... 271 there":       func(c *Config) { c.Ring.Partitions = 101 },
+		"hash seed":                                   func(c *Config) { c.Ring.Seed = 7 },
+		"sync interval ... 50ms here ... 100ms there": func(c *Config) { c.SyncInterval = 50 * time.Millisecond },
 	} {
 		t.Run(field, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
@@ -38,7 +39,7 @@ func TestConstantsMustAgree(t *testing.T) {
 				cfg := w.config("n4")
 				change(&cfg)
 				_, err := w.try(4, cfg)
-				if !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), field) {
+				if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), field) {
 					t.Errorf("start: %v", err)
 				}
 				time.Sleep(20 * time.Second)

@@ -4,9 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -18,17 +16,12 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-var quiet = slog.New(slog.DiscardHandler)
 
 func lone(t *testing.T, limits ...jatah.Limit) (*jatah.Node, *Handler) {
 	t.Helper()
-	n, err := jatah.Start(t.Context(), jatah.Config{Node: "n1", Version: "v1", Logger: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.Close() })
+	n := testnode.Start(t, jatah.Config{Node: "n1", Version: "v1"})
 	if err := n.SetLimits(limits...); err != nil {
 		t.Fatal(err)
 	}
@@ -251,31 +244,7 @@ func TestStreamsAreBounded(t *testing.T) {
 func TestStreamOfACluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sim := simnet.New(7)
-		defer time.Sleep(10 * time.Second) // Probes of the dead node must time out.
-		var nodes []*jatah.Node
-		var seeds []string
-		for i := range 3 {
-			addr := fmt.Sprintf("10.0.0.%d:7946", i+1)
-			tr, err := sim.Transport(addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			n, err := jatah.Open(t.Context(),
-				jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr, Join: seeds, Expect: 3, Logger: quiet})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer n.Close()
-			if err := n.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Split}); err != nil {
-				t.Fatal(err)
-			}
-			nodes, seeds = append(nodes, n), append(seeds, addr)
-		}
-		for _, n := range nodes {
-			if err := n.WaitReady(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
+		nodes := testnode.Cluster(t, sim, 3, jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Split})
 		h := New(nodes[0])
 		defer h.Close()
 		r, end := watch(t, h, "?scope=cluster")
@@ -301,7 +270,7 @@ func TestStreamOfACluster(t *testing.T) {
 				t.Errorf("%+v", m)
 			}
 		}
-		sim.Crash(seeds[2])
+		sim.Crash(testnode.Addr(3))
 		for range 5 {
 			r.next("frame", &f)
 		}

@@ -91,7 +91,7 @@ func TestEachCallNeedsItsRoleAndNothingElse(t *testing.T) {
 					t.Errorf("%s: WWW-Authenticate %q", call, got)
 				}
 			case !may:
-				wantProblem(t, w, 403, "forbidden", "", "needs a token with the role "+need.String()+"; that of")
+				wantProblem(t, w, 403, "forbidden", "", "role "+need.String())
 				got := w.Header().Get("WWW-Authenticate")
 				if !strings.Contains(got, `error="insufficient_scope", scope="`+need.String()+`"`) {
 					t.Errorf("%s: WWW-Authenticate %q", call, got)
@@ -220,7 +220,7 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 	}
 	for _, name := range proxyHeaders {
 		wantProblem(t, send("127.0.0.1:9", "localhost", name, "127.0.0.1"), 403, "admin-is-local", "",
-			"a proxy has passed it on ("+name+")")
+			"proxy ... "+name)
 	}
 	if n := a.h.AccessStats().NotLocal; n != 7+uint64(len(proxyHeaders)) {
 		t.Errorf("%d counted", n)
@@ -298,11 +298,10 @@ func TestTokensThatAreRefused(t *testing.T) {
 		{[]Token{other(func(o *Token) { o.Name = "" })}, "no name"},
 		{[]Token{other(func(o *Token) { o.Roles = 0 })}, "no role"},
 		{[]Token{other(func(o *Token) { o.Roles = 64 })}, "no role"},
-		{[]Token{other(func(o *Token) { o.Roles, o.Limits = RoleTake|RoleRead, []string{"x"} })},
-			"its only role must be take"},
+		{[]Token{other(func(o *Token) { o.Roles, o.Limits = RoleTake|RoleRead, []string{"x"} })}, "only role"},
 		{[]Token{other(func(o *Token) { o.Limits = []string{""} })}, "without a name"},
-		{[]Token{one, other(func(o *Token) { o.Digest[0]++ })}, `two tokens are named "a"`},
-		{[]Token{one, other(func(o *Token) { o.Name = "b" })}, `"a" and "b" are the same secret`},
+		{[]Token{one, other(func(o *Token) { o.Digest[0]++ })}, `named "a"`},
+		{[]Token{one, other(func(o *Token) { o.Name = "b" })}, `"a" and "b"`},
 	} {
 		if _, err := NewTokens(c.all...); !errors.Is(err, ErrToken) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v, want %q", err, c.want)

@@ -2,16 +2,18 @@ package httpapi
 
 import (
 	"encoding/json"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
@@ -24,19 +26,9 @@ type api struct {
 
 func newAPI(t testing.TB, cfg Config, limits ...jatah.Limit) *api {
 	t.Helper()
-	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	for _, l := range limits {
-		if _, err := node.Limit(l); err != nil {
-			t.Fatal(err)
-		}
-	}
+	node := testnode.Start(t, jatah.Config{}, limits...)
 	if cfg.Logger == nil {
-		cfg.Logger = quiet
+		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	if cfg.Access == (Access{}) { // who may call is not what most tests are about
 		cfg.Access.InsecureAdmin = true
@@ -75,8 +67,8 @@ func (a *api) remaining(limit, key string) int64 {
 	return got.Remaining
 }
 
-// wantProblem checks that an answer is a problem, in full and of a kind.
-func wantProblem(t testing.TB, w *httptest.ResponseRecorder, status int, slug, field, sentence string) {
+// wantProblem checks that an answer is a problem, in full and of a kind. states lists the facts of its detail.
+func wantProblem(t testing.TB, w *httptest.ResponseRecorder, status int, slug, field, states string) {
 	t.Helper()
 	if w.Code != status {
 		t.Errorf("status %d, want %d: %s", w.Code, status, w.Body)
@@ -87,10 +79,10 @@ func wantProblem(t testing.TB, w *httptest.ResponseRecorder, status int, slug, f
 	if got, want := w.Header().Get("Content-Length"), strconv.Itoa(w.Body.Len()); got != want {
 		t.Errorf("Content-Length %q, want %s", got, want)
 	}
-	checkProblem(t, w.Body.Bytes(), status, slug, field, sentence)
+	checkProblem(t, w.Body.Bytes(), status, slug, field, states)
 }
 
-func checkProblem(t testing.TB, body []byte, status int, slug, field, sentence string) {
+func checkProblem(t testing.TB, body []byte, status int, slug, field, states string) {
 	t.Helper()
 	var p struct {
 		Type, Title, Detail, Field string
@@ -104,8 +96,8 @@ func checkProblem(t testing.TB, body []byte, status int, slug, field, sentence s
 	if p.Type != problems.Type+slug || p.Status != status || p.Title != http.StatusText(status) || p.Field != field {
 		t.Errorf("got %+v, want type %s, status %d, field %q", p, slug, status, field)
 	}
-	if !strings.Contains(p.Detail, sentence) {
-		t.Errorf("detail %q, want it to say %q", p.Detail, sentence)
+	if !facts.In(p.Detail, states) {
+		t.Errorf("detail %q, want it to state %q", p.Detail, states)
 	}
 }
 
@@ -115,4 +107,22 @@ func perSecond(name string, n, burst int64) jatah.Limit {
 
 func perMinute(name string, n, burst int64) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: jatah.Per(n, time.Minute), Burst: burst}
+}
+
+// prose matches the fields of an answer that are sentences for people.
+var prose = regexp.MustCompile(`"(reason|detail)":"((?:[^"\\]|\\.)*)"`)
+
+// bodyMatches compares two JSON bodies byte for byte, except for their sentences. In place of a sentence, want has the
+// facts that the sentence must state: see [facts.In].
+func bodyMatches(got, want string) bool {
+	if prose.ReplaceAllString(got, `"$1":""`) != prose.ReplaceAllString(want, `"$1":""`) {
+		return false
+	}
+	sentences := prose.FindAllStringSubmatch(got, -1)
+	for i, wanted := range prose.FindAllStringSubmatch(want, -1) {
+		if !facts.In(sentences[i][2], wanted[2]) {
+			return false
+		}
+	}
+	return true
 }

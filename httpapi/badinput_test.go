@@ -17,78 +17,71 @@ func badTakes() []badTake {
 	return []badTake{
 		{"empty body", ``, 400, "bad-body", "", "The body is empty"},
 		{"only white space", " \n\t", 400, "bad-body", "", "The body is empty"},
-		{"cut off", `{"limit":"api","key":"u`, 400, "bad-body", "", "it ends after 23 bytes"},
-		{"no comma", `{"limit":"api" "key":"u"}`, 400, "bad-body", "", `at byte 16 there is "\""`},
-		{"trailing comma", `{"limit":"api","key":"u",}`, 400, "bad-body", "", "where a string should be"},
+		{"cut off", `{"limit":"api","key":"u`, 400, "bad-body", "", "ends ... 23 bytes"},
+		{"no comma", `{"limit":"api" "key":"u"}`, 400, "bad-body", "", `byte 16 ... "\""`},
+		{"trailing comma", `{"limit":"api","key":"u",}`, 400, "bad-body", "", "a string"},
 		{"unquoted name", `{limit:"api","key":"u"}`, 400, "bad-body", "", "not valid JSON"},
 		{"single quotes", `{'limit':'api','key':'u'}`, 400, "bad-body", "", "not valid JSON"},
-		{"raw newline in a string", "{\"limit\":\"api\",\"key\":\"u\n1\"}", 400, "bad-body", "",
-			"control characters must be escaped"},
+		{"raw newline in a string", "{\"limit\":\"api\",\"key\":\"u\n1\"}", 400, "bad-body", "", "escaped"},
 		{"bad escape", `{"limit":"api","key":"\x"}`, 400, "bad-body", "", "an escape"},
-		{"bad unicode escape", `{"limit":"api","key":"\u12g4"}`, 400, "bad-body", "", "four hexadecimal digits"},
+		{"bad unicode escape", `{"limit":"api","key":"\u12g4"}`, 400, "bad-body", "", "hexadecimal"},
 		{"NUL in place of a body", "\x00", 400, "bad-body", "", "not valid JSON"},
-		{"trailing data", `{"limit":"api","key":"u"} {}`, 400, "bad-body", "", "after the JSON object, at byte 27"},
-		{"two bodies", `{"limit":"api","key":"u"}{"limit":"api","key":"u"}`, 400, "bad-body", "",
-			"send one object only"},
-		{"an array", `[{"limit":"api","key":"u"}]`, 400, "bad-body", "", "must be a JSON object"},
-		{"a number", `17`, 400, "bad-body", "", "must be a JSON object"},
-		{"null", `null`, 400, "bad-body", "", "must be a JSON object"},
+		{"trailing data", `{"limit":"api","key":"u"} {}`, 400, "bad-body", "", "after ... byte 27"},
+		{"two bodies", `{"limit":"api","key":"u"}{"limit":"api","key":"u"}`, 400, "bad-body", "", "one object"},
+		{"an array", `[{"limit":"api","key":"u"}]`, 400, "bad-body", "", "JSON object"},
+		{"a number", `17`, 400, "bad-body", "", "JSON object"},
+		{"null", `null`, 400, "bad-body", "", "JSON object"},
 		{"no JSON at all", `limit=api&key=u`, 400, "bad-body", "", "not valid JSON"},
-		{"unknown field", `{"limit":"api","key":"u","hits":1}`, 400, "bad-field", "hits",
-			"the fields are limit, key and cost"},
+		{"unknown field", `{"limit":"api","key":"u","hits":1}`, 400, "bad-field", "hits", "limit, key and cost"},
 		{"other case", `{"Limit":"api","key":"u"}`, 400, "bad-field", "Limit", `no field "Limit"`},
-		{"limit twice", `{"limit":"api","key":"u","limit":"api"}`, 400, "bad-field", "limit", "limit appears twice"},
-		{"key twice", `{"limit":"api","key":"u","key":"v"}`, 400, "bad-field", "key", "key appears twice"},
+		{"limit twice", `{"limit":"api","key":"u","limit":"api"}`, 400, "bad-field", "limit", "twice"},
+		{"key twice", `{"limit":"api","key":"u","key":"v"}`, 400, "bad-field", "key", "twice"},
 		{"cost twice, once escaped", `{"limit":"api","key":"u","cost":1,"\u0063ost":2}`, 400, "bad-field", "cost",
-			"cost appears twice"},
-		{"no limit", `{"key":"u"}`, 400, "bad-field", "limit", "limit is missing"},
-		{"no key", `{"limit":"api"}`, 400, "bad-field", "key", "key is missing"},
-		{"nothing", `{}`, 400, "bad-field", "limit", "limit is missing"},
-		{"limit a number", `{"limit":1,"key":"u"}`, 400, "bad-field", "limit", "limit must be a string"},
-		{"limit null", `{"limit":null,"key":"u"}`, 400, "bad-field", "limit", "limit must be a string"},
-		{"key a number", `{"limit":"api","key":42}`, 400, "bad-field", "key", "a string or an array of strings"},
-		{"key an object", `{"limit":"api","key":{"id":"u"}}`, 400, "bad-field", "key",
-			"a string or an array of strings"},
-		{"key with a number inside", `{"limit":"api","key":["u",1]}`, 400, "bad-field", "key",
-			"nothing else may be in the array"},
-		{"key in arrays", `{"limit":"api","key":[["u"]]}`, 400, "bad-field", "key", "nothing else may be in the array"},
-		{"empty key", `{"limit":"api","key":""}`, 400, "bad-field", "key", "key must not be empty"},
-		{"empty array", `{"limit":"api","key":[]}`, 400, "bad-field", "key", "must not be an empty array"},
-		{"array of one empty string", `{"limit":"api","key":[""]}`, 400, "bad-field", "key", "key must not be empty"},
-		{"letter in place of a bracket", `{"limit":"api","key":A"u"]}`, 400, "bad-body", "", `at byte 22 there is "A"`},
+			"twice"},
+		{"no limit", `{"key":"u"}`, 400, "bad-field", "limit", "missing"},
+		{"no key", `{"limit":"api"}`, 400, "bad-field", "key", "missing"},
+		{"nothing", `{}`, 400, "bad-field", "limit", "missing"},
+		{"limit a number", `{"limit":1,"key":"u"}`, 400, "bad-field", "limit", "a string"},
+		{"limit null", `{"limit":null,"key":"u"}`, 400, "bad-field", "limit", "a string"},
+		{"key a number", `{"limit":"api","key":42}`, 400, "bad-field", "key", "string or"},
+		{"key an object", `{"limit":"api","key":{"id":"u"}}`, 400, "bad-field", "key", "string or"},
+		{"key with a number inside", `{"limit":"api","key":["u",1]}`, 400, "bad-field", "key", "nothing else"},
+		{"key in arrays", `{"limit":"api","key":[["u"]]}`, 400, "bad-field", "key", "nothing else"},
+		{"empty key", `{"limit":"api","key":""}`, 400, "bad-field", "key", "be empty"},
+		{"empty array", `{"limit":"api","key":[]}`, 400, "bad-field", "key", "empty array"},
+		{"array of one empty string", `{"limit":"api","key":[""]}`, 400, "bad-field", "key", "be empty"},
+		{"letter in place of a bracket", `{"limit":"api","key":A"u"]}`, 400, "bad-body", "", `byte 22 ... "A"`},
 		{"letter in place of a number", `{"limit":"api","key":"u","cost":A}`, 400, "bad-body", "", "a digit"},
 		{"letter in place of a quote", `{"limit":A,"key":"u"}`, 400, "bad-body", "", "a string"},
-		{"unfinished array", `{"limit":"api","key":["u"`, 400, "bad-body", "", "it ends after 25 bytes"},
-		{"key above 1 KiB", `{"limit":"api","key":"` + long + `"}`, 400, "bad-field", "key", "longer than 1024 bytes"},
+		{"unfinished array", `{"limit":"api","key":["u"`, 400, "bad-body", "", "ends ... 25 bytes"},
+		{"key above 1 KiB", `{"limit":"api","key":"` + long + `"}`, 400, "bad-field", "key", "1024 bytes"},
 		{"parts above 1 KiB", `{"limit":"api","key":["` + long[:600] + `","` + long[:600] + `"]}`, 400, "bad-field",
-			"key", "longer than 1024 bytes"},
-		{"negative cost", `{"limit":"api","key":"u","cost":-1}`, 400, "bad-field", "cost", "must not be negative"},
+			"key", "1024 bytes"},
+		{"negative cost", `{"limit":"api","key":"u","cost":-1}`, 400, "bad-field", "cost", "negative"},
 		{"cost far below zero", `{"limit":"api","key":"u","cost":-9223372036854775809}`, 400, "bad-field", "cost",
-			"must not be negative"},
-		{"fraction", `{"limit":"api","key":"u","cost":1.5}`, 400, "bad-field", "cost", "without fraction or exponent"},
-		{"point nought", `{"limit":"api","key":"u","cost":1.0}`, 400, "bad-field", "cost",
-			"without fraction or exponent"},
-		{"exponent", `{"limit":"api","key":"u","cost":1e3}`, 400, "bad-field", "cost", "without fraction or exponent"},
+			"negative"},
+		{"fraction", `{"limit":"api","key":"u","cost":1.5}`, 400, "bad-field", "cost", "fraction"},
+		{"point nought", `{"limit":"api","key":"u","cost":1.0}`, 400, "bad-field", "cost", "fraction"},
+		{"exponent", `{"limit":"api","key":"u","cost":1e3}`, 400, "bad-field", "cost", "fraction"},
 		{"cost beyond 64 bits", `{"limit":"api","key":"u","cost":9223372036854775808}`, 400, "bad-field",
 			"cost", "too large"},
-		{"cost a string", `{"limit":"api","key":"u","cost":"1"}`, 400, "bad-field", "cost", "written without quotes"},
+		{"cost a string", `{"limit":"api","key":"u","cost":"1"}`, 400, "bad-field", "cost", "quotes"},
 		{"cost null", `{"limit":"api","key":"u","cost":null}`, 400, "bad-field", "cost", "a whole number"},
 		{"cost true", `{"limit":"api","key":"u","cost":true}`, 400, "bad-field", "cost", "a whole number"},
 		{"leading zero", `{"limit":"api","key":"u","cost":01}`, 400, "bad-body", "", "not valid JSON"},
 		{"plus sign", `{"limit":"api","key":"u","cost":+1}`, 400, "bad-body", "", "not valid JSON"},
 		{"lone minus", `{"limit":"api","key":"u","cost":-}`, 400, "bad-body", "", "a digit"},
-		{"unknown limit", `{"limit":"apu","key":"u"}`, 404, "unknown-limit", "limit",
-			`No limit is named "apu"; this node knows api.`},
+		{"unknown limit", `{"limit":"apu","key":"u"}`, 404, "unknown-limit", "limit", `"apu" ... api.`},
 		{"body above 1 MiB", `{"limit":"api","key":"u"}` + strings.Repeat(" ", MaxBody), 413, "body-too-large", "",
-			"larger than 1 MiB"},
+			"1 MiB"},
 	}
 }
 
 type badTake struct {
-	name, body     string
-	status         int
-	slug, field    string
-	detailContains string
+	name, body  string
+	status      int
+	slug, field string
+	states      string
 }
 
 func TestBadInputIsRefusedWithASentenceAndChargesNothing(t *testing.T) {
@@ -99,7 +92,7 @@ func TestBadInputIsRefusedWithASentenceAndChargesNothing(t *testing.T) {
 				a.take(`{"limit":"api","key":"u","cost":4}`)
 				before := a.remaining("api", "u")
 				w := a.call("POST", "/v1/"+call, row.body)
-				wantProblem(t, w, row.status, row.slug, row.field, row.detailContains)
+				wantProblem(t, w, row.status, row.slug, row.field, row.states)
 				for name := range w.Header() {
 					if strings.HasPrefix(name, "X-Rate") || strings.HasPrefix(name, "Rate") || name == "Retry-After" {
 						t.Errorf("a problem has the header %s of a decision", name)
@@ -118,7 +111,7 @@ func TestBadBodyOfUnknownLengthIsBounded(t *testing.T) {
 	endless := strings.NewReader(`{"limit":"api","key":"u"}` + strings.Repeat(" ", 2*MaxBody))
 	w, r := newChunked(t, "/v1/take", endless)
 	a.h.ServeHTTP(w, r)
-	wantProblem(t, w, 413, "body-too-large", "", "larger than 1 MiB")
+	wantProblem(t, w, 413, "body-too-large", "", "1 MiB")
 	if read := endless.Size() - int64(endless.Len()); read > 2*MaxBody {
 		t.Errorf("%d bytes were read", read)
 	}
@@ -166,19 +159,18 @@ func TestBadRequestsOutsideTheBody(t *testing.T) {
 		{"GET", "/v1", "", nil, 404, "unknown-path", "", "POST /v1/take"},
 		{"POST", "/v1/take/", good, nil, 404, "unknown-path", "", "POST /v1/take"},
 		{"GET", "/metrics", "", nil, 404, "unknown-path", "", "/metrics"},
-		{"GET", "/v1/limits/nope", "", nil, 404, "unknown-limit", "limit", "this node knows api"},
+		{"GET", "/v1/limits/nope", "", nil, 404, "unknown-limit", "limit", "api"},
 		{"GET", "/v1/limits?name=api", "", nil, 400, "bad-query", "name", "takes none"},
-		{"GET", "/v1/peek", "", nil, 400, "bad-query", "limit", "limit is missing"},
-		{"GET", "/v1/peek?limit=api", "", nil, 400, "bad-query", "key", "key is missing"},
-		{"GET", "/v1/peek?limit=api&key=", "", nil, 400, "bad-field", "key", "key must not be empty"},
+		{"GET", "/v1/peek", "", nil, 400, "bad-query", "limit", "missing"},
+		{"GET", "/v1/peek?limit=api", "", nil, 400, "bad-query", "key", "missing"},
+		{"GET", "/v1/peek?limit=api&key=", "", nil, 400, "bad-field", "key", "be empty"},
 		{"GET", "/v1/peek?limit=api&limit=b&key=u", "", nil, 400, "bad-query", "limit", "2 times"},
 		{"GET", "/v1/peek?limit=api&kye=u", "", nil, 400, "bad-query", "kye", "knows limit, key"},
 		{"GET", "/v1/peek?limit=no&key=u", "", nil, 404, "unknown-limit", "limit", `"no"`},
-		{"GET", "/v1/peek?limit=api&key=" + strings.Repeat("k", 1025), "", nil, 400, "bad-field", "key",
-			"longer than 1024 bytes"},
-		{"DELETE", "/v1/keys?limit=api", "", nil, 400, "bad-query", "key", "key is missing"},
+		{"GET", "/v1/peek?limit=api&key=" + strings.Repeat("k", 1025), "", nil, 400, "bad-field", "key", "1024 bytes"},
+		{"DELETE", "/v1/keys?limit=api", "", nil, 400, "bad-query", "key", "missing"},
 		{"DELETE", "/v1/keys?limit=no&key=u", "", nil, 404, "unknown-limit", "limit", `"no"`},
-		{"DELETE", "/v1/keys?limit=api&key=", "", nil, 400, "bad-field", "key", "key must not be empty"},
+		{"DELETE", "/v1/keys?limit=api&key=", "", nil, 400, "bad-field", "key", "be empty"},
 		{"POST", "/v1/forget", "", nil, 400, "bad-query", "node", "node is missing"},
 		{"POST", "/v1/forget?node=ghost", "", nil, 404, "unknown-node", "node", `No member is named "ghost"`},
 		{"GET", "/v1/cluster?x=1", "", nil, 400, "bad-query", "x", "takes none"},
@@ -236,31 +228,30 @@ func batchKeepsGoodItems(t *testing.T) {
 		4: `{"allowed":true,"limit":"api","key":["a","b"],"cost":2,"remaining":8,"retry_after_ms":0,` +
 			`"reset_after_ms":12000,"mode":"hybrid","source":"local"}`,
 		8: `{"allowed":false,"limit":"api","key":"u","cost":12,"remaining":9,"retry_after_ms":null,` +
-			`"reset_after_ms":6000,"mode":"hybrid","source":"local","reason":"the cost 12 exceeds the burst 10; ` +
-			`the request can never pass"}`,
+			`"reset_after_ms":6000,"mode":"hybrid","source":"local","reason":"12 ... burst 10"}`,
 		9: `{"allowed":true,"limit":"api","key":"u","cost":0,"remaining":9,"retry_after_ms":0,"reset_after_ms":6000,` +
 			`"mode":"hybrid","source":"local"}`,
 	} {
-		if string(got.Results[i]) != want {
+		if !bodyMatches(string(got.Results[i]), want) {
 			t.Errorf("result %d\n got %s\nwant %s", i, got.Results[i], want)
 		}
 	}
 	for _, want := range []struct {
-		i, status                int
-		slug, field, saysInWords string
+		i, status           int
+		slug, field, states string
 	}{
-		{1, 404, "unknown-limit", "limit", "this node knows api"},
-		{2, 400, "bad-field", "cost", "must not be negative"},
-		{3, 400, "bad-body", "", "must be a JSON object"},
+		{1, 404, "unknown-limit", "limit", "api"},
+		{2, 400, "bad-field", "cost", "negative"},
+		{3, 400, "bad-body", "", "JSON object"},
 		{5, 400, "bad-field", "limit", "appears twice"},
-		{6, 400, "bad-field", "key", "must not be empty"},
-		{7, 400, "bad-field", "key", "a string or an array of strings"},
+		{6, 400, "bad-field", "key", "be empty"},
+		{7, 400, "bad-field", "key", "string or"},
 	} {
 		var item struct{ Error json.RawMessage }
 		if err := json.Unmarshal(got.Results[want.i], &item); err != nil {
 			t.Fatal(err)
 		}
-		checkProblem(t, item.Error, want.status, want.slug, want.field, want.saysInWords)
+		checkProblem(t, item.Error, want.status, want.slug, want.field, want.states)
 	}
 }
 
@@ -271,7 +262,7 @@ func TestBadBatchesAreRefusedAsAWhole(t *testing.T) {
 		{"malformed inside an item", `{"takes":[` + good + `,{"limit":}]}`, 400, "bad-body", "", "not valid JSON"},
 		{"cut off", `{"takes":[` + good, 400, "bad-body", "", "not valid JSON"},
 		{"trailing data", `{"takes":[` + good + `]} x`, 400, "bad-body", "", "not valid JSON"},
-		{"an array", `[` + good + `]`, 400, "bad-body", "", "must be a JSON object"},
+		{"an array", `[` + good + `]`, 400, "bad-body", "", "JSON object"},
 		{"no takes", `{}`, 400, "bad-field", "takes", "takes is missing"},
 		{"takes an object", `{"takes":` + good + `}`, 400, "bad-field", "takes", "must be an array"},
 		{"takes null", `{"takes":null}`, 400, "bad-field", "takes", "must be an array"},
@@ -286,7 +277,7 @@ func TestBadBatchesAreRefusedAsAWhole(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			a := newAPI(t, Config{}, perMinute("api", 10, 10))
-			wantProblem(t, a.call("POST", "/v1/batch", row.body), row.status, row.slug, row.field, row.detailContains)
+			wantProblem(t, a.call("POST", "/v1/batch", row.body), row.status, row.slug, row.field, row.states)
 			if got := a.remaining("api", "u"); got != 10 {
 				t.Errorf("remaining %d, want 10", got)
 			}

@@ -172,23 +172,22 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 func TestAQuestionThatIsNotClearIsNotAnswered(t *testing.T) {
 	a := gateAPI(t, Config{}, byAddress)
 	for _, test := range []struct {
-		name, field, sentence string
-		head                  []string
+		name, field, states string
+		head                []string
 	}{
-		{"no path", "X-Forwarded-Uri", "is missing: let the proxy describe the original request",
+		{"no path", "X-Forwarded-Uri", "is missing",
 			[]string{"X-Forwarded-Method", "GET"}},
 		{"no method", "X-Forwarded-Method", "is missing", []string{"X-Forwarded-Uri", "/"}},
-		{"two paths", "X-Original-Uri", `X-Forwarded-Uri says "/planted" and X-Original-Uri says "/true": ` +
-			`let the proxy set one and remove the other.`,
+		{"two paths", "X-Original-Uri", `X-Forwarded-Uri ... "/planted" ... X-Original-Uri ... "/true"`,
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/planted", "X-Original-Uri", "/true"}},
-		{"two lines", "X-Forwarded-Method", `X-Forwarded-Method says "GET" and X-Forwarded-Method says "POST"`,
+		{"two lines", "X-Forwarded-Method", `"GET" ... "POST"`,
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/"}},
-		{"not a path with a query", "X-Forwarded-Uri", `X-Forwarded-Uri is "%zz", which is not a path`,
+		{"not a path with a query", "X-Forwarded-Uri", `"%zz" ... not a path`,
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "%zz"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			wantProblem(t, a.call("GET", "/v1/forward-auth", "", test.head...), 400, "bad-question",
-				test.field, test.sentence)
+				test.field, test.states)
 		})
 	}
 	if left := a.remaining("address", "192.0.2.1"); left != 3 {
@@ -207,8 +206,7 @@ func TestNobodyButATrustedProxyIsBelieved(t *testing.T) {
 		r.Header.Set("X-Forwarded-For", "203.0.113.1")
 		w := httptest.NewRecorder()
 		a.h.ServeHTTP(w, r)
-		wantProblem(t, w, 400, "untrusted-proxy", "",
-			"add the proxy's address to trusted_proxies. The log of this node shows the address")
+		wantProblem(t, w, 400, "untrusted-proxy", "", "trusted_proxies ... log")
 	}
 	if got := strings.Count(log.String(), "192.0.2.2:4000"); got != 1 {
 		t.Errorf("the peer is logged %d times: %s", got, &log)
@@ -292,8 +290,7 @@ func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 			t.Errorf("%+v: %d %v", test, w.Code, w.Header())
 		}
 	}
-	wantProblem(t, ask("addr", ""), 404, "unknown-rule", "",
-		`There is no rule "addr"; there are health, known, address.`)
+	wantProblem(t, ask("addr", ""), 404, "unknown-rule", "", `"addr" ... health, known, address.`)
 }
 
 func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {

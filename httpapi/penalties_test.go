@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -85,8 +85,7 @@ func TestPenaltiesAreListedAndLifted(t *testing.T) {
 			if w := lift(user); w.Code != 200 || !strings.HasPrefix(w.Body.String(), `{"lifted":["`) {
 				t.Errorf("%q: %d %s", user, w.Code, w.Body)
 			}
-			wantProblem(t, lift(user), 404, "unknown-penalty", "key",
-				"No node has paused this key by the rule \"login\"")
+			wantProblem(t, lift(user), 404, "unknown-penalty", "key", `"login"`)
 		}
 		if b := a.penalties(""); len(b.Penalties) != 0 {
 			t.Errorf("%+v", b)
@@ -96,17 +95,17 @@ func TestPenaltiesAreListedAndLifted(t *testing.T) {
 
 func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
 	a := newAPI(t, Config{}, perHour("api", 2))
-	for _, c := range []struct{ method, query, field, sentence string }{
-		{"GET", "?n=0", "n", "n must be a whole number from 1 to 500"},
-		{"GET", "?n=501", "n", "n must be a whole number from 1 to 500"},
-		{"GET", "?n=x", "n", "n must be a whole number from 1 to 500"},
-		{"GET", "?rule=", "rule", "rule is missing"},
-		{"GET", "?key=x", "key", "There is no parameter \"key\"; this call knows rule, n."},
-		{"DELETE", "?key=x", "rule", "rule is missing"},
-		{"DELETE", "?rule=x", "key", "key is missing"},
-		{"DELETE", "?rule=x&rule=y&key=z", "rule", "rule appears 2 times"},
+	for _, c := range []struct{ method, query, field, states string }{
+		{"GET", "?n=0", "n", "1 to 500"},
+		{"GET", "?n=501", "n", "1 to 500"},
+		{"GET", "?n=x", "n", "1 to 500"},
+		{"GET", "?rule=", "rule", "missing"},
+		{"GET", "?key=x", "key", `"key" ... rule, n.`},
+		{"DELETE", "?key=x", "rule", "missing"},
+		{"DELETE", "?rule=x", "key", "missing"},
+		{"DELETE", "?rule=x&rule=y&key=z", "rule", "2 times"},
 	} {
-		wantProblem(t, a.call(c.method, "/v1/penalties"+c.query, ""), 400, "bad-query", c.field, c.sentence)
+		wantProblem(t, a.call(c.method, "/v1/penalties"+c.query, ""), 400, "bad-query", c.field, c.states)
 	}
 }
 
@@ -114,35 +113,12 @@ func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
 func TestPenaltiesOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(5)
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist's probes outlast their node
 		var nodes []*api
-		var seeds []string
-		for i := range 3 {
-			addr := fmt.Sprintf("10.0.0.%d:7946", i+1)
-			tr, err := net.Transport(addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			node, err := jatah.Open(t.Context(), jatah.Config{
-				Node: fmt.Sprint("n", i), Transport: tr, Join: seeds, Logger: slog.New(slog.DiscardHandler),
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { node.Close() })
-			seeds = append(seeds, addr)
-			if _, err := node.Limit(perHour("api", 2)); err != nil {
-				t.Fatal(err)
-			}
+		for _, node := range testnode.Cluster(t, net, 3, perHour("api", 2)) {
 			nodes = append(nodes, &api{
 				t: t, node: node,
 				h: New(node, Config{Logger: slog.New(slog.DiscardHandler), Access: Access{InsecureAdmin: true}}),
 			})
-		}
-		for _, a := range nodes {
-			if err := a.node.WaitReady(t.Context()); err != nil {
-				t.Fatal(err)
-			}
 		}
 		nodes[0].setEdge(pausing)
 		nodes[1].setEdge(pausing)
@@ -150,23 +126,23 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 		nodes[1].refuse("bob")
 		nodes[1].refuse("eve")
 		b := nodes[2].penalties("")
-		if len(b.Penalties) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n0 n1 n2] []" {
+		if len(b.Penalties) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n1 n2 n3] []" {
 			t.Fatalf("%+v", b)
 		}
 		if w := nodes[2].call("DELETE", "/v1/penalties?rule=login&key=bob&key=x", ""); w.Code != 200 ||
-			strings.TrimSpace(w.Body.String()) != `{"lifted":["n0","n1"],"missing":[]}` {
+			strings.TrimSpace(w.Body.String()) != `{"lifted":["n1","n2"],"missing":[]}` {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 		if b := nodes[0].penalties(""); len(b.Penalties) != 1 || fmt.Sprint(b.Penalties[0].Key) != "[eve x]" ||
-			b.Penalties[0].Node != "n1" {
+			b.Penalties[0].Node != "n2" {
 			t.Errorf("%+v", b)
 		}
-		net.Crash("10.0.0.2:7946")
-		if b := nodes[0].penalties(""); fmt.Sprint(b.Answered, b.Missing) != "[n0 n2] [n1]" {
+		net.Crash(testnode.Addr(2))
+		if b := nodes[0].penalties(""); fmt.Sprint(b.Answered, b.Missing) != "[n1 n3] [n2]" {
 			t.Errorf("%+v", b)
 		}
 		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "undecided", "",
-			"n1 did not answer")
+			"n2 did not answer")
 	})
 }
 

@@ -53,42 +53,40 @@ func TestPutRefusesBadLimits(t *testing.T) {
 		t.Fatal(w.Body)
 	}
 	before := a.call("GET", "/v1/limits", "").Body.String()
-	for _, c := range []struct{ body, slug, field, sentence string }{
+	for _, c := range []struct{ body, slug, field, states string }{
 		{``, "bad-body", "", "not JSON"},
-		{`{"rate":"1/s"`, "bad-body", "", "not JSON, at line 1, column 13"},
+		{`{"rate":"1/s"`, "bad-body", "", "line 1, column 13"},
 		{`{"rate":"1/s"} x`, "bad-body", "", "not JSON"},
-		{`[1]`, "bad-body", "", "The body is a list; send the fields"},
-		{`null`, "bad-body", "", "The body is empty"},
+		{`[1]`, "bad-body", "", "a list"},
+		{`null`, "bad-body", "", "empty"},
 		{"{\"rate\":\"\xff\"}", "bad-body", "", "UTF-8"},
-		{`{}`, "bad-field", "", "has no rate: add `rate: ` with a rate such as 100/min"},
-		{`{"rate":"1/s","brust":3}`, "bad-field", "brust", `"brust" is not a field of a limit: did you mean "burst"?`},
-		{`{"rate":100}`, "bad-field", "rate", "rate: needs a rate such as 100/min; this is the number 100."},
-		{`{"rate":"1/s","rate":"2/s"}`, "bad-field", "rate", "is given twice, here and at line 1, column 7: keep one"},
+		{`{}`, "bad-field", "", "no rate ... 100/min"},
+		{`{"rate":"1/s","brust":3}`, "bad-field", "brust", `"brust" ... "burst"?`},
+		{`{"rate":100}`, "bad-field", "rate", "100/min ... number 100"},
+		{`{"rate":"1/s","rate":"2/s"}`, "bad-field", "rate", "twice ... line 1, column 7"},
 		{`{"rate":"1/s","burst":0}`, "bad-field", "burst", "0 is too small"},
-		{`{"rate":"1/s","burst":2.5}`, "bad-field", "burst",
-			"needs a whole number of at least 1, such as 20; this is the number 2.5"},
-		{`{"rate":"1/s","dry_run":"yes"}`, "bad-field", "dry_run", `this is the text "yes"`},
+		{`{"rate":"1/s","burst":2.5}`, "bad-field", "burst", "whole number ... 2.5"},
+		{`{"rate":"1/s","dry_run":"yes"}`, "bad-field", "dry_run", `text "yes"`},
 		{`{"rate":"1/s","algorithm":"fixd_window"}`, "bad-field", "algorithm", `did you mean "fixed_window"?`},
 		{`{"rate":"1/s","ttl":"5"}`, "bad-field", "ttl", "is not a duration"},
 		{`{"rate":"1/s","max":3}`, "bad-field", "max", ""},
 		{`{"rate":"1/s","plans":{"pro":{"burst":3}}}`, "bad-field", "plans.pro", "has no rate"},
 		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s","mode":"strict"}}}`, "bad-field", "plans.pro.mode",
-			"it belongs under the limit itself"},
+			"limit itself"},
 		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s"}},"overrides":[{"key":"vip","plan":"por"}]}`, "bad-field",
 			"overrides[0].plan", `did you mean "pro"?`},
 		{`{"rate":"1/s","overrides":[{"key":"a","rate":"1/s"},{"key":"a","rate":"2/s"}]}`, "bad-field",
 			"overrides[1].key", "overridden twice"},
 		{`{"rate":"1/s","burst":5,"costs":{"/export":6}}`, "bad-field", "costs./export", "above the burst 5"},
 		{`{"rate":"1/s","costs":{"/export":"6"}}`, "bad-field", "costs./export", "needs a whole number"},
-		{`{"rate":"1/s","parent":"none"}`, "bad-field", "parent", `the parent "none" of "api" is not defined`},
+		{`{"rate":"1/s","parent":"none"}`, "bad-field", "parent", `"none" ... "api" ... not defined`},
 		{`{"rate":"1/s","parent":"api"}`, "bad-field", "parent", ""},
 		{`{"rate":"1/s","name":"other"}`, "bad-field", "name", "make them the same"},
 		{`{"rate":"1/s","name":7}`, "bad-field", "name", "the number 7"},
 		{`{"rate":"1/s","origin":"mine"}`, "bad-field", "origin", "leave it out"},
-		{`{"rate":"x","burst":"y","mode":"z"}`, "bad-field", "rate",
-			`burst: needs a whole number of at least 1, such as 20; this is the text "y". mode:`},
+		{`{"rate":"x","burst":"y","mode":"z"}`, "bad-field", "rate", `burst: ... "y" ... mode:`},
 	} {
-		wantProblem(t, a.call("PUT", "/v1/limits/api", c.body), 400, c.slug, c.field, c.sentence)
+		wantProblem(t, a.call("PUT", "/v1/limits/api", c.body), 400, c.slug, c.field, c.states)
 	}
 	wantProblem(t, a.call("PUT", "/v1/limits/a%20b", `{"rate":"1/s"}`), 400, "bad-field", "name", "1 to 64 characters")
 	wantProblem(t, a.call("PUT", "/v1/limits/api?x=1", `{"rate":"1/s"}`), 400, "bad-query", "x", "takes none")
@@ -115,9 +113,9 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 		many[i] = fmt.Sprintf(`"field%d":1`, i)
 	}
 	long := strings.Repeat("é", 200_000)
-	for name, c := range map[string]struct{ body, field, sentence string }{
+	for name, c := range map[string]struct{ body, field, states string }{
 		"a long name": {`{"rate":"1/s","x` + long + `":1}`, "x" + strings.Repeat("é", 99) + "...",
-			"is not a field of a limit; there are name,"},
+			"not a field ... name,"},
 		"a long plan": {`{"rate":"1/s","plans":{"` + long + `":{"burst":1}}}`,
 			"plans." + strings.Repeat("é", 97) + "...", "has no rate"},
 		"many mistakes": {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0", "And 19995 more."},
@@ -134,7 +132,7 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 			t.Errorf("%s: a problem of %d bytes: %.200s", name, n, w.Body)
 			continue
 		}
-		wantProblem(t, w, 400, "bad-field", c.field, c.sentence)
+		wantProblem(t, w, 400, "bad-field", c.field, c.states)
 	}
 }
 

@@ -12,16 +12,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func apiOfNode(t *testing.T, cfg jatah.Config) *api {
 	t.Helper()
 	cfg.Node, cfg.Logger = "n1", slog.New(slog.DiscardHandler)
-	node, err := jatah.Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
+	node := testnode.Start(t, cfg)
 	return &api{t: t, node: node, h: New(node, Config{Logger: cfg.Logger, Access: Access{InsecureAdmin: true}})}
 }
 

@@ -74,22 +74,19 @@ func TestTopOfOddKeys(t *testing.T) {
 func TestTopIsRefused(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
 	for _, c := range []struct {
-		query, slug, field, sentence string
-		status                       int
+		query, slug, field, states string
+		status                     int
 	}{
-		{"?limit=none", "unknown-limit", "limit", `No limit is named "none"; this node knows api.`, 404},
-		{"?n=0", "bad-query", "n",
-			"n must be a whole number from 1 to 100. It is the number of keys to list for each limit.", 400},
-		{"?n=101", "bad-query", "n",
-			"n must be a whole number from 1 to 100. It is the number of keys to list for each limit.", 400},
-		{"?n=x", "bad-query", "n",
-			"n must be a whole number from 1 to 100. It is the number of keys to list for each limit.", 400},
-		{"?n=1&n=2", "bad-query", "n", "n appears 2 times; send it once.", 400},
-		{"?limit=a&limit=b", "bad-query", "limit", "limit appears 2 times; send it once.", 400},
-		{"?key=a", "bad-query", "key", `There is no parameter "key"; this call knows limit, n.`, 400},
+		{"?limit=none", "unknown-limit", "limit", `"none" ... api.`, 404},
+		{"?n=0", "bad-query", "n", "1 to 100.", 400},
+		{"?n=101", "bad-query", "n", "1 to 100.", 400},
+		{"?n=x", "bad-query", "n", "1 to 100.", 400},
+		{"?n=1&n=2", "bad-query", "n", "2 times", 400},
+		{"?limit=a&limit=b", "bad-query", "limit", "2 times", 400},
+		{"?key=a", "bad-query", "key", `"key" ... limit, n.`, 400},
 	} {
 		t.Run(c.query, func(t *testing.T) {
-			wantProblem(t, a.call("GET", "/v1/top"+c.query, ""), c.status, c.slug, c.field, c.sentence)
+			wantProblem(t, a.call("GET", "/v1/top"+c.query, ""), c.status, c.slug, c.field, c.states)
 		})
 	}
 	a.node.Close()

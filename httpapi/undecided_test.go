@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -14,22 +13,17 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
-func memberAddr(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i) }
-
 // openMember opens one of three nodes in the bubble.
 func openMember(t *testing.T, net *simnet.Network, i int, fallback jatah.Fallback) *jatah.Node {
 	t.Helper()
-	tr, err := net.Transport(memberAddr(i))
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, err := jatah.Open(t.Context(), jatah.Config{
-		Node: fmt.Sprint("n", i), Transport: tr, Join: []string{memberAddr(1)}, Expect: 3,
-		Logger: slog.New(slog.DiscardHandler),
+	tr := testnode.Transport(t, net, testnode.Addr(i))
+	node := testnode.Open(t, jatah.Config{
+		Node: fmt.Sprint("n", i), Transport: tr, Join: []string{testnode.Addr(1)}, Expect: 3,
 		Limits: []jatah.Limit{
 			{Name: "api", Rate: jatah.PerHour(100), Fallback: fallback},
 			{Name: "child", Rate: jatah.PerHour(100), Fallback: fallback, Parent: "api"},
@@ -37,10 +31,6 @@ func openMember(t *testing.T, net *simnet.Network, i int, fallback jatah.Fallbac
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 5, Fallback: fallback},
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
 	return node
 }
 
@@ -62,7 +52,7 @@ func cutOff(t *testing.T, net *simnet.Network, fallback jatah.Fallback) (node *j
 		node = openMember(t, net, i, fallback)
 	}
 	time.Sleep(5 * time.Second)
-	net.Partition([]string{memberAddr(1), memberAddr(2)}, []string{memberAddr(3)})
+	net.Partition([]string{testnode.Addr(1), testnode.Addr(2)}, []string{testnode.Addr(3)})
 	time.Sleep(time.Second)
 	if c := clusterOf(node.Inspect().Info()); !c.Ready || *c.LeaseMS != 0 {
 		t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", c)

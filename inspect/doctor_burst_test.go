@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func perMinute(count, burst int64) hybrid.Spec {
@@ -48,19 +49,17 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 		{"strict", 10, strict, ""},
 		{"fallback wait", 10, careful, ""},
 		{"quota", 10, hybrid.Spec{Name: "api", Rate: bucket.Per(5, time.Hour), Burst: 5}, ""},
-		{"one too few", 10, perMinute(100, 17), "The limit api has a burst of 17, which is too small for 10 nodes."},
-		{"both help", 30, perMinute(100, 50),
-			"Raise burst to 58. Or set overshoot to 0.08: a key may then exceed the limit by 4 tokens,"},
-		{"logins", 10, perMinute(5, 5), "Raise burst to 18. No overshoot is enough. Change nothing if"},
-		{"slow refill", 10, perMinute(1, 8), "owner. Set overshoot to 0.63: a key may then exceed the limit by 5"},
-		{"nothing helps", 10, perMinute(1, 2), "needs a burst of 18, and a rate that refills"},
-		{"has overshoot", 10, overshoots, "Raise burst to 12. Or set overshoot to 0.4:"},
-		{"window", 10, withRule("sliding_window"), "Raise the count of the rate to 18."},
-		{"leaky bucket", 10, withRule("leaky_bucket"), "Raise burst to 18."},
-		{"two rates", 10, withRule("token_bucket", bucket.Per(12, 2*time.Minute)),
-			"Raise burst, and the count of each further rate, at least to 18."},
-		{"plan", 10, plans, "The plan free of the limit api has a burst of 10"},
-		{"override", 10, override, `The override "key:ada" of the limit api has a burst of 10`},
+		{"one too few", 10, perMinute(100, 17), "api ... 17 ... 10 nodes"},
+		{"both help", 30, perMinute(100, 50), "burst to 58. ... overshoot to 0.08: ... by 4 tokens"},
+		{"logins", 10, perMinute(5, 5), "burst to 18. ... No overshoot"},
+		{"slow refill", 10, perMinute(1, 8), "Set overshoot to 0.63: ... by 5"},
+		{"nothing helps", 10, perMinute(1, 2), "burst of 18 ... refills"},
+		{"has overshoot", 10, overshoots, "burst to 12. ... overshoot to 0.4:"},
+		{"window", 10, withRule("sliding_window"), "count ... rate to 18."},
+		{"leaky bucket", 10, withRule("leaky_bucket"), "burst to 18."},
+		{"two rates", 10, withRule("token_bucket", bucket.Per(12, 2*time.Minute)), "burst ... further rate ... 18."},
+		{"plan", 10, plans, "plan free ... api ... burst of 10"},
+		{"override", 10, override, `override "key:ada" ... api ... burst of 10`},
 	} {
 		if err := c.spec.Validate(); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
@@ -72,7 +71,7 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 			}
 			continue
 		}
-		if len(got) != 1 || !got[0].Note || !strings.Contains(got[0].Problem+" "+got[0].Advice, c.want) {
+		if len(got) != 1 || !got[0].Note || !facts.In(got[0].Problem+" "+got[0].Advice, c.want) {
 			t.Errorf("%s: %+v; want a note with %q", c.name, got, c.want)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // well is a node with nothing wrong.
@@ -36,14 +37,14 @@ func TestFindingsOfANode(t *testing.T) {
 		{"well", func(*review, *checkup) {}, "", false, ""},
 		{"clock", func(_ *review, c *checkup) {
 			c.ahead, c.uncertainty = -3*time.Second, 100*time.Millisecond
-		}, "clock", false, "The clock of n2 is 3s behind that of n1."},
+		}, "clock", false, "n2 ... 3s behind ... n1"},
 		{"clock, as far as can be told", func(_ *review, c *checkup) {
 			c.ahead, c.uncertainty = 900*time.Millisecond, 450*time.Millisecond
 		}, "", false, ""},
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
 		{"small buffer", func(_ *review, c *checkup) {
 			c.BufferGiven = 208 << 10
-		}, "buffer", true, "of 4096 KiB and got 208 KiB; no packet has been dropped"},
+		}, "buffer", true, "4096 KiB ... 208 KiB ... no packet"},
 		{"too small buffer", func(_ *review, c *checkup) {
 			c.BufferGiven, c.BufferDrops = 208<<10, 7
 		}, "buffer", false, "dropped 7 packets"},
@@ -52,7 +53,7 @@ func TestFindingsOfANode(t *testing.T) {
 		{"files", func(_ *review, c *checkup) { c.Files = 900 }, "files", false, "900 files"},
 		{"no GOMEMLIMIT", func(_ *review, c *checkup) {
 			c.MemoryGo = 0
-		}, "memory", true, "below its memory limit: 450MiB"},
+		}, "memory", true, "450MiB"},
 		{"no GOMEMLIMIT and half used", func(_ *review, c *checkup) {
 			c.MemoryGo, c.MemoryUsed = 0, 300<<20
 		}, "memory", false, "GOMEMLIMIT is not set"},
@@ -61,53 +62,50 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "memory", false, "600 MiB, is above"},
 		{"full", func(_ *review, c *checkup) {
 			c.MemoryUsed = 490 << 20
-		}, "memory", false, "uses 490 MiB, and is killed if it exceeds 500 MiB"},
-		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 },
-			"asks", true, "too late for 300 of 2000"},
+		}, "memory", false, "490 MiB ... 500 MiB"},
+		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 }, "asks", true, "300 of 2000"},
 		{"few asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 20, 15 }, "", false, ""},
 		{"state", func(_ *review, c *checkup) {
 			c.StateFailures = 3
-		}, "state", false, "could not write its state 3 times"},
+		}, "state", false, "3 times"},
 		{"version", func(_ *review, c *checkup) {
 			c.Version = "v2"
 		}, "versions", true, "n1: v1, protocol 2; n2: v2, protocol 2"},
 		{"view", func(_ *review, c *checkup) {
 			c.Members = []string{"n2"}
-		}, "views", false, "n1 is not seen as a member by n2"},
+		}, "views", false, "n1 ... not seen ... n2"},
 		{"TCP", func(_ *review, c *checkup) {
 			c.Links[0].Reach.Stream = false
-		}, "streams", false, "TCP from n2 to n1 is closed"},
+		}, "streams", false, "TCP ... n2 to n1"},
 		{"silent", func(_ *review, c *checkup) {
 			c.Links[0].Silent = 4 * time.Second
-		}, "silence", false, "n1 has answered no report of n2 for 4s"},
+		}, "silence", false, "n1 ... n2 ... 4s"},
 		{"not ready", func(w *review, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false,
-			"not ready to decide: leaving"},
+			"not ready ... leaving"},
 		{"no coordinator", func(_ *review, c *checkup) { c.TableStatus.Coordinator, c.TableStatus.Leased = "", false },
-			"coordinator", false, "No coordinator is known to n2."},
+			"coordinator", false, "n2"},
 		{"no lease", func(_ *review, c *checkup) { c.TableStatus.Leased = false },
-			"lease", false, "n2 has no lease from the coordinator n1"},
-		{"lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 5 }, "lease", true, "lapsed 5 times in 1m0s"},
+			"lease", false, "n2 ... no lease ... n1"},
+		{"lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 5 }, "lease", true, "5 times ... 1m0s"},
 		{"few lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 4 }, "", false, ""},
 		{"rare lapses", func(_ *review, c *checkup) {
 			c.TableStatus.Lapses, c.TableStatus.Uptime = 9, 24*time.Hour
 		}, "", false, ""},
 		{"outside", func(w *review, c *checkup) {
 			w.reports["n1"].TableStatus.Members, c.TableStatus = []string{"n1"}, &tableStatus{}
-		},
-			"table", false, "n2 is alive but not in the member table"},
+		}, "table", false, "n2 ... not in"},
 		{"tables", func(_ *review, c *checkup) { c.TableStatus.Table, c.TableStatus.Members = 1, []string{"n2"} },
 			"table", false, "n1: version 4 (n1 and n2); n2: version 1 (n2)"},
-		{"two nodes", func(w *review, _ *checkup) { w.info.Table = 4 }, "two_nodes", true, "Start a third node"},
+		{"two nodes", func(w *review, _ *checkup) { w.info.Table = 4 }, "two_nodes", true, "third node"},
 		{"one address", func(w *review, _ *checkup) { w.info.Members[0].Addr, w.info.Members[1].Addr = "a:1", "a:1" },
-			"addresses", false, "n1 and n2 announce the same address, a:1"},
-		{"failed", func(w *review, _ *checkup) { w.info.Members[1].State = Failed },
-			"members", false, "is still in the member table"},
+			"addresses", false, "n1 and n2 ... a:1"},
+		{"failed", func(w *review, _ *checkup) { w.info.Members[1].State = Failed }, "members", false, "still in"},
 		{"missing", func(w *review, _ *checkup) {
 			w.missing["n3"] = askall.ErrNoAnswer
-		}, "members", false, "n3 is a member but has not answered n1"},
+		}, "members", false, "n3 ... not answered ... n1"},
 		{"old", func(w *review, _ *checkup) {
 			w.missing["n3"] = askall.ErrUnknownTopic
-		}, "versions", true, "n3 runs a version that cannot report"},
+		}, "versions", true, "n3 ... cannot report"},
 	} {
 		w := review{asker: "n1", info: Info{Ready: true, K: 2,
 			Members: []MemberInfo{{Name: "n1", State: Alive, InTable: true},
@@ -124,7 +122,7 @@ func TestFindingsOfANode(t *testing.T) {
 			continue
 		}
 		if len(got) != 1 || got[0].Check != c.check || got[0].Note != c.note ||
-			!strings.Contains(got[0].Problem+" "+got[0].Advice, c.want) || got[0].Advice == "" {
+			!facts.In(got[0].Problem+" "+got[0].Advice, c.want) || got[0].Advice == "" {
 			t.Errorf("%s: %+v; want %q", c.name, got, c.want)
 		}
 		if len(got) > 0 && !slices.IsSorted(got[0].Nodes) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 type logLine struct {
@@ -43,24 +44,14 @@ func (c *loggedCluster) Write(b []byte) (int, error) {
 	return len(b), json.Unmarshal(b, &c.lines[len(c.lines)-1])
 }
 
-func addrOf(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i) }
-
 func (c *loggedCluster) start(i int, profile string) *jatah.Node {
-	transport, err := c.net.Transport(addrOf(i))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	cfg := jatah.Config{Node: fmt.Sprint("n", i), Transport: transport, Join: []string{addrOf(1)}, Profile: profile,
-		Logger: slog.New(slog.DiscardHandler)}
+	transport := testnode.Transport(c.t, c.net, testnode.Addr(i))
+	cfg := jatah.Config{Node: fmt.Sprint("n", i), Transport: transport, Join: []string{testnode.Addr(1)},
+		Profile: profile}
 	if i == 1 {
 		cfg.Logger = slog.New(slog.NewJSONHandler(c, nil))
 	}
-	node, err := jatah.Start(c.t.Context(), cfg)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = node.Close() }) // A crashed node cannot say goodbye.
-	return node
+	return testnode.Start(c.t, cfg)
 }
 
 // take returns the lines since its last call.
@@ -103,7 +94,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		logs("member joined n2")
 		c.start(3, "lan")
 		logs("member joined n3")
-		c.net.Crash(addrOf(3))
+		c.net.Crash(testnode.Addr(3))
 		logs("member failed n3")
 		n3 := c.start(3, "lan")
 		logs("member is back n3")
@@ -113,7 +104,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		logs("member left n3")
 		c.start(3, "lan")
 		logs("member is back n3")
-		c.net.Crash(addrOf(3))
+		c.net.Crash(testnode.Addr(3))
 		logs("member failed n3")
 		if err := n1.Forget(t.Context(), "n3"); err != nil {
 			t.Fatal(err)
@@ -137,7 +128,7 @@ func TestAFlappingNetworkDoesNotFloodTheLog(t *testing.T) {
 
 		byFallback := 0
 		for range 3 {
-			c.net.Isolate(addrOf(3))
+			c.net.Isolate(testnode.Addr(3))
 			for i := range 200 {
 				if limiter.Take(t.Context(), fmt.Sprint(i), 1).Source == jatah.SourceShare {
 					byFallback++

@@ -1,12 +1,12 @@
 package middleware_test
 
 import (
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -26,11 +26,7 @@ func measured(tb testing.TB) (all []struct {
 	status int
 	h      http.Handler
 }) {
-	node, err := jatah.Start(tb.Context(), jatah.Config{Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { node.Close() })
+	node := testnode.Start(tb, jatah.Config{})
 	for _, l := range []jatah.Limit{
 		{Name: "coarse", Rate: jatah.PerSecond(1e9)}, {Name: "fine", Rate: jatah.PerSecond(1e9)},
 		{Name: "none", Rate: jatah.Per(1, 365*24*60*60e9)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 100},

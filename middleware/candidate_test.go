@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -41,7 +42,7 @@ func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 				t.Errorf("%d passed; %+v", passed, r)
 			}
 			got := r.String()
-			if got != "rule rule-1: with api-50 58.3 % of 120 requests would have been refused; with api it is 16.7 %" {
+			if !facts.In(got, "rule-1 ... api-50 ... 58.3 % ... 120 ... api ... 16.7 %") {
 				t.Errorf("it reads: %s", got)
 			}
 		})

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -36,11 +37,7 @@ const refused = -1
 
 // anEdge returns an edge without rules.
 func anEdge(t *testing.T) *middleware.Edge {
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
+	node := testnode.Start(t, jatah.Config{})
 	return mustNew(t, node, middleware.Config{})
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -23,16 +24,7 @@ func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)
 func inBubble(t *testing.T, limits []jatah.Limit, f func(t *testing.T, node *jatah.Node)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
-		for _, l := range limits {
-			if _, err := node.Limit(l); err != nil {
-				t.Fatal(err)
-			}
-		}
+		node := testnode.Start(t, jatah.Config{}, limits...)
 		f(t, node)
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -69,14 +70,7 @@ func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 
 // In HTTP/2, a drop ends only the stream.
 func TestADropOverHTTP2(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	if _, err := node.Limit(jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)}); err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)})
 	e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
 		When: []middleware.Condition{middleware.Path("/closed")}, Uses: []middleware.Use{forAll("closed")},
 		Answer: &middleware.Answer{Drop: &middleware.Drop{After: 1, Within: time.Hour}},

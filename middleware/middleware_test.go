@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -164,14 +165,7 @@ func TestAHandlerSeesItsVerdict(t *testing.T) {
 
 // A goroutine that a handler has left behind may look at the verdict while others are decided.
 func TestAVerdictStaysWithItsRequest(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	if _, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.Per(100, 24*time.Hour)}); err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.Per(100, 24*time.Hour)})
 	e := mustNew(t, node, middleware.Config{
 		Rules: []middleware.Rule{
 			{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}},

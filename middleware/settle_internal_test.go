@@ -1,26 +1,18 @@
 package middleware
 
 import (
-	"io"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // lone is a node with a limit of ten.
 func lone(t *testing.T) (*jatah.Node, *jatah.Limiter) {
 	t.Helper()
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return node, l
+	node := testnode.Start(t, jatah.Config{})
+	return node, testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
 }
 
 // A request that fallback allow admitted took no tokens. Only its extra cost is charged.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -191,14 +192,7 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 
 // The bytes of an export are charged as debt, so a hundred heavy exports do not pass like a hundred light requests.
 func TestHeavyExportsDoNotPassAsRequests(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	if _, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(100)}); err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
 	e := mustNew(t, node,
 		aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.ResponseBytes(1 << 10)} }))
 	heavy := make([]byte, 30<<10)
@@ -405,14 +399,7 @@ func TestAnAccountThatDoesNotExistIsAnsweredTheSame(t *testing.T) {
 
 // A client that closes its connection is still charged.
 func TestAClientThatHangsUpIsCharged(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	if _, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(100)}); err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
 	e := mustNew(t, node, aUse(func(u *middleware.Use) {
 		u.Counts, u.After = middleware.Failures(), []middleware.After{
 			func(*middleware.Request, middleware.Outcome) int64 { return 7 },

@@ -2,7 +2,6 @@ package middleware_test
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http/httptest"
 	"strconv"
 	"testing"
@@ -11,42 +10,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
-
-// cluster starts three nodes in the bubble, which know the limits.
-func cluster(t *testing.T, net *simnet.Network, limits ...jatah.Limit) (nodes []*jatah.Node) {
-	t.Helper()
-	t.Cleanup(func() { time.Sleep(10 * time.Second) }) // what a probe of a node that is gone waits for
-	var seeds []string
-	for i := range 3 {
-		addr := fmt.Sprintf("10.0.0.%d:7946", i+1)
-		tr, err := net.Transport(addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		node, err := jatah.Open(t.Context(), jatah.Config{
-			Node: addr, Transport: tr, Join: seeds, Expect: 3, Logger: quiet(),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { node.Close() })
-		seeds = append(seeds, addr)
-		for _, l := range limits {
-			if _, err := node.Limit(l); err != nil {
-				t.Fatal(err)
-			}
-		}
-		nodes = append(nodes, node)
-	}
-	for _, n := range nodes {
-		if err := n.WaitReady(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return nodes
-}
 
 // All three nodes are cut off from each other, so no majority can replace the owner of a key. The other two nodes get
 // 200 requests each. Fallback share admits a third on each and answers 429. Deny and wait answer 503, which pauses or
@@ -68,7 +34,7 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 		t.Run(c.fallback.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := simnet.New(3)
-				nodes := cluster(t, net, jatah.Limit{
+				nodes := testnode.Cluster(t, net, 3, jatah.Limit{
 					Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100), Mode: jatah.Strict,
 					Fallback: c.fallback,
 				})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
@@ -22,14 +23,7 @@ import (
 // visitor in CF-Connecting-IP. It returns the tunnel's address.
 func behindTunnel(t *testing.T, client *clientip.Resolver, log *slog.Logger) string {
 	t.Helper()
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	if _, err := node.Limit(jatah.Limit{Name: "address", Rate: jatah.Per(1, time.Hour), Burst: 3}); err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "address", Rate: jatah.Per(1, time.Hour), Burst: 3})
 	e := mustNew(t, node, middleware.Config{
 		Client: client,
 		Logger: log,

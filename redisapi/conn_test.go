@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
@@ -194,15 +195,9 @@ func TestShutdownAnswersWhatItHasRead(t *testing.T) {
 
 // alone returns the server of a node without a cluster, in real time.
 func alone(t testing.TB) *Server {
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: silent})
-	if err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{})
 	s := New(node, Config{Logger: silent})
-	t.Cleanup(func() {
-		s.Shutdown(t.Context())
-		node.Close()
-	})
+	t.Cleanup(func() { s.Shutdown(t.Context()) })
 	return s
 }
 

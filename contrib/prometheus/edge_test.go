@@ -11,11 +11,12 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
 func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
-	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
 		jatah.Limit{Name: "api-1", Rate: jatah.PerHour(1)})
 	var current *middleware.Edge
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.Edge {
@@ -89,7 +90,7 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 
 // Many different keys, addresses and paths add no series, and never appear in a label.
 func TestRequestsMakeNoSeries(t *testing.T) {
-	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
 		jatah.Limit{Name: "address", Rate: jatah.PerSecond(1000)})
 	e, err := middleware.New(
 		node,

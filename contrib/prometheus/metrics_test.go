@@ -3,7 +3,6 @@ package jatahprom
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/http/httptest"
 	"slices"
@@ -20,22 +19,8 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-func newNode(t testing.TB, limits ...jatah.Limit) *jatah.Node {
-	t.Helper()
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	for _, l := range limits {
-		if _, err := node.Limit(l); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return node
-}
 
 // many is the number of keys in a flood. It is smaller with -short, for the race detector.
 func many() int {
@@ -87,7 +72,7 @@ func value(m *dto.Metric) float64 {
 }
 
 func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
-	node := newNode(t,
+	node := testnode.Start(t, jatah.Config{},
 		jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10},
 		jatah.Limit{Name: "dry", Rate: jatah.PerDay(1), Burst: 1, DryRun: true})
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v1.2.3")})
@@ -131,42 +116,12 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 	}
 }
 
-// pair starts a cluster of two nodes on a network in memory. Call it in a bubble.
-func pair(t *testing.T, limit jatah.Limit) (nodes []*jatah.Node) {
-	t.Helper()
-	network := simnet.New(1)
-	addrs := []string{"10.0.0.1:7946", "10.0.0.2:7946"}
-	for i, addr := range addrs {
-		transport, err := network.Transport(addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: transport,
-			Join: addrs[:i], Expect: len(addrs), Limits: []jatah.Limit{limit}, Logger: slog.New(slog.DiscardHandler)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		nodes = append(nodes, node)
-	}
-	t.Cleanup(func() {
-		for _, node := range nodes {
-			node.Close()
-		}
-		time.Sleep(time.Minute) // gossip's timers must end within the bubble
-	})
-	for _, node := range nodes {
-		if err := node.WaitReady(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return nodes
-}
-
 // In mode strict, the node that does not own the key waits for each decision.
 func TestDecisionsThatWaitedAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waited float64
-		for _, node := range pair(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}) {
+		strict := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}
+		for _, node := range testnode.Cluster(t, simnet.New(1), 2, strict) {
 			l, _ := node.Lookup("api")
 			for range 3 {
 				l.Take(t.Context(), "ada", 1)
@@ -181,7 +136,7 @@ func TestDecisionsThatWaitedAreCounted(t *testing.T) {
 }
 
 func TestSeriesDoNotGrowWithKeys(t *testing.T) {
-	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Burst: 5},
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Burst: 5},
 		jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(1)})
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v0")})
 	take := func(key string) int {
@@ -224,7 +179,7 @@ func TestSeriesDoNotGrowWithKeys(t *testing.T) {
 }
 
 func TestHistogramIsCumulative(t *testing.T) {
-	m := histogram(NewCollector(newNode(t)).desc.wait, inspect.Histogram{
+	m := histogram(NewCollector(testnode.Start(t, jatah.Config{})).desc.wait, inspect.Histogram{
 		Bounds: []time.Duration{time.Millisecond, 10 * time.Millisecond}, Counts: []uint64{3, 4, 5}, Sum: time.Second,
 		Count: 12,
 	})
@@ -241,7 +196,7 @@ func TestHistogramIsCumulative(t *testing.T) {
 }
 
 func TestLimitNamesAreAlwaysGoodLabels(t *testing.T) {
-	node := newNode(t)
+	node := testnode.Start(t, jatah.Config{})
 	for _, name := range []string{"\xff", "a\xc0", "é", "a b", "", "a\nb"} {
 		if _, err := node.Limit(jatah.Limit{Name: name, Rate: jatah.PerSecond(1)}); err == nil {
 			t.Errorf("the node takes a limit named %q", name)
@@ -250,7 +205,7 @@ func TestLimitNamesAreAlwaysGoodLabels(t *testing.T) {
 }
 
 func TestScrapesBesideDecisions(t *testing.T) {
-	node := newNode(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)})
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v0")})
 	api, _ := node.Lookup("api")
 	ctx, stop := context.WithCancel(t.Context())
@@ -273,7 +228,7 @@ func TestScrapesBesideDecisions(t *testing.T) {
 func TestHistogramHasBothForms(t *testing.T) {
 	fine := make([]uint64, 201)
 	fine[0], fine[160], fine[161], fine[200] = 2, 3, 4, 1 // up to 1 µs, 1 s, a little above it, above 32 s
-	m := histogram(NewCollector(newNode(t)).desc.wait, inspect.Histogram{
+	m := histogram(NewCollector(testnode.Start(t, jatah.Config{})).desc.wait, inspect.Histogram{
 		Bounds: []time.Duration{time.Second}, Counts: []uint64{5, 5}, Sum: 40 * time.Second, Count: 10, Fine: fine,
 		FineFirst: -160,
 	})

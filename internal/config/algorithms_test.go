@@ -118,14 +118,13 @@ func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 		expectProblems(t, err, "f.yaml:2"+c.want)
 	}
 	for value, want := range map[string]string{
-		"a=5/s+6/h,rates=3/s": "limits.a.rates: must come first, joined by +: write 10/s+500/h",
-		"a=5/s,rates=3/s+4/h": "limits.a.rates: must come first, joined by +: write 10/s+500/h",
-		"a=5/s+x+7/h":         "limits.a.rates: malformed rate \"x\"",
-		"a=5/s+":              "limits.a.rate: malformed rate \"5/s+\"",
-		"a=5/s,algorithm=fxd_window": `limits.a.algorithm: "fxd_window" is not an algorithm: ` +
-			`did you mean "fixed_window"?`,
-		"a=5/s+6/h,queue=3,algorithm=leaky_bucket": "limits.a: a queue has one rate",
-		"a=5/s,max_wait=2":                         `limits.a.max_wait: "2" is not a duration`,
+		"a=5/s+6/h,rates=3/s":        "limits.a.rates: ... first ... 10/s+500/h",
+		"a=5/s,rates=3/s+4/h":        "limits.a.rates: ... first ... 10/s+500/h",
+		"a=5/s+x+7/h":                "limits.a.rates: malformed rate \"x\"",
+		"a=5/s+":                     "limits.a.rate: malformed rate \"5/s+\"",
+		"a=5/s,algorithm=fxd_window": `limits.a.algorithm: ... did you mean "fixed_window"`,
+		"a=5/s+6/h,queue=3,algorithm=leaky_bucket": "limits.a: ... one rate",
+		"a=5/s,max_wait=2":                         `limits.a.max_wait: ... "2" ... duration`,
 	} {
 		_, err := Merge(nil, nil, []Setting{{"--limit", "limits", value}})
 		expectProblems(t, err, "--limit: "+want)

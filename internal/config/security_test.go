@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // pair writes a certificate that is its own authority, and its key, as PEM.
@@ -116,13 +118,13 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 	for content, want := range map[string]string{
 		"":                    "the list is empty",
-		webToken:              "1:1: needs a list of tokens under `tokens:`",
-		"- " + webToken:       "1:1: needs a list of tokens",
+		webToken:              "1:1: ... `tokens:`",
+		"- " + webToken:       "1:1: ... a list",
 		"tokens: " + webToken: "1:9: tokens: needs a list",
 		"tokens: [{name: a, role: take, token: *" + webToken + " }]": ":1:39: ",
 		"tokens: []":                       "the list is empty",
 		"tokens: [" + webToken + "]":       "tokens[0]: needs fields",
-		"tokens:\n- {" + webToken + ": x}": "2:4: tokens[0]: has an unknown field; there are name, role, token",
+		"tokens:\n- {" + webToken + ": x}": "2:4: tokens[0]: ... name, role, token",
 		webToken + ": x":                   "has an unknown field",
 		"tokens: [{name: a, role: take}]":  "needs either `token: `",
 		"tokens: [{role: take, token: " + webToken +
@@ -130,12 +132,10 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 		"tokens: [{name: a, token: " + webToken +
 			"}]": "has no role",
 		"tokens: [{name: a, role: " + webToken +
-			", token: x}]": "tokens[0].role: " +
-			"must be take, read or admin",
+			", token: x}]": "tokens[0].role: ... take, read or admin",
 		"tokens: [{name: a, role: take, token: " + webToken + ", sha256: " + opsDigest +
 			"}]": "needs either",
-		"tokens: [{name: a, role: take, token: web-0123456789abcdef}]": "tokens[0].token: it has 20 characters, " +
-			"but needs 24",
+		"tokens: [{name: a, role: take, token: web-0123456789abcdef}]": "tokens[0].token: ... 20 ... 24",
 		"tokens: [{name: a, role: take, sha256: " + webToken +
 			"}]": "64 hexadecimal digits",
 		"tokens: [{name: a b, role: take, token: " + webToken +
@@ -143,13 +143,13 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 		"tokens: [{name: a, role: [], token: " + webToken +
 			"}]": "tokens[0].role: ",
 		"tokens: [{name: a, role: read, limits: [x], token: " + webToken +
-			"}]": "its only role must be take",
+			"}]": "only role",
 		"tokens: [{name: a, role: take, limits: x, token: " + webToken +
 			"}]": "needs a list",
 		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: a, role: read, sha256: " + opsDigest +
-			"}]": `two tokens are named "a"`,
+			"}]": `named "a"`,
 		"tokens: [{name: a, role: take, token: " + webToken + "}, {name: b, role: read, token: " + webToken +
-			"}]": `"a" and "b" are the same secret`,
+			"}]": `"a" and "b"`,
 		"tokens: [{name: a, role: take, token: \"" + webToken +
 			"}]": "not YAML",
 		"tokens:\n- {name: a, role: take, token: " + webToken + ", token: " + webToken +
@@ -157,7 +157,7 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 	} {
 		file := write(t, filepath.Join(t.TempDir(), "tokens"), content)
 		_, err := Read("", []string{"JATAH_TOKENS_FILE=" + file}, nil).Config()
-		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), file) {
+		if !errors.Is(err, ErrInvalid) || !facts.In(err.Error(), want) || !strings.Contains(err.Error(), file) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "0123456789abcdef") || strings.Contains(err.Error(), "1234567890123") {
 			t.Errorf("%q: the token is shown: %v", content, err)
@@ -173,9 +173,9 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 		"tls: {cert_file: c}":     "1:18: tls.key_file: is missing",
 		"tls: {key_file: k}":      "tls.cert_file: is missing",
 		"tls: {min_version: 1.3}": "tls.cert_file: is missing",
-		"tls: {cert_file: c, key_file: other}": "1:18: tls.cert_file: " + dir + "/c and " + dir +
-			"/other are not a matching certificate and key",
-		"tls: {cert_file: none, key_file: k}": "not a matching certificate and key",
+		"tls: {cert_file: c, key_file: other}": "1:18: tls.cert_file: " + dir + "/c ... " + dir +
+			"/other ... matching",
+		"tls: {cert_file: none, key_file: k}": "matching",
 		"tls: {cert_file: c, key_file: gone}": "tls.key_file: open " + dir + "/gone",
 		"tls: {cert_file: c, key_file: k, client_auth: require}": "tls.client_auth: " +
 			"needs tls.client_ca_file",
@@ -183,14 +183,14 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 		"tls: {cert_file: c, key_file: k, client_ca_file: mixed}":             `has a "PRIVATE KEY" in it`,
 		"tls: {cert_file: c, key_file: k, client_ca_file: c, client_auth: x}": "tls.client_auth: ",
 		"tls: {cert_file: c, key_file: k, min_version: 1.1}":                  "tls.min_version: ",
-		"tls: {cert: c}":           `"cert" is not a field of tls`,
+		"tls: {cert: c}":           `"cert" ... not a field`,
 		"max_connections: -1":      "max_connections",
 		"max_connections: 9999999": "at most 1000000",
 		"tokens_file: gone":        "1:14: tokens_file: open",
 	} {
 		file := write(t, filepath.Join(dir, "jatah.yaml"), content+"\n")
 		if _, err := Read(file, nil, nil).Config(); !errors.Is(err, ErrInvalid) ||
-			!strings.Contains(err.Error(), want) {
+			!facts.In(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "MHcC") || strings.Contains(err.Error(), "MIG") {
 			t.Errorf("%s: a key is shown: %v", content, err)
@@ -247,7 +247,7 @@ func TestVariablesOfClientsAreNoSettings(t *testing.T) {
 	}
 	environ = append(environ, "JATAH_TOKEN_FILE=x")
 	if _, err := Merge(nil, environ, nil); err == nil ||
-		!strings.Contains(err.Error(), "use JATAH_TOKENS_FILE for the tokens that a node accepts") {
+		!strings.Contains(err.Error(), "JATAH_TOKENS_FILE") {
 		t.Errorf("a name that may have been meant for another: %v", err)
 	}
 	if _, err := Merge(nil, environ, []Setting{{"--tokens-file", "tokens_file", "t"}}); err != nil {

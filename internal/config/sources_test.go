@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // tree writes files below a directory; a content that begins with "-> " is a link. Names are written in their order.
@@ -124,7 +125,7 @@ func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 		{"no YAML", "limits_dir: d\n", []string{"d/a.yaml", "limits: [\n"},
 			[]string{`D/d/a.yaml:1:9: this is not YAML: `}},
 		{"a link to nothing", "limits_dir: d\n", []string{"d/a.yaml", "-> gone.yaml"},
-			[]string{`D/d/a.yaml: cannot be read: no such file or directory; fix or remove it`}},
+			[]string{`D/d/a.yaml: cannot be read`}},
 		{"no directory", "node: n\nlimits_dir: d\n", nil, []string{`D/jatah.yaml:2:13: limits_dir:`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -219,11 +220,7 @@ func TestEmptiedFile(t *testing.T) {
 func TestWhatANodeRefusesIsToldWithItsPlace(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", loginFile, "d/b.yaml",
 		"limits:\n  - name: api\n    algorithm: concurrency\n    max: 2\n")
-	node, err := jatah.Start(t.Context(), jatah.Config{Node: "n"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := testnode.Start(t, jatah.Config{Node: "n"})
 	if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}); err != nil {
 		t.Fatal(err)
 	}

@@ -9,14 +9,11 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := testnode.Start(t, jatah.Config{})
 	api := httpapi.New(node, httpapi.Config{Logger: slog.New(slog.DiscardHandler)})
 	part := edgePart{api: api, node: node, log: slog.New(slog.DiscardHandler)}
 	ask := func() (int, string) {

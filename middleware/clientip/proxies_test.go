@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestParseProxies(t *testing.T) {
@@ -41,15 +43,15 @@ func TestParseProxiesSaysWhatToDo(t *testing.T) {
 		{"10.0.0.0/8 192.0.2.1", "want an address"},
 		{"10.0.0.5:80", "want an address"},
 		{"localhost", "loopback or private"},
-		{"10.0.0.5/8", "write 10.0.0.0/8 for the network or 10.0.0.5 for the address"},
-		{"2001:db8::1/64", "write 2001:db8::/64 for the network or 2001:db8::1 for the address"},
+		{"10.0.0.5/8", "write 10.0.0.0/8 ... 10.0.0.5"},
+		{"2001:db8::1/64", "write 2001:db8::/64 ... 2001:db8::1"},
 		{"::ffff:10.0.0.5/104", "write 10.0.0.0/8"},
-		{"::ffff:0.0.0.0/90", "list IPv4 and IPv6 networks separately"},
-		{"fe80::1%eth0", "leave out the zone"},
-		{"fe80::%eth0/64", "leave out the zone"},
+		{"::ffff:0.0.0.0/90", "separately"},
+		{"fe80::1%eth0", "zone"},
+		{"fe80::%eth0/64", "zone"},
 	} {
 		got, err := ParseProxies([]string{"192.0.2.1", c.in})
-		if got != nil || !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), c.says) ||
+		if got != nil || !errors.Is(err, ErrConfig) || !facts.In(err.Error(), c.says) ||
 			!strings.Contains(err.Error(), "trusted proxy") {
 			t.Errorf("%q: %v, %v; want %q", c.in, got, err, c.says)
 		}

@@ -2,8 +2,6 @@ package clustertest
 
 import (
 	"fmt"
-	"io"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // These tests use one node without a network. A bubble's clock begins at 2000-01-01T00:00:00Z, which is the start of
@@ -32,12 +31,7 @@ func inAloneFor(t *testing.T, tick time.Duration, f func(node *jatah.Node)) {
 func inAloneWith(t *testing.T, cfg jatah.Config, f func(node *jatah.Node)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		cfg.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
-		node, err := jatah.Start(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := testnode.Start(t, cfg)
 		f(node)
 	})
 }
@@ -47,11 +41,7 @@ func mustLimit(t *testing.T, node *jatah.Node, l jatah.Limit) *jatah.Limiter {
 	if l.Name == "" {
 		l.Name = "api"
 	}
-	api, err := node.Limit(l)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return api
+	return testnode.Limit(t, node, l)
 }
 
 // sleepUntil sleeps until the given time after the start of the bubble.

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // ownerSeed names the variable that tells the benchmark's second process which address to join.
@@ -34,15 +35,8 @@ var strictLimit = jatah.Limit{Name: "api", Rate: jatah.PerSecond(3e9), Burst: 1 
 
 func askNode(tb testing.TB, cfg jatah.Config) (*jatah.Node, *jatah.Limiter) {
 	tb.Helper()
-	n, err := jatah.Start(context.Background(), cfg)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { _ = n.Close() })
-	l, err := n.Limit(strictLimit)
-	if err != nil {
-		tb.Fatal(err)
-	}
+	n := testnode.Start(tb, cfg)
+	l := testnode.Limit(tb, n, strictLimit)
 	return n, l
 }
 

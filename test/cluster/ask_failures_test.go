@@ -10,25 +10,19 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // A request without an answer is counted once, under its reason.
 func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		defer time.Sleep(2 * time.Minute) // memberlist's probes outlast their owner
+		t.Cleanup(func() { time.Sleep(2 * time.Minute) }) // memberlist's probes outlast their owner
 		network := simnet.New(1)
 		var nodes []*jatah.Node
 		for i := range 2 {
-			tr, err := network.Transport(fmt.Sprintf("10.0.0.%d:7946", i+1))
-			if err != nil {
-				t.Fatal(err)
-			}
-			node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr,
+			tr := testnode.Transport(t, network, testnode.Addr(i+1))
+			node := testnode.Open(t, jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr,
 				Join: []string{"10.0.0.1:7946", "10.0.0.2:7946"}, AskTimeout: 50 * time.Millisecond})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer node.Close()
 			if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(1000),
 				Mode: jatah.Strict}); err != nil {
 				t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // said returns a short text for the replies.
@@ -54,11 +55,7 @@ func greet(n *jatah.Node) askall.Answerer {
 }
 
 func TestAskAllAlone(t *testing.T) {
-	n, err := jatah.Start(t.Context(), jatah.Config{Node: "n1"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
+	n := testnode.Start(t, jatah.Config{Node: "n1"})
 	n.Topics().Answer("hello", greet(n))
 	expectReplies(t, n.Topics().AskAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
 	expectReplies(t, n.Topics().AskAll(t.Context(), "other", nil), "n1: unknown topic")
@@ -196,23 +193,14 @@ func TestAskAllIsBounded(t *testing.T) {
 func TestAskAllOlderVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := simnet.New(33)
-		transport := func(addr string) *simnet.Transport {
-			tr, err := net.Transport(addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return tr
-		}
-		old, err := cluster.Start(t.Context(), cluster.Config{Name: "old", Transport: transport("10.0.0.1:7946")},
-			cluster.Events{})
+		oldTransport := testnode.Transport(t, net, testnode.Addr(1))
+		old, err := cluster.Start(t.Context(), cluster.Config{Name: "old", Transport: oldTransport}, cluster.Events{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := jatah.Start(t.Context(),
-			jatah.Config{Node: "new", Transport: transport("10.0.0.2:7946"), Join: []string{"10.0.0.1:7946"}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := testnode.Start(t, jatah.Config{
+			Node: "new", Transport: testnode.Transport(t, net, testnode.Addr(2)), Join: []string{testnode.Addr(1)},
+		})
 		n.Topics().Answer("hello", greet(n))
 		begin := time.Now()
 		expectReplies(t, n.Topics().AskAll(t.Context(), "hello", []byte("x")),

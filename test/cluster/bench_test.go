@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func benchKeys(n int) []string {
@@ -28,15 +29,8 @@ func BenchmarkTake(b *testing.B) {
 
 // benchLimit is a limit of a node alone that refills faster than any benchmark takes, and knows the keys.
 func benchLimit(b *testing.B, burst int64, keys []string) *jatah.Limiter {
-	node, err := jatah.Start(b.Context(), jatah.Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = node.Close() })
-	l, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9), Burst: burst})
-	if err != nil {
-		b.Fatal(err)
-	}
+	node := testnode.Start(b, jatah.Config{})
+	l := testnode.Limit(b, node, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9), Burst: burst})
 	for _, key := range keys {
 		l.Take(b.Context(), key, 1)
 	}

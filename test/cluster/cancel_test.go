@@ -9,19 +9,12 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func reserving(t *testing.T) *jatah.Limiter {
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = node.Close() })
-	l, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 80})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
+	node := testnode.Start(t, jatah.Config{})
+	return testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 80})
 }
 
 // Once the first reservation is cancelled, the refill goes to the second one. Only its rest may come back.

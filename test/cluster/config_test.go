@@ -8,16 +8,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestConfigLimitsAreTheProgramsOwn(t *testing.T) {
 	all := jatah.Limit{Name: "all", Rate: jatah.PerDay(100)}
 	user := jatah.Limit{Name: "user", Rate: jatah.PerDay(10), Parent: "all"}
-	n, err := jatah.Start(t.Context(), jatah.Config{Limits: []jatah.Limit{user, all}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
+	n := testnode.Start(t, jatah.Config{Limits: []jatah.Limit{user, all}})
 	if l, ok := n.Lookup("user"); !ok || !l.Take(t.Context(), "k", 10).OK {
 		t.Error("a limit that stands before its parent is not in use")
 	}
@@ -33,10 +30,7 @@ func TestConfigLimitsAreTheProgramsOwn(t *testing.T) {
 func TestConfigLimitsGoOnFromTheStateFile(t *testing.T) {
 	cfg := jatah.Config{Node: "n", StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
 	run := func(f func(*jatah.Node)) {
-		n, err := jatah.Start(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := testnode.Start(t, cfg)
 		defer n.Close()
 		f(n)
 	}

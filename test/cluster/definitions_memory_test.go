@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // withLoneNode runs a test in virtual time. grown returns the bytes by which the heap has grown since the start.
@@ -21,11 +22,7 @@ func withLoneNode(t *testing.T, cfg jatah.Config, test func(t *testing.T, node *
 		return int64(m.HeapAlloc)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		node, err := jatah.Start(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := testnode.Start(t, cfg)
 		heap()
 		before := heap()
 		test(t, node, func() int64 { return heap() - before })

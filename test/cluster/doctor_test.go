@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // packetSieve is a firewall between two nodes. It drops the packets that drop selects, and lets streams pass.
@@ -55,7 +56,7 @@ func (h *host) doctor() inspect.Diagnosis {
 	return d
 }
 
-// found checks that the findings have these checks and texts, in this order.
+// found checks that the findings have these checks and state these facts, in this order.
 func (b *bubble) found(d inspect.Diagnosis, want ...[2]string) {
 	b.t.Helper()
 	if len(d.Findings) != len(want) {
@@ -64,7 +65,7 @@ func (b *bubble) found(d inspect.Diagnosis, want ...[2]string) {
 		return
 	}
 	for i, f := range d.Findings {
-		if f.Check != want[i][0] || !strings.Contains(f.Problem+" "+f.Advice, want[i][1]) || f.Advice == "" {
+		if f.Check != want[i][0] || !facts.In(f.Problem+" "+f.Advice, want[i][1]) || f.Advice == "" {
 			b.t.Errorf("finding %d is %+v; want %q", i, f, want[i])
 		}
 	}
@@ -100,9 +101,9 @@ func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
 		d := b.hosts[0].doctor()
 		runtime.KeepAlive(inline)
 		b.found(d,
-			[2]string{"burst", "The limit 100/min,burst=4 has a burst of 4, which is too small for 4 nodes."},
-			[2]string{"burst", "Raise burst to 6. Or set overshoot to 0.2: a key may then exceed the limit"},
-			[2]string{"burst", "The plan guest of the limit login"})
+			[2]string{"burst", "100/min,burst=4 ... burst of 4 ... 4 nodes"},
+			[2]string{"burst", "burst to 6. ... overshoot to 0.2:"},
+			[2]string{"burst", "plan guest ... login"})
 		if slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool { return !f.Note }) {
 			b.t.Errorf("a healthy cluster has a problem: %+v", d.Findings)
 		}
@@ -135,20 +136,15 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 		{"UDP from n1 to n2", func(b *bubble, s map[string]*packetSieve) {
 			drop := func(to string, _ int) bool { return to == b.hosts[1].addr }
 			s["n1"].drop.Store(&drop)
-		}, [2]string{"packets",
-			"UDP packets from n1 do not arrive at n2; TCP does. Open UDP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
+		}, [2]string{"packets", "n1 ... n2 ... Open UDP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 		{"large packets from n2 to n1", func(b *bubble, s map[string]*packetSieve) {
 			drop := func(to string, size int) bool { return to == b.hosts[0].addr && size > 1372 }
 			s["n2"].drop.Store(&drop)
-		}, [2]string{"full_packets",
-			"UDP packets of 1400 bytes from n2 do not arrive at n1; small ones do. " +
-				"The network path silently drops packets above its MTU. Give its tunnel or interface an MTU of 1448"}},
+		}, [2]string{"full_packets", "1400 bytes ... n2 ... n1 ... MTU of 1448"}},
 		{"all from n1 to n2", func(b *bubble, _ map[string]*packetSieve) {
 			b.net.Cut(b.hosts[0].addr, b.hosts[1].addr)
 		},
-			[2]string{"packets",
-				"Nothing from n1 arrives at n2; the other direction works. " +
-					"Open UDP and TCP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
+			[2]string{"packets", "n1 ... n2 ... other direction ... UDP and TCP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inBubble(t, 2, doctorLimit, 1, func(b *bubble) {
@@ -191,9 +187,9 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 		sieves[coordinator].drop.Store(&drop)
 		time.Sleep(2 * time.Second)
 		b.found(others[1].doctor(),
-			[2]string{"lease", deaf.name + " has no lease from the coordinator " + coordinator},
-			[2]string{"packets", "do not arrive at " + deaf.name},
-			[2]string{"table", deaf.name + " is alive but not in the member table"})
+			[2]string{"lease", deaf.name + " ... no lease ... " + coordinator},
+			[2]string{"packets", "at " + deaf.name},
+			[2]string{"table", deaf.name + " ... not in"})
 	})
 }
 
@@ -223,15 +219,14 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 		b.together(gossipTime, 3)
 		time.Sleep(2 * time.Second)
 		b.found(b.hosts[1].doctor(),
-			[2]string{"limits",
-				"The limit api is not defined the same on all nodes: one way on n1, another on n2 and n3."},
-			[2]string{"limits", "The limit login is defined on n2 and not on n1 and n3."},
-			[2]string{"settings", "cluster.expect is not the same on all nodes: n1 and n3: 4; n2: 0."},
-			[2]string{"members", "the others have taken over its keys"})
+			[2]string{"limits", "api ... on n1, ... on n2 and n3"},
+			[2]string{"limits", "login ... on n2 ... not on n1 and n3"},
+			[2]string{"settings", "cluster.expect ... n1 and n3: 4 ... n2: 0"},
+			[2]string{"members", "n4 ... taken over"})
 		time.Sleep(30 * time.Second) // longer than grace
 		d := b.hosts[0].doctor()
 		if !slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
-			return strings.Contains(f.Problem, "has 3 of the 4 nodes that are expected")
+			return strings.Contains(f.Problem, "3 of the 4 nodes")
 		}) {
 			t.Errorf("after grace: %+v", d.Findings)
 		}

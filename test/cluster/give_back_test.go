@@ -3,23 +3,19 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // withRoomFor runs f with a node alone that has room for so many keys.
 func withRoomFor(t *testing.T, keys int, f func(node *jatah.Node)) {
 	synctest.Test(t, func(t *testing.T) {
-		node, err := jatah.Start(t.Context(), jatah.Config{MaxKeys: keys, Logger: slog.New(slog.DiscardHandler)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := testnode.Start(t, jatah.Config{MaxKeys: keys})
 		f(node)
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 var spellings = map[string][]string{
@@ -108,11 +109,7 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		node, err := jatah.Start(t.Context(), jatah.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := testnode.Start(t, jatah.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		kept, _ := node.Resolve("2/d")
 		kept.Take(t.Context(), "k", 2)
 		for i := 1; i <= 10_001; i++ {

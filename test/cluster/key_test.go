@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // nodesForKeys returns limiters of several kinds, on a node alone and on a cluster of one.
@@ -21,11 +22,7 @@ func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 	limiters := map[string]*jatah.Limiter{}
 	for name, cfg := range map[string]jatah.Config{"alone": {},
 		"cluster": {Node: "n1", Transport: tr, Settle: 100 * time.Millisecond}} {
-		node, err := jatah.Start(context.Background(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = node.Close() })
+		node := testnode.Start(t, cfg)
 		for _, l := range []jatah.Limit{
 			{Name: "bucket", Rate: jatah.PerHour(1), Burst: 1000},
 			{Name: "window", Rate: jatah.PerHour(1000), Algorithm: jatah.SlidingWindow},

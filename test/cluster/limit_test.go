@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestLimitsComeBackAsTheyWereDefined(t *testing.T) {
@@ -27,11 +28,7 @@ func TestLimitsComeBackAsTheyWereDefined(t *testing.T) {
 			Overrides: []jatah.Override{{Key: "vip", Plan: "pro"},
 				{Prefix: "in:", Rate: jatah.PerSecond(100), Burst: 100}}},
 	} {
-		node, err := jatah.Start(t.Context(), jatah.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Close()
+		node := testnode.Start(t, jatah.Config{})
 		h, err := node.Limit(l)
 		if err != nil {
 			t.Errorf("%s: %v", l.Name, err)
@@ -67,16 +64,9 @@ func TestDefinitionsThatCannotBe(t *testing.T) {
 }
 
 func TestAPlanIsNamedByTheCaller(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	api, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10,
+	node := testnode.Start(t, jatah.Config{})
+	api := testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10,
 		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(100), Burst: 100}}})
-	if err != nil {
-		t.Fatal(err)
-	}
 	if _, err := api.Plan("gold"); !errors.Is(err, errs.ErrUnknownPlan) {
 		t.Errorf("a plan that does not exist: %v", err)
 	}

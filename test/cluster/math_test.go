@@ -6,15 +6,12 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // The formulas must hold for real limits. One token per hour is no refill that a test could see.
 func TestABurstIsWhatAFullKeyServes(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := testnode.Start(t, jatah.Config{})
 	rate := jatah.PerHour(1)
 	need := bucket.BurstNeeded(30, 0, rate)
 	limit, err := node.Limit(jatah.Limit{Name: "api", Rate: rate, Burst: need})

@@ -3,7 +3,6 @@ package clustertest
 import (
 	"flag"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -114,13 +114,9 @@ func newMix(b *bubble, f features) *mix {
 }
 
 func (m *mix) startAlone() {
-	cfg := jatah.Config{Node: "n1", Logger: slog.New(slog.DiscardHandler)}
+	cfg := jatah.Config{Node: "n1"}
 	m.tune(&cfg)
-	node, err := jatah.Start(m.t.Context(), cfg)
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.t.Cleanup(func() { node.Close() })
+	node := testnode.Start(m.t, cfg)
 	m.nodes = append(m.nodes, node)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Near counts exactly the allowed decisions that reported less than a fifth of the burst.
@@ -19,17 +20,9 @@ func TestNearIsWhatDecisionsSaid(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cfg := jatah.Config{Node: "n1"}
 				if !alone {
-					tr, err := simnet.New(1).Transport("10.0.0.1:7946")
-					if err != nil {
-						t.Fatal(err)
-					}
-					cfg.Transport = tr
+					cfg.Transport = testnode.Transport(t, simnet.New(1), testnode.Addr(1))
 				}
-				node, err := jatah.Start(t.Context(), cfg)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer node.Close()
+				node := testnode.Start(t, cfg)
 				limits := []jatah.Limit{
 					{Name: "api", Rate: jatah.PerHour(20), Burst: 20},
 					{Name: "dry", Rate: jatah.PerHour(20), Burst: 20, DryRun: true},
@@ -70,15 +63,8 @@ func TestNearIsWhatDecisionsSaid(t *testing.T) {
 // Near never exceeds the number of allowed requests, even while takes run. Reads are slow on one processor, so the
 // test also ends after a number of takes.
 func TestNearIsNeverMoreThanAdmitted(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	api, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9), Burst: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	node := testnode.Start(t, jatah.Config{})
+	api := testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1e9), Burst: 1})
 	ctx, stop := context.WithCancel(t.Context())
 	var takers sync.WaitGroup
 	for range 2 {

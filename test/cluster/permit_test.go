@@ -3,7 +3,6 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func permits(most int64, ttl time.Duration) jatah.Limit {
@@ -22,15 +22,8 @@ func permits(most int64, ttl time.Duration) jatah.Limit {
 // lone is a node alone with one limit.
 func lone(t *testing.T, l jatah.Limit) (*jatah.Node, *jatah.Limiter) {
 	t.Helper()
-	n, err := jatah.Start(t.Context(), jatah.Config{Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.Close() })
-	lim, err := n.Limit(l)
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := testnode.Start(t, jatah.Config{})
+	lim := testnode.Limit(t, n, l)
 	return n, lim
 }
 

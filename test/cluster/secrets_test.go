@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func secretOf(c byte) []byte { return bytes.Repeat([]byte{c}, 32) }
@@ -83,11 +84,7 @@ func TestSetSecretsRefusesWhatItCannotBecome(t *testing.T) {
 		if err := n.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
 			t.Errorf("of a node without any: %v", err)
 		}
-		alone, err := jatah.Open(context.Background(), jatah.Config{Node: "alone"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer alone.Close()
+		alone := testnode.Open(b.t, jatah.Config{Node: "alone"})
 		if err := alone.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
 			t.Errorf("of a node alone: %v", err)
 		}

@@ -15,17 +15,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-func startAlone(t *testing.T) *jatah.Node {
-	t.Helper()
-	node, err := jatah.Start(t.Context(), jatah.Config{Node: "alone"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	return node
-}
 
 func names(node *jatah.Node) (all []string) {
 	for _, l := range node.Limits() {
@@ -40,7 +31,7 @@ func perHour(name string, n int64) jatah.Limit {
 
 func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node, ctx := startAlone(t), t.Context()
+		node, ctx := testnode.Start(t, jatah.Config{Node: "alone"}), t.Context()
 		a, err := node.Limit(perHour("a", 10))
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +84,7 @@ func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 
 func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := startAlone(t)
+		node := testnode.Start(t, jatah.Config{Node: "alone"})
 		jobs := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2}
 		under := func(name, parent string) jatah.Limit {
 			l := perHour(name, 1)
@@ -168,7 +159,7 @@ func TestSetLimitsTakesParentsInAnyOrder(t *testing.T) {
 		const seed = 7
 		t.Logf("seed %d", seed)
 		random := rand.New(rand.NewPCG(seed, 0))
-		node := startAlone(t)
+		node := testnode.Start(t, jatah.Config{Node: "alone"})
 		all := []string{"a", "b", "c", "d", "e", "f"}
 		for range 200 {
 			random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -224,7 +215,7 @@ func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				node, begin := startAlone(t), time.Now()
+				node, begin := testnode.Start(t, jatah.Config{Node: "alone"}), time.Now()
 				for _, s := range c.steps {
 					time.Sleep(time.Until(begin.Add(s.at)))
 					if err := node.SetLimits(perHour("other", s.limit), c.limit(s.limit)); err != nil {
@@ -250,7 +241,7 @@ func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 
 // The set changes a hundred times. No kind of request ever misses a limit that stays in the set.
 func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
-	node, ctx := startAlone(t), t.Context()
+	node, ctx := testnode.Start(t, jatah.Config{Node: "alone"}), t.Context()
 	set := func(i int) []jatah.Limit {
 		n := int64(1_000_000 + i%2) // the limit "changed" is another one each time
 		child := jatah.Limit{Name: "child", Rate: jatah.PerHour(1_000_000), Parent: fmt.Sprintf("comes-%d", i%3),

@@ -1,13 +1,13 @@
 package clustertest
 
 import (
-	"log/slog"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // dailyRules has a daily limit of each kind, with its number of tokens. The last one uses plan pro.
@@ -104,15 +104,11 @@ func TestEveryRuleOutlivesOneNode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	for _, first := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			node, err := jatah.Start(t.Context(),
-				jatah.Config{Node: "n", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer node.Close()
+			node := testnode.Start(t, jatah.Config{Node: "n", StateDir: dir})
 			for limit, burst := range dailyRules(jatah.Hybrid) {
 				l := mustLimit(t, node, *limit)
 				if limit.Plans != nil {
+					var err error
 					if l, err = l.Plan("pro"); err != nil {
 						t.Fatal(err)
 					}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // A request that one of two limits denies costs nothing at the other, in any order and with many callers.
@@ -20,11 +21,7 @@ func TestRefusedTogetherCostsNothing(t *testing.T) {
 		for _, at := range []int{1, 64} { // goroutines
 			t.Run(name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					node, err := jatah.Start(t.Context(), jatah.Config{})
-					if err != nil {
-						t.Fatal(err)
-					}
-					defer node.Close()
+					node := testnode.Start(t, jatah.Config{})
 					for _, l := range []jatah.Limit{minute, half} {
 						if _, err := node.Limit(l); err != nil {
 							t.Fatal(err)
@@ -69,11 +66,7 @@ func TestRefusedTogetherCostsNothing(t *testing.T) {
 
 // A cost above the burst of one limit is denied, and the other limit keeps all its tokens.
 func TestImpossibleTogetherCostsNothing(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := testnode.Start(t, jatah.Config{})
 	for _, l := range []jatah.Limit{{Name: "requests", Rate: jatah.PerSecond(100)},
 		{Name: "bytes", Rate: jatah.PerSecond(4000)}} {
 		if _, err := node.Limit(l); err != nil {

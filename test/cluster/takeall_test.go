@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // takeAll asks for several keys of the bubble's limit at one host, and tells the oracle.
@@ -224,14 +225,7 @@ func TestTenantsShareTheirParent(t *testing.T) {
 }
 
 func TestTakeAllTellsBadInput(t *testing.T) {
-	n, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	if _, err := n.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 5}); err != nil {
-		t.Fatal(err)
-	}
+	n := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 5})
 	good := jatah.Request{Limit: "api", Key: "u", Cost: 1}
 	for want, bad := range map[error]jatah.Request{
 		jatah.ErrUnknownLimit: {Limit: "none", Key: "u", Cost: 1},

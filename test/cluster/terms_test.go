@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
@@ -121,15 +122,8 @@ func TestABatchByHandlesIsThatByNames(t *testing.T) {
 }
 
 func TestABatchByHandlesAllocatesNothing(t *testing.T) {
-	n, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	l, err := n.Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1_000_000_000)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := testnode.Start(t, jatah.Config{})
+	l := testnode.Limit(t, n, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1_000_000_000)})
 	asks := []jatah.Request{{Limiter: l, Key: "a", Cost: 1}, {Limiter: l, Key: "b", Cost: 1}}
 	var ds []jatah.Decision
 	if allocs := testing.AllocsPerRun(1000, func() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // BenchmarkTick is the processor time of a whole cluster on loopback for one sync interval. Its first node uses each
@@ -43,15 +44,8 @@ func loopbackCluster(b *testing.B, n int) (first *jatah.Node, limiter *jatah.Lim
 	cfg := jatah.Config{Bind: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}
 	for i := range n {
 		cfg.Node = fmt.Sprint("n", i)
-		node, err := jatah.Start(b.Context(), cfg)
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { _ = node.Close() })
-		l, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000)})
-		if err != nil {
-			b.Fatal(err)
-		}
+		node := testnode.Start(b, cfg)
+		l := testnode.Limit(b, node, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000)})
 		if i == 0 {
 			first, limiter, cfg.Join = node, l, []string{node.Addr()}
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // BenchmarkWait compares Take with a Wait that passes at once, with and without queues for other keys.
@@ -48,15 +49,8 @@ func BenchmarkWait(b *testing.B) {
 
 // BenchmarkWaitRefused measures requests behind a waiter that fail at once with ErrDeadline.
 func BenchmarkWaitRefused(b *testing.B) {
-	node, err := jatah.Start(context.Background(), jatah.Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer node.Close()
-	l, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1})
-	if err != nil {
-		b.Fatal(err)
-	}
+	node := testnode.Start(b, jatah.Config{})
+	l := testnode.Limit(b, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1})
 	l.Take(context.Background(), "k", 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // alone runs f in virtual time with a node without a network and one limit, and checks that no waiter and no queue is
@@ -19,14 +20,8 @@ import (
 func alone(t *testing.T, limit jatah.Limit, f func(t *testing.T, n *jatah.Node, l *jatah.Limiter)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		n, err := jatah.Start(t.Context(), jatah.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		l, err := n.Limit(limit)
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := testnode.Start(t, jatah.Config{})
+		l := testnode.Limit(t, n, limit)
 		f(t, n, l)
 		synctest.Wait()
 		if q := l.WaitedKeys(); q != 0 {

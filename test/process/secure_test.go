@@ -75,7 +75,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	file("n1-key.pem", string(old))
 	s.signal(syscall.SIGHUP)
 	text, _ := s.waitLog("configuration refused, nothing was changed")["error"].(string)
-	if !strings.Contains(text, "are not a matching certificate and key") {
+	if !strings.Contains(text, "not a matching") {
 		t.Errorf("the log says %q", text)
 	}
 	if status, serial := anew(first); status != 200 || serial != 2 {

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/statefile"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 var perDay = jatah.Limit{Name: "day", Rate: jatah.Per(100, 24*time.Hour), Burst: 100}
@@ -24,12 +25,7 @@ var perDay = jatah.Limit{Name: "day", Rate: jatah.Per(100, 24*time.Hour), Burst:
 func begin(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *bytes.Buffer) {
 	t.Helper()
 	log := &bytes.Buffer{}
-	n, err := jatah.Open(t.Context(),
-		jatah.Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.Close() })
+	n := testnode.Open(t, jatah.Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	l, err := n.Limit(perDay)
 	if err != nil {
 		t.Fatal(err)
