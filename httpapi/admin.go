@@ -170,7 +170,7 @@ func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) {
 	if err := h.node.Ready(); err != nil {
 		writeProblem(w, &problem{
 			slug: "not-ready", status: http.StatusServiceUnavailable, retry: time.Second,
-			detail: "This node is not ready: " + detailOf(err, errs.ErrNotReady) + ".",
+			detail: "This node is not ready: " + errs.Detail(err) + ".",
 		})
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -80,17 +81,16 @@ type Token struct {
 func DigestToken(token string) ([sha256.Size]byte, error) {
 	switch {
 	case len(token) < MinToken:
-		return [sha256.Size]byte{}, fmt.Errorf(
-			"%w: it has %d characters, but needs %d to be hard to guess (make one with: openssl rand -hex 32)",
-			ErrToken, len(token),
-			MinToken)
+		return [sha256.Size]byte{}, errs.Explain(ErrToken,
+			"it has %d characters, but needs %d to be hard to guess (make one with: openssl rand -hex 32)",
+			len(token), MinToken)
 	case len(token) > MaxToken:
 		return [sha256.Size]byte{},
-			fmt.Errorf("%w: it has %d characters, but at most %d fit into a header", ErrToken, len(token), MaxToken)
+			errs.Explain(ErrToken, "it has %d characters, but at most %d fit into a header", len(token), MaxToken)
 	case strings.ContainsFunc(token, func(r rune) bool { return !tokenRune(r) }):
 		return [sha256.Size]byte{},
-			fmt.Errorf("%w: it has other characters than letters, digits and -._~+/= (make one with: "+
-				"openssl rand -hex 32)", ErrToken)
+			errs.Explain(ErrToken, "it has other characters than letters, digits and -._~+/= (make one with: "+
+				"openssl rand -hex 32)")
 	}
 	return sha256.Sum256([]byte(token)), nil
 }
@@ -116,9 +116,9 @@ type Tokens struct {
 func NewTokens(all ...Token) (*Tokens, error) {
 	switch {
 	case len(all) == 0:
-		return nil, fmt.Errorf("%w: the list is empty, so nobody could call", ErrToken)
+		return nil, errs.Explain(ErrToken, "the list is empty, so nobody could call")
 	case len(all) > MaxTokens:
-		return nil, fmt.Errorf("%w: there are %d, but at most %d are allowed", ErrToken, len(all), MaxTokens)
+		return nil, errs.Explain(ErrToken, "there are %d, but at most %d are allowed", len(all), MaxTokens)
 	}
 	t := &Tokens{}
 	for _, one := range all {
@@ -143,20 +143,20 @@ func NewTokens(all ...Token) (*Tokens, error) {
 func (t *Tokens) checkNew(one Token) error {
 	switch {
 	case one.Name == "":
-		return fmt.Errorf("%w: a token has no name", ErrToken)
+		return errs.Explain(ErrToken, "a token has no name")
 	case one.Roles == 0 || one.Roles > RoleTake|RoleRead|RoleAdmin:
-		return fmt.Errorf("%w: %q has no role; give it take, read or admin", ErrToken, one.Name)
+		return errs.Explain(ErrToken, "%q has no role; give it take, read or admin", one.Name)
 	case len(one.Limits) > 0 && one.Roles != RoleTake:
-		return fmt.Errorf("%w: %q is restricted to some limits, so its only role must be take", ErrToken, one.Name)
+		return errs.Explain(ErrToken, "%q is restricted to some limits, so its only role must be take", one.Name)
 	case slices.Contains(one.Limits, ""):
-		return fmt.Errorf("%w: %q has a limit without a name", ErrToken, one.Name)
+		return errs.Explain(ErrToken, "%q has a limit without a name", one.Name)
 	}
 	for _, other := range t.all {
 		if other.Name == one.Name {
-			return fmt.Errorf("%w: two tokens are named %q", ErrToken, one.Name)
+			return errs.Explain(ErrToken, "two tokens are named %q", one.Name)
 		}
 		if other.Digest == one.Digest {
-			return fmt.Errorf("%w: %q and %q are the same secret; make another one", ErrToken, other.Name, one.Name)
+			return errs.Explain(ErrToken, "%q and %q are the same secret; make another one", other.Name, one.Name)
 		}
 	}
 	return nil

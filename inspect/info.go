@@ -62,7 +62,7 @@ func (n *Node) Info() Info {
 	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
 		Lease: h.Lease, Settle: h.Settle, Grace: neverIfNegative(h.Grace), Handing: h.Handing}
 	if err := n.parts.Ready(); err != nil {
-		i.Reason = strings.TrimPrefix(err.Error(), errs.ErrNotReady.Error()+": ")
+		i.Reason = errs.Detail(err)
 	} else {
 		i.Ready = true
 	}

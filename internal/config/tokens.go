@@ -4,10 +4,10 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"strings"
 
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 const tokenForm = `{name: web, role: take, token: "..."}`
@@ -55,7 +55,7 @@ type clearToken [sha256.Size]byte
 func (t *clearToken) UnmarshalText(text []byte) error {
 	digest, err := httpapi.DigestToken(string(text))
 	if err != nil {
-		return errors.New(tokenErrorText(err))
+		return errors.New(errs.Detail(err))
 	}
 	*t = digest
 	return nil
@@ -122,15 +122,10 @@ func (l *loader) readTokens(file credentialFile) {
 	switch {
 	case err == nil:
 	case list.Given():
-		list.ReportName("%s", tokenErrorText(err))
+		list.ReportName("%s", errs.Detail(err))
 	default:
-		l.problem(startOf(name), "tokens", "%s", tokenErrorText(err))
+		l.problem(startOf(name), "tokens", "%s", errs.Detail(err))
 	}
-}
-
-// tokenErrorText returns an error's text without the prefix of package httpapi.
-func tokenErrorText(err error) string {
-	return strings.TrimPrefix(err.Error(), httpapi.ErrToken.Error()+": ")
 }
 
 // Access returns the access rules of the HTTP API.

@@ -4,7 +4,6 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -76,13 +75,13 @@ func (p *Parts) Ready() error {
 	cause := p.Err()
 	switch {
 	case cause != nil && !errors.Is(cause, hybrid.ErrClosed):
-		return fmt.Errorf("%w: %w", errs.ErrNotReady, cause)
+		return errs.Explain(errs.ErrNotReady, "%w", cause)
 	case p.Leaving.Load():
-		return fmt.Errorf("%w: leaving the cluster", errs.ErrNotReady)
+		return errs.Explain(errs.ErrNotReady, "leaving the cluster")
 	case !p.Settled():
 		return p.whyNotSettled()
 	case !isClosed(p.Restored()):
-		return fmt.Errorf("%w: reading the state files of former nodes", errs.ErrNotReady)
+		return errs.Explain(errs.ErrNotReady, "reading the state files of former nodes")
 	}
 	return nil
 }
@@ -92,13 +91,15 @@ func (p *Parts) whyNotSettled() error {
 	v := p.Cluster.View()
 	switch {
 	case p.Expect >= 2*len(v.Members):
-		return fmt.Errorf("%w: %d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
-			errs.ErrNotReady, len(v.Members), p.Expect)
+		return errs.Explain(errs.ErrNotReady,
+			"%d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
+			len(v.Members), p.Expect)
 	case !v.Reached:
-		return fmt.Errorf("%w: most seeds do not answer yet; start the other nodes, or correct Config.Join "+
-			"(cluster.join). Without an answer this node starts its own cluster after Config.Grace", errs.ErrNotReady)
+		return errs.Explain(errs.ErrNotReady,
+			"most seeds do not answer yet; start the other nodes, or correct Config.Join "+
+				"(cluster.join). Without an answer this node starts its own cluster after Config.Grace")
 	}
-	return fmt.Errorf("%w: waiting for a place in the member table", errs.ErrNotReady)
+	return errs.Explain(errs.ErrNotReady, "waiting for a place in the member table")
 }
 
 func isClosed(signal <-chan struct{}) bool {

@@ -65,3 +65,25 @@ func (e *LimitError) Error() string { return e.Err.Error() }
 
 // Unwrap returns Err.
 func (e *LimitError) Unwrap() error { return e.Err }
+
+// explained is an error of a class, with a detail for people.
+type explained struct {
+	class, detail error
+}
+
+func (e *explained) Error() string { return e.class.Error() + ": " + e.detail.Error() }
+
+func (e *explained) Unwrap() []error { return []error{e.class, e.detail} }
+
+// Explain returns an error that matches the class and reads "class: detail". It formats the detail like [fmt.Errorf].
+func Explain(class error, format string, args ...any) error {
+	return &explained{class: class, detail: fmt.Errorf(format, args...)}
+}
+
+// Detail returns the detail of an error of [Explain], without the class. Of any other error it returns the whole text.
+func Detail(err error) string {
+	if e, ok := errors.AsType[*explained](err); ok {
+		return e.detail.Error()
+	}
+	return err.Error()
+}

@@ -1,0 +1,20 @@
+package errs
+
+import (
+	"errors"
+	"io"
+	"testing"
+)
+
+func TestAnExplainedErrorKeepsItsClassAndCause(t *testing.T) {
+	err := Explain(ErrNotReady, "seed %d: %w", 2, io.EOF)
+	if !errors.Is(err, ErrNotReady) || !errors.Is(err, io.EOF) {
+		t.Errorf("%v does not match its class and its cause", err)
+	}
+	if got := Detail(err); got != "seed 2: EOF" || err.Error() != ErrNotReady.Error()+": "+got {
+		t.Errorf("the detail of %q is %q", err, got)
+	}
+	if got := Detail(io.EOF); got != io.EOF.Error() {
+		t.Errorf("the detail of another error is %q", got)
+	}
+}
