@@ -92,9 +92,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 		for _, k := range atEnd {
 			// So that the victim holds credit when it halts.
 			for range 15 {
-				if _, err := r.nodes[victim].server().ask(r.web, k.rule.name, k.key); err != nil {
-					t.Fatal(err)
-				}
+				r.nodes[victim].server().decided(k.rule.name, k.key)
 			}
 		}
 		s := r.nodes[victim].server()
