@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"errors"
 	"runtime"
 	"slices"
 	"strings"
@@ -121,7 +122,7 @@ func TestDoctorAlone(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Inspect().Doctor(t.Context()); err != jatah.ErrClosed {
+	if _, err := n.Inspect().Doctor(t.Context()); !errors.Is(err, jatah.ErrClosed) {
 		t.Errorf("closed: %v", err)
 	}
 }

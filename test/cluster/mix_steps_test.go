@@ -168,7 +168,8 @@ func (m *mix) settle(int) {
 			d = open.Commit(ctx, actual)
 		}
 	}
-	parts, call := open.parts, span{}
+	var call span
+	parts := open.parts
 	if actual > open.Estimate {
 		parts, call = m.counted(parts, settle)
 	} else {

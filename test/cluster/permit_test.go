@@ -46,9 +46,9 @@ func TestAPermitLivesAsLongAsItsHandler(t *testing.T) {
 				return false
 			}
 			defer p.Release(ctx)
-			ok = true
+			ok = true // also if work panics
 			work(ctx)
-			return true
+			return ok
 		}
 		handle(t.Context(), func(context.Context) { panic("the handler fails") })
 		if n := inFlight(); n != 0 {

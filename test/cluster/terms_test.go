@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"fmt"
-	"reflect"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -97,7 +96,7 @@ func TestABatchByHandlesIsThatByNames(t *testing.T) {
 		}
 		kept := jatah.Decision{Remaining: 4711}
 		ds := n.AppendBatch(t.Context(), append(make([]jatah.Decision, 0, 64), kept), asks)
-		if len(ds) != 1+len(asks) || !reflect.DeepEqual(ds[0], kept) {
+		if len(ds) != 1+len(asks) || ds[0] != kept {
 			t.Fatalf("%d decisions for %d asks, after %+v", len(ds), len(asks), ds[0])
 		}
 		for _, name := range []string{"api", "top", "child"} {
@@ -114,7 +113,7 @@ func TestABatchByHandlesIsThatByNames(t *testing.T) {
 				t.Errorf("%d: error %v, by name %v", i, got.Err, want.Err)
 			}
 			got.Err, want.Err = nil, nil
-			if !reflect.DeepEqual(got, want) {
+			if got != want {
 				t.Errorf("%d: %+v, by name %+v", i, got, want)
 			}
 		}

@@ -70,7 +70,7 @@ func play(t *testing.T, l *jatah.Limiter, key string, visits []visit) {
 			if err == nil {
 				v.passed = v.ended
 			}
-			if d.OK != (err == nil) || d.Err != err {
+			if d.OK != (err == nil) || !errors.Is(d.Err, err) {
 				t.Errorf("visit %d: decision %+v with error %v", i, d, err)
 			}
 		})
@@ -263,7 +263,7 @@ func TestWaitRefusesAtOnce(t *testing.T) {
 					before, _ := l.Peek(hold, "k")
 					begin := time.Now()
 					d, err := l.Wait(ctx, key, c.cost)
-					if !errors.Is(err, c.want) || d.OK || d.Err != err || time.Since(begin) != 0 {
+					if !errors.Is(err, c.want) || d.OK || !errors.Is(d.Err, err) || time.Since(begin) != 0 {
 						t.Errorf("after %v: %+v, %v; want %v at once", time.Since(begin), d, err, c.want)
 					}
 					if after, _ := l.Peek(hold, "k"); after != before {
