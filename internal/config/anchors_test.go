@@ -70,5 +70,12 @@ func TestMistakesWithAnchorsHaveTheirPlace(t *testing.T) {
 func TestAliasesCannotMakeAFileHuge(t *testing.T) {
 	file := "a: &a [x]\n" + strings.Repeat("a: &a [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]\n", 100)
 	_, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-	expectProblems(t, err, "f.yaml:8:")
+	expectProblems(t, err, "f.yaml:7:")
+}
+
+func TestAliasesStandForNoMoreThanAFileMayHold(t *testing.T) {
+	fields := strings.Repeat("unknown: 1, ", 1000)
+	file := "a: &a {" + fields + "}\nlimits: [" + strings.Repeat("*a, ", 400) + "]\n"
+	_, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
+	expectProblems(t, err, "f.yaml:2:")
 }

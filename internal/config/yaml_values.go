@@ -10,8 +10,9 @@ import (
 // A few lines of aliases can stand for billions of values. So the converter measures the document as if its aliases
 // were written out. A value counts as its text plus valueSize.
 const (
-	valueSize   = 16
-	maxExpanded = 16 * maxFile
+	valueSize = 8
+	// maxAliased bounds what all aliases of a file stand for. So they cause no more work than a large file does.
+	maxAliased = maxFile
 )
 
 // converter turns a syntax tree into values. It resolves aliases and merge keys.
@@ -19,6 +20,7 @@ type converter struct {
 	file     string
 	anchors  map[string]anchor
 	expanded int      // the size of all values so far
+	aliased  int      // the part of expanded that comes from aliases
 	problem  *Problem // the first mistake; after it, the values mean nothing
 }
 
@@ -94,11 +96,12 @@ func (c *converter) resolveAlias(n *ast.AliasNode) decode.Value {
 	switch {
 	case !defined:
 		c.fail(n, "this alias has no anchor above it: define one with &, or put a text that begins with * in quotes")
-	case c.expanded+target.size > maxExpanded:
+	case c.aliased+target.size > maxAliased:
 		c.fail(n, "the aliases make the file too large: check that this is the right file")
 		target = anchor{}
 	}
 	c.expanded += target.size
+	c.aliased += target.size
 	target.value.At = new(nodePlace(c.file, n))
 	return target.value
 }
