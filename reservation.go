@@ -93,6 +93,9 @@ type Receipt struct {
 	knowsChain bool             // false if a caller has filled the receipt in
 }
 
+// oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
+const oldestTake = Never / 2
+
 // Settle corrects a take to its actual cost, in tokens, by the rules of [Reservation.Commit]. Use it for the takes of
 // [Node.TakeAll], or for a take that another process has made. l must be the Limiter of that take.
 // ago is the time since the receipt was made. A negative time counts as 0.
@@ -110,7 +113,8 @@ func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.
 		r.chain = l.limit.Chain(r.Key)
 		hybrid.Attribute(r.chain, r.Decision)
 	}
-	d, _ := l.correct(ctx, r.Key, r.Decision, r.chain, hybrid.Correct(r.Cost, actual, max(0, ago)))
+	ago = min(max(0, ago), oldestTake)
+	d, _ := l.correct(ctx, r.Key, r.Decision, r.chain, hybrid.Correct(r.Cost, actual, ago))
 	return d
 }
 
