@@ -157,10 +157,10 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 
 func TestMostHeldAtOnce(t *testing.T) {
 	held := []holding{{from: 1, to: 4}, {from: 2, to: 4}, {from: 4, to: 6}, {from: 5, to: 3}}
-	if n, at := most(held, func(time.Duration) bool { return false }); n != 2 || at != 2 {
+	if n, at := mostHeld(held, func(time.Duration) bool { return false }); n != 2 || at != 2 {
 		t.Errorf("%d at %d, want 2 at 2", n, at)
 	}
-	if n, _ := most(held, func(at time.Duration) bool { return at == 2 }); n != 1 {
+	if n, _ := mostHeld(held, func(at time.Duration) bool { return at == 2 }); n != 1 {
 		t.Errorf("%d, want 1 where 2 is excused", n)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -19,7 +20,7 @@ const canStep = true
 
 // clock steps the time of day of one node, and steps it back at the end. It patches the vDSO of that process. No tool
 // can do this: Go bypasses libfaketime, and a time namespace cannot change the time of day.
-func (b *breaker) clock(ctx context.Context, n *node, s Step) error {
+func (b *injector) clock(ctx context.Context, n *node, s Step) error {
 	v, err := openVDSO(n.running().PID())
 	if err != nil {
 		return err
@@ -34,14 +35,14 @@ func (b *breaker) clock(ctx context.Context, n *node, s Step) error {
 	return errors.Join(v.back(), b.clockIs(ctx, n, 0))
 }
 
-// clockIs is nil if the header Date of a node tells of an offset.
-func (b *breaker) clockIs(ctx context.Context, n *node, offset time.Duration) error {
+// clockIs waits until the header Date of a node shows the offset.
+func (b *injector) clockIs(ctx context.Context, n *node, offset time.Duration) error {
 	return b.c.await(ctx, changeTime, func() error { // the header is made once a second
 		a, err := n.ask.Do(ctx, "GET", "/v1/limits", nil)
 		if err != nil {
 			return err
 		}
-		date, err := time.Parse("Mon, 02 Jan 2006 15:04:05 GMT", a.Header.Get("Date"))
+		date, err := time.Parse(http.TimeFormat, a.Header.Get("Date"))
 		if err != nil {
 			return fmt.Errorf("chaos: the header Date of %s: %w", n.name, err)
 		}
@@ -144,7 +145,7 @@ func (v *vdso) step(seconds int64) error {
 	})
 }
 
-// back makes it as it was, and ends the use of v.
+// back restores the clock, and ends the use of v.
 func (v *vdso) back() error {
 	defer v.mem.Close()
 	return v.halted(func() error {
@@ -162,20 +163,21 @@ func (v *vdso) halted(f func() error) error {
 		if err := syscall.Kill(v.pid, syscall.SIGSTOP); err != nil {
 			return fmt.Errorf("chaos: %w", err)
 		}
-		clear, err := v.clear()
-		if clear {
+		safe, err := v.stoppedOutside()
+		if safe {
 			err = f()
 		}
-		if e := syscall.Kill(v.pid, syscall.SIGCONT); clear || err != nil || e != nil {
-			return errors.Join(err, e)
+		err = errors.Join(err, syscall.Kill(v.pid, syscall.SIGCONT))
+		if safe || err != nil {
+			return err
 		}
 		time.Sleep(time.Millisecond)
 	}
 	return errors.New("chaos: a thread was in the vDSO whenever it was looked at")
 }
 
-// clear is whether all threads have halted elsewhere.
-func (v *vdso) clear() (bool, error) {
+// stoppedOutside reports whether all threads have stopped, and none of them in the vDSO.
+func (v *vdso) stoppedOutside() (bool, error) {
 	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/syscall", v.pid))
 	if err != nil {
 		return false, fmt.Errorf("chaos: %w", err)

@@ -6,4 +6,4 @@ import "context"
 
 const canStep = false
 
-func (b *breaker) clock(context.Context, *node, Step) error { return nil }
+func (b *injector) clock(context.Context, *node, Step) error { return nil }

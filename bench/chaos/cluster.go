@@ -35,8 +35,8 @@ type cluster struct {
 	ring atomic.Pointer[ring.Ring] // who owns a key while no member is missing
 }
 
-// patience is how long a try may take, and so how long a node need not answer after it was paused.
-const patience = 2 * time.Second
+// tryTimeout is how long a try may take, and so how long a node need not answer after it was paused.
+const tryTimeout = 2 * time.Second
 
 // newCluster prepares a cluster in a directory, without starting it. With disks, each node gets a small disk if the
 // machine allows that.
@@ -55,21 +55,29 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 	var free []string
 	dial := new(net.Dialer).DialContext
 	if err == nil {
-		c.lab, dial = lab, lab.Dial
-	} else if free, err = proc.Addresses(3 * (size + 1)); err != nil {
-		return nil, err
+		c.lab = lab
+		dial = lab.Dial
+	} else {
+		free, err = proc.Addresses(3 * (size + 1))
+		if err != nil {
+			return nil, err
+		}
 	}
 	c.web = newWeb(dial)
-	c.web.MaxIdleConnsPerHost, c.web.IdleConnTimeout = 64, 3*time.Second // a node closes an unused connection after 5 s
+	c.web.MaxIdleConnsPerHost = 64
+	c.web.IdleConnTimeout = 3 * time.Second // a node closes an unused connection after 5 s
 	c.disks = disks && c.lab != nil
 	for i := range size + 1 {
 		n := &node{index: i, name: nodeName(i), dir: filepath.Join(dir, nodeName(i)), program: program, place: here}
 		if c.lab != nil {
-			n.http, n.bind = lab.Address(i+1, 1)+":8080", lab.Address(i+1, 1)+":7946"
+			n.http = lab.Address(i+1, 1) + ":8080"
+			n.bind = lab.Address(i+1, 1) + ":7946"
 			n.spare = lab.Address(i+1, 2) + ":7946"
 			n.place = func(f func()) error { return lab.In(i+1, f) }
 		} else {
-			n.http, n.bind, n.spare = free[3*i], free[3*i+1], free[3*i+2]
+			n.http = free[3*i]
+			n.bind = free[3*i+1]
+			n.spare = free[3*i+2]
 		}
 		n.member = n.name
 		c.nodes = append(c.nodes, n)
@@ -90,13 +98,17 @@ func (c *cluster) prepare(n *node) error {
 	if err := os.MkdirAll(n.state(), 0o755); err != nil {
 		return fmt.Errorf("chaos: %w", err)
 	}
-	if c.disks && mountSmall(n.state()) != nil {
-		c.disks = false
+	if c.disks {
+		err := mountSmall(n.state())
+		c.disks = err == nil
 	}
 	var err error
 	n.ask, err = client.New(client.Config{
-		Addrs: []string{n.http}, HTTP: &http.Client{Transport: c.web}, Timeout: patience,
-		Retry: client.Retry{Attempts: 1},
+		Addrs: []string{n.http},
+		// The timeout of net/http comes first, because kindOf can tell its error by type.
+		HTTP:    &http.Client{Transport: c.web, Timeout: tryTimeout},
+		Timeout: 2 * tryTimeout,
+		Retry:   client.Retry{Attempts: 1},
 	})
 	return err
 }
@@ -133,7 +145,7 @@ func (c *cluster) start(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.await(ctx, time.Minute, func() error { return c.whole(ctx) }); err != nil {
+	if err := c.await(ctx, time.Minute, func() error { return c.healthy(ctx) }); err != nil {
 		return err
 	}
 	for _, n := range c.regular() {
@@ -164,8 +176,8 @@ func (c *cluster) await(ctx context.Context, most time.Duration, ask func() erro
 	}
 }
 
-// whole is nil when every node that runs is ready, hears all others, and has a lease and all in its table.
-func (c *cluster) whole(ctx context.Context) error {
+// healthy returns nil when every running node is ready, hears all others, and has a lease and a complete table.
+func (c *cluster) healthy(ctx context.Context) error {
 	running := 0
 	for _, n := range c.nodes {
 		if n.running() != nil {

@@ -37,8 +37,8 @@ func fillDisk(dir string) (free func() error, err error) {
 	return func() error { return os.Remove(name) }, nil
 }
 
-// bound lets a process open only a few files more than it has open, and returns how to undo that.
-func bound(pid, more int) (undo func() error, err error) {
+// limitFiles lets a process open only a few files more than it has open, and returns how to undo that.
+func limitFiles(pid, more int) (undo func() error, err error) {
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
 		return nil, fmt.Errorf("chaos: %w", err)

@@ -12,4 +12,4 @@ func unmount(string) {}
 
 func fillDisk(string) (func() error, error) { return nil, errLinux }
 
-func bound(int, int) (func() error, error) { return nil, errLinux }
+func limitFiles(int, int) (func() error, error) { return nil, errLinux }

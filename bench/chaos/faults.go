@@ -16,19 +16,19 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
-// breaker causes the faults. Its methods return an error if a promise is broken, or if the run cannot go on.
-type breaker struct {
-	c      *cluster
-	load   *load
-	watch  *watch
-	mu     sync.Mutex
-	stops  []time.Duration // how long each node took to end after SIGTERM
-	struck span            // from the first blow to the last
-	note   func(format string, a ...any)
+// injector causes the faults. Its methods return an error if a promise is broken, or if the run cannot go on.
+type injector struct {
+	c        *cluster
+	load     *load
+	watch    *watch
+	mu       sync.Mutex
+	stops    []time.Duration // how long each node took to end after SIGTERM
+	injected span            // from the start of the first injection to the end of the last
+	note     func(format string, a ...any)
 }
 
 // do does a step, and returns when the fault is over; the cluster may still have to recover.
-func (b *breaker) do(ctx context.Context, s Step) error {
+func (b *injector) do(ctx context.Context, s Step) error {
 	victims := make([]*node, len(s.Nodes))
 	for i, n := range s.Nodes {
 		victims[i] = b.c.nodes[n]
@@ -73,24 +73,25 @@ func (b *breaker) do(ctx context.Context, s Step) error {
 	return fmt.Errorf("%w: %q", ErrKind, s.Kind)
 }
 
-// strike deals a blow that may take an owner away, and notes when.
-func (b *breaker) strike(blow func() error) error {
-	if b.struck.from == 0 {
-		b.struck.from = b.load.now()
+// inject injects a fault that may take an owner away, and notes when.
+func (b *injector) inject(fault func() error) error {
+	if b.injected.from == 0 {
+		b.injected.from = b.load.now()
 	}
-	err := blow()
-	b.struck.to = b.load.now()
+	err := fault()
+	b.injected.to = b.load.now()
 	return err
 }
 
 // replace kills a node for good. Its successor has another name, another address and no state file.
-func (b *breaker) replace(ctx context.Context, n *node, s Step) error {
+func (b *injector) replace(ctx context.Context, n *node, s Step) error {
 	n.troubled.Add(1)
-	if err := b.strike(n.kill); err != nil {
+	if err := b.inject(n.kill); err != nil {
 		return err
 	}
 	pause(ctx, s.For)
-	n.member, n.bind, n.spare = fmt.Sprintf("%s-%d", n.name, s.Number), n.spare, n.bind
+	n.member = fmt.Sprintf("%s-%d", n.name, s.Number)
+	n.bind, n.spare = n.spare, n.bind
 	files, err := filepath.Glob(filepath.Join(n.state(), "*"))
 	for _, file := range files {
 		err = errors.Join(err, os.RemoveAll(file))
@@ -99,7 +100,7 @@ func (b *breaker) replace(ctx context.Context, n *node, s Step) error {
 }
 
 // up starts a node again, and ends its trouble when it is ready or has not become so in time.
-func (b *breaker) up(ctx context.Context, n *node) error {
+func (b *injector) up(ctx context.Context, n *node) error {
 	if err := b.c.launch(ctx, n); err != nil {
 		return err
 	}
@@ -114,30 +115,30 @@ func (b *breaker) up(ctx context.Context, n *node) error {
 	return err
 }
 
-func (b *breaker) kill(ctx context.Context, n *node, length time.Duration) error {
+func (b *injector) kill(ctx context.Context, n *node, length time.Duration) error {
 	n.troubled.Add(1)
-	if err := b.strike(n.kill); err != nil {
+	if err := b.inject(n.kill); err != nil {
 		return err
 	}
 	pause(ctx, length)
 	return b.up(ctx, n)
 }
 
-func (b *breaker) pause(ctx context.Context, n *node, length time.Duration) error {
+func (b *injector) pause(ctx context.Context, n *node, length time.Duration) error {
 	p := n.running()
 	n.troubled.Add(1)
-	if err := b.strike(func() error { return p.Signal(syscall.SIGSTOP) }); err != nil {
+	if err := b.inject(func() error { return p.Signal(syscall.SIGSTOP) }); err != nil {
 		return err
 	}
 	pause(ctx, length)
 	err := p.Signal(syscall.SIGCONT)
 	// Requests that were sent to the paused node may time out only now.
-	time.AfterFunc(patience+500*time.Millisecond, func() { n.troubled.Add(-1) })
+	time.AfterFunc(tryTimeout+500*time.Millisecond, func() { n.troubled.Add(-1) })
 	return err
 }
 
 // drops are the packets that a step loses.
-func (b *breaker) drops(s Step) []netlab.Drop {
+func (b *injector) drops(s Step) []netlab.Drop {
 	others := func(of []int) (all []int) {
 		for i := range b.c.nodes {
 			if !slices.Contains(of, i+1) {
@@ -162,8 +163,8 @@ func (b *breaker) drops(s Step) []netlab.Drop {
 	}
 }
 
-func (b *breaker) cut(ctx context.Context, length time.Duration, drops []netlab.Drop) error {
-	err := b.strike(func() error {
+func (b *injector) cut(ctx context.Context, length time.Duration, drops []netlab.Drop) error {
+	err := b.inject(func() error {
 		_, err := b.c.lab.Apply(drops...)
 		return err
 	})
@@ -176,7 +177,7 @@ func (b *breaker) cut(ctx context.Context, length time.Duration, drops []netlab.
 	return err
 }
 
-func (b *breaker) restart(ctx context.Context, n *node) error {
+func (b *injector) restart(ctx context.Context, n *node) error {
 	if err := b.stop(n); err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func (b *breaker) restart(ctx context.Context, n *node) error {
 }
 
 // stop ends a node in good order.
-func (b *breaker) stop(n *node) error {
+func (b *injector) stop(n *node) error {
 	n.troubled.Add(1)
 	took, err := n.stop()
 	b.mu.Lock()
@@ -193,7 +194,7 @@ func (b *breaker) stop(n *node) error {
 	return err
 }
 
-func (b *breaker) rolling(ctx context.Context) error {
+func (b *injector) rolling(ctx context.Context) error {
 	for _, n := range b.c.regular() {
 		if err := b.restart(ctx, n); err != nil || ctx.Err() != nil {
 			return err
@@ -203,7 +204,7 @@ func (b *breaker) rolling(ctx context.Context) error {
 }
 
 // blackout ends all nodes at once and starts them again.
-func (b *breaker) blackout(ctx context.Context, s Step) error {
+func (b *injector) blackout(ctx context.Context, s Step) error {
 	each := func(f func(n *node) error) error {
 		failed := make([]error, b.c.size)
 		var all sync.WaitGroup
@@ -220,13 +221,13 @@ func (b *breaker) blackout(ctx context.Context, s Step) error {
 		n.troubled.Add(1)
 		return n.kill()
 	}
-	err := b.strike(func() error { return each(end) })
+	err := b.inject(func() error { return each(end) })
 	pause(ctx, s.For)
 	return errors.Join(err, each(func(n *node) error { return b.up(ctx, n) }))
 }
 
 // visit lets one more node come, stay, and leave in good order, or be killed for good.
-func (b *breaker) visit(ctx context.Context, s Step) error {
+func (b *injector) visit(ctx context.Context, s Step) error {
 	n := b.c.guest()
 	n.troubled.Add(1)
 	if err := b.up(ctx, n); err != nil {
@@ -234,16 +235,16 @@ func (b *breaker) visit(ctx context.Context, s Step) error {
 	}
 	pause(ctx, s.For)
 	// Requests that were under way at its end may fail a moment later.
-	defer time.AfterFunc(patience, func() { n.troubled.Add(-1) })
+	defer time.AfterFunc(tryTimeout, func() { n.troubled.Add(-1) })
 	if s.Kind == Join {
 		return b.stop(n)
 	}
 	n.troubled.Add(1)
-	return b.strike(n.kill)
+	return b.inject(n.kill)
 }
 
 // disk fills the disk of a node, and defines and removes a limit there, which wants to write.
-func (b *breaker) disk(ctx context.Context, n *node, length time.Duration) error {
+func (b *injector) disk(ctx context.Context, n *node, length time.Duration) error {
 	free, err := fillDisk(n.state())
 	if err != nil {
 		return err
@@ -271,9 +272,9 @@ func (b *breaker) disk(ctx context.Context, n *node, length time.Duration) error
 }
 
 // files lets a node open few files more and opens connections to it until it has no more.
-func (b *breaker) files(ctx context.Context, n *node, length time.Duration) error {
+func (b *injector) files(ctx context.Context, n *node, length time.Duration) error {
 	const more = 8
-	undo, err := bound(n.running().PID(), more)
+	undo, err := limitFiles(n.running().PID(), more)
 	if err != nil {
 		return err
 	}
@@ -291,12 +292,12 @@ func (b *breaker) files(ctx context.Context, n *node, length time.Duration) erro
 		conn.Close()
 	}
 	err = undo()
-	time.AfterFunc(patience+500*time.Millisecond, func() { n.troubled.Add(-1) })
+	time.AfterFunc(tryTimeout+500*time.Millisecond, func() { n.troubled.Add(-1) })
 	return err
 }
 
 // reload changes a limit in all files, at first to something that is refused.
-func (b *breaker) reload(ctx context.Context) error {
+func (b *injector) reload(ctx context.Context) error {
 	rate := b.c.churn
 	b.c.churn = -1 // which no rate may be
 	before := make([]float64, len(b.c.nodes))
@@ -312,7 +313,8 @@ func (b *breaker) reload(ctx context.Context) error {
 	var broken []error
 	for _, n := range b.c.regular() {
 		broken = append(broken, b.c.await(ctx, changeTime, func() error {
-			if now, err := b.watch.value(ctx, n, mRefused); err != nil || now <= before[n.index] {
+			refused, err := b.watch.value(ctx, n, mRefused)
+			if err != nil || refused <= before[n.index] {
 				return errors.Join(err, fmt.Errorf("%s has not refused a file that is wrong", n.name))
 			}
 			return nil
@@ -345,7 +347,7 @@ func hasRate(ctx context.Context, n *node, name, want string) error {
 }
 
 // limits defines a limit at one node, changes it at another and removes it at a third, each time until all agree.
-func (b *breaker) limits(ctx context.Context, s Step) error {
+func (b *injector) limits(ctx context.Context, s Step) error {
 	name := fmt.Sprintf("sent-%d", s.Number)
 	all := b.c.regular()
 	at := func(i int) *node { return all[(s.Number+i)%len(all)] }
@@ -380,7 +382,7 @@ func (b *breaker) limits(ctx context.Context, s Step) error {
 }
 
 // keys takes from keys that nobody has seen, at all nodes.
-func (b *breaker) keys(ctx context.Context, s Step) error {
+func (b *injector) keys(ctx context.Context, s Step) error {
 	end := time.Now().Add(s.For)
 	requests := make([]client.Request, 500)
 	for n := 0; time.Now().Before(end) && ctx.Err() == nil; n++ {

@@ -37,8 +37,9 @@ func (r *run) events() (all []event) {
 	defer r.watch.mu.Unlock()
 	for _, p := range r.watch.paused {
 		for _, d := range r.steps {
-			if d.event.kind == Pause && d.Nodes[0] == p.nodes[0] && d.event.from <= p.to && p.from <= d.event.to {
-				p.times-- // it was meant
+			pausedThisNode := d.event.kind == Pause && d.Nodes[0] == p.nodes[0]
+			if pausedThisNode && d.event.overlaps(p.from, p.to) {
+				p.times-- // the step caused this pause, and not the machine
 				break
 			}
 		}
@@ -65,7 +66,8 @@ func (r *run) judge() (all []finding) {
 			}
 			one := r.find(flash, events)
 			if one.raw.Tokens > f.flash {
-				f.flash, f.flashKey = one.raw.Tokens, flash.key
+				f.flash = one.raw.Tokens
+				f.flashKey = flash.key
 			}
 		}
 		all = append(all, f)
@@ -90,7 +92,8 @@ func (r *run) judgeErrors() (all []failure) {
 	r.load.mu.Unlock()
 	broken := make(map[string]int)
 	for _, f := range all {
-		if f.kind != late && f.kind != unused && !r.machinePaused(f.at-2*patience, f.at+patience, f.node) {
+		ofBusyMachine := f.kind == late || f.kind == unused
+		if !ofBusyMachine && !r.pausedAround(f) {
 			broken[f.kind]++
 		}
 	}
@@ -98,6 +101,11 @@ func (r *run) judgeErrors() (all []failure) {
 		r.brokenf("nodes that no fault had touched made no decision: %s", counts(broken))
 	}
 	return all
+}
+
+// pausedAround reports whether the machine paused the node near the time of a failure.
+func (r *run) pausedAround(f failure) bool {
+	return r.machinePaused(f.at-2*tryTimeout, f.at+tryTimeout, f.node)
 }
 
 // find judges the excess of one track.
@@ -112,7 +120,8 @@ func (r *run) find(t *track, events []event) finding {
 	}
 	who := "owners"
 	if e := t.parts.BeyondShares(rate, burst, fewest(r.o.Nodes)); e.Tokens > f.beyond.Tokens {
-		f.beyond, who = e, "a share"
+		f.beyond = e
+		who = "a share"
 	}
 	if f.beyond.Tokens > tolerance {
 		r.tooMuch++
@@ -127,7 +136,7 @@ func (r *run) find(t *track, events []event) finding {
 func (r *run) around(from, to time.Duration) string {
 	var met []string
 	for _, d := range r.steps {
-		if d.event.from <= to && from <= d.event.to {
+		if d.event.overlaps(from, to) {
 			met = append(met, strings.Join(strings.Fields(d.Step.String()), " "))
 		}
 	}
@@ -140,7 +149,8 @@ func (r *run) around(from, to time.Duration) string {
 // use is the part of r·t that was admitted in quiet periods: in all of them, and in the worst.
 func (r *run) use(t *track) (all, worst float64, at time.Duration) {
 	worst = math.Inf(1)
-	sum, length := 0, time.Duration(0)
+	var sum int
+	var length time.Duration
 	for _, d := range r.steps {
 		// A debt is repaid out of the limit. That takes up to b/r for each event in which nodes may have made a debt.
 		from := d.quiet
@@ -151,9 +161,13 @@ func (r *run) use(t *track) (all, worst float64, at time.Duration) {
 			continue
 		}
 		n := t.between(from, d.until)
-		sum, length = sum+n, length+d.until-from
-		if part := float64(n) / (float64(t.rule.rate) * (d.until - from).Seconds()); part < worst {
-			worst, at = part, from
+		period := d.until - from
+		sum += n
+		length += period
+		part := float64(n) / (float64(t.rule.rate) * period.Seconds())
+		if part < worst {
+			worst = part
+			at = from
 		}
 	}
 	if length == 0 {
@@ -162,14 +176,13 @@ func (r *run) use(t *track) (all, worst float64, at time.Duration) {
 	return float64(sum) / (float64(t.rule.rate) * length.Seconds()), worst, at
 }
 
-// machinePaused is whether a node, of some or of all, noticed a pause in a part of the run.
+// machinePaused reports whether one of the nodes noticed a pause in an interval. Without nodes, any node counts.
 func (r *run) machinePaused(from, to time.Duration, nodes ...int) bool {
 	r.watch.mu.Lock()
 	defer r.watch.mu.Unlock()
 	return slices.ContainsFunc(r.watch.paused, func(p event) bool {
-		overlaps := p.from <= to && from <= p.to
 		asked := len(nodes) == 0 || slices.Contains(nodes, p.nodes[0])
-		return overlaps && asked
+		return asked && p.overlaps(from, to)
 	})
 }
 
@@ -179,9 +192,9 @@ func (r *run) heldAtOnce() (n int, at time.Duration) {
 	r.load.mu.Lock()
 	held := slices.Clone(r.load.permits)
 	r.load.mu.Unlock()
-	n, at = most(held, func(at time.Duration) bool {
+	n, at = mostHeld(held, func(at time.Duration) bool {
 		return slices.ContainsFunc(events, func(e event) bool {
-			return e.losesBackups() && e.from <= at && at <= e.to
+			return e.losesBackups() && e.overlaps(at, at)
 		})
 	})
 	if n > maxPermits {

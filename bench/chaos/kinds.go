@@ -81,7 +81,7 @@ func Kinds() (all []Kind) {
 	return all
 }
 
-// ErrKind is wrapped by the error about a kind that there is not.
+// ErrKind is wrapped by the error about an unknown kind.
 var ErrKind = errors.New("chaos: no such kind of fault")
 
 // ParseKinds reads names with commas between them.
@@ -111,7 +111,7 @@ func joined(all []Kind) string {
 type Step struct {
 	Number  int
 	Kind    Kind
-	Nodes   []int         // whom it befalls, from 0
+	Nodes   []int         // the victims, counted from 0
 	For     time.Duration // how long it lasts, for kinds that last
 	Loss    float64       // part of the packets
 	Offset  time.Duration // of the clock
@@ -129,7 +129,11 @@ func (s Step) String() string {
 	case Loss:
 		fmt.Fprintf(&b, " %.0f %%", 100*s.Loss)
 	case Blackout:
-		b.WriteString(map[bool]string{true: " SIGTERM", false: " kill -9"}[s.Orderly])
+		if s.Orderly {
+			b.WriteString(" SIGTERM")
+		} else {
+			b.WriteString(" kill -9")
+		}
 	case Stutter:
 		fmt.Fprintf(&b, " %d times", stutters)
 	case Clock:
@@ -165,10 +169,9 @@ func (s *schedule) next() Step {
 	s.drawn++
 	step := Step{Number: s.drawn, Kind: s.deck[0]}
 	s.deck = s.deck[1:]
-	// Short ones are as interesting as long ones: evenly in the logarithm.
-	x := s.rng.Float64()
-	step.For = time.Duration(float64(shortest) * math.Pow(float64(s.longest)/float64(shortest),
-		x)).Round(10 * time.Millisecond)
+	// Short faults are as interesting as long ones, so the logarithm of the length is uniform.
+	factor := math.Pow(float64(s.longest)/float64(shortest), s.rng.Float64())
+	step.For = time.Duration(float64(shortest) * factor).Round(10 * time.Millisecond)
 	order := s.rng.Perm(s.nodes)
 	step.Nodes = order[:min(traitOf(step.Kind).victims, s.nodes)]
 	if step.Kind == Halves {

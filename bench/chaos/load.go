@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -65,16 +66,17 @@ type load struct {
 	tracks []*track // in the order of the rules
 	pace   time.Duration
 
-	decisions atomic.Int64
-	elsewhere atomic.Int64 // when a decision was last made by a fallback, in time since begin
-	faulty    atomic.Bool  // a fault is on: latencies count as such
+	decisions    atomic.Int64
+	lastFallback atomic.Int64 // when a decision was last made by a fallback, in time since begin
+	faulty       atomic.Bool  // a fault is on: latencies count as such
 
 	mu        sync.Mutex
 	flashes   []*track
-	errors    map[string]int // at nodes that had trouble, by kind
-	wrong     []failure      // at others
-	quick     [2]map[string]*report.Histogram
-	stalls    []span // an untouched node took half of askTimeout for a request that needs no other node
+	errors    map[string]int                  // at nodes that had trouble, by kind
+	wrong     []failure                       // at others
+	latencies [2]map[string]*report.Histogram // by request: in quiet periods, and in faults
+	// In a stall, an untouched node took half of askTimeout for a request that needs no other node.
+	stalls    []span
 	undecided int
 	permits   []holding
 	held      int // permits taken in all
@@ -83,8 +85,8 @@ type load struct {
 
 func newLoad(nodes []*node, rules []rule) *load {
 	l := &load{begin: time.Now(), nodes: nodes, pace: chaosPace, errors: make(map[string]int)}
-	for i := range l.quick {
-		l.quick[i] = make(map[string]*report.Histogram)
+	for i := range l.latencies {
+		l.latencies[i] = make(map[string]*report.Histogram)
 	}
 	for _, r := range rules {
 		l.tracks = append(l.tracks, newTrack(r, "hot"))
@@ -119,7 +121,7 @@ func (l *load) run(ctx context.Context) {
 			continue
 		}
 		for j, n := range l.nodes {
-			// The first is asked for most, and another node is the first of each limit.
+			// One node gets more of the load than the others. Each limit favours another node.
 			skew := 0.75
 			switch {
 			case t.rule.even:
@@ -139,7 +141,7 @@ func (l *load) run(ctx context.Context) {
 	}
 }
 
-// stream asks one node for each takes at every tick, the fraction in some of them.
+// stream asks one node for a number of takes at every tick. Fractions add up to a take at a later tick.
 func (l *load) stream(ctx context.Context, t *track, n *node, each float64, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
@@ -171,7 +173,8 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 	for i := range requests {
 		requests[i] = t.rule.request(t.key)
 	}
-	troubled, sent := n.troubled.Load() > 0, l.now()
+	troubled := n.troubled.Load() > 0
+	sent := l.now()
 	results := n.ask.Batch(ctx, requests)
 	done := l.now()
 	for _, r := range results {
@@ -182,7 +185,9 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 		l.decided(t, n, sent, done, r.Decision)
 	}
 	l.took("batch "+t.rule.mode, done-sent)
-	if t.rule.mode == "split" && done-sent > askTimeout/2 && !troubled && n.troubled.Load() == 0 {
+	slowAlone := t.rule.mode == "split" && done-sent > askTimeout/2 // split asks no other node
+	untouched := !troubled && n.troubled.Load() == 0
+	if slowAlone && untouched {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.stalls = append(l.stalls, span{sent, done})
@@ -190,7 +195,8 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 }
 
 func (l *load) takeAll(ctx context.Context, a, b *track, n *node) {
-	troubled, sent := n.troubled.Load() > 0, l.now()
+	troubled := n.troubled.Load() > 0
+	sent := l.now()
 	all, err := n.ask.TakeAll(ctx, []client.Request{a.rule.request(a.key), b.rule.request(b.key)})
 	done := l.now()
 	if err != nil {
@@ -208,8 +214,9 @@ func (l *load) takeAll(ctx context.Context, a, b *track, n *node) {
 func (l *load) decided(t *track, n *node, sent, done time.Duration, d client.Decision) {
 	l.decisions.Add(1)
 	t.add(n, sent, done, d)
-	if t.rule.mode != "split" && d.Source != "local" && d.Source != "owner" {
-		l.elsewhere.Store(int64(done))
+	byFallback := d.Source != "local" && d.Source != "owner"
+	if byFallback && t.rule.mode != "split" {
+		l.lastFallback.Store(int64(done))
 	}
 }
 
@@ -218,8 +225,10 @@ func (l *load) probe(ctx context.Context, n *node) {
 	tick := time.NewTicker(l.pace)
 	defer tick.Stop()
 	for i := 0; ctx.Err() == nil; i++ {
-		if t := l.tracks[i%len(l.tracks)]; n.running() != nil {
-			troubled, sent := n.troubled.Load() > 0, l.now()
+		if n.running() != nil {
+			t := l.tracks[i%len(l.tracks)]
+			troubled := n.troubled.Load() > 0
+			sent := l.now()
 			d, err := n.ask.Take(ctx, t.rule.request(t.key))
 			done := l.now()
 			if err != nil {
@@ -263,10 +272,10 @@ func (l *load) took(what string, d time.Duration) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := l.quick[i][what]
+	h := l.latencies[i][what]
 	if h == nil {
 		h = new(report.Histogram)
-		l.quick[i][what] = h
+		l.latencies[i][what] = h
 	}
 	h.Add(d)
 }
@@ -281,7 +290,7 @@ func (l *load) failed(ctx context.Context, n *node, troubled bool, err error) {
 	defer l.mu.Unlock()
 	if errors.Is(err, client.ErrUndecided) { // the users show whether that happens outside faults
 		l.undecided++
-		l.elsewhere.Store(int64(l.now()))
+		l.lastFallback.Store(int64(l.now()))
 		return
 	}
 	if troubled || n.troubled.Load() > 0 {
@@ -316,11 +325,10 @@ func kindOf(err error) string {
 		return unused
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "connection refused"
-	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded),
-		strings.Contains(err.Error(), " within "):
+	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded):
 		return late
-	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE), strings.Contains(err.Error(), "EOF"),
-		strings.Contains(err.Error(), "server closed"):
+	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE), errors.Is(err, io.EOF),
+		errors.Is(err, io.ErrUnexpectedEOF):
 		return "connection broken"
 	}
 	return "other"

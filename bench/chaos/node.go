@@ -119,7 +119,7 @@ func (n *node) died() error {
 	}
 	select {
 	case <-p.Ended():
-		return fmt.Errorf("chaos: %s ended by itself: %v", n.name, p.Err())
+		return errors.Join(fmt.Errorf("chaos: %s ended by itself", n.name), p.Err())
 	default:
 		return nil
 	}

@@ -103,7 +103,7 @@ func (r *run) head(w io.Writer, m report.Meta, what string) {
 		network = "**all on the loopback interface: nothing was cut off or lost**"
 	}
 	fmt.Fprintf(w, "- network: %s\n", network)
-	for _, l := range r.left {
+	for _, l := range r.leftOut {
 		fmt.Fprintf(w, "- left out: %s\n", l)
 	}
 }
@@ -180,12 +180,13 @@ func (r *run) errorTable(w io.Writer, wrong []failure) {
 	defer r.load.mu.Unlock()
 	fmt.Fprint(w, "\n## Requests without a decision\n\n")
 	fmt.Fprintf(w, "Undecided (503), of the load on saturated keys and permits: %d.\n\n", r.load.undecided)
-	kinds, lines := make(map[string]int), make(map[string]int)
+	kinds := make(map[string]int)
+	lines := make(map[string]int)
 	var order []string
 	for _, f := range wrong {
 		kinds[f.kind]++
 		machine := ""
-		if r.machinePaused(f.at-2*patience, f.at+patience, f.node) {
+		if r.pausedAround(f) {
 			machine = " (the machine had paused this node)"
 		}
 		line := fmt.Sprintf("%.0f s, %s: %s%s", f.at.Seconds(), nodeName(f.node), f.text, machine)
@@ -219,8 +220,8 @@ func (r *run) latencyTable(w io.Writer) {
 		"on this machine with all that ran beside.\n\n"+
 		"| request | when | answers | p50 | p99 | p99.9 | longest |\n|---|---|---|---|---|---|---|\n")
 	for i, when := range []string{"quiet", "faults"} {
-		for _, what := range slices.Sorted(maps.Keys(r.load.quick[i])) {
-			h := r.load.quick[i][what]
+		for _, what := range slices.Sorted(maps.Keys(r.load.latencies[i])) {
+			h := r.load.latencies[i][what]
 			fmt.Fprintf(w, "| %s | %s | %d | %s | %s | %s | %s |\n", what, when, h.Count(), short(h.Quantile(0.5)),
 				short(h.Quantile(0.99)), short(h.Quantile(0.999)), short(h.Max()))
 		}
@@ -298,82 +299,13 @@ func (r *run) processTable(w io.Writer) {
 			continue
 		}
 		fmt.Fprintf(w, "| %s | %d |", n.name, n.started())
-		for _, k := range []string{mResident, mNextGC, mRoutines, mFiles} {
-			unit := 1.0
-			if k == mResident {
-				unit = 1 << 20
-			} else if k == mNextGC {
-				unit = 2 << 20 // the next collection is at twice what was live
-			}
-			fmt.Fprintf(w, " %.4g → %.4g | %.4g |", first.values[k]/unit, last.values[k]/unit, top[k]/unit)
+		for _, m := range resources {
+			k := m.metric
+			fmt.Fprintf(w, " %.4g → %.4g | %.4g |", first.values[k]/m.unit, last.values[k]/m.unit, top[k]/m.unit)
 		}
 		fmt.Fprintln(w)
 	}
 	fmt.Fprint(w, "\nMemory in MiB. The live heap is half of where the next collection is due.\n")
-}
-
-// plots draws memory and more over time, with faults in gray.
-func (r *run) plots(w io.Writer, dir, stem string) error {
-	var marked []report.Span
-	for _, d := range r.steps {
-		marked = append(marked, report.Span{From: d.event.from.Seconds(), To: (d.event.to - time.Second).Seconds()})
-	}
-	fmt.Fprint(w, "\n## Over time\n\nFaults, until recovery, in gray.\n")
-	for _, one := range []struct {
-		file, title, unit, metric string
-		per                       float64
-	}{
-		{"resident", "resident memory", "MiB", mResident, 1 << 20},
-		{"heap", "live heap (half of where the next collection is due)", "MiB", mNextGC, 2 << 20},
-		{"goroutines", "goroutines", "number", mRoutines, 1},
-		{"files", "open files and connections", "number", mFiles, 1},
-	} {
-		var lines []report.Line
-		for _, n := range r.c.nodes {
-			l := report.Line{Name: n.name}
-			for _, s := range r.watch.samples {
-				// Without files to open a process cannot tell of itself.
-				if _, told := s.values[one.metric]; told && s.node == n.index {
-					l.Points = append(l.Points, report.Point{X: s.at.Seconds(), Y: s.values[one.metric] / one.per})
-				}
-			}
-			lines = append(lines, l)
-		}
-		if err := r.plot(w, dir, stem, one.file, one.title, one.unit, lines, marked); err != nil {
-			return err
-		}
-	}
-	if r.o.Soak > 0 {
-		return nil
-	}
-	var lines []report.Line
-	for _, name := range []string{"hybrid-wait", "hybrid-share", "strict-wait", "split"} {
-		lines = append(lines, r.rateOf(r.load.track(name)))
-	}
-	return r.plot(w, dir, stem, "admitted", "admitted per second", "tokens/s", lines, marked)
-}
-
-func (r *run) plot(w io.Writer, dir, stem, file, title, unit string, lines []report.Line, marked []report.Span) error {
-	fmt.Fprintf(w, "\n![%s](%s/%s.svg)\n", title, stem, file)
-	return report.DrawLines(filepath.Join(dir, file+".svg"), title, "s", unit, lines, marked)
-}
-
-// rateOf returns the admitted rate for each second. Long runs get longer steps, to bound the number of points.
-func (r *run) rateOf(t *track) report.Line {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	width := max(time.Second, (r.ended / 600).Round(time.Second))
-	n := make([]float64, int(r.ended/width)+1)
-	for _, a := range t.admitted {
-		if i := int(a.Done / width); i < len(n) {
-			n[i]++
-		}
-	}
-	l := report.Line{Name: t.rule.name}
-	for i, v := range n[:len(n)-1] {
-		l.Points = append(l.Points, report.Point{X: float64(i) * width.Seconds(), Y: v / width.Seconds()})
-	}
-	return l
 }
 
 // timeline has a line for each fault, stall and refusal of an innocent user. `sort -n` puts them in order.
@@ -382,7 +314,7 @@ func (r *run) timeline() []byte {
 	for _, d := range r.steps {
 		e := d.event
 		text = fmt.Appendf(text, "%.3f s, step %v\n%.3f s, step %d is over\n",
-			max(e.from, e.struck.from).Seconds(), d.Step, e.over.Seconds(), d.Number)
+			max(e.from, e.injected.from).Seconds(), d.Step, e.over.Seconds(), d.Number)
 	}
 	for _, s := range r.load.stalls {
 		text = fmt.Appendf(text, "%.3f s, stall of %s\n", s.from.Seconds(), short(s.to-s.from))

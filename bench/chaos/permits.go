@@ -21,7 +21,11 @@ const permitKey = "hot"
 // hold takes permits from one node and gives them back, one at a time.
 func (l *load) hold(ctx context.Context, n *node) {
 	for ctx.Err() == nil {
-		if n.running() == nil || !l.holdOne(ctx, n) {
+		held := false
+		if n.running() != nil {
+			held = l.holdOne(ctx, n)
+		}
+		if !held {
 			pause(ctx, 100*time.Millisecond)
 		}
 	}
@@ -29,7 +33,8 @@ func (l *load) hold(ctx context.Context, n *node) {
 
 // holdOne returns false if it got no permit.
 func (l *load) holdOne(ctx context.Context, n *node) bool {
-	troubled, sent := n.troubled.Load() > 0, l.now()
+	troubled := n.troubled.Load() > 0
+	sent := l.now()
 	p, d, err := n.ask.Acquire(ctx, permits, client.Key{permitKey}, permitTTL)
 	done := l.now()
 	if err != nil {
@@ -48,7 +53,9 @@ func (l *load) holdOne(ctx context.Context, n *node) bool {
 	h := holding{from: done, to: min(l.now(), time.Until(p.Expires())+l.now())}
 	for try := 0; ; try++ {
 		// The load may end before the permit is given back; then it expires.
-		if err = p.Release(ctx); err == nil || try > 5 || ctx.Err() != nil {
+		err := p.Release(ctx)
+		giveUp := try > 5 || ctx.Err() != nil
+		if err == nil || giveUp {
 			break
 		}
 		pause(ctx, time.Second)
@@ -67,9 +74,9 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// most returns the largest number of permits that were certainly held at once, and the time. It skips intervals in
+// mostHeld returns the largest number of permits that were certainly held at once, and the time. It skips intervals in
 // which a fault allows more.
-func most(held []holding, excused func(time.Duration) bool) (n int, at time.Duration) {
+func mostHeld(held []holding, excused func(time.Duration) bool) (n int, at time.Duration) {
 	type edge struct {
 		at time.Duration
 		by int
@@ -85,7 +92,8 @@ func most(held []holding, excused func(time.Duration) bool) (n int, at time.Dura
 	for _, e := range edges {
 		now += e.by
 		if now > n && !excused(e.at) {
-			n, at = now, e.at
+			n = now
+			at = e.at
 		}
 	}
 	return n, at

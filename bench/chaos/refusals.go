@@ -46,10 +46,10 @@ func (e event) separates(f refusal) bool {
 	if f.cause == undecided && e.losesBackups() {
 		until += time.Second // the key is undecided until it has refilled
 	}
-	if f.meets(e.struck.from, e.struck.to+until) { // all leases may end with a coordinator
+	if f.meets(e.injected.from, e.injected.to+until) { // all leases may end with a coordinator
 		return true
 	}
-	if !f.meets(e.struck.from, e.over+until) {
+	if !f.meets(e.injected.from, e.over+until) {
 		return false
 	}
 	switch e.kind {
@@ -91,7 +91,9 @@ func (r *run) stalled() float64 {
 	byStart := func(a, b span) int { return cmp.Compare(a.from, b.from) }
 	for _, s := range slices.SortedFunc(slices.Values(r.load.stalls), byStart) {
 		if end := s.to + r.load.pace; end > until {
-			sum, until = sum+end-max(until, s.from-r.load.pace), end
+			start := max(until, s.from-r.load.pace)
+			sum += end - start
+			until = end
 		}
 	}
 	return sum.Seconds() / r.ended.Seconds()
@@ -110,7 +112,9 @@ type share struct {
 }
 
 func (s *share) refill(now time.Duration) {
-	s.tokens, s.at = min(s.tokens+s.rate/s.members*(now-s.at).Seconds(), s.burst/s.members), now
+	refilled := s.rate / s.members * (now - s.at).Seconds()
+	s.tokens = min(s.tokens+refilled, s.burst/s.members)
+	s.at = now
 	if !s.outage {
 		s.tokens = min(s.tokens, s.known/s.members)
 	}
@@ -127,6 +131,7 @@ func (s *share) decided(when span, cost float64, allowed bool) (due bool) {
 	if allowed {
 		s.tokens -= cost
 	}
-	s.outage, s.used = true, true
+	s.outage = true
+	s.used = true
 	return due
 }

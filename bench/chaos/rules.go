@@ -69,9 +69,12 @@ type event struct {
 	step     int // 0: the machine paused a node
 	times    int // how many events of the promise it stands for
 	nodes    []int
-	struck   span          // when the node was killed or stopped, or the cut was made
+	injected span          // when the node was killed or stopped, or the cut was made
 	over     time.Duration // when the fault ended
 }
+
+// overlaps reports whether the event touches an interval.
+func (e event) overlaps(from, to time.Duration) bool { return span{e.from, e.to}.meets(from, to) }
 
 // losesBackups reports whether a key may lose its owner and its backup together.
 func (e event) losesBackups() bool { return e.kind == Halves || e.kind == Blackout || e.kind == Loss }
@@ -79,9 +82,9 @@ func (e event) losesBackups() bool { return e.kind == Halves || e.kind == Blacko
 // lost returns when the event may have taken an owner away.
 func (e event) lost() span {
 	if e.kind == OneWay || e.kind == Corner || e.kind == Loss { // the lease may end at any moment
-		return span{e.struck.from, e.over}
+		return span{e.injected.from, e.over}
 	}
-	return e.struck
+	return e.injected
 }
 
 // promise is what owners may admit beyond b + r·t for an event, in a cluster of so many nodes.
@@ -93,17 +96,21 @@ func (e event) lost() span {
 //   - A pause: b, for that and for the credit that the node held. With wait only that credit: r at most.
 //   - With split: b when K changes. The m nodes that are cut off for t seconds keep their parts: m·r·t/K more.
 func (r rule) promise(e event, uncopied float64, nodes int) float64 {
-	b, t := float64(r.burst), traitOf(e.kind)
+	b := float64(r.burst)
+	t := traitOf(e.kind)
+	pauseWithoutWait := e.kind == Pause && r.fallback != "wait"
+	backupKnowsAll := r.fallback == "wait" && e.kind != Blackout
 	switch {
 	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
 		return 0
 	case r.mode == "split" && t.network:
-		return b + float64(max(1, len(e.nodes)))*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
-	case r.mode == "split", e.kind == Pause && r.fallback != "wait":
+		cutOff := float64(max(1, len(e.nodes)))
+		return b + cutOff*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
+	case r.mode == "split", pauseWithoutWait:
 		return float64(e.times) * b
 	case e.kind == Pause && r.mode == "hybrid":
 		return float64(e.times) * float64(r.rate)
-	case !t.loses, r.fallback == "wait" && e.kind != Blackout:
+	case !t.loses, backupKnowsAll:
 		return 0
 	case e.losesBackups():
 		return b

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
-// done is a step as it went.
+// done records a step that is over.
 type done struct {
 	Step
 	event    event
@@ -32,7 +32,7 @@ type run struct {
 	load    *load
 	watch   *watch
 	rules   []rule
-	left    []string // what is not done, and why
+	leftOut []string // what is not done, and why
 	steps   []done
 	broken  []string
 	stops   []time.Duration
@@ -87,12 +87,14 @@ func Run(ctx context.Context, o Options) (page string, err error) {
 	if err := r.prepare(dir, program); err != nil {
 		return "", err
 	}
-	begin := r.whole
+	play := r.chaos
 	if o.Soak > 0 {
-		begin, r.load.pace = r.soak, soakPace
+		play = r.soak
+		r.load.pace = soakPace
 	}
-	ended := begin(ctx)
-	meta.Took, meta.LoadAfter = time.Since(meta.Start), report.Load()
+	ended := play(ctx)
+	meta.Took = time.Since(meta.Start)
+	meta.LoadAfter = report.Load()
 	page, failed := r.write(meta)
 	err = errors.Join(ended, failed, r.c.close())
 	if len(r.broken) > 0 {
@@ -134,15 +136,16 @@ func (r *run) possible() (all []Kind) {
 	if wanted == nil {
 		wanted = Kinds()
 	}
+	canStepClock := canStep && r.c.lab != nil
 	for _, k := range wanted {
 		t := traitOf(k)
 		switch {
 		case t.network && r.c.lab == nil:
-			r.left = append(r.left, fmt.Sprintf("%s: needs root and network namespaces", k))
+			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs root and network namespaces", k))
 		case k == Disk && !r.c.disks:
-			r.left = append(r.left, fmt.Sprintf("%s: needs root and the right to mount", k))
-		case k == Clock && !canStep, k == Clock && r.c.lab == nil:
-			r.left = append(r.left, fmt.Sprintf("%s: needs root, on Linux and amd64", k))
+			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs root and the right to mount", k))
+		case k == Clock && !canStepClock:
+			r.leftOut = append(r.leftOut, fmt.Sprintf("%s: needs root, on Linux and amd64", k))
 		default:
 			all = append(all, k)
 		}
@@ -150,8 +153,8 @@ func (r *run) possible() (all []Kind) {
 	return all
 }
 
-// whole starts the cluster, loads it, breaks it until the time is over, and ends it.
-func (r *run) whole(ctx context.Context) error {
+// chaos starts the cluster, loads it, breaks it until the time is over, and ends it.
+func (r *run) chaos(ctx context.Context) error {
 	if r.c.lab == nil {
 		r.o.Log("not root, or no network namespaces: all nodes are on the loopback interface, and nothing is cut off")
 	}
@@ -164,7 +167,7 @@ func (r *run) whole(ctx context.Context) error {
 	running.Go(func() { r.load.run(loading) })
 	running.Go(func() { r.users(loading) })
 	running.Go(func() { r.watch.run(loading, time.Second) })
-	running.Go(func() { r.lookOut(loading) })
+	running.Go(func() { r.reportDeaths(loading) })
 	pause(ctx, 3*time.Second)
 	r.started = r.load.now()
 	failed := r.faults(ctx)
@@ -181,8 +184,8 @@ func (r *run) whole(ctx context.Context) error {
 	return nil
 }
 
-// lookOut tells of nodes that end by themselves, each process once.
-func (r *run) lookOut(ctx context.Context) {
+// reportDeaths reports nodes that end by themselves, each process once.
+func (r *run) reportDeaths(ctx context.Context) {
 	told := make(map[[2]int]bool)
 	for ctx.Err() == nil {
 		for _, n := range r.c.nodes {
@@ -200,9 +203,9 @@ func (r *run) lookOut(ctx context.Context) {
 func (r *run) faults(ctx context.Context) error {
 	kinds := r.possible()
 	if len(kinds) == 0 {
-		return fmt.Errorf("%w: none of the faults can be done here: %v", ErrOptions, r.left)
+		return fmt.Errorf("%w: none of the faults can be done here: %v", ErrOptions, r.leftOut)
 	}
-	for _, l := range r.left {
+	for _, l := range r.leftOut {
 		r.o.Log("left out: %s", l)
 	}
 	draw := newSchedule(r.o.Seed, kinds, r.o.Nodes, r.o.Longest)
@@ -225,7 +228,7 @@ func (r *run) faults(ctx context.Context) error {
 	return nil
 }
 
-// step does one and lets the cluster recover.
+// step causes one fault, and lets the cluster recover.
 func (r *run) step(ctx context.Context, s Step) error {
 	r.watch.all(ctx) // what it counts until now is not of this step
 	d := done{Step: s, event: event{from: r.load.now(), kind: s.Kind, step: s.Number, times: 1, nodes: s.Nodes}}
@@ -233,12 +236,13 @@ func (r *run) step(ctx context.Context, s Step) error {
 	case Rolling, Blackout:
 		d.event.times = r.o.Nodes
 	case Stutter:
-		d.event.kind, d.event.times = Pause, stutters
+		d.event.kind = Pause
+		d.event.times = stutters
 	case Join, Gone:
 		d.event.times = 2
 	}
 	r.o.Log("%7.1f s  %v", d.event.from.Seconds(), s)
-	b := &breaker{c: r.c, load: r.load, watch: r.watch, note: func(format string, a ...any) {
+	b := &injector{c: r.c, load: r.load, watch: r.watch, note: func(format string, a ...any) {
 		d.notes = append(d.notes, fmt.Sprintf(format, a...))
 	}}
 	r.load.faulty.Store(true)
@@ -255,13 +259,14 @@ func (r *run) step(ctx context.Context, s Step) error {
 	}
 	r.stops = append(r.stops, b.stops...)
 	over := r.load.now()
-	d.event.struck, d.event.over = b.struck, over
+	d.event.injected = b.injected
+	d.event.over = over
 	flash("end")
 	err := r.c.await(ctx, recoverTime, func() error {
-		if err := r.c.whole(ctx); err != nil {
+		if err := r.c.healthy(ctx); err != nil {
 			return err
 		}
-		if since := r.load.now() - time.Duration(r.load.elsewhere.Load()); since < 300*time.Millisecond {
+		if since := r.load.now() - time.Duration(r.load.lastFallback.Load()); since < 300*time.Millisecond {
 			return fmt.Errorf("a decision was made without the owner %v ago", since)
 		}
 		return nil
@@ -271,7 +276,9 @@ func (r *run) step(ctx context.Context, s Step) error {
 	flashes.Wait()
 	r.load.faulty.Store(false)
 	// A request that was sent earlier may still get its answer.
-	d.event.to, d.quiet, d.until = now+time.Second, r.load.now()+time.Second, r.load.now()
+	d.event.to = now + time.Second
+	d.until = r.load.now()
+	d.quiet = d.until + time.Second
 	r.steps = append(r.steps, d)
 	for _, n := range d.notes {
 		r.o.Log("           %s", n)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/client"
 )
 
@@ -32,20 +33,16 @@ const (
 	flatFloor = 15 // goroutines or files of all nodes: what the connections of clients make
 )
 
-// soaked are the metrics that must be flat, with their unit on the page.
-func soaked() []struct {
+// resources are the metrics that must stay flat in a soak.
+var resources = []struct {
 	metric, name string
-	unit, floor  float64
-} {
-	return []struct {
-		metric, name string
-		unit, floor  float64
-	}{
-		{mResident, "resident MiB", 1 << 20, 0},
-		{mNextGC, "live heap MiB", 2 << 20, 0},
-		{mRoutines, "goroutines", 1, flatFloor},
-		{mFiles, "files", 1, flatFloor},
-	}
+	unit         float64 // the page divides by it
+	floor        float64 // less growth than this never fails a run
+}{
+	{mResident, "resident MiB", 1 << 20, 0},
+	{mNextGC, "live heap MiB", 2 << 20, 0}, // the next collection is at twice what was live
+	{mRoutines, "goroutines", 1, flatFloor},
+	{mFiles, "files", 1, flatFloor},
 }
 
 // soak loads the cluster with many keys and restarts its nodes, one after the other, until the time is over.
@@ -61,7 +58,7 @@ func (r *run) soak(ctx context.Context) error {
 	running.Go(func() { r.users(loading) })
 	running.Go(func() { r.walk.run(loading, float64(r.o.Keys)/roundTime.Seconds()) })
 	running.Go(func() { r.watch.run(loading, 5*time.Second) })
-	running.Go(func() { r.lookOut(loading) })
+	running.Go(func() { r.reportDeaths(loading) })
 	r.started = r.load.now()
 	failed := r.restarts(ctx, r.started+r.o.Soak)
 	r.ended = r.load.now()
@@ -84,7 +81,8 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 	order := rng.Perm(r.o.Nodes)
 	after := "the start"
 	for n := 1; ; n++ {
-		for all := r.walk.walked.Load() + int64(r.o.Keys); r.walk.walked.Load() < all; {
+		allKeysUsed := r.walk.walked.Load() + int64(r.o.Keys)
+		for r.walk.walked.Load() < allKeysUsed {
 			pause(ctx, time.Second)
 			if ctx.Err() != nil {
 				return ctx.Err()
@@ -102,10 +100,11 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 		if r.load.now() > end {
 			return nil
 		}
-		s := Step{Number: n, Nodes: order[(n-1)%r.o.Nodes:][:1], For: time.Duration(rng.IntN(5000)) * time.Millisecond}
+		victim := order[(n-1)%r.o.Nodes]
+		s := Step{Number: n, Nodes: []int{victim}, For: time.Duration(rng.IntN(5000)) * time.Millisecond}
 		// A node stops in the same way in each turn. A leave and a kill leave different memory behind.
 		s.Kind = Kill
-		if s.Nodes[0]%2 == 1 {
+		if victim%2 == 1 {
 			s.Kind = Restart
 		}
 		if last := len(r.steps) - 1; last >= 0 {
@@ -133,7 +132,7 @@ func (r *run) rest(from time.Duration, after string) {
 			}
 		}
 		for k, v := range of {
-			p.values[k] += median(v)
+			p.values[k] += report.Median(v)
 		}
 	}
 	r.plateaus = append(r.plateaus, p)
@@ -141,15 +140,6 @@ func (r *run) rest(from time.Duration, after string) {
 		"busy keys %.0f, records %.0f", p.to.Seconds(), r.walk.passes.Load(),
 		p.values[mResident]/(1<<20), p.values[mNextGC]/(2<<20), p.values[mRoutines], p.values[mFiles], p.values[mBusy],
 		p.values[mRecords])
-}
-
-func median(v []float64) float64 {
-	v = slices.Clone(v)
-	slices.Sort(v)
-	if len(v) == 0 {
-		return 0
-	}
-	return v[len(v)/2]
 }
 
 func mean(v []float64) float64 {
@@ -181,7 +171,8 @@ func (r *run) remembered(ctx context.Context) (m memory) {
 		}
 		// 20 a day come back: one token or two within the run.
 		back := int64(r.ended.Hours()*20/24) + 1
-		have, want := st.Remaining, int64(keptBurst)-int64(r.walk.took[i])
+		have := st.Remaining
+		want := int64(keptBurst) - int64(r.walk.took[i])
 		switch {
 		case have > want+back:
 			m.more++
@@ -212,7 +203,7 @@ func (r *run) judgeFlat(w io.Writer) {
 		"more than %.0f %% is a failure, "+
 		"of goroutines and files only if it is also more than %d.\n\n", restTime, 100*flat, flatFloor)
 	fmt.Fprint(w, "| plateau | after |")
-	for _, m := range soaked() {
+	for _, m := range resources {
 		fmt.Fprintf(w, " %s |", m.name)
 	}
 	fmt.Fprint(w, " busy keys | records |\n|---|---|---|---|---|---|---|---|\n")
@@ -222,7 +213,7 @@ func (r *run) judgeFlat(w io.Writer) {
 			warm = " (warm-up)"
 		}
 		fmt.Fprintf(w, "| %.0f – %.0f s | %s%s |", p.from.Seconds(), p.to.Seconds(), p.after, warm)
-		for _, m := range soaked() {
+		for _, m := range resources {
 			fmt.Fprintf(w, " %.1f |", p.values[m.metric]/m.unit)
 		}
 		fmt.Fprintf(w, " %.0f | %.0f |\n", p.values[mBusy], p.values[mRecords])
@@ -235,7 +226,7 @@ func (r *run) judgeFlat(w io.Writer) {
 			len(warm), 2*n)
 		return
 	}
-	for _, m := range soaked() {
+	for _, m := range resources {
 		var values []float64
 		for _, p := range warm {
 			values = append(values, p.values[m.metric])

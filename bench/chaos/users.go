@@ -89,7 +89,8 @@ func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.
 // answered notes the decision of the user's request. The run judges refusals at its end, when it knows all faults.
 func (u *user) answered(now int64, a answer, owner int) {
 	u.answers = append(u.answers, a)
-	s, why := &u.shares[a.node], wronged
+	s := &u.shares[a.node]
+	why := wronged
 	s.known = min(s.known, u.key.Room(now))
 	switch {
 	case a.Source == "deny" && u.waits:
@@ -99,7 +100,8 @@ func (u *user) answered(now int64, a answer, owner int) {
 			why = beyondShare
 		}
 	default:
-		s.known, s.outage = float64(a.Remaining), false
+		s.known = float64(a.Remaining)
+		s.outage = false
 	}
 	if a.Allowed {
 		u.key.Admit(now, a.Cost)
@@ -116,8 +118,12 @@ func (u *user) answered(now int64, a answer, owner int) {
 // trail returns the last n answers in words.
 func (u *user) trail(n int) (text string) {
 	for _, a := range u.answers[max(0, len(u.answers)-n):] {
-		text += fmt.Sprintf("; %.2f s at %s: %d %s by %s, %d left", a.to.Seconds(), nodeName(a.node), a.Cost,
-			map[bool]string{true: "admitted", false: "refused"}[a.Allowed], a.Source, a.Remaining)
+		outcome := "refused"
+		if a.Allowed {
+			outcome = "admitted"
+		}
+		text += fmt.Sprintf("; %.2f s at %s: %d %s by %s, %d left",
+			a.to.Seconds(), nodeName(a.node), a.Cost, outcome, a.Source, a.Remaining)
 	}
 	return text
 }
@@ -155,32 +161,52 @@ func (r *run) stay(ctx context.Context, l client.Limit, percent, number int) {
 	u := newUser(l, bucket.Per(steadyRate, time.Second), name, len(r.c.nodes), r.load.now())
 	tick := time.NewTicker(100 * time.Second / time.Duration(percent*steadyRate))
 	defer tick.Stop()
+	sticky := number%2 == 0
+	turn := number / 2
 	for i := 0; i < 200 && ctx.Err() == nil; i++ {
-		r.take(ctx, u, number/2+i*(number%2))
+		r.take(ctx, u, turn)
+		if !sticky {
+			turn++
+		}
 		<-tick.C
 	}
 	r.tally.add(u)
 }
 
+// habit is how a user with a daily limit behaves.
+type habit struct {
+	requests int
+	mostCost int64
+	mostGap  time.Duration // between two requests
+}
+
+func drawHabit(rng *rand.Rand) habit {
+	switch rng.IntN(10) {
+	case 0, 1, 2: // these come back, and stay within the limit
+		return habit{requests: 4, mostCost: quota / 4, mostGap: 8 * time.Second}
+	case 3: // these ask for several times the limit
+		return habit{requests: 16, mostCost: quota / 3, mostGap: 500 * time.Millisecond}
+	default: // most users come once
+		return habit{requests: 1, mostCost: quota, mostGap: time.Millisecond}
+	}
+}
+
 // live plays one user. Each request has another cost and goes to any node that is ready.
 func (r *run) live(ctx context.Context, l client.Limit, number int) {
 	rng := rand.New(rand.NewPCG(r.o.Seed, uint64(number)))
-	requests, most, gap := 1, int64(quota), time.Millisecond // most users come once
-	switch rng.IntN(10) {
-	case 0, 1, 2: // these come back, and stay within the limit
-		requests, most, gap = 4, quota/4, 8*time.Second
-	case 3: // these ask for several times the limit
-		requests, most, gap = 16, quota/3, 500*time.Millisecond
-	}
+	h := drawHabit(rng)
+	most := h.mostCost
 	u := newUser(l, bucket.Per(quota, day), fmt.Sprintf("u%d", number), len(r.c.nodes), r.load.now())
-	for i := 0; i < requests && ctx.Err() == nil; i++ {
+	for i := 0; i < h.requests && ctx.Err() == nil; i++ {
 		if l.Plans != nil && i == 2 {
-			u.request.Plan, most = "pro", 2*most
+			u.request.Plan = "pro"
+			most *= 2
 			u.key.Change(time.Now().UnixNano(), exact(l.Algorithm, bucket.Per(2*quota, day)), true)
 		}
-		u.request.Cost = []int64{1, 1 + rng.Int64N(most), most, most}[rng.IntN(4)]
+		costs := []int64{1, 1 + rng.Int64N(most), most, most}
+		u.request.Cost = costs[rng.IntN(len(costs))]
 		r.take(ctx, u, rng.Int())
-		pause(ctx, time.Duration(rng.Int64N(int64(gap))))
+		pause(ctx, time.Duration(rng.Int64N(int64(h.mostGap))))
 	}
 	r.tally.add(u)
 	if r.o.Soak > 0 { // a soak judges the memory of nodes, which would grow with each user
@@ -195,8 +221,9 @@ func (r *run) take(ctx context.Context, u *user, turn int) {
 		return
 	}
 	n := ready[turn%len(ready)]
-	troubled, sent, now := n.troubled.Load() > 0, r.load.now(), time.Now().UnixNano()
-	u.send(now)
+	troubled := n.troubled.Load() > 0
+	sent := r.load.now()
+	u.send(time.Now().UnixNano())
 	d, err := n.ask.Take(ctx, u.request)
 	r.record(ctx, u, call{span{sent, r.load.now()}, n, troubled}, d, err)
 }
@@ -223,7 +250,8 @@ func (r *run) record(ctx context.Context, u *user, c call, d client.Decision, er
 	n := c.node
 	u.to = max(u.to, c.to)
 	if errors.Is(err, client.ErrUndecided) && n.ready.Load() {
-		d, err = client.Decision{Cost: u.request.Cost, Source: "deny"}, nil
+		d = client.Decision{Cost: u.request.Cost, Source: "deny"}
+		err = nil
 	}
 	if err != nil { // the request may have been charged, so it stays pending for the judge
 		u.shares[n.index].lost += float64(u.request.Cost)

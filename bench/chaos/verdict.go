@@ -45,7 +45,8 @@ func (t *tally) add(u *user) {
 // Standing credit adds what event.unheard gives.
 // Each node has what it admitted from its share, up to max(cost, ceil(b/K)) + r·t/K in each outage.
 func (u *user) bound(events []event, nodes int) (tokens float64) {
-	b, k := u.shares[0].burst, float64(fewest(nodes))
+	b := u.shares[0].burst
+	k := float64(fewest(nodes))
 	if u.request.Plan != "" {
 		b *= 2
 	}
@@ -53,13 +54,7 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 		if !u.meets(e.from, e.to) {
 			continue
 		}
-		var uncopied float64
-		for _, a := range u.answers {
-			if a.Allowed && a.Source != "share" && a.meets(e.lost().from-envelope.CopyAge, e.lost().to+envelope.Lease) {
-				uncopied += float64(a.Cost)
-			}
-		}
-		tokens += rule{burst: int64(b)}.promise(e, min(uncopied, b), nodes)
+		tokens += rule{burst: int64(b)}.promise(e, min(u.uncopied(e), b), nodes)
 		if u.standing {
 			tokens += e.unheard(int64(b), nodes)
 		}
@@ -68,12 +63,30 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 	for _, a := range u.answers {
 		if a.Source != "share" {
 			delete(left, a.node)
-		} else if cost := float64(a.Cost); a.Allowed {
-			if _, ok := left[a.node]; !ok {
-				left[a.node] = max(cost, math.Ceil(b/k)) + u.shares[0].rate*(u.to-a.from).Seconds()/k
-			}
-			cost = min(cost, left[a.node])
-			tokens, left[a.node] = tokens+cost, left[a.node]-cost
+			continue
+		}
+		if !a.Allowed {
+			continue
+		}
+		cost := float64(a.Cost)
+		if _, inOutage := left[a.node]; !inOutage {
+			refilled := u.shares[0].rate * (u.to - a.from).Seconds() / k
+			left[a.node] = max(cost, math.Ceil(b/k)) + refilled
+		}
+		covered := min(cost, left[a.node])
+		tokens += covered
+		left[a.node] -= covered
+	}
+	return tokens
+}
+
+// uncopied returns the tokens that owners admitted so near to the event that a backup may not know of them.
+func (u *user) uncopied(e event) (tokens float64) {
+	lost := e.lost()
+	for _, a := range u.answers {
+		byOwner := a.Allowed && a.Source != "share"
+		if byOwner && a.meets(lost.from-envelope.CopyAge, lost.to+envelope.Lease) {
+			tokens += float64(a.Cost)
 		}
 	}
 	return tokens
@@ -82,10 +95,17 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 // promises judges the users, and returns one line for each promise. Call it after judge.
 func (r *run) promises() []string { return []string{r.neverTooMuch(), r.nobodyInnocent()} }
 
-func keptOrBroken(kept bool) string { return map[bool]string{true: "kept", false: "BROKEN"}[kept] }
+func keptOrBroken(kept bool) string {
+	if kept {
+		return "kept"
+	}
+	return "BROKEN"
+}
 
 func (r *run) neverTooMuch() string {
-	t, events, worst := &r.tally, r.events(), 0.0
+	t := &r.tally
+	events := r.events()
+	worst := 0.0
 	for _, u := range t.over {
 		worst = max(worst, u.verdict.Excess)
 		if bound := u.bound(events, r.o.Nodes); u.verdict.Excess > bound+tolerance {
@@ -100,7 +120,8 @@ func (r *run) neverTooMuch() string {
 }
 
 func (r *run) nobodyInnocent() string {
-	t, before := &r.tally, len(r.broken)
+	t := &r.tally
+	before := len(r.broken)
 	sums := map[string]map[cause]int{counted: {}, inFault: {}, inAStall: {}}
 	byLimit := make(map[string]int)
 	for _, f := range t.refusals {
@@ -121,7 +142,8 @@ func (r *run) nobodyInnocent() string {
 	if least := max(1, int(leastCounted*(r.ended-r.started).Seconds())); t.served < least {
 		r.brokenf("only %d requests of innocent users were served, and a verdict needs %d", t.served, least)
 	}
-	all, stalled := t.served+len(t.refusals), sums[inAStall]
+	all := t.served + len(t.refusals)
+	stalled := sums[inAStall]
 	if part := float64(stalled[beyondShare]+stalled[undecided]) / float64(all); part > mostStalled {
 		r.brokenf("%s of the requests of innocent users were refused while a node stalled", percent(part))
 	}

@@ -84,7 +84,7 @@ func TestWhomAFaultSeparates(t *testing.T) {
 	} {
 		at := time.Duration(c.second) * time.Second
 		e := event{kind: c.kind, nodes: []int{c.victim}, over: 20 * time.Second}
-		e.struck = span{10 * time.Second, 10 * time.Second}
+		e.injected = span{10 * time.Second, 10 * time.Second}
 		if got := e.separates(refusal{span: span{at, at}, node: asked, owner: owner}); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
-// walk takes from one key after the other, round after round, so that all stay in memory. took is of one goroutine.
+// walk takes from one key after the other, round after round, so that all stay in memory.
+// Only the goroutine of run may use took while run lasts.
 type walk struct {
 	load   *load
 	nodes  []*node
@@ -24,8 +25,9 @@ const walkBatch = 500
 // run visits the given number of keys a second until ctx ends. The first round is twice as fast.
 func (w *walk) run(ctx context.Context, perSecond float64) {
 	requests := make([]client.Request, walkBatch)
-	begin, sent := time.Now(), 0
 	for ctx.Err() == nil {
+		begin := time.Now()
+		sent := 0
 		speed := 2.0
 		if w.passes.Load() > 0 {
 			speed = 1
@@ -45,7 +47,6 @@ func (w *walk) run(ctx context.Context, perSecond float64) {
 			pause(ctx, time.Until(due))
 		}
 		w.passes.Add(1)
-		begin, sent = time.Now(), 0
 	}
 }
 

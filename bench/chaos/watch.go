@@ -46,7 +46,7 @@ type watch struct {
 }
 
 func newWatch(l *load, transport http.RoundTripper) *watch {
-	return &watch{load: l, web: &http.Client{Transport: transport, Timeout: patience}, last: make(map[[2]int]sample)}
+	return &watch{load: l, web: &http.Client{Transport: transport, Timeout: tryTimeout}, last: make(map[[2]int]sample)}
 }
 
 // run samples until ctx ends.
@@ -91,7 +91,7 @@ func (w *watch) one(ctx context.Context, n *node) {
 	if s.values[mPauses] > before.values[mPauses] {
 		// A pause is noticed when it is over, so it began some time before.
 		w.paused = append(w.paused, event{
-			from: before.at - patience, to: s.at + time.Second, kind: Pause,
+			from: before.at - tryTimeout, to: s.at + time.Second, kind: Pause,
 			times: int(s.values[mPauses] - before.values[mPauses]), nodes: []int{s.node},
 		})
 	}

@@ -18,12 +18,12 @@ var errUnused = errors.New("chaos: over a connection that was never used before"
 // web marks errors of connections that were never used.
 type web struct {
 	*http.Transport
-	young time.Duration // a connection over which nothing came is in its first use for as long as that
+	young time.Duration // from this age on, a connection that has read nothing counts as never used
 }
 
 // newWeb makes one that dials by a function.
 func newWeb(dial func(context.Context, string, string) (net.Conn, error)) web {
-	return web{young: patience,
+	return web{young: tryTimeout,
 		Transport: &http.Transport{DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := dial(ctx, network, addr)
 			if err != nil {
@@ -52,7 +52,12 @@ func (w web) RoundTrip(r *http.Request) (*http.Response, error) {
 	var got httptrace.GotConnInfo
 	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { got = i }}
 	resp, err := w.Transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
-	if conn, ok := got.Conn.(*wire); err != nil && ok && !conn.read.Load() && time.Since(conn.born) >= w.young {
+	conn, connected := got.Conn.(*wire)
+	if err == nil || !connected {
+		return resp, err
+	}
+	old := time.Since(conn.born) >= w.young
+	if old && !conn.read.Load() {
 		err = fmt.Errorf("%w: %w", errUnused, err)
 	}
 	return resp, err

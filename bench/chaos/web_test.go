@@ -8,6 +8,24 @@ import (
 	"testing"
 )
 
+// A node that does not answer in time must be told from other failures, because a busy machine causes that.
+func TestASilentNodeIsLate(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	c := &cluster{web: newWeb(new(net.Dialer).DialContext)}
+	n := &node{dir: t.TempDir(), http: ln.Addr().String()}
+	if err := c.prepare(n); err != nil {
+		t.Fatal(err)
+	}
+	_, err = n.ask.Take(t.Context(), rule{name: "api"}.request("k"))
+	if kind := kindOf(err); kind != late {
+		t.Errorf("%v, of kind %s", err, kind)
+	}
+}
+
 // A broken connection is excused only if it was unused for a long time.
 func TestABrokenConnectionIsTheServersDoing(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -16,15 +16,16 @@ type account struct {
 // ratio returns the admitted tokens divided by the bound.
 func (a account) ratio() float64 { return float64(a.admitted) / a.bound }
 
-// accountOf reckons with the times at which callers were told of an admission, counted from the start of the flood.
+// accountOf takes the times at which callers were told of an admission, counted from the start of the flood.
 //
 // The length covers all requests and answers, so an exact limiter never exceeds the bound. The excess uses the times of
 // the answers. An answer that is late by d can therefore add up to rate*d.
 func accountOf(r rule, length time.Duration, admissions []time.Duration) account {
 	a := account{admitted: len(admissions), length: length}
 	a.bound = float64(r.burst) + r.perSecond()*length.Seconds()
-	// An exact bucket that is filled as the rule says and may go below zero: how far it does is the excess.
-	tokens, at := float64(r.burst), time.Duration(0)
+	// An exact bucket refills by the rule and may go below zero. Its deepest debt is the excess.
+	tokens := float64(r.burst)
+	var at time.Duration
 	for _, now := range slices.Sorted(slices.Values(admissions)) {
 		tokens = min(float64(r.burst), tokens+r.perSecond()*(now-at).Seconds()) - 1
 		at = now

@@ -151,7 +151,7 @@ func openNodes(nodes int) openContender {
 		if err != nil {
 			return contender{}, err
 		}
-		all.add(func() error { e.stop(); return nil })
+		all.add(e.stop)
 		ts, err := e.targets(ctx, nil, "")
 		if err != nil {
 			return contender{}, err
@@ -252,12 +252,12 @@ func (t *turn) emit(ofLoad time.Duration, emit func(report.Sample)) {
 			Case: name, Peer: t.peer, Unit: unit, Values: []float64{value}, Plain: unit == "%", Note: note,
 		})
 	}
-	figure("processor time", "µs", micros(t.cpu-ofLoad), t.note)
-	figure("latency p50", "µs", micros(t.latency.Quantile(0.5)), "")
-	figure("latency p99", "µs", micros(t.latency.Quantile(0.99)), "")
+	figure("processor time", "µs", report.Micros(t.cpu-ofLoad), t.note)
+	figure("latency p50", "µs", report.Micros(t.latency.Quantile(0.5)), "")
+	figure("latency p99", "µs", report.Micros(t.latency.Quantile(0.99)), "")
 	figure("waited", "%", 100*t.waited, "")
-	figure("by fallback", "%", 100*float64(t.oddAllowed+t.oddDenied)/float64(t.calls), "")
-	figure("denied", "%", 100*float64(t.denied)/float64(t.calls), t.spoilt(true))
+	figure("by fallback", "%", 100*float64(t.byFallback())/float64(t.calls), "")
+	figure("denied", "%", 100*float64(t.denied)/float64(t.calls), t.uncounted(true))
 }
 
 // mostWaited is a percentage that no noise explains. The goal is 1, and without standing credit it is above 50.

@@ -9,18 +9,21 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-const floodDoc = `How many are admitted, beside how many the limit promises, when three clients ask for one key far above its limit of 1000 per second with a
-burst of 1000. The key is new in each round, so its bucket is full. "admitted/limit" is what was admitted divided by burst + rate × time: above 1 is too many, and
-below 1 are tokens that nobody got. "excess/burst" is the most that was admitted above burst + rate × time in any interval within the flood, in bursts.
+const floodDoc = `Three clients ask for one key, far above its limit of 1000 a second with a burst of 1000.
+The key is new in each round, so its bucket is full. The bound is burst + rate × time.
 
-Each client offers 10 000 requests per second if it is answered fast enough, from eight callers; "asked/s" is what it came to. A client of Redis is a pool of connections;
-of gubernator a connection to one of three processes; of the nodes one of three, embedded in this program or ` + "`jatah serve`" + ` over HTTP.
-gubernator has its token bucket, which fills all at once when the second is over, and INCR+EXPIRE starts anew in each second of the clock: where a
-flood ends in a second that has just begun, it got that second's tokens already, up to one burst more in the time of the flood.`
+- "admitted/limit" is what was admitted, divided by the bound. Above 1 is too many. Below 1, tokens were left unused.
+- "excess/burst" is the most that was admitted above the bound in any interval, in bursts.
+- "asked/s" is the load that was reached. Each client has eight callers, and offers up to 10 000 requests a second.
+
+A client of Redis is a pool of connections. A client of gubernator is a connection to one of three processes.
+A client of Jatah is one of three nodes, embedded in this program or asked over HTTP.
+
+The token bucket of gubernator fills all at once when a second is over. INCR+EXPIRE starts anew in each second of the
+clock. So both may admit up to one burst more, if a flood ends in a second that has just begun.`
 
 // Flood is the suite of admissions.
 func Flood() report.Suite {
@@ -53,11 +56,7 @@ func runFlood(ctx context.Context, o report.Options, emit func(report.Sample)) (
 	}
 	for round := range rounds {
 		o.Log("round %d of %d", round+1, rounds)
-		order := slices.Clone(ts)
-		if round%2 == 1 {
-			slices.Reverse(order)
-		}
-		for _, t := range order {
+		for _, t := range report.Alternate(ts, round) {
 			if err := floodOf(ctx, t, l, fmt.Sprintf("flood:%d", round), emit); err != nil {
 				return err
 			}
@@ -80,7 +79,7 @@ func floodOf(ctx context.Context, t *target, l load, key string, emit func(repor
 	})
 	emit(report.Sample{
 		Case: "asked", Peer: t.name, Unit: "asked/s", Values: []float64{float64(s.calls) / took.Seconds()},
-		Note: s.spoilt(false),
+		Note: s.uncounted(false),
 	})
 	return nil
 }
@@ -114,7 +113,7 @@ func flood(
 				}
 				a, err := t.take(ctx, i%l.clients, keys)
 				all[i].add(a, err)
-				for range a.allowed + a.oddAllowed {
+				for range a.allowed + a.fallbackAllowed {
 					all[i].admissions = append(all[i].admissions, time.Since(start))
 				}
 			}
@@ -138,9 +137,13 @@ func flood(
 // checkFlood fails when nodes admit more than their limit by more than the times of a busy machine explain.
 func checkFlood(s report.Set) []error {
 	var errs []error
+	const most = 1.02
 	for _, one := range s.All("flood") {
-		const most = 1.02
-		if got := report.Median(one.Values); one.Unit == "admitted/limit" && isOurs(one.Peer) && got > most {
+		if one.Unit != "admitted/limit" || !isOurs(one.Peer) {
+			continue
+		}
+		got := report.Median(one.Values)
+		if got > most {
 			errs = append(errs, fmt.Errorf("%s admitted %.2f of its limit, more than %.2f", one.Peer, got, most))
 		}
 	}
@@ -154,20 +157,15 @@ func floodTargets(ctx context.Context, o report.Options, clients int, all *clean
 		return nil, err
 	}
 	o.Log("starting %d embedded nodes, and as many as processes", clients)
-	program, err := servers.BuildNode(ctx, o.Dir)
+	g, err := startNodes(ctx, o.Dir, clients, tight.flags(), all)
 	if err != nil {
 		return nil, err
 	}
-	g, err := servers.Nodes(ctx, o.Dir, program, clients, tight.flags()...)
-	if err != nil {
-		return nil, err
-	}
-	all.add(g.Stop)
 	e, err := embed(ctx, clients, nil, 0, tight)
 	if err != nil {
 		return nil, err
 	}
-	all.add(func() error { e.stop(); return nil })
+	all.add(e.stop)
 	ts, err := e.targets(ctx, nil, "all nodes are in this program")
 	if err != nil {
 		return nil, err

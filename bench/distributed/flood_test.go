@@ -86,7 +86,7 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 			if a := one(asked <= 1500); asked%2 == 1 {
 				return a, nil
 			} else {
-				return a.oddly(), nil
+				return a.asFallback(), nil
 			}
 		}, 0.25, 0.45, 0.001, 0.01}, // at 30 000/s the 1500 take 50 ms, in which 50 are refilled
 		{"windows of a second", func(int) (answer, error) {

@@ -30,6 +30,20 @@ func (r rule) flags() []string {
 	return of
 }
 
+// startNodes builds the program and runs n nodes of it. It adds their cleanup to all.
+func startNodes(ctx context.Context, dir string, n int, limits []string, all *cleanup) (*servers.Group, error) {
+	program, err := servers.BuildNode(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	g, err := servers.Nodes(ctx, dir, program, n, limits...)
+	if err != nil {
+		return nil, err
+	}
+	all.add(g.Stop)
+	return g, nil
+}
+
 // embedded is nodes in this process.
 type embedded struct {
 	nodes    []*jatah.Node
@@ -40,7 +54,7 @@ type embedded struct {
 func embed(ctx context.Context, n int, join []string, others int, r rule) (*embedded, error) {
 	e := &embedded{limiters: make([][]*jatah.Limiter, len(modes))}
 	if err := e.start(ctx, n, join, others, r); err != nil {
-		e.stop()
+		_ = e.stop()
 		return nil, fmt.Errorf("distributed: %w", err)
 	}
 	return e, nil
@@ -54,7 +68,8 @@ func (e *embedded) start(ctx context.Context, n int, join []string, others int, 
 		if err != nil {
 			return err
 		}
-		e.nodes, join = append(e.nodes, node), append(join, node.Addr())
+		e.nodes = append(e.nodes, node)
+		join = append(join, node.Addr())
 		for at, m := range modes {
 			l, err := node.Limit(jatah.Limit{
 				Name: fmt.Sprintf("%s-%s", r.name, m), Rate: jatah.Per(r.rate, r.per), Burst: r.burst, Mode: m,
@@ -67,30 +82,38 @@ func (e *embedded) start(ctx context.Context, n int, join []string, others int, 
 	}
 	deadline := time.Now().Add(30 * time.Second)
 	for _, node := range e.nodes {
-		if err := node.WaitReady(ctx); err != nil {
+		if err := awaitMembers(ctx, node, n+others, deadline); err != nil {
 			return err
-		}
-		// A node that is ready may still have a former table.
-		for ; ; time.Sleep(20 * time.Millisecond) {
-			info := node.Inspect().Info()
-			if info.K == n+others && info.Lease > 0 && info.Handing == 0 {
-				break
-			}
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			if time.Now().After(deadline) {
-				return fmt.Errorf("node %s counts %d of %d members", node.Name(), info.K, n+others)
-			}
 		}
 	}
 	return nil
 }
 
-func (e *embedded) stop() {
-	for i := len(e.nodes) - 1; i >= 0; i-- {
-		_ = e.nodes[i].Close() // a hand-off that fails after the measurement matters to nobody
+// awaitMembers waits until the node has all members in its table. A node that is ready may still have an older table.
+func awaitMembers(ctx context.Context, node *jatah.Node, members int, deadline time.Time) error {
+	if err := node.WaitReady(ctx); err != nil {
+		return err
 	}
+	for ctx.Err() == nil {
+		info := node.Inspect().Info()
+		settled := info.Lease > 0 && info.Handing == 0
+		if settled && info.K == members {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("node %s counts %d of %d members", node.Name(), info.K, members)
+		}
+		sleep(ctx, 20*time.Millisecond)
+	}
+	return ctx.Err()
+}
+
+// stop closes all nodes, and always returns nil. A hand-off that fails after the measurement matters to nobody.
+func (e *embedded) stop() error {
+	for i := len(e.nodes) - 1; i >= 0; i-- {
+		_ = e.nodes[i].Close()
+	}
+	return nil
 }
 
 // targets asks the nodes themselves, in each mode. procs are the other nodes of the cluster.
@@ -104,7 +127,8 @@ func (e *embedded) targets(ctx context.Context, procs []*proc.Process, note stri
 		}
 		where := "the node does not own the key"
 		if m == jatah.Split {
-			foreign, where = nil, "no key has an owner"
+			foreign = nil
+			where = "no key has an owner"
 		}
 		keys, err := firstKeys(ctx, foreign)
 		if err != nil {
@@ -120,7 +144,7 @@ func (e *embedded) targets(ctx context.Context, procs []*proc.Process, note stri
 				}
 				a := one(d.OK)
 				if d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner {
-					a = a.oddly()
+					a = a.asFallback()
 				}
 				return a, nil
 			},
@@ -151,9 +175,11 @@ func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode,
 					"mode %s, the client for Go; %s, asked at a node that does not own the key", m, g.Note),
 			}
 			if batch == 1 {
-				t.name, t.take = fmt.Sprintf("jatah HTTP %s", m), httpTake(clients, limit)
+				t.name = fmt.Sprintf("jatah HTTP %s", m)
+				t.take = httpTake(clients, limit)
 			} else {
-				t.name, t.take = fmt.Sprintf("jatah HTTP %s, batches of %d", m, batch), httpBatch(clients, limit)
+				t.name = fmt.Sprintf("jatah HTTP %s, batches of %d", m, batch)
+				t.take = httpBatch(clients, limit)
 			}
 			ts = append(ts, t)
 		}
@@ -164,7 +190,7 @@ func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode,
 func ofHTTP(d client.Decision) answer {
 	a := one(d.Allowed)
 	if d.Source != "local" && d.Source != "owner" {
-		return a.oddly()
+		return a.asFallback()
 	}
 	return a
 }

@@ -33,7 +33,8 @@ func (s *tally) add(a answer, err error) {
 }
 
 func (s *tally) merge(o tally) {
-	s.calls, s.failed = s.calls+o.calls, s.failed+o.failed
+	s.calls += o.calls
+	s.failed += o.failed
 	s.answer = s.plus(o.answer)
 	if s.err == nil {
 		s.err = o.err
@@ -53,12 +54,12 @@ func (s *tally) check(t *target) error {
 	}
 	return fmt.Errorf(
 		"distributed: %s allowed nothing, but denied %d although the limit is ample, and %d were decided by a fallback",
-		t.name, s.denied, s.oddAllowed+s.oddDenied)
+		t.name, s.denied, s.byFallback())
 }
 
-// spoilt says which part did not count, "" if all did. Where the limit is ample, denials do not.
-func (s *tally) spoilt(ample bool) string {
-	all := float64(s.failed) + float64(s.allowed+s.denied+s.oddAllowed+s.oddDenied)
+// uncounted describes the calls that did not count, or returns "". Under an ample limit, denials do not count.
+func (s *tally) uncounted(ample bool) string {
+	all := float64(s.failed) + float64(s.allowed+s.denied+s.byFallback())
 	var parts []string
 	add := func(n int, what string) {
 		if n > 0 {
@@ -66,7 +67,7 @@ func (s *tally) spoilt(ample bool) string {
 		}
 	}
 	add(int(s.failed), "failed")
-	add(s.oddAllowed+s.oddDenied, "were decided by a fallback")
+	add(s.byFallback(), "were decided by a fallback")
 	if ample {
 		add(s.denied, "were denied although the limit is ample")
 	}
@@ -110,7 +111,8 @@ type speed struct {
 func together(ctx context.Context, t *target, callers int, length time.Duration) (speed, error) {
 	var stop atomic.Bool
 	var wg sync.WaitGroup
-	cs, seen := callersOf(t, callers), make([]tally, callers)
+	cs := callersOf(t, callers)
+	seen := make([]tally, callers)
 	before, err := t.cpu()
 	if err != nil {
 		return speed{}, err

@@ -64,7 +64,9 @@ type openStore func(ctx context.Context, dir string, batch int, all *cleanup) (*
 func runOnce(ctx context.Context, o report.Options, emit func(report.Sample)) error {
 	turns := []struct{ batch, users int }{{100, 1_000_000}, {1, 100_000}}
 	if o.Short {
-		turns, turns[0].users, o.Rounds = turns[:1], 20_000, 1
+		turns = turns[:1]
+		turns[0].users = 20_000
+		o.Rounds = 1
 	}
 	for range o.Rounds {
 		for _, c := range turns {
@@ -104,9 +106,10 @@ func (s *store) measure(ctx context.Context, users int, emit func(report.Sample)
 		emit(report.Sample{Case: name, Peer: s.name, Note: s.note, Unit: unit, Plain: unit == "%",
 			Params: map[string]float64{"batch": float64(s.batch)}, Values: []float64{sum / float64(users)}})
 	}
-	perUser("processor time", "µs", micros(after.cpu-before.cpu))
+	perUser("processor time", "µs", report.Micros(after.cpu-before.cpu))
 	perUser("denied or decided by a fallback", "%", 100*float64(users-got.allowed))
-	if keys := float64(users * onceKeyLen); s.batch > 1 {
+	if s.batch > 1 {
+		keys := float64(users * onceKeyLen)
 		perUser("counted memory", "B/key", after.counted-before.counted-keys)
 		perUser("resident memory", "B/key", after.resident-before.resident-keys)
 	}
@@ -126,7 +129,8 @@ func (s *store) askEach(ctx context.Context, users int) (sum answer, err error) 
 					keys[i] = fmt.Sprintf("user:%08d", first+i)
 				}
 				got, err := s.take(ctx, c%s.clients, keys)
-				answers[c], errs[c] = answers[c].plus(got), err
+				answers[c] = answers[c].plus(got)
+				errs[c] = err
 			}
 		})
 	}
@@ -161,16 +165,7 @@ func (s *store) usage() (u usage, err error) {
 }
 
 func startThreeNodes(ctx context.Context, dir string, all *cleanup) (*servers.Group, error) {
-	program, err := servers.BuildNode(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	g, err := servers.Nodes(ctx, dir, program, 3, "daily=5/24h")
-	if err != nil {
-		return nil, err
-	}
-	all.add(g.Stop)
-	return g, nil
+	return startNodes(ctx, dir, 3, []string{"daily=5/24h"}, all)
 }
 
 func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {

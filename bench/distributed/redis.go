@@ -38,7 +38,8 @@ func redisTargets(ctx context.Context, g *servers.Group, r rule, clients int) (t
 	}
 	for range clients {
 		db := redis.NewClient(&redis.Options{Addr: g.Addr})
-		dbs, rates = append(dbs, db), append(rates, redis_rate.NewLimiter(db))
+		dbs = append(dbs, db)
+		rates = append(rates, redis_rate.NewLimiter(db))
 	}
 	if err := tokenBucket.Load(ctx, dbs[0]).Err(); err != nil {
 		stop()

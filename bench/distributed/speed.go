@@ -59,9 +59,15 @@ type speedPlan struct {
 
 func planSpeed(o report.Options) speedPlan {
 	if o.Short {
-		return speedPlan{1, 150 * time.Millisecond, 100 * time.Millisecond, 50 * time.Millisecond, []int{64}}
+		return speedPlan{
+			rounds: 1, callers: []int{64},
+			latency: 150 * time.Millisecond, burst: 100 * time.Millisecond, warm: 50 * time.Millisecond,
+		}
 	}
-	return speedPlan{max(o.Rounds, 1), 2 * time.Second, time.Second, 200 * time.Millisecond, []int{1, 4, 16, 64, 256}}
+	return speedPlan{
+		rounds: max(o.Rounds, 1), callers: []int{1, 4, 16, 64, 256},
+		latency: 2 * time.Second, burst: time.Second, warm: 200 * time.Millisecond,
+	}
 }
 
 func runSpeed(ctx context.Context, o report.Options, emit func(report.Sample)) (err error) {
@@ -74,18 +80,13 @@ func runSpeed(ctx context.Context, o report.Options, emit func(report.Sample)) (
 	return measureSpeed(ctx, ts, planSpeed(o), o.Log, emit)
 }
 
-// measureSpeed gives each target a turn in each round. The order alternates, so a change of the machine's speed favours
-// no target.
+// measureSpeed gives each target a turn in each round.
 func measureSpeed(
 	ctx context.Context, ts []*target, p speedPlan, log func(string, ...any), emit func(report.Sample),
 ) error {
 	for round := range p.rounds {
 		log("round %d of %d", round+1, p.rounds)
-		order := slices.Clone(ts)
-		if round%2 == 1 {
-			slices.Reverse(order)
-		}
-		for _, t := range order {
+		for _, t := range report.Alternate(ts, round) {
 			if err := speedOf(ctx, t, p, emit); err != nil {
 				return err
 			}
@@ -108,14 +109,15 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 	if err != nil {
 		return err
 	}
+	uncounted := s.uncounted(true)
 	for i, q := range quantiles {
 		one := report.Sample{
-			Case: "latency " + q.name, Peer: t.name, Unit: "µs", Values: []float64{micros(h.Quantile(q.q))},
+			Case: "latency " + q.name, Peer: t.name, Unit: "µs", Values: []float64{report.Micros(h.Quantile(q.q))},
 		}
 		if i == 0 {
 			one.Note = t.note
-		} else if text := s.spoilt(true); i == 1 && text != "" {
-			one.Note = "one caller: " + text
+		} else if i == 1 && uncounted != "" { // a sample has room for one note only
+			one.Note = "one caller: " + uncounted
 		}
 		emit(one)
 	}
@@ -136,13 +138,13 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 		one := report.Sample{
 			Case: "decisions", Peer: t.name, Unit: "decisions/s", Params: params, Values: []float64{got.perSecond},
 		}
-		if text := got.spoilt(true); text != "" {
+		if text := got.uncounted(true); text != "" {
 			one.Note = fmt.Sprintf("%d callers: %s", n, text)
 		}
 		emit(one)
 		emit(report.Sample{
 			Case: "processor time of a decision", Peer: t.name, Unit: "µs", Params: params,
-			Values: []float64{micros(got.cpu)},
+			Values: []float64{report.Micros(got.cpu)},
 		})
 		emit(report.Sample{Case: "throughput against callers", Peer: t.name, Unit: "decisions/s",
 			Points: []report.Point{{X: float64(n), Y: got.perSecond}},
@@ -150,8 +152,6 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 	}
 	return nil
 }
-
-func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
 // cleanup is a list of functions that run in reverse order.
 type cleanup []func() error
@@ -212,20 +212,15 @@ func speedTargets(ctx context.Context, o report.Options, all *cleanup) ([]*targe
 		return nil, err
 	}
 	o.Log("starting three nodes")
-	program, err := servers.BuildNode(ctx, o.Dir)
+	g, err := startNodes(ctx, o.Dir, 2, ample.flags(), all)
 	if err != nil {
 		return nil, err
 	}
-	g, err := servers.Nodes(ctx, o.Dir, program, 2, ample.flags()...)
-	if err != nil {
-		return nil, err
-	}
-	all.add(g.Stop)
 	e, err := embed(ctx, 1, g.Bind, 2, ample)
 	if err != nil {
 		return nil, err
 	}
-	all.add(func() error { e.stop(); return nil })
+	all.add(e.stop)
 	ts, err := e.targets(ctx, g.Procs, "the other two nodes are processes of their own")
 	if err != nil {
 		return nil, err

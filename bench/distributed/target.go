@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
@@ -30,15 +31,23 @@ type answer struct {
 	allowed int
 	denied  int
 	// Decisions by fallback, while the owner was silent. The counts above do not include them.
-	oddAllowed int
-	oddDenied  int
+	fallbackAllowed int
+	fallbackDenied  int
 }
 
-// oddly is the answer of a fallback.
-func (a answer) oddly() answer { return answer{oddAllowed: a.allowed, oddDenied: a.denied} }
+// asFallback returns the same decisions, counted as those of a fallback.
+func (a answer) asFallback() answer {
+	return answer{fallbackAllowed: a.allowed, fallbackDenied: a.denied}
+}
+
+func (a answer) byFallback() int { return a.fallbackAllowed + a.fallbackDenied }
 
 func (a answer) plus(b answer) answer {
-	return answer{a.allowed + b.allowed, a.denied + b.denied, a.oddAllowed + b.oddAllowed, a.oddDenied + b.oddDenied}
+	a.allowed += b.allowed
+	a.denied += b.denied
+	a.fallbackAllowed += b.fallbackAllowed
+	a.fallbackDenied += b.fallbackDenied
+	return a
 }
 
 func one(allowed bool) answer {
@@ -135,16 +144,10 @@ func (c *caller) call(ctx context.Context) (answer, error) {
 
 // cpu is the processor time used so far by this process and those of the target.
 func (t *target) cpu() (time.Duration, error) {
-	sum, err := ownCPU()
+	own, err := servers.OwnCPU()
 	if err != nil {
 		return 0, err
 	}
-	for _, p := range t.procs {
-		used, err := p.CPU()
-		if err != nil {
-			return 0, err
-		}
-		sum += used
-	}
-	return sum, nil
+	others, err := servers.CPU(t.procs)
+	return own + others, err
 }

@@ -97,7 +97,8 @@ func openCluster(ctx context.Context, n int) (limits []*jatah.Limiter, stop func
 			stop()
 			return nil, nil, err
 		}
-		open, join = append(open, node), append(join, node.Addr())
+		open = append(open, node)
+		join = append(join, node.Addr())
 		l, err := node.Limit(jatah.Limit{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)})
 		if err != nil {
 			stop()
@@ -119,7 +120,8 @@ func ownedKey(ctx context.Context, l *jatah.Limiter, own bool) (string, error) {
 	var last error
 	for i := range 1000 {
 		state, err := l.Peek(ctx, keyOf(i))
-		if err == nil && (state.Owner == "n0") == own {
+		owned := state.Owner == "n0"
+		if err == nil && owned == own {
 			return keyOf(i), nil
 		}
 		last = err

@@ -32,7 +32,7 @@ const (
 	zipf           // exponent 1.1: the first of a million keys gets about a tenth of the requests
 )
 
-// most draws: more would only take memory.
+// mostDraws bounds a sequence. More draws would only take memory.
 const mostDraws = 1 << 24
 
 // draws is a repeating sequence of keys. It has no pointers, so it costs the garbage collector nothing.

@@ -72,12 +72,11 @@ func runLatency(ctx context.Context, o report.Options, emit func(report.Sample))
 }
 
 func emitLatency(name string, h *report.Histogram, emit func(report.Sample)) {
-	us := func(d time.Duration) []float64 { return []float64{float64(d) / float64(time.Microsecond)} }
 	for _, q := range []struct {
 		name string
 		d    time.Duration
 	}{{"p50", h.Quantile(0.5)}, {"p99", h.Quantile(0.99)}, {"p99.9", h.Quantile(0.999)}, {"max", h.Max()}} {
-		emit(report.Sample{Case: q.name, Peer: name, Unit: "µs", Values: us(q.d)})
+		emit(report.Sample{Case: q.name, Peer: name, Unit: "µs", Values: []float64{report.Micros(q.d)}})
 	}
 	emit(report.Sample{
 		Case: "distribution", Peer: name, Unit: "µs", Points: h.Tail(time.Microsecond), X: report.XTail,
@@ -203,7 +202,7 @@ func comeAndGo(ctx context.Context, network *simnet.Network, length time.Duratio
 	node, _, err := joinLatency(ctx, network, "n1", "10.0.0.2:7946", "10.0.0.1:7946")
 	if err != nil {
 		if ctx.Err() != nil {
-			return nil // the phase was over before the join was
+			return nil //nolint:nilerr // the phase was over before the join was
 		}
 		return fmt.Errorf("joining: %w", err)
 	}

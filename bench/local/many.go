@@ -41,11 +41,10 @@ func runKeys(ctx context.Context, o report.Options, emit func(report.Sample)) er
 }
 
 func manyKeys(short bool) []int {
-	all := []int{10, 1000, 100_000, 1_000_000, 10_000_000}
 	if short {
 		return []int{10, 1000, 10_000}
 	}
-	return all
+	return []int{10, 1000, 100_000, 1_000_000, 10_000_000}
 }
 
 func runWithKeys(ctx context.Context, p peer, d *draws, keys int, o report.Options, emit func(report.Sample)) error {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
 // ErrWrongAnswers means that a peer did not follow its limit, so the measurement is void.
@@ -21,7 +21,7 @@ func (p peer) known(ctx context.Context, q quota, n int) (*subject, error) {
 		return nil, fmt.Errorf("opening %s: %w", p.name, err)
 	}
 	for i := range n {
-		if i&0xfff == 0 && ctx.Err() != nil {
+		if i%4096 == 0 && ctx.Err() != nil {
 			s.close()
 			return nil, ctx.Err()
 		}
@@ -56,7 +56,7 @@ type cost struct {
 	mallocs uint64
 }
 
-// between two looks at the clock.
+// chunk is the number of takes between two looks at the clock.
 const chunk = 1024
 
 // turn takes from the drawn keys for the given time, on the given number of goroutines.
@@ -82,7 +82,7 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 	}
 	ready.Wait()
 	runtime.ReadMemStats(&before)
-	cpu, err := processorTime()
+	cpu, err := servers.OwnCPU()
 	if err != nil {
 		return c, err
 	}
@@ -92,14 +92,16 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 	}
 	done.Wait()
 	c.clock = time.Since(start)
-	used, err := processorTime()
+	used, err := servers.OwnCPU()
 	if err != nil {
 		return c, err
 	}
 	runtime.ReadMemStats(&after)
-	c.cpu, c.mallocs = used-cpu, after.Mallocs-before.Mallocs
+	c.cpu = used - cpu
+	c.mallocs = after.Mallocs - before.Mallocs
 	for _, r := range results {
-		c.ops, c.allowed = c.ops+r.ops, c.allowed+r.allowed
+		c.ops += r.ops
+		c.allowed += r.allowed
 	}
 	if s.notLocal != nil {
 		c.asked = s.notLocal()
@@ -147,12 +149,3 @@ func (c cost) inMemory() float64 { return 1 - float64(c.asked)/float64(c.ops) }
 
 // per is the time for each operation, in nanoseconds.
 func (c cost) per(d time.Duration) float64 { return float64(d) / float64(c.ops) }
-
-// processorTime returns the time that this process has used so far, on all processors.
-func processorTime() (time.Duration, error) {
-	var u unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
-		return 0, fmt.Errorf("local: %w", err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), nil
-}

@@ -58,7 +58,8 @@ func weigh(ctx context.Context, p peer, keys int, emit func(report.Sample)) erro
 	if err != nil {
 		return err
 	}
-	defer func() { s.close(); runtime.KeepAlive(s) }() // most have nothing to close, and would be collected
+	defer runtime.KeepAlive(s) // most peers have nothing to close, and would be collected too early
+	defer s.close()
 	took := time.Since(start)
 	quietHeap()
 	beside := float64(heapObjects()-before) - float64(keyBytes(keys))

@@ -18,8 +18,9 @@ func ours(name string, cfg jatah.Config, limit jatah.Limit, note string) peer {
 	return peer{name: name, note: note, big: name == baseline,
 		open: func(ctx context.Context, q quota, keys int) (*subject, error) {
 			l := limit
-			if l.Algorithm == jatah.FixedWindow { // the window is as long as a bucket needs to refill
-				l.Rate = jatah.Per(q.burst(), q.per/time.Duration(q.tokens/q.burst()))
+			if l.Algorithm == jatah.FixedWindow {
+				refillTime := q.per / time.Duration(q.tokens/q.burst())
+				l.Rate = jatah.Per(q.burst(), refillTime)
 			} else {
 				l.Rate = jatah.Per(q.tokens, q.per)
 				l.Burst = q.burst()

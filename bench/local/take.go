@@ -66,16 +66,14 @@ type takeCase struct {
 }
 
 func groups(short bool) []group {
-	all := []group{
-		{1, ample, []takeCase{{"hot1", uniform}}},
-		{10_000, ample, []takeCase{{"keys10k", uniform}}},
-		{1_000_000, ample, []takeCase{{"zipf1M", zipf}, {"uniform1M", uniform}}},
-		{1, spent, []takeCase{{"denied", uniform}}},
-	}
+	hot := group{1, ample, []takeCase{{"hot1", uniform}}}
+	some := group{10_000, ample, []takeCase{{"keys10k", uniform}}}
+	many := group{1_000_000, ample, []takeCase{{"zipf1M", zipf}, {"uniform1M", uniform}}}
+	denied := group{1, spent, []takeCase{{"denied", uniform}}}
 	if short {
-		return append(all[:2:2], all[3])
+		return []group{hot, some, denied}
 	}
-	return all
+	return []group{hot, some, many, denied}
 }
 
 // turnLength is how long a peer has its turn in a case.
@@ -155,7 +153,9 @@ func ways() []way { return []way{{"seq", 1}, {"par", 2}} }
 // emit reports the cost of one turn in several units. The given sample is the template for each.
 func (c cost) emit(as report.Sample, s *subject, emit func(report.Sample)) {
 	figure := func(unit string, value float64, plain bool) {
-		as.Unit, as.Values, as.Plain = unit, []float64{value}, plain
+		as.Unit = unit
+		as.Values = []float64{value}
+		as.Plain = plain
 		emit(as)
 	}
 	figure("ns/op", c.per(c.clock), false)

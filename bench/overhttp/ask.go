@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// asking describes the requests for one server.
-type asking struct {
+// workload describes the requests for one server.
+type workload struct {
 	path    string
 	bodies  []string
 	size    int    // decisions that one asks for
@@ -33,8 +33,8 @@ func itemsOf(size, keys int, item func(key string) string) [][]string {
 }
 
 // questions are takes, or batches of them, of the limit "api".
-func questions(size, keys int) asking {
-	a := asking{path: "/v1/take", size: size, allowed: `"allowed":true`}
+func questions(size, keys int) workload {
+	a := workload{path: "/v1/take", size: size, allowed: `"allowed":true`}
 	if size > 1 {
 		a.path = "/v1/batch"
 	}
@@ -51,8 +51,8 @@ func questions(size, keys int) asking {
 }
 
 // gubernatorQuestions are the same for gubernator, as its README has them.
-func gubernatorQuestions(size, keys int) asking {
-	a := asking{path: "/v1/GetRateLimits", size: size, allowed: `"UNDER_LIMIT"`}
+func gubernatorQuestions(size, keys int) workload {
+	a := workload{path: "/v1/GetRateLimits", size: size, allowed: `"UNDER_LIMIT"`}
 	for _, items := range itemsOf(size, keys, func(key string) string {
 		return `{"name":"api","uniqueKey":"` + key + `","hits":"1","limit":"1000000000","duration":"1000"}`
 	}) {
@@ -62,7 +62,7 @@ func gubernatorQuestions(size, keys int) asking {
 }
 
 // sample asks once, checks that all is allowed and returns the answer as it was on the wire.
-func (a asking) sample(ctx context.Context, addr string) ([]byte, error) {
+func (a workload) sample(ctx context.Context, addr string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+a.path, strings.NewReader(a.bodies[0]))
 	if err != nil {
 		return nil, err
@@ -81,7 +81,8 @@ func (a asking) sample(ctx context.Context, addr string) ([]byte, error) {
 		return nil, fmt.Errorf("overhttp: asked for %d decisions, %s answers %s: %s",
 			a.size, addr+a.path, resp.Status, body)
 	}
-	resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	resp.ContentLength = int64(len(body))
 	var wire bytes.Buffer
 	if err := resp.Write(&wire); err != nil {
 		return nil, fmt.Errorf("overhttp: %w", err)

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
@@ -15,10 +14,12 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-const doc = `One decision in one request, and 100 decisions in one request, with one process as users run it. ` + "`bare net/http`" + ` is a handler that sends
-what the node answered, byte for byte, without deciding anything: what net/http can do here. wrk asks with one thread and 32 connections, which takes processor time
-from all servers alike; gRPC is asked by this program, with 32 callers on one connection, so its numbers are those of another client. 1000 keys in turn; the limit never
-denies. "µs of processor time" is that of the server alone, for one request.`
+const doc = `One process answers requests with one decision, and requests with 100 decisions.
+The peer "bare net/http" decides nothing, and sends a copy of the node's answer. It shows what net/http can do here.
+
+wrk asks with one thread and 32 connections, which takes processor time from all servers alike. This program asks over
+gRPC, with 32 callers on one connection, so the numbers for gRPC are those of another client.
+Requests use 1000 keys in turn, and the limit never denies. Processor time is that of the server, for one request.`
 
 // Suite is the suite of decisions over HTTP.
 func Suite() report.Suite {
@@ -59,9 +60,9 @@ func check(s report.Set) []error {
 
 // target is one way to ask one server.
 type target struct {
-	kase, name, note string
-	decisions        int // of one request
-	measure          func(ctx context.Context, length time.Duration) (measurement, error)
+	caseName, name, note string
+	decisions            int // of one request
+	measure              func(ctx context.Context, length time.Duration) (measurement, error)
 }
 
 func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err error) {
@@ -72,9 +73,11 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 		}
 		return fmt.Errorf("overhttp: %w; install it, on Debian with apt-get install wrk", err)
 	}
-	rounds, length := max(o.Rounds, 1), 4*time.Second
+	rounds := max(o.Rounds, 1)
+	length := 4 * time.Second
 	if o.Short {
-		rounds, length = 1, time.Second
+		rounds = 1
+		length = time.Second
 	}
 	var running []*proc.Process
 	defer func() { err = errors.Join(err, proc.StopAll(running)) }()
@@ -82,18 +85,14 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 	if err != nil {
 		return err
 	}
-	for _, t := range ts { // connections, heap and the keys of the server
+	for _, t := range ts { // warms up the connections, the heap and the keys of each server
 		if _, err := t.measure(ctx, time.Second); err != nil {
 			return err
 		}
 	}
 	for round := range rounds {
 		o.Log("round %d of %d", round+1, rounds)
-		order := slices.Clone(ts)
-		if round%2 == 1 {
-			slices.Reverse(order) // so that a trend favours nobody
-		}
-		for _, t := range order {
+		for _, t := range report.Alternate(ts, round) {
 			m, err := t.measure(ctx, length)
 			if err != nil {
 				return err
@@ -105,14 +104,14 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 }
 
 func (t target) emit(m measurement, emit func(report.Sample)) {
-	micros := func(d time.Duration) []float64 { return []float64{float64(d) / float64(time.Microsecond)} }
+	micros := func(d time.Duration) []float64 { return []float64{report.Micros(d)} }
 	emit(report.Sample{
-		Case: t.kase, Peer: t.name, Unit: "decisions/s",
+		Case: t.caseName, Peer: t.name, Unit: "decisions/s",
 		Values: []float64{m.perSecond * float64(t.decisions)}, Note: t.note,
 	})
-	emit(report.Sample{Case: t.kase + ", p50", Peer: t.name, Unit: "µs", Values: micros(m.p50)})
-	emit(report.Sample{Case: t.kase + ", p99", Peer: t.name, Unit: "µs", Values: micros(m.p99)})
-	emit(report.Sample{Case: t.kase + timeCase, Peer: t.name, Unit: "µs", Values: micros(m.cpu)})
+	emit(report.Sample{Case: t.caseName + ", p50", Peer: t.name, Unit: "µs", Values: micros(m.p50)})
+	emit(report.Sample{Case: t.caseName + ", p99", Peer: t.name, Unit: "µs", Values: micros(m.p99)})
+	emit(report.Sample{Case: t.caseName + timeCase, Peer: t.name, Unit: "µs", Values: micros(m.cpu)})
 }
 
 // start starts all servers, adds them to running and returns how to measure them.
@@ -145,7 +144,7 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 		name string
 		size int
 	}{{takeCase, 1}, {batchCase, batchSize}} {
-		ours, theirs := questions(c.size, keys), gubernatorQuestions(c.size, keys)
+		ours := questions(c.size, keys)
 		reply, err := ours.sample(ctx, node.HTTP[0])
 		if err != nil {
 			return nil, err
@@ -155,44 +154,55 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 			return nil, err
 		}
 		*running = append(*running, bare)
-		type wrked struct {
-			name, note, addr string
-			of               *proc.Process
-			ask              asking
-		}
-		all := []wrked{
+		more, err := caseTargets(ctx, o.Dir, c.name, g, []endpoint{
 			{bareName, "the answer of the node", addr, bare, ours},
 			{oursName, "jatah serve, alone; " + ours.path, node.HTTP[0], node.Procs[0], ours},
-		}
-		if g != nil {
-			if _, err := theirs.sample(ctx, g.HTTP[0]); err != nil {
-				return nil, err
-			}
-			all = append(all, wrked{"gubernator HTTP", "its gateway; " + g.Note, g.HTTP[0], g.Procs[0], theirs})
-		}
-		for _, one := range all {
-			file, err := writeScript(o.Dir, fmt.Sprintf("%s-%d", filepath.Base(one.ask.path), c.size),
-				one.ask.path, one.ask.bodies)
-			if err != nil {
-				return nil, err
-			}
-			ts = append(ts, target{c.name, one.name, one.note, c.size,
-				func(ctx context.Context, length time.Duration) (measurement, error) {
-					return runWrk(ctx, file, one.addr, one.of, length)
-				}})
-		}
-		if g == nil {
-			continue
-		}
-		rpc, err := newRPC(g.GRPC[0], g.Procs[0], c.size, keys)
+		})
 		if err != nil {
 			return nil, err
 		}
-		ts = append(ts, target{
-			c.name, "gubernator gRPC", "asked by this program instead of wrk; " + g.Note, c.size, rpc.measure,
-		})
+		ts = append(ts, more...)
 	}
 	return ts, nil
+}
+
+// endpoint is a server that wrk asks, with the requests for it.
+type endpoint struct {
+	name, note, addr string
+	process          *proc.Process
+	ask              workload
+}
+
+// caseTargets returns the targets of one case: the endpoints, and then gubernator unless g is nil.
+func caseTargets(ctx context.Context, dir, name string, g *servers.Group, endpoints []endpoint) ([]target, error) {
+	size := endpoints[0].ask.size
+	if g != nil {
+		ask := gubernatorQuestions(size, keys)
+		if _, err := ask.sample(ctx, g.HTTP[0]); err != nil {
+			return nil, err
+		}
+		endpoints = append(endpoints, endpoint{"gubernator HTTP", "its gateway; " + g.Note, g.HTTP[0], g.Procs[0], ask})
+	}
+	var ts []target
+	for _, e := range endpoints {
+		file, err := writeScript(dir, fmt.Sprintf("%s-%d", filepath.Base(e.ask.path), size), e.ask.path, e.ask.bodies)
+		if err != nil {
+			return nil, err
+		}
+		measure := func(ctx context.Context, length time.Duration) (measurement, error) {
+			return runWrk(ctx, file, e.addr, e.process, length)
+		}
+		ts = append(ts, target{name, e.name, e.note, size, measure})
+	}
+	if g == nil {
+		return ts, nil
+	}
+	rpc, err := newRPC(g.GRPC[0], g.Procs[0], size, keys)
+	if err != nil {
+		return nil, err
+	}
+	note := "asked by this program instead of wrk; " + g.Note
+	return append(ts, target{name, "gubernator gRPC", note, size, rpc.measure}), nil
 }
 
 // startBare runs the bare handler with a reply.

@@ -65,19 +65,19 @@ func TestSuiteRunsInShortForm(t *testing.T) {
 		t.Fatal(err)
 	}
 	set := report.Collect(samples)
-	for _, kase := range []string{takeCase, batchCase} {
+	for _, caseName := range []string{takeCase, batchCase} {
 		for _, peer := range []string{bareName, oursName, "gubernator HTTP", "gubernator gRPC"} {
 			if !withGubernator && strings.HasPrefix(peer, "gubernator") {
 				continue
 			}
-			perSecond, ok := set.Median("http", kase, "decisions/s", peer)
-			cpu, _ := set.Median("http", kase+timeCase, "µs", peer)
-			p99, _ := set.Median("http", kase+", p99", "µs", peer)
+			perSecond, ok := set.Median("http", caseName, "decisions/s", peer)
+			cpu, _ := set.Median("http", caseName+timeCase, "µs", peer)
+			p99, _ := set.Median("http", caseName+", p99", "µs", peer)
 			if !ok || perSecond <= 0 || p99 <= 0 || cpu < 0 {
-				t.Errorf("%s of %s: %v/s, p99 %v µs, processor time %v µs", kase, peer, perSecond, p99, cpu)
+				t.Errorf("%s of %s: %v/s, p99 %v µs, processor time %v µs", caseName, peer, perSecond, p99, cpu)
 			}
 			t.Logf("%-14s %-16s %10.0f decisions/s, p99 %8.0f µs, %6.1f µs of processor time per request",
-				kase, peer, perSecond, p99, cpu)
+				caseName, peer, perSecond, p99, cpu)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestCheck(t *testing.T) {
 
 func TestRequestsAskForEachKeyOnce(t *testing.T) {
 	for _, size := range []int{1, 100} {
-		for _, a := range []asking{questions(size, 1000), gubernatorQuestions(size, 1000)} {
+		for _, a := range []workload{questions(size, 1000), gubernatorQuestions(size, 1000)} {
 			if len(a.bodies) != 1000/size {
 				t.Errorf("%s: %d bodies of %d items", a.path, len(a.bodies), size)
 			}

@@ -6,13 +6,13 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"github.com/jatah-io/jatah/bench/internal/servers"
 	"net"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 )
 
 const client = "redis-benchmark"
@@ -27,8 +27,10 @@ type measurement struct {
 func measure(ctx context.Context, r *row, calls int) (measurement, error) {
 	ports := r.target.addrs
 	each := (calls/len(ports)/r.pipeline + 1) * r.pipeline
-	rates, tails, errs := make([]float64, len(ports)), make([]float64, len(ports)), make([]error, len(ports))
-	before, errBefore := r.target.cpu()
+	rates := make([]float64, len(ports))
+	tails := make([]float64, len(ports))
+	errs := make([]error, len(ports))
+	before, errBefore := servers.CPU(r.target.group.Procs)
 	var clients sync.WaitGroup
 	command := "-r 100000 " + strings.ReplaceAll(r.command, "{tag}", "")
 	if r.target.cluster {
@@ -41,7 +43,7 @@ func measure(ctx context.Context, r *row, calls int) (measurement, error) {
 		clients.Go(func() { rates[i], tails[i], errs[i] = runClient(ctx, strings.Fields(args)) })
 	}
 	clients.Wait()
-	after, errAfter := r.target.cpu()
+	after, errAfter := servers.CPU(r.target.group.Procs)
 	return measurement{
 		rate: slices.Min(rates) * float64(len(ports)), // the turn lasts until the slowest client is done
 		p99:  slices.Max(tails),
@@ -63,17 +65,6 @@ func runClient(ctx context.Context, args []string) (rate, p99 float64, err error
 	rate, errRate := strconv.ParseFloat(table[1][1], 64)
 	millis, errTail := strconv.ParseFloat(table[1][6], 64)
 	return rate, millis * 1000, errors.Join(errRate, errTail)
-}
-
-func (t *target) cpu() (sum time.Duration, err error) {
-	for _, p := range t.group.Procs {
-		used, err := p.CPU()
-		if err != nil {
-			return 0, err
-		}
-		sum += used
-	}
-	return sum, nil
 }
 
 // knownHeader reports whether a table of redis-benchmark has the rate and the p99 in the expected columns.

@@ -20,7 +20,8 @@ The processor time is that of all servers of a peer, backups included. The laten
 - *100 000 keys*: random keys with a limit of 100 a minute.
 - *script*: 100 000 keys, and a script with the commands of rate-limiter-flexible: SET NX, INCRBY and PTTL.
 
-Redis has no CL.THROTTLE, so its rows show INCREX. The peers of Jatah are:
+Redis has no CL.THROTTLE, so its rows show INCREX. Jatah sends each INCREX to the owner of its key.
+The peers of Jatah are:
 
 - *alone*: a node without a cluster.
 - *one of three*: all calls go to one node of three. That node does not own the busy key.
@@ -56,14 +57,14 @@ type row struct {
 
 func rows(t *targets) (all []*row) {
 	add := func(name, variant, command string, peers ...target) {
-		for _, load := range [][2]int{{1, 1}, {1, 16}, {50, 1}, {50, 16}} {
+		for _, load := range []struct{ connections, pipeline int }{{1, 1}, {1, 16}, {50, 1}, {50, 16}} {
 			for _, peer := range peers {
 				onlyManyConnections := len(peer.addrs) > 1 || peer.cluster || name == "script"
-				if load[0] == 1 && onlyManyConnections {
+				if load.connections == 1 && onlyManyConnections {
 					continue
 				}
 				all = append(all, &row{name: name, peer: peer.name + variant, target: peer, command: command,
-					connections: load[0], pipeline: load[1]})
+					connections: load.connections, pipeline: load.pipeline})
 			}
 		}
 	}
@@ -83,18 +84,23 @@ func rows(t *targets) (all []*row) {
 func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err error) {
 	var t targets
 	defer func() { err = errors.Join(err, t.stop()) }()
-	if err := t.startRedis(ctx, o.Dir); err != nil && o.Short {
+	if err := t.startRedis(ctx, o.Dir); err != nil {
+		if !o.Short {
+			return err
+		}
 		o.Log("left out: %v", err)
 		return nil
-	} else if err != nil {
-		return err
 	}
 	if err := t.startNodes(ctx, o.Dir); err != nil {
 		return err
 	}
-	all, turn, first := rows(&t), 500*time.Millisecond, -1
+	all := rows(&t)
+	turn := 500 * time.Millisecond
+	first := -1
 	if o.Short {
-		turn, first, o.Rounds = 0, 1, 1
+		turn = 0
+		first = 1
+		o.Rounds = 1
 		all = slices.DeleteFunc(all, func(r *row) bool { return r.connections == 1 || r.pipeline > 1 })
 	}
 	for round := first; round <= o.Rounds; round++ { // the rounds before 1 warm up, and find the rates
@@ -118,7 +124,7 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 // calls returns how many calls fill a turn.
 func (r *row) calls(turn time.Duration) int {
 	if r.target.cluster {
-		turn = turn * 7 / 2
+		turn = turn * 7 / 2 // a cluster client rounds its time up to 0.25 s, which a long turn hides
 	}
 	return max(1000*r.pipeline, int(r.rate*turn.Seconds()))
 }

@@ -76,7 +76,8 @@ func (t *targets) startRedisCluster(ctx context.Context, dir string) error {
 		if err != nil {
 			return err
 		}
-		all.Procs, all.Redis = append(all.Procs, g.Procs...), append(all.Redis, g.Addr)
+		all.Procs = append(all.Procs, g.Procs...)
+		all.Redis = append(all.Redis, g.Addr)
 	}
 	args := append([]string{"--cluster-yes", "--cluster", "create"}, all.Redis...)
 	if out, err := exec.CommandContext(ctx, "redis-cli", args...).CombinedOutput(); err != nil {
@@ -118,21 +119,28 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 	three := t.cluster.group
 	t.oneOfThree = target{name: "one of three", group: three, addrs: three.Redis[:1]}
 	t.allThree = target{name: "all three", group: three, addrs: three.Redis}
-	for i := 0; i == 0 || ring.Slot(t.elsewhere) != slots[three.Redis[1]]; i++ {
-		t.elsewhere = fmt.Sprintf("{%d}", i)
-	}
+	t.elsewhere = tagInSlot(slots[three.Redis[1]])
 	return nil
+}
+
+// tagInSlot finds a hash tag whose keys lie in the slot.
+func tagInSlot(slot int) string {
+	for i := 0; ; i++ {
+		tag := fmt.Sprintf("{%d}", i)
+		if ring.Slot(tag) == slot {
+			return tag
+		}
+	}
 }
 
 // prepare loads the script, and waits until all servers own slots. It returns one slot for each address.
 func prepare(ctx context.Context, g *servers.Group) (slots map[string]int, err error) {
 	for i, addr := range g.Redis {
 		db := redis.NewClient(&redis.Options{Addr: addr})
-		defer db.Close()
 		err = errors.Join(err, g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
 			slots = map[string]int{}
-			//lint:ignore SA1019 the reply is simpler than that of ClusterShards
-			for _, r := range db.ClusterSlots(ctx).Val() {
+			ranges := db.ClusterSlots(ctx).Val() //nolint:staticcheck // the reply is simpler than that of ClusterShards
+			for _, r := range ranges {
 				slots[r.Nodes[0].Addr] = r.Start
 			}
 			if len(slots) != len(g.Redis) || !strings.Contains(db.ClusterInfo(ctx).Val(), "cluster_state:ok") {
@@ -140,6 +148,7 @@ func prepare(ctx context.Context, g *servers.Group) (slots map[string]int, err e
 			}
 			return db.ScriptLoad(ctx, script).Err()
 		}))
+		_ = db.Close()
 	}
 	return slots, err
 }

@@ -17,7 +17,9 @@ type Span struct{ From, To float64 }
 // DrawLines draws curves into one SVG file, and marks spans in gray. The colors and dashes bound the number of curves.
 func DrawLines(file, title, x, y string, lines []Line, marked []Span) error {
 	p := newPlot()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = title, x, y
+	p.Title.Text = title
+	p.X.Label.Text = x
+	p.Y.Label.Text = y
 	top := 0.0
 	for _, l := range lines {
 		for _, at := range l.Points {
@@ -29,7 +31,8 @@ func DrawLines(file, title, x, y string, lines []Line, marked []Span) error {
 		if err != nil {
 			return err
 		}
-		box.Color, box.LineStyle.Width = shade(), 0
+		box.Color = shade()
+		box.LineStyle.Width = 0
 		p.Add(box)
 	}
 	for i, l := range lines {
@@ -44,7 +47,7 @@ func DrawLines(file, title, x, y string, lines []Line, marked []Span) error {
 		if err != nil {
 			return err
 		}
-		line.Color, line.Width, line.Dashes = palette(i), vg.Points(1), dashes(i)
+		line.LineStyle = lineStyle(i, 1)
 		p.Add(line)
 		p.Legend.Add(l.Name, line)
 	}

@@ -62,7 +62,7 @@ func commit(ctx context.Context) string {
 		return unknown
 	}
 	short := strings.TrimSpace(string(id))
-	// Results that lie about, from this run or another, change nothing that is measured.
+	// Untracked files, such as the results of other runs, change nothing that is measured.
 	changed, err := exec.CommandContext(ctx, "git", "status", "--porcelain", "--untracked-files=no").Output()
 	if err != nil || len(changed) > 0 {
 		short += "-dirty"

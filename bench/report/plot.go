@@ -27,9 +27,10 @@ func glyph(i int) draw.GlyphDrawer {
 	return shapes[i%len(shapes)]
 }
 
-// dashes tells lines of the same color apart.
-func dashes(i int) []vg.Length {
-	return [][]vg.Length{nil, {vg.Points(6), vg.Points(3)}, {vg.Points(2), vg.Points(2)}}[i/7%3]
+// lineStyle returns the style of the i-th line. When the seven colors are used up, dashes tell the lines apart.
+func lineStyle(i int, width float64) draw.LineStyle {
+	dashes := [][]vg.Length{nil, {vg.Points(6), vg.Points(3)}, {vg.Points(2), vg.Points(2)}}
+	return draw.LineStyle{Color: palette(i), Width: vg.Points(width), Dashes: dashes[i/7%len(dashes)]}
 }
 
 func newPlot() *plot.Plot {
@@ -38,7 +39,8 @@ func newPlot() *plot.Plot {
 		&p.Title.TextStyle, &p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label,
 		&p.Legend.TextStyle,
 	} {
-		style.Font.Variant, style.Font.Size = "Sans", font.Points(9)
+		style.Font.Variant = "Sans"
+		style.Font.Size = font.Points(9)
 	}
 	p.Legend.Top = true
 	p.Add(plotter.NewGrid())
@@ -91,7 +93,8 @@ func (t table) drawValues(file string) error {
 		p.Add(spread, dots)
 		p.Legend.Add(c, dots)
 	}
-	p.Y.Min, p.Y.Max = -0.5, float64(len(peers))+float64(len(t.cases))/2 // the legend is above the rows
+	p.Y.Min = -0.5
+	p.Y.Max = float64(len(peers)) + float64(len(t.cases))/2 // the legend is above the rows
 	return p.Save(24*vg.Centimeter, vg.Length(3+len(peers)+len(t.cases)/2)*0.8*vg.Centimeter, file)
 }
 
@@ -99,23 +102,28 @@ func (t table) drawValues(file string) error {
 func (t table) extent() (least, most float64) {
 	least, most = math.Inf(1), math.Inf(-1)
 	for _, one := range t.cells {
-		least, most = min(least, slices.Min(one.Values)), max(most, slices.Max(one.Values))
+		least = min(least, slices.Min(one.Values))
+		most = max(most, slices.Max(one.Values))
 	}
 	return least, most
 }
 
 // logarithmic makes the axis so. Its ends must be above 0.
 func logarithmic(a *plot.Axis) {
-	a.Scale, a.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
+	a.Scale = plot.LogScale{}
+	a.Tick.Marker = plot.LogTicks{Prec: -1}
 }
 
 // drawCurves draws a line for each peer.
 func (t table) drawCurves(file string) error {
 	p := newPlot()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = t.cases[0], t.label(), t.unit
+	p.Title.Text = t.cases[0]
+	p.X.Label.Text = t.label()
+	p.Y.Label.Text = t.unit
 	var logX, logY bool
 	for _, one := range t.cells {
-		logX, logY = logX || one.LogX, logY || one.LogY
+		logX = logX || one.LogX
+		logY = logY || one.LogY
 	}
 	for i, peer := range t.peers {
 		one, ok := t.cells[[2]string{t.cases[0], peer}]
@@ -134,7 +142,7 @@ func (t table) drawCurves(file string) error {
 		if err != nil {
 			return err
 		}
-		line.Color, line.Width, line.Dashes = palette(i), vg.Points(1.5), dashes(i)
+		line.LineStyle = lineStyle(i, 1.5)
 		dots.GlyphStyle = draw.GlyphStyle{Color: palette(i), Radius: vg.Points(2), Shape: glyph(i)}
 		p.Add(line, dots)
 		p.Legend.Add(peer, line, dots)
@@ -150,14 +158,14 @@ func fit(a *plot.Axis, logScale bool) {
 	if math.IsInf(a.Min, 0) || math.IsInf(a.Max, 0) {
 		a.Min, a.Max = 1, 10
 	}
-	switch {
-	case logScale:
+	if logScale {
 		// LogTicks marks powers of ten: there is at least one in between.
 		if a.Max/a.Min < 10 {
-			a.Min, a.Max = math.Pow(10, math.Floor(math.Log10(a.Min))), math.Pow(10, math.Floor(math.Log10(a.Max))+1)
+			a.Min = math.Pow(10, math.Floor(math.Log10(a.Min)))
+			a.Max = math.Pow(10, math.Floor(math.Log10(a.Max))+1)
 		}
 		logarithmic(a)
-	default:
+	} else {
 		a.Min = min(a.Min, 0)
 	}
 	if a.Min == a.Max {

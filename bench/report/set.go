@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -19,12 +20,14 @@ func Collect(samples []Sample) Set {
 	var s Set
 	at := make(map[string]int)
 	for _, one := range samples {
-		one.Case, one.Params = one.fullCase(), nil
+		one.Case = one.fullCase()
+		one.Params = nil
 		k := strings.Join([]string{one.Suite, one.Case, one.Unit, one.Peer}, "\x00")
 		i, ok := at[k]
 		if !ok {
 			at[k] = len(s.samples)
-			one.Values, one.Points = slices.Clone(one.Values), slices.Clone(one.Points)
+			one.Values = slices.Clone(one.Values)
+			one.Points = slices.Clone(one.Points)
 			s.samples = append(s.samples, one)
 			continue
 		}
@@ -68,13 +71,8 @@ func (s Set) All(suite string) []Sample {
 
 // fullCase is the case with its parameters.
 func (s Sample) fullCase() string {
-	names := make([]string, 0, len(s.Params))
-	for name := range s.Params {
-		names = append(names, name)
-	}
-	slices.Sort(names)
 	full := s.Case
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(s.Params)) {
 		full += fmt.Sprintf(" %s=%s", name, strconv.FormatFloat(s.Params[name], 'f', -1, 64))
 	}
 	return strings.TrimSpace(full)

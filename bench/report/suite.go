@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -51,6 +52,19 @@ type Sample struct {
 	// Plain values are to be looked up: they get no ratios and no plot.
 	Plain bool
 	Note  string // how the peer was set up or what it cannot do; each different note of a peer is listed once
+}
+
+// Micros returns a duration in the unit "µs".
+func Micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+
+// Alternate returns the peers in their order for a round. Every other round is reversed, so that a change of the
+// machine's speed favours no peer.
+func Alternate[Peer any](peers []Peer, round int) []Peer {
+	order := slices.Clone(peers)
+	if round%2 == 1 {
+		slices.Reverse(order)
+	}
+	return order
 }
 
 // RunSuites runs the suites in order, and returns all samples and errors. A failed suite does not stop the others.

@@ -30,6 +30,7 @@ func curves(s Set, suite string) []table {
 	return split(s, suite, func(one Sample) bool { return len(one.Points) > 0 }, 1)
 }
 
+// split makes tables of the wanted samples. Each table has one unit, and at most so many cases.
 func split(s Set, suite string, wanted func(Sample) bool, most int) []table {
 	var all []table
 	units := make(map[string][]string) // cases in their order
@@ -88,8 +89,11 @@ func (t table) cell(c, peer, baseline string) string {
 	if least, most := slices.Min(one.Values), slices.Max(one.Values); least != most {
 		text += fmt.Sprintf(" (%s–%s)", number(least), number(most))
 	}
-	if of, ok := t.cells[[2]string{c, baseline}]; ok && peer != baseline && !t.plain {
-		if ratio := m / Median(of.Values); !math.IsNaN(ratio) && !math.IsInf(ratio, 0) {
+	base, hasBaseline := t.cells[[2]string{c, baseline}]
+	wantsRatio := peer != baseline && !t.plain
+	if hasBaseline && wantsRatio {
+		ratio := m / Median(base.Values)
+		if !math.IsNaN(ratio) && !math.IsInf(ratio, 0) {
 			text += " **" + number(ratio) + "×**"
 		}
 	}
@@ -153,7 +157,7 @@ func thin(xs []float64, n int) []float64 {
 	return out
 }
 
-// number has three digits that count, and spaces between thousands.
+// number formats a value with three significant digits, and with spaces between thousands.
 func number(v float64) string {
 	switch a := math.Abs(v); {
 	case math.IsNaN(v) || math.IsInf(v, 0):

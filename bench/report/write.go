@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // ErrWrite is wrapped by every error about the files of a report.
@@ -55,7 +56,7 @@ func (m Meta) head(b *strings.Builder) {
 		b.WriteString("**A short run: the numbers only show that everything works.**\n\n")
 	}
 	fmt.Fprintf(b, "`%s`; %d rounds in which all peers take turns; it took %v.\n\n",
-		m.Command, m.Rounds, m.Took.Round(1e9))
+		m.Command, m.Rounds, m.Took.Round(time.Second))
 	for _, row := range [][2]string{
 		{"machine", fmt.Sprintf("%s, %d processors, memory %s", m.Processor, m.Processors, m.Memory)},
 		{"system", m.Kernel + ", " + m.Go},
@@ -92,11 +93,12 @@ func (s Suite) body(b *strings.Builder, set Set, plots, link string) error {
 	return nil
 }
 
-// notes lists each peer's, each once.
+// notes lists the notes of all peers, without repetitions.
 func (s Suite) notes(b *strings.Builder, set Set) {
 	var lines []string
 	for _, one := range set.All(s.Name) {
-		if line := fmt.Sprintf("- %s: %s\n", one.Peer, one.Note); one.Note != "" && !slices.Contains(lines, line) {
+		line := fmt.Sprintf("- %s: %s\n", one.Peer, one.Note)
+		if one.Note != "" && !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}
 	}

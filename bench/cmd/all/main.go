@@ -113,7 +113,8 @@ func run(ctx context.Context, args []string, all []report.Suite, stdout, stderr 
 	}}
 	meta := report.Look(ctx, c.suites, o)
 	samples, failed := report.RunSuites(ctx, c.suites, o)
-	meta.Took, meta.LoadAfter = time.Since(start), report.Load()
+	meta.Took = time.Since(start)
+	meta.LoadAfter = report.Load()
 	if len(samples) == 0 {
 		return errors.Join(failed, errors.New("nothing was measured"))
 	}

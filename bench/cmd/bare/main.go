@@ -21,8 +21,9 @@ func main() {
 	reply := flag.String("reply", "", "`file` with the response")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := serve(ctx, *addr, *reply); err != nil {
+	err := serve(ctx, *addr, *reply)
+	stop()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "bare:", err)
 		os.Exit(1)
 	}
@@ -42,6 +43,7 @@ func serve(ctx context.Context, addr, file string) error {
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", file, err)
 	}
+	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", file, err)

@@ -26,8 +26,9 @@ func main() {
 	peers := flag.String("peers", "", "gRPC `addresses` of all processes, with commas between")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, *peers); err != nil {
+	err := run(ctx, *peers)
+	stop()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "gubernator:", err)
 		os.Exit(1)
 	}
