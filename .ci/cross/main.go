@@ -31,6 +31,9 @@ type listed struct {
 	Error                 *struct{ Err string }
 }
 
+// ours reports whether the package belongs to this module.
+func (p listed) ours() bool { return p.Module != nil && p.Module.Main }
+
 func main() {
 	if len(os.Args) < 2 {
 		fmt.Fprintln(os.Stderr, "usage: go run .ci/cross/main.go SYSTEM/ARCHITECTURE...")
@@ -72,7 +75,8 @@ func check(target string) (own int, err error) {
 		if p.Error != nil {
 			return 0, errors.New(p.Error.Err)
 		}
-		if l.load(p) {
+		l.load(p)
+		if p.ours() {
 			own++
 		}
 	}
@@ -82,7 +86,7 @@ func check(target string) (own int, err error) {
 	return own, errors.Join(l.errors...)
 }
 
-// list are all packages that the module and its tests need there, each after those that it imports.
+// list returns all packages that the module and its tests need there, each after those that it imports.
 func list(system, arch string) (all []listed, err error) {
 	cmd := exec.Command("go", "list", "-deps", "-test",
 		"-json=Dir,ImportPath,Name,ForTest,GoFiles,ImportMap,Module,Error", "./...")
@@ -95,11 +99,14 @@ func list(system, arch string) (all []listed, err error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	for answer := json.NewDecoder(out); ; {
+	decoder := json.NewDecoder(out)
+	for {
 		var p listed
-		if err := answer.Decode(&p); errors.Is(err, io.EOF) {
+		err := decoder.Decode(&p)
+		if errors.Is(err, io.EOF) {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, errors.Join(err, cmd.Wait())
 		}
 		all = append(all, p)
@@ -116,8 +123,7 @@ type loader struct {
 }
 
 // load checks a package whose imports are loaded. In packages of other modules it reads only the declarations.
-func (l *loader) load(p listed) (ours bool) {
-	ours = p.Module != nil && p.Module.Main
+func (l *loader) load(p listed) {
 	files := make([]*ast.File, len(p.GoFiles))
 	failures := make([]error, len(p.GoFiles))
 	var readers sync.WaitGroup
@@ -132,15 +138,15 @@ func (l *loader) load(p listed) (ours bool) {
 	readers.Wait()
 	if err := errors.Join(failures...); err != nil {
 		l.errors = append(l.errors, err)
-		return ours
+		return
 	}
 	config := types.Config{
 		Importer:         importer{l, p.ImportMap},
 		Sizes:            l.sizes,
-		IgnoreFuncBodies: !ours,
+		IgnoreFuncBodies: !p.ours(),
 		FakeImportC:      true,
 		Error: func(err error) {
-			if ours {
+			if p.ours() {
 				l.errors = append(l.errors, err)
 			}
 		},
@@ -148,17 +154,16 @@ func (l *loader) load(p listed) (ours bool) {
 	// The variants of a package for tests have the path of the package itself, before a blank.
 	path, _, _ := strings.Cut(p.ImportPath, " ")
 	l.done[p.ImportPath], _ = config.Check(path, l.fset, files, nil) // its errors went to Error
-	return ours
 }
 
 // importer resolves the imports of one package.
 type importer struct {
-	l     *loader
-	means map[string]string
+	l         *loader
+	importMap map[string]string // from the path in the source to the path that go list prints
 }
 
 func (i importer) Import(path string) (*types.Package, error) {
-	if other, ok := i.means[path]; ok {
+	if other, ok := i.importMap[path]; ok {
 		path = other
 	}
 	if p := i.l.done[path]; p != nil {

@@ -81,12 +81,14 @@ func table(results []result) string {
 	var b strings.Builder
 	b.WriteString("| algorithm | settings | of the burst | of the overload | in all | most in any 5 s | longest " +
 		"wait |\n|---|---|---|---|---|---|---|\n")
-	burst, overload := load()[1], load()[3]
-	of := func(p phase) int { return len(arrivals([]phase{p})) }
+	burst := load()[1]
+	overload := load()[3]
+	askedIn := func(p phase) int { return len(arrivals([]phase{p})) }
 	for _, r := range results {
 		inBurst, inOverload := r.admittedIn(burst), r.admittedIn(overload)
 		fmt.Fprintf(&b, "| %s | %s | %d of %d | %d of %d | %d of %d | %d | %s |\n", r.code(), r.text,
-			inBurst, of(burst), inOverload, of(overload), len(r.passed), r.asked, r.most(busiest), wait(r.longest))
+			inBurst, askedIn(burst), inOverload, askedIn(overload),
+			len(r.passed), r.asked, r.most(busiest), wait(r.longest))
 	}
 	return b.String()
 }

@@ -1,4 +1,4 @@
-// Package frameworks uses the middleware of package edge in gin, echo and chi.
+// Package frameworks uses Jatah's middleware in gin, echo and chi.
 //
 // All three routers are http.Handlers, so limiting all routes needs no adapter:
 //

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// Echo returns echo middleware for an instance or a group: r.Use(frameworks.Echo(e)). Add it after middleware.Recover.
+// Echo returns echo middleware for an instance or a group: r.Use(frameworks.Echo(e)). Add it after echo's Recover.
 //
 // echo.WrapMiddleware(e.Middleware) is enough if no rule has Counts or After. Those rules need the status. But echo
 // turns a handler's error into a response only after all middleware has returned.

@@ -38,13 +38,22 @@ func Gin(e *middleware.Edge) gin.HandlerFunc {
 
 // drop closes the connection. If that is not possible, as with HTTP/2, it sends a minimal answer.
 func drop(c *gin.Context) {
-	if w, ok := c.Writer.(interface{ Unwrap() http.ResponseWriter }); ok {
-		if _, ok := w.Unwrap().(http.Hijacker); ok {
-			if conn, _, err := c.Writer.Hijack(); err == nil {
-				_ = conn.Close()
-				return
-			}
+	if canHijack(c.Writer) {
+		conn, _, err := c.Writer.Hijack()
+		if err == nil {
+			_ = conn.Close()
+			return
 		}
 	}
 	c.AbortWithStatus(http.StatusTooManyRequests)
+}
+
+// canHijack asks the writer below gin's, because gin's own writer always has the method Hijack.
+func canHijack(w gin.ResponseWriter) bool {
+	wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter })
+	if !ok {
+		return false
+	}
+	_, ok = wrapper.Unwrap().(http.Hijacker)
+	return ok
 }

@@ -102,7 +102,8 @@ func newPrefixTree(starts []time.Duration, rate float64) *prefixTree {
 		size: size, added: make([]float64, 2*size), best: make([]float64, 2*size), where: make([]int, 2*size),
 	}
 	for i := range size {
-		t.best[size+i], t.where[size+i] = math.Inf(-1), i
+		t.best[size+i] = math.Inf(-1)
+		t.where[size+i] = i
 		if i < len(starts) {
 			t.best[size+i] = rate * starts[i].Seconds()
 		}
@@ -113,12 +114,14 @@ func newPrefixTree(starts []time.Duration, rate float64) *prefixTree {
 	return t
 }
 
+// pull computes the maximum of a node from its children.
 func (t *prefixTree) pull(node int) {
 	child := 2 * node
 	if t.best[child+1] > t.best[child] {
 		child++
 	}
-	t.best[node], t.where[node] = t.best[child]+t.added[node], t.where[child]
+	t.best[node] = t.best[child] + t.added[node]
+	t.where[node] = t.where[child]
 }
 
 // add adds to the leaves 0 to last.

@@ -33,7 +33,8 @@ func (k *Key) Add(node string, a Admission, allowed, byShare bool) {
 				k.current = make(map[string]int)
 			}
 			i = len(k.outages)
-			k.current[node], k.outages = i, append(k.outages, nil)
+			k.current[node] = i
+			k.outages = append(k.outages, nil)
 		}
 		k.outages[i] = append(k.outages[i], a)
 	}
@@ -42,8 +43,11 @@ func (k *Key) Add(node string, a Admission, allowed, byShare bool) {
 // BeyondShares returns the worst excess of any node over its share, in a table of so many members.
 func (k *Key) BeyondShares(rate, burst float64, members int) Excess {
 	worst := Excess{Tokens: math.Inf(-1)}
+	shareRate := rate / float64(members)
+	shareBurst := math.Ceil(burst / float64(members))
 	for _, outage := range k.outages {
-		if e := WorstExcess(outage, rate/float64(members), math.Ceil(burst/float64(members))); e.Tokens > worst.Tokens {
+		e := WorstExcess(outage, shareRate, shareBurst)
+		if e.Tokens > worst.Tokens {
 			worst = e
 		}
 	}

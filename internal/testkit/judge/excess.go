@@ -38,6 +38,7 @@ func Excess(rule *bucket.Rule, admissions []Admission) (worst float64) {
 	return worst
 }
 
+// tally is an exact bucket whose debt has no bound.
 type tally struct {
 	bucket.State
 	forgiven float64 // a rule bounds debts, but the tokens beyond that bound are excess too

@@ -71,8 +71,10 @@ func (k *Key) Room(now int64) float64 {
 
 // Change gives the key another rule. newPlan says that the key changes its plan. Otherwise the limit changes.
 func (k *Key) Change(now int64, rule *bucket.Rule, newPlan bool) {
-	k.exact, k.alone = rule.Convert(k.exact, now, k.rule, newPlan), rule.Convert(k.alone, now, k.rule, newPlan)
-	k.rule, k.margin = rule, k.judge.margin(rule)
+	k.exact = rule.Convert(k.exact, now, k.rule, newPlan)
+	k.alone = rule.Convert(k.alone, now, k.rule, newPlan)
+	k.rule = rule
+	k.margin = k.judge.margin(rule)
 }
 
 // Send notes a request. Admit, Refuse or Excuse must follow. Until then the request counts as if it had passed,
@@ -82,7 +84,9 @@ func (k *Key) Send(now, cost int64) {
 	if k.admitted > 0 {
 		room -= k.margin
 	}
-	k.guilty = k.guilty || room < float64(cost)
+	if room < float64(cost) {
+		k.guilty = true
+	}
 	k.pending += cost
 	if k.rule.Remaining(k.alone, now) >= cost {
 		k.alone = k.rule.Charge(k.alone, now, cost)
@@ -109,9 +113,13 @@ func (k *Key) Excuse(cost int64) {
 	}
 }
 
+// maxExamples is how many refusals, and how many long waits, Examples describes.
+const maxExamples = 4
+
 // Refuse notes that a request was refused and told to wait. where describes the request for Examples.
 func (k *Key) Refuse(now, cost int64, wait time.Duration, where string) {
-	j, room := k.judge, k.Room(now)
+	j := k.judge
+	room := k.Room(now)
 	k.pending -= cost
 	after := bucket.State{Updated: k.exact.Updated, Data: slices.Clone(k.exact.Data)}
 	exact := k.rule.Wait(k.rule.Charge(after, now, k.pending), now, cost)
@@ -123,7 +131,7 @@ func (k *Key) Refuse(now, cost int64, wait time.Duration, where string) {
 		}
 	}
 	*count++
-	if *count <= 4 {
+	if *count <= maxExamples {
 		j.Examples = append(j.Examples, fmt.Sprintf(
 			"%s: %s has used %d and has %.2f left; a cost of %d was told to wait %v, the exact bucket says %v",
 			where, k.name, k.admitted, room, cost, wait, exact))

@@ -148,13 +148,15 @@ func sweep(mark string) error {
 	locks, _ := filepath.Glob(lockFile(mark, "*"))
 	for _, lock := range locks {
 		run := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(lock), mark+"-"), ".lock")
-		if left, _ := filepath.Glob(filepath.Join(netnsPath, mark+"-"+run+"-*")); len(left) == 0 && !inUse(lock) {
+		remaining, _ := filepath.Glob(filepath.Join(netnsPath, mark+"-"+run+"-*"))
+		if len(remaining) == 0 && !inUse(lock) {
 			_ = os.Remove(lock) // A concurrent sweep may have removed it already.
 		}
 	}
 	return errors.Join(failed...)
 }
 
+// inUse reports whether a process holds the lock file. In doubt it says yes.
 func inUse(lock string) bool {
 	f, err := os.OpenFile(lock, os.O_RDWR, 0)
 	if err != nil {
@@ -198,8 +200,9 @@ func (l *Lab) In(node int, f func()) error {
 // socket on the caller's goroutine.
 func (l *Lab) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	dialer := net.Dialer{}
-	if e := l.In(Hub, func() { conn, err = dialer.DialContext(ctx, network, address) }); e != nil {
-		return nil, e
+	dial := func() { conn, err = dialer.DialContext(ctx, network, address) }
+	if enterErr := l.In(Hub, dial); enterErr != nil {
+		return nil, enterErr
 	}
 	return conn, err
 }

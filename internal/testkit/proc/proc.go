@@ -97,9 +97,9 @@ func (p *Process) WaitReady(ctx context.Context, ready func(context.Context) err
 		}
 		select {
 		case <-p.ended:
-			return fmt.Errorf("proc: %s ended before it was ready: %v\n%s", p.name, p.err, p.said())
+			return fmt.Errorf("proc: %s ended before it was ready: %v\n%s", p.name, p.err, p.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("proc: %s is not ready: %w: %w\n%s", p.name, ctx.Err(), last, p.said())
+			return fmt.Errorf("proc: %s is not ready: %w: %w\n%s", p.name, ctx.Err(), last, p.logTail())
 		case <-tick.C:
 		}
 	}
@@ -114,7 +114,7 @@ func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 // Kill ends the process as kill -9 does, and waits until it is gone. It fails if the process had already ended.
 func (p *Process) Kill() error {
 	if err := p.cmd.Process.Kill(); err != nil {
-		return fmt.Errorf("proc: %s ended by itself before it was killed: %w\n%s", p.name, err, p.said())
+		return fmt.Errorf("proc: %s ended by itself before it was killed: %w\n%s", p.name, err, p.logTail())
 	}
 	<-p.ended
 	return nil
@@ -130,14 +130,14 @@ func (p *Process) Err() error { return p.err }
 func (p *Process) Stop() error {
 	select {
 	case <-p.ended:
-		return fmt.Errorf("proc: %s ended by itself: %v\n%s", p.name, p.err, p.said())
+		return fmt.Errorf("proc: %s ended by itself: %v\n%s", p.name, p.err, p.logTail())
 	default:
 		return p.end()
 	}
 }
 
 func (p *Process) end() error {
-	if p.Signal(syscall.SIGTERM) != nil { // Windows has no such signal
+	if err := p.Signal(syscall.SIGTERM); err != nil { // Windows has no such signal
 		_ = p.cmd.Process.Kill()
 	}
 	select {
@@ -149,8 +149,8 @@ func (p *Process) end() error {
 	return errors.Join(fmt.Errorf("proc: %s did not end within %v of SIGTERM and was killed", p.name, stopTime), err)
 }
 
-// said returns the end of the process's log.
-func (p *Process) said() string {
+// logTail returns the end of the process's log.
+func (p *Process) logTail() string {
 	f, err := os.Open(p.log)
 	if err != nil {
 		return err.Error()
