@@ -4,9 +4,12 @@
 #   kubectl apply -k deploy/kubernetes
 #   kubectl exec jatah-0 -- /jatah doctor
 #
+# jatah.yaml is rendered from the Helm chart. Put your limits into its ConfigMap, in your own copy or with a patch.
+# JATAH_CLUSTER_EXPECT must equal the number of replicas.
+#
 # sidecar.yaml is an alternative that runs a node in each pod of your application.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [config.yaml, services.yaml, statefulset.yaml, policies.yaml]
+resources: [jatah.yaml]
 images: # Build your image with: docker build -f deploy/Dockerfile -t NAME .
   - {name: jatah, newName: jatah, newTag: latest}

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,12 +12,54 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// renderShop renders a chart that has ours as a dependency. It returns the objects.
-func renderShop(t *testing.T, release, dependencies, values string) (objects []map[string]any) {
+var updateManifests = flag.Bool("update-manifests", false, "render deploy/kubernetes/jatah.yaml from the chart")
+
+const (
+	renderedManifests = "../../deploy/kubernetes/jatah.yaml"
+	renderedHeader    = `# Rendered from deploy/helm/jatah. After a change of the chart, run:
+#   go test ./test/process -run TestManifestsFollowTheChart -update-manifests
+`
+)
+
+// helmTemplate returns the output of "helm template". It skips the test if helm is missing.
+func helmTemplate(t *testing.T, args ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath("helm"); err != nil {
 		t.Skip("helm is not installed; .ci/run tools installs it")
 	}
+	var complaints strings.Builder
+	helm := exec.Command("helm", append([]string{"template", "--kube-version", "1.30.0"}, args...)...)
+	helm.Stderr = &complaints
+	out, err := helm.Output()
+	if err != nil {
+		t.Fatalf("%v: %s", err, &complaints)
+	}
+	return string(out)
+}
+
+func TestManifestsFollowTheChart(t *testing.T) {
+	besideOthers(t)
+	rendered := helmTemplate(t, "jatah", "../../deploy/helm/jatah", "--set", "existingSecret=jatah")
+	// Helm does not manage these objects. Its versions also differ in the empty lines that they print.
+	unwanted := regexp.MustCompile(`(?m)^ *(app\.kubernetes\.io/managed-by: .*|helm\.sh/chart: .*)?\n`)
+	want := renderedHeader + strings.TrimPrefix(unwanted.ReplaceAllString(rendered, ""), "---\n")
+	if *updateManifests {
+		if err := os.WriteFile(renderedManifests, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(renderedManifests)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Errorf("%s is stale: run this test with -update-manifests", renderedManifests)
+	}
+}
+
+// renderShop renders a chart that has ours as a dependency. It returns the objects.
+func renderShop(t *testing.T, release, dependencies, values string) (objects []map[string]any) {
+	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(filepath.Join(dir, "charts"), os.DirFS("../../deploy/helm")); err != nil {
 		t.Fatal(err)
@@ -27,14 +70,7 @@ func renderShop(t *testing.T, release, dependencies, values string) (objects []m
 			t.Fatal(err)
 		}
 	}
-	var complaints strings.Builder
-	helm := exec.Command("helm", "template", release, dir, "--kube-version", "1.30.0")
-	helm.Stderr = &complaints
-	out, err := helm.Output()
-	if err != nil {
-		t.Fatalf("%v: %s", err, &complaints)
-	}
-	for doc := range strings.SplitSeq(string(out), "\n---\n") {
+	for doc := range strings.SplitSeq(helmTemplate(t, release, dir), "\n---\n") {
 		var o map[string]any
 		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
 			t.Fatalf("%v in %s", err, doc)

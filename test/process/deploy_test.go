@@ -71,17 +71,14 @@ func accepted(t *testing.T, path, text string, environ []string) {
 
 // The manifests must hold valid configurations, without settings that silently break a cluster.
 func TestNodesStartInKubernetes(t *testing.T) {
-	files, err := filepath.Glob("../../deploy/kubernetes/*.yaml")
-	if err != nil || len(files) < 5 {
-		t.Fatalf("%v, %v", files, err)
-	}
 	var configs, headless, pods int
-	for _, path := range files {
+	for _, path := range []string{renderedManifests, "../../deploy/kubernetes/sidecar.yaml"} {
+		var file string // a ConfigMap comes before its pods
 		for _, o := range readObjects(t, path) {
 			switch o.Kind {
 			case "ConfigMap":
 				configs++
-				accepted(t, path, o.Data["jatah.yaml"], nil)
+				file = o.Data["jatah.yaml"]
 			case "Service":
 				if o.Spec.ClusterIP != "None" {
 					continue
@@ -111,7 +108,7 @@ func TestNodesStartInKubernetes(t *testing.T) {
 						}
 						environ = append(environ, e.Name+"="+value)
 					}
-					accepted(t, path, "cluster: {insecure: true}", environ)
+					accepted(t, path, file, environ)
 				}
 			}
 		}
@@ -169,8 +166,6 @@ func TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys(t *testing.T) {
 	}
 	for path, forms := range map[string][3]string{
 		"compose.yaml": {`mem_limit: (\d+)m`, `JATAH_MAX_MEMORY: (\d+)MiB`, `GOMEMLIMIT: (\d+)MiB`},
-		"kubernetes/statefulset.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
-			`GOMEMLIMIT, value: (\d+)MiB`},
 		"kubernetes/sidecar.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
 			`GOMEMLIMIT, value: (\d+)MiB`},
 		"helm/jatah/values.yaml": {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`,
