@@ -194,10 +194,15 @@ func (v *vdso) stoppedOutside() (bool, error) {
 			return false, fmt.Errorf("chaos: %w", err)
 		}
 		fields := strings.Fields(string(text))
-		pc, err := strconv.ParseUint(strings.TrimPrefix(fields[len(fields)-1], "0x"), 16, 64)
-		running := err != nil // a thread that has not halted yet shows "running" instead of a number
-		inVDSO := v.begin <= pc && pc < v.end
-		if running || inVDSO {
+		last := fields[len(fields)-1] // the program counter, if the thread has stopped
+		if last == "running" {
+			return false, nil
+		}
+		pc, err := strconv.ParseUint(last, 0, 64)
+		if err != nil {
+			return false, fmt.Errorf("chaos: %s: %w", t, err)
+		}
+		if v.begin <= pc && pc < v.end {
 			return false, nil
 		}
 	}

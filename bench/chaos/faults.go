@@ -289,7 +289,7 @@ func (b *injector) files(ctx context.Context, n *node, length time.Duration) err
 	}
 	pause(ctx, length)
 	for _, conn := range open {
-		conn.Close()
+		_ = conn.Close()
 	}
 	err = undo()
 	time.AfterFunc(tryTimeout+500*time.Millisecond, func() { n.troubled.Add(-1) })

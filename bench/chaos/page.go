@@ -64,7 +64,7 @@ func (r *run) write(m report.Meta) (page string, err error) {
 	}
 	defer f.Close()
 	r.head(f, m, what)
-	if _, err := io.WriteString(f, body.String()); err != nil {
+	if _, err := f.WriteString(body.String()); err != nil {
 		return "", err
 	}
 	if len(r.broken) > 0 || r.o.KeepLogs {

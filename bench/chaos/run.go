@@ -69,7 +69,7 @@ func Run(ctx context.Context, o Options) (page string, err error) {
 	if err != nil {
 		return "", err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	meta := report.Look(ctx, nil, report.Options{})
 	meta.Command = o.command()
 	var flags []string

@@ -94,7 +94,8 @@ func timed(ctx context.Context, t *target, length time.Duration) (*report.Histog
 		elapsed := before.Sub(start)
 		done := elapsed > length && s.decisions() > 0
 		if done || elapsed > length+patience {
-			return h, s, s.check(t)
+			err := s.check(t)
+			return h, s, err
 		}
 	}
 	return nil, s, ctx.Err()

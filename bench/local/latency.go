@@ -108,7 +108,7 @@ func (p phase) run(ctx context.Context, length time.Duration) (h *report.Histogr
 	if err != nil {
 		return nil, 0, err
 	}
-	defer node.Close()
+	defer func() { _ = node.Close() }()
 	hot := make([]string, hotKeys)
 	for i := range hot {
 		hot[i] = fmt.Sprint("hot:", i)

@@ -52,7 +52,7 @@ func (t *targets) startRedis(ctx context.Context, dir string) error {
 	t.groups = append(t.groups, g)
 	t.redis = target{name: baseline, note: g.Note, group: g, addrs: []string{g.Addr}}
 	db := redis.NewClient(&redis.Options{Addr: g.Addr})
-	defer db.Close()
+	defer func() { _ = db.Close() }()
 	if err := db.Do(ctx, "INCREX", "probe").Err(); err != nil {
 		return fmt.Errorf("put redis-server 8.8 or newer first in PATH: %w", err)
 	}

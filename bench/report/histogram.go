@@ -28,7 +28,7 @@ func (h *Histogram) Add(d time.Duration) {
 
 // Merge adds what o has counted.
 func (h *Histogram) Merge(o *Histogram) {
-	for i, n := range o.counts {
+	for i, n := range &o.counts {
 		h.counts[i] += n
 	}
 	h.n += o.n
@@ -48,7 +48,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 		return 0
 	}
 	want := min(uint64(q*float64(h.n)), h.n-1) // as many are below
-	for i, n := range h.counts {
+	for i, n := range &h.counts {
 		if want < n {
 			return min(endOf(i), h.max)
 		}

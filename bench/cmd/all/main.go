@@ -106,7 +106,7 @@ func run(ctx context.Context, args []string, all []report.Suite, stdout, stderr 
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(scratch)
+	defer func() { _ = os.RemoveAll(scratch) }()
 	start := time.Now()
 	o := report.Options{Short: c.short, Rounds: c.rounds, Dir: scratch, Log: func(format string, a ...any) {
 		fmt.Fprintf(stderr, "%7.1fs  %s\n", time.Since(start).Seconds(), fmt.Sprintf(format, a...))

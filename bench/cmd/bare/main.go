@@ -48,10 +48,11 @@ func serve(ctx context.Context, addr, file string) error {
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", file, err)
 	}
-	resp.Header.Del("Date") // net/http sets it anew, and the length too
+	header := resp.Header
+	header.Del("Date") // net/http sets it anew, and the length too
 	srv := &http.Server{Addr: addr, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		h := w.Header()
-		for name, values := range resp.Header {
+		for name, values := range header {
 			h[name] = values
 		}
 		_, _ = w.Write(body)

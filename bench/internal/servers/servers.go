@@ -47,7 +47,7 @@ func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 	}
 	_, port, _ := strings.Cut(addrs[0], ":")
 	db := redis.NewClient(&redis.Options{Addr: addrs[0]})
-	defer db.Close()
+	defer func() { _ = db.Close() }()
 	p, err := proc.Start(ctx, proc.Spec{
 		Program: program,
 		Args:    append(flags, "--bind", "127.0.0.1", "--port", port, "--save", "", "--appendonly", "no", "--dir", dir),
@@ -57,7 +57,7 @@ func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 			if err != nil {
 				return err
 			}
-			conn.Close()
+			_ = conn.Close()
 			return db.Ping(ctx).Err()
 		},
 	})
