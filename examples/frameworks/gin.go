@@ -18,7 +18,8 @@ func Gin(e *middleware.Edge) gin.HandlerFunc {
 			}
 			c.Abort()
 			// gin.Recovery would answer a dropped request with an empty 200.
-			if p := recover(); p == http.ErrAbortHandler {
+			p := recover()
+			if p == http.ErrAbortHandler { //nolint:errorlint // net/http compares in the same way
 				drop(c)
 			} else if p != nil {
 				panic(p)
