@@ -17,8 +17,7 @@ func Addresses(n int) ([]string, error) {
 			failed = err
 			continue
 		}
-		// The listener stays open until all ports are found, so no port is returned twice.
-		defer ln.Close()
+		defer ln.Close() //nolint:gocritic // it stays open until all ports are found, so no port is returned twice
 		packets, err := net.ListenPacket("udp", ln.Addr().String())
 		if err != nil {
 			failed = err

@@ -97,7 +97,7 @@ func (p *Process) WaitReady(ctx context.Context, ready func(context.Context) err
 		}
 		select {
 		case <-p.ended:
-			return fmt.Errorf("proc: %s ended before it was ready: %v\n%s", p.name, p.err, p.logTail())
+			return fmt.Errorf("proc: %s ended before it was ready: %s\n%s", p.name, p.cmd.ProcessState, p.logTail())
 		case <-ctx.Done():
 			return fmt.Errorf("proc: %s is not ready: %w: %w\n%s", p.name, ctx.Err(), last, p.logTail())
 		case <-tick.C:
@@ -130,7 +130,7 @@ func (p *Process) Err() error { return p.err }
 func (p *Process) Stop() error {
 	select {
 	case <-p.ended:
-		return fmt.Errorf("proc: %s ended by itself: %v\n%s", p.name, p.err, p.logTail())
+		return fmt.Errorf("proc: %s ended by itself: %s\n%s", p.name, p.cmd.ProcessState, p.logTail())
 	default:
 		return p.end()
 	}
