@@ -50,13 +50,14 @@ func (w *wire) Read(b []byte) (int, error) {
 
 func (w web) RoundTrip(r *http.Request) (*http.Response, error) {
 	var got httptrace.GotConnInfo
-	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { got = i }}
+	var gotAt time.Time
+	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { got, gotAt = i, time.Now() }}
 	resp, err := w.Transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 	conn, connected := got.Conn.(*wire)
 	if err == nil || !connected {
 		return resp, err
 	}
-	old := time.Since(conn.born) >= w.young
+	old := gotAt.Sub(conn.born) >= w.young // the wait for the answer does not count
 	if old && !conn.read.Load() {
 		err = fmt.Errorf("%w: %w", errUnused, err)
 	}
