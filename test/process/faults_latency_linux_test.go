@@ -1,6 +1,7 @@
 package process
 
 import (
+	"flag"
 	"io"
 	"net/http"
 	"os"
@@ -30,8 +31,13 @@ func (d *times) quantile(part float64) time.Duration {
 	return d.all[min(int(part*float64(len(d.all))), len(d.all)-1)].Round(10 * time.Microsecond)
 }
 
+var latencies = flag.Bool("latencies", false, "print the times of decisions under faults; takes 10 s")
+
 // This test only asserts that answers came. It prints latencies for people, so it runs beside no other test.
 func TestReportTimesOfDecisionsUnderFaults(t *testing.T) {
+	if !*latencies {
+		t.Skip("run it with -latencies")
+	}
 	// Far more than is asked for, so that nothing waits because of the limit.
 	rules := []rule{{"hybrid", 10000, 10000, "hybrid", "share"}, {"strict", 10000, 10000, "strict", "share"}}
 	r := newRig(t, 3, rules)
