@@ -20,10 +20,10 @@ const module = "github.com/jatah-io/jatah"
 const blocks = "internal/budget internal/keytable internal/wire hybrid/internal/index"
 
 // engine is what a node is made of.
-const engine = "bucket ring cluster cluster/askall hybrid"
+const engine = "bucket ring cluster cluster/askall hybrid internal/errtext"
 
 // node is the public API with the exact causes of its errors, for our own servers and the program.
-const node = ". inspect cluster/askall internal/node/errs internal/words"
+const node = ". inspect cluster/askall internal/errtext internal/node/errs internal/words"
 
 // public is the API of a node that any program has.
 const public = ". inspect"
@@ -38,12 +38,13 @@ const testNode = "internal/testkit/testnode"
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
 	// Floor 1: building blocks. They know nothing of a node.
-	{"bucket", ""},
+	{"bucket", "internal/errtext"},
 	{"ring", ""},
 	{"internal/budget", ""},
 	{"internal/connections", "internal/openfiles"},
 	{"internal/costs", "internal/spelling"},
 	{"internal/decode", "bucket internal/words"},
+	{"internal/errtext", ""},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/openfiles", ""},
 	{"internal/spelling", ""},
@@ -52,12 +53,12 @@ var layers = []struct{ pkg, may string }{
 	{"internal/words", ""},
 
 	// Floor 2: cluster carries bytes and hybrid decides. Neither knows the other.
-	{"cluster", "ring cluster/internal/... internal/connections internal/wire"},
+	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/wire"},
 	{"cluster/askall", "cluster"},
 	{"cluster/internal/seal", ""},
 	{"cluster/internal/transport", "cluster/internal/seal internal/connections internal/openfiles"},
 	{"cluster/simnet", ""},
-	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/topk internal/words"},
+	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks + " ring"},
@@ -77,7 +78,7 @@ var layers = []struct{ pkg, may string }{
 	{".", engine + " inspect internal/node/... internal/costs internal/words"},
 
 	// Floor 4: the ways to a node. The middleware and its helpers use only the public API.
-	{"client", "internal/web/bodies"},
+	{"client", "internal/errtext internal/web/bodies"},
 	{"internal/web/bodies", ""},
 	{"internal/web/problems", ""},
 	{"internal/web/...", public},

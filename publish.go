@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
 )
@@ -87,8 +87,8 @@ func (n *Node) checkMemory(l *Limit) error {
 		free -= memoryOf(&entry.limit)
 	}
 	if growth > free {
-		return fmt.Errorf("%w: published limits may take a quarter of max_memory; remove some, or raise max_memory",
-			errs.ErrFull)
+		return errs.Explain(errs.ErrFull,
+			"published limits may take a quarter of max_memory; remove some, or raise max_memory")
 	}
 	return nil
 }
@@ -119,8 +119,8 @@ func (n *Node) checkChains(next *Limit) error {
 			continue // the chain is broken already
 		}
 		if _, err := hybrid.CheckParents(child, findNext); err != nil {
-			return fmt.Errorf("%w %q: the published limit %q could then not be used: %w",
-				ErrLimit, next.Name, name, err)
+			problem := errtext.Errorf("%q: the published limit %q could then not be used: %w", next.Name, name, err)
+			return errtext.With(fmt.Errorf("%w %w", ErrLimit, problem), errtext.Plain(problem))
 		}
 	}
 	return nil
@@ -151,8 +151,7 @@ func (n *Node) unpublish(name string) error {
 	}
 	for _, child := range slices.Sorted(maps.Keys(n.catalog.children)) {
 		if n.catalog.inUse[child] != nil && n.catalog.entries[child].limit.Parent == name {
-			return fmt.Errorf("%w: %q is the parent of %q; remove or change the child first",
-				errs.ErrParent, name, child)
+			return errs.Explain(errs.ErrParent, "%q is the parent of %q; remove or change the child first", name, child)
 		}
 	}
 	if _, ok := n.catalog.register.Get(name); !ok {
@@ -177,7 +176,7 @@ func (n *Node) changeRegister(name string, encoded []byte) (err error) {
 		err = n.parts.State.ChangeLimit(name, encoded, apply)
 	}
 	if errors.Is(err, cluster.ErrFull) {
-		return fmt.Errorf("%w: %s", errs.ErrFull, strings.TrimPrefix(err.Error(), "jatah: "))
+		return errs.Explain(errs.ErrFull, "%s", errtext.Plain(err))
 	}
 	if err != nil {
 		return err

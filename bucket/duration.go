@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Units of time beyond those of package time. A month is 30 days and a year 365, whatever the calendar says.
@@ -60,7 +62,7 @@ var durationPart = regexp.MustCompile(`^(` + decimal + `) *(\pL+) *`)
 func ParseDuration(s string) (time.Duration, error) {
 	d, err := parseDuration(s, strings.TrimSpace(s))
 	if err != nil {
-		return 0, fmt.Errorf("bucket: %w", err)
+		return 0, errtext.In("bucket", err)
 	}
 	return d, nil
 }

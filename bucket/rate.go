@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"errors"
 	"fmt"
 	"math/big"
 	"math/bits"
@@ -10,6 +9,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // MaxPerSecond is the fastest rate.
@@ -17,8 +18,8 @@ const MaxPerSecond = 3_000_000_000
 
 // Errors of rates; match them with errors.Is.
 var (
-	ErrRateSyntax = errors.New("bucket: malformed rate")
-	ErrRateRange  = errors.New("bucket: rate out of range")
+	ErrRateSyntax = errtext.New("bucket", "malformed rate")
+	ErrRateRange  = errtext.New("bucket", "rate out of range")
 )
 
 // Rate is Count tokens per Per. A Count of 0, and so the zero value, denies all.
@@ -38,16 +39,16 @@ func (r Rate) Validate() error {
 	case r.Count == 0:
 		return nil
 	case r.Count < 0:
-		return fmt.Errorf("%w: %d tokens is negative; write 0/s to deny all", ErrRateRange, r.Count)
+		return errtext.Errorf("%w: %d tokens is negative; write 0/s to deny all", ErrRateRange, r.Count)
 	case r.Per <= 0:
-		return fmt.Errorf("%w: the duration %v is not positive", ErrRateRange, r.Per)
+		return errtext.Errorf("%w: the duration %v is not positive", ErrRateRange, r.Per)
 	}
 	// Count/Per > 3e9/1e9 per ns, in 128 bits.
 	if hi, lo := bits.Mul64(uint64(r.Per), MaxPerSecond/uint64(time.Second)); hi == 0 && uint64(r.Count) > lo {
-		return fmt.Errorf("%w: %s is faster than %d/s", ErrRateRange, r, int64(MaxPerSecond))
+		return errtext.Errorf("%w: %s is faster than %d/s", ErrRateRange, r, int64(MaxPerSecond))
 	}
 	if hi, lo := bits.Mul64(uint64(r.Count), uint64(year)); hi == 0 && lo < uint64(r.Per) {
-		return fmt.Errorf("%w: %s is slower than 1/year", ErrRateRange, r)
+		return errtext.Errorf("%w: %s is slower than 1/year", ErrRateRange, r)
 	}
 	return nil
 }
@@ -65,15 +66,15 @@ func ParseRate(s string) (Rate, error) {
 	count = strings.TrimSpace(count)
 	per = strings.TrimSpace(per)
 	if !found || count == "" || per == "" {
-		return Rate{}, fmt.Errorf("%w %.80q: want tokens per duration, such as 100/min or 5/10s", ErrRateSyntax, s)
+		return Rate{}, errtext.Errorf("%w %.80q: want tokens per duration, such as 100/min or 5/10s", ErrRateSyntax, s)
 	}
 	d, err := parsePer(per)
 	if err != nil {
-		return Rate{}, fmt.Errorf("%w %.80q: %w", ErrRateSyntax, s, err)
+		return Rate{}, errtext.Errorf("%w %.80q: %w", ErrRateSyntax, s, err)
 	}
 	r, err := parseTokens(strings.TrimSuffix(count, "r"), d)
 	if err != nil {
-		return Rate{}, fmt.Errorf("%w %.80q: %w", ErrRateSyntax, s, err)
+		return Rate{}, errtext.Errorf("%w %.80q: %w", ErrRateSyntax, s, err)
 	}
 	if err := r.Validate(); err != nil {
 		return Rate{}, err

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/url"
 	"time"
@@ -76,7 +75,7 @@ func (c *Client) Limit(ctx context.Context, name string) (l Limit, err error) {
 func (c *Client) PutLimit(ctx context.Context, l Limit) (created bool, err error) {
 	body, err := json.Marshal(l)
 	if err != nil {
-		return false, fmt.Errorf("client: the limit %q: %w", l.Name, err)
+		return false, errorf("the limit %q: %w", l.Name, err)
 	}
 	a, err := c.do(ctx, &call{method: http.MethodPut, path: limitPath(l.Name), body: body, safe: true})
 	return a.status == http.StatusCreated && err == nil, err

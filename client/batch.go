@@ -125,7 +125,7 @@ func (b *batcher) leave(it *item, at int) try {
 	default:
 	}
 	it.gone = true
-	t := try{outcome: unsent, at: at, shared: true, err: fmt.Errorf("client: no answer: %w", it.ctx.Err())}
+	t := try{outcome: unsent, at: at, shared: true, err: errorf("no answer: %w", it.ctx.Err())}
 	if f := it.request; f != nil {
 		t.outcome = unknown
 		f.left--

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Config says which nodes to ask, and how. Only Addrs is needed.
@@ -56,7 +58,8 @@ type Client struct {
 func New(cfg Config) (*Client, error) {
 	c := &Client{http: cfg.HTTP, header: cfg.Header.Clone(), timeout: cfg.Timeout}
 	if len(cfg.Addrs) == 0 {
-		return nil, fmt.Errorf("%w: Addrs is empty; name at least one node, such as http://127.0.0.1:8080", ErrConfig)
+		return nil, errtext.Errorf("%w: Addrs is empty; name at least one node, such as http://127.0.0.1:8080",
+			ErrConfig)
 	}
 	for _, addr := range cfg.Addrs {
 		base, shown, err := baseOf(addr)
@@ -68,7 +71,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	switch {
 	case c.timeout < 0:
-		return nil, fmt.Errorf("%w: Timeout must not be negative; leave it 0 for 5 s", ErrConfig)
+		return nil, errtext.Errorf("%w: Timeout must not be negative; leave it 0 for 5 s", ErrConfig)
 	case c.timeout == 0:
 		c.timeout = 5 * time.Second
 	}
@@ -83,7 +86,7 @@ func New(cfg Config) (*Client, error) {
 		}
 		c.http = &http.Client{Transport: pool}
 	} else if cfg.CAFile != "" || cfg.CertFile != "" || cfg.KeyFile != "" {
-		return nil, fmt.Errorf("%w: CAFile, CertFile and KeyFile cannot be combined with the field HTTP; "+
+		return nil, errtext.Errorf("%w: CAFile, CertFile and KeyFile cannot be combined with the field HTTP; "+
 			"set the TLSClientConfig of its transport", ErrConfig)
 	}
 	if c.token != nil {
@@ -107,7 +110,7 @@ func baseOf(addr string) (base, shown string, err error) {
 	}
 	u, err := url.Parse(base)
 	if err != nil || !isBaseURL(u) {
-		return "", "", fmt.Errorf("%w: Addrs: %q is not the address of a node; write it as http://127.0.0.1:8080",
+		return "", "", errtext.Errorf("%w: Addrs: %q is not the address of a node; write it as http://127.0.0.1:8080",
 			ErrConfig, addr)
 	}
 	return strings.TrimRight(base, "/"), strings.TrimRight(u.Redacted(), "/"), nil
@@ -248,7 +251,7 @@ func (c *Client) Do(ctx context.Context, method, path string, body any) (Respons
 	default:
 		var err error
 		if k.body, err = json.Marshal(body); err != nil {
-			return Response{}, fmt.Errorf("client: the body of %s %s: %w", method, path, err)
+			return Response{}, errorf("the body of %s %s: %w", method, path, err)
 		}
 	}
 	a, err := c.do(ctx, k)

@@ -114,7 +114,7 @@ func (p *pauses) wait(ctx context.Context, key string) error {
 			jitter = min(jitter, (remaining-left)/2) // leaves time for the request
 		}
 		if err := sleep(ctx, left+jitter); err != nil {
-			return fmt.Errorf("client: waiting while %q is paused: %w", key, err)
+			return errorf("waiting while %q is paused: %w", key, err)
 		}
 	}
 }

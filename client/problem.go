@@ -2,45 +2,51 @@ package client
 
 import (
 	"encoding/json"
-	"errors"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Errors of this package; match them with errors.Is.
 var (
 	// ErrConfig means that a setting is wrong. The text says how to fix it.
-	ErrConfig = errors.New("client: bad setting")
+	ErrConfig = errtext.New("client", "bad setting")
 	// ErrUncertain means that a call got no answer and may have been carried out. Calls that are safe to repeat never
 	// return it.
-	ErrUncertain = errors.New("client: the request may have been carried out")
+	ErrUncertain = errtext.New("client", "the request may have been carried out")
 	// ErrDeadline means that the context would end before the next try or before the request could pass.
-	ErrDeadline = errors.New("client: the context ends before the request can pass")
+	ErrDeadline = errtext.New("client", "the context ends before the request can pass")
 	// ErrImpossible means that waiting cannot help. The cost is above the limit's capacity, or the rate is 0.
-	ErrImpossible = errors.New("client: the request can never pass")
+	ErrImpossible = errtext.New("client", "the request can never pass")
 	// ErrPaused means that the remote has paused the key for longer than Retry.MaxRetryAfter.
-	ErrPaused = errors.New("client: paused by the remote")
+	ErrPaused = errtext.New("client", "paused by the remote")
 	// ErrAnswer means that the response does not come from this API.
-	ErrAnswer = errors.New("client: not an answer of the HTTP API")
+	ErrAnswer = errtext.New("client", "not an answer of the HTTP API")
 
 	// ErrUnauthenticated matches any 401: the token is missing or unknown. ErrForbidden matches any 403: the token
 	// lacks the role or the limit.
-	ErrUnauthenticated = errors.New("client: unauthenticated")
-	ErrForbidden       = errors.New("client: forbidden")
+	ErrUnauthenticated = errtext.New("client", "unauthenticated")
+	ErrForbidden       = errtext.New("client", "forbidden")
 
 	// The following errors match a *Problem of their type.
 
-	ErrUnknownLimit  = errors.New("client: unknown limit")
-	ErrUnknownPlan   = errors.New("client: unknown plan")
-	ErrUnknownPermit = errors.New("client: unknown permit") // released, expired, or its node is gone
-	ErrUnknownNode   = errors.New("client: unknown node")
-	ErrUndecided     = errors.New("client: undecided") // the node could not decide
-	ErrNotReady      = errors.New("client: not ready")
-	ErrConflict      = errors.New("client: conflict") // any 409, as for a limit from a file
+	ErrUnknownLimit  = errtext.New("client", "unknown limit")
+	ErrUnknownPlan   = errtext.New("client", "unknown plan")
+	ErrUnknownPermit = errtext.New("client", "unknown permit") // released, expired, or its node is gone
+	ErrUnknownNode   = errtext.New("client", "unknown node")
+	ErrUndecided     = errtext.New("client", "undecided") // the node could not decide
+	ErrNotReady      = errtext.New("client", "not ready")
+	ErrConflict      = errtext.New("client", "conflict") // any 409, as for a limit from a file
 )
+
+// errorf formats an error that begins with the name of this package.
+func errorf(format string, args ...any) error {
+	return errtext.In("client", errtext.Errorf(format, args...))
+}
 
 // slugs maps the last part of a problem's type to its error.
 var slugs = map[string]error{
@@ -65,9 +71,11 @@ type Problem struct {
 }
 
 // Error describes the problem in one line.
-func (p *Problem) Error() string {
+func (p *Problem) Error() string { return "client: " + p.Plain() }
+
+// Plain is like Error, without the name of this package.
+func (p *Problem) Plain() string {
 	var b strings.Builder
-	b.WriteString("client: ")
 	b.WriteString(p.Addr + " answered ")
 	b.WriteString(strconv.Itoa(p.Status))
 	if title := http.StatusText(p.Status); title != "" {

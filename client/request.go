@@ -29,7 +29,7 @@ func appendRequest(b []byte, r *Request) ([]byte, error) {
 		b = append(b, `,"cost":`...)
 		b = strconv.AppendInt(b, r.Cost, 10)
 	case r.Cost != 0:
-		return b, fmt.Errorf("client: the request has both the cost %d and the route %q; give it one of them",
+		return b, errorf("the request has both the cost %d and the route %q; give it one of them",
 			r.Cost, r.Route)
 	default:
 		b = append(b, `,"route":`...)

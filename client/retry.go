@@ -2,10 +2,11 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Jitter selects the random part of a pause. It keeps clients that failed together from retrying together.
@@ -35,9 +36,9 @@ type Retry struct {
 func (r Retry) withDefaults(maxRetryAfter time.Duration) (Retry, error) {
 	switch {
 	case r.Attempts < 0 || r.Base < 0 || r.Max < 0 || r.MaxRetryAfter < 0:
-		return r, fmt.Errorf("%w: Retry: no field may be negative; use 0 for the default", ErrConfig)
+		return r, errtext.Errorf("%w: Retry: no field may be negative; use 0 for the default", ErrConfig)
 	case r.Jitter > EqualJitter:
-		return r, fmt.Errorf("%w: Retry.Jitter: %d is neither FullJitter nor EqualJitter", ErrConfig, r.Jitter)
+		return r, errtext.Errorf("%w: Retry.Jitter: %d is neither FullJitter nor EqualJitter", ErrConfig, r.Jitter)
 	}
 	if r.Attempts == 0 {
 		r.Attempts = 4
@@ -84,7 +85,7 @@ func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause err
 		backoff = min(backoff, (left-after)/2) // leaves time for the next try
 	}
 	if err := sleep(ctx, saturatingAdd(after, backoff)); err != nil {
-		return fmt.Errorf("client: waiting for the next try: %w; the last one: %w", err, cause)
+		return errorf("waiting for the next try: %w; the last one: %w", err, cause)
 	}
 	return nil
 }
@@ -106,7 +107,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // tooLate is ErrDeadline with its numbers.
 func tooLate(needs, left time.Duration, cause error) error {
-	return fmt.Errorf("%w: it needs at least %v, but only %v remain: %w", ErrDeadline, needs, max(0, left), cause)
+	return errtext.Errorf("%w: it needs at least %v, but only %v remain: %w", ErrDeadline, needs, max(0, left), cause)
 }
 
 func saturatingAdd(a, b time.Duration) time.Duration {

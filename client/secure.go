@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 const (
@@ -35,11 +37,11 @@ type credential struct {
 func newCredential(cfg *Config) (*credential, error) {
 	switch {
 	case cfg.Token != "" && cfg.TokenFile != "":
-		return nil, fmt.Errorf("%w: Token and TokenFile are both set; keep one of them", ErrConfig)
+		return nil, errtext.Errorf("%w: Token and TokenFile are both set; keep one of them", ErrConfig)
 	case cfg.Token != "":
 		head, err := bearer(cfg.Token)
 		if err != nil {
-			return nil, fmt.Errorf("%w: Token %w", ErrConfig, err)
+			return nil, errtext.Errorf("%w: Token %w", ErrConfig, err)
 		}
 		return &credential{head: head}, nil
 	case cfg.TokenFile == "":
@@ -47,7 +49,7 @@ func newCredential(cfg *Config) (*credential, error) {
 	}
 	head, err := readToken(cfg.TokenFile)
 	if err != nil {
-		return nil, fmt.Errorf("%w: TokenFile: %w", ErrConfig, err)
+		return nil, errtext.Errorf("%w: TokenFile: %w", ErrConfig, err)
 	}
 	return &credential{file: cfg.TokenFile, head: head, read: time.Now()}, nil
 }
@@ -113,11 +115,11 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 	if cfg.CAFile != "" {
 		data, err := os.ReadFile(cfg.CAFile)
 		if err != nil {
-			return nil, fmt.Errorf("%w: CAFile: %w", ErrConfig, err)
+			return nil, errtext.Errorf("%w: CAFile: %w", ErrConfig, err)
 		}
 		t.RootCAs = x509.NewCertPool()
 		if !t.RootCAs.AppendCertsFromPEM(data) {
-			return nil, fmt.Errorf("%w: CAFile: %s has no certificate in PEM", ErrConfig, cfg.CAFile)
+			return nil, errtext.Errorf("%w: CAFile: %s has no certificate in PEM", ErrConfig, cfg.CAFile)
 		}
 	}
 	if cfg.CertFile != "" || cfg.KeyFile != "" {
@@ -129,7 +131,7 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 			return &pair, nil
 		}
 		if _, err := read(); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+			return nil, errtext.Errorf("%w: %w", ErrConfig, err)
 		}
 		// Each connection reads the files, so that certificates can be rotated.
 		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return read() }

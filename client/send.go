@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -15,6 +14,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // maxAnswer bounds an answer, in bytes. Batches of long keys have the largest answers.
@@ -78,7 +79,7 @@ func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, st
 	fail := func(t try, err error) try {
 		t.err = err
 		if unsure {
-			t.err = fmt.Errorf("%w: %w", ErrUncertain, err)
+			t.err = errtext.Errorf("%w: %w", ErrUncertain, err)
 		}
 		return t
 	}
@@ -99,13 +100,13 @@ func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, st
 			return fail(t, t.err)
 		case ctx.Err() != nil:
 			if !errors.Is(t.err, ctx.Err()) {
-				t.err = fmt.Errorf("client: %w; the last try: %w", ctx.Err(), t.err)
+				t.err = errorf("%w; the last try: %w", ctx.Err(), t.err)
 			}
 			return fail(t, t.err)
 		case !k.mayRepeat(t), n+1 >= c.retry.Attempts:
 			return fail(t, t.err)
 		case t.after > c.retry.MaxRetryAfter:
-			return fail(t, fmt.Errorf("%w for %v, which is longer than the client may wait: %w",
+			return fail(t, errtext.Errorf("%w for %v, which is longer than the client may wait: %w",
 				ErrPaused, t.after, t.err))
 		}
 		if unsure && t.after > idempotencyWindow-time.Since(begin) {
@@ -136,7 +137,7 @@ func (k *call) mayRepeat(t try) bool {
 func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) {
 	for range c.addrs {
 		if err := ctx.Err(); err != nil { // net/http would not say that nothing was sent
-			return try{outcome: unsent, at: at, err: fmt.Errorf("client: %w", err)}
+			return try{outcome: unsent, at: at, err: errtext.In("client", err)}
 		}
 		t = c.try(ctx, k, at)
 		if t.outcome == done || t.outcome == refused || errors.Is(ctx.Err(), context.Canceled) {
@@ -187,7 +188,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	traced := httptrace.WithClientTrace(limited, w.trace())
 	req, err := http.NewRequestWithContext(traced, k.method, c.addrs[at]+k.path, body)
 	if err != nil {
-		t.err = fmt.Errorf("client: %w", err)
+		t.err = errtext.In("client", err)
 		return t
 	}
 	maps.Copy(req.Header, c.header)
@@ -204,7 +205,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	if err != nil {
 		t.outcome = w.outcomeOf(err)
 		if limited.Err() != nil && ctx.Err() == nil { // the try's timeout, not the caller's deadline
-			t.err = fmt.Errorf("client: no answer from %s within %v", t.answer.addr, c.timeout)
+			t.err = errorf("no answer from %s within %v", t.answer.addr, c.timeout)
 		} else {
 			t.err = noAnswer(t.answer.addr, err)
 		}
@@ -217,9 +218,9 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	switch {
 	case err != nil:
 		t.outcome = unknown
-		t.err = fmt.Errorf("client: the answer of %s was cut off: %w", t.answer.addr, err)
+		t.err = errorf("the answer of %s was cut off: %w", t.answer.addr, err)
 	case len(t.answer.body) > maxAnswer:
-		t.err = fmt.Errorf("%w: the answer of %s is larger than 16 MiB", ErrAnswer, t.answer.addr)
+		t.err = errtext.Errorf("%w: the answer of %s is larger than 16 MiB", ErrAnswer, t.answer.addr)
 	default:
 		t.classify(k)
 	}
@@ -320,5 +321,5 @@ func noAnswer(addr string, err error) error {
 	if errors.As(err, &u) {
 		err = u.Err
 	}
-	return fmt.Errorf("client: no answer from %s: %w", addr, err)
+	return errorf("no answer from %s: %w", addr, err)
 }

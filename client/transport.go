@@ -153,7 +153,7 @@ func (t *Transport) admit(ctx context.Context, key string, cost int64) error {
 			return nil
 		}
 		if err := t.cfg.Limit.Wait(ctx, key, cost); err != nil {
-			return fmt.Errorf("client: pacing %q: %w", key, err)
+			return errorf("pacing %q: %w", key, err)
 		}
 		if t.pauses.left(key) <= 0 {
 			return nil

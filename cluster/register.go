@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -31,7 +31,7 @@ const (
 const shards = 64
 
 // ErrFull means that the register has no room for another name, or for so large a value.
-var ErrFull = errors.New("jatah: the register is full")
+var ErrFull = errtext.New("jatah", "the register is full")
 
 // Register is a small map from names to values that all members share. Make it with NewRegister and give it to
 // Config.Register. It is safe for concurrent use. Values that it takes or returns must not be changed.
@@ -115,14 +115,14 @@ func (r *Register) prepare(w *record) error {
 		return fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(w.Name))
 	}
 	if len(w.Value) > MaxValue {
-		return fmt.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(w.Value), MaxValue)
+		return errtext.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(w.Value), MaxValue)
 	}
 	clock := max(r.clock, uint64(max(0, time.Now().UnixMilli())))
 	if was := r.records[w.Name]; was != nil {
 		clock = max(clock, was.Version)
 	}
 	if clock == math.MaxUint64 {
-		return fmt.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
+		return errtext.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
 	}
 	w.Version = clock + 1
 	w.Origin = r.origin
@@ -139,9 +139,9 @@ func (r *Register) checkRoom(w *record, names, size int) error {
 	}
 	switch {
 	case addsName && len(r.records)-len(r.tombstones) >= names:
-		return fmt.Errorf("%w: %d names; remove some", ErrFull, names)
+		return errtext.Errorf("%w: %d names; remove some", ErrFull, names)
 	case growth > 0 && r.bytes+growth > size:
-		return fmt.Errorf("%w: %d bytes in all; remove some", ErrFull, size)
+		return errtext.Errorf("%w: %d bytes in all; remove some", ErrFull, size)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
@@ -170,7 +171,7 @@ func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) {
 	if err := h.node.Ready(); err != nil {
 		writeProblem(w, &problem{
 			slug: "not-ready", status: http.StatusServiceUnavailable, retry: time.Second,
-			detail: "This node is not ready: " + errs.Detail(err) + ".",
+			detail: "This node is not ready: " + errtext.Plain(err) + ".",
 		})
 		return
 	}

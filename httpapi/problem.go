@@ -168,11 +168,6 @@ func (h *Handler) limitNames() (names []string) {
 	return names
 }
 
-// detailOf returns what an error's text adds to the text of the class that it wraps.
-func detailOf(err, class error) string {
-	return strings.TrimPrefix(err.Error(), class.Error()+": ")
-}
-
 // quote shows a piece of the request in a detail, cut to a bounded length.
 func quote(s string) string {
 	const most = 80

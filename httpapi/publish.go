@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/bodies"
@@ -190,25 +191,25 @@ func publishProblem(err error, name string) *problem {
 	conflict := func(slug, format string, args ...any) *problem {
 		return &problem{slug: slug, status: http.StatusConflict, field: "name", detail: fmt.Sprintf(format, args...)}
 	}
-	text := strings.TrimPrefix(err.Error(), jatah.ErrLimit.Error()+" ")
+	text := errtext.Plain(err)
 	switch {
 	case errors.Is(err, errs.ErrDefined):
 		return conflict("defined-here",
 			"The limit %s is defined by the file or the program of this node; change it there.", quote(name))
 	case errors.Is(err, errs.ErrParent):
 		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.",
-			quote(name), detailOf(err, errs.ErrParent))
+			quote(name), text)
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return conflict("changed-meanwhile",
 			"The limit %s was removed at another node at the same time; send it again if you still need it.",
 			quote(name))
 	case errors.Is(err, errs.ErrNotSaved):
 		return &problem{slug: "not-saved", status: http.StatusInsufficientStorage,
-			detail: "Nothing was changed, because this node could not save the change (" + decode.Plain(err) +
+			detail: "Nothing was changed, because this node could not save the change (" + text +
 				"). Make room in its state_dir, or ask another node."}
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
-			detail: "There is no room for the limit: " + detailOf(err, errs.ErrFull) + "."}
+			detail: "There is no room for the limit: " + text + "."}
 	case errors.Is(err, jatah.ErrLimit): // the limit alone is valid
 		return badField("parent", "The limit conflicts with other limits: %s.", text)
 	case errors.Is(err, jatah.ErrClosed):

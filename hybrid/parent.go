@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // ErrParent says that the parent of a limit was removed. Nothing passes under the limit until the parent is back.
@@ -75,7 +76,8 @@ func (e *Engine) specOf(name string) *Spec {
 func CheckParents(s *Spec, spec func(name string) *Spec) (depth int, err error) {
 	chain := []string{s.Name}
 	refuse := func(format string, args ...any) (int, error) {
-		return 0, fmt.Errorf("%w %q: %s", ErrSpec, s.Name, fmt.Sprintf(format, args...))
+		problem := fmt.Sprintf("%q: %s", s.Name, fmt.Sprintf(format, args...))
+		return 0, errtext.With(fmt.Errorf("%w %s", ErrSpec, problem), problem)
 	}
 	path := func() string { return `"` + strings.Join(chain, `" under "`) + `"` }
 	for child := s; child.Parent != ""; depth++ {

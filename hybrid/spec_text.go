@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -72,7 +73,7 @@ func readOptions(text string) (s Spec, err error) {
 	fields := s.fields()
 	for _, option := range words.Options(text, slices.Sorted(maps.Keys(fields)), report) {
 		if err := setField(fields[option.Name], option.Value); err != nil {
-			report(option.Name, withoutPackageName(err))
+			report(option.Name, errtext.Plain(err))
 		}
 	}
 	switch {
@@ -99,12 +100,6 @@ func textError(text, option, problem string) error {
 
 func tooManyError(text, option string, most int) error {
 	return textError(text, option, fmt.Sprintf("for more than %d, define the limit under a name", most))
-}
-
-// withoutPackageName returns the text of an error for use in the middle of another message.
-func withoutPackageName(err error) string {
-	text := strings.TrimPrefix(err.Error(), "bucket: ")
-	return strings.TrimPrefix(text, ErrSpec.Error()+": ")
 }
 
 // fields has a pointer for each option of a definition.

@@ -3,6 +3,8 @@ package hybrid
 import (
 	"errors"
 	"fmt"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Errors that a [Decision] or a call of this package may carry.
@@ -88,7 +90,8 @@ func parse(what string, names []string, s string) (int, error) {
 			return i, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: %s %q does not exist; use one of %v", ErrSpec, what, s, names)
+	problem := fmt.Sprintf("%s %q does not exist; use one of %v", what, s, names)
+	return 0, errtext.With(fmt.Errorf("%w: %s", ErrSpec, problem), problem)
 }
 
 // String returns the name of the mode.

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // States of a member.
@@ -62,7 +62,7 @@ func (n *Node) Info() Info {
 	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
 		Lease: h.Lease, Settle: h.Settle, Grace: neverIfNegative(h.Grace), Handing: h.Handing}
 	if err := n.parts.Ready(); err != nil {
-		i.Reason = errs.Detail(err)
+		i.Reason = errtext.Plain(err)
 	} else {
 		i.Ready = true
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -254,16 +253,12 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 
 // badDetail says what is wrong with a request.
 func badDetail(err error) string {
-	const most = 200
-	text := strings.TrimPrefix(err.Error(), ErrRequest.Error())
-	text = strings.TrimPrefix(text, ": ")
+	const most = 230
+	text := err.Error()
 	if len(text) > most {
 		text = text[:most] + "..."
 	}
-	if text == "" {
-		return "Something in the request cannot be read."
-	}
-	return "The request cannot be read: " + text + "."
+	return "Refused, because " + text + "."
 }
 
 // borrow takes scratch memory; give it back when nothing refers to it any more.

@@ -95,8 +95,9 @@ func (v *Verdict) Undecided() bool {
 // ownerSilent reports whether the limit refused only because the key's owner is silent.
 func (t *Taken) ownerSilent() bool { return t.refused && t.Decision.Source == jatah.SourceDeny }
 
-// ErrRequest means that the request's path, method, key or cost cannot be read.
-var ErrRequest = errors.New("middleware: bad request")
+// ErrRequest means that the request's path, method, key or cost cannot be read. The client sees the text of
+// an error that wraps ErrRequest, so the text does not name this package.
+var ErrRequest = errors.New("the request cannot be read")
 
 // Outcome is how a request ended.
 type Outcome struct {

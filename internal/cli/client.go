@@ -22,6 +22,7 @@ import (
 
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 const (
@@ -85,7 +86,7 @@ func (a *api) newClient() (c *client.Client, err error) {
 	} {
 		setting.add()
 		if c, err = client.New(cfg); err != nil {
-			return nil, fmt.Errorf("%s: %s", setting.name, withoutPrefix(err))
+			return nil, fmt.Errorf("%s: %s", setting.name, errtext.Plain(err))
 		}
 	}
 	return c, nil
@@ -111,7 +112,7 @@ func (a *api) call(
 	case err != nil && beganTLS.Load() && ctx.Err() == nil:
 		return 0, nil, runningError{a.explainTLS(err)}
 	case err != nil:
-		return 0, nil, fmt.Errorf("%s; is the node running, and is --addr right?", withoutPrefix(err))
+		return 0, nil, fmt.Errorf("%s; is the node running, and is --addr right?", errtext.Plain(err))
 	case !slices.Contains(want, r.Status):
 		return r.Status, nil, fmt.Errorf("%s answered %d %s", r.Addr, r.Status, http.StatusText(r.Status))
 	}
@@ -137,7 +138,7 @@ func printAnswer(w io.Writer, answer []byte) { fmt.Fprintf(w, "%s\n", bytes.Trim
 
 // explainProblem names the flag that helps if the node has refused the caller.
 func (a *api) explainProblem(p *client.Problem) error {
-	text := withoutPrefix(p)
+	text := errtext.Plain(p)
 	sentToken := a.token != "" || a.tokenFile != ""
 	// A Go server with TLS answers plain HTTP with a 400 in plain text. Each problem of the API has a type.
 	mayNeedTLS := p.Status == http.StatusBadRequest && p.Type == "" && !strings.HasPrefix(a.base, "https://")
@@ -161,7 +162,7 @@ func (a *api) explainTLS(err error) error {
 		untrusted *tls.CertificateVerificationError
 		notTLS    tls.RecordHeaderError
 	)
-	text := withoutPrefix(err)
+	text := errtext.Plain(err)
 	switch {
 	case errors.As(err, &unknownCA):
 		return fmt.Errorf("%s; give the certificate of its CA with --ca", text)
@@ -176,6 +177,3 @@ func (a *api) explainTLS(err error) error {
 	return fmt.Errorf("%s; if the node requires a certificate signed by its client_ca_file, "+
 		"give one with --cert and --key", text)
 }
-
-// withoutPrefix returns the text of an error of package client without the package's name.
-func withoutPrefix(err error) string { return strings.ReplaceAll(err.Error(), "client: ", "") }

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // noArguments checks that a command was given only flags.
@@ -118,7 +119,7 @@ func (*rateFlag) String() string { return "" }
 func (r *rateFlag) Set(s string) error {
 	parsed, err := bucket.ParseRate(s)
 	if err != nil {
-		return errors.New(strings.TrimPrefix(err.Error(), "bucket: "))
+		return errors.New(errtext.Plain(err))
 	}
 	*r = rateFlag(parsed)
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // The root package exports these classes. It has the other classes from hybrid and cluster.
@@ -46,7 +47,7 @@ var (
 var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
 
 // ErrNotSaved means that the file of published limits could not be written.
-var ErrNotSaved = errors.New("jatah: published limits not written")
+var ErrNotSaved = errtext.New("jatah", "published limits not written")
 
 // ErrTooManyInline means that a definition in a request has found no room. It wraps jatah.ErrOverflow.
 var ErrTooManyInline = hybrid.ErrTooManyInline
@@ -66,24 +67,11 @@ func (e *LimitError) Error() string { return e.Err.Error() }
 // Unwrap returns Err.
 func (e *LimitError) Unwrap() error { return e.Err }
 
-// explained is an error of a class, with a detail for people.
-type explained struct {
-	class, detail error
-}
-
-func (e *explained) Error() string { return e.class.Error() + ": " + e.detail.Error() }
-
-func (e *explained) Unwrap() []error { return []error{e.class, e.detail} }
-
 // Explain returns an error that matches the class and reads "class: detail". It formats the detail like [fmt.Errorf].
 func Explain(class error, format string, args ...any) error {
-	return &explained{class: class, detail: fmt.Errorf(format, args...)}
+	detail := fmt.Errorf(format, args...)
+	return errtext.With(fmt.Errorf("%w: %w", class, detail), detail.Error())
 }
 
-// Detail returns the detail of an error of [Explain], without the class. Of any other error it returns the whole text.
-func Detail(err error) string {
-	if e, ok := errors.AsType[*explained](err); ok {
-		return e.detail.Error()
-	}
-	return err.Error()
-}
+// Detail returns the detail of an error of [Explain], without the class. It is [errtext.Plain].
+func Detail(err error) string { return errtext.Plain(err) }

@@ -1,12 +1,12 @@
 package statefile
 
 import (
-	"fmt"
 	"io"
 	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -75,7 +75,7 @@ func (d *Dir) replaceLimits(data []byte) error {
 		d.cfg.Logger.Error("published limits not written; a stop of the whole cluster would forget what changed",
 			"file", d.limitsPath(), "err", err)
 	}
-	return fmt.Errorf("%w: %w", errs.ErrNotSaved, err)
+	return errtext.Errorf("%w: %w", errs.ErrNotSaved, err)
 }
 
 // limitsDirty reports whether the file must be written again.
