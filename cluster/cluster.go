@@ -94,6 +94,7 @@ type Cluster struct {
 	forgotten     map[string]uint64       // by name: the process that an operator has told this node to forget
 	processes     map[string]*processInfo // by wire name
 	endpoints     map[netip.AddrPort]*endpoint
+	attempts      map[*joinAttempt]struct{}
 	fastSearchAt  time.Time            // see speedUpSearch
 	resolvingName bool                 // a goroutine is finding out who holds our name
 	warned        map[string]time.Time // see warn
@@ -165,6 +166,7 @@ func newCluster(cfg Config, ev Events) *Cluster {
 		lost:      make(map[string]lostMember),
 		forgotten: make(map[string]uint64),
 		processes: make(map[string]*processInfo),
+		attempts:  make(map[*joinAttempt]struct{}),
 		endpoints: make(map[netip.AddrPort]*endpoint),
 		warned:    make(map[string]time.Time),
 

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
@@ -180,22 +183,48 @@ func (c *Cluster) seedResults() seedResults {
 // pushPull exchanges states with the process at an address. memberlist calls that a push/pull.
 func (c *Cluster) pushPull(a netip.AddrPort) error {
 	_, err := c.ml.Join([]string{a.String()})
-	if err == nil {
+	switch {
+	case err == nil:
 		return nil
-	}
-	return classifyJoinError(a, err)
-}
-
-// classifyJoinError turns an error of memberlist's Join into one that errors.Is can match.
-// It has to read the text: Join formats its causes with %v, and a remote error arrives only as text.
-func classifyJoinError(a netip.AddrPort, err error) error {
-	text := err.Error()
-	if _, rest, ok := strings.Cut(text, ErrMismatch.Error()); ok {
-		return fmt.Errorf("%w%s", ErrMismatch, strings.TrimSpace(rest))
-	}
-	if strings.Contains(text, "encrypt") || strings.Contains(text, "decrypt") {
+	case failedToDecrypt(err):
 		return fmt.Errorf("%w: seed %s has another secret or none; give this node the secret that the others use",
 			ErrSecret, a)
 	}
 	return fmt.Errorf("jatah: %s: %w", a, err)
+}
+
+// failedToDecrypt reports whether memberlist's Join has failed because the two sides have no secret in common.
+// The text is the only source: memberlist decrypts the stream itself, and Join formats its causes with %v.
+// TestSecretsMustAgree fails if memberlist changes these words.
+func failedToDecrypt(err error) bool {
+	text := err.Error()
+	return strings.Contains(text, "encrypt") || strings.Contains(text, "decrypt")
+}
+
+// joinAttempt is a running exchange with a process that a probe has found. memberlist's Join keeps only the text of
+// an error of NotifyMerge, so NotifyMerge leaves the error itself here.
+type joinAttempt struct {
+	addr    netip.AddrPort
+	proc    uint64 // 0 if the process has not named itself
+	refusal error  // guarded by Cluster.mu; wraps ErrMismatch
+}
+
+// isWith reports whether n is the process at the other end. That process may advertise another address than addr.
+func (j *joinAttempt) isWith(n *memberlist.Node) bool {
+	if j.proc == 0 {
+		return n.Address() == j.addr.String()
+	}
+	_, m, err := decodeMeta(n.Name, n.Meta)
+	return err == nil && process(m.Incarnation) == j.proc
+}
+
+// noteRefusal tells the running attempts to join one of these nodes why this node does not merge with them.
+func (c *Cluster) noteRefusal(nodes []*memberlist.Node, refusal error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for attempt := range c.attempts {
+		if slices.ContainsFunc(nodes, attempt.isWith) {
+			attempt.refusal = refusal
+		}
+	}
 }

@@ -76,12 +76,12 @@ func (l *logBridge) allow(class string, now time.Time) (suppressed int, ok bool)
 }
 
 // expected lists prefixes of memberlist's warnings that are normal during a restart, a leave or a partition. They
-// become debug lines, because the node logs these events in its own words.
+// become debug lines, because the node logs these events in its own words. The text is the only source: memberlist
+// logs through a log.Logger. TestMemberlistStillWritesTheExpectedLines fails if memberlist changes these words.
 var expected = []string{
-	"Got ping for unexpected node", "Refuting a", "ignoring alive message", "Failed UDP ping",
-	"Failed fallback TCP ping", "Push/Pull with", "Failed push/pull merge", "Failed to send gossip",
-	"Was able to connect", "Suspect ", "Marking ", "Updating address",
-	"Failed to send",
+	"Got ping for unexpected node", "Refuting a", "ignoring alive message", "Failed fallback TCP ping",
+	"Push/Pull with", "Failed push/pull merge", "Failed to send", "Was able to connect", "Suspect ", "Marking ",
+	"Updating address",
 }
 
 // logLevel splits a line into level and text. memberlist's errors become warnings, because none of them stops the node.

@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,6 +24,28 @@ func TestMemberlistLinesGoToSlog(t *testing.T) {
 		level, text := logLevel(line)
 		if got := level.String() + " " + text; got != want {
 			t.Errorf("%q: got %q, want %q", line, got, want)
+		}
+	}
+}
+
+// Most of these lines need a rare interleaving, so the test looks for them in the source of the memberlist in use.
+func TestMemberlistStillWritesTheExpectedLines(t *testing.T) {
+	dir, err := exec.CommandContext(t.Context(), "go", "list", "-f", "{{.Dir}}", "github.com/hashicorp/memberlist").
+		Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	var source []byte
+	for _, name := range []string{"net.go", "state.go"} {
+		text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		source = append(source, text...)
+	}
+	for _, prefix := range expected {
+		if !bytes.Contains(source, []byte("] memberlist: "+prefix)) {
+			t.Errorf("memberlist logs no line that begins with %q", prefix)
 		}
 	}
 }

@@ -97,6 +97,7 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 			continue
 		}
 		if err := d.c.compatible(name, n, &m); err != nil {
+			d.c.noteRefusal(nodes, err)
 			return err
 		}
 	}

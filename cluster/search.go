@@ -188,6 +188,8 @@ func (c *Cluster) handleProbe(k probeResult) bool {
 func (c *Cluster) exchange(k probeResult, pl *endpoint) error {
 	pl.exchanged = time.Now()
 	pl.exchanges++
+	attempt := &joinAttempt{addr: k.addr, proc: k.proc}
+	c.attempts[attempt] = struct{}{}
 	c.mu.Unlock()
 	err := c.pushPull(k.addr)
 	if err == nil && !c.knows(k.proc) {
@@ -196,6 +198,10 @@ func (c *Cluster) exchange(k probeResult, pl *endpoint) error {
 	}
 	c.mu.Lock()
 	pl.exchanges--
+	delete(c.attempts, attempt)
+	if err != nil && attempt.refusal != nil {
+		err = attempt.refusal
+	}
 	misconfigured := errors.Is(err, ErrMismatch) || errors.Is(err, ErrSecret)
 	switch {
 	case err == nil:

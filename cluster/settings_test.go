@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
@@ -74,6 +76,44 @@ func TestOtherClustersAreIgnored(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		if !alive("n1", n1) || !alive("n2", n2) {
 			t.Errorf("%s and %s", names(n1.View()), names(n2.View()))
+		}
+	})
+}
+
+func TestSecretsMustAgreeWithASeedThatHasNone(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		cfg := w.config("n1")
+		cfg.Secrets = nil
+		w.start(1, cfg)
+		cfg = w.config("n2")
+		cfg.Secrets = [][]byte{bytes.Repeat([]byte{1}, 32)}
+		if _, err := w.try(2, cfg); !errors.Is(err, ErrSecret) {
+			t.Errorf("got %v, want ErrSecret", err)
+		}
+	})
+}
+
+// A misconfigured stranger must not make an attempt to join another process look like a mismatch.
+func TestARefusalReachesOnlyTheAttemptsWithItsNodes(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1 := w.start(1, w.config("n1"))
+		n2 := w.start(2, w.config("n2"))
+		elsewhere := netip.MustParseAddrPort(at(9))
+		concerned := map[*joinAttempt]bool{
+			{addr: elsewhere, proc: process(n2.inc)}: true, // n2 under another address
+			{addr: n2.Addr()}:                        true,
+			{addr: n2.Addr(), proc: process(n1.inc)}: false,
+			{addr: elsewhere}:                        false,
+		}
+		c := &Cluster{attempts: map[*joinAttempt]struct{}{}}
+		for attempt := range concerned {
+			c.attempts[attempt] = struct{}{}
+		}
+		c.noteRefusal([]*memberlist.Node{n2.ml.LocalNode()}, ErrMismatch)
+		for attempt, want := range concerned {
+			if got := attempt.refusal != nil; got != want {
+				t.Errorf("%v, process %x: refused %v, want %v", attempt.addr, attempt.proc, got, want)
+			}
 		}
 	})
 }
