@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
@@ -103,7 +103,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 func (h *Handler) unknownLimitForCaller(ctx context.Context, name string) *problem {
 	_, err := h.node.Resolve(name)
 	if errors.Is(err, errs.ErrTooManyInline) {
-		return undecided("There is no room for the limit %s: %s.", quote(name), decode.Plain(err))
+		return undecided("There is no room for the limit %s: %s.", quote(name), errtext.Plain(err))
 	}
 	token := scopeOf(ctx)
 	if token == nil || errors.Is(err, jatah.ErrLimit) {

@@ -32,9 +32,13 @@ type tooManyInline struct{}
 
 func (tooManyInline) Unwrap() error { return ErrOverflow }
 
-func (tooManyInline) Error() string {
-	return fmt.Sprintf("jatah: requests have brought %d different limits in the last minute, "+
-		"or as many as an 8th of max_memory holds; use fewer different amounts, or define limits under names", maxInline)
+func (e tooManyInline) Error() string { return "jatah: " + e.Plain() }
+
+// Plain is for package errtext.
+func (tooManyInline) Plain() string {
+	return fmt.Sprintf("requests have brought %d different limits in the last minute, "+
+		"or as many as an 8th of max_memory holds; use fewer different amounts, or define limits under names",
+		maxInline)
 }
 
 // inlineLimits are the limits that requests bring along. The name of such a limit is its definition.
