@@ -4,7 +4,8 @@
 #   docker run --rm --read-only -p 127.0.0.1:8080:8080 jatah serve --http 0.0.0.0:8080 --limit api=100/min,burst=20
 
 # The digest decides, not the tag. docs/how-to/release.md says how to update it.
-FROM --platform=$BUILDPLATFORM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
+FROM --platform=$BUILDPLATFORM \
+    golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 WORKDIR /src
 # Modules first: they change less often than the rest, and their layer is kept.
 COPY go.mod go.sum ./
@@ -15,7 +16,8 @@ ARG VERSION=""
 ARG TARGETOS TARGETARCH
 # There is no .git here, so the version is stamped. Static: a scratch image has no C library.
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
-    go build -trimpath -buildvcs=false -ldflags "-s -w -X github.com/jatah-io/jatah/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
+    go build -trimpath -buildvcs=false \
+    -ldflags "-s -w -X github.com/jatah-io/jatah/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 RUN mkdir -p /out/state
 
 FROM scratch

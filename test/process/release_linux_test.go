@@ -30,7 +30,8 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 		t.Fatal(err)
 	}
 	pinned := regexp.MustCompile(`^FROM scratch\s|@sha256:[0-9a-f]{64}\s`)
-	for line := range strings.Lines(string(text)) {
+	unwrapped := strings.ReplaceAll(string(text), "\\\n", "")
+	for line := range strings.Lines(unwrapped) {
 		if strings.HasPrefix(line, "FROM") && !pinned.MatchString(line) {
 			t.Errorf("no digest: %s", line)
 		}
