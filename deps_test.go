@@ -102,7 +102,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec"},
 	{"internal/server", node + " cluster contrib/prometheus dashboard httpapi middleware redisapi " +
 		"internal/config internal/connections"},
-	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server"},
+	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server internal/web/bodies"},
 	{"internal/demo", ". bucket internal/testkit/..."},
 	{"internal/cli", node + " bucket client cluster middleware internal/config internal/decode internal/demo " +
 		"internal/doctor internal/licenses internal/server internal/web/bodies"},

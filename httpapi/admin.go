@@ -126,7 +126,7 @@ func (h *Handler) listLimits(w http.ResponseWriter, r *http.Request) {
 	for i, l := range limits {
 		all[i] = h.bodyOf(l)
 	}
-	writeJSON(w, map[string]any{"limits": all})
+	writeJSON(w, bodies.Limits{Limits: all})
 }
 
 func (h *Handler) getLimit(w http.ResponseWriter, r *http.Request) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/jatah-io/jatah/internal/config"
 	"github.com/jatah-io/jatah/internal/doctor"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const doctorHelp = `Finds problems in a cluster, and says how to fix them.
@@ -116,7 +117,7 @@ func localURL(cfg *config.Config) string {
 	return "http://" + net.JoinHostPort(host, port)
 }
 
-// diagnosis is the result of one run of doctor.
+// diagnosis is the result of one run of doctor, as --json prints it.
 type diagnosis struct {
 	Config   string           `json:"config,omitempty"` // the file that was checked
 	Addr     string           `json:"addr"`             // the address that was asked
@@ -162,7 +163,7 @@ func (d *diagnosis) ask(ctx context.Context, node *api) error {
 	switch {
 	case status == http.StatusServiceUnavailable:
 		d.add(doctor.Problemf("members", "Wait until /readyz says 200, and ask again.",
-			"The node at %s is starting or stopping: %d.", node.base, err))
+			"The node at %s is starting or stopping: %v.", node.base, err))
 		return nil
 	case status == http.StatusNotFound:
 		return runningError{
@@ -173,7 +174,7 @@ func (d *diagnosis) ask(ctx context.Context, node *api) error {
 	case err != nil:
 		return err
 	}
-	var said diagnosis
+	var said bodies.Diagnosis
 	if err := json.Unmarshal(answer, &said); err != nil || said.Node == "" {
 		return runningError{fmt.Errorf("the answer of %s is not a diagnosis", node.base)}
 	}

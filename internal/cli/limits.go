@@ -15,6 +15,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // maxDefinition bounds the file of one limit. The node's own bound is lower.
@@ -66,7 +68,7 @@ func (f *limitsFlags) list(ctx context.Context, w io.Writer) error {
 		printAnswer(w, answer)
 		return nil
 	}
-	var list struct{ Limits []limitView }
+	var list bodies.Limits
 	if err := f.node.decode(answer, "a list of limits", &list); err != nil {
 		return err
 	}
@@ -148,14 +150,7 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	return body, named.Name, nil
 }
 
-// limitView holds the fields of a limit that the command prints.
-type limitView struct {
-	Name, Rate, Algorithm, Origin, Parent string
-	Rates                                 []string
-	Burst, Max                            int64
-}
-
-func printLimits(w io.Writer, all []limitView) {
+func printLimits(w io.Writer, all []bodies.Limit) {
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tab, "NAME\tRATE\tBURST\tALGORITHM\tPARENT\tDEFINED BY")
 	for _, l := range all {
@@ -167,8 +162,8 @@ func printLimits(w io.Writer, all []limitView) {
 			rate = fmt.Sprintf("max %d", l.Max)
 		}
 		burst := "-"
-		if l.Burst > 0 {
-			burst = fmt.Sprint(l.Burst)
+		if l.Burst != nil && *l.Burst > 0 {
+			burst = fmt.Sprint(*l.Burst)
 		}
 		by := "this node's file or flags"
 		if l.Origin == "api" {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
@@ -12,32 +11,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // leastWatch is the shortest interval of --watch. Each refresh asks all nodes.
 const leastWatch = 500 * time.Millisecond
-
-type topView struct {
-	Limits []struct {
-		Limit   string   `json:"limit"`
-		SpanMS  int64    `json:"span_ms"`
-		Sample  int64    `json:"sample"`
-		Used    []topKey `json:"used"`
-		Refused []topKey `json:"refused"`
-	} `json:"limits"`
-	Answered []string `json:"answered"`
-	Missing  []string `json:"missing"`
-}
-
-type topKey struct {
-	Key          json.RawMessage `json:"key"` // a string or an array of them
-	Used         int64           `json:"used"`
-	UsedRate     float64         `json:"used_per_second"`
-	UsedError    int64           `json:"used_error"`
-	Refused      int64           `json:"refused"`
-	RefusedRate  float64         `json:"refused_per_second"`
-	RefusedError int64           `json:"refused_error"`
-}
 
 const topHelp = `Shows the busiest and the most refused keys of the last minute, in the whole cluster.
 A count of 7+3 means at least 7 and at most 10.`
@@ -104,15 +83,15 @@ func (f *topFlags) show(ctx context.Context, w io.Writer) error {
 		printAnswer(w, answer)
 		return nil
 	}
-	var v topView
+	var v bodies.Top
 	if err := f.node.decode(answer, "a list of top keys", &v); err != nil {
 		return err
 	}
-	v.print(w)
+	printTop(w, &v)
 	return nil
 }
 
-func (v *topView) print(w io.Writer) {
+func printTop(w io.Writer, v *bodies.Top) {
 	fmt.Fprintf(w, "counted by %d of %d nodes", len(v.Answered), len(v.Answered)+len(v.Missing))
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "; no answer from %s", strings.Join(v.Missing, ", "))
@@ -130,8 +109,8 @@ func (v *topView) print(w io.Writer) {
 		}
 		fmt.Fprintln(w)
 		tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		printTop(tab, "USES MOST", l.Used)
-		printTop(tab, "REFUSED MOST", l.Refused)
+		printTopKeys(tab, "USES MOST", l.Used)
+		printTopKeys(tab, "REFUSED MOST", l.Refused)
 		tab.Flush()
 	}
 	if quiet {
@@ -139,7 +118,7 @@ func (v *topView) print(w io.Writer) {
 	}
 }
 
-func printTop(w io.Writer, title string, keys []topKey) {
+func printTopKeys(w io.Writer, title string, keys []bodies.TopKey) {
 	if len(keys) == 0 {
 		return
 	}
@@ -164,19 +143,16 @@ func perSecond(rate float64) string { return strconv.FormatFloat(rate, 'f', 1, 6
 const longestKey = 60
 
 // showKey quotes a key. Clients choose keys, so a key may contain terminal commands.
-func showKey(raw json.RawMessage) string {
-	var one string
-	if json.Unmarshal(raw, &one) == nil {
-		return quoteKey(one)
+func showKey(key any) string {
+	parts, isList := key.([]any)
+	if !isList {
+		return quoteKey(fmt.Sprint(key))
 	}
-	var parts []string
-	if json.Unmarshal(raw, &parts) != nil {
-		return quoteKey(string(raw))
+	quoted := make([]string, len(parts))
+	for i, part := range parts {
+		quoted[i] = quoteKey(fmt.Sprint(part))
 	}
-	for i, p := range parts {
-		parts[i] = quoteKey(p)
-	}
-	return "[" + strings.Join(parts, " ") + "]"
+	return "[" + strings.Join(quoted, " ") + "]"
 }
 
 func quoteKey(s string) string {

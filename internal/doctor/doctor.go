@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // The levels of a [Finding].
@@ -18,13 +19,7 @@ const (
 )
 
 // Finding is the result of one check, in the format of the HTTP API.
-type Finding struct {
-	Check   string   `json:"check"`
-	Level   string   `json:"level"`
-	Nodes   []string `json:"nodes"`
-	Problem string   `json:"problem"`
-	Advice  string   `json:"advice"`
-}
+type Finding = bodies.Finding
 
 // Problemf returns a finding of the level [Problem]. The format describes what is wrong.
 func Problemf(check, advice, format string, args ...any) Finding {

@@ -5,7 +5,14 @@
 // list of strings. A field that ends in MS counts milliseconds, and nil there means never.
 package bodies
 
-import "time"
+import (
+	"time"
+)
+
+// Limits is the answer of GET /v1/limits.
+type Limits struct {
+	Limits []Limit `json:"limits"`
+}
 
 // Limit is a definition as in the configuration file. It omits the fields that its algorithm does not use.
 type Limit struct {
