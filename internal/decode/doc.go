@@ -3,8 +3,7 @@
 // A parser turns a document into a tree of [Value]. [Compile] turns a struct type into a tree of [Field].
 // [Node.Decode] walks both trees. It refuses unknown fields, repeated fields and wrong types.
 //
-// The decoders of the YAML and JSON libraries cannot do this job. They stop at the first mistake, and they keep no
-// places for later checks. The YAML decoder also converts silently, for example 2.5 into the whole number 2.
+// docs/adr/0021-our-own-walk-over-the-configuration.md says why no library fills the structs.
 //
 // # Tags
 //
