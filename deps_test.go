@@ -43,7 +43,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/budget", ""},
 	{"internal/connections", "internal/openfiles"},
 	{"internal/costs", "internal/spelling"},
-	{"internal/decode", "bucket internal/words"},
+	{"internal/decode", "bucket internal/errtext internal/words"},
 	{"internal/errtext", ""},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/openfiles", ""},

@@ -1,11 +1,11 @@
 package jatah
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Never is the largest Duration. As Decision.RetryAfter it means that no wait helps. As Config.Grace it means that
@@ -37,7 +37,7 @@ func PerDay(n int64) Rate { return bucket.Per(n, 24*time.Hour) }
 func ParseRate(s string) (Rate, error) {
 	r, err := bucket.ParseRate(s)
 	if err != nil {
-		return r, fmt.Errorf("jatah: %w", err)
+		return r, errtext.In("jatah", err)
 	}
 	return r, nil
 }

@@ -7,12 +7,14 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // Errors of a definition; match them with errors.Is. Their texts name the field.
 var (
 	ErrSpec  = errors.New("bucket: bad definition")
-	ErrBurst = errors.New("bucket: burst out of range")
+	ErrBurst = errtext.New("bucket", "burst out of range")
 )
 
 // DefaultMaxLog is how many events a sliding_log keeps per key if MaxLog is 0.
@@ -105,7 +107,7 @@ func Compile(s Spec) (*Rule, error) {
 	rule := &Rule{spec: s, k: 1}
 	for _, r := range rates {
 		if err := r.Validate(); err != nil {
-			return nil, fmt.Errorf("%w: rate %s: %w", ErrSpec, r, err)
+			return nil, specError("rate %s: %w", r, err)
 		}
 		if r.Per <= 0 {
 			r.Per = time.Second // the zero Rate is 0/s
@@ -128,6 +130,8 @@ func compileConcurrency(s Spec, _ Rate) (algorithm, error) {
 	return newTokenBucket(Rate{}, s.Max), nil
 }
 
+// specError returns an error that wraps ErrSpec. Its plain text has only the reason.
 func specError(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", ErrSpec, fmt.Sprintf(format, args...))
+	reason := errtext.Errorf(format, args...)
+	return errtext.With(fmt.Errorf("%w: %w", ErrSpec, reason), errtext.Plain(reason))
 }

@@ -87,7 +87,7 @@ func Parse(text string) (*Rule, error) {
 		for word := range strings.SplitSeq(words[0], "+") {
 			r, err := ParseRate(word)
 			if err != nil {
-				return nil, fmt.Errorf("%w: %w", ErrSpec, err)
+				return nil, specError("%w", err)
 			}
 			s.Rates = append(s.Rates, r)
 		}

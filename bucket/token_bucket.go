@@ -3,9 +3,10 @@ package bucket
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"math"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // tokenBucket holds at most a burst of tokens, starts full and refills continuously.
@@ -38,14 +39,14 @@ func compileTokenBucket(s Spec, r Rate) (algorithm, error) {
 	burst := cmp.Or(s.Burst, r.Count)
 	plain := s.Algorithm == "token_bucket" && len(s.Rates) == 1
 	if plain && burst < 0 {
-		return nil, fmt.Errorf("%w: %d is negative", ErrBurst, burst)
+		return nil, errtext.Errorf("%w: %d is negative", ErrBurst, burst)
 	}
 	if err := checkBurst(burst); err != nil {
 		return nil, err
 	}
 	b := newTokenBucket(r, burst)
 	if plain && b.memory() > 100*year {
-		return nil, fmt.Errorf("%w: %d tokens at %s take more than 100 years to fill; "+
+		return nil, errtext.Errorf("%w: %d tokens at %s take more than 100 years to fill; "+
 			"lower the burst or raise the rate", ErrBurst, burst, r)
 	}
 	return b, nil

@@ -12,7 +12,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
@@ -120,7 +119,7 @@ func (h *Handler) unknownLimitForCaller(ctx context.Context, name string) *probl
 // unknownLimit says why a name or a definition leads to no limit.
 func (h *Handler) unknownLimit(name string) *problem {
 	if _, err := h.node.Preview(name); errors.Is(err, jatah.ErrLimit) {
-		return badField("limit", "%s is not a valid limit: %s.", quote(name), limitspec.Verdict(err, name))
+		return badField("limit", "%s is not a valid limit: %s.", quote(name), errtext.Plain(err))
 	}
 	return unknownAmong(name, h.limitNames())
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // maxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.
@@ -24,12 +25,12 @@ var (
 // limits: jatah.CheckLimits also checks the chain of parents.
 func (s Spec) Validate() error {
 	if !limitNamePattern.MatchString(s.Name) {
-		return fmt.Errorf("%w: the name %.80q must be 1 to 64 characters out of letters, "+
-			"digits and _.-/: without spaces", ErrSpec, s.Name)
+		return nameError("the name %.80q must be 1 to 64 characters out of letters, "+
+			"digits and _.-/: without spaces", s.Name)
 	}
 	if isRate(s.Name) {
-		return fmt.Errorf("%w: the name %q reads as a rate; choose another name, "+
-			"or use this text in requests without defining it", ErrSpec, s.Name)
+		return nameError("the name %q reads as a rate; choose another name, "+
+			"or use this text in requests without defining it", s.Name)
 	}
 	return s.validateSettings()
 }
@@ -39,9 +40,16 @@ func isRate(text string) bool {
 	return err == nil
 }
 
-// errorf returns an error that wraps ErrSpec and names the limit.
+// nameError returns an error about a limit's name. It wraps ErrSpec.
+func nameError(format, name string) error {
+	problem := fmt.Sprintf(format, name)
+	return errtext.With(fmt.Errorf("%w: %s", ErrSpec, problem), problem)
+}
+
+// errorf returns an error that wraps ErrSpec and names the limit. Its plain text has only the reason.
 func (s *Spec) errorf(format string, args ...any) error {
-	return fmt.Errorf("%w %q: %w", ErrSpec, s.Name, fmt.Errorf(format, args...))
+	reason := errtext.Errorf(format, args...)
+	return errtext.With(fmt.Errorf("%w %q: %w", ErrSpec, s.Name, reason), errtext.Plain(reason))
 }
 
 // validateSettings is Validate for a limit of any name. Inline limits and throttles have names that no user can give.
@@ -59,7 +67,7 @@ func (s Spec) validateSettings() error {
 	plans := s.PlanSpecs()
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
 		if err := plans[name].validateOwn(); err != nil {
-			return fmt.Errorf("%w (in plan %q)", err, name)
+			return errtext.Errorf("%w (in plan %q)", err, name)
 		}
 		largest = max(largest, plans[name].Capacity())
 	}

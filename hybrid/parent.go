@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // ErrParent says that the parent of a limit was removed. Nothing passes under the limit until the parent is back.
@@ -75,10 +74,6 @@ func (e *Engine) specOf(name string) *Spec {
 // parents. spec finds a definition, or returns nil.
 func CheckParents(s *Spec, spec func(name string) *Spec) (depth int, err error) {
 	chain := []string{s.Name}
-	refuse := func(format string, args ...any) (int, error) {
-		problem := fmt.Sprintf("%q: %s", s.Name, fmt.Sprintf(format, args...))
-		return 0, errtext.With(fmt.Errorf("%w %s", ErrSpec, problem), problem)
-	}
 	path := func() string { return `"` + strings.Join(chain, `" under "`) + `"` }
 	for child := s; child.Parent != ""; depth++ {
 		name := child.Parent
@@ -87,15 +82,15 @@ func CheckParents(s *Spec, spec func(name string) *Spec) (depth int, err error) 
 		chain = append(chain, name)
 		switch {
 		case name == s.Name:
-			return refuse("its parents lead back to itself: %s", path())
+			return 0, s.errorf("its parents lead back to itself: %s", path())
 		case circle:
-			return refuse("its parents lead into a circle: %s", path())
+			return 0, s.errorf("its parents lead into a circle: %s", path())
 		case depth == MaxParents:
-			return refuse("it has more than %d parents: %s", MaxParents, path())
+			return 0, s.errorf("it has more than %d parents: %s", MaxParents, path())
 		case parent == nil:
-			return refuse("the parent %q of %q is not defined on this node; define it first", name, child.Name)
+			return 0, s.errorf("the parent %q of %q is not defined on this node; define it first", name, child.Name)
 		case parent.permits():
-			return refuse("the parent %q counts permits, not tokens", name)
+			return 0, s.errorf("the parent %q counts permits, not tokens", name)
 		}
 		child = parent
 	}

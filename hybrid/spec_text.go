@@ -95,7 +95,7 @@ func textError(text, option, problem string) error {
 	if option != "" {
 		problem = option + ": " + problem
 	}
-	return fmt.Errorf("%w %.80q: %s", ErrSpec, text, problem)
+	return errtext.With(fmt.Errorf("%w %.80q: %s", ErrSpec, text, problem), problem)
 }
 
 func tooManyError(text, option string, most int) error {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -201,7 +201,7 @@ func (l *loader) findLimit(name string, n decode.Node) (jatah.Limit, bool) {
 	if words.MeantAsDefinition(name) {
 		limit, err := jatah.ParseLimit(name)
 		if err != nil {
-			n.Report("%s", limitspec.Verdict(err, name))
+			n.Report("%s", errtext.Plain(err))
 			return jatah.Limit{}, false
 		}
 		if limit.Parent == "" || l.limitIndex(limit.Parent) >= 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/words"
@@ -108,7 +109,7 @@ func (l *loader) addCompactLimit(at place, text string) {
 		return
 	}
 	if err := limit.Validate(); err != nil {
-		l.problem(at, limitPath(name), "%s", limitspec.Verdict(err, name))
+		l.problem(at, limitPath(name), "%s", errtext.Plain(err))
 		return
 	}
 	l.addLimit(at, limit)
@@ -122,7 +123,7 @@ func (l *loader) checkParents() {
 			continue
 		}
 		child := l.limits[l.limitIndex(refused.Limit)]
-		text := limitspec.Verdict(err, child.Name)
+		text := errtext.Plain(refused.Err)
 		if _, known := l.limitAt[child.Parent]; !known {
 			text = fmt.Sprintf("no limit is named %q: %s", words.Shorten(child.Parent), l.suggestParent(child))
 		}
@@ -152,7 +153,7 @@ func (s *Sources) Blame(err error) error {
 			return err
 		}
 		at := s.limitAt[refused.Limit]
-		problems = append(problems, at.problem(limitPath(refused.Limit), limitspec.Verdict(refused.Err, refused.Limit)))
+		problems = append(problems, at.problem(limitPath(refused.Limit), errtext.Plain(refused.Err)))
 	}
 	return problems
 }

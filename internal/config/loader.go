@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -96,7 +97,7 @@ func (l *loader) setText(at place, path, value string) {
 		texts = words.List(value, ",")
 	}
 	if err := f.set(&l.settings, texts); err != nil {
-		l.problem(at, path, "%s", decode.Plain(err))
+		l.problem(at, path, "%s", errtext.Plain(err))
 		return
 	}
 	l.at[path] = at

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -182,7 +183,7 @@ func (n Node) decodeList(f *Field, target reflect.Value) {
 		return
 	}
 	if err := unmarshaler.UnmarshalList(texts); err != nil {
-		n.Report("%s", Plain(err))
+		n.Report("%s", errtext.Plain(err))
 	}
 }
 
@@ -213,7 +214,7 @@ func (n Node) decodeScalar(f *Field, target reflect.Value) {
 		return
 	}
 	if err := f.setScalar(target, n.Text); err != nil {
-		n.Report("%s", Plain(err))
+		n.Report("%s", errtext.Plain(err))
 	}
 }
 

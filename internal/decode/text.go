@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -133,19 +134,10 @@ func (f *Field) parseDuration(text string) (time.Duration, error) {
 func ParseDuration(text string, least time.Duration) (time.Duration, error) {
 	d, err := bucket.ParseDuration(text)
 	if err != nil {
-		return 0, errors.New(Plain(err))
+		return 0, errors.New(errtext.Plain(err))
 	}
 	if d < least {
 		return 0, fmt.Errorf("%s is too short: write %v or more", text, least)
 	}
 	return d, nil
-}
-
-// Plain returns an error's text without the prefixes of Go packages, which mean nothing to an operator.
-func Plain(err error) string {
-	text := err.Error()
-	for _, prefix := range []string{"jatah: ", "bucket: ", "clientip: ", "bad configuration: "} {
-		text = strings.TrimPrefix(text, prefix)
-	}
-	return text
 }

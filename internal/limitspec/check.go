@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -129,7 +130,7 @@ func (s *Spec) blame(n decode.Node, err error) {
 	if bareErr := bare.Limit().Validate(); bareErr != nil {
 		err = bareErr
 		if field := bare.fieldTooMany(n); field.Given() {
-			field.ReportName("%s", Verdict(err, s.Name))
+			field.ReportName("%s", errtext.Plain(err))
 			return
 		}
 	} else if s.blameAmounts(n, bare.Limit()) || s.blameCosts(n) {
@@ -138,7 +139,7 @@ func (s *Spec) blame(n decode.Node, err error) {
 	if list, _, inList := strings.Cut(n.Path, "["); inList { // the name says more than the index
 		n.Path = decode.Under(list, s.Name)
 	}
-	n.Report("%s", Verdict(err, s.Name))
+	n.Report("%s", errtext.Plain(err))
 }
 
 // fieldTooMany returns the last written field without which the limit would be valid, or an absent node.
@@ -161,7 +162,7 @@ func (s *Spec) fieldTooMany(n decode.Node) decode.Node {
 func (s *Spec) blameAmounts(n decode.Node, bare jatah.Limit) (found bool) {
 	try := func(at decode.Node, candidate jatah.Limit) {
 		if err := candidate.Validate(); err != nil {
-			at.ReportName("%s", Verdict(err, s.Name))
+			at.ReportName("%s", errtext.Plain(err))
 			found = true
 		}
 	}
@@ -196,7 +197,7 @@ func (s *Spec) blameCosts(n decode.Node) (found bool) {
 		cost := costs.Member(i)
 		candidate.Costs = map[string]int64{cost.Name(): s.Costs[cost.Name()]}
 		if err := candidate.Validate(); err != nil {
-			cost.Report("%s", Verdict(err, s.Name))
+			cost.Report("%s", errtext.Plain(err))
 			found = true
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"reflect"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -17,7 +17,7 @@ func ReadCompact(name, text string, problem func(field, text string)) jatah.Limi
 	options = append(options, words.Options(text, FieldNames(), problem)...)
 	for _, option := range options {
 		if err := spec.setOption(option); err != nil {
-			problem(option.Name, decode.Plain(err))
+			problem(option.Name, errtext.Plain(err))
 		}
 	}
 	return spec.Limit()

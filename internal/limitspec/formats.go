@@ -2,14 +2,12 @@ package limitspec
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -27,10 +25,7 @@ func checkTimezone(zone string) error {
 func validateAlone(limit jatah.Limit) error {
 	limit.Name = cmp.Or(limit.Name, "placeholder")
 	limit.Rate = jatah.PerDay(0) // a rate of 0 suits every calendar
-	if err := limit.Validate(); err != nil {
-		return errors.New(Verdict(err, limit.Name))
-	}
-	return nil
+	return limit.Validate()
 }
 
 // checkAlgorithm checks only the name. The algorithm's other fields may follow later.
@@ -43,13 +38,4 @@ func checkAlgorithm(name string) error {
 		return fmt.Errorf("%q is not an algorithm: did you mean %q?", words.Shorten(name), near)
 	}
 	return fmt.Errorf("%q is not an algorithm; there are %s", words.Shorten(name), strings.Join(known, ", "))
-}
-
-// Verdict returns the text of an error of Validate, without its prefixes and the limit's name.
-func Verdict(err error, name string) string {
-	text := decode.Plain(err)
-	if _, after, ok := strings.Cut(text, fmt.Sprintf("%q: ", name)); ok {
-		text = strings.TrimPrefix(after, "bucket: ")
-	}
-	return strings.TrimPrefix(text, "bad definition: ")
 }

@@ -39,11 +39,23 @@ func ParseProxies(list []string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
+// proxyError says what is wrong with an entry of the trusted proxies. It wraps ErrConfig.
+type proxyError struct{ reason string }
+
+func proxyErrorf(format string, args ...any) error {
+	return &proxyError{reason: "trusted proxy " + fmt.Sprintf(format, args...)}
+}
+
+func (e *proxyError) Error() string { return ErrConfig.Error() + ": " + e.reason }
+
+func (e *proxyError) Unwrap() error { return ErrConfig }
+
+// Plain returns the text for operators, without the name of the package.
+func (e *proxyError) Plain() string { return e.reason }
+
 func parseProxy(s string) (netip.Prefix, error) {
 	if strings.ContainsRune(s, '%') {
-		return netip.Prefix{},
-			fmt.Errorf("%w: trusted proxy %q: leave out the zone, because addresses are compared without it",
-				ErrConfig, s)
+		return netip.Prefix{}, proxyErrorf("%q: leave out the zone, because addresses are compared without it", s)
 	}
 	if a, err := netip.ParseAddr(s); err == nil {
 		a = a.Unmap()
@@ -51,8 +63,8 @@ func parseProxy(s string) (netip.Prefix, error) {
 	}
 	p, err := netip.ParsePrefix(s)
 	if err != nil {
-		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %q: want an address such as 192.0.2.1, "+
-			"a network such as 10.0.0.0/8, or loopback or private", ErrConfig, s)
+		return netip.Prefix{}, proxyErrorf("%q: want an address such as 192.0.2.1, "+
+			"a network such as 10.0.0.0/8, or loopback or private", s)
 	}
 	return checkProxy(p)
 }
@@ -60,19 +72,17 @@ func parseProxy(s string) (netip.Prefix, error) {
 // checkProxy brings a network to the form in which addresses are compared.
 func checkProxy(p netip.Prefix) (netip.Prefix, error) {
 	if !p.IsValid() {
-		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v: the prefix is not valid; "+
-			"ParseProxies makes valid ones", ErrConfig, p)
+		return netip.Prefix{}, proxyErrorf("%v: the prefix is not valid; ParseProxies makes valid ones", p)
 	}
 	if p.Addr().Is4In6() {
 		if p.Bits() < 96 {
-			return netip.Prefix{}, fmt.Errorf(
-				"%w: trusted proxy %v is neither IPv4 nor IPv6: list IPv4 and IPv6 networks separately", ErrConfig, p)
+			return netip.Prefix{}, proxyErrorf("%v is neither IPv4 nor IPv6: list IPv4 and IPv6 networks separately", p)
 		}
 		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
 	}
 	if p != p.Masked() { // the user may mean the address or the network
-		return netip.Prefix{}, fmt.Errorf("%w: trusted proxy %v: write %v for the network or %v for the address",
-			ErrConfig, p, p.Masked(), p.Addr())
+		return netip.Prefix{}, proxyErrorf("%v: write %v for the network or %v for the address",
+			p, p.Masked(), p.Addr())
 	}
 	return p, nil
 }
