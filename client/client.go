@@ -110,8 +110,8 @@ func baseOf(addr string) (base, shown string, err error) {
 	}
 	u, err := url.Parse(base)
 	if err != nil || !isBaseURL(u) {
-		return "", "", errtext.Errorf("%w: Addrs: %q is not the address of a node; write it as http://127.0.0.1:8080",
-			ErrConfig, addr)
+		return "", "", badField("Addrs",
+			fmt.Errorf("%q is not the address of a node; write it as http://127.0.0.1:8080", addr))
 	}
 	return strings.TrimRight(base, "/"), strings.TrimRight(u.Redacted(), "/"), nil
 }
@@ -284,4 +284,10 @@ func (c *Client) Ready(ctx context.Context) error {
 		c.moveOn(at)
 	}
 	return errors.Join(all...)
+}
+
+// badField returns the ErrConfig of one field. The plain text omits the field, because a program has its own name
+// for it.
+func badField(field string, reason error) error {
+	return errtext.With(fmt.Errorf("%w: %s: %w", ErrConfig, field, reason), reason.Error())
 }

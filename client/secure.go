@@ -41,7 +41,7 @@ func newCredential(cfg *Config) (*credential, error) {
 	case cfg.Token != "":
 		head, err := bearer(cfg.Token)
 		if err != nil {
-			return nil, errtext.Errorf("%w: Token %w", ErrConfig, err)
+			return nil, badField("Token", err)
 		}
 		return &credential{head: head}, nil
 	case cfg.TokenFile == "":
@@ -49,7 +49,7 @@ func newCredential(cfg *Config) (*credential, error) {
 	}
 	head, err := readToken(cfg.TokenFile)
 	if err != nil {
-		return nil, errtext.Errorf("%w: TokenFile: %w", ErrConfig, err)
+		return nil, badField("TokenFile", err)
 	}
 	return &credential{file: cfg.TokenFile, head: head, read: time.Now()}, nil
 }
@@ -115,11 +115,11 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 	if cfg.CAFile != "" {
 		data, err := os.ReadFile(cfg.CAFile)
 		if err != nil {
-			return nil, errtext.Errorf("%w: CAFile: %w", ErrConfig, err)
+			return nil, badField("CAFile", err)
 		}
 		t.RootCAs = x509.NewCertPool()
 		if !t.RootCAs.AppendCertsFromPEM(data) {
-			return nil, errtext.Errorf("%w: CAFile: %s has no certificate in PEM", ErrConfig, cfg.CAFile)
+			return nil, badField("CAFile", fmt.Errorf("%s has no certificate in PEM", cfg.CAFile))
 		}
 	}
 	if cfg.CertFile != "" || cfg.KeyFile != "" {
@@ -130,8 +130,8 @@ func transport(cfg *Config) (http.RoundTripper, error) {
 			}
 			return &pair, nil
 		}
-		if _, err := read(); err != nil {
-			return nil, errtext.Errorf("%w: %w", ErrConfig, err)
+		if _, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile); err != nil {
+			return nil, badField("CertFile and KeyFile", err)
 		}
 		// Each connection reads the files, so that certificates can be rotated.
 		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return read() }

@@ -154,7 +154,7 @@ func TestSettingsOfTokensAndCertificatesThatAreRefused(t *testing.T) {
 	path := tokenFile(t, "a b")
 	for want, cfg := range map[string]client.Config{
 		"both set":                               {Token: "x", TokenFile: "y"},
-		"Token is not a token":                   {Token: "x\ny"},
+		"Token: is not a token":                   {Token: "x\ny"},
 		"TokenFile: open /nowhere":               {TokenFile: "/nowhere"},
 		"TokenFile: the content of":              {TokenFile: path},
 		"larger than a token":                    {TokenFile: tokenFile(t, strings.Repeat("x", 5000))},
