@@ -55,12 +55,14 @@ func doctorCommand() *cobra.Command {
 func (f *doctorFlags) run(ctx context.Context, w io.Writer) error {
 	d, err := f.examine(ctx)
 	if err != nil {
-		return exitError{code: exitUsage, err: err}
+		return exitError{code: exitUnchecked, err: err}
 	}
-	if !f.asJSON {
+	if f.asJSON {
+		if err := json.NewEncoder(w).Encode(d); err != nil {
+			return exitError{code: exitUnchecked, err: err}
+		}
+	} else {
 		d.print(w)
-	} else if err := json.NewEncoder(w).Encode(d); err != nil {
-		return exitError{code: exitUsage, err: err}
 	}
 	if problems, _ := d.byLevel(); len(problems) > 0 {
 		return exitError{code: exitFailed}

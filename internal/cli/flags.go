@@ -54,10 +54,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 }
 
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
-	given := "--" + err.GetSpecifiedName()
-	if letters := err.GetSpecifiedShortnames(); letters != "" {
-		given = "-" + letters
-	}
+	given := spelling(cmd, err)
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, "--"+f.Name) })
 	hint := didYouMean(given, known)
@@ -66,6 +63,18 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 		hint = "; write -- before an argument that begins with a dash"
 	}
 	return usagef("there is no flag %s%s", given, hint)
+}
+
+// spelling returns an unknown flag as the user wrote it.
+func spelling(cmd *cobra.Command, err *pflag.NotExistError) string {
+	letters := err.GetSpecifiedShortnames()
+	switch {
+	case letters == "":
+		return "--" + err.GetSpecifiedName()
+	case cmd.Flags().Changed("help"): // pflag reads -http as -h and -ttp
+		return "-h" + letters
+	}
+	return "-" + letters
 }
 
 func invalidValue(err *pflag.InvalidValueError) error {

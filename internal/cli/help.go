@@ -17,18 +17,21 @@ func helpCommand() *cobra.Command {
 			parent, _, _ := cmd.Root().Find(args)
 			return commandNames(parent), cobra.ShellCompDirectiveNoFileComp
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			found, rest, err := cmd.Root().Find(args)
-			if err != nil {
-				return usageError{err}
-			}
-			if len(rest) > 0 && found.HasSubCommands() {
-				return unknownCommand(found, rest[0])
-			}
-			found.InitDefaultHelpFlag()
-			return found.Help()
-		},
+		RunE: showHelp,
 	}
+}
+
+// showHelp prints the help of the command that the arguments name, or that of the program.
+func showHelp(cmd *cobra.Command, args []string) error {
+	found, rest, err := cmd.Root().Find(args)
+	if err != nil {
+		return usageError{err}
+	}
+	if len(rest) > 0 && found.HasSubCommands() {
+		return unknownCommand(found, rest[0])
+	}
+	found.InitDefaultHelpFlag()
+	return found.Help()
 }
 
 func commandNames(parent *cobra.Command) (names []string) {

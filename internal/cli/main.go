@@ -17,9 +17,10 @@ import (
 
 // The exit codes.
 const (
-	exitFailed = 1
-	exitUsage  = 2
-	exitDenied = 3
+	exitFailed    = 1
+	exitUsage     = 2
+	exitUnchecked = 2 // doctor could not check anything
+	exitDenied    = 3
 )
 
 // usageError is a command line that cannot be understood.
@@ -122,7 +123,7 @@ func runRoot(cmd *cobra.Command, args []string) error {
 	}
 	switch args[0] {
 	case "-h", "-help", "--help":
-		return cmd.Help()
+		return showHelp(cmd, args[1:])
 	case "-version", "--version":
 		readVersion().print(cmd.OutOrStdout())
 		return nil
