@@ -10,22 +10,23 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// The tokens of a bucket refill in the order in which they were taken. A take knows when its tokens will have refilled,
-// and only the others come back in a refund. But a refund or a change of the rate moves that time.
-// So the record keeps marks of these events. Without them, tokens could come back that have refilled already.
-// A reset gives all tokens back, so it leaves a mark too, under every algorithm.
-
 // mark says that all tokens that were taken up to the time at have refilled at the time refilledAt.
+// The top of refund.go tells why refunds need marks. The fields show which event has left a mark:
+//
+//	a named refund in a bucket      stretch is 0
+//	an unnamed refund in a bucket   stretch is 1
+//	an unnamed refund in a window   used is set
+//	a change of the rate            stretch is the old rate divided by the new one
+//	a reset, under any algorithm    refilledAt is before at
 type mark struct {
 	at, refilledAt int64
-	until          int64 // from then on, those takes know themselves that they have refilled
+	until          int64 // the mark can go then, because those takes know themselves that they have refilled
 
-	// stretch is how many times longer a token needs to refill after the mark. It is 1 after a refund of unknown tokens.
-	// It is 0 after the refund of a known take, which leaves the tokens of all other takes in the bucket.
+	// stretch is how many times longer a token needs to refill after the mark.
+	// 0 is like 1, but also says that the tokens of all other takes are still in the bucket.
 	stretch float64
 
-	// used is only set after a refund of unknown tokens in a window. It has the tokens that stayed used, rate by rate.
-	// The earlier takes together get no more back.
+	// used has the tokens that stayed used in a window, rate by rate. The earlier takes together get no more back.
 	used []int64
 }
 
@@ -52,6 +53,7 @@ func (m mark) stretched(t int64) int64 {
 	return m.at + int64(min(float64(t-m.at)*m.stretch, math.MaxInt64/2))
 }
 
+// stretchedByAll is stretched for several marks, one after the other.
 func stretchedByAll(marks []mark, t int64) int64 {
 	for _, m := range marks {
 		t = m.stretched(t)
@@ -72,12 +74,12 @@ func endsAtFirstRate(marks []mark) bool {
 func isBucket(rule *bucket.Rule) bool { return rule.Linear() || rule.Interval() > 0 }
 
 // markReset notes that all tokens have come back now, although the takes expect that only at the time expected.
-// A take of the same instant counts as a later one.
 func (k *key) markReset(expected int64) {
 	k.addMark(resetMark(k.now, expected))
 }
 
 // resetMark returns a mark for which isReset is true. It concerns the takes before the time at.
+// A take of the same instant counts as a later one.
 func resetMark(at, until int64) mark { return mark{at: at - 1, refilledAt: at - 2, until: until} }
 
 // markConversion notes that the state has just changed from one rule to another.
@@ -100,13 +102,15 @@ func (k *key) markConversion(from, to *bucket.Rule, expected int64) {
 	}
 }
 
-// addMark notes an event. The new mark replaces those that say no more, so many refunds in a row need only one.
+// addMark notes an event. The new mark replaces the last ones if they are no stricter than itself.
+// So many refunds in a row need only one mark, and a reset replaces all marks.
 func (k *key) addMark(m mark) {
 	for len(k.marks) > 0 {
 		last := k.marks[len(k.marks)-1]
 		m.until = max(m.until, last.until)
-		saysMore := last.refilledAt+rounding < m.refilledAt || last.changesRate() || m.changesRate()
-		if saysMore && !m.isReset() {
+		lastIsStricter := last.refilledAt+rounding < m.refilledAt
+		keepsLast := lastIsStricter || last.changesRate() || m.changesRate()
+		if keepsLast && !m.isReset() {
 			break
 		}
 		m.stretch = max(m.stretch, last.stretch)
@@ -123,17 +127,9 @@ func (k *key) addMark(m mark) {
 
 // joinMarks makes one of the two neighbours that differ least. Some takes then get too little back, and none too much.
 func (k *key) joinMarks() {
-	gap := func(i int) int64 {
-		first, second := k.marks[i], k.marks[i+1]
-		loses := first.touchesAll() || second.touchesAll()
-		if loses && second.refilledAt > k.now {
-			return math.MaxInt64
-		}
-		return max(k.now, second.refilledAt) - max(k.now, first.refilledAt)
-	}
 	best := 0
 	for i := range len(k.marks) - 1 {
-		if gap(i) < gap(best) {
+		if k.joinCost(i) < k.joinCost(best) {
 			best = i
 		}
 	}
@@ -148,27 +144,44 @@ func (k *key) joinMarks() {
 	k.marks = slices.Delete(k.marks, best, best+1)
 }
 
-// markWindowRefund notes what a refund of unknown tokens has left in a window that ends at the time until.
+// joinCost rates what later refunds lose if mark i is joined with the next one. It is the refill time between the two.
+func (k *key) joinCost(i int) int64 {
+	first, second := k.marks[i], k.marks[i+1]
+	touchesAll := first.touchesAll() || second.touchesAll()
+	stillRefills := second.refilledAt > k.now
+	if touchesAll && stillRefills { // such a pair is the last choice
+		return math.MaxInt64
+	}
+	return max(k.now, second.refilledAt) - max(k.now, first.refilledAt)
+}
+
+// markWindowRefund notes what an unnamed refund has left in a window that ends at the time until.
 func (k *key) markWindowRefund(until int64) {
 	m := mark{at: k.now, refilledAt: k.now, until: until, used: k.policy.Rule.Used(k.state, k.now)}
 	for len(k.marks) > 0 {
 		last := k.marks[len(k.marks)-1]
 		m.until = max(m.until, last.until)
-		replacesLast := last.used != nil && slices.Equal(last.bound(slices.Clone(m.used)), m.used)
-		if !replacesLast {
+		if last.used == nil || last.caps(m.used) { // the last mark says something that the new one does not
 			break
 		}
-		k.marks = k.marks[:len(k.marks)-1] // the new mark says more
+		k.marks = k.marks[:len(k.marks)-1]
 	}
 	k.marks = append(k.marks, m)
-	if len(k.marks) > maxMarks { // only the first mark can be a reset
-		k.marks[1].bound(k.marks[2].used)
+	if len(k.marks) > maxMarks { // join the second mark with the third, because the first may be a reset
+		k.marks[1].capToUsed(k.marks[2].used)
 		k.marks = slices.Delete(k.marks, 1, 2)
 	}
 }
 
-// bound lowers the tokens of each rate to what the mark has left, and returns them.
-func (m mark) bound(tokens []int64) []int64 {
+// caps says that capToUsed would lower some of the tokens.
+func (m mark) caps(tokens []int64) bool {
+	capped := slices.Clone(tokens)
+	m.capToUsed(capped)
+	return !slices.Equal(capped, tokens)
+}
+
+// capToUsed lowers the tokens of each rate to m.used, in place.
+func (m mark) capToUsed(tokens []int64) {
 	for i := range tokens {
 		if len(m.used) == len(tokens) {
 			tokens[i] = min(tokens[i], m.used[i])
@@ -176,7 +189,6 @@ func (m mark) bound(tokens []int64) []int64 {
 			tokens[i] = min(tokens[i], slices.Min(m.used))
 		}
 	}
-	return tokens
 }
 
 // keepMarks drops the marks that are no longer needed. It says whether any are left.
@@ -188,7 +200,8 @@ func (k *key) keepMarks() bool {
 }
 
 // evictedMarks stands in for the marks of full keys that have given their room to new keys.
-// A key without a record is full. So a mark of a reset is true for each new record, and says all that the old ones did.
+// A key without a record is full, as after a reset. So each new record of the partition begins with the mark of a
+// reset, for as long as an evicted mark would have lasted.
 type evictedMarks struct {
 	evicting atomic.Bool
 	until    []int64 // by partition, under its lock
@@ -201,7 +214,8 @@ func (o *Owner) Evict(now int64, most int) (evicted int, due int64) {
 	return o.Store.Evict(now, most)
 }
 
-// handOverMarks says whether evictedMarks stands in for the marks of a full key. During Evict, it sees to that.
+// handOverMarks says whether evictedMarks stands in for the marks of a full key, so that its record can go.
+// During Evict, it first extends evictedMarks to cover them.
 func (k *key) handOverMarks() bool {
 	evicted := &k.owner.evictedMarks
 	until := k.marks[len(k.marks)-1].until
@@ -212,7 +226,7 @@ func (k *key) handOverMarks() bool {
 	return until <= evicted.until[partition]
 }
 
-// restoreMarks is for a key that is about to get a record.
+// restoreMarks gives a new record the mark that evictedMarks stands for.
 func (k *key) restoreMarks(partition int) {
 	if until := k.owner.evictedMarks.until[partition]; until > k.now && !k.policy.Permits {
 		k.markReset(until)

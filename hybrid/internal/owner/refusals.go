@@ -1,0 +1,29 @@
+package owner
+
+import "time"
+
+// A node repeats the owner's refusal without asking again. A refund can make that refusal wrong, so the nodes must be
+// told to forget it. The owner notes its refusals, so that a refund needs no such message if there were none lately.
+
+// LongestPause is the longest time for which a waiting request believes a refusal before it asks again.
+const LongestPause = time.Second
+
+// refusals says until when other nodes may repeat a refusal, by the highest bits of the key's hash.
+// Keys share the slots, so a refund may notify the nodes without need.
+type refusals [16]int64
+
+// trackRefusals notes that another node was refused. The answer to a refund then says how long that refusal may last.
+func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
+	if o.refusals == nil {
+		return
+	}
+	until := &o.refusals[r.Partition][r.Hash>>60] // four bits for 16 slots
+	switch {
+	case d.Status == Refused && r.From != o.cfg.Node.Process():
+		repeatedFor := int64(min(d.Wait, LongestPause))
+		margin := 2 * o.cfg.Tick
+		*until = max(*until, now+repeatedFor+margin)
+	case d.Status == OK && r.Op == Refund:
+		d.Wait = time.Duration(max(0, *until-now))
+	}
+}
