@@ -23,6 +23,9 @@ type contact struct {
 	usedAt    int64  // see sweep
 }
 
+// isLatest says that no newer message of the process has come.
+func (c *contact) isLatest(msg *message) bool { return msg.seq == c.last.seq }
+
 // keepContactTicks is how long an unused contact stays at least.
 const keepContactTicks = 300
 
@@ -129,6 +132,7 @@ func (m *Member) ask(p Peer) {
 func (m *Member) answer(c *contact) {
 	msg := m.describe(kindAnswer)
 	msg.echo = c.last.clock
+	// The lease counts from the echo. So the echo must be of a question that register has noted.
 	if msg.coordinates && c.renewalClock == msg.echo {
 		msg.lease = m.grant(c.Entry)
 	}
@@ -210,11 +214,10 @@ func (m *Member) hear(c *contact, msg *message) (news bool) {
 		m.follow(c, msg)
 	}
 	if msg.kind == kindQuestion {
-		mayEarnLease := sameCluster && fresh && msg.seq == c.last.seq
+		mayEarnLease := sameCluster && fresh && c.isLatest(msg)
 		if mayEarnLease && m.leadership != nil {
-			if hasNews := m.register(c); hasNews {
-				news = true
-			}
+			changesPlans := m.register(c)
+			news = news || changesPlans
 		}
 		m.answer(c)
 	}
@@ -248,10 +251,13 @@ func (m *Member) follow(c *contact, msg *message) {
 		m.term, m.lead = msg.term, msg.lead
 	}
 	fromCoordinator := msg.coordinates && msg.term == m.term
-	if fromCoordinator && msg.kind == kindAnswer && msg.echo >= m.beganAt {
+	answersThisIncarnation := msg.kind == kindAnswer && msg.echo >= m.beganAt
+	if fromCoordinator && answersThisIncarnation {
 		m.answeredAt = max(m.answeredAt, msg.echo)
-		// The member is in the coordinator's table. If it is in the one before too, it was not removed in between.
-		if msg.lease > 0 && m.known.has(m.self) && m.known.Version+1 >= msg.version {
+		// A lease shows that the member is in the coordinator's table. The member's own table may be one version
+		// older. If it were older still, a table in between could have removed the member.
+		neverRemoved := m.known.has(m.self) && m.known.Version+1 >= msg.version
+		if msg.lease > 0 && neverRemoved {
 			m.extend(msg.echo + min(msg.lease, m.ttl))
 		}
 	}
@@ -259,7 +265,7 @@ func (m *Member) follow(c *contact, msg *message) {
 	sameTable := t != nil && t.Version == msg.version
 	// A member with a lease believes only the coordinator. A member without one may not reach the coordinator.
 	believed := fromCoordinator || m.now >= m.leaseEnd
-	if msg.adopted && sameTable && msg.seq == c.last.seq && believed {
+	if msg.adopted && sameTable && c.isLatest(msg) && believed {
 		m.status.Adopted, m.status.HandedOff = true, msg.handedOff
 	}
 }

@@ -17,7 +17,7 @@ type leadership struct {
 	electedAt   int64 // when the term began
 	inheritedAt int64 // no lease of a former coordinator counts from a later moment
 	confirmedAt int64 // a majority of the voters took this member for the coordinator then, or later
-	askedAt     int64 // for the last confirmation
+	askedAt     int64 // when it last asked for a confirmation
 
 	proposed  *Table  // the last proposal
 	published *state  // the last state that the members were told of
@@ -52,7 +52,7 @@ func (m *Member) coordinates() bool {
 	return m.lead == m.self.Peer && m.known.index == m.voter.agreed.index
 }
 
-// register notes a question that may earn a lease. It reports whether the question changes what can be planned.
+// register notes that c asks for a lease. It reports news for the coordinator: c was late, or c is a new joiner.
 func (m *Member) register(c *contact) bool {
 	l := m.leadership
 	wasLate := !m.onTime(c)
@@ -70,7 +70,7 @@ func (m *Member) onTime(c *contact) bool { return m.since(c.renewedAt) <= m.tick
 // grant returns the length of a lease for e, or zero.
 func (m *Member) grant(e Entry) int64 {
 	l := m.leadership
-	if m.known.onlyVoter(m.self) {
+	if m.known.onlyVoter(m.self) { // it is the majority, so it confirms itself
 		l.confirmedAt, m.voter.confirmedLeaderAt = m.now, m.now
 	}
 	// A proposal may be agreed at any moment, so a member that it removes must not get a longer lease.
@@ -85,14 +85,7 @@ func (m *Member) grant(e Entry) int64 {
 // coordinate publishes news and proposes one change. It reports whether that change is agreed already.
 func (m *Member) coordinate() bool {
 	l, st := m.leadership, m.known
-	own := m.contact(m.self.Peer)
-	own.Entry = m.self
-	own.last = m.describe(kindQuestion)
-	m.register(own)
-	if lease := m.grant(m.self); lease > 0 {
-		m.extend(m.now + lease)
-	}
-	m.answeredAt = l.confirmedAt
+	m.renewOwnLease()
 	if l.published == nil || l.published.Version != st.Version {
 		l.changedAt = m.now
 	}
@@ -102,13 +95,27 @@ func (m *Member) coordinate() bool {
 	})
 	r := m.review()
 	m.publish(r)
-	// A coordinator that is cut off takes all for silent. Its proposal could be agreed after the cut.
+	// To a coordinator that is cut off, all members seem silent. It must not propose to remove them, because that
+	// proposal could be agreed when the network heals.
 	cutOff := m.since(l.confirmedAt) > 4*m.tick
 	if m.voter.busy() || m.status.Left || cutOff {
 		return false
 	}
 	m.propose(r)
 	return m.known != st
+}
+
+// renewOwnLease lets the coordinator ask and answer itself, as if it were any other member.
+func (m *Member) renewOwnLease() {
+	own := m.contact(m.self.Peer)
+	own.Entry = m.self
+	own.last = m.describe(kindQuestion)
+	m.register(own)
+	lease := m.grant(m.self)
+	if lease > 0 {
+		m.extend(m.now + lease)
+	}
+	m.answeredAt = m.leadership.confirmedAt
 }
 
 // removalsDue says that the last review has found members that must leave the table.
@@ -154,8 +161,8 @@ func (m *Member) review() review {
 	return r
 }
 
-// gatherLeaves says whether the leaves are due, if some member wants to leave. Members that are stopped together leave
-// in one table. Otherwise each would first get the keys of the others.
+// gatherLeaves says whether it is time to mark the members that want to leave. It waits for leaveWait, so that members
+// that are stopped together leave in one table. Otherwise each would first get the keys of the others.
 func (m *Member) gatherLeaves(wanted bool) (due bool) {
 	l := m.leadership
 	if !wanted {
@@ -163,9 +170,9 @@ func (m *Member) gatherLeaves(wanted bool) (due bool) {
 		return false
 	}
 	l.leaveSeen = cmp.Or(l.leaveSeen, m.now)
-	bothHaveAll := len(m.known.Members) <= 2
-	beatIsLate := m.beat > leaveWait
-	return bothHaveAll || beatIsLate || m.since(l.leaveSeen) >= leaveWait
+	eachHasAllKeys := len(m.known.Members) <= 2 // as the owner or as the backup
+	beatIsTooSlow := m.beat > leaveWait         // the next review would come too late
+	return eachHasAllKeys || beatIsTooSlow || m.since(l.leaveSeen) >= leaveWait
 }
 
 // expired says that the lease of c is over, and that c had the time to ask for another one.
@@ -179,17 +186,18 @@ func (m *Member) expired(c *contact) bool {
 // publish tells all members of a new state or coordinator, and of a change of Adopted or HandedOff.
 func (m *Member) publish(r review) {
 	l, st := m.leadership, m.known
-	known := m.status.Adopted && m.status.HandedOff == r.handedOff
-	news := r.adopted && !known
-	if news {
+	statusIsCurrent := m.status.Adopted && m.status.HandedOff == r.handedOff
+	newStatus := r.adopted && !statusIsCurrent
+	newState := l.published != st
+	if newStatus {
 		m.status.Adopted, m.status.HandedOff = true, r.handedOff
 	}
-	if !news && l.published == st {
+	if !newStatus && !newState {
 		return
 	}
 	receivers := slices.Concat(st.Members, l.joiners)
 	for _, e := range st.Before {
-		if l.published != st && !st.has(e) {
+		if newState && !st.has(e) { // a member that was removed must hear of it
 			receivers = append(receivers, e)
 		}
 	}

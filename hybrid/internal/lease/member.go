@@ -99,11 +99,19 @@ type membership struct {
 // New returns a Member without a cluster.
 func New(cfg Config, now int64) *Member {
 	tick := int64(max(cfg.Tick, 100*time.Millisecond))
+	ttl := 5 * tick
 	m := &Member{
-		cfg: cfg, beat: tick / 4, tick: tick, ttl: 5 * tick, expiry: 5*tick + 5*tick/100,
+		cfg:        cfg,
+		wire:       new(codec),
+		tick:       tick,
+		beat:       tick / 4,
+		ttl:        ttl,
+		expiry:     ttl + ttl/100, // clocks may differ in speed by 1%
 		foundAfter: max(int64(1500*time.Millisecond), tick),
-		wire:       new(codec), now: origin, offset: origin - now,
-		view: View{Grace: -1}, contacts: make(map[Peer]*contact),
+		now:        origin,
+		offset:     origin - now,
+		view:       View{Grace: -1},
+		contacts:   make(map[Peer]*contact),
 		membership: membership{self: newEntry(cfg.Self, 0), beganAt: origin, clusterSeenAt: origin},
 	}
 	m.rng = rand.New(rand.NewPCG(cfg.Self.Process, m.self.id))
@@ -156,7 +164,9 @@ func (m *Member) SetView(now int64, v View) {
 	m.view = v
 	m.findOutsiders()
 	for _, p := range v.Peers {
-		if i, ok := slices.BinarySearchFunc(old, p, order); !ok || old[i] != p {
+		i, found := slices.BinarySearchFunc(old, p, order)
+		isNew := !found || old[i] != p
+		if isNew {
 			m.ask(p)
 		}
 	}
@@ -213,7 +223,8 @@ func (m *Member) since(t int64) int64 { return m.now - t }
 // due says whether a period is over. Half a beat may be missing, or jitter would add a whole one.
 func (m *Member) due(last, period int64) bool { return m.since(last) >= period-m.beat/2 }
 
-// react draws the conclusions from an event. Without news a coordinator need not look at its members.
+// react runs after each event. With news, a coordinator looks at its members, and again after each change that is
+// agreed at once. A process that leaves checks whether it may stop.
 func (m *Member) react(news bool) {
 	for news && m.coordinates() {
 		news = m.coordinate()
@@ -278,7 +289,9 @@ func (m *Member) findOutsiders() {
 		return
 	}
 	for _, p := range m.view.Peers {
-		if i, ok := search(m.known.Members, p.Name); !ok || m.known.Members[i].Peer != p {
+		i, found := search(m.known.Members, p.Name)
+		isMember := found && m.known.Members[i].Peer == p
+		if !isMember {
 			m.outsiders = append(m.outsiders, p)
 		}
 	}

@@ -30,7 +30,7 @@ type voter struct {
 	countdown int  // beats until the next campaign
 	idle      int  // beats since it last heard a coordinator
 	campaigns int  // elections in which it has stood since then
-	yields    bool // it leaves this campaign to a rival
+	yields    bool // it has given its pre-vote to a rival with a lower id, and ignores its own pre-votes
 
 	// The latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
 	confirmedLeaderAt int64
@@ -95,7 +95,7 @@ func (m *Member) drive(call func()) {
 func (m *Member) handle(rd raft.Ready) {
 	v := m.voter
 	v.term = max(v.term, rd.HardState.GetTerm())
-	if rd.SoftState != nil {
+	if rd.SoftState != nil { // the leader or this voter's role has changed
 		m.leadership = nil
 		if rd.RaftState == raft.StateCandidate {
 			v.campaigns++
@@ -123,11 +123,12 @@ func (m *Member) handle(rd raft.Ready) {
 			v.ReportSnapshot(msg.GetTo(), raft.SnapshotFailure)
 		}
 	}
+	justElected := rd.SoftState != nil && rd.RaftState == raft.StateLeader
 	if l := m.leadership; l != nil {
 		for _, read := range rd.ReadStates {
 			l.confirmedAt = max(l.confirmedAt, decodeTime(read.RequestCtx))
 		}
-	} else if rd.SoftState != nil && rd.RaftState == raft.StateLeader {
+	} else if justElected {
 		m.becomeLeader(v.term)
 	}
 }
@@ -214,7 +215,7 @@ func (v *voter) recipient(id uint64) (Entry, bool) {
 }
 
 // step gives the library a message of another voter.
-// There is no news if the state is the same, and this member is a coordinator with a recent confirmation.
+// It reports news if the state has changed, or if this member was not a coordinator with a recent confirmation.
 func (m *Member) step(from Entry, body []byte) (news bool) {
 	msg := new(raftpb.Message)
 	if err := proto.Unmarshal(body, msg); err != nil {
@@ -230,28 +231,34 @@ func (m *Member) step(from Entry, body []byte) (news bool) {
 		if m.voter == nil {
 			m.startVoter(nil)
 		}
-		v := m.voter
-		v.lastSender = from
-		switch msg.GetType() {
-		case raftpb.MsgPreVoteResp:
-			if v.yields && !msg.GetReject() {
-				return
-			}
-		case raftpb.MsgVoteResp:
-			v.confirmedLeaderAt = max(v.confirmedLeaderAt, m.now-decodeTime(msg.GetContext()))
-		case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap:
-			if msg.GetTerm() >= v.term {
-				v.idle, v.campaigns = 0, 0
-				m.resetElection()
-			}
-			if msg.GetTerm() > m.term {
-				m.term = msg.GetTerm()
-				m.lead = from.Peer
-			}
-		}
-		_ = v.Step(msg) // it refuses answers of former voters
+		m.voter.lastSender = from
+		m.stepVoter(from, msg)
 	})
 	return m.known != known || !confirmed
+}
+
+// stepVoter notes what a message means for leases and for the election timer, and passes it on. Call it inside drive.
+func (m *Member) stepVoter(from Entry, msg *raftpb.Message) {
+	v := m.voter
+	switch msg.GetType() {
+	case raftpb.MsgPreVoteResp:
+		if v.yields && !msg.GetReject() {
+			return
+		}
+	case raftpb.MsgVoteResp:
+		confirmedAgo := decodeTime(msg.GetContext()) // see post
+		v.confirmedLeaderAt = max(v.confirmedLeaderAt, m.now-confirmedAgo)
+	case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap: // only a coordinator sends these
+		if msg.GetTerm() >= v.term {
+			v.idle, v.campaigns = 0, 0
+			m.resetElection()
+		}
+		if msg.GetTerm() > m.term {
+			m.term = msg.GetTerm()
+			m.lead = from.Peer
+		}
+	}
+	_ = v.Step(msg) // it refuses answers of former voters
 }
 
 // resetElection restarts the election timer. Failed elections make it longer, so that a slow network can finish one.
@@ -287,7 +294,8 @@ func (m *Member) tickVoter() {
 		v.countdown--
 		if v.countdown <= 0 && m.known.votes(m.self) {
 			// A campaign begins with a pre-vote that disturbs nobody, so the first ones are repeated soon.
-			v.countdown = 2 + m.rng.IntN(3) + min(v.idle/10, 2*electionBeats)
+			backoff := min(v.idle/10, 2*electionBeats)
+			v.countdown = 2 + m.rng.IntN(3) + backoff
 			v.yields = false
 			m.drive(func() { _ = v.Campaign() })
 		}

@@ -153,14 +153,20 @@ func (w *codec) entry(e *Entry) {
 // delta spells an entry out only if it is not among the members. Otherwise its place there stands for it.
 func (w *codec) delta(entries *[]Entry, members []Entry) {
 	list(w, entries, func(e *Entry) {
-		place := 0
+		place := 0 // counts from 1; 0: the entry follows in full
 		if i, ok := search(members, e.Name); ok && members[i] == *e {
 			place = i + 1
 		}
 		numbers(w, &place)
 		if place == 0 {
 			w.entry(e)
-		} else if w.reading && w.require(place > 0 && place <= len(members)) {
+			return
+		}
+		if !w.reading {
+			return
+		}
+		valid := w.require(place > 0 && place <= len(members))
+		if valid {
 			*e = members[place-1]
 		}
 	})
