@@ -170,7 +170,7 @@ func TestRecordsFollowTheirOwner(t *testing.T) {
 	c.has("c", 100, "z", true)
 	c.has("a", 100, "z", false)
 	c.has("b", 0, "", false)
-	if c.largest > bulk*packet {
+	if c.largest > batch*packet {
 		t.Errorf("a message has %d bytes, a packet %d", c.largest, packet)
 	}
 }

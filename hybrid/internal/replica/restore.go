@@ -9,6 +9,9 @@ import (
 
 // A copy from a state file never mixes with a node's backups. The node sends it to the owner of its partition.
 // The owner merges it after the hand-offs, when it has the whole history to compare.
+//
+// The first fragment of a copy is empty, and only asks whether the owner wants it. Then one fragment follows the other.
+// After any failure the sender begins again. The owner queues a complete copy like one from its own file.
 
 // KindCopy is the first field of a message for Store.ReceiveCopy.
 const KindCopy = 'O'
@@ -29,7 +32,7 @@ type restored struct {
 	wanted    bool // the owner has accepted the previous fragment
 	refused   bool // the owner has no room
 	delivered bool // the owner has all fragments
-	resent    bool // a former owner has got it
+	resent    bool // it was delivered before, to a former owner
 	idleTicks int  // since it was delivered
 }
 
@@ -62,7 +65,8 @@ func (s *Store) dropCopies(p *Partition, drop func(*restored) bool) {
 // redirectCopies restarts the sending of copies under a new table, except for those that the same owner has got.
 func (p *Partition) redirectCopies(owner Member) {
 	for i, r := range p.restored {
-		if !r.delivered || owner != p.owner {
+		ownerHasIt := r.delivered && owner == p.owner
+		if !ownerHasIt {
 			p.restored[i] = &restored{Copy: r.Copy, resent: r.resent || r.delivered}
 		}
 	}
@@ -220,10 +224,11 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 	defer s.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	id := arrival{from, p.id}
 	if offset > 0 {
-		c.records = s.arriving[arrival{from, p.id}]
+		c.records = s.arriving[id]
 	}
-	delete(s.arriving, arrival{from, p.id})
+	delete(s.arriving, id)
 	isOwner := p.table == table && p.owned
 	inOrder := offset == uint64(len(c.records))
 	switch {
@@ -237,7 +242,7 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 	c.records = append(c.records, fragment...)
 	s.movedAt = now
 	if uint64(len(c.records)) < size {
-		s.arriving[arrival{from, p.id}] = c.records
+		s.arriving[id] = c.records
 		return []byte(taken)
 	}
 	if err := c.check(); err != nil {
@@ -258,7 +263,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 	if r != nil {
 		s.merge(p, now, &r.Copy)
 	}
-	p.mu.Unlock()
+	p.mu.Unlock() // s.mu must be taken first
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -290,8 +295,12 @@ func (s *Store) nextCopy(p *Partition, now int64) *restored {
 	return p.restored[0]
 }
 
-// merge takes in the records of a copy. If one side has seen a record of the other, then that side knows what has
-// become of the key: its own record counts, and no record means that the key is gone.
+// merge takes in the records of a copy. A side whose history includes a record of the other side has seen that record,
+// and knows what has become of the key since. So there are three cases:
+//
+//   - This node has seen the record of the copy: that record is skipped.
+//   - The copy has seen the record here: the copy's record replaces it. If the copy has none, the key is gone.
+//   - Neither has seen the other's record: the two are merged.
 func (s *Store) merge(p *Partition, now int64, c *Copy) {
 	s.cfg.Contents.Flush(p)
 	s.takeDeletions(p, c)
@@ -314,8 +323,9 @@ func (s *Store) merge(p *Partition, now int64, c *Copy) {
 		}
 		s.put(p, now, r, &scratch)
 	})
-	for k := range outdated {
-		p.Put(&Record{Table: k.table, Key: k.key, Updated: 1, Expires: now + copyLag, Data: []byte(Tombstone)}, true)
+	for gone := range outdated { // a tombstone removes the key at the backup too
+		r := Record{Table: gone.table, Key: gone.key, Updated: 1, Expires: now + copyLag, Data: []byte(Tombstone)}
+		p.Put(&r, true)
 	}
 	p.history = p.history.with(c.history...)
 }

@@ -56,8 +56,9 @@ type role struct {
 	former  string // this member may still decide
 	waiting bool   // the newest records have not arrived
 
+	// A node that is not the owner may have to hand its records off.
 	handing bool  // the owner may lack records that are here
-	newest  bool  // and no member has newer ones
+	newest  bool  // no member has newer records than those here
 	late    bool  // see lateHandOff
 	since   int64 // the start of the waiting or the handing
 
@@ -185,8 +186,8 @@ func (s *Store) takeOver(p *Partition, now int64, c *Change) {
 
 // update opens or closes the partition after a change of its role, and queues what it has to send.
 func (p *Partition) update() {
-	merged := p.open || !p.awaitsCopy()
-	p.open = p.owned && p.handedOver() && merged
+	waitsForCopy := !p.open && p.awaitsCopy() // a copy that comes later does not close the partition again
+	p.open = p.owned && p.handedOver() && !waitsForCopy
 	if p.owned {
 		p.current = !p.waiting
 	}
@@ -242,17 +243,17 @@ func (s *Store) Open(now int64, table TableID, adopted, handedOff bool, settle i
 	return n
 }
 
-// gotAll takes in that a member has sent all its records of a partition.
+// gotAll notes that a member has sent all its records of a partition. newest, lostAt and h are the sender's values.
 func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h history) {
 	if p.merges() {
 		h = p.history.with(h...)
 	}
 	p.history = h
 	s.Arrivals.Add(1)
-	p.toldAll = p.toldAll && !p.owned
-	if lostAt < p.lostAt {
-		p.lostAt, p.toldAll = lostAt, false
+	if p.owned || lostAt < p.lostAt { // this node's own receiver needs the new history, or the new lostAt
+		p.toldAll = false
 	}
+	p.lostAt = min(p.lostAt, lostAt)
 	if !p.owned {
 		p.current = true
 		return
@@ -260,7 +261,9 @@ func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h h
 	if from == p.former {
 		p.former = ""
 	}
-	p.waiting = p.waiting && !newest
+	if newest {
+		p.waiting = false
+	}
 	p.update()
 	s.HandOffsIn.Add(1)
 	s.cfg.Wake()
@@ -293,14 +296,7 @@ func (s *Store) Tick(now int64) {
 
 // sendAllTo begins anew with a member that has none of the records. The zero Member stands for nobody.
 func (s *Store) sendAllTo(p *Partition, m Member) {
-	if old := p.to; old != nil {
-		old.queue = slices.DeleteFunc(old.queue, func(q *Partition) bool { return q == p })
-		old.users--
-		if old.users == 0 {
-			s.streams = slices.DeleteFunc(s.streams, func(t *stream) bool { return t == old })
-		}
-	}
-	p.to = nil
+	s.leaveStream(p)
 	p.queued = false
 	p.flight = nil
 	p.toldAll = false
@@ -313,6 +309,25 @@ func (s *Store) sendAllTo(p *Partition, m Member) {
 		s.confirm(p, len(p.waiters))
 		return
 	}
+	s.joinStream(p, m)
+}
+
+// leaveStream takes a partition out of its stream. The stream ends with its last partition.
+func (s *Store) leaveStream(p *Partition) {
+	old := p.to
+	if old == nil {
+		return
+	}
+	p.to = nil
+	old.queue = slices.DeleteFunc(old.queue, func(q *Partition) bool { return q == p })
+	old.users--
+	if old.users == 0 {
+		s.streams = slices.DeleteFunc(s.streams, func(t *stream) bool { return t == old })
+	}
+}
+
+// joinStream adds a partition to the stream to a member, and ends any pause of that stream.
+func (s *Store) joinStream(p *Partition, m Member) {
 	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m })
 	if i < 0 {
 		i = len(s.streams)

@@ -200,6 +200,7 @@ func (s *Store) EvictSome(now, before int64, maxRecords, calls int) {
 // partition, and the tick must not wait for that.
 const maxCostly = 1000
 
+// sweep drops the records that have expired by the time before, in the next few partitions. It returns as Evict does.
 func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted int, due int64) {
 	due = math.MaxInt64
 	costly := 0
@@ -232,8 +233,8 @@ func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted in
 func (s *Store) Drop(now int64, table string, since int64) {
 	s.each(func(p *Partition) {
 		ownedBefore := p.owned && p.since < since
-		follows := p.backup && p.current
-		if ownedBefore || follows {
+		waitsForOwner := p.backup && p.current
+		if ownedBefore || waitsForOwner {
 			return
 		}
 		if p.owned {

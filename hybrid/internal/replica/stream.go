@@ -10,12 +10,12 @@ import (
 const (
 	// window is how many packets may be on their way to one member. Those of several nodes fit into a socket buffer.
 	window = 16
-	// bulk is how many packets a message may have if nobody waits for it. They share one reply.
-	bulk = 4
+	// batch is how many packets a message may have if nobody waits for it. They share one reply.
+	batch = 4
 	// A whole partition of bulkFrom bytes or more goes in large messages. Packets would need too many round trips.
 	bulkFrom   = 8 << 10
 	bulkBytes  = 256 << 10
-	bulkWindow = 2
+	bulkWindow = 2 // how many of them may be on their way to one member
 )
 
 // stream sends the records of some partitions to one member.
@@ -24,10 +24,10 @@ type stream struct {
 	users    int          // partitions
 	queue    []*Partition // those that have something to send
 	inFlight int          // packets, at most
-	bulks    int          // of these, the large ones
+	bulks    int          // large messages on their way: see bulkFrom
 	busyAt   int64        // since when the member owes an answer; 0: it owes none
-	pause    int64        // after the last failure
-	resumeAt int64
+	pause    int64        // the backoff; it grows with each failure in a row
+	resumeAt int64        // nothing is sent before
 }
 
 // flight is one message on its way.
@@ -142,17 +142,19 @@ func (s *Store) Flush(now int64) (next int64) {
 func (s *Store) pack(t *stream, now int64) *flight {
 	f := &flight{stream: t, table: s.table, packets: 1}
 	size := s.cfg.MaxMessage()
-	if t.inFlight+bulk <= window && !slices.ContainsFunc(t.queue, (*Partition).urgent) {
-		f.packets = bulk // each packet has a header
-		size = bulk * size * 15 / 16
+	batchFits := t.inFlight+batch <= window
+	if batchFits && !slices.ContainsFunc(t.queue, (*Partition).urgent) {
+		f.packets = batch
+		size = batch * size * 15 / 16 // the rest is for the header of each packet
 	}
 	f.encoder = newEncoder(now, size)
 	writeHeader(&f.encoder.Writer, Kind, now, s.table)
 	for len(t.queue) > 0 && !f.encoder.full() {
-		i := max(0, slices.IndexFunc(t.queue, (*Partition).urgent))
+		i := max(0, slices.IndexFunc(t.queue, (*Partition).urgent)) // without an urgent one, the first
 		p := t.queue[i]
 		if len(f.sections) == 0 && t.bulks < bulkWindow && p.bulky() {
-			f.bulk, f.encoder.room = true, bulkBytes
+			f.bulk = true
+			f.encoder.room = bulkBytes
 			t.bulks++
 		}
 		t.queue = slices.Delete(t.queue, i, i+1)
@@ -193,6 +195,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 		sec.drops++
 	}
 	var written []waiter
+	// write adds a record unless it was written for a waiter already. It returns false if the record does not fit.
 	write := func(r *Record) bool {
 		twice := slices.ContainsFunc(written, func(w waiter) bool { return w.key == r.Key && w.table == r.Table })
 		return twice || e.record(r)
@@ -248,20 +251,24 @@ func (s *Store) finish(f *flight, ok bool) {
 	}
 	t.inFlight -= f.packets
 	if ok {
-		t.pause, t.busyAt = 0, now
-	} else if now >= t.resumeAt {
+		t.pause = 0
+		t.busyAt = now
+	} else if now >= t.resumeAt { // messages that fail together count as one failure
 		t.pause = min(t.pause+t.pause/4+int64(time.Millisecond), s.cfg.Tick)
 		t.resumeAt = now + t.pause
 		s.cfg.Wake()
 	}
 	for _, sec := range f.sections {
-		if sec.p.flight == f {
-			if ok && !sec.refused && sec.p.handing {
-				s.movedAt = now
-			}
-			sec.last = sec.last && f.table == s.table
-			s.finishSection(sec, ok)
+		if sec.p.flight != f { // the partition has begun anew: see sendAllTo
+			continue
 		}
+		if ok && !sec.refused && sec.p.handing {
+			s.movedAt = now
+		}
+		if f.table != s.table { // the receiver must hear again under the new table that it has all
+			sec.last = false
+		}
+		s.finishSection(sec, ok)
 	}
 	s.mu.Unlock()
 	s.Flush(now)
@@ -272,14 +279,15 @@ func (s *Store) finishSection(sec section, ok bool) {
 	p := sec.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.Sent(ok && !sec.refused)
+	stored := ok && !sec.refused
+	p.Sent(stored)
 	p.flight = nil
 	if ok {
 		s.confirm(p, sec.waiters)
 		p.refused = sec.refused
 		p.drops = p.drops[sec.drops:]
 	}
-	if ok && sec.last && !sec.refused {
+	if stored && sec.last {
 		p.toldAll, p.whole = true, false
 	}
 	switch {
