@@ -91,7 +91,7 @@ func (k *key) report(r *Request) *grant {
 		k.grants = append(k.grants, grant{holder: r.From, id: c.ID, used: c.Counted})
 	}
 	g := &k.grants[i]
-	used := max(0, c.Used-g.used)
+	used := max(0, c.Used-g.used) // the counters are totals, so a report may come twice or late
 	g.recounted += max(0, c.Counted-g.used)
 	k.changed = k.changed || g.rest() > 0
 	if g.state == writtenOff { // the whole rest was charged, so the part that the holder has not used comes back
@@ -114,14 +114,16 @@ func (k *key) report(r *Request) *grant {
 
 // answerCredit fills up the credit of the node that asks.
 func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
-	if k.outstanding() > 0 && k.available() < 0 && d.Status == OK {
-		k.recallAll() // a charge has used the tokens behind the credit
+	overcommitted := k.outstanding() > 0 && k.available() < 0 // a charge has used the tokens behind the credit
+	if overcommitted && d.Status == OK {
+		k.recallAll()
 	}
 	if g == nil {
 		return
 	}
 	if d.Status == OK && k.mayGrant(g, r) {
-		if target := min(r.Credit.Want, k.mostCredit(g)); target >= r.N {
+		target := min(r.Credit.Want, k.mostCredit(g))
+		if target >= r.N { // less would not serve one request of this cost
 			g.granted += max(0, target-g.outstanding())
 		}
 	}
@@ -141,8 +143,10 @@ func (k *key) mayGrant(g *grant, r *Request) bool {
 // mostCredit is a node's part of the available tokens. It is at most what refills in a second, because a node that
 // dies takes its credit along. So a limit of 1000 a day gives none.
 func (k *key) mostCredit(g *grant) int64 {
-	part := (k.available() - k.kept + g.outstanding()) / int64(len(k.grants)+1)
-	most := min(MaxCredit, part, int64(k.policy.Rule.PerSecond()+1e-9))
+	free := k.available() - k.kept + g.outstanding()
+	part := free / int64(len(k.grants)+1)                // one part stays with the owner
+	perSecond := int64(k.policy.Rule.PerSecond() + 1e-9) // a rounding error must not cost a token
+	most := min(MaxCredit, part, perSecond)
 	if k.kept > 0 && most <= k.policy.Allowance(k.owner.cfg.Near.Nodes()) {
 		return 0 // standing credit does as much, without reports of its own
 	}
@@ -152,7 +156,8 @@ func (k *key) mostCredit(g *grant) int64 {
 // recallAll asks for the credit of all nodes, and says whether an answer may still come in time.
 func (k *key) recallAll() (coming bool) {
 	for i := range k.grants {
-		coming = k.recall(&k.grants[i]) || coming
+		inTime := k.recall(&k.grants[i])
+		coming = coming || inTime
 	}
 	return coming
 }
@@ -165,9 +170,9 @@ func (k *key) recall(g *grant) (coming bool) {
 	}
 	wait := k.owner.cfg.RecallWait
 	if g.state == held {
-		// Without noCreditUntil, busy nodes would have the tokens again before the waiting request comes back.
 		g.state = recalled
 		g.recalledAt = k.now
+		// Without noCreditUntil, busy nodes would have the tokens again before the waiting request comes back.
 		k.noCreditUntil = k.now + wait
 		k.changed = true
 	}
@@ -192,14 +197,18 @@ func (k *key) awaitsCredit() (coming bool) {
 	refillsSteadily := k.policy.Interval > 0
 	mayKeep := small && overloaded && refillsSteadily
 	for i := range k.grants {
-		if g := &k.grants[i]; !mayKeep || g.holder == cfg.Node.Process() {
-			coming = k.recall(g) || coming
+		g := &k.grants[i]
+		if mayKeep && g.holder != cfg.Node.Process() {
+			continue
 		}
+		inTime := k.recall(g)
+		coming = coming || inTime
 	}
 	return coming
 }
 
-// refuse returns how long n tokens must be waited for. Credit that is still out is taken to be spent now.
+// refuse notes an overload for awaitsCredit, and returns how long n tokens must be waited for.
+// Credit that is still out counts as spent now.
 func (k *key) refuse(n int64) time.Duration {
 	rule, cfg := k.policy.Rule, &k.owner.cfg
 	if n > rule.Limit() {

@@ -12,6 +12,12 @@ import (
 // Two records of one key meet when a removed owner comes back, when a hand-off is late, or when state files are read.
 // Each record has a version vector: one entry for each of the last owners that changed it.
 // The vectors tell whether one record is an older copy of the other, or what each has counted that the other has not.
+//
+// For example, owner A counts 5 tokens, and B takes over with that record. A is cut off and counts 2 more, and B counts
+// 3. The vectors are {A: 7} and {A: 5, B: 3}. If B's record is newer, it stays, and gets the 2 that only A knows.
+//
+// Two records are related if their vectors have an owner in common. A vector has a bound, and a node alone writes none.
+// So entries may be missing, and then the vectors do not tell everything: see the end of addUse.
 
 // version is what one owner has done to a record. See replica.Partition.Write.
 type version struct {
@@ -75,7 +81,8 @@ func (k *key) fullyComparable(other *key) bool {
 	return k.hasAllVersions() && !slices.ContainsFunc(k.versions, other.mayHaveDropped)
 }
 
-// aheadOf returns the entries in which k is ahead of other, and their tokens. related says that both have one origin.
+// aheadOf returns the entries in which k is ahead of other, and the tokens that only k has counted in them.
+// spent is negative if k has more refunds than takes there.
 func (k *key) aheadOf(other *key) (ahead []version, spent int64, related bool) {
 	for _, v := range k.versions {
 		var known version
@@ -86,7 +93,7 @@ func (k *key) aheadOf(other *key) (ahead []version, spent int64, related bool) {
 		}
 		if v.serial > known.serial {
 			ahead = append(ahead, v)
-			spent = spent + v.spent - known.spent
+			spent += v.spent - known.spent
 		}
 	}
 	return ahead, spent, related
@@ -114,10 +121,10 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	defer k.free()
 	defer other.free()
 	k.record, other.record = *newer, *older
-	if !k.decode(nil) {
+	if ok := k.decode(nil); !ok {
 		return older
 	}
-	if !other.decode(k.policy) {
+	if ok := other.decode(k.policy); !ok {
 		return newer
 	}
 	if k.resetAt > older.Updated { // a reset has undone all that the older record knows
@@ -127,11 +134,12 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if related && len(ahead) == 0 { // the older record is a copy of an earlier state
 		return newer
 	}
-	if own, _, _ := k.aheadOf(other); related && len(own) == 0 {
+	own, _, _ := k.aheadOf(other)
+	if related && len(own) == 0 {
 		return older // it only looks older, because ages are not exact
 	}
 	other.convert(k.policy)
-	if k.missedReset(other) {
+	if k.missedReset(other) { // the state after the reset counts, plus what k has spent since
 		k.state, other.state = other.state, k.state // two keys of the pool must never share the memory of a state
 		k.state = k.policy.Rule.Add(k.state, other.state, k.now, k.spentSince(other))
 		k.resetAt = other.resetAt
@@ -175,6 +183,7 @@ func (k *key) spentSince(other *key) (spent int64) {
 // addUse adds the use that only other knows. updated is the time of other's last change.
 func (k *key) addUse(other *key, updated int64) {
 	ahead, spent, related := other.aheadOf(k)
+	// Refunds that found no use in k were meant for the use in other.
 	if related {
 		spent -= k.passSurplus(other, updated, spent)
 	} else {

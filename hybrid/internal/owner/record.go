@@ -34,7 +34,7 @@ const (
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
 
-// lengths are the numbers of versions, marks and grants. One varint holds them as its digits, with mixed bases.
+// lengths are the numbers of versions, marks and grants. They are packed into one varint, which is mostly one byte.
 type lengths struct{ versions, marks, grants int64 }
 
 const versionBase, markBase = maxVersions + 1, maxMarks + 1
@@ -137,7 +137,8 @@ func (g *grant) encode(b []byte, now int64) []byte {
 	return b
 }
 
-// decode unpacks k.record, and parses its policy unless that equals likely. A damaged record counts as none.
+// decode unpacks k.record. likely is the policy that the record probably has, which saves parsing it. It may be nil.
+// A damaged record counts as none.
 func (k *key) decode(likely *Policy) (ok bool) {
 	in := headReader{rest: k.record.Data, updated: k.record.Updated}
 	k.now = max(k.now, in.updated) // another goroutine may have read the clock later, and got the lock earlier

@@ -42,6 +42,7 @@ func (k *key) unseen(r *Request) int64 {
 }
 
 // spentAt returns the time as of which the last n tokens of a request's uses count.
+// The node tells when its uses will have refilled, so they count from one refill time before that.
 func (k *key) spentAt(r *Request, n int64) int64 {
 	refill := min(float64(n)*float64(r.Policy.Interval), float64(longestRefill))
 	return min(k.now, r.Uses.Sent, r.Uses.RefilledAt-int64(refill))
@@ -64,14 +65,8 @@ func (k *key) countUses(r *Request) {
 	if inOrder && rule.Reset(k.state, at) == 0 {
 		k.noteFull(k.record.Expires, at)
 	}
-	// While the key was full, its refill went unused. The part of that time after the uses pays for them.
-	// The record knows only the last such time. So for very late uses, all time before it counts as unused too.
-	idle := max(0, k.fullAt-at)
-	if k.now-at <= maxIdle {
-		idle = min(idle, k.idle)
-	}
-	var used time.Duration
-	k.state, used = rule.ChargeLate(k.state, at, n, time.Duration(idle))
+	var used time.Duration // of the idle time
+	k.state, used = rule.ChargeLate(k.state, at, n, k.idleSince(at))
 	// What is left of the idle time counts as its earliest part. So no later report can use the same refill again.
 	k.fullAt -= int64(used)
 	k.idle = max(0, k.idle-int64(used))
@@ -82,6 +77,18 @@ func (k *key) countUses(r *Request) {
 	k.record.Expires = max(k.record.Expires, k.now+1)
 	k.receipts = slices.DeleteFunc(k.receipts, func(x receipt) bool { return x.holder == r.From })
 	k.receipts = append(k.receipts, receipt{holder: r.From, account: r.Uses.Account, total: r.Uses.Total, at: k.now})
+}
+
+// idleSince returns for how long the key has been full since a time. A full key loses its refill. If the owner had
+// known of the uses in time, that refill would have paid for them, so it does now.
+func (k *key) idleSince(at int64) time.Duration {
+	idle := max(0, k.fullAt-at)
+	// The record knows only the last idle time. So for very late uses, all time before it counts as idle too.
+	veryLate := k.now-at > maxIdle
+	if !veryLate {
+		idle = min(idle, k.idle)
+	}
+	return time.Duration(idle)
 }
 
 // noteFull notes that the key was full between two times, and is used again at the second one.
@@ -175,8 +182,9 @@ type survey struct {
 
 type recordName struct{ table, key string }
 
-// Survey completes the list of near keys after a restart. It returns true when it has used up its budget, which is
-// a number of records. It returns false when it is done, or waits for a partition or a holder.
+// Survey looks through the records after a restart of the list of near keys, and lists those that belong there.
+// It returns true when it has used up its budget, which is a number of records.
+// It returns false when it is done, or waits for a partition or a holder.
 // Call it from one goroutine at a time, and send the list's recalls afterwards.
 func (o *Owner) Survey(now int64, budget int) (more bool) {
 	list, s := o.cfg.Near, &o.survey
@@ -192,8 +200,8 @@ func (o *Owner) Survey(now int64, budget int) (more bool) {
 		if budget <= 0 {
 			return true
 		}
-		looked, done := o.surveyPartition(now, table, s.next, step)
-		if !done {
+		looked, ok := o.surveyPartition(now, table, s.next, step)
+		if !ok {
 			return false
 		}
 		budget -= looked
@@ -206,7 +214,8 @@ func (o *Owner) Survey(now int64, budget int) (more bool) {
 }
 
 // surveyPartition looks at step records at most, and leaves the others in survey.rest.
-func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, step int) (looked int, done bool) {
+// ok is false if the survey must wait: for the member table, for the partition to open, or for a holder's uses.
+func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, step int) (looked int, ok bool) {
 	p, decides := o.Store.Lock(partition, now)
 	defer p.Unlock()
 	owned, known := p.OwnedUnder(table)
@@ -217,8 +226,8 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, ste
 	if !decides || o.cfg.Near.Await(now, o.survey.start, partition) {
 		return 0, false
 	}
-	o.Flush(p) // a cell may keep back too little by now
-	if o.cfg.Near.Nodes() == 1 {
+	o.Flush(p)                   // a cell may keep back too little by now
+	if o.cfg.Near.Nodes() == 1 { // nobody can hold standing credit
 		o.survey.rest = nil
 		return 0, true
 	}
@@ -248,8 +257,10 @@ func (o *Owner) surveyRecords(now int64, p *replica.Partition, step int) (looked
 		})
 	}
 	var r replica.Record
-	for ; looked < step && len(s.rest) > 0; s.rest = s.rest[1:] {
-		if p.Get(s.rest[0].table, s.rest[0].key, &r) {
+	for looked < step && len(s.rest) > 0 {
+		name := s.rest[0]
+		s.rest = s.rest[1:]
+		if found := p.Get(name.table, name.key, &r); found {
 			look(&r)
 		} else {
 			looked++
