@@ -255,7 +255,7 @@ func (e *Engine) placesPrivately(limit string) bool {
 	return e.alone() && e.cfg.Ring.Seed == 0 && limit != ThrottleLimit
 }
 
-// privatePartition uses the lowest bits of a hash, because keytable needs the others.
+// privatePartition scales the lowest 16 bits of a hash to the number of partitions. keytable needs the other bits.
 func (e *Engine) privatePartition(hash uint64) int {
 	return int(uint64(uint16(hash)) * uint64(e.cfg.Ring.Partitions) >> 16)
 }
@@ -286,7 +286,8 @@ func (e *Engine) Leave() {
 func (e *Engine) Left() bool {
 	now := e.Now()
 	if e.members.Left() {
-		if first := e.closedAt.CompareAndSwap(0, now); first {
+		first := e.closedAt.CompareAndSwap(0, now)
+		if first {
 			e.returnCredit()
 			e.payDebts(now)
 		}

@@ -44,8 +44,10 @@ func (tooManyInline) Plain() string {
 // inlineLimits are the limits that requests bring along. The name of such a limit is its definition.
 // Forgetting one loses nothing, because each record names its own rule.
 type inlineLimits struct {
-	recent *xsync.Map[string, *recentLimit] // by each spelling
-	// A forgotten limit lives on while a caller, credit, a debt or a permit still points to it.
+	// recent has the limits by the text of the request. Several texts may mean the same limit.
+	recent *xsync.Map[string, *recentLimit]
+	// alive has the limits by name.
+	// A forgotten limit lives on while a caller, credit, a debt or a permit points to it.
 	alive   *xsync.Map[string, weak.Pointer[Limit]]
 	mu      sync.Mutex // one change of the maps at a time
 	bytes   int64      // that recent keeps in memory, at most
@@ -60,7 +62,7 @@ type recentLimit struct {
 }
 
 func (r *recentLimit) use() *Limit {
-	if r.idle.Load() {
+	if r.idle.Load() { // a store in each request would make the cores fight for the cache line
 		r.idle.Store(false)
 	}
 	return r.limit

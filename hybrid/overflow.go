@@ -110,7 +110,7 @@ func (o *overflowState) resumeSearches() {
 	o.dryRun.retryAt.Store(0)
 }
 
-// search is the state of the searches for room of one kind of keys.
+// search paces the searches for room. Enforced limits have one, and limits in dry run have another.
 type search struct {
 	retryAt atomic.Int64 // a search was in vain, and nobody searches again before this time
 }
@@ -161,7 +161,8 @@ func (e *Engine) makeRoom(s *search, store func() bool) bool {
 	}
 	o.evicting.Lock()
 	defer o.evicting.Unlock()
-	// Callers without the lock may take the room first. So a search is in vain only if it follows a failure.
+	// Another caller may have made room meanwhile, so store comes first.
+	// Callers without the lock may take the room that a search has made, so the loop tries again.
 	for range maxSearches {
 		if store() {
 			return true
@@ -265,7 +266,8 @@ func (e *Engine) logDroppedDryRuns(now int64) {
 // logOverflow logs that new keys find no room, and that they do again.
 func (e *Engine) logOverflow(now int64) {
 	o := &e.overflow
-	switch last := o.lastAt.Load(); {
+	last := o.lastAt.Load()
+	switch {
 	case last == 0:
 	case now-last >= overflowEndsAfter && !e.budget.Tight():
 		o.lastAt.Store(0)

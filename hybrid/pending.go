@@ -30,7 +30,8 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	if r.def.Split || e.members.Available(r.to, now) {
 		r.report(now)
 		s := r.copyToSend(then)
-		if e.asks.Start(&s.ask, now) {
+		started := e.asks.Start(&s.ask, now)
+		if started {
 			r.countIn(&e.stats.asks)
 			return s
 		}
@@ -91,7 +92,7 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 		return r
 	case <-ctx.Done():
 	}
-	if !s.claimEnd() {
+	if first := s.claimEnd(); !first { // the result is on its way
 		return <-s.done
 	}
 	s.limit.e.stats.canceled.Add(1)
@@ -120,21 +121,27 @@ func (s *sentRequest) deliver(r *request) { s.done <- r }
 func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	e := s.limit.e
 	s.learn(d, s.ask.Sent, now)
-	if s.worthRepeating(d.Status) && e.asks.Again(&s.ask, now) {
-		return
+	if s.worthRepeating(d.Status) {
+		if repeated := e.asks.Again(&s.ask, now); repeated {
+			return
+		}
 	}
-	if !s.claimEnd() {
+	if first := s.claimEnd(); !first {
 		s.correctLate(d, now)
 		return
 	}
 	r := &s.request
 	r.answer = *d
 	r.sent, r.at = s.ask.Sent, s.ask.Decided
+	onCredit := false
+	if d.Status == owner.Refused { // another answer may have brought credit meanwhile
+		onCredit = r.takeGranted(now)
+	}
 	switch {
+	case onCredit:
 	case d.Status == owner.Retry || d.Status == owner.Unknown:
 		r.countIn(&e.stats.timedOut)
 		r.fallBack(now)
-	case d.Status == owner.Refused && r.takeGranted(now): // another answer has brought credit meanwhile
 	default:
 		r.conclude(now)
 		if !r.background {
@@ -158,7 +165,10 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 // TimedOut lets the fallback decide, although the owner may still carry the request out. Package ask calls it.
 func (s *sentRequest) TimedOut(now int64) {
 	needsAnswer := s.background && !s.repeatable() // a debt must not be paid twice
-	if needsAnswer || !s.claimEnd() {
+	if needsAnswer {
+		return
+	}
+	if first := s.claimEnd(); !first {
 		return
 	}
 	r := s.request // Answered may read the original meanwhile
@@ -177,8 +187,11 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 	mayBeCounted := d.Status == owner.OK || d.Status == owner.Unknown
 	switch {
 	case s.Op == owner.Take && d.Status == owner.OK:
-		if s.def.spec.Fallback == FallbackShare && e.fallback.Cancel(&next, false, now) {
-			return // the fallback has let the request in, and now the owner has counted it
+		if s.def.spec.Fallback == FallbackShare {
+			// If the fallback has let the request in, then the owner's count is right, and only the debt must go.
+			if wasInDebt := e.fallback.Cancel(&next, false, now); wasInDebt {
+				return
+			}
 		}
 		next.Op = owner.Refund
 		next.At = s.ask.Decided

@@ -42,7 +42,7 @@ type Permit struct {
 
 	// Under heldPermits.mu.
 	ends   int64
-	listed bool // false: an owner has not been asked for it yet, or has refused it in a dry run
+	listed bool // it was given. It is false while the owner is asked, and if only a dry run has let it pass.
 }
 
 // ID names the permit in the whole cluster: 128 random bits and the node that gave it.
@@ -104,7 +104,8 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 		return p, r, false
 	}
 	r.Bound = bound
-	if added := e.withRoom(func() bool { return e.permits.add(e.budget, p) }); !added {
+	added := e.withRoom(func() bool { return e.permits.add(e.budget, p) })
+	if !added {
 		r.fail(ErrOverflow)
 		return p, r, false
 	}
@@ -143,11 +144,13 @@ func (p *Permit) tellOwner() {
 	}
 }
 
-// permitRequest is request.init for permits.
+// permitRequest is request.init for permits. The request's N is the time to live, in ns.
+// The result is false if the request has its result already.
 func (l *Limit) permitRequest(key, id string, op owner.Op, ttl time.Duration) (*request, bool) {
 	r := new(request)
 	ok := r.init(l, key, op, 0)
-	switch s := &r.def.spec; {
+	s := &r.def.spec
+	switch {
 	case !r.def.Permits:
 		r.result.Err = fmt.Errorf("%w: %q", ErrNotConcurrency, s.Name)
 	case ttl < 0 || ttl > s.TTL:

@@ -17,7 +17,7 @@ import (
 type heldPermits struct {
 	mu       sync.Mutex
 	byNumber map[uint64]*Permit
-	byKey    map[limitKey]int64 // counts the listed ones
+	byKey    map[limitKey]int64 // counts the permits for which Permit.listed is set
 	due      int64              // no permit ends before
 	table    int64              // members.Routes.Since at the last tick
 }
@@ -102,7 +102,8 @@ func (h *heldPermits) end(b *budget.Budget, permit uint64) { h.update(b, permit,
 func (h *heldPermits) update(b *budget.Budget, permit uint64, now, life int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch p := h.byNumber[permit]; {
+	p := h.byNumber[permit]
+	switch {
 	case p == nil:
 	case life <= 0:
 		h.remove(b, p)
@@ -111,7 +112,8 @@ func (h *heldPermits) update(b *budget.Budget, permit uint64, now, life int64) {
 	}
 }
 
-// look returns for how long the permit of a request still lives here. A release ends it.
+// look returns for how long the permit of a request still lives here. If the request is a Release, look also forgets
+// the permit.
 func (h *heldPermits) look(b *budget.Budget, r *request, now int64) (left time.Duration, listed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -199,7 +201,7 @@ func (e *Engine) tickPermits(now int64) {
 		}
 		return p.ends <= now
 	})
-	h.mu.Lock()
+	h.mu.Lock()                                                                          // for Permit.ends
 	slices.SortFunc(tell, func(a, b *Permit) int { return cmp.Compare(a.ends, b.ends) }) // so that seeded runs repeat
 	h.mu.Unlock()
 	for _, p := range tell {

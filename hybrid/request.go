@@ -128,9 +128,13 @@ func (r *request) start(now int64, then func(*request)) *sentRequest {
 	if r.Op == owner.Take && !here {
 		r.noteAsk(busyElsewhere, now)
 	}
-	for {
+	for { // a second pass is for the shared key, if the key itself finds no room
+		decided := false
+		if here {
+			decided = r.decideHere(now)
+		}
 		switch {
-		case here && r.decideHere(now):
+		case decided:
 			if r.Op == owner.Take && r.answer.Status == owner.Refused {
 				r.noteAsk(busyHere, now)
 			}
@@ -185,7 +189,8 @@ func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *credi
 	if l.def.Load().Transient {
 		return nil
 	}
-	if uses := l.e.credit.Use(hash, now, busy); uses != busy {
+	uses := l.e.credit.Use(hash, now, busy)
+	if uses != busy {
 		return nil
 	}
 	return l.e.credit.Add(&l.credit, key, now)
@@ -265,7 +270,8 @@ func (r *request) takeGranted(now int64) bool {
 	return ok
 }
 
-// learn takes in what an answer says of the key, even if the answer is late.
+// learn passes an answer to all parts that keep something of the key: standing credit, granted credit and the fallback.
+// A late answer is passed on too.
 func (r *request) learn(d *owner.Decision, sent, now int64) {
 	e := r.limit.e
 	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so an earlier refusal is no longer true
@@ -350,7 +356,7 @@ func (r *request) overflow(now int64) (moved bool) {
 	}
 	e.stats.overflowed[choice].Add(1)
 	e.overflow.lastAt.Store(now)
-	r.answer.Status = owner.Retry
+	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
 	switch choice {
 	case OverflowShared:
 		r.moveToSharedKey()

@@ -125,8 +125,9 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		}
 	}
 	ask.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
+		stale := now-sent > int64(e.cfg.AskTimeout)+e.members.Patience()
 		switch {
-		case now-sent > int64(e.cfg.AskTimeout)+e.members.Patience():
+		case stale:
 			// The request has hung in a cut or a pause. Its node asks again if it still wants an answer.
 			e.stats.stale.Add(1)
 		case r.Op == owner.Run:
@@ -155,7 +156,8 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (confi
 		return false
 	}
 	confirm = r.Policy.Confirmed()
-	if confirm && e.owner.Store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout) { // the backup is silent
+	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout)
+	if backupIsSilent {
 		confirm = false
 		plainPeek := r.Op == owner.Peek && r.Credit.ID == 0
 		if r.Policy.NeedsBackup && !plainPeek {
@@ -169,13 +171,14 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (confi
 			break
 		}
 	}
-	if r.Op == owner.Refund && d.Status == owner.OK {
+	if r.Op == owner.Refund && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
 		e.serveForget(r)
 	}
 	if confirm && concernsBackup(r, d) {
 		return true
 	}
-	if r.Op == owner.Release && d.Status == owner.OK && r.Policy.Confirmed() {
+	unconfirmedRelease := r.Op == owner.Release && d.Status == owner.OK && r.Policy.Confirmed()
+	if unconfirmedRelease {
 		e.releaseAgain(*r, now)
 	}
 	return false

@@ -77,7 +77,7 @@ func readOptions(text string) (s Spec, err error) {
 		}
 	}
 	switch {
-	case err != nil:
+	case err != nil: // report has set it
 		return s, err
 	case len(s.rates()) == 0 && !s.permits():
 		return s, textError(text, "", "the rate is missing: begin with it, as in 100/min,burst=20")

@@ -48,7 +48,7 @@ type All struct {
 	parts   []part
 	order   []*part // by hash, so that two take-alls do not each hold a key that the other needs
 	links   []link
-	missing atomic.Int32 // results that the present step still waits for
+	missing atomic.Int32 // results that the present step still waits for: see arrived
 	state   atomic.Int32
 	done    chan struct{}
 	pending Pending
@@ -98,8 +98,8 @@ func (e *Engine) BeginAll(takes []Take) *All {
 	for i, t := range takes {
 		x.addChain(i, t, index)
 	}
-	if x.lostParent(takes) {
-		return e.BeginAll(takes) // the child may have got another parent before
+	if x.lostParent(takes) { // the child may have another parent by now, so begin again
+		return e.BeginAll(takes)
 	}
 	for i := range x.parts {
 		x.order = append(x.order, &x.parts[i])
@@ -131,7 +131,7 @@ const keyLockBits = 6
 
 // each calls f for the locks whose bits are set, always in the same order.
 func (l *keyLocks) each(set uint64, f func(*sync.Mutex)) {
-	for ; set != 0; set &= set - 1 {
+	for ; set != 0; set &= set - 1 { // this clears the lowest bit
 		f(&l[bits.TrailingZeros64(set)])
 	}
 }
@@ -194,7 +194,7 @@ func (p *part) addCost(l *Limit, key string, t *Take) {
 		if p.result.Err != nil {
 			return
 		}
-		cost += min(p.N, math.MaxInt64-cost)
+		cost += min(p.N, math.MaxInt64-cost) // the sum so far, without overflow
 	}
 	if t.Purpose == Refundable {
 		p.purpose = Refundable
@@ -239,7 +239,8 @@ func (p *part) hasGrant() bool {
 // precheck describes each part by what this node knows, and takes nothing. It decides the parts that would refuse.
 func (x *All) precheck(now int64) {
 	for i := range x.parts {
-		switch p := &x.parts[i]; {
+		p := &x.parts[i]
+		switch {
 		case p.decided || p.covered:
 		case p.here():
 			p.checkHere(now)
@@ -276,7 +277,8 @@ func (p *part) checkLastRefusal(now int64) {
 	p.decided = p.result.RetryAfter > 0
 }
 
-// run starts a request of the present step. The last result to arrive calls next.
+// run starts a request of the present step, and passes it to result when it is decided. waits says that this is still
+// to come. next is the step that follows: see arrived.
 func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 	x.missing.Add(1)
 	then := func(r *request) {
@@ -294,7 +296,8 @@ func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 	return false
 }
 
-// arrived is called for each request of a step, and once more when all have been started.
+// arrived is called for each request of a step, and once more when all have been started. run counts only the requests.
+// So missing falls below 0 in the last of these calls, whichever that is, and that call begins the next step.
 func (x *All) arrived(next func()) {
 	if x.missing.Add(-1) < 0 {
 		x.missing.Store(0)
@@ -312,13 +315,14 @@ func (x *All) take(pick func(*part) bool, next func()) {
 			continue
 		}
 		r := p.request
-		if waits := x.run(&r, p.took, next); !waits && p.refused() {
+		waits := x.run(&r, p.took, next)
+		if !waits && p.refused() {
 			return
 		}
 	}
 }
 
-// took takes in the result of the part's take.
+// took stores the result of the part's take.
 func (p *part) took(r *request) {
 	p.request = *r
 	p.result.Shared = r.shared

@@ -99,7 +99,7 @@ func (c *Client) Start(a *Ask, now int64) bool {
 		a.deadline += c.cfg.Timeout // for the way to the backup
 	}
 	c.mu.Lock()
-	if !c.enqueue(a, now) {
+	if waits := c.enqueue(a, now); !waits {
 		c.mu.Unlock()
 		return false
 	}
@@ -165,8 +165,8 @@ func (c *Client) mayWaitFor(a *Ask, to *members.Peer, now int64) bool {
 	return a.To != nil || c.cfg.Members.Available(to, now)
 }
 
-// enqueue puts an ask into the lane of its present owner, if that one is available.
-// It returns false if the ask must end.
+// enqueue puts an ask into the lane of its present owner. If no owner is available, only an ask with Until goes on
+// waiting, for another attempt. The result is false if the ask must end.
 func (c *Client) enqueue(a *Ask, now int64) bool {
 	to := cmp.Or(a.To, c.owner(a))
 	id := laneID{to: to, class: a.Class, ordered: a.Ordered, heard: a.Heard && !a.Ordered}
@@ -200,12 +200,12 @@ func (c *Client) Poll(now int64) (next int64) {
 			a.deadline = max(a.deadline, now+c.cfg.Timeout)
 			a.prolonged = true
 		}
-		if c.keepsWaiting(a, now) {
+		if waits := c.keepsWaiting(a, now); waits {
 			next = min(next, a.deadline, cmp.Or(a.retryAt, next))
 			i++
 			continue
 		}
-		c.remove(a)
+		c.remove(a) // another ask takes the place i
 		if a.inFlight {
 			a.lane.overdue++
 			inFlight = append(inFlight, a)
@@ -216,7 +216,8 @@ func (c *Client) Poll(now int64) (next int64) {
 	}
 	calls, dead := c.pollLanes(now)
 	// Each Poll looks at all asks, so there are fewer polls when there are many asks.
-	next = max(next, now+min(pollEvery, int64(len(c.waiting))*int64(time.Microsecond)))
+	leastPause := min(pollEvery, int64(len(c.waiting))*int64(time.Microsecond))
+	next = max(next, now+leastPause)
 	if len(c.waiting) == 0 {
 		next = 0
 	}

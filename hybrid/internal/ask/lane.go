@@ -32,7 +32,8 @@ const (
 const (
 	// window is how many asks of a lane may be on their way. Those of several nodes fit into a socket buffer.
 	window = 256
-	// While eagerCalls are on their way, asks gather until an answer comes, a packet is full, or gatherFor is over.
+	// eagerCalls is how many calls of a lane leave at once. Further asks gather, as in Nagle's algorithm: until an
+	// answer comes, a packet is full, or gatherFor is over.
 	eagerCalls = 2
 	fullPacket = 28 // about how many asks fill a packet
 	gatherFor  = int64(2 * time.Millisecond)
@@ -55,7 +56,7 @@ type lane struct {
 	sentAt, answeredAt int64
 }
 
-// busy says that an ask is part of a backlog. For new keys a shorter line counts as one.
+// busy says that an ask is part of a backlog. For a new key, a shorter queue already counts as a backlog.
 func (l *lane) busy(a *Ask) bool {
 	n := l.inFlight - l.overdue + len(l.queue)
 	if a.Heard {
@@ -188,6 +189,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 
 func (c *Client) send(calls []*call) {
 	for _, x := range calls {
+		// A call that was sent and has no reply may have been counted. A call that was never sent is safe to repeat.
 		done := func(reply []byte, _ error) { c.finish(x, reply, owner.Unknown) }
 		if err := c.cfg.Send(x.lane.to, x.msg.Bytes(), done); err != nil {
 			c.finish(x, nil, owner.Retry)

@@ -19,6 +19,9 @@ const (
 )
 
 // Entry is one busy key. It is safe for concurrent use.
+//
+// Each granted token is credit, used, or returned: granted = Left() + used() + returned. A spend changes only word,
+// so that it needs no lock. The used tokens are computed from the rest.
 type Entry struct {
 	Key     string
 	short   [24]byte                     // holds a short Key, which saves Find a cache miss
@@ -39,7 +42,7 @@ type Entry struct {
 	mu                sync.Mutex
 	granted, returned int64                          // the rest of granted is credit, or is used
 	answered          struct{ used, returned int64 } // the sums that the owner has confirmed
-	denied            atomic.Int64                   // local denials; not under mu. Here it is far from refusal.
+	denied            atomic.Int64                   // not under mu; here it shares no cache line with refusal
 	counted           int64                          // used tokens that the statistics have
 	renewedAt         int64                          // when the last request left that renewed the credit
 	usedAt            int64
@@ -106,7 +109,7 @@ func (e *Entry) Balance(left int64) Balance {
 
 // drain counts all credit as returned.
 func (e *Entry) drain() {
-	old := e.word.And(maxTakes)
+	old := e.word.And(maxTakes) // this clears the credit, and keeps the count of takes
 	e.returned += int64(old >> takeBits)
 }
 
@@ -205,7 +208,7 @@ func (e *Entry) expired(now int64) bool {
 	return e.dropped.Load() || e.endsBeforeNextTick(e.renewedAt, now)
 }
 
-// endsBeforeNextTick is about the credit of a request that left at the time sent.
+// endsBeforeNextTick says that credit ends within a tick, if the request for it left at the time sent.
 func (e *Entry) endsBeforeNextTick(sent, now int64) bool {
 	return now+e.cfg.Tick > sent+e.cfg.TTL
 }
@@ -256,12 +259,14 @@ func (e *Entry) count() {
 	if e.word.Load()&maxTakes == 0 && e.denied.Load() == 0 {
 		return
 	}
-	w := e.word.And(^uint64(maxTakes))
+	w := e.word.And(^uint64(maxTakes)) // this clears the count of takes, and keeps the credit
 	denied := e.denied.Swap(0)
-	tokens := e.granted - e.returned - int64(w>>takeBits) - e.counted
+	left, takes := int64(w>>takeBits), int64(w&maxTakes)
+	used := e.granted - e.returned - left
+	tokens := used - e.counted
 	e.counted += tokens
 	e.demand += tokens + min(denied*e.cost, owner.MaxCredit)
-	e.table.Count(e.Key, int64(w&maxTakes), tokens, denied)
+	e.table.Count(e.Key, takes, tokens, denied)
 }
 
 // tick returns idle credit, drops a finished entry, and says whether a report is due.

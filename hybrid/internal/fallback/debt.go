@@ -24,9 +24,10 @@ type debt struct {
 	state  bucket.State    // the same tokens under the whole limit, where they refill
 	since  int64           // when the first of them was let in
 	paying int64           // tokens on their way to the owner
-	later  []owner.Request // refunds, and news of permits
+	later  []owner.Request // refunds, and news of permits; they are sent after the tokens
 }
 
+// size estimates the memory of a debt, in bytes.
 func size(key string) int64 {
 	const inMap = 400 // with the rule of a share
 	return int64(unsafe.Sizeof(debt{})) + inMap + int64(len(key))
@@ -38,13 +39,7 @@ func (t *Table) Debts() int { return int(t.debts.Load()) }
 // debt finds or makes the debt of a request's key, under the request's policy. It returns nil if there is no room.
 func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	if owing := p.debts[nameOf(r)]; owing != nil {
-		if from, to := owing.policy, r.Policy; from.Text != to.Text {
-			owing.policy = to
-			owing.state = to.Rule.Convert(owing.state, now, from.Rule, true)
-			if owing.share.rule != nil {
-				owing.share.convert(to.Rule, owing.share.k, from.Plan != to.Plan, now)
-			}
-		}
+		owing.setPolicy(r.Policy, now)
 		return owing
 	}
 	if r.Force {
@@ -58,8 +53,22 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 		p.debts = map[name]*debt{}
 	}
 	owing := &debt{policy: r.Policy, key: strings.Clone(r.Key), since: now}
-	p.debts[name{owing.policy.Limit, owing.key}], p.due = owing, append(p.due, owing)
+	p.debts[name{owing.policy.Limit, owing.key}] = owing
+	p.due = append(p.due, owing)
 	return owing
+}
+
+// setPolicy converts the debt and its share, if the policy is another one.
+func (owing *debt) setPolicy(to *owner.Policy, now int64) {
+	from := owing.policy
+	if from.Text == to.Text {
+		return
+	}
+	owing.policy = to
+	owing.state = to.Rule.Convert(owing.state, now, from.Rule, true)
+	if owing.share.rule != nil {
+		owing.share.convert(to.Rule, owing.share.k, from.Plan != to.Plan, now)
+	}
 }
 
 // takeRoom takes the bytes of a new debt from the budget, or else from a reserve.
@@ -112,7 +121,7 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 	// The owner need not hear of a refund if the take is still in the debt.
 	takenSinceDebt := r.At == 0 || r.At >= owing.since
 	if r.Op == owner.Refund && takenSinceDebt {
-		if owing.cancel(&r, true, now) {
+		if canceled := owing.cancel(&r, true, now); canceled {
 			return true
 		}
 	}
@@ -133,7 +142,8 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 }
 
 // Cancel takes the tokens of r out of the key's debt, and says whether they were in it.
-// With unused they go back into the share too. Without it, the owner has counted them already.
+// unused says that the take is refunded, so the tokens go back into the share too.
+// It is false if the tokens leave the debt only because the owner has counted them already.
 func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -191,7 +201,7 @@ func (t *Table) Next(partition int) (r owner.Request, ok bool) {
 	return r, true
 }
 
-// Paid ends a request of Next. Unless it is done, Next returns it again.
+// Paid ends a request of Next. If done is false, the request goes back into the debt, and Next returns it again.
 func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -207,10 +217,11 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 		t.bytes.Add(-size(owing.key))
 		t.budget.Add(budget.Credit, -size(owing.key))
 		return
-	case done:
+	case done: // more is to be sent
 	case r.Op == owner.Charge:
 		rule := owing.policy.Rule
-		owing.state = rule.Add(rule.Convert(r.Debt, now, r.Policy.Rule, true), owing.state, now, owing.tokens)
+		unpaid := rule.Convert(r.Debt, now, r.Policy.Rule, true)
+		owing.state = rule.Add(unpaid, owing.state, now, owing.tokens)
 		owing.tokens += r.N
 		owing.since = min(owing.since, r.At)
 	default:

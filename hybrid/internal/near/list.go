@@ -117,7 +117,7 @@ func (l *List) Add(now int64, limit string, hash uint64, until int64) (Position,
 		l.overflow(now)
 	}
 	if end, ok := l.suspendedUntil(limit); ok {
-		return l.start, end
+		return l.start, end // the restart has ended the standing credit for all keys of the limit
 	}
 	if !listed {
 		l.note(Change{Hash: hash, Near: true})
@@ -145,7 +145,7 @@ func (l *List) overflow(now int64) {
 	for _, e := range l.keys {
 		counts[e.limit]++
 	}
-	largest, most := allLimits, len(l.keys)/8
+	largest, most := allLimits, len(l.keys)/8 // a limit stands out if it has more than an eighth of the keys
 	for _, limit := range slices.Sorted(maps.Keys(counts)) {
 		if counts[limit] > most {
 			largest, most = limit, counts[limit]

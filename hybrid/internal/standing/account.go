@@ -18,6 +18,9 @@ const (
 )
 
 // Account is this node's standing credit for one key. It is safe for concurrent use.
+//
+// Its counters of tokens are totals since the account began. A spend raises used, as far as ceiling. A report raises
+// sent. The owner's answer raises confirmed, and with it the ceiling, which is confirmed plus allowance.
 type Account struct {
 	used       atomic.Int64 // tokens since the account began, and the bit closed
 	ceiling    atomic.Int64 // the most that used may become: the confirmed tokens plus the allowance
@@ -107,10 +110,11 @@ func (a *Account) spend(n, now int64) (used int64, ok bool) {
 // allowance. Then the confirmation may arrive before the other half is spent.
 func (a *Account) announce(used, n int64) {
 	table := a.link.table
-	if !a.onStack.Load() && !a.onStack.Swap(true) {
+	if !a.onStack.Load() && !a.onStack.Swap(true) { // most calls need only the load, which is cheaper
 		table.push(a)
 	}
-	unconfirmed := used - (a.ceiling.Load() - a.allowance)
+	confirmed := a.ceiling.Load() - a.allowance // a.confirmed would need the lock
+	unconfirmed := used - confirmed
 	half := a.halfAllowance()
 	reachesHalf := unconfirmed >= half && unconfirmed-n < half
 	if reachesHalf {
@@ -137,8 +141,8 @@ func (a *Account) balance(used, now int64) credit.Balance {
 		AsOf: max(a.heardAt.Load(), a.openedAt)}
 }
 
-// hear takes in the balance that the owner had when it had counted the first used tokens of the account.
-// sent is when the question left.
+// hear stores the owner's balance of the key. used is how many tokens of the account that balance includes.
+// sent is when the question left. An answer to an older question than the last one is ignored.
 func (a *Account) hear(used, free int64, reset time.Duration, sent int64) {
 	if sent < a.heardAt.Load() {
 		return
@@ -156,7 +160,7 @@ func (a *Account) forgetBalance() {
 	a.heardUsed.Store(a.confirmed)
 }
 
-// confirm takes in that an owner has counted the first used tokens. That renews the credit.
+// confirm notes that an owner has counted the account's tokens up to the total used. That renews the credit.
 func (a *Account) confirm(used int64) {
 	if used <= a.confirmed {
 		return

@@ -160,7 +160,7 @@ func (t *Table) Take(r *owner.Request, now int64) (balance credit.Balance, ok bo
 	if !ok {
 		return balance, false
 	}
-	a.counted += r.N
+	a.counted += r.N // the caller counts these tokens, so Account.count must not
 	a.announce(used, r.N)
 	return a.balance(used, now), true
 }
@@ -191,7 +191,9 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 	if a == nil {
 		return nil
 	}
-	a.reused = a.reused || now >= a.openedAt+t.cfg.Tick
+	if now >= a.openedAt+t.cfg.Tick {
+		a.reused = true
+	}
 	a.usedAt, l.usedAt = now, now
 	accepted := l.accepted[idOf(k.Policy)]
 	leaseHalfOver := now >= l.until.Load()-t.cfg.Lease/2
@@ -208,7 +210,8 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 	return a
 }
 
-// account finds or makes the account of a key under its policy. It may return nil.
+// account finds or makes the account of a key under its policy. A new account is closed.
+// The result is nil if there is no room, or if another account with the same hash still has unconfirmed uses.
 func (t *Table) account(l *link, k *Key, allowance, now int64) *Account {
 	if old := l.accounts.Get(k.Hash); old != nil {
 		if old.policy == k.Policy && old.key == k.Name {
