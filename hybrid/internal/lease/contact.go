@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 )
@@ -110,9 +109,7 @@ func (m *Member) send(to Peer, msg *message) {
 	msg.process = m.self.Process
 	msg.incarnation = m.self.incarnation
 	msg.to = to.Process
-	m.wire.write() // from now on, the codec encodes
-	m.wire.message(msg)
-	m.cfg.Send(to.Name, bytes.Clone(m.wire.out.Bytes()))
+	m.cfg.Send(to.Name, m.wire.encodeMessage(msg))
 }
 
 // ask sends a question. A question to the coordinator asks for a lease.
@@ -162,12 +159,10 @@ func (m *Member) answer(c *contact) {
 func (m *Member) Receive(now int64, from string, data []byte) {
 	m.advance(now)
 	var msg message
-	m.wire.read(data) // from now on, the codec decodes
-	m.wire.message(&msg)
-	m.wire.in.Reset(nil)
+	readable := m.wire.decodeMessage(data, &msg)
 	forThisProcess := msg.to == m.self.Process && msg.echo <= m.now
 	fromAnotherNode := msg.process != 0 && from != "" && from != m.self.Name
-	if m.wire.bad() || !forThisProcess || !fromAnotherNode {
+	if !readable || !forThisProcess || !fromAnotherNode {
 		return
 	}
 	c := m.contact(Peer{from, msg.process})

@@ -50,6 +50,7 @@ type message struct {
 }
 
 // codec reads or writes fields, so that one function describes a format in both directions.
+// Other files use only its methods encodeMessage, decodeMessage, encodeState and decodeState.
 type codec struct {
 	reading bool
 	in      wire.Reader
@@ -180,6 +181,22 @@ func (w *codec) state(st *state) {
 	list(w, &st.Lapsed, w.name)
 	w.delta(&st.voters, st.Members)
 	w.delta(&st.outgoing, st.Members)
+}
+
+// encodeMessage returns the bytes of a message. The caller may keep them.
+func (w *codec) encodeMessage(msg *message) []byte {
+	w.write()
+	w.message(msg)
+	return bytes.Clone(w.out.Bytes())
+}
+
+// decodeMessage fills msg, and says whether b is a valid message. It keeps nothing of b.
+func (w *codec) decodeMessage(b []byte, msg *message) bool {
+	w.read(b)
+	w.message(msg)
+	valid := !w.bad()
+	w.in.Reset(nil) // this also clears the error
+	return valid
 }
 
 // encodeState encodes a state, which must not change afterwards.

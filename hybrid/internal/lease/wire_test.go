@@ -43,3 +43,24 @@ func TestPanicOfTheLibraryMakesANewVoter(t *testing.T) {
 		t.Errorf("two deciders %d times", w.twice)
 	}
 }
+
+func TestATruncatedMessageIsIgnored(t *testing.T) {
+	w := newWorld(t, 1, setup{nodes: 3}).settle()
+	lead, p := w.coordinator(), w.other()
+	var sent []byte
+	w.tap = func(_, _ *process, msg []byte) { sent = msg }
+	lead.ask(p.Peer)
+	question := sent
+	heard := func(msg []byte) bool {
+		p.Receive(w.clock(p), lead.Name, msg)
+		return p.contact(lead.Peer).last.seq == lead.seq
+	}
+	for size := range len(question) {
+		if heard(question[:size]) {
+			t.Fatalf("the first %d of %d bytes were taken for a message", size, len(question))
+		}
+	}
+	if !heard(question) {
+		t.Error("the whole message was ignored")
+	}
+}
