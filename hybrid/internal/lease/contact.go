@@ -22,7 +22,10 @@ type contact struct {
 	usedAt    int64  // see sweep
 }
 
-// isLatest says that no newer message of the process has come.
+// isNewer says that msg was sent after all messages that note has kept.
+func (c *contact) isNewer(msg *message) bool { return msg.seq > c.last.seq }
+
+// isLatest says that no newer message of the process has come. Call it after note.
 func (c *contact) isLatest(msg *message) bool { return msg.seq == c.last.seq }
 
 // keepContactTicks is how long an unused contact stays at least.
@@ -44,7 +47,7 @@ func (m *Member) sweep() {
 	if m.since(m.sweptAt) < keepContactTicks*m.tick {
 		return
 	}
-	keep := m.former
+	keep := m.former // a process without a cluster keeps the contacts of its former one
 	if st := m.known; st != nil {
 		keep = slices.Concat(st.Members, st.voters, st.outgoing)
 	}
@@ -167,15 +170,15 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 	}
 	c := m.contact(Peer{from, msg.process})
 	switch {
-	case msg.incarnation < c.incarnation:
+	case msg.incarnation < c.incarnation: // the sender has begun anew since it sent this
 		return
-	case msg.incarnation > c.incarnation:
+	case msg.incarnation > c.incarnation: // the sender has begun anew, so forget what it said before
 		*c = contact{Entry: newEntry(c.Peer, msg.incarnation), diedAt: c.diedAt, usedAt: m.now}
 	}
 	if msg.kind != kindRaft {
 		news := m.hear(c, &msg)
 		m.react(news)
-	} else if m.known != nil && msg.cluster == m.known.Cluster {
+	} else if m.inSameCluster(&msg) {
 		news := m.step(c.Entry, msg.body)
 		m.react(news)
 	}
@@ -183,49 +186,76 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 
 // hear takes a question or an answer. It reports whether a coordinator would find news in it.
 func (m *Member) hear(c *contact, msg *message) (news bool) {
+	// Compare the message with what was known before it.
 	// A fresh message repeats a recent clock of this incarnation. That proves that both directions work.
 	fresh := msg.echo >= m.beganAt && m.since(msg.echo) < m.ttl
-	newest := msg.seq > c.last.seq
 	wasSilent := m.since(c.heardAt) > 3*m.tick
-	ledThisTerm := c.last.coordinates && msg.term <= c.last.term
-	justElected := newest && msg.coordinates && !ledThisTerm
-	if fresh {
-		c.heardAt, c.probes = m.now, 0
-	}
-	if msg.echo > c.diedAt { // it has heard this process after the proof, so the proof was wrong
-		c.diedAt = 0
-	}
-	if newest {
+	isBack := fresh && wasSilent
+	justElected := c.showsElection(msg)
+	if c.isNewer(msg) {
 		news = wasSilent || msg.changedSince(&c.last)
-		c.last = *msg
-		c.last.body = nil
 	}
-	known, term := m.known, m.term
-	if msg.givesLeases && fresh && c.diedAt == 0 {
-		m.meet(msg)
-	}
-	sameCluster := m.known != nil && msg.cluster == m.known.Cluster
-	if sameCluster {
-		m.follow(c, msg)
-	}
+	c.note(msg, fresh, m.now)
+
+	learned := m.learnFrom(c, msg, fresh)
+
 	if msg.kind == kindQuestion {
-		mayEarnLease := sameCluster && fresh && c.isLatest(msg)
+		mayEarnLease := m.inSameCluster(msg) && fresh && c.isLatest(msg)
 		if mayEarnLease && m.leadership != nil {
 			changesPlans := m.register(c)
 			news = news || changesPlans
 		}
 		m.answer(c)
 	}
-	learned := m.known != known || m.term != term
-	isBack := fresh && wasSilent
-	fromLead := c.Peer == m.lead
+
+	// Ask at once where an answer may bring a lease or a cluster. The next tick would be later.
+	leadCanAnswerNow := c.Peer == m.lead && (isBack || justElected)
+	mayJoinSender := m.known == nil && msg.givesLeases && msg.kind == kindQuestion
 	switch {
-	case learned, fromLead && isBack, fromLead && justElected:
+	case learned || leadCanAnswerNow:
 		m.ask(m.lead)
-	case m.known == nil && msg.givesLeases && msg.kind == kindQuestion: // the answer brings the state of that cluster
+	case mayJoinSender: // the answer brings the state of that cluster
 		m.ask(c.Peer)
 	}
 	return news
+}
+
+// showsElection says that msg is the first message in which the process coordinates in its present term.
+func (c *contact) showsElection(msg *message) bool {
+	ledThisTerm := c.last.coordinates && msg.term <= c.last.term
+	return c.isNewer(msg) && msg.coordinates && !ledThisTerm
+}
+
+// note keeps what a message shows of its sender. fresh is as in hear.
+func (c *contact) note(msg *message, fresh bool, now int64) {
+	if fresh {
+		c.heardAt, c.probes = now, 0
+	}
+	if msg.echo > c.diedAt { // the sender has heard this process after the proof of death, so the proof was wrong
+		c.diedAt = 0
+	}
+	if c.isNewer(msg) {
+		c.last = *msg
+		c.last.body = nil
+	}
+}
+
+// learnFrom takes what a message says of the sender's cluster. It reports whether the state or the term has changed.
+func (m *Member) learnFrom(c *contact, msg *message, fresh bool) (learned bool) {
+	known, term := m.known, m.term
+	clusterLives := msg.givesLeases && fresh && c.diedAt == 0
+	if clusterLives {
+		m.meet(msg) // this process may join that cluster here
+	}
+	if m.inSameCluster(msg) {
+		m.follow(c, msg)
+	}
+	return m.known != known || m.term != term
+}
+
+// inSameCluster says that this process has a cluster, and that the sender of msg is in it.
+func (m *Member) inSameCluster(msg *message) bool {
+	return m.known != nil && msg.cluster == m.known.Cluster
 }
 
 // changedSince says that the sender has changed in a way that concerns the coordinator's plans.

@@ -17,7 +17,7 @@ import (
 // 3. The vectors are {A: 7} and {A: 5, B: 3}. If B's record is newer, it stays, and gets the 2 that only A knows.
 //
 // Two records are related if their vectors have an owner in common. A vector has a bound, and a node alone writes none.
-// So entries may be missing, and then the vectors do not tell everything: see the end of addUse.
+// So entries may be missing, and then the vectors do not tell everything: see mayLackUseOf.
 
 // version is what one owner has done to a record. See replica.Partition.Write.
 type version struct {
@@ -82,6 +82,7 @@ func (k *key) fullyComparable(other *key) bool {
 }
 
 // aheadOf returns the entries in which k is ahead of other, and the tokens that only k has counted in them.
+// It skips the entries that other may have dropped. related says that the vectors have an owner in common.
 // spent is negative if k has more refunds than takes there.
 func (k *key) aheadOf(other *key) (ahead []version, spent int64, related bool) {
 	for _, v := range k.versions {
@@ -134,9 +135,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if related && len(ahead) == 0 { // the older record is a copy of an earlier state
 		return newer
 	}
-	own, _, _ := k.aheadOf(other)
-	if related && len(own) == 0 {
-		return older // it only looks older, because ages are not exact
+	newerAhead, _, _ := k.aheadOf(other)
+	if related && len(newerAhead) == 0 { // the older record only looks older, because ages are not exact
+		return older
 	}
 	other.convert(k.policy)
 	if k.missedReset(other) { // the state after the reset counts, plus what k has spent since
@@ -182,35 +183,43 @@ func (k *key) spentSince(other *key) (spent int64) {
 
 // addUse adds the use that only other knows. updated is the time of other's last change.
 func (k *key) addUse(other *key, updated int64) {
-	ahead, spent, related := other.aheadOf(k)
-	// Refunds that found no use in k were meant for the use in other.
-	if related {
-		spent -= k.passSurplus(other, updated, spent)
-	} else {
-		k.passSurplus(other, updated, math.MaxInt64)
-	}
-	twice := k.takeRecounted() + other.takeRecounted()
-	rule := k.policy.Rule
+	ahead, onlyInOther, related := other.aheadOf(k)
+	countedTwice := k.takeRecounted() + other.takeRecounted()
 	switch {
 	case k.policy.Permits:
 		if !related { // a related record would bring released permits back
 			k.addPermits(other)
 		}
-	case related && spent < 0: // other has seen refunds
-		k.refund(-spent, 0, 0)
-	case related: // the vectors say how much only other has counted
-		k.state = rule.Add(k.state, other.state, k.now, max(0, spent-twice))
-	case k.fullyComparable(other), other.fullyComparable(k): // the records share no use, so all of it adds up
-		k.state = rule.Add(k.state, other.state, k.now, math.MaxInt64)
-		k.refund(twice, 0, 0)
+		return
+	case related:
+		// Refunds that found no use in k were meant for the use in other.
+		onlyInOther -= k.passSurplus(other, updated, onlyInOther)
+		k.addRelated(other, onlyInOther, countedTwice)
+	default:
+		k.passSurplus(other, updated, math.MaxInt64)
+		k.addUnrelated(other, countedTwice)
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
-	// So the record with fewer tokens counts.
-	if k.policy.Permits || !k.mayLackUseOf(other, ahead, related) {
+	// So the record with fewer tokens left counts.
+	if k.mayLackUseOf(other, ahead, related) && other.remaining() < k.remaining() {
+		k.state, other.state = other.state, k.state
+	}
+}
+
+// addRelated adds the tokens that only other has counted, as the vectors tell them.
+func (k *key) addRelated(other *key, onlyInOther, countedTwice int64) {
+	if onlyInOther < 0 { // other has seen more refunds than takes
+		k.refund(-onlyInOther, 0, 0)
 		return
 	}
-	if other.remaining() < k.remaining() {
-		k.state, other.state = other.state, k.state
+	k.state = k.policy.Rule.Add(k.state, other.state, k.now, max(0, onlyInOther-countedTwice))
+}
+
+// addUnrelated adds all use of other, if the vectors prove that the two records share none.
+func (k *key) addUnrelated(other *key, countedTwice int64) {
+	if k.fullyComparable(other) || other.fullyComparable(k) {
+		k.state = k.policy.Rule.Add(k.state, other.state, k.now, math.MaxInt64)
+		k.refund(countedTwice, 0, 0)
 	}
 }
 
@@ -226,5 +235,6 @@ func (k *key) mayLackUseOf(other *key, ahead []version, related bool) bool {
 		return true
 	}
 	// If even the oldest entry of other is news to k, the entries that other has dropped may be news too.
+	// ahead is not empty, because Merge ends early for a related record without news.
 	return ahead[0] == other.versions[0]
 }

@@ -115,31 +115,45 @@ func (k *key) correctTake(take pastTake, later []mark) (taken bucket.Taken, coun
 }
 
 // correctBucketTake is correctTake for a bucket that has had no reset since the take.
+// It works out when the tokens of the take have really refilled.
 func (k *key) correctBucketTake(take pastTake, later []mark) (taken bucket.Taken, counts bool) {
-	rule := k.policy.Rule
+	// Begin with the time that the take was told. A change of the rate moves that time.
 	refillTime := k.refillTime(take.n)
-	expectedAt := take.at + min(cmp.Or(int64(take.reset), refillTime), math.MaxInt64/2)
+	expectedAfter := cmp.Or(int64(take.reset), refillTime)
+	expectedAt := take.at + min(expectedAfter, math.MaxInt64/2)
 	refilledAt := stretchedByAll(later, expectedAt)
-	if refilledAt < k.state.Updated && !queues(rule.Spec()) { // the key may have been full under a faster rule
+
+	// The rule knows only its present rate. It cannot see that the tokens have refilled under a faster one.
+	refilledBeforeLastChange := refilledAt < k.state.Updated
+	if refilledBeforeLastChange && !queues(k.policy.Rule.Spec()) {
 		return taken, false
 	}
+
+	// Each later mark includes the take, so the earliest of their times counts.
 	for _, m := range later {
 		refilledAt = min(refilledAt, m.refilledAt)
 	}
-	takenAt := take.at
-	switch {
-	case slices.ContainsFunc(later, mark.touchesAll):
-		// The rule gives back at least what a bucket with only this take would lack. That may be too much now.
-		// So the take counts from the time at which its tokens begin to refill.
+	if slices.ContainsFunc(later, mark.touchesAll) {
 		refilledAt = max(refilledAt, refilledAlone(take.at, refillTime, later))
-		takenAt = min(refilledAt-refillTime, k.now)
-		if !rule.Linear() { // the marks know only the slowest rate, so the take must be too old for the other rates
-			takenAt = min(takenAt, k.now-refillTime)
-		}
-	case take.reset == 0: // the reset stays unknown
-		refilledAt = takenAt
+		return k.takeThatRefillsAt(refilledAt, refillTime), true
 	}
-	return bucket.Taken{Ago: k.age(takenAt), Reset: time.Duration(refilledAt - takenAt)}, true
+	taken.Ago = k.age(take.at)
+	if take.reset != 0 { // an unknown reset stays unknown
+		taken.Reset = time.Duration(refilledAt - take.at)
+	}
+	return taken, true
+}
+
+// takeThatRefillsAt describes a take as if it was made when its tokens began to refill.
+//
+// The rule gives back at least what a bucket with only this take would lack. After an unnamed refund or a change of
+// the rate, that may be too much. So the real time of the take cannot be used.
+func (k *key) takeThatRefillsAt(refilledAt, refillTime int64) bucket.Taken {
+	takenAt := min(refilledAt-refillTime, k.now)
+	if !k.policy.Rule.Linear() { // the marks know only the slowest rate, so the take must be too old for the others
+		takenAt = min(takenAt, k.now-refillTime)
+	}
+	return bucket.Taken{Ago: k.age(takenAt), Reset: time.Duration(refilledAt - takenAt)}
 }
 
 // refilledAlone returns the earliest time at which the tokens of a take could have refilled without any other take.

@@ -102,38 +102,51 @@ func (p *Partition) changeRole(was *role, c *Change) {
 	p.owned = owner == c.Self
 	p.former = "" // there is a new table only when all members have the last one
 
+	// What this node does with the records of another owner.
 	holdsRecords := was.owned || p.lostAt != unknown || p.Len() > 0
-	holdsForOthers := holdsRecords && !p.owned
-	ownerCrashed := c.Crashed(p.id)
-	p.backup = holdsForOthers && c.Backup(p.id) == c.Self
+	holdsForOwner := holdsRecords && !p.owned
+	ownerMayLackRecords := was.merges() || c.Crashed(p.id)
+	p.backup = holdsForOwner && c.Backup(p.id) == c.Self
+	p.handing = holdsForOwner && ownerMayLackRecords
 
-	// The last owner has the newest records. After its crash, its backup has them.
-	// A node that has missed a table knows nothing of the changes under it.
-	stillCurrent := was.current && c.Stayed
-	noOtherOwnerLives := was.owned || ownerCrashed
-	becomesNewest := stillCurrent && noOtherOwnerLives
-	wasHandingNewest := was.handing && was.newest
-	staysNewest := wasHandingNewest && c.Stayed
-	p.newest = becomesNewest || staysNewest
-
-	ownerMayLackRecords := was.merges() || ownerCrashed
-	p.handing = holdsForOthers && ownerMayLackRecords
+	// What the records are worth.
 	getsChanges := p.owned || p.backup
-	p.current = stillCurrent && getsChanges
-
-	// The owner had another backup while this node was no member.
-	missedChanges := !c.Stayed && !c.Founded && !was.merges()
-	if missedChanges {
+	p.current = was.current && c.Stayed && getsChanges
+	p.newest = was.hasNewestAfter(c)
+	lostChanges := holdsRecords && was.losesLaterChanges(c)
+	if was.missedChanges(c) || lostChanges {
 		p.lostAt = unknown
 	}
-	// The records of a former backup are complete only together with the changes that the next backup got.
-	formerBackup := holdsRecords && !was.owned && !was.current && !wasHandingNewest
-	if formerBackup {
-		receiverCrashed := was.handing && ownerCrashed
-		if receiverCrashed || c.BackupCrashed(p.id) {
-			p.lostAt = unknown
-		}
+}
+
+// handsOffNewest says that this node is still sending the owner the newest records that any member has.
+func (r *role) handsOffNewest() bool { return r.handing && r.newest }
+
+// hasNewestAfter says that no member has newer records after the change than a node that had this role.
+// The last owner has the newest records. After its crash, its backup has them.
+func (r *role) hasNewestAfter(c *Change) bool {
+	if !c.Stayed { // a node that has missed a table knows nothing of the changes under it
+		return false
 	}
+	if r.handsOffNewest() {
+		return true
+	}
+	noOtherOwnerLives := r.owned || c.Crashed(r.id)
+	return r.current && noOtherOwnerLives
+}
+
+// missedChanges says that this node was no member for a while, so the owner sent its changes to another backup.
+func (r *role) missedChanges(c *Change) bool { return !c.Stayed && !c.Founded && !r.merges() }
+
+// losesLaterChanges says that this node is a former backup, and that a crash has taken the changes since then.
+// Its records are complete only together with the changes that the next backup got.
+func (r *role) losesLaterChanges(c *Change) bool {
+	upToDate := r.owned || r.current || r.handsOffNewest()
+	if upToDate {
+		return false
+	}
+	receiverCrashed := r.handing && c.Crashed(r.id)
+	return receiverCrashed || c.BackupCrashed(r.id)
 }
 
 // beginRole starts the work of a new role: the owner sends to the backup, and a node that hands off sends to the owner.
