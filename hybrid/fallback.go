@@ -47,7 +47,10 @@ func (r *request) tellLater(now int64) {
 	e := r.limit.e
 	r.result.OK = true
 	r.result.Source = SourceShare
-	if r.underWay || !mustBeTold(r.Op, r.answer.Status) {
+	if r.underWay { // the owner may still answer, and correctLate sees to the rest then
+		return
+	}
+	if !mustBeTold(r.Op, r.answer.Status) {
 		return
 	}
 	if kept := e.withRoom(func() bool { return e.fallback.Owe(r.Request, now) }); !kept {
@@ -124,7 +127,8 @@ func (e *Engine) sharers(now int64) int {
 	return nodes
 }
 
-// known returns the last balance that this node knows of the key: from an answer, or from a record that it has.
+// known returns the last balance that this node knows of the key, less the credit that it has spent since.
+// The newest of three sources counts: the fallback's table, a record of the key here, or the standing account.
 func (r *request) known(now int64) fallback.Balance {
 	e := r.limit.e
 	b := e.fallback.Balance(&r.Request, now)
@@ -138,7 +142,8 @@ func (r *request) known(now int64) fallback.Balance {
 		b.ResetAfter = d.ResetAfter
 	}
 	account := e.standing.Known(&r.Request, now)
-	if account.At > b.At && now < account.At+int64(account.ResetAfter) {
+	stillRefills := now < account.At+int64(account.ResetAfter)
+	if account.At > b.At && stillRefills {
 		b.At = account.At
 		b.Free = account.Free
 		b.Next = 0

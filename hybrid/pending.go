@@ -27,17 +27,19 @@ func (s *sentRequest) asPending() *Pending {
 // ask sends a copy of r to its owner. It returns nil if no owner is available.
 func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	e := r.limit.e
-	if r.def.Split || e.members.Available(r.to, now) {
-		r.report(now)
-		s := r.copyToSend(then)
-		started := e.asks.Start(&s.ask, now)
-		if started {
-			r.countIn(&e.stats.asks)
-			return s
-		}
+	worthAsking := r.def.Split || e.members.Available(r.to, now)
+	if !worthAsking {
+		r.countIn(&e.stats.silent)
+		return nil
 	}
-	r.countIn(&e.stats.silent)
-	return nil
+	r.report(now)
+	s := r.copyToSend(then)
+	if started := e.asks.Start(&s.ask, now); !started {
+		r.countIn(&e.stats.silent)
+		return nil
+	}
+	r.countIn(&e.stats.asks)
+	return s
 }
 
 // copyToSend returns a copy of r that may outlive the call.
@@ -100,7 +102,8 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 	return &request{limit: s.limit, def: s.def, result: d}
 }
 
-// end delivers the result that r has. A key without room may go on to a shared key first.
+// end delivers the result that r has. r is the request of s, or a copy of it.
+// If the owner had no room for the key, the request may go on to a shared key first.
 func (s *sentRequest) end(r *request, now int64) {
 	deliver := s.then
 	if deliver == nil {
@@ -138,7 +141,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 		onCredit = r.takeGranted(now)
 	}
 	switch {
-	case onCredit:
+	case onCredit: // takeGranted has written the result
 	case d.Status == owner.Retry || d.Status == owner.Unknown:
 		r.countIn(&e.stats.timedOut)
 		r.fallBack(now)
@@ -164,8 +167,9 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 
 // TimedOut lets the fallback decide, although the owner may still carry the request out. Package ask calls it.
 func (s *sentRequest) TimedOut(now int64) {
-	needsAnswer := s.background && !s.repeatable() // a debt must not be paid twice
-	if needsAnswer {
+	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
+	keepsWaiting := s.background && !s.repeatable()
+	if keepsWaiting {
 		return
 	}
 	if first := s.claimEnd(); !first {
@@ -179,6 +183,7 @@ func (s *sentRequest) TimedOut(now int64) {
 }
 
 // correctLate corrects the owner's count after an outcome that nobody waits for any more.
+// The correction becomes a debt, which the engine sends to the owner in the background.
 func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 	e := s.limit.e
 	next := s.Request
@@ -198,8 +203,9 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 		next.Reset = d.ResetAfter
 	case wantedPermit && mayBeCounted:
 		next.Op = owner.Hold // see Engine.payOne: it becomes a release unless the fallback has given the permit
-	case s.Op == owner.Release: // its owner may have been replaced meanwhile
-	case !mustBeTold(s.Op, d.Status):
+	case s.Op == owner.Release: // send it again in any case: its owner may have been replaced meanwhile
+	case mustBeTold(s.Op, d.Status): // send it again as it is
+	default:
 		return
 	}
 	e.fallback.Owe(next, now)

@@ -42,7 +42,7 @@ type Permit struct {
 
 	// Under heldPermits.mu.
 	ends   int64
-	listed bool // it was given. It is false while the owner is asked, and if only a dry run has let it pass.
+	listed bool // the owner or the fallback gave it; false while the owner is asked, or if only a dry run let it pass
 }
 
 // ID names the permit in the whole cluster: 128 random bits and the node that gave it.
@@ -115,7 +115,7 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 // acquired takes in the result of the request for p.
 func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	e, d := p.l.e, &r.result
-	if d.OK {
+	if d.OK { // before count, which turns a denial in dry run into an admission
 		e.permits.list(p)
 	}
 	withoutOwner := d.Source == SourceShare || d.Source == SourceAllow
@@ -197,7 +197,8 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 		return 0, r.result.Err
 	}
 	left, listed := e.permits.look(e.budget, r, now)
-	if left > 0 && !listed { // it has passed only by dry run, so no owner knows it
+	onlyByDryRun := left > 0 && !listed
+	if onlyByDryRun { // no owner knows the permit
 		if op == owner.Renew {
 			e.permits.update(e.budget, r.Permit, now, r.N)
 		}
@@ -205,10 +206,11 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	}
 	r = r.run(ctx)
 	givenElsewhere := giver != nil && giver != e.members.Self
-	if op == owner.Release && r.answer.Status != owner.OK && givenElsewhere {
+	releaseFailed := op == owner.Release && r.answer.Status != owner.OK
+	if releaseFailed && givenElsewhere {
 		e.releaseAtGiver(giver, l.Current().Name, key, permitNumber(id))
 	}
-	answered := r.result.Source != SourceShare
+	answered := r.result.Source != SourceShare         // see tellLater and failUnreachable
 	ownerMayLag := !answered || e.fallback.Debts() > 0 // it may not have heard of the permit yet
 	switch {
 	case answered && r.result.Err != nil:

@@ -116,9 +116,10 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 	store := e.owner.Store
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
-	// release is called for each confirmation, and once more at the end of this function. The last call replies.
+	// replyIfLast is called for each confirmation, and once more at the end of this function.
+	// That is one call more than unconfirmed counts, so only the last call brings it below zero.
 	var unconfirmed atomic.Int32
-	release := func() {
+	replyIfLast := func() {
 		if unconfirmed.Add(-1) < 0 {
 			reply(w.Bytes())
 			writers.Put(w)
@@ -135,29 +136,29 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 				e.values.serve(r, d)
 			}
 		default:
-			if confirm := e.serveAsk(now, r, d); confirm {
+			if waitsForBackup := e.serveAsk(now, r, d); waitsForBackup {
 				unconfirmed.Add(1)
-				store.Confirm(r.Partition, r.Policy.Limit, strings.Clone(r.Key), release)
+				store.Confirm(r.Partition, r.Policy.Limit, strings.Clone(r.Key), replyIfLast)
 			}
 		}
 	})
 	if unconfirmed.Load() > 0 {
 		store.Flush(now)
 	}
-	release()
+	replyIfLast()
 }
 
 // serveAsk decides one request of a message. It returns true if the answer must wait until the backup has the record.
-func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (confirm bool) {
+func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waitsForBackup bool) {
 	r.Hash, r.Partition = e.place(r.Policy.Limit, r.Key)
 	if r.Op == owner.Forget {
 		e.serveForget(r)
 		d.Status = owner.OK
 		return false
 	}
-	confirm = r.Policy.Confirmed()
+	confirm := r.Policy.Confirmed()
 	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout)
-	if backupIsSilent {
+	if backupIsSilent { // answer without the backup, unless the limit forbids that
 		confirm = false
 		plainPeek := r.Op == owner.Peek && r.Credit.ID == 0
 		if r.Policy.NeedsBackup && !plainPeek {
@@ -167,7 +168,8 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (confi
 	e.useOwnPolicy(r, now)
 	for {
 		creditCameBack := e.decide(now, r, d)
-		if !creditCameBack || d.Status != owner.Retry {
+		worthRetrying := creditCameBack && d.Status == owner.Retry
+		if !worthRetrying {
 			break
 		}
 	}
@@ -195,10 +197,12 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.
 func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 	own := e.policyFor(r.Policy.Limit, r.Policy.Plan, r.Key)
-	if own == nil || own.Permits != r.Policy.Permits || own.Split || r.Policy.Split {
+	sameKind := own != nil && own.Permits == r.Policy.Permits
+	if !sameKind || own.Split || r.Policy.Split {
 		return
 	}
-	if len(r.Debt.Data) > 0 && own.Text != r.Policy.Text {
+	debtOfOtherRule := len(r.Debt.Data) > 0 && own.Text != r.Policy.Text
+	if debtOfOtherRule {
 		r.Debt.Data = slices.Clone(r.Debt.Data)
 		r.Debt = own.Rule.Convert(r.Debt, now, r.Policy.Rule, true)
 	}
@@ -206,10 +210,10 @@ func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 }
 
 // releaseAgain repeats a release that a silent backup has missed, once another member has the record.
-// The backup may be the owner by then, and still list the permit. A long silence must not fill the memory.
+// The backup may be the owner by then, and still list the permit.
 func (e *Engine) releaseAgain(r owner.Request, now int64) {
 	store := e.owner.Store
-	if store.Lag(r.Partition, now) >= owner.SettleWithin {
+	if store.Lag(r.Partition, now) >= owner.SettleWithin { // in a long silence, releases must not fill the memory
 		return
 	}
 	r.Key = strings.Clone(r.Key)

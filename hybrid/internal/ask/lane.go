@@ -58,11 +58,11 @@ type lane struct {
 
 // busy says that an ask is part of a backlog. For a new key, a shorter queue already counts as a backlog.
 func (l *lane) busy(a *Ask) bool {
-	n := l.inFlight - l.overdue + len(l.queue)
+	waiting := l.inFlight - l.overdue + len(l.queue)
 	if a.Heard {
-		return n >= window
+		return waiting >= window
 	}
-	return n >= window/4
+	return waiting >= window/4
 }
 
 // call is one message and the asks in it.
@@ -99,7 +99,9 @@ func (c *Client) gathers(l *lane, now int64) bool {
 	if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
 		return len(l.calls) > 0 && now < l.sentAt+c.cfg.Timeout/4
 	}
-	return len(l.calls) >= eagerCalls && len(l.queue) < fullPacket && now < l.sentAt+gatherFor
+	enoughCalls := len(l.calls) >= eagerCalls
+	packetHasRoom := len(l.queue) < fullPacket
+	return enoughCalls && packetHasRoom && now < l.sentAt+gatherFor
 }
 
 func (l *lane) pop() {
@@ -107,7 +109,8 @@ func (l *lane) pop() {
 	l.queue = l.queue[1:]
 }
 
-// write fills a message, so that it and its reply fit into a packet each. A policy is written at its first use.
+// write moves asks from the queue into a message, so that the message and its reply fit into a packet each.
+// Only an ordered lane writes larger messages. A policy is written at its first use.
 func (c *Client) write(l *lane, now int64) *call {
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
@@ -227,7 +230,7 @@ func (c *Client) finish(x *call, reply []byte, failure owner.Status) {
 	c.send(calls)
 
 	c.deliver(x, reply, failure, now)
-	if overdue > 0 {
+	if overdue > 0 { // the lane counts late asks until their callers have got the outcome
 		c.mu.Lock()
 		l.overdue -= overdue
 		c.mu.Unlock()

@@ -129,8 +129,9 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 	r.Credit = owner.Credit{}
 	r.Uses = owner.Uses{}
 	for i := range owing.later {
-		if old := &owing.later[i]; r.Permit != 0 && old.Permit == r.Permit {
-			*old = r // only the newest word on a permit counts
+		samePermit := r.Permit != 0 && owing.later[i].Permit == r.Permit
+		if samePermit { // only the newest request about a permit counts
+			owing.later[i] = r
 			return true
 		}
 	}
@@ -143,7 +144,7 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 
 // Cancel takes the tokens of r out of the key's debt, and says whether they were in it.
 // unused says that the take is refunded, so the tokens go back into the share too.
-// It is false if the tokens leave the debt only because the owner has counted them already.
+// unused is false if the tokens leave the debt only because the owner has counted them already.
 func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -218,7 +219,7 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 		t.budget.Add(budget.Credit, -size(owing.key))
 		return
 	case done: // more is to be sent
-	case r.Op == owner.Charge:
+	case r.Op == owner.Charge: // the tokens go back, before those that were let in meanwhile
 		rule := owing.policy.Rule
 		unpaid := rule.Convert(r.Debt, now, r.Policy.Rule, true)
 		owing.state = rule.Add(unpaid, owing.state, now, owing.tokens)

@@ -45,11 +45,8 @@ func (m *Member) changeTable(r review) bool {
 	if len(members) == 1 && !st.onlyVoter(members[0]) { // other voters could remove the only member
 		return false
 	}
-	if !slices.ContainsFunc(members, stays) { // All want to leave, but somebody must own the keys.
-		keeper := own
-		if i := slices.IndexFunc(l.staying, stays); i >= 0 && m.isLeaving() { // prefer one that has keys already
-			keeper, _ = search(members, l.staying[i].Name)
-		}
+	if !slices.ContainsFunc(members, stays) { // all want to leave, but somebody must own the keys
+		keeper := m.chooseKeeper(members, own)
 		members[keeper].Leaving = false
 	}
 	if slices.Equal(members, st.Members) {
@@ -66,6 +63,18 @@ func (m *Member) changeTable(r review) bool {
 	return true
 }
 
+// chooseKeeper returns the place of the member that must stay when all want to leave. own is this member's place.
+// It prefers a member that has keys already: this one, unless it is leaving by the present table.
+func (m *Member) chooseKeeper(members []Entry, own int) int {
+	staying := m.leadership.staying
+	withKeys := slices.IndexFunc(staying, stays)
+	if withKeys < 0 || !m.isLeaving() {
+		return own
+	}
+	keeper, _ := search(members, staying[withKeys].Name)
+	return keeper
+}
+
 // admit marks the members that want to leave and adds the joiners. A name is free only after a table without it.
 func (m *Member) admit(members []Entry) []Entry {
 	for i, e := range members {
@@ -73,9 +82,9 @@ func (m *Member) admit(members []Entry) []Entry {
 	}
 	for _, e := range m.leadership.joiners {
 		last := &m.contact(e.Peer).last
-		_, held := search(m.known.Members, e.Name)
-		i, taken := search(members, e.Name)
-		nameFree := !held && !taken
+		_, inPresentTable := search(m.known.Members, e.Name)
+		i, inNextTable := search(members, e.Name)
+		nameFree := !inPresentTable && !inNextTable
 		upToDate := last.version == m.known.Version
 		wantsIn := !last.leaving || e == m.self // a coordinator must be in its table, even to leave
 		if nameFree && upToDate && wantsIn {
@@ -127,10 +136,11 @@ func (m *Member) changeVoters(r review) bool {
 	}
 
 	want := append([]Entry{m.self}, m.candidates()...)
+	needsSuccessor := m.isLeaving() && len(want) > 1
 	switch {
-	case !m.isLeaving() || len(want) == 1:
+	case !needsSuccessor:
 		want = want[:voterCount(len(want))]
-	case st.votes(want[1]):
+	case st.votes(want[1]): // the best candidate votes already, so it can take over
 		m.drive(func() { m.voter.TransferLeader(want[1].id) })
 		return true
 	default: // the successor must be a voter first, and the voters must be odd without this member
@@ -139,7 +149,8 @@ func (m *Member) changeVoters(r review) bool {
 	add := missing(want, st.voters, raftpb.ConfChangeAddNode)
 	remove := missing(st.voters, want, raftpb.ConfChangeRemoveNode)
 	if len(add)+len(remove) == 0 {
-		if len(want) == voterCount(len(st.Members)) && !m.isLeaving() {
+		enoughVoters := len(want) == voterCount(len(st.Members))
+		if enoughVoters && !m.isLeaving() { // no need to look again until the state changes or a removal is due
 			l.balanced = st
 		}
 		return false
@@ -151,7 +162,7 @@ func (m *Member) changeVoters(r review) bool {
 	return true
 }
 
-// voterCount returns how many of n candidates should vote: the largest odd number that fits.
+// voterCount returns how many of n candidates should vote: the largest odd number up to n and maxVoters.
 func voterCount(n int) int { return min(n-1+n%2, maxVoters) }
 
 // missing returns a change for each of the entries that others lacks.

@@ -25,7 +25,7 @@ type leadership struct {
 	leaveSeen int64   // since when a member wants to leave and is not marked; 0: none does
 	balanced  *state  // in this state the voters needed no change
 	joiners   []Entry // they ask for a lease, and are not in the table
-	staying   []Entry // the result of review, kept for its memory
+	staying   []Entry // the members that the last review did not want to remove
 }
 
 // becomeLeader begins a term. The member coordinates only after the first confirmation.
@@ -137,7 +137,8 @@ func (m *Member) review() review {
 	l.staying = l.staying[:0]
 	for _, e := range st.Members {
 		c := m.contact(e.Peer)
-		acked := c.id == e.id && c.last.cluster == st.Cluster && c.last.acked == st.Version
+		sameIncarnation := c.id == e.id
+		acked := sameIncarnation && c.last.cluster == st.Cluster && c.last.acked == st.Version
 		handedOff := acked && !c.last.moving
 		r.adopted = r.adopted && acked
 		r.handedOff = r.handedOff && handedOff
@@ -147,7 +148,7 @@ func (m *Member) review() review {
 		switch {
 		case c.diedAt != 0: // it goes at once
 		case e.Leaving && handedOff && !st.votes(e): // it goes in good order
-		case c.incarnation > e.incarnation || m.expired(c):
+		case c.incarnation > e.incarnation || m.expired(c): // it goes because it has begun anew, or is silent
 			r.lapsed = append(r.lapsed, e.Name)
 		default:
 			l.staying = append(l.staying, e)

@@ -158,7 +158,7 @@ func (m *Member) apply(e *raftpb.Entry) {
 		next.Table = m.mustDecode(e.GetData()).Table
 		v.agreed = m.wire.encodeState(next)
 	}
-	// The snapshot is always up to date, because a new voter drops one from before it was a voter.
+	// Make a snapshot after each entry. A new voter would reject a snapshot that does not list it as a voter.
 	_, err := v.log.CreateSnapshot(v.applied, v.conf, v.agreed.encoded)
 	check(err)
 	if first, _ := v.log.FirstIndex(); v.applied > first+2*keptEntries {
@@ -215,7 +215,8 @@ func (v *voter) recipient(id uint64) (Entry, bool) {
 }
 
 // step gives the library a message of another voter.
-// It reports news if the state has changed, or if this member was not a coordinator with a recent confirmation.
+// It reports news if the state has changed. For a coordinator with a recent confirmation, nothing else is news.
+// For any other member, each valid message is news.
 func (m *Member) step(from Entry, body []byte) (news bool) {
 	msg := new(raftpb.Message)
 	if err := proto.Unmarshal(body, msg); err != nil {
@@ -226,7 +227,7 @@ func (m *Member) step(from Entry, body []byte) (news bool) {
 		return false
 	}
 	known := m.known
-	confirmed := m.leadership != nil && m.since(m.leadership.confirmedAt) < 2*m.tick
+	wasConfirmed := m.leadership != nil && m.since(m.leadership.confirmedAt) < 2*m.tick
 	m.drive(func() {
 		if m.voter == nil {
 			m.startVoter(nil)
@@ -234,7 +235,7 @@ func (m *Member) step(from Entry, body []byte) (news bool) {
 		m.voter.lastSender = from
 		m.stepVoter(from, msg)
 	})
-	return m.known != known || !confirmed
+	return m.known != known || !wasConfirmed
 }
 
 // stepVoter notes what a message means for leases and for the election timer, and passes it on. Call it inside drive.
@@ -277,27 +278,32 @@ func (m *Member) hurryElection() {
 // tickVoter runs at each beat. A coordinator asks for a confirmation, and another voter counts down to its campaign.
 func (m *Member) tickVoter() {
 	v, l := m.voter, m.leadership
-	switch {
-	case l != nil && l.confirmedAt != 0 && v.agreed.onlyVoter(m.self): // it confirms itself: see grant
-	case l != nil:
-		if m.due(l.askedAt, m.tick/2) {
-			m.drive(func() {
-				m.confirm()
-				v.Tick()
-			})
-		}
-	default:
-		v.idle++
-		if v.idle == electionBeats { // from now on it votes for others
-			_ = v.ForgetLeader()
-		}
-		v.countdown--
-		if v.countdown <= 0 && m.known.votes(m.self) {
-			// A campaign begins with a pre-vote that disturbs nobody, so the first ones are repeated soon.
-			backoff := min(v.idle/10, 2*electionBeats)
-			v.countdown = 2 + m.rng.IntN(3) + backoff
-			v.yields = false
-			m.drive(func() { _ = v.Campaign() })
-		}
+	if l == nil {
+		m.countDownToCampaign()
+		return
+	}
+	confirmsItself := l.confirmedAt != 0 && v.agreed.onlyVoter(m.self) // see grant
+	if !confirmsItself && m.due(l.askedAt, m.tick/2) {
+		m.drive(func() {
+			m.confirm()
+			v.Tick()
+		})
+	}
+}
+
+// countDownToCampaign is one beat of a voter that does not coordinate.
+func (m *Member) countDownToCampaign() {
+	v := m.voter
+	v.idle++
+	if v.idle == electionBeats { // from now on it votes for others
+		_ = v.ForgetLeader()
+	}
+	v.countdown--
+	if v.countdown <= 0 && m.known.votes(m.self) {
+		// A campaign begins with a pre-vote that disturbs nobody, so the first ones are repeated soon.
+		backoff := min(v.idle/10, 2*electionBeats)
+		v.countdown = 2 + m.rng.IntN(3) + backoff
+		v.yields = false
+		m.drive(func() { _ = v.Campaign() })
 	}
 }

@@ -45,7 +45,7 @@ type message struct {
 	version uint64 // of the table in that state
 	acked   uint64 // the version that its caller has adopted
 	term    uint64
-	lead    Peer  // named only to those who are a term behind
+	lead    Peer  // the coordinator; named only to a receiver that is in an older term, or not in this cluster
 	lease   int64 // counts from echo
 }
 
@@ -151,7 +151,8 @@ func (w *codec) entry(e *Entry) {
 	}
 }
 
-// delta spells an entry out only if it is not among the members. Otherwise its place there stands for it.
+// delta reads or writes a list of entries that are mostly members. It writes such an entry as its place among the
+// members, and any other entry in full.
 func (w *codec) delta(entries *[]Entry, members []Entry) {
 	list(w, entries, func(e *Entry) {
 		place := 0 // counts from 1; 0: the entry follows in full

@@ -12,7 +12,8 @@ import (
 // Kind is the first field of a heartbeat.
 const Kind = 'H'
 
-// silentTicks is when requests stop waiting for a node. The ticks are counted, so a pause of this node blames nobody.
+// silentTicks is after how many ticks without an answer requests stop waiting for a node.
+// This node counts its own ticks, so its own pause does not make a peer look silent.
 const silentTicks = 3
 
 // Peer is one process of a node, perhaps this one. It is safe for concurrent use.
@@ -155,13 +156,7 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	if sent <= p.sent.Load() { // a later heartbeat has overtaken this one
 		return
 	}
-	// The heartbeat left between echo and now. It may have hung too, so the offset grows only as clocks can drift.
-	offset := now - sent
-	if last := p.sent.Load(); last != 0 {
-		drift := (sent - last) / 1000
-		offset = min(offset, max(echo-sent, p.offset.Load()+drift))
-	}
-	p.offset.Store(offset)
+	p.offset.Store(p.nextOffset(sent, echo, now))
 	p.sent.Store(sent)
 	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
 	p.unleased.Store(unleased && !newcomer)
@@ -169,4 +164,17 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 		p.echoed.Store(echo)
 		p.Heard(now)
 	}
+}
+
+// nextOffset estimates the own clock less the peer's, from a heartbeat that left at the time sent of the peer's clock.
+// By the own clock, the heartbeat left between echo and now. That gives the least and the most that the offset can be.
+func (p *Peer) nextOffset(sent, echo, now int64) int64 {
+	least, most := echo-sent, now-sent
+	last := p.sent.Load()
+	if last == 0 {
+		return most
+	}
+	// The heartbeat may have hung on its way. So within these bounds, the offset grows only as clocks can drift.
+	drift := (sent - last) / 1000
+	return min(most, max(least, p.offset.Load()+drift))
 }

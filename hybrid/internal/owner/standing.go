@@ -62,7 +62,7 @@ func (k *key) countUses(r *Request) {
 	}
 	rule, at := k.policy.Rule, k.spentAt(r, n)
 	inOrder := len(k.state.Data) == 0 || at > k.state.Updated
-	if inOrder && rule.Reset(k.state, at) == 0 {
+	if inOrder && rule.Reset(k.state, at) == 0 { // the key was full when the uses began
 		k.noteFull(k.record.Expires, at)
 	}
 	var used time.Duration // of the idle time
@@ -141,7 +141,8 @@ func (k *key) needsAllUses(r *Request) bool {
 
 // fillsUp says that a request gives back more than the owner has counted. So it also gives back unreported uses.
 func (k *key) fillsUp(r *Request) bool {
-	if r.Op == Refund && r.At == 0 {
+	unnamedRefund := r.Op == Refund && r.At == 0 // see the top of refund.go
+	if unnamedRefund {
 		return r.N > k.policy.Rule.Limit()-k.remaining()
 	}
 	return r.Op == Reset
@@ -177,7 +178,7 @@ func (o *Owner) awaitsRestart(now int64, r *Request) bool {
 type survey struct {
 	start near.Position
 	next  int          // partition
-	rest  []recordName // of that partition, if it is too large for one step
+	rest  []recordName // the records of that partition that the first step has left over
 }
 
 type recordName struct{ table, key string }
@@ -219,9 +220,13 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, ste
 	p, decides := o.Store.Lock(partition, now)
 	defer p.Unlock()
 	owned, known := p.OwnedUnder(table)
-	if !known || !owned {
+	if !known { // the partition has its role from another member table
 		o.survey.rest = nil
-		return 0, known
+		return 0, false
+	}
+	if !owned {
+		o.survey.rest = nil
+		return 0, true
 	}
 	if !decides || o.cfg.Near.Await(now, o.survey.start, partition) {
 		return 0, false

@@ -45,7 +45,8 @@ type arrival struct {
 	partition int
 }
 
-// keep adds a copy to a partition, and drops the copies that have nothing new. The caller holds both locks.
+// keep adds a copy to a partition, unless another copy includes it. It drops the copies that the new one includes.
+// The caller holds s.mu and p.mu.
 func (s *Store) keep(p *Partition, c Copy, now int64) {
 	if slices.ContainsFunc(p.restored, func(r *restored) bool { return r.history.includes(c.history) }) {
 		return
@@ -225,7 +226,7 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	id := arrival{from, p.id}
-	if offset > 0 {
+	if offset > 0 { // at offset 0 the sender begins again, and earlier fragments are dropped
 		c.records = s.arriving[id]
 	}
 	delete(s.arriving, id)
@@ -263,7 +264,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 	if r != nil {
 		s.merge(p, now, &r.Copy)
 	}
-	p.mu.Unlock() // s.mu must be taken first
+	p.mu.Unlock() // s.mu is needed again, and must be locked before p.mu
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -278,7 +279,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 	p.update()
 }
 
-// nextCopy returns the copy that is to be merged now, or nil. The caller holds both locks.
+// nextCopy returns the copy that is to be merged now, or nil. The caller holds s.mu and p.mu.
 func (s *Store) nextCopy(p *Partition, now int64) *restored {
 	s.dropCopies(p, func(r *restored) bool { return p.history.includes(r.history) })
 	if len(p.restored) == 0 || !p.owned || !p.handedOver() {
@@ -305,8 +306,9 @@ func (s *Store) merge(p *Partition, now int64, c *Copy) {
 	s.cfg.Contents.Flush(p)
 	s.takeDeletions(p, c)
 	seenHere := p.history.knows(c.history)
-	seenThere := c.history.knows(p.history)
-	outdated := p.find(func(r *Record) bool { return seenThere(r) || p.deletedLater(r) })
+	seenByCopy := c.history.knows(p.history)
+	// The loop takes each key of the copy out of outdated. The keys that are left there are gone.
+	outdated := p.find(func(r *Record) bool { return seenByCopy(r) || p.deletedLater(r) })
 	var scratch Record
 	_ = c.each(func(r *Record) { // the copy was checked when it was read
 		id := recordID{r.Table, r.Key}

@@ -118,7 +118,7 @@ func (t *Table) finish(f *flight, reply []byte) {
 	if t.routes.Load() != f.routes {
 		return // the uses have gone to the owners of the new table
 	}
-	// The list comes first. Otherwise a confirmation could renew the credit of a key that is near its limit.
+	// The list of near keys comes first. Otherwise a confirmation could renew the credit of such a key.
 	if ok {
 		ok = l.apply(&r.News)
 	}
@@ -154,7 +154,7 @@ func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	routes := t.routes.Load()
-	sender := &link{}
+	sender := &link{} // stays empty if the sender has another table, or owns nothing by this one
 	var concerned []*link
 	i := slices.IndexFunc(routes.links, func(l *link) bool { return l.owner.Name == from })
 	if table != routes.table {
@@ -173,7 +173,7 @@ func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte
 	for _, l := range concerned {
 		l.pruneClosed()
 		for _, a := range l.closed {
-			f.addUses(a, 2*maxBytes)
+			f.addUses(a, 2*maxBytes) // more room than all accounts need, so none is left out
 		}
 	}
 	return slices.Clone(f.msg.Bytes())

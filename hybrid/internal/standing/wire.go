@@ -37,7 +37,7 @@ type flight struct {
 	more     bool // not all uses of the link fit
 }
 
-// use says how many tokens of an account a sync reports.
+// use is one account in a sync. total is the Total of the uses that the sync reports for it.
 type use struct {
 	account *Account
 	total   int64
