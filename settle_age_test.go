@@ -5,20 +5,14 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // The test needs real time: in a bubble, the clock stands still between the caller and the owner.
 func TestSettleReturnsNothingOfAVeryOldTake(t *testing.T) {
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := testnode.Start(t, jatah.Config{})
 	for _, algorithm := range []string{jatah.TokenBucket, jatah.AnchoredWindow, jatah.SlidingLog} {
-		limiter, err := node.Limit(jatah.Limit{Name: algorithm, Algorithm: algorithm, Rate: jatah.PerHour(10)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		limiter := testnode.Limit(t, node, jatah.Limit{Name: algorithm, Algorithm: algorithm, Rate: jatah.PerHour(10)})
 		limiter.Take(t.Context(), "k", 10)
 		ago := time.Since(time.Time{}) // the longest Duration
 		d := limiter.Settle(t.Context(), jatah.Receipt{Key: "k", Cost: 5}, 0, ago)

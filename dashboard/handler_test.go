@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -243,8 +242,9 @@ func TestStreamsAreBounded(t *testing.T) {
 // The stream sums all members and names the missing ones. The node stops asking after the last page is closed.
 func TestStreamOfACluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sim := simnet.New(7)
-		nodes := testnode.Cluster(t, sim, 3, jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Split})
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Split}
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+		nodes := c.Nodes()
 		h := New(nodes[0])
 		defer h.Close()
 		r, end := watch(t, h, "?scope=cluster")
@@ -270,7 +270,7 @@ func TestStreamOfACluster(t *testing.T) {
 				t.Errorf("%+v", m)
 			}
 		}
-		sim.Crash(testnode.Addr(3))
+		c.Crash(3)
 		for range 5 {
 			r.next("frame", &f)
 		}

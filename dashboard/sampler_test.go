@@ -6,21 +6,20 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Waiting for a dead member does not distort the rates of the other members.
 func TestWaitingForAMemberIsNotTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := simnet.New(1)
-		nodes := testnode.Cluster(t, net, 3, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Mode: jatah.Split})
-		net.Crash(testnode.Addr(3))
-		s := newSampler(nodes[0])
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Mode: jatah.Split}
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+		c.Crash(3)
+		s := newSampler(c.Node(1))
 		defer s.stop()
 		f, done := s.watch(scopeCluster)
 		defer done()
-		api, _ := nodes[0].Lookup("api")
+		api, _ := c.Node(1).Lookup("api")
 		for range 20 * 100 { // 100 a second
 			api.Take(t.Context(), "u", 1)
 			time.Sleep(10 * time.Millisecond)

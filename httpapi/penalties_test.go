@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -112,9 +112,9 @@ func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
 // A key is paused at the node that refused it. Any node can list and lift the pauses of all nodes.
 func TestPenaltiesOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := simnet.New(5)
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{perHour("api", 2)}})
 		var nodes []*api
-		for _, node := range testnode.Cluster(t, net, 3, perHour("api", 2)) {
+		for _, node := range c.Nodes() {
 			nodes = append(nodes, &api{
 				t: t, node: node,
 				h: New(node, Config{Logger: slog.New(slog.DiscardHandler), Access: Access{InsecureAdmin: true}}),
@@ -137,7 +137,7 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 			b.Penalties[0].Node != "n2" {
 			t.Errorf("%+v", b)
 		}
-		net.Crash(testnode.Addr(2))
+		c.Crash(2)
 		if b := nodes[0].penalties(""); fmt.Sprint(b.Answered, b.Missing) != "[n1 n3] [n2]" {
 			t.Errorf("%+v", b)
 		}

@@ -7,14 +7,13 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // With fallback deny, nothing passes while the owner is silent. No limit was reached, so the status is 503.
 func TestADenialByFallbackIsNot429(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := simnet.New(5)
-		node := cutOff(t, net, jatah.FallbackDeny)
+		node := cutOff(t, testnode.NewCluster(t, 5), jatah.FallbackDeny)
 		if _, err := node.Limit(jatah.Limit{Name: "none", Rate: jatah.PerMinute(0)}); err != nil {
 			t.Fatal(err)
 		}

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,18 +11,15 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
 // openMember opens one of three nodes in the bubble.
-func openMember(t *testing.T, net *simnet.Network, i int, fallback jatah.Fallback) *jatah.Node {
-	t.Helper()
-	tr := testnode.Transport(t, net, testnode.Addr(i))
-	node := testnode.Open(t, jatah.Config{
-		Node: fmt.Sprint("n", i), Transport: tr, Join: []string{testnode.Addr(1)}, Expect: 3,
+func openMember(c *testnode.Cluster, i int, fallback jatah.Fallback) *jatah.Node {
+	return c.Open(i, jatah.Config{
+		Join: []string{testnode.Addr(1)}, Expect: 3,
 		Limits: []jatah.Limit{
 			{Name: "api", Rate: jatah.PerHour(100), Fallback: fallback},
 			{Name: "child", Rate: jatah.PerHour(100), Fallback: fallback, Parent: "api"},
@@ -31,39 +27,36 @@ func openMember(t *testing.T, net *simnet.Network, i int, fallback jatah.Fallbac
 			{Name: "jobs", Algorithm: jatah.Concurrency, Max: 5, Fallback: fallback},
 		},
 	})
-	return node
 }
 
 func TestANodeThatIsNotReadyIsUndecided(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(10 * time.Second) }) // probes of nodes that are gone
-		net := simnet.New(1)
-		undecidedUntil(t, openMember(t, net, 1, jatah.FallbackShare), func() {
-			openMember(t, net, 2, jatah.FallbackShare)
+		c := testnode.NewCluster(t, 1)
+		undecidedUntil(t, openMember(c, 1, jatah.FallbackShare), func() {
+			openMember(c, 2, jatah.FallbackShare)
 		})
 	})
 }
 
 // cutOff starts three nodes, and returns one of them a second after it was cut off from the others.
-func cutOff(t *testing.T, net *simnet.Network, fallback jatah.Fallback) (node *jatah.Node) {
+func cutOff(t *testing.T, c *testnode.Cluster, fallback jatah.Fallback) (node *jatah.Node) {
 	t.Helper()
-	t.Cleanup(func() { time.Sleep(10 * time.Second) }) // probes of nodes that are gone
 	for i := 1; i <= 3; i++ {
-		node = openMember(t, net, i, fallback)
+		node = openMember(c, i, fallback)
 	}
 	time.Sleep(5 * time.Second)
-	net.Partition([]string{testnode.Addr(1), testnode.Addr(2)}, []string{testnode.Addr(3)})
+	c.Net.Partition([]string{testnode.Addr(1), testnode.Addr(2)}, []string{testnode.Addr(3)})
 	time.Sleep(time.Second)
-	if c := clusterOf(node.Inspect().Info()); !c.Ready || *c.LeaseMS != 0 {
-		t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", c)
+	if view := clusterOf(node.Inspect().Info()); !view.Ready || *view.LeaseMS != 0 {
+		t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", view)
 	}
 	return node
 }
 
 func TestFallbackWaitIsUndecidedInACut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := simnet.New(1)
-		undecidedUntil(t, cutOff(t, net, jatah.FallbackWait), net.Heal)
+		c := testnode.NewCluster(t, 1)
+		undecidedUntil(t, cutOff(t, c, jatah.FallbackWait), c.Net.Heal)
 	})
 }
 

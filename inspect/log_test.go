@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -25,16 +24,15 @@ type logLine struct {
 
 // loggedCluster is a cluster in a bubble. It records the log of n1 at the default level.
 type loggedCluster struct {
-	t   *testing.T
-	net *simnet.Network
+	t     *testing.T
+	nodes *testnode.Cluster
 
 	mu    sync.Mutex
 	lines []logLine
 }
 
 func newLoggedCluster(t *testing.T) *loggedCluster {
-	t.Cleanup(func() { time.Sleep(2 * time.Minute) }) // memberlist's probes outlast their node.
-	return &loggedCluster{t: t, net: simnet.New(1)}
+	return &loggedCluster{t: t, nodes: testnode.NewCluster(t, 1)}
 }
 
 func (c *loggedCluster) Write(b []byte) (int, error) {
@@ -45,13 +43,11 @@ func (c *loggedCluster) Write(b []byte) (int, error) {
 }
 
 func (c *loggedCluster) start(i int, profile string) *jatah.Node {
-	transport := testnode.Transport(c.t, c.net, testnode.Addr(i))
-	cfg := jatah.Config{Node: fmt.Sprint("n", i), Transport: transport, Join: []string{testnode.Addr(1)},
-		Profile: profile}
+	cfg := jatah.Config{Join: []string{testnode.Addr(1)}, Profile: profile}
 	if i == 1 {
 		cfg.Logger = slog.New(slog.NewJSONHandler(c, nil))
 	}
-	return testnode.Start(c.t, cfg)
+	return c.nodes.Start(i, cfg)
 }
 
 // take returns the lines since its last call.
@@ -94,7 +90,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		logs("member joined n2")
 		c.start(3, "lan")
 		logs("member joined n3")
-		c.net.Crash(testnode.Addr(3))
+		c.nodes.Crash(3)
 		logs("member failed n3")
 		n3 := c.start(3, "lan")
 		logs("member is back n3")
@@ -104,7 +100,7 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		logs("member left n3")
 		c.start(3, "lan")
 		logs("member is back n3")
-		c.net.Crash(testnode.Addr(3))
+		c.nodes.Crash(3)
 		logs("member failed n3")
 		if err := n1.Forget(t.Context(), "n3"); err != nil {
 			t.Fatal(err)
@@ -128,14 +124,14 @@ func TestAFlappingNetworkDoesNotFloodTheLog(t *testing.T) {
 
 		byFallback := 0
 		for range 3 {
-			c.net.Isolate(testnode.Addr(3))
+			c.nodes.Net.Isolate(testnode.Addr(3))
 			for i := range 200 {
 				if limiter.Take(t.Context(), fmt.Sprint(i), 1).Source == jatah.SourceShare {
 					byFallback++
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			c.net.Heal()
+			c.nodes.Net.Heal()
 			time.Sleep(2 * time.Second)
 		}
 		time.Sleep(11 * time.Second)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -33,18 +32,18 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 	} {
 		t.Run(c.fallback.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := simnet.New(3)
-				nodes := testnode.Cluster(t, net, 3, jatah.Limit{
+				cluster := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{{
 					Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100), Mode: jatah.Strict,
 					Fallback: c.fallback,
-				})
+				}}})
+				nodes := cluster.Nodes()
 				time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) // a window begins
 				api, _ := nodes[0].Lookup("api")
 				st, err := api.Peek(t.Context(), "all")
 				if err != nil {
 					t.Fatal(err)
 				}
-				net.Partition([]string{nodes[0].Addr()}, []string{nodes[1].Addr()}, []string{nodes[2].Addr()})
+				cluster.Net.Partition([]string{nodes[0].Addr()}, []string{nodes[1].Addr()}, []string{nodes[2].Addr()})
 				time.Sleep(time.Second)
 				passed := 0
 				for _, node := range nodes {
@@ -100,7 +99,7 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 					t.Errorf("%d pass in all, which is more than two shares", passed)
 				}
 				time.Sleep(8 * time.Second)
-				net.Heal()
+				cluster.Net.Heal()
 				time.Sleep(4 * time.Second)
 				if st, err := api.Peek(t.Context(), "all"); err != nil ||
 					c.fallback != jatah.FallbackAllow && st.Remaining > int64(100-passed) {

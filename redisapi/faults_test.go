@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 const (
@@ -125,7 +127,7 @@ func TestNodeThatIsCutOffGivesNoNumbers(t *testing.T) {
 		c := r.dial(0)
 		c.expect("INCR a -> 1\nINCR b -> 1\nINCR c -> 1")
 		time.Sleep(time.Second)
-		r.net.Isolate(gossipAddress(0))
+		r.nodes.Net.Isolate(testnode.Addr(1))
 		time.Sleep(5 * time.Second)
 		c.expect(`
 			INCR a -> TRYAGAIN...
@@ -138,7 +140,7 @@ func TestNodeThatIsCutOffGivesNoNumbers(t *testing.T) {
 		if stats := r.server(0).snapshot(); stats.Errors["TRYAGAIN"] != 4 || stats.Commands != 10 {
 			t.Errorf("the port counts %+v", stats)
 		}
-		r.net.Heal()
+		r.nodes.Net.Heal()
 		r.waitForAll()
 		c.expect("MGET a b c -> [1 1 1]")
 	})

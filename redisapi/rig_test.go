@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
@@ -23,7 +24,7 @@ var silent = slog.New(slog.DiscardHandler)
 // rig is a cluster in virtual time. Clients reach its ports through net.Pipe.
 type rig struct {
 	t         *testing.T
-	net       *simnet.Network
+	nodes     *testnode.Cluster // server i has host i+1
 	cfg       Config
 	maxKeys   int   // of the nodes that start from now on
 	maxMemory int64 // the same
@@ -39,13 +40,12 @@ func inClusterAt(t *testing.T, start time.Time, nodes int, cfg Config, test func
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
 		cfg.Logger = silent
-		r := &rig{t: t, net: simnet.New(1), cfg: cfg, servers: make([]atomic.Pointer[Server], nodes)}
-		r.net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
+		r := &rig{t: t, nodes: testnode.NewCluster(t, 1), cfg: cfg, servers: make([]atomic.Pointer[Server], nodes)}
+		r.nodes.Net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
 		t.Cleanup(func() {
 			for i := range nodes {
 				r.kill(i)
 			}
-			time.Sleep(2 * time.Minute) // the probes of memberlist outlast their node
 		})
 		for i := range nodes {
 			r.start(i)
@@ -55,23 +55,17 @@ func inClusterAt(t *testing.T, start time.Time, nodes int, cfg Config, test func
 	})
 }
 
-func gossipAddress(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i+1) }
-
 func (r *rig) server(i int) *Server { return r.servers[i].Load() }
 
 func (r *rig) start(i int) {
-	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys,
-		MaxMemory: r.maxMemory, Logger: silent}
-	if len(r.servers) > 1 {
-		transport, err := r.net.Transport(gossipAddress(i))
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		cfg.Transport, cfg.Expect, cfg.Join = transport, len(r.servers), []string{gossipAddress(0), gossipAddress(1)}
-	}
-	node, err := jatah.Open(r.t.Context(), cfg)
-	if err != nil {
-		r.t.Fatal(err)
+	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys, MaxMemory: r.maxMemory}
+	var node *jatah.Node
+	if len(r.servers) == 1 {
+		node = testnode.Open(r.t, cfg)
+	} else {
+		cfg.Expect = len(r.servers)
+		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2)}
+		node = r.nodes.Open(i+1, cfg)
 	}
 	r.servers[i].Store(New(node, r.cfg))
 }
@@ -94,7 +88,7 @@ func (r *rig) waitForAll() {
 }
 
 func (r *rig) kill(i int) {
-	r.net.Crash(gossipAddress(i))
+	r.nodes.Net.Crash(testnode.Addr(i + 1))
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	var both sync.WaitGroup

@@ -9,12 +9,13 @@ import (
 
 	"github.com/jatah-io/jatah"
 	jatahgrpc "github.com/jatah-io/jatah/contrib/grpc"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
 // The edge does not unescape a method name, because gRPC servers do not.
 func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
-	node := startNode(t, jatah.Limit{Name: "calls", Rate: jatah.PerDay(100)})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "calls", Rate: jatah.PerDay(100)})
 	var path string
 	notePath := func(q *middleware.Request) bool {
 		path = q.Path
@@ -44,7 +45,7 @@ func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
 
 // A caller that hangs up still pays for the handler's work.
 func TestACallThatIsCancelledCountsAsAFailure(t *testing.T) {
-	node := startNode(t, jatah.Limit{Name: "tries", Rate: jatah.PerDay(10)})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "tries", Rate: jatah.PerDay(10)})
 	use := middleware.Use{Limit: "tries", Key: []middleware.Part{middleware.Text("k")}, Counts: middleware.Failures()}
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	jatahgrpc "github.com/jatah-io/jatah/contrib/grpc"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -20,7 +21,7 @@ func TestCallsAndStreamsWaitForATurnInAQueue(t *testing.T) {
 	}}
 	for _, side := range []string{"server", "client"} {
 		synctest.Test(t, func(t *testing.T) {
-			node := startNode(t, queue)
+			node := testnode.Start(t, jatah.Config{}, queue)
 			c := serve(
 				t,
 				node,

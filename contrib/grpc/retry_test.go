@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -62,7 +63,7 @@ func TestClientsStillRetry(t *testing.T) {
 				}
 				return ss.Send(&healthpb.HealthCheckResponse{})
 			}
-			node := startNode(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: c.burst})
+			node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: c.burst})
 			rules := []middleware.Rule{
 				{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}},
 			}

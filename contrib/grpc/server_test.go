@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -22,6 +20,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	jatahgrpc "github.com/jatah-io/jatah/contrib/grpc"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -45,21 +44,6 @@ func (s *service) Watch(
 	_ *healthpb.HealthCheckRequest, ss grpc.ServerStreamingServer[healthpb.HealthCheckResponse],
 ) error {
 	return s.watch(ss)
-}
-
-func startNode(t *testing.T, limits ...jatah.Limit) *jatah.Node {
-	t.Helper()
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
-	for _, l := range limits {
-		if _, err := node.Limit(l); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return node
 }
 
 // serve runs the service behind the rules and returns a client.
@@ -110,7 +94,7 @@ func check(ctx context.Context, c healthpb.HealthClient, opts ...grpc.CallOption
 }
 
 func TestCallsAreLimitedByAccount(t *testing.T) {
-	node := startNode(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)})
 	var seen atomic.Int64
 	s := &service{check: func(ctx context.Context) error {
 		seen.Add(1)
@@ -158,7 +142,7 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 }
 
 func TestAPermitIsHeldWhileTheCallRuns(t *testing.T) {
-	node := startNode(t, jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1})
 	begun, end := make(chan struct{}), make(chan struct{})
 	s := &service{
 		check: func(context.Context) error { panic("broken") },
@@ -198,7 +182,7 @@ func TestAPermitIsHeldWhileTheCallRuns(t *testing.T) {
 }
 
 func TestFailuresAreCounted(t *testing.T) {
-	node := startNode(t, jatah.Limit{Name: "login", Rate: jatah.PerHour(3)})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "login", Rate: jatah.PerHour(3)})
 	answer := codes.Unauthenticated
 	s := &service{check: func(context.Context) error { return status.Error(answer, "") }}
 	c := serve(
@@ -227,7 +211,7 @@ func TestFailuresAreCounted(t *testing.T) {
 }
 
 func TestClientsPaceTheirCalls(t *testing.T) {
-	node := startNode(t, jatah.Limit{Name: "out", Rate: jatah.PerHour(2)})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "out", Rate: jatah.PerHour(2)})
 	out, _ := node.Lookup("out")
 	var calls atomic.Int64
 	s := &service{check: func(context.Context) error { calls.Add(1); return nil },

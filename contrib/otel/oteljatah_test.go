@@ -25,9 +25,9 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	jatahotel "github.com/jatah-io/jatah/contrib/otel"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -35,11 +35,7 @@ var quiet = slog.New(slog.NewTextHandler(io.Discard, nil))
 
 func alone(t *testing.T, limits ...jatah.Limit) *jatah.Node {
 	t.Helper()
-	node, err := jatah.Start(t.Context(), jatah.Config{Logger: quiet})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { node.Close() })
+	node := testnode.Start(t, jatah.Config{})
 	if err := node.SetLimits(limits...); err != nil {
 		t.Fatal(err)
 	}
@@ -269,31 +265,10 @@ func TestVerdictsAreSpans(t *testing.T) {
 // A span has an event for an ask, whether the owner answers or not.
 func TestQuestionsToOwnersAreEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		defer time.Sleep(2 * time.Minute) // memberlist's probes outlast their owner
-		network := simnet.New(1)
-		var nodes []*jatah.Node
-		for i := range 2 {
-			tr, err := network.Transport(fmt.Sprintf("10.0.0.%d:7946", i+1))
-			if err != nil {
-				t.Fatal(err)
-			}
-			node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr,
-				Join: []string{"10.0.0.1:7946", "10.0.0.2:7946"}, Logger: quiet})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer node.Close()
-			if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Mode: jatah.Strict,
-				Fallback: jatah.FallbackDeny}); err != nil {
-				t.Fatal(err)
-			}
-			nodes = append(nodes, node)
-		}
-		for _, node := range nodes {
-			if err := node.WaitReady(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
+		c := testnode.StartCluster(t, 2, jatah.Config{Limits: []jatah.Limit{
+			{Name: "api", Rate: jatah.PerHour(100), Mode: jatah.Strict, Fallback: jatah.FallbackDeny},
+		}})
+		nodes := c.Nodes()
 		time.Sleep(3 * time.Second) // all nodes have the same table by now
 		tracer, _, spans := recording(t, jatahotel.Config{})
 		l, _ := nodes[0].Lookup("api")
@@ -309,7 +284,7 @@ func TestQuestionsToOwnersAreEvents(t *testing.T) {
 			"jatah.ask ask.outcome=answered" {
 			t.Errorf("asked, it is %s", got)
 		}
-		network.Isolate("10.0.0.2:7946")
+		c.Net.Isolate("10.0.0.2:7946")
 		tracer.Take(t.Context(), l, remote, 1)
 		if _, got := only(t, spans); got != "jatah take limit=api allowed=false source=deny mode=strict cost=1; "+
 			"jatah.ask ask.outcome=unanswered" {
@@ -417,42 +392,12 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 	}
 }
 
-// pair starts a cluster of two nodes on a network in memory. Call it in a bubble.
-func pair(t *testing.T, limit jatah.Limit) (nodes []*jatah.Node) {
-	t.Helper()
-	network := simnet.New(1)
-	addrs := []string{"10.0.0.1:7946", "10.0.0.2:7946"}
-	for i, addr := range addrs {
-		transport, err := network.Transport(addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		node, err := jatah.Open(t.Context(), jatah.Config{Node: fmt.Sprint("n", i+1), Transport: transport,
-			Join: addrs[:i], Expect: len(addrs), Limits: []jatah.Limit{limit}, Logger: quiet})
-		if err != nil {
-			t.Fatal(err)
-		}
-		nodes = append(nodes, node)
-	}
-	t.Cleanup(func() {
-		for _, node := range nodes {
-			node.Close()
-		}
-		time.Sleep(time.Minute) // gossip's timers must end within the bubble
-	})
-	for _, node := range nodes {
-		if err := node.WaitReady(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return nodes
-}
-
 // In mode strict, the node that does not own the key waits for each decision.
 func TestDecisionsThatWaitedAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waited float64
-		for _, node := range pair(t, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}) {
+		strict := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}
+		for _, node := range testnode.StartCluster(t, 2, jatah.Config{Limits: []jatah.Limit{strict}}).Nodes() {
 			l, _ := node.Lookup("api")
 			for range 3 {
 				l.Take(t.Context(), "ada", 1)

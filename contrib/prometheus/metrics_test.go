@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -121,7 +120,7 @@ func TestDecisionsThatWaitedAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waited float64
 		strict := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Mode: jatah.Strict}
-		for _, node := range testnode.Cluster(t, simnet.New(1), 2, strict) {
+		for _, node := range testnode.StartCluster(t, 2, jatah.Config{Limits: []jatah.Limit{strict}}).Nodes() {
 			l, _ := node.Lookup("api")
 			for range 3 {
 				l.Take(t.Context(), "ada", 1)

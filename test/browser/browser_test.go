@@ -24,6 +24,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // All tests share one browser, because it takes a second to start.
@@ -334,7 +335,7 @@ func (x *tab) keyboard() {
 func TestOneNodeDead(t *testing.T) {
 	s := newSite(t, nil, "n1", "n2", "n3")
 	s.busy()
-	s.net.Crash(s.addrs[2])
+	s.net.Crash(testnode.Addr(3))
 	x := open(t, s, 1280, "light")
 	x.says("#notices", "n3 has failed")
 	x.says("#notices", "did not answer: n3")

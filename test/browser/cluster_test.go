@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/dashboard"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // site is a cluster on a network in memory. Its first node serves HTTP.
@@ -22,7 +23,6 @@ type site struct {
 	t     testing.TB
 	net   *simnet.Network
 	nodes []*jatah.Node
-	addrs []string
 	url   string
 	load  sync.WaitGroup
 }
@@ -34,23 +34,16 @@ func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...strin
 	t.Helper()
 	s := &site{t: t, net: simnet.New(1)}
 	for i, name := range names {
-		cfg := jatah.Config{Node: name, Version: "v0.9.0", HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1), Logger: quiet,
+		cfg := jatah.Config{Node: name, Version: "v0.9.0", HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1),
 			Settle: time.Second, Profile: "local"}
 		if len(names) > 1 {
-			addr := fmt.Sprintf("10.0.0.%d:7946", i+1)
-			tr, err := s.net.Transport(addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			cfg.Transport, cfg.Expect, s.addrs = tr, len(names), append(s.addrs, addr)
+			cfg.Transport = testnode.Transport(t, s.net, testnode.Addr(i+1))
+			cfg.Expect = len(names)
 			if i > 0 {
-				cfg.Join = []string{s.addrs[0]}
+				cfg.Join = []string{testnode.Addr(1)}
 			}
 		}
-		n, err := jatah.Open(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := testnode.Open(t, cfg)
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 			defer cancel()
@@ -73,11 +66,7 @@ func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...strin
 	go srv.Serve(ln)
 	t.Cleanup(func() { srv.Close() })
 	s.url = "http://" + ln.Addr().String() + "/"
-	for _, n := range s.nodes {
-		if err := n.WaitReady(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
+	testnode.WaitReady(t, s.nodes...)
 	return s
 }
 

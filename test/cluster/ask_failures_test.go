@@ -9,31 +9,15 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // A request without an answer is counted once, under its reason.
 func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(2 * time.Minute) }) // memberlist's probes outlast their owner
-		network := simnet.New(1)
-		var nodes []*jatah.Node
-		for i := range 2 {
-			tr := testnode.Transport(t, network, testnode.Addr(i+1))
-			node := testnode.Open(t, jatah.Config{Node: fmt.Sprint("n", i+1), Transport: tr,
-				Join: []string{"10.0.0.1:7946", "10.0.0.2:7946"}, AskTimeout: 50 * time.Millisecond})
-			if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerHour(1000),
-				Mode: jatah.Strict}); err != nil {
-				t.Fatal(err)
-			}
-			nodes = append(nodes, node)
-		}
-		for _, n := range nodes {
-			if err := n.WaitReady(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
+		c := testnode.StartCluster(t, 2, jatah.Config{AskTimeout: 50 * time.Millisecond,
+			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Strict}}})
+		nodes := c.Nodes()
 		if nodes[0].Inspect().Info().Coordinator == "n1" { // the coordinator would take the keys of the silent one
 			slices.Reverse(nodes)
 		}
@@ -57,7 +41,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		}
 		expect("with an owner", 0, 0, 0)
 
-		network.Isolate(nodes[1].Addr())
+		c.Net.Isolate(nodes[1].Addr())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		l.Take(ctx, key, 1)
 		cancel()

@@ -192,15 +192,13 @@ func TestAskAllIsBounded(t *testing.T) {
 // A member that answers no calls is reported at once.
 func TestAskAllOlderVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := simnet.New(33)
-		oldTransport := testnode.Transport(t, net, testnode.Addr(1))
+		c := testnode.NewCluster(t, 33)
+		oldTransport := testnode.Transport(t, c.Net, testnode.Addr(1))
 		old, err := cluster.Start(t.Context(), cluster.Config{Name: "old", Transport: oldTransport}, cluster.Events{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		n := testnode.Start(t, jatah.Config{
-			Node: "new", Transport: testnode.Transport(t, net, testnode.Addr(2)), Join: []string{testnode.Addr(1)},
-		})
+		n := c.Start(2, jatah.Config{Node: "new", Join: []string{testnode.Addr(1)}})
 		n.Topics().Answer("hello", greet(n))
 		begin := time.Now()
 		expectReplies(t, n.Topics().AskAll(t.Context(), "hello", []byte("x")),
@@ -217,6 +215,5 @@ func TestAskAllOlderVersions(t *testing.T) {
 		}
 		_ = n.Close()
 		_ = old.Close()
-		time.Sleep(2 * time.Minute) // memberlist's probes outlast their owner
 	})
 }

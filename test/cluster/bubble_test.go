@@ -1,10 +1,8 @@
 package clustertest
 
 import (
-	"context"
 	"flag"
 	"fmt"
-	"log/slog"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -18,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // These tests run clusters of real nodes in virtual time, on a network in memory. Which goroutine of a bubble runs
@@ -34,6 +33,7 @@ const tolerance = 1e-6
 // bubble is a cluster, its load and its oracle.
 type bubble struct {
 	t     *testing.T
+	nodes *testnode.Cluster
 	net   *simnet.Network
 	rng   *rand.Rand // only for the test's goroutine
 	seed  uint64
@@ -64,6 +64,7 @@ type bubble struct {
 // host is a place for one node at a time.
 type host struct {
 	b      *bubble
+	number int // in bubble.nodes
 	name   string
 	addr   string
 	life   atomic.Pointer[life]
@@ -81,8 +82,7 @@ type life struct {
 func inBubble(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(b *bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bubble{t: t, net: simnet.New(seed), rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, begin: time.Now(),
-			limit:  limit,
+		b := &bubble{t: t, rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, begin: time.Now(), limit: limit,
 			meters: map[string]*meter{}, bySource: map[jatah.Source]int{},
 			spells: map[spell]shared{}, cuts: map[[2]string]bool{}, paused: map[string]bool{}}
 		if limit.Algorithm != jatah.Concurrency { // permits have their own oracle
@@ -94,17 +94,14 @@ func inBubble(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(b *
 		for i := range keys {
 			b.keys = append(b.keys, fmt.Sprintf("key-%d", i))
 		}
+		t.Cleanup(b.report) // runs last, when all goroutines have ended
+		b.nodes = testnode.NewCluster(t, seed)
+		b.net = b.nodes.Net
 		t.Cleanup(func() {
 			b.done.Store(true)
 			b.net.Heal()
 			for _, h := range b.hosts {
 				h.crash()
-			}
-			time.Sleep(2 * time.Minute) // memberlist's probes and dials outlast their owner
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			for _, p := range b.problems {
-				t.Errorf("seed %d: %s", seed, p)
 			}
 		})
 		b.weather(fine)
@@ -139,14 +136,22 @@ func (b *bubble) problem(format string, args ...any) {
 	}
 }
 
+// report fails the test for each problem.
+func (b *bubble) report() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.problems {
+		b.t.Errorf("seed %d: %s", b.seed, p)
+	}
+}
+
 // add makes n more hosts, without nodes.
 func (b *bubble) add(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for range n {
-		i := len(b.hosts)
-		b.hosts = append(b.hosts, &host{b: b, name: fmt.Sprintf("n%d", i+1), addr: fmt.Sprintf("10.0.%d.%d:7946",
-			i/250, i%250+1), weight: 1})
+		i := len(b.hosts) + 1
+		b.hosts = append(b.hosts, &host{b: b, number: i, name: fmt.Sprint("n", i), addr: testnode.Addr(i), weight: 1})
 	}
 }
 
@@ -158,9 +163,7 @@ func (b *bubble) start(n int) {
 		h.open()
 	}
 	for _, h := range b.hosts[:n] {
-		if err := h.node().WaitReady(b.t.Context()); err != nil {
-			b.t.Fatal(err)
-		}
+		testnode.WaitReady(b.t, h.node())
 	}
 	b.together(30*time.Second, n)
 	time.Sleep(300 * time.Millisecond) // voters and backups are in place
@@ -178,21 +181,18 @@ func (h *host) open() *life {
 
 func (h *host) try() (*life, error) {
 	b := h.b
-	tr, err := b.net.Transport(h.addr)
-	if err != nil {
-		return nil, err
-	}
-	cfg := jatah.Config{Node: h.name, Transport: tr, Grace: 20 * time.Second, Logger: slog.New(slog.DiscardHandler)}
+	cfg := jatah.Config{Node: h.name, Grace: 20 * time.Second}
 	for _, s := range b.hosts[:min(2, len(b.hosts))] {
 		cfg.Join = append(cfg.Join, s.addr)
 	}
 	if b.tune != nil {
 		b.tune(&cfg)
 	}
-	l := &life{}
-	if l.node, err = jatah.Open(b.t.Context(), cfg); err != nil {
+	node, err := b.nodes.TryOpen(h.number, cfg)
+	if err != nil {
 		return nil, err
 	}
+	l := &life{node: node}
 	if l.lim, err = l.node.Limit(b.limit); err != nil {
 		return nil, err
 	}
@@ -209,11 +209,8 @@ func (h *host) crash() {
 	if l == nil {
 		return
 	}
-	h.b.net.Crash(h.addr)
+	h.b.nodes.Crash(h.number)
 	h.setPaused(false) // a fail-over begins
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	go l.node.Shutdown(ctx) // only to end its goroutines: nobody hears it
 }
 
 // leave ends the process in good order.

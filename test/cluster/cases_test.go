@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Tests that use up tokens have so slow a rate that less than one token refills.
@@ -193,7 +194,7 @@ func TestNameComesBackAtAnotherAddress(t *testing.T) {
 		old := b.hosts[1]
 		old.leave()
 		time.Sleep(time.Second)
-		again := &host{b: b, name: old.name, addr: "10.9.9.9:7946", weight: 1}
+		again := &host{b: b, number: 99, name: old.name, addr: testnode.Addr(99), weight: 1}
 		b.hosts[1] = again
 		again.open()
 		took := b.within(5*time.Second, "n2 is alive at its new address everywhere", func() bool {
@@ -244,7 +245,7 @@ func TestSecondProcessOfANameIsRefused(t *testing.T) {
 			return s
 		}
 		before := owners()
-		second := &host{b: b, name: "n2", addr: "10.9.9.9:7946"}
+		second := &host{b: b, number: 99, name: "n2"}
 		begin := b.now()
 		_, err := second.try()
 		if took := b.now() - begin; err == nil || !strings.Contains(err.Error(), `n2`) ||

@@ -63,7 +63,6 @@ func TestANodeWithABadLimitNeverBecomesAMember(t *testing.T) {
 			if !errors.Is(err, jatah.ErrLimit) || !errors.As(err, &named) || named.Limit != bad.Name {
 				b.t.Errorf("%s: %v", bad.Name, err)
 			}
-			b.net.Crash(h.addr)
 			time.Sleep(time.Second)
 			if members := b.hosts[0].node().Inspect().Info().Members; len(members) != 2 {
 				b.t.Errorf("%s: members %+v", bad.Name, members)

@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // packetSieve is a firewall between two nodes. It drops the packets that drop selects, and lets streams pass.
@@ -38,7 +39,8 @@ func (s *packetSieve) WriteToAddress(b []byte, to memberlist.Address) (time.Time
 func (b *bubble) sieves() map[string]*packetSieve {
 	all := map[string]*packetSieve{}
 	b.tune = func(c *jatah.Config) {
-		s := &packetSieve{Transport: c.Transport.(*simnet.Transport)}
+		i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == c.Node })
+		s := &packetSieve{Transport: testnode.Transport(b.t, b.net, b.hosts[i].addr)}
 		all[c.Node], c.Transport = s, s
 	}
 	return all

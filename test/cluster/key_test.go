@@ -15,10 +15,7 @@ import (
 // nodesForKeys returns limiters of several kinds, on a node alone and on a cluster of one.
 func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 	t.Helper()
-	tr, err := simnet.New(1).Transport("10.0.0.1:7946")
-	if err != nil {
-		t.Fatal(err)
-	}
+	tr := testnode.Transport(t, simnet.New(1), testnode.Addr(1))
 	limiters := map[string]*jatah.Limiter{}
 	for name, cfg := range map[string]jatah.Config{"alone": {},
 		"cluster": {Node: "n1", Transport: tr, Settle: 100 * time.Millisecond}} {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // BenchmarkMemoryPerKey measures the memory of a key beyond its own 13 bytes: by the node's count, by the heap, and
@@ -54,25 +54,15 @@ func keyMemory(b *testing.B, nodes int, limit jatah.Limit, n int) {
 	var limiters []*jatah.Limiter
 	net := simnet.New(1)
 	for i := range max(nodes, 1) {
-		cfg := jatah.Config{Node: fmt.Sprint("n", i), MaxKeys: 2 * n, AskTimeout: time.Second, Insecure: true,
-			Logger: slog.New(slog.DiscardHandler)}
+		cfg := jatah.Config{Node: fmt.Sprint("n", i), MaxKeys: 2 * n, AskTimeout: time.Second, Insecure: true}
 		if nodes > 0 {
 			cfg.SyncInterval, cfg.Settle = memoryTick, 2*memoryTick
-			tr, err := net.Transport(fmt.Sprintf("10.0.0.%d:7946", i+1))
-			if err != nil {
-				b.Fatal(err)
-			}
-			cfg.Transport, cfg.Join = tr, []string{"10.0.0.1:7946"}
+			cfg.Transport = testnode.Transport(b, net, testnode.Addr(i+1))
+			cfg.Join = []string{testnode.Addr(1)}
 		}
-		node, err := jatah.Start(context.Background(), cfg)
-		if err != nil {
-			b.Fatal(err)
-		}
-		l, err := node.Limit(limit)
-		if err != nil {
-			b.Fatal(err)
-		}
-		members, limiters = append(members, node), append(limiters, l)
+		node := testnode.Start(b, cfg)
+		members = append(members, node)
+		limiters = append(limiters, testnode.Limit(b, node, limit))
 	}
 	for i := range n {
 		limiters[i%len(limiters)].Take(context.Background(), fmt.Sprintf("user:%08d", i), 50)
@@ -103,25 +93,14 @@ func BenchmarkFlood(b *testing.B) {
 	for _, clustered := range []bool{false, true} {
 		for _, policy := range []string{"deny", "allow", "shared"} {
 			name := "alone"
-			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, Settle: 100 * time.Millisecond,
-				Logger: slog.New(slog.DiscardHandler)}
+			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, Settle: 100 * time.Millisecond}
 			if clustered {
-				tr, err := simnet.New(1).Transport("10.0.0.1:7946")
-				if err != nil {
-					b.Fatal(err)
-				}
-				name, cfg.Transport = "only-member", tr
+				name = "only-member"
+				cfg.Transport = testnode.Transport(b, simnet.New(1), testnode.Addr(1))
 			}
 			b.Run(name+"/"+policy, func(b *testing.B) {
-				node, err := jatah.Start(context.Background(), cfg)
-				if err != nil {
-					b.Fatal(err)
-				}
-				defer node.Close()
-				l, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10})
-				if err != nil {
-					b.Fatal(err)
-				}
+				node := testnode.Start(b, cfg)
+				l := testnode.Limit(b, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10})
 				for _, k := range keys[:1000] {
 					l.Take(context.Background(), k, 5)
 				}
@@ -153,11 +132,7 @@ func memoryNow() (heap, resident int64) {
 // A service may define a limit for each of its tenants.
 func TestADefinitionIsSmall(t *testing.T) {
 	const limits = 1000
-	node, err := jatah.Start(t.Context(), jatah.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
+	node := testnode.Start(t, jatah.Config{})
 	before, _ := memoryNow()
 	for i := range limits {
 		l, err := node.Limit(jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)})

@@ -2,11 +2,11 @@ package clustertest
 
 import (
 	"fmt"
-	"log/slog"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Three nodes on real sockets keep one limit together.
@@ -15,25 +15,14 @@ func TestThreeNodes(t *testing.T) {
 	var nodes []*jatah.Node
 	var join []string
 	for i := range 3 {
-		n, err := jatah.Open(ctx, jatah.Config{Node: fmt.Sprintf("n%d", i), Bind: "127.0.0.1:0",
-			Join: join, Logger: slog.New(slog.DiscardHandler)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer n.Close()
+		n := testnode.Open(t, jatah.Config{Node: fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join})
 		join = append(join, n.Addr())
 		nodes = append(nodes, n)
 	}
+	testnode.WaitReady(t, nodes...)
 	var limits []*jatah.Limiter
 	for _, n := range nodes {
-		if err := n.WaitReady(ctx); err != nil {
-			t.Fatal(err)
-		}
-		l, err := n.Limit(jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 30})
-		if err != nil {
-			t.Fatal(err)
-		}
-		limits = append(limits, l)
+		limits = append(limits, testnode.Limit(t, n, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 30}))
 	}
 	admitted, owed := 0, 0
 	for i := range 200 {

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"sync"
@@ -26,20 +25,19 @@ func (h *host) stateFile(dir string) string { return filepath.Join(dir, h.name, 
 func (b *bubble) crashAll(dir string) {
 	b.t.Helper()
 	files := map[string][]byte{}
-	var ended sync.WaitGroup
+	var ended []<-chan struct{}
 	for _, h := range b.up() {
 		data, err := os.ReadFile(h.stateFile(dir))
 		if err != nil {
 			b.t.Fatal(err)
 		}
 		files[h.stateFile(dir)] = data
-		b.net.Crash(h.addr)
-		l := h.life.Swap(nil)
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel()
-		ended.Go(func() { l.node.Shutdown(ctx) }) // to end its goroutines and its lock
+		h.life.Store(nil)
+		ended = append(ended, b.nodes.Crash(h.number))
 	}
-	ended.Wait()
+	for _, done := range ended {
+		<-done // the node has released its lock
+	}
 	for name, data := range files {
 		if err := os.WriteFile(name, data, 0o600); err != nil {
 			b.t.Fatal(err)

@@ -5,9 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/statefile"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 var daily = jatah.Limit{Name: "daily", Rate: jatah.Per(100, 24*time.Hour), Algorithm: jatah.FixedWindow}
@@ -24,68 +26,55 @@ var daily = jatah.Limit{Name: "daily", Rate: jatah.Per(100, 24*time.Hour), Algor
 // fleet is a cluster in virtual time whose nodes share a directory.
 type fleet struct {
 	*testing.T
-	net  *simnet.Network
-	dir  string
-	keys int
+	cluster *testnode.Cluster
+	dir     string
+	keys    int
 
 	interval  time.Duration // between two writes; 0: the default
 	maxMemory int64
 	keyBytes  int // 0: 500
 
-	mu    sync.Mutex
 	nodes map[string]*jatah.Node
 	addrs map[string]string
-	seeds []string
 	hosts int
 }
 
 func inFleet(t *testing.T, keys int, play func(*fleet)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		f := &fleet{T: t, net: simnet.New(1), dir: dir, keys: keys, nodes: map[string]*jatah.Node{},
+		f := &fleet{T: t, cluster: testnode.NewCluster(t, 1), dir: dir, keys: keys, nodes: map[string]*jatah.Node{},
 			addrs: map[string]string{}}
-		f.net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
-		defer time.Sleep(time.Minute) // the timers of gossip end
-		defer func() {
-			for _, n := range f.nodes {
-				defer n.Close()
-			}
-		}()
+		f.cluster.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 		play(f)
 	})
 }
 
 // start starts nodes together, and returns when all are ready.
 func (f *fleet) start(names ...string) {
-	f.seeds = nil
+	first := f.hosts + 1
 	for _, name := range names {
 		f.hosts++
-		f.addrs[name] = fmt.Sprintf("10.0.0.%d:7946", f.hosts)
+		f.addrs[name] = testnode.Addr(f.hosts)
 	}
-	for _, addr := range f.addrs {
-		f.seeds = append(f.seeds, addr)
-	}
+	seeds := slices.Collect(maps.Values(f.addrs))
 	var wg sync.WaitGroup
-	for _, name := range names {
-		transport, err := f.net.Transport(f.addrs[name])
-		if err != nil {
-			f.Fatal(err)
-		}
+	for i, name := range names {
 		wg.Go(func() {
-			n, err := jatah.Start(f.Context(), jatah.Config{Node: name, Transport: transport, Join: f.seeds,
+			_, err := f.cluster.TryOpen(first+i, jatah.Config{Node: name, Join: seeds,
 				Secret: []byte("0123456789abcdef0123456789abcdef"), Limits: []jatah.Limit{daily}, StateDir: f.dir,
-				StateInterval: f.interval, MaxMemory: f.maxMemory, Logger: slog.New(slog.DiscardHandler)})
+				StateInterval: f.interval, MaxMemory: f.maxMemory})
 			if err != nil {
 				f.Error(err)
-				return
 			}
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			f.nodes[name] = n
 		})
 	}
-	if wg.Wait(); f.Failed() {
+	wg.Wait()
+	if f.Failed() {
 		f.FailNow()
+	}
+	for i, name := range names {
+		f.nodes[name] = f.cluster.Node(first + i)
+		testnode.WaitReady(f.T, f.nodes[name])
 	}
 }
 

@@ -2,13 +2,18 @@
 //
 // A node logs nothing unless its Config has a Logger, and it is closed when the test ends. In a synctest bubble, pass
 // the bubble's own T. Each function fails the test on an error, so call it from the test's goroutine.
+//
+// A test of several nodes begins like this, in a bubble:
+//
+//	c := testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
+//	c.Crash(2)
+//	node := c.Restart(2)
 package testnode
 
 import (
 	"fmt"
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
@@ -18,17 +23,14 @@ import (
 func Start(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 	tb.Helper()
 	node := Open(tb, cfg, limits...)
-	waitReady(tb, node)
+	WaitReady(tb, node)
 	return node
 }
 
 // Open is like [Start], but does not wait until the node is ready.
 func Open(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 	tb.Helper()
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	node, err := jatah.Open(tb.Context(), cfg)
+	node, err := jatah.Open(tb.Context(), quiet(cfg))
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -37,24 +39,6 @@ func Open(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 		Limit(tb, node, l)
 	}
 	return node
-}
-
-// Cluster returns the nodes n1 to n<size> at Addr(1) to Addr(size), all ready and with the limits. Call it in a bubble.
-func Cluster(tb testing.TB, net *simnet.Network, size int, limits ...jatah.Limit) []*jatah.Node {
-	tb.Helper()
-	// Probes of the failure detector outlast their node. They must end within the bubble.
-	tb.Cleanup(func() { time.Sleep(time.Minute) })
-	var nodes []*jatah.Node
-	var seeds []string
-	for i := 1; i <= size; i++ {
-		cfg := jatah.Config{Node: fmt.Sprint("n", i), Transport: Transport(tb, net, Addr(i)), Join: seeds, Expect: size}
-		nodes = append(nodes, Open(tb, cfg, limits...))
-		seeds = append(seeds, Addr(i))
-	}
-	for _, node := range nodes {
-		waitReady(tb, node)
-	}
-	return nodes
 }
 
 // Limit defines a limit on the node.
@@ -68,9 +52,9 @@ func Limit(tb testing.TB, node *jatah.Node, limit jatah.Limit) *jatah.Limiter {
 }
 
 // Addr returns the address of host i on a network in memory. The first host is 1.
-func Addr(i int) string { return fmt.Sprintf("10.0.0.%d:7946", i) }
+func Addr(i int) string { return fmt.Sprintf("10.0.%d.%d:7946", i/256, i%256) }
 
-// Transport returns the value for Config.Transport of the host at addr.
+// Transport returns the value for Config.Transport of the host at addr. A test in a bubble uses a [Cluster] instead.
 func Transport(tb testing.TB, net *simnet.Network, addr string) *simnet.Transport {
 	tb.Helper()
 	transport, err := net.Transport(addr)
@@ -80,9 +64,19 @@ func Transport(tb testing.TB, net *simnet.Network, addr string) *simnet.Transpor
 	return transport
 }
 
-func waitReady(tb testing.TB, node *jatah.Node) {
+// WaitReady returns when all the nodes are ready.
+func WaitReady(tb testing.TB, nodes ...*jatah.Node) {
 	tb.Helper()
-	if err := node.WaitReady(tb.Context()); err != nil {
-		tb.Fatal(err)
+	for _, node := range nodes {
+		if err := node.WaitReady(tb.Context()); err != nil {
+			tb.Fatal(err)
+		}
 	}
+}
+
+func quiet(cfg jatah.Config) jatah.Config {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	return cfg
 }

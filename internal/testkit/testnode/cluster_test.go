@@ -1,0 +1,45 @@
+package testnode_test
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+func TestUsageOutlivesACrashAndARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict}
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{api}})
+		time.Sleep(5 * time.Second) // voters and backups are in place
+		before, _ := c.Node(1).Lookup("api")
+		before.Take(t.Context(), "k", 4)
+		time.Sleep(time.Second) // the backup has the usage
+
+		<-c.Crash(1)
+		if err := c.Node(1).Err(); err == nil || len(c.Nodes()) != 2 {
+			t.Fatalf("%d nodes run, and the crashed one has the error %v", len(c.Nodes()), err)
+		}
+		time.Sleep(10 * time.Second)
+
+		after, _ := c.Restart(1).Lookup("api")
+		if state, err := after.Peek(t.Context(), "k"); err != nil || state.Remaining != 6 || len(c.Nodes()) != 3 {
+			t.Errorf("%d nodes run, and the new one sees %+v, %v", len(c.Nodes()), state, err)
+		}
+	})
+}
+
+func TestAFailedStartLeavesTheHostFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.NewCluster(t, 1)
+		if _, err := c.TryOpen(1, jatah.Config{Limits: []jatah.Limit{{Name: "api"}}}); !errors.Is(err, jatah.ErrLimit) {
+			t.Fatalf("a limit without a rate: %v", err)
+		}
+		if name := c.Start(1, jatah.Config{}).Name(); name != "n1" {
+			t.Errorf("the node has the name %q", name)
+		}
+	})
+}
