@@ -17,13 +17,14 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 // begin starts a node alone with its state in dir.
-func begin(t *testing.T, dir, name string) (*Node, *bytes.Buffer) {
+func begin(t *testing.T, dir, name string) (*Node, *testlog.Log) {
 	t.Helper()
-	log := &bytes.Buffer{}
-	n, err := Open(t.Context(), Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	log := &testlog.Log{}
+	n, err := Open(t.Context(), Config{Node: name, StateDir: dir, Logger: log.Logger()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func TestPublishAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		used(6, false)
-		if !strings.Contains(log.String(), "the node uses its own definition") {
+		if log.CountErrors(slog.LevelWarn, errs.ErrDefined) != 1 {
 			t.Errorf("nothing is said: %s", log)
 		}
 		for _, err := range []error{func() error {
@@ -270,7 +271,7 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 			}
 		}
 		arrive(t, n, func(r *cluster.Register) { put(t, r, hourly("other", 1)) })
-		if got := strings.Count(log.String(), "a published limit is not in use"); got != 3 {
+		if got := log.Count(slog.LevelWarn, "limit", "err"); got != 3 {
 			t.Errorf("said %d times: %s", got, log)
 		}
 		if _, err := n.Limit(hourly("d", 8)); err != nil {
@@ -281,11 +282,11 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 				t.Errorf("%s is not in use", l.Name)
 			}
 		}
-		log.Reset()
+		warnings := log.Count(slog.LevelWarn)
 		more := []Limit{hourly("e", 5), hourly("f", 6)}
 		more[0].Parent = "f"
 		arrive(t, n, func(r *cluster.Register) { put(t, r, more...) })
-		if _, ok := n.Lookup("e"); !ok || strings.Contains(log.String(), "not in use") {
+		if _, ok := n.Lookup("e"); !ok || log.Count(slog.LevelWarn) != warnings {
 			t.Errorf("%v: %s", ok, log)
 		}
 	})
@@ -370,7 +371,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	if x, ok := n.Lookup("api"); !ok || x.Limit().Burst != 10 {
 		t.Error("what was in use is not")
 	}
-	if _, ok := n.Lookup("new"); ok || strings.Count(log.String(), "this version cannot read") != 2 {
+	if _, ok := n.Lookup("new"); ok || log.CountErrors(slog.LevelWarn, published.ErrUnreadable) != 2 {
 		t.Errorf("%v: %s", ok, log)
 	}
 	n.catalog.requestSave()
@@ -379,7 +380,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	if b, _ := n.catalog.register.Get("new"); string(b) != string(odd) {
 		t.Errorf("kept as %q", b)
 	}
-	if strings.Count(log.String(), "cannot read") != 2 {
+	if log.CountErrors(slog.LevelWarn, published.ErrUnreadable) != 2 {
 		t.Errorf("%s", log)
 	}
 	mustPublish(t, n, hourly("api", 11)) // anew
@@ -427,8 +428,7 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		n, log := begin(t, dir, "n1")
-		if _, ok := n.Lookup("api"); ok || !strings.Contains(log.String(), "set_aside_as") ||
-			!strings.Contains(log.String(), "the node gets the published limits from other members") {
+		if _, ok := n.Lookup("api"); ok || log.Count(slog.LevelError, "file="+name, "set_aside_as", "err") != 1 {
 			t.Errorf("%s: %v, %s", what, ok, log)
 		}
 		n.Close()
@@ -451,7 +451,7 @@ func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
 			n.catalog.requestSave()
 			time.Sleep(2*stateInterval + time.Second)
 			synctest.Wait()
-			if !strings.Contains(log.String(), "published limits not written") {
+			if log.Count(slog.LevelError, "file="+filepath.Join(dir, "n1.limits"), "err") == 0 {
 				t.Errorf("nothing is said: %s", log)
 			}
 			if err := os.Remove(inTheWay); err != nil {

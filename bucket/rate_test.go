@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestParseRate(t *testing.T) {
@@ -75,14 +77,14 @@ func TestParseRateSaysWhatToDo(t *testing.T) {
 		{"100", ErrRateSyntax, "100/min"},
 		{"/s", ErrRateSyntax, "100/min"},
 		{"5/", ErrRateSyntax, "100/min"},
-		{"1e999999999/s", ErrRateSyntax, "number of tokens"},
-		{"0x10/s", ErrRateSyntax, "number of tokens"},
-		{"NaN/s", ErrRateSyntax, "number of tokens"},
+		{"1e999999999/s", ErrRateSyntax, "1000 ... 0.5 ... 1e6"},
+		{"0x10/s", ErrRateSyntax, "1000 ... 0.5 ... 1e6"},
+		{"NaN/s", ErrRateSyntax, "1000 ... 0.5 ... 1e6"},
 		{"1e-99/s", ErrRateSyntax, "1/year"},
 		{"0.5/year", ErrRateRange, "1/year"},
-		{"-1/s", ErrRateSyntax, "number of tokens"},
-		{"1,000/s", ErrRateSyntax, "number of tokens"},
-		{"r/s", ErrRateSyntax, "number of tokens"},
+		{"-1/s", ErrRateSyntax, "1000 ... 0.5 ... 1e6"},
+		{"1,000/s", ErrRateSyntax, "1000 ... 0.5 ... 1e6"},
+		{"r/s", ErrRateSyntax, "1000 ... 0.5 ... 1e6"},
 		{"99999999999999999999/s", ErrRateSyntax, "2^63"},
 		{"5/fortnight", ErrRateSyntax, "unknown unit"},
 		{"5/10", ErrRateSyntax, "with its unit"},
@@ -97,7 +99,7 @@ func TestParseRateSaysWhatToDo(t *testing.T) {
 		{"4/ns", ErrRateRange, "faster"},
 	} {
 		_, err := ParseRate(c.in)
-		if !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.says) || !strings.HasPrefix(err.Error(),
+		if !errors.Is(err, c.is) || !facts.In(err.Error(), c.says) || !strings.HasPrefix(err.Error(),
 			"bucket: ") {
 			t.Errorf("%q: %v; want %v with %q", c.in, err, c.is, c.says)
 		}

@@ -3,9 +3,10 @@ package bucket
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestEveryAlgorithmIsInTheTable(t *testing.T) {
@@ -39,35 +40,35 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 		says string
 	}{
 		{Spec{Algorithm: "tokenbucket", Rates: r}, "sliding_log"},
-		{Spec{}, "rate is missing"},
+		{Spec{}, "rate ... missing"},
 		{Spec{Rates: []Rate{Per(-1, time.Second)}}, "negative"},
 		{Spec{Algorithm: "leaky_bucket", Rates: r, Burst: -1}, "burst"},
 		{Spec{Rates: r, Burst: 1 << 51}, "burst"},
-		{Spec{Rates: r, Queue: 5}, "queue has no meaning for token_bucket"},
-		{Spec{Algorithm: "fixed_window", Rates: r, Burst: 5}, "burst has no meaning"},
-		{Spec{Algorithm: "sliding_window", Rates: r, Calendar: "day"}, "calendar has no meaning"},
-		{Spec{Algorithm: "fixed_window", Rates: r, Timezone: "Europe/Berlin"}, "needs a calendar"},
+		{Spec{Rates: r, Queue: 5}, "queue ... token_bucket"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Burst: 5}, "burst ... fixed_window"},
+		{Spec{Algorithm: "sliding_window", Rates: r, Calendar: "day"}, "calendar ... sliding_window"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Timezone: "Europe/Berlin"}, "timezone ... calendar"},
 		{Spec{Algorithm: "fixed_window", Rates: r, Calendar: "fortnight"}, "fortnight"},
-		{Spec{Algorithm: "fixed_window", Rates: r, Calendar: "day"}, "needs a rate per day"},
+		{Spec{Algorithm: "fixed_window", Rates: r, Calendar: "day"}, "calendar day ... per day"},
 		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "Europe/Bern"},
 			"tzdata"},
 		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "Local"}, "Local"},
 		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(10, day)}, Calendar: "day", Timezone: "./UTC"}, "all nodes"},
-		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(1<<51, 30*day)}}, "tokens per window"},
+		{Spec{Algorithm: "fixed_window", Rates: []Rate{Per(1<<51, 30*day)}}, "rate ... window"},
 		{Spec{Algorithm: "sliding_log", Rates: r, MaxLog: 1}, "max_log"},
 		{Spec{Algorithm: "leaky_bucket", Rates: r, Queue: -1}, "queue"},
 		{Spec{Algorithm: "leaky_bucket", Rates: r, MaxWait: -1}, "max_wait"},
-		{Spec{Algorithm: "leaky_bucket", Rates: r, Queue: 5, Burst: 5}, "exclude"},
+		{Spec{Algorithm: "leaky_bucket", Rates: r, Queue: 5, Burst: 5}, "burst ... queue"},
 		{Spec{Algorithm: "leaky_bucket", Rates: append(r, r...), Queue: 5}, "one rate"},
 		{change(func(s *Spec) { s.Rates = append(r, r...) }), "one rate"},
 		{change(func(s *Spec) { s.BurstRate = Rate{} }), "burst_rate"},
 		{change(func(s *Spec) { s.BurstThreshold = Rate{} }), "burst_threshold"},
 		{change(func(s *Spec) { s.BurstTime = time.Millisecond }), "burst_time"},
-		{change(func(s *Spec) { s.BurstRate = Per(10, time.Second) }), "not faster"},
-		{change(func(s *Spec) { s.BurstThreshold = Per(1200, time.Minute) }), "never end"},
+		{change(func(s *Spec) { s.BurstRate = Per(10, time.Second) }), "burst_rate 10/s ... rate"},
+		{change(func(s *Spec) { s.BurstThreshold = Per(1200, time.Minute) }), "burst_threshold ... burst_rate"},
 	} {
 		err := c.spec.Validate()
-		if !errors.Is(err, ErrSpec) || !strings.Contains(err.Error(), c.says) {
+		if !errors.Is(err, ErrSpec) || !facts.In(err.Error(), c.says) {
 			t.Errorf("%+v: %v, which does not say %q", c.spec, err, c.says)
 		}
 	}

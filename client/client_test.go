@@ -143,7 +143,7 @@ func TestTakeAllAndBatch(t *testing.T) {
 	if r := results[1]; !errors.Is(r.Err, client.ErrUnknownLimit) {
 		t.Errorf("1: %+v", r)
 	}
-	if r := results[2]; r.Err == nil || !strings.Contains(r.Err.Error(), "the cost 1 and the route") {
+	if r := results[2]; r.Err == nil || !facts.In(r.Err.Error(), "cost 1 ... route") {
 		t.Errorf("2: %+v", r)
 	}
 	if r := results[3]; r.Err != nil || !r.Allowed || r.Remaining != 0 {
@@ -357,10 +357,10 @@ func TestBadSettings(t *testing.T) {
 		cfg  client.Config
 		want string
 	}{
-		{client.Config{}, "Addrs is empty"},
-		{client.Config{Addrs: []string{"ftp://x"}}, "not the address of a node"},
-		{client.Config{Addrs: []string{""}}, "not the address of a node"},
-		{client.Config{Addrs: []string{"http://x?y=z"}}, "not the address of a node"},
+		{client.Config{}, "Addrs"},
+		{client.Config{Addrs: []string{"ftp://x"}}, `"ftp://x"`},
+		{client.Config{Addrs: []string{""}}, `""`},
+		{client.Config{Addrs: []string{"http://x?y=z"}}, `"http://x?y=z"`},
 		{client.Config{Addrs: ok, Timeout: -1}, "Timeout"},
 		{client.Config{Addrs: ok, Retry: client.Retry{Attempts: -1}}, "Retry"},
 		{client.Config{Addrs: ok, Retry: client.Retry{Jitter: 7}}, "Retry.Jitter"},

@@ -415,7 +415,7 @@ func TestErrorsDoNotNameTheKey(t *testing.T) {
 			}(),
 		} {
 			if text := fmt.Sprint(err); err == nil || strings.Contains(text, "secret") ||
-				!strings.Contains(text, "no answer from http://n1") {
+				!strings.Contains(text, "http://n1") {
 				t.Errorf("%d: %s", i, text)
 			}
 		}

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // door accepts its tokens and records every token that it sees.
@@ -153,18 +154,18 @@ func TestATokenGoesNowhereElse(t *testing.T) {
 func TestSettingsOfTokensAndCertificatesThatAreRefused(t *testing.T) {
 	path := tokenFile(t, "a b")
 	for want, cfg := range map[string]client.Config{
-		"both set":                               {Token: "x", TokenFile: "y"},
-		"Token: is not a token":                   {Token: "x\ny"},
-		"TokenFile: open /nowhere":               {TokenFile: "/nowhere"},
-		"TokenFile: the content of":              {TokenFile: path},
-		"larger than a token":                    {TokenFile: tokenFile(t, strings.Repeat("x", 5000))},
-		"CAFile: open /nowhere":                  {CAFile: "/nowhere"},
-		"has no certificate":                     {CAFile: path},
-		"CertFile and KeyFile: open":             {CertFile: "/nowhere"},
-		"cannot be combined with the field HTTP": {CAFile: path, HTTP: http.DefaultClient},
+		"Token ... TokenFile":        {Token: "x", TokenFile: "y"},
+		"Token ":                     {Token: "x\ny"},
+		"TokenFile: open /nowhere":   {TokenFile: "/nowhere"},
+		"TokenFile: ... " + path:     {TokenFile: path},
+		"larger than a token":        {TokenFile: tokenFile(t, strings.Repeat("x", 5000))},
+		"CAFile: open /nowhere":      {CAFile: "/nowhere"},
+		"CAFile: ... PEM":            {CAFile: path},
+		"CertFile and KeyFile: open": {CertFile: "/nowhere"},
+		"HTTP ... TLSClientConfig":   {CAFile: path, HTTP: http.DefaultClient},
 	} {
 		cfg.Addrs = []string{"n1"}
-		if _, err := client.New(cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) ||
+		if _, err := client.New(cfg); !errors.Is(err, client.ErrConfig) || !facts.In(err.Error(), want) ||
 			strings.Contains(err.Error(), "a b") {
 			t.Errorf("%v, want %q", err, want)
 		}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -12,6 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // fakeHost has an address in each network. The first network that fits is the route, and /0 is the default route.
@@ -153,7 +155,7 @@ func TestAddressChangesUnderARunningNode(t *testing.T) {
 
 func TestCheckAddressesNeedsAnAddressToAnnounce(t *testing.T) {
 	cfg := Config{Name: "n1", Bind: "0.0.0.0:7946", Insecure: true, host: interfaces("127.0.0.1/8")}
-	if err := CheckAddresses(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "set advertise") {
+	if err := CheckAddresses(t.Context(), cfg); !errors.Is(err, ErrConfig) || !facts.In(err.Error(), "advertise") {
 		t.Errorf("a host with only loopback: %v", err)
 	}
 	cfg.host = interfaces("127.0.0.1/8", "10.0.0.1/8")

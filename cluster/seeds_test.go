@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestParseSeed(t *testing.T) {
@@ -133,8 +135,7 @@ func TestSecretIsNeededBeyondLoopback(t *testing.T) {
 		{Bind: "127.0.0.1:7", Advertise: "10.0.0.5"}} {
 		c.host = interfaces("10.0.0.5/8")
 		_, err := findAddresses(context.Background(), c)
-		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "set a secret") ||
-			!strings.Contains(err.Error(), "insecure") {
+		if !errors.Is(err, ErrConfig) || !facts.In(err.Error(), "secret ... insecure") {
 			t.Errorf("%s without a secret: %v", c.Bind, err)
 		}
 		c.Secrets = [][]byte{make([]byte, 16)}

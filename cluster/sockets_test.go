@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // A few tests on real sockets, on loopback. They wait for conditions, never for a time.
@@ -83,17 +85,17 @@ func TestPortInUseFailsTheStart(t *testing.T) {
 func TestStartNamesTheWrongSetting(t *testing.T) {
 	good := Config{Name: "a", Bind: "127.0.0.1:0", Logger: quiet()}
 	for want, change := range map[string]func(*Config){
-		"name is empty":   func(c *Config) { c.Name = "" },
-		"unprintable":     func(c *Config) { c.Name = "a b" },
-		"cluster name":    func(c *Config) { c.ClusterName = strings.Repeat("c", 65) },
-		"secret 1 has 5":  func(c *Config) { c.Secrets = [][]byte{[]byte("short")} },
-		"profile":         func(c *Config) { c.Profile = "moon" },
-		"packet size":     func(c *Config) { c.PacketSize = 100 },
-		"HTTP address":    func(c *Config) { c.HTTP = strings.Repeat("h", 300) },
-		"sync interval":   func(c *Config) { c.SyncInterval = -1 },
-		"partitions":      func(c *Config) { c.Ring.Partitions = -1 },
-		`join "::1:7946"`: func(c *Config) { c.Join = []string{"::1:7946"} },
-		"set a secret":    func(c *Config) { c.Bind = "0.0.0.0:0"; c.Advertise = "10.0.0.1" },
+		"name ... empty":      func(c *Config) { c.Name = "" },
+		"unprintable":         func(c *Config) { c.Name = "a b" },
+		"cluster name":        func(c *Config) { c.ClusterName = strings.Repeat("c", 65) },
+		"secret 1 has 5":      func(c *Config) { c.Secrets = [][]byte{[]byte("short")} },
+		"profile":             func(c *Config) { c.Profile = "moon" },
+		"packet size":         func(c *Config) { c.PacketSize = 100 },
+		"HTTP address":        func(c *Config) { c.HTTP = strings.Repeat("h", 300) },
+		"sync interval":       func(c *Config) { c.SyncInterval = -1 },
+		"partitions":          func(c *Config) { c.Ring.Partitions = -1 },
+		`join "::1:7946"`:     func(c *Config) { c.Join = []string{"::1:7946"} },
+		"secret ... insecure": func(c *Config) { c.Bind = "0.0.0.0:0"; c.Advertise = "10.0.0.1" },
 	} {
 		cfg := good
 		change(&cfg)
@@ -101,7 +103,7 @@ func TestStartNamesTheWrongSetting(t *testing.T) {
 		if err == nil {
 			_ = c.Close()
 		}
-		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
+		if !errors.Is(err, ErrConfig) || !facts.In(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}

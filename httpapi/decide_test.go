@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
@@ -383,20 +383,20 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 		slug   string
 		says   string
 	}{
-		{a.h.problemOf(jatah.ErrUnknownLimit, "x"), 404, "unknown-limit", "this node knows api"},
+		{a.h.problemOf(jatah.ErrUnknownLimit, "x"), 404, "unknown-limit", `"x" ... api`},
 		{a.h.problemOf(jatah.ErrClosed, "removed"), 404, "unknown-limit", `"removed"`},
 		{a.h.problemOf(fmt.Errorf("now: %w", jatah.ErrOverflow), "api"), 503, "undecided",
-			"raise max_keys or max_memory"},
+			"max_keys ... max_memory"},
 		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "undecided", "before it was decided"},
 		{a.h.problemOf(errors.New("odd"), "api"), 503, "undecided", "odd"},
 		{a.h.problemOf(errs.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
 		{ownerSilent(jatah.State{}), 503, "undecided", "did not answer; try again."},
 		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "undecided",
-			"1.235s ago: 7 tokens left"},
+			"1.235s ... 7 tokens"},
 		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
 		{forgetProblem(context.Canceled, "n2"), 503, "undecided", "was not forgotten"},
 	} {
-		if row.p.status != row.status || row.p.slug != row.slug || !strings.Contains(row.p.detail, row.says) {
+		if row.p.status != row.status || row.p.slug != row.slug || !facts.In(row.p.detail, row.says) {
 			t.Errorf("got %+v, want %+v", row.p, row)
 		}
 	}

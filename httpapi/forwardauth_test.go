@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
@@ -300,16 +301,16 @@ func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
 		use  middleware.Use
 		want string
 	}{
-		"permits": {middleware.Use{Limit: "jobs", Key: key}, "counts requests in flight"},
+		"permits": {middleware.Use{Limit: "jobs", Key: key}, `"jobs" ... in flight`},
 		"counts": {middleware.Use{Limit: "api", Key: key, Counts: func(status int) bool { return status >= 400 }},
-			"charges for the limit"},
+			`charges ... "api"`},
 		"after": {middleware.Use{Limit: "api", Key: key,
 			After: []middleware.After{func(*middleware.Request, middleware.Outcome) int64 { return 1 }}},
-			"charges for the limit"},
-		"queue": {middleware.Use{Limit: "mail", Key: key}, "has a queue"},
+			`charges ... "api"`},
+		"queue": {middleware.Use{Limit: "mail", Key: key}, "queue"},
 	} {
 		err := a.h.SetEdge(a.newEdge(middleware.Rule{Name: "r", Uses: []middleware.Use{test.use}}))
-		if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), test.want) ||
+		if !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), test.want) ||
 			!strings.Contains(err.Error(), `rule "r"`) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -3,6 +3,8 @@ package httpapi
 import (
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestADefinitionStandsForAName(t *testing.T) {
@@ -20,12 +22,12 @@ func TestADefinitionStandsForAName(t *testing.T) {
 		{"GET /v1/peek?limit=1/h,burst=2&key=u", "", 200, `"remaining":1`},
 		{"POST /v1/acquire", `{"limit":"algorithm=concurrency,max=1","key":"u"}`, 200, `"permit"`},
 		{"POST /v1/acquire", `{"limit":"max=1,algorithm=concurrency","key":"u"}`, 429, ""},
-		{"POST /v1/take", `{"limit":"1/h,brust=2","key":"u"}`, 400, `did you mean`},
+		{"POST /v1/take", `{"limit":"1/h,brust=2","key":"u"}`, 400, `brust ... \"burst\"`},
 		{"POST /v1/take", `{"limit":"1/h,parent=none","key":"u"}`, 400, `define it first`},
 		{"PUT /v1/limits/1%2Fh", `{"rate":"5/s"}`, 400, `reads as a rate`},
 	} {
 		method, path, _ := strings.Cut(step.call, " ")
-		if w := a.call(method, path, step.body); w.Code != step.status || !strings.Contains(w.Body.String(), step.has) {
+		if w := a.call(method, path, step.body); w.Code != step.status || !facts.In(w.Body.String(), step.has) {
 			t.Errorf("%s %s: %d %s", step.call, step.body, w.Code, w.Body)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 func sameAnswer(t *testing.T, a, b *httptest.ResponseRecorder) {
@@ -260,20 +261,20 @@ func TestRepeatsExpireAMinuteAfterTheirAnswer(t *testing.T) {
 
 func TestForgottenRepeatsAreLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		a := newAPI(t, Config{RepeatEntries: 5, Logger: slog.New(slog.NewTextHandler(&log, nil))},
+		var log testlog.Log
+		a := newAPI(t, Config{RepeatEntries: 5, Logger: log.Logger()},
 			perMinute("api", 1000, 1000))
 		for i := range 50 {
 			a.take(`{"limit":"api","key":"u"}`, "Idempotency-Key", fmt.Sprint(i))
 		}
-		if n := strings.Count(log.String(), "\n"); n != 1 || !strings.Contains(log.String(), "raise the bounds") {
+		if n := log.Count(slog.LevelWarn); n != 1 || log.Count(slog.LevelWarn, "answers") != 1 {
 			t.Errorf("%d lines: %s", n, log.String())
 		}
 		time.Sleep(time.Minute)
 		for i := range 50 {
 			a.take(`{"limit":"api","key":"u"}`, "Idempotency-Key", fmt.Sprint(i))
 		}
-		if n := strings.Count(log.String(), "\n"); n != 2 {
+		if n := log.Count(slog.LevelWarn); n != 2 {
 			t.Errorf("%d lines: %s", n, log.String())
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // A request may name its route instead of its cost; the limit knows what that costs.
@@ -31,18 +32,18 @@ func TestARouteStandsForItsCost(t *testing.T) {
 			{"/v1/batch", `{"takes":[{"limit":"api","key":"v","route":"/export"},` +
 				`{"limit":"api","key":"v","route":"/x","cost":1},{"limit":"api","key":"v","route":"/search/*"}]}`,
 				200, `"cost":100,"remaining":100,`},
-			{"/v1/take", `{"limit":"api","key":"u","route":"/export","cost":1}`, 400, "cost and route"},
-			{"/v1/take", `{"limit":"api","key":"u","cost":100,"route":"/export"}`, 400, "cost and route"},
-			{"/v1/take", `{"limit":"api","key":"u","route":5}`, 400, "route must be a string"},
-			{"/v1/take", `{"limit":"api","key":"u","route":null}`, 400, "route must be a string"},
-			{"/v1/take", `{"limit":"api","key":"u","route":"/a","route":"/a"}`, 400, "route appears twice"},
+			{"/v1/take", `{"limit":"api","key":"u","route":"/export","cost":1}`, 400, `"field":"route"`},
+			{"/v1/take", `{"limit":"api","key":"u","cost":100,"route":"/export"}`, 400, `"field":"route"`},
+			{"/v1/take", `{"limit":"api","key":"u","route":5}`, 400, `route ... string`},
+			{"/v1/take", `{"limit":"api","key":"u","route":null}`, 400, `route ... string`},
+			{"/v1/take", `{"limit":"api","key":"u","route":"/a","route":"/a"}`, 400, "route ... twice"},
 			{"/v1/take", `{"limit":"nope","key":"u","route":"/a"}`, 404, "unknown-limit"},
 		} {
 			r := a.call("POST", c.path, c.body)
-			if r.Code != c.status || !strings.Contains(r.Body.String(), c.want) {
+			if r.Code != c.status || !facts.In(r.Body.String(), c.want) {
 				t.Errorf("%s %s: %d %s; want %d and %s", c.path, c.body, r.Code, r.Body, c.status, c.want)
 			}
-			if c.path == "/v1/batch" && (!strings.Contains(r.Body.String(), "cost and route") ||
+			if c.path == "/v1/batch" && (!strings.Contains(r.Body.String(), "problem:bad-field") ||
 				!strings.Contains(r.Body.String(), `"cost":5,"remaining":95,`)) {
 				t.Errorf("batch: %s", r.Body)
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -215,7 +216,7 @@ func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 					strings.Join(got, " ") != c.retry || ms != c.ms {
 					t.Errorf("%d, %+v: %d, Retry-After %q, %s", i, c, w.Code, got, w.Body)
 				}
-				if c.ms == "null" && i == 0 && !strings.Contains(w.Body.String(), "exceeds the burst") {
+				if c.ms == "null" && i == 0 && !facts.In(w.Body.String(), fmt.Sprint("cost ", c.cost, " ... burst")) {
 					t.Errorf("the reason is not told: %s", w.Body)
 				}
 			}

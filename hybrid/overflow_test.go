@@ -4,8 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 func TestOverflowPolicies(t *testing.T) {
@@ -72,16 +73,16 @@ func TestOnlyFullKeysAreEvicted(t *testing.T) {
 }
 
 func TestLackOfRoomIsLoggedOnceAMinute(t *testing.T) {
-	var log strings.Builder
-	u := loneUser(t, testSpec(1, 5), Config{MaxKeys: 5, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	var log testlog.Log
+	u := loneUser(t, testSpec(1, 5), Config{MaxKeys: 5, Logger: log.Logger()})
 	for _, want := range []int{1, 1, 2} {
 		for _, u := range u.neighbours(20) {
 			u.try(5)
 		}
 		u.w.sleep(35 * sec)
-		text := log.String()
-		u.check(strings.Count(text, "no room for new keys") == want && strings.Count(text, "there is room") == want &&
-			!u.e.Memory().Full, "want both lines %d times:\n%s", want, text)
+		full := log.Count(slog.LevelWarn, "overflow", "max_keys=5")
+		roomAgain := log.Count(slog.LevelInfo, "keys", "bytes")
+		u.check(full == want && roomAgain == want && !u.e.Memory().Full, "want both lines %d times:\n%s", want, &log)
 	}
 }
 

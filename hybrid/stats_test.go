@@ -1,9 +1,12 @@
 package hybrid
 
 import (
+	"fmt"
 	"log/slog"
-	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 // inTop checks the tokens and the refusals that Top has of the key.
@@ -52,21 +55,23 @@ func TestEachDecisionOfABusyKeyIsCounted(t *testing.T) {
 }
 
 func TestALogThatIsTooSmallIsReportedOnce(t *testing.T) {
-	var log strings.Builder
+	var log testlog.Log
 	s := yearly("sliding_log", 100)
 	s.MaxLog = 8
-	u := loneUser(t, s, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	u := loneUser(t, s, Config{Logger: log.Logger()})
 	for range 20 {
 		u.passes(1)
 		u.w.sleep(tick)
 	}
 	x := u.e.Stats().Limits[0]
-	u.check(strings.Count(log.String(), "raise max_log") == 1 && x.Merged > 0 && x.Keys == 1, "%+v\n%s", x, &log)
+	u.check(x.Merged > 0 && x.Keys == 1, "%+v", x)
+	told := log.Find(slog.LevelWarn, "limit")
+	u.check(len(told) == 1 && facts.In(told[0].Message, "max_log"), "log: %s", &log)
 }
 
 func TestARecoveredPanicIsCountedAndLoggedWithItsStack(t *testing.T) {
-	var log strings.Builder
-	u := loneUser(t, slow(1), Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	var log testlog.Log
+	u := loneUser(t, slow(1), Config{Logger: log.Logger()})
 	for range 3 {
 		func() {
 			defer func() { u.e.Recovered("a test", recover()) }()
@@ -74,6 +79,6 @@ func TestARecoveredPanicIsCountedAndLoggedWithItsStack(t *testing.T) {
 		}()
 	}
 	u.check(u.e.Stats().Panics == 3, "%d panics are counted", u.e.Stats().Panics)
-	text := log.String()
-	u.check(strings.Count(text, "a bug") == 1 && strings.Contains(text, "stats_test.go"), "log: %s", text)
+	told := log.Find(slog.LevelError, "panic=a bug")
+	u.check(len(told) == 1 && facts.In(fmt.Sprint(told[0].Attrs["stack"]), "stats_test.go"), "log: %s", &log)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestEventsAreARing(t *testing.T) {
@@ -131,7 +132,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	x.view("n1", "n9")
 	x.expect("a view that was overtaken")
 	x.view("n1", "a", "b", "c", "d", "e", "f", "g")
-	if e := x.log.after(x.seen); len(e) != 1 || !strings.Contains(e[0].Text, "7 members: a, b, c, d, e and 2 more") {
+	if e := x.log.after(x.seen); len(e) != 1 || !facts.In(e[0].Text, "7 ... a, b, c, d, e ... 2 more") {
 		t.Errorf("many at once: %+v", e)
 	}
 }

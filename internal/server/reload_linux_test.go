@@ -1,6 +1,7 @@
 package server
 
 import (
+	"log/slog"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,19 +35,21 @@ func TestWithoutDescriptorsNothingIsRefused(t *testing.T) {
 		inReloadRig(t, content, func(t *testing.T, g *reloadRig) {
 			g.running()
 			time.Sleep(time.Second)
+			notes := g.logged.Count(slog.LevelInfo)
 			withoutDescriptors(t, func() {
 				time.Sleep(time.Minute)
 			})
 			g.expect("nothing was read", 0, 0, "api=5/min")
-			if n := strings.Count(g.text.String(), "cannot be read now"); n != 1 ||
-				!strings.Contains(g.text.String(), "too many open files") {
-				t.Errorf("the log tells of it %d times: %s", n, g.text)
+			if n := g.logged.CountErrors(slog.LevelWarn, syscall.EMFILE); n != 1 {
+				t.Errorf("the log tells of it %d times: %s", n, g.logged)
 			}
 			time.Sleep(time.Minute)
 			g.expect("nothing has changed", 0, 0, "api=5/min")
-			if text := g.text.String(); strings.Contains(text, "refused") || strings.Contains(text, "reloaded") ||
-				!strings.Contains(text, "can be read again") {
-				t.Errorf("the log: %s", text)
+			if g.logged.Count(slog.LevelError) != 0 || g.logged.Count(slog.LevelInfo, "why") != 0 {
+				t.Errorf("the log tells of a refusal or a reload: %s", g.logged)
+			}
+			if g.logged.Count(slog.LevelInfo) != notes+1 {
+				t.Errorf("the log does not tell once that the files are readable again: %s", g.logged)
 			}
 			g.save("jatah.yaml", strings.Replace(content, "5/min", "6/min", 1))
 			withoutDescriptors(t, func() {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,33 +17,17 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
-
-// logBuffer is a log that can be read while it is written.
-type logBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
 
 // reloadRig is a node alone with its reloader, whose files are in dir.
 type reloadRig struct {
 	*reloader
 	t       *testing.T
 	dir     string
-	text    *logBuffer
+	logged  *testlog.Log
 	signals chan os.Signal
 }
 
@@ -55,8 +38,8 @@ func newReloadRig(t *testing.T, dir string) *reloadRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := &logBuffer{}
-	log := slog.New(slog.NewTextHandler(text, nil))
+	logged := &testlog.Log{}
+	log := logged.Logger()
 	cfg.Node.Logger = log
 	node, err := startNode(t.Context(), cfg)
 	if err != nil {
@@ -65,10 +48,26 @@ func newReloadRig(t *testing.T, dir string) *reloadRig {
 	t.Cleanup(func() {
 		node.Close()
 		if t.Failed() {
-			t.Log(text)
+			t.Log(logged)
 		}
 	})
-	return &reloadRig{newReloader(node, sources, cfg, log), t, dir, text, make(chan os.Signal, 1)}
+	return &reloadRig{newReloader(node, sources, cfg, log), t, dir, logged, make(chan os.Signal, 1)}
+}
+
+// refusals returns the errors that the log gives for refused configurations, one in each line.
+func (g *reloadRig) refusals() string {
+	var text strings.Builder
+	for _, r := range g.logged.Find(slog.LevelError, "why") {
+		fmt.Fprintln(&text, r.Attrs["error"])
+	}
+	return text.String()
+}
+
+// needsRestart reports whether a warning's list of settings ends with these, which are separated by spaces.
+func (g *reloadRig) needsRestart(settings string) bool {
+	return slices.ContainsFunc(g.logged.Find(slog.LevelWarn, "settings"), func(r testlog.Record) bool {
+		return strings.HasSuffix(fmt.Sprint(r.Attrs["settings"]), settings+"]")
+	})
 }
 
 // running runs the reloader until the test ends.
@@ -141,8 +140,8 @@ func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
 	<-hangs
 	stop()
 	close(free)
-	if !strings.Contains(g.text.String(), "still being read") {
-		t.Errorf("nothing is said: %s", g.text)
+	if g.logged.Count(slog.LevelWarn) != 1 {
+		t.Errorf("nothing is said: %s", g.logged)
 	}
 }
 
@@ -160,8 +159,7 @@ func TestASaveInSeveralStepsIsOneReload(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		g.expect("a save in four steps", 1, 0, "api=50/min", "other=7/min")
-		n := strings.Count(g.text.String(),
-			`msg="configuration reloaded" why="the files changed" added=[other] changed=[api] limits=2`)
+		n := g.logged.Count(slog.LevelInfo, "why=the files changed", "added=[other]", "changed=[api]", "limits=2")
 		if n != 1 {
 			t.Errorf("the log tells of it %d times", n)
 		}
@@ -204,8 +202,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 		remove()
 		time.Sleep(time.Minute)
 		g.expect("deleted", 0, 1, "api=5/min")
-		if !strings.Contains(g.text.String(), "configuration refused, nothing was changed") ||
-			!strings.Contains(g.text.String(), g.file("jatah.yaml")) {
+		if !facts.In(g.refusals(), g.file("jatah.yaml")) {
 			t.Error("the log does not name the missing file")
 		}
 		g.save("jatah.yaml", oneLimit)
@@ -260,14 +257,14 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 		{"a bad value after good ones", twoLimits + "  - name: bad\n    rate: abc\n",
 			[]string{`jatah.yaml:7:11: limits[2].rate: `}},
 		{"two mistakes", "limits:\n  - name: api\n    rate: 5\n  - name: b\n    rte: 5/s\n",
-			[]string{`jatah.yaml:3:11: limits[0].rate: needs a rate`, `jatah.yaml:5:5: limits[1].rte: `}},
+			[]string{`jatah.yaml:3:11: limits[0].rate: `, `jatah.yaml:5:5: limits[1].rte: `}},
 		{"an unknown parent", twoLimits + "    parent: apo\n", []string{`jatah.yaml:4:5: limits.other.parent: `}},
-		{"nothing at all", "", []string{`jatah.yaml:1:1: the file is empty`}},
+		{"nothing at all", "", []string{`jatah.yaml:1:1: ... empty`}},
 		{"a field of the node", "htp: x\n" + twoLimits, []string{`jatah.yaml:1:1: htp: `}},
 		{"permits that become tokens", twoLimits + "  - name: jobs\n    rate: 5/s\n",
-			[]string{`jatah.yaml:6:5: limits.jobs: the algorithm cannot change to or from concurrency`}},
+			[]string{`jatah.yaml:6:5: limits.jobs: ... concurrency`}},
 		{"many mistakes", "limits:\n" + strings.Repeat("  - {name: a, rate: 5}\n", maxLogged+7), append(slices.Repeat(
-			[]string{"limits[0].rate: "}, maxLogged), "error=\"7 more mistakes; `jatah check` shows all")},
+			[]string{"limits[0].rate: "}, maxLogged), "7 more ... jatah check")},
 		{"a directory that is not there", twoLimits + "limits_dir: none\n", []string{`jatah.yaml:6:13: limits_dir: `}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -282,11 +279,11 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 					t.Errorf("counted as %+v", g.counters)
 				}
 				for _, want := range c.want {
-					if !strings.Contains(g.text.String(), want) {
+					if !facts.In(g.refusals(), want) {
 						t.Errorf("the log does not say %s", want)
 					}
 				}
-				if n := strings.Count(g.text.String(), "level=ERROR"); n != len(c.want) {
+				if n := g.logged.Count(slog.LevelError); n != len(c.want) {
 					t.Errorf("%d mistakes are told, want %d", n, len(c.want))
 				}
 				g.save("jatah.yaml", start+"  - {name: api, rate: 1/s}\n")
@@ -298,7 +295,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 					}
 				}
 				if len(events) != 2 || !strings.HasPrefix(events[0], "reload refused: ") ||
-					events[1] != "reload: the configuration was reloaded (a test); added: api" {
+					!strings.HasPrefix(events[1], "reload: ") || !facts.In(events[1], "a test ... added: api") {
 					t.Errorf("the events are %q", events)
 				}
 				if len(g.node.Limits()) != 2 || !g.counters.successful {
@@ -314,14 +311,13 @@ func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
 		g.save("jatah.yaml", "http: 127.0.0.1:2\ncluster: {grace: 5s, bind: 127.0.0.1:0}\n"+twoLimits)
 		g.reload("a test", g.last.Again())
 		g.expect("the limits count", 1, 0, "api=50/min", "other=7/min")
-		if !strings.Contains(g.text.String(), "level=WARN") ||
-			!strings.Contains(g.text.String(), `settings="[http cluster.bind cluster.grace]"`) {
+		if g.logged.Count(slog.LevelWarn, "settings=[http cluster.bind cluster.grace]") != 1 {
 			t.Error("the log does not name them")
 		}
-		warned := strings.Count(g.text.String(), "level=WARN")
+		warned := g.logged.Count(slog.LevelWarn)
 		g.save("jatah.yaml", "http: 127.0.0.1:1\n"+twoLimits)
 		g.reload("a test", g.last.Again())
-		if strings.Count(g.text.String(), "level=WARN") != warned {
+		if g.logged.Count(slog.LevelWarn) != warned {
 			t.Error("it is warned of settings that are again what they were")
 		}
 	})
@@ -345,7 +341,7 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 		g.save("jatah.yaml", twoLimits)
 		g.reload("a test", g.last.Again())
 		g.expect("a part refuses", 0, 1, "api=5/min", "old=1/s")
-		if present != "" || !strings.Contains(g.text.String(), refuse.Error()) {
+		if present != "" || !facts.In(g.refusals(), refuse.Error()) {
 			t.Errorf("a part that refused has changed: %q", present)
 		}
 		verdict = nil
@@ -421,7 +417,7 @@ func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {
 				}
 			}
 			g.expect("the limits change all the same", 2, 0, "api=50/min", "other=7/min")
-			if c.held != "" && !strings.Contains(g.text.String(), c.held+"]") {
+			if c.held != "" && !g.needsRestart(c.held) {
 				t.Errorf("the log does not name %s", c.held)
 			}
 		})

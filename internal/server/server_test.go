@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // The node's start can fail at its port and at its files, with the same errors of the system.
@@ -20,7 +22,7 @@ func TestOnlyAFailedListenIsBlamedOnTheAddress(t *testing.T) {
 		t.Errorf("a directory that is not writable: %v", err)
 	}
 	port := fmt.Errorf("bind: %w", &net.OpError{Op: "listen", Err: syscall.EACCES})
-	if err := ExplainListen(port, ":80", "--bind"); !strings.Contains(err.Error(), "from 1024 up with --bind") {
+	if err := ExplainListen(port, ":80", "--bind"); !facts.In(err.Error(), ":80 ... 1024 ... --bind") {
 		t.Errorf("a privileged port: %v", err)
 	}
 }

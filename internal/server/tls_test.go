@@ -19,7 +19,9 @@ import (
 
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 // load reads a configuration in the folder of the authority.
@@ -106,7 +108,7 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 	if err := os.Rename(filepath.Join(a.Dir, "ca.pem"), filepath.Join(a.Dir, "n1.pem")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := load(t, a, yaml); err == nil || !strings.Contains(err.Error(), "not a matching certificate and key") {
+	if _, err := load(t, a, yaml); err == nil || !facts.In(err.Error(), "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("a broken pair: %v", err)
 	}
 }
@@ -168,14 +170,14 @@ func TestCertificatesOfClients(t *testing.T) {
 func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		var log logBuffer
+		var log testlog.Log
 		a := testca.New(t, dir, "ca.pem")
 		begin := time.Now()
 		until := begin.Add(15*24*time.Hour + time.Hour)
 		a.Sign("n1", until)
 		c := newCertificates(
 			mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS,
-			slog.New(slog.NewTextHandler(&log, nil)),
+			log.Logger(),
 		)
 		done := make(chan struct{})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -188,14 +190,14 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 		}
 		time.Sleep(24*time.Hour + time.Second)
 		synctest.Wait()
-		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "level=WARN") ||
-			!strings.Contains(got, "certificate=server") || !strings.Contains(got, "left=313h0m0s") {
+		if got := log.String(); strings.Count(got, "\n") != 1 ||
+			log.Count(slog.LevelWarn, "certificate=server", "left=313h0m0s") != 1 {
 			t.Errorf("13 days before: %s", got)
 		}
 		time.Sleep(14 * 24 * time.Hour)
 		synctest.Wait()
-		if got := log.String(); strings.Count(got, "\n") != 15 || strings.Count(got, "level=ERROR") != 1 {
-			t.Errorf("afterwards: %s", got)
+		if log.Count(slog.LevelWarn, "left") != 14 || log.Count(slog.LevelError, "expired") != 1 {
+			t.Errorf("afterwards: %s", &log)
 		}
 		reg := prometheus.NewRegistry()
 		reg.MustRegister(c)

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // resolver trusts the networks named; the header may be empty.
@@ -298,14 +300,14 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 		says string
 	}{
 		{Config{Header: "X-Real-IP"}, "TrustedProxies (trusted_proxies)"},
-		{Config{TrustedProxies: ten, Header: "X Real IP"}, `"X Real IP" is not the name of a header`},
-		{Config{TrustedProxies: ten, Header: "X-Real-IP:"}, "is not the name of a header"},
-		{Config{IPv6Prefix: -1}, "want 1 to 128 bits"},
-		{Config{IPv6Prefix: 129}, "want 1 to 128 bits"},
+		{Config{TrustedProxies: ten, Header: "X Real IP"}, `"X Real IP"`},
+		{Config{TrustedProxies: ten, Header: "X-Real-IP:"}, `"X-Real-IP:"`},
+		{Config{IPv6Prefix: -1}, "1 to 128"},
+		{Config{IPv6Prefix: 129}, "1 to 128"},
 		{Config{TrustedProxies: []netip.Prefix{{}}}, "not valid"},
 		{Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/8")}}, "10.0.0.0/8"},
 	} {
-		if r, err := New(c.c); r != nil || !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), c.says) {
+		if r, err := New(c.c); r != nil || !errors.Is(err, ErrConfig) || !facts.In(err.Error(), c.says) {
 			t.Errorf("%+v: %v; want %s", c.c, err, c.says)
 		}
 	}

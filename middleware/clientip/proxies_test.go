@@ -37,12 +37,12 @@ func TestParseProxies(t *testing.T) {
 
 func TestParseProxiesSaysWhatToDo(t *testing.T) {
 	for _, c := range []struct{ in, says string }{
-		{"", "want an address"},
-		{"proxy.internal", "want an address"},
-		{"10.0.0.0/33", "want an address"},
-		{"10.0.0.0/8 192.0.2.1", "want an address"},
-		{"10.0.0.5:80", "want an address"},
-		{"localhost", "loopback or private"},
+		{"", "192.0.2.1 ... 10.0.0.0/8"},
+		{"proxy.internal", "192.0.2.1 ... 10.0.0.0/8"},
+		{"10.0.0.0/33", "192.0.2.1 ... 10.0.0.0/8"},
+		{"10.0.0.0/8 192.0.2.1", "192.0.2.1 ... 10.0.0.0/8"},
+		{"10.0.0.5:80", "192.0.2.1 ... 10.0.0.0/8"},
+		{"localhost", "loopback ... private"},
 		{"10.0.0.5/8", "write 10.0.0.0/8 ... 10.0.0.5"},
 		{"2001:db8::1/64", "write 2001:db8::/64 ... 2001:db8::1"},
 		{"::ffff:10.0.0.5/104", "write 10.0.0.0/8"},

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func TestCostOfARoute(t *testing.T) {
@@ -54,18 +55,18 @@ func TestCostsAreChecked(t *testing.T) {
 		want  string // part of the error; "": none
 	}{
 		{"/a", 10, ""}, {"/a", 0, ""}, {"*", 1, ""}, {"GET /a/{id}", 3, ""}, {"/ä*", 3, ""},
-		{"/a", -1, `the cost of route "/a" is -1; it must be 0 or more`},
+		{"/a", -1, `"/a" ... -1 ... 0`},
 		// the burst is that of the rate
-		{"/a", 11, `the cost of route "/a" is 11, above the burst 10: it could never pass`},
-		{"", 1, `use "*" for all other routes`},
-		{"/a/*/b", 1, "has a star before its end"},
-		{"/a/**", 1, "has a star before its end"},
-		{"/" + strings.Repeat("a", 1024), 1, "at most 1024"},
+		{"/a", 11, `"/a" ... 11 ... burst 10`},
+		{"", 1, `"*"`},
+		{"/a/*/b", 1, `"/a/*/b" ... star`},
+		{"/a/**", 1, `"/a/**" ... star`},
+		{"/" + strings.Repeat("a", 1024), 1, "1024"},
 	} {
 		limit.Costs = map[string]int64{c.route: c.cost, "/fine": 1}
 		err := limit.Validate()
 		if c.want == "" && err != nil ||
-			c.want != "" && (!errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), c.want)) {
+			c.want != "" && (!errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), c.want)) {
 			t.Errorf("%.20q: %d: %v; want %q", c.route, c.cost, err, c.want)
 		}
 	}
@@ -136,7 +137,7 @@ func TestAMissingRateIsAnError(t *testing.T) {
 		{Name: "api", Rate: rate, Plans: map[string]jatah.Plan{"pro": {Burst: 50}}},
 		{Name: "api", Rate: rate, Overrides: []jatah.Override{{Key: "vip", Burst: 50}}},
 	} {
-		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), "rate is missing") {
+		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), "rate ... missing") {
 			t.Errorf("%+v: %v", l, err)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"runtime"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -229,7 +228,7 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 		time.Sleep(30 * time.Second) // longer than grace
 		d := b.hosts[0].doctor()
 		if !slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool {
-			return strings.Contains(f.Problem, "3 of the 4 nodes")
+			return f.Check == "members" && facts.In(f.Problem, "3 of ... 4")
 		}) {
 			t.Errorf("after grace: %+v", d.Findings)
 		}

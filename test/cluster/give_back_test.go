@@ -3,12 +3,12 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -100,7 +100,8 @@ func TestAParentInModeSplitSaysWhyACostNeverPasses(t *testing.T) {
 	inBubble(t, 1, jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Mode: jatah.Split}, 0, func(b *bubble) {
 		b.start(2)
 		child := mustLimit(t, b.hosts[0].node(), jatah.Limit{Rate: jatah.PerSecond(10), Parent: "all"})
-		if d := child.Take(t.Context(), "k", 6); !strings.Contains(d.String(), "share of the burst") {
+		d := child.Take(t.Context(), "k", 6)
+		if d.OK || !facts.In(d.String(), "split ... share ... burst") {
 			t.Errorf("6 of a share of 5: %v", d)
 		}
 	})

@@ -12,6 +12,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -57,20 +59,20 @@ func FuzzDefinition(f *testing.F) {
 
 func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 	wrong := map[string]string{
-		"100/fortnight": "fortnight", "5/s,brust=2": `did you mean "burst"`, "5/s,burst=0": "1 or more",
-		"5/s,burst=1,burst=2": "twice", "burst=2": "rate is missing", "5/s,mode=fast": "strict", "1/year": "70 days",
+		"100/fortnight": "fortnight", "5/s,brust=2": `"burst"`, "5/s,burst=0": "1 or more",
+		"5/s,burst=1,burst=2": "twice", "burst=2": "rate ... 100/min", "5/s,mode=fast": "strict", "1/year": "70 days",
 		"5/s,queue=3": "no meaning", "5/s\r\n,": "ASCII", "5/s,algorithm=sliding_log,max_log=1e6": "under a name",
 		"5/s,parent=7/h": "name of another limit", "5/S": "rate: malformed",
 		strings.Repeat("9/d+", 9): "more than 8", "9e9/d,costs=/" + strings.Repeat("a", 240) + ":2": "in full",
 	}
 	for _, name := range limitspec.FieldNames() { // each field of the file is an option too
 		if !strings.Contains("name rates plans overrides", name) {
-			wrong["5/s,"+name+"="] = "the value is missing"
+			wrong["5/s,"+name+"="] = name + " ... missing"
 		}
 	}
 	for text, want := range wrong {
 		if _, err := jatah.ParseLimit(text); !errors.Is(err, jatah.ErrLimit) ||
-			!strings.Contains(err.Error(), want) {
+			!facts.In(err.Error(), want) {
 			t.Errorf("%q: %v; want %q in the error", text, err, want)
 		}
 	}
@@ -108,8 +110,8 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 
 func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log strings.Builder
-		node := testnode.Start(t, jatah.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		var log testlog.Log
+		node := testnode.Start(t, jatah.Config{Logger: log.Logger()})
 		kept, _ := node.Resolve("2/d")
 		kept.Take(t.Context(), "k", 2)
 		for i := 1; i <= 10_001; i++ {
@@ -118,7 +120,7 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if n := strings.Count(log.String(), "no room for new definitions"); n != 1 {
+		if n := log.Count(slog.LevelWarn, "definitions", "refused"); n != 1 {
 			t.Errorf("%d warnings, want 1", n)
 		}
 		time.Sleep(61 * time.Second)

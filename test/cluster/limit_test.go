@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -52,12 +53,12 @@ func TestDefinitionsThatCannotBe(t *testing.T) {
 			Plans: map[string]jatah.Plan{"a b": {Rate: jatah.PerSecond(1)}}},
 		`plan "pro"`: {Rate: jatah.PerSecond(1),
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(1), Burst: -1}}},
-		"does not exist":      {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a", Plan: "pro"}}},
-		"key or for a prefix": {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a", Prefix: "b"}}},
-		"two overrides":       {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a"}, {Key: "a"}}},
+		`override ... "pro"`: {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a", Plan: "pro"}}},
+		"key ... prefix":     {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a", Prefix: "b"}}},
+		"two overrides":      {Rate: jatah.PerSecond(1), Overrides: []jatah.Override{{Key: "a"}, {Key: "a"}}},
 	} {
 		l.Name = "api"
-		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), want) {
+		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), want) {
 			t.Errorf("%+v: %v, want it to say %q", l, err, want)
 		}
 	}

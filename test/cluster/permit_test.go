@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -154,15 +155,15 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		t.Errorf("a nil permit: %v", err)
 	}
 	for says, l := range map[string]jatah.Limit{
-		"max":             {Name: "x", Algorithm: jatah.Concurrency},
-		"rate":            {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Rate: jatah.PerSecond(1)},
-		"ttl":             {Name: "x", Algorithm: jatah.Concurrency, Max: 1, TTL: -1},
-		"overshoot":       {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Overshoot: 0.1},
-		"ttl is":          {Name: "x", Rate: jatah.PerSecond(1), TTL: time.Second},
-		"max has":         {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
-		"remove it first": {Name: "api", Algorithm: jatah.Concurrency, Max: 1},
+		"max":                    {Name: "x", Algorithm: jatah.Concurrency},
+		"rate":                   {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Rate: jatah.PerSecond(1)},
+		"ttl":                    {Name: "x", Algorithm: jatah.Concurrency, Max: 1, TTL: -1},
+		"overshoot":              {Name: "x", Algorithm: jatah.Concurrency, Max: 1, Overshoot: 0.1},
+		"ttl is":                 {Name: "x", Rate: jatah.PerSecond(1), TTL: time.Second},
+		"max has":                {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
+		"concurrency ... remove": {Name: "api", Algorithm: jatah.Concurrency, Max: 1},
 	} {
-		if _, err := n.Limit(l); !errors.Is(err, jatah.ErrLimit) || !strings.Contains(err.Error(), says) {
+		if _, err := n.Limit(l); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), says) {
 			t.Errorf("%+v: %v, which does not say %q", l, err, says)
 		}
 	}

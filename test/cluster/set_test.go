@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -111,19 +112,19 @@ func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
 			{"one name twice", []jatah.Limit{perHour("api", 50), perHour("api", 60)},
 				map[string]string{"api": "given twice"}},
 			{"tokens that become permits", []jatah.Limit{{Name: "api", Algorithm: jatah.Concurrency, Max: 1},
-				perHour("x", 1)}, map[string]string{"api": "cannot change to or from concurrency"}},
+				perHour("x", 1)}, map[string]string{"api": "algorithm ... concurrency"}},
 			{"permits that become tokens", []jatah.Limit{perHour("jobs", 50), perHour("api", 50)},
-				map[string]string{"jobs": "cannot change to or from concurrency"}},
+				map[string]string{"jobs": "algorithm ... concurrency"}},
 			{"a parent that goes", []jatah.Limit{under("child", "api"), perHour("x", 1)},
 				map[string]string{"child": `parent "api"`}},
 			{"a parent of permits", []jatah.Limit{under("child", "jobs"), jobs},
 				map[string]string{"child": "counts permits"}},
 			{"a circle", []jatah.Limit{under("api", "child"), under("child", "api")},
-				map[string]string{"api": "lead back to itself", "child": "lead back to itself"}},
+				map[string]string{"api": "parents ... itself", "child": "parents ... itself"}},
 			{"a chain that is too long", chain, map[string]string{"c9": "more than 8 parents"}},
 			{"a cost that can never pass",
 				[]jatah.Limit{perHour("api", 50), {Name: "x", Rate: jatah.PerHour(1),
-					Costs: map[string]int64{"/x": 2}}}, map[string]string{"x": "above the burst"}},
+					Costs: map[string]int64{"/x": 2}}}, map[string]string{"x": `"/x" ... 2 ... burst 1`}},
 		} {
 			err := node.SetLimits(c.set...)
 			if !errors.Is(err, jatah.ErrLimit) {
@@ -139,7 +140,7 @@ func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
 				said[of.Limit] = of.Error()
 			}
 			for name, text := range c.want {
-				if !strings.Contains(said[name], text) || !strings.Contains(said[name], name) {
+				if !facts.In(said[name], text) || !strings.Contains(said[name], name) {
 					t.Errorf("%s: of %q it is said %q, want %q", c.name, name, said[name], text)
 				}
 			}

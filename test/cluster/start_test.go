@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // nameServer gives the addresses of all hosts of a bubble, from a time on.
@@ -80,7 +81,7 @@ func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 		first.open()
 		time.Sleep(6 * time.Second)
 		first.undecided()
-		if err := first.node().Ready(); err == nil || !strings.Contains(err.Error(), "1 of the 3") {
+		if err := first.node().Ready(); !errors.Is(err, errs.ErrNotReady) || !facts.In(err.Error(), "1 of ... 3") {
 			t.Errorf("one of three says %v", err)
 		}
 		for _, h := range b.hosts[1:] {

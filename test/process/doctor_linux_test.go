@@ -3,9 +3,10 @@ package process
 import (
 	"encoding/json"
 	"os/exec"
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 // diagnosis is the answer of /v1/doctor.
@@ -34,15 +35,15 @@ func TestDoctorNamesAClosedDirection(t *testing.T) {
 		}
 		for _, f := range v.Findings {
 			if f.Check == "packets" &&
-				strings.HasPrefix(f.Problem, "UDP packets from n1 do not arrive at n2; TCP does.") &&
-				strings.Contains(f.Advice, "Open UDP from "+r.nodes[0].server().bind+" to "+r.nodes[1].server().bind) {
+				facts.In(f.Problem, "UDP ... from n1 ... n2 ... TCP") &&
+				facts.In(f.Advice, "UDP ... "+r.nodes[0].server().bind+" ... "+r.nodes[1].server().bind) {
 				return true
 			}
 		}
 		return false
 	})
 	for _, f := range v.Findings {
-		if f.Check == "packets" && strings.Contains(f.Problem, "from n2 do") {
+		if f.Check == "packets" && facts.In(f.Problem, "from n2") {
 			t.Errorf("the other direction is open: %+v", f)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
 func (s *server) get(path string) string {
@@ -296,7 +298,7 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, use: [{limit: b, key: address}]}]}\n")
 	s.waitLog("configuration refused")
 	text := fmt.Sprint(s.findLog("configuration refused")["error"])
-	if !strings.Contains(text, file+":2:70: edge.rules[0].use[0].limit: no limit is named") {
+	if !facts.In(text, file+`:2:70: edge.rules[0].use[0].limit: ... "b"`) {
 		t.Errorf("the log says %q", text)
 	}
 	if got := ask(); got != http.StatusTooManyRequests {

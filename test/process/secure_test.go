@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -75,7 +76,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	file("n1-key.pem", string(old))
 	s.signal(syscall.SIGHUP)
 	text, _ := s.waitLog("configuration refused, nothing was changed")["error"].(string)
-	if !strings.Contains(text, "not a matching") {
+	if !facts.In(text, "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("the log says %q", text)
 	}
 	if status, serial := anew(first); status != 200 || serial != 2 {

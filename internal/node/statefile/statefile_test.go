@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -16,16 +17,18 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/statefile"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 var perDay = jatah.Limit{Name: "day", Rate: jatah.Per(100, 24*time.Hour), Burst: 100}
 
 // begin starts a node alone with its state in dir.
-func begin(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *bytes.Buffer) {
+func begin(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *testlog.Log) {
 	t.Helper()
-	log := &bytes.Buffer{}
-	n := testnode.Open(t, jatah.Config{Node: name, StateDir: dir, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	log := &testlog.Log{}
+	n := testnode.Open(t, jatah.Config{Node: name, StateDir: dir, Logger: log.Logger()})
 	l, err := n.Limit(perDay)
 	if err != nil {
 		t.Fatal(err)
@@ -172,14 +175,14 @@ func TestBadStateIsSetAside(t *testing.T) {
 		want string
 	}{
 		{"torn", good[:len(good)-5], "checksum"},
-		{"empty", nil, "its header is wrong"},
+		{"empty", nil, "header"},
 		{"one bit", flipped, "checksum"},
-		{"another format", []byte("{}\n" + strings.Repeat("x", 100)), "its header is wrong"},
-		{"long and not ours", bytes.Repeat([]byte("x"), 1<<16), "its header is wrong"},
+		{"another format", []byte("{}\n" + strings.Repeat("x", 100)), "header"},
+		{"long and not ours", bytes.Repeat([]byte("x"), 1<<16), "header"},
 		{"a header only", good[:bytes.IndexByte(good, '\n')+1], "too early"},
-		{"later version", later, "its format is version 3, this program reads version 2"},
-		{"earlier version", earlier, "its format is version 1, this program reads version 2"},
-		{"another node", written(t, "n2"), `belongs to node \"n2\"`},
+		{"later version", later, "version 3 ... version 2"},
+		{"earlier version", earlier, "version 1 ... version 2"},
+		{"another node", written(t, "n2"), `"n2" ... "n1"`},
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(dir+"/n1.state", c.data, 0o600); err != nil {
@@ -189,8 +192,9 @@ func TestBadStateIsSetAside(t *testing.T) {
 		if got := remaining(t, l, "k"); got != 100 {
 			t.Errorf("%s: %d left", c.name, got)
 		}
-		if text := log.String(); !strings.Contains(text, c.want) || !strings.Contains(text, "set aside") {
-			t.Errorf("%s: the log says %s", c.name, text)
+		told := log.Find(slog.LevelError, "file="+filepath.Join(dir, "n1.state"), "set_aside_as")
+		if len(told) != 1 || !facts.In(fmt.Sprint(told[0].Attrs["err"]), c.want) {
+			t.Errorf("%s: the log says %s", c.name, log)
 		}
 		bad, _ := filepath.Glob(dir + "/n1.state.bad-*")
 		if len(bad) != 1 {
@@ -216,7 +220,8 @@ func TestABadOrphanIsLogged(t *testing.T) {
 		if err := os.WriteFile(dir+"/n2.state", data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, log := begin(t, dir, "n1"); strings.Count(log.String(), "cannot be used") != 1 {
+		_, _, log := begin(t, dir, "n1")
+		if log.Count(slog.LevelError, "file", "err") != 1 {
 			t.Errorf("%s: the log says %s", name, log)
 		}
 	}
@@ -265,10 +270,11 @@ func TestStateThatCannotBeWritten(t *testing.T) {
 		if got := n.Inspect().Stats().StateFailures; got != 24 {
 			t.Errorf("%d failures", got)
 		}
-		if got := strings.Count(log.String(), "state not written"); got != 2 {
+		if got := log.Count(slog.LevelError, "file="+filepath.Join(dir, "n1.state"), "err"); got != 2 {
 			t.Errorf("%d lines in the log:\n%s", got, log)
 		}
-		if err := n.Close(); err == nil || !strings.Contains(err.Error(), "state not written") {
+		var failed *os.PathError
+		if err := n.Close(); !errors.As(err, &failed) || filepath.Base(failed.Path) != "n1.state.tmp" {
 			t.Errorf("Close: %v", err)
 		}
 	})
