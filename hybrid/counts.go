@@ -88,14 +88,14 @@ func (def *definition) near(remaining int64) bool { return remaining*5 < def.spe
 // count counts the result of a take or an acquire, and applies dry run.
 func (r *request) count() {
 	c, d := r.limit.stats, &r.result
-	if d.Err != nil && errors.Is(d.Err, ErrUndecided) {
-		r.limit.e.stats.undecided.Add(1)
-	}
-	if r.def.excuses(d.Err) {
-		d.Err = nil
-	}
 	if d.Err != nil {
-		return
+		if errors.Is(d.Err, ErrUndecided) {
+			r.limit.e.stats.undecided.Add(1)
+		}
+		if !r.def.excuses(d.Err) {
+			return
+		}
+		d.Err = nil
 	}
 	if r.waited {
 		c.waited.Add(1)

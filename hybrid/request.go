@@ -86,6 +86,9 @@ func (r *request) locate(key string) {
 func (r *request) route(key string) {
 	e := r.limit.e
 	r.Key = key
+	if r.def.private { // the owner need not hash the key again
+		r.TableHash = r.Hash
+	}
 	r.From = e.members.Process()
 	r.Counter = r.def
 	r.entry = r.limit.credit.Find(key)
@@ -230,11 +233,18 @@ func (r *request) wantsCredit() bool {
 
 // decideHere asks this node's own owner. It returns false if the request has to wait after all.
 func (r *request) decideHere(now int64) bool {
+	e := r.limit.e
+	// A node alone has no standing credit. So it keeps track only of busy keys and of debts.
+	keepsTrack := !e.alone() || r.entry != nil || e.fallback.Debts() > 0
 	for {
-		r.report(now)
-		creditCameBack := r.limit.e.decide(now, &r.Request, &r.answer)
+		if keepsTrack {
+			r.report(now)
+		}
+		creditCameBack := e.decide(now, &r.Request, &r.answer)
 		if r.answer.Status != owner.Retry {
-			r.learn(&r.answer, now, now)
+			if keepsTrack {
+				r.learn(&r.answer, now, now)
+			}
 			r.sent, r.at = now, now
 			return true
 		}

@@ -2,13 +2,13 @@ package owner
 
 import "github.com/jatah-io/jatah/bucket"
 
+// isUnder says that the key has this policy, and has missed none of its changes.
+func (k *key) isUnder(p *Policy) bool { return p == k.policy && p.Since <= k.record.Updated }
+
 // convert brings the key under another policy. So a change of a limit need not look at any key.
 // The key goes through each change that it has missed. to may be nil.
 func (k *key) convert(to *Policy) {
-	if to == nil {
-		return
-	}
-	if to == k.policy && to.Since <= k.record.Updated {
+	if to == nil || k.isUnder(to) {
 		return
 	}
 	for i := range to.earlier {

@@ -90,13 +90,17 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	*d = Decision{}
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
-	lost := o.lost(p, now, r)
+	lacksRecords := p.LostAt() != 0
+	lost := lacksRecords && o.lost(p, now, r)
 	letsIn := r.Op == Take || r.Op == Acquire
 	mayExceedLimit := lost && letsIn
-	if !decides || mayExceedLimit || o.undoesLostTake(p, now, r) {
+	if !decides || mayExceedLimit {
 		return nil
 	}
-	if o.awaitsRestart(now, r) {
+	if lacksRecords && o.undoesLostTake(p, now, r) {
+		return nil
+	}
+	if o.cfg.Near != nil && o.awaitsRestart(now, r) {
 		return nil
 	}
 	cell := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key)
@@ -104,13 +108,16 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		now = o.freeze(p, cell)
 	}
 	k := o.load(p, now, r)
-	defer k.free()
 	if lost {
 		k.noCreditUntil = k.now + 1 // no credit either
 	}
-	k.countUses(r)
-	g := k.report(r)
-	force := r.Force || k.mustStoreUses(r)
+	var g *grant
+	force := r.Force
+	if r.reportsCredit() {
+		k.countUses(r)
+		g = k.report(r)
+		force = force || k.mustStoreUses(r)
+	}
 	d.Status = OK
 	if r.Policy.Permits {
 		k.decidePermit(r, d)
@@ -121,7 +128,9 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		}
 	} else {
 		k.decideTokens(g, r, d)
-		o.trackRefusals(k.now, r, d)
+		if o.refusals != nil {
+			o.trackRefusals(k.now, r, d)
+		}
 	}
 	noRoom := false
 	if k.changed {
@@ -133,8 +142,13 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		*d = Decision{Status: Full}
 	}
 	o.updateCell(cell, k, r, d)
-	return k.recalls
+	recalls = k.recalls
+	k.free()
+	return recalls
 }
+
+// reportsCredit says that a request tells of granted credit, or of tokens that were spent on standing credit.
+func (r *Request) reportsCredit() bool { return r.Credit.ID != 0 || r.Uses.Total > 0 }
 
 // mustStoreUses says that a key gets a record beyond the bounds, for the spent credit that a request has brought.
 // A look or a refund must not fail for lack of room. And a reset must not end before the earlier uses are counted.
@@ -150,9 +164,9 @@ func (k *key) mustStoreUses(r *Request) bool {
 	return r.Op == Peek || r.Op == Check || r.Op == Refund
 }
 
-// lost says that the owner must let nothing in, because the key's record may have been lost.
+// lost says that the owner must let nothing in, because the key's record may be among those that p has lost.
 func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
-	if p.LostAt() == 0 || !r.Policy.Confirmed() {
+	if !r.Policy.Confirmed() {
 		return false
 	}
 	ago := time.Duration(now - p.LostAt())
@@ -178,13 +192,21 @@ func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool
 // load returns the state of a key. A key has the plan of the last request that used it.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
-	hash := keytable.HashOf(r.Key).In(r.Policy.NameHash)
+	hash := r.TableHash
+	if hash == 0 {
+		hash = keytable.HashOf(r.Key).In(r.Policy.NameHash)
+	}
 	found := p.GetHashed(hash, r.Policy.Limit, r.Key, &k.record)
 	if !found || !k.decode(r.Policy) {
 		k.policy = cmp.Or(r.Uses.Former, r.Policy)
 		return k
 	}
-	k.writeOff()
+	if len(k.grants) > 0 {
+		k.writeOff()
+	}
+	if k.isUnder(r.Policy) {
+		return k
+	}
 	if former := r.Uses.Former; former != nil && former.Text == k.policy.Text {
 		return k // all uses from before a change of the limit count before that change
 	}

@@ -14,9 +14,6 @@ type refusals [16]int64
 
 // trackRefusals notes that another node was refused. The answer to a refund then says how long that refusal may last.
 func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
-	if o.refusals == nil {
-		return
-	}
 	until := &o.refusals[r.Partition][r.Hash>>60] // four bits for 16 slots
 	switch {
 	case d.Status == Refused && r.From != o.cfg.Node.Process():

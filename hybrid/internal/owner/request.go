@@ -34,6 +34,7 @@ type Request struct {
 	Policy    *Policy
 	Key       string
 	Hash      uint64 // of the key, by Config.Place; not sent
+	TableHash uint64 // of the key, by keytable, if the caller has it; 0: not known; not sent
 	Partition int    // not sent
 	From      uint64 // the process that asks
 	Op        Op

@@ -107,10 +107,8 @@ func (k *key) hasStanding() bool {
 
 // keepBack sets k.kept, the tokens that are reserved for standing credit. A request that needs them puts the key on the
 // list of near keys. The request must wait until all nodes have heard of that, and have reported their uses.
+// Call it only for a key that has standing credit.
 func (k *key) keepBack(r *Request) (wait bool) {
-	if !k.hasStanding() {
-		return false
-	}
 	k.kept = k.policy.reserve()
 	if !r.Policy.Standing || !k.needsAllUses(r) {
 		return false
@@ -164,9 +162,10 @@ func (k *key) listIfNear(limit string, hash uint64) (isNear bool) {
 }
 
 // awaitsRestart says that a request must wait, because nodes may hold standing credit from before a change.
+// Config.Near must be set.
 func (o *Owner) awaitsRestart(now int64, r *Request) bool {
 	list := o.cfg.Near
-	if list == nil || list.Complete() || r.Op == Report {
+	if list.Complete() || r.Op == Report {
 		return false
 	}
 	start, _ := list.Start()

@@ -7,7 +7,8 @@ import (
 
 // decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
 func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
-	awaitsRecall := k.keepBack(r)
+	hasStanding := k.hasStanding()
+	awaitsRecall := hasStanding && k.keepBack(r)
 	if k.fillsUp(r) { // spent credit must be counted before, not after
 		creditComing := k.recallAll()
 		awaitsRecall = awaitsRecall || creditComing
@@ -23,7 +24,7 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 		k.answerCredit(g, r, d)
 		k.describe(r, d)
 	}
-	d.Unconfirmed = k.listIfNear(r.Policy.Limit, r.Hash)
+	d.Unconfirmed = hasStanding && k.listIfNear(r.Policy.Limit, r.Hash)
 }
 
 // take decides a take of a key for which no credit is granted.
