@@ -155,7 +155,7 @@ func TestSettingsOfTokensAndCertificatesThatAreRefused(t *testing.T) {
 	path := tokenFile(t, "a b")
 	for want, cfg := range map[string]client.Config{
 		"Token ... TokenFile":        {Token: "x", TokenFile: "y"},
-		"Token ":                     {Token: "x\ny"},
+		"Token: ":                    {Token: "x\ny"},
 		"TokenFile: open /nowhere":   {TokenFile: "/nowhere"},
 		"TokenFile: ... " + path:     {TokenFile: path},
 		"larger than a token":        {TokenFile: tokenFile(t, strings.Repeat("x", 5000))},
