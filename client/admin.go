@@ -46,6 +46,7 @@ type Plan struct {
 	Rate  string   `json:"rate,omitempty"`
 	Rates []string `json:"rates,omitempty"` // instead of Rate
 	Burst *int64   `json:"burst,omitempty"`
+	Max   int64    `json:"max,omitempty"` // permits, instead of rates, for a concurrency limit
 }
 
 // Override gives a plan or own amounts to one key, or to all keys with a prefix. With neither, the limit's amounts

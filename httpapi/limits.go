@@ -45,9 +45,9 @@ func plansOf(l jatah.Limit) map[string]bodies.Plan {
 func overridesOf(l jatah.Limit) (all []bodies.Override) {
 	for _, o := range l.Overrides {
 		override := bodies.Override{Key: o.Key, Prefix: o.Prefix, PlanName: o.Plan}
-		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0
+		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Max > 0
 		if hasAmounts {
-			override.Plan = amountsOf(l, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
+			override.Plan = amountsOf(l, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		}
 		all = append(all, override)
 	}
@@ -59,10 +59,11 @@ func amountsOf(l jatah.Limit, p jatah.Plan) bodies.Plan {
 	l.Rate = p.Rate
 	l.Rates = p.Rates
 	l.Burst = p.Burst
+	l.Max = p.Max
 	l.Plans = nil
 	l.Overrides = nil
 	b := bodyOf(l)
-	return bodies.Plan{Rate: b.Rate, Rates: b.Rates, Burst: b.Burst}
+	return bodies.Plan{Rate: b.Rate, Rates: b.Rates, Burst: b.Burst, Max: b.Max}
 }
 
 // hasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.

@@ -109,6 +109,8 @@ func (s *Spec) validateAmounts() error {
 	rates := s.rates()
 	deniesAll := slices.ContainsFunc(rates, func(rate bucket.Rate) bool { return rate.Count == 0 })
 	switch {
+	case s.Max != 0 && !s.permits():
+		return s.errorf("max is %d; only the algorithm concurrency has a max, so leave it out and give a rate", s.Max)
 	case len(rates) == 0 && !s.permits():
 		return s.errorf("the rate is missing; set one, or a rate of 0 per second to deny all")
 	case deniesAll && s.Burst > 0:
@@ -146,10 +148,6 @@ func (s *Spec) validateParent() error {
 }
 
 func (s *Spec) validatePlanNames() error {
-	if s.permits() && len(s.Plans)+len(s.Overrides) > 0 {
-		return s.errorf("a limit of algorithm concurrency has neither plans nor overrides; " +
-			"define separate limits instead")
-	}
 	for name := range s.Plans {
 		if !planNamePattern.MatchString(name) {
 			return s.errorf("the plan name %.80q must be 1 to 64 characters out of letters, digits and _.-", name)

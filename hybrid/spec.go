@@ -95,6 +95,7 @@ type Plan struct {
 	Rate  bucket.Rate
 	Rates []bucket.Rate
 	Burst int64
+	Max   int64
 }
 
 // Override gives one key, or all keys with a prefix, a fixed plan or their own amounts. With neither, the keys have
@@ -106,6 +107,7 @@ type Override struct {
 	Rate   bucket.Rate
 	Rates  []bucket.Rate
 	Burst  int64
+	Max    int64
 }
 
 // Capacity returns the largest cost that can ever pass, in tokens. That is the burst of a bucket, the count of a
@@ -210,18 +212,18 @@ func (s Spec) PlanSpecs() map[string]Spec {
 
 // with returns the definition of one plan.
 func (s Spec) with(plan Plan) Spec {
-	s.Rate, s.Rates, s.Burst = plan.Rate, plan.Rates, plan.Burst
+	s.Rate, s.Rates, s.Burst, s.Max = plan.Rate, plan.Rates, plan.Burst, plan.Max
 	s.Plans, s.Overrides, s.Costs = nil, nil, nil
 	return s
 }
 
 // amounts returns the limit's own amounts.
-func (s *Spec) amounts() Plan { return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst} }
+func (s *Spec) amounts() Plan { return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max} }
 
-func (o *Override) amounts() Plan { return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst} }
+func (o *Override) amounts() Plan { return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max} }
 
 func (o *Override) hasAmounts() bool {
-	return o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0
+	return o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0 || o.Max != 0
 }
 
 // planName returns the name of the plan that holds for the keys of the override. "" is the limit itself.

@@ -50,6 +50,7 @@ type Plan struct {
 	Rate  string   `json:"rate,omitempty"`
 	Rates []string `json:"rates,omitempty"`
 	Burst *int64   `json:"burst,omitempty"`
+	Max   int64    `json:"max,omitempty"` // concurrency
 }
 
 // Override gives a plan or other amounts to some keys.
