@@ -47,6 +47,10 @@ const MaxKey = hybrid.MaxKey
 // A single part stays as it is, unless it begins with a zero byte. [inspect.SplitKey] returns the parts again.
 func Key(parts ...string) string { return keys.Join(parts...) }
 
+// KeyPrefix returns the Override.Prefix of all keys of several parts that begin with these whole parts.
+// KeyPrefix("acme") matches Key("acme", "bob"). It matches neither Key("acme2", "bob") nor Key("acme").
+func KeyPrefix(parts ...string) string { return keys.Prefix(parts...) }
+
 // Limit returns the current definition, with its defaults.
 func (l *Limiter) Limit() Limit { return l.limit.Spec() }
 

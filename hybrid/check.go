@@ -167,6 +167,9 @@ func (s *Spec) validateOverrides() error {
 		switch {
 		case hasKey == hasPrefix:
 			return s.errorf("an override is for a key or for a prefix; give one of them")
+		case o.Block || !o.Until.IsZero() || o.Note != "":
+			return s.errorf("the override for %q has a block, an end or a note; "+
+				"a definition has none of them, so use SetOverride", text)
 		case seen[target{o.Key, o.Prefix}]:
 			return s.errorf("two overrides for %q", text)
 		case o.Plan != "" && o.hasAmounts():

@@ -18,6 +18,9 @@ type Decision struct {
 	// Shared says that the key had no room, and that a shared key has decided the take: see Config.Overflow.
 	// A parent does not set it.
 	Shared bool
+	// Blocked says that a block has refused the request. RetryAfter is the time until no block holds for the key.
+	// In dry run, a blocked request passes, and Blocked is set too.
+	Blocked bool
 	// Source says how the decision was made.
 	Source Source
 	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.
@@ -60,6 +63,10 @@ func (d Decision) String() string {
 		return fmt.Sprintf("allowed after %v, %d left", roundUp(d.Delay), d.Remaining)
 	case d.OK:
 		return fmt.Sprintf("allowed, %d left", d.Remaining)
+	case d.Blocked && d.RetryAfter == bucket.Never:
+		return "denied, the key is blocked"
+	case d.Blocked:
+		return fmt.Sprintf("denied, the key is blocked, retry after %v", roundUp(d.RetryAfter))
 	case d.RetryAfter == bucket.Never && d.Mode == Split:
 		return "denied, waiting will not help: in mode split, the cost must fit this node's share of the burst"
 	case d.RetryAfter == bucket.Never:

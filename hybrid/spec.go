@@ -108,6 +108,12 @@ type Override struct {
 	Rates  []bucket.Rate
 	Burst  int64
 	Max    int64
+
+	// The fields below are for an override that is set at run time. They must be zero in Spec.Overrides.
+
+	Block bool      // instead of a plan or amounts: every request of the keys is refused
+	Until time.Time // when the override ends; zero: never
+	Note  string    // for people, at most 256 bytes; a refused caller never sees it
 }
 
 // Capacity returns the largest cost that can ever pass, in tokens. That is the burst of a bucket, the count of a

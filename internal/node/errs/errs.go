@@ -26,7 +26,7 @@ var (
 var (
 	ErrKeyEmpty       = hybrid.ErrKeyEmpty
 	ErrKeyTooLong     = hybrid.ErrKeyTooLong
-	ErrUnknownPlan    = fmt.Errorf("%w: unknown plan", hybrid.ErrInvalid)
+	ErrUnknownPlan    = hybrid.ErrUnknownPlan
 	ErrSettled        = fmt.Errorf("%w: the reservation is settled", hybrid.ErrInvalid)
 	ErrUnknownNode    = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)
 	ErrAlive          = fmt.Errorf("%w: the member is alive", hybrid.ErrInvalid)

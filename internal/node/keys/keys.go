@@ -11,6 +11,11 @@ func Join(parts ...string) string {
 	if len(parts) == 1 && !strings.HasPrefix(parts[0], "\x00") {
 		return parts[0]
 	}
+	return Prefix(parts...)
+}
+
+// Prefix implements jatah.KeyPrefix. It is Join, but a single part is joined too.
+func Prefix(parts ...string) string {
 	size := 1
 	for _, p := range parts {
 		size += binary.MaxVarintLen16 + len(p)
@@ -25,23 +30,31 @@ func Join(parts ...string) string {
 
 // Split returns the parts of a joined key. Any other key is one part.
 func Split(key string) []string {
-	rest, joined := strings.CutPrefix(key, "\x00")
-	if !joined {
+	parts, joined := SplitPrefix(key)
+	if !joined || Join(parts...) != key {
 		return []string{key}
 	}
-	var parts []string
+	return parts
+}
+
+// SplitPrefix returns the parts that [Prefix] has joined. ok is false for any other text.
+func SplitPrefix(prefix string) (parts []string, ok bool) {
+	rest, joined := strings.CutPrefix(prefix, "\x00")
+	if !joined {
+		return nil, false
+	}
 	for rest != "" {
 		head := rest[:min(len(rest), binary.MaxVarintLen16)]
 		length, lengthBytes := binary.Uvarint([]byte(head))
 		if lengthBytes <= 0 || length > uint64(len(rest)-lengthBytes) {
-			return []string{key}
+			return nil, false
 		}
 		rest = rest[lengthBytes:]
 		parts = append(parts, rest[:length])
 		rest = rest[length:]
 	}
-	if Join(parts...) != key { // Join writes each list in one way only
-		return []string{key}
+	if Prefix(parts...) != prefix { // Prefix writes each list in one way only
+		return nil, false
 	}
-	return parts
+	return parts, true
 }
