@@ -87,6 +87,10 @@ func (n *Node) end(cause error) {
 // Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.
 func (n *Node) Inspect() *inspect.Node { return n.inspect }
 
+// WithActor returns a context that names who makes a change, such as [Node.Publish]. The log and the events of all
+// nodes show the name, cut to 160 bytes. Without it, they name the program of the node.
+func WithActor(ctx context.Context, who string) context.Context { return node.WithActor(ctx, who) }
+
 // Engine returns the engine that makes the node's decisions. A server for another protocol may need it, as package
 // redisapi does. The node runs and closes the engine. Define limits through the node.
 func (n *Node) Engine() *hybrid.Engine { return n.parts.Engine }

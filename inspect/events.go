@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,8 @@ import (
 const (
 	// MaxEvents is how many events a node remembers. It forgets the oldest first.
 	MaxEvents = 256
+	// MaxChanges is how many events of [Node.NoteChange] a node remembers besides.
+	MaxChanges = 100
 	// MaxEventText is the longest text of an event in bytes; more is cut off.
 	MaxEventText = 500
 	// maxEventWord bounds Kind and Node.
@@ -43,7 +46,7 @@ const (
 type Event struct {
 	Seq  uint64    // counts the events of this process, from 1
 	Time time.Time // when this node noticed the change, which may be a second late
-	Kind string    // one of the Event constants, or a word given to Node.Note
+	Kind string    // one of the Event constants, the action of a Change, or a word given to Node.Note
 	Node string    // the member that it is about; "": none, or several
 	Text string    // a sentence without a full stop
 	Warn bool      // an operator should look at it
@@ -55,14 +58,21 @@ func (n *Node) Note(e Event) { n.events.note(e) }
 // Events returns the remembered events whose Seq is above since, oldest first. Pass 0 to get all.
 func (n *Node) Events(since uint64) []Event { return n.events.after(since) }
 
-// eventLog is a ring of events.
+// eventLog has the newest events. Changes have a list of their own, so that many of them push no other event out.
 type eventLog struct {
-	mu   sync.Mutex
-	ring []Event // the event with Seq s is at (s-1) mod MaxEvents
-	last uint64
+	mu              sync.Mutex
+	events, changes []Event // oldest first
+	last            uint64
 }
 
-func (l *eventLog) note(e Event) {
+func (l *eventLog) note(e Event) { l.add(&l.events, e, MaxEvents) }
+
+// noteChange notes a change that was made at a member.
+func (l *eventLog) noteChange(member string, e changeEvent) {
+	l.add(&l.changes, Event{Kind: e.Kind, Node: member, Text: e.Text}, MaxChanges)
+}
+
+func (l *eventLog) add(list *[]Event, e Event, most int) {
 	e.Kind = cutText(e.Kind, maxEventWord)
 	e.Node = cutText(e.Node, maxEventWord)
 	e.Text = cutText(e.Text, MaxEventText)
@@ -71,11 +81,15 @@ func (l *eventLog) note(e Event) {
 	l.last++
 	e.Seq = l.last
 	e.Time = time.Now()
-	if len(l.ring) < MaxEvents {
-		l.ring = append(l.ring, e)
-		return
+	*list = appendNewest(*list, e, most)
+}
+
+// appendNewest appends to a list, and drops the oldest item if the list would have more than most.
+func appendNewest[T any](list []T, item T, most int) []T {
+	if len(list) == most {
+		list = list[1:]
 	}
-	l.ring[(e.Seq-1)%MaxEvents] = e
+	return append(list, item)
 }
 
 func (l *eventLog) after(since uint64) []Event {
@@ -84,12 +98,9 @@ func (l *eventLog) after(since uint64) []Event {
 	if since >= l.last {
 		return nil
 	}
-	since = max(since, l.last-uint64(len(l.ring)))
-	es := make([]Event, 0, l.last-since)
-	for s := since; s < l.last; s++ {
-		es = append(es, l.ring[s%MaxEvents])
-	}
-	return es
+	all := slices.DeleteFunc(slices.Concat(l.events, l.changes), func(e Event) bool { return e.Seq <= since })
+	slices.SortFunc(all, func(a, b Event) int { return cmp.Compare(a.Seq, b.Seq) })
+	return all
 }
 
 // cutText shortens s to whole characters within most bytes. It copies a shortened text, so the long one is freed.

@@ -10,11 +10,12 @@ import (
 
 // Node shows one node and its cluster. Get it from jatah.Node.Inspect. It is safe for concurrent use.
 type Node struct {
-	parts  *node.Parts
-	began  time.Time
-	exams  exams
-	events eventLog
-	redis  atomic.Pointer[func() RedisStats]
+	parts   *node.Parts
+	began   time.Time
+	exams   exams
+	events  eventLog
+	changes changeSender
+	redis   atomic.Pointer[func() RedisStats]
 }
 
 // New is for package jatah only. Programs call jatah.Node.Inspect.
@@ -23,6 +24,7 @@ func New(parts *node.Parts) (*Node, node.Watcher) {
 	parts.Topics.Answer(topTopic, n.answerTop)
 	parts.Topics.Answer(doctorTopic, n.answerDoctor)
 	parts.Topics.Answer(statsTopic, n.answerStats)
+	parts.Topics.Answer(changesTopic, n.answerChanges)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
 	w := newWatcher(&n.events, parts.Logger)
 	return n, nodeWatcher{watcher: w, node: n}
@@ -36,7 +38,11 @@ type nodeWatcher struct {
 
 func (w nodeWatcher) View(v *cluster.View, now time.Time) { w.watcher.view(v, now) }
 func (w nodeWatcher) Run()                                { w.watcher.run(w.node) }
-func (w nodeWatcher) Stop()                               { w.watcher.stop() }
+
+func (w nodeWatcher) Stop() {
+	w.watcher.stop()
+	w.node.changes.flush()
+}
 
 // Published reports whether this node uses a published definition of the limit, and not one of its own program.
 func (n *Node) Published(limit string) bool { return n.parts.Published(limit) }

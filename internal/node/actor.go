@@ -1,0 +1,44 @@
+package node
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// maxActor is the longest name of an actor in bytes.
+const maxActor = 160
+
+type actorKey struct{}
+
+// WithActor returns a context that names who makes a change. It cuts a long name, and makes it printable.
+func WithActor(ctx context.Context, who string) context.Context {
+	who = Printable(who)
+	if len(who) > maxActor {
+		who = strings.Clone(strings.ToValidUTF8(who[:maxActor], ""))
+	}
+	return context.WithValue(ctx, actorKey{}, who)
+}
+
+// Actor returns the name that WithActor gave. Without one, it names the program of this node.
+func (p *Parts) Actor(ctx context.Context) string {
+	if who, _ := ctx.Value(actorKey{}).(string); who != "" {
+		return who
+	}
+	return "the program of " + p.Name
+}
+
+// Printable writes line breaks and other control characters as in a Go string. So a caller's text cannot forge a line
+// of the log, or steer a terminal.
+func Printable(text string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if unicode.IsPrint(r) {
+			b.WriteRune(r)
+		} else {
+			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	return b.String()
+}
