@@ -26,7 +26,7 @@
 //     boot_linux.go tells the clock how long the machine was suspended.
 //   - report.go reports granted credit. sync.go counts the standing credit that other nodes have spent.
 //   - overflow.go: eviction, and new keys without room. snapshot.go: the contents of the state file.
-//   - counts.go and durations.go count. stats.go reports the counts.
+//   - counts.go and durations.go count. stats.go reports the counts. scan.go lists keys.
 //
 // Limits, and what else an engine stores:
 //

@@ -12,6 +12,7 @@ import (
 type Node struct {
 	parts   *node.Parts
 	began   time.Time
+	scans   chan struct{} // has an element for each scan that runs
 	exams   exams
 	events  eventLog
 	changes changeSender
@@ -20,7 +21,8 @@ type Node struct {
 
 // New is for package jatah only. Programs call jatah.Node.Inspect.
 func New(parts *node.Parts) (*Node, node.Watcher) {
-	n := &Node{parts: parts, began: time.Now()}
+	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
+	parts.Topics.Answer(scanTopic, n.answerScan)
 	parts.Topics.Answer(topTopic, n.answerTop)
 	parts.Topics.Answer(doctorTopic, n.answerDoctor)
 	parts.Topics.Answer(statsTopic, n.answerStats)

@@ -175,6 +175,7 @@ func (t *Table) shrink() {
 // rebuild copies the records to a new arena, with a new index and a new dictionary.
 func (t *Table) rebuild(bytes, slots int) {
 	old := t.contents
+	t.arenas++
 	t.view = Record{} // it would keep the old arena alive
 	t.contents = contents{
 		arena:     make([]byte, 0, bytes),

@@ -33,6 +33,7 @@ type Table struct {
 	tracking bool
 	budget   *budget.Budget
 	part     budget.Part
+	arenas   uint64 // counts how often the arena was replaced, for Scan
 	counted  int64  // bytes taken from the budget
 	view     Record // what callbacks get, so that they cost no allocation
 
@@ -181,6 +182,7 @@ func (t *Table) Drop(table string) {
 func (t *Table) Clear() {
 	t.budget.AddKeys(t.part, -t.records)
 	t.contents = contents{}
+	t.arenas++
 	t.view = Record{}
 	t.settle()
 }

@@ -15,7 +15,7 @@
 // roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
 // the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
-// All times are nanoseconds of this node's clock.
+// scan.go reads the names of records. All times are nanoseconds of this node's clock.
 package replica
 
 import (

@@ -29,6 +29,7 @@ var (
 	ErrUnknownPlan    = hybrid.ErrUnknownPlan
 	ErrSettled        = fmt.Errorf("%w: the reservation is settled", hybrid.ErrInvalid)
 	ErrUnknownNode    = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)
+	ErrCursor         = fmt.Errorf("%w: bad cursor", hybrid.ErrInvalid)
 	ErrAlive          = fmt.Errorf("%w: the member is alive", hybrid.ErrInvalid)
 	ErrNegativeCost   = hybrid.ErrNegativeCost
 	ErrConcurrency    = hybrid.ErrConcurrency

@@ -1,0 +1,36 @@
+package replica
+
+import (
+	"context"
+	"runtime"
+
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+// scanStep is how many records a scan looks at before it unlocks the partition.
+const scanStep = 512
+
+// Scan shows the names of a partition's records to f, in no order and some perhaps twice. f runs under the lock, and
+// must not keep key. pause runs after each step, without the lock.
+// Scan returns false if this node does not decide for the partition all the time, or if ctx ends.
+func (s *Store) Scan(ctx context.Context, partition int, f func(table, key string), pause func()) (whole bool) {
+	var at keytable.Position
+	for ctx.Err() == nil {
+		p, decides := s.Lock(partition, s.cfg.Now())
+		if !decides {
+			p.Unlock()
+			return false
+		}
+		done := p.Scan(&at, scanStep, f)
+		p.Unlock()
+		pause()
+		if done {
+			return true
+		}
+		runtime.Gosched() // a take that waits for the lock gets it first
+	}
+	return false
+}
+
+// IsNote says that a table has the store's own notes of deletions, and no keys.
+func IsNote(table string) bool { return isDeletion(table) }

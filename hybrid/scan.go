@@ -1,0 +1,152 @@
+package hybrid
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// KeyName names a key among those of all limits.
+type KeyName struct{ Limit, Key string }
+
+// Compare orders names by limit, and then by the bytes of the key. No hash is involved, so all processes agree.
+func (a KeyName) Compare(b KeyName) int {
+	if a.Limit != b.Limit {
+		return strings.Compare(a.Limit, b.Limit)
+	}
+	return strings.Compare(a.Key, b.Key)
+}
+
+// ScanQuery says which keys [Engine.Scan] looks for.
+type ScanQuery struct {
+	Limit string                // "": all limits
+	After KeyName               // only later names
+	Match func(key string) bool // runs under a lock, and must not keep key
+	Count int                   // at least 1
+}
+
+// ScannedKey is the use of one key. Amounts are tokens or permits.
+type ScannedKey struct {
+	Name        KeyName
+	Plan        string // "": the amounts of the limit or of an override
+	Used, Burst int64
+	ResetAfter  time.Duration // bucket.Never while permits are held
+	Share       bool          // mode Split: Used and ResetAfter are those of this node's share
+}
+
+// Scanned is the result of [Engine.Scan].
+type Scanned struct {
+	Keys  []ScannedKey // sorted by name
+	Last  KeyName      // the scan says nothing of later names; zero: it has reached the end
+	Owned []int        // the partitions that the scan covers, sorted
+}
+
+// Scan returns the first keys in use that this node counts, as their owner or in mode Split. It looks at q.Count
+// matching records and leaves out the full keys, so it may return fewer. It changes no key.
+//
+// Scan reads the names of all records, so its time grows with their number. Its memory grows only with q.Count.
+// It holds a lock for a few hundred names at a time. The only error is that of ctx.
+func (e *Engine) Scan(ctx context.Context, q ScanQuery) (Scanned, error) {
+	first := firstNames{ScanQuery: q}
+	covered := make([]bool, e.cfg.Ring.Partitions)
+	for partition := range covered {
+		covered[partition] = e.owner.Store.Scan(ctx, partition, first.offer, first.trimIfLong)
+		e.split.Store.Scan(ctx, partition, first.offer, first.trimIfLong)
+	}
+	if err := ctx.Err(); err != nil {
+		return Scanned{}, err
+	}
+	first.trim()
+	s := Scanned{Last: first.last}
+	for _, name := range first.names {
+		owned, decides := e.describeKey(e.owner, name)
+		if !decides {
+			_, partition := e.place(name.Limit, name.Key)
+			covered[partition] = false // it may have moved since its names were read
+		}
+		if owned.Used > 0 {
+			s.Keys = append(s.Keys, owned)
+		} else if share, _ := e.describeKey(e.split, name); share.Used > 0 {
+			s.Keys = append(s.Keys, share)
+		}
+	}
+	for partition, whole := range covered {
+		if whole {
+			s.Owned = append(s.Owned, partition)
+		}
+	}
+	return s, nil
+}
+
+// describeKey returns the use of a key in one of the two stores. A record from before a change of mode has no use.
+func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decides bool) {
+	d, decides := o.Describe(e.Now(), name.Limit, name.Key)
+	if d.Used <= 0 {
+		return k, decides
+	}
+	k = ScannedKey{Name: name, Used: d.Used, Burst: d.Burst, ResetAfter: d.ResetAfter, Share: o == e.split}
+	if !IsOverridePlan(d.Plan) {
+		k.Plan = d.Plan
+	}
+	l := cmp.Or(e.find(name.Limit, d.Plan, name.Key), e.find(name.Limit, "", name.Key))
+	if l == nil {
+		return k, decides
+	}
+	def := l.def.Load()
+	if def.Split != k.Share {
+		return ScannedKey{}, decides
+	}
+	if def.Split {
+		k.Burst = def.spec.capacity
+	}
+	if def.Permits {
+		k.ResetAfter = bucket.Never
+	}
+	return k, decides
+}
+
+// firstNames keeps the first Count of the names that a query asks for.
+type firstNames struct {
+	ScanQuery
+	names []KeyName
+	last  KeyName // later names have been dropped; zero: none
+}
+
+// offer takes the name of a record. It copies the key if it keeps it.
+func (f *firstNames) offer(table, key string) {
+	if f.Limit != "" && table != f.Limit {
+		return
+	}
+	name := KeyName{table, key}
+	tooLate := f.last.Key != "" && name.Compare(f.last) > 0
+	if tooLate || name.Compare(f.After) <= 0 || !f.Match(key) {
+		return
+	}
+	noKeyOfLimit := budget.OfValues(table) || replica.IsNote(table) || strings.HasPrefix(key, sharedPrefix)
+	if !noKeyOfLimit {
+		f.names = append(f.names, KeyName{table, strings.Clone(key)})
+	}
+}
+
+func (f *firstNames) trimIfLong() {
+	if len(f.names) >= 2*f.Count {
+		f.trim()
+	}
+}
+
+// trim sorts the names, and drops repeats and all beyond Count.
+func (f *firstNames) trim() {
+	slices.SortFunc(f.names, KeyName.Compare)
+	f.names = slices.Compact(f.names)
+	if len(f.names) > f.Count {
+		f.names = f.names[:f.Count]
+		f.last = f.names[f.Count-1]
+	}
+}

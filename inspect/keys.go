@@ -1,0 +1,147 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+// The default and the largest KeysQuery.Count.
+const (
+	DefaultKeys = 1000
+	MaxKeys     = 10000
+)
+
+const (
+	// keysTime bounds Keys where its context has no deadline.
+	keysTime = 5 * time.Second
+	// keysPause is the wait before Keys asks again for partitions that are moving.
+	keysPause = 200 * time.Millisecond
+)
+
+// KeysQuery asks for one page of [Node.Keys].
+type KeysQuery struct {
+	Limit    string
+	Contains string // only keys with this text in one of their parts; "": all
+	Cursor   string // KeyPage.Next of the page before, from any node; "": the first page
+	Count    int    // the most keys in the page, up to MaxKeys; 0 means DefaultKeys
+}
+
+// KeyPage is the result of [Node.Keys]. A page may be short or empty before the end.
+type KeyPage struct {
+	Keys    []KeyUse // sorted by the bytes of the key
+	Next    string   // the cursor of the next page; "": this is the last
+	Missing []string // in mode split, the silent members, whose shares the page lacks; sorted
+}
+
+// KeyUse is one key that is not full. Amounts are tokens, or permits of a concurrency limit.
+type KeyUse struct {
+	Key        string // see [SplitKey]
+	Plan       string // "": the amounts of the limit or of an override
+	Used       int64  // above Burst in a debt
+	Remaining  int64
+	Burst      int64
+	ResetAfter time.Duration // until the key is full; jatah.Never while it holds permits
+}
+
+// Keys lists the keys of a limit that are not full, in the whole cluster. It changes no key. A key that is in use
+// during a whole listing appears exactly once, even if members come and go. Takes on credit appear after the next
+// sync. In mode split, Used is the sum over the shares of all members.
+//
+// For each page, each member reads the names of all its keys. So list many keys in large pages.
+//
+// Keys waits for silent owners until ctx ends, and without a deadline for 5 s. The error is jatah.ErrUnreachable then:
+// ask again with the same cursor. Other errors are jatah.ErrUnknownLimit, jatah.ErrInvalid and jatah.ErrClosed.
+func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
+	question, err := q.question()
+	if err != nil {
+		return KeyPage{}, err
+	}
+	l, known := n.parts.Engine.Lookup(q.Limit)
+	unknown := !known && !words.MeantAsDefinition(q.Limit)
+	if unknown || q.Limit == hybrid.InlineLimits || q.Limit == hybrid.ThrottleLimit {
+		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
+	}
+	s, err := n.scanWhole(ctx, question)
+	if err != nil {
+		return KeyPage{}, err
+	}
+	var page KeyPage
+	if mayHaveShares := !known || l.Current().Mode == hybrid.Split; mayHaveShares {
+		page.Missing = s.missing
+	}
+	if s.last.Key != "" {
+		page.Next = cursorAfter(s.last)
+	}
+	for _, k := range s.keys {
+		page.Keys = append(page.Keys, KeyUse{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
+			Remaining: max(0, k.Burst-k.Used), Burst: k.Burst, ResetAfter: k.ResetAfter})
+	}
+	return page, nil
+}
+
+// scanWhole repeats scanAll until each partition has an owner that answers.
+func (n *Node) scanWhole(ctx context.Context, q scanQuestion) (clusterScan, error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, keysTime)
+		defer cancel()
+	}
+	for !n.parts.Leaving.Load() {
+		s := n.scanAll(ctx, q)
+		if s.whole {
+			return s, nil
+		}
+		select {
+		case <-time.After(keysPause):
+		case <-ctx.Done():
+			return s, errs.Explain(hybrid.ErrUnreachable, "some keys have no owner that answers (silent: %s); "+
+				"ask for the same page again", cmp.Or(list(s.missing), "nobody, but keys are moving"))
+		}
+	}
+	return clusterScan{}, hybrid.ErrClosed
+}
+
+// question checks the query.
+func (q *KeysQuery) question() (scanQuestion, error) {
+	if q.Count < 0 || q.Count > MaxKeys {
+		return scanQuestion{}, errs.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
+	}
+	if len(q.Contains) > hybrid.MaxKey {
+		return scanQuestion{}, errs.Explain(errs.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
+	}
+	after, ok := readCursor(q.Limit, q.Cursor)
+	if !ok {
+		return scanQuestion{}, errs.Explain(errs.ErrCursor, "the cursor is not from a page of this limit; "+
+			"pass it on unchanged, or leave it out to begin anew")
+	}
+	return scanQuestion{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys)}, nil
+}
+
+// cursorAfter returns the cursor of the page that begins after a key. It has a checksum of the name, and the key.
+// The checksum finds mistakes. It needs no secret, because a made-up cursor shows nothing that a listing would not.
+func cursorAfter(name hybrid.KeyName) string {
+	sum := crc32.ChecksumIEEE([]byte(name.Limit + "\n" + name.Key))
+	b := binary.BigEndian.AppendUint32(nil, sum)
+	return base64.RawURLEncoding.EncodeToString(append(b, name.Key...))
+}
+
+func readCursor(limit, cursor string) (after hybrid.KeyName, ok bool) {
+	if cursor == "" {
+		return after, true
+	}
+	b, err := base64.RawURLEncoding.DecodeString(cursor)
+	if err != nil || len(b) <= crc32.Size || len(b) > crc32.Size+hybrid.MaxKey {
+		return after, false
+	}
+	after = hybrid.KeyName{Limit: limit, Key: string(b[crc32.Size:])}
+	return after, cursorAfter(after) == cursor
+}
