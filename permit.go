@@ -22,6 +22,9 @@ type Permit struct {
 // The permit expires after ttl, unless it is renewed. A ttl of 0 means Limit.TTL, which is also the maximum.
 // Release the permit when the work has ended, not when the client has gone.
 //
+// The key comes under the plan of l. Its permits stay held, so after a change to a lower Max it gets no new one until
+// it holds fewer. Release and Renew work under any plan, and do not change the key's plan.
+//
 // While the owner is silent, FallbackShare may give up to Limit.Max more permits, and FallbackAllow any number.
 // The other fallbacks give none. Decision.Err has the errors of [Limiter.Take].
 func (l *Limiter) Acquire(ctx context.Context, key string, ttl time.Duration) (*Permit, Decision) {

@@ -242,6 +242,37 @@ func TestPermits(t *testing.T) {
 	})
 }
 
+func TestPermitsUnderAPlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
+			Plans: map[string]jatah.Plan{"pro": {Max: 10}}, Overrides: []jatah.Override{{Key: "acme", Max: 25}}})
+		ctx, jobs := t.Context(), c.Limiter("jobs")
+		p, d, err := jobs.Plan("pro").Acquire(ctx, key("u"), 0)
+		if err != nil || d.Plan != "pro" || d.Remaining != 9 {
+			t.Fatalf("%+v, %v", d, err)
+		}
+		if _, err := p.Renew(ctx, 0); err != nil {
+			t.Error(err)
+		}
+		if st, err := jobs.Peek(ctx, key("u")); err != nil || st.Plan != "pro" || st.Burst != 10 || st.Held != 1 {
+			t.Errorf("%+v, %v", st, err)
+		}
+		if _, d, err := jobs.Acquire(ctx, key("u"), 0); err != nil || d.Allowed {
+			t.Errorf("without the plan: %+v, %v", d, err)
+		}
+		if err := p.Release(ctx); err != nil {
+			t.Error(err)
+		}
+		if _, _, err := jobs.Plan("gold").Acquire(ctx, key("u"), 0); !errors.Is(err, client.ErrUnknownPlan) {
+			t.Errorf("an unknown plan: %v", err)
+		}
+		all, err := c.Limits(ctx)
+		if err != nil || all[0].Plans["pro"].Max != 10 || all[0].Overrides[0].Max != 25 {
+			t.Errorf("%+v, %v", all, err)
+		}
+	})
+}
+
 func TestDefinitionsAndMembers(t *testing.T) {
 	limit := perMinute("team/api", 100, 20)
 	limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.Per(10, time.Second), Burst: 50}}

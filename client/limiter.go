@@ -64,9 +64,9 @@ func (l Limiter) Peek(ctx context.Context, key Key) (State, error) {
 // Reset makes a key full again; see [Client.Reset].
 func (l Limiter) Reset(ctx context.Context, key Key) error { return l.c.Reset(ctx, l.limit, key) }
 
-// Acquire takes a permit; see [Client.Acquire].
+// Acquire takes a permit under the plan of l; see [Client.Acquire].
 func (l Limiter) Acquire(ctx context.Context, key Key, ttl time.Duration) (*Permit, Decision, error) {
-	return l.c.Acquire(ctx, l.limit, key, ttl)
+	return l.c.acquire(ctx, l.limit, l.plan, key, ttl)
 }
 
 // Waiter adapts the limit for a [Transport].

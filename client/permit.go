@@ -30,12 +30,18 @@ type Permit struct {
 //	}
 //	defer p.Release(ctx) // works even after ctx has ended
 //
-// After ErrUncertain, a lost permit may stay held until it expires.
+// After ErrUncertain, a lost permit may stay held until it expires. To name a plan, use [Limiter.Plan].
 func (c *Client) Acquire(ctx context.Context, limit string, key Key, ttl time.Duration) (*Permit, Decision, error) {
+	return c.acquire(ctx, limit, "", key, ttl)
+}
+
+func (c *Client) acquire(
+	ctx context.Context, limit, plan string, key Key, ttl time.Duration,
+) (*Permit, Decision, error) {
 	// Read the clock before sending, so that the expiry is never too late.
 	sent := time.Now()
 	a, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, key, "", ttl), denies: true,
+		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, plan, key, "", ttl), denies: true,
 	})
 	if err != nil {
 		return nil, Decision{}, err
@@ -57,8 +63,12 @@ func (c *Client) Acquire(ctx context.Context, limit string, key Key, ttl time.Du
 }
 
 // permitBody builds the body of a permit call. It rounds ttl up to milliseconds. The node rejects a negative ttl.
-func permitBody(limit string, key Key, id string, ttl time.Duration) []byte {
+func permitBody(limit, plan string, key Key, id string, ttl time.Duration) []byte {
 	b := appendLimitKey(nil, limit, key)
+	if plan != "" {
+		b = append(b, `,"plan":`...)
+		b = appendString(b, plan)
+	}
 	if id != "" {
 		b = append(b, `,"permit":`...)
 		b = appendString(b, id)
@@ -115,7 +125,7 @@ func (c *Client) Renew(
 	ctx context.Context, limit string, key Key, id string, ttl time.Duration,
 ) (time.Duration, error) {
 	a, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, key, id, ttl), safe: true,
+		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, "", key, id, ttl), safe: true,
 	})
 	if err != nil {
 		return 0, err
@@ -131,7 +141,7 @@ func (c *Client) Renew(
 // unless an earlier try of this call may have released it.
 func (c *Client) Release(ctx context.Context, limit string, key Key, id string) error {
 	_, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/release", body: permitBody(limit, key, id, 0), safe: true,
+		method: http.MethodPost, path: "/v1/release", body: permitBody(limit, "", key, id, 0), safe: true,
 		already: ErrUnknownPermit,
 	})
 	return err

@@ -62,8 +62,8 @@ var (
 		"the fields are limit, key and cost, or route instead of cost, and plan", takeExample}
 	refundShape = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
 		takeShape.hint + "; ago_ms, reset_after_ms and delay_ms describe the take", takeExample}
-	acquireShape = &shape{fieldLimit | fieldKey | fieldPermit | fieldTTL,
-		"the fields are limit, key, ttl_ms and permit", takeExample}
+	acquireShape = &shape{fieldLimit | fieldKey | fieldPlan | fieldPermit | fieldTTL,
+		"the fields are limit, key, plan, ttl_ms and permit", takeExample}
 	releaseShape = &shape{fieldLimit | fieldKey | fieldPermit, "the fields are limit, key and permit", takeExample}
 	batchShape   = &shape{fieldTakes, "the only field is takes", `{"takes":[` + takeExample + `]}`}
 )

@@ -782,6 +782,7 @@ components:
       properties:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
+        plan: {type: string, description: The key's plan. A renewal needs none.}
         ttl_ms: {type: integer, format: int64, minimum: 1, description: The limit's `ttl` is the default and maximum.}
         permit: {type: string, minLength: 1, description: The permit to renew.}
     Release:
@@ -921,6 +922,7 @@ components:
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
         burst: {$ref: "#/components/schemas/Count"}
+        max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
     Override:
       type: object
       description: An override has a key or a prefix. It has a plan, or amounts, or neither.
@@ -931,6 +933,7 @@ components:
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}
         burst: {$ref: "#/components/schemas/Count"}
+        max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
 
     Cluster:
       type: object

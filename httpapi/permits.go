@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// readPermit reads a request about permits, and finds its limit.
+// readPermit reads a request about permits, and finds its limit under its plan.
 func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l *jatah.Limiter, p *problem) {
 	if p = checkType(r.Header); p != nil {
 		return b, nil, p
@@ -20,14 +20,8 @@ func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l 
 	if b, p = decodeTake(s.in, of); p != nil {
 		return b, nil, p
 	}
-	if p = h.outOfScope(r.Context(), b.limit); p != nil {
-		return b, nil, p
-	}
-	l, ok := h.node.Lookup(string(b.limit))
-	if !ok {
-		return b, nil, h.unknownLimitForCaller(r.Context(), string(b.limit))
-	}
-	return b, l, nil
+	l, p = h.limiterOf(r.Context(), &b)
+	return b, l, p
 }
 
 // acquire takes a permit, or renews the one that is named.

@@ -109,8 +109,8 @@ func (s *Spec) validateAmounts() error {
 	rates := s.rates()
 	deniesAll := slices.ContainsFunc(rates, func(rate bucket.Rate) bool { return rate.Count == 0 })
 	switch {
-	case s.Max != 0 && !s.permits():
-		return s.errorf("max is %d; only the algorithm concurrency has a max, so leave it out and give a rate", s.Max)
+	case len(rates) == 0 && !s.permits() && s.Max != 0:
+		return s.errorf("the rate is missing; max has a meaning only for the algorithm concurrency")
 	case len(rates) == 0 && !s.permits():
 		return s.errorf("the rate is missing; set one, or a rate of 0 per second to deny all")
 	case deniesAll && s.Burst > 0:

@@ -127,7 +127,7 @@ func (l *Limit) define(plan string, spec Spec) {
 	tooSlow := d.Standing && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
 	d.givesCredit = s.Mode == Hybrid && !averages && !tooSlow
 	d.NeedsBackup = s.Fallback == FallbackWait && !l.e.alone()
-	d.Split = l.e.splits(&s)
+	d.Split = l.splits(&s)
 	if s.Mode != Hybrid && !d.Split && !l.e.alone() {
 		d.ownSource = SourceOwner
 	}

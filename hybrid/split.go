@@ -7,11 +7,25 @@ import (
 
 // splits says that each node decides on its own share of a limit. A limit in mode Split with fewer tokens than nodes
 // works like mode Strict. Otherwise some nodes would admit nothing, or all together more than the burst.
-func (e *Engine) splits(s *compiledSpec) bool {
-	if s.Mode != Split || e.alone() {
+//
+// All plans of a concurrency limit get the same answer. Shares and owners keep separate lists of permits, so a key
+// would otherwise lose sight of its permits when its plan changes.
+func (l *Limit) splits(s *compiledSpec) bool {
+	if s.Mode != Split || l.e.alone() {
 		return false
 	}
-	return s.firstRate.Count == 0 || s.capacity >= int64(len(e.members.Routes().Sharers))
+	nodes := int64(len(l.e.members.Routes().Sharers))
+	switch {
+	case !s.permits():
+		return s.firstRate.Count == 0 || s.capacity >= nodes
+	case l != l.root:
+		return l.root.def.Load().Split
+	}
+	least := s.Max
+	for _, plan := range s.PlanSpecs() {
+		least = min(least, plan.Max)
+	}
+	return least >= nodes
 }
 
 // followMembers defines anew the limits for which a new member table has changed the answer of splits.
@@ -40,7 +54,7 @@ func (e *Engine) followMembers() {
 }
 
 func (l *Limit) followMembers() {
-	if def := l.def.Load(); def.Split != l.e.splits(&def.spec) {
+	if def := l.def.Load(); def.Split != l.splits(&def.spec) {
 		l.define(def.Plan, def.spec.Spec)
 	}
 }

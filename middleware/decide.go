@@ -108,11 +108,11 @@ func (v *Verdict) price() bool {
 		}
 		t.limiter = l
 		t.Cost = 1
-		if slices.Contains(v.rule.permits, i) {
-			continue
-		}
 		if u.Plan != nil {
 			t.selectPlan(u.Plan(v.request))
+		}
+		if slices.Contains(v.rule.permits, i) {
+			continue
 		}
 		t.Cost, v.Err = v.request.price(u.Cost, t.limiter)
 		if v.Err != nil {

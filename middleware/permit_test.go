@@ -1,6 +1,7 @@
 package middleware_test
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -21,6 +22,33 @@ func serve(h http.Handler, r *http.Request) (status int) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	return w.Code
+}
+
+func TestARuleHoldsPermitsUnderThePlanOfTheClient(t *testing.T) {
+	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 2,
+		Plans: map[string]jatah.Plan{"pro": {Max: 10}}}}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		plan := ""
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "flight",
+			Key:  []middleware.Part{middleware.Text("all")},
+			Plan: func(*middleware.Request) string { return plan }}}}}})
+		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }))
+		for name, most := range map[string]int64{"pro": 10, "unknown": 2} {
+			plan = name
+			for range 12 {
+				go serve(h, request("GET", "/", someone))
+			}
+			synctest.Wait()
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, request("GET", "/", someone))
+			n, policy := held(t, node, "flight", "all"), w.Header().Get("RateLimit-Policy")
+			want := fmt.Sprintf(`"flight";q=%d;qu="concurrent-requests"`, most)
+			if n != most || w.Code != http.StatusTooManyRequests || policy != want {
+				t.Errorf("plan %s: %d permits are held, and the next request gets %d with %s", name, n, w.Code, policy)
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
 }
 
 func TestAPermitLivesAsLongAsTheHandler(t *testing.T) {

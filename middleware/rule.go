@@ -108,9 +108,9 @@ func (e *Edge) compile(i int, r Rule) (*rule, error) {
 				ErrConfig, c.Name, u.Limit)
 		}
 		hasCost := u.Cost != nil || u.Counts != nil || u.After != nil
-		needsTokens := hasCost || u.Plan != nil || u.Candidates != nil
+		needsTokens := hasCost || u.Candidates != nil
 		if holdsPermit && needsTokens {
-			return nil, fmt.Errorf("%w: rule %q has a cost, plan or candidate for the limit %q, "+
+			return nil, fmt.Errorf("%w: rule %q has a cost or a candidate for the limit %q, "+
 				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
 		}
 		c.add(u, l)

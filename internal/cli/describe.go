@@ -72,6 +72,9 @@ func burstOf(l jatah.Limit) (burst int64, ok bool) {
 // describeParts returns one line for each plan, override and cost.
 func describeParts(l jatah.Limit) (lines []string) {
 	amounts := func(p jatah.Plan) string {
+		if l.Algorithm == jatah.Concurrency {
+			return fmt.Sprintf("at most %d at once", p.Max)
+		}
 		one := l
 		one.Rate = p.Rate
 		one.Rates = p.Rates
@@ -93,8 +96,8 @@ func describeParts(l jatah.Limit) (lines []string) {
 		switch {
 		case o.Plan != "":
 			what = "plan " + o.Plan
-		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0:
-			what = amounts(jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
+		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Max > 0:
+			what = amounts(jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		}
 		lines = append(lines, whom+": "+what)
 	}

@@ -8,6 +8,31 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
+func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
+	read := func(fields string) (Config, error) {
+		return Merge(&Document{"f.yaml", []byte("limits: [{name: jobs, " + fields + "}]")}, nil, nil)
+	}
+	const jobs = "algorithm: concurrency, max: 2, "
+	want := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2,
+		Plans: map[string]jatah.Plan{"pro": {Max: 10}}, Overrides: []jatah.Override{{Key: "acme", Max: 25}}}
+	cfg, err := read(jobs + "plans: {pro: {max: 10}}, overrides: [{key: acme, max: 25}]")
+	if err != nil || !cfg.Limits[0].Equal(want) {
+		t.Errorf("%+v, %v", cfg, err)
+	}
+	for fields, says := range map[string]string{
+		jobs + "plans: {pro: {}}":                                             "`max: `",
+		jobs + "plans: {pro: {max: 0}}":                                       "too small",
+		jobs + "plans: {pro: {rate: 1/s}}":                                    "rate has no meaning",
+		jobs + "plans: {a: {max: 3}}, overrides: [{key: k, plan: a, max: 3}]": "keep the plan, or the amounts",
+		"rate: 1/s, plans: {pro: {max: 3}}":                                   "only for the algorithm concurrency",
+		"rate: 1/s, overrides: [{key: k, rate: 2/s, max: 3}]":                 "max has no meaning",
+	} {
+		if _, err := read(fields); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%s: %v, which does not say %q", fields, err, says)
+		}
+	}
+}
+
 func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
 	want := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second}
 	file := &Document{

@@ -33,14 +33,14 @@ func hasRate(n decode.Node) bool { return n.Has("rate") || n.Has("rates") }
 
 // Check implements [decode.Checker].
 func (*Plan) Check(n decode.Node) {
-	if n.Valid() && !hasRate(n) {
-		n.ReportName(noRate)
+	if n.Valid() && !hasRate(n) && !n.Has("max") {
+		n.ReportName(noRate + ", or `max: ` for algorithm concurrency")
 	}
 }
 
 // Check implements [decode.Checker].
 func (*Override) Check(n decode.Node) {
-	hasAmounts := hasRate(n) || n.Has("burst")
+	hasAmounts := hasRate(n) || n.Has("burst") || n.Has("max")
 	switch {
 	case !n.Valid():
 	case !n.Has("key") && !n.Has("prefix"):

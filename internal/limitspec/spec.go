@@ -16,8 +16,6 @@ type Spec struct {
 
 	// How requests are counted. The default is token_bucket.
 	Algorithm string `yaml:"algorithm" format:"algorithm"`
-	// For concurrency: the most permits of a key.
-	Max int64 `yaml:"max" min:"1" want:"a whole number of at least 1, such as 10 (for algorithm concurrency)"`
 	// For concurrency: the longest life of a permit between renewals. The default is 60s.
 	TTL time.Duration `yaml:"ttl" min:"1ms" want:"a duration, such as 30s (for algorithm concurrency)"`
 	// Who decides a request. The default is hybrid.
@@ -62,6 +60,8 @@ type Amounts struct {
 	Rates []jatah.Rate `yaml:"rates,nonempty" want:"rates such as 10/s"`
 	// The tokens of a full key, for the first rate. The default is the rate's count.
 	Burst int64 `yaml:"burst" min:"1" want:"a whole number of at least 1, such as 20"`
+	// For concurrency: the most permits of a key.
+	Max int64 `yaml:"max" min:"1" want:"a whole number of at least 1, such as 10 (for algorithm concurrency)"`
 }
 
 // Plan is a named set of amounts.
@@ -114,11 +114,13 @@ func (s *Spec) Limit() jatah.Limit {
 		limit.Plans = make(map[string]jatah.Plan, len(s.Plans))
 	}
 	for name, p := range s.Plans {
-		limit.Plans[name] = jatah.Plan{Rate: p.Rate, Rates: p.Rates, Burst: p.Burst}
+		limit.Plans[name] = jatah.Plan{Rate: p.Rate, Rates: p.Rates, Burst: p.Burst, Max: p.Max}
 	}
 	for _, o := range s.Overrides {
-		limit.Overrides = append(limit.Overrides,
-			jatah.Override{Key: o.Key, Prefix: o.Prefix, Plan: o.Plan, Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
+		limit.Overrides = append(limit.Overrides, jatah.Override{
+			Key: o.Key, Prefix: o.Prefix, Plan: o.Plan,
+			Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max,
+		})
 	}
 	return limit
 }

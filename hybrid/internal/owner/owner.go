@@ -227,7 +227,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 // setsPlan says that a request uses its key, so that the key comes under the request's plan.
 func (r *Request) setsPlan() bool {
 	switch r.Op {
-	case Take, Check, Refund:
+	case Take, Check, Refund, Acquire:
 		return true
 	case Charge:
 		emptyDebt := r.At != 0 && r.N <= 0 // it only asks whether the owner is back

@@ -65,6 +65,7 @@ func (k *key) decidePermit(r *Request, d *Decision) {
 	d.Used = int64(k.permits.len())
 	d.ResetAfter = time.Duration(max(0, last-now))
 	d.Free = most - d.Used
+	d.Plan = k.policy.Plan
 	d.Burst = most
 	d.Balance = float64(most - d.Used)
 }
