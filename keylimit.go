@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/costs"
 )
 
@@ -16,7 +17,7 @@ type KeyLimit struct {
 // LimitFor returns the definition that applies to a key. The key's override comes first, then the plan of l.
 //
 // LimitFor is cheap enough for each request. It returns the same pointer for all keys of a plan until the definition
-// changes, so the pointer can be the key of a cache.
+// or an override changes, so the pointer can be the key of a cache. A block does not change the result.
 func (l *Limiter) LimitFor(key string) *KeyLimit {
 	plan := l.limit.For(key)
 	overridden := plan != l.limit
@@ -39,10 +40,18 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	return cached.limit
 }
 
+// followOverrides makes waiters try again, and lets go of the plans of overrides that may be gone.
+func (l *Limiter) followOverrides() {
+	l.each(func(plan *Limiter) {
+		plan.cache.overrides.Clear()
+		plan.waiters.Redefined()
+	})
+}
+
 func newKeyLimit(limit Limit, plan string, routes *costs.Table) *KeyLimit {
 	limit.Plans, limit.Overrides = nil, nil
 	limit.Costs = routes.Map()
-	return &KeyLimit{Limit: limit, Plan: namedPlan(plan)}
+	return &KeyLimit{Limit: limit, Plan: hybrid.NamedPlan(plan)}
 }
 
 // keyLimitCache remembers the results of LimitFor. The zero value is ready to use.

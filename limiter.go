@@ -34,6 +34,7 @@ func (n *Node) newLimiter(limit *hybrid.Limit) *Limiter {
 	now := n.parts.Engine.Now
 	l := &Limiter{limit: limit, now: now, waiters: waiting.New(limit, now, n.cfg.slack())}
 	limit.OnTokensBack(l.wake)
+	limit.OnOverridesChanged(l.followOverrides)
 	if n.parts.Leaving.Load() {
 		l.endWaits()
 	}
@@ -142,7 +143,7 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 		return State{Limit: l.limit.Current().Name, Key: key}, err
 	}
 	state, err := l.limit.Peek(ctx, key)
-	state.Plan = namedPlan(state.Plan)
+	state.Plan = hybrid.NamedPlan(state.Plan)
 	return state, err
 }
 

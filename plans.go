@@ -34,14 +34,6 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 	return limiter, nil
 }
 
-// namedPlan returns the name of a plan, or "" for the hidden plan of an override.
-func namedPlan(name string) string {
-	if hybrid.IsOverridePlan(name) {
-		return ""
-	}
-	return name
-}
-
 // each calls f for l and for the limiters of its plans.
 func (l *Limiter) each(f func(*Limiter)) {
 	f(l)

@@ -71,6 +71,9 @@ func (e *Engine) nextDue(now int64) int64 {
 	if e.inline.recent.Size() > 0 || e.values.throttles.plans.Size() > 0 {
 		due = min(due, e.inline.sweptAt+inlineSweep)
 	}
+	for _, l := range e.limits.Range {
+		due = min(due, l.firstEnd())
+	}
 	return min(due, e.permits.firstEnd())
 }
 

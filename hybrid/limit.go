@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"strings"
 	"sync/atomic"
 	"time"
 	"weak"
@@ -15,7 +14,8 @@ import (
 // Get it from Engine.Define. It is safe for concurrent use.
 type Limit struct {
 	*family
-	def atomic.Pointer[definition]
+	def   atomic.Pointer[definition]
+	unfit atomic.Bool // a hidden plan that does not fit the definition of its limit; def may be nil
 }
 
 // family is what a limit and its plans share.
@@ -29,6 +29,10 @@ type family struct {
 	handle any // see DefineInline
 	costs  atomic.Pointer[costs.Table]
 
+	overrides atomic.Pointer[overrideTree]     // those that are set at run time
+	runTime   atomic.Pointer[runTimeOverrides] // nil: none was ever set
+
+	onOverrides  atomic.Pointer[func()]
 	onTokensBack atomic.Pointer[func(key string)]
 	easedAt      atomic.Int64 // see ParentEasedSince
 }
@@ -47,8 +51,8 @@ type definition struct {
 
 // planTable says which plan holds for a key. It never changes.
 type planTable struct {
-	byName, byKey map[string]*Limit
-	prefixes      []prefixOverride // the longest first
+	byName    map[string]*Limit
+	overrides *overrideTree // those of the definition
 
 	gone []string                       // the plans in byName that the definition no longer has, the oldest first
 	held map[string]weak.Pointer[Limit] // older plans that are gone, while a caller has their handles
@@ -84,6 +88,9 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	if len(s.Plans) > 0 || len(s.Overrides) > 0 || l.plans.Load() != nil {
 		l.definePlans(s)
 	}
+	for name, plan := range l.hiddenPlans {
+		plan.define(name, &s)
+	}
 	l.easedAt.Store(e.Now())
 	e.limits.Store(s.Name, l)
 	return l, nil
@@ -94,14 +101,17 @@ func (e *Engine) changesStanding(s *Spec) bool {
 	if e.near.Nodes() == 0 {
 		return false
 	}
-	if old := e.specOf(s.Name); old != nil {
-		return old.anyStanding() || s.anyStanding()
+	if old, ok := e.Lookup(s.Name); ok {
+		return old.mayHaveStanding() || s.anyStanding()
 	}
 	if s.Name == ThrottleLimit || s.Name == InlineLimits {
 		return false
 	}
 	return e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name)
 }
+
+// mayHaveStanding says that nodes may get standing credit under the limit, one of its plans or an override.
+func (l *Limit) mayHaveStanding() bool { return l.hasHiddenPlans() || l.Current().anyStanding() }
 
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
 	l := &Limit{family: &family{e: e, stats: stats}}
@@ -195,30 +205,14 @@ func (l *Limit) Plan(name string) (*Limit, bool) {
 	return l.root, name == ""
 }
 
-// For returns the plan that holds for a key: that of its override, or else l.
-func (l *Limit) For(key string) *Limit {
-	if t := l.plans.Load(); t != nil {
-		return t.pick(l, key)
-	}
-	return l
-}
-
-func (t *planTable) pick(l *Limit, key string) *Limit {
-	if plan := t.byKey[key]; plan != nil {
-		return plan
-	}
-	for _, o := range t.prefixes {
-		if strings.HasPrefix(key, o.prefix) {
-			return t.byName[o.plan]
-		}
-	}
-	return l
-}
-
 // find returns the handle that holds for a key under a named plan, or nil.
+// The hidden plan of an override is not the caller's choice, so it stands for the limit itself.
 func (e *Engine) find(limit, plan, key string) *Limit {
 	if limit == ThrottleLimit {
 		return e.values.findThrottle(plan)
+	}
+	if owner.IsOverride(plan) {
+		plan = ""
 	}
 	if l, ok := e.lookupPlan(limit, plan); ok {
 		return l.For(key)
@@ -264,7 +258,7 @@ func (e *Engine) Remove(name string) bool {
 	}
 	l.gone.Store(true)
 	e.credit.Close(&l.credit)
-	if l.Current().anyStanding() { // other nodes may go on for a moment, and a new definition must know of that
+	if l.mayHaveStanding() { // other nodes may go on for a moment, and a new definition must know of that
 		e.acceptedUnknown.Store(true)
 	}
 	if l.def.Load().Permits {
@@ -285,6 +279,7 @@ func (e *Engine) tickLimits(now int64) {
 	e.tickInline(now)
 	for _, l := range e.limits.Range {
 		l.tickStats(now)
+		l.dropEnded(now)
 	}
 	e.boundTop(now)
 	e.dropRemoved(now)

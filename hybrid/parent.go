@@ -33,8 +33,10 @@ func (l *Limit) hasParent() bool { return l.def.Load().parent != nil }
 func (d *Decision) under(parent Decision) {
 	if d.DryRun && !parent.OK { // only the parent refuses, so only its wait counts
 		d.DryRun = false
+		d.Blocked = false
 		d.RetryAfter = 0
 	}
+	d.Blocked = d.Blocked || parent.Blocked
 	parentIsStricter := d.OK || parent.RetryAfter > d.RetryAfter
 	switch {
 	case d.Err != nil:

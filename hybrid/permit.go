@@ -100,7 +100,8 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 	id := base64.RawURLEncoding.EncodeToString(random[:]) + "@" + e.cfg.Node
 	r, ok := l.permitRequest(key, id, owner.Acquire, ttl)
 	p = &Permit{l: l, key: strings.Clone(key), id: id, bound: bound, ends: e.Now() + r.N}
-	if !ok {
+	passesByDryRun := r.result.Blocked && r.def.spec.DryRun // the permit must be known here, for its release
+	if !ok && !passesByDryRun {
 		return p, r, false
 	}
 	r.Bound = bound
@@ -109,7 +110,7 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 		r.fail(ErrOverflow)
 		return p, r, false
 	}
-	return p, r, true
+	return p, r, ok
 }
 
 // acquired takes in the result of the request for p.
@@ -124,7 +125,7 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	}
 	if d.Err == nil {
 		d.ResetAfter = bucket.Never
-		if !d.OK {
+		if !d.OK && !d.Blocked {
 			d.RetryAfter = e.cfg.Tick // a permit may come back at any time
 		}
 	}
@@ -162,7 +163,7 @@ func (l *Limit) permitRequest(key, id string, op owner.Op, ttl time.Duration) (*
 		r.N = int64(min(cmp.Or(ttl, s.TTL), bucket.Never/2)) // the end of the permit must not overflow
 		return r, ok
 	}
-	r.result.RetryAfter = 0
+	r.result = Decision{Mode: s.Mode, Err: r.result.Err}
 	return r, false
 }
 

@@ -12,13 +12,10 @@ import (
 // keeps the tokens it has left. The key of a forgotten plan changes them at its next use, and keeps what it has used.
 const maxRemovedPlans = 64
 
-// prefixOverride names the plan of all keys with a prefix.
-type prefixOverride struct{ prefix, plan string }
-
 // definePlans defines the plans of s. A plan that is gone gets the limit's own amounts.
 func (l *Limit) definePlans(s Spec) {
 	old := cmp.Or(l.plans.Load(), &planTable{})
-	t := &planTable{byName: map[string]*Limit{"": l}, byKey: map[string]*Limit{}}
+	t := &planTable{byName: map[string]*Limit{"": l}}
 	for name, spec := range s.PlanSpecs() {
 		t.byName[name] = cmp.Or(old.find(name), &Limit{family: l.family})
 		t.byName[name].define(name, spec)
@@ -26,14 +23,10 @@ func (l *Limit) definePlans(s Spec) {
 	for name, plan := range t.inherit(old) {
 		plan.define(name, s.with(s.amounts()))
 	}
-	for _, o := range s.Overrides {
-		if o.Prefix != "" {
-			t.prefixes = append(t.prefixes, prefixOverride{prefix: o.Prefix, plan: o.planName()})
-		} else {
-			t.byKey[o.Key] = t.byName[o.planName()]
-		}
+	for i := range s.Overrides {
+		o := &s.Overrides[i]
+		t.overrides, _ = t.overrides.with(o, &overrideEntry{plan: t.byName[o.planName()], end: noEnd, override: o})
 	}
-	slices.SortStableFunc(t.prefixes, func(a, b prefixOverride) int { return len(b.prefix) - len(a.prefix) })
 	l.plans.Store(t)
 }
 

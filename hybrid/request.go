@@ -3,6 +3,7 @@ package hybrid
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
@@ -26,6 +27,7 @@ type request struct {
 	entry      *credit.Entry // nil: the key is not busy
 	onStanding bool          // it has passed on standing credit
 	purpose    Purpose       // of a take
+	blockedFor time.Duration // see Limit.BlockedFor
 	background bool          // nobody waits for the result
 	waited     bool          // it was sent to an owner, and did not get its answer at once
 	underWay   bool          // its time is over, but the owner may still answer
@@ -41,12 +43,18 @@ type request struct {
 
 // init prepares a request. It returns false if the result is clear without any state.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
-	def := l.For(key).def.Load()
+	if owner.IsOverride(l.PlanName()) { // a receipt may outlive the override of its take
+		l = l.root
+	}
+	if l.mayOverride() {
+		l, r.blockedFor = l.resolve(key, l.e.Now())
+	}
+	def := l.def.Load()
 	r.Hash, r.Partition = def.place(key)
 	return r.initPlaced(def, key, op, n)
 }
 
-// initPlaced is init for a request that has its Hash and Partition.
+// initPlaced is init for a request that has its Hash, Partition and blockedFor.
 func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) bool {
 	l := def.limit
 	r.limit, r.def = l, def
@@ -55,6 +63,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.route(key)
 	needsTokens := op < owner.Acquire && op != owner.Peek
 	needsRate := op != owner.Peek && op != owner.Reset
+	letsIn := op == owner.Take || op == owner.Acquire
 	switch {
 	case def.Permits && needsTokens:
 		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
@@ -62,6 +71,10 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
 		r.result.Err = ErrClosed
+	case letsIn && r.blockedFor > 0:
+		r.result.Blocked = true
+		r.result.RetryAfter = r.blockedFor
+		r.result.ResetAfter = waitWithError(r.blockedFor)
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUndecided)
 	case needsRate && def.spec.firstRate.Count == 0: // the limit denies everything

@@ -201,6 +201,9 @@ func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 	if !sameKind || own.Split || r.Policy.Split {
 		return
 	}
+	if owner.IsOverride(r.Policy.Plan) && !owner.IsOverride(own.Plan) {
+		return // this node may not have heard of the override yet, and does not know which plan the caller has chosen
+	}
 	debtOfOtherRule := len(r.Debt.Data) > 0 && own.Text != r.Policy.Text
 	if debtOfOtherRule {
 		r.Debt.Data = slices.Clone(r.Debt.Data)

@@ -226,7 +226,9 @@ func (s Spec) with(plan Plan) Spec {
 // amounts returns the limit's own amounts.
 func (s *Spec) amounts() Plan { return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max} }
 
-func (o *Override) amounts() Plan { return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max} }
+func (o *Override) amounts() Plan {
+	return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max}
+}
 
 func (o *Override) hasAmounts() bool {
 	return o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0 || o.Max != 0

@@ -45,6 +45,11 @@ func (e *Engine) followMembers() {
 				plan.followMembers()
 			}
 		}
+		for _, plan := range l.hiddenPlans {
+			if !plan.handle.unfit.Load() {
+				plan.handle.followMembers()
+			}
+		}
 	}
 	for _, p := range e.inline.alive.Range {
 		if l := p.Value(); l != nil {

@@ -99,13 +99,21 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 	if theirs.Limit == ThrottleLimit {
 		return !e.values.throttlesFull(e.Now())
 	}
+	if l, ok := e.Lookup(theirs.Limit); ok && owner.IsOverride(theirs.Plan) {
+		plan := l.hiddenPlan(theirs.Plan)
+		return plan != nil && plan.def.Load().covers(theirs)
+	}
 	l, ok := e.lookupPlan(theirs.Limit, theirs.Plan)
 	if !ok { // this node decides by the policy that requests bring
 		e.acceptedUnknown.Store(true)
 		return true
 	}
-	own := l.def.Load()
-	return own.Standing && own.Text == theirs.Text && own.Overshoot >= theirs.Overshoot
+	return l.def.Load().covers(theirs)
+}
+
+// covers says that this definition keeps back at least what another node's policy allows that node to spend.
+func (def *definition) covers(theirs *owner.Policy) bool {
+	return def.Standing && def.Text == theirs.Text && def.Overshoot >= theirs.Overshoot
 }
 
 // sendRecalls sends the recalls of standing credit that are due.

@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"context"
+	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -64,11 +65,15 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	// 3. Find the plan of the key, and its partition. The partition says which node owns the key.
 	e := l.e
 	now := e.Now()
-	def := l.For(key).def.Load()
+	var blockedFor time.Duration
+	if l.mayOverride() {
+		l, blockedFor = l.resolve(key, now)
+	}
+	def := l.def.Load()
 	hash, partition := def.place(key)
 
 	fitsBurst := cost > 0 && cost <= def.spec.capacity
-	if fitsBurst && !l.gone.Load() && !e.closed() {
+	if fitsBurst && blockedFor == 0 && !l.gone.Load() && !e.closed() {
 		// 4. A key of this node that is in recent use has a cell. One compare-and-swap decides.
 		o, policy := e.owner, &def.Policy
 		if def.Split {
@@ -94,7 +99,9 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 
 	// 6. Let the owner decide. If this node is the owner, it decides now, under the lock of the partition.
 	// Another owner gets a message, and Finish waits. If the owner is silent, the limit's Fallback decides.
+	// A blocked key is refused here, and nobody is asked.
 	var r request
+	r.blockedFor = blockedFor
 	r.purpose = purpose
 	r.Hash, r.Partition = hash, partition
 	if r.initPlaced(def, key, owner.Take, cost) {

@@ -96,6 +96,15 @@ func (l *List) Await(now int64, position Position, partition int) (wait bool) {
 	return wait
 }
 
+// RecallAll makes a recall due for each holder that has not heard of the whole list.
+func (l *List) RecallAll(now int64) {
+	const noPartition = -1
+	l.mu.Lock()
+	end := l.end
+	l.mu.Unlock()
+	l.Await(now, end, noPartition)
+}
+
 // Recall is a message that makes a holder stop spending the keys of the list. The answer has its uses of those keys.
 type Recall struct {
 	To    replica.Member

@@ -210,15 +210,20 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	if former := r.Uses.Former; former != nil && former.Text == k.policy.Text {
 		return k // all uses from before a change of the limit count before that change
 	}
-	if k.policy.Plan != r.Policy.Plan {
+	// A key does not keep the plan of an override. The request's policy says which override holds now, if any.
+	hadOverride := IsOverride(k.policy.Plan)
+	if k.policy.Plan != r.Policy.Plan && !hadOverride {
 		k.convert(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key))
 	}
 	samePlan := k.policy.Plan == r.Policy.Plan
 	otherKind := k.policy.Permits != r.Policy.Permits
-	if r.setsPlan() || samePlan || otherKind || k.hasLatestUse(r) {
+	if r.setsPlan() || samePlan || hadOverride || otherKind || k.hasLatestUse(r) {
 		k.convert(r.Policy)
 	}
-	if r.Op == Check && r.Credit.ID == 0 { // a mere check must not store the conversion
+	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
+	guessesPlan := r.Op == Peek && hadOverride && !IsOverride(r.Policy.Plan)
+	onlyLooks := r.Op == Check || guessesPlan
+	if onlyLooks && r.Credit.ID == 0 { // a mere look must not store the conversion
 		k.changed, k.recalls = false, nil
 	}
 	return k

@@ -36,6 +36,12 @@ type Policy struct {
 	hasGCRA  bool
 }
 
+// OverridePlan begins the name of each plan that stands for an override which was set at run time.
+const OverridePlan = "override:"
+
+// IsOverride says that a plan stands for an override which was set at run time.
+func IsOverride(plan string) bool { return strings.HasPrefix(plan, OverridePlan) }
+
 // NewPolicy returns the policy of a plan. The plan "" is the limit itself.
 func NewPolicy(limit, plan string, rule *bucket.Rule) Policy {
 	p := Policy{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,

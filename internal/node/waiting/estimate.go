@@ -15,9 +15,10 @@ type estimator struct {
 	algorithm  string
 }
 
-func (qs *Queues) newEstimator() estimator {
+func (qs *Queues) newEstimator(key string) estimator {
+	_, origin := qs.limit.OverrideFor(key)
 	s := qs.limit.Current()
-	amountsVary := qs.plan || len(s.Plans) > 0 || len(s.Overrides) > 0
+	amountsVary := qs.plan || len(s.Plans) > 0 || origin != hybrid.NoOverride
 	if amountsVary || len(s.Rates) > 1 || s.Parent != "" {
 		return estimator{}
 	}

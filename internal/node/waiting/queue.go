@@ -104,7 +104,7 @@ func (q *queue) checkDeadline(w *waiter) error {
 		q.unchecked = true
 		return nil
 	}
-	at := q.queues.newEstimator().earliest(q.headAt, q.head.weight(), q.behind+w.weight())
+	at := q.queues.newEstimator(q.key).earliest(q.headAt, q.head.weight(), q.behind+w.weight())
 	if at > w.deadline {
 		w.needs = time.Duration(max(0, at-q.queues.now()))
 		return errs.ErrDeadline
@@ -173,7 +173,7 @@ func (q *queue) leave(w *waiter) {
 		q.expectedAt = q.headAt
 	}
 	if q.expectedAt > 0 {
-		q.expectedAt = q.queues.newEstimator().earliest(q.expectedAt, w.weight(), q.head.weight())
+		q.expectedAt = q.queues.newEstimator(q.key).earliest(q.expectedAt, w.weight(), q.head.weight())
 	}
 	q.hasEstimate = false
 	q.head.signal()

@@ -57,7 +57,7 @@ func (qs *Queues) Wake(key string) {
 	}
 }
 
-// Redefined makes the head of each queue try again. Call it when the definition of the limit has changed.
+// Redefined makes the head of each queue try again. Call it when the limit or its overrides have changed.
 func (qs *Queues) Redefined() {
 	for _, q := range qs.byKey.Range {
 		q.retry(true)
@@ -180,7 +180,7 @@ func outcome(d hybrid.Decision) (final bool, err error) {
 		return true, nil
 	case d.RetryAfter != bucket.Never || !byTokens(d):
 		return false, nil
-	case d.Mode == hybrid.Split:
+	case d.Mode == hybrid.Split && !d.Blocked:
 		return true, errs.ErrAboveShare
 	}
 	return true, errs.ErrImpossible
@@ -287,7 +287,7 @@ func (qs *Queues) retryAsHead(ctx context.Context, q *queue, w *waiter, last att
 		if last.earliest() > w.deadline {
 			return last.decision, missedDeadline(last.decision, w.deadline-last.at)
 		}
-		q.headDenied(w, qs.newEstimator(), max(1, last.earliest()-qs.slack), byTokens(last.decision))
+		q.headDenied(w, qs.newEstimator(q.key), max(1, last.earliest()-qs.slack), byTokens(last.decision))
 		pause := min(max(last.decision.RetryAfter, minPause), maxPause)
 		if timer == nil {
 			timer = time.NewTimer(pause)

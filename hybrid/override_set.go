@@ -1,0 +1,313 @@
+package hybrid
+
+import (
+	"container/heap"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// An override that is set at run time puts its keys under a hidden plan. So all that follows from a change of plan
+// follows here too: the key keeps its use, and cells, credit and refusals of the old plan no longer match.
+//
+// An override that names a plan has a hidden copy of that plan. Otherwise the record of a key could not tell the plan
+// of an ended override from one that the caller has chosen.
+
+// copyOfPlan begins the name of the hidden copy of a plan.
+const copyOfPlan = owner.OverridePlan + "plan="
+
+// maxEndsPerTick bounds the work of dropEnded. An override that has ended has no effect while it waits.
+const maxEndsPerTick = 5000
+
+// runTimeOverrides is what a limit needs to change its overrides. Only holders of Engine.defining write to it.
+type runTimeOverrides struct {
+	plans    *xsync.Map[string, *hiddenPlan] // by name
+	ends     endHeap
+	firstEnd atomic.Int64 // of ends
+}
+
+// hiddenPlan is the plan of all overrides with the same amounts, or with the same Plan.
+type hiddenPlan struct {
+	handle *Limit
+	effect Override // any of these overrides
+	users  int
+}
+
+// hiddenName returns the name of an override's hidden plan. It is the same on every node.
+func (o *Override) hiddenName() string {
+	if o.Plan != "" {
+		return copyOfPlan + o.Plan
+	}
+	return fmt.Sprintf("%s%v%v,%d,%d", owner.OverridePlan, o.Rate, o.Rates, o.Burst, o.Max)
+}
+
+// NamedPlan returns the name in Spec.Plans that the name of a key's plan stands for.
+// The result is "" for the limit's own amounts, and for those of an override.
+func NamedPlan(name string) string {
+	name = strings.TrimPrefix(name, copyOfPlan)
+	if IsOverridePlan(name) {
+		return ""
+	}
+	return name
+}
+
+// OnOverridesChanged sets the function that is told when overrides were set or removed, or have ended.
+// f must not block.
+func (l *Limit) OnOverridesChanged(f func()) { l.onOverrides.Store(&f) }
+
+// SetOverrides changes the overrides of this node that win over those of the definition. It first removes those with
+// the Key or Prefix of an entry in remove. Then each entry in set replaces the one with the same Key or Prefix.
+// The work depends on the size of the change only.
+//
+// The overrides last through changes of the definition, but not through Engine.Remove. One that does not fit the
+// definition has no effect until it fits: see CheckEffect.
+func (l *Limit) SetOverrides(set, remove []Override) {
+	l.e.defining.Lock()
+	c := l.beginChange()
+	for i := range remove {
+		c.put(&remove[i], nil)
+	}
+	for _, o := range set {
+		o.Rates = slices.Clone(o.Rates)
+		c.put(&o, c.newEntry(&o))
+	}
+	c.publish()
+	l.e.defining.Unlock()
+	c.follow()
+}
+
+// dropEnded removes the overrides that have ended.
+func (l *Limit) dropEnded(now int64) {
+	if now < l.firstEnd() {
+		return
+	}
+	if !l.e.defining.TryLock() { // the next tick tries again
+		return
+	}
+	c := l.beginChange()
+	for range maxEndsPerTick {
+		if now < c.ends.first() {
+			break
+		}
+		c.put(c.ends[0].override, nil)
+	}
+	c.publish()
+	l.e.defining.Unlock()
+	c.follow()
+}
+
+// firstEnd returns the earliest end of an override, or noEnd.
+func (l *Limit) firstEnd() int64 {
+	if all := l.runTime.Load(); all != nil {
+		return all.firstEnd.Load()
+	}
+	return noEnd
+}
+
+// hiddenPlans yields the hidden plans of the overrides that were set at run time.
+func (l *Limit) hiddenPlans(yield func(string, *hiddenPlan) bool) {
+	if all := l.runTime.Load(); all != nil {
+		all.plans.Range(yield)
+	}
+}
+
+// hiddenPlan returns a hidden plan that is in effect, or nil.
+func (l *Limit) hiddenPlan(name string) *Limit {
+	all := l.runTime.Load()
+	if all == nil {
+		return nil
+	}
+	if plan, ok := all.plans.Load(name); ok && !plan.handle.unfit.Load() {
+		return plan.handle
+	}
+	return nil
+}
+
+// hasHiddenPlans says that some keys may have other amounts than the definition knows of.
+func (l *Limit) hasHiddenPlans() bool {
+	all := l.runTime.Load()
+	return all != nil && all.plans.Size() > 0
+}
+
+// define compiles a hidden plan under a definition of its limit.
+func (p *hiddenPlan) define(name string, s *Spec) {
+	if err := s.checkEffect(&p.effect); err != nil {
+		p.handle.unfit.Store(true)
+		return
+	}
+	amounts := p.effect.amounts()
+	if p.effect.Plan != "" {
+		amounts = s.Plans[p.effect.Plan]
+	}
+	p.handle.define(name, s.with(amounts))
+	p.handle.unfit.Store(false)
+}
+
+// overrideChange is one change of a limit's overrides. Decisions see all of it at once.
+type overrideChange struct {
+	*runTimeOverrides
+	limit *Limit
+	tree  *overrideTree
+
+	// What may have another plan now.
+	keys      []string
+	anyPrefix bool
+}
+
+// beginChange starts a change. The caller holds Engine.defining until it has published the change.
+func (l *Limit) beginChange() *overrideChange {
+	if l.runTime.Load() == nil {
+		l.runTime.Store(&runTimeOverrides{plans: xsync.NewMap[string, *hiddenPlan]()})
+	}
+	return &overrideChange{runTimeOverrides: l.runTime.Load(), limit: l.root, tree: l.overrides.Load()}
+}
+
+// newEntry returns the entry for an override, or nil if the override has ended or names no key.
+func (c *overrideChange) newEntry(o *Override) *overrideEntry {
+	ended := !o.Until.IsZero() && !o.Until.After(time.Unix(0, c.limit.e.Now()))
+	if ended || o.Key+o.Prefix == "" {
+		return nil
+	}
+	entry := &overrideEntry{end: noEnd, override: o}
+	if !o.Until.IsZero() && o.Until.Before(time.Unix(0, noEnd)) {
+		entry.end = o.Until.UnixNano()
+		heap.Push(&c.ends, entry)
+	}
+	if !o.Block {
+		entry.plan = c.usePlan(o)
+	}
+	return entry
+}
+
+// usePlan finds or makes the hidden plan of an override.
+func (c *overrideChange) usePlan(o *Override) *Limit {
+	name := o.hiddenName()
+	plan, ok := c.plans.Load(name)
+	if !ok {
+		plan = &hiddenPlan{handle: &Limit{family: c.limit.family}, effect: *o}
+		plan.define(name, c.limit.Current())
+		c.plans.Store(name, plan)
+	}
+	plan.users++
+	return plan.handle
+}
+
+// release frees what an entry has used.
+func (c *overrideChange) release(entry *overrideEntry) {
+	if entry.end != noEnd {
+		heap.Remove(&c.ends, entry.index)
+	}
+	if entry.plan == nil {
+		return
+	}
+	name := entry.override.hiddenName()
+	plan, _ := c.plans.Load(name)
+	plan.users--
+	if plan.users == 0 {
+		c.plans.Delete(name)
+	}
+}
+
+// put replaces the entry for the Key or Prefix of o. A nil entry removes it.
+func (c *overrideChange) put(o *Override, entry *overrideEntry) {
+	var old *overrideEntry
+	var before, after *Limit
+	c.tree, old = c.tree.with(o, entry)
+	if old != nil {
+		before = old.plan
+		c.release(old)
+	}
+	if entry != nil {
+		after = entry.plan
+	}
+	switch {
+	case before == after:
+	case o.Prefix != "":
+		c.anyPrefix = true
+	default:
+		c.keys = append(c.keys, o.Key)
+	}
+}
+
+func (c *overrideChange) publish() {
+	c.limit.overrides.Store(c.tree)
+	c.firstEnd.Store(c.ends.first())
+}
+
+// follow tells all who must know of a published change.
+//
+// A key may be near its limit under its new plan, while other nodes have standing credit for it. For single keys, the
+// owner looks at their records. For a prefix, it restarts the list of near keys, which makes it look at all records.
+func (c *overrideChange) follow() {
+	l, e := c.limit, c.limit.e
+	anyNear := false
+	for _, key := range c.keys {
+		if isNear := l.lookAt(key); isNear {
+			anyNear = true
+		}
+	}
+	if anyNear {
+		e.near.RecallAll(e.Now())
+		e.sendRecalls()
+	}
+	if c.anyPrefix && e.near.Nodes() > 0 {
+		e.near.Restart()
+		e.loops.wake()
+	}
+	l.easedAt.Store(e.Now())
+	if f := l.onOverrides.Load(); f != nil {
+		(*f)()
+	}
+	e.noteUse() // a sleeping tick must learn of a new end
+}
+
+// lookAt peeks at a key, if this node owns it. That brings the key under its override, so that it refills at the new
+// rate from now on. It also lists the key if it is near its limit.
+func (l *Limit) lookAt(key string) (isNear bool) {
+	var r request
+	ok := r.init(l, key, owner.Peek, 0)
+	if !ok || r.to != l.e.members.Self {
+		return false
+	}
+	l.e.decide(l.e.Now(), &r.Request, &r.answer)
+	return r.answer.Unconfirmed
+}
+
+// endHeap is a [heap.Interface] of the overrides that have an end.
+type endHeap []*overrideEntry
+
+// first returns the earliest end, or noEnd.
+func (h *endHeap) first() int64 {
+	if len(*h) == 0 {
+		return noEnd
+	}
+	return (*h)[0].end
+}
+
+func (h *endHeap) Len() int           { return len(*h) }
+func (h *endHeap) Less(i, j int) bool { return (*h)[i].end < (*h)[j].end }
+
+func (h *endHeap) Swap(i, j int) {
+	all := *h
+	all[i], all[j] = all[j], all[i]
+	all[i].index, all[j].index = i, j
+}
+
+func (h *endHeap) Push(x any) {
+	entry, _ := x.(*overrideEntry)
+	entry.index = len(*h)
+	*h = append(*h, entry)
+}
+
+func (h *endHeap) Pop() any {
+	last := len(*h) - 1
+	entry := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return entry
+}
