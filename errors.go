@@ -18,6 +18,9 @@ var (
 	// ErrUnknownLimit means that the node has no limit of this name.
 	ErrUnknownLimit = errs.ErrUnknownLimit
 
+	// ErrChanged means that a published limit is no longer as the caller of Node.CompareAndPublish has read it.
+	ErrChanged = errs.ErrChanged
+
 	// ErrInvalid means that the call is wrong, so repeating it does not help. Examples are an empty key, a negative
 	// cost, an unknown plan, and Take on a Concurrency limit.
 	ErrInvalid = hybrid.ErrInvalid

@@ -136,7 +136,7 @@ func (n *Node) fingerprints() (list []string) {
 //
 // Call it only if the member is gone for good. If it still runs behind a network partition, both sides allow the whole
 // limit.
-func (n *Node) Forget(_ context.Context, name string) error {
+func (n *Node) Forget(ctx context.Context, name string) error {
 	if name == n.cfg.Node {
 		return fmt.Errorf("%w: %q is this node", errs.ErrAlive, name)
 	}
@@ -150,5 +150,9 @@ func (n *Node) Forget(_ context.Context, name string) error {
 	if !slices.ContainsFunc(v.Lost, func(l cluster.Lost) bool { return l.Name == name }) {
 		return fmt.Errorf("%w: %q", errs.ErrUnknownNode, name)
 	}
-	return n.parts.Cluster.Forget(name)
+	if err := n.parts.Cluster.Forget(name); err != nil {
+		return err
+	}
+	n.inspect.NoteChange(ctx, inspect.Change{Action: inspect.MemberForgotten, Text: fmt.Sprintf("member %q", name)})
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
@@ -31,14 +32,7 @@ const announceWait = time.Second
 // After an error, nothing has changed. The error is ErrClosed, ErrLimit, or that of writing to Config.StateDir.
 // ErrLimit also means that this node defines the name itself, or that the published limits are too many or too large.
 func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
-	if err := l.Validate(); err != nil {
-		return nil, err
-	}
-	encoded, err := published.Encode(l)
-	if err != nil {
-		return nil, fmt.Errorf("%w %q: %w", ErrLimit, l.Name, err)
-	}
-	limiter, err := n.publish(l, encoded)
+	limiter, err := n.publish(ctx, l)
 	if err != nil {
 		return nil, err
 	}
@@ -46,23 +40,15 @@ func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
 	return limiter, nil
 }
 
-func (n *Node) publish(l Limit, encoded []byte) (*Limiter, error) {
+func (n *Node) publish(ctx context.Context, l Limit) (*Limiter, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
-	switch {
-	case n.parts.Leaving.Load():
-		return nil, ErrClosed
-	case n.own[l.Name]:
-		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", errs.ErrDefined, l.Name)
-	}
-	if err := n.checkChains(&l); err != nil {
+	encoded, err := n.checkPublish(&l)
+	if err != nil {
 		return nil, err
 	}
 	if !n.catalog.entries[l.Name].defines(l) {
-		if err := n.checkMemory(&l); err != nil {
-			return nil, err
-		}
-		if err := n.changeRegister(l.Name, encoded); err != nil {
+		if err := n.changeRegister(ctx, l.Name, encoded); err != nil {
 			return nil, err
 		}
 	}
@@ -71,6 +57,26 @@ func (n *Node) publish(l Limit, encoded []byte) (*Limiter, error) {
 		return nil, fmt.Errorf("%w: %q was removed meanwhile", ErrUnknownLimit, l.Name)
 	}
 	return limiter, nil
+}
+
+// checkPublish checks that this node may publish a limit, and encodes the limit. The caller holds n.defining.
+func (n *Node) checkPublish(l *Limit) (encoded []byte, err error) {
+	if err := l.Validate(); err != nil {
+		return nil, err
+	}
+	encoded, err = published.Encode(*l)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w %q: %w", ErrLimit, l.Name, err)
+	case n.parts.Leaving.Load():
+		return nil, ErrClosed
+	case n.own[l.Name]:
+		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", errs.ErrDefined, l.Name)
+	}
+	if err := n.checkChains(l); err != nil {
+		return nil, err
+	}
+	return encoded, n.checkMemory(l)
 }
 
 // checkMemory checks that the published limits stay within their share of Config.MaxMemory, or do not grow.
@@ -133,16 +139,24 @@ func (n *Node) checkChains(next *Limit) error {
 // The error is ErrUnknownLimit or ErrClosed. It is ErrLimit if this node defines the name itself, or if the limit is
 // the Parent of a published limit. If writing to Config.StateDir fails, that is the error, and the limit stays.
 func (n *Node) Unpublish(ctx context.Context, name string) error {
-	if err := n.unpublish(name); err != nil {
+	if err := n.unpublish(ctx, name); err != nil {
 		return err
 	}
 	n.announce(ctx, name)
 	return nil
 }
 
-func (n *Node) unpublish(name string) error {
+func (n *Node) unpublish(ctx context.Context, name string) error {
 	n.defining.Lock()
 	defer n.defining.Unlock()
+	if err := n.checkUnpublish(name); err != nil {
+		return err
+	}
+	return n.changeRegister(ctx, name, nil)
+}
+
+// checkUnpublish checks that this node may remove a published limit. The caller holds n.defining.
+func (n *Node) checkUnpublish(name string) error {
 	switch {
 	case n.parts.Leaving.Load():
 		return ErrClosed
@@ -157,12 +171,12 @@ func (n *Node) unpublish(name string) error {
 	if _, ok := n.catalog.register.Get(name); !ok {
 		return fmt.Errorf("%w: %q", ErrUnknownLimit, name)
 	}
-	return n.changeRegister(name, nil)
+	return nil
 }
 
 // changeRegister saves an encoded definition, and then puts it into use. Nil removes the limit. The caller holds
 // n.defining.
-func (n *Node) changeRegister(name string, encoded []byte) (err error) {
+func (n *Node) changeRegister(ctx context.Context, name string, encoded []byte) (err error) {
 	apply := func() error {
 		if encoded == nil {
 			n.catalog.register.Delete(name)
@@ -182,7 +196,30 @@ func (n *Node) changeRegister(name string, encoded []byte) (err error) {
 		return err
 	}
 	n.syncPublished(name)
+	change := inspect.Change{Action: inspect.LimitRemoved, Limit: name}
+	if entry := n.catalog.entries[name]; encoded != nil && entry != nil {
+		change = inspect.Change{Action: inspect.LimitPublished, Limit: name, Text: summaryOf(&entry.limit)}
+	}
+	n.inspect.NoteChange(ctx, change)
 	return nil
+}
+
+// summaryOf tells the main numbers of a limit, for an event.
+func summaryOf(l *Limit) string {
+	text := fmt.Sprintf("rate %v", l.Rate)
+	switch {
+	case l.Algorithm == Concurrency:
+		text = fmt.Sprintf("max %d", l.Max)
+	case len(l.Rates) > 0:
+		text = fmt.Sprintf("rates %v", l.Rates)
+	}
+	if l.Burst > 0 {
+		text += fmt.Sprintf(", burst %d", l.Burst)
+	}
+	if len(l.Plans) > 0 || len(l.Overrides) > 0 {
+		text += fmt.Sprintf(", plans: %d, overrides: %d", len(l.Plans), len(l.Overrides))
+	}
+	return text
 }
 
 // announce tells the other members of a change.

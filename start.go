@@ -69,6 +69,7 @@ func newNode(cfg Config) *Node {
 		Catalog: n.catalog,
 	}
 	n.parts.Topics = askall.New(cfg.Node, n.parts.Leaving.Load)
+	n.parts.Topics.Answer(swapTopic, n.answerSwap)
 	n.inspect, n.watcher = inspect.New(n.parts)
 	return n
 }

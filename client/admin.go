@@ -88,6 +88,40 @@ func (c *Client) DeleteLimit(ctx context.Context, name string) error {
 	return err
 }
 
+// LimitWithTag is [Client.Limit], and also returns the tag of the definition for [Client.PutLimitIf].
+func (c *Client) LimitWithTag(ctx context.Context, name string) (l Limit, tag string, err error) {
+	a, err := c.do(ctx, &call{method: http.MethodGet, path: limitPath(name), safe: true})
+	if err != nil {
+		return l, "", err
+	}
+	err = a.read("the definition of a limit", &l)
+	return l, a.head.Get("ETag"), err
+}
+
+// PutLimitIf is [Client.PutLimit], but only if the limit still has the tag. The tag "" means that the limit must be
+// new. It returns the new tag. The error is ErrChanged if the condition fails. After ErrUncertain, read the limit again.
+func (c *Client) PutLimitIf(ctx context.Context, l Limit, tag string) (newTag string, err error) {
+	body, err := json.Marshal(l)
+	if err != nil {
+		return "", errorf("the limit %q: %w", l.Name, err)
+	}
+	a, err := c.do(ctx, &call{method: http.MethodPut, path: limitPath(l.Name), body: body, header: ifMatch(tag)})
+	return a.head.Get("ETag"), err
+}
+
+// DeleteLimitIf is [Client.DeleteLimit], but only if the limit still has the tag. The errors are as for PutLimitIf.
+func (c *Client) DeleteLimitIf(ctx context.Context, name, tag string) error {
+	_, err := c.do(ctx, &call{method: http.MethodDelete, path: limitPath(name), header: ifMatch(tag)})
+	return err
+}
+
+func ifMatch(tag string) http.Header {
+	if tag == "" {
+		return http.Header{"If-None-Match": {"*"}}
+	}
+	return http.Header{"If-Match": {tag}}
+}
+
 func limitPath(name string) string { return "/v1/limits/" + url.PathEscape(name) }
 
 // Cluster is how one node sees the cluster.

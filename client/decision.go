@@ -28,10 +28,11 @@ type Decision struct {
 	// Delay is how long an allowed request must wait for its turn in the queue of a leaky bucket.
 	Delay time.Duration
 
-	Mode   string // of the limit: hybrid, strict, split
-	Source string // how it was decided: local, owner, or by a fallback: share, deny, allow
-	DryRun bool   // the request passed only because the limit is in dry run
-	Reason string // why waiting does not help; otherwise ""
+	Mode    string // of the limit: hybrid, strict, split
+	Source  string // how it was decided: local, owner, or by a fallback: share, deny, allow
+	DryRun  bool   // the request passed only because the limit is in dry run
+	Blocked bool   // an operator has blocked the key; RetryAfter is the time until the block ends, or Never
+	Reason  string // why waiting does not help; otherwise ""
 }
 
 // final reports whether a denial is permanent. A fallback's denial ends when the owner answers again.
@@ -66,6 +67,7 @@ type decisionBody struct {
 	Mode         string `json:"mode"`
 	Source       string `json:"source"`
 	DryRun       bool   `json:"dry_run"`
+	Blocked      bool   `json:"blocked"`
 	Reason       string `json:"reason"`
 	Permit       string `json:"permit"`
 	ExpiresInMS  int64  `json:"expires_in_ms"`
@@ -76,7 +78,7 @@ func (b *decisionBody) decision(key Key) Decision {
 	return Decision{
 		Allowed: *b.Allowed, Limit: b.Limit, Key: key, Plan: b.Plan, Cost: b.Cost, Remaining: b.Remaining,
 		RetryAfter: wait(b.RetryAfterMS), ResetAfter: wait(b.ResetAfterMS), Delay: wait(&b.DelayMS),
-		Mode: b.Mode, Source: b.Source, DryRun: b.DryRun, Reason: b.Reason,
+		Mode: b.Mode, Source: b.Source, DryRun: b.DryRun, Blocked: b.Blocked, Reason: b.Reason,
 	}
 }
 

@@ -20,7 +20,8 @@ var (
 	ErrUncertain = errtext.New("client", "the request may have been carried out")
 	// ErrDeadline means that the context would end before the next try or before the request could pass.
 	ErrDeadline = errtext.New("client", "the context ends before the request can pass")
-	// ErrImpossible means that waiting cannot help. The cost is above the limit's capacity, or the rate is 0.
+	// ErrImpossible means that waiting cannot help. The cost is above the limit's capacity, the rate is 0, or the
+	// key is blocked without an end.
 	ErrImpossible = errtext.New("client", "the request can never pass")
 	// ErrPaused means that the remote has paused the key for longer than Retry.MaxRetryAfter.
 	ErrPaused = errtext.New("client", "paused by the remote")
@@ -34,13 +35,15 @@ var (
 
 	// The following errors match a *Problem of their type.
 
-	ErrUnknownLimit  = errtext.New("client", "unknown limit")
-	ErrUnknownPlan   = errtext.New("client", "unknown plan")
-	ErrUnknownPermit = errtext.New("client", "unknown permit") // released, expired, or its node is gone
-	ErrUnknownNode   = errtext.New("client", "unknown node")
-	ErrUndecided     = errtext.New("client", "undecided") // the node could not decide
-	ErrNotReady      = errtext.New("client", "not ready")
-	ErrConflict      = errtext.New("client", "conflict") // any 409, as for a limit from a file
+	ErrUnknownLimit    = errtext.New("client", "unknown limit")
+	ErrUnknownPlan     = errtext.New("client", "unknown plan")
+	ErrUnknownPermit   = errtext.New("client", "unknown permit") // released, expired, or its node is gone
+	ErrUnknownNode     = errtext.New("client", "unknown node")
+	ErrUnknownOverride = errtext.New("client", "unknown override")
+	ErrChanged         = errtext.New("client", "changed meanwhile") // the limit does not have the given tag
+	ErrUndecided       = errtext.New("client", "undecided")         // the node could not decide
+	ErrNotReady        = errtext.New("client", "not ready")
+	ErrConflict        = errtext.New("client", "conflict") // any 409, as for a limit from a file
 )
 
 // errorf formats an error that begins with the name of this package.
@@ -52,6 +55,7 @@ func errorf(format string, args ...any) error {
 var slugs = map[string]error{
 	"unknown-limit": ErrUnknownLimit, "unknown-plan": ErrUnknownPlan, "unknown-permit": ErrUnknownPermit,
 	"unknown-node": ErrUnknownNode, "undecided": ErrUndecided, "not-ready": ErrNotReady,
+	"unknown-override": ErrUnknownOverride, "precondition-failed": ErrChanged,
 }
 
 const problemType = "urn:jatah:problem:"

@@ -27,12 +27,13 @@ const idempotencyWindow = 50 * time.Second
 
 // call is one call of the API, however many tries it takes.
 type call struct {
-	method, path   string // path with the query
-	body           []byte // nil: none
-	idempotencyKey string // "": none
-	safe           bool   // the call may be repeated at any node
-	denies         bool   // 429 or 503 may be a decision
-	already        error  // the error that a repeat of a successful try gets, if any
+	method, path   string      // path with the query
+	body           []byte      // nil: none
+	header         http.Header // beside those of the client; may be nil
+	idempotencyKey string      // "": none
+	safe           bool        // the call may be repeated at any node
+	denies         bool        // 429 or 503 may be a decision
+	already        error       // the error that a repeat of a successful try gets, if any
 }
 
 // answer is a response that was read.
@@ -192,6 +193,7 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 		return t
 	}
 	maps.Copy(req.Header, c.header)
+	maps.Copy(req.Header, k.header)
 	if token != nil {
 		req.Header["Authorization"] = token
 	}

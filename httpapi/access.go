@@ -12,6 +12,9 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/time/rate"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // TokenHeader carries a token without the word "Bearer". It wins over Authorization. Forward auth needs it, because
@@ -93,15 +96,31 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*htt
 	}
 	if token != nil {
 		exchangeOf(r.Context()).identify(token)
-		if need == RoleAdmin {
-			h.gate.log.Info("admin call", "call", r.Method+" "+r.URL.Path, "token", token.Name, "peer", r.RemoteAddr)
-		}
 		neededLater := len(token.Limits) > 0 || r.Header["Idempotency-Key"] != nil
 		if neededLater {
 			r = r.WithContext(context.WithValue(r.Context(), tokenKey{}, token))
 		}
 	}
+	if need == RoleAdmin {
+		who := actorOf(r, token)
+		r = r.WithContext(jatah.WithActor(r.Context(), who))
+		if r.Method == http.MethodGet { // the node notes all other admin calls as changes
+			h.gate.log.Info("profile requested", "path", quote(r.URL.Path), "by", who)
+		}
+	}
 	return r, true
+}
+
+// actorOf names the caller of an admin call. The claim comes last, so that it can neither hide nor imitate the rest.
+func actorOf(r *http.Request, token *Token) string {
+	who := hostOf(r.RemoteAddr)
+	if token != nil {
+		who = token.Name + " from " + who
+	}
+	if user := r.Header.Get(bodies.UserHeader); user != "" {
+		who += " (claims to be " + quote(user) + ")"
+	}
+	return who
 }
 
 // check identifies the caller and checks the role. The token is nil at a node without tokens.

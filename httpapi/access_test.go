@@ -317,7 +317,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestRefusalsAreLoggedOncePerSecondAndAdminCallsByName(t *testing.T) {
+func TestRefusalsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		a := newAPI(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil)), Access: Access{Tokens: tokensFor(t)}},
@@ -337,8 +337,8 @@ func TestRefusalsAreLoggedOncePerSecondAndAdminCallsByName(t *testing.T) {
 			t.Errorf("%d refusals are counted, want 2002", n)
 		}
 		log.Reset()
-		a.call("DELETE", "/v1/keys?limit=api&key=u", "", "Authorization", "Bearer "+adminToken)
-		if !strings.Contains(log.String(), `call="DELETE /v1/keys" token=ops`) ||
+		a.call("GET", "/debug/pprof/", "", "Authorization", "Bearer "+adminToken)
+		if !strings.Contains(log.String(), `by="ops from 192.0.2.1"`) ||
 			strings.Contains(log.String(), adminToken) {
 			t.Error(log.String())
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/bodies"
@@ -109,10 +110,12 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	if err := l.Reset(r.Context(), jatah.Key(parts...)); err != nil {
+	key := jatah.Key(parts...)
+	if err := l.Reset(r.Context(), key); err != nil {
 		writeProblem(w, h.problemOf(err, l.Limit().Name))
 		return
 	}
+	h.node.Inspect().NoteChange(r.Context(), inspect.Change{Action: inspect.KeyReset, Limit: l.Limit().Name, Key: key})
 	w.WriteHeader(http.StatusNoContent)
 }
 
@@ -140,7 +143,7 @@ func (h *Handler) getLimit(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, h.unknownLimit(name))
 		return
 	}
-	writeJSON(w, h.bodyOf(l.Limit()))
+	writeLimit(w, http.StatusOK, h.bodyOf(l.Limit()))
 }
 
 // forget makes the cluster stop waiting for a member that will not come back.

@@ -57,7 +57,7 @@ type Config struct {
 	// Forward auth uses the hook of middleware.Config instead.
 	Decided func(ctx context.Context, d *Decided)
 
-	// Logger gets warnings and admin calls, but not ordinary requests. Nil means slog.Default.
+	// Logger gets warnings and calls for profiles. Changes go to the node's log. Nil means slog.Default.
 	Logger *slog.Logger
 	// LogRefusals logs refused keys, at most one line a second for each limit.
 	LogRefusals bool

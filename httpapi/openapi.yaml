@@ -343,6 +343,9 @@ paths:
       description: The body replaces the whole definition. The status is 201 if the limit is new.
       tags: [limits]
       x-role: admin
+      parameters:
+        - $ref: "#/components/parameters/IfMatch"
+        - $ref: "#/components/parameters/IfNoneMatch"
       requestBody:
         required: true
         content:
@@ -358,6 +361,9 @@ paths:
       summary: Remove a limit and its keys on all nodes
       tags: [limits]
       x-role: admin
+      parameters:
+        - $ref: "#/components/parameters/IfMatch"
+        - $ref: "#/components/parameters/IfNoneMatch"
       responses:
         "204": {description: The limit is removed.}
         default: {$ref: "#/components/responses/Problem"}
@@ -560,6 +566,16 @@ components:
       in: query
       description: The status of a denial, 2xx or 4xx. With 204 and 205 the answer has no body.
       schema: {type: integer, minimum: 200, maximum: 499, default: 429}
+    IfMatch:
+      name: If-Match
+      in: header
+      description: The change is made only if the limit has this ETag, or with `*` if it exists. Otherwise 412.
+      schema: {type: string}
+    IfNoneMatch:
+      name: If-None-Match
+      in: header
+      description: With `*`, the change is made only if the limit does not exist. Otherwise 412.
+      schema: {type: string}
     IdempotencyKey:
       name: Idempotency-Key
       in: header
@@ -691,6 +707,11 @@ components:
         "*/*": {}
     Limit:
       description: The definition.
+      headers:
+        ETag:
+          description: The tag of the definition, for `If-Match`. All nodes give the same tag.
+          required: true
+          schema: {type: string}
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Limit"}
@@ -818,6 +839,7 @@ components:
         mode: {$ref: "#/components/schemas/Mode"}
         source: {type: string, enum: [local, owner, share, deny, allow]}
         dry_run: {type: boolean, description: A dry run has turned a denial into an admission.}
+        blocked: {type: boolean, description: An override blocks the key. The wait lasts until the block ends.}
         reason: {type: string, description: Why waiting will not help.}
         permit: {type: string, description: Only from acquire.}
         expires_in_ms: {$ref: "#/components/schemas/Millis"}

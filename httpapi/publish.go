@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -39,70 +38,86 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	current, err := h.node.Preview(name)
-	known := err == nil
-	published := known && h.node.Inspect().Published(name)
-	unchanged := published && reflect.DeepEqual(bodyOf(current.Limit()), bodyOf(limit))
-	if !unchanged {
-		current, err = h.node.Publish(r.Context(), limit)
-		if err != nil {
-			writeProblem(w, publishProblem(err, name))
-			return
-		}
+	old := h.definitionOf(name)
+	answer := bodyOf(limit)
+	answer.Origin = originAPI
+	unchanged := old != nil && tagOf(h.bodyOf(*old)) == tagOf(answer)
+	var err error
+	switch {
+	case isConditional(r):
+		err = h.publishIf(r, name, old, &limit)
+	case !unchanged:
+		_, err = h.node.Publish(r.Context(), limit)
 	}
-	status := http.StatusOK
-	if !known {
-		status = http.StatusCreated
+	switch {
+	case err != nil:
+		writeProblem(w, publishProblem(err, name))
+	case old == nil:
+		writeLimit(w, http.StatusCreated, answer)
+	default:
+		writeLimit(w, http.StatusOK, answer)
 	}
-	writeJSONAs(w, status, h.bodyOf(current.Limit()))
 }
 
 // readLimit reads the body of a PUT, in which the name may be left out.
 func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p *problem) {
-	if _, p := readQuery(r); p != nil {
+	b, p := readObject(r, `the limit, for example {"rate":"100/min","burst":20}`)
+	if p != nil {
 		return limit, p
 	}
-	if p := checkType(r.Header); p != nil {
+	v, p := withNameFromPath(b.value, name)
+	if p != nil {
 		return limit, p
+	}
+	limit, _ = limitspec.Reader{Place: b.place, Problem: b.report}.Limit(v, "")
+	return limit, b.problem()
+}
+
+// object is the body of an admin call, with the mistakes that were found in it.
+type object struct {
+	value    decode.Value
+	place    func(decode.Value) string
+	mistakes []*problem // at most maxMistakes
+	found    int        // the number of all mistakes
+}
+
+// readObject reads the body of a call that has no query. what names the content, with an example.
+func readObject(r *http.Request, what string) (*object, *problem) {
+	if _, p := readQuery(r); p != nil {
+		return nil, p
+	}
+	if p := checkType(r.Header); p != nil {
+		return nil, p
 	}
 	var s scratch
 	if p := readBody(r, &s); p != nil {
-		return limit, p
+		return nil, p
 	}
 	if p := exchangeOf(r.Context()).reserve(s.size() + treeSize(s.in)); p != nil {
-		return limit, p
+		return nil, p
 	}
 	v, err := decode.FromJSON(s.in)
 	switch {
 	case err != nil:
-		return limit, badBody("The body cannot be read: %v.", err)
+		return nil, badBody("The body cannot be read: %v.", err)
 	case v.Shape != decode.Group:
-		return limit,
-			badBody(`The body is %s; send the fields of the limit, for example {"rate":"100/min","burst":20}.`,
-				v.Describe())
+		return nil, badBody("The body is %s; send the fields of %s.", v.Describe(), what)
 	}
-	if v, p = withNameFromPath(v, name); p != nil {
-		return limit, p
+	return &object{value: v, place: decode.PlaceIn(s.in)}, nil
+}
+
+// report notes a mistake.
+func (b *object) report(_ decode.Value, path, text string) {
+	b.found++
+	if b.found > maxMistakes {
+		return
 	}
-	var mistakes []*problem // at most maxMistakes
-	found := 0
-	reader := limitspec.Reader{Place: decode.PlaceIn(s.in), Problem: func(_ decode.Value, path, text string) {
-		found++
-		if found > maxMistakes {
-			return
-		}
-		path = cut(path, longestPath)
-		text = cut(text, longestText)
-		if path != "" {
-			text = path + ": " + text
-		}
-		mistakes = append(mistakes, badField(path, "%s.", text))
-	}}
-	limit, ok := reader.Limit(v, "")
-	if ok {
-		return limit, nil
+	path = cut(path, longestPath)
+	text = cut(text, longestText)
+	if path != "" {
+		text = path + ": " + text
 	}
-	return limit, mergeMistakes(mistakes, found)
+	b.mistakes = append(b.mistakes, badField(path, "%s.", text))
 }
 
 // withNameFromPath sets the name from the path, and removes the field origin that GET adds.
@@ -154,14 +169,17 @@ func cut(s string, most int) string {
 	return strings.ToValidUTF8(s[:most], "") + "..."
 }
 
-// mergeMistakes merges the reported mistakes into one problem. found is the number of all mistakes.
-func mergeMistakes(mistakes []*problem, found int) *problem {
-	p := *mistakes[0]
+// problem merges the reported mistakes into one problem. It returns nil if there are none.
+func (b *object) problem() *problem {
+	if b.found == 0 {
+		return nil
+	}
+	p := *b.mistakes[0]
 	texts := make([]string, 0, maxMistakes+1)
-	for _, one := range mistakes {
+	for _, one := range b.mistakes {
 		texts = append(texts, one.detail)
 	}
-	if more := found - len(texts); more > 0 {
+	if more := b.found - len(texts); more > 0 {
 		texts = append(texts, fmt.Sprintf("And %d more.", more))
 	}
 	p.detail = strings.Join(slices.Compact(texts), " ")
@@ -175,7 +193,12 @@ func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("name")
-	err := h.node.Unpublish(r.Context(), name)
+	var err error
+	if old := h.definitionOf(name); old != nil && isConditional(r) {
+		err = h.publishIf(r, name, old, nil)
+	} else {
+		err = h.node.Unpublish(r.Context(), name)
+	}
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		writeProblem(w, h.unknownLimit(name))
@@ -195,7 +218,16 @@ func publishProblem(err error, name string) *problem {
 	switch {
 	case errors.Is(err, errs.ErrDefined):
 		return conflict("defined-here",
-			"The limit %s is defined by the file or the program of this node; change it there.", quote(name))
+			"The limit %s is defined by the file or the program of this node; change it there. "+
+				"To block one key or to give it other amounts, set an override: PUT /v1/overrides, jatah block or "+
+				"jatah override.", quote(name))
+	case errors.Is(err, jatah.ErrChanged):
+		return &problem{slug: "precondition-failed", status: http.StatusPreconditionFailed,
+			detail: "Nothing was changed, because the limit " + quote(name) + " is not as If-Match or If-None-Match " +
+				"expects. Somebody may have changed it. Read it again, and send its ETag with the quotes."}
+	case errors.Is(err, jatah.ErrUnreachable):
+		return undecided("The conditional change is not confirmed: %s. Read the limit, and try again. "+
+			"A change without If-Match and If-None-Match needs no coordinator.", text)
 	case errors.Is(err, errs.ErrParent):
 		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.",
 			quote(name), text)

@@ -73,7 +73,14 @@ func appendDecision(b []byte, f *limitText, d *jatah.Decision, echo []byte, cost
 	if d.DryRun {
 		b = append(b, `,"dry_run":true`...)
 	}
-	if retry == jatah.Never {
+	if d.Blocked {
+		b = append(b, `,"blocked":true`...)
+	}
+	switch {
+	case retry != jatah.Never:
+	case d.Blocked:
+		b = append(b, `,"reason":"the key is blocked, and the block has no end"`...)
+	default:
 		b = append(b, `,"reason":`...)
 		b = appendJSON(b, neverReason(&f.Limit, cost))
 	}

@@ -16,6 +16,7 @@ import (
 // The root package exports these classes. It has the other classes from hybrid and cluster.
 var (
 	ErrUnknownLimit = errors.New("jatah: unknown limit")
+	ErrChanged      = errors.New("jatah: the limit was changed meanwhile")
 	ErrDeadline     = errors.New("jatah: the context ends before the request can pass")
 	ErrImpossible   = errors.New("jatah: the request can never pass")
 	ErrAboveShare   = fmt.Errorf("%w: in mode split, the cost must fit this node's share of the burst",

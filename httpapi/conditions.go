@@ -1,0 +1,70 @@
+package httpapi
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+// tagOf returns the ETag of a definition. It depends only on the content, so all nodes give the same tag.
+func tagOf(b bodies.Limit) string {
+	text, _ := json.Marshal(b) // cannot fail for a valid limit; sorts the names of maps
+	sum := sha256.Sum256(text)
+	return fmt.Sprintf(`"%x"`, sum[:12])
+}
+
+func writeLimit(w http.ResponseWriter, status int, b bodies.Limit) {
+	w.Header().Set("ETag", tagOf(b))
+	writeJSONAs(w, status, b)
+}
+
+func isConditional(r *http.Request) bool {
+	return r.Header["If-Match"] != nil || r.Header["If-None-Match"] != nil
+}
+
+// publishIf changes or removes a limit if the conditions of the request hold. old is the limit at this node, or nil.
+func (h *Handler) publishIf(r *http.Request, name string, old, next *jatah.Limit) error {
+	tag := ""
+	if old != nil {
+		current := h.bodyOf(*old)
+		if current.Origin == originLocal {
+			return errs.ErrDefined
+		}
+		tag = tagOf(current)
+	}
+	if wanted := r.Header["If-Match"]; wanted != nil && !hasTag(wanted, tag) {
+		return jatah.ErrChanged
+	}
+	if hasTag(r.Header["If-None-Match"], tag) {
+		return jatah.ErrChanged
+	}
+	return h.node.CompareAndPublish(r.Context(), name, old, next)
+}
+
+// hasTag reports whether the lists of a header have the tag, or "*". An absent limit has the tag "", which none has.
+func hasTag(lists []string, tag string) bool {
+	if tag == "" {
+		return false
+	}
+	for given := range strings.SplitSeq(strings.Join(lists, ","), ",") {
+		if given = strings.TrimSpace(given); given == "*" || given == tag {
+			return true
+		}
+	}
+	return false
+}
+
+// definitionOf returns this node's definition of a limit, or nil.
+func (h *Handler) definitionOf(name string) *jatah.Limit {
+	l, err := h.node.Preview(name)
+	if err != nil {
+		return nil
+	}
+	return new(l.Limit())
+}
