@@ -19,6 +19,8 @@ const (
 	scanTopic = "jatah.keys"
 	// maxScans is how many scans a node runs at once. Further questions wait.
 	maxScans = 2
+	// maxPageBytes bounds the keys of one page together.
+	maxPageBytes = askall.MaxAnswer
 )
 
 type scanQuestion struct {
@@ -70,7 +72,8 @@ func (n *Node) scanAll(ctx context.Context, q scanQuestion) (s clusterScan) {
 		}
 	}
 	s.whole = len(owned) == n.parts.Engine.Ring().Partitions
-	s.merge(count)
+	s.merge()
+	s.cut(count)
 	return s
 }
 
@@ -82,8 +85,8 @@ func (s *clusterScan) endAt(name hybrid.KeyName) {
 	}
 }
 
-// merge sorts the keys, and keeps the first count. It adds up shares. A key that has moved may come from two owners.
-func (s *clusterScan) merge(count int) {
+// merge sorts the keys, and adds up their shares. A key that has moved may come from two owners.
+func (s *clusterScan) merge() {
 	slices.SortFunc(s.keys, func(a, b hybrid.ScannedKey) int { return a.Name.Compare(b.Name) })
 	var merged []hybrid.ScannedKey
 	for _, k := range s.keys {
@@ -97,11 +100,20 @@ func (s *clusterScan) merge(count int) {
 			same.ResetAfter = max(same.ResetAfter, k.ResetAfter)
 		}
 	}
-	if len(merged) > count {
-		merged = merged[:count]
-		s.last = merged[count-1].Name
-	}
 	s.keys = merged
+}
+
+// cut keeps the first count keys, or fewer if they are long.
+func (s *clusterScan) cut(count int) {
+	bytes := 0
+	for i, k := range s.keys {
+		bytes += len(k.Name.Key)
+		if i == count || bytes > maxPageBytes {
+			s.keys = s.keys[:i]
+			s.last = s.keys[i-1].Name
+			return
+		}
+	}
 }
 
 // answerScan sends this node's first keys for a question.
