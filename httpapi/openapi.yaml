@@ -291,6 +291,37 @@ paths:
               schema: {$ref: "#/components/schemas/KeyState"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/keys:
+    get:
+      operationId: listKeys
+      summary: List the keys of a limit that are not full
+      description: >-
+        A key that is in use during the whole listing appears exactly once. The status is 503 while an owner is silent.
+        Ask again with the same cursor then.
+      tags: [limits]
+      x-role: read
+      parameters:
+        - $ref: "#/components/parameters/Limit"
+        - name: contains
+          in: query
+          description: Only keys with this text in one of their parts.
+          allowEmptyValue: true
+          schema: {type: string}
+        - name: cursor
+          in: query
+          description: "`next` of the page before, from any node."
+          allowEmptyValue: true
+          schema: {type: string}
+        - name: count
+          in: query
+          description: The most keys in the page.
+          schema: {type: integer, minimum: 1, maximum: 10000, default: 1000}
+      responses:
+        "200":
+          description: One page. It may be short or empty before the end.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Keys"}
+        default: {$ref: "#/components/responses/Problem"}
     delete:
       operationId: resetKey
       summary: Refill a key
@@ -1021,6 +1052,30 @@ components:
         refused:
           type: array
           items: {$ref: "#/components/schemas/TopKey"}
+    Keys:
+      type: object
+      required: [limit, keys, next, missing]
+      properties:
+        limit: {type: string}
+        keys:
+          type: array
+          items: {$ref: "#/components/schemas/KeyUse"}
+        next: {type: string, description: The cursor of the next page. It is empty on the last page.}
+        missing:
+          type: array
+          description: In mode split, the silent members, whose shares the page lacks.
+          items: {type: string}
+    KeyUse:
+      type: object
+      required: [key, used, remaining, burst, reset_after_ms]
+      properties:
+        key: {$ref: "#/components/schemas/Key"}
+        key_query: {type: string, description: "Only if the key is not UTF-8: its exact bytes, such as `key=a%FF`."}
+        plan: {type: string}
+        used: {$ref: "#/components/schemas/Count"}
+        remaining: {$ref: "#/components/schemas/Count"}
+        burst: {$ref: "#/components/schemas/Count"}
+        reset_after_ms: {$ref: "#/components/schemas/Wait"}
     TopKey:
       type: object
       description: A true count may be higher by its error.
