@@ -108,7 +108,8 @@ func newRoot() *cobra.Command {
 	root.SetHelpCommand(helpCommand())
 	root.AddCommand(
 		serveCommand(), checkCommand(),
-		takeCommand(), clusterCommand(), topCommand(), limitsCommand(), doctorCommand(), healthCommand(),
+		takeCommand(), clusterCommand(), topCommand(), keysCommand(),
+		limitsCommand(), doctorCommand(), healthCommand(),
 		forgetCommand(), keyCommand(),
 		mathCommand(), demoCommand(), versionCommand(), completionCommand(),
 	)

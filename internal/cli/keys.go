@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+const keysHelp = `Lists the keys of a limit that are not full, with their use in the whole cluster.
+It prints each page as it arrives. A key that is in use all the time appears exactly once.`
+
+const (
+	// pageTries is how often a page is asked for while a node answers 503. A crashed owner is replaced sooner.
+	pageTries = 5
+	pagePause = time.Second
+)
+
+type keysFlags struct {
+	node          api
+	contains      string
+	asJSON, asCSV bool
+}
+
+func keysCommand() *cobra.Command {
+	var f keysFlags
+	cmd := &cobra.Command{
+		Use:               "keys LIMIT",
+		Short:             "list the keys of a limit, with their use",
+		Long:              keysHelp,
+		Args:              exactly("LIMIT"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			format := keysAsTable
+			switch {
+			case f.asJSON && f.asCSV:
+				return usagef("--json and --csv exclude each other: give one of them")
+			case f.asJSON:
+				format = keysAsJSON
+			case f.asCSV:
+				format = keysAsCSV
+			}
+			return f.list(cmd.Context(), cmd.OutOrStdout(), args[0], format)
+		},
+	}
+	f.node.register(cmd)
+	cmd.Flags().StringVar(&f.contains, "contains", "", "list only keys with this `text` in one of their parts")
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print a JSON array")
+	cmd.Flags().BoolVar(&f.asCSV, "csv", false, "print CSV with a header")
+	return cmd
+}
+
+// list prints all pages. It prints nothing if the first page fails.
+func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format keysFormat) error {
+	w := bufio.NewWriter(to)
+	w.WriteString(format.head)
+	var missing []string
+	cursor, separator := "", ""
+	for {
+		page, err := f.page(ctx, limit, cursor)
+		if err != nil {
+			return err
+		}
+		for i := range page.Keys {
+			w.WriteString(separator)
+			format.row(w, &page.Keys[i])
+			separator = format.between
+		}
+		if page.Next == "" {
+			w.WriteString(format.tail)
+		}
+		if err := w.Flush(); err != nil {
+			return err
+		}
+		missing = append(missing, page.Missing...)
+		cursor = page.Next
+		if cursor == "" {
+			break
+		}
+	}
+	if len(missing) > 0 {
+		slices.Sort(missing)
+		return fmt.Errorf("the list lacks the shares of %s, which did not answer",
+			strings.Join(slices.Compact(missing), ", "))
+	}
+	return nil
+}
+
+// page asks for one page. It asks again while an owner is silent.
+func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies.Keys, err error) {
+	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
+		"count": {strconv.Itoa(inspect.MaxKeys)}}
+	for try := 1; ; try++ {
+		status, answer, err := f.node.call(ctx, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
+		if err == nil {
+			err = f.node.decode(answer, "a page of keys", &page)
+			return page, err
+		}
+		if status != http.StatusServiceUnavailable || try == pageTries {
+			return page, err
+		}
+		select {
+		case <-time.After(pagePause):
+		case <-ctx.Done():
+			return page, err
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf16"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+// keysFormat says how a list of keys is printed. Callers choose keys, so no format prints a control character.
+type keysFormat struct {
+	head, between, tail string
+	row                 func(w *bufio.Writer, k *bodies.KeyUse)
+}
+
+// keysTableRow has fixed widths, so that all pages line up. The key comes last, because it may be long.
+const keysTableRow = "%10v  %10v  %10v  %12v  %-12v  %v\n"
+
+var (
+	keysAsTable = keysFormat{row: printKeyRow,
+		head: fmt.Sprintf(keysTableRow, "USED", "REMAINING", "BURST", "FULL IN", "PLAN", "KEY")}
+	keysAsJSON = keysFormat{row: printKeyJSON, head: "[", between: ",", tail: "\n]\n"}
+	keysAsCSV  = keysFormat{row: printKeyCSV, head: "key,plan,used,remaining,burst,reset_after_ms,key_query\n"}
+)
+
+func printKeyRow(w *bufio.Writer, k *bodies.KeyUse) {
+	fullIn := "-"
+	if k.ResetAfterMS != nil {
+		wait := time.Duration(*k.ResetAfterMS) * time.Millisecond
+		if wait > time.Minute {
+			wait = wait.Round(time.Second)
+		}
+		fullIn = wait.String()
+	}
+	fmt.Fprintf(w, keysTableRow, k.Used, k.Remaining, k.Burst, fullIn, cmp.Or(k.Plan, "-"), harmlessKey(k.Parts()))
+}
+
+// printKeyJSON also escapes the characters that JSON allows and a terminal obeys, such as U+009B.
+func printKeyJSON(w *bufio.Writer, k *bodies.KeyUse) {
+	line, _ := json.Marshal(k) // k came from JSON
+	w.WriteByte('\n')
+	for _, r := range string(line) {
+		if unicode.IsPrint(r) {
+			w.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(w, `\u%04x`, unit)
+		}
+	}
+}
+
+func printKeyCSV(w *bufio.Writer, k *bodies.KeyUse) {
+	reset := ""
+	if k.ResetAfterMS != nil {
+		reset = strconv.FormatInt(*k.ResetAfterMS, 10)
+	}
+	parts := k.Parts()
+	// The CSV writer uses w as its buffer. An error stays in w, and the next Flush returns it.
+	_ = csv.NewWriter(w).Write([]string{harmlessKey(parts), k.Plan, strconv.FormatInt(k.Used, 10),
+		strconv.FormatInt(k.Remaining, 10), strconv.FormatInt(k.Burst, 10), reset, bodies.KeyQuery(parts)})
+}
+
+// plainKey matches the keys that need no quotes. A spreadsheet runs a cell that begins with =, +, - or @.
+var plainKey = regexp.MustCompile(`^[A-Za-z0-9/][A-Za-z0-9_.:/@+=-]*$`)
+
+// harmlessKey writes a whole key so that neither a terminal nor a spreadsheet obeys it. The quotes are those of Go.
+func harmlessKey(parts []string) string {
+	if len(parts) == 1 && plainKey.MatchString(parts[0]) {
+		return parts[0]
+	}
+	quoted := fmt.Sprintf("%q", parts)
+	if len(parts) == 1 {
+		quoted = strconv.Quote(parts[0])
+	}
+	return strings.ReplaceAll(quoted, ";", `\x3b`) // in many countries, a spreadsheet begins a new cell there
+}
