@@ -60,6 +60,7 @@ var layers = []struct{ pkg, may string }{
 	{"cluster/simnet", ""},
 	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
+	{"hybrid/internal/refused", "internal/budget"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks + " ring"},
 	{"hybrid/internal/near", blocks + " hybrid/internal/replica"},

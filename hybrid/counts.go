@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/refused"
 	"github.com/jatah-io/jatah/internal/topk"
 )
 
@@ -28,6 +29,7 @@ func (c *counts) init() {
 
 // limitCounts are the counters of a limit and its plans. See LimitStats.
 type limitCounts struct {
+	name            string // of the limit, or InlineLimits
 	allowed, denied [Sources]atomic.Uint64
 	dryRun, near    atomic.Uint64
 	waited          atomic.Uint64
@@ -39,13 +41,21 @@ type limitCounts struct {
 func (c *limitCounts) init(now int64) { c.used, c.refused = topk.NewRecent(now), topk.NewRecent(now) }
 
 // countLocal adds the decisions that granted credit and repeated refusals have made for one key.
-func (c *limitCounts) countLocal(key string, allowed, tokens, denied int64) {
-	c.countMany(SourceLocal, key, allowed, tokens, denied)
+func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied int64) {
+	l.stats.countMany(SourceLocal, key, allowed, tokens, denied)
+	if denied == 0 {
+		return
+	}
+	if plan, ok := l.Plan(policy.Plan); ok {
+		l = plan
+	}
+	l.def.Load().remember(key, denied, refused.ByAmounts)
 }
 
 // Count adds the decisions that a cell or standing credit has made for one key.
 func (def *definition) Count(key string, allowed, tokens, denied int64) {
 	def.limit.stats.countMany(def.ownSource, key, allowed, tokens, denied)
+	def.remember(key, denied, refused.ByAmounts)
 }
 
 func (c *limitCounts) countMany(source Source, key string, allowed, tokens, denied int64) {
@@ -112,6 +122,7 @@ func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int
 	if !d.OK {
 		c.denied[d.Source].Add(1)
 		c.refused.Note(key, 1)
+		def.remember(key, 1, causeOf(d))
 		c.passDryRun(def, d)
 		return
 	}

@@ -27,6 +27,7 @@
 //   - report.go reports granted credit. sync.go counts the standing credit that other nodes have spent.
 //   - overflow.go: eviction, and new keys without room. snapshot.go: the contents of the state file.
 //   - counts.go and durations.go count. stats.go reports the counts. scan.go lists keys.
+//     refusals.go remembers who was refused.
 //
 // Limits, and what else an engine stores:
 //

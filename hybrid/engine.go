@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/refused"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
@@ -90,6 +91,7 @@ type Engine struct {
 	credit   *credit.Cache
 	asks     *ask.Client
 	fallback *fallback.Table
+	refused  *refused.Memory
 	budget   *budget.Budget
 	values   Values
 	started  int64 // older records come from state files
@@ -105,7 +107,8 @@ type Engine struct {
 	overflow  overflowState
 	stats     counts
 	idle      idleState
-	lastTick  int64 // only the tick uses it
+
+	lastTick, refusalsExpiredAt int64 // only the tick uses them
 
 	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
 
@@ -127,6 +130,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 		limits:  xsync.NewMap[string, *Limit](),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
+	e.refused = refused.New(e.budget)
 	e.stats.init()
 	e.inline.init()
 	e.Fit(cfg.MaxMessage)

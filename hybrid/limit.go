@@ -69,7 +69,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	s = s.withDefaults()
 	l, exists := e.Lookup(s.Name)
 	if !exists {
-		l = e.newLimit(new(limitCounts))
+		l = e.newLimit(&limitCounts{name: s.Name})
 		l.stats.init(e.Now())
 	}
 	// The costs are kept apart, so that a change of costs alone ends no credit.
@@ -116,7 +116,7 @@ func (l *Limit) mayHaveStanding() bool { return l.hasHiddenPlans() || l.Current(
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
 	l := &Limit{family: &family{e: e, stats: stats}}
 	l.root = l
-	l.credit.Count = stats.countLocal
+	l.credit.Count = l.countLocal
 	return l
 }
 
@@ -282,6 +282,7 @@ func (e *Engine) tickLimits(now int64) {
 		l.dropEnded(now)
 	}
 	e.boundTop(now)
+	e.expireRefusals(now)
 	e.dropRemoved(now)
 }
 

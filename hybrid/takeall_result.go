@@ -33,6 +33,7 @@ func (x *All) result() AllDecision {
 	if all.Err != nil {
 		x.failAll(&all)
 	} else {
+		x.rememberParents()
 		x.count(all.OK)
 	}
 	all.Decisions = x.decisions()

@@ -22,13 +22,16 @@ const (
 	Permits                 // permits that this process holds
 	Scripts                 // scripts of the Redis port, with their code
 	Definitions             // limits that requests have brought along
+	Refusals                // the keys that this node has refused in the last day
 
 	Parts = iota // the number of parts
 )
 
 // String returns the name of the part.
 func (p Part) String() string {
-	return [Parts]string{"records", "accounts", "ledgers", "standby", "permits", "scripts", "definitions"}[p]
+	return [Parts]string{
+		"records", "accounts", "ledgers", "standby", "permits", "scripts", "definitions", "refusals",
+	}[p]
 }
 
 // hasKeys reports whether the keys of a part count against the bound.

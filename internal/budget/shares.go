@@ -102,6 +102,9 @@ func (b *Budget) ForDebts() int64 {
 	return b.share(32)
 }
 
+// ForRefusals returns the bytes that the part Refusals may take, even if the budget is full.
+func (b *Budget) ForRefusals() int64 { return min(b.share(64), 32<<20) }
+
 // ForPublished returns the bytes that published limits may take. They are not counted in the budget.
 func (b *Budget) ForPublished() int64 { return b.share(4) }
 

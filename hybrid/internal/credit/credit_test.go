@@ -27,7 +27,7 @@ func newBusyKey(t *testing.T) *busyKey {
 		t.Fatal(err)
 	}
 	k := &busyKey{cache: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
-	k.Entry = k.cache.Add(&Table{Count: func(_ string, allowed, tokens, denied int64) {
+	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied int64) {
 		k.allowed, k.tokens, k.refused = k.allowed+allowed, k.tokens+tokens, k.refused+denied
 	}}, "k", start)
 	k.Missed(new(owner.NewPolicy("api", "", rule)), 1, start)

@@ -266,7 +266,7 @@ func (e *Entry) count() {
 	tokens := used - e.counted
 	e.counted += tokens
 	e.demand += tokens + min(denied*e.cost, owner.MaxCredit)
-	e.table.Count(e.Key, takes, tokens, denied)
+	e.table.Count(e.Policy(), e.Key, takes, tokens, denied)
 }
 
 // tick returns idle credit, drops a finished entry, and says whether a report is due.

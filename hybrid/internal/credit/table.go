@@ -17,6 +17,7 @@ import (
 	"unsafe"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
@@ -47,7 +48,7 @@ func NewCache(cfg Config) *Cache { return &Cache{cfg: cfg} }
 // Table finds the entries of one limit. It is safe for concurrent use.
 type Table struct {
 	// Count is told of decisions that were made without a lock, at each tick.
-	Count func(key string, allowed, tokens, denied int64)
+	Count func(policy *owner.Policy, key string, allowed, tokens, denied int64)
 
 	index  index.Index[Entry] // under the lock of the cache
 	closed atomic.Bool

@@ -1,0 +1,100 @@
+package hybrid
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/refused"
+)
+
+type (
+	// Refusals says how often and when a node has refused one key under one limit.
+	Refusals = refused.Refusals
+	// RefusalGap says up to when a node may have forgotten refusals for lack of room. Its Group is the name of a
+	// limit, InlineLimits, or "" for any limit.
+	RefusalGap = refused.Gap
+)
+
+// The values of Refusals.Cause.
+const (
+	RefusedByAmounts  = refused.ByAmounts
+	RefusedByCost     = refused.ByCost
+	RefusedByParent   = refused.ByParent
+	RefusedByFallback = refused.ByFallback
+	RefusedByBlock    = refused.ByBlock
+)
+
+// Refusals returns the refusals that match, of those that this node remembers. match runs under a lock.
+// But for the gaps, the node knows all its refusals from the time since on, in ns since 1970.
+func (e *Engine) Refusals(match func(*Refusals) bool) (found []Refusals, gaps []RefusalGap, since int64) {
+	e.CountAll()
+	found, gaps = e.refused.Find(match)
+	return found, gaps, max(e.started, e.Now()-int64(refused.Keep))
+}
+
+// AdoptRefusals remembers the refusals of a node that leaves. It ignores those that no node can have made.
+func (e *Engine) AdoptRefusals(list []Refusals) {
+	now := e.Now()
+	for _, r := range list {
+		validTexts := CheckKey(r.Key) == nil && len(r.Limit) <= maxInlineText && len(r.Plan) <= maxInlineText
+		validTimes := r.First <= r.Last && r.Last > now-int64(refused.Keep)
+		if !validTexts || !validTimes || r.Count < 1 {
+			continue
+		}
+		r.First = min(r.First, now) // the other node's clock may be ahead
+		r.Last = min(r.Last, now)
+		group := InlineLimits
+		if _, named := e.limits.Load(r.Limit); named {
+			group = r.Limit
+		}
+		e.refused.Note(group, &r)
+	}
+}
+
+// remember notes n refusals of a key. For a decision that took no lock, the tick calls it.
+func (def *definition) remember(key string, n int64, cause refused.Cause) {
+	if n == 0 || def.Limit == ThrottleLimit {
+		return
+	}
+	l := def.limit
+	now := l.e.Now()
+	r := Refusals{Limit: def.Limit, Key: key, Plan: def.Plan, Cause: cause, Count: n, First: now, Last: now}
+	r.DryRun = def.spec.DryRun && cause != refused.ByParent
+	l.e.refused.Note(l.stats.name, &r)
+}
+
+// causeOf says why a decision is a refusal.
+func causeOf(d *Decision) refused.Cause {
+	switch {
+	case d.Blocked:
+		return refused.ByBlock
+	case d.Source == SourceDeny || d.Source == SourceShare:
+		return refused.ByFallback
+	case d.RetryAfter == bucket.Never:
+		return refused.ByCost
+	}
+	return refused.ByAmounts
+}
+
+// rememberParents notes the keys that only a parent has refused. Their own limits count no refusal.
+func (x *All) rememberParents() {
+	var own link // the first link of the present take
+	done := false
+	for i, k := range x.links {
+		if i == 0 || k.take != own.take {
+			own = k
+			done = x.parts[k.part].refused()
+		} else if !done && x.parts[k.part].refused() {
+			x.parts[own.part].def.remember(own.key, 1, refused.ByParent)
+			done = true
+		}
+	}
+}
+
+// expireRefusals forgets old refusals, once a minute.
+func (e *Engine) expireRefusals(now int64) {
+	if now-e.refusalsExpiredAt >= int64(time.Minute) {
+		e.refusalsExpiredAt = now
+		e.refused.Expire(now)
+	}
+}
