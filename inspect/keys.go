@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 // The default and the largest KeysQuery.Count.
@@ -22,14 +21,16 @@ const (
 
 const (
 	// keysTime bounds Keys where its context has no deadline.
-	keysTime = 5 * time.Second
+	keysTime = 10 * time.Second
+	// roundTime bounds the wait for one round of answers. The next round may not need a member that is silent.
+	roundTime = 3 * time.Second
 	// keysPause is the wait before Keys asks again for partitions that are moving.
 	keysPause = 200 * time.Millisecond
 )
 
 // KeysQuery asks for one page of [Node.Keys].
 type KeysQuery struct {
-	Limit    string
+	Limit    string // a name, or a definition such as 100/min
 	Contains string // only keys with this text in one of their parts; "": all
 	Cursor   string // KeyPage.Next of the page before, from any node; "": the first page
 	Count    int    // the most keys in the page, up to MaxKeys; 0 means DefaultKeys
@@ -58,24 +59,24 @@ type KeyUse struct {
 //
 // For each page, each member reads the names of all its keys. So list many keys in large pages.
 //
-// Keys waits for silent owners until ctx ends, and without a deadline for 5 s. The error is jatah.ErrUnreachable then:
+// Keys waits for silent owners until ctx ends, and without a deadline for 10 s. The error is jatah.ErrUnreachable then:
 // ask again with the same cursor. Other errors are jatah.ErrUnknownLimit, jatah.ErrInvalid and jatah.ErrClosed.
 func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
+	spec, known := n.specOf(q.Limit)
+	if !known {
+		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
+	}
+	q.Limit = spec.Name
 	question, err := q.question()
 	if err != nil {
 		return KeyPage{}, err
-	}
-	l, known := n.parts.Engine.Lookup(q.Limit)
-	unknown := !known && !words.MeantAsDefinition(q.Limit)
-	if unknown || q.Limit == hybrid.InlineLimits || q.Limit == hybrid.ThrottleLimit {
-		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
 	}
 	s, err := n.scanWhole(ctx, question)
 	if err != nil {
 		return KeyPage{}, err
 	}
 	var page KeyPage
-	if mayHaveShares := !known || l.Current().Mode == hybrid.Split; mayHaveShares {
+	if spec.Mode == hybrid.Split {
 		page.Missing = s.missing
 	}
 	if s.last.Key != "" {
@@ -88,6 +89,15 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	return page, nil
 }
 
+// specOf returns the definition of a named or an inline limit. The caller must not change it.
+func (n *Node) specOf(limit string) (spec *hybrid.Spec, known bool) {
+	if l, defined := n.parts.Engine.Lookup(limit); defined {
+		return l.Current(), limit != hybrid.InlineLimits && limit != hybrid.ThrottleLimit
+	}
+	inline, err := hybrid.ParseSpec(limit)
+	return &inline, err == nil
+}
+
 // scanWhole repeats scanAll until each partition has an owner that answers.
 func (n *Node) scanWhole(ctx context.Context, q scanQuestion) (clusterScan, error) {
 	if _, ok := ctx.Deadline(); !ok {
@@ -96,7 +106,9 @@ func (n *Node) scanWhole(ctx context.Context, q scanQuestion) (clusterScan, erro
 		defer cancel()
 	}
 	for !n.parts.Leaving.Load() {
-		s := n.scanAll(ctx, q)
+		round, cancel := context.WithTimeout(ctx, roundTime)
+		s := n.scanAll(round, q)
+		cancel()
 		if s.whole {
 			return s, nil
 		}

@@ -1,0 +1,302 @@
+package inspect_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// slowLimit refills no token while a test runs.
+var slowLimit = jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 100}
+
+// listKeys returns all pages of a query.
+func listKeys(tb testing.TB, node *jatah.Node, q inspect.KeysQuery) (all []inspect.KeyUse) {
+	tb.Helper()
+	for {
+		page, err := node.Inspect().Keys(tb.Context(), q)
+		if err != nil || len(page.Missing) > 0 {
+			tb.Fatal(err, page.Missing)
+		}
+		all = append(all, page.Keys...)
+		if page.Next == "" {
+			return all
+		}
+		q.Cursor = page.Next
+	}
+}
+
+// startThree starts three nodes with a limit.
+func startThree(t *testing.T, limit jatah.Limit) *testnode.Cluster {
+	c := testnode.StartCluster(t, 3, jatah.Config{})
+	for _, node := range c.Nodes() {
+		testnode.Limit(t, node, limit)
+	}
+	return c
+}
+
+func spend(tb testing.TB, node *jatah.Node, key string, cost int64) {
+	tb.Helper()
+	l, _ := node.Lookup("api")
+	if d := l.Take(tb.Context(), key, cost); !d.OK {
+		tb.Fatalf("%q: %+v", key, d)
+	}
+}
+
+// The twin is a map. Between the pages, tables grow, a node leaves and comes back, and another one crashes.
+func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startThree(t, slowLimit)
+		twin := map[string]int64{}
+		traffic := func(round, keys int) {
+			for i := range keys {
+				key := jatah.Key(fmt.Sprint(i*7919%1000), fmt.Sprint("r", round%5))
+				spend(t, c.Node(1+i%3), key, 1)
+				twin[key]++
+			}
+			time.Sleep(time.Second)
+		}
+		traffic(0, 900)
+		fromTheStart := maps.Clone(twin)
+		listed := map[string]bool{}
+		q := inspect.KeysQuery{Limit: "api", Count: 400} // more than one member sends
+		round := 0
+		for round == 0 || q.Cursor != "" {
+			round++
+			page, err := c.Node(1+round%3).Inspect().Keys(t.Context(), q)
+			if err != nil || len(page.Keys) > q.Count {
+				t.Fatal(err, len(page.Keys))
+			}
+			for _, k := range page.Keys {
+				if listed[k.Key] || k.Used != twin[k.Key] || k.Remaining != 100-k.Used {
+					t.Fatalf("%+v: used %d, listed before: %v", k, twin[k.Key], listed[k.Key])
+				}
+				listed[k.Key] = true
+			}
+			q.Cursor = page.Next
+			switch round {
+			case 1:
+				_ = c.Node(2).Close()
+				testnode.Limit(t, c.Restart(2), slowLimit)
+			case 2:
+				testnode.Limit(t, c.Restart(1), slowLimit)
+			}
+			traffic(round, 300)
+		}
+		for key := range fromTheStart {
+			if !listed[key] {
+				t.Fatalf("%q is missing", key)
+			}
+		}
+		if round < 3 {
+			t.Fatalf("the listing ended after %d pages, before the crash", round)
+		}
+		if all := listKeys(t, c.Node(1), inspect.KeysQuery{Limit: "api", Count: 700}); len(all) != len(twin) {
+			t.Errorf("%d keys of %d", len(all), len(twin))
+		}
+	})
+}
+
+func TestASilentOwnerLeavesNoGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startThree(t, slowLimit)
+		for i := range 100 {
+			spend(t, c.Node(1), fmt.Sprint(i), 1)
+		}
+		time.Sleep(time.Second)
+		c.Crash(3)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		q := inspect.KeysQuery{Limit: "api"}
+		if page, err := c.Node(1).Inspect().Keys(ctx, q); !errors.Is(err, jatah.ErrUnreachable) {
+			t.Fatalf("%d keys, %v", len(page.Keys), err)
+		}
+		if all := listKeys(t, c.Node(1), q); len(all) != 100 { // it waits for the next owner
+			t.Errorf("%d keys", len(all))
+		}
+	})
+}
+
+func TestSharesAreAddedUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startThree(t, jatah.Limit{Name: "api", Rate: jatah.PerDay(3), Burst: 90, Mode: jatah.Split})
+		for i := 1; i <= 3; i++ {
+			spend(t, c.Node(i), "k", int64(i))
+		}
+		q := inspect.KeysQuery{Limit: "api"}
+		all := listKeys(t, c.Node(1), q)
+		if len(all) != 1 || all[0].Used != 6 || all[0].Remaining != 84 || all[0].Burst != 90 {
+			t.Fatalf("%+v", all)
+		}
+		c.Crash(3)
+		time.Sleep(20 * time.Second)
+		page, err := c.Node(1).Inspect().Keys(t.Context(), q)
+		if err != nil || len(page.Keys) != 1 || !slices.Equal(page.Missing, []string{"n3"}) {
+			t.Errorf("%+v, %v", page, err)
+		}
+	})
+}
+
+func TestAListingShowsWhatAPeekShows(t *testing.T) {
+	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow,
+		jatah.SlidingLog, jatah.LeakyBucket, jatah.BurstAverage} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: jatah.PerHour(10),
+				Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(20)}},
+				Overrides: []jatah.Override{{Key: "own", Rate: jatah.PerHour(30)}}}
+			if algorithm == jatah.BurstAverage {
+				limit.BurstRate = jatah.PerHour(100)
+				limit.BurstThreshold = jatah.PerHour(8)
+				limit.BurstTime = time.Hour
+			}
+			node := testnode.Start(t, jatah.Config{}, limit)
+			l, _ := node.Lookup("api")
+			pro, _ := l.Plan("pro")
+			for range 4 { // The last takes of a bucket are only in its cell.
+				l.Take(t.Context(), "free", 1)
+				l.Take(t.Context(), "own", 1)
+				l.Take(t.Context(), "reset", 1)
+				pro.Take(t.Context(), "pro", 1)
+			}
+			_ = l.Reset(t.Context(), "reset")
+			all := listKeys(t, node, inspect.KeysQuery{Limit: "api"})
+			var want []inspect.KeyUse
+			for _, k := range []inspect.KeyUse{{Key: "free"}, {Key: "own"}, {Key: "pro", Plan: "pro"}} {
+				st, _ := l.Peek(t.Context(), k.Key)
+				want = append(want, inspect.KeyUse{Key: k.Key, Plan: k.Plan, Used: st.Burst - st.Remaining,
+					Remaining: st.Remaining, Burst: st.Burst, ResetAfter: st.ResetAfter})
+			}
+			if !slices.Equal(all, want) {
+				t.Errorf("%s:\n got %+v\nwant %+v", algorithm, all, want)
+			}
+		})
+	}
+}
+
+func TestAListingCountsPermits(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Algorithm: jatah.Concurrency, Max: 5})
+	l, _ := node.Lookup("api")
+	l.AcquireDetached(t.Context(), "busy", 0)
+	l.AcquireDetached(t.Context(), "busy", 0)
+	done, _ := l.Acquire(t.Context(), "done", 0)
+	_ = done.Release(t.Context())
+	want := []inspect.KeyUse{{Key: "busy", Used: 2, Remaining: 3, Burst: 5, ResetAfter: jatah.Never}}
+	if all := listKeys(t, node, inspect.KeysQuery{Limit: "api"}); !slices.Equal(all, want) {
+		t.Errorf("%+v", all)
+	}
+}
+
+func TestARareKeyIsOnTheFirstPage(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{}, slowLimit)
+	for i := range 1000 {
+		spend(t, node, fmt.Sprint(i), 1)
+	}
+	rare := jatah.Key("org", "the-bob")
+	spend(t, node, rare, 1)
+	spend(t, node, jatah.Key("b", "ob"+strings.Repeat(".", 'b'-2)), 1) // The length of the second part reads as "b".
+	for _, text := range []string{"bob", "he-"} {
+		page, err := node.Inspect().Keys(t.Context(), inspect.KeysQuery{Limit: "api", Contains: text, Count: 5})
+		if err != nil || len(page.Keys) != 1 || page.Keys[0].Key != rare || page.Next != "" {
+			t.Errorf("%s: %+v, %v", text, page, err)
+		}
+	}
+}
+
+func TestLongKeysMakeShortPages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startThree(t, slowLimit)
+		const keys = 3300 // more than fit into the answers
+		for i := range keys {
+			spend(t, c.Node(1), fmt.Sprintf("%01024d", i), 1)
+		}
+		q := inspect.KeysQuery{Limit: "api", Count: inspect.MaxKeys}
+		if page, err := c.Node(1).Inspect().Keys(t.Context(), q); err != nil || len(page.Keys) > 1024 {
+			t.Errorf("%d keys in a page, %v", len(page.Keys), err)
+		}
+		if all := listKeys(t, c.Node(1), q); len(all) != keys {
+			t.Errorf("%d keys", len(all))
+		}
+	})
+}
+
+func TestBadKeysQueries(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{}, slowLimit, jatah.Limit{Name: "other", Rate: jatah.PerDay(1)})
+	spend(t, node, "a", 1)
+	spend(t, node, "b", 1)
+	page, _ := node.Inspect().Keys(t.Context(), inspect.KeysQuery{Limit: "api", Count: 1})
+	for q, want := range map[inspect.KeysQuery]error{
+		{Limit: "other", Cursor: page.Next}:        jatah.ErrInvalid,
+		{Limit: "api", Cursor: page.Next + "A"}:    jatah.ErrInvalid,
+		{Limit: "api", Cursor: "?"}:                jatah.ErrInvalid,
+		{Limit: "api", Count: -1}:                  jatah.ErrInvalid,
+		{Limit: "api", Count: inspect.MaxKeys + 1}: jatah.ErrInvalid,
+		{Limit: "no"}:                              jatah.ErrUnknownLimit,
+		{Limit: "5/fortnight"}:                     jatah.ErrUnknownLimit,
+		{}:                                         jatah.ErrUnknownLimit,
+	} {
+		if _, err := node.Inspect().Keys(t.Context(), q); !errors.Is(err, want) {
+			t.Errorf("%+v: %v", q, err)
+		}
+	}
+}
+
+// BenchmarkKeys lists a million keys, or searches them. It also reports the latency of takes meanwhile.
+// These takes need the lock of a partition, because a window has no cell. "nothing" shows them without a listing.
+func BenchmarkKeys(b *testing.B) {
+	const keys = 1_000_000
+	node := testnode.Start(b, jatah.Config{},
+		jatah.Limit{Name: "api", Algorithm: jatah.AnchoredWindow, Rate: jatah.PerDay(1e9)})
+	l, _ := node.Lookup("api")
+	for i := range keys {
+		spend(b, node, fmt.Sprint("user:", i), 1)
+	}
+	list := func(contains string, want int) {
+		q := inspect.KeysQuery{Limit: "api", Contains: contains, Count: inspect.MaxKeys}
+		if all := listKeys(b, node, q); len(all) != want {
+			b.Fatalf("%d keys", len(all))
+		}
+	}
+	for name, work := range map[string]func(){
+		"all":     func() { list("", keys) },
+		"search":  func() { list(":765432", 1) },
+		"nothing": func() { time.Sleep(3 * time.Second) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			ctx, stop := context.WithCancel(b.Context())
+			measured := make(chan []time.Duration, 1)
+			go func() { measured <- timeTakes(ctx, l, keys) }()
+			for b.Loop() {
+				work()
+			}
+			stop()
+			took := <-measured
+			b.ReportMetric(float64(took[len(took)*99/100]), "p99-ns/take")
+			b.ReportMetric(float64(took[len(took)*999/1000]), "p99.9-ns/take")
+			b.ReportMetric(float64(took[len(took)-1]), "max-ns/take")
+		})
+	}
+}
+
+// timeTakes takes from the keys in turn until ctx ends. It returns the sorted durations.
+func timeTakes(ctx context.Context, l *jatah.Limiter, keys int) (took []time.Duration) {
+	for i := 0; i == 0 || ctx.Err() == nil; i++ {
+		key := fmt.Sprint("user:", i%keys)
+		start := time.Now()
+		l.Take(ctx, key, 1)
+		took = append(took, time.Since(start))
+		if i%50 == 0 {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	slices.Sort(took)
+	return took
+}
