@@ -117,18 +117,35 @@ func (c *catalog) requestSave() {
 func (n *Node) registerChanged(names []string) {
 	n.defining.Lock()
 	if n.parts.Engine != nil { // otherwise openState reads all names later
-		n.syncPublished(names...)
+		n.syncRegister(names)
 	}
 	n.defining.Unlock()
 	n.catalog.requestSave()
 }
 
-// syncAllPublished is syncPublished after a state file has changed the register.
+// syncAllPublished is syncRegister after a state file has changed the register.
 func (n *Node) syncAllPublished() {
 	n.defining.Lock()
 	defer n.defining.Unlock()
+	n.syncOverrides(append(n.catalog.register.BulkNames(), n.parts.Overrides.Names()...))
 	names := slices.AppendSeq(n.catalog.register.Names(), maps.Keys(n.catalog.entries))
 	n.syncPublished(names...)
+}
+
+// syncRegister puts changed names of the register into use. The caller holds n.defining.
+func (n *Node) syncRegister(names []string) {
+	var limits, overrides []string
+	for _, name := range names {
+		if published.IsOverride(name) {
+			overrides = append(overrides, name)
+		} else {
+			limits = append(limits, name)
+		}
+	}
+	n.syncOverrides(overrides) // first, so that a new limit begins with its overrides
+	if len(limits) > 0 {
+		n.syncPublished(limits...)
+	}
 }
 
 // syncPublished updates the limits in use after these names have changed, in the register or in this program.

@@ -21,6 +21,9 @@ var (
 	// ErrChanged means that a published limit is no longer as the caller of Node.CompareAndPublish has read it.
 	ErrChanged = errs.ErrChanged
 
+	// ErrUnknownOverride means that there is no override for exactly this key or prefix, or that it has ended.
+	ErrUnknownOverride = errs.ErrUnknownOverride
+
 	// ErrInvalid means that the call is wrong, so repeating it does not help. Examples are an empty key, a negative
 	// cost, an unknown plan, and Take on a Concurrency limit.
 	ErrInvalid = hybrid.ErrInvalid

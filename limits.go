@@ -55,6 +55,7 @@ func (n *Node) define(l Limit) (*Limiter, error) {
 	}
 	limiter, ok := n.limiters.Load(l.Name)
 	if !ok {
+		handle.SetOverrides(n.overridesOf(l.Name), nil)
 		limiter = n.newLimiter(handle)
 		n.limiters.Store(l.Name, limiter)
 	}

@@ -16,8 +16,11 @@ import (
 	"github.com/jatah-io/jatah/internal/node/published"
 )
 
-// announceWait is how long Publish and Unpublish wait for the other members.
-const announceWait = time.Second
+// A change waits announceWait for the other members, and as long again for each namesPerWait names that it has.
+const (
+	announceWait = time.Second
+	namesPerWait = 5000
+)
 
 // Publish defines or changes a limit on all nodes, as [Node.Limit] does on one. With Config.StateDir, the limit
 // survives a stop of the whole cluster.
@@ -36,7 +39,7 @@ func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.announce(ctx, l.Name)
+	n.announce(ctx, l.Name, []string{l.Name})
 	return limiter, nil
 }
 
@@ -48,7 +51,7 @@ func (n *Node) publish(ctx context.Context, l Limit) (*Limiter, error) {
 		return nil, err
 	}
 	if !n.catalog.entries[l.Name].defines(l) {
-		if err := n.changeRegister(ctx, l.Name, encoded); err != nil {
+		if err := n.changeLimit(ctx, l.Name, encoded); err != nil {
 			return nil, err
 		}
 	}
@@ -142,7 +145,7 @@ func (n *Node) Unpublish(ctx context.Context, name string) error {
 	if err := n.unpublish(ctx, name); err != nil {
 		return err
 	}
-	n.announce(ctx, name)
+	n.announce(ctx, name, []string{name})
 	return nil
 }
 
@@ -152,7 +155,7 @@ func (n *Node) unpublish(ctx context.Context, name string) error {
 	if err := n.checkUnpublish(name); err != nil {
 		return err
 	}
-	return n.changeRegister(ctx, name, nil)
+	return n.changeLimit(ctx, name, nil)
 }
 
 // checkUnpublish checks that this node may remove a published limit. The caller holds n.defining.
@@ -168,34 +171,44 @@ func (n *Node) checkUnpublish(name string) error {
 			return errs.Explain(errs.ErrParent, "%q is the parent of %q; remove or change the child first", name, child)
 		}
 	}
-	if _, ok := n.catalog.register.Get(name); !ok {
+	if _, ok := n.catalog.register.Get(name); !ok || published.IsOverride(name) {
 		return fmt.Errorf("%w: %q", ErrUnknownLimit, name)
 	}
 	return nil
 }
 
-// changeRegister saves an encoded definition, and then puts it into use. Nil removes the limit. The caller holds
-// n.defining.
-func (n *Node) changeRegister(ctx context.Context, name string, encoded []byte) (err error) {
-	apply := func() error {
-		if encoded == nil {
-			n.catalog.register.Delete(name)
-			return nil
-		}
-		return n.catalog.register.Put(name, encoded)
-	}
-	if n.parts.State == nil {
-		err = apply()
-	} else {
-		err = n.parts.State.ChangeLimit(name, encoded, apply)
-	}
+// changeRegister saves writes, and then puts them into use. The caller holds n.defining.
+func (n *Node) changeRegister(writes ...cluster.Write) error {
+	change, err := n.catalog.register.Prepare(writes...)
 	if errors.Is(err, cluster.ErrFull) {
 		return errs.Explain(errs.ErrFull, "%s", errtext.Plain(err))
 	}
 	if err != nil {
 		return err
 	}
-	n.syncPublished(name)
+	if n.parts.State == nil {
+		n.catalog.register.Commit(change)
+	} else if err := n.parts.State.Commit(change); err != nil {
+		return err
+	}
+	n.syncRegister(namesOf(writes))
+	return nil
+}
+
+func namesOf(writes []cluster.Write) []string {
+	names := make([]string, len(writes))
+	for i := range writes {
+		names[i] = writes[i].Name
+	}
+	return names
+}
+
+// changeLimit saves an encoded definition, and then puts it into use. Nil removes the limit. The caller holds
+// n.defining.
+func (n *Node) changeLimit(ctx context.Context, name string, encoded []byte) error {
+	if err := n.changeRegister(cluster.Write{Name: name, Value: encoded, Remove: encoded == nil}); err != nil {
+		return err
+	}
 	change := inspect.Change{Action: inspect.LimitRemoved, Limit: name}
 	if entry := n.catalog.entries[name]; encoded != nil && entry != nil {
 		change = inspect.Change{Action: inspect.LimitPublished, Limit: name, Text: summaryOf(&entry.limit)}
@@ -222,14 +235,14 @@ func summaryOf(l *Limit) string {
 	return text
 }
 
-// announce tells the other members of a change.
-func (n *Node) announce(ctx context.Context, name string) {
+// announce tells the other members of a change to some names of the register.
+func (n *Node) announce(ctx context.Context, limit string, names []string) {
 	if n.parts.Cluster == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, announceWait)
+	ctx, cancel := context.WithTimeout(ctx, announceWait*time.Duration(1+len(names)/namesPerWait))
 	defer cancel()
-	if err := n.parts.Cluster.Announce(ctx, name); err != nil {
-		n.cfg.Logger.Info("a published limit is not known everywhere yet", "limit", name, "err", err)
+	if err := n.parts.Cluster.Announce(ctx, names...); err != nil {
+		n.cfg.Logger.Info("a change is not known everywhere yet", "limit", limit, "err", err)
 	}
 }

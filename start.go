@@ -57,6 +57,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	go n.watcher.Run()
+	go n.expireOverrides()
 	return n, nil
 }
 

@@ -120,7 +120,7 @@ func (n *Node) answerSwap(ctx context.Context, _ string, question []byte) ([]byt
 	}
 	err := n.swap(WithActor(ctx, q.Actor), q)
 	if err == nil {
-		n.announce(ctx, q.Name)
+		n.announce(ctx, q.Name, []string{q.Name})
 		return wire.Marshal(&swapAnswer{}), nil
 	}
 	class := slices.IndexFunc(swapErrors, func(class error) bool { return errors.Is(err, class) })
@@ -141,11 +141,11 @@ func (n *Node) swap(ctx context.Context, q swapQuestion) error {
 	case !bytes.Equal(sum[:], q.Old):
 		return errs.Explain(ErrChanged, "%q has another definition", q.Name)
 	case len(q.Next) == 0:
-		return n.changeRegister(ctx, q.Name, nil)
+		return n.changeLimit(ctx, q.Name, nil)
 	}
 	next, err := decodePublished(q.Name, q.Next)
 	if err != nil || n.catalog.entries[q.Name].defines(next) {
 		return err
 	}
-	return n.changeRegister(ctx, q.Name, q.Next)
+	return n.changeLimit(ctx, q.Name, q.Next)
 }

@@ -103,6 +103,7 @@ type Cluster struct {
 	rekey    lock        // held while the secrets change
 	choosing lock        // held while the address is chosen
 	merging  lock        // held while records enter the register
+	fetching lock        // held while a page of the register is fetched
 	yielding atomic.Bool // this node is about to stop for a cluster with another hash seed
 
 	life   sync.RWMutex // guards closed against spawn
@@ -142,7 +143,8 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.spawn(c.antiEntropyLoop)
 	c.spawn(c.unknownSenderLoop)
 	c.spawn(c.addressLoop)
-	c.catchUp(ctx)
+	c.catchUp(ctx, c.others())
+	c.spawn(c.pullLoop)
 	return c, nil
 }
 
@@ -174,6 +176,7 @@ func newCluster(cfg Config, ev Events) *Cluster {
 		rekey:    make(lock, 1),
 		choosing: make(lock, 1),
 		merging:  make(lock, 1),
+		fetching: make(lock, 1),
 		leave:    make(lock, 1),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())

@@ -22,8 +22,9 @@ const (
 	opDigest               // the answer is the digest of all living processes the receiver knows
 	opPing                 // ping the process with wire name Name at Addr; the answer is one byte, 1 for alive
 	opPush                 // Data has records of the register
-	opPull                 // Data has the sums of the sender's register; the answer has records
+	opPull                 // Data has the sums of the sender's register; the answer has the sums of shards
 	opEcho                 // Proc is answerInPacket or answerOverStream; Data is padding
+	opFetch                // Data is a pageQuery; the answer is a page of the register
 )
 
 // control is the body of a kindControl frame.
@@ -53,14 +54,20 @@ func (c *Cluster) livePeers() []*peer {
 	return all
 }
 
-// sendControlAll sends a control message to some processes and waits for all answers.
+// sendControlAll sends control messages to some processes, one after the other, and waits for all answers.
 // It returns the errors of members only.
-func (c *Cluster) sendControlAll(ctx context.Context, all []*peer, m control) error {
+func (c *Cluster) sendControlAll(ctx context.Context, all []*peer, messages ...control) error {
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
 	for i, p := range all {
 		wg.Go(func() {
-			_, err := c.sendControl(ctx, p, m)
+			var err error
+			for _, m := range messages {
+				_, err = c.sendControl(ctx, p, m)
+				if err != nil {
+					break
+				}
+			}
 			isMember := c.snap.Load().byName[p.name] == p
 			if err != nil && isMember {
 				errs[i] = err
@@ -131,6 +138,8 @@ func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 		return nil, nil
 	case opPull:
 		return c.answerPull(m.Data)
+	case opFetch:
+		return c.answerFetch(m.Data)
 	case opEcho:
 		if m.Proc == answerInPacket {
 			return nil, nil

@@ -2,22 +2,20 @@ package cluster
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Bounds of a [Register]. The two sides of a partition may each fill theirs, so a register takes twice MaxNames and
-// maxValues from other nodes. Even then all of it fits into one message.
+// Bounds of a [Register]. The two sides of a partition may each fill theirs, so a register takes twice as many names
+// and bytes from other nodes.
 const (
 	MaxValue      = 64 << 10 // bytes of one value
 	MaxNames      = 10_000   // names that have a value
@@ -27,154 +25,279 @@ const (
 	maxClock      = 1 << 56  // keeps one absurd version from using up the versions of all names
 )
 
-// shards is the number of parts that two registers compare. Their sums fit into the smallest packet.
-const shards = 64
+// Names that begin with BulkPrefix have bounds of their own. They take no room from other names or their removals.
+const (
+	BulkPrefix        = "#"
+	MaxBulkNames      = 100_000
+	maxBulkValues     = 64 << 20
+	maxBulkTombstones = 100_000
+)
+
+// ExpireEvery is the step in which entries expire: see [Register.Expire].
+const ExpireEvery = time.Minute
 
 // ErrFull means that the register has no room for another name, or for so large a value.
 var ErrFull = errtext.New("jatah", "the register is full")
 
-// Register is a small map from names to values that all members share. Make it with NewRegister and give it to
+// Register is a map from names to values that all members share. Make it with NewRegister and give it to
 // Config.Register. It is safe for concurrent use. Values that it takes or returns must not be changed.
 //
 // Each write has a version above all that its writer has seen (Lamport, 1978). The higher version wins, and then the
-// higher origin. A removal is a write too. So writes may arrive in any order, and twice.
+// higher origin. A removal is a write too, and leaves a tombstone. So writes may arrive in any order, and twice.
 //
 // A version is also at least the time of day, as in a hybrid logical clock. So a write wins over an earlier one that
 // its writer has not seen, such as one in the state file of a node that starts later.
+//
+// An entry with an end expires on each node by that node's clock. It needs no tombstone, because no node takes an
+// expired entry. It leaves one only if it has replaced, on any node, an entry that would outlast it.
+//
+// So an old entry can come back in two cases. Its tombstone was dropped for newer ones. Or it has never met the entry
+// that replaced it, and that entry has expired.
 type Register struct {
 	changed func(names []string)
 	origin  uint64 // random
 
-	mu         sync.Mutex
-	clock      uint64 // the highest version seen
+	mu          sync.Mutex
+	clock       uint64 // the highest version seen
+	plain, bulk table
+	sums        [shards]uint64  // equal on nodes that have the same records in that shard
+	unsaved     map[string]bool // see Unsaved; nil until its first call
+}
+
+// table has the records that share one set of bounds.
+type table struct {
+	maxNames, maxBytes, maxTombstones int
+
 	records    map[string]*record
-	tombstones []*record      // the removals among them, oldest first
-	bytes      int            // of all values
-	sums       [shards]uint64 // equal on nodes that have the same records in that shard
+	tombstones []*record // the removals among them, oldest first
+	bytes      int       // of all values
 }
 
-// record is the last write of a name, in memory, in messages and on disk. It never changes.
-type record struct {
-	Name            string
-	Version, Origin uint64
-	Gone            bool
-	Value           []byte
+// growth is what writes add to a table.
+type growth struct{ names, bytes int }
+
+// add counts a write. was may be nil.
+func (g *growth) add(w, was *record) {
+	if w.live() {
+		g.names++
+	}
+	if was.live() {
+		g.names--
+	}
+	g.bytes += len(w.Value)
+	if was != nil {
+		g.bytes -= len(was.Value)
+	}
 }
 
-func (w *record) live() bool { return w != nil && !w.Gone }
-
-func (w *record) valid() bool {
-	return w.Name != "" && len(w.Name) <= maxName && w.Version > 0 && len(w.Value) <= MaxValue
+// checkRoom returns ErrFull if the table would grow beyond a multiple of its bounds.
+func (t *table) checkRoom(g growth, multiple int) error {
+	switch {
+	case g.names > 0 && len(t.records)-len(t.tombstones)+g.names > multiple*t.maxNames:
+		return errtext.Errorf("%w: at most %d entries; remove some", ErrFull, multiple*t.maxNames)
+	case g.bytes > 0 && t.bytes+g.bytes > multiple*t.maxBytes:
+		return errtext.Errorf("%w: at most %d bytes in all; remove some", ErrFull, multiple*t.maxBytes)
+	}
+	return nil
 }
-
-func (w *record) compare(o *record) int {
-	return cmp.Or(cmp.Compare(w.Version, o.Version), cmp.Compare(w.Origin, o.Origin), cmp.Compare(w.Name, o.Name))
-}
-
-func (w *record) shard() uint64 { return mix(uint64(crc32.ChecksumIEEE([]byte(w.Name)))) % shards }
-func (w *record) hash() uint64  { return mix(mix(w.Version) ^ w.Origin) }
 
 // NewRegister makes an empty register. changed may be nil. It gets the names that other nodes have changed, before
-// their Announce returns. It may take its time, and may read the register. Put, Delete and Restore do not call it.
+// their Announce returns. It may take its time, and may read the register. The methods of Register do not call it.
 func NewRegister(changed func(names []string)) *Register {
-	return &Register{changed: changed, origin: rand.Uint64(), records: map[string]*record{}}
+	return &Register{
+		changed: changed,
+		origin:  rand.Uint64(),
+		plain: table{maxNames: MaxNames, maxBytes: maxValues, maxTombstones: maxTombstones,
+			records: map[string]*record{}},
+		bulk: table{maxNames: MaxBulkNames, maxBytes: maxBulkValues, maxTombstones: maxBulkTombstones,
+			records: map[string]*record{}},
+	}
 }
 
-// Put gives a value to a name of 1 to 128 bytes. The same value again is no write.
-// The error is ErrFull, or says what is wrong with the name.
-func (r *Register) Put(name string, value []byte) error {
+func (r *Register) tableOf(name string) *table {
+	if strings.HasPrefix(name, BulkPrefix) {
+		return &r.bulk
+	}
+	return &r.plain
+}
+
+// Write is a new value for a name of 1 to 128 bytes, or its removal.
+type Write struct {
+	Name   string
+	Value  []byte
+	Until  time.Time // the entry expires one to two minutes later; zero: never
+	Remove bool
+}
+
+// Change is a set of writes that have their versions, but are not yet in the register.
+type Change struct{ records []*record }
+
+// Encode returns the writes for [Register.Restore].
+func (c Change) Encode() []byte { return encodeRecords(c.records) }
+
+// Prepare checks writes to different names. They take effect only with Commit, so a node can save them before other
+// nodes hear of them. The error is ErrFull, or says what is wrong with a name.
+func (r *Register) Prepare(writes ...Write) (Change, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if was := r.records[name]; was.live() && bytes.Equal(was.Value, value) {
-		return nil
+	clock := max(r.clock, uint64(max(0, time.Now().UnixMicro())))
+	growths := map[*table]*growth{&r.plain: {}, &r.bulk: {}}
+	var c Change
+	for _, write := range writes {
+		t := r.tableOf(write.Name)
+		was := t.records[write.Name]
+		w, err := r.newRecord(write, was, clock)
+		if err != nil {
+			return Change{}, err
+		}
+		growths[t].add(w, was)
+		c.records = append(c.records, w)
 	}
-	return r.write(&record{Name: name, Value: value})
+	for t, g := range growths {
+		if err := t.checkRoom(*g, 1); err != nil {
+			return Change{}, err
+		}
+	}
+	r.clock = min(clock+1, maxClock) // no other change gets this version
+	return c, nil
 }
 
-// Delete removes a name, and says whether it had a value.
-func (r *Register) Delete(name string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.records[name].live() {
-		return false
+// newRecord checks a write of this node, and gives it a version above clock. was may be nil.
+func (r *Register) newRecord(write Write, was *record, clock uint64) (*record, error) {
+	if write.Name == "" || len(write.Name) > maxName {
+		return nil, fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(write.Name))
 	}
-	return r.write(&record{Name: name, Gone: true}) == nil
-}
-
-// write stores a record of this node. Called with mu held.
-func (r *Register) write(w *record) error {
-	if err := r.prepare(w); err != nil {
-		return err
+	if len(write.Value) > MaxValue {
+		return nil, errtext.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(write.Value), MaxValue)
 	}
-	return r.store(w, MaxNames, maxValues)
-}
-
-// prepare checks a new record of this node, and gives it a version. Called with mu held.
-func (r *Register) prepare(w *record) error {
-	if w.Name == "" || len(w.Name) > maxName {
-		return fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(w.Name))
-	}
-	if len(w.Value) > MaxValue {
-		return errtext.Errorf("%w: a value of %d bytes, at most %d", ErrFull, len(w.Value), MaxValue)
-	}
-	clock := max(r.clock, uint64(max(0, time.Now().UnixMilli())))
-	if was := r.records[w.Name]; was != nil {
+	if was != nil {
 		clock = max(clock, was.Version)
 	}
 	if clock == math.MaxUint64 {
-		return errtext.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, w.Name)
+		return nil, errtext.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, write.Name)
 	}
-	w.Version = clock + 1
-	w.Origin = r.origin
-	return nil
+	w := &record{Name: write.Name, Version: clock + 1, Origin: r.origin, Gone: write.Remove}
+	if write.Remove {
+		return w, nil
+	}
+	w.Value = write.Value
+	if !write.Until.IsZero() {
+		w.Expires = write.Until.Truncate(ExpireEvery).Add(2 * ExpireEvery).Unix()
+	}
+	w.replace(was)
+	return w, nil
 }
 
-// checkRoom returns ErrFull if a record would make the register exceed the bounds. Called with mu held.
-func (r *Register) checkRoom(w *record, names, size int) error {
-	was := r.records[w.Name]
-	addsName := w.live() && !was.live()
-	growth := len(w.Value)
-	if was != nil {
-		growth -= len(was.Value)
-	}
-	switch {
-	case addsName && len(r.records)-len(r.tombstones) >= names:
-		return errtext.Errorf("%w: %d names; remove some", ErrFull, names)
-	case growth > 0 && r.bytes+growth > size:
-		return errtext.Errorf("%w: %d bytes in all; remove some", ErrFull, size)
-	}
-	return nil
-}
-
-// store replaces the record of a name, unless the register would grow beyond the bounds. Called with mu held.
-func (r *Register) store(w *record, names, size int) error {
-	if err := r.checkRoom(w, names, size); err != nil {
-		return err
-	}
-	if was := r.records[w.Name]; was != nil {
-		r.drop(was)
-	}
-	r.records[w.Name] = w
-	r.clock = max(r.clock, min(w.Version, maxClock))
-	r.bytes += len(w.Value)
-	r.sums[w.shard()] += w.hash()
-	if w.Gone {
-		i, _ := slices.BinarySearchFunc(r.tombstones, w, (*record).compare)
-		r.tombstones = slices.Insert(r.tombstones, i, w)
-		if len(r.tombstones) > maxTombstones {
-			r.drop(r.tombstones[0]) // the same one on all nodes
+// Commit puts a change into the register, except for names that have got a newer write since Prepare.
+func (r *Register) Commit(c Change) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	for _, w := range c.records {
+		if r.isNews(w) {
+			r.store(*w, now)
 		}
 	}
-	return nil
+}
+
+// Put is Prepare and Commit for one value. The same value again is no write.
+func (r *Register) Put(name string, value []byte) error {
+	if was := r.record(name); was.live() && was.Expires == 0 && bytes.Equal(was.Value, value) {
+		return nil
+	}
+	return r.write(Write{Name: name, Value: value})
+}
+
+// Delete is Prepare and Commit for one removal. It says whether the name had a value.
+func (r *Register) Delete(name string) bool {
+	if !r.record(name).live() {
+		return false
+	}
+	return r.write(Write{Name: name, Remove: true}) == nil
+}
+
+func (r *Register) write(w Write) error {
+	c, err := r.Prepare(w)
+	if err == nil {
+		r.Commit(c)
+	}
+	return err
+}
+
+// isNews reports whether a record wins over the stored one. Called with mu held.
+func (r *Register) isNews(w *record) bool {
+	was := r.tableOf(w.Name).records[w.Name]
+	return was == nil || w.compare(was) > 0
+}
+
+// store replaces the record of a name. Called with mu held.
+func (r *Register) store(w record, now time.Time) {
+	w.shard = shardOf(w.Name)
+	r.clock = max(r.clock, min(w.Version, maxClock))
+	if was := r.tableOf(w.Name).records[w.Name]; was != nil {
+		w.replace(was)
+		r.drop(was)
+	}
+	if w.expired(now) {
+		r.insert(w.remains())
+	} else {
+		r.insert(&w)
+	}
+}
+
+// insert adds the record of a name that has none. w may be nil. Called with mu held.
+func (r *Register) insert(w *record) {
+	if w == nil {
+		return
+	}
+	t := r.tableOf(w.Name)
+	t.records[w.Name] = w
+	t.bytes += len(w.Value)
+	r.sums[w.shard] += w.hash()
+	if w.Gone {
+		i, _ := slices.BinarySearchFunc(t.tombstones, w, (*record).compare)
+		t.tombstones = slices.Insert(t.tombstones, i, w)
+		if len(t.tombstones) > t.maxTombstones {
+			r.drop(t.tombstones[0]) // the same one on all nodes
+		}
+	}
 }
 
 func (r *Register) drop(w *record) {
-	delete(r.records, w.Name)
-	r.bytes -= len(w.Value)
-	r.sums[w.shard()] -= w.hash()
-	if i, ok := slices.BinarySearchFunc(r.tombstones, w, (*record).compare); ok {
-		r.tombstones = slices.Delete(r.tombstones, i, i+1)
+	t := r.tableOf(w.Name)
+	delete(t.records, w.Name)
+	delete(r.unsaved, w.Name)
+	t.bytes -= len(w.Value)
+	r.sums[w.shard] -= w.hash()
+	if i, ok := slices.BinarySearchFunc(t.tombstones, w, (*record).compare); ok {
+		t.tombstones = slices.Delete(t.tombstones, i, i+1)
 	}
+}
+
+// Expire drops the entries that have expired, and returns their names. Call it at each multiple of ExpireEvery on the
+// clock. Then all nodes drop the same entries at the same time, and see no difference to repair.
+func (r *Register) Expire() (names []string) {
+	now := time.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, w := range r.matching(func(w *record) bool { return w.expired(now) }) {
+		r.drop(w)
+		r.insert(w.remains())
+		names = append(names, w.Name)
+	}
+	return names
+}
+
+// matching lists records in no order. Called with mu held.
+func (r *Register) matching(match func(*record) bool) (list []*record) {
+	for _, t := range []*table{&r.plain, &r.bulk} {
+		for _, w := range t.records {
+			if match(w) {
+				list = append(list, w)
+			}
+		}
+	}
+	return list
 }
 
 // Get returns the value of a name.
@@ -188,106 +311,94 @@ func (r *Register) Get(name string) ([]byte, bool) {
 func (r *Register) record(name string) *record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.records[name]
+	return r.tableOf(name).records[name]
 }
 
-// Names lists the names that have a value, sorted.
-func (r *Register) Names() (names []string) {
-	for _, w := range r.differing(nil) {
-		if w.live() {
-			names = append(names, w.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-func (r *Register) digest() [shards]uint64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.sums
-}
-
-// differing lists the records of all shards whose sums differ from the given ones. Without sums it lists all records.
-func (r *Register) differing(sums []uint64) (list []*record) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if slices.Equal(sums, r.sums[:]) {
-		return nil
-	}
-	for _, w := range r.records {
-		if len(sums) != shards || sums[w.shard()] != r.sums[w.shard()] {
+// recordsOf lists the records of those names that have one.
+func (r *Register) recordsOf(names []string) (list []*record) {
+	for _, name := range names {
+		if w := r.record(name); w != nil {
 			list = append(list, w)
 		}
 	}
 	return list
 }
 
-// merge reads an encoded list of records and keeps those that are newer. It returns the names whose values have
-// changed. A malformed list changes nothing. ErrFull means that some records found no room.
-func (r *Register) merge(b []byte) (names []string, err error) {
-	var list []record
-	if err := wire.Unmarshal(b, &list); err != nil {
-		return nil, err
-	}
-	if i := slices.IndexFunc(list, func(w record) bool { return !w.valid() }); i >= 0 {
-		return nil, fmt.Errorf("%w: record %d of the register", wire.ErrMalformed, i)
-	}
+// Names lists the names without BulkPrefix that have a value, sorted.
+func (r *Register) Names() []string { return slices.Sorted(slices.Values(r.namesIn(&r.plain))) }
+
+// BulkNames lists the names with BulkPrefix that have a value, in no order.
+func (r *Register) BulkNames() []string { return r.namesIn(&r.bulk) }
+
+func (r *Register) namesIn(t *table) (names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	for name, w := range t.records {
+		if w.live() {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// merge keeps the records that are newer. It returns the names whose values have changed.
+// ErrFull means that some records found no room.
+func (r *Register) merge(list []record) (names []string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
 	for _, w := range list {
-		was := r.records[w.Name]
-		if was != nil && w.compare(was) <= 0 {
+		if !r.isNews(&w) {
 			continue
 		}
-		if full := r.store(&w, 2*MaxNames, 2*maxValues); full != nil {
+		t := r.tableOf(w.Name)
+		was := t.records[w.Name]
+		var g growth
+		g.add(&w, was)
+		if full := t.checkRoom(g, 2); full != nil && !w.expired(now) {
 			err = full
-		} else if w.live() || was.live() {
+			continue
+		}
+		r.store(w, now)
+		stored := t.records[w.Name]
+		if stored != nil && r.unsaved != nil {
+			r.unsaved[w.Name] = true
+		}
+		if stored.live() || was.live() {
 			names = append(names, w.Name)
 		}
 	}
 	return names, err
 }
 
-// Encode returns the whole register for a file. The file is written after each change, and wire.Marshal would be too
-// slow for that.
-func (r *Register) Encode() []byte {
+// Encode returns the whole register for a file, as it will be after Commit of the pending changes.
+func (r *Register) Encode(pending ...Change) []byte {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.encode()
+	all := r.matching(func(*record) bool { return true })
+	r.mu.Unlock()
+	for _, c := range pending {
+		all = append(all, c.records...) // Restore keeps the newer one of two records
+	}
+	return encodeRecords(all)
 }
 
-// Preview encodes the register as if Put had been called, or returns its error. A nil value stands for Delete.
-// It changes nothing, so a node can save a change before other nodes hear of it.
-func (r *Register) Preview(name string, value []byte) ([]byte, error) {
+// Unsaved encodes what other nodes and Restore have changed since the previous call. It returns nil for nothing.
+func (r *Register) Unsaved() []byte {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	w := &record{Name: name, Value: value, Gone: value == nil}
-	if err := cmp.Or(r.prepare(w), r.checkRoom(w, MaxNames, maxValues)); err != nil {
-		return nil, err
+	names := slices.Collect(maps.Keys(r.unsaved))
+	r.unsaved = map[string]bool{}
+	r.mu.Unlock()
+	if len(names) == 0 {
+		return nil
 	}
-	return r.encode(w), nil // Restore keeps the newer one of two records
+	return encodeRecords(r.recordsOf(names))
 }
 
-// encode writes all records, and the extra ones. Called with mu held.
-func (r *Register) encode(extra ...*record) []byte {
-	all := slices.AppendSeq(slices.Grow(extra, len(r.records)), maps.Values(r.records))
-	var out wire.Writer
-	out.Grow(r.bytes + 48*len(r.records))
-	out.Array(len(all))
-	for _, w := range all {
-		out.Array(5) // the fields of a record
-		out.String(w.Name)
-		out.Uint(w.Version)
-		out.Uint(w.Origin)
-		out.Bool(w.Gone)
-		out.Blob(w.Value)
-	}
-	return out.Bytes()
-}
-
-// Restore merges what Encode returned. Bytes that cannot be read change nothing.
+// Restore merges what Encode, Unsaved or [Change.Encode] returned. Bytes that cannot be read change nothing.
 func (r *Register) Restore(b []byte) error {
-	_, err := r.merge(b)
+	list, err := decodeRecords(b)
+	if err == nil {
+		_, err = r.merge(list)
+	}
 	return err
 }

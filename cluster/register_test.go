@@ -32,7 +32,14 @@ func put(t *testing.T, r *Register, name, value string) {
 	}
 }
 
-func records(r *Register) []*record { return r.differing(nil) }
+func records(r *Register) []*record { return r.find(pageQuery{Shards: allShards()}) }
+
+func allShards() (list []int) {
+	for i := range shards {
+		list = append(list, i)
+	}
+	return list
+}
 
 func TestRegisterAlone(t *testing.T) {
 	r := NewRegister(nil)
@@ -54,8 +61,8 @@ func TestRegisterAlone(t *testing.T) {
 		t.Errorf("%s", content(r))
 	}
 	put(t, r, "a", "4")
-	if got := content(r); got != "a=4 b=2" || len(r.tombstones) != 0 || r.bytes != 2 {
-		t.Errorf("%s, %d removals, %d bytes", got, len(r.tombstones), r.bytes)
+	if got := content(r); got != "a=4 b=2" || len(r.plain.tombstones) != 0 || r.plain.bytes != 2 {
+		t.Errorf("%s, %d removals, %d bytes", got, len(r.plain.tombstones), r.plain.bytes)
 	}
 }
 
@@ -86,10 +93,10 @@ func TestRegisterBounds(t *testing.T) {
 		put(t, r, fmt.Sprint("x", i%100), fmt.Sprint(i))
 		r.Delete(fmt.Sprint("x", i%100))
 	}
-	if len(r.tombstones) > maxTombstones || len(r.records) > MaxNames+maxTombstones {
-		t.Errorf("%d removals are remembered in %d records", len(r.tombstones), len(r.records))
+	if len(r.plain.tombstones) > maxTombstones || len(r.plain.records) > MaxNames+maxTombstones {
+		t.Errorf("%d removals are remembered in %d records", len(r.plain.tombstones), len(r.plain.records))
 	}
-	for i := 0; r.bytes+MaxValue <= maxValues; i++ {
+	for i := 0; r.plain.bytes+MaxValue <= maxValues; i++ {
 		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
 	}
 	if err := r.Put("last", make([]byte, MaxValue)); !errors.Is(err, ErrFull) {
@@ -107,8 +114,8 @@ func TestRegisterBounds(t *testing.T) {
 	r = NewRegister(nil)
 	err := r.Restore(wire.Marshal(ws))
 	size := len(r.Encode())
-	if !errors.Is(err, ErrFull) || len(r.records) != 2*MaxNames+maxTombstones || size > MaxTransfer {
-		t.Errorf("%d records of %d bytes, %v", len(r.records), size, err)
+	if !errors.Is(err, ErrFull) || len(r.plain.records) != 2*MaxNames+maxTombstones || size > MaxTransfer {
+		t.Errorf("%d records of %d bytes, %v", len(r.plain.records), size, err)
 	}
 	if !r.Delete(ws[1].Name) {
 		t.Error("nothing can be removed from a register that is too full")
@@ -135,7 +142,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 			}
 			all = append(all, records(w)...)
 			if len(all) > 0 && rng.IntN(3) == 0 {
-				writers[rng.IntN(len(writers))].merge(wire.Marshal(all[rng.IntN(len(all)):]))
+				writers[rng.IntN(len(writers))].Restore(wire.Marshal(all[rng.IntN(len(all)):]))
 			}
 		}
 		var first *Register
@@ -144,8 +151,8 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 			rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 			for rest := all; len(rest) > 0; {
 				n := 1 + rng.IntN(len(rest))
-				r.merge(wire.Marshal(rest[:n]))
-				r.merge(wire.Marshal(rest[:rng.IntN(n)]))
+				r.Restore(wire.Marshal(rest[:n]))
+				r.Restore(wire.Marshal(rest[:rng.IntN(n)]))
 				rest = rest[n:]
 			}
 			if first == nil {
@@ -180,14 +187,19 @@ func TestRemovalsAreRemembered(t *testing.T) {
 }
 
 func TestPullBringsOnlyTheShardThatDiffers(t *testing.T) {
-	r := NewRegister(nil)
-	for i := range 10 * shards {
-		put(t, r, fmt.Sprint(i), "v")
+	ahead, behind := NewRegister(nil), NewRegister(nil)
+	for i := range 5 * shards {
+		put(t, ahead, fmt.Sprint(BulkPrefix, i), "v")
 	}
-	sums := r.digest()
-	put(t, r, "7", "w")
-	if got := r.differing(sums[:]); len(got) > 30 || !slices.Contains(got, r.record("7")) {
-		t.Errorf("%d records", len(got))
+	if err := behind.Restore(ahead.Encode()); err != nil {
+		t.Fatal(err)
+	}
+	put(t, ahead, "#7", "w")
+	digest := behind.digest()
+	sums := ahead.sumsOfOtherGroups(digest[:])
+	got := ahead.find(pageQuery{Shards: behind.otherShards(sums)})
+	if len(sums) > perGroup || len(got) > 20 || !slices.Contains(got, ahead.record("#7")) {
+		t.Errorf("%d sums and %d records", len(sums), len(got))
 	}
 }
 
@@ -243,9 +255,10 @@ func FuzzRegisterMessages(f *testing.F) {
 				t.Errorf("%v, and yet it changed to %s", err, content(cfg.Register))
 			}
 			_, _ = n.answerPull(b)
+			_, _ = n.answerFetch(b)
 			n.mergeState(b)
 			_, _ = n.handleControl(&peer{name: "other", wire: "other/0000000001"}, b)
-			for _, w := range cfg.Register.records {
+			for _, w := range records(cfg.Register) {
 				if !w.valid() {
 					t.Errorf("%+v was taken", w)
 				}
@@ -270,7 +283,7 @@ func TestTheHighestVersionIsNoEnd(t *testing.T) {
 	a, b := NewRegister(nil), NewRegister(nil)
 	forged := record{Name: "forged", Version: maxClock, Origin: 1 << 63, Value: []byte("x")}
 	for _, r := range []*Register{a, b} {
-		if _, err := r.merge(wire.Marshal([]record{forged})); err != nil {
+		if err := r.Restore(wire.Marshal([]record{forged})); err != nil {
 			t.Fatal("it is not taken")
 		}
 	}
@@ -283,8 +296,8 @@ func TestTheHighestVersionIsNoEnd(t *testing.T) {
 		}
 		put(t, b, "forged", fmt.Sprint("c", i))
 		for range 2 {
-			a.merge(wire.Marshal(records(b)))
-			b.merge(wire.Marshal(records(a)))
+			a.Restore(wire.Marshal(records(b)))
+			b.Restore(wire.Marshal(records(a)))
 		}
 		if content(a) != content(b) || a.digest() != b.digest() {
 			t.Fatalf("%s and %s", content(a), content(b))

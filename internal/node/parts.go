@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 )
 
@@ -28,6 +29,8 @@ type Parts struct {
 	State   *statefile.Dir   // nil: nothing is kept on disk
 	Topics  *askall.Topics
 	Catalog
+
+	Overrides published.Overrides // those of SetOverride
 
 	Leaving atomic.Bool           // set when the node begins to close
 	cause   atomic.Pointer[error] // the result of Err

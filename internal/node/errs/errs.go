@@ -15,11 +15,12 @@ import (
 
 // The root package exports these classes. It has the other classes from hybrid and cluster.
 var (
-	ErrUnknownLimit = errors.New("jatah: unknown limit")
-	ErrChanged      = errors.New("jatah: the limit was changed meanwhile")
-	ErrDeadline     = errors.New("jatah: the context ends before the request can pass")
-	ErrImpossible   = errors.New("jatah: the request can never pass")
-	ErrAboveShare   = fmt.Errorf("%w: in mode split, the cost must fit this node's share of the burst",
+	ErrUnknownLimit    = errors.New("jatah: unknown limit")
+	ErrUnknownOverride = errors.New("jatah: unknown override")
+	ErrChanged         = errors.New("jatah: the limit was changed meanwhile")
+	ErrDeadline        = errors.New("jatah: the context ends before the request can pass")
+	ErrImpossible      = errors.New("jatah: the request can never pass")
+	ErrAboveShare      = fmt.Errorf("%w: in mode split, the cost must fit this node's share of the burst",
 		ErrImpossible)
 )
 
@@ -41,15 +42,15 @@ var (
 // These causes wrap jatah.ErrLimit.
 var (
 	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", hybrid.ErrSpec)
-	ErrFull    = fmt.Errorf("%w: no room to publish the limit", hybrid.ErrSpec)
+	ErrFull    = fmt.Errorf("%w: no room", hybrid.ErrSpec)
 	ErrParent  = hybrid.ErrParent
 )
 
 // ErrStateLocked means that another process uses this node's state file. It wraps jatah.ErrConfig.
 var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
 
-// ErrNotSaved means that the file of published limits could not be written.
-var ErrNotSaved = errtext.New("jatah", "published limits not written")
+// ErrNotSaved means that the file of published limits and overrides could not be written.
+var ErrNotSaved = errtext.New("jatah", "published limits and overrides not written")
 
 // ErrTooManyInline means that a definition in a request has found no room. It wraps jatah.ErrOverflow.
 var ErrTooManyInline = hybrid.ErrTooManyInline

@@ -1,4 +1,5 @@
-// Package published encodes published limits for the network and the disk.
+// Package published encodes published limits and overrides for the network and the disk. It also keeps the decoded
+// overrides.
 package published
 
 import (
@@ -10,7 +11,8 @@ import (
 )
 
 // version numbers the format: the msgpack array [version, limit]. The limit is a map of its non-zero fields by name. A
-// limit with an unknown field is unreadable, because its meaning may depend on that field.
+// limit with an unknown field is unreadable, because its meaning may depend on that field. An override has the same
+// format.
 const version = 1
 
 // ErrUnreadable means that a limit is damaged, or comes from another version.
@@ -18,18 +20,28 @@ var ErrUnreadable = errors.New("jatah: this version cannot read a published limi
 	"Use the version that published it, or publish it again")
 
 // Encode returns the bytes of a limit.
-func Encode(l hybrid.Spec) ([]byte, error) {
+func Encode(l hybrid.Spec) ([]byte, error) { return encode(&l) }
+
+// Decode reads the result of Encode. The error wraps ErrUnreadable.
+func Decode(value []byte) (hybrid.Spec, error) {
+	var l hybrid.Spec
+	if err := decode(value, &l); err != nil {
+		return hybrid.Spec{}, fmt.Errorf("%w: %w", ErrUnreadable, err)
+	}
+	return l, nil
+}
+
+func encode(v any) ([]byte, error) {
 	var w wire.Writer
 	w.Array(2)
 	w.Int(version)
-	if err := w.Named(&l); err != nil {
+	if err := w.Named(v); err != nil {
 		return nil, err
 	}
 	return w.Bytes(), nil
 }
 
-// Decode reads the result of Encode. The error wraps ErrUnreadable.
-func Decode(value []byte) (hybrid.Spec, error) {
+func decode(value []byte, v any) error {
 	var r wire.Reader
 	r.Reset(value)
 	if r.Array() != 2 {
@@ -38,10 +50,6 @@ func Decode(value []byte) (hybrid.Spec, error) {
 	if format := r.Int(); format != version {
 		r.Fail(fmt.Errorf("its format is %d, this version reads %d", format, version))
 	}
-	var l hybrid.Spec
-	r.Named(&l)
-	if err := r.Err(); err != nil {
-		return hybrid.Spec{}, fmt.Errorf("%w: %w", ErrUnreadable, err)
-	}
-	return l, nil
+	r.Named(v)
+	return r.Err()
 }

@@ -1,20 +1,32 @@
 package statefile
 
 import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
 	"io"
+	"os"
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// The published limits have a file of their own, which is written whenever they change.
+// The register has the published limits and the overrides. It has a file of its own, which is written at each change.
+//
+// The file begins with a snapshot. Changes are appended as frames: a length, a CRC-32, and that many bytes. When the
+// frames would outgrow the snapshot, a new snapshot replaces the file. So the bytes written grow in proportion to the
+// changes. A crash may tear the last frame, whose change nobody was told of. The first write after a start is a
+// snapshot, so no frame ever follows a torn one.
 
 const (
 	limitsFormat  = "jatah limits"
-	limitsVersion = 2
+	limitsVersion = 3 // 2 had no frames, and is still read
+	frameHeader   = 8
+	smallSnapshot = 16 << 10 // bytes; a smaller file is cheap to replace, and gets no frames
 )
 
 func (d *Dir) limitsPath() string { return strings.TrimSuffix(d.path, ".state") + ".limits" }
@@ -27,53 +39,129 @@ func (d *Dir) limitsHeader() stateHeader {
 
 // loadLimits reads a file into the register.
 func (d *Dir) loadLimits(path string, want stateHeader) error {
-	return d.read(path, want, "the node gets the published limits from other members", d.cfg.Register.Restore)
+	if peekHeader(path).Version == limitsVersion-1 {
+		want.Version--
+	}
+	const consequence = "the node gets the published limits and the overrides from other members"
+	return d.read(path, want, consequence, func(snapshot, frames []byte) error {
+		if err := d.cfg.Register.Restore(snapshot); err != nil {
+			return err
+		}
+		for len(frames) > 0 {
+			change, rest, ok := cutFrame(frames)
+			if !ok {
+				d.cfg.Logger.Warn("the end of the file is incomplete or damaged, and is ignored; this is normal after "+
+					"a crash", "file", path, "bytes", len(frames))
+				break
+			}
+			if err := d.cfg.Register.Restore(change); err != nil {
+				return err
+			}
+			frames = rest
+		}
+		return nil
+	})
 }
 
-// ChangeLimit saves the register with a new value for a name, and then calls apply to make that change.
-// A nil value removes the name. If it cannot save, it does not call apply, and the error wraps errs.ErrNotSaved.
-func (d *Dir) ChangeLimit(name string, value []byte, apply func() error) error {
-	d.limits.Lock() // held until apply returns, or another write would drop the change from the file
+// cutFrame returns the content of the first frame, and the bytes after it.
+func cutFrame(b []byte) (content, rest []byte, ok bool) {
+	if len(b) < frameHeader {
+		return nil, nil, false
+	}
+	size, sum := binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])
+	b = b[frameHeader:]
+	if size == 0 || uint64(size) > uint64(len(b)) { // a crash may leave zeros
+		return nil, nil, false
+	}
+	return b[:size], b[size:], crc32.ChecksumIEEE(b[:size]) == sum
+}
+
+// appendFrame adds a frame to a file, and waits for the disk. After an error it tries to take the frame back.
+func appendFrame(path string, content []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close() // Sync reports the errors
+	end, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
+	frame := binary.BigEndian.AppendUint32(nil, uint32(len(content)))
+	frame = binary.BigEndian.AppendUint32(frame, crc32.ChecksumIEEE(content))
+	_, err = f.Write(append(frame, content...))
+	if err == nil {
+		err = f.Sync()
+	}
+	if err != nil {
+		return errors.Join(err, f.Truncate(end))
+	}
+	return nil
+}
+
+// Commit saves a change, and then commits it to the register. If it cannot save, the register stays as it is, and the
+// error wraps errs.ErrNotSaved.
+func (d *Dir) Commit(change cluster.Change) error {
+	d.limits.Lock() // held until the register has the change, or a snapshot would drop it from the file
 	defer d.limits.Unlock()
 	if d.limits.closed {
 		return hybrid.ErrClosed
 	}
-	data, err := d.cfg.Register.Preview(name, value)
-	if err != nil {
+	if err := d.saveLimits(change.Encode(), change); err != nil {
 		return err
 	}
-	if err := d.replaceLimits(data); err != nil {
-		return err
-	}
-	err = apply()
-	d.limits.dirty = err != nil
-	return err
+	d.cfg.Register.Commit(change)
+	return nil
 }
 
-// writeLimits saves the register as it is.
+// writeLimits saves what other nodes and their files have changed in the register.
 func (d *Dir) writeLimits() error {
 	d.limits.Lock()
 	defer d.limits.Unlock()
-	return d.replaceLimits(d.cfg.Register.Encode())
+	return d.saveLimits(d.cfg.Register.Unsaved())
 }
 
-// replaceLimits writes the file. A failure is counted and logged, and makes the file dirty. The caller holds d.limits.
-func (d *Dir) replaceLimits(data []byte) error {
+// saveLimits appends a frame, or else writes a snapshot with the pending changes. The caller holds d.limits.
+func (d *Dir) saveLimits(frame []byte, pending ...cluster.Change) error {
+	size := frameHeader + len(frame)
+	if size > d.limits.room {
+		return d.replaceLimits(pending)
+	}
+	if len(frame) == 0 {
+		return nil
+	}
+	if err := appendFrame(d.limitsPath(), frame); err != nil {
+		return d.replaceLimits(pending)
+	}
+	d.limits.room -= size
+	return nil
+}
+
+// replaceLimits writes a snapshot. A failure is counted and logged, and makes the file dirty. The caller holds
+// d.limits.
+func (d *Dir) replaceLimits(pending []cluster.Change) error {
+	d.cfg.Register.Unsaved() // the snapshot has these changes
+	data := d.cfg.Register.Encode(pending...)
+	header := d.limitsHeader()
+	header.Size = len(data)
 	now := time.Now()
-	err := writeWithChecksum(d.limitsPath(), d.limitsHeader(), now, func(w io.Writer) error {
+	err := writeWithChecksum(d.limitsPath(), header, now, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
 	})
+	d.limits.dirty = err != nil
+	d.limits.room = 0
 	if err == nil {
-		d.limits.dirty = false
+		if len(data) >= smallSnapshot {
+			d.limits.room = len(data)
+		}
 		return nil
 	}
-	d.limits.dirty = true
 	d.failures.Add(1)
 	if d.limits.warnedAt.IsZero() || now.Sub(d.limits.warnedAt) >= stateWarnEvery {
 		d.limits.warnedAt = now
-		d.cfg.Logger.Error("published limits not written; a stop of the whole cluster would forget what changed",
-			"file", d.limitsPath(), "err", err)
+		d.cfg.Logger.Error("published limits and overrides not written; a stop of the whole cluster would forget "+
+			"what changed", "file", d.limitsPath(), "err", err)
 	}
 	return errtext.Errorf("%w: %w", errs.ErrNotSaved, err)
 }

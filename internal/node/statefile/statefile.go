@@ -1,8 +1,8 @@
-// Package statefile keeps the keys and the published limits of a node on disk, so that they survive a stop of the
-// whole cluster.
+// Package statefile keeps the keys, the published limits and the overrides of a node on disk, so that they survive a
+// stop of the whole cluster.
 //
-// A file has three parts: a line of JSON that names the node, the payload, and the SHA-256 of both. A file is always
-// replaced as a whole, so a crash during a write leaves the previous file.
+// A file has three parts: a line of JSON that names the node, the payload, and the SHA-256 of both. A file is
+// replaced as a whole, so a crash during a write leaves the previous file. Only limits.go also appends to its file.
 //
 // Nodes may share a directory. Each locks its own files. orphans.go takes over the files that nobody has locked.
 package statefile
@@ -38,14 +38,14 @@ type Config struct {
 	Interval      time.Duration // between two writes; 0: 5 s
 	SyncInterval  time.Duration // of the engine
 	Engine        *hybrid.Engine
-	Register      *cluster.Register // the published limits
+	Register      *cluster.Register // the published limits and the overrides
 	Changes       <-chan struct{}   // signals that Register has changed
-	Restored      func()            // is told that an orphan has changed Register, after Open
+	Restored      func()            // is told that a file has changed Register
 	Alone         bool              // the node has no cluster
 	Logger        *slog.Logger
 }
 
-// Dir has the locked files of one node. ChangeLimit and Counts are safe for concurrent use.
+// Dir has the locked files of one node. Commit and Counts are safe for concurrent use.
 type Dir struct {
 	cfg  Config
 	path string
@@ -67,7 +67,8 @@ type Dir struct {
 	limits struct {
 		sync.Mutex           // guards these fields and the file of published limits
 		warnedAt   time.Time // when a failure was last logged
-		dirty      bool      // the file may differ from the register, because a write or a change has failed
+		dirty      bool      // the file may differ from the register, because a write has failed
+		room       int       // bytes that may be appended before the next snapshot
 		closed     bool
 	}
 }
@@ -88,7 +89,8 @@ type stateHeader struct {
 	Node    string `json:"node"`
 	Cluster string `json:"cluster"`
 	Alone   bool   `json:"alone,omitempty"`
-	Written string `json:"written"` // only for people; the snapshot has its own time
+	Written string `json:"written"`        // only for people; the snapshot has its own time
+	Size    int    `json:"size,omitempty"` // bytes of the payload, if frames may follow the checksum
 }
 
 var errForeign = errors.New("not a state file of this node")
@@ -136,21 +138,22 @@ func (d *Dir) Counts() (writes, failures uint64) { return d.writes.Load(), d.fai
 func (d *Dir) load() error {
 	_, err := os.Stat(d.path)
 	d.hasNewName = errors.Is(err, fs.ErrNotExist)
-	if err := d.loadKeys(d.path, d.header()); err != nil {
+	if err := d.loadLimits(d.limitsPath(), d.limitsHeader()); err != nil {
 		return err
 	}
-	return d.loadLimits(d.limitsPath(), d.limitsHeader())
+	d.cfg.Restored() // a key must find the amounts of its override
+	return d.loadKeys(d.path, d.header())
 }
 
 func (d *Dir) loadKeys(path string, want stateHeader) error {
-	return d.read(path, want, "keys start without their saved usage", func(payload []byte) error {
+	return d.read(path, want, "keys start without their saved usage", func(payload, _ []byte) error {
 		return d.cfg.Engine.Restore(time.Now(), payload)
 	})
 }
 
 // read passes the payload of a file to use, if the file exists. It renames a file that cannot be used. consequence
 // tells the log what follows from that.
-func (d *Dir) read(path string, want stateHeader, consequence string, use func(payload []byte) error) error {
+func (d *Dir) read(path string, want stateHeader, consequence string, use func(payload, frames []byte) error) error {
 	data, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -158,9 +161,10 @@ func (d *Dir) read(path string, want stateHeader, consequence string, use func(p
 	case err != nil:
 		return fmt.Errorf("%w: StateDir (state_dir): %w; make the file readable or remove it", cluster.ErrConfig, err)
 	}
-	payload, err := readState(data, want)
+	checked, frames := cutFrames(data)
+	payload, err := readState(checked, want)
 	if err == nil {
-		err = use(payload)
+		err = use(payload, frames)
 	}
 	if err == nil {
 		d.cfg.Logger.Info("state read", "file", path, "bytes", len(data))
@@ -179,6 +183,17 @@ func (d *Dir) read(path string, want stateHeader, consequence string, use func(p
 func (d *Dir) header() stateHeader {
 	return stateHeader{Format: stateFormat, Version: stateVersion, Node: d.cfg.Node,
 		Cluster: cmp.Or(d.cfg.Cluster, "jatah"), Alone: d.cfg.Alone}
+}
+
+// cutFrames splits a file after its checksum.
+func cutFrames(data []byte) (checked, frames []byte) {
+	line, rest, _ := bytes.Cut(data, []byte("\n"))
+	var h stateHeader
+	if json.Unmarshal(line, &h) != nil || h.Size <= 0 || h.Size > len(rest)-sha256.Size {
+		return data, nil
+	}
+	end := len(line) + 1 + h.Size + sha256.Size
+	return data[:end], data[end:]
 }
 
 // readState checks a file, and returns the snapshot in it.

@@ -1,0 +1,122 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// record is the last write of a name, in memory, in messages and on disk. It never changes once it is stored.
+type record struct {
+	Name            string
+	Version, Origin uint64
+	Gone            bool // a tombstone
+	Value           []byte
+	Expires         int64 // Unix seconds; 0: never
+	Hides           bool  // it has replaced a record that would outlast it, so it must leave a tombstone
+
+	shard int // shardOf(Name)
+}
+
+func (w *record) live() bool { return w != nil && !w.Gone }
+
+func (w *record) valid() bool {
+	return w.Name != "" && len(w.Name) <= maxName && w.Version > 0 && len(w.Value) <= MaxValue
+}
+
+func (w *record) compare(o *record) int {
+	return cmp.Or(cmp.Compare(w.Version, o.Version), cmp.Compare(w.Origin, o.Origin), cmp.Compare(w.Name, o.Name))
+}
+
+func (w *record) hash() uint64 { return mix(mix(mix(w.Version)^w.Origin) ^ hashName(w.Name)) }
+
+func hashName(name string) uint64 { return mix(uint64(crc32.ChecksumIEEE([]byte(name)))) }
+func shardOf(name string) int     { return int(hashName(name) % shards) }
+
+func (w *record) expired(now time.Time) bool { return w.Expires != 0 && w.Expires <= now.Unix() }
+
+// replace notes whether the older record could come back after w has expired. was may be nil.
+func (w *record) replace(was *record) {
+	if was == nil || w.Expires == 0 {
+		return
+	}
+	outlasts := was.Expires == 0 || was.Expires > w.Expires
+	w.Hides = w.Hides || was.Hides || outlasts
+}
+
+// remains returns what is left of an expired record: a tombstone of the same version, or nil.
+func (w *record) remains() *record {
+	if !w.Hides {
+		return nil
+	}
+	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Gone: true, shard: w.shard}
+}
+
+// recordOverhead is the most bytes that an encoded record has beside its name and value.
+const recordOverhead = 40
+
+// firstPage returns the first records that fit into pageSize bytes. One record always fits.
+func firstPage(list []*record) []*record {
+	size := 0
+	for i, w := range list {
+		size += len(w.Name) + len(w.Value) + recordOverhead
+		if size > pageSize {
+			return list[:i]
+		}
+	}
+	return list
+}
+
+// encodeRecords is a faster wire.Marshal.
+func encodeRecords(list []*record) []byte {
+	var out wire.Writer
+	out.Array(len(list))
+	for _, w := range list {
+		out.Array(7) // the fields of a record
+		out.String(w.Name)
+		out.Uint(w.Version)
+		out.Uint(w.Origin)
+		out.Bool(w.Gone)
+		out.Blob(w.Value)
+		out.Int(w.Expires)
+		out.Bool(w.Hides)
+	}
+	return out.Bytes()
+}
+
+// decodeRecords reads and checks the result of encodeRecords.
+func decodeRecords(b []byte) ([]record, error) {
+	var list []record
+	err := wire.Unmarshal(b, &list)
+	if err != nil {
+		list, err = decodeOldRecords(b)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(list, func(w record) bool { return !w.valid() }); i >= 0 {
+		return nil, fmt.Errorf("%w: record %d of the register", wire.ErrMalformed, i)
+	}
+	return list, nil
+}
+
+// decodeOldRecords reads the records of the previous format of state files. They never expire.
+func decodeOldRecords(b []byte) (list []record, err error) {
+	var old []struct {
+		Name            string
+		Version, Origin uint64
+		Gone            bool
+		Value           []byte
+	}
+	if err := wire.Unmarshal(b, &old); err != nil {
+		return nil, err
+	}
+	for _, w := range old {
+		list = append(list, record{Name: w.Name, Version: w.Version, Origin: w.Origin, Gone: w.Gone, Value: w.Value})
+	}
+	return list, nil
+}

@@ -1,0 +1,221 @@
+package jatah
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/published"
+)
+
+// SetOverride gives keys of a limit another plan or other amounts, or blocks them, on all nodes. The limit may come
+// from the program, from a file or from [Node.Publish]. The keys keep their use.
+//
+// An override replaces the one with the same Key or Prefix, and leaves all others alone. It wins over Limit.Overrides.
+// It lasts until its Until or [Node.RemoveOverride], also through changes of the limit. With Config.StateDir, it
+// survives a stop of the whole cluster. [inspect.Node.Overrides] lists the overrides.
+//
+// SetOverride waits for the other members like [Node.Publish]. If two nodes set the same key at the same time, the
+// same override wins everywhere. Give many overrides in one call: that takes one write to the disk.
+//
+// After an error, nothing has changed. The error is ErrUnknownLimit, ErrInvalid, ErrClosed, or that of writing to
+// Config.StateDir. ErrLimit means that there is no room: a cluster holds 100 000 overrides, and they may take a quarter
+// of Config.MaxMemory.
+func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...Override) error {
+	names, err := n.setOverrides(limit, overrides, n.parts.Actor(ctx))
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	change := inspect.Change{Action: inspect.OverrideSet, Limit: limit, Text: fmt.Sprint(len(names), " overrides")}
+	if len(overrides) == 1 {
+		change = overrideChange(inspect.OverrideSet, limit, overrides[0])
+	}
+	n.inspect.NoteChange(ctx, change)
+	n.announce(ctx, limit, names)
+	return nil
+}
+
+// setOverrides makes the change on this node, and returns the changed names of the register.
+func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]string, error) {
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	if n.parts.Leaving.Load() {
+		return nil, ErrClosed
+	}
+	limiter, ok := n.limiters.Load(limit)
+	if !ok {
+		return nil, fmt.Errorf("%w: %q", ErrUnknownLimit, limit)
+	}
+	if len(overrides) == 0 {
+		return nil, nil
+	}
+	now := time.Now()
+	byName := make(map[string]*published.Override, len(overrides)) // the last one of a key wins
+	for _, o := range overrides {
+		if err := limiter.limit.Current().CheckOverride(o, now); err != nil {
+			return nil, err
+		}
+		byName[published.OverrideName(limit, o)] = &published.Override{Limit: limit, Override: o, By: by, At: now}
+	}
+	if err := n.checkOverrideMemory(byName); err != nil {
+		return nil, err
+	}
+	writes := make([]cluster.Write, 0, len(byName))
+	for name, o := range byName {
+		value, err := published.EncodeOverride(o)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		writes = append(writes, cluster.Write{Name: name, Value: value, Until: o.Until})
+	}
+	return namesOf(writes), n.changeRegister(writes...)
+}
+
+// checkOverrideMemory checks that the overrides stay within their share of Config.MaxMemory, or do not grow.
+func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error {
+	var growth int64
+	for name, o := range byName {
+		growth += o.Memory()
+		if old := n.parts.Overrides.Get(name); old != nil {
+			growth -= old.Memory()
+		}
+	}
+	if n.cfg.MaxMemory == 0 || growth <= 0 {
+		return nil
+	}
+	needed, share := n.parts.Overrides.Memory()+growth, n.parts.Engine.Budget().ForOverrides()
+	if needed > share {
+		return errs.Explain(errs.ErrFull, "the overrides would take %d KiB, and may take a quarter of max_memory, "+
+			"which is %d KiB; remove some, or raise max_memory", needed>>10, share>>10)
+	}
+	return nil
+}
+
+// RemoveOverride removes the override for exactly o.Key or o.Prefix on all nodes. It ignores the other fields of o.
+// The limit need not exist. It waits like [Node.Publish]. The cluster remembers the last 100 000 removals, so a
+// returning node does not bring the override back.
+//
+// After an error, nothing has changed. The error is ErrUnknownOverride, ErrClosed, or that of writing to
+// Config.StateDir.
+func (n *Node) RemoveOverride(ctx context.Context, limit string, o Override) error {
+	name := published.OverrideName(limit, o)
+	removed, err := n.removeOverride(name)
+	if err != nil {
+		return err
+	}
+	if removed == nil {
+		return fmt.Errorf("%w: the limit %q has none for %s", ErrUnknownOverride, limit, keysText(o))
+	}
+	n.inspect.NoteChange(ctx, overrideChange(inspect.OverrideRemoved, limit, removed.Override))
+	n.announce(ctx, limit, []string{name})
+	return nil
+}
+
+// removeOverride makes the change on this node. It returns nil if there is no such override.
+func (n *Node) removeOverride(name string) (*published.Override, error) {
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	if n.parts.Leaving.Load() {
+		return nil, ErrClosed
+	}
+	o := n.parts.Overrides.Get(name)
+	if o == nil || o.Ended(time.Now()) {
+		return nil, nil
+	}
+	return o, n.changeRegister(cluster.Write{Name: name, Remove: true})
+}
+
+// syncOverrides puts changed overrides of the register into use. The caller holds n.defining.
+func (n *Node) syncOverrides(names []string) {
+	set, removed := map[string][]Override{}, map[string][]Override{} // by limit
+	var unreadable error
+	for _, name := range names {
+		value, ok := n.catalog.register.Get(name)
+		if !ok {
+			if old := n.parts.Overrides.Remove(name); old != nil {
+				removed[old.Limit] = append(removed[old.Limit], old.Override)
+			}
+			continue
+		}
+		o, err := published.DecodeOverride(name, value)
+		if err != nil {
+			unreadable = err // the old override stays in use
+			continue
+		}
+		n.parts.Overrides.Put(name, o)
+		set[o.Limit] = append(set[o.Limit], o.Override)
+	}
+	if unreadable != nil {
+		n.cfg.Logger.Warn("this version cannot read an override, and passes it on unchanged", "err", unreadable)
+	}
+	limits := slices.AppendSeq(slices.Collect(maps.Keys(set)), maps.Keys(removed))
+	slices.Sort(limits)
+	for _, limit := range slices.Compact(limits) {
+		if limiter, ok := n.limiters.Load(limit); ok {
+			limiter.limit.SetOverrides(set[limit], removed[limit])
+		}
+	}
+}
+
+// overridesOf returns the overrides that a new limit begins with.
+func (n *Node) overridesOf(limit string) (list []Override) {
+	for _, o := range n.parts.Overrides.Of(limit) {
+		list = append(list, o.Override)
+	}
+	return list
+}
+
+// expireOverrides frees the memory of ended overrides, until the node ends. Decisions do not wait for it.
+func (n *Node) expireOverrides() {
+	for {
+		next := time.Now().Truncate(cluster.ExpireEvery).Add(cluster.ExpireEvery)
+		select {
+		case <-n.done:
+			return
+		case <-time.After(time.Until(next)):
+		}
+		n.defining.Lock()
+		n.syncOverrides(n.catalog.register.Expire())
+		n.defining.Unlock()
+	}
+}
+
+// overrideChange describes an override for the log and the events.
+func overrideChange(action, limit string, o Override) inspect.Change {
+	var what []string
+	add := func(isSet bool, format string, value any) {
+		if isSet {
+			what = append(what, fmt.Sprintf(format, value))
+		}
+	}
+	add(o.Prefix != "", "%s", keysText(o))
+	add(o.Block, "%s", "block")
+	add(o.Plan != "", "plan %s", o.Plan)
+	add(o.Rate != Rate{}, "%s", o.Rate)
+	for _, rate := range o.Rates {
+		what = append(what, rate.String())
+	}
+	add(o.Burst != 0, "burst %d", o.Burst)
+	add(o.Max != 0, "max %d", o.Max)
+	add(!o.Until.IsZero(), "until %s", o.Until.UTC().Format(time.RFC3339))
+	add(o.Note != "", "note %q", o.Note)
+	return inspect.Change{Action: action, Limit: limit, Key: o.Key, Text: strings.Join(what, ", ")}
+}
+
+// keysText names the keys of an override.
+func keysText(o Override) string {
+	if parts, ok := keys.SplitPrefix(o.Prefix); ok {
+		return fmt.Sprintf("the first parts %.80q", parts)
+	}
+	if o.Prefix != "" {
+		return fmt.Sprintf("the prefix %.80q", o.Prefix)
+	}
+	return fmt.Sprintf("the key %.80q", keys.Split(o.Key))
+}
