@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
@@ -117,7 +118,10 @@ func (s *Spec) checkEffect(o *Override) error {
 func (s *Spec) amountsField(o *Override) string {
 	withoutBurst := o.amounts()
 	withoutBurst.Burst = 0
+	hasTokens := o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0
 	switch {
+	case !hasTokens, o.Max != 0 && !s.permits():
+		return "max"
 	case s.with(withoutBurst).validateOwn() == nil:
 		return "burst"
 	case o.Rates != nil:

@@ -92,9 +92,7 @@ func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decide
 		return k, decides
 	}
 	k = ScannedKey{Name: name, Used: d.Used, Burst: d.Burst, ResetAfter: d.ResetAfter, Share: o == e.split}
-	if !IsOverridePlan(d.Plan) {
-		k.Plan = d.Plan
-	}
+	k.Plan = NamedPlan(d.Plan)
 	l := cmp.Or(e.find(name.Limit, d.Plan, name.Key), e.find(name.Limit, "", name.Key))
 	if l == nil {
 		return k, decides
