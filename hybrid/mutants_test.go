@@ -86,7 +86,7 @@ var mutants = []mutant{
 	{"a silent node is not waited for", "internal/near/holders.go",
 		"wait || now < h.recalledAt+l.cfg.RecallWait", "true", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt"},
 	{"the owner compares definitions", "sync.go",
-		" && own.Text == theirs.Text", "", "TestAnOwnerAcceptsOnlyItsOwnDefinition"},
+		" && def.Text == theirs.Text", "", "TestAnOwnerAcceptsOnlyItsOwnDefinition"},
 	{"a change of the limit restarts the list", "limit.go",
 		"if e.changesStanding(&s) {", "if false {", "TestAChangeOfTheLimitEndsStandingCredit"},
 	{"a new owner assumes credit", "internal/near/holders.go",
@@ -110,6 +110,14 @@ var mutants = []mutant{
 		" && now < a.windowEnd.Load()", "", "TestALateReportCountsInItsOwnWindow"},
 	{"uses of unknown age wait", "sync.go",
 		"e.countUses(now, in, true,", "e.countUses(now, in, false,", "TestUsesThatHungInACutKeepTheirTime"},
+
+	// Overrides.
+	{"the owner recalls a key whose raise has ended", "override_set.go",
+		"e.near.RecallAll(e.Now())", "", "TestAKeyIsNearWhenItsRaiseEnds"},
+	{"a prefix restarts the list", "override_set.go",
+		"e.near.Restart()", "", "TestAKeyIsNearWhenItsRaiseEnds"},
+	{"a block comes before credit", "take.go",
+		" && blockedFor == 0", "", "TestABlockComesBeforeCreditAndFallback"},
 }
 
 // TestMutants builds each mutant with an overlay, so the source stays as it is.

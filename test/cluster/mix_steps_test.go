@@ -12,6 +12,9 @@ import (
 
 // run plays a random schedule. Each seed has its own weights, so some seeds do much of what others never do.
 func (m *mix) run() {
+	if m.atRunTime {
+		m.setOverrides()
+	}
 	steps := []func(at int){m.take, m.take, m.sleep}
 	for _, step := range []func(int){m.sleep, m.take, m.takeAll, m.wait, m.reserve, m.settle, m.refund, m.charge,
 		m.reset, m.look, m.crowd, m.load} {

@@ -54,6 +54,7 @@ type features struct {
 	zone         string // of the calendar windows
 	severalRates bool
 	overflow     string // "": deny
+	atRunTime    bool   // the overrides are set at run time, and not in the definitions
 }
 
 // aheadOfUTC has the zones of the calendar windows.
@@ -61,8 +62,10 @@ var aheadOfUTC = map[string]time.Duration{"": 0, "Asia/Kolkata": 5*time.Hour + 3
 
 func drawFeatures(seed uint64) features {
 	rng := rand.New(rand.NewPCG(seed, 2))
-	return features{windows: oneOf(rng, false, true), zone: oneOf(rng, "", "Asia/Kolkata"),
+	f := features{windows: oneOf(rng, false, true), zone: oneOf(rng, "", "Asia/Kolkata"),
 		severalRates: oneOf(rng, false, true), overflow: oneOf(rng, "", "", "", "", "allow", "shared")}
+	f.atRunTime = oneOf(rng, false, true) && f.overflow != "shared" // the twin cannot name a hidden plan's shared keys
+	return f
 }
 
 // mix is the nodes and limits of one seed, and their twin.
@@ -97,7 +100,7 @@ func newMix(b *bubble, f features) *mix {
 	for range 1 + m.rng.IntN(4) {
 		m.limits = append(m.limits, m.drawLimit())
 	}
-	m.tune = func(c *jatah.Config) { c.MaxKeys, c.Overflow, c.Limits = m.maxKeys, m.overflow, m.limits }
+	m.tune = func(c *jatah.Config) { c.MaxKeys, c.Overflow, c.Limits = m.maxKeys, m.overflow, m.definitions() }
 	if size == 1 {
 		m.startAlone()
 		return m
@@ -111,6 +114,27 @@ func newMix(b *bubble, f features) *mix {
 	}
 	m.ring, _ = ring.New(m.nodes[0].Engine().Ring(), names)
 	return m
+}
+
+// definitions returns the limits as the nodes define them.
+func (m *mix) definitions() (limits []jatah.Limit) {
+	for _, l := range m.limits {
+		if m.atRunTime {
+			l.Overrides = nil
+		}
+		limits = append(limits, l)
+	}
+	return limits
+}
+
+// setOverrides gives each node the overrides that its definitions lack.
+func (m *mix) setOverrides() {
+	for _, node := range m.nodes {
+		for _, l := range m.limits {
+			limit, _ := node.Engine().Lookup(l.Name)
+			limit.SetOverrides(l.Overrides, nil)
+		}
+	}
 }
 
 func (m *mix) startAlone() {

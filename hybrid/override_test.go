@@ -1,0 +1,307 @@
+package hybrid
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// override sets overrides on all nodes at once.
+func (u user) override(set ...Override) { u.setOverrides(set, nil) }
+
+func (u user) removeOverride(o Override) { u.setOverrides(nil, []Override{o}) }
+
+func (u user) setOverrides(set, remove []Override) {
+	for _, n := range u.w.alive() {
+		l, _ := n.e.Lookup(u.l.Current().Name)
+		l.SetOverrides(set, remove)
+		n.settle()
+	}
+}
+
+// in returns the time in d by the user's clock.
+func (u user) in(d int64) time.Time { return time.Unix(0, u.e.Now()+d) }
+
+func (u user) isBlocked(cost int64, wait time.Duration) {
+	u.w.t.Helper()
+	before := u.w.now
+	d := u.refused(cost)
+	u.check(d.Blocked && d.RetryAfter == wait && d.Remaining == 0 && u.w.now == before, "want a block: %#v", d)
+}
+
+// passing takes single tokens at the users in turn, until all are refused. It returns how many have passed.
+func passing(users ...user) (tokens int) {
+	for more := true; more && tokens < 10_000; {
+		more = false
+		for _, u := range users {
+			if u.try(1).OK {
+				tokens++
+				more = true
+			}
+		}
+	}
+	return tokens
+}
+
+func TestAKeyKeepsItsUseThroughOverrides(t *testing.T) {
+	for _, algorithm := range plainAlgorithms {
+		amounts := func(n int64) Override { return Override{Key: "k", Rate: yearly(algorithm, n).Rate} }
+		t.Run(algorithm, func(t *testing.T) {
+			everywhere(t, yearly(algorithm, 100), func(t *testing.T, u user) {
+				own := passing(u)
+				u.override(amounts(500))
+				raised := passing(u)
+				u.override(amounts(530))
+				changed := passing(u)
+				u.removeOverride(Override{Key: "k"})
+				expect(t, "passed", []int{own, raised, changed, passing(u), passing(u.on("k2"))}, 100, 400, 30, 0, 100)
+			})
+		})
+	}
+}
+
+func TestARaiseEndsRefusalsAndCreditAtEveryNode(t *testing.T) {
+	for _, o := range []Override{{Key: "user"}, {Prefix: "us"}} {
+		w := leasedWorld(t, 3, perMinute(100))
+		var all []user
+		for _, n := range w.nodes {
+			all = append(all, n.user("user"))
+		}
+		own := passing(all...) + passing(all...) // the second round makes the nodes remember the refusal
+		o.Rate = bucket.Per(500, time.Minute)
+		all[0].override(o)
+		for _, u := range all {
+			u.passes(1)
+		}
+		expect(t, "passed", []int{own, 3 + passing(all...)}, 100, 400)
+	}
+}
+
+func TestARaiseHoldsBeforeTheOwnerHasHeardOfIt(t *testing.T) {
+	_, a, _ := leasedUsers(t, perMinute(100))
+	own := passing(a)
+	a.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(500, time.Minute)}}, nil)
+	expect(t, "passed", []int{own, passing(a)}, 100, 400)
+}
+
+func TestARaisedKeyRefillsAtItsNewRateAtOnce(t *testing.T) {
+	everywhere(t, limitOf(TokenBucket, 10, time.Hour), func(_ *testing.T, u user) {
+		u.passes(10)
+		u.override(Override{Key: "k", Rate: bucket.Per(2, time.Second), Burst: 20})
+		u.w.sleep(6 * sec)
+		u.has(20)
+	})
+}
+
+func TestKeysWithEqualOverridesShareStandingCredit(t *testing.T) {
+	_, a, _ := leasedUsers(t, perMinute(100))
+	others := a.neighbours(2)
+	rate := bucket.Per(400, time.Minute)
+	a.override(Override{Key: others[0].key, Rate: rate}, Override{Key: others[1].key, Rate: rate})
+	others[0].passes(1)
+	a.w.sleep(2 * tick)
+	expect(t, "standing credit", []int{others[1].spendStanding()}, 100)
+}
+
+func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
+	for _, o := range []Override{{Key: "k"}, {Prefix: "k"}} {
+		for _, byTime := range []bool{false, true} {
+			home, a, _ := leasedUsers(t, perMinute(100))
+			o.Rate, o.Until = bucket.Per(1000, time.Minute), home.in(5*tick)
+			home.override(o)
+			a.w.sleep(2 * tick)
+			a.w.lease()
+			home.passes(90)
+			start, _ := home.e.near.Start()
+			if byTime {
+				a.w.sleep(2*tick + 10*ms)
+			} else {
+				home.removeOverride(o)
+			}
+			a.w.sleep(2 * roundTrip)
+			home.check(!a.stands(), "%+v: the key has standing credit", o)
+			a.w.lease()
+			expect(t, "standing credit", []int{a.spendStanding(), a.neighbours(1)[0].spendStanding()}, 0, 25)
+			after, _ := home.e.near.Start()
+			home.check(o.Key == "" || after == start, "one key has restarted the list")
+		}
+	}
+}
+
+func TestAPeekShowsNoOverrideThatHasEnded(t *testing.T) {
+	s := yearly(FixedWindow, 100)
+	s.Plans = map[string]Plan{"pro": {Rate: yearly("", 500).Rate}, "mid": {Rate: yearly("", 200).Rate}}
+	for _, o := range []Override{{Plan: "pro"}, {Rate: s.Plans["pro"].Rate}} {
+		everywhere(t, s, func(_ *testing.T, u user) {
+			o.Key, o.Until = "k", u.in(sec)
+			u.override(o)
+			u.passes(40)
+			u.check(NamedPlan(u.has(460).Plan) == o.Plan, "the plan is not %q", o.Plan)
+			u.w.sleep(sec)
+			u.check(u.has(60).Plan == "", "the key has kept the plan")
+			u.as("mid").has(160)
+		})
+	}
+}
+
+func TestOverridesFollowTheDefinition(t *testing.T) {
+	s := yearly(TokenBucket, 100)
+	withPro := func(burst int64) Spec {
+		next := s
+		next.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: burst}}
+		return next
+	}
+	u := loneUser(t, withPro(500), Config{})
+	pro, burst := Override{Key: "k", Plan: "pro"}, Override{Key: "b", Rate: s.Rate, Burst: 7}
+	u.override(pro, burst)
+	capacities := func() []int { return []int{int(u.l.For("k").Capacity()), int(u.l.For("b").Capacity())} }
+	u.change(withPro(600))
+	expect(t, "another burst", capacities(), 600, 7)
+
+	u.change(yearly(FixedWindow, 100))
+	expect(t, "no plan and no burst", capacities(), 100, 100)
+	_, origin := u.l.OverrideFor("k")
+	u.check(origin == NoOverride && errors.Is(u.l.CheckEffect(pro), ErrUnknownPlan), "the plan is in effect")
+	u.check(u.l.CheckEffect(burst) != nil, "the burst fits a window")
+
+	u.change(withPro(300))
+	expect(t, "both again", capacities(), 300, 7)
+	u.setOverrides(nil, []Override{pro, burst})
+	u.check(!u.l.hasHiddenPlans() && u.l.overrides.Load() == nil, "something is left of the overrides")
+}
+
+func TestABlockChangesNothingButTheDecision(t *testing.T) {
+	everywhere(t, yearly(TokenBucket, 100), func(t *testing.T, u user) {
+		u.override(Override{Prefix: "k", Rate: yearly("", 200).Rate})
+		for range 50 { // the key gets a cell
+			u.passes(1)
+		}
+		u.override(Override{Key: "k", Block: true, Until: u.in(sec)})
+		for _, cost := range []int64{0, 1, 1000} {
+			u.isBlocked(cost, time.Second)
+		}
+		end := u.w.now + sec
+		u.charge(30)
+		u.refund(10)
+		u.has(130)
+		u.w.run(end - 1)
+		u.isBlocked(1, 1)
+		u.w.run(end)
+		u.passes(130)
+		u.e.CountAll()
+		_, refused := u.l.Top()
+		u.check(len(refused.Items) == 1, "top lacks the refusals: %+v", refused)
+		expect(t, "denied", []int{int(u.l.stats.denied[SourceLocal].Load())}, 4)
+	})
+}
+
+func TestABlockComesBeforeCreditAndFallback(t *testing.T) {
+	_, a, _ := leasedUsers(t, perMinute(100))
+	a.passesAtOnce(1)
+	a.override(Override{Key: "k", Block: true})
+	a.isBlocked(1, bucket.Never)
+
+	s := lending()
+	s.Fallback = FallbackAllow
+	home, a, _ := threeUsers(t, s)
+	a.borrow()
+	a.override(Override{Key: "k", Block: true})
+	a.isBlocked(1, bucket.Never)
+	home.alive = false
+	a.w.sleep(5 * tick)
+	a.isBlocked(1, bucket.Never)
+}
+
+func TestABlockStopsATakeAll(t *testing.T) {
+	u := loneUser(t, yearly(TokenBucket, 100), Config{})
+	s := yearly(TokenBucket, 10)
+	s.Parent = "api"
+	child, parent := u.under("child", s), u.on("api")
+	parent.override(Override{Key: "api", Block: true, Until: u.in(sec)})
+	child.isBlocked(1, time.Second)
+
+	all := u.e.TakeAll(u.ctx(), []Take{{Limit: u.l, Key: "k", Cost: 1}, {Limit: child.l, Key: "k", Cost: 1}})
+	u.check(!all.OK && !all.Decisions[0].Blocked && all.Decisions[1].Blocked, "%+v", all)
+	u.check(strings.Join(all.Violated, ",") == "api" && all.RetryAfter == time.Second, "%+v", all)
+	u.has(100)
+	child.has(10)
+	parent.has(100)
+}
+
+func TestABlockRefusesOnlyNewPermits(t *testing.T) {
+	for _, dryRun := range []bool{false, true} {
+		_, u, _ := threeUsers(t, Spec{Name: "api", Algorithm: Concurrency, Max: 5, DryRun: dryRun})
+		held, _ := u.l.Acquire(u.ctx(), "k", 0)
+		u.override(Override{Key: "k", Block: true, Until: u.in(sec)})
+		p, d := u.l.Acquire(u.ctx(), "k", 0)
+		u.check(d.Blocked && d.OK == dryRun && d.DryRun == dryRun && d.RetryAfter == time.Second, "%#v", d)
+		_, err := u.l.Renew(u.ctx(), "k", held.ID(), 0)
+		u.check(err == nil && u.l.Release(u.ctx(), "k", held.ID()) == nil, "a held permit is lost: %v", err)
+		u.check(!dryRun || u.l.Release(u.ctx(), "k", p.ID()) == nil, "the permit of a dry run is unknown")
+	}
+}
+
+func TestASleepingNodeDropsAnOverrideAtItsEnd(t *testing.T) {
+	runAlone(t, testSpec(10, 10), func(t *testing.T, _ *Engine, l *Limit) {
+		time.Sleep(time.Minute)
+		const life = 10*time.Minute + time.Millisecond
+		l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(1, time.Second), Until: time.Now().Add(life)}}, nil)
+		time.Sleep(life - 1)
+		before := l.For("k").Capacity()
+		time.Sleep(1)
+		expect(t, "burst", []int{int(before), int(l.For("k").Capacity())}, 1, 10)
+		time.Sleep(time.Second)
+		if l.hasHiddenPlans() || l.overrides.Load() != nil {
+			t.Error("the override is still in memory")
+		}
+	})
+}
+
+func TestCheckOverrideNamesTheBadField(t *testing.T) {
+	now, rate := time.Unix(1e9, 0), bucket.Per(5, time.Minute)
+	s := perMinute(100)
+	s.Plans = map[string]Plan{"pro": {Rate: rate}}
+	permits := Spec{Name: "jobs", Algorithm: Concurrency, Max: 2}
+	long := strings.Repeat("x", MaxKey+1)
+	for _, c := range []struct {
+		s     Spec
+		o     Override
+		field string
+	}{
+		{s, Override{Key: "k", Plan: "pro", Until: now.Add(1), Note: long[:MaxNote]}, ""},
+		{s, Override{Prefix: "\x00\x02a*", Rate: rate}, ""},
+		{permits, Override{Key: "k*", Max: 9}, ""},
+		{s, Override{Block: true}, "key"},
+		{s, Override{Key: long, Block: true}, "key"},
+		{s, Override{Key: "k", Prefix: "k", Block: true}, "prefix"},
+		{s, Override{Prefix: long, Block: true}, "prefix"},
+		{s, Override{Prefix: "a*", Block: true}, "prefix"},
+		{s, Override{Prefix: "\x00", Block: true}, "prefix"},
+		{s, Override{Prefix: "\x00\x03ab", Block: true}, "prefix"},
+		{s, Override{Prefix: "\x00\x81\x00a", Block: true}, "prefix"},
+		{s, Override{Key: "k", Block: true, Until: now}, "until"},
+		{s, Override{Key: "k", Block: true, Note: long[:MaxNote+1]}, "note"},
+		{s, Override{Key: "k", Block: true, Plan: "pro"}, "block"},
+		{s, Override{Key: "k", Plan: "pro", Rate: rate}, "plan"},
+		{s, Override{Key: "k", Plan: "gold"}, "plan"},
+		{s, Override{Key: "k"}, "rate"},
+		{s, Override{Key: "k", Burst: 3}, "rate"},
+		{s, Override{Key: "k", Rate: rate, Burst: 3}, "burst"},
+		{s, Override{Key: "k", Max: 3}, "max"},
+		{permits, Override{Key: "k", Rate: rate}, "rate"},
+		{permits, Override{Key: "k", Max: -1}, "max"},
+	} {
+		err := c.s.CheckOverride(c.o, now)
+		bad := &OverrideError{}
+		if err != nil && (!errors.As(err, &bad) || !errors.Is(err, ErrInvalid)) || bad.Field != c.field {
+			t.Errorf("%.99v: %v in field %q, want field %q", c.o, err, bad.Field, c.field)
+		}
+	}
+	s.Overrides = []Override{{Key: "k", Block: true}}
+	if err := s.Validate(); !errors.Is(err, ErrSpec) {
+		t.Errorf("a block in a definition: %v", err)
+	}
+}

@@ -1,0 +1,181 @@
+package hybrid
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// plainOverrides is the twin of the tree: a list that is searched from end to end.
+type plainOverrides []Override
+
+func (all plainOverrides) without(o Override) plainOverrides {
+	return slices.DeleteFunc(all, func(x Override) bool { return x.Key == o.Key && x.Prefix == o.Prefix })
+}
+
+func (all plainOverrides) find(key string, now time.Time, withBlocks bool) (best Override) {
+	for _, o := range all {
+		ended := !o.Until.IsZero() && !now.Before(o.Until)
+		switch {
+		case ended, o.Block && !withBlocks:
+		case o.Key == key:
+			return o
+		case strings.HasPrefix(key, o.Prefix) && len(o.Prefix) > len(best.Prefix):
+			best = o
+		}
+	}
+	return best
+}
+
+// blockedFor tries each second. No override lasts for more than longest.
+func (all plainOverrides) blockedFor(key string, now time.Time, longest time.Duration) time.Duration {
+	for wait := time.Duration(0); wait <= longest; wait += time.Second {
+		if !all.find(key, now.Add(wait), true).Block {
+			return wait
+		}
+	}
+	return bucket.Never
+}
+
+func drawKey(rng *rand.Rand) string {
+	key := make([]byte, 1+rng.IntN(4))
+	for i := range key {
+		key[i] = "ab\xff"[rng.IntN(3)]
+	}
+	return string(key)
+}
+
+func drawOverride(rng *rand.Rand, now time.Time) (o Override) {
+	if rng.IntN(2) == 0 {
+		o.Key = drawKey(rng)
+	} else {
+		o.Prefix = drawKey(rng)
+	}
+	if o.Block = rng.IntN(2) == 0; !o.Block {
+		o.Rate = bucket.Per(1+rng.Int64N(9), time.Hour)
+	}
+	if seconds := rng.IntN(10); seconds > 0 {
+		o.Until = now.Add(time.Duration(seconds) * time.Second)
+	}
+	return o
+}
+
+func TestOverridesAgreeWithAPlainList(t *testing.T) {
+	for seed := range uint64(20) {
+		rng := rand.New(rand.NewPCG(*firstSeed, seed))
+		s := limitOf(TokenBucket, 100, time.Hour)
+		s.Overrides = []Override{{Prefix: "a", Rate: bucket.Per(20, time.Hour)},
+			{Prefix: "ab", Rate: bucket.Per(30, time.Hour)}, {Key: "ab", Rate: bucket.Per(40, time.Hour)}}
+		u := loneUser(t, s, Config{})
+		var twin plainOverrides
+		for range 500 {
+			o := drawOverride(rng, u.in(0))
+			switch step := rng.IntN(10); {
+			case step < 4:
+				u.override(o)
+				twin = append(twin.without(o), o)
+			case step < 9:
+				u.removeOverride(o)
+				twin = twin.without(o)
+			default:
+				u.w.now += sec // no tick: an end must not need one
+			}
+			if rng.IntN(30) == 0 {
+				u.e.tick(u.e.Now())
+			}
+			for range 5 {
+				u.on(drawKey(rng)).agreesWith(twin, s.Overrides)
+			}
+		}
+		u.setOverrides(nil, twin)
+		isEmpty := u.l.overrides.Load() == nil && !u.l.hasHiddenPlans() && u.l.firstEnd() == noEnd
+		u.check(isEmpty, "seed %d: something is left of the overrides", seed)
+	}
+}
+
+func (u user) agreesWith(atRunTime, defined plainOverrides) {
+	now := u.in(0)
+	want := atRunTime.find(u.key, now, false).Rate.Count
+	if want == 0 {
+		want = defined.find(u.key, now, false).Rate.Count
+	}
+	o, _ := u.l.AmountsOverrideFor(u.key)
+	u.check(o.Rate.Count == want, "the override has %v, want %d", o.Rate, want)
+	if want == 0 {
+		want = u.l.Capacity()
+	}
+	u.check(u.l.For(u.key).Capacity() == want, "the burst is not %d", want)
+
+	wait := atRunTime.blockedFor(u.key, now, 10*time.Second)
+	o, _ = u.l.OverrideFor(u.key)
+	d := u.try(0)
+	u.check(d.RetryAfter == wait && d.Blocked == (wait > 0) && o.Block == d.Blocked, "%#v, want a wait of %v", d, wait)
+}
+
+// manyOverrides returns a running engine whose limit has n overrides, of keys or of prefixes. The first is for "c0/u".
+func manyOverrides(tb testing.TB, n int, prefixes bool) *Limit {
+	e := New(Config{})
+	l, err := e.Define(testSpec(1e9, 1e9))
+	if err != nil {
+		tb.Fatal(err)
+	}
+	set := make([]Override, n)
+	for i := range set {
+		set[i] = Override{Key: fmt.Sprintf("c%d/u", i), Rate: bucket.Per(2e9, time.Second), Until: time.Now().Add(day)}
+		if prefixes {
+			set[i].Key, set[i].Prefix = "", fmt.Sprintf("c%d/", i)
+		}
+	}
+	l.SetOverrides(set, nil)
+	e.Run()
+	tb.Cleanup(e.Close)
+	return l
+}
+
+func TestALookupOfOverridesAllocatesNothing(t *testing.T) {
+	l := manyOverrides(t, 1000, true)
+	l.SetOverrides([]Override{{Key: "c5/u", Block: true}}, nil)
+	allocs := testing.AllocsPerRun(1000, func() {
+		for _, key := range []string{"c5/u", "c77/u", "c77777/u"} {
+			l.resolve(key, 0)
+		}
+	})
+	if allocs != 0 {
+		t.Errorf("%v allocations", allocs)
+	}
+}
+
+func BenchmarkTakeWithOverrides(b *testing.B) {
+	for _, c := range []struct {
+		name      string
+		overrides int
+		prefixes  bool
+	}{{"none", 0, false}, {"50000_keys", 50_000, false}, {"50000_prefixes", 50_000, true}} {
+		for _, key := range []struct{ name, text string }{{"with", "c31415/u"}, {"without", "c71415/u"}} {
+			b.Run(c.name+"/key_"+key.name, func(b *testing.B) {
+				l, ctx := manyOverrides(b, c.overrides, c.prefixes), b.Context()
+				for b.Loop() {
+					l.Take(ctx, key.text, 1)
+				}
+			})
+		}
+	}
+}
+
+func BenchmarkSet50000Overrides(b *testing.B) {
+	var before, after runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&before)
+	for b.Loop() {
+		manyOverrides(b, 50_000, false) // the cleanup keeps each engine
+	}
+	runtime.GC()
+	runtime.ReadMemStats(&after)
+	b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/50_000/float64(b.N), "B/override")
+}

@@ -1,0 +1,43 @@
+package clustertest
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+func TestWaitFollowsOverrides(t *testing.T) {
+	const later = 30 * time.Millisecond
+	block, raise := jatah.Override{Key: "k", Block: true}, jatah.Override{Prefix: "k", Rate: jatah.PerHour(5)}
+	blockFor := func(d time.Duration) []jatah.Override {
+		return []jatah.Override{{Key: "k", Block: true, Until: time.Now().Add(d)}}
+	}
+	alone(t, perHour("api", 2), func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+		limit, _ := n.Engine().Lookup("api")
+		waits := func(what string, want time.Duration, wantErr error) {
+			t.Helper()
+			begin := time.Now()
+			_, err := l.Wait(t.Context(), "k", 1)
+			if took := time.Since(begin); !errors.Is(err, wantErr) || took < want || took > want+time.Millisecond {
+				t.Errorf("%s: %v after %v, want %v after %v", what, err, took, wantErr, want)
+			}
+		}
+		limit.SetOverrides([]jatah.Override{block}, nil)
+		waits("a block without an end", 0, jatah.ErrImpossible)
+
+		limit.SetOverrides(blockFor(time.Minute), nil)
+		waits("a block that ends", time.Minute, nil)
+
+		limit.SetOverrides(blockFor(time.Hour), nil)
+		time.AfterFunc(later, func() { limit.SetOverrides(nil, []jatah.Override{block}) })
+		waits("a block that is removed", later, nil)
+
+		time.AfterFunc(later, func() { limit.SetOverrides([]jatah.Override{raise}, nil) })
+		waits("a raise", later, nil)
+		if got := l.LimitFor("k"); got.Burst != 5 || got.Plan != "" {
+			t.Errorf("LimitFor lacks the raise: %+v", got)
+		}
+	})
+}
