@@ -79,7 +79,7 @@ func (l Limiter) Waiter() Waiter {
 
 // Wait repeats Take until the request passes, and then waits for its Delay. After a denial it sleeps for RetryAfter
 // plus a random backoff. It keeps trying while no owner of the key answers. Waiters are not served in order. The error
-// is nil only if the request passed.
+// is nil only if the request passed. During a block it asks again after five seconds, plus the backoff.
 //
 // Wait fails at once with ErrDeadline and the last denial if the next try would miss the deadline. It fails with
 // ErrImpossible if waiting cannot help. Nothing was taken in these cases, or if ctx ends between two tries. If ctx ends
@@ -107,10 +107,19 @@ func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
 		if after == Never { // a fallback denies until the owner answers
 			after = 0
 		}
+		if d.Blocked && endsInTime(ctx, after) {
+			after = min(after, blockedPause)
+		}
 		if err := c.retry.pause(ctx, after, n, errDenied); err != nil {
 			return d, err
 		}
 	}
+}
+
+// endsInTime reports whether a wait ends before the deadline of ctx.
+func endsInTime(ctx context.Context, wait time.Duration) bool {
+	end, ends := ctx.Deadline()
+	return !ends || wait < time.Until(end)
 }
 
 var errDenied = errors.New("client: denied")

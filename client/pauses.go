@@ -10,6 +10,9 @@ import (
 // maxPause bounds a pause, so that a remote's mistake does not block a key for ever.
 const maxPause = 24 * time.Hour
 
+// blockedPause is the time after which a blocked key tries again. An operator can remove a block long before its end.
+const blockedPause = 5 * time.Second
+
 // pauses remembers which keys are paused, and until when.
 type pauses struct {
 	retry *Retry

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // Waiter lets requests pass as fast as a limit allows.
@@ -55,6 +57,7 @@ type TransportConfig struct {
 // or without a fraction, a duration, a date or a Unix time. Without that header, it is the reset of a used-up quota in
 // the rate limit headers. A refusal pauses all requests of the key for that wait plus a backoff, which grows with each
 // refusal in a row. The limit also holds after a pause: a request whose turn came meanwhile pays for a new turn.
+// If Jatah's middleware refuses a blocked key, the wait is at most five seconds, because a block can be removed.
 //
 // A refused request is sent again, up to Retry.Attempts times in all. It needs an idempotent method or an
 // Idempotency-Key, and a GetBody if it has a body. Otherwise the caller gets the refusal. The same happens if the pause
@@ -128,6 +131,9 @@ func (t *Transport) note(key string, sent time.Time, resp *http.Response) (pause
 	if !refused {
 		t.pauses.passed(key, sent)
 		return 0, false
+	}
+	if resp.Header.Get(bodies.BlockedHeader) != "" {
+		after = min(after, blockedPause)
 	}
 	return t.pauses.refused(key, sent, now, after), true
 }

@@ -1178,5 +1178,6 @@ components:
         detail: {type: string, description: What to do. The text may change.}
         field: {type: string, description: The wrong field or parameter.}
         reason: {type: string, description: "`no-owner` means that the request must not pass."}
+        blocked: {type: boolean, description: Forward auth has refused a blocked key.}
         violated: {$ref: "#/components/schemas/Names"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -134,17 +135,26 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	if !v.OK {
 		wait = v.wait()
 	}
+	v.markBlocked(head)
 	v.request.expose(head)
 	s := v.edge.borrow()
 	v.render(s, -1, wait).Merge(head, v.rule.answer.fields())
 	v.edge.giveBack(s)
 }
 
+// markBlocked tells the client that the refusal may end long before its Retry-After.
+func (v *Verdict) markBlocked(head http.Header) {
+	if v.Blocked {
+		head.Set(bodies.BlockedHeader, "true")
+	}
+}
+
 // Refuse writes the refusal as the rule's Answer says. The verdict must not be OK. Refuse does not read the request's
 // body. For a request with an Origin it adds "Access-Control-Allow-Origin: *", unless a CORS handler has already run.
 //
 // The problem's type ends in rate-limited, too-many-in-flight, undecided or bad-request. "violated" names the limits.
-// "retry_after_ms" is the wait, or null if waiting does not help.
+// "retry_after_ms" is the wait, or null if waiting does not help. A block adds "blocked":true, and the header
+// Jatah-Blocked.
 func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 	a := v.rule.answer
 	s := v.edge.borrow()
@@ -156,6 +166,7 @@ func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 	for _, name := range staleHeaders {
 		delete(head, name)
 	}
+	v.markBlocked(head)
 	v.request.expose(head)
 	if a.Handler != nil {
 		v.render(s, -1, wait).Merge(head, a.fields())
@@ -198,8 +209,11 @@ func (v *Verdict) status() int {
 	return cmp.Or(v.rule.answer.Status, http.StatusTooManyRequests)
 }
 
-// inFlight says whether a concurrency limit refuses.
+// inFlight says whether a concurrency limit has no free permit.
 func (v *Verdict) inFlight() bool {
+	if v.Blocked {
+		return false
+	}
 	for _, i := range v.rule.permits {
 		if d := &v.Takes[i].Decision; decided(d) && !d.OK {
 			return true
@@ -231,6 +245,9 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 	case v.Undecided():
 		b = problems.Append(b, slugUndecided, status, "The request could not be decided; try again.")
 		return append(fields.AppendMillis(append(b, `,"retry_after_ms":`...), wait), "}\n"...)
+	case v.Blocked:
+		b = problems.Append(b, slugLimited, status, "The operator of this service has blocked these requests.")
+		b = append(b, `,"blocked":true`...)
 	case v.inFlight():
 		b = problems.Append(b, slugInFlight, status, "Too many requests are being served at once; "+
 			"try again when one of them has ended.")

@@ -54,6 +54,9 @@ func (v *Verdict) decide(ctx context.Context) {
 		v.measureNow(true)
 		return
 	}
+	if v.Blocked { // the refusal is certain, so FailOpen must not admit it for the error of another limit
+		v.Err = nil
+	}
 	v.releasePermits(ctx)
 	v.countRefusal()
 	v.measureNow(false)
@@ -230,6 +233,7 @@ func (v *Verdict) record(t *Taken) bool {
 		return false
 	case !d.OK:
 		t.refused = true
+		v.Blocked = v.Blocked || d.Blocked
 		v.RetryAfter = max(v.RetryAfter, d.RetryAfter)
 		v.Violated = append(v.Violated, t.Name)
 	}

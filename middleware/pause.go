@@ -174,10 +174,11 @@ func (v *Verdict) refuseIfPaused() bool {
 	return true
 }
 
-// countRefusal counts a refusal by the limit whose key can be paused.
+// countRefusal counts a refusal by the limit whose key can be paused. A block does not count, because the pause
+// would go on after the block is removed.
 func (v *Verdict) countRefusal() {
 	p := v.rule.pause
-	if p == nil || v.Err != nil || v.Paused {
+	if p == nil || v.Err != nil || v.Paused || v.Blocked {
 		return
 	}
 	t := &v.Takes[p.use]

@@ -28,6 +28,8 @@ type Verdict struct {
 	RetryAfter time.Duration
 	// Paused is true if the key is in a [Pause]. RetryAfter then covers at least the rest of the pause.
 	Paused bool
+	// Blocked is true if a block has refused a key. RetryAfter then covers the block, which may be removed earlier.
+	Blocked bool
 	// Err says why nothing could be decided, or what is wrong with the request (ErrRequest).
 	Err error
 

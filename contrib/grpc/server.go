@@ -154,6 +154,9 @@ func refusal(v *middleware.Verdict) error {
 		return status.Error(codes.Unavailable, "the call is undecided; try again")
 	}
 	st := status.New(codes.ResourceExhausted, "too many requests")
+	if v.Blocked {
+		st = status.New(codes.ResourceExhausted, "the operator of this service has blocked these calls")
+	}
 	if v.RetryAfter == jatah.Never {
 		return st.Err()
 	}

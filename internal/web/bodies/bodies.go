@@ -45,6 +45,9 @@ type Limit struct {
 	Overrides []Override       `json:"overrides,omitempty"`
 }
 
+// BlockedHeader marks the middleware's refusal of a blocked key. Its value is "true".
+const BlockedHeader = "Jatah-Blocked"
+
 // Plan holds the amounts of a plan or an override.
 type Plan struct {
 	Rate  string   `json:"rate,omitempty"`
