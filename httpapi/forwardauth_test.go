@@ -89,6 +89,26 @@ var (
 	}
 )
 
+func TestForwardAuthRefusesABlockedClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := gateAPI(t, Config{}, byAddress)
+		block := jatah.Override{Key: "203.0.113.1", Block: true, Until: time.Now().Add(time.Minute)}
+		if err := a.node.SetOverride(t.Context(), "address", block); err != nil {
+			t.Fatal(err)
+		}
+		w := a.ask("/x", block.Key)
+		if w.Code != 429 || w.Header().Get("Retry-After") != "60" ||
+			w.Header().Get("RateLimit") != `"address";r=0;t=60` ||
+			!strings.Contains(w.Body.String(), `"blocked":true`) {
+			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
+		}
+		time.Sleep(time.Minute)
+		if w := a.ask("/x", block.Key); w.Code != 200 {
+			t.Errorf("after the block: %d", w.Code)
+		}
+	})
+}
+
 func TestForwardAuthAdmitsUpToTheLimitOfEachClient(t *testing.T) {
 	a := gateAPI(t, Config{}, health, known, byAddress)
 	for _, client := range []string{"203.0.113.1", "203.0.113.2", "2001:db8::1"} {

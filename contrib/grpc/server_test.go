@@ -240,3 +240,25 @@ func TestClientsPaceTheirCalls(t *testing.T) {
 		t.Errorf("the server saw %d calls, want 2", calls.Load())
 	}
 }
+
+func TestABlockedCallIsToldTheEndOfItsBlock(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)})
+	err := node.SetOverride(t.Context(), "api", jatah.Override{Key: "ever", Block: true},
+		jatah.Override{Key: "day", Block: true, Until: time.Now().Add(24 * time.Hour)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := serve(t, node, &service{}, []middleware.Rule{{Uses: []middleware.Use{
+		{Limit: "api", Key: []middleware.Part{middleware.Header("Test-Account")}}}}})
+	for account, want := range map[string]time.Duration{"ever": 0, "day": 24 * time.Hour} {
+		var trailer metadata.MD
+		st := status.Convert(check(as(t.Context(), account), c, grpc.Trailer(&trailer)))
+		var wait time.Duration
+		for _, detail := range st.Details() {
+			wait = detail.(*errdetails.RetryInfo).GetRetryDelay().AsDuration().Round(time.Hour)
+		}
+		if st.Code() != codes.ResourceExhausted || wait != want || len(trailer.Get("jatah-blocked")) != 1 {
+			t.Errorf("%s: %v, a wait of %v, %v", account, st, wait, trailer)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -186,5 +187,96 @@ func TestSplitPermitsStayCountedUnderAnotherPlan(t *testing.T) {
 		c.fill("free", "k", 0)
 		c.release("k", ids)
 		c.fill("free", "k", 3)
+	})
+}
+
+// override sets an override that ends in a minute, and waits until all nodes have it.
+func (c exporters) override(o jatah.Override) {
+	c.t.Helper()
+	o.Until = time.Now().Add(time.Minute)
+	if err := c.Nodes()[1].SetOverride(c.t.Context(), c.limit.Name, o); err != nil {
+		c.t.Fatal(err)
+	}
+	time.Sleep(time.Second)
+}
+
+func TestARaiseOfPermitsEndsAndLeavesThemHeld(t *testing.T) {
+	for plan, o := range map[string]jatah.Override{"": {Key: "k", Max: 10}, "pro": {Prefix: "k", Plan: "pro"}} {
+		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Split} {
+			synctest.Test(t, func(t *testing.T) {
+				c := startExporters(t, 3, exports(mode, 3))
+				ids := c.fill("free", "k", 3)
+				c.override(o)
+				raised := c.fill("free", "k", 7)
+				if mode == jatah.Hybrid { // in mode Split, a peek sees only the share of its node
+					c.wantState("k", plan, 10, 10)
+				}
+				time.Sleep(time.Minute)
+				if mode == jatah.Hybrid && plan == "" {
+					c.wantState("k", "", 3, 10)
+				}
+				c.fill("free", "k", 0)
+				c.release("k", raised)
+				c.fill("free", "k", 0)
+				c.release("k", ids)
+				c.fill("free", "k", 3)
+			})
+		}
+	}
+}
+
+func TestASmallOverrideKeepsTheSplitPermitsOfItsKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startExporters(t, 3, exports(jatah.Split, 3))
+		ids := c.fill("", "k", 3)
+		c.override(jatah.Override{Key: "k", Max: 1})
+		c.fill("", "k", 0)
+		c.release("k", ids)
+		c.fill("", "k", 1)
+	})
+}
+
+func TestABlockRefusesOnlyNewPermits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
+		ids := c.fill("pro", "k", 10)
+		bound, _ := c.at(0, "pro").Acquire(t.Context(), "bound", 0)
+		c.override(jatah.Override{Key: "bound", Block: true})
+		c.override(jatah.Override{Key: "k", Block: true})
+		c.release("k", ids[:4])
+		for i := range 3 {
+			p, d := c.at(i, "pro").Acquire(t.Context(), "k", 0)
+			if p != nil || !d.Blocked || d.Err != nil || d.RetryAfter.Round(time.Second) != 59*time.Second {
+				t.Errorf("node %d: %+v", i, d)
+			}
+		}
+		c.Crash(3)
+		c.fill("pro", "k", 0)
+		time.Sleep(30 * time.Second)
+		c.fill("pro", "k", 0)
+		if _, err := bound.Renew(t.Context(), 0); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(30 * time.Second)
+		c.fill("pro", "k", 4)
+	})
+}
+
+// The owner must hear of a release, although the override of that time has ended meanwhile.
+func TestALateReleaseOutlivesItsOverride(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
+		c.override(jatah.Override{Key: "k", Max: 10})
+		ids := c.fill("", "k", 10)
+		time.Sleep(58500 * time.Millisecond)
+		st, _ := c.at(0, "").Peek(t.Context(), "k")
+		c.Crash(1 + slices.IndexFunc(c.Nodes(), func(n *jatah.Node) bool { return n.Name() == st.Owner }))
+		for _, id := range ids {
+			if err := c.at(0, "").Release(t.Context(), "k", id); err != nil && !errors.Is(err, jatah.ErrUnreachable) {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(30 * time.Second)
+		c.fill("", "k", 3)
 	})
 }
