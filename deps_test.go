@@ -88,7 +88,8 @@ var layers = []struct{ pkg, may string }{
 	{"contrib/prometheus", public + " middleware"},
 	{"dashboard", public + " internal/web/problems"},
 	{"internal/limitspec", node + " bucket internal/decode"},
-	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec"},
+	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
+		"hybrid internal/node/keys"},
 	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
 	{"redisapi/internal/keyspace/...", ""},
 	{"redisapi/internal/socket", "internal/connections"},

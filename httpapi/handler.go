@@ -179,6 +179,9 @@ func (h *Handler) routes() []route {
 		{"GET", "/v1/limits/{name...}", RoleRead, fewAtOnce(h.getLimit)}, // a name may have slashes
 		{"PUT", "/v1/limits/{name...}", RoleAdmin, h.putLimit},
 		{"DELETE", "/v1/limits/{name...}", RoleAdmin, h.deleteLimit},
+		{"GET", "/v1/overrides", RoleRead, fewAtOnce(h.listOverrides)},
+		{"PUT", "/v1/overrides", RoleAdmin, h.putOverride},
+		{"DELETE", "/v1/overrides", RoleAdmin, h.deleteOverride},
 		{"GET", "/v1/cluster", RoleRead, fewAtOnce(h.cluster)},
 		{"GET", "/v1/top", RoleRead, fewAtOnce(h.top)},
 		{"GET", "/v1/doctor", RoleRead, fewAtOnce(h.doctor)},

@@ -398,6 +398,74 @@ paths:
       responses:
         "204": {description: The limit is removed.}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/overrides:
+    get:
+      operationId: listOverrides
+      summary: List the overrides, in pages
+      description: The list has neither ended overrides nor those in the definitions of limits.
+      tags: [limits]
+      x-role: read
+      parameters:
+        - {name: limit, in: query, description: Only this limit., allowEmptyValue: true, schema: {type: string}}
+        - name: cursor
+          in: query
+          description: The field `next` of the page before.
+          allowEmptyValue: true
+          schema: {type: string}
+        - {name: count, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
+      responses:
+        "200":
+          description: One page, sorted by limit and key.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [overrides, total, next]
+                properties:
+                  overrides:
+                    type: array
+                    items: {$ref: "#/components/schemas/LiveOverride"}
+                  total: {type: integer, description: The number of overrides on all pages.}
+                  next: {type: string, description: The cursor of the next page. It is empty on the last.}
+        default: {$ref: "#/components/responses/Problem"}
+    put:
+      operationId: setOverride
+      summary: Block some keys, or give them a plan or other amounts, on all nodes
+      description: The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
+      tags: [limits]
+      x-role: admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/LiveOverride"}
+            example: {limit: api, key: u1, block: true, for: 1h}
+      responses:
+        "200": {$ref: "#/components/responses/OverrideSet"}
+        "201": {$ref: "#/components/responses/OverrideSet"}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      operationId: removeOverride
+      summary: Remove an override on all nodes
+      description: Name the override by exactly one of `key`, `prefix` and `first`.
+      tags: [limits]
+      x-role: admin
+      parameters:
+        - {name: limit, in: query, required: true, schema: {type: string}}
+        - {name: key, in: query, description: The parts of the key., schema: {$ref: "#/components/schemas/Names"}}
+        - {name: prefix, in: query, description: A prefix that is a text., schema: {type: string}}
+        - {name: first, in: query, description: A prefix of parts., schema: {$ref: "#/components/schemas/Names"}}
+      responses:
+        "200":
+          description: The override is removed.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [removed]
+                properties:
+                  removed: {$ref: "#/components/schemas/LiveOverride"}
+        default: {$ref: "#/components/responses/Problem"}
 
   /v1/cluster:
     get:
@@ -746,6 +814,16 @@ components:
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Limit"}
+    OverrideSet:
+      description: The override as it is stored, and the one that it has replaced.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [override]
+            properties:
+              override: {$ref: "#/components/schemas/LiveOverride"}
+              replaced: {$ref: "#/components/schemas/LiveOverride"}
     Status:
       description: The node is well.
       content:
@@ -987,6 +1065,30 @@ components:
         rates: {$ref: "#/components/schemas/Rates"}
         burst: {$ref: "#/components/schemas/Count"}
         max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
+    LiveOverride:
+      type: object
+      description: An override beside the definition. It has a key or a prefix, and a plan, amounts or a block.
+      required: [limit]
+      properties:
+        limit: {type: string}
+        key: {$ref: "#/components/schemas/Key"}
+        prefix:
+          description: A string is the beginning of keys of one part. An array has the first parts of keys.
+          oneOf:
+            - type: string
+            - $ref: "#/components/schemas/Names"
+        plan: {type: string}
+        rate: {$ref: "#/components/schemas/Rate"}
+        rates: {$ref: "#/components/schemas/Rates"}
+        burst: {$ref: "#/components/schemas/Count"}
+        max: {$ref: "#/components/schemas/Count"}
+        block: {type: boolean}
+        until: {type: string, format: date-time, description: The end. Without it the override stays.}
+        for: {type: string, writeOnly: true, example: 24h, description: "Instead of `until`: the time from now."}
+        note: {type: string, description: At most 256 bytes. A refused caller never sees it.}
+        by: {type: string, readOnly: true, description: Who has set the override.}
+        at: {type: string, format: date-time, readOnly: true}
+        unused: {type: string, readOnly: true, description: Why the override has no effect at this node.}
 
     Cluster:
       type: object

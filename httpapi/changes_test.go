@@ -1,0 +1,180 @@
+package httpapi
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// threeAPIs starts a cluster whose packets take a few milliseconds.
+func threeAPIs(t *testing.T, cfg jatah.Config) (c *testnode.Cluster, apis []*api) {
+	c = testnode.StartCluster(t, 3, cfg)
+	if err := c.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond}); err != nil {
+		t.Fatal(err)
+	}
+	for _, node := range c.Nodes() {
+		h := New(node, Config{Access: Access{InsecureAdmin: true}, Logger: cfg.Logger})
+		apis = append(apis, &api{t: t, node: node, h: h})
+	}
+	return c, apis
+}
+
+// changesAt returns the texts of a node's events about changes.
+func changesAt(node *jatah.Node) (texts []string) {
+	for _, e := range node.Inspect().Events(0) {
+		if strings.HasPrefix(e.Text, e.Kind+" by ") {
+			texts = append(texts, e.Text)
+		}
+	}
+	return texts
+}
+
+func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testlog.Log
+		c, apis := threeAPIs(t, jatah.Config{Logger: log.Logger()})
+		c.Crash(3)
+		time.Sleep(30 * time.Second)
+		const who = `192.0.2.1 (claims to be "ann\x1b[2J")`
+		for i, step := range []struct{ action, method, target, body, what string }{
+			{inspect.LimitPublished, "PUT", "/v1/limits/api", `{"rate":"5/min"}`, `"api", rate 5/min`},
+			{inspect.OverrideSet, "PUT", "/v1/overrides", `{"limit":"api","key":"u","block":true,"note":"a\nb"}`, `a\nb`},
+			{inspect.OverrideRemoved, "DELETE", "/v1/overrides?limit=api&key=u", "", `key "u"`},
+			{inspect.KeyReset, "DELETE", "/v1/keys?limit=api&key=a%0A&key=%1B", "", `key "a\n" "\x1b"`},
+			{inspect.LimitRemoved, "DELETE", "/v1/limits/api", "", `"api"`},
+			{inspect.MemberForgotten, "POST", "/v1/forget?node=n3", "", `"n3"`},
+		} {
+			if w := apis[i%2].call(step.method, step.target, step.body, "Jatah-User", "ann\x1b[2J"); w.Code > 299 {
+				t.Fatal(step.action, w.Body)
+			}
+			time.Sleep(100 * time.Millisecond)
+			if n := log.Count(slog.LevelInfo, "action="+step.action, "by="+who); n != 1 {
+				t.Errorf("%s is logged %d times:\n%s", step.action, n, &log)
+			}
+			for _, a := range apis[:2] {
+				texts := changesAt(a.node)
+				if len(texts) != i+1 || !strings.HasPrefix(texts[i], step.action+" by "+who) ||
+					!strings.Contains(texts[i], step.what) {
+					t.Fatalf("after %s, %s has %q", step.action, a.node.Name(), texts)
+				}
+			}
+		}
+	})
+}
+
+func TestManyChangesNeitherWaitNorPushOtherEventsOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, apis := threeAPIs(t, jatah.Config{})
+		c.Crash(3)
+		began := time.Now()
+		long := strings.Repeat("x", inspect.MaxEventText)
+		for i := range 1000 {
+			apis[0].node.Inspect().NoteChange(t.Context(), inspect.Change{Action: "test", Key: fmt.Sprint(i), Text: long})
+		}
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the changes have waited %v", waited)
+		}
+		time.Sleep(2 * time.Second)
+		for _, a := range apis[:2] {
+			texts := changesAt(a.node)
+			if len(texts) != inspect.MaxChanges || !strings.Contains(texts[len(texts)-1], `key "999"`) {
+				t.Errorf("%s has %d changes, or not the last one", a.node.Name(), len(texts))
+			}
+			if first := a.node.Inspect().Events(0)[0]; first.Kind != inspect.EventStarted {
+				t.Errorf("the first event of %s is %v", a.node.Name(), first)
+			}
+		}
+	})
+}
+
+func TestOfConditionalChangesAtAllNodesOneWins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, apis := threeAPIs(t, jatah.Config{})
+		condition := []string{"If-None-Match", "*"}
+		for round := range 6 {
+			if round == 3 { // the way to the coordinator must not rest on its own requests winning
+				apis = slices.DeleteFunc(apis, func(a *api) bool {
+					return a.node.Name() == c.Node(1).Inspect().Info().Coordinator
+				})
+			}
+			won := make(chan string, len(apis))
+			var wg sync.WaitGroup
+			for i, a := range apis {
+				wg.Go(func() {
+					body := fmt.Sprintf(`{"rate":"%d/min","plans":{"a":{"rate":"1/s"},"b":{"rate":"2/s"}}}`, 1+10*round+i)
+					w := a.call("PUT", "/v1/limits/api", body, condition...)
+					if w.Code < 300 {
+						won <- w.Header().Get("ETag")
+						return
+					}
+					wantProblem(t, w, 412, "precondition-failed", "", "api")
+				})
+			}
+			wg.Wait()
+			if len(won) != 1 {
+				t.Fatalf("round %d has %d winners", round, len(won))
+			}
+			tag := <-won
+			for _, a := range apis {
+				if got := a.call("GET", "/v1/limits/api", "").Header().Get("ETag"); got != tag {
+					t.Fatalf("%s has the tag %s, but the winner got %s", a.node.Name(), got, tag)
+				}
+			}
+			condition = []string{"If-Match", tag}
+		}
+		if changes := changesAt(apis[0].node); len(changes) != 6 {
+			t.Errorf("the events are %q", changes)
+		}
+
+		c.Net.Isolate(apis[0].node.Addr())
+		for _, wait := range []time.Duration{0, 10 * time.Second} {
+			time.Sleep(wait)
+			w := apis[0].call("PUT", "/v1/limits/api", `{"rate":"1/h"}`, condition...)
+			wantProblem(t, w, 503, "undecided", "", "coordinator")
+		}
+		if w := apis[1].call("DELETE", "/v1/limits/api", "", condition...); w.Code != 204 {
+			t.Errorf("at the majority: %d %s", w.Code, w.Body)
+		}
+	})
+}
+
+func TestConditionsOfAChange(t *testing.T) {
+	a := newAPI(t, Config{}, perMinute("own", 1, 1))
+	for _, body := range []string{
+		`{"rate":"1/s"}`, `{"algorithm":"concurrency","max":2}`, `{"rates":["1/s","9/min"],"costs":{"/a":1}}`,
+		`{"rate":"9/day","algorithm":"fixed_window","calendar":"day","overrides":[{"key":"u","rate":"5/day"}]}`,
+	} {
+		const path = "/v1/limits/api"
+		want := func(status int, method string, condition ...string) string {
+			t.Helper()
+			w := a.call(method, path, body, condition...)
+			if w.Code != status {
+				t.Errorf("%s %s %s: %d %s, want %d", method, body, condition, w.Code, w.Body, status)
+			}
+			return w.Header().Get("ETag")
+		}
+		want(412, "PUT", "If-Match", "*")
+		tag := want(201, "PUT", "If-None-Match", "*")
+		want(412, "PUT", "If-None-Match", "*")
+		want(412, "PUT", "If-Match", "")
+		want(412, "PUT", "If-Match", "W/"+tag)
+		want(200, "PUT", "If-Match", "*")
+		want(200, "PUT", "If-Match", `"other", `+tag)
+		want(412, "DELETE", "If-Match", `"other"`)
+		want(204, "DELETE", "If-Match", tag)
+		want(404, "DELETE", "If-Match", tag)
+	}
+	w := a.call("PUT", "/v1/limits/own", `{"rate":"1/s"}`, "If-Match", "*")
+	wantProblem(t, w, 409, "defined-here", "name", "/v1/overrides")
+}

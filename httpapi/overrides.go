@@ -1,0 +1,228 @@
+package httpapi
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+// overridesPerPage is the default and the largest count of a page. Even with long keys, the page fits a client's 16 MiB.
+const overridesPerPage = 1000
+
+// overrideBody writes an override as PUT reads it, and adds who has set it.
+func overrideBody(o inspect.Override) bodies.LiveOverride {
+	b := bodies.LiveOverride{
+		Limit: o.Limit, PlanName: o.Plan, Plan: bodies.Plan{Rate: rateOf(o.Rate), Max: o.Max},
+		Block: o.Block, Until: o.Until.UTC(), Note: o.Note, By: o.By, At: o.At.UTC(), Unused: o.Unused,
+	}
+	for _, rate := range o.Rates {
+		b.Rates = append(b.Rates, rate.String())
+	}
+	if o.Burst > 0 {
+		b.Burst = &o.Burst
+	}
+	firstParts, isParts := keys.SplitPrefix(o.Prefix)
+	switch {
+	case o.Key != "":
+		b.Key = keyBody(inspect.SplitKey(o.Key))
+	case isParts:
+		b.Prefix = firstParts
+	default:
+		b.Prefix = o.Prefix
+	}
+	return b
+}
+
+// putOverride sets an override on all nodes.
+func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) {
+	b, p := readObject(r, `the override, for example {"limit":"api","key":"u1","block":true,"for":"1h"}`)
+	if p != nil {
+		writeProblem(w, p)
+		return
+	}
+	limit, o := limitspec.Reader{Place: b.place, Problem: b.report}.Override(b.value, time.Now())
+	if p := b.problem(); p != nil {
+		writeProblem(w, p)
+		return
+	}
+	old, replaces := h.node.Inspect().Override(limit, o)
+	if err := h.node.SetOverride(r.Context(), limit, o); err != nil {
+		writeProblem(w, h.overrideProblem(err, limit, o))
+		return
+	}
+	stored, ok := h.node.Inspect().Override(limit, o)
+	if !ok { // it has ended or was removed at once
+		stored = inspect.Override{Limit: limit, Override: o}
+	}
+	answer := bodies.OverrideSet{Override: overrideBody(stored)}
+	status := http.StatusCreated
+	if replaces {
+		answer.Replaced = new(overrideBody(old))
+		status = http.StatusOK
+	}
+	writeJSONAs(w, status, answer)
+}
+
+// deleteOverride removes an override on all nodes.
+func (h *Handler) deleteOverride(w http.ResponseWriter, r *http.Request) {
+	limit, o, p := readTarget(r)
+	if p != nil {
+		writeProblem(w, p)
+		return
+	}
+	old, ok := h.node.Inspect().Override(limit, o)
+	if err := h.node.RemoveOverride(r.Context(), limit, o); err != nil {
+		writeProblem(w, h.overrideProblem(err, limit, o))
+		return
+	}
+	if !ok { // it was set at this moment
+		old = inspect.Override{Limit: limit, Override: o}
+	}
+	writeJSON(w, bodies.OverrideRemoved{Removed: overrideBody(old)})
+}
+
+// readTarget reads the query that names one override.
+func readTarget(r *http.Request) (limit string, o jatah.Override, p *problem) {
+	query, p := readQuery(r, "limit", "key", "prefix", "first")
+	if p != nil {
+		return "", o, p
+	}
+	if limit, p = oneOf(query, "limit"); p != nil {
+		return "", o, p
+	}
+	switch {
+	case len(query) != 2:
+		p = badQuery("key", "Name the override in exactly one way: by key, by prefix for the beginning of a text, or by "+
+			"first for the first parts. Repeat key or first for each part.")
+	case query.Has("key"):
+		o.Key = jatah.Key(query["key"]...)
+	case query.Has("first"):
+		o.Prefix = jatah.KeyPrefix(query["first"]...)
+	default:
+		o.Prefix, p = oneOf(query, "prefix")
+	}
+	return limit, o, p
+}
+
+// overrideProblem says why an override was not set or removed.
+func (h *Handler) overrideProblem(err error, limit string, o jatah.Override) *problem {
+	invalid, isInvalid := errors.AsType[*hybrid.OverrideError](err)
+	switch {
+	case errors.Is(err, jatah.ErrUnknownOverride):
+		return &problem{slug: "unknown-override", status: http.StatusNotFound,
+			detail: "The limit " + quote(limit) + " has no such override. It may have ended. GET /v1/overrides lists " +
+				"them. An override in the limit's definition must be removed there."}
+	case errors.Is(err, jatah.ErrUnknownLimit):
+		return unknownAmong(limit, h.limitNames())
+	case errors.Is(err, errs.ErrUnknownPlan):
+		return h.unknownPlanOf(limit, o.Plan)
+	case isInvalid:
+		return badField(invalid.Field, "%s: %s.", invalid.Field, invalid.Reason)
+	case errors.Is(err, jatah.ErrInvalid):
+		return badField("limit", "limit: %s.", errtext.Plain(err))
+	case errors.Is(err, errs.ErrNotSaved):
+		return publishProblem(err, limit)
+	case errors.Is(err, errs.ErrFull):
+		return &problem{slug: "overrides-full", status: http.StatusInsufficientStorage,
+			detail: "There is no room for the override: " + errtext.Plain(err) + "."}
+	}
+	return h.problemOf(err, limit)
+}
+
+// unknownPlanOf is the problem of an unknown plan, with the plans that the limit has.
+func (h *Handler) unknownPlanOf(limit, plan string) *problem {
+	if l, err := h.node.Preview(limit); err == nil {
+		if _, p := underPlan(l, plan); p != nil {
+			return p
+		}
+	}
+	return unknownPlan("The limit %s has no plan %s.", quote(limit), quote(plan))
+}
+
+// listOverrides answers with one page of the overrides. The cursor names the last one of the page before, so changes
+// between two pages neither repeat nor hide another override.
+func (h *Handler) listOverrides(w http.ResponseWriter, r *http.Request) {
+	q, p := readOverridesQuery(r)
+	if p != nil {
+		writeProblem(w, p)
+		return
+	}
+	all := h.node.Inspect().Overrides(q.limit)
+	if q.limit != "" && len(all) == 0 && h.definitionOf(q.limit) == nil {
+		writeProblem(w, unknownAmong(q.limit, h.limitNames()))
+		return
+	}
+	from, found := slices.BinarySearchFunc(all, q.after, compareOverrides)
+	if found {
+		from++
+	}
+	to := min(len(all), from+q.count)
+	page := bodies.Overrides{Overrides: []bodies.LiveOverride{}, Total: len(all)}
+	for _, o := range all[from:to] {
+		page.Overrides = append(page.Overrides, overrideBody(o))
+	}
+	if to < len(all) {
+		page.Next = cursorOf(all[to-1])
+	}
+	writeJSON(w, page)
+}
+
+// compareOverrides is the order of inspect.Node.Overrides.
+func compareOverrides(a, b inspect.Override) int {
+	return cmp.Or(strings.Compare(a.Limit, b.Limit), strings.Compare(a.Key+a.Prefix, b.Key+b.Prefix),
+		strings.Compare(a.Key, b.Key))
+}
+
+type overridesQuery struct {
+	limit string
+	after inspect.Override // zero: from the beginning
+	count int
+}
+
+func readOverridesQuery(r *http.Request) (q overridesQuery, p *problem) {
+	query, p := readQuery(r, "limit", "cursor", "count")
+	if p != nil {
+		return q, p
+	}
+	for name, values := range query {
+		if len(values) > 1 {
+			return q, badQuery(name, "%s appears %d times; send it once.", name, len(values))
+		}
+	}
+	q.limit = query.Get("limit")
+	if q.after, p = readCursor(query); p != nil {
+		return q, p
+	}
+	q.count, p = numberIn(query, "count", 1, overridesPerPage, overridesPerPage)
+	return q, p
+}
+
+func cursorOf(o inspect.Override) string {
+	return base64.RawURLEncoding.EncodeToString([]byte(jatah.Key(o.Limit, o.Key, o.Prefix)))
+}
+
+func readCursor(query url.Values) (after inspect.Override, p *problem) {
+	if query.Get("cursor") == "" {
+		return after, nil
+	}
+	joined, err := base64.RawURLEncoding.DecodeString(query.Get("cursor"))
+	parts := inspect.SplitKey(string(joined))
+	if err != nil || len(parts) != 3 {
+		return after, badQuery("cursor", "cursor must be the field next of the page before, or empty for the first page.")
+	}
+	return inspect.Override{Limit: parts[0], Override: jatah.Override{Key: parts[1], Prefix: parts[2]}}, nil
+}

@@ -1,0 +1,166 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+func apiWithPlans(t *testing.T) *api {
+	limit := perMinute("api", 10, 10)
+	limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, time.Minute)}}
+	return newAPI(t, Config{}, limit, jatah.Limit{Name: "exports", Algorithm: jatah.Concurrency, Max: 2})
+}
+
+// want sends a call, and checks its status and some pieces of its answer.
+func (a *api) want(status int, call, body string, pieces ...string) {
+	a.t.Helper()
+	method, target, _ := strings.Cut(call, " ")
+	w := a.call(method, target, body)
+	lacks := func(piece string) bool { return !strings.Contains(w.Body.String(), piece) }
+	if w.Code != status || slices.ContainsFunc(pieces, lacks) {
+		a.t.Errorf("%s %s: %d %s, want %d with %s", call, body, w.Code, w.Body, status, pieces)
+	}
+}
+
+func TestABlockRefusesEveryCallUntilItEnds(t *testing.T) {
+	for end, wait := range map[string]string{`,"for":"1h"`: "3600000", "": "null"} {
+		synctest.Test(t, func(t *testing.T) {
+			a := apiWithPlans(t)
+			for _, limit := range []string{"api", "exports"} {
+				a.want(201, "PUT /v1/overrides", `{"limit":"`+limit+`","key":"u","block":true,"note":"fraud"`+end+`}`)
+			}
+			const take = `{"limit":"api","key":"u"}`
+			for _, c := range []struct {
+				status     int
+				path, body string
+			}{
+				{429, "/v1/take", take},
+				{200, "/v1/batch", `{"takes":[` + take + `]}`},
+				{429, "/v1/take-all", `{"takes":[{"limit":"api","key":"other"},` + take + `]}`},
+				{429, "/v1/acquire", `{"limit":"exports","key":"u"}`},
+			} {
+				a.want(c.status, "POST "+c.path, c.body, `"blocked":true`, `"retry_after_ms":`+wait+`,`)
+				body := a.call("POST", c.path, c.body).Body.String()
+				if strings.Contains(body, "fraud") || strings.Contains(body, "the cost") {
+					t.Errorf("%s: %s", c.path, body)
+				}
+			}
+			time.Sleep(time.Hour)
+			if end == "" {
+				a.want(200, "DELETE /v1/overrides?limit=api&key=u", "", `"note":"fraud"`)
+			}
+			a.want(200, "POST /v1/take", take)
+			a.want(404, "DELETE /v1/overrides?limit=api&key=u", "", "unknown-override")
+		})
+	}
+}
+
+func TestOverridesNameKeysAndPrefixesAsTheyWereSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := apiWithPlans(t)
+		for _, c := range []struct{ target, query, hit, miss string }{
+			{`"key":"u"`, "key=u", `"u"`, `"u2"`},
+			{`"key":["acme","bob"]`, "key=acme&key=bob", `["acme","bob"]`, `"acme"`},
+			{`"prefix":"acme"`, "prefix=acme", `"acme2"`, `["acme","bob"]`},
+			{`"prefix":["acme"]`, "first=acme", `["acme","bob"]`, `["acme2","bob"]`},
+		} {
+			a.want(201, "PUT /v1/overrides", `{"limit":"api",`+c.target+`,"rate":"5/min","burst":7,"for":"24h"}`,
+				c.target, `"until":"2000-01-02T00:00:00Z"`, `"by":"192.0.2.1"`, `"at":"2000-01-01T00:00:00Z"`)
+			a.want(200, "PUT /v1/overrides", `{"limit":"api",`+c.target+`,"block":true}`,
+				`"replaced":{"limit":"api",`+c.target+`,"rate":"5/min","burst":7`)
+			a.want(429, "POST /v1/take", `{"limit":"api","key":`+c.hit+`}`)
+			a.want(200, "POST /v1/take", `{"limit":"api","key":`+c.miss+`}`)
+			a.want(200, "DELETE /v1/overrides?limit=api&"+c.query, "", c.target)
+		}
+		a.want(200, "GET /v1/overrides", "", `{"overrides":[],"total":0,"next":""}`)
+	})
+}
+
+func TestABadOverrideNamesItsFieldAndChangesNothing(t *testing.T) {
+	a := apiWithPlans(t)
+	for _, c := range []struct{ fields, slug, field, states string }{
+		{`"key":"u","blok":true`, "bad-field", "blok", "block"},
+		{`"key":"u","plan":"gold"`, "unknown-plan", "plan", "pro"},
+		{`"key":"u","block":true,"until":"1999-01-01T00:00:00Z"`, "bad-field", "until", "past"},
+		{`"key":"u","block":true,"until":"0001-01-01T00:00:00Z"`, "bad-field", "until", "past"},
+		{`"key":"u","block":true,"until":"tomorrow"`, "bad-field", "until", "3339"},
+		{`"key":"u","block":true,"until":"2999-01-01T00:00:00Z","for":"1h"`, "bad-field", "for", "until"},
+		{`"key":"u","block":true,"for":"0s"`, "bad-field", "for", ""},
+		{`"key":"u","block":true,"plan":"pro"`, "bad-field", "block", "plan"},
+		{`"key":"u","block":true,"by":"me"`, "bad-field", "by", "node"},
+		{`"key":"u","block":true,"note":"` + strings.Repeat("n", 257) + `"`, "bad-field", "note", "256"},
+		{`"key":"u","max":3`, "bad-field", "max", ""},
+		{`"key":"u"`, "bad-field", "rate", "block"},
+		{`"block":true`, "bad-field", "key", "prefix"},
+		{`"key":7,"block":true`, "bad-field", "key", "quotes"},
+		{`"key":"u","prefix":"","block":true`, "bad-field", "prefix", ""},
+		{`"prefix":[],"block":true`, "bad-field", "prefix", "empty"},
+		{`"prefix":"acme*","block":true`, "bad-field", "prefix", "wildcard"},
+	} {
+		w := a.call("PUT", "/v1/overrides", `{"limit":"api",`+c.fields+`}`)
+		wantProblem(t, w, 400, c.slug, c.field, c.states)
+	}
+	for _, limit := range []string{"apo", "5/min"} {
+		w := a.call("PUT", "/v1/overrides", `{"limit":"`+limit+`","key":"u","block":true}`)
+		wantProblem(t, w, 404, "unknown-limit", "limit", "api")
+	}
+	wantProblem(t, a.call("GET", "/v1/overrides?limit=apo", ""), 404, "unknown-limit", "limit", "api")
+	wantProblem(t, a.call("GET", "/v1/overrides?cursor=x", ""), 400, "bad-query", "cursor", "next")
+	wantProblem(t, a.call("DELETE", "/v1/overrides?limit=api", ""), 400, "bad-query", "key", "prefix")
+	a.want(200, "GET /v1/overrides", "", `"total":0`)
+	if events := changesAt(a.node); len(events) > 0 {
+		t.Errorf("refused calls have made the events %q", events)
+	}
+}
+
+func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
+	a := apiWithPlans(t)
+	var want, got []string
+	for _, limit := range []string{"api", "exports"} {
+		for i := range 4 {
+			for _, kind := range []string{"prefix", "key"} {
+				a.want(201, "PUT /v1/overrides", fmt.Sprintf(`{"limit":%q,%q:"u%d","block":true}`, limit, kind, i))
+				want = append(want, fmt.Sprintf("limit=%s&%s=u%d", limit, kind, i))
+			}
+		}
+	}
+	for page := (bodies.Overrides{}); page.Next != "" || got == nil; {
+		w := a.call("GET", "/v1/overrides?count=3&cursor="+page.Next, "")
+		page = bodies.Overrides{}
+		if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || len(page.Overrides) == 0 {
+			t.Fatal(err, w.Body)
+		}
+		for _, o := range page.Overrides {
+			query := fmt.Sprintf("limit=%s&key=%v", o.Limit, o.Key)
+			if o.Key == nil {
+				query = fmt.Sprintf("limit=%s&prefix=%v", o.Limit, o.Prefix)
+			}
+			got = append(got, query)
+		}
+		if len(got)%2 == 0 {
+			a.want(200, "DELETE /v1/overrides?"+got[len(got)-1], "")
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the pages have\n%v, want\n%v", got, want)
+	}
+}
+
+func TestAForeignPageCannotChangeOverrides(t *testing.T) {
+	a := apiWithPlans(t)
+	const block = `{"limit":"api","key":"u","block":true}`
+	for _, head := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Origin", "https://evil.example"}} {
+		wantProblem(t, a.call("PUT", "/v1/overrides", block, head...), 403, "cross-site", "", "")
+		wantProblem(t, a.call("DELETE", "/v1/overrides?limit=api&key=u", "", head...), 403, "cross-site", "", "")
+	}
+	a.h.SetAccess(Access{})
+	wantProblem(t, a.call("PUT", "/v1/overrides", block), 403, "admin-is-local", "", "")
+}

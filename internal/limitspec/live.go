@@ -1,0 +1,88 @@
+package limitspec
+
+import (
+	"errors"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/decode"
+)
+
+// liveOverride is an override that is set while the nodes run, as it is written.
+type liveOverride struct {
+	Limit  string   `yaml:"limit,required,nonempty" want:"the name of a limit"`
+	Key    []string `yaml:"key,single,nonempty" want:"texts"`
+	Prefix []string `yaml:"prefix,single,nonempty" want:"texts"`
+	Plan   string   `yaml:"plan,nonempty" want:"the name of one of the limit's plans"`
+
+	Amounts `yaml:",inline"`
+
+	Block bool          `yaml:"block"`
+	Until end           `yaml:"until" want:"a time such as 2030-01-31T18:00:00Z"`
+	For   time.Duration `yaml:"for" min:"1ms" want:"a duration such as 24h"`
+	Note  string        `yaml:"note" want:"a text"`
+}
+
+// end is the time at which an override ends.
+type end time.Time
+
+// UnmarshalText implements [encoding.TextUnmarshaler].
+func (e *end) UnmarshalText(text []byte) error {
+	t, err := time.Parse(time.RFC3339, string(text))
+	switch {
+	case err != nil:
+		return errors.New("needs a date, a time and a zone as in RFC 3339, such as 2030-01-31T18:00:00Z")
+	case t.IsZero(): // it would mean no end
+		return errors.New("is in the past; give a later time, or none")
+	}
+	*e = end(t)
+	return nil
+}
+
+// Check implements [decode.Checker]. The node checks the rest, because it knows the limit.
+func (*liveOverride) Check(n decode.Node) {
+	if n.Has("key") && n.Has("prefix") {
+		n.Field("prefix").ReportName("the override also has a key: keep one of the two")
+	}
+	if n.Has("until") && n.Has("for") {
+		n.Field("for").ReportName("the override also has until: keep one of the two")
+	}
+}
+
+// Advice implements [decode.Adviser].
+func (*liveOverride) Advice(unknown string) string {
+	switch unknown {
+	case "by", "at", "unused":
+		return "the node sets it, so leave it out"
+	case "ttl":
+		return "give the end with for or until"
+	}
+	return ""
+}
+
+var liveFields = decode.Compile[liveOverride]("an override", nil)
+
+// Override reads an override for jatah.Node.SetOverride, and the name of its limit. The field for counts from now.
+// The results are of no use if it has reported a mistake.
+func (r Reader) Override(v decode.Value, now time.Time) (limit string, o jatah.Override) {
+	var s liveOverride
+	doc := decode.Document{Problem: r.Problem, Place: r.Place}
+	root := doc.Root(v, "")
+	root.Decode(liveFields, &s)
+	o = jatah.Override{
+		Plan: s.Plan, Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max,
+		Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
+	}
+	if s.For > 0 {
+		o.Until = now.Add(s.For)
+	}
+	switch {
+	case len(s.Key) > 0:
+		o.Key = jatah.Key(s.Key...)
+	case root.Field("prefix").Shape == decode.Sequence:
+		o.Prefix = jatah.KeyPrefix(s.Prefix...)
+	case len(s.Prefix) > 0:
+		o.Prefix = s.Prefix[0]
+	}
+	return s.Limit, o
+}
