@@ -38,6 +38,7 @@ type api struct {
 	tokenFile, ca, cert, key string
 	token                    string // has no flag: flags can be read by every user of the machine
 
+	header http.Header    // of each request; may be nil
 	client *client.Client // made by the first call
 }
 
@@ -74,6 +75,7 @@ func (a *api) newClient() (c *client.Client, err error) {
 		return nil, errors.New("JATAH_TOKEN and JATAH_TOKEN_FILE are both set; keep one of them")
 	}
 	cfg := client.Config{Timeout: callTime, Retry: client.Retry{Attempts: 1}}
+	cfg.Header = a.header
 	for _, setting := range []struct {
 		name string
 		add  func()
@@ -97,26 +99,41 @@ func (a *api) newClient() (c *client.Client, err error) {
 func (a *api) call(
 	ctx context.Context, method, path string, body any, want ...int,
 ) (status int, answer []byte, err error) {
+	r, err := a.exchange(ctx, method, path, body, want...)
+	return r.Status, r.Body, err
+}
+
+// exchange is call with the headers of the answer. After an error, the response has only the status.
+func (a *api) exchange(ctx context.Context, method, path string, body any, want ...int) (r client.Response, err error) {
 	if a.client == nil {
 		if a.client, err = a.newClient(); err != nil {
-			return 0, nil, err
+			return r, err
 		}
 	}
 	var beganTLS atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeStart: func() { beganTLS.Store(true) }})
-	r, err := a.client.Do(ctx, method, path, body)
+	r, err = a.client.Do(ctx, method, path, body)
 	var p *client.Problem
 	switch {
 	case errors.As(err, &p):
-		return p.Status, nil, a.explainProblem(p)
+		return client.Response{Status: p.Status}, a.explainProblem(p)
 	case err != nil && beganTLS.Load() && ctx.Err() == nil:
-		return 0, nil, runningError{a.explainTLS(err)}
+		return r, runningError{a.explainTLS(err)}
 	case err != nil:
-		return 0, nil, fmt.Errorf("%s; is the node running, and is --addr right?", errtext.Plain(err))
+		return r, fmt.Errorf("%s; is the node running, and is --addr right?", errtext.Plain(err))
 	case !slices.Contains(want, r.Status):
-		return r.Status, nil, fmt.Errorf("%s answered %d %s", r.Addr, r.Status, http.StatusText(r.Status))
+		return client.Response{Status: r.Status},
+			fmt.Errorf("%s answered %d %s", r.Addr, r.Status, http.StatusText(r.Status))
 	}
-	return r.Status, r.Body, nil
+	return r, nil
+}
+
+// withHeader returns a copy that sends a header with each request.
+func (a *api) withHeader(name, value string) api {
+	other := *a
+	other.header = http.Header{name: {value}}
+	other.client = nil
+	return other
 }
 
 // get returns the body of a GET that the node answers with 200.

@@ -90,27 +90,6 @@ func (f *limitsFlags) deleteLimit(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// putLimit sends the limit in a file. The node reports any mistakes.
-func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer) error {
-	body, name, err := readDefinition(f.put)
-	if err != nil {
-		return err
-	}
-	status, answer, err := f.node.call(ctx, http.MethodPut, limitPath(name), json.RawMessage(body),
-		http.StatusOK, http.StatusCreated)
-	switch {
-	case err != nil:
-		return err
-	case f.asJSON:
-		printAnswer(w, answer)
-	case status == http.StatusCreated:
-		printChange(w, "defined", name)
-	default:
-		printChange(w, "changed", name)
-	}
-	return nil
-}
-
 // readDefinition reads a limit as JSON, and its name.
 func readDefinition(file string) (body []byte, name string, err error) {
 	in := os.Stdin

@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+func TestPutPrintsItsChangesAndUndoesNoOtherChange(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{})
+	handler := httpapi.New(node, httpapi.Config{Access: httpapi.Access{InsecureAdmin: true}})
+	rivals := make(chan jatah.Limit, 1) // published between the command's read and its write
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut && len(rivals) > 0 {
+			if _, err := node.Publish(r.Context(), <-rivals); err != nil {
+				t.Error(err)
+			}
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	f := limitsFlags{node: api{base: server.URL}, put: filepath.Join(t.TempDir(), "limit.yaml")}
+	put := func(definition string) (string, error) {
+		if err := os.WriteFile(f.put, []byte(definition), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		err := f.putLimit(t.Context(), &out)
+		return out.String(), err
+	}
+
+	const last = `{name: api, rate: 9/min, burst: 5, plans: {team: {rate: 3/s}}, costs: {/a: 2}}`
+	for _, step := range []struct{ definition, want string }{
+		{`{name: api, rate: 5/min, plans: {pro: {rate: 1/s}}, overrides: [{key: vip, plan: pro}]}`, "defined api"},
+		{last, `
+  cost "/a": added, 2
+  override of key "vip": removed, was {plan: pro}
+  plan "pro": removed, was {burst: 1, rate: 1/s}
+  plan "team": added, {burst: 3, rate: 3/s}
+  rate: 5/min -> 9/min
+`},
+		{last, "api is unchanged"},
+	} {
+		if out, err := put(step.definition); err != nil || !strings.Contains(out, step.want) {
+			t.Errorf("%s: %v\n%s", step.definition, err, out)
+		}
+	}
+	for _, name := range []string{"api", "new"} {
+		rivals <- jatah.Limit{Name: name, Rate: jatah.PerDay(7)}
+		_, err := put("{name: " + name + ", rate: 1/s}")
+		if l, _ := node.Lookup(name); err == nil || l.Limit().Rate != jatah.PerDay(7) {
+			t.Errorf("%s: the command has undone another change: %v", name, err)
+		}
+	}
+}
