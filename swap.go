@@ -98,7 +98,7 @@ func (n *Node) prepareSwap(name string, old, next *Limit) (q swapQuestion, err e
 	current := n.catalog.inUse[name]
 	unchanged := current == nil
 	if old != nil {
-		unchanged = current.defines(*old)
+		unchanged = current != nil && current.limit.WithDefaults().Equal(old.WithDefaults())
 	}
 	if !unchanged {
 		return q, fmt.Errorf("%w: %q", ErrChanged, name)

@@ -39,7 +39,7 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	old := h.definitionOf(name)
-	answer := bodyOf(limit)
+	answer := bodyOf(limit.WithDefaults()) // not read back, so that the tag is never that of a later change
 	answer.Origin = originAPI
 	unchanged := old != nil && tagOf(h.bodyOf(*old)) == tagOf(answer)
 	var err error

@@ -66,7 +66,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	if err := check(&s, e.specOf(s.Name), e.specOf); err != nil {
 		return nil, err
 	}
-	s = s.withDefaults()
+	s = s.WithDefaults()
 	l, exists := e.Lookup(s.Name)
 	if !exists {
 		l = e.newLimit(&limitCounts{name: s.Name})

@@ -26,7 +26,7 @@ func ruledBy(text string) Spec {
 	r := rule.Spec()
 	return Spec{Name: "api", Algorithm: r.Algorithm, Rates: r.Rates, Burst: r.Burst, Calendar: r.Calendar,
 		Timezone: r.Timezone, Queue: r.Queue, MaxWait: r.MaxWait, MaxLog: r.MaxLog,
-		BurstRate: r.BurstRate, BurstThreshold: r.BurstThreshold, BurstTime: r.BurstTime}.withDefaults()
+		BurstRate: r.BurstRate, BurstThreshold: r.BurstThreshold, BurstTime: r.BurstTime}.WithDefaults()
 }
 
 // eachQuota runs a test for limits of 90 tokens that gain next to nothing meanwhile, one of each kind.

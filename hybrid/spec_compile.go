@@ -51,9 +51,9 @@ func (s *Spec) rates() []bucket.Rate {
 	return []bucket.Rate{s.Rate}
 }
 
-// withDefaults returns a copy of a valid definition, with the defaults of the limit, its plans and its overrides.
+// WithDefaults returns a copy of a valid definition, with the defaults of the limit, its plans and its overrides.
 // The copy shares only Costs with s.
-func (s Spec) withDefaults() Spec {
+func (s Spec) WithDefaults() Spec {
 	s = s.clone().withOwnDefaults()
 	for name, plan := range s.Plans {
 		s.Plans[name] = s.planWithDefaults(plan)
