@@ -10,9 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"os"
+	"os/user"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -23,12 +25,15 @@ import (
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/config"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const (
 	defaultAddr = "http://127.0.0.1:8080"
 	// callTime bounds one call to a node; a decision takes milliseconds.
 	callTime = 10 * time.Second
+	// completionTime bounds the wait of a user who has pressed Tab.
+	completionTime = 2 * time.Second
 )
 
 // api holds the address of a running node and the credentials for it.
@@ -75,7 +80,8 @@ func (a *api) newClient() (c *client.Client, err error) {
 		return nil, errors.New("JATAH_TOKEN and JATAH_TOKEN_FILE are both set; keep one of them")
 	}
 	cfg := client.Config{Timeout: callTime, Retry: client.Retry{Attempts: 1}}
-	cfg.Header = a.header
+	cfg.Header = http.Header{bodies.UserHeader: {whoAmI()}}
+	maps.Copy(cfg.Header, a.header)
 	for _, setting := range []struct {
 		name string
 		add  func()
@@ -92,6 +98,34 @@ func (a *api) newClient() (c *client.Client, err error) {
 		}
 	}
 	return c, nil
+}
+
+// whoAmI returns user@host, which a node records beside each change. A container's user may have no name.
+func whoAmI() string {
+	name := fmt.Sprint("uid", os.Getuid())
+	if u, err := user.Current(); err == nil {
+		name = u.Username
+	}
+	host, _ := os.Hostname()
+	return printable(name + "@" + host)
+}
+
+// completeLimit offers the names of the node's limits for a command's first argument.
+func (a *api) completeLimit(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	a.readVariables() // completion runs no PersistentPreRun
+	ctx, cancel := context.WithTimeout(cmd.Context(), completionTime)
+	defer cancel()
+	var list bodies.Limits
+	if answer, err := a.get(ctx, "/v1/limits"); err == nil {
+		_ = json.Unmarshal(answer, &list) // a shell has no place for an error, so it gets no names
+	}
+	for _, l := range list.Limits {
+		names = append(names, l.Name)
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
 // call sends a request once. It returns the answer's body if the status is one of the wanted ones. The status is 0 if

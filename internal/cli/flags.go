@@ -35,6 +35,14 @@ func exactly(names ...string) cobra.PositionalArgs {
 	}
 }
 
+// limitAndKey checks that a command was given a limit, and a key of one or more parts.
+func limitAndKey(_ *cobra.Command, args []string) error {
+	if len(args) < 2 {
+		return usagef("needs: LIMIT KEY")
+	}
+	return nil
+}
+
 // explainFlagError turns an error of package pflag into advice.
 func explainFlagError(cmd *cobra.Command, err error) error {
 	var (

@@ -15,6 +15,7 @@ import (
 )
 
 const keyHelp = `Makes and changes the secrets that encrypt the traffic between nodes.
+For the keys that a limit counts, see "jatah keys".
 
 A rotation has three steps: add a new secret, move it to the front, and remove the old one.
 Make each step on one machine, and copy the file to all nodes before the next step. Running nodes reload it.

@@ -19,7 +19,8 @@ import (
 )
 
 const keysHelp = `Lists the keys of a limit that are not full, with their use in the whole cluster.
-It prints each page as it arrives. A key that is in use all the time appears exactly once.`
+It prints each page as it arrives. A key that is in use all the time appears exactly once.
+For the secrets that nodes encrypt with, see "jatah key".`
 
 const (
 	// pageTries is how often a page is asked for while a node answers 503. A crashed owner is replaced sooner.
@@ -40,7 +41,7 @@ func keysCommand() *cobra.Command {
 		Short:             "list the keys of a limit, with their use",
 		Long:              keysHelp,
 		Args:              exactly("LIMIT"),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		ValidArgsFunction: f.node.completeLimit,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			format := keysAsTable
 			switch {

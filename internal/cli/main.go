@@ -110,6 +110,7 @@ func newRoot() *cobra.Command {
 		serveCommand(), checkCommand(),
 		takeCommand(), clusterCommand(), topCommand(), keysCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),
+		blockCommand(), overrideCommand(), overridesCommand(), resetCommand(),
 		forgetCommand(), keyCommand(),
 		mathCommand(), demoCommand(), versionCommand(), completionCommand(),
 	)

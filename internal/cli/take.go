@@ -13,7 +13,7 @@ import (
 )
 
 const takeHelp = `Asks a node whether KEY may have COST tokens of LIMIT, and takes them if so.
-The exit code is 0 if allowed, and 3 if denied.`
+Several arguments are the parts of one key. The exit code is 0 if allowed, and 3 if denied.`
 
 type takeFlags struct {
 	node   api
@@ -25,13 +25,13 @@ type takeFlags struct {
 func takeCommand() *cobra.Command {
 	var f takeFlags
 	cmd := &cobra.Command{
-		Use:               "take LIMIT KEY",
+		Use:               "take LIMIT KEY...",
 		Short:             "ask a node for a decision",
 		Long:              takeHelp,
-		Args:              exactly("LIMIT", "KEY"),
-		ValidArgsFunction: cobra.NoFileCompletions,
+		Args:              limitAndKey,
+		ValidArgsFunction: f.node.completeLimit,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.run(cmd.Context(), cmd.OutOrStdout(), args[0], args[1])
+			return f.run(cmd.Context(), cmd.OutOrStdout(), args[0], args[1:])
 		},
 	}
 	f.node.register(cmd)
@@ -41,7 +41,7 @@ func takeCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *takeFlags) run(ctx context.Context, w io.Writer, limit, key string) error {
+func (f *takeFlags) run(ctx context.Context, w io.Writer, limit string, key client.Key) error {
 	body := map[string]any{"limit": limit, "key": key, "cost": f.cost}
 	if f.plan != "" {
 		body["plan"] = f.plan
@@ -71,8 +71,11 @@ func (f *takeFlags) run(ctx context.Context, w io.Writer, limit, key string) err
 func describeDecision(d client.Decision) string {
 	var b strings.Builder
 	word := "denied"
-	if d.Allowed {
+	switch {
+	case d.Allowed:
 		word = "allowed"
+	case d.Blocked:
+		word = "blocked"
 	}
 	fmt.Fprintf(&b, "%s: %s %s", word, d.Limit, strings.Join(d.Key, " "))
 	if d.Plan != "" {

@@ -1,0 +1,284 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+const overridesPath = "/v1/overrides"
+
+const blockHelp = `Refuses all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
+A block is an override. It replaces an earlier override of the key, and "jatah overrides" lists and removes it.`
+
+const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
+  jatah block api acme bob              # the key of the two parts acme and bob
+  jatah block api acme --prefix         # all keys whose first part is acme
+  jatah block api trial: --text-prefix  # all keys of one part that begin with trial:`
+
+const overrideHelp = `Gives KEY other amounts under LIMIT, on all nodes. Several arguments are the parts of one key.
+AMOUNTS are a rate and an optional burst. Leave them out if you give --plan or --max.
+
+The override wins over the limit's definition and the request's plan. The key keeps what it has used.
+The override replaces an earlier one of the key, also a block. "jatah overrides" lists and removes it.`
+
+const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "ticket 1234"
+  jatah override api user:42 10/s+5000/h,burst=50
+  jatah override api acme --prefix --plan pro
+  jatah override exports user:42 --max 10`
+
+// overrideFlags are the flags of block and override.
+type overrideFlags struct {
+	node   api
+	target targetFlags
+	lasts  time.Duration
+	note   string
+	plan   string
+	max    int64
+	asJSON bool
+}
+
+func (f *overrideFlags) register(cmd *cobra.Command) {
+	f.node.register(cmd)
+	f.target.register(cmd)
+	cmd.ValidArgsFunction = f.node.completeLimit
+	flags := cmd.Flags()
+	flags.Var((*durationFlag)(&f.lasts), "for", "end after this time, such as 30min or 1d (default no end)")
+	flags.StringVar(&f.note, "note", "", "`text` for other operators, such as the reason; refused callers never see it")
+	flags.BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
+}
+
+func blockCommand() *cobra.Command {
+	var f overrideFlags
+	cmd := &cobra.Command{
+		Use:     "block LIMIT KEY...",
+		Short:   "refuse all requests of a key, on all nodes",
+		Long:    blockHelp,
+		Example: blockExamples,
+		Args:    limitAndKey,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.put(cmd, args, bodies.LiveOverride{Block: true})
+		},
+	}
+	f.register(cmd)
+	return cmd
+}
+
+func overrideCommand() *cobra.Command {
+	var f overrideFlags
+	cmd := &cobra.Command{
+		Use:     "override LIMIT KEY... [AMOUNTS]",
+		Short:   "give a key other amounts or a plan, on all nodes",
+		Long:    overrideHelp,
+		Example: overrideExamples,
+		Args:    limitAndKey,
+		RunE:    f.runOverride,
+	}
+	f.register(cmd)
+	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of a plan of the limit, instead of AMOUNTS")
+	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of AMOUNTS")
+	return cmd
+}
+
+func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
+	last := len(args) - 1
+	hasKeyBeforeLast := last >= 2
+	hasPlan, hasMax := cmd.Flags().Changed("plan"), cmd.Flags().Changed("max")
+	amounts, err := parseAmounts(args[last])
+	switch {
+	case hasPlan && hasMax:
+		return usagef("--plan and --max are both set: give one of them")
+	case hasPlan && f.plan == "":
+		return usagef("--plan needs the name of a plan, such as pro")
+	case hasMax && f.max < 1:
+		return usagef("--max must be 1 or more; `jatah block` refuses all requests of a key")
+	case hasPlan || hasMax:
+		if hasKeyBeforeLast && err == nil {
+			return usagef("%q are amounts: give only one of amounts, --plan and --max", args[last])
+		}
+		return f.put(cmd, args, bodies.LiveOverride{PlanName: f.plan, Plan: bodies.Plan{Max: f.max}})
+	case !hasKeyBeforeLast:
+		return usagef("needs LIMIT, KEY, and then amounts such as 500/min, or --plan, or --max")
+	case err != nil:
+		return usagef("the last argument must be amounts, such as 500/min or 500/min,burst=50: %s", errtext.Plain(err))
+	}
+	return f.put(cmd, args[:last], amounts)
+}
+
+// parseAmounts reads rates and a burst, such as 10/s+5000/h,burst=50.
+func parseAmounts(text string) (o bodies.LiveOverride, err error) {
+	problem := func(field, text string) { err = errors.New(strings.TrimSpace(field + " " + text)) }
+	for _, option := range words.Options(text, []string{"burst"}, problem) {
+		if option.Name == "burst" {
+			burst, err := strconv.ParseInt(option.Value, 10, 64)
+			if err != nil || burst < 1 {
+				return o, fmt.Errorf("the burst %q is not a whole number of at least 1", option.Value)
+			}
+			o.Burst = &burst
+			continue
+		}
+		if _, err := bucket.ParseRate(option.Value); err != nil {
+			return o, err
+		}
+		o.Rates = append(o.Rates, option.Value)
+	}
+	switch len(o.Rates) {
+	case 0:
+		return o, cmp.Or(err, fmt.Errorf("%q has no rate", text))
+	case 1:
+		o.Rate = o.Rates[0]
+		o.Rates = nil
+	}
+	return o, err
+}
+
+// put sets an override for the limit and the key in args, and says what now holds.
+func (f *overrideFlags) put(cmd *cobra.Command, args []string, o bodies.LiveOverride) error {
+	t, err := f.target.read(args)
+	if err != nil {
+		return err
+	}
+	// A script that computes 0 must not get an override without an end.
+	if cmd.Flags().Changed("for") && f.lasts == 0 {
+		return usagef("--for must be longer than 0: write a time such as 1h, or leave it out for no end")
+	}
+	if !utf8.ValidString(strings.Join(t.parts, " ")) { // JSON would turn it into another key
+		return usagef("the key %q is not UTF-8: name its valid beginning with --text-prefix or --prefix", t.parts)
+	}
+	t.setIn(&o)
+	o.Note = f.note
+	if f.lasts > 0 {
+		o.For = f.lasts.String()
+	}
+	_, answer, err := f.node.call(cmd.Context(), http.MethodPut, overridesPath, o, http.StatusOK, http.StatusCreated)
+	if err != nil {
+		return err
+	}
+	var change bodies.OverrideSet
+	if err := f.node.decode(answer, "an override", &change); err != nil {
+		return err
+	}
+	if f.asJSON {
+		printAnswer(cmd.OutOrStdout(), answer)
+	} else {
+		printOverrideChange(cmd, t, &change)
+	}
+	f.node.warnOfDryRun(cmd.Context(), cmd.ErrOrStderr(), t.limit)
+	return nil
+}
+
+func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSet) {
+	w, o := cmd.OutOrStdout(), &change.Override
+	verb := "has " + effectOf(o)
+	if o.Block {
+		verb = "is blocked"
+	}
+	fmt.Fprintf(w, "Under %s, %s now %s, %s.\n", t.limit, t, verb, endOf(o))
+	if t.firstParts && len(t.parts) == 1 {
+		fmt.Fprintln(w, "Keys of one part are not affected. For those, use --text-prefix instead of --prefix.")
+	}
+	if change.Replaced != nil {
+		fmt.Fprintf(w, "This replaces %s.\n", describeOverride(change.Replaced))
+	}
+	if change.Replaced != nil && outlasts(change.Replaced, o) {
+		fmt.Fprintln(w, "The replaced override does not come back when this one ends.")
+	}
+	fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, change.Replaced))
+}
+
+// outlasts reports whether a ends after b.
+func outlasts(a, b *bodies.LiveOverride) bool {
+	if b.Until.IsZero() {
+		return false
+	}
+	return a.Until.IsZero() || a.Until.After(b.Until)
+}
+
+// warnOfDryRun warns if the limit refuses nobody. The change is made already, so a failed look is no error.
+func (a *api) warnOfDryRun(ctx context.Context, w io.Writer, limit string) {
+	answer, err := a.get(ctx, limitPath(limit))
+	if err != nil {
+		return
+	}
+	var l bodies.Limit
+	if err := a.decode(answer, "a limit", &l); err == nil && l.DryRun {
+		fmt.Fprintf(w, "warning: %s is in dry run, so it refuses nobody. Turn off dry_run to enforce this.\n", limit)
+	}
+}
+
+// describeOverride says what an override does, how long, who has set it, and why.
+func describeOverride(o *bodies.LiveOverride) string {
+	text := effectOf(o) + ", " + endOf(o)
+	if o.By != "" {
+		text += ", set by " + printable(o.By)
+	}
+	if o.Note != "" {
+		text += fmt.Sprintf(", with the note %q", o.Note)
+	}
+	return text
+}
+
+func effectOf(o *bodies.LiveOverride) string {
+	switch {
+	case o.Block:
+		return "a block"
+	case o.PlanName != "":
+		return "the plan " + printable(o.PlanName)
+	case o.Max > 0:
+		return fmt.Sprintf("max %d", o.Max)
+	}
+	return amountsOf(o)
+}
+
+// amountsOf is the reverse of parseAmounts.
+func amountsOf(o *bodies.LiveOverride) string {
+	text := cmp.Or(o.Rate, strings.Join(o.Rates, "+"))
+	if o.Burst != nil && *o.Burst > 0 {
+		text += fmt.Sprintf(",burst=%d", *o.Burst)
+	}
+	return text
+}
+
+func endOf(o *bodies.LiveOverride) string {
+	if o.Until.IsZero() {
+		return "without an end"
+	}
+	return "until " + showEnd(o.Until)
+}
+
+func showEnd(end time.Time) string {
+	return fmt.Sprintf("%s UTC (in %s)", end.UTC().Format(time.DateTime), timeLeft(end))
+}
+
+// timeLeft returns the time until the end as --for takes it, such as 1d2h. It is at least 1s, and has no seconds from
+// an hour on.
+func timeLeft(end time.Time) (text string) {
+	left := max(time.Until(end).Round(time.Second), time.Second)
+	if left >= time.Hour-time.Minute/2 {
+		left = left.Round(time.Minute)
+	}
+	for _, unit := range []struct {
+		size time.Duration
+		name string
+	}{{24 * time.Hour, "d"}, {time.Hour, "h"}, {time.Minute, "min"}, {time.Second, "s"}} {
+		if left >= unit.size {
+			text += fmt.Sprintf("%d%s", left/unit.size, unit.name)
+			left %= unit.size
+		}
+	}
+	return text
+}

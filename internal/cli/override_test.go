@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os/exec"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// An operator pastes the printed commands into a shell, and clients choose the keys in them.
+func TestAShellReadsQuotedWordsBack(t *testing.T) {
+	if _, err := exec.LookPath("bash"); err != nil || testing.Short() {
+		t.Skip("needs bash")
+	}
+	for _, word := range []string{
+		"user:42", "", "a b", "it's", "$(id)", "`id`", "~", "*", "#x", "a\nb", "\x1b[2J", "\xff",
+	} {
+		quoted := shellWord(word)
+		got, err := exec.CommandContext(t.Context(), "bash", "-c", "printf '<%s>' "+quoted).Output()
+		if err != nil || string(got) != "<"+word+">" || printable(quoted) != quoted {
+			t.Errorf("%q is written as %q, and read as %q: %v", word, quoted, got, err)
+		}
+	}
+}
+
+func TestAKeyThatIsNotUTF8IsNotSentAsAnother(t *testing.T) {
+	root := newRoot()
+	root.SetArgs([]string{"block", "api", "a\xff"})
+	if err := root.Execute(); !errors.As(err, new(usageError)) {
+		t.Error(err)
+	}
+}
+
+func TestTimeLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for left, want := range map[time.Duration]string{
+			-time.Hour: "1s", 90 * time.Second: "1min30s", time.Hour - time.Second: "1h",
+			24*time.Hour - time.Second: "1d", 26*time.Hour + 5*time.Minute: "1d2h5min",
+		} {
+			if got := timeLeft(time.Now().Add(left)); got != want {
+				t.Errorf("%v is shown as %s, want %s", left, got, want)
+			}
+		}
+	})
+}
+
+func TestTheListOfOverridesHasAllPages(t *testing.T) {
+	next := map[string]string{"": "a", "a": "b", "b": ""}
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"overrides":[{"limit":%q}],"next":%q}`, r.FormValue("limit"), next[r.FormValue("cursor")])
+	}))
+	defer node.Close()
+	a := api{base: node.URL}
+	all, err := a.overrides(t.Context(), url.Values{"limit": {"api"}})
+	if err != nil || len(all) != 3 || all[2].Limit != "api" {
+		t.Errorf("%+v, %v", all, err)
+	}
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+const overridesHelp = `Lists the blocks and overrides of LIMIT, or of all limits. "jatah block" and "jatah override" set them.
+The list leaves out those that have ended, and those in the definition of a limit.`
+
+const removeHelp = `Removes a block or an override on all nodes. Name the key or the prefix as when it was set.
+The key keeps what it has used.`
+
+func overridesCommand() *cobra.Command {
+	var (
+		node   api
+		asJSON bool
+	)
+	cmd := &cobra.Command{
+		Use:               "overrides [LIMIT]",
+		Short:             "list or remove blocks and overrides",
+		Long:              overridesHelp,
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: node.completeLimit,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return usagef("takes at most a LIMIT, was given %q; "+
+					"`jatah override` sets an override, and `jatah overrides remove` removes it", args)
+			}
+			all, err := node.overrides(cmd.Context(), url.Values{"limit": args})
+			switch {
+			case err != nil:
+				return err
+			case asJSON:
+				return json.NewEncoder(cmd.OutOrStdout()).Encode(bodies.Overrides{Overrides: all, Total: len(all)})
+			}
+			return printOverrides(cmd.OutOrStdout(), all)
+		},
+	}
+	node.register(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the whole list as JSON")
+	cmd.AddCommand(removeCommand(&node))
+	return cmd
+}
+
+// overrides reads all pages of the list.
+func (a *api) overrides(ctx context.Context, query url.Values) ([]bodies.LiveOverride, error) {
+	all := []bodies.LiveOverride{} // not nil: an empty list is [] in JSON
+	for {
+		answer, err := a.get(ctx, overridesPath+"?"+query.Encode())
+		if err != nil {
+			return nil, err
+		}
+		var page bodies.Overrides
+		if err := a.decode(answer, "a list of overrides", &page); err != nil {
+			return nil, err
+		}
+		all = append(all, page.Overrides...)
+		if page.Next == "" {
+			return all, nil
+		}
+		query.Set("cursor", page.Next)
+	}
+}
+
+func printOverrides(w io.Writer, all []bodies.LiveOverride) error {
+	if len(all) == 0 {
+		_, err := fmt.Fprintln(w, "There are no overrides.")
+		return err
+	}
+	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tab, "LIMIT\tKEY\tHAS\tUNTIL\tSET BY\tNOTE")
+	for _, o := range all {
+		effect, end := effectOf(&o), "no end"
+		if o.Unused != "" {
+			effect += " (no effect: " + printable(o.Unused) + ")"
+		}
+		if !o.Until.IsZero() {
+			end = showEnd(o.Until)
+		}
+		by, note := printable(cmp.Or(o.By, "-")), printable(cmp.Or(o.Note, "-"))
+		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", printable(o.Limit), keysOf(&o), effect, end, by, note)
+	}
+	return tab.Flush()
+}
+
+// keysOf names the keys of an override as "jatah overrides remove" takes them.
+func keysOf(o *bodies.LiveOverride) string {
+	switch prefix := o.Prefix.(type) {
+	case nil:
+		return commandLine(partsOf(o.Key), nil)
+	case string:
+		return commandLine([]string{prefix}, []string{"--text-prefix"})
+	}
+	return commandLine(partsOf(o.Prefix), []string{"--prefix"})
+}
+
+// partsOf returns the parts of a key from JSON, which is a string or a list.
+func partsOf(key any) (parts []string) {
+	list, isList := key.([]any)
+	if !isList {
+		list = []any{key}
+	}
+	for _, part := range list {
+		parts = append(parts, fmt.Sprint(part))
+	}
+	return parts
+}
+
+func removeCommand(node *api) *cobra.Command {
+	var f targetFlags
+	cmd := &cobra.Command{
+		Use:               "remove LIMIT KEY...",
+		Short:             "remove a block or an override, on all nodes",
+		Long:              removeHelp,
+		Args:              limitAndKey,
+		ValidArgsFunction: node.completeLimit,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			t, err := f.read(args)
+			if err != nil {
+				return err
+			}
+			_, answer, err := node.call(cmd.Context(), http.MethodDelete, overridesPath+t.query(), nil, http.StatusOK)
+			if err != nil {
+				return err
+			}
+			var v bodies.OverrideRemoved
+			if err := node.decode(answer, "a removed override", &v); err != nil {
+				return err
+			}
+			w := cmd.OutOrStdout()
+			fmt.Fprintf(w, "Under %s, the override for %s is removed.\n", t.limit, t)
+			fmt.Fprintf(w, "It was %s.\n", describeOverride(&v.Removed))
+			fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, &v.Removed))
+			return nil
+		},
+	}
+	f.register(cmd)
+	return cmd
+}

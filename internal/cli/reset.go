@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/spf13/cobra"
+)
+
+const resetHelp = `Makes KEY full again under LIMIT, as if it was never used. Several arguments are the parts of one key.
+A reset cannot be undone. It does not refill a parent of the limit, and does not end a block.`
+
+func resetCommand() *cobra.Command {
+	var node api
+	cmd := &cobra.Command{
+		Use:               "reset LIMIT KEY...",
+		Short:             "make a key full again",
+		Long:              resetHelp,
+		Args:              limitAndKey,
+		ValidArgsFunction: node.completeLimit,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			t := target{limit: args[0], parts: args[1:]}
+			_, _, err := node.call(cmd.Context(), http.MethodDelete, "/v1/keys"+t.query(), nil, http.StatusNoContent)
+			if err != nil {
+				return err
+			}
+			w := cmd.OutOrStdout()
+			fmt.Fprintf(w, "Under %s, %s is full again. This cannot be undone.\n", t.limit, t)
+			fmt.Fprintln(w, "A block or an override of the key still holds, if it has one: see `jatah overrides`.")
+			return nil
+		},
+	}
+	node.register(cmd)
+	return cmd
+}

@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+// targetFlags say how to read the arguments KEY of a command.
+type targetFlags struct{ firstParts, textPrefix bool }
+
+// target is what an override is for: one key of a limit, or all its keys with a prefix.
+type target struct {
+	targetFlags
+	limit string
+	parts []string
+}
+
+func (f *targetFlags) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.firstParts, "prefix", false, "mean all keys of several parts whose first parts are KEY")
+	cmd.Flags().BoolVar(&f.textPrefix, "text-prefix", false, "mean all keys of one part that begin with the text KEY")
+}
+
+// read takes the arguments LIMIT KEY...
+func (f *targetFlags) read(args []string) (target, error) {
+	t := target{targetFlags: *f, limit: args[0], parts: args[1:]}
+	switch {
+	case t.firstParts && t.textPrefix:
+		return t, usagef("--prefix and --text-prefix are both set: give one of them")
+	case t.textPrefix && len(t.parts) > 1:
+		return t, usagef("--text-prefix needs one text, was given %q; use --prefix for several parts", t.parts)
+	}
+	return t, nil
+}
+
+// setIn names the target in the body of a request.
+func (t target) setIn(o *bodies.LiveOverride) {
+	o.Limit = t.limit
+	switch {
+	case t.firstParts:
+		o.Prefix = t.parts
+	case t.textPrefix:
+		o.Prefix = t.parts[0]
+	default:
+		o.Key = t.parts
+	}
+}
+
+// query names the target in a URL.
+func (t target) query() string {
+	name := "key"
+	switch {
+	case t.firstParts:
+		name = "first"
+	case t.textPrefix:
+		name = "prefix"
+	}
+	return "?" + url.Values{"limit": {t.limit}, name: t.parts}.Encode()
+}
+
+// String names the keys as the subject of a sentence.
+func (t target) String() string {
+	switch {
+	case t.firstParts:
+		return fmt.Sprintf("each key whose parts begin with %q", t.parts)
+	case t.textPrefix:
+		return fmt.Sprintf("each key that begins with %q", t.parts[0])
+	case len(t.parts) == 1:
+		return fmt.Sprintf("the key %q", t.parts[0])
+	}
+	return fmt.Sprintf("the key %q", t.parts)
+}
+
+// commandToRestore returns the command line that gives the target an earlier override back. With nil, the command
+// removes the target's override. It asks the same node in the same way as cmd.
+func (t target) commandToRestore(cmd *cobra.Command, earlier *bodies.LiveOverride) string {
+	verb := "override"
+	args := append([]string{t.limit}, t.parts...)
+	var flags []string
+	switch {
+	case earlier == nil:
+		verb = "overrides remove"
+	case earlier.Block:
+		verb = "block"
+	case earlier.PlanName != "":
+		flags = append(flags, "--plan", earlier.PlanName)
+	case earlier.Max > 0:
+		flags = append(flags, "--max", strconv.FormatInt(earlier.Max, 10))
+	default:
+		args = append(args, amountsOf(earlier))
+	}
+	if earlier != nil && !earlier.Until.IsZero() {
+		flags = append(flags, "--for", timeLeft(earlier.Until))
+	}
+	if earlier != nil && earlier.Note != "" {
+		flags = append(flags, "--note", earlier.Note)
+	}
+	switch {
+	case t.firstParts:
+		flags = append(flags, "--prefix")
+	case t.textPrefix:
+		flags = append(flags, "--text-prefix")
+	}
+	for _, name := range []string{"addr", "token-file", "ca", "cert", "key"} {
+		if flag := cmd.Flag(name); flag.Changed {
+			flags = append(flags, "--"+name, flag.Value.String())
+		}
+	}
+	return "jatah " + verb + " " + commandLine(args, flags)
+}
+
+// commandLine joins arguments and flags for a shell.
+func commandLine(args, flags []string) string {
+	all := slices.Concat(args, flags)
+	looksLikeFlag := func(arg string) bool { return strings.HasPrefix(arg, "-") }
+	if slices.ContainsFunc(args, looksLikeFlag) {
+		all = slices.Concat(flags, []string{"--"}, args)
+	}
+	for i, word := range all {
+		all[i] = shellWord(word)
+	}
+	return strings.Join(all, " ")
+}
+
+var plainWord = regexp.MustCompile(`^[\w.:/-][\w.:/@,+=-]*$`)
+
+// shellWord quotes a word for bash and zsh. Clients choose keys, so a key may hold commands for a shell or a terminal.
+func shellWord(word string) string {
+	switch {
+	case plainWord.MatchString(word):
+		return word
+	case utf8.ValidString(word) && printable(word) == word:
+		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	}
+	var b strings.Builder
+	for _, c := range []byte(word) {
+		fmt.Fprintf(&b, `\x%02x`, c)
+	}
+	return "$'" + b.String() + "'"
+}
