@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/published"
@@ -136,12 +137,16 @@ func (n *Node) removeOverride(name string) (*published.Override, error) {
 func (n *Node) syncOverrides(names []string) {
 	set, removed := map[string][]Override{}, map[string][]Override{} // by limit
 	var unreadable error
+	before := n.parts.Overrides.Memory()
 	for _, name := range names {
 		value, ok := n.catalog.register.Get(name)
 		if !ok {
 			if old := n.parts.Overrides.Remove(name); old != nil {
 				removed[old.Limit] = append(removed[old.Limit], old.Override)
 			}
+			continue
+		}
+		if n.parts.Overrides.Get(name).DecodedFrom(value) {
 			continue
 		}
 		o, err := published.DecodeOverride(name, value)
@@ -152,6 +157,7 @@ func (n *Node) syncOverrides(names []string) {
 		n.parts.Overrides.Put(name, o)
 		set[o.Limit] = append(set[o.Limit], o.Override)
 	}
+	n.parts.Engine.Budget().Add(budget.Overrides, n.parts.Overrides.Memory()-before) // a block must fit a full node too
 	if unreadable != nil {
 		n.cfg.Logger.Warn("this version cannot read an override, and passes it on unchanged", "err", unreadable)
 	}

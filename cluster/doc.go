@@ -39,7 +39,8 @@
 //     control.go has the requests that this package sends for itself.
 //   - internal/seal encrypts datagrams with the keys of secrets.go. internal/transport has the sockets.
 //
-// What do the members share? register.go is a replicated map, and register_sync.go brings it to all members.
+// What do the members share? register.go is a replicated map, and register_record.go has its entries.
+// register_sync.go brings them to all members.
 //
 // What can an operator see? stats.go counts, linkcheck.go tests a link, and log.go translates memberlist's log.
 //

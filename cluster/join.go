@@ -51,6 +51,9 @@ func (c *Cluster) join(ctx context.Context) error {
 			return err
 		}
 	}
+	// A member decides keys for others, so it needs the register first.
+	c.refreshView()
+	c.catchUp(ctx)
 	return c.claim(ctx, sync.OnceFunc(func() {
 		if c.events.Joining != nil {
 			c.events.Joining(c)

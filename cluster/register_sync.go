@@ -76,7 +76,8 @@ func (c *Cluster) others() []*peer {
 
 // catchUp gets the register before a newcomer's first request. It waits for the first member that answers within
 // pullEvery, until that pull ends.
-func (c *Cluster) catchUp(ctx context.Context, from []*peer) {
+func (c *Cluster) catchUp(ctx context.Context) {
+	from := c.others()
 	if len(from) == 0 {
 		return
 	}

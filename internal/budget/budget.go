@@ -23,6 +23,7 @@ const (
 	Scripts                 // scripts of the Redis port, with their code
 	Definitions             // limits that requests have brought along
 	Refusals                // the keys that this node has refused in the last day
+	Overrides               // overrides that were set at run time
 
 	Parts = iota // the number of parts
 )
@@ -30,7 +31,7 @@ const (
 // String returns the name of the part.
 func (p Part) String() string {
 	return [Parts]string{
-		"records", "accounts", "ledgers", "standby", "permits", "scripts", "definitions", "refusals",
+		"records", "accounts", "ledgers", "standby", "permits", "scripts", "definitions", "refusals", "overrides",
 	}[p]
 }
 

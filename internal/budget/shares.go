@@ -108,7 +108,7 @@ func (b *Budget) ForRefusals() int64 { return min(b.share(64), 32<<20) }
 // ForPublished returns the bytes that published limits may take. They are not counted in the budget.
 func (b *Budget) ForPublished() int64 { return b.share(4) }
 
-// ForOverrides returns the bytes that overrides may take. They are not counted in the budget.
+// ForOverrides returns the bytes that the part Overrides may take.
 func (b *Budget) ForOverrides() int64 { return b.share(4) }
 
 // ForTop returns the bytes that the top keys of all limits may take. They are not counted in the budget.

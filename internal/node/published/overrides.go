@@ -1,6 +1,7 @@
 package published
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
@@ -21,16 +22,25 @@ type Override struct {
 	hybrid.Override
 	By string
 	At time.Time
+
+	encoded []byte // what DecodeOverride has read; the register has the same bytes
 }
+
+// DecodedFrom reports whether o is the result of DecodeOverride for this value. o may be nil.
+func (o *Override) DecodedFrom(value []byte) bool { return o != nil && bytes.Equal(o.encoded, value) }
 
 // Ended reports whether the override has an end that is not after now.
 func (o *Override) Ended(now time.Time) bool { return !o.Until.IsZero() && !o.Until.After(now) }
 
 // Memory estimates the bytes that the override takes on each node: in the register, in Overrides and in the engine.
 func (o *Override) Memory() int64 {
-	const fixed, perRate = 1024, 64
+	const fixed, hiddenPlan, perRate = 1024, 1280, 256
 	texts := len(o.Limit) + len(o.Key) + len(o.Prefix) + len(o.Plan) + len(o.Note) + len(o.By)
-	return int64(fixed + 2*texts + perRate*len(o.Rates)) // each text is kept encoded and decoded
+	size := fixed + 2*texts // each text is kept encoded and decoded
+	if hasAmounts := !o.Block && o.Plan == ""; hasAmounts {
+		size += hiddenPlan + perRate*len(o.Rates)
+	}
+	return int64(size)
 }
 
 // OverrideName returns the name in the register for the Key or Prefix of o. A key may be longer than a name.
@@ -54,6 +64,7 @@ func DecodeOverride(name string, value []byte) (*Override, error) {
 	if OverrideName(o.Limit, o.Override) != name {
 		return nil, fmt.Errorf("%w: the override has the name of another", wire.ErrMalformed)
 	}
+	o.encoded = value
 	o.Until = o.Until.UTC()
 	o.At = o.At.UTC()
 	return &o, nil

@@ -24,6 +24,9 @@ func filled(t *testing.T, rng *rand.Rand, v reflect.Value) {
 	case *jatah.Rate:
 		*p = jatah.Per(1+rng.Int64N(1000), time.Duration(1+rng.Int64N(100))*time.Second)
 		return
+	case *time.Time:
+		*p = time.Unix(1+rng.Int64N(1<<32), rng.Int64N(1e9))
+		return
 	case *jatah.Mode:
 		*p = []jatah.Mode{jatah.Strict, jatah.Split}[rng.IntN(2)]
 		return
@@ -118,8 +121,8 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 	}{
 		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone Queue " +
 			"MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent Costs Max TTL"},
-		{jatah.Plan{}, "Rate Rates Burst"},
-		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst"},
+		{jatah.Plan{}, "Rate Rates Burst Max"},
+		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst Max Block Until Note"},
 	} {
 		if got := strings.Join(names(c.of), " "); got != c.want {
 			t.Errorf("%T: %s", c.of, got)

@@ -1,0 +1,98 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+func restore(t *testing.T, r *Register, files ...[]byte) {
+	t.Helper()
+	for _, file := range files {
+		if err := r.Restore(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestExpiredEntriesLeaveATombstoneOnlyToHideOlderOnes(t *testing.T) {
+	const never = 0
+	for _, c := range []struct {
+		ends       []time.Duration // of the writes to one name
+		tombstones int
+	}{
+		{[]time.Duration{time.Hour}, 0},
+		{[]time.Duration{time.Minute, time.Hour}, 0},
+		{[]time.Duration{never, time.Hour}, 1},
+		{[]time.Duration{24 * time.Hour, time.Hour}, 1},
+		{[]time.Duration{never, time.Minute, time.Hour}, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			writer := NewRegister(nil)
+			var files [][]byte
+			for _, end := range c.ends {
+				w := Write{Name: "a", Value: []byte("v")}
+				if end != never {
+					w.Until = time.Now().Add(end)
+				}
+				if err := writer.write(w); err != nil {
+					t.Fatal(err)
+				}
+				files = append(files, writer.Encode())
+			}
+			time.Sleep(time.Hour)
+			if names := writer.Expire(); names != nil {
+				t.Errorf("%v: it expires before a slower clock has seen its end", c.ends)
+			}
+			time.Sleep(2 * ExpireEvery)
+			if names := writer.Expire(); len(names) != 1 {
+				t.Errorf("%v: %q expired", c.ends, names)
+			}
+			restore(t, writer, files...)
+			reader := NewRegister(nil)
+			restore(t, reader, files[len(files)-1], files[0])
+			for _, r := range []*Register{writer, reader} {
+				if content(r) != "" || len(r.plain.records) != c.tombstones || r.digest() != writer.digest() {
+					t.Errorf("%v: %q in %d records", c.ends, content(r), len(r.plain.records))
+				}
+			}
+		})
+	}
+}
+
+func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
+	r := NewRegister(nil)
+	put(t, r, "removed", "v")
+	r.Delete("removed")
+	writes := make([]Write, MaxBulkNames+1)
+	for i := range writes {
+		writes[i].Name = fmt.Sprint(BulkPrefix, i)
+	}
+	if _, err := r.Prepare(writes...); !errors.Is(err, ErrFull) {
+		t.Errorf("one name too many: %v", err)
+	}
+	change, err := r.Prepare(writes[1:]...)
+	if err != nil || len(r.BulkNames()) != 0 {
+		t.Fatalf("before Commit: %d names, %v", len(r.BulkNames()), err)
+	}
+	r.Commit(change)
+	put(t, r, "limit", "v")
+	for _, w := range writes[:maxTombstones+2] {
+		r.Delete(w.Name)
+	}
+	if content(r) != "limit=v" || r.record("removed") == nil {
+		t.Errorf("%q, and the tombstone is %v", content(r), r.record("removed"))
+	}
+}
+
+func TestRecordsOfThePreviousFormatAreRead(t *testing.T) {
+	r := NewRegister(nil)
+	restore(t, r, wire.Marshal([][]any{{"a", 1, 2, false, []byte("v")}, {"b", 2, 2, true, []byte{}}}))
+	if content(r) != "a=v" || len(r.plain.tombstones) != 1 {
+		t.Errorf("%q", content(r))
+	}
+}

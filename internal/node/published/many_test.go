@@ -1,0 +1,132 @@
+package published_test
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+var many = flag.Int("overrides", 10_000, "how many overrides the tests of many overrides set")
+
+// traffic returns the bytes that all nodes send while f runs.
+func traffic(c *testnode.Cluster, f func()) uint64 {
+	before := c.Net.Stats()
+	f()
+	after := c.Net.Stats()
+	return after.Bytes - before.Bytes + after.StreamBytes - before.StreamBytes
+}
+
+func TestManyOverridesCostLittleTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const seconds = 10
+		idle := func() { time.Sleep(seconds * time.Second) }
+		c := testnode.StartCluster(t, 3, withAPI(""))
+		idle()
+		without := traffic(c, idle)
+		set(t, c.Node(1), blocks(*many)...)
+		for _, n := range c.Nodes() {
+			if got := len(n.Inspect().Overrides("api")); got != *many {
+				t.Errorf("%s has %d overrides when the call returns", n.Name(), got)
+			}
+		}
+		idle()
+		with := traffic(c, idle)
+
+		// On a slow network, each pull finds a change that is still on its way.
+		const singles = 100
+		if err := c.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 40 * time.Millisecond}); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		loading := traffic(c, func() {
+			for i := range singles {
+				set(t, c.Node(1), jatah.Override{Key: fmt.Sprint("customer-", i), Plan: "pro"})
+			}
+		})
+		perSecond := uint64(float64(loading) / time.Since(began).Seconds())
+		t.Logf("single changes: %d bytes/s", perSecond)
+		if perSecond > 50_000+without/seconds {
+			t.Error("too much traffic for single changes")
+		}
+
+		cfg := withAPI("")
+		cfg.Join = []string{testnode.Addr(1)}
+		join := traffic(c, func() {
+			if got := len(c.Open(4, cfg).Inspect().Overrides("api")); got != *many {
+				t.Errorf("a new node begins with %d overrides", got)
+			}
+			time.Sleep(2 * time.Second)
+		})
+		t.Logf("idle: %d bytes/s, and %d without overrides; a join: %d bytes", with/seconds, without/seconds, join)
+		if with > 2*without || join > uint64(*many)*200 {
+			t.Error("too much traffic")
+		}
+	})
+}
+
+// The file is replaced only when it has doubled, so the bytes written grow in proportion to the overrides.
+func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
+	dir := t.TempDir()
+	n := alone(t, withAPI(dir))
+	count := *many
+	if count <= 10_000 {
+		count = 500 // each change waits for the disk
+	}
+	var file os.FileInfo
+	var replaced int64
+	began := time.Now()
+	for _, o := range blocks(count) {
+		set(t, n, o)
+		next, err := os.Stat(dir + "/n1.limits")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !os.SameFile(file, next) {
+			replaced += next.Size()
+		}
+		file = next
+	}
+	t.Logf("%d changes in %v; snapshots of %d bytes in all; a file of %d", count, time.Since(began), replaced, file.Size())
+	if replaced > 2<<20+3*file.Size() {
+		t.Error("too many bytes were written")
+	}
+}
+
+func TestTheEstimateOfMemoryHolds(t *testing.T) {
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	for kind, change := range map[string]func(o *jatah.Override, i int64){
+		"block":       func(o *jatah.Override, _ int64) { o.Block = true },
+		"plan":        func(o *jatah.Override, _ int64) { o.Plan = "pro" },
+		"own amounts": func(o *jatah.Override, i int64) { o.Rate = jatah.PerMinute(1 + i) },
+	} {
+		n := alone(t, withAPI(""))
+		before := heap()
+		list := make([]jatah.Override, *many)
+		for i := range list {
+			list[i] = jatah.Override{Key: fmt.Sprint("customer-", i), Until: time.Now().Add(time.Hour)}
+			change(&list[i], int64(i))
+		}
+		set(t, n, list...)
+		each := (heap() - before) / *many
+		o := n.Inspect().Overrides("")[0]
+		estimate := (&published.Override{Limit: o.Limit, Override: o.Override, By: o.By}).Memory()
+		t.Logf("%s: an override takes %d bytes; the estimate is %d", kind, each, estimate)
+		if int64(each) > estimate {
+			t.Error("the estimate is too low")
+		}
+	}
+}

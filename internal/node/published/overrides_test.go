@@ -1,0 +1,327 @@
+package published_test
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+var api = jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict,
+	Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50)}}}
+
+// withAPI returns a Config that has the limit api. dir may be empty.
+func withAPI(dir string) jatah.Config { return jatah.Config{Limits: []jatah.Limit{api}, StateDir: dir} }
+
+func alone(t *testing.T, cfg jatah.Config) *jatah.Node {
+	t.Helper()
+	cfg.Node = "n1"
+	return testnode.Start(t, cfg)
+}
+
+func block(key string) jatah.Override { return jatah.Override{Key: key, Block: true} }
+
+func blocks(count int) (list []jatah.Override) {
+	for i := range count {
+		list = append(list, block(fmt.Sprint("customer-", i)))
+	}
+	return list
+}
+
+func set(t *testing.T, n *jatah.Node, overrides ...jatah.Override) {
+	t.Helper()
+	if err := n.SetOverride(t.Context(), "api", overrides...); err != nil {
+		t.Error(err)
+	}
+}
+
+func remove(t *testing.T, n *jatah.Node, key string) {
+	t.Helper()
+	if err := n.RemoveOverride(t.Context(), "api", jatah.Override{Key: key}); err != nil {
+		t.Error(err)
+	}
+}
+
+func take(t *testing.T, n *jatah.Node, key string, cost int64) jatah.Decision {
+	t.Helper()
+	limiter, _ := n.Lookup("api")
+	return limiter.Take(t.Context(), key, cost)
+}
+
+// wantBlocked checks that the nodes list exactly these keys, and refuse them.
+func wantBlocked(t *testing.T, want string, nodes ...*jatah.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		var got []string
+		for _, o := range n.Inspect().Overrides("") {
+			got = append(got, o.Key)
+			if !take(t, n, o.Key, 1).Blocked {
+				t.Errorf("%s lists %q, but does not block it", n.Name(), o.Key)
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s lists %q, want %q", n.Name(), got, want)
+		}
+	}
+}
+
+// afterCrash returns a copy of a directory, as a crash of the machine would leave it.
+func afterCrash(t *testing.T, dir string) string {
+	t.Helper()
+	synctest.Wait()
+	copied := t.TempDir()
+	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+	return copied
+}
+
+func TestChangesAtTwoNodesDoNotUndoEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3, withAPI(""))
+		var wg sync.WaitGroup
+		wg.Go(func() { set(t, c.Node(1), block("a"), jatah.Override{Key: "both", Block: true, Note: "one"}) })
+		wg.Go(func() { set(t, c.Node(2), block("b"), jatah.Override{Key: "both", Block: true, Note: "two"}) })
+		wg.Wait()
+		wantBlocked(t, "a b both", c.Nodes()...)
+		winner, _ := c.Node(3).Inspect().Override("api", block("both"))
+		for _, n := range c.Nodes() {
+			if o, _ := n.Inspect().Override("api", block("both")); o.Note != winner.Note || o.By != winner.By {
+				t.Errorf("%s has %+v, n3 has %+v", n.Name(), o, winner)
+			}
+		}
+
+		c.Net.Isolate(testnode.Addr(3))
+		remove(t, c.Node(1), "a")
+		set(t, c.Node(1), block("c"))
+		remove(t, c.Node(3), "b")
+		set(t, c.Node(3), block("d"))
+		time.Sleep(20 * time.Second)
+		c.Net.Heal()
+		time.Sleep(30 * time.Second)
+		wantBlocked(t, "both c d", c.Nodes()...)
+		if d := take(t, c.Node(3), "a", 1); !d.OK {
+			t.Errorf("after the removal: %+v", d)
+		}
+	})
+}
+
+func TestOverridesSurviveRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3, withAPI(""))
+		set(t, c.Node(1), block("a"), block("b"))
+		remove(t, c.Node(2), "b")
+		for i := 1; i <= 3; i++ {
+			c.Node(i).Close()
+			wantBlocked(t, "a", c.Restart(i))
+		}
+		wantBlocked(t, "a", c.Restart(2)) // a crash
+	})
+}
+
+func TestOverridesSurviveAStopOfAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := testnode.StartCluster(t, 3, withAPI(dir))
+		set(t, c.Node(1), blocks(300)...) // so many that later changes are appended to the files
+		set(t, c.Node(1), block("removed"))
+		c.Net.Isolate(testnode.Addr(3))
+		set(t, c.Node(2), block("late"))
+		remove(t, c.Node(2), "removed")
+
+		copied := afterCrash(t, dir)
+		for _, n := range testnode.StartCluster(t, 3, withAPI(copied)).Nodes() {
+			count := len(n.Inspect().Overrides("api"))
+			if count != 301 || !take(t, n, "late", 1).Blocked || take(t, n, "removed", 1).Blocked {
+				t.Errorf("%s has %d overrides, or the wrong ones", n.Name(), count)
+			}
+		}
+	})
+}
+
+func TestARaisedKeyKeepsItsUseThroughARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := alone(t, withAPI(dir))
+		set(t, n, jatah.Override{Key: "a", Rate: jatah.PerDay(100)})
+		take(t, n, "a", 30)
+		n.Close()
+		if d := take(t, alone(t, withAPI(dir)), "a", 1); d.Remaining != 69 {
+			t.Errorf("%+v", d)
+		}
+	})
+}
+
+// A node that was away still has a block without an end. Its replacement has ended and expired meanwhile.
+func TestAnEndedOverrideDoesNotUncoverAnOlderOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3, withAPI(""))
+		set(t, c.Node(1), block("a"))
+		c.Net.Isolate(testnode.Addr(3))
+		set(t, c.Node(1), jatah.Override{Key: "a", Block: true, Until: time.Now().Add(5 * time.Second)})
+		time.Sleep(130 * time.Second)
+		wantBlocked(t, "", c.Node(1), c.Node(2))
+		wantBlocked(t, "a", c.Node(3))
+		c.Net.Heal()
+		time.Sleep(time.Minute)
+		wantBlocked(t, "", c.Nodes()...)
+	})
+}
+
+func TestAnOverrideOutlivesItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := alone(t, withAPI(""))
+		ctx := jatah.WithActor(t.Context(), "ann")
+		if err := n.SetOverride(ctx, "api", jatah.Override{Key: "a", Plan: "pro"}, block("b")); err != nil {
+			t.Fatal(err)
+		}
+		unused := func() string {
+			o, ok := n.Inspect().Override("api", block("a"))
+			if !ok || o.By != "ann" || !o.At.Equal(time.Now()) {
+				t.Errorf("%+v", o)
+			}
+			return o.Unused
+		}
+		if _, err := n.Limit(jatah.Limit{Name: "api", Rate: api.Rate}); err != nil || unused() == "" {
+			t.Errorf("without its plan it is still in use: %v", err)
+		}
+		n.RemoveLimit("api")
+		if unused() == "" {
+			t.Error("without its limit it is still in use")
+		}
+		remove(t, n, "b")
+		if _, err := n.Publish(ctx, api); err != nil || unused() != "" {
+			t.Fatal(err, unused())
+		}
+		if !take(t, n, "a", 50).OK || !take(t, n, "b", 1).OK {
+			t.Error("the new limit has other overrides")
+		}
+	})
+}
+
+func TestAnErrorChangesNoOverride(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		cfg := withAPI(dir)
+		cfg.MaxMemory = jatah.MinMemory
+		n, ctx := alone(t, cfg), t.Context()
+		set(t, n, block("a"))
+		want := func(want, err error) {
+			t.Helper()
+			if !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+			wantBlocked(t, "a", n)
+		}
+		want(jatah.ErrUnknownLimit, n.SetOverride(ctx, "none", block("b")))
+		want(jatah.ErrInvalid, n.SetOverride(ctx, "api", block("b"), jatah.Override{Key: "c", Plan: "none"}))
+		want(jatah.ErrUnknownOverride, n.RemoveOverride(ctx, "api", jatah.Override{Prefix: "a"}))
+		want(errs.ErrFull, n.SetOverride(ctx, "api", blocks(5000)...))
+		if err := os.Mkdir(dir+"/n1.limits.tmp", 0o700); err != nil {
+			t.Fatal(err)
+		}
+		want(errs.ErrNotSaved, n.SetOverride(ctx, "api", block("b")))
+		want(errs.ErrNotSaved, n.RemoveOverride(ctx, "api", block("a")))
+	})
+}
+
+func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := withAPI("")
+		cfg.MaxMemory = jatah.MinMemory
+		n := alone(t, cfg)
+		list := blocks(2400)
+		for i := range list {
+			list[i].Until = time.Now().Add(time.Second)
+		}
+		set(t, n, list[:1200]...)
+		if err := n.SetOverride(t.Context(), "api", list[1200:]...); !errors.Is(err, errs.ErrFull) {
+			t.Fatalf("the test shows nothing: %v", err)
+		}
+		counted := func() int64 { return n.Engine().Budget().Part(budget.Overrides) }
+		before := counted()
+		time.Sleep(121 * time.Second)
+		if before < 1<<20 || counted() != 0 {
+			t.Errorf("max_memory counted %d bytes, and now %d", before, counted())
+		}
+		set(t, n, blocks(2400)[1200:]...)
+	})
+}
+
+func TestATornEndOfTheFileLosesOnlyTheLastChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := alone(t, withAPI(dir))
+		set(t, n, blocks(300)...)
+		set(t, n, block("a"))
+		before, _ := os.ReadFile(dir + "/n1.limits")
+		set(t, n, block("torn"))
+		whole, _ := os.ReadFile(dir + "/n1.limits")
+		if !strings.HasPrefix(string(whole), string(before)) {
+			t.Fatal("the change was not appended")
+		}
+		zeros := string(before) + strings.Repeat("\x00", 100)
+		garbled := string(whole[:len(whole)-1]) + "?"
+		for _, torn := range []string{string(whole[:len(before)+3]), string(whole[:len(whole)-1]), zeros, garbled} {
+			crashed := t.TempDir()
+			if err := os.WriteFile(crashed+"/n1.limits", []byte(torn), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			set(t, alone(t, withAPI(crashed)), block("b"))
+			next := alone(t, withAPI(afterCrash(t, crashed)))
+			if count := len(next.Inspect().Overrides("")); count != 302 || take(t, next, "torn", 1).Blocked {
+				t.Errorf("%d overrides", count)
+			}
+		}
+	})
+}
+
+// A member decides keys for the others, so a new node must not become one without the overrides.
+func TestANodeHasTheOverridesBeforeItIsAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 2, withAPI(""))
+		set(t, c.Node(1), blocks(2000)...)
+		if err := c.Net.Set(simnet.Conditions{DelayMin: 5 * time.Millisecond, DelayMax: 5 * time.Millisecond}); err != nil {
+			t.Fatal(err)
+		}
+		cfg := withAPI("")
+		cfg.Join = []string{testnode.Addr(1)}
+		before := c.Net.Stats().StreamBytes
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { c.Start(3, cfg) })
+		for len(c.Node(1).Inspect().Info().Members) < 3 {
+			time.Sleep(time.Millisecond)
+		}
+		if sent := c.Net.Stats().StreamBytes - before; sent < 2000*100 {
+			t.Errorf("it is a member after %d bytes", sent)
+		}
+	})
+}
+
+func TestAFileOfThePreviousVersionIsRead(t *testing.T) {
+	value, _ := published.Encode(api)
+	file := []byte(`{"format":"jatah limits","version":2,"node":"n1","cluster":"jatah"}` + "\n")
+	file = append(file, wire.Marshal([][]any{{"api", 1, 1, false, value}})...)
+	sum := sha256.Sum256(file)
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/n1.limits", append(file, sum[:]...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if !alone(t, jatah.Config{StateDir: dir}).Inspect().Published("api") {
+		t.Error("the published limit is lost")
+	}
+}
