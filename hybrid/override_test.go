@@ -251,7 +251,7 @@ func TestASleepingNodeDropsAnOverrideAtItsEnd(t *testing.T) {
 		l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(1, time.Second), Until: time.Now().Add(life)}}, nil)
 		time.Sleep(life - 1)
 		before := l.For("k").Capacity()
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		expect(t, "burst", []int{int(before), int(l.For("k").Capacity())}, 1, 10)
 		time.Sleep(time.Second)
 		if l.hasHiddenPlans() || l.overrides.Load() != nil {
