@@ -76,7 +76,7 @@ var layers = []struct{ pkg, may string }{
 	// Floor 3: the node.
 	{"internal/node/...", engine + " internal/wire"},
 	{"inspect", engine + " internal/node/... internal/topk internal/wire internal/words"},
-	{".", engine + " inspect internal/node/... internal/budget internal/costs internal/words"},
+	{".", engine + " inspect internal/node/... internal/budget internal/costs internal/wire internal/words"},
 
 	// Floor 4: the ways to a node. The middleware and its helpers use only the public API.
 	{"client", "internal/errtext internal/web/bodies"},

@@ -73,6 +73,29 @@ func TestEachChangeIsLoggedOnceAndIsAnEventAtAllNodes(t *testing.T) {
 	})
 }
 
+func TestAChangeFromGoReachesTheOthersBeforeItsNodeCloses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := threeAPIs(t, jatah.Config{})
+		for range 2 { // the same definition again is no change
+			limiter, err := c.Node(1).Publish(t.Context(), perMinute("api", 5, 7))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := limiter.Reset(t.Context(), "u"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Node(1).Inspect().NoteChange(jatah.WithActor(t.Context(), "ann\nbob"), inspect.Change{Action: "test", Text: "x"})
+		if err := c.Node(1).Close(); err != nil {
+			t.Fatal(err)
+		}
+		want := []string{`limit published by the program of n1: limit "api", rate 5/min, burst 7`, `test by ann\nbob: x`}
+		if got := changesAt(c.Node(2)); !slices.Equal(got, want) {
+			t.Errorf("the events are %q, want %q", got, want)
+		}
+	})
+}
+
 func TestManyChangesNeitherWaitNorPushOtherEventsOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, apis := threeAPIs(t, jatah.Config{})
@@ -103,7 +126,7 @@ func TestOfConditionalChangesAtAllNodesOneWins(t *testing.T) {
 		c, apis := threeAPIs(t, jatah.Config{})
 		condition := []string{"If-None-Match", "*"}
 		for round := range 6 {
-			if round == 3 { // the way to the coordinator must not rest on its own requests winning
+			if round == 3 { // the coordinator's own call is the fastest, so let the others race alone too
 				apis = slices.DeleteFunc(apis, func(a *api) bool {
 					return a.node.Name() == c.Node(1).Inspect().Info().Coordinator
 				})

@@ -80,6 +80,9 @@ func TestOverridesNameKeysAndPrefixesAsTheyWereSent(t *testing.T) {
 			a.want(200, "POST /v1/take", `{"limit":"api","key":`+c.miss+`}`)
 			a.want(200, "DELETE /v1/overrides?limit=api&"+c.query, "", c.target)
 		}
+		const far = `"until":"9999-01-01T00:00:00Z"`
+		a.want(201, "PUT /v1/overrides", `{"limit":"exports","key":"u","max":3,`+far+`}`, `"max":3`, far)
+		a.want(200, "DELETE /v1/overrides?limit=exports&key=u", "", far)
 		a.want(200, "GET /v1/overrides", "", `{"overrides":[],"total":0,"next":""}`)
 	})
 }

@@ -105,7 +105,10 @@ func TestEachChangeOfAMemberIsOneLogLine(t *testing.T) {
 		if err := n1.Forget(t.Context(), "n3"); err != nil {
 			t.Fatal(err)
 		}
-		logs("member forgotten n3")
+		time.Sleep(10 * time.Second)
+		lines := c.take() // two goroutines log them, in any order
+		slices.SortFunc(lines, func(a, b logLine) int { return strings.Compare(a.Msg, b.Msg) })
+		c.expect(lines, "admin change", "member forgotten n3")
 	})
 }
 

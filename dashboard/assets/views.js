@@ -188,7 +188,12 @@ export class Events {
 		const fresh = events.filter((e) => e.seq > this.seen);
 		if (!fresh.length) return; // After a clear, the old rows stay until new events come.
 		this.seen = fresh[fresh.length - 1].seq;
-		this.list = [...fresh.reverse(), ...this.list].slice(0, 100);
+		// Each kind keeps its newest rows, so that many overrides do not hide a failed member.
+		const counts = new Map();
+		this.list = [...fresh.reverse(), ...this.list].filter((e) => {
+			counts.set(e.kind, (counts.get(e.kind) ?? 0) + 1);
+			return counts.get(e.kind) <= 50;
+		});
 		put($("events-note"), this.list.length === 1 ? "1 since the start" : "newest first");
 		rows(
 			$("events"),
