@@ -54,7 +54,7 @@ func TestAPauseEndsSoonAfterABlockIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		l := newLab(t)
-		l.serve("app", e.Middleware(http.HandlerFunc(yes)))
+		l.serve("app", e.Middleware(yes))
 		c, _ := paced(l, client.TransportConfig{Retry: client.Retry{Attempts: 1}})
 		if status, err := get(t.Context(), t, c, "http://app/"); status != http.StatusTooManyRequests {
 			t.Errorf("during the block: %d, %v", status, err)

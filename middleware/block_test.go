@@ -67,6 +67,25 @@ func TestABlockRefusesUntilItIsRemoved(t *testing.T) {
 	}
 }
 
+func TestFailOpenDoesNotAdmitABlockedKey(t *testing.T) {
+	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}, {Name: "other", Rate: jatah.PerMinute(100)}}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		key := []middleware.Part{middleware.Text("k")}
+		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{
+			{Uses: []middleware.Use{{Limit: "other", Key: key}, {Limit: "api", Key: key}}}}})
+		node.RemoveLimit("other") // it comes back with permits, so each take of it fails
+		if _, err := node.Limit(jatah.Limit{Name: "other", Algorithm: jatah.Concurrency, Max: 1}); err != nil {
+			t.Fatal(err)
+		}
+		if err := node.SetOverride(t.Context(), "api", jatah.Override{Key: "k", Block: true}); err != nil {
+			t.Fatal(err)
+		}
+		w := httptest.NewRecorder()
+		e.Middleware(http.NotFoundHandler()).ServeHTTP(w, request("GET", "/", someone))
+		wantBlocked(t, w, "")
+	})
+}
+
 func wantBlocked(t *testing.T, w *httptest.ResponseRecorder, retryAfter string) {
 	t.Helper()
 	var body struct {
