@@ -21,7 +21,7 @@ const Keep = 24 * time.Hour
 const (
 	shards = 8
 	// The bytes of an entry without its strings, of a group, and of an hour. They include the slots in maps and slices.
-	entryBytes, groupBytes, hourBytes = 256, 128, 64
+	entryBytes, groupBytes, hourBytes = 384, 128, 64
 	// maxBatch is how many entries go after one search for the largest group.
 	maxBatch = 16
 )
