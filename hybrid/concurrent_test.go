@@ -176,7 +176,7 @@ func TestConcurrentFloodKeepsToMaxMemory(t *testing.T) {
 			t.Errorf("%d keys found no room: %+v; the key in debt gets %+v", overflowed.Load(), m, d)
 		}
 		time.Sleep(15 * time.Second)
-		if m := l.e.Memory(); m.Used != 0 || m.Full {
+		if m := l.e.Memory(); usedForKeys(m) != 0 || m.Full {
 			t.Errorf("when all keys are full again: %+v", m)
 		}
 	})

@@ -208,7 +208,7 @@ func TestRemoveLeavesNothing(t *testing.T) {
 		}
 		u.w.sleep(removalSpreads + sec)
 		for _, n := range u.w.nodes {
-			u.check(n.e.Memory().Used == 0, "%s keeps %+v", n.name, n.e.Memory())
+			u.check(usedForKeys(n.e.Memory()) == 0, "%s keeps %+v", n.name, n.e.Memory())
 		}
 		u.under("api", u.w.spec).passes(900)
 	})

@@ -16,7 +16,8 @@ func (w *world) verifyEmpty() {
 	w.t.Helper()
 	for _, n := range w.alive() {
 		s := n.e.Stats()
-		if m := s.Memory; m.Keys != 0 || m.Used != 0 || m.Full || s.Busy+s.Owing+s.InFlight+s.Owned+s.Local != 0 {
+		m := s.Memory
+		if m.Keys != 0 || usedForKeys(m) != 0 || m.Full || s.Busy+s.Owing+s.InFlight+s.Owned+s.Local != 0 {
 			w.t.Errorf("%s keeps %+v, %d busy keys, %d debts and %d asks", n.name, m, s.Busy, s.Owing, s.InFlight)
 		}
 	}
@@ -146,6 +147,9 @@ func TestNothingIsForgottenForWantOfRoom(t *testing.T) {
 	w.sleep(3 * sec)
 	w.verifyQuotas()
 }
+
+// usedForKeys returns the bytes in use without the memory of refusals, which is meant to outlast its keys.
+func usedForKeys(m Memory) int64 { return m.Used - m.Parts["refusals"] }
 
 func TestBackupsForgetARemovedLimit(t *testing.T) {
 	w := usedWorld(t, 3, slow(90))

@@ -50,7 +50,7 @@ func TestWhatCanNeverPassAndWhatTakesNothing(t *testing.T) {
 			u.check(u.passes(0).Remaining == 30, "a look has taken tokens")
 		}
 		for _, n := range u.w.nodes {
-			u.check(n.e.Memory().Used == 0, "looks have left %+v", n.e.Memory())
+			u.check(usedForKeys(n.e.Memory()) == 0, "looks have left %+v", n.e.Memory())
 		}
 	})
 }
