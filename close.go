@@ -52,6 +52,7 @@ func (n *Node) endWaits() {
 
 // leave hands the keys over, and tells the other members.
 func (n *Node) leave(ctx context.Context) error {
+	n.watcher.HandOver(ctx)
 	n.parts.Engine.Leave()
 	poll := time.NewTicker(2 * time.Millisecond)
 	defer poll.Stop()

@@ -5,5 +5,6 @@
 //	}
 //
 // [Node.Info], [Node.Stats] and [Node.Events] read this node's memory. [Node.ClusterStats], [Node.Top] and
-// [Node.Doctor] ask all members, and name the members that did not answer. No call changes a limit or a key.
+// [Node.Doctor] ask all members, and name the members that did not answer. [Node.Explain] says why
+// a key is refused. No call changes a limit or a key.
 package inspect

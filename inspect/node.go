@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,8 @@ func New(parts *node.Parts) (*Node, node.Watcher) {
 	parts.Topics.Answer(topTopic, n.answerTop)
 	parts.Topics.Answer(doctorTopic, n.answerDoctor)
 	parts.Topics.Answer(statsTopic, n.answerStats)
+	parts.Topics.Answer(refusalsTopic, n.answerRefusals)
+	parts.Topics.Answer(adoptTopic, n.adoptRefusals)
 	parts.Topics.Answer(changesTopic, n.answerChanges)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
 	w := newWatcher(&n.events, parts.Logger)
@@ -45,6 +48,8 @@ func (w nodeWatcher) Stop() {
 	w.watcher.stop()
 	w.node.changes.flush()
 }
+
+func (w nodeWatcher) HandOver(ctx context.Context) { w.node.handOverRefusals(ctx) }
 
 // Published reports whether this node uses a published definition of the limit, and not one of its own program.
 func (n *Node) Published(limit string) bool { return n.parts.Published(limit) }

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"sync/atomic"
@@ -49,6 +50,8 @@ type Watcher interface {
 	// Run watches the engine until Stop is called.
 	Run()
 	Stop()
+	// HandOver passes what the node remembers for people to another member. It takes at most half a second.
+	HandOver(ctx context.Context)
 }
 
 // End records why the node has ended. Only the first call counts, and it returns true.

@@ -1,0 +1,182 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// permitRetry is the RetryAfter of a key without a free permit. A permit may come back at any time.
+const permitRetry = 100 * time.Millisecond
+
+// look is an Explanation with the facts that only its sentences need.
+type look struct {
+	Explanation
+	own   bool // the key is the one that was asked for, and does not only contain it
+	guess bool // nothing says that the limit knows the key
+
+	refused, dryRefused hybrid.Refusals
+
+	limit         *hybrid.Spec // nil: this node does not have the limit
+	state         hybrid.State
+	planIsOld     bool      // the key is full, and Plan is that of its last refusal
+	amountsBy     *Override // of the definition or of SetOverride; nil: none
+	ownWait       time.Duration
+	blockWait     time.Duration
+	parent        string // the parent with the longest wait; "": none must be waited for
+	parentWait    time.Duration
+	silentParents []string
+}
+
+func (k *look) addRefusals(r *hybrid.Refusals) {
+	sum := &k.refused
+	if r.DryRun {
+		sum = &k.dryRefused
+	}
+	if sum.Count == 0 {
+		*sum = *r
+	} else {
+		sum.Add(r)
+	}
+	if !r.DryRun {
+		k.Refusals = sum.Count
+		k.LastRefused = time.Unix(0, sum.Last)
+	}
+}
+
+func (k *look) foundNothing() bool { return k.guess && !k.InUse }
+
+// lookAt fills in the facts.
+func (k *look) lookAt(ctx context.Context, n *Node) {
+	k.Source = FromLimit
+	l, ok := n.parts.Engine.Lookup(k.Limit)
+	if !ok {
+		return
+	}
+	k.limit = l.Current()
+	k.Algorithm = k.limit.Algorithm
+	k.DryRun = k.limit.DryRun
+	k.findOverrides(n, l)
+	k.peek(ctx, l)
+	if k.foundNothing() {
+		return
+	}
+	k.peekAtParents(ctx, l)
+	k.RetryAfter = k.parentWait
+	if !k.DryRun {
+		k.RetryAfter = max(k.RetryAfter, k.ownWait, k.blockWait)
+	}
+}
+
+// findOverrides finds the block of the key, and the override that gives it amounts.
+func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
+	withAuthor := func(o hybrid.Override) *Override {
+		if stored, ok := n.Override(k.Limit, o); ok {
+			return &stored
+		}
+		return &Override{Limit: k.Limit, Override: o} // it has ended a moment ago
+	}
+	switch o, origin := l.AmountsOverrideFor(k.Key); origin {
+	case hybrid.InDefinition:
+		k.Source = FromDefinitionOverride
+		k.amountsBy = &Override{Limit: k.Limit, Override: o}
+	case hybrid.AtRunTime:
+		k.Source = FromOverride
+		k.amountsBy = withAuthor(o)
+		k.Override = k.amountsBy
+	case hybrid.NoOverride:
+	}
+	if o, _ := l.OverrideFor(k.Key); o.Block {
+		k.Blocked = true
+		k.blockWait = l.BlockedFor(k.Key)
+		k.Override = withAuthor(o)
+	}
+}
+
+// peek asks the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
+// its last refusal is the best that is known.
+func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
+	state, err := l.Peek(ctx, k.Key)
+	k.Silent = err != nil
+	hasRecord := !k.Silent && state.ResetAfter > 0
+	k.InUse = k.InUse || hasRecord
+	switch {
+	case k.amountsBy != nil:
+		k.Plan = k.amountsBy.Plan
+	case hasRecord:
+		k.Plan = definedPlan(k.limit, state.Plan)
+	default:
+		k.Plan = definedPlan(k.limit, k.lastRefusals().Plan)
+		k.planIsOld = k.Plan != ""
+	}
+	if plan, ok := l.Plan(k.Plan); ok {
+		l = plan
+	}
+	if k.planIsOld && !k.Silent {
+		state, err = l.Peek(ctx, k.Key)
+		k.Silent = err != nil
+	}
+	if k.amountsBy == nil && k.Plan != "" {
+		k.Source = FromPlan
+	}
+	amounts := l.For(k.Key).Current()
+	k.Amounts = amountsText(amounts)
+	k.Burst = amounts.Capacity()
+	k.state = state
+	if k.Silent {
+		return
+	}
+	k.Remaining = state.Remaining
+	k.ResetAfter = state.ResetAfter
+	k.ownWait = state.RetryAfter
+	if k.lacksPermit() {
+		k.ownWait = permitRetry
+	}
+}
+
+func (k *look) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }
+
+func (k *look) lastRefusals() *hybrid.Refusals {
+	if k.dryRefused.Last > k.refused.Last {
+		return &k.dryRefused
+	}
+	return &k.refused
+}
+
+// definedPlan returns the name if callers can choose that plan, or else "".
+func definedPlan(limit *hybrid.Spec, name string) string {
+	if _, ok := limit.Plans[name]; ok {
+		return name
+	}
+	return ""
+}
+
+// peekAtParents finds the parent that holds the key back longest.
+func (k *look) peekAtParents(ctx context.Context, l *hybrid.Limit) {
+	for range hybrid.MaxParents {
+		l = l.Parent()
+		if l == nil {
+			return
+		}
+		name := l.Current().Name // the parent has one key, and this is it
+		if l.Current().DryRun {
+			continue
+		}
+		state, err := l.Peek(ctx, name)
+		wait := l.BlockedFor(name)
+		switch {
+		case errors.Is(err, hybrid.ErrClosed): // the parent was removed
+			wait = bucket.Never
+		case err != nil:
+			k.silentParents = append(k.silentParents, name)
+		default:
+			wait = max(wait, state.RetryAfter)
+		}
+		if wait > k.parentWait {
+			k.parent, k.parentWait = name, wait
+		}
+	}
+}

@@ -1,0 +1,308 @@
+package inspect_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// api has 2 an hour, and 5 an hour in the plan pro.
+var api = jatah.Limit{
+	Name: "api", Rate: jatah.Per(2, time.Hour),
+	Plans: map[string]jatah.Plan{"pro": {Rate: jatah.Per(5, time.Hour)}},
+}
+
+func explain(t *testing.T, n *jatah.Node, key string) inspect.Explanations {
+	t.Helper()
+	all, err := n.Inspect().Explain(t.Context(), inspect.ExplainQuery{Key: key})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range all.Explanations[:min(3, len(all.Explanations))] {
+		t.Logf("%s %q\n  %s", e.Limit, e.Key, strings.Join(e.Text, "\n  "))
+	}
+	t.Log(strings.Join(all.Text, "\n"))
+	return all
+}
+
+func explainOne(t *testing.T, n *jatah.Node, key string) inspect.Explanation {
+	t.Helper()
+	all := explain(t, n, key)
+	if len(all.Explanations) != 1 {
+		t.Fatalf("%d explanations, want 1", len(all.Explanations))
+	}
+	return all.Explanations[0]
+}
+
+// refusalsOf takes so many times, and counts the refusals.
+func refusalsOf(t *testing.T, n *jatah.Node, r jatah.Request, times int) (refused int64) {
+	t.Helper()
+	l, _ := n.Lookup(r.Limit)
+	l, err := l.Plan(r.Plan)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range times {
+		if d := l.Take(t.Context(), r.Key, 1); d.Err != nil {
+			t.Fatal(d.Err)
+		} else if !d.OK {
+			refused++
+		}
+	}
+	return refused
+}
+
+func mentions(text []string, words string) bool {
+	return strings.Contains(strings.Join(text, "\n"), words)
+}
+
+func threeNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
+	t.Helper()
+	return testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
+}
+
+func TestExplainCountsTheRefusalsOfAllNodes(t *testing.T) {
+	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := api
+			limit.Mode = mode
+			c := threeNodes(t, limit)
+			var want int64
+			for _, n := range c.Nodes() {
+				want += refusalsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 3000)
+			}
+			for _, n := range c.Nodes() { // no look changes what the next one sees
+				e := explainOne(t, n, "ann")
+				if e.Refusals != want || e.Plan != "pro" || e.Source != inspect.FromPlan || e.Burst != 5 ||
+					e.Remaining != 0 || e.RetryAfter.Round(time.Minute) != 12*time.Minute {
+					t.Errorf("want %d refusals: %+v", want, e)
+				}
+			}
+		})
+	}
+}
+
+func TestExplainKnowsThePlanOfAFullKeyFromItsRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := testnode.Start(t, jatah.Config{}, api)
+		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 6)
+		refusedAt := time.Now()
+		time.Sleep(5 * time.Hour)
+		e := explainOne(t, n, "ann")
+		lag := e.LastRefused.Sub(refusedAt).Abs() // the tick notes the refusal
+		if e.InUse || e.Plan != "pro" || e.Remaining != 5 || e.RetryAfter != 0 || lag > 100*time.Millisecond {
+			t.Errorf("%+v", e)
+		}
+		time.Sleep(22 * time.Hour)
+		if all := explain(t, n, "ann"); len(all.Explanations) != 0 || time.Since(all.RefusalsSince) != 24*time.Hour {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := api
+		limit.Overrides = []jatah.Override{{Prefix: "vip-", Plan: "pro"}}
+		n := testnode.Start(t, jatah.Config{}, limit)
+		set := func(o jatah.Override) {
+			if err := n.SetOverride(jatah.WithActor(t.Context(), "ops"), "api", o); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if e := explainOne(t, n, "vip-1"); e.Source != inspect.FromDefinitionOverride || e.Burst != 5 {
+			t.Errorf("%+v", e)
+		}
+
+		set(jatah.Override{Key: "bob", Rate: jatah.Per(9, time.Hour), Until: time.Now().Add(time.Hour), Note: "\x1b"})
+		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "bob"}, 1)
+		e := explainOne(t, n, "bob")
+		if e.Source != inspect.FromOverride || e.Override.By != "ops" || e.Remaining != 8 || mentions(e.Text, "\x1b") {
+			t.Errorf("%+v", e)
+		}
+
+		set(jatah.Override{Prefix: jatah.KeyPrefix("idle"), Block: true})
+		if all := explain(t, n, "idle"); !mentions(all.Text, "The block for all keys") {
+			t.Errorf("%+v", all)
+		}
+
+		ann := jatah.Key("acme", "ann")
+		refusalsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 2) // the next token comes in 30 minutes
+		for _, block := range []time.Duration{time.Minute, time.Hour} {
+			set(jatah.Override{Prefix: jatah.KeyPrefix("acme"), Block: true, Until: time.Now().Add(block)})
+			refusalsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 1)
+			e = explainOne(t, n, "acme")
+			if !e.Blocked || !e.Override.Block || e.Refusals == 0 || e.RetryAfter != max(block, 30*time.Minute) {
+				t.Errorf("%+v", e)
+			}
+		}
+	})
+}
+
+func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := testnode.Start(t, jatah.Config{},
+			jatah.Limit{Name: "all", Rate: jatah.Per(1, time.Hour)},
+			jatah.Limit{Name: "child", Rate: jatah.Per(9, time.Hour), Parent: "all"},
+			jatah.Limit{Name: "trial", Rate: jatah.Per(1, time.Hour), DryRun: true},
+			jatah.Limit{Name: "export", Algorithm: jatah.Concurrency, Max: 1,
+				Plans: map[string]jatah.Plan{"pro": {Max: 2}}})
+		refusalsOf(t, n, jatah.Request{Limit: "child", Key: "greedy"}, 1)
+		refusalsOf(t, n, jatah.Request{Limit: "child", Key: "ann"}, 2)
+		if e := explainOne(t, n, "ann"); e.Refusals != 2 || e.Remaining != 9 || e.RetryAfter != time.Hour {
+			t.Errorf("%+v", e)
+		}
+
+		refusalsOf(t, n, jatah.Request{Limit: "trial", Key: "bob"}, 8)
+		if e := explainOne(t, n, "bob"); e.Refusals != 0 || e.RetryAfter != 0 || !mentions(e.Text, "7 times") {
+			t.Errorf("%+v", e)
+		}
+
+		export, _ := n.Lookup("export")
+		pro, _ := export.Plan("pro")
+		for range 3 {
+			pro.AcquireDetached(t.Context(), "cy", time.Minute)
+		}
+		e := explainOne(t, n, "cy")
+		if e.Refusals != 1 || e.Plan != "pro" || e.Burst != 2 || e.Remaining != 0 || e.RetryAfter == jatah.Never {
+			t.Errorf("%+v", e)
+		}
+	})
+}
+
+func TestExplainFindsPartsAndPutsRefusedKeysFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limits := []jatah.Limit{api}
+		for i := range 2000 {
+			limits = append(limits, jatah.Limit{Name: fmt.Sprint("idle", i), Rate: api.Rate})
+		}
+		n := testnode.Start(t, jatah.Config{}, limits...)
+		for i := range 200 {
+			refusalsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", fmt.Sprint(i))}, 1)
+		}
+		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "acme"}, 1)
+		refusalsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme2", "ann")}, 3)
+		refusalsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", "zoe")}, 3)
+		all := explain(t, n, "acme")
+		if !all.More || len(all.Explanations) != inspect.MaxExplanations || len(strings.Join(all.Text, "")) > 400 {
+			t.Fatalf("%d explanations, more %v, %q", len(all.Explanations), all.More, all.Text)
+		}
+		if got := all.Explanations; got[0].Key != jatah.Key("acme", "zoe") || got[1].Key != "acme" {
+			t.Errorf("first come %q and %q", got[0].Key, got[1].Key)
+		}
+
+		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "2001:db8:1:2::/64"}, 3)
+		if e := explainOne(t, n, "2001:DB8:1:2::7"); e.Refusals != 1 {
+			t.Errorf("%+v", e)
+		}
+	})
+}
+
+func TestExplainSaysHowFarAFloodHasCutTheMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		closed := jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)}
+		n := testnode.Start(t, jatah.Config{MaxMemory: 64 << 20}, api, closed)
+		started := time.Now()
+		refusalsOf(t, n, jatah.Request{Limit: "closed", Key: "ann"}, 1)
+		time.Sleep(2 * time.Hour)
+		for i := range 10_000 {
+			refusalsOf(t, n, jatah.Request{Limit: "closed", Key: fmt.Sprint(i)}, 1)
+		}
+		if all := explain(t, n, "ann"); len(all.Explanations) != 1 || !all.RefusalsSince.Equal(time.Now()) {
+			t.Errorf("%+v", all)
+		}
+		all, err := n.Inspect().Explain(t.Context(), inspect.ExplainQuery{Key: "ann", Limit: "api"})
+		if err != nil || len(all.Explanations) != 1 || all.RefusalsSince.After(started) {
+			t.Errorf("%+v, %v", all, err)
+		}
+	})
+}
+
+func TestRefusalsOutliveARollingRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeNodes(t, api)
+		var want int64
+		for _, n := range c.Nodes() {
+			want += refusalsOf(t, n, jatah.Request{Limit: "api", Key: "ann"}, 10)
+		}
+		for i := range 400 { // more than one message holds
+			refusalsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: fmt.Sprintf("%0500d", i)}, 3)
+		}
+		for i := 1; i <= 3; i++ {
+			if err := c.Node(i).Close(); err != nil {
+				t.Fatal(err)
+			}
+			c.Restart(i)
+			time.Sleep(2 * time.Second)
+		}
+		if e := explainOne(t, c.Node(2), "ann"); e.Refusals != want {
+			t.Errorf("%d refusals, want %d", e.Refusals, want)
+		}
+		if e := explainOne(t, c.Node(2), fmt.Sprintf("%0500d", 399)); e.Refusals != 1 {
+			t.Errorf("%d refusals, want 1", e.Refusals)
+		}
+	})
+}
+
+func TestExplainTellsOfASilentOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := api
+		limit.Fallback = jatah.FallbackDeny
+		c := threeNodes(t, limit)
+		l, _ := c.Node(1).Lookup("api")
+		var ofN3 []string
+		for i := 0; len(ofN3) < 2; i++ {
+			if state, _ := l.Peek(t.Context(), fmt.Sprint(i)); state.Owner == "n3" {
+				ofN3 = append(ofN3, state.Key)
+			}
+		}
+		c.Net.Partition([]string{testnode.Addr(1)}, []string{testnode.Addr(2)}, []string{testnode.Addr(3)})
+		time.Sleep(time.Second)
+		refused := refusalsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: ofN3[0]}, 3)
+		if e := explainOne(t, c.Node(1), ofN3[0]); !e.Silent || e.Refusals != refused || refused == 0 {
+			t.Errorf("%+v", e)
+		}
+		all := explain(t, c.Node(1), ofN3[1])
+		if !slices.Contains(all.Missing, "n3") || !mentions(all.Text, "did not answer for api") {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+func TestExplainRefusesBadQueries(t *testing.T) {
+	n := testnode.Start(t, jatah.Config{}, api)
+	for q, want := range map[inspect.ExplainQuery]error{
+		{}:                               jatah.ErrInvalid,
+		{Key: strings.Repeat("x", 2000)}: jatah.ErrInvalid,
+		{Key: "ann", Limit: "apx"}:       jatah.ErrUnknownLimit,
+		{Key: "ann", Limit: "(inline)"}:  jatah.ErrUnknownLimit,
+	} {
+		if _, err := n.Inspect().Explain(t.Context(), q); !errors.Is(err, want) {
+			t.Errorf("%.20q: %v, want %v", q, err, want)
+		}
+	}
+}
+
+// A limit with a parent and a limit without any tokens refuse on the way that takes locks.
+func BenchmarkRefusal(b *testing.B) {
+	n := testnode.Start(b, jatah.Config{}, api,
+		jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)},
+		jatah.Limit{Name: "child", Rate: api.Rate, Parent: "api"})
+	for _, name := range []string{"api", "closed", "child"} {
+		b.Run(name, func(b *testing.B) {
+			l, _ := n.Lookup(name)
+			b.ReportAllocs()
+			for b.Loop() {
+				l.Take(b.Context(), "ann", 1)
+			}
+		})
+	}
+}

@@ -1,0 +1,316 @@
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/keys"
+)
+
+// This file has the sentences of Explain. The command line and the dashboard show them as they are.
+
+// text collects sentences.
+type text []string
+
+func (t *text) addf(format string, args ...any) {
+	*t = append(*t, node.Printable(fmt.Sprintf(format, args...)))
+}
+
+// sentences begins with what happens to the next request, and then says why.
+func (k *look) sentences(now time.Time) []string {
+	var t text
+	if k.limit == nil {
+		t.addf("This node does not have the limit now. It was removed, or only other nodes or requests define it.")
+	} else {
+		k.tellNext(&t)
+		if k.Blocked {
+			t.addf("%s", overrideText(k.Override, now))
+		}
+		k.tellLeft(&t)
+		k.tellAmounts(&t, now)
+	}
+	if r := &k.refused; r.Count > 0 {
+		t.addf("Last refused %s%s. %s", agoText(r.Last, now), causeText(r), countText(r, now))
+	}
+	if r := &k.dryRefused; r.Count > 0 {
+		t.addf("A request last passed only by dry run %s. %s", agoText(r.Last, now), countText(r, now))
+	}
+	if k.lastRefusals().Count == 0 {
+		t.addf("No refusal is remembered.")
+	}
+	return t
+}
+
+func (k *look) tellNext(t *text) {
+	next := "The next request passes in " + spanText(k.RetryAfter) + "."
+	if k.RetryAfter == bucket.Never {
+		next = "Waiting will not help."
+	} else if k.Silent {
+		next = "No request passes for at least " + spanText(k.RetryAfter) + "."
+	}
+	switch {
+	case k.Blocked && !k.DryRun:
+		t.addf("Blocked. %s", next)
+	case k.parentWait > 0 && k.parentWait == k.RetryAfter:
+		t.addf("Refused now by the parent limit %s, which all keys share. %s", k.parent, next)
+	case k.DryRun && max(k.ownWait, k.blockWait) > 0:
+		t.addf("The next request passes, but only because the limit is in dry run.")
+	case k.DryRun:
+		t.addf("The next request passes. The limit is in dry run, and refuses nobody.")
+	case k.Silent || len(k.silentParents) > 0:
+		t.addf("It is not known whether the next request passes.")
+	case k.lacksPermit():
+		t.addf("Refused now. The next request passes when a permit comes back.")
+	case k.RetryAfter > 0:
+		t.addf("Refused now. %s", next)
+	default:
+		t.addf("The next request passes.")
+	}
+	if k.parentWait > 0 && k.parentWait < k.RetryAfter {
+		t.addf("The parent limit %s refuses too, for %s.", k.parent, spanText(k.parentWait))
+	}
+	if len(k.silentParents) > 0 {
+		t.addf("The owner of the parent limit %s did not answer.", list(k.silentParents))
+	}
+}
+
+func (k *look) tellLeft(t *text) {
+	switch s := &k.state; {
+	case k.Silent:
+		t.addf("The key's owner (%s) did not answer, so what is left is not known. Meanwhile the fallback %q decides.",
+			cmp.Or(s.Owner, "none at present"), k.limit.Fallback)
+	case k.Algorithm == hybrid.Concurrency:
+		t.addf("%d of %d permits are held.", s.Held, k.Burst)
+	case s.ResetAfter == 0 || s.ResetAfter == bucket.Never:
+		t.addf("%d of %d are left.", s.Remaining, s.Burst)
+	default:
+		t.addf("%d of %d are left. All are back in %s.", s.Remaining, s.Burst, spanText(s.ResetAfter))
+	}
+	if k.limit.Mode == hybrid.Split {
+		t.addf("In mode split each node counts its own share. This is the share of %s only.", k.state.Owner)
+	}
+}
+
+func (k *look) tellAmounts(t *text, now time.Time) {
+	amounts := "Allowed: " + k.Amounts
+	switch {
+	case k.Source == FromOverride:
+		t.addf("%s, from an override. The limit itself has %s.", amounts, amountsText(k.limit))
+		t.addf("%s", overrideText(k.amountsBy, now))
+	case k.Source == FromDefinitionOverride:
+		t.addf("%s, from an override in the limit's definition%s%s.", amounts, scopeText(k.amountsBy),
+			planText(k.Plan))
+	case k.planIsOld:
+		t.addf("%s, from the plan %s, which the key had at its last refusal.", amounts, k.Plan)
+	case k.Source == FromPlan:
+		t.addf("%s, from the plan %s.", amounts, k.Plan)
+	case len(k.limit.Plans) > 0 && (!k.InUse || k.Silent):
+		t.addf("%s, from the limit, unless the next request names a plan (%s).", amounts,
+			list(slices.Sorted(maps.Keys(k.limit.Plans))))
+	case len(k.limit.Plans) > 0:
+		t.addf("%s, from the limit. The last request named no plan.", amounts)
+	default:
+		t.addf("%s, from the limit.", amounts)
+	}
+}
+
+// amountsText returns, for example, "500/min, burst 100".
+func amountsText(s *hybrid.Spec) string {
+	if s.Algorithm == hybrid.Concurrency {
+		return fmt.Sprintf("%d at once", s.Max)
+	}
+	amounts := s.Rate.String()
+	if len(s.Rates) > 0 {
+		var rates []string
+		for _, rate := range s.Rates {
+			rates = append(rates, rate.String())
+		}
+		amounts = strings.Join(rates, " and ")
+	}
+	if s.Burst > 0 {
+		amounts += fmt.Sprintf(", burst %d", s.Burst)
+	}
+	return amounts
+}
+
+// overrideText says who has set an override, until when, and why.
+func overrideText(o *Override, now time.Time) string {
+	s := "The override"
+	if o.Block {
+		s = "The block"
+	}
+	s += scopeText(o) + planText(o.Plan)
+	if o.Until.IsZero() {
+		s += " has no end."
+	} else {
+		s += fmt.Sprintf(" ends in %s (%s).", spanText(o.Until.Sub(now)), clockText(o.Until, now))
+	}
+	if !o.At.IsZero() {
+		s += fmt.Sprintf(" Set by %s %s.", cmp.Or(o.By, "a program"), agoText(o.At.UnixNano(), now))
+	}
+	if o.Note != "" {
+		s += fmt.Sprintf(" Note: %q", o.Note)
+	}
+	return s
+}
+
+// scopeText names the keys of an override with a prefix.
+func scopeText(o *Override) string {
+	if parts, ok := keys.SplitPrefix(o.Prefix); ok {
+		return fmt.Sprintf(" for all keys with the first parts %q", parts)
+	}
+	if o.Prefix != "" {
+		return fmt.Sprintf(" for all keys that begin with %q", o.Prefix)
+	}
+	return ""
+}
+
+func planText(plan string) string {
+	if plan == "" {
+		return ""
+	}
+	return " (plan " + plan + ")"
+}
+
+func causeText(r *hybrid.Refusals) string {
+	switch r.Cause {
+	case hybrid.RefusedByBlock:
+		return ", by a block"
+	case hybrid.RefusedByParent:
+		return ", by a parent limit"
+	case hybrid.RefusedByFallback:
+		return ", by the fallback, while the key's owner was silent"
+	case hybrid.RefusedByCost:
+		return ", because the request cost more than the key can ever have"
+	default:
+		return ""
+	}
+}
+
+func countText(r *hybrid.Refusals, now time.Time) string {
+	if r.Count == 1 {
+		return "That happened once."
+	}
+	return fmt.Sprintf("That happened %d times since %s.", r.Count, clockText(time.Unix(0, r.First), now))
+}
+
+// sentences says what concerns the whole search.
+func (s *search) sentences(shown []Explanation, now time.Time) []string {
+	var t text
+	if len(s.names) > 1 {
+		t.addf("The middleware counts this address as %s, so that key is included.", s.names[1])
+	}
+	s.tellGroups(&t, shown, now)
+	if s.more {
+		t.addf("More keys match than are shown. Name a limit, or all parts of the key.")
+	}
+	s.tellOtherLimits(&t)
+	if len(s.missing) > 0 {
+		t.addf("No answer from %s. Keys and refusals that only they know are missing.", list(s.missing))
+	}
+	t.addf("All refusals since %s are remembered. Earlier ones may be missing.",
+		clockText(time.Unix(0, s.memory.since), now))
+	if crowded, until := s.memory.crowded(s.query.Limit); len(crowded) > 0 {
+		t.addf("But too many keys were refused under %s. There, refusals up to %s may be missing.",
+			list(crowded), clockText(time.Unix(0, until), now))
+	}
+	return t
+}
+
+// tellGroups names the overrides that have the key among their first parts, unless an explanation shows them.
+func (s *search) tellGroups(t *text, shown []Explanation, now time.Time) {
+	const most = 5
+	groups := slices.DeleteFunc(slices.Clone(s.groups), func(o Override) bool {
+		return slices.ContainsFunc(shown, func(e Explanation) bool {
+			return e.Override != nil && e.Limit == o.Limit && e.Override.Prefix == o.Prefix
+		})
+	})
+	for _, o := range groups[:min(len(groups), most)] {
+		t.addf("Under %s: %s", o.Limit, overrideText(&o, now))
+	}
+	if len(groups) > most {
+		t.addf("%d more overrides have the key among their first parts.", len(groups)-most)
+	}
+}
+
+// tellOtherLimits names the limits that have no explanation.
+func (s *search) tellOtherLimits(t *text) {
+	explained, unanswered := map[string]bool{}, map[string]bool{}
+	for _, k := range s.found {
+		if !k.foundNothing() {
+			explained[k.Limit] = true
+		} else if k.Silent {
+			unanswered[k.Limit] = true
+		}
+	}
+	for _, o := range s.groups {
+		explained[o.Limit] = true
+	}
+	var unseen, unknown []string
+	for _, name := range s.limits {
+		switch {
+		case explained[name]:
+		case unanswered[name]:
+			unknown = append(unknown, name)
+		default:
+			unseen = append(unseen, name)
+		}
+	}
+	if len(unknown) > 0 {
+		t.addf("The key's owner did not answer for %s. The key may be in use there.", list(unknown))
+	}
+	if len(unseen) > 0 {
+		t.addf("Under %s, the key is not in use now, and has no override or known refusal.", list(unseen))
+	}
+	if len(explained)+len(unknown) == 0 {
+		t.addf("If that is a surprise, check the spelling: the search finds whole keys and whole parts only.")
+	}
+}
+
+// spanText returns a duration with at most two units, such as "2h 5min". It rounds up to the smaller unit.
+func spanText(d time.Duration) string {
+	units := []struct {
+		size time.Duration
+		name string
+	}{{24 * time.Hour, "d"}, {time.Hour, "h"}, {time.Minute, "min"}, {time.Second, "s"}}
+	for i, large := range units[:len(units)-1] {
+		small := units[i+1]
+		if d <= large.size-small.size {
+			continue
+		}
+		count := (d-1)/small.size + 1
+		perLarge := large.size / small.size
+		if count%perLarge == 0 {
+			return fmt.Sprintf("%d%s", count/perLarge, large.name)
+		}
+		return fmt.Sprintf("%d%s %d%s", count/perLarge, large.name, count%perLarge, small.name)
+	}
+	if d < time.Second {
+		return fmt.Sprintf("%dms", max(0, d-1)/time.Millisecond+1)
+	}
+	return fmt.Sprintf("%ds", (d-1)/time.Second+1)
+}
+
+// agoText returns, for example, "2h 5min ago (01:10:00 UTC)". at is in ns since 1970.
+func agoText(at int64, now time.Time) string {
+	then := time.Unix(0, at)
+	if now.Sub(then) < time.Second {
+		return "just now (" + clockText(then, now) + ")"
+	}
+	return spanText(now.Sub(then)) + " ago (" + clockText(then, now) + ")"
+}
+
+// clockText returns a time in UTC, with its date unless that is today's.
+func clockText(at, now time.Time) string {
+	if at.UTC().Format(time.DateOnly) == now.UTC().Format(time.DateOnly) {
+		return at.UTC().Format(time.TimeOnly) + " UTC"
+	}
+	return at.UTC().Format(time.DateTime) + " UTC"
+}
