@@ -53,6 +53,7 @@ var needs = map[string]Role{
 	"POST /v1/charge":  RoleTake,
 	"POST /v1/acquire": RoleTake, "POST /v1/release": RoleTake,
 	"GET /v1/peek": RoleRead, "GET /v1/limits": RoleRead, "GET /v1/limits/{name...}": RoleRead,
+	"GET /v1/explain": RoleRead,
 	"GET /v1/cluster": RoleRead, "GET /v1/top": RoleRead, "GET /v1/doctor": RoleRead,
 	"GET /v1/edge": RoleRead, "GET /v1/penalties": RoleRead, "GET /metrics": RoleRead,
 	"GET /v1/keys":    RoleRead,

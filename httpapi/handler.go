@@ -173,6 +173,7 @@ func (h *Handler) routes() []route {
 		{"POST", "/v1/release", RoleTake, h.release},
 		{"POST", "/v1/batch", RoleTake, h.batch},
 		{"GET", "/v1/peek", RoleRead, h.peek},
+		{"GET", "/v1/explain", RoleRead, fewAtOnce(h.explain)},
 		{"GET", "/v1/keys", RoleRead, fewAtOnce(h.listKeys)},
 		{"DELETE", "/v1/keys", RoleAdmin, h.resetKey},
 		{"GET", "/v1/limits", RoleRead, fewAtOnce(h.listLimits)},

@@ -492,6 +492,27 @@ paths:
       responses:
         "204": {description: The cluster no longer waits for the member.}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/explain:
+    get:
+      operationId: explain
+      summary: Say how the limits treat a key
+      description: Also covers keys that have the key as a part. The call changes nothing.
+      tags: [operations]
+      x-role: read
+      parameters:
+        - $ref: "#/components/parameters/Key"
+        - name: limit
+          in: query
+          description: Only this limit.
+          allowEmptyValue: true
+          schema: {type: string}
+      responses:
+        "200":
+          description: The keys that are in use, were refused or have an override.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Explanations"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/top:
     get:
       operationId: getTop
@@ -1132,6 +1153,46 @@ components:
         heard_ms: {$ref: "#/components/schemas/Millis"}
         protocol: {type: integer, description: The newest protocol that both nodes speak.}
         secrets: {$ref: "#/components/schemas/Names"}
+    Explanations:
+      type: object
+      required: [key, explanations, more, missing, refusals_since, text]
+      properties:
+        key: {$ref: "#/components/schemas/Key"}
+        explanations:
+          type: array
+          description: What matters most comes first.
+          items: {$ref: "#/components/schemas/Explanation"}
+        more: {type: boolean, description: Some keys are left out.}
+        missing: {$ref: "#/components/schemas/Names"}
+        refusals_since: {type: string, format: date-time, description: Earlier refusals may be forgotten.}
+        text: {$ref: "#/components/schemas/Sentences"}
+    Explanation:
+      type: object
+      required: [limit, key, algorithm, amounts, source, blocked, dry_run, in_use, silent, remaining, burst,
+        retry_after_ms, reset_after_ms, refusals, text]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        algorithm: {type: string, description: Empty if the node does not have the limit.}
+        amounts: {type: string, description: "For people, such as `500/min, burst 100`."}
+        source: {type: string, enum: [limit, plan, definition_override, override]}
+        plan: {type: string}
+        override: {$ref: "#/components/schemas/LiveOverride"}
+        blocked: {type: boolean}
+        dry_run: {type: boolean}
+        in_use: {type: boolean, description: The key is not full.}
+        silent: {type: boolean, description: "The owner did not answer, so what is left is not known."}
+        remaining: {$ref: "#/components/schemas/Count"}
+        burst: {$ref: "#/components/schemas/Count"}
+        retry_after_ms: {$ref: "#/components/schemas/Wait"}
+        reset_after_ms: {$ref: "#/components/schemas/Wait"}
+        last_refused: {type: string, format: date-time}
+        refusals: {$ref: "#/components/schemas/Count"}
+        text: {$ref: "#/components/schemas/Sentences"}
+    Sentences:
+      type: array
+      description: For people. The wording may change.
+      items: {type: string}
     Top:
       type: object
       required: [limits, answered, missing]

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/middleware"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 	maxPenalties   = 500                 // what a node answers fits into askall.MaxAnswer then
 )
 
-// penaltyQuestion asks all nodes to list their penalties, or to lift one.
+// penaltyQuestion asks all nodes to list their penalties, or to lift one. A Key narrows the list.
 type penaltyQuestion struct {
 	Lift bool   `json:"lift,omitempty"`
 	Rule string `json:"rule"`
@@ -52,6 +53,7 @@ func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) 
 	var a penaltyAnswer
 	n := min(max(1, q.N), maxPenalties)
 	now := time.Now()
+	matches := inspect.ExplainQuery{Key: string(q.Key)}.Matcher()
 	for _, e := range h.edges() {
 		if q.Lift {
 			if e.Lift(q.Rule, string(q.Key)) {
@@ -59,7 +61,10 @@ func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) 
 			}
 			continue
 		}
-		for _, p := range e.Penalties(q.Rule, n) {
+		all := slices.DeleteFunc(e.Penalties(q.Rule, 0), func(p middleware.Penalty) bool {
+			return len(q.Key) > 0 && !matches(p.Key)
+		})
+		for _, p := range all[:min(len(all), n)] {
 			item := penaltyItem{Rule: p.Rule, Key: []byte(p.Key), Level: p.Level, Refusals: p.Refusals}
 			if !p.Until.IsZero() {
 				item.Left = max(0, p.Until.Sub(now))
