@@ -108,6 +108,7 @@ func newRoot() *cobra.Command {
 	root.SetHelpCommand(helpCommand())
 	root.AddCommand(
 		serveCommand(), checkCommand(),
+		explainCommand(),
 		takeCommand(), clusterCommand(), topCommand(), keysCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),
 		blockCommand(), overrideCommand(), overridesCommand(), resetCommand(),

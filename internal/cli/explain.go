@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+
+	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+const explainHelp = `Says why a key is refused: its amounts and where they come from, what is left,
+when the next request passes, and when it was last refused. It changes nothing.
+
+It looks through all limits, also for keys that have KEY as one of their parts.
+Several arguments are the parts of one key.`
+
+type explainFlags struct {
+	node   api
+	limit  string
+	asJSON bool
+}
+
+func explainCommand() *cobra.Command {
+	var f explainFlags
+	cmd := &cobra.Command{
+		Use:               "explain KEY...",
+		Short:             "say why a key is refused, and what it has left",
+		Long:              explainHelp,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, key []string) error {
+			if len(key) == 0 {
+				return usagef("needs a key, as in: jatah explain alice")
+			}
+			return f.show(cmd.Context(), cmd.OutOrStdout(), key)
+		},
+	}
+	f.node.register(cmd)
+	cmd.Flags().StringVar(&f.limit, "limit", "", "look only at the limit of this `name`")
+	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
+	return cmd
+}
+
+func (f *explainFlags) show(ctx context.Context, w io.Writer, key []string) error {
+	query := url.Values{"key": key}
+	if f.limit != "" {
+		query.Set("limit", f.limit)
+	}
+	answer, err := f.node.get(ctx, "/v1/explain?"+query.Encode())
+	if err != nil {
+		return err
+	}
+	if f.asJSON {
+		printAnswer(w, answer)
+		return nil
+	}
+	var all bodies.Explanations
+	if err := f.node.decode(answer, "an explanation", &all); err != nil {
+		return err
+	}
+	for _, e := range all.Explanations {
+		fmt.Fprintf(w, "limit %s, key %s\n", e.Limit, showKey(e.Key))
+		for _, sentence := range e.Text {
+			fmt.Fprintf(w, "  %s\n", sentence)
+		}
+		fmt.Fprintln(w)
+	}
+	for _, sentence := range all.Text {
+		fmt.Fprintln(w, sentence)
+	}
+	return nil
+}
