@@ -44,6 +44,9 @@ func commandNames(parent *cobra.Command) (names []string) {
 }
 
 func unknownCommand(parent *cobra.Command, name string) error {
+	if name == "unblock" { // the nearest word would suggest the opposite
+		return usagef("there is no command %q: `jatah overrides remove LIMIT KEY` ends a block", name)
+	}
 	return usagef("there is no command %q%s", name, didYouMean(name, commandNames(parent)))
 }
 

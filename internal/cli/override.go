@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -183,13 +184,16 @@ func (f *overrideFlags) put(cmd *cobra.Command, args []string, o bodies.LiveOver
 
 func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSet) {
 	w, o := cmd.OutOrStdout(), &change.Override
-	verb := "has " + effectOf(o)
+	verb := "now has " + effectOf(o)
 	if o.Block {
-		verb = "is blocked"
+		verb = "is now blocked"
 	}
-	fmt.Fprintf(w, "Under %s, %s now %s, %s.\n", t.limit, t, verb, endOf(o))
+	fmt.Fprintf(w, "Under %s, %s %s, %s.\n", t.limit, t, verb, endOf(o))
 	if t.firstParts && len(t.parts) == 1 {
 		fmt.Fprintln(w, "Keys of one part are not affected. For those, use --text-prefix instead of --prefix.")
+	}
+	if slices.ContainsFunc(t.parts, func(part string) bool { return strings.HasSuffix(part, "*") }) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: * is no wildcard. For many keys, use --text-prefix or --prefix.")
 	}
 	if change.Replaced != nil {
 		fmt.Fprintf(w, "This replaces %s.\n", describeOverride(change.Replaced))
