@@ -133,6 +133,9 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 			strings.TrimSpace(w.Body.String()) != `{"lifted":["n1","n2"],"missing":[]}` {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
+		if texts := changesAt(nodes[2].node); len(texts) != 1 || !strings.Contains(texts[0], `"bob" "x", rule "login"`) {
+			t.Errorf("the events are %q", texts)
+		}
 		if b := nodes[0].penalties(""); len(b.Penalties) != 1 || fmt.Sprint(b.Penalties[0].Key) != "[eve x]" ||
 			b.Penalties[0].Node != "n2" {
 			t.Errorf("%+v", b)
