@@ -99,7 +99,7 @@ func (c *Client) LimitWithTag(ctx context.Context, name string) (l Limit, tag st
 }
 
 // PutLimitIf is [Client.PutLimit], but only if the limit still has the tag. The tag "" means that the limit must be
-// new. It returns the new tag. The error is ErrChanged if the condition fails. After ErrUncertain, read the limit again.
+// new. It returns the new tag. The error is ErrChanged if the condition fails. After ErrUncertain, read the limit.
 func (c *Client) PutLimitIf(ctx context.Context, l Limit, tag string) (newTag string, err error) {
 	body, err := json.Marshal(l)
 	if err != nil {

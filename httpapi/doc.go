@@ -20,7 +20,7 @@
 //
 //   - A request that ends in a problem was not charged. Only after "undecided" is that unknown.
 //   - Different keys are counted separately, whatever bytes they hold. A key never appears in a header or a label.
-//     It appears in the log only with Config.LogRefusals.
+//     It appears in the log only with Config.LogRefusals, or when an admin changes it.
 //   - Waits are rounded up, so a client that obeys them is never early. A denial never has Retry-After: 0.
 //   - A repeat with the same token and Idempotency-Key gets the first answer for a minute, and is not charged.
 //     Config.RepeatEntries and Config.RepeatBytes bound the remembered answers.

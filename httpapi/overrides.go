@@ -20,7 +20,7 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// overridesPerPage is the default and the largest count of a page. Even with long keys, the page fits a client's 16 MiB.
+// overridesPerPage is the default and the largest count of a page. With long keys, it still fits a client.
 const overridesPerPage = 1000
 
 // overrideBody writes an override as PUT reads it, and adds who has set it.
