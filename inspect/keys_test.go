@@ -182,6 +182,41 @@ func TestAListingShowsWhatAPeekShows(t *testing.T) {
 	}
 }
 
+func TestAListingFollowsOverridesAndModes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := slowLimit
+		limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(2), Burst: 200}}
+		c := startThree(t, limit)
+		for _, key := range []string{"a", "b", "c"} {
+			spend(t, c.Node(1), key, 5)
+		}
+		err := c.Node(2).SetOverride(t.Context(), "api", jatah.Override{Key: "a", Plan: "pro"},
+			jatah.Override{Key: "b", Rate: jatah.PerDay(3), Burst: 300}, jatah.Override{Key: "c", Block: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		check := func(want string) {
+			t.Helper()
+			time.Sleep(time.Second)
+			var got []string
+			for _, k := range listKeys(t, c.Node(3), inspect.KeysQuery{Limit: "api"}) {
+				got = append(got, fmt.Sprintf("%s:%s:%d/%d", k.Key, k.Plan, k.Used, k.Burst))
+			}
+			if text := strings.Join(got, " "); text != want {
+				t.Errorf("got %s, want %s", text, want)
+			}
+		}
+		check("a:pro:5/200 b::5/300 c::5/100")
+
+		limit.Mode = jatah.Split // The records at the owners stay, but only the shares count from now on.
+		for _, node := range c.Nodes() {
+			testnode.Limit(t, node, limit)
+		}
+		spend(t, c.Node(1), "b", 2)
+		check("b::2/300")
+	})
+}
+
 func TestAListingCountsPermits(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Algorithm: jatah.Concurrency, Max: 5})
 	l, _ := node.Lookup("api")

@@ -2,12 +2,12 @@ package replica
 
 import (
 	"context"
-	"runtime"
 
 	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // scanStep is how many records a scan looks at before it unlocks the partition.
+// The scan does not yield the processor then: on a busy node, each yield could cost it a whole time slice.
 const scanStep = 512
 
 // Scan shows the names of a partition's records to f, in no order and some perhaps twice. f runs under the lock, and
@@ -27,7 +27,6 @@ func (s *Store) Scan(ctx context.Context, partition int, f func(table, key strin
 		if done {
 			return true
 		}
-		runtime.Gosched() // a take that waits for the lock gets it first
 	}
 	return false
 }
