@@ -131,7 +131,8 @@ func (n *Node) answerScan(ctx context.Context, _ string, question []byte) ([]byt
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	a, err := n.parts.Engine.Scan(ctx, hybrid.ScanQuery{Limit: q.Limit, After: q.After, Match: q.matches, Count: q.Count})
+	query := hybrid.ScanQuery{Limit: q.Limit, After: q.After, Match: q.matches, Count: q.Count}
+	a, err := n.parts.Engine.Scan(ctx, query)
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func keysCommand() *cobra.Command {
 // list prints all pages. It prints nothing if the first page fails.
 func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format keysFormat) error {
 	w := bufio.NewWriter(to)
-	w.WriteString(format.head)
+	fmt.Fprint(w, format.head)
 	var missing []string
 	cursor, separator := "", ""
 	for {
@@ -74,12 +74,12 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 			return err
 		}
 		for i := range page.Keys {
-			w.WriteString(separator)
+			fmt.Fprint(w, separator)
 			format.row(w, &page.Keys[i])
 			separator = format.between
 		}
 		if page.Next == "" {
-			w.WriteString(format.tail)
+			fmt.Fprint(w, format.tail)
 		}
 		if err := w.Flush(); err != nil {
 			return err

@@ -47,10 +47,10 @@ func printKeyRow(w *bufio.Writer, k *bodies.KeyUse) {
 // printKeyJSON also escapes the characters that JSON allows and a terminal obeys, such as U+009B.
 func printKeyJSON(w *bufio.Writer, k *bodies.KeyUse) {
 	line, _ := json.Marshal(k) // k came from JSON
-	w.WriteByte('\n')
+	fmt.Fprintln(w)
 	for _, r := range string(line) {
 		if unicode.IsPrint(r) {
-			w.WriteRune(r)
+			_, _ = w.WriteRune(r) // Flush returns the error
 			continue
 		}
 		for _, unit := range utf16.AppendRune(nil, r) {

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestKeysFollowsTheCursorAndAsksAgain(t *testing.T) {
+	cursors := make(chan string, 10)
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		cursors <- r.URL.Query().Get("cursor")
+		switch len(cursors) {
+		case 1:
+			fmt.Fprint(w, `{"keys":[{"key":"a"}],"next":"1"}`)
+		case 2:
+			w.WriteHeader(http.StatusServiceUnavailable)
+		case 3:
+			fmt.Fprint(w, `{"keys":[],"next":"2"}`)
+		default:
+			fmt.Fprint(w, `{"keys":[{"key":"b"}],"next":""}`)
+		}
+	}))
+	defer node.Close()
+	var out strings.Builder
+	f := keysFlags{node: api{base: node.URL}}
+	if err := f.list(t.Context(), &out, "api", keysAsJSON); err != nil {
+		t.Fatal(err)
+	}
+	var keys []struct{ Key string }
+	if err := json.Unmarshal([]byte(out.String()), &keys); err != nil || fmt.Sprint(keys) != "[{a} {b}]" {
+		t.Errorf("%s: %v", &out, err)
+	}
+	close(cursors)
+	var asked []string
+	for cursor := range cursors {
+		asked = append(asked, cursor)
+	}
+	if !slices.Equal(asked, []string{"", "1", "1", "2"}) {
+		t.Errorf("cursors %q", asked)
+	}
+}
