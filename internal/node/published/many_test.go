@@ -43,7 +43,8 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 
 		// On a slow network, each pull finds a change that is still on its way.
 		const singles = 100
-		if err := c.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 40 * time.Millisecond}); err != nil {
+		slow := simnet.Conditions{DelayMin: time.Millisecond, DelayMax: 40 * time.Millisecond}
+		if err := c.Net.Set(slow); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
@@ -54,7 +55,7 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 		})
 		perSecond := uint64(float64(loading) / time.Since(began).Seconds())
 		t.Logf("single changes: %d bytes/s", perSecond)
-		if perSecond > 50_000+without/seconds {
+		if perSecond > 100_000 {
 			t.Error("too much traffic for single changes")
 		}
 
@@ -95,7 +96,8 @@ func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
 		}
 		file = next
 	}
-	t.Logf("%d changes in %v; snapshots of %d bytes in all; a file of %d", count, time.Since(began), replaced, file.Size())
+	t.Logf("%d changes in %v; snapshots of %d bytes in all; a file of %d",
+		count, time.Since(began), replaced, file.Size())
 	if replaced > 2<<20+3*file.Size() {
 		t.Error("too many bytes were written")
 	}

@@ -294,7 +294,8 @@ func TestANodeHasTheOverridesBeforeItIsAMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 2, withAPI(""))
 		set(t, c.Node(1), blocks(2000)...)
-		if err := c.Net.Set(simnet.Conditions{DelayMin: 5 * time.Millisecond, DelayMax: 5 * time.Millisecond}); err != nil {
+		slow := simnet.Conditions{DelayMin: 5 * time.Millisecond, DelayMax: 5 * time.Millisecond}
+		if err := c.Net.Set(slow); err != nil {
 			t.Fatal(err)
 		}
 		cfg := withAPI("")
