@@ -1,5 +1,6 @@
 // Package dashboard serves a live page about a [jatah.Node] and its cluster. The page shows who is refused, the traffic
-// of each limit, the members and recent events. It loads nothing from other servers.
+// of each limit, the members and recent events. It explains a key, and lets an admin block, raise or reset it. It loads
+// nothing from other servers.
 //
 // # Words
 //

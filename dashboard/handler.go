@@ -49,8 +49,8 @@ type Handler struct {
 
 // New makes the handler for a node and begins to sample its counters. Close it before the node.
 //
-// The handler answers GET and HEAD for [Page], [Assets], [Stream] and [History]. To show keys, the page also needs
-// /v1/top of package httpapi at the same address.
+// The handler answers GET and HEAD for [Page], [Assets], [Stream] and [History]. To show and change keys, the page also
+// needs package httpapi at the same address.
 func New(node *jatah.Node) *Handler {
 	h := &Handler{node: node, sampler: newSampler(node), mux: http.NewServeMux(), assets: readAssets(),
 		slots: make(chan struct{}, maxStreams), closed: make(chan struct{})}

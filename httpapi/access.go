@@ -185,6 +185,18 @@ func (g *gatekeeper) checkToken(r *http.Request, tokens *Tokens, need Role, from
 	return nil, p.forProxy(fromProxy)
 }
 
+// describeAccess tells the dashboard whether its user may make changes. A "no" is not counted as a refused call.
+func (h *Handler) describeAccess(w http.ResponseWriter, r *http.Request) {
+	a := h.gate.access.Load()
+	var admin bool
+	if a.Tokens == nil {
+		admin = a.InsecureAdmin || notLocal(r) == nil
+	} else if token, p := h.gate.checkToken(r, a.Tokens, RoleRead, false); p == nil {
+		admin = token.Roles.may(RoleAdmin)
+	}
+	writeJSON(w, map[string]bool{"admin": admin, "tokens": a.Tokens != nil})
+}
+
 func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 }
 
 const challenge = `Bearer realm="jatah"`

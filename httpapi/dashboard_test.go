@@ -24,3 +24,27 @@ func TestDashboardIsMounted(t *testing.T) {
 		wantProblem(t, without.call("GET", path, ""), 404, "unknown-path", "", "There is nothing at")
 	}
 }
+
+// The dashboard learns whether its user may make changes. The question is no refused call.
+func TestDashboardLearnsItsAccess(t *testing.T) {
+	tokens := Access{Tokens: tokensFor(t)}
+	for _, c := range []struct {
+		access Access
+		head   []string
+		want   string
+	}{
+		{tokens, []string{TokenHeader, adminToken}, `{"admin":true,"tokens":true}`},
+		{tokens, []string{TokenHeader, readToken}, `{"admin":false,"tokens":true}`},
+		{Access{}, []string{"Via", "proxy"}, `{"admin":false,"tokens":false}`},
+		{Access{InsecureAdmin: true}, []string{"Via", "proxy"}, `{"admin":true,"tokens":false}`},
+	} {
+		a := newAPI(t, Config{Dashboard: http.NotFoundHandler()})
+		a.h.SetAccess(c.access)
+		if w := a.call("GET", "/v1/dashboard/access", "", c.head...); w.Body.String() != c.want+"\n" {
+			t.Errorf("%v: %d %s, want %s", c.head, w.Code, w.Body, c.want)
+		}
+		if refused := a.h.AccessStats(); refused != (AccessStats{}) {
+			t.Errorf("%v: %+v", c.head, refused)
+		}
+	}
+}

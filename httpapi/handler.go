@@ -203,7 +203,7 @@ func (h *Handler) routes() []route {
 		all = append(all,
 			route{"GET", "/{$}", open, page.ServeHTTP},
 			route{"GET", "/dashboard/{file...}", open, page.ServeHTTP}, // the page's files
-			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.revocable(RoleRead, dashboardData(page))})
+			route{"GET", "/v1/dashboard/{data...}", RoleRead, h.revocable(RoleRead, h.dashboardData(page))})
 	}
 	return all
 }

@@ -268,14 +268,17 @@ func fewAtOnce(serve http.HandlerFunc) http.HandlerFunc {
 }
 
 // dashboardData serves the data of the dashboard. Its streams have their own bound.
-func dashboardData(page http.Handler) http.HandlerFunc {
+func (h *Handler) dashboardData(page http.Handler) http.HandlerFunc {
 	history := fewAtOnce(page.ServeHTTP)
 	return func(w http.ResponseWriter, r *http.Request) {
-		if r.PathValue("data") == "history" {
+		switch r.PathValue("data") {
+		case "history":
 			history(w, r)
-			return
+		case "access":
+			h.describeAccess(w, r)
+		default:
+			page.ServeHTTP(w, r)
 		}
-		page.ServeHTTP(w, r)
 	}
 }
 

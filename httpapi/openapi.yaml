@@ -667,12 +667,12 @@ paths:
       tags: [dashboard]
       x-role: read
       parameters:
-        - {name: data, in: path, required: true, schema: {type: string, enum: [stream, history]}}
+        - {name: data, in: path, required: true, schema: {type: string, enum: [stream, history, access]}}
         - {name: scope, in: query, schema: {type: string, enum: [node, cluster], default: node}}
         - {name: limit, in: query, schema: {type: string}}
         - {name: find, in: query, description: Only for `stream`. A part of a limit's name., schema: {type: string}}
       responses:
-        "200": {description: "Server-sent events for `stream`, and JSON for `history`. The format may change."}
+        "200": {description: "Server-sent events for `stream`, and JSON for the others. The format may change."}
         default: {$ref: "#/components/responses/Problem"}
 
 components:

@@ -6,6 +6,7 @@ const choices = {
 	limit: null,
 	keys: ["refused", "used"],
 	find: null,
+	in: null, // the limit in which a key is explained
 	sort: ["refused", "allowed", "part", "waited", "keys", "name"].flatMap((column) => ["-" + column, column]),
 };
 
@@ -21,11 +22,13 @@ export function readView() {
 		if (values) view[name] = values.includes(value) ? value : values[0];
 		else view[name] = new Blob([value]).size <= maxBytes ? value : "";
 	}
+	view.key = query.getAll("key"); // the parts of the key that is explained
 	return view;
 }
 
 // addressOf returns the address of a view. Defaults are left out.
-export function addressOf(view) {
-	const changed = Object.entries(view).filter(([name, value]) => value !== (choices[name]?.[0] ?? ""));
+export function addressOf({ key, ...view }) {
+	const others = Object.entries(view).filter(([name, value]) => value !== (choices[name]?.[0] ?? ""));
+	const changed = [...key.map((part) => ["key", part]), ...others];
 	return location.pathname + (changed.length ? "?" + new URLSearchParams(changed) : "");
 }

@@ -1,10 +1,14 @@
 // The page follows one stream of frames. It asks separately for keys, and for the history of the limit on show.
 import { put, count, rate } from "/dashboard/format.js";
-import { Stream, get, setToken, hasToken, Refused } from "/dashboard/stream.js";
+import { Stream, get, getLimit, setToken, hasToken, Refused } from "/dashboard/stream.js";
 import { Chart } from "/dashboard/chart.js";
 import { tiles, members, Events, notices } from "/dashboard/views.js";
-import { Limits, definition, sources, keys, refusals } from "/dashboard/limits.js";
+import { Limits, definition, plans, sources, keys, refusals } from "/dashboard/limits.js";
 import { readView, addressOf } from "/dashboard/address.js";
+import { Explanation } from "/dashboard/explain.js";
+import { KeySearch } from "/dashboard/search.js";
+import { Overrides } from "/dashboard/overrides.js";
+import { ChangeForm } from "/dashboard/change.js";
 
 const $ = (id) => document.getElementById(id);
 
@@ -16,6 +20,10 @@ const traffic = new Chart($("traffic"), $("traffic-legend"), 250);
 const detail = new Chart($("detail-chart"), $("detail-legend"), 130);
 const events = new Events();
 const limits = new Limits(go);
+const form = new ChangeForm(changed);
+const explanation = new Explanation(go, form);
+const overrides = new Overrides(form);
+const search = new KeySearch();
 const stream = new Stream(hear, link);
 
 // go changes parts of the view. Each change but typing is a step for the Back button.
@@ -41,6 +49,7 @@ function applyView() {
 	keys(page.top, view.keys);
 	if (view.limit !== before.limit) page.limit = "";
 	if (page.frame) showLimits(page.frame);
+	if (!$("main").hidden) explanation.show(view);
 	if (view.scope !== before.scope || view.find !== before.find) open();
 }
 addEventListener("popstate", applyView);
@@ -65,6 +74,27 @@ function begin(past) {
 	traffic.fill(past);
 	events.clear();
 	if (page.limit) recall();
+	askAccess();
+}
+
+// askAccess shows the buttons for changes only to a caller who may use them.
+async function askAccess() {
+	const access = await get("/v1/dashboard/access").catch(() => null);
+	if (access) document.body.dataset.role = access.admin ? "admin" : access.tokens ? "reader" : "remote";
+}
+
+// changed shows the effect of a change that this page has made.
+function changed() {
+	explanation.load();
+	overrides.load();
+}
+
+// askPlans shows the plans of the limit on show.
+async function askPlans() {
+	const { name, known } = page.frame.limits.find((l) => l.name === page.limit) || {};
+	if (!known) return;
+	const limit = await getLimit(name).catch(() => null);
+	if (limit && name === page.limit) plans(limit.plans);
 }
 
 function link(state, why) {
@@ -74,11 +104,13 @@ function link(state, why) {
 	$("login").hidden = state !== "token";
 	if (state === "token") {
 		$("main").hidden = true;
+		$("key-search").hidden = true;
+		for (const dialog of document.querySelectorAll("dialog")) dialog.close();
 		put(
 			$("login-why"),
 			hasToken()
 				? "The token was not accepted: " + why
-				: "It needs the role read. The token stays in this tab and is forgotten with it.",
+				: "It needs the role read, or admin for changes. It stays in this tab and is forgotten with it.",
 		);
 		put($("node"), location.host);
 		$("token").focus();
@@ -88,7 +120,14 @@ function link(state, why) {
 function show(f) {
 	page.frame = f;
 	if ($("link").dataset.state !== "live") link("live", "");
-	$("main").hidden = false;
+	const names = f.limits.map((l) => l.name);
+	explanation.offer(names);
+	overrides.offer(names);
+	if ($("main").hidden) {
+		$("main").hidden = false;
+		$("key-search").hidden = false;
+		explanation.show(view);
+	}
 	document.title = f.node + " – Jatah";
 	put($("node"), f.node);
 	$("ready").hidden = false;
@@ -106,6 +145,11 @@ function show(f) {
 	}
 	askRefusals();
 	const l = showLimits(f);
+	if (f.events.length) {
+		// An event may tell of a new override or a new definition.
+		overrides.load();
+		askPlans();
+	}
 	if (l && detail.ready && !f.first) detail.add(f.time, l.now.allowed, l.now.refused);
 }
 
@@ -139,6 +183,9 @@ function select(name) {
 	detail.clear();
 	if (!name) return;
 	keys(null, view.keys);
+	plans();
+	askPlans();
+	search.begin(name);
 	put($("keys-empty"), "Asking the members …");
 	top();
 	recall();
@@ -243,6 +290,12 @@ $("login").addEventListener("submit", (e) => {
 	setToken($("token").value.trim());
 	$("token").value = "";
 	open();
+});
+
+$("other-token").addEventListener("click", () => {
+	stream.close();
+	setToken("");
+	link("token", "");
 });
 
 const tabs = ["refused", "used"];

@@ -17,6 +17,11 @@ export function toggle(e, name, on) {
 	e.classList.toggle(name, Boolean(on));
 }
 
+// focusIsLost reports whether the element that had the focus is gone or hidden.
+export function focusIsLost() {
+	return document.activeElement === document.body || document.activeElement.getClientRects().length === 0;
+}
+
 const units = [
 	[1e9, "G"],
 	[1e6, "M"],
@@ -65,6 +70,41 @@ export function percent(part) {
 const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 export function time(ms) {
 	return clock.format(ms);
+}
+
+const calendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "short" });
+
+// moment formats a time for the reader's zone. It has the date unless that is today.
+export function moment(when) {
+	const date = new Date(when);
+	return date.toDateString() === new Date().toDateString() ? time(date) : calendar.format(date);
+}
+
+// visible writes out control characters. They could hide or reorder text, so that one key looks like another.
+export function visible(text) {
+	return text.replace(/[\p{Cc}\p{Cf}]/gu, (c) => `\\u{${c.codePointAt(0).toString(16)}}`);
+}
+
+// partsOf returns the parts of a key of the API, which is a string or an array.
+export const partsOf = (key) => [key].flat();
+
+export const keyText = (key) => visible(partsOf(key).join(" / "));
+
+// amounts describes a plan, or the amounts of an override.
+export function amounts({ rate, rates, burst, max }) {
+	if (max) return `${count(max)} ${max === 1 ? "permit" : "permits"} at once`;
+	return [...(rates || [rate]), burst && "burst " + count(burst)].filter(Boolean).join(", ");
+}
+
+// options gives a select one option for each name, after an option with the value "".
+export function options(select, first, names) {
+	rows(
+		select,
+		["", ...new Set(names.filter(Boolean))],
+		(name) => name,
+		(name) => new Option(name || first, name),
+		() => {},
+	);
 }
 
 // rows gives a parent one child for each item. It reuses children by key, so they keep the focus.

@@ -1,5 +1,6 @@
 // The parts of the page that show limits and their keys.
-import { el, put, toggle, count, rate, percent, rows } from "/dashboard/format.js";
+import { el, put, toggle, count, rate, percent, amounts, rows } from "/dashboard/format.js";
+import { keyLink } from "/dashboard/explain.js";
 import { cell } from "/dashboard/views.js";
 
 const $ = (id) => document.getElementById(id);
@@ -22,6 +23,23 @@ export function definition(l, short) {
 	parts.push(l.mode);
 	if (!short) parts.push("fallback " + l.fallback);
 	return parts.join(" · ");
+}
+
+// plans draws the plans of a limit, by name.
+export function plans(byName = {}) {
+	const list = Object.entries(byName);
+	$("plans-part").hidden = list.length === 0;
+	rows(
+		$("plans"),
+		list,
+		([name]) => name,
+		([name]) => {
+			const row = el("div");
+			row.append(el("dt", "", name), el("dd"));
+			return row;
+		},
+		(row, [, plan]) => put(row.lastChild, amounts(plan)),
+	);
 }
 
 export function sources(l) {
@@ -176,15 +194,13 @@ export class Limits {
 }
 
 // keyCell makes the first cell of a key's row: its name above a bar.
-function keyCell(key) {
+function keyCell(key, limit) {
 	const th = el("th", "who");
 	th.scope = "row";
 	const track = el("span", "track refused");
 	track.setAttribute("aria-hidden", "true");
 	track.append(el("i"));
-	const name = el("span", "name", Array.isArray(key) ? key.join(" / ") : String(key));
-	name.title = name.textContent;
-	th.append(name, track);
+	th.append(keyLink(key, limit), track);
 	return th;
 }
 
@@ -202,7 +218,7 @@ export function refusals(limits, go) {
 			button.type = "button";
 			button.addEventListener("click", () => go({ limit: k.limit, keys: "refused" }));
 			const tr = el("tr");
-			tr.append(keyCell(k.key), el("td"), el("td", "n"));
+			tr.append(keyCell(k.key, k.limit), el("td"), el("td", "n"));
 			tr.cells[1].append(button);
 			return tr;
 		},
@@ -226,10 +242,10 @@ export function keys(l, which) {
 	rows(
 		$("keys"),
 		list,
-		(k) => JSON.stringify(k.key),
+		(k) => JSON.stringify([l.limit, k.key]),
 		(k) => {
 			const tr = el("tr");
-			tr.append(keyCell(k.key), el("td", "n sum"), el("td", "n per"));
+			tr.append(keyCell(k.key, l.limit), el("td", "n sum"), el("td", "n per"));
 			return tr;
 		},
 		(tr, k) => {

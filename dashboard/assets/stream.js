@@ -26,32 +26,47 @@ export function setToken(t) {
 }
 
 export class Refused extends Error {
-	constructor(status, detail) {
+	// field names the part of the request that is wrong, if the node says so.
+	constructor(status, detail, field) {
 		super(detail);
 		this.status = status;
+		this.field = field;
 	}
 }
 
-async function call(path, signal) {
+async function call(path, request) {
 	const headers = token ? { Authorization: "Bearer " + token } : {};
-	const r = await fetch(path, { headers, signal, cache: "no-store", credentials: "same-origin" });
+	if (request.body) headers["Content-Type"] = "application/json";
+	const r = await fetch(path, { ...request, headers, cache: "no-store", credentials: "same-origin" });
 	if (r.ok) return r;
-	let detail = r.status + " " + r.statusText;
-	try {
-		detail = (await r.json()).detail || detail;
-	} catch {
-		/* The body is not JSON. */
-	}
-	throw new Refused(r.status, detail);
+	const problem = await r.json().catch(() => ({})); // The error of a proxy is not JSON.
+	throw new Refused(r.status, problem.detail || r.status + " " + r.statusText, problem.field);
 }
 
 export async function get(path, signal) {
-	return (await call(path, signal)).json();
+	return (await call(path, { signal })).json();
 }
+
+// send makes a change. It gives up after 30 seconds, because the form waits for it.
+export function send(method, path, body) {
+	return call(path, { method, body: JSON.stringify(body), signal: AbortSignal.timeout(30000) });
+}
+
+// query makes a query string. An array repeats its parameter, and an empty string leaves it out.
+export function query(parameters) {
+	const given = Object.entries(parameters).filter(([, value]) => value !== "");
+	return new URLSearchParams(given.flatMap(([name, value]) => [value].flat().map((one) => [name, one])));
+}
+
+// reason says why a request failed.
+export const reason = (err) => (err instanceof Refused ? err.message : "The node does not answer.");
+
+// getLimit returns the definition of a limit.
+export const getLimit = (name) => get("/v1/limits/" + encodeURIComponent(name));
 
 // follow reads one stream until it ends; on is called with the name and the data of each event.
 async function follow(path, signal, on) {
-	const reader = (await call(path, signal)).body.pipeThrough(new TextDecoderStream()).getReader();
+	const reader = (await call(path, { signal })).body.pipeThrough(new TextDecoderStream()).getReader();
 	let rest = "";
 	for (;;) {
 		const { value, done } = await reader.read();

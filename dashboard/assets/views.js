@@ -1,5 +1,5 @@
 // The parts of the page that show the whole cluster: tiles, members, events and notices.
-import { el, put, toggle, count, rate, millis, percent, time, rows } from "/dashboard/format.js";
+import { el, put, toggle, count, rate, millis, percent, time, moment, rows } from "/dashboard/format.js";
 
 const $ = (id) => document.getElementById(id);
 
@@ -201,7 +201,7 @@ export class Events {
 			(e) => [e.seq, e.time, e.kind, e.text].join(" "),
 			(e) => {
 				const li = el("li", e.warn ? "warn" : good.has(e.kind) ? "good" : "");
-				const at = el("time", "", time(e.time));
+				const at = el("time", "", moment(e.time));
 				at.dateTime = new Date(e.time).toISOString();
 				li.append(at, el("span", "kind", e.kind), el("span", "text", e.text));
 				return li;

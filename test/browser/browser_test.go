@@ -223,11 +223,17 @@ func pose(d time.Duration) {
 // picture writes a screenshot of the whole page, if they are wanted.
 func (x *tab) picture(name string) {
 	x.Helper()
+	height := js[int64](x, "Math.ceil(document.documentElement.getBoundingClientRect().height)")
+	x.pictureOfSize(name, js[int64](x, "innerWidth"), height)
+}
+
+// pictureOfSize writes a screenshot of a window of this size, if they are wanted.
+func (x *tab) pictureOfSize(name string, width, height int64) {
+	x.Helper()
 	if os.Getenv("JATAH_SCREENSHOTS") == "" {
 		return
 	}
-	height, width := js[int64](x, "Math.ceil(document.documentElement.getBoundingClientRect().height)"),
-		js[int64](x, "innerWidth")
+	defer x.size(js[int64](x, "innerWidth"), 900)
 	js[bool](x, "(document.activeElement.blur(), true)")
 	x.size(width, height)
 	time.Sleep(150 * time.Millisecond) // until it is drawn
@@ -235,7 +241,6 @@ func (x *tab) picture(name string) {
 	if err != nil {
 		x.Fatal(err)
 	}
-	x.size(width, 900)
 	b = fewer(x, b)
 	file := filepath.Join("..", "..", "docs", "how-to", "dashboard", name+".png")
 	if err := os.WriteFile(file, b, 0o644); err != nil {
@@ -302,7 +307,7 @@ func (x *tab) keyboard() {
 	x.Helper()
 	js[bool](x, "(document.activeElement.blur(), scrollTo(0, 0), true)")
 	seen := map[string]bool{}
-	for range 60 {
+	for range 80 {
 		x.run(chromedp.KeyEvent(kb.Tab))
 		at := js[string](x, `(() => { const e = document.activeElement; if (e === document.body) return "body";
 			return (e.id || e.name || e.className) + (e.matches(":focus-visible") ? "" : " without a ring") +

@@ -23,6 +23,7 @@ type site struct {
 	t     testing.TB
 	net   *simnet.Network
 	nodes []*jatah.Node
+	api   *httpapi.Handler
 	url   string
 	load  sync.WaitGroup
 }
@@ -53,7 +54,8 @@ func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...strin
 	}
 	page := dashboard.New(s.nodes[0])
 	t.Cleanup(page.Close)
-	var h http.Handler = httpapi.New(s.nodes[0], httpapi.Config{Dashboard: page, Logger: quiet})
+	s.api = httpapi.New(s.nodes[0], httpapi.Config{Dashboard: page, Logger: quiet})
+	var h http.Handler = s.api
 	if guard != nil {
 		h = guard(h)
 	}
@@ -101,7 +103,8 @@ func (s *site) use(node int, limit, key string, perSecond float64) {
 // busy defines the limits of a typical service and sends traffic to them.
 func (s *site) busy() {
 	s.define(
-		jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 200},
+		jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 200,
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(1000), Burst: 2000}}},
 		jatah.Limit{Name: "login", Rate: jatah.PerMinute(20), Burst: 5, Mode: jatah.Strict,
 			Fallback: jatah.FallbackDeny},
 		jatah.Limit{Name: "search", Rate: jatah.PerSecond(30), Mode: jatah.Split},

@@ -1,0 +1,177 @@
+// The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
+import { put, focusIsLost, keyText, amounts, moment, visible } from "/dashboard/format.js";
+import { getLimit, send, query, reason, Refused } from "/dashboard/stream.js";
+import { hasOwnOverride } from "/dashboard/explain.js";
+import { subject, effect } from "/dashboard/overrides.js";
+
+const $ = (id) => document.getElementById(id);
+
+const fields = ["plan", "rate", "burst", "max", "for", "note"];
+
+// aliases names the field of the form for those fields of the API that the form lacks.
+const aliases = { rates: "rate", until: "for" };
+
+// JSON carries only UTF-8, so the node has replaced other bytes.
+const notUTF8 = " If “\ufffd” stands for bytes that are not UTF-8, this change misses the key.";
+
+const input = (name) => $("change-" + name);
+
+// offer shows only the named fields. The others are disabled too, so they are neither checked nor sent.
+function offer(names) {
+	for (const name of fields) {
+		input(name).disabled = !names.includes(name);
+		input(name).parentElement.hidden = input(name).disabled;
+	}
+}
+
+// entered returns the filled fields as a body for PUT /v1/overrides.
+function entered() {
+	const body = {};
+	for (const [name, value] of new FormData($("change-form"))) {
+		if (value.trim()) body[name] = input(name).type === "number" ? Number(value) : value.trim();
+	}
+	if (body.rate?.includes(",")) {
+		body.rates = body.rate.split(",").map((rate) => rate.trim());
+		delete body.rate;
+	}
+	return body;
+}
+
+function clearErrors() {
+	put($("change-error"), "");
+	for (const name of fields) {
+		put($("error-" + name), "");
+		input(name).removeAttribute("aria-invalid");
+	}
+}
+
+// showError puts an error beside the field that it names, or else above the buttons.
+function showError(err) {
+	const name = aliases[err.field] || err.field;
+	if (fields.includes(name) && !input(name).disabled) {
+		put($("error-" + name), err.message);
+		input(name).setAttribute("aria-invalid", "true");
+		input(name).blur(); // A screen reader reads the error when the field gets the focus.
+		input(name).focus();
+		return;
+	}
+	const doubt = err instanceof Refused ? "" : " The change may have been made.";
+	put($("change-error"), reason(err) + doubt);
+}
+
+function describe(o) {
+	const end = o.until ? "until " + moment(o.until) : "without an end";
+	return `${effect(o)}, ${end}${o.by ? ", set by " + visible(o.by) : ""}`;
+}
+
+// replaces warns that a key has an override of its own, which a new one ends.
+const replaces = (e) => (hasOwnOverride(e) ? ` This replaces: ${describe(e.override)}.` : "");
+
+// Each action takes an explanation of /v1/explain, and the way back: the element for the result (status), and the one
+// that gets the focus if the pressed button is gone (heading).
+export class ChangeForm {
+	// changed is called after each change.
+	constructor(changed) {
+		this.changed = changed;
+		$("change-cancel").addEventListener("click", () => $("change").close());
+		$("change-form").addEventListener("submit", (e) => {
+			e.preventDefault();
+			this.submit();
+		});
+		input("plan").addEventListener("change", () => {
+			offer(input("plan").value ? ["plan", "for", "note"] : this.task.fields);
+		});
+	}
+
+	block(e, back) {
+		this.open(back, {
+			verb: "Block",
+			done: "Blocked",
+			what: `${keyText(e.key)} in ${e.limit}`,
+			about: "All nodes refuse every request of this key." + replaces(e),
+			fields: ["for", "note"],
+			span: "1h",
+			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, block: true, ...entered() }),
+		});
+	}
+
+	async raise(e, back) {
+		const limit = await getLimit(e.limit).catch(() => ({})); // Without the definition, the form has no plans.
+		if ($("change").open) return; // The user has begun something else meanwhile.
+		const plans = Object.entries(limit.plans || {});
+		const choices = plans.map(([name, plan]) => new Option(`${name}: ${amounts(plan)}`, name));
+		input("plan").replaceChildren(new Option("No plan: enter the amounts", ""), ...choices);
+		const names = [e.algorithm === "concurrency" ? "max" : "rate", "for", "note"];
+		if (limit.burst && !limit.max) names.push("burst");
+		if (plans.length) names.push("plan");
+		this.open(back, {
+			verb: "Raise",
+			done: "Raised",
+			what: `${keyText(e.key)} in ${e.limit}`,
+			about: (e.blocked ? "The key is blocked now." : `The key gets ${e.amounts} now.`) + replaces(e),
+			fields: names,
+			span: "24h",
+			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, ...entered() }),
+		});
+	}
+
+	reset(e, back) {
+		this.open(back, {
+			verb: "Reset",
+			done: "Reset",
+			what: `${keyText(e.key)} in ${e.limit}`,
+			about: "The limit forgets what this key has used. A block or another override stays.",
+			run: () => send("DELETE", "/v1/keys?" + query({ limit: e.limit, key: e.key })),
+		});
+	}
+
+	remove({ override: o }, back) {
+		const prefix = Array.isArray(o.prefix) ? { first: o.prefix } : { prefix: o.prefix };
+		const which = o.key === undefined ? prefix : { key: o.key };
+		this.open(back, {
+			verb: "Remove",
+			done: "Removed",
+			removesButton: true,
+			what: `the override of ${subject(o)} in ${o.limit}`,
+			about: `It says: ${describe(o)}.`,
+			run: () => send("DELETE", "/v1/overrides?" + query({ limit: o.limit, ...which })),
+		});
+	}
+
+	open(back, task) {
+		this.task = { ...task, ...back };
+		$("change-form").reset();
+		clearErrors();
+		offer(task.fields || []);
+		input("for").value = task.span || "";
+		put(back.status, "");
+		put($("change-h"), `${task.verb} ${task.what}`);
+		put($("change-about"), task.about + (task.what.includes("\ufffd") ? notUTF8 : ""));
+		put($("change-submit"), task.verb);
+		$("change-submit").removeAttribute("aria-disabled");
+		$("change").showModal();
+		$("change-form").querySelector(":enabled").focus();
+	}
+
+	async submit() {
+		const task = this.task;
+		if (task.sending) return;
+		task.sending = true;
+		clearErrors();
+		$("change-submit").setAttribute("aria-disabled", "true");
+		try {
+			await task.run();
+		} catch (err) {
+			if (task !== this.task) return;
+			task.sending = false;
+			$("change-submit").removeAttribute("aria-disabled");
+			if (!$("change").open) $("change").showModal(); // The user has left, but must learn of the failure.
+			showError(err);
+			return;
+		}
+		if (task === this.task) $("change").close();
+		put(task.status, `${task.done} ${task.what}.`);
+		if (task.removesButton || focusIsLost()) task.heading.focus();
+		this.changed();
+	}
+}

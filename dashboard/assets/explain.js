@@ -1,0 +1,164 @@
+// The dialog that explains a key. The node writes the sentences, so the command line shows the same ones.
+import { el, put, focusIsLost, keyText, partsOf, visible, options, rows } from "/dashboard/format.js";
+import { get, query, reason } from "/dashboard/stream.js";
+import { addressOf } from "/dashboard/address.js";
+
+const $ = (id) => document.getElementById(id);
+
+// keyLink makes a link to the explanation of a key.
+export function keyLink(key, limit) {
+	const a = el("a", "name", keyText(key));
+	a.title = a.textContent;
+	a.href = addressOf({ key: partsOf(key), in: limit });
+	return a;
+}
+
+// hasOwnOverride reports whether an override was set for exactly the key of an explanation. The override of a prefix
+// is for other keys too, and an override in the limit's definition cannot be removed alone.
+export function hasOwnOverride(e) {
+	return e.override?.key !== undefined && (e.blocked || e.source === "override");
+}
+
+// verdict returns the words and the colour for the next request of a key.
+function verdict(e) {
+	if (e.blocked) return ["blocked", "bad"];
+	if (e.dry_run) return ["dry run", "off"];
+	if (e.silent) return ["unknown", "off"];
+	return e.retry_after_ms === 0 ? ["allowed now", "ok"] : ["refused now", "warn"];
+}
+
+// summary says in few words what was found. It has no times, so a screen reader does not repeat it at each update.
+function summary(list) {
+	return list.length === 1 ? `${list[0].limit}: ${verdict(list[0])[0]}` : `${list.length} matches`;
+}
+
+// tell shows a note below the explanations, and announces it or a shorter text.
+function tell(note, spoken = note) {
+	put($("explain-note"), note);
+	put($("explain-summary"), spoken);
+}
+
+export class Explanation {
+	// go is called with the parts of the view that the user changes. form is the ChangeForm.
+	constructor(go, form) {
+		this.form = form;
+		this.key = [];
+		this.limit = "";
+		this.names = [];
+		this.asking = null;
+		$("key-search").addEventListener("submit", (e) => {
+			e.preventDefault();
+			const text = $("key-query").value.trim();
+			if (text) go({ key: text.split(" / "), in: "" });
+		});
+		$("main").addEventListener("click", (e) => {
+			const link = e.target.closest("a.name");
+			const wantsNewTab = e.ctrlKey || e.metaKey || e.shiftKey;
+			if (!link || wantsNewTab) return;
+			e.preventDefault();
+			const to = new URLSearchParams(link.search);
+			go({ key: to.getAll("key"), in: to.get("in") });
+		});
+		$("explain-limit").addEventListener("change", (e) => go({ in: e.target.value }));
+		$("explain-link").addEventListener("focus", (e) => e.target.select());
+		$("explain-close").addEventListener("click", () => $("explain").close());
+		$("explain").addEventListener("close", () => {
+			// The key stays in the address while the page asks for a token.
+			if ($("main").hidden || $("explain").open) return;
+			go({ key: [], in: "" });
+			if (focusIsLost()) $("key-query").focus({ preventScroll: true });
+		});
+		setInterval(() => {
+			if (!document.hidden && !this.asking) this.load();
+		}, 3000);
+	}
+
+	// offer sets the limits that the user can choose from.
+	offer(names) {
+		this.names = names;
+		options($("explain-limit"), "All limits", [...names, this.limit]);
+	}
+
+	// show opens the dialog for the key of a view, or closes it if the view has none.
+	show(view) {
+		this.key = view.key;
+		this.limit = view.in;
+		$("change").close();
+		if (!this.key.length) return $("explain").close();
+		this.offer(this.names);
+		$("explain-limit").value = this.limit;
+		$("explain-link").value = location.origin + addressOf({ key: this.key, in: this.limit });
+		$("explanations").replaceChildren();
+		put($("explain-h"), keyText(this.key));
+		put($("explain-status"), "");
+		tell("Asking the members …", "");
+		if (!$("explain").open) $("explain").showModal();
+		this.load();
+	}
+
+	async load() {
+		if (!$("explain").open) return;
+		this.asking?.abort();
+		const asking = new AbortController();
+		this.asking = asking;
+		try {
+			const answer = await get("/v1/explain?" + query({ key: this.key, limit: this.limit }), asking.signal);
+			this.draw(answer.explanations);
+			tell(visible(answer.text.join(" ")), summary(answer.explanations));
+		} catch (err) {
+			if (!asking.signal.aborted) tell("The key cannot be explained. " + reason(err));
+		}
+		if (this.asking === asking) this.asking = null;
+	}
+
+	// draw leaves each card in its place, so that no button moves away from the pointer. New cards come last.
+	draw(list) {
+		const identity = (e) => JSON.stringify([e.limit, e.key]);
+		const places = new Map([...$("explanations").children].map((card, i) => [card.dataset.key, i]));
+		const place = (e) => places.get(identity(e)) ?? places.size;
+		const hadFocus = !focusIsLost();
+		rows(
+			$("explanations"),
+			list.toSorted((a, b) => place(a) - place(b)),
+			identity,
+			(e) => this.card(e),
+			(card, e) => {
+				card.explanation = e;
+				const [word, kind] = verdict(e);
+				put(card.querySelector(".chip"), word);
+				card.querySelector(".chip").className = "chip " + kind;
+				rows(
+					card.querySelector("ul"),
+					[...e.text.keys()],
+					String,
+					() => el("li"),
+					(li, i) => put(li, visible(e.text[i])),
+				);
+				card.querySelector(".remove").hidden = !hasOwnOverride(e);
+			},
+		);
+		if (hadFocus && focusIsLost()) $("explain-h").focus();
+	}
+
+	card({ key, limit }) {
+		const card = el("section", "explanation");
+		const title = el("h3");
+		title.append(el("span", "name", keyText(key)), el("span", "note", " in "), limit, el("span", "chip"));
+		const buttons = el("div", "buttons for-admin");
+		const back = { status: $("explain-status"), heading: $("explain-h") };
+		for (const [action, label] of [
+			["block", "Block"],
+			["raise", "Raise"],
+			["reset", "Reset"],
+			["remove", "Remove override"],
+		]) {
+			const button = el("button", "quiet " + action, label);
+			button.type = "button";
+			button.setAttribute("aria-label", `${label}: ${keyText(key)} in ${limit}`);
+			button.addEventListener("click", () => this.form[action](card.explanation, back));
+			buttons.append(button);
+		}
+		card.append(title, el("ul"), buttons);
+		return card;
+	}
+}

@@ -1,0 +1,70 @@
+// The search for keys within the limit on show.
+import { el, put, count } from "/dashboard/format.js";
+import { get, query, reason } from "/dashboard/stream.js";
+import { keyLink } from "/dashboard/explain.js";
+
+const $ = (id) => document.getElementById(id);
+
+const pageSize = 10;
+
+function row(k, limit) {
+	const th = el("th", "who");
+	th.scope = "row";
+	th.append(keyLink(k.key, limit), el("span", "tag", k.plan || ""));
+	const tr = el("tr");
+	tr.append(th, el("td", "n", count(k.used)), el("td", "n", `${count(k.remaining)} of ${count(k.burst)}`));
+	return tr;
+}
+
+function summary({ keys, next, missing }) {
+	let text = `${keys.length} ${keys.length === 1 ? "key" : "keys"} in use${next ? ", and more" : ""}.`;
+	if (missing.length) text += ` These members did not answer: ${missing.join(", ")}.`;
+	return text;
+}
+
+export class KeySearch {
+	constructor() {
+		$("contains-form").addEventListener("submit", (e) => {
+			e.preventDefault();
+			this.contains = $("contains").value.trim();
+			this.find("");
+		});
+		$("found-more").addEventListener("click", () => {
+			$("found-note").focus({ preventScroll: true }); // The button goes away.
+			this.find(this.next);
+		});
+	}
+
+	// begin forgets what was found, and makes the next search look in another limit.
+	begin(limit) {
+		this.limit = limit;
+		this.clear("");
+	}
+
+	clear(note) {
+		this.asking?.abort();
+		this.asking = new AbortController();
+		$("found-table").hidden = true;
+		$("found-more").hidden = true;
+		put($("found-note"), note);
+	}
+
+	// find shows the next keys after a cursor.
+	async find(cursor) {
+		this.clear("Searching …");
+		const { limit, contains } = this;
+		const { signal } = this.asking;
+		let page;
+		try {
+			page = await get("/v1/keys?" + query({ limit, contains, cursor, count: pageSize }), signal);
+		} catch (err) {
+			if (!signal.aborted) put($("found-note"), reason(err));
+			return;
+		}
+		this.next = page.next;
+		$("found").replaceChildren(...page.keys.map((k) => row(k, limit)));
+		$("found-table").hidden = page.keys.length === 0;
+		$("found-more").hidden = !page.next;
+		put($("found-note"), summary(page));
+	}
+}

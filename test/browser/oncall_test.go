@@ -1,0 +1,353 @@
+package browser
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/httpapi"
+)
+
+const (
+	adminToken  = "admin-0123456789abcdef0123456789abcdef"
+	readerToken = "reader-0123456789abcdef0123456789abcdef"
+)
+
+var bob = jatah.Key("acme", "bob")
+
+// onCallSite has three nodes whose limit api has refused bob. The limit refills too slowly to matter in a test.
+func onCallSite(t *testing.T) *site {
+	s := newSite(t, nil, "n1", "n2", "n3")
+	s.define(
+		jatah.Limit{Name: "api", Rate: jatah.PerDay(5), Mode: jatah.Strict,
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(20)}}},
+		jatah.Limit{Name: "exports", Algorithm: jatah.Concurrency, Max: 2, TTL: time.Hour},
+	)
+	s.admits(bob, 5)
+	return s
+}
+
+// admits takes from api at each node in turn, and checks that exactly want requests of a key pass.
+func (s *site) admits(key string, want int) {
+	s.t.Helper()
+	got := 0
+	for i := range want + 2*len(s.nodes) {
+		api, _ := s.nodes[i%len(s.nodes)].Lookup("api")
+		if api.Take(s.t.Context(), key, 1).OK {
+			got++
+		}
+	}
+	if got != want {
+		s.t.Fatalf("%d requests of %q passed, want %d", got, key, want)
+	}
+}
+
+// spreads waits until every node has as many overrides as the first.
+func (s *site) spreads() {
+	s.t.Helper()
+	want := s.nodes[0].Inspect().Overrides("")
+	deadline := time.Now().Add(time.Minute)
+	for _, n := range s.nodes[1:] {
+		for fmt.Sprint(n.Inspect().Overrides("")) != fmt.Sprint(want) {
+			if time.Now().After(deadline) {
+				s.t.Fatalf("a node has the overrides %v, want %v", n.Inspect().Overrides(""), want)
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+	}
+}
+
+func (s *site) requireTokens() {
+	s.t.Helper()
+	all := []httpapi.Token{{Name: "dewi", Roles: httpapi.RoleAdmin}, {Name: "support", Roles: httpapi.RoleRead}}
+	for i, secret := range []string{adminToken, readerToken} {
+		digest, err := httpapi.DigestToken(secret)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		all[i].Digest = digest
+	}
+	tokens, err := httpapi.NewTokens(all...)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.api.SetAccess(httpapi.Access{Tokens: tokens})
+}
+
+// press sends keys to the element that has the focus.
+func (x *tab) press(keys string) { x.Helper(); x.run(chromedp.KeyEvent(keys)) }
+
+func (x *tab) focused(selector string) {
+	x.Helper()
+	x.until("document.activeElement.matches(" + quoted(selector) + ")")
+}
+
+// shown counts the visible elements.
+func shown(selector string) string {
+	return "[...document.querySelectorAll(" + quoted(selector) + ")].filter(e => e.checkVisibility()).length"
+}
+
+// tabTo presses Tab until an element has the focus.
+func (x *tab) tabTo(selector string) {
+	x.Helper()
+	x.until(shown(selector))
+	for range 80 {
+		if js[bool](x, "document.activeElement.matches("+quoted(selector)+")") {
+			return
+		}
+		x.press(kb.Tab)
+	}
+	x.Fatalf("the keyboard never came to %s", selector)
+}
+
+// hand uses the page either with the mouse, or with the keyboard only.
+type hand struct {
+	*tab
+	mouse bool
+}
+
+func (h hand) activate(selector string) {
+	h.Helper()
+	if h.mouse {
+		h.click(selector)
+		return
+	}
+	h.tabTo(selector)
+	h.press(kb.Enter)
+}
+
+// fill replaces the text of a field.
+func (h hand) fill(selector, text string) {
+	h.Helper()
+	if h.mouse {
+		h.click(selector)
+	} else {
+		h.tabTo(selector)
+	}
+	h.press(kb.End + strings.Repeat(kb.Backspace, js[int](h.tab, "document.activeElement.value.length")) + text)
+}
+
+func (x *tab) logIn(token string) {
+	x.Helper()
+	x.focused("#token")
+	x.press(token + kb.Enter)
+}
+
+func TestExplainBlockAndRaise(t *testing.T) {
+	for name, mouse := range map[string]bool{"mouse": true, "keyboard": false} {
+		t.Run(name, func(t *testing.T) {
+			s := onCallSite(t)
+			s.requireTokens()
+			h := hand{open(t, s, 1280, "light"), mouse}
+			h.logIn(adminToken)
+			h.explain()
+			h.block(s)
+			h.raise(s)
+			h.remove(s)
+			h.says("#events li", "dewi")
+			h.clean("401", "400")
+		})
+	}
+}
+
+// explain finds out why bob gets 429.
+func (h hand) explain() {
+	h.fill("#key-query", "bob")
+	h.activate("#key-search button")
+	h.focused("#explain-h")
+	h.says(".explanation h3", "acme / bob in apirefused now")
+	h.says(".explanation li", "5/d")
+	h.until(`location.search === "?key=bob"`)
+	if h.mouse {
+		h.pictureOfSize("explain-light", 760, 460)
+	}
+}
+
+func (h hand) block(s *site) {
+	h.activate(".explanation .block")
+	h.focused("#change-for")
+	h.fill("#change-note", "ticket 4711")
+	h.activate("#change-submit")
+	h.says("#explain-status", "Blocked acme / bob in api.")
+	h.says(".explanation .chip", "blocked")
+	h.focused(".explanation .block")
+	h.says("#overrides .ends", "in 60\u202fmin")
+	h.says("#overrides .by", "dewi")
+	h.says("#overrides .by", "ticket 4711")
+	s.spreads()
+	for i, n := range s.nodes {
+		api, _ := n.Lookup("api")
+		if d := api.Take(h.Context(), bob, 1); d.OK || !d.Blocked {
+			h.Fatalf("node %d after the block: %+v", i+1, d)
+		}
+	}
+}
+
+func (h hand) raise(s *site) {
+	h.activate(".explanation .raise")
+	h.says("#change-about", "This replaces: blocked")
+	h.fill("#change-rate", "plenty")
+	h.activate("#change-submit")
+	h.says("#error-rate", "plenty")
+	h.focused("#change-rate[aria-invalid]")
+	h.fill("#change-rate", "12/d")
+
+	// The page goes on with its updates, and leaves the form alone.
+	frames := js[string](h.tab, `document.querySelector("#definition").textContent`)
+	s.admits("ada", 5)
+	h.until(`document.querySelector("#definition").textContent !== ` + quoted(frames))
+	h.until(`document.activeElement.value === "12/d"`)
+
+	h.activate("#change-submit")
+	h.says("#explain-status", "Raised")
+	h.says(".explanation .chip", "allowed now")
+	s.spreads()
+	s.admits(bob, 12-5) // The key keeps its use.
+
+	h.activate(".explanation .reset")
+	h.activate("#change-submit")
+	h.says("#explain-status", "Reset")
+	s.admits(bob, 12)
+}
+
+func (h hand) remove(s *site) {
+	h.activate("#explain-close")
+	h.until(`location.search === ""`)
+	h.focused("#key-search button")
+	h.activate("#overrides button")
+	h.activate("#change-submit")
+	h.says("#overrides-status", "Removed")
+	h.until(shown("#overrides-empty"))
+	h.focused("#overrides-h")
+	if left := s.nodes[0].Inspect().Overrides(""); len(left) != 0 {
+		h.Errorf("the overrides are %v", left)
+	}
+}
+
+// A node without tokens takes changes from its own machine.
+func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
+	s := onCallSite(t)
+	x := open(t, s, 1280, "dark")
+	x.says("#plans", "pro20/d")
+	x.click("#refusals a")
+	x.click(".explanation .raise")
+	x.focused("#change-plan")
+	x.press(kb.ArrowDown)
+	x.until(shown("#change-rate") + " === 0")
+	x.click("#change-submit")
+	x.says("#overrides .gets", "plan pro")
+	s.spreads()
+	s.admits(bob, 20-5)
+
+	x.run(chromedp.Navigate(s.url + "?key=ada&in=exports"))
+	x.click(".explanation .raise")
+	x.focused("#change-max")
+	x.press("3" + kb.Enter)
+	x.says("#overrides .gets", "3 permits at once")
+	s.spreads()
+	exports, _ := s.nodes[1].Lookup("exports")
+	for i := range 4 {
+		if _, d := exports.AcquireDetached(t.Context(), "ada", 0); d.OK != (i < 3) {
+			t.Errorf("permit %d: %+v", i+1, d)
+		}
+	}
+	x.clean()
+}
+
+func TestAReaderFollowsTheLinkOfATicket(t *testing.T) {
+	s := onCallSite(t)
+	s.requireTokens()
+	if err := s.nodes[0].SetOverride(t.Context(), "api", jatah.Override{Key: bob, Block: true}); err != nil {
+		t.Fatal(err)
+	}
+	x := open(t, s, 360, "dark")
+	link := s.url + "?key=acme&key=bob&in=api"
+	x.run(chromedp.Navigate(link))
+	x.logIn(readerToken)
+	x.says(".explanation .chip", "blocked")
+	x.until(`document.querySelector("#explain-link").value === ` + quoted(link))
+	x.says("#overrides .ends", "never")
+	x.until(shown("#other-token"))
+	x.until(shown(".explanation button, #overrides button") + " === 0")
+	x.fits()
+
+	x.click("#other-token")
+	x.logIn(adminToken)
+	x.until(shown(".explanation button") + " === 4")
+	x.press(kb.Escape)
+	x.until(`location.search === ""`)
+	js[bool](x, "(history.back(), true)")
+	x.until(shown(".explanation"))
+	x.clean("401")
+}
+
+func TestHostileKeysAndNotes(t *testing.T) {
+	s := onCallSite(t)
+	markup := `<img src=x onerror="window.hurt=1">`
+	evil := markup + "&key=a#b / %2F+\u202e\n" + strings.Repeat("x", 700)
+	s.admits(evil, 5)
+	x := open(t, s, 360, "light")
+	h := hand{x, true}
+	h.fill("#contains", "&key=a#"+kb.Enter)
+	x.says("#found-note", "1 key in use")
+	x.click("#found a")
+	x.says("#explain-h", `%2F+\u{202e}\u{a}xxx`)
+	x.click(".explanation .block")
+	h.fill("#change-note", markup+kb.Enter)
+	x.says("#overrides .by", markup)
+	x.says(".explanation .chip", "blocked")
+	if all := s.nodes[0].Inspect().Overrides(""); len(all) != 1 || all[0].Key != evil {
+		t.Errorf("the overrides are %v", all)
+	}
+	if js[bool](x, `Boolean(window.hurt) || document.querySelector("main img, dialog img") !== null`) {
+		t.Error("markup became a part of the page")
+	}
+	x.fits()
+	x.until(`document.querySelector("#explain").scrollWidth <= document.querySelector("#explain").clientWidth`)
+	x.clean()
+}
+
+func TestManyOverridesAndKeysComeInPages(t *testing.T) {
+	s := newSite(t, nil, "n1")
+	s.define(jatah.Limit{Name: "api", Rate: jatah.PerDay(5)}, jatah.Limit{Name: "web", Rate: jatah.PerDay(5)})
+	many := make([]jatah.Override, 50_000)
+	for i := range many {
+		many[i] = jatah.Override{Key: fmt.Sprintf("user-%05d", i), Block: true}
+	}
+	prefixes := []jatah.Override{{Prefix: jatah.KeyPrefix("acme"), Block: true}, {Prefix: "10.1.", Block: true}}
+	for limit, overrides := range map[string][]jatah.Override{"api": many, "web": prefixes} {
+		if err := s.nodes[0].SetOverride(t.Context(), limit, overrides...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range 12 {
+		s.admits(fmt.Sprintf("guest-%02d", i), 5)
+	}
+	h := hand{tab: open(t, s, 1280, "light")}
+	h.says("#overrides-note", "50,002")
+	h.activate("#overrides-next")
+	h.says("#overrides tr:first-child", "user-00010")
+	h.until(shown("#overrides tr") + " === 10")
+	h.activate("#overrides-previous")
+	h.says("#overrides tr:first-child", "user-00000")
+
+	h.fill("#contains", "guest"+kb.Enter)
+	h.activate("#found-more")
+	h.says("#found-note", "2 keys in use.")
+	h.says("#found tr:last-child", "guest-11")
+
+	h.tabTo("#overrides-limit")
+	h.press(kb.End)
+	for left := len(prefixes); left > 0; left-- {
+		h.until(fmt.Sprint(shown("#overrides tr"), " === ", left))
+		h.activate("#overrides button")
+		h.activate("#change-submit")
+	}
+	h.until(shown("#overrides-empty"))
+	h.clean()
+}
