@@ -149,7 +149,9 @@ func TestExplainBlockAndRaise(t *testing.T) {
 			h.block(s)
 			h.raise(s)
 			h.remove(s)
-			h.says("#events li", "dewi")
+			// The block, the raise, the reset and the removal each say who, what and when.
+			h.until(`[...document.querySelectorAll("#events li")].filter(e => e.querySelector("time").dateTime &&
+				["dewi", "api", "bob"].every(word => e.textContent.includes(word))).length === 4`)
 			h.clean("401", "400")
 		})
 	}
