@@ -100,7 +100,7 @@ func (r *request) state(key string) State {
 	st.ResetAfter = d.ResetAfter
 	st.Balance = d.Balance - float64(st.Outstanding)
 	if st.Remaining == 0 {
-		st.RetryAfter = cmp.Or(d.Next, bucket.Never)
+		st.RetryAfter = r.ruling.capWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
 	}
 	if r.def.Permits && d.Used > 0 {
 		st.Held = d.Used

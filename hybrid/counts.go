@@ -52,6 +52,15 @@ func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, de
 	l.def.Load().remember(key, denied, refused.ByAmounts)
 }
 
+// countBlocked adds the refusals that definition.refuseBlocked has made for one key.
+func (l *Limit) countBlocked(policy *owner.Policy, key string, denied int64) {
+	l.stats.countMany(SourceLocal, key, 0, 0, denied)
+	if plan, ok := l.Plan(policy.Plan); ok {
+		l = plan
+	}
+	l.def.Load().remember(key, denied, refused.ByBlock)
+}
+
 // Count adds the decisions that a cell or standing credit has made for one key.
 func (def *definition) Count(key string, allowed, tokens, denied int64) {
 	def.limit.stats.countMany(def.ownSource, key, allowed, tokens, denied)

@@ -29,7 +29,7 @@ type family struct {
 	handle any // see DefineInline
 	costs  atomic.Pointer[costs.Table]
 
-	overrides atomic.Pointer[overrideTree]     // those that are set at run time
+	overrides atomic.Pointer[overrideTable]    // that of runTime; nil while it is empty
 	runTime   atomic.Pointer[runTimeOverrides] // nil: none was ever set
 
 	onOverrides  atomic.Pointer[func()]
@@ -52,7 +52,7 @@ type definition struct {
 // planTable says which plan holds for a key. It never changes.
 type planTable struct {
 	byName    map[string]*Limit
-	overrides *overrideTree // those of the definition
+	overrides *overrideTable // those of the definition; nil: none
 
 	gone []string                       // the plans in byName that the definition no longer has, the oldest first
 	held map[string]weak.Pointer[Limit] // older plans that are gone, while a caller has their handles
@@ -117,6 +117,7 @@ func (e *Engine) newLimit(stats *limitCounts) *Limit {
 	l := &Limit{family: &family{e: e, stats: stats}}
 	l.root = l
 	l.credit.Count = l.countLocal
+	l.credit.CountBlocked = l.countBlocked
 	return l
 }
 

@@ -116,8 +116,10 @@ var mutants = []mutant{
 		"e.near.RecallAll(e.Now())", "", "TestAKeyIsNearWhenItsRaiseEnds"},
 	{"a prefix restarts the list", "override_set.go",
 		"e.near.Restart()", "", "TestAKeyIsNearWhenItsRaiseEnds"},
+	{"a wait ends with the override", "override.go",
+		"min(wait, time.Duration(max(1, r.end-now)))", "wait", "TestAWaitEndsWithTheOverride"},
 	{"a block comes before credit", "take.go",
-		" && blockedFor == 0", "", "TestABlockComesBeforeCreditAndFallback"},
+		"open && ruled.blockedFor > 0", "false", "TestABlockComesBeforeCreditAndFallback"},
 }
 
 // TestMutants builds each mutant with an overlay, so the source stays as it is.

@@ -22,7 +22,7 @@ const (
 // noEnd is the end of an override that has none.
 const noEnd = math.MaxInt64
 
-// overrideEntry is an override in an overrideTree.
+// overrideEntry is an override in an overrideTable.
 type overrideEntry struct {
 	plan     *Limit // nil: a block
 	end      int64  // by the engine's clock
@@ -30,54 +30,92 @@ type overrideEntry struct {
 	index    int // in runTimeOverrides.ends, if it has an end; under Engine.defining
 }
 
+func (o *overrideEntry) isBlock() bool { return o.plan == nil }
+
 // holds says that the override has an effect at a time.
 func (o *overrideEntry) holds(now int64) bool {
-	return now < o.end && (o.plan == nil || !o.plan.unfit.Load())
+	return now < o.end && (o.isBlock() || !o.plan.unfit.Load())
 }
 
-// For returns the plan that holds for a key: that of its override, or else l. A block does not change the plan.
-func (l *Limit) For(key string) *Limit {
-	if !l.mayOverride() {
-		return l
+// ruling is what the overrides of a key say at one time.
+type ruling struct {
+	plan       *Limit        // see Limit.For
+	blockedFor time.Duration // see Limit.BlockedFor
+	end        int64         // when the key may get other amounts, because an override ends; or noEnd
+}
+
+// capWait shortens the wait of a refusal by the key's amounts. These amounts say nothing of the time after their end.
+func (r ruling) capWait(wait time.Duration, now int64) time.Duration {
+	if r.end == noEnd {
+		return wait
 	}
-	plan, _ := l.resolve(key, l.e.Now())
-	return plan
+	return min(wait, time.Duration(max(1, r.end-now)))
 }
 
 // mayOverride says that some key may have an override. It is cheap enough for each take.
 func (l *Limit) mayOverride() bool { return l.overrides.Load() != nil || l.plans.Load() != nil }
 
-// resolve returns the results of For and BlockedFor at a time. It takes no lock and allocates nothing.
-func (l *Limit) resolve(key string, now int64) (plan *Limit, blockedFor time.Duration) {
-	tree := l.overrides.Load()
-	winner, amounts := tree.find(key, now)
-	if winner != amounts {
-		blockedFor = tree.blockedFor(key, winner, now)
+// hashOf returns the hash by which an overrideTable finds a key. It is the same under all plans.
+func (l *Limit) hashOf(key string) uint64 {
+	hash, _ := l.root.def.Load().place(key)
+	return hash
+}
+
+// rulingAt returns the ruling for a key at a time. It takes no lock and allocates nothing.
+func (l *Limit) rulingAt(key string, hash uint64, at int64) ruling {
+	r := ruling{plan: l, end: noEnd}
+	table := l.overrides.Load()
+	winner, amounts := table.find(key, hash, at)
+	if winner != nil && winner.isBlock() {
+		r.blockedFor = table.blockedFor(key, hash, winner, at)
 	}
 	if amounts == nil {
-		amounts = l.definedOverride(key)
+		amounts = l.definedOverride(key, hash)
 	}
-	if amounts == nil {
-		return l, blockedFor
+	if amounts != nil {
+		r.plan, r.end = amounts.plan, amounts.end
 	}
-	return amounts.plan, blockedFor
+	return r
+}
+
+// rulingFor is rulingAt for a take. If the cost can never pass under the present amounts, the ruling ends only when
+// amounts follow under which it can.
+func (l *Limit) rulingFor(key string, hash uint64, cost, now int64) ruling {
+	r := l.rulingAt(key, hash, now)
+	if r.end == noEnd || r.plan.fits(cost) {
+		return r
+	}
+	for r.end != noEnd {
+		next := l.rulingAt(key, hash, r.end)
+		if next.plan.fits(cost) {
+			break
+		}
+		r.end = next.end
+	}
+	return r
+}
+
+// fits says that a full key of this plan lets a cost pass.
+func (l *Limit) fits(cost int64) bool {
+	spec := &l.def.Load().spec
+	return spec.firstRate.Count > 0 && cost <= spec.capacity
 }
 
 // definedOverride returns the override that the definition has for a key, or nil.
-func (l *Limit) definedOverride(key string) *overrideEntry {
+func (l *Limit) definedOverride(key string, hash uint64) *overrideEntry {
 	t := l.plans.Load()
 	if t == nil {
 		return nil
 	}
-	o, _ := t.overrides.find(key, 0)
+	o, _ := t.overrides.find(key, hash, 0)
 	return o
 }
 
 // blockedFor returns the time until no block holds for a key. The block of a prefix may follow the present block.
-func (t *overrideTree) blockedFor(key string, block *overrideEntry, now int64) time.Duration {
+func (t *overrideTable) blockedFor(key string, hash uint64, block *overrideEntry, now int64) time.Duration {
 	for block.end != noEnd {
-		next, amounts := t.find(key, block.end)
-		if next == amounts {
+		next, _ := t.find(key, hash, block.end)
+		if next == nil || !next.isBlock() {
 			return time.Duration(block.end - now)
 		}
 		block = next
@@ -85,22 +123,36 @@ func (t *overrideTree) blockedFor(key string, block *overrideEntry, now int64) t
 	return bucket.Never
 }
 
+// For returns the plan that holds for a key: that of its override, or else l. A block does not change the plan.
+func (l *Limit) For(key string) *Limit {
+	if !l.mayOverride() {
+		return l
+	}
+	return l.rulingAt(key, l.hashOf(key), l.e.Now()).plan
+}
+
+// NeverFits says that a cost fits neither the present amounts of a key, nor those that follow when overrides end.
+// A limit in dry run lets every cost pass.
+func (l *Limit) NeverFits(key string, cost int64) bool {
+	r := l.rulingFor(key, l.hashOf(key), cost, l.e.Now())
+	return !r.plan.fits(cost) && r.end == noEnd && !r.plan.Current().DryRun
+}
+
 // BlockedFor returns the time until no block holds for a key. It is 0 if the key is not blocked, and may be
 // bucket.Never. The blocks of parents do not count.
 func (l *Limit) BlockedFor(key string) time.Duration {
-	_, wait := l.resolve(key, l.e.Now())
-	return wait
+	return l.rulingAt(key, l.hashOf(key), l.e.Now()).blockedFor
 }
 
 // OverrideFor returns the override that holds for a key now. It may be a block. The caller must not change its Rates.
 func (l *Limit) OverrideFor(key string) (Override, Origin) {
-	winner, _ := l.overrides.Load().find(key, l.e.Now())
+	winner, _ := l.overrides.Load().find(key, l.hashOf(key), l.e.Now())
 	return l.orDefined(winner, key)
 }
 
 // AmountsOverrideFor is OverrideFor without blocks. It returns the override from which the key has its amounts.
 func (l *Limit) AmountsOverrideFor(key string) (Override, Origin) {
-	_, amounts := l.overrides.Load().find(key, l.e.Now())
+	_, amounts := l.overrides.Load().find(key, l.hashOf(key), l.e.Now())
 	return l.orDefined(amounts, key)
 }
 
@@ -108,7 +160,7 @@ func (l *Limit) orDefined(atRunTime *overrideEntry, key string) (Override, Origi
 	if atRunTime != nil {
 		return *atRunTime.override, AtRunTime
 	}
-	if defined := l.definedOverride(key); defined != nil {
+	if defined := l.definedOverride(key, l.hashOf(key)); defined != nil {
 		return *defined.override, InDefinition
 	}
 	return Override{}, NoOverride

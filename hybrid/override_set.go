@@ -27,6 +27,7 @@ const maxEndsPerTick = 5000
 
 // runTimeOverrides is what a limit needs to change its overrides. Only holders of Engine.defining write to it.
 type runTimeOverrides struct {
+	table    overrideTable
 	plans    *xsync.Map[string, *hiddenPlan] // by name
 	ends     endHeap
 	firstEnd atomic.Int64 // of ends
@@ -149,15 +150,18 @@ func (p *hiddenPlan) define(name string, s *Spec) {
 	p.handle.unfit.Store(false)
 }
 
-// overrideChange is one change of a limit's overrides. Decisions see all of it at once.
+// overrideChange is one change of a limit's overrides. No decision sees a key between its removal and its new entry.
 type overrideChange struct {
 	*runTimeOverrides
 	limit *Limit
-	tree  *overrideTree
+
+	// What publish writes to the table.
+	keys     map[string]*overrideEntry // a nil entry is a removal
+	prefixes *prefixTree
 
 	// What may have another plan now.
-	keys      []string
-	anyPrefix bool
+	movedKeys   []string
+	movedPrefix bool
 }
 
 // beginChange starts a change. The caller holds Engine.defining until it has published the change.
@@ -165,7 +169,9 @@ func (l *Limit) beginChange() *overrideChange {
 	if l.runTime.Load() == nil {
 		l.runTime.Store(&runTimeOverrides{plans: xsync.NewMap[string, *hiddenPlan]()})
 	}
-	return &overrideChange{runTimeOverrides: l.runTime.Load(), limit: l.root, tree: l.overrides.Load()}
+	all := l.runTime.Load()
+	return &overrideChange{runTimeOverrides: all, limit: l.root, keys: map[string]*overrideEntry{},
+		prefixes: all.table.prefixes.Load()}
 }
 
 // newEntry returns the entry for an override, or nil if the override has ended or names no key.
@@ -203,7 +209,7 @@ func (c *overrideChange) release(entry *overrideEntry) {
 	if entry.end != noEnd {
 		heap.Remove(&c.ends, entry.index)
 	}
-	if entry.plan == nil {
+	if entry.isBlock() {
 		return
 	}
 	name := entry.override.hiddenName()
@@ -216,9 +222,8 @@ func (c *overrideChange) release(entry *overrideEntry) {
 
 // put replaces the entry for the Key or Prefix of o. A nil entry removes it.
 func (c *overrideChange) put(o *Override, entry *overrideEntry) {
-	var old *overrideEntry
 	var before, after *Limit
-	c.tree, old = c.tree.with(o, entry)
+	old := c.swap(o, entry)
 	if old != nil {
 		before = old.plan
 		c.release(old)
@@ -229,14 +234,33 @@ func (c *overrideChange) put(o *Override, entry *overrideEntry) {
 	switch {
 	case before == after:
 	case o.Prefix != "":
-		c.anyPrefix = true
+		c.movedPrefix = true
 	default:
-		c.keys = append(c.keys, o.Key)
+		c.movedKeys = append(c.movedKeys, o.Key)
 	}
 }
 
+// swap notes the new entry for the Key or Prefix of o, and returns the one before. Both may be nil.
+func (c *overrideChange) swap(o *Override, entry *overrideEntry) (old *overrideEntry) {
+	if o.Prefix != "" {
+		c.prefixes, old = c.prefixes.with(o.Prefix, entry)
+		return old
+	}
+	old, changedBefore := c.keys[o.Key]
+	if !changedBefore {
+		old = c.table.ofKey(o.Key, c.limit.hashOf(o.Key))
+	}
+	c.keys[o.Key] = entry
+	return old
+}
+
+// publish lets decisions see the change.
 func (c *overrideChange) publish() {
-	c.limit.overrides.Store(c.tree)
+	c.table.prefixes.Store(c.prefixes)
+	for key, entry := range c.keys {
+		c.table.setKey(key, c.limit.hashOf(key), entry)
+	}
+	c.limit.overrides.Store(c.table.orNil())
 	c.firstEnd.Store(c.ends.first())
 }
 
@@ -247,7 +271,7 @@ func (c *overrideChange) publish() {
 func (c *overrideChange) follow() {
 	l, e := c.limit, c.limit.e
 	anyNear := false
-	for _, key := range c.keys {
+	for _, key := range c.movedKeys {
 		if isNear := l.lookAt(key); isNear {
 			anyNear = true
 		}
@@ -256,7 +280,7 @@ func (c *overrideChange) follow() {
 		e.near.RecallAll(e.Now())
 		e.sendRecalls()
 	}
-	if c.anyPrefix && e.near.Nodes() > 0 {
+	if c.movedPrefix && e.near.Nodes() > 0 {
 		e.near.Restart()
 		e.loops.wake()
 	}

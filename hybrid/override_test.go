@@ -198,6 +198,51 @@ func TestABlockChangesNothingButTheDecision(t *testing.T) {
 	})
 }
 
+func TestAWaitEndsWithTheOverride(t *testing.T) {
+	for _, count := range []int64{0, 1} {
+		everywhere(t, limitOf(TokenBucket, 100, time.Minute), func(_ *testing.T, u user) {
+			end := u.w.now + 10*sec
+			u.override(Override{Key: "k", Rate: bucket.Per(count, day), Until: u.in(10 * sec)})
+			passing(u)
+			isTrue := func(wait time.Duration) bool { return int64(wait) == end-u.w.now }
+			for range 2 * busyHere { // the key gets a cell, or a remembered refusal
+				d := u.refused(1)
+				u.check(isTrue(d.RetryAfter), "a take: %v", d)
+			}
+			all := u.e.TakeAll(u.ctx(), []Take{{Limit: u.l, Key: "k", Cost: 1}})
+			u.check(isTrue(all.RetryAfter) && isTrue(all.Decisions[0].RetryAfter), "a take-all: %+v", all)
+			u.check(isTrue(u.has(0).RetryAfter), "a peek: %+v", u.has(0))
+			u.check(isTrue(u.refused(50).RetryAfter) && !u.l.NeverFits("k", 50), "a cost that fits later")
+			u.check(u.refused(101).RetryAfter == bucket.Never && u.l.NeverFits("k", 101), "a cost that never fits")
+			u.w.run(end)
+			u.passes(50)
+		})
+	}
+}
+
+func TestAnOwnerNamesTheEndOfAnOverrideThatOnlyItHas(t *testing.T) {
+	home, a, _ := threeUsers(t, slow(100).in(Strict, FallbackShare))
+	home.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(1, day), Until: home.in(sec)}}, nil)
+	a.passes(1)
+	d := a.refused(1)
+	a.check(d.RetryAfter <= time.Second, "%v", d)
+}
+
+func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
+	everywhere(t, yearly(TokenBucket, 100), func(t *testing.T, u user) {
+		u.override(Override{Key: "k", Block: true})
+		for range 1000 {
+			u.isBlocked(1, bucket.Never)
+		}
+		u.check(u.l.stats.denied[SourceLocal].Load() <= busyHere, "the flood has taken locks")
+		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
+		u.removeOverride(Override{Key: "k"})
+		found, _, _ := u.e.Refusals(func(*Refusals) bool { return true })
+		u.check(len(found) == 1 && found[0].Count == 1000 && found[0].Cause == RefusedByBlock, "%+v", found)
+		expect(t, "passed", []int{passing(u)}, 100)
+	})
+}
+
 func TestABlockComesBeforeCreditAndFallback(t *testing.T) {
 	_, a, _ := leasedUsers(t, perMinute(100))
 	a.passesAtOnce(1)

@@ -99,7 +99,7 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 	}
 	s.limit.e.stats.canceled.Add(1)
 	d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
-	return &request{limit: s.limit, def: s.def, result: d}
+	return &request{limit: s.limit, def: s.def, ruling: s.ruling, result: d}
 }
 
 // end delivers the result that r has. r is the request of s, or a copy of it.

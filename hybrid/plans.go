@@ -23,11 +23,25 @@ func (l *Limit) definePlans(s Spec) {
 	for name, plan := range t.inherit(old) {
 		plan.define(name, s.with(s.amounts()))
 	}
-	for i := range s.Overrides {
-		o := &s.Overrides[i]
-		t.overrides, _ = t.overrides.with(o, &overrideEntry{plan: t.byName[o.planName()], end: noEnd, override: o})
-	}
+	t.overrides = l.tableOf(s.Overrides, t.byName)
 	l.plans.Store(t)
+}
+
+// tableOf returns the table for the overrides of a definition, or nil if there are none.
+func (l *Limit) tableOf(overrides []Override, plans map[string]*Limit) *overrideTable {
+	table := &overrideTable{}
+	var prefixes *prefixTree
+	for i := range overrides {
+		o := &overrides[i]
+		entry := &overrideEntry{plan: plans[o.planName()], end: noEnd, override: o}
+		if o.Prefix != "" {
+			prefixes, _ = prefixes.with(o.Prefix, entry)
+		} else {
+			table.setKey(o.Key, l.hashOf(o.Key), entry)
+		}
+	}
+	table.prefixes.Store(prefixes)
+	return table.orNil()
 }
 
 // find returns a plan, which may be gone, or nil.

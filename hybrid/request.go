@@ -3,7 +3,6 @@ package hybrid
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
@@ -27,7 +26,7 @@ type request struct {
 	entry      *credit.Entry // nil: the key is not busy
 	onStanding bool          // it has passed on standing credit
 	purpose    Purpose       // of a take
-	blockedFor time.Duration // see Limit.BlockedFor
+	ruling     ruling        // of the key's overrides, when the request began
 	background bool          // nobody waits for the result
 	waited     bool          // it was sent to an owner, and did not get its answer at once
 	underWay   bool          // its time is over, but the owner may still answer
@@ -46,15 +45,19 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	if owner.IsOverride(l.PlanName()) { // a receipt may outlive the override of its take
 		l = l.root
 	}
+	r.Hash, r.Partition = l.def.Load().place(key)
+	r.ruling = ruling{plan: l, end: noEnd}
 	if l.mayOverride() {
-		l, r.blockedFor = l.resolve(key, l.e.Now())
+		var cost int64
+		if op == owner.Take {
+			cost = n
+		}
+		r.ruling = l.rulingFor(key, r.Hash, cost, l.e.Now())
 	}
-	def := l.def.Load()
-	r.Hash, r.Partition = def.place(key)
-	return r.initPlaced(def, key, op, n)
+	return r.initPlaced(r.ruling.plan.def.Load(), key, op, n)
 }
 
-// initPlaced is init for a request that has its Hash, Partition and blockedFor.
+// initPlaced is init for a request that has its Hash, Partition and ruling.
 func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) bool {
 	l := def.limit
 	r.limit, r.def = l, def
@@ -71,10 +74,8 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
 		r.result.Err = ErrClosed
-	case letsIn && r.blockedFor > 0:
-		r.result.Blocked = true
-		r.result.RetryAfter = r.blockedFor
-		r.result.ResetAfter = waitWithError(r.blockedFor)
+	case letsIn && r.ruling.blockedFor > 0:
+		def.describeBlock(&r.result, r.ruling.blockedFor)
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUndecided)
 	case needsRate && def.spec.firstRate.Count == 0: // the limit denies everything
@@ -350,8 +351,16 @@ func (r *request) conclude(now int64) {
 	}
 }
 
+// capWait applies ruling.capWait to the result. A block has its true wait already.
+func (r *request) capWait() {
+	if r.ruling.end != noEnd && !r.result.Blocked {
+		r.result.RetryAfter = r.ruling.capWait(r.result.RetryAfter, r.limit.e.Now())
+	}
+}
+
 // finish counts the result of a take, and writes it to d.
 func (r *request) finish(d *Decision) {
+	r.capWait()
 	r.count()
 	*d = r.result
 	d.Shared = r.shared

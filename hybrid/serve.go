@@ -165,6 +165,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 			return false // d says Retry
 		}
 	}
+	askedPlan := r.Policy.Plan
 	e.useOwnPolicy(r, now)
 	for {
 		creditCameBack := e.decide(now, r, d)
@@ -172,6 +173,9 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		if !worthRetrying {
 			break
 		}
+	}
+	if d.Status == owner.Refused && r.Policy.Plan != askedPlan {
+		e.capWaitAtOwner(r, d, now)
 	}
 	if r.Op == owner.Refund && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
 		e.serveForget(r)
@@ -184,6 +188,15 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		e.releaseAgain(*r, now)
 	}
 	return false
+}
+
+// capWaitAtOwner applies ruling.capWait for an override that the asking node does not follow. That node has not heard
+// of the override yet, or its clock is past the end already.
+func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) {
+	if l, ok := e.Lookup(r.Policy.Limit); ok {
+		ruled := l.rulingAt(r.Key, l.hashOf(r.Key), now)
+		d.Wait = ruled.capWait(d.Wait, now)
+	}
 }
 
 // concernsBackup says that a decision may have changed the record, as the backup knows it.

@@ -65,15 +65,22 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	// 3. Find the plan of the key, and its partition. The partition says which node owns the key.
 	e := l.e
 	now := e.Now()
-	var blockedFor time.Duration
-	if l.mayOverride() {
-		l, blockedFor = l.resolve(key, now)
-	}
 	def := l.def.Load()
 	hash, partition := def.place(key)
+	ruled := ruling{plan: l, end: noEnd}
+	if l.mayOverride() {
+		ruled = l.rulingFor(key, hash, cost, now)
+		def = ruled.plan.def.Load()
+	}
 
+	open := !l.gone.Load() && !e.closed()
 	fitsBurst := cost > 0 && cost <= def.spec.capacity
-	if fitsBurst && blockedFor == 0 && !l.gone.Load() && !e.closed() {
+	if open && ruled.blockedFor > 0 { // a blocked key gets neither a cell nor credit
+		if def.refuseBlocked(d, key, cost, ruled.blockedFor) {
+			def.countLockFree(d)
+			return nil
+		}
+	} else if open && fitsBurst {
 		// 4. A key of this node that is in recent use has a cell. One compare-and-swap decides.
 		o, policy := e.owner, &def.Policy
 		if def.Split {
@@ -82,7 +89,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 		if cell := o.Cell(policy, partition, hash, key); cell != nil {
 			if out, decided := o.Take(cell, cost, now); decided {
 				d.OK = out.OK
-				d.RetryAfter = out.Wait
+				d.RetryAfter = ruled.capWait(out.Wait, now)
 				d.Source = def.ownSource
 				def.describe(d, credit.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
 				def.countLockFree(d)
@@ -92,6 +99,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 
 		// 5. For a key of another node, spend credit. The next tick tells the owner.
 		if def.takeOnCredit(d, key, hash, partition, cost, purpose, now) {
+			d.RetryAfter = ruled.capWait(d.RetryAfter, now)
 			def.countLockFree(d)
 			return nil
 		}
@@ -99,15 +107,17 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 
 	// 6. Let the owner decide. If this node is the owner, it decides now, under the lock of the partition.
 	// Another owner gets a message, and Finish waits. If the owner is silent, the limit's Fallback decides.
-	// A blocked key is refused here, and nobody is asked.
+	// For a blocked key nobody is asked.
 	var r request
-	r.blockedFor = blockedFor
+	r.ruling = ruled
 	r.purpose = purpose
 	r.Hash, r.Partition = hash, partition
 	if r.initPlaced(def, key, owner.Take, cost) {
 		if sent := r.start(now, nil); sent != nil {
 			return sent.asPending()
 		}
+	} else if r.result.Blocked {
+		r.noteAsk(busyHere, now) // a flood makes the key busy, for refuseBlocked
 	}
 
 	// 7. Count the decision. A limit in dry run turns a denial into an admission here.
@@ -192,6 +202,25 @@ func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
 	d.RetryAfter = wait
 	def.describe(d, balance)
 	return true
+}
+
+// refuseBlocked refuses a take of a blocked key without a lock, if the key is busy. The next tick counts the refusal.
+func (def *definition) refuseBlocked(d *Decision, key string, cost int64, wait time.Duration) bool {
+	entry := def.limit.credit.Find(key)
+	if entry == nil || entry.Policy() != &def.Policy || cost < 0 { // a negative cost gets its error later
+		return false
+	}
+	entry.DenyBlocked()
+	def.describeBlock(d, wait)
+	return true
+}
+
+// describeBlock writes the refusal by a block to a decision.
+func (def *definition) describeBlock(d *Decision, wait time.Duration) {
+	d.Mode = def.spec.Mode
+	d.Blocked = true
+	d.RetryAfter = wait
+	d.ResetAfter = waitWithError(wait)
 }
 
 // describe writes what the limit and the balance of a key say to a decision.

@@ -29,6 +29,9 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 // result counts and describes what was decided.
 func (x *All) result() AllDecision {
 	all := AllDecision{OK: x.state.Load() == passed}
+	for i := range x.parts {
+		x.parts[i].capWait()
+	}
 	x.describeRefusals(&all)
 	if all.Err != nil {
 		x.failAll(&all)

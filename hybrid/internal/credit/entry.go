@@ -43,6 +43,7 @@ type Entry struct {
 	granted, returned int64                          // the rest of granted is credit, or is used
 	answered          struct{ used, returned int64 } // the sums that the owner has confirmed
 	denied            atomic.Int64                   // not under mu; here it shares no cache line with refusal
+	blocked           atomic.Int64                   // as denied, for refusals by a block
 	counted           int64                          // used tokens that the statistics have
 	renewedAt         int64                          // when the last request left that renewed the credit
 	usedAt            int64
@@ -256,6 +257,10 @@ func (e *Entry) Count() {
 
 // count moves the takes and denials since its last call into the statistics and the demand. Called with mu held.
 func (e *Entry) count() {
+	if e.blocked.Load() != 0 {
+		e.demand++ // the key is in use, but needs no credit
+		e.table.CountBlocked(e.Policy(), e.Key, e.blocked.Swap(0))
+	}
 	if e.word.Load()&maxTakes == 0 && e.denied.Load() == 0 {
 		return
 	}

@@ -122,3 +122,6 @@ func (r *refusal) knowsWaitOf(n int64) bool {
 
 // Deny counts a request that Refused has decided.
 func (e *Entry) Deny() { e.denied.Add(1) }
+
+// DenyBlocked counts a request that a block has refused.
+func (e *Entry) DenyBlocked() { e.blocked.Add(1) }

@@ -49,6 +49,8 @@ func NewCache(cfg Config) *Cache { return &Cache{cfg: cfg} }
 type Table struct {
 	// Count is told of decisions that were made without a lock, at each tick.
 	Count func(policy *owner.Policy, key string, allowed, tokens, denied int64)
+	// CountBlocked is told of the refusals of Entry.DenyBlocked, at each tick.
+	CountBlocked func(policy *owner.Policy, key string, denied int64)
 
 	index  index.Index[Entry] // under the lock of the cache
 	closed atomic.Bool

@@ -204,10 +204,7 @@ func (qs *Queues) checkCost(key string, cost int64) error {
 	if cost < 0 {
 		return fmt.Errorf("%w: %d", errs.ErrNegativeCost, cost)
 	}
-	plan := qs.limit.For(key)
-	capacity := plan.Capacity()
-	neverPasses := capacity == 0 || cost > capacity
-	if neverPasses && !plan.Current().DryRun {
+	if qs.limit.NeverFits(key, cost) {
 		return errs.ErrImpossible
 	}
 	return nil

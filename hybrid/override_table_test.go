@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// plainOverrides is the twin of the tree: a list that is searched from end to end.
+// plainOverrides is the twin of the table: a list that is searched from end to end.
 type plainOverrides []Override
 
 func (all plainOverrides) without(o Override) plainOverrides {
@@ -118,7 +118,20 @@ func (u user) agreesWith(atRunTime, defined plainOverrides) {
 	u.check(d.RetryAfter == wait && d.Blocked == (wait > 0) && o.Block == d.Blocked, "%#v, want a wait of %v", d, wait)
 }
 
-// manyOverrides returns a running engine whose limit has n overrides, of keys or of prefixes. The first is for "c0/u".
+func TestKeysWithOneHashKeepTheirOverrides(t *testing.T) {
+	var table overrideTable
+	a, b := &overrideEntry{override: &Override{Key: "a"}}, &overrideEntry{override: &Override{Key: "b"}}
+	table.setKey("a", 7, a)
+	table.setKey("b", 7, b)
+	both := table.ofKey("a", 7) == a && table.ofKey("b", 7) == b && table.ofKey("c", 7) == nil
+	table.setKey("a", 7, nil)
+	if !both || table.ofKey("a", 7) != nil || table.ofKey("b", 7) != b {
+		t.Error("the table has mixed the keys up")
+	}
+}
+
+// manyOverrides returns a running engine whose limit has n overrides, of keys or of prefixes. They are for
+// customer-10000 and the following ones.
 func manyOverrides(tb testing.TB, n int, prefixes bool) *Limit {
 	e := New(Config{})
 	l, err := e.Define(testSpec(1e9, 1e9))
@@ -127,9 +140,10 @@ func manyOverrides(tb testing.TB, n int, prefixes bool) *Limit {
 	}
 	set := make([]Override, n)
 	for i := range set {
-		set[i] = Override{Key: fmt.Sprintf("c%d/u", i), Rate: bucket.Per(2e9, time.Second), Until: time.Now().Add(day)}
+		key := fmt.Sprint("customer-", 10_000+i)
+		set[i] = Override{Key: key, Rate: bucket.Per(2e9, time.Second), Until: time.Now().Add(day)}
 		if prefixes {
-			set[i].Key, set[i].Prefix = "", fmt.Sprintf("c%d/", i)
+			set[i].Key, set[i].Prefix = "", key
 		}
 	}
 	l.SetOverrides(set, nil)
@@ -140,10 +154,10 @@ func manyOverrides(tb testing.TB, n int, prefixes bool) *Limit {
 
 func TestALookupOfOverridesAllocatesNothing(t *testing.T) {
 	l := manyOverrides(t, 1000, true)
-	l.SetOverrides([]Override{{Key: "c5/u", Block: true}}, nil)
+	l.SetOverrides([]Override{{Key: "customer-10005", Block: true}}, nil)
 	allocs := testing.AllocsPerRun(1000, func() {
-		for _, key := range []string{"c5/u", "c77/u", "c77777/u"} {
-			l.resolve(key, 0)
+		for _, key := range []string{"customer-10005", "customer-10077", "customer-77777"} {
+			l.rulingFor(key, l.hashOf(key), 1, 0)
 		}
 	})
 	if allocs != 0 {
@@ -157,7 +171,9 @@ func BenchmarkTakeWithOverrides(b *testing.B) {
 		overrides int
 		prefixes  bool
 	}{{"none", 0, false}, {"50000_keys", 50_000, false}, {"50000_prefixes", 50_000, true}} {
-		for _, key := range []struct{ name, text string }{{"with", "c31415/u"}, {"without", "c71415/u"}} {
+		for _, key := range []struct{ name, text string }{
+			{"with", "customer-31415"}, {"without", "customer-3141x"},
+		} {
 			b.Run(c.name+"/key_"+key.name, func(b *testing.B) {
 				l, ctx := manyOverrides(b, c.overrides, c.prefixes), b.Context()
 				for b.Loop() {
@@ -165,6 +181,22 @@ func BenchmarkTakeWithOverrides(b *testing.B) {
 				}
 			})
 		}
+	}
+}
+
+// BenchmarkFlood compares the refusals by a block with those of an empty key, from all processors at once.
+func BenchmarkFlood(b *testing.B) {
+	for _, o := range []Override{{Rate: bucket.Per(1, time.Minute)}, {Block: true}} {
+		b.Run(fmt.Sprint("blocked=", o.Block), func(b *testing.B) {
+			l, ctx := manyOverrides(b, 0, false), b.Context()
+			o.Key, o.Until = "customer-31415", time.Now().Add(day)
+			l.SetOverrides([]Override{o}, nil)
+			b.RunParallel(func(pb *testing.PB) {
+				for pb.Next() {
+					l.Take(ctx, o.Key, 1)
+				}
+			})
+		})
 	}
 }
 

@@ -1,0 +1,170 @@
+package hybrid
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/hybrid/internal/index"
+)
+
+// overrideTable finds the overrides of a key without a lock. Only holders of Engine.defining change it.
+// A hash is that of definition.place, which a take needs anyway.
+type overrideTable struct {
+	keys     index.Index[[]*overrideEntry] // by hash; a list never changes, and nearly always has one entry
+	prefixes atomic.Pointer[prefixTree]
+}
+
+// find returns what holds for a key at a time: the override that wins, and the one that wins if blocks are left out.
+// t may be nil.
+func (t *overrideTable) find(key string, hash uint64, now int64) (winner, amounts *overrideEntry) {
+	if t == nil {
+		return nil, nil
+	}
+	own := t.ofKey(key, hash)
+	ownHolds := own != nil && own.holds(now)
+	if ownHolds && !own.isBlock() {
+		return own, own
+	}
+	if tree := t.prefixes.Load(); tree != nil {
+		winner, amounts = tree.find(key, now)
+	}
+	if ownHolds {
+		winner = own
+	}
+	return winner, amounts
+}
+
+// ofKey returns the entry for exactly this key, or nil.
+func (t *overrideTable) ofKey(key string, hash uint64) *overrideEntry {
+	if list := t.keys.Get(hash); list != nil {
+		for _, entry := range *list {
+			if entry.override.Key == key {
+				return entry
+			}
+		}
+	}
+	return nil
+}
+
+// setKey replaces the entry for a key. A nil entry removes it.
+func (t *overrideTable) setKey(key string, hash uint64, entry *overrideEntry) {
+	var list []*overrideEntry
+	if old := t.keys.Get(hash); old != nil {
+		list = slices.DeleteFunc(slices.Clone(*old), func(e *overrideEntry) bool { return e.override.Key == key })
+	}
+	if entry != nil {
+		list = append(list, entry)
+	}
+	if len(list) == 0 {
+		t.keys.Delete(hash)
+	} else {
+		t.keys.Put(hash, &list)
+	}
+}
+
+// orNil returns nil for an empty table, so that takes can skip it.
+func (t *overrideTable) orNil() *overrideTable {
+	if t.keys.Empty() && t.prefixes.Load() == nil {
+		return nil
+	}
+	return t
+}
+
+// prefixTree is a radix tree of the overrides for prefixes. A search takes at most one step for each byte of the key,
+// however many overrides there are. The nil tree is empty.
+//
+// A tree never changes. A change copies the nodes on one path, and shares all others.
+type prefixTree struct {
+	label    string // the bytes between the parent and this node
+	firsts   string // the first byte of each child's label
+	children []*prefixTree
+	entry    *overrideEntry // for the text that leads from the root to the end of label; may be nil
+}
+
+// find is overrideTable.find for prefixes. The longer prefix wins.
+func (t *prefixTree) find(key string, now int64) (winner, amounts *overrideEntry) {
+	for t != nil && strings.HasPrefix(key, t.label) {
+		if t.entry != nil && t.entry.holds(now) {
+			winner = t.entry
+			if !winner.isBlock() {
+				amounts = winner
+			}
+		}
+		key = key[len(t.label):]
+		if key == "" {
+			break
+		}
+		t = t.child(key[0])
+	}
+	return winner, amounts
+}
+
+func (t *prefixTree) child(first byte) *prefixTree {
+	if i := strings.IndexByte(t.firsts, first); i >= 0 {
+		return t.children[i]
+	}
+	return nil
+}
+
+// with returns a tree that has entry for a prefix, and the entry that was there. Both entries may be nil.
+func (t *prefixTree) with(prefix string, entry *overrideEntry) (next *prefixTree, old *overrideEntry) {
+	node := &prefixTree{label: prefix}
+	if t != nil {
+		node = t.cutAt(commonLength(t.label, prefix))
+	}
+	if rest := prefix[len(node.label):]; rest == "" {
+		old, node.entry = node.entry, entry
+	} else {
+		var child *prefixTree
+		child, old = node.child(rest[0]).with(rest, entry)
+		node.setChild(rest[0], child)
+	}
+	return node.compact(), old
+}
+
+func commonLength(a, b string) (n int) {
+	for n < len(a) && n < len(b) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// cutAt returns a new node with the same contents as t, whose label has n bytes.
+func (t *prefixTree) cutAt(n int) *prefixTree {
+	node := *t
+	if n == len(t.label) {
+		return &node
+	}
+	node.label = t.label[n:]
+	return &prefixTree{label: t.label[:n], firsts: node.label[:1], children: []*prefixTree{&node}}
+}
+
+// setChild adds or replaces a child of a node that no reader has seen. A nil child removes it.
+func (t *prefixTree) setChild(first byte, child *prefixTree) {
+	i := strings.IndexByte(t.firsts, first)
+	switch {
+	case i >= 0 && child != nil:
+		t.children = slices.Clone(t.children)
+		t.children[i] = child
+	case i >= 0:
+		t.firsts = t.firsts[:i] + t.firsts[i+1:]
+		t.children = slices.Concat(t.children[:i], t.children[i+1:])
+	case child != nil:
+		t.firsts += child.label[:1]
+		t.children = slices.Concat(t.children, []*prefixTree{child})
+	}
+}
+
+// compact leaves out a node that has neither an override nor a fork.
+func (t *prefixTree) compact() *prefixTree {
+	if t.entry != nil || len(t.children) > 1 {
+		return t
+	}
+	if len(t.children) == 0 {
+		return nil
+	}
+	merged := *t.children[0]
+	merged.label = t.label + merged.label
+	return &merged
+}
