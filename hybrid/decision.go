@@ -32,6 +32,7 @@ type Decision struct {
 	Remaining int64
 	// RetryAfter is the shortest wait after which a denied request can pass. It is bucket.Never if the cost is
 	// above the burst, or the rate is 0. In mode Split, this node's share of the burst counts.
+	// If the amounts come from an override that ends sooner, it is the time until that end.
 	// It is 0 with an Err that waiting does not cure, so check Err before you retry.
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, if no more requests come.

@@ -33,8 +33,8 @@
 //
 //   - spec.go: a definition. check.go validates it, spec_compile.go makes its rule, and spec_text.go parses it.
 //   - limit.go and plans.go: a limit in use. inline.go: limits in requests.
-//   - override.go: which override holds for a key. override_table.go finds it, override_set.go changes it, and
-//     override_check.go validates an override.
+//   - override.go: which override holds for a key. override_table.go finds it, and override_check.go validates it.
+//     override_set.go changes the overrides, and override_follow.go then looks at the keys concerned.
 //   - split.go, split_resets.go: mode Split.
 //   - values.go, values_call.go, values_room.go, throttle.go: values and throttles, for the Redis port.
 //

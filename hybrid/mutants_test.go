@@ -112,10 +112,10 @@ var mutants = []mutant{
 		"e.countUses(now, in, true,", "e.countUses(now, in, false,", "TestUsesThatHungInACutKeepTheirTime"},
 
 	// Overrides.
-	{"the owner recalls a key whose raise has ended", "override_set.go",
-		"e.near.RecallAll(e.Now())", "", "TestAKeyIsNearWhenItsRaiseEnds"},
-	{"a prefix restarts the list", "override_set.go",
-		"e.near.Restart()", "", "TestAKeyIsNearWhenItsRaiseEnds"},
+	{"the owner recalls a key whose raise has ended", "override_follow.go",
+		"l.e.near.RecallAll(l.e.Now())", "", "TestAKeyIsNearWhenItsRaiseEnds"},
+	{"the owner looks at the keys of a prefix", "override_follow.go",
+		"l.lookAtAll(keys)", "", "TestAKeyIsNearWhenItsRaiseEnds"},
 	{"a wait ends with the override", "override.go",
 		"min(wait, time.Duration(max(1, r.end-now)))", "wait", "TestAWaitEndsWithTheOverride"},
 	{"a block comes before credit", "take.go",

@@ -55,6 +55,12 @@ func (r ruling) capWait(wait time.Duration, now int64) time.Duration {
 // mayOverride says that some key may have an override. It is cheap enough for each take.
 func (l *Limit) mayOverride() bool { return l.overrides.Load() != nil || l.plans.Load() != nil }
 
+// mayOverrideKey says that this key may have an override. It is cheaper than rulingAt.
+func (l *Limit) mayOverrideKey(key string, hash uint64) bool {
+	plans := l.plans.Load()
+	return l.overrides.Load().mayHave(key, hash) || plans != nil && plans.overrides.mayHave(key, hash)
+}
+
 // hashOf returns the hash by which an overrideTable finds a key. It is the same under all plans.
 func (l *Limit) hashOf(key string) uint64 {
 	hash, _ := l.root.def.Load().place(key)

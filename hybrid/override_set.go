@@ -31,6 +31,7 @@ type runTimeOverrides struct {
 	plans    *xsync.Map[string, *hiddenPlan] // by name
 	ends     endHeap
 	firstEnd atomic.Int64 // of ends
+	search   prefixSearch // it has its own lock
 }
 
 // hiddenPlan is the plan of all overrides with the same amounts, or with the same Plan.
@@ -160,8 +161,7 @@ type overrideChange struct {
 	prefixes *prefixTree
 
 	// What may have another plan now.
-	movedKeys   []string
-	movedPrefix bool
+	movedKeys, movedPrefixes []string
 }
 
 // beginChange starts a change. The caller holds Engine.defining until it has published the change.
@@ -234,7 +234,7 @@ func (c *overrideChange) put(o *Override, entry *overrideEntry) {
 	switch {
 	case before == after:
 	case o.Prefix != "":
-		c.movedPrefix = true
+		c.movedPrefixes = append(c.movedPrefixes, o.Prefix)
 	default:
 		c.movedKeys = append(c.movedKeys, o.Key)
 	}
@@ -262,45 +262,6 @@ func (c *overrideChange) publish() {
 	}
 	c.limit.overrides.Store(c.table.orNil())
 	c.firstEnd.Store(c.ends.first())
-}
-
-// follow tells all who must know of a published change.
-//
-// A key may be near its limit under its new plan, while other nodes have standing credit for it. For single keys, the
-// owner looks at their records. For a prefix, it restarts the list of near keys, which makes it look at all records.
-func (c *overrideChange) follow() {
-	l, e := c.limit, c.limit.e
-	anyNear := false
-	for _, key := range c.movedKeys {
-		if isNear := l.lookAt(key); isNear {
-			anyNear = true
-		}
-	}
-	if anyNear {
-		e.near.RecallAll(e.Now())
-		e.sendRecalls()
-	}
-	if c.movedPrefix && e.near.Nodes() > 0 {
-		e.near.Restart()
-		e.loops.wake()
-	}
-	l.easedAt.Store(e.Now())
-	if f := l.onOverrides.Load(); f != nil {
-		(*f)()
-	}
-	e.noteUse() // a sleeping tick must learn of a new end
-}
-
-// lookAt peeks at a key, if this node owns it. That brings the key under its override, so that it refills at the new
-// rate from now on. It also lists the key if it is near its limit.
-func (l *Limit) lookAt(key string) (isNear bool) {
-	var r request
-	ok := r.init(l, key, owner.Peek, 0)
-	if !ok || r.to != l.e.members.Self {
-		return false
-	}
-	l.e.decide(l.e.Now(), &r.Request, &r.answer)
-	return r.answer.Unconfirmed
 }
 
 // endHeap is a [heap.Interface] of the overrides that have an end.

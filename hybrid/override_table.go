@@ -35,6 +35,15 @@ func (t *overrideTable) find(key string, hash uint64, now int64) (winner, amount
 	return winner, amounts
 }
 
+// mayHave is a quick test that most keys without an override fail. t may be nil.
+func (t *overrideTable) mayHave(key string, hash uint64) bool {
+	if t == nil {
+		return false
+	}
+	tree := t.prefixes.Load()
+	return t.keys.Get(hash) != nil || tree != nil && tree.mayMatch(key)
+}
+
 // ofKey returns the entry for exactly this key, or nil.
 func (t *overrideTable) ofKey(key string, hash uint64) *overrideEntry {
 	if list := t.keys.Get(hash); list != nil {
@@ -98,6 +107,18 @@ func (t *prefixTree) find(key string, now int64) (winner, amounts *overrideEntry
 		t = t.child(key[0])
 	}
 	return winner, amounts
+}
+
+// matches says that the tree has a prefix of a key.
+func (t *prefixTree) matches(key string) bool {
+	winner, _ := t.find(key, 0)
+	return winner != nil
+}
+
+// mayMatch looks only at the root. If it says false, no prefix matches the key.
+func (t *prefixTree) mayMatch(key string) bool {
+	rest, ok := strings.CutPrefix(key, t.label)
+	return ok && (t.entry != nil || rest != "" && t.child(rest[0]) != nil)
 }
 
 func (t *prefixTree) child(first byte) *prefixTree {

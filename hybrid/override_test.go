@@ -88,12 +88,15 @@ func TestARaiseHoldsBeforeTheOwnerHasHeardOfIt(t *testing.T) {
 }
 
 func TestARaisedKeyRefillsAtItsNewRateAtOnce(t *testing.T) {
-	everywhere(t, limitOf(TokenBucket, 10, time.Hour), func(_ *testing.T, u user) {
-		u.passes(10)
-		u.override(Override{Key: "k", Rate: bucket.Per(2, time.Second), Burst: 20})
-		u.w.sleep(6 * sec)
-		u.has(20)
-	})
+	for _, o := range []Override{{Key: "k"}, {Prefix: "k"}} {
+		everywhere(t, limitOf(TokenBucket, 10, time.Hour), func(_ *testing.T, u user) {
+			u.passes(10)
+			o.Rate, o.Burst = bucket.Per(2, time.Second), 20
+			u.override(o)
+			u.w.sleep(6 * sec)
+			u.has(20)
+		})
+	}
 }
 
 func TestKeysWithEqualOverridesShareStandingCredit(t *testing.T) {
@@ -126,7 +129,7 @@ func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
 			a.w.lease()
 			expect(t, "standing credit", []int{a.spendStanding(), a.neighbours(1)[0].spendStanding()}, 0, 25)
 			after, _ := home.e.near.Start()
-			home.check(o.Key == "" || after == start, "one key has restarted the list")
+			home.check(after == start, "%+v has restarted the list", o)
 		}
 	}
 }

@@ -68,7 +68,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	def := l.def.Load()
 	hash, partition := def.place(key)
 	ruled := ruling{plan: l, end: noEnd}
-	if l.mayOverride() {
+	if l.mayOverride() && l.mayOverrideKey(key, hash) {
 		ruled = l.rulingFor(key, hash, cost, now)
 		def = ruled.plan.def.Load()
 	}

@@ -199,7 +199,10 @@ func (p *part) addCost(l *Limit, key string, t *Take) {
 	if t.Purpose == Refundable {
 		p.purpose = Refundable
 	}
-	needsState := p.init(cmp.Or(p.limit, l), key, owner.Take, cost)
+	if p.limit != nil && !owner.IsOverride(p.limit.PlanName()) { // the first take of a key chooses the plan
+		l = p.limit
+	}
+	needsState := p.init(l, key, owner.Take, cost)
 	p.decided = !needsState
 }
 
