@@ -1,8 +1,11 @@
 package clustertest
 
 import (
+	"context"
 	"errors"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -39,5 +42,28 @@ func TestWaitFollowsOverrides(t *testing.T) {
 		if got := l.LimitFor("k"); got.Burst != 5 || got.Plan != "" {
 			t.Errorf("LimitFor lacks the raise: %+v", got)
 		}
+	})
+}
+
+func TestWaitOutlastsAnOverrideThatAdmitsNothing(t *testing.T) {
+	alone(t, perHour("api", 2), func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+		end := time.Now().Add(time.Minute)
+		nothing := jatah.Override{Key: "k", Rate: jatah.PerDay(0), Until: end}
+		if err := n.SetOverride(t.Context(), "api", nothing); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		var waiters sync.WaitGroup
+		for range 2 { // the second one joins a queue
+			waiters.Go(func() {
+				_, err := l.Wait(ctx, "k", 1)
+				if late := time.Since(end); err != nil || late < 0 || late > time.Millisecond {
+					t.Errorf("%v, %v after the end", err, late)
+				}
+			})
+			synctest.Wait()
+		}
+		waiters.Wait()
 	})
 }

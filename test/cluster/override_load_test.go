@@ -1,0 +1,234 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+const (
+	onCallNodes = 10
+	// overrideSpreads is more time than an override needs to reach every node.
+	overrideSpreads = 2 * time.Second
+)
+
+// onCall is a cluster under everyday load, whose operators set overrides all the time.
+type onCall struct {
+	t       *testing.T
+	cluster *testnode.Cluster
+	serving [onCallNodes]atomic.Pointer[jatah.Node] // nil: the load balancer leaves the host out
+	running sync.WaitGroup
+
+	quiet, waited, refused atomic.Int64 // requests of keys that are far within their limit
+}
+
+func startOnCall(t *testing.T) *onCall {
+	c := &onCall{t: t, cluster: testnode.StartCluster(t, onCallNodes, jatah.Config{})}
+	if err := c.cluster.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond}); err != nil {
+		t.Fatal(err)
+	}
+	for i := range onCallNodes {
+		c.serve(i, c.cluster.Node(i+1))
+	}
+	return c
+}
+
+func (c *onCall) serve(host int, node *jatah.Node) {
+	plans := map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(300)}}
+	testnode.Limit(c.t, node, jatah.Limit{Name: "all", Rate: jatah.PerSecond(100_000)})
+	testnode.Limit(c.t, node, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Plans: plans})
+	testnode.Limit(c.t, node, jatah.Limit{Name: "daily", Rate: jatah.PerDay(100), Parent: "all"})
+	c.serving[host].Store(node)
+}
+
+func (c *onCall) anyNode() *jatah.Node {
+	for {
+		if node := c.serving[rand.IntN(onCallNodes)].Load(); node != nil {
+			return node
+		}
+	}
+}
+
+func limiterAt(node *jatah.Node, name string) *jatah.Limiter {
+	l, _ := node.Lookup(name)
+	return l
+}
+
+// repeat calls f so many times a second, each time at any node and without waiting for it, until ctx ends.
+func (c *onCall) repeat(ctx context.Context, perSecond float64, f func(*jatah.Node)) {
+	c.running.Go(func() {
+		for ctx.Err() == nil {
+			node := c.anyNode()
+			c.running.Go(func() { f(node) })
+			time.Sleep(time.Duration(rand.ExpFloat64() / perSecond * float64(time.Second)))
+		}
+	})
+}
+
+// traffic sends the requests of quiet keys, of hot keys, and of the keys that get overrides.
+func (c *onCall) traffic(ctx context.Context) {
+	c.repeat(ctx, 200, func(node *jatah.Node) {
+		api, user := limiterAt(node, "api"), rand.IntN(2000)
+		if user%4 == 0 {
+			api, _ = api.Plan("pro")
+		}
+		begin := time.Now()
+		d := api.Take(c.t.Context(), fmt.Sprint("quiet-", user), 1)
+		c.quiet.Add(1)
+		if time.Since(begin) > 0 {
+			c.waited.Add(1)
+		}
+		if !d.OK {
+			c.refused.Add(1)
+			c.t.Logf("quiet-%d: %#v", user, d)
+		}
+	})
+	c.repeat(ctx, 60, func(node *jatah.Node) {
+		limiterAt(node, "api").Take(c.t.Context(), fmt.Sprint("hot-", rand.IntN(3)), 1)
+	})
+	c.repeat(ctx, 50, func(node *jatah.Node) {
+		limiterAt(node, "api").Take(c.t.Context(), fmt.Sprint("vip-", rand.IntN(200)), 1)
+	})
+}
+
+// churn sets overrides that last a few seconds: blocks, raises, cuts and plans.
+func (c *onCall) churn(ctx context.Context, perSecond float64, target func() jatah.Override) {
+	c.repeat(ctx, perSecond, func(node *jatah.Node) {
+		o := target()
+		o.Until = time.Now().Add(time.Second + rand.N(5*time.Second))
+		switch rand.IntN(4) {
+		case 0:
+			o.Block = true
+		case 1:
+			o.Plan = "pro"
+		case 2:
+			o.Rate = jatah.PerMinute(5)
+		default:
+			o.Rate = jatah.PerMinute(200 + 100*rand.Int64N(5))
+		}
+		_ = node.SetOverride(c.t.Context(), "api", o) // the node may be stopping
+	})
+}
+
+func anyKeyOverride() jatah.Override {
+	if rand.IntN(50) == 0 {
+		return jatah.Override{Key: fmt.Sprint("hot-", rand.IntN(3))}
+	}
+	return jatah.Override{Key: fmt.Sprint("vip-", rand.IntN(200))}
+}
+
+func anyPrefixOverride() jatah.Override {
+	return jatah.Override{Prefix: fmt.Sprint("vip-", rand.IntN(10))}
+}
+
+// measure returns the share of the quiet requests that wait while story runs. None of them may be refused.
+func (c *onCall) measure(what string, story func()) float64 {
+	c.quiet.Store(0)
+	c.waited.Store(0)
+	story()
+	share := float64(c.waited.Load()) / float64(c.quiet.Load())
+	c.t.Logf("%s: %.2f %% of %d quiet requests have waited", what, 100*share, c.quiet.Load())
+	if refused := c.refused.Swap(0); refused > 0 {
+		c.t.Errorf("%s: %d quiet requests were refused", what, refused)
+	}
+	return share
+}
+
+func (c *onCall) set(limit string, o jatah.Override) {
+	if err := c.anyNode().SetOverride(c.t.Context(), limit, o); err != nil {
+		c.t.Fatal(err)
+	}
+	time.Sleep(overrideSpreads)
+}
+
+// drain takes tokens of the daily limit at any nodes until many takes have failed, and returns how many have passed.
+func (c *onCall) drain(key string) (passed int) {
+	for failed := 0; failed < 3*onCallNodes; {
+		if limiterAt(c.anyNode(), "daily").Take(c.t.Context(), key, 1).OK {
+			passed++
+		} else {
+			failed++
+		}
+	}
+	return passed
+}
+
+// raise checks that a raise admits exactly its amount. A reservation from before is canceled under it.
+func (c *onCall) raise(key string) {
+	reservation, d := limiterAt(c.anyNode(), "daily").Reserve(c.t.Context(), key, 30)
+	if !d.OK {
+		c.t.Fatalf("%s: %v", key, d)
+	}
+	before := c.drain(key)
+	c.set("daily", jatah.Override{Key: key, Rate: jatah.PerDay(250)})
+	reservation.Cancel(c.t.Context())
+	time.Sleep(time.Second)
+	if after := c.drain(key); before != 70 || after != 180 {
+		c.t.Errorf("%s: %d have passed before the raise and %d after it, want 70 and 180", key, before, after)
+	}
+}
+
+func (c *onCall) checkBlock(key string) {
+	for host := range c.serving {
+		pro, _ := limiterAt(c.serving[host].Load(), "api").Plan("pro")
+		if d := pro.Take(c.t.Context(), key, 1); d.OK || !d.Blocked {
+			c.t.Errorf("%s at host %d: %v", key, host+1, d)
+		}
+	}
+}
+
+// restart stops a node in good order or by a crash, and starts it again.
+func (c *onCall) restart(host int, crash bool) {
+	node := c.serving[host].Swap(nil)
+	time.Sleep(time.Second) // its requests end
+	if crash {
+		c.cluster.Crash(host + 1)
+		time.Sleep(3 * time.Second)
+	} else if err := node.Close(); err != nil {
+		c.t.Error(err)
+	}
+	c.serve(host, c.cluster.Restart(host+1))
+}
+
+func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startOnCall(t)
+		ctx, stop := context.WithCancel(t.Context())
+		defer c.running.Wait()
+		defer stop()
+		c.traffic(ctx)
+		c.set("api", jatah.Override{Key: "attacker", Block: true})
+		time.Sleep(5 * time.Second)
+		usual := c.measure("without changes", func() { time.Sleep(5 * time.Second) })
+
+		c.churn(ctx, 50, anyKeyOverride)
+		withKeys := c.measure("overrides of keys", func() {
+			c.raise("first")
+			time.Sleep(4 * time.Second)
+		})
+		c.churn(ctx, 1, anyPrefixOverride)
+		withPrefixes := c.measure("and of prefixes", func() {
+			c.raise("second")
+			time.Sleep(4 * time.Second)
+		})
+		if withKeys > usual+0.01 || withPrefixes > usual+0.01 {
+			t.Error("overrides make other keys wait")
+		}
+		c.measure("restarts and a crash", func() {
+			for host := range 4 {
+				c.restart(host, host == 2)
+				c.checkBlock("attacker")
+			}
+			c.raise("third")
+		})
+	})
+}
