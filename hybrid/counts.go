@@ -130,8 +130,10 @@ func (r *request) count() {
 func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int64) {
 	if !d.OK {
 		c.denied[d.Source].Add(1)
-		c.refused.Note(key, 1)
-		def.remember(key, 1, causeOf(d))
+		if tokens > 0 { // a cost of 0 is a look, perhaps of an operator who does not know the key's plan
+			c.refused.Note(key, 1)
+			def.remember(key, 1, causeOf(d))
+		}
 		c.passDryRun(def, d)
 		return
 	}

@@ -83,7 +83,8 @@ func (x *All) rememberParents() {
 	for i, k := range x.links {
 		if i == 0 || k.take != own.take {
 			own = k
-			done = x.parts[k.part].refused()
+			onlyLooks := x.parts[k.part].N == 0
+			done = onlyLooks || x.parts[k.part].refused()
 		} else if !done && x.parts[k.part].refused() {
 			x.parts[own.part].def.remember(own.key, 1, refused.ByParent)
 			done = true

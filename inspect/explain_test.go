@@ -69,6 +69,21 @@ func threeNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 	return testnode.StartCluster(t, 3, jatah.Config{Limits: limits})
 }
 
+func TestExplainLeavesOutACostOfZero(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := threeNodes(t, api).Node(1)
+		refused := refusalsOf(t, n, jatah.Request{Limit: "api", Plan: "pro", Key: "ada"}, 6)
+		withoutPlan, _ := n.Lookup("api")
+		if withoutPlan.Take(t.Context(), "ada", 0).OK {
+			t.Fatal("5 tokens are no debt under a burst of 2")
+		}
+		time.Sleep(2 * time.Hour) // the key is full, so only its refusal knows the plan
+		if e := explainOne(t, n, "ada"); e.Refusals != refused || e.Plan != "pro" {
+			t.Errorf("%d refusals under the plan %q, want %d under pro", e.Refusals, e.Plan, refused)
+		}
+	})
+}
+
 func TestExplainCountsTheRefusalsOfAllNodes(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
 		synctest.Test(t, func(t *testing.T) {

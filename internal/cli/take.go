@@ -35,7 +35,7 @@ func takeCommand() *cobra.Command {
 		},
 	}
 	f.node.register(cmd)
-	cmd.Flags().Int64Var(&f.cost, "cost", 1, "`tokens` to take; 0 only shows the state")
+	cmd.Flags().Int64Var(&f.cost, "cost", 1, "`tokens` to take; to look at a key, use jatah explain")
 	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of the key's plan, such as pro")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
