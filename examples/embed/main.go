@@ -115,7 +115,9 @@ func limited(api *jatah.Limiter) http.Handler {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "cannot decide now; try again", http.StatusServiceUnavailable)
 		case !d.OK:
-			w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(d.RetryAfter.Seconds()))))
+			if d.RetryAfter != jatah.Never { // Waiting does not help against a block without an end.
+				w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(d.RetryAfter.Seconds()))))
+			}
 			http.Error(w, "too many requests", http.StatusTooManyRequests)
 		default:
 			fmt.Fprintf(w, "hello %s, %d left\n", user, d.Remaining)

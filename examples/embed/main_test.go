@@ -29,4 +29,13 @@ func TestSixthRequestIsRefused(t *testing.T) {
 	if h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil)); w.Code != 400 {
 		t.Errorf("without a user: status %d, want 400", w.Code)
 	}
+
+	if err := node.SetOverride(t.Context(), "api", jatah.Override{Key: "eve", Block: true}); err != nil {
+		t.Fatal(err)
+	}
+	w = httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest("GET", "/?user=eve", nil))
+	if wait := w.Header().Get("Retry-After"); w.Code != 429 || wait != "" {
+		t.Errorf("a block without an end: status %d, Retry-After %q; want 429 and none", w.Code, wait)
+	}
 }
