@@ -87,7 +87,8 @@ func (p *Problem) Plain() string {
 	} else if p.Title != "" {
 		b.WriteString(" " + p.Title)
 	}
-	if p.Field != "" {
+	detailNamesField := strings.HasPrefix(p.Detail, p.Field+":")
+	if p.Field != "" && !detailNamesField {
 		b.WriteString(" for " + p.Field)
 	}
 	if p.Detail != "" {

@@ -111,7 +111,13 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	key := jatah.Key(parts...)
-	if err := l.Reset(r.Context(), key); err != nil {
+	err := l.Reset(r.Context(), key)
+	if errors.Is(err, errs.ErrConcurrency) {
+		writeProblem(w, badField("limit", "The limit %s counts permits, which cannot be reset. A permit comes back when "+
+			"its holder releases it or stops renewing it. An override can give the key more.", quote(l.Limit().Name)))
+		return
+	}
+	if err != nil {
 		writeProblem(w, h.problemOf(err, l.Limit().Name))
 		return
 	}

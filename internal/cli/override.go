@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -122,8 +122,13 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 
 // parseAmounts reads rates and a burst, such as 10/s+5000/h,burst=50.
 func parseAmounts(text string) (o bodies.LiveOverride, err error) {
-	problem := func(field, text string) { err = errors.New(strings.TrimSpace(field + " " + text)) }
-	for _, option := range words.Options(text, []string{"burst"}, problem) {
+	options := words.Options(text, []string{"burst"}, func(field, problem string) {
+		err = errors.New(strings.TrimSpace(field + " " + problem))
+	})
+	if err != nil {
+		return o, err
+	}
+	for _, option := range options {
 		if option.Name == "burst" {
 			burst, err := strconv.ParseInt(option.Value, 10, 64)
 			if err != nil || burst < 1 {
@@ -139,12 +144,12 @@ func parseAmounts(text string) (o bodies.LiveOverride, err error) {
 	}
 	switch len(o.Rates) {
 	case 0:
-		return o, cmp.Or(err, fmt.Errorf("%q has no rate", text))
+		return o, fmt.Errorf("%q has no rate", text)
 	case 1:
 		o.Rate = o.Rates[0]
 		o.Rates = nil
 	}
-	return o, err
+	return o, nil
 }
 
 // put sets an override for the limit and the key in args, and says what now holds.
@@ -192,8 +197,10 @@ func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSe
 	if t.firstParts && len(t.parts) == 1 {
 		fmt.Fprintln(w, "Keys of one part are not affected. For those, use --text-prefix instead of --prefix.")
 	}
-	if slices.ContainsFunc(t.parts, func(part string) bool { return strings.HasSuffix(part, "*") }) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: * is no wildcard. For many keys, use --text-prefix or --prefix.")
+	for _, part := range t.parts {
+		if doubt := doubtAbout(part); doubt != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", doubt)
+		}
 	}
 	if change.Replaced != nil {
 		fmt.Fprintf(w, "This replaces %s.\n", describeOverride(change.Replaced))
@@ -202,6 +209,26 @@ func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSe
 		fmt.Fprintln(w, "The replaced override does not come back when this one ends.")
 	}
 	fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, change.Replaced))
+}
+
+// doubtAbout says why a part of a key may match fewer requests than it seems to, or returns "".
+func doubtAbout(part string) string {
+	if strings.HasSuffix(part, "*") {
+		return "* is no wildcard. For many keys, use --text-prefix or --prefix."
+	}
+	if addr, err := netip.ParseAddr(part); err == nil && addr.Unmap().Is6() {
+		network := netip.PrefixFrom(addr, 64).Masked()
+		return fmt.Sprintf("by default, edge rules and the middleware count this address as the key %s. "+
+			"For them, name that key.", network)
+	}
+	if network, err := netip.ParsePrefix(part); err == nil {
+		isDefaultKey := network.Addr().Is6() && network.Bits() == 64 && network.Masked().String() == part
+		if !isDefaultKey {
+			return "a key is compared as text, so this does not cover the addresses in the network. " +
+				"`jatah keys` shows the keys in use, and --text-prefix covers many."
+		}
+	}
+	return ""
 }
 
 // outlasts reports whether a ends after b.

@@ -35,6 +35,8 @@ func (f *targetFlags) read(args []string) (target, error) {
 	switch {
 	case t.firstParts && t.textPrefix:
 		return t, usagef("--prefix and --text-prefix are both set: give one of them")
+	case len(t.parts) == 1 && t.parts[0] == "":
+		return t, usagef("KEY is empty: name a key, or with a prefix its beginning")
 	case t.textPrefix && len(t.parts) > 1:
 		return t, usagef("--text-prefix needs one text, was given %q; use --prefix for several parts", t.parts)
 	}
