@@ -96,7 +96,19 @@ type Explanation struct {
 
 // rank is lower for what a person on call should read sooner.
 func (e *Explanation) rank() int {
-	return slices.Index([]bool{e.Blocked, e.RetryAfter > 0, e.Refusals > 0, e.Silent, e.InUse, true}, true)
+	switch {
+	case e.Blocked:
+		return 0
+	case e.RetryAfter > 0:
+		return 1
+	case e.Refusals > 0:
+		return 2
+	case e.Silent:
+		return 3
+	case e.InUse:
+		return 4
+	}
+	return 5
 }
 
 // Explain says how the limits treat a key, and the keys that have it as one of their parts. An IPv6 address also stands

@@ -205,7 +205,7 @@ func countText(r *hybrid.Refusals, now time.Time) string {
 func (s *search) sentences(shown []Explanation, now time.Time) []string {
 	var t text
 	if len(s.names) > 1 {
-		t.addf("The middleware counts this address as %s, so that key is included.", s.names[1])
+		t.addf("The middleware and edge rules count this address as %s, so that key is included.", s.names[1])
 	}
 	s.tellGroups(&t, shown, now)
 	if s.more {
