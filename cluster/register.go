@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"container/heap"
 	"fmt"
 	"maps"
 	"math"
@@ -69,8 +70,8 @@ type table struct {
 	maxNames, maxBytes, maxTombstones int
 
 	records    map[string]*record
-	tombstones []*record // the removals among them, oldest first
-	bytes      int       // of all values
+	tombstones recordHeap // the removals among them
+	bytes      int        // of all values
 }
 
 // growth is what writes add to a table.
@@ -255,10 +256,9 @@ func (r *Register) insert(w *record) {
 	t.bytes += len(w.Value)
 	r.sums[w.shard] += w.hash()
 	if w.Gone {
-		i, _ := slices.BinarySearchFunc(t.tombstones, w, (*record).compare)
-		t.tombstones = slices.Insert(t.tombstones, i, w)
+		heap.Push(&t.tombstones, w)
 		if len(t.tombstones) > t.maxTombstones {
-			r.drop(t.tombstones[0]) // the same one on all nodes
+			r.drop(t.tombstones[0]) // the oldest, which is the same one on all nodes
 		}
 	}
 }
@@ -269,8 +269,8 @@ func (r *Register) drop(w *record) {
 	delete(r.unsaved, w.Name)
 	t.bytes -= len(w.Value)
 	r.sums[w.shard] -= w.hash()
-	if i, ok := slices.BinarySearchFunc(t.tombstones, w, (*record).compare); ok {
-		t.tombstones = slices.Delete(t.tombstones, i, i+1)
+	if w.Gone {
+		heap.Remove(&t.tombstones, w.index)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// record is the last write of a name, in memory, in messages and on disk. It never changes once it is stored.
+// record is the last write of a name, in memory, in messages and on disk. Once it is stored, only index changes.
 type record struct {
 	Name            string
 	Version, Origin uint64
@@ -20,6 +20,7 @@ type record struct {
 	Hides           bool  // it has replaced a record that would outlast it, so it must leave a tombstone
 
 	shard int // shardOf(Name)
+	index int // of a tombstone in its recordHeap; guarded by Register.mu
 }
 
 func (w *record) live() bool { return w != nil && !w.Gone }
@@ -54,6 +55,31 @@ func (w *record) remains() *record {
 		return nil
 	}
 	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Gone: true, shard: w.shard}
+}
+
+// recordHeap is a container/heap with the oldest record first.
+type recordHeap []*record
+
+func (h *recordHeap) Len() int           { return len(*h) }
+func (h *recordHeap) Less(i, j int) bool { return (*h)[i].compare((*h)[j]) < 0 }
+
+func (h *recordHeap) Swap(i, j int) {
+	all := *h
+	all[i], all[j] = all[j], all[i]
+	all[i].index, all[j].index = i, j
+}
+
+func (h *recordHeap) Push(x any) {
+	w, _ := x.(*record)
+	w.index = len(*h)
+	*h = append(*h, w)
+}
+
+func (h *recordHeap) Pop() any {
+	last := len(*h) - 1
+	w := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return w
 }
 
 // recordOverhead is the most bytes that an encoded record has beside its name and value.

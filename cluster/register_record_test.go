@@ -3,6 +3,8 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,5 +96,27 @@ func TestRecordsOfThePreviousFormatAreRead(t *testing.T) {
 	restore(t, r, wire.Marshal([][]any{{"a", 1, 2, false, []byte("v")}, {"b", 2, 2, true, []byte{}}}))
 	if content(r) != "a=v" || len(r.plain.tombstones) != 1 {
 		t.Errorf("%q", content(r))
+	}
+}
+
+// A file or a page has its records in no order of age.
+func TestRegisterKeepsTheNewestTombstonesInAnyOrder(t *testing.T) {
+	const extra = 5000
+	list := make([]record, maxBulkTombstones+extra)
+	for i, age := range rand.Perm(len(list)) {
+		list[i] = record{Name: fmt.Sprint(BulkPrefix, age), Version: uint64(len(list) - age), Gone: true}
+	}
+	r := NewRegister(nil)
+	if _, err := r.merge(list); err != nil {
+		t.Fatal(err)
+	}
+	put(t, r, BulkPrefix+"7", "a value replaces its tombstone")
+	for age := range list {
+		if kept := r.record(fmt.Sprint(BulkPrefix, age)) != nil; kept != (age < maxBulkTombstones) {
+			t.Fatalf("the tombstone of age %d: kept is %v", age, kept)
+		}
+	}
+	if left := r.bulk.tombstones; len(left) != maxBulkTombstones-1 || slices.ContainsFunc(left, (*record).live) {
+		t.Errorf("%d tombstones, or a wrong one", len(left))
 	}
 }
