@@ -94,6 +94,7 @@ func TestABadOverrideNamesItsFieldAndChangesNothing(t *testing.T) {
 		{`"key":"u","plan":"gold"`, "unknown-plan", "plan", "pro"},
 		{`"key":"u","block":true,"until":"1999-01-01T00:00:00Z"`, "bad-field", "until", "past"},
 		{`"key":"u","block":true,"until":"0001-01-01T00:00:00Z"`, "bad-field", "until", "past"},
+		{`"key":"u","block":true,"until":"9999-12-31T23:59:59-10:00"`, "bad-field", "until", "9999"},
 		{`"key":"u","block":true,"until":"tomorrow"`, "bad-field", "until", "3339"},
 		{`"key":"u","block":true,"until":"2999-01-01T00:00:00Z","for":"1h"`, "bad-field", "for", "until"},
 		{`"key":"u","block":true,"for":"0s"`, "bad-field", "for", ""},

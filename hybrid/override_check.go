@@ -47,6 +47,8 @@ func (s Spec) CheckOverride(o Override, now time.Time) error {
 	case !o.Until.IsZero() && !o.Until.After(now):
 		return badOverride("until", "the end %s is in the past; give a later time, or none",
 			o.Until.UTC().Format(time.RFC3339))
+	case o.Until.UTC().Year() > 9999: // RFC 3339 cannot write it
+		return badOverride("until", "the end is after the year 9999 in UTC; give an earlier time, or none")
 	case len(o.Note) > MaxNote:
 		return badOverride("note", "the note has %d bytes; shorten it to %d", len(o.Note), MaxNote)
 	case !utf8.ValidString(o.Note):
