@@ -81,13 +81,7 @@ func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]st
 
 // checkOverrideMemory checks that the overrides stay within their share of Config.MaxMemory, or do not grow.
 func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error {
-	var growth int64
-	for name, o := range byName {
-		growth += o.Memory()
-		if old := n.parts.Overrides.Get(name); old != nil {
-			growth -= old.Memory()
-		}
-	}
+	growth := n.parts.Overrides.Growth(byName)
 	if n.cfg.MaxMemory == 0 || growth <= 0 {
 		return nil
 	}

@@ -1,13 +1,10 @@
 package httpapi
 
 import (
-	"cmp"
 	"encoding/base64"
 	"errors"
 	"net/http"
 	"net/url"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -161,30 +158,19 @@ func (h *Handler) listOverrides(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, p)
 		return
 	}
-	all := h.node.Inspect().Overrides(q.limit)
-	if q.limit != "" && len(all) == 0 && h.definitionOf(q.limit) == nil {
+	page := h.node.Inspect().OverridesAfter(q.limit, q.after, q.count)
+	if q.limit != "" && page.Total == 0 && h.definitionOf(q.limit) == nil {
 		writeProblem(w, unknownAmong(q.limit, h.limitNames()))
 		return
 	}
-	from, found := slices.BinarySearchFunc(all, q.after, compareOverrides)
-	if found {
-		from++
+	answer := bodies.Overrides{Overrides: []bodies.LiveOverride{}, Total: page.Total}
+	for _, o := range page.Overrides {
+		answer.Overrides = append(answer.Overrides, overrideBody(o))
 	}
-	to := min(len(all), from+q.count)
-	page := bodies.Overrides{Overrides: []bodies.LiveOverride{}, Total: len(all)}
-	for _, o := range all[from:to] {
-		page.Overrides = append(page.Overrides, overrideBody(o))
+	if page.More {
+		answer.Next = cursorOf(page.Overrides[len(page.Overrides)-1])
 	}
-	if to < len(all) {
-		page.Next = cursorOf(all[to-1])
-	}
-	writeJSON(w, page)
-}
-
-// compareOverrides is the order of inspect.Node.Overrides.
-func compareOverrides(a, b inspect.Override) int {
-	return cmp.Or(strings.Compare(a.Limit, b.Limit), strings.Compare(a.Key+a.Prefix, b.Key+b.Prefix),
-		strings.Compare(a.Key, b.Key))
+	writeJSON(w, answer)
 }
 
 type overridesQuery struct {

@@ -232,13 +232,18 @@ func (s *search) addOverrides() {
 		}
 		s.add(limit, key)
 	}
-	for _, o := range s.node.Overrides(s.query.Limit) {
-		if o.Unused != "" {
+	for stored := range s.node.liveOverrides(s.query.Limit) {
+		firstParts, _ := keys.SplitPrefix(stored.Prefix)
+		isGroup := slices.ContainsFunc(firstParts, matches)
+		if !isGroup && !matches(stored.Key) {
 			continue
 		}
-		addKey(o.Limit, o.Key)
-		if parts, ok := keys.SplitPrefix(o.Prefix); ok && slices.ContainsFunc(parts, matches) {
+		switch o := s.node.describeOverride(stored); {
+		case o.Unused != "":
+		case isGroup:
 			s.groups = append(s.groups, o)
+		default:
+			addKey(o.Limit, o.Key)
 		}
 	}
 	for _, name := range s.limits {

@@ -1,9 +1,9 @@
 package inspect
 
 import (
-	"cmp"
+	"iter"
+	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
@@ -23,19 +23,47 @@ type Override struct {
 // Overrides lists the overrides of a limit that have not ended. "" stands for all limits. The list is sorted by limit,
 // and then by key or prefix. A prefix comes before a key of the same text. It asks no other node.
 func (n *Node) Overrides(limit string) []Override {
-	now := time.Now()
-	all := slices.DeleteFunc(n.parts.Overrides.Of(limit), func(o *published.Override) bool { return o.Ended(now) })
-	slices.SortFunc(all, func(a, b *published.Override) int {
-		if a.Limit != b.Limit {
-			return strings.Compare(a.Limit, b.Limit)
+	return n.OverridesAfter(limit, Override{}, math.MaxInt).Overrides
+}
+
+// OverridePage is a part of the list of [Node.Overrides].
+type OverridePage struct {
+	Overrides []Override
+	Total     int  // the length of the whole list
+	More      bool // others follow
+}
+
+// OverridesAfter returns up to count entries of [Node.Overrides] that follow the Limit and the Key or Prefix of after.
+// That override need not exist any more. The zero Override stands for the beginning.
+func (n *Node) OverridesAfter(limit string, after Override, count int) (page OverridePage) {
+	last := &published.Override{Limit: after.Limit, Override: after.Override}
+	for o := range n.liveOverrides(limit) {
+		page.Total++
+		switch {
+		case page.More || o.Compare(last) <= 0:
+		case len(page.Overrides) < count:
+			page.Overrides = append(page.Overrides, n.describeOverride(o))
+		default:
+			page.More = true
 		}
-		return cmp.Or(strings.Compare(a.Key+a.Prefix, b.Key+b.Prefix), strings.Compare(a.Key, b.Key))
-	})
-	list := make([]Override, len(all))
-	for i, o := range all {
-		list[i] = n.describeOverride(o)
 	}
-	return list
+	return page
+}
+
+// liveOverrides yields the overrides that Overrides lists, without the cost of describeOverride.
+func (n *Node) liveOverrides(limit string) iter.Seq[*published.Override] {
+	return func(yield func(*published.Override) bool) {
+		now := time.Now()
+		for _, o := range n.parts.Overrides.Sorted() {
+			underLimit := limit == "" || o.Limit == limit
+			if !underLimit || o.Ended(now) {
+				continue
+			}
+			if !yield(o) {
+				return
+			}
+		}
+	}
 }
 
 // Override finds the override of a limit for exactly o.Key or o.Prefix, unless it has ended. It asks no other node.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -111,9 +111,10 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 	for kind, change := range map[string]func(o *jatah.Override, i int64){
-		"block":       func(o *jatah.Override, _ int64) { o.Block = true },
-		"plan":        func(o *jatah.Override, _ int64) { o.Plan = "pro" },
-		"own amounts": func(o *jatah.Override, i int64) { o.Rate = jatah.PerMinute(1 + i) },
+		"block":         func(o *jatah.Override, _ int64) { o.Block = true },
+		"plan":          func(o *jatah.Override, _ int64) { o.Plan = "pro" },
+		"equal amounts": func(o *jatah.Override, _ int64) { o.Rate = jatah.PerMinute(500) },
+		"own amounts":   func(o *jatah.Override, i int64) { o.Rate = jatah.PerMinute(1 + i) },
 	} {
 		n := alone(t, withAPI(""))
 		before := heap()
@@ -124,11 +125,10 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 		}
 		set(t, n, list...)
 		each := (heap() - before) / *many
-		o := n.Inspect().Overrides("")[0]
-		estimate := (&published.Override{Limit: o.Limit, Override: o.Override, By: o.By}).Memory()
+		estimate := int(n.Engine().Budget().Part(budget.Overrides)) / *many
 		t.Logf("%s: an override takes %d bytes; the estimate is %d", kind, each, estimate)
-		if int64(each) > estimate {
-			t.Error("the estimate is too low")
+		if estimate < each || estimate > each*3/2 {
+			t.Error("the estimate is too far off")
 		}
 	}
 }

@@ -2,6 +2,7 @@ package published
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
@@ -32,15 +33,57 @@ func (o *Override) DecodedFrom(value []byte) bool { return o != nil && bytes.Equ
 // Ended reports whether the override has an end that is not after now.
 func (o *Override) Ended(now time.Time) bool { return !o.Until.IsZero() && !o.Until.After(now) }
 
-// Memory estimates the bytes that the override takes on each node: in the register, in Overrides and in the engine.
-func (o *Override) Memory() int64 {
-	const fixed, hiddenPlan, perRate = 1024, 1280, 256
-	texts := len(o.Limit) + len(o.Key) + len(o.Prefix) + len(o.Plan) + len(o.Note) + len(o.By)
-	size := fixed + 2*texts // each text is kept encoded and decoded
-	if hasAmounts := !o.Block && o.Plan == ""; hasAmounts {
-		size += hiddenPlan + perRate*len(o.Rates)
+// Compare orders overrides by limit, and then by key or prefix. A prefix comes before a key of the same text.
+func (o *Override) Compare(other *Override) int {
+	if o.Limit != other.Limit {
+		return strings.Compare(o.Limit, other.Limit)
 	}
-	return int64(size)
+	if order := strings.Compare(cmp.Or(o.Key, o.Prefix), cmp.Or(other.Key, other.Prefix)); order != 0 {
+		return order
+	}
+	return strings.Compare(o.Key, other.Key)
+}
+
+// ownMemory estimates the bytes that the override takes on each node: in the register, in Overrides and in the engine.
+func (o *Override) ownMemory() int64 {
+	const fixed, perRate = 1024, 64
+	texts := len(o.Limit) + len(o.Key) + len(o.Prefix) + len(o.Plan) + len(o.Note) + len(o.By)
+	return int64(fixed + 2*texts + perRate*len(o.Rates)) // each text is kept encoded and decoded
+}
+
+// hiddenPlan returns an id for the plan that the engine makes for the override, and an estimate of its bytes.
+// Overrides of one limit share the plan if they have the same amounts, or the same Plan. A block has none.
+func (o *Override) hiddenPlan() (id string, memory int64) {
+	const fixed, perRate = 1408, 256
+	if o.Block {
+		return "", 0
+	}
+	return fmt.Sprintf("%q%q%v%v,%d,%d", o.Limit, o.Plan, o.Rate, o.Rates, o.Burst, o.Max),
+		int64(fixed + len(o.Limit) + len(o.Plan) + perRate*len(o.Rates))
+}
+
+// planUsers counts the overrides that use each hidden plan.
+type planUsers map[string]int
+
+// add counts an override, and returns the bytes that it needs.
+func (users planUsers) add(o *Override) int64 {
+	id, planMemory := o.hiddenPlan()
+	users[id]++
+	if users[id] > 1 {
+		return o.ownMemory()
+	}
+	return o.ownMemory() + planMemory
+}
+
+// remove undoes add, and returns the bytes that become free.
+func (users planUsers) remove(o *Override) int64 {
+	id, planMemory := o.hiddenPlan()
+	users[id]--
+	if users[id] > 0 {
+		return o.ownMemory()
+	}
+	delete(users, id)
+	return o.ownMemory() + planMemory
 }
 
 // OverrideName returns the name in the register for the Key or Prefix of o. A key may be longer than a name.
@@ -76,6 +119,8 @@ type Overrides struct {
 	mu      sync.Mutex
 	byName  map[string]*Override
 	byLimit map[string]map[*Override]struct{}
+	sorted  []*Override // all of them; nil after a change
+	users   planUsers
 	memory  int64
 }
 
@@ -93,6 +138,7 @@ func (s *Overrides) Put(name string, o *Override) {
 	if s.byName == nil {
 		s.byName = map[string]*Override{}
 		s.byLimit = map[string]map[*Override]struct{}{}
+		s.users = planUsers{}
 	}
 	s.remove(name)
 	if s.byLimit[o.Limit] == nil {
@@ -100,7 +146,8 @@ func (s *Overrides) Put(name string, o *Override) {
 	}
 	s.byName[name] = o
 	s.byLimit[o.Limit][o] = struct{}{}
-	s.memory += o.Memory()
+	s.sorted = nil
+	s.memory += s.users.add(o)
 }
 
 // Remove drops the override of a name, and returns it or nil.
@@ -120,18 +167,26 @@ func (s *Overrides) remove(name string) *Override {
 	if len(s.byLimit[o.Limit]) == 0 {
 		delete(s.byLimit, o.Limit)
 	}
-	s.memory -= o.Memory()
+	s.sorted = nil
+	s.memory -= s.users.remove(o)
 	return o
 }
 
-// Of lists the overrides of a limit in no order. "" stands for all limits.
+// Of lists the overrides of a limit in no order.
 func (s *Overrides) Of(limit string) []*Override {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if limit == "" {
-		return slices.Collect(maps.Values(s.byName))
-	}
 	return slices.Collect(maps.Keys(s.byLimit[limit]))
+}
+
+// Sorted lists all overrides in the order of [Override.Compare]. The list must not be changed.
+func (s *Overrides) Sorted() []*Override {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.sorted == nil {
+		s.sorted = slices.SortedFunc(maps.Values(s.byName), (*Override).Compare)
+	}
+	return s.sorted
 }
 
 // Names lists all names in no order.
@@ -141,7 +196,27 @@ func (s *Overrides) Names() []string {
 	return slices.Collect(maps.Keys(s.byName))
 }
 
-// Memory is the sum of [Override.Memory].
+// Growth returns how much Memory would grow with a Put of these overrides.
+func (s *Overrides) Growth(byName map[string]*Override) (growth int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	users := planUsers{} // a copy of the counts that may change
+	for name, o := range byName {
+		for _, user := range []*Override{o, cmp.Or(s.byName[name], o)} {
+			id, _ := user.hiddenPlan()
+			users[id] = s.users[id]
+		}
+	}
+	for name, o := range byName {
+		growth += users.add(o)
+		if old := s.byName[name]; old != nil {
+			growth -= users.remove(old)
+		}
+	}
+	return growth
+}
+
+// Memory estimates the bytes that the overrides take on each node.
 func (s *Overrides) Memory() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -261,6 +261,28 @@ func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
 	})
 }
 
+func TestEqualAmountsAreChargedOnce(t *testing.T) {
+	cfg := withAPI("")
+	cfg.MaxMemory = jatah.MinMemory
+	n := alone(t, cfg)
+	equal, different := make([]jatah.Override, 1200), make([]jatah.Override, 1200)
+	for i := range equal {
+		equal[i] = jatah.Override{Key: fmt.Sprint(i), Rate: jatah.PerDay(500)}
+		different[i] = jatah.Override{Key: fmt.Sprint(i), Rate: jatah.PerDay(int64(1 + i))}
+	}
+	set(t, n, equal...)
+	if err := n.SetOverride(t.Context(), "api", different...); !errors.Is(err, errs.ErrFull) {
+		t.Errorf("a plan for each key: %v", err)
+	}
+	set(t, n, different[:10]...)
+	for _, o := range equal {
+		remove(t, n, o.Key)
+	}
+	if left := n.Engine().Budget().Part(budget.Overrides); left != 0 {
+		t.Errorf("%d bytes are still counted", left)
+	}
+}
+
 func TestATornEndOfTheFileLosesOnlyTheLastChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
