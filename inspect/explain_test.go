@@ -71,13 +71,17 @@ func threeNodes(t *testing.T, limits ...jatah.Limit) *testnode.Cluster {
 
 func TestExplainLeavesOutACostOfZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := threeNodes(t, api).Node(1)
+		quick := jatah.Limit{
+			Name: "api", Rate: jatah.PerSecond(2), Mode: jatah.Strict,
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(5)}},
+		}
+		n := threeNodes(t, quick).Node(1)
 		refused := refusalsOf(t, n, jatah.Request{Limit: "api", Plan: "pro", Key: "ada"}, 6)
 		withoutPlan, _ := n.Lookup("api")
 		if withoutPlan.Take(t.Context(), "ada", 0).OK {
 			t.Fatal("5 tokens are no debt under a burst of 2")
 		}
-		time.Sleep(2 * time.Hour) // the key is full, so only its refusal knows the plan
+		time.Sleep(3 * time.Second) // the key is full, so only its refusal knows the plan
 		if e := explainOne(t, n, "ada"); e.Refusals != refused || e.Plan != "pro" {
 			t.Errorf("%d refusals under the plan %q, want %d under pro", e.Refusals, e.Plan, refused)
 		}
