@@ -70,6 +70,9 @@ func (l *Limit) OnOverridesChanged(f func()) { l.onOverrides.Store(&f) }
 // The overrides last through changes of the definition, but not through Engine.Remove. One that does not fit the
 // definition has no effect until it fits: see CheckEffect.
 func (l *Limit) SetOverrides(set, remove []Override) {
+	if len(set) == 0 && len(remove) == 0 { // a limit without overrides needs no memory for them
+		return
+	}
 	l.e.defining.Lock()
 	c := l.beginChange()
 	for i := range remove {

@@ -28,10 +28,13 @@ type index struct {
 	lengths  []int            // the distinct lengths of the prefixes, longest first
 }
 
+// empty is the table of all limits without costs.
+var empty Table
+
 // New returns a table with a copy of costs, which have passed Check.
 func New(costs map[string]int64) *Table {
 	if len(costs) == 0 {
-		return &Table{}
+		return &empty
 	}
 	folded := map[string]int64{}
 	longest := 0
