@@ -232,7 +232,7 @@ func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
-	if limit == ThrottleLimit || limit == value.Table { // a Call finds the owner of these keys by their slot
+	if limit == ThrottleLimit || value.IsTable(limit) { // a Call finds the owner of these keys by their slot
 		return ring.Hash(e.cfg.Ring.Seed, limit, key), ring.SlotPartition(ring.Slot(key), e.cfg.Ring.Partitions)
 	}
 	if e.placesPrivately(limit) {

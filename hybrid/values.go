@@ -19,6 +19,9 @@ var ErrNoHandler = errors.New("jatah: the owner of the key has no handler for va
 // MaxCallBytes bounds the request of a Call, and its reply.
 const MaxCallBytes = 2 << 20
 
+// Spaces is the number of spaces of values. The same key names another value in each of them.
+const Spaces = value.Spaces
+
 type (
 	// Records gives one operation the values of one partition.
 	Records = value.Records
@@ -95,10 +98,10 @@ func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) 
 }
 
 // backUpNow is value.Config.BackUpNow. It does nothing while the backup lags behind.
-func (v *Values) backUpNow(partition int, key string) {
+func (v *Values) backUpNow(partition int, table, key string) {
 	e := v.e
 	if e.owner.Store.Lag(partition, e.Now()) < int64(e.cfg.AskTimeout) {
-		e.owner.Store.Confirm(partition, value.Table, strings.Clone(key), func() {})
+		e.owner.Store.Confirm(partition, table, strings.Clone(key), func() {})
 		e.loops.wake()
 	}
 }
@@ -131,5 +134,9 @@ func (v *Values) Owners() []string {
 func (v *Values) Len() int {
 	records := map[string]int{}
 	v.e.owner.Store.Count(records)
-	return records[value.Table]
+	sum := 0
+	for space := range Spaces {
+		sum += records[value.TableOf(space)]
+	}
+	return sum
 }

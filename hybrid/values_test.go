@@ -25,7 +25,7 @@ func serveCounters(e *Engine) {
 
 func runCounter(r *Records, words []string) (answer any, changes []Change) {
 	key, bound, window := words[1], integer(words[2]), integer(words[3])
-	record, size := r.Read(key, nil)
+	record, size := r.Read(0, key, nil)
 	hasRoom := func(bytes int) bool { return size > 0 || r.HasRoom(1, len(key)+bytes) }
 	c := Change{Key: key, Record: record}
 	switch words[0] {

@@ -2,6 +2,7 @@ package budget
 
 import (
 	"math"
+	"strings"
 	"sync/atomic"
 )
 
@@ -13,12 +14,15 @@ import (
 
 // The tables with the records of the Redis port. No limit can have these names.
 const (
-	ValueTable    = "\x00values"
+	ValueTable    = "\x00values" // the names of all tables of values begin like this
 	ThrottleTable = "(CL.THROTTLE)"
 )
 
+// IsValueTable says whether a table holds values.
+func IsValueTable(table string) bool { return strings.HasPrefix(table, ValueTable) }
+
 // OfValues says whether the records of a table belong to the Redis port.
-func OfValues(table string) bool { return table == ValueTable || table == ThrottleTable }
+func OfValues(table string) bool { return IsValueTable(table) || table == ThrottleTable }
 
 // redisUse is the part of the keys and bytes that belongs to the Redis port.
 type redisUse struct {

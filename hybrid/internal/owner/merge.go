@@ -111,7 +111,7 @@ func (k *key) takeRecounted() (sum int64) {
 
 // Merge joins two records of a key. The newer one counts, plus the use that only the other one knows.
 func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
-	if theirs.Table == value.Table {
+	if value.IsTable(theirs.Table) {
 		return value.Merge(mine, theirs)
 	}
 	newer, older := mine, theirs

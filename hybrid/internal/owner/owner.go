@@ -270,7 +270,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 
 // Expires returns until when a record is needed. That may be later than the record says, if its limit has changed.
 func (o *Owner) Expires(now int64, r *replica.Record) int64 {
-	if r.Table == value.Table {
+	if value.IsTable(r.Table) {
 		return 0
 	}
 	if until := o.cellExpires(now, r); until != 0 {

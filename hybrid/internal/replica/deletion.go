@@ -30,7 +30,7 @@ const (
 func isDeletion(table string) bool { return table == deletedKeys || table == deletedTables }
 
 func deletionKey(table, key string) string {
-	if budget.OfValues(table) { // one deletion covers the value and the throttle of a key
+	if table == budget.ThrottleTable { // one deletion covers the value and the throttle of a key
 		table = budget.ValueTable
 	}
 	return string(binary.LittleEndian.AppendUint64(nil, ring.Hash(0, table, key)))

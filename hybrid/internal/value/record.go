@@ -3,14 +3,32 @@ package value
 import (
 	"encoding/binary"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// Table is the table of all values in a replica.Store. No limit can have this name.
+// Spaces is the number of spaces. The same key names another value in each of them.
+const Spaces = 16
+
+// Table is the table of space 0 in a replica.Store. No limit can have this name.
 const Table = budget.ValueTable
+
+var tables = func() (names [Spaces]string) {
+	names[0] = Table
+	for space := 1; space < Spaces; space++ {
+		names[space] = Table + strconv.Itoa(space)
+	}
+	return names
+}()
+
+// TableOf returns the table of a space.
+func TableOf(space int) string { return tables[space] }
+
+// IsTable says whether a table holds values.
+func IsTable(table string) bool { return budget.IsValueTable(table) }
 
 // MaxIdle is how long a value without an expiry lives after its last change. A monthly quota fits in.
 const MaxIdle = 35 * 24 * time.Hour

@@ -33,7 +33,7 @@ type Config struct {
 	// Committed follows each commit. It wakes an idle node, which must evict the values later.
 	Committed func()
 	// BackUpNow sends a key to its backup before the next tick.
-	BackUpNow func(partition int, key string)
+	BackUpNow func(partition int, table, key string)
 	// ThrottleInUse says whether a throttle has counted the key.
 	ThrottleInUse func(key string) bool
 	// ResetThrottle makes the throttles forget the key.
@@ -75,11 +75,11 @@ func (r *Records) lock() *replica.Partition {
 
 // Read returns the record of a key, and the bytes that it takes in the store. size is 0 if the store has no record.
 // The record's Data is a copy. It uses the capacity of spare if it fits there.
-func (r *Records) Read(key string, spare []byte) (record Record, size int) {
+func (r *Records) Read(space int, key string, spare []byte) (record Record, size int) {
 	p := r.lock()
 	defer p.Unlock()
 	var stored replica.Record
-	if !p.Get(Table, key, &stored) {
+	if !p.Get(TableOf(space), key, &stored) {
 		return Record{}, 0
 	}
 	record.decode(&stored, r.now)
@@ -102,7 +102,8 @@ func (r *Records) ThrottleInUse(key string) bool { return r.cfg.ThrottleInUse(ke
 
 // Change is the new state of one key.
 type Change struct {
-	Key string
+	Space int
+	Key   string
 	// Record must come from Records.Read of the same key, in the same operation.
 	Record
 
@@ -124,7 +125,7 @@ func (r *Records) Commit(changes []Change) bool {
 			r.cfg.ResetThrottle(c.Key)
 		}
 		if c.Urgent && r.hasCopies() {
-			r.cfg.BackUpNow(r.partition, c.Key)
+			r.cfg.BackUpNow(r.partition, TableOf(c.Space), c.Key)
 		}
 	}
 	return true
@@ -147,17 +148,18 @@ func (r *Records) writeAll(changes []Change) bool {
 }
 
 func (r *Records) write(p *replica.Partition, c *Change) {
+	table := TableOf(c.Space)
 	if c.Deleted {
-		r.cfg.Store.NoteDeletion(p, r.now, Table, c.Key)
+		r.cfg.Store.NoteDeletion(p, r.now, table, c.Key)
 	}
 	expires := r.neededUntil(&c.Record)
 	if expires <= r.now {
-		p.Delete(Table, c.Key)
+		p.Delete(table, c.Key)
 		return
 	}
 	c.version++
 	r.buffer = c.encode(r.buffer[:0], r.now)
-	p.Put(&replica.Record{Table: Table, Key: c.Key, Updated: r.now, Expires: expires, Data: r.buffer}, true)
+	p.Put(&replica.Record{Table: table, Key: c.Key, Updated: r.now, Expires: expires, Data: r.buffer}, true)
 }
 
 // neededUntil returns when the store may drop a record that is written now.

@@ -4,6 +4,8 @@
 package keyspace
 
 const (
+	// Databases is the number of databases. It is hybrid.Spaces.
+	Databases = 16
 	// MaxKey is the longest key, in bytes.
 	MaxKey = 1024
 	// MaxValue is the longest Value.Data, in bytes.
@@ -27,6 +29,10 @@ const String = 0
 type Tx interface {
 	// Slot is the slot of all keys.
 	Slot() int
+	// DB is the database in which keys are looked up. A transaction begins in database 0.
+	DB() int
+	// Select changes the database. db is at least 0 and below Databases. Rollback does not undo Select.
+	Select(db int)
 	// Now is the time of the transaction, in Unix ns. It stands still.
 	Now() int64
 	// Get returns a value that has not expired. Data is good until the transaction ends, and must not be changed.

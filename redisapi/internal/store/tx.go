@@ -22,17 +22,24 @@ const (
 type tx struct {
 	records hybrid.Records
 	slot    int
+	db      int
 
 	keys      []key
-	index     map[string]int // of keys, if there are more than fewKeys
-	undo      []key          // earlier states
-	savepoint int            // the last one, as a length of undo
+	index     map[keyName]int // of keys, if there are more than fewKeys
+	undo      []key           // earlier states
+	savepoint int             // the last one, as a length of undo
 	work      int
 
 	newKeys, newBytes int // that the transaction has reserved room for
 
 	arena   []byte          // see keep
 	changes []hybrid.Change // for commit
+}
+
+// keyName tells the keys of a transaction apart.
+type keyName struct {
+	db  int
+	key string
 }
 
 // key is one key of a transaction.
@@ -86,11 +93,11 @@ func (t *tx) use(name string) *key {
 // find returns a key that the transaction has read, or nil.
 func (t *tx) find(name string) *key {
 	for i := range min(len(t.keys), fewKeys) {
-		if t.keys[i].Key == name {
+		if t.keys[i].Key == name && t.keys[i].Space == t.db {
 			return &t.keys[i]
 		}
 	}
-	if i, ok := t.index[name]; ok {
+	if i, ok := t.index[keyName{t.db, name}]; ok {
 		return &t.keys[i]
 	}
 	return nil
@@ -100,14 +107,15 @@ func (t *tx) find(name string) *key {
 func (t *tx) read(name string) *key {
 	t.keys = append(t.keys, key{position: len(t.keys)})
 	k := &t.keys[len(t.keys)-1]
+	k.Space = t.db
 	k.Key = t.keepString(name)
 	if k.position == fewKeys {
-		t.index = map[string]int{}
+		t.index = map[keyName]int{}
 	}
 	if t.index != nil {
-		t.index[k.Key] = k.position
+		t.index[keyName{t.db, k.Key}] = k.position
 	}
-	k.Record, k.room = t.records.Read(k.Key, t.spare())
+	k.Record, k.room = t.records.Read(k.Space, k.Key, t.spare())
 	k.Data = t.claim(k.Data)
 	k.hadNoExpiry = k.Exists && k.Expires == 0
 	return k
@@ -122,6 +130,10 @@ func (t *tx) saveForUndo(k *key) {
 }
 
 func (t *tx) Slot() int { return t.slot }
+
+func (t *tx) DB() int { return t.db }
+
+func (t *tx) Select(db int) { t.db = db }
 
 func (t *tx) Now() int64 { return t.records.Now() }
 

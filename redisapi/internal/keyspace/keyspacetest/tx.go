@@ -15,8 +15,10 @@ type Tx struct {
 	Time   int64 // Unix time in ns
 	InSlot int   // the result of Slot
 	Full   bool  // Set refuses a key that is new or grows
+	// Values has all databases. Outside database 0, a key begins with a zero byte and a byte with the database.
 	Values map[string]keyspace.Value
 
+	db   int
 	undo []change
 	work int
 }
@@ -34,12 +36,26 @@ func (tx *Tx) Advance(d time.Duration) { tx.Time += int64(d) }
 // Slot returns InSlot.
 func (tx *Tx) Slot() int { return tx.InSlot }
 
+// DB returns the selected database.
+func (tx *Tx) DB() int { return tx.db }
+
+// Select changes the database.
+func (tx *Tx) Select(db int) { tx.db = db }
+
+// name returns a copy of a key, as Values has it.
+func (tx *Tx) name(key string) string {
+	if tx.db == 0 {
+		return strings.Clone(key)
+	}
+	return string([]byte{0, byte(tx.db)}) + key
+}
+
 // Now returns Time.
 func (tx *Tx) Now() int64 { return tx.Time }
 
 // Get returns a value that has not expired. As in Redis, a value still lives in the millisecond of its expiry.
 func (tx *Tx) Get(key string) (keyspace.Value, bool) {
-	v, found := tx.Values[key]
+	v, found := tx.Values[tx.name(key)]
 	if v.Expires != 0 && v.Expires < tx.Time/1e6 {
 		return keyspace.Value{}, false
 	}
@@ -60,7 +76,7 @@ func (tx *Tx) Set(key string, v keyspace.Value) bool {
 	if tx.Values == nil {
 		tx.Values = make(map[string]keyspace.Value)
 	}
-	key = strings.Clone(key)
+	key = tx.name(key)
 	v.Data = bytes.Clone(v.Data)
 	tx.undo = append(tx.undo, change{key, old, found})
 	tx.Values[key] = v
@@ -70,7 +86,8 @@ func (tx *Tx) Set(key string, v keyspace.Value) bool {
 // Delete removes a key, and says whether it was there.
 func (tx *Tx) Delete(key string) bool {
 	old, found := tx.Get(key)
-	tx.undo = append(tx.undo, change{strings.Clone(key), old, found})
+	key = tx.name(key)
+	tx.undo = append(tx.undo, change{key, old, found})
 	delete(tx.Values, key)
 	return found
 }
