@@ -105,6 +105,9 @@ type Config struct {
 	// HTTP and Redis are the addresses of this node's HTTP API and Redis port, in at most 200 bytes together. The node
 	// only tells them to the other members. It does not listen there.
 	HTTP, Redis string
+	// RedisCluster spreads the keys of the Redis port over all nodes, by the slots of Redis Cluster. By default one node
+	// owns them all and another is their backup, so any keys may stand together. It must be the same on all nodes.
+	RedisCluster bool
 	// Version is the version of this program as the other members see it, in at most 64 bytes.
 	Version string
 
@@ -180,7 +183,7 @@ func (c Config) cluster() cluster.Config {
 		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
 		Secrets: c.secrets(), SecretSeed: true, Insecure: c.Insecure,
 		Profile: c.Profile, PacketSize: c.PacketSize,
-		HTTP: c.HTTP, Redis: c.Redis, Version: c.Version,
+		HTTP: c.HTTP, Redis: c.Redis, Version: c.Version, RedisCluster: c.RedisCluster,
 		SyncInterval: c.SyncInterval, Settle: c.Settle, Grace: c.Grace,
 		Resolver: c.Resolver, Transport: c.Transport, Logger: c.Logger,
 	}
@@ -197,7 +200,7 @@ func (c Config) secrets() [][]byte {
 func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid.Config {
 	overflow, _ := hybrid.ParseOverflow(c.Overflow) // validate has checked it
 	return hybrid.Config{
-		Node: c.Node, Network: net, Ring: r, MaxMessage: maxMessage,
+		Node: c.Node, Network: net, Ring: r, SpreadValues: c.RedisCluster, MaxMessage: maxMessage,
 		Tick: c.SyncInterval, AskTimeout: c.AskTimeout,
 		Settle: c.Settle, Grace: engineGrace(c.Grace), Expect: c.Expect,
 		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,

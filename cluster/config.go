@@ -27,7 +27,7 @@ const DefaultPort = 7946
 
 // Protocol is the version of the messages between nodes. This build speaks only this version. A later build may speak
 // several. Two nodes can join if they have a version in common: see Member.Protocol.
-const Protocol = 10
+const Protocol = 11
 
 const delegateProtocol = 2
 
@@ -99,6 +99,8 @@ type Config struct {
 	// partitions or interval is refused.
 	Ring         ring.Config
 	SyncInterval time.Duration
+	// RedisCluster must be the same on all nodes too. This package only compares it.
+	RedisCluster bool
 	// Settle (default 2 s) and Grace (default 60 s, or Never) should be the same on all nodes. If they differ, the
 	// longest counts: see View.
 	Settle time.Duration

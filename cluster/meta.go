@@ -72,7 +72,8 @@ type metaExtra struct {
 	Moves uint32 // how often its address has changed
 	Addr  string // the present address, if it has changed
 
-	Redis string
+	Redis        string
+	RedisCluster bool
 }
 
 var errMeta = errors.New("jatah: the peer is not a Jatah node")
@@ -88,6 +89,7 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	m.extra.SeedPending = c.SecretSeed && len(c.Secrets) > 0
 	m.extra.Secrets = fingerprints(c.Secrets)
 	m.extra.Redis = c.Redis
+	m.extra.RedisCluster = c.RedisCluster
 	return m
 }
 
@@ -125,6 +127,7 @@ func (m *meta) checkSettings(o *meta) error {
 		{"load", m.Load, o.Load},
 		{"replication", m.Replication, o.Replication},
 		{"sync interval", m.Sync, o.Sync},
+		{"redis.cluster", m.extra.RedisCluster, o.extra.RedisCluster},
 	} {
 		if f.ours != f.theirs {
 			return fmt.Errorf("%w: %s is %v here and %v there, set the same value on all nodes",

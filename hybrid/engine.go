@@ -54,6 +54,9 @@ type Config struct {
 	Overflow   Overflow      // what a new key gets when there is no room
 	Saves      bool          // nodes have state files, which hold keys without room and may arrive late
 	Logger     *slog.Logger  // nil: discards
+
+	// SpreadValues places values and throttles on all members, by their slots. Otherwise one member owns them all.
+	SpreadValues bool
 }
 
 func (c Config) withDefaults() Config {
@@ -68,6 +71,14 @@ func (c Config) withDefaults() Config {
 		c.MaxKeys = cmp.Or(c.MaxKeys, 1<<20)
 	}
 	return c
+}
+
+// partitions counts the partitions of the ring, and those for values behind them.
+func (c *Config) partitions() int {
+	if c.SpreadValues {
+		return c.Ring.Partitions
+	}
+	return c.Ring.Partitions + value.Partitions
 }
 
 // ttl is how long credit and leases last, in ns. With less than half a second, a busy processor would end them.
@@ -144,20 +155,21 @@ func newEngine(cfg Config, loops driver) *Engine {
 func (e *Engine) initMembers() {
 	cfg := &e.cfg
 	e.members = members.New(members.Config{
-		Node:      cfg.Node,
-		Process:   rand.Uint64()>>24 | 1, // 40 bits, and never 0
-		Network:   cfg.Network,
-		Ring:      cfg.Ring,
-		Tick:      cfg.Tick,
-		Settle:    cfg.Settle,
-		Grace:     cfg.Grace,
-		Expect:    cfg.Expect,
-		Log:       cfg.Logger,
-		Now:       e.loops.now,
-		Spawn:     e.loops.spawn,
-		Wake:      e.loops.wake,
-		OnTable:   e.onTable,
-		Recovered: func(cause any) { e.Recovered("the election of the coordinator", cause) },
+		Node:       cfg.Node,
+		Process:    rand.Uint64()>>24 | 1, // 40 bits, and never 0
+		Network:    cfg.Network,
+		Ring:       cfg.Ring,
+		Partitions: cfg.partitions(),
+		Tick:       cfg.Tick,
+		Settle:     cfg.Settle,
+		Grace:      cfg.Grace,
+		Expect:     cfg.Expect,
+		Log:        cfg.Logger,
+		Now:        e.loops.now,
+		Spawn:      e.loops.spawn,
+		Wake:       e.loops.wake,
+		OnTable:    e.onTable,
+		Recovered:  func(cause any) { e.Recovered("the election of the coordinator", cause) },
 	})
 }
 
@@ -175,7 +187,7 @@ func (e *Engine) initOwners() {
 		RoomForThrottle: e.values.roomForThrottle,
 	}
 	store := replica.Config{
-		Partitions: cfg.Ring.Partitions,
+		Partitions: cfg.partitions(),
 		Budget:     e.budget,
 		Tick:       tick,
 		Now:        e.loops.now,
@@ -201,7 +213,7 @@ func (e *Engine) initOwners() {
 func (e *Engine) initAskers() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	e.standing = standing.NewTable(standing.Config{
-		Partitions: cfg.Ring.Partitions,
+		Partitions: cfg.partitions(),
 		Tick:       tick,
 		Lease:      cfg.standingLease(),
 		Budget:     e.budget,
@@ -220,7 +232,7 @@ func (e *Engine) initAskers() {
 		Send:       e.call,
 		Wake:       e.loops.wake,
 	})
-	e.fallback = fallback.New(cfg.Ring.Partitions, e.budget)
+	e.fallback = fallback.New(cfg.partitions(), e.budget)
 }
 
 // Budget returns the account of this node's memory.
@@ -232,8 +244,8 @@ func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
-	if limit == ThrottleLimit || value.IsTable(limit) { // a Call finds the owner of these keys by their slot
-		return ring.Hash(e.cfg.Ring.Seed, limit, key), ring.SlotPartition(ring.Slot(key), e.cfg.Ring.Partitions)
+	if limit == ThrottleLimit || value.IsTable(limit) {
+		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(key)
 	}
 	if e.placesPrivately(limit) {
 		hash = keytable.HashOf(key).In(keytable.HashOf(limit))

@@ -80,7 +80,7 @@ func (e *Engine) nextDue(now int64) int64 {
 // firstExpiry returns a time before which no record of a store expires.
 func (e *Engine) firstExpiry(store *replica.Store, now int64) int64 {
 	first := int64(math.MaxInt64)
-	for i := range e.cfg.Ring.Partitions {
+	for i := range e.cfg.partitions() {
 		p, _ := store.Lock(i, now)
 		first = min(first, p.Earliest())
 		p.Unlock()

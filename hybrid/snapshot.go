@@ -17,7 +17,9 @@ import (
 var ErrSnapshot = errors.New("jatah: not a snapshot")
 
 const (
-	snapshotVersion = 5
+	snapshotVersion = 6
+	// spreadVersion always had its values spread.
+	spreadVersion = 5
 	// flatVersion had neither partitions nor histories.
 	flatVersion = 4
 )
@@ -26,10 +28,13 @@ const (
 type placement struct {
 	partitions, seed uint64
 	private          bool // see Engine.placesPrivately
+	spread           bool // see Config.SpreadValues
 }
 
 func (e *Engine) placement() placement {
-	return placement{partitions: uint64(e.cfg.Ring.Partitions), seed: e.cfg.Ring.Seed, private: e.alone()}
+	return placement{
+		partitions: uint64(e.cfg.partitions()), seed: e.cfg.Ring.Seed, private: e.alone(), spread: e.cfg.SpreadValues,
+	}
 }
 
 // WriteSnapshot writes all records of this node, for Restore. wall is the time of day now. Requests go on meanwhile.
@@ -42,6 +47,7 @@ func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
 	w.Uint(placement.partitions)
 	w.Uint(placement.seed)
 	w.Bool(placement.private)
+	w.Bool(placement.spread)
 	if _, err := to.Write(w.Bytes()); err != nil {
 		return err
 	}
@@ -65,8 +71,11 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	var saved placement
 	var owned, shares []replica.Copy
 	switch version {
-	case snapshotVersion:
-		saved = placement{partitions: in.Uint(), seed: in.Uint(), private: in.Bool()}
+	case snapshotVersion, spreadVersion:
+		saved = placement{partitions: in.Uint(), seed: in.Uint(), private: in.Bool(), spread: true}
+		if version == snapshotVersion {
+			saved.spread = in.Bool()
+		}
 		partitions := int(min(saved.partitions, math.MaxInt32))
 		owned = replica.ReadCopies(&in, at, partitions)
 		shares = replica.ReadCopies(&in, at, partitions)

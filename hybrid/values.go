@@ -23,7 +23,7 @@ const MaxCallBytes = 2 << 20
 const Spaces = value.Spaces
 
 type (
-	// Records gives one operation the values of one partition.
+	// Records gives one operation the values of one slot.
 	Records = value.Records
 	// Record is the state of one key: opaque bytes with an expiry.
 	Record = value.Record
@@ -34,7 +34,8 @@ type (
 // Values runs opaque operations at the owners of their keys, against records of opaque bytes.
 // The engine backs these records up, hands them off and saves them like the keys of limits, with or without a Handler.
 //
-// The key of a value lives in the slot that ring.Slot names. A Call brings a request to the owner of a slot.
+// By default all keys are in slot 0, so one member owns them. With Config.SpreadValues, ring.Slot names a key's slot.
+// A Call brings a request to the owner of a slot.
 // The Handler of that node then carries the request out. Values is safe for concurrent use.
 type Values struct {
 	e         *Engine
@@ -64,6 +65,7 @@ func (v *Values) init(e *Engine) {
 		Store:         e.owner.Store,
 		Now:           e.Now,
 		Lease:         e.cfg.ttl(),
+		PartitionOf:   v.partitionOfKey,
 		HasRoom:       v.hasRoom,
 		Crowded:       v.crowded,
 		Committed:     e.noteUse,
@@ -80,9 +82,41 @@ func (v *Values) Serve(h Handler) {
 }
 
 // Begin prepares r for one operation on the keys of a slot. r may have served an earlier operation.
-func (v *Values) Begin(r *Records, slot int) { value.Begin(r, &v.records, v.partitionOf(slot)) }
+func (v *Values) Begin(r *Records, slot int) {
+	count := value.Partitions
+	if v.Spread() {
+		count = 1
+	}
+	value.Begin(r, &v.records, v.partitionOf(slot), count)
+}
 
-func (v *Values) partitionOf(slot int) int { return ring.SlotPartition(slot, v.e.cfg.Ring.Partitions) }
+// Spread says that the values lie on all members, by their slots. Otherwise all keys count as keys of slot 0.
+func (v *Values) Spread() bool { return v.e.cfg.SpreadValues }
+
+// partitions returns the range of the partitions in which values and throttles lie.
+func (v *Values) partitions() (first, count int) {
+	if v.Spread() {
+		return 0, v.e.cfg.Ring.Partitions
+	}
+	return v.e.cfg.Ring.Partitions, value.Partitions
+}
+
+// partitionOf returns the first partition with keys of a slot. Its owner has all keys of that slot.
+func (v *Values) partitionOf(slot int) int {
+	if v.Spread() {
+		return ring.SlotPartition(slot, v.e.cfg.Ring.Partitions)
+	}
+	return v.e.cfg.Ring.Partitions
+}
+
+// partitionOfKey returns the partition of a key's value and throttle.
+func (v *Values) partitionOfKey(key string) int {
+	if v.Spread() {
+		return v.partitionOf(ring.Slot(key))
+	}
+	cfg := &v.e.cfg.Ring
+	return cfg.Partitions + int(ring.Hash(cfg.Seed, "", key)%value.Partitions)
+}
 
 // handle lets this node's handler carry out a request. The answer counts only if the status is OK.
 func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) {
@@ -118,10 +152,12 @@ func (v *Values) WaitForStart() {
 	}
 }
 
-// Owners returns the name of the owner of each partition. It returns nil until the node has a member table.
+// Owners returns the name of the owner of each partition with values, for ring.SlotPartition.
+// It returns nil until the node has a member table.
 func (v *Values) Owners() []string {
 	var names []string
-	for _, o := range v.e.members.Routes().Owners {
+	first, count := v.partitions()
+	for _, o := range v.e.members.Routes().Owners[first : first+count] {
 		if o == nil {
 			return nil
 		}

@@ -18,11 +18,12 @@ type backupGroup struct {
 	owned []int // the partitions among them that this node owns
 }
 
-// setTable groups the partitions by their backups.
+// setTable groups the partitions of values by their backups.
 func (v *Values) setTable(c *replica.Change) {
-	byPartition := make([]*backupGroup, v.e.cfg.Ring.Partitions)
+	byPartition := make([]*backupGroup, v.e.cfg.partitions())
 	byBackup := map[replica.Member]*backupGroup{}
-	for p := range byPartition {
+	first, count := v.partitions()
+	for p := first; p < first+count; p++ {
 		backup := c.Backup(p)
 		if byBackup[backup] == nil {
 			byBackup[backup] = new(backupGroup)

@@ -126,7 +126,7 @@ func TestAllNodesTogetherAddExactlyTheBound(t *testing.T) {
 	}
 }
 
-// Values reach a node without a handler as a backup. That node takes them over, and later hands them back.
+// Values reach a node without a handler as a backup. That node takes them over, and serves them once it has one.
 func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 	w := valueWorld(t, *firstSeed)
 	home, a, b := w.around("k")
@@ -137,8 +137,8 @@ func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 	home.kill()
 	w.sleep(10 * sec)
 	a.answers(ErrNoHandler, "get k")
-	w.revive(home)
-	w.sleep(10 * sec)
+	serveCounters(a.e)
+	serveCounters(b.e)
 	a.answers(1, "get k")
 }
 

@@ -59,6 +59,7 @@ func (r *rig) server(i int) *Server { return r.servers[i].Load() }
 
 func (r *rig) start(i int) {
 	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys, MaxMemory: r.maxMemory}
+	cfg.RedisCluster = true
 	var node *jatah.Node
 	if len(r.servers) == 1 {
 		node = testnode.Open(r.t, cfg)

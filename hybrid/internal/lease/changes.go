@@ -54,7 +54,7 @@ func (m *Member) changeTable(r review) bool {
 	}
 	next := *st
 	next.Table = &Table{Cluster: st.Cluster, Version: st.Version + 1, Members: members, Before: st.Members,
-		Lapsed: r.lapsed}
+		Lapsed: r.lapsed, seniority: st.seniorityAfter(members)}
 	m.drive(func() {
 		if m.voter.Propose(m.wire.encodeState(next).encoded) == nil {
 			l.proposed = next.Table

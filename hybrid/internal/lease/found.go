@@ -96,7 +96,7 @@ func (m *Member) firstMembers() (members []Entry, ok bool) {
 func (m *Member) found(members []Entry) {
 	slices.SortFunc(members, byName)
 	m.learn(m.wire.encodeState(state{
-		Table:   &Table{Cluster: m.self.id, Version: 1, Members: members},
+		Table:   &Table{Cluster: m.self.id, Version: 1, Members: members, seniority: new(Table).seniorityAfter(members)},
 		founded: m.cfg.Started + m.since(origin), index: 1, voters: []Entry{m.self},
 	}))
 	m.drive(func() {

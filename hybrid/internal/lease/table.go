@@ -35,6 +35,33 @@ type Table struct {
 	Members          []Entry  // sorted by name; names are unique, and at least one member is not Leaving
 	Before           []Entry  // the Members of Version-1; empty in a cluster's first table
 	Lapsed           []string // those of Before that were removed although they may be alive
+
+	seniority []int // the places of all Members, in the order in which they joined
+}
+
+// Seniority returns the names of the members in the order in which they joined. Those of one table are sorted.
+func (t *Table) Seniority() []string {
+	names := make([]string, len(t.seniority))
+	for i, place := range t.seniority {
+		names[i] = t.Members[place].Name
+	}
+	return names
+}
+
+// seniorityAfter returns the seniority of the next table, which has these members.
+func (t *Table) seniorityAfter(members []Entry) []int {
+	var places []int
+	for _, name := range t.Seniority() {
+		if place, ok := search(members, name); ok {
+			places = append(places, place)
+		}
+	}
+	for place, e := range members {
+		if _, known := search(t.Members, e.Name); !known {
+			places = append(places, place)
+		}
+	}
+	return places
 }
 
 func byName(a, b Entry) int { return strings.Compare(a.Name, b.Name) }

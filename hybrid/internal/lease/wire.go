@@ -180,6 +180,7 @@ func (w *codec) state(st *state) {
 	list(w, &st.Members, w.entry)
 	w.delta(&st.Before, st.Members)
 	list(w, &st.Lapsed, w.name)
+	list(w, &st.seniority, func(place *int) { numbers(w, place) })
 	w.delta(&st.voters, st.Members)
 	w.delta(&st.outgoing, st.Members)
 }
@@ -215,11 +216,22 @@ func (w *codec) decodeState(b []byte, cluster uint64) *state {
 	w.state(st)
 	w.require(cluster != 0 && st.Cluster == cluster && st.Version > 0 && len(st.voters) > 0)
 	w.require(validMembers(st.Members))
+	w.require(isPermutation(st.seniority, len(st.Members)))
 	w.require(len(st.Before) == 0 || validMembers(st.Before))
 	if w.bad() {
 		return nil
 	}
 	return st
+}
+
+// isPermutation says that places has each number from 0 to n-1 once.
+func isPermutation(places []int, n int) bool {
+	for i, place := range slices.Sorted(slices.Values(places)) {
+		if place != i {
+			return false
+		}
+	}
+	return len(places) == n
 }
 
 // validMembers says that the names are sorted and unique, and that some member stays.

@@ -18,7 +18,7 @@ type Info struct {
 	Lease       time.Duration // what is left of this node's lease; 0: it has none
 	Settle      time.Duration
 	Grace       time.Duration // negative: for ever
-	Partitions  int
+	Partitions  int           // of the ring. Here and in Owned, the partitions that are only for values do not count.
 	Owned       int
 	Handing     int // partitions that are on their way to another owner
 	Members     []MemberInfo
@@ -45,12 +45,12 @@ func (m *Members) Info(now, longest int64) Info {
 	defer m.mu.Unlock()
 	r, table := m.Routes(), entries(m.status.Table)
 	owns := map[*Peer]int{}
-	for _, p := range r.Owners {
+	for _, p := range r.Owners[:m.cfg.Ring.Partitions] {
 		owns[p]++
 	}
 	i := Info{Node: m.cfg.Node, Process: r.process, K: max(1, len(table)), Grace: r.grace, Settle: m.settle(),
-		Partitions: len(r.Owners), Owned: owns[m.Self], Handing: m.progress.Handing, Coordinator: m.status.Coordinator,
-		Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
+		Partitions: m.cfg.Ring.Partitions, Owned: owns[m.Self], Handing: m.progress.Handing,
+		Coordinator: m.status.Coordinator, Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
 	if table != nil {
 		i.Table = m.status.Table.Version
 	}

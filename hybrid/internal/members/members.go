@@ -1,7 +1,8 @@
 // Package members tells the rest of the engine who owns a partition, and whether that owner answers.
 //
-// It runs package lease (lease.go), builds the ring for each new member table (table.go), gives the store its roles,
-// and exchanges heartbeats with the other nodes (peer.go). All times are nanoseconds of this node's clock.
+// It runs package lease (lease.go), places the partitions under each new member table (placement.go), gives the store
+// its roles (table.go), and exchanges heartbeats with the other nodes (peer.go).
+// All times are nanoseconds of this node's clock.
 //
 // A peer is any process that gossip or the table names. A member is a peer in the table. Only members own partitions.
 package members
@@ -52,6 +53,7 @@ type Config struct {
 	Process             uint64 // of a node alone
 	Network             Network
 	Ring                ring.Config
+	Partitions          int // those of the ring, and those behind them: see placement
 	Tick, Settle, Grace time.Duration
 	Expect              int
 	Log                 *slog.Logger
@@ -85,7 +87,7 @@ type Members struct {
 	suspects    []lease.Peer // to be probed when the lock is released
 	view        View
 	status      lease.Status
-	ring        *ring.Ring // of status.Table
+	placement   *placement // of status.Table
 	ended       []uint64   // processes that are proven dead, and that gossip still shows
 	progress    replica.Progress
 	lapsed      bool // Lapses has counted the end of the last lease
@@ -107,7 +109,7 @@ type Routes struct {
 // New returns the part of a node that has met nobody yet. Without a network, the node owns all partitions.
 func New(cfg Config) *Members {
 	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
-	r := &Routes{Owners: make([]*Peer, cfg.Ring.Partitions), Sharers: []string{cfg.Node}, process: cfg.Process,
+	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Sharers: []string{cfg.Node}, process: cfg.Process,
 		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self}}
 	if cfg.Network == nil {
 		r.Owners = slices.Repeat([]*Peer{m.Self}, len(r.Owners))

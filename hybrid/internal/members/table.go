@@ -6,7 +6,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/ring"
 )
 
 func entries(t *lease.Table) []lease.Entry {
@@ -22,15 +21,15 @@ func has(t *lease.Table, p lease.Peer) bool {
 
 // adopt gives the partitions to the owners that the present table names.
 func (m *Members) adopt(old *lease.Table, now int64) {
-	t, oldRing := m.status.Table, m.ring
-	m.ring = m.ringOf(t.Members)
-	c := m.describeChange(old, oldRing)
+	t, oldPlacement := m.status.Table, m.placement
+	m.placement = m.placementOf(t.Members, t.Seniority())
+	c := m.describeChange(old, oldPlacement)
 	m.noteDeaths(old, &c)
 	var all []replica.Member
 	for _, e := range t.Members {
 		all = append(all, replica.Member(e.Peer))
 	}
-	m.soleOwner.Store(slices.Equal(m.ring.Members(), []string{m.cfg.Node}))
+	m.soleOwner.Store(slices.Equal(m.placement.seniors, []string{m.cfg.Node}))
 	m.cfg.OnTable(now, &c, all)
 	m.Store.Adopt(now, c)
 
@@ -43,13 +42,14 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 			m.Peer(e.Name).welcome(now)
 		}
 	}
-	m.cfg.Log.Debug("new member table", "version", t.Version, "members", len(t.Members), "owners", m.ring.Members(),
-		"removed_for_silence", t.Lapsed)
+	m.cfg.Log.Debug("new member table", "version", t.Version, "members", len(t.Members),
+		"owners", m.placement.seniors, "removed_for_silence", t.Lapsed)
 	m.cfg.Wake()
 }
 
-// describeChange describes the step from the table old to the present one. old and its ring are nil at the first step.
-func (m *Members) describeChange(old *lease.Table, oldRing *ring.Ring) replica.Change {
+// describeChange describes the step from the table old to the present one.
+// old and its placement are nil at the first step.
+func (m *Members) describeChange(old *lease.Table, oldPlacement *placement) replica.Change {
 	t, self := m.status.Table, m.self()
 	isNext := old != nil && old.Cluster == t.Cluster && old.Version == t.Version-1
 	c := replica.Change{
@@ -60,9 +60,11 @@ func (m *Members) describeChange(old *lease.Table, oldRing *ring.Ring) replica.C
 		Leaving:  slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
 		LeaseEnd: m.leaseEnd.Load(),
 	}
-	previousRing := oldRing
+	previous := oldPlacement
 	if !c.Stayed { // this node may have missed tables
-		previousRing = m.ringOf(t.Before)
+		// The present seniority lacks the members that have gone. Then Former names one that the new owner need not
+		// wait for, which does no harm.
+		previous = m.placementOf(t.Before, t.Seniority())
 	}
 	members := map[string]replica.Member{}
 	for _, e := range t.Members {
@@ -78,12 +80,11 @@ func (m *Members) describeChange(old *lease.Table, oldRing *ring.Ring) replica.C
 	for _, e := range entries(old) {
 		crashed[e.Name] = wentWithoutHandOff(t, e)
 	}
-	name := func(name string, _ bool) string { return name }
-	c.Owner = func(p int) replica.Member { return members[name(m.ring.Owner(p))] }
-	c.Backup = func(p int) replica.Member { return members[name(m.ring.Backup(p))] }
-	c.Former = func(p int) string { return staying[name(previousRing.Owner(p))] }
-	c.Crashed = func(p int) bool { return old != nil && crashed[name(oldRing.Owner(p))] }
-	c.BackupCrashed = func(p int) bool { return old != nil && crashed[name(oldRing.Backup(p))] }
+	c.Owner = func(p int) replica.Member { return members[m.placement.owner(p)] }
+	c.Backup = func(p int) replica.Member { return members[m.placement.backup(p)] }
+	c.Former = func(p int) string { return staying[previous.owner(p)] }
+	c.Crashed = func(p int) bool { return old != nil && crashed[oldPlacement.owner(p)] }
+	c.BackupCrashed = func(p int) bool { return old != nil && crashed[oldPlacement.backup(p)] }
 	return c
 }
 
@@ -108,22 +109,6 @@ func (m *Members) noteDeaths(old *lease.Table, c *replica.Change) {
 			p.Dead.Store(true)
 		}
 	}
-}
-
-// ringOf is the ring over the members that do not leave.
-func (m *Members) ringOf(members []lease.Entry) *ring.Ring {
-	var names []string
-	for _, e := range members {
-		if !e.Leaving {
-			names = append(names, e.Name)
-		}
-	}
-	r, err := ring.New(m.cfg.Ring, names)
-	if err != nil {
-		m.cfg.Log.Error("the member table gives no ring", "err", err)
-		r, _ = ring.New(ring.Config{Partitions: m.cfg.Ring.Partitions}, nil)
-	}
-	return r
 }
 
 // publish makes the routes for the present view and table, starting from the last ones.
@@ -164,10 +149,9 @@ func (m *Members) publish(r Routes) {
 		r.Sharers = append(r.Sharers, m.cfg.Node)
 	}
 	r.Owners = make([]*Peer, len(r.Owners))
-	if m.ring != nil {
+	if m.placement != nil {
 		for i := range r.Owners {
-			name, _ := m.ring.Owner(i)
-			r.Owners[i] = r.peers[name]
+			r.Owners[i] = r.peers[m.placement.owner(i)]
 		}
 	}
 	m.routes.Store(&r)

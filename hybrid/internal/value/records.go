@@ -2,7 +2,7 @@
 //
 // Values are records in the same store as the keys of limits. So every node backs them up, hands them off, saves them
 // and lets them expire, also a node that runs no operation on them. record.go has their encoding.
-// An operation reads and changes the values of one partition through Records.
+// An operation reads and changes the values of one slot through Records. partitions.go has its locks.
 //
 // Times are nanoseconds of this node's clock, unless a comment says otherwise.
 package value
@@ -26,6 +26,8 @@ type Config struct {
 	Now   func() int64
 	Lease int64 // how long the lease of an owner lasts
 
+	// PartitionOf returns the partition of a key.
+	PartitionOf func(key string) int
 	// HasRoom says whether so many more keys and bytes may be stored in a partition.
 	HasRoom func(partition, keys, bytes int, now int64) bool
 	// Crowded says that room is scarce, so deleted and expired values must not hold it for long.
@@ -40,43 +42,35 @@ type Config struct {
 	ResetThrottle func(key string)
 }
 
-// Records gives one operation the values of one partition. The operation reads, and then commits once.
+// Records gives one operation the values of a range of partitions. The operation reads, and then commits once.
 //
 // Records holds no lock between its calls, so a slow operation stops no limit and no backup.
 // The caller must keep operations on the same key apart. Records is not safe for concurrent use.
 type Records struct {
-	cfg       *Config
-	partition int
-	now       int64
-	epoch     uint32 // of this node as the partition's owner; see replica.Partition.Write
-	moved     bool   // this node may not decide for the partition, or has not owned it without a break
-	buffer    []byte
+	cfg          *Config
+	first, count int          // the partitions that the operation covers
+	touched      partitionSet // those that it has read, or changes
+	now          int64
+	epoch        uint32 // of this node as the owner; see replica.Partition.Write
+	moved        bool   // this node may not decide for a partition, or has not owned it without a break
+	buffer       []byte
+
+	held [Partitions]*replica.Partition // during Commit: the touched partitions, from first on
 }
 
-// Begin prepares r for a new operation. It uses the memory of an earlier operation again.
-func Begin(r *Records, cfg *Config, partition int) {
-	*r = Records{cfg: cfg, partition: partition, now: cfg.Now(), buffer: r.buffer}
+// Begin prepares r for a new operation on count partitions, which have the same owner and the same backup.
+// It uses the memory of an earlier operation again.
+func Begin(r *Records, cfg *Config, first, count int) {
+	*r = Records{cfg: cfg, first: first, count: count, now: cfg.Now(), buffer: r.buffer}
 }
 
 // Now is the time at which the operation began.
 func (r *Records) Now() int64 { return r.now }
 
-// lock locks the partition, and notes whether this node has owned it since the operation's first read.
-func (r *Records) lock() *replica.Partition {
-	p, decides := r.cfg.Store.Lock(r.partition, r.now)
-	epoch, _ := p.Write()
-	ownerChanged := r.epoch != 0 && r.epoch != epoch
-	if !decides || ownerChanged {
-		r.moved = true
-	}
-	r.epoch = epoch
-	return p
-}
-
 // Read returns the record of a key, and the bytes that it takes in the store. size is 0 if the store has no record.
 // The record's Data is a copy. It uses the capacity of spare if it fits there.
 func (r *Records) Read(space int, key string, spare []byte) (record Record, size int) {
-	p := r.lock()
+	p := r.lock(r.partitionOf(key))
 	defer p.Unlock()
 	var stored replica.Record
 	if !p.Get(TableOf(space), key, &stored) {
@@ -94,7 +88,7 @@ func (r *Records) Read(space int, key string, spare []byte) (record Record, size
 
 // HasRoom says whether so many more keys and bytes may be stored. Commit itself stores all that it gets.
 func (r *Records) HasRoom(keys, bytes int) bool {
-	return r.cfg.HasRoom(r.partition, keys, bytes, r.now)
+	return r.cfg.HasRoom(r.first, keys, bytes, r.now)
 }
 
 // ThrottleInUse says whether a throttle has counted the key.
@@ -125,7 +119,7 @@ func (r *Records) Commit(changes []Change) bool {
 			r.cfg.ResetThrottle(c.Key)
 		}
 		if c.Urgent && r.hasCopies() {
-			r.cfg.BackUpNow(r.partition, TableOf(c.Space), c.Key)
+			r.cfg.BackUpNow(r.partitionOf(c.Key), TableOf(c.Space), c.Key)
 		}
 	}
 	return true
@@ -135,14 +129,18 @@ func (r *Records) Commit(changes []Change) bool {
 func (r *Records) hasCopies() bool { return r.epoch != 0 }
 
 func (r *Records) writeAll(changes []Change) bool {
-	p := r.lock()
-	defer p.Unlock()
+	for i := range changes {
+		r.touch(r.partitionOf(changes[i].Key))
+	}
+	r.lockTouched()
+	defer r.unlockTouched()
 	leased := r.cfg.Store.Leased(r.cfg.Now()) // the operation may have taken long
 	if r.moved || !leased {
 		return false
 	}
 	for i := range changes {
-		r.write(p, &changes[i])
+		c := &changes[i]
+		r.write(r.held[r.partitionOf(c.Key)-r.first], c)
 	}
 	return true
 }
@@ -170,7 +168,7 @@ func (r *Records) neededUntil(record *Record) int64 {
 		return gone
 	}
 	keepUntil := record.keepUntil
-	if r.cfg.Crowded(r.partition) { // the record stays just long enough for the backup to get it
+	if r.cfg.Crowded(r.first) { // the record stays just long enough for the backup to get it
 		keepUntil = min(keepUntil, r.now+2*r.cfg.Lease)
 	}
 	return max(gone, keepUntil)
