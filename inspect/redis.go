@@ -1,9 +1,11 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // RedisStats are the counters of a node's Redis port. ClusterStats has only Connections, Commands and Failed.
@@ -15,7 +17,9 @@ type RedisStats struct {
 	Commands    uint64            // read from this node's clients
 	Failed      uint64            // error replies
 	Errors      map[string]uint64 // error replies by their code, such as "ERR"
-	Unknown     string            // the name of the last command that the port did not know
+	// Unsupported counts the commands that failed because the port lacks them, by names such as "CLIENT PAUSE".
+	// The name "CROSSSLOT" stands for keys of several slots. The owner of the keys counts the commands of scripts.
+	Unsupported map[string]uint64
 }
 
 // SetRedisStats names the source of Stats.Redis. redisapi.New calls it. stats must be safe for concurrent use.
@@ -30,7 +34,6 @@ func (n *Node) redisStats() RedisStats {
 
 // redisAdvice says what to do about an error code. NOSCRIPT has no advice: clients expect it, and send the script.
 var redisAdvice = map[string]string{
-	"CROSSSLOT":   "Give the keys of one transaction or script the same {tag}.",
 	"OOM":         "Raise max_memory or max_keys, or give the keys shorter expiries.",
 	"NOAUTH":      "Put a token with the role take into the client's URL, as the password.",
 	"WRONGPASS":   "Give the client a token with the role take and without limits.",
@@ -55,6 +58,50 @@ func (w *review) checkRedis() {
 			w.describePort(name, ports[name], s)
 		}
 	}
+	w.checkUnsupported()
+}
+
+// redisProbes are commands that clients send when they connect, and can do without.
+var redisProbes = []string{
+	"CLIENT CAPA", "MODULE LIST", "SENTINEL MASTERS", "SUBSCRIBE __BOOKSLEEVE_MASTERCHANGED",
+}
+
+// checkUnsupported adds up the commands that the ports lack. Each gets a finding, the most frequent first.
+func (w *review) checkUnsupported() {
+	counts := map[string]uint64{}
+	nodes := map[string][]string{}
+	for _, node := range w.names() {
+		for name, count := range w.reports[node].Redis.Unsupported {
+			counts[name] += count
+			nodes[name] = append(nodes[name], node)
+		}
+	}
+	names := slices.Sorted(maps.Keys(counts))
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(counts[b], counts[a]) })
+	for _, name := range names {
+		text := fmt.Sprintf("The Redis port does not support %.64q. Failed calls: %d.", name, counts[name])
+		if slices.Contains(redisProbes, name) {
+			w.note("redis", nodes[name], text, "Some clients try this command when they connect, and work without it.")
+			continue
+		}
+		if name == "CROSSSLOT" {
+			text = fmt.Sprintf("The Redis port refuses keys of several slots (CROSSSLOT). Failed calls: %d.", counts[name])
+		}
+		w.problem("redis", nodes[name], text, adviceOnUnsupported(name))
+	}
+}
+
+func adviceOnUnsupported(name string) string {
+	command, _, _ := strings.Cut(name, " ")
+	switch command {
+	case "CROSSSLOT":
+		return "Give the keys of one command, transaction or script the same {tag}, or turn redis.cluster off."
+	case "SELECT":
+		return "Use database 0, or turn redis.cluster off."
+	case "SENTINEL":
+		return "Remove the client's Sentinel settings, and give it the address of the port."
+	}
+	return "Find the client: a limiter that hides the error may limit nobody. Keep caches and queues in another store."
 }
 
 func (w *review) describePort(name, address string, s *RedisStats) {
@@ -64,10 +111,6 @@ func (w *review) describePort(name, address string, s *RedisStats) {
 	note("The metrics jatah_redis_* show these numbers over time.",
 		"is at %s. Connections: %d. Commands since the start: %d. Errors: %d.",
 		address, s.Connections, s.Commands, s.Failed)
-	if s.Unknown != "" {
-		note("The port is only for rate limiters. Keep caches, queues and sessions in another store.",
-			"was sent the unknown command %q.", s.Unknown)
-	}
 	for _, code := range slices.Sorted(maps.Keys(redisAdvice)) {
 		if n := s.Errors[code]; n > 0 {
 			note(redisAdvice[code], "has answered %d of its commands with %s.", n, code)

@@ -132,23 +132,6 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-func TestStatisticsNameTheLastUnknownCommand(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
-		c := r.dial(0)
-		for _, step := range []struct{ command, want string }{
-			{"WATCH k", "WATCH"},
-			{"CLIENT PAUSE 1", "PAUSE"},
-			{"EVAL return(redis.call('sadd',KEYS[1],1)) 1 k", "sadd"},
-			{"GET", "sadd"},
-		} {
-			c.do(step.command)
-			if got := r.server(0).snapshot().Unknown; got != step.want {
-				t.Errorf("after %s the unknown command is %q, want %q", step.command, got, step.want)
-			}
-		}
-	})
-}
-
 func TestCreditDecidesABusyThrottle(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *rig) {
 		for i := range 3 {

@@ -21,17 +21,13 @@ const (
 	errEvicted      = "OOM the connections of this node are at their bound, and this client holds most; " +
 		"open fewer connections, send less at once, or raise max_memory or max_connections"
 
-	// A name in quotes follows these two.
-	unknownCommand    = "ERR unknown command"
-	unknownSubcommand = "ERR unknown subcommand"
-
 	purpose = "This port of Jatah is for rate limiters and is no general database. COMMAND LIST names its commands."
 )
 
 func errArity(name string) string { return "ERR wrong number of arguments for '" + name + "' command" }
 
 func errUnknown(name []byte) string {
-	return fmt.Sprintf("%s '%.64s'. %s", unknownCommand, name, purpose)
+	return fmt.Sprintf("ERR unknown command '%.64s'. %s", name, purpose)
 }
 
 // errEngine words an error of the engine. TRYAGAIN promises that the command has had no effect.

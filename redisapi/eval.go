@@ -144,6 +144,7 @@ func (r *runner) eval(args [][]byte) {
 	if sc := r.script(args); sc != nil {
 		keys, _ := evalKeys(args)
 		call := script.Call{Keys: keys, Args: args[3+len(keys):], ReadOnly: isReadOnly(args), Steps: r.steps}
+		call.Unsupported = &r.server.unsupported
 		r.steps = sc.Run(r.tx, call, &r.out)
 	}
 }

@@ -219,12 +219,14 @@ func (c *conn) tracking(args [][]byte) {
 		c.ok(nil)
 		return
 	}
+	c.server.unsupported.Add(args[:2]...)
 	c.fail(errCaching)
 }
 
 // caching fails, and so does the next command with keys.
 // Clients ignore the first error, and would cache a value that the port never invalidates.
-func (c *conn) caching([][]byte) {
+func (c *conn) caching(args [][]byte) {
+	c.server.unsupported.Add(args[:2]...)
 	c.wouldCache = true
 	c.fail(errCaching)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 	"github.com/jatah-io/jatah/redisapi/internal/store"
 )
@@ -62,6 +63,8 @@ type Server struct {
 	stop      context.CancelFunc
 	running   sync.WaitGroup // the goroutines of the connections, and of shareScripts
 	warned    atomic.Int64   // when the last warning was logged, in Unix seconds
+
+	unsupported command.Unsupported
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}

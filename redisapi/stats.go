@@ -1,12 +1,10 @@
 package redisapi
 
 import (
-	"fmt"
 	"maps"
 	"strings"
 
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
 // errorCodes are counted apart. A script can invent more codes, and those count as ERR.
@@ -34,21 +32,22 @@ func (s *Server) countError(text string) {
 	defer s.mu.Unlock()
 	s.stats.Errors[code]++
 	s.stats.Failed++
-	if name := unknownName(text); name != "" {
-		s.stats.Unknown = name
+	if code == "CROSSSLOT" {
+		s.unsupported.Add([]byte(code))
 	}
 }
 
-// unknownName returns a copy of the name that an error calls unknown, or "".
-// A script runs at the owner, so the client's node knows only the text of the script's error.
-func unknownName(errorText string) string {
-	start, rest, _ := strings.Cut(errorText, " '")
-	switch start {
-	case unknownCommand, unknownSubcommand, script.UnknownCommand:
-		name, _, _ := strings.Cut(rest, "'")
-		return fmt.Sprintf("%.32s", name)
+// countUnknown counts a command that the port lacks. The second word is kept where it tells the probe of a client from
+// a command that the client needs.
+func (s *Server) countUnknown(args [][]byte) {
+	words := args[:1]
+	if len(args) > 1 {
+		isProbe := is(args[0], "subscribe") && is(args[1], "__Booksleeve_MasterChanged")
+		if isProbe || is(args[0], "sentinel") || is(args[0], "module") {
+			words = args[:2]
+		}
 	}
-	return ""
+	s.unsupported.Add(words...)
 }
 
 // snapshot adds up the counters. Each connection counts its own commands, so that cores share no counter.
@@ -59,6 +58,7 @@ func (s *Server) snapshot() inspect.RedisStats {
 	stats := s.stats
 	stats.Connections = uint64(len(s.conns))
 	stats.Keys = keys
+	stats.Unsupported = s.unsupported.Counts()
 	stats.Errors = maps.Clone(stats.Errors)
 	for c := range s.conns {
 		stats.Commands += c.commands.Load()

@@ -134,9 +134,11 @@ func (c *conn) dispatch(args [][]byte) {
 		return
 	}
 	if cmd == nil {
+		c.server.countUnknown(args)
 		c.reject(errUnknown(args[0]))
 		return
 	}
+	c.server.unsupported.AddOption(args)
 	if cmd.flags&deletes != 0 {
 		c.pipeline.deletes = true
 	}
@@ -176,7 +178,8 @@ func (all subcommands) run(c *conn, args [][]byte) {
 	name := strings.ToLower(view(args[1]))
 	switch sub, known := all[name]; {
 	case !known:
-		c.fail(fmt.Sprintf("%s '%.64s'. %s", unknownSubcommand, args[1], purpose))
+		c.server.unsupported.Add(args[:2]...)
+		c.fail(fmt.Sprintf("ERR unknown subcommand '%.64s'. %s", args[1], purpose))
 	case !command.HasArity(args, sub.arity):
 		c.fail(errArity(strings.ToLower(view(args[0])) + "|" + name))
 	default:

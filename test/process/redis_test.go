@@ -68,7 +68,7 @@ func TestRedisPortOfARunningNode(t *testing.T) {
 	web := http.Client{Transport: transport, Timeout: time.Minute}
 	for path, want := range map[string]string{
 		"/metrics":       `(?s)redis_commands_total 7\n.*redis_connections 1\n.*"WRONGPASS"} 3\n.*redis_keys 1\n`,
-		"/v1/doctor":     `Connections: 1. Commands since the start: 7. Errors: 5.*SUBSCRIBE.*WRONGPASS`,
+		"/v1/doctor":     `SUBSCRIBE.*Connections: 1. Commands since the start: 7. Errors: 5.*WRONGPASS`,
 		dashboard.Stream: `"redis":{"connections":1,`,
 	} {
 		request, _ := http.NewRequest("GET", "https://"+s.http+path, nil)

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	lua "github.com/yuin/gopher-lua"
+
+	"github.com/jatah-io/jatah/redisapi/internal/command"
 )
 
 var machines = sync.Pool{New: func() any { return newMachine() }}
@@ -47,6 +49,8 @@ type run struct {
 	depth    int  // of protect
 	deepest  int  // of those depths
 	random   *rand.Rand
+
+	unsupported *command.Unsupported
 
 	// lastGrown got the last new field, so it has its maps. gopher-lua does not tell that of other tables.
 	lastGrown *lua.LTable

@@ -65,8 +65,9 @@ func (m *machine) command() resp.Reply {
 	}
 	cmd := command.Lookup(args[0])
 	if cmd == nil {
-		return withoutData(args)
+		return m.withoutData(args)
 	}
+	m.unsupported.AddOption(args)
 	if problem := m.checkCommand(cmd, args); problem != "" {
 		return refusal(problem)
 	}
@@ -109,6 +110,7 @@ func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem str
 	for _, key := range cmd.Keys(args) {
 		m.spend(len(key) / 8)
 		if !m.hasKeys || ring.Slot(string(key)) != m.tx.Slot() {
+			m.unsupported.Add([]byte("CROSSSLOT"))
 			return fmt.Sprintf("ERR Script attempted to access a non local key in a cluster node: "+
 				"pass '%.100s' in KEYS, and give all keys of the script the same {tag}", key)
 		}
@@ -116,11 +118,8 @@ func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem str
 	return cmd.Check(args)
 }
 
-// UnknownCommand begins the error for a command that scripts do not have. The name follows in quotes.
-const UnknownCommand = "ERR Unknown Redis command called from script:"
-
 // withoutData answers the commands that package command does not have.
-func withoutData(args [][]byte) resp.Reply {
+func (m *machine) withoutData(args [][]byte) resp.Reply {
 	name := strings.ToLower(fmt.Sprintf("%.32s", args[0]))
 	echoes := name == "ping" || name == "echo"
 	switch {
@@ -131,7 +130,8 @@ func withoutData(args [][]byte) resp.Reply {
 	case name == "select" && len(args) == 2 && string(args[1]) == "0":
 		return resp.Reply{Type: '+', Text: []byte("OK")}
 	}
-	return refusal(UnknownCommand + " '" + name +
+	m.unsupported.Add(args[0])
+	return refusal("ERR Unknown Redis command called from script: '" + name +
 		"'. Scripts on this port have the commands for counters, hashes, lists and sorted sets")
 }
 

@@ -21,6 +21,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
@@ -111,6 +112,8 @@ type Call struct {
 	Keys, Args [][]byte
 	ReadOnly   bool // as for EVAL_RO: a command that writes is an error
 	Steps      int  // that the run may take; MaxSteps at most
+
+	Unsupported *command.Unsupported // counts what the script lacks, also if the script catches the error
 }
 
 // Run runs a compiled script, and writes exactly one reply. If the steps were too few, stepsLeft is negative.
@@ -122,6 +125,7 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 	m := machines.Get().(*machine)
 	m.run = run{script: s, tx: meteredTx{tx, &m.budget}, hasKeys: len(c.Keys) > 0, readOnly: c.ReadOnly || s.noWrites}
 	m.allowed = c.Steps
+	m.unsupported = c.Unsupported
 	savepoint := tx.Savepoint()
 	start := len(w.Buf)
 

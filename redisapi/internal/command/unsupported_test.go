@@ -1,0 +1,34 @@
+package command
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestUnsupportedNamesAreBoundedAndForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var u Unsupported
+		for _, name := range []string{"sadd", "\x1b[2J", "a\n", "", strings.Repeat("f", 32)} {
+			u.Add([]byte(name))
+		}
+		if got := u.Counts(); !maps.Equal(got, map[string]uint64{"SADD": 1, otherNames: 4}) {
+			t.Errorf("after odd names: %v", got)
+		}
+		for i := range 1000 {
+			u.Add(fmt.Append(nil, "x", i))
+		}
+		if got := u.Counts(); len(got) != maxUnsupported || got[otherNames] != 4+1000-(maxUnsupported-2) {
+			t.Errorf("after a flood: %d names, and %d others", len(got), got[otherNames])
+		}
+		time.Sleep(keepUnsupported)
+		u.Add([]byte("SAdd"))
+		time.Sleep(time.Second)
+		if got := u.Counts(); !maps.Equal(got, map[string]uint64{"SADD": 2}) {
+			t.Errorf("after a day: %v", got)
+		}
+	})
+}
