@@ -5,7 +5,8 @@
 #   docker compose -f deploy/compose.yaml -f deploy/compose.redis.yaml up --build
 #   redis-cli -u "redis://default:$TOKEN@127.0.0.1:6381" CL.THROTTLE user:42 19 100 60
 #
-# Cluster clients are sent to the advertised addresses. Remove those if your clients run in the network "nodes".
+# With JATAH_REDIS_CLUSTER: "true", cluster clients are sent to the advertised addresses.
+# Remove those if your clients run in the network "nodes".
 
 x-environment: &environment
   JATAH_REDIS: 0.0.0.0:6379

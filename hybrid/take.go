@@ -50,7 +50,7 @@ func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 //
 // An ordinary take ends at step 4 or 5, without a lock and without an allocation.
 func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pending {
-	// 1. Check the key. A throttle has the keys of the Redis port, which may have any length.
+	// 1. Check the key. A throttle has the keys of the Redis port, which may be empty.
 	if err := CheckKey(key); err != nil && l.Current().Name != ThrottleLimit {
 		*d = Decision{Mode: l.Current().Mode, Err: err}
 		return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -101,6 +102,10 @@ func (v *Values) findThrottle(plan string) *Limit {
 	l, _ := v.Throttle(burst, count, period, mode == Strict)
 	return l
 }
+
+// ThrottleKey returns the key to give to a throttle, and to ForgetThrottle, for a key of a space.
+// The result is short, also for a long key.
+func ThrottleKey(space int, key string) string { return value.ThrottleKey(space, key) }
 
 // ForgetThrottle drops what this node remembers of a key's throttle. Call it when a Call has reset that throttle.
 // The owner tells all nodes too, but its message may be late or lost. A refusal then lasts one more tick at most.

@@ -34,7 +34,7 @@ func runCounter(r *Records, words []string) (answer any, changes []Change) {
 	case "del":
 		c.Clear()
 		c.Deleted = true
-		c.ResetThrottle = r.ThrottleInUse(key)
+		c.ResetThrottle = r.ThrottleInUse(0, key)
 		return record.Exists || c.ResetThrottle, []Change{c}
 	case "fill":
 		if !hasRoom(int(bound)) {

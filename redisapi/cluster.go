@@ -22,6 +22,17 @@ var clusterCommands = subcommands{
 	"keyslot": {3, func(c *conn, args [][]byte) { c.reply(ring.Slot(view(args[2]))) }},
 }
 
+// ifSpread wraps a command of Redis Cluster. A single Redis refuses it, and clients choose their mode by that error.
+func ifSpread(run func(*conn, [][]byte)) func(*conn, [][]byte) {
+	return func(c *conn, args [][]byte) {
+		if !c.server.spread {
+			c.fail("ERR This instance has cluster support disabled")
+			return
+		}
+		run(c, args)
+	}
+}
+
 // shard is a node as a cluster client sees it: a master without replicas.
 type shard struct {
 	name, host string

@@ -13,7 +13,7 @@ import (
 )
 
 func TestClusterSlotsLeadToTheOwners(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inSpreadCluster(t, 3, Config{}, func(r *rig) {
 		clients := map[string]*client{"10.0.0.1": r.dial(0), "10.0.0.2": r.dial(1), "10.0.0.3": r.dial(2)}
 		slots, nodes := r.dial(0).do("CLUSTER SLOTS"), r.dial(1).do("CLUSTER NODES")
 		var owners []*client

@@ -25,11 +25,10 @@ var transcripts = map[string]string{
 		CLIENT PAUSE 1 -> ERR unknown subcommand 'PAUSE'...
 		AUTH any -> ERR AUTH <password> called without any password...
 		SELECT 0 -> OK
-		SELECT 1 -> ERR DB index is out of range...
+		ROLE -> [master 0 []]
 		CONFIG GET append* nothing -> [appendonly no]
 		COMMAND INFO mget nothing -> [[mget -2 [readonly] 1 -1 1 [] [] [] []] null]
 		COMMAND GETKEYS cl.throttle k 1 1 1 -> [k]
-		CLUSTER KEYSLOT {foo}bar -> 12182
 		SUBSCRIBE news -> ERR unknown command 'SUBSCRIBE'. This port of Jatah is for rate limiters...
 		RESET -> RESET
 		CLIENT GETNAME -> nil
@@ -56,7 +55,6 @@ var transcripts = map[string]string{
 		INCR a# -> 2
 		MGET a# none b# a# -> [2 nil 5 2]
 		EXISTS a# a# none b# -> 3
-		MSET a# 0 b# 0 -> CROSSSLOT...
 		DEL a# none b# a# -> 2
 		GET b# -> nil`,
 	"transactions": `
@@ -74,10 +72,6 @@ var transcripts = map[string]string{
 		INCR {t#}a -> QUEUED
 		INCR -> ERR wrong number...
 		EXEC -> EXECABORT...
-		MULTI -> OK
-		INCR {t#}a -> QUEUED
-		INCR other -> QUEUED
-		EXEC -> CROSSSLOT...
 		MULTI -> OK
 		INCR {t#}a -> QUEUED
 		DISCARD -> OK
@@ -117,23 +111,31 @@ var transcripts = map[string]string{
 }
 
 func TestTranscripts(t *testing.T) {
-	for name, transcript := range transcripts {
-		t.Run(name, func(t *testing.T) {
-			inCluster(t, 3, Config{}, func(r *rig) {
-				for run := range 6 {
-					r.dial(run % 3).expect(strings.ReplaceAll(transcript, "#", fmt.Sprint(run)))
-					oneByOne := r.dial(run % 3)
-					for line := range strings.Lines(strings.TrimSpace(transcript)) {
-						oneByOne.expect(strings.ReplaceAll(line, "#", fmt.Sprint(run+10)))
-					}
-				}
-			})
-		})
+	inBothModes(t, 3, Config{}, func(r *rig) {
+		for _, transcript := range transcripts {
+			r.play(transcript)
+		}
+	})
+}
+
+// play sends a transcript to each of three nodes, as a pipeline and line by line.
+func (r *rig) play(transcript string) {
+	r.t.Helper()
+	numbered := func() string {
+		r.runs++
+		return strings.ReplaceAll(transcript, "#", fmt.Sprint(r.runs))
+	}
+	for run := range 6 {
+		r.dial(run % 3).expect(numbered())
+		oneByOne := r.dial(run % 3)
+		for line := range strings.Lines(strings.TrimSpace(numbered())) {
+			oneByOne.expect(line)
+		}
 	}
 }
 
 func TestCreditDecidesABusyThrottle(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
 		for i := range 3 {
 			c := r.dial(i)
 			atOnce := 0
@@ -174,7 +176,7 @@ func TestStrictRepliesAreExact(t *testing.T) {
 }
 
 func TestCommandsOfAPipelineTravelTogether(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
 		var transcript strings.Builder
 		for i := range 3000 {
 			fmt.Fprintf(&transcript, "INCR k%d -> %d\nECHO %d -> %[3]d\n", i%100, i/100+1, i)
@@ -188,7 +190,7 @@ func TestCommandsOfAPipelineTravelTogether(t *testing.T) {
 }
 
 func TestLargeRequestsAndReplies(t *testing.T) {
-	inCluster(t, 1, Config{}, func(r *rig) {
+	inBothModes(t, 1, Config{}, func(r *rig) {
 		c, large := r.dial(0), strings.Repeat("x", 500<<10)
 		c.expect("SET a " + large + " -> OK")
 		var transcript strings.Builder // the owner stops several times, and no command may run twice
@@ -197,7 +199,7 @@ func TestLargeRequestsAndReplies(t *testing.T) {
 			fmt.Fprintf(&transcript, "EXEC -> [%d %s]\n", n, large)
 		}
 		c.expect(transcript.String())
-		c.expect("MGET b a a a a a -> " + errLargeReply)
+		c.expect("MGET b a a a a a -> ERR the reply would be larger...")
 		c.expect("MULTI -> OK\nINCR {a}n -> QUEUED\n" + strings.Repeat("GET a -> QUEUED\n", 5))
 		c.expect("EXEC -> " + errLargeReply)
 		set := "SET {a}n " + large
@@ -238,7 +240,7 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 }
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
 		const room = 50
 		r.maxKeys = 2 * room
 		for i := range 3 {
@@ -259,7 +261,7 @@ func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 }
 
 func TestDeleteEndsTheRefusalsOfAllNodes(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
 		for _, remove := range []string{"DEL k", "UNLINK k", "EVAL return(redis.call('del',KEYS[1])) 1 k"} {
 			for i := range 30 {
 				r.dial(i % 3).expect(fmt.Sprintf("CL.THROTTLE k 14 1 3600 -> [%d ...", i/15))

@@ -53,6 +53,7 @@ type conn struct {
 	auth       *Auth // has judged password
 	password   string
 	authorized bool
+	db         int    // from SELECT; see setDatabase
 	name       string // from CLIENT SETNAME
 	wouldCache bool   // CLIENT CACHING has announced the next read
 

@@ -194,8 +194,10 @@ func TestShutdownAnswersWhatItHasRead(t *testing.T) {
 }
 
 // alone returns the server of a node without a cluster, in real time.
-func alone(t testing.TB) *Server {
-	node := testnode.Start(t, jatah.Config{})
+func alone(t testing.TB) *Server { return aloneWith(t, jatah.Config{}) }
+
+func aloneWith(t testing.TB, cfg jatah.Config) *Server {
+	node := testnode.Start(t, cfg)
 	s := New(node, Config{Logger: silent})
 	t.Cleanup(func() { s.Shutdown(t.Context()) })
 	return s
@@ -293,13 +295,16 @@ func TestBusyCommandsDoNotAllocate(t *testing.T) {
 }
 
 func BenchmarkPipelineOf16(b *testing.B) {
-	for _, command := range busyCommands {
-		b.Run(strings.Fields(command)[0], func(b *testing.B) {
-			feed, input := feeder(alone(b)), pipelineOf(command, 16)
-			b.ReportAllocs()
-			for b.Loop() {
-				feed(input, len(input))
-			}
-		})
+	for mode, spread := range modes {
+		for _, command := range busyCommands {
+			b.Run(mode+"/"+strings.Fields(command)[0], func(b *testing.B) {
+				feed := feeder(aloneWith(b, jatah.Config{RedisCluster: spread}))
+				input := pipelineOf(command, 16)
+				b.ReportAllocs()
+				for b.Loop() {
+					feed(input, len(input))
+				}
+			})
+		}
 	}
 }

@@ -5,8 +5,11 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 // The parts of a nested reply. Replies that must be fast use resp.Writer directly.
@@ -51,7 +54,7 @@ func (p pairs) lines() string {
 }
 
 // info must please two kinds of clients. Plain clients read redis_mode, and refuse a cluster or change their ways.
-// Cluster clients read cluster_enabled.
+// Cluster clients read cluster_enabled. The section Keyspace is missing, because only the owners know their keys.
 func (c *conn) info(args [][]byte) {
 	stats := c.server.snapshot()
 	asked := func(name string) bool {
@@ -67,30 +70,44 @@ func (c *conn) info(args [][]byte) {
 	add("Server", "redis_version", redisVersion, "redis_mode", "standalone", "server_name", "jatah",
 		"run_id", nodeID(c.server.node.Name()), "uptime_in_seconds", int64(time.Since(c.server.started).Seconds()))
 	add("Clients", "connected_clients", stats.Connections)
-	add("Memory", "maxmemory_policy", settings["maxmemory-policy"])
+	add("Memory", "maxmemory_policy", evictionPolicy)
 	add("Persistence", "loading", 0)
 	add("Stats", "total_connections_received", stats.Accepted, "total_commands_processed", stats.Commands,
 		"total_error_replies", stats.Failed)
 	add("Replication", "role", "master", "connected_slaves", 0)
-	add("Cluster", "cluster_enabled", 1)
-	add("Keyspace", "db0", fmt.Sprintf("keys=%d,expires=%[1]d,avg_ttl=0", stats.Keys))
+	clusterEnabled := 0
+	if c.server.spread {
+		clusterEnabled = 1
+	}
+	add("Cluster", "cluster_enabled", clusterEnabled)
 	c.out.Verbatim(strings.Join(sections, "\r\n"))
 }
 
-// settings are the settings of Redis that clients ask for, with the values that describe this port.
-var settings = map[string]string{
-	"appendonly":                    "no",
-	"cluster-require-full-coverage": "no",
-	"databases":                     "1",
-	"maxmemory-policy":              "noeviction",
-	"notify-keyspace-events":        "",
-	"save":                          "",
-	"timeout":                       "0",
+const evictionPolicy = "noeviction"
+
+// settings returns the settings of Redis that clients ask for, with the values that describe this port.
+func (s *Server) settings() map[string]string {
+	all := map[string]string{
+		"appendonly":                    "no",
+		"cluster-enabled":               "no",
+		"cluster-require-full-coverage": "no",
+		"databases":                     strconv.Itoa(keyspace.Databases),
+		"maxmemory-policy":              evictionPolicy,
+		"notify-keyspace-events":        "",
+		"save":                          "",
+		"timeout":                       "0",
+	}
+	if s.spread {
+		all["cluster-enabled"] = "yes"
+		all["databases"] = "1"
+	}
+	return all
 }
 
 var configCommands = subcommands{"get": {-3, (*conn).configGet}}
 
 func (c *conn) configGet(args [][]byte) {
+	settings := c.server.settings()
 	var found pairs
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		for _, pattern := range args[2:] {

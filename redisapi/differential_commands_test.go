@@ -31,7 +31,9 @@ var grammar = map[string]string{
 	"any": `DEL key key? | UNLINK key | EXISTS key key* | TYPE key | RENAME key key | PERSIST key |
 		EXPIRE key s when? | PEXPIRE key ms when* | EXPIREAT key unixS when* | PEXPIREAT key unixMs when? |
 		TTL key | PTTL key | EXPIRETIME key | PEXPIRETIME key`,
-	"when": `NX | XX | GT | LT`,
+	"select":   `SELECT database | SELECT database | SELECT database | SELECT integer`,
+	"database": `0 | 1 | 15`,
+	"when":     `NX | XX | GT | LT`,
 
 	"hash": `HGET key name | HMGET key name name* | HGETALL key | HKEYS key | HVALS key | HEXISTS key name |
 		HLEN key | HSET key field field* | HMSET key field field* | HSETNX key field | HDEL key name name* |
@@ -83,10 +85,11 @@ var oldGrammar = map[string]string{
 // generator makes the requests of one episode.
 type generator struct {
 	*rand.Rand
-	seed  uint64
-	old   bool
-	start time.Time
-	hours []int // see someTime
+	seed   uint64
+	old    bool
+	spread bool // each request keeps to one slot, and to database 0
+	start  time.Time
+	hours  []int // see someTime
 
 	tag    string // of the keys of the present request
 	family string // of the present command
@@ -121,6 +124,9 @@ func (g *generator) expand(words string) (args []string) {
 }
 
 func (g *generator) word(word string) string {
+	if word == "key" && !g.spread {
+		g.useSlot(g.IntN(2))
+	}
 	switch word {
 	case "key": // Most commands go to a key of their own type, so that collections grow.
 		if g.family == "any" || g.IntN(8) == 0 {
@@ -160,6 +166,9 @@ func (g *generator) someTime(origin, perSecond int64) string {
 
 // command returns a data command. Some commands have too few arguments, too many, or a wrong one.
 func (g *generator) command() []string {
+	if !g.spread && g.IntN(16) == 0 {
+		return g.expand("select")
+	}
 	g.family = pick(g, families...)
 	args := g.expand(g.family)
 	switch i := 1 + g.IntN(len(args)-1); g.IntN(40) {
@@ -196,7 +205,11 @@ func (g *generator) script() []string {
 		result := pick(g, "v", "v", "v", "{type(v), v}", "v == false", "type(v) == 'table' and (v.err or v.ok or #v)")
 		body += fmt.Sprintf("local v = redis.%s(%s) r[#r+1] = %s ", function, strings.Join(list, ", "), result)
 	}
-	return slices.Concat([]string{"EVAL", body + pick(g, "return r", "return r[1]"), "1", g.word("key")}, argv)
+	keys := []string{"1", g.word("key")}
+	if !g.spread {
+		keys = pick(g, keys, []string{"0"}, []string{"2", g.word("key"), g.word("key")})
+	}
+	return slices.Concat([]string{"EVAL", body + pick(g, "return r", "return r[1]")}, keys, argv)
 }
 
 func (g *generator) commandOrScript() []string {
@@ -208,6 +221,9 @@ func (g *generator) commandOrScript() []string {
 
 // pipeline returns commands that are sent together. Their keys are in two slots.
 func (g *generator) pipeline() (commands [][]string) {
+	if !g.spread { // the last pipeline went to another node
+		commands = append(commands, g.expand("SELECT database"))
+	}
 	for range pick(g, 1, 4, 16) {
 		g.useSlot(g.IntN(2))
 		if g.IntN(12) > 0 {
@@ -239,11 +255,17 @@ func (g *generator) readAll() (commands [][]string) {
 }
 
 // episode returns pipelines on keys that no other seed uses.
-func episode(seed uint64, start time.Time, old bool) (pipelines [][][]string) {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, start: start, old: old}
+func episode(seed uint64, start time.Time, old, spread bool) (pipelines [][][]string) {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, start: start, old: old, spread: spread}
 	g.hours = g.Perm(2000)
 	for range 40 {
 		pipelines = append(pipelines, g.pipeline())
 	}
-	return append(pipelines, g.readAll())
+	if spread {
+		return append(pipelines, g.readAll())
+	}
+	for db := range strings.SplitSeq(grammar["database"], " | ") {
+		pipelines = append(pipelines, append([][]string{{"SELECT", db}}, g.readAll()...))
+	}
+	return pipelines
 }

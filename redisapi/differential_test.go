@@ -37,6 +37,12 @@ func (r recording) hello() [][]string { return [][]string{{"HELLO", fmt.Sprint(2
 // TestAgreesWithRedis sends random commands, transactions and scripts to a real Redis. Three nodes, asked in turn,
 // must then give the same replies.
 func TestAgreesWithRedis(t *testing.T) {
+	for name, spread := range modes {
+		t.Run(name, func(t *testing.T) { compareWithRedis(t, spread) })
+	}
+}
+
+func compareWithRedis(t *testing.T, spread bool) {
 	redis := startRedis(t)
 	old := exchange(t, redis, [][]string{{"INCREX", "k"}})[0].Type == '-'
 	if old {
@@ -45,7 +51,7 @@ func TestAgreesWithRedis(t *testing.T) {
 	start := time.Now()
 	var recordings []recording
 	for i := range *episodes {
-		r := recording{seed: *firstSeed + i, pipelines: episode(*firstSeed+i, start, old)}
+		r := recording{seed: *firstSeed + i, pipelines: episode(*firstSeed+i, start, old, spread)}
 		exchange(t, redis, r.hello())
 		for _, commands := range r.pipelines {
 			r.replies = append(r.replies, exchange(t, redis, commands))
@@ -55,7 +61,7 @@ func TestAgreesWithRedis(t *testing.T) {
 	took := time.Since(start)
 	start = start.Round(0) // the monotonic clock means nothing in virtual time
 
-	inClusterAt(t, start, 3, Config{Strict: true}, func(r *rig) {
+	inClusterAt(t, start, spread, 3, Config{Strict: true}, func(r *rig) {
 		nodes := []net.Conn{r.dial(0), r.dial(1), r.dial(2)}
 		for _, recording := range recordings {
 			recording.replay(r.t, nodes, func() time.Duration { return took + time.Since(start) })
@@ -100,7 +106,7 @@ func sameReply(a, b resp.Reply, slack int64) bool {
 func TestEveryDataCommandIsCompared(t *testing.T) {
 	sent := map[string]bool{"time": true} // two clocks never agree
 	for seed := range uint64(10) {
-		for _, args := range slices.Concat(episode(seed, time.Now(), false)...) {
+		for _, args := range slices.Concat(episode(seed, time.Now(), false, false)...) {
 			sent[strings.ToLower(args[0])] = true
 		}
 	}

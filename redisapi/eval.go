@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
@@ -86,7 +85,7 @@ func (s *Server) scriptOf(args [][]byte) (sc *script.Script, errorText string) {
 // eval sends a script's name to the owner of its keys. A script without keys runs in slot 0.
 func (c *conn) eval(args [][]byte) {
 	keys, _ := evalKeys(args)
-	slot, shared := slotOf(keys)
+	slot, shared := c.server.slotOfAll(keys)
 	if !shared {
 		c.fail(errCrossSlot)
 		return
@@ -98,7 +97,7 @@ func (c *conn) eval(args [][]byte) {
 	}
 	p := &c.pipeline
 	encoded := appendEval(p.scratch, args, "evalsha", sc.SHA)
-	if len(encoded)+len(sc.Body) >= keyspace.MaxMessage {
+	if len(encoded)+len(sc.Body) > maxUnits {
 		c.fail(errLargeRequest)
 		return
 	}

@@ -103,17 +103,17 @@ func underLoad(r *rig, slack int, fault func()) {
 }
 
 func TestKillLosesAtMostTheLastTick(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
 		const requestsInATick = int(100*time.Millisecond/pace) + 1
 		underLoad(r, requestsInATick, func() {
-			r.kill(1)
+			r.kill(r.owner())
 			time.Sleep(10 * time.Second)
 		})
 	})
 }
 
 func TestRollingRestartLosesNothing(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
 		underLoad(r, 0, func() {
 			for i := range 3 {
 				r.restart(i)
@@ -123,7 +123,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 }
 
 func TestNodeThatIsCutOffGivesNoNumbers(t *testing.T) {
-	inCluster(t, 3, Config{}, func(r *rig) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
 		c := r.dial(0)
 		c.expect("INCR a -> 1\nINCR b -> 1\nINCR c -> 1")
 		time.Sleep(time.Second)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
@@ -156,6 +157,7 @@ func (c *conn) setRESP3(on bool) {
 
 func (c *conn) reset([][]byte) {
 	c.setRESP3(false)
+	c.setDatabase(0)
 	c.multi.end()
 	c.name = ""
 	c.password = ""
@@ -183,15 +185,32 @@ func (c *conn) ping(args [][]byte) {
 }
 
 func (c *conn) selectCommand(args [][]byte) {
-	switch index, ok := resp.ParseInt(args[1]); {
-	case !ok:
-		c.fail(errInteger)
-	case index != 0:
-		c.fail("ERR DB index is out of range. This port has only database 0: remove the number from the URL.")
-	default:
-		c.ok(nil)
+	db, text := command.Database(args[1], c.server.spread)
+	if text != "" {
+		c.fail(text)
+		return
+	}
+	c.setDatabase(db)
+	c.ok(nil)
+}
+
+// setDatabase lets the earlier commands run first, because a request to an owner has one database.
+func (c *conn) setDatabase(db int) {
+	if db != c.db {
+		c.drain()
+		c.db = db
 	}
 }
+
+// selected returns the database after a SELECT that ran in db.
+func (s *Server) selected(db int, args [][]byte) int {
+	if next, text := command.Database(args[1], s.spread); text == "" {
+		return next
+	}
+	return db
+}
+
+func (c *conn) role([][]byte) { c.reply(list{"master", 0, list{}}) }
 
 func (c *conn) time([][]byte) {
 	now := time.Now()
@@ -232,8 +251,8 @@ func (c *conn) caching(args [][]byte) {
 }
 
 func (c *conn) clientInfo([][]byte) {
-	c.out.Verbatim(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=0 resp=%d\n",
-		c.id, c.socket.RemoteAddr(), c.socket.LocalAddr(), c.name, c.protocol()))
+	c.out.Verbatim(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=%d resp=%d\n",
+		c.id, c.socket.RemoteAddr(), c.socket.LocalAddr(), c.name, c.db, c.protocol()))
 }
 
 func (c *conn) getName([][]byte) {

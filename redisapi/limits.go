@@ -10,7 +10,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
-	"github.com/jatah-io/jatah/ring"
 )
 
 func throttleKeys(args [][]byte) ([][]byte, string) {
@@ -18,7 +17,7 @@ func throttleKeys(args [][]byte) ([][]byte, string) {
 	case len(args) > 6:
 		return nil, errArity("cl.throttle")
 	case len(args[1]) > keyspace.MaxKey:
-		return nil, fmt.Sprintf("ERR the key is longer than %d bytes", keyspace.MaxKey)
+		return nil, fmt.Sprintf("ERR the key is longer than %d bytes: use a hash of it", keyspace.MaxKey)
 	}
 	return args[1:2], ""
 }
@@ -67,9 +66,10 @@ func (c *conn) throttle(args [][]byte) {
 		return
 	}
 	// Two takes that are under way could overtake each other when a packet is lost. And the first may bring credit.
-	key := view(args[1])
+	key := hybrid.ThrottleKey(c.db, view(args[1]))
+	slot := c.server.slotOf(args[1])
 	p := &c.pipeline
-	if p.waitsFor(key) || len(p.gaps) == maxGaps {
+	if p.delaysThrottle(slot, key) || len(p.gaps) == maxGaps {
 		c.drain()
 	}
 	var d hybrid.Decision
@@ -80,7 +80,7 @@ func (c *conn) throttle(args [][]byte) {
 	} else {
 		c.server.values.WaitForStart()
 		if pending := limit.Begin(&d, key, t.quantity, hybrid.Plain); pending != nil {
-			g := gap{at: len(c.out.Buf), slot: ring.Slot(key), limit: limit, pending: pending, burst: t.burst}
+			g := gap{at: len(c.out.Buf), slot: slot, key: key, limit: limit, pending: pending, burst: t.burst}
 			p.gaps = append(p.gaps, g)
 			return
 		}
@@ -111,15 +111,19 @@ func (c *conn) throttleReply(burst int64, d *hybrid.Decision) {
 func wholeSeconds(d time.Duration) int64 { return (d.Milliseconds() + 999) / 1000 }
 
 // noteDeleted makes this node forget the refusals of CL.THROTTLE for the keys that a request has deleted.
-func (s *Server) noteDeleted(units []byte) {
+func (s *Server) noteDeleted(db int, units []byte) {
 	for len(units) > 0 {
 		if units[0] == transactionMark {
 			units = units[transactionHeader:]
 		}
 		args, n, _ := resp.Parse(units, nil)
-		if lookup(args[0]).flags&deletes != 0 {
+		cmd := lookup(args[0])
+		if cmd.flags&selects != 0 { // its transaction is the only unit of the request: see execAtOwner
+			db = s.selected(db, args)
+		}
+		if cmd.flags&deletes != 0 {
 			for _, key := range args[1:] {
-				s.values.ForgetThrottle(view(key))
+				s.values.ForgetThrottle(hybrid.ThrottleKey(db, view(key)))
 			}
 		}
 		units = units[n:]

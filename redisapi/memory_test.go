@@ -13,8 +13,8 @@ import (
 const smallMemory = jatah.MinMemory
 
 // inBoundedCluster is inCluster with bounds on each node.
-func inBoundedCluster(t *testing.T, nodes, maxKeys int, maxMemory int64, test func(*rig)) {
-	inCluster(t, nodes, Config{}, func(r *rig) {
+func inBoundedCluster(t *testing.T, spread bool, nodes, maxKeys int, maxMemory int64, test func(*rig)) {
+	inClusterAt(t, time.Time{}, spread, nodes, Config{}, func(r *rig) {
 		r.maxKeys, r.maxMemory = maxKeys, maxMemory
 		for i := range nodes {
 			r.restart(i)
@@ -59,18 +59,22 @@ func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
 
 func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 	longKey := strings.Repeat("k", 1000)
+	largeValues := []string{setLarge(200_000), setLarge(10_000), setLarge(500)}
 	for name, c := range map[string]struct {
+		spread    bool
 		maxKeys   int
 		maxMemory int64
 		formats   []string
 	}{
-		"large values":   {0, smallMemory, []string{setLarge(200_000), setLarge(10_000), setLarge(500)}},
-		"many values":    {800, 0, []string{"SET k%d 1"}},
-		"long throttles": {0, smallMemory, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
-		"many throttles": {800, 0, []string{"CL.THROTTLE k%d 5 1 3600"}},
+		"large values":   {false, 0, smallMemory, largeValues},
+		"spread values":  {true, 0, smallMemory, largeValues},
+		"many values":    {false, 800, 0, []string{"SET k%d 1"}},
+		"long keys":      {false, 0, smallMemory, []string{"INCR " + strings.Repeat("k", 30_000) + "%d"}},
+		"long throttles": {true, 0, smallMemory, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
+		"many throttles": {false, 800, 0, []string{"CL.THROTTLE k%d 5 1 3600"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBoundedCluster(t, 3, c.maxKeys, c.maxMemory, func(r *rig) {
+			inBoundedCluster(t, c.spread, 3, c.maxKeys, c.maxMemory, func(r *rig) {
 				check := func(when string) {
 					time.Sleep(time.Second)
 					if n := r.newUsers(1, when+longKey, 100); n != 100 {
@@ -92,7 +96,7 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 }
 
 func TestOwnersCannotOverfillOneBackup(t *testing.T) {
-	inBoundedCluster(t, 5, 0, smallMemory, func(r *rig) {
+	inBoundedCluster(t, true, 5, 0, smallMemory, func(r *rig) {
 		backups := func() int64 { return r.memory(4).Parts["standby"] }
 		c, tags := r.dial(0), []int{}
 		for tag := range 60 { // find slots whose backup is the last node
@@ -114,7 +118,7 @@ func TestOwnersCannotOverfillOneBackup(t *testing.T) {
 
 func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
 	for _, bounds := range []hybrid.Memory{{MaxKeys: 800}, {Limit: smallMemory}} {
-		inBoundedCluster(t, 1, int(bounds.MaxKeys), bounds.Limit, func(r *rig) {
+		inBoundedCluster(t, false, 1, int(bounds.MaxKeys), bounds.Limit, func(r *rig) {
 			if r.newUsers(0, strings.Repeat("k", 1000), 10_000) == 10_000 {
 				t.Fatal("the memory is not full")
 			}
@@ -126,7 +130,7 @@ func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
 }
 
 func TestAFullPortEndsOnlyItsOwnStandingCredit(t *testing.T) {
-	inBoundedCluster(t, 3, 800, 0, func(r *rig) {
+	inBoundedCluster(t, false, 3, 800, 0, func(r *rig) {
 		c := r.dial(0)
 		l, _ := r.server(0).node.Resolve("1000/s")
 		play := func(phase string) (throttled, asked int) {

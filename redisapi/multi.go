@@ -3,9 +3,7 @@ package redisapi
 import (
 	"bytes"
 
-	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // transaction is the state between MULTI and EXEC.
@@ -17,7 +15,7 @@ type transaction struct {
 	hasKeys   bool
 	crossSlot bool // the keys are in several slots
 	rejected  bool // a command could not be queued
-	mixed     bool // a command does not run at the owner
+	mixed     bool // a command needs this node, and not only the owner
 }
 
 func (t *transaction) end() { *t = transaction{queue: reuse(t.queue, keptBuffer)} }
@@ -52,14 +50,14 @@ func (c *conn) reject(text string) {
 func (c *conn) enqueue(cmd *spec, keys, args [][]byte) {
 	t := &c.multi
 	if len(keys) > 0 && !t.hasKeys {
-		t.slot = ring.Slot(view(keys[0]))
+		t.slot = c.server.slotOf(keys[0])
 		t.hasKeys = true
 	}
-	t.crossSlot = t.crossSlot || !allIn(t.slot, keys)
-	t.mixed = t.mixed || cmd.atOwner == nil
+	t.crossSlot = t.crossSlot || !c.server.allIn(t.slot, keys)
+	t.mixed = t.mixed || cmd.atOwner == nil || cmd.flags&selects != 0
 	t.count++
 	t.queue = c.encode(t.queue, cmd, args)
-	if transactionHeader+len(t.queue) >= keyspace.MaxMessage {
+	if transactionHeader+len(t.queue) > maxUnits {
 		t.queue = nil
 		c.reject(errLargeRequest)
 		return
@@ -84,7 +82,7 @@ func (c *conn) exec([][]byte) {
 	c.multi.end()
 }
 
-// execMixed runs a transaction that has commands such as PING or CL.THROTTLE, which this node answers.
+// execMixed runs a transaction that has commands such as PING or CL.THROTTLE, which this node answers, or SELECT.
 // The other commands still run together at the owner, when the first of them has its turn.
 func (c *conn) execMixed() {
 	c.out.Array(c.multi.count)
@@ -99,6 +97,9 @@ func (c *conn) execMixed() {
 			}
 			size := resp.ReplyLen(replies)
 			c.relay(replies[:size])
+			if cmd.flags&selects != 0 && !isError(replies) {
+				c.setDatabase(c.server.selected(c.db, args))
+			}
 			replies = replies[size:]
 		}
 		rest = rest[n:]

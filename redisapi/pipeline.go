@@ -26,8 +26,9 @@ const (
 // pipeline holds the commands that were read together and need an owner.
 //
 // Other replies go straight to conn.out. A command that needs an owner leaves a gap there, and drain fills the gaps.
-// The order within a slot rests on one rule: the gaps of a slot belong to one call, or to one CL.THROTTLE.
-// A command that would break the rule drains the pipeline first. Credit is not used in a slot with gaps.
+// The order within a slot rests on one rule: the gaps of a slot belong to one call, or to CL.THROTTLEs of different
+// keys. A command that would break the rule drains the pipeline first, so credit is not used out of turn either.
+// Unless the slots are spread, all keys count as slot 0, and a pipeline needs only one call.
 type pipeline struct {
 	gaps  []gap
 	calls []*slotCall
@@ -52,6 +53,7 @@ type gap struct {
 	from   int       // where the command starts in slotCall.units
 	script string    // the source, if the command is an EVAL
 
+	key     string // see hybrid.ThrottleKey
 	limit   *hybrid.Limit
 	pending *hybrid.Pending
 	burst   int64
@@ -104,14 +106,20 @@ func (p *pipeline) find(slot int) *gap {
 	return nil
 }
 
-// waitsFor reports whether an earlier command in the slot of key has not been carried out yet.
-func (p *pipeline) waitsFor(key string) bool {
-	return len(p.gaps) > 0 && p.find(ring.Slot(key)) != nil
+// delaysThrottle reports whether a CL.THROTTLE must wait for an earlier command.
+func (p *pipeline) delaysThrottle(slot int, key string) bool {
+	for i := range p.gaps {
+		g := &p.gaps[i]
+		if g.slot == slot && (g.call != nil || g.key == key) {
+			return true
+		}
+	}
+	return false
 }
 
 // route sends a command to the owner of its keys.
 func (c *conn) route(cmd *spec, keys, args [][]byte) {
-	slot, shared := slotOf(keys)
+	slot, shared := c.server.slotOfAll(keys)
 	switch {
 	case shared:
 		c.forward(slot, resp.AppendCommand(c.pipeline.scratch, args...))
@@ -122,17 +130,25 @@ func (c *conn) route(cmd *spec, keys, args [][]byte) {
 	}
 }
 
-// slotOf returns the slot of the first key, and whether all keys share it. A command without keys runs in slot 0.
-func slotOf(keys [][]byte) (slot int, shared bool) {
+// slotOf returns the slot in which the commands for a key run.
+func (s *Server) slotOf(key []byte) int {
+	if !s.spread {
+		return 0
+	}
+	return ring.Slot(view(key))
+}
+
+// slotOfAll returns the slot of the first key, and whether all keys share it. A command without keys runs in slot 0.
+func (s *Server) slotOfAll(keys [][]byte) (slot int, shared bool) {
 	if len(keys) == 0 {
 		return 0, true
 	}
-	slot = ring.Slot(view(keys[0]))
-	return slot, allIn(slot, keys[1:])
+	slot = s.slotOf(keys[0])
+	return slot, s.allIn(slot, keys[1:])
 }
 
-func allIn(slot int, keys [][]byte) bool {
-	return !slices.ContainsFunc(keys, func(key []byte) bool { return ring.Slot(view(key)) != slot })
+func (s *Server) allIn(slot int, keys [][]byte) bool {
+	return !slices.ContainsFunc(keys, func(key []byte) bool { return s.slotOf(key) != slot })
 }
 
 func (c *conn) encode(request []byte, cmd *spec, args [][]byte) []byte {
@@ -146,13 +162,13 @@ func (c *conn) encode(request []byte, cmd *spec, args [][]byte) []byte {
 func (c *conn) forward(slot int, encoded []byte) {
 	p := &c.pipeline
 	p.scratch = reuse(encoded, keptBuffer)
-	if len(encoded) >= keyspace.MaxMessage {
+	if len(encoded) > maxUnits {
 		c.fail(errLargeRequest)
 		return
 	}
 	earlier := p.find(slot)
 	followsThrottle := earlier != nil && earlier.call == nil
-	full := len(p.gaps) == maxGaps || p.requestBytes+len(encoded) >= keyspace.MaxMessage
+	full := len(p.gaps) == maxGaps || p.requestBytes+len(encoded) > maxUnits
 	if followsThrottle || full {
 		c.drain()
 		earlier = nil
@@ -179,7 +195,7 @@ func (c *conn) start(call *slotCall, units []byte, options byte) {
 	if c.out.RESP3 {
 		options |= optionRESP3
 	}
-	call.Request = append(call.Request[:0], options)
+	call.Request = append(call.Request[:0], options, byte(c.db))
 	call.Request = append(call.Request, units...)
 	call.Slow = options&optionLongRun != 0
 	c.pipeline.replyBytes -= len(call.Reply)
@@ -242,7 +258,7 @@ func (c *conn) drain() {
 	c.fillGaps()
 	for _, call := range p.calls {
 		if p.deletes {
-			c.server.noteDeleted(call.units)
+			c.server.noteDeleted(c.db, call.units)
 		}
 		call.reset()
 		c.server.idleCalls.Put(call)

@@ -4,13 +4,16 @@ import (
 	"encoding/binary"
 	"sync"
 
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
+	"github.com/jatah-io/jatah/redisapi/internal/store"
 )
 
-// A request to an owner is one byte of options, and then units. A unit is a command in RESP, or a transaction:
-// transactionMark, the number of commands in four bytes, and the commands. The owner sends one reply for each unit.
+// A request to an owner is one byte of options, one byte with the database, and then units. A unit is a command in
+// RESP, or a transaction: transactionMark, the number of commands in four bytes, and the commands.
+// Each unit begins in the database of the request. The owner sends one reply for each unit.
 // It may stop between units. The client's node then sends the rest again, with optionLongReply.
 // If the owner stops before the first unit of that request, the node adds optionLongRun.
 const (
@@ -18,9 +21,12 @@ const (
 	optionLongReply = 1 << 1 // the reply may have keyspace.MaxMessage bytes
 	optionLongRun   = 1 << 2 // the owner answers exactly one unit, whose scripts get all steps: see eval.go
 
+	requestHeader     = 2
 	transactionMark   = 'T'
 	transactionHeader = 5
 
+	// maxUnits bounds the units of a request, in bytes.
+	maxUnits = keyspace.MaxMessage - requestHeader
 	// shortReply bounds a reply without optionLongReply, so that all calls of a pipeline fit in one long reply.
 	shortReply = keyspace.MaxMessage / maxGaps
 	// shortWork and longWork bound keyspace.Tx.Work, without and with optionLongRun.
@@ -33,6 +39,7 @@ const (
 type runner struct {
 	server *Server
 	tx     keyspace.Tx
+	db     int    // of the request
 	rest   []byte // of the request
 	args   [][]byte
 	out    resp.Writer
@@ -43,9 +50,22 @@ type runner struct {
 
 var idleRunners = sync.Pool{New: func() any { return new(runner) }}
 
+// handler returns the hybrid.Handler of the port.
+// Long runs queue up before they take the lock of their slot. So other requests wait for one of them at most.
+func (s *Server) handler() hybrid.Handler {
+	keys := store.New(s.values, s.program)
+	return func(slot int, request, reply []byte) ([]byte, bool) {
+		if len(request) > 0 && request[0]&optionLongRun != 0 {
+			s.longRuns <- struct{}{}
+			defer func() { <-s.longRuns }()
+		}
+		return keys.Handle(slot, request, reply)
+	}
+}
+
 // program is the store.Program of the port. It runs at the owner of a slot.
 func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
-	if len(request) < 2 {
+	if len(request) <= requestHeader || request[1] >= keyspace.Databases {
 		return reply
 	}
 	options := request[0]
@@ -54,16 +74,15 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 		room = keyspace.MaxMessage
 	}
 	isLongRun := options&optionLongRun != 0
-	runs := s.shortRuns
-	if isLongRun {
-		runs = s.longRuns
+	if !isLongRun {
+		s.shortRuns <- struct{}{}
+		defer func() { <-s.shortRuns }()
 	}
-	runs <- struct{}{}
-	defer func() { <-runs }()
 	r := idleRunners.Get().(*runner)
 	r.server = s
 	r.tx = tx
-	r.rest = request[1:]
+	r.db = int(request[1])
+	r.rest = request[requestHeader:]
 	r.out = resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
 	if isLongRun {
 		r.oneUnit(room)
@@ -111,6 +130,7 @@ func (r *runner) undo(savepoint, replyStart int) {
 
 // unit runs a command or a transaction. It gives up at either bound, and the caller must then undo it.
 func (r *runner) unit(maxOutput, maxWork int) (errorText string) {
+	r.tx.Select(r.db)
 	count := 1
 	if r.rest[0] == transactionMark && len(r.rest) >= transactionHeader {
 		count = int(binary.BigEndian.Uint32(r.rest[1:]))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,21 +27,39 @@ type rig struct {
 	t         *testing.T
 	nodes     *testnode.Cluster // server i has host i+1
 	cfg       Config
-	maxKeys   int   // of the nodes that start from now on
-	maxMemory int64 // the same
+	spread    bool   // jatah.Config.RedisCluster
+	stateDir  string // if set, each node has a directory in it
+	maxKeys   int    // of the nodes that start from now on
+	maxMemory int64  // the same
+	runs      int    // of transcripts
 	servers   []atomic.Pointer[Server]
 }
 
+// modes has the values of jatah.Config.RedisCluster, by the names of their subtests.
+var modes = map[string]bool{"single": false, "spread": true}
+
+// inCluster runs a test in the default mode, in which one node owns all keys.
 func inCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
-	inClusterAt(t, time.Time{}, nodes, cfg, test)
+	inClusterAt(t, time.Time{}, false, nodes, cfg, test)
+}
+
+func inSpreadCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	inClusterAt(t, time.Time{}, true, nodes, cfg, test)
+}
+
+func inBothModes(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	for name, spread := range modes {
+		t.Run(name, func(t *testing.T) { inClusterAt(t, time.Time{}, spread, nodes, cfg, test) })
+	}
 }
 
 // inClusterAt moves the virtual clock forward to start, before the nodes begin.
-func inClusterAt(t *testing.T, start time.Time, nodes int, cfg Config, test func(*rig)) {
+func inClusterAt(t *testing.T, start time.Time, spread bool, nodes int, cfg Config, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
 		cfg.Logger = silent
 		r := &rig{t: t, nodes: testnode.NewCluster(t, 1), cfg: cfg, servers: make([]atomic.Pointer[Server], nodes)}
+		r.spread = spread
 		r.nodes.Net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
 		t.Cleanup(func() {
 			for i := range nodes {
@@ -59,7 +78,10 @@ func (r *rig) server(i int) *Server { return r.servers[i].Load() }
 
 func (r *rig) start(i int) {
 	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys, MaxMemory: r.maxMemory}
-	cfg.RedisCluster = true
+	cfg.RedisCluster = r.spread
+	if r.stateDir != "" {
+		cfg.StateDir = filepath.Join(r.stateDir, cfg.Node)
+	}
 	var node *jatah.Node
 	if len(r.servers) == 1 {
 		node = testnode.Open(r.t, cfg)
@@ -71,13 +93,15 @@ func (r *rig) start(i int) {
 	r.servers[i].Store(New(node, r.cfg))
 }
 
-// waitForAll returns when every node is ready and knows that every node owns slots.
+// waitForAll returns when every node is ready and knows that every node owns partitions.
 func (r *rig) waitForAll() {
 	deadline := time.Now().Add(2 * time.Minute)
 	for i := 0; i < len(r.servers); time.Sleep(100 * time.Millisecond) {
 		owners := map[string]bool{}
-		for _, name := range r.server(i).values.Owners() {
-			owners[name] = true
+		for _, m := range r.server(i).node.Inspect().Info().Members {
+			if m.Partitions > 0 {
+				owners[m.Name] = true
+			}
 		}
 		if len(owners) == len(r.servers) && r.server(i).node.Ready() == nil {
 			i++
@@ -99,14 +123,24 @@ func (r *rig) kill(i int) {
 }
 
 func (r *rig) restart(i int) {
+	r.stop(i)
+	r.start(i)
+	r.waitForAll()
+}
+
+func (r *rig) stop(i int) {
 	if err := r.server(i).Shutdown(r.t.Context()); err != nil {
 		r.t.Error(err)
 	}
 	if err := r.server(i).node.Shutdown(r.t.Context()); err != nil {
 		r.t.Error(err)
 	}
-	r.start(i)
-	r.waitForAll()
+}
+
+// owner returns the node that owns slot 0, and so all keys in the default mode.
+func (r *rig) owner() int {
+	name := r.server(0).values.Owners()[0]
+	return int(name[1] - '1')
 }
 
 // smallPool gives the connections of a node the bound that the least max_memory has.

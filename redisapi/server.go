@@ -19,7 +19,6 @@ import (
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
-	"github.com/jatah-io/jatah/redisapi/internal/store"
 )
 
 // Config configures a Server. The zero value serves clients on this machine, without TLS.
@@ -42,6 +41,7 @@ type Auth func(password string) error
 type Server struct {
 	node    *jatah.Node
 	values  *hybrid.Values
+	spread  bool // the slots are spread over the nodes, as in Redis Cluster
 	cfg     Config
 	started time.Time
 	auth    atomic.Pointer[Auth]
@@ -76,12 +76,14 @@ type semaphore chan struct{}
 
 // New makes the server of a node. From then on the node runs commands for the keys that it owns.
 // So call New once on every node of a cluster, also on nodes that do not call Serve.
+// The port acts as one Redis, or with jatah.Config.RedisCluster as a Redis Cluster.
 func New(node *jatah.Node, cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	engine := node.Engine()
 	s := &Server{
 		node:        node,
 		values:      engine.Values(),
+		spread:      engine.Values().Spread(),
 		cfg:         cfg,
 		started:     time.Now(),
 		scripts:     script.New(cfg.Logger, engine.Budget()),
@@ -102,7 +104,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 	s.SetAuth(cfg.Auth)
 	s.scripts.OnPanic(func(cause any) { engine.Recovered("a script", cause) })
 	s.shareScripts()
-	s.values.Serve(store.New(s.values, s.program).Handle)
+	s.values.Serve(s.handler())
 	node.Inspect().SetRedisStats(s.snapshot)
 	return s
 }

@@ -33,6 +33,7 @@ const (
 	notQueued                    // runs at once, also after MULTI
 	splits                       // may name keys of several slots, outside MULTI
 	deletes                      // resets the CL.THROTTLE of its keys
+	selects                      // changes the database
 )
 
 // table has all commands by name. init fills it, because COMMAND and EXEC refer to it.
@@ -46,6 +47,9 @@ func init() {
 	table["exists"].flags |= splits
 	table["del"].flags |= splits | deletes
 	table["unlink"].flags |= splits | deletes
+	table["select"].flags |= selects
+	table["select"].keys = nil
+	table["select"].atEntry = (*conn).selectCommand
 	for _, cmd := range []*spec{
 		{name: "auth", arity: -2, flags: beforeAuth, atEntry: (*conn).authCommand},
 		{name: "hello", arity: -1, flags: beforeAuth, atEntry: (*conn).hello},
@@ -54,15 +58,15 @@ func init() {
 		{name: "client", arity: -2, atEntry: clientCommands.run},
 		{name: "ping", arity: -1, atEntry: (*conn).ping},
 		{name: "echo", arity: 2, atEntry: (*conn).ping},
-		{name: "select", arity: 2, atEntry: (*conn).selectCommand},
+		{name: "role", arity: 1, atEntry: (*conn).role},
 		{name: "time", arity: 1, atEntry: (*conn).time},
 		{name: "info", arity: -1, atEntry: (*conn).info},
 		{name: "config", arity: -2, atEntry: configCommands.run},
 		{name: "command", arity: -1, atEntry: (*conn).command},
-		{name: "cluster", arity: -2, atEntry: clusterCommands.run},
-		{name: "readonly", arity: 1, atEntry: (*conn).ok},
-		{name: "readwrite", arity: 1, atEntry: (*conn).ok},
-		{name: "asking", arity: 1, atEntry: (*conn).ok},
+		{name: "cluster", arity: -2, atEntry: ifSpread(clusterCommands.run)},
+		{name: "readonly", arity: 1, atEntry: ifSpread((*conn).ok)},
+		{name: "readwrite", arity: 1, atEntry: ifSpread((*conn).ok)},
+		{name: "asking", arity: 1, atEntry: ifSpread((*conn).ok)},
 		{name: "multi", arity: 1, flags: notQueued, atEntry: (*conn).multiCommand},
 		{name: "exec", arity: 1, flags: notQueued, atEntry: (*conn).exec},
 		{name: "discard", arity: 1, flags: notQueued, atEntry: (*conn).discard},

@@ -58,6 +58,8 @@ type redisSettings struct {
 	Mode string `yaml:"mode" flag:"redis-mode" enum:"hybrid,strict" format:"redis_mode"`
 	// The address that cluster clients dial. The default is the address of the port.
 	Advertise string `yaml:"advertise" flag:"redis-advertise" format:"redis_advertise"`
+	// Spreads the keys over all nodes, as Redis Cluster does. It must be equal on all nodes, also if their port is off.
+	Cluster bool `yaml:"cluster" flag:"redis-cluster"`
 }
 
 // clusterSettings has no flag for a secret, because every user of the machine can read flags.
@@ -128,6 +130,7 @@ func (s *settings) config() Config {
 			MaxKeys:      s.MaxKeys,
 			MaxMemory:    int64(s.MaxMemory),
 			Overflow:     s.Overflow,
+			RedisCluster: s.Redis.Cluster,
 			Cluster:      s.Cluster.Name,
 			Bind:         s.Cluster.Bind,
 			Advertise:    s.Cluster.Advertise,

@@ -153,7 +153,7 @@ func (s *siege) redisAssaults() []assault {
 		with(10, inRESP(strings.Fields("COMMAND INFO"+strings.Repeat(" evalsha", 60_000))...)),
 		with(20, inRESP("EVAL", "while true do end", "0")),
 	}
-	var scripts, values strings.Builder // what stays after its connection
+	var scripts, values, longKeys strings.Builder // what stays after its connection
 	for i := range 30 {
 		source := fmt.Sprint("local t={", strings.Repeat("function()end,", 4600), i, "}")
 		scripts.WriteString(inRESP("SCRIPT", "LOAD", source))
@@ -162,8 +162,12 @@ func (s *siege) redisAssaults() []assault {
 		const store = "return redis.call('set',KEYS[1],string.rep('x',500000))"
 		values.WriteString(inRESP("EVAL", store, "1", fmt.Sprint(i)))
 	}
-	all = append(all, with(2, scripts.String()), with(2, values.String()))
-	for _, key := range []string{"a", "b", "c", "d"} { // at several owners
+	for i := range 500 {
+		key := fmt.Sprint(i, long[:32_000])
+		longKeys.WriteString(inRESP("INCR", key) + inRESP("CL.THROTTLE", key, "5", "1", "3600"))
+	}
+	all = append(all, with(2, scripts.String()), with(2, values.String()), with(1, longKeys.String()))
+	for _, key := range []string{"a", "b", "c", "d"} {
 		all = append(all,
 			with(30, strings.Repeat(inRESP("EVAL", "return string.rep('x', 1000000)", "1", key), 20)),
 			with(10, strings.Repeat(inRESP("GET", "{"+key+"}"+long[:1000]), 1000)))

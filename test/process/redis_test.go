@@ -90,6 +90,10 @@ func TestRedisPortOfARunningNode(t *testing.T) {
 	expect = dialRedis(t, address, secure)
 	expect("AUTH default new"+tail, "+OK")
 	expect("INCR n", ":2")
+	expect("CLUSTER SLOTS", "cluster support disabled")
+	expect("MSET a 1 b 2", "+OK")
+	expect("SELECT 1", "+OK")
+	expect("INCR n", ":1")
 	terminate(t, s)
 	if strings.Contains(s.text(), tail) {
 		t.Error("the log shows a token")

@@ -47,6 +47,7 @@ tokens:
 redis:
   enabled: false
   mode: hybrid # or strict
+  cluster: false # true spreads the keys over all pods. To change it, stop all pods first.
 
 persistence:
   enabled: true # Counts survive a stop of all pods.

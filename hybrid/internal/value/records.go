@@ -92,7 +92,9 @@ func (r *Records) HasRoom(keys, bytes int) bool {
 }
 
 // ThrottleInUse says whether a throttle has counted the key.
-func (r *Records) ThrottleInUse(key string) bool { return r.cfg.ThrottleInUse(key) }
+func (r *Records) ThrottleInUse(space int, key string) bool {
+	return r.cfg.ThrottleInUse(ThrottleKey(space, key))
+}
 
 // Change is the new state of one key.
 type Change struct {
@@ -116,7 +118,7 @@ func (r *Records) Commit(changes []Change) bool {
 	for i := range changes {
 		c := &changes[i]
 		if c.ResetThrottle {
-			r.cfg.ResetThrottle(c.Key)
+			r.cfg.ResetThrottle(ThrottleKey(c.Space, c.Key))
 		}
 		if c.Urgent && r.hasCopies() {
 			r.cfg.BackUpNow(r.partitionOf(c.Key), TableOf(c.Space), c.Key)

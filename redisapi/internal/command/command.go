@@ -61,6 +61,7 @@ var all = []*Command{
 	reads("expiretime", 2, ttl(unixSeconds)),
 	reads("pexpiretime", 2, ttl(unixMillis)),
 	{Name: "time", Arity: 1, run: tellTime},
+	{Name: "select", Arity: 2, run: selectDatabase},
 
 	reads("hget", 3, hget),
 	reads("hmget", -3, hmget),

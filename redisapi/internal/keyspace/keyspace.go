@@ -7,7 +7,7 @@ const (
 	// Databases is the number of databases. It is hybrid.Spaces.
 	Databases = 16
 	// MaxKey is the longest key, in bytes.
-	MaxKey = 1024
+	MaxKey = 32 << 10
 	// MaxValue is the longest Value.Data, in bytes.
 	MaxValue = 512 << 10
 	// MaxMessage bounds a request to an owner, and its reply, in bytes. It is hybrid.MaxCallBytes.
@@ -24,10 +24,13 @@ type Value struct {
 // String is the Kind of a value whose Data is the string itself. A counter is a string of decimal digits.
 const String = 0
 
+// AnySlot is the slot of a transaction that may name any key of any database. One node then owns all keys.
+const AnySlot = -1
+
 // Tx is a transaction on the keys of one slot, at their owner. The caller must name no key of another slot.
 // Tx copies the keys and the data that it keeps. It is not safe for concurrent use.
 type Tx interface {
-	// Slot is the slot of all keys.
+	// Slot is the slot of all keys, or AnySlot.
 	Slot() int
 	// DB is the database in which keys are looked up. A transaction begins in database 0.
 	DB() int

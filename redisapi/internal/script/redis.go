@@ -12,6 +12,7 @@ import (
 	lua "github.com/yuin/gopher-lua"
 
 	"github.com/jatah-io/jatah/redisapi/internal/command"
+	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -109,13 +110,22 @@ func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem str
 	}
 	for _, key := range cmd.Keys(args) {
 		m.spend(len(key) / 8)
-		if !m.hasKeys || ring.Slot(string(key)) != m.tx.Slot() {
+		if !m.mayUse(key) {
 			m.unsupported.Add([]byte("CROSSSLOT"))
 			return fmt.Sprintf("ERR Script attempted to access a non local key in a cluster node: "+
 				"pass '%.100s' in KEYS, and give all keys of the script the same {tag}", key)
 		}
 	}
 	return cmd.Check(args)
+}
+
+// mayUse says whether the transaction covers a key.
+func (m *machine) mayUse(key []byte) bool {
+	slot := m.tx.Slot()
+	if slot == keyspace.AnySlot {
+		return true
+	}
+	return m.hasKeys && ring.Slot(string(key)) == slot
 }
 
 // withoutData answers the commands that package command does not have.
@@ -127,8 +137,6 @@ func (m *machine) withoutData(args [][]byte) resp.Reply {
 		return resp.Reply{Type: '+', Text: []byte("PONG")}
 	case echoes && len(args) == 2:
 		return resp.Reply{Type: '$', Text: args[1]}
-	case name == "select" && len(args) == 2 && string(args[1]) == "0":
-		return resp.Reply{Type: '+', Text: []byte("OK")}
 	}
 	m.unsupported.Add(args[0])
 	return refusal("ERR Unknown Redis command called from script: '" + name +

@@ -7,7 +7,7 @@
 //  2. gopher-lua compiles the result, once.
 //  3. A machine runs the code. The machine counts steps, and offers only the libraries of this package.
 //
-// A script reaches nothing but the keys of one slot and the log. A run leaves nothing behind for the next run.
+// A script reaches nothing but the keys of its transaction and the log. A run leaves nothing behind for the next run.
 // A script that raises an error or exceeds a bound changes no key. bounds.go lists the bounds.
 package script
 
@@ -128,6 +128,7 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 	m.unsupported = c.Unsupported
 	savepoint := tx.Savepoint()
 	start := len(w.Buf)
+	defer tx.Select(tx.DB()) // a SELECT in the script ends with the script
 
 	failed := m.protect(func() {
 		m.keys = m.setList("KEYS", m.keys, c.Keys)

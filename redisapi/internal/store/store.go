@@ -22,6 +22,7 @@ type Store struct {
 	values  *hybrid.Values
 	program Program
 	// A transaction holds the lock of its slot, but no lock of the engine. So a slow script stops no limit or backup.
+	// If the values are not spread, all transactions have slot 0, and so one lock.
 	slots [ring.Slots]sync.Mutex
 }
 
@@ -36,7 +37,10 @@ func (s *Store) Handle(slot int, request, reply []byte) (answer []byte, committe
 	defer s.slots[slot].Unlock()
 	t := transactions.Get().(*tx)
 	defer t.free()
-	t.slot = slot
+	t.slot = keyspace.AnySlot
+	if s.values.Spread() {
+		t.slot = slot
+	}
 	s.values.Begin(&t.records, slot)
 	answer = s.program(t, request, reply)
 	return answer, t.commit()

@@ -185,7 +185,7 @@ func (t *tx) reserve(k *key, size int) bool {
 // Delete also resets the CL.THROTTLE of the key, because redis-cell keeps its bucket under that key.
 func (t *tx) Delete(name string) bool {
 	k := t.use(name)
-	hasThrottle := !k.ResetThrottle && t.records.ThrottleInUse(k.Key)
+	hasThrottle := !k.ResetThrottle && t.records.ThrottleInUse(k.Space, k.Key)
 	existed := k.Exists || hasThrottle
 	t.saveForUndo(k)
 	k.Clear()

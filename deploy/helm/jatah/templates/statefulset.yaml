@@ -97,6 +97,9 @@ spec:
             {{- if .Values.tokens.secretName }}
             - {name: JATAH_TOKENS_FILE, value: "/etc/jatah-tokens/{{ .Values.tokens.key }}"}
             {{- end }}
+            {{- if .Values.redis.cluster }}
+            - {name: JATAH_REDIS_CLUSTER, value: "true"}
+            {{- end }}
             {{- if .Values.redis.enabled }}
             {{- $_ := required "the Redis port needs tokens: set tokens.secretName" .Values.tokens.secretName }}
             - {name: JATAH_REDIS, value: "0.0.0.0:6379"}
