@@ -188,6 +188,7 @@ func (e *Engine) initOwners() {
 	}
 	store := replica.Config{
 		Partitions: cfg.partitions(),
+		Apart:      cfg.partitions() - cfg.Ring.Partitions,
 		Budget:     e.budget,
 		Tick:       tick,
 		Now:        e.loops.now,

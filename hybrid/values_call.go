@@ -52,6 +52,7 @@ func (v *Values) Start(c *Call) (done bool) {
 }
 
 // Wait returns when the call has its result. It waits through a hand-off or a fail-over, by default for up to 1.5 s.
+// That time begins again as long as members hand records over, up to 30 s in all.
 func (c *Call) Wait() {
 	if c.waiting {
 		<-c.done

@@ -21,6 +21,8 @@ import (
 const (
 	// busyTimeouts is how many timeouts a request waits at most for an owner that works through a backlog.
 	busyTimeouts = 20
+	// handOffWaits is how many times its own wait an ask with Until waits at most while records move.
+	handOffWaits = 20
 	// pollEvery is the longest pause between two attempts, and between two looks at the deadlines.
 	pollEvery = int64(5 * time.Millisecond)
 )
@@ -43,7 +45,7 @@ type Ask struct {
 	Ordered bool          // of a batch: it should not overtake the asks before it
 	Patient bool          // a busy owner is worth waiting for, even while its answers pause
 	Lasting bool          // once sent, it waits for busyTimeouts, unless the owner changes or falls silent
-	Until   int64         // if set, the ask waits until then, also while its key has no owner that answers
+	Until   int64         // if set, the ask waits until then, also without an owner that answers; see afterHandOffs
 
 	Began         int64 // when Start was called
 	Sent, Decided int64 // of the last attempt
@@ -257,6 +259,9 @@ func (c *Client) keepsWaiting(a *Ask, now int64) bool {
 	if now >= a.deadline && a.Until == 0 && c.worthWaiting(a, now) {
 		a.deadline = now + pollEvery
 	}
+	if now >= a.deadline && a.Until != 0 {
+		a.deadline = c.afterHandOffs(a)
+	}
 	inLane := a.retryAt == 0
 	switch {
 	case c.closed || now >= a.deadline:
@@ -269,6 +274,12 @@ func (c *Client) keepsWaiting(a *Ask, now int64) bool {
 		return true
 	}
 	return c.enqueue(a, now)
+}
+
+// afterHandOffs returns the deadline of an ask with Until. Its wait begins again as long as records move.
+func (c *Client) afterHandOffs(a *Ask) int64 {
+	wait := a.Until - a.Began
+	return min(c.cfg.Members.MovingAt.Load()+wait, a.Began+handOffWaits*wait)
 }
 
 // mayHearOf says that the outcome of an ask may still become known, although its owner is silent. See abandon.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/jatah-io/jatah/internal/budget"
@@ -128,7 +129,7 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 		case now < r.retryAt:
 			next = now + s.cfg.Tick/4
 		case p.owned && p.handedOver():
-			mergeable = p
+			mergeable = cmp.Or(mergeable, p) // the first: see Config.Apart
 		case !p.owned && !r.inFlight && s.copiesInFlight < copyWindow:
 			sends = append(sends, s.packCopy(p, r, now))
 		}

@@ -341,10 +341,11 @@ func (s *Store) leaveStream(p *Partition) {
 
 // joinStream adds a partition to the stream to a member, and ends any pause of that stream.
 func (s *Store) joinStream(p *Partition, m Member) {
-	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m })
+	apart := p.id >= len(s.parts)-s.cfg.Apart
+	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.apart == apart })
 	if i < 0 {
 		i = len(s.streams)
-		s.streams = append(s.streams, &stream{member: m})
+		s.streams = append(s.streams, &stream{member: m, apart: apart})
 	}
 	p.to = s.streams[i]
 	p.to.users++

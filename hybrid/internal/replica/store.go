@@ -51,6 +51,7 @@ type Contents interface {
 // Config is what a Store needs. A Store without Send owns all partitions for ever.
 type Config struct {
 	Partitions int
+	Apart      int // so many partitions at the end have streams of their own, so no other partition waits behind them
 	Budget     *budget.Budget
 	Contents   Contents
 

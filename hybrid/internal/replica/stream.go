@@ -21,6 +21,7 @@ const (
 // stream sends the records of some partitions to one member.
 type stream struct {
 	member   Member
+	apart    bool         // see Config.Apart
 	users    int          // partitions
 	queue    []*Partition // those that have something to send
 	inFlight int          // packets, at most

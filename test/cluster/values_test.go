@@ -1,0 +1,276 @@
+package clustertest
+
+import (
+	"encoding/binary"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/ring"
+)
+
+var idleCounters = flag.Int("counters", 5000, "idle counters in the tests of values")
+
+// counterCall adds to the counters from first to last in one operation. The reply is their least and their greatest.
+type counterCall struct{ First, Last, Add, Padding int32 }
+
+// serveCounters lets a node carry out counterCalls. A counter is a number, followed by padding.
+func serveCounters(n *jatah.Node) *jatah.Node {
+	values := n.Engine().Values()
+	var mu sync.Mutex
+	values.Serve(func(slot int, request, reply []byte) ([]byte, bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		var call counterCall
+		_, _ = binary.Decode(request, binary.BigEndian, &call)
+		var r hybrid.Records
+		values.Begin(&r, slot)
+		var counts []int64
+		var changes []hybrid.Change
+		for i := call.First; i <= call.Last; i++ {
+			key := strconv.Itoa(int(i))
+			record, _ := r.Read(0, key, nil)
+			count, _ := binary.Varint(record.Data)
+			count += int64(call.Add)
+			counts = append(counts, count)
+			if call.Add != 0 {
+				record.Set(0, append(binary.AppendVarint(nil, count), make([]byte, call.Padding)...), 0, r.Now())
+				changes = append(changes, hybrid.Change{Key: key, Record: record})
+			}
+		}
+		return fmt.Append(reply, slices.Min(counts), slices.Max(counts)), r.Commit(changes)
+	})
+	return n
+}
+
+func (c counterCall) on(n *jatah.Node) (least, most int64, err error) {
+	call := hybrid.Call{}
+	call.Request, _ = binary.Append(nil, binary.BigEndian, c)
+	if n.Engine().Values().Spread() {
+		call.Slot = ring.Slot(strconv.Itoa(int(c.First)))
+	}
+	n.Engine().Values().Start(&call)
+	call.Wait()
+	if call.Err != nil {
+		return 0, 0, call.Err
+	}
+	_, err = fmt.Sscan(string(call.Reply), &least, &most)
+	return least, most, err
+}
+
+// busyCounters is one operation on eight counters. No idle counter is among them.
+var busyCounters = counterCall{First: -8, Last: -1, Add: 1}
+
+// valueCluster has idle counters, which are all 1. One client adds to the busy counters, and one takes from a limit.
+type valueCluster struct {
+	*testnode.Cluster
+	t       *testing.T
+	via     atomic.Pointer[jatah.Node] // the node of the clients
+	stop    atomic.Bool
+	clients sync.WaitGroup
+
+	added, unknown, failed int64 // calls; a call with an unknown outcome has also failed
+	longestCall            time.Duration
+	refusedTakes           int
+	longestTake            time.Duration
+}
+
+// startValueCluster starts the nodes one after the other, so n1 owns the values and n2 is their backup.
+func startValueCluster(t *testing.T, nodes int, padding int32) *valueCluster {
+	c := &valueCluster{Cluster: testnode.NewCluster(t, *firstSeed), t: t}
+	confirmed := jatah.Limit{Name: "native", Rate: jatah.PerSecond(1e6), Mode: jatah.Strict, Fallback: jatah.FallbackWait}
+	cfg := jatah.Config{Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{confirmed}, MaxMemory: 2 << 30}
+	for i := 1; i <= nodes; i++ {
+		cfg.Join = append(cfg.Join, testnode.Addr(min(i+1, nodes)))
+		serveCounters(c.Start(i, cfg))
+	}
+	c.via.Store(c.Node(nodes))
+	for i := int32(0); i < int32(*idleCounters); i += 1000 {
+		if _, _, err := (counterCall{First: i, Last: i + 999, Add: 1, Padding: padding}).on(c.Node(1)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(2 * time.Second)
+	return c
+}
+
+func (c *valueCluster) startClients() {
+	c.repeat(&c.longestCall, func(n *jatah.Node, _ int) {
+		_, _, err := busyCounters.on(n)
+		if err == nil {
+			c.added++
+			return
+		}
+		c.failed++
+		if errors.Is(err, hybrid.ErrUnreachable) {
+			c.unknown++
+		}
+	})
+	c.repeat(&c.longestTake, func(n *jatah.Node, i int) {
+		limit, _ := n.Lookup("native")
+		if d := limit.Take(c.t.Context(), strconv.Itoa(i), 1); !d.OK {
+			c.refusedTakes++
+		}
+	})
+}
+
+// repeat calls f with pauses of 10 ms, and notes its longest time.
+func (c *valueCluster) repeat(longest *time.Duration, f func(n *jatah.Node, i int)) {
+	c.clients.Go(func() {
+		for i := 0; !c.stop.Load(); i++ {
+			began := time.Now()
+			f(c.via.Load(), i)
+			*longest = max(*longest, time.Since(began))
+			time.Sleep(10 * time.Millisecond)
+		}
+	})
+}
+
+// check stops the clients and compares all counters with what the clients know. So many additions may be lost.
+func (c *valueCluster) check(lost int64) {
+	c.t.Helper()
+	time.Sleep(time.Second)
+	c.stop.Store(true)
+	c.clients.Wait()
+	c.t.Logf("%d calls passed, %d failed, the longest took %v; %d takes were refused, the longest took %v",
+		c.added, c.failed, c.longestCall, c.refusedTakes, c.longestTake)
+	least, most, err := counterCall{First: busyCounters.First, Last: busyCounters.Last}.on(c.via.Load())
+	if err != nil || least < c.added-lost || most > c.added+c.unknown {
+		c.t.Errorf("the busy counters are %d to %d after %d additions and %d unknown ones; %v",
+			least, most, c.added, c.unknown, err)
+	}
+	least, most, err = counterCall{Last: int32(*idleCounters) - 1}.on(c.via.Load())
+	if err != nil || least != 1 || most != 1 {
+		c.t.Errorf("the idle counters are %d to %d, want 1; %v", least, most, err)
+	}
+}
+
+func (c *valueCluster) wantOwner(want string) {
+	c.t.Helper()
+	if got := slices.Compact(c.via.Load().Engine().Values().Owners()); !slices.Equal(got, []string{want}) {
+		c.t.Errorf("the values are at %v, want %s", got, want)
+	}
+}
+
+func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startValueCluster(t, 3, 0)
+		c.startClients()
+		for _, step := range []struct {
+			restart, via int
+			owner        string
+		}{{1, 3, "n2"}, {3, 1, "n2"}, {2, 3, "n1"}} {
+			c.via.Store(c.Node(step.via))
+			time.Sleep(time.Second)
+			_ = c.Node(step.restart).Close()
+			c.wantOwner(step.owner)
+			serveCounters(c.Restart(step.restart))
+			time.Sleep(time.Second)
+			c.wantOwner(step.owner)
+		}
+		c.check(0)
+		if c.failed > 0 || c.refusedTakes > 0 || c.longestCall > 100*time.Millisecond {
+			t.Error("the clients have noticed the restarts")
+		}
+		if info := c.Node(1).Engine().Info(); info.Partitions != ring.DefaultPartitions || info.Owned > 120 {
+			t.Errorf("the owner of the values reports %d of %d partitions", info.Owned, info.Partitions)
+		}
+	})
+}
+
+func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
+	const callsInATick = 11
+	t.Run("crash", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := startValueCluster(t, 3, 0)
+			c.startClients()
+			time.Sleep(1050 * time.Millisecond)
+			c.Crash(1)
+			time.Sleep(3 * time.Second)
+			serveCounters(c.Restart(1))
+			c.check(callsInATick)
+			c.wantOwner("n2")
+			if c.failed > 0 {
+				t.Error("calls have failed")
+			}
+		})
+	})
+	t.Run("cut", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := startValueCluster(t, 3, 0)
+			c.startClients()
+			time.Sleep(1050 * time.Millisecond)
+			c.Net.Isolate(testnode.Addr(1))
+			time.Sleep(3 * time.Second)
+			if _, _, err := busyCounters.on(c.Node(1)); !errors.Is(err, hybrid.ErrUndecided) {
+				t.Errorf("the former owner answers with %v", err)
+			}
+			c.Net.Heal()
+			time.Sleep(10 * time.Second)
+			c.check(callsInATick)
+			c.wantOwner("n2")
+		})
+	})
+}
+
+// Owner and backup leave together, so all values must travel while nobody may change them.
+func TestCallsWaitForALongHandOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startValueCluster(t, 4, 2000)
+		const delay = 20 * time.Millisecond
+		if err := c.Net.Set(simnet.Conditions{DelayMin: delay, DelayMax: delay}); err != nil {
+			t.Fatal(err)
+		}
+		c.startClients()
+		var leaving sync.WaitGroup
+		leaving.Go(func() { _ = c.Node(1).Close() })
+		leaving.Go(func() { _ = c.Node(2).Close() })
+		leaving.Wait()
+		c.check(0)
+		c.wantOwner("n3")
+		if c.failed > 0 || c.longestCall < 1500*time.Millisecond {
+			t.Error("want a call that has waited for more than 1.5 s, and none that has failed")
+		}
+	})
+}
+
+func TestValuesOutliveAStopOfAllAndAChangeOfTheirPlacement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := jatah.Config{StateDir: t.TempDir(), Expect: 3}
+		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
+		c := testnode.NewCluster(t, *firstSeed)
+		for round, spread := range []bool{true, false, false, true} {
+			cfg.RedisCluster = spread
+			for i := 1; i <= 3; i++ {
+				serveCounters(c.Open(i, cfg))
+			}
+			testnode.WaitReady(t, c.Nodes()...)
+			for i := range int32(200) {
+				got, _, err := counterCall{First: i, Last: i, Add: 1}.on(c.Node(2))
+				if err != nil || got != int64(round+1) {
+					t.Fatalf("counter %d is %d at start %d; %v", i, got, round+1, err)
+				}
+			}
+			var stopping sync.WaitGroup
+			for i := 1; i <= 3; i++ {
+				stopping.Go(func() {
+					_ = c.Node(i).Close()
+					<-c.Crash(i)
+				})
+			}
+			stopping.Wait()
+			time.Sleep(time.Second)
+		}
+	})
+}
