@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -257,7 +258,8 @@ func feeder(s *Server) func(input []byte, piece int) []byte {
 }
 
 func FuzzConnection(f *testing.F) {
-	for _, transcript := range transcripts {
+	seeds := slices.Collect(maps.Values(transcripts))
+	for _, transcript := range slices.AppendSeq(seeds, maps.Values(singleTranscripts)) {
 		var input []byte
 		for line := range strings.Lines(transcript) {
 			command, _, _ := strings.Cut(line, " -> ")
@@ -266,11 +268,13 @@ func FuzzConnection(f *testing.F) {
 		f.Add(input, uint8(0))
 		f.Add(input, uint8(200))
 	}
-	s := alone(f)
+	servers := []*Server{alone(f), aloneWith(f, jatah.Config{RedisCluster: true})}
 	f.Fuzz(func(t *testing.T, input []byte, piece uint8) {
-		for out := feeder(s)(input, int(piece)+1); len(out) > 0; out = out[resp.ReplyLen(out):] {
-			if resp.ReplyLen(out) <= 0 {
-				t.Fatalf("the output ends with %q", out)
+		for _, s := range servers {
+			for out := feeder(s)(input, int(piece)+1); len(out) > 0; out = out[resp.ReplyLen(out):] {
+				if resp.ReplyLen(out) <= 0 {
+					t.Fatalf("the output ends with %q", out)
+				}
 			}
 		}
 	})

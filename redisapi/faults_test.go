@@ -79,8 +79,12 @@ func underLoad(r *rig, slack int, fault func()) {
 	var done atomic.Bool
 	var running sync.WaitGroup
 	defer done.Store(true)
+	keys := 2 // of each limiter
+	if r.spread {
+		keys = 12 // so that every node owns some
+	}
 	for name, ask := range limiters {
-		for i := range 12 {
+		for i := range keys {
 			u := &user{key: fmt.Sprint(name, ":", i), limit: []int{greedy, innocent}[i%2]}
 			users = append(users, u)
 			running.Go(func() { u.run(r, ask, &done) })

@@ -80,7 +80,7 @@ func (c *conn) throttle(args [][]byte) {
 	} else {
 		c.server.values.WaitForStart()
 		if pending := limit.Begin(&d, key, t.quantity, hybrid.Plain); pending != nil {
-			g := gap{at: len(c.out.Buf), slot: slot, key: key, limit: limit, pending: pending, burst: t.burst}
+			g := gap{at: len(c.out.Buf), slot: slot, keyHash: hashOf(key), limit: limit, pending: pending, burst: t.burst}
 			p.gaps = append(p.gaps, g)
 			return
 		}

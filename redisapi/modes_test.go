@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
@@ -117,6 +118,9 @@ func TestSpreadKeysKeepTheRulesOfRedisCluster(t *testing.T) {
 			EVAL return(redis.call('get','')) 0 -> ERR Script attempted to access a non local key...
 			MGET a# b# -> [1 nil]`))
 		r.dial(0).mentions("INFO", "cluster_enabled:1")
+		if counts := r.server(0).snapshot().Unsupported; counts["SELECT"] == 0 {
+			r.t.Errorf("the doctor does not learn of the refused SELECT: %v", counts)
+		}
 	})
 }
 
@@ -179,7 +183,31 @@ func TestThrottlesOfAPipelineTravelTogether(t *testing.T) {
 	})
 }
 
-func TestCommandsAndLimitsDoNotWaitForAQueueOfLongScripts(t *testing.T) {
+func TestCommandsOfManyConnectionsShareMessages(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		const connections, each = 50, 20
+		entry := (r.owner() + 1) % 3
+		sent := func() uint64 {
+			return r.nodes.Net.LinkStats(testnode.Addr(entry+1), testnode.Addr(r.owner()+1)).Packets
+		}
+		before := sent()
+		var clients sync.WaitGroup
+		for i := range connections {
+			clients.Go(func() {
+				c := r.dial(entry)
+				for n := 1; n <= each; n++ {
+					c.expect(fmt.Sprintf("INCR k%d -> %d", i, n))
+				}
+			})
+		}
+		clients.Wait()
+		if packets := sent() - before; packets == 0 || packets > connections*each/4 {
+			r.t.Errorf("%d commands took %d packets", connections*each, packets)
+		}
+	})
+}
+
+func TestCommandsDoNotWaitForAQueueOfLongScripts(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *rig) {
 		owner := r.owner()
 		r.server(owner).longRuns <- struct{}{}
@@ -187,11 +215,31 @@ func TestCommandsAndLimitsDoNotWaitForAQueueOfLongScripts(t *testing.T) {
 		slow.Go(func() { r.dial(owner).expect(withScripts("EVAL $slow 1 k -> 2")) })
 		synctest.Wait()
 		r.dial((owner + 1) % 3).expect("INCR k -> 1")
-		if n := r.newUsers((owner+1)%3, "user", 50); n != 50 {
-			t.Errorf("%d of 50 new users pass", n)
-		}
 		<-r.server(owner).longRuns
 		slow.Wait()
+	})
+}
+
+// A stuck command stands for a long script: it holds the lock of all keys.
+func TestLimitsDoNotWaitForARunningCommand(t *testing.T) {
+	decr := table["decr"].atOwner
+	defer func() { table["decr"].atOwner = decr }()
+	inCluster(t, 3, Config{}, func(r *rig) {
+		release := make(chan struct{})
+		table["decr"].atOwner = func(r *runner, args [][]byte) {
+			decr(r, args)
+			<-release
+		}
+		entry := (r.owner() + 1) % 3
+		var stuck sync.WaitGroup
+		stuck.Go(func() { r.dial(entry).expect("DECR k -> -1") })
+		time.Sleep(10 * time.Millisecond)
+		if n := r.newUsers(entry, "user", 50); n != 50 {
+			r.t.Errorf("%d of 50 new users pass", n)
+		}
+		r.dial(entry).expect("CL.THROTTLE k 9 1 60 -> [0 ...")
+		close(release)
+		stuck.Wait()
 	})
 }
 

@@ -53,7 +53,7 @@ type gap struct {
 	from   int       // where the command starts in slotCall.units
 	script string    // the source, if the command is an EVAL
 
-	key     string // see hybrid.ThrottleKey
+	keyHash uint64 // of the key; its bytes may be gone before the gap is filled
 	limit   *hybrid.Limit
 	pending *hybrid.Pending
 	burst   int64
@@ -108,14 +108,20 @@ func (p *pipeline) find(slot int) *gap {
 
 // delaysThrottle reports whether a CL.THROTTLE must wait for an earlier command.
 func (p *pipeline) delaysThrottle(slot int, key string) bool {
+	if len(p.gaps) == 0 {
+		return false
+	}
+	hash := hashOf(key)
 	for i := range p.gaps {
 		g := &p.gaps[i]
-		if g.slot == slot && (g.call != nil || g.key == key) {
+		if g.slot == slot && (g.call != nil || g.keyHash == hash) {
 			return true
 		}
 	}
 	return false
 }
+
+func hashOf(key string) uint64 { return ring.Hash(0, "", key) }
 
 // route sends a command to the owner of its keys.
 func (c *conn) route(cmd *spec, keys, args [][]byte) {

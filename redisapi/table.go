@@ -48,7 +48,7 @@ func init() {
 	table["del"].flags |= splits | deletes
 	table["unlink"].flags |= splits | deletes
 	table["select"].flags |= selects
-	table["select"].keys = nil
+	table["select"].keys = nil // or COMMAND INFO would say that it has keys
 	table["select"].atEntry = (*conn).selectCommand
 	for _, cmd := range []*spec{
 		{name: "auth", arity: -2, flags: beforeAuth, atEntry: (*conn).authCommand},
